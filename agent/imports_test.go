@@ -17,7 +17,11 @@ const module = "github.com/muster-sd/muster/"
 // package that is not named here has no place yet: name it with what it needs.
 // Tests may import what they like.
 var mayImport = map[string][]string{
-	"cmd/muster":            {"agent", "agent/version", "agent/certs/issue", "agent/charset", "agent/config", "agent/consensus", "agent/datadir", "agent/files", "agent/jobs", "agent/jsonfault", "agent/logging", "agent/state", "agent/systemd", "agent/watch", "catalog", "catalog/acl", "health/check"}, // from charset on: data and definitions in files, the log, systemd
+	"cmd/muster": {"agent", "agent/version", "agent/certs/issue", "agent/charset", "agent/config", "agent/consensus", "agent/datadir", "agent/files", "agent/jobs", "agent/jsonfault", "agent/logging", "agent/state", "agent/systemd", "agent/watch", "catalog", "catalog/acl", "health/check"}, // from charset on: data and definitions in files, the log, systemd
+
+	"cmd/muster/internal/clitest": {},
+	"cmd/muster/internal/e2e":     {},
+
 	"agent":                 {"*"},
 	"agent/access":          {"agent/rights", "agent/state", "catalog/acl", "kv/cache", "kv/mvcc"},
 	"agent/agenttest":       {"agent", "agent/config", "agent/consensus", "agent/listen", "agent/logging", "agent/replica", "agent/state"},

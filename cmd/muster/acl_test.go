@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 const (
@@ -43,7 +45,7 @@ var grantsBlock = []string{
 	"Templated Policies:", "   builtin/service (Name: api, Datacenters: all)", "   builtin/dns (Datacenters: all)",
 }
 
-var policyBlock = lines(
+var policyBlock = clitest.Lines(
 	"ID:           "+policyID,
 	"Name:         web",
 	"Description:  for web",
@@ -51,62 +53,62 @@ var policyBlock = lines(
 	"Rules:", `service "web" {`, "\tpolicy = \"write\"", "}",
 )
 
-var roleBlock = lines("ID:           "+roleID, "Name:         ops", "Description:", "Policies:", "   "+policyID+" - web")
+var roleBlock = clitest.Lines("ID:           "+roleID, "Name:         ops", "Description:", "Policies:", "   "+policyID+" - web")
 
 // aclAnswers are what an agent says that knows one of each.
-var aclAnswers = map[string]answer{
-	"PUT /v1/acl/bootstrap":                    {body: tokenAnswer},
-	"GET /v1/acl/tokens":                       {body: "[" + tokenAnswer + "," + strings.ReplaceAll(tokenAnswer, "2bd2", "2bf3") + "]"},
-	"GET /v1/acl/token/self":                   {body: tokenAnswer},
-	"PUT /v1/acl/token":                        {body: tokenAnswer},
-	"GET /v1/acl/token/" + accessor:            {body: tokenAnswer},
-	"PUT /v1/acl/token/" + accessor:            {body: tokenAnswer},
-	"DELETE /v1/acl/token/" + accessor:         {body: "true"},
-	"PUT /v1/acl/token/" + accessor + "/clone": {body: tokenAnswer},
-	"GET /v1/acl/token/" + accessor + "?expanded=true": {body: strings.TrimSuffix(tokenAnswer, "}") + `,"ResolvedByAgent":"n1",
+var aclAnswers = map[string]clitest.Response{
+	"PUT /v1/acl/bootstrap":                    {Body: tokenAnswer},
+	"GET /v1/acl/tokens":                       {Body: "[" + tokenAnswer + "," + strings.ReplaceAll(tokenAnswer, "2bd2", "2bf3") + "]"},
+	"GET /v1/acl/token/self":                   {Body: tokenAnswer},
+	"PUT /v1/acl/token":                        {Body: tokenAnswer},
+	"GET /v1/acl/token/" + accessor:            {Body: tokenAnswer},
+	"PUT /v1/acl/token/" + accessor:            {Body: tokenAnswer},
+	"DELETE /v1/acl/token/" + accessor:         {Body: "true"},
+	"PUT /v1/acl/token/" + accessor + "/clone": {Body: tokenAnswer},
+	"GET /v1/acl/token/" + accessor + "?expanded=true": {Body: strings.TrimSuffix(tokenAnswer, "}") + `,"ResolvedByAgent":"n1",
 		"AgentACLDefaultPolicy":"deny","AgentACLDownPolicy":"extend-cache","ExpandedRoles":[` + roleAnswer + `],"ExpandedPolicies":[` + policyAnswer + `]}`},
 
-	"GET /v1/acl/policies":              {body: "[" + policyAnswer + "]"},
-	"GET /v1/acl/policy/name/web":       {body: policyAnswer},
-	"GET /v1/acl/policy/name/nope":      {status: 404, body: "Requested policy does not exist: ACL not found"},
-	"GET /v1/acl/policy/" + policyID:    {body: policyAnswer},
-	"PUT /v1/acl/policy":                {body: policyAnswer},
-	"PUT /v1/acl/policy/" + policyID:    {body: policyAnswer},
-	"DELETE /v1/acl/policy/" + policyID: {body: "true"},
+	"GET /v1/acl/policies":              {Body: "[" + policyAnswer + "]"},
+	"GET /v1/acl/policy/name/web":       {Body: policyAnswer},
+	"GET /v1/acl/policy/name/nope":      {Status: 404, Body: "Requested policy does not exist: ACL not found"},
+	"GET /v1/acl/policy/" + policyID:    {Body: policyAnswer},
+	"PUT /v1/acl/policy":                {Body: policyAnswer},
+	"PUT /v1/acl/policy/" + policyID:    {Body: policyAnswer},
+	"DELETE /v1/acl/policy/" + policyID: {Body: "true"},
 
-	"GET /v1/acl/roles":             {body: "[" + roleAnswer + "]"},
-	"GET /v1/acl/role/name/ops":     {body: roleAnswer},
-	"GET /v1/acl/role/" + roleID:    {body: roleAnswer},
-	"PUT /v1/acl/role":              {body: roleAnswer},
-	"PUT /v1/acl/role/" + roleID:    {body: roleAnswer},
-	"DELETE /v1/acl/role/" + roleID: {body: "true"},
+	"GET /v1/acl/roles":             {Body: "[" + roleAnswer + "]"},
+	"GET /v1/acl/role/name/ops":     {Body: roleAnswer},
+	"GET /v1/acl/role/" + roleID:    {Body: roleAnswer},
+	"PUT /v1/acl/role":              {Body: roleAnswer},
+	"PUT /v1/acl/role/" + roleID:    {Body: roleAnswer},
+	"DELETE /v1/acl/role/" + roleID: {Body: "true"},
 
-	"GET /v1/acl/templated-policies":                        {body: `{"builtin/service":{},"builtin/dns":{}}`},
-	"GET /v1/acl/templated-policy/name/builtin/service":     {body: `{"TemplateName":"builtin/service","Schema":"{\"properties\": {\"name\": {}}}","Template":"service","Description":"for services"}`},
-	"GET /v1/acl/templated-policy/name/builtin/dns":         {body: `{"TemplateName":"builtin/dns","Schema":"{\"properties\": {}}","Template":"dns","Description":"for DNS"}`},
-	"POST /v1/acl/templated-policy/preview/builtin/service": {body: policyAnswer},
+	"GET /v1/acl/templated-policies":                        {Body: `{"builtin/service":{},"builtin/dns":{}}`},
+	"GET /v1/acl/templated-policy/name/builtin/service":     {Body: `{"TemplateName":"builtin/service","Schema":"{\"properties\": {\"name\": {}}}","Template":"service","Description":"for services"}`},
+	"GET /v1/acl/templated-policy/name/builtin/dns":         {Body: `{"TemplateName":"builtin/dns","Schema":"{\"properties\": {}}","Template":"dns","Description":"for DNS"}`},
+	"POST /v1/acl/templated-policy/preview/builtin/service": {Body: policyAnswer},
 
 	"PUT /v1/agent/token/agent":          {},
 	"PUT /v1/agent/token/agent_recovery": {},
 }
 
 func TestACL(t *testing.T) {
-	rules, secret := writeFile(t, "web.hcl", `key "a" {}`), writeFile(t, "secret", "s3\n")
-	templates := writeFile(t, "templates.hcl", `TemplatedPolicy "builtin/service" { Name = "api" } TemplatedPolicy "builtin/dns" {}`)
-	stdout := func(lists ...[]string) expectation {
+	rules, secret := clitest.WriteFile(t, "web.hcl", `key "a" {}`), clitest.WriteFile(t, "secret", "s3\n")
+	templates := clitest.WriteFile(t, "templates.hcl", `TemplatedPolicy "builtin/service" { Name = "api" } TemplatedPolicy "builtin/dns" {}`)
+	stdout := func(lists ...[]string) clitest.Want {
 		var all []string
 		for _, l := range lists {
 			all = append(all, l...)
 		}
-		return expectation{out: lines(all...)}
+		return clitest.Want{Out: clitest.Lines(all...)}
 	}
 	token := stdout(tokenBlock, grantsBlock)
-	failed := func(text string) expectation { return expectation{err: text, code: 1} }
+	failed := func(text string) clitest.Want { return clitest.Want{Err: text, Code: 1} }
 	for _, test := range []struct {
 		name  string
 		line  string // words that hold blanks have _ instead
 		stdin string
-		want  expectation
+		want  clitest.Want
 		asked string // the body of the last request, as far as it counts
 	}{
 		{name: "bootstrap", line: "bootstrap", want: token},
@@ -129,8 +131,8 @@ func TestACL(t *testing.T) {
 			"Policy web:", "   ID:           " + policyID, "   Name:         web", "   Description:  for web", "   Datacenters:  dc1",
 			"   Rules:", `   service "web" {`, "   \tpolicy = \"write\"", "   }",
 		})},
-		{name: "list tokens", line: "token list", want: expectation{
-			out: token.out + "\n" + strings.ReplaceAll(token.out, accessor, strings.ReplaceAll(accessor, "2bd2", "2bf3"))}},
+		{name: "list tokens", line: "token list", want: clitest.Want{
+			Out: token.Out + "\n" + strings.ReplaceAll(token.Out, accessor, strings.ReplaceAll(accessor, "2bd2", "2bf3"))}},
 		{name: "a token in another form", line: "token read -self -format=xml", want: failed(`not "xml"`)},
 		{name: "make a token", want: token,
 			line: "token create -description=x -policy-id=35 -policy-name=a -role-name=b -service-identity=web:dc1,dc2 -node-identity=n1:dc1 " +
@@ -151,50 +153,50 @@ func TestACL(t *testing.T) {
 			asked: `{"Description":"web servers","Policies":[{"ID":"` + policyID + `","Name":"web"},{"ID":"","Name":"a"}]}`},
 		{name: "change a token both ways", line: "token update -id=2bd -policy-name=a -append-policy-name=b", want: failed("either replaced or added to")},
 		{name: "clone a token", line: "token clone -id=2bd -description=next", want: token, asked: `{"Description":"next"}`},
-		{name: "delete a token", line: "token delete -accessor-id=2bd", want: expectation{out: `Token "` + accessor + `" deleted successfully` + "\n"}},
+		{name: "delete a token", line: "token delete -accessor-id=2bd", want: clitest.Want{Out: `Token "` + accessor + `" deleted successfully` + "\n"}},
 
-		{name: "make a policy", line: "policy create -name=web -description=x -valid-datacenter=dc1 -rules=@" + rules, want: expectation{out: policyBlock},
+		{name: "make a policy", line: "policy create -name=web -description=x -valid-datacenter=dc1 -rules=@" + rules, want: clitest.Want{Out: policyBlock},
 			asked: `{"ID":"","Name":"web","Description":"x","Rules":"key \"a\" {}","Datacenters":["dc1"],"Hash":null,"CreateIndex":0,"ModifyIndex":0}`},
 		{name: "make a policy without a name", line: "policy create", want: failed("-name must name the policy")},
-		{name: "read a policy", line: "policy read -name=web", want: expectation{out: policyBlock}},
-		{name: "read a policy by its beginning", line: "policy read -id=35b", want: expectation{out: policyBlock}},
+		{name: "read a policy", line: "policy read -name=web", want: clitest.Want{Out: policyBlock}},
+		{name: "read a policy by its beginning", line: "policy read -id=35b", want: clitest.Want{Out: policyBlock}},
 		{name: "read a policy that is not there", line: "policy read -name=nope", want: failed(`cannot read the policy "nope": there is none`)},
-		{name: "list policies", line: "policy list", want: expectation{out: lines(
+		{name: "list policies", line: "policy list", want: clitest.Want{Out: clitest.Lines(
 			"web:", "   ID:           "+policyID, "   Description:  for web", "   Datacenters:  dc1")}},
-		{name: "change a policy", line: "policy update -name=web -description=", want: expectation{out: policyBlock},
+		{name: "change a policy", line: "policy update -name=web -description=", want: clitest.Want{Out: policyBlock},
 			asked: `{"Name":"web","Description":"","Datacenters":["dc1"],"Rules":"service \"web\" {\n\tpolicy = \"write\"\n}\n"}`},
-		{name: "replace a policy", line: "policy update -id=35b -name=next -no-merge", want: expectation{out: policyBlock},
+		{name: "replace a policy", line: "policy update -id=35b -name=next -no-merge", want: clitest.Want{Out: policyBlock},
 			asked: `{"Name":"next","Description":"","Datacenters":null,"Rules":""}`},
-		{name: "delete a policy", line: "policy delete -name=web", want: expectation{out: `Policy "` + policyID + `" deleted successfully` + "\n"}},
+		{name: "delete a policy", line: "policy delete -name=web", want: clitest.Want{Out: `Policy "` + policyID + `" deleted successfully` + "\n"}},
 
-		{name: "make a role", line: "role create -name=ops -policy-id=35b", want: expectation{out: roleBlock},
+		{name: "make a role", line: "role create -name=ops -policy-id=35b", want: clitest.Want{Out: roleBlock},
 			asked: `{"ID":"","Name":"ops","Description":"","Policies":[{"ID":"` + policyID + `","Name":""}],"Hash":null,"CreateIndex":0,"ModifyIndex":0}`},
-		{name: "read a role", line: "role read -id=7c", want: expectation{out: roleBlock}},
-		{name: "list roles", line: "role list", want: expectation{out: lines(
+		{name: "read a role", line: "role read -id=7c", want: clitest.Want{Out: roleBlock}},
+		{name: "list roles", line: "role list", want: clitest.Want{Out: clitest.Lines(
 			"ops:", "   ID:           "+roleID, "   Description:", "   Policies:", "      "+policyID+" - web")}},
-		{name: "change a role", line: "role update -name=ops -policy-name=web -policy-name=b", want: expectation{out: roleBlock},
+		{name: "change a role", line: "role update -name=ops -policy-name=web -policy-name=b", want: clitest.Want{Out: roleBlock},
 			asked: `{"Name":"ops","Policies":[{"ID":"` + policyID + `","Name":"web"},{"ID":"","Name":"b"}]}`},
-		{name: "replace a role", line: "role update -name=ops -policy-name=b -no-merge", want: expectation{out: roleBlock}, asked: `{"Name":"ops","Policies":[{"ID":"","Name":"b"}]}`},
-		{name: "delete a role", line: "role delete -name=ops", want: expectation{out: `Role "` + roleID + `" deleted successfully` + "\n"}},
+		{name: "replace a role", line: "role update -name=ops -policy-name=b -no-merge", want: clitest.Want{Out: roleBlock}, asked: `{"Name":"ops","Policies":[{"ID":"","Name":"b"}]}`},
+		{name: "delete a role", line: "role delete -name=ops", want: clitest.Want{Out: `Role "` + roleID + `" deleted successfully` + "\n"}},
 
-		{name: "list templated policies", line: "templated-policy list", want: expectation{out: "builtin/dns\nbuiltin/service\n"}},
-		{name: "read a templated policy", line: "templated-policy read -name=builtin/service", want: expectation{out: lines(
+		{name: "list templated policies", line: "templated-policy list", want: clitest.Want{Out: "builtin/dns\nbuiltin/service\n"}},
+		{name: "read a templated policy", line: "templated-policy read -name=builtin/service", want: clitest.Want{Out: clitest.Lines(
 			"Name:         builtin/service", "Description:  for services", "Variables:    name", "Rules:", "service")}},
-		{name: "read one without variables", line: "templated-policy read -name=builtin/dns", want: expectation{out: lines(
+		{name: "read one without variables", line: "templated-policy read -name=builtin/dns", want: clitest.Want{Out: clitest.Lines(
 			"Name:         builtin/dns", "Description:  for DNS", "Variables:    none", "Rules:", "dns")}},
-		{name: "fill in a templated policy", line: "templated-policy preview -name=builtin/service -var=name:web", want: expectation{out: policyBlock}, asked: `{"Name":"web"}`},
+		{name: "fill in a templated policy", line: "templated-policy preview -name=builtin/service -var=name:web", want: clitest.Want{Out: policyBlock}, asked: `{"Name":"web"}`},
 
-		{name: "set a token of the agent", line: "set-agent-token agent s1", want: expectation{out: "ACL token \"agent\" set successfully\n"}, asked: `{"Token":"s1"}`},
-		{name: "set it by a file", line: "set-agent-token recovery @" + secret, want: expectation{out: "ACL token \"recovery\" set successfully\n"}, asked: `{"Token":"s3"}`},
-		{name: "set it by a pipe", line: "set-agent-token agent -", stdin: "s4\n", want: expectation{out: "ACL token \"agent\" set successfully\n"}, asked: `{"Token":"s4"}`},
+		{name: "set a token of the agent", line: "set-agent-token agent s1", want: clitest.Want{Out: "ACL token \"agent\" set successfully\n"}, asked: `{"Token":"s1"}`},
+		{name: "set it by a file", line: "set-agent-token recovery @" + secret, want: clitest.Want{Out: "ACL token \"recovery\" set successfully\n"}, asked: `{"Token":"s3"}`},
+		{name: "set it by a pipe", line: "set-agent-token agent -", stdin: "s4\n", want: clitest.Want{Out: "ACL token \"agent\" set successfully\n"}, asked: `{"Token":"s4"}`},
 		{name: "set a token that is not there", line: "set-agent-token agnet s1", want: failed(`there is no type "agnet"`)},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, aclAnswers)
-			t.Setenv("MUSTER_HTTP_ADDR", stub.address())
-			runLine(test.stdin, append([]string{"acl"}, strings.Fields(test.line)...)...).check(t, test.want)
+			stub := clitest.NewAgent(t, aclAnswers)
+			t.Setenv("MUSTER_HTTP_ADDR", stub.Address())
+			runLine(test.stdin, append([]string{"acl"}, strings.Fields(test.line)...)...).Check(t, test.want)
 			if test.asked != "" {
-				containsJSON(t, stub.last(t).body, test.asked)
+				containsJSON(t, stub.Last(t).Body, test.asked)
 			}
 		})
 	}
@@ -203,7 +205,7 @@ func TestACL(t *testing.T) {
 // containsJSON compares the keys that are wanted.
 func containsJSON(t *testing.T, got, want string) {
 	t.Helper()
-	gotFields, wantFields := decodeJSON[map[string]any](t, got), decodeJSON[map[string]any](t, want)
+	gotFields, wantFields := clitest.DecodeJSON[map[string]any](t, got), clitest.DecodeJSON[map[string]any](t, want)
 	for key, value := range wantFields {
 		if !equal(gotFields[key], value) {
 			t.Errorf("%s = %v, want %v, in %s", key, gotFields[key], value, got)
@@ -213,10 +215,10 @@ func containsJSON(t *testing.T, got, want string) {
 
 // What JSON is printed is what the agent said.
 func TestACLAsJSON(t *testing.T) {
-	stub := newStubAgent(t, aclAnswers)
-	got := runLine("", "acl", "token", "list", "-format=json", "-http-addr="+stub.address())
-	if tokens := decodeJSON[[]map[string]any](t, got.out); len(tokens) != 2 || tokens[0]["AccessorID"] != accessor {
-		t.Errorf("got %s", got.out)
+	stub := clitest.NewAgent(t, aclAnswers)
+	got := runLine("", "acl", "token", "list", "-format=json", "-http-addr="+stub.Address())
+	if tokens := clitest.DecodeJSON[[]map[string]any](t, got.Out); len(tokens) != 2 || tokens[0]["AccessorID"] != accessor {
+		t.Errorf("got %s", got.Out)
 	}
 }
 
@@ -224,52 +226,52 @@ func TestACLMethods(t *testing.T) {
 	const ruleID = "8fb7b0c9-0000-4000-8000-000000000001"
 	method := `{"Name":"ci","Type":"jwt","Description":"builds","MaxTokenTTL":"1h0m0s","Config":{"BoundIssuer":"x"},"CreateIndex":7,"ModifyIndex":9}`
 	rule := `{"ID":"` + ruleID + `","Description":"","AuthMethod":"ci","Selector":"value.a == \"b\"","BindType":"role","BindName":"ops"}`
-	answers := map[string]answer{
-		"GET /v1/acl/auth-methods":                {body: "[" + method + "]"},
-		"GET /v1/acl/auth-method/ci":              {body: method},
-		"PUT /v1/acl/auth-method":                 {body: method},
-		"PUT /v1/acl/auth-method/ci":              {body: method},
-		"DELETE /v1/acl/auth-method/ci":           {body: "true"},
-		"GET /v1/acl/binding-rules":               {body: "[" + rule + "]"},
-		"GET /v1/acl/binding-rules?authmethod=ci": {body: "[" + rule + "]"},
-		"GET /v1/acl/binding-rule/" + ruleID:      {body: rule},
-		"PUT /v1/acl/binding-rule":                {body: rule},
-		"PUT /v1/acl/binding-rule/" + ruleID:      {body: rule},
-		"DELETE /v1/acl/binding-rule/" + ruleID:   {body: "true"},
+	answers := map[string]clitest.Response{
+		"GET /v1/acl/auth-methods":                {Body: "[" + method + "]"},
+		"GET /v1/acl/auth-method/ci":              {Body: method},
+		"PUT /v1/acl/auth-method":                 {Body: method},
+		"PUT /v1/acl/auth-method/ci":              {Body: method},
+		"DELETE /v1/acl/auth-method/ci":           {Body: "true"},
+		"GET /v1/acl/binding-rules":               {Body: "[" + rule + "]"},
+		"GET /v1/acl/binding-rules?authmethod=ci": {Body: "[" + rule + "]"},
+		"GET /v1/acl/binding-rule/" + ruleID:      {Body: rule},
+		"PUT /v1/acl/binding-rule":                {Body: rule},
+		"PUT /v1/acl/binding-rule/" + ruleID:      {Body: rule},
+		"DELETE /v1/acl/binding-rule/" + ruleID:   {Body: "true"},
 	}
-	methodBlock := lines("Name:         ci", "Type:         jwt", "Description:  builds", "MaxTokenTTL:  1h0m0s", "Config:", "{", `  "BoundIssuer": "x"`, "}")
+	methodBlock := clitest.Lines("Name:         ci", "Type:         jwt", "Description:  builds", "MaxTokenTTL:  1h0m0s", "Config:", "{", `  "BoundIssuer": "x"`, "}")
 	ruleLines := []string{"AuthMethod:   ci", "Description:", "BindType:     role", "BindName:     ops", `Selector:     value.a == "b"`}
-	ruleBlock := lines(append([]string{"ID:           " + ruleID}, ruleLines...)...)
+	ruleBlock := clitest.Lines(append([]string{"ID:           " + ruleID}, ruleLines...)...)
 	for _, test := range []struct {
 		name, line string
-		want       expectation
+		want       clitest.Want
 		asked      string
 	}{
-		{name: "make a method", line: `auth-method create -name=ci -type=jwt -max-token-ttl=1h -config={"BoundIssuer":"x"}`, want: expectation{out: methodBlock},
+		{name: "make a method", line: `auth-method create -name=ci -type=jwt -max-token-ttl=1h -config={"BoundIssuer":"x"}`, want: clitest.Want{Out: methodBlock},
 			asked: `{"Name":"ci","Type":"jwt","MaxTokenTTL":"1h0m0s","Config":{"BoundIssuer":"x"}}`},
-		{name: "make a method without JSON", line: "auth-method create -name=ci -type=jwt -config=x", want: expectation{err: "-config is no object in JSON", code: 1}},
-		{name: "make half a method", line: "auth-method create -name=ci", want: expectation{err: "-name and -type must say", code: 1}},
-		{name: "read a method", line: "auth-method read -name=ci", want: expectation{out: methodBlock}},
-		{name: "list methods", line: "auth-method list", want: expectation{out: lines("ci:", "   Type:         jwt", "   Description:  builds")}},
-		{name: "change a method", line: "auth-method update -name=ci -description=x", want: expectation{out: methodBlock},
+		{name: "make a method without JSON", line: "auth-method create -name=ci -type=jwt -config=x", want: clitest.Want{Err: "-config is no object in JSON", Code: 1}},
+		{name: "make half a method", line: "auth-method create -name=ci", want: clitest.Want{Err: "-name and -type must say", Code: 1}},
+		{name: "read a method", line: "auth-method read -name=ci", want: clitest.Want{Out: methodBlock}},
+		{name: "list methods", line: "auth-method list", want: clitest.Want{Out: clitest.Lines("ci:", "   Type:         jwt", "   Description:  builds")}},
+		{name: "change a method", line: "auth-method update -name=ci -description=x", want: clitest.Want{Out: methodBlock},
 			asked: `{"Name":"ci","Description":"x","MaxTokenTTL":"1h0m0s","Config":{"BoundIssuer":"x"}}`},
-		{name: "delete a method", line: "auth-method delete -name=ci", want: expectation{out: "Auth method \"ci\" deleted successfully\n"}},
+		{name: "delete a method", line: "auth-method delete -name=ci", want: clitest.Want{Out: "Auth method \"ci\" deleted successfully\n"}},
 
-		{name: "make a rule", line: "binding-rule create -method=ci -bind-type=templated-policy -bind-name=builtin/service -bind-vars=name:${value.a}", want: expectation{out: ruleBlock},
+		{name: "make a rule", line: "binding-rule create -method=ci -bind-type=templated-policy -bind-name=builtin/service -bind-vars=name:${value.a}", want: clitest.Want{Out: ruleBlock},
 			asked: `{"AuthMethod":"ci","BindType":"templated-policy","BindName":"builtin/service","BindVars":{"Name":"${value.a}"}}`},
-		{name: "make half a rule", line: "binding-rule create -method=ci", want: expectation{err: "must say who gets what", code: 1}},
-		{name: "read a rule", line: "binding-rule read -id=8f", want: expectation{out: ruleBlock}},
-		{name: "list rules", line: "binding-rule list -method=ci", want: expectation{out: ruleID + ":\n   " + strings.Join(ruleLines, "\n   ") + "\n"}},
-		{name: "change a rule", line: "binding-rule update -id=8f -selector=", want: expectation{out: ruleBlock},
+		{name: "make half a rule", line: "binding-rule create -method=ci", want: clitest.Want{Err: "must say who gets what", Code: 1}},
+		{name: "read a rule", line: "binding-rule read -id=8f", want: clitest.Want{Out: ruleBlock}},
+		{name: "list rules", line: "binding-rule list -method=ci", want: clitest.Want{Out: ruleID + ":\n   " + strings.Join(ruleLines, "\n   ") + "\n"}},
+		{name: "change a rule", line: "binding-rule update -id=8f -selector=", want: clitest.Want{Out: ruleBlock},
 			asked: `{"AuthMethod":"ci","BindType":"role","BindName":"ops","Selector":""}`},
-		{name: "delete a rule", line: "binding-rule delete -id=8f", want: expectation{out: "Binding rule \"" + ruleID + "\" deleted successfully\n"}},
+		{name: "delete a rule", line: "binding-rule delete -id=8f", want: clitest.Want{Out: "Binding rule \"" + ruleID + "\" deleted successfully\n"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, answers)
-			t.Setenv("MUSTER_HTTP_ADDR", stub.address())
-			runLine("", append([]string{"acl"}, strings.Fields(test.line)...)...).check(t, test.want)
+			stub := clitest.NewAgent(t, answers)
+			t.Setenv("MUSTER_HTTP_ADDR", stub.Address())
+			runLine("", append([]string{"acl"}, strings.Fields(test.line)...)...).Check(t, test.want)
 			if test.asked != "" {
-				containsJSON(t, stub.last(t).body, test.asked)
+				containsJSON(t, stub.Last(t).Body, test.asked)
 			}
 		})
 	}
@@ -278,31 +280,31 @@ func TestACLMethods(t *testing.T) {
 func TestExplain(t *testing.T) {
 	const denied = `{"Allowed":false,"Access":"write","Resource":"key","Name":"app/x","Token":"` + accessor + `","Default":"deny",
 		"By":{"Policy":"web","Role":"ops","Rule":"key_prefix \"app/\" { policy = \"read\" }"}}`
-	answers := map[string]answer{
-		"GET /v1/acl/explain?access=write&name=app%2Fx&resource=key": {body: denied},
+	answers := map[string]clitest.Response{
+		"GET /v1/acl/explain?access=write&name=app%2Fx&resource=key": {Body: denied},
 		"GET /v1/acl/explain?access=read&accessor=" + accessor + "&resource=operator": {
-			body: `{"Allowed":true,"Access":"read","Resource":"operator","Token":"` + accessor + `","Default":"allow","By":null}`},
-		"GET /v1/acl/explain?access=eat&resource=key": {status: 400, body: `There is no access "eat"`},
+			Body: `{"Allowed":true,"Access":"read","Resource":"operator","Token":"` + accessor + `","Default":"allow","By":null}`},
+		"GET /v1/acl/explain?access=eat&resource=key": {Status: 400, Body: `There is no access "eat"`},
 		"GET /v1/acl/tokens":                          aclAnswers["GET /v1/acl/tokens"],
 	}
-	allowed := expectation{out: lines("allowed: operator:read", "Token:        "+accessor, "Rule:         none, so the default policy decides: allow")}
+	allowed := clitest.Want{Out: clitest.Lines("allowed: operator:read", "Token:        "+accessor, "Rule:         none, so the default policy decides: allow")}
 	for _, test := range []struct {
 		name string
 		args []string
-		want expectation
+		want clitest.Want
 	}{
-		{"denied", []string{"key", "app/x", "write"}, expectation{code: 1, out: lines(`denied: key:write on "app/x"`, "Token:        "+accessor,
+		{"denied", []string{"key", "app/x", "write"}, clitest.Want{Code: 1, Out: clitest.Lines(`denied: key:write on "app/x"`, "Token:        "+accessor,
 			`Rule:         key_prefix "app/" { policy = "read" }`, "Policy:       web", "Role:         ops")}},
 		{"allowed", []string{"-accessor=2bd", "operator", "", "read"}, allowed},
 		{"allowed, without a name", []string{"-accessor=2bd", "operator", "read"}, allowed},
-		{"not to be told", []string{"key", "eat"}, expectation{code: 2, err: `There is no access "eat"`}},
-		{"too few arguments", []string{"key"}, expectation{code: 2, err: "too few arguments"}},
-		{"unknown flag", []string{"-nope", "key"}, expectation{code: 2, err: "-nope"}},
+		{"not to be told", []string{"key", "eat"}, clitest.Want{Code: 2, Err: `There is no access "eat"`}},
+		{"too few arguments", []string{"key"}, clitest.Want{Code: 2, Err: "too few arguments"}},
+		{"unknown flag", []string{"-nope", "key"}, clitest.Want{Code: 2, Err: "-nope"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, answers)
-			t.Setenv("MUSTER_HTTP_ADDR", stub.address())
-			runLine("", append([]string{"acl", "explain"}, test.args...)...).check(t, test.want)
+			stub := clitest.NewAgent(t, answers)
+			t.Setenv("MUSTER_HTTP_ADDR", stub.Address())
+			runLine("", append([]string{"acl", "explain"}, test.args...)...).Check(t, test.want)
 		})
 	}
 }
@@ -313,32 +315,32 @@ func TestLogin(t *testing.T) {
 	if err := os.WriteFile(sink, []byte("an older one"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	flags := []string{"login", "-method=ci", "-bearer-token-file=" + writeFile(t, "jwt", "a.b.c\n"), "-meta=job=7"}
-	stub := newStubAgent(t, map[string]answer{"POST /v1/acl/login": {body: `{"SecretID":"s5"}`}, "POST /v1/acl/logout": {body: "true"}})
-	t.Setenv("MUSTER_HTTP_ADDR", stub.address())
+	flags := []string{"login", "-method=ci", "-bearer-token-file=" + clitest.WriteFile(t, "jwt", "a.b.c\n"), "-meta=job=7"}
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"POST /v1/acl/login": {Body: `{"SecretID":"s5"}`}, "POST /v1/acl/logout": {Body: "true"}})
+	t.Setenv("MUSTER_HTTP_ADDR", stub.Address())
 
-	runLine("", append(flags, "-token-sink-file="+sink)...).check(t, expectation{})
-	containsJSON(t, stub.last(t).body, `{"AuthMethod":"ci","BearerToken":"a.b.c","Meta":{"job":"7"}}`)
+	runLine("", append(flags, "-token-sink-file="+sink)...).Check(t, clitest.Want{})
+	containsJSON(t, stub.Last(t).Body, `{"AuthMethod":"ci","BearerToken":"a.b.c","Meta":{"job":"7"}}`)
 	text, err := os.ReadFile(sink)
 	about, statErr := os.Stat(sink)
 	if err != nil || statErr != nil || string(text) != "s5" || about.Mode().Perm() != 0o600 {
 		t.Errorf("the file holds %q with the mode %v, %v, %v", text, about.Mode(), err, statErr)
 	}
 
-	runLine("", "logout", "-token-file="+sink).check(t, expectation{})
-	if ask := stub.last(t); ask.line != "POST /v1/acl/logout" || ask.header.Get("X-Consul-Token") != "s5" {
-		t.Errorf("the agent was asked %s with the token %q", ask.line, ask.header.Get("X-Consul-Token"))
+	runLine("", "logout", "-token-file="+sink).Check(t, clitest.Want{})
+	if ask := stub.Last(t); ask.Line != "POST /v1/acl/logout" || ask.Header.Get("X-Consul-Token") != "s5" {
+		t.Errorf("the agent was asked %s with the token %q", ask.Line, ask.Header.Get("X-Consul-Token"))
 	}
 
 	// A token whose secret is lost does not stay.
-	runLine("", append(flags, "-token-sink-file="+folder+"/none/token")...).check(t, expectation{err: "cannot write the secret", code: 1})
-	if ask := stub.last(t); ask.line != "POST /v1/acl/logout" || ask.header.Get("X-Consul-Token") != "s5" {
-		t.Errorf("the agent was asked %s with the token %q", ask.line, ask.header.Get("X-Consul-Token"))
+	runLine("", append(flags, "-token-sink-file="+folder+"/none/token")...).Check(t, clitest.Want{Err: "cannot write the secret", Code: 1})
+	if ask := stub.Last(t); ask.Line != "POST /v1/acl/logout" || ask.Header.Get("X-Consul-Token") != "s5" {
+		t.Errorf("the agent was asked %s with the token %q", ask.Line, ask.Header.Get("X-Consul-Token"))
 	}
 
-	runLine("", "login", "-method=ci").check(t, expectation{err: "must be given", code: 1})
-	runLine("", append(flags, "-token-sink-file=x", "-type=aws-iam")...).check(t, expectation{err: `there is no login of the type "aws-iam": auth methods are of the type jwt or kubernetes`, code: 1})
-	runLine("", "login", "-aws-auto-bearer-token", "-method=ci").check(t, expectation{err: "the flag -aws-auto-bearer-token has no place here, because there is no login by AWS", code: 1})
+	runLine("", "login", "-method=ci").Check(t, clitest.Want{Err: "must be given", Code: 1})
+	runLine("", append(flags, "-token-sink-file=x", "-type=aws-iam")...).Check(t, clitest.Want{Err: `there is no login of the type "aws-iam": auth methods are of the type jwt or kubernetes`, Code: 1})
+	runLine("", "login", "-aws-auto-bearer-token", "-method=ci").Check(t, clitest.Want{Err: "the flag -aws-auto-bearer-token has no place here, because there is no login by AWS", Code: 1})
 }
 
 // Who cannot do something for want of access control, or of a token, is told what to do.
@@ -352,47 +354,47 @@ func TestACLAdvice(t *testing.T) {
 		{http.StatusForbidden, "ACL not found", unknownTokenAdvice},
 		{http.StatusForbidden, "Permission denied: ACL bootstrap no longer allowed (reset index: 9)", bootstrappedAdvice},
 	} {
-		stub := newStubAgent(t, map[string]answer{"GET /v1/acl/tokens": {status: test.status, body: test.body}})
-		runLine("", "acl", "token", "list", "-http-addr="+stub.address()).check(t, expectation{err: test.advice, code: 1})
+		stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/acl/tokens": {Status: test.status, Body: test.body}})
+		runLine("", "acl", "token", "list", "-http-addr="+stub.Address()).Check(t, clitest.Want{Err: test.advice, Code: 1})
 	}
-	stub := newStubAgent(t, nil)
-	runLine("", "acl", "token", "list", "-http-addr=https://"+stub.address()).check(t, expectation{err: speaksHTTPAdvice, code: 1})
+	stub := clitest.NewAgent(t, nil)
+	runLine("", "acl", "token", "list", "-http-addr=https://"+stub.Address()).Check(t, clitest.Want{Err: speaksHTTPAdvice, Code: 1})
 }
 
 // Why something cannot be deleted is told, though the client library closes the answer first.
 func TestRefusedDeletion(t *testing.T) {
 	const id = "00000000-0000-0000-0000-000000000001"
-	stub := newStubAgent(t, map[string]answer{
-		"GET /v1/acl/policy/" + id:    {body: `{"ID": "` + id + `"}`},
-		"DELETE /v1/acl/policy/" + id: {status: 500, body: "Delete operation not permitted"},
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
+		"GET /v1/acl/policy/" + id:    {Body: `{"ID": "` + id + `"}`},
+		"DELETE /v1/acl/policy/" + id: {Status: 500, Body: "Delete operation not permitted"},
 	})
-	runLine("", "acl", "policy", "delete", "-http-addr="+stub.address(), "-id="+id).check(t, expectation{err: "500 (Delete operation not permitted)", code: 1})
+	runLine("", "acl", "policy", "delete", "-http-addr="+stub.Address(), "-id="+id).Check(t, clitest.Want{Err: "500 (Delete operation not permitted)", Code: 1})
 }
 
 // Agents take rules of other products, so a typing error is only noticed here.
 func TestRulesWithoutEffect(t *testing.T) {
-	stub := newStubAgent(t, map[string]answer{"PUT /v1/acl/policy": {body: `{"ID": "x", "Name": "x", "Rules": "key \"a\" { policy = \"read\" }\r\nkye \"a\" { policy = \"read\" }"}`}})
-	got := runLine("", "acl", "policy", "create", "-http-addr="+stub.address(), "-name=x", "-rules=x")
-	if got.code != 0 || !strings.Contains(got.err, `there is no rule of the kind "kye" (line 2:1)`) || !strings.Contains(got.out, "\nkye") || strings.ContainsRune(got.out, '\uFFFD') {
-		t.Errorf("exit code %d, %s%s", got.code, got.out, got.err)
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/acl/policy": {Body: `{"ID": "x", "Name": "x", "Rules": "key \"a\" { policy = \"read\" }\r\nkye \"a\" { policy = \"read\" }"}`}})
+	got := runLine("", "acl", "policy", "create", "-http-addr="+stub.Address(), "-name=x", "-rules=x")
+	if got.Code != 0 || !strings.Contains(got.Err, `there is no rule of the kind "kye" (line 2:1)`) || !strings.Contains(got.Out, "\nkye") || strings.ContainsRune(got.Out, '\uFFFD') {
+		t.Errorf("exit code %d, %s%s", got.Code, got.Out, got.Err)
 	}
 }
 
 // A file with a secret may come from Windows or an editor, but must not be the output of a command.
 func TestTokenFiles(t *testing.T) {
-	stub := newStubAgent(t, map[string]answer{"GET /v1/acl/tokens": {body: "[]"}})
-	list := func(flag string) outcome {
-		return runLine("", "acl", "token", "list", "-http-addr="+stub.address(), flag)
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/acl/tokens": {Body: "[]"}})
+	list := func(flag string) clitest.Result {
+		return runLine("", "acl", "token", "list", "-http-addr="+stub.Address(), flag)
 	}
 	for _, flag := range []string{
-		"-token-file=" + writeFile(t, "windows", "\xef\xbb\xbfs5\r\n"), "-token-file=" + writeFile(t, "plain", "s5"), "-token= s5\n",
+		"-token-file=" + clitest.WriteFile(t, "windows", "\xef\xbb\xbfs5\r\n"), "-token-file=" + clitest.WriteFile(t, "plain", "s5"), "-token= s5\n",
 	} {
-		list(flag).check(t, expectation{})
-		if sent := stub.last(t).header.Get("X-Consul-Token"); sent != "s5" {
+		list(flag).Check(t, clitest.Want{})
+		if sent := stub.Last(t).Header.Get("X-Consul-Token"); sent != "s5" {
 			t.Errorf("%q sends %q", flag, sent)
 		}
 	}
-	whole := writeFile(t, "whole", "AccessorID:  a\nSecretID:  s5\n")
-	list("-token-file="+whole).check(t, expectation{err: "the token file " + whole + " must be a secret and nothing else, but has 2 lines", code: 1})
-	list("-token=a\nb").check(t, expectation{err: "the value of -token must be a secret", code: 1})
+	whole := clitest.WriteFile(t, "whole", "AccessorID:  a\nSecretID:  s5\n")
+	list("-token-file="+whole).Check(t, clitest.Want{Err: "the token file " + whole + " must be a secret and nothing else, but has 2 lines", Code: 1})
+	list("-token=a\nb").Check(t, clitest.Want{Err: "the value of -token must be a secret", Code: 1})
 }

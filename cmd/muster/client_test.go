@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 func TestEnvironment(t *testing.T) {
@@ -54,25 +56,25 @@ func TestEnvironment(t *testing.T) {
 			set: map[string]string{"MUSTER_HTTP_ADDR": "AGENT", "CONSUL_NAMESPACE": "n", "CONSUL_PARTITION": "p"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, map[string]answer{"GET /v1/catalog/datacenters": {body: "[]"}})
+			stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/catalog/datacenters": {Body: "[]"}})
 			for name, value := range test.set {
-				t.Setenv(name, strings.ReplaceAll(value, "AGENT", stub.address()))
+				t.Setenv(name, strings.ReplaceAll(value, "AGENT", stub.Address()))
 			}
 			args := []string{"catalog", "datacenters"}
 			for _, flag := range test.flags {
-				args = append(args, strings.ReplaceAll(flag, "AGENT", stub.address()))
+				args = append(args, strings.ReplaceAll(flag, "AGENT", stub.Address()))
 			}
-			runLine("", args...).check(t, expectation{})
-			got := stub.last(t)
-			if token := got.header.Get("X-Consul-Token"); token != test.token {
+			runLine("", args...).Check(t, clitest.Want{})
+			got := stub.Last(t)
+			if token := got.Header.Get("X-Consul-Token"); token != test.token {
 				t.Errorf("the agent saw the token %q, want %q", token, test.token)
 			}
-			user, password, _ := (&http.Request{Header: got.header}).BasicAuth()
+			user, password, _ := (&http.Request{Header: got.Header}).BasicAuth()
 			if auth := strings.Trim(user+":"+password, ":"); auth != test.auth {
 				t.Errorf("the agent saw the user %q, want %q", auth, test.auth)
 			}
-			if got.line != "GET /v1/catalog/datacenters" {
-				t.Errorf("the agent was asked %q", got.line)
+			if got.Line != "GET /v1/catalog/datacenters" {
+				t.Errorf("the agent was asked %q", got.Line)
 			}
 		})
 	}
@@ -109,8 +111,8 @@ func TestTLS(t *testing.T) {
 				t.Setenv(name, value)
 			}
 			got := runLine("", append([]string{"catalog", "datacenters"}, test.flags...)...)
-			if got.code != test.code {
-				t.Errorf("exit code = %d, want %d; standard error: %s", got.code, test.code, got.err)
+			if got.Code != test.code {
+				t.Errorf("exit code = %d, want %d; standard error: %s", got.Code, test.code, got.Err)
 			}
 		})
 	}
@@ -128,17 +130,17 @@ func TestUnixSocket(t *testing.T) {
 	server.Listener = listener
 	server.Start()
 	defer server.Close()
-	runLine("", "catalog", "datacenters", "-http-addr=unix://"+path).check(t, expectation{out: "dc1\n"})
+	runLine("", "catalog", "datacenters", "-http-addr=unix://"+path).Check(t, clitest.Want{Out: "dc1\n"})
 }
 
 func TestPathPrefix(t *testing.T) {
-	stub := newStubAgent(t, map[string]answer{"GET /proxy/consul/v1/catalog/datacenters": {body: `["dc1"]`}})
-	runLine("", "catalog", "datacenters", "-http-addr=http://"+stub.address()+"/proxy/consul").check(t, expectation{out: "dc1\n"})
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /proxy/consul/v1/catalog/datacenters": {Body: `["dc1"]`}})
+	runLine("", "catalog", "datacenters", "-http-addr=http://"+stub.Address()+"/proxy/consul").Check(t, clitest.Want{Out: "dc1\n"})
 }
 
 func TestAddressOfUnknownKind(t *testing.T) {
 	got := runLine("", "catalog", "datacenters", "-http-addr=gopher://127.0.0.1:70")
-	got.check(t, expectation{err: `cannot use the address "gopher://127.0.0.1:70"`, code: 1})
+	got.Check(t, clitest.Want{Err: `cannot use the address "gopher://127.0.0.1:70"`, Code: 1})
 }
 
 // Errors name the variable that is set, by either of its names.
@@ -153,28 +155,28 @@ func TestErrorsNameTheVariable(t *testing.T) {
 	} {
 		t.Run(c.name+"="+c.value, func(t *testing.T) {
 			t.Setenv(c.name, c.value)
-			runLine("", "catalog", "datacenters").check(t, expectation{err: c.want, code: 1})
+			runLine("", "catalog", "datacenters").Check(t, clitest.Want{Err: c.want, Code: 1})
 		})
 	}
 }
 
 // An empty file is no token: a pipe into it has failed, or the token that it is for is yet to be made.
 func TestEmptyTokenFile(t *testing.T) {
-	empty := writeFile(t, "empty", "\n")
-	stub := newStubAgent(t, map[string]answer{"PUT /v1/acl/bootstrap": {body: `{"SecretID": "s5"}`}})
-	t.Setenv("MUSTER_HTTP_ADDR", stub.address())
-	runLine("", "kv", "get", "-token-file="+empty, "a").check(t, expectation{err: "Error: the file " + empty + " is empty\n", code: 1})
-	runLine("", "acl", "set-agent-token", "agent", "@"+empty).check(t, expectation{err: "Error: the file " + empty + " is empty\n", code: 1})
+	empty := clitest.WriteFile(t, "empty", "\n")
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/acl/bootstrap": {Body: `{"SecretID": "s5"}`}})
+	t.Setenv("MUSTER_HTTP_ADDR", stub.Address())
+	runLine("", "kv", "get", "-token-file="+empty, "a").Check(t, clitest.Want{Err: "Error: the file " + empty + " is empty\n", Code: 1})
+	runLine("", "acl", "set-agent-token", "agent", "@"+empty).Check(t, clitest.Want{Err: "Error: the file " + empty + " is empty\n", Code: 1})
 	t.Setenv("CONSUL_HTTP_TOKEN_FILE", empty)
-	runLine("", "kv", "get", "a").check(t, expectation{err: "CONSUL_HTTP_TOKEN_FILE: the file " + empty + " is empty\n", code: 1})
-	if len(stub.asks) > 0 {
-		t.Errorf("the agent was asked %v", stub.asks)
+	runLine("", "kv", "get", "a").Check(t, clitest.Want{Err: "CONSUL_HTTP_TOKEN_FILE: the file " + empty + " is empty\n", Code: 1})
+	if len(stub.Requests) > 0 {
+		t.Errorf("the agent was asked %v", stub.Requests)
 	}
-	if got := runLine("", "acl", "bootstrap"); got.code != 0 || !strings.Contains(got.out, "s5") {
-		t.Errorf("exit code %d, %s%s", got.code, got.out, got.err)
+	if got := runLine("", "acl", "bootstrap"); got.Code != 0 || !strings.Contains(got.Out, "s5") {
+		t.Errorf("exit code %d, %s%s", got.Code, got.Out, got.Err)
 	}
-	if got := runLine("", "kv", "get", "-token-file="+os.DevNull, "a"); strings.Contains(got.err, "is empty") {
-		t.Errorf("no token can be asked for: %s", got.err)
+	if got := runLine("", "kv", "get", "-token-file="+os.DevNull, "a"); strings.Contains(got.Err, "is empty") {
+		t.Errorf("no token can be asked for: %s", got.Err)
 	}
 }
 
@@ -184,42 +186,42 @@ func TestCertificateForAnotherName(t *testing.T) {
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
 	server.StartTLS()
 	defer server.Close()
-	ca := writeFile(t, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
+	ca := clitest.WriteFile(t, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	got := runLine("", "kv", "get", "-http-addr="+server.URL, "-ca-file="+ca, "-tls-server-name=other", "a")
-	if got.code != 1 || !strings.Contains(got.err, "not other") || !strings.Contains(got.err, "MUSTER_TLS_SERVER_NAME") {
-		t.Errorf("exit code %d, %s", got.code, got.err)
+	if got.Code != 1 || !strings.Contains(got.Err, "not other") || !strings.Contains(got.Err, "MUSTER_TLS_SERVER_NAME") {
+		t.Errorf("exit code %d, %s", got.Code, got.Err)
 	}
 }
 
 // An agent that tidies up paths would let a command write to another key.
 func TestRedirects(t *testing.T) {
-	other := newStubAgent(t, map[string]answer{"PUT /v1/kv/a//b": {body: "true"}, "GET /v1/kv/a//b": {body: "[" + entryA + "]"}})
-	to := func(status int, location string) answer {
-		return answer{status: status, header: http.Header{"Location": {location}}}
+	other := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/kv/a//b": {Body: "true"}, "GET /v1/kv/a//b": {Body: "[" + entryA + "]"}})
+	to := func(status int, location string) clitest.Response {
+		return clitest.Response{Status: status, Header: http.Header{"Location": {location}}}
 	}
 	for _, test := range []struct {
 		name  string
-		agent answer
+		agent clitest.Response
 		args  []string
 		line  string
-		want  expectation
+		want  clitest.Want
 	}{
 		{"to another key", to(307, "/v1/kv/a/b"), []string{"kv", "put", "a//b", "v"}, "PUT /v1/kv/a//b",
-			expectation{err: `the answer to /v1/kv/a//b sends on to /v1/kv/a/b, which is something else`, code: 1}},
+			clitest.Want{Err: `the answer to /v1/kv/a//b sends on to /v1/kv/a/b, which is something else`, Code: 1}},
 		{"to another tree", to(301, "/v1/kv/a/?recurse="), []string{"kv", "delete", "-recurse", "a//"}, "DELETE /v1/kv/a//?recurse=",
-			expectation{err: "which is something else", code: 1}},
+			clitest.Want{Err: "which is something else", Code: 1}},
 		{"to another service", to(307, "/v1/agent/service/deregister/a"), []string{"services", "deregister", "-id=/a"}, "PUT /v1/agent/service/deregister//a",
-			expectation{err: "which is something else", code: 1}},
-		{"to another agent", to(307, other.server.URL+"/v1/kv/a//b"), []string{"kv", "put", "a//b", "v"}, "PUT /v1/kv/a//b",
-			expectation{out: "Success! Data written to: a//b\n"}},
-		{"to another agent, as a question", to(301, other.server.URL+"/v1/kv/a//b"), []string{"kv", "put", "a//b", "v"}, "PUT /v1/kv/a//b",
-			expectation{err: "which would do no more than read", code: 1}},
-		{"in a circle", to(307, "/v1/kv/a"), []string{"kv", "get", "a"}, "GET /v1/kv/a", expectation{err: "without an end, 10 times so far", code: 1}},
+			clitest.Want{Err: "which is something else", Code: 1}},
+		{"to another agent", to(307, other.Server.URL+"/v1/kv/a//b"), []string{"kv", "put", "a//b", "v"}, "PUT /v1/kv/a//b",
+			clitest.Want{Out: "Success! Data written to: a//b\n"}},
+		{"to another agent, as a question", to(301, other.Server.URL+"/v1/kv/a//b"), []string{"kv", "put", "a//b", "v"}, "PUT /v1/kv/a//b",
+			clitest.Want{Err: "which would do no more than read", Code: 1}},
+		{"in a circle", to(307, "/v1/kv/a"), []string{"kv", "get", "a"}, "GET /v1/kv/a", clitest.Want{Err: "without an end, 10 times so far", Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, map[string]answer{test.line: test.agent})
-			runLine("", connectTo(stub, 2, test.args)...).check(t, test.want)
-			for _, line := range stub.lines() {
+			stub := clitest.NewAgent(t, map[string]clitest.Response{test.line: test.agent})
+			runLine("", clitest.ConnectTo(stub, 2, test.args)...).Check(t, test.want)
+			for _, line := range stub.Lines() {
 				if line != test.line {
 					t.Errorf("the agent was asked %q, too", line)
 				}

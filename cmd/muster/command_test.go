@@ -49,11 +49,11 @@ func TestCommandLine(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			got := runLine("", strings.Fields(test.line)...)
-			if got.code != test.code {
-				t.Errorf("exit code = %d, want %d", got.code, test.code)
+			if got.Code != test.code {
+				t.Errorf("exit code = %d, want %d", got.Code, test.code)
 			}
 			for _, stream := range []struct{ name, got, want string }{
-				{"output", got.out, test.out}, {"error", got.err, test.err},
+				{"output", got.Out, test.out}, {"error", got.Err, test.err},
 			} {
 				if stream.want == "" && stream.got != "" {
 					t.Errorf("standard %s = %q, want nothing", stream.name, stream.got)
@@ -92,8 +92,8 @@ func TestEveryCommandHasHelp(t *testing.T) {
 		}
 		line := append(strings.Fields(c.path)[1:], "-h")
 		got := runLine("", line...)
-		if got.code != 0 || got.err != "" || !strings.Contains(got.out, c.summary) {
-			t.Errorf("%s -h: exit code %d, error %q, output %q", c.path, got.code, got.err, got.out)
+		if got.Code != 0 || got.Err != "" || !strings.Contains(got.Out, c.summary) {
+			t.Errorf("%s -h: exit code %d, error %q, output %q", c.path, got.Code, got.Err, got.Out)
 		}
 	}
 	walk(t, commands())

@@ -6,23 +6,25 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // What may come next, as zsh and fish ask for it.
 func TestComplete(t *testing.T) {
-	stub := newStubAgent(t, map[string]answer{
-		"GET /v1/kv/app?keys=&separator=%2F":         {body: `["app/","application"]`},
-		"GET /v1/kv/?keys=&separator=%2F":            {body: `["a\u0007b","plain"]`},
-		"GET /v1/catalog/services":                   {body: `{"web":[],"db":[]}`},
-		"GET /v1/catalog/services?dc=east":           {body: `{"far":[]}`},
-		"GET /v1/agent/services":                     {body: `{"web-1":{},"web-2":{}}`},
-		"GET /v1/agent/members?segment=_all":         {body: `[{"Name":"n1"}]`},
-		"GET /v1/agent/members":                      {body: `[{"Name":"n1"}]`},
-		"GET /v1/catalog/datacenters":                {body: `["dc1"]`},
-		"GET /v1/kv/locked?keys=&separator=%2F":      {status: 403, body: "Permission denied"},
-		"GET /v1/kv/app/?keys=&separator=%2F&dc=dc1": {body: `[]`},
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
+		"GET /v1/kv/app?keys=&separator=%2F":         {Body: `["app/","application"]`},
+		"GET /v1/kv/?keys=&separator=%2F":            {Body: `["a\u0007b","plain"]`},
+		"GET /v1/catalog/services":                   {Body: `{"web":[],"db":[]}`},
+		"GET /v1/catalog/services?dc=east":           {Body: `{"far":[]}`},
+		"GET /v1/agent/services":                     {Body: `{"web-1":{},"web-2":{}}`},
+		"GET /v1/agent/members?segment=_all":         {Body: `[{"Name":"n1"}]`},
+		"GET /v1/agent/members":                      {Body: `[{"Name":"n1"}]`},
+		"GET /v1/catalog/datacenters":                {Body: `["dc1"]`},
+		"GET /v1/kv/locked?keys=&separator=%2F":      {Status: 403, Body: "Permission denied"},
+		"GET /v1/kv/app/?keys=&separator=%2F&dc=dc1": {Body: `[]`},
 	})
-	t.Setenv("MUSTER_HTTP_ADDR", stub.address())
+	t.Setenv("MUSTER_HTTP_ADDR", stub.Address())
 	for _, test := range []struct{ line, want string }{
 		{"vers", "version"},
 		{"kv ", "delete diff export get history import put"},
@@ -59,12 +61,12 @@ func TestComplete(t *testing.T) {
 	} {
 		got := runLine("", append([]string{completionQuestion, "zsh"}, strings.Split(test.line, " ")...)...)
 		var words []string
-		for line := range strings.Lines(got.out) {
+		for line := range strings.Lines(got.Out) {
 			word, _, _ := strings.Cut(strings.TrimSpace(line), "\t")
 			words = append(words, word)
 		}
-		if strings.Join(words, " ") != test.want || got.code != 0 || got.err != "" {
-			t.Errorf("after %q: %q, exit code %d, error %q; want %q", test.line, words, got.code, got.err, test.want)
+		if strings.Join(words, " ") != test.want || got.Code != 0 || got.Err != "" {
+			t.Errorf("after %q: %q, exit code %d, error %q; want %q", test.line, words, got.Code, got.Err, test.want)
 		}
 	}
 }
@@ -105,7 +107,7 @@ func TestCompletionAsConsulAsks(t *testing.T) {
 			t.Errorf("asked with %q: exit code %d, %q", args, code, &out)
 		}
 	}
-	if got := runLine("", "keygen"); got.code != 0 || len(got.out) < 40 {
+	if got := runLine("", "keygen"); got.Code != 0 || len(got.Out) < 40 {
 		t.Errorf("a command that a completion runs: %+v", got)
 	}
 }
@@ -117,7 +119,7 @@ func TestCompletionInstall(t *testing.T) {
 		t.Setenv(name, "")
 	}
 	t.Setenv("HOME", home)
-	if got := runLine("", "-autocomplete-install"); got.code != 1 || !strings.Contains(got.err, ".bashrc") {
+	if got := runLine("", "-autocomplete-install"); got.Code != 1 || !strings.Contains(got.Err, ".bashrc") {
 		t.Errorf("without any shell: %+v", got)
 	}
 	const own = "alias m=muster"
@@ -133,7 +135,7 @@ func TestCompletionInstall(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if got := runLine("", "-autocomplete-install"); got.code != 0 || !strings.Contains(got.out, bashrc) {
+		if got := runLine("", "-autocomplete-install"); got.Code != 0 || !strings.Contains(got.Out, bashrc) {
 			t.Errorf("install: %+v", got)
 		}
 		text, err := os.ReadFile(shared)
@@ -144,7 +146,7 @@ func TestCompletionInstall(t *testing.T) {
 	if found, _ := filepath.Glob(filepath.Join(home, ".config/fish/completions/*")); len(found) != 1 {
 		t.Errorf("files for fish: %q", found)
 	}
-	if got := runLine("", "-autocomplete-uninstall"); got.code != 0 {
+	if got := runLine("", "-autocomplete-uninstall"); got.Code != 0 {
 		t.Errorf("uninstall: %+v", got)
 	}
 	text, err := os.ReadFile(bashrc)

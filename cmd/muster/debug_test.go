@@ -1,21 +1,14 @@
 package main
 
 import (
-	"archive/tar"
-	"compress/gzip"
-	"context"
-	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -75,65 +68,4 @@ func TestDebugCapture(t *testing.T) {
 			}
 		})
 	}
-}
-
-// interruptedDebug has the command watch an agent, interrupts it once something was saved, and
-// returns the files of the archive, which is whole all the same.
-func interruptedDebug(t *testing.T, p *agentProcess, flags ...string) map[string]string {
-	t.Helper()
-	folder := t.TempDir()
-	line := append([]string{"debug", "-http-addr=" + p.settings.address(), "-duration=10m", "-interval=10m", "-output=" + folder + "/found"}, flags...)
-	c := exec.Command(binary(t), line...)
-	var out lockedBuffer
-	c.Stdout, c.Stderr = &out, &out
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = c.Process.Kill() }()
-	eventually(t, tourLimit, "the agent was looked at", func(context.Context) error {
-		for _, name := range []string{"consul.log", "*/goroutine.prof"} {
-			if found, err := filepath.Glob(filepath.Join(folder, ".*.unfinished", "content", "found", name)); len(found) == 0 {
-				return fmt.Errorf("there is no %s: %v\n%s", name, err, &out)
-			}
-		}
-		return nil
-	})
-	if err := errors.Join(c.Process.Signal(syscall.SIGINT), c.Wait()); err != nil {
-		t.Fatalf("%v\n%s", err, &out)
-	}
-	if left, err := os.ReadDir(folder); err != nil || len(left) != 1 {
-		t.Errorf("beside the archive there is %v, %v", left, err)
-	}
-	file, err := os.Open(filepath.Join(folder, "found.tar.gz"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-	unpacked, err := gzip.NewReader(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := map[string]string{}
-	for archive := tar.NewReader(unpacked); ; {
-		entry, err := archive.Next()
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, err := io.ReadAll(archive)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if entry.Typeflag == tar.TypeReg {
-			files[strings.TrimPrefix(entry.Name, "found/")] = string(text)
-		}
-	}
-	for _, name := range []string{"agent.json", "consul.log", "host.json", "index.json", "listpeers.json", "members.json", "metrics.json"} {
-		if files[name] == "" {
-			t.Errorf("%s is not in the archive", name)
-		}
-	}
-	return files
 }

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // usable are the arguments with which each command does its work, if somebody answers. FOLDER is an
@@ -166,10 +168,10 @@ func everyCommand(t *testing.T) []tried {
 }
 
 // run runs the command with more flags, and fails the test if it does not end.
-func (c tried) run(t *testing.T, out io.Writer, flags ...string) outcome {
+func (c tried) run(t *testing.T, out io.Writer, flags ...string) clitest.Result {
 	t.Helper()
 	line := append(append(strings.Fields(c.name), flags...), c.args...)
-	var text, errs lockedBuffer
+	var text, errs clitest.Buffer
 	if out == nil {
 		out = &text
 	}
@@ -177,22 +179,22 @@ func (c tried) run(t *testing.T, out io.Writer, flags ...string) outcome {
 	go func() { ended <- run("muster", line, strings.NewReader(""), out, &errs) }()
 	select {
 	case code := <-ended:
-		return outcome{out: text.String(), err: errs.String(), code: code}
+		return clitest.Result{Out: text.String(), Err: errs.String(), Code: code}
 	case <-time.After(tourLimit):
 		t.Errorf("muster %s does not end", strings.Join(line, " "))
-		return outcome{}
+		return clitest.Result{}
 	}
 }
 
 // expectFailure looks for one clear message, the right exit code, and nothing left behind.
-func (c tried) expectFailure(t *testing.T, got outcome, want string) {
+func (c tried) expectFailure(t *testing.T, got clitest.Result, want string) {
 	t.Helper()
 	code := exitFailed
 	if c.failed != 0 {
 		code = c.failed
 	}
-	if got.code != code || got.out != "" || !strings.Contains(got.err, want) || !strings.HasPrefix(got.err, "Error: ") {
-		t.Errorf("muster %s: exit code %d, want %d; output %q; error %q, want %q in it", c.name, got.code, code, got.out, got.err, want)
+	if got.Code != code || got.Out != "" || !strings.Contains(got.Err, want) || !strings.HasPrefix(got.Err, "Error: ") {
+		t.Errorf("muster %s: exit code %d, want %d; output %q; error %q, want %q in it", c.name, got.Code, code, got.Out, got.Err, want)
 	}
 	if left, err := os.ReadDir(c.folder); err != nil || len(left) > 0 {
 		t.Errorf("muster %s leaves %v behind, %v", c.name, left, err)
@@ -372,11 +374,11 @@ func TestE2EEveryCommandAnswered(t *testing.T) {
 			return
 		}
 		plain := c.run(t, nil, flags...)
-		if plain.code != 0 {
+		if plain.Code != 0 {
 			t.Errorf("muster %s: %+v", c.name, plain)
 		}
-		if plain.out != "" {
-			if got := c.run(t, &fullDisk{}, flags...); got.code == 0 || !strings.Contains(got.err, "no space left") {
+		if plain.Out != "" {
+			if got := c.run(t, &clitest.FullDisk{}, flags...); got.Code == 0 || !strings.Contains(got.Err, "no space left") {
 				t.Errorf("muster %s on a full disk: %+v", c.name, got)
 			}
 			state, errs := c.start(t, closed, flags, func(*os.Process) {})
@@ -388,7 +390,7 @@ func TestE2EEveryCommandAnswered(t *testing.T) {
 			return
 		}
 		got := c.run(t, nil, append(flags, "-format=json")...)
-		if got.code != 0 || !json.Valid([]byte(got.out)) {
+		if got.Code != 0 || !json.Valid([]byte(got.Out)) {
 			t.Errorf("muster %s -format=json: %+v", c.name, got)
 		}
 	})

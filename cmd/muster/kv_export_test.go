@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 const exported = `[
@@ -36,15 +38,15 @@ func TestKVExportOfNamesThatJSONCannotHold(t *testing.T) {
 	const odd = `{"Key":"a\ufffd","Value":"b25l"}`
 	for _, c := range []struct {
 		name string
-		key  answer // what the agent says of the key by its name in JSON
-		want expectation
+		key  clitest.Response // what the agent says of the key by its name in JSON
+		want clitest.Want
 	}{
-		{"bytes that are not UTF-8", answer{status: 404}, expectation{err: "has bytes that are not UTF-8", code: 1}},
-		{"the character itself", answer{body: "[" + odd + "]"}, expectation{out: "[\n\t{\n\t\t\"key\": \"a\ufffd\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"b25l\"\n\t}\n]\n"}},
+		{"bytes that are not UTF-8", clitest.Response{Status: 404}, clitest.Want{Err: "has bytes that are not UTF-8", Code: 1}},
+		{"the character itself", clitest.Response{Body: "[" + odd + "]"}, clitest.Want{Out: "[\n\t{\n\t\t\"key\": \"a\ufffd\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"b25l\"\n\t}\n]\n"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			stub := newStubAgent(t, map[string]answer{"GET /v1/kv/?recurse=": {body: "[" + odd + "]"}, "GET /v1/kv/a%EF%BF%BD": c.key})
-			runLine("", "kv", "export", "-http-addr="+stub.address()).check(t, c.want)
+			stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/?recurse=": {Body: "[" + odd + "]"}, "GET /v1/kv/a%EF%BF%BD": c.key})
+			runLine("", "kv", "export", "-http-addr="+stub.Address()).Check(t, c.want)
 		})
 	}
 }
@@ -54,26 +56,26 @@ func TestKVExport(t *testing.T) {
 		name   string
 		prefix []string
 		asked  string
-		answer answer
-		want   expectation
+		answer clitest.Response
+		want   clitest.Want
 	}{
-		{"tree", []string{"app/"}, "GET /v1/kv/app/?recurse=", answer{body: "[" + entryA + "," + entryB + "," + none + "]\n"}, expectation{out: exported}},
-		{"everything", nil, "GET /v1/kv/?recurse=", answer{body: "[" + entryA + "," + entryB + "," + none + "]"}, expectation{out: exported}},
-		{"key with blanks and signs", []string{"a b?c%d//../e"}, "GET /v1/kv/a%20b%3Fc%25d//../e?recurse=", answer{body: "[]"}, expectation{out: "[]\n"}},
-		{"no key", []string{"x"}, "GET /v1/kv/x?recurse=", answer{status: 404}, expectation{out: "[]\n"}},
-		{"no key that begins with a slash", []string{"/x"}, "GET /v1/kv//x?recurse=", answer{status: 404}, expectation{out: "[]\n", err: "No key begins with /x: the slash"}},
-		{"no such path", []string{"x"}, "GET /v1/kv/x?recurse=", answer{status: 404, body: "not here"}, expectation{err: "404 (not here)", code: 1}},
-		{"no right", nil, "GET /v1/kv/?recurse=", answer{status: 403, body: "Permission denied"},
-			expectation{err: `cannot export the keys under "": Unexpected response code: 403 (Permission denied)`, code: 1}},
-		{"answer that is cut short", nil, "GET /v1/kv/?recurse=", answer{body: "[" + entryA + ","},
-			expectation{out: exported[:strings.Index(exported, ",\n\t{")], err: "unexpected EOF", code: 1}},
-		{"answer that is no list", nil, "GET /v1/kv/?recurse=", answer{body: "{}"}, expectation{err: `expected [, got {`, code: 1}},
+		{"tree", []string{"app/"}, "GET /v1/kv/app/?recurse=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]\n"}, clitest.Want{Out: exported}},
+		{"everything", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]"}, clitest.Want{Out: exported}},
+		{"key with blanks and signs", []string{"a b?c%d//../e"}, "GET /v1/kv/a%20b%3Fc%25d//../e?recurse=", clitest.Response{Body: "[]"}, clitest.Want{Out: "[]\n"}},
+		{"no key", []string{"x"}, "GET /v1/kv/x?recurse=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n"}},
+		{"no key that begins with a slash", []string{"/x"}, "GET /v1/kv//x?recurse=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n", Err: "No key begins with /x: the slash"}},
+		{"no such path", []string{"x"}, "GET /v1/kv/x?recurse=", clitest.Response{Status: 404, Body: "not here"}, clitest.Want{Err: "404 (not here)", Code: 1}},
+		{"no right", nil, "GET /v1/kv/?recurse=", clitest.Response{Status: 403, Body: "Permission denied"},
+			clitest.Want{Err: `cannot export the keys under "": Unexpected response code: 403 (Permission denied)`, Code: 1}},
+		{"answer that is cut short", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "[" + entryA + ","},
+			clitest.Want{Out: exported[:strings.Index(exported, ",\n\t{")], Err: "unexpected EOF", Code: 1}},
+		{"answer that is no list", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "{}"}, clitest.Want{Err: `expected [, got {`, Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, map[string]answer{test.asked: test.answer})
-			got := runLine("", connectTo(stub, 2, append([]string{"kv", "export"}, test.prefix...))...)
-			got.check(t, test.want)
-			if asked := stub.last(t).line; asked != test.asked {
+			stub := clitest.NewAgent(t, map[string]clitest.Response{test.asked: test.answer})
+			got := runLine("", clitest.ConnectTo(stub, 2, append([]string{"kv", "export"}, test.prefix...))...)
+			got.Check(t, test.want)
+			if asked := stub.Last(t).Line; asked != test.asked {
 				t.Errorf("the agent was asked %q, want %q", asked, test.asked)
 			}
 		})
@@ -85,61 +87,61 @@ func TestKVImport(t *testing.T) {
 	if err := os.WriteFile(file, []byte(exported), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	written := answer{body: "true"}
-	whole := map[string]answer{"PUT /v1/kv/app/a?flags=3": written, "PUT /v1/kv/app/b": written, "PUT /v1/kv/app/c": written}
+	written := clitest.Response{Body: "true"}
+	whole := map[string]clitest.Response{"PUT /v1/kv/app/a?flags=3": written, "PUT /v1/kv/app/b": written, "PUT /v1/kv/app/c": written}
 	wholeAsked := []string{"PUT /v1/kv/app/a?flags=3 one", "PUT /v1/kv/app/b two", "PUT /v1/kv/app/c "}
-	wholeOut := lines("Imported: app/a", "Imported: app/b", "Imported: app/c")
-	one := map[string]answer{"PUT /v1/kv/a": written}
+	wholeOut := clitest.Lines("Imported: app/a", "Imported: app/b", "Imported: app/c")
+	one := map[string]clitest.Response{"PUT /v1/kv/a": written}
 	for _, test := range []struct {
 		name    string
 		args    []string
 		stdin   string
-		answers map[string]answer
+		answers map[string]clitest.Response
 		asked   []string // with bodies
-		want    expectation
+		want    clitest.Want
 	}{
-		{name: "file", args: []string{"@" + file}, answers: whole, asked: wholeAsked, want: expectation{out: wholeOut}},
-		{name: "standard input", args: []string{"-"}, stdin: exported, answers: whole, asked: wholeAsked, want: expectation{out: wholeOut}},
-		{name: "argument", args: []string{exported}, answers: whole, asked: wholeAsked, want: expectation{out: wholeOut}},
+		{name: "file", args: []string{"@" + file}, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "standard input", args: []string{"-"}, stdin: exported, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "argument", args: []string{exported}, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
 		{name: "below a prefix", args: []string{"-prefix=copy", `[{"key":"a/","flags":0,"value":"b25l"}]`},
-			answers: map[string]answer{"PUT /v1/kv/copy/a/": written}, asked: []string{"PUT /v1/kv/copy/a/ one"},
-			want: expectation{out: "Imported: copy/a/\n"}},
+			answers: map[string]clitest.Response{"PUT /v1/kv/copy/a/": written}, asked: []string{"PUT /v1/kv/copy/a/ one"},
+			want: clitest.Want{Out: "Imported: copy/a/\n"}},
 		{name: "below a prefix with a slash", args: []string{"-prefix=copy/", `[{"key":"a","value":"b25l"}]`},
-			answers: map[string]answer{"PUT /v1/kv/copy/a": written}, asked: []string{"PUT /v1/kv/copy/a one"},
-			want: expectation{out: "Imported: copy/a\n"}},
+			answers: map[string]clitest.Response{"PUT /v1/kv/copy/a": written}, asked: []string{"PUT /v1/kv/copy/a one"},
+			want: clitest.Want{Out: "Imported: copy/a\n"}},
 		{name: "members of others", args: []string{`[{"key":"a","flags":0,"value":"b25l","namespace":"default"}]`},
-			answers: one, asked: []string{"PUT /v1/kv/a one"}, want: expectation{out: "Imported: a\n"}},
-		{name: "file with a byte-order mark", args: []string{"-"}, stdin: "\ufeff" + exported, answers: whole, asked: wholeAsked, want: expectation{out: wholeOut}},
-		{name: "file in UTF-16", args: []string{"-"}, stdin: "\xff\xfe" + strings.Join(strings.Split(exported, ""), "\x00") + "\x00", answers: whole, asked: wholeAsked, want: expectation{out: wholeOut}},
+			answers: one, asked: []string{"PUT /v1/kv/a one"}, want: clitest.Want{Out: "Imported: a\n"}},
+		{name: "file with a byte-order mark", args: []string{"-"}, stdin: "\ufeff" + exported, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "file in UTF-16", args: []string{"-"}, stdin: "\xff\xfe" + strings.Join(strings.Split(exported, ""), "\x00") + "\x00", answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
 		{name: "file in a code page", args: []string{"-"}, stdin: "[{\"key\":\"a\"},\r\n{\"key\":\"Z\xfcrich\"}]", answers: one, asked: []string{"PUT /v1/kv/a "},
-			want: expectation{out: "Imported: a\n", err: "cannot import entry 2 of standard input: line 2, column 10: the text is not UTF-8", code: 1}},
+			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: line 2, column 10: the text is not UTF-8", Code: 1}},
 		{name: "nothing", args: []string{"[]"}},
-		{name: "missing file", args: []string{"@" + file + "2"}, want: expectation{err: "cannot read the data", code: 1}},
-		{name: "no JSON", args: []string{"x"}, want: expectation{err: "cannot import entry 1 of the argument: the data is not a JSON array", code: 1}},
-		{name: "no array", args: []string{"{}"}, want: expectation{err: "the data is not a JSON array", code: 1}},
-		{name: "no data", args: []string{""}, want: expectation{err: "unexpected EOF", code: 1}},
-		{name: "no key", args: []string{`[{"value":"b25l"}]`}, want: expectation{err: "the key must not be empty", code: 1}},
-		{name: "key that begins with a slash", args: []string{`[{"key":"/a"}]`}, answers: map[string]answer{"PUT /v1/kv//a": written},
-			asked: []string{"PUT /v1/kv//a "}, want: expectation{out: "Imported: /a\n"}},
+		{name: "missing file", args: []string{"@" + file + "2"}, want: clitest.Want{Err: "cannot read the data", Code: 1}},
+		{name: "no JSON", args: []string{"x"}, want: clitest.Want{Err: "cannot import entry 1 of the argument: the data is not a JSON array", Code: 1}},
+		{name: "no array", args: []string{"{}"}, want: clitest.Want{Err: "the data is not a JSON array", Code: 1}},
+		{name: "no data", args: []string{""}, want: clitest.Want{Err: "unexpected EOF", Code: 1}},
+		{name: "no key", args: []string{`[{"value":"b25l"}]`}, want: clitest.Want{Err: "the key must not be empty", Code: 1}},
+		{name: "key that begins with a slash", args: []string{`[{"key":"/a"}]`}, answers: map[string]clitest.Response{"PUT /v1/kv//a": written},
+			asked: []string{"PUT /v1/kv//a "}, want: clitest.Want{Out: "Imported: /a\n"}},
 		{name: "value that is not base64", args: []string{`[{"key":"a","value":"?"}]`},
-			want: expectation{err: `the value of the key "a" is not base64`, code: 1}},
+			want: clitest.Want{Err: `the value of the key "a" is not base64`, Code: 1}},
 		{name: "entry of another kind", args: []string{"-"}, stdin: `[{"key":"a"},7]`,
 			answers: one, asked: []string{"PUT /v1/kv/a "},
-			want: expectation{out: "Imported: a\n", err: "cannot import entry 2 of standard input: it is not a key with flags and value", code: 1}},
+			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: it is not a key with flags and value", Code: 1}},
 		{name: "array that does not end", args: []string{`[{"key":"a"}`}, answers: one, asked: []string{"PUT /v1/kv/a "},
-			want: expectation{out: "Imported: a\n", err: "does not end: unexpected EOF", code: 1}},
+			want: clitest.Want{Out: "Imported: a\n", Err: "does not end: unexpected EOF", Code: 1}},
 		{name: "something behind it", args: []string{`[{"key":"a"}][]`}, answers: one, asked: []string{"PUT /v1/kv/a "},
-			want: expectation{out: "Imported: a\n", err: "something follows", code: 1}},
+			want: clitest.Want{Out: "Imported: a\n", Err: "something follows", Code: 1}},
 		{name: "what the agent refuses", args: []string{`[{"key":"a"},{"key":"b"}]`},
-			answers: map[string]answer{"PUT /v1/kv/a": {status: 413, body: "too large"}}, asked: []string{"PUT /v1/kv/a "},
-			want: expectation{err: `cannot write the key "a": Unexpected response code: 413 (too large)`, code: 1}},
+			answers: map[string]clitest.Response{"PUT /v1/kv/a": {Status: 413, Body: "too large"}}, asked: []string{"PUT /v1/kv/a "},
+			want: clitest.Want{Err: `cannot write the key "a": Unexpected response code: 413 (too large)`, Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, test.answers)
-			runLine(test.stdin, connectTo(stub, 2, append([]string{"kv", "import"}, test.args...))...).check(t, test.want)
+			stub := clitest.NewAgent(t, test.answers)
+			runLine(test.stdin, clitest.ConnectTo(stub, 2, append([]string{"kv", "import"}, test.args...))...).Check(t, test.want)
 			var asked []string
-			for _, ask := range stub.asks {
-				asked = append(asked, ask.line+" "+ask.body)
+			for _, ask := range stub.Requests {
+				asked = append(asked, ask.Line+" "+ask.Body)
 			}
 			if !slices.Equal(asked, test.asked) {
 				t.Errorf("the agent was asked %q, want %q", asked, test.asked)

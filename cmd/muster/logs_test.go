@@ -91,17 +91,3 @@ func TestSyslogMayComeLater(t *testing.T) {
 		})
 	}
 }
-
-// What an agent says is in the file as it is on standard output.
-func TestE2ELogFile(t *testing.T) {
-	t.Parallel()
-	folder := t.TempDir()
-	s := newSettings(t, `log_file = "`+folder+`/"`)
-	p := startServer(t, s)
-	p.signal(t, syscall.SIGTERM)
-	content, err := os.ReadFile(filepath.Join(folder, "consul.log"))
-	_, logged, found := strings.Cut(p.out.String(), "as it occurs:\n\n")
-	if err != nil || !found || string(content) != logged {
-		t.Errorf("%v; standard output has\n%s\nthe file has\n%s", err, logged, content)
-	}
-}

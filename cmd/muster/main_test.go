@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -9,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/parallel"
@@ -61,47 +61,16 @@ func binary(t testing.TB) string {
 	return path
 }
 
-// The binary answers to another name by a link, because tools look for it under
-// that one.
-func TestBinaryByAnotherName(t *testing.T) {
-	link := filepath.Join(t.TempDir(), "consul")
-	if err := os.Symlink(binary(t), link); err != nil {
-		t.Skipf("cannot make a link here: %v", err)
-	}
-	for _, name := range []string{binary(t), link} {
-		output, err := exec.Command(name, "version", "-format=json").Output()
-		if err != nil || !strings.Contains(string(output), `"Version"`) {
-			t.Errorf("%s version: %v, %s", filepath.Base(name), err, output)
-		}
-		err = exec.Command(name, "frobnicate").Run()
-		if exit, ok := err.(*exec.ExitError); !ok || exit.ExitCode() != exitUnknownCommand {
-			t.Errorf("%s frobnicate: %v, want exit status %d", filepath.Base(name), err, exitUnknownCommand)
-		}
-	}
-}
+const (
+	sourceTop = "../.."
+	tourLimit = 2 * time.Minute
+)
 
-// buildWith builds muster with some of its files replaced by other text.
-func buildWith(t testing.TB, replaced map[string]string) string {
+func readPage(t *testing.T, page string) string {
 	t.Helper()
-	folder := t.TempDir()
-	overlay := struct{ Replace map[string]string }{map[string]string{}}
-	for path, text := range replaced {
-		other := filepath.Join(folder, filepath.Base(path))
-		if err := os.WriteFile(other, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		overlay.Replace[path] = other
-	}
-	list, err := json.Marshal(overlay)
+	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
-	file, path := filepath.Join(folder, "overlay.json"), filepath.Join(folder, "muster")
-	if err := os.WriteFile(file, list, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if output, err := exec.Command("go", "build", "-overlay="+file, "-o", path, ".").CombinedOutput(); err != nil {
-		t.Fatalf("cannot build muster: %v\n%s", err, output)
-	}
-	return path
+	return string(text)
 }

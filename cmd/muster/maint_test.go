@@ -1,6 +1,10 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
 
 // Maintenance of a service that the agent does not have says who has it.
 func TestMaintenanceOfAServiceElsewhere(t *testing.T) {
@@ -10,12 +14,12 @@ func TestMaintenanceOfAServiceElsewhere(t *testing.T) {
 		"db-1":  `Unknown service ID "db-1"`,
 	} {
 		t.Run(id, func(t *testing.T) {
-			stub := newStubAgent(t, map[string]answer{
-				"PUT /v1/agent/service/maintenance/" + id + "?enable=false": {status: 404, body: `Unknown service ID "` + id + `".`},
-				"GET /v1/catalog/services":                                  {body: `{"web":[],"consul":[]}`},
-				"GET /v1/catalog/service/web":                               {body: `[{"Node":"n2","ServiceID":"web-1","ServiceName":"web"}]`},
+			stub := clitest.NewAgent(t, map[string]clitest.Response{
+				"PUT /v1/agent/service/maintenance/" + id + "?enable=false": {Status: 404, Body: `Unknown service ID "` + id + `".`},
+				"GET /v1/catalog/services":                                  {Body: `{"web":[],"consul":[]}`},
+				"GET /v1/catalog/service/web":                               {Body: `[{"Node":"n2","ServiceID":"web-1","ServiceName":"web"}]`},
 			})
-			runLine("", "maint", "-http-addr="+stub.address(), "-disable", "-service="+id).check(t, expectation{err: want, code: 1})
+			runLine("", "maint", "-http-addr="+stub.Address(), "-disable", "-service="+id).Check(t, clitest.Want{Err: want, Code: 1})
 		})
 	}
 }

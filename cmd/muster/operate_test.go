@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 const (
@@ -27,103 +29,103 @@ func TestOperate(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		args    []string
-		answers map[string]answer
+		answers map[string]clitest.Response
 		asked   string // the only request, empty if there must be none
-		want    expectation
+		want    clitest.Want
 	}{
 		{name: "info", args: []string{"info"},
-			answers: map[string]answer{"GET /v1/agent/self": {body: statsAnswer}}, asked: "GET /v1/agent/self",
-			want: expectation{out: lines(
+			answers: map[string]clitest.Response{"GET /v1/agent/self": {Body: statsAnswer}}, asked: "GET /v1/agent/self",
+			want: clitest.Want{Out: clitest.Lines(
 				"agent:", "\tcheck_monitors = 0", "\tcheck_ttls = 0", "\tchecks = 10", "\tservices = 2",
 				"consul:", "\tleader = true", "\tleader_addr = 10.0.0.1:8300",
 				"runtime:", "\tarch = amd64", "\tversion = go1.26")}},
 		{name: "info without a right", args: []string{"info"},
-			answers: map[string]answer{"GET /v1/agent/self": {status: 403, body: "Permission denied"}}, asked: "GET /v1/agent/self",
-			want: expectation{err: "Permission denied", code: 1}},
+			answers: map[string]clitest.Response{"GET /v1/agent/self": {Status: 403, Body: "Permission denied"}}, asked: "GET /v1/agent/self",
+			want: clitest.Want{Err: "Permission denied", Code: 1}},
 		{name: "info of something else", args: []string{"info"},
-			answers: map[string]answer{"GET /v1/agent/self": {body: "{}"}}, asked: "GET /v1/agent/self",
-			want: expectation{err: "tells nothing about itself", code: 1}},
+			answers: map[string]clitest.Response{"GET /v1/agent/self": {Body: "{}"}}, asked: "GET /v1/agent/self",
+			want: clitest.Want{Err: "tells nothing about itself", Code: 1}},
 
 		{name: "reload", args: []string{"reload"},
-			answers: map[string]answer{"PUT /v1/agent/reload": {}}, asked: "PUT /v1/agent/reload",
-			want: expectation{out: "Configuration reload triggered\n"}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/reload": {}}, asked: "PUT /v1/agent/reload",
+			want: clitest.Want{Out: "Configuration reload triggered\n"}},
 		{name: "reload that changes nothing", args: []string{"reload"},
-			answers: map[string]answer{"PUT /v1/agent/reload": {header: http.Header{"X-Muster-Reload": {"{}"}}}}, asked: "PUT /v1/agent/reload",
-			want: expectation{out: "Configuration reload triggered\nNothing changed\n"}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/reload": {Header: http.Header{"X-Muster-Reload": {"{}"}}}}, asked: "PUT /v1/agent/reload",
+			want: clitest.Want{Out: "Configuration reload triggered\nNothing changed\n"}},
 		{name: "reload with a report", args: []string{"reload"},
-			answers: map[string]answer{"PUT /v1/agent/reload": {header: http.Header{"X-Muster-Reload": {
+			answers: map[string]clitest.Response{"PUT /v1/agent/reload": {Header: http.Header{"X-Muster-Reload": {
 				`{"Applied":[{"Key":"log_level","Text":"from \"INFO\" to \"\u001b[1m\\d\""}],"Restart":[{"Key":"domain","Text":"from unset to \"a\""}],"More":3}`}}}},
 			asked: "PUT /v1/agent/reload",
-			want: expectation{out: lines("Configuration reload triggered", `Taken over: log_level: from "INFO" to "\x1b[1m\d"`,
+			want: clitest.Want{Out: clitest.Lines("Configuration reload triggered", `Taken over: log_level: from "INFO" to "\x1b[1m\d"`,
 				`Needs a restart: domain: from unset to "a"`, "And 3 more, which the agent's log names")}},
 		{name: "reload with a report of another kind", args: []string{"reload"},
-			answers: map[string]answer{"PUT /v1/agent/reload": {header: http.Header{"X-Muster-Reload": {"42"}}}}, asked: "PUT /v1/agent/reload",
-			want: expectation{out: "Configuration reload triggered\n"}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/reload": {Header: http.Header{"X-Muster-Reload": {"42"}}}}, asked: "PUT /v1/agent/reload",
+			want: clitest.Want{Out: "Configuration reload triggered\n"}},
 		{name: "reload of what is wrong", args: []string{"reload"},
-			answers: map[string]answer{"PUT /v1/agent/reload": {status: 500, body: "unknown key nonsense"}}, asked: "PUT /v1/agent/reload",
-			want: expectation{err: "cannot reload the configuration: Unexpected response code: 500 (unknown key nonsense)", code: 1}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/reload": {Status: 500, Body: "unknown key nonsense"}}, asked: "PUT /v1/agent/reload",
+			want: clitest.Want{Err: "cannot reload the configuration: Unexpected response code: 500 (unknown key nonsense)", Code: 1}},
 		{name: "leave", args: []string{"leave"},
-			answers: map[string]answer{"PUT /v1/agent/leave": {}}, asked: "PUT /v1/agent/leave",
-			want: expectation{out: "Graceful leave complete\n"}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/leave": {}}, asked: "PUT /v1/agent/leave",
+			want: clitest.Want{Out: "Graceful leave complete\n"}},
 		{name: "leave that fails", args: []string{"leave"},
-			answers: map[string]answer{"PUT /v1/agent/leave": {status: 500, body: "no leader"}}, asked: "PUT /v1/agent/leave",
-			want: expectation{err: "cannot leave the cluster: ", code: 1}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/leave": {Status: 500, Body: "no leader"}}, asked: "PUT /v1/agent/leave",
+			want: clitest.Want{Err: "cannot leave the cluster: ", Code: 1}},
 
 		{name: "maintenance list", args: []string{"maint"},
-			answers: map[string]answer{"GET /v1/agent/checks": {body: maintAnswer}}, asked: "GET /v1/agent/checks",
-			want: expectation{out: lines(
+			answers: map[string]clitest.Response{"GET /v1/agent/checks": {Body: maintAnswer}}, asked: "GET /v1/agent/checks",
+			want: clitest.Want{Out: clitest.Lines(
 				"Node:", "  Name:   n1", "  Reason: new disk", "",
 				"Service:", "  ID:     web-1", "  Reason: new version", "",
 				"Service:", "  ID:     web-2", "  Reason: slow", "")}},
 		{name: "nothing in maintenance", args: []string{"maint"},
-			answers: map[string]answer{"GET /v1/agent/checks": {body: "{}"}}, asked: "GET /v1/agent/checks"},
+			answers: map[string]clitest.Response{"GET /v1/agent/checks": {Body: "{}"}}, asked: "GET /v1/agent/checks"},
 		{name: "node out of service", args: []string{"maint", "-enable", "-reason=new disk"},
-			answers: map[string]answer{"PUT /v1/agent/maintenance?enable=true&reason=new+disk": {}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/maintenance?enable=true&reason=new+disk": {}},
 			asked:   "PUT /v1/agent/maintenance?enable=true&reason=new+disk",
-			want:    expectation{out: "Node maintenance is now enabled\n"}},
+			want:    clitest.Want{Out: "Node maintenance is now enabled\n"}},
 		{name: "node back to service", args: []string{"maint", "-disable"},
-			answers: map[string]answer{"PUT /v1/agent/maintenance?enable=false": {}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/maintenance?enable=false": {}},
 			asked:   "PUT /v1/agent/maintenance?enable=false",
-			want:    expectation{out: "Node maintenance is now disabled\n"}},
+			want:    clitest.Want{Out: "Node maintenance is now disabled\n"}},
 		{name: "service out of service", args: []string{"maint", "-enable", "-service=web-1"},
-			answers: map[string]answer{"PUT /v1/agent/service/maintenance/web-1?enable=true&reason=": {}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/service/maintenance/web-1?enable=true&reason=": {}},
 			asked:   "PUT /v1/agent/service/maintenance/web-1?enable=true&reason=",
-			want:    expectation{out: "Service maintenance is now enabled for \"web-1\"\n"}},
+			want:    clitest.Want{Out: "Service maintenance is now enabled for \"web-1\"\n"}},
 		{name: "service back to service", args: []string{"maint", "-disable", "-service=web-1"},
-			answers: map[string]answer{"PUT /v1/agent/service/maintenance/web-1?enable=false": {}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/service/maintenance/web-1?enable=false": {}},
 			asked:   "PUT /v1/agent/service/maintenance/web-1?enable=false",
-			want:    expectation{out: "Service maintenance is now disabled for \"web-1\"\n"}},
+			want:    clitest.Want{Out: "Service maintenance is now disabled for \"web-1\"\n"}},
 		{name: "service that is not there", args: []string{"maint", "-disable", "-service=web-9"},
-			answers: map[string]answer{"PUT /v1/agent/service/maintenance/web-9?enable=false": {status: 404, body: "Unknown service ID"}},
+			answers: map[string]clitest.Response{"PUT /v1/agent/service/maintenance/web-9?enable=false": {Status: 404, Body: "Unknown service ID"}},
 			asked:   "PUT /v1/agent/service/maintenance/web-9?enable=false",
-			want:    expectation{err: `of the service "web-9": Unexpected response code: 404 (Unknown service ID)`, code: 1}},
+			want:    clitest.Want{Err: `of the service "web-9": Unexpected response code: 404 (Unknown service ID)`, Code: 1}},
 		{name: "in and out of service", args: []string{"maint", "-enable", "-disable"},
-			want: expectation{err: "only one of -enable and -disable", code: 1}},
+			want: clitest.Want{Err: "only one of -enable and -disable", Code: 1}},
 		{name: "reason to go back to service", args: []string{"maint", "-disable", "-reason=x"},
-			want: expectation{err: "-reason needs -enable", code: 1}},
+			want: clitest.Want{Err: "-reason needs -enable", Code: 1}},
 		{name: "service without a change", args: []string{"maint", "-service=web-1"},
-			want: expectation{err: "-service needs -enable or -disable", code: 1}},
+			want: clitest.Want{Err: "-service needs -enable or -disable", Code: 1}},
 
 		{name: "monitor until the agent ends", args: []string{"monitor"},
-			answers: map[string]answer{"GET /v1/agent/monitor": {body: "one\n\ntwo\n"}}, asked: "GET /v1/agent/monitor",
-			want: expectation{out: "one\n\ntwo\n", err: "the agent ended the stream", code: 1}},
+			answers: map[string]clitest.Response{"GET /v1/agent/monitor": {Body: "one\n\ntwo\n"}}, asked: "GET /v1/agent/monitor",
+			want: clitest.Want{Out: "one\n\ntwo\n", Err: "the agent ended the stream", Code: 1}},
 		{name: "monitor with a level, as JSON", args: []string{"monitor", "-log-level=debug", "-log-json"},
-			answers: map[string]answer{"GET /v1/agent/monitor?logjson=true&loglevel=debug": {body: "{}\n"}},
+			answers: map[string]clitest.Response{"GET /v1/agent/monitor?logjson=true&loglevel=debug": {Body: "{}\n"}},
 			asked:   "GET /v1/agent/monitor?logjson=true&loglevel=debug",
-			want:    expectation{out: "{}\n", err: "the agent ended the stream", code: 1}},
+			want:    clitest.Want{Out: "{}\n", Err: "the agent ended the stream", Code: 1}},
 		{name: "monitor with an unknown level", args: []string{"monitor", "-log-level=loud"},
-			answers: map[string]answer{"GET /v1/agent/monitor?loglevel=loud": {status: 400, body: "Unknown log level: loud"}},
+			answers: map[string]clitest.Response{"GET /v1/agent/monitor?loglevel=loud": {Status: 400, Body: "Unknown log level: loud"}},
 			asked:   "GET /v1/agent/monitor?loglevel=loud",
-			want:    expectation{err: "Unexpected response code: 400 (Unknown log level: loud)", code: 1}},
+			want:    clitest.Want{Err: "Unexpected response code: 400 (Unknown log level: loud)", Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, test.answers)
-			runLine("", connectTo(stub, 1, test.args)...).check(t, test.want)
+			stub := clitest.NewAgent(t, test.answers)
+			runLine("", clitest.ConnectTo(stub, 1, test.args)...).Check(t, test.want)
 			var asked []string
 			if test.asked != "" {
 				asked = []string{test.asked}
 			}
-			if got := stub.lines(); !slices.Equal(got, asked) {
+			if got := stub.Lines(); !slices.Equal(got, asked) {
 				t.Errorf("the agent was asked %q, want %q", got, asked)
 			}
 		})
@@ -186,18 +188,18 @@ func (b stuckBody) Close() error { return nil }
 
 // A stream is asked for where every other request goes, with the same token.
 func TestStreamConnection(t *testing.T) {
-	stub := newStubAgent(t, map[string]answer{"GET /prefix/v1/kv/a?dc=dc2&recurse=&stale=": {body: "[]"}})
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /prefix/v1/kv/a?dc=dc2&recurse=&stale=": {Body: "[]"}})
 	for _, test := range []struct {
 		name    string
 		address string
 	}{
-		{"URL", stub.server.URL + "/prefix"},
-		{"URL with a slash at the end", stub.server.URL + "/prefix/"},
+		{"URL", stub.Server.URL + "/prefix"},
+		{"URL with a slash at the end", stub.Server.URL + "/prefix/"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			runLine("", "kv", "export", "-http-addr="+test.address, "-token=secret", "-datacenter=dc2", "-stale", "a").
-				check(t, expectation{out: "[]\n"})
-			if got := stub.last(t).header.Get("X-Consul-Token"); got != "secret" {
+				Check(t, clitest.Want{Out: "[]\n"})
+			if got := stub.Last(t).Header.Get("X-Consul-Token"); got != "secret" {
 				t.Errorf("token = %q, want the one of the command line", got)
 			}
 		})

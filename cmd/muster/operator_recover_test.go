@@ -167,8 +167,8 @@ func TestRecoverOfAClientsFolder(t *testing.T) {
 	}
 	got := runLine("", "operator", "raft", "recover", folder)
 	want := "it is no server's data folder, or one whose log is gone: there is no " + filepath.Join(folder, "raft", "raft.db")
-	if got.code != 1 || !strings.Contains(got.out, want) {
-		t.Errorf("exit code %d, output %q, want %q", got.code, got.out, want)
+	if got.Code != 1 || !strings.Contains(got.Out, want) {
+		t.Errorf("exit code %d, output %q, want %q", got.Code, got.Out, want)
 	}
 }
 

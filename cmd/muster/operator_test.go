@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 const raftAnswer = `{"Index":5,"Servers":[
@@ -16,8 +18,8 @@ const raftAnswer = `{"Index":5,"Servers":[
 
 func TestRaftCommands(t *testing.T) {
 	runCommandCases(t, []commandCase{
-		{name: "servers", line: "operator raft list-peers", words: 3, answers: map[string]answer{"GET /v1/operator/raft/configuration": {body: raftAnswer}},
-			want: expectation{out: lines(
+		{name: "servers", line: "operator raft list-peers", words: 3, answers: map[string]clitest.Response{"GET /v1/operator/raft/configuration": {Body: raftAnswer}},
+			want: clitest.Want{Out: clitest.Lines(
 				"Node       ID    Address        State     Voter  RaftProtocol  Commit Index  Trails Leader By",
 				"srv-1      aaaa  10.0.0.1:8300  leader    true   3             100           -",
 				"srv-2      bb    10.0.0.2:8300  follower  true   3             99            1 commit",
@@ -25,8 +27,8 @@ func TestRaftCommands(t *testing.T) {
 				"srv-4      d     10.0.0.4:8300  follower  true   3             101           0 commits",
 			)}},
 		{name: "servers without a leader", line: "operator raft list-peers -stale -datacenter=dc2", words: 3,
-			answers: map[string]answer{"GET /v1/operator/raft/configuration?dc=dc2&stale=": {body: strings.Replace(raftAnswer, `"Leader":true`, `"Leader":false`, 1)}},
-			want: expectation{out: lines(
+			answers: map[string]clitest.Response{"GET /v1/operator/raft/configuration?dc=dc2&stale=": {Body: strings.Replace(raftAnswer, `"Leader":true`, `"Leader":false`, 1)}},
+			want: clitest.Want{Out: clitest.Lines(
 				"Node       ID    Address        State     Voter  RaftProtocol  Commit Index  Trails Leader By",
 				"srv-1      aaaa  10.0.0.1:8300  follower  true   3             100           unknown",
 				"srv-2      bb    10.0.0.2:8300  follower  true   3             99            unknown",
@@ -34,8 +36,8 @@ func TestRaftCommands(t *testing.T) {
 				"srv-4      d     10.0.0.4:8300  follower  true   3             101           unknown",
 			)}},
 		{name: "servers as a follower knows them", line: "operator raft list-peers -stale", words: 3,
-			answers: map[string]answer{"GET /v1/operator/raft/configuration?stale=": {body: strings.Replace(raftAnswer, `"LastIndex":100`, `"LastIndex":0`, 1)}},
-			want: expectation{out: lines(
+			answers: map[string]clitest.Response{"GET /v1/operator/raft/configuration?stale=": {Body: strings.Replace(raftAnswer, `"LastIndex":100`, `"LastIndex":0`, 1)}},
+			want: clitest.Want{Out: clitest.Lines(
 				"Node       ID    Address        State     Voter  RaftProtocol  Commit Index  Trails Leader By",
 				"srv-1      aaaa  10.0.0.1:8300  leader    true   3             0             -",
 				"srv-2      bb    10.0.0.2:8300  follower  true   3             99            unknown",
@@ -43,50 +45,50 @@ func TestRaftCommands(t *testing.T) {
 				"srv-4      d     10.0.0.4:8300  follower  true   3             101           unknown",
 			)}},
 		{name: "servers of which some do not run", line: "operator raft list-peers -stale", words: 3,
-			answers: map[string]answer{
-				"GET /v1/operator/raft/configuration?stale=": {body: `{"Servers":[{"ID":"a","Node":"srv-1","Address":"10.0.0.1:8300","ProtocolVersion":"3","Voter":true},
+			answers: map[string]clitest.Response{
+				"GET /v1/operator/raft/configuration?stale=": {Body: `{"Servers":[{"ID":"a","Node":"srv-1","Address":"10.0.0.1:8300","ProtocolVersion":"3","Voter":true},
  {"ID":"b","Node":"srv-2","Address":"10.0.0.2:8300","ProtocolVersion":"3","Voter":true},{"ID":"c","Node":"(unknown)","Address":"10.0.0.3:8300","ProtocolVersion":"3"}]}`},
-				"GET /v1/agent/members": {body: `[{"Name":"srv-1","Tags":{"id":"a"},"Status":1},{"Name":"srv-2","Tags":{"id":"b"},"Status":4},{"Name":"web","Tags":{"id":"w"},"Status":4}]`}},
-			want: expectation{err: "Warning: as the agent that was asked sees it, these do not run: srv-2 (failed), c (no member)\n", out: lines(
+				"GET /v1/agent/members": {Body: `[{"Name":"srv-1","Tags":{"id":"a"},"Status":1},{"Name":"srv-2","Tags":{"id":"b"},"Status":4},{"Name":"web","Tags":{"id":"w"},"Status":4}]`}},
+			want: clitest.Want{Err: "Warning: as the agent that was asked sees it, these do not run: srv-2 (failed), c (no member)\n", Out: clitest.Lines(
 				"Node       ID  Address        State     Voter  RaftProtocol  Commit Index  Trails Leader By",
 				"srv-1      a   10.0.0.1:8300  follower  true   3             0             unknown",
 				"srv-2      b   10.0.0.2:8300  follower  true   3             0             unknown",
 				"(unknown)  c   10.0.0.3:8300  follower  false  3             0             unknown",
 			)}},
 		{name: "what to do without a leader", line: "operator raft list-peers", words: 3,
-			answers: map[string]answer{"GET /v1/operator/raft/configuration": {status: 500, body: "No cluster leader"}},
-			want:    expectation{err: `"muster operator raft list-peers -stale" shows whose`, code: 1}},
+			answers: map[string]clitest.Response{"GET /v1/operator/raft/configuration": {Status: 500, Body: "No cluster leader"}},
+			want:    clitest.Want{Err: `"muster operator raft list-peers -stale" shows whose`, Code: 1}},
 		{name: "what to do without any server", line: "operator raft list-peers -stale", words: 3,
-			answers: map[string]answer{"GET /v1/operator/raft/configuration?stale=": {status: 500, body: "No cluster leader"}},
-			want:    expectation{err: "(No cluster leader)\n" + noServerAnswersAdvice, code: 1}},
+			answers: map[string]clitest.Response{"GET /v1/operator/raft/configuration?stale=": {Status: 500, Body: "No cluster leader"}},
+			want:    clitest.Want{Err: "(No cluster leader)\n" + noServerAnswersAdvice, Code: 1}},
 		{name: "servers that nobody tells", line: "operator raft list-peers", words: 3,
-			answers: map[string]answer{"GET /v1/operator/raft/configuration": {status: 500, body: "No cluster leader"}},
-			want:    expectation{err: "cannot list the servers: Unexpected response code: 500 (No cluster leader)", code: 1}},
+			answers: map[string]clitest.Response{"GET /v1/operator/raft/configuration": {Status: 500, Body: "No cluster leader"}},
+			want:    clitest.Want{Err: "cannot list the servers: Unexpected response code: 500 (No cluster leader)", Code: 1}},
 
 		{name: "remove by address", line: "operator raft remove-peer -address=10.0.0.3:8300", words: 3,
-			answers: map[string]answer{"DELETE /v1/operator/raft/peer?address=10.0.0.3%3A8300": {}},
-			want:    expectation{out: "Removed peer with address \"10.0.0.3:8300\"\n"}},
+			answers: map[string]clitest.Response{"DELETE /v1/operator/raft/peer?address=10.0.0.3%3A8300": {}},
+			want:    clitest.Want{Out: "Removed peer with address \"10.0.0.3:8300\"\n"}},
 		{name: "remove by ID", line: "operator raft remove-peer -id=c", words: 3,
-			answers: map[string]answer{"DELETE /v1/operator/raft/peer?id=c": {}},
-			want:    expectation{out: "Removed peer with id \"c\"\n"}},
+			answers: map[string]clitest.Response{"DELETE /v1/operator/raft/peer?id=c": {}},
+			want:    clitest.Want{Out: "Removed peer with id \"c\"\n"}},
 		{name: "remove a stranger", line: "operator raft remove-peer -id=x", words: 3,
-			answers: map[string]answer{"DELETE /v1/operator/raft/peer?id=x": {status: 500, body: `id "x" was not found in the Raft configuration`}},
-			want:    expectation{err: `cannot remove the server with id "x": Unexpected response code: 500 (id "x" was not found`, code: 1}},
-		{name: "remove nobody", line: "operator raft remove-peer", words: 3, asked: []string{}, want: expectation{err: "exactly one of -id and -address", code: 1}},
-		{name: "remove by both", line: "operator raft remove-peer -id=c -address=x", words: 3, asked: []string{}, want: expectation{err: "exactly one of -id and -address", code: 1}},
+			answers: map[string]clitest.Response{"DELETE /v1/operator/raft/peer?id=x": {Status: 500, Body: `id "x" was not found in the Raft configuration`}},
+			want:    clitest.Want{Err: `cannot remove the server with id "x": Unexpected response code: 500 (id "x" was not found`, Code: 1}},
+		{name: "remove nobody", line: "operator raft remove-peer", words: 3, asked: []string{}, want: clitest.Want{Err: "exactly one of -id and -address", Code: 1}},
+		{name: "remove by both", line: "operator raft remove-peer -id=c -address=x", words: 3, asked: []string{}, want: clitest.Want{Err: "exactly one of -id and -address", Code: 1}},
 
 		{name: "hand over", line: "operator raft transfer-leader", words: 3,
-			answers: map[string]answer{"POST /v1/operator/raft/transfer-leader": {body: `{"Success":true}`}}, want: expectation{out: "Success\n"}},
+			answers: map[string]clitest.Response{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":true}`}}, want: clitest.Want{Out: "Success\n"}},
 		{name: "hand over to one", line: "operator raft transfer-leader -id=bb", words: 3,
-			answers: map[string]answer{"POST /v1/operator/raft/transfer-leader?id=bb": {body: `{"Success":true}`}}, want: expectation{out: "Success\n"}},
+			answers: map[string]clitest.Response{"POST /v1/operator/raft/transfer-leader?id=bb": {Body: `{"Success":true}`}}, want: clitest.Want{Out: "Success\n"}},
 		{name: "hand over to a stranger", line: "operator raft transfer-leader -id=x", words: 3,
-			answers: map[string]answer{"POST /v1/operator/raft/transfer-leader?id=x": {status: 500, body: "Could not find address for server id x"},
-				"GET /v1/operator/raft/configuration": {body: raftAnswer}},
-			want: expectation{err: "Could not find address for server id x). The servers with a vote are aaaa (srv-1), bb (srv-2), d (srv-4)", code: 1}},
+			answers: map[string]clitest.Response{"POST /v1/operator/raft/transfer-leader?id=x": {Status: 500, Body: "Could not find address for server id x"},
+				"GET /v1/operator/raft/configuration": {Body: raftAnswer}},
+			want: clitest.Want{Err: "Could not find address for server id x). The servers with a vote are aaaa (srv-1), bb (srv-2), d (srv-4)", Code: 1}},
 		{name: "hand over in vain", line: "operator raft transfer-leader", words: 3,
-			answers: map[string]answer{"POST /v1/operator/raft/transfer-leader": {body: `{"Success":false}`}}, want: expectation{err: "cannot hand over: the leader did not", code: 1}},
+			answers: map[string]clitest.Response{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":false}`}}, want: clitest.Want{Err: "cannot hand over: the leader did not", Code: 1}},
 		{name: "hand over to nobody", line: "operator raft transfer-leader", words: 3,
-			answers: map[string]answer{"POST /v1/operator/raft/transfer-leader": {status: 500, body: "cannot find peer"}}, want: expectation{err: "(cannot find peer)", code: 1}},
+			answers: map[string]clitest.Response{"POST /v1/operator/raft/transfer-leader": {Status: 500, Body: "cannot find peer"}}, want: clitest.Want{Err: "(cannot find peer)", Code: 1}},
 	})
 }
 
@@ -101,20 +103,20 @@ const (
 )
 
 func TestAutopilotCommands(t *testing.T) {
-	read := map[string]answer{"GET /v1/operator/autopilot/configuration": {body: autopilotAnswer}}
+	read := map[string]clitest.Response{"GET /v1/operator/autopilot/configuration": {Body: autopilotAnswer}}
 	runCommandCases(t, []commandCase{
-		{name: "configuration", line: "operator autopilot get-config", words: 3, answers: read, want: expectation{out: lines(
+		{name: "configuration", line: "operator autopilot get-config", words: 3, answers: read, want: clitest.Want{Out: clitest.Lines(
 			"CleanupDeadServers = true", "LastContactThreshold = 200ms", "MaxTrailingLogs = 250", "MinQuorum = 0", "ServerStabilizationTime = 10s",
 			`RedundancyZoneTag = ""`, "DisableUpgradeMigration = false", `UpgradeVersionTag = ""`)}},
 		{name: "change of nothing", line: "operator autopilot set-config", words: 3, answers: read,
-			want: expectation{err: "nothing to change", code: 1}},
+			want: clitest.Want{Err: "nothing to change", Code: 1}},
 		{name: "change to a negative time", line: "operator autopilot set-config -last-contact-threshold=-1s", words: 3, asked: []string{},
-			want: expectation{err: "must not be negative", code: 1}},
+			want: clitest.Want{Err: "must not be negative", Code: 1}},
 		{name: "change that another one came before", line: "operator autopilot set-config -min-quorum=3", words: 3,
-			answers: map[string]answer{"GET /v1/operator/autopilot/configuration": {body: autopilotAnswer}, "PUT /v1/operator/autopilot/configuration?cas=6": {body: "false"}},
-			want:    expectation{err: "somebody else changed it", code: 1}},
-		{name: "state", line: "operator autopilot state", words: 3, answers: map[string]answer{"GET /v1/operator/autopilot/state": {body: autopilotState}},
-			want: expectation{out: lines(
+			answers: map[string]clitest.Response{"GET /v1/operator/autopilot/configuration": {Body: autopilotAnswer}, "PUT /v1/operator/autopilot/configuration?cas=6": {Body: "false"}},
+			want:    clitest.Want{Err: "somebody else changed it", Code: 1}},
+		{name: "state", line: "operator autopilot state", words: 3, answers: map[string]clitest.Response{"GET /v1/operator/autopilot/state": {Body: autopilotState}},
+			want: clitest.Want{Out: clitest.Lines(
 				"Healthy:                      false",
 				"Failure Tolerance:            1",
 				"Optimistic Failure Tolerance: 2",
@@ -148,15 +150,15 @@ func TestAutopilotCommands(t *testing.T) {
 				"      Last Term:       1",
 				"      Last Index:      9",
 			)}},
-		{name: "state in an unknown form", line: "operator autopilot state -format=xml", words: 3, asked: []string{}, want: expectation{err: `not "xml"`, code: 1}},
+		{name: "state in an unknown form", line: "operator autopilot state -format=xml", words: 3, asked: []string{}, want: clitest.Want{Err: `not "xml"`, Code: 1}},
 	})
 }
 
 // Only what is given changes, and only if nobody else changed anything.
 func TestAutopilotSetConfig(t *testing.T) {
-	stub := newStubAgent(t, map[string]answer{
-		"GET /v1/operator/autopilot/configuration":       {body: autopilotAnswer},
-		"PUT /v1/operator/autopilot/configuration?cas=6": {body: "true"},
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
+		"GET /v1/operator/autopilot/configuration":       {Body: autopilotAnswer},
+		"PUT /v1/operator/autopilot/configuration?cas=6": {Body: "true"},
 	})
 	for _, test := range []struct{ flags, want string }{
 		{"-cleanup-dead-servers=false", `{"CleanupDeadServers":false,"LastContactThreshold":"200ms","MaxTrailingLogs":250,"MinQuorum":0,"ServerStabilizationTime":"10s",` +
@@ -166,8 +168,8 @@ func TestAutopilotSetConfig(t *testing.T) {
 				`"RedundancyZoneTag":"z","DisableUpgradeMigration":true,"UpgradeVersionTag":"u","CreateIndex":4,"ModifyIndex":6}`},
 	} {
 		line := append([]string{"operator", "autopilot", "set-config"}, strings.Fields(test.flags)...)
-		runLine("", connectTo(stub, 3, line)...).check(t, expectation{out: "Configuration updated!\n"})
-		if got := strings.TrimSpace(stub.last(t).body); got != test.want {
+		runLine("", clitest.ConnectTo(stub, 3, line)...).Check(t, clitest.Want{Out: "Configuration updated!\n"})
+		if got := strings.TrimSpace(stub.Last(t).Body); got != test.want {
 			t.Errorf("%s: sent\n%s, want\n%s", test.flags, got, test.want)
 		}
 	}
@@ -175,10 +177,10 @@ func TestAutopilotSetConfig(t *testing.T) {
 
 // A number of voters that there are not is set, and not without a word.
 func TestAutopilotSetMinQuorum(t *testing.T) {
-	stub := newStubAgent(t, map[string]answer{
-		"GET /v1/operator/autopilot/configuration":       {body: autopilotAnswer},
-		"PUT /v1/operator/autopilot/configuration?cas=6": {body: "true"},
-		"GET /v1/operator/raft/configuration?stale=":     {body: raftAnswer},
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
+		"GET /v1/operator/autopilot/configuration":       {Body: autopilotAnswer},
+		"PUT /v1/operator/autopilot/configuration?cas=6": {Body: "true"},
+		"GET /v1/operator/raft/configuration?stale=":     {Body: raftAnswer},
 	})
 	voters := strings.Count(raftAnswer, `"Voter":true`)
 	for least, want := range map[int]string{
@@ -186,26 +188,26 @@ func TestAutopilotSetMinQuorum(t *testing.T) {
 		voters + 1: fmt.Sprintf("Warning: -min-quorum=%d is more than the servers that vote, %d: none of those that fails is removed until there are more\n", voters+1, voters),
 	} {
 		line := []string{"operator", "autopilot", "set-config", fmt.Sprintf("-min-quorum=%d", least)}
-		runLine("", connectTo(stub, 3, line)...).check(t, expectation{out: "Configuration updated!\n", err: want})
+		runLine("", clitest.ConnectTo(stub, 3, line)...).Check(t, clitest.Want{Out: "Configuration updated!\n", Err: want})
 	}
-	runLine("", connectTo(stub, 3, []string{"operator", "autopilot", "set-config", "-min-quorum=-1"})...).check(t, expectation{err: "min-quorum", code: 1})
+	runLine("", clitest.ConnectTo(stub, 3, []string{"operator", "autopilot", "set-config", "-min-quorum=-1"})...).Check(t, clitest.Want{Err: "min-quorum", Code: 1})
 }
 
 func TestAutopilotStateAsJSON(t *testing.T) {
-	stub := newStubAgent(t, map[string]answer{"GET /v1/operator/autopilot/state": {body: autopilotState}})
-	got := runLine("", "operator", "autopilot", "state", "-format=json", "-http-addr="+stub.address())
-	state := decodeJSON[api.AutopilotState](t, got.out)
-	if got.code != 0 || state.Leader != "a" || state.Servers["b"].LastContact.String() != "1.5s" {
-		t.Errorf("exit code %d, %s%s", got.code, got.out, got.err)
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/operator/autopilot/state": {Body: autopilotState}})
+	got := runLine("", "operator", "autopilot", "state", "-format=json", "-http-addr="+stub.Address())
+	state := clitest.DecodeJSON[api.AutopilotState](t, got.Out)
+	if got.Code != 0 || state.Leader != "a" || state.Servers["b"].LastContact.String() != "1.5s" {
+		t.Errorf("exit code %d, %s%s", got.Code, got.Out, got.Err)
 	}
 }
 
 func TestUsageCommand(t *testing.T) {
 	const one = `{"Services":4,"ServiceInstances":5,"BillableServiceInstances":3,"Nodes":2,"ConnectServiceInstances":{"connect-proxy":1,"connect-native":0}}`
-	here := map[string]answer{"GET /v1/operator/usage": {body: `{"Usage":{"dc1":` + one + `},"Index":7}`}}
-	everywhere := map[string]answer{"GET /v1/operator/usage?global=": {body: `{"Usage":{"dc2":` + one + `,"dc1":` + one + `}}`}}
+	here := map[string]clitest.Response{"GET /v1/operator/usage": {Body: `{"Usage":{"dc1":` + one + `},"Index":7}`}}
+	everywhere := map[string]clitest.Response{"GET /v1/operator/usage?global=": {Body: `{"Usage":{"dc2":` + one + `,"dc1":` + one + `}}`}}
 	runCommandCases(t, []commandCase{
-		{name: "here", line: "operator usage instances", words: 3, answers: here, want: expectation{out: lines(
+		{name: "here", line: "operator usage instances", words: 3, answers: here, want: clitest.Want{Out: clitest.Lines(
 			"Billable Service Instances Total: 3",
 			"Services    Service instances",
 			"4           3",
@@ -215,7 +217,7 @@ func TestUsageCommand(t *testing.T) {
 			"connect-native    0",
 			"connect-proxy     1",
 		)}},
-		{name: "everywhere, billable", line: "operator usage instances -all-datacenters -billable", words: 3, answers: everywhere, want: expectation{out: lines(
+		{name: "everywhere, billable", line: "operator usage instances -all-datacenters -billable", words: 3, answers: everywhere, want: clitest.Want{Out: clitest.Lines(
 			"Billable Service Instances Total: 6",
 			"Datacenter    Services    Service instances",
 			"dc1           4           3",
@@ -223,7 +225,7 @@ func TestUsageCommand(t *testing.T) {
 			"",
 			"Total         8           6",
 		)}},
-		{name: "everywhere, of a mesh", line: "operator usage instances -all-datacenters -connect", words: 3, answers: everywhere, want: expectation{out: lines(
+		{name: "everywhere, of a mesh", line: "operator usage instances -all-datacenters -connect", words: 3, answers: everywhere, want: clitest.Want{Out: clitest.Lines(
 			"Connect Service Instances Total: 2",
 			"Datacenter    Type              Service instances",
 			"dc1           connect-native    0",
@@ -234,8 +236,8 @@ func TestUsageCommand(t *testing.T) {
 			"Total                           2",
 		)}},
 		{name: "without a right", line: "operator usage instances", words: 3,
-			answers: map[string]answer{"GET /v1/operator/usage": {status: 403, body: "Permission denied"}}, want: expectation{err: "(Permission denied)", code: 1}},
+			answers: map[string]clitest.Response{"GET /v1/operator/usage": {Status: 403, Body: "Permission denied"}}, want: clitest.Want{Err: "(Permission denied)", Code: 1}},
 		{name: "everywhere, unreadable", line: "operator usage instances -all-datacenters", words: 3,
-			answers: map[string]answer{"GET /v1/operator/usage?global=": {body: "?"}}, want: expectation{err: "the answer cannot be read", code: 1}},
+			answers: map[string]clitest.Response{"GET /v1/operator/usage?global=": {Body: "?"}}, want: clitest.Want{Err: "the answer cannot be read", Code: 1}},
 	})
 }

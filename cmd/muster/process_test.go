@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 const (
@@ -84,7 +84,7 @@ type agentProcess struct {
 	settings *settings
 	client   *api.Client
 	command  *exec.Cmd
-	out, err *lockedBuffer
+	out, err *clitest.Buffer
 	ended    chan struct{} // closed when the process is gone
 }
 
@@ -103,8 +103,8 @@ func launchBinary(t testing.TB, path string, s *settings, stdout io.Writer, flag
 	p := &agentProcess{
 		settings: s,
 		command:  exec.Command(path, args...),
-		out:      &lockedBuffer{},
-		err:      &lockedBuffer{},
+		out:      &clitest.Buffer{},
+		err:      &clitest.Buffer{},
 		ended:    make(chan struct{}),
 	}
 	p.command.Env = append(os.Environ(), s.env...)
@@ -182,7 +182,7 @@ func (p *agentProcess) signal(t testing.TB, signal syscall.Signal) int {
 }
 
 // muster runs another command of the binary against the agent.
-func (p *agentProcess) muster(t testing.TB, args ...string) outcome {
+func (p *agentProcess) muster(t testing.TB, args ...string) clitest.Result {
 	t.Helper()
 	command := exec.Command(binary(t), args...)
 	command.Env = append(os.Environ(), "MUSTER_HTTP_ADDR="+p.settings.address())
@@ -192,7 +192,7 @@ func (p *agentProcess) muster(t testing.TB, args ...string) outcome {
 	if _, ok := err.(*exec.ExitError); err != nil && !ok {
 		t.Fatal(err)
 	}
-	return outcome{out: out.String(), err: errs.String(), code: command.ProcessState.ExitCode()}
+	return clitest.Result{Out: out.String(), Err: errs.String(), Code: command.ProcessState.ExitCode()}
 }
 
 // lookup asks the agent's DNS, over UDP.
@@ -272,24 +272,4 @@ func eventually(t testing.TB, limit time.Duration, what string, look func(ctx co
 		case <-ticker.C:
 		}
 	}
-}
-
-// lockedBuffer is a buffer that a process may write to while a test reads it.
-type lockedBuffer struct {
-	mu     sync.Mutex
-	buffer bytes.Buffer
-}
-
-// Write adds to the buffer.
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buffer.Write(p)
-}
-
-// String is all that was written so far.
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buffer.String()
 }

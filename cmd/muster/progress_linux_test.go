@@ -3,17 +3,19 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // Somebody at a terminal sees how far a command is, and nothing of that once it has ended.
 func TestProgressAtTerminal(t *testing.T) {
 	t.Parallel()
-	keyboard, terminal := openTerminal(t)
+	keyboard, terminal := clitest.OpenTerminal(t)
 	end := streams{err: terminal}.progress(func() string { return "half of it" })
-	seen := &screen{t: t, keyboard: keyboard}
-	seen.enter("", "half of it")
+	seen := &clitest.Screen{T: t, Keyboard: keyboard}
+	seen.Enter("", "half of it")
 	end()
-	seen.enter("", clearLine)
+	seen.Enter("", clearLine)
 	end()
 
 	var errs strings.Builder

@@ -2,30 +2,20 @@ package main
 
 import (
 	"bytes"
-	"errors"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
-
-// fullDisk takes some bytes, and then no more.
-type fullDisk struct{ room int }
-
-func (d *fullDisk) Write(text []byte) (int, error) {
-	if len(text) > d.room {
-		return 0, errors.New("no space left")
-	}
-	d.room -= len(text)
-	return len(text), nil
-}
 
 // A script must not take what was cut off for the whole.
 func TestLostResults(t *testing.T) {
-	stub := newStubAgent(t, map[string]answer{
-		"GET /v1/kv/a":                {body: "[" + entryA + "]"},
-		"GET /v1/kv/a?recurse=":       {body: "[" + entryA + "]"},
-		"GET /v1/catalog/datacenters": {body: `["dc1","dc2"]`},
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
+		"GET /v1/kv/a":                {Body: "[" + entryA + "]"},
+		"GET /v1/kv/a?recurse=":       {Body: "[" + entryA + "]"},
+		"GET /v1/catalog/datacenters": {Body: `["dc1","dc2"]`},
 	})
-	agent := " -http-addr=" + stub.address()
+	agent := " -http-addr=" + stub.Address()
 	for _, c := range []struct {
 		line string
 		room int
@@ -44,7 +34,7 @@ func TestLostResults(t *testing.T) {
 		{"frobnicate", 0, exitUnknownCommand},
 	} {
 		var errs bytes.Buffer
-		code := run("muster", strings.Fields(c.line), strings.NewReader(""), &fullDisk{c.room}, &errs)
+		code := run("muster", strings.Fields(c.line), strings.NewReader(""), &clitest.FullDisk{Free: c.room}, &errs)
 		if code != c.code {
 			t.Errorf("%s with room for %d bytes: exit code %d, want %d; standard error: %s", c.line, c.room, code, c.code, errs.String())
 		}

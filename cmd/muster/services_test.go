@@ -2,42 +2,32 @@ package main
 
 import (
 	"encoding/json"
-	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 const registerPath = "PUT /v1/agent/service/register"
-
-// writeFile makes a file in a folder of its own.
-func writeFile(t *testing.T, name, content string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
 
 func TestRegister(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		flags []string
 		file  string // content, in HCL
-		want  expectation
+		want  clitest.Want
 		// asked is what the agent was told, as JSON, one a request.
 		asked []string
 		token string
 	}{
 		{name: "by flags",
 			flags: []string{"-name=web", "-id=w1", "-address=10.0.0.1", "-port=80", "-tag=a", "-tag=b", "-meta=k=v", "-tagged-address=lan=10.0.0.2:81"},
-			want:  expectation{out: "Registered service: web\n"},
+			want:  clitest.Want{Out: "Registered service: web\n"},
 			asked: []string{`{"Name":"web","ID":"w1","Address":"10.0.0.1","Port":80,"Tags":["a","b"],"Meta":{"k":"v"},
 				"TaggedAddresses":{"lan":{"Address":"10.0.0.2","Port":81}}}`}},
-		{name: "by a file", want: expectation{out: "Registered service: web\nRegistered service: db\n"},
+		{name: "by a file", want: clitest.Want{Out: "Registered service: web\nRegistered service: db\n"},
 			file: `services {
 				name = "web"
 				port = 80
@@ -54,40 +44,40 @@ func TestRegister(t *testing.T) {
 					"Timeout":"2s","OutputMaxSize":100,"DisableRedirects":true,"H2PingUseTLS":false}]}`,
 				`{"Name":"db","ID":"db-1","Checks":[{"CheckID":"alive","TTL":"1m30s","H2PingUseTLS":false}]}`,
 			}},
-		{name: "with a token of its own", want: expectation{out: "Registered service: web\n"}, token: "own",
+		{name: "with a token of its own", want: clitest.Want{Out: "Registered service: web\n"}, token: "own",
 			file: `service { name = "web" token = "own" }`, asked: []string{`{"Name":"web"}`}},
 		{name: "by a file that gives a value twice", file: "\ufeffservice {\r\n name = \"old\"\r\n name = \"web\"\r\n}",
-			want: expectation{out: "Registered service: web\n", err: "3:2: service.name is given twice"}, asked: []string{`{"Name":"web","ID":"web"}`}},
+			want: clitest.Want{Out: "Registered service: web\n", Err: "3:2: service.name is given twice"}, asked: []string{`{"Name":"web","ID":"web"}`}},
 		{name: "by flags and a file", flags: []string{"-name=web"}, file: `service { name = "web" }`,
-			want: expectation{err: "not from both", code: 1}},
-		{name: "by nothing", want: expectation{err: "or at least -name", code: 1}},
-		{name: "without a name", flags: []string{"-port=80"}, want: expectation{err: "at least -name", code: 1}},
+			want: clitest.Want{Err: "not from both", Code: 1}},
+		{name: "by nothing", want: clitest.Want{Err: "or at least -name", Code: 1}},
+		{name: "without a name", flags: []string{"-port=80"}, want: clitest.Want{Err: "at least -name", Code: 1}},
 		{name: "with a port in the address", flags: []string{"-name=web", "-address=10.0.0.1:80"},
-			want: expectation{err: `"10.0.0.1:80" must not contain a port`, code: 1}},
+			want: clitest.Want{Err: `"10.0.0.1:80" must not contain a port`, Code: 1}},
 		{name: "with a tagged address without a port", flags: []string{"-name=web", "-tagged-address=lan=10.0.0.1"},
-			want: expectation{err: `"10.0.0.1" is not of the form host:port`, code: 1}},
+			want: clitest.Want{Err: `"10.0.0.1" is not of the form host:port`, Code: 1}},
 		{name: "with a port above all ports", flags: []string{"-name=web", "-tagged-address=lan=10.0.0.1:70000"},
-			want: expectation{err: `"70000"`, code: 1}},
-		{name: "by a file without services", file: `node_name = "n"`, want: expectation{err: "there are no services in", code: 1}},
-		{name: "by a file with an unknown key", file: `service { nam = "web" }`, want: expectation{err: "nam", code: 1}},
+			want: clitest.Want{Err: `"70000"`, Code: 1}},
+		{name: "by a file without services", file: `node_name = "n"`, want: clitest.Want{Err: "there are no services in", Code: 1}},
+		{name: "by a file with an unknown key", file: `service { nam = "web" }`, want: clitest.Want{Err: "nam", Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, map[string]answer{registerPath: {}})
-			args := append([]string{"services", "register", "-http-addr=" + stub.address()}, test.flags...)
+			stub := clitest.NewAgent(t, map[string]clitest.Response{registerPath: {}})
+			args := append([]string{"services", "register", "-http-addr=" + stub.Address()}, test.flags...)
 			if test.file != "" {
-				args = append(args, writeFile(t, "services.hcl", test.file))
+				args = append(args, clitest.WriteFile(t, "services.hcl", test.file))
 			}
-			runLine("", args...).check(t, test.want)
-			told := slices.DeleteFunc(stub.asks, func(a ask) bool { return strings.HasPrefix(a.line, "GET /v1/agent/health/service/id/") })
+			runLine("", args...).Check(t, test.want)
+			told := slices.DeleteFunc(stub.Requests, func(a clitest.Request) bool { return strings.HasPrefix(a.Line, "GET /v1/agent/health/service/id/") })
 			if len(told) != len(test.asked) {
 				t.Fatalf("the agent was told %q, want %d registrations", told, len(test.asked))
 			}
 			for i, asked := range test.asked {
-				if told[i].line != registerPath {
-					t.Errorf("the agent was asked %q", told[i].line)
+				if told[i].Line != registerPath {
+					t.Errorf("the agent was asked %q", told[i].Line)
 				}
-				compareKeys(t, told[i].body, asked)
-				if got := told[i].header.Get("X-Consul-Token"); got != test.token {
+				compareKeys(t, told[i].Body, asked)
+				if got := told[i].Header.Get("X-Consul-Token"); got != test.token {
 					t.Errorf("token = %q, want %q", got, test.token)
 				}
 			}
@@ -98,24 +88,24 @@ func TestRegister(t *testing.T) {
 // Registering a file again names the checks that it has no more, and removes them if asked to.
 func TestRegisterWithOtherChecks(t *testing.T) {
 	const removal = "PUT /v1/agent/check/deregister/old"
-	file := writeFile(t, "services.hcl", `service { name = "web" id = "web-1" check { id = "new" ttl = "1m" } }`)
+	file := clitest.WriteFile(t, "services.hcl", `service { name = "web" id = "web-1" check { id = "new" ttl = "1m" } }`)
 	for name, c := range map[string]struct {
 		flags   []string
-		want    expectation
+		want    clitest.Want
 		removed []string
 	}{
-		"kept":     {nil, expectation{out: "Registered service: web\n", err: `web-1 keeps the check "old" (critical)`}, nil},
-		"replaced": {[]string{"-replace-checks"}, expectation{out: "Registered service: web\nRemoved check: old\n"}, []string{removal}},
+		"kept":     {nil, clitest.Want{Out: "Registered service: web\n", Err: `web-1 keeps the check "old" (critical)`}, nil},
+		"replaced": {[]string{"-replace-checks"}, clitest.Want{Out: "Registered service: web\nRemoved check: old\n"}, []string{removal}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			stub := newStubAgent(t, map[string]answer{registerPath: {}, removal: {},
-				"GET /v1/agent/health/service/id/web-1?format=json": {status: 503, body: `{"AggregatedStatus":"critical","Checks":[
+			stub := clitest.NewAgent(t, map[string]clitest.Response{registerPath: {}, removal: {},
+				"GET /v1/agent/health/service/id/web-1?format=json": {Status: 503, Body: `{"AggregatedStatus":"critical","Checks":[
 					{"CheckID":"old","ServiceID":"web-1","Status":"critical"},
 					{"CheckID":"new","ServiceID":"web-1","Status":"passing"},
 					{"CheckID":"_service_maintenance:web-1","ServiceID":"web-1","Status":"critical"},
 					{"CheckID":"disk","Status":"critical"}]}`}})
-			runLine("", slices.Concat([]string{"services", "register", "-http-addr=" + stub.address()}, c.flags, []string{file})...).check(t, c.want)
-			removed := slices.DeleteFunc(stub.lines(), func(line string) bool { return !strings.Contains(line, "/check/deregister/") })
+			runLine("", slices.Concat([]string{"services", "register", "-http-addr=" + stub.Address()}, c.flags, []string{file})...).Check(t, c.want)
+			removed := slices.DeleteFunc(stub.Lines(), func(line string) bool { return !strings.Contains(line, "/check/deregister/") })
 			if !slices.Equal(removed, c.removed) {
 				t.Errorf("the agent was asked %q, want %q", removed, c.removed)
 			}
@@ -168,31 +158,31 @@ func dropGenerated(value any) any {
 }
 
 func TestDeregister(t *testing.T) {
-	deregistered := map[string]answer{
+	deregistered := map[string]clitest.Response{
 		"PUT /v1/agent/service/deregister/web":  {},
 		"PUT /v1/agent/service/deregister/db-1": {},
-		"PUT /v1/agent/service/deregister/gone": {status: 404, body: `Unknown service ID "gone".`},
+		"PUT /v1/agent/service/deregister/gone": {Status: 404, Body: `Unknown service ID "gone".`},
 	}
 	for _, test := range []struct {
 		name  string
 		flags []string
 		file  string
-		want  expectation
+		want  clitest.Want
 	}{
-		{name: "by ID", flags: []string{"-id=web"}, want: expectation{out: "Deregistered service: web\n"}},
+		{name: "by ID", flags: []string{"-id=web"}, want: clitest.Want{Out: "Deregistered service: web\n"}},
 		{name: "by a file", file: `services { name = "web" } services { id = "db-1" name = "db" }`,
-			want: expectation{out: "Deregistered service: web\nDeregistered service: db-1\n"}},
-		{name: "unknown", flags: []string{"-id=gone"}, want: expectation{err: `Unknown service ID "gone"`, code: 1}},
-		{name: "nothing", want: expectation{err: "give files with services, or -id", code: 1}},
-		{name: "both", flags: []string{"-id=web"}, file: `service { name = "web" }`, want: expectation{err: "not from both", code: 1}},
+			want: clitest.Want{Out: "Deregistered service: web\nDeregistered service: db-1\n"}},
+		{name: "unknown", flags: []string{"-id=gone"}, want: clitest.Want{Err: `Unknown service ID "gone"`, Code: 1}},
+		{name: "nothing", want: clitest.Want{Err: "give files with services, or -id", Code: 1}},
+		{name: "both", flags: []string{"-id=web"}, file: `service { name = "web" }`, want: clitest.Want{Err: "not from both", Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, deregistered)
-			args := append([]string{"services", "deregister", "-http-addr=" + stub.address()}, test.flags...)
+			stub := clitest.NewAgent(t, deregistered)
+			args := append([]string{"services", "deregister", "-http-addr=" + stub.Address()}, test.flags...)
 			if test.file != "" {
-				args = append(args, writeFile(t, "services.hcl", test.file))
+				args = append(args, clitest.WriteFile(t, "services.hcl", test.file))
 			}
-			runLine("", args...).check(t, test.want)
+			runLine("", args...).Check(t, test.want)
 		})
 	}
 }
@@ -211,20 +201,20 @@ data_dir = "` + folder + `"
 		file  string
 		flags []string
 		as    string // name of the file
-		want  expectation
+		want  clitest.Want
 	}{
-		{name: "valid", file: valid, want: expectation{out: "Configuration is valid!\n", err: notice}},
-		{name: "valid, quietly", file: valid, flags: []string{"-quiet"}, want: expectation{err: notice}},
+		{name: "valid", file: valid, want: clitest.Want{Out: "Configuration is valid!\n", Err: notice}},
+		{name: "valid, quietly", file: valid, flags: []string{"-quiet"}, want: clitest.Want{Err: notice}},
 		{name: "with a warning", file: valid + "node_name = \"under_score\"\n",
-			want: expectation{out: "Configuration is valid!\n", err: "under_score"}},
-		{name: "unknown key", file: valid + "nonsense = 1\n", want: expectation{err: "Config validation failed: ", code: 1}},
-		{name: "unknown key is named", file: valid + "nonsense = 1\n", want: expectation{err: "nonsense", code: 1}},
-		{name: "a part", file: `service { name = "web" }`, want: expectation{err: "name the whole folder", code: 1}},
+			want: clitest.Want{Out: "Configuration is valid!\n", Err: "under_score"}},
+		{name: "unknown key", file: valid + "nonsense = 1\n", want: clitest.Want{Err: "Config validation failed: ", Code: 1}},
+		{name: "unknown key is named", file: valid + "nonsense = 1\n", want: clitest.Want{Err: "nonsense", Code: 1}},
+		{name: "a part", file: `service { name = "web" }`, want: clitest.Want{Err: "name the whole folder", Code: 1}},
 		{name: "a check that cannot pass", file: valid + `check { id = "c", tcp = "10.0.0.1", interval = "1s" }`,
-			want: expectation{out: "Configuration is valid!\n", err: "agent.hcl:5:25: check \"c\": check.tcp = \"10.0.0.1\" has no port"}},
+			want: clitest.Want{Out: "Configuration is valid!\n", Err: "agent.hcl:5:25: check \"c\": check.tcp = \"10.0.0.1\" has no port"}},
 		{name: "another name", file: valid, as: "agent.conf", flags: []string{"-config-format=hcl"},
-			want: expectation{out: "Configuration is valid!\n", err: notice}},
-		{name: "another name, without the format", file: valid, as: "agent.conf", want: expectation{err: "agent.conf", code: 1}},
+			want: clitest.Want{Out: "Configuration is valid!\n", Err: notice}},
+		{name: "another name, without the format", file: valid, as: "agent.conf", want: clitest.Want{Err: "agent.conf", Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			name := test.as
@@ -232,7 +222,7 @@ data_dir = "` + folder + `"
 				name = "agent.hcl"
 			}
 			args := append([]string{"validate"}, test.flags...)
-			runLine("", append(args, writeFile(t, name, test.file))...).check(t, test.want)
+			runLine("", append(args, clitest.WriteFile(t, name, test.file))...).Check(t, test.want)
 		})
 	}
 }

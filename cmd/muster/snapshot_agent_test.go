@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // fakeSaver is a snapshot saver over a real folder, whose snapshots are one word.
@@ -70,7 +71,7 @@ func TestSnapshotAgentKeepsTheNewest(t *testing.T) {
 		f.runFor(t, 4*time.Hour-time.Second)
 		want := "consul-1.snap muster-19990101T000000Z-00000000000000000001.snap muster-19990101T000000Z-00000000000000000001.snap.gz " +
 			"muster-20000101T000000Z-1.snap muster-20000101T020000Z-00000000000000000003.snap muster-20000101T030000Z-00000000000000000004.snap notes"
-		if got := names(t, f.plan.folder); got != want {
+		if got := clitest.FileNames(t, f.plan.folder); got != want {
 			t.Errorf("the folder holds\n%s, want\n%s", got, want)
 		}
 		if got := fmt.Sprint(f.at); got != "[0s 1h0m0s 2h0m0s 3h0m0s]" {
@@ -89,7 +90,7 @@ func TestSnapshotAgentKeepsAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeSaver(t, snapshotPlan{interval: time.Minute})
 		f.runFor(t, 59*time.Minute+time.Second)
-		if got := len(strings.Fields(names(t, f.plan.folder))); got != 60 {
+		if got := len(strings.Fields(clitest.FileNames(t, f.plan.folder))); got != 60 {
 			t.Errorf("%d files, want 60", got)
 		}
 	})
@@ -104,7 +105,7 @@ func TestSnapshotAgentKeepsWhatItJustSaved(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.runFor(t, time.Hour)
-		if got, want := names(t, f.plan.folder), "muster-20000101T000000Z-00000000000000000001.snap"; got != want {
+		if got, want := clitest.FileNames(t, f.plan.folder), "muster-20000101T000000Z-00000000000000000001.snap"; got != want {
 			t.Errorf("the folder holds %s, want %s", got, want)
 		}
 	})
@@ -136,7 +137,7 @@ func TestSnapshotAgentBacksOff(t *testing.T) {
 				t.Errorf("no line %q in\n%s", line, &f.err)
 			}
 		}
-		if got := len(strings.Fields(names(t, f.plan.folder))); got != 2 {
+		if got := len(strings.Fields(clitest.FileNames(t, f.plan.folder))); got != 2 {
 			t.Errorf("%d files are left, want the 2 that were saved", got)
 		}
 	})
@@ -183,47 +184,47 @@ func TestSnapshotAgentRemovesItsLitter(t *testing.T) {
 	if err := f.run(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if got := names(t, f.plan.folder); !strings.HasPrefix(got, ".muster-snapshot-2.partial .other-3.partial muster-") {
+	if got := clitest.FileNames(t, f.plan.folder); !strings.HasPrefix(got, ".muster-snapshot-2.partial .other-3.partial muster-") {
 		t.Errorf("the folder holds %s", got)
 	}
 }
 
 func TestSnapshotAgentCommand(t *testing.T) {
 	whole := archiveOf(t, "a", "b")
-	stub := newStubAgent(t, map[string]answer{
-		"GET /v1/snapshot":               {body: string(whole)},
-		"GET /v1/snapshot?dc=dc2&stale=": {body: string(whole)},
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
+		"GET /v1/snapshot":               {Body: string(whole)},
+		"GET /v1/snapshot?dc=dc2&stale=": {Body: string(whole)},
 	})
 	folder := filepath.Join(t.TempDir(), "a", "b")
 	config := newFile(t, "agent.json", fmt.Appendf(nil, `{"snapshot_agent":{"http_addr":%q,"token":"secret","datacenter":"dc2",
-		"snapshot":{"interval":"0s","retain":1,"stale":true},"local_storage":{"path":%q}}}`, stub.address(), folder))
+		"snapshot":{"interval":"0s","retain":1,"stale":true},"local_storage":{"path":%q}}}`, stub.Address(), folder))
 
 	for range 2 {
 		got := runLine("", "snapshot", "agent", "-config-file="+config)
-		if got.code != 0 || got.err != "" || !strings.Contains(got.out, "Saved and verified snapshot to index 2: "+folder) {
-			t.Fatalf("exit code %d: %s%s", got.code, got.out, got.err)
+		if got.Code != 0 || got.Err != "" || !strings.Contains(got.Out, "Saved and verified snapshot to index 2: "+folder) {
+			t.Fatalf("exit code %d: %s%s", got.Code, got.Out, got.Err)
 		}
-		if name := names(t, folder); !archiveName.MatchString(name) {
+		if name := clitest.FileNames(t, folder); !archiveName.MatchString(name) {
 			t.Errorf("the folder holds %q", name)
 		}
 	}
-	if ask := stub.last(t); ask.line != "GET /v1/snapshot?dc=dc2&stale=" || ask.header.Get("X-Consul-Token") != "secret" {
-		t.Errorf("asked %s with %v", ask.line, ask.header)
+	if ask := stub.Last(t); ask.Line != "GET /v1/snapshot?dc=dc2&stale=" || ask.Header.Get("X-Consul-Token") != "secret" {
+		t.Errorf("asked %s with %v", ask.Line, ask.Header)
 	}
 
 	// What flags say counts before the file.
 	other := t.TempDir()
 	got := runLine("", "snapshot", "agent", "-config-file="+config, "-interval=1h", "-once", "-local-path="+other, "-stale=false", "-datacenter=")
-	if got.code != 0 || stub.last(t).line != "GET /v1/snapshot" || names(t, other) == "" {
-		t.Errorf("exit code %d, asked %s: %s%s", got.code, stub.last(t).line, got.out, got.err)
+	if got.Code != 0 || stub.Last(t).Line != "GET /v1/snapshot" || clitest.FileNames(t, other) == "" {
+		t.Errorf("exit code %d, asked %s: %s%s", got.Code, stub.Last(t).Line, got.Out, got.Err)
 	}
 
 	// A failure of the only attempt is one of the command, and leaves nothing.
-	stub.answers["GET /v1/snapshot"] = answer{body: string(whole[:100])}
+	stub.Responses["GET /v1/snapshot"] = clitest.Response{Body: string(whole[:100])}
 	empty := t.TempDir()
-	runLine("", "snapshot", "agent", "-once", "-http-addr="+stub.address(), "-local-path="+empty).
-		check(t, expectation{err: "cannot save a snapshot: what was sent cannot be restored", code: 1})
-	if got := names(t, empty); got != "" {
+	runLine("", "snapshot", "agent", "-once", "-http-addr="+stub.Address(), "-local-path="+empty).
+		Check(t, clitest.Want{Err: "cannot save a snapshot: what was sent cannot be restored", Code: 1})
+	if got := clitest.FileNames(t, empty); got != "" {
 		t.Errorf("the folder holds %s", got)
 	}
 }
@@ -243,7 +244,7 @@ func TestSnapshotAgentRefuses(t *testing.T) {
 		if test.file != "" {
 			line = append(line, "-config-file="+newFile(t, "c.json", []byte(test.file)))
 		}
-		runLine("", line...).check(t, expectation{err: test.want, code: 1})
+		runLine("", line...).Check(t, clitest.Want{Err: test.want, Code: 1})
 	}
 }
 

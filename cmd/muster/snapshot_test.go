@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -17,18 +16,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
-
-func decodeJSON[T any](t *testing.T, text string) T {
-	t.Helper()
-	var value T
-	if err := json.Unmarshal([]byte(text), &value); err != nil {
-		t.Fatalf("%v in %s", err, text)
-	}
-	return value
-}
 
 // archiveOf is a snapshot of a state with some keys, at the index of the last.
 func archiveOf(t testing.TB, keys ...string) []byte {
@@ -62,20 +53,6 @@ func newFile(t *testing.T, name string, content []byte) string {
 	return path
 }
 
-// names lists a folder.
-func names(t *testing.T, folder string) string {
-	t.Helper()
-	entries, err := os.ReadDir(folder)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var names []string
-	for _, e := range entries {
-		names = append(names, e.Name())
-	}
-	return strings.Join(names, " ")
-}
-
 func TestSnapshotSave(t *testing.T) {
 	whole := archiveOf(t, "a", "b", "c")
 	for _, test := range []struct {
@@ -85,26 +62,26 @@ func TestSnapshotSave(t *testing.T) {
 		asked  string
 		answer string
 		status int
-		want   expectation
+		want   clitest.Want
 		left   string // in the folder
 	}{
 		{name: "save", file: "x.snap", asked: "GET /v1/snapshot", answer: string(whole),
-			want: expectation{out: "Saved and verified snapshot to index 3\n"}, left: "old.snap x.snap"},
+			want: clitest.Want{Out: "Saved and verified snapshot to index 3\n"}, left: "old.snap x.snap"},
 		{name: "replace", flags: "-stale", file: "old.snap", asked: "GET /v1/snapshot?stale=", answer: string(whole),
-			want: expectation{out: "Saved and verified snapshot to index 3\n"}, left: "old.snap"},
+			want: clitest.Want{Out: "Saved and verified snapshot to index 3\n"}, left: "old.snap"},
 		{name: "with parts in the name", flags: "-append-filename=version,dc", file: "x.snap", asked: "GET /v1/snapshot", answer: string(whole),
-			want: expectation{out: "Saved and verified snapshot to index 3\n"}, left: "old.snap x-0.9-dc1.snap"},
+			want: clitest.Want{Out: "Saved and verified snapshot to index 3\n"}, left: "old.snap x-0.9-dc1.snap"},
 		{name: "with an unknown part", flags: "-append-filename=version,moon", file: "x.snap", answer: string(whole),
-			want: expectation{err: `not "moon"`, code: 1}, left: "old.snap"},
+			want: clitest.Want{Err: `not "moon"`, Code: 1}, left: "old.snap"},
 		{name: "half of it", file: "old.snap", asked: "GET /v1/snapshot", answer: string(whole[:len(whole)/2]),
-			want: expectation{err: "cannot save a snapshot: what was ", code: 1}, left: "old.snap"},
+			want: clitest.Want{Err: "cannot save a snapshot: what was ", Code: 1}, left: "old.snap"},
 		{name: "refused", file: "x.snap", asked: "GET /v1/snapshot", answer: "No cluster leader", status: 500,
-			want: expectation{err: "500 (No cluster leader)", code: 1}, left: "old.snap"},
-		{name: "no file", file: "", asked: "", want: expectation{err: "it names no file", code: 1}, left: "old.snap"},
+			want: clitest.Want{Err: "500 (No cluster leader)", Code: 1}, left: "old.snap"},
+		{name: "no file", file: "", asked: "", want: clitest.Want{Err: "it names no file", Code: 1}, left: "old.snap"},
 		{name: "a folder", file: "sub", asked: "GET /v1/snapshot", answer: string(whole),
-			want: expectation{err: "sub: there is something else of that name", code: 1}, left: "old.snap sub"},
+			want: clitest.Want{Err: "sub: there is something else of that name", Code: 1}, left: "old.snap sub"},
 		{name: "no folder", file: "nowhere/x.snap", asked: "GET /v1/snapshot", answer: string(whole),
-			want: expectation{err: "nowhere/x.snap: no such file or directory\n", code: 1}, left: "old.snap"},
+			want: clitest.Want{Err: "nowhere/x.snap: no such file or directory\n", Code: 1}, left: "old.snap"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			folder := filepath.Dir(newFile(t, "old.snap", []byte("old")))
@@ -113,18 +90,18 @@ func TestSnapshotSave(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			stub := newStubAgent(t, map[string]answer{test.asked: {status: test.status, body: test.answer}})
+			stub := clitest.NewAgent(t, map[string]clitest.Response{test.asked: {Status: test.status, Body: test.answer}})
 			line := append([]string{"snapshot", "save"}, strings.Fields(test.flags)...)
 			line = append(line, folder+string(filepath.Separator)+test.file)
-			runLine("", connectTo(stub, 2, line)...).check(t, test.want)
-			if got := names(t, folder); got != test.left {
+			runLine("", clitest.ConnectTo(stub, 2, line)...).Check(t, test.want)
+			if got := clitest.FileNames(t, folder); got != test.left {
 				t.Errorf("the folder holds %q, want %q", got, test.left)
 			}
-			if got := strings.Join(stub.lines(), ";"); got != test.asked {
+			if got := strings.Join(stub.Lines(), ";"); got != test.asked {
 				t.Errorf("the agent was asked %q, want %q", got, test.asked)
 			}
 			old, err := os.ReadFile(filepath.Join(folder, "old.snap"))
-			if err != nil || (string(old) == "old") == (test.file == "old.snap" && test.want.code == 0) {
+			if err != nil || (string(old) == "old") == (test.file == "old.snap" && test.want.Code == 0) {
 				t.Errorf("the file of before holds %.10q, %v", old, err)
 			}
 		})
@@ -165,7 +142,7 @@ func TestSnapshotSaveToAnyFile(t *testing.T) {
 				os.Symlink("pipe", at("to-pipe")), os.Symlink("far/file", at("to-file")), os.Symlink("far/new", at("to-new")), os.Symlink("none/x", at("to-none"))); err != nil {
 				t.Fatal(err)
 			}
-			before := names(t, folder)
+			before := clitest.FileNames(t, folder)
 			if c.sent == nil {
 				c.sent = whole
 			}
@@ -176,14 +153,14 @@ func TestSnapshotSaveToAnyFile(t *testing.T) {
 					read <- content
 				}()
 			}
-			stub := newStubAgent(t, map[string]answer{"GET /v1/snapshot": {body: string(c.sent)}})
+			stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/snapshot": {Body: string(c.sent)}})
 			target := c.target
 			if target != "-" && !filepath.IsAbs(target) {
 				target = folder + "/" + target
 			}
-			got := runLine("", append(append([]string{"snapshot", "save", "-http-addr=" + stub.address()}, strings.Fields(c.flags)...), target)...)
-			if got.code != c.code || got.out != c.out || !strings.Contains(got.err, c.err) || c.err == "" && got.err != "" {
-				t.Errorf("exit code %d, %d bytes on standard output, and %q", got.code, len(got.out), got.err)
+			got := runLine("", append(append([]string{"snapshot", "save", "-http-addr=" + stub.Address()}, strings.Fields(c.flags)...), target)...)
+			if got.Code != c.code || got.Out != c.out || !strings.Contains(got.Err, c.err) || c.err == "" && got.Err != "" {
+				t.Errorf("exit code %d, %d bytes on standard output, and %q", got.Code, len(got.Out), got.Err)
 			}
 			var content []byte
 			switch c.file {
@@ -197,7 +174,7 @@ func TestSnapshotSaveToAnyFile(t *testing.T) {
 			if !bytes.Equal(content, whole) {
 				t.Errorf("%s holds %d bytes, want %d", c.file, len(content), len(whole))
 			}
-			if after := names(t, folder); after != before && after != "- "+before {
+			if after := clitest.FileNames(t, folder); after != before && after != "- "+before {
 				t.Errorf("the folder had %s, and has %s", before, after)
 			}
 			if about, err := os.Lstat(at("to-file")); err != nil || about.Mode().Type() != os.ModeSymlink {
@@ -215,10 +192,10 @@ func TestSnapshotFromAnyFile(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	stub := newStubAgent(t, map[string]answer{"PUT /v1/snapshot": {}})
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot": {}})
 	for _, c := range []struct{ command, source, out string }{
-		{"restore -http-addr=" + stub.address(), "-", "Restored snapshot\n"},
-		{"restore -http-addr=" + stub.address(), pipe, "Restored snapshot\n"},
+		{"restore -http-addr=" + stub.Address(), "-", "Restored snapshot\n"},
+		{"restore -http-addr=" + stub.Address(), pipe, "Restored snapshot\n"},
 		{"inspect", "-", "All sums are right"}, {"inspect", pipe, "All sums are right"},
 		{"decode", "-", `"Type":"KV"`}, {"decode", pipe, `"Type":"KV"`},
 	} {
@@ -228,14 +205,14 @@ func TestSnapshotFromAnyFile(t *testing.T) {
 			go func() { _ = os.WriteFile(pipe, whole, 0) }()
 		}
 		got := runLine(stdin, append(append([]string{"snapshot"}, strings.Fields(c.command)...), c.source)...)
-		if got.code != 0 || got.err != "" || !strings.Contains(got.out, c.out) {
-			t.Errorf("%s %s: exit code %d, %q, %.200q", c.command, c.source, got.code, got.err, got.out)
+		if got.Code != 0 || got.Err != "" || !strings.Contains(got.Out, c.out) {
+			t.Errorf("%s %s: exit code %d, %q, %.200q", c.command, c.source, got.Code, got.Err, got.Out)
 		}
-		if strings.HasPrefix(c.command, "restore") && stub.last(t).body != string(whole) {
-			t.Errorf("%s: %d bytes were sent, want %d", c.source, len(stub.last(t).body), len(whole))
+		if strings.HasPrefix(c.command, "restore") && stub.Last(t).Body != string(whole) {
+			t.Errorf("%s: %d bytes were sent, want %d", c.source, len(stub.Last(t).Body), len(whole))
 		}
 	}
-	runLine("", "snapshot", "inspect", "-").check(t, expectation{err: "is empty", code: 1})
+	runLine("", "snapshot", "inspect", "-").Check(t, clitest.Want{Err: "is empty", Code: 1})
 }
 
 // The streams of a process have paths, too. What is behind them may be a file, which
@@ -245,14 +222,14 @@ func TestSnapshotByThePathOfAStream(t *testing.T) {
 		t.Skip("this system has no /dev/stdout")
 	}
 	whole := archiveOf(t, "a")
-	stub := newStubAgent(t, map[string]answer{"GET /v1/snapshot": {body: string(whole)}, "PUT /v1/snapshot": {}})
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/snapshot": {Body: string(whole)}, "PUT /v1/snapshot": {}})
 	path := newFile(t, "out", []byte("begun\n"))
 	out, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer out.Close()
-	save := exec.Command(binary(t), "snapshot", "save", "-http-addr="+stub.address(), "/dev/stdout")
+	save := exec.Command(binary(t), "snapshot", "save", "-http-addr="+stub.Address(), "/dev/stdout")
 	var errs bytes.Buffer
 	save.Stdout, save.Stderr = out, &errs
 	if err := save.Run(); err != nil {
@@ -262,18 +239,18 @@ func TestSnapshotByThePathOfAStream(t *testing.T) {
 	if err != nil || string(content) != "begun\n"+string(whole) || !strings.Contains(errs.String(), "index 1") {
 		t.Errorf("the file has %d bytes, want %d more than %d, %v; %q", len(content), len(whole), len("begun\n"), err, &errs)
 	}
-	restore := exec.Command(binary(t), "snapshot", "restore", "-http-addr="+stub.address(), "/dev/stdin")
+	restore := exec.Command(binary(t), "snapshot", "restore", "-http-addr="+stub.Address(), "/dev/stdin")
 	restore.Stdin = bytes.NewReader(whole) // by a pipe
-	if text, err := restore.CombinedOutput(); err != nil || stub.last(t).body != string(whole) {
-		t.Errorf("%v: %s; %d bytes were sent", err, text, len(stub.last(t).body))
+	if text, err := restore.CombinedOutput(); err != nil || stub.Last(t).Body != string(whole) {
+		t.Errorf("%v: %s; %d bytes were sent", err, text, len(stub.Last(t).Body))
 	}
 }
 
 // The secrets in a snapshot are for its owner alone.
 func TestSnapshotSaveIsPrivate(t *testing.T) {
-	stub := newStubAgent(t, map[string]answer{"GET /v1/snapshot": {body: string(archiveOf(t, "a"))}})
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/snapshot": {Body: string(archiveOf(t, "a"))}})
 	path := filepath.Join(t.TempDir(), "x.snap")
-	runLine("", "snapshot", "save", "-http-addr="+stub.address(), path).check(t, expectation{out: "Saved and verified snapshot to index 1\n"})
+	runLine("", "snapshot", "save", "-http-addr="+stub.Address(), path).Check(t, clitest.Want{Out: "Saved and verified snapshot to index 1\n"})
 	about, err := os.Stat(path)
 	if err != nil || about.Mode().Perm() != 0o600 {
 		t.Errorf("mode %v, %v", about.Mode(), err)
@@ -295,28 +272,28 @@ func TestSnapshotSaveWarns(t *testing.T) {
 		}))
 		got := runLine("", "snapshot", "save", "-stale", "-http-addr="+agent.URL, filepath.Join(t.TempDir(), "x"))
 		agent.Close()
-		got.check(t, expectation{out: "Saved and verified snapshot to index 1\n", err: test.want})
+		got.Check(t, clitest.Want{Out: "Saved and verified snapshot to index 1\n", Err: test.want})
 	}
 }
 
 func TestSnapshotRestore(t *testing.T) {
 	whole := archiveOf(t, "a")
 	file := newFile(t, "x.snap", whole)
-	stub := newStubAgent(t, map[string]answer{
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
 		"PUT /v1/snapshot":        {},
-		"PUT /v1/snapshot?dc=dc2": {status: 500, body: "failed to decompress snapshot: unexpected EOF"},
+		"PUT /v1/snapshot?dc=dc2": {Status: 500, Body: "failed to decompress snapshot: unexpected EOF"},
 	})
-	runLine("", "snapshot", "restore", "-http-addr="+stub.address(), file).check(t, expectation{out: "Restored snapshot\n"})
-	if got := stub.last(t).body; got != string(whole) {
+	runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), file).Check(t, clitest.Want{Out: "Restored snapshot\n"})
+	if got := stub.Last(t).Body; got != string(whole) {
 		t.Errorf("%d bytes were sent, want %d", len(got), len(whole))
 	}
-	runLine("", "snapshot", "restore", "-datacenter=dc2", "-http-addr="+stub.address(), file).
-		check(t, expectation{err: "and nothing was changed: Unexpected response code: 500 (failed to decompress snapshot: unexpected EOF)", code: 1})
-	runLine("", "snapshot", "restore", "-http-addr="+stub.address(), filepath.Dir(file)).check(t, expectation{err: "it is a folder", code: 1})
-	runLine("", "snapshot", "restore", "-http-addr="+stub.address(), file+"x").check(t, expectation{err: "no such file", code: 1})
-	stub.server.CloseClientConnections()
-	stub.server.Close()
-	runLine("", "snapshot", "restore", "-http-addr="+stub.address(), file).check(t, expectation{err: "and nothing was changed: ", code: 1})
+	runLine("", "snapshot", "restore", "-datacenter=dc2", "-http-addr="+stub.Address(), file).
+		Check(t, clitest.Want{Err: "and nothing was changed: Unexpected response code: 500 (failed to decompress snapshot: unexpected EOF)", Code: 1})
+	runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), filepath.Dir(file)).Check(t, clitest.Want{Err: "it is a folder", Code: 1})
+	runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), file+"x").Check(t, clitest.Want{Err: "no such file", Code: 1})
+	stub.Server.CloseClientConnections()
+	stub.Server.Close()
+	runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), file).Check(t, clitest.Want{Err: "and nothing was changed: ", Code: 1})
 }
 
 // An archive of another cluster is restored with a word, and one of which the agent
@@ -325,29 +302,29 @@ func TestSnapshotRestoreTells(t *testing.T) {
 	own := strings.Repeat("0", 32) // of an archive without a cluster
 	for _, c := range []struct {
 		self string
-		put  answer
-		want expectation
+		put  clitest.Response
+		want clitest.Want
 	}{
-		{`{"Member":{"Tags":{"cluster":"` + own + `"}}}`, answer{}, expectation{out: "Restored snapshot\n"}},
-		{`{"Member":{"Tags":{}}}`, answer{}, expectation{out: "Restored snapshot\n"}},
-		{`no JSON`, answer{}, expectation{out: "Restored snapshot\n"}},
-		{`{"Member":{"Tags":{"cluster":"6f1d"}}}`, answer{}, expectation{out: "Restored snapshot\n",
-			err: "Warning: this snapshot was taken at 2023-11-14T22:13:20Z in another cluster, " + own + " in datacenter dc1; the one that it was restored into is 6f1d\n"}},
-		{`{"Member":{"Tags":{"cluster":"6f1d"}}}`, answer{status: 500, body: "No cluster leader"}, expectation{err: "and nothing was changed: ", code: 1}},
-		{`{}`, answer{status: 500, body: "the server did not answer, so the change may still take effect: x"}, expectation{err: "cannot tell whether", code: 1}},
+		{`{"Member":{"Tags":{"cluster":"` + own + `"}}}`, clitest.Response{}, clitest.Want{Out: "Restored snapshot\n"}},
+		{`{"Member":{"Tags":{}}}`, clitest.Response{}, clitest.Want{Out: "Restored snapshot\n"}},
+		{`no JSON`, clitest.Response{}, clitest.Want{Out: "Restored snapshot\n"}},
+		{`{"Member":{"Tags":{"cluster":"6f1d"}}}`, clitest.Response{}, clitest.Want{Out: "Restored snapshot\n",
+			Err: "Warning: this snapshot was taken at 2023-11-14T22:13:20Z in another cluster, " + own + " in datacenter dc1; the one that it was restored into is 6f1d\n"}},
+		{`{"Member":{"Tags":{"cluster":"6f1d"}}}`, clitest.Response{Status: 500, Body: "No cluster leader"}, clitest.Want{Err: "and nothing was changed: ", Code: 1}},
+		{`{}`, clitest.Response{Status: 500, Body: "the server did not answer, so the change may still take effect: x"}, clitest.Want{Err: "cannot tell whether", Code: 1}},
 	} {
-		stub := newStubAgent(t, map[string]answer{"PUT /v1/snapshot": c.put, "GET /v1/agent/self": {body: c.self}})
-		runLine("", "snapshot", "restore", "-http-addr="+stub.address(), newFile(t, "x.snap", archiveOf(t, "a"))).check(t, c.want)
+		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot": c.put, "GET /v1/agent/self": {Body: c.self}})
+		runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).Check(t, c.want)
 	}
 }
 
 func TestSnapshotInspect(t *testing.T) {
 	file := newFile(t, "x.snap", archiveOf(t, "app/a/1", "app/a/2", "app/b", "other\x1b"))
 	got := runLine("", "snapshot", "inspect", "-kvdetails", file)
-	got.check(t, expectation{out: got.out}) // it succeeds, and says nothing on standard error
-	parts := strings.Split(got.out, "\n\n")
+	got.Check(t, clitest.Want{Out: got.Out}) // it succeeds, and says nothing on standard error
+	parts := strings.Split(got.Out, "\n\n")
 	if len(parts) != 4 {
-		t.Fatalf("%d parts, want 4:\n%s", len(parts), got.out)
+		t.Fatalf("%d parts, want 4:\n%s", len(parts), got.Out)
 	}
 	for _, want := range []struct {
 		part int
@@ -365,7 +342,7 @@ func TestSnapshotInspect(t *testing.T) {
 	}
 
 	got = runLine("", "snapshot", "inspect", "-format=json", "-kvdetails", "-kvdepth=1", "-kvfilter=app/", file)
-	shown := decodeJSON[inspectionJSON](t, got.out)
+	shown := clitest.DecodeJSON[inspectionJSON](t, got.Out)
 	if shown.Meta.Index != 4 || shown.Muster.Datacenter != "dc1" || len(shown.StatsKV) != 1 || shown.StatsKV[0].Name != "app" ||
 		shown.StatsKV[0].Count != 3 || shown.TotalSizeKV != shown.StatsKV[0].Sum || shown.TotalSize <= shown.TotalSizeKV {
 		t.Errorf("got %+v", shown)
@@ -374,7 +351,7 @@ func TestSnapshotInspect(t *testing.T) {
 		{"-kvdepth=0 -kvdetails", "at least 1, not 0"}, {"-kvfilter=x", "-kvfilter needs -kvdetails"}, {"-format=xml", `not "xml"`},
 	} {
 		line := append([]string{"snapshot", "inspect"}, strings.Fields(test.flags)...)
-		runLine("", append(line, file)...).check(t, expectation{err: test.want, code: 1})
+		runLine("", append(line, file)...).Check(t, clitest.Want{Err: test.want, Code: 1})
 	}
 }
 
@@ -395,9 +372,9 @@ func TestSnapshotDamaged(t *testing.T) {
 		file := newFile(t, name, c.content)
 		for _, command := range []string{"inspect", "decode"} {
 			got := runLine("", "snapshot", command, file)
-			got.check(t, expectation{err: "take an earlier one", code: 1})
-			if strings.Count(got.err, "\n") != 1 || !strings.HasPrefix(got.err, "Error: the snapshot "+file+" "+c.want) {
-				t.Errorf("%s says %q of one that %s", command, got.err, c.want)
+			got.Check(t, clitest.Want{Err: "take an earlier one", Code: 1})
+			if strings.Count(got.Err, "\n") != 1 || !strings.HasPrefix(got.Err, "Error: the snapshot "+file+" "+c.want) {
+				t.Errorf("%s says %q of one that %s", command, got.Err, c.want)
 			}
 		}
 	}
@@ -406,12 +383,12 @@ func TestSnapshotDamaged(t *testing.T) {
 func TestSnapshotDecode(t *testing.T) {
 	file := newFile(t, "x.snap", archiveOf(t, "a/1"))
 	got := runLine("", "snapshot", "decode", file)
-	if got.code != 0 || got.err != "" {
-		t.Fatalf("exit code %d: %s", got.code, got.err)
+	if got.Code != 0 || got.Err != "" {
+		t.Fatalf("exit code %d: %s", got.Code, got.Err)
 	}
 	found := false
-	for line := range strings.Lines(got.out) {
-		row := decodeJSON[struct {
+	for line := range strings.Lines(got.Out) {
+		row := clitest.DecodeJSON[struct {
 			Type string
 			Data struct {
 				Key   string
@@ -421,7 +398,7 @@ func TestSnapshotDecode(t *testing.T) {
 		found = found || row.Type == "KV" && row.Data.Key == "a/1" && string(row.Data.Value) == "some value"
 	}
 	if !found {
-		t.Errorf("the key is not there:\n%s", got.out)
+		t.Errorf("the key is not there:\n%s", got.Out)
 	}
 }
 

@@ -9,32 +9,34 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 func TestTLSFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, test := range []struct {
 		line string
-		want expectation
+		want clitest.Want
 	}{
-		{"cert create -server", expectation{err: "cannot read the authority: open consul-agent-ca.pem", code: 1}},
-		{"ca create", expectation{out: "==> Saved consul-agent-ca.pem\n==> Saved consul-agent-ca-key.pem\n"}},
-		{"ca create", expectation{err: "consul-agent-ca.pem is there already, and is not overwritten", code: 1}},
+		{"cert create -server", clitest.Want{Err: "cannot read the authority: open consul-agent-ca.pem", Code: 1}},
+		{"ca create", clitest.Want{Out: "==> Saved consul-agent-ca.pem\n==> Saved consul-agent-ca-key.pem\n"}},
+		{"ca create", clitest.Want{Err: "consul-agent-ca.pem is there already, and is not overwritten", Code: 1}},
 		{"ca create -domain=corp. -name-constraint -additional-name-constraint=example.com",
-			expectation{out: "==> Saved corp-agent-ca.pem\n==> Saved corp-agent-ca-key.pem\n"}},
-		{"cert create -server", expectation{out: "==> Saved dc1-server-consul-0.pem\n==> Saved dc1-server-consul-0-key.pem\n"}},
-		{"cert create -server -node=a", expectation{out: "==> Saved dc1-server-consul-1.pem\n==> Saved dc1-server-consul-1-key.pem\n"}},
+			clitest.Want{Out: "==> Saved corp-agent-ca.pem\n==> Saved corp-agent-ca-key.pem\n"}},
+		{"cert create -server", clitest.Want{Out: "==> Saved dc1-server-consul-0.pem\n==> Saved dc1-server-consul-0-key.pem\n"}},
+		{"cert create -server -node=a", clitest.Want{Out: "==> Saved dc1-server-consul-1.pem\n==> Saved dc1-server-consul-1-key.pem\n"}},
 		{"cert create -client -dc=east -domain=corp -additional-dnsname=www.example.com",
-			expectation{out: "==> Saved east-client-corp-0.pem\n==> Saved east-client-corp-0-key.pem\n"}},
-		{"cert create -cli -additional-ipaddress=10.0.0.1", expectation{out: "==> Saved dc1-cli-consul-0.pem\n==> Saved dc1-cli-consul-0-key.pem\n"}},
-		{"cert create -client -domain=corp -additional-dnsname=example.org", expectation{err: "example.org", code: 1}},
-		{"cert create -cli -additional-ipaddress=10.0.0", expectation{err: "-additional-ipaddress=10.0.0 is no IP address", code: 1}},
-		{"cert create -cli -server", expectation{err: "exactly one of -server, -client and -cli", code: 1}},
-		{"cert create", expectation{err: "exactly one of -server, -client and -cli", code: 1}},
-		{"cert create -server -dc=/x", expectation{err: "may have letters", code: 1}},
+			clitest.Want{Out: "==> Saved east-client-corp-0.pem\n==> Saved east-client-corp-0-key.pem\n"}},
+		{"cert create -cli -additional-ipaddress=10.0.0.1", clitest.Want{Out: "==> Saved dc1-cli-consul-0.pem\n==> Saved dc1-cli-consul-0-key.pem\n"}},
+		{"cert create -client -domain=corp -additional-dnsname=example.org", clitest.Want{Err: "example.org", Code: 1}},
+		{"cert create -cli -additional-ipaddress=10.0.0", clitest.Want{Err: "-additional-ipaddress=10.0.0 is no IP address", Code: 1}},
+		{"cert create -cli -server", clitest.Want{Err: "exactly one of -server, -client and -cli", Code: 1}},
+		{"cert create", clitest.Want{Err: "exactly one of -server, -client and -cli", Code: 1}},
+		{"cert create -server -dc=/x", clitest.Want{Err: "may have letters", Code: 1}},
 	} {
 		t.Run(test.line, func(t *testing.T) {
-			runLine("", append([]string{"tls"}, strings.Fields(test.line)...)...).check(t, test.want)
+			runLine("", append([]string{"tls"}, strings.Fields(test.line)...)...).Check(t, test.want)
 		})
 	}
 	expectMode(t, "dc1-server-consul-0.pem", 0o644)
@@ -47,26 +49,26 @@ func TestTLSFiles(t *testing.T) {
 
 func TestTLSBootstrap(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "cluster")
-	line := func(flags ...string) outcome {
+	line := func(flags ...string) clitest.Result {
 		return runLine("", append(append([]string{"tls", "bootstrap"}, flags...), folder)...)
 	}
-	line("-servers=a,web.1").check(t, expectation{err: "its name may have no dot", code: 1})
-	line("-servers=a,b/c").check(t, expectation{err: `"b/c"`, code: 1})
-	line("-servers=a", "-additional-ipaddress=10.0.0.1").check(t, expectation{err: "-additional-ipaddress=10.0.0.1 must be the name of an agent and an IP address", code: 1})
-	line("-servers=a", "-additional-ipaddress=b=10.0.0.1").check(t, expectation{err: `neither -servers nor -clients names "b"`, code: 1})
+	line("-servers=a,web.1").Check(t, clitest.Want{Err: "its name may have no dot", Code: 1})
+	line("-servers=a,b/c").Check(t, clitest.Want{Err: `"b/c"`, Code: 1})
+	line("-servers=a", "-additional-ipaddress=10.0.0.1").Check(t, clitest.Want{Err: "-additional-ipaddress=10.0.0.1 must be the name of an agent and an IP address", Code: 1})
+	line("-servers=a", "-additional-ipaddress=b=10.0.0.1").Check(t, clitest.Want{Err: `neither -servers nor -clients names "b"`, Code: 1})
 	if _, err := os.Stat(folder); err == nil {
 		t.Error("a bad name left a folder")
 	}
-	if got := line("-servers=a,b", "-clients=web-1", "-additional-ipaddress=a=10.0.0.1", "-additional-ipaddress=a=fd00::1"); got.code != 0 || got.err != "" {
-		t.Fatalf("exit code %d: %s", got.code, got.err)
+	if got := line("-servers=a,b", "-clients=web-1", "-additional-ipaddress=a=10.0.0.1", "-additional-ipaddress=a=fd00::1"); got.Code != 0 || got.Err != "" {
+		t.Fatalf("exit code %d: %s", got.Code, got.Err)
 	}
 	before, err := os.ReadFile(filepath.Join(folder, "a", "tls.hcl"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	line("-servers=a,c").check(t, expectation{
-		out: "==> Saved " + filepath.Join(folder, "c") + "\n",
-		err: filepath.Join(folder, "a") + " is there already, and stays as it is.\n",
+	line("-servers=a,c").Check(t, clitest.Want{
+		Out: "==> Saved " + filepath.Join(folder, "c") + "\n",
+		Err: filepath.Join(folder, "a") + " is there already, and stays as it is.\n",
 	})
 	read := func(parts ...string) string {
 		t.Helper()
@@ -97,9 +99,9 @@ func TestTLSBootstrap(t *testing.T) {
 		}
 	}
 	// Each agent has a token of its own, and only servers know those of the others.
-	line("-acl", "-servers=S1").check(t, expectation{err: `"S1": with -acl, its name must be in lower case`, code: 1})
-	if got := line("-acl", "-servers=s1", "-clients=c1"); got.code != 0 || !strings.Contains(got.out, "muster acl token create -node-identity=c1:dc1 -secret=@"+filepath.Join(folder, "agent.tokens", "c1.token")) {
-		t.Errorf("with -acl: exit code %d, %s%s", got.code, got.out, got.err)
+	line("-acl", "-servers=S1").Check(t, clitest.Want{Err: `"S1": with -acl, its name must be in lower case`, Code: 1})
+	if got := line("-acl", "-servers=s1", "-clients=c1"); got.Code != 0 || !strings.Contains(got.Out, "muster acl token create -node-identity=c1:dc1 -secret=@"+filepath.Join(folder, "agent.tokens", "c1.token")) {
+		t.Errorf("with -acl: exit code %d, %s%s", got.Code, got.Out, got.Err)
 	}
 	for name, count := range map[string]int{"s1": 2, "c1": 1} {
 		if strings.Count(read("s1", "acl.hcl"), strings.TrimSpace(read("agent.tokens", name+".token"))) != count {
@@ -112,14 +114,14 @@ func TestTLSBootstrap(t *testing.T) {
 
 	// All certificates but that of the authority are issued again, for the same names.
 	authority, old := read("a", "tls", "a-ca.pem"), certificateIn(t, folder, "a")
-	if got := runLine("", "tls", "renew", "-days=7", folder); got.code != 0 || strings.Count(got.out, "==> Renewed ") != 7 {
-		t.Errorf("renew: exit code %d, %s%s", got.code, got.out, got.err)
+	if got := runLine("", "tls", "renew", "-days=7", folder); got.Code != 0 || strings.Count(got.Out, "==> Renewed ") != 7 {
+		t.Errorf("renew: exit code %d, %s%s", got.Code, got.Out, got.Err)
 	}
 	renewed := certificateIn(t, folder, "a")
 	if !slices.Equal(renewed.DNSNames, old.DNSNames) || len(renewed.IPAddresses) != 3 || !renewed.NotAfter.Before(old.NotAfter) || read("a", "tls", "a-ca.pem") != authority {
 		t.Errorf("%v until %v became %v until %v", old.DNSNames, old.NotAfter, renewed.DNSNames, renewed.NotAfter)
 	}
-	runLine("", "tls", "renew", t.TempDir()).check(t, expectation{err: "cannot read the authority", code: 1})
+	runLine("", "tls", "renew", t.TempDir()).Check(t, clitest.Want{Err: "cannot read the authority", Code: 1})
 
 	left, err := filepath.Glob(filepath.Join(folder, ".*"))
 	if err != nil || len(left) > 0 {

@@ -13,7 +13,7 @@ import (
 
 func TestVersionForPeople(t *testing.T) {
 	got := runLine("", "version")
-	first, rest, _ := strings.Cut(got.out, "\n")
+	first, rest, _ := strings.Cut(got.Out, "\n")
 	if first != "Muster v"+version.Muster {
 		t.Errorf("first line = %q", first)
 	}
@@ -70,11 +70,11 @@ func TestKeygen(t *testing.T) {
 	keys := map[string]bool{}
 	for range 3 {
 		got := runLine("", "keygen")
-		key, err := base64.StdEncoding.DecodeString(strings.TrimSuffix(got.out, "\n"))
-		if got.code != 0 || got.err != "" || err != nil || len(key) != 32 || keys[got.out] {
+		key, err := base64.StdEncoding.DecodeString(strings.TrimSuffix(got.Out, "\n"))
+		if got.Code != 0 || got.Err != "" || err != nil || len(key) != 32 || keys[got.Out] {
 			t.Errorf("%+v is no new key: %v", got, err)
 		}
-		keys[got.out] = true
+		keys[got.Out] = true
 	}
 }
 
@@ -83,12 +83,12 @@ func TestKeygen(t *testing.T) {
 func TestVersionForClients(t *testing.T) {
 	got := runLine("", "version", "-format=json")
 	var facts map[string]any
-	if err := json.Unmarshal([]byte(got.out), &facts); err != nil {
-		t.Fatalf("%v in %s", err, got.out)
+	if err := json.Unmarshal([]byte(got.Out), &facts); err != nil {
+		t.Fatalf("%v in %s", err, got.Out)
 	}
 	for _, key := range []string{"Version", "Revision", "Prerelease", "BuildDate", "RPC", "MusterVersion"} {
 		if _, ok := facts[key]; !ok {
-			t.Errorf("%s is missing in %s", key, got.out)
+			t.Errorf("%s is missing in %s", key, got.Out)
 		}
 	}
 	if version, _ := facts["Version"].(string); !regexp.MustCompile(`^\d+\.\d+\.\d+$`).MatchString(version) {

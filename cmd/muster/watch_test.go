@@ -1,170 +1,45 @@
 package main
 
 import (
-	"context"
-	"encoding/json"
-	"fmt"
-	"io"
-	"net/http"
-	"net/http/httptest"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
-	"syscall"
 	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // Without a command, what there is is printed; a command that fails ends the watch.
 func TestWatch(t *testing.T) {
 	t.Parallel()
-	answers := map[string]answer{
-		"GET /v1/kv/app%2Fa": {body: "[" + entryA + "]"},
-		"GET /v1/kv/gone":    {status: 404},
-		"GET /v1/health/service/web?passing=&stale=&tag=v1&tag=v2": {body: `[{"Node":{"Node":"<n&1>"}}]`},
-		"GET /v1/catalog/nodes":    {status: 403, body: "Permission denied"},
-		"GET /v1/health/state/any": {body: "[]"},
-		"GET /v1/event/list":       {body: "[]"},
+	answers := map[string]clitest.Response{
+		"GET /v1/kv/app%2Fa": {Body: "[" + entryA + "]"},
+		"GET /v1/kv/gone":    {Status: 404},
+		"GET /v1/health/service/web?passing=&stale=&tag=v1&tag=v2": {Body: `[{"Node":{"Node":"<n&1>"}}]`},
+		"GET /v1/catalog/nodes":    {Status: 403, Body: "Permission denied"},
+		"GET /v1/health/state/any": {Body: "[]"},
+		"GET /v1/event/list":       {Body: "[]"},
 	}
 	for _, test := range []struct {
 		args []string
-		want expectation
+		want clitest.Want
 	}{
-		{[]string{"-type=key", "-key=gone"}, expectation{out: "null\n"}},
+		{[]string{"-type=key", "-key=gone"}, clitest.Want{Out: "null\n"}},
 		{[]string{"-type=service", "-service=web", "-tag=v1", "-tag=v2", "-passingonly", "true", "-stale"},
-			expectation{out: "[\n    {\n        \"Node\": {\n            \"Node\": \"<n&1>\"\n        }\n    }\n]\n"}},
-		{[]string{"-type=event"}, expectation{out: "[]\n"}},
-		{[]string{"-type=nodes"}, expectation{err: "cannot watch: the agent answers with status 403: Permission denied", code: 1}},
-		{[]string{"-type=key", "-key=app/a", "test \"$(cat)\" = '" + entryA + "' &&", "echo $CONSUL_INDEX;", "exit 4"}, expectation{out: "7\n", err: "the command ended with exit code 4", code: 1}},
-		{[]string{"-type=checks", "-shell=false", "sh", "-c", `echo "$1"; exit 1`, "-", "a  b; $x"}, expectation{out: "a  b; $x\n", err: "exit code 1", code: 1}},
-		{[]string{"-type=checks", "-shell=false", "/no/such/program"}, expectation{err: "cannot run the command: ", code: 1}},
-		{nil, expectation{err: "add -type with one of key, keyprefix, services, nodes, service, checks, event", code: 1}},
-		{[]string{"-type=roots"}, expectation{err: `must be one of key, keyprefix, services, nodes, service, checks, event, but is "roots"`, code: 1}},
-		{[]string{"-type=service", "-service=web", "-passingonly=yes"}, expectation{err: "for flag -passingonly: parse error: it must be true or false", code: 1}},
-		{[]string{"-type=key"}, expectation{err: "watch of type key: key must be set", code: 1}},
-		{[]string{"-type=nodes", "-tag=x"}, expectation{err: "watch of type nodes: it has no tag", code: 1}},
-		{[]string{"-type=checks", "-service=a", "-state=critical"}, expectation{err: "service and state exclude each other", code: 1}},
+			clitest.Want{Out: "[\n    {\n        \"Node\": {\n            \"Node\": \"<n&1>\"\n        }\n    }\n]\n"}},
+		{[]string{"-type=event"}, clitest.Want{Out: "[]\n"}},
+		{[]string{"-type=nodes"}, clitest.Want{Err: "cannot watch: the agent answers with status 403: Permission denied", Code: 1}},
+		{[]string{"-type=key", "-key=app/a", "test \"$(cat)\" = '" + entryA + "' &&", "echo $CONSUL_INDEX;", "exit 4"}, clitest.Want{Out: "7\n", Err: "the command ended with exit code 4", Code: 1}},
+		{[]string{"-type=checks", "-shell=false", "sh", "-c", `echo "$1"; exit 1`, "-", "a  b; $x"}, clitest.Want{Out: "a  b; $x\n", Err: "exit code 1", Code: 1}},
+		{[]string{"-type=checks", "-shell=false", "/no/such/program"}, clitest.Want{Err: "cannot run the command: ", Code: 1}},
+		{nil, clitest.Want{Err: "add -type with one of key, keyprefix, services, nodes, service, checks, event", Code: 1}},
+		{[]string{"-type=roots"}, clitest.Want{Err: `must be one of key, keyprefix, services, nodes, service, checks, event, but is "roots"`, Code: 1}},
+		{[]string{"-type=service", "-service=web", "-passingonly=yes"}, clitest.Want{Err: "for flag -passingonly: parse error: it must be true or false", Code: 1}},
+		{[]string{"-type=key"}, clitest.Want{Err: "watch of type key: key must be set", Code: 1}},
+		{[]string{"-type=nodes", "-tag=x"}, clitest.Want{Err: "watch of type nodes: it has no tag", Code: 1}},
+		{[]string{"-type=checks", "-service=a", "-state=critical"}, clitest.Want{Err: "service and state exclude each other", Code: 1}},
 	} {
 		t.Run(strings.Join(test.args, " "), func(t *testing.T) {
-			stub := newStubAgent(t, answers)
-			runLine("", connectTo(stub, 1, append([]string{"watch"}, test.args...))...).check(t, test.want)
+			stub := clitest.NewAgent(t, answers)
+			runLine("", clitest.ConnectTo(stub, 1, append([]string{"watch"}, test.args...))...).Check(t, test.want)
 		})
-	}
-}
-
-// Watches in a file and the command tell each change once, with the rights of their token,
-// while the agent is reloaded and restarted.
-func TestE2EWatch(t *testing.T) {
-	t.Parallel()
-	const root = "6a1253d2-1785-24fd-91c2-f8e78c745511"
-	told := &lockedBuffer{}
-	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body)
-		fmt.Fprintf(told, "%s\n", body)
-	}))
-	defer hook.Close()
-	s := newSettings(t, "")
-	path := func(name string) string { return filepath.Join(s.dir, name) }
-	write := func(name string) string {
-		return fmt.Sprintf("args = [\"/bin/sh\", \"-c\", \"cat >> %s; echo >> %[1]s\"]", path(name))
-	}
-	s.extra = fmt.Sprintf(`acl { enabled = true, default_policy = "deny", tokens { initial_management = %q } }
-watches = [
-	{ type = "key", key = "app/a", token = %[1]q, %[2]s },
-	{ type = "key", key = "app/a", %[3]s },
-	{ type = "event", name = "deploy", token = %[1]q, %[4]s },
-	{ type = "keyprefix", prefix = "app/", token = %[1]q, handler_type = "http", http_handler_config { path = %[5]q } },
-]`, root, write("key"), write("denied"), write("event"), hook.URL)
-	s.write(t)
-	p := startServer(t, s)
-	muster := func(args ...string) {
-		t.Helper()
-		words := 1
-		if args[0] == "kv" {
-			words = 2
-		}
-		got := p.muster(t, append(append(append([]string{}, args[:words]...), "-token="+root), args[words:]...)...)
-		if got.code != 0 {
-			t.Fatalf("%v: %s", args, got.err)
-		}
-	}
-	// values are those that a program was told, in order.
-	values := func(name string) string {
-		text, _ := os.ReadFile(path(name))
-		var all []string
-		for line := range strings.Lines(string(text)) {
-			var one struct{ Value []byte }
-			var events []struct{ Payload []byte }
-			if json.Unmarshal([]byte(line), &events) == nil {
-				for _, e := range events {
-					all = append(all, string(e.Payload))
-				}
-			} else if err := json.Unmarshal([]byte(line), &one); err != nil {
-				return "half a line"
-			} else {
-				all = append(all, string(one.Value))
-			}
-		}
-		return strings.Join(all, " ")
-	}
-	is := func(what, want string, look func() string) {
-		t.Helper()
-		eventually(t, settleLimit, what, func(context.Context) error {
-			if got := look(); got != want {
-				return fmt.Errorf("%q, want %q", got, want)
-			}
-			return nil
-		})
-	}
-	expect := func(name, want string) {
-		t.Helper()
-		is(name, want, func() string { return values(name) })
-	}
-	is("the URL", "[]", func() string { line, _, _ := strings.Cut(told.String(), "\n"); return line })
-	muster("kv", "put", "app/a", "1")
-	is("the URL", "true", func() string { return fmt.Sprint(strings.Contains(told.String(), `"Value":"MQ=="`)) })
-	muster("event", "-name=deploy", "42")
-	muster("event", "-name=other", "43")
-	expect("event", "42")
-	is("the watch without a right is told of", "1", func() string {
-		return fmt.Sprint(strings.Count(p.out.String(), "a watch cannot ask the agent"))
-	})
-
-	command := exec.Command(binary(t), "watch", "-http-addr="+s.address(), "-token="+root, "-type=key", "-key=app/a", "cat >> "+path("command")+"; echo >> "+path("command"))
-	command.Stderr = &lockedBuffer{}
-	if err := command.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = command.Process.Kill() }()
-	expect("command", "1")
-	muster("reload")
-	muster("kv", "put", "app/a", "2")
-	muster("event", "-name=deploy", "44")
-	expect("command", "1 2")
-	expect("event", "42 44")
-
-	p.signal(t, syscall.SIGTERM)
-	says := func() string { return command.Stderr.(*lockedBuffer).String() }
-	is("the command misses the agent", "true", func() string { return fmt.Sprint(strings.HasPrefix(says(), "Cannot watch, and trying again: ")) })
-	p = startServer(t, s)
-	muster("kv", "put", "app/a", "3")
-	expect("command", "1 2 3")
-	if err := command.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if err := command.Wait(); err != nil {
-		t.Errorf("the command was ended, and says %v", err)
-	}
-	// Each reason is told once, and that it is over.
-	lines := slices.Collect(strings.Lines(says()))
-	if once := slices.Compact(slices.Clone(lines)); len(once) != len(lines) || lines[len(lines)-1] != "Watching again.\n" {
-		t.Errorf("the command says %q", lines)
-	}
-	if got := values("key"); !strings.HasSuffix(got, " 3") {
-		t.Errorf("the watch of the key was told %q", got)
-	}
-	if got := values("denied"); got != "" {
-		t.Errorf("a watch without a right was told %q", got)
 	}
 }

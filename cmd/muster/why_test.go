@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // whyTime is when the answers below were given.
@@ -172,39 +174,39 @@ func TestWhyCommand(t *testing.T) {
 		name  string
 		args  []string
 		asked string
-		give  answer
+		give  clitest.Response
 		code  int
 		out   string // how standard output begins
 		err   string
 	}{
-		{"one of two answers", []string{"why", "web"}, "GET /v1/catalog/why/web", answer{body: whyJSON([]string{good, bad}, nil, "")}, 0, "web: 1 of 2 instances answer", ""},
-		{"none answers", []string{"why", "web"}, "GET /v1/catalog/why/web", answer{body: whyJSON([]string{bad}, nil, "")}, 1, "web: its only instance does not answer.", ""},
-		{"all are gone", []string{"why", "web"}, "GET /v1/catalog/why/web", answer{body: whyJSON(nil, []string{`{"Node":"n1"}`}, "")}, 1, "web: no instance is registered any more.", ""},
-		{"one node", []string{"why", "-node=N2", "web"}, "GET /v1/catalog/why/web", answer{body: whyJSON([]string{good, bad}, nil, "")}, 1, "web on N2: its only instance does not answer.", ""},
-		{"no such node", []string{"why", "-node=n3", "web"}, "GET /v1/catalog/why/web", answer{body: whyJSON([]string{good, bad}, nil, "")}, 2, "",
+		{"one of two answers", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{good, bad}, nil, "")}, 0, "web: 1 of 2 instances answer", ""},
+		{"none answers", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{bad}, nil, "")}, 1, "web: its only instance does not answer.", ""},
+		{"all are gone", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON(nil, []string{`{"Node":"n1"}`}, "")}, 1, "web: no instance is registered any more.", ""},
+		{"one node", []string{"why", "-node=N2", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{good, bad}, nil, "")}, 1, "web on N2: its only instance does not answer.", ""},
+		{"no such node", []string{"why", "-node=n3", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{good, bad}, nil, "")}, 2, "",
 			`web has no instance on the node "n3", and none was removed there lately: history begins at index 10.`},
-		{"stale, elsewhere", []string{"why", "-stale", "-datacenter=dc2", "a/b"}, "GET /v1/catalog/why/a%2Fb?dc=dc2&stale=", answer{body: whyJSON([]string{good}, nil, "")}, 0, "web: its only instance answers.", ""},
-		{"unknown", []string{"why", "web"}, "GET /v1/catalog/why/web", answer{status: 404, body: unknown}, 2, "", unknown + "."},
-		{"not of this version", []string{"why", "web"}, "GET /v1/catalog/why/web", answer{status: 404, body: "Invalid URL path"}, 1, "", `cannot learn why "web" answers or does not: `},
-		{"no leader", []string{"why", "web"}, "GET /v1/catalog/why/web", answer{status: 500, body: "No cluster leader"}, 1, "", "No cluster leader"},
-		{"something else", []string{"why", "web"}, "GET /v1/catalog/why/web", answer{body: "no JSON"}, 1, "", "the answer cannot be read: "},
-		{"unknown form", []string{"why", "-format=xml", "web"}, "", answer{}, 1, "", `not "xml"`},
-		{"changes below zero", []string{"why", "-changes=-1", "web"}, "", answer{}, 1, "", "not -1"},
+		{"stale, elsewhere", []string{"why", "-stale", "-datacenter=dc2", "a/b"}, "GET /v1/catalog/why/a%2Fb?dc=dc2&stale=", clitest.Response{Body: whyJSON([]string{good}, nil, "")}, 0, "web: its only instance answers.", ""},
+		{"unknown", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Status: 404, Body: unknown}, 2, "", unknown + "."},
+		{"not of this version", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Status: 404, Body: "Invalid URL path"}, 1, "", `cannot learn why "web" answers or does not: `},
+		{"no leader", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Status: 500, Body: "No cluster leader"}, 1, "", "No cluster leader"},
+		{"something else", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: "no JSON"}, 1, "", "the answer cannot be read: "},
+		{"unknown form", []string{"why", "-format=xml", "web"}, "", clitest.Response{}, 1, "", `not "xml"`},
+		{"changes below zero", []string{"why", "-changes=-1", "web"}, "", clitest.Response{}, 1, "", "not -1"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := newStubAgent(t, map[string]answer{test.asked: test.give})
-			got := runLine("", connectTo(stub, 1, test.args)...)
-			if got.code != test.code || !strings.HasPrefix(got.out, test.out) || (test.out == "") != (got.out == "") || !strings.Contains(got.err, test.err) || (test.err == "") != (got.err == "") {
-				t.Errorf("got %d\n%s\n%s\nwant %d %q %q", got.code, got.out, got.err, test.code, test.out, test.err)
+			stub := clitest.NewAgent(t, map[string]clitest.Response{test.asked: test.give})
+			got := runLine("", clitest.ConnectTo(stub, 1, test.args)...)
+			if got.Code != test.code || !strings.HasPrefix(got.Out, test.out) || (test.out == "") != (got.Out == "") || !strings.Contains(got.Err, test.err) || (test.err == "") != (got.Err == "") {
+				t.Errorf("got %d\n%s\n%s\nwant %d %q %q", got.Code, got.Out, got.Err, test.code, test.out, test.err)
 			}
-			if asked := strings.Join(stub.lines(), ", "); asked != test.asked {
+			if asked := strings.Join(stub.Lines(), ", "); asked != test.asked {
 				t.Errorf("asked %q, want %q", asked, test.asked)
 			}
 		})
 	}
 	t.Run("JSON", func(t *testing.T) {
-		stub := newStubAgent(t, map[string]answer{"GET /v1/catalog/why/web": {body: whyJSON([]string{good, whyInstanceJSON(t, `,"Node":"n2","Later":{"A":[1]}`)}, nil, "")}})
-		got := runLine("", connectTo(stub, 1, []string{"why", "-format=json", "-node=n2", "web"})...)
+		stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/catalog/why/web": {Body: whyJSON([]string{good, whyInstanceJSON(t, `,"Node":"n2","Later":{"A":[1]}`)}, nil, "")}})
+		got := runLine("", clitest.ConnectTo(stub, 1, []string{"why", "-format=json", "-node=n2", "web"})...)
 		var a struct {
 			Answering int
 			Instances []struct {
@@ -213,8 +215,8 @@ func TestWhyCommand(t *testing.T) {
 			}
 			Removed []any
 		}
-		if err := json.Unmarshal([]byte(got.out), &a); err != nil || got.code != 0 {
-			t.Fatalf("%d %v\n%s", got.code, err, got.out)
+		if err := json.Unmarshal([]byte(got.Out), &a); err != nil || got.Code != 0 {
+			t.Fatalf("%d %v\n%s", got.Code, err, got.Out)
 		}
 		// What this program does not know is handed on.
 		if a.Answering != 1 || len(a.Instances) != 1 || a.Instances[0].Node != "n2" || len(a.Instances[0].Later.A) != 1 || a.Removed == nil {

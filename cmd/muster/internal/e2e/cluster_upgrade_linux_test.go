@@ -1,0 +1,189 @@
+package e2e
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"reflect"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+)
+
+// upgradeTime is how long clusters are upgraded.
+var upgradeTime = flag.Duration("upgrade", 0, "how long TestUpgrade goes on, at least; it upgrades a cluster in each order once at least, and 0 skips it")
+
+// upgradeClients is how many clients work at each agent meanwhile.
+const upgradeClients = 2
+
+// upgrade is a cluster of the released version, of which one agent after the other goes
+// on as another version, while clients work at all of them.
+type upgrade struct {
+	*trial
+	next    string // the binary of the other version
+	witness *witness
+	checks  map[*vessel]map[string]*api.AgentCheck // as they were before
+	told    int                                    // failures of clients that were looked at
+}
+
+// upgradeCourses are the orders in which agents are upgraded. In each state between two
+// steps, all agents must carry out operations.
+var upgradeCourses = []struct {
+	name string
+	old  bool // it is no upgrade: the released version itself is restarted
+	run  func(t *testing.T, u *upgrade)
+}{
+	{name: "servers first", run: func(t *testing.T, u *upgrade) {
+		last := u.leader(t)
+		others := u.followers(last)
+		u.renew(t, others[0]) // an old server leads a new one
+		u.handOver(t, others[0])
+		u.renew(t, others[1]) // a new server leads an old one
+		u.handOver(t, last)
+		u.renew(t, last)
+		u.renew(t, u.clients...) // old clients have asked new servers
+	}},
+	{name: "clients first", run: clientsFirst},
+	{name: "the released version alone", old: true, run: clientsFirst},
+}
+
+// clientsFirst upgrades a server that leads in the middle.
+func clientsFirst(t *testing.T, u *upgrade) {
+	u.renew(t, u.clients...) // new clients ask old servers
+	leader := u.leader(t)
+	others := u.followers(leader)
+	u.renew(t, others[0], leader, others[1])
+}
+
+// A cluster of the released version is upgraded agent by agent while it is used. Whoever
+// uses another agent than the one that is away notices nothing, as when the released
+// version itself is restarted; and what the cluster answered stays true.
+func TestUpgrade(t *testing.T) {
+	if *upgradeTime == 0 {
+		t.Skip("it takes minutes, and builds another version: give -upgrade")
+	}
+	for began, round := time.Now(), 0; round == 0 || time.Since(began) < *upgradeTime && !t.Failed(); round++ {
+		for _, c := range upgradeCourses {
+			t.Run(fmt.Sprintf("%s %d", c.name, round), func(t *testing.T) {
+				u := startUpgrade(t, uint64(round))
+				if c.old {
+					u.next = u.fleet.binary
+				}
+				c.run(t, u)
+				u.finish(t)
+			})
+		}
+	}
+}
+
+// startUpgrade starts a cluster of the released version, and lets clients work.
+func startUpgrade(t *testing.T, seed uint64) *upgrade {
+	t.Helper()
+	f := newFleet(t, 3, 2, "")
+	u := &upgrade{trial: &trial{fleet: f}, next: f.binary, checks: map[*vessel]map[string]*api.AgentCheck{}}
+	f.binary = releasedBinary(t)
+	f.patience = 4 // that a busy machine elects a leader is not the upgrade's fault
+	f.start(t)
+	u.witness = startWitness(t, f)
+	for _, v := range u.all() {
+		u.awaitChecks(t, v)
+	}
+	u.load = agenttest.StartLoad("u", seed, upgradeClients, u.targets())
+	t.Cleanup(u.load.Stop)
+	u.awaitProgress(t, u.all()...)
+	return u
+}
+
+// awaitChecks waits until both checks of an agent pass, and remembers them, or wants
+// them to be what they were.
+func (u *upgrade) awaitChecks(t *testing.T, v *vessel) {
+	t.Helper()
+	eventually(t, settleLimit, "the checks of "+v.name+" pass", func(context.Context) error {
+		checks, err := v.client.Agent().Checks()
+		if err != nil {
+			return err
+		}
+		for _, id := range []string{"said", "probed"} {
+			if c := checks[id]; c == nil || c.Status != api.HealthPassing {
+				return fmt.Errorf("%s is %+v", id, c)
+			}
+		}
+		if u.checks[v] == nil {
+			u.checks[v] = checks
+		}
+		if before := u.checks[v]; !reflect.DeepEqual(checks, before) {
+			return fmt.Errorf("they are %+v and %+v, and were %+v and %+v", checks["said"], checks["probed"], before["said"], before["probed"])
+		}
+		return nil
+	})
+}
+
+// renew stops agents in order, one after the other, and starts the other version on
+// their folders.
+func (u *upgrade) renew(t *testing.T, agents ...*vessel) {
+	t.Helper()
+	for _, v := range agents {
+		began := time.Now()
+		u.witness.excuse(v)
+		v.dead = true
+		if code := v.signal(t, syscall.SIGTERM); code != 0 && code != 1 {
+			t.Errorf("%s ended with %d", v.name, code)
+		}
+		u.checkLogs(t)
+		v.binary = u.next
+		v.start(t)
+		u.awaitWhole(t)
+		u.awaitChecks(t, v)
+		u.witness.await(t)
+		u.witness.excuse(nil)
+		u.awaitProgress(t, u.all()...)
+		u.nobodyElseNoticed(t, v, "the restart of "+v.name)
+		t.Logf("%s was restarted: %s", v.name, time.Since(began).Round(time.Millisecond))
+	}
+}
+
+// handOver makes a server lead.
+func (u *upgrade) handOver(t *testing.T, to *vessel) {
+	t.Helper()
+	self, err := to.self(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := to.client.Operator().RaftLeaderTransfer(fmt.Sprint(self["Config"]["NodeID"]), nil); err != nil {
+		t.Fatal(err)
+	}
+	if leader := u.leader(t); leader != to {
+		t.Fatalf("%s leads, want %s", leader.name, to.name)
+	}
+	u.awaitProgress(t, u.all()...)
+	u.nobodyElseNoticed(t, nil, "the hand-over to "+to.name)
+}
+
+// nobodyElseNoticed wants no request to have failed since it was last asked, but those
+// to an agent that was away.
+func (u *upgrade) nobodyElseNoticed(t *testing.T, away *vessel, what string) {
+	t.Helper()
+	failures := u.load.Failures()
+	for _, f := range append(failures[u.told:], u.witness.take()...) {
+		if away == nil || f.Agent != away.name {
+			t.Errorf("%s was noticed at %s: %s", what, f.Agent, f.Text)
+		}
+	}
+	u.told = len(failures)
+}
+
+// finish wants all that clients were ever told to be true.
+func (u *upgrade) finish(t *testing.T) {
+	t.Helper()
+	u.load.Stop()
+	u.witness.stop()
+	if err := u.load.Finish(); err != nil {
+		t.Error(err)
+	}
+	u.checkLogs(t)
+	t.Logf("%s; %d answers of DNS", u.load.History.Summary(), u.witness.looks)
+}

@@ -1,0 +1,148 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+// onNodes does something else on each node.
+const onNodes = `case $NODE in
+n1) echo fine;;
+n2) echo oh; exit 3;;
+n3) sleep 300 & echo $! >$FOLDER/pid; echo working; wait;;
+n4) touch $FOLDER/refused;;
+esac`
+
+// A command runs on several machines, of which one fails, one is slow and one refuses.
+func TestE2EExec(t *testing.T) {
+	t.Parallel()
+	const root = "5ec4e755-0000-4000-8000-000000000001"
+	folder := t.TempDir()
+	var agents []*agentProcess
+	for i := 1; i <= 4; i++ {
+		s := newSettings(t, fmt.Sprintf(`node_name = "n%d"
+acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %q } }
+disable_remote_exec = %v`, i, root, root, i == 4))
+		s.env = []string{fmt.Sprintf("NODE=n%d", i), "FOLDER=" + folder}
+		if i == 1 {
+			agents = append(agents, startServer(t, s))
+			continue
+		}
+		agents = append(agents, launch(t, s, "-server=false", "-bootstrap-expect=0", "-retry-interval=1s", fmt.Sprintf("-retry-join=127.0.0.1:%d", agents[0].settings.ports.lan)))
+	}
+	asker := agents[0]
+	eventually(t, settleLimit, "all agents are there", func(context.Context) error {
+		nodes, _, err := asker.client.Catalog().Nodes(&api.QueryOptions{Token: root})
+		if err == nil && len(nodes) < len(agents) {
+			err = fmt.Errorf("%d nodes are", len(nodes))
+		}
+		return err
+	})
+	policy := `session_prefix "" { policy = "write" } key_prefix "_rexec/" { policy = "write" }`
+	token := func(rules string) string {
+		rules = strings.TrimSpace(asker.muster(t, "acl", "policy", "create", "-token="+root, "-format=json", "-name=p"+strconv.Itoa(len(rules)), "-rules="+rules).Out)
+		made := asker.muster(t, "acl", "token", "create", "-token="+root, "-format=json", "-policy-id="+clitest.DecodeJSON[api.ACLPolicy](t, rules).ID)
+		return clitest.DecodeJSON[api.ACLToken](t, made.Out).SecretID
+	}
+	asker.muster(t, "exec", "-token="+token(policy), "true").Check(t, clitest.Want{Err: "lacks permission 'event:write' on \"_rexec\"", Code: 1})
+	may := "-token=" + token(policy+` event "_rexec" { policy = "write" }`)
+
+	// The user has had enough once all but the slow one are done.
+	start := func(args ...string) (command *exec.Cmd, out, errs *clitest.Buffer) {
+		command = exec.Command(binary(t), append([]string{"exec", "-wait=1m", "-http-addr=" + asker.settings.address(), may}, args...)...)
+		out, errs = &clitest.Buffer{}, &clitest.Buffer{}
+		command.Stdout, command.Stderr = out, errs
+		if err := command.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = command.Process.Kill() })
+		return command, out, errs
+	}
+	shows := func(b *clitest.Buffer, text string) {
+		t.Helper()
+		eventually(t, settleLimit, "it says "+text, func(context.Context) error {
+			if !strings.Contains(b.String(), text) {
+				return fmt.Errorf("it says %q", b)
+			}
+			return nil
+		})
+	}
+	interrupt := func(command *exec.Cmd, out, errs *clitest.Buffer) {
+		t.Helper()
+		if err := command.Process.Signal(os.Interrupt); err != nil {
+			t.Fatal(err)
+		}
+		if err := command.Wait(); command.ProcessState.ExitCode() != exitChildFailed {
+			t.Errorf("it ended with %v: %s%s", err, out, errs)
+		}
+	}
+	command, out, errs := start(onNodes)
+	for _, line := range []string{"n1: fine\n", "n2: oh\n", "n3: working\n"} {
+		shows(out, line)
+	}
+	shows(errs, "n2: the command failed with exit code 3\n")
+	interrupt(command, out, errs)
+	shows(errs, "n3: the command is ended before it is done: interrupted\n")
+	shows(out, "\n2 / 3 node(s) completed / acknowledged\n")
+	expectNoChild(t, folder)
+	if _, err := os.Stat(filepath.Join(folder, "refused")); err == nil {
+		t.Error("an agent with disable_remote_exec ran the command")
+	}
+	asker.muster(t, "kv", "get", "-token="+root, "-keys", "_rexec").Check(t, clitest.Want{})
+
+	// Nobody reads what the nodes print.
+	unread, closed, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	unread.Close()
+	quiet := exec.Command(binary(t), "exec", "-wait=1m", "-http-addr="+asker.settings.address(), may, "-node=n3", onNodes)
+	quiet.Stdout = closed
+	if err := quiet.Run(); quiet.ProcessState.ExitCode() != exitUnread {
+		t.Errorf("with its output closed it ends with %v", err)
+	}
+	closed.Close()
+	expectNoChild(t, folder)
+
+	// An agent that stops ends what it runs, and says so.
+	command, out, errs = start("-node=n3", onNodes)
+	shows(out, "n3: working\n")
+	agents[2].signal(t, syscall.SIGTERM)
+	shows(out, "n3: the agent stops, and has ended the command\n")
+	interrupt(command, out, errs)
+	expectNoChild(t, folder)
+
+	asker.muster(t, "exec", may, "-wait=100ms", "-node=n4", "true").Check(t, clitest.Want{Out: "0 / 0 node(s) completed / acknowledged\n", Err: "disable_remote_exec = false", Code: 1})
+}
+
+// expectNoChild waits until the process is gone whose number is in the folder.
+func expectNoChild(t *testing.T, folder string) {
+	t.Helper()
+	file := filepath.Join(folder, "pid")
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, settleLimit, "the command is ended with its children", func(context.Context) error {
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		if err := syscall.Kill(pid, 0); err != syscall.ESRCH && !strings.Contains(string(stat), ") Z ") { // nobody has asked how it ended
+			return fmt.Errorf("process %d is there: %v", pid, err)
+		}
+		return nil
+	})
+}

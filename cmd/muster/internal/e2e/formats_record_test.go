@@ -1,0 +1,206 @@
+package e2e
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+var record = flag.String("record", "", "`name=binary` of a released version, whose data TestRecordFormats writes to testdata/formats/name")
+
+// recordedChange is a change that is made before the data is recorded.
+type recordedChange struct{ path, body string }
+
+// TestRecordFormats writes what TestFormats opens, with the binary of a release.
+func TestRecordFormats(t *testing.T) {
+	name, path, ok := strings.Cut(*record, "=")
+	if !ok {
+		t.Skip("only with -record, for a version that is being released")
+	}
+	folder := filepath.Join("testdata", "formats", name)
+	if err := os.MkdirAll(folder, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	want := recorded{NodeIDs: map[string]string{}}
+
+	p := launchBinary(t, path, recordedSettings(t, recordedServer, true), nil)
+	p.awaitLeader(t)
+	p.send(t, changesInSnapshot())
+	eventually(t, settleLimit, "a snapshot is taken", func(context.Context) error {
+		found, err := filepath.Glob(filepath.Join(p.settings.dir, "data", "raft", "snapshots", "*", "state.bin"))
+		if err == nil && len(found) == 0 {
+			err = errors.New("there is none")
+		}
+		return err
+	})
+	p.send(t, changesBehindSnapshot())
+	eventually(t, settleLimit, "the catalog has the server's own service", func(context.Context) error {
+		checks, _, err := p.client.Health().Checks("own", nil)
+		if err == nil && (len(checks) != 1 || checks[0].Status != "warning") {
+			err = fmt.Errorf("its checks are %v", checks)
+		}
+		return err
+	})
+	archive, _, err := p.client.Snapshot().Save(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer archive.Close()
+	b, err := io.ReadAll(archive)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(folder, "archive.tgz"), b, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	const others = "?filter=Node%20%21%3D%20%22" + recordedServer + "%22"
+	want.Server = p.record(t, "/v1/agent/checks", "/v1/agent/services", "/v1/catalog/nodes"+others, "/v1/catalog/services",
+		"/v1/health/state/any"+others, "/v1/health/state/critical"+others, "/v1/health/service/web", "/v1/kv/?keys",
+		"/v1/kv/?keys&separator=/", "/v1/kv/?recurse", "/v1/operator/autopilot/configuration")
+	want.NodeIDs[recordedServer] = p.pack(t, filepath.Join(folder, "server.tar.gz"))
+
+	p = launchBinary(t, path, recordedSettings(t, recordedClient, false), nil)
+	eventually(t, readyLimit, "the client agent answers", func(ctx context.Context) error {
+		_, err := p.get(ctx, "/v1/agent/services")
+		return err
+	})
+	p.send(t, changesOfClient())
+	want.Client = p.record(t, "/v1/agent/checks", "/v1/agent/services")
+	want.NodeIDs[recordedClient] = p.pack(t, filepath.Join(folder, "client.tar.gz"))
+
+	text, err := json.MarshalIndent(want, "", " ")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(folder, "expected.json"), append(text, '\n'), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// changesInSnapshot are enough changes for a snapshot.
+func changesInSnapshot() []recordedChange {
+	out := []recordedChange{{"/v1/operator/autopilot/configuration", `{"MaxTrailingLogs":321,"LastContactThreshold":"300ms","ServerStabilizationTime":"3s"}`}}
+	for i := range 12 {
+		out = append(out, recordedChange{fmt.Sprintf("/v1/kv/%c/%d?flags=%d", 'a'+i%3, i, i), fmt.Sprint("value ", i)})
+	}
+	for i := range 3 {
+		out = append(out, recordedChange{"/v1/catalog/register", fmt.Sprintf(`{"Node":"n%d","Address":"10.1.0.%d","ID":"11111111-2222-4333-8444-00000000000%d","NodeMeta":{"rack":"%d"},
+			"Service":{"ID":"w","Service":"web","Port":80,"Tags":["two words"],"Meta":{"k":"ß"},"Weights":{"Passing":9,"Warning":4}},
+			"Checks":[{"CheckID":"c","Name":"of the service","ServiceID":"w","Status":"passing"},{"CheckID":"h","Name":"of the node","Status":"passing"}]}`, i, i, i, i)})
+	}
+	return append(out, recordedChange{"/v1/kv/empty", ""}, recordedChange{"/v1/kv/b/ü", "\x00\xff"}, recordedChange{"/v1/kv/last", "1"}, recordedChange{"/v1/kv/last", "2"}, recordedChange{"/v1/kv/last", "3"})
+}
+
+// changesBehindSnapshot also changes and removes what is in the snapshot.
+func changesBehindSnapshot() []recordedChange {
+	return []recordedChange{
+		{"/v1/kv/a/0?flags=7", "changed"},
+		{"/v1/txn", `[{"KV":{"Verb":"delete","Key":"a/3"}},{"KV":{"Verb":"delete-tree","Key":"c/"}},{"KV":{"Verb":"set","Key":"b/new","Value":"bg=="}}]`},
+		{"/v1/catalog/register", `{"Node":"n1","Address":"10.1.0.9","Check":{"CheckID":"c","Name":"of the service","ServiceID":"w","Status":"critical","Output":"gone"}}`},
+		{"/v1/catalog/deregister", `{"Node":"n2"}`},
+		{"/v1/agent/service/register", `{"Name":"own","Port":9000,"Check":{"CheckID":"own-ttl","TTL":"876000h"}}`},
+		{"/v1/agent/check/warn/own-ttl?note=so%20so", ""},
+	}
+}
+
+// changesOfClient are registrations with states that stay: a TTL of a hundred years.
+func changesOfClient() []recordedChange {
+	return []recordedChange{
+		{"/v1/agent/service/register", `{"ID":"web/1 a","Name":"web","Port":80,"Address":"10.2.0.1","Tags":["two words"],"EnableTagOverride":true,
+			"Checks":[{"CheckID":"pass","TTL":"876000h"},{"CheckID":"fail","TTL":"876000h"},{"CheckID":"none","TTL":"876000h"}]}`},
+		{"/v1/agent/check/pass/pass?note=said%20pass", ""},
+		{"/v1/agent/check/fail/fail?note=said%20fail", ""},
+		{"/v1/agent/service/register", `{"Name":"away","Port":82}`},
+		{"/v1/agent/service/maintenance/away?enable=true&reason=moves", ""},
+		{"/v1/agent/maintenance?enable=true&reason=new%20disk", ""},
+	}
+}
+
+// send makes changes, one after the other.
+func (p *agentProcess) send(t *testing.T, changes []recordedChange) {
+	t.Helper()
+	for _, c := range changes {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+p.settings.address()+c.path, strings.NewReader(c.body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		reply, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, _ := io.ReadAll(reply.Body) // says more of a refusal
+		reply.Body.Close()
+		if reply.StatusCode != http.StatusOK {
+			t.Fatalf("%s: %s: %s", c.path, reply.Status, text)
+		}
+	}
+}
+
+// record returns what paths answer.
+func (p *agentProcess) record(t *testing.T, paths ...string) map[string]recordedAnswer {
+	t.Helper()
+	out := map[string]recordedAnswer{}
+	for _, path := range paths {
+		a, err := p.get(t.Context(), path)
+		if err != nil {
+			t.Fatalf("%s: %v", path, err)
+		}
+		out[path] = a
+	}
+	return out
+}
+
+// pack ends the agent, writes its data to a gzipped tar and returns its node's ID. The
+// lock and the time at which a server was last seen are left out: a server that was
+// away for long does not start.
+func (p *agentProcess) pack(t *testing.T, file string) string {
+	t.Helper()
+	p.signal(t, syscall.SIGTERM)
+	var packed bytes.Buffer
+	zip := gzip.NewWriter(&packed)
+	out := tar.NewWriter(zip)
+	left := []string{"data/lock", "data/server_metadata.json"}
+	folder := os.DirFS(p.settings.dir)
+	err := fs.WalkDir(folder, "data", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || slices.Contains(left, path) {
+			return err
+		}
+		if d.IsDir() {
+			return out.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: path + "/", Mode: 0o700})
+		}
+		b, err := fs.ReadFile(folder, path)
+		if err != nil {
+			return err
+		}
+		if err := out.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: path, Mode: 0o600, Size: int64(len(b))}); err != nil {
+			return err
+		}
+		_, err = out.Write(b)
+		return err
+	})
+	if err = errors.Join(err, out.Close(), zip.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(file, packed.Bytes(), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	id, err := os.ReadFile(filepath.Join(p.settings.dir, "data", "node-id"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.TrimSpace(string(id))
+}

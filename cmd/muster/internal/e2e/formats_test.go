@@ -1,0 +1,273 @@
+package e2e
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+// sharedFolder is where data of released versions stands outside of the repository.
+// It is read before TestMain takes such settings away.
+var sharedFolder = os.Getenv("MUSTER_SHARED")
+
+// recorded is what a released version answered from the data that it wrote: see the
+// README in testdata/formats.
+type recorded struct {
+	Server  map[string]recordedAnswer `json:"server"`
+	Client  map[string]recordedAnswer `json:"client"`
+	NodeIDs map[string]string         `json:"node_ids"`
+}
+
+type recordedAnswer struct {
+	Body  any    `json:"body"`
+	Index uint64 `json:"index,omitempty"`
+}
+
+// Names of the agents whose data is recorded.
+const (
+	recordedServer = "fixture-server"
+	recordedClient = "fixture-client"
+	restorer       = "restorer" // has no data, and restores the archive
+)
+
+// TestFormats opens what released versions wrote: the folders of a server and of a
+// client agent, and an archive.
+func TestFormats(t *testing.T) {
+	t.Parallel()
+	shared := sharedFolder
+	if shared == "" {
+		shared = filepath.Join(sourceTop, "..", "shared")
+	}
+	for _, parent := range []string{filepath.Join("testdata", "formats"), filepath.Join(shared, "formats")} {
+		folders, err := filepath.Glob(filepath.Join(parent, "*", "expected.json"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(folders) == 0 {
+			t.Run(parent, func(t *testing.T) {
+				t.Skipf("there is no recorded data in %s (MUSTER_SHARED names the folder above)", parent)
+			})
+		}
+		for _, file := range folders {
+			folder := filepath.Dir(file)
+			t.Run(folder, func(t *testing.T) { openRecorded(t, folder) })
+		}
+	}
+}
+
+func openRecorded(t *testing.T, folder string) {
+	text, err := os.ReadFile(filepath.Join(folder, "expected.json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := clitest.DecodeJSON[recorded](t, string(text))
+	t.Run("server", func(t *testing.T) {
+		t.Parallel()
+		p := openFolder(t, filepath.Join(folder, "server.tar.gz"), recordedServer, true)
+		p.awaitLeader(t)
+		p.answers(t, want.Server, want.NodeIDs[recordedServer], nil)
+	})
+	t.Run("client", func(t *testing.T) {
+		t.Parallel()
+		p := openFolder(t, filepath.Join(folder, "client.tar.gz"), recordedClient, false)
+		p.answers(t, want.Client, want.NodeIDs[recordedClient], nil)
+	})
+	archive := filepath.Join(folder, "archive.tgz")
+	for name, restore := range map[string]func(t *testing.T, p *agentProcess){
+		"archive by command": func(t *testing.T, p *agentProcess) {
+			p.muster(t, "snapshot", "restore", archive).Check(t, clitest.Want{Out: "Restored snapshot\n", Err: "in another cluster"})
+		},
+		"archive by HTTP": func(t *testing.T, p *agentProcess) {
+			f, err := os.Open(archive)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer f.Close()
+			if err := p.client.Snapshot().Restore(nil, f); err != nil {
+				t.Fatal(err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			// Its name is none of the archive's: it removes from its own node what it did not register.
+			p := startServer(t, newSettings(t, ""), "-node="+restorer)
+			restore(t, p)
+			p.answers(t, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
+		})
+	}
+}
+
+// openFolder starts an agent on a copy of recorded data.
+func openFolder(t *testing.T, packed, name string, server bool) *agentProcess {
+	t.Helper()
+	s := recordedSettings(t, name, server)
+	if err := unpack(packed, s.dir); err != nil {
+		t.Fatal(err)
+	}
+	return launch(t, s)
+}
+
+// recordedSettings are those of the agents whose data is recorded.
+func recordedSettings(t *testing.T, name string, server bool) *settings {
+	t.Helper()
+	s := newSettings(t, "")
+	text := fmt.Sprintf(`
+node_name = %q
+bind_addr = "127.0.0.1"
+data_dir = %q
+ports { http = %d dns = %d server = %d serf_lan = %d serf_wan = -1 }
+`, name, filepath.Join(s.dir, "data"), s.ports.http, s.ports.dns, s.ports.server, s.ports.lan)
+	if server {
+		text += `
+server = true
+bootstrap_expect = 1
+performance { raft_multiplier = 1 }
+raft_snapshot_threshold = 20
+raft_snapshot_interval = "500ms"
+raft_trailing_logs = 5
+`
+	}
+	if err := os.WriteFile(s.file(), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// answers waits until all recorded answers are given, with no lower index, by an agent
+// of a node ID if there is one to compare. Adjusted is what counts of a body; nil is all.
+func (p *agentProcess) answers(t *testing.T, want map[string]recordedAnswer, id string, adjusted func(path string, body any) any) {
+	t.Helper()
+	if len(want) == 0 {
+		t.Fatal("nothing is expected")
+	}
+	for path, w := range want {
+		if adjusted != nil && strings.HasPrefix(path, "/v1/agent/") {
+			continue // that is not in an archive
+		}
+		eventually(t, settleLimit, path+" answers as it did", func(ctx context.Context) error {
+			got, err := p.get(ctx, path)
+			if err != nil {
+				return err
+			}
+			before := w.Body
+			if adjusted != nil {
+				got.Body, before = adjusted(path, got.Body), adjusted(path, before)
+			}
+			if !reflect.DeepEqual(got.Body, before) {
+				return fmt.Errorf("the answer is\n%v\nand was\n%v", got.Body, before)
+			}
+			if got.Index < w.Index {
+				return fmt.Errorf("the index is %d and was %d", got.Index, w.Index)
+			}
+			return nil
+		})
+	}
+	if id == "" {
+		return
+	}
+	self, err := p.client.Agent().Self()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := self["Config"]["NodeID"]; got != id {
+		t.Errorf("the node's ID is %v, and was %s", got, id)
+	}
+}
+
+// get reads a path of the agent.
+func (p *agentProcess) get(ctx context.Context, path string) (recordedAnswer, error) {
+	var a recordedAnswer
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.settings.address()+path, nil)
+	if err != nil {
+		return a, err
+	}
+	reply, err := http.DefaultClient.Do(r)
+	if err != nil {
+		return a, err
+	}
+	defer reply.Body.Close()
+	text, err := io.ReadAll(reply.Body)
+	if err != nil {
+		return a, err
+	}
+	if reply.StatusCode != http.StatusOK {
+		return a, fmt.Errorf("%s: %s", reply.Status, text)
+	}
+	if index := reply.Header.Get("X-Consul-Index"); index != "" {
+		if _, err := fmt.Sscan(index, &a.Index); err != nil {
+			return a, err
+		}
+	}
+	return a, json.Unmarshal(text, &a.Body)
+}
+
+// withoutOwn leaves out of a list what stands on the node that restored it.
+func withoutOwn(body any, node string) any {
+	list, ok := body.([]any)
+	if !ok {
+		return body
+	}
+	out := []any{}
+	for _, row := range list {
+		if fields, ok := row.(map[string]any); !ok || fields["Node"] != node {
+			out = append(out, row)
+		}
+	}
+	return out
+}
+
+// unpack writes the files of a gzipped tar below a folder.
+func unpack(packed, folder string) error {
+	f, err := os.Open(packed)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	zip, err := gzip.NewReader(f)
+	if err != nil {
+		return err
+	}
+	for files := tar.NewReader(zip); ; {
+		head, err := files.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		path := filepath.Join(folder, filepath.FromSlash(head.Name))
+		if head.Typeflag == tar.TypeDir {
+			err = os.MkdirAll(path, 0o700)
+		} else {
+			err = unpackFile(files, path)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func unpackFile(from io.Reader, path string) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, from)
+	return errors.Join(err, f.Close())
+}

@@ -1,0 +1,230 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+// lockTour is an agent at which commands run under locks.
+type lockTour struct {
+	*agentProcess
+	t *testing.T
+}
+
+func newLockTour(t *testing.T) *lockTour {
+	p := startServer(t, newSettings(t, ""))
+	eventually(t, readyLimit, "the node is registered", func(ctx context.Context) error {
+		checks, _, err := p.client.Health().State(api.HealthPassing, (&api.QueryOptions{}).WithContext(ctx))
+		if err == nil && len(checks) == 0 {
+			err = fmt.Errorf("it has no check yet")
+		}
+		return err
+	})
+	return &lockTour{p, t}
+}
+
+// lock runs "muster lock" in a process of its own, so that its command has an output.
+func (l *lockTour) lock(args ...string) clitest.Result {
+	return runMuster(l.t, append([]string{"lock", "-http-addr=" + l.settings.address()}, args...)...)
+}
+
+// holder waits until somebody holds a key, and returns the session.
+func (l *lockTour) holder(key string) string {
+	l.t.Helper()
+	var session string
+	eventually(l.t, readyLimit, "somebody holds "+key, func(ctx context.Context) error {
+		pair, _, err := l.client.KV().Get(key, (&api.QueryOptions{}).WithContext(ctx))
+		if err == nil && (pair == nil || pair.Session == "") {
+			err = fmt.Errorf("nobody does")
+		}
+		if err == nil {
+			session = pair.Session
+		}
+		return err
+	})
+	return session
+}
+
+// TestE2ELock runs commands under a lock, one after the other.
+func TestE2ELock(t *testing.T) {
+	t.Parallel()
+	l := newLockTour(t)
+	guarded := binary(t) + " kv put -http-addr=" + l.settings.address() + ` -lock="$MUSTER_LOCK_KEY" -fence="$MUSTER_LOCK_FENCE" done 41`
+	for _, c := range []struct {
+		name string
+		args []string
+		code int
+		out  string
+		err  string
+	}{
+		{"what it is told", []string{"jobs", `echo "$CONSUL_LOCK_HELD $MUSTER_LOCK_KEY"`}, 0, "true jobs/.lock\n", ""},
+		{"a guarded write", []string{"jobs/", guarded}, 0, "Success! Data written to: done\n", ""},
+		{"without a shell", []string{"-shell=false", "jobs", "echo", "$HOME"}, 0, "$HOME\n", ""},
+		{"a command that fails", []string{"jobs", "exit 7"}, 0, "", ""},
+		{"a command that fails, and tells", []string{"-child-exit-code", "jobs", "exit 7"}, 2, "", ""},
+		{"a command that is not there", []string{"-shell=false", "jobs", "/nowhere/x"}, 1, "", "cannot run"},
+		{"one of two", []string{"-n=2", "both", guarded}, 0, "Success! Data written to: done\n", ""},
+		{"one of three, where others say two", []string{"-n=3", "jobs/.lock", "true"}, 0, "", ""},
+		{"no prefix", []string{"/", "true"}, 1, "", "PREFIX must not be empty"},
+		{"a flag too late", []string{"jobs", "-n=2", "true"}, 1, "", "the flag -n=2 must stand before PREFIX"},
+		{"nobody may hold it", []string{"-n=0", "jobs", "true"}, 1, "", "at least 1"},
+	} {
+		if got := l.lock(c.args...); got.Code != c.code || got.Out != c.out || !strings.Contains(got.Err, c.err) {
+			t.Errorf("%s: exit code %d, output %q, errors %q, want %d, %q, %q", c.name, got.Code, got.Out, got.Err, c.code, c.out, c.err)
+		}
+	}
+	if keys, _, err := l.client.KV().Keys("", "", nil); err != nil || strings.Join(keys, " ") != "done" {
+		t.Errorf("left are the keys %q, %v", keys, err)
+	}
+	if sessions, _, err := l.client.Session().List(nil); err != nil || len(sessions) != 0 {
+		t.Errorf("left are the sessions %+v, %v", sessions, err)
+	}
+}
+
+// TestE2ELockIsLost has a command end when its session does, while another waits, and when the
+// agent is away.
+func TestE2ELockIsLost(t *testing.T) {
+	t.Parallel()
+	l := newLockTour(t)
+	// begin runs a command until it is ended, and returns when that has begun.
+	begin := func(prefix string) (ended chan clitest.Result, mark string) {
+		mark = filepath.Join(t.TempDir(), "ended")
+		ended = make(chan clitest.Result, 1)
+		go func() {
+			ended <- l.lock(prefix, "trap 'echo x >"+mark+"; exit' TERM; echo x >"+mark+".not; while :; do sleep 0.05; done")
+		}()
+		eventually(t, tourLimit, "the command runs", func(context.Context) error {
+			_, err := os.Stat(mark + ".not")
+			return err
+		})
+		return ended, mark
+	}
+	first, mark := begin("jobs")
+	session := l.holder("jobs/.lock")
+	if got := l.lock("-timeout=100ms", "jobs", "echo never"); got.Code != 1 || !strings.Contains(got.Err, "others hold it for longer than 100ms") {
+		t.Errorf("a second one: %+v", got)
+	}
+	if _, err := l.client.Session().Destroy(session, nil); err != nil {
+		t.Fatal(err)
+	}
+	if got := <-first; got.Code != 1 || !strings.Contains(got.Err, "lost") {
+		t.Errorf("after its session: %+v", got)
+	}
+	if _, err := os.Stat(mark); err != nil {
+		t.Errorf("the command was not asked to end: %v", err)
+	}
+
+	last, _ := begin("others")
+	began := time.Now()
+	l.signal(t, syscall.SIGKILL)
+	if got := <-last; got.Code != 1 || !strings.Contains(got.Err, "lost") {
+		t.Errorf("without an agent: %+v", got)
+	}
+	if took := time.Since(began); took > lockTTL {
+		t.Errorf("the command ended after %v, and another could hold the lock after %v", took, lockTTL)
+	}
+}
+
+// TestE2ELockIsInterrupted asks one who holds a lock to end, and one who waits for it.
+func TestE2ELockIsInterrupted(t *testing.T) {
+	t.Parallel()
+	l := newLockTour(t)
+	begin := func(command string) (*exec.Cmd, *bytes.Buffer) {
+		c := exec.Command(binary(t), "lock", "-verbose", "-child-exit-code", "-http-addr="+l.settings.address(), "jobs", command)
+		var errs bytes.Buffer
+		c.Stderr = &errs
+		if err := c.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Process.Kill() })
+		return c, &errs
+	}
+	end := func(c *exec.Cmd, errs *bytes.Buffer, code int, want string) {
+		t.Helper()
+		if err := c.Process.Signal(os.Interrupt); err != nil {
+			t.Fatal(err)
+		}
+		_ = c.Wait()
+		if got := c.ProcessState.ExitCode(); got != code || !strings.Contains(errs.String(), want) {
+			t.Errorf("exit code %d, errors %q, want %d, %q", got, errs, code, want)
+		}
+	}
+	holds, holdsErrs := begin("sleep 600")
+	l.holder("jobs/.lock")
+	waits, waitsErrs := begin("true")
+	eventually(t, tourLimit, "a second one waits", func(ctx context.Context) error {
+		sessions, _, err := l.client.Session().List((&api.QueryOptions{}).WithContext(ctx))
+		if err == nil && len(sessions) != 2 {
+			err = fmt.Errorf("there are %d sessions", len(sessions))
+		}
+		return err
+	})
+	end(waits, waitsErrs, 1, "the command did not run")
+	end(holds, holdsErrs, exitChildFailed, "Holding the lock")
+}
+
+// TestE2ELockForOthers asks for a lock that others use for another number of holders.
+func TestE2ELockForOthers(t *testing.T) {
+	t.Parallel()
+	l := newLockTour(t)
+	self := binary(t) + " lock -http-addr=" + l.settings.address()
+	got := l.lock("-n=2", "jobs", self+" jobs true; "+self+" -n=3 jobs true")
+	if n := strings.Count(got.Err, "others use it with another -n"); n != 2 {
+		t.Errorf("%d of 2 say why they do not get the lock: %s", n, got.Err)
+	}
+}
+
+// TestE2ELeaderScript has two run for an election by the sample script, and the first resign.
+func TestE2ELeaderScript(t *testing.T) {
+	t.Parallel()
+	l := newLockTour(t)
+	folder := t.TempDir()
+	if err := os.Symlink(binary(t), filepath.Join(folder, "muster")); err != nil {
+		t.Fatal(err)
+	}
+	run := func(name string) *exec.Cmd {
+		c := exec.Command(filepath.Join(sourceTop, "configs", "leader.sh"), name)
+		c.Env = append(os.Environ(), "PATH="+folder+":"+os.Getenv("PATH"), "MUSTER_HTTP_ADDR="+l.settings.address())
+		if err := c.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Process.Kill() })
+		return c
+	}
+	leads := func(name string) {
+		t.Helper()
+		eventually(t, tourLimit, name+" leads", func(ctx context.Context) error {
+			pair, _, err := l.client.KV().Get("election/leader", (&api.QueryOptions{}).WithContext(ctx))
+			if err == nil && (pair == nil || string(pair.Value) != name) {
+				err = fmt.Errorf("the leader is %+v", pair)
+			}
+			return err
+		})
+	}
+	first := run("first")
+	leads("first")
+	second := run("second")
+	for _, c := range []*exec.Cmd{first, second} {
+		if c == second {
+			leads("second")
+		}
+		if err := c.Process.Signal(syscall.SIGTERM); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.Wait(); err != nil {
+			t.Errorf("%s: %v", c.Args, err)
+		}
+	}
+}

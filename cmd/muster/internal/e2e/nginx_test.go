@@ -1,0 +1,47 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"testing"
+)
+
+// nginx with the configuration of the manual reaches an instance for as long as it is well.
+func TestE2ENginx(t *testing.T) {
+	t.Parallel()
+	program := findProgram(t, "nginx")
+	s := newSettings(t, "")
+	agent := startServer(t, s)
+	web := newInstance(t, "web-1")
+	web.register(t, agent, 1)
+
+	address := fmt.Sprintf("127.0.0.1:%d", freePorts(t).http)
+	sample := replaceOnce(t, integrationSample(t, "nginx"), "127.0.0.1:8600", fmt.Sprintf("127.0.0.1:%d", s.ports.dns))
+	sample = replaceOnce(t, sample, "listen 80;", "listen "+address+";")
+	sample = replaceOnce(t, sample, ":9001", ":"+strconv.Itoa(web.port))
+	folder := t.TempDir()
+	text := "daemon off;\nmaster_process off;\npid nginx.pid;\nerror_log stderr;\nevents {}\nhttp {\naccess_log off;\n"
+	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
+		text += kind + "_temp_path " + folder + ";\n"
+	}
+	runProgram(t, program, text+sample+"}\n", "-p", folder, "-c", "")
+	proxy := &haproxy{address: address, client: &http.Client{Timeout: settleLimit}}
+	t.Cleanup(proxy.client.CloseIdleConnections)
+	answers := func(what string, well bool) {
+		t.Helper()
+		eventually(t, settleLimit, what, func(ctx context.Context) error {
+			name, err := proxy.request(ctx)
+			if (err == nil && name == web.name) != well {
+				return fmt.Errorf("nginx answers %q, %v", name, err)
+			}
+			return nil
+		})
+	}
+	answers("nginx reaches the instance", true)
+	web.ill.Store(true)
+	answers("nginx does not reach an instance that is ill", false)
+	web.ill.Store(false)
+	answers("nginx reaches it again", true)
+}

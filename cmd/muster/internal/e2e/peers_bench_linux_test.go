@@ -1,0 +1,212 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/miekg/dns"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+)
+
+// contestant is a system that does some work over and over.
+type contestant struct {
+	pids []int
+	run  func(time.Duration) int
+}
+
+// take lets it work for a while, and returns how much it did a second, and the microseconds of
+// processor time that each took of all its processes together.
+func (c *contestant) take(b *testing.B) (rate, cpu float64) {
+	b.Helper()
+	spent := func() (sum time.Duration) {
+		for _, pid := range c.pids {
+			sum += spentBy(b, pid)
+		}
+		return sum
+	}
+	before, began := spent(), time.Now()
+	n := float64(c.run(turnTime))
+	return n / time.Since(began).Seconds(), float64((spent() - before).Nanoseconds()) / 1e3 / n
+}
+
+// compare has Muster and a peer work in turns, and reports the medians. The ratios are Muster's
+// figure by that of the peer in the same turn.
+func compare(b *testing.B, muster, peer *contestant) {
+	b.Helper()
+	figures := map[string][]float64{}
+	muster.take(b) // what is done first costs more
+	peer.take(b)
+	for b.Loop() {
+		for range turns {
+			rate, cpu := muster.take(b)
+			peerRate, peerCPU := peer.take(b)
+			for unit, value := range map[string]float64{"µs-cpu/op": cpu, "µs-peer-cpu/op": peerCPU, "x-cpu": cpu / peerCPU, "x-rate": rate / peerRate} {
+				figures[unit] = append(figures[unit], value)
+			}
+		}
+	}
+	for unit, all := range figures {
+		slices.Sort(all)
+		b.ReportMetric(all[len(all)/2], unit)
+	}
+}
+
+// musterServers are servers whose clients each write a key of their own.
+func musterServers(b *testing.B, n int) *contestant {
+	b.Helper()
+	out := &contestant{}
+	value := strings.Repeat("v", 256)
+	var runs []func(time.Duration) int
+	for s, v := range startFleet(b, n, 0, "").servers {
+		var texts [][]byte
+		for i := s; i < manyAskers; i += n {
+			texts = append(texts, fmt.Appendf(nil, "PUT /v1/kv/bench/%d HTTP/1.1\r\nHost: muster\r\nContent-Length: %d\r\n\r\n%s", i, len(value), value))
+		}
+		out.pids = append(out.pids, v.command.Process.Pid)
+		runs = append(runs, asking(b, len(texts), "tcp", v.settings.address(), texts...))
+	}
+	out.run = together(runs...)
+	return out
+}
+
+// asTheyAre hands gRPC messages that are encoded already, and drops answers.
+type asTheyAre struct{}
+
+func (asTheyAre) Marshal(message any) ([]byte, error) { return message.([]byte), nil }
+func (asTheyAre) Unmarshal([]byte, any) error         { return nil }
+func (asTheyAre) Name() string                        { return "proto" }
+
+// etcdServers is etcd, whose clients do the same over gRPC.
+func etcdServers(b *testing.B, n int) *contestant {
+	b.Helper()
+	path, err := exec.LookPath("etcd")
+	if err != nil {
+		b.Skip("etcd is not there to compare with")
+	}
+	out := &contestant{}
+	ports := agenttest.Ports(b, 2*n)
+	var members []string
+	for i := range n {
+		members = append(members, fmt.Sprintf("n%d=http://127.0.0.1:%d", i, ports[n+i]))
+	}
+	var clients []*grpc.ClientConn
+	for i := range n {
+		client, peer := fmt.Sprintf("http://127.0.0.1:%d", ports[i]), fmt.Sprintf("http://127.0.0.1:%d", ports[n+i])
+		command := exec.Command(path, fmt.Sprintf("--name=n%d", i), "--data-dir="+b.TempDir(), "--log-level=error", "--initial-cluster="+strings.Join(members, ","),
+			"--listen-client-urls="+client, "--advertise-client-urls="+client, "--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer)
+		if err := command.Start(); err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { _ = command.Process.Kill(); _ = command.Wait() })
+		out.pids = append(out.pids, command.Process.Pid)
+	}
+	put := func(ctx context.Context, client int) error {
+		key := fmt.Sprintf("bench/%d", client)
+		message := append([]byte{0x0a, byte(len(key))}, key...)                          // field 1
+		message = append(append(message, 0x12, 0x80, 0x02), strings.Repeat("v", 256)...) // field 2, of 256 bytes
+		return clients[client].Invoke(ctx, "/etcdserverpb.KV/Put", message, nil, grpc.ForceCodec(asTheyAre{}))
+	}
+	for i := range manyAskers {
+		client, err := grpc.NewClient(fmt.Sprintf("127.0.0.1:%d", ports[i%n]), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { client.Close() })
+		clients = append(clients, client)
+		eventually(b, readyLimit, "etcd takes writes", func(ctx context.Context) error { return put(ctx, i) })
+	}
+	out.run = func(d time.Duration) int {
+		end := time.Now().Add(d)
+		var done atomic.Int64
+		var group sync.WaitGroup
+		for i := range clients {
+			group.Go(func() {
+				for time.Now().Before(end) {
+					if err := put(context.Background(), i); err != nil {
+						b.Error(err)
+						return
+					}
+					done.Add(1)
+				}
+			})
+		}
+		group.Wait()
+		return int(done.Load())
+	}
+	return out
+}
+
+// BenchmarkWritesBesideEtcd has 64 clients write keys of 256 bytes, which are on disk, or on most
+// disks, when they are acknowledged.
+func BenchmarkWritesBesideEtcd(b *testing.B) {
+	for _, servers := range []int{1, 3} {
+		b.Run(fmt.Sprintf("servers=%d", servers), func(b *testing.B) {
+			peer := etcdServers(b, servers)
+			compare(b, musterServers(b, servers), peer)
+		})
+	}
+}
+
+// BenchmarkDNSBesideCoreDNS has 64 clients ask for a service with 3 instances, which CoreDNS has
+// in a zone file.
+func BenchmarkDNSBesideCoreDNS(b *testing.B) {
+	path, err := exec.LookPath("coredns")
+	if err != nil {
+		b.Skip("coredns is not there to compare with")
+	}
+	p := startServer(b, newSettings(b, ""))
+	zone := "$ORIGIN consul.\n$TTL 0\n@ SOA ns hostmaster 1 3600 600 86400 0\n@ NS ns\nns A 127.0.0.1\n"
+	for i := 1; i <= 3; i++ {
+		body := fmt.Sprintf(`{"Node": "n%d", "Address": "192.0.2.%[1]d", "Service": {"Service": "web", "Port": 80}}`, i)
+		if status, answer, err := request(b.Context(), http.DefaultClient, http.MethodPut, "http://"+p.settings.address()+"/v1/catalog/register", body); err != nil || status != http.StatusOK {
+			b.Fatal(status, answer, err)
+		}
+		zone += fmt.Sprintf("n%d.node.dc1 A 192.0.2.%[1]d\nweb.service A 192.0.2.%[1]d\nweb.service SRV 1 1 80 n%[1]d.node.dc1\n", i)
+	}
+	folder, port := b.TempDir(), agenttest.Ports(b, 1)[0]
+	for name, text := range map[string]string{"zone": zone, "Corefile": fmt.Sprintf("consul:%d {\n bind 127.0.0.1\n loadbalance round_robin\n file %s/zone\n}\n", port, folder)} {
+		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o600); err != nil {
+			b.Fatal(err)
+		}
+	}
+	command := exec.Command(path, "-conf", filepath.Join(folder, "Corefile"))
+	if err := command.Start(); err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { _ = command.Process.Kill(); _ = command.Wait() })
+	for _, kind := range []uint16{dns.TypeA, dns.TypeSRV} {
+		b.Run(dns.TypeToString[kind], func(b *testing.B) {
+			question := new(dns.Msg).SetQuestion("web.service.consul.", kind).SetEdns0(4096, false)
+			for _, at := range []int{port, p.settings.ports.dns} {
+				eventually(b, readyLimit, "it answers", func(ctx context.Context) error {
+					reply, _, err := new(dns.Client).ExchangeContext(ctx, question, fmt.Sprintf("127.0.0.1:%d", at))
+					if err == nil && len(reply.Answer) != 3 {
+						err = fmt.Errorf("it has %d answers, want 3", len(reply.Answer))
+					}
+					return err
+				})
+			}
+			packed, err := question.Pack()
+			if err != nil {
+				b.Fatal(err)
+			}
+			ask := func(pid, port int) *contestant {
+				return &contestant{[]int{pid}, asking(b, manyAskers, "udp", fmt.Sprintf("127.0.0.1:%d", port), packed)}
+			}
+			compare(b, ask(p.command.Process.Pid, p.settings.ports.dns), ask(command.Process.Pid, port))
+		})
+	}
+}

@@ -1,0 +1,310 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+	"unicode"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+const (
+	// sourceTop is the folder of the README, seen from here.
+	sourceTop = "../../../.."
+	// tourLimit is how long one block of commands may take, and its output to come.
+	tourLimit = time.Minute
+	// devAgent begins the block that starts an agent in a terminal of its own.
+	devAgent = "bin/muster agent -dev"
+)
+
+// block is a fenced block of commands, with the output that stands below it.
+type block struct {
+	line     int
+	commands string
+	output   string
+	shown    bool // whether there is an output to compare
+}
+
+// The commands of the README and of the manual do what the pages say:
+//
+//   - Blocks marked "sh" run as they stand, in their order, in one shell for each
+//     page, at the top of the source. Other blocks are for reading.
+//   - A block marked "text" is what the commands above it print. They are given
+//     again until they do, so they must do no harm twice, and set nothing for later
+//     blocks.
+//   - A block with nothing but "bin/muster agent -dev" and flags is the agent of
+//     another terminal.
+//
+// Only ports and the folders of binaries and data are those of the test.
+func TestREADME(t *testing.T) {
+	t.Parallel()
+	for _, tool := range []string{"sh", "curl", "dig"} {
+		if _, err := exec.LookPath(tool); err != nil {
+			t.Skipf("the manual uses %s, which is not on this machine", tool)
+		}
+	}
+	for _, page := range manual(t) {
+		blocks := readBlocks(t, page)
+		if len(blocks) == 0 || filepath.Base(page) == securePage {
+			continue
+		}
+		t.Run(filepath.Base(page), func(t *testing.T) {
+			t.Parallel()
+			tour := newTour(t)
+			for _, b := range blocks {
+				if strings.HasPrefix(b.commands, devAgent) {
+					tour.startDevAgent(t, strings.Fields(tour.translate(strings.TrimPrefix(b.commands, devAgent)))...)
+					continue
+				}
+				tour.run(t, b)
+			}
+		})
+	}
+}
+
+// manual is the README and the pages under docs.
+func manual(t *testing.T) []string {
+	t.Helper()
+	pages, err := filepath.Glob(filepath.Join(sourceTop, "docs", "*.md"))
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("no pages of the manual were found: %v", err)
+	}
+	return append([]string{filepath.Join(sourceTop, "README.md")}, pages...)
+}
+
+func readPage(t *testing.T, page string) string {
+	t.Helper()
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// readBlocks finds the blocks of shell commands, and below some of them a block
+// of text with their output.
+func readBlocks(t *testing.T, page string) []block {
+	t.Helper()
+	var blocks []block
+	language, content := "", ""
+	inside := false
+	for i, line := range strings.SplitAfter(readPage(t, page), "\n") {
+		fence, isFence := strings.CutPrefix(line, "```")
+		switch {
+		case isFence && !inside:
+			inside, language, content = true, strings.TrimSpace(fence), ""
+			if language == "sh" {
+				blocks = append(blocks, block{line: i + 1})
+			}
+		case isFence:
+			inside = false
+			last := len(blocks) - 1
+			switch {
+			case language == "sh":
+				blocks[last].commands = content
+			case language == "text" && last < 0:
+				t.Fatalf("%s:%d: an output without commands", page, i+1)
+			case language == "text":
+				blocks[last].output, blocks[last].shown = content, true
+			}
+		case inside:
+			content += line
+		}
+	}
+	return blocks
+}
+
+// tour is the shell that the commands of a page run in.
+type tour struct {
+	ports    ports
+	https    int    // where agents of a cluster serve it
+	dir      string // that the page calls /tmp/muster-tour
+	replacer *strings.Replacer
+	shell    *exec.Cmd
+	in       io.Writer
+	out      *clitest.Buffer
+	err      *clitest.Buffer
+	ended    chan struct{} // closed when the shell is gone
+}
+
+// newTour starts a shell at the top of the source.
+func newTour(t *testing.T) *tour {
+	t.Helper()
+	own, web := freePorts(t), freePorts(t)
+	// The agents of a cluster have the same ports, each at its own address.
+	inside := fmt.Sprintf(" -hcl='ports { http = %d https = %d dns = %d server = %d serf_lan = %d serf_wan = -1 }' -bind=", own.http, web.server, own.dns, own.server, own.lan)
+	scratch := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(scratch, "bin"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	tour := &tour{
+		ports: own,
+		https: web.server,
+		dir:   scratch + "/tour",
+		// The service's ports are put in order, because pages sort by them.
+		replacer: strings.NewReplacer(
+			"go build -o bin/muster ./cmd/muster", "cp "+binary(t)+" "+scratch+"/bin/muster",
+			"bin/muster", scratch+"/bin/muster",
+			"/tmp/muster-tour", scratch+"/tour", " -bind=", inside,
+			"8500", strconv.Itoa(own.http), "8600", strconv.Itoa(own.dns),
+			"9001", strconv.Itoa(min(web.http, web.dns)), "9002", strconv.Itoa(max(web.http, web.dns)),
+		),
+		out:   &clitest.Buffer{},
+		err:   &clitest.Buffer{},
+		ended: make(chan struct{}),
+	}
+	tour.shell = exec.Command("sh", "-e")
+	tour.shell.Dir = sourceTop
+	tour.shell.Env = append(os.Environ(), fmt.Sprintf("MUSTER_HTTP_ADDR=127.0.0.1:%d", own.http))
+	tour.shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	tour.shell.Stdout, tour.shell.Stderr = tour.out, tour.err
+	tour.shell.WaitDelay = time.Second // a server that outlives the shell holds its output open
+	in, err := tour.shell.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	tour.in = in
+	if err := tour.shell.Start(); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		_ = tour.shell.Wait() // a shell that gives up is noticed by what it did not print
+		close(tour.ended)
+	}()
+	t.Cleanup(func() {
+		// What the page has started outlives a shell in which a command failed.
+		_ = syscall.Kill(-tour.shell.Process.Pid, syscall.SIGKILL)
+		_ = in.Close()
+		<-tour.ended
+	})
+	return tour
+}
+
+// startDevAgent starts the agent that the page starts in another terminal.
+func (o *tour) startDevAgent(t *testing.T, flags ...string) {
+	t.Helper()
+	s := &settings{dir: t.TempDir(), ports: o.ports}
+	text := fmt.Sprintf("ports { http = %d dns = %d server = %d serf_lan = %d serf_wan = %d }",
+		s.ports.http, s.ports.dns, s.ports.server, s.ports.lan, s.ports.wan)
+	if err := os.WriteFile(s.file(), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	startServer(t, s, append([]string{"-dev"}, flags...)...)
+}
+
+func (o *tour) translate(text string) string { return o.replacer.Replace(text) }
+
+// run gives a block to the shell, and compares what it prints.
+func (o *tour) run(t *testing.T, b block) {
+	t.Helper()
+	if !b.shown {
+		o.give(t, b.line, b.commands)
+		return
+	}
+	want := o.translate(b.output)
+	eventually(t, tourLimit, fmt.Sprintf("the commands of line %d print what the page says", b.line), func(context.Context) error {
+		// What fails at first may succeed later, so it does not end the shell.
+		said := len(o.err.String())
+		if got := o.give(t, b.line, "(\n"+b.commands+") || true\n"); got != want {
+			return fmt.Errorf("%s\nprints\n%s\nand not\n%s\nwith the errors\n%s", o.translate(b.commands), got, want, o.err.String()[said:])
+		}
+		return nil
+	})
+}
+
+// give runs commands and returns what they print.
+func (o *tour) give(t *testing.T, line int, commands string) string {
+	t.Helper()
+	before := len(o.out.String())
+	end := fmt.Sprintf("end of the block of line %d", line)
+	if _, err := io.WriteString(o.in, o.translate(commands)+"\necho\necho "+end+"\n"); err != nil {
+		t.Fatalf("line %d: %v\n%s", line, err, o.err)
+	}
+	var output string
+	eventually(t, tourLimit, fmt.Sprintf("the commands of line %d end", line), func(context.Context) error {
+		var ended bool
+		output, ended = strings.CutSuffix(o.out.String()[before:], "\n"+end+"\n")
+		if ended {
+			return nil
+		}
+		select {
+		case <-o.ended:
+			t.Fatalf("line %d: a command failed:\n%s", line, o.err)
+		default:
+		}
+		return fmt.Errorf("standard error so far: %s", o.err)
+	})
+	// An answer without an end of line, as of curl, is followed by the prompt.
+	if output != "" && !strings.HasSuffix(output, "\n") {
+		output += "\n"
+	}
+	return output
+}
+
+var (
+	linkPattern    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	headingPattern = regexp.MustCompile(`(?m)^#+ +(.+)$`)
+)
+
+// Links from page to page, to headings and to files lead somewhere, and the README
+// names every page of the manual.
+func TestLinks(t *testing.T) {
+	pages := append(manual(t), filepath.Join(sourceTop, "CONTRIBUTING.md"), filepath.Join(sourceTop, "CHANGELOG.md"))
+	named := map[string]bool{}
+	for _, page := range pages {
+		for _, match := range linkPattern.FindAllStringSubmatch(readPage(t, page), -1) {
+			link := match[1]
+			if strings.Contains(link, "://") {
+				continue
+			}
+			file, heading, _ := strings.Cut(link, "#")
+			target := page
+			if file != "" {
+				target = filepath.Join(filepath.Dir(page), file)
+			}
+			if page == pages[0] {
+				named[target] = true
+			}
+			if _, err := os.Stat(target); err != nil {
+				t.Errorf("%s links to %s, which is not there", page, link)
+			} else if heading != "" && !hasHeading(readPage(t, target), heading) {
+				t.Errorf("%s links to %s, and %s has no such heading", page, link, target)
+			}
+		}
+	}
+	for _, page := range manual(t)[1:] {
+		if !named[page] {
+			t.Errorf("the README does not name %s", page)
+		}
+	}
+}
+
+// hasHeading reports whether a page has a heading that a link calls by anchor: in
+// lower case, with hyphens for spaces, and without other signs.
+func hasHeading(text, anchor string) bool {
+	for _, match := range headingPattern.FindAllStringSubmatch(text, -1) {
+		name := strings.Map(func(r rune) rune {
+			switch {
+			case r == ' ':
+				return '-'
+			case r == '-' || r == '_' || unicode.IsLetter(r) || unicode.IsDigit(r):
+				return unicode.ToLower(r)
+			}
+			return -1
+		}, match[1])
+		if name == anchor {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,90 @@
+package e2e
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// listenAsSupervisor hears what an agent tells its service manager.
+func listenAsSupervisor(t *testing.T, watchdog string) (next func() string) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "notify")
+	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { socket.Close() })
+	t.Setenv("NOTIFY_SOCKET", path)
+	t.Setenv("WATCHDOG_USEC", watchdog)
+	return func() string {
+		t.Helper()
+		if err := socket.SetReadDeadline(time.Now().Add(readyLimit)); err != nil {
+			t.Fatal(err)
+		}
+		message := make([]byte, 999)
+		n, err := socket.Read(message)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(message[:n])
+	}
+}
+
+// A unit of Type=notify hears of a server's whole life.
+func TestE2ESupervised(t *testing.T) {
+	next := listenAsSupervisor(t, "200000")
+	// await skips signs of life, and requests for time on a busy machine.
+	await := func(want string) {
+		t.Helper()
+		for {
+			got := next()
+			if strings.HasPrefix(got, want) {
+				return
+			}
+			if got != "WATCHDOG=1" && !strings.HasPrefix(got, "EXTEND_TIMEOUT_USEC=") {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+	}
+	s := newSettings(t, "")
+	p := launch(t, s)
+	await("READY=1\nSTATUS=")
+	if leader, err := p.client.Status().Leader(); err != nil || leader == "" {
+		t.Errorf("it is ready, and its leader is %q, %v", leader, err)
+	}
+	await("WATCHDOG=1")
+	for _, text := range []string{"", "nonsense = 1"} {
+		s.extra = text
+		s.write(t)
+		if err := p.command.Process.Signal(syscall.SIGHUP); err != nil {
+			t.Fatal(err)
+		}
+		await("RELOADING=1\nMONOTONIC_USEC=")
+		await("READY=1\nSTATUS=" + map[bool]string{true: "The configuration was not reloaded: "}[text != ""])
+	}
+	if err := p.command.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	await("STOPPING=1")
+	p.exit(t)
+}
+
+// What a check runs does not speak to the service manager in the agent's name.
+func TestE2EChecksAreNotSupervised(t *testing.T) {
+	listenAsSupervisor(t, "60000000")
+	seen := filepath.Join(t.TempDir(), "environment")
+	s := newSettings(t, `enable_local_script_checks = true
+check { name = "env" interval = "1s" args = ["/bin/sh", "-c", "env > `+seen+`.new && mv `+seen+`.new `+seen+`"] }`)
+	startServer(t, s)
+	eventually(t, settleLimit, "the check ran", func(context.Context) error { _, err := os.Stat(seen); return err })
+	content, err := os.ReadFile(seen)
+	if err != nil || !strings.Contains(string(content), "PATH=") || strings.Contains(string(content), "NOTIFY_SOCKET") || strings.Contains(string(content), "WATCHDOG") {
+		t.Errorf("%v; the check ran with\n%s", err, content)
+	}
+}
