@@ -40,15 +40,15 @@ func writeScript(script []byte) (path string, err error) {
 	return file.Name(), nil
 }
 
-// interpreter returns what a script says that runs it, with its one argument, or else the shell.
-// The script is given to that, and not run itself: the folder may forbid that, and a file that
-// was just written cannot be run while any other program is being started.
+// interpreter returns the program and optional argument of a script's #! line, or else the
+// shell. The script is not executed directly: its directory may be mounted noexec, and a
+// newly written file fails with ETXTBSY while another goroutine forks.
 func interpreter(script []byte) []string {
 	first, _, _ := strings.Cut(string(script[:min(len(script), maxInterpreter)]), "\n")
 	line, ok := strings.CutPrefix(first, "#!")
 	line = strings.TrimSpace(line)
 	if !ok || line == "" {
-		return []string{"/bin/sh"}
+		return []string{check.ShellPath()}
 	}
 	if at := strings.IndexAny(line, " \t"); at > 0 {
 		return []string{line[:at], strings.TrimSpace(line[at:])}

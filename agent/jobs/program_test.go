@@ -19,3 +19,24 @@ func FuzzInterpreter(f *testing.F) {
 		}
 	})
 }
+
+func TestJobsUseShellVariable(t *testing.T) {
+	t.Setenv("SHELL", "/opt/bash")
+	for _, tc := range []struct {
+		job  Job
+		want string
+	}{
+		{Job{Command: "true"}, "/opt/bash"},
+		{Job{Script: []byte("true\n")}, "/opt/bash"},
+		{Job{Script: []byte("#!/bin/sh\ntrue\n")}, "/bin/sh"},
+	} {
+		args, clean, err := tc.job.program()
+		if err != nil {
+			t.Fatal(err)
+		}
+		clean()
+		if args[0] != tc.want {
+			t.Errorf("%+v runs with %s, want %s", tc.job, args[0], tc.want)
+		}
+	}
+}

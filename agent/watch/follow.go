@@ -26,6 +26,10 @@ type Change struct {
 	Data  json.RawMessage
 }
 
+// input returns the data for a handler. Without the final newline, a shell's read command
+// would report the end of the input instead of a line.
+func (c Change) input() *bytes.Reader { return bytes.NewReader(append(slices.Clip(c.Data), '\n')) }
+
 // Follower finds the changes of one thing.
 type Follower struct {
 	Query Query
@@ -140,8 +144,7 @@ func (f *Follower) askOnce(ctx context.Context, index uint64, mode string) (Chan
 	return Change{}, err
 }
 
-// read reads an answer. A key that is not there is null, and a tree without keys an empty
-// list.
+// read decodes a response. A missing key and a prefix without keys are both null.
 func (f *Follower) read(response *http.Response) (Change, error) {
 	limit := int64(maxAnswer)
 	if response.StatusCode != http.StatusOK {
@@ -153,10 +156,8 @@ func (f *Follower) read(response *http.Response) (Change, error) {
 	}
 	absent := response.StatusCode == http.StatusNotFound && len(body) == 0
 	switch {
-	case absent && f.Query.Type == Key:
+	case absent && (f.Query.Type == Key || f.Query.Type == KeyPrefix):
 		body = []byte("null")
-	case absent && f.Query.Type == KeyPrefix:
-		body = []byte("[]")
 	case response.StatusCode != http.StatusOK:
 		text := strings.TrimSpace(string(body[:min(len(body), maxErrorBody)]))
 		return Change{}, fmt.Errorf("the agent answers with status %d: %s", response.StatusCode, text)

@@ -258,7 +258,7 @@ func TestQueries(t *testing.T) {
 	}{
 		{Query{Type: Key, Key: "a/b c?", Token: "t"}, "/v1/kv/a%2Fb%20c%3F? t", 200, `[{"Key": "a/b c?"}]`, `{"Key":"a/b c?"}`},
 		{Query{Type: Key, Key: "a", Stale: true}, "/v1/kv/a?stale= ", 404, "", "null"},
-		{Query{Type: KeyPrefix, Prefix: "a/", Datacenter: "dc2"}, "/v1/kv/a%2F?dc=dc2&recurse= ", 404, "", "[]"},
+		{Query{Type: KeyPrefix, Prefix: "a/", Datacenter: "dc2"}, "/v1/kv/a%2F?dc=dc2&recurse= ", 404, "", "null"},
 		{Query{Type: Services, Filter: "x == 1"}, "/v1/catalog/services?filter=x+%3D%3D+1 ", 200, `{"web": []}`, `{"web":[]}`},
 		{Query{Type: Nodes}, "/v1/catalog/nodes? ", 403, "Permission denied", "the agent answers with status 403: Permission denied"},
 		{Query{Type: Service, Service: "web", Tags: []string{"v1", "b"}, PassingOnly: true}, "/v1/health/service/web?passing=&tag=v1&tag=b ", 200, "[]", "[]"},

@@ -1,7 +1,6 @@
 package watch
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -45,7 +44,7 @@ type Program struct{ command check.Command }
 // Run gives the program the data as standard input, and the index in its environment.
 func (p *Program) Run(ctx context.Context, c Change, out, errs io.Writer) (code int, err error) {
 	p.command.Env = []string{"CONSUL_INDEX=" + strconv.FormatUint(c.Index, 10)}
-	return p.command.Run(ctx, bytes.NewReader(c.Data), out, errs)
+	return p.command.Run(ctx, c.input(), out, errs)
 }
 
 // handler tells somebody of a change. What comes of it goes to the log only.
@@ -94,7 +93,7 @@ func (u *URL) handler() handler {
 // send returns the beginning of the answer. What it returns goes to the log, and so it has
 // nothing of the URL but the host: with many receivers the rest is the password.
 func (u *URL) send(ctx context.Context, client *http.Client, c Change) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, u.Method, u.URL, bytes.NewReader(c.Data))
+	request, err := http.NewRequestWithContext(ctx, u.Method, u.URL, c.input())
 	if err != nil {
 		return "", withoutURL(err)
 	}

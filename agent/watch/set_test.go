@@ -14,8 +14,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/muster-sd/muster/health/check"
 )
 
 // patience is how long a busy machine may take to run a program.
@@ -65,6 +63,8 @@ func start(t *testing.T, a *agent, definitions ...Definition) (s *Set, log *buff
 	return s, log, stop
 }
 
+func sh(line string) []string { return []string{"/bin/sh", "-c", line} }
+
 func read(path string) func() string {
 	return func() string {
 		text, _ := os.ReadFile(path)
@@ -79,7 +79,7 @@ func TestProgram(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "out")
 	a := newAgent(5, `["it's", "$HOME"]`)
 	_, log, _ := start(t, a,
-		Definition{Query: Query{Type: Nodes}, Args: check.Shell(`cat >> ` + out + `; echo " $CONSUL_INDEX" >> ` + out + `; echo said; exit 3`)},
+		Definition{Query: Query{Type: Nodes}, Args: sh(`while read -r line; do echo "$line $CONSUL_INDEX"; done >> ` + out + `; echo said; exit 3`)},
 		Definition{Query: Query{Type: Services}, Args: []string{"/no/such/program"}})
 	eventually(t, "the program wrote", "[\"it's\",\"$HOME\"] 5\n", read(out))
 	a.set(6, "[1]")
@@ -100,7 +100,7 @@ func TestURL(t *testing.T) {
 	defer server.Close()
 	target := &URL{URL: server.URL, Method: "PUT", Timeout: patience, TLSSkipVerify: true, Header: map[string][]string{"x-a": {"b", "c"}, "host": {"other"}}}
 	_, log, _ := start(t, newAgent(5, "[1]"), Definition{Query: Query{Type: Nodes}, HTTP: target})
-	if line, want := <-got, "PUT other application/json 5 [b c] [1]"; line != want {
+	if line, want := <-got, "PUT other application/json 5 [b c] [1]\n"; line != want {
 		t.Errorf("the URL was told %s, want %s", line, want)
 	}
 	eventually(t, "the log has the answer", "true", func() string { return fmt.Sprint(strings.Contains(log.String(), "507 Insufficient Storage: no room")) })
@@ -136,23 +136,24 @@ func TestReload(t *testing.T) {
 	folder := t.TempDir()
 	path := func(name string) string { return filepath.Join(folder, name) }
 	appending := func(name string) Definition {
-		return Definition{Query: Query{Type: Nodes, Filter: name}, Args: check.Shell("cat >> " + path(name))}
+		return Definition{Query: Query{Type: Nodes, Filter: name}, Args: sh("cat >> " + path(name))}
 	}
 	// It says that it began, and ends when it may, or has to.
-	slow := Definition{Query: Query{Type: Services}, Args: check.Shell(
+	slow := Definition{Query: Query{Type: Services}, Args: sh(
 		`trap 'echo ended >> ` + path("slow") + `; exit' TERM; echo began >> ` + path("slow") + `; while ! [ -e ` + path("may") + ` ]; do sleep 0.01; done; echo done >> ` + path("slow"))}
-	event := Definition{Query: Query{Type: Event}, Args: check.Shell("cat >> " + path("event"))}
+	event := Definition{Query: Query{Type: Event}, Args: sh("cat >> " + path("event"))}
 	a := newAgent(5, `[{"ID":"1"}]`)
+	line := a.body + "\n"
 	s, _, stop := start(t, a, appending("kept"), appending("gone"), slow, event)
-	eventually(t, "a watch", a.body, read(path("kept")))
-	eventually(t, "another", a.body, read(path("gone")))
-	eventually(t, "the event", a.body, read(path("event")))
+	eventually(t, "a watch", line, read(path("kept")))
+	eventually(t, "another", line, read(path("gone")))
+	eventually(t, "the event", line, read(path("event")))
 	eventually(t, "the slow one", "began\n", read(path("slow")))
 
-	event.Args = check.Shell("cat >> " + path("event") + "; true") // another handler for the same
+	event.Args = sh("cat >> " + path("event") + "; true") // another handler for the same
 	s.Load([]Definition{event, slow, appending("new"), appending("kept")})
-	eventually(t, "the watch that was kept", a.body+a.body, read(path("kept")))
-	eventually(t, "the new one", a.body, read(path("new")))
+	eventually(t, "the watch that was kept", line+line, read(path("kept")))
+	eventually(t, "the new one", line, read(path("new")))
 	if got := read(path("slow"))(); got != "began\n" {
 		t.Errorf("the slow program: %s", got)
 	}
@@ -164,12 +165,12 @@ func TestReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.set(6, `[{"ID":"1"},{"ID":"2"}]`)
-	eventually(t, "the second event", `[{"ID":"1"}][{"ID":"2"}]`, read(path("event")))
+	eventually(t, "the second event", line+`[{"ID":"2"}]`+"\n", read(path("event")))
 	eventually(t, "the slow one", "began\ndone\nbegan\ndone\nbegan\n", read(path("slow")))
-	if got := read(path("gone"))(); got != `[{"ID":"1"}]` {
+	if got := read(path("gone"))(); got != line {
 		t.Errorf("a watch that is gone was told %s", got)
 	}
-	slow.Args = check.Shell(": changed; " + slow.Args[2])
+	slow.Args = sh(": changed; " + slow.Args[2])
 	s.Load([]Definition{slow})
 	eventually(t, "the slow one", "began\ndone\nbegan\ndone\nbegan\nended\nbegan\n", read(path("slow")))
 	stop()

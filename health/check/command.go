@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"time"
@@ -57,10 +59,21 @@ func (c *Command) Run(ctx context.Context, in io.Reader, out, errs io.Writer) (c
 	return cmd.ProcessState.ExitCode(), nil
 }
 
-// Shell returns the command that has a shell carry out a text.
+// Shell returns the arguments that run a command line in the shell of [ShellPath], or
+// in cmd on Windows.
 func Shell(text string) []string {
 	if runtime.GOOS == "windows" {
 		return []string{"cmd", "/C", text}
 	}
-	return []string{"/bin/sh", "-c", text}
+	return []string{ShellPath(), "-c", text}
+}
+
+// ShellPath returns $SHELL, or /bin/sh if the variable is empty or names a program that
+// only disables logins. systemd sets such a value for service accounts.
+func ShellPath() string {
+	shell := os.Getenv("SHELL")
+	if shell == "" || slices.Contains([]string{"nologin", "false", "true"}, filepath.Base(shell)) {
+		return "/bin/sh"
+	}
+	return shell
 }
