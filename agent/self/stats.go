@@ -13,31 +13,64 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// debugConfig is the running configuration by names that may change.
+// debugConfig returns the DebugConfig object of /v1/agent/self. It holds no secrets. Features
+// that Muster lacks are reported as disabled whatever the configuration says, because
+// schedulers such as Nomad place workloads by these fields.
 func (d *Describer) debugConfig() map[string]any {
 	c := d.Config
 	return map[string]any{
-		"AdvertiseAddrLAN":     c.AdvertiseAddr.String(),
-		"AdvertiseAddrWAN":     c.AdvertiseAddrWAN.String(),
-		"BindAddr":             c.BindAddr.String(),
-		"Bootstrap":            c.Bootstrap,
-		"BootstrapExpect":      c.BootstrapExpect,
-		"DNSDomain":            c.Domain,
-		"DNSPort":              c.Ports.DNS,
-		"DataDir":              c.DataDir,
-		"Datacenter":           c.Datacenter,
-		"DevMode":              c.Dev,
-		"EnableDebug":          d.Debug(),
-		"HTTPPort":             c.Ports.HTTP,
-		"HTTPSPort":            c.Ports.HTTPS,
-		"NodeID":               d.Pool.ID,
-		"NodeName":             c.NodeName,
-		"SerfAdvertiseAddrLAN": "tcp://" + d.Pool.Addr().String(),
-		"SerfPortLAN":          int(d.Pool.Addr().Port()),
-		"SerfPortWAN":          c.Ports.SerfWAN,
-		"ServerMode":           c.Server,
-		"ServerPort":           c.Ports.Server,
+		"ACLsEnabled":              c.ACL.Enabled,
+		"ClientAddrs":              c.ClientAddrs,
+		"ConnectEnabled":           false,
+		"DNSAddrs":                 listenerURLs(c.DNSAddrs, "tcp", "udp"),
+		"DNSAltDomain":             c.AltDomain,
+		"DisableCoordinates":       c.DisableCoordinates,
+		"DisableRemoteExec":        !c.RemoteExec,
+		"EnableLocalScriptChecks":  c.EnableLocalScripts,
+		"EnableRemoteScriptChecks": c.EnableScriptChecks,
+		"GRPCAddrs":                []string{},
+		"GRPCPort":                 -1,
+		"GRPCTLSAddrs":             []string{},
+		"GRPCTLSPort":              -1,
+		"HTTPAddrs":                listenerURLs(c.HTTPAddrs, "tcp"),
+		"HTTPSAddrs":               listenerURLs(c.HTTPSAddrs, "tcp"),
+		"PeeringEnabled":           false,
+		"PrimaryDatacenter":        c.PrimaryDatacenter,
+		"AdvertiseAddrLAN":         c.AdvertiseAddr.String(),
+		"AdvertiseAddrWAN":         c.AdvertiseAddrWAN.String(),
+		"BindAddr":                 c.BindAddr.String(),
+		"Bootstrap":                c.Bootstrap,
+		"BootstrapExpect":          c.BootstrapExpect,
+		"DNSDomain":                c.Domain,
+		"DNSPort":                  c.Ports.DNS,
+		"DataDir":                  c.DataDir,
+		"Datacenter":               c.Datacenter,
+		"DevMode":                  c.Dev,
+		"EnableDebug":              d.Debug(),
+		"HTTPPort":                 c.Ports.HTTP,
+		"HTTPSPort":                c.Ports.HTTPS,
+		"NodeID":                   d.Pool.ID,
+		"NodeName":                 c.NodeName,
+		"SerfAdvertiseAddrLAN":     "tcp://" + d.Pool.Addr().String(),
+		"SerfPortLAN":              int(d.Pool.Addr().Port()),
+		"SerfPortWAN":              c.Ports.SerfWAN,
+		"ServerMode":               c.Server,
+		"ServerPort":               c.Ports.Server,
 	}
+}
+
+// listenerURLs returns a URL for each address on each network.
+func listenerURLs(addresses []string, networks ...string) []string {
+	urls := []string{}
+	for _, network := range networks {
+		for _, address := range addresses {
+			if !strings.HasPrefix(address, "unix://") {
+				address = network + "://" + address
+			}
+			urls = append(urls, address)
+		}
+	}
+	return urls
 }
 
 // stats are groups of values for people; every value is text.
