@@ -176,6 +176,9 @@ type match struct {
 	negate   bool
 	value    string
 	pattern  *regexp.Regexp
+	// missingIsEmpty is set below a map field tagged missing:"empty", where an absent key
+	// compares as the zero value.
+	missingIsEmpty bool
 }
 
 func newMatch(e *grammar.MatchExpression) (*match, error) {
@@ -228,6 +231,7 @@ func (m *match) walk(shape reflect.Type, path []string) (test, error) {
 		if !ok {
 			return nil, m.invalidSelector()
 		}
+		m.missingIsEmpty = field.Tag.Get("missing") == "empty"
 		inner, err := m.walk(field.Type, path[1:])
 		return func(v reflect.Value) bool { return inner(v.FieldByIndex(field.Index)) }, err
 	case shape.Kind() == reflect.Map:
@@ -236,6 +240,9 @@ func (m *match) walk(shape reflect.Type, path []string) (test, error) {
 		return func(v reflect.Value) bool {
 			if element := v.MapIndex(key); element.IsValid() {
 				return inner(element)
+			}
+			if m.missingIsEmpty {
+				return inner(reflect.Zero(shape.Elem()))
 			}
 			return m.missing()
 		}, err

@@ -1,5 +1,5 @@
-// Package issuers asks those who vouch for identities: issuers of JWTs for their keys, and
-// Kubernetes about tokens.
+// Package issuers is the HTTP client for auth methods. It fetches and caches the signing keys
+// of JWT issuers and sends token reviews to Kubernetes.
 package issuers
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/muster-sd/muster/kv/cache"
 )
 
-// Client asks by HTTPS. It is safe for concurrent use.
+// Client sends requests to identity providers. It is safe for concurrent use.
 type Client struct {
 	now  func() time.Time
 	kept *cache.Cache[login.Question, answer]
@@ -59,7 +59,7 @@ func ask(ctx context.Context, q login.Question) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	request.Header.Set("Accept", "application/json")
+	request.Header.Set("Accept", "application/json, application/jwk-set+json")
 	if q.Body != "" {
 		request.Header.Set("Content-Type", "application/json")
 	}

@@ -168,7 +168,7 @@ func (r *BindingRule) fits(method *AuthMethod) error {
 		return err
 	}
 	nobody := config.Nobody()
-	if _, err := r.applies(nobody); err != nil {
+	if _, err := r.applies(nobody, nobody); err != nil {
 		return err
 	}
 	for _, place := range variable.FindAllStringSubmatch(r.BindName+r.BindVar, -1) {
@@ -179,63 +179,63 @@ func (r *BindingRule) fits(method *AuthMethod) error {
 	return nil
 }
 
-// applies reports whether the rule is for somebody. One that names what his auth method does
-// not know is an error and not false: with "!=" or "not", it would be for everybody.
-func (r *BindingRule) applies(who *login.Identity) (bool, error) {
+// applies reports whether the selector matches who. A name that is not in mapped is an error
+// rather than a mismatch, because under "!=" or "not" it would match every caller.
+func (r *BindingRule) applies(who, mapped *login.Identity) (bool, error) {
 	s, err := readSelector(r.Selector)
 	if err != nil {
 		return false, err
 	}
 	for _, path := range s.names {
-		if !who.Knows(path) {
+		if !mapped.Knows(path) {
 			return false, fmt.Errorf("the auth method has no mapping to %s, which the selector names", shorten(strings.Join(path, ".")))
 		}
 	}
 	return s.matches(who), nil
 }
 
-// bind adds to a token what the rule gives somebody.
-func (t *Table) bind(r *BindingRule, who *login.Identity, datacenter string, to *Token) error {
-	name, err := fill(r.BindName, who)
+// bind adds the grant of a rule to a token.
+func (t *Table) bind(r *BindingRule, who, mapped *login.Identity, datacenter string, to *Token) error {
+	name, err := fill(r.BindName, who, mapped)
 	if err != nil {
 		return err
 	}
-	variable, err := fill(r.BindVar, who)
+	variable, err := fill(r.BindVar, who, mapped)
 	if err != nil {
 		return err
 	}
 	g := &to.Grants
 	switch r.BindType {
 	case bindService:
-		g.ServiceIdentities = append(g.ServiceIdentities, ServiceIdentity{Service: name})
+		g.ServiceIdentities = append(g.ServiceIdentities, ServiceIdentity{Service: lowerASCII(name)})
 	case bindNode:
-		g.NodeIdentities = append(g.NodeIdentities, NodeIdentity{Node: name, Datacenter: datacenter})
+		g.NodeIdentities = append(g.NodeIdentities, NodeIdentity{Node: lowerASCII(name), Datacenter: datacenter})
 	case bindTemplate:
-		g.TemplatedPolicies = append(g.TemplatedPolicies, TemplatedPolicy{Template: name, Name: variable})
+		g.TemplatedPolicies = append(g.TemplatedPolicies, TemplatedPolicy{Template: name, Name: lowerASCII(variable)})
 	case bindRole: // one that does not exist yet gives nothing yet
-		if role, ok := t.roleNames.Get(name, nil); ok {
+		if role, ok := findByName(t.roleNames, name); ok {
 			to.Roles = append(to.Roles, Link{ID: role.ID})
 		}
 	case bindPolicy:
-		if policy, ok := t.policyNames.Get(name, nil); ok {
+		if policy, ok := findByName(t.policyNames, name); ok {
 			g.Policies = append(g.Policies, Link{ID: policy.ID})
 		}
 	}
 	return g.check()
 }
 
-// variable is a place in a text for what is known of somebody.
+// variable matches a placeholder such as ${value.project}.
 var variable = regexp.MustCompile(`\$\{([^}]*)\}`)
 
-// fill puts into a text what is known of somebody. What is not known is an error: a name
-// with a gap could be that of something else.
-func fill(text string, who *login.Identity) (string, error) {
+// fill replaces the placeholders in text. An absent claim is empty; a name that the auth
+// method does not map is an error.
+func fill(text string, who, mapped *login.Identity) (string, error) {
 	var err error
 	out := variable.ReplaceAllStringFunc(text, func(place string) string {
 		name := variable.FindStringSubmatch(place)[1]
 		value, _ := who.Text(name)
-		if value == "" {
-			err = fmt.Errorf("%s is not known", shorten(name))
+		if _, ok := mapped.Text(name); !ok {
+			err = fmt.Errorf("the auth method has no mapping to %s", shorten(name))
 		}
 		return value
 	})

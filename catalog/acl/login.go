@@ -73,21 +73,22 @@ func (t *Table) Login(ctx context.Context, ask login.Ask, c *Login, now time.Tim
 	if method.MaxTokenTTL > 0 {
 		token.ExpiresAt = token.CreatedAt + method.MaxTokenTTL
 	}
-	if err := t.bindAll(&token, who, datacenter); err != nil {
+	if err := t.bindAll(&token, who, config.Nobody(), datacenter); err != nil {
 		return nil, err
 	}
 	return &SetToken{Token: token, Create: true}, nil
 }
 
-// bindAll adds to a token what all binding rules of its auth method give somebody.
-func (t *Table) bindAll(token *Token, who *login.Identity, datacenter string) error {
+// bindAll adds the grants of all matching binding rules to a token. mapped has every name
+// that the auth method maps.
+func (t *Table) bindAll(token *Token, who, mapped *login.Identity, datacenter string) error {
 	for _, rule := range t.bindings.Prefix("", nil) {
 		if rule.AuthMethod != token.AuthMethod {
 			continue
 		}
-		applies, err := rule.applies(who)
+		applies, err := rule.applies(who, mapped)
 		if err == nil && applies {
-			err = t.bind(rule, who, datacenter, token)
+			err = t.bind(rule, who, mapped, datacenter, token)
 		}
 		if err != nil {
 			return denied(fmt.Sprintf("Permission denied: the binding rule %s cannot be applied: %v", rule.ID, err))

@@ -91,10 +91,17 @@ func TestLogin(t *testing.T) {
 		{"a selector for others", []*acl.SetBindingRule{binding(0, "role", "ops", `value.branch == "main"`)}, jwt.MapClaims{"branch": "next"}, "no binding rule"},
 		// A claim that is missing must match nothing that is asked for.
 		{"a pattern without the claim", []*acl.SetBindingRule{binding(0, "role", "ops", `value.branch matches "^main"`)}, nil, "no binding rule"},
+		{"an absent claim is not in value", []*acl.SetBindingRule{binding(0, "service", "with", `"branch" in value`), binding(1, "service", "without", `"branch" not in value`)}, nil, "[{without []}]"},
+		{"an empty claim is in value", []*acl.SetBindingRule{binding(0, "service", "with", `"branch" in value`)}, jwt.MapClaims{"branch": ""}, "[{with []}]"},
+		{"an absent list", []*acl.SetBindingRule{binding(0, "role", "ops", `"groups" in list or list.groups matches ".*"`)}, nil, "no binding rule"},
+		{"an absent claim compares as empty", []*acl.SetBindingRule{binding(0, "role", "ops", `value.branch != ""`)}, nil, "no binding rule"},
+		{"capitals and an absent claim in a name", []*acl.SetBindingRule{binding(0, "service", "${value.branch}${value.project}", "")}, jwt.MapClaims{"project": "Shop"}, "[{shop []}]"},
+		{"capitals in a role name", []*acl.SetBindingRule{binding(0, "role", "${value.project}", "")}, jwt.MapClaims{"project": "Ops"}, uuid(2)},
+		{"the Kelvin sign is not a K", []*acl.SetBindingRule{binding(0, "service", "${value.project}", "")}, jwt.MapClaims{"project": "\u212Aafka"}, "invalid name"},
 		{"a selector of what is not mapped", []*acl.SetBindingRule{binding(0, "role", "ops", `value.brnch != "x"`)}, nil, `has no mapping to "value.brnch"`},
 		{"a list of what is not mapped", []*acl.SetBindingRule{binding(0, "role", "ops", `"x" not in list.group`)}, nil, `has no mapping to "list.group"`},
-		{"a name without the claim", []*acl.SetBindingRule{binding(0, "service", "ci-${value.project}", "")}, nil, `"value.project" is not known`},
-		{"a name of what is not mapped", []*acl.SetBindingRule{binding(0, "service", "${value.x}", "")}, nil, `"value.x" is not known`},
+		{"a name without the claim", []*acl.SetBindingRule{binding(0, "service", "ci-${value.project}", "")}, nil, `invalid name "ci-"`},
+		{"a name of what is not mapped", []*acl.SetBindingRule{binding(0, "service", "${value.x}", "")}, nil, `no mapping to "value.x"`},
 		{"a name that no service can have", []*acl.SetBindingRule{binding(0, "service", "${value.project}", "")}, jwt.MapClaims{"project": `a" { policy = "write" }`}, "has the invalid name"},
 		{"a claim that looks like a place", []*acl.SetBindingRule{binding(0, "service", "${value.project}", "")}, jwt.MapClaims{"project": "${value.branch}", "branch": "web"}, "has the invalid name"},
 	} {
@@ -235,4 +242,24 @@ func FuzzBinding(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestAuthMethodForms(t *testing.T) {
+	for _, c := range []struct {
+		kind, config       string
+		protocol, warnings int
+	}{
+		{"jwt", newIssuer(t).method(t, "ci").Method.Config, 3, 0},
+		{"jwt", `{"JWKSURL": "https://ci.example", "BoundAudiences": ["a"]}`, 5, 0},
+		{"jwt", `{"JWKSURL": "https://ci.example", "BoundAudiences": "a"}`, 6, 0},
+		{"jwt", `{"JWKSURL": "http://127.0.0.1:4646/keys"}`, 6, 0},
+		{"jwt", `{"OIDCDiscoveryURL": "HTTP://ci.example"}`, 6, 1},
+		{"kubernetes", `{"Host": "https://k8s.example", "ServiceAccountJWT": "x"}`, 5, 0},
+		{"kubernetes", `{"Host": "127.0.0.1:6443", "ServiceAccountJWT": "x"}`, 6, 0},
+	} {
+		m := acl.AuthMethod{Name: "m", Type: c.kind, Config: c.config}
+		if err := (&acl.SetAuthMethod{Method: m}).Check(); err != nil || m.MinProtocol() != c.protocol || len(m.Warnings()) != c.warnings {
+			t.Errorf("%s: error %v, protocol %d, warnings %q", c.config, err, m.MinProtocol(), m.Warnings())
+		}
+	}
 }

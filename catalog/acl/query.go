@@ -46,7 +46,7 @@ type Tokens struct {
 func (t *Table) Policy(q *PolicyQuery, w *mvcc.Watch) (*Policy, uint64) {
 	index := t.index(w, markPolicies)
 	if q.ID == "" {
-		p, _ := t.policyNames.Get(q.Name, nil)
+		p, _ := findByName(t.policyNames, q.Name)
 		return p, index
 	}
 	p, _ := t.policies.Get(q.ID, nil)
@@ -67,7 +67,7 @@ func (t *Table) Role(q *RoleQuery, w *mvcc.Watch) (*Role, uint64) {
 	index := t.index(w, markPolicies, markRoles)
 	r, ok := t.roles.Get(q.ID, nil)
 	if q.ID == "" {
-		r, ok = t.roleNames.Get(q.Name, nil)
+		r, ok = findByName(t.roleNames, q.Name)
 	}
 	if !ok {
 		return nil, index
@@ -116,6 +116,26 @@ func (t *Token) matches(q *Tokens) bool {
 		(q.Role == "" || hasLink(t.Roles, q.Role)) &&
 		(q.Service == "" || t.Grants.hasService(q.Service)) &&
 		(q.AuthMethod == "" || t.AuthMethod == q.AuthMethod)
+}
+
+// findByName returns the row with exactly this name, or else the only one whose name differs
+// from it in letter case. Commands must not use it: released servers apply them with exact
+// names.
+func findByName[Row any](rows mvcc.Map[*Row], name string) (found *Row, ok bool) {
+	if row, ok := rows.Get(name, nil); ok {
+		return row, true
+	}
+	name = lowerASCII(name)
+	for stored, row := range rows.Prefix("", nil) {
+		if len(stored) != len(name) || lowerASCII(stored) != name {
+			continue
+		}
+		if found != nil {
+			return nil, false
+		}
+		found = row
+	}
+	return found, found != nil
 }
 
 // index puts marks under watch and returns the highest one.

@@ -65,6 +65,17 @@ func (r Resource) fold(name string) string {
 	return name
 }
 
+// lowerASCII converts A to Z to lower case. Unicode case mapping would let a different
+// character, such as the Kelvin sign, pass for an ASCII letter.
+func lowerASCII(s string) string {
+	return strings.Map(func(c rune) rune {
+		if 'A' <= c && c <= 'Z' {
+			return c + 'a' - 'A'
+		}
+		return c
+	}, s)
+}
+
 // Access is what a rule grants, or what a request needs. If several rules are about the
 // same name, the highest value applies.
 type Access uint8

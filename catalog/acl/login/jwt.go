@@ -21,18 +21,19 @@ type jwtMethod struct {
 	// values and lists have the claim for each name that selectors and templates know.
 	values, lists map[string]string
 	skew, life    time.Duration
+	extended      bool // see [Extended]
 }
 
 // fields are those of the configuration that have an effect.
 type fields struct {
-	JWTValidationPubKeys []string
+	JWTValidationPubKeys stringList
 	JWKSURL              string
 	JWKSCACert           string
 	OIDCDiscoveryURL     string
 	OIDCDiscoveryCACert  string
-	JWTSupportedAlgs     []string
+	JWTSupportedAlgs     stringList
 	BoundIssuer          string
-	BoundAudiences       []string
+	BoundAudiences       stringList
 	ClaimMappings        map[string]string
 	ListClaimMappings    map[string]string
 	ClockSkewLeeway      duration
@@ -49,14 +50,15 @@ func readJWT(text []byte) (*jwtMethod, error) {
 		return nil, err
 	}
 	c := &jwtMethod{
-		issuer: f.BoundIssuer, audiences: f.BoundAudiences, algorithms: f.JWTSupportedAlgs,
+		issuer: f.BoundIssuer, audiences: f.BoundAudiences.items, algorithms: f.JWTSupportedAlgs.items,
 		skew: f.ClockSkewLeeway.or(defaultSkew), life: f.ExpirationLeeway.or(defaultLife),
 	}
 	if c.issuerKeys, err = readIssuerKeys(&f); err != nil {
 		return nil, err
 	}
+	c.extended = isPlainHTTP(c.url) || f.JWTValidationPubKeys.single || f.JWTSupportedAlgs.single || f.BoundAudiences.single
 	if c.issuer == "" {
-		c.issuer = f.OIDCDiscoveryURL // who is asked there is the issuer
+		c.issuer = f.OIDCDiscoveryURL // OpenID Connect requires the two to be equal
 	}
 	for _, name := range c.algorithms {
 		if !slices.Contains(algorithms, name) {
@@ -106,7 +108,27 @@ func isZero(value json.RawMessage) bool {
 	return false
 }
 
-// duration is a text such as "30s", or a number of nanoseconds.
+// stringList is a JSON array of strings, or a single string.
+type stringList struct {
+	items  []string
+	single bool
+}
+
+// UnmarshalJSON accepts either form. The empty string is an empty list.
+func (l *stringList) UnmarshalJSON(text []byte) error {
+	if !bytes.HasPrefix(text, []byte(`"`)) {
+		return json.Unmarshal(text, &l.items)
+	}
+	var item string
+	err := json.Unmarshal(text, &item)
+	*l = stringList{single: true}
+	if item != "" {
+		l.items = []string{item}
+	}
+	return err
+}
+
+// duration is a string such as "30s", or a number of nanoseconds.
 type duration time.Duration
 
 // UnmarshalJSON reads either form.

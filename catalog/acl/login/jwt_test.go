@@ -122,7 +122,12 @@ func TestVerify(t *testing.T) {
 		{"another audience", signed(es, ecKey, claims{"aud": "shop"}), nil, `"shop", is none of the BoundAudiences`},
 		{"one right audience", signed(es, ecKey, claims{"aud": []string{"shop", "other"}}), nil, ""},
 		{"no audience", signed(es, ecKey, claims{"aud": nil}), nil, "is refused"},
-		{"any issuer and audience", signed(es, ecKey, claims{"aud": "shop", "iss": "x"}), claims{"BoundIssuer": "", "BoundAudiences": nil}, ""},
+		{"any issuer, no audience", signed(es, ecKey, claims{"aud": nil, "iss": "x"}), claims{"BoundIssuer": "", "BoundAudiences": nil}, ""},
+		{"an unbound audience", good, claims{"BoundAudiences": nil}, "set BoundAudiences"},
+		{"unbound audiences", signed(es, ecKey, claims{"aud": []string{"shop"}}), claims{"BoundAudiences": ""}, "set BoundAudiences"},
+		{"a malformed audience", signed(es, ecKey, claims{"aud": claims{"a": 1}}), claims{"BoundAudiences": nil}, "set BoundAudiences"},
+		{"one audience as a string", good, claims{"BoundAudiences": "muster"}, ""},
+		{"another audience as a string", good, claims{"BoundAudiences": "shop"}, "BoundAudiences"},
 
 		{"an object for a text", signed(es, ecKey, claims{"project": claims{"a": 1}}), nil, `the claim "project" is no text`},
 		{"objects for texts", signed(es, ecKey, claims{"groups": []any{"a", claims{}}}), nil, `the claim "groups" has more than texts`},
@@ -171,8 +176,8 @@ func TestIdentity(t *testing.T) {
 	}
 	who, err = read.Verify(t.Context(), nil, signed(jwt.SigningMethodES256, ecKey, claims{"org": "blue"}), now)
 	want = &Identity{
-		Values: map[string]string{"project": "web", "team": "", "admin": "", "build": ""},
-		Lists:  map[string][]string{"groups": {}},
+		Values: map[string]string{"project": "web"},
+		Lists:  map[string][]string{},
 	}
 	if err != nil || !reflect.DeepEqual(who, want) {
 		t.Errorf("got %+v, %v", who, err)
@@ -191,13 +196,13 @@ func TestRefusedJWTMethods(t *testing.T) {
 		{claims{"JWTValidationPubKeys": []string{"x"}}, "key 1 of JWTValidationPubKeys cannot be used: it is not in PEM"},
 		{claims{"JWTValidationPubKeys": []string{private}}, "it is a PRIVATE KEY, and no public key"},
 		{claims{"JWTValidationPubKeys": []string{publicPEM(small)}}, "it has 1024 bits"},
-		{claims{"JWTValidationPubKeys": "x"}, "JWTValidationPubKeys cannot be read"},
+		{claims{"JWTValidationPubKeys": 1}, "JWTValidationPubKeys cannot be read"},
 		{claims{"JWTSupportedAlgs": []string{"none"}}, `"none", which is none of RS256`},
 		{claims{"JWTSupportedAlgs": []string{"HS256"}}, `"HS256"`},
 		{claims{"JWKSURL": "https://ci.example/keys"}, "it needs one of"},
-		{claims{"JWTValidationPubKeys": nil, "JWKSURL": "http://ci.example/keys"}, `JWKSURL is "http://ci.example/keys", which does not begin with https://`},
+		{claims{"JWTValidationPubKeys": nil, "JWKSURL": "ftp://ci.example/keys"}, `JWKSURL must be an https:// or http:// URL`},
 		{claims{"JWTValidationPubKeys": nil, "JWKSURL": "https://ci.example/keys", "JWKSCACert": "x"}, "JWKSCACert has no certificate in PEM"},
-		{claims{"JWTValidationPubKeys": nil, "OIDCDiscoveryURL": "ci.example"}, "does not begin with https://"},
+		{claims{"JWTValidationPubKeys": nil, "OIDCDiscoveryURL": "ci.example"}, "must be an https:// or http:// URL"},
 		{claims{"BoundSubject": "x"}, "BoundSubject is not supported; the fields are"},
 		{claims{"ClaimMappings": claims{"a": "b c"}}, `which is no name`},
 		{claims{"ClaimMappings": claims{"a": "x", "b": "x"}}, `maps both "a" and "b" to "x"`},
@@ -217,7 +222,7 @@ func TestRefusedJWTMethods(t *testing.T) {
 }
 
 func FuzzVerify(f *testing.F) {
-	read := must(readJWT(config(claims{"BoundIssuer": "", "BoundAudiences": nil})))
+	read := must(readJWT(config(claims{"BoundIssuer": ""})))
 	f.Add(signed(jwt.SigningMethodES256, ecKey, nil))
 	f.Add(signed(jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, nil))
 	f.Add(change(signed(jwt.SigningMethodES256, ecKey, nil), 0, `{"alg":"ES256","crit":["b64"],"b64":false}`))
@@ -243,4 +248,16 @@ func FuzzReadJWT(f *testing.F) {
 			t.Errorf("%s makes %+v", text, read)
 		}
 	})
+}
+
+func TestClaimPointers(t *testing.T) {
+	all := jwt.MapClaims{"apps": []any{"web", claims{"a/b": "db"}}}
+	for pointer, want := range map[string]any{
+		"/apps/0": "web", "/apps/1/a~1b": "db",
+		"/apps/2": nil, "/apps/-": nil, "/apps/-1": nil, "/apps/00": nil, "/apps/+0": nil, "/apps/0/x": nil, "/x/y": nil,
+	} {
+		if got, ok := find(all, pointer); got != want || ok != (want != nil) {
+			t.Errorf("%s: got %v, %v, want %v", pointer, got, ok, want)
+		}
+	}
 }

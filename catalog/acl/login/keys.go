@@ -35,7 +35,7 @@ type keySet struct {
 
 func readIssuerKeys(f *fields) (k issuerKeys, err error) {
 	sources := 0
-	for _, given := range []bool{len(f.JWTValidationPubKeys) > 0, f.JWKSURL != "", f.OIDCDiscoveryURL != ""} {
+	for _, given := range []bool{len(f.JWTValidationPubKeys.items) > 0, f.JWKSURL != "", f.OIDCDiscoveryURL != ""} {
 		if given {
 			sources++
 		}
@@ -49,10 +49,10 @@ func readIssuerKeys(f *fields) (k issuerKeys, err error) {
 	case f.OIDCDiscoveryURL != "":
 		k = issuerKeys{url: f.OIDCDiscoveryURL, authority: f.OIDCDiscoveryCACert, isProvider: true}
 		return k, checkServer("OIDCDiscoveryURL", k.url, "OIDCDiscoveryCACert", k.authority)
-	case len(f.JWTValidationPubKeys) > maxKeys:
-		return k, fmt.Errorf("JWTValidationPubKeys has %d keys, which exceeds the limit of %d", len(f.JWTValidationPubKeys), maxKeys)
+	case len(f.JWTValidationPubKeys.items) > maxKeys:
+		return k, fmt.Errorf("JWTValidationPubKeys has %d keys, which exceeds the limit of %d", len(f.JWTValidationPubKeys.items), maxKeys)
 	}
-	for i, text := range f.JWTValidationPubKeys {
+	for i, text := range f.JWTValidationPubKeys.items {
 		key, err := readKey([]byte(text))
 		if err == nil {
 			err = k.given.add(key)
@@ -64,22 +64,23 @@ func readIssuerKeys(f *fields) (k issuerKeys, err error) {
 	return k, nil
 }
 
-// checkServer refuses the address of a server that cannot be asked, and an authority that
-// nothing can be signed by.
+// checkServer validates the URL of a server and the CA certificate that verifies it.
 func checkServer(field, address, authorityField, authority string) error {
 	u, err := url.Parse(address)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s cannot be read: %w", field, err)
-	case u.Scheme != "https" || u.Host == "":
-		return fmt.Errorf("%s is %q, which does not begin with https://", field, address)
+	case u.Scheme != "https" && u.Scheme != "http" || u.Host == "":
+		return fmt.Errorf("%s must be an https:// or http:// URL, found %q", field, address)
 	case authority != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(authority)):
 		return fmt.Errorf("%s has no certificate in PEM", authorityField)
 	}
 	return nil
 }
 
-// Asks reports whether the issuer has to be asked for his keys.
+func isPlainHTTP(address string) bool { return strings.HasPrefix(strings.ToLower(address), "http://") }
+
+// Asks reports whether the keys must be fetched from the issuer.
 func (k *issuerKeys) Asks() bool { return k.url != "" }
 
 // keys returns the keys, which may be so old if the issuer tells them.
@@ -97,13 +98,15 @@ func (k *issuerKeys) keys(ctx context.Context, ask Ask, age time.Duration) (set 
 	if err != nil {
 		return set, fmt.Errorf("cannot get the keys of the issuer: %w", err)
 	}
-	var answer jose.JSONWebKeySet
-	if err := json.Unmarshal(text, &answer); err != nil {
+	var document struct{ Keys []json.RawMessage }
+	if err := json.Unmarshal(text, &document); err != nil {
 		return set, fmt.Errorf("cannot read the keys of the issuer: %w", err)
 	}
-	for _, key := range answer.Keys {
-		if key.Use != "enc" && len(set.keys) < maxKeys {
-			_ = set.add(key.Key) // one that goes with no algorithm verifies nothing
+	// Keys that are not understood are skipped (RFC 7517 §5).
+	for _, raw := range document.Keys {
+		var key jose.JSONWebKey
+		if len(set.keys) < maxKeys && json.Unmarshal(raw, &key) == nil && key.Use != "enc" {
+			_ = set.add(key.Key)
 		}
 	}
 	if len(set.keys) == 0 {
@@ -127,6 +130,9 @@ func (k *issuerKeys) discover(ctx context.Context, ask Ask, age time.Duration) (
 	}
 	if provider.Issuer != k.url {
 		return "", fmt.Errorf("OIDCDiscoveryURL is %q, but the issuer there calls himself %q", k.url, provider.Issuer)
+	}
+	if isPlainHTTP(provider.Keys) && !isPlainHTTP(k.url) {
+		return "", fmt.Errorf("jwks_uri must use HTTPS because OIDCDiscoveryURL does, found %q", provider.Keys)
 	}
 	return provider.Keys, checkServer("jwks_uri", provider.Keys, "", "")
 }

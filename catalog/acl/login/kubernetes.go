@@ -12,6 +12,11 @@ import (
 // kubernetesMethod is a [Method] for the tokens of service accounts. The API of Kubernetes
 // tells whether one is valid, so that one of a pod that is gone is not.
 type kubernetesMethod struct {
+	kubernetesConfig
+	extended bool // see [Extended]
+}
+
+type kubernetesConfig struct {
 	// Host is the address of the API, and CACert its authority in PEM.
 	Host, CACert string
 	// ServiceAccountJWT is the token of an account that may ask for reviews.
@@ -20,11 +25,17 @@ type kubernetesMethod struct {
 
 func readKubernetes(text []byte) (*kubernetesMethod, error) {
 	k := &kubernetesMethod{}
-	if err := readFields(text, k); err != nil {
+	if err := readFields(text, &k.kubernetesConfig); err != nil {
 		return nil, err
 	}
 	if k.ServiceAccountJWT == "" {
 		return nil, errors.New("ServiceAccountJWT is missing: the API of Kubernetes tells nothing without it")
+	}
+	if isPlainHTTP(k.Host) {
+		return nil, fmt.Errorf("the Host must use HTTPS because it receives service account tokens, found %q", k.Host)
+	}
+	if k.Host != "" && !strings.Contains(k.Host, "://") {
+		k.Host, k.extended = "https://"+k.Host, true
 	}
 	return k, checkServer("Host", k.Host, "CACert", k.CACert)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestKubernetes(t *testing.T) {
-	method, err := Read(TypeKubernetes, []byte(`{"Host": "https://k8s.example/", "CACert": "", "ServiceAccountJWT": "reviewer\n"}`))
+	method, err := Read(TypeKubernetes, []byte(`{"Host": "k8s.example/", "CACert": "", "ServiceAccountJWT": "reviewer\n"}`))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestKubernetes(t *testing.T) {
 	}
 	for _, c := range []struct{ config, want string }{
 		{`{"Host": "https://k8s.example"}`, "ServiceAccountJWT is missing"},
-		{`{"Host": "k8s.example", "ServiceAccountJWT": "x"}`, `Host is "k8s.example", which does not begin with https://`},
+		{`{"Host": "http://k8s.example", "ServiceAccountJWT": "x"}`, `Host must use HTTPS`},
 		{`{"Host": "https://k8s.example", "CACert": "x", "ServiceAccountJWT": "x"}`, "CACert has no certificate in PEM"},
 		{`{"MapNamespaces": true}`, "MapNamespaces is not supported; the fields are Host, CACert, ServiceAccountJWT"},
 	} {

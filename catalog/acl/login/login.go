@@ -1,11 +1,12 @@
-// Package login verifies the proof of identity that somebody logs in with, by the
-// configuration of an auth method: a JWT (RFC 7519), or the token of a service account of
-// Kubernetes.
+// Package login verifies the bearer token of a login against the configuration of an auth
+// method. The token is a JWT (RFC 7519) or a Kubernetes service account token.
 package login
 
 import (
 	"context"
 	"fmt"
+	"net/netip"
+	"net/url"
 	"strings"
 	"time"
 )
@@ -38,11 +39,36 @@ func Read(kind string, config []byte) (Method, error) {
 	return nil, fmt.Errorf("there is no type %q", kind)
 }
 
+// Extended reports whether the configuration of m uses a form that servers of protocol
+// version 5 reject: an http:// URL, a string in place of a list, or a Host without a scheme.
+func Extended(m Method) bool {
+	switch m := m.(type) {
+	case *jwtMethod:
+		return m.extended
+	case *kubernetesMethod:
+		return m.extended
+	}
+	return false
+}
+
+// Warnings describes the settings of m that are accepted but unsafe.
+func Warnings(m Method) []string {
+	method, ok := m.(*jwtMethod)
+	if !ok || !isPlainHTTP(method.url) {
+		return nil
+	}
+	u, _ := url.Parse(method.url) // validated by Read
+	if ip, _ := netip.ParseAddr(u.Hostname()); ip.IsLoopback() || u.Hostname() == "localhost" {
+		return nil
+	}
+	return []string{fmt.Sprintf("signing keys are fetched from %s without TLS, so an attacker on the network can forge logins; use an https:// URL", u.Host)}
+}
+
 // Ask sends a question to the server of somebody who vouches for identities, and returns the
 // body of the answer. One to a question without a Body may be of an age.
 type Ask func(ctx context.Context, q Question, age time.Duration) ([]byte, error)
 
-// Question is an HTTPS request.
+// Question is an HTTP or HTTPS request.
 type Question struct {
 	URL string
 	// Authority has the certificates in PEM that the server's must be signed by. Without
@@ -54,11 +80,11 @@ type Question struct {
 	Body string
 }
 
-// Identity is what a method knows of somebody, under the names that selectors and templates
-// have for it. Every name is there; what is not known of him is empty.
+// Identity holds the verified attributes of a caller, under the names that selectors and bind
+// names use. A claim that the JWT lacks has no entry, and selectors compare it as empty.
 type Identity struct {
-	Values  map[string]string   `filter:"value"`
-	Lists   map[string][]string `filter:"list"`
+	Values  map[string]string   `filter:"value" missing:"empty"`
+	Lists   map[string][]string `filter:"list" missing:"empty"`
 	Account map[string]string   `filter:"serviceaccount"`
 }
 

@@ -55,10 +55,21 @@ func (c *jwtMethod) verify(token string, keys keySet, now time.Time) (*Identity,
 	if _, critical := parsed.Header["crit"]; critical {
 		return nil, errors.New("the JWT has critical fields in its header, which are not supported")
 	}
+	// A JWT that names its recipients is valid only for them (RFC 7519 §4.1.3).
+	if len(c.audiences) == 0 && hasAudience(claims) {
+		return nil, fmt.Errorf("the JWT has the audience %q, but the auth method has no BoundAudiences; set BoundAudiences to accept it", fmt.Sprint(claims["aud"]))
+	}
 	if err := c.checkLife(claims, now); err != nil {
 		return nil, err
 	}
 	return c.identity(claims)
+}
+
+func hasAudience(claims jwt.MapClaims) bool {
+	if list, ok := claims["aud"].([]any); ok {
+		return len(list) > 0
+	}
+	return claims["aud"] != nil && claims["aud"] != ""
 }
 
 // explain says why a JWT is refused. It only quotes claims of one whose signature is right:
@@ -109,7 +120,13 @@ func (c *jwtMethod) checkLife(claims jwt.MapClaims, now time.Time) error {
 
 // Nobody returns an identity without any claim. It has all names that the method knows.
 func (c *jwtMethod) Nobody() *Identity {
-	who, _ := c.identity(nil) // there is no claim that could be wrong
+	who := &Identity{Values: map[string]string{}, Lists: map[string][]string{}}
+	for name := range c.values {
+		who.Values[name] = ""
+	}
+	for name := range c.lists {
+		who.Lists[name] = []string{}
+	}
 	return who
 }
 
@@ -118,7 +135,6 @@ func (c *jwtMethod) identity(claims jwt.MapClaims) (*Identity, error) {
 	for name, claim := range c.values {
 		value, ok := find(claims, claim)
 		if !ok {
-			who.Values[name] = ""
 			continue
 		}
 		text, ok := asText(value)
@@ -128,9 +144,12 @@ func (c *jwtMethod) identity(claims jwt.MapClaims) (*Identity, error) {
 		who.Values[name] = text
 	}
 	for name, claim := range c.lists {
-		value, _ := find(claims, claim)
+		value, ok := find(claims, claim)
+		if !ok {
+			continue
+		}
 		list, ok := value.([]any)
-		if !ok && value != nil {
+		if !ok {
 			list = []any{value}
 		}
 		texts := []string{}
@@ -155,11 +174,16 @@ func find(claims jwt.MapClaims, name string) (any, bool) {
 	}
 	at := any(map[string]any(claims))
 	for step := range strings.SplitSeq(path, "/") {
-		object, ok := at.(map[string]any)
-		if !ok {
-			return nil, false
-		}
-		if at, ok = object[strings.NewReplacer("~1", "/", "~0", "~").Replace(step)]; !ok {
+		switch parent := at.(type) {
+		case map[string]any:
+			at = parent[strings.NewReplacer("~1", "/", "~0", "~").Replace(step)]
+		case []any:
+			i, err := strconv.Atoi(step)
+			if err != nil || i < 0 || i >= len(parent) || strconv.Itoa(i) != step {
+				return nil, false
+			}
+			at = parent[i]
+		default:
 			return nil, false
 		}
 	}
