@@ -15,7 +15,7 @@ import (
 )
 
 // upgradeTime is how long clusters are upgraded.
-var upgradeTime = flag.Duration("upgrade", 0, "how long TestUpgrade goes on, at least; it upgrades a cluster in each order once at least, and 0 skips it")
+var upgradeTime = flag.Duration("upgrade", 0, "minimum duration of TestUpgrade for each release; every upgrade order runs at least once, and 0 skips the test")
 
 // upgradeClients is how many clients work at each agent meanwhile.
 const upgradeClients = 2
@@ -24,7 +24,9 @@ const upgradeClients = 2
 // on as another version, while clients work at all of them.
 type upgrade struct {
 	*trial
-	next    string // the binary of the other version
+	from    release
+	objects []objectSet // one for each mix of versions
+	next    string      // the binary of the other version
 	witness *witness
 	checks  map[*vessel]map[string]*api.AgentCheck // as they were before
 	told    int                                    // failures of clients that were looked at
@@ -34,7 +36,6 @@ type upgrade struct {
 // steps, all agents must carry out operations.
 var upgradeCourses = []struct {
 	name string
-	old  bool // it is no upgrade: the released version itself is restarted
 	run  func(t *testing.T, u *upgrade)
 }{
 	{name: "servers first", run: func(t *testing.T, u *upgrade) {
@@ -48,7 +49,6 @@ var upgradeCourses = []struct {
 		u.renew(t, u.clients...) // old clients have asked new servers
 	}},
 	{name: "clients first", run: clientsFirst},
-	{name: "the released version alone", old: true, run: clientsFirst},
 }
 
 // clientsFirst upgrades a server that leads in the middle.
@@ -59,34 +59,36 @@ func clientsFirst(t *testing.T, u *upgrade) {
 	u.renew(t, others[0], leader, others[1])
 }
 
-// A cluster of the released version is upgraded agent by agent while it is used. Whoever
-// uses another agent than the one that is away notices nothing, as when the released
-// version itself is restarted; and what the cluster answered stays true.
+// TestUpgrade upgrades a cluster of each release, one agent at a time, under load. Only requests
+// to the restarting agent may fail, and no acknowledged write may be lost.
 func TestUpgrade(t *testing.T) {
 	if *upgradeTime == 0 {
 		t.Skip("it takes minutes, and builds another version: give -upgrade")
 	}
-	for began, round := time.Now(), 0; round == 0 || time.Since(began) < *upgradeTime && !t.Failed(); round++ {
-		for _, c := range upgradeCourses {
-			t.Run(fmt.Sprintf("%s %d", c.name, round), func(t *testing.T) {
-				u := startUpgrade(t, uint64(round))
-				if c.old {
-					u.next = u.fleet.binary
-				}
-				c.run(t, u)
-				u.finish(t)
-			})
+	for _, from := range releases {
+		released := from.build(t)
+		for began, round := time.Now(), 0; round == 0 || time.Since(began) < *upgradeTime && !t.Failed(); round++ {
+			for _, c := range upgradeCourses {
+				t.Run(fmt.Sprintf("%s %s %d", from.commit, c.name, round), func(t *testing.T) {
+					u := startUpgrade(t, from, released, uint64(round))
+					c.run(t, u)
+					u.finish(t)
+				})
+			}
 		}
 	}
 }
 
-// startUpgrade starts a cluster of the released version, and lets clients work.
-func startUpgrade(t *testing.T, seed uint64) *upgrade {
+// startUpgrade starts a cluster of a released binary, and the clients that use it.
+func startUpgrade(t *testing.T, from release, released string, seed uint64) *upgrade {
 	t.Helper()
 	f := newFleet(t, 3, 2, "")
-	u := &upgrade{trial: &trial{fleet: f}, next: f.binary, checks: map[*vessel]map[string]*api.AgentCheck{}}
-	f.binary = releasedBinary(t)
-	f.patience = 4 // that a busy machine elects a leader is not the upgrade's fault
+	u := &upgrade{trial: &trial{fleet: f}, from: from, next: f.binary, checks: map[*vessel]map[string]*api.AgentCheck{}}
+	f.binary = released
+	f.patience = 4 // prevents elections that a busy machine would cause
+	if from.diskFormat >= 2 {
+		f.extra = agenttest.HolderSettings + bootstrapACLs
+	}
 	f.start(t)
 	u.witness = startWitness(t, f)
 	for _, v := range u.all() {
@@ -94,6 +96,9 @@ func startUpgrade(t *testing.T, seed uint64) *upgrade {
 	}
 	u.load = agenttest.StartLoad("u", seed, upgradeClients, u.targets())
 	t.Cleanup(u.load.Stop)
+	if from.diskFormat >= 2 {
+		u.load.StartHolders(seed, 1)
+	}
 	u.awaitProgress(t, u.all()...)
 	return u
 }
@@ -127,6 +132,9 @@ func (u *upgrade) awaitChecks(t *testing.T, v *vessel) {
 func (u *upgrade) renew(t *testing.T, agents ...*vessel) {
 	t.Helper()
 	for _, v := range agents {
+		if u.from.diskFormat >= 2 {
+			u.objects = append(u.objects, createObjects(t, v.agentProcess, "before-"+v.name))
+		}
 		began := time.Now()
 		u.witness.excuse(v)
 		v.dead = true
@@ -183,6 +191,9 @@ func (u *upgrade) finish(t *testing.T) {
 	u.witness.stop()
 	if err := u.load.Finish(); err != nil {
 		t.Error(err)
+	}
+	for _, set := range u.objects {
+		set.use(t, u.clients[0].agentProcess)
 	}
 	u.checkLogs(t)
 	t.Logf("%s; %d answers of DNS", u.load.History.Summary(), u.witness.looks)

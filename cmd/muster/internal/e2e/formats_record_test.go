@@ -37,8 +37,9 @@ func TestRecordFormats(t *testing.T) {
 	}
 	want := recorded{NodeIDs: map[string]string{}}
 
-	p := launchBinary(t, path, recordedSettings(t, recordedServer, true), nil)
+	p := launchBinary(t, path, recordedSettings(t, recordedServer, true), nil, "-hcl="+bootstrapACLs)
 	p.awaitLeader(t)
+	want.Objects = append(want.Objects, createObjects(t, p, "in-snapshot"))
 	p.send(t, changesInSnapshot())
 	eventually(t, settleLimit, "a snapshot is taken", func(context.Context) error {
 		found, err := filepath.Glob(filepath.Join(p.settings.dir, "data", "raft", "snapshots", "*", "state.bin"))
@@ -47,6 +48,11 @@ func TestRecordFormats(t *testing.T) {
 		}
 		return err
 	})
+	// Restart without further snapshots, so that the remaining changes stay in the log.
+	p.signal(t, syscall.SIGTERM)
+	p = launchBinary(t, path, p.settings, nil, "-hcl="+recordedACLs, "-hcl=raft_snapshot_threshold = 100000")
+	p.awaitLeader(t)
+	want.Objects = append(want.Objects, createObjects(t, p, "in-log"))
 	p.send(t, changesBehindSnapshot())
 	eventually(t, settleLimit, "the catalog has the server's own service", func(context.Context) error {
 		checks, _, err := p.client.Health().Checks("own", nil)
@@ -70,7 +76,9 @@ func TestRecordFormats(t *testing.T) {
 	const others = "?filter=Node%20%21%3D%20%22" + recordedServer + "%22"
 	want.Server = p.record(t, "/v1/agent/checks", "/v1/agent/services", "/v1/catalog/nodes"+others, "/v1/catalog/services",
 		"/v1/health/state/any"+others, "/v1/health/state/critical"+others, "/v1/health/service/web", "/v1/kv/?keys",
-		"/v1/kv/?keys&separator=/", "/v1/kv/?recurse", "/v1/operator/autopilot/configuration")
+		"/v1/kv/?keys&separator=/", "/v1/kv/?recurse", "/v1/operator/autopilot/configuration",
+		"/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/binding-rules", "/v1/session/list", "/v1/query",
+		"/v1/acl/policy/name/in-snapshot", "/v1/acl/policy/name/in-log", "/v1/acl/auth-method/in-snapshot", "/v1/acl/auth-method/in-log")
 	want.NodeIDs[recordedServer] = p.pack(t, filepath.Join(folder, "server.tar.gz"))
 
 	p = launchBinary(t, path, recordedSettings(t, recordedClient, false), nil)

@@ -28,6 +28,7 @@ type recorded struct {
 	Server  map[string]recordedAnswer `json:"server"`
 	Client  map[string]recordedAnswer `json:"client"`
 	NodeIDs map[string]string         `json:"node_ids"`
+	Objects []objectSet               `json:"objects,omitempty"` // since disk format 2
 }
 
 type recordedAnswer struct {
@@ -73,11 +74,18 @@ func openRecorded(t *testing.T, folder string) {
 		t.Fatal(err)
 	}
 	want := clitest.DecodeJSON[recorded](t, string(text))
+	serverFlags, restorerFlags := []string{}, []string{"-node=" + restorer}
+	if len(want.Objects) > 0 {
+		serverFlags, restorerFlags = append(serverFlags, "-hcl="+recordedACLs), append(restorerFlags, "-hcl="+bootstrapACLs)
+	}
 	t.Run("server", func(t *testing.T) {
 		t.Parallel()
-		p := openFolder(t, filepath.Join(folder, "server.tar.gz"), recordedServer, true)
+		p := openFolder(t, filepath.Join(folder, "server.tar.gz"), recordedServer, true, serverFlags...)
 		p.awaitLeader(t)
 		p.answers(t, want.Server, want.NodeIDs[recordedServer], nil)
+		for _, set := range want.Objects {
+			set.use(t, p)
+		}
 	})
 	t.Run("client", func(t *testing.T) {
 		t.Parallel()
@@ -103,21 +111,24 @@ func openRecorded(t *testing.T, folder string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			// Its name is none of the archive's: it removes from its own node what it did not register.
-			p := startServer(t, newSettings(t, ""), "-node="+restorer)
+			p := startServer(t, newSettings(t, ""), restorerFlags...)
 			restore(t, p)
 			p.answers(t, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
+			for _, set := range want.Objects {
+				set.use(t, p)
+			}
 		})
 	}
 }
 
 // openFolder starts an agent on a copy of recorded data.
-func openFolder(t *testing.T, packed, name string, server bool) *agentProcess {
+func openFolder(t *testing.T, packed, name string, server bool, flags ...string) *agentProcess {
 	t.Helper()
 	s := recordedSettings(t, name, server)
 	if err := unpack(packed, s.dir); err != nil {
 		t.Fatal(err)
 	}
-	return launch(t, s)
+	return launch(t, s, flags...)
 }
 
 // recordedSettings are those of the agents whose data is recorded.
