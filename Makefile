@@ -1,7 +1,8 @@
-# Every target ends by itself: LIMIT_* are the longest times that they may take.
+# LIMIT_* are the timeouts of the targets.
 # Tools are run at a pinned version, so nothing needs to be installed but Go.
 
 STATICCHECK    = honnef.co/go/tools/cmd/staticcheck@v0.8.2
+E2E            = ./cmd/muster/internal/e2e
 FUZZTIME      ?= 10s
 BENCHTIME     ?= 1s
 SOAKTIME      ?= 1h
@@ -38,25 +39,25 @@ TIMEOUT ?= timeout $(1)
 
 all: build lint test
 
-## build: the binary, static and without paths of this machine, as bin/muster
+## build: build a static, reproducible bin/muster
 build:
 	$(call TIMEOUT,$(LIMIT_BUILD)) env CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o bin/muster ./cmd/muster
 
-## test: every test that does not take minutes
+## test: run the default tests
 test:
 	go test -timeout $(LIMIT_TEST) ./...
 
-## race: every test that is quick, with the race detector
+## race: run the short tests with the race detector
 race:
 	CGO_ENABLED=1 go test -race -short -timeout $(LIMIT_RACE) ./...
 
-## lint: the form of the source, vet and staticcheck
+## lint: run gofmt, vet and staticcheck
 lint:
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "gofmt would change:" $$unformatted; exit 1; }
 	$(call TIMEOUT,$(LIMIT_LINT)) go vet ./...
 	$(call TIMEOUT,$(LIMIT_LINT)) go run $(STATICCHECK) ./...
 
-## fuzz: every fuzz test for FUZZTIME each
+## fuzz: run each fuzz test for FUZZTIME
 fuzz:
 	@$(call TIMEOUT,$(LIMIT_FUZZ)) sh -c 'for package in $$(go list ./...); do \
 		for name in $$(go test -list "^Fuzz" $$package | grep "^Fuzz"); do \
@@ -65,52 +66,51 @@ fuzz:
 		done; \
 	done'
 
-## bench: every benchmark, one at a time
+## bench: run every benchmark
 bench:
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./...
 
-## bench-cluster: what reads and writes of several servers and a client agent cost, beside their ceilings
+## bench-cluster: benchmark reads and writes in a cluster against their ceilings
 bench-cluster:
-	go test -run '^$$' -bench 'OfThree|Cluster' -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./agent ./agent/consensus ./cmd/muster
+	go test -run '^$$' -bench 'OfThree|Cluster' -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./agent ./agent/consensus $(E2E)
 
-## torture: the binary under kills in the middle of writes, clusters of it under all kinds of
-## faults, checked that nothing acknowledged was lost, and the state beside a simple model; longer than that: make faults FAULTTIME=24h LIMIT_FAULTS=25h
+## torture: run faults and chaos, kill the binary during writes, and compare the state with a model
 torture: faults chaos
-	go test -count=1 -run '^TestTorture' -timeout $(LIMIT_TORTURE) ./cmd/muster -torture=$(TORTURETIME)
+	go test -count=1 -run '^TestTorture' -timeout $(LIMIT_TORTURE) $(E2E) -torture=$(TORTURETIME)
 	go test -count=1 -run '^TestModel$$' -timeout $(LIMIT_TORTURE) ./agent/state -model=$(TORTURETIME)
 
+## faults: check client histories under process faults; for a longer run: make faults FAULTTIME=24h LIMIT_FAULTS=25h
 faults:
-	go test -count=1 -run '^TestFaults' -timeout $(LIMIT_FAULTS) -v ./cmd/muster -faults=$(FAULTTIME)
+	go test -count=1 -run '^TestFaults' -timeout $(LIMIT_FAULTS) -v $(E2E) -faults=$(FAULTTIME)
 
-## chaos: clusters in one process and in network namespaces, whose network, disks and clocks fail
-## at random; false alarms and elections without a cause are counted; CHAOSTIME is that of each
+## chaos: inject network, disk and clock faults for CHAOSTIME per test; count false alarms and needless elections
 chaos:
 	go test -count=1 -run '^Test(Chaos|Netns)' -timeout $(LIMIT_CHAOS) -v ./agent -chaos=$(CHAOSTIME)
 
-## upgrade: clusters of the released version, upgraded agent by agent while they are used
+## upgrade: upgrade a cluster of each release, one agent at a time, under load
 upgrade:
-	go test -count=1 -run '^TestUpgrade$$' -timeout $(LIMIT_UPGRADE) -v ./cmd/muster -upgrade=$(UPGRADETIME)
+	go test -count=1 -run '^TestUpgrade$$' -timeout $(LIMIT_UPGRADE) -v $(E2E) -upgrade=$(UPGRADETIME)
 
-## failover: how soon the loss of a server, or of a client agent, is made up for
+## failover: measure recovery from the loss of a server or client agent
 failover:
-	go test -count=1 -run '^TestFailover' -timeout $(LIMIT_FAILOVER) -v ./cmd/muster -failover=$(FAILOVERS)
+	go test -count=1 -run '^TestFailover' -timeout $(LIMIT_FAILOVER) -v $(E2E) -failover=$(FAILOVERS)
 
-## soak: an hour of every kind of request, after which heap and goroutines are what they were
+## soak: send every kind of request for SOAKTIME, then check for heap and goroutine leaks
 soak:
-	go test -count=1 -run '^TestSoak' -timeout $(LIMIT_SOAK) -v ./cmd/muster -soak=$(SOAKTIME)
+	go test -count=1 -run '^TestSoak' -timeout $(LIMIT_SOAK) -v $(E2E) -soak=$(SOAKTIME)
 
-## e2e: the binary from outside, and the commands of the manual
+## e2e: test the built binary and the manual's commands
 e2e:
-	go test -count=1 -run '^(TestE2E|TestREADME)' -timeout $(LIMIT_E2E) -v ./cmd/muster
+	go test -count=1 -run '^(TestE2E|TestREADME)' -timeout $(LIMIT_E2E) -v $(E2E)
 
-## compat: recorded answers, what users did, and the official client's own tests, for the names in .ci
+## compat: run the recorded responses, user scenarios and the official client's tests
 compat:
 	$(call TIMEOUT,$(LIMIT_COMPAT)) .ci/compat
 
-## docker: the image, started once
+## docker: build and start the container image
 docker:
-	go test -count=1 -run '^TestDocker' -timeout $(LIMIT_DOCKER) -v ./cmd/muster
+	go test -count=1 -run '^TestDocker' -timeout $(LIMIT_DOCKER) -v $(E2E)
 
-## dist: archives for Linux, macOS and Windows, Debian and RPM packages, and their checksums
+## dist: build archives for Linux, macOS and Windows, Debian and RPM packages, and checksums
 dist:
 	$(call TIMEOUT,$(LIMIT_DIST)) packaging/dist dist
