@@ -115,7 +115,7 @@ func (f *feed) run(since uint64) {
 	o.Wait = feedWait
 	for f.ctx.Err() == nil {
 		o.Index = since
-		a, _, err := Read[*health.Changed](f.ctx, f.h.Store, o, &health.Changes{Of: f.watched.of, Since: since, Sight: f.sight})
+		a, _, err := f.watched.changes(f.ctx, f.h.Store, o, since, f.sight)
 		switch mvcc.CodeOf(err) {
 		case 0:
 			f.tell(a)

@@ -48,7 +48,10 @@ func getKey(c *call) (any, error) {
 	if c.has("history") {
 		return c.keyHistory(o)
 	}
-	e, meta, err := read[*kv.Entry](c, o, &kv.Get{Key: c.rest})
+	e, meta, err := keyRead[*kv.Entry]{
+		query: func(key string) any { return &kv.Get{Key: key} },
+		found: func(e *kv.Entry) bool { return e != nil },
+	}.run(c, o)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +77,10 @@ func listEntries(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	list, meta, err := read[[]*kv.Entry](c, o, &kv.List{Prefix: c.rest})
+	list, meta, err := keyRead[[]*kv.Entry]{
+		query: func(prefix string) any { return &kv.List{Prefix: prefix} },
+		found: func(list []*kv.Entry) bool { return len(list) > 0 },
+	}.run(c, o)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +100,10 @@ func listKeys(c *call) (any, error) {
 	if separator == "" {
 		separator = c.value("seperator") // a spelling that clients rely on
 	}
-	keys, meta, err := read[[]string](c, o, &kv.Keys{Prefix: c.rest, Separator: separator})
+	keys, meta, err := keyRead[[]string]{
+		query: func(prefix string) any { return &kv.Keys{Prefix: prefix, Separator: separator} },
+		found: func(keys []string) bool { return len(keys) > 0 },
+	}.run(c, o)
 	if err != nil {
 		return nil, err
 	}

@@ -21,7 +21,10 @@ type keyChange struct {
 
 // keyHistory tells what happened to a key, as far as the server that answers remembers.
 func (c *call) keyHistory(o mvcc.ReadOptions) (any, error) {
-	told, meta, err := read[*kv.Told](c, o, &kv.History{Key: c.rest})
+	told, meta, err := keyRead[*kv.Told]{
+		query: func(key string) any { return &kv.History{Key: key} },
+		found: func(h *kv.Told) bool { return len(h.Steps) > 0 || !c.keyMissing(o) },
+	}.run(c, o)
 	if err != nil {
 		return nil, err
 	}
@@ -35,4 +38,12 @@ func (c *call) keyHistory(o mvcc.ReadOptions) (any, error) {
 		}
 	}
 	return out, nil
+}
+
+// keyMissing reports whether the key in the path is known not to exist. An empty history does
+// not imply that: the key may be older than the history.
+func (c *call) keyMissing(o mvcc.ReadOptions) bool {
+	o.Index, o.Wait = 0, 0
+	e, _, err := read[*kv.Entry](c, o, &kv.Get{Key: c.rest})
+	return err == nil && e == nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -115,8 +116,12 @@ func TestNamesInPathsAreLiteral(t *testing.T) {
 			if w.Code >= 300 && w.Code != http.StatusNotFound || w.Header().Get("Location") != "" {
 				t.Errorf("%s: got %d %s, to %q", request, w.Code, w.Body, w.Header().Get("Location"))
 			}
-			if len(*asked) != 1 || (*asked)[0] != name {
-				t.Errorf("%s: asked for %q, want %q", request, *asked, name)
+			want := []string{name}
+			if endpoint.request == "GET /v1/kv/" && name[0] == '/' {
+				want = append(want, name[1:]) // the literal key does not exist
+			}
+			if !slices.Equal(*asked, want) {
+				t.Errorf("%s: asked for %q, want %q", request, *asked, want)
 			}
 		}
 	}

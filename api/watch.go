@@ -33,6 +33,8 @@ type watched struct {
 	// shape is what else decides on what events say.
 	shape string
 	rows  rowFilter
+	// fallbacks are the positions in of whose names are also watched without the leading slash.
+	fallbacks []int
 }
 
 // readWatched reads what a request follows.
@@ -191,11 +193,17 @@ func (w *watched) resume(c *call, id eventID) (*begun, error) {
 	return b, nil
 }
 
+// optionsAt returns the options for a point-in-time read. It is never stale, because a lagging
+// server may not have reached the index.
+func (w *watched) optionsAt(index uint64) mvcc.ReadOptions {
+	o := w.options
+	o.Mode, o.Past.Index = mvcc.Default, index
+	return o
+}
+
 // restOfState puts the states behind an event in front of what has come since.
 func (w *watched) restOfState(c *call, b *begun, id eventID) error {
-	o := w.options
-	o.Mode, o.Past.Index = mvcc.Default, id.index // a server that is behind may not have come there yet
-	a, _, err := read[*health.Changed](c, o, &health.Changes{Of: w.of, Sight: b.sight})
+	a, _, err := w.changes(c.r.Context(), c.h.Store, w.optionsAt(id.index), 0, b.sight)
 	if err != nil {
 		return err
 	}
@@ -213,7 +221,7 @@ func (w *watched) restOfState(c *call, b *begun, id eventID) error {
 // catchUp adds what has come since. Of the log entry just behind the index, so many things were
 // told of already.
 func (w *watched) catchUp(c *call, b *begun, told int) error {
-	a, meta, err := read[*health.Changed](c, w.options, &health.Changes{Of: w.of, Since: max(b.index, 1), Sight: b.sight})
+	a, meta, err := w.changes(c.r.Context(), c.h.Store, w.options, max(b.index, 1), b.sight)
 	if err != nil {
 		return err
 	}
@@ -240,7 +248,7 @@ var errBehind = &mvcc.Error{Code: mvcc.Compacted, Text: "the reader was more tha
 
 // begin returns the state of everything that is followed, behind a reset if there is a reason.
 func (w *watched) begin(c *call, reason string) (*begun, error) {
-	a, meta, err := read[*health.Changed](c, w.options, &health.Changes{Of: w.of})
+	a, meta, err := w.changes(c.r.Context(), c.h.Store, w.options, 0, "")
 	if err != nil {
 		return nil, err
 	}
@@ -259,6 +267,9 @@ func (w *watched) begin(c *call, reason string) (*begun, error) {
 func watchChanges(c *call) (any, error) {
 	w, err := c.readWatched()
 	if err != nil {
+		return nil, err
+	}
+	if err := w.addFallbacks(c); err != nil {
 		return nil, err
 	}
 	var b *begun

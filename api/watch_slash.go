@@ -1,0 +1,139 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Streams treat a leading slash as [keyRead] does. They query the changes of both names and
+// merge them, so a switch from one name to the other is an ordinary change event.
+
+// withoutSlash returns the fallback of a watch, and whether it has one.
+func withoutSlash(f health.Followed) (health.Followed, bool) {
+	name, slash := strings.CutPrefix(f.Name, "/")
+	return health.Followed{Kind: f.Kind, Name: name}, slash && (f.Kind == health.FollowKey || f.Kind == health.FollowPrefix)
+}
+
+// addFallbacks determines which of its two names each watch with a leading slash may read. The
+// outcome holds for the whole stream, which ends when the token's permissions change.
+func (w *watched) addFallbacks(c *call) error {
+	probe := func(f health.Followed) error {
+		_, _, err := c.h.Store.Read(c.r.Context(), w.options, &health.Changes{Of: []health.Followed{f}, Since: math.MaxUint64})
+		return err
+	}
+	for i, literal := range w.of {
+		fallback, ok := withoutSlash(literal)
+		if !ok {
+			continue
+		}
+		err := probe(literal)
+		if mvcc.CodeOf(err) == mvcc.Denied {
+			w.of[i] = fallback
+			continue
+		}
+		if err == nil {
+			err = probe(fallback)
+		}
+		if err == nil {
+			w.fallbacks = append(w.fallbacks, i)
+		} else if mvcc.CodeOf(err) != mvcc.Denied {
+			return err
+		}
+	}
+	return nil
+}
+
+// changes returns the changes after an index, or the current state if the index is zero.
+func (w *watched) changes(ctx context.Context, store Reader, o mvcc.ReadOptions, since uint64, sight string) (*health.Changed, mvcc.Meta, error) {
+	q := &health.Changes{Of: slices.Clip(w.of), Since: since, Sight: sight}
+	for _, i := range w.fallbacks {
+		fallback, _ := withoutSlash(w.of[i])
+		q.Of = append(q.Of, fallback)
+	}
+	all, meta, err := Read[*health.Changed](ctx, store, o, q)
+	if err != nil || len(w.fallbacks) == 0 {
+		return all, meta, err
+	}
+	steps := make([][]health.Step, len(w.of))
+	for _, s := range all.Steps {
+		i := s.Of
+		if i >= len(w.of) {
+			i = w.fallbacks[i-len(w.of)]
+		}
+		steps[i] = append(steps[i], s)
+	}
+	for _, i := range w.fallbacks {
+		switch both := steps[i]; {
+		case len(both) == 0:
+		case since == 0:
+			if both[0].After.Len() == 0 {
+				both[0].After = both[1].After
+			}
+			steps[i] = both[:1]
+		default:
+			if steps[i], err = w.mergeSteps(ctx, store, i, both); err != nil {
+				return nil, meta, err
+			}
+		}
+	}
+	merged := *all
+	merged.Steps = slices.Concat(steps...)
+	slices.SortStableFunc(merged.Steps, func(a, b health.Step) int { return cmp.Compare(a.Index, b.Index) })
+	return &merged, meta, nil
+}
+
+// mergeSteps turns the changes of both names of watch i into the changes of its result. Within
+// one log entry, the step of the literal name comes first.
+func (w *watched) mergeSteps(ctx context.Context, store Reader, i int, both []health.Step) ([]health.Step, error) {
+	fallback, _ := withoutSlash(w.of[i])
+	literals, err := w.countAt(ctx, store, w.of[i], both[0].Index-1)
+	if err != nil {
+		return nil, err
+	}
+	var merged []health.Step
+	for _, s := range both {
+		if s.Of != i {
+			if n := len(merged); literals == 0 && (n == 0 || merged[n-1].Index != s.Index) {
+				s.Of = i
+				merged = append(merged, s)
+			}
+			continue
+		}
+		before := literals
+		literals += s.After.Len() - s.Before.Len()
+		if before == 0 {
+			s.Before, err = w.rowsAt(ctx, store, fallback, s.Index-1)
+		}
+		if literals == 0 && err == nil {
+			s.After, err = w.rowsAt(ctx, store, fallback, s.Index)
+		}
+		if err != nil {
+			return nil, err
+		}
+		merged = append(merged, s)
+	}
+	return merged, nil
+}
+
+// countAt returns the number of keys that a watch matched at an index.
+func (w *watched) countAt(ctx context.Context, store Reader, f health.Followed, index uint64) (int, error) {
+	if f.Kind == health.FollowPrefix {
+		keys, _, err := Read[[]string](ctx, store, w.optionsAt(index), &kv.Keys{Prefix: f.Name})
+		return len(keys), err
+	}
+	rows, err := w.rowsAt(ctx, store, f, index)
+	return rows.Len(), err
+}
+
+// rowsAt returns the keys that a watch matched at an index.
+func (w *watched) rowsAt(ctx context.Context, store Reader, f health.Followed, index uint64) (health.Rows, error) {
+	value, _, err := store.Read(ctx, w.optionsAt(index), f.Query())
+	return health.RowsOf(value), err
+}
