@@ -17,10 +17,19 @@ const module = "github.com/muster-sd/muster/"
 // package that is not named here has no place yet: name it with what it needs.
 // Tests may import what they like.
 var mayImport = map[string][]string{
-	"cmd/muster": {"agent", "agent/version", "agent/certs/issue", "agent/charset", "agent/config", "agent/consensus", "agent/datadir", "agent/files", "agent/jobs", "agent/jsonfault", "agent/logging", "agent/state", "agent/systemd", "agent/watch", "catalog", "catalog/acl", "health/check"}, // from charset on: data and definitions in files, the log, systemd
-
-	"cmd/muster/internal/clitest": {},
-	"cmd/muster/internal/e2e":     {},
+	"cmd/muster":                      {"cmd/muster/internal/commands"},
+	"cmd/muster/internal/aclcmd":      {"agent/files", "agent/jsonfault", "catalog/acl", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/agentcmd":    {"agent", "agent/config", "agent/datadir", "agent/files", "agent/logging", "agent/systemd", "agent/version", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/catalogcmd":  {"agent/config", "catalog", "cmd/muster/internal/cli", "health/check"},
+	"cmd/muster/internal/cli":         {"agent/charset", "agent/files", "agent/watch"},
+	"cmd/muster/internal/clitest":     {"agent/parallel"},
+	"cmd/muster/internal/clustercmd":  {"agent/consensus", "agent/files", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/commands":    {"cmd/muster/internal/aclcmd", "cmd/muster/internal/agentcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/runcmd", "cmd/muster/internal/snapshotcmd", "cmd/muster/internal/tlscmd"},
+	"cmd/muster/internal/e2e":         {},
+	"cmd/muster/internal/kvcmd":       {"agent/charset", "agent/jsonfault", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/runcmd":      {"agent/charset", "agent/jobs", "agent/watch", "cmd/muster/internal/cli", "health/check"},
+	"cmd/muster/internal/snapshotcmd": {"agent/charset", "agent/files", "agent/jsonfault", "agent/state", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/tlscmd":      {"agent/certs/issue", "agent/datadir", "agent/files", "cmd/muster/internal/cli"},
 
 	"agent":                 {"*"},
 	"agent/access":          {"agent/rights", "agent/state", "catalog/acl", "kv/cache", "kv/mvcc"},
@@ -97,7 +106,7 @@ var onlyThere = map[string][]string{
 	"github.com/go-jose/go-jose/v4":             {"catalog/acl/login"},
 	"github.com/golang-jwt/jwt/v5":              {"catalog/acl/login"},
 	"github.com/hashicorp/hcl":                  {"agent/config", "catalog/acl"},
-	"github.com/hashicorp/consul/api":           {"cmd/muster"},
+	"github.com/hashicorp/consul/api":           {"cmd/muster/internal/aclcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/runcmd", "cmd/muster/internal/snapshotcmd"},
 	"github.com/hashicorp/go-metrics":           {"agent/telemetry"},
 	"github.com/hashicorp/go-sockaddr/template": {"agent/config"},
 }

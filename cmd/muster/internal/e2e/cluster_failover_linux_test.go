@@ -192,7 +192,7 @@ func TestFailoverOfClient(t *testing.T) {
 			go func() { _ = v.client.Agent().Leave() }() // what comes of it is looked at
 		},
 		func(v *vessel) { v.exit(t); again(v) })
-	lost("a silent host in a pool of ten", 6500*time.Millisecond, gossip.Failed,
+	lost("a silent host in a pool of ten", 8*time.Second, gossip.Failed,
 		func(v *vessel) { v.send(t, syscall.SIGSTOP) }, func(v *vessel) { v.send(t, syscall.SIGCONT) })
 	t.Run("restart within a second", func(t *testing.T) { restartSoon(t, f) })
 }

@@ -13,25 +13,19 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
-	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // TestMain keeps the developer's own settings away from the tests, and removes
 // the binary that some of them build.
 func TestMain(m *testing.M) {
-	for _, setting := range os.Environ() {
-		name, _, _ := strings.Cut(setting, "=")
-		if strings.HasPrefix(name, "MUSTER_") || strings.HasPrefix(name, "CONSUL_") {
-			os.Unsetenv(name)
-		}
-	}
 	folder, err := os.MkdirTemp("", "muster")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 	binaryFolder = folder
-	code := parallel.Run(m)
+	code := clitest.Main(m)
 	os.RemoveAll(folder)
 	os.Exit(code)
 }

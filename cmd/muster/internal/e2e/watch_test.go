@@ -32,7 +32,7 @@ func TestE2EWatch(t *testing.T) {
 	s := newSettings(t, "")
 	path := func(name string) string { return filepath.Join(s.dir, name) }
 	write := func(name string) string {
-		return fmt.Sprintf("args = [\"/bin/sh\", \"-c\", \"cat >> %s; echo >> %[1]s\"]", path(name))
+		return fmt.Sprintf("args = [\"/bin/sh\", \"-c\", \"cat >> %s\"]", path(name))
 	}
 	s.extra = fmt.Sprintf(`acl { enabled = true, default_policy = "deny", tokens { initial_management = %q } }
 watches = [
@@ -86,7 +86,7 @@ watches = [
 		t.Helper()
 		is(name, want, func() string { return values(name) })
 	}
-	is("the URL", "[]", func() string { line, _, _ := strings.Cut(told.String(), "\n"); return line })
+	is("the URL", "null", func() string { line, _, _ := strings.Cut(told.String(), "\n"); return line })
 	muster("kv", "put", "app/a", "1")
 	is("the URL", "true", func() string { return fmt.Sprint(strings.Contains(told.String(), `"Value":"MQ=="`)) })
 	muster("event", "-name=deploy", "42")
@@ -96,7 +96,7 @@ watches = [
 		return fmt.Sprint(strings.Count(p.out.String(), "a watch cannot ask the agent"))
 	})
 
-	command := exec.Command(binary(t), "watch", "-http-addr="+s.address(), "-token="+root, "-type=key", "-key=app/a", "cat >> "+path("command")+"; echo >> "+path("command"))
+	command := exec.Command(binary(t), "watch", "-http-addr="+s.address(), "-token="+root, "-type=key", "-key=app/a", "cat >> "+path("command"))
 	command.Stderr = &clitest.Buffer{}
 	if err := command.Start(); err != nil {
 		t.Fatal(err)

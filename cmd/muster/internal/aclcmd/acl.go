@@ -1,0 +1,114 @@
+package aclcmd
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+func aclCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "acl",
+		Summary: "Say who may do what",
+		Examples: []cli.Example{
+			{Description: "The first token, once for each cluster", Line: "muster acl bootstrap"},
+			{Description: "A policy", Line: `muster acl policy create -name=web -rules='service "web" { policy = "write" }'`},
+			{Description: "A token that has it", Line: "muster acl token create -description='web servers' -policy-name=web"},
+			{Description: "Whether a token may do something, and by which rule", Line: "muster acl explain service web write"},
+		},
+		Children: []*cli.Command{
+			authMethodCommand(),
+			bindingRuleCommand(),
+			bootstrapCommand(),
+			explainCommand(),
+			policyCommand(),
+			roleCommand(),
+			setAgentTokenCommand(),
+			templatedPolicyCommand(),
+			tokenCommand(),
+		},
+	}
+}
+
+// aclFlags are the flags of nearly every command of the group.
+type aclFlags struct {
+	connection cli.Connection
+	format     cli.Format
+	meta       bool
+}
+
+func (f *aclFlags) Define(flags *flag.FlagSet) {
+	f.connection.Define(flags)
+	f.connection.DefineServer(flags)
+	f.format.Define(flags)
+	flags.BoolVar(&f.meta, "meta", false, "Show the hash and the indexes too.")
+}
+
+// print prints a result as JSON, or as pretty does.
+func (f *aclFlags) print(w io.Writer, value any, pretty func(*sheet)) error {
+	if f.format == cli.FormatJSON {
+		return cli.PrintJSON(w, value)
+	}
+	pretty(&sheet{w: w, meta: f.meta})
+	return nil
+}
+
+// uuidLength is the length of a whole ID.
+const uuidLength = 36
+
+// wholeID completes the beginning of an ID. It must be that of one thing only.
+func wholeID(what, given string, list func() ([]string, error)) (string, error) {
+	switch notInIDs := func(r rune) bool { return !strings.ContainsRune("0123456789abcdefABCDEF-", r) }; {
+	case strings.ContainsFunc(given, notInIDs) || len(given) > uuidLength:
+		return "", fmt.Errorf("%q is no ID of a %s, nor the beginning of one: it would have hexadecimal digits and hyphens", given, what)
+	case len(given) == uuidLength:
+		return given, nil
+	}
+	ids, err := list()
+	if err != nil {
+		return "", fmt.Errorf("cannot look for the %s whose ID begins with %q: %w", what, given, err)
+	}
+	var found []string
+	for _, id := range ids {
+		if strings.HasPrefix(id, strings.ToLower(given)) {
+			found = append(found, id)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return "", fmt.Errorf("there is no %s whose ID begins with %q", what, given)
+	case 1:
+		return found[0], nil
+	}
+	return "", fmt.Errorf("there are %d of the kind %s whose IDs begin with %q, such as %s and %s", len(found), what, given, found[0], found[1])
+}
+
+// idsOf returns a function that lists the IDs of what list returns.
+func idsOf[T any](list func(*api.QueryOptions) ([]T, *api.QueryMeta, error), q *api.QueryOptions, id func(T) string) func() ([]string, error) {
+	return func() ([]string, error) {
+		found, _, err := list(q)
+		ids := make([]string, len(found))
+		for i, f := range found {
+			ids[i] = id(f)
+		}
+		return ids, err
+	}
+}
+
+// isSet reports whether a flag stood on the command line.
+func isSet(flags *flag.FlagSet, name string) (given bool) {
+	flags.Visit(func(f *flag.Flag) { given = given || f.Name == name })
+	return given
+}
+
+// setIf sets a field if it is to be set.
+func setIf[T any](set bool, field *T, value T) {
+	if set {
+		*field = value
+	}
+}

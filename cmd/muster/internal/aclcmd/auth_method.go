@@ -1,0 +1,227 @@
+package aclcmd
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/jsonfault"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+func authMethodCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "auth-method",
+		Summary: "Look after the ways to log in with a proof of somebody else",
+		Examples: []cli.Example{
+			{Description: "All of them", Line: "muster acl auth-method list"},
+			{Description: "Who has a JWT from the build system", Line: "muster acl auth-method create -name=ci -type=jwt -max-token-ttl=1h -config=@ci.json"},
+		},
+		Children: []*cli.Command{
+			{
+				Name:    "create",
+				Summary: "Make an auth method",
+				Details: "The fields of -config are those of the type; see the manual, docs/access-control.md.",
+				Examples: []cli.Example{
+					{Description: "For JWTs", Line: "muster acl auth-method create -name=ci -type=jwt -max-token-ttl=1h -config=@ci.json"},
+				},
+				New: func() cli.Runner { return &createMethodRunner{} },
+			},
+			{
+				Name:     "delete",
+				Summary:  "Remove an auth method, its binding rules and all tokens that it gave",
+				Examples: []cli.Example{{Description: "By its name", Line: "muster acl auth-method delete -name=ci"}},
+				New: func() cli.Runner {
+					return &deleteRunner[api.ACLAuthMethod]{
+						one: methodReference(), title: "Auth method", id: func(m *api.ACLAuthMethod) string { return m.Name }, remove: (*api.ACL).AuthMethodDelete,
+					}
+				},
+			},
+			{
+				Name:     "list",
+				Summary:  "List all auth methods, without their configuration",
+				Examples: []cli.Example{{Description: "All of them", Line: "muster acl auth-method list"}},
+				New: func() cli.Runner {
+					return &listRunner[*api.ACLAuthMethodListEntry]{
+						kinds: "auth methods", list: (*api.ACL).AuthMethodList,
+						title: func(m *api.ACLAuthMethodListEntry) string { return m.Name }, show: (*sheet).methodEntry,
+					}
+				},
+			},
+			{
+				Name:     "read",
+				Summary:  "Print one auth method",
+				Examples: []cli.Example{{Description: "By its name", Line: "muster acl auth-method read -name=ci"}},
+				New: func() cli.Runner {
+					return &readRunner[api.ACLAuthMethod]{one: methodReference(), show: (*sheet).method}
+				},
+			},
+			{
+				Name:     "update",
+				Summary:  "Change an auth method",
+				Details:  "Only what a flag names is changed, unless -no-merge is given.",
+				Examples: []cli.Example{{Description: "Another configuration", Line: "muster acl auth-method update -name=ci -config=@ci.json"}},
+				New:      func() cli.Runner { return &updateMethodRunner{one: methodReference()} },
+			},
+		},
+	}
+}
+
+func methodReference() *reference[api.ACLAuthMethod] {
+	return &reference[api.ACLAuthMethod]{kind: "auth method", byName: (*api.ACL).AuthMethodRead}
+}
+
+// methodFields describe an auth method, except for its name and type.
+type methodFields struct {
+	flags                         *flag.FlagSet
+	displayName, description      string
+	life                          time.Duration
+	locality, config              string
+	kubeHost, kubeCA, kubeAccount string
+}
+
+func (m *methodFields) Define(flags *flag.FlagSet) {
+	m.flags = flags
+	flags.StringVar(&m.displayName, "display-name", "", "A `name` to show to people.")
+	flags.StringVar(&m.description, "description", "", "What the method is for, as `text`.")
+	flags.DurationVar(&m.life, "max-token-ttl", 0, "How `long` a token lives that the method gave. Default: for ever.")
+	flags.StringVar(&m.locality, "token-locality", "", "Where such a token counts: `local`, in its own datacenter, or global.")
+	flags.StringVar(&m.config, "config", "", "The `configuration`, in JSON; @FILE and - are read.")
+	flags.StringVar(&m.kubeHost, "kubernetes-host", "", "The `address` of the Kubernetes API, for that type.")
+	flags.StringVar(&m.kubeCA, "kubernetes-ca-cert", "", "Its `authority`, in PEM; @FILE and - are read.")
+	flags.StringVar(&m.kubeAccount, "kubernetes-service-account-jwt", "", "The `JWT` for it; @FILE and - are read.")
+}
+
+// change sets the fields of a method that flags name, or all.
+func (m *methodFields) change(method *api.ACLAuthMethod, all bool, stdin io.Reader) error {
+	given := func(name string) bool { return all || isSet(m.flags, name) }
+	setIf(given("display-name"), &method.DisplayName, m.displayName)
+	setIf(given("description"), &method.Description, m.description)
+	setIf(given("max-token-ttl"), &method.MaxTokenTTL, m.life)
+	setIf(given("token-locality"), &method.TokenLocality, m.locality)
+	if given("config") {
+		method.Config = nil
+		text, err := cli.ReadData(m.config, stdin)
+		if err != nil {
+			return err
+		}
+		if len(text) > 0 {
+			if err := json.Unmarshal(text, &method.Config); err != nil {
+				return fmt.Errorf("the value of -config is no object in JSON: %w", jsonfault.Explain(err, text))
+			}
+		}
+	}
+	for _, f := range []struct{ flag, key, value string }{
+		{"kubernetes-host", "Host", m.kubeHost},
+		{"kubernetes-ca-cert", "CACert", m.kubeCA},
+		{"kubernetes-service-account-jwt", "ServiceAccountJWT", m.kubeAccount},
+	} {
+		if !isSet(m.flags, f.flag) {
+			continue
+		}
+		text, err := cli.ReadData(f.value, stdin)
+		if err != nil {
+			return err
+		}
+		if method.Config == nil {
+			method.Config = map[string]any{}
+		}
+		method.Config[f.key] = string(text)
+	}
+	return nil
+}
+
+type createMethodRunner struct {
+	aclFlags
+	fields     methodFields
+	name, kind string
+}
+
+func (r *createMethodRunner) Define(flags *flag.FlagSet) {
+	r.aclFlags.Define(flags)
+	r.fields.Define(flags)
+	flags.StringVar(&r.name, "name", "", "The `name` of the method.")
+	flags.StringVar(&r.kind, "type", "", "The `type` of proof that it takes: jwt or kubernetes.")
+}
+
+func (r *createMethodRunner) Run(streams cli.Streams, _ []string) error {
+	if r.name == "" || r.kind == "" {
+		return errors.New("-name and -type must say what the method is called, and what it takes")
+	}
+	method := &api.ACLAuthMethod{Name: r.name, Type: r.kind}
+	if err := r.fields.change(method, true, streams.In); err != nil {
+		return err
+	}
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	if method, _, err = client.ACL().AuthMethodCreate(method, nil); err != nil {
+		return fmt.Errorf("cannot make the auth method %q: %w", r.name, err)
+	}
+	return r.print(streams.Out, method, func(s *sheet) { s.method(method) })
+}
+
+type updateMethodRunner struct {
+	aclFlags
+	one     *reference[api.ACLAuthMethod]
+	fields  methodFields
+	noMerge bool
+}
+
+func (r *updateMethodRunner) Define(flags *flag.FlagSet) {
+	r.aclFlags.Define(flags)
+	r.one.Define(flags)
+	r.fields.Define(flags)
+	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace everything but name and type, also by nothing.")
+}
+
+func (r *updateMethodRunner) Run(streams cli.Streams, _ []string) error {
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	method, err := r.one.read(client, r.connection.QueryOptions())
+	if err != nil {
+		return err
+	}
+	if err := r.fields.change(method, r.noMerge, streams.In); err != nil {
+		return err
+	}
+	if method, _, err = client.ACL().AuthMethodUpdate(method, nil); err != nil {
+		return fmt.Errorf("cannot change the auth method %q: %w", r.one.name, err)
+	}
+	return r.print(streams.Out, method, func(s *sheet) { s.method(method) })
+}
+
+func (s *sheet) methodEntry(m *api.ACLAuthMethodListEntry) {
+	s.line(otherLabels, "Type", m.Type)
+	s.line(otherLabels, "Description", m.Description)
+	s.metadata(otherLabels, nil, m.CreateIndex, m.ModifyIndex)
+}
+
+func (s *sheet) method(m *api.ACLAuthMethod) {
+	s.line(otherLabels, "Name", m.Name)
+	s.line(otherLabels, "Type", m.Type)
+	if m.DisplayName != "" {
+		s.line(otherLabels, "DisplayName", m.DisplayName)
+	}
+	s.line(otherLabels, "Description", m.Description)
+	if m.MaxTokenTTL > 0 {
+		s.line(otherLabels, "MaxTokenTTL", m.MaxTokenTTL)
+	}
+	if m.TokenLocality != "" {
+		s.line(otherLabels, "TokenLocality", m.TokenLocality)
+	}
+	s.metadata(otherLabels, nil, m.CreateIndex, m.ModifyIndex)
+	config, err := json.MarshalIndent(m.Config, "", "  ")
+	if err != nil {
+		config = []byte(err.Error())
+	}
+	s.text("Config", string(config))
+}

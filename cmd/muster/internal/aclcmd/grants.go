@@ -1,0 +1,192 @@
+package aclcmd
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// grants are what gives a token or a role its permissions. Only tokens have roles.
+type grants struct {
+	policies  []*api.ACLLink
+	roles     []*api.ACLLink
+	services  []*api.ACLServiceIdentity
+	nodes     []*api.ACLNodeIdentity
+	templates []*api.ACLTemplatedPolicy
+}
+
+// grantFlags describe grants. A flag that is given once and empty stands for none.
+type grantFlags struct {
+	policyIDs, policyNames     cli.ListFlag
+	roleIDs, roleNames         cli.ListFlag
+	services, nodes, variables cli.ListFlag
+	template, templateFile     cli.ListFlag
+}
+
+// define declares the flags, whose names begin with a prefix.
+func (g *grantFlags) define(flags *flag.FlagSet, prefix string, roles bool) {
+	flags.Var(&g.policyIDs, prefix+"policy-id", "The `ID` of a policy, or the beginning of it; may be repeated.")
+	flags.Var(&g.policyNames, prefix+"policy-name", "The `name` of a policy; may be repeated.")
+	if roles {
+		flags.Var(&g.roleIDs, prefix+"role-id", "The `ID` of a role, or the beginning of it; may be repeated.")
+		flags.Var(&g.roleNames, prefix+"role-name", "The `name` of a role; may be repeated.")
+	}
+	flags.Var(&g.services, prefix+"service-identity", "What instances of a `service` need, as NAME or NAME:DATACENTER,DATACENTER; may be repeated.")
+	flags.Var(&g.nodes, prefix+"node-identity", "What the agent on a `node` needs, as NAME:DATACENTER; may be repeated.")
+	flags.Var(&g.template, prefix+"templated-policy", "The `name` of a templated policy; -var gives its variables.")
+	flags.Var(&g.templateFile, prefix+"templated-policy-file", "A `file` with templated policies and their variables, in HCL or JSON.")
+}
+
+// defineVariables declares the flag for the variables of a templated policy.
+func (g *grantFlags) defineVariables(flags *flag.FlagSet) {
+	flags.Var(&g.variables, "var", "A variable of the templated policy, as `name:value`; may be repeated.")
+}
+
+// read returns what the flags describe. A list that no flag is about is nil.
+func (g *grantFlags) read(client *api.Client, q *api.QueryOptions, stdin io.Reader) (*grants, error) {
+	var out grants
+	var err error
+	acl := client.ACL()
+	policies := idsOf(acl.PolicyList, q, func(p *api.ACLPolicyListEntry) string { return p.ID })
+	if out.policies, err = links("policy", g.policyIDs, g.policyNames, policies); err != nil {
+		return nil, err
+	}
+	roles := idsOf(acl.RoleList, q, func(r *api.ACLRole) string { return r.ID })
+	if out.roles, err = links("role", g.roleIDs, g.roleNames, roles); err != nil {
+		return nil, err
+	}
+	if out.services, err = readEach(g.services, serviceIdentity); err != nil {
+		return nil, err
+	}
+	if out.nodes, err = readEach(g.nodes, nodeIdentity); err != nil {
+		return nil, err
+	}
+	out.templates, err = g.readTemplates(stdin)
+	return &out, err
+}
+
+func links(what string, ids, names cli.ListFlag, list func() ([]string, error)) ([]*api.ACLLink, error) {
+	byID, err := readEach(ids, func(id string) (*api.ACLLink, error) {
+		whole, err := wholeID(what, id, list)
+		return &api.ACLLink{ID: whole}, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	byName, err := readEach(names, func(name string) (*api.ACLLink, error) { return &api.ACLLink{Name: name}, nil })
+	if byID == nil {
+		return byName, err
+	}
+	return append(byID, byName...), err
+}
+
+// readEach reads the values of a flag, except empty ones. It returns nil if the flag was
+// not given.
+func readEach[T any](given cli.ListFlag, read func(string) (T, error)) ([]T, error) {
+	if given == nil {
+		return nil, nil
+	}
+	out := []T{}
+	for _, text := range given {
+		if text == "" {
+			continue
+		}
+		one, err := read(text)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, one)
+	}
+	return out, nil
+}
+
+func serviceIdentity(text string) (*api.ACLServiceIdentity, error) {
+	name, in, restricted := strings.Cut(text, ":")
+	if name == "" || restricted && in == "" {
+		return nil, fmt.Errorf("the service identity %q is not of the form NAME or NAME:DATACENTER,DATACENTER", text)
+	}
+	identity := &api.ACLServiceIdentity{ServiceName: name}
+	if restricted {
+		identity.Datacenters = strings.Split(in, ",")
+	}
+	return identity, nil
+}
+
+func nodeIdentity(text string) (*api.ACLNodeIdentity, error) {
+	name, datacenter, _ := strings.Cut(text, ":")
+	if name == "" || datacenter == "" {
+		return nil, fmt.Errorf("the node identity %q is not of the form NAME:DATACENTER", text)
+	}
+	return &api.ACLNodeIdentity{NodeName: name, Datacenter: datacenter}, nil
+}
+
+func (g *grantFlags) readTemplates(stdin io.Reader) ([]*api.ACLTemplatedPolicy, error) {
+	if len(g.template)+len(g.templateFile) > 1 {
+		return nil, errors.New("only one templated policy, or one file with several, can be given")
+	}
+	if len(g.templateFile) == 1 && len(g.variables) > 0 {
+		return nil, errors.New("-var does not go with a file, which has the variables")
+	}
+	variables, err := templateVariables(g.variables)
+	if err != nil {
+		return nil, err
+	}
+	if len(g.templateFile) == 1 {
+		return readTemplateFile(g.templateFile[0], stdin)
+	}
+	if g.template == nil && variables != nil {
+		return nil, errors.New("-var needs the name of a templated policy")
+	}
+	return readEach(g.template, func(name string) (*api.ACLTemplatedPolicy, error) {
+		return &api.ACLTemplatedPolicy{TemplateName: name, TemplateVariables: variables}, nil
+	})
+}
+
+// change replaces the lists of g by those that are given.
+func (g *grants) change(given *grants) {
+	replace(&g.policies, given.policies)
+	replace(&g.roles, given.roles)
+	replace(&g.services, given.services)
+	replace(&g.nodes, given.nodes)
+	replace(&g.templates, given.templates)
+}
+
+// overlaps reports whether any list is given in both.
+func (g *grants) overlaps(o *grants) bool {
+	return g.policies != nil && o.policies != nil || g.roles != nil && o.roles != nil || g.services != nil && o.services != nil ||
+		g.nodes != nil && o.nodes != nil || g.templates != nil && o.templates != nil
+}
+
+func replace[T any](list *[]T, given []T) {
+	if given != nil {
+		*list = given
+	}
+}
+
+// add adds to the lists of g what is given and not in them yet.
+func (g *grants) add(given *grants) {
+	sameLink := func(a, b *api.ACLLink) bool { return a.ID != "" && a.ID == b.ID || a.Name != "" && a.Name == b.Name }
+	extend(&g.policies, given.policies, sameLink)
+	extend(&g.roles, given.roles, sameLink)
+	extend(&g.services, given.services, equal)
+	extend(&g.nodes, given.nodes, equal)
+	extend(&g.templates, given.templates, equal)
+}
+
+func extend[T any](list *[]T, given []T, same func(a, b T) bool) {
+	for _, one := range given {
+		if !slices.ContainsFunc(*list, func(old T) bool { return same(old, one) }) {
+			*list = append(*list, one)
+		}
+	}
+}
+
+func equal[T any](a, b T) bool { return reflect.DeepEqual(a, b) }

@@ -1,0 +1,141 @@
+package aclcmd
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// Policies, roles, methods and binding rules are listed, read and deleted in the same way.
+
+// reference names a thing by its ID or its name, whichever things of its kind have.
+type reference[T any] struct {
+	kind     string
+	id, name string
+	// byID and byName read one thing. One of them may be nil. What they return is nil, or
+	// an error, if there is none.
+	byID, byName func(*api.ACL, string, *api.QueryOptions) (*T, *api.QueryMeta, error)
+	ids          func(*api.ACL, *api.QueryOptions) func() ([]string, error)
+}
+
+func (r *reference[T]) Define(flags *flag.FlagSet) {
+	if r.byID != nil {
+		flags.StringVar(&r.id, "id", "", "The `ID` of the "+r.kind+", or the beginning of it.")
+	}
+	if r.byName != nil {
+		flags.StringVar(&r.name, "name", "", "The `name` of the "+r.kind+".")
+	}
+}
+
+// read returns what the flags name.
+func (r *reference[T]) read(client *api.Client, q *api.QueryOptions) (*T, error) {
+	read, name := r.byName, r.name
+	switch {
+	case r.id != "":
+		id, err := wholeID(r.kind, r.id, r.ids(client.ACL(), q))
+		if err != nil {
+			return nil, err
+		}
+		read, name = r.byID, id
+	case r.name != "":
+	case r.byID == nil:
+		return nil, fmt.Errorf("-name must name the %s", r.kind)
+	case r.byName == nil:
+		return nil, fmt.Errorf("-id must name the %s", r.kind)
+	default:
+		return nil, fmt.Errorf("-id or -name must name the %s", r.kind)
+	}
+	found, _, err := read(client.ACL(), name, q)
+	if err == nil && found == nil {
+		err = errors.New("there is none")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the %s %q: %w", r.kind, name, err)
+	}
+	return found, nil
+}
+
+// readRunner prints one thing.
+type readRunner[T any] struct {
+	aclFlags
+	one  *reference[T]
+	show func(*sheet, *T)
+}
+
+func (r *readRunner[T]) Define(flags *flag.FlagSet) {
+	r.aclFlags.Define(flags)
+	r.one.Define(flags)
+}
+
+func (r *readRunner[T]) Run(streams cli.Streams, _ []string) error {
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	found, err := r.one.read(client, r.connection.QueryOptions())
+	if err != nil {
+		return err
+	}
+	return r.print(streams.Out, found, func(s *sheet) { r.show(s, found) })
+}
+
+// listRunner prints all things of a kind, T, each below its title.
+type listRunner[T any] struct {
+	aclFlags
+	kinds string
+	list  func(*api.ACL, *api.QueryOptions) ([]T, *api.QueryMeta, error)
+	title func(T) string
+	show  func(*sheet, T)
+}
+
+func (r *listRunner[T]) Run(streams cli.Streams, _ []string) error {
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	found, _, err := r.list(client.ACL(), r.connection.QueryOptions())
+	if err != nil {
+		return fmt.Errorf("cannot list the %s: %w", r.kinds, err)
+	}
+	return r.print(streams.Out, found, func(s *sheet) {
+		for _, one := range found {
+			r.show(s.below(r.title(one)), one)
+		}
+	})
+}
+
+// deleteRunner removes one thing.
+type deleteRunner[T any] struct {
+	connection cli.Connection
+	one        *reference[T]
+	title      string // of its kind, as a sentence begins
+	id         func(*T) string
+	remove     func(*api.ACL, string, *api.WriteOptions) (*api.WriteMeta, error)
+}
+
+func (r *deleteRunner[T]) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+	r.one.Define(flags)
+}
+
+func (r *deleteRunner[T]) Run(streams cli.Streams, _ []string) error {
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	found, err := r.one.read(client, r.connection.QueryOptions())
+	if err != nil {
+		return err
+	}
+	id := r.id(found)
+	if _, err := r.remove(client.ACL(), id, nil); err != nil {
+		return fmt.Errorf("cannot delete the %s %q: %w", r.one.kind, id, err)
+	}
+	fmt.Fprintf(streams.Out, "%s %q deleted successfully\n", r.title, id)
+	return nil
+}

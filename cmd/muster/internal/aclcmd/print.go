@@ -1,0 +1,116 @@
+package aclcmd
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"unicode"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// Widths of the column of labels. Scripts cut it off.
+const (
+	tokenLabels = 18
+	otherLabels = 14
+)
+
+// sheet prints labelled values, one a line.
+type sheet struct {
+	w      io.Writer
+	meta   bool // whether to print hashes and indexes
+	indent string
+}
+
+// line prints a value behind its label.
+func (s *sheet) line(width int, label string, value any) {
+	text := fmt.Sprintf("%s%-*s%s", s.indent, width, label+":", cli.Printable(fmt.Sprint(value)))
+	fmt.Fprintln(s.w, strings.TrimRight(text, " "))
+}
+
+// metadata prints what only -meta asks for.
+func (s *sheet) metadata(width int, hash []byte, created, modified uint64) {
+	if !s.meta {
+		return
+	}
+	if len(hash) > 0 {
+		s.line(width, "Hash", fmt.Sprintf("%x", hash))
+	}
+	s.line(width, "Create Index", created)
+	s.line(width, "Modify Index", modified)
+}
+
+// list prints a label and lines below it, or nothing if there are none.
+func (s *sheet) list(label string, lines []string) {
+	if len(lines) == 0 {
+		return
+	}
+	fmt.Fprintf(s.w, "%s%s:\n", s.indent, label)
+	for _, line := range lines {
+		fmt.Fprintf(s.w, "%s   %s\n", s.indent, cli.Printable(line))
+	}
+}
+
+// text prints a label and a text of several lines below it.
+func (s *sheet) text(label, text string) {
+	fmt.Fprintf(s.w, "%s%s:\n", s.indent, label)
+	text = strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) && r != '\n' && r != '\t' {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, strings.TrimRight(strings.ReplaceAll(text, "\r\n", "\n"), "\n"))
+	if text == "" {
+		return
+	}
+	for line := range strings.SplitSeq(text, "\n") {
+		fmt.Fprintln(s.w, s.indent+line)
+	}
+}
+
+// below returns a sheet whose lines stand below a heading.
+func (s *sheet) below(heading string) *sheet {
+	fmt.Fprintf(s.w, "%s%s:\n", s.indent, cli.Printable(heading))
+	return &sheet{w: s.w, meta: s.meta, indent: s.indent + "   "}
+}
+
+// grants prints what gives a token or a role its permissions.
+func (s *sheet) grants(g *grants) {
+	s.list("Policies", linkLines(g.policies))
+	s.list("Roles", linkLines(g.roles))
+	var services, nodes, templates []string
+	for _, i := range g.services {
+		services = append(services, fmt.Sprintf("%s (Datacenters: %s)", i.ServiceName, datacenters(i.Datacenters)))
+	}
+	for _, i := range g.nodes {
+		nodes = append(nodes, fmt.Sprintf("%s (Datacenter: %s)", i.NodeName, i.Datacenter))
+	}
+	for _, t := range g.templates {
+		name := ""
+		if t.TemplateVariables != nil && t.TemplateVariables.Name != "" {
+			name = "Name: " + t.TemplateVariables.Name + ", "
+		}
+		templates = append(templates, fmt.Sprintf("%s (%sDatacenters: %s)", t.TemplateName, name, datacenters(t.Datacenters)))
+	}
+	s.list("Service Identities", services)
+	s.list("Node Identities", nodes)
+	s.list("Templated Policies", templates)
+}
+
+func linkLines(links []*api.ACLLink) []string {
+	lines := make([]string, len(links))
+	for i, l := range links {
+		lines[i] = l.ID + " - " + l.Name
+	}
+	return lines
+}
+
+// datacenters names where something applies.
+func datacenters(names []string) string {
+	if len(names) == 0 {
+		return "all"
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,184 @@
+package aclcmd
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+func roleCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "role",
+		Summary: "Look after roles, which are permissions that several tokens share",
+		Examples: []cli.Example{
+			{Description: "All of them", Line: "muster acl role list"},
+			{Description: "What all web servers need", Line: "muster acl role create -name=web -service-identity=web -policy-name=logs"},
+		},
+		Children: []*cli.Command{
+			{
+				Name:     "create",
+				Summary:  "Make a role",
+				Examples: []cli.Example{{Description: "With two policies", Line: "muster acl role create -name=ops -policy-name=keys -policy-name=nodes"}},
+				New:      func() cli.Runner { return &createRoleRunner{} },
+			},
+			{
+				Name:     "delete",
+				Summary:  "Remove a role, also from the tokens that have it",
+				Examples: []cli.Example{{Description: "By its name", Line: "muster acl role delete -name=web"}},
+				New: func() cli.Runner {
+					return &deleteRunner[api.ACLRole]{
+						one: roleReference(), title: "Role", id: func(r *api.ACLRole) string { return r.ID }, remove: (*api.ACL).RoleDelete,
+					}
+				},
+			},
+			{
+				Name:     "list",
+				Summary:  "List all roles",
+				Examples: []cli.Example{{Description: "All of them", Line: "muster acl role list"}},
+				New: func() cli.Runner {
+					return &listRunner[*api.ACLRole]{
+						kinds: "roles", list: (*api.ACL).RoleList,
+						title: func(r *api.ACLRole) string { return r.Name }, show: (*sheet).roleEntry,
+					}
+				},
+			},
+			{
+				Name:     "read",
+				Summary:  "Print one role",
+				Examples: []cli.Example{{Description: "By its name", Line: "muster acl role read -name=web"}},
+				New: func() cli.Runner {
+					return &readRunner[api.ACLRole]{one: roleReference(), show: (*sheet).role}
+				},
+			},
+			{
+				Name:    "update",
+				Summary: "Change a role",
+				Details: `Policies and identities that are given are added to those that the role has. With
+-no-merge they take their place, as everything else does.`,
+				Examples: []cli.Example{
+					{Description: "One more policy", Line: "muster acl role update -name=web -policy-name=logs"},
+					{Description: "Only that one", Line: "muster acl role update -name=web -policy-name=logs -no-merge"},
+				},
+				New: func() cli.Runner { return &updateRoleRunner{one: roleReference()} },
+			},
+		},
+	}
+}
+
+func roleReference() *reference[api.ACLRole] {
+	return &reference[api.ACLRole]{kind: "role", byID: (*api.ACL).RoleRead, byName: (*api.ACL).RoleReadByName, ids: roleIDs}
+}
+
+func roleIDs(acl *api.ACL, q *api.QueryOptions) func() ([]string, error) {
+	return idsOf(acl.RoleList, q, func(r *api.ACLRole) string { return r.ID })
+}
+
+type createRoleRunner struct {
+	aclFlags
+	name, description string
+	grants            grantFlags
+}
+
+func (r *createRoleRunner) Define(flags *flag.FlagSet) {
+	r.aclFlags.Define(flags)
+	r.grants.define(flags, "", false)
+	r.grants.defineVariables(flags)
+	flags.StringVar(&r.name, "name", "", "The `name` of the role.")
+	flags.StringVar(&r.description, "description", "", "What the role is for, as `text`.")
+}
+
+func (r *createRoleRunner) Run(streams cli.Streams, _ []string) error {
+	if r.name == "" {
+		return errors.New("-name must name the role")
+	}
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	given, err := r.grants.read(client, r.connection.QueryOptions(), streams.In)
+	if err != nil {
+		return err
+	}
+	role := &api.ACLRole{Name: r.name, Description: r.description}
+	setRoleGrants(role, given)
+	if role, _, err = client.ACL().RoleCreate(role, nil); err != nil {
+		return fmt.Errorf("cannot make the role %q: %w", r.name, err)
+	}
+	return r.print(streams.Out, role, func(s *sheet) { s.role(role) })
+}
+
+type updateRoleRunner struct {
+	aclFlags
+	one         *reference[api.ACLRole]
+	flags       *flag.FlagSet
+	description string
+	grants      grantFlags
+	noMerge     bool
+}
+
+func (r *updateRoleRunner) Define(flags *flag.FlagSet) {
+	r.aclFlags.Define(flags)
+	r.one.Define(flags)
+	r.grants.define(flags, "", false)
+	r.grants.defineVariables(flags)
+	r.flags = flags
+	flags.StringVar(&r.description, "description", "", "What the role is for, as `text`.")
+	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace everything but ID and name, also by nothing.")
+}
+
+func (r *updateRoleRunner) Run(streams cli.Streams, _ []string) error {
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	role, err := r.one.read(client, r.connection.QueryOptions())
+	if err != nil {
+		return err
+	}
+	given, err := r.grants.read(client, r.connection.QueryOptions(), streams.In)
+	if err != nil {
+		return err
+	}
+	if !r.noMerge {
+		changed := grantsOfRole(role)
+		changed.add(given)
+		given = changed
+	}
+	setRoleGrants(role, given)
+	setIf(r.one.name != "", &role.Name, r.one.name)
+	setIf(r.noMerge || isSet(r.flags, "description"), &role.Description, r.description)
+	id := role.ID
+	if role, _, err = client.ACL().RoleUpdate(role, nil); err != nil {
+		return fmt.Errorf("cannot change the role %s: %w", id, err)
+	}
+	return r.print(streams.Out, role, func(s *sheet) { s.role(role) })
+}
+
+func (s *sheet) role(r *api.ACLRole) {
+	s.line(otherLabels, "ID", r.ID)
+	s.line(otherLabels, "Name", r.Name)
+	s.roleRest(r)
+}
+
+func (s *sheet) roleEntry(r *api.ACLRole) {
+	s.line(otherLabels, "ID", r.ID)
+	s.roleRest(r)
+}
+
+func (s *sheet) roleRest(r *api.ACLRole) {
+	s.line(otherLabels, "Description", r.Description)
+	s.metadata(otherLabels, r.Hash, r.CreateIndex, r.ModifyIndex)
+	s.grants(grantsOfRole(r))
+}
+
+func grantsOfRole(r *api.ACLRole) *grants {
+	return &grants{policies: r.Policies, services: r.ServiceIdentities, nodes: r.NodeIdentities, templates: r.TemplatedPolicies}
+}
+
+func setRoleGrants(r *api.ACLRole, g *grants) {
+	r.Policies, r.ServiceIdentities, r.NodeIdentities, r.TemplatedPolicies = g.policies, g.services, g.nodes, g.templates
+}

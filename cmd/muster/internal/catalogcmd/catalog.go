@@ -1,0 +1,251 @@
+package catalogcmd
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+func catalogCommand() *cli.Command {
+	return &cli.Command{
+		Name:     "catalog",
+		Summary:  "Look at the datacenters, nodes and services of the cluster",
+		Children: []*cli.Command{datacentersCommand(), nodesCommand(), catalogServicesCommand()},
+		Examples: []cli.Example{
+			{Description: "The nodes that run a service", Line: "muster catalog nodes -service=web"},
+			{Description: "The services with their tags", Line: "muster catalog services -tags"},
+		},
+	}
+}
+
+func datacentersCommand() *cli.Command {
+	return &cli.Command{
+		Name:     "datacenters",
+		Summary:  "List the datacenters that are known, one a line",
+		Examples: []cli.Example{{Description: "All of them", Line: "muster catalog datacenters"}},
+		New:      func() cli.Runner { return &datacentersRunner{} },
+	}
+}
+
+type datacentersRunner struct {
+	connection cli.Connection
+	format     cli.Format
+}
+
+func (r *datacentersRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+	r.format.Define(flags)
+}
+
+func (r *datacentersRunner) Run(streams cli.Streams, _ []string) error {
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	datacenters, err := client.Catalog().Datacenters()
+	if err != nil {
+		return fmt.Errorf("cannot list the datacenters: %w", err)
+	}
+	if r.format == cli.FormatJSON {
+		return cli.PrintJSON(streams.Out, datacenters)
+	}
+	for _, datacenter := range datacenters {
+		fmt.Fprintln(streams.Out, datacenter)
+	}
+	return nil
+}
+
+func nodesCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "nodes",
+		Summary: "List the nodes of the catalog",
+		Details: "Exits with 0 if no node matches, with a notice on standard error.",
+		Examples: []cli.Example{
+			{Description: "All of them", Line: "muster catalog nodes"},
+			{Description: "Those that run a service", Line: "muster catalog nodes -service=web"},
+			{Description: "Those in one rack, with all their data", Line: "muster catalog nodes -detailed -node-meta=rack=r1"},
+		},
+		New: func() cli.Runner { return &nodesRunner{} },
+	}
+}
+
+type nodesRunner struct {
+	connection cli.Connection
+	detailed   bool
+	filter     string
+	near       string
+	nodeMeta   cli.MapFlag
+	service    string
+	format     cli.Format
+}
+
+func (r *nodesRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+	flags.BoolVar(&r.detailed, "detailed", false, "Show whole IDs, tagged addresses and metadata.")
+	flags.StringVar(&r.filter, "filter", "", "Only nodes for which this `expression` holds; @FILE and - are read.")
+	flags.StringVar(&r.near, "near", "", "Sort by the round trip from this `node`; _agent is the agent's own.")
+	flags.Var(&r.nodeMeta, "node-meta", "Only nodes with this metadata, as `key=value`; may be repeated.")
+	flags.StringVar(&r.service, "service", "", "Only nodes that run the service of this `name`.")
+	r.format.Define(flags)
+}
+
+func (r *nodesRunner) Run(streams cli.Streams, _ []string) error {
+	filter, err := cli.ReadData(r.filter, streams.In)
+	if err != nil {
+		return err
+	}
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	query := r.connection.QueryOptions()
+	query.Near, query.NodeMeta, query.Filter = r.near, r.nodeMeta, string(filter)
+	nodes, err := r.nodes(client.Catalog(), query)
+	if err != nil {
+		return fmt.Errorf("cannot list the nodes: %w", err)
+	}
+	if len(nodes) == 0 {
+		fmt.Fprintln(streams.Err, "No node matches.")
+	}
+	if r.format == cli.FormatJSON {
+		return cli.PrintJSON(streams.Out, cli.NonNil(nodes))
+	}
+	if len(nodes) == 0 {
+		return nil
+	}
+	rows := [][]string{{"Node", "ID", "Address", "DC"}}
+	if r.detailed {
+		rows[0] = append(rows[0], "TaggedAddresses", "Meta")
+	}
+	for _, node := range nodes {
+		rows = append(rows, r.row(node))
+	}
+	cli.PrintTable(streams.Out, rows, cli.TableGap)
+	return nil
+}
+
+// nodes asks for all nodes, or for those that run the service: a node with
+// several instances is in the second answer several times.
+func (r *nodesRunner) nodes(catalog *api.Catalog, query *api.QueryOptions) ([]*api.Node, error) {
+	if r.service == "" {
+		nodes, _, err := catalog.Nodes(query)
+		return nodes, err
+	}
+	instances, _, err := catalog.Service(r.service, "", query)
+	if err != nil {
+		return nil, err
+	}
+	var nodes []*api.Node
+	seen := map[string]bool{}
+	for _, instance := range instances {
+		if seen[instance.Node] {
+			continue
+		}
+		seen[instance.Node] = true
+		nodes = append(nodes, &api.Node{
+			ID:              instance.ID,
+			Node:            instance.Node,
+			Address:         instance.Address,
+			Datacenter:      instance.Datacenter,
+			TaggedAddresses: instance.TaggedAddresses,
+			Meta:            instance.NodeMeta,
+		})
+	}
+	return nodes, nil
+}
+
+func (r *nodesRunner) row(node *api.Node) []string {
+	if r.detailed {
+		return []string{
+			node.Node, node.ID, node.Address, node.Datacenter,
+			cli.JoinPairs(node.TaggedAddresses, ", "), cli.JoinPairs(node.Meta, ", "),
+		}
+	}
+	group, _, _ := strings.Cut(node.ID, "-")
+	return []string{node.Node, group, node.Address, node.Datacenter}
+}
+
+func catalogServicesCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "services",
+		Summary: "List the services of the catalog",
+		Details: "Exits with 0 if no service matches, with a notice on standard error.",
+		Examples: []cli.Example{
+			{Description: "All of them, with their tags", Line: "muster catalog services -tags"},
+			{Description: "Those of one node", Line: "muster catalog services -node=web-1"},
+		},
+		New: func() cli.Runner { return &catalogServicesRunner{} },
+	}
+}
+
+type catalogServicesRunner struct {
+	connection cli.Connection
+	node       string
+	nodeMeta   cli.MapFlag
+	tags       bool
+	format     cli.Format
+}
+
+func (r *catalogServicesRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+	flags.StringVar(&r.node, "node", "", "Only services of the node of this `name` or ID.")
+	flags.Var(&r.nodeMeta, "node-meta", "Only services of nodes with this metadata, as `key=value`; may be repeated.")
+	flags.BoolVar(&r.tags, "tags", false, "Show the tags of each service.")
+	r.format.Define(flags)
+}
+
+func (r *catalogServicesRunner) Run(streams cli.Streams, _ []string) error {
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	query := r.connection.QueryOptions()
+	query.NodeMeta = r.nodeMeta
+	services, err := r.services(client.Catalog(), query)
+	if err != nil {
+		return fmt.Errorf("cannot list the services: %w", err)
+	}
+	if len(services) == 0 {
+		fmt.Fprintln(streams.Err, "No service matches.")
+	}
+	if r.format == cli.FormatJSON {
+		return cli.PrintJSON(streams.Out, services)
+	}
+	rows := make([][]string, 0, len(services))
+	for name, tags := range services {
+		row := []string{name}
+		if r.tags {
+			slices.Sort(tags)
+			row = append(row, strings.Join(slices.Compact(tags), ","))
+		}
+		rows = append(rows, row)
+	}
+	slices.SortFunc(rows, func(a, b []string) int { return strings.Compare(a[0], b[0]) })
+	cli.PrintTable(streams.Out, rows, cli.WideGap)
+	return nil
+}
+
+// services maps names to tags, of the whole catalog or of one node.
+func (r *catalogServicesRunner) services(catalog *api.Catalog, query *api.QueryOptions) (map[string][]string, error) {
+	if r.node == "" {
+		services, _, err := catalog.Services(query)
+		return services, err
+	}
+	services := map[string][]string{}
+	node, _, err := catalog.Node(r.node, query)
+	if err != nil || node == nil {
+		return services, err
+	}
+	for _, service := range node.Services {
+		services[service.Service] = append(cli.NonNil(services[service.Service]), service.Tags...)
+	}
+	return services, nil
+}

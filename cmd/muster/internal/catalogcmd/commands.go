@@ -1,0 +1,16 @@
+// Package catalogcmd implements the commands that register and discover services: catalog, dns,
+// rtt, services and why.
+package catalogcmd
+
+import "github.com/muster-sd/muster/cmd/muster/internal/cli"
+
+// Commands returns the top-level commands of this package.
+func Commands() []*cli.Command {
+	return []*cli.Command{
+		catalogCommand(),
+		dnsCommand(),
+		rttCommand(),
+		servicesCommand(),
+		whyCommand(),
+	}
+}

@@ -1,0 +1,181 @@
+package cli
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+)
+
+// Exit codes that every command keeps to; a few add one of their own with an
+// [exitStatus].
+const (
+	ExitOK             = 0
+	ExitFailed         = 1
+	exitUnknownCommand = 127
+)
+
+// run carries out one command line of the program that was called by a path, and
+// returns the exit code of the process.
+func (c *Command) Run(program string, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	out := &output{Writer: stdout}
+	code := c.runRoot(Streams{In: stdin, Out: out, Err: stderr, AsConsul: calledConsul(program), interrupts: new(interrupts)}, args)
+	return out.check(code, stderr)
+}
+
+// runRoot answers what is asked of the program itself, and dispatches the rest.
+func (c *Command) runRoot(streams Streams, args []string) int {
+	if c.completeFromEnv(streams, args) {
+		return ExitOK
+	}
+	if len(args) > 0 {
+		switch args[0] {
+		case "-autocomplete-install", "--autocomplete-install":
+			return report(streams.Err, setUpCompletion(streams, true))
+		case "-autocomplete-uninstall", "--autocomplete-uninstall":
+			return report(streams.Err, setUpCompletion(streams, false))
+		case completeArg:
+			return report(streams.Err, c.printCompletions(streams.Out, args[1:]))
+		case "-v", "-version", "--version":
+			args = append([]string{"version"}, args[1:]...)
+		case "-h", "-help", "--help", "help":
+			c.printGroup(streams.Out)
+			return ExitOK
+		}
+	}
+	return c.dispatch(streams, args)
+}
+
+// ExitStatus is an error that has nothing to say but the exit code.
+type ExitStatus int
+
+// Error satisfies the error interface; it is never printed.
+func (s ExitStatus) Error() string { return fmt.Sprintf("exit status %d", int(s)) }
+
+// dispatch walks down the tree of commands along args and runs what it finds.
+func (c *Command) dispatch(streams Streams, args []string) int {
+	if c.New != nil {
+		return c.execute(streams, args)
+	}
+	if len(args) > 0 && isHelp(args[0]) {
+		c.printGroup(streams.Out)
+		return ExitOK
+	}
+	if len(args) > 0 {
+		if child := c.child(args[0]); child != nil {
+			return child.dispatch(streams, args[1:])
+		}
+		fmt.Fprintf(streams.Err, "Error: %s\n\n", c.unknown(args[0]))
+	}
+	c.printGroup(streams.Err)
+	// Scripts tell "no such command" from "the command failed" by this code; a
+	// group of commands has always failed with the plain one.
+	if c.isRoot() {
+		return exitUnknownCommand
+	}
+	return ExitFailed
+}
+
+// execute runs one command, and returns the exit code of the process.
+func (c *Command) execute(streams Streams, args []string) int {
+	code, failed := c.try(streams, args)
+	if failed && c.FailureCode != 0 {
+		return c.FailureCode
+	}
+	return code
+}
+
+// try parses the flags of one command and runs it. That it failed is told apart from what
+// the command says with its exit code.
+func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
+	flags := flag.NewFlagSet(c.Path, flag.ContinueOnError)
+	flags.SetOutput(io.Discard) // messages are ours, printed once
+	runner := c.New()
+	runner.Define(flags)
+	switch err := flags.Parse(args); {
+	case errors.Is(err, flag.ErrHelp):
+		c.printHelp(streams.Out, flags)
+		return ExitOK, false
+	case err != nil:
+		if f, want := invalidFlag(flags, err); f != nil {
+			fmt.Fprintf(streams.Err, "Error: %v%s\n\n%s", err, want, flagHelp(f))
+			return ExitFailed, true
+		}
+		for begin, why := range c.UnsupportedFlags {
+			if name, ok := strings.CutPrefix(err.Error(), "flag provided but not defined: "); ok && strings.HasPrefix(name, "-"+begin) {
+				fmt.Fprintf(streams.Err, "Error: the flag %s has no place here, because %s\n", name, why)
+				return ExitFailed, true
+			}
+		}
+		fmt.Fprintf(streams.Err, "Error: %v\n\n", err)
+		c.printFlags(streams.Err, flags, err)
+		return ExitFailed, true
+	}
+	err := c.checkArguments(flags.Args())
+	if err == nil {
+		if flags.Lookup("http-addr") != nil {
+			defer streams.reportInterrupt()()
+		}
+		err = runner.Run(streams, flags.Args())
+	}
+	var status ExitStatus
+	return report(streams.Err, err), err != nil && !errors.As(err, &status)
+}
+
+// invalidFlag finds the flag whose value could not be read, and says what it takes where the
+// flag package itself only says "parse error".
+func invalidFlag(flags *flag.FlagSet, failed error) (found *flag.Flag, want string) {
+	flags.VisitAll(func(f *flag.Flag) {
+		before, _, ok := strings.Cut(failed.Error(), "-"+f.Name+": ")
+		if !ok || !strings.HasPrefix(before, "invalid ") {
+			return
+		}
+		found = f
+		if getter, ok := f.Value.(flag.Getter); ok {
+			switch getter.Get().(type) {
+			case bool:
+				want = ": it must be true or false"
+			case time.Duration:
+				want = `: it must be a duration as in "90s" or "1h30m"`
+			case int, int64:
+				want = ": it must be a whole number"
+			case uint, uint64:
+				want = ": it must be a whole number of 0 or more"
+			}
+		}
+	})
+	return found, want
+}
+
+// report prints an error and returns the exit code that goes with it.
+func report(stderr io.Writer, err error) int {
+	var status ExitStatus
+	switch {
+	case err == nil:
+		return ExitOK
+	case errors.As(err, &status):
+		return int(status)
+	default:
+		fmt.Fprintf(stderr, "Error: %v\n", err)
+		var more adviceError
+		switch {
+		case errors.As(err, &more):
+			fmt.Fprint(stderr, more.advice)
+		case IsUnreachable(err):
+			variable, _ := new(Connection).variable("HTTP_ADDR")
+			fmt.Fprintf(stderr, noAgentAdvice, variable)
+		case IsTimeout(err):
+			fmt.Fprint(stderr, TimeoutAdvice)
+		default:
+			fmt.Fprint(stderr, adviceFor(err.Error()))
+		}
+		return ExitFailed
+	}
+}
+
+// isHelp reports whether an argument asks for help.
+func isHelp(arg string) bool {
+	return arg == "-h" || arg == "-help" || arg == "--help"
+}

@@ -1,0 +1,58 @@
+package clustercmd
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+func infoCommand() *cli.Command {
+	return &cli.Command{
+		Name:     "info",
+		Summary:  "Print what the agent counts about itself, in groups",
+		Examples: []cli.Example{{Description: "All of it", Line: "muster info"}, {"Whether this server leads", "muster info | grep 'leader ='"}},
+		New:      func() cli.Runner { return &infoRunner{} },
+	}
+}
+
+type infoRunner struct {
+	connection cli.Connection
+	format     cli.Format
+}
+
+func (r *infoRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.format.Define(flags)
+}
+
+func (r *infoRunner) Run(streams cli.Streams, _ []string) error {
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	self, err := client.Agent().Self()
+	if err != nil {
+		return fmt.Errorf("cannot ask the agent about itself: %w", err)
+	}
+	groups, ok := self["Stats"]
+	if !ok {
+		return fmt.Errorf("the agent at %s tells nothing about itself", r.connection.ServerAddress())
+	}
+	if r.format == cli.FormatJSON {
+		return cli.PrintJSON(streams.Out, groups)
+	}
+	for _, group := range slices.Sorted(maps.Keys(groups)) {
+		fmt.Fprintf(streams.Out, "%s:\n", group)
+		values, ok := groups[group].(map[string]any)
+		if !ok {
+			return fmt.Errorf("the agent's group %q is not a list of values", group)
+		}
+		for _, key := range slices.Sorted(maps.Keys(values)) {
+			fmt.Fprintf(streams.Out, "\t%s = %v\n", key, values[key])
+		}
+	}
+	return nil
+}

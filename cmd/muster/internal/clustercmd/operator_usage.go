@@ -1,0 +1,149 @@
+package clustercmd
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+func usageCommand() *cli.Command {
+	return &cli.Command{
+		Name:     "usage",
+		Summary:  "Count what is registered",
+		Examples: []cli.Example{{Description: "Services and instances", Line: "muster operator usage instances"}},
+		Children: []*cli.Command{{
+			Name:    "instances",
+			Summary: "Count services and their instances",
+			Details: `Without -billable and -connect both are counted. Billable instances are all but
+those of the servers themselves and of a service mesh.`,
+			Examples: []cli.Example{
+				{Description: "Here", Line: "muster operator usage instances"},
+				{Description: "In every datacenter, by datacenter", Line: "muster operator usage instances -all-datacenters"},
+			},
+			New: func() cli.Runner { return &usageRunner{} },
+		}},
+	}
+}
+
+type usageRunner struct {
+	connection cli.Connection
+	everywhere bool
+	billable   bool
+	connect    bool
+	format     cli.Format
+}
+
+func (r *usageRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+	flags.BoolVar(&r.everywhere, "all-datacenters", false, "Count in all datacenters.")
+	flags.BoolVar(&r.billable, "billable", false, "Count billable instances only.")
+	flags.BoolVar(&r.connect, "connect", false, "Count instances of a service mesh only.")
+	r.format.Define(flags)
+}
+
+func (r *usageRunner) Run(streams cli.Streams, _ []string) error {
+	usage, err := r.read()
+	if err != nil {
+		return fmt.Errorf("cannot count the instances: %w", err)
+	}
+	if r.format == cli.FormatJSON {
+		return cli.PrintJSON(streams.Out, usage)
+	}
+	both := r.billable == r.connect
+	if both || r.billable {
+		r.printBillable(streams.Out, usage)
+	}
+	if both {
+		fmt.Fprintln(streams.Out)
+	}
+	if both || r.connect {
+		r.printConnect(streams.Out, usage)
+	}
+	return nil
+}
+
+// read asks for the counts. The client library cannot ask for all datacenters.
+func (r *usageRunner) read() (map[string]api.ServiceUsage, error) {
+	client, err := r.connection.Client()
+	if err != nil {
+		return nil, err
+	}
+	var usage api.Usage
+	if !r.everywhere {
+		found, _, err := client.Operator().Usage(r.connection.QueryOptions())
+		if err != nil {
+			return nil, err
+		}
+		return found.Usage, nil
+	}
+	body, err := r.connection.Open(context.Background(), "/v1/operator/usage", url.Values{"global": {""}})
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	text, err := cli.ReadLimited(body, cli.MaxData)
+	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(text, &usage); err != nil {
+		return nil, fmt.Errorf("the answer cannot be read: %w", err)
+	}
+	return usage.Usage, nil
+}
+
+func (r *usageRunner) printBillable(w io.Writer, usage map[string]api.ServiceUsage) {
+	var services, billable int
+	rows := [][]string{{"Services", "Service instances"}}
+	if r.everywhere {
+		rows[0] = append([]string{"Datacenter"}, rows[0]...)
+	}
+	for _, dc := range slices.Sorted(maps.Keys(usage)) {
+		u := usage[dc]
+		services, billable = services+u.Services, billable+u.BillableServiceInstances
+		row := []string{strconv.Itoa(u.Services), strconv.Itoa(u.BillableServiceInstances)}
+		if r.everywhere {
+			row = append([]string{dc}, row...)
+		}
+		rows = append(rows, row)
+	}
+	if r.everywhere {
+		rows = append(rows, []string{}, []string{"Total", strconv.Itoa(services), strconv.Itoa(billable)})
+	}
+	fmt.Fprintf(w, "Billable Service Instances Total: %d\n", billable)
+	cli.PrintTable(w, rows, cli.HelpGap)
+}
+
+func (r *usageRunner) printConnect(w io.Writer, usage map[string]api.ServiceUsage) {
+	total := 0
+	rows := [][]string{{"Type", "Service instances"}}
+	if r.everywhere {
+		rows[0] = append([]string{"Datacenter"}, rows[0]...)
+	}
+	for _, dc := range slices.Sorted(maps.Keys(usage)) {
+		kinds := usage[dc].ConnectServiceInstances
+		for _, kind := range slices.Sorted(maps.Keys(kinds)) {
+			total += kinds[kind]
+			row := []string{kind, strconv.Itoa(kinds[kind])}
+			if r.everywhere {
+				row = append([]string{dc}, row...)
+			}
+			rows = append(rows, row)
+		}
+	}
+	if r.everywhere {
+		rows = append(rows, []string{}, []string{"Total", "", strconv.Itoa(total)})
+	}
+	fmt.Fprintf(w, "Connect Service Instances Total: %d\n", total)
+	cli.PrintTable(w, rows, cli.HelpGap)
+}

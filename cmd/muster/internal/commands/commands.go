@@ -1,0 +1,28 @@
+// Package commands assembles the command tree of the muster binary.
+package commands
+
+import (
+	"github.com/muster-sd/muster/cmd/muster/internal/aclcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/agentcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/catalogcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/clustercmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/kvcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/runcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/snapshotcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/tlscmd"
+)
+
+// Root returns the complete command tree.
+func Root() *cli.Command {
+	return cli.Root(
+		aclcmd.Commands(),
+		agentcmd.Commands(),
+		catalogcmd.Commands(),
+		clustercmd.Commands(),
+		kvcmd.Commands(),
+		runcmd.Commands(),
+		snapshotcmd.Commands(),
+		tlscmd.Commands(),
+	)
+}

@@ -1,0 +1,102 @@
+package commands
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+func TestCommandLine(t *testing.T) {
+	for _, test := range []struct {
+		name string
+		line string
+		code int
+		out  string // contained in standard output; empty means nothing is there
+		err  string // likewise in standard error
+	}{
+		{"no command", "", 127, "", "Commands:"},
+		{"unknown command", "frobnicate", 127, "", `there is no command "muster frobnicate"`},
+		{"slip in a command", "member", 127, "", `there is no command "muster member"; did you mean "muster members"?`},
+		{"beginning of a command", "snap", 127, "", `did you mean "muster snapshot"?`},
+		{"slip in a command of a group", "kv gte a", 1, "", `there is no command "muster kv gte"; did you mean "muster kv get"?`},
+		{"nothing like any command", "xyzzyx", 127, "", "there is no command \"muster xyzzyx\"\n"},
+		{"command of the mesh", "connect ca", 127, "", `there is no command "muster connect": Muster has no service mesh`},
+		{"help", "--help", 0, "Commands:", ""},
+		{"help with one dash", "-h", 0, "Commands:", ""},
+		{"group without a command", "kv", 1, "", "Commands:"},
+		{"group with an unknown command", "kv frobnicate", 1, "", `there is no command "muster kv frobnicate"`},
+		{"help of a group", "kv -h", 0, "Commands:", ""},
+		{"help of a command", "kv get --help", 0, "Examples:", ""},
+		{"unknown flag", "kv get -nope a", 1, "", "-nope"},
+		{"unknown flag tells where help is", "kv get -nope a", 1, "", "Error: flag provided but not defined: -nope\n\nmuster kv get -h lists all flags.\n"},
+		{"slip in a flag", "agent -retry-jion=10.0.0.1", 1, "", "not defined: -retry-jion\n\nDid you mean -retry-join?\n\n    -retry-join="},
+		{"beginning of a flag", "kv get --sep=/ a", 1, "", "Did you mean -separator?"},
+		{"flag without its value", "kv get -separator", 1, "", "flag needs an argument: -separator\n\n    -separator="},
+		{"no flag", "kv get ---a", 1, "", "bad flag syntax: ---a\n\nmuster kv get -h lists all flags.\n"},
+		{"wrong value of a flag", "kv put -flags=many a", 1, "", `"many"`},
+		{"wrong number", "kv put -flags=many a", 1, "", "it must be a whole number of 0 or more\n\n    -flags"},
+		{"wrong duration", "snapshot agent -interval=10", 1, "", `"10" for flag -interval: parse error: it must be a duration as in "90s" or "1h30m"`},
+		{"wrong switch", "operator autopilot set-config -cleanup-dead-servers=maybe", 1, "", "-cleanup-dead-servers: parse error: it must be true or false"},
+		{"flag after an argument", "kv put a -flags=1 v", 1, "", "too many arguments (expected 1 to 2, got 3)"},
+		{"that flag is named", "kv put a -flags=1 v", 1, "", `"-flags=1" must stand before`},
+		{"arguments where none belong", "members one", 1, "", "too many arguments (expected none, got 1)"},
+		{"argument is missing", "kv put", 1, "", "too few arguments (expected 1 to 2, got 0)"},
+		{"version", "version", 0, "Muster v", ""},
+		{"version as a flag", "-version", 0, "Muster v", ""},
+		{"version as a flag with two dashes", "--version", 0, "Muster v", ""},
+		{"version as a short flag", "-v", 0, "Muster v", ""},
+		{"flags with two dashes", "version --format=json", 0, `"Version": "1.21.4"`, ""},
+		{"version in an unknown form", "version -format=xml", 1, "", `not "xml"`},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			got := runLine("", strings.Fields(test.line)...)
+			if got.Code != test.code {
+				t.Errorf("exit code = %d, want %d", got.Code, test.code)
+			}
+			for _, stream := range []struct{ name, got, want string }{
+				{"output", got.Out, test.out}, {"error", got.Err, test.err},
+			} {
+				if stream.want == "" && stream.got != "" {
+					t.Errorf("standard %s = %q, want nothing", stream.name, stream.got)
+				}
+				if !strings.Contains(stream.got, stream.want) {
+					t.Errorf("standard %s = %q, want %q in it", stream.name, stream.got, stream.want)
+				}
+			}
+		})
+	}
+}
+
+// Every command explains itself: a summary, an example, and each flag a text.
+func TestEveryCommandHasHelp(t *testing.T) {
+	var walk func(t *testing.T, c *cli.Command)
+	walk = func(t *testing.T, c *cli.Command) {
+		if c.Summary == "" && c.Path != "muster" {
+			t.Errorf("%s has no summary", c.Path)
+		}
+		if strings.HasSuffix(c.Summary, ".") {
+			t.Errorf("the summary of %s ends in a full stop, which help adds", c.Path)
+		}
+		if len(c.Examples) == 0 && c.Path != "muster" {
+			t.Errorf("%s has no example", c.Path)
+		}
+		for _, example := range c.Examples {
+			if !strings.Contains(example.Line, "muster") {
+				t.Errorf("the example %q of %s does not run muster", example.Line, c.Path)
+			}
+		}
+		for _, child := range c.Children {
+			walk(t, child)
+		}
+		if c.New == nil {
+			return
+		}
+		line := append(strings.Fields(c.Path)[1:], "-h")
+		got := runLine("", line...)
+		if got.Code != 0 || got.Err != "" || !strings.Contains(got.Out, c.Summary) {
+			t.Errorf("%s -h: exit code %d, error %q, output %q", c.Path, got.Code, got.Err, got.Out)
+		}
+	}
+	walk(t, Root())
+}

@@ -1,0 +1,399 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands"
+)
+
+// usable are the arguments with which each command does its work, if somebody answers. FOLDER is an
+// empty folder, FILE is one that is there. What follows reads only prints data, so it can be given
+// again; a command that prints other things than data has no -format.
+var usable = map[string]string{
+	"acl auth-method create":        "-name=ci -type=jwt -config={}",
+	"acl auth-method delete":        "-name=ci",
+	"acl auth-method list":          "reads",
+	"acl auth-method read":          "-name=ci",
+	"acl auth-method update":        "-name=ci -description=x",
+	"acl binding-rule create":       "-method=ci -bind-type=service -bind-name=web",
+	"acl binding-rule delete":       "-id=5ec4e755-0000-4000-8000-000000000001",
+	"acl binding-rule list":         "reads",
+	"acl binding-rule read":         "-id=5ec4e755-0000-4000-8000-000000000001",
+	"acl binding-rule update":       "-id=5ec4e755-0000-4000-8000-000000000001 -description=x",
+	"acl bootstrap":                 "",
+	"acl explain":                   "reads key a read",
+	"acl policy create":             "-name=p -rules=",
+	"acl policy delete":             "-name=p",
+	"acl policy list":               "reads",
+	"acl policy read":               "reads -name=global-management",
+	"acl policy update":             "-name=p -description=x",
+	"acl role create":               "-name=r -policy-name=p",
+	"acl role delete":               "-name=r",
+	"acl role list":                 "reads",
+	"acl role read":                 "-name=r",
+	"acl role update":               "-name=r -description=x",
+	"acl set-agent-token":           "default 5ec4e755-0000-4000-8000-000000000001",
+	"acl templated-policy list":     "reads",
+	"acl templated-policy preview":  "reads -name=builtin/service -var=name:web",
+	"acl templated-policy read":     "reads -name=builtin/service",
+	"acl token clone":               "-accessor-id=5ec4e755-0000-4000-8000-000000000001",
+	"acl token create":              "-description=x",
+	"acl token delete":              "-accessor-id=5ec4e755-0000-4000-8000-000000000001",
+	"acl token list":                "reads",
+	"acl token read":                "reads -self",
+	"acl token update":              "-accessor-id=5ec4e755-0000-4000-8000-000000000001 -description=x",
+	"agent":                         "-dev",
+	"catalog datacenters":           "reads",
+	"catalog nodes":                 "reads",
+	"catalog services":              "reads",
+	"completion":                    "reads bash",
+	"debug":                         "-duration=10s -interval=10s -output=FOLDER/debug",
+	"dns":                           "reads consul.service.consul",
+	"event":                         "-name=deploy",
+	"exec":                          "-wait=1ms true",
+	"force-leave":                   "n9",
+	"health":                        "reads",
+	"info":                          "reads",
+	"join":                          "192.0.2.1",
+	"keygen":                        "reads",
+	"keyring":                       "-list",
+	"kv delete":                     "a",
+	"kv diff":                       "a",
+	"kv history":                    "a",
+	"kv export":                     "reads",
+	"kv get":                        "reads -keys",
+	"kv import":                     `[{"key":"a","flags":0,"value":""}]`,
+	"kv put":                        "a 1",
+	"leave":                         "",
+	"lock":                          "jobs true",
+	"login":                         "-method=ci -bearer-token-file=FILE -token-sink-file=FOLDER/token",
+	"logout":                        "",
+	"maint":                         "-enable",
+	"members":                       "reads",
+	"monitor":                       "",
+	"operator autopilot get-config": "reads",
+	"operator autopilot set-config": "-min-quorum=0",
+	"operator autopilot state":      "reads",
+	"operator raft list-peers":      "reads",
+	"operator raft recover":         "FOLDER",
+	"operator raft remove-peer":     "-id=5ec4e755-0000-4000-8000-000000000001",
+	"operator raft transfer-leader": "",
+	"operator usage instances":      "reads",
+	"reload":                        "",
+	"rtt":                           "n1 n2",
+	"services deregister":           "-id=web",
+	"services register":             "-name=web",
+	"snapshot agent":                "-once -local-path=FOLDER",
+	"snapshot decode":               "FILE",
+	"snapshot inspect":              "FILE",
+	"snapshot restore":              "FILE",
+	"snapshot save":                 "FOLDER/state.snap",
+	"tls bootstrap":                 "-servers=n1 FOLDER/cluster",
+	"tls ca create":                 "-days=0", // which writes nothing beside the source
+	"tls cert create":               "-server -days=0",
+	"tls renew":                     "FOLDER",
+	"validate":                      "FILE",
+	"version":                       "reads",
+	"watch":                         "reads -type=nodes",
+	"why":                           "reads consul",
+}
+
+// withoutForm print data that has one form, or one line for people.
+var withoutForm = map[string]bool{"completion": true, "health": true, "keygen": true, "kv export": true, "watch": true}
+
+// tried is a command with arguments that would do.
+type tried struct {
+	*cli.Command
+	name   string // without that of the program
+	args   []string
+	reads  bool
+	flags  *flag.FlagSet
+	folder string
+	asks   bool // an agent
+}
+
+// everyCommand returns all commands of the program. One without a line above fails the test.
+func everyCommand(t *testing.T) []tried {
+	t.Helper()
+	var all []tried
+	var walk func(c *cli.Command)
+	walk = func(c *cli.Command) {
+		for _, child := range c.Children {
+			walk(child)
+		}
+		if c.New == nil {
+			return
+		}
+		name := strings.TrimPrefix(c.Path, "muster ")
+		line, ok := usable[name]
+		if !ok {
+			t.Errorf("add arguments with which %q works to the list of this test", name)
+			return
+		}
+		folder := t.TempDir()
+		file := filepath.Join(folder, "file")
+		if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		empty := filepath.Join(folder, "empty")
+		if err := os.Mkdir(empty, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		one := tried{Command: c, name: name, folder: empty, flags: flag.NewFlagSet("", flag.ContinueOnError)}
+		line, one.reads = strings.CutPrefix(line, "reads")
+		one.args = strings.Fields(strings.NewReplacer("FOLDER", empty, "FILE", file).Replace(line))
+		c.New().Define(one.flags)
+		one.asks = one.flags.Lookup("http-addr") != nil
+		all = append(all, one)
+	}
+	walk(commands.Root())
+	return all
+}
+
+// run runs the command with more flags, and fails the test if it does not end.
+func (c tried) run(t *testing.T, out io.Writer, flags ...string) clitest.Result {
+	t.Helper()
+	line := append(append(strings.Fields(c.name), flags...), c.args...)
+	var text, errs clitest.Buffer
+	if out == nil {
+		out = &text
+	}
+	ended := make(chan int, 1)
+	go func() { ended <- commands.Root().Run("muster", line, strings.NewReader(""), out, &errs) }()
+	select {
+	case code := <-ended:
+		return clitest.Result{Out: text.String(), Err: errs.String(), Code: code}
+	case <-time.After(tourLimit):
+		t.Errorf("muster %s does not end", strings.Join(line, " "))
+		return clitest.Result{}
+	}
+}
+
+// expectFailure looks for one clear message, the right exit code, and nothing left behind.
+func (c tried) expectFailure(t *testing.T, got clitest.Result, want string) {
+	t.Helper()
+	code := cli.ExitFailed
+	if c.FailureCode != 0 {
+		code = c.FailureCode
+	}
+	if got.Code != code || got.Out != "" || !strings.Contains(got.Err, want) || !strings.HasPrefix(got.Err, "Error: ") {
+		t.Errorf("muster %s: exit code %d, want %d; output %q; error %q, want %q in it", c.name, got.Code, code, got.Out, got.Err, want)
+	}
+	if left, err := os.ReadDir(c.folder); err != nil || len(left) > 0 {
+		t.Errorf("muster %s leaves %v behind, %v", c.name, left, err)
+	}
+}
+
+// Each command says what is wrong with its arguments, and does nothing.
+func TestEveryCommandRefusesArguments(t *testing.T) {
+	for _, c := range everyCommand(t) {
+		c.expectFailure(t, c.run(t, nil, "-nonsense"), "flag provided but not defined: -nonsense")
+		if c.flags.Lookup("format") != nil {
+			c.expectFailure(t, c.run(t, nil, "-format=xml"), `it must be pretty or json, not "xml"`)
+		}
+		if c.MaxArgs >= 0 {
+			more := c
+			more.args = make([]string, c.MaxArgs+1)
+			more.expectFailure(t, more.run(t, nil), "too many arguments")
+		}
+		if c.MinArgs > 0 {
+			fewer := c
+			fewer.args = make([]string, c.MinArgs-1)
+			fewer.expectFailure(t, fewer.run(t, nil), "too few arguments")
+		}
+	}
+}
+
+// Each command that needs an agent says where it looked for one, and how to say that it is
+// elsewhere.
+func TestEveryCommandWithoutAgent(t *testing.T) {
+	closed, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	closed.Close()
+	for _, c := range everyCommand(t) {
+		if !c.asks || c.name == "snapshot agent" { // which tries again, and logs why
+			continue
+		}
+		for address, shown := range map[string]string{closed.Addr().String(): closed.Addr().String(), "unix:///nowhere/muster.sock": "/nowhere/muster.sock"} {
+			got := c.run(t, nil, "-http-addr="+address)
+			c.expectFailure(t, got, shown)
+			c.expectFailure(t, got, "MUSTER_HTTP_ADDR")
+		}
+	}
+}
+
+// No command waits without end for an agent that takes connections and does not answer.
+func TestEveryCommandAtFrozenAgent(t *testing.T) {
+	t.Setenv("MUSTER_HTTP_TIMEOUT", "100ms")
+	frozen, err := net.Listen("tcp", "127.0.0.1:0") // the system takes connections for it
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer frozen.Close()
+	var all sync.WaitGroup
+	for _, c := range everyCommand(t) {
+		if c.asks && c.name != "snapshot agent" {
+			all.Go(func() { c.expectFailure(t, c.run(t, nil, "-http-addr="+frozen.Addr().String()), "MUSTER_HTTP_TIMEOUT") })
+		}
+	}
+	all.Wait()
+}
+
+// finishing are the commands that have something to finish when the user interrupts them, with
+// their exit codes. The others end by the signal.
+var finishing = map[string]int{"exec": 1, "lock": 1, "monitor": 0, "snapshot agent": 0, "snapshot restore": 1, "snapshot save": 1, "watch": 0}
+
+// Each command can be interrupted while it waits for an agent that does not answer.
+func TestE2EEveryCommandInterrupted(t *testing.T) {
+	t.Parallel()
+	binary(t) // which a test may be skipped by
+	sideBySide(t, everyCommand(t), func(c tried) {
+		if !c.asks {
+			return
+		}
+		frozen, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer frozen.Close()
+		_ = frozen.(*net.TCPListener).SetDeadline(time.Now().Add(tourLimit))
+		var asked net.Conn
+		state, errs := c.start(t, nil, []string{"-http-addr=" + frozen.Addr().String()}, func(p *os.Process) {
+			if asked, err = frozen.Accept(); err == nil {
+				_, err = asked.Read(make([]byte, 1)) // of the request
+			}
+			_ = p.Signal(os.Interrupt)
+		})
+		if err != nil {
+			t.Errorf("muster %s asks nothing: %v", c.name, err)
+			return
+		}
+		defer asked.Close()
+		code, finishes := finishing[c.name]
+		status := state.Sys().(syscall.WaitStatus)
+		if finishes && state.ExitCode() != code || !finishes && (!status.Signaled() || status.Signal() != syscall.SIGINT) {
+			t.Errorf("muster %s ends with %v", c.name, state)
+		}
+		if quiet := finishes && code == 0; quiet != (errs == "") || !quiet && (!strings.HasPrefix(errs, "Error: ") || !strings.Contains(errs, "interrupt")) {
+			t.Errorf("muster %s says %q", c.name, errs)
+		}
+		if left, err := os.ReadDir(c.folder); err != nil || len(left) > 0 {
+			t.Errorf("muster %s leaves %v behind, %v", c.name, left, err)
+		}
+	})
+}
+
+// sideBySide tries commands, a few at a time.
+func sideBySide(t *testing.T, all []tried, try func(tried)) {
+	t.Helper()
+	var group sync.WaitGroup
+	slots := make(chan struct{}, 2*runtime.NumCPU())
+	for _, c := range all {
+		slots <- struct{}{}
+		group.Go(func() {
+			defer func() { <-slots }()
+			try(c)
+		})
+	}
+	group.Wait()
+}
+
+// start runs the command in a process of its own, and returns how it ended, and its errors.
+func (c tried) start(t *testing.T, out *os.File, flags []string, meanwhile func(*os.Process)) (*os.ProcessState, string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), tourLimit)
+	defer cancel()
+	command := exec.CommandContext(ctx, binary(t), append(append(strings.Fields(c.name), flags...), c.args...)...)
+	var errs bytes.Buffer
+	command.Stderr = &errs
+	if out != nil {
+		command.Stdout = out
+	}
+	if err := command.Start(); err != nil {
+		t.Error(err)
+		return new(os.ProcessState), ""
+	}
+	meanwhile(command.Process)
+	_ = command.Wait() // the state says how it ended
+	if ctx.Err() != nil {
+		t.Errorf("muster %s does not end", c.name)
+	}
+	return command.ProcessState, errs.String()
+}
+
+// withoutToken are commands for which an unknown token is no hindrance, and those that say
+// something else of it.
+var withoutToken = map[string]bool{"catalog datacenters": true, "health": true, "acl bootstrap": true, "acl auth-method create": true, "login": true}
+
+// Each command that asks an agent says that this does not know the token. Each that prints data has
+// it as JSON, too, fails if it cannot be written, and ends quietly if nobody reads it.
+func TestE2EEveryCommandAnswered(t *testing.T) {
+	t.Parallel()
+	const root = "5ec4e755-0000-4000-8000-000000000001"
+	s := newSettings(t, fmt.Sprintf("acl { enabled = true\n tokens { initial_management = %q } }", root))
+	p := startServer(t, s)
+	eventually(t, tourLimit, "the first token is there", func(context.Context) error {
+		_, _, err := p.client.ACL().TokenReadSelf(&api.QueryOptions{Token: root})
+		return err
+	})
+	unread, closed, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closed.Close()
+	unread.Close()
+	sideBySide(t, everyCommand(t), func(c tried) {
+		var flags []string
+		if c.asks {
+			flags = []string{"-http-addr=" + s.address(), "-token=" + root}
+			if !withoutToken[c.name] {
+				c.expectFailure(t, c.run(t, nil, flags[0], "-token=x"), "another cluster")
+			}
+		}
+		if !c.reads {
+			return
+		}
+		plain := c.run(t, nil, flags...)
+		if plain.Code != 0 {
+			t.Errorf("muster %s: %+v", c.name, plain)
+		}
+		if plain.Out != "" {
+			if got := c.run(t, &clitest.FullDisk{}, flags...); got.Code == 0 || !strings.Contains(got.Err, "no space left") {
+				t.Errorf("muster %s on a full disk: %+v", c.name, got)
+			}
+			state, errs := c.start(t, closed, flags, func(*os.Process) {})
+			if status := state.Sys().(syscall.WaitStatus); !status.Signaled() || status.Signal() != syscall.SIGPIPE || errs != "" {
+				t.Errorf("muster %s ends with %v if nobody reads what it prints, and says %q", c.name, state, errs)
+			}
+		}
+		if withoutForm[c.name] {
+			return
+		}
+		got := c.run(t, nil, append(flags, "-format=json")...)
+		if got.Code != 0 || !json.Valid([]byte(got.Out)) {
+			t.Errorf("muster %s -format=json: %+v", c.name, got)
+		}
+	})
+}

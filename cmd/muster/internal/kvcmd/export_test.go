@@ -1,0 +1,197 @@
+package kvcmd
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+const exported = `[
+	{
+		"key": "app/a",
+		"flags": 3,
+		"value": "b25l"
+	},
+	{
+		"key": "app/b",
+		"flags": 0,
+		"value": "dHdv"
+	},
+	{
+		"key": "app/c",
+		"flags": 0,
+		"value": ""
+	}
+]
+`
+
+// A key that is not UTF-8 would be another one after an import.
+func TestKVExportOfNamesThatJSONCannotHold(t *testing.T) {
+	const odd = `{"Key":"a\ufffd","Value":"b25l"}`
+	for _, c := range []struct {
+		name string
+		key  clitest.Response // what the agent says of the key by its name in JSON
+		want clitest.Want
+	}{
+		{"bytes that are not UTF-8", clitest.Response{Status: 404}, clitest.Want{Err: "has bytes that are not UTF-8", Code: 1}},
+		{"the character itself", clitest.Response{Body: "[" + odd + "]"}, clitest.Want{Out: "[\n\t{\n\t\t\"key\": \"a\ufffd\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"b25l\"\n\t}\n]\n"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/?recurse=": {Body: "[" + odd + "]"}, "GET /v1/kv/a%EF%BF%BD": c.key})
+			runLine("", "kv", "export", "-http-addr="+stub.Address()).Check(t, c.want)
+		})
+	}
+}
+
+func TestKVExport(t *testing.T) {
+	for _, test := range []struct {
+		name   string
+		prefix []string
+		asked  string
+		answer clitest.Response
+		want   clitest.Want
+	}{
+		{"tree", []string{"app/"}, "GET /v1/kv/app/?recurse=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]\n"}, clitest.Want{Out: exported}},
+		{"everything", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]"}, clitest.Want{Out: exported}},
+		{"key with blanks and signs", []string{"a b?c%d//../e"}, "GET /v1/kv/a%20b%3Fc%25d//../e?recurse=", clitest.Response{Body: "[]"}, clitest.Want{Out: "[]\n"}},
+		{"no key", []string{"x"}, "GET /v1/kv/x?recurse=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n"}},
+		{"no key that begins with a slash", []string{"/x"}, "GET /v1/kv//x?recurse=", clitest.Response{Status: 404}, clitest.Want{Out: "[]\n", Err: "No key begins with /x: the slash"}},
+		{"no such path", []string{"x"}, "GET /v1/kv/x?recurse=", clitest.Response{Status: 404, Body: "not here"}, clitest.Want{Err: "404 (not here)", Code: 1}},
+		{"no right", nil, "GET /v1/kv/?recurse=", clitest.Response{Status: 403, Body: "Permission denied"},
+			clitest.Want{Err: `cannot export the keys under "": Unexpected response code: 403 (Permission denied)`, Code: 1}},
+		{"answer that is cut short", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "[" + entryA + ","},
+			clitest.Want{Out: exported[:strings.Index(exported, ",\n\t{")], Err: "unexpected EOF", Code: 1}},
+		{"answer that is no list", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "{}"}, clitest.Want{Err: `expected [, got {`, Code: 1}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			stub := clitest.NewAgent(t, map[string]clitest.Response{test.asked: test.answer})
+			got := runLine("", clitest.ConnectTo(stub, 2, append([]string{"kv", "export"}, test.prefix...))...)
+			got.Check(t, test.want)
+			if asked := stub.Last(t).Line; asked != test.asked {
+				t.Errorf("the agent was asked %q, want %q", asked, test.asked)
+			}
+		})
+	}
+}
+
+func TestKVImport(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "export.json")
+	if err := os.WriteFile(file, []byte(exported), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	written := clitest.Response{Body: "true"}
+	whole := map[string]clitest.Response{"PUT /v1/kv/app/a?flags=3": written, "PUT /v1/kv/app/b": written, "PUT /v1/kv/app/c": written}
+	wholeAsked := []string{"PUT /v1/kv/app/a?flags=3 one", "PUT /v1/kv/app/b two", "PUT /v1/kv/app/c "}
+	wholeOut := clitest.Lines("Imported: app/a", "Imported: app/b", "Imported: app/c")
+	one := map[string]clitest.Response{"PUT /v1/kv/a": written}
+	for _, test := range []struct {
+		name    string
+		args    []string
+		stdin   string
+		answers map[string]clitest.Response
+		asked   []string // with bodies
+		want    clitest.Want
+	}{
+		{name: "file", args: []string{"@" + file}, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "standard input", args: []string{"-"}, stdin: exported, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "argument", args: []string{exported}, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "below a prefix", args: []string{"-prefix=copy", `[{"key":"a/","flags":0,"value":"b25l"}]`},
+			answers: map[string]clitest.Response{"PUT /v1/kv/copy/a/": written}, asked: []string{"PUT /v1/kv/copy/a/ one"},
+			want: clitest.Want{Out: "Imported: copy/a/\n"}},
+		{name: "below a prefix with a slash", args: []string{"-prefix=copy/", `[{"key":"a","value":"b25l"}]`},
+			answers: map[string]clitest.Response{"PUT /v1/kv/copy/a": written}, asked: []string{"PUT /v1/kv/copy/a one"},
+			want: clitest.Want{Out: "Imported: copy/a\n"}},
+		{name: "members of others", args: []string{`[{"key":"a","flags":0,"value":"b25l","namespace":"default"}]`},
+			answers: one, asked: []string{"PUT /v1/kv/a one"}, want: clitest.Want{Out: "Imported: a\n"}},
+		{name: "file with a byte-order mark", args: []string{"-"}, stdin: "\ufeff" + exported, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "file in UTF-16", args: []string{"-"}, stdin: "\xff\xfe" + strings.Join(strings.Split(exported, ""), "\x00") + "\x00", answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "file in a code page", args: []string{"-"}, stdin: "[{\"key\":\"a\"},\r\n{\"key\":\"Z\xfcrich\"}]", answers: one, asked: []string{"PUT /v1/kv/a "},
+			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: line 2, column 10: the text is not UTF-8", Code: 1}},
+		{name: "nothing", args: []string{"[]"}},
+		{name: "missing file", args: []string{"@" + file + "2"}, want: clitest.Want{Err: "cannot read the data", Code: 1}},
+		{name: "no JSON", args: []string{"x"}, want: clitest.Want{Err: "cannot import entry 1 of the argument: the data is not a JSON array", Code: 1}},
+		{name: "no array", args: []string{"{}"}, want: clitest.Want{Err: "the data is not a JSON array", Code: 1}},
+		{name: "no data", args: []string{""}, want: clitest.Want{Err: "unexpected EOF", Code: 1}},
+		{name: "no key", args: []string{`[{"value":"b25l"}]`}, want: clitest.Want{Err: "the key must not be empty", Code: 1}},
+		{name: "key that begins with a slash", args: []string{`[{"key":"/a"}]`}, answers: map[string]clitest.Response{"PUT /v1/kv//a": written},
+			asked: []string{"PUT /v1/kv//a "}, want: clitest.Want{Out: "Imported: /a\n"}},
+		{name: "value that is not base64", args: []string{`[{"key":"a","value":"?"}]`},
+			want: clitest.Want{Err: `the value of the key "a" is not base64`, Code: 1}},
+		{name: "entry of another kind", args: []string{"-"}, stdin: `[{"key":"a"},7]`,
+			answers: one, asked: []string{"PUT /v1/kv/a "},
+			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: it is not a key with flags and value", Code: 1}},
+		{name: "array that does not end", args: []string{`[{"key":"a"}`}, answers: one, asked: []string{"PUT /v1/kv/a "},
+			want: clitest.Want{Out: "Imported: a\n", Err: "does not end: unexpected EOF", Code: 1}},
+		{name: "something behind it", args: []string{`[{"key":"a"}][]`}, answers: one, asked: []string{"PUT /v1/kv/a "},
+			want: clitest.Want{Out: "Imported: a\n", Err: "something follows", Code: 1}},
+		{name: "what the agent refuses", args: []string{`[{"key":"a"},{"key":"b"}]`},
+			answers: map[string]clitest.Response{"PUT /v1/kv/a": {Status: 413, Body: "too large"}}, asked: []string{"PUT /v1/kv/a "},
+			want: clitest.Want{Err: `cannot write the key "a": Unexpected response code: 413 (too large)`, Code: 1}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			stub := clitest.NewAgent(t, test.answers)
+			runLine(test.stdin, clitest.ConnectTo(stub, 2, append([]string{"kv", "import"}, test.args...))...).Check(t, test.want)
+			var asked []string
+			for _, ask := range stub.Requests {
+				asked = append(asked, ask.Line+" "+ask.Body)
+			}
+			if !slices.Equal(asked, test.asked) {
+				t.Errorf("the agent was asked %q, want %q", asked, test.asked)
+			}
+		})
+	}
+}
+
+// Whatever an import holds, it is read to its end or refused, and what was read
+// is the same after an export.
+func FuzzKVImport(f *testing.F) {
+	for _, seed := range []string{exported, "[]", `[{"key":"a","flags":-1}]`, `[{"key":"a","value":"?"}]`, `[[`, `[]]`, "null"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		first, err := importAll(text)
+		if err != nil {
+			return
+		}
+		again, err := importAll(exportAll(t, first))
+		if err != nil || !slices.EqualFunc(first, again, samePair) {
+			t.Errorf("%q became %q (%v)", text, exportAll(t, first), err)
+		}
+	})
+}
+
+// importAll reads the entries of an export.
+func importAll(text string) ([]*api.KVPair, error) {
+	var pairs []*api.KVPair
+	err := eachEntry(strings.NewReader(text), func(pair *api.KVPair) error {
+		pairs = append(pairs, pair)
+		return nil
+	})
+	return pairs, err
+}
+
+// exportAll exports pairs as an agent would tell them.
+func exportAll(t *testing.T, pairs []*api.KVPair) string {
+	t.Helper()
+	list, err := json.Marshal(append([]*api.KVPair{}, pairs...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	if err := exportPairs(&out, bytes.NewReader(list), func(string) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+	return out.String()
+}
+
+func samePair(a, b *api.KVPair) bool {
+	return a.Key == b.Key && a.Flags == b.Flags && bytes.Equal(a.Value, b.Value)
+}

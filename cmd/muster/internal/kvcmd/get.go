@@ -1,0 +1,191 @@
+package kvcmd
+
+import (
+	"encoding/base64"
+	"flag"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+func kvGetCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "get",
+		Summary:   "Print the value of a key, or what stands in a tree of keys",
+		Arguments: "[KEY]",
+		MaxArgs:   1,
+		Details: `KEY may be left out with -recurse and -keys, for the whole store. With -format=json
+values are in base64, as the HTTP interface has them, and the rest is told as well.`,
+		Examples: []cli.Example{
+			{Description: "A value", Line: "muster kv get service/limit"},
+			{Description: "A value with its indexes, flags and lock", Line: "muster kv get -detailed service/limit"},
+			{Description: "Every key and value below", Line: "muster kv get -recurse service/"},
+			{Description: "The names of the next level", Line: "muster kv get -keys service/"},
+		},
+		New: func() cli.Runner { return &kvGetRunner{} },
+	}
+}
+
+type kvGetRunner struct {
+	connection cli.Connection
+	base64     bool
+	detailed   bool
+	keys       bool
+	recurse    bool
+	separator  string
+	format     cli.Format
+}
+
+func (r *kvGetRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+	flags.BoolVar(&r.base64, "base64", false, "Print values in base64.")
+	flags.BoolVar(&r.detailed, "detailed", false, "Print indexes, flags and lock as well.")
+	flags.BoolVar(&r.keys, "keys", false, "Print names only, down to the next separator; with -recurse all of them.")
+	flags.BoolVar(&r.recurse, "recurse", false, "Print every key that begins with KEY.")
+	flags.StringVar(&r.separator, "separator", "/", "The `text` that ends a level, for -keys.")
+	r.format.Define(flags)
+}
+
+func (r *kvGetRunner) Run(streams cli.Streams, args []string) error {
+	key := ""
+	if len(args) > 0 {
+		key = args[0]
+	}
+	if key == "" && !r.keys && !r.recurse {
+		return fmt.Errorf("the key is missing; to read every key there is, add -recurse or -keys")
+	}
+	keys, err := r.connection.KV()
+	if err != nil {
+		return err
+	}
+	switch {
+	case r.keys:
+		return r.printNames(streams, keys, key)
+	case r.recurse:
+		return r.printTree(streams, keys, key)
+	default:
+		return r.printOne(streams.Out, keys, key)
+	}
+}
+
+func (r *kvGetRunner) printNames(streams cli.Streams, keys *cli.KVClient, prefix string) error {
+	separator := r.separator
+	if r.recurse {
+		separator = ""
+	}
+	names, err := keys.Keys(prefix, separator)
+	if err != nil {
+		return fmt.Errorf("cannot list the keys under %q: %w", prefix, err)
+	}
+	if len(names) == 0 {
+		explainSlash(streams.Err, prefix)
+	}
+	if r.format == cli.FormatJSON {
+		return cli.PrintJSON(streams.Out, cli.NonNil(names))
+	}
+	for _, name := range names {
+		fmt.Fprintln(streams.Out, name)
+	}
+	return nil
+}
+
+func (r *kvGetRunner) printTree(streams cli.Streams, keys *cli.KVClient, prefix string) error {
+	w := streams.Out
+	pairs, err := keys.List(prefix)
+	if err != nil {
+		return fmt.Errorf("cannot read the keys under %q: %w", prefix, err)
+	}
+	if len(pairs) == 0 {
+		explainSlash(streams.Err, prefix)
+	}
+	if r.format == cli.FormatJSON {
+		return cli.PrintJSON(w, cli.NonNil(pairs))
+	}
+	for i, pair := range pairs {
+		if !r.detailed {
+			fmt.Fprintf(w, "%s:%s\n", pair.Key, r.value(pair))
+			continue
+		}
+		if i > 0 {
+			fmt.Fprintln(w)
+		}
+		r.printDetails(w, pair)
+	}
+	return nil
+}
+
+func (r *kvGetRunner) printOne(w io.Writer, keys *cli.KVClient, key string) error {
+	pair, err := keys.Get(key)
+	switch {
+	case err != nil:
+		return fmt.Errorf("cannot read the key %q: %w", key, err)
+	case pair == nil && strings.HasPrefix(key, "/"):
+		return fmt.Errorf("there is no key %s: the slash at its beginning is a part of it", key)
+	case pair == nil:
+		return fmt.Errorf("there is no key %s", key)
+	case r.format == cli.FormatJSON:
+		return cli.PrintJSON(w, pair)
+	case r.detailed:
+		r.printDetails(w, pair)
+	default:
+		fmt.Fprintln(w, r.value(pair))
+	}
+	return nil
+}
+
+// explainSlash says why nothing was found, to those who know agents that have no
+// key with a slash at its beginning.
+func explainSlash(w io.Writer, prefix string) {
+	if strings.HasPrefix(prefix, "/") {
+		fmt.Fprintf(w, "No key begins with %s: the slash at its beginning is a part of it.\n", prefix)
+	}
+}
+
+// printDetails prints all there is to an entry. The value stands last, because
+// it may have several lines.
+func (r *kvGetRunner) printDetails(w io.Writer, pair *api.KVPair) {
+	session := pair.Session
+	if session == "" {
+		session = "-"
+	}
+	rows := [][]string{
+		{"CreateIndex", strconv.FormatUint(pair.CreateIndex, 10)},
+		{"Flags", strconv.FormatUint(pair.Flags, 10)},
+		{"Key", pair.Key},
+		{"LockIndex", strconv.FormatUint(pair.LockIndex, 10)},
+		{"ModifyIndex", strconv.FormatUint(pair.ModifyIndex, 10)},
+		{"Session", session},
+		{"Value", r.value(pair)},
+	}
+	width := len("CreateIndex") + cli.WideGap
+	for _, row := range rows {
+		fmt.Fprintf(w, "%-*s%s\n", width, row[0], row[1])
+	}
+}
+
+func (r *kvGetRunner) value(pair *api.KVPair) string {
+	if r.base64 {
+		return base64.StdEncoding.EncodeToString(pair.Value)
+	}
+	return string(pair.Value)
+}
+
+// decodeBase64 reads a value that was given in base64.
+func decodeBase64(text []byte) ([]byte, error) {
+	text, err := charset.Decode(text)
+	if err != nil {
+		return nil, fmt.Errorf("the data is not base64: %w", err)
+	}
+	value, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(text)))
+	if err != nil {
+		return nil, fmt.Errorf("the data is not base64: %w", err)
+	}
+	return value, nil
+}
