@@ -6,23 +6,29 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// Result is what a command came to.
+// Result is the result of a command. New commands return their data in Payload instead
+// of adding a field.
 type Result struct {
 	// OK is whether the command's precondition held. Commands without one are
 	// always OK.
 	OK bool `codec:"OK"`
 	// Err says why the command was refused; it then changed nothing.
 	Err *mvcc.Error `codec:"Err"`
-	// Txn is what a transaction came to, nil for other commands. With an error
-	// among its operations it changed nothing.
+	// Txn is the outcome of a transaction, and nil for other commands.
 	Txn *Outcome `codec:"Txn"`
-	// ACL is the policy, role or token that the command wrote, nil for other commands. Who
-	// may write it sees it even if he took the right to read it from himself.
+	// ACL is the ACL object that the command wrote, or nil. It is returned even if the write
+	// revoked the caller's permission to read it.
 	ACL *acl.Row `codec:"ACL,omitempty"`
 	// Session is the session that was renewed, nil for other commands.
 	Session *session.Session `codec:"Session,omitempty"`
-	// Fence is that under which the key is held that the command locked, or zero.
+	// Fence is the fencing token of the lock that the command acquired, or zero.
 	Fence uint64 `codec:"Fence,omitempty"`
+	// Index is the Raft index of the command's log entry. It is zero if the command was
+	// not logged, or if the leader runs a release without this field.
+	Index uint64 `codec:"Index,omitempty"`
+	// Payload is the encoded typed result, if any; state.Payload decodes it. It is a
+	// string so that Result stays comparable.
+	Payload string `codec:"Payload,omitempty"`
 }
 
 // Refused reports whether the command changed nothing.

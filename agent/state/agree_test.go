@@ -105,7 +105,7 @@ func TestACheckChangesNothing(t *testing.T) {
 		t.Errorf("check %+v", c)
 	}
 	// An older server skips it, or all would diverge in an upgrade.
-	if kindCheckHash&kindMaySkip == 0 {
+	if schema.commands.of(&CheckHash{}).kind&kindMaySkip == 0 {
 		t.Error("the kind may not be skipped")
 	}
 	// A check of the future or of itself is none.

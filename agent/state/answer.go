@@ -3,13 +3,7 @@ package state
 import (
 	"fmt"
 
-	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
-	"github.com/muster-sd/muster/kv/session"
 )
 
 // Answer is what a view says to a query.
@@ -79,119 +73,11 @@ func (v *View) knew(q any, index uint64, missing bool) bool {
 	return err == nil && a.Missing == missing
 }
 
-// read is the table of contents of what can be asked. It leaves the index that is
-// told to [View.Tell].
+// read executes q. [View.Tell] computes the index that is returned to the client.
 func (v *View) read(q any, w *mvcc.Watch) (Answer, error) {
-	switch q := q.(type) {
-	case *kv.Get:
-		return row(v.KV.Get(q, w))
-	case *kv.List:
-		return list(v.KV.List(q, w))
-	case *kv.Keys:
-		return list(v.KV.Keys(q, w))
-	case *kv.Locks:
-		return list(v.locks(w))
-	case *kv.History:
-		return row(v.keyHistory(q, w))
-	case *catalog.NodeQuery:
-		return row(v.Catalog.Node(q, w))
-	case *catalog.Nodes:
-		return list(v.Catalog.Nodes(q, w))
-	case *catalog.NodeServices:
-		return row(v.Catalog.NodeServices(q, w))
-	case *catalog.Instances:
-		return list(v.Catalog.Instances(q, w))
-	case *catalog.Services:
-		return list(v.Catalog.Services(q, w))
-	case *catalog.AddressQuery:
-		return row(v.Catalog.Address(q, w))
-	case *health.ServiceQuery:
-		return list(v.Health.Service(v.Catalog, q, w))
-	case *health.NodeChecks:
-		return list(v.Health.NodeChecks(q, w))
-	case *health.ServiceChecks:
-		return list(v.Health.ServiceChecks(v.Catalog, q, w))
-	case *health.StateChecks:
-		return list(v.Health.StateChecks(v.Catalog, q, w))
-	case *health.SummaryQuery:
-		return row(v.Health.Summary(v.Catalog, everyone, everyone, w))
-	case *acl.PolicyQuery:
-		return row(v.ACL.Policy(q, w))
-	case *acl.Policies:
-		return list(v.ACL.Policies(q, w))
-	case *acl.RoleQuery:
-		return row(v.ACL.Role(q, w))
-	case *acl.Roles:
-		return list(v.ACL.Roles(q, w))
-	case *acl.TokenQuery:
-		return row(v.ACL.Token(q, w))
-	case *acl.Tokens:
-		return list(v.ACL.Tokens(q, w))
-	case *acl.AuthMethodQuery:
-		return row(v.ACL.AuthMethod(q, w))
-	case *acl.AuthMethods:
-		return list(v.ACL.AuthMethods(q, w))
-	case *acl.BindingRuleQuery:
-		return row(v.ACL.BindingRule(q, w))
-	case *acl.BindingRules:
-		return list(v.ACL.BindingRules(q, w))
-	case *acl.GrantsQuery:
-		return row(v.ACL.Granted(q))
-	case *catalog.Coordinates:
-		return list(v.Catalog.Coordinates(q, w))
-	case *session.Query:
-		return row(v.Sessions.Session(q, w))
-	case *session.List:
-		return list(v.Sessions.List(q, w))
-	case *prepared.Lookup:
-		return row(v.Prepared.Lookup(q, w))
-	case *prepared.List:
-		return list(v.Prepared.List(w))
-	case *prepared.Explain:
-		found, index, err := v.Prepared.Explain(q.Name, w)
-		return Answer{Value: found, Changed: index, Missing: found == nil}, err
-	case *prepared.Execute:
-		found, index, err := v.Prepared.Execute(v.Catalog, v.Health, q, w)
-		return Answer{Value: found, Changed: index, Missing: found == nil}, err
-	case *Autopilot:
-		return v.answerAutopilot(w)
-	case *Usage:
-		return row(v.usage(w))
-	case *Why:
-		reasons, index := v.why(q, w)
-		return Answer{Value: reasons, Changed: index, Missing: len(reasons.Instances)+len(reasons.Gone) == 0}, nil
-	case *health.Changes:
-		return v.changes(q, w)
-	case *health.Transaction:
-		outcome, err := v.answerTransaction(q)
-		return Answer{Value: outcome, Changed: v.Index}, err
+	spec := schema.queries.of(q)
+	if spec == nil {
+		return Answer{}, &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("unknown query type %T", q)}
 	}
-	return Answer{}, &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("no answer is known to a query of type %T", q)}
-}
-
-// locks are the keys that sessions hold, with the times that the history knows.
-func (v *View) locks(w *mvcc.Watch) ([]*kv.Lock, uint64) {
-	locks, index := v.KV.Locks(w)
-	for _, l := range locks {
-		if v.history == nil {
-			break
-		}
-		if then, err := v.history.At(l.Fence); err == nil && then.Index == l.Fence {
-			l.Since = then.At
-		}
-	}
-	return locks, index
-}
-
-// everyone is the name of a node or service that may be seen: the cut for who asks comes later.
-func everyone(string) bool { return true }
-
-// row is the answer to a query for one thing, nil if there is none.
-func row[T any](r *T, changed uint64) (Answer, error) {
-	return Answer{Value: r, Changed: changed, Missing: r == nil}, nil
-}
-
-// list is the answer to a query for all of a kind.
-func list[L ~[]T, T any](rows L, changed uint64) (Answer, error) {
-	return Answer{Value: rows, Changed: changed, Missing: len(rows) == 0}, nil
+	return spec.read(v, q, w)
 }

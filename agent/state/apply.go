@@ -7,13 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
-	"github.com/muster-sd/muster/kv/session"
 )
 
 // Apply applies one log entry and returns its [Result].
@@ -63,7 +58,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 			continue
 		}
 		if check, ok := cmd.(*CheckHash); ok {
-			results[i] = Result{OK: true}
+			results[i] = Result{OK: true, Index: l.Index}
 			if found := m.check(check, l.Index); found != nil {
 				mismatch = found
 			}
@@ -92,8 +87,9 @@ func (b *batch) apply(index uint64, e Envelope, cmd any) Result {
 	if m.Measure != nil {
 		defer m.Measure(cmd, time.Now())
 	}
-	joins := index <= m.passed && joinsOthers(cmd)
-	if !joins {
+	spec := schema.commands.byKind[e.Kind]
+	shared := index <= m.passed && spec.sharesTxn
+	if b.open != nil && !(shared && b.open.canAdvance()) {
 		b.close()
 	}
 	tx := b.open
@@ -101,14 +97,15 @@ func (b *batch) apply(index uint64, e Envelope, cmd any) Result {
 		tx = b.view.begin(m.rows, index, e.At)
 	}
 	lastIndex, lastAt := tx.index, tx.at
-	tx.goOn(index, max(e.At, tx.at))
-	result := tx.apply(cmd)
+	tx.advance(index, e.At)
+	result := spec.apply(tx, cmd)
+	result.Index = index
 	if result.Refused() {
-		tx.goOn(lastIndex, lastAt)
+		tx.index, tx.at = lastIndex, lastAt
 		return result
 	}
 	m.hashes.add(index, tx.sum())
-	if joins {
+	if shared {
 		tx.journal.Forget()
 		b.open = tx
 		return result
@@ -125,16 +122,6 @@ func (b *batch) apply(index uint64, e Envelope, cmd any) Result {
 	return result
 }
 
-// joinsOthers reports whether a command can share a transaction: it is refused before it
-// changes anything, or never, so that nothing has to be undone.
-func joinsOthers(cmd any) bool {
-	switch cmd.(type) {
-	case *health.Register, *catalog.Deregister, *kv.Set, *kv.Delete:
-		return true
-	}
-	return false
-}
-
 // close commits the open transaction. The history begins anew, since it lacks the steps.
 func (b *batch) close() {
 	if b.open == nil {
@@ -144,113 +131,6 @@ func (b *batch) close() {
 	b.machine.history.reset(b.view)
 	b.done = append(b.done, b.open)
 	b.open = nil
-}
-
-// apply carries out a command. It is the table of contents of what can be done.
-// After an error the transaction is dropped.
-func (tx *Txn) apply(cmd any) Result {
-	switch c := cmd.(type) {
-	case *Begin:
-		tx.beginCluster(c)
-	case *health.Transaction:
-		outcome := tx.transact(c)
-		return Result{OK: len(outcome.Errors) == 0, Txn: outcome}
-	case *SetAutopilot:
-		return Result{OK: tx.setAutopilot(c)}
-	case *CheckHash:
-		// The machine has compared it; the state stays as it is.
-	case *kv.Set:
-		tx.KV().Set(c)
-	case *kv.CAS:
-		return Result{OK: tx.KV().CAS(c)}
-	case *kv.Delete:
-		tx.KV().Delete(c)
-	case *kv.DeleteCAS:
-		return Result{OK: tx.KV().DeleteCAS(c)}
-	case *kv.DeleteTree:
-		tx.KV().DeleteTree(c)
-	case *kv.Reap:
-		tx.KV().Reap(c)
-	case *kv.Expire:
-		tx.KV().Expire(c)
-	case *kv.Write:
-		return tx.write(c)
-	case *catalog.SetCoordinates:
-		for _, c := range c.Coordinates {
-			tx.Catalog().SetCoordinate(c)
-		}
-	case *session.Create:
-		return outcome(tx.createSession(c))
-	case *session.Destroy:
-		tx.sessionGone(c.ID)
-	case *session.Expire:
-		for _, id := range c.IDs {
-			tx.sessionGone(id)
-		}
-	case *session.Renew:
-		return outcome(&mvcc.Error{Code: mvcc.Denied, Text: "a renewal is not for the log"})
-	case *prepared.Create:
-		return outcome(tx.createPrepared(c))
-	case *prepared.Update:
-		return outcome(tx.updatePrepared(c))
-	case *prepared.Delete:
-		return outcome(tx.Prepared().Delete(c.ID))
-	case *health.Register:
-		if err := tx.register(c); err != nil {
-			return Result{Err: err}
-		}
-	case *catalog.Deregister:
-		tx.deregister(c)
-	case *acl.Install:
-		return outcome(tx.ACL().Install(c))
-	case *acl.Bootstrap:
-		return written(tx.ACL().Bootstrap(c))
-	case *acl.SetPolicy:
-		return written(tx.ACL().SetPolicy(c))
-	case *acl.DeletePolicy:
-		return outcome(tx.ACL().DeletePolicy(c))
-	case *acl.SetRole:
-		return written(tx.ACL().SetRole(c))
-	case *acl.DeleteRole:
-		return outcome(tx.ACL().DeleteRole(c))
-	case *acl.SetToken:
-		return written(tx.ACL().SetToken(c))
-	case *acl.DeleteToken:
-		return outcome(tx.ACL().DeleteToken(c))
-	case *acl.DeleteExpired:
-		tx.ACL().DeleteExpired(c)
-	case *acl.SetAuthMethod:
-		return written(tx.ACL().SetAuthMethod(c))
-	case *acl.DeleteAuthMethod:
-		return outcome(tx.ACL().DeleteAuthMethod(c))
-	case *acl.SetBindingRule:
-		return written(tx.ACL().SetBindingRule(c))
-	case *acl.DeleteBindingRule:
-		return outcome(tx.ACL().DeleteBindingRule(c))
-	case *acl.Logout:
-		return outcome(tx.ACL().Logout(c))
-	case *acl.Login:
-		return outcome(&mvcc.Error{Code: mvcc.Denied, Text: "a login is not for the log"})
-	default:
-		// To answer something here would let servers diverge.
-		panic(fmt.Sprintf("state: a command of type %T has no case in apply", cmd))
-	}
-	return Result{OK: true}
-}
-
-// outcome is the result of a command that may be refused.
-func outcome(err error) Result {
-	if err != nil {
-		return Result{Err: refusal(err)}
-	}
-	return Result{OK: true}
-}
-
-// written is outcome for a command that tells what it wrote.
-func written(row *acl.Row, err error) Result {
-	r := outcome(err)
-	r.ACL = row
-	return r
 }
 
 // Expect says that the log holds entries up to an index, all of which are about to be

@@ -81,13 +81,12 @@ func mustReadAutopilot(f *Fact) *AutopilotConfig {
 	return c
 }
 
-// answerAutopilot answers an [Autopilot].
-func (v *View) answerAutopilot(w *mvcc.Watch) (Answer, error) {
+func (v *View) readAutopilot(_ *Autopilot, w *mvcc.Watch) reply[*AutopilotConfig] {
 	c := v.autopilot(w)
 	if c == nil {
-		return Answer{Value: c, Missing: true}, nil
+		return single(c, 0)
 	}
-	return Answer{Value: c, Changed: c.ModifyIndex}, nil
+	return single(c, c.ModifyIndex)
 }
 
 // setAutopilot carries out a [SetAutopilot] and reports whether it wrote.
@@ -102,8 +101,10 @@ func (tx *Txn) setAutopilot(c *SetAutopilot) bool {
 	if c.CAS && c.Index != modified {
 		return false
 	}
-	rows := newRowEncoder()
-	rows.enc.MustEncode(&next)
-	tx.Facts().Set(factAutopilot, &Fact{Name: factAutopilot, Value: rows.body})
+	value, err := encodeBody(nil, &next)
+	if err != nil {
+		panic(fmt.Sprintf("state: %v", err))
+	}
+	tx.Facts().Set(factAutopilot, &Fact{Name: factAutopilot, Value: value})
 	return true
 }

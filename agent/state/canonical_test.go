@@ -131,7 +131,7 @@ func TestLockedEntriesAreWrittenByTheLibrary(t *testing.T) {
 	e := &kv.Entry{}
 	fill(t, e)
 	b := newRowEncoder().append(nil, e)
-	if want := append([]byte{tableEntries}, library(t, e)...); !bytes.Equal(b, want) {
+	if want := append([]byte{rowSpecOf(e).kind}, library(t, e)...); !bytes.Equal(b, want) {
 		t.Errorf("%+v is written as\n%q, by the library as\n%q", e, b, want)
 	}
 	again := &kv.Entry{}

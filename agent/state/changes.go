@@ -15,44 +15,59 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// changes answers a [health.Changes]. It goes back from the index of the last change of each
-// thing that is followed to the one before, so that what happened elsewhere costs nothing, and
-// the history needs to reach no further than to the first change that is told.
-func (v *View) changes(q *health.Changes, w *mvcc.Watch) (Answer, error) {
+// changes executes a [health.Changes]. It walks back through each target's
+// last-modified indexes, so unrelated writes cost nothing and the history only has to
+// reach the first change that is returned.
+func (v *View) changes(q *health.Changes, w *mvcc.Watch) reply[*health.Changed] {
 	cluster := v.Cluster()
 	out := &health.Changed{Index: max(v.Index, 1), Sight: hex.EncodeToString(cluster[:4]), Steps: []health.Step{}}
+	fail := func(err error) reply[*health.Changed] { return singleOrError(out, 0, err) }
 	if !strings.HasPrefix(q.Sight, out.Sight) && q.Sight != "" {
-		return Answer{Value: out}, &mvcc.Error{Code: mvcc.Compacted, Text: "the servers are those of another cluster"}
+		return fail(&mvcc.Error{Code: mvcc.Compacted, Text: "the servers belong to another cluster"})
 	}
 	if q.Since != 0 && q.Since < v.restored {
-		return Answer{Value: out}, &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf(
-			"the state was restored from an archive at index %d, after index %d", v.restored, q.Since)}
+		return fail(&mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf(
+			"the state was restored from a snapshot at index %d, after index %d", v.restored, q.Since)})
 	}
 	for i, f := range q.Of {
-		query := f.Query()
-		if query == nil {
-			return Answer{Value: out}, &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("what is followed has the unknown kind %d", f.Kind)}
+		if f.Query() == nil {
+			return fail(&mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("unknown watch target kind %d", f.Kind)})
 		}
 		if q.Since == 0 {
-			a, err := v.read(query, w)
-			if err != nil {
-				return Answer{Value: out}, err
-			}
-			out.Steps = append(out.Steps, health.Step{Index: out.Index, Of: i, After: health.RowsOf(a.Value)})
+			out.Steps = append(out.Steps, health.Step{Index: out.Index, Of: i, After: v.currentRows(f, w)})
 			continue
 		}
 		steps, err := v.stepsOf(f, i, q.Since, w)
 		if err != nil {
-			return Answer{Value: out}, err
+			return fail(err)
 		}
 		out.Steps = append(out.Steps, steps...)
 	}
 	slices.SortFunc(out.Steps, func(a, b health.Step) int { return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.Of, b.Of)) })
-	a := Answer{Value: out}
 	if n := len(out.Steps); n > 0 {
-		a.Changed = out.Steps[n-1].Index
+		return single(out, out.Steps[n-1].Index)
 	}
-	return a, nil
+	return single(out, 0)
+}
+
+// currentRows returns all rows of a watch target.
+func (v *View) currentRows(f health.Followed, w *mvcc.Watch) (r health.Rows) {
+	switch f.Kind {
+	case health.FollowService:
+		r.Entries, _ = v.Health.Service(v.Catalog, &health.ServiceQuery{Service: f.Name}, w)
+	case health.FollowKey:
+		e, _ := v.KV.Get(&kv.Get{Key: f.Name}, w)
+		r.Keys = appendRow(nil, e)
+	case health.FollowPrefix:
+		r.Keys, _ = v.KV.List(&kv.List{Prefix: f.Name}, w)
+	case health.FollowServices:
+		r.Services, _ = v.Catalog.Services(&catalog.Services{}, w)
+	case health.FollowNodes:
+		r.Nodes, _ = v.Catalog.Nodes(&catalog.Nodes{}, w)
+	case health.FollowInstances:
+		r.Instances, _ = v.Catalog.Instances(&catalog.Instances{}, w)
+	}
+	return r
 }
 
 // stepsOf returns the steps of one thing after an index, newest first.

@@ -1,94 +1,130 @@
 package state
 
 import (
-	"errors"
+	"fmt"
 
-	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
-	"github.com/muster-sd/muster/kv/session"
 )
 
-// Begin gives a cluster its ID. The first leader of a new log proposes it among
-// its first commands; a second one changes nothing.
-type Begin struct {
-	Cluster ClusterID `codec:"Cluster"`
+// command declares the command type *C. It needs kind, since, and either apply or
+// returns. The other fields are optional.
+type command[C any] struct {
+	// kind is below [kindMaySkip], unless older servers may ignore the command.
+	kind byte
+	// since is the protocol version that introduced the command.
+	since int
+	// fieldsSince returns the protocol version that the command's contents require.
+	fieldsSince func(*C) int
+
+	// metric names the timer for requests, and applyMetric the timer for apply.
+	metric, applyMetric string
+
+	// validate normalizes and checks the command; see [Prepare].
+	validate func(*C) error
+	// admit checks the command against the leader's state; see [View.Admit].
+	admit func(*View, *C) error
+
+	// apply executes the command. It must be deterministic, and its effect on the
+	// state must never change once released. A refused result rolls it back.
+	apply func(*Txn, *C) Result
+	// returns replaces apply for a command with a typed result; see [typed].
+	returns typedApply[C]
+
+	// sharesTxn lets the command share a transaction with other entries during
+	// replay. Such a command must not be refused after it has changed a row.
+	sharesTxn bool
 }
 
-// CheckHash lets every server compare: the state of the server that proposes it
-// had Hash when all entries up to and including Index were applied. It changes
-// nothing. See [Machine.Check].
-type CheckHash struct {
-	Index uint64   `codec:"Index"`
-	Hash  mvcc.Sum `codec:"Hash"`
+type commandSpec struct {
+	kind                byte
+	need                Need
+	metric, applyMetric string
+	sharesTxn           bool
+	response            *responseSpec // nil without a typed result
+
+	new      func() any
+	validate func(any) error
+	admit    func(*View, any) error
+	apply    func(*Txn, any) Result
 }
 
-// SetAutopilot writes the configuration of autopilot, in which the indexes mean
-// nothing. With CAS it is written only if the ModifyIndex of the one there is, or
-// zero if there is none, is Index. The result is whether it was written.
-type SetAutopilot struct {
-	Config AutopilotConfig `codec:"Config"`
-	CAS    bool            `codec:"CAS"`
-	Index  uint64          `codec:"Index"`
-}
-
-// Result is what a command came to.
-type Result = health.Result
-
-// Prepare puts a command, or a transaction that only reads, into its normal form. If it
-// can never be carried out, Prepare returns what it comes to, and else nil.
-func Prepare(cmd any) *Result {
-	var err error
-	switch c := cmd.(type) {
-	case *health.Register:
-		err = c.Normalize()
-	case *catalog.Deregister:
-		if c.Node == "" {
-			err = &mvcc.Error{Code: mvcc.Invalid, Text: "Must provide node"}
-		}
-	case *health.Transaction:
-		if errs := c.Normalize(); len(errs) > 0 {
-			return &Result{Txn: &health.Outcome{Errors: errs}}
-		}
-	case *acl.SetPolicy:
-		err = c.Check()
-	case *acl.SetRole:
-		err = c.Check()
-	case *acl.SetToken:
-		err = c.Check()
-	case *acl.Bootstrap:
-		err = c.Check()
-	case *acl.SetAuthMethod:
-		err = c.Check()
-	case *acl.SetBindingRule:
-		err = c.Check()
-	case *acl.Login:
-		err = c.Check()
-	case *kv.Write:
-		err = c.Check()
-	case *session.Create:
-		err = c.Check()
-	case *prepared.Create:
-		err = c.Query.Check()
-	case *prepared.Update:
-		err = c.Query.Check()
-	case *catalog.SetCoordinates:
-		err = c.Check()
+func (c command[C]) spec() *commandSpec {
+	apply := c.apply
+	if (apply == nil) == (c.returns.apply == nil) {
+		panic(fmt.Sprintf("state: command %T needs either apply or returns", new(C)))
 	}
-	if err == nil {
+	if apply == nil {
+		apply = c.returns.apply
+	}
+	s := &commandSpec{
+		kind:        c.kind,
+		need:        Need{Version: c.since, Fields: erase(c.fieldsSince)},
+		metric:      c.metric,
+		applyMetric: c.applyMetric,
+		sharesTxn:   c.sharesTxn,
+		response:    c.returns.response,
+		new:         newOf[C],
+		validate:    erase(c.validate),
+		apply:       func(tx *Txn, cmd any) Result { return apply(tx, cmd.(*C)) },
+	}
+	if c.admit != nil {
+		s.admit = func(v *View, cmd any) error { return c.admit(v, cmd.(*C)) }
+	}
+	return s
+}
+
+// always adapts the handler of a command that cannot fail.
+func always[C any](apply func(*Txn, *C)) func(*Txn, *C) Result {
+	return func(tx *Txn, c *C) Result {
+		apply(tx, c)
+		return Result{OK: true}
+	}
+}
+
+// notLogged is the handler of a command that the leader executes without a log entry.
+func notLogged[C any](_ *Txn, c *C) Result {
+	return outcome(&mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("command %T cannot be applied from the Raft log", c)})
+}
+
+// Commands returns a pointer to a new zero value of every command type.
+func Commands() []any {
+	var all []any
+	for _, c := range schema.commands.all {
+		all = append(all, c.new())
+	}
+	return all
+}
+
+// CommandMetrics returns the names of the timers for a command's requests and for
+// applying it. A name is empty if there is no such timer.
+func CommandMetrics(cmd any) (request, apply string) {
+	if c := schema.commands.of(cmd); c != nil {
+		return c.metric, c.applyMetric
+	}
+	return "", ""
+}
+
+// Prepare normalizes and validates a command or query without reading the state. It
+// returns the refusal if the operation is invalid, and nil otherwise.
+func Prepare(cmd any) *Result {
+	var validate func(any) error
+	if q := schema.queries.of(cmd); q != nil {
+		validate = q.validate
+	} else if c := schema.commands.of(cmd); c != nil {
+		validate = c.validate
+	}
+	if validate == nil {
 		return nil
 	}
-	return &Result{Err: refusal(err)}
+	return refused(validate(cmd))
 }
 
-// refusal returns an error in the form that a [Result] has.
-func refusal(err error) *mvcc.Error {
-	var known *mvcc.Error
-	if errors.As(err, &known) {
-		return known
+// Admit checks a prepared and authorized command against v before the leader
+// proposes it. It returns the refusal, or nil. These checks are not part of apply,
+// so they can change between releases without making servers diverge.
+func (v *View) Admit(cmd any) *Result {
+	if c := schema.commands.of(cmd); c != nil && c.admit != nil {
+		return refused(c.admit(v, cmd))
 	}
-	return &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
+	return nil
 }

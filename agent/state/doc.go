@@ -1,7 +1,8 @@
-// Package state is the replicated state machine: what the cluster has agreed on
-// as one immutable [View], changed only by commands.
+// Package state implements the replicated state machine. The state is an immutable
+// [View] that only commands from the Raft log replace.
 //
-// Two switches are its tables of contents: apply says what can be done, and
-// Answer what can be asked. What one table's change means for another stands in
-// cascade.go, and the numbers of the formats on disk in wire.go.
+// Each domain_*.go file declares one table with its rows, commands and queries, and
+// schema.go lists the domains. Encoding, validation, dispatch, minimum protocol
+// versions, cache keys and metric names derive from these declarations. The effects
+// of one table's changes on another are in cascade.go.
 package state

@@ -3,9 +3,6 @@ package state
 import (
 	"bytes"
 	"fmt"
-	"go/ast"
-	"go/parser"
-	"go/token"
 	"math"
 	"math/rand/v2"
 	"reflect"
@@ -30,55 +27,6 @@ func queryKinds() []byte {
 		}
 	}
 	return out
-}
-
-// casesOf counts the types in the type switch of a method.
-func casesOf(t *testing.T, path, method string) int {
-	t.Helper()
-	f, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := 0
-	for _, d := range f.Decls {
-		fn, ok := d.(*ast.FuncDecl)
-		if !ok || fn.Name.Name != method {
-			continue
-		}
-		ast.Inspect(fn, func(node ast.Node) bool {
-			if s, ok := node.(*ast.TypeSwitchStmt); ok {
-				for _, c := range s.Body.List {
-					n += len(c.(*ast.CaseClause).List)
-				}
-			}
-			return true
-		})
-	}
-	return n
-}
-
-func TestEveryQueryHasACaseInBothDirections(t *testing.T) {
-	for _, kind := range queryKinds() {
-		q := newQuery(kind)
-		got, answer, ok := queryKind(q)
-		if !ok || got != kind {
-			t.Errorf("kind %d makes a %T, whose kind is %d", kind, q, got)
-		}
-		a, err := newView().Answer(q, nil)
-		if err != nil {
-			t.Errorf("%T has no answer: %v", q, err)
-		}
-		if got, ok := answerKind(a.Value); !ok || got != answer {
-			t.Errorf("%T is answered with a %T of kind %d, want kind %d", q, a.Value, got, answer)
-		}
-	}
-	// What can be asked or done on one server can be sent to another.
-	if got, want := len(queryKinds()), casesOf(t, "answer.go", "read"); got != want {
-		t.Errorf("%d kinds of queries cross the wire, %d are answered", got, want)
-	}
-	if got, want := len(kinds()), casesOf(t, "apply.go", "apply"); got != want {
-		t.Errorf("%d kinds of commands stand in the log, %d are applied", got, want)
-	}
 }
 
 // hollow sets every field of the struct that v points to, so that lists and maps
@@ -426,7 +374,7 @@ func TestBytesThatAreNoQueryAndNoAnswer(t *testing.T) {
 	}
 	_, none := DecodeQuery(nil)
 	_, kind := DecodeQuery([]byte{99, 1})
-	_, form := DecodeQuery([]byte{queryGet, 2})
+	_, form := DecodeQuery([]byte{get[0], 2})
 	_, cut := DecodeQuery(get[:len(get)-2])
 	_, noAnswer := DecodeAnswer(&kv.Keys{}, answer[:1])
 	_, otherAnswer := DecodeAnswer(&kv.Get{}, answer)
@@ -443,19 +391,19 @@ func TestBytesThatAreNoQueryAndNoAnswer(t *testing.T) {
 		want string
 	}{
 		{none, "a query of 0 bytes is shorter than its header of 2"},
-		{kind, "a query of kind 99 needs a newer Muster: this one knows protocol version 5"},
-		{form, "a query in form 2 needs a newer Muster"},
+		{kind, "a query of kind 99 needs a newer Muster: this release supports protocol version 5"},
+		{form, "a query in format 2 needs a newer Muster"},
 		{cut, "cannot decode the body of a query of kind 16"},
-		{noAnswer, "an answer of 1 bytes is shorter"},
-		{otherAnswer, "an answer of kind 18 came to a query of type *kv.Get, whose answers are of kind 16"},
-		{otherForm, "an answer in form 2 needs a newer Muster"},
-		{cutAnswer, "cannot decode the body of an answer of kind 18"},
-		{noQuery, "no answer is known to a query of type struct {}"},
+		{noAnswer, "a response of 1 bytes is shorter"},
+		{otherAnswer, "unexpected response kind 18: expected kind 16 (*kv.Entry)"},
+		{otherForm, "a response in format 2 needs a newer Muster"},
+		{cutAnswer, "cannot decode the body of a response of kind 18"},
+		{noQuery, "unknown query type struct {}"},
 		{emptyResult, "a result of 0 bytes"},
-		{formResult, "a result in form 2 needs a newer Muster"},
+		{formResult, "a result in format 2 needs a newer Muster"},
 		{cutResult, "cannot decode a result"},
 		{wrongQuery, "cannot encode a query of type *kv.Set"},
-		{wrongAnswer, "cannot encode an answer of type int"},
+		{wrongAnswer, "cannot encode a response of type int"},
 	} {
 		if c.err == nil || !strings.Contains(c.err.Error(), c.want) {
 			t.Errorf("got %v, want an error with %q", c.err, c.want)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -131,9 +132,15 @@ func TestGoldenExchange(t *testing.T) {
 		b, err := EncodeQuery(q)
 		add("query", kind, b, err)
 		value := variants(t, reflect.TypeOf(a.Value))[1]
-		answer, _ := answerKind(value)
+		answer := schema.responses.of(value).kind
 		b, err = EncodeAnswer(value)
 		add("answer", answer, b, err)
+	}
+	for _, c := range schema.commands.all {
+		if r := c.response; r != nil {
+			b, err := r.encode(variants(t, reflect.TypeOf(r.zero))[1])
+			add("answer", r.kind, b, err)
+		}
 	}
 	for _, g := range readGolden(t, "exchange-2.golden", all) {
 		switch g.what {
@@ -145,11 +152,11 @@ func TestGoldenExchange(t *testing.T) {
 			b, err := EncodeQuery(q)
 			again(t, g, b, err)
 		case "answer":
-			value, err := decodeValue(g.kind, g.data[2:])
+			value, err := schema.responses.byKind[g.kind].decode(g.data)
 			if err != nil {
 				t.Fatalf("%s: %v", g.name(), err)
 			}
-			if g.kind == answerHealth { // whose fields were in another order
+			if _, ok := value.([]health.Entry); ok { // whose fields were in another order
 				if want := variants(t, reflect.TypeOf(value))[1]; !reflect.DeepEqual(value, want) {
 					t.Errorf("%s is read as\n%s, want\n%s", g.name(), printed(value), printed(want))
 				}
@@ -232,8 +239,8 @@ func extended(typ, field reflect.Type) reflect.Type {
 // this program reads what the later one wrote with it.
 func TestAddedFieldCostsNothing(t *testing.T) {
 	var all []any
-	for _, table := range tableOrder {
-		all = append(all, newRow(table))
+	for _, spec := range schema.rows.all {
+		all = append(all, spec.new())
 	}
 	for _, kind := range kinds() {
 		all = append(all, newCommand(kind))

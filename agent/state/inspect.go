@@ -58,27 +58,12 @@ func (v *View) Inspect(o InspectOptions) Inspection {
 	return in
 }
 
-// typeName is what the kind of a row is called where Consul counts what is in a
-// snapshot, since scripts look for these names. Rows that only Muster has keep
-// the names of their tables.
+// typeName returns the name under which a row is counted.
 func typeName(row any) string {
-	switch table := tableOf(row); table {
-	case tableEntries:
-		return "KVS"
-	case tableTombstones:
-		return "Tombstone"
-	case tableNodes, tableServices, tableChecks:
-		return "Register"
-	case tableKVMarks, tableCatalogMarks, tableHealthMarks, tableACLMarks, tableSessionMarks, tablePreparedMarks:
-		return "Index"
-	case tableFacts:
-		if row.(*Fact).Name == factAutopilot {
-			return "Autopilot"
-		}
-		return "SystemMetadata"
-	default:
-		return tableName(table)
+	if f, ok := row.(*Fact); ok && f.Name == factAutopilot {
+		return "Autopilot"
 	}
+	return rowSpecOf(row).group
 }
 
 // keyPrefix is the first parts of a key between slashes.
@@ -134,7 +119,7 @@ func (v *View) WriteJSON(w io.Writer) error {
 		err = enc.Encode(struct {
 			Type string
 			Data any
-		}{tableName(tableOf(row)), printable(row)})
+		}{rowSpecOf(row).name, printable(row)})
 		return err == nil
 	})
 	if err != nil {

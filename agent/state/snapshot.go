@@ -10,6 +10,7 @@ import (
 	"hash"
 	"hash/crc32"
 	"io"
+	"maps"
 	"math"
 	"slices"
 
@@ -34,32 +35,18 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// tableOrder is the order of tables in a snapshot.
-var tableOrder = [...]byte{
-	tableFacts,
-	tableEntries, tableTombstones, tableKVMarks,
-	tableNodes, tableServices, tableCatalogMarks,
-	tableChecks, tableHealthMarks,
-	tableACLPolicies, tableACLRoles, tableACLTokens, tableACLMethods, tableACLBindings, tableACLMarks,
-	tableDelays, tableSessions, tableSessionMarks,
-	tableCoordinates,
-	tablePrepared, tablePreparedMarks,
-}
-
-// alwaysCounted is how many tables of tableOrder every snapshot counts at its end. It
-// counts later ones only if they have rows: without them, a snapshot has the bytes that
-// older programs write.
-const alwaysCounted = 9
-
-// counted returns the tables that a snapshot counts at its end.
+// counted returns the row kinds that a snapshot's trailer counts. The two lists are
+// frozen: they reproduce the trailers of earlier releases. Newer kinds follow in
+// numeric order, and only if they have rows.
 func counted(rows map[byte]uint64) []byte {
-	tables := slices.Clone(tableOrder[:alwaysCounted])
-	for _, table := range tableOrder[alwaysCounted:] {
-		if rows[table] > 0 {
-			tables = append(tables, table)
+	kinds := []byte{1, 16, 17, 18, 48, 49, 50, 64, 65} // counted even if empty
+	optional := []byte{80, 81, 82, 84, 85, 83, 19, 96, 97, 51, 112, 113}
+	for _, kind := range append(optional, slices.Sorted(maps.Keys(rows))...) {
+		if rows[kind] > 0 && !slices.Contains(kinds, kind) {
+			kinds = append(kinds, kind)
 		}
 	}
-	return tables
+	return kinds
 }
 
 // WriteSnapshot writes all rows of v to w.
@@ -255,10 +242,11 @@ func loadBlock(tx *Txn, body *decoder, block []byte, counts map[byte]uint64) err
 		if uint64(n) > uint64(len(block)) {
 			return fmt.Errorf("damaged snapshot: a row of %d bytes is cut off after %d", n, len(block))
 		}
-		row := newRow(table)
-		if row == nil {
+		spec := schema.rows.byKind[table]
+		if spec == nil {
 			return fmt.Errorf("rows of table %d need a newer Muster: this one knows protocol version %d", table, ProtocolVersion)
 		}
+		row := spec.new()
 		if err := body.decode(block[:n], row); err != nil {
 			return fmt.Errorf("damaged snapshot: a row of table %d: %w", table, err)
 		}

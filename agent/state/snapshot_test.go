@@ -13,8 +13,8 @@ import (
 // with every field set, and the cluster's ID.
 func goldenView(tb testing.TB) *View {
 	tx := newView().begin(newRowEncoder(), 42, 1_700_000_000_123)
-	for _, table := range tableOrder {
-		row := newRow(table)
+	for _, spec := range schema.rows.all {
+		row := spec.new()
 		fill(tb, row)
 		if f, ok := row.(*Fact); ok {
 			f.Name, f.Value = factCluster, bytes.Repeat([]byte{7}, 16)

@@ -1,183 +1,85 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
-
-	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv"
-	"github.com/muster-sd/muster/kv/session"
 )
 
-// Tables of persisted rows, in the order in which a snapshot holds them.
-const (
-	tableFacts        byte = 1  // version 1
-	tableEntries      byte = 16 // version 1
-	tableTombstones   byte = 17 // version 1
-	tableKVMarks      byte = 18 // version 1
-	tableDelays       byte = 19 // version 4
-	tableNodes        byte = 48 // version 1
-	tableServices     byte = 49 // version 1
-	tableCatalogMarks byte = 50 // version 1
-	tableCoordinates  byte = 51 // version 4
-	tableChecks       byte = 64 // version 1
-	tableHealthMarks  byte = 65 // version 1
-	tableACLPolicies  byte = 80 // version 3
-	tableACLRoles     byte = 81 // version 3
-	tableACLTokens    byte = 82 // version 3
-	tableACLMarks     byte = 83 // version 3
-	tableACLMethods   byte = 84 // version 3
-	tableACLBindings  byte = 85 // version 3
-	tableSessions     byte = 96 // version 4
-	tableSessionMarks byte = 97 // version 4
-
-	tablePrepared      byte = 112 // version 4
-	tablePreparedMarks byte = 113 // version 4
-)
-
-func tableOf(row any) byte {
-	switch row.(type) {
-	case *Fact:
-		return tableFacts
-	case *kv.Entry:
-		return tableEntries
-	case *kv.Tombstone:
-		return tableTombstones
-	case *kv.Mark:
-		return tableKVMarks
-	case *kv.Delay:
-		return tableDelays
-	case *catalog.Node:
-		return tableNodes
-	case *catalog.Service:
-		return tableServices
-	case *catalog.Mark:
-		return tableCatalogMarks
-	case *catalog.Coordinate:
-		return tableCoordinates
-	case *health.Check:
-		return tableChecks
-	case *health.Mark:
-		return tableHealthMarks
-	case *acl.Policy:
-		return tableACLPolicies
-	case *acl.Role:
-		return tableACLRoles
-	case *acl.Token:
-		return tableACLTokens
-	case *acl.Mark:
-		return tableACLMarks
-	case *acl.AuthMethod:
-		return tableACLMethods
-	case *acl.BindingRule:
-		return tableACLBindings
-	case *session.Session:
-		return tableSessions
-	case *session.Mark:
-		return tableSessionMarks
-	case *prepared.Query:
-		return tablePrepared
-	case *prepared.Mark:
-		return tablePreparedMarks
-	}
-	panic(fmt.Sprintf("state: a row of type %T has no table", row))
+// table declares an immutable table T and its transaction type X. A table without
+// rows leaves state hashes and snapshots unchanged.
+type table[T any, X interface {
+	tableTxn
+	Commit() T
+}] struct {
+	// field locates the table in a view.
+	field func(*View) *T
+	// empty returns a table without rows.
+	empty func() T
+	// rows yields the persisted rows in a deterministic order.
+	rows func(T, func(row any) bool) bool
+	// begin starts a transaction that records its changes in tx.journal.
+	begin func(t T, tx *Txn) X
+	// advance is optional. It moves an open transaction to another log entry, which
+	// lets entries share the transaction during replay; see [Machine.Expect].
+	advance func(x X, index uint64, at int64)
 }
 
-func newRow(table byte) any {
-	switch table {
-	case tableFacts:
-		return new(Fact)
-	case tableEntries:
-		return new(kv.Entry)
-	case tableTombstones:
-		return new(kv.Tombstone)
-	case tableKVMarks:
-		return new(kv.Mark)
-	case tableDelays:
-		return new(kv.Delay)
-	case tableNodes:
-		return new(catalog.Node)
-	case tableServices:
-		return new(catalog.Service)
-	case tableCatalogMarks:
-		return new(catalog.Mark)
-	case tableCoordinates:
-		return new(catalog.Coordinate)
-	case tableChecks:
-		return new(health.Check)
-	case tableHealthMarks:
-		return new(health.Mark)
-	case tableACLPolicies:
-		return new(acl.Policy)
-	case tableACLRoles:
-		return new(acl.Role)
-	case tableACLTokens:
-		return new(acl.Token)
-	case tableACLMarks:
-		return new(acl.Mark)
-	case tableACLMethods:
-		return new(acl.AuthMethod)
-	case tableACLBindings:
-		return new(acl.BindingRule)
-	case tableSessions:
-		return new(session.Session)
-	case tableSessionMarks:
-		return new(session.Mark)
-	case tablePrepared:
-		return new(prepared.Query)
-	case tablePreparedMarks:
-		return new(prepared.Mark)
-	}
-	return nil
+// tableTxn is an open transaction on one table.
+type tableTxn interface {
+	// Load inserts after or, if after is nil, deletes before, without applying any
+	// rules. It reports whether the row type belongs to the table.
+	Load(before, after any) bool
+	// Notify wakes the watchers of changed rows.
+	Notify()
 }
 
-// tableName is what people call the rows of a table.
-func tableName(table byte) string {
-	switch table {
-	case tableFacts:
-		return "Fact"
-	case tableEntries:
-		return "KV"
-	case tableTombstones:
-		return "KVTombstone"
-	case tableKVMarks:
-		return "KVMark"
-	case tableDelays:
-		return "KVLockDelay"
-	case tableNodes:
-		return "Node"
-	case tableServices:
-		return "Service"
-	case tableCatalogMarks:
-		return "CatalogMark"
-	case tableCoordinates:
-		return "Coordinate"
-	case tableChecks:
-		return "Check"
-	case tableHealthMarks:
-		return "HealthMark"
-	case tableACLPolicies:
-		return "ACLPolicy"
-	case tableACLRoles:
-		return "ACLRole"
-	case tableACLTokens:
-		return "ACLToken"
-	case tableACLMarks:
-		return "ACLMark"
-	case tableACLMethods:
-		return "ACLAuthMethod"
-	case tableACLBindings:
-		return "ACLBindingRule"
-	case tableSessions:
-		return "Session"
-	case tableSessionMarks:
-		return "SessionMark"
-	case tablePrepared:
-		return "PreparedQuery"
-	case tablePreparedMarks:
-		return "PreparedQueryMark"
+type tableSpec struct {
+	init    func(*View)
+	rows    func(*View, func(row any) bool) bool
+	begin   func(*Txn) tableTxn
+	commit  func(x tableTxn, next *View)
+	advance func(x tableTxn, index uint64, at int64)
+}
+
+func (t table[T, X]) spec() *tableSpec {
+	s := &tableSpec{
+		init:   func(v *View) { *t.field(v) = t.empty() },
+		rows:   func(v *View, yield func(any) bool) bool { return t.rows(*t.field(v), yield) },
+		begin:  func(tx *Txn) tableTxn { return t.begin(*t.field(tx.base), tx) },
+		commit: func(x tableTxn, next *View) { *t.field(next) = x.(X).Commit() },
 	}
-	return fmt.Sprintf("Table%d", table)
+	if t.advance != nil {
+		s.advance = func(x tableTxn, index uint64, at int64) { t.advance(x.(X), index, at) }
+	}
+	return s
+}
+
+// row declares the persisted row type *R.
+type row[R any] struct {
+	kind byte
+	// name is the row's type in [View.WriteJSON].
+	name string
+	// group is the Consul-compatible name under which [View.Inspect] counts the row.
+	// It defaults to name.
+	group string
+}
+
+type rowSpec struct {
+	kind        byte
+	name, group string
+	table       *tableSpec
+	new         func() any
+}
+
+func (r row[R]) spec(t *tableSpec) *rowSpec {
+	return &rowSpec{kind: r.kind, name: r.name, group: cmp.Or(r.group, r.name), table: t, new: newOf[R]}
+}
+
+// rowSpecOf returns the declaration of a row's type. It panics if there is none.
+func rowSpecOf(row any) *rowSpec {
+	spec := schema.rows.of(row)
+	if spec == nil {
+		panic(fmt.Sprintf("state: undeclared row type %T", row))
+	}
+	return spec
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -26,12 +27,35 @@ func (tx *Txn) transact(t *health.Transaction) *health.Outcome {
 	return out
 }
 
-// answerTransaction reads a transaction that changes nothing from a view.
-func (v *View) answerTransaction(t *health.Transaction) (*health.Outcome, error) {
+func (tx *Txn) applyTransaction(t *health.Transaction) Result {
+	out := tx.transact(t)
+	return Result{OK: len(out.Errors) == 0, Txn: out}
+}
+
+// readTransaction executes a read-only transaction.
+func (v *View) readTransaction(t *health.Transaction, _ *mvcc.Watch) reply[*health.Outcome] {
 	if !t.ReadOnly() {
-		return nil, &mvcc.Error{Code: mvcc.Internal, Text: "a transaction that writes cannot be answered as a query"}
+		return reply[*health.Outcome]{err: &mvcc.Error{Code: mvcc.Internal, Text: "a transaction that writes cannot be executed as a query"}}
 	}
-	return v.begin(nil, v.Index, v.At).transact(t), nil
+	return single(v.begin(nil, v.Index, v.At).transact(t), v.Index)
+}
+
+func validateTransaction(t *health.Transaction) error {
+	if errs := t.Normalize(); len(errs) > 0 {
+		return opErrors(errs)
+	}
+	return nil
+}
+
+// transactionVersion returns the protocol version that a transaction requires. Before
+// version 4, the lock verbs always failed.
+func transactionVersion(t *health.Transaction) int {
+	for _, o := range t.Ops {
+		if o.KV != nil && (o.KV.Verb == kv.VerbLock || o.KV.Verb == kv.VerbUnlock || o.KV.Verb == kv.VerbCheckFence) {
+			return 4
+		}
+	}
+	return 1
 }
 
 // operate carries out one operation and returns the rows that it shows.

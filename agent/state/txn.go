@@ -1,197 +1,93 @@
 package state
 
 import (
-	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/health/prepared"
-	"github.com/muster-sd/muster/kv"
+	"cmp"
+	"fmt"
+	"slices"
+
 	"github.com/muster-sd/muster/kv/mvcc"
-	"github.com/muster-sd/muster/kv/session"
 )
 
-// Txn makes the next [View]. Nothing it does is seen until it is committed;
-// dropping it undoes it. A table is opened when it is first asked for.
+// Txn builds the next [View]. Its changes are invisible until it is committed, and
+// dropping it rolls them back. Tables are opened on first use.
 type Txn struct {
 	base    *View
 	index   uint64
 	at      int64
 	journal mvcc.Journal
 
-	kv       *kv.Txn
-	catalog  *catalog.Txn
-	health   *health.Txn
-	acl      *acl.Txn
-	sessions *session.Txn
-	prepared *prepared.Txn
-	facts    *mvcc.Txn[*Fact]
+	opened []openTable
+	inline [3]openTable // initial storage of opened
 }
 
-// begin opens the transaction of a Raft index. The leader's time may have gone
-// back, after a change of leader; the state's never does. Only a transaction
-// that reads may do without an encoder of rows.
+type openTable struct {
+	spec *tableSpec
+	txn  tableTxn
+}
+
+// begin starts the transaction for a Raft index. The state's time never decreases,
+// even if a new leader's clock is behind. A read-only transaction may pass nil rows.
 func (v *View) begin(rows *rowEncoder, index uint64, at int64) *Txn {
 	tx := &Txn{base: v, index: index, at: max(at, v.At)}
+	tx.opened = tx.inline[:0]
 	if rows != nil {
 		tx.journal.Encode = rows.journaled
 	}
 	return tx
 }
 
-// KV is the table of keys within the transaction.
-func (tx *Txn) KV() *kv.Txn {
-	if tx.kv == nil {
-		tx.kv = tx.base.KV.Txn(&tx.journal, tx.index, tx.at)
+// open returns the transaction on a table, starting it if necessary.
+func (tx *Txn) open(t *tableSpec) tableTxn {
+	for _, o := range tx.opened {
+		if o.spec == t {
+			return o.txn
+		}
 	}
-	return tx.kv
+	x := t.begin(tx)
+	tx.opened = append(tx.opened, openTable{t, x})
+	return x
 }
 
-// Catalog is the table of nodes and instances within the transaction.
-func (tx *Txn) Catalog() *catalog.Txn {
-	if tx.catalog == nil {
-		tx.catalog = tx.base.Catalog.Txn(&tx.journal, tx.index)
-	}
-	return tx.catalog
-}
-
-// Health is the table of checks within the transaction.
-func (tx *Txn) Health() *health.Txn {
-	if tx.health == nil {
-		tx.health = tx.base.Health.Txn(&tx.journal, tx.index)
-	}
-	return tx.health
-}
-
-// ACL is the table of tokens, policies and roles within the transaction.
-func (tx *Txn) ACL() *acl.Txn {
-	if tx.acl == nil {
-		tx.acl = tx.base.ACL.Txn(&tx.journal, tx.index)
-	}
-	return tx.acl
-}
-
-// Sessions is the table of sessions within the transaction.
-func (tx *Txn) Sessions() *session.Txn {
-	if tx.sessions == nil {
-		tx.sessions = tx.base.Sessions.Txn(&tx.journal, tx.index)
-	}
-	return tx.sessions
-}
-
-// Prepared is the table of prepared queries within the transaction.
-func (tx *Txn) Prepared() *prepared.Txn {
-	if tx.prepared == nil {
-		tx.prepared = tx.base.Prepared.Txn(&tx.journal, tx.index)
-	}
-	return tx.prepared
-}
-
-// Facts is the table of facts about the cluster within the transaction.
-func (tx *Txn) Facts() *mvcc.Txn[*Fact] {
-	if tx.facts == nil {
-		tx.facts = tx.base.facts.Txn(&tx.journal)
-	}
-	return tx.facts
-}
-
-// commit returns the next view. Nobody is woken until notify.
+// commit returns the next view. Watchers are not woken until notify.
 func (tx *Txn) commit() *View {
 	next := *tx.base
-	next.Index, next.At = tx.index, tx.at
-	if tx.kv != nil {
-		next.KV = tx.kv.Commit()
+	next.Index, next.At, next.sum = tx.index, tx.at, tx.sum()
+	for _, o := range tx.opened {
+		o.spec.commit(o.txn, &next)
 	}
-	if tx.catalog != nil {
-		next.Catalog = tx.catalog.Commit()
-	}
-	if tx.health != nil {
-		next.Health = tx.health.Commit()
-	}
-	if tx.acl != nil {
-		next.ACL = tx.acl.Commit()
-	}
-	if tx.sessions != nil {
-		next.Sessions = tx.sessions.Commit()
-	}
-	if tx.prepared != nil {
-		next.Prepared = tx.prepared.Commit()
-	}
-	if tx.facts != nil {
-		next.facts = tx.facts.Commit()
+	if next.facts != tx.base.facts {
 		next.restored = restoredAt(next.facts)
 	}
-	next.sum = tx.sum()
 	return &next
 }
 
-// sum is the state hash as the transaction has it.
+// sum returns the state hash including the transaction's changes.
 func (tx *Txn) sum() mvcc.Sum { return tx.base.sum.Add(tx.journal.Delta()) }
 
-// goOn makes what follows the change of another Raft index and time.
-func (tx *Txn) goOn(index uint64, at int64) {
-	tx.index, tx.at = index, at
-	if tx.kv != nil {
-		tx.kv.GoOn(index, at)
-	}
-	if tx.catalog != nil {
-		tx.catalog.GoOn(index)
-	}
-	if tx.health != nil {
-		tx.health.GoOn(index)
-	}
-	if tx.sessions != nil {
-		tx.sessions.GoOn(index)
-	}
-	if tx.prepared != nil {
-		tx.prepared.GoOn(index)
+// canAdvance reports whether another log entry can share the transaction.
+func (tx *Txn) canAdvance() bool {
+	return !slices.ContainsFunc(tx.opened, func(o openTable) bool { return o.spec.advance == nil })
+}
+
+// advance attributes subsequent changes to another log entry. It requires canAdvance.
+func (tx *Txn) advance(index uint64, at int64) {
+	tx.index, tx.at = index, max(at, tx.at)
+	for _, o := range tx.opened {
+		o.spec.advance(o.txn, tx.index, tx.at)
 	}
 }
 
-// notify wakes all who watch something that the transaction changed.
+// notify wakes the watchers of changed rows.
 func (tx *Txn) notify() {
-	if tx.kv != nil {
-		tx.kv.Notify()
-	}
-	if tx.catalog != nil {
-		tx.catalog.Notify()
-	}
-	if tx.health != nil {
-		tx.health.Notify()
-	}
-	if tx.acl != nil {
-		tx.acl.Notify()
-	}
-	if tx.sessions != nil {
-		tx.sessions.Notify()
-	}
-	if tx.prepared != nil {
-		tx.prepared.Notify()
-	}
-	if tx.facts != nil {
-		tx.facts.Notify()
+	for _, o := range tx.opened {
+		o.txn.Notify()
 	}
 }
 
-// beginCluster gives the cluster its ID, unless it has one.
-func (tx *Txn) beginCluster(c *Begin) {
-	if _, ok := tx.Facts().Get(factCluster); !ok {
-		tx.Facts().Set(factCluster, &Fact{Name: factCluster, Value: c.Cluster[:]})
-	}
-}
-
-// load puts back a row of a snapshot or of the history, or removes it if it is
-// gone, without any rule.
+// load inserts a row from a snapshot or the history. If after is nil, it deletes before.
 func (tx *Txn) load(before, after any) {
-	row := after
-	if row == nil {
-		row = before
-	}
-	if f, ok := row.(*Fact); ok {
-		mvcc.Load(tx.Facts(), f.Name, f, after != nil)
-		return
-	}
-	if !tx.KV().Load(before, after) && !tx.Catalog().Load(before, after) && !tx.Health().Load(before, after) &&
-		!tx.ACL().Load(before, after) && !tx.Sessions().Load(before, after) && !tx.Prepared().Load(before, after) {
-		panic("state: a row that no table loads")
+	row := cmp.Or(after, before)
+	if !tx.open(rowSpecOf(row).table).Load(before, after) {
+		panic(fmt.Sprintf("state: row type %T is declared for a table that does not load it", row))
 	}
 }

@@ -57,16 +57,11 @@ type ClusterID [16]byte
 
 // newView returns a view of nothing.
 func newView() *View {
-	return &View{
-		KV:       kv.NewTable(),
-		Catalog:  catalog.NewTable(),
-		Health:   health.NewTable(),
-		ACL:      acl.NewTable(),
-		Sessions: session.NewTable(),
-		Prepared: prepared.NewTable(),
-		facts:    mvcc.New[*Fact](),
-		gone:     make(chan struct{}),
+	v := &View{gone: make(chan struct{})}
+	for _, d := range schema.domains {
+		d.table.init(v)
 	}
+	return v
 }
 
 // Hash is the state hash: the sum modulo 2^128 of the hashes of all rows. Two
@@ -93,6 +88,10 @@ func (v *View) Line() uint64 { return v.line }
 // Rows yields every persisted row in the order of a snapshot, until yield
 // returns false, and reports whether all were taken.
 func (v *View) Rows(yield func(row any) bool) bool {
-	return mvcc.Each(v.facts, yield) && v.KV.Rows(yield) && v.Catalog.Rows(yield) && v.Health.Rows(yield) && v.ACL.Rows(yield) && v.Sessions.Rows(yield) &&
-		v.Prepared.Rows(yield)
+	for _, d := range schema.domains {
+		if !d.table.rows(v, yield) {
+			return false
+		}
+	}
+	return true
 }

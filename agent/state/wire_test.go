@@ -1,7 +1,6 @@
 package state
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"reflect"
@@ -34,28 +33,13 @@ func filled(tb testing.TB, kind byte) any {
 
 var testOrigin = mvcc.Origin{Node: "n1", Address: "127.0.0.1:4711", Endpoint: "PUT /v1/kv/"}
 
-func TestEveryKindHasACaseInBothDirections(t *testing.T) {
+func TestEveryCommandReturnsItsIndex(t *testing.T) {
 	for _, kind := range kinds() {
 		cmd := filled(t, kind)
-		if got, ok := kindOf(cmd); !ok || got != kind {
-			t.Errorf("kind %d makes a %T, whose kind is %d", kind, cmd, got)
-		}
 		m := NewMachine()
 		res := m.Apply(&raft.Log{Index: 5, Data: mustEncode(t, cmd)}).(Result)
-		if res.Err != nil && res.Err.Code == mvcc.Internal {
-			t.Errorf("%T has no case in apply: %v", cmd, res.Err)
-		}
-	}
-	for table := range 256 {
-		row := newRow(byte(table))
-		if row == nil {
-			continue
-		}
-		if got := tableOf(row); got != byte(table) {
-			t.Errorf("table %d makes a %T, whose table is %d", table, row, got)
-		}
-		if !bytes.Contains(tableOrder[:], []byte{byte(table)}) {
-			t.Errorf("table %d is not in the order of a snapshot", table)
+		if res.Index != 5 || res.Err != nil && res.Err.Code == mvcc.Internal {
+			t.Errorf("%T returns %+v", cmd, res)
 		}
 	}
 }

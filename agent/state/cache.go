@@ -1,0 +1,76 @@
+package state
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// serverCached returns the declaration of q if servers cache its response, or nil.
+func serverCached(q any) *querySpec {
+	spec := schema.queries.of(q)
+	if spec == nil || spec.cacheKey == nil || spec.cacheIf != nil && !spec.cacheIf(q) {
+		return nil
+	}
+	return spec
+}
+
+// ServerCacheable reports whether q has a [CacheKey].
+func ServerCacheable(q any) bool { return serverCached(q) != nil }
+
+// ClientCacheable reports whether a client agent should keep the response to q and
+// revalidate it by its index. See also [Mortal].
+func ClientCacheable(q any) bool {
+	spec := schema.queries.of(q)
+	return spec != nil && spec.clientCache && (spec.cacheIf == nil || spec.cacheIf(q))
+}
+
+// CacheKey returns the key of q in a server's response cache, or false if the
+// response is not cached. Queries with equal keys have equal responses.
+func CacheKey(q any) (string, bool) {
+	spec := serverCached(q)
+	if spec == nil {
+		return "", false
+	}
+	return string(rune(spec.kind)) + spec.cacheKey(q), true
+}
+
+// IndexOf returns the [Answer.Changed] of q without executing it, and adds the same
+// rows to w. It returns false if q has no [CacheKey]. A cached response is valid
+// while IndexOf and [View.Line] are unchanged.
+func (v *View) IndexOf(q any, w *mvcc.Watch) (uint64, bool) {
+	spec := serverCached(q)
+	if spec == nil {
+		return v.restored, false
+	}
+	return max(spec.cacheIndex(v, q, w), v.restored), true
+}
+
+// Mortal reports whether value is a KV entry with a TTL. Resetting the TTL does not
+// change the entry's index, so such a response cannot be revalidated by index.
+func Mortal(value any) bool {
+	e, ok := value.(*kv.Entry)
+	return ok && e != nil && e.Life != 0
+}
+
+// selectorKey encodes a service name and its filters unambiguously.
+func selectorKey(name string, tags []string, meta map[string]string) string {
+	if len(tags) == 0 && len(meta) == 0 && !strings.HasPrefix(name, "?") {
+		return name
+	}
+	b := binary.AppendUvarint([]byte("?"), uint64(len(tags)))
+	add := func(s string) { b = append(binary.AppendUvarint(b, uint64(len(s))), s...) }
+	add(name)
+	for _, tag := range tags {
+		add(tag)
+	}
+	for _, key := range slices.Sorted(maps.Keys(meta)) {
+		add(key)
+		add(meta[key])
+	}
+	return string(b)
+}

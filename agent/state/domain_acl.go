@@ -1,0 +1,182 @@
+package state
+
+import (
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+var aclTable = table[*acl.Table, *acl.Txn]{
+	field: func(v *View) **acl.Table { return &v.ACL },
+	empty: acl.NewTable,
+	rows:  (*acl.Table).Rows,
+	begin: func(t *acl.Table, tx *Txn) *acl.Txn { return t.Txn(&tx.journal, tx.index) },
+}.spec()
+
+// ACL returns the transaction on ACL tokens, policies, roles and auth methods.
+func (tx *Txn) ACL() *acl.Txn { return tx.open(aclTable).(*acl.Txn) }
+
+var aclDomain = domain{
+	table: aclTable,
+	rows: []rowDecl{
+		row[acl.Policy]{kind: 80, name: "ACLPolicy"},
+		row[acl.Role]{kind: 81, name: "ACLRole"},
+		row[acl.Token]{kind: 82, name: "ACLToken"},
+		row[acl.Mark]{kind: 83, name: "ACLMark", group: "Index"},
+		row[acl.AuthMethod]{kind: 84, name: "ACLAuthMethod"},
+		row[acl.BindingRule]{kind: 85, name: "ACLBindingRule"},
+	},
+	commands: []commandDecl{
+		command[acl.Install]{
+			kind: 80, since: 3, applyMetric: "fsm.acl.token",
+			apply: func(tx *Txn, c *acl.Install) Result { return outcome(tx.ACL().Install(c)) },
+		},
+		command[acl.Bootstrap]{
+			kind: 81, since: 3, applyMetric: "fsm.acl.token",
+			validate: (*acl.Bootstrap).Check,
+			apply:    func(tx *Txn, c *acl.Bootstrap) Result { return aclResult(tx.ACL().Bootstrap(c)) },
+		},
+		command[acl.SetPolicy]{
+			kind: 82, since: 3, applyMetric: "fsm.acl.policy",
+			validate: (*acl.SetPolicy).Check,
+			apply:    func(tx *Txn, c *acl.SetPolicy) Result { return aclResult(tx.ACL().SetPolicy(c)) },
+		},
+		command[acl.DeletePolicy]{
+			kind: 83, since: 3, applyMetric: "fsm.acl.policy",
+			apply: func(tx *Txn, c *acl.DeletePolicy) Result { return outcome(tx.ACL().DeletePolicy(c)) },
+		},
+		command[acl.SetRole]{
+			kind: 84, since: 3, applyMetric: "fsm.acl.role",
+			validate: (*acl.SetRole).Check,
+			apply:    func(tx *Txn, c *acl.SetRole) Result { return aclResult(tx.ACL().SetRole(c)) },
+		},
+		command[acl.DeleteRole]{
+			kind: 85, since: 3, applyMetric: "fsm.acl.role",
+			apply: func(tx *Txn, c *acl.DeleteRole) Result { return outcome(tx.ACL().DeleteRole(c)) },
+		},
+		command[acl.SetToken]{
+			kind: 86, since: 3, applyMetric: "fsm.acl.token",
+			validate: (*acl.SetToken).Check,
+			apply:    func(tx *Txn, c *acl.SetToken) Result { return aclResult(tx.ACL().SetToken(c)) },
+		},
+		command[acl.DeleteToken]{
+			kind: 87, since: 3, applyMetric: "fsm.acl.token",
+			apply: func(tx *Txn, c *acl.DeleteToken) Result { return outcome(tx.ACL().DeleteToken(c)) },
+		},
+		command[acl.DeleteExpired]{
+			kind: 88, since: 3, applyMetric: "fsm.acl.token",
+			apply: always(func(tx *Txn, c *acl.DeleteExpired) { tx.ACL().DeleteExpired(c) }),
+		},
+		command[acl.SetAuthMethod]{
+			kind: 89, since: 3, applyMetric: "fsm.acl.authmethod",
+			validate:    (*acl.SetAuthMethod).Check,
+			fieldsSince: authMethodVersion,
+			apply:       func(tx *Txn, c *acl.SetAuthMethod) Result { return aclResult(tx.ACL().SetAuthMethod(c)) },
+		},
+		command[acl.DeleteAuthMethod]{
+			kind: 90, since: 3, applyMetric: "fsm.acl.authmethod",
+			apply: func(tx *Txn, c *acl.DeleteAuthMethod) Result { return outcome(tx.ACL().DeleteAuthMethod(c)) },
+		},
+		command[acl.SetBindingRule]{
+			kind: 91, since: 3, applyMetric: "fsm.acl.bindingrule",
+			validate: (*acl.SetBindingRule).Check,
+			apply:    func(tx *Txn, c *acl.SetBindingRule) Result { return aclResult(tx.ACL().SetBindingRule(c)) },
+		},
+		command[acl.DeleteBindingRule]{
+			kind: 92, since: 3, applyMetric: "fsm.acl.bindingrule",
+			apply: func(tx *Txn, c *acl.DeleteBindingRule) Result { return outcome(tx.ACL().DeleteBindingRule(c)) },
+		},
+		command[acl.Logout]{
+			kind: 93, since: 3, applyMetric: "fsm.acl.token",
+			apply: func(tx *Txn, c *acl.Logout) Result { return outcome(tx.ACL().Logout(c)) },
+		},
+		command[acl.Login]{
+			kind: 94, since: 3,
+			validate: (*acl.Login).Check,
+			apply:    notLogged[acl.Login],
+		},
+	},
+	queries: []queryDecl{
+		query[acl.PolicyQuery, *acl.Policy]{
+			kind: 80, response: 80,
+			read: func(v *View, q *acl.PolicyQuery, w *mvcc.Watch) reply[*acl.Policy] {
+				return single(v.ACL.Policy(q, w))
+			},
+		},
+		query[acl.Policies, []*acl.Policy]{
+			kind: 81, response: 81,
+			read: func(v *View, q *acl.Policies, w *mvcc.Watch) reply[[]*acl.Policy] {
+				return list(v.ACL.Policies(q, w))
+			},
+		},
+		query[acl.RoleQuery, *acl.Role]{
+			kind: 82, response: 82,
+			read: func(v *View, q *acl.RoleQuery, w *mvcc.Watch) reply[*acl.Role] {
+				return single(v.ACL.Role(q, w))
+			},
+		},
+		query[acl.Roles, []*acl.Role]{
+			kind: 83, response: 83,
+			read: func(v *View, q *acl.Roles, w *mvcc.Watch) reply[[]*acl.Role] {
+				return list(v.ACL.Roles(q, w))
+			},
+		},
+		query[acl.TokenQuery, *acl.Token]{
+			kind: 84, response: 84,
+			read: func(v *View, q *acl.TokenQuery, w *mvcc.Watch) reply[*acl.Token] {
+				return single(v.ACL.Token(q, w))
+			},
+		},
+		query[acl.Tokens, []*acl.Token]{
+			kind: 85, response: 85,
+			read: func(v *View, q *acl.Tokens, w *mvcc.Watch) reply[[]*acl.Token] {
+				return list(v.ACL.Tokens(q, w))
+			},
+		},
+		query[acl.GrantsQuery, *acl.Granted]{
+			kind: 86, response: 86,
+			read: func(v *View, q *acl.GrantsQuery, _ *mvcc.Watch) reply[*acl.Granted] {
+				return single(v.ACL.Granted(q))
+			},
+		},
+		query[acl.AuthMethodQuery, *acl.AuthMethod]{
+			kind: 88, response: 88,
+			read: func(v *View, q *acl.AuthMethodQuery, w *mvcc.Watch) reply[*acl.AuthMethod] {
+				return single(v.ACL.AuthMethod(q, w))
+			},
+		},
+		query[acl.AuthMethods, []*acl.AuthMethod]{
+			kind: 89, response: 89,
+			read: func(v *View, q *acl.AuthMethods, w *mvcc.Watch) reply[[]*acl.AuthMethod] {
+				return list(v.ACL.AuthMethods(q, w))
+			},
+		},
+		query[acl.BindingRuleQuery, *acl.BindingRule]{
+			kind: 90, response: 90,
+			read: func(v *View, q *acl.BindingRuleQuery, w *mvcc.Watch) reply[*acl.BindingRule] {
+				return single(v.ACL.BindingRule(q, w))
+			},
+		},
+		query[acl.BindingRules, []*acl.BindingRule]{
+			kind: 91, response: 91,
+			read: func(v *View, q *acl.BindingRules, w *mvcc.Watch) reply[[]*acl.BindingRule] {
+				return list(v.ACL.BindingRules(q, w))
+			},
+		},
+	},
+}
+
+// aclResult returns the result of a command that wrote an ACL object.
+func aclResult(written *acl.Row, err error) Result {
+	r := outcome(err)
+	r.ACL = written
+	return r
+}
+
+// authMethodVersion returns the protocol version that an auth method requires. Before
+// version 5, servers rejected methods that contact an external service.
+func authMethodVersion(c *acl.SetAuthMethod) int {
+	if c.Method.AsksOthers() {
+		return 5
+	}
+	return 3
+}

@@ -1,0 +1,118 @@
+package state
+
+import (
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+var catalogTable = table[catalog.Table, *catalog.Txn]{
+	field:   func(v *View) *catalog.Table { return &v.Catalog },
+	empty:   catalog.NewTable,
+	rows:    catalog.Table.Rows,
+	begin:   func(t catalog.Table, tx *Txn) *catalog.Txn { return t.Txn(&tx.journal, tx.index) },
+	advance: func(x *catalog.Txn, index uint64, _ int64) { x.GoOn(index) },
+}.spec()
+
+// Catalog returns the transaction on nodes and service instances.
+func (tx *Txn) Catalog() *catalog.Txn { return tx.open(catalogTable).(*catalog.Txn) }
+
+// kindRegister has a name because the log decoder reuses the memory of this command.
+const kindRegister = 48
+
+var catalogDomain = domain{
+	table: catalogTable,
+	rows: []rowDecl{
+		row[catalog.Node]{kind: 48, name: "Node", group: "Register"},
+		row[catalog.Service]{kind: 49, name: "Service", group: "Register"},
+		row[catalog.Mark]{kind: 50, name: "CatalogMark", group: "Index"},
+		row[catalog.Coordinate]{kind: 51, name: "Coordinate"},
+	},
+	commands: []commandDecl{
+		command[health.Register]{
+			kind: kindRegister, since: 1, metric: "catalog.register", applyMetric: "fsm.register", sharesTxn: true,
+			validate: (*health.Register).Normalize,
+			apply: func(tx *Txn, c *health.Register) Result {
+				err := tx.register(c)
+				return Result{OK: err == nil, Err: err}
+			},
+		},
+		command[catalog.Deregister]{
+			kind: 49, since: 1, metric: "catalog.deregister", applyMetric: "fsm.deregister", sharesTxn: true,
+			validate: validateDeregister,
+			apply:    always((*Txn).deregister),
+		},
+		command[catalog.SetCoordinates]{
+			kind: 50, since: 4, applyMetric: "fsm.coordinate.batch-update",
+			validate: (*catalog.SetCoordinates).Check,
+			apply:    always((*Txn).setCoordinates),
+		},
+	},
+	queries: []queryDecl{
+		query[catalog.NodeQuery, *catalog.Node]{
+			kind: 48, response: 48,
+			read: func(v *View, q *catalog.NodeQuery, w *mvcc.Watch) reply[*catalog.Node] {
+				return single(v.Catalog.Node(q, w))
+			},
+			decode: decodeRow[catalog.Node],
+		},
+		query[catalog.Nodes, []*catalog.Node]{
+			kind: 49, response: 49, clientCache: true,
+			read: func(v *View, q *catalog.Nodes, w *mvcc.Watch) reply[[]*catalog.Node] {
+				return list(v.Catalog.Nodes(q, w))
+			},
+			cacheKey: func(q *catalog.Nodes) string { return selectorKey("", nil, q.Meta) },
+			cacheIndex: func(v *View, _ *catalog.Nodes, w *mvcc.Watch) uint64 {
+				return v.Catalog.NodesIndex(w)
+			},
+		},
+		query[catalog.NodeServices, *catalog.NodeDetail]{
+			kind: 50, response: 50,
+			read: func(v *View, q *catalog.NodeServices, w *mvcc.Watch) reply[*catalog.NodeDetail] {
+				return single(v.Catalog.NodeServices(q, w))
+			},
+		},
+		query[catalog.Instances, []*catalog.Instance]{
+			kind: 51, response: 51, clientCache: true,
+			read: func(v *View, q *catalog.Instances, w *mvcc.Watch) reply[[]*catalog.Instance] {
+				return list(v.Catalog.Instances(q, w))
+			},
+			cacheIf:  func(q *catalog.Instances) bool { return q.Service != "" },
+			cacheKey: func(q *catalog.Instances) string { return selectorKey(q.Service, q.Tags, q.NodeMeta) },
+			cacheIndex: func(v *View, q *catalog.Instances, w *mvcc.Watch) uint64 {
+				return v.Catalog.ServiceIndex(q.Service, w)
+			},
+		},
+		query[catalog.Services, catalog.ServiceTags]{
+			kind: 52, response: 52,
+			read: func(v *View, q *catalog.Services, w *mvcc.Watch) reply[catalog.ServiceTags] {
+				return list(v.Catalog.Services(q, w))
+			},
+		},
+		query[catalog.AddressQuery, *catalog.AddressOwner]{
+			kind: 53, response: 53,
+			read: func(v *View, q *catalog.AddressQuery, w *mvcc.Watch) reply[*catalog.AddressOwner] {
+				return single(v.Catalog.Address(q, w))
+			},
+		},
+		query[catalog.Coordinates, []*catalog.Coordinate]{
+			kind: 54, response: 54,
+			read: func(v *View, q *catalog.Coordinates, w *mvcc.Watch) reply[[]*catalog.Coordinate] {
+				return list(v.Catalog.Coordinates(q, w))
+			},
+		},
+	},
+}
+
+func validateDeregister(c *catalog.Deregister) error {
+	if c.Node == "" {
+		return &mvcc.Error{Code: mvcc.Invalid, Text: "Must provide node"}
+	}
+	return nil
+}
+
+func (tx *Txn) setCoordinates(c *catalog.SetCoordinates) {
+	for _, coordinate := range c.Coordinates {
+		tx.Catalog().SetCoordinate(coordinate)
+	}
+}

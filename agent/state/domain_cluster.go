@@ -1,0 +1,117 @@
+package state
+
+import (
+	"cmp"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+var factTable = table[mvcc.Map[*Fact], factTxn]{
+	field: func(v *View) *mvcc.Map[*Fact] { return &v.facts },
+	empty: mvcc.New[*Fact],
+	rows:  mvcc.Each[*Fact],
+	begin: func(t mvcc.Map[*Fact], tx *Txn) factTxn { return factTxn{t.Txn(&tx.journal)} },
+}.spec()
+
+// Facts returns the transaction on cluster metadata.
+func (tx *Txn) Facts() *mvcc.Txn[*Fact] { return tx.open(factTable).(factTxn).Txn }
+
+// clusterDomain holds cluster metadata and the operations that span several tables.
+var clusterDomain = domain{
+	table: factTable,
+	rows: []rowDecl{
+		row[Fact]{kind: 1, name: "Fact", group: "SystemMetadata"},
+	},
+	commands: []commandDecl{
+		command[Begin]{
+			kind: 1, since: 1,
+			apply: always((*Txn).beginCluster),
+		},
+		command[health.Transaction]{
+			kind: 2, since: 1, metric: "txn.apply", applyMetric: "fsm.txn",
+			fieldsSince: transactionVersion,
+			validate:    validateTransaction,
+			apply:       (*Txn).applyTransaction,
+		},
+		command[SetAutopilot]{
+			kind: 3, since: 2, applyMetric: "fsm.autopilot",
+			apply: func(tx *Txn, c *SetAutopilot) Result { return Result{OK: tx.setAutopilot(c)} },
+		},
+		command[CheckHash]{
+			kind: kindMaySkip | 4, since: 2,
+			// The machine compares the hash outside any transaction.
+			apply: always(func(*Txn, *CheckHash) {}),
+		},
+	},
+	queries: []queryDecl{
+		query[health.Transaction, *health.Outcome]{
+			kind: 2, response: 2, metric: "txn.read",
+			read:     (*View).readTransaction,
+			validate: validateTransaction,
+		},
+		query[Autopilot, *AutopilotConfig]{
+			kind: 3, response: 3,
+			read: (*View).readAutopilot,
+		},
+		query[Usage, *UsageCounts]{
+			kind: 4, response: 4,
+			read: func(v *View, _ *Usage, w *mvcc.Watch) reply[*UsageCounts] {
+				return single(v.usage(w))
+			},
+		},
+		query[Why, *Reasons]{
+			kind: 5, response: 5,
+			read: (*View).readWhy,
+		},
+		query[health.Changes, *health.Changed]{
+			kind: 68, response: 68,
+			read: (*View).changes,
+		},
+	},
+}
+
+// Begin sets the cluster ID. The first leader of a new log proposes it; later Begin
+// commands have no effect.
+type Begin struct {
+	Cluster ClusterID `codec:"Cluster"`
+}
+
+// CheckHash makes every server compare its state hash at Index with the proposer's. It
+// does not change the state. See [Machine.Check].
+type CheckHash struct {
+	Index uint64   `codec:"Index"`
+	Hash  mvcc.Sum `codec:"Hash"`
+}
+
+// SetAutopilot writes the Autopilot configuration, ignoring the indexes in Config. With
+// CAS, Index must equal the current ModifyIndex, or zero if no configuration exists. The
+// result reports whether it was written.
+type SetAutopilot struct {
+	Config AutopilotConfig `codec:"Config"`
+	CAS    bool            `codec:"CAS"`
+	Index  uint64          `codec:"Index"`
+}
+
+// beginCluster sets the cluster ID unless it is already set.
+func (tx *Txn) beginCluster(c *Begin) {
+	if _, ok := tx.Facts().Get(factCluster); !ok {
+		tx.Facts().Set(factCluster, &Fact{Name: factCluster, Value: c.Cluster[:]})
+	}
+}
+
+func (v *View) readWhy(q *Why, w *mvcc.Watch) reply[*Reasons] {
+	r, index := v.why(q, w)
+	return reply[*Reasons]{value: r, changed: index, missing: len(r.Instances)+len(r.Gone) == 0}
+}
+
+// factTxn implements [tableTxn] for cluster metadata.
+type factTxn struct{ *mvcc.Txn[*Fact] }
+
+func (x factTxn) Load(before, after any) bool {
+	f, ok := cmp.Or(after, before).(*Fact)
+	if ok {
+		mvcc.Load(x.Txn, f.Name, f, after != nil)
+	}
+	return ok
+}

@@ -1,0 +1,74 @@
+package state
+
+import (
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+var healthTable = table[health.Table, *health.Txn]{
+	field:   func(v *View) *health.Table { return &v.Health },
+	empty:   health.NewTable,
+	rows:    health.Table.Rows,
+	begin:   func(t health.Table, tx *Txn) *health.Txn { return t.Txn(&tx.journal, tx.index) },
+	advance: func(x *health.Txn, index uint64, _ int64) { x.GoOn(index) },
+}.spec()
+
+// Health returns the transaction on health checks.
+func (tx *Txn) Health() *health.Txn { return tx.open(healthTable).(*health.Txn) }
+
+// healthDomain has no commands: registrations and transactions write the checks.
+var healthDomain = domain{
+	table: healthTable,
+	rows: []rowDecl{
+		row[health.Check]{kind: 64, name: "Check", group: "Register"},
+		row[health.Mark]{kind: 65, name: "HealthMark", group: "Index"},
+	},
+	queries: []queryDecl{
+		query[health.ServiceQuery, []health.Entry]{
+			kind: 64, response: 64, clientCache: true,
+			read: func(v *View, q *health.ServiceQuery, w *mvcc.Watch) reply[[]health.Entry] {
+				return list(v.Health.Service(v.Catalog, q, w))
+			},
+			decode:   readEntries,
+			cacheKey: func(q *health.ServiceQuery) string { return selectorKey(q.Service, q.Tags, q.NodeMeta) },
+			cacheIndex: func(v *View, q *health.ServiceQuery, w *mvcc.Watch) uint64 {
+				return v.Catalog.ServiceIndex(q.Service, w)
+			},
+		},
+		query[health.NodeChecks, []*health.Check]{
+			kind: 65, response: 65,
+			read: func(v *View, q *health.NodeChecks, w *mvcc.Watch) reply[[]*health.Check] {
+				return list(v.Health.NodeChecks(q, w))
+			},
+		},
+		query[health.ServiceChecks, []*health.Check]{
+			kind: 66, response: 65, clientCache: true,
+			read: func(v *View, q *health.ServiceChecks, w *mvcc.Watch) reply[[]*health.Check] {
+				return list(v.Health.ServiceChecks(v.Catalog, q, w))
+			},
+			cacheKey: func(q *health.ServiceChecks) string { return selectorKey(q.Service, nil, q.NodeMeta) },
+			cacheIndex: func(v *View, q *health.ServiceChecks, w *mvcc.Watch) uint64 {
+				return v.Catalog.ServiceIndex(q.Service, w)
+			},
+		},
+		query[health.StateChecks, []*health.Check]{
+			kind: 67, response: 65,
+			read: func(v *View, q *health.StateChecks, w *mvcc.Watch) reply[[]*health.Check] {
+				return list(v.Health.StateChecks(v.Catalog, q, w))
+			},
+		},
+		query[health.SummaryQuery, *health.Summary]{
+			kind: 69, response: 69,
+			read: func(v *View, _ *health.SummaryQuery, w *mvcc.Watch) reply[*health.Summary] {
+				return single(v.Health.Summary(v.Catalog, unfiltered, unfiltered, w))
+			},
+			cacheKey: func(*health.SummaryQuery) string { return "" },
+			cacheIndex: func(v *View, _ *health.SummaryQuery, w *mvcc.Watch) uint64 {
+				return v.Health.SummaryIndex(v.Catalog, w)
+			},
+		},
+	},
+}
+
+// unfiltered accepts every name. ACL filtering is the responsibility of agent/rights.
+func unfiltered(string) bool { return true }
