@@ -228,3 +228,29 @@ func TestOneWayCutIsNotDeath(t *testing.T) {
 	network.Cut(nodes[4].Addr(), nodes[0].Addr())
 	nodes[0].never(8*time.Second, "it fails", func() bool { return nodes[0].status("n4") != Alive })
 }
+
+// BenchmarkSilentHost measures the time until a server marks an unresponsive host as
+// failed, with default timing. Run it with a count, such as -benchtime=11x.
+func BenchmarkSilentHost(b *testing.B) {
+	for _, size := range []int{10, 100} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			network := NewNetwork(1)
+			filtered := func(cfg *Config) { cfg.Filter = network }
+			nodes := cluster(b, size, 3, paced(1), filtered)
+			var took []time.Duration
+			for b.Loop() {
+				victim, begun := nodes[3+len(took)], time.Now()
+				network.Silence(victim.Addr())
+				nodes[0].waitAll(patience, Failed, victim)
+				took = append(took, time.Since(begun))
+				victim.end()
+				replacement := open(b, len(nodes), paced(1), filtered)
+				replacement.join(nodes[0])
+				nodes = append(nodes, replacement)
+			}
+			slices.Sort(took)
+			b.ReportMetric(took[len(took)/2].Seconds(), "median-s")
+			b.ReportMetric(took[len(took)-1].Seconds(), "max-s")
+		})
+	}
+}
