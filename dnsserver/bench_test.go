@@ -98,6 +98,28 @@ func BenchmarkAnswer(b *testing.B) {
 	}
 }
 
+// BenchmarkPacker measures the encoding of a reply. The baseline is the library's
+// encoder with a reused buffer.
+func BenchmarkPacker(b *testing.B) {
+	for _, c := range benchCases {
+		b.Run(c.name, func(b *testing.B) {
+			request, _ := c.request(b)
+			reply := newServer(b, benchLookup(c.instances)).Answer(b.Context(), request, UDP)
+			var p packer
+			buffer := make([]byte, dns.MaxMsgSize)
+			compare(b, func() {
+				if _, ok := p.appendMessage(buffer[:0], reply); !ok {
+					b.Fatal("the packer does not support the reply")
+				}
+			}, func() {
+				if _, err := reply.PackBuffer(buffer); err != nil {
+					b.Fatal(err)
+				}
+			})
+		})
+	}
+}
+
 // compare reports the speed of measured relative to the baseline.
 func compare(b *testing.B, measured, baseline func()) {
 	b.ReportAllocs()

@@ -107,19 +107,20 @@ func withoutDeadline(ctx context.Context) context.Context {
 	return ctx
 }
 
-// recursorsFor returns what asks other servers as the settings say. The present one goes on
-// if nothing has changed for it, with what it remembers.
+// recursorsFor returns the upstream client for the settings. It reuses the current client,
+// and so its cache, if the relevant settings are unchanged.
 func (s *Server) recursorsFor(set *settings) *recursor.Client {
-	if old := s.settings.Load(); old != nil && old.recursors != nil && slices.Equal(old.Recursors, set.Recursors) &&
+	if old := s.settings.Load(); old != nil && old.recursors != nil &&
+		slices.Equal(old.Recursors, set.Recursors) && slices.Equal(old.RecursorHosts, set.RecursorHosts) &&
 		old.RecursorsAtRandom == set.RecursorsAtRandom && old.RecursorTimeout == set.RecursorTimeout &&
 		old.DisableCompression == set.DisableCompression {
 		return old.recursors
 	}
-	if len(set.Recursors) == 0 {
+	if len(set.Recursors)+len(set.RecursorHosts) == 0 {
 		return nil
 	}
 	return recursor.New(recursor.Config{
-		Servers: set.Recursors, Random: set.RecursorsAtRandom, Timeout: set.RecursorTimeout,
+		Servers: set.Recursors, Hosts: set.RecursorHosts, Random: set.RecursorsAtRandom, Timeout: set.RecursorTimeout,
 		NoCompression: set.DisableCompression, Now: s.config.Now, Logger: s.config.Logger,
 	})
 }

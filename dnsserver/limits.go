@@ -17,6 +17,12 @@ const (
 	// maxTCPConnections is how many TCP connections are served at once. Further
 	// ones wait in the listener's backlog until one closes.
 	maxTCPConnections = 1024
+	// maxPipelined is how many queries of one TCP connection are answered at once.
+	// Further queries wait in the socket buffer.
+	maxPipelined = 32
+	// maxTCPWorkers is how many goroutines answer TCP queries, over all connections. If
+	// all are busy, each connection answers its queries in order.
+	maxTCPWorkers = 256
 	// maxTCPQueries is how many queries one TCP connection may send. The server then
 	// closes it, so that no client occupies a connection for ever.
 	maxTCPQueries = 4096

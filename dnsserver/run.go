@@ -78,11 +78,12 @@ func (s *Server) packetServers(readCtx, queryCtx context.Context) ([]*packetServ
 }
 
 func (s *Server) streamServers(readCtx, queryCtx context.Context) []*streamServer {
-	slots := make(chan struct{}, maxTCPConnections)
+	slots, workers := make(chan struct{}, maxTCPConnections), make(chan struct{}, maxTCPWorkers)
 	var all []*streamServer
 	for _, l := range s.config.Listeners {
 		all = append(all, &streamServer{
-			server: s, listener: l, readCtx: readCtx, queryCtx: queryCtx, slots: slots, conns: map[net.Conn]struct{}{},
+			server: s, listener: l, readCtx: readCtx, queryCtx: queryCtx,
+			slots: slots, workers: workers, conns: map[net.Conn]struct{}{},
 		})
 	}
 	return all

@@ -122,15 +122,17 @@ func TestTCPConnectionCarriesManyQueries(t *testing.T) {
 	if _, err := conn.Write(all); err != nil {
 		t.Fatal(err)
 	}
+	answered := map[uint16]bool{}
 	for i := range queries {
-		raw, err := readFramed(conn, nil)
+		raw, err := readFramed(conn)
 		if err != nil {
 			t.Fatal(err)
 		}
 		m := new(dns.Msg)
-		if err := m.Unpack(raw); err != nil || m.Id != uint16(i) || len(m.Answer) != 3 {
+		if err := m.Unpack(raw); err != nil || m.Id >= queries || answered[m.Id] || len(m.Answer) != 3 {
 			t.Fatalf("reply %d: %v, %v", i, m, err)
 		}
+		answered[m.Id] = true
 	}
 }
 
@@ -280,19 +282,19 @@ func TestTCPConnectionsAboveTheLimitWait(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i < maxTCPConnections {
-			if _, err := readFramed(conns[i], nil); err != nil {
+			if _, err := readFramed(conns[i]); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	last := conns[maxTCPConnections]
 	last.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
-	if _, err := readFramed(last, nil); err == nil {
+	if _, err := readFramed(last); err == nil {
 		t.Error("a connection above the limit was served")
 	}
 	conns[0].Close()
 	last.SetReadDeadline(time.Now().Add(30 * time.Second))
-	if _, err := readFramed(last, nil); err != nil {
+	if _, err := readFramed(last); err != nil {
 		t.Errorf("the connection is not served when another one has gone: %v", err)
 	}
 }

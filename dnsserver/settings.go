@@ -44,12 +44,15 @@ type Settings struct {
 	// ClientQueriesPerSecond is how many queries a client may send in a second over UDP, and as
 	// many over TCP. Zero means no limit.
 	ClientQueriesPerSecond int
-	// Recursors are the servers that answer for other domains. If there are none, such
-	// questions are refused. RecursorsAtRandom has each question begin with any of them, not
-	// with the first. RecursorTimeout is how long one may take before the next is asked.
+	// Recursors are the upstream servers for other domains. Without any, such queries are
+	// refused. RecursorsAtRandom shuffles them for each query. RecursorTimeout is how long
+	// one may take before the next is queried.
 	Recursors         []netip.AddrPort
 	RecursorsAtRandom bool
 	RecursorTimeout   time.Duration
+	// RecursorHosts overrides Recursors if it is not empty. Each element is "host:port",
+	// where the host is an IP address or a name that is resolved at query time.
+	RecursorHosts []string
 }
 
 // SOA holds the timers of the zone's SOA record in seconds (RFC 1035 §3.3.13).
@@ -88,7 +91,7 @@ func newSettings(from Settings) (*settings, error) {
 	if from.AllowStale {
 		s.read = mvcc.ReadOptions{Mode: mvcc.Stale, MaxStale: from.MaxStale}
 	}
-	if len(from.Recursors) > 0 && from.RecursorTimeout <= 0 {
+	if len(from.Recursors)+len(from.RecursorHosts) > 0 && from.RecursorTimeout <= 0 {
 		return nil, fmt.Errorf("recursor_timeout must be positive, got %s", from.RecursorTimeout)
 	}
 	var err error

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// streamServer answers the queries of one TCP listener (RFC 7766). It answers the
-// queries of a connection one after the other.
+// streamServer answers the queries of one TCP listener (RFC 7766). Pipelined queries
+// are answered concurrently, so replies can be out of order (§6.2.1.1).
 type streamServer struct {
 	server   *Server
 	listener net.Listener
@@ -21,6 +21,8 @@ type streamServer struct {
 	readCtx, queryCtx context.Context
 	// slots limits the number of connections over all listeners.
 	slots chan struct{}
+	// workers limits the number of query goroutines over all listeners.
+	workers chan struct{}
 
 	group sync.WaitGroup
 	mu    sync.Mutex
@@ -86,48 +88,74 @@ func (t *streamServer) forget(conn net.Conn) {
 	delete(t.conns, conn)
 }
 
-// serve answers the queries of one connection, up to maxTCPQueries.
+// stream is a client connection.
+type stream struct {
+	net.Conn
+	writing sync.Mutex
+}
+
+// serve answers the queries of one connection, up to maxTCPQueries. If no worker is
+// free, it answers a query itself, so that other connections cannot starve this one.
 func (t *streamServer) serve(conn net.Conn) {
 	defer conn.Close()
 	defer t.forget(conn)
-	sc := t.server.scratches.Get().(*scratch)
-	defer t.server.scratches.Put(sc)
+	var active sync.WaitGroup
+	defer active.Wait()
+	client, pipeline := &stream{Conn: conn}, make(chan struct{}, maxPipelined)
 	for range maxTCPQueries {
+		pipeline <- struct{}{}
 		if !t.awaitQuery(conn) {
 			return
 		}
-		var err error
-		if sc.query, err = readFramed(conn, sc.query); err != nil {
+		query, err := readFramed(conn)
+		if err != nil {
 			return
 		}
-		ctx := newQueryContext(t.queryCtx, lookupTimeout, hostOf(conn.RemoteAddr()))
-		sc.out = t.server.respond(ctx, sc.query, append(sc.out[:0], 0, 0), TCP, sc)
-		ctx.end()
-		if len(sc.out) <= 2 {
-			continue
-		}
-		binary.BigEndian.PutUint16(sc.out, uint16(len(sc.out)-2))
-		if conn.SetWriteDeadline(time.Now().Add(tcpIdleTimeout)) != nil {
-			return
-		}
-		if _, err := conn.Write(sc.out); err != nil {
-			return
+		select {
+		case t.workers <- struct{}{}:
+			active.Go(func() {
+				t.answer(client, query)
+				<-t.workers
+				<-pipeline
+			})
+		default:
+			t.answer(client, query)
+			<-pipeline
 		}
 	}
 }
 
-// readFramed reads a message with a two-byte length prefix (RFC 1035 §4.2.2). It
-// uses b as the buffer if that is large enough.
-func readFramed(r io.Reader, b []byte) ([]byte, error) {
+// answer replies to one query. It closes the connection if the write fails, because a
+// partial reply breaks the framing.
+func (t *streamServer) answer(client *stream, query []byte) {
+	sc := t.server.scratches.Get().(*scratch)
+	defer t.server.scratches.Put(sc)
+	ctx := newQueryContext(t.queryCtx, lookupTimeout, hostOf(client.RemoteAddr()))
+	sc.out = t.server.respond(ctx, query, append(sc.out[:0], 0, 0), TCP, sc)
+	ctx.end()
+	if len(sc.out) <= 2 {
+		return
+	}
+	binary.BigEndian.PutUint16(sc.out, uint16(len(sc.out)-2))
+	deadline := time.Now().Add(tcpIdleTimeout) // includes the wait for earlier replies
+	client.writing.Lock()
+	defer client.writing.Unlock()
+	err := client.SetWriteDeadline(deadline)
+	if err == nil {
+		_, err = client.Write(sc.out)
+	}
+	if err != nil {
+		client.Close()
+	}
+}
+
+// readFramed reads a message with a two-byte length prefix (RFC 1035 §4.2.2).
+func readFramed(r io.Reader) ([]byte, error) {
 	var length [2]byte
 	if _, err := io.ReadFull(r, length[:]); err != nil {
-		return b, err
+		return nil, err
 	}
-	n := int(binary.BigEndian.Uint16(length[:]))
-	if cap(b) < n {
-		b = make([]byte, n)
-	}
-	b = b[:n]
-	_, err := io.ReadFull(r, b)
-	return b, err
+	message := make([]byte, binary.BigEndian.Uint16(length[:]))
+	_, err := io.ReadFull(r, message)
+	return message, err
 }

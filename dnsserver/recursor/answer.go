@@ -40,6 +40,7 @@ func newAnswer(reply *dns.Msg, q Question, now time.Time) (*answer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("an answer cannot be passed on: %w", err)
 	}
+	a.message = slices.Clone(a.message) // Pack allocates for the uncompressed size
 	if a.records, err = recordsOf(a.message); err != nil {
 		return nil, err
 	}
@@ -47,6 +48,9 @@ func newAnswer(reply *dns.Msg, q Question, now time.Time) (*answer, error) {
 	a.expires = now.Add(a.lifetime)
 	return a, nil
 }
+
+// size returns the approximate memory of an answer in bytes.
+func (a *answer) size() int { return cap(a.message) + 8*cap(a.records) + answerOverhead }
 
 // scopeOf returns the scope of the client subnet in an OPT record (RFC 7871 §7.2.1).
 func scopeOf(opt *dns.OPT) uint8 {

@@ -1,8 +1,9 @@
-// Package recursor asks other DNS servers for names outside the agent's own zones,
-// and remembers their answers.
+// Package recursor forwards queries for names outside the agent's zones to upstream DNS
+// servers, and caches the answers.
 //
-//	Client.Ask -> cache -> flight (one for all who ask the same) -> exchange with a server
+//	Client.Ask -> cache -> flight (shared by identical queries) -> exchange with a server
 //
-// A server that does not answer is asked last, and now and then beside the others, until
-// it answers again. If none answers, a question gets the answer that it had before.
+// An unresponsive server moves to the end of the list and is retried periodically, in
+// parallel with the others. An expired answer is served only if it cannot be refreshed
+// (RFC 8767).
 package recursor

@@ -18,16 +18,14 @@ import (
 // ask asks one server, and returns its answer if it says whether the name exists.
 func (c *Client) ask(s *server, k flightKey) (*answer, error) {
 	began := time.Now()
-	reply, answered, err := c.exchange(s, k.question, k.tcp)
-	if answered {
-		s.answered()
-	}
+	reply, err := c.exchange(s, k.question, k.tcp)
 	if err != nil {
-		if !answered && !errors.Is(err, errSilent) && c.ctx.Err() == nil {
+		if !errors.Is(err, errSilent) && c.ctx.Err() == nil {
 			s.failed(began, err)
 		}
 		return nil, err
 	}
+	s.answered()
 	if reply.Rcode != dns.RcodeSuccess && reply.Rcode != dns.RcodeNameError {
 		c.probe(s) // a loop ends like that, too
 		return nil, unusable(s, dns.RcodeToString[reply.Rcode])
@@ -36,32 +34,64 @@ func (c *Client) ask(s *server, k flightKey) (*answer, error) {
 	return newAnswer(reply, k.question, c.config.Now())
 }
 
-// exchange asks one server and returns its reply, and whether there was any. It asks again
-// without EDNS if the server does not know that, and by TCP if the reply is truncated. Some
-// servers have no TCP; then what comes by UDP has to do.
-func (c *Client) exchange(s *server, q Question, tcp bool) (reply *dns.Msg, answered bool, err error) {
-	ctx, cancel := context.WithTimeout(c.ctx, c.patience)
+// exchange queries one server. Some servers and firewalls silently drop TCP, so TCP alone
+// never uses up the server's timeout.
+func (c *Client) exchange(s *server, q Question, tcp bool) (*dns.Msg, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, c.timeout)
 	defer cancel()
-	query := q.message()
 	if tcp {
-		if reply, err = c.overTCP(ctx, s, query); err == nil {
-			return reply, true, nil
+		return c.tcpFirst(ctx, s, q)
+	}
+	query := q.message()
+	reply, err := c.negotiateUDP(ctx, s, query)
+	if err == nil && reply.Truncated {
+		ctx, cancel := context.WithTimeout(ctx, c.config.Timeout/2)
+		defer cancel()
+		if whole, err := c.overTCP(ctx, s, query); err == nil {
+			return whole, nil
 		}
 	}
-	reply, err = c.overUDP(ctx, s, query)
+	return reply, err
+}
+
+// tcpFirst queries over TCP, and also over UDP if that fails or takes half of the timeout.
+// The first complete reply wins.
+func (c *Client) tcpFirst(ctx context.Context, s *server, q Question) (*dns.Msg, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var whole *dns.Msg
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if whole, _ = c.overTCP(ctx, s, q.message()); whole != nil {
+			cancel()
+		}
+	}()
+	select {
+	case <-done:
+		if whole != nil {
+			return whole, nil
+		}
+	case <-time.After(c.config.Timeout / 2):
+	}
+	reply, err := c.negotiateUDP(ctx, s, q.message())
+	if err != nil || reply.Truncated {
+		if <-done; whole != nil {
+			return whole, nil
+		}
+	}
+	return reply, err
+}
+
+// negotiateUDP queries over UDP. If the server rejects EDNS, it removes EDNS from the
+// query and retries.
+func (c *Client) negotiateUDP(ctx context.Context, s *server, query *dns.Msg) (*dns.Msg, error) {
+	reply, err := c.overUDP(ctx, s, query)
 	if err == nil && reply.Rcode == dns.RcodeFormatError {
 		query.Extra = nil
-		reply, err = c.overUDP(ctx, s, query)
+		return c.overUDP(ctx, s, query)
 	}
-	if err != nil {
-		return nil, false, err
-	}
-	if reply.Truncated && !tcp {
-		if whole, err := c.overTCP(ctx, s, query); err == nil {
-			reply = whole
-		}
-	}
-	return reply, true, nil
+	return reply, err
 }
 
 // SubnetOf returns the network in a client subnet option, or none.
@@ -144,8 +174,8 @@ func (c *Client) overTCP(ctx context.Context, s *server, query *dns.Msg) (*dns.M
 		return nil, err
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
 	conn.SetDeadline(time.Now().Add(c.config.Timeout))
+	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
 	framed := append(binary.BigEndian.AppendUint16(nil, uint16(len(packed))), packed...)
 	if _, err := conn.Write(framed); err != nil {
 		return nil, err
@@ -173,8 +203,12 @@ func (c *Client) dial(ctx context.Context, network string, s *server, query *dns
 	if err != nil {
 		return nil, nil, err
 	}
+	address, err := c.resolve(ctx, s)
+	if err != nil {
+		return nil, nil, err
+	}
 	dialer := net.Dialer{Timeout: c.config.Timeout}
-	conn, err := dialer.DialContext(ctx, network, s.address.String())
+	conn, err := dialer.DialContext(ctx, network, address)
 	return conn, packed, err
 }
 

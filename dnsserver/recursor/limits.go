@@ -3,42 +3,47 @@ package recursor
 import "time"
 
 const (
-	// maxFlights is how many different questions may be under way at once, and
-	// maxWaiting how many clients may wait for them. The rest fails at once, so that
-	// servers that are down cannot take the DNS server's time for its own names.
+	// maxFlights limits distinct upstream queries in flight, and maxWaiting the clients
+	// that wait for them. Further queries fail immediately, so that an upstream outage
+	// cannot block queries for local names.
 	maxFlights = 256
 	maxWaiting = 512
-	// maxPatience is how long a question may be under way, however many servers there are.
-	maxPatience = 30 * time.Second
-	// sendsPerTimeout is how often a question is sent by UDP in the time that a server has
-	// to answer, because packets get lost.
+	// maxExchangeTimeout limits an exchange, regardless of the number of servers.
+	maxExchangeTimeout = 30 * time.Second
+	// sendsPerTimeout is how often a UDP query is sent within a server's timeout, to
+	// cover packet loss.
 	sendsPerTimeout = 2
-	// retryInterval is how often a server that does not answer is asked beside the others.
+	// retryInterval is how often an unresponsive server is queried along with the others.
 	retryInterval = time.Second
-	// loopPatience is how long a question that is asked twice may take before the servers are
-	// tried for a loop. Most answers come sooner.
-	loopPatience = 100 * time.Millisecond
-	// probeInterval is how often a server is tried for a loop.
+	// loopProbeDelay is how long a duplicated query may stay in flight before the servers
+	// are probed for a forwarding loop. Most answers arrive sooner.
+	loopProbeDelay = 100 * time.Millisecond
+	// probeInterval is the minimum time between two loop probes of a server.
 	probeInterval = 10 * time.Second
+	// hostTTL is how long the resolved address of a server's host name is reused.
+	hostTTL = 10 * time.Second
 
 	// maxAnswers and maxAnswerBytes limit the cache. One answer may take a quarter.
 	maxAnswers     = 8192
 	maxAnswerBytes = 4 << 20
-	// answerOverhead is about what an answer takes in the cache besides its message.
+	// answerOverhead approximates the fixed size of a cache entry in bytes.
 	answerOverhead = 300
-	// maxLifetime is how long an answer is taken for new, whatever its TTL.
+	// maxLifetime caps the TTL of a cached answer.
 	maxLifetime = 24 * time.Hour
-	// staleFor is how much longer it is kept for the time when no server answers, and
-	// staleTTL the TTL that it has then, in seconds (RFC 8767 §5).
+	// staleFor is how long an expired answer can be served, and staleTTL is its TTL in
+	// seconds (RFC 8767 §5).
 	staleFor = 24 * time.Hour
 	staleTTL = 30
-	// stalePatience is how long a client that could get an old answer waits for a new one
-	// (RFC 8767 §5). Many give up after two seconds.
-	stalePatience = 1800 * time.Millisecond
+	// refreshTimeout is how long a client waits for a refresh before it gets the expired
+	// answer (RFC 8767 §5). Many clients give up after two seconds.
+	refreshTimeout = 1800 * time.Millisecond
+	// outageNames is how many different names must time out in a row before expired
+	// answers are served without that wait. failureRecheck is how long timeouts count.
+	outageNames    = 3
+	failureRecheck = 30 * time.Second
 
-	// udpSize is the largest answer in bytes that servers are asked to send by UDP. It fits
-	// into one packet nearly everywhere.
+	// udpSize is the EDNS buffer size in bytes. It avoids fragmentation on most networks.
 	udpSize = 1232
-	// udpBuffer leaves room for servers that send more.
+	// udpBuffer also accepts replies of servers that exceed udpSize.
 	udpBuffer = 4096
 )

@@ -23,12 +23,12 @@ func (c *Client) probe(s *server) {
 	c.mu.Unlock()
 	go func() {
 		q := Question{Name: name, Type: dns.TypeA, Class: dns.ClassINET, Flags: RecursionDesired}
-		_, answered, _ := c.exchange(s, q, false)
+		_, err := c.exchange(s, q, false)
 		c.mu.Lock()
 		_, unseen := c.probes[name]
 		delete(c.probes, name)
 		c.mu.Unlock()
-		if unseen && answered {
+		if unseen && err == nil {
 			s.setLoops(false)
 		}
 	}()
@@ -41,7 +41,7 @@ func (c *Client) suspect(f *flight) {
 		return
 	}
 	f.suspected = true
-	time.AfterFunc(loopPatience, func() {
+	time.AfterFunc(loopProbeDelay, func() {
 		select {
 		case <-f.done:
 			return

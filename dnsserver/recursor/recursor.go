@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,9 @@ type Config struct {
 	// Servers are asked in this order, or in a random one if Random is set.
 	Servers []netip.AddrPort
 	Random  bool
+	// Hosts overrides Servers if it is not empty. Each element is "host:port", where the
+	// host is an IP address or a name.
+	Hosts []string
 	// Timeout is how long a server has to answer before the next one is asked as well.
 	Timeout time.Duration
 	// NoCompression writes every name in full.
@@ -57,10 +61,12 @@ type Subnet struct {
 type Client struct {
 	config  Config
 	servers []*server
-	// patience is how long a question may be under way.
-	patience time.Duration
-	kept     *cache.Cache[Question, *answer]
-	waiting  atomic.Int32
+	// timeout limits an exchange with one server, which continues while the next are queried.
+	timeout time.Duration
+	cache   *cache.Cache[Question, *answer]
+	waiting atomic.Int32
+	outage  outage
+	lookup  func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
 	ctx context.Context // ends what is under way
 	end context.CancelFunc
@@ -70,17 +76,24 @@ type Client struct {
 	probes  map[string]*server // by the name that was asked for
 }
 
-// New returns a Client. It asks nobody before it is asked itself.
+// New returns a Client. It does no I/O until the first query.
 func New(c Config) *Client {
+	hosts := c.Hosts
+	if len(hosts) == 0 {
+		for _, address := range c.Servers {
+			hosts = append(hosts, address.String())
+		}
+	}
 	r := &Client{
-		config:   c,
-		patience: min(time.Duration(len(c.Servers))*c.Timeout, maxPatience),
-		kept:     cache.New[Question, *answer](maxAnswers, maxAnswerBytes),
-		flights:  map[flightKey]*flight{},
-		probes:   map[string]*server{},
+		config:  c,
+		timeout: min(time.Duration(len(hosts))*c.Timeout, maxExchangeTimeout),
+		lookup:  net.DefaultResolver.LookupNetIP,
+		cache:   cache.New[Question, *answer](maxAnswers, maxAnswerBytes),
+		flights: map[flightKey]*flight{},
+		probes:  map[string]*server{},
 	}
 	r.ctx, r.end = context.WithCancel(context.Background())
-	for _, address := range c.Servers {
+	for _, address := range hosts {
 		r.servers = append(r.servers, &server{address: address, logger: c.Logger, looped: make(chan struct{})})
 	}
 	return r
@@ -91,36 +104,36 @@ func (c *Client) Close() { c.end() }
 
 // Retire is for a client that gets no more questions: it lets those that are under way come
 // to their end before it closes.
-func (c *Client) Retire() { time.AfterFunc(c.patience, c.Close) }
+func (c *Client) Retire() { time.AfterFunc(c.timeout, c.Close) }
 
 // Ask returns the answer of the first server that knows whether the name exists. The
 // servers are asked by TCP if tcp is set.
 func (c *Client) Ask(ctx context.Context, q Question, tcp bool) (Reply, error) {
 	now := c.config.Now()
-	old, known := c.kept.Get(q)
+	old, known := c.cache.Get(q)
 	if known && now.Before(old.expires) {
 		return Reply{answer: old, age: old.age(now)}, nil
 	}
 	known = known && now.Before(old.expires.Add(staleFor))
 	found, err := c.askServers(ctx, q, tcp, known)
-	switch {
-	case err == nil:
+	if err == nil {
 		return Reply{answer: found}, nil
-	case known:
-		return Reply{answer: old, stale: true}, nil
-	default:
-		return Reply{}, err
 	}
+	// Another query may have replaced or removed the entry during the wait.
+	if latest, ok := c.cache.Get(q); ok && known {
+		return Reply{answer: latest, stale: latest == old}, nil
+	}
+	return Reply{}, err
 }
 
 var (
 	errBusy    = fmt.Errorf("more than %d other questions wait for the recursors", maxFlights)
 	errWaiting = fmt.Errorf("more than %d clients wait for the recursors", maxWaiting)
-	errSlow    = fmt.Errorf("the recursors did not answer within %v", stalePatience)
+	errSlow    = fmt.Errorf("the recursors did not answer within %v", refreshTimeout)
 )
 
-// askServers asks the servers, together with all who ask the same. Who could get an old
-// answer does not wait for long.
+// askServers queries the servers, sharing the query with concurrent callers. If an expired
+// answer is known, it waits at most refreshTimeout, and not at all during an outage.
 func (c *Client) askServers(ctx context.Context, q Question, tcp, known bool) (*answer, error) {
 	if c.isLoop(q.Name) {
 		return nil, errLoop
@@ -135,11 +148,10 @@ func (c *Client) askServers(ctx context.Context, q Question, tcp, known bool) (*
 	}
 	var enough <-chan time.Time
 	if known {
-		patience := stalePatience
-		if !c.anyAnswers() {
-			patience = 0
+		if !c.anyAnswers() && c.outage.affects(q.Name, c.config.Now()) {
+			return nil, errSlow
 		}
-		timer := time.NewTimer(patience)
+		timer := time.NewTimer(refreshTimeout)
 		defer timer.Stop()
 		enough = timer.C
 	}
@@ -182,8 +194,9 @@ func (c *Client) join(k flightKey) (*flight, error) {
 	c.flights[k] = f
 	go func() {
 		f.answer, f.err = c.race(k)
-		if f.err == nil && f.answer.lifetime > 0 {
-			c.kept.Put(k.question, f.answer, len(f.answer.message)+len(k.question.Name)+answerOverhead)
+		c.outage.record(k.question.Name, f.err, c.config.Now())
+		if f.err == nil {
+			c.store(k.question, f.answer)
 		}
 		c.mu.Lock()
 		delete(c.flights, k)
@@ -191,4 +204,14 @@ func (c *Client) join(k flightKey) (*flight, error) {
 		close(f.done)
 	}()
 	return f, nil
+}
+
+// store replaces the cached answer. An answer that must not be cached still invalidates
+// the previous one (RFC 8767 §4).
+func (c *Client) store(q Question, a *answer) {
+	if a.lifetime == 0 {
+		c.cache.Delete(q)
+		return
+	}
+	c.cache.Put(q, a, a.size()+len(q.Name))
 }

@@ -5,15 +5,15 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"net/netip"
 	"sync"
 	"time"
 )
 
 // server is one of the servers that are asked, and what is known about it.
 type server struct {
-	address netip.AddrPort
-	logger  *slog.Logger
+	address  string // host and port
+	endpoint endpoint
+	logger   *slog.Logger
 
 	mu sync.Mutex
 	// failing is set if it did not answer the last time.

@@ -67,6 +67,13 @@ func (c *Cache[K, V]) Resize(key K, is func(V) bool, size int) {
 	}
 }
 
+// Delete removes a key, if present.
+func (c *Cache[K, V]) Delete(key K) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.drop(key)
+}
+
 // Len is how many values are kept.
 func (c *Cache[K, V]) Len() int {
 	c.mu.RLock()
