@@ -115,3 +115,12 @@ func (s *KVClient) Do(method, key string, parameters url.Values, body []byte, an
 
 // EscapePath escapes what would not stand for itself in the path of a URL.
 func EscapePath(key string) string { return (&url.URL{Path: key}).EscapedPath() }
+
+// ReadPrefix returns the prefix to send for a read of a key tree. On the command line "/" means
+// all keys, even if some keys begin with a slash. The agent resolves other leading slashes.
+func ReadPrefix(argument string) string {
+	if argument == "/" {
+		return ""
+	}
+	return argument
+}

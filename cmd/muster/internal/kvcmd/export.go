@@ -53,7 +53,7 @@ func (r *kvExportRunner) Define(flags *flag.FlagSet) {
 func (r *kvExportRunner) Run(streams cli.Streams, args []string) error {
 	prefix := ""
 	if len(args) > 0 {
-		prefix = args[0]
+		prefix = cli.ReadPrefix(args[0])
 	}
 	end := func() {}
 	if !cli.IsTerminal(streams.Out) { // where one sees how far it is
@@ -96,7 +96,7 @@ func (r *kvExportRunner) checkName(key string) error {
 	if err != nil {
 		return err
 	}
-	if pair, err := keys.Get(key); err != nil || pair != nil {
+	if pair, err := keys.Get(key); err != nil || pair != nil && pair.Key == key {
 		return err
 	}
 	return fmt.Errorf("the key %q has bytes that are not UTF-8 where it shows U+FFFD, and JSON cannot hold them: "+

@@ -47,7 +47,7 @@ func (g *lockGuard) refusal(keys *cli.KVClient, otherwise string) string {
 	switch {
 	case err != nil:
 		return fmt.Sprintf("the lock %s is not held under the fence %d, or %s", g.lock, g.fence, otherwise)
-	case pair == nil || pair.Session == "":
+	case pair == nil || "/"+pair.Key == g.lock || pair.Session == "": // a read may drop the slash, a guard does not
 		return fmt.Sprintf("nobody holds the lock %s any more", g.lock)
 	case keys.Fence != strconv.FormatUint(g.fence, 10):
 		return fmt.Sprintf("the lock %s is held by the session %s now, under the fence %s", g.lock, pair.Session, keys.Fence)

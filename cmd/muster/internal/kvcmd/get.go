@@ -67,9 +67,9 @@ func (r *kvGetRunner) Run(streams cli.Streams, args []string) error {
 	}
 	switch {
 	case r.keys:
-		return r.printNames(streams, keys, key)
+		return r.printNames(streams, keys, cli.ReadPrefix(key))
 	case r.recurse:
-		return r.printTree(streams, keys, key)
+		return r.printTree(streams, keys, cli.ReadPrefix(key))
 	default:
 		return r.printOne(streams.Out, keys, key)
 	}
@@ -126,8 +126,6 @@ func (r *kvGetRunner) printOne(w io.Writer, keys *cli.KVClient, key string) erro
 	switch {
 	case err != nil:
 		return fmt.Errorf("cannot read the key %q: %w", key, err)
-	case pair == nil && strings.HasPrefix(key, "/"):
-		return fmt.Errorf("there is no key %s: the slash at its beginning is a part of it", key)
 	case pair == nil:
 		return fmt.Errorf("there is no key %s", key)
 	case r.format == cli.FormatJSON:
@@ -144,7 +142,7 @@ func (r *kvGetRunner) printOne(w io.Writer, keys *cli.KVClient, key string) erro
 // key with a slash at its beginning.
 func explainSlash(w io.Writer, prefix string) {
 	if strings.HasPrefix(prefix, "/") {
-		fmt.Fprintf(w, "No key begins with %s: the slash at its beginning is a part of it.\n", prefix)
+		fmt.Fprintf(w, "No keys found under %s. Older agents require the prefix without its leading slash.\n", prefix)
 	}
 }
 
