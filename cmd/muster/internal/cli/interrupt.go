@@ -15,11 +15,11 @@ type interrupts struct{ taken atomic.Bool }
 
 // UntilInterrupted is a context that ends when the user, or the system, asks the process to. It is
 // for commands that have something to finish then.
-func (s Streams) UntilInterrupted() (context.Context, context.CancelFunc) {
+func (s Streams) UntilInterrupted(more ...os.Signal) (context.Context, context.CancelFunc) {
 	if s.interrupts != nil {
 		s.interrupts.taken.Store(true)
 	}
-	return signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	return signal.NotifyContext(context.Background(), append(more, os.Interrupt, syscall.SIGTERM)...)
 }
 
 // reportInterrupt says that a command was interrupted, and has the process end as it would have

@@ -1,44 +1,43 @@
 package e2e
 
 import (
-	"bufio"
+	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// TestE2ELockAsksAtTerminal has somebody answer a question of the command at a terminal.
-func TestE2ELockAsksAtTerminal(t *testing.T) {
+// The child of lock or watch can prompt on the terminal, as sudo and ssh do.
+func TestE2EChildUsesTerminal(t *testing.T) {
 	t.Parallel()
 	l := newLockTour(t)
-	keyboard, terminal := clitest.OpenTerminal(t)
-	c := exec.Command(binary(t), "lock", "-pass-stdin", "-http-addr="+l.settings.address(), "jobs", `echo "Go on?"; read answer; echo "It is $answer."`)
-	c.Stdin = terminal
-	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	out, err := c.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
-	limit := time.AfterFunc(tourLimit, func() { _ = c.Process.Kill() })
-	defer limit.Stop()
-	lines := bufio.NewReader(out)
-	if question, err := lines.ReadString('\n'); question != "Go on?\n" {
-		t.Fatalf("the command asks %q, %v", question, err)
-	}
-	if _, err := keyboard.WriteString("yes\n"); err != nil {
-		t.Fatal(err)
-	}
-	if got, err := lines.ReadString('\n'); strings.TrimSpace(got) != "It is yes." {
-		t.Errorf("after the answer: %q, %v", got, err)
-	}
-	if err := c.Wait(); err != nil {
-		t.Error(err)
+	const prompt = `printf 'Continue? '; read answer </dev/tty; echo "got $answer"`
+	for _, test := range []struct {
+		name, keys string
+		args       []string
+	}{
+		{"lock", "yes\n", []string{"lock", "a", prompt}},
+		{"lock after Ctrl-Z", "\x1ayes\n", []string{"lock", "b", prompt}},
+		{"standard input", "yes\n", []string{"lock", "-pass-stdin", "c", `test -t 0 && printf 'Continue? '; read answer; echo "got $answer"`}},
+		{"watch", "yes\n", []string{"watch", "-type=key", "-key=none", `read json && test "$json" = null && ` + prompt + "; kill $PPID"}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			keyboard, terminal := clitest.OpenTerminal(t)
+			c := exec.CommandContext(t.Context(), "sh", append([]string{"-mc", `"$@"; exit $?`, "sh", binary(t)}, test.args...)...)
+			c.Env = append(os.Environ(), "MUSTER_HTTP_ADDR="+l.settings.address())
+			c.Stdin, c.Stdout, c.Stderr = terminal, terminal, terminal
+			c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+			if err := c.Start(); err != nil {
+				t.Fatal(err)
+			}
+			screen := &clitest.Screen{T: t, Keyboard: keyboard}
+			screen.Enter("", "Continue? ")
+			screen.Enter(test.keys, "got yes")
+			if err := c.Wait(); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }

@@ -70,6 +70,7 @@ func TestE2ELock(t *testing.T) {
 		err  string
 	}{
 		{"what it is told", []string{"jobs", `echo "$CONSUL_LOCK_HELD $MUSTER_LOCK_KEY"`}, 0, "true jobs/.lock\n", ""},
+		{"a leading slash", []string{"/jobs/a", "echo $MUSTER_LOCK_KEY"}, 0, "jobs/a/.lock\n", ""},
 		{"a guarded write", []string{"jobs/", guarded}, 0, "Success! Data written to: done\n", ""},
 		{"without a shell", []string{"-shell=false", "jobs", "echo", "$HOME"}, 0, "$HOME\n", ""},
 		{"a command that fails", []string{"jobs", "exit 7"}, 0, "", ""},

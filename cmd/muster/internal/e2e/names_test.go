@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/commands"
 )
 
 // oddNames are what an empty variable, a URL or an escaped text leaves in a name.
@@ -28,7 +31,7 @@ func TestE2EKeysAreLiteral(t *testing.T) {
 	p := startServer(t, newSettings(t, manyCommands))
 	muster := func(arguments ...string) string {
 		t.Helper()
-		got := runMuster(t, append(arguments[:2:2], append([]string{"-http-addr=" + p.settings.address()}, arguments[2:]...)...)...)
+		got := clitest.Run(commands.Root(), "", append(arguments[:2:2], append([]string{"-http-addr=" + p.settings.address()}, arguments[2:]...)...)...)
 		if got.Code != 0 {
 			t.Errorf("muster %q exits with %d: %s", arguments, got.Code, got.Err)
 		}
@@ -70,6 +73,14 @@ func TestE2EKeysAreLiteral(t *testing.T) {
 		}
 	}
 	all := muster("kv", "export")
+	if got := muster("kv", "export", "/"); got != all {
+		t.Errorf("export of / = %s, want all keys", got)
+	}
+	for _, read := range [][]string{{"kv", "get", "-recurse", "/"}, {"kv", "get", "-keys", "-recurse", "/"}, {"watch", "-type=keyprefix", "-prefix=/"}} {
+		if got := muster(read...); !strings.Contains(got, "a/./b") || !strings.Contains(got, "//a") {
+			t.Errorf("%q = %s, want all keys", read, got)
+		}
+	}
 	for _, name := range oddNames {
 		muster("kv", "delete", name)
 		delete(there, name)
@@ -93,7 +104,7 @@ func TestE2EServicesAreLiteral(t *testing.T) {
 	muster := func(want string, command string, arguments ...string) {
 		t.Helper()
 		line := append(strings.Fields(command), "-http-addr="+p.settings.address())
-		got := runMuster(t, append(line, arguments...)...)
+		got := clitest.Run(commands.Root(), "", append(line, arguments...)...)
 		if got.Code != 0 || !strings.Contains(got.Out, want) {
 			t.Errorf("muster %s %q exits with %d, without %q:\n%s%s", command, arguments, got.Code, want, got.Out, got.Err)
 		}

@@ -83,7 +83,7 @@ func (r *execRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	cli.IgnoreSignals() // what runs is ended, too, if nobody reads the output any more
-	ctx, stop := streams.UntilInterrupted()
+	ctx, stop := streams.UntilInterrupted(fatalSignals()...)
 	defer stop()
 	if r.timeout > 0 {
 		var cancel context.CancelFunc

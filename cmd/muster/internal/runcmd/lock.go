@@ -5,8 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -66,10 +64,10 @@ func (r *lockRunner) Define(flags *flag.FlagSet) {
 }
 
 func (r *lockRunner) Run(streams cli.Streams, args []string) error {
-	prefix, args := strings.TrimRight(args[0], "/"), args[1:]
+	prefix, args := strings.Trim(args[0], "/"), args[1:]
 	switch {
-	case prefix == "" || strings.HasPrefix(prefix, "/"):
-		return fmt.Errorf("PREFIX must not be empty, nor begin with a slash")
+	case prefix == "":
+		return fmt.Errorf("PREFIX must not be empty")
 	case strings.HasPrefix(args[0], "-"):
 		return fmt.Errorf("the flag %s must stand before PREFIX, not after it", args[0])
 	case r.holders < 1:
@@ -92,7 +90,7 @@ func (r *lockRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	ctx, stop := streams.UntilInterrupted()
+	ctx, stop := streams.UntilInterrupted(fatalSignals()...)
 	defer stop()
 	session, err := openLockSession(ctx, client, r.name)
 	if err != nil {
@@ -104,8 +102,9 @@ func (r *lockRunner) Run(streams cli.Streams, args []string) error {
 	if held, err = r.acquire(session, prefix); err != nil {
 		return err
 	}
+	keepRunning()
 	r.tell(streams, "Holding the lock %s.", prefix)
-	return r.child(streams, session, held, keys, args)
+	return r.runChild(streams, session, held, keys, args)
 }
 
 func (r *lockRunner) tell(streams cli.Streams, format string, args ...any) {
@@ -183,7 +182,7 @@ func usedOtherwise(err error) bool {
 }
 
 // child runs the command until it ends, or until the lock may be lost.
-func (r *lockRunner) child(streams cli.Streams, session *lockSession, held *heldLock, keys *cli.KVClient, args []string) error {
+func (r *lockRunner) runChild(streams cli.Streams, session *lockSession, held *heldLock, keys *cli.KVClient, args []string) error {
 	pair, err := keys.Get(held.key)
 	switch {
 	case err != nil:
@@ -200,15 +199,11 @@ func (r *lockRunner) child(streams cli.Streams, session *lockSession, held *held
 		case <-running.Done():
 		}
 	}()
-	program := check.Command{Args: args, Grace: lockGrace,
-		Env: []string{"CONSUL_LOCK_HELD=true", "MUSTER_LOCK_KEY=" + held.key, "MUSTER_LOCK_FENCE=" + keys.Fence}}
-	var in io.Reader
+	program := newChild(streams, args, "CONSUL_LOCK_HELD=true", "MUSTER_LOCK_KEY="+held.key, "MUSTER_LOCK_FENCE="+keys.Fence)
 	if r.passStdin {
-		if in, err = pastTerminal(streams.In); err != nil {
-			return err
-		}
+		program.in = streams.In
 	}
-	code, err := program.Run(running, in, cli.Underlying(streams.Out).(io.Writer), streams.Err)
+	code, err := program.run(running)
 	switch {
 	case err != nil && running.Err() == nil:
 		return fmt.Errorf("cannot run the command: %w", err)
@@ -220,25 +215,4 @@ func (r *lockRunner) child(streams cli.Streams, session *lockSession, held *held
 		return cli.ExitStatus(exitChildFailed)
 	}
 	return nil
-}
-
-// pastTerminal reads a terminal on behalf of the command: that has a process group of its own,
-// which the system stops as soon as it reads the terminal itself. Other inputs stay as they are.
-func pastTerminal(in io.Reader) (io.Reader, error) {
-	terminal, ok := in.(*os.File)
-	if !ok {
-		return in, nil
-	}
-	if info, err := terminal.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
-		return in, nil
-	}
-	out, into, err := os.Pipe()
-	if err != nil {
-		return nil, err
-	}
-	go func() {
-		_, _ = io.Copy(into, terminal)
-		into.Close()
-	}()
-	return out, nil
 }

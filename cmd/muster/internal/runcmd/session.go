@@ -14,10 +14,10 @@ const (
 	// lockRenewal is between two renewals.
 	lockTTL     = 15 * time.Second
 	lockRenewal = 3 * time.Second
-	// lockGrace is how long a command may go on after it was asked to end, and lockEnd how
+	// killGrace is how long a command may go on after it was asked to end, and lockEnd how
 	// long before its session may be over it is asked.
-	lockGrace = 5 * time.Second
-	lockEnd   = lockGrace + time.Second
+	killGrace = 5 * time.Second
+	lockEnd   = killGrace + time.Second
 	// lockClose bounds the time to end the session. If that fails, it ends by itself.
 	lockClose = 5 * time.Second
 	// maxSessionName is how many bytes of a command become the name of its session.
@@ -45,25 +45,31 @@ func openLockSession(ctx context.Context, client *api.Client, name string) (*loc
 		return nil, err
 	}
 	s := &lockSession{client: client, id: id, user: ctx}
-	s.ctx, s.end = context.WithCancelCause(ctx)
-	go s.renew(began)
+	// Renewals continue after an interrupt, until the child has exited and the session is closed.
+	renewing, stopRenewing := context.WithCancel(context.Background())
+	work, stopWork := context.WithCancelCause(ctx)
+	s.ctx, s.end = work, func(cause error) {
+		stopWork(cause)
+		stopRenewing()
+	}
+	go s.renew(renewing, began)
 	return s, nil
 }
 
 // renew renews the session until its context ends, or ends that if it cannot. The time
 // counts from when a renewal was asked for, which is before the servers begin to count.
-func (s *lockSession) renew(renewed time.Time) {
+func (s *lockSession) renew(ctx context.Context, renewed time.Time) {
 	tick := time.NewTicker(lockRenewal)
 	defer tick.Stop()
 	for {
 		over := renewed.Add(lockTTL - lockEnd)
 		select {
-		case <-s.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
 		began := time.Now()
-		limited, cancel := context.WithDeadline(s.ctx, over)
+		limited, cancel := context.WithDeadline(ctx, over)
 		entry, _, err := s.client.Session().Renew(s.id, (&api.WriteOptions{}).WithContext(limited))
 		cancel()
 		switch {

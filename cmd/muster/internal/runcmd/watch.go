@@ -103,11 +103,12 @@ func (r *watchRunner) Run(streams cli.Streams, args []string) error {
 	if err := r.query.Check(r.given()); err != nil {
 		return err
 	}
+	r.query.Prefix = cli.ReadPrefix(r.query.Prefix)
 	get, err := watchGetter(&r.connection)
 	if err != nil {
 		return err
 	}
-	ctx, stop := streams.UntilInterrupted()
+	ctx, stop := streams.UntilInterrupted(fatalSignals()...)
 	defer stop()
 	follower := &watch.Follower{Query: r.query, Get: get}
 	limit, err := r.connection.Timeout()
@@ -138,12 +139,13 @@ func (r *watchRunner) follow(ctx context.Context, streams cli.Streams, follower 
 	if r.shell {
 		args = check.Shell(strings.Join(args, " "))
 	}
-	program := watch.NewProgram(args)
 	tell := func(c watch.Change) error {
 		if follower.Silent(c) {
 			return nil
 		}
-		code, err := program.Run(ctx, c, cli.Underlying(streams.Out).(io.Writer), streams.Err)
+		handler := newChild(streams, args, "CONSUL_INDEX="+strconv.FormatUint(c.Index, 10))
+		handler.in = io.MultiReader(bytes.NewReader(c.Data), strings.NewReader("\n"))
+		code, err := handler.run(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return nil
