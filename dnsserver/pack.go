@@ -10,6 +10,10 @@ import (
 // packer encodes messages in wire format. It replaces the encoder of the library for
 // the record types in our replies, because that one builds a map of all names for
 // each message. packer searches the few places where a name usually repeats.
+//
+// It encodes 2.5 to 6 times faster than the library (BenchmarkPacker). In BenchmarkUDP,
+// that gives about 1.6 times the SRV queries per second for a service with 50 instances,
+// and 1.2 times for one with 3.
 type packer struct {
 	out []byte
 	// start is the offset of the message in out.
