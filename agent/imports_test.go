@@ -107,6 +107,7 @@ var onlyThere = map[string][]string{
 	"github.com/golang-jwt/jwt/v5":              {"catalog/acl/login"},
 	"github.com/hashicorp/hcl":                  {"agent/config", "catalog/acl"},
 	"github.com/hashicorp/consul/api":           {"cmd/muster/internal/aclcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/runcmd", "cmd/muster/internal/snapshotcmd"},
+	"github.com/prometheus":                     {"agent/telemetry"},
 	"github.com/hashicorp/go-metrics":           {"agent/telemetry"},
 	"github.com/hashicorp/go-sockaddr/template": {"agent/config"},
 }

@@ -28,7 +28,7 @@ func scrape(t *testing.T, a *agenttest.Agent) map[string]string {
 	}
 	lines := map[string]string{}
 	for line := range strings.Lines(string(text)) {
-		if strings.Contains(line, "the library of") && !strings.Contains(line, "_raft_") && !strings.Contains(line, "_memberlist_") {
+		if strings.Contains(line, "Raft or gossip library") && !strings.Contains(line, "_raft_") && !strings.Contains(line, "_memberlist_") {
 			t.Errorf("the table of metrics lacks %s", line)
 		}
 		if end := strings.LastIndexByte(line, ' '); line[0] != '#' {
@@ -50,8 +50,8 @@ func TestAgentsAreMeasured(t *testing.T) {
 	}{
 		{server, []string{"consul_server_isLeader", "consul_autopilot_healthy", `consul_state_nodes{datacenter="dc1"}`, "muster_disk_free_bytes", "consul_acl_blocked_service_registration"},
 			[]string{"consul_rpc_request", "consul_rpc_accept_conn", "consul_fsm_kvs_count", "consul_leader_reconcile_count"}, []string{"consul_txn_apply_count"}},
-		{client, []string{`consul_members_servers{datacenter="dc1"}`, "consul_runtime_alloc_bytes"},
-			[]string{"consul_client_rpc", "consul_kvs_apply_count", `consul_api_http_count{method="PUT",path="/v1/kv/_"}`}, []string{"consul_server_isLeader"}},
+		{client, []string{`consul_members_servers{datacenter="dc1"}`, "consul_runtime_alloc_bytes", "go_goroutines"},
+			[]string{"consul_client_rpc", "consul_kvs_apply_count", `consul_api_http_count{method="PUT",path="v1_kv_"}`}, []string{"consul_server_isLeader"}},
 	} {
 		got := scrape(t, want.agent)
 		for _, name := range append(want.there, want.moved...) {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,13 +15,22 @@ import (
 // took adds a duration.
 func (s *series) took(d time.Duration) { s.add(float64(d) / float64(time.Millisecond)) }
 
-// Requests returns what notes that an HTTP request was answered, by its method. The path
-// is that of the endpoint. A series begins with the first request.
+// pathLabel converts a route such as /v1/kv/_ to the label that dashboards for Consul
+// select, v1_kv_. The label ends before the route's first variable.
+func pathLabel(route string) string {
+	if at := strings.Index(route, "/_"); at >= 0 {
+		route = route[:at+1]
+	}
+	return strings.ReplaceAll(strings.TrimPrefix(route, "/"), "/", "_")
+}
+
+// Requests returns a function that records HTTP requests to a route, in which "_" stands
+// for a variable. Each method's series is created by its first request.
 func (r *Registry) Requests(path string) func(method string, took time.Duration, refused bool) {
 	asked := r.catalogCalls(path)
 	of := func(method string) func() *series {
 		return sync.OnceValue(func() *series {
-			return r.find(timer, "api.http", label{"method", method}, label{"path", path})
+			return r.find(timer, "api.http", label{"method", method}, label{"path", pathLabel(path)})
 		})
 	}
 	get, put, post, remove, head, options := of(http.MethodGet), of(http.MethodPut), of(http.MethodPost), of(http.MethodDelete), of(http.MethodHead), of(http.MethodOptions)

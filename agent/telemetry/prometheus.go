@@ -15,6 +15,7 @@ func (r *Registry) Prometheus() ([]byte, bool) {
 	if r.config.Retention <= 0 {
 		return nil, false
 	}
+	process := r.processText()
 	var out []byte
 	var family string
 	r.mu.Lock()
@@ -27,7 +28,7 @@ func (r *Registry) Prometheus() ([]byte, bool) {
 		}
 		out = s.appendText(out, name)
 	})
-	return out, true
+	return append(out, process...), true
 }
 
 var prometheusTypes = map[kind]string{counter: "counter", gauge: "gauge", timer: "summary"}

@@ -35,6 +35,24 @@ func TestPrometheusText(t *testing.T) {
 	}
 }
 
+func TestNamesThatDashboardsSelect(t *testing.T) {
+	r := newRegistry(t)
+	for _, route := range []string{"/v1/kv/_", "/v1/agent/self", "/v1/query/_", "/v1/query/_/execute"} {
+		r.Requests(route)("GET", time.Millisecond, false)
+	}
+	text, _ := r.Prometheus()
+	for _, start := range []string{
+		`consul_api_http_count{method="GET",path="v1_kv_"} 1`,
+		`consul_api_http_count{method="GET",path="v1_agent_self"} 1`,
+		`consul_api_http_count{method="GET",path="v1_query_"} 2`,
+		"go_goroutines ", "go_memstats_alloc_bytes ", "process_open_fds ", "process_cpu_seconds_total ",
+	} {
+		if n := strings.Count(string(text), "\n"+start); n != 1 {
+			t.Errorf("%d lines start with %s", n, start)
+		}
+	}
+}
+
 // TestPromtool has Prometheus's own tool read the text. All that it may find fault with is
 // how metrics are called that dashboards know by these names.
 func TestPromtool(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-metrics"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-sd/muster/api"
 )
@@ -44,6 +45,7 @@ type Registry struct {
 	config  Config
 	host    string // the second part of the names of gauges, or empty
 	library *metrics.Metrics
+	process func() prometheus.Gatherer // created by the first scrape
 	filter  atomic.Pointer[Filter]
 	index   atomic.Pointer[index]
 	dns     atomic.Pointer[map[string]queries] // by type; replaced, never changed
@@ -69,6 +71,7 @@ type index struct {
 // the process, because their library has one place for all.
 func New(c Config) (*Registry, error) {
 	r := &Registry{config: c, began: intervalOf(time.Now()), ended: make(chan struct{}), rolled: time.Now()}
+	r.process = sync.OnceValue(newProcessMetrics)
 	r.SetFilter(Filter{Others: true})
 	if !c.DisableHostname {
 		r.host, _ = os.Hostname() // as the library does: without a name, there is none

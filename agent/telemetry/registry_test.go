@@ -114,9 +114,9 @@ func TestMetricsHaveTheFormOfTheLibrary(t *testing.T) {
 				switch random.IntN(4) {
 				case 0:
 					get("GET", took, false)
-					want.AddSampleWithLabels([]string{"api", "http"}, float32(ms), []metrics.Label{{Name: "method", Value: "GET"}, {Name: "path", Value: "/v1/kv/_"}})
+					want.AddSampleWithLabels([]string{"api", "http"}, float32(ms), []metrics.Label{{Name: "method", Value: "GET"}, {Name: "path", Value: "v1_kv_"}})
 					put("PUT", took, false)
-					want.AddSampleWithLabels([]string{"api", "http"}, float32(ms), []metrics.Label{{Name: "method", Value: "PUT"}, {Name: "path", Value: "/v1/txn"}})
+					want.AddSampleWithLabels([]string{"api", "http"}, float32(ms), []metrics.Label{{Name: "method", Value: "PUT"}, {Name: "path", Value: "v1_txn"}})
 				case 1:
 					r.DNS("AAAA", "NOERROR", took)
 					want.AddSampleWithLabels([]string{"dns", "query"}, float32(ms), []metrics.Label{{Name: "node", Value: "n1"}, {Name: "type", Value: "AAAA"}})
@@ -167,7 +167,7 @@ func TestBothFormsShowTheSame(t *testing.T) {
 	}
 	var inText []string
 	for line := range strings.Lines(string(text)) {
-		if rest, ok := strings.CutPrefix(line, "# TYPE "); ok {
+		if rest, ok := strings.CutPrefix(line, "# TYPE "); ok && !strings.HasPrefix(rest, "go_") && !strings.HasPrefix(rest, "process_") {
 			name := strings.Fields(rest)[0]
 			if strings.HasPrefix(name, "muster_") {
 				name = strings.TrimSuffix(strings.TrimSuffix(name, "_total"), "_seconds")
@@ -302,7 +302,7 @@ func TestDump(t *testing.T) {
 	for _, line := range []string{
 		`\]\[G\] 'consul.members.servers.dc1': 0\.000`,
 		`\]\[C\] 'consul.client.rpc': Count: 1 Min: 1\.000 Mean: 1\.000 Max: 1\.000 Stddev: 0\.000 Sum: 1\.000`,
-		`\]\[S\] 'consul.api.http.GET./v1/kv/_': Count: 1 Min: 3\.000 .* Sum: 3\.000`,
+		`\]\[S\] 'consul.api.http.GET.v1_kv_': Count: 1 Min: 3\.000 .* Sum: 3\.000`,
 	} {
 		if !regexp.MustCompile(`(?m)^\[\d{4}-.*` + line + `$`).MatchString(out.String()) {
 			t.Errorf("%s is not in\n%s", line, &out)
@@ -369,7 +369,7 @@ func TestFilter(t *testing.T) {
 		t.Errorf("got %q", idle)
 	}
 	r.SetFilter(Filter{Allow: []string{"consul.raft.apply", "consul." + r.host + ".runtime.num_"}})
-	if text, _ := r.Prometheus(); strings.Count(string(text), "# TYPE") != 2 {
+	if text, _ := r.Prometheus(); strings.Count(string(text), "# TYPE") != 2+strings.Count(string(r.processText()), "# TYPE") {
 		t.Errorf("got %s", text)
 	}
 }

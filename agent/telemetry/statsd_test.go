@@ -146,12 +146,12 @@ func TestStatsdServerGoesAway(t *testing.T) {
 	if said := log.String(); strings.Count(said, "\n") != 1 || !strings.Contains(said, "key=telemetry.statsite_address") {
 		t.Errorf("the log has %s", said)
 	}
-	again, err := net.Listen("tcp", listener.Addr().String())
+	again, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		t.Skip("another program has the port now")
+		t.Fatal(err)
 	}
 	defer again.Close()
-	p.until = time.Time{}
+	p.Address, p.until = again.Addr().String(), time.Time{} // the old port may be in use by now
 	for range enoughCalm {
 		round()
 	}

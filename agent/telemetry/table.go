@@ -38,7 +38,7 @@ func metricOf(k kind, name string) *metric {
 			return &table[i]
 		}
 	}
-	return &metric{name, k, labelled, "Measured by the library of Raft or of gossip."}
+	return &metric{name, k, labelled, "Reported by the Raft or gossip library."}
 }
 
 // table has every metric that the agent measures. Durations are in milliseconds unless

@@ -55,7 +55,7 @@ tests:
       - {series: 'consul_acl_blocked_node_registration{job="muster", instance="a"}', values: '0x30'}
       - {series: 'muster_http_errors_total{job="muster", instance="a", status="500"}', values: '0+10x30'}
       - {series: 'muster_http_errors_total{job="muster", instance="a", status="404"}', values: '0+90x30'}
-      - {series: 'consul_api_http_count{job="muster", instance="a", method="GET", path="/v1/kv/_"}', values: '0+100x30'}
+      - {series: 'consul_api_http_count{job="muster", instance="a", method="GET", path="v1_kv_"}', values: '0+100x30'}
     alert_rule_test:
       - eval_time: 15m
         alertname: MusterDiskFull
