@@ -35,7 +35,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster soak torture faults chaos upgrade failover e2e compat docker dist
+.PHONY: all build test race lint fuzz bench bench-cluster soak torture faults chaos upgrade failover e2e compat integrations docker dist
 
 all: build lint test
 
@@ -106,6 +106,10 @@ e2e:
 ## compat: run the recorded responses, user scenarios and the official client's tests
 compat:
 	$(call TIMEOUT,$(LIMIT_COMPAT)) .ci/compat
+
+## integrations: run Vault and Nomad against default-deny ACLs; requires root and micromamba
+integrations:
+	$(call TIMEOUT,$(LIMIT_COMPAT)) .ci/integrations
 
 ## docker: build and start the container image
 docker:
