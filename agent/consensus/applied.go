@@ -2,11 +2,8 @@ package consensus
 
 import (
 	"errors"
-	"io"
 	"sync"
 	"sync/atomic"
-
-	"github.com/hashicorp/raft"
 )
 
 // applied is how far the state machine has come.
@@ -49,27 +46,6 @@ func (a *applied) wake() {
 	if a.waited {
 		close(a.changed)
 		a.changed, a.waited = make(chan struct{}), false
-	}
-}
-
-// indexedSource is an opened snapshot that knows the index it ends with.
-type indexedSource struct {
-	io.ReadCloser
-	index uint64
-}
-
-// snapshotIndex finds the index of a snapshot under what Raft wraps around its
-// source.
-func snapshotIndex(source io.ReadCloser) (uint64, bool) {
-	for {
-		switch s := source.(type) {
-		case *indexedSource:
-			return s.index, true
-		case raft.ReadCloserWrapper:
-			source = s.WrappedReadCloser()
-		default:
-			return 0, false
-		}
 	}
 }
 

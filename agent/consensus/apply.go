@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 )
 
 // Apply puts a command into the log and returns what the state machine made of
@@ -38,7 +40,7 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 	var response any
 	err := n.await(ctx, ApplyTimeout, func() error {
 		defer n.gate.leave(len(data))
-		if err := n.stores.room.admit(len(data), n.gate.inside()); err != nil {
+		if err := n.stores.disk.Admit(len(data), n.gate.inside()); err != nil {
 			return err
 		}
 		future := n.raft.Apply(data, QueueTimeout)
@@ -101,6 +103,7 @@ func (n *Node) await(ctx context.Context, limit time.Duration, call func() error
 type watchedFSM struct {
 	raft.BatchingFSM
 	applied    *applied
+	growth     growthSignal
 	restoreErr error
 }
 
@@ -111,6 +114,7 @@ func (f *watchedFSM) ApplyBatch(logs []*raft.Log) []any {
 		f.applied.index.Store(logs[len(logs)-1].Index)
 		f.applied.wake()
 	}
+	f.growth.add(logs)
 	return results
 }
 
@@ -120,7 +124,7 @@ func (f *watchedFSM) Restore(source io.ReadCloser) error {
 	if f.restoreErr != nil {
 		return f.restoreErr
 	}
-	if index, ok := snapshotIndex(source); ok {
+	if index, ok := storage.SnapshotIndex(source); ok {
 		f.applied.index.Store(index)
 		f.applied.wake()
 	}

@@ -19,7 +19,7 @@ func (*idle) ApplyBatch(logs []*raft.Log) []any { return make([]any, len(logs)) 
 
 // walOnly is the library's log as it is, and boltOnly what was used before it.
 func walOnly(b *testing.B, dir string) raft.LogStore {
-	log, err := wal.Open(dir, wal.WithSegmentSize(segmentBytes), wal.WithLogger(hclog.NewNullLogger()))
+	log, err := wal.Open(dir, wal.WithSegmentSize(4*mebi), wal.WithLogger(hclog.NewNullLogger()))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func boltOnly(b *testing.B, dir string) raft.LogStore {
 }
 
 func openBare(b *testing.B, path string) *raftboltdb.BoltStore {
-	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false)})
+	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func bareOn(b *testing.B, dir string, openLog func(*testing.B, string) raft.LogS
 	var stable raft.StableStore = memory
 	var snapshots raft.SnapshotStore = raft.NewInmemSnapshotStore()
 	if dir != "" {
-		cache, err := raft.NewLogCache(cachedEntries, openLog(b, dir))
+		cache, err := raft.NewLogCache(512, openLog(b, dir))
 		if err != nil {
 			b.Fatal(err)
 		}

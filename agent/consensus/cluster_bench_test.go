@@ -90,11 +90,11 @@ func bareOfThree(b *testing.B) func() error {
 			Stream: newStreamLayer(cfg.Stream, id), MaxPool: pooledConnections, Timeout: transportTimeout,
 			Logger: config.Logger, MsgpackUseNewTimeFormat: true,
 		})
-		db, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, id), BoltOptions: boltOptions(false)})
+		db, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, id), BoltOptions: boltOptions()})
 		if err != nil {
 			b.Fatal(err)
 		}
-		cache, err := raft.NewLogCache(cachedEntries, db)
+		cache, err := raft.NewLogCache(512, db)
 		if err != nil {
 			b.Fatal(err)
 		}

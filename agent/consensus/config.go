@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 )
 
 // Stream connects servers, which it names by their IDs.
@@ -57,7 +59,7 @@ type Config struct {
 	PreVoteDisabled bool
 	// SnapshotThreshold, in entries, SnapshotInterval and TrailingLogs, in
 	// entries, say when a snapshot is taken and how much log stays behind it.
-	// Zeros are the defaults.
+	// Zeros are the defaults. Limits in bytes apply in addition.
 	SnapshotThreshold uint64
 	SnapshotInterval  time.Duration
 	TrailingLogs      uint64
@@ -91,7 +93,7 @@ type faults struct {
 	// files, if it is not nil, is called before each change of the files of the log.
 	files func(change string) error
 	// space, if it is not nil, is asked for the free space.
-	space func(dir string) (space, error)
+	space func(dir string) (storage.Space, error)
 }
 
 // withDefaults returns cfg with defaults for zeros, or an error that names the

@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -31,11 +30,11 @@ func stored(t testing.TB) (dir string, snapshots []string) {
 	}
 	apply(t, n, 20)
 	stop(t, n)
-	names, err := snapshotNames(dir)
+	names, err := os.ReadDir(filepath.Join(dir, snapshotFolder))
 	if err != nil || len(names) != 2 {
 		t.Fatal(names, err)
 	}
-	return dir, []string{names[0].text, names[1].text}
+	return dir, []string{names[1].Name(), names[0].Name()}
 }
 
 // copied returns a copy of a folder.
@@ -127,13 +126,13 @@ func TestDamageIsRefused(t *testing.T) {
 			if err := other.Close(); err != nil {
 				t.Fatal(err)
 			}
-		}, "raft.db", "not Raft's"},
+		}, "raft.db", "not a Raft database"},
 		{"log is gone", func(t *testing.T, db, _, _ string) {
 			remove(t, filepath.Join(filepath.Dir(db), logFolderName))
 		}, "wal", "no such file"},
 		{"log is damaged", func(t *testing.T, db, _, _ string) {
 			edit(t, lastSegment(t, filepath.Dir(db)), func(data []byte) []byte { data[written(data)/2] ^= 1; return data })
-		}, ".wal", "cannot be read: its checksum is wrong"},
+		}, ".wal", "cannot be read: checksum mismatch"},
 		{"log lost its end", func(t *testing.T, db, _, _ string) {
 			edit(t, lastSegment(t, filepath.Dir(db)), func(data []byte) []byte { clear(data[written(data)-20:]); return data })
 		}, ".wal", "entry 63 cannot be read"},
@@ -182,21 +181,6 @@ func TestDamageIsRefused(t *testing.T) {
 			}
 		})
 	}
-}
-
-// lastSegment is the path of the last file of a server's log.
-func lastSegment(t testing.TB, dir string) string {
-	t.Helper()
-	return lastSegmentOf(t, Config{Dir: dir}.logFolder())
-}
-
-func lastSegmentOf(t testing.TB, log logFolder) string {
-	t.Helper()
-	list, err := log.list()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return log.path(list.Segments[len(list.Segments)-1])
 }
 
 func TestStateMachineRefusesSnapshot(t *testing.T) {
@@ -263,7 +247,7 @@ func TestHalfBootstrap(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(s.stable.SetUint64(keyCurrentTerm, 1), s.close()); err != nil {
+	if err := errors.Join(s.votes.SetUint64(keyCurrentTerm, 1), s.close()); err != nil {
 		t.Fatal(err)
 	}
 	n := open(t, alone(dir, new(counter)))
@@ -340,67 +324,6 @@ func spoil(page []byte, with string, seed uint64) {
 	}
 }
 
-func FuzzCheckPages(f *testing.F) {
-	dir, _ := stored(f)
-	whole, err := os.ReadFile(filepath.Join(dir, votesFile))
-	if err != nil {
-		f.Fatal(err)
-	}
-	page := os.Getpagesize()
-	path := filepath.Join(f.TempDir(), "raft.db")
-	f.Add(uint16(0), uint16(16), []byte{0})
-	f.Add(uint16(3), uint16(8), []byte{1, 0, 255})
-	f.Add(uint16(4), uint16(16), []byte{255, 255, 255, 255})
-	f.Fuzz(func(t *testing.T, number, offset uint16, patch []byte) {
-		data := append([]byte(nil), whole...)
-		at := min(int(number)*page+int(offset)%page, len(data))
-		copy(data[at:], patch)
-		if err := os.WriteFile(path, data, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if checkPages(path, page, nil) != nil {
-			return
-		}
-		// What passes can be read by bolt, which panics otherwise.
-		db, err := bbolt.Open(path, 0o600, boltOptions(false))
-		if err != nil {
-			t.Fatalf("bolt: %v", err)
-		}
-		defer db.Close()
-		if err := db.View(func(tx *bbolt.Tx) error {
-			return tx.Bucket([]byte(logBucket)).ForEach(func(key, _ []byte) error {
-				if len(key) != logKeyBytes {
-					return fmt.Errorf("key %x", key)
-				}
-				return nil
-			})
-		}); err != nil {
-			t.Fatal(err)
-		}
-	})
-}
-
-func FuzzSnapshotName(f *testing.F) {
-	for _, text := range []string{"1-2-3", "2-40-1700000000000", "", "--", "01-2-3", "1-2-3.tmp", "-1-2-3", "99999999999999999999-1-1"} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		name, err := parseSnapshotName(text)
-		if err == nil && fmt.Sprintf("%d-%d-%d", name.term, name.index, name.time) != text {
-			t.Errorf("%q was read as %+v", text, name)
-		}
-	})
-}
-
-func FuzzSnapshotMeta(f *testing.F) {
-	f.Add([]byte(`{"Version":1,"ID":"1-2-3","Index":2,"Term":1,"Configuration":{"Servers":[{"ID":"a"}]}}`))
-	f.Add([]byte(`{"Version":1,"ID":"1-2-3","Index":3}`))
-	f.Add([]byte(`null`))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		_ = parseMeta(data, snapshotName{text: "1-2-3", term: 1, index: 2, time: 3})
-	})
-}
-
 // A command that the state machine cannot apply, as one of a later program, is
 // found before anything is served.
 func TestOpenRefusesCommandsOfALaterProgram(t *testing.T) {
@@ -421,34 +344,5 @@ func TestOpenRefusesCommandsOfALaterProgram(t *testing.T) {
 	_, err := Open(cfg)
 	if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "kind 99 needs a newer Muster") || !strings.Contains(err.Error(), logFolderName) {
 		t.Fatalf("Open: %v", err)
-	}
-}
-
-// A raft.db that lost only free pages is cut off all the same: who cut it may
-// have cut more.
-func TestVotesThatLostFreePages(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "raft")
-	n := open(t, alone(dir, new(counter)))
-	bootstrap(t, n)
-	apply(t, n, 200)
-	stop(t, n)
-	path := filepath.Join(dir, votesFile)
-	pageSize := os.Getpagesize()
-	if err := checkPages(path, pageSize, nil); err != nil {
-		t.Fatal(err)
-	}
-	file, err := os.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	head, err := (&pageChecker{file: file, pageSize: pageSize}).meta()
-	if err := errors.Join(err, file.Close()); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Truncate(path, int64(head.pages-1)*int64(pageSize)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Open(alone(dir, new(counter))); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "cut off") || !strings.Contains(err.Error(), path) {
-		t.Errorf("Open: %v", err)
 	}
 }

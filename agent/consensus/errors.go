@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 )
 
 // Errors of a Node, to be told apart with errors.Is.
@@ -24,7 +26,7 @@ var (
 	ErrTooLarge = errors.New("the command is too large")
 	// ErrFull says that the log's file system has too little space. Nothing
 	// was done.
-	ErrFull = errors.New("too little disk space")
+	ErrFull = storage.ErrFull
 	// ErrStopped says that the node was stopped. Nothing was done, unless the
 	// error is ErrUncertain too.
 	ErrStopped = errors.New("the Raft node was stopped")
@@ -42,9 +44,9 @@ var (
 
 	// ErrDamaged says that what is stored cannot be read, or does not fit
 	// together.
-	ErrDamaged = errors.New("stored data is damaged")
+	ErrDamaged = storage.ErrDamaged
 	// ErrLocked says that another process uses the stored data.
-	ErrLocked = errors.New("stored data is in use")
+	ErrLocked = storage.ErrLocked
 )
 
 // uncertain is the text of an error that is also ErrUncertain.

@@ -3,15 +3,19 @@ package consensus
 import (
 	"context"
 	"errors"
+	"math"
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 )
 
 // disk stands between a node and its stores, and fails or hangs when it is told
@@ -419,3 +423,52 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 		}
 	})
 }
+
+// Writes are refused while there is too little room, and all else goes on.
+func TestTooLittleSpace(t *testing.T) {
+	t.Parallel()
+	var free atomic.Int64
+	free.Store(1000 * mebi)
+	dir := filepath.Join(t.TempDir(), "raft")
+	machine := new(counter)
+	cfg := alone(dir, machine)
+	cfg.faults.space = func(string) (storage.Space, error) {
+		return storage.Space{Free: free.Load(), Total: 10_000 * mebi}, nil
+	}
+	n := open(t, cfg)
+	bootstrap(t, n)
+	apply(t, n, 3)
+	free.Store(63 * mebi)
+	remeasure(n)
+	for range 3 {
+		_, err := n.Apply(t.Context(), number(1000))
+		if !errors.Is(err, ErrFull) || errors.Is(err, ErrUncertain) || !strings.Contains(err.Error(), dir+" has 63.0 MiB free") {
+			t.Errorf("Apply: %v", err)
+		}
+	}
+	if err := n.AddVoter(t.Context(), "b"); !errors.Is(err, ErrFull) {
+		t.Errorf("AddVoter: %v", err)
+	}
+	if err := n.Verify(t.Context()); err != nil || !n.Leading() || n.Fault() != nil {
+		t.Errorf("Verify: %v, leading %v, fault %v", err, n.Leading(), n.Fault())
+	}
+	if err := n.Snapshot(); err != nil {
+		t.Errorf("Snapshot: %v", err)
+	}
+	stop(t, n)
+
+	cfg.FSM, cfg.Stream = machine, new(network).port("a")
+	n = open(t, cfg)
+	await(t, n)
+	if sum, count := machine.state(); sum != 6 || count != 3 {
+		t.Errorf("after the restart: %d of %d numbers", sum, count)
+	}
+	if _, err := n.Apply(t.Context(), number(1000)); !errors.Is(err, ErrFull) {
+		t.Errorf("Apply after the restart: %v", err)
+	}
+	free.Store(1000 * mebi)
+	apply(t, n, 1)
+}
+
+// remeasure exhausts the cached free space, so that the next write measures it again.
+func remeasure(n *Node) { _ = n.stores.disk.Admit(math.MaxInt32, math.MaxInt32) }

@@ -2,6 +2,23 @@ package consensus
 
 import "github.com/hashicorp/raft"
 
+// withFaults wraps the stores with the configured fault injection.
+func (cfg Config) withFaults(log raft.LogStore, stable raft.StableStore) (raft.LogStore, raft.StableStore) {
+	if cfg.faults.log != nil {
+		log = cfg.faults.log(log)
+	}
+	if cfg.faults.stable != nil {
+		stable = cfg.faults.stable(stable)
+	}
+	if cfg.Faults.Log != nil {
+		log = &faultyLog{log, cfg.Faults.Log}
+	}
+	if cfg.Faults.Stable != nil {
+		stable = &faultyStable{stable, cfg.Faults.Stable}
+	}
+	return log, stable
+}
+
 // faultyLog is a log store with faults.
 type faultyLog struct {
 	raft.LogStore

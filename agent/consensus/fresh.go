@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 	"github.com/muster-sd/muster/agent/files"
 )
 
@@ -40,7 +41,7 @@ type freshness struct {
 
 // markFresh marks a folder that is being made.
 func markFresh(dir string) error {
-	return writeFile(dir, freshFile, []byte(rand.Text()+"\n"))
+	return storage.WriteFile(dir, freshFile, []byte(rand.Text()+"\n"))
 }
 
 // readFreshness reads the mark of a folder.
@@ -51,14 +52,14 @@ func readFreshness(dir string) (*freshness, error) {
 		return f, nil
 	}
 	path := filepath.Join(dir, freshFile)
-	data, err := readLimited(path, maxNonceBytes)
+	data, err := storage.ReadFile(path, maxNonceBytes)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		return f, nil
 	case err != nil:
 		return nil, fmt.Errorf("cannot read the mark of a fresh server: %w", err)
 	}
-	if f.promise, err = readLimited(filepath.Join(dir, promiseFile), maxPromiseBytes); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if f.promise, err = storage.ReadFile(filepath.Join(dir, promiseFile), maxPromiseBytes); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("cannot read what this server promised before it was part of a cluster: %w", err)
 	}
 	// The name alone is the mark. A nonce that a crash has cut off is made anew:
@@ -111,7 +112,7 @@ func (f *freshness) keep(promise []byte) error {
 		return fmt.Errorf("a promise has %d bytes, at most %d are possible", len(promise), maxPromiseBytes)
 	}
 	if f.dir != "" {
-		if err := writeFile(f.dir, promiseFile, promise); err != nil {
+		if err := storage.WriteFile(f.dir, promiseFile, promise); err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,6 @@ package consensus
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"io"
 	"os"
@@ -13,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 )
 
 // smallDisk is a file system of some mebibytes, for the length of a test.
@@ -40,11 +41,11 @@ func fill(t *testing.T, dir string, but int64) (empty func()) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	s, err := lookAtSpace(dir)
+	s, err := storage.DiskSpace(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.CopyN(f, zeros{}, s.free-but); err != nil {
+	if _, err := io.CopyN(f, zeros{}, s.Free-but); err != nil {
 		t.Fatal(err)
 	}
 	return func() {
@@ -52,11 +53,6 @@ func fill(t *testing.T, dir string, but int64) (empty func()) {
 			t.Fatal(err)
 		}
 	}
-}
-
-// padded is a command of some size that adds a number.
-func padded(add uint64, size int) []byte {
-	return append(binary.BigEndian.AppendUint64(nil, add), make([]byte, size)...)
 }
 
 // fat is a counter whose snapshots are large.
@@ -127,13 +123,13 @@ func TestFullDisk(t *testing.T) {
 			n := open(t, cfg)
 			bootstrap(t, n)
 			for range 20 {
-				if _, err := n.Apply(t.Context(), padded(1, mebi/4)); err != nil {
+				if _, err := n.Apply(t.Context(), padded(1, mebi/8)); err != nil {
 					t.Fatal(err)
 				}
 			}
 			// First the reserve is reached, and then somebody takes that too.
 			empty := fill(t, disk, 8*mebi)
-			n.stores.room.left = 0 // a second later
+			remeasure(n)
 			if _, err := n.Apply(t.Context(), padded(1000, 0)); !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "8.0 MiB free, and a reserve of 12.0 MiB") {
 				t.Errorf("Apply: %v", err)
 			}
@@ -145,7 +141,7 @@ func TestFullDisk(t *testing.T) {
 			}
 			empty()
 			await(t, n)
-			n.stores.room.left = 0
+			remeasure(n)
 			if _, err := n.Apply(t.Context(), padded(1, mebi)); err != nil {
 				t.Fatal(err)
 			}
@@ -188,3 +184,7 @@ func wait(n *Node) error {
 	defer cancel()
 	return n.WaitLeader(ctx)
 }
+
+type zeros struct{}
+
+func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }

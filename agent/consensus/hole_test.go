@@ -80,7 +80,7 @@ func recoverOne(t *testing.T, dir string) uint64 {
 func withHole(t *testing.T, dir string, snapshot uint64) string {
 	t.Helper()
 	dir = outdated(t, dir)
-	votes, err := openBolt(filepath.Join(dir, votesFile), dir, false)
+	votes, err := openVotes(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,18 +171,17 @@ func TestInspectRefusesDamage(t *testing.T) {
 // that Raft had not removed yet, do not count, and do not come back.
 func TestReplacedEntries(t *testing.T) {
 	whole, about := restoredData(t)
-	f := &testLog{t: t, folder: Config{Dir: whole}.logFolder()}
-	f.open()
+	s := openStorage(t, whole)
 	var entries []*raft.Log
 	for index := about.SnapshotIndex + 1; index <= about.LastIndex; index++ {
 		entry := new(raft.Log)
-		if err := f.log.GetLog(index, entry); err != nil {
+		if err := s.Log.GetLog(index, entry); err != nil {
 			t.Fatal(err)
 		}
 		entry.Term = about.SnapshotTerm - 1
 		entries = append(entries, entry)
 	}
-	if err := errors.Join(f.log.DeleteRange(about.SnapshotIndex+1, about.LastIndex), f.log.StoreLogs(entries), f.log.Close()); err != nil {
+	if err := errors.Join(s.Log.DeleteRange(about.SnapshotIndex+1, about.LastIndex), s.Log.StoreLogs(entries), s.Close()); err != nil {
 		t.Fatal(err)
 	}
 	in, err := Inspect(whole)

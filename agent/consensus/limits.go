@@ -1,6 +1,10 @@
 package consensus
 
-import "time"
+import (
+	"time"
+
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+)
 
 const (
 	// BaseTimeout is the heartbeat timeout and the election timeout at
@@ -25,8 +29,8 @@ const (
 	// followers that lag a little.
 	DefaultTrailingLogs = 10240
 
-	// RetainedSnapshots is how many snapshots are kept on disk.
-	RetainedSnapshots = 2
+	// RetainedSnapshots is how many snapshots are kept, unless disk space is low.
+	RetainedSnapshots = storage.RetainedSnapshots
 
 	// MaxCommandBytes is the size of the largest command. It is sent to a follower
 	// as a whole, within the deadline for its size.
@@ -57,25 +61,20 @@ const (
 
 	// LockTimeout is how long Open waits for another process to let go of the
 	// log.
-	LockTimeout = time.Second
+	LockTimeout = storage.LockTimeout
 
 	// DefaultReserve is how many bytes of the log's file system are kept for
 	// Raft's own records, such as votes, the first entries of a leader and
 	// snapshots: commands are refused before they would touch it. Of a small
-	// file system it is one part in maxReserveShare at most.
-	DefaultReserve  = 64 << 20
-	maxReserveShare = 4
+	// file system it is a quarter at most.
+	DefaultReserve = 64 << 20
 
-	// logReserveShare is the part of the reserve, one in so many, that
-	// snapshots leave to the log.
-	logReserveShare = 4
-
-	// roomAge is how long a look at the free space counts.
-	roomAge = time.Second
-
-	// snapshotLook is how many bytes of a snapshot are written between two
-	// looks at the free space.
-	snapshotLook = 1 << 20
+	// The byte limits of the log are checked every compactInterval, and after every
+	// compactCheckBytes of applied entries. After a failure the interval doubles up to
+	// maxCompactBackoff, because a snapshot that does not fit briefly fills the disk.
+	compactInterval   = time.Second
+	compactCheckBytes = 1 << 20
+	maxCompactBackoff = 30 * time.Second
 
 	// HangLimit is how old a call into a store may get before the disk counts
 	// as hung, and the server as not leading.
@@ -86,32 +85,6 @@ const (
 	// about that.
 	storeRetry     = 500 * time.Millisecond
 	complaintPause = 10 * time.Second
-
-	// cachedEntries is how many entries are kept decoded in memory, so that
-	// sending them to followers reads no disk.
-	cachedEntries = 512
-
-	// segmentBytes is the size from which on a file of the log is followed by the next
-	// one. What a snapshot covers is removed in whole files, and a start reads a file
-	// into memory.
-	segmentBytes = 4 << 20
-
-	// reserveAhead is how many bytes of such a file get their place on the disk at once.
-	reserveAhead = 256 << 10
-
-	// maxListBytes is the most that is read of the list of these files, which has some
-	// 250 bytes for each.
-	maxListBytes = 16 << 20
-
-	// copyBytes is how much of an older version's log is stored at once when it moves,
-	// and maxVotesBytes the size of raft.db above which it is made anew then.
-	copyBytes     = 1 << 20
-	maxVotesBytes = 64 << 10
-
-	// lookBytes and lookEntries are how much is handed to a processor at once
-	// when a log is looked through.
-	lookBytes   = 256 << 10
-	lookEntries = 1024
 
 	// replayLook is how often a server that starts is asked whether it has applied what
 	// was stored.

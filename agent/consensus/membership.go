@@ -60,7 +60,7 @@ func (n *Node) RemoveServer(ctx context.Context, id string) error {
 // reconfigure changes the configuration and waits until that is committed.
 func (n *Node) reconfigure(ctx context.Context, change func() raft.Future) error {
 	return n.await(ctx, ApplyTimeout, func() error {
-		if err := n.stores.room.admit(0, n.gate.inside()); err != nil {
+		if err := n.Full(); err != nil {
 			return err
 		}
 		changed := make(chan error, 1)

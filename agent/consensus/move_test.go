@@ -18,17 +18,25 @@ import (
 func outdated(t testing.TB, dir string) string {
 	t.Helper()
 	dir = copied(t, dir)
-	votes, err := openBolt(filepath.Join(dir, votesFile), dir, false)
+	s := openStorage(t, dir)
+	var entries []*raft.Log
+	for index := s.Found.FirstIndex; index <= s.Found.LastIndex; index++ {
+		entry := new(raft.Log)
+		if err := s.Log.GetLog(index, entry); err != nil {
+			t.Fatal(err)
+		}
+		entries = append(entries, entry)
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	votes, err := openVotes(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _, err = Config{Dir: dir}.logFolder().read(func(index uint64, value []byte) error {
-		e, err := parseEntry(value)
-		if err != nil {
-			return err
-		}
-		return votes.StoreLog(&e)
-	})
+	for _, entry := range entries {
+		err = errors.Join(err, votes.StoreLog(entry))
+	}
 	if err := errors.Join(err, votes.Close(), os.RemoveAll(filepath.Join(dir, logFolderName))); err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +47,7 @@ func outdated(t testing.TB, dir string) string {
 // alter changes a part of raft.db.
 func alter(t testing.TB, dir, bucket string, change func(*bbolt.Bucket) error) {
 	t.Helper()
-	db, err := bbolt.Open(filepath.Join(dir, votesFile), 0o600, boltOptions(false))
+	db, err := bbolt.Open(filepath.Join(dir, votesFile), 0o600, boltOptions())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +89,7 @@ func TestLogOfAnOlderVersionMoves(t *testing.T) {
 	if got, err := Inspect(dir); err != nil || !reflect.DeepEqual(got, want) || outdates != 1 {
 		t.Errorf("moved: %+v, %v, want %+v", got, err, want)
 	}
-	if info, err := os.Stat(filepath.Join(dir, votesFile)); err != nil || info.Size() > maxVotesBytes {
+	if info, err := os.Stat(filepath.Join(dir, votesFile)); err != nil || info.Size() > 64<<10 {
 		t.Errorf("%s is left with %d bytes, %v", votesFile, info.Size(), err)
 	}
 	if len(crashes) < 8 {
@@ -126,10 +134,12 @@ func TestLogStaysForOlderVersions(t *testing.T) {
 	if _, err := Open(cfg); !errors.Is(err, errDisk) {
 		t.Errorf("Open: %v", err)
 	}
-	var old int
-	if err := checkPages(filepath.Join(dir, votesFile), os.Getpagesize(), func(_, _ []byte) error { old++; return nil }); err != nil || old != 25 {
-		t.Errorf("%d entries are left, %v", old, err)
-	}
+	alter(t, dir, logBucket, func(logs *bbolt.Bucket) error {
+		if left := logs.Stats().KeyN; left != 25 {
+			t.Errorf("%d entries are left", left)
+		}
+		return nil
+	})
 }
 
 // What older versions left before a snapshot, with holes and all, does not matter.
@@ -140,7 +150,7 @@ func TestHolesOfAnOlderVersion(t *testing.T) {
 	alter(t, old, logBucket, func(logs *bbolt.Bucket) error { return logs.Put(number(1), []byte("?")) })
 	for _, first := range []uint64{2, about.SnapshotIndex - 1, about.SnapshotIndex} {
 		dir := copied(t, old)
-		votes, err := openBolt(filepath.Join(dir, votesFile), dir, false)
+		votes, err := openVotes(dir)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -83,18 +83,16 @@ func Open(cfg Config) (*Node, error) {
 		clock: n.clock, lasts: cfg.timeout() * leasePart / leaseWhole, self: cfg.ID,
 		members: n.members, renewed: n.tellChange, peers: make(map[string]*answered),
 	}
-	remembers, err := stores.empty()
-	if err != nil {
-		return nil, errors.Join(err, stores.close(), cfg.Stream.Close())
-	}
-	_, last := stores.looked.entries()
+	last := stores.disk.Found.ReplayIndex
 	if cfg.Stored != nil {
 		cfg.Stored(last)
 	}
-	n.transport = newTransport(n, config.Logger, !remembers)
+	n.transport = newTransport(n, config.Logger, stores.disk.Found.LastIndex > 0)
 	n.stop = sync.OnceValue(n.shutdown)
 	n.verifier.ask = n.askQuorum
-	if n.raft, err = startRaft(config, &watchedFSM{BatchingFSM: cfg.FSM, applied: n.applied}, stores, n.transport); err != nil {
+	grown := make(chan struct{}, 1)
+	fsm := &watchedFSM{BatchingFSM: cfg.FSM, applied: n.applied, growth: growthSignal{grown: grown}}
+	if n.raft, err = startRaft(config, fsm, stores, n.transport); err != nil {
 		close(n.ended)
 		return nil, errors.Join(err, n.transport.Close(), stores.close())
 	}
@@ -110,6 +108,7 @@ func Open(cfg Config) (*Node, error) {
 	n.watcher.Go(n.speedUpElections)
 	n.watcher.Go(func() { n.transport.commits.run(n.applied.changes, n.stopping) })
 	n.watcher.Go(func() { n.tellReplayed(last) })
+	n.calls.Go(func() { n.compactLog(grown) }) // not a watcher: it can block on the disk
 	if n.onlyVoter() {
 		if err := n.triggerElection(); err != nil {
 			return nil, errors.Join(err, n.Stop())
@@ -123,26 +122,14 @@ func Open(cfg Config) (*Node, error) {
 func startRaft(config *raft.Config, fsm *watchedFSM, s *stores, transport raft.Transport) (r *raft.Raft, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			r, err = nil, s.damage(fmt.Errorf("it cannot be read by Raft: %v", cause))
+			r, err = nil, s.disk.LogError(fmt.Errorf("it cannot be read by Raft: %v", cause))
 		}
 	}()
-	if s.disk != nil && s.looked != nil {
-		_, last := s.looked.entries()
-		s.disk.search.Store(s.looked.search())
-		defer func() {
-			s.disk.search.Store(nil)
-			s.disk.ahead.Store(newAhead(s.disk.folder, last))
-		}()
-		s.looked = nil
-	}
-	r, err = raft.NewRaft(config, fsm, s.log, s.stable, s.snapshots, transport)
-	switch {
-	case err == nil:
+	if r, err = raft.NewRaft(config, fsm, s.log, s.votes, s.disk.Snapshots, transport); err == nil {
 		return r, nil
-	case s.snapshots.openErr != nil:
-		return nil, s.snapshotDamage(s.snapshots.openErr)
-	case fsm.restoreErr != nil:
-		return nil, s.snapshotDamage(fmt.Errorf("the state machine cannot restore it: %w", fsm.restoreErr))
+	}
+	if damage := s.disk.SnapshotError(fsm.restoreErr); damage != nil {
+		return nil, damage
 	}
 	return nil, fmt.Errorf("cannot start Raft: %w", err)
 }

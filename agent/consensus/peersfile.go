@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 	"github.com/muster-sd/muster/agent/jsonfault"
 )
 
@@ -61,7 +62,7 @@ type peersEntry struct {
 // ReadPeersFile reads the servers of a peers file. Its errors name the file and
 // what is wrong in it.
 func ReadPeersFile(path string) ([]Peer, error) {
-	data, err := readLimited(path, maxPeersBytes)
+	data, err := storage.ReadFile(path, maxPeersBytes)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the peers file: %w", err)
 	}
@@ -123,7 +124,7 @@ func checkPeers(peers []Peer) error {
 func explainPeers(dir string) error {
 	_, err := os.Stat(filepath.Join(dir, peersInfo))
 	if errors.Is(err, os.ErrNotExist) {
-		err = writeFile(dir, peersInfo, []byte(aboutPeers))
+		err = storage.WriteFile(dir, peersInfo, []byte(aboutPeers))
 	}
 	if err != nil {
 		return fmt.Errorf("cannot write %s: %w", filepath.Join(dir, peersInfo), err)

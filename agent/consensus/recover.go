@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 	"github.com/muster-sd/muster/agent/files"
 )
 
@@ -30,116 +31,34 @@ type Inspection struct {
 	Fresh bool
 }
 
-// Inspect reads what the server of a Raft folder has stored, and changes
-// nothing. The server must not be running: its log is locked then, which is
-// ErrLocked.
+// Inspect reads a Raft directory without changing it. It returns ErrLocked if the server
+// is running.
 func Inspect(dir string) (in Inspection, err error) {
-	path := filepath.Join(dir, votesFile)
-	if _, err := os.Stat(path); err != nil {
-		return in, fmt.Errorf("cannot open the Raft log: %w", err)
-	}
-	old, err := checkVotes(path, dir)
+	found, err := storage.Inspect(dir)
 	if err != nil {
 		return in, err
 	}
-	votes, err := openBolt(path, dir, true)
-	if err != nil {
-		return in, err
-	}
-	defer func() { err = errors.Join(err, votes.Close()) }()
-	s := &stores{dir: dir, stable: votes}
-	moved, err := hasMoved(votes)
-	switch {
-	case err != nil:
-		return in, s.votesDamage(err)
-	case moved:
-		s.looked, _, err = Config{Dir: dir}.logFolder().look(dir, nil)
-	default:
-		s.looked, err = old.look(nil)
-	}
-	if err != nil {
-		return in, err
-	}
-	return s.inspect()
+	_, err = os.Stat(filepath.Join(dir, freshFile))
+	return Inspection{
+		Term: found.Term, VotedTerm: found.VotedTerm, VotedFor: found.VotedFor,
+		FirstIndex: found.FirstIndex, LastIndex: found.LastIndex, LastTerm: found.LastTerm,
+		SnapshotIndex: found.Snapshot.Index, SnapshotTerm: found.Snapshot.Term,
+		Peers: peersOf(found.Configuration), PeersIndex: found.ConfigurationIndex, Fresh: err == nil,
+	}, nil
 }
 
-// inspect reads what is stored, of whose log all is known.
-func (s *stores) inspect() (in Inspection, err error) {
-	number := func(key []byte) (v uint64) {
-		if err == nil {
-			if v, err = s.stable.GetUint64(key); isNotFound(err) {
-				v, err = 0, nil
-			}
-		}
-		return v
-	}
-	in.Term, in.VotedTerm = number(keyCurrentTerm), number(keyLastVoteTerm)
-	if err != nil {
-		return in, s.votesDamage(err)
-	}
-	if voted, err := s.stable.Get(keyLastVoteCand); err == nil {
-		in.VotedFor = string(voted)
-	}
-	newest, meta, err := newestMeta(s.dir)
-	if err != nil {
-		return in, err
-	}
-	if err := s.checkHistory(newest); err != nil {
-		return in, err
-	}
-	if meta != nil {
-		in.SnapshotIndex, in.SnapshotTerm = newest.index, newest.term
-		in.LastIndex, in.LastTerm = newest.index, newest.term
-		in.PeersIndex, in.Peers = meta.ConfigurationIndex, peersOf(meta.Configuration)
-	}
-	in.FirstIndex = s.looked.first
-	if count, last := s.looked.entries(); count > 0 && !s.looked.replaced(newest) {
-		in.LastIndex, in.LastTerm = last, s.looked.lastTerm
-		if n := len(s.looked.configurations); n > 0 {
-			configuration, err := decodeConfiguration(s.looked.configuration)
-			if err != nil {
-				return in, s.damage(fmt.Errorf("entry %d cannot be read: %w", s.looked.configurations[n-1], err))
-			}
-			in.PeersIndex, in.Peers = s.looked.configurations[n-1], peersOf(configuration)
-		}
-	}
-	_, err = os.Stat(filepath.Join(s.dir, freshFile))
-	in.Fresh = err == nil
-	return in, nil
-}
-
-// replaced reports whether the entries that follow a snapshot are of a leader that was
-// deposed before the snapshot came from a later one: terms never go back in a log. Raft
-// leaves them where they are until the later leader's entries come in their place.
-func (l *look) replaced(newest snapshotName) bool { return l.fromTerm < newest.term }
-
-// dropReplaced removes such entries, which nobody ever committed. Raft's recovery
-// would apply them on top of the snapshot, and store the result as one that is
-// older than the snapshot is.
-func (s *stores) dropReplaced() error {
-	newest, _, err := newestMeta(s.dir)
-	if err != nil {
-		return err
-	}
-	count, last := s.looked.entries()
-	if count == 0 || !s.looked.replaced(newest) {
+// dropSuperseded removes the uncommitted entries of a deposed leader that follow the
+// snapshot. raft.RecoverCluster would apply them on top of it.
+func (s *stores) dropSuperseded() error {
+	found := s.disk.Found
+	if !found.Superseded {
 		return nil
 	}
-	if err := s.log.DeleteRange(newest.index+1, last); err != nil {
-		return fmt.Errorf("cannot remove entries %d to %d, which a later leader has replaced: %w", newest.index+1, last, err)
+	first, last := found.Snapshot.Index+1, found.ReplayIndex
+	if err := s.log.DeleteRange(first, last); err != nil {
+		return fmt.Errorf("cannot remove entries %d to %d, which a later leader has replaced: %w", first, last, err)
 	}
 	return nil
-}
-
-// decodeConfiguration is raft.DecodeConfiguration with its panic turned into an
-// error.
-func decodeConfiguration(data []byte) (c raft.Configuration, err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("%v", cause)
-		}
-	}()
-	return raft.DecodeConfiguration(data), nil
 }
 
 func peersOf(c raft.Configuration) []Peer {
@@ -169,40 +88,36 @@ func configurationOf(peers []Peer) raft.Configuration {
 func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			err = s.damage(fmt.Errorf("it cannot be recovered: %v", cause))
+			err = s.disk.LogError(fmt.Errorf("it cannot be recovered: %v", cause))
 		}
 	}()
-	empty, err := s.empty()
-	if err != nil {
-		return err
+	if s.disk.Found.LastIndex == 0 {
+		return fmt.Errorf("cannot recover in %s: this server has no Raft data, so it has nothing to go on with; let it join the others", cfg.Dir)
 	}
-	if empty {
-		return fmt.Errorf("cannot recover in %s: this server has no Raft data, so it has nothing to go on with; let it join the others", s.dir)
-	}
-	if err := s.dropReplaced(); err != nil {
+	if err := s.dropSuperseded(); err != nil {
 		return err
 	}
 	// Raft asks the transport for addresses in a format that is no longer in
 	// use.
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(cfg.ID))
 	defer transport.Close()
-	if err := raft.RecoverCluster(config, cfg.FSM, s.log, s.stable, s.snapshots, transport, configurationOf(peers)); err != nil {
-		return fmt.Errorf("cannot recover in %s: %w", s.dir, err)
+	if err := raft.RecoverCluster(config, cfg.FSM, s.log, s.votes, s.disk.Snapshots, transport, configurationOf(peers)); err != nil {
+		return fmt.Errorf("cannot recover in %s: %w", cfg.Dir, err)
 	}
-	s.looked = nil
+	s.disk.Found.ReplayIndex = 0
 	s.entries.cutting.Store(false) // the log is empty, and its end in the snapshot
 	return s.fresh.clear()         // whoever recovers by hand has said who votes
 }
 
 // applyPeersFile does what a peers file says, if there is one, and removes it.
 func (s *stores) applyPeersFile(cfg Config, config *raft.Config) error {
-	if s.dir == "" {
+	if cfg.Dir == "" {
 		return nil
 	}
-	if err := explainPeers(s.dir); err != nil {
+	if err := explainPeers(cfg.Dir); err != nil {
 		cfg.Logger.Warn("cannot explain how to recover", "error", err)
 	}
-	path := filepath.Join(s.dir, peersFile)
+	path := filepath.Join(cfg.Dir, peersFile)
 	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -221,7 +136,7 @@ func (s *stores) applyPeersFile(cfg Config, config *raft.Config) error {
 	if err := os.Remove(path); err != nil {
 		return fmt.Errorf("cannot remove the peers file after it was applied: %w", err)
 	}
-	return files.SyncFolder(s.dir)
+	return files.SyncFolder(cfg.Dir)
 }
 
 func isAmong(peers []Peer, id string) bool {

@@ -48,9 +48,8 @@ func TestReplayedIsTold(t *testing.T) {
 // fillLog fills the log of a stopped server up to an entry.
 func fillLog(t *testing.T, dir string, to uint64) {
 	t.Helper()
-	f := &testLog{t: t, folder: Config{Dir: dir}.logFolder()}
-	f.open()
-	last, err := f.log.LastIndex()
+	s := openStorage(t, dir)
+	last, err := s.Log.LastIndex()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +57,7 @@ func fillLog(t *testing.T, dir string, to uint64) {
 	for i := last + 1; i <= to; i++ {
 		more = append(more, &raft.Log{Index: i, Term: 1, Data: number(i)})
 	}
-	if err := errors.Join(f.log.StoreLogs(more), f.log.Close()); err != nil {
+	if err := errors.Join(s.Log.StoreLogs(more), s.Close()); err != nil {
 		t.Fatal(err)
 	}
 }

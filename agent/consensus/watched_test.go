@@ -87,7 +87,7 @@ func TestStableStoreHandsErrorsOn(t *testing.T) {
 	_, bytesErr := s.Get([]byte("x"))
 	_, numberErr := s.GetUint64([]byte("y"))
 	for _, err := range []error{bytesErr, numberErr} {
-		if err != nil && !isNotFound(err) {
+		if err != nil && err.Error() != "not found" {
 			t.Errorf("got %v", err)
 		}
 	}

@@ -1,4 +1,4 @@
-package consensus
+package storage
 
 import (
 	"encoding/binary"
@@ -16,11 +16,11 @@ const (
 	timeBytesWithSeconds = 16
 )
 
-var errCutOff = errors.New("it is cut off")
+var errTruncated = errors.New("the entry is truncated")
 
-// parseEntry reads the stored form of an entry: index, term and type, then data
-// and extensions with their lengths before them, all numbers as varints, and the
-// time when it was appended. The bytes of the entry are those of b. The library's own decoder copies them, and panics if one is missing.
+// parseEntry decodes an entry in raft-wal's encoding: index, term and type as varints,
+// length-prefixed data and extensions, and the append time. The result aliases b. The
+// library's decoder copies the data, and panics on truncated input.
 func parseEntry(b []byte) (e raft.Log, err error) {
 	var kind uint64
 	for _, into := range []*uint64{&e.Index, &e.Term, &kind} {
@@ -29,7 +29,7 @@ func parseEntry(b []byte) (e raft.Log, err error) {
 		}
 	}
 	if kind > math.MaxUint8 {
-		return e, fmt.Errorf("its type %d is out of range", kind)
+		return e, fmt.Errorf("entry type %d is out of range", kind)
 	}
 	e.Type = raft.LogType(kind)
 	for _, into := range []*[]byte{&e.Data, &e.Extensions} {
@@ -38,7 +38,7 @@ func parseEntry(b []byte) (e raft.Log, err error) {
 		}
 	}
 	if len(b) != timeBytes && len(b) != timeBytesWithSeconds {
-		return e, fmt.Errorf("%d bytes follow it, which is no time", len(b))
+		return e, fmt.Errorf("invalid timestamp of %d bytes", len(b))
 	}
 	return e, e.AppendedAt.UnmarshalBinary(b)
 }
@@ -46,19 +46,19 @@ func parseEntry(b []byte) (e raft.Log, err error) {
 func readNumber(b []byte) (n uint64, rest []byte, err error) {
 	n, width := binary.Uvarint(b)
 	if width <= 0 {
-		return 0, nil, errCutOff
+		return 0, nil, errTruncated
 	}
 	return n, b[width:], nil
 }
 
-// readBytes reads bytes, which are nil if there are none.
+// readBytes reads a length-prefixed byte string. An empty one is nil.
 func readBytes(b []byte) (raw, rest []byte, err error) {
 	n, b, err := readNumber(b)
 	if err != nil || n == 0 {
 		return nil, b, err
 	}
 	if n > uint64(len(b)) {
-		return nil, nil, errCutOff
+		return nil, nil, errTruncated
 	}
 	return b[:n:n], b[n:], nil
 }

@@ -1,4 +1,4 @@
-package consensus
+package storage
 
 import (
 	"bytes"
@@ -10,7 +10,7 @@ import (
 	"os"
 )
 
-// The layout of a bolt file, version 2. Numbers are in the machine's order.
+// The layout of a bolt file, version 2. Numbers are in native byte order.
 //
 //	page      [id 8][flags 2][count 2][overflow 4] …, with overflow more pages
 //	meta      [magic 4][version 4][page size 4][flags 4][root 8][sequence 8][freelist 8][pages 8][transaction 8][FNV-1a 8]
@@ -33,7 +33,7 @@ const (
 
 	noFreelist = ^uint64(0)
 
-	// maxTreeDepth is more than any tree that fits a disk.
+	// maxTreeDepth exceeds the depth of any tree that fits on a disk.
 	maxTreeDepth = 32
 
 	// The buckets in which raft-boltdb keeps the log and the stable store.
@@ -48,20 +48,19 @@ type pageChecker struct {
 	file     *os.File
 	size     int64
 	pageSize int
-	pages    uint64 // how many there are, free ones too
+	pages    uint64 // the page count, including free pages
 	seen     []bool // by page
 	buckets  map[string]bool
-	// entry, if it is not nil, is shown each entry that is stored here, as before the
-	// log had files of its own, in order. The bytes are good until it returns.
+	// entry, if not nil, receives the entries of a legacy log in order. Its arguments
+	// are valid until it returns.
 	entry func(key, value []byte) error
-	// kept is memory for pages by their depth: that of a page is used again for
-	// the next one as deep, when all below it was checked.
-	kept [maxTreeDepth + 1][]byte
+	// buffer holds one reusable page buffer per tree level.
+	buffer [maxTreeDepth + 1][]byte
 }
 
-// checkPages checks that the file at path is whole: every page is there, is
-// what it should be, and is used once; keys are in order. If entry is not nil,
-// it is shown the entries of the log, and its error ends the check.
+// checkPages validates the bolt file at path: every page exists, has the expected type
+// and is referenced once, and keys are sorted. If entry is not nil, it receives the log
+// entries, and its error ends the check.
 func checkPages(path string, pageSize int, entry func(key, value []byte) error) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -74,19 +73,19 @@ func checkPages(path string, pageSize int, entry func(key, value []byte) error) 
 	}
 	c := &pageChecker{file: file, size: info.Size(), pageSize: pageSize, buckets: make(map[string]bool), entry: entry}
 	if pageSize < pageHeader+metaBytes {
-		return fmt.Errorf("its pages of %d bytes are too small", pageSize)
+		return fmt.Errorf("the page size of %d bytes is too small", pageSize)
 	}
 	meta, err := c.meta()
 	if err != nil {
 		return err
 	}
 	c.pages = meta.pages
-	// bolt makes room for all pages before it writes any, so a file that is
-	// shorter was cut off, even where only free pages are missing.
+	// bolt grows the file before it writes pages, so a shorter file was truncated, even
+	// if only free pages are missing.
 	if c.size/int64(pageSize) < int64(min(c.pages, math.MaxInt64)) {
-		return fmt.Errorf("it is cut off: it has %d bytes, and its %d pages need %d each", c.size, c.pages, pageSize)
+		return fmt.Errorf("the file is truncated: it has %d bytes, expected %d pages of %d bytes", c.size, c.pages, pageSize)
 	}
-	c.seen = make([]bool, c.pages) // no more than the file has
+	c.seen = make([]bool, c.pages) // bounded by the file size
 	if meta.freelist != noFreelist {
 		if err := c.freelist(meta.freelist); err != nil {
 			return err
@@ -97,19 +96,19 @@ func checkPages(path string, pageSize int, entry func(key, value []byte) error) 
 	}
 	for _, bucket := range []string{logBucket, confBucket} {
 		if !c.buckets[bucket] {
-			return fmt.Errorf("it has no bucket %q: it is not Raft's", bucket)
+			return fmt.Errorf("not a Raft database: bucket %q is missing", bucket)
 		}
 	}
 	return nil
 }
 
-// meta is what the checker needs of a meta page.
+// meta holds the fields of a meta page that the checker uses.
 type meta struct {
 	root, freelist, pages, transaction uint64
 }
 
-// meta returns the newer of the two meta pages that are whole: bolt writes them
-// in turn, so a crash leaves one.
+// meta returns the newest valid meta page. bolt alternates between two, so one survives
+// a crash.
 func (c *pageChecker) meta() (meta, error) {
 	var newest meta
 	found := false
@@ -123,7 +122,7 @@ func (c *pageChecker) meta() (meta, error) {
 		}
 	}
 	if !found {
-		return meta{}, errors.New("neither of its two heads is whole")
+		return meta{}, errors.New("both meta pages are invalid")
 	}
 	return newest, nil
 }
@@ -140,16 +139,16 @@ func parseMetaPage(data []byte) (meta, bool) {
 	}, whole
 }
 
-// page reads a page with what overflows from it, and checks its head. The data
-// is good until the next page of that depth.
+// page reads a page and its overflow pages and validates the header. The data is valid
+// until the next call with the same depth.
 func (c *pageChecker) page(id uint64, depth int) (flags uint16, count int, data []byte, err error) {
 	if id < 2 || id >= c.pages {
-		return 0, 0, nil, fmt.Errorf("page %d is out of range, there are %d", id, c.pages)
+		return 0, 0, nil, fmt.Errorf("page %d is out of range: the file has %d pages", id, c.pages)
 	}
-	if c.kept[depth] == nil {
-		c.kept[depth] = make([]byte, c.pageSize)
+	if c.buffer[depth] == nil {
+		c.buffer[depth] = make([]byte, c.pageSize)
 	}
-	data = c.kept[depth]
+	data = c.buffer[depth]
 	if err := c.read(data, id, 0); err != nil {
 		return 0, 0, nil, err
 	}
@@ -157,10 +156,10 @@ func (c *pageChecker) page(id uint64, depth int) (flags uint16, count int, data 
 	self, overflow := number.Uint64(data), uint64(number.Uint32(data[12:]))
 	flags, count = number.Uint16(data[8:]), int(number.Uint16(data[10:]))
 	if self != id {
-		return 0, 0, nil, fmt.Errorf("page %d says that it is page %d", id, self)
+		return 0, 0, nil, fmt.Errorf("page %d contains the page ID %d", id, self)
 	}
 	if id+overflow >= c.pages || (id+overflow+1)*uint64(c.pageSize) > uint64(c.size) {
-		return 0, 0, nil, fmt.Errorf("page %d is cut off: it has %d more pages, the file has %d bytes", id, overflow, c.size)
+		return 0, 0, nil, fmt.Errorf("page %d is truncated: it has %d overflow pages, the file has %d bytes", id, overflow, c.size)
 	}
 	for used := id; used <= id+overflow; used++ {
 		if c.seen[used] {
@@ -183,7 +182,7 @@ func (c *pageChecker) read(into []byte, id uint64, offset int64) error {
 	return nil
 }
 
-// freelist checks the page that lists the free ones, if there is one.
+// freelist validates the freelist page.
 func (c *pageChecker) freelist(id uint64) error {
 	flags, count, data, err := c.page(id, 0)
 	if err != nil {
@@ -191,7 +190,7 @@ func (c *pageChecker) freelist(id uint64) error {
 	}
 	size := uint64(count)
 	begin := pageHeader
-	if count == 0xFFFF { // too many for the head: the first number says how many
+	if count == 0xFFFF { // the count overflows the header and is stored in the first element
 		size = binary.NativeEndian.Uint64(data[pageHeader:])
 		begin += 8
 	}
@@ -205,7 +204,7 @@ func (c *pageChecker) freelist(id uint64) error {
 // bucket.
 func (c *pageChecker) tree(id uint64, bucket string, depth int) error {
 	if depth > maxTreeDepth {
-		return fmt.Errorf("page %d lies %d pages deep", id, depth)
+		return fmt.Errorf("page %d is nested too deeply (%d levels)", id, depth)
 	}
 	flags, count, data, err := c.page(id, depth)
 	if err != nil {
@@ -215,18 +214,18 @@ func (c *pageChecker) tree(id uint64, bucket string, depth int) error {
 		return c.leaf(data, count, bucket, depth, fmt.Sprintf("page %d", id))
 	}
 	if flags != branchPage || count == 0 {
-		return fmt.Errorf("page %d is not a part of a tree: its kind is %#x, with %d elements", id, flags, count)
+		return fmt.Errorf("page %d is not a tree page: its type is %#x, with %d elements", id, flags, count)
 	}
 	var last []byte
 	for i := range count {
 		element, ok := slice(data, pageHeader+i*pageElement, pageElement)
 		if !ok {
-			return fmt.Errorf("page %d has no room for %d elements", id, count)
+			return fmt.Errorf("page %d is too small for %d elements", id, count)
 		}
 		number := binary.NativeEndian
 		key, ok := slice(data, pageHeader+i*pageElement+int(number.Uint32(element)), int(number.Uint32(element[4:])))
 		if !ok || i > 0 && bytes.Compare(last, key) >= 0 {
-			return fmt.Errorf("page %d has a wrong key %d", id, i)
+			return fmt.Errorf("page %d has an invalid key %d", id, i)
 		}
 		last = key
 		if err := c.tree(number.Uint64(element[8:]), bucket, depth+1); err != nil {
@@ -236,20 +235,20 @@ func (c *pageChecker) tree(id uint64, bucket string, depth int) error {
 	return nil
 }
 
-// leaf checks the elements of a leaf page, which may be one inside another.
+// leaf validates the elements of a leaf page, which may be inline.
 func (c *pageChecker) leaf(data []byte, count int, bucket string, depth int, where string) error {
 	var last []byte
 	for i := range count {
 		element, ok := slice(data, pageHeader+i*pageElement, pageElement)
 		if !ok {
-			return fmt.Errorf("%s has no room for %d elements", where, count)
+			return fmt.Errorf("%s is too small for %d elements", where, count)
 		}
 		number := binary.NativeEndian
 		begin, keyLength := pageHeader+i*pageElement+int(number.Uint32(element[4:])), int(number.Uint32(element[8:]))
 		key, keyOK := slice(data, begin, keyLength)
 		value, valueOK := slice(data, begin+keyLength, int(number.Uint32(element[12:])))
 		if !keyOK || !valueOK || i > 0 && bytes.Compare(last, key) >= 0 || bucket == logBucket && keyLength != logKeyBytes {
-			return fmt.Errorf("%s has a wrong element %d", where, i)
+			return fmt.Errorf("%s has an invalid element %d", where, i)
 		}
 		last = key
 		if number.Uint32(element)&bucketElement == 0 {
@@ -273,7 +272,7 @@ func (c *pageChecker) leaf(data []byte, count int, bucket string, depth int, whe
 // bucket checks the bucket that a leaf holds.
 func (c *pageChecker) bucket(name string, value []byte, depth int, where string) error {
 	if len(value) < bucketHeader || name == "" {
-		return fmt.Errorf("%s has a wrong bucket %q", where, name)
+		return fmt.Errorf("%s has an invalid bucket %q", where, name)
 	}
 	c.buckets[name] = true
 	number := binary.NativeEndian
@@ -282,12 +281,12 @@ func (c *pageChecker) bucket(name string, value []byte, depth int, where string)
 	}
 	inline := value[bucketHeader:]
 	if len(inline) < pageHeader || number.Uint16(inline[8:]) != leafPage {
-		return fmt.Errorf("%s has a wrong bucket %q", where, name)
+		return fmt.Errorf("%s has an invalid bucket %q", where, name)
 	}
 	return c.leaf(inline, int(number.Uint16(inline[10:])), name, depth+1, fmt.Sprintf("the bucket %q in %s", name, where))
 }
 
-// slice returns length bytes of data, if they are there.
+// slice returns length bytes of data at begin, if they are in range.
 func slice(data []byte, begin, length int) ([]byte, bool) {
 	if begin < 0 || length < 0 || begin > len(data) || length > len(data)-begin {
 		return nil, false

@@ -1,8 +1,8 @@
 //go:build !linux
 
-package consensus
+package storage
 
 import "os"
 
-// syncData returns when a file is on the disk.
+// syncData flushes a file to disk.
 func syncData(file *os.File) error { return file.Sync() }

@@ -1,12 +1,11 @@
-package consensus
+package storage
 
 import (
 	"os"
 	"syscall"
 )
 
-// syncData returns when the data of a file is on the disk, and of the records about
-// it what is needed to read that.
+// syncData flushes a file's data and the metadata needed to read it.
 func syncData(file *os.File) error {
 	raw, err := file.SyscallConn()
 	if err != nil {

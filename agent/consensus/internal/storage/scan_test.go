@@ -1,4 +1,4 @@
-package consensus
+package storage
 
 import (
 	"encoding/binary"
@@ -15,7 +15,7 @@ import (
 // entry that cannot be used, and none is left out.
 func TestLongLogIsCheckedWhole(t *testing.T) {
 	t.Parallel()
-	const entries = 5*lookEntries + 7
+	const entries = 5*scanBatchEntries + 7
 	var all []*raft.Log
 	var others []uint64
 	for i := uint64(1); i <= entries; i++ {
@@ -29,22 +29,22 @@ func TestLongLogIsCheckedWhole(t *testing.T) {
 	log := newLog(t, all)
 	for _, from := range []uint64{1, 2, entries - 1, entries, entries + 1} {
 		var seen atomic.Uint64
-		l, err := lookThrough(log, from, func([]byte) error { seen.Add(1); return nil })
+		l, err := scanLog(log, from, func([]byte) error { seen.Add(1); return nil })
 		left := uint64(0)
 		for _, other := range others {
 			if other >= from {
 				left++
 			}
 		}
-		if err != nil || seen.Load() != entries+1-from-left || uint64(len(l.others)) != left {
-			t.Errorf("from %d, %d entries were looked at, and %d were no commands, %v", from, seen.Load(), len(l.others), err)
+		if err != nil || seen.Load() != entries+1-from-left {
+			t.Errorf("from %d, %d entries were checked, %v", from, seen.Load(), err)
 		}
 		if want := uint64(entries); l.last != want {
 			t.Errorf("from %d, the last is %d", from, l.last)
 		}
 	}
-	for _, bad := range []uint64{1, lookEntries, 3 * lookEntries, entries} {
-		_, err := lookThrough(log, 1, func(data []byte) error {
+	for _, bad := range []uint64{1, scanBatchEntries, 3 * scanBatchEntries, entries} {
+		_, err := scanLog(log, 1, func(data []byte) error {
 			if binary.BigEndian.Uint64(data) >= bad {
 				return errors.New("unknown")
 			}
@@ -61,12 +61,12 @@ func TestLargeCommandsAreChecked(t *testing.T) {
 	t.Parallel()
 	var all []*raft.Log
 	for i := range uint64(20) {
-		all = append(all, &raft.Log{Index: i + 1, Data: append(make([]byte, 5*lookBytes), byte(i))})
+		all = append(all, &raft.Log{Index: i + 1, Data: append(make([]byte, 5*scanBatchBytes), byte(i))})
 	}
 	var seen [20]atomic.Bool
-	_, err := lookThrough(newLog(t, all), 1, func(data []byte) error {
-		if len(data) == 5*lookBytes+1 {
-			seen[data[5*lookBytes]].Store(true)
+	_, err := scanLog(newLog(t, all), 1, func(data []byte) error {
+		if len(data) == 5*scanBatchBytes+1 {
+			seen[data[5*scanBatchBytes]].Store(true)
 		}
 		return nil
 	})
@@ -78,7 +78,7 @@ func TestLargeCommandsAreChecked(t *testing.T) {
 }
 
 // Entries that a log should not have are found where they are.
-func TestLookFindsWrongEntries(t *testing.T) {
+func TestScanFindsInvalidEntries(t *testing.T) {
 	type seen struct{ at, is uint64 } // an entry says of itself where it is
 	for _, c := range []struct {
 		name    string
@@ -90,10 +90,10 @@ func TestLookFindsWrongEntries(t *testing.T) {
 		{"gap before", []seen{{2, 2}, {4, 4}, {5, 5}}, ""},
 		{"order", []seen{{7, 7}, {8, 8}, {8, 8}}, "entry 8 comes after entry 8"},
 		{"order before", []seen{{3, 3}, {2, 2}}, "entry 2 comes after entry 3"},
-		{"index", []seen{{7, 7}, {8, 9}}, "entry 8 says that it is entry 9"},
+		{"index", []seen{{7, 7}, {8, 9}}, "entry 8 contains the index 9"},
 		{"command before", []seen{{5, 5}, {6, 6}, {8, 8}}, "entry 6 cannot be applied"},
 	} {
-		l := newLook(5, func(data []byte) error {
+		l := newScan(5, func(data []byte) error {
 			if c.name == "command before" && data[0] == 6 {
 				return errors.New("unknown")
 			}
@@ -113,18 +113,18 @@ func TestLookFindsWrongEntries(t *testing.T) {
 }
 
 // newLog makes a log with some entries.
-func newLog(t testing.TB, entries []*raft.Log) logFolder {
+func newLog(t testing.TB, entries []*raft.Log) walDir {
 	t.Helper()
 	f := newFiles(t)
 	if err := errors.Join(f.log.StoreLogs(entries), f.log.Close()); err != nil {
 		t.Fatal(err)
 	}
-	return f.folder
+	return f.directory
 }
 
 // lookThrough looks through a log.
-func lookThrough(log logFolder, from uint64, check func([]byte) error) (*look, error) {
-	l := newLook(from, check)
+func scanLog(log walDir, from uint64, check func([]byte) error) (*scan, error) {
+	l := newScan(from, check)
 	_, _, err := log.read(l.stored)
 	return l, l.finish(err)
 }

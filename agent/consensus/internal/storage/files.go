@@ -1,4 +1,4 @@
-package consensus
+package storage
 
 import (
 	"fmt"
@@ -9,14 +9,13 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// writeFile writes a file of a folder so that after a crash it is there as a
-// whole, or not at all.
-func writeFile(dir, name string, data []byte) error {
+// WriteFile atomically replaces a private file in dir.
+func WriteFile(dir, name string, data []byte) error {
 	return files.Replace(filepath.Join(dir, name), ".*.new", data, 0o600)
 }
 
-// readLimited reads a file that may have so many bytes.
-func readLimited(path string, limit int64) ([]byte, error) {
+// ReadFile reads a file of at most limit bytes.
+func ReadFile(path string, limit int64) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -27,7 +26,7 @@ func readLimited(path string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	if int64(len(data)) > limit {
-		return nil, fmt.Errorf("%s has more than the %d bytes that are possible", path, limit)
+		return nil, fmt.Errorf("%s exceeds the limit of %d bytes", path, limit)
 	}
 	return data, nil
 }

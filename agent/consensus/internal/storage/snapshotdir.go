@@ -1,6 +1,7 @@
-package consensus
+package storage
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,36 +16,34 @@ import (
 )
 
 const (
-	// snapshotFolder is where Raft's file store keeps its snapshots.
-	snapshotFolder = "snapshots"
-	// snapshotMeta is the file of a snapshot that describes it.
+	// snapshotDir is the directory of Raft's file snapshot store.
+	snapshotDir = "snapshots"
+	// snapshotMeta is the metadata file of a snapshot.
 	snapshotMeta = "meta.json"
-	// snapshotState is the file of a snapshot with what the state machine wrote.
+	// snapshotState is the file that holds the serialized state.
 	snapshotState = "state.bin"
 	// snapshotUnfinished ends the name of a snapshot that is being written.
 	snapshotUnfinished = ".tmp"
-	// maxMetaBytes is the most that is read of a description. It holds one
-	// line for each server of the cluster.
+	// maxMetaBytes limits the metadata file, which has one record per server.
 	maxMetaBytes = 1 << 20
 )
 
-// snapshotName is what the name of a snapshot's folder says: the term and the
-// index of its last entry, and the time in milliseconds. The zero value stands
-// for no snapshot.
+// snapshotName is the parsed name of a snapshot directory: the term and index of its
+// last entry, and the time in milliseconds. The zero value means no snapshot.
 type snapshotName struct {
 	text              string
 	term, index, time uint64
 }
 
-// snapshotNames returns the finished snapshots of a folder, the newest first.
+// snapshotNames returns the completed snapshots in a Raft directory, newest first.
 func snapshotNames(dir string) ([]snapshotName, error) {
-	folder := filepath.Join(dir, snapshotFolder)
-	entries, err := os.ReadDir(folder)
+	directory := filepath.Join(dir, snapshotDir)
+	entries, err := os.ReadDir(directory)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the snapshot folder: %w", err)
+		return nil, fmt.Errorf("cannot read the snapshot directory: %w", err)
 	}
 	var names []snapshotName
 	for _, entry := range entries {
@@ -53,7 +52,7 @@ func snapshotNames(dir string) ([]snapshotName, error) {
 		}
 		name, err := parseSnapshotName(entry.Name())
 		if err != nil {
-			return nil, fmt.Errorf("cannot use the snapshot folder: %s is not a snapshot (%w); move it elsewhere", filepath.Join(folder, entry.Name()), err)
+			return nil, fmt.Errorf("cannot use the snapshot directory: %s is not a snapshot (%w); move it elsewhere", filepath.Join(directory, entry.Name()), err)
 		}
 		names = append(names, name)
 	}
@@ -61,7 +60,7 @@ func snapshotNames(dir string) ([]snapshotName, error) {
 	return names, nil
 }
 
-// parseSnapshotName reads the name of a snapshot's folder.
+// parseSnapshotName parses the name of a snapshot directory.
 func parseSnapshotName(text string) (snapshotName, error) {
 	name := snapshotName{text: text}
 	parts := strings.Split(text, "-")
@@ -80,50 +79,41 @@ func parseSnapshotName(text string) (snapshotName, error) {
 
 // compare orders snapshots by age, as Raft does.
 func (n snapshotName) compare(other snapshotName) int {
-	for _, pair := range [][2]uint64{{n.term, other.term}, {n.index, other.index}, {n.time, other.time}} {
-		if pair[0] != pair[1] {
-			if pair[0] < pair[1] {
-				return -1
-			}
-			return 1
-		}
-	}
-	return 0
+	return cmp.Or(cmp.Compare(n.term, other.term), cmp.Compare(n.index, other.index), cmp.Compare(n.time, other.time))
 }
 
-// checkSnapshots returns the newest snapshot, whose description must be
-// readable: Raft would leave it out of its list otherwise. What lies in its
-// state file is checked when Raft opens it. Of an older one, nothing is needed;
-// it may be half removed. Unfinished ones, left by a crash, are removed.
-func checkSnapshots(dir string, logger hclog.Logger) (snapshotName, error) {
+// checkSnapshots removes incomplete snapshots and checks the newest one. Its metadata
+// must be valid, or Raft would silently skip it; Raft verifies the state file when it
+// opens it. Older snapshots may be partly removed.
+func checkSnapshots(dir string, logger hclog.Logger) error {
 	if err := removeUnfinished(dir, logger); err != nil {
-		return snapshotName{}, err
+		return err
 	}
 	names, err := snapshotNames(dir)
 	if err != nil || len(names) == 0 {
-		return snapshotName{}, err
+		return err
 	}
 	for i, name := range names {
-		path := filepath.Join(dir, snapshotFolder, name.text, snapshotMeta)
+		path := filepath.Join(dir, snapshotDir, name.text, snapshotMeta)
 		err := checkMeta(path, name)
 		if err != nil && i == 0 {
-			return snapshotName{}, damaged(path, dir, err)
+			return damaged(path, dir, err)
 		}
 		if err != nil {
 			logger.Warn("an older snapshot cannot be used", "path", path, "error", err)
 		}
 	}
-	return names[0], nil
+	return nil
 }
 
-// checkMeta checks that the description of a snapshot fits its name.
+// checkMeta verifies that the metadata of a snapshot matches its name.
 func checkMeta(path string, name snapshotName) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err
 	}
 	if info.Size() > maxMetaBytes {
-		return fmt.Errorf("it has %d bytes, %d are possible", info.Size(), maxMetaBytes)
+		return fmt.Errorf("the file has %d bytes, the limit is %d", info.Size(), maxMetaBytes)
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -132,15 +122,14 @@ func checkMeta(path string, name snapshotName) error {
 	return parseMeta(data, name)
 }
 
-// newestMeta returns the description of the newest snapshot, or nil if there is
-// none.
+// newestMeta returns the metadata of the newest snapshot, or nil if there is none.
 func newestMeta(dir string) (snapshotName, *raft.SnapshotMeta, error) {
 	names, err := snapshotNames(dir)
 	if err != nil || len(names) == 0 {
 		return snapshotName{}, nil, err
 	}
-	path := filepath.Join(dir, snapshotFolder, names[0].text, snapshotMeta)
-	data, err := readLimited(path, maxMetaBytes)
+	path := filepath.Join(dir, snapshotDir, names[0].text, snapshotMeta)
+	data, err := ReadFile(path, maxMetaBytes)
 	if err != nil {
 		return names[0], nil, damaged(path, dir, err)
 	}
@@ -154,7 +143,7 @@ func newestMeta(dir string) (snapshotName, *raft.SnapshotMeta, error) {
 	return names[0], &meta, nil
 }
 
-// parseMeta checks the text of a snapshot's description.
+// parseMeta validates the content of a metadata file.
 func parseMeta(data []byte, name snapshotName) error {
 	var meta raft.SnapshotMeta
 	if err := json.Unmarshal(data, &meta); err != nil {
@@ -164,29 +153,40 @@ func parseMeta(data []byte, name snapshotName) error {
 	case meta.ID != name.text || meta.Term != name.term || meta.Index != name.index:
 		return fmt.Errorf("it describes snapshot %q of entry %d in term %d", meta.ID, meta.Index, meta.Term)
 	case meta.Version < 1 || meta.Version > raft.SnapshotVersionMax:
-		return fmt.Errorf("it is of version %d, 1 to %d are known", meta.Version, raft.SnapshotVersionMax)
+		return fmt.Errorf("unsupported snapshot version %d; versions 1 to %d are supported", meta.Version, raft.SnapshotVersionMax)
 	case len(meta.Configuration.Servers) == 0:
-		return errors.New("it names no servers")
+		return errors.New("the snapshot's Raft configuration is empty")
 	}
 	return nil
 }
 
-// removeUnfinished removes what a crash has left of a snapshot being written.
+// removeUnfinished removes snapshots that a crash left incomplete.
 func removeUnfinished(dir string, logger hclog.Logger) error {
-	folder := filepath.Join(dir, snapshotFolder)
-	entries, err := os.ReadDir(folder)
+	directory := filepath.Join(dir, snapshotDir)
+	entries, err := os.ReadDir(directory)
 	if err != nil {
-		return fmt.Errorf("cannot read the snapshot folder: %w", err)
+		return fmt.Errorf("cannot read the snapshot directory: %w", err)
 	}
 	for _, entry := range entries {
 		if !entry.IsDir() || !strings.HasSuffix(entry.Name(), snapshotUnfinished) {
 			continue
 		}
-		path := filepath.Join(folder, entry.Name())
-		logger.Info("removing a snapshot that was not finished", "path", path)
+		path := filepath.Join(directory, entry.Name())
+		logger.Info("removing an incomplete snapshot", "path", path)
 		if err := os.RemoveAll(path); err != nil {
 			return fmt.Errorf("cannot remove an unfinished snapshot: %w", err)
 		}
 	}
 	return nil
+}
+
+// removeOlderSnapshots removes all completed snapshots except the newest.
+func removeOlderSnapshots(dir string, logger hclog.Logger) error {
+	names, err := snapshotNames(dir)
+	for _, name := range names[min(1, len(names)):] {
+		path := filepath.Join(dir, snapshotDir, name.text)
+		logger.Info("removing an older snapshot because disk space is low", "path", path)
+		err = errors.Join(err, os.RemoveAll(path))
+	}
+	return err
 }

@@ -1,10 +1,11 @@
-package consensus
+package storage
 
 import (
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,15 +16,16 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// testLog is a log in a folder, whose changes on the disk a test can make fail.
+// testLog is a log with fault injection.
 type testLog struct {
-	t      testing.TB
-	folder logFolder
-	log    *entryLog
+	t         testing.TB
+	directory walDir
+	log       *walStore
 	// failing is the change that fails, or nil.
 	failing atomic.Pointer[string]
 	// covered is the last entry of a snapshot.
 	covered uint64
+	logged  strings.Builder
 }
 
 // smallSegment is the size of a segment in these tests.
@@ -31,8 +33,8 @@ const smallSegment = 32 << 10
 
 func newFiles(t testing.TB) *testLog {
 	t.Helper()
-	f := &testLog{t: t, folder: logFolder{dir: t.TempDir(), size: smallSegment}}
-	f.folder.before = func(change string) error {
+	f := &testLog{t: t, directory: walDir{dir: t.TempDir(), size: smallSegment}}
+	f.directory.before = func(change string) error {
 		if failing := f.failing.Load(); failing != nil && *failing == change {
 			return errDisk
 		}
@@ -45,7 +47,7 @@ func newFiles(t testing.TB) *testLog {
 
 func (f *testLog) open() {
 	f.t.Helper()
-	log, err := openEntryLog(f.folder, func() (uint64, error) { return f.covered, nil }, hclog.NewNullLogger())
+	log, err := openWAL(f.directory, func() (uint64, error) { return f.covered, nil }, hclog.NewNullLogger())
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -58,7 +60,7 @@ func (f *testLog) restart() {
 	if err := f.log.Close(); err != nil {
 		f.t.Fatal(err)
 	}
-	if err := f.mend(); err != nil {
+	if err := f.repair(); err != nil {
 		f.t.Fatal(err)
 	}
 	f.open()
@@ -72,12 +74,12 @@ func (f *testLog) kill() {
 	}
 }
 
-func (f *testLog) mend() error {
-	_, mend, err := f.folder.look(f.t.TempDir(), nil)
+func (f *testLog) repair() error {
+	_, repair, err := f.directory.scan(f.t.TempDir(), nil)
 	if err != nil {
 		return err
 	}
-	return mend()
+	return repair(hclog.New(&hclog.LoggerOptions{Output: &f.logged}))
 }
 
 // entry is one with some text.
@@ -116,9 +118,9 @@ func (f *testLog) has(first, last uint64) {
 	}
 }
 
-// What was refused never comes back, and what was confirmed stays, whatever write fails,
-// how often, and whether the process ends then; and the log goes on by itself.
-func TestRefusedEntriesStayAway(t *testing.T) {
+// Whichever operation fails, and with or without a restart, acknowledged entries
+// survive, failed ones never reappear, and the log accepts writes again.
+func TestFailedWritesAreDiscarded(t *testing.T) {
 	const size = smallSegment / 4 // so that segments are filled, too
 	for _, failing := range []string{"write", "flush", "make segment", "list segments"} {
 		for _, restarted := range []bool{false, true} {
@@ -192,7 +194,7 @@ func TestRemovedEntries(t *testing.T) {
 }
 
 // Entries may be missing behind a snapshot that was restored, and nowhere else.
-func TestEntriesBehindASnapshot(t *testing.T) {
+func TestGapAfterSnapshot(t *testing.T) {
 	f := newFiles(t)
 	f.store(1, 3, 1)
 	if err := f.log.StoreLog(entry(8, "8")); err == nil || !strings.Contains(err.Error(), "entry 8 cannot follow entry 3") {
@@ -214,12 +216,12 @@ func wholeLog(t testing.TB) (*testLog, map[string][]byte) {
 		t.Fatal(err)
 	}
 	whole := make(map[string][]byte)
-	names, err := f.folder.ListDir("")
+	names, err := f.directory.ListDir("")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range names {
-		if whole[name], err = os.ReadFile(filepath.Join(f.folder.dir, name)); err != nil {
+		if whole[name], err = os.ReadFile(filepath.Join(f.directory.dir, name)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -231,7 +233,7 @@ func wholeLog(t testing.TB) (*testLog, map[string][]byte) {
 
 // read counts the entries that can be read.
 func (f *testLog) read() (count int, err error) {
-	_, _, err = f.folder.read(func(uint64, []byte) error { count++; return nil })
+	_, _, err = f.directory.read(func(uint64, []byte) error { count++; return nil })
 	return count, err
 }
 
@@ -241,7 +243,7 @@ func TestEveryWrongBitIsFound(t *testing.T) {
 	t.Parallel()
 	f, whole := wholeLog(t)
 	for name, data := range whole {
-		path := filepath.Join(f.folder.dir, name)
+		path := filepath.Join(f.directory.dir, name)
 		end := written(data)
 		file, err := os.OpenFile(path, os.O_RDWR, 0)
 		if err != nil {
@@ -257,7 +259,7 @@ func TestEveryWrongBitIsFound(t *testing.T) {
 				t.Fatal(err)
 			}
 			count, err := f.read()
-			named := err != nil && strings.Contains(err.Error(), "entry ") || name == listFile
+			named := err != nil && strings.Contains(err.Error(), "entry ") || name == manifestFile
 			var about *fileError
 			if at < end && (!errors.As(err, &about) || about.path != path || !named) || at >= end && err == nil && count != 20 {
 				t.Errorf("bit %d of byte %d in %s, which ends at %d: %d entries, %v", bit, at, name, end, count, err)
@@ -284,7 +286,7 @@ func TestWrongFiles(t *testing.T) {
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		path := filepath.Join(f.folder.dir, name)
+		path := filepath.Join(f.directory.dir, name)
 		for what, change := range map[string]func(){
 			"missing":  func() { remove(t, path) },
 			"empty":    func() { edit(t, path, func([]byte) []byte { return nil }) },
@@ -304,7 +306,7 @@ func TestWrongFiles(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"notes", "notes.wal", "00000000000000000001-00000000000000ff.wal"} {
-		path := filepath.Join(f.folder.dir, name)
+		path := filepath.Join(f.directory.dir, name)
 		if err := os.WriteFile(path, whole[names[0]], 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -318,19 +320,18 @@ func TestWrongFiles(t *testing.T) {
 	}
 }
 
-// A write that a crash has cut short is no damage, whatever of it has reached the disk:
-// the log ends before it, and goes on there.
-func TestWritesThatWereCutShort(t *testing.T) {
+// A torn write is discarded, whichever of its sectors reached the disk.
+func TestTornWrites(t *testing.T) {
 	t.Parallel()
 	f := newFiles(t)
 	f.store(1, 3, 100)
 	f.store(4, 4, 5*sectorBytes)
 	f.kill()
-	list, err := os.ReadFile(filepath.Join(f.folder.dir, listFile))
+	list, err := os.ReadFile(filepath.Join(f.directory.dir, manifestFile))
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := lastSegmentOf(t, f.folder)
+	path := lastSegmentOf(t, f.directory)
 	whole, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -356,10 +357,10 @@ func TestWritesThatWereCutShort(t *testing.T) {
 				clear(data[max(begin, sector*sectorBytes):min(end, (sector+1)*sectorBytes)])
 			}
 		}
-		if err := errors.Join(os.WriteFile(path, data, 0o600), os.WriteFile(filepath.Join(f.folder.dir, listFile), list, 0o600)); err != nil {
+		if err := errors.Join(os.WriteFile(path, data, 0o600), os.WriteFile(filepath.Join(f.directory.dir, manifestFile), list, 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		if err := f.mend(); err != nil {
+		if err := f.repair(); err != nil {
 			t.Errorf("lost sectors %b: %v", lost, err)
 			continue
 		}
@@ -379,12 +380,12 @@ func TestWritesThatWereCutShort(t *testing.T) {
 func FuzzSegment(f *testing.F) {
 	log := newFiles(f)
 	log.store(1, 5, 10)
-	list, err := log.folder.Load("")
+	list, err := log.directory.Load("")
 	if err != nil {
 		f.Fatal(err)
 	}
 	info := list.Segments[0]
-	whole, err := os.ReadFile(log.folder.path(info))
+	whole, err := os.ReadFile(log.directory.path(info))
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -404,4 +405,75 @@ func FuzzSegment(f *testing.F) {
 			})
 		}
 	})
+}
+
+func lastSegmentOf(t testing.TB, log walDir) string {
+	t.Helper()
+	list, err := log.list()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return log.path(list.Segments[len(list.Segments)-1])
+}
+
+// edit changes a file.
+func edit(t testing.TB, path string, change func(data []byte) []byte) {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, change(data), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func remove(t testing.TB, path string) {
+	t.Helper()
+	if err := os.RemoveAll(path); err != nil {
+		t.Fatal(err)
+	}
+}
+
+var errDisk = errors.New("input/output error")
+
+func TestSealedSegmentsReleaseBuffers(t *testing.T) {
+	heap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	f := newFiles(t)
+	before := heap()
+	f.store(1, 16, mebi/2) // each entry seals a segment with a buffer of 1 MiB
+	if grown := heap() - before; grown > 4*mebi {
+		t.Errorf("16 sealed segments retain %d bytes", grown)
+	}
+	f.has(1, 16)
+}
+
+// Corruption in a last write that contains zeros looks like a torn write, so discarding
+// the tail is never silent.
+func TestDiscardedTailIsLogged(t *testing.T) {
+	f := newFiles(t)
+	f.store(1, 3, 100)
+	f.restart()
+	if f.logged.Len() > 0 {
+		t.Errorf("an intact log is reported: %s", &f.logged)
+	}
+	if err := f.log.StoreLog(entry(4, string(make([]byte, 3000)))); err != nil {
+		t.Fatal(err)
+	}
+	f.kill()
+	path := lastSegmentOf(t, f.directory)
+	edit(t, path, func(data []byte) []byte { data[written(data)-100] ^= 1; return data })
+	if err := f.repair(); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"[WARN]", "discarding", filepath.Base(path), "first_index=4"} {
+		if !strings.Contains(f.logged.String(), want) {
+			t.Errorf("%q is missing in %q", want, &f.logged)
+		}
+	}
 }

@@ -1,4 +1,4 @@
-package consensus
+package storage
 
 import (
 	"bytes"
@@ -62,9 +62,9 @@ func TestBrokenEntries(t *testing.T) {
 		}
 	}
 	for _, bad := range []struct{ text, want string }{
-		{whole + "xx", "17 bytes follow it"},
+		{whole + "xx", "timestamp of 17 bytes"},
 		{strings.Replace(whole, "\x01\x28d", "\x80\x02\x28d", 1), "type 256 is out of range"},
-		{strings.Repeat("\xff", 11), "cut off"},
+		{strings.Repeat("\xff", 11), "truncated"},
 	} {
 		if _, err := parseEntry([]byte(bad.text)); err == nil || !strings.Contains(err.Error(), bad.want) {
 			t.Errorf("%.60q: %v, want %q", bad.text, err, bad.want)

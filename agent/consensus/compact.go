@@ -1,0 +1,51 @@
+package consensus
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// compactLog enforces the byte limits of the log until the node stops; Raft's own limits
+// count only entries. It runs whenever the log has grown, and periodically, because a
+// full disk accepts no entries.
+func (n *Node) compactLog(grown <-chan struct{}) {
+	timer := time.NewTimer(compactInterval)
+	defer timer.Stop()
+	wake, delay := grown, compactInterval
+	for {
+		select {
+		case <-wake:
+		case <-timer.C:
+		case <-n.stopping:
+			return
+		}
+		if err := n.stores.disk.Compact(n.applied.index.Load(), n.Snapshot); err == nil {
+			wake, delay = grown, compactInterval
+		} else if !n.isStopping() {
+			wake, delay = nil, min(2*delay, maxCompactBackoff)
+			n.cfg.Logger.Warn("cannot compact the Raft log", "error", err, "retry_in", delay)
+		}
+		timer.Reset(delay)
+	}
+}
+
+// growthSignal notifies compactLog after every compactCheckBytes of applied entries.
+type growthSignal struct {
+	grown chan struct{}
+	bytes int // used only by Raft's state machine goroutine
+}
+
+func (g *growthSignal) add(entries []*raft.Log) {
+	for _, entry := range entries {
+		g.bytes += len(entry.Data)
+	}
+	if g.bytes < compactCheckBytes {
+		return
+	}
+	g.bytes = 0
+	select {
+	case g.grown <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,62 @@
+package storage
+
+import "errors"
+
+// retention is the byte policy for the log. DESIGN.md gives the reasons.
+type retention struct {
+	threshold int64 // log bytes after the snapshot that trigger the next one
+	trailing  int64 // log bytes kept before the snapshot
+	lowSpace  bool
+}
+
+// retentionFor returns the policy for the size of the newest snapshot and the size of
+// the applied entries after it.
+func (s *Store) retentionFor(snapshot, growth int64) retention {
+	if s.dir == "" {
+		return retention{threshold: max(memoryLogBytes, snapshot), trailing: minTrailingBytes}
+	}
+	limit := int64(logBytes)
+	if space, ok := s.Space(); ok && space.Total > 0 {
+		// The next snapshot can be as large as the last one plus the growth, and the log
+		// keeps growing while it is written.
+		switch usable := space.Free - s.guard.reserveOf(space); {
+		case usable < segmentBytes:
+			return retention{threshold: segmentBytes, trailing: minTrailingBytes, lowSpace: true}
+		case usable < 2*(snapshot+growth):
+			return retention{threshold: max(segmentBytes, snapshot/maxAmplification), trailing: minTrailingBytes, lowSpace: true}
+		}
+		limit = min(limit, space.Total/logDiskShare)
+	}
+	limit = max(limit, snapshot, minTrailingBytes)
+	return retention{threshold: limit, trailing: limit}
+}
+
+// Compact enforces the byte limits of the log. It removes data that the newest snapshot
+// makes redundant, and calls takeSnapshot if a new one is due. applied is the last index
+// that the state machine has applied.
+func (s *Store) Compact(applied uint64, takeSnapshot func() error) error {
+	due, err := s.reclaim(applied)
+	if !due {
+		return err
+	}
+	if failure := takeSnapshot(); failure != nil {
+		return errors.Join(err, failure)
+	}
+	_, err = s.reclaim(applied)
+	return err
+}
+
+// reclaim removes redundant data and reports whether a snapshot is due.
+func (s *Store) reclaim(applied uint64) (due bool, err error) {
+	index, size := s.Snapshots.newest()
+	growth := s.Log.bytesBetween(index, applied)
+	policy := s.retentionFor(size, growth)
+	if policy.lowSpace {
+		// This comes first because trimming needs space for a new manifest.
+		err = removeOlderSnapshots(s.dir, s.logger)
+	}
+	// A snapshot from the leader is stored before it is applied. If applying it fails,
+	// Raft still needs the entries.
+	err = errors.Join(err, s.Log.trim(min(index, applied), policy.trailing))
+	return growth >= policy.threshold, err
+}

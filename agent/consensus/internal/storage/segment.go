@@ -1,0 +1,211 @@
+package storage
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math/bits"
+	"os"
+
+	"github.com/hashicorp/raft-wal/types"
+)
+
+// The layout of a segment, a file of the log, as raft-wal writes it. Numbers are
+// little-endian.
+//
+//	segment  a header, then batches, then zeros up to its initial size
+//	header   [magic 4][0 3][version 1][first entry 8][ID 8][codec 8]
+//	batch    a frame for each entry, in the last batch one with an index, and a commit
+//	frame    [kind 1][0 3][length 4] and the payload, padded to a multiple of 8
+//	commit   [kind 1][0 3][CRC-32C of the batch, including the header in the first batch 4]
+const (
+	segmentHeader = 32
+	segmentMagic  = 0x58eb6b0d
+	frameHeader   = 8
+	frameEntry    = 1
+	frameIndex    = 2
+	frameCommit   = 3
+	indexElement  = 4
+	segmentSuffix = ".wal"
+
+	// sectorBytes is the unit that a disk writes atomically.
+	sectorBytes = 512
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// segmentEnd describes the extent of a segment.
+type segmentEnd struct {
+	// last is the last entry, or zero if there is none.
+	last uint64
+	// end is the offset after the last valid batch, and written the offset after the
+	// last nonzero frame. A torn write lies between them.
+	end, written int
+	// index is the offset of the index frame, or zero if the segment is not sealed.
+	index int
+}
+
+// readSegment verifies a segment and passes its entries, which alias data, to visit.
+// Batches that contain entries after keep are treated as unwritten. Errors name the
+// affected entry.
+//
+// The library verifies only the last batch of the last segment, and treats anything
+// unreadable in that segment as a torn write.
+func readSegment(data []byte, info types.SegmentInfo, keep uint64, visit func(index uint64, value []byte) error) (segmentEnd, error) {
+	open := info.SealTime.IsZero()
+	s := segmentEnd{written: written(data)}
+	if len(data) < int(info.SizeLimit) {
+		return s, fmt.Errorf("the file is truncated: it has %d bytes, expected at least %d", len(data), info.SizeLimit)
+	}
+	next := info.BaseIndex
+	for s.end < s.written && s.index == 0 {
+		batch, err := readBatch(data, s.end)
+		if err == nil && s.end == 0 {
+			err = checkHeader(data, info)
+		}
+		if err != nil {
+			if open && isTornWrite(data[:s.written], s.end) {
+				return s, nil
+			}
+			return s, fmt.Errorf("entry %d cannot be read: %w", next, err)
+		}
+		if next+uint64(len(batch.entries)) > keep+1 && keep+1 != 0 {
+			return s, nil
+		}
+		for _, value := range batch.entries {
+			if next >= info.MinIndex && (open || next <= info.MaxIndex) && visit != nil {
+				if err := visit(next, value); err != nil {
+					return s, err
+				}
+			}
+			s.last = next
+			next++
+		}
+		s.end, s.index = batch.end, batch.index
+	}
+	if open {
+		return s, nil
+	}
+	switch {
+	case s.last < info.MaxIndex:
+		return s, fmt.Errorf("entry %d cannot be read: unexpected end of file", max(next, info.MinIndex))
+	case uint64(s.index) != info.IndexStart:
+		return s, fmt.Errorf("the segment index is at byte %d, expected %d", s.index, info.IndexStart)
+	case s.end < s.written:
+		return s, fmt.Errorf("unexpected data after the end of the segment, at byte %d", s.end)
+	}
+	return s, nil
+}
+
+// written returns the offset after the last nonzero byte, rounded up to the frame
+// alignment.
+func written(data []byte) int {
+	n := len(bytes.TrimRight(data, "\x00"))
+	return min((n+frameHeader-1)/frameHeader*frameHeader, len(data))
+}
+
+func checkHeader(data []byte, info types.SegmentInfo) error {
+	number := binary.LittleEndian
+	first, id, codec := number.Uint64(data[8:]), number.Uint64(data[16:]), number.Uint64(data[24:])
+	if number.Uint64(data) != segmentMagic || first != info.BaseIndex || id != info.ID || codec != info.Codec {
+		return fmt.Errorf("the header does not match the file name: it has segment ID %d and first entry %d", id, first)
+	}
+	return nil
+}
+
+// storedBatch holds the entries of one append.
+type storedBatch struct {
+	entries [][]byte
+	// index is the offset of the index frame that seals the segment, or zero.
+	index int
+	end   int
+}
+
+var (
+	errNoFrame  = errors.New("invalid frame type")
+	errChecksum = errors.New("checksum mismatch")
+)
+
+// readBatch reads the batch at offset begin. The first batch includes the segment
+// header.
+func readBatch(data []byte, begin int) (b storedBatch, err error) {
+	at := begin
+	if begin == 0 {
+		at = segmentHeader
+	}
+	for {
+		if at+frameHeader > len(data) {
+			return b, errTruncated
+		}
+		kind, number := binary.LittleEndian.Uint32(data[at:]), binary.LittleEndian.Uint32(data[at+4:])
+		if kind == frameCommit {
+			if crc32.Checksum(data[begin:at], castagnoli) != number {
+				return b, errChecksum
+			}
+			b.end = at + frameHeader
+			return b, nil
+		}
+		if kind != frameEntry && kind != frameIndex {
+			return b, errNoFrame
+		}
+		value, ok := slice(data, at+frameHeader, int(number))
+		if !ok {
+			return b, errTruncated
+		}
+		if kind == frameEntry {
+			b.entries = append(b.entries, value)
+		} else {
+			b.index = at + frameHeader
+		}
+		at += frameHeader + (len(value)+frameHeader-1)/frameHeader*frameHeader
+	}
+}
+
+// isTornWrite reports whether the unreadable batch at offset begin can be a write that a
+// crash interrupted: no valid batch follows, and either its commit frame is missing or
+// one of its sectors is all zeros. A corrupt batch whose payload contains a sector of
+// zeros is indistinguishable from that. data ends at the last nonzero frame.
+func isTornWrite(data []byte, begin int) bool {
+	for at := begin + frameHeader; at < len(data); at += frameHeader {
+		if binary.LittleEndian.Uint32(data[at:]) != frameEntry {
+			continue
+		}
+		if _, err := readBatch(data, at); err == nil {
+			return false
+		}
+	}
+	for at := begin; at < len(data); {
+		next := min((at/sectorBytes+1)*sectorBytes, len(data))
+		if len(bytes.TrimLeft(data[at:next], "\x00")) == 0 {
+			return true
+		}
+		at = next
+	}
+	// A commit frame with one flipped bit is corruption, not a missing frame.
+	end := binary.LittleEndian.Uint32(data[len(data)-frameHeader:])
+	return bits.OnesCount32(end^frameCommit) > 1
+}
+
+// readSegmentFile is readSegment for the file at path. It reuses buffer.
+func readSegmentFile(path string, buffer *[]byte, info types.SegmentInfo, keep uint64, visit func(index uint64, value []byte) error) (segmentEnd, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return segmentEnd{}, err
+	}
+	defer file.Close()
+	stat, err := file.Stat()
+	if err != nil {
+		return segmentEnd{}, err
+	}
+	size := int(stat.Size())
+	if cap(*buffer) < size {
+		*buffer = make([]byte, size)
+	}
+	data := (*buffer)[:size]
+	if _, err := file.ReadAt(data, 0); err != nil {
+		return segmentEnd{}, err
+	}
+	return readSegment(data, info, keep, visit)
+}

@@ -1,0 +1,119 @@
+package storage
+
+import (
+	"io"
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+// Snapshots is a snapshot store that lists only the newest snapshot. Raft would silently
+// skip one that it cannot restore and start from an older state.
+type Snapshots struct {
+	// OnComplete, if not nil, receives the configuration index of each completed snapshot.
+	// It must be set before Raft starts.
+	OnComplete func(configurationIndex uint64)
+
+	store raft.SnapshotStore
+
+	mu      sync.Mutex
+	index   uint64 // of the newest completed snapshot
+	size    int64  // of the same snapshot, in bytes
+	opened  string // the ID last passed to Open
+	openErr error
+}
+
+// List returns the newest snapshot, if there is one.
+func (s *Snapshots) List() ([]*raft.SnapshotMeta, error) {
+	snapshots, err := s.store.List()
+	return snapshots[:min(1, len(snapshots))], err
+}
+
+// Open verifies the checksum of a snapshot and opens it.
+func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	meta, source, err := s.store.Open(id)
+	s.mu.Lock()
+	s.opened, s.openErr = id, err
+	s.mu.Unlock()
+	if err != nil {
+		return nil, nil, err
+	}
+	return meta, &indexedSource{source, meta.Index}, nil
+}
+
+// Create starts a snapshot.
+func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
+	configurationIndex uint64, transport raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := s.store.Create(version, index, term, configuration, configurationIndex, transport)
+	if err != nil {
+		return nil, err
+	}
+	return &countingSink{SnapshotSink: sink, completed: func(size int64) {
+		if s.OnComplete != nil {
+			s.OnComplete(configurationIndex)
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if index >= s.index {
+			s.index, s.size = index, size
+		}
+	}}, nil
+}
+
+// newest returns the index and size of the newest completed snapshot, or zeros.
+func (s *Snapshots) newest() (index uint64, size int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.index, s.size
+}
+
+// countingSink reports the size of a snapshot once it is durable.
+type countingSink struct {
+	raft.SnapshotSink
+	completed func(size int64)
+	size      int64
+	ended     bool // the library's Close returns nil after an earlier Close or Cancel
+}
+
+// Write appends to the snapshot.
+func (s *countingSink) Write(data []byte) (int, error) {
+	n, err := s.SnapshotSink.Write(data)
+	s.size += int64(n)
+	return n, err
+}
+
+// Close completes the snapshot.
+func (s *countingSink) Close() error {
+	err := s.SnapshotSink.Close()
+	if err == nil && !s.ended {
+		s.completed(s.size)
+	}
+	s.ended = true
+	return err
+}
+
+// Cancel discards the snapshot.
+func (s *countingSink) Cancel() error {
+	s.ended = true
+	return s.SnapshotSink.Cancel()
+}
+
+// indexedSource is an open snapshot with its last index.
+type indexedSource struct {
+	io.ReadCloser
+	index uint64
+}
+
+// SnapshotIndex returns the last index of the snapshot that Raft passes to FSM.Restore.
+func SnapshotIndex(source io.ReadCloser) (uint64, bool) {
+	for {
+		switch s := source.(type) {
+		case *indexedSource:
+			return s.index, true
+		case raft.ReadCloserWrapper:
+			source = s.WrappedReadCloser()
+		default:
+			return 0, false
+		}
+	}
+}

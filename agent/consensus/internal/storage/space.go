@@ -1,0 +1,83 @@
+package storage
+
+import (
+	"fmt"
+	"sync"
+	"time"
+)
+
+// Space describes a file system, in bytes.
+type Space struct {
+	Free  int64 // available to this user
+	Total int64
+}
+
+// spaceGuard keeps a reserve of free space for votes, Raft's own entries and snapshots.
+// A nil spaceGuard admits everything.
+type spaceGuard struct {
+	server  string // the node name, for errors that other agents report
+	dir     string
+	reserve int64
+	measure func(dir string) (Space, error)
+
+	mu      sync.Mutex
+	checked time.Time
+	left    int64 // bytes that may be written before the next check
+}
+
+// reserveOf returns the reserve, which is scaled down on a small file system.
+func (r *spaceGuard) reserveOf(s Space) int64 { return min(r.reserve, s.Total/maxReserveShare) }
+
+// admit implements [Store.Admit]. It queries the file system when the last result is
+// older than spaceMaxAge or its allowance is used up.
+func (r *spaceGuard) admit(bytes, inFlight int) error {
+	if r == nil {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.left >= int64(bytes) && time.Since(r.checked) < spaceMaxAge {
+		r.left -= int64(bytes)
+		return nil
+	}
+	seen, err := r.measure(r.dir)
+	if err != nil {
+		return nil // the write itself reports a failing disk
+	}
+	reserve := r.reserveOf(seen)
+	r.checked, r.left = time.Now(), seen.Free-reserve-int64(inFlight)
+	if r.left >= 0 {
+		return nil
+	}
+	pending := ""
+	if seen.Free >= reserve {
+		pending = fmt.Sprintf(", and writes of %s are in progress", mebibytes(int64(inFlight)))
+	}
+	return fmt.Errorf("%w%s: %s has %s free, and a reserve of %s is kept for Raft metadata and snapshots%s; writes resume automatically when space is available",
+		ErrFull, r.where(), r.dir, mebibytes(seen.Free), mebibytes(reserve), pending)
+}
+
+// where names the server, if it has a name.
+func (r *spaceGuard) where() string {
+	if r.server == "" {
+		return ""
+	}
+	return " on server " + r.server
+}
+
+// admitSnapshot returns ErrFull if a snapshot has reached the part of the reserve that
+// is kept for the log.
+func (r *spaceGuard) admitSnapshot() error {
+	seen, err := r.measure(r.dir)
+	if err != nil {
+		return nil
+	}
+	floor := r.reserveOf(seen) / logReserveShare
+	if seen.Free >= floor {
+		return nil
+	}
+	return fmt.Errorf("%w for a snapshot%s: %s has %s free, and %s are kept for the log", ErrFull, r.where(), r.dir, mebibytes(seen.Free), mebibytes(floor))
+}
+
+// mebibytes formats a size for messages.
+func mebibytes(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }

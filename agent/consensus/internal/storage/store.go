@@ -1,0 +1,171 @@
+// Package storage keeps the Raft log, the term and vote, and the snapshots of one server.
+// It validates them at startup, repairs the log after failed writes, and bounds its size.
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/files"
+)
+
+// Options configures a [Store].
+type Options struct {
+	// Dir is the Raft directory. Empty keeps everything in memory.
+	Dir string
+	// Server is the node name, for error messages.
+	Server string
+	// Reserve is the free space in bytes that [Store.Admit] protects.
+	Reserve int64
+	// Logger must not be nil.
+	Logger hclog.Logger
+
+	// The functions below are optional.
+
+	// CheckEntry validates each command after the newest snapshot. Calls are concurrent.
+	CheckEntry func(data []byte) error
+	// Initialize is called before raft.db is created in an empty directory.
+	Initialize func() error
+	// Outdate is called before the log leaves raft.db, to lock out older versions.
+	Outdate func() error
+	// BeforeChange lets tests fail any change to the log files.
+	BeforeChange func(change string) error
+	// DiskSpace replaces [DiskSpace] in tests.
+	DiskSpace func(dir string) (Space, error)
+}
+
+// Store holds the three stores that Raft needs.
+type Store struct {
+	Log       *Log
+	Stable    raft.StableStore
+	Snapshots *Snapshots
+	// Found describes the data that Open found.
+	Found Summary
+
+	dir    string
+	logger hclog.Logger
+	guard  *spaceGuard // nil in memory
+	files  []io.Closer
+}
+
+// Open validates and opens a Raft directory, creating it if necessary. It migrates older
+// formats and cleans up after a crash. Corrupt data returns ErrDamaged.
+func Open(opts Options) (*Store, error) {
+	s := &Store{dir: opts.Dir, logger: opts.Logger}
+	if s.dir == "" {
+		memory := raft.NewInmemStore()
+		s.Log, s.Stable = &Log{LogStore: memory}, memory
+		s.Snapshots = &Snapshots{store: raft.NewInmemSnapshotStore()}
+		return s, nil
+	}
+	s.guard = &spaceGuard{server: opts.Server, dir: s.dir, reserve: opts.Reserve, measure: DiskSpace}
+	if opts.DiskSpace != nil {
+		s.guard.measure = opts.DiskSpace
+	}
+	if err := s.open(opts); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+func (s *Store) open(opts Options) error {
+	// The data includes secrets.
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return fmt.Errorf("cannot create the Raft directory: %w", err)
+	}
+	stable, legacy, err := openStable(s.dir, opts.Initialize)
+	if err != nil {
+		return err
+	}
+	if stable, err = migrateLog(opts, stable, legacy); stable != nil {
+		s.Stable, s.files = stable, append(s.files, stable)
+	}
+	if err != nil {
+		return err
+	}
+	scanned, repair, err := opts.walDir().scan(s.dir, opts.CheckEntry)
+	if err != nil {
+		return err
+	}
+	if err := repair(s.logger); err != nil {
+		return fmt.Errorf("cannot open the Raft log: %w", err)
+	}
+	log, err := openWAL(opts.walDir(), s.covered, s.logger)
+	if err != nil {
+		return s.LogError(err)
+	}
+	s.Log, s.files = &Log{LogStore: log, sizes: scanned.sizes}, append(s.files, log)
+	if err := s.openSnapshots(); err != nil {
+		return err
+	}
+	if s.Found, err = s.summarize(scanned); err != nil {
+		return err
+	}
+	s.Snapshots.index, s.Snapshots.size = s.Found.Snapshot.Index, s.Found.Snapshot.Size
+	return s.undoPartialBootstrap()
+}
+
+func (s *Store) openSnapshots() error {
+	path := filepath.Join(s.dir, snapshotDir)
+	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("cannot create the snapshot directory: %w", err)
+	}
+	store, err := raft.NewFileSnapshotStoreWithLogger(s.dir, RetainedSnapshots, s.logger)
+	if err != nil {
+		return fmt.Errorf("cannot use the snapshot directory %s: %w", path, err)
+	}
+	// Raft syncs the content of the snapshot directory, but not its parent.
+	if err := files.SyncFolder(s.dir); err != nil {
+		return fmt.Errorf("cannot sync the Raft directory: %w", err)
+	}
+	s.Snapshots = &Snapshots{store: &guardedSnapshots{SnapshotStore: store, dir: s.dir, guard: s.guard}}
+	return checkSnapshots(s.dir, s.logger)
+}
+
+// covered returns the last index of the newest snapshot on disk.
+func (s *Store) covered() (uint64, error) {
+	names, err := snapshotNames(s.dir)
+	if err != nil || len(names) == 0 {
+		return 0, err
+	}
+	return names[0].index, nil
+}
+
+// undoPartialBootstrap resets the term after a crash between the two writes of a
+// bootstrap, when Raft would neither bootstrap nor hold an election. This is safe because
+// no vote was cast.
+func (s *Store) undoPartialBootstrap() error {
+	if s.Found.Term != 1 || s.Found.VotedTerm != 0 || s.Found.LastIndex != 0 {
+		return nil
+	}
+	s.Found.Term = 0
+	return s.Stable.SetUint64(keyCurrentTerm, 0)
+}
+
+// Admit returns ErrFull if a command of the given size would use the reserve. inFlight is
+// the size of all commands that are not on disk yet, including this one.
+func (s *Store) Admit(bytes, inFlight int) error { return s.guard.admit(bytes, inFlight) }
+
+// Space measures the file system. It returns false in memory or if that fails.
+func (s *Store) Space() (Space, bool) {
+	if s.guard == nil {
+		return Space{}, false
+	}
+	space, err := s.guard.measure(s.dir)
+	return space, err == nil
+}
+
+// Close closes the files. Raft must have stopped.
+func (s *Store) Close() (err error) {
+	for _, file := range s.files {
+		err = errors.Join(err, file.Close())
+	}
+	return err
+}
