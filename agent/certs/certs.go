@@ -28,8 +28,8 @@ type Config struct {
 
 // Settings are those of one kind of connection.
 type Settings struct {
-	// CAFile has the certificates of the authorities that are trusted. Without it they are
-	// those of all files in the folder CAPath.
+	// CAFile holds the trusted CA certificates. If it is empty, they are read from all
+	// files below the directory CAPath.
 	CAFile, CAPath string
 	// CertFile and KeyFile have the agent's own certificate and its private key.
 	CertFile, KeyFile string
@@ -50,6 +50,7 @@ type Store struct {
 	log     *slog.Logger
 	mu      sync.Mutex // held while files are read
 	current atomic.Pointer[held]
+	redial  atomic.Pointer[func()]
 }
 
 // held is what was read at one time. It never changes.
@@ -60,7 +61,7 @@ type held struct {
 
 // Open reads all files that a configuration names.
 func Open(c Config, log *slog.Logger) (*Store, error) {
-	next, err := read(c)
+	next, err := read(c, new(held))
 	if err != nil {
 		return nil, err
 	}
@@ -69,12 +70,13 @@ func Open(c Config, log *slog.Logger) (*Store, error) {
 	return s, nil
 }
 
-func read(c Config) (*held, error) {
-	internal, err := readMaterial(c.Internal)
+// read reads the files of c, which are to replace old.
+func read(c Config, old *held) (*held, error) {
+	internal, err := readMaterial(c.Internal, old.internal.own)
 	if err != nil {
 		return nil, err
 	}
-	https, err := readMaterial(c.HTTPS)
+	https, err := readMaterial(c.HTTPS, old.https.own)
 	if err != nil {
 		return nil, err
 	}
@@ -103,36 +105,29 @@ func (s *Store) Reload(c Config) error {
 	return s.replace(c)
 }
 
-// replace is Reload for who holds the lock.
+// replace implements Reload. The caller holds s.mu.
 func (s *Store) replace(c Config) error {
-	next, err := read(c)
+	old := s.current.Load()
+	next, err := read(c, old)
 	if err != nil {
 		return err
 	}
-	old := s.current.Load()
-	if err := old.worse(next); err != nil {
-		return err
-	}
 	if next.https.own == nil {
-		// HTTPS goes on until the agent is started again.
+		// The HTTPS listener stays open until the agent restarts.
 		next.https = old.https
+		next.https.pending = nil
 	}
 	s.current.Store(next)
+	if redial := s.redial.Load(); redial != nil && !next.internal.dialsLike(&old.internal) {
+		(*redial)()
+	}
 	return nil
 }
 
-// worse returns an error if a certificate that is valid would be replaced by one that is
-// not any more.
-func (h *held) worse(next *held) error {
-	now := time.Now()
-	for _, pair := range [][2]*material{{&h.internal, &next.internal}, {&h.https, &next.https}} {
-		old, own := pair[0].own, pair[1].own
-		if old != nil && own != nil && now.Before(old.Leaf.NotAfter) && now.After(own.Leaf.NotAfter) {
-			return fmt.Errorf("the certificate in %s expired on %s", pair[1].CertFile, day(own.Leaf.NotAfter))
-		}
-	}
-	return nil
-}
+// OnOutgoingChange sets the function that is called when a reload or a changed file
+// alters [Store.Outgoing]. It should replace the connections to servers, and must not call
+// Reload.
+func (s *Store) OnOutgoingChange(redial func()) { s.redial.Store(&redial) }
 
 // HTTPS returns what the HTTP interface uses for a new connection. It is nil without a
 // certificate.
@@ -190,18 +185,22 @@ type material struct {
 	Settings
 	authorities *x509.CertPool // nil if there are none
 	trusted     []*x509.Certificate
-	own         *tls.Certificate // nil if there is none
-	server      *tls.Config      // for connections that come in; nil without a certificate
-	client      *tls.Config      // for calls; nil if they go without TLS
+	skipped     []error           // unusable CA certificates
+	pending     *x509.Certificate // in CertFile but not valid yet, so own is the previous one
+	own         *tls.Certificate  // nil if there is none
+	server      *tls.Config       // for connections that come in; nil without a certificate
+	client      *tls.Config       // for calls; nil if they go without TLS
 }
 
-func readMaterial(s Settings) (material, error) {
+func readMaterial(s Settings, previous *tls.Certificate) (material, error) {
 	m := material{Settings: s}
 	var err error
 	if s.CAFile != "" || s.CAPath != "" {
-		if m.trusted, err = ReadAuthorities(s.CAFile, s.CAPath); err != nil {
+		set, err := readCAs(s.CAFile, s.CAPath)
+		if err != nil {
 			return m, err
 		}
+		m.trusted, m.skipped = set.certificates, set.skipped
 		m.authorities = x509.NewCertPool()
 		for _, c := range m.trusted {
 			m.authorities.AddCert(c)
@@ -209,6 +208,9 @@ func readMaterial(s Settings) (material, error) {
 	}
 	if s.CertFile != "" {
 		if m.own, err = ReadCertificate(s.CertFile, s.KeyFile); err != nil {
+			return m, err
+		}
+		if err := m.preferValid(previous); err != nil {
 			return m, err
 		}
 	}
@@ -220,6 +222,34 @@ func readMaterial(s Settings) (material, error) {
 	}
 	m.server, m.client = m.forServer(), m.forClient()
 	return m, nil
+}
+
+// preferValid keeps a valid certificate from being replaced by an invalid one. An expired
+// certificate is an error; one that is not valid yet is postponed.
+func (m *material) preferValid(previous *tls.Certificate) error {
+	switch now, leaf := time.Now(), m.own.Leaf; {
+	case previous == nil || now.After(previous.Leaf.NotAfter):
+	case now.After(leaf.NotAfter):
+		return fmt.Errorf("the certificate in %s expired on %s", m.CertFile, day(leaf.NotAfter))
+	case now.Before(leaf.NotBefore) && !now.Before(previous.Leaf.NotBefore):
+		m.own, m.pending = previous, leaf
+	}
+	return nil
+}
+
+// pendingIsValid reports whether a postponed certificate can now be used.
+func (m *material) pendingIsValid() bool {
+	return m.pending != nil && !time.Now().Before(m.pending.NotBefore)
+}
+
+// dialsLike reports whether m and other secure outgoing connections in the same way.
+func (m *material) dialsLike(other *material) bool {
+	if m.client == nil || other.client == nil {
+		return m.client == other.client
+	}
+	sameCertificate := m.own == other.own || m.own != nil && other.own != nil && m.own.Leaf.Equal(other.own.Leaf)
+	return sameCertificate && m.authorities.Equal(other.authorities) && m.ServerName == other.ServerName &&
+		m.MinVersion == other.MinVersion && slices.Equal(m.CipherSuites, other.CipherSuites)
 }
 
 // base returns what both sides of a connection use.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"log/slog"
 	"net"
 	"os"
@@ -42,7 +43,7 @@ func TestBadFiles(t *testing.T) {
 		{"the key of another", Settings{CertFile: one.Cert, KeyFile: other.Key}, "the private key in " + other.Key + " does not fit the certificate in " + one.Cert},
 		{"a key as certificate", Settings{CertFile: one.Key, KeyFile: one.Key}, one.Key + " has a private key, where a certificate belongs"},
 		{"a certificate as key", Settings{CertFile: one.Cert, KeyFile: one.Cert}, one.Cert + " has a certificate, where a private key belongs"},
-		{"a key as authority", Settings{CAFile: ca.Key}, ca.Key + " has a private key, where the certificate of an authority belongs"},
+		{"a key as authority", Settings{CAFile: ca.Key}, ca.Key + " contains a private key instead of a CA certificate"},
 		{"no PEM", Settings{CertFile: text, KeyFile: one.Key}, text + " has no certificate in PEM form"},
 		{"no authority", Settings{CAFile: text}, text + " has no certificate in PEM form"},
 		{"a key with a password", Settings{CertFile: one.Cert, KeyFile: locked}, "the private key in " + locked + " is encrypted"},
@@ -185,6 +186,25 @@ func TestRenewal(t *testing.T) {
 			t.Error("a key of another certificate is taken over")
 		}
 		expect("third", "")
+
+		early := ca.Issue(t, "early", func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Minute) })
+		early.Replace(t, files)
+		expect("third", phraseNotValid)
+		time.Sleep(time.Minute)
+		expect("early", PhraseRenewed)
+
+		// Like chown, this repair changes neither the size, the mode nor the time of the file.
+		second.Replace(t, files)
+		key := readFile(t, files.Key)
+		rewrite := func(text string) {
+			if err := os.Chtimes(writeFile(t, files.Key, text), begun, begun); err != nil {
+				t.Fatal(err)
+			}
+		}
+		rewrite(strings.Repeat("x", len(key)))
+		expect("early", PhraseBad)
+		rewrite(key)
+		expect("second", PhraseRenewed)
 		cancel()
 		if err := <-done; err != nil {
 			t.Error(err)
@@ -225,5 +245,97 @@ func TestWarnings(t *testing.T) {
 				t.Errorf("got  %s\nwant %s", got, c.want)
 			}
 		})
+	}
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func writeFile(t *testing.T, path, text string) string {
+	t.Helper()
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestFileEncodings(t *testing.T) {
+	ca := certstest.NewAuthority(t, "ca")
+	for name, encode := range map[string]func(string) string{
+		"BOM and CRLF":    func(s string) string { return "\uFEFF" + strings.ReplaceAll(s, "\n", "\r\n") },
+		"CR":              func(s string) string { return strings.ReplaceAll(s, "\n", "\r") },
+		"UTF-16":          func(s string) string { return "\xff\xfe" + strings.Join(strings.Split(s, ""), "\x00") + "\x00" },
+		"Latin-1 comment": func(s string) string { return "# Z\xfcrich\n" + s },
+	} {
+		dir, cert := t.TempDir(), encode(readFile(t, ca.Cert))
+		bundle := writeFile(t, filepath.Join(dir, "bundle"), cert+cert)
+		if found, err := ReadAuthorities(bundle, ""); len(found) != 2 {
+			t.Errorf("%s: %d CA certificates, %v", name, len(found), err)
+		}
+		if _, err := ReadCertificate(bundle, writeFile(t, filepath.Join(dir, "key"), encode(readFile(t, ca.Key)))); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// Subdirectories are read and watched, and an unusable certificate only causes a warning.
+func TestCADirectory(t *testing.T) {
+	const unusable = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+	dir, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
+	bundle := writeFile(t, filepath.Join(dir, "team", "a", "bundle.pem"), unusable+readFile(t, certstest.NewAuthority(t, "ca").Cert))
+	if err := errors.Join(os.Symlink(dir, link), os.Symlink(dir, filepath.Join(dir, "loop"))); err != nil {
+		t.Fatal(err)
+	}
+	var log bytes.Buffer
+	store, err := Open(Config{Internal: Settings{CAPath: link}}, slog.New(slog.NewTextHandler(&log, nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	store.warn()
+	if n := len(store.current.Load().internal.trusted); n != 1 || !strings.Contains(log.String(), "cannot read certificate 1 in") {
+		t.Errorf("%d CA certificates, log: %s", n, &log)
+	}
+	before := store.fingerprint()
+	writeFile(t, bundle, unusable)
+	if store.fingerprint() == before {
+		t.Error("a change in a subdirectory is not detected")
+	}
+	if _, err := ReadAuthorities(bundle, ""); err == nil || !strings.Contains(err.Error(), "certificate 1 in "+bundle) {
+		t.Errorf("without a usable certificate: %v", err)
+	}
+}
+
+func TestOutgoingChange(t *testing.T) {
+	ca := certstest.NewAuthority(t, "ca")
+	own := ca.Issue(t, "first")
+	settings := Settings{CAFile: ca.Cert, CertFile: own.Cert, KeyFile: own.Key}
+	store, err := Open(Config{Internal: settings}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		name   string
+		change func()
+		want   bool
+	}{
+		{"nothing", func() {}, false},
+		{"verify_outgoing", func() { settings.VerifyOutgoing = true }, true},
+		{"verify_incoming", func() { settings.VerifyIncoming = true }, false},
+		{"server name", func() { settings.ServerName = "server.dc1.consul" }, true},
+		{"certificate", func() { ca.Issue(t, "second").Replace(t, own) }, true},
+		{"CA", func() { certstest.NewAuthority(t, "next").Replace(t, ca) }, true},
+	} {
+		called := false
+		store.OnOutgoingChange(func() { called = true })
+		step.change()
+		if err := store.Reload(Config{Internal: settings}); err != nil || called != step.want {
+			t.Errorf("%s changed: called is %t, %v", step.name, called, err)
+		}
 	}
 }

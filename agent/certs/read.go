@@ -1,14 +1,15 @@
 package certs
 
 import (
+	"bytes"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/pem"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
+
+	"github.com/muster-sd/muster/agent/charset"
 )
 
 // blocks are what a file in PEM form (RFC 7468) has of each kind.
@@ -32,6 +33,7 @@ func readBlocks(path string) (blocks, error) {
 	if len(b.text) > maxFileBytes {
 		return b, fmt.Errorf("%s has more than the %d bytes that a file of certificates may have", path, maxFileBytes)
 	}
+	b.text = normalize(b.text)
 	for rest := b.text; ; {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
@@ -82,59 +84,12 @@ func ReadCertificate(certFile, keyFile string) (*tls.Certificate, error) {
 	return &pair, nil
 }
 
-// ReadAuthorities reads the certificates of authorities: those in a file, or, without one,
-// those in all files of a folder.
-func ReadAuthorities(file, folder string) ([]*x509.Certificate, error) {
-	if file != "" {
-		found, keys, err := authoritiesOf(file)
-		switch {
-		case err != nil:
-			return nil, err
-		case len(found) == 0 && keys > 0:
-			return nil, fmt.Errorf("%s has a private key, where the certificate of an authority belongs", file)
-		case len(found) == 0:
-			return nil, fmt.Errorf("%s has no certificate in PEM form", file)
-		}
-		return found, nil
+// normalize converts PEM text to UTF-8 with Unix line endings and removes byte-order
+// marks, which a concatenated bundle can have before every block.
+func normalize(text []byte) []byte {
+	// Text outside the blocks may be in any encoding, so a decoding error is not fatal.
+	if decoded, err := charset.Decode(text); err == nil {
+		text = decoded
 	}
-	entries, err := os.ReadDir(folder)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the certificates of authorities: %w", err)
-	}
-	if len(entries) > maxFolderFiles {
-		return nil, fmt.Errorf("%s has %d files, and a folder of certificates may have %d", folder, len(entries), maxFolderFiles)
-	}
-	var all []*x509.Certificate
-	for _, entry := range entries {
-		path := filepath.Join(folder, entry.Name())
-		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-			continue
-		}
-		found, _, err := authoritiesOf(path)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, found...)
-	}
-	if len(all) == 0 {
-		return nil, fmt.Errorf("no file in %s has a certificate in PEM form", folder)
-	}
-	return all, nil
-}
-
-// authoritiesOf returns the certificates in a file, of which there may be none, and how
-// many private keys it has.
-func authoritiesOf(path string) (all []*x509.Certificate, keys int, err error) {
-	b, err := readBlocks(path)
-	if err != nil {
-		return nil, 0, fmt.Errorf("cannot read the certificates of authorities: %w", err)
-	}
-	for i, der := range b.certificates {
-		c, err := x509.ParseCertificate(der)
-		if err != nil {
-			return nil, 0, fmt.Errorf("cannot read certificate %d in %s: %w", i+1, path, err)
-		}
-		all = append(all, c)
-	}
-	return all, b.keys, nil
+	return bytes.ReplaceAll(text, []byte("\uFEFF"), nil)
 }

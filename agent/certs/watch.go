@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -26,7 +25,7 @@ func (s *Store) Run(ctx context.Context) error {
 	look := time.NewTicker(lookInterval)
 	defer look.Stop()
 	known := s.fingerprint()
-	last, warned := known, time.Time{}
+	last, warned, failure := known, time.Time{}, ""
 	for {
 		if time.Since(warned) >= warnInterval {
 			warned = time.Now()
@@ -38,24 +37,29 @@ func (s *Store) Run(ctx context.Context) error {
 		case <-look.C:
 		}
 		now := s.fingerprint()
-		if now == last && now != known {
+		h := s.current.Load()
+		// A failure is retried because its cause, such as a permission, may not show in the
+		// fingerprint. It is logged once.
+		if now == last && (now != known || failure != "" || h.internal.pendingIsValid() || h.https.pendingIsValid()) {
+			switch err := s.renew(); {
+			case err == nil:
+				s.log.Info(PhraseRenewed)
+				failure, warned = "", time.Time{}
+			case now != known || err.Error() != failure:
+				s.log.Error(PhraseBad, "error", err)
+				failure = err.Error()
+			}
 			known = now
-			s.renew()
-			warned = time.Time{}
 		}
 		last = now
 	}
 }
 
 // renew reads the files of the current configuration again.
-func (s *Store) renew() {
+func (s *Store) renew() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.replace(s.current.Load().config); err != nil {
-		s.log.Error(PhraseBad, "error", err)
-		return
-	}
-	s.log.Info(PhraseRenewed)
+	return s.replace(s.current.Load().config)
 }
 
 // fingerprint describes the files as they are on the disk.
@@ -65,17 +69,17 @@ func (s *Store) fingerprint() string {
 	for _, part := range []Settings{c.Internal, c.HTTPS} {
 		paths := []string{part.CAFile, part.CertFile, part.KeyFile}
 		if part.CAFile == "" && part.CAPath != "" {
-			entries, _ := os.ReadDir(part.CAPath)
-			for _, entry := range entries[:min(len(entries), maxFolderFiles)] {
-				paths = append(paths, filepath.Join(part.CAPath, entry.Name()))
-			}
+			_ = walkFiles(part.CAPath, func(path string, _ error) error {
+				paths = append(paths, path)
+				return nil
+			})
 		}
 		for _, path := range paths {
 			if path == "" {
 				continue
 			}
 			if info, err := os.Stat(path); err == nil {
-				fmt.Fprintf(&b, "%q %d %d\n", path, info.Size(), info.ModTime().UnixNano())
+				fmt.Fprintf(&b, "%q %d %v %d\n", path, info.Size(), info.Mode(), info.ModTime().UnixNano())
 			} else {
 				fmt.Fprintf(&b, "%q is not there\n", path)
 			}
@@ -103,7 +107,15 @@ func (s *Store) warn() {
 		}
 	}
 	for _, m := range []*material{&h.internal, &h.https} {
-		if m.own != nil {
+		for _, err := range m.skipped {
+			if !slices.Contains(said, err.Error()) {
+				said = append(said, err.Error())
+				s.log.Warn("Ignoring an unusable CA certificate or file", "error", err)
+			}
+		}
+		if m.pending != nil {
+			say(m.CertFile, m.pending.NotBefore, m.pending.NotAfter)
+		} else if m.own != nil {
 			say(m.CertFile, m.own.Leaf.NotBefore, m.own.Leaf.NotAfter)
 		}
 		if until := m.lastAuthority(); !until.IsZero() {

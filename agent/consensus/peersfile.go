@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/muster-sd/muster/agent/charset"
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 	"github.com/muster-sd/muster/agent/jsonfault"
 )
@@ -75,6 +76,10 @@ func ReadPeersFile(path string) ([]Peer, error) {
 
 // parsePeers reads the text of a peers file.
 func parsePeers(data []byte) ([]Peer, error) {
+	data, err := charset.Decode(data)
+	if err != nil {
+		return nil, err
+	}
 	var raw []json.RawMessage
 	if err := json.Unmarshal(data, &raw); err != nil {
 		return nil, fmt.Errorf("it is not a JSON array of servers: %w", jsonfault.Explain(err, data))

@@ -19,6 +19,7 @@ func TestParsePeers(t *testing.T) {
 		err  string // what the error says
 	}{
 		{`[{"id":"a","address":"10.0.0.1:8300","non_voter":false},{"id":"b","address":"x","non_voter":true}]`, []Peer{{ID: "a", Voter: true}, {ID: "b"}}, ""},
+		{"\uFEFF" + `[{"id":"a"}]` + "\r\n", []Peer{{ID: "a", Voter: true}}, ""},
 		{`[{"id":"a"}]`, []Peer{{ID: "a", Voter: true}}, ""},
 		{`[{"address":"10.0.0.1:8300"}]`, nil, `server 1 of it (address "10.0.0.1:8300") has no id`},
 		{`[{"id":"a"},{"id":"","address":"10.0.0.2:8300"}]`, nil, `server 2 of it (address "10.0.0.2:8300") has no id`},

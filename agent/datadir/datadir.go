@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/charset"
 	"github.com/muster-sd/muster/agent/files"
 )
 
@@ -232,6 +233,9 @@ func (d *Dir) storedNodeID() (string, error) {
 	b, err := os.ReadFile(filepath.Join(d.path, nodeIDFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
+	}
+	if text, err := charset.Decode(b); err == nil { // operators edit this file
+		b = text
 	}
 	return strings.ToLower(strings.TrimSpace(string(b))), nil
 }

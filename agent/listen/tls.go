@@ -9,11 +9,13 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/agent/internal/tlsconn"
 )
 
 // TLS says how connections to a socket are secured.
 type TLS struct {
-	// Config returns what a new connection uses.
+	// Config returns the current settings. Open connections that they reject are closed.
 	Config func() *tls.Config
 	// Timeout is how long a handshake may take.
 	Timeout time.Duration
@@ -32,6 +34,7 @@ type tlsListener struct {
 	tasks  sync.WaitGroup
 	ready  chan accepted
 	places chan struct{} // one for each handshake under way
+	open   tlsconn.Tracker[*tls.Config]
 
 	mu     sync.Mutex
 	warned time.Time // when a failure was last logged as a warning
@@ -50,7 +53,10 @@ func secure(l net.Listener, cfg TLS) *tlsListener {
 
 // Accept returns the next connection, which is a [tls.Conn].
 func (l *tlsListener) Accept() (net.Conn, error) {
-	l.begin.Do(func() { l.tasks.Go(l.run) })
+	l.begin.Do(func() {
+		l.tasks.Go(l.run)
+		l.tasks.Go(func() { l.open.Run(l.ctx, l.cfg.Config, l.cfg.Logger) })
+	})
 	select {
 	case a := <-l.ready:
 		return a.conn, a.err
@@ -101,7 +107,14 @@ func (l *tlsListener) run() {
 func (l *tlsListener) handshake(conn net.Conn) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(l.ctx, l.cfg.Timeout)
 	defer cancel()
-	return Handshake(ctx, conn, l.cfg.Config())
+	config := l.cfg.Config()
+	secure, err := Handshake(ctx, AfterClose(conn, func() { l.open.Remove(conn) }), config)
+	if err != nil {
+		return nil, err
+	}
+	established := time.Now()
+	l.open.Add(conn, config, func(next *tls.Config) error { return tlsconn.Verify(next, secure.ConnectionState(), established) })
+	return secure, nil
 }
 
 // give hands on what Accept returns, unless the listener closes before.

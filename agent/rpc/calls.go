@@ -53,7 +53,7 @@ type Stamp struct{ Index, Line uint64 }
 type Reply struct {
 	// Meta says what the answer stands on.
 	Meta mvcc.Meta
-	// Body is the answer, at most [MaxBodyBytes]. What was given to send may
+	// Body is the answer, under 2 GiB (see [MaxBodyBytes]). What was given to send may
 	// not be changed any more; what came out of a call belongs to the caller.
 	Body []byte
 	// Same says that the answer is the one that the asker has. Body is empty.

@@ -13,6 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -271,6 +274,13 @@ func TestErrorsCross(t *testing.T) {
 	}
 }
 
+// olderStream is a call from an agent that does not announce largeReplies.
+type olderStream struct{ grpc.ServerStream }
+
+func (olderStream) Context() context.Context {
+	return metadata.NewIncomingContext(context.Background(), metadata.Pairs("user-agent", "grpc-go/1"))
+}
+
 func TestTooLarge(t *testing.T) {
 	n := start(t, handler{
 		apply: func(context.Context, *ApplyRequest) ([]byte, error) { return make([]byte, MaxBodyBytes+1), nil },
@@ -279,12 +289,16 @@ func TestTooLarge(t *testing.T) {
 		},
 	}, nil)
 	c := client(t, n, nil)
+	received := 0
+	if err := c.Query(t.Context(), "a", &QueryRequest{}, func(r Reply) error { received = len(r.Body); return nil }); err != nil || received != MaxBodyBytes+1 {
+		t.Errorf("a large reply: %d bytes, %v", received, err)
+	}
 	_, tooMuch := c.Apply(t.Context(), "a", &ApplyRequest{Command: make([]byte, MaxRequestBytes+1)})
 	_, result := c.Apply(t.Context(), "a", &ApplyRequest{})
 	_, token := c.Apply(t.Context(), "a", &ApplyRequest{Token: strings.Repeat("x", MaxTokenBytes+1)})
 	for name, err := range map[string]error{
 		"command": tooMuch, "token": token, "result": result,
-		"answer": c.Query(t.Context(), "a", &QueryRequest{}, func(Reply) error { return nil }),
+		"reply to an older agent": sendReply(olderStream{}, Reply{Body: make([]byte, MaxBodyBytes+1)}),
 	} {
 		if mvcc.CodeOf(err) != mvcc.TooLarge || Unsent(err) || !strings.Contains(err.Error(), "the limit is") {
 			t.Errorf("%s: %v", name, err)

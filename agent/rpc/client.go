@@ -22,6 +22,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
+
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // ClientConfig is what a [Client] is made of.
@@ -274,7 +276,7 @@ func (c *Client) call(ctx context.Context, to string, head *request, size int, a
 	if err == nil {
 		return nil
 	}
-	if conn.grpc.GetState() != connectivity.Ready {
+	if conn.grpc.GetState() != connectivity.Ready || Unsent(err) && mvcc.CodeOf(err) == mvcc.ShuttingDown {
 		c.retire(conn) // the next call need not wait for the watch to see it
 	}
 	var own errEach
@@ -331,8 +333,8 @@ func (c *Client) take(ctx context.Context, to string, awaited bool) (*clientConn
 		switch {
 		case ctx.Err() != nil:
 			return nil, &unsent{fmt.Errorf("the call to server %q ended before it began: %w", to, ctx.Err())}
-		case l.conn != nil && l.conn.calls >= MaxStreams:
-			return nil, &unsent{fmt.Errorf("cannot call server %q: %d calls are under way, the limit is %d", to, l.conn.calls, MaxStreams)}
+		case l.conn != nil && l.conn.calls >= maxConnCalls:
+			return nil, &unsent{fmt.Errorf("cannot call server %q: %d calls are under way, the limit is %d", to, l.conn.calls, maxConnCalls)}
 		case l.conn != nil:
 			c.begin(to, l.conn, awaited)
 			return l.conn, nil
@@ -451,6 +453,7 @@ func (c *Client) connect(to string) (*grpc.ClientConn, *heardConn, error) {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableHealthCheck(),
 		grpc.WithNoProxy(),
+		grpc.WithUserAgent(largeReplies),
 		grpc.WithIdleTimeout(0),
 		grpc.WithStaticStreamWindowSize(ReplyWindowBytes),
 		grpc.WithStaticConnWindowSize(ConnWindowBytes),

@@ -73,9 +73,13 @@ const (
 	// the log is 16 MiB, and some room for what is around it.
 	MaxRequestBytes = 17 << 20
 
-	// MaxBodyBytes is the longest result, or body of one reply. Longer answers
-	// go in several replies.
+	// MaxBodyBytes is the largest result of a command, and the largest reply body that
+	// older agents accept.
 	MaxBodyBytes = 64 << 20
+
+	// maxReplyBytes is the largest body of one reply for current agents: the largest slice
+	// on a 32-bit system. Memory is allocated as the data arrives.
+	maxReplyBytes = 1<<31 - 1
 
 	// MaxTokenBytes and MaxDatacenterBytes bound what a request names.
 	MaxTokenBytes      = 1024
@@ -88,9 +92,13 @@ const (
 	// this package take some 300 bytes.
 	MaxHeaderBytes = 4096
 
-	// MaxStreams is how many calls one connection may carry at once: the
-	// blocking queries of one client agent. A call above it fails at once.
+	// MaxStreams is the number of concurrent gRPC streams on one connection. Most are
+	// the blocking queries of a client agent.
 	MaxStreams = 8192
+
+	// maxConnCalls is the number of concurrent calls on a connection; further calls fail
+	// immediately. It leaves one stream for the ping, which gRPC would otherwise block.
+	maxConnCalls = MaxStreams - 1
 
 	// MaxCalls is how many calls a server carries at once. One that waits
 	// costs some 11 KB.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/tlsconn"
 	"github.com/muster-sd/muster/agent/listen"
 )
 
@@ -25,7 +26,8 @@ type MuxConfig struct {
 	// Cluster returns the ID of this agent's cluster, or zeros while it is
 	// not known. Nil means never known.
 	Cluster func() [16]byte
-	// Security returns how a new connection is secured. Nil is without TLS.
+	// Security returns the current TLS settings. Open connections that they reject are
+	// closed. Nil disables TLS.
 	Security func() Security
 	// ConnsPerClient is how many connections of one protocol an IP address may
 	// have at once, and Conns how many all have; zeros are
@@ -50,8 +52,9 @@ type Mux struct {
 	closed   bool
 	warned   time.Time // when a refusal was last logged as a warning
 
-	open      listen.Counter[source] // connections in their hello or handed out
-	perClient atomic.Int64           // the limit for each protocol and address
+	open      listen.Counter[source]    // connections in their hello or handed out
+	tracker   tlsconn.Tracker[Security] // connections handed out
+	perClient atomic.Int64              // the limit for each protocol and address
 }
 
 // source is what connections are counted by: the protocol, which is zero in the
@@ -116,10 +119,13 @@ func (m *Mux) Run(ctx context.Context) error {
 	}
 	release := context.AfterFunc(ctx, func() { _ = m.Close() })
 	defer release()
-	var handshakes sync.WaitGroup
-	err := m.accept(ctx, &handshakes)
+	var tasks sync.WaitGroup
+	tracking, stopTracking := context.WithCancel(ctx)
+	tasks.Go(func() { m.tracker.Run(tracking, m.cfg.Security, m.cfg.Logger) })
+	err := m.accept(ctx, &tasks)
+	stopTracking()
 	err = errors.Join(err, m.Close())
-	handshakes.Wait()
+	tasks.Wait()
 	return err
 }
 
@@ -254,10 +260,16 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		m.refuse(conn, h, status, err)
 		return
 	}
-	var taken net.Conn = listen.AfterClose(conn, func() { m.dismiss(h.protocol, from) })
-	if !server {
-		taken = &clientConnection{taken}
-	}
+	taken := &acceptedConn{client: !server, Conn: listen.AfterClose(conn, func() {
+		m.tracker.Remove(raw)
+		m.dismiss(h.protocol, from)
+	})}
+	established := time.Now()
+	m.tracker.Add(raw, security, func(next Security) error {
+		err := next.recheck(conn, server, established)
+		taken.draining.Store(err != nil)
+		return err
+	})
 	if _, err := conn.Write([]byte{byte(StatusAccepted)}); err != nil {
 		_ = taken.Close()
 		return

@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync/atomic"
+	"time"
 
 	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/internal/tlsconn"
 	"github.com/muster-sd/muster/agent/listen"
 )
 
@@ -94,8 +97,31 @@ func (s *Security) mayServe(conn net.Conn) bool {
 	return len(shown) > 0 && shown[0].VerifyHostname(s.ServerName) == nil
 }
 
-// clientConnection comes from who has a certificate, but not that of a server.
-type clientConnection struct{ net.Conn }
+// recheck returns an error if s would reject an open connection, or would no longer treat
+// its peer as a server.
+func (s *Security) recheck(conn net.Conn, server bool, established time.Time) error {
+	if secure, ok := conn.(*tls.Conn); ok {
+		if err := tlsconn.Verify(s.Config, secure.ConnectionState(), established); err != nil {
+			return err
+		}
+	} else if s.Only {
+		return errors.New("the connection does not use TLS, which verify_incoming requires")
+	}
+	if server && !s.mayServe(conn) {
+		return errors.New(StatusNoServer.String())
+	}
+	return nil
+}
+
+// acceptedConn is a connection that a Mux has handed out.
+type acceptedConn struct {
+	net.Conn
+	client   bool        // the peer's certificate is not a server certificate
+	draining atomic.Bool // the TLS settings reject the connection, which will be closed
+}
+
+// CloseWrite shuts down the sending side, if the connection supports that.
+func (c *acceptedConn) CloseWrite() error { return closeWrite(c.Conn) }
 
 // begun is a connection whose first byte was read.
 type begun struct {
@@ -114,8 +140,10 @@ func (b *begun) Read(p []byte) (int, error) {
 }
 
 // CloseWrite ends what is sent, if the connection can.
-func (b *begun) CloseWrite() error {
-	if half, ok := b.Conn.(interface{ CloseWrite() error }); ok {
+func (b *begun) CloseWrite() error { return closeWrite(b.Conn) }
+
+func closeWrite(conn net.Conn) error {
+	if half, ok := conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return nil

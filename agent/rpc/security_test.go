@@ -5,9 +5,15 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"os"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
 // Servers without a certificate say so to who begins with TLS, and so do servers of the
@@ -56,5 +62,65 @@ func TestCallsWithoutTLSAreTold(t *testing.T) {
 	}
 	if text := log.String(); strings.Count(text, "level=WARN") != 1 || !strings.Contains(text, PhraseTLS) {
 		t.Errorf("the log has %s", text)
+	}
+}
+
+// Stricter settings close the open connections that they reject. An agent that satisfies
+// them reconnects, and no call ends with an unknown outcome.
+func TestStricterSettingsApplyToOpenConnections(t *testing.T) {
+	ca, other := certstest.NewAuthority(t, "ca"), certstest.NewAuthority(t, "other")
+	own := ca.Issue(t, "agent")
+	open := func(trusted *certstest.Pair, verify bool, serverName string) *certs.Store {
+		s, err := certs.Open(certs.Config{Internal: certs.Settings{
+			CAFile: trusted.Cert, CertFile: own.Cert, KeyFile: own.Key, VerifyIncoming: verify, VerifyOutgoing: true, ServerName: serverName,
+		}}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	lax, strict := open(ca, false, ""), open(ca, true, "")
+	var cases sync.WaitGroup // they mostly wait, so all run at once
+	defer cases.Wait()
+	for _, c := range []struct {
+		name          string
+		before, after *certs.Store
+		dial          func() *tls.Config
+		reconnects    bool
+	}{
+		{"no TLS", lax, strict, nil, false},
+		{"certificate not requested", lax, strict, lax.Outgoing, true},
+		{"CA removed", strict, open(other, true, ""), lax.Outgoing, false},
+		{"not a server", strict, open(ca, true, "server.dc1.consul"), lax.Outgoing, true},
+	} {
+		var current atomic.Pointer[certs.Store]
+		current.Store(c.before)
+		n := start(t, echoing, func(m *MuxConfig, _ *ServerConfig) {
+			m.Security = func() Security { return SecuredBy(current.Load())() }
+		})
+		caller := client(t, n, func(cfg *ClientConfig) { cfg.TLS = c.dial })
+		apply := func() error { _, err := caller.Apply(t.Context(), "a", &ApplyRequest{}); return err }
+		raftConn, err := caller.dialer.Dial(ProtocolRaft, "a", 0)
+		if err := errors.Join(err, apply()); err != nil {
+			t.Fatal(err)
+		}
+		current.Store(c.after)
+		cases.Go(func() {
+			defer raftConn.Close()
+			deadline := time.Now().Add(limit)
+			for poll := time.Tick(20 * time.Millisecond); err == nil && (<-poll).Before(deadline); {
+				err = apply()
+			}
+			if !Unsent(err) {
+				t.Errorf("%s: a call on the old connection: %v", c.name, err)
+			}
+			if err := apply(); (err == nil) != c.reconnects {
+				t.Errorf("%s: the next call: %v", c.name, err)
+			}
+			_ = raftConn.SetDeadline(deadline)
+			if _, err := raftConn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Errorf("%s: the Raft connection stays open: %v", c.name, err)
+			}
+		})
 	}
 }

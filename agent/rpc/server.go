@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
@@ -208,8 +210,11 @@ func (l *serverListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	s := l.server
-	_, client := conn.(*clientConnection)
-	c := &serverConn{Conn: conn, server: s, client: client}
+	accepted, ok := conn.(*acceptedConn)
+	if !ok {
+		accepted = &acceptedConn{Conn: conn}
+	}
+	c := &serverConn{acceptedConn: accepted, server: s}
 	c.unread.Store(prefaceBytes)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -226,9 +231,8 @@ const prefaceBytes = 24 + 9
 
 // serverConn is a connection that a Server knows.
 type serverConn struct {
-	net.Conn
+	*acceptedConn
 	server *Server
-	client bool // see [QueryRequest.Client]
 	once   sync.Once
 	unread atomic.Int64 // of the preface
 	begun  atomic.Bool
@@ -313,6 +317,9 @@ func (s *Server) serve(stream grpc.ServerStream, query bool) error {
 	if s.stopping.Err() != nil {
 		return s.fail(stream, stream.Context(), &refused{errStopping.Code, errStopping.Text})
 	}
+	if conn.draining.Load() {
+		return s.fail(stream, stream.Context(), &refused{mvcc.ShuttingDown, "the server is closing this connection because its TLS settings changed"})
+	}
 	head, body, err := s.receive(stream, conn, query)
 	if err != nil {
 		return s.fail(stream, stream.Context(), err)
@@ -391,8 +398,12 @@ func resultTooLong(n int) error {
 	return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the result has %d bytes, the limit is %d; the command was carried out", n, MaxBodyBytes)}
 }
 
-func answerTooLong(n int) error {
-	return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the answer has %d bytes, the limit is %d", n, MaxBodyBytes)}
+// replyLimit returns the largest reply body that the caller accepts.
+func replyLimit(ctx context.Context) int {
+	if agent := metadata.ValueFromIncomingContext(ctx, "user-agent"); len(agent) > 0 && strings.Contains(agent[0], largeReplies) {
+		return maxReplyBytes
+	}
+	return MaxBodyBytes
 }
 
 func (s *Server) handleApply(ctx context.Context, r *ApplyRequest) (result []byte, err error) {
@@ -432,7 +443,9 @@ func (s *Server) rescue(err *error, method, from string) {
 // sendReply sends one reply, in as many messages as it takes.
 func sendReply(stream grpc.ServerStream, r Reply) error {
 	if len(r.Body) > MaxBodyBytes {
-		return answerTooLong(len(r.Body))
+		if limit := replyLimit(stream.Context()); len(r.Body) > limit {
+			return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the response has %d bytes, the limit is %d for the agent that forwarded the request; request less data or query the leader directly", len(r.Body), limit)}
+		}
 	}
 	a := answer{r.Meta, r.More, r.Same}
 	head, first := a.append(newHead(headRoom, len(r.Body)), len(r.Body), MaxReplyMessageBytes)

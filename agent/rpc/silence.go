@@ -78,7 +78,7 @@ func (c *Client) monitor(to string, conn *clientConn) {
 				return
 			}
 			pinged = true
-			c.tasks.Go(func() { c.ping(conn) })
+			c.tasks.Go(func() { _ = c.ping(conn) })
 			continue
 		}
 		// The server cannot have answered what has not come to its machine.
@@ -111,13 +111,12 @@ func (c *Client) unwatch(conn *clientConn) bool {
 
 // ping makes a server send something. The error does not matter: a server that does
 // not know the method answers, too.
-func (c *Client) ping(conn *clientConn) {
+func (c *Client) ping(conn *clientConn) error {
 	ctx, cancel := context.WithTimeout(c.ctx, KeepaliveTimeout)
 	defer cancel()
 	var in message
-	if conn.grpc.Invoke(ctx, pingMethod, mem.BufferSlice{}, &in) == nil {
-		in.free()
-	}
+	defer in.free()
+	return conn.grpc.Invoke(ctx, pingMethod, mem.BufferSlice{}, &in)
 }
 
 // silence closes a connection whose server answered nothing since a time, and has

@@ -155,3 +155,26 @@ func TestUnacked(t *testing.T) {
 		t.Errorf("%d bytes in a pipe", n)
 	}
 }
+
+// A connection that carries as many calls as the client allows can still be pinged.
+func TestPingOnFullConnection(t *testing.T) {
+	started := make(chan error, 2*MaxStreams)
+	n := start(t, handler{query: func(ctx context.Context, _ *QueryRequest, _ func(Reply) error) error {
+		started <- nil
+		<-ctx.Done()
+		return ctx.Err()
+	}}, nil)
+	c := client(t, n, nil)
+	for range MaxStreams {
+		go func() { started <- c.Query(t.Context(), "a", &QueryRequest{}, nil) }()
+		if err := <-started; err != nil && !Unsent(err) {
+			t.Fatal(err)
+		}
+	}
+	c.mu.Lock()
+	conn := c.links["a"].conn
+	c.mu.Unlock()
+	if err := c.ping(conn); err != nil {
+		t.Errorf("ping with %d calls: %v", n.server.calls.Load(), err)
+	}
+}

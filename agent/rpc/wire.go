@@ -48,6 +48,10 @@ const (
 	errorRefused  byte = 4 // the handler did not see the call
 )
 
+// largeReplies in a client's user agent announces that it accepts bodies of up to
+// maxReplyBytes. It is not a request flag because older servers reject unknown flags.
+const largeReplies = "muster-large-replies"
+
 // inlineBytes is how much of a body is copied behind its head. A longer one is
 // handed over as it is.
 const inlineBytes = 1024
@@ -417,7 +421,7 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 		p.meta.Index = r.uvarint()
 		p.meta.Line = r.uvarint()
 		p.meta.LastContact = r.duration()
-		p.total = r.length(flags&answerCut != 0, MaxBodyBytes)
+		p.total = r.length(flags&answerCut != 0, maxReplyBytes)
 	case replyPart:
 		if len(r.rest) == 0 {
 			r.fail("a part is empty")

@@ -118,7 +118,7 @@ func NewAuthority(options AuthorityOptions) (*Authority, error) {
 
 // ReadAuthority returns the authority that has a certificate and its key.
 func ReadAuthority(pair Pair) (*Authority, error) {
-	both, err := tls.X509KeyPair(pair.Certificate, pair.Key)
+	both, err := tls.X509KeyPair(decodeText(pair.Certificate), decodeText(pair.Key))
 	if err != nil {
 		return nil, err
 	}

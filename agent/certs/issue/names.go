@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/muster-sd/muster/agent/charset"
 )
 
 // domainOf returns a domain without the dot that may end it.
@@ -42,9 +44,18 @@ func foreign(r rune) bool {
 }
 
 func parse(text []byte) (*x509.Certificate, error) {
-	block, _ := pem.Decode(text)
+	block, _ := pem.Decode(decodeText(text))
 	if block == nil {
 		return nil, errors.New("no certificate in PEM")
 	}
 	return x509.ParseCertificate(block.Bytes)
+}
+
+// decodeText converts PEM text that an editor saved with a byte-order mark or as UTF-16.
+// Other encodings are returned unchanged: they can only occur outside the PEM blocks.
+func decodeText(text []byte) []byte {
+	if decoded, err := charset.Decode(text); err == nil {
+		return decoded
+	}
+	return text
 }

@@ -1,0 +1,109 @@
+// Package tlsconn applies changed TLS settings to connections that are already open.
+// crypto/tls verifies a client only during the handshake.
+package tlsconn
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Verify returns an error if a server with config would reject the client of a
+// connection that was established at the given time. A certificate that has expired
+// since then is accepted, as it is while the settings do not change.
+func Verify(config *tls.Config, state tls.ConnectionState, established time.Time) error {
+	switch {
+	case config == nil:
+		return nil
+	case state.Version < config.MinVersion:
+		return fmt.Errorf("%s is older than tls_min_version", tls.VersionName(state.Version))
+	case state.Version < tls.VersionTLS13 && len(config.CipherSuites) > 0 && !slices.Contains(config.CipherSuites, state.CipherSuite):
+		return fmt.Errorf("%s is not in tls_cipher_suites", tls.CipherSuiteName(state.CipherSuite))
+	case config.ClientAuth != tls.RequireAndVerifyClientCert:
+		return nil
+	case len(state.PeerCertificates) == 0:
+		return errors.New("the connection has no client certificate, which verify_incoming requires")
+	}
+	options := x509.VerifyOptions{Roots: config.ClientCAs, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	for _, c := range state.PeerCertificates[1:] {
+		options.Intermediates.AddCert(c)
+	}
+	_, err := state.PeerCertificates[0].Verify(options)
+	if err != nil {
+		options.CurrentTime = established
+		_, err = state.PeerCertificates[0].Verify(options)
+	}
+	return err
+}
+
+// Tracker closes connections that the current settings, of type S, reject. The zero value
+// is ready to use.
+type Tracker[S comparable] struct {
+	mu    sync.Mutex
+	conns map[net.Conn]*tracked[S]
+}
+
+type tracked[S comparable] struct {
+	settings S // under which the connection was last checked
+	check    func(S) error
+}
+
+// Add tracks a connection that was accepted under settings. check is called when the
+// settings differ; if it returns an error, conn is closed after a grace period.
+func (t *Tracker[S]) Add(conn net.Conn, settings S, check func(S) error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.conns == nil {
+		t.conns = make(map[net.Conn]*tracked[S])
+	}
+	t.conns[conn] = &tracked[S]{settings, check}
+}
+
+// Remove stops tracking a connection.
+func (t *Tracker[S]) Remove(conn net.Conn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.conns, conn)
+}
+
+// Run checks the connections against the current settings until ctx ends.
+func (t *Tracker[S]) Run(ctx context.Context, current func() S, logger *slog.Logger) {
+	tick := time.NewTicker(checkInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		for conn, c := range t.outdated(current) {
+			if err := c.check(c.settings); err != nil {
+				logger.Warn("closing a connection that the new TLS settings reject", "from", conn.RemoteAddr(), "reason", err)
+				t.Remove(conn)
+				time.AfterFunc(gracePeriod, func() { _ = conn.Close() })
+			}
+		}
+	}
+}
+
+// outdated assigns the current settings to all connections and returns those that had
+// different ones. The caller verifies them without the lock, because that is slow.
+func (t *Tracker[S]) outdated(current func() S) map[net.Conn]*tracked[S] {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	settings := current() // under the lock, so that no connection has newer ones
+	found := make(map[net.Conn]*tracked[S])
+	for conn, c := range t.conns {
+		if c.settings != settings {
+			c.settings, found[conn] = settings, c
+		}
+	}
+	return found
+}
