@@ -58,6 +58,51 @@ func (c *call) writeRow(cmd any) (*acl.Row, error) {
 	return done.ACL, nil
 }
 
+// aclWarningHeader reports a part of a policy or auth method that is ignored or unsafe.
+const aclWarningHeader = "X-Muster-Warning"
+
+// reportACLWarnings adds warnings to the response. It also logs those of a write, because
+// most clients do not show response headers.
+func reportACLWarnings(c *call, kind, name string, warnings []string) {
+	for _, warning := range warnings {
+		c.w.Header().Add(aclWarningHeader, warning)
+		if c.r.Method == http.MethodPut {
+			c.h.Logger.Warn("ACL "+kind+" saved with a warning", "name", name, "warning", warning)
+		}
+	}
+}
+
+// respellLinks replaces the policy and role names in links with their stored spelling.
+// Queries ignore letter case, but commands are applied with exact names.
+func respellLinks(c *call, policies, roles []acl.Link) error {
+	err := respell(c, policies, func(name string) any { return &acl.PolicyQuery{Name: name} }, func(p *acl.Policy) string { return p.Name })
+	if err != nil {
+		return err
+	}
+	return respell(c, roles, func(name string) any { return &acl.RoleQuery{Name: name} }, func(r *acl.Role) string { return r.Name })
+}
+
+func respell[Row any](c *call, links []acl.Link, query func(name string) any, nameOf func(*Row) string) error {
+	stored := map[string]string{}
+	for i, link := range links {
+		if link.ID != "" {
+			continue
+		}
+		if stored[link.Name] == "" {
+			row, _, err := read[*Row](c, mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}, query(link.Name))
+			if err != nil && mvcc.CodeOf(err) != mvcc.Denied {
+				return err
+			}
+			if row == nil {
+				return nil // the write reports the unknown name or the missing permission
+			}
+			stored[link.Name] = nameOf(row)
+		}
+		links[i].Name = stored[link.Name]
+	}
+	return nil
+}
+
 // deleteRow carries out a command that deletes a policy, a role or a token.
 func (c *call) deleteRow(cmd any) (any, error) {
 	if _, err := c.h.Store.Apply(c.r.Context(), c.writeOptions(), cmd); err != nil {

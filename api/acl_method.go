@@ -91,6 +91,7 @@ func (c *call) setMethod(m *authMethod, create bool) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	reportACLWarnings(c, "auth method", m.Name, written.Method.Warnings())
 	return newAuthMethod(written.Method), nil
 }
 

@@ -23,7 +23,8 @@ func readPolicyByName(c *call) (any, error) {
 }
 
 func onePolicy(c *call, q *acl.PolicyQuery) (any, error) {
-	return one(c, q, newPolicy, refuse(http.StatusNotFound, "Requested policy does not exist: ACL not found"))
+	show := func(p *acl.Policy) *policy { return policyWithWarnings(c, p) }
+	return one(c, q, show, refuse(http.StatusNotFound, "Requested policy does not exist: ACL not found"))
 }
 
 func createPolicy(c *call) (any, error) {
@@ -62,7 +63,12 @@ func (c *call) setPolicy(p *policy, id string, create bool) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newPolicy(written.Policy), nil
+	return policyWithWarnings(c, written.Policy), nil
+}
+
+func policyWithWarnings(c *call, p *acl.Policy) *policy {
+	reportACLWarnings(c, "policy", p.Name, acl.Warnings(p.Rules))
+	return newPolicy(p)
 }
 
 func deletePolicy(c *call) (any, error) {

@@ -59,8 +59,12 @@ func (c *call) decodeRole() (*role, error) {
 }
 
 func (c *call) setRole(r *role, id string, create bool) (any, error) {
+	granted := r.grants.grants()
+	if err := respellLinks(c, granted.Policies, nil); err != nil {
+		return nil, err
+	}
 	written, err := c.writeRow(&acl.SetRole{Create: create,
-		Role: acl.Role{ID: id, Name: r.Name, Description: r.Description, Grants: r.grants.grants()}})
+		Role: acl.Role{ID: id, Name: r.Name, Description: r.Description, Grants: granted}})
 	if err != nil {
 		return nil, err
 	}

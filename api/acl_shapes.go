@@ -21,6 +21,7 @@ type serviceIdentity struct {
 type nodeIdentity struct{ NodeName, Datacenter string }
 
 type templatedPolicy struct {
+	TemplateID        string `json:",omitempty"` // accepted because Consul returns it; the name identifies the template
 	TemplateName      string
 	TemplateVariables *templateVariables `json:",omitempty"`
 	Datacenters       []string           `json:",omitempty"`

@@ -35,6 +35,12 @@ func TestTokensPoliciesAndRoles(t *testing.T) {
 		{"GET /v1/acl/policy/", "", 400, "Missing policy ID", ""},
 
 		{"PUT /v1/acl/role", `{"Name": "ops", "Policies": [{"Name": "reader2"}], "ServiceIdentities": [{"ServiceName": "web"}]}`, 200, `{"Name": "ops", "Policies": [{"ID": "$policy", "Name": "reader2"}], "ServiceIdentities": [{"ServiceName": "web"}]}`, "role=ID"},
+		{"PUT /v1/acl/role/$role", `{"Name": "ops", "Policies": [{"Name": "READER2"}]}`, 200, `{"Policies": [{"ID": "$policy"}]}`, ""},
+		{"PUT /v1/acl/token", `{"Policies": [{"Name": "Reader2"}], "Roles": [{"Name": "OPS"}]}`, 200, `{"Policies": [{"ID": "$policy"}], "Roles": [{"ID": "$role"}]}`, ""},
+		{"PUT /v1/acl/policy", `{"Name": "SOME"}`, 200, `{"Name": "SOME"}`, ""},
+		{"PUT /v1/acl/token", `{"Policies": [{"Name": "some"}]}`, 200, `{"Policies": [{"Name": "some"}]}`, ""},
+		{"PUT /v1/acl/token", `{"Policies": [{"Name": "Some"}]}`, 500, `No such ACL policy with name "Some"`, ""},
+		{"PUT /v1/acl/token", `{"TemplatedPolicies": [{"TemplateName": "builtin/dns", "TemplateID": "` + someID + `"}]}`, 200, "builtin/dns", ""},
 		{"GET /v1/acl/role/name/ops", "", 200, `{"ID": "$role", "Policies": [{"ID": "$policy", "Name": "reader2"}]}`, ""},
 		{"PUT /v1/acl/role/$role", `{"Name": "ops2", "NodeIdentities": [{"NodeName": "n1", "Datacenter": "dc1"}]}`, 200, `{"Name": "ops2", "NodeIdentities": [{"NodeName": "n1", "Datacenter": "dc1"}]}`, ""},
 		{"GET /v1/acl/role/11111111-2222-4333-8444-000000000099", "", 404, "Requested role does not exist: ACL not found", ""},
@@ -281,6 +287,28 @@ func TestProfilesNeedARight(t *testing.T) {
 	for token, want := range map[string]int{"": 403, root: 200, g.grant(acl.Rule{Resource: acl.Operator, Access: acl.Read}): 200} {
 		if w := g.ask(token, "GET /debug/pprof/goroutine", ""); w.Code != want {
 			t.Errorf("with %q: got %d, want %d", token, w.Code, want)
+		}
+	}
+}
+
+func TestACLWarningHeader(t *testing.T) {
+	g := newGuarded(t)
+	for _, c := range []struct{ request, body, want string }{
+		{"PUT /v1/acl/policy", `{"Name": "p", "Rules": "oprator = \"deny\""}`, `"oprator" (line 1:1) is ignored`},
+		{"GET /v1/acl/policy/name/p", "", `"oprator" (line 1:1) is ignored`},
+		{"PUT /v1/acl/auth-method", `{"Name": "m", "Type": "jwt", "Config": {"JWKSURL": "http://ci.example"}}`, "without TLS"},
+	} {
+		if w := g.ask(root, c.request, c.body); w.Code != 200 || !strings.Contains(w.Header().Get(aclWarningHeader), c.want) {
+			t.Errorf("%s: got %d %v", c.request, w.Code, w.Header())
+		}
+	}
+}
+
+func TestDeniedTokenWritesNameACLWrite(t *testing.T) {
+	g := newGuarded(t)
+	for request, body := range map[string]string{"PUT /v1/acl/token/" + someID + "/clone": "{}", "PUT /v1/acl/token": `{"Policies": [{"Name": "some"}]}`} {
+		if w := g.ask("some", request, body); w.Code != 403 || !strings.Contains(w.Body.String(), "'acl:write'") {
+			t.Errorf("%s: got %d %s", request, w.Code, w.Body)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"time"
@@ -107,6 +108,12 @@ func cloneToken(c *call) (any, error) {
 		return nil, hintTenancy(err)
 	}
 	source, _, err := read[*acl.Token](c, mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}, &acl.TokenQuery{Accessor: c.id()})
+	if err != nil && mvcc.CodeOf(err) == mvcc.Denied {
+		// Name the permission that cloning needs, not the one for reading the source.
+		if caller, failed := c.asker(); failed == nil {
+			err = cmp.Or(caller.Check(acl.ACL, "", acl.Write), err)
+		}
+	}
 	switch {
 	case err != nil:
 		return nil, err
@@ -146,6 +153,9 @@ func (t *token) token() *acl.Token {
 }
 
 func (c *call) setToken(t *acl.Token, create bool) (any, error) {
+	if err := respellLinks(c, t.Grants.Policies, t.Roles); err != nil {
+		return nil, err
+	}
 	written, err := c.writeRow(&acl.SetToken{Token: *t, Create: create})
 	if err != nil {
 		return nil, err

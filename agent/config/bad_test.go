@@ -30,7 +30,7 @@ func TestBadFiles(t *testing.T) {
 			`addresses.http: the path of a socket has 108 bytes, 107 are possible: `},
 		{"domain", `domain = "a b"`, "1:10", `{"domain": "a b"}`, "1:12", `domain must be a DNS name, but is "a b"`},
 		{"addresses with a comma between", `retry_join = ["a,b"]`, "1:15", `{"retry_join": ["a,b"]}`, "1:17", `retry_join must be addresses as in`},
-		{"type", `ports {|  http = "80"|}`, "2:10", `{"ports":|{"http": "80"}}`, "2:10", `ports.http must be a number, not a text ("80")`},
+		{"type", `ports {|  http = "80"|}`, "2:10", `{"ports":|{"http": "80"}}`, "2:10", `ports.http must be a number, not a string ("80")`},
 		{"duration", `max_query_time = "9 s"`, "1:18", `{"max_query_time": "9 s"}`, "1:20", `max_query_time must be a duration as in "90s" or "1h30m", not "9 s"`},
 		{"duration without a unit", `dns_config { node_ttl = 5 }`, "1:25", `{"dns_config": {"node_ttl": 5}}`, "1:29", `dns_config.node_ttl must be a duration in quotes as in "90s", not a number`},
 		{"port", `ports { dns = 70000 }`, "1:15", `{"ports": {"dns": 70000}}`, "1:19", `ports.dns must be at most 65535, but is 70000`},

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/muster-sd/muster/catalog/syntax"
 )
 
 // decoder turns a tree into settings, without bending anything.
@@ -58,7 +60,7 @@ func (d *decoder) one(n *node, g given, t Type, path string) *node {
 	switch {
 	case all != nil && n.blocks && (t == Objects || t == Any):
 		return all
-	case all != nil && n.blocks && last.value.kind == objectNode:
+	case all != nil && n.blocks && last.value.kind == syntax.Object:
 		second := g.members[1]
 		d.errs.add(second.pos, "%s is given twice, first in line %d%s", path, g.first().pos.Line, several(path, "; put all into one"))
 		return nil
@@ -109,7 +111,7 @@ func (d *decoder) unknown(n *node, m member, path string, s *shape, f *field) {
 		// Nobody will see it, and looking for the nearest key takes long.
 	case f != nil:
 		hint = fmt.Sprintf(" (it was removed in Consul %s; %s)", f.key.Gone, f.key.instead())
-	case n.pos == m.pos && path != shorten(m.key) && m.value.kind == objectNode:
+	case n.pos == m.pos && path != shorten(m.key) && m.value.kind == syntax.Object:
 		// A label stands where the object would begin.
 		block := strings.TrimSuffix(path, "."+shorten(m.key))
 		hint = fmt.Sprintf(" (blocks have no labels: write %s { … }, with the name in it)", block)
@@ -135,12 +137,12 @@ func (d *decoder) unknown(n *node, m member, path string, s *shape, f *field) {
 // value reads one value and puts it into out. Null is as if the key were not
 // there.
 func (d *decoder) value(n *node, f *field, path string, out File) {
-	if n.kind == nullNode {
+	if n.kind == syntax.Null {
 		return
 	}
 	key := f.key
 	if key.Type == Object && key.Of == "" {
-		if d.wants(n, path, objectNode) {
+		if d.wants(n, path, syntax.Object) {
 			d.object(n, f.shape, path, out)
 		}
 		return
@@ -162,9 +164,9 @@ func (d *decoder) value(n *node, f *field, path string, out File) {
 func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 	switch f.key.Type {
 	case String:
-		return n.text, d.wants(n, path, stringNode)
+		return n.text, d.wants(n, path, syntax.String)
 	case Bool:
-		return n.yes, d.wants(n, path, boolNode)
+		return n.yes, d.wants(n, path, syntax.Bool)
 	case Int:
 		return d.integer(n, path)
 	case Float:
@@ -175,7 +177,7 @@ func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 		return d.strings(n, path)
 	case StringMap:
 		return readMap(d, n, path, func(e *node, path string) (string, bool) {
-			return e.text, d.wants(e, path, stringNode)
+			return e.text, d.wants(e, path, syntax.String)
 		})
 	case StringsMap:
 		return readMap(d, n, path, d.strings)
@@ -209,15 +211,15 @@ func (d *decoder) unread(n *node, path string) {
 }
 
 // wants reports whether a value is of the kind, and complains if not.
-func (d *decoder) wants(n *node, path string, k kind) bool {
+func (d *decoder) wants(n *node, path string, k syntax.Kind) bool {
 	if n.kind == k {
 		return true
 	}
 	what := n.kind.String()
-	if k == objectNode && n.kind == listNode && (path == "service" || path == "check") {
+	if k == syntax.Object && n.kind == syntax.List && (path == "service" || path == "check") {
 		what += fmt.Sprintf("; for several use %ss", path)
 	}
-	if n.kind == stringNode || n.kind == numberNode {
+	if n.kind == syntax.String || n.kind == syntax.Number {
 		what += fmt.Sprintf(" (%s)", strconv.Quote(shorten(n.text)))
 	}
 	d.errs.add(n.pos, "%s must be %v, not %s", path, k, what)
@@ -225,7 +227,7 @@ func (d *decoder) wants(n *node, path string, k kind) bool {
 }
 
 func (d *decoder) integer(n *node, path string) (int, bool) {
-	if !d.wants(n, path, numberNode) {
+	if !d.wants(n, path, syntax.Number) {
 		return 0, false
 	}
 	if i, err := strconv.Atoi(n.text); err == nil {
@@ -242,7 +244,7 @@ func (d *decoder) integer(n *node, path string) (int, bool) {
 }
 
 func (d *decoder) float(n *node, path string) (float64, bool) {
-	if !d.wants(n, path, numberNode) {
+	if !d.wants(n, path, syntax.Number) {
 		return 0, false
 	}
 	f, err := strconv.ParseFloat(n.text, 64)
@@ -253,7 +255,7 @@ func (d *decoder) float(n *node, path string) (float64, bool) {
 }
 
 func (d *decoder) duration(n *node, path string) (time.Duration, bool) {
-	if n.kind != stringNode {
+	if n.kind != syntax.String {
 		d.errs.add(n.pos, "%s must be a duration in quotes as in \"90s\", not %v", path, n.kind)
 		return 0, false
 	}
@@ -270,24 +272,24 @@ func (d *decoder) duration(n *node, path string) (time.Duration, bool) {
 }
 
 func (d *decoder) strings(n *node, path string) ([]string, bool) {
-	if !d.wants(n, path, listNode) {
+	if !d.wants(n, path, syntax.List) {
 		return nil, false
 	}
 	list := make([]string, 0, len(n.list))
 	ok := true
 	for i, e := range n.list {
-		ok = d.wants(e, fmt.Sprintf("%s[%d]", path, i), stringNode) && ok
+		ok = d.wants(e, fmt.Sprintf("%s[%d]", path, i), syntax.String) && ok
 		list = append(list, e.text)
 	}
 	return list, ok
 }
 
 func (d *decoder) records(n *node, s *shape, path string) ([]record, bool) {
-	if n.kind == objectNode {
+	if n.kind == syntax.Object {
 		r, ok := d.record(n, s, path)
 		return []record{r}, ok
 	}
-	if !d.wants(n, path, listNode) {
+	if !d.wants(n, path, syntax.List) {
 		return nil, false
 	}
 	list := make([]record, 0, len(n.list))
@@ -301,7 +303,7 @@ func (d *decoder) records(n *node, s *shape, path string) ([]record, bool) {
 }
 
 func (d *decoder) record(n *node, s *shape, path string) (record, bool) {
-	if !d.wants(n, path, objectNode) {
+	if !d.wants(n, path, syntax.Object) {
 		return record{}, false
 	}
 	r := record{pos: n.pos, values: File{}}
@@ -311,7 +313,7 @@ func (d *decoder) record(n *node, s *shape, path string) (record, bool) {
 
 // readMap reads an object whose keys are names.
 func readMap[V any](d *decoder, n *node, path string, read func(*node, string) (V, bool)) (map[string]V, bool) {
-	if !d.wants(n, path, objectNode) {
+	if !d.wants(n, path, syntax.Object) {
 		return nil, false
 	}
 	out := make(map[string]V, len(n.members))

@@ -181,7 +181,7 @@ func TestFileFaults(t *testing.T) {
 		{"not there, by a flag", Sources{Files: []string{text, dir + "/none.hcl"}, Format: "json", origins: []string{"-config-file", "-config-dir"}},
 			"flag -config-dir: cannot read configuration: stat " + dir + "/none.hcl: no such file"},
 		{"unknown format", Sources{Format: "yaml"}, `-config-format must be hcl or json, not "yaml"`},
-		{"fragment", Sources{HCL: []string{"", "a ="}}, "-hcl fragment 2:1:4: HCL: expected a value, not the end of the file"},
+		{"fragment", Sources{HCL: []string{"", "a ="}}, "-hcl fragment 2:1:4: HCL: expected a value, not the end of the input"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			test.sources.Dev = true

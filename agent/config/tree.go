@@ -2,12 +2,14 @@ package config
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/catalog/syntax"
 )
 
 // Pos is where something stands. Lines and columns begin at 1, columns count
@@ -27,26 +29,9 @@ func (p Pos) String() string {
 	return fmt.Sprintf("%s:%d:%d", p.File, p.Line, p.Column)
 }
 
-// kind is what a node of the tree is.
-type kind int
-
-const (
-	nullNode kind = iota
-	boolNode
-	numberNode
-	stringNode
-	listNode
-	objectNode
-)
-
-// String names the kind with its article, for errors.
-func (k kind) String() string {
-	return [...]string{"null", "true or false", "a number", "a text", "a list", "an object"}[k]
-}
-
 // node is a value in a file, whichever format it is in.
 type node struct {
-	kind kind
+	kind syntax.Kind
 	pos  Pos
 	// text is the text, or the number in decimal notation.
 	text    string
@@ -94,12 +79,12 @@ func (g given) last() member  { return g.members[len(g.members)-1] }
 
 // listed returns all values as one list, if all are lists or objects, or else nil.
 func (g given) listed() *node {
-	all := &node{kind: listNode, pos: g.first().value.pos}
+	all := &node{kind: syntax.List, pos: g.first().value.pos}
 	for _, m := range g.members {
 		switch m.value.kind {
-		case listNode:
+		case syntax.List:
 			all.list = append(all.list, m.value.list...)
-		case objectNode:
+		case syntax.Object:
 			all.list = append(all.list, m.value)
 		default:
 			return nil
@@ -125,19 +110,19 @@ func asWritten(key string) string { return key }
 // on unread.
 func (n *node) plain() any {
 	switch n.kind {
-	case boolNode:
+	case syntax.Bool:
 		return n.yes
-	case numberNode:
-		return jsonNumber(n.text)
-	case stringNode:
+	case syntax.Number:
+		return json.Number(n.text)
+	case syntax.String:
 		return n.text
-	case listNode:
+	case syntax.List:
 		list := make([]any, len(n.list))
 		for i, e := range n.list {
 			list[i] = e.plain()
 		}
 		return list
-	case objectNode:
+	case syntax.Object:
 		object := make(map[string]any, len(n.members))
 		for _, g := range n.each(asWritten) {
 			object[g.name] = n.value(g).plain()
@@ -166,19 +151,19 @@ func (n *node) places() (elements []Pos, entries map[string]Pos) {
 // in it is.
 func (n *node) inert() bool {
 	switch n.kind {
-	case boolNode:
+	case syntax.Bool:
 		return !n.yes
-	case numberNode:
+	case syntax.Number:
 		return strings.Trim(n.text, "0.") == ""
-	case stringNode:
+	case syntax.String:
 		return n.text == ""
-	case listNode:
+	case syntax.List:
 		for _, e := range n.list {
 			if !e.inert() {
 				return false
 			}
 		}
-	case objectNode:
+	case syntax.Object:
 		for _, m := range n.members {
 			if !m.value.inert() {
 				return false
@@ -207,20 +192,54 @@ func parse(file, format string, text []byte) (*node, error) {
 	trimmed := bytes.TrimSpace(text)
 	switch {
 	case len(trimmed) == 0:
-		return &node{kind: objectNode, pos: Pos{File: file, Line: 1, Column: 1}}, nil
+		return &node{kind: syntax.Object, pos: Pos{File: file, Line: 1, Column: 1}}, nil
 	case format == formatJSON || trimmed[0] == '{':
-		return parseJSON(file, text)
+		return buildTree(file, formatJSON, text)
 	default:
-		return parseHCL(file, text)
+		return buildTree(file, formatHCL, text)
 	}
 }
 
-// position returns where the byte at an offset stands.
-func position(file string, text []byte, offset int) Pos {
-	before := text[:min(max(offset, 0), len(text))]
-	line := bytes.Count(before, []byte("\n")) + 1
-	column := utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:]) + 1
-	return Pos{File: file, Line: line, Column: column}
+// buildTree parses UTF-8 text and returns its root object.
+func buildTree(file, format string, text []byte) (*node, error) {
+	walk := syntax.WalkHCL
+	if format == formatJSON {
+		walk = syntax.WalkJSON
+	}
+	at := func(p syntax.Pos) Pos { return Pos{file, p.Line, p.Column} }
+	var stack []*node // one for each value of the path
+	err := walk(text, MaxDepth, func(path []syntax.Value) error {
+		depth := len(path) - 1
+		v := path[depth]
+		n := &node{kind: v.Kind, pos: at(v.Pos), text: v.Text, yes: v.Kind == syntax.Bool && v.Text == "true", blocks: format == formatHCL}
+		stack = append(stack[:depth], n)
+		switch {
+		case depth == 0 && v.Kind != syntax.Object:
+			return positionError{n.pos, "a configuration file must contain an object, not " + v.Kind.String()}
+		case depth == 0:
+		case path[depth-1].Kind == syntax.List:
+			stack[depth-1].list = append(stack[depth-1].list, n)
+		default:
+			stack[depth-1].members = append(stack[depth-1].members, member{v.Key, at(v.KeyPos), n})
+		}
+		return v.Err
+	})
+	if invalid, ok := errors.AsType[*syntax.Error](err); ok {
+		return nil, positionError{at(invalid.Pos), invalid.Text}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return stack[0], nil
+}
+
+// shorten truncates a value for an error message.
+func shorten(text string) string {
+	const most = 40
+	if utf8.RuneCountInString(text) <= most {
+		return text
+	}
+	return string([]rune(text)[:most]) + "…"
 }
 
 // positionError is an error at a place in a file.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/watch"
+	"github.com/muster-sd/muster/catalog/syntax"
 	"github.com/muster-sd/muster/health/check"
 )
 
@@ -125,14 +126,14 @@ func argsFault(n *node) string {
 
 // textsFault says what is wrong with a text or a list of texts, or nothing.
 func textsFault(n *node) string {
-	if n.kind == stringNode {
+	if n.kind == syntax.String {
 		return ""
 	}
-	if n.kind != listNode {
+	if n.kind != syntax.List {
 		return fmt.Sprintf("must be a list of texts, not %v", n.kind)
 	}
 	for _, e := range n.list {
-		if e.kind != stringNode {
+		if e.kind != syntax.String {
 			return fmt.Sprintf("must be a list of texts, not of %v", e.kind)
 		}
 	}
@@ -144,7 +145,7 @@ func wordsOf(n *node) []string {
 	if n == nil || textsFault(n) != "" || n.inert() {
 		return nil
 	}
-	if n.kind == stringNode {
+	if n.kind == syntax.String {
 		return []string{n.text}
 	}
 	var out []string

@@ -37,11 +37,11 @@ func (a *Asker) Granted() *Granted {
 func (g *Granted) Asker() (*Asker, error) {
 	grants := make([]Grant, len(g.Grants))
 	for i, from := range g.Grants {
-		rules, err := Parse(from.Rules)
-		if err != nil {
-			return nil, unreadable(from.Policy, err)
+		parsed := parseStored(from.Rules) // formatted rules can exceed MaxRulesSize
+		if parsed.err != nil {
+			return nil, unreadable(from.Policy, parsed.err)
 		}
-		grants[i] = Grant{Policy: from.Policy, Role: from.Role, Rules: rules}
+		grants[i] = Grant{Policy: from.Policy, Role: from.Role, Rules: parsed.rules}
 	}
 	return &Asker{Accessor: g.Accessor, ExpiresAt: g.ExpiresAt, Permissions: Compile(grants, g.Open)}, nil
 }

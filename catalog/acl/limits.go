@@ -8,7 +8,13 @@ const (
 	MaxRulesSize = 512 << 10
 	// maxDepth is how deep objects and lists of a text of rules may be nested. The deepest
 	// rule needs three.
-	maxDepth = 32
+	maxDepth = 64
+	// maxHeredocMarker is the longest heredoc marker in bytes. The HCL scanner compiles the
+	// marker into a regular expression, which takes hundreds of times its size.
+	maxHeredocMarker = 256
+	// maxWarnings is how many warnings about a policy are listed. They must fit in the headers
+	// of a response.
+	maxWarnings = 10
 	// maxQuoted is how many characters of a text an error quotes.
 	maxQuoted = 60
 	// maxPolicyName, maxRoleName and maxIdentityName are the longest names in characters.

@@ -1,139 +1,290 @@
 package acl
 
 import (
+	"errors"
 	"fmt"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
+	"github.com/muster-sd/muster/catalog/syntax"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Parse returns the rules of a text in HCL version 1 or JSON (Consul documentation, page
-// "ACL rules"). It ignores what is for other editions or products: top-level keys that
-// are no resources, and keys other than "policy" in a rule, such as "sentinel". Muster has
-// no intentions, but checks the access that a rule grants to them. The error has code
+// Parse returns the rules of a policy written in HCL version 1 or JSON. Keywords and access
+// levels are case-insensitive. Keys that belong to other editions or products, such as
+// "namespace" and "sentinel", have no effect, and [Warnings] reports them. The error has code
 // [mvcc.Invalid].
 func Parse(text string) ([]Rule, error) {
 	if len(text) > MaxRulesSize {
 		return nil, invalid("Failed to parse ACL rules: %d bytes exceed the limit of %d", len(text), MaxRulesSize)
 	}
-	root, err := readSyntax(text)
-	if err != nil {
-		return nil, invalid("Failed to parse ACL rules: %v", err)
+	if n := longestMarker(text); n > maxHeredocMarker {
+		return nil, invalid("Failed to parse ACL rules: a heredoc marker of %d bytes exceeds the limit of %d", n, maxHeredocMarker)
 	}
-	p := parser{text: text}
-	for _, m := range root.members {
-		if err := p.resource(m); err != nil {
-			return nil, err
-		}
-	}
-	return p.rules, nil
+	p := &parser{}
+	p.parse(normalize(text))
+	return p.rules, p.err
 }
 
-// Unknown returns the top-level keys of a text that [Parse] ignores, with their places.
-func Unknown(text string) []string {
-	root, err := readSyntax(text)
+// Warnings describes the parts of a stored policy that have no effect.
+func Warnings(text string) []string {
+	p := parseStored(text)
+	if p.omitted > 0 {
+		return append(p.warnings, fmt.Sprintf("%d more parts of the policy are ignored", p.omitted))
+	}
+	return p.warnings
+}
+
+// Unknown returns the top-level keys that [Parse] ignores, with their positions. [Warnings]
+// also covers the keys inside rules.
+func Unknown(text string) (keys []string) {
+	err := walk(normalize(text), func(e entry) {
+		if e.level != 1 || e.inList {
+			return
+		}
+		if _, known := ruleForKeyword(e.Key); !known {
+			keys = append(keys, e.locate(shorten(e.Key)))
+		}
+	})
 	if err != nil {
 		return nil
 	}
-	var out []string
-	for _, m := range root.members {
-		name, prefix := strings.CutSuffix(m.key, prefixSuffix)
-		if r, known := ResourceNamed(name); !known || prefix && !r.Named() {
-			out = append(out, fmt.Sprintf("%s (line %s)", shorten(m.key), place(text, m.at)))
-		}
+	return keys
+}
+
+// parseStored parses a policy that this or an earlier version accepted. Earlier versions
+// skipped keywords with capitals, and did not end a line at a lone carriage return. Errors
+// that this hid become warnings, so that an upgrade does not lock out the policy's tokens.
+func parseStored(text string) *parser {
+	p := &parser{stored: true}
+	if p.parse(normalize(text)); p.err == nil || !strings.Contains(text, "\r") {
+		return p
 	}
-	return out
+	p = &parser{stored: true, warnings: []string{fmt.Sprintf(
+		"carriage returns do not end comments in this policy, because it would then be invalid: %v", p.err)}}
+	p.parse(text)
+	return p
 }
 
-// parser makes rules of the values in a text.
-type parser struct {
-	text  string
-	rules []Rule
+// normalize removes a byte-order mark and converts line endings to LF.
+func normalize(text string) string {
+	text = strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n")
+	return strings.ReplaceAll(text, "\r", "\n")
 }
 
-// resource reads all rules of a top-level key.
-func (p *parser) resource(m member) error {
-	name, prefix := strings.CutSuffix(m.key, prefixSuffix)
-	r, known := ResourceNamed(name)
-	switch {
-	case !known || prefix && !r.Named():
+// longestMarker returns the size of the longest word that follows "<<".
+func longestMarker(text string) (longest int) {
+	_, text, _ = strings.Cut(text, "<<")
+	for part := range strings.SplitSeq(text, "<<") {
+		rest := strings.TrimLeftFunc(part, func(c rune) bool { return unicode.IsLetter(c) || unicode.IsDigit(c) || strings.ContainsRune("_-<", c) })
+		longest = max(longest, len(part)-len(rest))
+	}
+	return longest
+}
+
+// entry is a value in a policy. In HCL a list of objects means the same as a repeated key, so
+// the elements of a list have the key and the level of the list.
+type entry struct {
+	syntax.Value
+	level  int // the number of keys from the root to the value
+	inList bool
+}
+
+func (e entry) isBlock() bool { return e.Kind == syntax.Object || e.Kind == syntax.List }
+
+// locate appends the position of the key to a message.
+func (e entry) locate(message string) string {
+	return fmt.Sprintf("%s (line %d:%d)", message, e.KeyPos.Line, e.KeyPos.Column)
+}
+
+// walk calls visit for every value in text, which is JSON if it starts with a brace.
+func walk(text string, visit func(entry)) error {
+	if !utf8.ValidString(text) || strings.Contains(text, "\x00") {
+		return errors.New("the text is not UTF-8 or contains a NUL byte; save it as UTF-8")
+	}
+	parse := syntax.WalkHCL
+	if strings.HasPrefix(strings.TrimSpace(text), "{") {
+		parse = syntax.WalkJSON
+	}
+	err := parse([]byte(text), maxDepth, func(path []syntax.Value) error {
+		e := entry{Value: path[len(path)-1]}
+		for i := 1; i < len(path); i++ {
+			if e.inList = path[i-1].Kind == syntax.List; !e.inList {
+				e.Key, e.KeyPos = path[i].Key, path[i].KeyPos
+				e.level++
+			}
+		}
+		visit(e)
 		return nil
-	case !r.Named():
-		access, err := p.access(r, m.key, "policy", m)
-		p.rules = append(p.rules, Rule{Resource: r, Access: access})
-		return err
-	case m.value.kind != objectValue:
-		return p.invalid(m, "Invalid %s policy: expected a name and a block, as in %s", m.key, example(m.key))
-	}
-	for _, named := range m.value.members {
-		access, err := p.named(r, m.key, named)
-		if err != nil {
-			return err
-		}
-		p.rules = append(p.rules, Rule{Resource: r, Name: named.key, Prefix: prefix, Access: access})
+	})
+	if err != nil {
+		return invalid("At %v", err)
 	}
 	return nil
 }
 
-// named reads the block behind a name and returns the access that it grants.
-func (p *parser) named(r Resource, kind string, named member) (Access, error) {
-	if named.value.kind != objectValue {
-		return 0, p.invalid(named, "Invalid %s policy: %s has no block: expected a name and a block, as in %s", kind, shorten(named.key), example(kind))
-	}
-	var granted Access
-	for _, m := range named.value.members {
-		switch {
-		case m.key == "policy" && granted != 0:
-			return 0, p.invalid(m, "Invalid %s policy: %s has more than one", kind, shorten(named.key))
-		case m.key == "policy":
-			access, err := p.access(r, kind, "policy", m)
-			if err != nil {
-				return 0, err
-			}
-			granted = access
-		case m.key == "intentions" && r == Service:
-			if _, err := p.access(r, kind, "intentions", m); err != nil {
-				return 0, err
-			}
-		}
-	}
-	if granted == 0 {
-		return 0, p.invalid(named, "Invalid %s policy: %s has none", kind, shorten(named.key))
-	}
-	return granted, nil
+// ruleForKeyword returns a rule, without name and access, for a keyword such as "key_prefix".
+func ruleForKeyword(keyword string) (Rule, bool) {
+	name, prefix := strings.CutSuffix(lowerASCII(keyword), prefixSuffix)
+	r, known := ResourceNamed(name)
+	return Rule{Resource: r, Prefix: prefix}, known && (r.Named() || !prefix)
 }
 
-// access reads the access in a value.
-func (p *parser) access(r Resource, kind, what string, m member) (Access, error) {
-	if m.value.kind == textValue {
-		if access, ok := AccessNamed(r, m.value.text); ok {
-			return access, nil
+// parser collects the rules of a policy. The three levels of keys are those of
+//
+//	keyword "name" { attribute = "value" }
+type parser struct {
+	stored bool // see [parseStored]
+
+	keyword string // empty unless the current top-level key takes names
+	name    entry  // zero outside the block of a rule
+	rule    Rule   // the rule being read
+	policy  string // the spelling of the attribute that set rule.Access
+
+	rules    []Rule
+	warnings []string
+	omitted  int // warnings beyond maxWarnings
+	err      error
+}
+
+func (p *parser) parse(text string) {
+	err := walk(text, func(e entry) {
+		switch {
+		case p.err != nil: // continue only to find syntax errors, which take precedence
+		case e.level == 1:
+			p.readKeyword(e)
+		case e.level == 2 && p.keyword != "":
+			p.readName(e)
+		case e.level == 3 && p.name.isBlock() && !e.inList:
+			p.readAttribute(e)
 		}
+	})
+	p.endRule()
+	if err != nil {
+		p.err = invalid("Failed to parse ACL rules: %v", err)
+	}
+	if p.err != nil {
+		p.rules = nil
+	}
+}
+
+func (p *parser) readKeyword(e entry) {
+	p.endRule()
+	rule, known := ruleForKeyword(e.Key)
+	p.keyword, p.rule = "", rule
+	switch {
+	case known && rule.Resource.Named():
+		p.keyword = e.Key
+		if !e.isBlock() {
+			p.fail(e, e.Key, "Invalid %s policy: expected a name and a block, as in %s", e.Key, example(e.Key))
+		}
+	case e.inList:
+	case !known:
+		p.ignore(e, "it is not a known resource type")
+	case e.Kind == syntax.String && e.Text == "":
+		p.ignore(e, "its value is empty")
+	default:
+		if rule.Access = p.access(e, e.Key+" policy"); rule.Access != 0 {
+			p.rules = append(p.rules, rule)
+		}
+	}
+}
+
+func (p *parser) readName(e entry) {
+	if !e.inList {
+		p.endRule()
+		p.name, p.rule.Name, p.rule.Access = e, e.Key, 0
+	}
+	if !e.isBlock() {
+		p.fail(e, p.keyword, "Invalid %s policy: %s has no block: expected a name and a block, as in %s", p.keyword, shorten(e.Key), example(p.keyword))
+	}
+}
+
+func (p *parser) readAttribute(e entry) {
+	switch key := lowerASCII(e.Key); {
+	case key == "policy":
+		access := p.access(e, p.keyword+" "+e.Key)
+		if p.rule.Access != 0 {
+			p.fail(e, p.keyword+p.policy+e.Key, "Invalid %s policy: %s has more than one policy attribute", p.keyword, shorten(p.rule.Name))
+		}
+		// In a stored rule with several, deny wins, and then the one that always applied.
+		if p.rule.Access == 0 || access == Deny || p.rule.Access != Deny && e.Key == key {
+			p.rule.Access, p.policy = access, e.Key
+		}
+	case key == "intentions" && p.rule.Resource == Service:
+		if e.Kind == syntax.String && e.Text == "" || p.access(e, p.keyword+" "+e.Key) != 0 {
+			p.ignore(e, "the service mesh is not supported")
+		}
+	default:
+		p.ignore(e, `only "policy" is supported inside a rule`)
+	}
+}
+
+// endRule completes the rule whose block was being read, if any.
+func (p *parser) endRule() {
+	switch {
+	case !p.name.isBlock():
+	case p.rule.Access == 0:
+		p.fail(p.name, p.keyword, "Invalid %s policy: %s has no policy attribute", p.keyword, shorten(p.rule.Name))
+	default:
+		p.rules = append(p.rules, p.rule)
+	}
+	p.name = entry{}
+}
+
+// access returns the access level in e, or zero after an error.
+func (p *parser) access(e entry, keywords string) Access {
+	found := e.Kind.String()
+	if e.Kind == syntax.String {
+		if access, ok := AccessNamed(p.rule.Resource, lowerASCII(e.Text)); ok {
+			return access
+		}
+		found = shorten(e.Text)
 	}
 	allowed := "read, write or deny"
-	if r == Key {
+	if p.rule.Resource == Key {
 		allowed = "read, list, write or deny"
 	}
-	found := "the value is no text"
-	if m.value.kind == textValue {
-		found = "found " + shorten(m.value.text)
+	p.fail(e, keywords, "Invalid %s: expected %s, found %s", keywords, allowed, found)
+	return 0
+}
+
+// fail records an error about e. In a stored policy it is a warning if the keywords that lead
+// to it have capitals.
+func (p *parser) fail(e entry, keywords, format string, args ...any) {
+	switch message := fmt.Sprintf(format, args...); {
+	case p.stored && keywords != lowerASCII(keywords):
+		if p.countWarning() {
+			p.warnings = append(p.warnings, e.locate(message))
+		}
+	case p.err == nil:
+		p.err = invalid("%s", e.locate(message))
 	}
-	return 0, p.invalid(m, "Invalid %s %s: expected %s, %s", kind, what, allowed, found)
 }
 
-func (p *parser) invalid(m member, format string, args ...any) error {
-	return invalid("%s (line %s)", fmt.Sprintf(format, args...), place(p.text, m.at))
+func (p *parser) ignore(e entry, reason string) {
+	if p.countWarning() {
+		p.warnings = append(p.warnings, e.locate(shorten(e.Key))+" is ignored: "+reason)
+	}
 }
 
-// example shows how a rule of a kind is written.
+// countWarning reports whether another warning can be listed, and otherwise counts it.
+func (p *parser) countWarning() bool {
+	if len(p.warnings) == maxWarnings {
+		p.omitted++
+	}
+	return p.omitted == 0
+}
+
+// example shows the syntax of a rule.
 func example(kind string) string { return kind + ` "name" { policy = "read" }` }
 
 func invalid(format string, args ...any) error {
 	return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(format, args...)}
 }
 
-// shorten quotes the beginning of a text.
+// shorten quotes the start of text.
 func shorten(text string) string {
 	if utf8.RuneCountInString(text) > maxQuoted {
 		text = string([]rune(text)[:maxQuoted]) + "…"

@@ -1,6 +1,10 @@
 package acl
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/muster-sd/muster/catalog/syntax"
+)
 
 // ParseTemplated returns the templated policies of a text in HCL version 1 or JSON, as in
 //
@@ -8,25 +12,28 @@ import "strings"
 //
 // It does not check whether there are such templates. The error has code [mvcc.Invalid].
 func ParseTemplated(text string) ([]TemplatedPolicy, error) {
-	root, err := readSyntax(text)
-	if err != nil {
-		return nil, invalid("Failed to parse templated policies: %v", err)
-	}
 	var out []TemplatedPolicy
-	for _, m := range root.members {
-		if m.key != "TemplatedPolicy" || m.value.kind != objectValue {
-			return nil, invalid(`Failed to parse templated policies: expected TemplatedPolicy "name" { Name = "value" }, found %s (line %s)`, shorten(m.key), place(text, m.at))
+	problem := ""
+	err := walk(normalize(text), func(e entry) {
+		switch {
+		case problem != "":
+		case e.level == 1 && !strings.EqualFold(e.Key, "TemplatedPolicy"), e.level < 3 && !e.isBlock():
+			problem = e.locate(`expected TemplatedPolicy "name" { Name = "value" }, found ` + shorten(e.Key))
+		case e.level == 2 && !e.inList:
+			out = append(out, TemplatedPolicy{Template: e.Key})
+		case e.level == 3 && (!strings.EqualFold(e.Key, "name") || e.Kind != syntax.String):
+			problem = e.locate("the only variable is Name, a string, found " + shorten(e.Key))
+		case e.level == 3 && out[len(out)-1].Name != "": // a list of names for one template
+			out = append(out, TemplatedPolicy{Template: out[len(out)-1].Template, Name: e.Text})
+		case e.level == 3:
+			out[len(out)-1].Name = e.Text
 		}
-		for _, template := range m.value.members {
-			t := TemplatedPolicy{Template: template.key}
-			for _, variable := range template.value.members {
-				if !strings.EqualFold(variable.key, "name") || variable.value.kind != textValue {
-					return nil, invalid("Failed to parse templated policies: the only variable is Name, a text, found %s (line %s)", shorten(variable.key), place(text, variable.at))
-				}
-				t.Name = variable.value.text
-			}
-			out = append(out, t)
-		}
+	})
+	if err != nil {
+		problem = err.Error()
+	}
+	if problem != "" {
+		return nil, invalid("Failed to parse templated policies: %s", problem)
 	}
 	return out, nil
 }

@@ -355,8 +355,8 @@ func (x *Txn) putPolicy(id string, p *Policy) {
 	}
 	x.policies.Set(id, p)
 	x.policyNames.Set(p.Name, p)
-	rules, err := Parse(p.Rules)
-	x.parsed.Set(id, &parsedPolicy{rules, err})
+	parsed := parseStored(p.Rules)
+	x.parsed.Set(id, &parsedPolicy{parsed.rules, parsed.err})
 }
 
 // putRole writes a role, or deletes it if r is nil.
