@@ -84,10 +84,22 @@ func (c *SetBindingRule) Check() error {
 	if r.BindName == "" || len(r.BindName) > maxBindName || len(r.BindVar) > maxBindName {
 		return invalid("Invalid Binding Rule: BindName needs 1 to %d characters, and BindVars no more", maxBindName)
 	}
-	if _, err := readSelector(r.Selector); err != nil {
+	if err := checkSelector(r.Selector); err != nil {
 		return invalid("Invalid Binding Rule: invalid Selector: %v", err)
 	}
 	return nil
+}
+
+// checkSelector validates a new selector. The cost limit does not apply to stored ones.
+func checkSelector(text string) error {
+	expression, err := filter.Parse(text)
+	if err == nil {
+		err = expression.CheckCost()
+	}
+	if err == nil {
+		_, err = filter.Compile[login.Identity](expression)
+	}
+	return err
 }
 
 // selector is a compiled selector with the names that it uses.

@@ -187,6 +187,10 @@ func TestRefusedMethodsAndRules(t *testing.T) {
 		{method(func(m *acl.AuthMethod) { m.MaxTokenTTL = int64(time.Second) }), "MaxTokenTTL cannot be less than 1m0s (was 1s)"},
 		{method(func(m *acl.AuthMethod) { m.Locality = "here" }), `TokenLocality should be "local" or "global"`},
 		{method(func(m *acl.AuthMethod) { m.Config = "" }), "it is no JSON object"},
+		{method(func(m *acl.AuthMethod) {
+			m.Type, m.Config = "kubernetes", `{"Host": "k", "ServiceAccountJWT": "\u003chidden>"}`
+		}), "placeholder"},
+		{binding(1, "role", "x", `value.a matches "(`+strings.Repeat("x", 8000)+`){400}"`), "too complex"},
 		{binding(1, "user", "x", ""), "BindType should be one of: [node policy role service templated-policy]"},
 		{binding(1, "role", "", ""), "BindName needs 1 to 1024 characters"},
 		{binding(1, "templated-policy", "x", ""), `there is no templated policy "x"`},

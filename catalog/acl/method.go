@@ -1,6 +1,7 @@
 package acl
 
 import (
+	"encoding/json"
 	"regexp"
 	"time"
 
@@ -76,6 +77,10 @@ func (c *SetAuthMethod) Check() error {
 	}
 	if _, err := login.Read(m.Type, []byte(m.Config)); err != nil {
 		return invalid("Invalid Auth Method: invalid Config: %v", err)
+	}
+	var secrets struct{ ServiceAccountJWT string }
+	if json.Unmarshal([]byte(m.Config), &secrets) == nil && secrets.ServiceAccountJWT == hidden {
+		return invalid("Invalid Auth Method: ServiceAccountJWT is the placeholder %s; read the auth method with acl:write to get its value", hidden)
 	}
 	return nil
 }
