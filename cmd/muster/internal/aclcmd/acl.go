@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -61,8 +63,16 @@ func (f *aclFlags) print(w io.Writer, value any, pretty func(*sheet)) error {
 // uuidLength is the length of a whole ID.
 const uuidLength = 36
 
-// wholeID completes the beginning of an ID. It must be that of one thing only.
+// wholeID expands a unique ID prefix, or the name of a built-in token or policy, to an ID.
 func wholeID(what, given string, list func() ([]string, error)) (string, error) {
+	if what == "token" && given == "anonymous" {
+		return acl.AnonymousAccessor, nil
+	}
+	for _, builtin := range acl.BuiltinPolicies() {
+		if what == "policy" && given == builtin.Name {
+			return builtin.ID, nil
+		}
+	}
 	switch notInIDs := func(r rune) bool { return !strings.ContainsRune("0123456789abcdefABCDEF-", r) }; {
 	case strings.ContainsFunc(given, notInIDs) || len(given) > uuidLength:
 		return "", fmt.Errorf("%q is no ID of a %s, nor the beginning of one: it would have hexadecimal digits and hyphens", given, what)
@@ -110,5 +120,25 @@ func isSet(flags *flag.FlagSet, name string) (given bool) {
 func setIf[T any](set bool, field *T, value T) {
 	if set {
 		*field = value
+	}
+}
+
+// readText is [cli.ReadData] for text, which it converts to UTF-8 with LF line endings.
+func readText(argument string, stdin io.Reader) ([]byte, error) {
+	data, name, err := cli.OpenData(argument, stdin)
+	if err != nil {
+		return nil, err
+	}
+	defer data.Close()
+	text, err := cli.ReadLimited(charset.NewReader(data), cli.MaxData)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the data from %s: %w", name, err)
+	}
+	return text, nil
+}
+
+func printWarnings(streams cli.Streams, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(streams.Err, "Warning:", warning)
 	}
 }

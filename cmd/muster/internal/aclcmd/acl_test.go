@@ -371,11 +371,11 @@ func TestRefusedDeletion(t *testing.T) {
 	runLine("", "acl", "policy", "delete", "-http-addr="+stub.Address(), "-id="+id).Check(t, clitest.Want{Err: "500 (Delete operation not permitted)", Code: 1})
 }
 
-// Agents take rules of other products, so a typing error is only noticed here.
+// Agents accept rules for other products, so a misspelled keyword is only a warning.
 func TestRulesWithoutEffect(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/acl/policy": {Body: `{"ID": "x", "Name": "x", "Rules": "key \"a\" { policy = \"read\" }\r\nkye \"a\" { policy = \"read\" }"}`}})
 	got := runLine("", "acl", "policy", "create", "-http-addr="+stub.Address(), "-name=x", "-rules=x")
-	if got.Code != 0 || !strings.Contains(got.Err, `there is no rule of the kind "kye" (line 2:1)`) || !strings.Contains(got.Out, "\nkye") || strings.ContainsRune(got.Out, '\uFFFD') {
+	if got.Code != 0 || !strings.Contains(got.Err, `Warning: "kye" (line 2:1) is ignored`) || !strings.Contains(got.Out, "\nkye") || strings.ContainsRune(got.Out, '\uFFFD') {
 		t.Errorf("exit code %d, %s%s", got.Code, got.Out, got.Err)
 	}
 }

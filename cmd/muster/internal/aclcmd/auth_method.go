@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/jsonfault"
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -106,7 +107,7 @@ func (m *methodFields) change(method *api.ACLAuthMethod, all bool, stdin io.Read
 	setIf(given("token-locality"), &method.TokenLocality, m.locality)
 	if given("config") {
 		method.Config = nil
-		text, err := cli.ReadData(m.config, stdin)
+		text, err := readText(m.config, stdin)
 		if err != nil {
 			return err
 		}
@@ -124,7 +125,7 @@ func (m *methodFields) change(method *api.ACLAuthMethod, all bool, stdin io.Read
 		if !isSet(m.flags, f.flag) {
 			continue
 		}
-		text, err := cli.ReadData(f.value, stdin)
+		text, err := readText(f.value, stdin)
 		if err != nil {
 			return err
 		}
@@ -164,6 +165,7 @@ func (r *createMethodRunner) Run(streams cli.Streams, _ []string) error {
 	if method, _, err = client.ACL().AuthMethodCreate(method, nil); err != nil {
 		return fmt.Errorf("cannot make the auth method %q: %w", r.name, err)
 	}
+	printWarnings(streams, methodWarnings(method))
 	return r.print(streams.Out, method, func(s *sheet) { s.method(method) })
 }
 
@@ -196,6 +198,7 @@ func (r *updateMethodRunner) Run(streams cli.Streams, _ []string) error {
 	if method, _, err = client.ACL().AuthMethodUpdate(method, nil); err != nil {
 		return fmt.Errorf("cannot change the auth method %q: %w", r.one.name, err)
 	}
+	printWarnings(streams, methodWarnings(method))
 	return r.print(streams.Out, method, func(s *sheet) { s.method(method) })
 }
 
@@ -224,4 +227,9 @@ func (s *sheet) method(m *api.ACLAuthMethod) {
 		config = []byte(err.Error())
 	}
 	s.text("Config", string(config))
+}
+
+func methodWarnings(m *api.ACLAuthMethod) []string {
+	config, _ := json.Marshal(m.Config) // it was decoded from JSON
+	return (&acl.AuthMethod{Type: m.Type, Config: string(config)}).Warnings()
 }

@@ -63,6 +63,6 @@ func readSecret(argument string, stdin io.Reader) (string, error) {
 	if path, ok := strings.CutPrefix(argument, "@"); ok {
 		return cli.ReadToken(path)
 	}
-	content, err := cli.ReadData(argument, stdin)
+	content, err := readText(argument, stdin)
 	return strings.TrimSpace(string(content)), err
 }

@@ -62,8 +62,9 @@ func (r *reference[T]) read(client *api.Client, q *api.QueryOptions) (*T, error)
 // readRunner prints one thing.
 type readRunner[T any] struct {
 	aclFlags
-	one  *reference[T]
-	show func(*sheet, *T)
+	one      *reference[T]
+	show     func(*sheet, *T)
+	warnings func(*T) []string // optional
 }
 
 func (r *readRunner[T]) Define(flags *flag.FlagSet) {
@@ -79,6 +80,9 @@ func (r *readRunner[T]) Run(streams cli.Streams, _ []string) error {
 	found, err := r.one.read(client, r.connection.QueryOptions())
 	if err != nil {
 		return err
+	}
+	if r.warnings != nil {
+		printWarnings(streams, r.warnings(found))
 	}
 	return r.print(streams.Out, found, func(s *sheet) { r.show(s, found) })
 }

@@ -53,7 +53,7 @@ func policyCommand() *cli.Command {
 				Summary:  "Print one policy with its rules",
 				Examples: []cli.Example{{Description: "By its name", Line: "muster acl policy read -name=web"}},
 				New: func() cli.Runner {
-					return &readRunner[api.ACLPolicy]{one: policyReference(), show: (*sheet).policy}
+					return &readRunner[api.ACLPolicy]{one: policyReference(), show: (*sheet).policy, warnings: policyWarnings}
 				},
 			},
 			{
@@ -106,7 +106,7 @@ func (r *createPolicyRunner) Run(streams cli.Streams, _ []string) error {
 	if r.name == "" {
 		return errors.New("-name must name the policy")
 	}
-	rules, err := cli.ReadData(r.fields.rules, streams.In)
+	rules, err := readText(r.fields.rules, streams.In)
 	if err != nil {
 		return err
 	}
@@ -120,16 +120,11 @@ func (r *createPolicyRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return fmt.Errorf("cannot make the policy %q: %w", r.name, err)
 	}
-	warnOfRules(streams, policy.Rules)
+	printWarnings(streams, policyWarnings(policy))
 	return r.print(streams.Out, policy, func(s *sheet) { s.policy(policy) })
 }
 
-// warnOfRules says which rules agents take without a word, though they have no effect.
-func warnOfRules(streams cli.Streams, rules string) {
-	if unknown := acl.Unknown(rules); len(unknown) > 0 {
-		fmt.Fprintf(streams.Err, "Warning: there is no rule of the kind %s: it has no effect. There are %s.\n", strings.Join(unknown, ", "), strings.Join(acl.ResourceNames(), ", "))
-	}
-}
+func policyWarnings(p *api.ACLPolicy) []string { return acl.Warnings(p.Rules) }
 
 type updatePolicyRunner struct {
 	aclFlags
@@ -148,7 +143,7 @@ func (r *updatePolicyRunner) Define(flags *flag.FlagSet) {
 }
 
 func (r *updatePolicyRunner) Run(streams cli.Streams, _ []string) error {
-	rules, err := cli.ReadData(r.fields.rules, streams.In)
+	rules, err := readText(r.fields.rules, streams.In)
 	if err != nil {
 		return err
 	}
@@ -169,7 +164,7 @@ func (r *updatePolicyRunner) Run(streams cli.Streams, _ []string) error {
 	if policy, _, err = client.ACL().PolicyUpdate(policy, nil); err != nil {
 		return fmt.Errorf("cannot change the policy %s: %w", id, err)
 	}
-	warnOfRules(streams, policy.Rules)
+	printWarnings(streams, policyWarnings(policy))
 	return r.print(streams.Out, policy, func(s *sheet) { s.policy(policy) })
 }
 

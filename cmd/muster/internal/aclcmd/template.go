@@ -167,7 +167,7 @@ func readTemplateFile(path string, stdin io.Reader) ([]*api.ACLTemplatedPolicy, 
 	if path != "-" {
 		path = "@" + path
 	}
-	text, err := cli.ReadData(path, stdin)
+	text, err := readText(path, stdin)
 	if err != nil {
 		return nil, err
 	}
