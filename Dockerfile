@@ -1,4 +1,6 @@
-# One static binary in an empty image, run by a user without rights.
+# A static binary and the public CA certificates in an otherwise empty image, run by an
+# unprivileged user. The agent applies CONSUL_LOCAL_CONFIG, CONSUL_BIND_INTERFACE and
+# CONSUL_CLIENT_INTERFACE itself, so the image needs no entry point script.
 #
 #   docker build -t muster .
 #   docker run --rm -p 8500:8500 -p 8600:8600/udp muster agent -dev -client=0.0.0.0
@@ -10,13 +12,15 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o /out/muster ./cmd/muster
-# Folders that the empty image cannot make by itself, already with their owner.
+# The final image has no shell, so its directories are created here.
 RUN mkdir -p /out/data /out/config /out/tmp && chmod 1777 /out/tmp
 
 FROM scratch
 COPY --from=build --chown=10001:10001 /out/data /data
 COPY --from=build --chown=10001:10001 /out/config /config
 COPY --from=build /out/tmp /tmp
+# HTTPS checks and auth methods verify servers against these roots.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/muster /muster
 USER 10001:10001
 VOLUME /data

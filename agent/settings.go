@@ -93,7 +93,7 @@ func dnsSettings(c *config.Config) dnsserver.Settings {
 		DisableCompression: d.DisableCompression, EnableAdditionalNodeMetaTXT: d.EnableAdditionalNodeMetaTXT,
 		SOA:                    dnsserver.SOA(d.SOA),
 		ClientQueriesPerSecond: d.ClientQueriesPerSecond,
-		Recursors:              d.Recursors, RecursorsAtRandom: d.RecursorsAtRandom, RecursorTimeout: d.RecursorTimeout,
+		Recursors:              d.Recursors, RecursorHosts: d.RecursorHosts, RecursorsAtRandom: d.RecursorsAtRandom, RecursorTimeout: d.RecursorTimeout,
 	}
 }
 

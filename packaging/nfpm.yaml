@@ -23,6 +23,7 @@ contents:
   - {src: examples, dst: /usr/share/doc/muster/configs, type: symlink}
   - {src: configs/muster.service, dst: /usr/lib/systemd/system/muster.service, file_info: {mode: 0644}}
   - {src: packaging/muster.hcl, dst: /etc/muster.d/muster.hcl, type: config|noreplace, file_info: {mode: 0644}}
+recommends: [ca-certificates]
 scripts:
   postinstall: packaging/postinstall
   preremove: packaging/preremove

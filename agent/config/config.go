@@ -221,7 +221,8 @@ type DNS struct {
 	DisableCompression          bool
 	EnableAdditionalNodeMetaTXT bool
 	SOA                         SOA
-	Recursors                   []netip.AddrPort // the servers for other domains
+	Recursors                   []netip.AddrPort // the upstream servers that are given by IP address
+	RecursorHosts               []string         // all upstream servers in order, as "host:port"
 	RecursorsAtRandom           bool
 	RecursorTimeout             time.Duration
 	OverHTTPS                   bool

@@ -72,9 +72,9 @@ func spellings(name string) []string {
 	return []string{name}
 }
 
-// Sources returns what the command line said.
+// Sources returns the sources that the command line and the environment specify.
 func (f *Flags) Sources() Sources {
-	return Sources{Dev: f.dev, Flags: f.values, Files: f.files, origins: f.named, HCL: f.hcl, Format: f.format}
+	return Sources{Dev: f.dev, Flags: f.values, Files: f.files, origins: f.named, HCL: f.hcl, Format: f.format, env: readEnvironment()}
 }
 
 // flagValue is a flag that sets a key.

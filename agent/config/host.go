@@ -14,6 +14,8 @@ type host struct {
 	name func() (string, error)
 	// addresses are those of the interfaces that are up, without loopback ones.
 	addresses func() ([]netip.Addr, error)
+	// interfaceAddress returns the address of a network interface.
+	interfaceAddress func(name string) (netip.Addr, error)
 	// expand fills in a template of go-sockaddr.
 	expand func(string) (string, error)
 	// openFiles is how many files the process may have open, if that is known.
@@ -26,7 +28,7 @@ type host struct {
 }
 
 func thisHost() host {
-	return host{name: os.Hostname, addresses: interfaceAddresses, expand: template.Parse, openFiles: openFiles, hasUser: hasUser, hasGroup: hasGroup, starts: true}
+	return host{name: os.Hostname, addresses: interfaceAddresses, interfaceAddress: interfaceAddress, expand: template.Parse, openFiles: openFiles, hasUser: hasUser, hasGroup: hasGroup, starts: true}
 }
 
 func hasUser(text string) bool {

@@ -12,8 +12,9 @@ func Load(s Sources) (*Config, error) {
 	return load(s, thisHost())
 }
 
-// Validate checks files and folders of settings as a start with them would, and
-// returns the warnings. Format is as in [Sources].
+// Validate checks configuration files and directories, and returns the warnings. Unlike [Load],
+// it only warns about TLS files that it cannot open, since the configuration may be meant for
+// another host. Format is as in [Sources].
 func Validate(paths []string, format string) (warnings []string, err error) {
 	return validate(paths, format, thisHost())
 }
@@ -46,7 +47,9 @@ func load(s Sources, h host) (*Config, error) {
 		names = append(names, in.path)
 		all = merge(all, source(in, errs))
 	}
+	all = merge(all, fragment(envLocalConfig, s.env.localConfig, errs))
 	all = merge(all, others)
+	all = merge(all, s.env.interfaceSettings(others, h, errs))
 	for i, text := range s.HCL {
 		all = merge(all, fragment(fmt.Sprintf("-hcl fragment %d", i+1), text, errs))
 	}

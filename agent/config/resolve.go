@@ -53,6 +53,7 @@ func (r *resolver) resolve() {
 	r.listeners()
 	r.leaving()
 	r.dns()
+	r.recursors()
 	r.tls()
 	r.http()
 	r.limits()
@@ -329,7 +330,6 @@ func (r *resolver) dns() {
 		},
 		OverHTTPS:              r.yes("dns_config.over_https"),
 		ClientQueriesPerSecond: r.number("dns_config.client_queries_per_second"),
-		Recursors:              r.recursors(),
 		RecursorsAtRandom:      r.text("dns_config.recursor_strategy") == "random",
 		RecursorTimeout:        cmp.Or(r.duration("dns_config.recursor_timeout"), usualRecursorTimeout),
 	}
@@ -340,43 +340,6 @@ var dnsKeywords = []string{"service", "connect", "virtual", "ingress", "node", "
 
 // usualRecursorTimeout stands for dns_config.recursor_timeout = "0s".
 const usualRecursorTimeout = 2 * time.Second
-
-// recursors returns the addresses of the DNS servers for other domains, each once and
-// without those of this agent.
-func (r *resolver) recursors() (all []netip.AddrPort) {
-	const path, usualPort = "recursors", 53
-	for i, text := range r.list(path) {
-		pos := r.in[path].element(i)
-		for _, word := range r.filled(pos, path, text) {
-			server, err := netip.ParseAddrPort(word)
-			if err != nil {
-				var ip netip.Addr
-				ip, err = netip.ParseAddr(strings.Trim(word, "[]"))
-				server = netip.AddrPortFrom(ip, usualPort)
-			}
-			switch {
-			case err != nil:
-				r.errs.add(pos, "%s must be IP addresses with or without a port, but one is %q", path, shorten(word))
-			case server.Addr().IsUnspecified() || server.Port() == 0:
-				r.errs.add(pos, "%s: %s is no address that can be asked", path, word)
-			case r.isOwnDNS(server):
-				r.warn(pos, "%s: %s has no effect: this agent itself answers there", path, word)
-			case !slices.Contains(all, server):
-				all = append(all, server)
-			}
-		}
-	}
-	return all
-}
-
-// isOwnDNS reports whether this agent answers DNS queries at an address.
-func (r *resolver) isOwnDNS(server netip.AddrPort) bool {
-	return slices.ContainsFunc(r.out.DNSAddrs, func(text string) bool {
-		own, err := netip.ParseAddrPort(text)
-		return err == nil && own.Port() == server.Port() &&
-			(own.Addr() == server.Addr() || own.Addr().IsUnspecified() && server.Addr().IsLoopback())
-	})
-}
 
 // domain returns a DNS domain in lower case and with a dot at its end.
 func (r *resolver) domain(path string) string {

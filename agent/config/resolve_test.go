@@ -36,7 +36,7 @@ tagged_addresses { x = "y" }
 locality { region = "r", zone = "z" }
 domain = "Example.Com"
 alt_domain = "other."
-recursors = ["192.0.2.1", "[2001:db8::1]:5353 192.0.2.1:53", "2001:db8::2"]
+recursors = ["192.0.2.1", "[2001:db8::1]:5353 192.0.2.1:53", "2001:db8::2", "app_dns", "dns.example.:54"]
 client_addr = "127.0.0.2 [::1]"
 addresses { http = "unix:///run/m.sock 127.0.0.3" }
 ports { dns = -1, serf_wan = 0 }
@@ -65,6 +65,7 @@ disable_remote_exec = false
 		"Domain":              {c.Domain, "example.com."},
 		"AltDomain":           {c.AltDomain, "other."},
 		"Recursors":           {fmt.Sprint(c.DNS.Recursors), "[192.0.2.1:53 [2001:db8::1]:5353 [2001:db8::2]:53]"},
+		"RecursorHosts":       {fmt.Sprint(c.DNS.RecursorHosts), "[192.0.2.1:53 [2001:db8::1]:5353 [2001:db8::2]:53 app_dns:53 dns.example.:54]"},
 		"RecursorTimeout":     {c.DNS.RecursorTimeout, 2 * time.Second},
 		"ClientAddrs":         {c.ClientAddrs, []string{"127.0.0.2", "::1"}},
 		"HTTPAddrs":           {c.HTTPAddrs, []string{"127.0.0.3:8500", "unix:///run/m.sock"}},
@@ -384,10 +385,10 @@ func TestFaults(t *testing.T) {
 		{"group of sockets", `addresses { http = "unix:///x" }, unix_sockets { group = "none" }`, `unix_sockets.group = "none": there is no such group on this machine`},
 		{"mode of sockets", `unix_sockets { mode = "888" }`, `unix_sockets.mode must be an octal number as in "0660", but is "888"`},
 
-		{"recursor by name", `recursors = ["192.0.2.1:53", "dns.example.com"]`, at + `30: recursors must be IP addresses with or without a port, but one is "dns.example.com"`},
+		{"mistyped recursor", `recursors = ["192.0.2.1:53", "10.0.0.256"]`, at + `30: recursors must be IP addresses or host names with an optional port, but one is "10.0.0.256"`},
 		{"second domain with a keyword", `alt_domain = "Service.consul"`, at + `14: alt_domain must not begin with "service", which has a meaning of its own in DNS names`},
 		{"second domain with the datacenter", `alt_domain = "dc1.consul"`, `alt_domain must not begin with "dc1"`},
-		{"recursor everywhere", `recursors = ["0.0.0.0"]`, at + `14: recursors: 0.0.0.0 is no address that can be asked`},
+		{"recursor everywhere", `recursors = ["0.0.0.0"]`, at + `14: recursors: 0.0.0.0 is not a valid destination address`},
 		{"recursor without time", `dns_config { recursor_timeout = "-1s" }`, `dns_config.recursor_timeout must not be negative, but is -1s`},
 		{"HTTPS at a name", `addresses { https = "localhost" }`, `addresses.https must be an IP address, but is "localhost"`},
 		{"two web pages", `ui_config { enabled = true, dir = "/x" }`, `ui_config.dir and ui_config.enabled = true exclude each other`},
@@ -584,7 +585,7 @@ func TestWarnings(t *testing.T) {
 		{`acl { tokens { initial_management = "x" } }`, `1:37: acl.tokens.initial_management is no UUID`},
 		{`acl_replication_token = "x"`, `1:25: acl_replication_token (an old name of acl.tokens.replication) has no effect`},
 		{`tls_min_version = "tls12"`, `1:19: tls_min_version = "tls12" is an old spelling of "TLSv1_2"`},
-		{`recursors = ["192.0.2.1", "127.0.0.1:8600"]`, `1:27: recursors: 127.0.0.1:8600 has no effect: this agent itself answers there`},
+		{`recursors = ["192.0.2.1", "127.0.0.1:8600"]`, `1:27: recursors: 127.0.0.1:8600 has no effect: it is this agent's own DNS address`},
 		{`datacenter = "query"`, `1:14: datacenter = "query" has a meaning of its own in DNS names`},
 		{`watches { type = "nodes", handler_type = "http", http_handler_config { path = "x" } }`, `watch of type nodes: http_handler_config.path = "x" is no URL of HTTP: nobody will be told`},
 		{`watches { type = "nodes", handler = "x" }`, `1:37: watches.handler is an old name: use watches.args`},

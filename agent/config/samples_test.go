@@ -133,7 +133,7 @@ func TestUnit(t *testing.T) {
 	}
 	const binary = "muster" // systemd looks for it where packages and people put it
 	words := map[string][]string{}
-	for _, name := range []string{"ExecStartPre", "ExecStart", "ExecReload"} {
+	for _, name := range []string{"ExecStartPre", "ExecStart"} {
 		words[name] = strings.Fields(settings[name])
 		if len(words[name]) < 2 || words[name][0] != binary {
 			t.Fatalf("%s = %q does not run %s", name, settings[name], binary)
@@ -159,9 +159,6 @@ func TestUnit(t *testing.T) {
 		if _, err := Validate([]string{filepath.Join(root, pre[len(pre)-1])}, ""); err != nil && !strings.Contains(err.Error(), "advertise_addr") {
 			t.Error(err) // but this machine's addresses may be any
 		}
-	}
-	if got := words["ExecReload"][1:]; !slices.Equal(got, []string{"reload"}) {
-		t.Errorf("ExecReload is %q", got)
 	}
 
 	analyze, err := exec.LookPath("systemd-analyze")

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// Sources is where settings come from. Later ones go before earlier ones: the
-// defaults, those of development, lists of flags, files, other flags, fragments.
-// Lists of all of them are put one after the other, maps key by key.
+// Sources lists where settings come from. Later sources override earlier ones: the defaults,
+// the -dev defaults, list flags, files, CONSUL_LOCAL_CONFIG, other flags, and HCL fragments.
+// Lists are concatenated, and maps are merged by key.
 type Sources struct {
 	// Dev asks for the defaults of development.
 	Dev bool
@@ -25,6 +25,8 @@ type Sources struct {
 	// Format is "hcl" or "json" if all files have that format whatever their
 	// names, else empty.
 	Format string
+	// env is set by [Flags.Sources].
+	env environment
 }
 
 // input is a file that was read.

@@ -71,7 +71,7 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 			path = key("ca_path")
 		}
 		if _, err := certs.ReadAuthorities(s.CAFile, s.CAPath); err != nil {
-			r.failOnce(path, ": %v", err)
+			r.tlsFileError(path, err)
 		}
 	}
 	switch {
@@ -82,7 +82,7 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 	case s.CertFile != "":
 		own, err := certs.ReadCertificate(s.CertFile, s.KeyFile)
 		if err != nil {
-			r.failOnce(key("cert_file"), ": %v", err)
+			r.tlsFileError(key("cert_file"), err)
 		} else if end := own.Leaf.NotAfter; time.Now().After(end) {
 			// The agent is started all the same: DNS and plain HTTP need no certificate.
 			r.note(key("cert_file"), ": the certificate in %s expired on %s: whoever verifies it refuses this agent", s.CertFile, end.UTC().Format(time.DateOnly))
@@ -98,6 +98,19 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 			path = key("verify_server_hostname")
 		}
 		r.failOnce(path, " = true needs ca_file or ca_path, which say whom to trust")
+	}
+}
+
+// tlsFileError reports a TLS file that cannot be used. Validation often runs on another host
+// or as another user, so there a file that cannot be opened is only a warning.
+func (r *resolver) tlsFileError(path string, err error) {
+	if r.host.starts || !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
+		r.failOnce(path, ": %v", err)
+		return
+	}
+	warning := fmt.Sprintf("%v: %s: %v; the agent will not start without this file", r.in[path].pos, path, err)
+	if !slices.Contains(r.out.Warnings, warning) {
+		r.out.Warnings = append(r.out.Warnings, warning)
 	}
 }
 

@@ -140,3 +140,28 @@ func TestTLSFilesBesideTheirConfiguration(t *testing.T) {
 		t.Errorf("without %s: %v", missing, err)
 	}
 }
+
+func TestValidateWithoutCertificates(t *testing.T) {
+	own := certstest.NewAuthority(t, "ca").Issue(t, "one")
+	absent := filepath.Join(t.TempDir(), "absent")
+	validating := testHost()
+	validating.starts = false
+	for files, valid := range map[string]bool{
+		fmt.Sprintf("ca_file = %q", absent):                           true,
+		fmt.Sprintf("ca_path = %q", absent):                           true,
+		fmt.Sprintf("cert_file = %q key_file = %q", absent, absent):   true,
+		fmt.Sprintf("cert_file = %q key_file = %q", own.Cert, absent): true,
+		fmt.Sprintf("ca_file = %q", own.Key):                          false,
+	} {
+		text := "tls { defaults { " + files + " } }"
+		if _, err := resolved(testHost(), server, text); err == nil {
+			t.Errorf("an agent starts with %s", files)
+		}
+		c, err := resolved(validating, server, text)
+		if (err == nil) != valid {
+			t.Errorf("%s: got %v", files, err)
+		} else if valid && strings.Count(fmt.Sprint(c.Warnings), "will not start") != 1 {
+			t.Errorf("%s: warnings %q", files, c.Warnings)
+		}
+	}
+}

@@ -31,11 +31,13 @@ exit code.`,
 
 type validateRunner struct {
 	quiet  bool
+	strict bool
 	format string
 }
 
 func (r *validateRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.quiet, "quiet", false, "Say nothing if the configuration is valid.")
+	flags.BoolVar(&r.strict, "strict", false, "Validate for this host and user: missing or unreadable TLS files are errors. Exit with status 2 if the configuration is invalid.")
 	flags.StringVar(&r.format, "config-format", "", "The `format` of all files, hcl or json, whatever their names.")
 }
 
@@ -46,11 +48,14 @@ services or checks are checked together with the others: name the whole folder.
 `
 
 func (r *validateRunner) Run(streams cli.Streams, paths []string) error {
-	warnings, err := config.Validate(paths, r.format)
+	warnings, err := r.validate(paths)
 	if err != nil {
 		fmt.Fprintf(streams.Err, "Config validation failed: %v\n", err)
 		if strings.Contains(err.Error(), "data_dir must be set") {
 			fmt.Fprint(streams.Err, wholeAdvice)
+		}
+		if r.strict {
+			return cli.ExitStatus(exitInvalidConfig)
 		}
 		return cli.ExitStatus(cli.ExitFailed)
 	}
@@ -61,4 +66,19 @@ func (r *validateRunner) Run(streams cli.Streams, paths []string) error {
 		fmt.Fprintln(streams.Out, "Configuration is valid!")
 	}
 	return nil
+}
+
+// exitInvalidConfig is the exit status of a failed validation with -strict. The systemd unit
+// treats status 1 as success, because a server exits with it on SIGTERM.
+const exitInvalidConfig = 2
+
+func (r *validateRunner) validate(paths []string) (warnings []string, err error) {
+	if !r.strict {
+		return config.Validate(paths, r.format)
+	}
+	loaded, err := config.Load(config.Sources{Files: paths, Format: r.format})
+	if err != nil {
+		return nil, err
+	}
+	return loaded.Warnings, nil
 }
