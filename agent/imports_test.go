@@ -18,7 +18,7 @@ const module = "github.com/muster-sd/muster/"
 // Tests may import what they like.
 var mayImport = map[string][]string{
 	"cmd/muster":                      {"cmd/muster/internal/commands"},
-	"cmd/muster/internal/aclcmd":      {"agent/files", "agent/jsonfault", "catalog/acl", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/aclcmd":      {"agent/charset", "agent/files", "agent/jsonfault", "catalog/acl", "cmd/muster/internal/cli"},
 	"cmd/muster/internal/agentcmd":    {"agent", "agent/config", "agent/datadir", "agent/files", "agent/logging", "agent/systemd", "agent/version", "cmd/muster/internal/cli"},
 	"cmd/muster/internal/catalogcmd":  {"agent/config", "catalog", "cmd/muster/internal/cli", "health/check"},
 	"cmd/muster/internal/cli":         {"agent/charset", "agent/files", "agent/watch"},
@@ -41,7 +41,7 @@ var mayImport = map[string][]string{
 	"agent/certs/issue":                {"agent/charset"},
 	"agent/charset":                    {},
 	"agent/coalesce":                   {},
-	"agent/config":                     {"agent/certs", "agent/charset", "agent/watch", "catalog", "health", "health/check"},
+	"agent/config":                     {"agent/certs", "agent/charset", "agent/watch", "catalog", "health", "health/check", "catalog/syntax"},
 	"agent/consensus":                  {"agent/charset", "agent/consensus/internal/storage", "agent/files", "agent/jsonfault"},
 	"agent/consensus/internal/storage": {"agent/files"},
 	"agent/datadir":                    {"agent/charset", "agent/files", "agent/host"},
@@ -76,8 +76,9 @@ var mayImport = map[string][]string{
 	"api":                              {"agent/jsonfault", "api/ui", "catalog", "catalog/acl", "filter", "health", "health/check", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session"},
 	"api/ui":                           {},
 	"catalog":                          {"kv/mvcc"},
-	"catalog/acl":                      {"catalog/acl/login", "filter", "kv/mvcc"},
+	"catalog/acl":                      {"catalog/acl/login", "filter", "kv/mvcc", "catalog/syntax"},
 	"catalog/acl/login":                {},
+	"catalog/syntax":                   {},
 	"dnsserver":                        {"catalog", "dnsserver/recursor", "health", "kv/mvcc", "health/prepared"},
 	"dnsserver/recursor":               {"kv/cache"},
 	"filter":                           {},
@@ -107,7 +108,7 @@ var onlyThere = map[string][]string{
 	"github.com/hashicorp/go-bexpr":             {"filter"},
 	"github.com/go-jose/go-jose/v4":             {"catalog/acl/login"},
 	"github.com/golang-jwt/jwt/v5":              {"catalog/acl/login"},
-	"github.com/hashicorp/hcl":                  {"agent/config", "catalog/acl"},
+	"github.com/hashicorp/hcl":                  {"catalog/syntax"},
 	"github.com/hashicorp/consul/api":           {"cmd/muster/internal/aclcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/runcmd", "cmd/muster/internal/snapshotcmd"},
 	"github.com/prometheus":                     {"agent/telemetry"},
 	"github.com/hashicorp/go-metrics":           {"agent/telemetry"},
@@ -115,7 +116,7 @@ var onlyThere = map[string][]string{
 }
 
 // pure packages do no I/O, tell no time and start nothing.
-var pure = []string{"catalog", "catalog/acl", "catalog/acl/login", "filter", "health", "kv", "kv/mvcc", "health/prepared", "kv/session"}
+var pure = []string{"catalog", "catalog/acl", "catalog/acl/login", "catalog/syntax", "filter", "health", "kv", "kv/mvcc", "health/prepared", "kv/session"}
 
 func TestImports(t *testing.T) {
 	root, err := filepath.Abs("..")
