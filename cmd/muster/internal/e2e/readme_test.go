@@ -7,13 +7,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
-	"unicode"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
@@ -23,6 +21,8 @@ const (
 	sourceTop = "../../../.."
 	// tourLimit is how long one block of commands may take, and its output to come.
 	tourLimit = time.Minute
+	// buildCommand builds bin/muster. Tests link the binary that they share instead.
+	buildCommand = "go build -o bin/muster ./cmd/muster"
 	// devAgent begins the block that starts an agent in a terminal of its own.
 	devAgent = "bin/muster agent -dev"
 )
@@ -35,17 +35,16 @@ type block struct {
 	shown    bool // whether there is an output to compare
 }
 
-// The commands of the README and of the manual do what the pages say:
+// TestREADME runs the commands in the README and the manual:
 //
-//   - Blocks marked "sh" run as they stand, in their order, in one shell for each
-//     page, at the top of the source. Other blocks are for reading.
-//   - A block marked "text" is what the commands above it print. They are given
-//     again until they do, so they must do no harm twice, and set nothing for later
-//     blocks.
-//   - A block with nothing but "bin/muster agent -dev" and flags is the agent of
-//     another terminal.
+//   - "sh" blocks run in order, in one shell per page, from the root of the source tree.
+//     Other blocks are not run.
+//   - A "text" block is the expected output of the preceding "sh" block. That block is
+//     retried in a subshell until the output matches, so it must be idempotent and cannot
+//     set variables for later blocks.
+//   - A block that starts "bin/muster agent -dev" runs the agent in the background.
 //
-// Only ports and the folders of binaries and data are those of the test.
+// The test substitutes only ports and paths.
 func TestREADME(t *testing.T) {
 	t.Parallel()
 	for _, tool := range []string{"sh", "curl", "dig"} {
@@ -62,8 +61,8 @@ func TestREADME(t *testing.T) {
 			t.Parallel()
 			tour := newTour(t)
 			for _, b := range blocks {
-				if strings.HasPrefix(b.commands, devAgent) {
-					tour.startDevAgent(t, strings.Fields(tour.translate(strings.TrimPrefix(b.commands, devAgent)))...)
+				if flags, ok := strings.CutPrefix(strings.TrimPrefix(b.commands, buildCommand+" && "), devAgent); ok {
+					tour.startDevAgent(t, strings.Fields(tour.translate(flags))...)
 					continue
 				}
 				tour.run(t, b)
@@ -147,16 +146,19 @@ func newTour(t *testing.T) *tour {
 	if err := os.MkdirAll(filepath.Join(scratch, "bin"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.Symlink(binary(t), filepath.Join(scratch, "bin", "muster")); err != nil {
+		t.Fatal(err)
+	}
 	tour := &tour{
 		ports: own,
 		https: web.server,
 		dir:   scratch + "/tour",
 		// The service's ports are put in order, because pages sort by them.
 		replacer: strings.NewReplacer(
-			"go build -o bin/muster ./cmd/muster", "cp "+binary(t)+" "+scratch+"/bin/muster",
+			buildCommand, "true",
 			"bin/muster", scratch+"/bin/muster",
 			"/tmp/muster-tour", scratch+"/tour", " -bind=", inside,
-			"8500", strconv.Itoa(own.http), "8600", strconv.Itoa(own.dns),
+			"8500", strconv.Itoa(own.http), "8501", strconv.Itoa(web.server), "8600", strconv.Itoa(own.dns),
 			"9001", strconv.Itoa(min(web.http, web.dns)), "9002", strconv.Itoa(max(web.http, web.dns)),
 		),
 		out:   &clitest.Buffer{},
@@ -249,62 +251,4 @@ func (o *tour) give(t *testing.T, line int, commands string) string {
 		output += "\n"
 	}
 	return output
-}
-
-var (
-	linkPattern    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	headingPattern = regexp.MustCompile(`(?m)^#+ +(.+)$`)
-)
-
-// Links from page to page, to headings and to files lead somewhere, and the README
-// names every page of the manual.
-func TestLinks(t *testing.T) {
-	pages := append(manual(t), filepath.Join(sourceTop, "CONTRIBUTING.md"), filepath.Join(sourceTop, "CHANGELOG.md"))
-	named := map[string]bool{}
-	for _, page := range pages {
-		for _, match := range linkPattern.FindAllStringSubmatch(readPage(t, page), -1) {
-			link := match[1]
-			if strings.Contains(link, "://") {
-				continue
-			}
-			file, heading, _ := strings.Cut(link, "#")
-			target := page
-			if file != "" {
-				target = filepath.Join(filepath.Dir(page), file)
-			}
-			if page == pages[0] {
-				named[target] = true
-			}
-			if _, err := os.Stat(target); err != nil {
-				t.Errorf("%s links to %s, which is not there", page, link)
-			} else if heading != "" && !hasHeading(readPage(t, target), heading) {
-				t.Errorf("%s links to %s, and %s has no such heading", page, link, target)
-			}
-		}
-	}
-	for _, page := range manual(t)[1:] {
-		if !named[page] {
-			t.Errorf("the README does not name %s", page)
-		}
-	}
-}
-
-// hasHeading reports whether a page has a heading that a link calls by anchor: in
-// lower case, with hyphens for spaces, and without other signs.
-func hasHeading(text, anchor string) bool {
-	for _, match := range headingPattern.FindAllStringSubmatch(text, -1) {
-		name := strings.Map(func(r rune) rune {
-			switch {
-			case r == ' ':
-				return '-'
-			case r == '-' || r == '_' || unicode.IsLetter(r) || unicode.IsDigit(r):
-				return unicode.ToLower(r)
-			}
-			return -1
-		}, match[1])
-		if name == anchor {
-			return true
-		}
-	}
-	return false
 }

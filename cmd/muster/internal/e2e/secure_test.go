@@ -24,12 +24,12 @@ import (
 // securePage is the page that brings up a cluster by five commands.
 const securePage = "secure-cluster.md"
 
-// The cluster of the manual is up after five commands, keeps strangers out, and renews its keys
-// and certificates without a request that fails.
+// The manual's secure cluster starts with five commands and rejects unauthenticated clients.
+// No request fails while its gossip key, CA and certificates are rotated.
 func TestE2ESecureCluster(t *testing.T) {
 	t.Parallel()
 	blocks := readBlocks(t, filepath.Join(sourceTop, "docs", securePage))
-	if commands := regexp.MustCompile(`(?m)^[a-z]`).FindAllString(strings.ReplaceAll(blocks[1].commands, "\ndone", ""), -1); len(commands) != 5 {
+	if commands := regexp.MustCompile(`(?m)^[a-z]`).FindAllString(strings.ReplaceAll(blocks[0].commands, "\ndone", ""), -1); len(commands) != 5 {
 		t.Errorf("the cluster needs %d commands", len(commands))
 	}
 	tour := newTour(t)
@@ -43,7 +43,6 @@ func TestE2ESecureCluster(t *testing.T) {
 		}
 	})
 	tour.run(t, blocks[0])
-	tour.run(t, blocks[1])
 	c := &secureCluster{tour: tour}
 	for i := 1; i <= 4; i++ {
 		c.hosts = append(c.hosts, fmt.Sprintf("127.0.0.1%d", i))
@@ -53,7 +52,7 @@ func TestE2ESecureCluster(t *testing.T) {
 
 	finish := c.use(t)
 	last := len(blocks) - 1
-	for _, b := range blocks[2:last] {
+	for _, b := range blocks[1:last] {
 		tour.run(t, b)
 	}
 	c.expectRenewed(t)

@@ -1,0 +1,93 @@
+package e2e
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"unicode"
+)
+
+var (
+	linkPattern    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	mentionPattern = regexp.MustCompile(`\bdocs/[a-z-]+\.md(#[a-z-]+)?`)
+	headingPattern = regexp.MustCompile(`(?m)^#+ +(.+)$`)
+)
+
+// Links in Markdown files resolve, as do references to the manual in code, samples and alert rules.
+func TestLinks(t *testing.T) {
+	t.Parallel()
+	err := filepath.WalkDir(sourceTop, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if entry.IsDir() && slices.Contains([]string{".git", "dist", "testdata"}, entry.Name()) {
+			return filepath.SkipDir
+		}
+		switch filepath.Ext(path) {
+		case ".md":
+			for _, match := range linkPattern.FindAllStringSubmatch(readPage(t, path), -1) {
+				checkLink(t, path, filepath.Dir(path), match[1])
+			}
+		case ".go", ".js", ".hcl", ".json", ".yml", ".yaml", ".service", ".sh":
+			for _, link := range mentionPattern.FindAllString(readPage(t, path), -1) {
+				checkLink(t, path, sourceTop, link)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestLinksReachEveryPage(t *testing.T) {
+	pages := manual(t)
+	readme := readPage(t, pages[0])
+	for _, page := range pages[1:] {
+		if !strings.Contains(readme, "](docs/"+filepath.Base(page)+")") {
+			t.Errorf("the README does not link to %s", page)
+		}
+	}
+}
+
+// checkLink verifies a link in the file source. A relative link is resolved against dir.
+func checkLink(t *testing.T, source, dir, link string) {
+	t.Helper()
+	if strings.Contains(link, "://") {
+		return
+	}
+	file, anchor, _ := strings.Cut(link, "#")
+	target := source
+	if file != "" {
+		target = filepath.Join(dir, file)
+	}
+	if _, err := os.Stat(target); err != nil {
+		t.Errorf("%s links to %s: %v", source, link, err)
+	} else if anchor != "" && !hasHeading(readPage(t, target), anchor) {
+		t.Errorf("%s links to %s: no such heading", source, link)
+	}
+}
+
+// hasHeading reports whether text has a heading with the given anchor: lowercase, with
+// hyphens for spaces and without punctuation.
+func hasHeading(text, anchor string) bool {
+	for _, match := range headingPattern.FindAllStringSubmatch(text, -1) {
+		name := strings.Map(func(r rune) rune {
+			switch {
+			case r == ' ':
+				return '-'
+			case r == '-' || r == '_' || unicode.IsLetter(r) || unicode.IsDigit(r):
+				return unicode.ToLower(r)
+			}
+			return -1
+		}, match[1])
+		if name == anchor {
+			return true
+		}
+	}
+	return false
+}
