@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/agent/state"
@@ -12,38 +13,45 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// changes decides on what has changed in the answers to some queries as on those queries. Who
-// comes with what he was told before is refused if he may see something else by now: what he
-// has put together from the changes would not be what he may see.
-func (r *Rights) changes(v *state.View, a *asker, token string, q *health.Changes) (cut, error) {
-	cuts := make([]cut, len(q.Of))
-	for i, f := range q.Of {
+// changes authorizes a change stream like the queries that it watches. A caller whose
+// permissions have changed cannot resume, because the state that it built from earlier events
+// no longer matches what it may read.
+func (r *Rights) changes(v *state.View, a *caller, token string, q *health.Changes) (*health.Changes, filter, error) {
+	allowed := withInstances(a, q)
+	filters := make([]filter, len(q.Of))
+	for i, f := range allowed.Of {
 		query := f.Query()
 		if query == nil {
-			return nil, unknown(f)
+			return nil, nil, noRule(f)
 		}
 		var err error
-		if cuts[i], err = r.Read(v, token, query); err != nil {
-			return nil, err
+		if filters[i], err = r.query(v, a, token, query); err != nil {
+			return nil, nil, err
 		}
 	}
-	if _, before, _ := strings.Cut(q.Sight, "-"); q.Sight != "" && before != a.sight() {
-		return nil, &mvcc.Error{Code: mvcc.Denied, Text: "the permissions of the token have changed"}
+	if _, before, _ := strings.Cut(q.Sight, "-"); q.Sight != "" && before != a.fingerprint() {
+		return nil, nil, &mvcc.Error{Code: mvcc.Denied, Text: "the permissions of the token have changed"}
 	}
-	return func(value any) (any, bool) {
+	return allowed, func(value any) (any, bool) {
 		all := value.(*health.Changed)
 		if all == nil {
 			return all, false
 		}
 		shown := *all
-		shown.Sight, shown.Steps = all.Sight+"-"+a.sight(), make([]health.Step, 0, len(all.Steps))
+		shown.Sight, shown.Steps = all.Sight+"-"+a.fingerprint(), make([]health.Step, 0, len(all.Steps))
 		removed := false
 		for _, s := range all.Steps {
-			if filter := cuts[s.Of]; filter != nil {
-				before, hidBefore := s.Before.Cut(filter)
-				after, hidAfter := s.After.Cut(filter)
+			if f := filters[s.Of]; f != nil {
+				before, hidBefore := s.Before.Cut(f)
+				after, hidAfter := s.After.Cut(f)
 				s.Before, s.After = before, after
 				removed = removed || hidBefore || hidAfter
+			}
+			if allowed.Of[s.Of].Kind != q.Of[s.Of].Kind {
+				s.Before, s.After = health.RowsOf(tagsOf(s.Before.Instances)), health.RowsOf(tagsOf(s.After.Instances))
+				if q.Since != 0 && s.Before.Same(&s.After) {
+					continue
+				}
 			}
 			if q.Since == 0 || s.Before.Len()+s.After.Len() > 0 {
 				shown.Steps = append(shown.Steps, s)
@@ -53,12 +61,28 @@ func (r *Rights) changes(v *state.View, a *asker, token string, q *health.Change
 	}, nil
 }
 
-// sightOf stands for the permissions of an asker. It is the same on all servers. Two tokens
-// have different ones, even with equal permissions.
-func sightOf(a *acl.Asker) string {
+// withInstances replaces a watch of the service list with a watch of all instances if the
+// caller cannot read every node. The service list does not say which nodes it was built from.
+func withInstances(a *caller, q *health.Changes) *health.Changes {
+	services := func(f health.Followed) bool { return f.Kind == health.FollowServices }
+	if a.seesNodes || !slices.ContainsFunc(q.Of, services) {
+		return q
+	}
+	replaced := *q
+	replaced.Of = slices.Clone(q.Of)
+	for i, f := range q.Of {
+		if services(f) {
+			replaced.Of[i].Kind = health.FollowInstances
+		}
+	}
+	return &replaced
+}
+
+// fingerprintOf identifies a token together with its permissions. It is the same on all servers.
+func fingerprintOf(a *acl.Asker) string {
 	g := a.Granted()
 	g.ExpiresAt = 0
-	text, _ := json.Marshal(g) // texts and numbers can always be encoded
+	text, _ := json.Marshal(g) // strings and numbers always encode
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:8])
 }

@@ -11,25 +11,25 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// judgeInterval is how often the tokens of readers who wait are looked at again, so that
-// nobody waits for a second with permissions that he lost.
-const judgeInterval = 500 * time.Millisecond
+// recheckInterval is how often the tokens of blocking queries are validated, so that a
+// revocation takes effect within a second.
+const recheckInterval = 500 * time.Millisecond
 
-// over is the channel of a reader whose token is not valid any more.
+// over is the closed channel that Follow returns for an invalid token.
 var over = func() chan struct{} {
 	ch := make(chan struct{})
 	close(ch)
 	return ch
 }()
 
-// Follow returns a channel that is closed soon after the permissions that decide on the answer
-// to a query have become others than they are in a view, and a function to call when nobody
-// waits for that any more. All readers with one token share one channel, however many wait.
+// Follow returns a channel that is closed soon after the permissions that apply to q differ
+// from those in v, and a function that releases it. All queries with one token share one
+// channel.
 func (r *Rights) Follow(v *state.View, token string, q any) (changed <-chan struct{}, end func()) {
 	if e, ok := q.(*prepared.Execute); ok {
 		token = cmp.Or(ownToken(v, e), token)
 	}
-	a, err := r.asker(v, token)
+	a, err := r.caller(v, token)
 	if err != nil {
 		return over, func() {}
 	}
@@ -48,44 +48,44 @@ func (r *Rights) Follow(v *state.View, token string, q any) (changed <-chan stru
 	}
 }
 
-// Run wakes the readers whose permissions change, until ctx ends.
+// Run wakes blocking queries whose permissions have changed, until ctx is done.
 func (r *Rights) Run(ctx context.Context, newest func() *state.View) error {
-	tick := time.NewTicker(judgeInterval)
+	tick := time.NewTicker(recheckInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			r.judge(newest())
+			r.recheck(newest())
 		}
 	}
 }
 
-// judge wakes the readers whose permissions are others in a view.
-func (r *Rights) judge(v *state.View) {
+// recheck wakes the blocking queries whose permissions are different in v.
+func (r *Rights) recheck(v *state.View) {
 	now := r.Now().UnixNano()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for a := range r.waiting {
-		if !a.holds(v, now) {
+		if !a.valid(v, now) {
 			delete(r.waiting, a)
 			close(a.changed)
 		}
 	}
 }
 
-// Asker returns the owner of a token as of a view.
+// Asker resolves a token to its permissions in v.
 func (r *Rights) Asker(v *state.View, token string) (*acl.Asker, error) {
-	a, err := r.asker(v, token)
+	a, err := r.caller(v, token)
 	if err != nil {
 		return nil, err
 	}
 	return a.Asker, nil
 }
 
-// granted returns what fills in the answer to a [acl.GrantsQuery].
-func (r *Rights) granted(v *state.View, a *asker, q *acl.GrantsQuery) (cut, error) {
+// granted returns a filter that fills in the result of an [acl.GrantsQuery].
+func (r *Rights) granted(v *state.View, a *caller, q *acl.GrantsQuery) (filter, error) {
 	of := a.Asker
 	if q.Accessor != "" && q.Accessor != a.Accessor {
 		if err := a.Check(acl.ACL, "", acl.Read); err != nil {

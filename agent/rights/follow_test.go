@@ -36,7 +36,7 @@ func TestFollow(t *testing.T) {
 			waiting[token] = first
 		}
 		change()
-		s.judge(s.View())
+		s.recheck(s.View())
 		expected := map[string]bool{"guess": true} // who is not known has nothing to wait for
 		for _, token := range want {
 			expected[token] = true

@@ -1,6 +1,7 @@
 package rights
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/agent/state"
@@ -12,18 +13,45 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// cut removes from an answer what an asker may not see, and reports whether that was
-// anything. It does not modify its argument.
-type cut = func(value any) (shown any, removed bool)
+// filter removes the parts of a result that a caller may not read, and reports whether it
+// removed anything. It does not modify its argument.
+type filter = func(value any) (shown any, removed bool)
 
-// Read decides on a query as of the view that answers it. An error refuses the answer. A
-// function removes from the answer what the owner of the token may not see. If both are
-// nil, he may see the whole answer.
-func (r *Rights) Read(v *state.View, token string, q any) (cut, error) {
-	a, err := r.asker(v, token)
+// Authorize checks a query before it is evaluated on v. It returns the query to evaluate in
+// place of q, and a filter that turns that query's result into the caller's result for q. A
+// nil filter means that the caller may read the whole result.
+func (r *Rights) Authorize(v *state.View, token string, q any) (any, filter, error) {
+	a, err := r.caller(v, token)
+	if err != nil {
+		return nil, nil, err
+	}
+	switch q := q.(type) {
+	case *health.Transaction:
+		allowed, f := a.transaction(v, q)
+		return allowed, f, nil
+	case *health.Changes:
+		return r.changes(v, a, token, q)
+	}
+	f, err := r.query(v, a, token, q)
+	return q, f, err
+}
+
+// Read is like [Rights.Authorize], but its filter takes the result of q itself. Prefer
+// Authorize, which avoids evaluating operations that the caller may not read.
+func (r *Rights) Read(v *state.View, token string, q any) (filter, error) {
+	allowed, f, err := r.Authorize(v, token, q)
+	if err != nil || allowed == q {
+		return f, err
+	}
+	answer, err := v.Answer(allowed, nil)
 	if err != nil {
 		return nil, err
 	}
+	return func(any) (any, bool) { return f(answer.Value) }, nil
+}
+
+// query holds the ACL rule of each query: an error denies it, and a filter limits its result.
+func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, error) {
 	switch q := q.(type) {
 	case *kv.Get:
 		return nil, a.Check(acl.Key, q.Key, acl.Read)
@@ -34,6 +62,9 @@ func (r *Rights) Read(v *state.View, token string, q any) (cut, error) {
 	case *kv.Keys:
 		return a.keys(keepIn(func(key string) bool { return a.keyOrBelow(v, q, key) })), r.list(a, q.Prefix)
 	case *kv.Locks:
+		if r.ListKeys {
+			return keepIn(func(l *kv.Lock) bool { return a.Decide(acl.Key, l.Key, acl.List).Allowed }), nil
+		}
 		return a.keys(keepIn(func(l *kv.Lock) bool { return a.key(l.Key) })), nil
 	case *catalog.NodeQuery:
 		return a.nodes(keepOne(func(n *catalog.Node) bool { return a.node(n.Name) })), nil
@@ -44,15 +75,13 @@ func (r *Rights) Read(v *state.View, token string, q any) (cut, error) {
 	case *catalog.Instances:
 		return a.of(q.Service, keepIn(func(i *catalog.Instance) bool { return a.instance(i.Service) })), nil
 	case *catalog.Services:
-		return a.instances(a.serviceTags), nil
+		return a.instances(a.serviceTags(v, q)), nil
 	case *catalog.AddressQuery:
 		return a.instances(keepOne(a.addressOwner)), nil
 	case *health.ServiceQuery:
 		return a.of(q.Service, keepIn(func(e health.Entry) bool { return a.instance(e.Service) })), nil
 	case *health.ServiceChecks:
 		return a.of(q.Service, keepIn(a.check)), nil
-	case *health.Changes:
-		return r.changes(v, a, token, q)
 	case *health.NodeChecks, *health.StateChecks:
 		return a.instances(keepIn(a.check)), nil
 	case *health.SummaryQuery:
@@ -67,83 +96,82 @@ func (r *Rights) Read(v *state.View, token string, q any) (cut, error) {
 		return unless(a.seesSessions, keepIn(a.session)), nil
 	case *prepared.Lookup:
 		found, _ := v.Prepared.Lookup(q, nil)
-		return a.storedTokens(), a.prepared(found, acl.Read)
+		return redacted(a, hideQueryToken), a.prepared(found)
 	case *prepared.Explain:
-		return a.storedTokens(), a.prepared(v.Prepared.Find(q.Name), acl.Read)
+		return redacted(a, hideQueryToken), a.prepared(v.Prepared.Find(q.Name))
 	case *prepared.List:
 		return a.preparedList(), nil
 	case *prepared.Execute:
 		return r.execute(v, a, q)
-	case *health.Transaction:
-		return a.transaction(v, q), nil
 	case *state.Autopilot, *state.Usage:
 		return nil, a.Check(acl.Operator, "", acl.Read)
 	case *acl.GrantsQuery:
 		return r.granted(v, a, q)
 	case *acl.TokenQuery:
 		if q.Accessor == "" && token != "" && q.Secret.Equal(acl.Secret(token)) {
-			return nil, nil // everybody may read his own token
+			return nil, nil // every token may read itself
 		}
-		return a.secrets(), a.Check(acl.ACL, "", acl.Read)
+		return redacted(a, hideSecret), a.Check(acl.ACL, "", acl.Read)
 	case *acl.Tokens:
-		return a.secrets(), a.Check(acl.ACL, "", acl.Read)
-	case *acl.PolicyQuery, *acl.Policies, *acl.RoleQuery, *acl.Roles,
-		*acl.AuthMethodQuery, *acl.AuthMethods, *acl.BindingRuleQuery, *acl.BindingRules:
+		return redacted(a, hideSecret), a.Check(acl.ACL, "", acl.Read)
+	case *acl.AuthMethodQuery, *acl.AuthMethods:
+		return redacted(a, hideCredentials), a.Check(acl.ACL, "", acl.Read)
+	case *acl.PolicyQuery, *acl.Policies, *acl.RoleQuery, *acl.Roles, *acl.BindingRuleQuery, *acl.BindingRules:
 		return nil, a.Check(acl.ACL, "", acl.Read)
 	}
-	return nil, unknown(q)
+	return nil, noRule(q)
 }
 
-// list decides on a list of keys, whose entries are filtered besides.
-func (r *Rights) list(a *asker, prefix string) error {
+// list checks key:list on a prefix if the configuration requires it.
+func (r *Rights) list(a *caller, prefix string) error {
 	if !r.ListKeys {
 		return nil
 	}
 	return a.Check(acl.Key, prefix, acl.List)
 }
 
-// keys, nodes and instances return a filter, or nil for an asker who may see everything
-// that it looks at.
+// keys, nodes and instances return the given filter, or nil if it would never remove anything
+// for this caller. Unfiltered results can be shared through caches.
 
-func (a *asker) keys(c cut) cut { return unless(a.seesKeys, c) }
+func (a *caller) keys(c filter) filter { return unless(a.seesKeys, c) }
 
-func (a *asker) nodes(c cut) cut { return unless(a.seesNodes, c) }
+func (a *caller) nodes(c filter) filter { return unless(a.seesNodes, c) }
 
-func (a *asker) instances(c cut) cut { return unless(a.seesNodes && a.seesServices, c) }
+func (a *caller) instances(c filter) filter { return unless(a.seesNodes && a.seesServices, c) }
 
-// of returns a filter of what belongs to one service, or to all if it is empty.
-func (a *asker) of(service string, c cut) cut {
+// of is like instances for a result that covers one service, or all if service is empty.
+func (a *caller) of(service string, c filter) filter {
 	return unless(a.seesNodes && (a.seesServices || service != "" && a.service(service)), c)
 }
 
-func unless(seesAll bool, c cut) cut {
+func unless(seesAll bool, c filter) filter {
 	if seesAll {
 		return nil
 	}
 	return c
 }
 
-func (a *asker) key(name string) bool     { return a.Decide(acl.Key, name, acl.Read).Allowed }
-func (a *asker) node(name string) bool    { return a.Decide(acl.Node, name, acl.Read).Allowed }
-func (a *asker) service(name string) bool { return a.Decide(acl.Service, name, acl.Read).Allowed }
+func (a *caller) key(name string) bool     { return a.Decide(acl.Key, name, acl.Read).Allowed }
+func (a *caller) node(name string) bool    { return a.Decide(acl.Node, name, acl.Read).Allowed }
+func (a *caller) service(name string) bool { return a.Decide(acl.Service, name, acl.Read).Allowed }
 
-func (a *asker) session(s *session.Session) bool {
+func (a *caller) session(s *session.Session) bool {
 	return a.Decide(acl.Session, s.Node, acl.Read).Allowed
 }
 
-func (a *asker) instance(s *catalog.Service) bool { return a.node(s.Node) && a.service(s.Name) }
+func (a *caller) instance(s *catalog.Service) bool { return a.node(s.Node) && a.service(s.Name) }
 
-func (a *asker) check(c *health.Check) bool {
+func (a *caller) check(c *health.Check) bool {
 	return a.node(c.Node) && (c.ServiceID == "" || a.service(c.ServiceName))
 }
 
-func (a *asker) addressOwner(o *catalog.AddressOwner) bool {
+func (a *caller) addressOwner(o *catalog.AddressOwner) bool {
 	return (o.Node == nil || a.node(o.Node.Name)) && (o.Service == nil || a.instance(o.Service))
 }
 
-// keyOrBelow reports whether a key may be seen in the answer to q. One that was cut after
-// the separator stands for all keys below it, and is shown if one of them may be read.
-func (a *asker) keyOrBelow(v *state.View, q *kv.Keys, key string) bool {
+// keyOrBelow reports whether key is visible in the result of q. A key that was truncated at
+// the separator is visible if any key below it is readable.
+func (a *caller) keyOrBelow(v *state.View, q *kv.Keys, key string) bool {
 	if a.key(key) {
 		return true
 	}
@@ -159,13 +187,43 @@ func (a *asker) keyOrBelow(v *state.View, q *kv.Keys, key string) bool {
 	return false
 }
 
-func (a *asker) serviceTags(value any) (any, bool) {
-	all := value.(catalog.ServiceTags)
-	shown := keep(all, func(s catalog.NamedTags) bool { return a.service(s.Name) })
-	return shown, len(shown) < len(all)
+// serviceTags returns a filter that builds the service list from readable instances only.
+func (a *caller) serviceTags(v *state.View, q *catalog.Services) filter {
+	return func(value any) (any, bool) {
+		all := value.(catalog.ServiceTags)
+		named := keep(all, func(s catalog.NamedTags) bool { return a.service(s.Name) })
+		removed := len(named) < len(all)
+		if a.seesNodes {
+			return named, removed
+		}
+		shown := catalog.ServiceTags{}
+		for _, s := range named {
+			instances, _ := v.Catalog.Instances(&catalog.Instances{Service: s.Name, NodeMeta: q.NodeMeta}, nil)
+			readable := keep(instances, func(i *catalog.Instance) bool { return a.instance(i.Service) })
+			shown, removed = append(shown, tagsOf(readable)...), removed || len(readable) < len(instances)
+		}
+		return shown, removed
+	}
 }
 
-func (a *asker) nodeDetail(value any) (any, bool) {
+// tagsOf builds a service list from instances that are sorted by service.
+func tagsOf(instances []*catalog.Instance) catalog.ServiceTags {
+	var out catalog.ServiceTags
+	for _, i := range instances {
+		if len(out) == 0 || !strings.EqualFold(out[len(out)-1].Name, i.Service.Name) {
+			out = append(out, catalog.NamedTags{Name: i.Service.Name, Tags: []string{}})
+		}
+		last := &out[len(out)-1]
+		for _, tag := range i.Service.Tags {
+			if !slices.Contains(last.Tags, tag) {
+				last.Tags = append(last.Tags, tag)
+			}
+		}
+	}
+	return out
+}
+
+func (a *caller) nodeDetail(value any) (any, bool) {
 	d := value.(*catalog.NodeDetail)
 	if d == nil || !a.node(d.Node.Name) {
 		return (*catalog.NodeDetail)(nil), d != nil
@@ -174,7 +232,7 @@ func (a *asker) nodeDetail(value any) (any, bool) {
 	return shown, len(shown.Services) < len(d.Services)
 }
 
-func (a *asker) reasons(value any) (any, bool) {
+func (a *caller) reasons(value any) (any, bool) {
 	all := value.(*state.Reasons)
 	shown := *all
 	may := func(r state.Reason) bool { return a.instance(r.Service) }
@@ -182,8 +240,8 @@ func (a *asker) reasons(value any) (any, bool) {
 	return &shown, len(shown.Instances)+len(shown.Gone) < len(all.Instances)+len(all.Gone)
 }
 
-// summary returns a filter that counts again, without what the asker may not see.
-func (a *asker) summary(v *state.View) cut {
+// summary returns a filter that recounts the summary from readable nodes and services.
+func (a *caller) summary(v *state.View) filter {
 	return func(value any) (any, bool) {
 		all := value.(*health.Summary)
 		shown, _ := v.Health.Summary(v.Catalog, a.node, a.service, nil)
@@ -191,46 +249,18 @@ func (a *asker) summary(v *state.View) cut {
 	}
 }
 
-// secrets returns a filter that hides the secrets of tokens from an asker who may not write
-// them, since each of them would give him its permissions. The tokens themselves stay.
-func (a *asker) secrets() cut {
-	if a.Decide(acl.ACL, "", acl.Write).Allowed {
-		return nil
-	}
-	hide := func(t *acl.Token) *acl.Token {
-		if t == nil {
-			return nil
-		}
-		shown := *t
-		shown.Secret = acl.HiddenSecret
-		return &shown
-	}
-	return func(value any) (any, bool) {
-		tokens, ok := value.([]*acl.Token)
-		if !ok {
-			return hide(value.(*acl.Token)), false
-		}
-		out := make([]*acl.Token, len(tokens))
-		for i, t := range tokens {
-			out[i] = hide(t)
-		}
-		return out, false
-	}
-}
-
-// prepared decides on a prepared query by its name. To know the ID of one without a name is
-// enough.
-func (a *asker) prepared(q *prepared.Query, access acl.Access) error {
+// prepared checks read access to a prepared query. An unnamed query needs only its ID.
+func (a *caller) prepared(q *prepared.Query) error {
 	if q == nil || !q.Named() {
 		return nil
 	}
-	return a.Check(acl.Query, q.Name, access)
+	return a.Check(acl.Query, q.Name, acl.Read)
 }
 
-// preparedList returns a filter of all prepared queries. Those without a name are only for who
-// may write tokens.
-func (a *asker) preparedList() cut {
-	hide := a.storedTokens()
+// preparedList returns a filter for the list of prepared queries. Listing unnamed queries
+// requires acl:write.
+func (a *caller) preparedList() filter {
+	hide := redacted(a, hideQueryToken)
 	if hide == nil && a.DecideBelow(acl.Query, "", acl.Read).Allowed {
 		return nil
 	}
@@ -249,38 +279,11 @@ func (a *asker) preparedList() cut {
 	}
 }
 
-// storedTokens returns a filter that hides the tokens of prepared queries from an asker who may
-// not write tokens, as secrets does.
-func (a *asker) storedTokens() cut {
-	if a.Decide(acl.ACL, "", acl.Write).Allowed {
-		return nil
-	}
-	hide := func(q *prepared.Query) *prepared.Query {
-		if q == nil || q.Token == "" {
-			return q
-		}
-		shown := *q
-		shown.Token = acl.HiddenSecret
-		return &shown
-	}
-	return func(value any) (any, bool) {
-		queries, ok := value.([]*prepared.Query)
-		if !ok {
-			return hide(value.(*prepared.Query)), false
-		}
-		out := make([]*prepared.Query, len(queries))
-		for i, q := range queries {
-			out[i] = hide(q)
-		}
-		return out, false
-	}
-}
-
-// execute decides on what a prepared query finds: by its own token if it has one, and else by
-// that of who asks.
-func (r *Rights) execute(v *state.View, a *asker, e *prepared.Execute) (cut, error) {
+// execute filters the result of a prepared query by its stored token, or by the caller's token
+// if it has none.
+func (r *Rights) execute(v *state.View, a *caller, e *prepared.Execute) (filter, error) {
 	if token := ownToken(v, e); token != "" {
-		owner, err := r.asker(v, token)
+		owner, err := r.caller(v, token)
 		if err != nil {
 			return nil, err
 		}
@@ -296,7 +299,7 @@ func (r *Rights) execute(v *state.View, a *asker, e *prepared.Execute) (cut, err
 	}), nil
 }
 
-// ownToken is that of a prepared query, or empty if it has none.
+// ownToken returns the stored token of a prepared query, or "".
 func ownToken(v *state.View, e *prepared.Execute) string {
 	if q := v.Prepared.Find(e.Name); q != nil {
 		return string(q.Token)
@@ -305,7 +308,7 @@ func ownToken(v *state.View, e *prepared.Execute) string {
 }
 
 // keepIn returns a filter of lists.
-func keepIn[T any](may func(T) bool) cut {
+func keepIn[T any](may func(T) bool) filter {
 	return func(value any) (any, bool) {
 		all := value.([]T)
 		shown := keep(all, may)
@@ -317,7 +320,7 @@ func keep[L ~[]T, T any](list L, may func(T) bool) L {
 	if list == nil {
 		return nil
 	}
-	out := make(L, 0, len(list))
+	out := L{}
 	for _, e := range list {
 		if may(e) {
 			out = append(out, e)
@@ -326,8 +329,8 @@ func keep[L ~[]T, T any](list L, may func(T) bool) L {
 	return out
 }
 
-// keepOne returns a filter of answers that are one thing or nil.
-func keepOne[T any](may func(*T) bool) cut {
+// keepOne returns a filter for a result that is a single row or nil.
+func keepOne[T any](may func(*T) bool) filter {
 	return func(value any) (any, bool) {
 		one := value.(*T)
 		if one == nil || may(one) {

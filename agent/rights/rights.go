@@ -1,8 +1,8 @@
-// Package rights decides who may read and change the replicated state, by the tokens,
-// policies and roles that are part of it.
+// Package rights enforces ACLs on the replicated state, using the tokens, policies and roles
+// in that state.
 //
-// Two switches name the permission for everything: Read for each query, Write for each
-// command.
+// The rule of a query is one case in read.go, and that of a command one case in write.go. An
+// operation without a rule is rejected, and fails TestEveryOperationHasARule.
 package rights
 
 import (
@@ -10,100 +10,96 @@ import (
 	"fmt"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/acl/login"
+	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// maxAskers is how many tokens have their permissions kept, at some kilobytes each. For a
-// token beyond that they are compiled each time, which takes some microseconds.
-const maxAskers = 20_000
+// Limits of the cache of compiled permissions. An evicted token is compiled again on next use.
+const (
+	maxCallers     = 20_000
+	maxCallerBytes = 64 << 20
+)
 
-// Config says how access is controlled.
+// Config configures ACL enforcement.
 type Config struct {
 	acl.Scope
 	// ListKeys is whether a list of keys needs the permission key:list for its prefix.
 	ListKeys bool
 	// Now is the clock by which tokens expire.
 	Now func() time.Time
-	// Ask asks those who vouch for identities, for logins.
+	// Ask sends the requests to identity providers that logins need.
 	Ask login.Ask
 }
 
-// Rights decide by the tokens of each view. They are safe for concurrent use.
+// Rights authorizes queries and commands. It is safe for concurrent use.
 type Rights struct {
 	Config
 
 	mu      sync.Mutex
-	askers  map[[sha256.Size]byte]*asker
-	waiting map[*asker]bool // those that readers wait with
+	callers *cache.Cache[[sha256.Size]byte, *caller]
+	waiting map[*caller]bool // callers with blocking queries
 }
 
-// New returns rights that decide by a configuration.
+// New returns a Rights with an empty cache.
 func New(c Config) *Rights {
-	return &Rights{Config: c, askers: map[[sha256.Size]byte]*asker{}, waiting: map[*asker]bool{}}
+	return &Rights{Config: c, callers: cache.New[[sha256.Size]byte, *caller](maxCallers, maxCallerBytes), waiting: map[*caller]bool{}}
 }
 
-// asker is the sender of a request.
-type asker struct {
+// caller is a valid token with its compiled permissions.
+type caller struct {
 	*acl.Asker
-	// seesNodes and the others are whether he may read all of them, so that he can share
-	// answers with others.
+	// seesNodes and the other flags are set if the caller may read every resource of that kind.
 	seesNodes, seesServices, seesKeys, seesSessions bool
 
-	sight func() string // see [health.Changed]
+	fingerprint func() string // see [health.Changed]
 
 	// The lock of Rights guards these.
-	table   *acl.Table    // the newest one that is known to give the same permissions
-	readers int           // who wait
-	changed chan struct{} // see [Rights.Follow]
+	table   weak.Pointer[acl.Table] // last validated against; weak, so that idle callers pin no old tables
+	readers int                     // number of blocking queries
+	changed chan struct{}           // see [Rights.Follow]
 }
 
-// holds reports whether the permissions still apply as of a view. The lock is held.
-func (a *asker) holds(v *state.View, now int64) bool {
+// valid reports whether the permissions still apply as of a view. The lock is held.
+func (a *caller) valid(v *state.View, now int64) bool {
 	if a.ExpiresAt != 0 && now >= a.ExpiresAt {
 		return false
 	}
-	if a.table != v.ACL {
+	if a.table.Value() != v.ACL {
 		if !v.ACL.Made(a.Asker) {
 			return false
 		}
-		a.table = v.ACL
+		a.table = weak.Make(v.ACL)
 	}
 	return true
 }
 
-// asker returns the owner of a token as of a view. His permissions are kept until his
-// token, or a policy or a role of it, changes.
-func (r *Rights) asker(v *state.View, token string) (*asker, error) {
+// caller resolves a token in v. The result is cached until the token, or one of its policies
+// or roles, changes.
+func (r *Rights) caller(v *state.View, token string) (*caller, error) {
 	now := r.Now().UnixNano()
-	key := sha256.Sum256([]byte(token)) // a lookup by the secret itself would take a time that depends on it
+	key := sha256.Sum256([]byte(token)) // a lookup by the secret itself would leak it through timing
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if a := r.askers[key]; a != nil && a.holds(v, now) {
+	if a, ok := r.callers.Get(key); ok && a.valid(v, now) {
 		return a, nil
 	}
 	found, err := v.ACL.Asker(acl.Secret(token), now, r.Scope)
 	if err != nil {
-		delete(r.askers, key)
 		return nil, err
 	}
-	if len(r.askers) >= maxAskers {
-		for any := range r.askers {
-			delete(r.askers, any)
-			break
-		}
-	}
 	all := func(r acl.Resource) bool { return found.DecideBelow(r, "", acl.Read).Allowed }
-	a := &asker{Asker: found, table: v.ACL, seesNodes: all(acl.Node), seesServices: all(acl.Service), seesKeys: all(acl.Key), seesSessions: all(acl.Session)}
-	a.sight = sync.OnceValue(func() string { return sightOf(found) })
-	r.askers[key] = a
+	a := &caller{Asker: found, table: weak.Make(v.ACL), seesNodes: all(acl.Node), seesServices: all(acl.Service), seesKeys: all(acl.Key), seesSessions: all(acl.Session)}
+	a.fingerprint = sync.OnceValue(func() string { return fingerprintOf(found) })
+	r.callers.Put(key, a, found.Size())
 	return a, nil
 }
 
-// unknown is the error for a query or a command that nobody named a permission for.
-func unknown(what any) error {
-	return &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("no permission is known for a %T", what)}
+// noRule returns the error for an operation without an ACL rule.
+func noRule(what any) error {
+	return &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("no ACL rule is defined for %T", what)}
 }

@@ -8,40 +8,37 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// transaction returns a filter for the outcome of a transaction that only reads. The filter
-// reads again without the operations whose result the asker may not see: an error of one
-// of them would tell whether the thing exists.
-func (a *asker) transaction(v *state.View, t *health.Transaction) cut {
+// transaction authorizes a read-only transaction. It returns the transaction without the
+// operations that the caller may not read: they must cost nothing, and their errors would
+// reveal whether a row exists.
+func (a *caller) transaction(v *state.View, t *health.Transaction) (*health.Transaction, filter) {
 	var errs []health.TxnError
-	allowed, all := &health.Transaction{Ops: make([]health.TxnOp, len(t.Ops))}, true
+	allowed := &health.Transaction{Ops: make([]health.TxnOp, len(t.Ops))}
+	dropped, trees := false, false
 	for i, o := range t.Ops {
 		if o.KV != nil && !shows(o.KV.Verb) {
 			if err := a.Check(acl.Key, o.KV.Key, needed(o.KV.Verb)); err != nil {
 				errs = append(errs, health.TxnError{Op: i, Text: err.Error()})
 			}
 		}
-		if a.sees(v, &o) {
-			allowed.Ops[i] = o // an operation without fields does nothing
-		} else {
-			all = false
+		if !a.sees(v, &o) {
+			dropped = true // the empty operation keeps the positions of the others
+			continue
 		}
+		allowed.Ops[i] = o
+		trees = trees || o.KV != nil && o.KV.Verb == kv.VerbGetTree
 	}
 	if len(errs) > 0 {
-		return func(any) (any, bool) { return &health.Outcome{Errors: errs}, false }
+		return &health.Transaction{}, func(any) (any, bool) { return &health.Outcome{Errors: errs}, false }
 	}
-	trees := func(o health.TxnOp) bool { return o.KV != nil && o.KV.Verb == kv.VerbGetTree }
-	if all && (a.seesKeys || len(keep(t.Ops, trees)) == 0) {
-		return nil
+	if !dropped && (a.seesKeys || !trees) {
+		return t, nil
 	}
-	return func(any) (any, bool) {
-		answer, err := v.Answer(allowed, nil)
-		if err != nil {
-			return &health.Outcome{}, true
-		}
-		found := answer.Value.(*health.Outcome)
+	return allowed, func(value any) (any, bool) {
+		found := value.(*health.Outcome)
 		shown := *found
 		shown.Results = keep(found.Results, func(r health.TxnResult) bool { return r.KV == nil || a.key(r.KV.Key) })
-		return &shown, !all || len(shown.Results) < len(found.Results)
+		return &shown, dropped || len(shown.Results) < len(found.Results)
 	}
 }
 
@@ -59,12 +56,13 @@ func needed(v kv.Verb) acl.Access {
 	return acl.Write
 }
 
-// sees reports whether the asker may see the result of an operation that reads. Of a tree
-// he sees a part.
-func (a *asker) sees(v *state.View, o *health.TxnOp) bool {
+// sees reports whether the caller may read any part of an operation's result.
+func (a *caller) sees(v *state.View, o *health.TxnOp) bool {
 	switch {
+	case o.KV != nil && o.KV.Verb == kv.VerbGetTree:
+		return a.AllowsAnyBelow(acl.Key, o.KV.Key, acl.Read)
 	case o.KV != nil:
-		return !shows(o.KV.Verb) || o.KV.Verb == kv.VerbGetTree || a.key(o.KV.Key)
+		return !shows(o.KV.Verb) || a.key(o.KV.Key)
 	case o.Node != nil:
 		if o.Node.Node.ID != "" {
 			n := v.Catalog.NodeByID(o.Node.Node.ID)
@@ -73,18 +71,20 @@ func (a *asker) sees(v *state.View, o *health.TxnOp) bool {
 		return a.node(o.Node.Node.Name)
 	case o.Service != nil:
 		s := v.Catalog.Instance(o.Service.Service.Node, o.Service.Service.ID)
-		return a.seesNodes && a.seesServices || s != nil && a.instance(s)
+		return a.seesServices || s != nil && a.service(s.Name)
 	case o.Check != nil:
 		c := v.Health.Check(o.Check.Check.Node, o.Check.Check.ID)
-		return a.seesNodes && a.seesServices || c != nil && a.check(c)
+		if c != nil && c.ServiceID != "" {
+			return a.service(c.ServiceName)
+		}
+		return a.seesNodes && a.seesServices || c != nil && a.node(c.Node)
 	}
 	return true
 }
 
-// operations returns the errors of all operations that are not allowed in a transaction
-// that writes. Its outcome is the same for everybody, so that a read that is not allowed is
-// an error too.
-func (a writer) operations(t *health.Transaction) []health.TxnError {
+// operations returns an error for each denied operation of a writing transaction. The result
+// of such a transaction is not filtered, so a denied read is an error too.
+func (a *writer) operations(t *health.Transaction) []health.TxnError {
 	var errs []health.TxnError
 	for i := range t.Ops {
 		if err := a.operation(&t.Ops[i]); err != nil {
@@ -94,7 +94,7 @@ func (a writer) operations(t *health.Transaction) []health.TxnError {
 	return errs
 }
 
-func (a writer) operation(o *health.TxnOp) error {
+func (a *writer) operation(o *health.TxnOp) error {
 	switch {
 	case o.KV != nil:
 		if o.KV.Verb == kv.VerbGetTree || o.KV.Verb == kv.VerbDeleteTree {
@@ -111,7 +111,7 @@ func (a writer) operation(o *health.TxnOp) error {
 	return nil
 }
 
-func (a writer) serviceOperation(o *catalog.ServiceOp) error {
+func (a *writer) serviceOperation(o *catalog.ServiceOp) error {
 	s := &o.Service
 	if o.Verb.Writes() {
 		return a.setService(s.Node, s)
@@ -123,13 +123,10 @@ func (a writer) serviceOperation(o *catalog.ServiceOp) error {
 	if o.Verb != catalog.VerbGet {
 		return a.Check(acl.Service, name, acl.Write)
 	}
-	if err := a.Check(acl.Node, s.Node, acl.Read); err != nil {
-		return err
-	}
 	return a.Check(acl.Service, name, acl.Read)
 }
 
-func (a writer) checkOperation(o *health.CheckOp) error {
+func (a *writer) checkOperation(o *health.CheckOp) error {
 	c := &o.Check
 	if o.Verb.Writes() {
 		return a.setCheck(c.Node, c)
@@ -141,19 +138,17 @@ func (a writer) checkOperation(o *health.CheckOp) error {
 	case o.Verb != catalog.VerbGet:
 		return a.ownedBy(c.Node, old.ServiceID)
 	case old != nil && old.ServiceID != "":
-		if err := a.Check(acl.Service, old.ServiceName, acl.Read); err != nil {
-			return err
-		}
+		return a.Check(acl.Service, old.ServiceName, acl.Read)
 	}
 	return a.Check(acl.Node, c.Node, acl.Read)
 }
 
-func (a writer) nodeOperation(o *catalog.NodeOp) error {
+func (a *writer) nodeOperation(o *catalog.NodeOp) error {
 	name, want := o.Node.Name, acl.Write
 	if o.Verb == catalog.VerbGet {
 		want = acl.Read
 	}
-	// The node of the ID is meant, whatever name stands beside it.
+	// The ID takes precedence over the name.
 	if n := a.view.Catalog.NodeByID(o.Node.ID); n != nil {
 		if err := a.Check(acl.Node, n.Name, want); err != nil || !o.Verb.Writes() {
 			return err

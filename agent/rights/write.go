@@ -16,31 +16,40 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// Write decides on a command of a client as of the newest view. It returns the result of a
-// refused command, and nil if the owner of the token may carry it out.
+// Write authorizes a client's command against v. It returns nil if the command may enter the
+// Raft log, and otherwise the result for the client.
+//
+// Some commands pass their rule without any write permission, such as the deletion of a row
+// that does not exist. Those enter the log only if they would change the state. Otherwise any
+// client could fill the servers' disks with them.
 func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
 	switch cmd.(type) {
-	case *acl.Bootstrap:
-		return nil // nobody has a token before it, and it succeeds once
-	case *acl.Login:
-		return nil // it brings its own proof: see Login
+	case *acl.Bootstrap, *acl.Login:
+		return nil // the caller has no token yet; the leader verifies both before it logs anything
 	}
-	found, err := r.asker(v, token)
+	found, err := r.caller(v, token)
 	if err != nil {
 		return refused(err)
 	}
-	a := writer{found, v}
+	a := &writer{caller: found, view: v}
 	if t, ok := cmd.(*health.Transaction); ok {
 		if errs := a.operations(t); len(errs) > 0 {
 			return &state.Result{Txn: &health.Outcome{Errors: errs}}
 		}
+	} else if err := a.command(cmd); err != nil {
+		return refused(err)
+	}
+	if a.granted {
 		return nil
 	}
-	return refused(a.command(cmd))
+	if result, changes := v.DryRun(cmd); !changes {
+		return &result
+	}
+	return nil
 }
 
-// Login returns the command that creates the token of a login, or an error if its proof is
-// not accepted or gives nothing.
+// Login verifies a login's credential and returns the command that creates its token. It fails
+// if the credential is invalid or matches no binding rule.
 func (r *Rights) Login(ctx context.Context, v *state.View, login *acl.Login) (*acl.SetToken, error) {
 	create, err := v.ACL.Login(ctx, r.Ask, login, r.Now(), r.Datacenter)
 	if err != nil {
@@ -50,23 +59,37 @@ func (r *Rights) Login(ctx context.Context, v *state.View, login *acl.Login) (*a
 }
 
 func refused(err error) *state.Result {
-	if err == nil {
-		return nil
-	}
 	if known, ok := errors.AsType[*mvcc.Error](err); ok {
 		return &state.Result{Err: known}
 	}
 	return &state.Result{Err: &mvcc.Error{Code: mvcc.Internal, Text: err.Error()}}
 }
 
-// writer is an asker who wants to change a view.
+// writer authorizes one command of a caller.
 type writer struct {
-	*asker
+	*caller
 	view *state.View
+	// granted is set once the command has passed a check for write access.
+	granted bool
 }
 
-// command decides on everything but transactions.
-func (a writer) command(cmd any) error {
+// Check is [acl.Asker.Check], and records granted write access.
+func (a *writer) Check(r acl.Resource, name string, want acl.Access) error {
+	return a.record(want, a.caller.Check(r, name, want))
+}
+
+// CheckBelow is [acl.Asker.CheckBelow], and records granted write access.
+func (a *writer) CheckBelow(r acl.Resource, prefix string, want acl.Access) error {
+	return a.record(want, a.caller.CheckBelow(r, prefix, want))
+}
+
+func (a *writer) record(want acl.Access, err error) error {
+	a.granted = a.granted || err == nil && want == acl.Write
+	return err
+}
+
+// command holds the ACL rule of each command other than a transaction.
+func (a *writer) command(cmd any) error {
 	switch c := cmd.(type) {
 	case *kv.Set:
 		return a.Check(acl.Key, c.Key, acl.Write)
@@ -97,18 +120,19 @@ func (a writer) command(cmd any) error {
 	case *session.Destroy:
 		return a.ofSession(c.ID)
 	case *session.Renew:
+		a.granted = true // a renewal never enters the log
 		return a.ofSession(c.ID)
 	case *prepared.Create:
-		return a.prepared(&c.Query, acl.Write)
+		return a.storePrepared(&c.Query)
 	case *prepared.Update:
 		old, _ := a.view.Prepared.Lookup(&prepared.Lookup{ID: c.Query.ID}, nil)
-		if err := a.prepared(old, acl.Write); err != nil {
+		if err := a.changePrepared(old); err != nil {
 			return err
 		}
-		return a.prepared(&c.Query, acl.Write)
+		return a.storePrepared(&c.Query)
 	case *prepared.Delete:
 		old, _ := a.view.Prepared.Lookup(&prepared.Lookup{ID: c.ID}, nil)
-		return a.prepared(old, acl.Write)
+		return a.changePrepared(old)
 	case *health.Register:
 		return a.register(c)
 	case *catalog.Deregister:
@@ -129,14 +153,30 @@ func (a writer) command(cmd any) error {
 		*acl.SetAuthMethod, *acl.DeleteAuthMethod, *acl.SetBindingRule, *acl.DeleteBindingRule:
 		return a.Check(acl.ACL, "", acl.Write)
 	case *state.Begin, *state.CheckHash, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire:
-		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: only the leader itself may do this"}
+		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: this command is reserved for the leader"}
 	}
-	return unknown(cmd)
+	return noRule(cmd)
 }
 
-// ofSession decides on a change of a session, by its node. One that does not exist cannot be
-// changed.
-func (a writer) ofSession(id string) error {
+// storePrepared checks a new definition of a prepared query. An unnamed query needs the ID of
+// a session instead of a permission, so the leader cannot rely on the sender to validate it.
+func (a *writer) storePrepared(q *prepared.Query) error {
+	if !q.Named() {
+		return q.Check()
+	}
+	return a.changePrepared(q)
+}
+
+// changePrepared checks write access to a prepared query. An unnamed query needs only its ID.
+func (a *writer) changePrepared(q *prepared.Query) error {
+	if q == nil || !q.Named() {
+		return nil
+	}
+	return a.Check(acl.Query, q.Name, acl.Write)
+}
+
+// ofSession checks session:write on the node of a session, if the session exists.
+func (a *writer) ofSession(id string) error {
 	s, _ := a.view.Sessions.Session(&session.Query{ID: id}, nil)
 	if s == nil {
 		return nil
@@ -144,9 +184,8 @@ func (a writer) ofSession(id string) error {
 	return a.Check(acl.Session, s.Node, acl.Write)
 }
 
-// register decides on a registration: on the node unless it stays as it is, on the
-// instance, and on the checks.
-func (a writer) register(c *health.Register) error {
+// register checks write access to the instance, the checks and, if it changes, the node.
+func (a *writer) register(c *health.Register) error {
 	if err := a.setNode(&c.Node, c.SkipNodeUpdate); err != nil {
 		return err
 	}
@@ -163,9 +202,9 @@ func (a writer) register(c *health.Register) error {
 	return nil
 }
 
-// setNode decides on the write of a node. With a known ID and a new name it also removes
-// the node with the old name.
-func (a writer) setNode(n *catalog.Node, skip bool) error {
+// setNode checks write access to a node. A known ID with a new name also removes the node that
+// has the old name.
+func (a *writer) setNode(n *catalog.Node, skip bool) error {
 	old, _ := a.view.Catalog.Node(&catalog.NodeQuery{Name: n.Name}, nil)
 	if old != nil && (skip || old.Equal(n)) {
 		return nil
@@ -178,9 +217,8 @@ func (a writer) setNode(n *catalog.Node, skip bool) error {
 	return a.Check(acl.Node, n.Name, acl.Write)
 }
 
-// setService decides on the write of an instance, which may take the place of one of
-// another service.
-func (a writer) setService(node string, s *catalog.Service) error {
+// setService checks write access to an instance and to the instance that it replaces.
+func (a *writer) setService(node string, s *catalog.Service) error {
 	if old := a.view.Catalog.Instance(node, s.ID); old != nil {
 		if err := a.Check(acl.Service, old.Name, acl.Write); err != nil {
 			return err
@@ -189,9 +227,8 @@ func (a writer) setService(node string, s *catalog.Service) error {
 	return a.Check(acl.Service, s.Name, acl.Write)
 }
 
-// setCheck decides on the write of a check, which may take the place of one of another
-// instance.
-func (a writer) setCheck(node string, c *health.Check) error {
+// setCheck checks write access to a check and to the check that it replaces.
+func (a *writer) setCheck(node string, c *health.Check) error {
 	if old := a.view.Health.Check(node, c.ID); old != nil {
 		if err := a.ownedBy(node, old.ServiceID); err != nil {
 			return err
@@ -200,11 +237,10 @@ func (a writer) setCheck(node string, c *health.Check) error {
 	return a.ownedBy(node, c.ServiceID)
 }
 
-// ownedBy decides on a change of what belongs to an instance, or to the node if service is
-// empty. The name of the service is that of the instance: a client can claim any. An
-// instance that does not exist is written by the same command, which is decided by itself,
-// or the command fails.
-func (a writer) ownedBy(node, service string) error {
+// ownedBy checks write access to an instance's service, or to the node if service is empty. It
+// uses the stored service name, because a client can claim any. If the instance does not
+// exist, the command either creates it, which is checked separately, or fails.
+func (a *writer) ownedBy(node, service string) error {
 	if service == "" {
 		return a.Check(acl.Node, node, acl.Write)
 	}
@@ -214,8 +250,8 @@ func (a writer) ownedBy(node, service string) error {
 	return nil
 }
 
-// deregister decides on a removal. Who may write the node may remove everything on it.
-func (a writer) deregister(c *catalog.Deregister) error {
+// deregister checks a removal. Write access to a node covers everything on it.
+func (a *writer) deregister(c *catalog.Deregister) error {
 	err := a.Check(acl.Node, c.Node, acl.Write)
 	switch {
 	case err == nil:
