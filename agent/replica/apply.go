@@ -6,137 +6,117 @@ import (
 
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
-	"github.com/muster-sd/muster/kv/session"
 )
 
-// Apply has the leader carry out a command, and returns what it came to once it is
-// committed and applied there.
+// Apply executes a client's command on the leader, and returns the result once the command
+// is committed and applied there.
 func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
-	return s.apply(ctx, o, cmd, nil, fromClient)
+	if err := s.admit(o.Datacenter, true); err != nil {
+		return state.Result{}, err
+	}
+	defer s.Measure(cmd, time.Now())
+	if refusal := state.Prepare(cmd); refusal != nil {
+		return refusal.Split()
+	}
+	r, err := s.newRequest(o, cmd)
+	if err != nil {
+		return state.Result{}, err
+	}
+	return s.apply(ctx, r)
 }
 
-// ApplyOwn is Apply for what this server does by itself. No limit holds it back, and it
-// needs no permission.
-func (s *Store) ApplyOwn(ctx context.Context, o mvcc.WriteOptions, cmd any) error {
-	_, err := s.apply(ctx, o, cmd, nil, fromItself)
-	return err
-}
-
-// ApplyEncoded is Apply for a command that another agent encoded. A command that was
-// forwarded goes no further.
+// ApplyEncoded is Apply for a command that another agent encoded. A command that a server
+// forwarded is not forwarded again.
 func (s *Store) ApplyEncoded(ctx context.Context, o mvcc.WriteOptions, command []byte, forwarded bool) (state.Result, error) {
-	// What the log could not be read with later is refused here.
-	_, cmd, err := state.Decode(command)
+	if err := s.admit(o.Datacenter, true); err != nil {
+		return state.Result{}, err
+	}
+	// An entry that cannot be decoded would stop every server that applies it.
+	envelope, cmd, err := state.Decode(command)
 	if err != nil {
 		return state.Result{}, &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
 	}
-	from := fromClient
-	if forwarded {
-		from = fromServer
+	if err := s.checkVersion(command); err != nil {
+		return state.Result{}, err
 	}
-	return s.apply(ctx, o, cmd, command, from)
+	return s.apply(ctx, request{cmd: cmd, entry: command, token: o.Token, origin: envelope.Origin, forwarded: forwarded})
 }
 
-// origin is who gave a command to this server.
-type origin uint8
+// ApplyOwn executes a command of a leader task, without rate limits or ACLs. It fails at once
+// if this server is not the leader, and never forwards or retries: a decision such as an
+// expiry is valid only in the term that made it, since the next leader may accept a renewal.
+func (s *Store) ApplyOwn(ctx context.Context, o mvcc.WriteOptions, cmd any) error {
+	if refusal := state.Prepare(cmd); refusal != nil {
+		_, err := refusal.Split()
+		return err
+	}
+	r, err := s.newRequest(o, cmd)
+	if err != nil {
+		return err
+	}
+	if !s.Node.Leading() {
+		return noLeader(nil)
+	}
+	result, err := s.execute(ctx, r)
+	if err == nil {
+		_, err = result.Split()
+	}
+	return Error(err)
+}
 
-const (
-	fromClient origin = iota // or from an agent for its client
-	fromServer               // that forwarded it to this one as the leader
-	fromItself
-)
+// request is a validated command on its way to the leader.
+type request struct {
+	cmd       any
+	entry     []byte // cmd, encoded as a log entry
+	token     string
+	origin    mvcc.Origin
+	forwarded bool // by another server
+}
 
-// apply puts a command into the log of this server if it leads, and else hands it to the
-// leader. What was certainly not done is tried again for as long as requests are held. A
-// command that is not encoded yet is nil. This is the one place where a command is
-// admitted.
-func (s *Store) apply(ctx context.Context, o mvcc.WriteOptions, cmd any, command []byte, from origin) (result state.Result, err error) {
-	if from != fromItself {
-		if err := s.admit(o.Datacenter, true); err != nil {
-			return result, err
-		}
+func (s *Store) newRequest(o mvcc.WriteOptions, cmd any) (request, error) {
+	entry, err := state.Encode(cmd, s.Now().UnixMilli(), o.Origin)
+	if err != nil {
+		return request{}, err
 	}
-	if command == nil {
-		if from == fromClient {
-			defer s.Measure(cmd, time.Now())
-		}
-		if refusal := state.Prepare(cmd); refusal != nil {
-			return refusal.Split()
-		}
-		if command, err = state.Encode(cmd, s.Now().UnixMilli(), o.Origin); err != nil {
-			return result, err
-		}
+	return request{cmd: cmd, entry: entry, token: o.Token, origin: o.Origin}, s.checkVersion(entry)
+}
+
+// checkVersion rejects an entry that some server of the cluster could not apply.
+func (s *Store) checkVersion(entry []byte) error {
+	if s.Admit == nil {
+		return nil
 	}
-	if s.Admit != nil {
-		if err := s.Admit(command); err != nil {
-			return result, err
-		}
-	}
+	return s.Admit(entry)
+}
+
+// apply executes a client's request if this server is the leader, and forwards it otherwise.
+// An attempt that certainly had no effect is retried until the hold timeout.
+func (s *Store) apply(ctx context.Context, r request) (result state.Result, err error) {
 	held, cancel := context.WithTimeout(ctx, s.Hold)
 	defer cancel()
 	for {
-		// A forwarded command is not held: the server that forwarded it looks for another
-		// leader, and may have given up by the time that this one leads again.
-		if from != fromServer {
+		// A forwarded request is not held: its sender looks for another leader, and may have
+		// given up by the time this server leads again.
+		if !r.forwarded {
 			if err := s.WaitLeader(held); err != nil {
 				return result, endOf(ctx, err)
 			}
 		}
 		switch {
 		case s.Node.Leading():
-			if from != fromItself {
-				refusal := s.Rights.Write(s.Machine.View(), o.Token, cmd)
-				if refusal != nil && refusal.Err != nil && refusal.Err.Code == mvcc.Denied && s.beganMeanwhile(ctx) {
-					refusal = s.Rights.Write(s.Machine.View(), o.Token, cmd)
-				}
-				if refusal != nil {
-					return refusal.Split()
-				}
-			}
-			if renewal, ok := cmd.(*session.Renew); ok {
-				if result, err = s.renew(held, renewal); err == nil {
-					return result.Split()
-				}
-				if !retryable(err) {
-					return result, err
-				}
-				break
-			}
-			first, isFirst := cmd.(*acl.Bootstrap)
-			entry := command
-			err = nil // of another try, at another leader
-			if isFirst {
-				entry, err = s.allowReset(first, command)
-			} else if login, ok := cmd.(*acl.Login); ok {
-				entry, err = s.admitLogin(held, login, command)
-			}
-			if err != nil {
-				return result, err
-			}
-			state.Stamp(entry, s.Now().UnixMilli())
-			var value any
-			if value, err = s.Node.Apply(ctx, entry); err == nil {
-				s.CaughtUp()
-				result = value.(state.Result)
-				if isFirst && s.Reset != nil && !result.Refused() {
-					s.Reset.Used()
-				}
-				return result.Split()
-			}
-			if !retryable(err) {
+			if result, err = s.applyAsLeader(ctx, held, r); err != nil && !retryable(err) {
 				return result, Error(err)
 			}
-		case from == fromServer:
-			return result, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
+		case r.forwarded:
+			return result, noLeader(nil)
 		default:
-			if result, err = s.forward(ctx, o.Token, command); err == nil {
-				return result.Split()
-			}
-			if !rpc.Undone(err) {
+			if result, err = s.forward(ctx, r.token, r.entry); err != nil && !rpc.Undone(err) {
 				return result, err
 			}
+		}
+		if err == nil {
+			return result.Split()
 		}
 		if pause(held) != nil {
 			return state.Result{}, endOf(ctx, Because(err))
@@ -144,7 +124,50 @@ func (s *Store) apply(ctx context.Context, o mvcc.WriteOptions, cmd any, command
 	}
 }
 
-// endOf is the error of a request whose client is gone, or else err.
+// applyAsLeader authorizes and executes a request. Every command of a client passes through it.
+func (s *Store) applyAsLeader(ctx, held context.Context, r request) (state.Result, error) {
+	view := s.Machine.View()
+	result := s.check(view, r)
+	if result == nil {
+		return s.execute(ctx, r)
+	}
+	if result.Err != nil && result.Err.Code == mvcc.Denied {
+		s.awaitACL(ctx)
+	}
+	// A result without a log entry is a read, so it must reflect every committed write.
+	current, err := s.leaderView(held, false)
+	if err != nil {
+		return state.Result{}, err
+	}
+	if current != view {
+		if result = s.check(current, r); result == nil {
+			return s.execute(ctx, r)
+		}
+	}
+	return *result, nil
+}
+
+// check returns the result of a request that must not enter the log, or nil.
+func (s *Store) check(v *state.View, r request) *state.Result {
+	if result := s.Rights.Write(v, r.token, r.cmd); result != nil {
+		return result
+	}
+	return v.Admit(r.cmd)
+}
+
+// propose stamps an entry with the leader's time, appends it to the Raft log and waits until
+// it is applied.
+func (s *Store) propose(ctx context.Context, entry []byte) (state.Result, error) {
+	state.Stamp(entry, s.Now().UnixMilli())
+	value, err := s.Node.Apply(ctx, entry)
+	if err != nil {
+		return state.Result{}, err
+	}
+	s.CaughtUp()
+	return value.(state.Result), nil
+}
+
+// endOf returns the error of ctx if it is done, and err otherwise.
 func endOf(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -152,7 +175,7 @@ func endOf(ctx context.Context, err error) error {
 	return err
 }
 
-// forward hands a command to the leader.
+// forward sends an encoded command to the leader.
 func (s *Store) forward(ctx context.Context, token string, command []byte) (state.Result, error) {
 	id, err := s.LivingLeader()
 	if err != nil {

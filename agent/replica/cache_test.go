@@ -6,6 +6,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -115,6 +116,32 @@ func TestCachedAnswersAreBounded(t *testing.T) {
 	}
 }
 
+func TestCachedAnswersAreBoundedInBytes(t *testing.T) {
+	const size = 256 << 10
+	s, m := New(Config{}), state.NewMachine()
+	for i := range 2 * maxAnswerBytes / size {
+		name := fmt.Sprint(i)
+		entry, err := state.Encode(&health.Register{Registration: catalog.Registration{
+			Node: catalog.Node{Name: "n"}, Service: &catalog.Service{ID: name, Name: name},
+		}}, 1, mvcc.Origin{})
+		if i == 0 { // a node check is part of every result
+			entry, err = state.Encode(&health.Register{
+				Registration: catalog.Registration{Node: catalog.Node{Name: "n"}}, Checks: []health.Check{{ID: "c", Notes: strings.Repeat("x", size)}},
+			}, 1, mvcc.Origin{})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Apply(&raft.Log{Index: uint64(i + 1), Data: entry})
+		if _, err := s.answer(m.View(), &health.ServiceQuery{Service: name}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := s.answers.Len(); n == 0 || n > maxAnswerBytes/size {
+		t.Errorf("%d results are cached, want 1 to %d", n, maxAnswerBytes/size)
+	}
+}
+
 func TestQueriesHaveKeysOfTheirOwn(t *testing.T) {
 	seen := map[string]any{}
 	for _, q := range []any{
@@ -129,7 +156,7 @@ func TestQueriesHaveKeysOfTheirOwn(t *testing.T) {
 		&health.ServiceChecks{Service: "a"},
 		&catalog.Nodes{}, &catalog.Nodes{Meta: map[string]string{"a": "b"}},
 	} {
-		key, ok := answerKey(q)
+		key, ok := state.CacheKey(q)
 		if other, double := seen[key]; double || !ok {
 			t.Errorf("%+v and %+v share the key %q", q, other, key)
 		}

@@ -3,19 +3,18 @@ package replica
 import "time"
 
 const (
-	// maxAnswers is how many answers are kept for the next who asks the same.
-	maxAnswers = 8192
-	// maxAnswerKey is the longest name in bytes of a query whose answer is kept: clients
-	// choose its tags and metadata, and longer ones are not asked twice.
+	// maxAnswers and maxAnswerBytes bound the result cache. The size includes the rows: a current
+	// result shares them with the state, but an outdated one keeps them alive.
+	maxAnswers     = 8192
+	maxAnswerBytes = 128 << 20
+	// maxAnswerKey is the longest cache key in bytes. Clients choose the tags and metadata in it.
 	maxAnswerKey = 1 << 10
-	// retryPause is between two looks for a leader.
+	// retryPause is the delay between attempts to find a leader.
 	retryPause = 50 * time.Millisecond
-	// committedLimit bounds the question to the leader for what is committed.
+	// committedLimit is the timeout for fetching the leader's commit index.
 	committedLimit = 2 * time.Second
-	// handoverGrace is how long a server that leads no more may take to answer for a
-	// command that it was sent.
+	// handoverGrace is how long a former leader may take to respond to a forwarded command.
 	handoverGrace = 500 * time.Millisecond
-	// rateLogInterval is how often the log is told that there are too many requests: each
-	// of them would make it worse.
+	// rateLogInterval is the minimum time between rate limit warnings.
 	rateLogInterval = 10 * time.Second
 )

@@ -7,8 +7,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// past answers a query as of a moment in the history. What the asker may see of it is decided by
-// his permissions of today.
+// past serves a point-in-time read, using the caller's current permissions.
 func (s *Store) past(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	view, meta, err := s.View(ctx, o)
 	if err != nil {
@@ -23,12 +22,16 @@ func (s *Store) past(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if err != nil {
 		return nil, meta, err
 	}
-	a, err := then.Answer(q, nil)
+	allowed, filter, err := s.authorize(then, o.Token, q)
 	if err != nil {
 		return nil, meta, err
 	}
-	value, meta, err := s.decide(then, o, q, a, meta)
-	// No cache may take it for the newest answer.
+	a, err := then.Answer(allowed, nil)
+	if err != nil {
+		return nil, meta, err
+	}
+	value, meta := s.respond(then, a, filter, meta)
+	// A random epoch keeps caches from taking this for the current result.
 	meta.Index, meta.Line = index, rand.Uint64()
-	return value, meta, err
+	return value, meta, nil
 }

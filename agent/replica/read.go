@@ -14,23 +14,26 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Read answers a query from a view that is as new as o asks for, and waits for a change
-// if o says so. It is the only place in the program where a reader waits.
+// Read evaluates a query in the consistency mode of o. If o has an index, it blocks until the
+// result changes.
 func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if err := s.admit(o.Datacenter, false); err != nil {
 		return nil, mvcc.Meta{}, err
 	}
 	if refusal := state.Prepare(q); refusal != nil {
+		if refusal.Err != nil {
+			return nil, mvcc.Meta{}, refusal.Err
+		}
 		return refusal.Txn, mvcc.Meta{}, nil
 	}
 	value, meta, err := s.read(ctx, o, q)
-	if mvcc.CodeOf(err) == mvcc.Denied && s.beganMeanwhile(ctx) {
+	if mvcc.CodeOf(err) == mvcc.Denied && s.awaitACL(ctx) {
 		return s.read(ctx, o, q)
 	}
 	return value, meta, err
 }
 
-// read is Read for a request that is admitted and in its normal form.
+// read is Read for a validated query that has passed the rate limit.
 func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if o.Past.Asked() {
 		return s.past(ctx, o, q)
@@ -39,23 +42,25 @@ func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if err != nil {
 		return nil, meta, err
 	}
-	if o.Index == 0 {
-		a, err := s.answer(view, q, nil)
-		if err != nil {
-			return nil, meta, err
-		}
-		return s.decide(view, o, q, a, meta)
+	if o.Index > 0 {
+		return s.wait(ctx, o, q, view, meta)
 	}
-	return s.wait(ctx, o, q, view, meta)
+	allowed, filter, err := s.authorize(view, o.Token, q)
+	if err != nil {
+		return nil, meta, err
+	}
+	a, err := s.answer(view, allowed, nil)
+	if err != nil {
+		return nil, meta, err
+	}
+	value, meta := s.respond(view, a, filter, meta)
+	return value, meta, nil
 }
 
-// wait answers when the index of the answer is above the reader's, when he may see something
-// else than before, or when his time is over.
+// wait implements blocking queries. It returns when the result's index exceeds the caller's,
+// the caller's permissions change, or the wait time elapses.
 func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state.View, meta mvcc.Meta) (any, mvcc.Meta, error) {
-	if _, err := s.Rights.Read(view, o.Token, q); err != nil {
-		return nil, meta, err // there is nothing to wait for
-	}
-	judged, end := s.Rights.Follow(view, o.Token, q)
+	aclChanged, end := s.Rights.Follow(view, o.Token, q)
 	defer end()
 	timer := time.NewTimer(o.Wait)
 	defer timer.Stop()
@@ -63,33 +68,38 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		watch   = &mvcc.Watch{}
 		expired = false
 		woken   = false // by a change
-		missing = false // what is asked for did not exist at the last look
-		epoch   uint64  // of the history, at the last look
+		missing = false // the previous result was empty
+		epoch   uint64  // of the previous result
 	)
 	defer watch.Reset()
 	for {
-		a, err := s.answer(view, q, watch)
+		allowed, filter, err := s.authorize(view, o.Token, q)
 		if err != nil {
 			return nil, meta, err
 		}
-		// Another state is always news: its indexes say nothing about this one.
-		news := view.News(q, a, o.Index, missing) || woken && view.Line() != epoch
+		a, err := s.answer(view, allowed, watch)
+		if err != nil {
+			return nil, meta, err
+		}
+		// A restored snapshot always counts as a change: its indexes are unrelated.
+		news := view.News(allowed, a, o.Index, missing) || woken && view.Line() != epoch
 		if expired || news {
 			if woken {
-				// What was known of the leader when the reader began to wait may be long ago.
+				// The leader's status may have changed while the query was blocked.
 				_, meta.KnownLeader = s.Node.Leader()
 				meta.LastContact = s.Node.LastContact()
 			}
-			return s.decide(view, o, q, a, meta)
+			value, meta := s.respond(view, a, filter, meta)
+			return value, meta, nil
 		}
 		missing, epoch = a.Missing, view.Line()
 		if changes, ok := q.(*health.Changes); ok {
-			q = changes.From(view.Index) // what was looked through once is not again
+			q = changes.From(view.Index) // skip the entries already scanned
 		}
 		watch.Add(view.Gone())
-		watch.Add(judged)
+		watch.Add(aclChanged)
 		s.waiting.Add(1)
-		expired = !watch.Wait(ctx, timer.C) || isClosed(judged)
+		expired = !watch.Wait(ctx, timer.C) || isClosed(aclChanged)
 		s.waiting.Add(-1)
 		if ctx.Err() != nil {
 			return nil, meta, ctx.Err()
@@ -97,14 +107,14 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		watch.Reset()
 		woken = !expired
 		if expired {
-			// Whether the answer is still the same has to be as sure as at first.
+			// An unchanged result must also satisfy the consistency mode.
 			if view, meta, err = s.View(ctx, o); err != nil {
 				return nil, meta, err
 			}
 			continue
 		}
 		s.woken.Add(1)
-		// A change that wakes a reader is newer than its question, and so new enough.
+		// The change is newer than the request, so it satisfies every consistency mode.
 		if err := s.Trusted(); err != nil {
 			return nil, meta, err
 		}
@@ -121,10 +131,10 @@ func isClosed(ch <-chan struct{}) bool {
 	}
 }
 
-// beganMeanwhile reports whether a request that was denied has to be decided on again: the
-// leader of a new cluster writes the first tokens, and who comes before that is held.
-func (s *Store) beganMeanwhile(ctx context.Context) bool {
-	if s.begun.Load() {
+// awaitACL waits until the leader of a new cluster has created the initial tokens. It reports
+// whether a denied request should be authorized again.
+func (s *Store) awaitACL(ctx context.Context) bool {
+	if s.aclReady.Load() {
 		return false
 	}
 	held, cancel := context.WithTimeout(ctx, s.Hold)
@@ -134,29 +144,22 @@ func (s *Store) beganMeanwhile(ctx context.Context) bool {
 			return false
 		}
 	}
-	s.begun.Store(true)
+	s.aclReady.Store(true)
 	return true
 }
 
-// decide gives the asker what it may see of an answer. This is the one place where a
-// server decides on a read.
-func (s *Store) decide(view *state.View, o mvcc.ReadOptions, q any, a state.Answer, meta mvcc.Meta) (any, mvcc.Meta, error) {
-	cut, err := s.Rights.Read(view, o.Token, q)
-	if err != nil {
-		return nil, meta, err
-	}
+// respond applies the caller's ACL filter, which may be nil, and completes the metadata.
+func (s *Store) respond(view *state.View, a state.Answer, f filter, meta mvcc.Meta) (any, mvcc.Meta) {
 	meta.Index, meta.Line = a.Index, s.epoch+view.Line()
-	if cut != nil {
-		// Nobody else has the same answer: an epoch of its own keeps it out of all caches.
+	if f != nil {
+		// A random epoch keeps every cache from serving this result to another caller.
 		meta.Line = rand.Uint64()
-		shown, removed := cut(a.Value)
-		meta.Filtered = removed
-		return shown, meta, nil
+		a.Value, meta.Filtered = f(a.Value)
 	}
-	return a.Value, meta, nil
+	return a.Value, meta
 }
 
-// View returns a view that is as new as o asks for, and says how new it is.
+// View returns a view that satisfies the consistency mode of o, and its staleness.
 func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc.Meta, error) {
 	meta := mvcc.Meta{Mode: o.Mode}
 	if err := s.Trusted(); err != nil {
@@ -172,7 +175,7 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 	}
 	if o.Mode == mvcc.Default && s.Node.Leading() && s.Node.WaitCommitted(ended) == nil {
 		view := s.Machine.View()
-		if s.Node.Leading() { // a server that was stopped in between may not lead any more
+		if s.Node.Leading() { // the process may have been paused since the last check
 			meta.KnownLeader = true
 			return view, meta, nil
 		}
@@ -198,22 +201,21 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 	return view, meta, nil
 }
 
-// ended is a context that has ended: what is given it waits for nothing.
+// ended is a canceled context, for calls that must not block.
 var ended = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }()
 
-// current returns a view with all that was committed when it was called: this server's
-// own if it leads, or if it has applied what the leader says is committed. It looks for a
-// leader until ctx ends.
+// current returns a view that contains every entry committed before the call. It waits for a
+// leader until ctx is done.
 func (s *Store) current(ctx context.Context, confirmed bool) (*state.View, error) {
-	var last error // of the last try that had the time to fail
+	var last error // of the last attempt that did not time out
 	for {
 		if s.Node.Leading() {
 			view, err := s.leaderView(ctx, confirmed)
-			if view != nil || err != nil && !retryable(err) {
+			if !retryable(err) {
 				return view, err
 			}
 		}
@@ -239,15 +241,15 @@ func (s *Store) current(ctx context.Context, confirmed bool) (*state.View, error
 	}
 }
 
-// leaderView returns the view of a server that leads, with all that is committed; nil if
-// it does not lead any more.
+// leaderView returns the leader's view with all committed entries applied. It returns
+// [consensus.ErrNotLeader] if this server has lost leadership.
 func (s *Store) leaderView(ctx context.Context, confirmed bool) (*state.View, error) {
 	if confirmed {
 		if err := s.Node.Verify(ctx); err != nil {
 			return nil, readError(err)
 		}
 	}
-	// A follower may already have shown what is committed and not applied here yet.
+	// A follower may already have served a committed entry that is not applied here yet.
 	err := s.Node.WaitCommitted(ctx)
 	if errors.Is(err, consensus.ErrNotApplied) {
 		return nil, notReady("this server leads, and has not applied yet what was committed")
@@ -256,15 +258,15 @@ func (s *Store) leaderView(ctx context.Context, confirmed bool) (*state.View, er
 		return nil, readError(err)
 	}
 	view := s.Machine.View()
-	if !s.Node.Leading() { // a server that was stopped in between may not lead any more
-		return nil, nil
+	if !s.Node.Leading() { // the process may have been paused since the last check
+		return nil, consensus.ErrNotLeader
 	}
 	return view, nil
 }
 
-// catchUp asks the leader what is committed, and waits until that is applied here. All
-// readers who wait share one question. A server that does not get there in time is not
-// ready: it has a leader, and another server may be further.
+// catchUp fetches the leader's commit index and waits until it is applied here. Concurrent
+// reads share one request. A timeout is reported as "not ready", so that the caller tries
+// another server.
 func (s *Store) catchUp(ctx context.Context, confirmed bool) error {
 	question := &s.committed
 	if confirmed {
@@ -281,7 +283,7 @@ func (s *Store) catchUp(ctx context.Context, confirmed bool) error {
 	return err
 }
 
-// askCommitted asks the leader how far the log is committed.
+// askCommitted fetches the leader's commit index.
 func (s *Store) askCommitted(ctx context.Context, confirmed bool) (uint64, error) {
 	id, err := s.LivingLeader()
 	if err != nil {
@@ -292,25 +294,4 @@ func (s *Store) askCommitted(ctx context.Context, confirmed bool) (uint64, error
 	ctx, cancel = s.WhileLeads(ctx, id, 0)
 	defer cancel()
 	return s.Leader.Committed(ctx, id, confirmed)
-}
-
-// answer is View.Answer, from the cache if it costs a join and is still true.
-func (s *Store) answer(v *state.View, q any, w *mvcc.Watch) (state.Answer, error) {
-	key, ok := answerKey(q)
-	if !ok || len(key) > maxAnswerKey {
-		return v.Answer(q, w)
-	}
-	index, ok := v.IndexOf(q, w)
-	if !ok {
-		return v.Answer(q, w)
-	}
-	if a, ok := s.answers.Get(key); ok && a.Changed == index && a.epoch == v.Line() {
-		return v.Tell(a.Answer), nil
-	}
-	a, err := v.Answer(q, nil)
-	if err == nil {
-		// A reader who was overtaken may put an older answer back: it is then not used.
-		s.answers.Put(key, cachedAnswer{a, v.Line()}, 0)
-	}
-	return a, err
 }

@@ -8,28 +8,51 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Rights decide what the owner of a token may see and change. They are asked for each
-// answer, also for one that comes from a cache or wakes a reader who waited, and for each
-// command before it enters the log.
+// Rights enforces ACLs. It is consulted for every read, including cache hits and wake-ups of
+// blocking queries, and for every command of a client before it enters the log.
 type Rights interface {
-	// Read decides on a query, as of the view that answers it. An error refuses the
-	// answer; a function cuts out of it what the asker may not see, and reports whether
-	// that was anything; neither means that the whole answer may be seen. The function
-	// must not change the value that it is given, which others share.
+	// Read authorizes a query against the view that will evaluate it. An error denies the query. A
+	// non-nil function removes what the caller may not read, and reports whether it removed
+	// anything. It must not modify its argument, which is shared.
 	Read(v *state.View, token string, q any) (cut func(value any) (shown any, removed bool), err error)
-	// Write decides on a command of a client. It returns the result of a refused command,
-	// or nil if it is allowed.
+	// Write authorizes a command. It returns nil if the command may enter the log, and otherwise
+	// the result for the client.
 	Write(v *state.View, token string, cmd any) *state.Result
-	// Login returns the command that takes the place of a login in the log, or an error for
-	// one that is refused.
+	// Login verifies a login and returns the command that replaces it in the log.
 	Login(ctx context.Context, v *state.View, login *acl.Login) (*acl.SetToken, error)
-	// Follow returns a channel that is closed soon after the owner of a token may see
-	// something else of the answer to a query than as of a view, and a function to call when
-	// nobody waits for that any more. The channel may be nil.
+	// Follow returns a channel, possibly nil, that is closed soon after the permissions that apply
+	// to q differ from those in v, and a function that releases it.
 	Follow(v *state.View, token string, q any) (changed <-chan struct{}, end func())
 }
 
-// everything lets everybody see and change everything.
+// filter removes the parts of a result that a caller may not read.
+type filter = func(value any) (shown any, removed bool)
+
+// authorizer is an optional extension of [Rights] that can also narrow a query, so that its
+// denied parts are never evaluated.
+type authorizer interface {
+	Authorize(v *state.View, token string, q any) (allowed any, f filter, err error)
+}
+
+// authorize returns the query to evaluate for a caller, and the filter for its result. Every
+// read passes through it before it is evaluated.
+func (s *Store) authorize(v *state.View, token string, q any) (any, filter, error) {
+	if a, ok := s.Rights.(authorizer); ok {
+		return a.Authorize(v, token, q)
+	}
+	f, err := s.Rights.Read(v, token, q)
+	return q, f, err
+}
+
+// Reset lets an operator with access to the leader's disk repeat the ACL bootstrap.
+type Reset interface {
+	// Index returns the reset index that the operator supplied, or zero.
+	Index() (uint64, error)
+	// Used discards the reset index.
+	Used()
+}
+
+// everything allows every request. It is used when ACLs are disabled.
 type everything struct{}
 
 func (everything) Read(*state.View, string, any) (func(any) (any, bool), error) { return nil, nil }

@@ -1,6 +1,5 @@
-// Package replica answers questions from this server's own copy of the replicated state,
-// and has the leader carry out commands. It is the only place where a server decides
-// whether somebody may have an answer, or may change something.
+// Package replica serves queries from a server's own copy of the replicated state and executes
+// commands on the leader. It applies ACLs, rate limits and consistency modes to both.
 package replica
 
 import (
@@ -18,54 +17,52 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// Leader is what this server asks the server that leads.
+// Leader is a follower's client for the leader.
 type Leader interface {
-	// Committed returns how far the leader's log is committed. If confirmed is set, the
-	// leader has a quorum confirm first that it leads.
+	// Committed returns the leader's commit index. If confirmed is set, the leader first verifies
+	// its leadership with a quorum.
 	Committed(ctx context.Context, leader string, confirmed bool) (uint64, error)
-	// ApplyAt has the leader carry out an encoded command. An error of code
-	// [mvcc.NoLeader] says that it was certainly not carried out.
+	// ApplyAt executes an encoded command on the leader. An error with code [mvcc.NoLeader] means
+	// that the command certainly had no effect.
 	ApplyAt(ctx context.Context, leader, token string, command []byte) (state.Result, error)
 }
 
-// Config is what a [Store] is made of.
+// Config configures a [Store].
 type Config struct {
 	// ID is the node ID of this server, and Datacenter where it is.
 	ID, Datacenter string
 	Machine        *state.Machine
 	Node           *consensus.Node
-	// Leader asks the leader while this server follows it.
+	// Leader is used while this server is a follower.
 	Leader Leader
-	// Elsewhere asks the other servers for an answer about the past, when the history of this one
-	// does not reach back far enough; nil asks nobody.
+	// Elsewhere sends a point-in-time read to the other servers if the local history is too short.
+	// It may be nil.
 	Elsewhere func(context.Context, mvcc.ReadOptions, any) (any, mvcc.Meta, error)
-	// Rights decide what may be read and changed; nil lets everybody do everything.
+	// Rights enforces ACLs. Nil allows every request.
 	Rights Rights
 	// Reset allows another bootstrap of access control; nil allows none.
 	Reset Reset
-	// Admit refuses an encoded command that a server of the cluster could not apply; nil
-	// refuses none.
+	// Admit rejects an encoded command that some server could not apply. It may be nil.
 	Admit func(command []byte) error
-	// Sessions keep the time of sessions while this server leads.
+	// Sessions tracks session TTLs while this server is the leader.
 	Sessions Sessions
-	// Measure notes that a client's command was carried out; it may be nil.
+	// Measure records the duration of a client's command. It may be nil.
 	Measure func(cmd any, began time.Time)
-	// Took notes how long a step took that began then, by the name of its metric; it may be nil.
+	// Took records the duration of a step under a metric name. It may be nil.
 	Took func(metric string, began time.Time)
-	// Exceeded notes that a read or a write was over its limit, in which mode, and whether the
-	// log was told; it may be nil.
+	// Exceeded records a request over the rate limit, and whether it was logged. It may be nil.
 	Exceeded func(write bool, mode string, told bool)
-	// Logger is told when there are too many requests; nil tells nobody.
+	// Logger receives rate limit warnings. It may be nil.
 	Logger *slog.Logger
 	// Hold is how long a request waits for a leader before it fails.
 	Hold time.Duration
-	// Now is the clock on the wall.
+	// Now returns the wall-clock time.
 	Now func() time.Time
 }
 
-// Sessions keep the time of sessions.
+// Sessions tracks session TTLs.
 type Sessions interface {
-	// Renew begins the life of a session anew, unless its end was decided on.
+	// Renew resets the TTL of a session. It returns false if the session is already expiring.
 	Renew(s *session.Session) bool
 }
 
@@ -73,21 +70,21 @@ type Sessions interface {
 type Store struct {
 	Config
 	limits *limits
-	// answers are those that cost a join, before rights cut anything out of them.
+	// answers caches the unfiltered results of queries that need a join.
 	answers *cache.Cache[string, cachedAnswer]
 	// epoch is added to the epochs of the state's history, so that those of two servers,
 	// or of two runs of one, are never equal.
 	epoch uint64
-	// committed are the questions to the leader for what is committed, without and with a
-	// quorum that confirms that it leads.
+	// committed and confirmed coalesce requests for the leader's commit index, without and with a
+	// quorum check.
 	committed, confirmed coalesce.Group[uint64]
 	// caughtUp is set once this server has applied all that was committed when it
 	// started: before, it could answer as if nothing had ever been registered.
 	caughtUp atomic.Bool
-	// begun is set once there are tokens, so that who is denied is so for good.
-	begun atomic.Bool
-	// waiting is how many readers wait for a change now, and woken how often a change woke
-	// one.
+	// aclReady is set once the initial ACL tokens exist. After that, denied requests are not
+	// retried.
+	aclReady atomic.Bool
+	// waiting counts the blocked queries, and woken their wake-ups.
 	waiting atomic.Int64
 	woken   atomic.Uint64
 }
@@ -109,16 +106,16 @@ func New(cfg Config) *Store {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, 0), epoch: rand.Uint64()}
+	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes), epoch: rand.Uint64()}
 	s.committed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, false) }
 	s.confirmed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, true) }
 	return s
 }
 
-// Waiting is how many readers wait for a change now.
+// Waiting returns the number of blocked queries.
 func (s *Store) Waiting() int { return int(s.waiting.Load()) }
 
-// Woken is how often a change woke a reader who waited.
+// Woken returns how often a change has woken a blocking query.
 func (s *Store) Woken() uint64 { return s.woken.Load() }
 
 // CaughtUp notes that this server has applied all that was committed when it started.

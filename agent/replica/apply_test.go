@@ -1,0 +1,180 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/rights"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/session"
+)
+
+const someID = "11111111-2222-4333-8444-555555555555"
+
+// newSecuredLeader returns a leader with default-deny ACLs, the node "n1" and the management
+// token "root".
+func newSecuredLeader(t *testing.T) *Store {
+	s := newLeader(t)
+	s.Rights = rights.New(rights.Config{Now: time.Now})
+	for _, cmd := range []any{
+		acl.NewInstall(0, nil),
+		&acl.Bootstrap{Token: acl.ManagementToken(someID, "root", "", 0)},
+		&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "192.0.2.1"}}},
+	} {
+		if err := s.ApplyOwn(t.Context(), mvcc.WriteOptions{}, cmd); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return s
+}
+
+func TestAnonymousCommandsAreNotLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSecuredLeader(t)
+		check := func(verb catalog.Verb) any {
+			return &health.Transaction{Ops: []health.TxnOp{{Check: &health.CheckOp{Verb: verb, Check: health.Check{Node: "n1", ID: "x", ServiceID: "x"}}}}}
+		}
+		skip := catalog.Registration{Node: catalog.Node{Name: "n1"}, SkipNodeUpdate: true}
+		unnamed := prepared.Query{ID: someID, Session: "x"}
+		unnamed.Service.Service = "web"
+		// Commands that their rule lets pass, and whether the client sees a success.
+		succeeds := map[any]bool{
+			check(catalog.VerbDelete):            true,
+			check(catalog.VerbSet):               false,
+			&health.Register{Registration: skip}: true,
+			&session.Destroy{ID: "x"}:            true,
+			&session.Renew{ID: "x"}:              false,
+			&prepared.Create{Query: unnamed}:     false,
+			&prepared.Update{Query: unnamed}:     false,
+			&prepared.Delete{ID: someID}:         false,
+			&catalog.SetCoordinates{}:            true,
+
+			&acl.Logout{Accessor: acl.AnonymousAccessor}:                                            false,
+			&acl.Bootstrap{Token: acl.ManagementToken(someID, "again", "", 0)}:                      false,
+			&health.Register{Registration: skip, Checks: []health.Check{{ID: "x", ServiceID: "x"}}}: false,
+		}
+		committed := func() uint64 {
+			index, err := s.Node.ReadIndex(t.Context(), false)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return index
+		}
+		for _, cmd := range slices.AppendSeq(state.Commands(), maps.Keys(succeeds)) {
+			entry, err := state.Encode(cmd, 1, mvcc.Origin{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			before := committed()
+			result, err := s.ApplyEncoded(t.Context(), mvcc.WriteOptions{}, entry, false)
+			if committed() != before {
+				t.Errorf("%T%+v was logged", cmd, cmd)
+			}
+			if want, ok := succeeds[cmd]; ok && result.OK != want {
+				t.Errorf("%T%+v: got %+v, %v; want OK = %t", cmd, cmd, result, err, want)
+			}
+		}
+		before := committed()
+		if _, err := s.Apply(t.Context(), mvcc.WriteOptions{Token: "root"}, &kv.Set{Key: "a"}); err != nil || committed() == before {
+			t.Errorf("an authorized write was not logged: %v", err)
+		}
+	})
+}
+
+func TestDeniedQueriesAreNotEvaluated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys = 2000
+		s := newSecuredLeader(t)
+		for i := range keys {
+			if err := s.ApplyOwn(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: fmt.Sprint(i)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		tree := &health.Transaction{Ops: []health.TxnOp{{KV: &kv.TxnOp{Verb: kv.VerbGetTree}}}}
+		for _, c := range []struct {
+			o    mvcc.ReadOptions
+			q    any
+			code mvcc.Code
+		}{
+			{mvcc.ReadOptions{}, tree, 0},
+			{mvcc.ReadOptions{Index: 1}, tree, 0},
+			{mvcc.ReadOptions{Past: mvcc.Past{Index: keys}}, tree, 0},
+			{mvcc.ReadOptions{Token: "guess"}, &kv.List{}, mvcc.Denied},
+		} {
+			const runs = 100
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			for range runs {
+				if _, _, err := s.Read(t.Context(), c.o, c.q); mvcc.CodeOf(err) != c.code {
+					t.Fatalf("%T %+v: %v", c.q, c.o, err)
+				}
+			}
+			runtime.ReadMemStats(&after)
+			// Evaluating the query would allocate at least one pointer per key.
+			if bytes := (after.TotalAlloc - before.TotalAlloc) / runs; bytes >= 8*keys {
+				t.Errorf("%T %+v allocated %d bytes", c.q, c.o, bytes)
+			}
+		}
+	})
+}
+
+// countingLeader counts the commands that are forwarded to it.
+type countingLeader struct {
+	Leader
+	commands int
+}
+
+func (l *countingLeader) ApplyAt(context.Context, string, string, []byte) (state.Result, error) {
+	l.commands++
+	return state.Result{OK: true}, nil
+}
+
+func TestOwnCommandIsNotForwarded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := &countingLeader{}
+		s, stop := newFollower(t, leader)
+		defer stop()
+		if _, err := apply(t.Context(), s, &kv.Set{Key: "a"}); err != nil || leader.commands != 1 {
+			t.Fatalf("a client's command was forwarded %d times: %v", leader.commands, err)
+		}
+		err := s.ApplyOwn(t.Context(), mvcc.WriteOptions{}, &session.Expire{IDs: []string{"x"}})
+		if mvcc.CodeOf(err) != mvcc.NoLeader || leader.commands != 1 {
+			t.Errorf("an expiry was forwarded %d times: %v", leader.commands-1, err)
+		}
+	})
+}
+
+// The clock is read once to encode a command and once to propose it, so it can depose the
+// leader either before or after the leadership check.
+func TestOwnCommandIsNotRetried(t *testing.T) {
+	for _, deposeAt := range []int{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newLeader(t)
+			var deposed time.Time
+			calls := 0
+			s.Now = func() time.Time {
+				if calls++; calls == deposeAt {
+					depose(t, s)
+					deposed = time.Now()
+				}
+				return time.Now()
+			}
+			err := s.ApplyOwn(t.Context(), mvcc.WriteOptions{}, &session.Expire{IDs: []string{"x"}})
+			if waited := time.Since(deposed); mvcc.CodeOf(err) != mvcc.NoLeader || waited != 0 {
+				t.Errorf("deposed at step %d: got %v after %v, want an immediate failure", deposeAt, err, waited)
+			}
+		})
+	}
+}

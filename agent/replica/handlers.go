@@ -1,0 +1,110 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/session"
+)
+
+// leaderHandlers lists the commands that the leader does not simply append to the log.
+var leaderHandlers = []leaderHandler{
+	handle((*Store).renewSession),
+	handle((*Store).bootstrapACL),
+	handle((*Store).login),
+}
+
+// leaderHandler executes authorized commands of one type on the leader. If run returns
+// [consensus.ErrNotLeader], a client's request is retried at the next leader.
+type leaderHandler struct {
+	matches func(cmd any) bool
+	run     func(*Store, context.Context, request) (state.Result, error)
+}
+
+func handle[C any](run func(*Store, context.Context, *C, mvcc.Origin) (state.Result, error)) leaderHandler {
+	return leaderHandler{
+		matches: func(cmd any) bool {
+			_, ok := cmd.(*C)
+			return ok
+		},
+		run: func(s *Store, ctx context.Context, r request) (state.Result, error) {
+			return run(s, ctx, r.cmd.(*C), r.origin)
+		},
+	}
+}
+
+// execute passes a request to its handler, or to the log if it has none.
+func (s *Store) execute(ctx context.Context, r request) (state.Result, error) {
+	for _, h := range leaderHandlers {
+		if h.matches(r.cmd) {
+			return h.run(s, ctx, r)
+		}
+	}
+	return s.propose(ctx, r.entry)
+}
+
+// proposeCommand is propose for a command that a handler created.
+func (s *Store) proposeCommand(ctx context.Context, cmd any, origin mvcc.Origin) (state.Result, error) {
+	r, err := s.newRequest(mvcc.WriteOptions{Origin: origin}, cmd)
+	if err != nil {
+		return state.Result{}, err
+	}
+	return s.propose(ctx, r.entry)
+}
+
+// renewSession resets the TTL of a session. Only the leader tracks TTLs, so nothing is logged.
+func (s *Store) renewSession(ctx context.Context, c *session.Renew, _ mvcc.Origin) (state.Result, error) {
+	held, cancel := context.WithTimeout(ctx, s.Hold)
+	defer cancel()
+	view, err := s.leaderView(held, false)
+	if err != nil {
+		return state.Result{}, err
+	}
+	found, _ := view.Sessions.Session(&session.Query{ID: c.ID}, nil)
+	if found == nil || !s.Sessions.Renew(found) {
+		return state.Result{Err: &mvcc.Error{Code: mvcc.Unknown, Text: fmt.Sprintf("Session id '%s' not found", c.ID)}}, nil
+	}
+	// A new leader restarts all TTLs when it is elected. That covers earlier renewals, but a
+	// later one must reach the new leader.
+	if !s.Node.Leading() {
+		return state.Result{}, consensus.ErrNotLeader
+	}
+	return state.Result{OK: true, Session: found}, nil
+}
+
+// bootstrapACL creates the first management token. The reset index comes from the operator,
+// never from the request. The request needs no token, so it is logged only if it would succeed.
+func (s *Store) bootstrapACL(ctx context.Context, c *acl.Bootstrap, origin mvcc.Origin) (result state.Result, err error) {
+	allowed := *c
+	allowed.Reset = 0
+	if s.Reset != nil {
+		if allowed.Reset, err = s.Reset.Index(); err != nil {
+			return result, err
+		}
+	}
+	s.awaitACL(ctx) // the token refers to the built-in management policy
+	if result, changes := s.Machine.View().DryRun(&allowed); !changes {
+		return result, nil
+	}
+	result, err = s.proposeCommand(ctx, &allowed, origin)
+	if err == nil && !result.Refused() && s.Reset != nil {
+		s.Reset.Used()
+	}
+	return result, err
+}
+
+// login verifies a credential and logs the creation of a token in its place, so that the
+// credential is never stored.
+func (s *Store) login(ctx context.Context, c *acl.Login, origin mvcc.Origin) (state.Result, error) {
+	held, cancel := context.WithTimeout(ctx, s.Hold)
+	defer cancel()
+	create, err := s.Rights.Login(held, s.Machine.View(), c)
+	if err != nil {
+		return state.Result{}, err
+	}
+	return s.proposeCommand(ctx, create, origin)
+}
