@@ -9,8 +9,11 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// maxAskers is how many owners of tokens are kept with their permissions compiled.
-const maxAskers = 1024
+// Limits of the cache of compiled permissions.
+const (
+	maxAskers     = 1024
+	maxAskerBytes = 32 << 20
+)
 
 // Down is what a client agent does while no server can be reached.
 type Down struct {
@@ -26,7 +29,7 @@ type Down struct {
 // Kept has the answers to stale reads as long as they are true, and says how old they are
 // while no server can be reached.
 func Client(node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
-	c := client{kept, down, now, cache.New[*acl.Granted, *acl.Asker](maxAskers, 0)}
+	c := client{kept, down, now, cache.New[*acl.Granted, *acl.Asker](maxAskers, maxAskerBytes)}
 	return newAccess(node, recovery, store, c)
 }
 
@@ -54,7 +57,7 @@ func (c client) find(ctx context.Context, token string) (*acl.Asker, error) {
 	}
 	a, err := g.Asker()
 	if err == nil {
-		c.askers.Put(g, a, 0)
+		c.askers.Put(g, a, a.Size())
 	}
 	return a, err
 }

@@ -149,7 +149,7 @@ func TestWritesLeaveAServerThatHoldsThem(t *testing.T) {
 			time.Sleep(each)
 		}
 		group.Wait()
-		if most := int64(patience/each) + 2; failed.Load() > most {
+		if most := int64(hedgeDelay/each) + 2; failed.Load() > most {
 			t.Errorf("%d of 600 writes failed, want %d at most", failed.Load(), most)
 		}
 		if n := len(r.Servers.changes); n != 0 {

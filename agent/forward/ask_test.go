@@ -20,10 +20,10 @@ type lateCaller struct {
 
 func (c lateCaller) Query(_ context.Context, to string, _ *rpc.QueryRequest, each func(rpc.Reply) error) error {
 	if to == c.which {
-		time.Sleep(patience + patience/5) // of the test's own time
+		time.Sleep(hedgeDelay + hedgeDelay/5) // of the test's own time
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
-	time.Sleep(patience / 3)
+	time.Sleep(hedgeDelay / 3)
 	return each(rpc.Reply{})
 }
 
@@ -38,10 +38,10 @@ func TestLateServerGoesLast(t *testing.T) {
 			if _, err := r.Query(t.Context(), mvcc.ReadOptions{}, []byte("q")); err != nil {
 				t.Error(err)
 			}
-			if took := time.Since(began); i > 0 && took > patience/2 {
+			if took := time.Since(began); i > 0 && took > hedgeDelay/2 {
 				t.Errorf("read %d took %v", i, took)
 			}
-			time.Sleep(patience)
+			time.Sleep(hedgeDelay)
 		}
 	})
 }

@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -17,29 +19,30 @@ type Reader interface {
 	Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error)
 }
 
-// Copies is the Reader for what a client agent asks over and over: the questions of DNS, and
-// what tokens grant. It keeps the answers to stale reads true by waiting for their changes,
-// and goes on answering from them while no server can be reached. It forgets what nobody asks
-// for any more, and what who asks may not see any more.
+// Copies is a client agent's cache for stale reads, used for DNS and token permissions. It
+// refreshes each entry with a blocking query, and keeps serving it while no server is
+// reachable. An entry is dropped when it is idle, when access to it is denied, or when it does
+// not fit.
 type Copies struct {
 	from  Reader
 	ctx   context.Context // ends with the agent
 	count *CopyCounts
 
+	bytes atomic.Int64 // size of all cached results
+
 	mu   sync.Mutex
 	kept map[string]*followed
 }
 
-// CopyCounts are what all Copies of an agent came to.
+// CopyCounts holds the metrics of all Copies of an agent.
 type CopyCounts struct {
-	// Kept is how many answers there are now.
+	// Kept is the number of entries.
 	Kept atomic.Int64
-	// Fetched and Failed are how often servers were asked for a change, and Forgotten how many
-	// answers were given up that nobody asked for any more.
+	// Fetched and Failed count refreshes, and Forgotten counts the idle entries that were dropped.
 	Fetched, Failed, Forgotten atomic.Uint64
 }
 
-// followed is the newest answer to one query.
+// followed is a cache entry.
 type followed struct {
 	ready chan struct{} // closed when there is a first answer, or an error
 
@@ -61,13 +64,13 @@ func NewCopies(ctx context.Context, from Reader, count *CopyCounts) *Copies {
 	return &Copies{from: from, ctx: ctx, count: count, kept: map[string]*followed{}}
 }
 
-// Read answers from memory if the answer may be that old, and else asks.
+// Read serves stale reads from the cache and passes all others through.
 func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if o.Mode != mvcc.Stale || o.Index > 0 {
 		return c.from.Read(ctx, o, q)
 	}
 	text, err := json.Marshal(q)
-	if err != nil || len(text) > maxSharedQuery {
+	if err != nil || len(text)+len(o.Token) > maxSharedQuery {
 		return c.from.Read(ctx, o, q)
 	}
 	key := fmt.Sprintf("%T %q %q %s", q, o.Datacenter, o.Token, text)
@@ -76,6 +79,7 @@ func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 		return c.from.Read(ctx, o, q)
 	}
 	if fresh {
+		o.Token = strings.Clone(o.Token) // it may be a slice of a much larger URL
 		go c.follow(f, key, o, q)
 	}
 	select {
@@ -127,9 +131,11 @@ func (c *Copies) forget(key string) {
 	c.count.Kept.Add(-1)
 }
 
-// follow keeps one answer true until nobody asks for it any more.
+// follow refreshes one entry until it is dropped.
 func (c *Copies) follow(f *followed, key string, o mvcc.ReadOptions, q any) {
 	defer c.forget(key)
+	var size int64 // this entry's share of c.bytes
+	defer func() { c.bytes.Add(-size) }()
 	bound := o.MaxStale
 	o.MaxStale = 0
 	nothing := false
@@ -140,8 +146,12 @@ func (c *Copies) follow(f *followed, key string, o mvcc.ReadOptions, q any) {
 		}
 		value, meta, err := c.from.Read(c.ctx, o, q)
 		nothing = err == nil && isNothing(value)
+		full := false
 		if err == nil {
 			c.count.Fetched.Add(1)
+			growth := int64(state.AnswerSize(value)) - size
+			size += growth
+			full = c.bytes.Add(growth) > maxFollowedBytes && growth > 0
 		} else {
 			c.count.Failed.Add(1)
 		}
@@ -156,7 +166,7 @@ func (c *Copies) follow(f *followed, key string, o mvcc.ReadOptions, q any) {
 		if idle {
 			c.count.Forgotten.Add(1)
 		}
-		if idle || first && err != nil || mvcc.CodeOf(err) == mvcc.Denied {
+		if idle || full || first && err != nil || mvcc.CodeOf(err) == mvcc.Denied {
 			return
 		}
 		if err != nil {
@@ -170,8 +180,8 @@ func (c *Copies) follow(f *followed, key string, o mvcc.ReadOptions, q any) {
 	}
 }
 
-// update takes what came of a question for a change since an index, and returns the index
-// for the next one; f.mu is held.
+// update records the outcome of a refresh and returns the index for the next. f.mu must be
+// held.
 func (f *followed) update(value any, meta mvcc.Meta, err error, first bool, index uint64) uint64 {
 	switch {
 	case err == nil:

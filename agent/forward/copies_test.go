@@ -217,3 +217,36 @@ func TestCachedAnswersAreBounded(t *testing.T) {
 		}
 	})
 }
+
+// largeResults returns the same large value for every query.
+type largeResults struct{ value string }
+
+func (l largeResults) Read(ctx context.Context, o mvcc.ReadOptions, _ any) (any, mvcc.Meta, error) {
+	if o.Index > 0 {
+		<-ctx.Done()
+	}
+	return l.value, mvcc.Meta{Index: 1}, ctx.Err()
+}
+
+func TestCopiesAreBoundedInBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const fit = 64
+		ctx, cancel := context.WithCancel(t.Context())
+		from := largeResults{strings.Repeat("x", maxFollowedBytes/fit)}
+		c := NewCopies(ctx, from, &CopyCounts{})
+		for i := range 2 * fit {
+			value, _, err := c.Read(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}, &health.ServiceQuery{Service: fmt.Sprint(i)})
+			if err != nil || value != from.value {
+				t.Errorf("read %d did not return the value: %v", i, err)
+			}
+		}
+		if n := heldAnswers(c); n != fit {
+			t.Errorf("%d results are cached, want %d", n, fit)
+		}
+		cancel()
+		synctest.Wait()
+		if n := c.bytes.Load(); n != 0 {
+			t.Errorf("%d bytes are still accounted for", n)
+		}
+	})
+}

@@ -3,9 +3,8 @@ package forward
 import "time"
 
 const (
-	// patience is how long a server may take to answer a read that waits for nothing
-	// before another one is asked as well.
-	patience = time.Second
+	// hedgeDelay is how long a non-blocking read waits before it also tries another server.
+	hedgeDelay = time.Second
 	// callGrace is how much longer than it may hold a request a server may take to
 	// answer another agent.
 	callGrace = 2 * time.Second
@@ -32,9 +31,8 @@ const (
 	// maxAvoided bounds how many such servers are remembered.
 	maxAvoided = 1024
 
-	// maxShared is how many questions are kept in mind that several clients may ask at
-	// once, and maxSharedQuery the longest one, in bytes: clients choose tags and
-	// metadata, and longer ones are not asked twice.
+	// maxShared is the number of coalescing groups. maxSharedQuery is the largest query, with its
+	// token, that is coalesced or cached, in bytes. Together they bound the groups' memory.
 	maxShared      = 1024
 	maxSharedQuery = 1 << 10
 	// maxResponses is how many answers of servers are kept, and maxResponseBytes how
@@ -42,14 +40,15 @@ const (
 	maxResponses     = 4096
 	maxResponseBytes = 8 << 20
 
-	// maxFollowed is how many answers a client agent keeps true for DNS, followFor how
-	// long after somebody asked, followWait how long one question for a change waits,
-	// and followRetry the pause after one that failed.
+	// maxFollowed is the number of entries in [Copies], followFor their idle timeout, followWait
+	// the wait time of a refresh, and followRetry the delay after a failed one.
 	maxFollowed = 4096
 	followFor   = 10 * time.Minute
 	followWait  = 5 * time.Minute
 	followRetry = 500 * time.Millisecond
-	// followNothing is how long, instead, it is kept that there is nothing.
+	// maxFollowedBytes bounds the memory of those entries.
+	maxFollowedBytes = 64 << 20
+	// followNothing is the idle timeout of an empty result.
 	followNothing = 20 * time.Second
 	// followLeast is the least that one question waits, however fresh answers have to
 	// be.

@@ -5,54 +5,65 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/catalog"
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Read has a server answer a query.
+// Read evaluates a query on a server.
 func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if err := s.admit(o.Datacenter); err != nil {
 		return nil, mvcc.Meta{}, err
 	}
 	if refusal := state.Prepare(q); refusal != nil {
+		if refusal.Err != nil {
+			return nil, mvcc.Meta{}, refusal.Err
+		}
 		return refusal.Txn, mvcc.Meta{}, nil
 	}
 	query, err := state.EncodeQuery(q)
 	if err != nil {
 		return nil, mvcc.Meta{}, err
 	}
-	ask := func(ctx context.Context) (answer, error) { return s.fetch(ctx, o, q, query) }
-	if o.Index == 0 && len(query) <= maxSharedQuery && !o.Past.Asked() {
-		ask = s.group(o, query, ask).Do
+	var a answer
+	if o.Index == 0 && len(query)+len(o.Token) <= maxSharedQuery && !o.Past.Asked() {
+		a, err = s.group(o, query).Do(ctx)
+	} else {
+		a, err = s.fetch(ctx, o, q, query)
 	}
-	a, err := ask(ctx)
 	return a.value, a.meta, err
 }
 
-// group returns the question that all callers share who would get the same answer: what
-// they ask, how fresh it has to be, and what they may see are the same.
-func (s *Store) group(o mvcc.ReadOptions, query []byte, ask func(context.Context) (answer, error)) *coalesce.Group[answer] {
-	var room [128]byte
-	b := binary.AppendUvarint(append(room[:0], byte(o.Mode)), uint64(max(o.MaxStale, 0)))
+// group returns the group that coalesces concurrent requests with the same query,
+// consistency mode and token. The key needs no datacenter, because a Store serves only one.
+func (s *Store) group(o mvcc.ReadOptions, query []byte) *coalesce.Group[answer] {
+	var buf [128]byte
+	b := binary.AppendUvarint(append(buf[:0], byte(o.Mode)), uint64(max(o.MaxStale, 0)))
 	b = append(binary.AppendUvarint(b, uint64(len(o.Token))), o.Token...)
 	key := string(append(b, query...))
 	return s.shared.GetOrPut(key, func(*coalesce.Group[answer]) bool { return true }, func() *coalesce.Group[answer] {
-		return &coalesce.Group[answer]{Ask: ask}
+		// The group outlives the request. It keeps copies, because the caller's strings may be
+		// slices of a much larger URL.
+		o := mvcc.ReadOptions{Token: strings.Clone(o.Token), Mode: o.Mode, MaxStale: o.MaxStale}
+		q, err := state.DecodeQuery(query)
+		return &coalesce.Group[answer]{Ask: func(ctx context.Context) (answer, error) {
+			if err != nil {
+				return answer{}, err
+			}
+			return s.fetch(ctx, o, q, query)
+		}}
 	})
 }
 
-// fetch asks the servers, and tells them which answer is here.
+// fetch sends a query to the servers, along with the version of the cached response, if any.
 func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []byte) (answer, error) {
 	r := rpc.QueryRequest{From: s.ID, Token: o.Token, Options: o, Short: o.Index == 0, Query: query}
 	var had *response
-	keep := keeps(q) && !o.Past.Asked()
+	keep := state.ClientCacheable(q) && !o.Past.Asked()
 	if keep {
 		if had, _ = s.responses.Get(string(query)); had != nil {
 			r.Have = had.stamp
@@ -75,8 +86,7 @@ func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	return answer{value, reply.Meta}, err
 }
 
-// Elsewhere asks every other server for an answer about the past, until one has it in its own
-// history.
+// Elsewhere sends a point-in-time read to each other server until one has it in its history.
 func (s *Store) Elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	query, err := state.EncodeQuery(q)
 	if err != nil {
@@ -94,20 +104,7 @@ func (s *Store) Elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 	return nil, mvcc.Meta{}, err
 }
 
-// keeps reports whether the answer to a query is worth keeping: its index says which
-// one it is, and it is large for how often it changes.
-func keeps(q any) bool {
-	switch q := q.(type) {
-	case *kv.Get, *health.ServiceQuery, *health.ServiceChecks, *catalog.Nodes:
-		return true
-	case *catalog.Instances:
-		return q.Service != ""
-	}
-	return false
-}
-
-// Query is Ask for what is no question about the state, within the limits of this
-// agent's requests.
+// Query is a rate-limited [Store.Ask] for calls that are not queries of the state.
 func (s *Store) Query(ctx context.Context, o mvcc.ReadOptions, query []byte) (rpc.Reply, error) {
 	if err := s.admit(o.Datacenter); err != nil {
 		return rpc.Reply{}, err
@@ -115,7 +112,7 @@ func (s *Store) Query(ctx context.Context, o mvcc.ReadOptions, query []byte) (rp
 	return s.Ask(ctx, rpc.QueryRequest{From: s.ID, Token: o.Token, Options: o, Short: o.Index == 0, Query: query})
 }
 
-// Ask has any server answer, and tries again for as long as requests are held.
+// Ask sends a request to any server, and retries until the hold timeout.
 func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) {
 	began := time.Now()
 	wait := r.Options.Wait
@@ -138,8 +135,8 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 	}
 }
 
-// askAny asks the first of some servers, and the others when it fails or is slow over a
-// read that waits for nothing: a dead host never returns an error. The first answer counts.
+// askAny sends a request to the first server, and to the next if that fails. A non-blocking
+// read is also hedged, because a dead host returns no error. The first response wins.
 func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest) (rpc.Reply, error) {
 	if len(servers) == 0 {
 		return rpc.Reply{}, errNoServer
@@ -158,7 +155,7 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 			cancel() // the first server is overtaken
 		}
 	}
-	slow := patience
+	slow := hedgeDelay
 	if r.Options.Index > 0 {
 		slow = math.MaxInt64
 	}
@@ -179,8 +176,7 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 	return reply, err
 }
 
-// askOne asks one server, for as long as a server that lives may take, and notes whether
-// it can be asked again.
+// askOne sends a request to one server and reports the outcome to the router.
 func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.Reply, error) {
 	limited, cancel := context.WithTimeout(ctx, s.limitOf(r.Options))
 	defer cancel()
@@ -198,7 +194,7 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 	return reply, err
 }
 
-// limitOf is how long a server that lives may take over a question.
+// limitOf returns the timeout of one attempt.
 func (s *Store) limitOf(o mvcc.ReadOptions) time.Duration {
 	limit := o.Wait + s.Hold + callGrace
 	if timeout := time.Duration(s.timeout.Load()); timeout > 0 {

@@ -218,7 +218,7 @@ func (r *Router) doubtful(id string) bool {
 		return false
 	}
 	c := r.changes[id]
-	return r.doubt || c != nil && time.Since(c.since) > patience
+	return r.doubt || c != nil && time.Since(c.since) > hedgeDelay
 }
 
 // findLed asks all servers for something that needs a leader, and returns the first

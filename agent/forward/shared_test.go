@@ -3,6 +3,7 @@ package forward
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -71,6 +72,7 @@ func TestClientAgentSharesQuestions(t *testing.T) {
 			"other keys":         together(plain, own),
 			"other consistency":  together(func(i int) mvcc.ReadOptions { return mvcc.ReadOptions{Mode: mvcc.Stale, MaxStale: time.Duration(i)} }, one),
 			"other tokens":       together(func(i int) mvcc.ReadOptions { return mvcc.ReadOptions{Token: fmt.Sprint(i)} }, one),
+			"an oversized token": together(func(int) mvcc.ReadOptions { return mvcc.ReadOptions{Token: strings.Repeat("x", maxSharedQuery)} }, one),
 			"waits for a change": together(func(int) mvcc.ReadOptions { return mvcc.ReadOptions{Index: 1, Wait: time.Second} }, one),
 		} {
 			if n != who*times {

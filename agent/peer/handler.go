@@ -119,7 +119,7 @@ func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 // encode encodes an answer, or takes the bytes of an equal one. The bytes are shared:
 // nobody may write to them.
 func (h *Handler) encode(query []byte, q any, meta mvcc.Meta, value any) ([]byte, error) {
-	if !replica.Cacheable(q) || len(query) > maxEncodedQuery {
+	if !state.ServerCacheable(q) || len(query) > maxEncodedQuery {
 		return state.EncodeAnswer(value)
 	}
 	if e, ok := h.encoded.Get(string(query)); ok && e.index == meta.Index && e.epoch == meta.Line {
@@ -127,7 +127,7 @@ func (h *Handler) encode(query []byte, q any, meta mvcc.Meta, value any) ([]byte
 	}
 	body, err := state.EncodeAnswer(value)
 	if err == nil {
-		h.encoded.Put(string(query), encodedAnswer{meta.Index, meta.Line, body}, len(query)+len(body))
+		h.encoded.Put(string(query), encodedAnswer{meta.Index, meta.Line, body}, len(query)+cap(body))
 	}
 	return body, err
 }
