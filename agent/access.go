@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/issuers"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/local"
@@ -18,7 +19,6 @@ import (
 	"github.com/muster-sd/muster/agent/tokens"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
-	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -71,60 +71,16 @@ func (a *accessControl) guard(c replica.Config) replica.Config {
 	return c
 }
 
-// keepRecovery returns a store that does not give the agent's recovery token to anybody: no
-// other agent knows it.
-func (a *accessControl) keepRecovery(s api.Store) api.Store {
+// forHTTP enables ACLs in the HTTP API.
+func (a *accessControl) forHTTP(d *api.Deps, s *store.Store) {
 	if a.tokens == nil {
-		return s
+		return // a nil pointer in an interface would not be nil
 	}
-	return withoutRecovery{s, a.tokens.Recovery}
-}
-
-type withoutRecovery struct {
-	api.Store
-	recovery func() string
-}
-
-func (w withoutRecovery) check(token string) error {
-	if secret := w.recovery(); secret != "" && acl.Secret(secret).Equal(acl.Secret(token)) {
-		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: the recovery token is for the agent itself, and for nothing that servers know"}
-	}
-	return nil
-}
-
-// Read refuses the recovery token.
-func (w withoutRecovery) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if err := w.check(o.Token); err != nil {
-		return nil, mvcc.Meta{}, err
-	}
-	return w.Store.Read(ctx, o, q)
-}
-
-// Apply refuses the recovery token.
-func (w withoutRecovery) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (health.Result, error) {
-	if err := w.check(o.Token); err != nil {
-		return health.Result{}, err
-	}
-	return w.Store.Apply(ctx, o, cmd)
-}
-
-// guardInterfaces tells the HTTP interface who may do what at this agent. A server knows that
-// by its replica; a client agent asks servers, and has their answers kept true.
-func (a *accessControl) guardInterfaces(d *api.Deps, r *replica.Store, keptTrue func() forward.Reader) {
-	t := a.tokens
-	if t == nil {
-		return // a nil *Tokens in an interface would not be nil
-	}
-	c := a.config.ACL
-	d.Tokens, d.Config.ACLDownPolicy, d.Config.ACLDefaultPolicy = t, c.DownPolicy, "deny"
-	if c.Open {
+	d.Access, d.Tokens = s.Access(), a.tokens
+	d.Config.ACLDownPolicy, d.Config.ACLDefaultPolicy = a.config.ACL.DownPolicy, "deny"
+	if a.config.ACL.Open {
 		d.Config.ACLDefaultPolicy = "allow"
 	}
-	if a.rights != nil {
-		d.Access = access.Server(a.config.NodeName, t.Recovery, d.Store, r.View, a.rights)
-		return
-	}
-	d.Access = access.Client(a.config.NodeName, t.Recovery, d.Store, keptTrue(), access.Down{Policy: c.DownPolicy, TTL: c.TokenTTL, Open: c.Open}, a.now)
 }
 
 // forLocal returns the agent's own tokens for what is registered at it.

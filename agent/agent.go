@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -23,9 +22,9 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/events"
-	"github.com/muster-sd/muster/agent/explain"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/jobs"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/listen"
@@ -116,7 +115,7 @@ type Agent struct {
 	describer *self.Describer
 	keepalive *membership.Keepalive
 	forward   *forward.Store // the state as other servers have it
-	store     api.Store      // the state as this agent's interfaces reach it: replica on a server, and else forward
+	store     *store.Store   // what front ends and local components read and write through
 	archives  *archive.Archiver
 	status    *operator.Status
 	access    *accessControl
@@ -192,7 +191,9 @@ func New(o Options) (*Agent, error) {
 		a.openServer,
 		a.openReign,
 		a.openLocal,
-		a.openEdges,
+		a.openStore,
+		a.openHTTP,
+		a.openDNS,
 		a.openReload,
 	} {
 		if err := step(); err != nil {
@@ -341,7 +342,6 @@ func (a *Agent) openConsensus() error {
 		Rights: a.network.Rights, Logger: a.part("server"),
 	}))
 	a.replica.SetLimits(c.RequestLimitsMode, c.RequestReadRate, c.RequestWriteRate)
-	a.store = a.access.keepRecovery(a.replica)
 	if err := ownsData(node.Peers(), a.id, a.dir); err != nil {
 		return err
 	}
@@ -402,91 +402,6 @@ func (a *Agent) openLocal() error {
 		Debug: func() bool { return a.reload.running.Load().EnableDebug },
 	}
 	return registry.Load(c.Services, c.Checks)
-}
-
-// openEdges makes the HTTP and DNS interfaces.
-func (a *Agent) openEdges() error {
-	c := a.config
-	store := measuredReads{a.store, a.telemetry}
-	deps := api.Deps{
-		Config: api.Config{
-			Datacenter:       c.Datacenter,
-			NodeName:         c.NodeName,
-			Pretty:           c.Dev,
-			MaxValueSize:     c.KVMaxValueSize,
-			MaxTxnSize:       c.TxnMaxReqLen,
-			MinSessionTTL:    c.SessionTTLMin,
-			DefaultQueryTime: c.DefaultQueryTime,
-			MaxQueryTime:     c.MaxQueryTime,
-			NoCoordinates:    c.DisableCoordinates,
-			ResponseHeaders:  c.HTTPResponseHeaders,
-			BlockEndpoints:   c.HTTPBlockEndpoints,
-			AllowWriteFrom:   c.HTTPAllowWriteFrom,
-			UseCache:         c.HTTPUseCache,
-			AllowUnprintable: c.DisableHTTPUnprintableCharFilter,
-			Debug:            c.EnableDebug,
-			UIPath:           c.UIPath,
-
-			DiscoveryMaxStale:  c.DiscoveryMaxStale,
-			TranslateAddresses: c.TranslateWANAddrs,
-		},
-		Store:  earlySessions{store, c.NodeName, a.access.agentToken},
-		Status: a.status,
-		Local:  a.local,
-		Agent:  about{a.describer, a.joiner, a.reload, a.life, a.logger},
-
-		Operator: &operator.Operator{
-			Store: a.store, Servers: a.forward, Server: a.servers, Initial: initialAutopilot(c), Logger: a.logger,
-		},
-		Snapshots: a.archives,
-		Keyring:   operator.Keyring{Pool: a.pool},
-		Events:    a.events,
-		Why: &explain.Explainer{
-			Store: a.store, Local: a.local, Pool: a.pool, Datacenter: c.Datacenter, Node: c.NodeName,
-			OnlyPassing: func() bool { return a.reload.running.Load().DNS.OnlyPassing },
-			DNS:         func() *dnsserver.Server { return a.dns },
-		},
-
-		Telemetry: struct {
-			*telemetry.Registry
-			*logging.Monitors
-		}{a.telemetry, a.monitors},
-		Logger: a.part("http"),
-	}
-	// What servers answer is kept true, and goes on to be answered while none can be reached.
-	keptTrue := func() forward.Reader {
-		return forward.NewCopies(a.undo.context("answers of servers"), forward.WhileReachable{From: store, Servers: a.forward}, &a.copied)
-	}
-	a.access.guardInterfaces(&deps, a.replica, keptTrue)
-	handler, err := api.New(deps)
-	if err != nil {
-		return err
-	}
-	a.handler = handler
-	a.watches = watch.NewSet(askItself(handler), a.part("watch"))
-	a.watches.Load(c.Watches)
-	if len(a.sockets.DNSPackets)+len(a.sockets.DNSTLS)+len(a.sockets.HTTPS) == 0 {
-		return nil
-	}
-	var from forward.Reader = store
-	if !c.Server {
-		from = keptTrue()
-	}
-	a.dns, err = dnsserver.New(dnsserver.Config{
-		Datacenter:  c.Datacenter,
-		NodeName:    c.NodeName,
-		Domain:      c.Domain,
-		AltDomain:   c.AltDomain,
-		Settings:    dnsSettings(c),
-		PacketConns: a.sockets.DNSPackets,
-		Listeners:   slices.Concat(a.sockets.DNSStreams, a.sockets.DNSTLS),
-		Lookup:      a.access.forDNS(from),
-		Measure:     a.telemetry.DNS,
-		Limited:     func(t dnsserver.Transport) { a.telemetry.DNSLimited(t == dnsserver.UDP) },
-		CountStale:  func() { a.telemetry.Count("dns.stale_queries") },
-		Logger:      a.part("dns"),
-	})
-	return err
 }
 
 // part is the logger of one part of the agent.

@@ -111,6 +111,5 @@ func (a *Agent) openCalls() error {
 		Admit: a.versions.Admit, Measure: a.telemetry.Command, Hold: a.config.RPCHoldTimeout, Now: a.network.now,
 	})
 	limitForward(a.forward, a.config)
-	a.store = a.access.keepRecovery(a.forward)
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 )
@@ -61,7 +62,7 @@ func newLeader(t *testing.T) *Agent {
 		}
 	})
 	a.replica = replica.New(replica.Config{ID: a.id, Datacenter: "dc1", Machine: a.machine, Node: a.node, Hold: time.Second, Now: time.Now})
-	a.store = a.replica
+	a.store = store.New(t.Context(), store.Config{Node: "n1", Replica: a.replica, Took: func(string, time.Time) {}})
 	if _, err := a.node.Bootstrap(); err != nil {
 		t.Fatal(err)
 	}

@@ -6,8 +6,6 @@ import (
 
 // Limits of the agent as a whole.
 const (
-	// earlySessionLimit is how long a session waits for the node of this agent to be registered.
-	earlySessionLimit = 5 * time.Second
 	// stopLimit bounds an ordered stop, so that a part that hangs cannot keep the
 	// process alive.
 	stopLimit = 10 * time.Second

@@ -5,14 +5,11 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"time"
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/telemetry"
 	"github.com/muster-sd/muster/agent/version"
-	"github.com/muster-sd/muster/api"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // openMetrics makes what counts and measures.
@@ -123,18 +120,4 @@ func (l countedListener) Accept() (net.Conn, error) {
 		l.to.Count(l.metric)
 	}
 	return conn, err
-}
-
-// measuredReads is a store that measures the questions that have a metric.
-type measuredReads struct {
-	api.Store
-	to *telemetry.Registry
-}
-
-// Read answers a question. One that waits for a change is not measured.
-func (m measuredReads) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if metric := telemetry.OfQuery(q); metric != "" && o.Index == 0 {
-		defer m.to.Took(metric, time.Now())
-	}
-	return m.Store.Read(ctx, o, q)
 }

@@ -1,0 +1,121 @@
+// Package store gives front ends access to the replicated state. A front end only translates
+// its protocol into queries and commands: a [Store] applies ACLs, rate limits and metrics,
+// and behaves the same on servers and client agents.
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/muster-sd/muster/agent/access"
+	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/rights"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/agent/telemetry"
+	"github.com/muster-sd/muster/agent/tokens"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Config holds the parts of an agent that a [Store] uses.
+type Config struct {
+	// Node is the agent's node name.
+	Node string
+	// Replica serves requests on a server. If it is nil, Forward sends them to the servers.
+	Replica *replica.Store
+	Forward *forward.Store
+
+	// Tokens holds the agent's own tokens. It is nil if ACLs are disabled.
+	Tokens *tokens.Tokens
+	// Rights resolves tokens on a server.
+	Rights *rights.Rights
+	// Down is the ACL policy of a client agent that cannot reach a server.
+	Down access.Down
+
+	// Took records the duration of a query under a metric name.
+	Took func(metric string, began time.Time)
+	// Copies receives the metrics of a client agent's caches.
+	Copies *forward.CopyCounts
+	// Now returns the wall-clock time.
+	Now func() time.Time
+}
+
+// backend is implemented by [replica.Store] and [forward.Store]. Both enforce their rate
+// limits and record the metrics of commands.
+type backend interface {
+	forward.Reader
+	Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error)
+}
+
+// Store reads and writes the replicated state on behalf of a caller, whose token is in the
+// options of each call. It is safe for concurrent use.
+type Store struct {
+	config  Config
+	backend backend
+	cached  forward.Reader
+	access  *access.Access
+}
+
+// New returns a Store. Its caches are refreshed until ctx is done.
+func New(ctx context.Context, c Config) *Store {
+	s := &Store{config: c}
+	if c.Replica != nil {
+		s.backend, s.cached = c.Replica, s
+		if c.Tokens != nil {
+			s.access = access.Server(c.Node, c.Tokens.Recovery, s, c.Replica.View, c.Rights)
+		}
+		return s
+	}
+	servers := forward.WhileReachable{From: s, Servers: c.Forward}
+	s.backend, s.cached = c.Forward, forward.NewCopies(ctx, servers, c.Copies)
+	if c.Tokens != nil {
+		// Permissions have their own cache, which DNS clients cannot fill.
+		s.access = access.Client(c.Node, c.Tokens.Recovery, s, forward.NewCopies(ctx, servers, c.Copies), c.Down, c.Now)
+	}
+	return s
+}
+
+// Read evaluates a query. The result has the type that the query declares. It is shared and
+// must not be modified.
+func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	if err := s.rejectRecovery(o.Token); err != nil {
+		return nil, mvcc.Meta{}, err
+	}
+	if metric := telemetry.OfQuery(q); metric != "" && o.Index == 0 {
+		defer s.config.Took(metric, time.Now())
+	}
+	return s.backend.Read(ctx, o, q)
+}
+
+// Apply executes a command. The result has the Raft index of its log entry, and
+// [state.Payload] returns the typed result of a command that declares one.
+func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
+	if err := s.rejectRecovery(o.Token); err != nil {
+		return state.Result{}, err
+	}
+	result, err := s.backend.Apply(ctx, o, cmd)
+	if s.isEarlySession(cmd, err) && s.awaitNode(ctx) {
+		return s.backend.Apply(ctx, o, cmd)
+	}
+	return result, err
+}
+
+// Cached returns a reader that serves stale reads from local memory, even while no server is
+// reachable.
+func (s *Store) Cached() forward.Reader { return s.cached }
+
+// Access resolves tokens for requests that do not touch the replicated state. It is nil if
+// ACLs are disabled.
+func (s *Store) Access() *access.Access { return s.access }
+
+// rejectRecovery keeps the agent recovery token from being sent to other agents.
+func (s *Store) rejectRecovery(token string) error {
+	if s.config.Tokens == nil {
+		return nil
+	}
+	if secret := s.config.Tokens.Recovery(); secret != "" && acl.Secret(secret).Equal(acl.Secret(token)) {
+		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: the recovery token is valid only for this agent's local endpoints"}
+	}
+	return nil
+}
