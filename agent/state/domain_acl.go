@@ -69,7 +69,7 @@ var aclDomain = domain{
 		command[acl.SetAuthMethod]{
 			kind: 89, since: 3, applyMetric: "fsm.acl.authmethod",
 			validate:    (*acl.SetAuthMethod).Check,
-			fieldsSince: authMethodVersion,
+			fieldsSince: func(c *acl.SetAuthMethod) int { return c.Method.MinProtocol() },
 			apply:       func(tx *Txn, c *acl.SetAuthMethod) Result { return aclResult(tx.ACL().SetAuthMethod(c)) },
 		},
 		command[acl.DeleteAuthMethod]{
@@ -170,13 +170,4 @@ func aclResult(written *acl.Row, err error) Result {
 	r := outcome(err)
 	r.ACL = written
 	return r
-}
-
-// authMethodVersion returns the protocol version that an auth method requires. Before
-// version 5, servers rejected methods that contact an external service.
-func authMethodVersion(c *acl.SetAuthMethod) int {
-	if c.Method.AsksOthers() {
-		return 5
-	}
-	return 3
 }

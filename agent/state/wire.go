@@ -16,10 +16,6 @@ import (
 // kindMaySkip marks command kinds that a server skips if it does not know them.
 const kindMaySkip byte = 0x80
 
-// ProtocolVersion is the newest version of commands and tables that this
-// program knows.
-const ProtocolVersion = 5
-
 // formPlain is the only form of a body yet: msgpack, nothing around it.
 const formPlain byte = 1
 
@@ -247,7 +243,7 @@ func checkHeader(b []byte, known bool) error {
 		if kind&kindMaySkip != 0 {
 			return errSkip
 		}
-		return fmt.Errorf("a command of kind %d needs a newer Muster: this one knows protocol version %d", kind, ProtocolVersion)
+		return fmt.Errorf("a command of kind %d needs a newer Muster: this one knows protocol version %d", kind, currentProtocol)
 	}
 	if form != formPlain {
 		return fmt.Errorf("a command in form %d needs a newer Muster: this one knows form %d", form, formPlain)
