@@ -100,7 +100,7 @@ func (b *batch) apply(index uint64, e Envelope, cmd any) Result {
 	tx.advance(index, e.At)
 	result := spec.apply(tx, cmd)
 	result.Index = index
-	if result.Refused() {
+	if result.Refused() || tx.discarded {
 		tx.index, tx.at = lastIndex, lastAt
 		return result
 	}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -127,4 +128,22 @@ func (v *View) Admit(cmd any) *Result {
 		return refused(c.admit(v, cmd))
 	}
 	return nil
+}
+
+// foldUUID converts a UUID to lower case, the form in which IDs are stored.
+func foldUUID(id *string) {
+	if len(*id) != 36 || strings.Count(*id, "-") != 4 {
+		return
+	}
+	if lower := strings.ToLower(*id); lower != *id {
+		*id = lower
+	}
+}
+
+// foldingID returns a validate function that only applies [foldUUID] to a field.
+func foldingID[T any](field func(*T) *string) func(*T) error {
+	return func(op *T) error {
+		foldUUID(field(op))
+		return nil
+	}
 }

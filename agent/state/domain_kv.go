@@ -1,6 +1,7 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/muster-sd/muster/kv"
@@ -53,7 +54,7 @@ var kvDomain = domain{
 		},
 		command[kv.Write]{
 			kind: 22, since: 4, metric: "kvs.apply", applyMetric: "fsm.kvs",
-			validate: (*kv.Write).Check,
+			validate: validateWrite,
 			apply:    (*Txn).write,
 		},
 		command[kv.Expire]{
@@ -110,16 +111,24 @@ func (tx *Txn) operateKey(o *kv.TxnOp) ([]*kv.Entry, error) {
 	return tx.KV().Do(o)
 }
 
-// write applies a [kv.Write]. An unknown session is an error; any other failure is an
-// unmet precondition.
+func validateWrite(c *kv.Write) error {
+	foldUUID(&c.Op.Session)
+	return c.Check()
+}
+
+// write applies a [kv.Write]. Locking with an unknown session is an error. Unlocking
+// with one is only an unmet precondition, because the session may just have expired.
 func (tx *Txn) write(c *kv.Write) Result {
 	locks := c.Op.Verb == kv.VerbLock || c.Op.Verb == kv.VerbUnlock
 	if locks && tx.Sessions().Session(c.Op.Session) == nil {
-		text := fmt.Sprintf("invalid session %q", c.Op.Session)
-		if c.Op.Session == "" {
-			text = "missing session"
+		switch {
+		case c.Op.Session == "":
+			return outcome(errors.New("raft apply failed: missing session"))
+		case c.Op.Verb == kv.VerbLock:
+			return outcome(fmt.Errorf("raft apply failed: invalid session %q", c.Op.Session))
 		}
-		return Result{Err: &mvcc.Error{Code: mvcc.Invalid, Text: "raft apply failed: " + text}}
+		tx.discarded = true // earlier releases refuse the entry, so the view must not advance
+		return Result{}
 	}
 	done, fence := tx.KV().Write(c)
 	return Result{OK: done, Fence: fence}

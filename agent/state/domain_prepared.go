@@ -27,24 +27,26 @@ var preparedDomain = domain{
 	commands: []commandDecl{
 		command[prepared.Create]{
 			kind: 112, since: 4, metric: "prepared-query.apply", applyMetric: "fsm.prepared-query",
-			validate: func(c *prepared.Create) error { return c.Query.Check() },
+			validate: func(c *prepared.Create) error { return validatePrepared(&c.Query) },
 			admit:    func(v *View, c *prepared.Create) error { return v.checkPreparedName(&c.Query) },
 			apply:    (*Txn).createPrepared,
 		},
 		command[prepared.Update]{
 			kind: 113, since: 4, metric: "prepared-query.apply", applyMetric: "fsm.prepared-query",
-			validate: func(c *prepared.Update) error { return c.Query.Check() },
+			validate: func(c *prepared.Update) error { return validatePrepared(&c.Query) },
 			admit:    func(v *View, c *prepared.Update) error { return v.checkPreparedName(&c.Query) },
 			apply:    (*Txn).updatePrepared,
 		},
 		command[prepared.Delete]{
 			kind: 114, since: 4, metric: "prepared-query.apply", applyMetric: "fsm.prepared-query",
-			apply: func(tx *Txn, c *prepared.Delete) Result { return outcome(tx.Prepared().Delete(c.ID)) },
+			validate: foldingID(func(c *prepared.Delete) *string { return &c.ID }),
+			apply:    func(tx *Txn, c *prepared.Delete) Result { return outcome(tx.Prepared().Delete(c.ID)) },
 		},
 	},
 	queries: []queryDecl{
 		query[prepared.Lookup, *prepared.Query]{
 			kind: 112, response: 112,
+			validate: foldingID(func(q *prepared.Lookup) *string { return &q.ID }),
 			read: func(v *View, q *prepared.Lookup, w *mvcc.Watch) reply[*prepared.Query] {
 				return single(v.Prepared.Lookup(q, w))
 			},
@@ -100,4 +102,10 @@ func (v *View) checkPreparedName(q *prepared.Query) error {
 		return fmt.Errorf("raft apply failed: name '%s' aliases an existing query ID", q.Name)
 	}
 	return nil
+}
+
+func validatePrepared(q *prepared.Query) error {
+	foldUUID(&q.ID)
+	foldUUID(&q.Session)
+	return q.Check()
 }

@@ -27,12 +27,13 @@ var sessionDomain = domain{
 	commands: []commandDecl{
 		command[session.Create]{
 			kind: 96, since: 4, metric: "session.apply", applyMetric: "fsm.session",
-			validate: (*session.Create).Check,
+			validate: validateSession,
 			apply:    func(tx *Txn, c *session.Create) Result { return outcome(tx.createSession(c)) },
 		},
 		command[session.Destroy]{
 			kind: 97, since: 4, metric: "session.apply", applyMetric: "fsm.session",
-			apply: always(func(tx *Txn, c *session.Destroy) { tx.sessionGone(c.ID) }),
+			validate: foldingID(func(c *session.Destroy) *string { return &c.ID }),
+			apply:    always(func(tx *Txn, c *session.Destroy) { tx.sessionGone(c.ID) }),
 		},
 		command[session.Expire]{
 			kind: 98, since: 4, applyMetric: "fsm.session",
@@ -40,12 +41,14 @@ var sessionDomain = domain{
 		},
 		command[session.Renew]{
 			kind: 100, since: 4, metric: "session.renew",
-			apply: notLogged[session.Renew],
+			validate: foldingID(func(c *session.Renew) *string { return &c.ID }),
+			apply:    notLogged[session.Renew],
 		},
 	},
 	queries: []queryDecl{
 		query[session.Query, *session.Session]{
 			kind: 96, response: 96,
+			validate: foldingID(func(q *session.Query) *string { return &q.ID }),
 			read: func(v *View, q *session.Query, w *mvcc.Watch) reply[*session.Session] {
 				return single(v.Sessions.Session(q, w))
 			},
@@ -99,4 +102,12 @@ func (tx *Txn) expireSessions(c *session.Expire) {
 	for _, id := range c.IDs {
 		tx.sessionGone(id)
 	}
+}
+
+func validateSession(c *session.Create) error {
+	foldUUID(&c.Session.ID)
+	if c.Session.Behavior == "" {
+		c.Session.Behavior = session.Release
+	}
+	return c.Check()
 }

@@ -41,6 +41,11 @@ func (v *View) readTransaction(t *health.Transaction, _ *mvcc.Watch) reply[*heal
 }
 
 func validateTransaction(t *health.Transaction) error {
+	for _, o := range t.Ops {
+		if o.KV != nil {
+			foldUUID(&o.KV.Session)
+		}
+	}
 	if errs := t.Normalize(); len(errs) > 0 {
 		return opErrors(errs)
 	}

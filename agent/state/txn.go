@@ -15,6 +15,8 @@ type Txn struct {
 	index   uint64
 	at      int64
 	journal mvcc.Journal
+	// discarded rolls the transaction back even though its result is not a refusal.
+	discarded bool
 
 	opened []openTable
 	inline [3]openTable // initial storage of opened
