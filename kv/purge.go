@@ -18,14 +18,14 @@ func NewPurge(key string, tree bool) *Purge {
 
 // Entry returns an entry without its value.
 func (p *Purge) Entry(e *Entry) *Entry {
-	if e == nil || e.Value == nil {
+	if e == nil || len(e.Value) == 0 {
 		return e
 	}
 	bare := p.rows[e]
 	if bare == nil {
 		bare = new(Entry)
 		*bare = *e
-		bare.Value = nil
+		bare.Value = purgedValue[:0]
 		p.rows[e] = bare
 	}
 	return bare
@@ -36,4 +36,13 @@ func (p *Purge) Table(t Table) Table {
 	t.entries = p.entries.Map(t.entries)
 	t.held, t.mortal = mvcc.New[*Entry](), mvcc.New[*Entry]()
 	return t
+}
+
+// purgedValue backs the empty value of every purged entry. Its address marks them, so
+// the stored row needs no field for something that only the history contains.
+var purgedValue [1]byte
+
+// Purged reports whether e is an entry of the history whose value was purged.
+func (e *Entry) Purged() bool {
+	return e != nil && cap(e.Value) == 1 && &e.Value[:1][0] == &purgedValue[0]
 }

@@ -60,6 +60,8 @@ type Step struct {
 	// Session is the one that locked or held the key, or that gave it up.
 	Session string      `codec:"Session"`
 	Origin  mvcc.Origin `codec:"Origin"`
+	// Purged reports that the value was removed from the history.
+	Purged bool `codec:"Purged,omitempty"`
 }
 
 // Operations of a [Step]. Clients read them.

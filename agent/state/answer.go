@@ -27,6 +27,9 @@ type Answer struct {
 // a fault of the program and gets an error of code [mvcc.Internal].
 func (v *View) Answer(q any, w *mvcc.Watch) (Answer, error) {
 	a, err := v.read(q, w)
+	if v.past && containsPurged(a.Value) {
+		return Answer{}, purgedError(v.Index)
+	}
 	return v.Tell(a), err
 }
 

@@ -86,6 +86,9 @@ func (v *View) stepsOf(f health.Followed, of int, since uint64, w *mvcc.Watch) (
 		if s.Before, s.After = compare(f, before, &rec); s.Before.Len()+s.After.Len() > 0 {
 			steps = append(steps, s)
 		}
+		if slices.ContainsFunc(s.After.Keys, (*kv.Entry).Purged) {
+			return nil, purgedError(s.Index)
+		}
 		now, last = before, before.lastChange(f, nil)
 	}
 	return steps, nil

@@ -2,9 +2,11 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -48,7 +50,7 @@ func (v *View) Past(p mvcc.Past, now time.Time) (*View, uint64, error) {
 		return nil, 0, err
 	}
 	judged := *then
-	judged.ACL = v.ACL
+	judged.ACL, judged.past = v.ACL, true
 	if p.Index == 0 {
 		return &judged, then.Index, nil
 	}
@@ -83,6 +85,7 @@ func (v *View) keyHistory(q *kv.History, w *mvcc.Watch) (*kv.Told, uint64) {
 			s := kv.Step{Index: rec.View.Index, At: rec.View.At, Origin: rec.Origin, Op: kv.OpOf(before, after, rec.expired)}
 			if after != nil {
 				s.Value, s.Flags, s.Session = after.Value, after.Flags, after.Session
+				s.Purged = after.Purged()
 			}
 			if before != nil && s.Session == "" {
 				s.Session = before.Session
@@ -118,4 +121,17 @@ func (h *History) purge(key string, tree bool) {
 		}
 		r.Changes = changes
 	}
+}
+
+// containsPurged reports whether a response would show a purged value as empty.
+func containsPurged(value any) bool {
+	if out, ok := value.(*health.Outcome); ok && out != nil {
+		return slices.ContainsFunc(out.Results, func(r health.TxnResult) bool { return r.KV.Purged() })
+	}
+	return slices.ContainsFunc(health.RowsOf(value).Keys, (*kv.Entry).Purged)
+}
+
+// purgedError does not name the key, because the caller may not be allowed to read it.
+func purgedError(index uint64) error {
+	return &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf("a requested value at index %d was purged from the history", index)}
 }

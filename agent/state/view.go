@@ -34,6 +34,7 @@ type View struct {
 	line     uint64
 	gone     chan struct{} // closed when a snapshot replaces this line of views
 
+	past    bool     // returned by [View.Past]; may contain purged values
 	history *History // of the machine that made the view, nil if none did
 }
 

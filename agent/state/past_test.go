@@ -1,0 +1,43 @@
+package state
+
+import (
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+func TestPurgedValuesAreNotReadAsEmpty(t *testing.T) {
+	m := NewMachine()
+	mustSubmit(t, m, &kv.Set{Key: "b"}, &kv.Set{Key: "a", Value: []byte("secret")},
+		&kv.Write{Op: kv.TxnOp{Verb: kv.VerbDelete, Key: "a"}, Purge: true})
+	now := m.View()
+	then, _, err := now.Past(mvcc.Past{Index: 2}, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := []health.Followed{{Kind: health.FollowPrefix}}
+	for _, c := range []struct {
+		view  *View
+		query any
+		want  mvcc.Code
+	}{
+		{then, &kv.Get{Key: "a"}, mvcc.Compacted},
+		{then, &kv.List{}, mvcc.Compacted},
+		{then, &health.Transaction{Ops: []health.TxnOp{{KV: &kv.TxnOp{Verb: kv.VerbGetTree}}}}, mvcc.Compacted},
+		{then, &kv.Get{Key: "b"}, 0},
+		{then, &kv.Keys{}, 0},
+		{now, &health.Changes{Of: all, Since: 1}, mvcc.Compacted},
+		{now, &health.Changes{Of: all, Since: 2}, 0},
+	} {
+		if _, err := c.view.Answer(c.query, nil); mvcc.CodeOf(err) != c.want {
+			t.Errorf("%#v: got %v, want code %d", c.query, err, c.want)
+		}
+	}
+	h, _ := now.keyHistory(&kv.History{Key: "a"}, nil)
+	if len(h.Steps) != 2 || h.Steps[0].Purged || !h.Steps[1].Purged || len(h.Steps[1].Value) != 0 {
+		t.Errorf("history %+v", h.Steps)
+	}
+}
