@@ -228,9 +228,6 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 	}
 	where := place{fold(row.Node), row.ID}
 	i, ok := t.places[where]
-	if ok {
-		t.reasons[i].wrote(at)
-	}
 	was, is := old != nil && fold(old.Name) == t.name, now != nil && fold(now.Name) == t.name
 	if !was && !is {
 		return
@@ -245,6 +242,9 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 		t.follow(Reason{Node: n, Service: old, Checks: []CheckReason{}, Changes: []InstanceChange{}})
 	}
 	t.absent[i] = false
+	if is {
+		t.reasons[i].wrote(at, !was)
+	}
 	switch {
 	case now == nil && where.node == nodeGone:
 		t.went = append(t.went, i)
@@ -252,18 +252,14 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 	case now == nil:
 		t.went = append(t.went, i)
 		t.note(i, InstanceChange{Step: at, Kind: ChangeRemoved})
-	case now.CreateIndex == at.Index: // also in place of another of its ID
-		t.came = append(t.came, i)
-		nothing := catalog.Service{Name: now.Name}
-		if usual := (catalog.Weights{Passing: 1, Warning: 1}); now.Weights == usual {
-			nothing.Weights = usual
-		}
-		t.noteFields(i, at, ChangeRegistered, &nothing, now)
-	case was != is:
-		if is {
-			t.came = append(t.came, i)
-		}
-		t.noteFields(i, at, ChangeRenamed, old, now)
+	case !is:
+		// The caller may not be allowed to read the service that took over the ID.
+		t.went = append(t.went, i)
+		t.note(i, InstanceChange{Step: at, Kind: ChangeRenamed})
+	case now.CreateIndex == at.Index: // possibly replacing an instance with the same ID
+		t.joined(i, at, ChangeRegistered, now)
+	case !was:
+		t.joined(i, at, ChangeRenamed, now)
 	case old.Address != now.Address || old.Port != now.Port || old.SocketPath != now.SocketPath:
 		t.noteFields(i, at, ChangeMoved, old, now)
 	default:
@@ -271,9 +267,19 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 	}
 }
 
-// wrote takes in who wrote the instance, be it under another name.
-func (r *Reason) wrote(at Step) {
-	if at.Index == r.Service.CreateIndex {
+// joined records that an instance joined the service, without its previous contents.
+func (t *tracer) joined(i int, at Step, kind string, now *catalog.Service) {
+	t.came = append(t.came, i)
+	blank := catalog.Service{Name: now.Name}
+	if usual := (catalog.Weights{Passing: 1, Warning: 1}); now.Weights == usual {
+		blank.Weights = usual
+	}
+	t.noteFields(i, at, kind, &blank, now)
+}
+
+// wrote records a write of the instance. Joining the service counts as its registration.
+func (r *Reason) wrote(at Step, joined bool) {
+	if r.Registered == nil && (joined || at.Index == r.Service.CreateIndex) {
 		r.Registered = &at
 	}
 	if at.Index == r.Service.ModifyIndex {
@@ -300,6 +306,13 @@ func (t *tracer) check(at Step, old, now *health.Check) {
 	followed := t.countsFor(row)
 	if !turned || len(followed) == 0 {
 		return
+	}
+	if old != nil && old.ServiceID != "" && fold(old.ServiceName) != t.name &&
+		(old.ServiceID != row.ServiceID || slices.Contains(t.came, followed[0])) {
+		// Until this step, the check belonged to another service.
+		if old = nil; now == nil {
+			return
+		}
 	}
 	c := InstanceChange{Step: at, Kind: ChangeCheckTurned, CheckID: row.ID, CheckName: row.Name, NodeCheck: row.ServiceID == "",
 		Output: cutText(row.Output)}

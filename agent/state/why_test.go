@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -210,12 +211,12 @@ there n1/web-1 registered 16 written 16
 			p.service("n1", "b", "web", 81).service("n1", "b", "db", 81).check("n1", "b-up", "b", health.Passing, "")
 		}, "web", `
 web since 0
-there n1/a registered 11 written 13
+there n1/a registered 13 written 13
   up is passing: turned 14 written 14
   - 14 check turned up(false) "" Status=critical>passing
-  - 13 renamed Service=db>web
+  - 13 renamed Port=>80
 gone n1/b registered 15 written 15
-  - 16 renamed Service=web>db
+  - 16 renamed
   - 15 registered Port=>81
 `},
 	} {
@@ -481,6 +482,33 @@ func BenchmarkWhy(b *testing.B) {
 	for b.Loop() {
 		if _, err := m.View().Answer(&Why{Service: "web"}, nil); err != nil {
 			b.Fatal(err)
+		}
+	}
+}
+
+func TestWhyRevealsNothingOfOtherServices(t *testing.T) {
+	register := func(name string) *health.Register {
+		return &health.Register{
+			Registration: catalog.Registration{
+				Node:    catalog.Node{Name: "n", Address: "192.0.2.1"},
+				Service: &catalog.Service{ID: "i", Node: "n", Name: name, Address: name, Meta: map[string]string{"k": name}},
+			},
+			Checks: []health.Check{{ID: "c", ServiceID: "i", Name: name, Output: name, Status: health.Status(name)}},
+		}
+	}
+	replace := func(name string) *health.Transaction {
+		s := *register(name).Service
+		return &health.Transaction{Ops: []health.TxnOp{
+			{Service: &catalog.ServiceOp{Verb: catalog.VerbDelete, Service: s}},
+			{Service: &catalog.ServiceOp{Verb: catalog.VerbSet, Service: s}},
+		}}
+	}
+	m := NewMachine()
+	for i, cmd := range []any{register("web"), register("hidden"), register("web"), replace("hidden"), register("hidden"), replace("web")} {
+		mustSubmit(t, m, cmd)
+		r, _ := m.View().why(&Why{Service: "web"}, nil)
+		if b, err := EncodeAnswer(r); err != nil || bytes.Contains(b, []byte("hidden")) || len(r.Instances)+len(r.Gone) != 1 {
+			t.Errorf("after command %d: %q, %v", i, b, err)
 		}
 	}
 }
