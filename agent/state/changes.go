@@ -29,17 +29,25 @@ func (v *View) changes(q *health.Changes, w *mvcc.Watch) reply[*health.Changed] 
 		return fail(&mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf(
 			"the state was restored from a snapshot at index %d, after index %d", v.restored, q.Since)})
 	}
+	budget := newRepeatBudget(len(q.Of))
 	for i, f := range q.Of {
 		if f.Query() == nil {
 			return fail(&mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("unknown watch target kind %d", f.Kind)})
 		}
 		if q.Since == 0 {
 			out.Steps = append(out.Steps, health.Step{Index: out.Index, Of: i, After: v.currentRows(f, w)})
+			if !budget.addSteps(out.Steps[i:]) {
+				return fail(repeatError(mvcc.TooLarge, "watches", i+1))
+			}
 			continue
 		}
 		steps, err := v.stepsOf(f, i, q.Since, w)
 		if err != nil {
 			return fail(err)
+		}
+		if !budget.addSteps(steps) {
+			// The stream resets to the current state, which may be small enough.
+			return fail(repeatError(mvcc.Compacted, "watches", i+1))
 		}
 		out.Steps = append(out.Steps, steps...)
 	}
@@ -72,6 +80,9 @@ func (v *View) currentRows(f health.Followed, w *mvcc.Watch) (r health.Rows) {
 
 // stepsOf returns the steps of one thing after an index, newest first.
 func (v *View) stepsOf(f health.Followed, of int, since uint64, w *mvcc.Watch) ([]health.Step, error) {
+	if since >= max(v.Index, 1) && w == nil {
+		return nil, nil
+	}
 	var steps []health.Step
 	last := v.lastChange(f, w)
 	for now := v; last > since; {

@@ -32,6 +32,7 @@ var catalogDomain = domain{
 		command[health.Register]{
 			kind: kindRegister, since: 1, metric: "catalog.register", applyMetric: "fsm.register", sharesTxn: true,
 			validate: (*health.Register).Normalize,
+			admit:    (*View).admitRegister,
 			apply: func(tx *Txn, c *health.Register) Result {
 				err := tx.register(c)
 				return Result{OK: err == nil, Err: err}

@@ -32,6 +32,7 @@ var clusterDomain = domain{
 			kind: 2, since: 1, metric: "txn.apply", applyMetric: "fsm.txn",
 			fieldsSince: transactionVersion,
 			validate:    validateTransaction,
+			admit:       (*View).admitTransaction,
 			apply:       (*Txn).applyTransaction,
 		},
 		command[SetAutopilot]{

@@ -7,6 +7,11 @@ const (
 	// MaxHistoryBytes is how many bytes of changed rows, with what it costs to
 	// keep the views between them, the history keeps.
 	MaxHistoryBytes = 32 << 20
+	// maxRepeatedBytes is how far a transaction's or change stream's response may exceed
+	// twice the size of its distinct rows.
+	maxRepeatedBytes = 8 << 20
+	// maxCopiedTagBytes limits the service tags that one command copies into checks.
+	maxCopiedTagBytes = 8 << 20
 	// changeOverhead is what a changed row costs beyond its encoded bytes: the
 	// path to it that the views before and after do not share. Measured over a
 	// million writes.

@@ -9,9 +9,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// transact carries out every operation, also those after one that failed, so
-// that all failures are named. After a failure the transaction is dropped.
-func (tx *Txn) transact(t *health.Transaction) *health.Outcome {
+// transact executes every operation, even after a failure, so that the outcome lists all
+// errors. It returns an error only if the results exceed the budget.
+func (tx *Txn) transact(t *health.Transaction, budget *repeatBudget) (*health.Outcome, error) {
 	out := &health.Outcome{}
 	for i := range t.Ops {
 		shown, err := tx.operate(&t.Ops[i])
@@ -19,16 +19,19 @@ func (tx *Txn) transact(t *health.Transaction) *health.Outcome {
 			out.Errors = append(out.Errors, health.TxnError{Op: i, Text: err.Error()})
 			continue
 		}
+		if !budget.addResults(shown) {
+			return nil, repeatError(mvcc.TooLarge, "operations", i+1)
+		}
 		out.Results = append(out.Results, shown...)
 	}
 	if len(out.Errors) > 0 {
 		out.Results = nil
 	}
-	return out
+	return out, nil
 }
 
 func (tx *Txn) applyTransaction(t *health.Transaction) Result {
-	out := tx.transact(t)
+	out, _ := tx.transact(t, nil) // the budget was checked before the log
 	return Result{OK: len(out.Errors) == 0, Txn: out}
 }
 
@@ -37,7 +40,8 @@ func (v *View) readTransaction(t *health.Transaction, _ *mvcc.Watch) reply[*heal
 	if !t.ReadOnly() {
 		return reply[*health.Outcome]{err: &mvcc.Error{Code: mvcc.Internal, Text: "a transaction that writes cannot be executed as a query"}}
 	}
-	return single(v.begin(nil, v.Index, v.At).transact(t), v.Index)
+	out, err := v.begin(nil, v.Index, v.At).transact(t, newRepeatBudget(countReads(t)))
+	return singleOrError(out, v.Index, err)
 }
 
 func validateTransaction(t *health.Transaction) error {
