@@ -27,15 +27,17 @@ var preparedDomain = domain{
 	commands: []commandDecl{
 		command[prepared.Create]{
 			kind: 112, since: 4, metric: "prepared-query.apply", applyMetric: "fsm.prepared-query",
-			validate: func(c *prepared.Create) error { return validatePrepared(&c.Query) },
-			admit:    func(v *View, c *prepared.Create) error { return v.checkPreparedName(&c.Query) },
-			apply:    (*Txn).createPrepared,
+			fieldsSince: func(c *prepared.Create) int { return c.Query.MinProtocol() },
+			validate:    func(c *prepared.Create) error { return validatePrepared(&c.Query) },
+			admit:       func(v *View, c *prepared.Create) error { return v.checkPreparedName(&c.Query) },
+			apply:       (*Txn).createPrepared,
 		},
 		command[prepared.Update]{
 			kind: 113, since: 4, metric: "prepared-query.apply", applyMetric: "fsm.prepared-query",
-			validate: func(c *prepared.Update) error { return validatePrepared(&c.Query) },
-			admit:    func(v *View, c *prepared.Update) error { return v.checkPreparedName(&c.Query) },
-			apply:    (*Txn).updatePrepared,
+			fieldsSince: func(c *prepared.Update) int { return c.Query.MinProtocol() },
+			validate:    func(c *prepared.Update) error { return validatePrepared(&c.Query) },
+			admit:       func(v *View, c *prepared.Update) error { return v.checkPreparedName(&c.Query) },
+			apply:       (*Txn).updatePrepared,
 		},
 		command[prepared.Delete]{
 			kind: 114, since: 4, metric: "prepared-query.apply", applyMetric: "fsm.prepared-query",

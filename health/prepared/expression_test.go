@@ -1,0 +1,63 @@
+package prepared
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+func templateQuery(service string) *Query {
+	return &Query{Name: "find", Template: Template{Type: NamePrefixMatch, Regexp: "^find-?(.*)$"}, Service: Service{Service: service}}
+}
+
+var expressionTests = []struct {
+	text, name, want string
+	protocol         int
+}{
+	{`${ match(1) }.${name.suffix}${match(9)}`, "find-db", "db.-db", 4},
+	{`$$${x} "a" \n $`, "find", `$${x} "a" \n $`, 4},
+	{`${match(1) == "" ? "web" : match(1)}`, "find", "web", 6},
+	{`${match(1) == "" ? "web" : match(1)}`, "find-db", "db", 6},
+	{`${match(1) == "a" ? "x" : match(1) != "" ? " ${match(1)}}\"" : "z"}`, "find-db", ` db}"`, 6},
+	{`${true || false && false}`, "find", "true", 6},
+	{`${!(match(1) == 2 || false) ? 0 : 1}`, "find-2", "1", 6},
+}
+
+func TestTemplateExpressions(t *testing.T) {
+	for _, c := range expressionTests {
+		q := templateQuery(c.text)
+		got, err := q.fill(c.name)
+		if err = errors.Join(q.Check(), err); err != nil {
+			t.Errorf("%s: %v", c.text, err)
+		} else if got.Service.Service != c.want || q.MinProtocol() != c.protocol {
+			t.Errorf("%s: got %q and protocol %d, want %q and %d", c.text, got.Service.Service, q.MinProtocol(), c.want, c.protocol)
+		}
+	}
+}
+
+func TestInvalidTemplateExpressions(t *testing.T) {
+	for text, want := range map[string]string{
+		`${match(1) ? "a" : "b"}`:        "operator ? requires a condition",
+		`${true ? "a"}`:                  `1:13: expected ":" but found '}'`,
+		`${"a}`:                          "found end of string",
+		`${"\x"}`:                        "invalid escape sequence",
+		`${1 + 1}`:                       `expected "}" but found '+'`,
+		"${" + strings.Repeat("(", 1000): "more than 64 levels",
+		"${" + strings.Repeat("!", 1000): "more than 64 levels",
+	} {
+		if err := templateQuery(text).Check(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.40s: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+func FuzzTemplateExpression(f *testing.F) {
+	for _, c := range expressionTests {
+		f.Add(c.text, c.name)
+	}
+	f.Fuzz(func(t *testing.T, text, name string) {
+		if got, err := templateQuery(text).fill(name); err == nil && len(got.Service.Service) > maxSize {
+			t.Errorf("rendered %d bytes", len(got.Service.Service))
+		}
+	})
+}
