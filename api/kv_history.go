@@ -17,6 +17,7 @@ type keyChange struct {
 	Flags   uint64
 	Session string
 	By      ChangeOrigin
+	Purged  bool `json:",omitempty"`
 }
 
 // keyHistory tells what happened to a key, as far as the server that answers remembers.
@@ -32,7 +33,7 @@ func (c *call) keyHistory(o mvcc.ReadOptions) (any, error) {
 	c.w.Header().Set("X-Muster-History-From", strconv.FormatUint(told.Oldest, 10))
 	out := make([]keyChange, len(told.Steps))
 	for i, s := range told.Steps {
-		out[i] = keyChange{Index: s.Index, Time: time.UnixMilli(s.At).UTC(), Op: s.Op, Flags: s.Flags, Session: s.Session, By: ChangeOrigin(s.Origin)}
+		out[i] = keyChange{Index: s.Index, Time: time.UnixMilli(s.At).UTC(), Op: s.Op, Flags: s.Flags, Session: s.Session, By: ChangeOrigin(s.Origin), Purged: s.Purged}
 		if len(s.Value) > 0 {
 			out[i].Value = s.Value
 		}

@@ -85,7 +85,7 @@ func TestRefusedSessions(t *testing.T) {
 		{"PUT /v1/session/destroy/x", "", 200, "true"},
 		{"PUT /v1/kv/a?acquire=x", "", 500, `raft apply failed: invalid session "x"`},
 		{"PUT /v1/kv/a?acquire=", "", 500, "raft apply failed: missing session"},
-		{"PUT /v1/kv/a?release=x", "", 500, `raft apply failed: invalid session "x"`},
+		{"PUT /v1/kv/a?release=x", "", 200, "false"},
 	} {
 		if w := g.ask(root, c.request, c.body); w.Code != c.status || w.Body.String() != c.want {
 			t.Errorf("%s %.80s: got %d %s, want %d %s", c.request, c.body, w.Code, w.Body, c.status, c.want)

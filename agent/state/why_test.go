@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -367,7 +368,11 @@ func TestWhyAgreesWithTheHistory(t *testing.T) {
 			}
 			r := a.Value.(*Reasons)
 			for _, in := range r.Instances {
-				wantStep(t, in.Registered, in.Service.CreateIndex, r.Begins)
+				joined := in.Service.CreateIndex
+				if i := slices.IndexFunc(in.Changes, func(c InstanceChange) bool { return c.Kind == ChangeRenamed }); i >= 0 {
+					joined = max(joined, in.Changes[i].Step.Index)
+				}
+				wantStep(t, in.Registered, joined, r.Begins)
 				wantStep(t, in.Written, in.Service.ModifyIndex, r.Begins)
 				for _, c := range in.Checks {
 					wantTurned(t, m, c)

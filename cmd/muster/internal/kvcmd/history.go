@@ -53,6 +53,7 @@ type keyChange struct {
 	Flags   uint64
 	Session string
 	By      cli.Origin
+	Purged  bool `json:",omitempty"`
 }
 
 func readHistory(s *cli.KVClient, key string) (changes []keyChange, err error) {
@@ -88,6 +89,9 @@ func (r *kvHistoryRunner) Run(streams cli.Streams, args []string) error {
 
 // shortValue is the beginning of a value, on one line.
 func shortValue(c *keyChange) string {
+	if c.Purged {
+		return "(purged)"
+	}
 	if c.Value == nil {
 		return "-"
 	}
