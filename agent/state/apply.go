@@ -113,7 +113,7 @@ func (b *batch) apply(index uint64, e Envelope, cmd any) Result {
 	b.view = tx.commit()
 	if changes := tx.journal.Changes(); len(changes) > 0 {
 		_, expired := cmd.(*kv.Expire)
-		m.history.add(Record{View: b.view, Changes: changes, Origin: e.Origin, expired: expired}, tx.journal.Bytes())
+		m.history.add(Record{View: b.view, Changes: changes, Origin: e.Origin, expired: expired}, &tx.journal)
 	}
 	if w, ok := cmd.(*kv.Write); ok && w.Purge && result.OK {
 		m.history.purge(w.Op.Key, w.Op.Verb == kv.VerbDeleteTree)

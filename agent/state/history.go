@@ -41,9 +41,25 @@ func (h *History) reset(v *View) {
 	h.changes, h.bytes = 0, 0
 }
 
-// add remembers a step, and forgets the oldest ones that exceed the limits.
-func (h *History) add(r Record, encoded int) {
-	r.cost = encoded + changeOverhead*max(len(r.Changes), 1)
+// retained estimates how many bytes the history keeps alive for one transaction.
+func retained(changes []mvcc.Change, j *mvcc.Journal) int {
+	rows := j.Bytes()
+	if rows > 2*changeOverhead {
+		// Long lists of short strings are much larger in memory than encoded.
+		replaced := 0
+		for _, c := range changes[:min(len(changes), MaxHistoryChanges)] {
+			replaced += AnswerSize(c.Before)
+		}
+		rows = max(rows, replaced)
+	}
+	// Deep or wide trees copy more than changeOverhead allows for. A derived index
+	// may copy as much again.
+	return rows + max(changeOverhead*len(changes), 2*j.Copied())
+}
+
+// add appends a record and evicts the oldest ones until the limits hold.
+func (h *History) add(r Record, j *mvcc.Journal) {
+	r.cost = retained(r.Changes, j)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.append(r)

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,5 +41,28 @@ func TestPurgedValuesAreNotReadAsEmpty(t *testing.T) {
 	h, _ := now.keyHistory(&kv.History{Key: "a"}, nil)
 	if len(h.Steps) != 2 || h.Steps[0].Purged || !h.Steps[1].Purged || len(h.Steps[1].Value) != 0 {
 		t.Errorf("history %+v", h.Steps)
+	}
+}
+
+// These workloads retain far more memory than their encoded size.
+func TestHistoryChargesRetainedMemory(t *testing.T) {
+	for name, command := range map[string]func(i int) any{
+		"nested keys": func(i int) any { return &kv.Set{Key: strings.Repeat("a", 2*i+1)} },
+		"empty tags": func(i int) any {
+			r := registration(0, 80)
+			r.Service.Tags = make([]string, 3500+i)
+			return r
+		},
+	} {
+		m := NewMachine()
+		for i := range 400 {
+			m.Apply(entry(t, uint64(i+1), command(i)))
+		}
+		charged, with := m.History().Bytes(), heap()
+		m.history.reset(m.View())
+		if kept := int(with) - int(heap()); kept > charged {
+			t.Errorf("%s: the history retains %d bytes and is charged %d", name, kept, charged)
+		}
+		runtime.KeepAlive(m)
 	}
 }

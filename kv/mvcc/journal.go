@@ -24,6 +24,7 @@ type Journal struct {
 	changes []Change
 	sum     Sum
 	bytes   int
+	copied  int
 }
 
 // stamp returns what a map keeps beside a new row.
@@ -43,7 +44,7 @@ func (j *Journal) add(c Change, old, now stamp) {
 // Forget forgets the changes, but not how they change the state hash.
 func (j *Journal) Forget() {
 	clear(j.changes)
-	j.changes, j.bytes = j.changes[:0], 0
+	j.changes, j.bytes, j.copied = j.changes[:0], 0, 0
 }
 
 // Delta is how the state hash changes by this transaction.
@@ -52,6 +53,10 @@ func (j *Journal) Delta() Sum { return j.sum }
 // Bytes is the encoded size of all rows before and after, which bounds what it
 // costs to remember the changes.
 func (j *Journal) Bytes() int { return j.bytes }
+
+// Copied returns the size in bytes of the tree nodes that the transaction replaced in
+// persisted maps. The previous version keeps them alive.
+func (j *Journal) Copied() int { return j.copied }
 
 // Changes returns each changed row once, in the order of first touch, with the
 // row as it was before the transaction and as it is after it. Rows that were

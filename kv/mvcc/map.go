@@ -151,7 +151,7 @@ func (t *Txn[V]) Set(key string, row V) (V, bool) {
 		if had {
 			c.Before, was = before, old.row.stamp
 		}
-		t.journal.add(c, was, l.stamp)
+		t.record(c, was, l.stamp)
 	}
 	return before, had
 }
@@ -163,9 +163,16 @@ func (t *Txn[V]) Delete(key string) (row V, had bool) {
 	}
 	old := t.open().remove(key)
 	if t.journal != nil {
-		t.journal.add(Change{Key: key, Before: old.row.row}, old.row.stamp, stamp{})
+		t.record(Change{Key: key, Before: old.row.row}, old.row.stamp, stamp{})
 	}
 	return old.row.row, true
+}
+
+// record adds a change, and the tree nodes copied for it, to the journal.
+func (t *Txn[V]) record(c Change, old, now stamp) {
+	t.journal.add(c, old, now)
+	t.journal.copied += t.edit.copied
+	t.edit.copied = 0
 }
 
 // Commit returns the next version. Nobody is woken until [Txn.Notify].

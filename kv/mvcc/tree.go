@@ -42,6 +42,12 @@ type value[V any] struct {
 	row  V
 }
 
+// Sizes of a node and an edge on 64-bit platforms.
+const (
+	nodeBytes = 64
+	edgeBytes = 16
+)
+
 // manyEdges is from where halving the edges is quicker than going along them.
 const manyEdges = 8
 
@@ -120,6 +126,7 @@ func (n *node[V]) path(key string, yield func(*value[V]) bool) {
 type edit[V any] struct {
 	tree[V]
 	replaced []*bell
+	copied   int      // bytes of nodes copied since the last journal entry
 	came     []string // keys that were not there before
 }
 
@@ -134,6 +141,7 @@ func (e *edit[V]) own(n *node[V], more int) *node[V] {
 		return n
 	}
 	e.replaced = append(e.replaced, &n.bell)
+	e.copied += nodeBytes + edgeBytes*cap(n.edges)
 	owned := &node[V]{age: e.age, prefix: n.prefix, value: n.value}
 	if len(n.edges)+more > 0 {
 		owned.edges = append(make([]edge[V], 0, len(n.edges)+more), n.edges...)
