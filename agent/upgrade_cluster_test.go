@@ -28,7 +28,7 @@ func kindOf(t *testing.T, cmd any) byte {
 // upgraded. Here the deletion of trees came later, and the flags of a key.
 func TestNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 	t.Parallel()
-	later := state.CurrentProtocol() + 1
+	const later = state.ProtocolVersion + 1
 	needs := state.CommandNeeds()
 	needs[kindOf(t, &kv.DeleteTree{})] = state.Need{Version: later}
 	needs[kindOf(t, &kv.Set{})] = state.Need{Version: 1, Fields: func(cmd any) int {

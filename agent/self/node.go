@@ -61,7 +61,7 @@ func Member(c *config.Config, id string, port int) gossip.Member {
 	}
 	maps.Copy(tags, map[string]string{
 		"role": gossip.RoleServer, "port": strconv.Itoa(port), "raft_vsn": "3", "acls": "0", "ft_fs": "1", "ft_si": "1",
-		membership.VersionTag: strconv.Itoa(state.CurrentProtocol()),
+		membership.VersionTag: strconv.Itoa(state.ProtocolVersion),
 	})
 	if c.ACL.Enabled {
 		tags["acls"] = "1"

@@ -96,7 +96,7 @@ func WriteArchive(w io.Writer, v *View, meta ArchiveMeta) (ArchiveMeta, error) {
 	meta.Version = archiveVersion
 	meta.ID = fmt.Sprintf("%d-%d-%d", meta.Term, meta.Index, v.At)
 	meta.Size = size.n
-	meta.Protocol = currentProtocol
+	meta.Protocol = ProtocolVersion
 	meta.Cluster = hex.EncodeToString(cluster[:])
 	meta.StateHash = v.sum.String()
 	meta.At = time.UnixMilli(v.At).UTC()

@@ -47,7 +47,7 @@ func TestArchiveRoundTrip(t *testing.T) {
 		t.Errorf("the state that was written out: %v", err)
 	}
 	want := testMeta
-	want.Version, want.ID, want.Protocol, want.Size = 1, "3-50-1700000000123", currentProtocol, int64(state.Len())
+	want.Version, want.ID, want.Protocol, want.Size = 1, "3-50-1700000000123", ProtocolVersion, int64(state.Len())
 	want.Cluster, want.StateHash, want.At = strings.Repeat("07", 16), v.Hash().String(), meta.At
 	if !reflect.DeepEqual(meta, want) || meta.At.UnixMilli() != v.At {
 		t.Errorf("meta %+v, want %+v", meta, want)

@@ -136,7 +136,7 @@ func truncated(what string, size, header int) error {
 }
 
 func newerKind(what string, kind byte) error {
-	return fmt.Errorf("a %s of kind %d needs a newer Muster: this release supports protocol version %d", what, kind, currentProtocol)
+	return fmt.Errorf("a %s of kind %d needs a newer Muster: this release supports protocol version %d", what, kind, ProtocolVersion)
 }
 
 func newerFormat(what string, format, supported byte) error {

@@ -391,7 +391,7 @@ func TestBytesThatAreNoQueryAndNoAnswer(t *testing.T) {
 		want string
 	}{
 		{none, "a query of 0 bytes is shorter than its header of 2"},
-		{kind, "a query of kind 99 needs a newer Muster: this release supports protocol version " + fmt.Sprint(currentProtocol)},
+		{kind, "a query of kind 99 needs a newer Muster: this release supports protocol version " + fmt.Sprint(ProtocolVersion)},
 		{form, "a query in format 2 needs a newer Muster"},
 		{cut, "cannot decode the body of a query of kind 16"},
 		{noAnswer, "a response of 1 bytes is shorter"},

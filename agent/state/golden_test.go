@@ -86,7 +86,7 @@ func again(t *testing.T, g golden, got []byte, err error) {
 // TestGoldenEntries holds the log's format.
 func TestGoldenEntries(t *testing.T) {
 	needs := CommandNeeds()
-	for version := 1; version <= currentProtocol; version++ {
+	for version := 1; version <= ProtocolVersion; version++ {
 		var all []golden
 		for _, kind := range kinds() {
 			if needs[kind].Version == version {
@@ -106,8 +106,8 @@ func TestGoldenEntries(t *testing.T) {
 		}
 	}
 	for _, kind := range kinds() {
-		if v := needs[kind].Version; v < 1 || v > currentProtocol {
-			t.Errorf("kind %d needs version %d of the log, and there are 1 to %d", kind, v, currentProtocol)
+		if v := needs[kind].Version; v < 1 || v > ProtocolVersion {
+			t.Errorf("kind %d needs version %d of the log, and there are 1 to %d", kind, v, ProtocolVersion)
 		}
 	}
 }

@@ -2,17 +2,9 @@ package state
 
 import "fmt"
 
-// currentProtocol increases with each release that adds a command, or a field that
-// changes what a command does.
-const currentProtocol = 6
-
-// CurrentProtocol returns the newest protocol version that this release supports.
-func CurrentProtocol() int { return currentProtocol }
-
-// ProtocolVersion is frozen at 5, because exported constants keep their values.
-//
-// Deprecated: Use [CurrentProtocol].
-const ProtocolVersion = 5
+// ProtocolVersion is the newest protocol version that this release supports. It
+// increases with each release that adds a command, or a field that changes what one does.
+const ProtocolVersion = 6
 
 // ReleasedVersion is the version of the log that every release can read. What it
 // holds needs to be asked of nobody.

@@ -58,7 +58,7 @@ var counterDomain = domain{
 	}.spec(),
 	rows: []rowDecl{row[counterRow]{kind: 127, name: "Counter"}},
 	commands: []commandDecl{command[increment]{
-		kind: 127, since: currentProtocol,
+		kind: 127, since: ProtocolVersion,
 		returns: typed(127, func(tx *Txn, c *increment) (*counterRow, error) {
 			tx.KV().Set(&kv.Set{Key: fmt.Sprint(tx.index)})
 			if c.Fail {

@@ -244,7 +244,7 @@ func loadBlock(tx *Txn, body *decoder, block []byte, counts map[byte]uint64) err
 		}
 		spec := schema.rows.byKind[table]
 		if spec == nil {
-			return fmt.Errorf("rows of table %d need a newer Muster: this one knows protocol version %d", table, currentProtocol)
+			return fmt.Errorf("rows of table %d need a newer Muster: this one knows protocol version %d", table, ProtocolVersion)
 		}
 		row := spec.new()
 		if err := body.decode(block[:n], row); err != nil {

@@ -243,7 +243,7 @@ func checkHeader(b []byte, known bool) error {
 		if kind&kindMaySkip != 0 {
 			return errSkip
 		}
-		return fmt.Errorf("a command of kind %d needs a newer Muster: this one knows protocol version %d", kind, currentProtocol)
+		return fmt.Errorf("a command of kind %d needs a newer Muster: this one knows protocol version %d", kind, ProtocolVersion)
 	}
 	if form != formPlain {
 		return fmt.Errorf("a command in form %d needs a newer Muster: this one knows form %d", form, formPlain)
