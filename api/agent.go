@@ -1,6 +1,7 @@
 package api
 
 import (
+	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
@@ -117,7 +118,7 @@ func agentChecks(c *call) (any, error) {
 		return nil, err
 	}
 	keep, filterErr := filter.Compile[healthCheck](expression)
-	out := map[string]*healthCheck{}
+	out := map[string]agentCheck{}
 	for _, check := range c.h.Local.Checks() {
 		if r, name, _ := c.ownerOf(check); !reader.sees(r, name) {
 			continue
@@ -126,15 +127,25 @@ func agentChecks(c *call) (any, error) {
 		if filterErr != nil {
 			return nil, refuse(http.StatusInternalServerError, "%v", filterErr)
 		}
-		shown := newHealthCheck(check)
-		shown.Definition, shown.CreateIndex, shown.ModifyIndex = checkDefinition{}, 0, 0
-		if keep(shown) {
-			out[shown.CheckID] = shown
+		if shown := (agentCheck{check}); keep(shown.build()) {
+			out[check.ID] = shown
 		}
 	}
 	c.tellFiltered(reader.hid)
 	return out, nil
 }
+
+// agentCheck is a local check whose JSON form is not built until it is encoded.
+type agentCheck struct{ check *health.Check }
+
+func (a agentCheck) build() *healthCheck {
+	shown := newHealthCheck(a.check)
+	shown.Definition, shown.CreateIndex, shown.ModifyIndex = checkDefinition{}, 0, 0
+	return shown
+}
+
+// MarshalJSON returns the check without its definition and indexes.
+func (a agentCheck) MarshalJSON() ([]byte, error) { return json.Marshal(a.build()) }
 
 // registerCheck registers a check on its own.
 func registerCheck(c *call) (any, error) {

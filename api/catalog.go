@@ -5,6 +5,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -18,15 +19,9 @@ func catalogNodes(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	return near(c, o, meta, func() []*node {
-		out := make([]*node, 0, len(nodes))
-		for _, n := range nodes {
-			if shown := newNode(n, c.shownDatacenter()); keep(shown) {
-				out = append(out, shown)
-			}
-		}
-		return out
-	}, func(n *node) string { return n.Node }), nil
+	return near(c, o, meta, nodes, func(n *catalog.Node) string { return n.Name }, func(rows []*catalog.Node) lazyList[*node] {
+		return lazily(rows, func(n *catalog.Node) *node { return newNode(n, c.shownDatacenter()) }, keep)
+	}), nil
 }
 
 // catalogServices names all services with their tags. With a filter only
@@ -99,18 +94,12 @@ func catalogService(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	return near(c, o, meta, func() []*instance {
-		out := make([]*instance, 0, len(instances))
-		if c.value("peer") != "" {
-			return out // Muster has no peers
-		}
-		for _, i := range instances {
-			if shown := newInstance(i, c.shownDatacenter()); keep(shown) {
-				out = append(out, shown)
-			}
-		}
-		return out
-	}, func(i *instance) string { return i.Node }), nil
+	if c.value("peer") != "" {
+		instances = nil // Muster has no peers
+	}
+	return near(c, o, meta, instances, func(i *catalog.Instance) string { return i.Node.Name }, func(rows []*catalog.Instance) lazyList[*instance] {
+		return lazily(rows, func(i *catalog.Instance) *instance { return newInstance(i, c.shownDatacenter()) }, keep)
+	}), nil
 }
 
 // catalogNode shows a node with its instances by ID; null if there is none.
@@ -250,9 +239,12 @@ func register(c *call) (any, error) {
 	if body.PeerName != "" || body.Service != nil && body.Service.PeerName != "" {
 		return nil, &mvcc.Error{Code: mvcc.Invalid, Text: "cannot register requests with PeerName in them"}
 	}
+	if n := len(body.Checks); n > check.MaxChecks {
+		return nil, tooLarge("Registration contains too many checks: %d, max: %d", n, check.MaxChecks)
+	}
 	// The servers would keep a check without a name, which is critical for ever.
 	for i := range body.Checks {
-		if saysNothing(&body.Checks[i]) {
+		if isEmpty(&body.Checks[i]) {
 			return nil, badRequest("Invalid check: Checks[%d] is empty", i)
 		}
 	}
@@ -272,7 +264,7 @@ func (b *registerBody) command() *health.Register {
 		r.Service = s.service()
 		r.Service.Node = b.Node
 	}
-	if !saysNothing(b.Check) {
+	if !isEmpty(b.Check) {
 		r.Checks = append(r.Checks, b.Check.check())
 	}
 	for i := range b.Checks {

@@ -142,24 +142,21 @@ func updateCoordinate(c *call) (any, error) {
 	return empty{}, nil
 }
 
-// near is the value of an endpoint that lists what is on nodes: as it stands, or, if the
-// request names a node, what is near to that one first.
-func near[T any](c *call, o mvcc.ReadOptions, meta mvcc.Meta, build func() []T, node func(T) string) any {
+// near returns the response that build makes of rows. With ?near the rows are sorted by distance
+// first; without it the response is cacheable.
+func near[Row, T any](c *call, o mvcc.ReadOptions, meta mvcc.Meta, rows []Row, node func(Row) string, build func([]Row) lazyList[T]) any {
 	if c.value("near") == "" {
-		return shared{meta, func() any { return build() }}
+		return shared{meta, func() any { return build(rows) }}
 	}
-	list := build()
-	sortNear(c, o, list, node)
-	return list
+	return build(sortedNear(c, o, rows, node))
 }
 
-// sortNear sorts what is on nodes by the round trip from the node that the request names. What
-// is on nodes without a coordinate comes last. If it is not known where the named node stands,
-// or while older servers cannot say, the order stays as it is.
-func sortNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string) {
+// sortedNear returns list ordered by round-trip time from the node in ?near, without modifying it.
+// Nodes without a coordinate come last. If the origin has none, the order is unchanged.
+func sortedNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string) []T {
 	from := c.value("near")
 	if from == "" {
-		return
+		return list
 	}
 	if from == "_agent" {
 		from = c.h.Config.NodeName
@@ -167,11 +164,11 @@ func sortNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string)
 	o.Index, o.Wait = 0, 0
 	all, _, err := read[[]*catalog.Coordinate](c, o, &catalog.Coordinates{})
 	if err != nil {
-		return
+		return list
 	}
 	i := slices.IndexFunc(all, func(at *catalog.Coordinate) bool { return strings.EqualFold(at.Node, from) })
 	if i < 0 {
-		return
+		return list
 	}
 	far := make(map[string]float64, len(all))
 	for _, at := range all {
@@ -184,5 +181,5 @@ func sortNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string)
 		}
 		return math.Inf(1)
 	}
-	slices.SortStableFunc(list, func(a, b T) int { return cmp.Compare(distance(a), distance(b)) })
+	return slices.SortedStableFunc(slices.Values(list), func(a, b T) int { return cmp.Compare(distance(a), distance(b)) })
 }

@@ -7,62 +7,94 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/jsonfault"
 )
 
-// body is the request's body, up to a limit in bytes and for a limited time.
-// Once it was received the time begins anew: it then bounds what may follow, and
-// is longer than any write takes.
-func (c *call) body(limit int64) (body io.Reader, received func()) {
-	connection := http.NewResponseController(c.w)
-	// What is no connection, as in tests, has no deadline either.
-	begin := func() { _ = connection.SetReadDeadline(time.Now().Add(bodyTime)) }
-	begin()
-	return http.MaxBytesReader(c.w, c.r.Body, limit), begin
-}
+// errBodyTooLarge is returned by readBody. Each caller replaces it with the message that clients
+// expect from its endpoint.
+var errBodyTooLarge = errors.New("request body too large")
 
-// tooSlow is the refusal of a body that did not come in time; nil if err says
-// something else.
-func tooSlow(err error) error {
-	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil
+// readBody reads a request body of at most limit bytes within bodyTime.
+func (c *call) readBody(limit int64) (data []byte, err error) {
+	if c.r.ContentLength > limit {
+		return nil, errBodyTooLarge
 	}
-	return refuse(http.StatusRequestTimeout, "The request body was not received within %s", bodyTime)
+	// A writer without a connection does not support deadlines and needs none.
+	setDeadline := func() { _ = http.NewResponseController(c.w).SetReadDeadline(time.Now().Add(bodyTime)) }
+	setDeadline()
+	if n := c.r.ContentLength; n > 0 {
+		data = make([]byte, n)
+		_, err = io.ReadFull(c.r.Body, data)
+	} else {
+		data, err = io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, limit))
+		data = bytes.Clone(data) // a stored value must not keep spare capacity
+	}
+	switch _, over := errors.AsType[*http.MaxBytesError](err); {
+	case over:
+		return nil, errBodyTooLarge
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return nil, refuse(http.StatusRequestTimeout, "The request body was not received within %s", bodyTime)
+	case err != nil:
+		return nil, badRequest("Cannot read the request body: %v", err)
+	}
+	setDeadline() // the old deadline would cancel the request while it is being applied
+	return data, nil
 }
 
-// decode reads a JSON body into v: without regard to the case of names, without
-// names it does not know, and without looking at what follows the value.
+// readLimited is readBody for a limit that a configuration key sets.
+func (c *call) readLimited(limit int64, key string) ([]byte, error) {
+	data, err := c.readBody(limit)
+	if errors.Is(err, errBodyTooLarge) {
+		return nil, tooLarge("Request body(%s bytes) too large, max size: %d bytes. See %s.", c.bodySize(limit), limit, key)
+	}
+	return data, err
+}
+
+// bodySize describes the size of a body that exceeds limit.
+func (c *call) bodySize(limit int64) string {
+	if c.r.ContentLength > 0 {
+		return strconv.FormatInt(c.r.ContentLength, 10)
+	}
+	return "more than " + strconv.FormatInt(limit, 10)
+}
+
+// decode reads a JSON body into v. Field names are case-insensitive, unknown fields are errors,
+// and anything after the first value is ignored.
 func (c *call) decode(v any) error { return c.decodeAs(textDecodeFailed, v) }
 
-// decodeAs is decode with other words before what is wrong with the body.
+// decodeAs is decode with another prefix for error messages.
 func (c *call) decodeAs(failed string, v any) error {
-	body, received := c.body(maxBody)
-	err := decodeStrict(body, v)
-	var tooLarge *http.MaxBytesError
-	switch {
-	case err == nil:
-		received()
-		return nil
-	case errors.As(err, &tooLarge):
-		return refuse(http.StatusRequestEntityTooLarge, "Request body too large, max size: %d bytes", maxBody)
+	text, err := c.readBody(maxBody)
+	if errors.Is(err, errBodyTooLarge) {
+		return tooLarge("Request body too large, max size: %d bytes", maxBody)
 	}
-	if slow := tooSlow(err); slow != nil {
-		return slow
+	if err != nil {
+		return err
 	}
-	return badRequest("%s%v", failed, err)
+	return decodeJSON(failed, text, v)
 }
 
-// decodeStrict reads one value, without names that v does not know.
-func decodeStrict(body io.Reader, v any) error {
-	var read bytes.Buffer // for what an error says of it
-	d := json.NewDecoder(io.TeeReader(body, &read))
-	d.DisallowUnknownFields()
-	err := d.Decode(v)
+// decodeJSON decodes every JSON request body, and bounds the memory that this takes.
+func decodeJSON(failed string, text []byte, v any) error {
+	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
+		return badRequest("%sthe body is encoded as UTF-16; send it as UTF-8", failed)
+	}
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	length, err := checkElements(text)
+	if _, txn := v.(*TxnOps); txn && length > maxTxnOps {
+		return tooLarge("Transaction contains too many operations (%d > %d)", length, maxTxnOps)
+	}
 	if err != nil {
-		return jsonfault.Explain(err, read.Bytes())
+		return err
+	}
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	if err := d.Decode(v); err != nil {
+		return badRequest("%s%v", failed, jsonfault.Explain(err, text))
 	}
 	return nil
 }
@@ -85,10 +117,10 @@ func hintTenancy(err error) error {
 // duration is a time span in a body: text with a unit, or whole nanoseconds.
 type duration time.Duration
 
-// UnmarshalJSON reads either form. Nothing at all leaves it as it is.
+// UnmarshalJSON accepts either form. Null and the empty string leave d unchanged.
 func (d *duration) UnmarshalJSON(b []byte) error {
 	switch {
-	case bytes.Equal(b, []byte("null")):
+	case string(b) == "null" || string(b) == `""`:
 		return nil
 	case len(b) > 0 && b[0] == '"':
 		var text string
@@ -152,37 +184,6 @@ func (p proxy) MarshalJSON() ([]byte, error) {
 		return []byte(noProxy), nil
 	}
 	return p, nil
-}
-
-// readValue reads the value of a key up to the limit, which also holds for
-// bodies that come in chunks of no declared length.
-func (c *call) readValue(limit int64) ([]byte, error) {
-	if c.r.ContentLength > limit {
-		return nil, tooLarge("Request body(%d bytes) too large, max size: %d bytes. See limits.kv_max_value_size.",
-			c.r.ContentLength, limit)
-	}
-	body, received := c.body(limit)
-	var value []byte
-	var err error
-	if n := c.r.ContentLength; n >= 0 {
-		value = make([]byte, n)
-		_, err = io.ReadFull(body, value)
-	} else {
-		value, err = io.ReadAll(body)
-	}
-	var over *http.MaxBytesError
-	switch {
-	case err == nil:
-		received()
-		return value, nil
-	case errors.As(err, &over):
-		return nil, tooLarge("Request body(more than %d bytes) too large, max size: %d bytes. See limits.kv_max_value_size.",
-			limit, limit)
-	}
-	if slow := tooSlow(err); slow != nil {
-		return nil, slow
-	}
-	return nil, badRequest("Cannot read the request body: %v", err)
 }
 
 func tooLarge(format string, args ...any) error {

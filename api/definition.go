@@ -61,7 +61,7 @@ func (s *serviceRegistration) registration() check.Registration {
 	if s.Weights != nil {
 		r.Service.Weights = *s.Weights
 	}
-	if !saysNothing(s.Check) {
+	if !isEmpty(s.Check) {
 		r.Checks = append(r.Checks, s.Check.definition())
 	}
 	for i := range s.Checks {
@@ -70,14 +70,31 @@ func (s *serviceRegistration) registration() check.Registration {
 	return r
 }
 
-// saysNothing reports whether a part of a body is missing or says nothing: programs
-// that write registrations leave {} where there is nothing.
-func saysNothing[T any](part *T) bool { return part == nil || reflect.ValueOf(part).Elem().IsZero() }
+// isEmpty reports whether part of a body is missing or has only empty fields. Programs that
+// generate registrations send such an object where there is no check.
+func isEmpty[T any](part *T) bool { return isEmptyValue(reflect.ValueOf(part)) }
+
+func isEmptyValue(v reflect.Value) bool {
+	switch v.Kind() {
+	case reflect.Pointer:
+		return v.IsNil() || isEmptyValue(v.Elem())
+	case reflect.Slice, reflect.Map:
+		return v.Len() == 0
+	case reflect.Struct:
+		for i := range v.NumField() {
+			if !isEmptyValue(v.Field(i)) {
+				return false
+			}
+		}
+		return true
+	}
+	return v.IsZero()
+}
 
 // place adds to the refusal of r, which s became, the element of the list of
 // checks that it is about.
 func (s *serviceRegistration) place(r check.Registration, refused error) error {
-	if r.ValidateService() != nil {
+	if len(r.Checks) > check.MaxChecks || r.ValidateService() != nil {
 		return refused
 	}
 	single := len(r.Checks) - len(s.Checks)
@@ -87,7 +104,7 @@ func (s *serviceRegistration) place(r check.Registration, refused error) error {
 		case alone.Validate() == nil:
 		case i < single:
 			return refused
-		case saysNothing(&s.Checks[i-single]):
+		case isEmpty(&s.Checks[i-single]):
 			return badRequest("%v: Checks[%d] is empty", refused, i-single)
 		default:
 			return badRequest("%v: Checks[%d]", refused, i-single)

@@ -31,6 +31,8 @@ func TestEmptyChecks(t *testing.T) {
 	}{
 		{path: agent, body: `{"name":"web","check":{}}`},
 		{path: agent, body: `{"Name":"web","Check":null}`},
+		{path: agent, body: `{"Name":"web","Check":{"Args":[],"Header":{},"H2PingUseTLS":false,"Interval":"","TTL":""}}`},
+		{path: catalog, body: `{"Node":"n","Address":"a","Check":{"ServiceTags":[],"Definition":{"Header":{},"Timeout":""}}}`},
 		{path: agent, body: `{"Name":"web","Check":{"Name":"","HTTP":"","Args":null,"Header":null,"TCPUseTLS":false,"Interval":0}}`},
 		{path: agent, body: `{"Name":"web","Check":{},"Checks":[]}`},
 		{path: agent, body: `{"Name":"web","Check":{},"Checks":[{"TTL":"1m"}]}`, checks: 1},

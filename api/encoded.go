@@ -1,12 +1,15 @@
 package api
 
 import (
+	"bytes"
 	"errors"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -57,9 +60,13 @@ func (h *Handler) bodyOf(key bodyKey, index, line uint64) *body {
 	return h.encoded.GetOrPut(key.clone(), func(b *body) bool { return b.index == index && b.line == line }, fresh)
 }
 
-// grown counts a body that was just encoded or compressed.
+// grown updates the size of a cache entry that was just encoded or compressed.
 func (h *Handler) grown(key bodyKey, of *body) {
-	h.encoded.Resize(key, func(b *body) bool { return b == of }, len(of.plain)+len(of.zipped))
+	size := len(key.rest) + len(key.query) + cap(of.plain) + cap(of.zipped)
+	if of.err != nil {
+		size = math.MaxInt // evicts the entry, so that a later request tries again
+	}
+	h.encoded.Resize(key, func(b *body) bool { return b == of }, size)
 }
 
 // Encoded is how many answers have been encoded that are shared by all who ask
@@ -100,10 +107,30 @@ func (c *call) shaping(count int) url.Values {
 	return out
 }
 
-// errNotEncoded is the error of an answer that nobody could encode.
-var errNotEncoded = errors.New("cannot encode the answer")
+// errNotEncoded remains the error of a cache entry whose encoding panicked.
+var errNotEncoded = errors.New("cannot encode the response")
 
-// writeShared answers with a body that is encoded once for all.
+// cacheFill buffers a response for the cache, within a budget that all requests share.
+type cacheFill struct {
+	total *atomic.Int64
+	data  bytes.Buffer
+}
+
+func (f *cacheFill) Write(p []byte) (int, error) {
+	if f.total.Add(int64(len(p))) > maxFilling && f.data.Len()+len(p) > maxBuffered {
+		f.total.Add(-int64(len(p)))
+		return 0, errBufferFull
+	}
+	return f.data.Write(p)
+}
+
+// release returns the buffer's share of the budget.
+func (f *cacheFill) release() {
+	f.total.Add(-int64(f.data.Len()))
+	f.data = bytes.Buffer{}
+}
+
+// writeShared responds from the cache, or streams a response that does not fit in it.
 func (h *Handler) writeShared(c *call, v shared) {
 	key := c.key()
 	if len(key.rest)+len(key.query) > maxKeptKey {
@@ -111,12 +138,27 @@ func (h *Handler) writeShared(c *call, v shared) {
 		return
 	}
 	b := h.bodyOf(key, v.meta.Index, v.meta.Line)
+	var fill *cacheFill
+	defer func() {
+		if fill != nil {
+			fill.release() // only now: a slow client holds the body even after its eviction
+		}
+	}()
 	b.encode.Do(func() {
 		h.encodings.Add(1)
-		b.err = errNotEncoded // should build panic, the next reader must not get an empty answer
-		b.plain, b.err = h.encode(c, v.build())
+		b.err = errNotEncoded
+		fill = &cacheFill{total: &h.filling}
+		if b.err = c.encode(fill, v.build()); b.err != nil {
+			fill.release()
+		} else {
+			b.plain = bytes.Clone(fill.data.Bytes())
+		}
 		h.grown(key, b)
 	})
+	if errors.Is(b.err, errBufferFull) {
+		h.writeJSON(c, http.StatusOK, v.build())
+		return
+	}
 	if b.err != nil {
 		writeText(c.w, http.StatusInternalServerError, b.err.Error())
 		return

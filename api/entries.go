@@ -3,36 +3,40 @@ package api
 import (
 	"encoding/base64"
 	"encoding/json"
+	"io"
 	"slices"
 	"strconv"
 
 	"github.com/muster-sd/muster/kv"
 )
 
-// entryRoom is what an entry takes besides its key and value, if it is not locked and its
-// numbers are not long.
-const entryRoom = 120
+const (
+	// entryOverhead is the typical encoded size of an entry without its key and value.
+	entryOverhead = 120
+	// entryBatch is how many bytes of entries are collected for one write.
+	entryBatch = 4 << 10
+)
 
-// appender is a value that writes its own JSON.
-type appender interface{ appendJSON(b []byte) []byte }
-
-// entries is a list of keys, which clients read by the thousand. Its JSON is written by hand:
-// encoding/json takes more than twice as long (BenchmarkListKeys).
+// entries is a list of keys, which clients read by the thousand. It has its own encoder because
+// the library takes about twice as long (BenchmarkListKeys).
 type entries []*kv.Entry
 
-func (list entries) appendJSON(b []byte) []byte {
-	size := 2
-	for _, e := range list {
-		size += entryRoom + len(e.Key) + base64.StdEncoding.EncodedLen(len(e.Value))
-	}
-	b = append(slices.Grow(b, size), '[')
+func (list entries) writeJSON(w io.Writer) error {
+	b := []byte{'['}
 	for i, e := range list {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendEntry(b, e)
+		b = appendEntry(slices.Grow(b, entryOverhead+len(e.Key)+base64.StdEncoding.EncodedLen(len(e.Value))), e)
+		if len(b) >= entryBatch {
+			if _, err := w.Write(b); err != nil {
+				return err
+			}
+			b = b[:0]
+		}
 	}
-	return append(b, ']')
+	_, err := w.Write(append(b, ']'))
+	return err
 }
 
 // appendEntry writes e as encoding/json does newEntry(e).

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"encoding/json"
 	"math"
 	"testing"
@@ -22,7 +23,7 @@ func TestEntriesAsTheLibraryWritesThem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := list.appendJSON(nil); string(got) != string(want) {
+	if got := new(bytes.Buffer); list.writeJSON(got) != nil || got.String() != string(want) {
 		t.Errorf("they are written as\n%s\nby the library as\n%s", got, want)
 	}
 }

@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"io"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,26 +64,14 @@ func fireEvent(c *call) (any, error) {
 	})
 }
 
-// eventPayload reads what an event carries: nil if that is nothing.
+// eventPayload reads the payload of an event. An empty one is nil.
 func (c *call) eventPayload() ([]byte, error) {
-	body, received := c.body(MaxEventSize)
-	payload, err := io.ReadAll(body)
-	if _, over := errors.AsType[*http.MaxBytesError](err); over {
-		size := "more than " + strconv.Itoa(MaxEventSize)
-		if c.r.ContentLength > 0 {
-			size = strconv.FormatInt(c.r.ContentLength, 10)
-		}
-		return nil, invalid("An event with a payload of %s bytes exceeds configured limit of %d bytes", size, MaxEventSize)
+	payload, err := c.readBody(MaxEventSize)
+	if errors.Is(err, errBodyTooLarge) {
+		return nil, invalid("An event with a payload of %s bytes exceeds configured limit of %d bytes", c.bodySize(MaxEventSize), MaxEventSize)
 	}
-	if slow := tooSlow(err); slow != nil {
-		return nil, slow
-	}
-	if err != nil {
-		return nil, badRequest("Cannot read the payload of the event: %v", err)
-	}
-	received()
 	if len(payload) == 0 {
-		return nil, nil
+		return nil, err
 	}
 	return payload, nil
 }

@@ -1,14 +1,11 @@
 package api
 
 import (
-	"bufio"
 	"context"
-	"io"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -16,9 +13,9 @@ import (
 // feeds are what streams of changes are fed from: one for all who follow the same things and
 // may see the same of them.
 type feeds struct {
-	mu   sync.Mutex
-	open map[string]*feed
-	told *cache.Cache[toldKey, *told]
+	mu       sync.Mutex
+	open     map[string]*feed
+	payloads *cache.Cache[payloadKey, *payload]
 }
 
 // feed asks for changes and hands the events to all of its readers, as a chain that each of
@@ -116,13 +113,17 @@ func (f *feed) run(since uint64) {
 	for f.ctx.Err() == nil {
 		o.Index = since
 		a, _, err := f.watched.changes(f.ctx, f.h.Store, o, since, f.sight)
+		var links []*link
+		if err == nil {
+			links, err = f.h.changeEvents(f.watched, a.Steps, f.sight)
+		}
 		switch mvcc.CodeOf(err) {
 		case 0:
-			f.tell(a)
+			f.add(links...)
 			since = max(since, a.Index)
 		case mvcc.Denied:
 			f.end()
-		case mvcc.Compacted:
+		case mvcc.Compacted, mvcc.TooLarge:
 			f.h.feeds.mu.Lock()
 			f.close()
 			f.h.feeds.mu.Unlock()
@@ -137,17 +138,6 @@ func (f *feed) run(since uint64) {
 			}
 		}
 	}
-}
-
-// tell adds the events of an answer.
-func (f *feed) tell(a *health.Changed) {
-	var links []*link
-	for i := range a.Steps {
-		if event := f.h.changeEvent(f.watched, &a.Steps[i], f.sight); event != nil {
-			links = append(links, newLink(a.Steps[i].Index, event))
-		}
-	}
-	f.add(links...)
 }
 
 // add puts links at the end of the chain, and lets go of those at its beginning: of a few late
@@ -203,24 +193,21 @@ func (f *feed) at(index uint64) *link {
 
 // send sends what a stream begins with, and then every event, until the client is gone or the
 // stream has to end. An error of code [mvcc.Compacted] says that it has to begin anew.
-func (f *feed) send(out *outlet, b *begun, l *link) error {
+func (f *feed) send(out *stream, b *begun, l *link) error {
 	defer context.AfterFunc(f.ctx, out.end)()
 	defer func() { l.readers.Add(-1) }()
-	// What comes together goes out together. An event that comes alone is not copied.
-	together := bufio.NewWriter(out)
-	for _, part := range b.events {
-		_, _ = together.Write(part) // Flush has its error
+	for _, write := range b.events {
+		if write(out) != nil {
+			return errEnded
+		}
 	}
-	b.events = nil // a state can be large, and the stream lasts
+	b.events = nil // the state can be large, and the stream is long-lived
 	for {
 		next := l.next.Load()
-		if together != nil && (next == nil || next.failure != nil) {
-			if together.Flush() != nil {
+		if next == nil {
+			if out.flush() != nil {
 				return errEnded
 			}
-			together = nil
-		}
-		if next == nil {
 			select {
 			case <-l.ready:
 				continue
@@ -238,14 +225,7 @@ func (f *feed) send(out *outlet, b *begun, l *link) error {
 		if l.index <= b.index && l.event[0] != ':' {
 			continue
 		}
-		if together == nil && l.next.Load() != nil {
-			together = bufio.NewWriter(out)
-		}
-		var to io.Writer = out
-		if together != nil {
-			to = together
-		}
-		if _, err := to.Write(l.event); err != nil {
+		if _, err := out.Write(l.event); err != nil {
 			return errEnded
 		}
 	}

@@ -3,7 +3,6 @@ package api
 import (
 	"encoding/json"
 	"errors"
-	"net/http"
 
 	"github.com/muster-sd/muster/filter"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -26,22 +25,24 @@ func readFilter[T any](c *call) (func(*T) bool, error) {
 		return nil, err
 	}
 	keep, err := filter.Compile[T](expression)
-	if err != nil {
-		return nil, refuse(http.StatusInternalServerError, "%s%v", textFilterFailed, err)
-	}
-	return keep, nil
+	return keep, filterError(err)
 }
 
-// parseFilter reads the filter's expression.
+// parseFilter parses the filter parameter.
 func (c *call) parseFilter() (filter.Expression, error) {
 	expression, err := filter.Parse(c.value("filter"))
+	return expression, filterError(err)
+}
+
+// filterError gives an error of package filter the status that clients expect.
+func filterError(err error) error {
 	if limit, ok := errors.AsType[filter.LimitError](err); ok {
-		return expression, badRequest("%v", limit)
+		return badRequest("%v", limit)
 	}
 	if err != nil {
-		return expression, refuse(http.StatusInternalServerError, "%s%v", textFilterFailed, err)
+		return invalid("%s%v", textFilterFailed, err)
 	}
-	return expression, nil
+	return nil
 }
 
 // proxyShape is what filters can name of the mesh's part of an instance.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -35,8 +36,10 @@ type Handler struct {
 	Deps
 	mux      *chi.Mux
 	routes   map[string]*route
-	contexts sync.Pool // *chi.Context
-	zips     sync.Pool // *gzip.Writer
+	contexts sync.Pool    // *chi.Context
+	zips     sync.Pool    // *gzip.Writer
+	buffers  sync.Pool    // *bytes.Buffer
+	filling  atomic.Int64 // bytes held by all cacheFills
 	encoded  *cache.Cache[bodyKey, *body]
 	asked    asked
 	feeds    feeds
@@ -85,9 +88,10 @@ func New(d Deps) (*Handler, error) {
 	}
 	h := &Handler{Deps: d, mux: chi.NewMux(), routes: map[string]*route{}}
 	h.contexts.New = func() any { return chi.NewRouteContext() }
+	h.buffers.New = func() any { return new(bytes.Buffer) }
 	h.zips.New = newZip
 	h.encoded = cache.New[bodyKey, *body](maxKeptAnswers, maxKeptBodies)
-	h.feeds.told = cache.New[toldKey, *told](maxTold, maxToldBytes)
+	h.feeds.payloads = cache.New[payloadKey, *payload](maxPayloads, maxPayloadBytes)
 	h.asked = asked{maphash.MakeSeed(), cache.New[uint64, time.Time](maxAsked, 0)}
 	h.debug.Store(d.Config.Debug)
 	h.ui = ui.New()

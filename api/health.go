@@ -1,6 +1,7 @@
 package api
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/muster-sd/muster/health"
@@ -29,29 +30,22 @@ func healthService(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	if pick > 0 && c.value("peer") == "" {
-		out := c.pickService(entries, pick, passing, keep)
-		sortNear(c, o, out, nodeOfEntry)
-		return out, nil
+	if c.value("peer") != "" {
+		entries = nil // Muster has no peers
 	}
-	return near(c, o, meta, func() []*serviceEntry {
-		out := make([]*serviceEntry, 0, len(entries))
-		if c.value("peer") != "" {
-			return out // Muster has no peers
+	show := func(e health.Entry) *serviceEntry { return newServiceEntry(&e, c.shownDatacenter()) }
+	if pick > 0 {
+		return lazily(sortedNear(c, o, c.pickService(entries, pick, passing, keep), nodeOfEntry), show, nil), nil
+	}
+	return near(c, o, meta, entries, nodeOfEntry, func(rows []health.Entry) lazyList[*serviceEntry] {
+		if passing {
+			rows = slices.DeleteFunc(slices.Clone(rows), func(e health.Entry) bool { return !AllPass(&e) })
 		}
-		for i := range entries {
-			if passing && !AllPass(&entries[i]) {
-				continue
-			}
-			if shown := newServiceEntry(&entries[i], c.shownDatacenter()); keep(shown) {
-				out = append(out, shown)
-			}
-		}
-		return out
-	}, nodeOfEntry), nil
+		return lazily(rows, show, keep)
+	}), nil
 }
 
-func nodeOfEntry(e *serviceEntry) string { return e.Node.Node }
+func nodeOfEntry(e health.Entry) string { return e.Node.Name }
 
 // AllPass reports whether every check of e passes, which is more than that none
 // of them is known to be bad.
@@ -113,12 +107,5 @@ func (c *call) checks(q any) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	out := make([]*healthCheck, 0, len(checks))
-	for _, check := range checks {
-		if shown := newHealthCheck(check); keep(shown) {
-			out = append(out, shown)
-		}
-	}
-	sortNear(c, o, out, func(h *healthCheck) string { return h.Node })
-	return out, nil
+	return lazily(sortedNear(c, o, checks, func(h *health.Check) string { return h.Node }), newHealthCheck, keep), nil
 }

@@ -13,7 +13,7 @@ import (
 type judgement struct {
 	AggregatedStatus string
 	Service          *agentServiceShape
-	Checks           []*judgedCheck
+	Checks           lazyList[*judgedCheck]
 }
 
 // judgedCheck is a check as it stands beside a judgement: in the form that the
@@ -60,7 +60,7 @@ const maintenance = "maintenance"
 // judge gathers the checks that decide an instance's health: those of the node
 // and its own.
 func judge(s *catalog.Service, checks []*health.Check, dc string) *judgement {
-	out := &judgement{Service: newAgentService(s, dc), Checks: []*judgedCheck{}}
+	out := &judgement{Service: newAgentService(s, dc)}
 	e := health.Entry{}
 	inMaintenance := false
 	for _, check := range checks {
@@ -68,10 +68,10 @@ func judge(s *catalog.Service, checks []*health.Check, dc string) *judgement {
 			continue
 		}
 		e.Checks = append(e.Checks, check)
-		out.Checks = append(out.Checks, newJudgedCheck(check))
 		inMaintenance = inMaintenance || check.ID == health.NodeMaintenance ||
 			strings.HasPrefix(check.ID, health.ServiceMaintenancePrefix)
 	}
+	out.Checks = lazily(e.Checks, newJudgedCheck, nil)
 	out.AggregatedStatus = string(e.Worst())
 	if inMaintenance {
 		out.AggregatedStatus = maintenance

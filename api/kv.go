@@ -140,7 +140,7 @@ func putKey(c *call) (any, error) {
 	if write.Life, err = c.life(); err != nil {
 		return nil, err
 	}
-	value, err := c.readValue(c.h.Config.MaxValueSize)
+	value, err := c.readLimited(c.h.Config.MaxValueSize, "limits.kv_max_value_size")
 	if err != nil {
 		return nil, err
 	}

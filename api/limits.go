@@ -1,85 +1,99 @@
 package api
 
-import "time"
+import (
+	"time"
+)
 
-// Limits of what a request may hold and of how long it may wait.
+// Limits of requests.
 const (
-	// maxBody is the largest JSON body in bytes. A registration with all the
-	// metadata and checks that it may have stays well below it.
+	// maxBody is the maximum size of a JSON body in bytes. A registration with the maximum of
+	// metadata and checks stays well below it.
 	maxBody = 1 << 20
-	// maxTxnOps is how many operations a transaction may have: all are carried out
-	// while nothing else is.
+	// maxListElements is the maximum length of one array or object in a body, and
+	// maxBodyElements that of all together. They keep a decoded body at a few megabytes.
+	maxListElements = 4096
+	maxBodyElements = 32768
+	// maxBodyDepth is the maximum nesting of a body. Free-form fields are returned later, and
+	// their indentation grows with the square of the depth.
+	maxBodyDepth = 32
+	// maxTxnOps is the maximum number of operations in a transaction, which blocks all other
+	// writes while it is applied.
 	maxTxnOps = 128
-	// defaultMaxTxn is the largest body of a transaction in bytes unless
-	// limits.txn_max_req_len or limits.kv_max_value_size say otherwise.
+	// defaultMaxTxn is the maximum size of a transaction's body in bytes, unless
+	// limits.txn_max_req_len or limits.kv_max_value_size overrides it.
 	defaultMaxTxn = 512 << 10
-	// bodyTime is how long a client may take to send a body. The largest comes in
-	// that time over a line of 20 KB/s.
+	// bodyTime is the timeout for receiving a body. It admits the largest one at 20 KB/s.
 	bodyTime = time.Minute
-	// MaxEventSize is the largest event in bytes as it is sent, with its name and filters.
-	// Clients know the number, and it fits into a packet of gossip.
+	// MaxEventSize is the maximum encoded size of a user event in bytes, including its name and
+	// filters. Clients rely on the number, and it fits in a gossip packet.
 	MaxEventSize = 512
 	// maxRestore is the largest archive in bytes that the state is restored from:
 	// the most that servers take, 1 GiB, and room for what the form adds to a
 	// state that cannot be compressed.
 	maxRestore = 1<<30 + 4<<20
-	// maxPiece is how many bytes of an archive are sent, or must be received, in
-	// pieceTime: a line of 18 KB/s is fast enough.
+	// maxPiece bytes of a snapshot or a large response must be transferred within pieceTime,
+	// which requires 18 KB/s.
 	maxPiece  = 1 << 20
 	pieceTime = time.Minute
-	// maxReloadHeader is the longest report of a reload in bytes: clients and
-	// proxies refuse headers of 8 KiB together.
-	maxReloadHeader = 4 << 10
-	// maxAuthorized is how many questions about a token's rights a request may have, as
-	// clients know it.
+	// maxAuthorized is the maximum number of permission checks in one request, as in Consul.
 	maxAuthorized = 64
-	// maxWatches is how many things one stream of changes can follow.
-	maxWatches = 1000
-	// maxBehind is how many bytes a reader of changes can be behind. Then it gets the newest
-	// state instead.
-	maxBehind = 4 << 20
-	// maxLate is how many bytes of changes are kept for readers who begin, and found out the
-	// state before them.
-	maxLate = 64 << 10
-	// commentInterval is how long a stream of changes is silent at most, so that proxies do not
-	// take it for dead.
-	commentInterval = 15 * time.Second
-	// feedWait is how long one question for further changes waits, and feedPause how long it is
-	// waited after one that failed.
-	feedWait  = time.Minute
-	feedPause = 500 * time.Millisecond
-	// endGrace is how long a client may take to read what is sent when its stream has ended.
-	endGrace = 300 * time.Millisecond
-	// maxTold is how many encoded changes and states are kept for the next who follows the
-	// same, and maxToldBytes their size in all.
-	maxTold      = 4096
-	maxToldBytes = 32 << 20
-	// judgeInterval is how often it is looked whether a stream may go on. A right that was
-	// taken away ends it within a second.
-	judgeInterval = 500 * time.Millisecond
-	// maxMinQuorum is how many voters the clean-up of servers can be told to leave at
-	// least: more than any cluster has.
+	// maxMinQuorum is the highest MinQuorum that Autopilot accepts. No cluster has so many voters.
 	maxMinQuorum = 1000
-	// defaultQueryTime and maxQueryTime are how long a blocking query waits if the
-	// configuration does not say.
+	// defaultQueryTime and maxQueryTime are the default and maximum wait of a blocking query,
+	// unless the configuration overrides them.
 	defaultQueryTime = 300 * time.Second
 	maxQueryTime     = 600 * time.Second
-	// jitterShare is the part of a wait, one in so many, by which it is lengthened
-	// at random, so that readers who began together do not all come back together.
+	// A wait is extended at random by up to 1/jitterShare, so that queries that started together
+	// do not return together.
 	jitterShare = 16
-	// maxKeptBodies bounds the encoded answers that are kept for the next who asks the
-	// same, in bytes, and maxKeptAnswers their number.
-	maxKeptBodies  = 64 << 20
-	maxKeptAnswers = 8192
-	// maxKeptKey is the longest name in bytes of what was asked for that an answer
-	// is kept under: clients may put anything into a query string.
-	maxKeptKey = 1 << 10
-	// copyUnused is how long it is remembered that something was asked for with
-	// ?cached and then no more.
-	copyUnused = 72 * time.Hour
-	// maxAsked is how many such questions are remembered, each in some 50 bytes.
-	maxAsked = 8192
-	// minGzip is the smallest body in bytes that is compressed: below it the
-	// answer fits one packet either way.
+)
+
+// Limits of responses and their caches.
+const (
+	// maxBuffered is the size in bytes above which a response is streamed.
+	maxBuffered = 256 << 10
+	// minGzip is the size in bytes from which a body is compressed. A smaller one fits in one
+	// packet anyway.
 	minGzip = 1400
+	// maxReloadHeader is the maximum size of a reload report in bytes. Clients and proxies
+	// commonly limit all headers together to 8 KiB.
+	maxReloadHeader = 4 << 10
+	// maxKeptBodies is the capacity of the response cache in bytes, and maxKeptAnswers in entries.
+	maxKeptBodies  = 32 << 20
+	maxKeptAnswers = 8192
+	// maxFilling is the number of bytes that all requests together may hold while they fill
+	// entries of the response cache. It is also the largest entry that the cache accepts.
+	maxFilling = maxKeptBodies / 4
+	// maxKeptKey is the maximum size of a cache key in bytes. Clients control the query string.
+	maxKeptKey = 1 << 10
+	// copyUnused is how long a ?cached request is remembered for the X-Cache header, and maxAsked
+	// is how many are, at about 50 bytes each.
+	copyUnused = 72 * time.Hour
+	maxAsked   = 8192
+)
+
+// Limits of streams.
+const (
+	// maxWatches is the maximum number of watches in one change stream.
+	maxWatches = 1000
+	// maxBehind is how many bytes a subscriber may lag before it is reset to the current state.
+	maxBehind = 4 << 20
+	// maxLate is how many bytes of events are kept for subscribers that have read the state but
+	// not yet joined the feed.
+	maxLate = 64 << 10
+	// commentInterval is the longest silence on a change stream, so that proxies keep it open.
+	commentInterval = 15 * time.Second
+	// feedWait is the wait of a feed's blocking query, and feedPause the delay after a failed one.
+	feedWait  = time.Minute
+	feedPause = 500 * time.Millisecond
+	// endGrace is how long a client may take to read the rest of a stream that has ended.
+	endGrace = 300 * time.Millisecond
+	// maxPayloads and maxPayloadBytes are the capacity of the cache of encoded events.
+	// maxPayload is the size in bytes above which an event is not cached.
+	maxPayloads     = 4096
+	maxPayloadBytes = 16 << 20
+	maxPayload      = 1 << 20
+	// judgeInterval is how often a stream's permission is checked again, so that a revocation
+	// ends it within a second.
+	judgeInterval = 500 * time.Millisecond
 )

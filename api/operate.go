@@ -160,7 +160,7 @@ func (c *call) wantsPrometheus() bool {
 func agentMetricsStream(c *call) (any, error) {
 	ctx, cancel := c.whileAllowed()
 	defer cancel()
-	out := c.stream("application/json")
+	out := c.stream(ctx, "application/json", acceptsGzip(c.r.Header))
 	defer out.close()
 	c.h.Telemetry.FollowMetrics(ctx, func(m Metrics) error { return out.object(m) })
 	return streamed{}, nil

@@ -42,20 +42,19 @@ func draw(from []health.Candidate, n int, take func(*health.Entry) bool) {
 }
 
 // pickService draws n instances of those that a read of a service found.
-func (c *call) pickService(entries []health.Entry, n int, passing bool, keep func(*serviceEntry) bool) []*serviceEntry {
+func (c *call) pickService(entries []health.Entry, n int, passing bool, keep func(*serviceEntry) bool) []health.Entry {
 	from := make([]health.Candidate, 0, len(entries))
 	for i := range entries {
 		if weight, ok := entries[i].Weight(passing); ok {
 			from = append(from, health.Candidate{Entry: &entries[i], Weight: weight})
 		}
 	}
-	out := make([]*serviceEntry, 0, min(n, len(from)))
+	out := make([]health.Entry, 0, min(n, len(from)))
 	draw(from, n, func(e *health.Entry) bool {
-		shown := newServiceEntry(e, c.shownDatacenter())
-		if !keep(shown) {
+		if !keep(newServiceEntry(e, c.shownDatacenter())) {
 			return false
 		}
-		out = append(out, shown)
+		out = append(out, *e)
 		return true
 	})
 	return out

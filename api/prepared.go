@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -231,16 +232,16 @@ func executeQuery(c *call) (any, error) {
 	} else if limit > 0 && limit < len(entries) {
 		entries = entries[:limit]
 	}
-	nodes := make([]*serviceEntry, len(entries))
-	for i, e := range entries {
-		nodes[i] = newServiceEntry(e, c.shownDatacenter())
+	nodes := lazily(entries, func(e *health.Entry) *serviceEntry {
+		shown := newServiceEntry(e, c.shownDatacenter())
 		if len(e.Checks) == 0 {
-			nodes[i].Checks = nil // clients know null here
+			shown.Checks = nil // clients expect null here
 		}
-	}
+		return shown
+	}, nil)
 	return struct {
 		Service    string
-		Nodes      []*serviceEntry
+		Nodes      lazyList[*serviceEntry]
 		DNS        preparedDNS
 		Datacenter string
 		PeerName   string

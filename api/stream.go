@@ -16,57 +16,71 @@ import (
 // streamed is the value of a handler that has written its answer itself.
 type streamed struct{}
 
-// stream is an answer that goes on until the client or the agent ends it. What
-// is written goes out at once.
+// stream is a response that continues until the client or the agent ends it.
 type stream struct {
-	flush *http.ResponseController
-	out   io.Writer
-	zip   *gzip.Writer // nil if the client does not take gzip
+	io.Writer                 // buffered until flush
+	ctx       context.Context // done when the stream has to end
+	end       context.CancelFunc
+	ended     chan struct{} // closed once the final write deadline is set
+	control   *http.ResponseController
+	zip       *gzip.Writer // nil without compression
 }
 
-// stream begins an answer of status 200 and sends its header.
-func (c *call) stream(contentType string) *stream {
-	s := &stream{flush: http.NewResponseController(c.w), out: c.w}
+// stream sends the header of a response that lasts until ctx is done. The caller must close it.
+func (c *call) stream(ctx context.Context, contentType string, compress bool) *stream {
+	s := &stream{Writer: c.w, control: http.NewResponseController(c.w), ended: make(chan struct{})}
+	s.ctx, s.end = context.WithCancel(ctx)
 	header := c.w.Header()
 	header.Set("Content-Type", contentType)
 	header.Set("X-Content-Type-Options", "nosniff")
-	if acceptsGzip(c.r.Header) {
+	if compress {
 		header.Set("Content-Encoding", "gzip")
 		s.zip = gzip.NewWriter(c.w)
-		s.out = s.zip
+		s.Writer = s.zip
 	}
 	c.w.WriteHeader(http.StatusOK)
-	_ = s.flush.Flush()
+	_ = s.control.Flush()
+	context.AfterFunc(s.ctx, func() {
+		defer close(s.ended)
+		// A client that does not read must not keep the handler blocked in a write.
+		_ = s.control.SetWriteDeadline(time.Now().Add(endGrace))
+	})
 	return s
 }
 
-// write sends b. An error means that the client is gone.
-func (s *stream) write(b []byte) error {
-	if _, err := s.out.Write(b); err != nil {
-		return err
-	}
+// flush sends what has been written. An error means that the client is gone.
+func (s *stream) flush() error {
 	if s.zip != nil {
 		if err := s.zip.Flush(); err != nil {
 			return err
 		}
 	}
-	return s.flush.Flush()
+	return s.control.Flush()
 }
 
-// object sends a value as indented JSON on lines of its own.
+// send writes b and flushes it.
+func (s *stream) send(b []byte) error {
+	if _, err := s.Write(b); err != nil {
+		return err
+	}
+	return s.flush()
+}
+
+// object sends a value as indented JSON, followed by a newline.
 func (s *stream) object(v any) error {
 	body, err := json.MarshalIndent(v, "", "    ")
 	if err != nil {
 		return err
 	}
-	return s.write(append(body, '\n'))
+	return s.send(append(body, '\n'))
 }
 
-// close ends the answer.
+// close ends the response.
 func (s *stream) close() {
+	s.end()
+	<-s.ended
 	if s.zip != nil {
-		// A client that is gone cannot be told.
-		_ = s.zip.Close()
+		_ = s.zip.Close() // an error means that the client is gone
 	}
 }
 
@@ -75,7 +89,7 @@ func (s *stream) close() {
 func (c *call) whileAllowed() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.r.Context())
 	stop := context.AfterFunc(c.h.draining, cancel)
-	if c.h.Access != nil {
+	if c.h.Access != nil && c.right.decides == theTable {
 		go c.judge(ctx, cancel)
 	}
 	return ctx, func() { stop(); cancel() }
@@ -132,12 +146,12 @@ func agentMonitor(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := c.stream("text/plain; charset=utf-8")
+	out := c.stream(ctx, "text/plain; charset=utf-8", acceptsGzip(c.r.Header))
 	defer out.close()
 	for {
 		select {
 		case line := <-lines:
-			if out.write(line) != nil {
+			if out.send(line) != nil {
 				return streamed{}, nil
 			}
 		case <-ctx.Done():

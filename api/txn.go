@@ -1,7 +1,6 @@
 package api
 
 import (
-	"errors"
 	"net/http"
 
 	"github.com/muster-sd/muster/catalog"
@@ -120,26 +119,13 @@ func transact(c *call) (any, error) {
 
 // decodeTxn reads the body within its limits.
 func (c *call) decodeTxn() (TxnOps, error) {
-	limit := max(c.h.Config.MaxTxnSize, c.h.Config.MaxValueSize)
-	if c.r.ContentLength > limit {
-		return nil, tooLarge("Request body(%d bytes) too large, max size: %d bytes. See limits.txn_max_req_len.",
-			c.r.ContentLength, limit)
+	text, err := c.readLimited(max(c.h.Config.MaxTxnSize, c.h.Config.MaxValueSize), "limits.txn_max_req_len")
+	if err != nil {
+		return nil, err
 	}
-	body, received := c.body(limit)
 	var ops TxnOps
-	var over *http.MaxBytesError
-	switch err := decodeStrict(body, &ops); {
-	case errors.As(err, &over):
-		return nil, tooLarge("Request body(more than %d bytes) too large, max size: %d bytes. See limits.txn_max_req_len.",
-			limit, limit)
-	case err != nil && tooSlow(err) != nil:
-		return nil, tooSlow(err)
-	case err != nil:
-		return nil, badRequest("Failed to parse body: %v", err)
-	}
-	received()
-	if len(ops) > maxTxnOps {
-		return nil, tooLarge("Transaction contains too many operations (%d > %d)", len(ops), maxTxnOps)
+	if err := decodeJSON("Failed to parse body: ", text, &ops); err != nil {
+		return nil, err
 	}
 	for i := range ops {
 		if e := ops[i].KV; e != nil && int64(len(e.Value)) > c.h.Config.MaxValueSize {
@@ -211,7 +197,7 @@ type txnError struct {
 // txnAnswer is the body of an answer. Results is null beside errors, and Errors
 // is null beside results.
 type txnAnswer struct {
-	Results   []txnResult
+	Results   lazyList[txnResult]
 	Errors    []txnError
 	*readMeta // of a transaction that only reads
 }
@@ -225,10 +211,7 @@ func (c *call) showTxn(t *health.Transaction, o *health.Outcome, meta mvcc.Meta)
 		}
 		return judged{http.StatusConflict, failed}
 	}
-	done := txnAnswer{Results: make([]txnResult, len(o.Results))}
-	for i := range o.Results {
-		done.Results[i] = newTxnResult(&o.Results[i], c.h.Config.Datacenter)
-	}
+	done := txnAnswer{Results: lazily(o.Results, func(r health.TxnResult) txnResult { return newTxnResult(&r, c.h.Config.Datacenter) }, nil)}
 	if t.ReadOnly() {
 		c.setContact(meta)
 		done.readMeta = &readMeta{Index: meta.Index, LastContact: int64(meta.LastContact), KnownLeader: meta.KnownLeader,

@@ -1,10 +1,12 @@
 package api
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -40,7 +42,7 @@ type watched struct {
 // readWatched reads what a request follows.
 func (c *call) readWatched() (*watched, error) {
 	w := &watched{}
-	kinds := 0
+	kinds, seen := 0, map[health.Followed]bool{}
 	for _, f := range followable {
 		if !c.has(f.parameter) {
 			continue
@@ -54,7 +56,10 @@ func (c *call) readWatched() (*watched, error) {
 			if name == "" && f.kind != health.FollowPrefix {
 				return nil, badRequest("Missing name: %s= must name what to follow", f.parameter)
 			}
-			w.add(health.Followed{Kind: f.kind, Name: name}, f.parameter+"="+name)
+			if watch := (health.Followed{Kind: f.kind, Name: name}); !seen[watch] {
+				seen[watch] = true
+				w.add(watch, f.parameter+"="+name)
+			}
 		}
 	}
 	if len(w.of) == 0 {
@@ -76,13 +81,7 @@ func (c *call) readWatched() (*watched, error) {
 	return w, c.readRows(w, kinds)
 }
 
-// add follows one thing more. To name it twice is to name it once.
 func (w *watched) add(f health.Followed, label string) {
-	for _, known := range w.of {
-		if known == f {
-			return
-		}
-	}
 	w.of, w.labels = append(w.of, f), append(w.labels, label)
 }
 
@@ -160,7 +159,7 @@ func (w *watched) key(sight string) string {
 
 // begun is where a stream goes on from: events to send first, and the index that they lead to.
 type begun struct {
-	events [][]byte
+	events []pendingEvent
 	index  uint64
 	sight  string
 	meta   mvcc.Meta
@@ -207,14 +206,14 @@ func (w *watched) restOfState(c *call, b *begun, id eventID) error {
 	if err != nil {
 		return err
 	}
-	var events [][]byte
-	for i := range a.Steps {
-		if s := &a.Steps[i]; s.Of >= id.of {
+	var steps []health.Step
+	for _, s := range a.Steps {
+		if s.Of >= id.of {
 			s.Index = id.index
-			events = append(events, c.h.stateEvent(w, s, b.sight)...)
+			steps = append(steps, s)
 		}
 	}
-	b.events = append(events, b.events...)
+	b.events = append(c.h.stateEvents(w, steps, b.sight), b.events...)
 	return nil
 }
 
@@ -222,19 +221,22 @@ func (w *watched) restOfState(c *call, b *begun, id eventID) error {
 // told of already.
 func (w *watched) catchUp(c *call, b *begun, told int) error {
 	a, meta, err := w.changes(c.r.Context(), c.h.Store, w.options, max(b.index, 1), b.sight)
+	if mvcc.CodeOf(err) == mvcc.TooLarge {
+		return errBehind
+	}
 	if err != nil {
 		return err
 	}
-	size := 0
-	for i := range a.Steps {
-		if s := &a.Steps[i]; s.Index != b.index+1 || s.Of >= told {
-			event := c.h.changeEvent(w, s, a.Sight)
-			b.events = append(b.events, event)
-			size += len(event)
-		}
+	steps := a.Steps
+	for len(steps) > 0 && steps[0].Index == b.index+1 && steps[0].Of < told {
+		steps = steps[1:]
 	}
-	if size > maxBehind {
-		return errBehind
+	links, err := c.h.changeEvents(w, steps, a.Sight)
+	if err != nil {
+		return err
+	}
+	for _, l := range links {
+		b.events = append(b.events, encodedEvent(l.event))
 	}
 	if a.Index < b.index && meta.Mode != mvcc.Stale {
 		return &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf("the state ends at index %d, before the last event", a.Index)}
@@ -255,44 +257,66 @@ func (w *watched) begin(c *call, reason string) (*begun, error) {
 	b := &begun{index: a.Index, sight: a.Sight, meta: meta}
 	if reason != "" {
 		id := eventID{a.Index, 0, w.mark(eventState, a.Sight)}
-		b.events = append(b.events, appendEvent(nil, id, eventReset, appendText([]byte(`{"Reason":`), reason), []byte("}")))
+		b.events = append(b.events, resetEvent(id, reason))
 	}
-	for i := range a.Steps {
-		b.events = append(b.events, c.h.stateEvent(w, &a.Steps[i], a.Sight)...)
-	}
+	b.events = append(b.events, c.h.stateEvents(w, a.Steps, a.Sight)...)
 	return b, nil
 }
 
-// watchChanges streams the state of many things, and then every change.
+// start returns the first events of a stream: those after lastID if possible, or else the state.
+func (w *watched) start(c *call, lastID string) (*begun, error) {
+	if err := w.addFallbacks(c); err != nil {
+		return nil, err
+	}
+	id, ok := readEventID(lastID)
+	if !ok || id.of == 0 {
+		return w.begin(c, "")
+	}
+	b, err := w.resume(c, id)
+	if mvcc.CodeOf(err) == mvcc.Compacted {
+		return w.begin(c, err.Error())
+	}
+	return b, err
+}
+
+// temporary reports whether the request that caused an error may succeed when it is repeated.
+func temporary(err error) bool {
+	return err != nil && !slices.Contains([]mvcc.Code{mvcc.Denied, mvcc.Invalid, mvcc.TooLarge, mvcc.NoPath}, mvcc.CodeOf(err))
+}
+
+// eventStream starts a response of server-sent events.
+func (c *call) eventStream(ctx context.Context) *stream {
+	c.w.Header().Set("Cache-Control", "no-store")
+	c.w.Header().Set("X-Accel-Buffering", "no") // nginx would hold events back
+	return c.stream(ctx, "text/event-stream", false)
+}
+
+// watchChanges streams the state of the requested watches, and then every change.
 func watchChanges(c *call) (any, error) {
 	w, err := c.readWatched()
 	if err != nil {
 		return nil, err
 	}
-	if err := w.addFallbacks(c); err != nil {
+	ctx, cancel := c.whileAllowed()
+	defer cancel()
+	lastID := c.r.Header.Get("Last-Event-ID")
+	b, err := w.start(c, lastID)
+	if lastID != "" && temporary(err) {
+		// EventSource gives up for good on any status but 200, and reconnects after a stream that
+		// ends. No blank line follows the comment, because that could clear the last event ID.
+		status, text := statusOf(err)
+		c.h.Telemetry.RequestFailed(status)
+		out := c.eventStream(ctx)
+		defer out.close()
+		_ = out.send(fmt.Appendf(nil, ": temporarily unavailable: %q\n", text))
+		c.hold(feedPause) // paces clients that reconnect immediately
+		return streamed{}, nil
+	}
+	if err != nil {
 		return nil, err
 	}
-	var b *begun
-	reason := ""
-	if id, ok := readEventID(c.r.Header.Get("Last-Event-ID")); ok && id.of > 0 {
-		if b, err = w.resume(c, id); mvcc.CodeOf(err) == mvcc.Compacted {
-			reason = err.Error()
-		} else if err != nil {
-			return nil, err
-		}
-	}
-	if b == nil {
-		if b, err = w.begin(c, reason); err != nil {
-			return nil, err
-		}
-	}
 	c.setMeta(b.meta, true)
-	header := c.w.Header()
-	header.Set("Content-Type", "text/event-stream")
-	header.Set("Cache-Control", "no-store")
-	header.Set("X-Accel-Buffering", "no") // nginx would keep events back
-	header.Set("X-Content-Type-Options", "nosniff")
-	out := c.openOutlet()
+	out := c.eventStream(ctx)
 	defer out.close()
 	for err == nil {
 		f, at := c.h.feeds.join(c.h, w, b)
@@ -300,7 +324,10 @@ func watchChanges(c *call) (any, error) {
 			err = f.send(out, b, at)
 			f.leave()
 		}
-		if f == nil || mvcc.CodeOf(err) == mvcc.Compacted && err != errBehind {
+		if out.ctx.Err() != nil {
+			break
+		}
+		if f == nil || err != errEnded && err != errBehind {
 			// What ended the feed may have happened before this reader began.
 			err = w.catchUp(c, b, 0)
 		}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -203,5 +204,37 @@ func TestStreamsByProtocol(t *testing.T) {
 				t.Errorf("after the end comes %q", rest)
 			}
 		})
+	}
+}
+
+// failingStore fails every read.
+type failingStore struct {
+	*mocks
+	code mvcc.Code
+}
+
+func (s failingStore) Read(context.Context, mvcc.ReadOptions, any) (any, mvcc.Meta, error) {
+	return nil, mvcc.Meta{}, &mvcc.Error{Code: s.code, Text: "one\n\ndata: two"}
+}
+
+// EventSource reconnects after an empty stream, but never after an error status.
+func TestResumingDuringAnOutage(t *testing.T) {
+	m := newMocks()
+	h := m.handler(t)
+	h.Drain()
+	for _, c := range []struct {
+		code   mvcc.Code
+		lastID string
+		status int
+	}{
+		{mvcc.NoLeader, "7.1-a", 200}, {mvcc.NoLeader, "7.0-a", 200}, {mvcc.RetryElsewhere, "7.1-a", 200}, {mvcc.ShuttingDown, "7.1-a", 200},
+		{mvcc.NoLeader, "", 500}, {mvcc.Denied, "7.1-a", 403},
+	} {
+		h.Store = failingStore{m, c.code}
+		w := do(t, h, "GET /v1/watch?key=a", "", "Last-Event-ID", c.lastID)
+		comment := w.Header().Get("Content-Type") == "text/event-stream" && regexp.MustCompile(`^:.*\n$`).Match(w.Body.Bytes())
+		if w.Code != c.status || comment != (c.status == 200) {
+			t.Errorf("code %d after event %q: got %d %q, want %d", c.code, c.lastID, w.Code, w.Body, c.status)
+		}
 	}
 }

@@ -3,8 +3,7 @@ package api
 import (
 	"bytes"
 	"compress/gzip"
-	"encoding/json"
-	"fmt"
+	"io"
 	"net/http"
 	"strconv"
 
@@ -137,39 +136,6 @@ func (h *Handler) write(c *call, value any, err error) {
 	}
 }
 
-// writeJSON answers with a value as JSON: compact, or indented with a line end
-// if the request or the configuration wants it pretty.
-func (h *Handler) writeJSON(c *call, status int, value any) {
-	body, err := h.encode(c, value)
-	if err != nil {
-		writeText(c.w, http.StatusInternalServerError, err.Error())
-		return
-	}
-	c.w.Header()["Content-Type"] = valueJSON
-	h.writeBody(c, status, body)
-}
-
-// encode makes JSON of a value.
-func (h *Handler) encode(c *call, value any) ([]byte, error) {
-	var body []byte
-	if own, ok := value.(appender); ok {
-		body = own.appendJSON(nil)
-	} else {
-		var err error
-		if body, err = json.Marshal(value); err != nil {
-			return nil, fmt.Errorf("cannot encode the answer: %w", err)
-		}
-	}
-	if h.Config.Pretty || c.has("pretty") {
-		var pretty bytes.Buffer
-		if json.Indent(&pretty, body, "", "    ") == nil {
-			pretty.WriteByte('\n')
-			body = pretty.Bytes()
-		}
-	}
-	return body, nil
-}
-
 // writeBody answers with bytes, compressed if the client takes that and it is
 // worth the while.
 func (h *Handler) writeBody(c *call, status int, body []byte) {
@@ -190,8 +156,11 @@ func (c *call) send(status int, body []byte) {
 	c.length[0] = strconv.Itoa(len(body))
 	c.w.Header()["Content-Length"] = c.length[:]
 	c.w.WriteHeader(status)
-	// A client that is gone cannot be told.
-	_, _ = c.w.Write(body)
+	var out io.Writer = c.w
+	if len(body) > maxBuffered {
+		out = deadlineWriter{c.w}
+	}
+	_, _ = out.Write(body) // an error means that the client is gone
 }
 
 // writeText answers with an error's text.
@@ -199,7 +168,7 @@ func writeText(w http.ResponseWriter, status int, text string) {
 	w.Header()["Content-Type"] = valueUTF8
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	w.WriteHeader(status)
-	_, _ = w.Write([]byte(text))
+	_, _ = io.WriteString(w, text)
 }
 
 // newZip makes a compressor for the pool.

@@ -1,0 +1,48 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/go-json-experiment/json/jsontext"
+	jsonv1 "github.com/go-json-experiment/json/v1"
+)
+
+// checkElements rejects a JSON text that would be expensive to decode, without building any of
+// it. A size limit is not enough: the three bytes "{}," can become a struct of 700 bytes.
+//
+// It returns the number of elements of the outermost array or object, if it got that far. Syntax
+// errors are left to the decoder, which validates the text before it allocates.
+func checkElements(text []byte) (length int64, err error) {
+	d := jsontext.NewDecoder(bytes.NewBuffer(text), jsonv1.DefaultOptionsV1())
+	var total int64
+	for {
+		kind, count := d.StackIndex(d.StackDepth())
+		token, err := d.ReadToken()
+		if err != nil {
+			return 0, nil
+		}
+		if d.StackDepth() > maxBodyDepth {
+			return 0, tooLarge("Request body is nested too deeply: more than %d levels", maxBodyDepth)
+		}
+		if k := token.Kind(); k == ']' || k == '}' {
+			if kind == '{' {
+				count /= 2 // names and values are counted separately
+			}
+			if d.StackDepth() == 0 {
+				length = count
+			}
+			if total += count; count > maxListElements {
+				return length, tooLarge("Request body has too many elements in %.100q: %d, max: %d",
+					cmp.Or(d.StackPointer(), "/"), count, maxListElements)
+			}
+		}
+		if d.StackDepth() == 0 {
+			break
+		}
+	}
+	if total > maxBodyElements {
+		return length, tooLarge("Request body has too many elements in total: %d, max: %d", total, maxBodyElements)
+	}
+	return length, nil
+}

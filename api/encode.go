@@ -1,0 +1,88 @@
+package api
+
+import (
+	"errors"
+	"io"
+	"iter"
+
+	jsonv2 "github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+	jsonv1 "github.com/go-json-experiment/json/v1"
+)
+
+// A response can be far larger than the state behind it: a node's checks are repeated for each
+// of its instances, and a transaction may read one tree many times. encoding/json holds a whole
+// document in memory, so responses are encoded incrementally by its successor, in the same format.
+var (
+	compactJSON = jsonv1.DefaultOptionsV1()
+	prettyJSON  = jsonv2.JoinOptions(compactJSON, jsontext.WithIndent("    "))
+)
+
+// encodeJSON writes value to w as compact JSON.
+func encodeJSON(w io.Writer, value any) error {
+	if list, ok := value.(entries); ok {
+		return list.writeJSON(w)
+	}
+	return jsonv2.MarshalWrite(w, value, compactJSON)
+}
+
+// encode writes value to w, indented if the request or the configuration asks for that.
+func (c *call) encode(w io.Writer, value any) error {
+	if !c.h.Config.Pretty && !c.has("pretty") {
+		return encodeJSON(w, value)
+	}
+	if list, ok := value.(entries); ok {
+		value = lazily(list, newEntry, nil)
+	}
+	if err := jsonv2.MarshalWrite(w, value, prettyJSON); err != nil {
+		return err
+	}
+	_, err := io.WriteString(w, "\n")
+	return err
+}
+
+// lazyList is a JSON array whose elements are built one at a time while it is encoded.
+type lazyList[T any] iter.Seq[T]
+
+// lazily returns the converted rows that keep accepts. A nil keep accepts all.
+func lazily[Row, T any](rows []Row, convert func(Row) T, keep func(T) bool) lazyList[T] {
+	return func(yield func(T) bool) {
+		for _, row := range rows {
+			if element := convert(row); (keep == nil || keep(element)) && !yield(element) {
+				return
+			}
+		}
+	}
+}
+
+// MarshalJSONTo writes the array, or null for a nil list.
+func (list lazyList[T]) MarshalJSONTo(e *jsontext.Encoder) error {
+	if list == nil {
+		return e.WriteToken(jsontext.Null)
+	}
+	if err := e.WriteToken(jsontext.BeginArray); err != nil {
+		return err
+	}
+	for element := range list {
+		if err := jsonv2.MarshalEncode(e, element); err != nil {
+			return err
+		}
+	}
+	return e.WriteToken(jsontext.EndArray)
+}
+
+// errBufferFull stops an encoding that has outgrown the memory allowed for it.
+var errBufferFull = errors.New("the encoded value exceeds the buffer limit")
+
+// limitedWriter fails with errBufferFull instead of passing on more than left bytes.
+type limitedWriter struct {
+	out  io.Writer
+	left int
+}
+
+func (w *limitedWriter) Write(p []byte) (int, error) {
+	if w.left -= len(p); w.left < 0 {
+		return 0, errBufferFull
+	}
+	return w.out.Write(p)
+}
