@@ -80,7 +80,7 @@ func TestAgentRefuses(t *testing.T) {
 		{"POST /v1/kv/a", "x", 405, "method POST not allowed"},
 		{"POST /v1/catalog/register", "{}", 405, "method POST not allowed"},
 		{"HEAD /v1/catalog/nodes", "", 405, ""},
-		{"GET /v1/kv//a", "", 404, ""},
+		{"GET /v1/kv//missing", "", 404, ""},
 		{"GET /v1/kv/a%07", "", 400, "Character 2 of \"a\\a\" is U+0007, which is not printable"},
 		{"GET /v1/catalog/nodes?a=%zz", "", 500, "Cannot read the query string: …"},
 		{"GET /v1/agent/host", "", 403, "Endpoint is blocked by agent configuration"},
