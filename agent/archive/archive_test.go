@@ -236,8 +236,8 @@ func TestUploadsAreBounded(t *testing.T) {
 		if err := put(1, "12345"); err != nil {
 			t.Fatal(err)
 		}
-		u.open[token(1)].size = maxSize
-		u.bytes = maxSize
+		u.open[token(1)].size = maxUploadBytes
+		u.bytes = maxUploadBytes
 		if err := put(1, "x"); mvcc.CodeOf(err) != mvcc.TooLarge {
 			t.Errorf("an archive that is too large: %v", err)
 		}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"bufio"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -9,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime/debug"
 	"strings"
 	"time"
 
@@ -145,26 +147,34 @@ func (f spooled) drop() {
 	_ = os.Remove(f.Name())
 }
 
-// spool writes an archive to a file and checks it whole.
+// spool copies a snapshot to a temporary file. It verifies the stream as it arrives, so
+// invalid data takes neither disk space nor memory.
 func (a *Archiver) spool(r io.Reader) (spooled, error) {
 	f, err := a.TempFile()
 	if err != nil {
 		return spooled{}, err
 	}
-	file := spooled{f}
-	if _, err = io.Copy(f, r); err == nil {
-		_, err = f.Seek(0, io.SeekStart)
+	file, out := spooled{f}, bufio.NewWriter(f)
+	if _, _, err = state.InspectArchive(io.TeeReader(r, out), state.InspectOptions{}); err != nil {
+		err = invalid(err)
 	}
-	if err == nil {
-		if _, _, err = state.VerifyArchive(f, nil); err != nil {
-			err = &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
-		}
+	if writeErr := out.Flush(); writeErr != nil { // also reports earlier write errors
+		err = fmt.Errorf("cannot write the snapshot to a temporary file: %w", writeErr)
 	}
 	if err != nil {
 		file.drop()
+		_, _ = io.CopyN(io.Discard, r, maxDrainBytes)
 		return spooled{}, err
 	}
 	return file, nil
+}
+
+// invalid gives the error for an unusable snapshot a code that survives an RPC.
+func invalid(err error) error {
+	if mvcc.CodeOf(err) == mvcc.TooLarge {
+		return err
+	}
+	return &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
 }
 
 // restore replaces the state by an archive's, if this server leads. The cluster keeps its
@@ -181,7 +191,8 @@ func (a *Archiver) restore(ctx context.Context, file spooled) error {
 	}
 	meta, view, err := state.VerifyArchive(file, nil)
 	if err != nil {
-		return &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
+		debug.FreeOSMemory() // the partial view may have filled the memory
+		return invalid(err)
 	}
 	own, theirs := a.Replica.Machine.View().Cluster(), view.Cluster()
 	if err := a.replace(ctx, meta, view); err != nil {
@@ -205,7 +216,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 	}
 	snapshot := spooled{raw}
 	defer snapshot.drop()
-	index := max(meta.Index, a.Replica.Node.Stats().LastLogIndex) + restoreRoom
+	index := max(meta.Index, a.Replica.Node.Stats().LastLogIndex) + restoreRoom*uint64(1+meta.Size/restoreRoomBytes)
 	if err := state.WriteSnapshot(snapshot, view.Rehome(a.Replica.Machine.View().Cluster(), index)); err != nil {
 		return fmt.Errorf("cannot keep an archive while it is restored: %w", err)
 	}
@@ -216,6 +227,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 	if err != nil {
 		return err
 	}
+	debug.FreeOSMemory() // Raft loads the state again, in the memory that view occupied
 	err = a.Replica.Node.RestoreSnapshot(ctx, index, meta.Term, snapshot, size)
 	// If it failed, it may have been done all the same.
 	if err := a.Replaced(); err != nil {

@@ -73,17 +73,11 @@ func (u *uploads) admit(token string, size int64) (*upload, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	it := u.open[token]
-	has := int64(0)
-	if it != nil {
-		has = it.size
-	}
 	switch {
 	case u.closed:
 		return it, &mvcc.Error{Code: mvcc.ShuttingDown, Text: "the agent is shutting down"}
 	case it == nil && u.held >= maxUploads:
 		return it, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("%d archives are being sent here, which is the limit: try again later", u.held)}
-	case has+size > maxSize:
-		return it, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("an archive has more than %d bytes, which is the limit", int64(maxSize))}
 	case u.bytes+size > maxUploadBytes:
 		return it, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the archives that are being sent here have %d bytes, and %d are the limit: try again later", u.bytes, int64(maxUploadBytes))}
 	}

@@ -3,6 +3,7 @@ package state
 import (
 	"archive/tar"
 	"bufio"
+	"cmp"
 	"compress/flate"
 	"compress/gzip"
 	"crypto/sha256"
@@ -15,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/state/internal/memory"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -77,25 +79,24 @@ const archiveVersion = 1
 // returns the meta that was written. One view and one meta give the same bytes
 // each time.
 func WriteArchive(w io.Writer, v *View, meta ArchiveMeta) (ArchiveMeta, error) {
-	// A tar names the size of a file before it: the first round only counts.
-	sum := sha256.New()
-	size := &counter{}
-	if err := WriteSnapshot(io.MultiWriter(sum, size), v); err != nil {
-		return meta, err
-	}
-	if size.n > MaxArchiveState {
-		return meta, fmt.Errorf("a state of %d bytes exceeds the limit of an archive, %d bytes", size.n, MaxArchiveState)
-	}
 	if meta.Index == 0 {
 		meta.Index = v.Index
 	}
 	if meta.Index < v.Index {
 		return meta, fmt.Errorf("an archive of index %d cannot hold a state of index %d", meta.Index, v.Index)
 	}
+	// Send the gzip header at once: sizing a large state for the tar header takes
+	// longer than a client agent waits for the first byte.
+	buffered := bufio.NewWriterSize(w, blockSize)
+	zip := gzip.NewWriter(buffered)
+	_, err := zip.Write(nil)
+	if err = cmp.Or(err, buffered.Flush()); err != nil {
+		return meta, err
+	}
 	cluster := v.Cluster()
 	meta.Version = archiveVersion
 	meta.ID = fmt.Sprintf("%d-%d-%d", meta.Term, meta.Index, v.At)
-	meta.Size = size.n
+	meta.Size = snapshotSize(v)
 	meta.Protocol = ProtocolVersion
 	meta.Cluster = hex.EncodeToString(cluster[:])
 	meta.StateHash = v.sum.String()
@@ -106,18 +107,26 @@ func WriteArchive(w io.Writer, v *View, meta ArchiveMeta) (ArchiveMeta, error) {
 	}
 	head = append(head, '\n')
 
-	zip := gzip.NewWriter(w)
-	out := tar.NewWriter(zip)
-	sums := sumLine(sha256.Sum256(head), archiveMeta) + sumLine([sha256.Size]byte(sum.Sum(nil)), archiveState)
-	err = errors.Join(
-		addFile(out, archiveMeta, int64(len(head)), meta.At, func(w io.Writer) error { _, err := w.Write(head); return err }),
-		addFile(out, archiveState, size.n, meta.At, func(w io.Writer) error { return WriteSnapshot(w, v) }),
-		addFile(out, archiveSums, int64(len(sums)), meta.At, func(w io.Writer) error { _, err := io.WriteString(w, sums); return err }),
-	)
-	if err != nil {
+	if err := writeFiles(tar.NewWriter(zip), v, meta, head); err != nil {
 		return meta, err
 	}
-	return meta, errors.Join(out.Close(), zip.Close())
+	return meta, cmp.Or(zip.Close(), buffered.Flush())
+}
+
+// writeFiles writes the three files and closes out. The encoded meta is in head.
+func writeFiles(out *tar.Writer, v *View, meta ArchiveMeta, head []byte) error {
+	if err := addFile(out, archiveMeta, head, meta.At); err != nil {
+		return err
+	}
+	if err := out.WriteHeader(fileHeader(archiveState, meta.Size, meta.At)); err != nil {
+		return err
+	}
+	sum := sha256.New()
+	if err := WriteSnapshot(io.MultiWriter(out, sum), v); err != nil {
+		return err
+	}
+	sums := sumLine(sha256.Sum256(head), archiveMeta) + sumLine([sha256.Size]byte(sum.Sum(nil)), archiveState)
+	return cmp.Or(addFile(out, archiveSums, []byte(sums), meta.At), out.Close())
 }
 
 // counter counts the bytes that are written to it.
@@ -131,20 +140,42 @@ func (c *counter) Write(b []byte) (int, error) {
 // sumLine is a line as sha256sum(1) writes it.
 func sumLine(sum [sha256.Size]byte, name string) string { return fmt.Sprintf("%x  %s\n", sum, name) }
 
-func addFile(out *tar.Writer, name string, size int64, at time.Time, write func(io.Writer) error) error {
-	head := &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o600, Size: size, ModTime: at.Truncate(time.Second), Format: tar.FormatUSTAR}
-	if err := out.WriteHeader(head); err != nil {
-		return err
-	}
-	return write(out)
+// fileHeader leaves the format to package tar: USTAR, or PAX from 8 GiB.
+func fileHeader(name string, size int64, at time.Time) *tar.Header {
+	return &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o600, Size: size, ModTime: at.Truncate(time.Second)}
 }
 
-// VerifyArchive reads an archive to its last byte, and takes nothing in it on
-// trust: its files, their order and sizes, their checksums and all that
-// [ReadSnapshot] looks at must hold. Its state is written to state, unless that
-// is nil, and returned as a view. Until it has returned without an error nothing
-// may be done with either.
+func addFile(out *tar.Writer, name string, content []byte, at time.Time) error {
+	if err := out.WriteHeader(fileHeader(name, int64(len(content)), at)); err != nil {
+		return err
+	}
+	_, err := out.Write(content)
+	return err
+}
+
+// VerifyArchive loads a snapshot file. It verifies the names, order, sizes and
+// checksums of the files in it, and everything that [ReadSnapshot] verifies. If state
+// is not nil, it receives state.bin, which is valid only if no error is returned.
+// If the view does not fit in memory, the error has code [mvcc.TooLarge].
 func VerifyArchive(r io.Reader, state io.Writer) (ArchiveMeta, *View, error) {
+	return readArchive(r, state, readOptions{guard: &loadGuard{available: memory.Available}})
+}
+
+// InspectArchive verifies a snapshot file like [VerifyArchive] and counts its rows,
+// but does not keep them in memory.
+func InspectArchive(r io.Reader, o InspectOptions) (ArchiveMeta, Inspection, error) {
+	in, guard := newInspector(o), &loadGuard{}
+	if o.Keys { // there may be one prefix per key
+		guard.available = memory.Available
+	}
+	meta, _, err := readArchive(r, nil, readOptions{guard: guard, scan: in.add})
+	if err != nil {
+		return meta, Inspection{}, err
+	}
+	return meta, in.result(), nil
+}
+
+func readArchive(r io.Reader, state io.Writer, o readOptions) (ArchiveMeta, *View, error) {
 	size := &counter{}
 	packed := bufio.NewReaderSize(io.TeeReader(r, size), blockSize)
 	zip, err := unzip(packed)
@@ -152,7 +183,7 @@ func VerifyArchive(r io.Reader, state io.Writer) (ArchiveMeta, *View, error) {
 		return ArchiveMeta{}, nil, (&archiveReader{}).explain(err, size.n)
 	}
 	zip.Multistream(false)
-	a := &archiveReader{in: &inflater{r: zip}}
+	a := &archiveReader{options: o, in: &inflater{r: zip}}
 	a.tar = tar.NewReader(a.in)
 	meta, view, err := a.read(state)
 	if a.in.err != nil {
@@ -279,8 +310,9 @@ func (i *inflater) Read(b []byte) (int, error) {
 
 // archiveReader reads an archive file by file.
 type archiveReader struct {
-	in  *inflater
-	tar *tar.Reader
+	options readOptions
+	in      *inflater
+	tar     *tar.Reader
 
 	file string  // that was reached
 	size int64   // of it
@@ -323,7 +355,7 @@ func (a *archiveReader) read(state io.Writer) (ArchiveMeta, *View, error) {
 // state reads the state and holds it to what the meta says of it.
 func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256.Size]byte, error) {
 	var none [sha256.Size]byte
-	size, err := a.next(archiveState, MaxArchiveState)
+	size, err := a.next(archiveState, MaxArchiveSize)
 	if err != nil {
 		return nil, none, err
 	}
@@ -336,9 +368,12 @@ func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256
 	if state != nil {
 		out = io.MultiWriter(sum, kept)
 	}
-	view, err := ReadSnapshot(io.TeeReader(a, out))
+	view, err := readSnapshot(io.TeeReader(a, out), a.options)
 	if kept.err != nil {
 		return nil, none, fmt.Errorf("cannot keep the state of an archive: %w", kept.err)
+	}
+	if mvcc.CodeOf(err) == mvcc.TooLarge {
+		return nil, none, err
 	}
 	if err != nil {
 		what := "has no state that can be read: " + err.Error()

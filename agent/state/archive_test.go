@@ -211,7 +211,7 @@ func TestArchivesThatAreRefused(t *testing.T) {
 		{"a fourth file", append(change(func(f []file) []file { return f }), file{name: "more", body: "x"}), 0, `"more" stands behind its SHA256SUMS`},
 		{"large meta", change(func(f []file) []file { f[0].body = zeros[:maxArchiveMeta+1]; return f }), 0, "meta.json of an archive is 1048577 bytes, which exceeds the limit of 1048576"},
 		{"large sums", change(func(f []file) []file { f[2].body = zeros[:maxArchiveSums+1]; return f }), 0, "SHA256SUMS of an archive is 4097 bytes, which exceeds the limit of 4096"},
-		{"large state", change(func(f []file) []file { f[1].size = MaxArchiveState + 1; f[1].body = ""; return f[:2] }), 0, "state.bin of an archive is 1073741825 bytes, which exceeds the limit of 1073741824"},
+		{"large state", change(func(f []file) []file { f[1].size = MaxArchiveSize + 1; f[1].body = ""; return f[:2] }), 0, "state.bin of an archive is 1099511627777 bytes, which exceeds the limit of 1099511627776"},
 		{"bomb in the tail", good, maxArchiveTail * 100, "more than 65536 bytes stand behind its last file"},
 		{"meta is no JSON", change(func(f []file) []file { f[0].body = "{"; return f }), 0, "cannot read its meta.json"},
 		{"later version", meta(func(m *ArchiveMeta) { m.Version = 2 }), 0, "an archive of version 2 cannot be read"},
@@ -233,6 +233,9 @@ func TestArchivesThatAreRefused(t *testing.T) {
 	for _, c := range cases {
 		var state bytes.Buffer
 		_, v, err := VerifyArchive(bytes.NewReader(packed(t, c.files, c.tail)), &state)
+		if _, _, scanErr := InspectArchive(bytes.NewReader(packed(t, c.files, c.tail)), InspectOptions{}); fmt.Sprint(scanErr) != fmt.Sprint(err) {
+			t.Errorf("%s: inspecting returns %v, loading %v", c.name, scanErr, err)
+		}
 		if err == nil || !strings.Contains(err.Error(), c.want) || v != nil {
 			t.Errorf("%s: got %v, want an error with %q", c.name, err, c.want)
 		}

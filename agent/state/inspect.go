@@ -39,23 +39,38 @@ type Amount struct {
 	Size  int64
 }
 
-// Inspect counts what is in v.
+// Inspect counts the rows of v.
 func (v *View) Inspect(o InspectOptions) Inspection {
-	var in Inspection
-	types, keys := tally{}, tally{}
-	rows := newRowEncoder()
+	in, rows := newInspector(o), newRowEncoder()
 	v.Rows(func(row any) bool {
-		size := int64(len(rows.inPlace(nil, row)) - 1 + rowHead)
-		in.Size += size
-		types.add(typeName(row), size)
-		if e, ok := row.(*kv.Entry); ok && o.Keys && strings.HasPrefix(e.Key, o.Filter) {
-			in.KeysSize += size
-			keys.add(keyPrefix(e.Key, o.Depth), size)
-		}
+		in.add(row, len(rows.inPlace(nil, row))-1+rowHead)
 		return true
 	})
-	in.Types, in.Keys = types.sorted(), keys.sorted()
-	return in
+	return in.result()
+}
+
+// inspector accumulates an [Inspection].
+type inspector struct {
+	options        InspectOptions
+	types, keys    tally
+	size, keysSize int64
+}
+
+func newInspector(o InspectOptions) *inspector {
+	return &inspector{options: o, types: tally{}, keys: tally{}}
+}
+
+func (in *inspector) add(row any, size int) {
+	in.size += int64(size)
+	in.types.add(typeName(row), int64(size))
+	if e, ok := row.(*kv.Entry); ok && in.options.Keys && strings.HasPrefix(e.Key, in.options.Filter) {
+		in.keysSize += int64(size)
+		in.keys.add(keyPrefix(e.Key, in.options.Depth), int64(size))
+	}
+}
+
+func (in *inspector) result() Inspection {
+	return Inspection{Types: in.types.sorted(), Keys: in.keys.sorted(), Size: in.size, KeysSize: in.keysSize}
 }
 
 // typeName returns the name under which a row is counted.

@@ -37,10 +37,21 @@ const (
 	// beyond the history, so that a check of some minutes ago finds its own, at 24
 	// bytes each.
 	maxHashes = 1 << 16
-	// MaxArchiveState bounds the state in an archive in bytes, written and read:
-	// it is held in memory as a whole, beside the one that it replaces, and a few
-	// kilobytes could otherwise unfold to any size.
+	// MaxArchiveSize is a sanity limit in bytes on a snapshot file and the state in it.
+	// The practical limit is the memory of the servers.
+	MaxArchiveSize = 1 << 40
+	// MaxArchiveState is the largest state in bytes that servers up to protocol
+	// version 5 can save or restore.
 	MaxArchiveState = 1 << 30
+	// memoryReserve is how many bytes must remain available while a snapshot file is
+	// loaded. It is checked after every memoryCheckBytes of rows, each of which counts
+	// rowOverhead extra for its tree nodes.
+	memoryReserve    = 64 << 20
+	memoryCheckBytes = 1 << 20
+	rowOverhead      = 512
+	// maxRowValues limits the msgpack values in one row of a snapshot file, because each
+	// grows when decoded. A request body of 1 MiB holds at most half as many.
+	maxRowValues = 1 << 20
 	// maxArchiveMeta bounds meta.json of an archive in bytes: room for thousands of
 	// servers.
 	maxArchiveMeta = 1 << 20

@@ -87,6 +87,14 @@ func WriteSnapshot(w io.Writer, v *View) error {
 	return err
 }
 
+// snapshotSize returns how many bytes [WriteSnapshot] writes, without hashing them.
+func snapshotSize(v *View) int64 {
+	var blocks counter
+	counts, _ := writeRows(&blocks, v) // a counter cannot fail
+	trailer := 4 + 1 + 9*len(counted(counts)) + 16 + sha256.Size
+	return int64(headerSize+4+trailer) + blocks.n
+}
+
 // writeRows writes the rows of v in blocks and returns how many each table has.
 func writeRows(out io.Writer, v *View) (map[byte]uint64, error) {
 	counts := map[byte]uint64{}
@@ -120,8 +128,18 @@ func writeRows(out io.Writer, v *View) (map[byte]uint64, error) {
 // ReadSnapshot reads a snapshot to its last byte and returns the view in it. It
 // takes nothing on trust: each block's checksum, the number of rows, the state
 // hash and the SHA-256 of the whole must hold. Errors say which did not.
-func ReadSnapshot(r io.Reader) (*View, error) {
-	in := &snapshotReader{sum: sha256.New()}
+func ReadSnapshot(r io.Reader) (*View, error) { return readSnapshot(r, readOptions{}) }
+
+// readOptions adapts readSnapshot to snapshot files, which come from users.
+type readOptions struct {
+	guard *loadGuard
+	// scan, if set, receives each row and its size in the snapshot. Rows are then
+	// verified but not kept: the view has only a valid index, hash and cluster ID.
+	scan func(row any, size int)
+}
+
+func readSnapshot(r io.Reader, o readOptions) (*View, error) {
+	in := &snapshotReader{readOptions: o, sum: sha256.New(), body: newDecoder(), rows: newRowEncoder()}
 	in.r = bufio.NewReaderSize(r, blockSize)
 
 	base := newView()
@@ -129,8 +147,7 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	tx := base.begin(newRowEncoder(), base.Index, base.At)
-	body := newDecoder()
+	tx := base.begin(in.rows, base.Index, base.At)
 	counts := map[byte]uint64{}
 	for {
 		block, err := in.block()
@@ -140,12 +157,13 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 		if block == nil {
 			break
 		}
-		if err := loadBlock(tx, body, block, counts); err != nil {
+		if err := in.loadBlock(tx, block, counts); err != nil {
 			return nil, err
 		}
 		tx.journal.Forget()
 	}
 	view := tx.commit()
+	view.sum = view.sum.Add(in.scanned)
 	if err := in.end(view, counts); err != nil {
 		return nil, err
 	}
@@ -162,6 +180,11 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 
 // snapshotReader reads a snapshot part by part and hashes what it reads.
 type snapshotReader struct {
+	readOptions
+	body    *decoder
+	rows    *rowEncoder
+	scanned mvcc.Sum // hash of the rows that were not kept
+
 	r   *bufio.Reader
 	sum hash.Hash
 	buf bytes.Buffer // what was read last
@@ -232,7 +255,7 @@ func (s *snapshotReader) block() ([]byte, error) {
 	return rows, nil
 }
 
-func loadBlock(tx *Txn, body *decoder, block []byte, counts map[byte]uint64) error {
+func (s *snapshotReader) loadBlock(tx *Txn, block []byte, counts map[byte]uint64) error {
 	for len(block) > 0 {
 		if len(block) < rowHead {
 			return errors.New("damaged snapshot: a row's head is cut off")
@@ -242,18 +265,37 @@ func loadBlock(tx *Txn, body *decoder, block []byte, counts map[byte]uint64) err
 		if uint64(n) > uint64(len(block)) {
 			return fmt.Errorf("damaged snapshot: a row of %d bytes is cut off after %d", n, len(block))
 		}
-		spec := schema.rows.byKind[table]
-		if spec == nil {
-			return fmt.Errorf("rows of table %d need a newer Muster: this one knows protocol version %d", table, ProtocolVersion)
+		if err := s.loadRow(tx, table, block[:n]); err != nil {
+			return err
 		}
-		row := spec.new()
-		if err := body.decode(block[:n], row); err != nil {
-			return fmt.Errorf("damaged snapshot: a row of table %d: %w", table, err)
-		}
-		tx.load(nil, row)
 		counts[table]++
 		block = block[n:]
 	}
+	return nil
+}
+
+func (s *snapshotReader) loadRow(tx *Txn, kind byte, encoded []byte) error {
+	spec := schema.rows.byKind[kind]
+	if spec == nil {
+		return newerKind("row", kind)
+	}
+	if s.guard != nil {
+		if err := s.guard.check(encoded); err != nil {
+			return err
+		}
+	}
+	row := spec.new()
+	if err := s.body.decode(encoded, row); err != nil {
+		return fmt.Errorf("damaged snapshot: a row of table %d: %w", kind, err)
+	}
+	if s.scan != nil {
+		s.scan(row, rowHead+len(encoded))
+		if f, ok := row.(*Fact); !ok || f.Name != factCluster && f.Name != factAutopilot {
+			s.scanned = s.scanned.Add(mvcc.HashRow(s.rows.inPlace(nil, row)))
+			return nil
+		}
+	}
+	tx.load(nil, row)
 	return nil
 }
 

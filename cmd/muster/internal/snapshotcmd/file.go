@@ -100,7 +100,7 @@ func writeVerified(file *os.File, archive io.Reader) (state.ArchiveMeta, error) 
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return state.ArchiveMeta{}, fmt.Errorf("cannot read the file back: %w", cli.Cause(err))
 	}
-	meta, _, err := state.VerifyArchive(file, nil)
+	meta, _, err := state.InspectArchive(file, state.InspectOptions{})
 	if err != nil {
 		return state.ArchiveMeta{}, fmt.Errorf("what was written cannot be restored: %w", err)
 	}
@@ -116,7 +116,7 @@ func streamArchive(ctx context.Context, c *cli.Connection, to io.Writer) (savedA
 	}
 	defer answer.Close()
 	sent := &cli.CountingWriter{W: to}
-	meta, _, err := state.VerifyArchive(io.TeeReader(answer, sent), nil)
+	meta, _, err := state.InspectArchive(io.TeeReader(answer, sent), state.InspectOptions{})
 	switch {
 	case sent.Err != nil:
 		return savedArchive{}, fmt.Errorf("it broke off after %d bytes: %w", sent.N, sent.Err)

@@ -19,22 +19,22 @@ const damagedHint = "Servers refuse to restore from it: take an earlier one, " +
 	"or save anew from a server that still runs (muster snapshot save -stale)"
 
 // readArchive reads a whole archive and checks it.
-func readArchive(path string, stdin io.Reader) (state.ArchiveMeta, *state.View, error) {
+func readArchive[T any](path string, stdin io.Reader, read func(io.Reader) (state.ArchiveMeta, T, error)) (meta state.ArchiveMeta, content T, err error) {
 	file, err := openArchive(path, stdin)
 	if err != nil {
-		return state.ArchiveMeta{}, nil, err
+		return meta, content, err
 	}
 	defer file.Close()
-	meta, view, err := state.VerifyArchive(file, nil)
+	meta, content, err = read(file)
 	if err != nil {
 		what := "cannot be used: " + err.Error()
 		var fault *state.ArchiveFault
 		if errors.As(err, &fault) {
 			what = fault.What
 		}
-		return meta, nil, fmt.Errorf("the snapshot %s %s. %s", path, what, damagedHint)
+		return meta, content, fmt.Errorf("the snapshot %s %s. %s", path, what, damagedHint)
 	}
-	return meta, view, nil
+	return meta, content, nil
 }
 
 func inspectCommand() *cli.Command {
@@ -75,11 +75,12 @@ func (r *inspectRunner) Run(streams cli.Streams, args []string) error {
 	case r.options.Filter != "" && !r.options.Keys:
 		return fmt.Errorf("-kvfilter needs -kvdetails")
 	}
-	meta, view, err := readArchive(args[0], streams.In)
+	meta, found, err := readArchive(args[0], streams.In, func(file io.Reader) (state.ArchiveMeta, state.Inspection, error) {
+		return state.InspectArchive(file, r.options)
+	})
 	if err != nil {
 		return err
 	}
-	found := view.Inspect(r.options)
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, inspected(meta, found))
 	}
@@ -209,7 +210,9 @@ type decodeRunner struct{}
 func (decodeRunner) Define(*flag.FlagSet) {}
 
 func (decodeRunner) Run(streams cli.Streams, args []string) error {
-	_, view, err := readArchive(args[0], streams.In)
+	_, view, err := readArchive(args[0], streams.In, func(file io.Reader) (state.ArchiveMeta, *state.View, error) {
+		return state.VerifyArchive(file, nil)
+	})
 	if err != nil {
 		return err
 	}

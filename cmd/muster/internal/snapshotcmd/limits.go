@@ -1,11 +1,15 @@
 package snapshotcmd
 
-import "time"
+import (
+	"time"
+
+	"github.com/muster-sd/muster/agent/state"
+)
 
 const (
 	// maxArchive is the largest archive of a snapshot in bytes that is saved or
 	// sent: agents take no larger one back.
-	maxArchive = 1<<30 + 4<<20
+	maxArchive = state.MaxArchiveSize
 	// restoreTimeout is how long it may take to send an archive and to have the
 	// state replaced by it.
 	restoreTimeout = time.Hour

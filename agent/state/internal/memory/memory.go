@@ -1,0 +1,79 @@
+// Package memory reports how much more memory the process can allocate. The Go runtime
+// cannot recover from running out, so large loads check beforehand.
+package memory
+
+import (
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path"
+	"runtime/metrics"
+	"strings"
+)
+
+// Available returns the bytes left under the tightest of three limits: the host's
+// memory and swap, the cgroup limit and RLIMIT_DATA. It returns math.MaxInt64 on
+// systems without Linux's /proc.
+func Available() int64 {
+	idle := []metrics.Sample{{Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(idle)
+	return available(os.DirFS("/"), int64(idle[0].Value.Uint64()+idle[1].Value.Uint64()))
+}
+
+// available reads the limits below root. Idle heap counts against RLIMIT_DATA but can
+// be reused.
+func available(root fs.FS, idleHeap int64) int64 {
+	left := int64(math.MaxInt64)
+	if free, ok := number(root, "proc/meminfo", "MemAvailable:"); ok {
+		swap, _ := number(root, "proc/meminfo", "SwapFree:")
+		left = free + swap
+	}
+	if limit, ok := number(root, "proc/self/limits", "Max data size"); ok {
+		mapped, _ := number(root, "proc/self/status", "VmData:")
+		left = min(left, limit-mapped+idleHeap)
+	}
+	// The cgroup's own usage includes the page cache, which the kernel can reclaim.
+	resident, _ := number(root, "proc/self/status", "RssAnon:")
+	for _, file := range cgroupLimitFiles(root) {
+		if limit, ok := number(root, file, ""); ok {
+			left = min(left, limit-resident)
+		}
+	}
+	return left
+}
+
+// cgroupLimitFiles lists the limit files of the process's cgroup and its ancestors.
+func cgroupLimitFiles(root fs.FS) []string {
+	var files []string
+	groups, _ := fs.ReadFile(root, "proc/self/cgroup") // missing means no limits
+	for line := range strings.Lines(string(groups)) {
+		mount, name := "sys/fs/cgroup", "memory.max"
+		dir, ok := strings.CutPrefix(line, "0::")
+		if !ok {
+			mount, name = "sys/fs/cgroup/memory", "memory.limit_in_bytes" // cgroup v1
+			_, dir, ok = strings.Cut(line, ":memory:")
+		}
+		for dir = path.Join("/", strings.TrimSpace(dir)); ok; dir = path.Dir(dir) {
+			files = append(files, path.Join(mount, dir, name))
+			ok = dir != "/"
+		}
+	}
+	return files
+}
+
+// number returns the size in bytes that follows a label. It returns false if the file
+// or label is missing, or the value is a word such as "max".
+func number(root fs.FS, file, label string) (int64, bool) {
+	text, _ := fs.ReadFile(root, file)
+	_, rest, _ := strings.Cut(string(text), label)
+	line, _, _ := strings.Cut(rest, "\n")
+	var n int64
+	if _, err := fmt.Sscan(line, &n); err != nil {
+		return 0, false
+	}
+	if strings.HasSuffix(line, "kB") {
+		n <<= 10
+	}
+	return n, true
+}
