@@ -1,8 +1,6 @@
 package api
 
-import (
-	"time"
-)
+import "time"
 
 // Limits of requests.
 const (
@@ -27,10 +25,9 @@ const (
 	// MaxEventSize is the maximum encoded size of a user event in bytes, including its name and
 	// filters. Clients rely on the number, and it fits in a gossip packet.
 	MaxEventSize = 512
-	// maxRestore is the largest archive in bytes that the state is restored from:
-	// the most that servers take, 1 GiB, and room for what the form adds to a
-	// state that cannot be compressed.
-	maxRestore = 1<<30 + 4<<20
+	// maxRestore is a sanity limit in bytes on an uploaded snapshot, which is streamed to
+	// disk.
+	maxRestore = 1 << 40
 	// maxPiece bytes of a snapshot or a large response must be transferred within pieceTime,
 	// which requires 18 KB/s.
 	maxPiece  = 1 << 20
