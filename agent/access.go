@@ -22,19 +22,19 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// accessControl is what an agent has that controls access. Its tokens are nil on one that does
-// not, and its rights on a client agent, too.
+// accessControl holds an agent's ACL components. tokens is nil if ACLs are disabled, and
+// rights is also nil on a client agent.
 type accessControl struct {
-	config *config.Config
-	tokens *tokens.Tokens
-	rights *rights.Rights
-	folder string // of the agent's data; empty if it keeps none
-	now    func() time.Time
-	logger *slog.Logger
+	config  *config.Config
+	tokens  *tokens.Tokens
+	rights  *rights.Rights
+	dataDir string // empty if the agent has none
+	now     func() time.Time
+	logger  *slog.Logger
 }
 
-// openAccess reads the agent's own tokens, if access is controlled. It calls changed after each
-// change of them. Without a data directory dir is nil.
+// openAccess loads the agent's own tokens if ACLs are enabled, and calls changed whenever they
+// change. dir is nil without a data directory.
 func openAccess(c *config.Config, dir *datadir.Dir, now func() time.Time, changed func(), log *slog.Logger) (*accessControl, error) {
 	a := &accessControl{config: c, now: now, logger: log}
 	if !c.ACL.Enabled {
@@ -42,10 +42,10 @@ func openAccess(c *config.Config, dir *datadir.Dir, now func() time.Time, change
 	}
 	cfg := tokens.Config{Configured: c.ACL.Tokens, Changed: changed, Logger: log}
 	if dir != nil {
-		a.folder = dir.Path()
+		a.dataDir = dir.Path()
 	}
 	if c.ACL.PersistTokens {
-		cfg.Folder = a.folder
+		cfg.Folder = a.dataDir
 	}
 	var err error
 	if a.tokens, err = tokens.New(cfg); err != nil || !c.Server {
@@ -57,7 +57,7 @@ func openAccess(c *config.Config, dir *datadir.Dir, now func() time.Time, change
 	return a, nil
 }
 
-// guard has a server decide on what is read and changed. Tests may bring rights of their own.
+// guard enables ACL enforcement in a replica's configuration. Tests may supply their own.
 func (a *accessControl) guard(c replica.Config) replica.Config {
 	if a.rights == nil {
 		return c
@@ -65,8 +65,8 @@ func (a *accessControl) guard(c replica.Config) replica.Config {
 	if c.Rights == nil {
 		c.Rights = a.rights
 	}
-	if a.folder != "" {
-		c.Reset = access.ResetFile{Path: filepath.Join(a.folder, access.ResetFileName), Logger: a.logger}
+	if a.dataDir != "" {
+		c.Reset = access.ResetFile{Path: filepath.Join(a.dataDir, access.ResetFileName), Logger: a.logger}
 	}
 	return c
 }
@@ -83,7 +83,7 @@ func (a *accessControl) forHTTP(d *api.Deps, s *store.Store) {
 	}
 }
 
-// forLocal returns the agent's own tokens for what is registered at it.
+// forLocal returns the tokens for anti-entropy sync.
 func (a *accessControl) forLocal() local.Tokens {
 	if a.tokens == nil {
 		return nil
@@ -91,8 +91,7 @@ func (a *accessControl) forLocal() local.Tokens {
 	return a.tokens
 }
 
-// agentToken returns the token for what the agent does by itself, or nothing if access is not
-// controlled.
+// agentToken returns the token for the agent's own requests, or "" if ACLs are disabled.
 func (a *accessControl) agentToken() string {
 	if a.tokens == nil {
 		return ""
@@ -100,7 +99,7 @@ func (a *accessControl) agentToken() string {
 	return a.tokens.Agent()
 }
 
-// forDNS returns a Reader that asks with the token for DNS.
+// forDNS returns a Reader that uses the DNS token.
 func (a *accessControl) forDNS(from forward.Reader) forward.Reader {
 	if a.tokens == nil {
 		return from
@@ -108,8 +107,8 @@ func (a *accessControl) forDNS(from forward.Reader) forward.Reader {
 	return withToken{from, a.tokens.DNS}
 }
 
-// forLeader returns what the leader needs to look after tokens, nil if access is not
-// controlled. Running returns the configuration that counts now.
+// forLeader returns the configuration of the leader's ACL task, or nil if ACLs are disabled.
+// running returns the current configuration.
 func (a *accessControl) forLeader(running func() *config.Config) *leader.Access {
 	if a.rights == nil {
 		return nil
@@ -122,13 +121,13 @@ func (a *accessControl) forLeader(running func() *config.Config) *leader.Access 
 	}
 }
 
-// withToken is a Reader that asks with a token of the agent's own.
+// withToken is a Reader that uses one of the agent's own tokens.
 type withToken struct {
 	from  forward.Reader
 	token func() string
 }
 
-// Read asks with the token that is set now.
+// Read evaluates q with the current value of the token.
 func (w withToken) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	o.Token = w.token()
 	return w.from.Read(ctx, o, q)

@@ -1,6 +1,6 @@
-// Package agent puts the parts together: [New] reads, opens and binds, Run
-// serves, and a stop undoes everything in order. DESIGN.md tells the way of a
-// write, a read and a snapshot.
+// Package agent assembles a Muster agent from its components. [New] opens files and binds
+// sockets, and [Agent.Run] serves until it is stopped. DESIGN.md describes the packages and
+// the request paths.
 package agent
 
 import (
@@ -121,16 +121,16 @@ type Agent struct {
 	access    *accessControl
 
 	// The parts of a server; a client agent has none of them.
-	machine   *state.Machine
-	node      *consensus.Node
-	replica   *replica.Store
-	mux       *rpc.Mux
-	rpcServer *rpc.Server
-	autopilot leader.Autopilot
-	sessions  leader.Sessions
-	reign     *reign
-	servers   *operator.Server
-	bootstrap *bootstrap.Bootstrapper
+	machine    *state.Machine
+	node       *consensus.Node
+	replica    *replica.Store
+	mux        *rpc.Mux
+	rpcServer  *rpc.Server
+	autopilot  leader.Autopilot
+	sessions   leader.Sessions
+	leadership *leadership
+	servers    *operator.Server
+	bootstrap  *bootstrap.Bootstrapper
 
 	rpcClient *rpc.Client
 	local     *local.Registry
@@ -153,16 +153,8 @@ type Agent struct {
 	life *life
 }
 
-// New reads, checks, opens and binds all that the agent needs. Its addresses are
-// known afterwards, and nothing is served yet. A New that fails undoes what it
-// did, and its error says what to change.
-//
-//	HTTP ──► api ──┐                  ┌──► machine ──► view      (what is agreed on)
-//	               ├──► backend ──────┤       ▲
-//	 DNS ──► dns ──┘     ▲  ▲         └──► node ──► raft/        (how it is agreed on)
-//	                     │  │                 ▲
-//	checks ──► local ────┘  └── leader        └── mux ◄── server port
-//	          (this agent's)    (duties, while this server leads)
+// New opens the agent's files and binds its sockets. Its addresses are known afterwards, but
+// nothing is served before [Agent.Run]. If New fails, it releases everything that it acquired.
 func New(o Options) (*Agent, error) {
 	a := &Agent{
 		config:   o.Config,
@@ -189,7 +181,7 @@ func New(o Options) (*Agent, error) {
 		a.openCalls,
 		a.openConsensus,
 		a.openServer,
-		a.openReign,
+		a.openLeadership,
 		a.openLocal,
 		a.openStore,
 		a.openHTTP,
@@ -419,16 +411,16 @@ func (a *Agent) Run(ctx context.Context) error {
 	back := newGroup(context.WithoutCancel(ctx))
 	if a.config.Server {
 		if a.dir != nil && !a.config.Dev {
-			back.start("last seen", untilStopped(func(ctx context.Context) error { return a.dir.RecordSeen(ctx, a.logger) }))
+			back.start("server metadata writer", untilStopped(func(ctx context.Context) error { return a.dir.RecordSeen(ctx, a.logger) }))
 		}
 		port.start("server port", a.mux.Run)
-		back.start("calls of other agents", a.rpcServer.Run)
-		back.start("leader's duties", a.reign.run)
-		back.start("state", untilStopped(a.servers.RepairState))
+		back.start("RPC server", a.rpcServer.Run)
+		back.start("leader tasks", a.leadership.run)
+		back.start("state repair", untilStopped(a.servers.RepairState))
 		if a.access.rights != nil {
-			back.start("rights", func(ctx context.Context) error { return a.access.rights.Run(ctx, a.machine.View) })
+			back.start("ACL monitor", func(ctx context.Context) error { return a.access.rights.Run(ctx, a.machine.View) })
 		}
-		back.start("disk", untilStopped(a.servers.WatchDisk))
+		back.start("disk monitor", untilStopped(a.servers.WatchDisk))
 		back.start("bootstrap", untilStopped(a.bootstrap.Run))
 	}
 	back.start("gossip", a.pool.Run)
@@ -436,13 +428,13 @@ func (a *Agent) Run(ctx context.Context) error {
 	back.start("members", func(ctx context.Context) error {
 		return a.members.Follow(ctx, a.local, a.rpcClient.Forget, a.autopilot.Meet)
 	})
-	back.start("replacements", func(ctx context.Context) error { return a.cluster.FollowReplaced(ctx, a.local) })
+	back.start("snapshot restore monitor", func(ctx context.Context) error { return a.cluster.FollowReplaced(ctx, a.local) })
 	back.start("events", a.events.Run)
 	back.start("cluster", func(ctx context.Context) error { return a.cluster.Follow(ctx, a.local) })
 	back.start("keepalive", a.keepalive.Run)
 	back.start("certificates", a.certs.Run)
 	back.start("metrics", func(ctx context.Context) error { return a.telemetry.Run(ctx, a.describer.Figures) })
-	back.start("metrics for others", untilStopped(a.telemetry.Push))
+	back.start("metrics export", untilStopped(a.telemetry.Push))
 	back.start("supervision", untilStopped(func(ctx context.Context) error {
 		return a.supervisor.Watch(ctx, a.life.settled.came, func(ctx context.Context) { answers(ctx, a.handler) })
 	}))
@@ -468,7 +460,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		return nil
 	}))
 	if a.jobs != nil {
-		front.start("jobs", untilStopped(func(ctx context.Context) error {
+		front.start("remote exec runner", untilStopped(func(ctx context.Context) error {
 			a.jobs.Run(ctx, a.store)
 			return nil
 		}))

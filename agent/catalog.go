@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// ownCatalog is the catalog as the local registry writes it: not at all while the pool
-// refuses this agent, since its name or ID is another node's.
+// ownCatalog is the catalog as anti-entropy sync sees it. Sync is suspended while the gossip
+// pool rejects this agent because of a name or ID conflict.
 type ownCatalog struct {
 	api.Store
 	pool *gossip.Pool
@@ -20,7 +20,7 @@ type ownCatalog struct {
 
 // NodeServices returns a node with its instances.
 func (c ownCatalog) NodeServices(ctx context.Context, o mvcc.ReadOptions, q *catalog.NodeServices) (*catalog.NodeDetail, mvcc.Meta, error) {
-	// Who is refused may know no server to ask, and that would be no reason.
+	// A rejected agent may know no servers. Report the conflict, which is the cause.
 	if err := c.settled(ctx); err != nil {
 		return nil, mvcc.Meta{}, err
 	}
@@ -50,10 +50,10 @@ func (c ownCatalog) write(ctx context.Context, o mvcc.WriteOptions, cmd any) err
 	return err
 }
 
-// settled returns why this agent may write nothing to the catalog now, or nil.
+// settled returns an error while catalog sync is suspended.
 func (c ownCatalog) settled(ctx context.Context) error {
 	if err := c.pool.AwaitPlace(ctx); err != nil {
-		return fmt.Errorf("this agent writes nothing to the catalog while the pool refuses it: %w", err)
+		return fmt.Errorf("catalog sync is suspended while the gossip pool rejects this agent: %w", err)
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func TestClientWritesElsewhereThanToSilentServers(t *testing.T) {
 			took := time.Since(began)
 			if err != nil {
 				failed++
-				if text := err.Error(); !strings.Contains(text, "server "+silent.Name+" has given no sign of life for") || !strings.Contains(text, "may still take effect, so read it back") {
+				if text := err.Error(); !strings.Contains(text, "server "+silent.Name+" has been unresponsive for") || !strings.Contains(text, "may still take effect, so read it back") {
 					t.Errorf("while %s is silent, a write fails with %v", silent.Name, err)
 				}
 			}

@@ -34,7 +34,9 @@ func (a *Agent) openPool() error {
 		view = a.machine.View
 	}
 	a.cluster = membership.NewCluster(c.NodeName, view, a.logger)
-	takeJob := func([]byte) { a.part("exec").Info("did not run a command, because disable_remote_exec is true") }
+	takeJob := func([]byte) {
+		a.part("exec").Info("ignoring a remote exec request because disable_remote_exec is true")
+	}
 	if c.RemoteExec {
 		a.jobs = jobs.New(jobs.Config{Node: c.NodeName, Token: a.access.agentToken, Logger: a.part("exec")})
 		takeJob = a.jobs.Hear
@@ -84,7 +86,7 @@ func (a *Agent) openPool() error {
 	}
 	p, err := gossip.Open(cfg)
 	if err != nil {
-		return fmt.Errorf("cannot take part in gossip (see ports.serf_lan): %w", err)
+		return fmt.Errorf("cannot start gossip (see ports.serf_lan): %w", err)
 	}
 	a.undo.push("gossip pool", p.Close)
 	a.pool = p
@@ -104,7 +106,7 @@ func (a *Agent) openCalls() error {
 	a.rpcClient = rpc.NewClient(rpc.ClientConfig{
 		ID: a.id, Cluster: a.cluster.ID, Resolve: a.members.Resolve, Dial: a.network.Dial, TLS: a.certs.Outgoing, Logger: a.part("client.rpc"),
 	})
-	a.undo.push("calls to other agents", a.rpcClient.Close)
+	a.undo.push("RPC client", a.rpcClient.Close)
 	a.versions = &membership.Versions{Members: a.members, Needs: a.network.Needs}
 	a.forward = forward.New(forward.Config{
 		ID: a.id, Datacenter: a.config.Datacenter, Pool: a.members, Calls: countedCalls{a.rpcClient, a.telemetry}, Exceeded: func() { a.telemetry.Count("client.rpc.exceeded") },

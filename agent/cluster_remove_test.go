@@ -52,7 +52,7 @@ func TestRemovingAPeerLeavesAQuorum(t *testing.T) {
 			return err
 		case status == http.StatusOK:
 			t.Fatal("it was removed")
-		case !strings.Contains(text, "of the 2 voters that would be left 1 answer, and 2 are needed"), !strings.Contains(text, dead.NodeID()):
+		case !strings.Contains(text, "2 voters would remain with 1 reachable, but quorum requires 2"), !strings.Contains(text, dead.NodeID()):
 			return errors.New(text)
 		}
 		return nil

@@ -40,14 +40,14 @@ func (a *Agent) Corrupt() error {
 
 // ProposeCheck has the others compare their state with this server's.
 func (a *Agent) ProposeCheck(ctx context.Context) error {
-	return a.reign.apply(ctx, a.machine.Check())
+	return a.leadership.apply(ctx, a.machine.Check())
 }
 
 // ProposeOther has all servers compare their state with one that none of them has.
 func (a *Agent) ProposeOther(ctx context.Context) error {
 	check := a.machine.Check()
 	check.Hash.Lo++
-	return a.reign.apply(ctx, check)
+	return a.leadership.apply(ctx, check)
 }
 
 // Differs reports whether this server knows that its state is another.

@@ -31,7 +31,7 @@ func TestAgentThatIsRefusedWritesNothing(t *testing.T) {
 	c.Eventually("the instance is there", func() error { return stands(owner.Name) })
 	second := c.AddServer("second", service, agenttest.Log(log), agenttest.HCL(`server = false node_id = "`+owner.NodeID()+`"`))
 	c.Eventually("it says that it holds back, and why", func() error {
-		for _, part := range []string{"writes nothing to the catalog while the pool refuses it", owner.Name, owner.GossipAddr(), second.GossipAddr(), "muster agent -node-id="} {
+		for _, part := range []string{"catalog sync is suspended", owner.Name, owner.GossipAddr(), second.GossipAddr(), "muster agent -node-id="} {
 			if !strings.Contains(log.String(), part) {
 				return fmt.Errorf("it does not say %q, but\n%s", part, log)
 			}

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 
+	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -25,8 +26,11 @@ func (a *Agent) Apply(ctx context.Context, token string, cmd any) error {
 	return err
 }
 
+// Store returns the store that front ends use.
+func (a *Agent) Store() *store.Store { return a.store }
+
 // SetToken gives the agent one of its own tokens.
 func (a *Agent) SetToken(kind, secret string) error { return a.access.tokens.Set(kind, secret) }
 
 // ApplyOwn carries out a command that only the leader itself may give.
-func (a *Agent) ApplyOwn(ctx context.Context, cmd any) error { return a.reign.apply(ctx, cmd) }
+func (a *Agent) ApplyOwn(ctx context.Context, cmd any) error { return a.leadership.apply(ctx, cmd) }

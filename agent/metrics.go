@@ -32,7 +32,7 @@ func (a *Agent) openMetrics() error {
 	}
 	var err error
 	if a.telemetry, err = telemetry.New(c); err != nil {
-		return fmt.Errorf("cannot measure: %w", err)
+		return fmt.Errorf("cannot initialize telemetry: %w", err)
 	}
 	a.setMetricsFilter(a.config)
 	return nil
@@ -43,7 +43,7 @@ func (a *Agent) setMetricsFilter(c *config.Config) {
 	filter := telemetry.Filter{Allow: c.Telemetry.Allowed, Block: c.Telemetry.Blocked, Others: a.config.Telemetry.FilterDefault}
 	a.telemetry.SetFilter(filter)
 	for _, beginning := range a.telemetry.Idle(filter) {
-		a.part("telemetry").Warn("telemetry.prefix_filter names what no metric begins with", "beginning", beginning)
+		a.part("telemetry").Warn("telemetry.prefix_filter has a prefix that matches no metric", "prefix", beginning)
 	}
 }
 

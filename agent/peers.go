@@ -30,7 +30,7 @@ func (a *Agent) openServer() error {
 		Version: version.Muster, Servers: a.forward, Replica: a.replica, Address: a.members.ServerAddress,
 		TempFile: func() (*os.File, error) { return tempFile(a.dir) }, Replaced: a.cluster.TellReplaced, Logger: a.part("server"),
 	})
-	a.undo.push("archives under way", a.archives.Close)
+	a.undo.push("snapshot transfers", a.archives.Close)
 	a.status = &operator.Status{Servers: a.forward, Replica: a.replica, Address: a.members.ServerAddress}
 	if !c.Server {
 		return nil
@@ -92,7 +92,7 @@ func tempFile(d *datadir.Dir) (*os.File, error) {
 	}
 	f, err := os.CreateTemp(dir, datadir.ArchivePattern)
 	if err != nil {
-		return nil, fmt.Errorf("cannot keep an archive while it is checked: %w", err)
+		return nil, fmt.Errorf("cannot create a temporary snapshot file: %w", err)
 	}
 	return f, nil
 }

@@ -37,7 +37,7 @@ func (r *reloader) reread() (report config.Report, err error) {
 	done := r.supervisor.Reloading()
 	defer func() { done(err) }()
 	if r.load == nil {
-		return config.Report{}, errors.New("this agent cannot read its configuration again")
+		return config.Report{}, errors.New("this agent does not support reloading its configuration")
 	}
 	c, err := r.load()
 	if err != nil {
@@ -89,7 +89,7 @@ func inTurn(parts []func(*config.Config) error, old, next *config.Config) error 
 		}
 		for _, before := range parts[:i] {
 			if undo := before(old); undo != nil {
-				err = errors.Join(err, fmt.Errorf("cannot go back to what was before: %w", undo))
+				err = errors.Join(err, fmt.Errorf("cannot roll back to the previous configuration: %w", undo))
 			}
 		}
 		return err

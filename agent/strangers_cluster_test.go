@@ -35,7 +35,7 @@ func aloneInRaft(t *testing.T, a *agenttest.Agent, log *buffer) {
 	if len(got.Servers) != 1 || got.Servers[0].ID != a.NodeID() {
 		t.Errorf("the servers of %s are %+v", a.Name, got.Servers)
 	}
-	if strings.Contains(log.String(), "adding a server that joined") {
+	if strings.Contains(log.String(), "adding a new server as") {
 		t.Errorf("%s added a server:\n%s", a.Name, log.String())
 	}
 }

@@ -67,7 +67,7 @@ func TestTLSComesToARunningCluster(t *testing.T) {
 	step(all)
 	load.Stop()
 	for _, f := range load.Failures() {
-		if strings.Contains(f.Text, "no sign of life") {
+		if strings.Contains(f.Text, "unresponsive") {
 			t.Logf("a busy machine was silent: %s", f.Text)
 			continue
 		}

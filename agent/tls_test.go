@@ -77,7 +77,7 @@ func TestOnlyServersAskForTheState(t *testing.T) {
 	t.Parallel()
 	ca := certstest.NewAuthority(t, "ca")
 	a, _ := secured(t, ca, t.Output())
-	for name, want := range map[string]string{"client.dc1.consul": "only servers may ask this", "server.dc1.consul": ""} {
+	for name, want := range map[string]string{"client.dc1.consul": "requires a server certificate", "server.dc1.consul": ""} {
 		security := clientTLS(t, ca, ca.Issue(t, name))
 		client := rpc.NewClient(rpc.ClientConfig{
 			ID: name, Resolve: func(string) (string, error) { return a.ServerAddr(), nil }, TLS: func() *tls.Config { return security },

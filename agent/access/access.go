@@ -1,5 +1,5 @@
-// Package access tells the interfaces of an agent who may do what at the agent itself. What
-// may be done with the replicated state is decided by package rights, on the servers.
+// Package access resolves ACL tokens for requests that an agent serves locally. Access to the
+// replicated state is enforced on the servers, by package rights.
 package access
 
 import (
@@ -60,7 +60,7 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 	defer cancel()
 	v, _, err := s.view(limited, mvcc.ReadOptions{Mode: mvcc.Stale})
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {
-		err = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader: whose token it is cannot be told yet, unless it is the agent's recovery token"}
+		err = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader: ACL tokens cannot be resolved yet; only the agent recovery token is accepted"}
 	}
 	if err != nil {
 		return nil, err
@@ -103,7 +103,7 @@ func granted(ctx context.Context, from Reader, o mvcc.ReadOptions, accessor stri
 	}
 	g := value.(*acl.Granted)
 	if g.Accessor == "" {
-		return nil, meta, &mvcc.Error{Code: mvcc.Internal, Text: "access control is on at this agent, and off at its servers: set acl.enabled there, too"}
+		return nil, meta, &mvcc.Error{Code: mvcc.Internal, Text: "ACLs are enabled on this agent but disabled on its servers: set acl.enabled on the servers"}
 	}
 	return g, meta, nil
 }

@@ -78,5 +78,5 @@ func (c client) unknown() (*acl.Asker, error) {
 	if c.down.Policy == "allow" || c.down.Policy != "deny" && c.down.Open {
 		return &acl.Asker{Accessor: acl.AnonymousAccessor, Permissions: acl.Compile(nil, true)}, nil
 	}
-	return nil, &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: no server can be reached that knows the token, and acl.down_policy is \"" + c.down.Policy + "\""}
+	return nil, &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: no server can be reached to resolve the token, and acl.down_policy is \"" + c.down.Policy + "\""}
 }

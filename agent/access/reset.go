@@ -41,7 +41,7 @@ func (f ResetFile) Index() (uint64, error) {
 	}
 	index, err := strconv.ParseUint(strings.TrimSpace(string(content)), 10, 64)
 	if err != nil || index == 0 {
-		return 0, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("%s must have the reset index that a refused bootstrap names, and nothing else", f.Path)}
+		return 0, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("%s must contain only the reset index from the error of a rejected bootstrap", f.Path)}
 	}
 	return index, nil
 }
@@ -49,6 +49,6 @@ func (f ResetFile) Index() (uint64, error) {
 // Used removes the file.
 func (f ResetFile) Used() {
 	if err := os.Remove(f.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		f.Logger.Error("Cannot remove the file that allowed a bootstrap of access control", "file", f.Path, "error", err)
+		f.Logger.Error("Cannot remove the ACL bootstrap reset file", "file", f.Path, "error", err)
 	}
 }

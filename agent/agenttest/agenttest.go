@@ -1,11 +1,9 @@
-// Package agenttest runs agents inside of tests, on ports that the kernel
-// chooses. Nothing of them is left when the test ends, which is checked.
+// Package agenttest runs agents in-process for tests, on ports that the kernel assigns. A test
+// fails if its agents leak goroutines.
 //
-// A test of a cluster does little but wait, for elections and for gossip, and so it
-// begins with t.Parallel: its agents share no network, port or folder with those of
-// other tests. Those of one that runs alone are left undisturbed by all others; it is
-// for what a process has only one of, such as its environment and the libraries'
-// metrics, and for whoever measures.
+// Cluster tests mostly wait for elections and gossip, so they should call t.Parallel: their
+// agents share no network, port or directory with other tests. Tests that take measurements or
+// use process-wide state, such as the environment or library metrics, must run serially.
 package agenttest
 
 import (
@@ -112,7 +110,7 @@ type Agent struct {
 
 // Start returns a running agent of a cluster of one server, in memory. It leads,
 // and its node is in the catalog. It is stopped when the test ends, which then
-// fails if the agent did not stop in order or left goroutines behind.
+// fails if the agent did not shut down cleanly or left goroutines behind.
 func Start(t testing.TB, options ...Option) *Agent {
 	t.Helper()
 	s := settings{name: "n1", log: io.Discard}
@@ -126,7 +124,7 @@ func Start(t testing.TB, options ...Option) *Agent {
 	a.start()
 	t.Cleanup(func() {
 		if err := a.Stop(); err != nil {
-			t.Errorf("the agent did not stop in order: %v", err)
+			t.Errorf("the agent did not shut down cleanly: %v", err)
 		}
 	})
 	return a
@@ -166,7 +164,7 @@ func (o *output) Write(b []byte) (int, error) {
 func (a *Agent) URL(path string) string { return "http://" + a.HTTP + path }
 
 // Stop ends the agent in order and returns what its Run returned. The test fails
-// if goroutines of the agent are left. Stopping twice does nothing.
+// if the agent leaked goroutines. Stopping twice does nothing.
 func (a *Agent) Stop() error {
 	a.t.Helper()
 	a.cancel()
@@ -202,7 +200,7 @@ func (a *Agent) Wait() error {
 func (a *Agent) Restart() {
 	a.t.Helper()
 	if err := a.Stop(); err != nil {
-		a.t.Fatalf("the agent did not stop in order: %v", err)
+		a.t.Fatalf("the agent did not shut down cleanly: %v", err)
 	}
 	a.start()
 }
@@ -306,7 +304,7 @@ func (a *Agent) run() {
 	})
 	if err := <-made; err != nil {
 		a.cancel()
-		a.t.Fatalf("cannot make the agent: %v", err)
+		a.t.Fatalf("cannot create the agent: %v", err)
 	}
 	if n := a.settings.net; n != nil {
 		n.name(a.Name, a.GossipAddr(), a.ServerAddr())
@@ -333,7 +331,7 @@ func (a *Agent) awaitReady() error {
 		case <-ctx.Done():
 			return fmt.Errorf("waited %s: %w", readyLimit, last)
 		case <-a.ended:
-			return errors.New("it ended")
+			return errors.New("the agent exited")
 		default:
 		}
 		var ready bool

@@ -149,7 +149,7 @@ func (c *Cluster) make(name string, client bool, expect int, options []Option) *
 	c.t.Cleanup(func() {
 		c.Net.Heal()
 		if err := a.Stop(); err != nil {
-			c.t.Errorf("agent %s did not stop in order: %v", name, err)
+			c.t.Errorf("agent %s did not shut down cleanly: %v", name, err)
 		}
 	})
 	return a
@@ -177,7 +177,7 @@ func (a *Agent) Rerun() {
 func (a *Agent) Renew(options ...Option) {
 	a.t.Helper()
 	if err := a.Stop(); err != nil {
-		a.t.Errorf("agent %s did not stop in order: %v", a.Name, err)
+		a.t.Errorf("agent %s did not shut down cleanly: %v", a.Name, err)
 	}
 	for _, o := range options {
 		o(&a.settings)
@@ -247,7 +247,7 @@ func (c *Cluster) Leader() *Agent {
 				return nil
 			}
 		}
-		return errors.New("nobody leads")
+		return errors.New("no leader")
 	})
 	return leader
 }

@@ -115,14 +115,14 @@ func (f *follower) hear(index, body string) {
 	}
 	switch {
 	case len(index) < len(f.index) || len(index) == len(f.index) && index < f.index:
-		wrong = "the index of who waits went back"
+		wrong = "the index of a blocking query decreased"
 	case f.restored: // all who wait are told what there is, which may have been there before
 	case index != f.index && body == f.last:
-		wrong = "who waits was told of a change twice"
+		wrong = "a blocking query returned a change twice"
 	case body != f.last && f.seen[hash]:
-		wrong = "who waits was told of the past"
+		wrong = "a blocking query returned an outdated result"
 	case body != f.last && index == f.index:
-		wrong = "who waits was told of a change without an index"
+		wrong = "a blocking query returned a change without a new index"
 	}
 	if wrong != "" {
 		f.load.mu.Lock()
@@ -154,7 +154,7 @@ func (l *Load) Followed(ctx context.Context) error {
 	defer cancel()
 	for _, f := range l.followers {
 		if err := until(ctx, func() error { return f.upToDate(ctx) }); err != nil {
-			return fmt.Errorf("who waits for %s at %s misses a change: %w", f.what.read, f.target.Name, err)
+			return fmt.Errorf("the blocking query for %s at %s missed a change: %w", f.what.read, f.target.Name, err)
 		}
 	}
 	return nil
@@ -168,10 +168,10 @@ func (f *follower) upToDate(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.last != string(body) {
-		return fmt.Errorf("there is\n%s\nand it was told\n%s", body, f.last)
+		return fmt.Errorf("the current result is\n%s\nbut it returned\n%s", body, f.last)
 	}
 	if f.told == 0 {
-		return errors.New("it was told nothing")
+		return errors.New("it never returned")
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func awaitGoroutines(t testing.TB, label string) {
 		select {
 		case <-again.C:
 		case <-limit.C:
-			t.Errorf("goroutines of the agent are left:\n%s", left)
+			t.Errorf("the agent leaked goroutines:\n%s", left)
 			return
 		}
 	}

@@ -264,7 +264,7 @@ func checkOrder(f *faults, key string, ops []*Op) {
 	switch result, events := inOrder(ops, true); result {
 	case porcupine.Ok:
 	case porcupine.Unknown:
-		f.add("no order was found in time", "%s: within %s for %d operations", key, checkLimit, events)
+		f.add("the linearizability check timed out", "%s: within %s for %d operations", key, checkLimit, events)
 	default:
 		kind := "not linearizable"
 		if without, _ := inOrder(ops, false); without == porcupine.Ok {

@@ -302,7 +302,7 @@ func (l *Load) SameState(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the servers do not come to one state: %w", err)
+			return fmt.Errorf("the servers do not converge: %w", err)
 		case <-tick.C:
 		}
 	}
@@ -646,7 +646,7 @@ func (w *worker) checkKept(ctx context.Context) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("what was kept cannot be read at %s: %w", w.target.Name, err)
+		return fmt.Errorf("cannot read the stored keys at %s: %w", w.target.Name, err)
 	}
 	found := map[string]string{}
 	var f faults
@@ -656,7 +656,7 @@ func (w *worker) checkKept(ctx context.Context) error {
 		value, _ := base64.StdEncoding.DecodeString(p.Value) // what is no value was never written
 		found[p.Key] = string(value)
 		if w.load.denied[p.Key] {
-			f.add("there although it was refused", "%s at %s", p.Key, w.target.Name)
+			f.add("a rejected write was applied", "%s at %s", p.Key, w.target.Name)
 		}
 	}
 	for key, value := range w.load.kept {

@@ -119,7 +119,7 @@ func checkLocks(f *faults, all []*LockOp) {
 		switch result, events := locksInOrder(ops); result {
 		case porcupine.Ok:
 		case porcupine.Unknown:
-			f.add("no order was found in time", "%s: within %s for %d operations with the lock", lock, checkLimit, events)
+			f.add("the linearizability check timed out", "%s: within %s for %d operations with the lock", lock, checkLimit, events)
 		default:
 			f.add("the lock is not linearizable", "%s:\n%s", lock, describeLock(ops))
 		}

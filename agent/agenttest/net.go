@@ -171,7 +171,7 @@ func (n *Net) Packet(from, to netip.AddrPort) []time.Duration {
 }
 
 // errCut is why a stream of gossip cannot be used.
-var errCut = errors.New("the network is cut")
+var errCut = errors.New("the network is partitioned")
 
 // Stream says why a stream of gossip is cut. It is asked before each step of one,
 // and so it takes the time that a step does.

@@ -1,4 +1,5 @@
-// Package coalesce lets callers who need the same answer share one question.
+// Package coalesce merges concurrent identical requests into one, without returning a result
+// that is older than the call.
 package coalesce
 
 import (

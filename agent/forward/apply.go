@@ -197,7 +197,7 @@ func (s *Store) Committed(ctx context.Context, leader string, confirmed bool) (u
 		return 0, err
 	}
 	if len(body) != 8 {
-		return 0, fmt.Errorf("server %s answered with %d bytes where 8 are an index", leader, len(body))
+		return 0, fmt.Errorf("server %s returned a commit index of %d bytes, want 8", leader, len(body))
 	}
 	return binary.BigEndian.Uint64(body), nil
 }
@@ -219,7 +219,7 @@ func (s *Store) Uncertain(ctx context.Context, id string, err error) error {
 	if errors.As(err, &known) {
 		return known
 	}
-	return &mvcc.Error{Code: mvcc.Timeout, Text: s.why(ctx, id, err) + ": the change may still take effect, so read it back before you repeat it"}
+	return &mvcc.Error{Code: mvcc.Timeout, Text: s.why(ctx, id, err) + ": the change may still take effect, so read it back before retrying"}
 }
 
 // UncertainCall is Uncertain for a change that went by [Store.Call]: a server that stops ends
@@ -229,7 +229,7 @@ func (s *Store) UncertainCall(ctx context.Context, id string, err error) error {
 	case err == nil, rpc.Unsent(err):
 		return err
 	case mvcc.CodeOf(err) == mvcc.ShuttingDown:
-		err = fmt.Errorf("it stopped: %s", err) // the kind of its error says too little
+		err = fmt.Errorf("the server stopped: %s", err) // the kind of its error says too little
 	}
 	return s.Uncertain(ctx, id, err)
 }
@@ -243,13 +243,13 @@ func (s *Store) why(ctx context.Context, id string, err error) string {
 	var silence *rpc.Silence
 	switch {
 	case errors.As(err, &silence):
-		return fmt.Sprintf("%s has given no sign of life for %v", server, silence.For.Round(100*time.Millisecond))
+		return fmt.Sprintf("%s has been unresponsive for %v", server, silence.For.Round(100*time.Millisecond))
 	case ctx.Err() != nil:
-		return fmt.Sprintf("the request ended before %s answered", server)
+		return fmt.Sprintf("the request was canceled before %s responded", server)
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Sprintf("%s did not answer in time", server)
+		return fmt.Sprintf("%s did not respond in time", server)
 	case errors.Is(err, context.Canceled):
-		return fmt.Sprintf("%s has not answered, and leads no more or was not heard of for too long", server)
+		return fmt.Sprintf("%s lost leadership or became unreachable before it responded", server)
 	}
 	return strings.ReplaceAll(err.Error(), "server "+strconv.Quote(id), server)
 }
@@ -257,5 +257,5 @@ func (s *Store) why(ctx context.Context, id string, err error) string {
 // endedBefore is the error of a request whose client is gone, or whose agent stops,
 // before anything was done.
 func endedBefore() error {
-	return &mvcc.Error{Code: mvcc.Timeout, Text: "the request ended before a server could do what was asked for: nothing was done"}
+	return &mvcc.Error{Code: mvcc.Timeout, Text: "the request was canceled before a server accepted it: nothing was changed"}
 }

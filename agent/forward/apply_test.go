@@ -40,7 +40,7 @@ func TestServersToBlame(t *testing.T) {
 			err   error
 			moved bool
 		}{
-			{"nobody leads", &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}, true},
+			{"no leader", &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}, true},
 			{"the connection broke", errors.New("broken"), true},
 			{"not ready", &mvcc.Error{Code: mvcc.NotReady, Text: "not ready"}, true},
 			{"not to be read", &mvcc.Error{Code: mvcc.Invalid, Text: "not to be read"}, false},
@@ -218,15 +218,15 @@ func TestUncertainWrites(t *testing.T) {
 			err  error
 			says string
 		}{
-			{&rpc.Silence{To: "x", For: 1234 * time.Millisecond}, "server %s has given no sign of life for 1.2s"},
-			{fmt.Errorf("the call to server \"%%s\" ended: %w", context.DeadlineExceeded), "server %s did not answer in time"},
-			{fmt.Errorf("the call ended: %w", context.Canceled), "server %s has not answered, and leads no more or was not heard of for too long"},
+			{&rpc.Silence{To: "x", For: 1234 * time.Millisecond}, "server %s has been unresponsive for 1.2s"},
+			{fmt.Errorf("the call to server \"%%s\" ended: %w", context.DeadlineExceeded), "server %s did not respond in time"},
+			{fmt.Errorf("the call ended: %w", context.Canceled), "server %s lost leadership or became unreachable before it responded"},
 		} {
 			r := newStore(twoServers{}, testHold)
 			b := &brokenCaller{which: r.Servers.choose(time.Now())[0], err: c.err}
 			r.Calls = b
 			_, err := r.Apply(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: "x"})
-			want := strings.ReplaceAll(c.says, "%s", b.which) + ": the change may still take effect, so read it back before you repeat it"
+			want := strings.ReplaceAll(c.says, "%s", b.which) + ": the change may still take effect, so read it back before retrying"
 			if mvcc.CodeOf(err) != mvcc.Timeout || err.Error() != want || b.asked != 1 {
 				t.Errorf("after %d tries: %v\nwant: %s", b.asked, err, want)
 			}

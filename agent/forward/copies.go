@@ -101,7 +101,7 @@ func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	case !current:
 		meta.LastContact, meta.KnownLeader = age, false
 		if late {
-			return nil, meta, &mvcc.Error{Code: mvcc.NoLeader, Text: "no server can be reached, and what was known is " + age.Round(time.Second).String() + " old"}
+			return nil, meta, &mvcc.Error{Code: mvcc.NoLeader, Text: "no server can be reached, and the cached result is " + age.Round(time.Second).String() + " old"}
 		}
 	}
 	return value, meta, nil

@@ -23,7 +23,7 @@ type finder interface {
 }
 
 // errUnsure stands in for the answer that there is none while that may be due to this agent.
-var errUnsure = &mvcc.Error{Code: mvcc.RetryElsewhere, Text: "this agent is joining or leaving the cluster, so it cannot tell whether there is none"}
+var errUnsure = &mvcc.Error{Code: mvcc.RetryElsewhere, Text: "this agent is joining or leaving the cluster, so an empty result is not reliable"}
 
 // unsure reports whether an answer says that there is none only because this agent comes or
 // goes.

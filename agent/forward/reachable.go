@@ -40,7 +40,7 @@ func (w WhileReachable) read(ctx context.Context, o mvcc.ReadOptions, q any) (an
 	go w.monitor(ctx, end)
 	value, meta, err := w.From.Read(ctx, o, q)
 	if err != nil && errors.Is(context.Cause(ctx), errUnreachable) {
-		err = &mvcc.Error{Code: mvcc.NoLeader, Text: "no server can be reached: all that are known failed, or take no connection"}
+		err = &mvcc.Error{Code: mvcc.NoLeader, Text: "no server can be reached: all known servers have failed or refuse connections"}
 	}
 	return value, meta, err
 }

@@ -74,7 +74,7 @@ func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	case err != nil:
 		return answer{meta: reply.Meta}, err
 	case reply.Same && had == nil:
-		return answer{}, &mvcc.Error{Code: mvcc.Internal, Text: "a server says that an answer is as before, and this agent has none"}
+		return answer{}, &mvcc.Error{Code: mvcc.Internal, Text: "the server reported an unchanged result, but this agent has no cached copy"}
 	case reply.Same:
 		return answer{had.value, reply.Meta}, nil
 	}

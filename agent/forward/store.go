@@ -1,6 +1,5 @@
-// Package forward has other servers answer what this agent cannot answer itself. It
-// chooses a server, asks another one when that fails or is slow, and tries again for as
-// long as requests are held.
+// Package forward sends queries and commands to the servers of one datacenter. It selects a
+// server, fails over when that server is down or slow, and retries until the hold timeout.
 package forward
 
 import (

@@ -57,13 +57,13 @@ func (d *Deps) keepTokens(ctx context.Context) {
 			continue
 		}
 		if err := d.Apply(ctx, &acl.DeleteExpired{At: now}); err != nil && ctx.Err() == nil {
-			d.Logger.Warn("cannot delete tokens that have expired", "error", err)
+			d.Logger.Warn("cannot delete expired ACL tokens", "error", err)
 		}
 	}
 }
 
 // phraseOpen is told of servers that were configured otherwise than the leader.
-const phraseOpen = "Servers without acl.enabled answer everybody, whatever tokens allow: set it on all servers"
+const phraseOpen = "Servers without acl.enabled do not enforce ACLs: set it on all servers"
 
 // openServers names the servers that do not control access.
 func (d *Deps) openServers() string {
@@ -112,7 +112,7 @@ func (d *Deps) installTokens(ctx context.Context) {
 			return
 		}
 		if text := err.Error(); text != said && ctx.Err() == nil {
-			d.Logger.Warn("cannot begin to control access, this will be tried again", "error", err)
+			d.Logger.Warn("cannot initialize ACLs, will retry", "error", err)
 			said = text
 		}
 		select {

@@ -128,7 +128,7 @@ func (d *Deps) collect(ctx context.Context) map[string]ServerStats {
 		wg.Go(func() {
 			stats, err := d.Stats(ctx, s.ID)
 			if err != nil {
-				d.Logger.Debug("a server does not say how it is", "id", s.ID, "error", err)
+				d.Logger.Debug("cannot fetch server health", "id", s.ID, "error", err)
 				return
 			}
 			mu.Lock()
@@ -209,9 +209,9 @@ func (d *Deps) promoteStable(ctx context.Context, report *Report) {
 		if s.Voter || !s.Healthy || d.Now().Sub(s.StableSince) < wait {
 			continue
 		}
-		d.Logger.Info("a server has caught up and gets its vote", "server", s.Name, "id", s.ID)
+		d.Logger.Info("promoting a server to voter", "server", s.Name, "id", s.ID)
 		if err := d.promote(ctx, s.ID, s.Stats); err != nil {
-			d.Logger.Warn("cannot give a server its vote", "server", s.Name, "id", s.ID, "error", err)
+			d.Logger.Warn("cannot promote a server to voter", "server", s.Name, "id", s.ID, "error", err)
 		}
 	}
 }
@@ -257,7 +257,7 @@ func (d *Deps) remove(ctx context.Context, s *ServerHealth) {
 	d.Logger.Info("removing a dead server", "server", s.Name, "id", s.ID)
 	if s.Name != "" && s.Status == gossip.Failed {
 		if err := d.ForceLeave(ctx, s.Name); err != nil {
-			d.Logger.Warn("cannot make a dead server leave", "server", s.Name, "error", err)
+			d.Logger.Warn("cannot force a dead server to leave", "server", s.Name, "error", err)
 		}
 	}
 	if err := d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, s.ID) }); err != nil {

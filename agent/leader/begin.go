@@ -2,7 +2,6 @@ package leader
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
@@ -23,7 +22,7 @@ func Begin(ctx context.Context, d Deps, id state.ClusterID) error {
 		}
 		// On a full disk it may be tried for hours: each reason is said once.
 		if text := err.Error(); text != said {
-			d.Logger.Warn("this will be tried again", "error", fmt.Errorf("cannot begin a cluster: %w", err))
+			d.Logger.Warn("cannot initialize the cluster, will retry", "error", err)
 			said = text
 		}
 		select {

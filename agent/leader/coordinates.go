@@ -49,10 +49,10 @@ func (d *Deps) writeCoordinates(ctx context.Context) {
 			upgrading = false
 		case ctx.Err() != nil, refused && upgrading:
 		case refused:
-			d.Logger.Info("the coordinates of nodes are written after the upgrade", "reason", err)
+			d.Logger.Info("network coordinates will be stored once all servers are upgraded", "reason", err)
 			upgrading = true
 		default:
-			d.Logger.Warn("cannot write the coordinates of nodes", "error", err)
+			d.Logger.Warn("cannot store network coordinates", "error", err)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package leader holds the duties of the leading server. [Run] does them on a
-// context that ends with leadership; nothing is set up or torn down besides.
+// Package leader implements the background tasks of the Raft leader. [Run] executes them with
+// a context that is canceled when leadership is lost.
 package leader
 
 import (

@@ -17,7 +17,7 @@ import (
 // reconcileMembers brings the catalog in line with the members at once, after
 // each change of them, and now and then in case something slipped by.
 func (d *Deps) reconcileMembers(ctx context.Context) {
-	d.onChange(ctx, "cannot bring the catalog in line with the members", func() (time.Duration, error) {
+	d.onChange(ctx, "cannot reconcile the catalog with the gossip members", func() (time.Duration, error) {
 		return ReconcileInterval, d.reconcile(ctx)
 	})
 }
@@ -149,7 +149,7 @@ func (d *Deps) releaseName(ctx context.Context, m *gossip.Member) error {
 		switch {
 		case other.Status != gossip.Alive || !strings.EqualFold(other.ID, n.ID):
 		case strings.EqualFold(other.Name, n.Name):
-			return fmt.Errorf("the members %q (id %s at %s) and %q (id %s at %s) have one name in the catalog: start one of them with another, by -node",
+			return fmt.Errorf("the members %q (id %s at %s) and %q (id %s at %s) have the same name in the catalog: rename one of them with -node",
 				other.Name, other.ID, other.Addr, m.Name, m.ID, m.Addr)
 		default:
 			// It is there by another name, and takes with it what stood on this one.

@@ -33,7 +33,7 @@ func (d *Deps) watchServers(ctx context.Context) {
 		return
 	}
 	kept := map[string]string{} // why servers are kept out, by ID, as it was logged
-	d.onChange(ctx, "cannot bring the servers of Raft in line with the members", func() (time.Duration, error) {
+	d.onChange(ctx, "cannot reconcile the Raft configuration with the gossip members", func() (time.Duration, error) {
 		err := d.reconcileServers(ctx, kept)
 		if len(kept) > 0 {
 			return askAgain, err
@@ -65,7 +65,7 @@ func (d *Deps) reconcileServers(ctx context.Context, kept map[string]string) err
 			if !d.mayAdd(ctx, &m, kept) {
 				continue
 			}
-			d.Logger.Info("adding a server that joined, without a vote at first", "server", m.Name, "id", m.ID)
+			d.Logger.Info("adding a new server as a non-voter", "server", m.Name, "id", m.ID)
 			errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.AddNonvoter(ctx, m.ID) }))
 		case m.Status == gossip.Left && inRaft[m.ID] && !living[m.ID]:
 			d.Logger.Info("removing a server that left", "server", m.Name, "id", m.ID)
@@ -92,7 +92,7 @@ func (d *Deps) mayAdd(ctx context.Context, m *gossip.Member, kept map[string]str
 	}
 	if text := err.Error(); kept[m.ID] != text {
 		kept[m.ID] = text
-		d.Logger.Warn("a server that joined is not added to Raft", "server", m.Name, "id", m.ID, "reason", err)
+		d.Logger.Warn("not adding a new server to the Raft configuration", "server", m.Name, "id", m.ID, "reason", err)
 	}
 	return false
 }
@@ -124,9 +124,9 @@ func (d *Deps) demoteFresh(ctx context.Context, servers []RaftServer, stats map[
 		if got, ok := stats[s.ID]; !ok || got.Fresh == "" || !s.Voter {
 			continue
 		}
-		d.Logger.Warn("a server came back without its data: it follows without a vote until it has caught up", "id", s.ID)
+		d.Logger.Warn("a server rejoined without its Raft state: demoting it to non-voter until it has caught up", "id", s.ID)
 		if err := d.bounded(ctx, func(ctx context.Context) error { return d.Raft.DemoteVoter(ctx, s.ID) }); err != nil {
-			d.Logger.Warn("cannot take the vote of a server without its data", "id", s.ID, "error", err)
+			d.Logger.Warn("cannot demote a server without Raft state", "id", s.ID, "error", err)
 		}
 	}
 }

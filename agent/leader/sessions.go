@@ -123,7 +123,7 @@ func expireAll[T any](ctx context.Context, d *Deps, what string, over []T, expir
 	for some := range slices.Chunk(over, maxExpired) {
 		if err := d.Apply(ctx, expire(some)); err != nil {
 			if ctx.Err() == nil {
-				d.Logger.Warn("cannot end "+what+" whose time is over, this will be tried again", "error", err)
+				d.Logger.Warn("cannot delete expired "+what+", will retry", "error", err)
 			}
 			return
 		}

@@ -25,7 +25,7 @@ func (d *Deps) reapTombstones(ctx context.Context) {
 		err := d.Apply(ctx, &kv.Reap{Index: index})
 		d.measure("leader.reapTombstones", began)
 		if err != nil && ctx.Err() == nil {
-			d.Logger.Warn("cannot forget old deletions", "error", err)
+			d.Logger.Warn("cannot reap KV tombstones", "error", err)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (m *diskMonitor) look(ctx context.Context) {
 		return // as above
 	case why == nil:
 		if m.said != "" {
-			m.log.Warn("this server's disk has room again: it takes writes")
+			m.log.Warn("this server's disk has free space again: accepting writes")
 		}
 		m.said = ""
 		return
@@ -75,20 +75,20 @@ func (m *diskMonitor) look(ctx context.Context) {
 		return
 	case !m.leading():
 		if m.said == "" {
-			m.tell("this server's disk is full: it cannot lead until there is room", "error", why)
+			m.tell("this server's disk is full: it cannot be the leader until space is freed", "error", why)
 		}
 		return
 	}
 	to := m.other(ctx)
 	if to == "" {
-		m.tell("this server leads and its disk is full, and no other server has room: writes fail", "error", why)
+		m.tell("the leader's disk is full and no other server has free space: writes will fail", "error", why)
 		return
 	}
 	if err := m.handOver(ctx, to); err != nil {
-		m.tell("this server leads and its disk is full, and leadership cannot be handed over", "to", to, "error", err)
+		m.tell("the leader's disk is full and the leadership transfer failed", "to", to, "error", err)
 		return
 	}
-	m.tell("this server's disk is full: it handed leadership over", "to", to, "error", why)
+	m.tell("this server's disk is full: transferred leadership", "to", to, "error", why)
 }
 
 // other returns the server with room that is furthest, or nothing.

@@ -27,15 +27,15 @@ func TestFullLeaderHandsOver(t *testing.T) {
 		want   []string // to whom it was given
 		said   string
 	}{
-		"one with room":       {[]bool{true, true}, true, map[string]leader.ServerStats{"b": stats(7, true), "c": stats(5, false)}, nil, []string{"c"}, "handed leadership over"},
-		"the furthest":        {[]bool{true, true}, true, map[string]leader.ServerStats{"b": stats(5, false), "c": stats(7, false)}, nil, []string{"c"}, "handed leadership over"},
-		"none has room":       {[]bool{true, true, true}, true, map[string]leader.ServerStats{"b": stats(7, true), "c": stats(7, true)}, nil, nil, "no other server has room"},
-		"none answers":        {[]bool{true, true}, true, nil, nil, nil, "no other server has room"},
-		"one lost its memory": {[]bool{true, true}, true, map[string]leader.ServerStats{"b": fresh}, nil, nil, "no other server has room"},
-		"it follows":          {[]bool{true, true}, false, map[string]leader.ServerStats{"b": stats(7, false)}, nil, nil, "it cannot lead until"},
+		"one with room":       {[]bool{true, true}, true, map[string]leader.ServerStats{"b": stats(7, true), "c": stats(5, false)}, nil, []string{"c"}, "transferred leadership"},
+		"the furthest":        {[]bool{true, true}, true, map[string]leader.ServerStats{"b": stats(5, false), "c": stats(7, false)}, nil, []string{"c"}, "transferred leadership"},
+		"none has room":       {[]bool{true, true, true}, true, map[string]leader.ServerStats{"b": stats(7, true), "c": stats(7, true)}, nil, nil, "no other server has free space"},
+		"none answers":        {[]bool{true, true}, true, nil, nil, nil, "no other server has free space"},
+		"one lost its memory": {[]bool{true, true}, true, map[string]leader.ServerStats{"b": fresh}, nil, nil, "no other server has free space"},
+		"it follows":          {[]bool{true, true}, false, map[string]leader.ServerStats{"b": stats(7, false)}, nil, nil, "it cannot be the leader until"},
 		"only for a moment":   {[]bool{true, false, true, false}, true, map[string]leader.ServerStats{"b": stats(7, false)}, nil, nil, ""},
 		"it is never full":    {[]bool{false, false}, true, map[string]leader.ServerStats{"b": stats(7, false)}, nil, nil, ""},
-		"it cannot be handed": {[]bool{true, true, true}, true, map[string]leader.ServerStats{"b": stats(7, false)}, errors.New("no"), []string{"b", "b"}, "cannot be handed over"},
+		"it cannot be handed": {[]bool{true, true, true}, true, map[string]leader.ServerStats{"b": stats(7, false)}, errors.New("no"), []string{"b", "b"}, "transfer failed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var log bytes.Buffer
@@ -77,7 +77,7 @@ func TestFullLeaderHandsOver(t *testing.T) {
 	}
 }
 
-// A disk that fills, and has room again, is told of once each.
+// A disk that fills, and has free space again, is told of once each.
 func TestFullDiskIsToldOnce(t *testing.T) {
 	var log bytes.Buffer
 	full, leads := false, false
@@ -113,9 +113,9 @@ func TestFullDiskIsToldOnce(t *testing.T) {
 	full = true
 	said("when it is full still", 3, "")
 	full = false
-	said("when it has room", 5, "has room again")
+	said("when it has room", 5, "has free space again")
 	full, leads = true, true
-	said("when it is full and leads", 5, "handed leadership over")
+	said("when it is full and leads", 5, "transferred leadership")
 	full = false
-	said("when it has room after it led", 5, "has room again")
+	said("when it has room after it led", 5, "has free space again")
 }

@@ -38,7 +38,7 @@ func (o operation) changes() bool { return o.Name == opRemove || o.Name == opTra
 func (s *Server) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var op operation
 	if err := json.Unmarshal(body, &op); err != nil {
-		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot read an operation: " + err.Error()}
+		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the operator request: " + err.Error()}
 	}
 	out, err := s.operate(mvcc.WithToken(ctx, r.Token), op)
 	if err != nil {

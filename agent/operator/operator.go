@@ -1,6 +1,6 @@
-// Package operator tells about the servers of a cluster and changes who takes part, for
-// those who operate it. It also lets a server look after itself: one whose disk is full hands
-// leadership over, and one whose state differs from that of the others takes theirs.
+// Package operator implements the operator API: Raft membership, leadership transfer and
+// Autopilot. It also transfers leadership away from a server whose disk is full, and repairs a
+// server whose state has diverged.
 package operator
 
 import (
@@ -166,7 +166,7 @@ func (o *Operator) do(ctx context.Context, dc string, op operation, v any) error
 		return err
 	}
 	if err := json.Unmarshal(body, v); err != nil {
-		return fmt.Errorf("cannot read what %s came to: %w", op.Name, err)
+		return fmt.Errorf("cannot decode the result of %s: %w", op.Name, err)
 	}
 	return nil
 }

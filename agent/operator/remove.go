@@ -24,7 +24,7 @@ func (s *Server) mayRemove(id string) error {
 		silent[i] = s.name(id)
 	}
 	return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(
-		"cannot remove server %s: of the %d voters that would be left %d answer, and %d are needed to elect a leader. Remove those that do not answer first, or start them: %s",
+		"cannot remove server %s: %d voters would remain with %d reachable, but quorum requires %d. Start or remove the unreachable servers first: %s",
 		s.name(id), left, left-len(silent), quorum(left), strings.Join(silent, ", "))}
 }
 
@@ -62,5 +62,5 @@ func (s *Server) name(id string) string {
 	if m, ok := s.Members.Server(id); ok {
 		return fmt.Sprintf("%q (id %s)", m.Name, id)
 	}
-	return "with the id " + id
+	return "with ID " + id
 }

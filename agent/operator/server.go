@@ -145,7 +145,7 @@ func (s *Server) transferLeadership(ctx context.Context, id string) error {
 	err := s.Replica.Node.TransferLeadership(ctx, id)
 	var failed *consensus.TransferError
 	if errors.As(err, &failed) {
-		return fmt.Errorf("cannot hand leadership over: server %s %w", s.name(failed.ID), failed.Err)
+		return fmt.Errorf("cannot transfer leadership: server %s %w", s.name(failed.ID), failed.Err)
 	}
 	return err
 }

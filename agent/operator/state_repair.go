@@ -67,11 +67,11 @@ func (r *repairer) look(ctx context.Context) {
 		err := r.adopt(ctx, r.behind)
 		r.behind = errors.Is(err, state.ErrBehind)
 		if err != nil {
-			r.complain("cannot take the leader's state over yet", err)
+			r.complain("cannot fetch the leader's state, will retry", err)
 			return
 		}
 		r.unsaved, r.again, r.pause = true, time.Time{}, repairInterval
-		r.log.Warn("this server has the leader's state now, and answers again")
+		r.log.Warn("installed the leader's state: serving requests again")
 	}
 	if !r.unsaved || time.Now().Before(r.again) {
 		return
@@ -80,11 +80,11 @@ func (r *repairer) look(ctx context.Context) {
 	if err := r.save(ctx); err != nil {
 		r.pause = min(2*r.pause, repairRepeat)
 		r.again = time.Now().Add(r.pause)
-		r.complain("the leader's state was taken over, but cannot be saved yet", err)
+		r.complain("cannot save the state fetched from the leader, will retry", err)
 		return
 	}
 	r.unsaved, r.trouble = false, ""
-	r.log.Info("the leader's state is on disk")
+	r.log.Info("saved the state fetched from the leader")
 }
 
 // complain tells the log what goes wrong: once, and again every now and then.
@@ -107,7 +107,7 @@ func (s *Server) abdicate(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, handOverLimit)
 	defer cancel()
 	if err := s.transferLeadership(limited, ""); err != nil {
-		return fmt.Errorf("this server leads, and cannot hand that over: %w", err)
+		return fmt.Errorf("this server is the leader and cannot transfer leadership: %w", err)
 	}
 	return s.Replica.WaitLeader(limited)
 }
@@ -131,7 +131,7 @@ func (s *Server) adopt(ctx context.Context, held bool) error {
 	}
 	id, ok := s.Replica.Node.Leader()
 	if !ok || id == s.Replica.ID {
-		return errors.New("no other server leads")
+		return errors.New("no other server is the leader")
 	}
 	query := binary.BigEndian.AppendUint64([]byte{peer.State}, s.Replica.Node.Stats().AppliedIndex)
 	reader, writer := io.Pipe()

@@ -84,7 +84,7 @@ func (s *Status) now(ctx context.Context) (out statusReport, err error) {
 		return out, err
 	}
 	if err := json.Unmarshal(reply.Body, &out); err != nil {
-		return out, fmt.Errorf("cannot read who leads: %w", err)
+		return out, fmt.Errorf("cannot decode the leader status: %w", err)
 	}
 	return out, nil
 }

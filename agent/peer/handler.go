@@ -1,5 +1,5 @@
-// Package peer answers other agents: questions about the state, commands, and what they
-// ask a server about itself.
+// Package peer handles the RPCs that a server receives from other agents: queries, commands,
+// and calls about the server itself.
 package peer
 
 import (
@@ -83,15 +83,15 @@ func (h *Handler) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error
 // Query answers a question about the state, or about this server.
 func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.Reply) error) error {
 	if len(r.Query) == 0 {
-		return &mvcc.Error{Code: mvcc.Invalid, Text: "an empty query"}
+		return &mvcc.Error{Code: mvcc.Invalid, Text: "the query is empty"}
 	}
 	if number := r.Query[0]; number >= firstCall {
 		call, ok := h.Calls[number]
 		if !ok {
-			return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the call %#x needs a newer Muster", number)}
+			return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("RPC %#x needs a newer Muster", number)}
 		}
 		if r.Client && (number == Admit || number == State || number == Bootstrap) {
-			return &mvcc.Error{Code: mvcc.Denied, Text: "only servers may ask this, and the certificate is not that of one (verify_server_hostname)"}
+			return &mvcc.Error{Code: mvcc.Denied, Text: "this RPC requires a server certificate (verify_server_hostname)"}
 		}
 		return call(ctx, r, r.Query[1:], send)
 	}

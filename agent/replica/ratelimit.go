@@ -88,6 +88,6 @@ func (s *Store) warn(limit, mode string) bool {
 		return false
 	}
 	s.limits.warned = time.Now()
-	s.Logger.Warn("There are more requests than limits.request_limits allows", "limit", limit, "mode", mode)
+	s.Logger.Warn("Rate limit exceeded (limits.request_limits)", "limit", limit, "mode", mode)
 	return true
 }

@@ -221,7 +221,7 @@ func (s *Store) current(ctx context.Context, confirmed bool) (*state.View, error
 		}
 		if err := s.WaitLeader(ctx); err != nil {
 			if id, ok := s.Node.Leader(); ok && id == s.ID && mvcc.CodeOf(err) == mvcc.NoLeader {
-				return nil, notReady("this server leads, and has not applied yet what was committed before")
+				return nil, notReady("the leader has not yet applied the entries of earlier terms")
 			}
 			return nil, err
 		}
@@ -252,7 +252,7 @@ func (s *Store) leaderView(ctx context.Context, confirmed bool) (*state.View, er
 	// A follower may already have served a committed entry that is not applied here yet.
 	err := s.Node.WaitCommitted(ctx)
 	if errors.Is(err, consensus.ErrNotApplied) {
-		return nil, notReady("this server leads, and has not applied yet what was committed")
+		return nil, notReady("the leader has not yet applied all committed entries")
 	}
 	if err != nil {
 		return nil, readError(err)
@@ -278,7 +278,7 @@ func (s *Store) catchUp(ctx context.Context, confirmed bool) error {
 	}
 	err = s.Node.WaitApplied(ctx, index)
 	if errors.Is(err, consensus.ErrNotApplied) {
-		return notReady(fmt.Sprintf("this server has not caught up: entry %d of the log is committed, and its state stands at %d", index, s.Machine.View().Index))
+		return notReady(fmt.Sprintf("this server has not caught up: the commit index is %d, and the applied index is %d", index, s.Machine.View().Index))
 	}
 	return err
 }

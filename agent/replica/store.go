@@ -127,7 +127,7 @@ func (s *Store) Trusted() error {
 	if s.Machine.Mismatch() == nil {
 		return nil
 	}
-	return notReady("this server's state differs from that of the others, and it is taking theirs over: ask another server")
+	return notReady("this server's state differs from the cluster's and is being repaired: try another server")
 }
 
 // notReady is the error of a server that may not answer yet, while others may.

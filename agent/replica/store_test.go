@@ -413,7 +413,7 @@ func TestReadsOfAFollowerThatCannotAnswer(t *testing.T) {
 		text   string
 	}{
 		{"it lags", func(context.Context) (uint64, error) { return 1 << 20, nil }, mvcc.NotReady,
-			"Not ready to serve consistent reads: this server has not caught up: entry 1048576 of the log is committed"},
+			"Not ready to serve consistent reads: this server has not caught up: the commit index is 1048576"},
 		{"the leader is not ready", func(context.Context) (uint64, error) {
 			return 0, &mvcc.Error{Code: mvcc.NotReady, Text: textNotReady}
 		}, mvcc.NotReady, textNotReady},

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// openReign gives a server what it needs to lead.
-func (a *Agent) openReign() error {
+// openLeadership prepares the leader tasks of a server.
+func (a *Agent) openLeadership() error {
 	if !a.config.Server {
 		return nil
 	}
@@ -23,16 +23,16 @@ func (a *Agent) openReign() error {
 	if a.config.DisableCoordinates {
 		coordinates = nil
 	}
-	a.reign = &reign{node: a.node, replica: a.replica, name: a.config.NodeName}
-	a.reign.began = func() {
+	a.leadership = &leadership{node: a.node, replica: a.replica, name: a.config.NodeName}
+	a.leadership.began = func() {
 		a.cluster.TellSoon()
 		a.life.settled.come()
 	}
-	a.reign.deps = leader.Deps{
+	a.leadership.deps = leader.Deps{
 		Pool:      a.members,
 		Self:      func() catalog.Node { return *a.self.Load() },
 		View:      a.machine.View,
-		Apply:     a.reign.apply,
+		Apply:     a.leadership.apply,
 		Now:       a.network.now,
 		Raft:      raftServers{a.node},
 		Autopilot: &a.autopilot,
@@ -57,8 +57,8 @@ func (a *Agent) openReign() error {
 	return nil
 }
 
-// reign is what a server does while it leads.
-type reign struct {
+// leadership runs the leader tasks during each leadership term.
+type leadership struct {
 	node    *consensus.Node
 	replica *replica.Store
 	name    string // of the server's node
@@ -66,8 +66,8 @@ type reign struct {
 	began   func() // called each time, once it is known which cluster this is
 }
 
-// run does the leader's duties whenever this server leads, until ctx ends.
-func (r *reign) run(ctx context.Context) error {
+// run executes the leader tasks whenever this server is the leader, until ctx is done.
+func (r *leadership) run(ctx context.Context) error {
 	return r.node.WhileLeader(ctx, func(ctx context.Context) error {
 		r.deps.Logger.Info(PhraseLeading)
 		r.replica.CaughtUp()
@@ -80,12 +80,12 @@ func (r *reign) run(ctx context.Context) error {
 	})
 }
 
-// apply carries out what the leader does by itself, which no limit holds back.
-func (r *reign) apply(ctx context.Context, cmd any) error {
+// apply executes a command of a leader task.
+func (r *leadership) apply(ctx context.Context, cmd any) error {
 	return r.replica.ApplyOwn(ctx, mvcc.WriteOptions{Origin: mvcc.Origin{Node: r.name, Endpoint: "leader"}}, cmd)
 }
 
-// raftServers is the configuration of Raft in the words of package leader.
+// raftServers adapts the Raft configuration to package leader.
 type raftServers struct{ *consensus.Node }
 
 // Servers lists the servers of the configuration.
@@ -97,7 +97,7 @@ func (r raftServers) Servers() []leader.RaftServer {
 	return out
 }
 
-// initialAutopilot are the settings of autopilot from files.
+// initialAutopilot returns the Autopilot settings from the configuration files.
 func initialAutopilot(c *config.Config) state.AutopilotConfig {
 	return state.AutopilotConfig{
 		CleanupDeadServers:      c.Autopilot.CleanupDeadServers,
