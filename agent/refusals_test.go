@@ -146,7 +146,7 @@ func TestAgentRefuses(t *testing.T) {
 		{register, `{"Node":"n","Address":"a","Service":{"Service":"s","Port":-1}}`, 500, "Invalid service: port -1 is not between 0 and 65535"},
 		{register, `{"Node":"n","Address":"a","Service":{"Service":"s","TaggedAddresses":{"wan":{"Address":"a","Port":70000}}}}`, 500,
 			`Invalid service: port of the tagged address "wan": 70000 is not between 0 and 65535`},
-		{register, `{"Node":"n","Address":"a","Service":{"Service":"s","Weights":{"Passing":65536}}}`, 500, "Invalid service: weight while passing: 65536 is not between 0 and 65535"},
+		{register, `{"Node":"n","Address":"a","Service":{"Service":"s","Weights":{"Passing":65536}}}`, 500, "Invalid service: passing weight 65536 is not between 0 and 65535"},
 		{"PUT /v1/txn", `[{"Service":{"Verb":"set","Node":"known","Service":{"ID":"s","Service":"s","Port":65536}}}]`, 409, `…"What": "Invalid service: port 65536 is not between 0 and 65535"…`},
 		{register, `{"Node":"n","Address":"a","Check":{"Node":"o","CheckID":"c"}}`, 500, "Node 'o' for check 'c' doesn't match register request node 'n'"},
 		{register, `{"Node":"n","Address":"a","Check":{"CheckID":"c","ServiceID":"x"}}`, 500, "…Unknown service ID 'x' for check ID 'c'"},

@@ -70,12 +70,12 @@ func TestRefusedQueries(t *testing.T) {
 		{"POST /v1/query", create(`"Colour": "green"`), 400, `Request decode failed: json: unknown field "Colour"`},
 		{"POST /v1/query", create(`"Template": {"Type": "magic"}`), 500, failed + "Bad Template.Type 'magic'"},
 		{"POST /v1/query", expression("("), 500, failed + "Bad Regexp: error parsing regexp: missing closing ): `(`"},
-		{"POST /v1/query", expression(strings.Repeat("a", 1025)), 500, failed + "Bad Regexp: it has 1025 bytes, and 1024 are possible"},
-		{"POST /v1/query", expression("a{1000}b{1000}c{1000}"), 500, failed + "Bad Regexp: with its repetitions written out it has 3002 steps, and 2000 are possible"},
+		{"POST /v1/query", expression(strings.Repeat("a", 1025)), 500, failed + "Bad Regexp: it has 1025 bytes; the limit is 1024"},
+		{"POST /v1/query", expression("a{1000}b{1000}c{1000}"), 500, failed + "Bad Regexp: it expands to 3002 instructions; the limit is 2000"},
 		{"POST /v1/query", filled("${match("), 500, failed + "Bad format '${match(' in Service.Service: parse error at 1:9: expected expression but found end of string"},
-		{"POST /v1/query", filled("a${secret}"), 500, failed + `Bad format 'a${secret}' in Service.Service: parse error at 1:4: unknown variable "secret": there are name.full, name.prefix, name.suffix, agent.segment and match(N)`},
-		{"POST /v1/query", filled(strings.Repeat("x", 17000)), 500, "Invalid prepared query: it has 17023 bytes, and 16384 are possible"},
-		{"POST /v1/query", `{"Name": "` + strings.Repeat("x", 1025) + `", "Service": {"Service": "web"}}`, 500, "Invalid prepared query: its name has 1025 bytes, and 1024 are possible"},
+		{"POST /v1/query", filled("a${secret}"), 500, failed + `Bad format 'a${secret}' in Service.Service: parse error at 1:4: unknown variable "secret": use name.full, name.prefix, name.suffix, agent.segment or match(N)`},
+		{"POST /v1/query", filled(strings.Repeat("x", 17000)), 500, "Invalid prepared query: it has 17023 bytes; the limit is 16384"},
+		{"POST /v1/query", `{"Name": "` + strings.Repeat("x", 1025) + `", "Service": {"Service": "web"}}`, 500, "Invalid prepared query: its name has 1025 bytes; the limit is 1024"},
 		{"GET /v1/query/" + none, "", 404, "Query not found"},
 		{"GET /v1/query/hello", "", 500, "failed prepared query lookup: index error: UUID must be 36 characters"},
 		{"PUT /v1/query/hello", create(`"Token": ""`), 500, "Prepared Query lookup failed: failed prepared query lookup: index error: UUID must be 36 characters"},
@@ -86,8 +86,8 @@ func TestRefusedQueries(t *testing.T) {
 		{"GET /v1/query/all-web/execute?limit=many", "", 500, `Bad limit: strconv.Atoi: parsing "many": invalid syntax`},
 		{"GET /v1/query/" + template + "/execute", "", 500, "prepared query templates can only be resolved up by name, not by ID"},
 		{"GET /v1/query/" + template + "/explain", "", 500, "prepared query templates can only be resolved up by name, not by ID"},
-		{"GET /v1/query/" + strings.Repeat("x", 1025) + "/execute", "", 500, "the name of a prepared query has 1025 bytes, and 1024 are possible"},
-		{"GET /v1/query/grow-" + strings.Repeat("x", 995) + "/execute", "", 500, "cannot fill in the template 'grow-' for a name of 1000 bytes: it has more than the possible 16384 bytes then"},
+		{"GET /v1/query/" + strings.Repeat("x", 1025) + "/execute", "", 500, "the name of a prepared query has 1025 bytes; the limit is 1024"},
+		{"GET /v1/query/grow-" + strings.Repeat("x", 995) + "/execute", "", 500, "cannot render the template 'grow-' for a name of 1000 bytes: the result exceeds the limit of 16384 bytes"},
 	} {
 		if w := g.ask(root, c.request, c.body); w.Code != c.status || w.Body.String() != c.want {
 			t.Errorf("%.60s %.120s: got %d %s, want %d %s", c.request, c.body, w.Code, w.Body, c.status, c.want)

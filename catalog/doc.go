@@ -1,5 +1,5 @@
-// Package catalog owns the nodes of the cluster and the service instances on
-// them: their table, the rules of registration and the queries that read it.
+// Package catalog implements the table of nodes and service instances, with its
+// registration rules and queries.
 //
-// The package is pure: no I/O, no clock, no goroutines.
+// The package has no I/O, clock or goroutines.
 package catalog

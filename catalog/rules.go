@@ -80,10 +80,10 @@ func (s *Service) checkNumbers() error {
 			return err
 		}
 	}
-	if err := checkNumber("weight while passing:", s.Weights.Passing, MaxWeight); err != nil {
+	if err := checkNumber("passing weight", s.Weights.Passing, MaxWeight); err != nil {
 		return err
 	}
-	return checkNumber("weight while warning:", s.Weights.Warning, MaxWeight)
+	return checkNumber("warning weight", s.Weights.Warning, MaxWeight)
 }
 
 func checkNumber(what string, n, limit int) error {
@@ -122,7 +122,7 @@ const maxProxyDepth = 64
 // 64 objects and lists stand in each other. The error has code [mvcc.Invalid].
 func CheckProxy(text []byte) error {
 	if depth := nesting(text); depth > maxProxyDepth {
-		return invalid(fmt.Sprintf("Invalid service proxy: %d objects and lists stand in each other, which is more than %d", depth, maxProxyDepth))
+		return invalid(fmt.Sprintf("Invalid service proxy: the JSON is nested %d levels deep; the limit is %d", depth, maxProxyDepth))
 	}
 	return nil
 }

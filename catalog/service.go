@@ -76,10 +76,10 @@ const maxLabel = 63
 // NotInDNS says why DNS cannot be asked for a service of a name; nothing if it can be.
 func NotInDNS(service string) string {
 	if dot := strings.LastIndexByte(service, '.'); dot >= 0 {
-		return fmt.Sprintf("its name %q has a dot: in DNS that asks for %q with the tag %q", service, service[dot+1:], service[:dot])
+		return fmt.Sprintf("its name %q has a dot: DNS interprets it as service %q with the tag %q", service, service[dot+1:], service[:dot])
 	}
 	if len(service) > maxLabel {
-		return fmt.Sprintf("its name has %d bytes, and a part of a DNS name at most %d", len(service), maxLabel)
+		return fmt.Sprintf("its name has %d bytes, but a DNS label is limited to %d", len(service), maxLabel)
 	}
 	return ""
 }

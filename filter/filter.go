@@ -1,10 +1,10 @@
-// Package filter is the language in which clients say what they want of a list, as in
+// Package filter implements the filter expressions of list endpoints, such as
 // 'Service.Port == 80 and "v1" in Service.Tags'.
 //
-// An expression is read by the grammar of go-bexpr and then compiled for one shape of
-// element, so that a wrong name or operator is refused even where there is nothing to
-// filter. The library's own evaluator knows neither that nor that a list of structs matches
-// if any of them does.
+// An expression is parsed with the go-bexpr grammar and compiled for one element type,
+// so an invalid selector or operator is rejected even if the list is empty. The
+// library's evaluator supports neither that check nor matching any element of a list of
+// structs.
 package filter
 
 import (
@@ -65,7 +65,7 @@ func Parse(text string) (Expression, error) {
 		return Expression{}, LimitError(fmt.Sprintf("filter is too long: %d bytes, max size: %d bytes", len(text), MaxLength))
 	}
 	if depth := parentheses(text); depth > maxDepth {
-		return Expression{}, LimitError(fmt.Sprintf("filter is nested too deeply: %d parentheses inside each other, max: %d", depth, maxDepth))
+		return Expression{}, LimitError(fmt.Sprintf("filter is nested too deeply: %d levels of parentheses, max: %d", depth, maxDepth))
 	}
 	parsed, err := grammar.Parse("", []byte(protectSlashes(text)), grammar.MaxExpressions(maxSteps))
 	if err != nil {

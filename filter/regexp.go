@@ -19,7 +19,7 @@ func Regexp(text string, steps int) (*regexp.Regexp, error) {
 		return nil, err
 	}
 	if has := len(program.Inst); has > steps {
-		return nil, fmt.Errorf("with its repetitions written out it has %d steps, and %d are possible", has, steps)
+		return nil, fmt.Errorf("it expands to %d instructions; the limit is %d", has, steps)
 	}
 	return regexp.Compile(text)
 }

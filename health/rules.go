@@ -62,7 +62,7 @@ func (c *Check) checkSizes() error {
 		{"Type", c.Type, MaxText}, {"Interval", c.Interval, MaxText}, {"Timeout", c.Timeout, MaxText}, {"Output", c.Output, MaxOutput},
 	} {
 		if len(text.value) > text.limit {
-			return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("Invalid check %.64q: %s has %d bytes, %d are possible", c.ID, text.what, len(text.value), text.limit)}
+			return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("Invalid check %.64q: %s has %d bytes; the limit is %d", c.ID, text.what, len(text.value), text.limit)}
 		}
 	}
 	return nil

@@ -119,10 +119,10 @@ func TestChecksWithTooMuchText(t *testing.T) {
 		check health.Check
 		want  string
 	}{
-		{health.Check{ID: "c", Name: long}, `Invalid check "c": Name has 4097 bytes, 4096 are possible`},
-		{health.Check{ID: "c", Notes: long}, `Invalid check "c": Notes has 4097 bytes, 4096 are possible`},
-		{health.Check{ID: "c", Status: health.Status(long)}, `Invalid check "c": Status has 4097 bytes, 4096 are possible`},
-		{health.Check{ID: "c", Output: strings.Repeat("x", health.MaxOutput+1)}, `Invalid check "c": Output has 524289 bytes, 524288 are possible`},
+		{health.Check{ID: "c", Name: long}, `Invalid check "c": Name has 4097 bytes; the limit is 4096`},
+		{health.Check{ID: "c", Notes: long}, `Invalid check "c": Notes has 4097 bytes; the limit is 4096`},
+		{health.Check{ID: "c", Status: health.Status(long)}, `Invalid check "c": Status has 4097 bytes; the limit is 4096`},
+		{health.Check{ID: "c", Output: strings.Repeat("x", health.MaxOutput+1)}, `Invalid check "c": Output has 524289 bytes; the limit is 524288`},
 		{health.Check{ID: "c", Name: long[1:], Notes: long[1:], Output: long}, ""},
 	} {
 		r := health.Register{Checks: []health.Check{c.check}}

@@ -1,6 +1,5 @@
-// Package kv owns the key/value entries of the cluster: their table, the
-// commands that change it and the queries that read it.
+// Package kv implements the KV store: its table, commands and queries.
 //
-// The package is pure: no I/O, no clock, no goroutines. Time and identifiers
-// come in with the commands, so that every server applies them alike.
+// The package has no I/O, clock or goroutines. Commands carry times and IDs, so every
+// server applies them identically.
 package kv

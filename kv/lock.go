@@ -67,9 +67,9 @@ func (x *Txn) Write(c *Write) (done bool, fence uint64) {
 func (e *Entry) heldUnder(key string, fence uint64) error {
 	switch {
 	case e == nil || e.Session == "":
-		return fmt.Errorf("failed fence check for key %q, nobody holds it", key)
+		return fmt.Errorf("failed fence check for key %q, the key is not locked", key)
 	case e.Fence != fence:
-		return fmt.Errorf("failed fence check for key %q, it is held under the fence %d, not %d", key, e.Fence, fence)
+		return fmt.Errorf("failed fence check for key %q, its fencing token is %d, not %d", key, e.Fence, fence)
 	}
 	return nil
 }

@@ -54,13 +54,13 @@ func (o *TxnOp) Check() error {
 // Check refuses what can never be carried out, and operations that only read.
 func (c *Write) Check() error {
 	if c.Op.Reads() {
-		return fmt.Errorf("the operation %s writes nothing", c.Op.Verb)
+		return fmt.Errorf("operation %s is read-only", c.Op.Verb)
 	}
 	if c.Life != 0 && c.Op.Verb != VerbSet && c.Op.Verb != VerbCAS {
-		return fmt.Errorf("the operation %s gives no key a life", c.Op.Verb)
+		return fmt.Errorf("operation %s does not support a TTL; use set or cas", c.Op.Verb)
 	}
 	if c.Life != 0 && (c.Life < MinLife || c.Life > MaxLife) {
-		return fmt.Errorf("a key cannot live for %v: it must be between %v and %v", c.Life, MinLife, MaxLife)
+		return fmt.Errorf("invalid key TTL %v: it must be between %v and %v", c.Life, MinLife, MaxLife)
 	}
 	return c.Op.Check()
 }

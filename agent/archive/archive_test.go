@@ -210,7 +210,7 @@ func TestUploadsAreBounded(t *testing.T) {
 			}
 		}
 		expect("as many as there may be", maxUploads, maxUploads, 5*maxUploads)
-		if err := put(maxUploads, "x"); mvcc.CodeOf(err) != mvcc.TooLarge || !strings.Contains(err.Error(), "4 archives") {
+		if err := put(maxUploads, "x"); mvcc.CodeOf(err) != mvcc.TooLarge || !strings.Contains(err.Error(), "4 snapshot uploads") {
 			t.Errorf("one too many: %v", err)
 		}
 		time.Sleep(uploadLimit - time.Second)
@@ -229,7 +229,7 @@ func TestUploadsAreBounded(t *testing.T) {
 		expect("what is released", 0, 0, 0)
 
 		u.bytes = maxUploadBytes
-		if err := put(1, "x"); mvcc.CodeOf(err) != mvcc.TooLarge || !strings.Contains(err.Error(), "are the limit") {
+		if err := put(1, "x"); mvcc.CodeOf(err) != mvcc.TooLarge || !strings.Contains(err.Error(), "the limit is") {
 			t.Errorf("too many bytes: %v", err)
 		}
 		u.bytes = 0

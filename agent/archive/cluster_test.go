@@ -132,8 +132,8 @@ func TestBrokenArchivesAreRefused(t *testing.T) {
 	a.Put(t, "/v1/kv/key", "after")
 	for _, c := range []struct{ saved, want string }{
 		{"", "failed to decompress snapshot: EOF: it is empty: it has 0 bytes"},
-		{whole[:len(whole)-1], fmt.Sprintf("failed to decompress snapshot: unexpected EOF: it is cut short: its %d bytes ", len(whole)-1)},
-		{"a text", "failed to decompress snapshot: gzip: invalid header: it is not an archive of Muster's state: "},
+		{whole[:len(whole)-1], fmt.Sprintf("failed to decompress snapshot: unexpected EOF: it is truncated: its %d bytes ", len(whole)-1)},
+		{"a text", "failed to decompress snapshot: gzip: invalid header: it is not a Muster snapshot: "},
 	} {
 		status, text, err := a.Do(t.Context(), http.MethodPut, "/v1/snapshot", strings.NewReader(c.saved))
 		if err != nil || status != http.StatusInternalServerError || !strings.HasPrefix(text, c.want) || strings.Contains(strings.TrimSpace(text), "\n") {

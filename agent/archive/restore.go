@@ -129,7 +129,7 @@ func (a *Archiver) leaderThere(ctx context.Context) (string, error) {
 	}
 	var stats struct{ Leader string }
 	if err := json.Unmarshal(reply.Body, &stats); err != nil {
-		return "", fmt.Errorf("cannot read which server leads: %w", err)
+		return "", fmt.Errorf("cannot determine the leader: %w", err)
 	}
 	if stats.Leader == "" {
 		return "", &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
@@ -218,7 +218,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 	defer snapshot.drop()
 	index := max(meta.Index, a.Replica.Node.Stats().LastLogIndex) + restoreRoom*uint64(1+meta.Size/restoreRoomBytes)
 	if err := state.WriteSnapshot(snapshot, view.Rehome(a.Replica.Machine.View().Cluster(), index)); err != nil {
-		return fmt.Errorf("cannot keep an archive while it is restored: %w", err)
+		return fmt.Errorf("cannot write the restored state to a temporary file: %w", err)
 	}
 	size, err := snapshot.Seek(0, io.SeekCurrent)
 	if err == nil {
@@ -231,7 +231,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 	err = a.Replica.Node.RestoreSnapshot(ctx, index, meta.Term, snapshot, size)
 	// If it failed, it may have been done all the same.
 	if err := a.Replaced(); err != nil {
-		a.Logger.Warn("cannot tell the agents that the state was replaced: what they registered since comes back with their next comparison", "error", err)
+		a.Logger.Warn("cannot notify agents of the snapshot restore; their newer registrations return with the next anti-entropy sync", "error", err)
 	}
 	return replica.Error(err)
 }
@@ -291,14 +291,14 @@ func (a *Archiver) upload(ctx context.Context, id, token string, file spooled) e
 			_, err := a.Servers.Call(limited, id, query)
 			cancel()
 			if err != nil {
-				return fmt.Errorf("cannot send an archive to server %s: %w", id, err)
+				return fmt.Errorf("cannot upload the snapshot to server %s: %w", id, err)
 			}
 		}
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil
 		}
 		if err != nil {
-			return &mvcc.Error{Code: mvcc.Internal, Text: "cannot read an archive back: " + err.Error()}
+			return &mvcc.Error{Code: mvcc.Internal, Text: "cannot read the temporary snapshot file: " + err.Error()}
 		}
 	}
 }

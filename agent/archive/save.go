@@ -1,5 +1,5 @@
-// Package archive saves the replicated state as an archive, and restores one. What this
-// agent cannot do itself another server does.
+// Package archive saves and restores snapshot files. Client agents forward saves to a
+// server, and all agents forward restores to the leader.
 package archive
 
 import (
@@ -146,7 +146,7 @@ func (a *Archiver) saveThere(ctx context.Context, o mvcc.ReadOptions, begin func
 }
 
 // errSilent says that a server did not go on with an archive.
-var errSilent = errors.New("nothing came of an archive")
+var errSilent = errors.New("timed out waiting for snapshot data")
 
 // saveFrom passes on what one server writes, and tells whether any of it was. It gives up
 // a server that sends nothing for long.
@@ -155,7 +155,7 @@ func (a *Archiver) saveFrom(ctx context.Context, id string, o mvcc.ReadOptions, 
 	defer cancel(nil)
 	first := a.Servers.Hold + callGrace
 	silence := time.AfterFunc(first, func() {
-		cancel(fmt.Errorf("%w from server %s for %v, or, at its beginning, for %v", errSilent, id, pieceLimit, first))
+		cancel(fmt.Errorf("%w from server %s (timeout: %v per chunk, %v for the first)", errSilent, id, pieceLimit, first))
 	})
 	defer silence.Stop()
 	var to io.Writer

@@ -18,7 +18,7 @@ import (
 // restored.
 func (a *Archiver) AnswerUpload(_ context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if len(body) < tokenLength {
-		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("a piece of an archive has %d bytes and no token of %d", len(body), tokenLength)}
+		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("a snapshot chunk of %d bytes is shorter than its upload ID of %d bytes", len(body), tokenLength)}
 	}
 	if !a.Replica.Node.Leading() {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
@@ -77,9 +77,9 @@ func (u *uploads) admit(token string, size int64) (*upload, error) {
 	case u.closed:
 		return it, &mvcc.Error{Code: mvcc.ShuttingDown, Text: "the agent is shutting down"}
 	case it == nil && u.held >= maxUploads:
-		return it, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("%d archives are being sent here, which is the limit: try again later", u.held)}
+		return it, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("%d snapshot uploads are in progress, which is the limit: try again later", u.held)}
 	case u.bytes+size > maxUploadBytes:
-		return it, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the archives that are being sent here have %d bytes, and %d are the limit: try again later", u.bytes, int64(maxUploadBytes))}
+		return it, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("snapshot uploads in progress total %d bytes; the limit is %d: try again later", u.bytes, int64(maxUploadBytes))}
 	}
 	if it == nil {
 		it = &upload{}
@@ -111,14 +111,14 @@ func (it *upload) write(tempFile func() (*os.File, error), piece []byte) (int64,
 		it.file = &spooled{f}
 	}
 	if _, err := it.file.Write(piece); err != nil {
-		return 0, fmt.Errorf("cannot keep an archive that is being sent here: %w", err)
+		return 0, fmt.Errorf("cannot write the uploaded snapshot to a temporary file: %w", err)
 	}
 	return it.file.Seek(0, io.SeekCurrent)
 }
 
 // errNoUpload says that an archive was let go, or never came. Its kind is the one
 // by which other agents know that nothing was restored.
-var errNoUpload = &mvcc.Error{Code: mvcc.Unknown, Text: "no archive was sent here under this token, or too long ago"}
+var errNoUpload = &mvcc.Error{Code: mvcc.Unknown, Text: "the snapshot upload is unknown or has expired"}
 
 // claim takes an upload out, for one who drops it afterwards. Nobody else will.
 func (u *uploads) claim(token string) *upload {

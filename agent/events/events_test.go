@@ -115,7 +115,7 @@ func TestRefusedEvents(t *testing.T) {
 		{api.Event{Name: "a", TagFilter: "v1"}, "Cannot provide tag filter without service filter"},
 		{api.Event{Name: "a", NodeFilter: "("}, "Invalid node filter: error parsing regexp: missing closing ): `(`"},
 		{api.Event{Name: "a", ServiceFilter: "a", TagFilter: "["}, "Invalid tag filter: error parsing regexp: missing closing ]: `[`"},
-		{api.Event{Name: "a", ServiceFilter: strings.Repeat(`\pL{1000}`, 40)}, "Invalid service filter: with its repetitions written out it has 40002 steps, and 1000 are possible"},
+		{api.Event{Name: "a", ServiceFilter: strings.Repeat(`\pL{1000}`, 40)}, "Invalid service filter: it expands to 40002 instructions; the limit is 1000"},
 		{api.Event{Name: "a", ServiceFilter: strings.Repeat("(", 200) + "a" + strings.Repeat("{9})", 200)}, "exceeds configured limit"},
 		{api.Event{Name: "a", ServiceFilter: strings.Repeat("(", 80) + "a" + strings.Repeat("{9})", 80)}, "invalid repeat count"},
 	} {

@@ -11,7 +11,7 @@ func TestRemark(t *testing.T) {
 	for _, c := range []struct{ service, address, want string }{
 		{"web", "10.0.0.1", ""},
 		{"web", "db.example.com", `its address "db.example.com" is a host name`},
-		{"api.v2", "10.0.0.1", `DNS cannot be asked for this service: its name "api.v2" has a dot: in DNS that asks for "v2" with the tag "api"`},
+		{"api.v2", "10.0.0.1", `DNS cannot be asked for this service: its name "api.v2" has a dot: DNS interprets it as service "v2" with the tag "api"`},
 	} {
 		got := remark(&api.InstanceReasons{Service: c.service, Address: c.address})
 		if !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {

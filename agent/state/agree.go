@@ -165,10 +165,10 @@ func (m *Machine) adopt(r io.Reader, held bool) error {
 		return errors.New("this is not an offered state: it does not begin with " + offerMagic)
 	}
 	if form := head[len(offerMagic)]; form != offerForm {
-		return fmt.Errorf("an offered state of form %d needs a newer Muster: this one knows form %d", form, offerForm)
+		return fmt.Errorf("an offered state in format %d needs a newer Muster: this release supports format %d", form, offerForm)
 	}
 	if crc32.Checksum(head[:offerHeader], castagnoli) != binary.BigEndian.Uint32(head[offerHeader:]) {
-		return errors.New("damaged offered state: the checksum of its header does not hold")
+		return errors.New("damaged offered state: header checksum mismatch")
 	}
 	asOf := binary.BigEndian.Uint64(head[len(offerMagic)+1:])
 	if held {
@@ -180,7 +180,7 @@ func (m *Machine) adopt(r io.Reader, held bool) error {
 		return err
 	}
 	if asOf < view.Index {
-		return fmt.Errorf("damaged offered state: it says that it holds the log up to %d and stands at index %d", asOf, view.Index)
+		return fmt.Errorf("damaged offered state: its header covers the log up to index %d, but its state is at index %d", asOf, view.Index)
 	}
 
 	if !held {
@@ -189,10 +189,10 @@ func (m *Machine) adopt(r io.Reader, held bool) error {
 	}
 	old := m.view.Load()
 	if own, offered := old.Cluster(), view.Cluster(); own != (ClusterID{}) && own != offered {
-		return fmt.Errorf("the offered state is that of cluster %x, this server's is %x", offered, own)
+		return fmt.Errorf("the offered state belongs to cluster %x, but this server belongs to cluster %x", offered, own)
 	}
 	if have := max(m.applied, old.Index); asOf < have {
-		return fmt.Errorf("%w: it holds the log up to %d, this server has applied %d", ErrBehind, asOf, have)
+		return fmt.Errorf("%w: it covers the log up to index %d, but this server has applied %d", ErrBehind, asOf, have)
 	}
 	m.replace(view)
 	m.applied = asOf

@@ -352,7 +352,7 @@ func TestOffersThatAreRefused(t *testing.T) {
 	stranger.Apply(set(t, 20, "v"))
 	before := m.View()
 
-	if err := m.Adopt(bytes.NewReader(early)); !errors.Is(err, ErrBehind) || !strings.Contains(err.Error(), "it holds the log up to 2, this server has applied 3") {
+	if err := m.Adopt(bytes.NewReader(early)); !errors.Is(err, ErrBehind) || !strings.Contains(err.Error(), "it covers the log up to index 2, but this server has applied 3") {
 		t.Errorf("an offer that is behind: %v", err)
 	}
 	if err := m.Adopt(offered(t, stranger)); err == nil || !strings.Contains(err.Error(), "cluster 02") {

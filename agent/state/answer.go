@@ -6,25 +6,22 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Answer is what a view says to a query.
+// Answer is the response to a query.
 type Answer struct {
-	// Value has the type that the query's documentation names. It is shared:
-	// nobody may write to it.
+	// Value has the query's response type. It is shared and must not be modified.
 	Value any
-	// Index is what a reader is told, who waits with it for the next change: that
-	// of the last change or, if there is nothing, the view's own. It never falls,
-	// and is never zero.
+	// Index is the index for the client's next blocking query: that of the last change or,
+	// for an empty result, that of the view. It never decreases and is never zero.
 	Index uint64
-	// Changed is the Raft index of the last change of what was read. Where nothing
-	// is, it may be that of something that went elsewhere.
+	// Changed is the Raft index of the last change to the result. For an empty result it may
+	// be the index of an unrelated deletion.
 	Changed uint64
-	// Missing is whether there is nothing: the one thing asked for does not exist,
-	// or the list is empty.
+	// Missing reports that the row does not exist or the list is empty.
 	Missing bool
 }
 
-// Answer reads q, and puts what it read under watch. A query of an unknown type is
-// a fault of the program and gets an error of code [mvcc.Internal].
+// Answer executes q and adds the rows that it depends on to w. An undeclared query type
+// returns an error with code [mvcc.Internal].
 func (v *View) Answer(q any, w *mvcc.Watch) (Answer, error) {
 	a, err := v.read(q, w)
 	if v.past && containsPurged(a.Value) {
@@ -33,9 +30,8 @@ func (v *View) Answer(q any, w *mvcc.Watch) (Answer, error) {
 	return v.Tell(a), err
 }
 
-// Tell returns an answer with the index that v tells a reader. An answer that was
-// kept from an earlier view is v's own as soon as it went through here, if
-// [View.IndexOf] and [View.Line] are still the same.
+// Tell sets the indexes of a for this view. It makes a cached response current, provided
+// that [View.IndexOf] and [View.Line] are unchanged.
 func (v *View) Tell(a Answer) Answer {
 	a.Changed = max(a.Changed, v.restored, 1)
 	a.Index = a.Changed
@@ -45,11 +41,10 @@ func (v *View) Tell(a Answer) Answer {
 	return a
 }
 
-// News reports whether a, which is v's answer to q, tells a reader anything new who
-// was told an index before. That there is still nothing is no news, whatever has
-// changed elsewhere; nothing says that there was none when he last looked. For a
-// reader who comes with an index that is known from the history, and where that does
-// not reach back far enough, he is answered.
+// News reports whether a blocking query that waits at index should return a. A result
+// that is still empty does not count as a change. The argument nothing means that the
+// result was empty at the previous check; otherwise the history decides, and if it is
+// too short, the query returns.
 func (v *View) News(q any, a Answer, index uint64, nothing bool) bool {
 	switch {
 	case a.Changed <= index:
@@ -62,8 +57,8 @@ func (v *View) News(q any, a Answer, index uint64, nothing bool) bool {
 	return !nothing && !v.knew(q, index, true)
 }
 
-// knew reports whether the history knows that, as of an index of this line of views,
-// the answer to q was missing, or that it was not.
+// knew reports whether the history shows that [Answer.Missing] for q had the given value
+// at an index of this epoch.
 func (v *View) knew(q any, index uint64, missing bool) bool {
 	if v.history == nil || index < v.restored {
 		return false // the index is one of a state that was replaced

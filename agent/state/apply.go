@@ -14,11 +14,10 @@ import (
 // Apply applies one log entry and returns its [Result].
 func (m *Machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies log entries in order and returns a [Result] for each. The
-// new view is seen, and its watchers are woken, once for the whole batch. An
-// entry that cannot be decoded panics with its index: to stop is better than to
-// diverge. Entries that the view already holds, because it was adopted from a
-// server that was further, are passed over.
+// ApplyBatch applies log entries in order and returns a [Result] for each. It publishes
+// the new view and wakes watchers once per batch. It panics on an entry that it cannot
+// decode, because continuing would diverge. Entries that an adopted view already
+// includes are skipped.
 func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	results, done, mismatch := m.applyBatch(logs)
 	for _, tx := range done {
@@ -30,8 +29,7 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	return results
 }
 
-// applyBatch returns the results, the transactions whose watchers are to be
-// woken, and what a check found.
+// applyBatch returns the results, the transactions to notify and any hash mismatch.
 func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mismatch *Mismatch) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -54,7 +52,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 		}
 		if l.Index <= b.view.Index {
 			results[i] = Result{Err: &mvcc.Error{Code: mvcc.Timeout, Text: fmt.Sprintf(
-				"log entry %d came with the leader's state, which stands at index %d: what it came to is not known", l.Index, b.view.Index)}}
+				"log entry %d is included in the state received from the leader at index %d; its result is unknown", l.Index, b.view.Index)}}
 			continue
 		}
 		if check, ok := cmd.(*CheckHash); ok {
@@ -71,11 +69,11 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 	return results, b.done, mismatch
 }
 
-// batch is how far the entries of a batch were applied.
+// batch tracks progress through a batch of entries.
 type batch struct {
 	machine *Machine
 	view    *View
-	// open is what was applied since the view, in one transaction, or nil.
+	// open is the uncommitted transaction that replayed entries share, or nil.
 	open *Txn
 	// done are the transactions whose watchers are to be woken.
 	done []*Txn
@@ -122,7 +120,7 @@ func (b *batch) apply(index uint64, e Envelope, cmd any) Result {
 	return result
 }
 
-// close commits the open transaction. The history begins anew, since it lacks the steps.
+// close commits the shared transaction and resets the history, which lacks its steps.
 func (b *batch) close() {
 	if b.open == nil {
 		return
@@ -133,9 +131,8 @@ func (b *batch) close() {
 	b.open = nil
 }
 
-// Expect says that the log holds entries up to an index, all of which are about to be
-// applied. Each of the last ones can have a place in the history; those before them are
-// applied without a view for each, which a start from a long log saves.
+// Expect announces that the log will be replayed up to an index. Entries too old for the
+// history then share transactions, which shortens startup.
 func (m *Machine) Expect(last uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -73,17 +73,16 @@ const (
 // archiveVersion is the form of an archive.
 const archiveVersion = 1
 
-// WriteArchive writes a snapshot for people: a gzipped tar of meta.json,
-// state.bin and SHA256SUMS. Of meta the caller gives Index (zero: that of v),
-// Term, the configuration, Muster and Datacenter; the rest is filled in. It
-// returns the meta that was written. One view and one meta give the same bytes
-// each time.
+// WriteArchive writes a snapshot file: a gzipped tar of meta.json, state.bin and
+// SHA256SUMS. The caller sets Index (zero selects v's), Term, the configuration, Muster
+// and Datacenter in meta; the completed metadata is returned. The output is
+// deterministic.
 func WriteArchive(w io.Writer, v *View, meta ArchiveMeta) (ArchiveMeta, error) {
 	if meta.Index == 0 {
 		meta.Index = v.Index
 	}
 	if meta.Index < v.Index {
-		return meta, fmt.Errorf("an archive of index %d cannot hold a state of index %d", meta.Index, v.Index)
+		return meta, fmt.Errorf("a snapshot at index %d cannot contain a state at index %d", meta.Index, v.Index)
 	}
 	// Send the gzip header at once: sizing a large state for the tar header takes
 	// longer than a client agent waits for the first byte.
@@ -193,7 +192,7 @@ func readArchive(r io.Reader, state io.Writer, o readOptions) (ArchiveMeta, *Vie
 		return ArchiveMeta{}, nil, err
 	}
 	if _, err := packed.ReadByte(); !errors.Is(err, io.EOF) {
-		return ArchiveMeta{}, nil, damaged("something stands behind its end")
+		return ArchiveMeta{}, nil, damaged("unexpected data after its end")
 	}
 	return meta, view, nil
 }
@@ -225,11 +224,11 @@ func (f *ArchiveFault) Unwrap() error { return f.cause }
 
 func damaged(format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
-	return &ArchiveFault{What: "is damaged: " + err.Error(), text: "damaged archive: " + err.Error(), cause: errors.Unwrap(err)}
+	return &ArchiveFault{What: "is damaged: " + err.Error(), text: "damaged snapshot file: " + err.Error(), cause: errors.Unwrap(err)}
 }
 
 func noArchive(format string, args ...any) error {
-	text := fmt.Sprintf("not an archive of Muster's state: "+format, args...)
+	text := fmt.Sprintf("not a Muster snapshot: "+format, args...)
 	return &ArchiveFault{What: "is " + text, text: "this is " + text}
 }
 
@@ -242,13 +241,13 @@ func (a *archiveReader) explain(err error, size int64) error {
 	case size == 0 && errors.Is(err, io.EOF):
 		f.What = "is empty: it has 0 bytes"
 	case errors.Is(err, gzip.ErrHeader) && a.in == nil:
-		f.What = "is not an archive of Muster's state: it does not begin as a gzip does"
+		f.What = "is not a Muster snapshot: it has no gzip header"
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		f.What = fmt.Sprintf("is cut short: its %d bytes %s", size, a.reached())
+		f.What = fmt.Sprintf("is truncated: its %d bytes %s", size, a.reached())
 	case errors.As(err, &corrupt):
-		f.What = fmt.Sprintf("is damaged: what is compressed in it makes no sense at byte %d", int64(corrupt))
+		f.What = fmt.Sprintf("is damaged: invalid compressed data at byte %d", int64(corrupt))
 	case errors.Is(err, gzip.ErrChecksum):
-		f.What = "is damaged: the checksum of what is compressed in it does not hold"
+		f.What = "is damaged: gzip checksum mismatch"
 	default: // it could not be read
 		return fmt.Errorf("%s: %w", textDecompress, err)
 	}
@@ -264,11 +263,11 @@ func (a *archiveReader) reached() string {
 	case a.got.n < a.size:
 		return fmt.Sprintf("hold %d of the %d bytes of its %s", a.got.n, a.size, a.file)
 	default:
-		return "end behind its " + a.file + ", without the end of the gzip"
+		return "end after its " + a.file + ", without a gzip trailer"
 	}
 }
 
-// PeekArchive reads what an archive says of itself, and checks nothing of it.
+// PeekArchive returns the metadata of a snapshot file without verifying the file.
 func PeekArchive(r io.Reader) (ArchiveMeta, error) {
 	zip, err := unzip(bufio.NewReaderSize(r, blockSize))
 	if err != nil {
@@ -336,7 +335,7 @@ func (a *archiveReader) read(state io.Writer) (ArchiveMeta, *View, error) {
 		return meta, nil, damaged("cannot read its %s: %w", archiveMeta, err)
 	}
 	if meta.Version != archiveVersion {
-		return meta, nil, fmt.Errorf("an archive of version %d cannot be read: this program knows version %d", meta.Version, archiveVersion)
+		return meta, nil, fmt.Errorf("a snapshot file of version %d cannot be read: this release supports version %d", meta.Version, archiveVersion)
 	}
 	view, sum, err := a.state(meta, state)
 	if err != nil {
@@ -347,7 +346,7 @@ func (a *archiveReader) read(state io.Writer) (ArchiveMeta, *View, error) {
 		return meta, nil, err
 	}
 	if want := sumLine(sha256.Sum256(head), archiveMeta) + sumLine(sum, archiveState); string(sums) != want {
-		return meta, nil, damaged("its files are not those of its %s", archiveSums)
+		return meta, nil, damaged("its files do not match its %s", archiveSums)
 	}
 	return meta, view, a.end()
 }
@@ -360,7 +359,7 @@ func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256
 		return nil, none, err
 	}
 	if size != meta.Size {
-		return nil, none, damaged("its %s is %d bytes instead of the %d that its %s says", archiveState, size, meta.Size, archiveMeta)
+		return nil, none, damaged("its %s is %d bytes instead of the %d declared in its %s", archiveState, size, meta.Size, archiveMeta)
 	}
 	sum := sha256.New()
 	var out io.Writer = sum
@@ -370,13 +369,13 @@ func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256
 	}
 	view, err := readSnapshot(io.TeeReader(a, out), a.options)
 	if kept.err != nil {
-		return nil, none, fmt.Errorf("cannot keep the state of an archive: %w", kept.err)
+		return nil, none, fmt.Errorf("cannot write the snapshot's state: %w", kept.err)
 	}
 	if mvcc.CodeOf(err) == mvcc.TooLarge {
 		return nil, none, err
 	}
 	if err != nil {
-		what := "has no state that can be read: " + err.Error()
+		what := "contains an unreadable state: " + err.Error()
 		if why, ok := strings.CutPrefix(err.Error(), textDamagedState); ok {
 			what = "is damaged: in its " + archiveState + ", " + why
 		}
@@ -386,11 +385,11 @@ func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256
 	switch {
 	case meta.Index < view.Index:
 		// The log would go on below what the state holds.
-		return nil, none, damaged("its %s says index %d, and its state stands at %d", archiveMeta, meta.Index, view.Index)
+		return nil, none, damaged("its %s declares index %d, but its state is at index %d", archiveMeta, meta.Index, view.Index)
 	case meta.Cluster != hex.EncodeToString(cluster[:]):
-		return nil, none, damaged("its %s names the cluster %s, and its state %x", archiveMeta, meta.Cluster, cluster)
+		return nil, none, damaged("its %s names the cluster %s, but its state belongs to cluster %x", archiveMeta, meta.Cluster, cluster)
 	case meta.StateHash != view.sum.String():
-		return nil, none, damaged("its %s names the state hash %s, and its state has %s", archiveMeta, meta.StateHash, view.sum)
+		return nil, none, damaged("its %s names the state hash %s, but its state has %s", archiveMeta, meta.StateHash, view.sum)
 	}
 	return view, [sha256.Size]byte(sum.Sum(nil)), nil
 }
@@ -414,15 +413,15 @@ func (a *archiveReader) next(name string, limit int64) (int64, error) {
 	case errors.Is(err, io.EOF):
 		return 0, damaged("it ends before its %s", name)
 	case err != nil && a.file == "":
-		return 0, noArchive("what is compressed in it is no tar that begins with %s", name)
+		return 0, noArchive("it does not contain a tar archive that begins with %s", name)
 	case err != nil:
 		return 0, damaged("before its %s: %w", name, err)
 	case head.Name != name:
-		return 0, noArchive("%q stands where %s is expected", head.Name, name)
+		return 0, noArchive("%q appears where %s is expected", head.Name, name)
 	case head.Typeflag != tar.TypeReg:
-		return 0, noArchive("its %s is no plain file", name)
+		return 0, noArchive("its %s is not a regular file", name)
 	case head.Size > limit:
-		return 0, fmt.Errorf("the %s of an archive is %d bytes, which exceeds the limit of %d", name, head.Size, limit)
+		return 0, fmt.Errorf("the %s of the snapshot is %d bytes, which exceeds the limit of %d", name, head.Size, limit)
 	}
 	a.file, a.size, a.got = name, head.Size, counter{}
 	return head.Size, nil
@@ -444,29 +443,26 @@ func (a *archiveReader) small(name string, limit int64) ([]byte, error) {
 func (a *archiveReader) end() error {
 	head, err := a.tar.Next()
 	if err == nil {
-		return damaged("%q stands behind its %s", head.Name, archiveSums)
+		return damaged("%q appears after its %s", head.Name, archiveSums)
 	}
 	if !errors.Is(err, io.EOF) {
-		return damaged("behind its %s: %w", archiveSums, err)
+		return damaged("after its %s: %w", archiveSums, err)
 	}
 	n, err := io.Copy(io.Discard, io.LimitReader(a.in, maxArchiveTail+1))
 	if err != nil {
 		return err
 	}
 	if n > maxArchiveTail {
-		return damaged("more than %d bytes stand behind its last file", maxArchiveTail)
+		return damaged("more than %d bytes follow its last file", maxArchiveTail)
 	}
 	return nil
 }
 
-// Rehome returns a view like v with the ID of another cluster, or without one
-// if cluster is zero, so that a restore does not change who the cluster is. No
-// answer will have an index below restored, so that no reader sees his index go
-// back: it is at least the highest that was told in that cluster, and at most that
-// of the restore itself. It is the view's index too, so that an archive of this state
-// is restored above it again, and the fence of all keys that are held: the archive may be
-// older than the hand-over of a lock, whose fence of before must not hold again. The view
-// belongs to no machine.
+// Rehome returns a copy of v for restoring into a cluster. The copy has that cluster's
+// ID, or none if cluster is zero, and belongs to no machine. The index restored must lie
+// between the highest index that the cluster has returned and that of the restore. It
+// becomes the view's index, the minimum index of every response, and the fencing token
+// of every held lock, so that older tokens stay invalid.
 func (v *View) Rehome(cluster ClusterID, restored uint64) *View {
 	tx := v.begin(newRowEncoder(), max(v.Index, restored), v.At)
 	if cluster == (ClusterID{}) {

@@ -91,7 +91,7 @@ func TestDamagedArchiveIsNeverRead(t *testing.T) {
 		if err == nil || !strings.HasPrefix(err.Error(), "failed to decompress snapshot: ") {
 			t.Errorf("an archive cut off after %d bytes: %v", i, err)
 		}
-		words := fmt.Sprintf("is cut short: its %d bytes ", i)
+		words := fmt.Sprintf("is truncated: its %d bytes ", i)
 		if i == 0 {
 			words = "is empty: it has 0 bytes"
 		}
@@ -103,7 +103,7 @@ func TestDamagedArchiveIsNeverRead(t *testing.T) {
 	if ignored > 16 {
 		t.Errorf("%d of %d changed bits went unnoticed", ignored, len(whole))
 	}
-	if _, _, err := VerifyArchive(bytes.NewReader(append(whole, 0)), nil); err == nil || !strings.Contains(err.Error(), "behind its end") {
+	if _, _, err := VerifyArchive(bytes.NewReader(append(whole, 0)), nil); err == nil || !strings.Contains(err.Error(), "after its end") {
 		t.Errorf("an archive with a byte behind its end: %v", err)
 	}
 }
@@ -205,22 +205,22 @@ func TestArchivesThatAreRefused(t *testing.T) {
 		{"empty", nil, 0, "it ends before its meta.json"},
 		{"no state", good[:1], 0, "it ends before its state.bin"},
 		{"no sums", good[:2], 0, "it ends before its SHA256SUMS"},
-		{"wrong order", []file{good[1], good[0], good[2]}, 0, `"state.bin" stands where meta.json is expected`},
-		{"path outside", change(func(f []file) []file { f[1].name = "../../state.bin"; return f }), 0, `"../../state.bin" stands where state.bin is expected`},
-		{"a link", change(func(f []file) []file { f[1] = file{name: archiveState, kind: tar.TypeSymlink}; return f }), 0, "its state.bin is no plain file"},
-		{"a fourth file", append(change(func(f []file) []file { return f }), file{name: "more", body: "x"}), 0, `"more" stands behind its SHA256SUMS`},
-		{"large meta", change(func(f []file) []file { f[0].body = zeros[:maxArchiveMeta+1]; return f }), 0, "meta.json of an archive is 1048577 bytes, which exceeds the limit of 1048576"},
-		{"large sums", change(func(f []file) []file { f[2].body = zeros[:maxArchiveSums+1]; return f }), 0, "SHA256SUMS of an archive is 4097 bytes, which exceeds the limit of 4096"},
-		{"large state", change(func(f []file) []file { f[1].size = MaxArchiveSize + 1; f[1].body = ""; return f[:2] }), 0, "state.bin of an archive is 1099511627777 bytes, which exceeds the limit of 1099511627776"},
-		{"bomb in the tail", good, maxArchiveTail * 100, "more than 65536 bytes stand behind its last file"},
+		{"wrong order", []file{good[1], good[0], good[2]}, 0, `"state.bin" appears where meta.json is expected`},
+		{"path outside", change(func(f []file) []file { f[1].name = "../../state.bin"; return f }), 0, `"../../state.bin" appears where state.bin is expected`},
+		{"a link", change(func(f []file) []file { f[1] = file{name: archiveState, kind: tar.TypeSymlink}; return f }), 0, "its state.bin is not a regular file"},
+		{"a fourth file", append(change(func(f []file) []file { return f }), file{name: "more", body: "x"}), 0, `"more" appears after its SHA256SUMS`},
+		{"large meta", change(func(f []file) []file { f[0].body = zeros[:maxArchiveMeta+1]; return f }), 0, "meta.json of the snapshot is 1048577 bytes, which exceeds the limit of 1048576"},
+		{"large sums", change(func(f []file) []file { f[2].body = zeros[:maxArchiveSums+1]; return f }), 0, "SHA256SUMS of the snapshot is 4097 bytes, which exceeds the limit of 4096"},
+		{"large state", change(func(f []file) []file { f[1].size = MaxArchiveSize + 1; f[1].body = ""; return f[:2] }), 0, "state.bin of the snapshot is 1099511627777 bytes, which exceeds the limit of 1099511627776"},
+		{"bomb in the tail", good, maxArchiveTail * 100, "more than 65536 bytes follow its last file"},
 		{"meta is no JSON", change(func(f []file) []file { f[0].body = "{"; return f }), 0, "cannot read its meta.json"},
-		{"later version", meta(func(m *ArchiveMeta) { m.Version = 2 }), 0, "an archive of version 2 cannot be read"},
+		{"later version", meta(func(m *ArchiveMeta) { m.Version = 2 }), 0, "a snapshot file of version 2 cannot be read"},
 		{"size differs", meta(func(m *ArchiveMeta) { m.Size++ }), 0, "bytes instead of the"},
-		{"index too low", meta(func(m *ArchiveMeta) { m.Index = 41 }), 0, "says index 41, and its state stands at 42"},
+		{"index too low", meta(func(m *ArchiveMeta) { m.Index = 41 }), 0, "declares index 41, but its state is at index 42"},
 		{"other cluster", meta(func(m *ArchiveMeta) { m.Cluster = "00" }), 0, "names the cluster 00"},
 		{"other hash", meta(func(m *ArchiveMeta) { m.StateHash = "00" }), 0, "names the state hash 00"},
-		{"meta not in the sums", meta(func(m *ArchiveMeta) { m.Term++ }), 0, "its files are not those of its SHA256SUMS"},
-		{"sums differ", change(func(f []file) []file { f[2].body = strings.ToUpper(f[2].body); return f }), 0, "its files are not those of its SHA256SUMS"},
+		{"meta not in the sums", meta(func(m *ArchiveMeta) { m.Term++ }), 0, "its files do not match its SHA256SUMS"},
+		{"sums differ", change(func(f []file) []file { f[2].body = strings.ToUpper(f[2].body); return f }), 0, "its files do not match its SHA256SUMS"},
 		{"foreign state", meta(func(m *ArchiveMeta) {}), 0, ""},
 	}
 	foreign := &cases[len(cases)-1]
@@ -286,19 +286,19 @@ func TestArchiveFaults(t *testing.T) {
 		want    string
 	}{
 		"empty":            {nil, "is empty: it has 0 bytes"},
-		"one byte":         {whole[:1], "is cut short: its 1 bytes end before its meta.json"},
-		"in the meta":      {plain.Bytes()[:meta-10], fmt.Sprintf("is cut short: its %d bytes hold %d of the %d bytes of its meta.json", meta-10, len(files[0].body)-10, len(files[0].body))},
-		"in the state":     {plain.Bytes()[:state+100], fmt.Sprintf("is cut short: its %d bytes hold 100 of the %d bytes of its state.bin", state+100, len(files[1].body))},
-		"without an end":   {whole[:len(whole)-1], fmt.Sprintf("is cut short: its %d bytes end behind its SHA256SUMS", len(whole)-1)},
-		"one other byte":   {[]byte("x"), "is not an archive of Muster's state: it does not begin as a gzip does"},
-		"text":             {[]byte("this is no archive"), "is not an archive of Muster's state: it does not begin as a gzip does"},
-		"text in a gzip":   {zipped(t, []byte("this is no archive")), "is not an archive of Muster's state: what is compressed in it is no tar that begins with meta.json"},
-		"another tar":      {packed(t, []file{{name: "x", body: "y"}}, 0), `is not an archive of Muster's state: "x" stands where meta.json is expected`},
-		"a flipped sum":    {flip(len(whole) - 6), "is damaged: the checksum of what is compressed in it does not hold"},
-		"a flipped block":  {flip(10), "is damaged: what is compressed in it makes no sense at byte "},
-		"more at its end":  {append(bytes.Clone(whole), 0), "is damaged: something stands behind its end"},
+		"one byte":         {whole[:1], "is truncated: its 1 bytes end before its meta.json"},
+		"in the meta":      {plain.Bytes()[:meta-10], fmt.Sprintf("is truncated: its %d bytes hold %d of the %d bytes of its meta.json", meta-10, len(files[0].body)-10, len(files[0].body))},
+		"in the state":     {plain.Bytes()[:state+100], fmt.Sprintf("is truncated: its %d bytes hold 100 of the %d bytes of its state.bin", state+100, len(files[1].body))},
+		"without an end":   {whole[:len(whole)-1], fmt.Sprintf("is truncated: its %d bytes end after its SHA256SUMS", len(whole)-1)},
+		"one other byte":   {[]byte("x"), "is not a Muster snapshot: it has no gzip header"},
+		"text":             {[]byte("this is no archive"), "is not a Muster snapshot: it has no gzip header"},
+		"text in a gzip":   {zipped(t, []byte("this is no archive")), "is not a Muster snapshot: it does not contain a tar archive that begins with meta.json"},
+		"another tar":      {packed(t, []file{{name: "x", body: "y"}}, 0), `is not a Muster snapshot: "x" appears where meta.json is expected`},
+		"a flipped sum":    {flip(len(whole) - 6), "is damaged: gzip checksum mismatch"},
+		"a flipped block":  {flip(10), "is damaged: invalid compressed data at byte "},
+		"more at its end":  {append(bytes.Clone(whole), 0), "is damaged: unexpected data after its end"},
 		"a flipped state":  {packed(t, []file{files[0], {name: archiveState, body: bent(files[1].body)}, files[2]}, 0), "is damaged: in its state.bin, "},
-		"a flipped sum, 2": {packed(t, []file{files[0], files[1], {name: archiveSums, body: bent(files[2].body)}}, 0), "is damaged: its files are not those of its SHA256SUMS"},
+		"a flipped sum, 2": {packed(t, []file{files[0], files[1], {name: archiveSums, body: bent(files[2].body)}}, 0), "is damaged: its files do not match its SHA256SUMS"},
 	} {
 		_, _, err := VerifyArchive(bytes.NewReader(c.content), nil)
 		var fault *ArchiveFault

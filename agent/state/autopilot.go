@@ -76,7 +76,7 @@ func readAutopilot(f *Fact) (*AutopilotConfig, error) {
 func mustReadAutopilot(f *Fact) *AutopilotConfig {
 	c, err := readAutopilot(f)
 	if err != nil {
-		panic(fmt.Sprintf("state: cannot read the configuration of autopilot: %v", err))
+		panic(fmt.Sprintf("state: cannot read the Autopilot configuration: %v", err))
 	}
 	return c
 }

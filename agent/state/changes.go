@@ -267,7 +267,7 @@ func (h *History) step(v *View, index uint64) (before *View, rec Record, err err
 	oldest := h.records[0].View
 	if i < 1 || oldest.line != v.line {
 		return nil, rec, &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf(
-			"index %d is before the history, whose oldest view is index %d", index, oldest.Index)}
+			"index %d is older than the retained history, which starts at index %d", index, oldest.Index)}
 	}
 	return h.records[i-1].View, h.records[i], nil
 }

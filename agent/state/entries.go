@@ -134,7 +134,7 @@ func readRow[T any](d *decoder, raw codec.Raw, row **T, before []*T) error {
 		return err
 	}
 	if at >= uint64(len(before)) || before[at] == nil {
-		return fmt.Errorf("a row is said to be that of the entry before at place %d, which has none", at)
+		return fmt.Errorf("invalid reference to row %d of the previous entry", at)
 	}
 	*row = before[at]
 	return nil

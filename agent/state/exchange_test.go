@@ -334,8 +334,8 @@ func TestDamagedEntriesAreRefused(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ body, want string }{
-		{"\x91\x81\xa4Node\x00", "at place 0, which has none"},
-		{"\x91\x81\xa6Checks\x91\x07", "at place 7, which has none"},
+		{"\x91\x81\xa4Node\x00", "row 0 of the previous entry"},
+		{"\x91\x81\xa6Checks\x91\x07", "row 7 of the previous entry"},
 		{"\xdd\xff\xff\xff\xff", "EOF"},
 		{"\x91\xa1x", "only encoded map or array"},
 	} {

@@ -130,7 +130,7 @@ func (h *History) AtTime(at int64) (*View, error) {
 	if i < 0 {
 		oldest := h.records[0].View
 		return nil, &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf(
-			"time %d is before the history, whose oldest view is index %d of time %d", at, oldest.Index, oldest.At)}
+			"time %d is older than the retained history, which starts at index %d, time %d", at, oldest.Index, oldest.At)}
 	}
 	return h.records[i].View, nil
 }
@@ -152,7 +152,7 @@ func (h *History) find(index uint64) (int, error) {
 	i := sort.Search(len(h.records), func(i int) bool { return h.records[i].View.Index > index }) - 1
 	if i < 0 {
 		return 0, &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf(
-			"index %d is before the history, whose oldest view is index %d", index, h.records[0].View.Index)}
+			"index %d is older than the retained history, which starts at index %d", index, h.records[0].View.Index)}
 	}
 	return i, nil
 }

@@ -403,7 +403,7 @@ func TestHistoryNamesItsOldestView(t *testing.T) {
 	if oldest < 10 {
 		t.Fatalf("oldest is %d: nothing was forgotten", oldest)
 	}
-	want := fmt.Sprintf("index %d is before the history, whose oldest view is index %d", oldest-1, oldest)
+	want := fmt.Sprintf("index %d is older than the retained history, which starts at index %d", oldest-1, oldest)
 	if _, err := m.History().At(oldest - 1); mvcc.CodeOf(err) != mvcc.Compacted || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}

@@ -6,23 +6,21 @@ import "fmt"
 // increases with each release that adds a command, or a field that changes what one does.
 const ProtocolVersion = 6
 
-// ReleasedVersion is the version of the log that every release can read. What it
-// holds needs to be asked of nobody.
+// ReleasedVersion is the protocol version that every release supports. Commands up to it
+// need no version check.
 const ReleasedVersion = 2
 
-// Need is what a kind of command asks of all servers that will apply it.
+// Need is the minimum protocol version of a command kind.
 type Need struct {
-	// Version is that of the log in which the kind came in.
+	// Version introduced the kind.
 	Version int
-	// Fields returns the version that the fields of a command need. It is nil while
-	// none that matters came later than the kind.
+	// Fields returns the version that a command's contents require. It may be nil.
 	Fields func(cmd any) int
 }
 
-// Needs are those of all commands, by the first byte of their entries. A command is
-// proposed only when every server says that it reads the version that it needs: one
-// that does not know the kind would stop, and one that does not know a field would go
-// on with another state than the others.
+// Needs maps command kinds to their minimum protocol versions. A command is proposed
+// only if every server supports that version: an unknown kind would stop a server, and
+// an unknown field would make it diverge.
 type Needs map[byte]Need
 
 // CommandNeeds returns the minimum protocol versions of all declared commands.
@@ -34,11 +32,11 @@ func CommandNeeds() Needs {
 	return needs
 }
 
-// Of returns the version of the log that a server must read to apply an entry. Nil
-// Needs are those of [CommandNeeds].
+// Of returns the protocol version required to apply a log entry. A nil Needs is
+// equivalent to [CommandNeeds].
 func (n Needs) Of(entry []byte) (int, error) {
 	if len(entry) == 0 {
-		return 0, fmt.Errorf("a log entry of no bytes has no kind")
+		return 0, fmt.Errorf("the log entry is empty")
 	}
 	need := n[entry[0]]
 	if spec := schema.commands.byKind[entry[0]]; n == nil && spec != nil {

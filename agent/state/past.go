@@ -15,15 +15,15 @@ import (
 // clocks differ.
 const clockLeeway = 2 * time.Second
 
-// Past returns the state as of a moment, with the access control of v, and the index that it
-// answers for. If the history does not reach back to it, the error has code [mvcc.Compacted]; if
-// it is in the future, [mvcc.Invalid].
+// Past returns the state at an earlier index or time, with v's ACLs, and the index that
+// it represents. The error has code [mvcc.Compacted] if the history is too short, and
+// [mvcc.Invalid] for a point in the future.
 func (v *View) Past(p mvcc.Past, now time.Time) (*View, uint64, error) {
 	switch {
 	case p.Index > v.Index:
-		return nil, 0, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("index %d is in the future: the newest is %d", p.Index, v.Index)}
+		return nil, 0, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("index %d is in the future: the latest index is %d", p.Index, v.Index)}
 	case p.Index == 0 && p.At > now.Add(clockLeeway).UnixMilli():
-		return nil, 0, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("%s is in the future: it is %s", inWords(p.At), inWords(now.UnixMilli()))}
+		return nil, 0, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("%s is in the future: the current time is %s", inWords(p.At), inWords(now.UnixMilli()))}
 	}
 	if p.Index == v.Index || p.Index == 0 && p.At >= v.At {
 		return v, v.Index, nil
@@ -46,7 +46,7 @@ func (v *View) Past(p mvcc.Past, now time.Time) (*View, uint64, error) {
 		if p.Index == 0 {
 			moment = inWords(p.At)
 		}
-		err.Text = fmt.Sprintf("%s is too far back: the oldest that is kept is index %d, of %s", moment, index, inWords(at))
+		err.Text = fmt.Sprintf("%s is too far back: the retained history starts at index %d (%s)", moment, index, inWords(at))
 		return nil, 0, err
 	}
 	judged := *then

@@ -28,9 +28,9 @@ func BenchmarkReplay(b *testing.B) {
 		for i := range logs {
 			logs[i] = entry(b, uint64(i+1), command(i))
 		}
-		replay := func() *Machine {
+		replay := func(last uint64) *Machine {
 			m := NewMachine()
-			m.Expect(n + MaxHistoryChanges) // most of a long log
+			m.Expect(last)
 			for i := 0; i < n; i += replayBatch {
 				m.ApplyBatch(logs[i:min(i+replayBatch, n)])
 			}
@@ -49,12 +49,18 @@ func BenchmarkReplay(b *testing.B) {
 		b.Run(name+"/log", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				replay()
+				replay(n + MaxHistoryChanges) // the older part of a long log
+			}
+		})
+		b.Run(name+"/log-unshared", func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				replay(0)
 			}
 		})
 		b.Run(name+"/snapshot", func(b *testing.B) {
 			var whole bytes.Buffer
-			if err := WriteSnapshot(&whole, replay().View()); err != nil {
+			if err := WriteSnapshot(&whole, replay(0).View()); err != nil {
 				b.Fatal(err)
 			}
 			b.ReportAllocs()
@@ -85,4 +91,33 @@ func fullRegistration(i, n int) *health.Register {
 			{ID: "service:" + id, Name: "service", ServiceID: id, Status: health.Passing},
 		},
 	}
+}
+
+// BenchmarkRowCodec compares canonical.go with the msgpack library on the work that
+// loading a snapshot does for an instance and its check: decode, then encode to hash.
+func BenchmarkRowCodec(b *testing.B) {
+	r, rows, d := fullRegistration(1, 100), newRowEncoder(), newDecoder()
+	encoded := [][]byte{rows.append(nil, r.Service), rows.append(nil, &r.Checks[1])}
+	b.Run("canonical", func(b *testing.B) {
+		for b.Loop() {
+			for _, e := range encoded {
+				row := newRow(e[0])
+				if err := d.decode(e[1:], row); err != nil {
+					b.Fatal(err)
+				}
+				rows.inPlace(nil, row)
+			}
+		}
+	})
+	b.Run("library", func(b *testing.B) {
+		for b.Loop() {
+			for _, e := range encoded {
+				row := newRow(e[0])
+				d.dec.ResetBytes(e[1:])
+				d.dec.MustDecode(row)
+				rows.enc.ResetBytes(&rows.body)
+				rows.enc.MustEncode(row)
+			}
+		}
+	})
 }

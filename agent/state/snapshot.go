@@ -125,9 +125,8 @@ func writeRows(out io.Writer, v *View) (map[byte]uint64, error) {
 	return counts, err
 }
 
-// ReadSnapshot reads a snapshot to its last byte and returns the view in it. It
-// takes nothing on trust: each block's checksum, the number of rows, the state
-// hash and the SHA-256 of the whole must hold. Errors say which did not.
+// ReadSnapshot loads a snapshot. It verifies the block checksums, row counts, state hash
+// and overall SHA-256.
 func ReadSnapshot(r io.Reader) (*View, error) { return readSnapshot(r, readOptions{}) }
 
 // readOptions adapts readSnapshot to snapshot files, which come from users.
@@ -168,11 +167,11 @@ func readSnapshot(r io.Reader, o readOptions) (*View, error) {
 		return nil, err
 	}
 	if view.Cluster() != cluster {
-		return nil, errors.New("damaged snapshot: the cluster ID in its header is not the one in its rows")
+		return nil, errors.New("damaged snapshot: the cluster ID in its header does not match its rows")
 	}
 	if f, ok := view.facts.Get(factAutopilot, nil); ok {
 		if _, err := readAutopilot(f); err != nil {
-			return nil, fmt.Errorf("damaged snapshot: the configuration of autopilot: %w", err)
+			return nil, fmt.Errorf("damaged snapshot: the Autopilot configuration: %w", err)
 		}
 	}
 	return view, nil
@@ -216,10 +215,10 @@ func (s *snapshotReader) header(v *View) (ClusterID, error) {
 	}
 	rest := h[len(snapshotMagic):]
 	if rest[0] != snapshotForm {
-		return cluster, fmt.Errorf("a snapshot of form %d needs a newer Muster: this one knows form %d", rest[0], snapshotForm)
+		return cluster, fmt.Errorf("a snapshot in format %d needs a newer Muster: this release supports format %d", rest[0], snapshotForm)
 	}
 	if crc32.Checksum(h[:headerSize], castagnoli) != binary.BigEndian.Uint32(h[headerSize:]) {
-		return cluster, errors.New("damaged snapshot: the checksum of its header does not hold")
+		return cluster, errors.New("damaged snapshot: header checksum mismatch")
 	}
 	copy(cluster[:], rest[1:17])
 	v.Index = binary.BigEndian.Uint64(rest[17:])
@@ -250,7 +249,7 @@ func (s *snapshotReader) block() ([]byte, error) {
 	}
 	rows, want := b[:n], binary.BigEndian.Uint32(b[n:])
 	if crc32.Checksum(rows, castagnoli) != want {
-		return nil, errors.New("damaged snapshot: the checksum of a block does not hold")
+		return nil, errors.New("damaged snapshot: block checksum mismatch")
 	}
 	return rows, nil
 }
@@ -258,12 +257,12 @@ func (s *snapshotReader) block() ([]byte, error) {
 func (s *snapshotReader) loadBlock(tx *Txn, block []byte, counts map[byte]uint64) error {
 	for len(block) > 0 {
 		if len(block) < rowHead {
-			return errors.New("damaged snapshot: a row's head is cut off")
+			return errors.New("damaged snapshot: a row header is truncated")
 		}
 		table, n := block[0], binary.BigEndian.Uint32(block[1:])
 		block = block[rowHead:]
 		if uint64(n) > uint64(len(block)) {
-			return fmt.Errorf("damaged snapshot: a row of %d bytes is cut off after %d", n, len(block))
+			return fmt.Errorf("damaged snapshot: a row of %d bytes is truncated after %d", n, len(block))
 		}
 		if err := s.loadRow(tx, table, block[:n]); err != nil {
 			return err
@@ -299,7 +298,7 @@ func (s *snapshotReader) loadRow(tx *Txn, kind byte, encoded []byte) error {
 	return nil
 }
 
-// end checks what stands behind the rows against the view that they made.
+// end verifies the trailer against the rows that were read.
 func (s *snapshotReader) end(v *View, counts map[byte]uint64) error {
 	n, err := s.read(1, "number of tables")
 	if err != nil {
@@ -327,10 +326,10 @@ func (s *snapshotReader) end(v *View, counts map[byte]uint64) error {
 		return err
 	}
 	if !bytes.Equal(whole, got) {
-		return errors.New("damaged snapshot: its SHA-256 does not hold")
+		return errors.New("damaged snapshot: SHA-256 mismatch")
 	}
 	if _, err := s.r.ReadByte(); !errors.Is(err, io.EOF) {
-		return errors.New("damaged snapshot: something stands behind its end")
+		return errors.New("damaged snapshot: unexpected data after its end")
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// View is everything the cluster has agreed on, as of Index. It never changes.
+// View is the immutable replicated state as of Index.
 type View struct {
 	// Index is the Raft index of the last command in it.
 	Index uint64
@@ -28,8 +28,8 @@ type View struct {
 	facts    mvcc.Map[*Fact]
 
 	sum mvcc.Sum
-	// restored is below no index that was told before the state was last restored
-	// from an archive, and above none that came after; zero if it never was.
+	// restored separates the indexes returned before the last snapshot restore from those
+	// returned after it. It is zero if there was no restore.
 	restored uint64
 	line     uint64
 	gone     chan struct{} // closed when a snapshot replaces this line of views
@@ -52,11 +52,10 @@ const (
 	factRestored = "restored"
 )
 
-// ClusterID tells this cluster from all others. It is made once, by the command
-// that begins a cluster, and is zero before that.
+// ClusterID identifies a cluster. It is zero until [Begin] sets it.
 type ClusterID [16]byte
 
-// newView returns a view of nothing.
+// newView returns an empty view.
 func newView() *View {
 	v := &View{gone: make(chan struct{})}
 	for _, d := range schema.domains {
@@ -78,12 +77,12 @@ func (v *View) Cluster() ClusterID {
 	return id
 }
 
-// Gone is closed when a snapshot has replaced the line of views that v belongs
-// to. Whoever waits for a change of v then looks again at the current view.
+// Gone is closed when a snapshot ends v's epoch. Watchers must then read the current
+// view.
 func (v *View) Gone() <-chan struct{} { return v.gone }
 
-// Line counts the snapshots that were restored before v, so it tells lines of
-// views apart in which one index can stand for different contents.
+// Line returns v's epoch: the number of snapshots loaded before it. Equal indexes in
+// different epochs can have different contents.
 func (v *View) Line() uint64 { return v.line }
 
 // Rows yields every persisted row in the order of a snapshot, until yield

@@ -16,12 +16,11 @@ import (
 // kindMaySkip marks command kinds that a server skips if it does not know them.
 const kindMaySkip byte = 0x80
 
-// formPlain is the only form of a body yet: msgpack, nothing around it.
+// formPlain is the only body format so far: plain msgpack.
 const formPlain byte = 1
 
-// handle is how rows and bodies are written. Only codec tags count: the library
-// would otherwise take json tags for its own, and drop fields from the log that
-// only JSON leaves out. Canonical sorts maps, so equal rows are equal bytes.
+// newHandle configures msgpack. It reads only codec tags, because a json tag could omit
+// a field from the log. Maps are sorted, so equal rows have equal encodings.
 func newHandle() *codec.MsgpackHandle {
 	h := &codec.MsgpackHandle{}
 	h.TypeInfos = codec.NewTypeInfos([]string{"codec"})
@@ -34,7 +33,7 @@ func newHandle() *codec.MsgpackHandle {
 // handle is shared: a handle is safe for concurrent use once it was used.
 var handle = newHandle()
 
-// rowEncoder writes rows. It is for one goroutine.
+// rowEncoder encodes rows. It is not safe for concurrent use.
 type rowEncoder struct {
 	enc       *codec.Encoder
 	byHand    canonical
@@ -50,8 +49,7 @@ func newRowEncoder() *rowEncoder {
 	return e
 }
 
-// inPlace returns a row's encoding in memory of the encoder's own, where it
-// stands until the next one: all that a journal needs.
+// inPlace returns a row's encoding in a buffer that the next call reuses.
 func (e *rowEncoder) inPlace(_ []byte, row any) []byte {
 	e.row = e.append(e.row[:0], row)
 	return e.row
@@ -68,12 +66,11 @@ func (e *rowEncoder) append(dst []byte, row any) []byte {
 	return append(dst, e.body...)
 }
 
-// decoder reads bodies of log entries and rows. It is for one goroutine.
+// decoder decodes log entries and rows. It is not safe for concurrent use.
 type decoder struct {
 	dec    *codec.Decoder
 	byHand canonical
-	// registration is read into again and again, where nobody keeps a command; else
-	// it is nil.
+	// registration, if not nil, is reused for every decoded registration.
 	registration *health.Register
 }
 
@@ -98,8 +95,8 @@ func (d *decoder) command(kind byte) any {
 	}
 }
 
-// decode decodes msgpack into v. Damaged bytes make the library panic now and
-// then: that is an error like any other.
+// decode decodes msgpack into v. It converts the library's panics on corrupt input to
+// errors.
 func (d *decoder) decode(b []byte, v any) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -113,7 +110,7 @@ func (d *decoder) decode(b []byte, v any) (err error) {
 	return d.dec.Decode(v)
 }
 
-// encoder writes the bodies of commands, queries and answers. It is for one goroutine.
+// encoder encodes commands, queries and responses. It is not safe for concurrent use.
 type encoder struct {
 	enc    *codec.Encoder
 	byHand canonical
@@ -133,7 +130,7 @@ func (e *encoder) encode(v any) error {
 	return nil
 }
 
-// keep keeps an encoder for the next one, unless it holds too much.
+// keep returns the encoder to the pool unless its buffer is too large.
 func (e *encoder) keep() {
 	if cap(e.body) <= maxKeptBuffer {
 		encoders.Put(e)
@@ -147,7 +144,7 @@ var encoders = sync.Pool{New: func() any {
 	return e
 }}
 
-// Envelope is what stands in a log entry beside the command's body.
+// Envelope is the header of a log entry.
 type Envelope struct {
 	Kind byte
 	// At is the leader's time in Unix milliseconds.
@@ -178,9 +175,8 @@ func Encode(cmd any, at int64, origin mvcc.Origin) ([]byte, error) {
 	return append(b, e.body...), nil
 }
 
-// Stamp sets the time in a log entry that another agent encoded, in Unix
-// milliseconds: the leader's own counts. What is too short for an entry is left
-// as it is; [CheckEntry] refuses it.
+// Stamp sets the time of an encoded log entry to the leader's, in Unix milliseconds. It
+// ignores a truncated entry, which [CheckEntry] rejects.
 func Stamp(entry []byte, at int64) {
 	if len(entry) >= headerLength {
 		binary.BigEndian.PutUint64(entry[2:], uint64(max(at, 0)))
@@ -203,13 +199,13 @@ func appendOrigin(b []byte, o mvcc.Origin) []byte {
 }
 
 // errSkip says that an entry is of an unknown kind that may be skipped.
-var errSkip = errors.New("an unknown kind of command that may be skipped")
+var errSkip = errors.New("unknown command kind that may be skipped")
 
 // headerLength is that of kind, form, at and the length of the origin.
 const headerLength = 12
 
-// Decode reads a log entry. Its error says what is wrong with the entry, and
-// for a kind or form of a later program which version is needed.
+// Decode decodes a log entry. If the entry comes from a newer release, the error names
+// the supported version.
 func Decode(b []byte) (Envelope, any, error) { return newDecoder().entry(b) }
 
 func (d *decoder) entry(b []byte) (Envelope, any, error) {
@@ -243,21 +239,21 @@ func checkHeader(b []byte, known bool) error {
 		if kind&kindMaySkip != 0 {
 			return errSkip
 		}
-		return fmt.Errorf("a command of kind %d needs a newer Muster: this one knows protocol version %d", kind, ProtocolVersion)
+		return fmt.Errorf("a command of kind %d needs a newer Muster: this release supports protocol version %d", kind, ProtocolVersion)
 	}
 	if form != formPlain {
-		return fmt.Errorf("a command in form %d needs a newer Muster: this one knows form %d", form, formPlain)
+		return fmt.Errorf("a command in format %d needs a newer Muster: this release supports format %d", form, formPlain)
 	}
 	return nil
 }
 
-// readOrigin reads the origin at the head of b and returns what follows it.
-// Texts after those that are known are for later programs.
+// readOrigin decodes the origin at the start of b and returns the rest. It ignores
+// additional strings from newer releases.
 func readOrigin(b []byte, o *mvcc.Origin) ([]byte, error) {
 	n := int(binary.BigEndian.Uint16(b))
 	b = b[2:]
 	if len(b) < n {
-		return nil, fmt.Errorf("a log entry's origin of %d bytes is cut off after %d", n, len(b))
+		return nil, fmt.Errorf("a log entry's origin of %d bytes is truncated after %d", n, len(b))
 	}
 	texts, rest := string(b[:n]), b[n:]
 	for _, field := range []*string{&o.Node, &o.Address, &o.Endpoint} {
@@ -266,15 +262,15 @@ func readOrigin(b []byte, o *mvcc.Origin) ([]byte, error) {
 		}
 		l := int(texts[0])
 		if len(texts) < 1+l {
-			return nil, fmt.Errorf("a text of %d bytes in a log entry's origin is cut off", l)
+			return nil, fmt.Errorf("a string of %d bytes in a log entry's origin is truncated", l)
 		}
 		*field, texts = texts[1:1+l], texts[1+l:]
 	}
 	return rest, nil
 }
 
-// CheckEntry reports why this program could not apply a log entry, so that a
-// whole log can be looked through before anything is served.
+// CheckEntry returns an error if this release cannot apply a log entry. Servers check
+// the whole log before they start serving.
 func CheckEntry(b []byte) error {
 	d := entryCheckers.Get().(*decoder)
 	_, _, err := d.entry(b)

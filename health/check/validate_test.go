@@ -112,7 +112,7 @@ func TestRegistrationRules(t *testing.T) {
 		{"ID that no path can carry", web(func(s *catalog.Service) { s.ID = "\u202ew" }), `Invalid service: ID "\u202ew" must have printable characters only`},
 		{"name and ID of other letters", web(func(s *catalog.Service) { s.Name, s.ID = "ü w/1", "é #1?" }), ""},
 		{"proxy that is nested too deeply", web(func(s *catalog.Service) { s.Proxy = []byte(strings.Repeat("[", 65) + strings.Repeat("]", 65)) }),
-			"Invalid service proxy: 65 objects and lists stand in each other, which is more than 64"},
+			"Invalid service proxy: the JSON is nested 65 levels deep; the limit is 64"},
 		{"socket and port", web(func(s *catalog.Service) { s.SocketPath = "/s"; s.Port = 1 }), `Invalid service: a socket path ("/s") excludes an address and a port`},
 		{"highest port", web(func(s *catalog.Service) { s.Port = 65535 }), ""},
 		{"port above all", web(func(s *catalog.Service) { s.Port = 65536 }), "Invalid service: port 65536 is not between 0 and 65535"},

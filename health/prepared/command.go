@@ -31,9 +31,9 @@ func (q *Query) Check() error {
 	f := &q.Service.Failover
 	switch size := q.size(); {
 	case size > maxSize:
-		return refuse("it has %d bytes, and %d are possible", size, maxSize)
+		return refuse("it has %d bytes; the limit is %d", size, maxSize)
 	case len(q.Name) > maxName:
-		return refuse("its name has %d bytes, and %d are possible", len(q.Name), maxName)
+		return refuse("its name has %d bytes; the limit is %d", len(q.Name), maxName)
 	case !q.Named() && q.Session == "":
 		return refuse("Must be bound to a session")
 	case q.Token == acl.HiddenSecret:

@@ -1,7 +1,5 @@
-// Package prepared owns the prepared queries of the cluster: how a service is looked up,
-// kept under a name. It has their table, the commands that change it, the templates that
-// make many queries of one, and the choice of instances.
+// Package prepared implements prepared queries, which are stored service lookups: their
+// table, commands, templates and instance selection.
 //
-// The package is pure: no I/O, no clock, no goroutines. IDs come in with the commands, so
-// that every server applies them alike.
+// The package has no I/O, clock or goroutines.
 package prepared

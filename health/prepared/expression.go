@@ -182,7 +182,7 @@ func (p *parser) identifier() expr {
 	case "":
 		p.fail(start, "expected expression but found %s", p.found())
 	default:
-		p.fail(start, "unknown variable %q: there are name.full, name.prefix, name.suffix, agent.segment and match(N)", name)
+		p.fail(start, "unknown variable %q: use name.full, name.prefix, name.suffix, agent.segment or match(N)", name)
 	}
 	return expr{}
 }

@@ -78,7 +78,7 @@ func (t Table) Find(name string) *Query {
 func (t Table) Explain(name string, w *mvcc.Watch) (*Query, uint64, error) {
 	index := t.index(w)
 	if len(name) > maxName {
-		return nil, index, invalid("the name of a prepared query has %d bytes, and %d are possible", len(name), maxName)
+		return nil, index, invalid("the name of a prepared query has %d bytes; the limit is %d", len(name), maxName)
 	}
 	q := t.Find(name)
 	switch {

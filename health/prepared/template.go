@@ -34,7 +34,7 @@ func (q *Query) tryTemplate() error {
 // regexp compiles the expression of a template, if that takes and gives a bounded time.
 func (t *Template) regexp() (*regexp.Regexp, error) {
 	if len(t.Regexp) > maxRegexp {
-		return nil, fmt.Errorf("it has %d bytes, and %d are possible", len(t.Regexp), maxRegexp)
+		return nil, fmt.Errorf("it has %d bytes; the limit is %d", len(t.Regexp), maxRegexp)
 	}
 	return filter.Regexp(t.Regexp, maxProgram)
 }
@@ -43,7 +43,7 @@ func (t *Template) regexp() (*regexp.Regexp, error) {
 func (q *Query) fill(name string) (*Query, error) {
 	taken, err := q.Template.regexp()
 	if err != nil {
-		return nil, invalid("cannot fill in the template '%s': Bad Regexp: %v", q.Name, err)
+		return nil, invalid("cannot render the template '%s': Bad Regexp: %v", q.Name, err)
 	}
 	vars := &scope{name: name, prefix: q.Name, groups: taken.FindStringSubmatch(name)}
 	size := 0
@@ -57,12 +57,12 @@ func (q *Query) fill(name string) (*Query, error) {
 			text = render(vars)
 		}
 		if size += len(text); size > maxSize || vars.overflow {
-			return "", fmt.Errorf("it has more than the possible %d bytes then", maxSize)
+			return "", fmt.Errorf("the result exceeds the limit of %d bytes", maxSize)
 		}
 		return text, nil
 	})
 	if err != nil {
-		return nil, invalid("cannot fill in the template '%s' for a name of %d bytes: %v", q.Name, len(name), err)
+		return nil, invalid("cannot render the template '%s' for a name of %d bytes: %v", q.Name, len(name), err)
 	}
 	if q.Template.RemoveEmptyTags {
 		out.Service.Tags = slices.DeleteFunc(out.Service.Tags, func(tag string) bool { return tag == "" })

@@ -1,5 +1,4 @@
-// Package cache keeps values for the next caller who needs them, within a limit of
-// entries and of bytes.
+// Package cache implements a concurrent cache that is bounded in entries and bytes.
 package cache
 
 import "sync"

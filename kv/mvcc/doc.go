@@ -1,8 +1,8 @@
-// Package mvcc is the one data structure under every table of Muster: a
-// persistent, ordered map whose rows can be watched.
+// Package mvcc implements the persistent, ordered, watchable map on which all tables are
+// built.
 //
-// A transaction makes the next version of a map and leaves the one before as
-// it was, so a reader needs no lock, a snapshot is a pointer, and a failed
-// transaction is simply dropped. The package also holds the few words that all
-// layers share about reads: [ReadOptions], [Meta], [Error] and [Origin].
+// A transaction creates a new version of a map and leaves the old one intact. Readers
+// therefore need no locks, a snapshot is a pointer, and dropping a transaction rolls it
+// back. The package also defines the request types that all layers share: [ReadOptions],
+// [Meta], [Error] and [Origin].
 package mvcc

@@ -35,13 +35,13 @@ func (c *Create) Check() error {
 		return invalid("Invalid Behavior setting '%s'", s.Behavior)
 	}
 	if len(s.ID) == 0 || len(s.ID) > maxText {
-		return invalid("Invalid session ID of %d bytes: it needs 1 to %d", len(s.ID), maxText)
+		return invalid("Invalid session ID of %d bytes: the length must be 1 to %d bytes", len(s.ID), maxText)
 	}
 	if len(s.Name) > maxText {
-		return invalid("Invalid session name of %d bytes: %d are possible", len(s.Name), maxText)
+		return invalid("Invalid session name of %d bytes: the limit is %d", len(s.Name), maxText)
 	}
 	if n := len(s.NodeChecks) + len(s.Checks) + len(s.ServiceChecks); n > maxChecks {
-		return invalid("Invalid session with %d checks: %d are possible", n, maxChecks)
+		return invalid("Invalid session with %d checks: the limit is %d", n, maxChecks)
 	}
 	return CheckTTL(s.TTL, leastTTL)
 }

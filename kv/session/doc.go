@@ -1,8 +1,6 @@
-// Package session owns the sessions of the cluster: their table, the commands that
-// change it and the queries that read it. A session belongs to a node, may depend on
-// checks, and can hold keys. What its end means for other tables is the task of package
-// agent/state.
+// Package session implements the session table with its commands and queries. A session
+// belongs to a node, may depend on health checks, and can lock keys. Package agent/state
+// applies the effects of its invalidation to other tables.
 //
-// The package is pure: no I/O, no clock, no goroutines. IDs come in with the commands, so
-// that every server applies them alike.
+// The package has no I/O, clock or goroutines.
 package session
