@@ -1,33 +1,32 @@
-# An agent on a machine that has services or their clients, in the cluster of
-# cluster-server.hcl:
+# A client agent for the cluster in cluster-server.hcl. Run one on each host that
+# provides or uses services:
 #
 #     muster agent -config-file configs/cluster-client.hcl -config-file configs/service-web.hcl
 #
-# It runs the checks of this machine's services, tells the servers of them, and
-# answers HTTP and DNS for everybody on this machine.
+# It runs the health checks of local services, syncs them to the servers, and serves
+# HTTP and DNS to local clients.
 
 datacenter = "dc1"
 server     = false
 
-# The servers, or any other agents.
+# Addresses of the servers, or of any other agents in the cluster.
 retry_join     = ["10.0.0.11", "10.0.0.12", "10.0.0.13"]
 retry_interval = "10s"
 
-# What clients registered here is kept, so that it is there after a restart.
+# Services and checks registered through the API are stored here across restarts.
 data_dir = "/var/lib/muster"
 
-# The same key as the servers have, if they have one.
+# The gossip encryption key, if the servers use one.
 # encrypt = "..."
 
 client_addr = "127.0.0.1"
 
-# When the process is told to stop, the agent leaves the cluster, and its
-# services with it. That suits machines that come and go. With false, others see
-# it fail, and its services turn critical until it comes back.
+# On SIGTERM the agent leaves the cluster and its services are deregistered, which
+# suits short-lived hosts. If false, the node is marked as failed and its services
+# are critical until it returns.
 leave_on_terminate = true
 
-# Script checks from files of this machine, but not from anybody who reaches
-# HTTP.
+# Allow script checks in configuration files, but not through the HTTP API.
 enable_local_script_checks = true
 
 log_level = "info"

@@ -1,63 +1,61 @@
-# One of three servers. The same file serves on all three machines, here
+# One server of a three-server cluster. Use the same file on all three hosts, here
 # 10.0.0.11, 10.0.0.12 and 10.0.0.13:
 #
 #     muster agent -config-file configs/cluster-server.hcl
 #
-# The first election waits until all three are there. After that the cluster
-# works as long as two of them do. Other machines run cluster-client.hcl.
+# The first election waits for all three servers. After that, the cluster needs a
+# quorum of two. Other hosts use cluster-client.hcl.
 
 datacenter = "dc1"
 
-# Without a name, the host's is taken. No two agents may have the same one.
+# The node name must be unique. It defaults to the host name.
 # node_name = "server1"
 
 server           = true
 bootstrap_expect = 3
 
-# Whom to join: any agent that is up tells of all others, so this may name this
-# machine too. A DNS name stands for all of its addresses. It is tried until it
-# succeeds, and has no say any more once this agent knows others.
+# Agents to join, retried until one responds. The other members are discovered
+# through gossip. The list may include this host, and a DNS name expands to all of
+# its addresses.
 retry_join     = ["10.0.0.11", "10.0.0.12", "10.0.0.13"]
 retry_interval = "10s"
 
-# Where the state is kept. A server that loses it joins again as a new one, and
-# gets the state from the others.
+# A server that loses this directory rejoins as a new server and replicates the
+# state from the others.
 data_dir = "/var/lib/muster"
 
-# The address for other agents. Without it, agents listen on all addresses and
-# tell others the only private one that this machine has. It may change between
-# two starts.
+# The address for cluster traffic, which may change between restarts. By default the
+# agent binds all addresses and advertises the host's only private address.
 # bind_addr = "{{ GetInterfaceIP \"eth0\" }}"
 
-# What agents say to each other by gossip can be encrypted, with the same key on
-# all of them. To make one: muster keygen
+# The gossip encryption key, identical on all agents. Generate one with: muster
+# keygen
 # encrypt = "..."
 
-# The addresses for clients, HTTP and DNS. There is no access control yet, so
-# leave this on the loopback address, and run an agent on each machine that has
-# clients.
+# The addresses for HTTP and DNS. This sample does not enable ACLs, so keep the
+# loopback address and run an agent on each host that has clients.
 client_addr = "127.0.0.1"
 
 ports {
-  serf_wan = -1 # gossip between datacenters: off
+  serf_wan = -1 # WAN gossip, disabled
 }
 
 performance {
-  # Raft's timeouts, in steps of half a second. 1 finds a dead leader soonest and
-  # wants disks and a network of one's own.
+  # Raft timeouts, in units of 500 ms. 1 detects a failed leader fastest, and needs
+  # dedicated disks and a reliable network.
   raft_multiplier = 1
 }
 
-# What a new cluster begins with; "muster operator autopilot set-config" changes
-# it later.
+# Initial Autopilot settings of a new cluster. Change them later with "muster
+# operator autopilot set-config".
 autopilot {
-  # Servers that failed are removed once another one has taken their place.
-  # Without min_quorum, the number of servers that are to vote, they are removed
-  # within half a minute, as long as a majority is left.
+  # Remove a failed server once a replacement has joined. Without min_quorum, the
+  # minimum number of voters, it is removed within 30 seconds if the cluster has
+  # quorum.
   cleanup_dead_servers = true
   min_quorum           = 3
 
-  # How long a new server must have been healthy before it may vote.
+  # How long a new server must be healthy before it becomes a voter.
   server_stabilization_time = "10s"
 }
 

@@ -1,12 +1,11 @@
-# Three servers, a client agent, and a demo service beside the agent:
+# Three servers, a client agent and a demo service:
 #
 #     docker compose -f configs/compose.yaml up --build --detach
 #     curl "http://127.0.0.1:8500/v1/health/service/demo?passing"
 #     dig @127.0.0.1 -p 8600 demo.service.consul
 #
-# Any one of the servers may go, as in "docker compose -f configs/compose.yaml
-# kill server2", and come back with "start server2". Addresses of containers
-# change with each start, which does not matter.
+# The cluster tolerates the loss of one server: try "kill server2" and "start
+# server2" with docker compose. Container addresses may change between restarts.
 
 services:
   server1:
@@ -33,7 +32,7 @@ services:
     restart: "on-failure"
     depends_on: ["server1"]
 
-  # The only one that can be reached from outside of the containers' network.
+  # The only agent with ports published on the host.
   client:
     image: "muster"
     hostname: "client"
@@ -43,7 +42,7 @@ services:
     restart: "on-failure"
     depends_on: ["server1"]
 
-  # Where it answers on port 8080 is the client's address.
+  # Listens on port 8080 of the client agent's address.
   demo:
     image: "busybox:1"
     network_mode: "service:client"

@@ -1,43 +1,42 @@
-# Settings for trying Muster out on one machine:
+# A configuration for trying Muster on one machine:
 #
 #     muster agent -dev -config-file configs/dev.hcl -config-file configs/service-web.hcl
 #
-# -dev makes a server that leads itself at once, keeps everything in memory and
-# listens on the loopback address only. What is said here goes on top of that.
+# -dev runs a single in-memory server on the loopback address. The settings below
+# override its defaults.
 
-# The name under which this machine stands in the catalog. Without it, the name
-# of the host is taken.
+# The name of this node in the catalog. It defaults to the host name.
 node_name = "dev"
 
-# Free text about the node, to be seen and searched in the catalog.
+# Node metadata, which catalog queries can filter on.
 node_meta {
   purpose = "development"
 }
 
-# Two agents on one machine need different ports. These are the usual ones; -1
-# switches one off.
+# These are the default ports. Agents on the same host need different ones, and -1
+# disables a port.
 ports {
   http = 8500
   dns  = 8600
 }
 
 dns_config {
-  # How long resolvers may keep the address of a service. "*" is any service.
+  # The DNS TTL of service records. "*" matches every service.
   service_ttl {
     "*" = "0s"
   }
 
-  # Leave out instances with a check in state warning, too. Those in state
-  # critical are never given.
+  # If true, instances with a warning are excluded too. Critical instances are
+  # always excluded.
   only_passing = false
 }
 
-# A check of the node itself, which somebody has to report on at least once a
-# minute: PUT /v1/agent/check/pass/heartbeat
+# A node-level TTL check. Update it at least once a minute with PUT
+# /v1/agent/check/pass/heartbeat
 check {
   id     = "heartbeat"
   name   = "Heartbeat"
-  notes  = "Reported by hand; turns critical after a minute of silence."
+  notes  = "Updated manually; becomes critical after a minute without an update."
   ttl    = "60s"
   status = "passing"
 }

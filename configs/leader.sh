@@ -1,10 +1,11 @@
 #!/bin/sh
-# One of all who run this leads, and writes its name to the key election/leader. The fence
-# refuses that to one who has lost the election and does not know it yet.
+# Leader election: the process that holds the lock writes its name to
+# election/leader. The fencing token rejects writes from a process that has lost the
+# lock without noticing.
 #
 #   configs/leader.sh [NAME]
 export NAME="${1:-$(hostname)}"
 exec muster lock election '
 while muster kv put -lock="$MUSTER_LOCK_KEY" -fence="$MUSTER_LOCK_FENCE" election/leader "$NAME"; do
-	sleep 1 # what only the leader does
+	sleep 1 # the leader's work goes here
 done'

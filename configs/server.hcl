@@ -2,60 +2,58 @@
 #
 #     muster agent -config-file configs/server.hcl
 #
-# server.json says the same in JSON. To check a file before using it:
+# server.json is the JSON equivalent. To validate a file before using it:
 #
 #     muster validate configs/server.hcl
 
-# Who this is. The datacenter is part of DNS names, as in
-# web.service.dc1.consul.
+# The datacenter is part of DNS names, such as web.service.dc1.consul.
 datacenter = "dc1"
 node_name  = "server1"
 
-# This agent is a server, and the only one: it elects itself.
+# A single server, which elects itself leader.
 server           = true
 bootstrap_expect = 1
 
-# Where the state is kept. The folder is made if it is not there; the process
-# must be allowed to write to it.
+# The data directory is created if necessary, and must be writable by the agent.
 data_dir = "/var/lib/muster"
 
-# The address for other agents. An address of the machine, or a template as in
-# "{{ GetInterfaceIP \"eth0\" }}".
+# The address for cluster traffic: a local IP address, or a template such as "{{
+# GetInterfaceIP \"eth0\" }}".
 bind_addr = "127.0.0.1"
 
-# The addresses for clients, HTTP and DNS. Without access
-# control, leave this on the loopback address: who can reach it may write.
+# The addresses for HTTP and DNS. Without ACLs every client has write access, so
+# keep the loopback address.
 client_addr = "127.0.0.1"
 
 ports {
-  http     = 8500 # HTTP interface
+  http     = 8500 # HTTP API
   dns      = 8600 # DNS, over UDP and TCP
-  server   = 8300 # Raft, and calls between agents
-  serf_lan = 8301 # gossip in the datacenter
-  serf_wan = -1   # gossip between datacenters: off
+  server   = 8300 # Raft and RPC
+  serf_lan = 8301 # LAN gossip
+  serf_wan = -1   # WAN gossip, disabled
 }
 
 # trace, debug, info, warn or error.
 log_level = "info"
 
-# Stay in the cluster when the process is told to stop, to come back later.
+# Remain a cluster member after SIGTERM or SIGINT.
 leave_on_terminate      = false
 skip_leave_on_interrupt = true
 
-# The process ID, for scripts that send signals: SIGHUP reads these files again.
+# A PID file, for scripts that send signals. SIGHUP reloads the configuration.
 #
 # pid_file = "/run/muster.pid"
 
 performance {
-  # Raft's timeouts, in steps of half a second. More of it bears slower disks
-  # and networks, and makes an election take longer.
+  # Raft timeouts, in units of 500 ms. Higher values tolerate slower disks and
+  # networks, but lengthen elections.
   raft_multiplier = 2
 }
 
 limits {
-  # Bytes of a value in the key/value store.
+  # Maximum size of a KV value in bytes.
   kv_max_value_size = 524288
 
-  # Connections to the HTTP interface from one address.
+  # Maximum concurrent HTTP connections per client address.
   http_max_conns_per_client = 200
 }

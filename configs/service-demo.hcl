@@ -1,4 +1,4 @@
-# The service of compose.yaml, beside an agent that shares its network.
+# The demo service of compose.yaml. It shares the client agent's network namespace.
 service {
   name = "demo"
   port = 8080

@@ -1,37 +1,34 @@
-# A service of this machine, for a file of its own in the configuration folder,
-# or for the command
+# A service definition. Copy it to the configuration directory, or register it:
 #
 #     muster services register configs/service-web.hcl
 #
-# Afterwards web.service.consul is its address, and so is
-# primary.web.service.consul, because it has that tag.
+# The instance then resolves as web.service.consul and, by its tag, as
+# primary.web.service.consul.
 service {
-  # All instances of a service have the same name; the ID is unique on the
-  # machine. Without an ID, the name is taken.
+  # All instances of a service share a name. The ID must be unique per agent, and
+  # defaults to the name.
   name = "web"
   id   = "web-1"
   tags = ["primary", "v1"]
   port = 8080
 
-  # Without an address, that of the machine is given to clients.
+  # The address defaults to that of the node.
   # address = "10.0.0.5"
 
-  # Free text, to be seen and searched in the catalog.
+  # Service metadata, which catalog queries can filter on.
   meta {
     team    = "shop"
     version = "1.4.2"
   }
 
-  # The instance's share of the load, as SRV records tell it: ten while its
-  # checks pass, one while one of them warns.
+  # Load balancing weights in SRV records, by health status.
   weights {
     passing = 10
     warning = 1
   }
 
-  # The instance passes while this answers with a status of 2xx, warns with 429,
-  # and is critical with anything else. Critical instances are not given to
-  # anybody.
+  # A 2xx response is passing, 429 is a warning, and anything else is critical.
+  # Critical instances are excluded from DNS responses.
   check {
     id       = "web-health"
     name     = "HTTP on port 8080"
@@ -44,10 +41,10 @@ service {
       User-Agent = ["muster"]
     }
 
-    # One failure may be chance: only the third in a row counts.
+    # Tolerate transient errors: the third consecutive failure is critical.
     failures_before_critical = 3
 
-    # An instance that has been critical for a day is not coming back.
+    # Deregister the instance after it has been critical for a day.
     deregister_critical_service_after = "24h"
   }
 }

@@ -1,5 +1,6 @@
-# One server for this machine: it opens no port to the network. For a cluster, put
-# cluster-server.hcl or cluster-client.hcl from /usr/share/doc/muster/examples in its place.
+# A single server that listens only on the loopback address. For a cluster, replace
+# this file with cluster-server.hcl or cluster-client.hcl from
+# /usr/share/doc/muster/examples.
 server           = true
 bootstrap_expect = 1
 bind_addr        = "127.0.0.1"

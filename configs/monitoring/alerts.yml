@@ -1,5 +1,5 @@
-# Alert rules for Prometheus. docs/metrics.md says what to do about each.
-# They expect the job "muster" of prometheus.yml.
+# Prometheus alerting rules for the job "muster" in prometheus.yml. docs/metrics.md
+# describes how to respond to each alert.
 groups:
   - name: muster
     rules:
@@ -15,21 +15,21 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No server leads, so nothing can be written.
+          summary: The cluster has no leader and cannot accept writes.
 
       - alert: MusterServerUnhealthy
         expr: max by (job) (consul_autopilot_healthy) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A server is not healthy.
+          summary: Autopilot reports an unhealthy server.
 
       - alert: MusterNoServerMayFail
         expr: max by (job) (consul_autopilot_failure_tolerance) < 1 and on (job) max by (job) (consul_raft_peers) > 2
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: If one more server fails, nothing can be written.
+          summary: The cluster will lose quorum if one more server fails.
 
       - alert: MusterManyElections
         expr: sum by (job) (increase(consul_raft_state_leader[1h])) > 3
@@ -42,21 +42,21 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: One write in a hundred takes {{ $value | printf "%.0f" }} ms or more to be on most disks.
+          summary: The 99th percentile of Raft commit latency is {{ $value | printf "%.0f" }} ms.
 
       - alert: MusterServerCutOff
         expr: muster_raft_silence > 30
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The server {{ $labels.instance }} has heard of no leader for {{ $value | printf "%.0f" }} s.
+          summary: The server {{ $labels.instance }} has had no contact with a leader for {{ $value | printf "%.0f" }} s.
 
       - alert: MusterServerBehind
         expr: consul_raft_last_index - consul_raft_applied_index > 1000
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: The server {{ $labels.instance }} has {{ $value | printf "%.0f" }} entries of the log to apply.
+          summary: The server {{ $labels.instance }} has {{ $value | printf "%.0f" }} unapplied Raft log entries.
 
       - alert: MusterDiskFull
         expr: muster_disk_free_bytes / muster_disk_size_bytes < 0.1
@@ -78,7 +78,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The tokens of {{ $labels.instance }} do not let it write what is registered there to the catalog.
+          summary: ACLs prevent {{ $labels.instance }} from syncing its registrations to the catalog.
 
       - alert: MusterRequestsFail
         expr: >-
@@ -87,25 +87,25 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: More than 5 % of the HTTP requests at {{ $labels.instance }} fail.
+          summary: More than 5% of HTTP requests to {{ $labels.instance }} fail.
 
       - alert: MusterNamesFail
         expr: sum by (job, instance) (rate(muster_dns_errors_total{code="SERVFAIL"}[5m])) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot answer DNS queries."
+          summary: "{{ $labels.instance }} is returning SERVFAIL for DNS queries."
 
       - alert: MusterServersUnreachable
         expr: rate(consul_client_rpc_failed[5m]) > 0.1 * rate(consul_client_rpc[5m])
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: More than 10 % of the calls of {{ $labels.instance }} to servers fail.
+          summary: More than 10% of RPC requests from {{ $labels.instance }} to servers fail.
 
       - alert: MusterGossipUnhealthy
         expr: consul_memberlist_health_score > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} hears other agents badly: its machine or its network is overloaded."
+          summary: "{{ $labels.instance }} has degraded gossip health; its host or network may be overloaded."

@@ -1,4 +1,4 @@
-# Prometheus, reading the metrics of every agent of a cluster. docs/metrics.md tells more.
+# A Prometheus configuration that scrapes the agents. See docs/metrics.md.
 global:
   scrape_interval: 15s
 
@@ -12,11 +12,11 @@ scrape_configs:
       format: [prometheus]
     static_configs:
       - targets: ["127.0.0.1:8500"]
-    # With access control, a token with agent:read:
+    # With ACLs enabled, use a token with agent:read:
     # authorization:
     #   credentials_file: /etc/prometheus/muster.token
-    # With TLS, also the port of HTTPS above:
+    # With TLS, use the HTTPS port in the targets and add:
     # scheme: https
     # tls_config:
     #   ca_file: /etc/prometheus/muster-ca.pem
-    #   server_name: localhost # a name that the certificates have
+    #   server_name: localhost # a name in the agents' certificates
