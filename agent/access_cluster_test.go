@@ -160,7 +160,7 @@ func logInFromKubernetes(t *testing.T, a *agenttest.Agent) {
 		{"PUT /v1/acl/auth-method", management, fmt.Sprintf(`{"Name": "k8s", "Type": "kubernetes", "Config": {"Host": %q, "CACert": %q, "ServiceAccountJWT": "reviewer"}}`, kubernetes.URL, authority), 200, "k8s"},
 		{"PUT /v1/acl/binding-rule", management, `{"AuthMethod": "k8s", "Selector": "serviceaccount.namespace==shop", "BindType": "service", "BindName": "${serviceaccount.name}"}`, 200, "k8s"},
 		{"POST /v1/acl/login", "", `{"AuthMethod": "k8s", "BearerToken": "pod"}`, 200, `"ServiceIdentities":[{"ServiceName":"web"}]`},
-		{"POST /v1/acl/login", "", `{"AuthMethod": "k8s", "BearerToken": "gone"}`, 500, "does not accept the token"},
+		{"POST /v1/acl/login", "", `{"AuthMethod": "k8s", "BearerToken": "gone"}`, 500, "rejected the token"},
 	} {
 		method, path, _ := strings.Cut(c.request, " ")
 		status, answer, err := a.Do(t.Context(), method, path+"?token="+c.token, strings.NewReader(c.body))

@@ -53,7 +53,7 @@ func (c *call) writeRow(cmd any) (*acl.Row, error) {
 		return nil, err
 	}
 	if done.ACL == nil {
-		return nil, &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("the answer to a %T lacks what was written", cmd)}
+		return nil, &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("the result of %T does not include the written object", cmd)}
 	}
 	return done.ACL, nil
 }

@@ -27,17 +27,17 @@ type explainedRule struct{ Policy, Role, Rule string }
 func explainAccess(c *call) (any, error) {
 	r, known := acl.ResourceNamed(c.value("resource"))
 	if !known {
-		return nil, badRequest("Invalid value for resource: %q. It is one of %s", c.value("resource"), strings.Join(acl.ResourceNames(), ", "))
+		return nil, badRequest("Invalid value for resource: %q. It must be one of %s", c.value("resource"), strings.Join(acl.ResourceNames(), ", "))
 	}
 	access, known := acl.AccessNamed(r, c.value("access"))
 	if !known || access == acl.Deny {
-		return nil, badRequest("Invalid value for access: %q. It is read or write, or list for keys", c.value("access"))
+		return nil, badRequest("Invalid value for access: %q. It must be read or write, or list for keys", c.value("access"))
 	}
 	out := explanation{Access: access.String(), Resource: r.String(), Default: c.h.defaultPolicy()}
 	name := c.value("name")
 	switch {
 	case r.Named() && !c.has("name"):
-		return nil, badRequest("Missing value for name: rules for %s are about names", r)
+		return nil, badRequest("Missing value for name: rules for %s require a name", r)
 	case r.Named():
 		out.Name = &name
 	case name != "":
@@ -94,7 +94,7 @@ func authorize(c *call) (any, error) {
 		r, known := acl.ResourceNamed(q.Resource)
 		access, sensible := acl.AccessNamed(r, q.Access)
 		if !known || !sensible || access == acl.Deny {
-			return nil, badRequest("Invalid question %d: there is no access %q to %q", i, q.Access, q.Resource)
+			return nil, badRequest("Invalid authorization request %d: unknown access %q for resource %q", i, q.Access, q.Resource)
 		}
 		q.Allow = a.Decide(r, q.Segment, access).Allowed
 	}

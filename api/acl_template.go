@@ -61,7 +61,7 @@ func previewTemplate(c *call) (any, error) {
 	}
 	return newPolicy(&acl.Policy{
 		Name:        strings.TrimSuffix("synthetic-policy-"+strings.ReplaceAll(t.Name, "/", "-")+"-"+body.Name, "-"),
-		Description: "What the templated policy " + t.Name + " grants",
+		Description: "Generated from the " + t.Name + " templated policy",
 		Rules:       acl.Format(t.Rules(body.Name)),
 	}), nil
 }

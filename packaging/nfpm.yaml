@@ -1,4 +1,4 @@
-# What the packages for Debian and RPM have in them. "make dist" builds them.
+# Contents of the Debian and RPM packages, which "make dist" builds.
 name: muster
 arch: ${ARCH}
 version: ${VERSION}
@@ -10,16 +10,17 @@ license: Apache-2.0
 description: |
   Service discovery, health checks and a key-value store.
   Services register with the agent on their machine, which checks their health.
-  Clients find them by DNS or HTTP. Muster has the API, DNS names, configuration
-  files and commands of Consul.
+  Clients discover them through DNS or HTTP. Muster is compatible with Consul's
+  API, DNS names, configuration files and commands.
 contents:
   - {src: "${STAGE}/muster", dst: /usr/bin/muster, expand: true, file_info: {mode: 0755}}
   - {src: "${STAGE}/licenses", dst: /usr/share/doc/muster/copyright, expand: true, file_info: {mode: 0644}}
   - {src: configs, dst: /usr/share/doc/muster/examples, type: tree}
-  # The manual finds these by the paths that they have in the source.
+  # These keep the layout of the source tree, so that the manual's links work.
   - {src: docs, dst: /usr/share/doc/muster/docs, type: tree}
-  - {src: agent/config/KEYS.md, dst: /usr/share/doc/muster/agent/config/KEYS.md, file_info: {mode: 0644}}
   - {src: CHANGELOG.md, dst: /usr/share/doc/muster/CHANGELOG.md, file_info: {mode: 0644}}
+  - {src: README.md, dst: /usr/share/doc/muster/README.md, file_info: {mode: 0644}}
+  - {src: SECURITY.md, dst: /usr/share/doc/muster/SECURITY.md, file_info: {mode: 0644}}
   - {src: examples, dst: /usr/share/doc/muster/configs, type: symlink}
   - {src: configs/muster.service, dst: /usr/lib/systemd/system/muster.service, file_info: {mode: 0644}}
   - {src: packaging/muster.hcl, dst: /etc/muster.d/muster.hcl, type: config|noreplace, file_info: {mode: 0644}}

@@ -1,5 +1,7 @@
-// Package charset reads text that people wrote, in whichever encoding of Unicode
-// their editor saved it.
+// Package charset decodes text files in UTF-8 or UTF-16 and normalizes their line endings.
+//
+// The decoders in golang.org/x/text replace invalid input with U+FFFD, which would silently
+// alter a name, a secret or an ACL rule. This package reports the line and column instead.
 package charset
 
 import (
@@ -72,7 +74,7 @@ func (r *reader) fill() {
 		r.column++
 		c, err := r.character()
 		if err == nil && c == 0 {
-			err = r.fault("there is a zero byte, which no text has: a part of it may be in another encoding; save it as UTF-8")
+			err = r.fault("unexpected NUL byte; part of the text may be in another encoding; save it as UTF-8")
 		}
 		if err != nil {
 			r.err = err
@@ -109,7 +111,7 @@ func (r *reader) detect() (func() (rune, error), error) {
 	switch {
 	case has("\xff\xfe\x00\x00"), has("\x00\x00\xfe\xff"):
 		r.column = 1
-		return nil, r.fault("the text is in UTF-32, which is not read: save it as UTF-8")
+		return nil, r.fault("UTF-32 is not supported: save it as UTF-8")
 	case has("\xef\xbb\xbf"):
 		skip(3)
 	case has("\xff\xfe"):
@@ -161,7 +163,7 @@ func (r *reader) utf16(join func([2]byte) rune) (rune, error) {
 	}
 	c := utf16.DecodeRune(units[0], units[1])
 	if c == utf8.RuneError {
-		return 0, r.fault("the text is in UTF-16 and has half a character: save it again, as UTF-8")
+		return 0, r.fault("the text is in UTF-16 and contains an unpaired surrogate: save it again, as UTF-8")
 	}
 	return c, nil
 }

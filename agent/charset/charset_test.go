@@ -63,9 +63,9 @@ func TestNoText(t *testing.T) {
 		{"Windows-1252", "a\r\n# é Z\xfcrich", 2, 6, "not UTF-8 but probably in an older encoding such as Windows-1252 (byte 0xFC): save it as UTF-8"},
 		{"Windows-1251 after a Mac's line", "a\r\xcf\xf0", 2, 1, "byte 0xCF"},
 		{"UTF-32", "\xff\xfe\x00\x00a\x00\x00\x00", 1, 1, "UTF-32"},
-		{"UTF-16 that was added to UTF-8", "a = 1\n" + wide("b = 2", 0), 2, 2, "zero byte"},
+		{"UTF-16 that was added to UTF-8", "a = 1\n" + wide("b = 2", 0), 2, 2, "NUL byte"},
 		{"UTF-8 that was added to UTF-16", "\xff\xfe" + wide("a = 1\n", 0) + "b = 2", 2, 3, "ends in the middle of a character"},
-		{"half a surrogate pair", "\xff\xfea\x00\x00\xd8b\x00", 1, 2, "half a character"},
+		{"half a surrogate pair", "\xff\xfea\x00\x00\xd8b\x00", 1, 2, "unpaired surrogate"},
 		{"half a surrogate pair at the end", "\xff\xfea\x00\x00\xd8", 1, 2, "ends in the middle of a character"},
 	}
 	for _, test := range tests {

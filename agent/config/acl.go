@@ -50,10 +50,10 @@ func (r *resolver) acl() {
 		}
 	}
 	if !c.Enabled && !c.Open {
-		r.note("acl.default_policy", " = \"deny\" has no effect without acl.enabled = true: everybody may do everything")
+		r.note("acl.default_policy", " = \"deny\" has no effect without acl.enabled = true: all requests are allowed")
 	}
 	if c.InitialManagement != "" && !isUUID(c.InitialManagement) {
-		r.note("acl.tokens.initial_management", " is no UUID: such a secret is easier to guess")
+		r.note("acl.tokens.initial_management", " is not a UUID and may be easier to guess")
 	}
 	if c.PersistTokens && r.out.DataDir == "" {
 		r.note("acl.enable_token_persistence", " = true has no effect without data_dir")
@@ -66,10 +66,10 @@ func (r *resolver) initialAgents() map[string]string {
 	secrets := r.pairs(path)
 	for _, node := range slices.Sorted(maps.Keys(secrets)) {
 		if !isUUID(secrets[node]) {
-			r.fail(path, ".%s is no UUID in lower case", shorten(node))
+			r.fail(path, ".%s is not a lowercase UUID", shorten(node))
 		}
 		if node == "" || node != strings.ToLower(node) {
-			r.fail(path, ": no token can be for the node %q: its name must be in lower case", shorten(node))
+			r.fail(path, ": cannot create a token for the node %q: its name must be in lower case", shorten(node))
 		}
 	}
 	return secrets
@@ -80,10 +80,10 @@ func (r *resolver) token(name string) string {
 	path := "acl.tokens." + name
 	secret := r.text(path)
 	if len(secret) > MaxToken {
-		r.fail(path, " has %d bytes, %d are possible", len(secret), MaxToken)
+		r.fail(path, " has %d bytes, exceeding the %d-byte limit", len(secret), MaxToken)
 	}
 	if strings.TrimSpace(secret) != secret {
-		r.note(path, " has spaces or line ends around it, which are part of the secret")
+		r.note(path, " has leading or trailing whitespace, which is treated as part of the secret")
 	}
 	return secret
 }

@@ -25,20 +25,20 @@ func (r *resolver) ports() {
 	p.SerfWAN = r.number("ports.serf_wan")
 	for _, path := range []string{"ports.server", "ports.serf_lan"} {
 		if port := r.number(path); port <= 0 {
-			r.fail(path, " must be from 1 to %d, but is %d: it cannot be off", MaxPort, port)
+			r.fail(path, " must be from 1 to %d, but is %d: this port cannot be disabled", MaxPort, port)
 		}
 	}
 	// What is not there does not listen, whatever was asked for.
 	p.HTTPS, p.DNSTLS, p.GRPC, p.GRPCTLS = off, off, off, off
 	for _, path := range []string{"ports.grpc", "ports.grpc_tls"} {
 		if r.number(path) > 0 {
-			r.note(path, " = %d has no effect: the service mesh is not supported, and nothing listens there", r.number(path))
+			r.note(path, " = %d has no effect: the service mesh is not supported, so the port is not opened", r.number(path))
 		}
 	}
 	p.HTTPS = r.secured("ports.https")
 	p.DNSTLS = r.secured("ports.dns_tls")
 	if r.yes("dns_config.over_https") && p.HTTPS == off {
-		r.note("dns_config.over_https", " has no effect, because there is no HTTPS: set ports.https, and a certificate")
+		r.note("dns_config.over_https", " has no effect because HTTPS is disabled: set ports.https and a certificate")
 	}
 	for _, what := range []string{"sidecar", "proxy", "expose"} {
 		low, high := "ports."+what+"_min_port", "ports."+what+"_max_port"
@@ -56,7 +56,7 @@ func (r *resolver) secured(path string) int {
 	case port <= 0:
 		return off
 	case r.text(r.tlsKey("https", "cert_file")) == "":
-		r.note(path, " = %d has no effect: there is no certificate, and nothing listens there", port)
+		r.note(path, " = %d has no effect: no certificate is configured, so the port is not opened", port)
 		return off
 	}
 	return port
@@ -106,11 +106,11 @@ func (r *resolver) filled(pos Pos, path, text string) []string {
 	if strings.Contains(text, "{{") {
 		filled, err := r.host.expand(text)
 		if err != nil {
-			r.errs.add(pos, "%s: cannot fill in the template %q: %v", path, shorten(text), err)
+			r.errs.add(pos, "%s: cannot expand the template %q: %v", path, shorten(text), err)
 			return nil
 		}
 		if strings.TrimSpace(filled) == "" {
-			r.errs.add(pos, "%s: the template %q gives no address", path, shorten(text))
+			r.errs.add(pos, "%s: the template %q returned no address", path, shorten(text))
 		}
 		text = filled
 	}
@@ -144,7 +144,7 @@ func (r *resolver) ip(path, word string) netip.Addr {
 func (r *resolver) advertised(path string) netip.Addr {
 	ip := r.address(path)
 	if ip.IsValid() && ip.IsUnspecified() {
-		r.fail(path, " = %s cannot be reached by others", ip)
+		r.fail(path, " = %s is not reachable by other agents", ip)
 		return netip.Addr{}
 	}
 	return ip
@@ -153,7 +153,7 @@ func (r *resolver) advertised(path string) netip.Addr {
 func (r *resolver) family(path string, belongs func(netip.Addr) bool) netip.Addr {
 	ip := r.advertised(path)
 	if ip.IsValid() && !belongs(ip) {
-		r.fail(path, " = %s is of the other family", ip)
+		r.fail(path, " = %s has the wrong address family", ip)
 		return netip.Addr{}
 	}
 	return ip
@@ -180,7 +180,7 @@ func (r *resolver) defaultAdvertise() netip.Addr {
 	}
 	found := unique(all, fits)
 	if local := unique(all, isLocal); len(found) == 0 && len(local) == 1 && bind.Is4() {
-		r.note("advertise_addr", " is not set, and others are told %s, the only IPv4 address of this host that is not public: %s, so other networks cannot reach it", local[0], localUse(local[0]))
+		r.note("advertise_addr", " is not set; advertising %s, the only non-public IPv4 address of this host: %s, so other networks cannot reach it", local[0], localUse(local[0]))
 		return local[0]
 	}
 	if len(found) == 1 {
@@ -189,18 +189,18 @@ func (r *resolver) defaultAdvertise() netip.Addr {
 	if r.out.DataDir == "" && !r.out.Dev && !r.given("bind_addr") {
 		return netip.Addr{} // who has set nothing is told the first thing to set
 	}
-	const text = " must be set: with bind_addr = %q others are told the %s address of this host, but it has "
+	const text = " must be set: with bind_addr = %q the agent advertises the %s address of this host, but it has "
 	if len(found) > 1 {
 		r.fail("advertise_addr", text+"%d: %s", bind, what, len(found), names(found))
 		return netip.Addr{}
 	}
 	if len(all) == 0 && !r.host.starts {
-		r.note("advertise_addr", " is not set: an agent tells others the %s address of its host, and this one has no address but loopback ones", what)
+		r.note("advertise_addr", " is not set: the agent advertises the %s address of its host, but this host has only loopback addresses", what)
 		return netip.Addr{}
 	}
 	advice := ""
 	if others := unique(all, func(ip netip.Addr) bool { return ip.Is4() == bind.Is4() && ip.IsGlobalUnicast() }); len(others) == 1 {
-		advice = fmt.Sprintf("; advertise_addr = %q tells them that one", others[0])
+		advice = fmt.Sprintf("; advertise_addr = %q selects that address", others[0])
 	}
 	r.fail("advertise_addr", text+"none (its addresses: %s)%s", bind, what, names(all), advice)
 	return netip.Addr{}
@@ -221,9 +221,9 @@ func unique(all []netip.Addr, fits func(netip.Addr) bool) []netip.Addr {
 // nothing. Hosts that have no other one are told apart by it, as with Consul.
 func localUse(ip netip.Addr) string {
 	for _, network := range []struct{ prefix, use string }{
-		{"169.254.0.0/16", "it is of a single link (RFC 3927)"},
-		{"192.0.0.0/24", "it is kept for protocols (RFC 6890)"},
-		{"192.0.2.0/24", "it is for documentation (RFC 5737)"},
+		{"169.254.0.0/16", "it is link-local (RFC 3927)"},
+		{"192.0.0.0/24", "it is reserved for protocol assignments (RFC 6890)"},
+		{"192.0.2.0/24", "it is reserved for documentation (RFC 5737)"},
 	} {
 		if netip.MustParsePrefix(network.prefix).Contains(ip) {
 			return network.use
@@ -275,7 +275,7 @@ func (r *resolver) listeners() {
 		}
 	}
 	if r.text("client_addr") == "" {
-		r.note("client_addr", " is empty: HTTP and DNS listen nowhere, unless addresses say where")
+		r.note("client_addr", " is empty: HTTP and DNS are disabled unless the addresses block sets their addresses")
 	}
 	dns, _ := r.client("DNS", "dns", c.Ports.DNS, false)
 	http, sockets := r.client("HTTP", "http", c.Ports.HTTP, true)
@@ -332,10 +332,10 @@ func (r *resolver) client(what, name string, port int, unix bool) (at []listener
 	for _, word := range words {
 		if socket, ok := strings.CutPrefix(word, unixScheme); ok && unix {
 			if !filepath.IsAbs(socket) {
-				r.fail(path, " must have the whole path of a socket as in \"unix:///run/muster.sock\", but is %q", shorten(word))
+				r.fail(path, " must be an absolute socket path such as \"unix:///run/muster.sock\", but is %q", shorten(word))
 			}
 			if len(socket) > MaxSocketPath {
-				r.fail(path, ": the path of a socket has %d bytes, %d are possible: %q", len(socket), MaxSocketPath, shorten(socket))
+				r.fail(path, ": the socket path has %d bytes, exceeding the %d-byte limit: %q", len(socket), MaxSocketPath, shorten(socket))
 			}
 			sockets = append(sockets, word)
 			continue
@@ -366,7 +366,7 @@ func (r *resolver) clashes(all []listener) {
 			if !r.given(b.path) && r.given(a.path) {
 				a, b = b, a
 			}
-			r.fail(b.path, ": %s", fmt.Sprintf("%s at %s clashes with %s at %s", b.what, b.at, a.what, a.at))
+			r.fail(b.path, ": %s", fmt.Sprintf("%s at %s conflicts with %s at %s", b.what, b.at, a.what, a.at))
 		}
 	}
 }

@@ -29,13 +29,13 @@ func (r *resolver) joining() {
 	c.AdvertiseReconnectTimeout = r.duration("advertise_reconnect_timeout")
 	c.ServerRejoinAgeMax = r.duration("server_rejoin_age_max")
 	if c.ReconnectTimeout > 0 && c.ReconnectTimeout < ShortReconnect {
-		r.note("reconnect_timeout", " = %v is less than %v: agents that are cut off for longer are forgotten", c.ReconnectTimeout, ShortReconnect)
+		r.note("reconnect_timeout", " = %v is less than %v: agents that are unreachable for longer are removed from the cluster", c.ReconnectTimeout, ShortReconnect)
 	}
 	if c.ServerRejoinAgeMax < MinRejoinAge {
 		r.fail("server_rejoin_age_max", " must be at least %v, but is %v", MinRejoinAge, c.ServerRejoinAgeMax)
 	}
 	if c.Server && c.AdvertiseReconnectTimeout > 0 {
-		r.note("advertise_reconnect_timeout", " has no effect: it is for agents that are no servers")
+		r.note("advertise_reconnect_timeout", " has no effect: it applies only to client agents")
 		c.AdvertiseReconnectTimeout = 0
 	}
 }
@@ -47,17 +47,17 @@ func (r *resolver) joinAddresses(path string) []string {
 		pos := r.in[path].element(i)
 		text = strings.TrimSpace(text)
 		if provider, ok := Provider(text); ok {
-			r.warn(pos, path+": nothing is found with %q: addresses of machines in a cloud are not looked up, so name them, or a DNS name that has them all", "provider="+shorten(provider))
+			r.warn(pos, path+": cannot join %q: cloud auto-join is not supported; list the addresses, or a DNS name that resolves to them", "provider="+shorten(provider))
 			out = append(out, text)
 			continue
 		}
 		words := r.filled(pos, path, text)
 		if text == "" {
-			r.failElement(path, i, " must not have an empty address")
+			r.failElement(path, i, " must not contain an empty address")
 		}
 		for _, word := range words {
 			if !isJoinAddress(word) {
-				r.failElement(path, i, " must be addresses as in \"10.0.0.1\", \"host:8301\" or \"[::1]:8301\", but one is %q", shorten(word))
+				r.failElement(path, i, " must be addresses such as \"10.0.0.1\", \"host:8301\" or \"[::1]:8301\", but one is %q", shorten(word))
 			}
 		}
 		out = append(out, words...)
@@ -106,7 +106,7 @@ func (r *resolver) gossip() {
 	c.SerfLANAllowed = r.networks("serf_lan_allowed_cidrs")
 	if own := c.AdvertiseAddr; own.IsValid() && len(c.SerfLANAllowed) > 0 && len(c.SerfLANAllowed) == len(r.list("serf_lan_allowed_cidrs")) &&
 		!slices.ContainsFunc(c.SerfLANAllowed, func(p netip.Prefix) bool { return p.Contains(own) }) {
-		r.fail("serf_lan_allowed_cidrs", " has no network that this agent's own address is in, which is %s (see advertise_addr)", own)
+		r.fail("serf_lan_allowed_cidrs", " does not include this agent's own address %s (see advertise_addr)", own)
 	}
 	c.SerfLANAddr = r.address("serf_lan")
 	if r.text("serf_lan") == "" {
@@ -131,7 +131,7 @@ func (r *resolver) key(path string) []byte {
 	key, err := base64.StdEncoding.DecodeString(text)
 	switch {
 	case err != nil:
-		r.fail(path, " must be a key of 16, 24 or 32 bytes in base64, which it is not")
+		r.fail(path, " must be a key of 16, 24 or 32 bytes in base64, but is not valid base64")
 		return nil
 	case !slices.Contains(keySizes, len(key)):
 		r.fail(path, " must be a key of 16, 24 or 32 bytes in base64, but has %d bytes", len(key))

@@ -61,7 +61,7 @@ func Compare(started, running, next *Config) Report {
 		{"DNS over TLS", "ports.dns_tls", len(started.DNSTLSAddrs), len(next.DNSTLSAddrs)},
 	} {
 		if (l.was > 0) != (l.is > 0) && same(started.settings[l.path], next.settings[l.path]) {
-			text := map[bool]string{true: " begins, for which there is a certificate now", false: " ends, for which there is no certificate any more"}[l.is > 0]
+			text := map[bool]string{true: " is enabled because a certificate was added", false: " is disabled because its certificate was removed"}[l.is > 0]
 			report.Restart = append(report.Restart, Change{l.path, l.what + text})
 		}
 	}
@@ -99,7 +99,7 @@ func nothing(key *Key, old, new File) bool {
 
 func change(key *Key, old, new File) Change {
 	if key.Secret {
-		return Change{key.Path, "it is another one"}
+		return Change{key.Path, "the value changed"}
 	}
 	return Change{key.Path, fmt.Sprintf("from %s to %s", old[key.Path].show(), new[key.Path].show())}
 }

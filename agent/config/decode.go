@@ -62,20 +62,20 @@ func (d *decoder) one(n *node, g given, t Type, path string) *node {
 		return all
 	case all != nil && n.blocks && last.value.kind == syntax.Object:
 		second := g.members[1]
-		d.errs.add(second.pos, "%s is given twice, first in line %d%s", path, g.first().pos.Line, several(path, "; put all into one"))
+		d.errs.add(second.pos, "%s is given twice, first in line %d%s", path, g.first().pos.Line, several(path, "; merge the blocks"))
 		return nil
 	case all != nil && (n.blocks || t == Objects):
-		d.errs.warn(last.pos, "%s is given %s, first at %v: the lists are put together", path, times(len(g.members)), g.first().pos)
+		d.errs.warn(last.pos, "%s is given %s, first at %v: the lists are concatenated", path, times(len(g.members)), g.first().pos)
 		return all
 	}
-	d.errs.warn(last.pos, "%s is given %s, first at %v: only this last one counts%s", path, times(len(g.members)), g.first().pos, several(path, ""))
+	d.errs.warn(last.pos, "%s is given %s, first at %v: only the last value is used%s", path, times(len(g.members)), g.first().pos, several(path, ""))
 	return last.value
 }
 
 // instead is what to do about a removed key.
 func (k *Key) instead() string {
 	if k.New == "" {
-		return "leave it out"
+		return "remove it"
 	}
 	return fmt.Sprintf("use %q", k.New)
 }
@@ -84,7 +84,7 @@ func (k *Key) instead() string {
 // another one.
 func several(path, otherwise string) string {
 	if path = strings.ToLower(path); path == "service" || path == "check" || strings.HasSuffix(path, ".check") {
-		return fmt.Sprintf("; for several use %ss", path)
+		return fmt.Sprintf("; to define several, use %ss", path)
 	}
 	return otherwise
 }
@@ -114,7 +114,7 @@ func (d *decoder) unknown(n *node, m member, path string, s *shape, f *field) {
 	case n.pos == m.pos && path != shorten(m.key) && m.value.kind == syntax.Object:
 		// A label stands where the object would begin.
 		block := strings.TrimSuffix(path, "."+shorten(m.key))
-		hint = fmt.Sprintf(" (blocks have no labels: write %s { … }, with the name in it)", block)
+		hint = fmt.Sprintf(" (block labels are not supported: write %s { … } with the name inside)", block)
 	case strings.Contains(m.key, ".") && table.paths[strings.ToLower(m.key)] != nil:
 		// A path is how messages name a key, and not how it is written.
 		object, name, _ := strings.Cut(strings.ToLower(m.key), ".")
@@ -217,7 +217,7 @@ func (d *decoder) wants(n *node, path string, k syntax.Kind) bool {
 	}
 	what := n.kind.String()
 	if k == syntax.Object && n.kind == syntax.List && (path == "service" || path == "check") {
-		what += fmt.Sprintf("; for several use %ss", path)
+		what += fmt.Sprintf("; to define several, use %ss", path)
 	}
 	if n.kind == syntax.String || n.kind == syntax.Number {
 		what += fmt.Sprintf(" (%s)", strconv.Quote(shorten(n.text)))
@@ -237,7 +237,7 @@ func (d *decoder) integer(n *node, path string) (int, bool) {
 	const exact = 1 << 53
 	f, err := strconv.ParseFloat(n.text, 64)
 	if err != nil || f != math.Trunc(f) || math.Abs(f) > exact {
-		d.errs.add(n.pos, "%s must be a whole number, not %s", path, shorten(n.text))
+		d.errs.add(n.pos, "%s must be an integer, not %s", path, shorten(n.text))
 		return 0, false
 	}
 	return int(f), true
@@ -256,12 +256,12 @@ func (d *decoder) float(n *node, path string) (float64, bool) {
 
 func (d *decoder) duration(n *node, path string) (time.Duration, bool) {
 	if n.kind != syntax.String {
-		d.errs.add(n.pos, "%s must be a duration in quotes as in \"90s\", not %v", path, n.kind)
+		d.errs.add(n.pos, "%s must be a quoted duration such as \"90s\", not %v", path, n.kind)
 		return 0, false
 	}
 	v, err := time.ParseDuration(n.text)
 	if err != nil {
-		d.errs.add(n.pos, "%s must be a duration as in \"90s\" or \"1h30m\", not %s", path, strconv.Quote(shorten(n.text)))
+		d.errs.add(n.pos, "%s must be a duration such as \"90s\" or \"1h30m\", not %s", path, strconv.Quote(shorten(n.text)))
 		return 0, false
 	}
 	if v < 0 {

@@ -59,10 +59,10 @@ func (r *resolver) definitions() {
 	r.nodeChecks(ids, newest)
 	r.mirrors(newest)
 	if n := len(r.out.Services); n > MaxServices {
-		r.errs.append(fmt.Errorf("%d services are more than the %d that one agent may have", n, MaxServices))
+		r.errs.append(fmt.Errorf("%d services exceed the limit of %d per agent", n, MaxServices))
 	}
 	if n := len(ids); n > MaxChecks {
-		r.errs.append(fmt.Errorf("%d checks are more than the %d that one agent may have", n, MaxChecks))
+		r.errs.append(fmt.Errorf("%d checks exceed the limit of %d per agent", n, MaxChecks))
 	}
 }
 
@@ -70,10 +70,10 @@ func (r *resolver) definitions() {
 // run programs.
 func (r *resolver) exposed() {
 	if r.out.EnableScriptChecks && len(r.out.HTTPAllowWriteFrom) == 0 {
-		r.note("enable_script_checks", " = true without http_config.allow_write_http_from lets everybody who reaches HTTP run programs on this machine: enable_local_script_checks allows script checks from files only")
+		r.note("enable_script_checks", " = true without http_config.allow_write_http_from lets any HTTP client run programs on this machine: enable_local_script_checks allows script checks from files only")
 	}
 	if r.out.RemoteExec && !r.out.ACL.Enabled {
-		r.note("disable_remote_exec", " = false without acl.enabled lets everybody who reaches the HTTP of any agent run programs on this machine")
+		r.note("disable_remote_exec", " = false without acl.enabled lets any HTTP client of any agent run programs on this machine")
 	}
 }
 
@@ -112,7 +112,7 @@ func (r *resolver) runnable(s record, d *check.Definition) {
 		r.errs.add(s.at("check.id", "check.name"), "check ID %q is reserved", name)
 	}
 	if d.RunsCommand() && !r.out.EnableLocalScripts {
-		r.errs.add(s.at("check.args"), "check %q: script checks are disabled: set enable_local_script_checks = true to allow those of files", name)
+		r.errs.add(s.at("check.args"), "check %q: script checks are disabled: set enable_local_script_checks = true to allow them in configuration files", name)
 	}
 	kind := d.Kind()
 	if err := check.Available(kind); err != nil {
@@ -120,7 +120,7 @@ func (r *resolver) runnable(s record, d *check.Definition) {
 	}
 	for _, of := range kindKeys {
 		if v, ok := s.values[of.path]; ok && of.kind != kind && !v.inert(table.paths[of.path].key) && !of.part(kind) {
-			r.warn(v.pos, "check %q: %s has no effect, because this is a check of kind %s", name, of.path, kind)
+			r.warn(v.pos, "check %q: %s has no effect on a check of type %s", name, of.path, kind)
 		}
 	}
 	if v, ok := s.values["check.interval"]; ok && d.Interval > 0 && d.Interval < check.MinInterval {
@@ -134,7 +134,7 @@ func (r *resolver) runnable(s record, d *check.Definition) {
 	if kind == check.TTL || kind == check.Alias {
 		for _, path := range []string{"check.success_before_passing", "check.failures_before_warning", "check.failures_before_critical"} {
 			if v, ok := s.values[path]; ok && v.value != 0 {
-				r.warn(v.pos, "check %q: %s has no effect, because this is a check of kind %s", name, path, kind)
+				r.warn(v.pos, "check %q: %s has no effect on a check of type %s", name, path, kind)
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func (k kindKey) part(kind string) bool { return k.path == "check.args" && kind 
 // unsafe warns of a service that DNS cannot name.
 func (r *resolver) unsafe(pos Pos, name string) {
 	if !isLabel(name) {
-		r.warn(pos, "service %q: the name is no label of a DNS name (at most %d letters, digits and -), so the service cannot be found in DNS", shorten(name), MaxLabel)
+		r.warn(pos, "service %q: the name is not a valid DNS label (at most %d letters, digits and -), so the service cannot be found in DNS", shorten(name), MaxLabel)
 	}
 }
 
@@ -165,9 +165,9 @@ func (r *resolver) unsafe(pos Pos, name string) {
 func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 	first := map[string]int{}
 	for _, s := range value[[]record](r, "checks") {
-		d, err := s.check("check without id and name")
+		d, err := s.check("a check requires an id or a name")
 		if err == nil && d.ID == "" && d.Name == "" {
-			err = positionError{s.pos, "check without id and name"}
+			err = positionError{s.pos, "a check requires an id or a name"}
 		}
 		if err != nil {
 			r.errs.append(err)
@@ -180,7 +180,7 @@ func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 		r.runnable(s, d)
 		r.newCheckID(ids, s, d)
 		if _, known := services[d.ServiceID]; d.ServiceID != "" && !known {
-			r.warn(s.at("check.service_id"), "check %q: no service of this configuration has the ID %q, so a client must have registered it before the agent starts", shorten(d.ID), shorten(d.ServiceID))
+			r.warn(s.at("check.service_id"), "check %q: no service in this configuration has the ID %q, so a client must have registered it before the agent starts", shorten(d.ID), shorten(d.ServiceID))
 		}
 		if i, twice := first[d.ID]; twice {
 			r.out.Checks[i] = *d
@@ -197,7 +197,7 @@ func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 func ParseServices(path string) (services []check.Registration, warnings []string, err error) {
 	format := formatOf(path)
 	if format == "" {
-		return nil, nil, fmt.Errorf("%s: the name ends neither in .hcl nor in .json", filepath.Base(path))
+		return nil, nil, fmt.Errorf("%s: the file extension must be .hcl or .json", filepath.Base(path))
 	}
 	text, err := readFile(path)
 	if err != nil {
@@ -429,13 +429,13 @@ func missing(d *check.Definition) string {
 	case d.Interval > 0 && d.TTL > 0:
 		return ""
 	case d.TTL > 0 && d.Kind() != check.TTL && d.Kind() != check.Alias:
-		return " (ttl has no place beside " + d.Kind() + ": this check runs by itself, and needs interval in its stead)"
+		return " (ttl cannot be combined with " + d.Kind() + ": the agent runs this check, so set interval instead)"
 	case d.Kind() == "" && d.DockerContainerID != "":
 		return " (docker_container_id needs args: the command to run in the container)"
 	case d.Kind() == "":
 		return " (a check needs one of http, tcp, udp, grpc, h2ping, args, os_service, ttl, alias_service and alias_node)"
 	case d.Kind() != check.Alias && d.Interval <= 0:
-		return ` (add how often it runs, as in interval = "10s")`
+		return ` (set an interval, such as interval = "10s")`
 	}
 	return ""
 }

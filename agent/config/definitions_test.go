@@ -107,11 +107,11 @@ func TestDefinitionFaults(t *testing.T) {
 		{"thresholds", `check { id = "c", ttl = "1s", failures_before_warning = 2, failures_before_critical = 1 }`, `FailuresBeforeWarning can't be higher than FailuresBeforeCritical`},
 		{"alias and HTTP", `check { id = "c", alias_node = "n", http = "http://x", interval = "1s" }`, `check "c": Invalid check:`},
 		{"status", `check { id = "c", ttl = "1s", status = "splendid" }`, at + `40: check "c": status must be passing, warning or critical, but is "splendid"`},
-		{"no name", `check { ttl = "1s" }`, at + `7: check without id and name`},
+		{"no name", `check { ttl = "1s" }`, at + `7: a check requires an id or a name`},
 		{"alias and TTL", `check { id = "c", alias_node = "n", ttl = "1s" }`, `check "c": Invalid check:`},
 		{"negative output", `check { id = "c", ttl = "1s", output_max_size = -1 }`, at + `49: check.output_max_size must be at least 0, but is -1`},
 		{"script", `service { name = "x", check { name = "c", args = ["true"], interval = "1s" } }`,
-			at + `50: check "service:x": script checks are disabled: set enable_local_script_checks = true to allow those of files`},
+			at + `50: check "service:x": script checks are disabled: set enable_local_script_checks = true to allow them in configuration files`},
 		{"script in a container", `check { id = "c", docker_container_id = "d", args = ["true"], interval = "1s" }`, at + `53: check "c": script checks are disabled`},
 		{"no leave for scripts of files", `check { id = "c", args = ["true"], interval = "1s" }
 			enable_local_script_checks = false`, `check "c": script checks are disabled`},
@@ -154,7 +154,7 @@ func TestTooManyDefinitions(t *testing.T) {
 		text.WriteString("] }\n")
 	}
 	_, err := load(Sources{Dev: true, HCL: []string{text.String()}}, testHost())
-	if want := "10001 services are more than the 10000 that one agent may have\n60006 checks are more than the 50000 that one agent may have"; err == nil || err.Error() != want {
+	if want := "10001 services exceed the limit of 10000 per agent\n60006 checks exceed the limit of 50000 per agent"; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }
@@ -191,7 +191,7 @@ func TestAllFaultsOfAService(t *testing.T) {
 	want := []string{
 		`-hcl fragment 1:1:43: service "x": weights: Passing must be greater than 0`,
 		`-hcl fragment 1:1:55: service "x": Invalid Service Meta: Couldn't load metadata pair ('a b', 'c'): Key contains invalid characters`,
-		`-hcl fragment 1:2:13: check 1 of service "x": Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks (add how often it runs, as in interval = "10s")`,
+		`-hcl fragment 1:2:13: check 1 of service "x": Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks (set an interval, such as interval = "10s")`,
 		`-hcl fragment 1:2:79: check "c": status must be passing, warning or critical, but is "up"`,
 		`-hcl fragment 1:2:94: check "n": Invalid check: TTL must be > 0 for TTL checks (a check needs one of http, tcp, udp, grpc, h2ping, args, os_service, ttl, alias_service and alias_node)`,
 	}
@@ -278,7 +278,7 @@ func TestParseServices(t *testing.T) {
 	}
 	for file, want := range map[string]string{
 		"bad.hcl":   `bad.hcl:1:11: invalid config key service.nam (did you mean "service.name"?)`,
-		"a.txt":     `a.txt: the name ends neither in .hcl nor in .json`,
+		"a.txt":     `a.txt: the file extension must be .hcl or .json`,
 		"gone.json": `cannot read services: open `,
 	} {
 		if _, _, err := ParseServices(filepath.Join(dir, file)); err == nil || !strings.Contains(err.Error(), want) {
@@ -294,7 +294,7 @@ func TestValidateWithoutNetwork(t *testing.T) {
 		addresses     []string
 		warning, want string
 	}{
-		{nil, "this one has no address but loopback ones", ""},
+		{nil, "this host has only loopback addresses", ""},
 		{[]string{"10.0.0.11"}, "", ""},
 		{[]string{"10.0.0.11", "10.0.1.11"}, "", "but it has 2: 10.0.0.11, 10.0.1.11"},
 	} {

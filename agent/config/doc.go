@@ -1,3 +1,3 @@
-// Package config turns files, flags and fragments into one [Config]: parse,
-// merge, resolve and validate are pure functions on values.
+// Package config loads the agent configuration. It parses files, flags, environment variables
+// and HCL fragments, merges them, and validates the result into an immutable [Config].
 package config

@@ -23,20 +23,20 @@ type Flags struct {
 // after fs has parsed the command line.
 func RegisterFlags(fs *flag.FlagSet) *Flags {
 	f := &Flags{values: File{}}
-	fs.BoolVar(&f.dev, "dev", false, "be a server for development: in memory, on the loopback address, leading itself")
+	fs.BoolVar(&f.dev, "dev", false, "run a single in-memory development server on the loopback address")
 	addFile := func(name string) func(string) error {
 		return func(path string) error {
 			f.files, f.named = append(f.files, path), append(f.named, "-"+name)
 			return nil
 		}
 	}
-	fs.Func("config-file", "`file` to read settings from; may be repeated", addFile("config-file"))
-	fs.Func("config-dir", "`folder` of .hcl and .json files to read settings from; may be repeated", addFile("config-dir"))
-	fs.Func("hcl", "settings as an HCL `fragment`; may be repeated", func(text string) error {
+	fs.Func("config-file", "configuration `file` to load; may be repeated", addFile("config-file"))
+	fs.Func("config-dir", "`directory` of .hcl and .json configuration files to load; may be repeated", addFile("config-dir"))
+	fs.Func("hcl", "configuration as an HCL `fragment`; may be repeated", func(text string) error {
 		f.hcl = append(f.hcl, text)
 		return nil
 	})
-	fs.StringVar(&f.format, "config-format", "", "`format` of all files, hcl or json, whatever their names")
+	fs.StringVar(&f.format, "config-format", "", "`format` of all configuration files, hcl or json, regardless of their extensions")
 	for i := range keys {
 		if k := &keys[i]; k.Flag != "" {
 			for _, name := range spellings(k.Flag) {
@@ -125,13 +125,13 @@ func (v *flagValue) parse(text string) (any, error) {
 	case Int:
 		i, err := strconv.Atoi(text)
 		if err != nil {
-			return nil, fmt.Errorf("it must be a whole number")
+			return nil, fmt.Errorf("it must be an integer")
 		}
 		return i, nil
 	case Duration:
 		d, err := time.ParseDuration(text)
 		if err != nil || d < 0 {
-			return nil, fmt.Errorf("it must be a duration as in 90s or 1h30m")
+			return nil, fmt.Errorf("it must be a duration such as 90s or 1h30m")
 		}
 		return d, nil
 	case Strings:
@@ -139,7 +139,7 @@ func (v *flagValue) parse(text string) (any, error) {
 	case StringMap:
 		key, value, ok := strings.Cut(text, ":")
 		if !ok {
-			return nil, fmt.Errorf("it must be a pair as in key:value")
+			return nil, fmt.Errorf("it must have the form key:value")
 		}
 		return map[string]string{key: value}, nil
 	default:

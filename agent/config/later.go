@@ -30,14 +30,14 @@ func (r *resolver) later() {
 		}
 	}
 	if r.given("rpc.enable_streaming") && !r.out.Server {
-		r.note("rpc.enable_streaming", " has no effect: it is for servers")
+		r.note("rpc.enable_streaming", " has no effect: it applies only to servers")
 	}
 	if r.yes("ui_config.enabled") && r.text("ui_config.dir") != "" {
-		r.fail("ui_config.dir", " and ui_config.enabled = true exclude each other")
+		r.fail("ui_config.dir", " and ui_config.enabled = true are mutually exclusive")
 	}
 	for _, path := range []string{"cache.entry_fetch_rate", "limits.rpc_rate", "limits.request_limits.read_rate", "limits.request_limits.write_rate"} {
 		if _, ok := r.in[path]; ok && value[float64](r, path) == 0 {
-			r.fail(path, " must not be 0: nothing would ever be asked for")
+			r.fail(path, " must not be 0, which would block all requests")
 		}
 	}
 	if _, ok := r.in["cache.entry_fetch_max_burst"]; ok && r.number("cache.entry_fetch_max_burst") <= 0 {

@@ -160,7 +160,7 @@ func TestFolder(t *testing.T) {
 	if want := []string{"B.HCL", "a.json", "z.json"}; !slices.Equal(read, want) {
 		t.Errorf("read %v, want %v", read, want)
 	}
-	if len(c.Warnings) != 3 || !strings.Contains(c.Warnings[0], "README is skipped") || !strings.HasSuffix(c.Warnings[1], "s.hcl is skipped: it is no file") {
+	if len(c.Warnings) != 3 || !strings.Contains(c.Warnings[0], "README is skipped") || !strings.HasSuffix(c.Warnings[1], "s.hcl is skipped: it is not a regular file") {
 		t.Errorf("warnings: %q", c.Warnings)
 	}
 	if _, err := load(Sources{Dev: true, Files: []string{dir}, Format: "json"}, testHost()); err == nil || !strings.Contains(err.Error(), "README:1:1: JSON") {
@@ -176,7 +176,7 @@ func TestFileFaults(t *testing.T) {
 		sources Sources
 		want    string
 	}{
-		{"another extension", Sources{Files: []string{text}}, "a.txt: the name ends neither in .hcl nor in .json; -config-format says which it is"},
+		{"another extension", Sources{Files: []string{text}}, "a.txt: the file extension must be .hcl or .json unless -config-format is set"},
 		{"not there", Sources{Files: []string{dir + "/none.hcl"}}, "cannot read configuration: stat " + dir + "/none.hcl: no such file"},
 		{"not there, by a flag", Sources{Files: []string{text, dir + "/none.hcl"}, Format: "json", origins: []string{"-config-file", "-config-dir"}},
 			"flag -config-dir: cannot read configuration: stat " + dir + "/none.hcl: no such file"},
@@ -241,12 +241,12 @@ func TestFlags(t *testing.T) {
 
 func TestBadFlags(t *testing.T) {
 	for arg, want := range map[string]string{
-		"-http-port=x":            `invalid value "x" for flag -http-port: it must be a whole number`,
+		"-http-port=x":            `invalid value "x" for flag -http-port: it must be an integer`,
 		"-http-port=70000":        `it must be at most 65535, but is 70000`,
 		"-server=maybe":           `it must be true or false`,
-		"-node-meta=a":            `it must be a pair as in key:value`,
-		"-max-query-time=5":       `it must be a duration as in 90s or 1h30m`,
-		"-check_output_max_size=": `it must be a whole number`,
+		"-node-meta=a":            `it must have the form key:value`,
+		"-max-query-time=5":       `it must be a duration such as 90s or 1h30m`,
+		"-check_output_max_size=": `it must be an integer`,
 	} {
 		fs := flag.NewFlagSet("agent", flag.ContinueOnError)
 		fs.SetOutput(io.Discard)
@@ -260,7 +260,7 @@ func TestBadFlags(t *testing.T) {
 	fs.SetOutput(&help)
 	RegisterFlags(fs)
 	fs.PrintDefaults()
-	if !strings.Contains(help.String(), "  -http-port value\n    \tport of HTTP; -1 is off") {
+	if !strings.Contains(help.String(), "  -http-port port\n    \tHTTP API port; -1 disables it") {
 		t.Errorf("help: %s", help.String())
 	}
 	for _, name := range []string{"ui-dir", "join-wan", "retry-join-wan", "segment"} {
@@ -332,7 +332,7 @@ func TestCompare(t *testing.T) {
 	}
 	if got, want := show(report.Restart), []string{
 		`datacenter: from "x" to "y"`,
-		`encrypt: it is another one`,
+		`encrypt: the value changed`,
 		`serf_lan_allowed_cidrs: from unset to ["127.0.0.0/8"]`,
 	}; !slices.Equal(got, want) {
 		t.Errorf("restart %q, want %q", got, want)

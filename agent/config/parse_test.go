@@ -84,7 +84,7 @@ func TestBadHCL(t *testing.T) {
 		{"text left open", "a = \"x\nb = 1", `f.hcl:1:7: HCL: literal not terminated`},
 		{"heredoc left open", "a = <<EOF\nx\n", `HCL: heredoc not terminated`},
 		{"comment left open", "a = 1 /* x", `HCL: comment not terminated`},
-		{"zero byte", "a = 1\x00", `f.hcl:1:6: there is a zero byte`},
+		{"NUL byte", "a = 1\x00", `f.hcl:1:6: unexpected NUL byte`},
 		{"not UTF-8", "a = 1\nb = \"\xff\"", `f.hcl:2:6: the text is not UTF-8`},
 		{"escape that is not UTF-8", `a = "\xff"`, `f.hcl:1:5: HCL: expected a string with valid escape sequences`},
 		{"nested too deep", "a = " + strings.Repeat("[", MaxDepth+1), `nested more than 64 levels deep`},
@@ -163,7 +163,7 @@ func TestBadJSON(t *testing.T) {
 
 func TestFileTooLarge(t *testing.T) {
 	_, err := parse("f.hcl", formatHCL, make([]byte, MaxFileSize+1))
-	if err == nil || !strings.Contains(err.Error(), "4194305 bytes are more than the 4194304") {
+	if err == nil || !strings.Contains(err.Error(), "4194305 bytes exceed the limit of 4194304") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -12,12 +12,11 @@ import (
 	"time"
 )
 
-var update = flag.Bool("update", false, "write what the tests find into the documents")
+var update = flag.Bool("update", false, "regenerate the configuration reference")
 
-// referenceFile is the list of keys for people.
-const referenceFile = "KEYS.md"
+const referenceFile = "../../docs/configuration-reference.md"
 
-// TestReference finds the list of keys as the table has it.
+// TestReference checks that the configuration reference matches the key table.
 func TestReference(t *testing.T) {
 	want := reference(t)
 	if *update {
@@ -35,10 +34,53 @@ func TestReference(t *testing.T) {
 	lines := strings.Split(string(got), "\n")
 	for i, line := range strings.Split(want, "\n") {
 		if i >= len(lines) || lines[i] != line {
-			t.Fatalf("%s:%d is not what the table says; go test -run Reference -update writes it anew\nwant %s", referenceFile, i+1, line)
+			t.Fatalf("%s:%d is out of date; run go test ./agent/config -run Reference -update\nwant %s", referenceFile, i+1, line)
 		}
 	}
 	t.Fatalf("%s is longer than the table", referenceFile)
+}
+
+const referenceIntroduction = "# Configuration reference\n\n" +
+	"<!-- Generated from agent/config/keys*.go by: go test ./agent/config -run Reference -update -->\n\n" +
+	"This page lists every configuration key. [Configuration](configuration.md) explains files, precedence and reloading.\n\n" +
+	"- A dotted name is a key inside a block: `ports.http` is written `ports { http = 8500 }`.\n" +
+	"- A duration is a string such as `\"90s\"` or `\"1h30m\"`.\n" +
+	"- Keys marked in the Reload column take effect on a reload. The others require a restart.\n" +
+	"- The `service.*` keys also apply to each entry of `services`. The `check.*` keys also apply to each entry of `checks`, inside or outside a service.\n"
+
+// referenceSections groups the supported keys. A key belongs to the section that lists the
+// longest prefix of its path.
+var referenceSections = []struct{ title, prefixes string }{
+	{"Node and agent", "datacenter primary_datacenter node_ disable_host_node_id locality server bootstrap data_dir pid_file protocol auto_reload disable_remote_exec"},
+	{"Addresses and ports", "bind_addr client_addr advertise_addr tagged_addresses addresses ports unix_sockets translate_wan"},
+	{"Joining and leaving", "retry_ rejoin_ reconnect_ advertise_reconnect server_rejoin leave_on skip_leave"},
+	{"Gossip and gossip encryption", "serf_ encrypt gossip_ disable_keyring disable_coordinates"},
+	{"Raft and Autopilot", "raft_ autopilot performance"},
+	{"Access control (ACLs)", "acl"},
+	{"TLS and mTLS", "tls server_name enable_agent_tls"},
+	{"DNS", "domain alt_domain recursors dns_config"},
+	{"HTTP API and Web UI", "http_config default_query max_query discovery_ disable_http enable_debug ui"},
+	{"Limits and rate limiting", "limits session_"},
+	{"Services", "service"},
+	{"Health checks", "check enable_script enable_local_script discard_check"},
+	{"Watches", "watches"},
+	{"Logging", "log_ enable_syslog syslog_"},
+	{"Telemetry", "telemetry"},
+}
+
+func sectionOf(t *testing.T, path string) (title string) {
+	longest := 0
+	for _, section := range referenceSections {
+		for prefix := range strings.FieldsSeq(section.prefixes) {
+			if len(prefix) > longest && strings.HasPrefix(path, prefix) {
+				title, longest = section.title, len(prefix)
+			}
+		}
+	}
+	if title == "" {
+		t.Errorf("%s is not in referenceSections", path)
+	}
+	return title
 }
 
 func reference(t *testing.T) string {
@@ -48,35 +90,38 @@ func reference(t *testing.T) string {
 	if err := errs.err(); err != nil {
 		t.Fatal(err)
 	}
-	var b strings.Builder
-	b.WriteString(`# Keys of the configuration
-
-From the table in ` + "`keys*.go`" + `; ` + "`go test ./agent/config -run Reference -update`" + ` writes this file.
-A default in brackets is that of ` + "`-dev`" + `. Changes of keys with *reload* take effect without a restart.
-Keys of a service stand in ` + "`service`, and in each of `services`" + `; those of a check in ` + "`check` and `checks`" + `, in a service or outside.
-
-| key | type | default | flag | |
-|---|---|---|---|---|
-`)
+	row := func(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+	header := func(cells ...string) string { return row(cells...) + strings.Repeat("|---", len(cells)) + "|\n" }
+	supported := map[string]string{}
+	var aliases, unsupported, removed string
 	for _, k := range keys {
-		if k.Support == Removed {
-			continue
-		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", k.Path, k.typeText(), k.defaultText(values, dev), k.flagText(), k.effectText())
-	}
-	b.WriteString("\n## Keys that are gone\n\n| key | removed in Consul | |\n|---|---|---|\n")
-	for _, k := range keys {
-		if k.Support == Removed {
-			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", k.Path, k.Gone, strings.ReplaceAll(k.instead(), `"`, "`"))
+		switch name := "`" + k.Path + "`"; {
+		case k.Support == Removed:
+			removed += row(name, k.Gone, sentence(strings.ReplaceAll(k.instead(), `"`, "`")))
+		case k.New != "":
+			aliases += row(name, k.flagText(), "`"+k.New+"`")
+		case k.Support != Works:
+			unsupported += row(name, k.typeText(), k.flagText(), sentence(k.supportText()))
+		case k.Usage != "" || k.Of != "":
+			supported[sectionOf(t, k.Path)] += row(name, k.typeText(), k.defaultText(values, dev), k.flagText(), k.reloadText(), k.description())
 		}
 	}
-	return b.String()
+	page := referenceIntroduction
+	for _, section := range referenceSections {
+		page += "\n## " + section.title + "\n\n" + header("Key", "Type", "Default", "Flag", "Reload", "Description") + supported[section.title]
+	}
+	return page + "\n## Aliases and deprecated keys\n\n" + header("Key", "Flag", "Current name") + aliases +
+		"\n## Unsupported keys\n\nThese Consul keys have no effect. Unless the value leaves the feature disabled, the agent logs a warning, or refuses to start where the table says so.\n\n" +
+		header("Key", "Type", "Flag", "Reason") + unsupported +
+		"\n## Removed keys\n\nThese keys are errors, as they are in Consul.\n\n" + header("Key", "Removed in Consul", "Migration") + removed
 }
 
+func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] + "." }
+
 func (k *Key) typeText() string {
-	text := map[Type]string{String: "text", Bool: "true or false", Int: "whole number", Float: "number", Duration: "duration", Strings: "list of texts",
-		StringMap: "texts by name", StringsMap: "lists of texts by name", DurationMap: "durations by name", Object: "object", Objects: "list of objects",
-		ObjectMap: "objects by name", Any: "any"}[k.Type]
+	text := map[Type]string{String: "string", Bool: "boolean", Int: "integer", Float: "number", Duration: "duration", Strings: "list of strings",
+		StringMap: "map of strings", StringsMap: "map of string lists", DurationMap: "map of durations", Object: "object", Objects: "list of objects",
+		ObjectMap: "map of objects", Any: "any"}[k.Type]
 	if k.Range != nil {
 		text += ", " + k.Range.String()
 	}
@@ -99,7 +144,7 @@ func (k *Key) defaultText(values, dev File) string {
 	}
 	text := show(values)
 	if special := show(dev); special != "" {
-		text = strings.TrimSpace(text + " (" + special + ")")
+		text = strings.TrimSpace(text + " (" + special + " with `-dev`)")
 	}
 	return text
 }
@@ -111,101 +156,36 @@ func (k *Key) flagText() string {
 	return "`-" + k.Flag + "`"
 }
 
-func (k *Key) effectText() string {
-	var parts []string
-	if k.Usage != "" && k.New == "" {
-		parts = append(parts, strings.ReplaceAll(k.Usage, "; not supported", ""))
-	}
-	switch why := k.lacks(); {
-	case why != "":
-		parts = append(parts, why)
-	case k.Support == Ignored:
-		parts = append(parts, "ignored")
-	case k.Reloadable:
-		parts = append(parts, "*reload*")
-	}
-	if k.New != "" {
-		parts = append(parts, "old name of `"+k.New+"`")
-	}
-	if k.Of != "" {
-		parts = append(parts, "the keys of `"+k.Of+"`")
-	}
-	return strings.Join(parts, "; ")
-}
-
-// lacks says why a key that asks for something has no effect.
-func (k *Key) lacks() string {
-	switch k.Support {
-	case Later:
-		return "no effect: " + cmp.Or(k.Note, "not supported yet")
-	case Mesh:
-		return "no effect: " + cmp.Or(k.Note, "the service mesh is not supported")
-	case Enterprise:
-		return "no effect: Consul Enterprise"
-	case Refused:
-		return "refused: " + k.Note
+// reloadText marks a key that is reloadable itself or as part of a definition.
+func (k *Key) reloadText() string {
+	if root, _, _ := strings.Cut(k.Path, "."); k.Reloadable || table.paths[root].key.Reloadable {
+		return "yes"
 	}
 	return ""
 }
 
-// lacking is the table of the keys without an effect, by reason. A star stands for all
-// keys of an object where these have the same reason.
-func lacking() string {
-	var reasons []string
-	names := map[string][]string{}
-	for _, k := range keys {
-		why := k.lacks()
-		if why == "" || k.New != "" {
-			continue
-		}
-		if names[why] == nil {
-			reasons = append(reasons, why)
-		}
-		name := k.Path
-		for at, r := range k.Path {
-			if object := k.Path[:at]; r == '.' && !slices.ContainsFunc(keys, func(other Key) bool {
-				return strings.HasPrefix(other.Path, object+".") && other.Type != Object && other.lacks() != why
-			}) {
-				name = object + ".*"
-				break
-			}
-		}
-		if !slices.Contains(names[why], name) {
-			names[why] = append(names[why], name)
-		}
+func (k *Key) description() string {
+	switch {
+	case k.Of != "":
+		return "Takes the `" + k.Of + ".*` keys."
+	case k.Flag != "": // backquotes mark the placeholder of the flag
+		return sentence(strings.NewReplacer("`", "", "may be repeated", "the flag may be repeated").Replace(k.Usage))
 	}
-	var b strings.Builder
-	b.WriteString("| keys | |\n|---|---|\n")
-	for _, why := range reasons {
-		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.Join(names[why], "`, `"), why)
-	}
-	return b.String()
+	return sentence(k.Usage)
 }
 
-// TestKeysOfConsul finds the keys without an effect on the page for those who know Consul.
-func TestKeysOfConsul(t *testing.T) {
-	const (
-		page  = "../../docs/coming-from-consul.md"
-		begin = "<!-- Written by: go test ./agent/config -run Keys -update -->\n"
-		end   = "<!-- End -->\n"
-	)
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
+func (k *Key) supportText() string {
+	switch k.Support {
+	case Later:
+		return cmp.Or(k.Note, "not supported yet")
+	case Mesh:
+		return cmp.Or(k.Note, "the service mesh is not supported")
+	case Enterprise:
+		return "Consul Enterprise feature"
+	case Refused:
+		return "the agent refuses to start: " + k.Note
 	}
-	before, rest, ok := strings.Cut(string(text), begin)
-	got, after, ok2 := strings.Cut(rest, end)
-	if !ok || !ok2 {
-		t.Fatalf("%s has no %q and %q", page, begin, end)
-	}
-	want := lacking()
-	if *update {
-		if err := os.WriteFile(page, []byte(before+begin+want+end+after), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	} else if got != want {
-		t.Errorf("%s does not tell which keys have no effect; go test ./agent/config -run Keys -update writes it anew\nwant\n%s", page, want)
-	}
+	return "not needed; ignored without a warning"
 }
 
 // Every value of the defaults is one that its key may have, so that writing the

@@ -83,7 +83,7 @@ func (r *resolver) duration(path string) time.Duration { return value[time.Durat
 func (r *resolver) positive(path string) time.Duration {
 	d := r.duration(path)
 	if d <= 0 {
-		r.fail(path, " must be more than 0s")
+		r.fail(path, " must be greater than 0s")
 	}
 	return d
 }
@@ -139,11 +139,11 @@ func (r *resolver) identity() {
 	if name := strings.ToLower(r.text("primary_datacenter")); name != "" && name != c.Datacenter {
 		c.PrimaryDatacenter = name
 		r.datacenter("primary_datacenter", name)
-		r.note("primary_datacenter", " = %q has no effect: other datacenters are not supported yet", name)
+		r.note("primary_datacenter", " = %q has no effect: multiple datacenters are not supported yet", name)
 	}
 	r.nodeName()
 	if c.NodeID = strings.ToLower(r.text("node_id")); c.NodeID != "" && !isUUID(c.NodeID) {
-		r.fail("node_id", " must be a UUID as in \"01234567-89ab-cdef-0123-456789abcdef\", but is %q", shorten(c.NodeID))
+		r.fail("node_id", " must be a UUID such as \"01234567-89ab-cdef-0123-456789abcdef\", but is %q", shorten(c.NodeID))
 	}
 	c.HostNodeID = !r.yes("disable_host_node_id")
 	c.NodeMeta = r.pairs("node_meta")
@@ -175,13 +175,13 @@ func (r *resolver) datacenter(path, name string) {
 	case name == "":
 		r.fail(path, " must not be empty")
 	case strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_-") != "":
-		r.fail(path, " may have letters, digits, - and _ only, but is %q", shorten(name))
+		r.fail(path, " may contain only letters, digits, - and _, but is %q", shorten(name))
 	case len(name) > MaxDatacenter:
-		r.fail(path, " has %d bytes, %d are possible: %q", len(name), MaxDatacenter, shorten(name))
+		r.fail(path, " has %d bytes, exceeding the %d-byte limit: %q", len(name), MaxDatacenter, shorten(name))
 	case !isLabel(name):
-		r.note(path, " = %q is no label of a DNS name, so it cannot be used in DNS", shorten(name))
+		r.note(path, " = %q is not a valid DNS label, so it cannot be used in DNS", shorten(name))
 	case slices.Contains(dnsKeywords, name):
-		r.note(path, " = %q has a meaning of its own in DNS names, so names with the datacenter cannot be found there", name)
+		r.note(path, " = %q is a reserved DNS label, so names that include the datacenter will not resolve", name)
 	}
 }
 
@@ -190,7 +190,7 @@ func (r *resolver) nodeName() {
 	if !r.given("node_name") {
 		var err error
 		if name, err = r.host.name(); err != nil {
-			r.fail("node_name", " is not set, and the host's name cannot be found: %v", err)
+			r.fail("node_name", " is not set, and the host name cannot be determined: %v", err)
 			return
 		}
 		name = strings.TrimSpace(name)
@@ -199,11 +199,11 @@ func (r *resolver) nodeName() {
 	case name == "":
 		r.fail("node_name", " must not be empty")
 	case strings.ContainsRune(name, 0):
-		r.fail("node_name", " must not have a zero byte")
+		r.fail("node_name", " must not contain a NUL byte")
 	case len(name) > MaxNodeName:
-		r.fail("node_name", " has %d bytes, %d are possible: %q", len(name), MaxNodeName, shorten(name))
+		r.fail("node_name", " has %d bytes, exceeding the %d-byte limit: %q", len(name), MaxNodeName, shorten(name))
 	case !isLabel(name):
-		r.note("node_name", " = %q is no label of a DNS name (at most %d letters, digits and -), so the node cannot be found in DNS", shorten(name), MaxLabel)
+		r.note("node_name", " = %q is not a valid DNS label (at most %d letters, digits and -), so the node cannot be found in DNS", shorten(name), MaxLabel)
 	}
 	r.out.NodeName = name
 }
@@ -223,11 +223,11 @@ func (r *resolver) mode() {
 	case c.Bootstrap && r.given("bootstrap"):
 		r.note("bootstrap", " = true lets this server elect itself: only one server of a datacenter may do so")
 	case c.Server && !c.Bootstrap && !r.joins():
-		r.note("server", " = true without bootstrap_expect and retry_join: unless this server was part of a cluster before, it waits until somebody joins it to one")
+		r.note("server", " = true without bootstrap_expect and retry_join: unless this server was part of a cluster before, it waits until it is joined to one")
 	}
 	if c.Dev && !c.Server && !r.joins() {
-		r.note("server", " = false with -dev, and no retry_join: this is a client agent, which answers little until it knows a server, by muster join; "+
-			"without server = false it is a server of its own")
+		r.note("server", " = false with -dev, and no retry_join: this client agent cannot serve most requests until muster join connects it to a server; "+
+			"remove server = false to run a standalone server")
 	}
 	c.Bootstrap = c.Bootstrap && c.Server
 	r.dataDir()
@@ -238,18 +238,18 @@ func (r *resolver) expecting(expect int) {
 	c := r.out
 	switch {
 	case c.Dev:
-		r.fail("bootstrap_expect", " = %d cannot be used with -dev, where the server leads itself", expect)
+		r.fail("bootstrap_expect", " = %d cannot be used with -dev, which runs a single server", expect)
 	case c.Bootstrap:
-		r.fail("bootstrap_expect", " = %d and bootstrap = true exclude each other", expect)
+		r.fail("bootstrap_expect", " = %d and bootstrap = true are mutually exclusive", expect)
 	case !c.Server:
 		r.fail("bootstrap_expect", " = %d needs server = true", expect)
 	case expect == 1:
 		c.Bootstrap = true
 		r.note("bootstrap_expect", " = 1 is the same as bootstrap = true: this server elects itself")
 	case expect == 2:
-		r.note("bootstrap_expect", " = 2 bears the failure of no server: with one of them gone, nothing can be written")
+		r.note("bootstrap_expect", " = 2 provides no fault tolerance: the cluster loses quorum if either server fails")
 	case expect%2 == 0:
-		r.note("bootstrap_expect", " = %d bears no more failures than %d servers do: take an odd number", expect, expect-1)
+		r.note("bootstrap_expect", " = %d tolerates no more failures than %d servers do: use an odd number", expect, expect-1)
 	}
 }
 
@@ -257,7 +257,7 @@ func (r *resolver) dataDir() {
 	dir := r.text("data_dir")
 	if dir == "" {
 		if !r.out.Dev {
-			r.fail("data_dir", " must be set: the folder where the agent keeps its state, as in -data-dir=/var/lib/muster. To try it out without one, muster agent -dev keeps all in memory")
+			r.fail("data_dir", " must be set: the directory where the agent stores its state, such as -data-dir=/var/lib/muster. To run in memory instead, use muster agent -dev")
 		}
 		return
 	}
@@ -268,7 +268,7 @@ func (r *resolver) dataDir() {
 	}
 	r.out.DataDir = dir
 	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
-		r.fail("data_dir", ": %s is not a folder", dir)
+		r.fail("data_dir", ": %s is not a directory", dir)
 	}
 }
 
@@ -280,14 +280,14 @@ func (r *resolver) notHome(dir string) {
 		return
 	}
 	if _, err := os.Stat(dir); err == nil {
-		r.note("data_dir", ` = %q is the folder "~" where the agent is started, not the home directory`, dir)
+		r.note("data_dir", ` = %q refers to a directory named "~" in the working directory, not the home directory`, dir)
 		return
 	}
-	instead := "the whole path"
+	instead := "an absolute path"
 	if home, err := os.UserHomeDir(); err == nil {
 		instead = strconv.Quote(home + rest)
 	}
-	r.fail("data_dir", ` = %q: "~" does not stand for the home directory here; write %s`, dir, instead)
+	r.fail("data_dir", ` = %q: "~" is not expanded to the home directory; use %s`, dir, instead)
 }
 
 func (r *resolver) leaving() {
@@ -309,7 +309,7 @@ func (r *resolver) dns() {
 		r.fail("domain", " must not be empty")
 	}
 	if first, rest, _ := strings.Cut(c.AltDomain, "."); rest != "" && (first == c.Datacenter || slices.Contains(dnsKeywords, first)) {
-		r.fail("alt_domain", " must not begin with %q, which has a meaning of its own in DNS names", first)
+		r.fail("alt_domain", " must not begin with %q, which is a reserved DNS label", first)
 	}
 	c.DNS = DNS{
 		AllowStale:                  r.yes("dns_config.allow_stale"),
@@ -348,7 +348,7 @@ func (r *resolver) domain(path string) string {
 		return ""
 	}
 	if len(name) > MaxDomain {
-		r.fail(path, " may have %d characters, but has %d", MaxDomain, len(name))
+		r.fail(path, " is limited to %d characters, but has %d", MaxDomain, len(name))
 		return ""
 	}
 	for label := range strings.SplitSeq(name, ".") {
@@ -365,7 +365,7 @@ func (r *resolver) http() {
 	c.HTTPResponseHeaders = r.pairs("http_config.response_headers")
 	for _, name := range slices.Sorted(maps.Keys(c.HTTPResponseHeaders)) {
 		if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(c.HTTPResponseHeaders[name]) {
-			r.warn(r.in["http_config.response_headers"].entry(name), "http_config.response_headers: %q = %q has no effect, because it is no header that HTTP can send", shorten(name), shorten(c.HTTPResponseHeaders[name]))
+			r.warn(r.in["http_config.response_headers"].entry(name), "http_config.response_headers: %q = %q has no effect because it is not a valid HTTP header", shorten(name), shorten(c.HTTPResponseHeaders[name]))
 		}
 	}
 	c.HTTPBlockEndpoints = r.list("http_config.block_endpoints")
@@ -393,11 +393,11 @@ func (r *resolver) networks(path string) []netip.Prefix {
 	for i, text := range r.list(path) {
 		network, err := netip.ParsePrefix(strings.TrimSpace(text))
 		if err != nil {
-			r.failElement(path, i, " must be networks as in \"10.0.0.0/8\", but one is %q", shorten(text))
+			r.failElement(path, i, " must be CIDR blocks such as \"10.0.0.0/8\", but one is %q", shorten(text))
 			continue
 		}
 		if address := network.Addr(); address.Is4In6() {
-			r.failElement(path, i, " must have IPv4 networks in their own form, but one is %q", shorten(text))
+			r.failElement(path, i, " must not contain IPv4-mapped IPv6 networks, but one is %q", shorten(text))
 			continue
 		}
 		out = append(out, network.Masked())
@@ -411,7 +411,7 @@ func (r *resolver) limits() {
 	c.TxnMaxReqLen = int64(r.number("limits.txn_max_req_len"))
 	c.HTTPMaxConnsPerClient = r.number("limits.http_max_conns_per_client")
 	if files, ok := r.host.openFiles(); ok && uint64(c.HTTPMaxConnsPerClient)+reservedFiles > files {
-		r.fail("limits.http_max_conns_per_client", " = %d and %d more files for the agent itself are more than the %d that the process may have open",
+		r.fail("limits.http_max_conns_per_client", " = %d and %d file descriptors for the agent itself exceed the limit of %d open files",
 			c.HTTPMaxConnsPerClient, reservedFiles, files)
 	}
 	c.HTTPSHandshakeTimeout = r.positive("limits.https_handshake_timeout")
@@ -419,7 +419,7 @@ func (r *resolver) limits() {
 	c.RPCHoldTimeout = r.duration("performance.rpc_hold_timeout")
 	c.LeaveDrainTime = r.duration("performance.leave_drain_time")
 	if c.LeaveDrainTime > MaxDrain {
-		r.note("performance.leave_drain_time", " = %v is cut to %v, beyond which a stop does not wait", c.LeaveDrainTime, MaxDrain)
+		r.note("performance.leave_drain_time", " = %v is reduced to %v, the maximum", c.LeaveDrainTime, MaxDrain)
 		c.LeaveDrainTime = MaxDrain
 	}
 	c.RPCHandshakeTimeout = r.positive("limits.rpc_handshake_timeout")
@@ -429,10 +429,10 @@ func (r *resolver) limits() {
 	c.RequestReadRate = value[float64](r, "limits.request_limits.read_rate")
 	c.RequestWriteRate = value[float64](r, "limits.request_limits.write_rate")
 	if (c.RPCRate >= 0) && c.Server {
-		r.note("limits.rpc_rate", " has no effect: it is for agents that are no servers")
+		r.note("limits.rpc_rate", " has no effect: it applies only to client agents")
 	}
 	if c.RequestLimitsMode != "disabled" && c.RequestLimitsMode != "" && !c.Server {
-		r.note("limits.request_limits.mode", " has no effect: it is for servers")
+		r.note("limits.request_limits.mode", " has no effect: it applies only to servers")
 	}
 }
 
@@ -525,10 +525,10 @@ func (r *resolver) logFiles() {
 	}
 	c.LogFile = path
 	if info, err := os.Stat(filepath.Dir(path)); err != nil || !info.IsDir() {
-		r.fail("log_file", " needs the folder %s, which is not there", filepath.Dir(path))
+		r.fail("log_file", " requires the directory %s, which does not exist", filepath.Dir(path))
 	}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		r.fail("log_file", ": %s is a folder: end it with a slash for a file in it", path)
+		r.fail("log_file", ": %s is a directory: add a trailing slash to create the log file in it", path)
 	}
 }
 
@@ -542,7 +542,7 @@ func (r *resolver) sockets() {
 		return
 	}
 	if mode, err := strconv.ParseUint(c.UnixSocketMode, 8, 32); err != nil || mode > 0o777 {
-		r.fail("unix_sockets.mode", " must be an octal number as in \"0660\", but is %q", shorten(c.UnixSocketMode))
+		r.fail("unix_sockets.mode", " must be an octal number such as \"0660\", but is %q", shorten(c.UnixSocketMode))
 	}
 }
 

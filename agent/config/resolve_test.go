@@ -205,7 +205,7 @@ func TestClientForDevelopment(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Contains(strings.Join(c.Warnings, "\n"), "server = false with -dev, and no retry_join: this is a client agent"); got != warned {
+		if got := strings.Contains(strings.Join(c.Warnings, "\n"), "server = false with -dev, and no retry_join: this client agent"); got != warned {
 			t.Errorf("%s: warnings %q", text, c.Warnings)
 		}
 	}
@@ -248,13 +248,13 @@ func TestAdvertiseLocal(t *testing.T) {
 		want      string // what others are told, or the error
 		warning   string
 	}{
-		{"169.254.7.1 fe80::1", "169.254.7.1", "others are told 169.254.7.1, the only IPv4 address of this host that is not public: it is of a single link"},
-		{"192.0.0.9 192.0.0.9 203.0.113.5", "192.0.0.9", "others are told 192.0.0.9"},
-		{"192.0.2.200 2001:db8::1", "192.0.2.200", "others are told 192.0.2.200"},
+		{"169.254.7.1 fe80::1", "169.254.7.1", "advertising 169.254.7.1, the only non-public IPv4 address of this host: it is link-local"},
+		{"192.0.0.9 192.0.0.9 203.0.113.5", "192.0.0.9", "advertising 192.0.0.9"},
+		{"192.0.2.200 2001:db8::1", "192.0.2.200", "advertising 192.0.2.200"},
 		{"192.0.2.200 169.254.7.1 172.16.0.1", "172.16.0.1", ""},
-		{"192.0.2.200 169.254.7.1", `advertise_addr must be set: with bind_addr = "0.0.0.0" others are told the private IPv4 address of this host, but it has none (its addresses: 192.0.2.200, 169.254.7.1)`, ""},
-		{"198.51.100.9", `(its addresses: 198.51.100.9); advertise_addr = "198.51.100.9" tells them that one`, ""},
-		{"192.0.3.1", `advertise_addr = "192.0.3.1" tells them that one`, ""},
+		{"192.0.2.200 169.254.7.1", `advertise_addr must be set: with bind_addr = "0.0.0.0" the agent advertises the private IPv4 address of this host, but it has none (its addresses: 192.0.2.200, 169.254.7.1)`, ""},
+		{"198.51.100.9", `(its addresses: 198.51.100.9); advertise_addr = "198.51.100.9" selects that address`, ""},
+		{"192.0.3.1", `advertise_addr = "192.0.3.1" selects that address`, ""},
 	}
 	for _, test := range tests {
 		t.Run(test.addresses, func(t *testing.T) {
@@ -322,103 +322,103 @@ func TestFaults(t *testing.T) {
 		name, text, want string
 	}{
 		{"no folder for the state", `data_dir = ""`, at + `12: data_dir must be set`},
-		{"state in a file", `data_dir = "/dev/null"`, at + `12: data_dir: /dev/null is not a folder`},
-		{"state at home, as shells write it", `data_dir = "~/muster"`, at + `12: data_dir = "~/muster": "~" does not stand for the home directory here; write "/`},
-		{"both ways of bootstrapping", `bootstrap = true`, `bootstrap_expect = 1 and bootstrap = true exclude each other`},
+		{"state in a file", `data_dir = "/dev/null"`, at + `12: data_dir: /dev/null is not a directory`},
+		{"state at home, as shells write it", `data_dir = "~/muster"`, at + `12: data_dir = "~/muster": "~" is not expanded to the home directory; use "/`},
+		{"both ways of bootstrapping", `bootstrap = true`, `bootstrap_expect = 1 and bootstrap = true are mutually exclusive`},
 		{"bootstrapping no server", `server = false`, `bootstrap_expect = 1 needs server = true`},
 		{"electing no server", `server = false, bootstrap_expect = 0, bootstrap = true`, `bootstrap = true needs server = true`},
 		{"negative expectation", `bootstrap_expect = -1`, at + `20: bootstrap_expect must be at least 0, but is -1`},
 
-		{"address in place of a network", `http_config { allow_write_http_from = ["10.0.0.0/8", "10.0.0.1"] }`, `http_config.allow_write_http_from must be networks as in "10.0.0.0/8", but one is "10.0.0.1"`},
-		{"network in another form", `http_config { allow_write_http_from = ["::ffff:10.0.0.0/104"] }`, `http_config.allow_write_http_from must have IPv4 networks in their own form, but one is "::ffff:10.0.0.0/104"`},
+		{"address in place of a network", `http_config { allow_write_http_from = ["10.0.0.0/8", "10.0.0.1"] }`, `http_config.allow_write_http_from must be CIDR blocks such as "10.0.0.0/8", but one is "10.0.0.1"`},
+		{"network in another form", `http_config { allow_write_http_from = ["::ffff:10.0.0.0/104"] }`, `http_config.allow_write_http_from must not contain IPv4-mapped IPv6 networks, but one is "::ffff:10.0.0.0/104"`},
 		{"negative staleness", `discovery_max_stale = "-1s"`, at + `23: discovery_max_stale must not be negative, but is -1s`},
 
-		{"key that is no base64", `encrypt = "this is no key"`, at + `11: encrypt must be a key of 16, 24 or 32 bytes in base64, which it is not`},
+		{"key that is no base64", `encrypt = "this is no key"`, at + `11: encrypt must be a key of 16, 24 or 32 bytes in base64, but is not valid base64`},
 		{"key of another size", `encrypt = "c2hvcnQ="`, at + `11: encrypt must be a key of 16, 24 or 32 bytes in base64, but has 5 bytes`},
-		{"gossip from an address", `serf_lan_allowed_cidrs = ["10.0.0.1"]`, `serf_lan_allowed_cidrs must be networks as in "10.0.0.0/8", but one is "10.0.0.1"`},
+		{"gossip from an address", `serf_lan_allowed_cidrs = ["10.0.0.1"]`, `serf_lan_allowed_cidrs must be CIDR blocks such as "10.0.0.0/8", but one is "10.0.0.1"`},
 		{"gossip at a name", `serf_lan = "localhost"`, at + `12: serf_lan must be an IP address, but is "localhost"`},
-		{"gossip all the time", `gossip_lan { gossip_interval = "0s" }`, `gossip_lan.gossip_interval must be more than 0s`},
+		{"gossip all the time", `gossip_lan { gossip_interval = "0s" }`, `gossip_lan.gossip_interval must be greater than 0s`},
 		{"gossip with nobody", `gossip_lan { gossip_nodes = 0 }`, `gossip_lan.gossip_nodes must be at least 1, but is 0`},
-		{"joining all the time", `retry_interval = "0s"`, at + `18: retry_interval must be more than 0s`},
-		{"joining nobody", `retry_join = [""]`, `retry_join must not have an empty address`},
-		{"joining a URL", `retry_join = ["10.0.0.1", "http://10.0.0.2:8301"]`, at + `27: retry_join must be addresses as in "10.0.0.1", "host:8301" or "[::1]:8301", but one is "http://10.0.0.2:8301"`},
+		{"joining all the time", `retry_interval = "0s"`, at + `18: retry_interval must be greater than 0s`},
+		{"joining nobody", `retry_join = [""]`, `retry_join must not contain an empty address`},
+		{"joining a URL", `retry_join = ["10.0.0.1", "http://10.0.0.2:8301"]`, at + `27: retry_join must be addresses such as "10.0.0.1", "host:8301" or "[::1]:8301", but one is "http://10.0.0.2:8301"`},
 		{"joining a port that is none", `retry_join = ["host:65536"]`, `but one is "host:65536"`},
 		{"joining a port without a host", `retry_join = [":8301"]`, `but one is ":8301"`},
-		{"joining a wrong template", `retry_join = ["{{ what }}"]`, `retry_join: cannot fill in the template "{{ what }}": no such function`},
+		{"joining a wrong template", `retry_join = ["{{ what }}"]`, `retry_join: cannot expand the template "{{ what }}": no such function`},
 		{"too young to rejoin", `server_rejoin_age_max = "5h"`, at + `25: server_rejoin_age_max must be at least 6h0m0s, but is 5h0m0s`},
-		{"no time to reconnect", `reconnect_timeout = "0s"`, `reconnect_timeout must be more than 0s`},
+		{"no time to reconnect", `reconnect_timeout = "0s"`, `reconnect_timeout must be greater than 0s`},
 		{"no calls", `limits { rpc_max_conns_per_client = 0 }`, `limits.rpc_max_conns_per_client must be at least 1, but is 0`},
 		{"no burst", `limits { rpc_max_burst = 0 }`, `limits.rpc_max_burst must be at least 1, but is 0`},
-		{"no reads", `limits { request_limits { read_rate = 0.0 } }`, `limits.request_limits.read_rate must not be 0: nothing would ever be asked for`},
-		{"no handshakes", `limits { rpc_handshake_timeout = "0s" }`, `limits.rpc_handshake_timeout must be more than 0s`},
-		{"no time for calls", `limits { rpc_client_timeout = "0s" }`, `limits.rpc_client_timeout must be more than 0s`},
-		{"no contact", `autopilot { last_contact_threshold = "0s" }`, `autopilot.last_contact_threshold must be more than 0s`},
+		{"no reads", `limits { request_limits { read_rate = 0.0 } }`, `limits.request_limits.read_rate must not be 0, which would block all requests`},
+		{"no handshakes", `limits { rpc_handshake_timeout = "0s" }`, `limits.rpc_handshake_timeout must be greater than 0s`},
+		{"no time for calls", `limits { rpc_client_timeout = "0s" }`, `limits.rpc_client_timeout must be greater than 0s`},
+		{"no contact", `autopilot { last_contact_threshold = "0s" }`, `autopilot.last_contact_threshold must be greater than 0s`},
 
-		{"datacenter", `datacenter = "a b"`, at + `14: datacenter may have letters, digits, - and _ only, but is "a b"`},
+		{"datacenter", `datacenter = "a b"`, at + `14: datacenter may contain only letters, digits, - and _, but is "a b"`},
 		{"no datacenter", `datacenter = ""`, `datacenter must not be empty`},
 		{"no name", `node_name = " "`, at + `13: node_name must not be empty`},
-		{"node ID", `node_id = "x"`, at + `11: node_id must be a UUID as in "01234567-89ab-cdef-0123-456789abcdef", but is "x"`},
+		{"node ID", `node_id = "x"`, at + `11: node_id must be a UUID such as "01234567-89ab-cdef-0123-456789abcdef", but is "x"`},
 		{"metadata", `node_meta { "a b" = "c" }`, at + `13: node_meta: Couldn't load metadata pair ('a b', 'c'): Key contains invalid characters`},
 		{"reserved metadata", `node_meta { consul-x = "c" }`, `Key prefix 'consul-' is reserved`},
 		{"zone without region", `locality { zone = "z" }`, `locality.zone = "z" needs locality.region`},
 		{"domain", `domain = "a..b"`, at + `10: domain must be a DNS name, but is "a..b"`},
 		{"no domain", `domain = "."`, `domain must not be empty`},
 
-		{"port that cannot be off", `ports { server = -1 }`, at + `18: ports.server must be from 1 to 65535, but is -1: it cannot be off`},
+		{"port that cannot be off", `ports { server = -1 }`, at + `18: ports.server must be from 1 to 65535, but is -1: this port cannot be disabled`},
 		{"range of ports", `ports { sidecar_min_port = 2, sidecar_max_port = 1 }`, `ports.sidecar_max_port = 1 is less than ports.sidecar_min_port = 2`},
 		{"host name", `bind_addr = "localhost"`, at + `13: bind_addr must be an IP address, but is "localhost"`},
 		{"no address to bind", `bind_addr = ""`, `bind_addr must not be empty`},
 		{"several addresses", `bind_addr = "10.0.0.1 10.0.0.2"`, `bind_addr must be one address, but there are 2: 10.0.0.1, 10.0.0.2`},
 		{"template with several addresses", `bind_addr = "{{ two }}"`, `bind_addr must be one address, but there are 2: 10.0.0.1, 10.0.0.2`},
-		{"template without an address", `bind_addr = "{{ none }}"`, `bind_addr: the template "{{ none }}" gives no address`},
-		{"template that is wrong", `bind_addr = "{{ what }}"`, `bind_addr: cannot fill in the template "{{ what }}": no such function`},
-		{"advertising anything", `advertise_addr = "0.0.0.0"`, at + `18: advertise_addr = 0.0.0.0 cannot be reached by others`},
-		{"advertising the other family", `advertise_addr_ipv4 = "::1"`, `advertise_addr_ipv4 = ::1 is of the other family`},
-		{"nothing to advertise", `bind_addr = "0.0.0.0"`, `advertise_addr must be set: with bind_addr = "0.0.0.0" others are told the private IPv4 address of this host, but it has none (its addresses: 198.51.100.7, 2001:db8::1, 2001:db8::2); advertise_addr = "198.51.100.7" tells them that one`},
-		{"too much to advertise", `bind_addr = "::"`, `advertise_addr must be set: with bind_addr = "::" others are told the public IPv6 address of this host, but it has 2: 2001:db8::1, 2001:db8::2`},
-		{"HTTP and DNS", `ports { http = 1, dns = 1 }`, `ports.http: HTTP at 127.0.0.1:1 clashes with DNS at 127.0.0.1:1`},
-		{"gossip and RPC", `ports { server = 8301 }`, `ports.server: server RPC at 127.0.0.1:8301 clashes with LAN gossip at 127.0.0.1:8301`},
-		{"all addresses and one", `client_addr = "0.0.0.0", ports { http = 8300 }`, `ports.http: HTTP at 0.0.0.0:8300 clashes with server RPC at 127.0.0.1:8300`},
+		{"template without an address", `bind_addr = "{{ none }}"`, `bind_addr: the template "{{ none }}" returned no address`},
+		{"template that is wrong", `bind_addr = "{{ what }}"`, `bind_addr: cannot expand the template "{{ what }}": no such function`},
+		{"advertising anything", `advertise_addr = "0.0.0.0"`, at + `18: advertise_addr = 0.0.0.0 is not reachable by other agents`},
+		{"advertising the other family", `advertise_addr_ipv4 = "::1"`, `advertise_addr_ipv4 = ::1 has the wrong address family`},
+		{"nothing to advertise", `bind_addr = "0.0.0.0"`, `advertise_addr must be set: with bind_addr = "0.0.0.0" the agent advertises the private IPv4 address of this host, but it has none (its addresses: 198.51.100.7, 2001:db8::1, 2001:db8::2); advertise_addr = "198.51.100.7" selects that address`},
+		{"too much to advertise", `bind_addr = "::"`, `advertise_addr must be set: with bind_addr = "::" the agent advertises the public IPv6 address of this host, but it has 2: 2001:db8::1, 2001:db8::2`},
+		{"HTTP and DNS", `ports { http = 1, dns = 1 }`, `ports.http: HTTP at 127.0.0.1:1 conflicts with DNS at 127.0.0.1:1`},
+		{"gossip and RPC", `ports { server = 8301 }`, `ports.server: server RPC at 127.0.0.1:8301 conflicts with LAN gossip at 127.0.0.1:8301`},
+		{"all addresses and one", `client_addr = "0.0.0.0", ports { http = 8300 }`, `ports.http: HTTP at 0.0.0.0:8300 conflicts with server RPC at 127.0.0.1:8300`},
 		{"socket for DNS", `addresses { dns = "unix:///x" }`, `addresses.dns must be an IP address, but is "unix:///x"`},
-		{"socket without a whole path", `addresses { http = "unix://x" }`, `addresses.http must have the whole path of a socket`},
+		{"socket without a whole path", `addresses { http = "unix://x" }`, `addresses.http must be an absolute socket path`},
 		{"owner of sockets", `addresses { http = "unix:///x" }, unix_sockets { user = "nobody-at-all" }`, `unix_sockets.user = "nobody-at-all": there is no such user on this machine`},
 		{"group of sockets", `addresses { http = "unix:///x" }, unix_sockets { group = "none" }`, `unix_sockets.group = "none": there is no such group on this machine`},
-		{"mode of sockets", `unix_sockets { mode = "888" }`, `unix_sockets.mode must be an octal number as in "0660", but is "888"`},
+		{"mode of sockets", `unix_sockets { mode = "888" }`, `unix_sockets.mode must be an octal number such as "0660", but is "888"`},
 
 		{"mistyped recursor", `recursors = ["192.0.2.1:53", "10.0.0.256"]`, at + `30: recursors must be IP addresses or host names with an optional port, but one is "10.0.0.256"`},
-		{"second domain with a keyword", `alt_domain = "Service.consul"`, at + `14: alt_domain must not begin with "service", which has a meaning of its own in DNS names`},
+		{"second domain with a keyword", `alt_domain = "Service.consul"`, at + `14: alt_domain must not begin with "service", which is a reserved DNS label`},
 		{"second domain with the datacenter", `alt_domain = "dc1.consul"`, `alt_domain must not begin with "dc1"`},
 		{"recursor everywhere", `recursors = ["0.0.0.0"]`, at + `14: recursors: 0.0.0.0 is not a valid destination address`},
 		{"recursor without time", `dns_config { recursor_timeout = "-1s" }`, `dns_config.recursor_timeout must not be negative, but is -1s`},
 		{"HTTPS at a name", `addresses { https = "localhost" }`, `addresses.https must be an IP address, but is "localhost"`},
-		{"two web pages", `ui_config { enabled = true, dir = "/x" }`, `ui_config.dir and ui_config.enabled = true exclude each other`},
+		{"two web pages", `ui_config { enabled = true, dir = "/x" }`, `ui_config.dir and ui_config.enabled = true are mutually exclusive`},
 		{"path of the web page", `ui_config { content_path = "ui" }`, `ui_config.content_path must begin and end with a slash, but is "ui"`},
 		{"no fetching", `cache { entry_fetch_rate = 0 }`, `cache.entry_fetch_rate must not be 0`},
 		{"no burst", `cache { entry_fetch_max_burst = 0 }`, `cache.entry_fetch_max_burst must be at least 1, but is 0`},
 		{"WAN gossip at a name", `serf_wan = "x"`, at + `12: serf_wan must be an IP address, but is "x"`},
-		{"WAN gossip from an address", `serf_wan_allowed_cidrs = ["10.0.0.1"]`, at + `27: serf_wan_allowed_cidrs must be networks`},
-		{"watch without a type", `watches { args = ["x"] }`, at + `9: watch without type`},
+		{"WAN gossip from an address", `serf_wan_allowed_cidrs = ["10.0.0.1"]`, at + `27: serf_wan_allowed_cidrs must be CIDR blocks`},
+		{"watch without a type", `watches { args = ["x"] }`, at + `9: a watch requires a type`},
 		{"watch of another type", `watches { type = "connect_roots", args = ["x"] }`, at + `18: watches.type must be one of key, keyprefix`},
 		{"watch without a key", `watches { type = "key", args = ["x"] }`, at + `9: watch of type key: key must be set`},
-		{"watch with a parameter of another", `watches { type = "nodes", tag = "x", args = ["x"] }`, at + `33: watch of type nodes: it has no tag`},
+		{"watch with a parameter of another", `watches { type = "nodes", tag = "x", args = ["x"] }`, at + `33: watch of type nodes: unsupported parameter tag`},
 		{"watch with an unknown parameter", `watches { type = "nodes", tagg = "x", args = ["x"] }`, at + `27: invalid config key watches.tagg (did you mean "watches.tag"?)`},
-		{"watch of both", `watches { type = "checks", service = "a", state = "critical", args = ["x"] }`, `service and state exclude each other`},
-		{"watch without a command", `watches { type = "nodes" }`, `it has no args, so nothing would be run`},
-		{"watch with a number", `watches { type = "nodes", args = ["x", 1] }`, at + `34: watch of type nodes: args must be a list of texts, not of a number`},
+		{"watch of both", `watches { type = "checks", service = "a", state = "critical", args = ["x"] }`, `service and state `},
+		{"watch without a command", `watches { type = "nodes" }`, `args must specify the handler`},
+		{"watch with a number", `watches { type = "nodes", args = ["x", 1] }`, at + `34: watch of type nodes: args must be a list of strings, but contains a number`},
 		{"watch with an empty command", `watches { type = "nodes", args = [] }`, at + `34: watch of type nodes: args must not be empty`},
-		{"watch with two commands", `watches { type = "nodes", args = ["x"], handler = "x" }`, `args and handler exclude each other`},
+		{"watch with two commands", `watches { type = "nodes", args = ["x"], handler = "x" }`, `args and handler are mutually exclusive`},
 		{"watch without a URL", `watches { type = "nodes", handler_type = "http" }`, `handler_type = "http" needs http_handler_config.path`},
-		{"watch with both handlers", `watches { type = "nodes", handler_type = "http", args = ["x"], http_handler_config { path = "http://x" } }`, `handler_type = "http" excludes args and handler`},
+		{"watch with both handlers", `watches { type = "nodes", handler_type = "http", args = ["x"], http_handler_config { path = "http://x" } }`, `handler_type = "http" cannot be combined with args or handler`},
 
 		{"log level", `log_level = "loud"`, at + `13: log_level must be one of trace, debug, info, warn, error, but is "loud"`},
 		{"facility", `syslog_facility = "local9"`, at + `19: syslog_facility must be one of KERN, `},
-		{"log file without a folder", `log_file = "/none/at/all/x.log"`, at + `12: log_file needs the folder /none/at/all, which is not there`},
-		{"log file that is a folder", `log_file = "/tmp"`, at + `12: log_file: /tmp is a folder: end it with a slash for a file in it`},
+		{"log file without a folder", `log_file = "/none/at/all/x.log"`, at + `12: log_file requires the directory /none/at/all, which does not exist`},
+		{"log file that is a folder", `log_file = "/tmp"`, at + `12: log_file: /tmp is a directory: add a trailing slash to create the log file in it`},
 		{"log level with a slip", `log_level = "INOF"`, `but is "INOF" (did you mean "info"?)`},
 		{"policy with a slip", `acl { down_policy = "extend_cache" }`, `but is "extend_cache" (did you mean "extend-cache"?)`},
-		{"no waiting", `default_query_time = "0s"`, `default_query_time must be more than 0s`},
+		{"no waiting", `default_query_time = "0s"`, `default_query_time must be greater than 0s`},
 		{"snapshots all the time", `raft_snapshot_interval = "1ms"`, `raft_snapshot_interval must be at least 5ms, but is 1ms`},
-		{"open files", `limits { http_max_conns_per_client = 1005 }`, `limits.http_max_conns_per_client = 1005 and 20 more files for the agent itself are more than the 1024`},
+		{"open files", `limits { http_max_conns_per_client = 1005 }`, `limits.http_max_conns_per_client = 1005 and 20 file descriptors for the agent itself exceed the limit of 1024`},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -439,12 +439,12 @@ func TestRefused(t *testing.T) {
 		`segments = [{ name = "x" }]`,
 	} {
 		_, err := resolved(testHost(), server, text)
-		if err == nil || !strings.Contains(err.Error(), "refused: ") || !strings.HasPrefix(err.Error(), "-hcl fragment 2:1:") {
+		if err == nil || !strings.Contains(err.Error(), "rejected: ") || !strings.HasPrefix(err.Error(), "-hcl fragment 2:1:") {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
 	_, err := resolved(testHost(), server, `auto_encrypt { tls = true }`)
-	want := "-hcl fragment 2:1:22: auto_encrypt.tls = true is refused: agents fetch no certificates, and this one would start without: give it one with cert_file"
+	want := "-hcl fragment 2:1:22: auto_encrypt.tls = true is rejected: agents cannot request certificates, so this one would start without TLS; set cert_file instead"
 	if err == nil || err.Error() != want {
 		t.Errorf("got  %v\nwant %s", err, want)
 	}
@@ -492,13 +492,13 @@ func TestACL(t *testing.T) {
 		t.Errorf("a token for an agent: %+v %v", c, err)
 	}
 	for more, want := range map[string]string{
-		`web-2 = "secret"`: "acl.tokens.initial_agents.web-2 is no UUID", `Web-2 = "11111111-2222-4333-8444-555555555556"`: `for the node "Web-2": its name must be in lower case`,
+		`web-2 = "secret"`: "acl.tokens.initial_agents.web-2 is not a lowercase UUID", `Web-2 = "11111111-2222-4333-8444-555555555556"`: `for the node "Web-2": its name must be in lower case`,
 	} {
 		if _, err := resolved(testHost(), server, fmt.Sprintf(agents, more)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v", more, err)
 		}
 	}
-	if _, err := resolved(testHost(), server, `acl { tokens { default = "`+strings.Repeat("x", MaxToken+1)+`" } }`); err == nil || !strings.Contains(err.Error(), "acl.tokens.default has 1025 bytes, 1024 are possible") {
+	if _, err := resolved(testHost(), server, `acl { tokens { default = "`+strings.Repeat("x", MaxToken+1)+`" } }`); err == nil || !strings.Contains(err.Error(), "acl.tokens.default has 1025 bytes, exceeding the 1024-byte limit") {
 		t.Errorf("a long secret: %v", err)
 	}
 }
@@ -540,58 +540,58 @@ func TestWarnings(t *testing.T) {
 	tests := []struct {
 		text, want string
 	}{
-		{`retry_join_wan = ["10.0.0.1"]`, `1:18: retry_join_wan has no effect: other datacenters are not supported yet`},
-		{`start_join_wan = ["10.0.0.1"]`, `1:18: start_join_wan (an old name of retry_join_wan) has no effect: other datacenters are not supported yet`},
-		{`start_join = ["10.0.0.1"]`, `1:14: start_join is an old name: use retry_join`},
-		{`retry_join = ["provider=aws tag_key=x"]`, `1:15: retry_join: nothing is found with "provider=aws"`},
-		{`bootstrap_expect = 2`, `1:20: bootstrap_expect = 2 bears the failure of no server`},
-		{`bootstrap_expect = 4`, `1:20: bootstrap_expect = 4 bears no more failures than 3 servers do`},
+		{`retry_join_wan = ["10.0.0.1"]`, `1:18: retry_join_wan has no effect: multiple datacenters are not supported yet`},
+		{`start_join_wan = ["10.0.0.1"]`, `1:18: start_join_wan (a deprecated alias of retry_join_wan) has no effect: multiple datacenters are not supported yet`},
+		{`start_join = ["10.0.0.1"]`, `1:14: start_join is deprecated: use retry_join`},
+		{`retry_join = ["provider=aws tag_key=x"]`, `1:15: retry_join: cannot join "provider=aws"`},
+		{`bootstrap_expect = 2`, `1:20: bootstrap_expect = 2 provides no fault tolerance`},
+		{`bootstrap_expect = 4`, `1:20: bootstrap_expect = 4 tolerates no more failures than 3 servers do`},
 		{`bootstrap_expect = 0, bootstrap = true`, `1:35: bootstrap = true lets this server elect itself`},
 		{`reconnect_timeout = "1h"`, `1:21: reconnect_timeout = 1h0m0s is less than 8h0m0s`},
-		{`advertise_reconnect_timeout = "1h"`, `1:31: advertise_reconnect_timeout has no effect: it is for agents that are no servers`},
-		{`performance { leave_drain_time = "9s" }`, `1:34: performance.leave_drain_time = 9s is cut to 5s, beyond which a stop does not wait`},
-		{`limits { rpc_rate = 5.0 }`, `1:21: limits.rpc_rate has no effect: it is for agents that are no servers`},
+		{`advertise_reconnect_timeout = "1h"`, `1:31: advertise_reconnect_timeout has no effect: it applies only to client agents`},
+		{`performance { leave_drain_time = "9s" }`, `1:34: performance.leave_drain_time = 9s is reduced to 5s, the maximum`},
+		{`limits { rpc_rate = 5.0 }`, `1:21: limits.rpc_rate has no effect: it applies only to client agents`},
 		{`connect { enabled = true }`, `1:9: connect has no effect: the service mesh is not supported`},
-		{`partition = "x"`, `1:13: partition has no effect: it belongs to Consul Enterprise`},
-		{`ca_file = ""`, `1:11: ca_file is an old name: use tls.defaults.ca_file`},
+		{`partition = "x"`, `1:13: partition has no effect: it is a Consul Enterprise feature`},
+		{`ca_file = ""`, `1:11: ca_file is deprecated: use tls.defaults.ca_file`},
 		{`tls { grpc { verify_incoming = true } }`, `1:32: tls.grpc.verify_incoming has no effect: the service mesh is not supported`},
-		{`auto_encrypt { allow_tls = true }`, `1:28: auto_encrypt.allow_tls has no effect: servers give out no certificates`},
-		{`verify_incoming = false`, `1:19: verify_incoming is an old name: use tls.defaults.verify_incoming`},
-		{`raft_boltdb { NoFreelistSync = true }`, `1:32: raft_boltdb.NoFreelistSync is an old name: use raft_logstore.boltdb.no_freelist_sync`},
-		{`ui = true, ui_config { enabled = true }`, `1:6: ui is an old name of ui_config.enabled and is ignored, because that is set too`},
-		{`acl_enforce_version_8 = true`, `1:25: acl_enforce_version_8 has no effect: it was removed long ago`},
-		{`ports { dns_tls = 853 }`, `1:19: ports.dns_tls = 853 has no effect: there is no certificate, and nothing listens there`},
-		{`dns_config { over_https = true }`, `1:27: dns_config.over_https has no effect, because there is no HTTPS: set ports.https, and a certificate`},
-		{`ports { https = 8501 }`, `1:17: ports.https = 8501 has no effect: there is no certificate, and nothing listens there`},
-		{`ports { grpc = 8502 }`, `1:16: ports.grpc = 8502 has no effect: the service mesh is not supported, and nothing listens there`},
-		{`disable_remote_exec = false`, `1:23: disable_remote_exec = false without acl.enabled lets everybody`},
-		{`enable_script_checks = true`, `1:24: enable_script_checks = true without http_config.allow_write_http_from lets everybody`},
-		{`check { id = "c", http = "http://x", tcp = "x:1", interval = "1s" }`, `1:44: check "c": check.tcp has no effect, because this is a check of kind http`},
+		{`auto_encrypt { allow_tls = true }`, `1:28: auto_encrypt.allow_tls has no effect: servers do not issue certificates`},
+		{`verify_incoming = false`, `1:19: verify_incoming is deprecated: use tls.defaults.verify_incoming`},
+		{`raft_boltdb { NoFreelistSync = true }`, `1:32: raft_boltdb.NoFreelistSync is deprecated: use raft_logstore.boltdb.no_freelist_sync`},
+		{`ui = true, ui_config { enabled = true }`, `1:6: ui is a deprecated alias of ui_config.enabled and is ignored because both are set`},
+		{`acl_enforce_version_8 = true`, `1:25: acl_enforce_version_8 has no effect: the setting is obsolete`},
+		{`ports { dns_tls = 853 }`, `1:19: ports.dns_tls = 853 has no effect: no certificate is configured, so the port is not opened`},
+		{`dns_config { over_https = true }`, `1:27: dns_config.over_https has no effect because HTTPS is disabled: set ports.https and a certificate`},
+		{`ports { https = 8501 }`, `1:17: ports.https = 8501 has no effect: no certificate is configured, so the port is not opened`},
+		{`ports { grpc = 8502 }`, `1:16: ports.grpc = 8502 has no effect: the service mesh is not supported, so the port is not opened`},
+		{`disable_remote_exec = false`, `1:23: disable_remote_exec = false without acl.enabled lets any HTTP client`},
+		{`enable_script_checks = true`, `1:24: enable_script_checks = true without http_config.allow_write_http_from lets any HTTP client`},
+		{`check { id = "c", http = "http://x", tcp = "x:1", interval = "1s" }`, `1:44: check "c": check.tcp has no effect on a check of type http`},
 		{`check { id = "c", tcp = "x:1", interval = "200ms" }`, `1:43: check "c": check.interval = 200ms is less than 1s, so it runs every 1s`},
 		{`check { id = "c", ttl = "1s", deregister_critical_service_after = "2h" }`, `1:67: check "c": check.deregister_critical_service_after has no effect, because the check belongs to no service`},
-		{`check { id = "c", ttl = "1s", service_id = "x" }`, `1:44: check "c": no service of this configuration has the ID "x"`},
+		{`check { id = "c", ttl = "1s", service_id = "x" }`, `1:44: check "c": no service in this configuration has the ID "x"`},
 		{`services = [{ name = "a", check { id = "c", ttl = "1s" } }, { name = "b", check { id = "c", ttl = "1s" } }]`, `1:81: check "c" replaces the one with the same ID at -hcl fragment 2:1:33`},
 		{`service { name = "a", check { id = "c", ttl = "1s" } }, check { id = "c", ttl = "1s" }`, `1:63: check "c" replaces the one with the same ID at -hcl fragment 2:1:29`},
-		{`datacenter = "a_b"`, `1:14: datacenter = "a_b" is no label of a DNS name, so it cannot be used in DNS`},
-		{`node_name = "a b"`, `1:13: node_name = "a b" is no label of a DNS name (at most 63 letters, digits and -), so the node cannot be found in DNS`},
-		{`client_addr = ""`, `1:15: client_addr is empty: HTTP and DNS listen nowhere, unless addresses say where`},
-		{`primary_datacenter = "other"`, `1:22: primary_datacenter = "other" has no effect: other datacenters are not supported yet`},
+		{`datacenter = "a_b"`, `1:14: datacenter = "a_b" is not a valid DNS label, so it cannot be used in DNS`},
+		{`node_name = "a b"`, `1:13: node_name = "a b" is not a valid DNS label (at most 63 letters, digits and -), so the node cannot be found in DNS`},
+		{`client_addr = ""`, `1:15: client_addr is empty: HTTP and DNS are disabled unless the addresses block sets their addresses`},
+		{`primary_datacenter = "other"`, `1:22: primary_datacenter = "other" has no effect: multiple datacenters are not supported yet`},
 		{`bootstrap_expect = 0`, `server = true without bootstrap_expect and retry_join: unless`},
 		{`telemetry { circonus_api_app = "x" }`, `1:32: telemetry.circonus_api_app has no effect: it is not supported yet`},
-		{`telemetry { prefix_filter = ["+a", "b"] }`, `1:36: telemetry.prefix_filter has "b", which is ignored: it must begin with + or -`},
+		{`telemetry { prefix_filter = ["+a", "b"] }`, `1:36: telemetry.prefix_filter entry "b" is ignored: it must begin with + or -`},
 		{`telemetry { dogstatsd_tags = ["a:b"] }`, `telemetry.dogstatsd_tags has no effect without telemetry.dogstatsd_addr`},
 		{`acl { default_policy = "deny" }`, `1:24: acl.default_policy = "deny" has no effect without acl.enabled = true`},
-		{`acl { tokens { agent = "x " } }`, `1:24: acl.tokens.agent has spaces or line ends around it`},
-		{`acl { tokens { initial_management = "x" } }`, `1:37: acl.tokens.initial_management is no UUID`},
-		{`acl_replication_token = "x"`, `1:25: acl_replication_token (an old name of acl.tokens.replication) has no effect`},
-		{`tls_min_version = "tls12"`, `1:19: tls_min_version = "tls12" is an old spelling of "TLSv1_2"`},
+		{`acl { tokens { agent = "x " } }`, `1:24: acl.tokens.agent has leading or trailing whitespace`},
+		{`acl { tokens { initial_management = "x" } }`, `1:37: acl.tokens.initial_management is not a UUID`},
+		{`acl_replication_token = "x"`, `1:25: acl_replication_token (a deprecated alias of acl.tokens.replication) has no effect`},
+		{`tls_min_version = "tls12"`, `1:19: tls_min_version = "tls12" is a deprecated spelling of "TLSv1_2"`},
 		{`recursors = ["192.0.2.1", "127.0.0.1:8600"]`, `1:27: recursors: 127.0.0.1:8600 has no effect: it is this agent's own DNS address`},
-		{`datacenter = "query"`, `1:14: datacenter = "query" has a meaning of its own in DNS names`},
-		{`watches { type = "nodes", handler_type = "http", http_handler_config { path = "x" } }`, `watch of type nodes: http_handler_config.path = "x" is no URL of HTTP: nobody will be told`},
-		{`watches { type = "nodes", handler = "x" }`, `1:37: watches.handler is an old name: use watches.args`},
+		{`datacenter = "query"`, `1:14: datacenter = "query" is a reserved DNS label`},
+		{`watches { type = "nodes", handler_type = "http", http_handler_config { path = "x" } }`, `watch of type nodes: http_handler_config.path = "x" is not an HTTP URL, so the handler will fail`},
+		{`watches { type = "nodes", handler = "x" }`, `1:37: watches.handler is deprecated: use watches.args`},
 		{`watches { type = "nodes", args = ["x"] }`, `1:34: watch of type nodes: cannot run x: executable file not found in $PATH`},
-		{`service { name = "a_b" }`, `1:9: service "a_b": the name is no label of a DNS name`},
-		{`service { name = "a", connect { native = true } }`, `1:42: service.connect.native has no effect: the mesh is not supported`},
+		{`service { name = "a_b" }`, `1:9: service "a_b": the name is not a valid DNS label`},
+		{`service { name = "a", connect { native = true } }`, `1:42: service.connect.native has no effect: the service mesh is not supported`},
 		{"services = [{ name = \"a\" }, { name = \"b\", id = \"a\" }]", `1:29: service "a" replaces the one with the same ID at -hcl fragment 2:1:13`},
 		{"checks = [{ id = \"a\", ttl = \"1s\" }, { id = \"a\", ttl = \"2s\" }]", `1:37: check "a" replaces the one with the same ID at -hcl fragment 2:1:11`},
 	}

@@ -78,9 +78,9 @@ func (r *reader) folder(path string) {
 			r.errs.append(fmt.Errorf("cannot read configuration: %w", err))
 		case info.IsDir():
 		case !info.Mode().IsRegular():
-			r.warnings = append(r.warnings, fmt.Sprintf("%s is skipped: it is no file", file))
+			r.warnings = append(r.warnings, fmt.Sprintf("%s is skipped: it is not a regular file", file))
 		case r.format == "" && formatOf(file) == "":
-			r.warnings = append(r.warnings, fmt.Sprintf("%s is skipped: its name ends neither in .hcl nor in .json, and no -config-format is given", file))
+			r.warnings = append(r.warnings, fmt.Sprintf("%s is skipped: its extension is not .hcl or .json, and -config-format is not set", file))
 		default:
 			r.file(file)
 		}
@@ -100,7 +100,7 @@ func (r *reader) file(path string) {
 	}
 	switch {
 	case format == "":
-		r.errs.append(fmt.Errorf("%s: the name ends neither in .hcl nor in .json; -config-format says which it is", path))
+		r.errs.append(fmt.Errorf("%s: the file extension must be .hcl or .json unless -config-format is set", path))
 		return
 	case len(r.inputs) == MaxFiles:
 		r.errs.append(fmt.Errorf("%s: more than %d configuration files", path, MaxFiles))

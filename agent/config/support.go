@@ -24,11 +24,11 @@ func (r *resolver) renamed() {
 		old.old = old.written
 		target := table.paths[key.New].key
 		if r.given(key.New) && target.Type != Strings {
-			r.warn(old.pos, "%s is an old name of %s and is ignored, because that is set too", old.written, key.New)
+			r.warn(old.pos, "%s is a deprecated alias of %s and is ignored because both are set", old.written, key.New)
 			continue
 		}
 		if target.Support == Works || target.Support == Ignored || old.inert(target) {
-			r.warn(old.pos, "%s is an old name: use %s", old.written, key.New)
+			r.warn(old.pos, "%s is deprecated: use %s", old.written, key.New)
 		}
 		old = r.translated(path, old)
 		if s, ok := r.in[key.New]; ok && target.Type == Strings {
@@ -47,7 +47,7 @@ func (r *resolver) translated(path string, old setting) setting {
 	switch text, _ := old.value.(string); path {
 	case "tls_min_version":
 		if name, ok := oldTLSVersions[text]; ok {
-			r.warn(old.pos, "%s = %q is an old spelling of %q", old.written, text, name)
+			r.warn(old.pos, "%s = %q is a deprecated spelling of %q", old.written, text, name)
 			old.value = name
 		}
 	case "acl_replication_token":
@@ -81,7 +81,7 @@ func (r *resolver) supported() {
 		case Mesh:
 			r.warn(s.pos, "%s has no effect: %s", s.name(key), cmp.Or(key.Note, "the service mesh is not supported"))
 		case Enterprise:
-			r.warn(s.pos, "%s has no effect: it belongs to Consul Enterprise", s.name(key))
+			r.warn(s.pos, "%s has no effect: it is a Consul Enterprise feature", s.name(key))
 		}
 	}
 }
@@ -97,13 +97,13 @@ func refusal(key *Key, s setting) string {
 			value = fmt.Sprintf(" = %q", v)
 		}
 	}
-	return fmt.Sprintf("%s%s is refused: %s", s.name(key), value, key.Note)
+	return fmt.Sprintf("%s%s is rejected: %s", s.name(key), value, key.Note)
 }
 
 // name is what to call a setting: the key, and the old name if it was used.
 func (s setting) name(key *Key) string {
 	if s.old != "" {
-		return fmt.Sprintf("%s (an old name of %s)", s.old, key.Path)
+		return fmt.Sprintf("%s (a deprecated alias of %s)", s.old, key.Path)
 	}
 	return key.Path
 }

@@ -30,19 +30,19 @@ func (r *resolver) target(s record, d *check.Definition) {
 	switch d.Kind() {
 	case check.HTTP:
 		if d.Method != "" && !httpguts.ValidHeaderFieldName(d.Method) {
-			hopeless("check.method", " = %q is no method of HTTP", shorten(d.Method))
+			hopeless("check.method", " = %q is not a valid HTTP method", shorten(d.Method))
 		}
 		for _, header := range slices.Sorted(maps.Keys(d.Header)) {
 			values := d.Header[header]
 			if !httpguts.ValidHeaderFieldName(header) {
-				hopeless("check.header", ": %q is no name of a header", shorten(header))
+				hopeless("check.header", ": %q is not a valid header name", shorten(header))
 			} else if slices.ContainsFunc(values, func(v string) bool { return !httpguts.ValidHeaderFieldValue(v) }) {
-				hopeless("check.header", ".%s: a value has characters that a header cannot have", shorten(header))
+				hopeless("check.header", ".%s: a value contains characters that are invalid in a header", shorten(header))
 			}
 		}
 	case check.Script:
 		if fault := check.ProgramFault(d.ScriptArgs[0]); fault != "" {
-			hopeless("check.args", "[0] = %q is no program that this machine can run (%s)", shorten(d.ScriptArgs[0]), fault)
+			hopeless("check.args", "[0] = %q is not executable on this machine (%s)", shorten(d.ScriptArgs[0]), fault)
 		}
 	case check.Alias:
 		if d.AliasNode == "" {
@@ -70,11 +70,11 @@ func (r *resolver) mirrors(services map[string]int) {
 	for _, a := range r.aliases {
 		switch _, known := services[a.target]; {
 		case a.owner != "" && a.owner == a.target:
-			r.warn(a.pos, "check %q: check.alias_service = %q is the service that the check belongs to, so it says nothing of its own", a.check, shorten(a.target))
+			r.warn(a.pos, "check %q: check.alias_service = %q is the check's own service, so the check is redundant", a.check, shorten(a.target))
 		case a.owner != "" && reaches(follows, a.target, a.owner):
-			r.warn(a.pos, "check %q: check.alias_service = %q waits in turn for service %q, so that both stay as they begin", a.check, shorten(a.target), shorten(a.owner))
+			r.warn(a.pos, "check %q: check.alias_service = %q forms a cycle with service %q, so both keep their initial status", a.check, shorten(a.target), shorten(a.owner))
 		case !known:
-			r.warn(a.pos, "check %q: no service of this configuration has the ID %q, so the check is critical until a client registers one%s", a.check, shorten(a.target), r.named(a.target))
+			r.warn(a.pos, "check %q: no service in this configuration has the ID %q, so the check is critical until a client registers one%s", a.check, shorten(a.target), r.named(a.target))
 		}
 	}
 }
@@ -125,16 +125,16 @@ func hostFault(text string) string {
 		return ""
 	}
 	if _, after, ok := strings.Cut(text, "://"); ok {
-		return fmt.Sprintf("must be an IP address or a name without a scheme, as in %q", shorten(after))
+		return fmt.Sprintf("must be an IP address or a host name without a scheme, such as %q", shorten(after))
 	}
 	if host, port, err := net.SplitHostPort(text); err == nil {
-		return fmt.Sprintf("must not have a port: write %q, and the port %s in the key port", shorten(host), shorten(port))
+		return fmt.Sprintf("must not include a port: use %q and set port = %s", shorten(host), shorten(port))
 	}
 	name := strings.TrimSuffix(text, ".")
 	last := name[strings.LastIndexByte(name, '.')+1:]
 	digits := strings.Trim(last, "0123456789") == ""
 	if digits || strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" {
-		return "is neither an IP address nor a name that DNS can have"
+		return "is neither an IP address nor a valid DNS name"
 	}
 	return ""
 }

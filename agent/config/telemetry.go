@@ -54,7 +54,7 @@ func (r *resolver) telemetry() {
 		case len(beginning) > 1 && beginning[0] == '-':
 			t.Blocked = append(t.Blocked, beginning[1:])
 		default:
-			r.warn(r.in["telemetry.prefix_filter"].element(i), "telemetry.prefix_filter has %q, which is ignored: it must begin with + or -, as in \"-consul.raft\"", shorten(text))
+			r.warn(r.in["telemetry.prefix_filter"].element(i), "telemetry.prefix_filter entry %q is ignored: it must begin with + or -, as in \"-consul.raft\"", shorten(text))
 		}
 	}
 	r.metricsServer("telemetry.statsd_address", "udp", nil)
@@ -75,7 +75,7 @@ func (r *resolver) metricsServer(path, network string, tags []string) {
 	if socket, ok := strings.CutPrefix(text, unixScheme); ok && path == "telemetry.dogstatsd_addr" {
 		server.Network, server.Address = "unixgram", socket
 	} else if server.Address, ok = hostPort(text); !ok {
-		r.fail(path, " must be a host and a port, as in \"localhost:%s\", but is %q", statsdPort, shorten(text))
+		r.fail(path, " must be a host and a port, such as \"localhost:%s\", but is %q", statsdPort, shorten(text))
 		return
 	}
 	r.out.Telemetry.MetricsServers = append(r.out.Telemetry.MetricsServers, server)

@@ -85,19 +85,19 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 			r.tlsFileError(key("cert_file"), err)
 		} else if end := own.Leaf.NotAfter; time.Now().After(end) {
 			// The agent is started all the same: DNS and plain HTTP need no certificate.
-			r.note(key("cert_file"), ": the certificate in %s expired on %s: whoever verifies it refuses this agent", s.CertFile, end.UTC().Format(time.DateOnly))
+			r.note(key("cert_file"), ": the certificate in %s expired on %s: peers that verify it will reject this agent", s.CertFile, end.UTC().Format(time.DateOnly))
 		}
 	}
 	trusts := s.CAFile != "" || s.CAPath != ""
 	if s.VerifyIncoming && (!trusts || s.CertFile == "") {
-		r.failOnce(key("verify_incoming"), " = true needs ca_file or ca_path, which say whom to trust, and cert_file with key_file, without which there is no TLS")
+		r.failOnce(key("verify_incoming"), " = true needs ca_file or ca_path to verify clients, and cert_file and key_file to enable TLS")
 	}
 	if s.VerifyOutgoing && !trusts {
 		path := key("verify_outgoing")
 		if !r.yes(path) {
 			path = key("verify_server_hostname")
 		}
-		r.failOnce(path, " = true needs ca_file or ca_path, which say whom to trust")
+		r.failOnce(path, " = true needs ca_file or ca_path to verify servers")
 	}
 }
 
@@ -141,7 +141,7 @@ func (r *resolver) file(key string) string {
 	case errors.Is(missing, fs.ErrNotExist):
 		name = beside
 	case missing == nil && absent == nil && differ(name, beside):
-		r.note(key, " = %q is the file in the folder that the agent is started in, and not the other one beside %s: a whole path tells them apart", shorten(name), source)
+		r.note(key, " = %q resolves to the file in the working directory, not the different file next to %s: use an absolute path", shorten(name), source)
 	}
 	// The agent may run with another working folder than it was started in.
 	if whole, err := filepath.Abs(name); err == nil {
@@ -172,7 +172,7 @@ func (r *resolver) tlsSuites(section string) []uint16 {
 		return nil
 	}
 	if r.tlsVersion(section) == tls.VersionTLS13 {
-		r.failOnce(path, " and tls_min_version = \"TLSv1_3\" exclude each other: the suites of TLS 1.3 cannot be chosen")
+		r.failOnce(path, " and tls_min_version = \"TLSv1_3\" are mutually exclusive: TLS 1.3 cipher suites are not configurable")
 		return nil
 	}
 	var ids []uint16
@@ -197,15 +197,15 @@ func cipherSuite(name string) (id uint16, fault string) {
 		switch {
 		case name != suite.Name && name+"_SHA256" != suite.Name:
 		case !chosen:
-			return 0, fmt.Sprintf("%s belongs to TLS 1.3, whose suites cannot be chosen", name)
+			return 0, fmt.Sprintf("%s is a TLS 1.3 cipher suite, and those are not configurable", name)
 		default:
 			return suite.ID, ""
 		}
 	}
 	for _, suite := range tls.InsecureCipherSuites() {
 		if name == suite.Name {
-			return 0, fmt.Sprintf("%s is not safe; there are %s", name, strings.Join(names, ", "))
+			return 0, fmt.Sprintf("%s is insecure; the supported suites are %s", name, strings.Join(names, ", "))
 		}
 	}
-	return 0, fmt.Sprintf("there is no cipher suite %q; there are %s", shorten(name), strings.Join(names, ", "))
+	return 0, fmt.Sprintf("unknown cipher suite %q; the supported suites are %s", shorten(name), strings.Join(names, ", "))
 }

@@ -62,19 +62,19 @@ func TestTLSFaults(t *testing.T) {
 	one, other := ca.Issue(t, "one"), ca.Issue(t, "other")
 	pair := fmt.Sprintf("cert_file = %q, key_file = %q\n", one.Cert, one.Key)
 	for _, c := range []struct{ name, text, want string }{
-		{"no authority", `verify_outgoing = true`, "2:1:19: verify_outgoing (an old name of tls.defaults.verify_outgoing) = true needs ca_file or ca_path"},
+		{"no authority", `verify_outgoing = true`, "2:1:19: verify_outgoing (a deprecated alias of tls.defaults.verify_outgoing) = true needs ca_file or ca_path"},
 		{"no authority for names", `tls { defaults { verify_server_hostname = true } }`, "tls.defaults.verify_server_hostname = true needs ca_file or ca_path"},
 		{"no authority for clients", pair + `verify_incoming = true`, "= true needs ca_file or ca_path"},
-		{"no certificate", fmt.Sprintf("ca_file = %q, verify_incoming_https = true", ca.Cert), "= true needs ca_file or ca_path, which say whom to trust, and cert_file"},
+		{"no certificate", fmt.Sprintf("ca_file = %q, verify_incoming_https = true", ca.Cert), "= true needs ca_file or ca_path to verify clients, and cert_file"},
 		{"no key", fmt.Sprintf("cert_file = %q", one.Cert), " needs key_file"},
 		{"only a key", fmt.Sprintf("tls { https { key_file = %q } }", one.Key), "tls.https.key_file needs cert_file"},
 		{"another key", fmt.Sprintf("cert_file = %q, key_file = %q\n", one.Cert, other.Key), "does not fit the certificate in " + one.Cert},
 		{"no such file", `ca_file = "/nowhere/ca.pem"`, "open /nowhere/ca.pem: no such file or directory"},
 		{"a version as of old", `tls { defaults { tls_min_version = "tls12" } }`, `must be one of TLS_AUTO, TLSv1_0`},
-		{"an unknown suite", `tls_cipher_suites = "TLS_X"`, `there is no cipher suite "TLS_X"; there are TLS_ECDHE_`},
-		{"a suite of TLS 1.3", `tls { https { tls_cipher_suites = "TLS_AES_128_GCM_SHA256" } }`, "belongs to TLS 1.3, whose suites cannot be chosen"},
-		{"an unsafe suite", `tls_cipher_suites = "TLS_RSA_WITH_RC4_128_SHA"`, "TLS_RSA_WITH_RC4_128_SHA is not safe"},
-		{"suites with TLS 1.3", `tls_min_version = "TLSv1_3", tls_cipher_suites = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"`, "exclude each other"},
+		{"an unknown suite", `tls_cipher_suites = "TLS_X"`, `unknown cipher suite "TLS_X"; the supported suites are TLS_ECDHE_`},
+		{"a suite of TLS 1.3", `tls { https { tls_cipher_suites = "TLS_AES_128_GCM_SHA256" } }`, "is a TLS 1.3 cipher suite"},
+		{"an unsafe suite", `tls_cipher_suites = "TLS_RSA_WITH_RC4_128_SHA"`, "TLS_RSA_WITH_RC4_128_SHA is insecure"},
+		{"suites with TLS 1.3", `tls_min_version = "TLSv1_3", tls_cipher_suites = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"`, "are mutually exclusive"},
 		{"verifying by gRPC", `tls { grpc { verify_outgoing = true } }`, "invalid config key tls.grpc.verify_outgoing"},
 		{"names for HTTPS", `tls { https { verify_server_hostname = true } }`, "invalid config key tls.https.verify_server_hostname"},
 	} {
@@ -119,7 +119,7 @@ func TestTLSFilesBesideTheirConfiguration(t *testing.T) {
 		if got := c.TLS.HTTPS; got.CertFile != filepath.Join(from, "own.pem") || got.KeyFile != filepath.Join(from, "own-key.pem") {
 			t.Errorf("the files are %s and %s", got.CertFile, got.KeyFile)
 		}
-		if len(c.HTTPSAddrs) != 1 || strings.Contains(strings.Join(c.Warnings, "\n"), "beside") != (warning != "") || !strings.Contains(strings.Join(c.Warnings, "\n"), warning) {
+		if len(c.HTTPSAddrs) != 1 || strings.Contains(strings.Join(c.Warnings, "\n"), "next to") != (warning != "") || !strings.Contains(strings.Join(c.Warnings, "\n"), warning) {
 			t.Errorf("HTTPS at %q, and warnings %q", c.HTTPSAddrs, c.Warnings)
 		}
 	}
@@ -130,7 +130,7 @@ func TestTLSFilesBesideTheirConfiguration(t *testing.T) {
 	look(here, "")
 	take(other.Cert, "own.pem")
 	take(other.Key, "own-key.pem")
-	look(here, `tls.defaults.cert_file = "own.pem" is the file in the folder that the agent is started in, and not the other one beside `+filepath.Join(folder, "tls.hcl"))
+	look(here, `tls.defaults.cert_file = "own.pem" resolves to the file in the working directory, not the different file next to `+filepath.Join(folder, "tls.hcl"))
 	// What is in neither place is missed beside the file that names it.
 	missing := filepath.Join(folder, "own-key.pem")
 	if err := errors.Join(os.Remove("own-key.pem"), os.Remove(missing)); err != nil {

@@ -183,7 +183,7 @@ const (
 // a brace is JSON, as HCL version 1 has it.
 func parse(file, format string, text []byte) (*node, error) {
 	if len(text) > MaxFileSize {
-		return nil, fmt.Errorf("%s: %d bytes are more than the %d that a configuration file may have", file, len(text), MaxFileSize)
+		return nil, fmt.Errorf("%s: %d bytes exceed the limit of %d for a configuration file", file, len(text), MaxFileSize)
 	}
 	text, err := charset.Decode(text)
 	if fault, ok := errors.AsType[*charset.Error](err); ok {

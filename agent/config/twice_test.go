@@ -10,7 +10,7 @@ import (
 
 // What a source gives twice has one meaning, and a warning names both places.
 func TestGivenTwice(t *testing.T) {
-	const last, both = ": only this last one counts", ": the lists are put together"
+	const last, both = ": only the last value is used", ": the lists are concatenated"
 	tests := []struct {
 		what, text string // lines are parted by "|"; what begins with a brace is JSON
 		path       string // of a key, whose value is then
@@ -54,18 +54,18 @@ func TestGivenTwiceInDefinitions(t *testing.T) {
 		warnings           []string
 	}{
 		{"tags and port", "hcl", "service {\n name = \"a\"\n tags = [\"x\"]\n port = 1\n tags = [\"y\"]\n port = 2\n}", "a [x y] 2",
-			[]string{"f.hcl:5:2: service.tags is given twice, first at f.hcl:3:2: the lists are put together", "f.hcl:6:2: service.port is given twice, first at f.hcl:4:2: only this last one counts"}},
+			[]string{"f.hcl:5:2: service.tags is given twice, first at f.hcl:3:2: the lists are concatenated", "f.hcl:6:2: service.port is given twice, first at f.hcl:4:2: only the last value is used"}},
 		{"both spellings", "json", "{\"service\": {\"name\": \"a\", \"check\": {\"ttl\": \"1s\", \"tls_skip_verify\": true,\n\"TLSSkipVerify\": false}}}", "a [] 0, check false map[]",
-			[]string{"f.json:2:1: service.check.TLSSkipVerify is given twice, first at f.json:1:50: only this last one counts"}},
+			[]string{"f.json:2:1: service.check.TLSSkipVerify is given twice, first at f.json:1:50: only the last value is used"}},
 		{"header", "hcl", "service { name = \"a\", check { http = \"http://x\", interval = \"1s\", header { H = [\"1\"]\nH = [\"2\"] } } }", "a [] 0, check false map[H:[1 2]]",
-			[]string{"f.hcl:2:1: service.check.header.H is given twice, first at f.hcl:1:76: the lists are put together"}},
+			[]string{"f.hcl:2:1: service.check.header.H is given twice, first at f.hcl:1:76: the lists are concatenated"}},
 		{"service in JSON", "json", "{\"service\": {\"name\": \"a\", \"tags\": [\"x\"]},\n\"service\": {\"name\": \"b\"}}", "b [] 0",
-			[]string{"f.json:2:1: service is given twice, first at f.json:1:2: only this last one counts; for several use services"}},
+			[]string{"f.json:2:1: service is given twice, first at f.json:1:2: only the last value is used; to define several, use services"}},
 		{"list of services in JSON", "json", "{\"services\": [{\"name\": \"a\"}],\n\"services\": [{\"name\": \"b\", \"tags\": [\"x\"]}]}", "a [] 0, b [x] 0",
-			[]string{"f.json:2:1: services is given twice, first at f.json:1:2: the lists are put together"}},
+			[]string{"f.json:2:1: services is given twice, first at f.json:1:2: the lists are concatenated"}},
 		{"blocks of services", "hcl", "services { name = \"a\" }\nservices { name = \"b\" }", "a [] 0, b [] 0", nil},
 		{"what is passed on unread", "hcl", "service { name = \"a\", proxy { mode = \"x\"\nmode = \"y\"\nupstreams { a = 1 }\nupstreams { a = 2 } } }", "a [] 0",
-			[]string{"f.hcl:2:1: service.proxy.mode is given twice, first at f.hcl:1:31: only this last one counts"}},
+			[]string{"f.hcl:2:1: service.proxy.mode is given twice, first at f.hcl:1:31: only the last value is used"}},
 	}
 	for _, test := range tests {
 		t.Run(test.what, func(t *testing.T) {

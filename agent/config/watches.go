@@ -42,7 +42,7 @@ func (r *resolver) watch(s record) watch.Definition {
 		Name:        get[string](s, of+"name"),
 	}}
 	if d.Type == "" {
-		r.errs.add(s.pos, "watch without type")
+		r.errs.add(s.pos, "a watch requires a type")
 		return d
 	}
 	var given []string
@@ -52,7 +52,7 @@ func (r *resolver) watch(s record) watch.Definition {
 			continue
 		}
 		if _, known := watch.Parameters(d.Type)[name]; !known {
-			r.errs.add(s.values[path].pos, "watch of type %s: it has no %s", d.Type, name)
+			r.errs.add(s.values[path].pos, "watch of type %s: unsupported parameter %s", d.Type, name)
 		} else if text, isText := s.values[path].value.(string); !isText || text != "" {
 			given = append(given, name)
 		}
@@ -79,16 +79,16 @@ func (r *resolver) handler(s record, d *watch.Definition) {
 	const config = "watches.http_handler_config"
 	args, old := get[*node](s, "watches.args"), get[string](s, "watches.handler")
 	if old != "" {
-		r.warn(s.values["watches.handler"].pos, "watches.handler is an old name: use watches.args")
+		r.warn(s.values["watches.handler"].pos, "watches.handler is deprecated: use watches.args")
 	}
 	isHTTP, target := get[string](s, "watches.handler_type") == "http", get[string](s, config+".path")
 	switch {
 	case isHTTP && (args != nil || old != ""):
-		r.errs.add(s.pos, "watch of type %s: handler_type = \"http\" excludes args and handler", d.Type)
+		r.errs.add(s.pos, "watch of type %s: handler_type = \"http\" cannot be combined with args or handler", d.Type)
 	case isHTTP && target == "":
 		r.errs.add(s.pos, "watch of type %s: handler_type = \"http\" needs http_handler_config.path", d.Type)
 	case args != nil && old != "":
-		r.errs.add(s.pos, "watch of type %s: args and handler exclude each other", d.Type)
+		r.errs.add(s.pos, "watch of type %s: args and handler are mutually exclusive", d.Type)
 	case isHTTP:
 		d.HTTP = &watch.URL{
 			URL:           target,
@@ -98,12 +98,12 @@ func (r *resolver) handler(s record, d *watch.Definition) {
 			TLSSkipVerify: get[bool](s, config+".tls_skip_verify"),
 		}
 		if u, err := url.Parse(target); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			r.warn(s.at(config+".path"), "watch of type %s: http_handler_config.path = %q is no URL of HTTP: nobody will be told", d.Type, shorten(target))
+			r.warn(s.at(config+".path"), "watch of type %s: http_handler_config.path = %q is not an HTTP URL, so the handler will fail", d.Type, shorten(target))
 		}
 	case old != "":
 		d.Args = check.Shell(old)
 	case args == nil:
-		r.errs.add(s.pos, "watch of type %s: it has no args, so nothing would be run", d.Type)
+		r.errs.add(s.pos, "watch of type %s: args must specify the handler to run", d.Type)
 	default:
 		if d.Args = wordsOf(args); len(d.Args) > 0 {
 			if fault := check.ProgramFault(d.Args[0]); fault != "" {
@@ -130,11 +130,11 @@ func textsFault(n *node) string {
 		return ""
 	}
 	if n.kind != syntax.List {
-		return fmt.Sprintf("must be a list of texts, not %v", n.kind)
+		return fmt.Sprintf("must be a list of strings, not %v", n.kind)
 	}
 	for _, e := range n.list {
 		if e.kind != syntax.String {
-			return fmt.Sprintf("must be a list of texts, not of %v", e.kind)
+			return fmt.Sprintf("must be a list of strings, but contains %v", e.kind)
 		}
 	}
 	return ""

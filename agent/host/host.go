@@ -16,7 +16,7 @@ func Describe(path string) api.Host {
 	began := time.Now()
 	out := api.Host{CollectionTime: began.UnixNano()}
 	failed := func(what string, err error) {
-		out.Errors = append(out.Errors, fmt.Sprintf("cannot find out about the %s: %v", what, err))
+		out.Errors = append(out.Errors, fmt.Sprintf("cannot collect information about the %s: %v", what, err))
 	}
 	var err error
 	if out.Memory, err = hostMemory(); err != nil {

@@ -14,7 +14,7 @@ func TestHostIsKnown(t *testing.T) {
 		h.CollectionTime < time.Now().Add(-time.Minute).UnixNano() {
 		t.Errorf("got %+v", h)
 	}
-	if h := Describe("/nothing/there"); len(h.Errors) != 1 || h.Errors[0] != "cannot find out about the disk: statfs /nothing/there: no such file or directory" || h.Disk != nil {
+	if h := Describe("/nothing/there"); len(h.Errors) != 1 || h.Errors[0] != "cannot collect information about the disk: statfs /nothing/there: no such file or directory" || h.Disk != nil {
 		t.Errorf("got %+v", h.Errors)
 	}
 }

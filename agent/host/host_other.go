@@ -11,7 +11,7 @@ import (
 )
 
 // errNotHere says that Muster cannot ask this system.
-var errNotHere = errors.New("Muster cannot ask " + runtime.GOOS + " for it yet")
+var errNotHere = errors.New("not implemented on " + runtime.GOOS + " yet")
 
 // MachineIDs returns nothing: Muster cannot ask this system for them.
 func MachineIDs() []MachineID { return nil }

@@ -77,18 +77,18 @@ func ask(ctx context.Context, q login.Question) ([]byte, error) {
 	}
 	response, err := client.Do(request)
 	if failed, ok := errors.AsType[*url.Error](err); ok {
-		return nil, fmt.Errorf("%s does not answer: %w", request.URL.Host, failed.Err)
+		return nil, fmt.Errorf("%s did not respond: %w", request.URL.Host, failed.Err)
 	}
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK && response.StatusCode != http.StatusCreated {
-		return nil, fmt.Errorf("%s answers %s", request.URL.Host, response.Status)
+		return nil, fmt.Errorf("%s returned %s", request.URL.Host, response.Status)
 	}
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
 	if err == nil && len(body) > maxAnswer {
-		err = fmt.Errorf("the answer of %s exceeds the limit of %d bytes", request.URL.Host, maxAnswer)
+		err = fmt.Errorf("the response from %s exceeds the limit of %d bytes", request.URL.Host, maxAnswer)
 	}
 	return body, err
 }

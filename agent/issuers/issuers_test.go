@@ -55,7 +55,7 @@ func TestAsk(t *testing.T) {
 		{"the same later", login.Question{URL: "/keys"}, time.Minute, time.Minute, 1, "GET /keys"},
 		{"a review", login.Question{URL: "/review", Token: "t", Body: "b"}, 0, 0, 1, "POST /review Bearer t b"},
 		{"the same again", login.Question{URL: "/review", Token: "t", Body: "b"}, 0, 0, 1, "POST /review"},
-		{"a redirect", login.Question{URL: "/moved"}, 0, 0, 1, "answers 302 Found"},
+		{"a redirect", login.Question{URL: "/moved"}, 0, 0, 1, "returned 302 Found"},
 		{"much", login.Question{URL: "/large"}, 0, 0, 1, "exceeds the limit of 1048576 bytes"},
 		{"a stranger", login.Question{URL: "/keys", Authority: string(stranger)}, 0, 0, 0, "certificate signed by unknown authority"},
 	} {

@@ -1,4 +1,4 @@
-// Package self tells what this agent is: to the catalog, to the other members and to clients.
+// Package self describes the local agent: its catalog node, gossip tags, status and gauges.
 package self
 
 import (

@@ -1,5 +1,4 @@
-// Package systemd tells the service manager that started this process, as systemd
-// does, how the agent is.
+// Package systemd sends readiness, reload and watchdog notifications to the service manager.
 package systemd
 
 import (
@@ -82,7 +81,7 @@ func datagramTo(socket string) func(string) error {
 // tell sends a message. The caller holds the lock, which keeps messages in order.
 func (m *Manager) tell(state string) {
 	if err := m.send(state); err != nil {
-		m.logger.Warn("cannot tell the service manager how this agent is", "state", strings.ReplaceAll(state, "\n", " "), "error", err)
+		m.logger.Warn("cannot notify the service manager", "state", strings.ReplaceAll(state, "\n", " "), "error", err)
 	}
 }
 
@@ -196,7 +195,7 @@ func (m *Manager) Watch(ctx context.Context, settled <-chan struct{}, answers fu
 			patience.Stop()
 			m.ready("")
 		case <-patience.C:
-			m.ready("This agent serves, and still waits for others")
+			m.ready("Running; waiting to join a cluster")
 		case <-beat:
 			if answers(ctx); ctx.Err() == nil {
 				m.alive()

@@ -56,7 +56,7 @@ func TestMessagesToTheServiceManager(t *testing.T) {
 			want: []string{"5s" + longer, "10s" + longer, "12s READY=1 STATUS="}},
 		{name: "one that joins late", start: time.Second, settled: 40 * time.Second, lasts: time.Minute, want: []string{
 			"5s" + longer, "10s" + longer, "15s" + longer, "20s" + longer, "25s" + longer, "30s" + longer,
-			"31s READY=1 STATUS=This agent serves, and still waits for others", "41s READY=1 STATUS="}},
+			"31s READY=1 STATUS=Running; waiting to join a cluster", "41s READY=1 STATUS="}},
 		{name: "one that is watched", watchdog: 10 * time.Second, settled: time.Second, lasts: 17 * time.Second,
 			want: []string{"1s READY=1 STATUS=", "5s WATCHDOG=1", "10s WATCHDOG=1", "15s WATCHDOG=1"}},
 		{name: "one that hangs for a while", watchdog: 10 * time.Second, settled: time.Second, lasts: 36 * time.Second,

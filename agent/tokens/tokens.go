@@ -1,5 +1,5 @@
-// Package tokens holds the agent's own tokens: those that it uses for what it does by
-// itself, and for requests that carry none.
+// Package tokens stores the agent's own ACL tokens, which it uses for internal operations and
+// for requests that do not supply a token.
 package tokens
 
 import (
@@ -111,7 +111,7 @@ func (t *Tokens) Set(name, secret string) error {
 		return &mvcc.Error{Code: mvcc.Unknown, Text: fmt.Sprintf("Token %q is unknown", name)}
 	}
 	if len(secret) > maxSecret {
-		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("a token has %d bytes, %d are possible", len(secret), maxSecret)}
+		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the token has %d bytes, exceeding the %d-byte limit", len(secret), maxSecret)}
 	}
 	if err := t.change(kind, secret); err != nil {
 		return err
@@ -128,7 +128,7 @@ func (t *Tokens) change(kind, secret string) error {
 	next := maps.Clone(t.set)
 	next[kind] = secret
 	if err := t.write(next); err != nil {
-		return fmt.Errorf("cannot keep the token: %w", err)
+		return fmt.Errorf("cannot save the token: %w", err)
 	}
 	t.set = next
 	t.settle()
@@ -168,7 +168,7 @@ func (t *Tokens) read() error {
 		return nil
 	}
 	if err == nil && about.Size() > maxFile {
-		err = fmt.Errorf("it has %d bytes, %d are possible", about.Size(), maxFile)
+		err = fmt.Errorf("the file has %d bytes, exceeding the %d-byte limit", about.Size(), maxFile)
 	}
 	var content []byte
 	if err == nil {
@@ -179,7 +179,7 @@ func (t *Tokens) read() error {
 	}
 	kept := map[string]string{}
 	if json.Unmarshal(content, &kept) != nil {
-		return fmt.Errorf("the agent's tokens in %s are no JSON object of texts: mend the file, or remove it and set them again", t.path())
+		return fmt.Errorf("the agent's tokens in %s are not a JSON object of strings: repair the file, or remove it and set the tokens again", t.path())
 	}
 	var hidden []string
 	for kind, secret := range kept {
@@ -190,7 +190,7 @@ func (t *Tokens) read() error {
 	t.set = kept
 	if len(hidden) > 0 {
 		slices.Sort(hidden)
-		t.cfg.Logger.Warn("Tokens that were set over HTTP are used instead of those of the configuration", "keys", strings.Join(hidden, " "), "file", t.path())
+		t.cfg.Logger.Warn("Tokens that were set through the API override those in the configuration", "keys", strings.Join(hidden, " "), "file", t.path())
 	}
 	return nil
 }

@@ -71,7 +71,7 @@ func (c *SetBindingRule) Check() error {
 	switch r.BindType {
 	case bindNode, bindPolicy, bindRole, bindService:
 		if r.BindVar != "" {
-			return invalid("Invalid Binding Rule: BindVars go with the BindType %q only", bindTemplate)
+			return invalid("Invalid Binding Rule: BindVars can be used with the BindType %q only", bindTemplate)
 		}
 	case bindTemplate:
 		if _, ok := TemplateNamed(r.BindName); !ok {
@@ -82,7 +82,7 @@ func (c *SetBindingRule) Check() error {
 			bindNode, bindPolicy, bindRole, bindService, bindTemplate, shorten(r.BindType))
 	}
 	if r.BindName == "" || len(r.BindName) > maxBindName || len(r.BindVar) > maxBindName {
-		return invalid("Invalid Binding Rule: BindName needs 1 to %d characters, and BindVars no more", maxBindName)
+		return invalid("Invalid Binding Rule: BindName must have 1 to %d characters, and BindVars has the same maximum", maxBindName)
 	}
 	if err := checkSelector(r.Selector); err != nil {
 		return invalid("Invalid Binding Rule: invalid Selector: %v", err)
@@ -185,7 +185,7 @@ func (r *BindingRule) fits(method *AuthMethod) error {
 	}
 	for _, place := range variable.FindAllStringSubmatch(r.BindName+r.BindVar, -1) {
 		if _, known := nobody.Text(place[1]); !known {
-			return fmt.Errorf("the auth method has no mapping to %s, which BindName or BindVars name", shorten(place[1]))
+			return fmt.Errorf("the auth method has no mapping to %s, which BindName or BindVars uses", shorten(place[1]))
 		}
 	}
 	return nil
@@ -200,7 +200,7 @@ func (r *BindingRule) applies(who, mapped *login.Identity) (bool, error) {
 	}
 	for _, path := range s.names {
 		if !mapped.Knows(path) {
-			return false, fmt.Errorf("the auth method has no mapping to %s, which the selector names", shorten(strings.Join(path, ".")))
+			return false, fmt.Errorf("the auth method has no mapping to %s, which the selector uses", shorten(strings.Join(path, ".")))
 		}
 	}
 	return s.matches(who), nil

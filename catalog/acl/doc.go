@@ -1,9 +1,8 @@
-// Package acl owns access control: the rule language, the decisions on access, and
-// the tokens, policies and roles that grant it.
+// Package acl implements the ACL rule language, authorization decisions, and the table of
+// tokens, policies, roles, auth methods and binding rules.
 //
-// [Parse] reads the rules of a policy, [Compile] makes the [Permissions] of a token
-// of all its rules, and [Permissions.Decide] says whether an access is allowed and
-// which rule decided.
+// [Parse] returns the rules of a policy, [Compile] combines the rules of a token into
+// [Permissions], and [Permissions.Decide] authorizes a request and returns the deciding rule.
 //
 // The package is pure: no I/O, no clock, no goroutines.
 package acl

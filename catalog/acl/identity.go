@@ -78,28 +78,28 @@ const (
 
 var templates = []Template{
 	{
-		Name: "builtin/api-gateway", Description: "What an API gateway needs to register and to find its services.", Variable: true,
+		Name: "builtin/api-gateway", Description: "Allows an API gateway to register itself and discover services.", Variable: true,
 		Rules: func(name string) []Rule {
 			return []Rule{{Resource: Mesh, Access: Read}, all(Node, Read), all(Service, Read), one(Service, name, Write)}
 		},
 	}, {
-		Name: "builtin/dns", Description: "What DNS needs to answer for all nodes, services and prepared queries.",
+		Name: "builtin/dns", Description: "Allows DNS lookups of all nodes, services and prepared queries.",
 		Rules: func(string) []Rule { return []Rule{all(Node, Read), all(Service, Read), all(Query, Read)} },
 	}, {
-		Name: templateNode, Description: "What the agent on a node needs to register the node.", Variable: true,
+		Name: templateNode, Description: "Allows an agent to register its node.", Variable: true,
 		Rules: func(name string) []Rule { return []Rule{one(Node, name, Write), all(Service, Read)} },
 	}, {
-		Name: "builtin/nomad-client", Description: "What a Nomad client needs to register the services of its tasks.",
+		Name: "builtin/nomad-client", Description: "Allows a Nomad client to register the services of its tasks.",
 		Rules: func(string) []Rule {
 			return []Rule{all(Agent, Read), all(Node, Read), all(Service, Write), all(Key, Read)}
 		},
 	}, {
-		Name: "builtin/nomad-server", Description: "What a Nomad server needs to make tokens for tasks.",
+		Name: "builtin/nomad-server", Description: "Allows a Nomad server to create tokens for tasks.",
 		Rules: func(string) []Rule {
 			return []Rule{{Resource: ACL, Access: Write}, all(Agent, Read), all(Node, Read), all(Service, Write)}
 		},
 	}, {
-		Name: templateService, Description: "What an instance of a service needs to register and to find others.", Variable: true,
+		Name: templateService, Description: "Allows a service instance to register itself and discover other services.", Variable: true,
 		Rules: func(name string) []Rule {
 			return []Rule{one(Service, name, Write), one(Service, name+"-sidecar-proxy", Write), all(Service, Read), all(Node, Read)}
 		},

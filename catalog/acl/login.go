@@ -60,7 +60,7 @@ func (t *Table) Login(ctx context.Context, ask login.Ask, c *Login, now time.Tim
 	}
 	who, err := config.Verify(ctx, ask, strings.TrimSpace(string(c.Proof)), now)
 	if err != nil {
-		return nil, invalid("cannot log in by the auth method %q: %v", method.Name, err)
+		return nil, invalid("cannot log in with the auth method %q: %v", method.Name, err)
 	}
 	token := Token{
 		Accessor: c.Accessor, Secret: c.Secret, Description: "token created via login", AuthMethod: method.Name,
@@ -96,7 +96,7 @@ func (t *Table) bindAll(token *Token, who, mapped *login.Identity, datacenter st
 	}
 	g := &token.Grants
 	if len(g.Policies)+len(g.ServiceIdentities)+len(g.NodeIdentities)+len(g.TemplatedPolicies)+len(token.Roles) == 0 {
-		return denied(fmt.Sprintf("Permission denied: no binding rule of the auth method %q gives anything to this identity", token.AuthMethod))
+		return denied(fmt.Sprintf("Permission denied: no binding rule of the auth method %q grants permissions to this identity", token.AuthMethod))
 	}
 	return nil
 }

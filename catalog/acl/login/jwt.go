@@ -53,16 +53,21 @@ func readJWT(text []byte) (*jwtMethod, error) {
 		issuer: f.BoundIssuer, audiences: f.BoundAudiences.items, algorithms: f.JWTSupportedAlgs.items,
 		skew: f.ClockSkewLeeway.or(defaultSkew), life: f.ExpirationLeeway.or(defaultLife),
 	}
+	repaired := repairPEM(&f.JWKSCACert)
+	repaired = repairPEM(&f.OIDCDiscoveryCACert) || repaired
+	for i := range f.JWTValidationPubKeys.items {
+		repaired = repairPEM(&f.JWTValidationPubKeys.items[i]) || repaired
+	}
 	if c.issuerKeys, err = readIssuerKeys(&f); err != nil {
 		return nil, err
 	}
-	c.extended = isPlainHTTP(c.url) || f.JWTValidationPubKeys.single || f.JWTSupportedAlgs.single || f.BoundAudiences.single
+	c.extended = repaired || isPlainHTTP(c.url) || f.JWTValidationPubKeys.single || f.JWTSupportedAlgs.single || f.BoundAudiences.single
 	if c.issuer == "" {
 		c.issuer = f.OIDCDiscoveryURL // OpenID Connect requires the two to be equal
 	}
 	for _, name := range c.algorithms {
 		if !slices.Contains(algorithms, name) {
-			return nil, fmt.Errorf("JWTSupportedAlgs has %q, which is none of %s", name, strings.Join(algorithms, ", "))
+			return nil, fmt.Errorf("JWTSupportedAlgs contains %q, which is not one of %s", name, strings.Join(algorithms, ", "))
 		}
 	}
 	if c.values, err = byName("ClaimMappings", f.ClaimMappings); err != nil {
@@ -76,7 +81,7 @@ func readJWT(text []byte) (*jwtMethod, error) {
 func readFields(text []byte, into any) error {
 	var given map[string]json.RawMessage
 	if err := json.Unmarshal(text, &given); err != nil {
-		return fmt.Errorf("it is no JSON object: %w", err)
+		return fmt.Errorf("expected a JSON object: %w", err)
 	}
 	fields := reflect.ValueOf(into).Elem()
 	for _, name := range slices.Sorted(maps.Keys(given)) {
@@ -85,7 +90,7 @@ func readFields(text []byte, into any) error {
 		switch {
 		case field.IsValid():
 			if err := json.Unmarshal(value, field.Addr().Interface()); err != nil {
-				return fmt.Errorf("%s cannot be read: %w", name, err)
+				return fmt.Errorf("%s is invalid: %w", name, err)
 			}
 		case isZero(value), slices.Contains(withoutEffect, strings.ToLower(name)):
 		default:
@@ -140,7 +145,7 @@ func (d *duration) UnmarshalJSON(text []byte) error {
 	}
 	var s string
 	if err := json.Unmarshal(text, &s); err != nil {
-		return errors.New("it is no duration")
+		return errors.New("expected a duration")
 	}
 	if s == "" {
 		return nil
@@ -165,7 +170,7 @@ func byName(field string, claims map[string]string) (map[string]string, error) {
 		name := claims[claim]
 		switch {
 		case !isName(name):
-			return nil, fmt.Errorf("%s maps %q to %q, which is no name of letters, digits and '_'", field, claim, name)
+			return nil, fmt.Errorf("%s maps %q to %q, which is not an identifier (letters, digits and '_')", field, claim, name)
 		case out[name] != "":
 			return nil, fmt.Errorf("%s maps both %q and %q to %q", field, out[name], claim, name)
 		}

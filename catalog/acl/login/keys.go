@@ -42,7 +42,7 @@ func readIssuerKeys(f *fields) (k issuerKeys, err error) {
 	}
 	switch {
 	case sources != 1:
-		return k, errors.New("it needs one of JWTValidationPubKeys, JWKSURL and OIDCDiscoveryURL")
+		return k, errors.New("set exactly one of JWTValidationPubKeys, JWKSURL and OIDCDiscoveryURL")
 	case f.JWKSURL != "":
 		k = issuerKeys{url: f.JWKSURL, authority: f.JWKSCACert}
 		return k, checkServer("JWKSURL", k.url, "JWKSCACert", k.authority)
@@ -69,11 +69,11 @@ func checkServer(field, address, authorityField, authority string) error {
 	u, err := url.Parse(address)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%s cannot be read: %w", field, err)
+		return fmt.Errorf("%s is invalid: %w", field, err)
 	case u.Scheme != "https" && u.Scheme != "http" || u.Host == "":
 		return fmt.Errorf("%s must be an https:// or http:// URL, found %q", field, address)
 	case authority != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(authority)):
-		return fmt.Errorf("%s has no certificate in PEM", authorityField)
+		return fmt.Errorf("%s contains no PEM-encoded certificate", authorityField)
 	}
 	return nil
 }
@@ -96,11 +96,11 @@ func (k *issuerKeys) keys(ctx context.Context, ask Ask, age time.Duration) (set 
 	}
 	text, err := ask(ctx, Question{URL: from, Authority: k.authority}, age)
 	if err != nil {
-		return set, fmt.Errorf("cannot get the keys of the issuer: %w", err)
+		return set, fmt.Errorf("cannot fetch the issuer's signing keys: %w", err)
 	}
 	var document struct{ Keys []json.RawMessage }
 	if err := json.Unmarshal(text, &document); err != nil {
-		return set, fmt.Errorf("cannot read the keys of the issuer: %w", err)
+		return set, fmt.Errorf("cannot parse the issuer's signing keys: %w", err)
 	}
 	// Keys that are not understood are skipped (RFC 7517 §5).
 	for _, raw := range document.Keys {
@@ -119,17 +119,17 @@ func (k *issuerKeys) keys(ctx context.Context, ask Ask, age time.Duration) (set 
 func (k *issuerKeys) discover(ctx context.Context, ask Ask, age time.Duration) (string, error) {
 	text, err := ask(ctx, Question{URL: strings.TrimSuffix(k.url, "/") + "/.well-known/openid-configuration", Authority: k.authority}, age)
 	if err != nil {
-		return "", fmt.Errorf("cannot get the configuration of the issuer: %w", err)
+		return "", fmt.Errorf("cannot fetch the OIDC discovery document: %w", err)
 	}
 	var provider struct {
 		Issuer string `json:"issuer"`
 		Keys   string `json:"jwks_uri"`
 	}
 	if err := json.Unmarshal(text, &provider); err != nil {
-		return "", fmt.Errorf("cannot read the configuration of the issuer: %w", err)
+		return "", fmt.Errorf("cannot parse the OIDC discovery document: %w", err)
 	}
 	if provider.Issuer != k.url {
-		return "", fmt.Errorf("OIDCDiscoveryURL is %q, but the issuer there calls himself %q", k.url, provider.Issuer)
+		return "", fmt.Errorf("OIDCDiscoveryURL is %q, but the discovery document has the issuer %q", k.url, provider.Issuer)
 	}
 	if isPlainHTTP(provider.Keys) && !isPlainHTTP(k.url) {
 		return "", fmt.Errorf("jwks_uri must use HTTPS because OIDCDiscoveryURL does, found %q", provider.Keys)
@@ -141,11 +141,19 @@ func (k *issuerKeys) discover(ctx context.Context, ask Ask, age time.Duration) (
 // verifies nothing, and HMAC would take a public key for a secret.
 var algorithms = []string{"RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA"}
 
+// repairPEM removes byte-order marks and converts lone carriage returns, both of which make
+// encoding/pem skip a block. It reports whether it changed the text.
+func repairPEM(text *string) bool {
+	original := *text
+	*text = strings.NewReplacer("\ufeff", "", "\r\n", "\r\n", "\r", "\n").Replace(original)
+	return *text != original
+}
+
 // readKey reads a public key or a certificate in PEM.
 func readKey(text []byte) (key crypto.PublicKey, err error) {
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return nil, errors.New("it is not in PEM")
+		return nil, errors.New("it is not PEM-encoded")
 	}
 	switch block.Type {
 	case "PUBLIC KEY":
@@ -159,7 +167,7 @@ func readKey(text []byte) (key crypto.PublicKey, err error) {
 		}
 		return certificate.PublicKey, nil
 	}
-	return nil, fmt.Errorf("it is a %s, and no public key", block.Type)
+	return nil, fmt.Errorf("it is a %s, not a public key", block.Type)
 }
 
 // add adds a key with the algorithm that usually goes with it.
@@ -168,7 +176,7 @@ func (s *keySet) add(key crypto.PublicKey) error {
 	switch k := key.(type) {
 	case *rsa.PublicKey:
 		if n := k.N.BitLen(); n < minRSA {
-			return fmt.Errorf("it has %d bits: RSA needs %d at least", n, minRSA)
+			return fmt.Errorf("it has %d bits, but RSA keys require at least %d", n, minRSA)
 		}
 		algorithm = "RS256"
 	case *ecdsa.PublicKey:
@@ -177,7 +185,7 @@ func (s *keySet) add(key crypto.PublicKey) error {
 		algorithm = "EdDSA"
 	}
 	if algorithm == "" {
-		return errors.New("no algorithm of JWTs goes with it")
+		return errors.New("its type is not supported for JWT signatures")
 	}
 	s.keys = append(s.keys, key)
 	s.algorithms = append(s.algorithms, algorithm)

@@ -50,15 +50,15 @@ func TestKeysOfAnIssuer(t *testing.T) {
 		{"a provider", discovered, map[string]string{configuration: `{"issuer": "https://ci.example", "jwks_uri": "https://ci.example/keys"}`, keys: jwks(ecKey.Public())},
 			[]string{configuration, keys}, ""},
 		{"a provider of another name", discovered, map[string]string{configuration: `{"issuer": "https://evil.example", "jwks_uri": "https://ci.example/keys"}`},
-			[]string{configuration}, `the issuer there calls himself "https://evil.example"`},
+			[]string{configuration}, `the discovery document has the issuer "https://evil.example"`},
 		{"a provider without TLS", discovered, map[string]string{configuration: `{"issuer": "https://ci.example", "jwks_uri": "http://ci.example/keys"}`},
 			[]string{configuration}, "jwks_uri must use HTTPS"},
 		{"unsupported keys in the set", direct, map[string]string{keys: strings.Replace(jwks(ecKey.Public()), "[", `[{"kty":"OKP","crv":"X25519","x":"CQ"},{"kty":"EC","crv":"secp256k1"},`, 1)}, []string{keys}, ""},
-		{"no answer", direct, nil, []string{keys}, "cannot get the keys of the issuer: it answers 404"},
+		{"no answer", direct, nil, []string{keys}, "cannot fetch the issuer's signing keys: it answers 404"},
 		{"no keys", direct, map[string]string{keys: `{"keys": []}`}, []string{keys}, "no key that can verify a JWT"},
-		{"no JSON", direct, map[string]string{keys: `<html>`}, []string{keys}, "cannot read the keys of the issuer"},
+		{"no JSON", direct, map[string]string{keys: `<html>`}, []string{keys}, "cannot parse the issuer's signing keys"},
 		// A new key may have come since the issuer was asked.
-		{"keys of others", direct, map[string]string{keys: jwks(strangeKey.Public())}, []string{keys, keys}, "not by a key of the auth method, with one of the algorithms ES256"},
+		{"keys of others", direct, map[string]string{keys: jwks(strangeKey.Public())}, []string{keys, keys}, "does not match any key of the auth method; allowed algorithms: ES256"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			method, err := Read(TypeJWT, config(c.config))

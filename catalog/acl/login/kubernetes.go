@@ -29,11 +29,12 @@ func readKubernetes(text []byte) (*kubernetesMethod, error) {
 		return nil, err
 	}
 	if k.ServiceAccountJWT == "" {
-		return nil, errors.New("ServiceAccountJWT is missing: the API of Kubernetes tells nothing without it")
+		return nil, errors.New("ServiceAccountJWT is missing: it is required to call the Kubernetes TokenReview API")
 	}
 	if isPlainHTTP(k.Host) {
 		return nil, fmt.Errorf("the Host must use HTTPS because it receives service account tokens, found %q", k.Host)
 	}
+	k.extended = repairPEM(&k.CACert)
 	if k.Host != "" && !strings.Contains(k.Host, "://") {
 		k.Host, k.extended = "https://"+k.Host, true
 	}
@@ -83,18 +84,18 @@ func (k *kubernetesMethod) Verify(ctx context.Context, ask Ask, token string, _ 
 		Authority: k.CACert, Token: strings.TrimSpace(k.ServiceAccountJWT), Body: string(body),
 	}, 0)
 	if err != nil {
-		return nil, fmt.Errorf("cannot have Kubernetes review the token: %w", err)
+		return nil, fmt.Errorf("the Kubernetes token review failed: %w", err)
 	}
 	if err := json.Unmarshal(text, &r); err != nil {
-		return nil, fmt.Errorf("cannot read what Kubernetes says of the token: %w", err)
+		return nil, fmt.Errorf("cannot parse the Kubernetes token review: %w", err)
 	}
 	if !r.Status.Authenticated {
-		return nil, fmt.Errorf("kubernetes does not accept the token: %s", r.Status.Error)
+		return nil, fmt.Errorf("the Kubernetes API rejected the token: %s", r.Status.Error)
 	}
 	name, ok := strings.CutPrefix(r.Status.User.Name, "system:serviceaccount:")
 	namespace, name, whole := strings.Cut(name, ":")
 	if !ok || !whole {
-		return nil, fmt.Errorf("the token is of %q, which is no service account", r.Status.User.Name)
+		return nil, fmt.Errorf("the token belongs to %q, which is not a service account", r.Status.User.Name)
 	}
 	return account(namespace, name, r.Status.User.UID), nil
 }

@@ -17,11 +17,11 @@ func TestKubernetes(t *testing.T) {
 	const accepted = `{"status": {"authenticated": true, "user": {"username": %q, "uid": "u1"}}}`
 	for _, c := range []struct{ answer, want string }{
 		{fmt.Sprintf(accepted, "system:serviceaccount:shop:web"), "map[name:web namespace:shop uid:u1] <nil>"},
-		{fmt.Sprintf(accepted, "admin"), `the token is of "admin", which is no service account`},
-		{fmt.Sprintf(accepted, "system:serviceaccount:shop"), "which is no service account"},
-		{`{"status": {"error": "token has expired"}}`, "kubernetes does not accept the token: token has expired"},
-		{`{}`, "kubernetes does not accept the token"},
-		{`<html>`, "cannot read what Kubernetes says"},
+		{fmt.Sprintf(accepted, "admin"), `the token belongs to "admin", which is not a service account`},
+		{fmt.Sprintf(accepted, "system:serviceaccount:shop"), "which is not a service account"},
+		{`{"status": {"error": "token has expired"}}`, "the Kubernetes API rejected the token: token has expired"},
+		{`{}`, "the Kubernetes API rejected the token"},
+		{`<html>`, "cannot parse the Kubernetes token review"},
 	} {
 		ask := func(_ context.Context, q Question, age time.Duration) ([]byte, error) {
 			var asked review
@@ -42,7 +42,7 @@ func TestKubernetes(t *testing.T) {
 	for _, c := range []struct{ config, want string }{
 		{`{"Host": "https://k8s.example"}`, "ServiceAccountJWT is missing"},
 		{`{"Host": "http://k8s.example", "ServiceAccountJWT": "x"}`, `Host must use HTTPS`},
-		{`{"Host": "https://k8s.example", "CACert": "x", "ServiceAccountJWT": "x"}`, "CACert has no certificate in PEM"},
+		{`{"Host": "https://k8s.example", "CACert": "x", "ServiceAccountJWT": "x"}`, "CACert contains no PEM-encoded certificate"},
 		{`{"MapNamespaces": true}`, "MapNamespaces is not supported; the fields are Host, CACert, ServiceAccountJWT"},
 	} {
 		if _, err := Read(TypeKubernetes, []byte(c.config)); err == nil || !strings.Contains(err.Error(), c.want) {

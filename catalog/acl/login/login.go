@@ -36,11 +36,12 @@ func Read(kind string, config []byte) (Method, error) {
 	case TypeKubernetes:
 		return readKubernetes(config)
 	}
-	return nil, fmt.Errorf("there is no type %q", kind)
+	return nil, fmt.Errorf("unknown auth method type %q", kind)
 }
 
 // Extended reports whether the configuration of m uses a form that servers of protocol
-// version 5 reject: an http:// URL, a string in place of a list, or a Host without a scheme.
+// version 5 reject: an http:// URL, a string in place of a list, a Host without a scheme, or
+// PEM with a byte-order mark or CR line endings.
 func Extended(m Method) bool {
 	switch m := m.(type) {
 	case *jwtMethod:

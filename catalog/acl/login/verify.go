@@ -33,7 +33,7 @@ func (c *jwtMethod) Verify(ctx context.Context, ask Ask, token string, now time.
 }
 
 // errSignature is the error for a JWT that nobody signed whom the method knows.
-var errSignature = errors.New("the signature of the JWT is not by a key of the auth method")
+var errSignature = errors.New("the JWT signature does not match any key of the auth method")
 
 func (c *jwtMethod) verify(token string, keys keySet, now time.Time) (*Identity, error) {
 	valid := c.algorithms
@@ -53,7 +53,7 @@ func (c *jwtMethod) verify(token string, keys keySet, now time.Time) (*Identity,
 	}
 	// Whoever does not understand a critical field must refuse the JWT (RFC 7515 §4.1.11).
 	if _, critical := parsed.Header["crit"]; critical {
-		return nil, errors.New("the JWT has critical fields in its header, which are not supported")
+		return nil, errors.New("the JWT has critical header parameters (crit), which are not supported")
 	}
 	// A JWT that names its recipients is valid only for them (RFC 7519 §4.1.3).
 	if len(c.audiences) == 0 && hasAudience(claims) {
@@ -77,21 +77,21 @@ func hasAudience(claims jwt.MapClaims) bool {
 func explain(err error, claims jwt.MapClaims, algorithms []string) error {
 	switch {
 	case errors.Is(err, jwt.ErrTokenMalformed):
-		return errors.New("it is no JWT")
+		return errors.New("the bearer token is not a valid JWT")
 	case errors.Is(err, jwt.ErrTokenUnverifiable), errors.Is(err, jwt.ErrTokenSignatureInvalid):
-		return fmt.Errorf("%w, with one of the algorithms %s", errSignature, strings.Join(algorithms, ", "))
+		return fmt.Errorf("%w; allowed algorithms: %s", errSignature, strings.Join(algorithms, ", "))
 	case errors.Is(err, jwt.ErrTokenExpired):
 		return fmt.Errorf("the JWT has expired: its exp is %v", claims["exp"])
 	case errors.Is(err, jwt.ErrTokenNotValidYet):
 		return fmt.Errorf("the JWT is not valid yet: its nbf is %v", claims["nbf"])
 	case errors.Is(err, jwt.ErrTokenUsedBeforeIssued):
-		return fmt.Errorf("the JWT is from the future: its iat is %v", claims["iat"])
+		return fmt.Errorf("the JWT was issued in the future: its iat is %v", claims["iat"])
 	case errors.Is(err, jwt.ErrTokenInvalidIssuer):
 		return fmt.Errorf("the issuer of the JWT, %q, is not the BoundIssuer of the auth method", claims["iss"])
 	case errors.Is(err, jwt.ErrTokenInvalidAudience):
-		return fmt.Errorf("the audience of the JWT, %q, is none of the BoundAudiences of the auth method", claims["aud"])
+		return fmt.Errorf("the audience of the JWT, %q, is not in the BoundAudiences of the auth method", claims["aud"])
 	}
-	return fmt.Errorf("the JWT is refused: %w", err)
+	return fmt.Errorf("the JWT is invalid: %w", err)
 }
 
 // checkLife refuses a JWT that has no end, and is not new.
@@ -108,7 +108,7 @@ func (c *jwtMethod) checkLife(claims jwt.MapClaims, now time.Time) error {
 	case err != nil:
 		return err
 	case issued == nil && begins == nil:
-		return errors.New("the JWT has neither exp, nor iat or nbf: it would be valid for ever")
+		return errors.New("the JWT has no exp, iat or nbf claim, so it would never expire")
 	case issued == nil || begins != nil && begins.After(issued.Time):
 		issued = begins
 	}
@@ -139,7 +139,7 @@ func (c *jwtMethod) identity(claims jwt.MapClaims) (*Identity, error) {
 		}
 		text, ok := asText(value)
 		if !ok {
-			return nil, fmt.Errorf("the claim %q is no text, number or truth value, so that ClaimMappings cannot have it", claim)
+			return nil, fmt.Errorf("the claim %q in ClaimMappings must be a string, number or boolean", claim)
 		}
 		who.Values[name] = text
 	}
@@ -156,7 +156,7 @@ func (c *jwtMethod) identity(claims jwt.MapClaims) (*Identity, error) {
 		for _, element := range list {
 			text, ok := asText(element)
 			if !ok {
-				return nil, fmt.Errorf("the claim %q has more than texts, numbers and truth values, so that ListClaimMappings cannot have it", claim)
+				return nil, fmt.Errorf("the claim %q in ListClaimMappings must contain only strings, numbers and booleans", claim)
 			}
 			texts = append(texts, text)
 		}

@@ -61,7 +61,7 @@ func TestE2ELogin(t *testing.T) {
 
 	login := []string{"login", "-method=ci", "-bearer-token-file=" + proof, "-token-sink-file=" + sink}
 	write(proof, signed+"x")
-	p.muster(t, login...).Check(t, clitest.Want{Err: "cannot log in by the auth method", Code: 1})
+	p.muster(t, login...).Check(t, clitest.Want{Err: "cannot log in with the auth method", Code: 1})
 	write(proof, signed)
 	p.muster(t, login...).Check(t, clitest.Want{})
 	if got := p.muster(t, "acl", "explain", "-token-file="+sink, "service", "db", "write"); got.Code != 1 || !strings.HasPrefix(got.Out, "denied: service:write") {
