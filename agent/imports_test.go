@@ -32,7 +32,7 @@ var mayImport = map[string][]string{
 	"cmd/muster/internal/tlscmd":      {"agent/certs/issue", "agent/datadir", "agent/files", "cmd/muster/internal/cli"},
 
 	"agent":                            {"*"},
-	"agent/access":                     {"agent/rights", "agent/state", "catalog/acl", "kv/cache", "kv/mvcc"},
+	"agent/access":                     {"agent/charset", "agent/rights", "agent/state", "catalog/acl", "kv/cache", "kv/mvcc"},
 	"agent/agenttest":                  {"agent", "agent/config", "agent/consensus", "agent/listen", "agent/logging", "agent/replica", "agent/state"},
 	"agent/archive":                    {"agent/forward", "agent/peer", "agent/replica", "agent/rpc", "agent/state", "api", "kv/mvcc"},
 	"agent/bootstrap":                  {"agent/consensus", "agent/gossip", "agent/peer", "agent/rpc", "kv/mvcc"},

@@ -157,3 +157,15 @@ func TestResetFile(t *testing.T) {
 		t.Errorf("no file is %d, %v", got, err)
 	}
 }
+
+func TestResetFileEncodings(t *testing.T) {
+	f := ResetFile{Path: filepath.Join(t.TempDir(), ResetFileName)}
+	for _, content := range []string{"\xef\xbb\xbf42\r\n", "\xff\xfe4\x002\x00\r\x00\n\x00"} {
+		if err := os.WriteFile(f.Path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if index, err := f.Index(); index != 42 || err != nil {
+			t.Errorf("%q: got %d, %v; want 42", content, index, err)
+		}
+	}
+}

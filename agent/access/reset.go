@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/charset"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -35,7 +36,7 @@ func (f ResetFile) Index() (uint64, error) {
 		return 0, fmt.Errorf("cannot read the reset index: %w", err)
 	}
 	defer file.Close()
-	content, err := io.ReadAll(io.LimitReader(file, maxReset))
+	content, err := io.ReadAll(io.LimitReader(charset.NewReader(file), maxReset))
 	if err != nil {
 		return 0, fmt.Errorf("cannot read the reset index: %w", err)
 	}
