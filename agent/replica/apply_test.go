@@ -130,6 +130,25 @@ func TestDeniedQueriesAreNotEvaluated(t *testing.T) {
 	})
 }
 
+func TestPurgeDoesNotRevealHiddenKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, root := newSecuredLeader(t), mvcc.WriteOptions{Token: "root"}
+		written, err := s.Apply(t.Context(), root, &kv.Set{Key: "secret", Value: []byte("v")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.Apply(t.Context(), root, &kv.Write{Op: kv.TxnOp{Verb: kv.VerbDelete, Key: "secret"}, Purge: true}); err != nil {
+			t.Fatal(err)
+		}
+		for token, want := range map[string]mvcc.Code{"root": mvcc.Compacted, "": 0} {
+			o := mvcc.ReadOptions{Token: token, Past: mvcc.Past{Index: written.Index}}
+			if _, _, err := s.Read(t.Context(), o, &kv.List{Prefix: "s"}); mvcc.CodeOf(err) != want {
+				t.Errorf("token %q: got %v, want code %d", token, err, want)
+			}
+		}
+	})
+}
+
 // countingLeader counts the commands that are forwarded to it.
 type countingLeader struct {
 	Leader

@@ -26,12 +26,11 @@ func (s *Store) past(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if err != nil {
 		return nil, meta, err
 	}
-	a, err := then.Answer(allowed, nil)
+	value, removed, err := then.AnswerFiltered(allowed, filter)
 	if err != nil {
 		return nil, meta, err
 	}
-	value, meta := s.respond(then, a, filter, meta)
 	// A random epoch keeps caches from taking this for the current result.
-	meta.Index, meta.Line = index, rand.Uint64()
+	meta.Index, meta.Line, meta.Filtered = index, rand.Uint64(), removed
 	return value, meta, nil
 }

@@ -2,6 +2,7 @@ package rights
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -91,6 +92,17 @@ func TestVisibility(t *testing.T) {
 		if got := s.read(c.token, c.q); !strings.Contains(got, c.want) || strings.Contains(got, c.hidden) {
 			t.Errorf("%s reads %T%+v: got %s, want %s and no %s", c.token, c.q, c.q, got, c.want, c.hidden)
 		}
+	}
+}
+
+func TestDryRunKeepsSizeLimits(t *testing.T) {
+	s := newServer(t)
+	s.token("reader", `key_prefix "" { policy = "read" }`)
+	s.apply(&kv.Set{Key: "large", Value: make([]byte, 500_000)})
+	ops := slices.Repeat([]health.TxnOp{{KV: &kv.TxnOp{Verb: kv.VerbGetTree}}}, 127)
+	ops = append(ops, health.TxnOp{Check: &health.CheckOp{Verb: catalog.VerbDelete, Check: health.Check{Node: "x", ID: "x"}}})
+	if r := s.Write(s.View(), "reader", &health.Transaction{Ops: ops}); r == nil || r.Err == nil {
+		t.Error("a transaction that repeats a large value 127 times was accepted")
 	}
 }
 

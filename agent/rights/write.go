@@ -42,6 +42,9 @@ func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
 	if a.granted {
 		return nil
 	}
+	if refusal := v.Admit(cmd); refusal != nil { // a dry run has no size limits of its own
+		return refusal
+	}
 	if result, changes := v.DryRun(cmd); !changes {
 		return &result
 	}
