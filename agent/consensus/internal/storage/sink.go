@@ -29,7 +29,12 @@ func (s *guardedSnapshots) Create(version raft.SnapshotVersion, index, term uint
 		return nil, err
 	}
 	keepPrivate(filepath.Join(s.dir, snapshotDir)) // includes snapshots of earlier versions
-	return &guardedSink{SnapshotSink: sink, store: s}, nil
+	guarded := &guardedSink{SnapshotSink: sink, store: s}
+	if _, previous, _ := newestMeta(s.dir); previous != nil {
+		guarded.claimed = previous.Size
+		s.guard.claim(previous.Size)
+	}
+	return guarded, nil
 }
 
 // keepPrivate restricts a directory tree to its owner; Raft's file store relies on the
@@ -69,7 +74,15 @@ func (s *guardedSnapshots) sweep(prefix string) {
 type guardedSink struct {
 	raft.SnapshotSink
 	store     *guardedSnapshots
-	unchecked int // bytes written since the last free space check
+	unchecked int   // bytes written since the last free space check
+	claimed   int64 // the unwritten part of the expected size
+}
+
+// release gives up bytes of the sink's claim.
+func (s *guardedSink) release(bytes int64) {
+	bytes = min(bytes, s.claimed)
+	s.claimed -= bytes
+	s.store.guard.claimed.Add(-bytes)
 }
 
 // Write appends to the snapshot if there is enough free space.
@@ -81,6 +94,7 @@ func (s *guardedSink) Write(data []byte) (int, error) {
 			return 0, err
 		}
 	}
+	defer s.release(int64(len(data)))
 	return s.SnapshotSink.Write(data)
 }
 
@@ -91,6 +105,7 @@ func (s *guardedSink) Close() error { return s.cleanUp(s.SnapshotSink.Close()) }
 func (s *guardedSink) Cancel() error { return s.cleanUp(s.SnapshotSink.Cancel()) }
 
 func (s *guardedSink) cleanUp(err error) error {
+	s.release(s.claimed)
 	if err != nil {
 		s.store.sweep(s.ID() + snapshotUnfinished)
 	}

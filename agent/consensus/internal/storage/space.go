@@ -3,6 +3,7 @@ package storage
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -23,6 +24,8 @@ type spaceGuard struct {
 	mu      sync.Mutex
 	checked time.Time
 	left    int64 // bytes that may be written before the next check
+
+	claimed atomic.Int64 // bytes that running snapshots are still expected to write
 }
 
 // reserveOf returns the reserve, which is scaled down on a small file system.
@@ -45,16 +48,26 @@ func (r *spaceGuard) admit(bytes, inFlight int) error {
 		return nil // the write itself reports a failing disk
 	}
 	reserve := r.reserveOf(seen)
-	r.checked, r.left = time.Now(), seen.Free-reserve-int64(inFlight)
+	unwritten := int64(inFlight) + r.claimed.Load()
+	r.checked, r.left = time.Now(), seen.Free-reserve-unwritten
 	if r.left >= 0 {
 		return nil
 	}
 	pending := ""
 	if seen.Free >= reserve {
-		pending = fmt.Sprintf(", and writes of %s are in progress", mebibytes(int64(inFlight)))
+		pending = fmt.Sprintf(", and writes of %s are in progress", mebibytes(unwritten))
 	}
 	return fmt.Errorf("%w%s: %s has %s free, and a reserve of %s is kept for Raft metadata and snapshots%s; writes resume automatically when space is available",
 		ErrFull, r.where(), r.dir, mebibytes(seen.Free), mebibytes(reserve), pending)
+}
+
+// claim sets space aside for a snapshot. Otherwise the log could grow into that space
+// while the snapshot is written, and no later snapshot would fit either.
+func (r *spaceGuard) claim(bytes int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.claimed.Add(bytes)
+	r.left -= bytes
 }
 
 // where names the server, if it has a name.

@@ -119,3 +119,31 @@ func TestUnfinishedSnapshotIsRemoved(t *testing.T) {
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
+
+func TestRunningSnapshotClaimsSpace(t *testing.T) {
+	s, err := Open(Options{Dir: t.TempDir(), Reserve: testReserve, Logger: hclog.NewNullLogger(), DiskSpace: func(string) (Space, error) {
+		return Space{testReserve + 3*mebi, math.MaxInt64}, nil
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	_, transport := raft.NewInmemTransport("a")
+	// Each snapshot is expected to be as large as the previous one.
+	for i, c := range []struct {
+		size int
+		want error
+	}{{2 * mebi, nil}, {1, ErrFull}, {1, nil}} {
+		sink, err := s.Snapshots.Create(1, uint64(i+1), 1, raft.Configuration{Servers: []raft.Server{{ID: "a"}}}, 1, transport)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Admit(2*mebi, 2*mebi); !errors.Is(err, c.want) {
+			t.Errorf("during snapshot %d: %v, want %v", i+1, err, c.want)
+		}
+		_, err = sink.Write(make([]byte, c.size))
+		if err := errors.Join(err, sink.Close(), s.Admit(2*mebi, 2*mebi)); err != nil {
+			t.Errorf("after snapshot %d: %v", i+1, err)
+		}
+	}
+}
