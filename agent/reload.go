@@ -21,7 +21,7 @@ type reloader struct {
 	// was when it fails.
 	refusing []func(*config.Config) error
 	// follow lets the parts that cannot refuse have their settings.
-	follow func(old, next *config.Config)
+	follow func(next *config.Config)
 
 	load       func() (*config.Config, error) // reads the configuration anew; may be nil
 	supervisor *systemd.Manager
@@ -62,7 +62,7 @@ func (r *reloader) takeOver(c *config.Config) (config.Report, error) {
 	if err := inTurn(r.refusing, old, c); err != nil {
 		return config.Report{}, err
 	}
-	r.follow(old, c)
+	r.follow(c)
 	r.running.Store(c)
 	report := config.Compare(r.started, old, c)
 	log := r.logger.With(logging.ComponentKey, "reload")

@@ -26,7 +26,7 @@ func (a *Agent) openReload() error {
 		// undone.
 		func(c *config.Config) error { return a.local.Load(c.Services, c.Checks) })
 
-	r.follow = func(old, c *config.Config) {
+	r.follow = func(c *config.Config) {
 		// A node that is what it was needs no write to the catalog.
 		if n := self.Node(withMeta(a.config, c), a.id); !reflect.DeepEqual(n, *a.self.Load()) {
 			a.self.Store(&n)
@@ -46,22 +46,15 @@ func (a *Agent) openReload() error {
 			a.replica.SetLimits(c.RequestLimitsMode, c.RequestReadRate, c.RequestWriteRate)
 			a.mux.SetConnsPerClient(c.RPCMaxConnsPerClient)
 		}
-		if securedAnew(old, c) {
-			a.rpcClient.Renew()
-			a.keepalive.Renew()
-			if a.node != nil {
-				a.node.Renew()
-			}
-		}
 	}
+	a.certs.OnOutgoingChange(func() {
+		a.rpcClient.Renew()
+		a.keepalive.Renew()
+		if a.node != nil {
+			a.node.Renew()
+		}
+	})
 	return nil
-}
-
-// securedAnew reports whether calls to servers would be secured in another way than those on
-// the connections that are there.
-func securedAnew(old, next *config.Config) bool {
-	was, is := old.TLS.Internal, next.TLS.Internal
-	return was.VerifyOutgoing != is.VerifyOutgoing || was.ServerName != is.ServerName
 }
 
 // limitForward takes over the limits of what other servers are asked. What a server asks
