@@ -63,7 +63,7 @@ func TestServersThatExpectNothingAreNoDisagreement(t *testing.T) {
 	wiped.Rerun()
 	votes(c, c.Leader(), t, "s1", "s2", "s3")
 	sameState(t, c)
-	if strings.Contains(log.String(), "do not expect the same") {
+	if strings.Contains(log.String(), "different bootstrap_expect") {
 		t.Error("a server that expects nothing was taken for one that disagrees")
 	}
 }
@@ -82,7 +82,7 @@ func TestBootstrapModeBesideACluster(t *testing.T) {
 	if got, err := readKey(t, second, "key", ""); err != nil || got != "kept" {
 		t.Errorf("it reads %q: %v", got, err)
 	}
-	if !strings.Contains(log.String(), "there is a cluster already") {
+	if !strings.Contains(log.String(), "a cluster already exists") {
 		t.Errorf("it does not say why it waits: %s", log.String())
 	}
 	sameState(t, c)
@@ -97,7 +97,7 @@ func TestBootstrapModeWithNobodyThere(t *testing.T) {
 	if err := writeKey(t, c.Leader(), "key", "1"); err != nil {
 		t.Error(err)
 	}
-	said := regexp.MustCompile(`no server of a cluster was found.*looked"?[=:] ?"?([0-9.msµ]+)`).FindStringSubmatch(log.String())
+	said := regexp.MustCompile(`no existing cluster was found.*looked"?[=:] ?"?([0-9.msµ]+)`).FindStringSubmatch(log.String())
 	if said == nil {
 		t.Fatalf("it does not say what it does: %s", log.String())
 	}
@@ -117,7 +117,7 @@ func TestDisagreementIsSaidOnce(t *testing.T) {
 	}
 	lines := func(log *buffer) (all []string) {
 		for line := range strings.Lines(log.String()) {
-			if strings.Contains(line, "do not expect the same number") {
+			if strings.Contains(line, "different bootstrap_expect") {
 				all = append(all, line)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 func TestErrorsOfConsensusForClients(t *testing.T) {
 	fault := &consensus.Fault{Call: "storing entry 7", Path: "/data/raft/raft.db", Err: errors.New("no space left on device")}
 	because := func(err error) error { return fmt.Errorf("%w: %w", err, fault) }
-	const noLeader = "No cluster leader: the disk fails: storing entry 7 in /data/raft/raft.db: no space left on device"
+	const noLeader = "No cluster leader: disk failure: storing entry 7 in /data/raft/raft.db: no space left on device"
 	for _, c := range []struct {
 		name string
 		err  error

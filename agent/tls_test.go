@@ -116,14 +116,14 @@ func TestTLSRefusals(t *testing.T) {
 	}{
 		{"a client", clientTLS(t, ca, client), false, "", ""},
 		{"a server", clientTLS(t, ca, server), true, "", ""},
-		{"a client as a server", clientTLS(t, ca, client), true, "the certificate is not that of a server (verify_server_hostname)", "the certificate is not that of a server"},
-		{"no certificate", clientTLS(t, ca, nil), false, "the other side demands a certificate (verify_incoming)", "the other side has shown no certificate, and verify_incoming demands one"},
-		{"an expired one", clientTLS(t, ca, ca.Issue(t, "late", certstest.Expired)), false, "the other side refuses the certificate, which has expired", `the certificate of \"late\", issued by \"ca\", is refused: it expired on`},
-		{"one of another authority", clientTLS(t, ca, foreign.Issue(t, "other")), false, "whose authority it does not trust", `the certificate of \"other\", issued by \"foreign\", is refused: no trusted authority`},
-		{"one that signs itself", clientTLS(t, ca, certstest.SelfSigned(t, "self")), false, "whose authority it does not trust", `\"self\", is refused: it is signed by itself`},
-		{"another name expected", wrongName, false, "is refused: certificate is valid for server.dc1.consul, localhost, not server.dc2.consul", "the other side refuses the certificate"},
-		{"TLS 1.1", old, false, "the other side refuses this version of TLS (tls_min_version)", "only versions of TLS that are older than tls_min_version"},
-		{"no TLS", nil, false, "it takes connections by TLS only (verify_incoming), and verify_outgoing is not set here", "it takes connections by TLS only"},
+		{"a client as a server", clientTLS(t, ca, client), true, "the certificate is not a server certificate (verify_server_hostname)", "the certificate is not a server certificate"},
+		{"no certificate", clientTLS(t, ca, nil), false, "the peer requires a client certificate (verify_incoming)", "the client presented no certificate, but verify_incoming requires one"},
+		{"an expired one", clientTLS(t, ca, ca.Issue(t, "late", certstest.Expired)), false, "the peer rejected the certificate as expired", `the certificate of \"late\", issued by \"ca\", is refused: it expired on`},
+		{"one of another authority", clientTLS(t, ca, foreign.Issue(t, "other")), false, "does not trust its CA", `the certificate of \"other\", issued by \"foreign\", is refused: it is not signed by a trusted CA`},
+		{"one that signs itself", clientTLS(t, ca, certstest.SelfSigned(t, "self")), false, "does not trust its CA", `\"self\", is refused: it is self-signed`},
+		{"another name expected", wrongName, false, "is refused: certificate is valid for server.dc1.consul, localhost, not server.dc2.consul", "the peer rejected the certificate"},
+		{"TLS 1.1", old, false, "the peer rejected the TLS version (tls_min_version)", "only TLS versions older than tls_min_version"},
+		{"no TLS", nil, false, "the server requires TLS (verify_incoming), but the calling agent does not set verify_outgoing", "the server requires TLS"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			check := func(where string, err error) {

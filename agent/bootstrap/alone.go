@@ -13,7 +13,7 @@ import (
 )
 
 // errBeganBefore says that a server in bootstrap mode finds a cluster.
-var errBeganBefore = errors.New("bootstrap mode is set, but there is a cluster already: this server begins no other, and waits for the leader to add it")
+var errBeganBefore = errors.New("bootstrap mode is set, but a cluster already exists: waiting for the leader to add this server")
 
 // tryAlone returns what a server in bootstrap mode does that has addresses of others: it
 // looks whether they are a cluster before it begins one.
@@ -39,13 +39,13 @@ func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 		looked := time.Since(since)
 		switch {
 		case err != nil:
-			return fmt.Errorf("bootstrap mode is set, but a server does not say whether it belongs to a cluster: %w", err)
+			return fmt.Errorf("bootstrap mode is set, but a server has not reported whether it belongs to a cluster: %w", err)
 		case first != b.ID:
-			return fmt.Errorf("bootstrap mode is set at several servers: server %s begins, and this one waits for it", first)
+			return fmt.Errorf("bootstrap mode is set on several servers: waiting for server %s to bootstrap the cluster", first)
 		case !b.mayBegin(looked):
-			return errors.New("bootstrap mode is set, and there are addresses of others: looking for a cluster before this server begins one")
+			return errors.New("bootstrap mode is set and join addresses are configured: searching for an existing cluster before bootstrapping")
 		}
-		b.Logger.Info("no server of a cluster was found, so this server begins one", "retry_join", b.Join, "looked", looked.Round(time.Millisecond))
+		b.Logger.Info("no existing cluster was found; bootstrapping this server", "retry_join", b.Join, "looked", looked.Round(time.Millisecond))
 		return b.begin()
 	}
 }

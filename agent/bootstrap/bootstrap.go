@@ -1,5 +1,6 @@
-// Package bootstrap makes the first configuration of a cluster: of as many servers as are
-// expected (bootstrap_expect), or of one alone (bootstrap mode).
+// Package bootstrap creates the initial Raft configuration of a cluster, from the
+// expected number of servers (bootstrap_expect) or from a single server (bootstrap
+// mode).
 package bootstrap
 
 import (
@@ -66,7 +67,7 @@ func Open(cfg Config) (*Bootstrapper, error) {
 	b := &Bootstrapper{Config: cfg, searched: make(chan struct{})}
 	b.server = &server{
 		id: b.ID, expects: b.Expect, look: b.look, ask: b.ask, node: raft{b.Node}, woken: make(chan struct{}, 1),
-		say: func(servers string) { b.Logger.Info("a new cluster begins", "servers", servers) },
+		say: func(servers string) { b.Logger.Info("bootstrapping a new cluster", "servers", servers) },
 	}
 	if b.Dev || b.Alone && len(b.Join) == 0 && !b.KnewMembers {
 		return b, b.begin()
@@ -77,7 +78,7 @@ func Open(cfg Config) (*Bootstrapper, error) {
 // begin makes this server the only one of a new cluster, if it has no data.
 func (b *Bootstrapper) begin() error {
 	if err := b.server.begins(); err != nil {
-		return fmt.Errorf("cannot begin as the only server: %w", err)
+		return fmt.Errorf("cannot bootstrap a single-server cluster: %w", err)
 	}
 	return nil
 }
@@ -177,14 +178,14 @@ func (b *Bootstrapper) ask(ctx context.Context, id string, r request) (out respo
 		return out, startingOr(err)
 	}
 	if err := json.Unmarshal(body, &out); err != nil {
-		return out, fmt.Errorf("cannot read the answer of server %s: %w", id, err)
+		return out, fmt.Errorf("cannot decode the response from server %s: %w", id, err)
 	}
 	return out, nil
 }
 
 // errStarting says that a server cannot be asked yet, as is usual when several
 // start at the same time.
-var errStarting = errors.New("it is still starting, and is asked again")
+var errStarting = errors.New("the server is still starting; retrying")
 
 // startingOr puts the refusal of a server that does not answer calls yet in words
 // that alarm nobody.

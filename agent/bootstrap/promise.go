@@ -109,26 +109,26 @@ func (s *server) refuses(a *response, c *request) string {
 	self := slices.Index(c.Servers, s.id)
 	switch {
 	case len(a.Voters) > 0:
-		return "it has a configuration: " + strings.Join(a.Voters, ", ")
+		return "it already has a Raft configuration: " + strings.Join(a.Voters, ", ")
 	case a.LastIndex > 0:
-		return "it has entries in its log, without a configuration"
+		return "it has log entries but no Raft configuration"
 	case s.expects < 2:
 		return "it does not expect other servers (bootstrap_expect)"
 	case c.Ballot.compare(a.Promise.Floor) < 0:
-		return fmt.Sprintf("it was asked by %s meanwhile", a.Promise.Floor.By)
+		return fmt.Sprintf("it has received a newer ballot from %s", a.Promise.Floor.By)
 	case !slices.Equal(a.Sees, c.Servers):
 		return fmt.Sprintf("it sees the servers %q, not %q", a.Sees, c.Servers)
 	case self < 0 || c.Nonces[self] != a.Nonce:
-		return "its data directory is another one than it was"
+		return "its data directory has been replaced"
 	case len(a.Promise.Past) >= maxPastPromises && !slices.Equal(a.Promise.Servers, c.Servers):
-		return fmt.Sprintf("it has given up %d promises, which is the limit: stop it, remove what is in its data directory, and start it again", len(a.Promise.Past))
+		return fmt.Sprintf("it has abandoned %d bootstrap proposals, which is the limit: stop it, empty its data directory, and start it again", len(a.Promise.Past))
 	}
 	for _, held := range append(a.Promise.Past, a.Promise.proposal) {
 		if len(held.Servers) > 0 && !slices.Equal(held.Servers, c.Servers) && !slices.ContainsFunc(c.Dead, held.is) {
-			return fmt.Sprintf("it has promised another first configuration: %q", held.Servers)
+			return fmt.Sprintf("it has accepted a different initial configuration: %q", held.Servers)
 		}
 		if held.Ballot == c.Ballot && !slices.Equal(held.Nonces, c.Nonces) {
-			return fmt.Sprintf("it was asked by %s before, which has lost its memory of that", c.Ballot.By)
+			return fmt.Sprintf("it has already received this ballot from %s, which has since lost its state", c.Ballot.By)
 		}
 	}
 	return ""
@@ -139,14 +139,14 @@ func (s *server) state() (a response, err error) {
 	a = response{Sees: s.look().expecting, Voters: s.node.Voters(), LastIndex: s.node.LastIndex(), Nonce: s.node.Nonce()}
 	if kept := s.node.Promise(); len(kept) > 0 {
 		if err := json.Unmarshal(kept, &a.Promise); err != nil {
-			return a, fmt.Errorf("cannot read what this server promised, in its Raft folder: %w", err)
+			return a, fmt.Errorf("cannot read the bootstrap promise in the Raft directory: %w", err)
 		}
 	}
 	return a, nil
 }
 
 // errPromised says that a server is to begin alone and has promised not to.
-var errPromised = errors.New("this server has promised to begin a cluster with others")
+var errPromised = errors.New("this server has agreed to bootstrap a cluster with other servers")
 
 // begins makes this server the only one of a new cluster, if it has no data. It
 // does not if others may begin a cluster with it, on its word: the two would share
@@ -160,8 +160,8 @@ func (s *server) begins() error {
 	}
 	others := without(now.Promise.Servers, s.id)
 	if len(others) > 0 && len(now.Voters) == 0 && now.LastIndex == 0 {
-		return fmt.Errorf("%w: %s. They may have begun it: start this server as it was started before, with bootstrap_expect and their addresses, and it takes part. "+
-			"If none of these servers ever had any data, and it is to begin alone, remove what is in the data directories of all of them first",
+		return fmt.Errorf("%w: %s. That cluster may already exist: to join it, start this server with its previous bootstrap_expect and join addresses. "+
+			"If none of these servers ever had any data and this server should bootstrap alone, empty all their data directories first",
 			errPromised, strings.Join(others, ", "))
 	}
 	_, err = s.node.BootstrapServers([]string{s.id})

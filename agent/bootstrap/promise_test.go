@@ -174,7 +174,7 @@ func TestAGrownClusterIsNoOther(t *testing.T) {
 		y.servers[id].voters = []string{"s0", "s2", "s3"}
 	}
 	y.see("s1", "s4", "s5")
-	if err := y.try("s1"); err == nil || !strings.Contains(err.Error(), "a cluster is there already") {
+	if err := y.try("s1"); err == nil || !strings.Contains(err.Error(), "a cluster already exists") {
 		t.Errorf("it does not wait: %v", err)
 	}
 	y.oneMade("s0 s2 s3")
@@ -247,7 +247,7 @@ func TestStuckBetweenTwoConfigurations(t *testing.T) {
 	y.see("s0", "s1", "s2", "s3")
 	_ = y.try("s3", "s2", "s0")
 	err := y.try("s1")
-	if !errors.Is(err, errStuck) || !strings.Contains(err.Error(), "come: s4.") || !strings.Contains(err.Error(), "(s0, s1, s2, s3)") {
+	if !errors.Is(err, errStuck) || !strings.Contains(err.Error(), "join: s4.") || !strings.Contains(err.Error(), "(s0, s1, s2, s3)") {
 		t.Errorf("it does not say what to do: %v", err)
 	}
 	for _, id := range []string{"s0", "s1", "s2", "s3"} {

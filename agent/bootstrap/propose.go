@@ -12,15 +12,15 @@ import (
 )
 
 // errDisagree says that servers expect different numbers.
-var errDisagree = errors.New("the servers do not expect the same number, so none of them begins a cluster")
+var errDisagree = errors.New("cannot bootstrap: the servers have different bootstrap_expect values")
 
 // errVoid says that a server made a first configuration and was gone until the
 // others had given it up.
-var errVoid = errors.New("a server has a configuration in which no leader can be elected, since its other servers have promised another one")
+var errVoid = errors.New("a server has a configuration in which no leader can be elected, because its other servers have accepted a different one")
 
 // errStuck says that a configuration lacks servers, and that this one, which is
 // in it, is not free to take it over.
-var errStuck = errors.New("a configuration is there in which no leader can be elected")
+var errStuck = errors.New("a configuration exists in which no leader can be elected")
 
 // stuck says which servers a configuration lacks to elect a leader, as long as none
 // was ever elected, and which of its servers are here. There are none if it lacks
@@ -75,7 +75,7 @@ func (s *server) try(ctx context.Context) error {
 	ids := slices.Sorted(maps.Keys(answers))
 	for _, id := range ids {
 		if isVoid(answers[id].Voters, answers) {
-			return fmt.Errorf("%w: stop server %s, remove what is in its data directory, and start it again", errVoid, id)
+			return fmt.Errorf("%w: stop server %s, empty its data directory, and start it again", errVoid, id)
 		}
 	}
 	for _, id := range ids {
@@ -84,32 +84,32 @@ func (s *server) try(ctx context.Context) error {
 			continue // who did not answer may lead it
 		}
 		if lacks, here := stuck(a.Voters, answers); len(lacks) > 0 {
-			return fmt.Errorf("%w unless more of its servers come: %s. If they are gone for good, stop those that are here (%s), remove what is in their data directories, which is no data yet, and start them again",
+			return fmt.Errorf("%w unless more of its servers join: %s. If they are permanently lost, stop the remaining servers (%s), empty their data directories, which hold no user data yet, and start them again",
 				errStuck, strings.Join(lacks, ", "), strings.Join(here, ", "))
 		}
 	}
 	for _, a := range answers {
 		if len(a.Voters) > 0 {
-			return errors.New("a cluster is there already: this server waits for its leader to add it")
+			return errors.New("a cluster already exists: waiting for the leader to add this server")
 		}
 	}
 	switch {
 	case sees.begins != "":
-		return errors.New("a member has bootstrap mode, so this server waits to be added: " + sees.begins)
+		return errors.New("another server is in bootstrap mode, so this server waits to be added: " + sees.begins)
 	case sees.disagrees != "":
-		return fmt.Errorf("%w: %s, this server %d", errDisagree, sees.disagrees, s.expects)
+		return fmt.Errorf("%w: %s, this server has %d", errDisagree, sees.disagrees, s.expects)
 	case len(sees.expecting) < s.expects:
-		return fmt.Errorf("waiting for servers: %d of %d are here", len(sees.expecting), s.expects)
+		return fmt.Errorf("waiting for servers: %d of %d have joined", len(sees.expecting), s.expects)
 	case len(sees.expecting) > maxServers:
-		return fmt.Errorf("%d servers expect to begin a cluster, at most %d can", len(sees.expecting), maxServers)
+		return fmt.Errorf("%d servers are waiting to bootstrap, the limit is %d", len(sees.expecting), maxServers)
 	case err != nil:
-		return fmt.Errorf("a server does not say whether it belongs to a cluster: %w", err)
+		return fmt.Errorf("a server has not reported whether it belongs to a cluster: %w", err)
 	case sees.expecting[0] != s.id:
 		return nil // the first one proposes
 	}
 	for _, id := range ids {
 		if slices.Contains(sees.expecting, id) && !slices.Equal(answers[id].Sees, sees.expecting) {
-			return errors.New("waiting until all servers that expect each other see the same: server " + id + " does not yet")
+			return errors.New("waiting until all servers see the same members: server " + id + " does not yet")
 		}
 	}
 	return s.propose(ctx, sees.expecting, answers)
@@ -204,7 +204,7 @@ func (s *server) make(ctx context.Context, servers []string, as promise) error {
 	s.mu.Unlock()
 	switch {
 	case err != nil:
-		return fmt.Errorf("cannot begin a cluster: %w", err)
+		return fmt.Errorf("cannot bootstrap the cluster: %w", err)
 	case !made:
 		return nil
 	}
@@ -239,7 +239,7 @@ func (s *server) propose(ctx context.Context, servers []string, answers map[stri
 			}
 		}
 		if err != nil {
-			return fmt.Errorf("not all servers promise the first configuration yet: %w", err)
+			return fmt.Errorf("not all servers have accepted the initial configuration yet: %w", err)
 		}
 	}
 	return s.make(ctx, servers, promise{Floor: next, proposal: proposal{Ballot: next, Servers: servers}})
@@ -261,7 +261,7 @@ func (s *server) clear(ctx context.Context, servers []string, next ballot, answe
 	got, _ := s.askAll(ctx, slices.Compact(concerned), request{Op: opPrepare, Ballot: next})
 	for _, id := range servers {
 		if a, ok := got[id]; !ok || a.Promise.Floor != next {
-			return nil, fmt.Errorf("server %s does not answer for a proposal, which will be made again", id)
+			return nil, fmt.Errorf("server %s did not acknowledge the bootstrap proposal; retrying", id)
 		}
 	}
 	held = otherPromises(servers, got)
@@ -279,7 +279,7 @@ func (s *server) isDead(p proposal, servers []string, got map[string]response) e
 	for _, id := range p.Servers {
 		// It may have begun as this and have others by now.
 		if slices.ContainsFunc(got[id].Voters, func(id string) bool { return slices.Contains(p.Servers, id) }) {
-			return errors.New("a cluster is there already, of which server " + id + " is a part")
+			return errors.New("a cluster already exists and includes server " + id)
 		}
 	}
 	var outside []string
@@ -302,8 +302,8 @@ func (s *server) isDead(p proposal, servers []string, got map[string]response) e
 	if !pending || len(outside) < quorum(len(p.Servers)) {
 		return nil // nobody has it, or whoever does elects nobody
 	}
-	return fmt.Errorf("waiting for the servers %s: they may have begun a cluster of %d servers. "+
-		"If they, or their data, are gone for good, stop the others of these servers (%s), remove what is in their data directories, and start them again",
+	return fmt.Errorf("waiting for the servers %s: they may have bootstrapped a cluster of %d servers. "+
+		"If they or their data are permanently lost, stop the remaining servers (%s), empty their data directories, and start them again",
 		strings.Join(outside, ", "), len(p.Servers), strings.Join(slices.DeleteFunc(slices.Clone(p.Servers), func(id string) bool {
 			return slices.Contains(outside, id)
 		}), ", "))

@@ -35,10 +35,10 @@ type response struct {
 // parseRequest reads what another server asks.
 func parseRequest(body []byte) (c request, err error) {
 	if len(body) > maxRequest {
-		return c, fmt.Errorf("a question about the first configuration has %d bytes, at most %d are possible", len(body), maxRequest)
+		return c, fmt.Errorf("the bootstrap request has %d bytes, the limit is %d", len(body), maxRequest)
 	}
 	if err := json.Unmarshal(body, &c); err != nil {
-		return c, fmt.Errorf("cannot read a question about the first configuration: %w", err)
+		return c, fmt.Errorf("cannot decode the bootstrap request: %w", err)
 	}
 	sets := [][]string{c.Servers}
 	for _, d := range c.Dead {
@@ -46,11 +46,11 @@ func parseRequest(body []byte) (c request, err error) {
 	}
 	for _, set := range sets {
 		if len(set) > maxServers {
-			return c, fmt.Errorf("a first configuration has %d servers, at most %d are possible", len(set), maxServers)
+			return c, fmt.Errorf("the initial configuration has %d servers, the limit is %d", len(set), maxServers)
 		}
 		for i, id := range set {
 			if id == "" || i > 0 && set[i-1] >= id {
-				return c, fmt.Errorf("the servers of a first configuration are not in order: %q", set)
+				return c, fmt.Errorf("the servers of the initial configuration are not sorted: %q", set)
 			}
 		}
 	}
@@ -60,16 +60,16 @@ func parseRequest(body []byte) (c request, err error) {
 	case opPrepare:
 	case opAccept:
 		if len(c.Servers) == 0 || c.Servers[0] != c.Ballot.By {
-			return c, fmt.Errorf("server %q proposes the servers %q: the first of them does that", c.Ballot.By, c.Servers)
+			return c, fmt.Errorf("server %q proposes the servers %q: only the server with the lowest ID may propose", c.Ballot.By, c.Servers)
 		}
 		if len(c.Nonces) != len(c.Servers) {
-			return c, fmt.Errorf("a first configuration names %d data directories of %d servers", len(c.Nonces), len(c.Servers))
+			return c, fmt.Errorf("the initial configuration lists %d data directories for %d servers", len(c.Nonces), len(c.Servers))
 		}
 	default:
-		return c, fmt.Errorf("the question %q about the first configuration needs a newer Muster", c.Op)
+		return c, fmt.Errorf("the bootstrap operation %q needs a newer Muster version", c.Op)
 	}
 	if c.Ballot.Round == 0 || c.Ballot.By == "" {
-		return c, fmt.Errorf("a question about the first configuration has no ballot")
+		return c, fmt.Errorf("the bootstrap request has no ballot")
 	}
 	return c, nil
 }

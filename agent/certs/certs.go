@@ -1,6 +1,5 @@
-// Package certs owns the certificates of an agent. It reads them and the authorities that
-// are trusted, returns the TLS settings of each kind of connection, and reads the files
-// again when they change.
+// Package certs loads an agent's certificates and trusted CAs, provides the TLS
+// configuration for each kind of connection, and reloads the files when they change.
 package certs
 
 import (
@@ -216,9 +215,9 @@ func readMaterial(s Settings, previous *tls.Certificate) (material, error) {
 	}
 	switch {
 	case s.VerifyIncoming && (m.authorities == nil || m.own == nil):
-		return m, errors.New("verify_incoming needs a certificate of the agent and an authority")
+		return m, errors.New("verify_incoming needs a certificate (cert_file) and a CA (ca_file or ca_path)")
 	case s.VerifyOutgoing && m.authorities == nil:
-		return m, errors.New("verify_outgoing needs an authority")
+		return m, errors.New("verify_outgoing needs a CA (ca_file or ca_path)")
 	}
 	m.server, m.client = m.forServer(), m.forClient()
 	return m, nil

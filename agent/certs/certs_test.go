@@ -40,14 +40,14 @@ func TestBadFiles(t *testing.T) {
 	}{
 		{"no such certificate", Settings{CertFile: "/nowhere/c.pem", KeyFile: one.Key}, "cannot read the certificate: open /nowhere/c.pem: no such file or directory"},
 		{"no such key", Settings{CertFile: one.Cert, KeyFile: "/nowhere/k.pem"}, "cannot read the private key of the certificate: open /nowhere/k.pem"},
-		{"the key of another", Settings{CertFile: one.Cert, KeyFile: other.Key}, "the private key in " + other.Key + " does not fit the certificate in " + one.Cert},
-		{"a key as certificate", Settings{CertFile: one.Key, KeyFile: one.Key}, one.Key + " has a private key, where a certificate belongs"},
-		{"a certificate as key", Settings{CertFile: one.Cert, KeyFile: one.Cert}, one.Cert + " has a certificate, where a private key belongs"},
+		{"the key of another", Settings{CertFile: one.Cert, KeyFile: other.Key}, "the private key in " + other.Key + " does not match the certificate in " + one.Cert},
+		{"a key as certificate", Settings{CertFile: one.Key, KeyFile: one.Key}, one.Key + " contains a private key instead of a certificate"},
+		{"a certificate as key", Settings{CertFile: one.Cert, KeyFile: one.Cert}, one.Cert + " contains a certificate instead of a private key"},
 		{"a key as authority", Settings{CAFile: ca.Key}, ca.Key + " contains a private key instead of a CA certificate"},
-		{"no PEM", Settings{CertFile: text, KeyFile: one.Key}, text + " has no certificate in PEM form"},
-		{"no authority", Settings{CAFile: text}, text + " has no certificate in PEM form"},
+		{"no PEM", Settings{CertFile: text, KeyFile: one.Key}, text + " has no certificate in PEM format"},
+		{"no authority", Settings{CAFile: text}, text + " has no certificate in PEM format"},
 		{"a key with a password", Settings{CertFile: one.Cert, KeyFile: locked}, "the private key in " + locked + " is encrypted"},
-		{"too large", Settings{CAFile: large}, large + " has more than the 4194304 bytes"},
+		{"too large", Settings{CAFile: large}, large + " exceeds the limit of 4194304 bytes"},
 		{"an empty folder", Settings{CAPath: empty}, "no file in " + empty + " has a certificate"},
 		{"verifying clients by nothing", Settings{CertFile: one.Cert, KeyFile: one.Key, VerifyIncoming: true}, "verify_incoming needs"},
 		{"verifying servers by nothing", Settings{VerifyOutgoing: true}, "verify_outgoing needs"},
@@ -101,15 +101,15 @@ func TestConnections(t *testing.T) {
 	}{
 		{"both are right", by(server), by(client), "", ""},
 		{"the name is right", by(server), by(client, named), "", ""},
-		{"a client poses as a server", by(client), by(client, named), "refuses the certificate",
+		{"a client poses as a server", by(client), by(client, named), "rejected the certificate",
 			`the certificate of "client.dc1.consul", issued by "ca", is refused: certificate is valid for client.dc1.consul, localhost, not server.dc1.consul`},
-		{"a server's certificate expired", by(ca.Issue(t, name, certstest.Expired)), by(client), "refuses the certificate", `is refused: it expired on 20`},
-		{"a client's certificate expired", by(server), by(ca.Issue(t, "c", certstest.Expired)), `the certificate of "c", issued by "ca", is refused: it expired on 20`, "which has expired"},
-		{"a client of others", by(server), by(foreign.Issue(t, "c")), `the certificate of "c", issued by "foreign", is refused: no trusted authority`, "whose authority it does not trust"},
-		{"a client that signs itself", by(server), by(certstest.SelfSigned(t, "c")), "is refused: it is signed by itself", "whose authority it does not trust"},
-		{"a server of others", by(foreign.Issue(t, name)), by(client), "refuses the certificate", "no trusted authority"},
-		{"a client without a certificate", by(server), by(client, func(s *Settings) { s.CertFile, s.VerifyIncoming = "", false }), "has shown no certificate", "this one has shown none"},
-		{"an old client", by(server), by(client, old), "only versions of TLS that are older than tls_min_version", "refuses this version of TLS"},
+		{"a server's certificate expired", by(ca.Issue(t, name, certstest.Expired)), by(client), "rejected the certificate", `is refused: it expired on 20`},
+		{"a client's certificate expired", by(server), by(ca.Issue(t, "c", certstest.Expired)), `the certificate of "c", issued by "ca", is refused: it expired on 20`, "as expired"},
+		{"a client of others", by(server), by(foreign.Issue(t, "c")), `the certificate of "c", issued by "foreign", is refused: it is not signed by a trusted CA`, "does not trust its CA"},
+		{"a client that signs itself", by(server), by(certstest.SelfSigned(t, "c")), "is refused: it is self-signed", "does not trust its CA"},
+		{"a server of others", by(foreign.Issue(t, name)), by(client), "rejected the certificate", "it is not signed by a trusted CA"},
+		{"a client without a certificate", by(server), by(client, func(s *Settings) { s.CertFile, s.VerifyIncoming = "", false }), "presented no certificate", "none was presented"},
+		{"an old client", by(server), by(client, old), "only TLS versions older than tls_min_version", "rejected the TLS version"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			open := func(s Settings) *Store {
@@ -177,7 +177,7 @@ func TestRenewal(t *testing.T) {
 		if err := os.WriteFile(files.Key, []byte("half a k"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		expect("second", "has no private key in PEM form")
+		expect("second", "has no private key in PEM format")
 		expired.Replace(t, files)
 		expect("second", "the certificate in "+files.Cert+" expired on")
 		third.Replace(t, files)

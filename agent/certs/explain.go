@@ -17,17 +17,17 @@ func Explain(err error) error {
 		return &explained{fmt.Sprintf("the certificate %s is refused: %s", nameOf(c), reason(c, refused.Err)), err}
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-		return &explained{"the other side does not speak TLS", err}
+		return &explained{"the peer does not use TLS", err}
 	}
 	for _, known := range []struct{ part, words string }{
-		{"remote error: tls: certificate required", "the other side demands a certificate (verify_incoming), and this one has shown none"},
-		{"remote error: tls: expired certificate", "the other side refuses the certificate, which has expired or is not valid yet there"},
-		{"remote error: tls: unknown certificate authority", "the other side refuses the certificate, whose authority it does not trust"},
-		{"remote error: tls: bad certificate", "the other side refuses the certificate"},
-		{"remote error: tls: protocol version not supported", "the other side refuses this version of TLS (tls_min_version)"},
-		{"client didn't provide a certificate", "the other side has shown no certificate, and verify_incoming demands one"},
-		{"offered only unsupported versions", "the other side speaks only versions of TLS that are older than tls_min_version"},
-		{"selected unsupported protocol version", "the other side speaks only versions of TLS that are older than tls_min_version"},
+		{"remote error: tls: certificate required", "the peer requires a client certificate (verify_incoming), but none was presented"},
+		{"remote error: tls: expired certificate", "the peer rejected the certificate as expired or not yet valid"},
+		{"remote error: tls: unknown certificate authority", "the peer rejected the certificate because it does not trust its CA"},
+		{"remote error: tls: bad certificate", "the peer rejected the certificate"},
+		{"remote error: tls: protocol version not supported", "the peer rejected the TLS version (tls_min_version)"},
+		{"client didn't provide a certificate", "the client presented no certificate, but verify_incoming requires one"},
+		{"offered only unsupported versions", "the peer supports only TLS versions older than tls_min_version"},
+		{"selected unsupported protocol version", "the peer supports only TLS versions older than tls_min_version"},
 	} {
 		if strings.Contains(err.Error(), known.part) {
 			return &explained{known.words, err}
@@ -69,13 +69,13 @@ func reason(c *x509.Certificate, err error) string {
 	_, unknown := errors.AsType[x509.UnknownAuthorityError](err)
 	switch {
 	case invalid.Cert != nil && invalid.Reason == x509.Expired && time.Now().Before(invalid.Cert.NotBefore):
-		return "it is not valid before " + day(invalid.Cert.NotBefore) + ": compare the clocks"
+		return "it is not valid before " + day(invalid.Cert.NotBefore) + ": check the system clocks"
 	case invalid.Cert != nil && invalid.Reason == x509.Expired:
 		return "it expired on " + day(invalid.Cert.NotAfter)
 	case unknown && c.CheckSignatureFrom(c) == nil, unknown && c.Issuer.String() == c.Subject.String():
-		return "it is signed by itself and not by a trusted authority (ca_file)"
+		return "it is self-signed, not signed by a trusted CA (ca_file)"
 	case unknown:
-		return "no trusted authority (ca_file) has issued it"
+		return "it is not signed by a trusted CA (ca_file)"
 	}
 	return strings.TrimPrefix(err.Error(), "x509: ")
 }

@@ -14,6 +14,6 @@ const (
 	// maxFileBytes is the largest file that is read. The authorities of a whole operating
 	// system take some 200 KB.
 	maxFileBytes = 4 << 20
-	// maxFolderFiles is how many files a folder of authorities may have.
+	// maxFolderFiles limits the entries in ca_path, including subdirectories.
 	maxFolderFiles = 4096
 )

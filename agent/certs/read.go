@@ -31,7 +31,7 @@ func readBlocks(path string) (blocks, error) {
 		return b, err
 	}
 	if len(b.text) > maxFileBytes {
-		return b, fmt.Errorf("%s has more than the %d bytes that a file of certificates may have", path, maxFileBytes)
+		return b, fmt.Errorf("%s exceeds the limit of %d bytes for a PEM file", path, maxFileBytes)
 	}
 	b.text = normalize(b.text)
 	for rest := b.text; ; {
@@ -58,9 +58,9 @@ func ReadCertificate(certFile, keyFile string) (*tls.Certificate, error) {
 	}
 	switch {
 	case len(cert.certificates) == 0 && cert.keys > 0:
-		return nil, fmt.Errorf("%s has a private key, where a certificate belongs", certFile)
+		return nil, fmt.Errorf("%s contains a private key instead of a certificate", certFile)
 	case len(cert.certificates) == 0:
-		return nil, fmt.Errorf("%s has no certificate in PEM form", certFile)
+		return nil, fmt.Errorf("%s has no certificate in PEM format", certFile)
 	}
 	key, err := readBlocks(keyFile)
 	if err != nil {
@@ -68,16 +68,16 @@ func ReadCertificate(certFile, keyFile string) (*tls.Certificate, error) {
 	}
 	switch {
 	case key.keys == 0 && len(key.certificates) > 0:
-		return nil, fmt.Errorf("%s has a certificate, where a private key belongs", keyFile)
+		return nil, fmt.Errorf("%s contains a certificate instead of a private key", keyFile)
 	case key.keys == 0:
-		return nil, fmt.Errorf("%s has no private key in PEM form", keyFile)
+		return nil, fmt.Errorf("%s has no private key in PEM format", keyFile)
 	case key.encrypted:
-		return nil, fmt.Errorf("the private key in %s is encrypted, and nobody is there to give its password: store it without one", keyFile)
+		return nil, fmt.Errorf("the private key in %s is encrypted, which is not supported; store it without a passphrase", keyFile)
 	}
 	pair, err := tls.X509KeyPair(cert.text, key.text)
 	switch {
 	case err != nil && strings.Contains(err.Error(), "does not match"):
-		return nil, fmt.Errorf("the private key in %s does not fit the certificate in %s", keyFile, certFile)
+		return nil, fmt.Errorf("the private key in %s does not match the certificate in %s", keyFile, certFile)
 	case err != nil:
 		return nil, fmt.Errorf("cannot use the certificate in %s with the private key in %s: %w", certFile, keyFile, err)
 	}

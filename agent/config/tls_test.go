@@ -68,7 +68,7 @@ func TestTLSFaults(t *testing.T) {
 		{"no certificate", fmt.Sprintf("ca_file = %q, verify_incoming_https = true", ca.Cert), "= true needs ca_file or ca_path to verify clients, and cert_file"},
 		{"no key", fmt.Sprintf("cert_file = %q", one.Cert), " needs key_file"},
 		{"only a key", fmt.Sprintf("tls { https { key_file = %q } }", one.Key), "tls.https.key_file needs cert_file"},
-		{"another key", fmt.Sprintf("cert_file = %q, key_file = %q\n", one.Cert, other.Key), "does not fit the certificate in " + one.Cert},
+		{"another key", fmt.Sprintf("cert_file = %q, key_file = %q\n", one.Cert, other.Key), "does not match the certificate in " + one.Cert},
 		{"no such file", `ca_file = "/nowhere/ca.pem"`, "open /nowhere/ca.pem: no such file or directory"},
 		{"a version as of old", `tls { defaults { tls_min_version = "tls12" } }`, `must be one of TLS_AUTO, TLSv1_0`},
 		{"an unknown suite", `tls_cipher_suites = "TLS_X"`, `unknown cipher suite "TLS_X"; the supported suites are TLS_ECDHE_`},

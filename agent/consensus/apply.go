@@ -23,7 +23,7 @@ import (
 // error of a disk that fails or hangs is also a [Fault].
 func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 	if len(data) > MaxCommandBytes {
-		return nil, fmt.Errorf("%w: it has %d bytes, %d are possible", ErrTooLarge, len(data), MaxCommandBytes)
+		return nil, fmt.Errorf("%w: it has %d bytes, the limit is %d", ErrTooLarge, len(data), MaxCommandBytes)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)

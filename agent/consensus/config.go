@@ -125,11 +125,11 @@ func (cfg Config) withDefaults() (Config, error) {
 	case cfg.Stream == nil:
 		return cfg, errors.New("the Raft node has no stream")
 	case cfg.Multiplier < MinMultiplier || cfg.Multiplier > MaxMultiplier:
-		return cfg, fmt.Errorf("the Raft multiplier is %d, %d to %d are possible", cfg.Multiplier, MinMultiplier, MaxMultiplier)
+		return cfg, fmt.Errorf("the Raft multiplier is %d; it must be between %d and %d", cfg.Multiplier, MinMultiplier, MaxMultiplier)
 	case cfg.Reserve < 0:
-		return cfg, fmt.Errorf("the reserve of disk space is %d bytes, it cannot be negative", cfg.Reserve)
+		return cfg, fmt.Errorf("the disk reserve is %d bytes; it cannot be negative", cfg.Reserve)
 	case cfg.SnapshotInterval < 0:
-		return cfg, fmt.Errorf("the Raft snapshot interval is %v, it cannot be negative", cfg.SnapshotInterval)
+		return cfg, fmt.Errorf("the Raft snapshot interval is %v; it cannot be negative", cfg.SnapshotInterval)
 	}
 	return cfg, nil
 }

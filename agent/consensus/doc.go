@@ -1,8 +1,6 @@
-// Package consensus owns a Raft node: its stores, its first configuration, the
-// commands put into its log, and the knowledge of who leads.
+// Package consensus runs a Raft node: bootstrap, command submission, membership and
+// leadership.
 //
-// It knows nothing of what the commands mean (that is the state machine's), nor
-// of how servers reach each other (that is the [Stream]'s). A server's ID also
-// stands as its address in the stored configuration, and is resolved by the
-// stream in each dial.
+// The state machine interprets commands, and a [Stream] connects servers. A server's ID
+// is also its address in the Raft configuration; the stream resolves it on every dial.
 package consensus

@@ -55,7 +55,7 @@ func (n *Node) speedUpElections() {
 		}
 		n.transport.forget(now)
 		if err := n.triggerElection(); err != nil {
-			n.cfg.Logger.Warn("cannot stand for election sooner", "error", err)
+			n.cfg.Logger.Warn("cannot start an early election", "error", err)
 		}
 		term = now
 		tries++

@@ -20,7 +20,7 @@ var (
 	// ErrNoLeader says that no leader was found in time.
 	ErrNoLeader = errors.New("no leader was found")
 	// ErrBusy says that too much is in flight. Nothing was done.
-	ErrBusy = errors.New("too many writes wait for Raft")
+	ErrBusy = errors.New("too many pending Raft writes")
 	// ErrTooLarge says that a command exceeds MaxCommandBytes. Nothing was
 	// done.
 	ErrTooLarge = errors.New("the command is too large")
@@ -33,12 +33,12 @@ var (
 
 	// ErrUncertain is what every error of a command is too, if the command
 	// may still take effect.
-	ErrUncertain = errors.New("it may still take effect, so look before you repeat it")
+	ErrUncertain = errors.New("the write may still take effect; check its result before retrying")
 	// ErrTimeout says that the answer did not come in time. It is ErrUncertain.
 	ErrTimeout error = uncertain("not confirmed in time")
 	// ErrLeadershipLost says that this server stopped leading before the
 	// command was committed. It is ErrUncertain.
-	ErrLeadershipLost error = uncertain("leadership was lost before it was committed")
+	ErrLeadershipLost error = uncertain("leadership was lost before the write was committed")
 	// ErrStore says that the log could not be written. It is ErrUncertain.
 	ErrStore error = uncertain("the Raft log could not be written")
 
@@ -65,7 +65,7 @@ func outcome(err error) (ours error, known bool) {
 	case errors.Is(err, raft.ErrNotLeader):
 		return ErrNotLeader, true
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w: Raft did not take it within %v", ErrBusy, QueueTimeout), true
+		return fmt.Errorf("%w: Raft did not accept the write within %v", ErrBusy, QueueTimeout), true
 	case errors.Is(err, raft.ErrLeadershipLost):
 		return ErrLeadershipLost, true
 	case errors.Is(err, raft.ErrRaftShutdown):

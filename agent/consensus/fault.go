@@ -24,9 +24,9 @@ type Fault struct {
 // Error names the call, and why it failed or for how long it hangs.
 func (f *Fault) Error() string {
 	if f.Err == nil {
-		return fmt.Sprintf("the disk hangs: %s in %s has not returned for %v", f.Call, f.Path, f.Age.Round(100*time.Millisecond))
+		return fmt.Sprintf("the disk is unresponsive: %s in %s has not returned for %v", f.Call, f.Path, f.Age.Round(100*time.Millisecond))
 	}
-	return fmt.Sprintf("the disk fails: %s in %s: %v", f.Call, f.Path, f.Err)
+	return fmt.Sprintf("disk failure: %s in %s: %v", f.Call, f.Path, f.Err)
 }
 
 // Unwrap returns why the call failed.

@@ -312,21 +312,21 @@ func TestDiskHangs(t *testing.T) {
 			if id, ok := n.Leader(); ok || n.LastContact() < HangLimit {
 				t.Errorf("the leader is %q, heard of %v ago", id, n.LastContact())
 			}
-			isFault(t, "Verify", n.Verify(t.Context()), ErrNotLeader, "the disk hangs", "storing entry 7")
+			isFault(t, "Verify", n.Verify(t.Context()), ErrNotLeader, "the disk is unresponsive", "storing entry 7")
 			_, err := n.Apply(t.Context(), number(4000))
-			isFault(t, "Apply", err, ErrNotLeader, "the disk hangs")
+			isFault(t, "Apply", err, ErrNotLeader, "the disk is unresponsive")
 			isFault(t, "WaitLeader", waitLeader(n), ErrNoLeader, "storing entry 7", "has not returned for 9s")
 
 			if o := <-queued; !errors.Is(o.err, ErrBusy) || o.took != QueueTimeout {
 				t.Errorf("a write that Raft did not take: %v after %v", o.err, o.took)
 			}
 			o := <-read
-			isFault(t, "a consistent read under way", o.err, ErrTimeout, "the disk hangs")
+			isFault(t, "a consistent read under way", o.err, ErrTimeout, "the disk is unresponsive")
 			if o.took != VerifyTimeout {
 				t.Errorf("a consistent read ended after %v", o.took)
 			}
 			o = <-write
-			isFault(t, "a write under way", o.err, ErrTimeout, "the disk hangs")
+			isFault(t, "a write under way", o.err, ErrTimeout, "the disk is unresponsive")
 			if o.took != ApplyTimeout || !errors.Is(o.err, ErrUncertain) {
 				t.Errorf("a write ended after %v: %v", o.took, o.err)
 			}

@@ -57,16 +57,16 @@ func readFreshness(dir string) (*freshness, error) {
 	case errors.Is(err, os.ErrNotExist):
 		return f, nil
 	case err != nil:
-		return nil, fmt.Errorf("cannot read the mark of a fresh server: %w", err)
+		return nil, fmt.Errorf("cannot read the new-server marker: %w", err)
 	}
 	if f.promise, err = storage.ReadFile(filepath.Join(dir, promiseFile), maxPromiseBytes); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("cannot read what this server promised before it was part of a cluster: %w", err)
+		return nil, fmt.Errorf("cannot read this server's bootstrap promise: %w", err)
 	}
 	// The name alone is the mark. A nonce that a crash has cut off is made anew:
 	// nobody was told the old one.
 	if f.nonce = strings.TrimSpace(string(data)); f.nonce == "" {
 		if err := markFresh(dir); err != nil {
-			return nil, fmt.Errorf("cannot mark a fresh server: %w", err)
+			return nil, fmt.Errorf("cannot write the new-server marker: %w", err)
 		}
 		return readFreshness(dir)
 	}
@@ -109,7 +109,7 @@ func (f *freshness) keep(promise []byte) error {
 	case f.nonce == "":
 		return ErrNotFresh
 	case len(promise) > maxPromiseBytes:
-		return fmt.Errorf("a promise has %d bytes, at most %d are possible", len(promise), maxPromiseBytes)
+		return fmt.Errorf("the bootstrap promise has %d bytes, the limit is %d", len(promise), maxPromiseBytes)
 	}
 	if f.dir != "" {
 		if err := storage.WriteFile(f.dir, promiseFile, promise); err != nil {
@@ -132,7 +132,7 @@ func (n *Node) Promise() []byte {
 // in it is the caller's to know. Its error is ErrNotFresh if the server is not.
 func (n *Node) KeepPromise(promise []byte) error {
 	if err := n.fresh.keep(promise); err != nil {
-		return fmt.Errorf("cannot keep a promise: %w", err)
+		return fmt.Errorf("cannot store the bootstrap promise: %w", err)
 	}
 	return nil
 }
@@ -153,18 +153,18 @@ func (n *Node) Admit(nonce string) error {
 	case !fresh:
 		return nil
 	case have != nonce:
-		return fmt.Errorf("%w: it was made anew since", ErrOtherFolder)
+		return fmt.Errorf("%w: it has been recreated", ErrOtherFolder)
 	}
 	if err := n.fresh.clear(); err != nil {
 		return fmt.Errorf("cannot admit this server to elections: %w", err)
 	}
-	n.cfg.Logger.Info("this server may vote from now on")
+	n.cfg.Logger.Info("this server is now eligible to vote")
 	return nil
 }
 
 // ErrNotFresh says that a server is part of a cluster, or was.
-var ErrNotFresh = errors.New("this server is not fresh")
+var ErrNotFresh = errors.New("this server already has Raft state")
 
 // ErrOtherFolder says that a server was to be admitted to elections with a Raft
 // folder that it no longer has.
-var ErrOtherFolder = errors.New("the Raft folder is not the one that was meant")
+var ErrOtherFolder = errors.New("the request refers to a different Raft directory")

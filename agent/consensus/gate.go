@@ -50,7 +50,7 @@ func (g *gate) enter(ctx context.Context, bytes int, stopping <-chan struct{}) e
 	case <-t.admitted:
 		return nil
 	case <-timer.C:
-		err = fmt.Errorf("%w: no place among %d commands of %d bytes within %v", ErrBusy, g.maxCount, g.maxBytes, QueueTimeout)
+		err = fmt.Errorf("%w: the queue (limit: %d commands, %d bytes) stayed full for %v", ErrBusy, g.maxCount, g.maxBytes, QueueTimeout)
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	case <-stopping:

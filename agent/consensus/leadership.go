@@ -161,9 +161,9 @@ func (n *Node) watchLeadership(observed <-chan raft.Observation) {
 			n.endTerm(led)
 			led = nil
 			if hanging := n.stores.halted(); hanging != nil {
-				n.cfg.Logger.Error("this server does not lead while its disk hangs", "error", hanging)
+				n.cfg.Logger.Error("this server cannot act as leader while its disk is unresponsive", "error", hanging)
 			} else {
-				n.cfg.Logger.Info("the disk serves again")
+				n.cfg.Logger.Info("the disk has recovered")
 				if n.raft.State() == raft.Leader {
 					led = n.beginTerm()
 				}
@@ -234,7 +234,7 @@ func (n *Node) catchUp(led *leaderTerm) {
 		case err == nil, errors.Is(err, raft.ErrEnqueueTimeout):
 			continue
 		default:
-			n.cfg.Logger.Debug("the first barrier of the leader failed", "error", err)
+			n.cfg.Logger.Debug("the new leader's initial barrier failed", "error", err)
 			return
 		}
 	}

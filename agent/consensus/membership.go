@@ -40,7 +40,7 @@ func (n *Node) DemoteVoter(ctx context.Context, id string) error {
 		return n.raft.DemoteVoter(raft.ServerID(id), 0, QueueTimeout)
 	})
 	if err != nil {
-		return fmt.Errorf("cannot take the vote of server %q: %w", id, err)
+		return fmt.Errorf("cannot demote server %q: %w", id, err)
 	}
 	return nil
 }

@@ -122,7 +122,7 @@ func Open(cfg Config) (*Node, error) {
 func startRaft(config *raft.Config, fsm *watchedFSM, s *stores, transport raft.Transport) (r *raft.Raft, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			r, err = nil, s.disk.LogError(fmt.Errorf("it cannot be read by Raft: %v", cause))
+			r, err = nil, s.disk.LogError(fmt.Errorf("Raft cannot read the log: %v", cause))
 		}
 	}()
 	if r, err = raft.NewRaft(config, fsm, s.log, s.votes, s.disk.Snapshots, transport); err == nil {
@@ -342,14 +342,14 @@ func (n *Node) shutdown() error {
 	drained := finishes(n.patience, n.calls.Wait, n.stores.votes.gaveUp)
 	close(n.abandoned)
 	if !drained {
-		n.cfg.Logger.Warn("calls into Raft are not answered, stopping without them")
+		n.cfg.Logger.Warn("stopping with Raft operations still pending")
 	}
 	ended := n.raft.Shutdown()
 	close(n.ended)
 	err := n.transport.Close()
 	n.passing.Wait()
 	if !finishes(n.patience, func() { _ = ended.Error() }, nil) {
-		return errors.Join(err, fmt.Errorf("cannot end Raft within %v, its stores stay open", n.patience))
+		return errors.Join(err, fmt.Errorf("cannot stop Raft within %v; its stores remain open", n.patience))
 	}
 	return errors.Join(err, n.stores.close())
 }

@@ -347,7 +347,7 @@ func TestStopHanging(t *testing.T) {
 	for n.raft.AppliedIndex() < 4 { // handed to the state machine
 		runtime.Gosched()
 	}
-	if err := n.Stop(); err == nil || !strings.Contains(err.Error(), "cannot end Raft") {
+	if err := n.Stop(); err == nil || !strings.Contains(err.Error(), "cannot stop Raft") {
 		t.Errorf("Stop: %v", err)
 	}
 	if err := <-result; !errors.Is(err, ErrStopped) || !errors.Is(err, ErrUncertain) {
@@ -544,7 +544,7 @@ func TestConfig(t *testing.T) {
 		{"no ID", func(c *Config) { c.ID = "" }, "no ID"},
 		{"no state machine", func(c *Config) { c.FSM = nil }, "no state machine"},
 		{"no stream", func(c *Config) { c.Stream = nil }, "no stream"},
-		{"multiplier", func(c *Config) { c.Multiplier = 11 }, "multiplier is 11, 1 to 10"},
+		{"multiplier", func(c *Config) { c.Multiplier = 11 }, "multiplier is 11; it must be between 1 and 10"},
 		{"negative multiplier", func(c *Config) { c.Multiplier = -1 }, "multiplier is -1"},
 		{"interval", func(c *Config) { c.SnapshotInterval = -time.Second }, "-1s"},
 		{"folder below a file", func(c *Config) { c.Dir = filepath.Join(os.Args[0], "raft") }, os.Args[0]},

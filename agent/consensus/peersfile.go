@@ -27,30 +27,28 @@ const (
 )
 
 // aboutPeers is what peersInfo says.
-const aboutPeers = `A cluster that has lost most of its voting servers for good cannot elect a leader.
-To let the servers that are left go on, stop all of them, write the same file
+const aboutPeers = `A cluster that has permanently lost its quorum cannot elect a leader.
+To recover, stop all remaining servers, write the same file
 
     peers.json
 
-into this folder on each, and start them again. It names the servers of the new
-cluster, this one among them:
+into this directory on each of them, and start them again. The file lists the
+servers of the new configuration, including this one:
 
     [
       {"id": "adf4238a-882b-9ddc-4a9d-5b6758e4159e", "address": "10.1.0.1:8300", "non_voter": false},
       {"id": "8b6dda82-3103-11e7-93ae-92361f002671", "address": "10.1.0.2:8300", "non_voter": false}
     ]
 
-"id" is the server's node ID, as the file node-id of its data directory holds it.
-"address" is read, for files that were written for other servers, and not kept:
-addresses are found anew. "non_voter" may be left out.
+"id" is the node ID, from the file node-id in the server's data directory.
+"address" is accepted for compatibility and ignored: servers discover each
+other's addresses. "non_voter" is optional.
 
-The file is applied once, and then removed. All that is in the log of this server
-counts as committed from then on; what only the lost servers had is lost. Start
-first the server whose log is the longest:
+The file is applied once and then removed. Every entry in this server's log is
+treated as committed; entries that only the lost servers had are lost. Start the
+server with the longest log first. To inspect a log without changing it, run:
 
     muster operator raft recover
-
-shows what each has, without changing anything.
 `
 
 // peersEntry is a server in a peers file.
@@ -85,7 +83,7 @@ func parsePeers(data []byte) ([]Peer, error) {
 		return nil, fmt.Errorf("it is not a JSON array of servers: %w", jsonfault.Explain(err, data))
 	}
 	if len(raw) > maxPeers {
-		return nil, fmt.Errorf("it names %d servers, %d are possible", len(raw), maxPeers)
+		return nil, fmt.Errorf("it lists %d servers, the limit is %d", len(raw), maxPeers)
 	}
 	peers := make([]Peer, 0, len(raw))
 	for i, text := range raw {
@@ -93,10 +91,10 @@ func parsePeers(data []byte) ([]Peer, error) {
 		decoder := json.NewDecoder(bytes.NewReader(text))
 		decoder.DisallowUnknownFields()
 		if err := decoder.Decode(&entry); err != nil {
-			return nil, fmt.Errorf(`server %d of it is not an object like {"id": …, "address": …, "non_voter": false}: %w`, i+1, jsonfault.Explain(err, text))
+			return nil, fmt.Errorf(`entry %d is not an object like {"id": …, "address": …, "non_voter": false}: %w`, i+1, jsonfault.Explain(err, text))
 		}
 		if entry.ID == "" {
-			return nil, fmt.Errorf("server %d of it (address %q) has no id: write its node ID there", i+1, entry.Address)
+			return nil, fmt.Errorf("entry %d (address %q) has no id: set it to the server's node ID", i+1, entry.Address)
 		}
 		peers = append(peers, Peer{ID: entry.ID, Voter: !entry.NonVoter})
 	}
@@ -120,7 +118,7 @@ func checkPeers(peers []Peer) error {
 		}
 	}
 	if voters == 0 {
-		return errors.New("it names no server that votes")
+		return errors.New("it lists no voter")
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ func (p *pipeline) drain() {
 }
 
 // errRefused ends the sending when nothing counts any more.
-var errRefused = errors.New("an earlier call had no success, or the term is over")
+var errRefused = errors.New("an earlier request failed or the term has ended")
 
 // since is a moment on the clock of the node.
 func (t *transport) since(moment time.Time) time.Duration { return t.clock() - time.Since(moment) }

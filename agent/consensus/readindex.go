@@ -68,7 +68,7 @@ func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 }
 
 func notApplied(ctx context.Context, index uint64) error {
-	return fmt.Errorf("%w: entry %d is not applied here: %w", ErrNotApplied, index, context.Cause(ctx))
+	return fmt.Errorf("%w: entry %d has not been applied on this server: %w", ErrNotApplied, index, context.Cause(ctx))
 }
 
 // hasApplied reports whether the state machine has applied all entries up to an

@@ -88,11 +88,11 @@ func configurationOf(peers []Peer) raft.Configuration {
 func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			err = s.disk.LogError(fmt.Errorf("it cannot be recovered: %v", cause))
+			err = s.disk.LogError(fmt.Errorf("recovery failed: %v", cause))
 		}
 	}()
 	if s.disk.Found.LastIndex == 0 {
-		return fmt.Errorf("cannot recover in %s: this server has no Raft data, so it has nothing to go on with; let it join the others", cfg.Dir)
+		return fmt.Errorf("cannot recover in %s: this server has no Raft data to recover from; join it to the other servers instead", cfg.Dir)
 	}
 	if err := s.dropSuperseded(); err != nil {
 		return err
@@ -115,7 +115,7 @@ func (s *stores) applyPeersFile(cfg Config, config *raft.Config) error {
 		return nil
 	}
 	if err := explainPeers(cfg.Dir); err != nil {
-		cfg.Logger.Warn("cannot explain how to recover", "error", err)
+		cfg.Logger.Warn("cannot write the recovery instructions", "error", err)
 	}
 	path := filepath.Join(cfg.Dir, peersFile)
 	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
@@ -123,13 +123,13 @@ func (s *stores) applyPeersFile(cfg Config, config *raft.Config) error {
 	}
 	peers, err := ReadPeersFile(path)
 	if err != nil {
-		return fmt.Errorf("%w; mend or remove it", err)
+		return fmt.Errorf("%w; correct or remove the file", err)
 	}
 	if !isAmong(peers, cfg.ID) {
-		return fmt.Errorf("the peers file %s does not name this server, whose ID is %s: with it, this server could not take part any more. "+
+		return fmt.Errorf("the peers file %s does not name this server, whose ID is %s, and would remove it from the cluster. "+
 			"Nothing was changed: correct the file, or remove it", path, cfg.ID)
 	}
-	cfg.Logger.Warn("replacing the servers of the cluster as the peers file says", "path", path, "servers", len(peers))
+	cfg.Logger.Warn("replacing the Raft configuration with the servers in the peers file", "path", path, "servers", len(peers))
 	if err := s.recover(cfg, config, peers); err != nil {
 		return fmt.Errorf("the peers file %s cannot be applied: %w", path, err)
 	}

@@ -30,7 +30,7 @@ func (n *Node) Tune(t Tuning) error {
 	if err := n.reload(func(c *raft.ReloadableConfig) {
 		c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = cfg.SnapshotThreshold, cfg.SnapshotInterval, cfg.TrailingLogs
 	}); err != nil {
-		return fmt.Errorf("cannot change the settings of Raft: %w", err)
+		return fmt.Errorf("cannot reload the Raft settings: %w", err)
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Con
 		s.mu.Unlock()
 		if err == nil && renewed {
 			_ = conn.Close() // it may be as connections were before
-			return nil, &unreached{errors.New("connections were renewed while this one was made")}
+			return nil, &unreached{errors.New("the connection settings changed while dialing")}
 		}
 		return conn, err
 	case <-s.ended:

@@ -14,13 +14,13 @@ import (
 
 // ErrNoFollower says that there is no server that could lead instead of this
 // one.
-var ErrNoFollower = errors.New("no other server can take over: none of the other voters has answered lately")
+var ErrNoFollower = errors.New("no other server can take over: no other voter has responded recently")
 
 // TransferError says why a server did not take leadership over.
 type TransferError struct {
 	// ID is the server's.
 	ID string
-	// Err goes on where the server is the subject, as in "has no vote".
+	// Err completes a sentence about the server, as in "is not a voter".
 	Err error
 }
 
@@ -62,7 +62,7 @@ func (n *Node) TransferLeadership(ctx context.Context, id string) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("cannot hand leadership over: %w", err)
+		return fmt.Errorf("cannot transfer leadership: %w", err)
 	}
 	return nil
 }
@@ -116,9 +116,9 @@ func (n *Node) maySucceed(id string) error {
 		switch {
 		case member.ID != id:
 		case member.Self:
-			return errors.New("leads already")
+			return errors.New("is already the leader")
 		case !member.Voter:
-			return errors.New("has no vote")
+			return errors.New("is not a voter")
 		default:
 			return nil
 		}
@@ -142,7 +142,7 @@ func (n *Node) catchUpWith(id string, term uint64, settled func() bool) error {
 		case has < last:
 			return fmt.Errorf("has not caught up within %v: it has the log up to entry %d of %d", catchUpLimit, has, last)
 		default:
-			return fmt.Errorf("cannot take over now: writes are under way for more than %v", catchUpLimit)
+			return fmt.Errorf("cannot take over now: pending writes did not finish within %v", catchUpLimit)
 		}
 	}
 }
@@ -159,7 +159,7 @@ func (n *Node) yieldTo(id string, term uint64) error {
 	var unreached *unreached
 	if errors.As(err, &unreached) || err != nil && strings.HasPrefix(err.Error(), transferRefused) {
 		n.lease.resume(term)
-		return fmt.Errorf("does not take over: %w", err)
+		return fmt.Errorf("did not accept leadership: %w", err)
 	}
 	if err == nil && n.leadsNoMore(term, timeout) {
 		return nil
@@ -168,7 +168,7 @@ func (n *Node) yieldTo(id string, term uint64) error {
 	if err == nil {
 		err = fmt.Errorf("it was not elected within %v", timeout)
 	}
-	return fmt.Errorf("was told to take over, and failed to: %w; this server has stepped down, so that the others elect a leader", err)
+	return fmt.Errorf("failed to become the leader: %w; this server has stepped down to allow a new election", err)
 }
 
 // leadsNoMore waits until this server does not lead a term any more, and reports

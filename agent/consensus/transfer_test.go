@@ -59,13 +59,13 @@ func TestTransferIsRefused(t *testing.T) {
 		before func(m *members, leader, target *member) (undo func())
 		says   string
 	}{
-		{"cut off", func(m *members, _, target *member) func() { m.net.isolate(target.cfg.ID); return m.net.heal }, "does not answer"},
-		{"stopped", func(m *members, _, target *member) func() { stop(m.t, target.Node); return nothing }, "does not answer"},
+		{"cut off", func(m *members, _, target *member) func() { m.net.isolate(target.cfg.ID); return m.net.heal }, "does not respond"},
+		{"stopped", func(m *members, _, target *member) func() { stop(m.t, target.Node); return nothing }, "does not respond"},
 		{"its disk hangs", func(m *members, leader, target *member) func() {
 			release := target.disk.block()
 			apply(m.t, leader.Node, 1)
 			return release
-		}, "does not answer"},
+		}, "does not respond"},
 		{"far behind", func(m *members, leader, target *member) func() {
 			target.disk.fail(errDisk, nil)
 			apply(m.t, leader.Node, 5)
@@ -76,8 +76,8 @@ func TestTransferIsRefused(t *testing.T) {
 				m.t.Fatal(err)
 			}
 			return nothing
-		}, "has no vote"},
-		{"the leader itself", func(_ *members, leader, target *member) func() { target.cfg.ID = leader.cfg.ID; return nothing }, "leads already"},
+		}, "is not a voter"},
+		{"the leader itself", func(_ *members, leader, target *member) func() { target.cfg.ID = leader.cfg.ID; return nothing }, "is already the leader"},
 		{"unknown", func(_ *members, _, target *member) func() { target.cfg.ID = "x"; return nothing }, "is not part of the cluster"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -93,13 +93,14 @@ const freshAnswer = "fresh"
 // follows.
 const transferMark = "hand-over\x00"
 
-// transferRefused begins the answer of a server that does not take over.
+// transferRefused is the prefix of a rejected leadership transfer. Leaders of all
+// versions compare it, so it must not change.
 const transferRefused = "the hand-over of leadership is refused"
 
 var (
-	errFresh = errors.New("this server is fresh: it takes part in no election until it is admitted")
-	errHeard = errors.New("a leader was heard of a moment ago")
-	errBusy  = errors.New("Raft on this server has not taken the call in time")
+	errFresh = errors.New("this server started without Raft state and cannot take part in elections until the leader admits it")
+	errHeard = errors.New("the last contact with a leader is within the election timeout")
+	errBusy  = errors.New("timed out waiting for Raft on this server to accept the request")
 )
 
 // Consumer returns the calls of others.
@@ -345,7 +346,7 @@ func (t *transport) voted(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 func (t *transport) checkTransfer(request *raft.TimeoutNowRequest) error {
 	text, ok := strings.CutPrefix(string(request.Addr), transferMark)
 	if !ok || len(text) != 8 {
-		return fmt.Errorf("%s: it does not say in which term", transferRefused)
+		return fmt.Errorf("%s: the request has no term", transferRefused)
 	}
 	r := t.raft
 	term, now := binary.BigEndian.Uint64([]byte(text)), r.CurrentTerm()
@@ -354,11 +355,11 @@ func (t *transport) checkTransfer(request *raft.TimeoutNowRequest) error {
 	case t.isFresh():
 		return fmt.Errorf("%s: %w", transferRefused, errFresh)
 	case term != now:
-		return fmt.Errorf("%s: it is of term %d, and this is term %d", transferRefused, term, now)
+		return fmt.Errorf("%s: the request is for term %d, but the current term is %d", transferRefused, term, now)
 	case string(request.ID) != string(leader):
-		return fmt.Errorf("%s: it comes from %q, and the leader is %q", transferRefused, request.ID, leader)
+		return fmt.Errorf("%s: the request comes from %q, but the leader is %q", transferRefused, request.ID, leader)
 	case !t.promised():
-		return fmt.Errorf("%s: the leader was not heard of for %v", transferRefused, t.wait)
+		return fmt.Errorf("%s: no contact with the leader for %v", transferRefused, t.wait)
 	}
 	return nil
 }
@@ -474,7 +475,7 @@ func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
 	}
 	var entry raft.Log
 	if err := t.stores.log.GetLog(index, &entry); err != nil {
-		return 0, fmt.Errorf("cannot be asked about entry %d: %w", index, err)
+		return 0, fmt.Errorf("cannot be checked for entry %d: %w", index, err)
 	}
 	request := &raft.AppendEntriesRequest{RPCHeader: t.header(), Term: term, PrevLogEntry: index, PrevLogTerm: entry.Term}
 	response, err := within(t.wait, func() (raft.AppendEntriesResponse, error) {
@@ -488,9 +489,9 @@ func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
 	})
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("does not answer: %w", err)
+		return 0, fmt.Errorf("does not respond: %w", err)
 	case response.Term > term:
-		return 0, fmt.Errorf("knows of a newer term: %w", ErrNotLeader)
+		return 0, fmt.Errorf("has a newer term: %w", ErrNotLeader)
 	case !response.Success:
 		return min(response.LastLog, index-1), nil
 	}
@@ -551,7 +552,7 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, reque
 				return fault
 			}
 			if tries == heartbeatTries {
-				return fmt.Errorf("server %q has not answered a heartbeat for %v", id, t.wait*heartbeatPatience)
+				return fmt.Errorf("server %q has not responded to heartbeats for %v", id, t.wait*heartbeatPatience)
 			}
 			tries++
 			go send()
@@ -591,7 +592,7 @@ func (t *transport) checkFresh(id raft.ServerID, term uint64, mark []byte, sent 
 	t.lease.forgetful(term, string(id), sent)
 	for _, member := range t.lease.members() {
 		if member.ID == string(id) && member.Voter {
-			return fmt.Errorf("server %q has lost its memory and counts for nothing until it is no voter", id)
+			return fmt.Errorf("server %q has lost its Raft state; its responses are ignored until it is demoted to a non-voter", id)
 		}
 	}
 	return nil

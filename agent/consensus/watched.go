@@ -68,13 +68,13 @@ func (c *configurations) index() uint64 {
 
 // FirstIndex returns the index of the first entry.
 func (s *watchedLog) FirstIndex() (uint64, error) {
-	defer s.watch.end(s.watch.begin(storeCall{verb: "looking for the first entry"}))
+	defer s.watch.end(s.watch.begin(storeCall{verb: "reading the first index"}))
 	return s.store.FirstIndex()
 }
 
 // LastIndex returns the index of the last entry.
 func (s *watchedLog) LastIndex() (uint64, error) {
-	defer s.watch.end(s.watch.begin(storeCall{verb: "looking for the last entry"}))
+	defer s.watch.end(s.watch.begin(storeCall{verb: "reading the last index"}))
 	return s.store.LastIndex()
 }
 
@@ -135,13 +135,13 @@ func (s *watchedLog) insist(call storeCall, try func() error) {
 		err := try()
 		if err == nil {
 			if s.stuck.Swap(nil) != nil {
-				s.logger.Info("the disk serves again", "path", s.watch.path)
+				s.logger.Info("the disk has recovered", "path", s.watch.path)
 				s.watch.tell()
 			}
 			return
 		}
 		if s.stuck.Swap(s.watch.failing(call, err)) == nil {
-			s.logger.Error("the disk fails, and what it was to store cannot be given up; this server tries again until it can",
+			s.logger.Error("disk failure during a required Raft log update; retrying until it succeeds",
 				"path", s.watch.path, "call", call.String(), "error", err)
 			s.watch.tell()
 		}
@@ -252,7 +252,7 @@ func (s *watchedStable) insist(key string, write func() error) error {
 		s.watch.end(place)
 		if err == nil {
 			if s.fault.Swap(nil) != nil {
-				s.logger.Info("the disk serves again", "path", s.watch.path, "after", time.Since(began))
+				s.logger.Info("the disk has recovered", "path", s.watch.path, "after", time.Since(began))
 			}
 			return nil
 		}
@@ -280,6 +280,6 @@ func (s *watchedStable) report(key string, err error) {
 		return
 	}
 	s.last = time.Now()
-	s.logger.Error("the disk fails, so this server cannot stand for election; it tries again until it can",
+	s.logger.Error("disk failure while storing the term or vote; this server cannot take part in elections until a retry succeeds",
 		"path", s.watch.path, "key", key, "error", err)
 }

@@ -30,7 +30,7 @@ func TestStableStoreInsists(t *testing.T) {
 		if d.tries < 50 || d.tries > 130 {
 			t.Errorf("it was tried %d times in a minute", d.tries)
 		}
-		if n := lines.count("the disk fails"); n < 1 || n > 7 {
+		if n := lines.count("disk failure"); n < 1 || n > 7 {
 			t.Errorf("it was said %d times in a minute", n)
 		}
 		d.fail(nil, nil)

@@ -1,5 +1,5 @@
-// Package datadir holds what an agent keeps about itself in its data directory: the
-// format, the lock, the node's ID, and when a server was here last.
+// Package datadir manages an agent's metadata in its data directory: the format version,
+// the lock, the node ID, and the time at which a server last ran.
 package datadir
 
 import (
@@ -43,7 +43,7 @@ type Dir struct {
 // written, and changes nothing in it.
 func Open(path string) (*Dir, error) {
 	if err := makeDir(path); err != nil {
-		return nil, fmt.Errorf("cannot make the data directory: %w", err)
+		return nil, fmt.Errorf("cannot create the data directory: %w", err)
 	}
 	if err := checkFormat(path); err != nil {
 		return nil, err
@@ -219,7 +219,7 @@ func (d *Dir) NodeID(configured string, make func() (string, error)) (string, er
 			return "", err
 		}
 	default:
-		return "", fmt.Errorf("the file %s is missing, but there is data of a server in %s: put the server's ID into the file or into node_id, or use another data directory", path, d.Raft())
+		return "", fmt.Errorf("the file %s is missing, but there is server data in %s: put the server's ID into the file or into node_id, or use another data directory", path, d.Raft())
 	}
 	if fresh {
 		return id, d.StoreNodeID(id)
@@ -249,7 +249,7 @@ func (d *Dir) StoreNodeID(id string) error {
 		return nil
 	}
 	if err := d.write(nodeIDFile, []byte(id), 0o600); err != nil {
-		return fmt.Errorf("cannot keep the node ID in %s: %w", filepath.Join(d.path, nodeIDFile), err)
+		return fmt.Errorf("cannot store the node ID in %s: %w", filepath.Join(d.path, nodeIDFile), err)
 	}
 	return nil
 }

@@ -103,19 +103,19 @@ func TestDataDirectoriesThatAreRefused(t *testing.T) {
 		files map[string]string
 		want  string
 	}{
-		{"Consul's, with a log in it", map[string]string{"agent.log": "x", "raft/peers.info": "x"}, `is Consul's (it has "raft", but no file "format")`},
-		{"Vault's", map[string]string{"vault.db": "x", "raft/raft.db": "x"}, "is Vault's"},
-		{"Nomad's", map[string]string{"client/state.db": "x", "alloc/": ""}, "is Nomad's"},
-		{"etcd's", map[string]string{"member/wal/0.wal": "x"}, "is etcd's"},
-		{"Consul's, a server", map[string]string{"raft/raft.db": "x", "node-id": uuidA}, "is Consul's"},
-		{"Consul's, another log", map[string]string{"raft/wal/": ""}, "is Consul's"},
-		{"Consul's, a client", map[string]string{"serf/local.snapshot": "x"}, "is Consul's"},
-		{"Consul's, with its own files first", map[string]string{"checkpoint-signature": "x", "acl.json": "x"}, "is Consul's"},
+		{"Consul's, with a log in it", map[string]string{"agent.log": "x", "raft/peers.info": "x"}, `belongs to Consul (it has "raft", but no file "format")`},
+		{"Vault's", map[string]string{"vault.db": "x", "raft/raft.db": "x"}, "belongs to Vault"},
+		{"Nomad's", map[string]string{"client/state.db": "x", "alloc/": ""}, "belongs to Nomad"},
+		{"etcd's", map[string]string{"member/wal/0.wal": "x"}, "belongs to etcd"},
+		{"Consul's, a server", map[string]string{"raft/raft.db": "x", "node-id": uuidA}, "belongs to Consul"},
+		{"Consul's, another log", map[string]string{"raft/wal/": ""}, "belongs to Consul"},
+		{"Consul's, a client", map[string]string{"serf/local.snapshot": "x"}, "belongs to Consul"},
+		{"Consul's, with its own files first", map[string]string{"checkpoint-signature": "x", "acl.json": "x"}, "belongs to Consul"},
 		{"Muster's, a server without its format", map[string]string{"lock": "", "server_metadata.json": "{}", "raft/raft.db": "x", "raft/wal/segments": "x"},
-			`is Muster's (it has "lock"), but its file "format" is missing`},
+			`belongs to Muster (it has "lock"), but its file "format" is missing`},
 		{"Muster's, a copy without its locks", map[string]string{"raft/raft.db": "x", "raft/wal/segments": "x"}, "echo muster 2 > "},
-		{"Muster's, a client without its format", map[string]string{"lock": "", "serf/local.snapshot": "x"}, "is Muster's"},
-		{"a newer Muster's", map[string]string{"format": "muster 3\n", "raft/raft.db": "x"}, `has the format "muster 3", this Muster reads "muster 1" and "muster 2"`},
+		{"Muster's, a client without its format", map[string]string{"lock": "", "serf/local.snapshot": "x"}, "belongs to Muster"},
+		{"a newer Muster's", map[string]string{"format": "muster 3\n", "raft/raft.db": "x"}, `has the format "muster 3", but this version supports "muster 1" and "muster 2"`},
 		{"with a damaged format", map[string]string{"format": ""}, `has the format ""`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -221,7 +221,7 @@ func TestNodeID(t *testing.T) {
 		{name: "configured where the file is damaged", files: map[string]string{"node-id": "???"}, configured: uuidB, want: uuidB, kept: uuidB},
 		{name: "a damaged file", files: map[string]string{"node-id": "nonsense"}, want: `holds "nonsense", which is not a UUID`, kept: "nonsense"},
 		{name: "an empty file without data", files: map[string]string{"node-id": ""}, want: "new", kept: "the same"},
-		{name: "data whose ID is gone", files: map[string]string{"raft/raft.db": "x"}, want: "is missing, but there is data of a server"},
+		{name: "data whose ID is gone", files: map[string]string{"raft/raft.db": "x"}, want: "is missing, but there is server data"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := &Dir{path: folder(t, c.files)}

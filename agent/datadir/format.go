@@ -25,7 +25,7 @@ func checkFormat(path string) error {
 		if string(b) == diskFormat || string(b) == serverFormat {
 			return nil
 		}
-		return fmt.Errorf("the data directory %s has the format %q, this Muster reads %q and %q: use the Muster that wrote it, or another data directory",
+		return fmt.Errorf("the data directory %s has the format %q, but this version supports %q and %q: use the Muster version that wrote it, or another data directory",
 			path, strings.TrimSpace(string(b)), strings.TrimSpace(diskFormat), strings.TrimSpace(serverFormat))
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -36,12 +36,12 @@ func checkFormat(path string) error {
 		return nil
 	}
 	if own := signOfMuster(path); own != "" && program == "Consul" && sign != consulsOwn {
-		return fmt.Errorf("the data directory %s is Muster's (it has %q), but its file %q is missing, so that nobody knows which version wrote it. "+
-			"If this one did, or an older one, put the file back: echo %s > %q",
+		return fmt.Errorf("the data directory %s belongs to Muster (it has %q), but its file %q is missing, so its format is unknown. "+
+			"If this version or an older one wrote it, restore the file: echo %s > %q",
 			path, own, formatFile, strings.TrimSpace(serverFormat), filepath.Join(path, formatFile))
 	}
-	return fmt.Errorf("the data directory %s is %s's (it has %q, but no file %q), which Muster cannot read and does not touch: "+
-		"give Muster a data directory of its own, and move the data over the API (for keys of Consul: kv export there, kv import here)",
+	return fmt.Errorf("the data directory %s belongs to %s (it has %q, but no file %q); Muster cannot read it and has not modified it: "+
+		"use a separate data directory and migrate the data through the API (for Consul KV data, use kv export and kv import)",
 		path, program, sign, formatFile)
 }
 

@@ -29,9 +29,9 @@ func hostNodeID(ids []host.MachineID, say func(string, ...any)) (string, error) 
 		if !isUUID(text) || strings.Trim(text, "0-") == "" || strings.Trim(text, "f-") == "" {
 			continue // firmware that was never given one
 		}
-		say("The node's ID is derived from the machine's", "from", id.From)
+		say("Derived the node ID from the host ID", "from", id.From)
 		sum := sha512.Sum512([]byte(text))
 		return UUID(sum[:16]).String(), nil
 	}
-	return "", errors.New("disable_host_node_id = false, but this machine has no ID of its own to derive the node's from: configure node_id, or leave the setting out")
+	return "", errors.New("disable_host_node_id = false, but this host has no ID from which to derive the node ID: set node_id or remove the setting")
 }

@@ -30,8 +30,8 @@ type AwayError struct {
 
 // Error says what to do.
 func (e *AwayError) Error() string {
-	return fmt.Sprintf("this server was seen last at %s, longer ago than server_rejoin_age_max = %v: "+
-		"if the others went on without it, remove what is in its data directory %s; if it is to come back as it was, raise server_rejoin_age_max",
+	return fmt.Sprintf("this server last ran at %s, longer ago than server_rejoin_age_max = %v: "+
+		"if the cluster continued without it, empty its data directory %s; to rejoin with its existing data, raise server_rejoin_age_max",
 		e.LastSeen.UTC().Format(time.RFC3339), e.Limit, e.Path)
 }
 
@@ -43,11 +43,11 @@ func (d *Dir) CheckSeen(now time.Time, limit time.Duration) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("cannot tell how long this server was away: %w", err)
+		return fmt.Errorf("cannot determine how long this server was offline: %w", err)
 	}
 	var seen serverSeen
 	if err := json.Unmarshal(content, &seen); err != nil || seen.LastSeenUnix <= 0 {
-		return fmt.Errorf(`cannot tell how long this server was away: %s must hold {"last_seen_unix": <seconds>}; remove it if the server was not away`, path)
+		return fmt.Errorf(`cannot determine how long this server was offline: %s must hold {"last_seen_unix": <seconds>}; remove it if the server was not away`, path)
 	}
 	if last := time.Unix(seen.LastSeenUnix, 0); now.Sub(last) > limit {
 		return &AwayError{Path: d.path, LastSeen: last, Limit: limit}
@@ -62,7 +62,7 @@ func (d *Dir) storeSeen(now time.Time) error {
 		return err
 	}
 	if err := d.write(seenFile, content, 0o600); err != nil {
-		return fmt.Errorf("cannot write down when this server was seen: %w", err)
+		return fmt.Errorf("cannot record the server's last-seen time: %w", err)
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func (d *Dir) RecordSeen(ctx context.Context, logger *slog.Logger) error {
 		}
 		next := seenInterval
 		if err := d.storeSeen(time.Now()); err != nil {
-			logger.Warn("this will be tried again", "error", err, "retry_in", seenRetry)
+			logger.Warn("updating the last-seen time failed; retrying", "error", err, "retry_in", seenRetry)
 			next = seenRetry
 		}
 		timer.Reset(next)

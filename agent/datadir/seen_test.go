@@ -44,7 +44,7 @@ func TestServersThatWereAway(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(unreadable.path, seenFile), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := unreadable.CheckSeen(now, limit); err == nil || !strings.Contains(err.Error(), "cannot tell") {
+	if err := unreadable.CheckSeen(now, limit); err == nil || !strings.Contains(err.Error(), "cannot determine") {
 		t.Errorf("a folder: %v", err)
 	}
 }
@@ -80,7 +80,7 @@ func TestBeingSeen(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if !strings.Contains(log.String(), "cannot write down") {
+		if !strings.Contains(log.String(), "cannot record") {
 			t.Errorf("the log is %s", log.String())
 		}
 		if err := os.RemoveAll(path); err != nil {

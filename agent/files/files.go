@@ -1,5 +1,5 @@
-// Package files replaces files whole, and leaves links, devices and pipes what
-// they are.
+// Package files replaces files atomically, and preserves symbolic links, devices and
+// pipes.
 package files
 
 import (
@@ -66,7 +66,7 @@ func Replace(path, unfinished string, content []byte, mode fs.FileMode) error {
 		return err
 	}
 	if place.Stream {
-		return fmt.Errorf("%s is no plain file, and is not replaced by one", path)
+		return fmt.Errorf("cannot replace %s: it is not a regular file", path)
 	}
 	written, err := WriteBeside(place.Path, unfinished, content, mode)
 	if err != nil {

@@ -24,7 +24,7 @@ func Handshake(ctx context.Context, conn net.Conn, c *tls.Config) (*tls.Conn, er
 		return secure, nil
 	}
 	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil && isHTTP(string(plain.RecordHeader[:])) {
-		_, _ = io.WriteString(conn, "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port speaks HTTPS: the URL must begin with https://\n")
+		_, _ = io.WriteString(conn, "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port requires HTTPS: the URL must begin with https://\n")
 	}
 	linger(ctx, conn)
 	return nil, certs.Explain(err)

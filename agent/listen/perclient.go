@@ -106,7 +106,7 @@ func sendRefusal(c net.Conn, limit int) {
 	_ = c.SetDeadline(time.Now().Add(refusalPause))
 	_, _ = c.Read(make([]byte, 1))
 	_ = c.SetDeadline(time.Now().Add(refusalLimit))
-	text := fmt.Sprintf("this address already has %d open connections, as many as limits.http_max_conns_per_client allows\n", limit)
+	text := fmt.Sprintf("this address already has %d open connections, the limit set by limits.http_max_conns_per_client\n", limit)
 	if _, err := fmt.Fprintf(c, "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s", len(text), text); err != nil {
 		return
 	}

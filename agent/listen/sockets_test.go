@@ -85,7 +85,7 @@ func TestWhatStandsInTheWayOfASocket(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = l.Close() })
-		}, "another process listens there"},
+		}, "another process is listening on the socket"},
 		{"a file", func(t *testing.T, path string) {
 			if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 				t.Fatal(err)

@@ -43,16 +43,16 @@ func removeStale(path string, logger *slog.Logger) error {
 	case err != nil:
 		return err
 	case info.Mode().Type() != fs.ModeSocket:
-		return errors.New("a file that is not a socket stands there: move it away, or choose another path")
+		return errors.New("the path exists and is not a socket: move the file or choose another path")
 	}
 	if conn, err := net.DialTimeout("unix", path, socketProbe); err == nil {
 		_ = conn.Close()
-		return errors.New("another process listens there")
+		return errors.New("another process is listening on the socket")
 	}
 	if err := os.Remove(path); err != nil {
 		return err
 	}
-	logger.Warn("Removed a socket that nobody listens on", "path", path)
+	logger.Warn("Removed a stale Unix socket", "path", path)
 	return nil
 }
 
@@ -74,7 +74,7 @@ func (o Owner) take(path string) error {
 			u, err = user.LookupId(o.User)
 		}
 		if err != nil {
-			return fmt.Errorf("unix_sockets.user %q is not known here", o.User)
+			return fmt.Errorf("unix_sockets.user %q does not exist on this host", o.User)
 		}
 		uid, _ = strconv.Atoi(u.Uid)
 	}
@@ -84,7 +84,7 @@ func (o Owner) take(path string) error {
 			g, err = user.LookupGroupId(o.Group)
 		}
 		if err != nil {
-			return fmt.Errorf("unix_sockets.group %q is not known here", o.Group)
+			return fmt.Errorf("unix_sockets.group %q does not exist on this host", o.Group)
 		}
 		gid, _ = strconv.Atoi(g.Gid)
 	}
@@ -92,7 +92,7 @@ func (o Owner) take(path string) error {
 		return nil
 	}
 	if err := os.Chown(path, uid, gid); err != nil {
-		return fmt.Errorf("cannot give the socket to unix_sockets.user and group: %w", err)
+		return fmt.Errorf("cannot change the socket's owner to unix_sockets.user and unix_sockets.group: %w", err)
 	}
 	return nil
 }

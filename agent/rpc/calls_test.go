@@ -236,7 +236,7 @@ func TestErrorsCross(t *testing.T) {
 		{"too long", errors.New(long), mvcc.Internal, long[:MaxErrorBytes], nil},
 		{"cancelled", fmt.Errorf("x: %w", context.Canceled), 0, "", context.Canceled},
 		{"deadline", context.DeadlineExceeded, 0, "", context.DeadlineExceeded},
-		{"panic", nil, mvcc.Internal, "the server failed at the call: ouch", nil},
+		{"panic", nil, mvcc.Internal, "internal server error: ouch", nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			give := func() error {
@@ -318,7 +318,7 @@ func TestUnsent(t *testing.T) {
 		status Status
 	}{
 		{"another cluster", func(c *ClientConfig) { c.Cluster = cluster(green) }, "a", clusterText(green), StatusWrongCluster},
-		{"another node", nil, "c", `it is node "a", node "c" was meant`, StatusWrongTarget},
+		{"another node", nil, "c", `it is node "a", expected node "c"`, StatusWrongTarget},
 		{"not served", func(c *ClientConfig) {
 			c.Resolve = func(string) (string, error) { return alone.cfg.Listener.Addr().String(), nil }
 		}, "a", "protocol not served", StatusNotServed},
@@ -450,7 +450,7 @@ func TestBusy(t *testing.T) {
 	conn := c.links["a"].conn
 	conn.calls += MaxStreams
 	c.mu.Unlock()
-	if _, err := c.Apply(t.Context(), "a", &ApplyRequest{}); !Unsent(err) || !strings.Contains(err.Error(), "calls are under way") {
+	if _, err := c.Apply(t.Context(), "a", &ApplyRequest{}); !Unsent(err) || !strings.Contains(err.Error(), "calls are in progress") {
 		t.Errorf("streams: %v", err)
 	}
 	c.mu.Lock()

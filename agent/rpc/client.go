@@ -93,7 +93,7 @@ type clientConn struct {
 	retired bool
 }
 
-var errClientClosed = errors.New("the client of the agents' calls is closed")
+var errClientClosed = errors.New("the RPC client is closed")
 
 // NewClient returns a Client. Nothing is dialled before the first call.
 func NewClient(cfg ClientConfig) *Client {
@@ -135,7 +135,7 @@ func (c *Client) Apply(ctx context.Context, to string, r *ApplyRequest) ([]byte,
 		case p.kind == replyError:
 			return p.err
 		case p.kind != replyResult:
-			return fmt.Errorf("%w: kind %d answers Apply", errMalformed, p.kind)
+			return fmt.Errorf("%w: unexpected message type %d in response to Apply", errMalformed, p.kind)
 		}
 		var b body
 		b.begin(&in, p.part, p.total)
@@ -226,7 +226,7 @@ func receiveReplies(stream grpc.ClientStream, each func(Reply) error) error {
 		var in message
 		if err := stream.RecvMsg(&in); err != nil {
 			if errors.Is(err, io.EOF) && building {
-				return fmt.Errorf("%w: an answer ends after %d of %d bytes", errMalformed, len(b.data), b.total)
+				return fmt.Errorf("%w: the response ends after %d of %d bytes", errMalformed, len(b.data), b.total)
 			}
 			return ignoreEOF(err)
 		}
@@ -241,7 +241,7 @@ func receiveReplies(stream grpc.ClientStream, each func(Reply) error) error {
 		case p.kind == replyPart && building:
 			err = b.add(&in, p.part)
 		default:
-			err = fmt.Errorf("%w: kind %d at this place of a reply", errMalformed, p.kind)
+			err = fmt.Errorf("%w: unexpected message type %d in a response", errMalformed, p.kind)
 		}
 		in.free()
 		if err != nil {
@@ -308,7 +308,7 @@ func explain(ctx context.Context, to string, err error) error {
 	case state.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("the call to server %q ended: %w", to, context.DeadlineExceeded)
 	case strings.Contains(state.Message(), spent):
-		return &unsent{fmt.Errorf("the connection to server %q was gone when the call began", to)}
+		return &unsent{fmt.Errorf("the connection to server %q was closed before the call started", to)}
 	case state.Code() == codes.Unavailable || state.Code() == codes.Canceled:
 		return &lost{fmt.Errorf("the connection to server %q broke during the call: %s", to, brokenStream(state.Message()))}
 	}
@@ -332,16 +332,16 @@ func (c *Client) take(ctx context.Context, to string, awaited bool) (*clientConn
 		}
 		switch {
 		case ctx.Err() != nil:
-			return nil, &unsent{fmt.Errorf("the call to server %q ended before it began: %w", to, ctx.Err())}
+			return nil, &unsent{fmt.Errorf("the call to server %q was canceled before it was sent: %w", to, ctx.Err())}
 		case l.conn != nil && l.conn.calls >= maxConnCalls:
-			return nil, &unsent{fmt.Errorf("cannot call server %q: %d calls are under way, the limit is %d", to, l.conn.calls, maxConnCalls)}
+			return nil, &unsent{fmt.Errorf("cannot call server %q: %d calls are in progress, the limit is %d", to, l.conn.calls, maxConnCalls)}
 		case l.conn != nil:
 			c.begin(to, l.conn, awaited)
 			return l.conn, nil
 		case l.dialing == nil && l.failed != nil && l.silent.IsZero() && time.Now().Before(l.until):
 			return nil, &unsent{l.failed}
 		case dialled:
-			return nil, &unsent{fmt.Errorf("the connection to server %q ended as soon as it was there", to)}
+			return nil, &unsent{fmt.Errorf("the connection to server %q was closed immediately after it was established", to)}
 		}
 		if l.dialing == nil && !time.Now().Before(l.until) {
 			l.dialing = &dialling{done: make(chan struct{})}
@@ -398,7 +398,7 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 	l.dialing = nil
 	switch {
 	case err == nil && (l.dropped || c.closed):
-		err = fmt.Errorf("cannot call server %q: it was forgotten", to)
+		err = fmt.Errorf("cannot call server %q: it was removed from the server list", to)
 		if c.closed {
 			err = errClientClosed
 		}
@@ -475,7 +475,7 @@ func (c *Client) connect(to string) (*grpc.ClientConn, *heardConn, error) {
 		if state == connectivity.TransientFailure || state == connectivity.Shutdown || !conn.WaitForStateChange(ctx, state) {
 			_ = conn.Close()
 			_ = raw.Close()
-			return nil, nil, fmt.Errorf("cannot dial node %q from node %q: %s answered the hello but did not begin to speak HTTP/2 (%s)", to, c.cfg.ID, raw.RemoteAddr(), strings.ToLower(state.String()))
+			return nil, nil, fmt.Errorf("cannot dial node %q from node %q: %s accepted the handshake but did not start HTTP/2 (%s)", to, c.cfg.ID, raw.RemoteAddr(), strings.ToLower(state.String()))
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (d Dialer) Dial(protocol byte, id string, timeout time.Duration) (net.Conn,
 // DialContext is Dial that a context can end, too.
 func (d Dialer) DialContext(ctx context.Context, protocol byte, id string, timeout time.Duration) (net.Conn, error) {
 	if id == "" || len(id) > MaxIDBytes {
-		return nil, fmt.Errorf("cannot dial node %q: its ID has %d bytes, 1 to %d are possible", id, len(id), MaxIDBytes)
+		return nil, fmt.Errorf("cannot dial node %q: its ID has %d bytes; it must have 1 to %d", id, len(id), MaxIDBytes)
 	}
 	if timeout <= 0 {
 		timeout = DialTimeout
@@ -94,7 +94,7 @@ func greet(conn net.Conn, h hello, deadline time.Time) error {
 		return err
 	}
 	if _, err := conn.Write(h.append(nil)); err != nil {
-		return fmt.Errorf("cannot say hello to %s: %w", address, err)
+		return fmt.Errorf("cannot send the handshake to %s: %w", address, err)
 	}
 	var status [1]byte
 	if _, err := io.ReadFull(conn, status[:]); err != nil {
@@ -102,7 +102,7 @@ func greet(conn net.Conn, h hello, deadline time.Time) error {
 			err = errors.New("it closed the connection")
 		}
 		// By TLS 1.3, what is wrong with a client's certificate comes after the handshake.
-		return fmt.Errorf("%s did not answer the hello: %w", address, certs.Explain(err))
+		return fmt.Errorf("%s did not respond to the handshake: %w", address, certs.Explain(err))
 	}
 	if Status(status[0]) == StatusAccepted {
 		return conn.SetDeadline(time.Time{})
@@ -113,7 +113,7 @@ func greet(conn net.Conn, h hello, deadline time.Time) error {
 	}
 	var err error
 	if refusal.HaveCluster, refusal.HaveID, err = readIdentity(conn); err != nil {
-		return fmt.Errorf("%s refused the hello (%s) but did not say who it is: %w", address, refusal.Status, err)
+		return fmt.Errorf("%s refused the handshake (%s) without identifying itself: %w", address, refusal.Status, err)
 	}
 	return refusal
 }

@@ -72,21 +72,21 @@ func (s Status) String() string {
 	case StatusUnknownProtocol:
 		return "unknown protocol"
 	case StatusUnknownForm:
-		return "unknown form of hello"
+		return "unknown handshake format"
 	case StatusNotServed:
 		return "protocol not served"
 	case StatusBusy:
 		return "busy"
 	case StatusMalformed:
-		return "malformed hello"
+		return "malformed handshake"
 	case StatusTooMany:
-		return "too many connections from this address (limits.rpc_max_conns_per_client), or in all"
+		return "too many connections from this address (limits.rpc_max_conns_per_client) or in total"
 	case StatusNoTLS:
-		return "it speaks no TLS, because it has no certificate (cert_file), and verify_outgoing is set here"
+		return "the server has no TLS certificate (cert_file), but the calling agent sets verify_outgoing"
 	case StatusTLSOnly:
-		return "it takes connections by TLS only (verify_incoming), and verify_outgoing is not set here"
+		return "the server requires TLS (verify_incoming), but the calling agent does not set verify_outgoing"
 	case StatusNoServer:
-		return "the certificate is not that of a server (verify_server_hostname)"
+		return "the certificate is not a server certificate (verify_server_hostname)"
 	}
 	return fmt.Sprintf("unknown status %d", byte(s))
 }
@@ -100,7 +100,7 @@ type hello struct {
 }
 
 // errUnknownForm ends the reading of a hello whose layout is not known.
-var errUnknownForm = errors.New("unknown form of hello")
+var errUnknownForm = errors.New("unknown handshake format")
 
 // append adds the bytes of h to b.
 func (h hello) append(b []byte) []byte {
@@ -113,7 +113,7 @@ func (h hello) append(b []byte) []byte {
 func readHello(r io.Reader) (hello, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return hello{}, fmt.Errorf("cannot read the hello: %w", err)
+		return hello{}, fmt.Errorf("cannot read the handshake: %w", err)
 	}
 	h := hello{protocol: head[0], form: head[1]}
 	if h.form != FormPlain {
@@ -122,7 +122,7 @@ func readHello(r io.Reader) (hello, error) {
 	var err error
 	h.cluster, h.target, err = readIdentity(r)
 	if err != nil {
-		return h, fmt.Errorf("cannot read the hello: %w", err)
+		return h, fmt.Errorf("cannot read the handshake: %w", err)
 	}
 	return h, nil
 }
@@ -190,11 +190,11 @@ func (r *Refusal) Error() string {
 	case StatusWrongCluster:
 		return fmt.Sprintf("%s: it belongs to cluster %s, this agent to %s", text, clusterText(r.HaveCluster), clusterText(r.WantCluster))
 	case StatusWrongTarget:
-		return fmt.Sprintf("%s: it is node %q, node %q was meant", text, r.HaveID, r.WantID)
+		return fmt.Sprintf("%s: it is node %q, expected node %q", text, r.HaveID, r.WantID)
 	case StatusUnknownProtocol, StatusNotServed:
-		return fmt.Sprintf("%s: protocol %d was asked for", text, r.Protocol)
+		return fmt.Sprintf("%s: protocol %d was requested", text, r.Protocol)
 	case StatusUnknownForm:
-		return fmt.Sprintf("%s: form %d was used", text, r.Form)
+		return fmt.Sprintf("%s: format %d was used", text, r.Form)
 	}
 	return text
 }

@@ -115,7 +115,7 @@ func (m *Mux) SetConnsPerClient(n int) {
 // when all its goroutines have.
 func (m *Mux) Run(ctx context.Context) error {
 	if len(m.cfg.ID) == 0 || len(m.cfg.ID) > MaxIDBytes {
-		return errors.Join(fmt.Errorf("the node ID %q has %d bytes, 1 to %d are possible", m.cfg.ID, len(m.cfg.ID), MaxIDBytes), m.Close())
+		return errors.Join(fmt.Errorf("the node ID %q has %d bytes; it must have 1 to %d", m.cfg.ID, len(m.cfg.ID), MaxIDBytes), m.Close())
 	}
 	release := context.AfterFunc(ctx, func() { _ = m.Close() })
 	defer release()

@@ -171,7 +171,7 @@ func TestDialFails(t *testing.T) {
 		{"no ID", silent, "", "1 to 255"},
 		{"long ID", silent, strings.Repeat("x", 256), "256 bytes"},
 		{"not resolved", func(string) (string, error) { return "", unknown }, "a", "no such member"},
-		{"no answer to the hello", silent, "a", "did not answer the hello"},
+		{"no answer to the hello", silent, "a", "did not respond to the handshake"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := Dialer{ID: "b", Resolve: c.resolve}.Dial(ProtocolRaft, c.target, 2*time.Second)

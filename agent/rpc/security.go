@@ -165,5 +165,5 @@ func secure(ctx context.Context, conn net.Conn, c *tls.Config, h hello) (net.Con
 		}
 		return nil, &Refusal{Status: status, Address: address, Protocol: h.protocol, Form: h.form, WantCluster: h.cluster, WantID: h.target, HaveID: h.target}
 	}
-	return nil, fmt.Errorf("cannot begin TLS with %s: %w", address, certs.Explain(err))
+	return nil, fmt.Errorf("TLS handshake with %s failed: %w", address, certs.Explain(err))
 }

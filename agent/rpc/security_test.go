@@ -39,7 +39,7 @@ func TestServersWithoutTLS(t *testing.T) {
 			TLS: func() *tls.Config { return &tls.Config{InsecureSkipVerify: true} },
 		}
 		_, err := d.Dial(ProtocolRaft, "a", 0)
-		if !errors.Is(err, &Refusal{Status: StatusNoTLS}) || !strings.Contains(err.Error(), "it has no certificate (cert_file), and verify_outgoing is set here") {
+		if !errors.Is(err, &Refusal{Status: StatusNoTLS}) || !strings.Contains(err.Error(), "the server has no TLS certificate (cert_file)") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -121,7 +121,7 @@ func (s *Server) Run(ctx context.Context) error {
 	case err = <-served:
 		served <- nil
 		if errors.Is(err, net.ErrClosed) {
-			err = fmt.Errorf("the listener of calls was closed: %w", err)
+			err = fmt.Errorf("the RPC listener was closed: %w", err)
 		}
 	}
 	return errors.Join(err, s.end(served))
@@ -174,7 +174,7 @@ func (s *Server) end(served <-chan error) error {
 		s.cut()
 		s.grpc.Stop()
 	case <-timer.C:
-		s.cfg.Logger.Warn("calls did not end in time: cutting their connections", "calls", s.calls.Load(), "limit", s.cfg.StopTimeout)
+		s.cfg.Logger.Warn("RPCs did not finish before the shutdown timeout; closing their connections", "calls", s.calls.Load(), "limit", s.cfg.StopTimeout)
 		s.cut()
 		s.grpc.Stop()
 	}
@@ -182,7 +182,7 @@ func (s *Server) end(served <-chan error) error {
 	select {
 	case <-graceful: // it waits for the handlers, too
 	case <-timer.C:
-		return fmt.Errorf("%d calls did not end within %v after their connections were cut", s.calls.Load(), s.cfg.StopTimeout)
+		return fmt.Errorf("%d calls did not end within %v after their connections were closed", s.calls.Load(), s.cfg.StopTimeout)
 	}
 	<-served
 	return nil
@@ -312,7 +312,7 @@ func (s *Server) serve(stream grpc.ServerStream, query bool) error {
 	}
 	defer s.calls.Add(-1)
 	if s.calls.Add(1) > MaxCalls {
-		return s.fail(stream, stream.Context(), busy("too many calls at once", MaxCalls))
+		return s.fail(stream, stream.Context(), busy("too many concurrent calls", MaxCalls))
 	}
 	if s.stopping.Err() != nil {
 		return s.fail(stream, stream.Context(), &refused{errStopping.Code, errStopping.Text})
@@ -336,10 +336,10 @@ func (s *Server) serve(stream grpc.ServerStream, query bool) error {
 func (s *Server) receive(stream grpc.ServerStream, conn *serverConn, query bool) (head request, data []byte, err error) {
 	defer s.receiving.Add(-1)
 	if s.receiving.Add(1) > MaxReceiving {
-		return head, nil, busy("too many requests are coming in", MaxReceiving)
+		return head, nil, busy("too many incoming requests", MaxReceiving)
 	}
 	timer := time.AfterFunc(RequestTimeout, func() {
-		s.cfg.Logger.Warn("closed a connection: a request came in too slowly", "from", conn.Conn.RemoteAddr(), "node", conn.node(), "limit", RequestTimeout)
+		s.cfg.Logger.Warn("closed a connection: timed out reading a request", "from", conn.Conn.RemoteAddr(), "node", conn.node(), "limit", RequestTimeout)
 		_ = conn.Conn.Close()
 	})
 	defer timer.Stop()
@@ -374,7 +374,7 @@ func (s *Server) receive(stream grpc.ServerStream, conn *serverConn, query bool)
 		in.free()
 		switch {
 		case full:
-			return head, nil, busy("too many bytes of requests are coming in", MaxReceivingBytes)
+			return head, nil, busy("too many bytes of incoming requests", MaxReceivingBytes)
 		case err != nil:
 			return head, nil, &refused{mvcc.Invalid, "the request cannot be read: " + err.Error()}
 		}
@@ -395,7 +395,7 @@ func (s *Server) apply(stream grpc.ServerStream, head request, command []byte) e
 }
 
 func resultTooLong(n int) error {
-	return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the result has %d bytes, the limit is %d; the command was carried out", n, MaxBodyBytes)}
+	return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the result has %d bytes, the limit is %d; the command was applied", n, MaxBodyBytes)}
 }
 
 // replyLimit returns the largest reply body that the caller accepts.
@@ -436,7 +436,7 @@ func (s *Server) handleQuery(ctx context.Context, r *QueryRequest, send func(Rep
 func (s *Server) rescue(err *error, method, from string) {
 	if p := recover(); p != nil {
 		s.cfg.Logger.Error("a call panicked", "method", method, "from", from, "panic", p, "stack", string(debug.Stack()))
-		*err = &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("the server failed at the call: %v", p)}
+		*err = &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("internal server error: %v", p)}
 	}
 }
 

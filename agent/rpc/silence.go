@@ -33,7 +33,7 @@ type Silence struct {
 
 // Error names the server and the time.
 func (s *Silence) Error() string {
-	return fmt.Sprintf("server %q has given no sign of life for %v", s.To, s.For.Round(100*time.Millisecond))
+	return fmt.Sprintf("server %q has been unresponsive for %v", s.To, s.For.Round(100*time.Millisecond))
 }
 
 // heardConn is a connection that counts how often something came in.
@@ -122,7 +122,7 @@ func (c *Client) ping(conn *clientConn) error {
 // silence closes a connection whose server answered nothing since a time, and has
 // calls fail until another one is there.
 func (c *Client) silence(to string, conn *clientConn, since time.Time) {
-	c.cfg.Logger.Debug("a server is silent: closing the connection to it", "to", to, "for", time.Since(since))
+	c.cfg.Logger.Debug("closing the connection to an unresponsive server", "to", to, "for", time.Since(since))
 	conn.silent.Store(&since)
 	c.mu.Lock()
 	if l := c.conns[conn]; l != nil && l.conn == conn {
@@ -137,15 +137,15 @@ func (c *Client) silence(to string, conn *clientConn, since time.Time) {
 func brokeBy(err error) string {
 	switch {
 	case errors.Is(err, net.ErrClosed), errors.Is(err, io.ErrClosedPipe):
-		return "this agent closed it, as it does when a server is taken for failed"
+		return "this agent closed it, usually because the server was marked as failed"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return "the server closed it"
 	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		return "the server reset it"
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, syscall.ETIMEDOUT):
-		return "nothing came for too long"
+		return "it timed out"
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
-		return "the network does not reach the server"
+		return "the server is unreachable"
 	}
 	return err.Error()
 }

@@ -87,7 +87,7 @@ func TestSilentServer(t *testing.T) {
 		func() error { _, err := c.Apply(t.Context(), "a", &ApplyRequest{}); return err }(),
 		c.Query(t.Context(), "a", &QueryRequest{}, func(Reply) error { return nil }),
 	} {
-		if !errors.As(err, &silence) || !Unsent(err) || !strings.Contains(err.Error(), `server "a" has given no sign of life for`) {
+		if !errors.As(err, &silence) || !Unsent(err) || !strings.Contains(err.Error(), `server "a" has been unresponsive for`) {
 			t.Errorf("a call to a server that is known to be silent: %v", err)
 		}
 	}

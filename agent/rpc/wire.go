@@ -197,7 +197,7 @@ func (r *reader) fail(what string) {
 
 func (r *reader) byte() byte {
 	if len(r.rest) == 0 {
-		r.fail("it is too short")
+		r.fail("unexpected end of data")
 		return 0
 	}
 	b := r.rest[0]
@@ -208,7 +208,7 @@ func (r *reader) byte() byte {
 func (r *reader) uvarint() uint64 {
 	v, n := binary.Uvarint(r.rest)
 	if n <= 0 {
-		r.fail("a number is cut off or too long")
+		r.fail("an integer is truncated or too large")
 		return 0
 	}
 	r.rest = r.rest[n:]
@@ -227,7 +227,7 @@ func (r *reader) duration() time.Duration {
 func (r *reader) flags(known byte) byte {
 	b := r.byte()
 	if b&^known != 0 {
-		r.fail(fmt.Sprintf("the flags %#x are not known", b&^known))
+		r.fail(fmt.Sprintf("unknown flags %#x", b&^known))
 	}
 	return b
 }
@@ -241,7 +241,7 @@ func (r *reader) text(name string, limit int, known string) string {
 		return ""
 	}
 	if n > uint64(len(r.rest)) {
-		r.fail("it is too short for the " + name)
+		r.fail("unexpected end of data in the " + name)
 		return ""
 	}
 	b := r.rest[:n]
@@ -267,7 +267,7 @@ func (r *reader) length(cut bool, limit int) int {
 		return 0
 	}
 	if uint64(here) >= n && r.err == nil {
-		r.fail("a body is called cut and is not")
+		r.fail("a complete body is marked as split")
 	}
 	return int(n)
 }
@@ -278,7 +278,7 @@ func (r *reader) length(cut bool, limit int) int {
 func decodeRequest(data []byte, beyond int, query bool, knownFrom string) (q request, part []byte, total int, err error) {
 	r := reader{rest: data, beyond: beyond}
 	if form := r.byte(); r.err == nil && form != wireForm {
-		r.fail(fmt.Sprintf("form %d is not known, this agent knows %d", form, wireForm))
+		r.fail(fmt.Sprintf("unsupported message format %d; this agent supports %d", form, wireForm))
 	}
 	known := requestForwarded | requestCut
 	if query {
@@ -406,7 +406,7 @@ type reply struct {
 func decodeReply(data []byte, beyond int) (p reply, err error) {
 	r := reader{rest: data, beyond: beyond}
 	if form := r.byte(); r.err == nil && form != wireForm {
-		r.fail(fmt.Sprintf("form %d is not known, this agent knows %d", form, wireForm))
+		r.fail(fmt.Sprintf("unsupported message format %d; this agent supports %d", form, wireForm))
 	}
 	p.kind = r.byte()
 	switch p.kind {
@@ -434,7 +434,7 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 			p.err = decodeError(kind, code, string(text))
 		}
 	default:
-		r.fail(fmt.Sprintf("the kind %d is not known", p.kind))
+		r.fail(fmt.Sprintf("unknown message type %d", p.kind))
 	}
 	p.part = r.rest
 	return p, r.err
@@ -476,7 +476,7 @@ func (b *body) begin(in *message, part []byte, total int) {
 func (b *body) add(in *message, part []byte) error {
 	_, beyond := in.first()
 	if n := len(part) + beyond; n == 0 || n > b.total-len(b.data) {
-		return fmt.Errorf("%w: a part of %d bytes for the last %d of a body", errMalformed, n, b.total-len(b.data))
+		return fmt.Errorf("%w: received a part of %d bytes with %d bytes remaining", errMalformed, n, b.total-len(b.data))
 	}
 	b.data = in.appendBeyond(append(b.data, part...))
 	return nil

@@ -1,4 +1,4 @@
-// Package certstest makes certificates for tests, wrong ones too.
+// Package certstest creates valid and invalid certificates for tests.
 package certstest
 
 import (

@@ -1,6 +1,5 @@
-// Package issue makes certificate authorities, and the certificates with which
-// agents and the command line prove who they are. All is made in memory; callers
-// write the files.
+// Package issue creates certificate authorities (CAs) and the certificates that
+// authenticate agents and the CLI. It works in memory; callers write the files.
 package issue
 
 import (
@@ -73,7 +72,7 @@ func NewAuthority(options AuthorityOptions) (*Authority, error) {
 		options.CommonName = fmt.Sprintf("Muster Agent CA %x", serial.Bytes()[:8])
 	}
 	if len(options.CommonName) > maxCommonName {
-		return nil, fmt.Errorf("the common name %q has %d bytes, and %d is the most", options.CommonName, len(options.CommonName), maxCommonName)
+		return nil, fmt.Errorf("the common name %q has %d bytes, the limit is %d", options.CommonName, len(options.CommonName), maxCommonName)
 	}
 	template := &x509.Certificate{
 		SerialNumber:          serial,
@@ -85,10 +84,10 @@ func NewAuthority(options AuthorityOptions) (*Authority, error) {
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature,
 	}
 	if len(options.Names) > MaxNames {
-		return nil, fmt.Errorf("%d names for an authority, and %d is the most", len(options.Names), MaxNames)
+		return nil, fmt.Errorf("the CA has %d name constraints, the limit is %d", len(options.Names), MaxNames)
 	}
 	if len(options.Names) > 0 && !options.Constrained {
-		return nil, errors.New("names that an authority is limited to need a limited authority")
+		return nil, errors.New("additional name constraints require name constraints to be enabled")
 	}
 	if options.Constrained {
 		for _, name := range options.Names {
@@ -127,7 +126,7 @@ func ReadAuthority(pair Pair) (*Authority, error) {
 	case !ok:
 		return nil, errors.New("the key cannot sign")
 	case !both.Leaf.BasicConstraintsValid || !both.Leaf.IsCA:
-		return nil, fmt.Errorf("the certificate of %q is not that of an authority", both.Leaf.Subject.CommonName)
+		return nil, fmt.Errorf("the certificate of %q is not a CA certificate", both.Leaf.Subject.CommonName)
 	}
 	return &Authority{Pair: pair, certificate: both.Leaf, signer: signer}, nil
 }
@@ -164,7 +163,7 @@ func newSerial() (*big.Int, error) {
 // period returns from when until when a certificate for some days is valid.
 func period(days int) (begin, end time.Time, err error) {
 	if days < 1 || days > MaxDays {
-		return begin, end, fmt.Errorf("a certificate for %d days: it must be 1 to %d", days, MaxDays)
+		return begin, end, fmt.Errorf("invalid validity period of %d days: it must be 1 to %d", days, MaxDays)
 	}
 	now := time.Now().UTC()
 	return now.Add(-backdate), now.AddDate(0, 0, days), nil

@@ -74,7 +74,7 @@ func (a *Authority) Renew(certificate []byte, days int) (Pair, error) {
 		return Pair{}, err
 	}
 	if err := old.CheckSignatureFrom(a.certificate); err != nil {
-		return Pair{}, fmt.Errorf("the authority here has not issued it: %w", err)
+		return Pair{}, fmt.Errorf("the certificate was not issued by this CA: %w", err)
 	}
 	template := &x509.Certificate{
 		Subject: old.Subject, BasicConstraintsValid: true, KeyUsage: old.KeyUsage, ExtKeyUsage: old.ExtKeyUsage,
@@ -100,7 +100,7 @@ func (a *Authority) verify(pair Pair) error {
 	roots.AddCert(a.certificate)
 	_, err = certificate.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	if err != nil {
-		return fmt.Errorf("nobody would accept a certificate of this authority: %w", err)
+		return fmt.Errorf("the certificate would fail verification against this CA: %w", err)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func (r Request) template() (*x509.Certificate, error) {
 		return nil, err
 	}
 	if count := len(r.DNSNames) + len(r.Addresses); count > MaxNames {
-		return nil, fmt.Errorf("%d names and addresses for a certificate, and %d is the most", count, MaxNames)
+		return nil, fmt.Errorf("the certificate has %d names and addresses, the limit is %d", count, MaxNames)
 	}
 	serial, err := newSerial()
 	if err != nil {
@@ -146,11 +146,11 @@ func (r Request) template() (*x509.Certificate, error) {
 		template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 		template.IPAddresses = r.Addresses
 	default:
-		return nil, fmt.Errorf("no certificate is for a %q: it is for a server, a client or cli", r.Role)
+		return nil, fmt.Errorf("unknown certificate role %q: use server, client or cli", r.Role)
 	}
 	if r.Node != "" {
 		if r.Role != Server {
-			return nil, fmt.Errorf("the node %q in a certificate for a %s: only those for servers name a node", r.Node, r.Role)
+			return nil, fmt.Errorf("cannot include node %q in a %s certificate: only server certificates have a node name", r.Node, r.Role)
 		}
 		template.DNSNames = append(template.DNSNames, r.Node+"."+name)
 	}

@@ -72,18 +72,18 @@ func TestWhatIsRefused(t *testing.T) {
 	}
 	for want, request := range map[string]issue.Request{
 		"example.org":              {Role: issue.Server, DNSNames: []string{"example.org"}},
-		`a "leader"`:               {Role: "leader"},
-		"only those for servers":   {Role: issue.Client, Node: "a"},
+		`role "leader"`:            {Role: "leader"},
+		"only server certificates": {Role: issue.Client, Node: "a"},
 		"-1 days":                  {Role: issue.Client, Days: -1},
 		`"a/b" may have letters`:   {Role: issue.Client, Datacenter: "a/b"},
-		"between two dots":         {Role: issue.Client, Domain: "a..b"},
-		"64 characters, and 63 is": {Role: issue.Client, DNSNames: []string{strings.Repeat("x", 64)}},
+		"empty label":              {Role: issue.Client, Domain: "a..b"},
+		"the limit is 63":          {Role: issue.Client, DNSNames: []string{strings.Repeat("x", 64)}},
 	} {
 		if _, err := ca.Issue(request); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v; want %q", request, err, want)
 		}
 	}
-	if _, err := issue.ReadAuthority(leaf); err == nil || !strings.Contains(err.Error(), "not that of an authority") {
+	if _, err := issue.ReadAuthority(leaf); err == nil || !strings.Contains(err.Error(), "not a CA certificate") {
 		t.Errorf("a client agent as an authority: %v", err)
 	}
 	if _, err := issue.ReadAuthority(issue.Pair{Certificate: ca.Certificate, Key: leaf.Key}); err == nil {

@@ -23,17 +23,17 @@ func domainOf(domain string) (string, error) {
 // label * stands for any. Names of nodes and datacenters may have underscores.
 func checkName(name string) error {
 	if len(name) > maxName {
-		return fmt.Errorf("the DNS name %q has %d bytes, and %d is the most", name, len(name), maxName)
+		return fmt.Errorf("the DNS name %q has %d bytes, the limit is %d", name, len(name), maxName)
 	}
 	for i, label := range strings.Split(name, ".") {
 		switch {
 		case label == "*" && i == 0 && label != name:
 		case label == "":
-			return fmt.Errorf("%q is no DNS name: nothing stands between two dots", name)
+			return fmt.Errorf("%q is not a valid DNS name: it has an empty label", name)
 		case len(label) > maxLabel:
-			return fmt.Errorf("%q is no DNS name: %q has %d characters, and %d is the most", name, label, len(label), maxLabel)
+			return fmt.Errorf("%q is not a valid DNS name: %q has %d characters, the limit is %d", name, label, len(label), maxLabel)
 		case strings.Trim(label, "-") != label || strings.ContainsFunc(label, foreign):
-			return fmt.Errorf("%q is no DNS name: %q may have letters, digits and underscores, and dashes between them", name, label)
+			return fmt.Errorf("%q is not a valid DNS name: %q may have letters, digits, underscores and interior hyphens only", name, label)
 		}
 	}
 	return nil
@@ -46,7 +46,7 @@ func foreign(r rune) bool {
 func parse(text []byte) (*x509.Certificate, error) {
 	block, _ := pem.Decode(decodeText(text))
 	if block == nil {
-		return nil, errors.New("no certificate in PEM")
+		return nil, errors.New("no certificate in PEM format")
 	}
 	return x509.ParseCertificate(block.Bytes)
 }

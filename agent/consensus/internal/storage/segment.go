@@ -27,7 +27,6 @@ const (
 	frameEntry    = 1
 	frameIndex    = 2
 	frameCommit   = 3
-	indexElement  = 4
 	segmentSuffix = ".wal"
 
 	// sectorBytes is the unit that a disk writes atomically.

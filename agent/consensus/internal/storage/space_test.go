@@ -68,18 +68,18 @@ func TestSpaceIsCached(t *testing.T) {
 	}
 }
 
-// A snapshot that does not get its room leaves nothing behind.
+// A snapshot that runs out of space leaves nothing behind.
 func TestUnfinishedSnapshotIsRemoved(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		space int64 // how many bytes of the snapshot there is room for
+		space int64 // bytes available to the snapshot
 		end   func(sink raft.SnapshotSink, directory string) error
 		want  error
 	}{
 
 		{"out of space", 3 * mebi, func(sink raft.SnapshotSink, _ string) error { return sink.Cancel() }, ErrFull},
 		{"it cannot be finished", math.MaxInt32, func(sink raft.SnapshotSink, directory string) error {
-			// Its description cannot be written where a folder is.
+			// A directory in its place makes writing the metadata fail.
 			path := filepath.Join(directory, snapshotMeta)
 			return errors.Join(os.Remove(path), os.Mkdir(path, 0o700), sink.Close())
 		}, nil},

@@ -202,9 +202,9 @@ func TestRefuseForeignData(t *testing.T) {
 	const id = "11111111-2222-3333-4444-555555555555"
 	for _, r := range []refusal{
 		{name: "a server of Consul's", prepare: puts("checkpoint-signature", "x", "node-id", id, "raft/raft.db", "x", "raft/peers.info", "x",
-			"serf/local.snapshot", "x", "serf/remote.snapshot", "x"), want: []string{"Consul's", "does not touch"}},
+			"serf/local.snapshot", "x", "serf/remote.snapshot", "x"), want: []string{"belongs to Consul", "has not modified"}},
 		{name: "a client of Consul's", prepare: puts("checkpoint-signature", "x", "node-id", id, "serf/local.snapshot", "x", "services/0a", "{}"),
-			want: []string{"Consul's", "does not touch"}},
+			want: []string{"belongs to Consul", "has not modified"}},
 		{name: "a later Muster's", prepare: puts("format", "muster 3\n", "raft/raft.db", "x"), want: []string{`"muster 3"`, `"muster 2"`}},
 		{name: "somebody's format", prepare: puts("format", "7\n"), want: []string{`"7"`, `"muster 1"`}},
 		{name: "an empty format", prepare: puts("format", "", "raft/raft.db", "x"), want: []string{`""`, `"muster 1"`}},
@@ -229,7 +229,7 @@ func TestRefuseUnwritableData(t *testing.T) {
 		{name: "a file in its place", prepare: func(t *testing.T, s *settings) []string {
 			put(t, s, "../data", "not a folder")
 			return nil
-		}, want: []string{"data_dir", "is not a folder"}},
+		}, want: []string{"data_dir", "is not a directory"}},
 		{name: "a file in the place of the one above", prepare: func(t *testing.T, s *settings) []string {
 			put(t, s, "../file", "not a folder")
 			return []string{"-data-dir=" + filepath.Join(s.dir, "file", "data")}
