@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"runtime/debug"
 	"syscall"
 	"time"
 
@@ -55,13 +56,12 @@ func startAgent(options agent.Options) (process, error) {
 type agentRunner struct {
 	flags *config.Flags
 	start start
-	pacer *pacer
 }
 
 func (r *agentRunner) Define(flags *flag.FlagSet) { r.flags = config.RegisterFlags(flags) }
 
 func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
-	r.pacer = newPacer()
+	limitGarbage()
 	signals, stop := watchSignals()
 	defer stop()
 	life, err := r.prepare(streams.ForLog(), signals)
@@ -108,7 +108,7 @@ func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*l
 	for _, warning := range append(cfg.Warnings, exposed(cfg)...) {
 		logger.Warn(warning)
 	}
-	made, err := r.start(agent.Options{Config: cfg, Logger: logger, Level: level, Reload: r.load, Started: r.pacer.start, Supervisor: systemd.FromEnvironment(logger)})
+	made, err := r.start(agent.Options{Config: cfg, Logger: logger, Level: level, Reload: r.load, Started: debug.FreeOSMemory, Supervisor: systemd.FromEnvironment(logger)})
 	if err != nil {
 		if _, away := errors.AsType[*datadir.AwayError](err); away {
 			repeat(logger, err, signals)

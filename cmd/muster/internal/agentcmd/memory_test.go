@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestPace(t *testing.T) {
+func TestGCPercent(t *testing.T) {
 	for _, test := range []struct {
 		live uint64
 		want int
@@ -16,7 +16,7 @@ func TestPace(t *testing.T) {
 		{0, 100}, {1 << 20, 100}, {64 << 20, 100}, {65 << 20, 90}, {80 << 20, 80}, {110 << 20, 50}, {128 << 20, 50},
 		{160 << 20, 40}, {1 << 30, 40}, {1 << 45, 40},
 	} {
-		if got := paceOf(test.live); got != test.want {
+		if got := gcPercent(test.live); got != test.want {
 			t.Errorf("a heap of %d MiB may grow by %d%%, want %d%%", test.live>>20, got, test.want)
 		}
 	}
@@ -26,16 +26,14 @@ func TestPace(t *testing.T) {
 // grows and as it shrinks.
 func TestCollectorFollowsTheHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
-	before := debug.SetGCPercent(maxPace)
+	before := debug.SetGCPercent(defaultGCPercent)
 	t.Cleanup(func() { debug.SetGCPercent(before) })
-	p := newPacer()
-	follows(t, maxStartPace)
-	p.start()
+	limitGarbage()
 	held := make([]byte, 3*maxGarbage)
-	follows(t, minPace)
+	follows(t, minGCPercent)
 	runtime.KeepAlive(held)
 	held = nil
-	follows(t, maxPace)
+	follows(t, defaultGCPercent)
 	runtime.KeepAlive(held)
 }
 
