@@ -16,12 +16,12 @@ import (
 func aclCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "acl",
-		Summary: "Say who may do what",
+		Summary: "Manage ACL tokens, policies, roles and auth methods",
 		Examples: []cli.Example{
-			{Description: "The first token, once for each cluster", Line: "muster acl bootstrap"},
-			{Description: "A policy", Line: `muster acl policy create -name=web -rules='service "web" { policy = "write" }'`},
-			{Description: "A token that has it", Line: "muster acl token create -description='web servers' -policy-name=web"},
-			{Description: "Whether a token may do something, and by which rule", Line: "muster acl explain service web write"},
+			{Description: "Create the initial management token", Line: "muster acl bootstrap"},
+			{Description: "Create a policy", Line: `muster acl policy create -name=web -rules='service "web" { policy = "write" }'`},
+			{Description: "Create a token with that policy", Line: "muster acl token create -description='web servers' -policy-name=web"},
+			{Description: "Check a permission and show the deciding rule", Line: "muster acl explain service web write"},
 		},
 		Children: []*cli.Command{
 			authMethodCommand(),
@@ -37,7 +37,7 @@ func aclCommand() *cli.Command {
 	}
 }
 
-// aclFlags are the flags of nearly every command of the group.
+// aclFlags are the flags that most ACL commands share.
 type aclFlags struct {
 	connection cli.Connection
 	format     cli.Format
@@ -48,23 +48,23 @@ func (f *aclFlags) Define(flags *flag.FlagSet) {
 	f.connection.Define(flags)
 	f.connection.DefineServer(flags)
 	f.format.Define(flags)
-	flags.BoolVar(&f.meta, "meta", false, "Show the hash and the indexes too.")
+	flags.BoolVar(&f.meta, "meta", false, "Also show the hash and Raft indexes.")
 }
 
-// print prints a result as JSON, or as pretty does.
-func (f *aclFlags) print(w io.Writer, value any, pretty func(*sheet)) error {
+// print writes value as JSON or calls pretty, depending on -format.
+func (f *aclFlags) print(w io.Writer, value any, pretty func(*printer)) error {
 	if f.format == cli.FormatJSON {
 		return cli.PrintJSON(w, value)
 	}
-	pretty(&sheet{w: w, meta: f.meta})
+	pretty(&printer{w: w, meta: f.meta})
 	return nil
 }
 
-// uuidLength is the length of a whole ID.
+// uuidLength is the length of a full ID.
 const uuidLength = 36
 
-// wholeID expands a unique ID prefix, or the name of a built-in token or policy, to an ID.
-func wholeID(what, given string, list func() ([]string, error)) (string, error) {
+// expandID expands a unique ID prefix, or the name of a built-in token or policy, to an ID.
+func expandID(what, given string, list func() ([]string, error)) (string, error) {
 	if what == "token" && given == "anonymous" {
 		return acl.AnonymousAccessor, nil
 	}
@@ -75,13 +75,13 @@ func wholeID(what, given string, list func() ([]string, error)) (string, error) 
 	}
 	switch notInIDs := func(r rune) bool { return !strings.ContainsRune("0123456789abcdefABCDEF-", r) }; {
 	case strings.ContainsFunc(given, notInIDs) || len(given) > uuidLength:
-		return "", fmt.Errorf("%q is no ID of a %s, nor the beginning of one: it would have hexadecimal digits and hyphens", given, what)
+		return "", fmt.Errorf("%q is not a valid %s ID or ID prefix: expected hexadecimal digits and hyphens", given, what)
 	case len(given) == uuidLength:
 		return given, nil
 	}
 	ids, err := list()
 	if err != nil {
-		return "", fmt.Errorf("cannot look for the %s whose ID begins with %q: %w", what, given, err)
+		return "", fmt.Errorf("cannot look up the %s ID prefix %q: %w", what, given, err)
 	}
 	var found []string
 	for _, id := range ids {
@@ -91,14 +91,14 @@ func wholeID(what, given string, list func() ([]string, error)) (string, error) 
 	}
 	switch len(found) {
 	case 0:
-		return "", fmt.Errorf("there is no %s whose ID begins with %q", what, given)
+		return "", fmt.Errorf("no %s has the ID prefix %q", what, given)
 	case 1:
 		return found[0], nil
 	}
-	return "", fmt.Errorf("there are %d of the kind %s whose IDs begin with %q, such as %s and %s", len(found), what, given, found[0], found[1])
+	return "", fmt.Errorf("%d %s IDs have the prefix %q, including %s and %s", len(found), what, given, found[0], found[1])
 }
 
-// idsOf returns a function that lists the IDs of what list returns.
+// idsOf adapts an API list method to return only IDs.
 func idsOf[T any](list func(*api.QueryOptions) ([]T, *api.QueryMeta, error), q *api.QueryOptions, id func(T) string) func() ([]string, error) {
 	return func() ([]string, error) {
 		found, _, err := list(q)
@@ -110,13 +110,13 @@ func idsOf[T any](list func(*api.QueryOptions) ([]T, *api.QueryMeta, error), q *
 	}
 }
 
-// isSet reports whether a flag stood on the command line.
+// isSet reports whether a flag was given on the command line.
 func isSet(flags *flag.FlagSet, name string) (given bool) {
 	flags.Visit(func(f *flag.Flag) { given = given || f.Name == name })
 	return given
 }
 
-// setIf sets a field if it is to be set.
+// setIf assigns value to field if set is true.
 func setIf[T any](set bool, field *T, value T) {
 	if set {
 		*field = value

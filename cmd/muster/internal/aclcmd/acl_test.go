@@ -55,8 +55,8 @@ var policyBlock = clitest.Lines(
 
 var roleBlock = clitest.Lines("ID:           "+roleID, "Name:         ops", "Description:", "Policies:", "   "+policyID+" - web")
 
-// aclAnswers are what an agent says that knows one of each.
-var aclAnswers = map[string]clitest.Response{
+// aclResponses are the responses of an agent with one ACL object of each kind.
+var aclResponses = map[string]clitest.Response{
 	"PUT /v1/acl/bootstrap":                    {Body: tokenAnswer},
 	"GET /v1/acl/tokens":                       {Body: "[" + tokenAnswer + "," + strings.ReplaceAll(tokenAnswer, "2bd2", "2bf3") + "]"},
 	"GET /v1/acl/token/self":                   {Body: tokenAnswer},
@@ -105,23 +105,23 @@ func TestACL(t *testing.T) {
 	token := stdout(tokenBlock, grantsBlock)
 	failed := func(text string) clitest.Want { return clitest.Want{Err: text, Code: 1} }
 	for _, test := range []struct {
-		name  string
-		line  string // words that hold blanks have _ instead
-		stdin string
-		want  clitest.Want
-		asked string // the body of the last request, as far as it counts
+		name      string
+		line      string // _ stands for a space within an argument
+		stdin     string
+		want      clitest.Want
+		requested string // expected fields of the last request body
 	}{
 		{name: "bootstrap", line: "bootstrap", want: token},
-		{name: "bootstrap with a secret in a file", line: "bootstrap " + secret, want: token, asked: `{"BootstrapSecret":"s3"}`},
-		{name: "bootstrap with a secret from a pipe", line: "bootstrap -", stdin: "s4\n", want: token, asked: `{"BootstrapSecret":"s4"}`},
-		{name: "bootstrap with an empty pipe", line: "bootstrap -", want: failed("standard input holds no secret")},
+		{name: "bootstrap with a secret in a file", line: "bootstrap " + secret, want: token, requested: `{"BootstrapSecret":"s3"}`},
+		{name: "bootstrap with a secret from a pipe", line: "bootstrap -", stdin: "s4\n", want: token, requested: `{"BootstrapSecret":"s4"}`},
+		{name: "bootstrap with an empty pipe", line: "bootstrap -", want: failed("standard input contains no secret")},
 
 		{name: "read a token", line: "token read -accessor-id=" + accessor, want: token},
 		{name: "read a token by its beginning", line: "token read -id=2BD", want: token},
-		{name: "read one of two tokens", line: "token read -id=2b", want: failed("2 of the kind token whose IDs begin with \"2b\", such as " + accessor)},
-		{name: "read none of the tokens", line: "token read -id=3", want: failed(`there is no token whose ID begins with "3"`)},
-		{name: "read what is no token", line: "token read -id=../policies", want: failed("would have hexadecimal digits and hyphens")},
-		{name: "read no token", line: "token read", want: failed("-accessor-id must name the token")},
+		{name: "read one of two tokens", line: "token read -id=2b", want: failed("2 token IDs have the prefix \"2b\", including " + accessor)},
+		{name: "read none of the tokens", line: "token read -id=3", want: failed(`no token has the ID prefix "3"`)},
+		{name: "read what is no token", line: "token read -id=../policies", want: failed("expected hexadecimal digits and hyphens")},
+		{name: "read no token", line: "token read", want: failed("-accessor-id is required")},
 		{name: "read the own token", line: "token read -self", want: token},
 		{name: "read a token with indexes", line: "token read -self -meta",
 			want: stdout(tokenBlock, []string{"Hash:             0102", "Create Index:     7", "Modify Index:     9"}, grantsBlock)},
@@ -137,46 +137,46 @@ func TestACL(t *testing.T) {
 		{name: "make a token", want: token,
 			line: "token create -description=x -policy-id=35 -policy-name=a -role-name=b -service-identity=web:dc1,dc2 -node-identity=n1:dc1 " +
 				"-templated-policy=builtin/service -var=name:api -expires-ttl=1h -local -secret=@" + secret,
-			asked: `{"Description":"x","SecretID":"s3","Local":true,"ExpirationTTL":3600000000000,"AccessorID":"","CreateIndex":0,"ModifyIndex":0,
+			requested: `{"Description":"x","SecretID":"s3","Local":true,"ExpirationTTL":3600000000000,"AccessorID":"","CreateIndex":0,"ModifyIndex":0,
 				"CreateTime":"0001-01-01T00:00:00Z","Policies":[{"ID":"` + policyID + `","Name":""},{"ID":"","Name":"a"}],"Roles":[{"ID":"","Name":"b"}],
 				"ServiceIdentities":[{"ServiceName":"web","Datacenters":["dc1","dc2"]}],"NodeIdentities":[{"NodeName":"n1","Datacenter":"dc1"}],
 				"TemplatedPolicies":[{"TemplateName":"builtin/service","TemplateVariables":{"Name":"api"}}]}`},
 		{name: "make a token by a file", line: "token create -templated-policy-file=" + templates, want: token,
-			asked: `{"Description":"","SecretID":"","Local":false,"AccessorID":"","CreateIndex":0,"ModifyIndex":0,"CreateTime":"0001-01-01T00:00:00Z",
+			requested: `{"Description":"","SecretID":"","Local":false,"AccessorID":"","CreateIndex":0,"ModifyIndex":0,"CreateTime":"0001-01-01T00:00:00Z",
 				"TemplatedPolicies":[{"TemplateName":"builtin/service","TemplateVariables":{"Name":"api"}},{"TemplateName":"builtin/dns"}]}`},
 		{name: "make a token with half an identity", line: "token create -node-identity=n1", want: failed(`"n1" is not of the form NAME:DATACENTER`)},
-		{name: "make a token with a variable that is not there", line: "token create -templated-policy=x -var=size:9", want: failed(`there is no variable "size"`)},
+		{name: "make a token with a variable that is not there", line: "token create -templated-policy=x -var=size:9", want: failed(`unknown variable "size"`)},
 		{name: "make a token from what has no templates", line: "token create -templated-policy-file=" + rules, want: failed(`expected TemplatedPolicy "name" { Name = "value" }, found "key"`)},
 		{name: "change a token", line: "token update -id=2bd -description= -policy-name=a -role-name= -append-service-identity=db -append-service-identity=x", want: token,
-			asked: `{"Description":"","Policies":[{"ID":"","Name":"a"}],"ServiceIdentities":[{"ServiceName":"web","Datacenters":["dc1","dc2"]},{"ServiceName":"db"},{"ServiceName":"x"}]}`},
+			requested: `{"Description":"","Policies":[{"ID":"","Name":"a"}],"ServiceIdentities":[{"ServiceName":"web","Datacenters":["dc1","dc2"]},{"ServiceName":"db"},{"ServiceName":"x"}]}`},
 		{name: "change a token as one used to", line: "token update -id=2bd -merge-policies -policy-name=a", want: token,
-			asked: `{"Description":"web servers","Policies":[{"ID":"` + policyID + `","Name":"web"},{"ID":"","Name":"a"}]}`},
-		{name: "change a token both ways", line: "token update -id=2bd -policy-name=a -append-policy-name=b", want: failed("either replaced or added to")},
-		{name: "clone a token", line: "token clone -id=2bd -description=next", want: token, asked: `{"Description":"next"}`},
+			requested: `{"Description":"web servers","Policies":[{"ID":"` + policyID + `","Name":"web"},{"ID":"","Name":"a"}]}`},
+		{name: "change a token both ways", line: "token update -id=2bd -policy-name=a -append-policy-name=b", want: failed("both replace and append")},
+		{name: "clone a token", line: "token clone -id=2bd -description=next", want: token, requested: `{"Description":"next"}`},
 		{name: "delete a token", line: "token delete -accessor-id=2bd", want: clitest.Want{Out: `Token "` + accessor + `" deleted successfully` + "\n"}},
 
 		{name: "make a policy", line: "policy create -name=web -description=x -valid-datacenter=dc1 -rules=@" + rules, want: clitest.Want{Out: policyBlock},
-			asked: `{"ID":"","Name":"web","Description":"x","Rules":"key \"a\" {}","Datacenters":["dc1"],"Hash":null,"CreateIndex":0,"ModifyIndex":0}`},
-		{name: "make a policy without a name", line: "policy create", want: failed("-name must name the policy")},
+			requested: `{"ID":"","Name":"web","Description":"x","Rules":"key \"a\" {}","Datacenters":["dc1"],"Hash":null,"CreateIndex":0,"ModifyIndex":0}`},
+		{name: "make a policy without a name", line: "policy create", want: failed("-name is required")},
 		{name: "read a policy", line: "policy read -name=web", want: clitest.Want{Out: policyBlock}},
 		{name: "read a policy by its beginning", line: "policy read -id=35b", want: clitest.Want{Out: policyBlock}},
-		{name: "read a policy that is not there", line: "policy read -name=nope", want: failed(`cannot read the policy "nope": there is none`)},
+		{name: "read a policy that is not there", line: "policy read -name=nope", want: failed(`cannot read the policy "nope": not found`)},
 		{name: "list policies", line: "policy list", want: clitest.Want{Out: clitest.Lines(
 			"web:", "   ID:           "+policyID, "   Description:  for web", "   Datacenters:  dc1")}},
 		{name: "change a policy", line: "policy update -name=web -description=", want: clitest.Want{Out: policyBlock},
-			asked: `{"Name":"web","Description":"","Datacenters":["dc1"],"Rules":"service \"web\" {\n\tpolicy = \"write\"\n}\n"}`},
+			requested: `{"Name":"web","Description":"","Datacenters":["dc1"],"Rules":"service \"web\" {\n\tpolicy = \"write\"\n}\n"}`},
 		{name: "replace a policy", line: "policy update -id=35b -name=next -no-merge", want: clitest.Want{Out: policyBlock},
-			asked: `{"Name":"next","Description":"","Datacenters":null,"Rules":""}`},
+			requested: `{"Name":"next","Description":"","Datacenters":null,"Rules":""}`},
 		{name: "delete a policy", line: "policy delete -name=web", want: clitest.Want{Out: `Policy "` + policyID + `" deleted successfully` + "\n"}},
 
 		{name: "make a role", line: "role create -name=ops -policy-id=35b", want: clitest.Want{Out: roleBlock},
-			asked: `{"ID":"","Name":"ops","Description":"","Policies":[{"ID":"` + policyID + `","Name":""}],"Hash":null,"CreateIndex":0,"ModifyIndex":0}`},
+			requested: `{"ID":"","Name":"ops","Description":"","Policies":[{"ID":"` + policyID + `","Name":""}],"Hash":null,"CreateIndex":0,"ModifyIndex":0}`},
 		{name: "read a role", line: "role read -id=7c", want: clitest.Want{Out: roleBlock}},
 		{name: "list roles", line: "role list", want: clitest.Want{Out: clitest.Lines(
 			"ops:", "   ID:           "+roleID, "   Description:", "   Policies:", "      "+policyID+" - web")}},
 		{name: "change a role", line: "role update -name=ops -policy-name=web -policy-name=b", want: clitest.Want{Out: roleBlock},
-			asked: `{"Name":"ops","Policies":[{"ID":"` + policyID + `","Name":"web"},{"ID":"","Name":"b"}]}`},
-		{name: "replace a role", line: "role update -name=ops -policy-name=b -no-merge", want: clitest.Want{Out: roleBlock}, asked: `{"Name":"ops","Policies":[{"ID":"","Name":"b"}]}`},
+			requested: `{"Name":"ops","Policies":[{"ID":"` + policyID + `","Name":"web"},{"ID":"","Name":"b"}]}`},
+		{name: "replace a role", line: "role update -name=ops -policy-name=b -no-merge", want: clitest.Want{Out: roleBlock}, requested: `{"Name":"ops","Policies":[{"ID":"","Name":"b"}]}`},
 		{name: "delete a role", line: "role delete -name=ops", want: clitest.Want{Out: `Role "` + roleID + `" deleted successfully` + "\n"}},
 
 		{name: "list templated policies", line: "templated-policy list", want: clitest.Want{Out: "builtin/dns\nbuiltin/service\n"}},
@@ -184,19 +184,19 @@ func TestACL(t *testing.T) {
 			"Name:         builtin/service", "Description:  for services", "Variables:    name", "Rules:", "service")}},
 		{name: "read one without variables", line: "templated-policy read -name=builtin/dns", want: clitest.Want{Out: clitest.Lines(
 			"Name:         builtin/dns", "Description:  for DNS", "Variables:    none", "Rules:", "dns")}},
-		{name: "fill in a templated policy", line: "templated-policy preview -name=builtin/service -var=name:web", want: clitest.Want{Out: policyBlock}, asked: `{"Name":"web"}`},
+		{name: "fill in a templated policy", line: "templated-policy preview -name=builtin/service -var=name:web", want: clitest.Want{Out: policyBlock}, requested: `{"Name":"web"}`},
 
-		{name: "set a token of the agent", line: "set-agent-token agent s1", want: clitest.Want{Out: "ACL token \"agent\" set successfully\n"}, asked: `{"Token":"s1"}`},
-		{name: "set it by a file", line: "set-agent-token recovery @" + secret, want: clitest.Want{Out: "ACL token \"recovery\" set successfully\n"}, asked: `{"Token":"s3"}`},
-		{name: "set it by a pipe", line: "set-agent-token agent -", stdin: "s4\n", want: clitest.Want{Out: "ACL token \"agent\" set successfully\n"}, asked: `{"Token":"s4"}`},
-		{name: "set a token that is not there", line: "set-agent-token agnet s1", want: failed(`there is no type "agnet"`)},
+		{name: "set a token of the agent", line: "set-agent-token agent s1", want: clitest.Want{Out: "ACL token \"agent\" set successfully\n"}, requested: `{"Token":"s1"}`},
+		{name: "set it by a file", line: "set-agent-token recovery @" + secret, want: clitest.Want{Out: "ACL token \"recovery\" set successfully\n"}, requested: `{"Token":"s3"}`},
+		{name: "set it by a pipe", line: "set-agent-token agent -", stdin: "s4\n", want: clitest.Want{Out: "ACL token \"agent\" set successfully\n"}, requested: `{"Token":"s4"}`},
+		{name: "set a token that is not there", line: "set-agent-token agnet s1", want: failed(`unknown token type "agnet"`)},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := clitest.NewAgent(t, aclAnswers)
+			stub := clitest.NewAgent(t, aclResponses)
 			t.Setenv("MUSTER_HTTP_ADDR", stub.Address())
 			runLine(test.stdin, append([]string{"acl"}, strings.Fields(test.line)...)...).Check(t, test.want)
-			if test.asked != "" {
-				containsJSON(t, stub.Last(t).Body, test.asked)
+			if test.requested != "" {
+				containsJSON(t, stub.Last(t).Body, test.requested)
 			}
 		})
 	}
@@ -213,9 +213,9 @@ func containsJSON(t *testing.T, got, want string) {
 	}
 }
 
-// What JSON is printed is what the agent said.
+// JSON output matches the agent's response.
 func TestACLAsJSON(t *testing.T) {
-	stub := clitest.NewAgent(t, aclAnswers)
+	stub := clitest.NewAgent(t, aclResponses)
 	got := runLine("", "acl", "token", "list", "-format=json", "-http-addr="+stub.Address())
 	if tokens := clitest.DecodeJSON[[]map[string]any](t, got.Out); len(tokens) != 2 || tokens[0]["AccessorID"] != accessor {
 		t.Errorf("got %s", got.Out)
@@ -226,7 +226,7 @@ func TestACLMethods(t *testing.T) {
 	const ruleID = "8fb7b0c9-0000-4000-8000-000000000001"
 	method := `{"Name":"ci","Type":"jwt","Description":"builds","MaxTokenTTL":"1h0m0s","Config":{"BoundIssuer":"x"},"CreateIndex":7,"ModifyIndex":9}`
 	rule := `{"ID":"` + ruleID + `","Description":"","AuthMethod":"ci","Selector":"value.a == \"b\"","BindType":"role","BindName":"ops"}`
-	answers := map[string]clitest.Response{
+	responses := map[string]clitest.Response{
 		"GET /v1/acl/auth-methods":                {Body: "[" + method + "]"},
 		"GET /v1/acl/auth-method/ci":              {Body: method},
 		"PUT /v1/acl/auth-method":                 {Body: method},
@@ -245,33 +245,33 @@ func TestACLMethods(t *testing.T) {
 	for _, test := range []struct {
 		name, line string
 		want       clitest.Want
-		asked      string
+		requested  string
 	}{
 		{name: "make a method", line: `auth-method create -name=ci -type=jwt -max-token-ttl=1h -config={"BoundIssuer":"x"}`, want: clitest.Want{Out: methodBlock},
-			asked: `{"Name":"ci","Type":"jwt","MaxTokenTTL":"1h0m0s","Config":{"BoundIssuer":"x"}}`},
-		{name: "make a method without JSON", line: "auth-method create -name=ci -type=jwt -config=x", want: clitest.Want{Err: "-config is no object in JSON", Code: 1}},
-		{name: "make half a method", line: "auth-method create -name=ci", want: clitest.Want{Err: "-name and -type must say", Code: 1}},
+			requested: `{"Name":"ci","Type":"jwt","MaxTokenTTL":"1h0m0s","Config":{"BoundIssuer":"x"}}`},
+		{name: "make a method without JSON", line: "auth-method create -name=ci -type=jwt -config=x", want: clitest.Want{Err: "-config must be a JSON object", Code: 1}},
+		{name: "make half a method", line: "auth-method create -name=ci", want: clitest.Want{Err: "-name and -type are required", Code: 1}},
 		{name: "read a method", line: "auth-method read -name=ci", want: clitest.Want{Out: methodBlock}},
 		{name: "list methods", line: "auth-method list", want: clitest.Want{Out: clitest.Lines("ci:", "   Type:         jwt", "   Description:  builds")}},
 		{name: "change a method", line: "auth-method update -name=ci -description=x", want: clitest.Want{Out: methodBlock},
-			asked: `{"Name":"ci","Description":"x","MaxTokenTTL":"1h0m0s","Config":{"BoundIssuer":"x"}}`},
+			requested: `{"Name":"ci","Description":"x","MaxTokenTTL":"1h0m0s","Config":{"BoundIssuer":"x"}}`},
 		{name: "delete a method", line: "auth-method delete -name=ci", want: clitest.Want{Out: "Auth method \"ci\" deleted successfully\n"}},
 
 		{name: "make a rule", line: "binding-rule create -method=ci -bind-type=templated-policy -bind-name=builtin/service -bind-vars=name:${value.a}", want: clitest.Want{Out: ruleBlock},
-			asked: `{"AuthMethod":"ci","BindType":"templated-policy","BindName":"builtin/service","BindVars":{"Name":"${value.a}"}}`},
-		{name: "make half a rule", line: "binding-rule create -method=ci", want: clitest.Want{Err: "must say who gets what", Code: 1}},
+			requested: `{"AuthMethod":"ci","BindType":"templated-policy","BindName":"builtin/service","BindVars":{"Name":"${value.a}"}}`},
+		{name: "make half a rule", line: "binding-rule create -method=ci", want: clitest.Want{Err: "-bind-name are required", Code: 1}},
 		{name: "read a rule", line: "binding-rule read -id=8f", want: clitest.Want{Out: ruleBlock}},
 		{name: "list rules", line: "binding-rule list -method=ci", want: clitest.Want{Out: ruleID + ":\n   " + strings.Join(ruleLines, "\n   ") + "\n"}},
 		{name: "change a rule", line: "binding-rule update -id=8f -selector=", want: clitest.Want{Out: ruleBlock},
-			asked: `{"AuthMethod":"ci","BindType":"role","BindName":"ops","Selector":""}`},
+			requested: `{"AuthMethod":"ci","BindType":"role","BindName":"ops","Selector":""}`},
 		{name: "delete a rule", line: "binding-rule delete -id=8f", want: clitest.Want{Out: "Binding rule \"" + ruleID + "\" deleted successfully\n"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := clitest.NewAgent(t, answers)
+			stub := clitest.NewAgent(t, responses)
 			t.Setenv("MUSTER_HTTP_ADDR", stub.Address())
 			runLine("", append([]string{"acl"}, strings.Fields(test.line)...)...).Check(t, test.want)
-			if test.asked != "" {
-				containsJSON(t, stub.Last(t).Body, test.asked)
+			if test.requested != "" {
+				containsJSON(t, stub.Last(t).Body, test.requested)
 			}
 		})
 	}
@@ -280,12 +280,12 @@ func TestACLMethods(t *testing.T) {
 func TestExplain(t *testing.T) {
 	const denied = `{"Allowed":false,"Access":"write","Resource":"key","Name":"app/x","Token":"` + accessor + `","Default":"deny",
 		"By":{"Policy":"web","Role":"ops","Rule":"key_prefix \"app/\" { policy = \"read\" }"}}`
-	answers := map[string]clitest.Response{
+	responses := map[string]clitest.Response{
 		"GET /v1/acl/explain?access=write&name=app%2Fx&resource=key": {Body: denied},
 		"GET /v1/acl/explain?access=read&accessor=" + accessor + "&resource=operator": {
 			Body: `{"Allowed":true,"Access":"read","Resource":"operator","Token":"` + accessor + `","Default":"allow","By":null}`},
 		"GET /v1/acl/explain?access=eat&resource=key": {Status: 400, Body: `There is no access "eat"`},
-		"GET /v1/acl/tokens":                          aclAnswers["GET /v1/acl/tokens"],
+		"GET /v1/acl/tokens":                          aclResponses["GET /v1/acl/tokens"],
 	}
 	allowed := clitest.Want{Out: clitest.Lines("allowed: operator:read", "Token:        "+accessor, "Rule:         none, so the default policy decides: allow")}
 	for _, test := range []struct {
@@ -302,7 +302,7 @@ func TestExplain(t *testing.T) {
 		{"unknown flag", []string{"-nope", "key"}, clitest.Want{Code: 2, Err: "-nope"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := clitest.NewAgent(t, answers)
+			stub := clitest.NewAgent(t, responses)
 			t.Setenv("MUSTER_HTTP_ADDR", stub.Address())
 			runLine("", append([]string{"acl", "explain"}, test.args...)...).Check(t, test.want)
 		})
@@ -310,8 +310,8 @@ func TestExplain(t *testing.T) {
 }
 
 func TestLogin(t *testing.T) {
-	folder := t.TempDir()
-	sink := filepath.Join(folder, "token")
+	dir := t.TempDir()
+	sink := filepath.Join(dir, "token")
 	if err := os.WriteFile(sink, []byte("an older one"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -328,22 +328,22 @@ func TestLogin(t *testing.T) {
 	}
 
 	runLine("", "logout", "-token-file="+sink).Check(t, clitest.Want{})
-	if ask := stub.Last(t); ask.Line != "POST /v1/acl/logout" || ask.Header.Get("X-Consul-Token") != "s5" {
-		t.Errorf("the agent was asked %s with the token %q", ask.Line, ask.Header.Get("X-Consul-Token"))
+	if fetch := stub.Last(t); fetch.Line != "POST /v1/acl/logout" || fetch.Header.Get("X-Consul-Token") != "s5" {
+		t.Errorf("the agent was asked %s with the token %q", fetch.Line, fetch.Header.Get("X-Consul-Token"))
 	}
 
-	// A token whose secret is lost does not stay.
-	runLine("", append(flags, "-token-sink-file="+folder+"/none/token")...).Check(t, clitest.Want{Err: "cannot write the secret", Code: 1})
-	if ask := stub.Last(t); ask.Line != "POST /v1/acl/logout" || ask.Header.Get("X-Consul-Token") != "s5" {
-		t.Errorf("the agent was asked %s with the token %q", ask.Line, ask.Header.Get("X-Consul-Token"))
+	// A token whose secret cannot be saved is deleted.
+	runLine("", append(flags, "-token-sink-file="+dir+"/none/token")...).Check(t, clitest.Want{Err: "cannot write the secret", Code: 1})
+	if fetch := stub.Last(t); fetch.Line != "POST /v1/acl/logout" || fetch.Header.Get("X-Consul-Token") != "s5" {
+		t.Errorf("the agent was asked %s with the token %q", fetch.Line, fetch.Header.Get("X-Consul-Token"))
 	}
 
-	runLine("", "login", "-method=ci").Check(t, clitest.Want{Err: "must be given", Code: 1})
-	runLine("", append(flags, "-token-sink-file=x", "-type=aws-iam")...).Check(t, clitest.Want{Err: `there is no login of the type "aws-iam": auth methods are of the type jwt or kubernetes`, Code: 1})
-	runLine("", "login", "-aws-auto-bearer-token", "-method=ci").Check(t, clitest.Want{Err: "the flag -aws-auto-bearer-token has no place here, because there is no login by AWS", Code: 1})
+	runLine("", "login", "-method=ci").Check(t, clitest.Want{Err: "are required", Code: 1})
+	runLine("", append(flags, "-token-sink-file=x", "-type=aws-iam")...).Check(t, clitest.Want{Err: `unsupported login type "aws-iam": use a jwt or kubernetes`, Code: 1})
+	runLine("", "login", "-aws-auto-bearer-token", "-method=ci").Check(t, clitest.Want{Err: "the flag -aws-auto-bearer-token is not supported because Muster has no AWS IAM login", Code: 1})
 }
 
-// Who cannot do something for want of access control, or of a token, is told what to do.
+// Errors about disabled ACLs or a missing token come with advice.
 func TestACLAdvice(t *testing.T) {
 	for _, test := range []struct {
 		status       int
@@ -361,7 +361,7 @@ func TestACLAdvice(t *testing.T) {
 	runLine("", "acl", "token", "list", "-http-addr=https://"+stub.Address()).Check(t, clitest.Want{Err: "ports.https", Code: 1})
 }
 
-// Why something cannot be deleted is told, though the client library closes the answer first.
+// The error message is reported even though the client library closes the body first.
 func TestRefusedDeletion(t *testing.T) {
 	const id = "00000000-0000-0000-0000-000000000001"
 	stub := clitest.NewAgent(t, map[string]clitest.Response{
@@ -380,7 +380,7 @@ func TestRulesWithoutEffect(t *testing.T) {
 	}
 }
 
-// A file with a secret may come from Windows or an editor, but must not be the output of a command.
+// Token files may use any common encoding, but must contain only the secret.
 func TestTokenFiles(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/acl/tokens": {Body: "[]"}})
 	list := func(flag string) clitest.Result {
@@ -395,6 +395,6 @@ func TestTokenFiles(t *testing.T) {
 		}
 	}
 	whole := clitest.WriteFile(t, "whole", "AccessorID:  a\nSecretID:  s5\n")
-	list("-token-file="+whole).Check(t, clitest.Want{Err: "the token file " + whole + " must be a secret and nothing else, but has 2 lines", Code: 1})
-	list("-token=a\nb").Check(t, clitest.Want{Err: "the value of -token must be a secret", Code: 1})
+	list("-token-file="+whole).Check(t, clitest.Want{Err: "the token file " + whole + " must contain only the secret, but has 2 lines", Code: 1})
+	list("-token=a\nb").Check(t, clitest.Want{Err: "the value of -token must contain only the secret", Code: 1})
 }

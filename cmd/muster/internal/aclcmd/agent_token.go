@@ -12,21 +12,21 @@ import (
 func setAgentTokenCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "set-agent-token",
-		Summary:   "Give the agent a token for its own work",
+		Summary:   "Set one of the agent's ACL tokens",
 		Arguments: "TYPE TOKEN",
 		MinArgs:   2,
 		MaxArgs:   2,
-		Details: `TOKEN is the secret, @FILE for what is in a file, or - for standard input: with
-these, no other user of the machine can see it. It is in effect at once, and kept
-over a restart if acl.enable_token_persistence is set. TYPE is one of
+		Details: `TOKEN is the secret, @FILE to read a file, or - to read standard input. The last two
+keep the secret out of the process list. The token takes effect immediately, and
+survives a restart if acl.enable_token_persistence is set. TYPE is one of:
 
-    agent        what the agent does by itself, such as registering its node
-    default      requests without a token, and services without one of their own
-    dns          answers by DNS; without it, the default token
+    agent        the agent's internal operations, such as registering its node
+    default      requests and services that have no token
+    dns          DNS queries; falls back to the default token
     config_file_service_registration
-                 services from configuration files; without it, the default token
-    recovery     a token that is accepted by this agent even without a server
-    replication  kept for another datacenter`,
+                 services in configuration files; falls back to the default token
+    recovery     access to this agent, even if no server is reachable
+    replication  reserved for replication from another datacenter`,
 		Examples: []cli.Example{
 			{Description: "From a file", Line: "muster acl set-agent-token agent @agent.token"},
 			{Description: "From another command", Line: "muster acl token create -node-identity=web-1:dc1 -format=json | jq -r .SecretID |\n        muster acl set-agent-token agent -"},
@@ -39,7 +39,7 @@ type setAgentTokenRunner struct{ connection cli.Connection }
 
 func (r *setAgentTokenRunner) Define(flags *flag.FlagSet) { r.connection.Define(flags) }
 
-// setAgentToken are the ways to set each type of token.
+// setAgentToken maps each token type to its API method.
 var setAgentToken = map[string]func(*api.Agent, string, *api.WriteOptions) (*api.WriteMeta, error){
 	"agent":                            (*api.Agent).UpdateAgentACLToken,
 	"config_file_service_registration": (*api.Agent).UpdateConfigFileRegistrationToken,
@@ -54,7 +54,7 @@ func (r *setAgentTokenRunner) Run(streams cli.Streams, args []string) error {
 	kind := args[0]
 	set, ok := setAgentToken[kind]
 	if !ok {
-		return fmt.Errorf("there is no type %q: it must be agent, config_file_service_registration, default, dns, recovery or replication", kind)
+		return fmt.Errorf("unknown token type %q: must be agent, config_file_service_registration, default, dns, recovery or replication", kind)
 	}
 	secret, err := readSecret(args[1], streams.In)
 	if err != nil {

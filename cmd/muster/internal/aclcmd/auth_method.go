@@ -18,25 +18,25 @@ import (
 func authMethodCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "auth-method",
-		Summary: "Look after the ways to log in with a proof of somebody else",
+		Summary: "Manage ACL auth methods",
 		Examples: []cli.Example{
-			{Description: "All of them", Line: "muster acl auth-method list"},
-			{Description: "Who has a JWT from the build system", Line: "muster acl auth-method create -name=ci -type=jwt -max-token-ttl=1h -config=@ci.json"},
+			{Description: "Print the full list", Line: "muster acl auth-method list"},
+			{Description: "Allow logins with a JWT from the CI system", Line: "muster acl auth-method create -name=ci -type=jwt -max-token-ttl=1h -config=@ci.json"},
 		},
 		Children: []*cli.Command{
 			{
 				Name:    "create",
-				Summary: "Make an auth method",
-				Details: "The fields of -config are those of the type; see the manual, docs/access-control.md.",
+				Summary: "Create an auth method",
+				Details: "The fields of -config depend on the type; see docs/access-control.md.",
 				Examples: []cli.Example{
-					{Description: "For JWTs", Line: "muster acl auth-method create -name=ci -type=jwt -max-token-ttl=1h -config=@ci.json"},
+					{Description: "Create a JWT auth method", Line: "muster acl auth-method create -name=ci -type=jwt -max-token-ttl=1h -config=@ci.json"},
 				},
 				New: func() cli.Runner { return &createMethodRunner{} },
 			},
 			{
 				Name:     "delete",
-				Summary:  "Remove an auth method, its binding rules and all tokens that it gave",
-				Examples: []cli.Example{{Description: "By its name", Line: "muster acl auth-method delete -name=ci"}},
+				Summary:  "Delete an auth method with its binding rules and tokens",
+				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl auth-method delete -name=ci"}},
 				New: func() cli.Runner {
 					return &deleteRunner[api.ACLAuthMethod]{
 						one: methodReference(), title: "Auth method", id: func(m *api.ACLAuthMethod) string { return m.Name }, remove: (*api.ACL).AuthMethodDelete,
@@ -46,27 +46,27 @@ func authMethodCommand() *cli.Command {
 			{
 				Name:     "list",
 				Summary:  "List all auth methods, without their configuration",
-				Examples: []cli.Example{{Description: "All of them", Line: "muster acl auth-method list"}},
+				Examples: []cli.Example{{Description: "Print the full list", Line: "muster acl auth-method list"}},
 				New: func() cli.Runner {
 					return &listRunner[*api.ACLAuthMethodListEntry]{
 						kinds: "auth methods", list: (*api.ACL).AuthMethodList,
-						title: func(m *api.ACLAuthMethodListEntry) string { return m.Name }, show: (*sheet).methodEntry,
+						title: func(m *api.ACLAuthMethodListEntry) string { return m.Name }, show: (*printer).methodEntry,
 					}
 				},
 			},
 			{
 				Name:     "read",
-				Summary:  "Print one auth method",
-				Examples: []cli.Example{{Description: "By its name", Line: "muster acl auth-method read -name=ci"}},
+				Summary:  "Show an auth method",
+				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl auth-method read -name=ci"}},
 				New: func() cli.Runner {
-					return &readRunner[api.ACLAuthMethod]{one: methodReference(), show: (*sheet).method}
+					return &readRunner[api.ACLAuthMethod]{one: methodReference(), show: (*printer).method}
 				},
 			},
 			{
 				Name:     "update",
-				Summary:  "Change an auth method",
-				Details:  "Only what a flag names is changed, unless -no-merge is given.",
-				Examples: []cli.Example{{Description: "Another configuration", Line: "muster acl auth-method update -name=ci -config=@ci.json"}},
+				Summary:  "Update an auth method",
+				Details:  "Changes only the specified fields, unless -no-merge is set.",
+				Examples: []cli.Example{{Description: "Replace the configuration", Line: "muster acl auth-method update -name=ci -config=@ci.json"}},
 				New:      func() cli.Runner { return &updateMethodRunner{one: methodReference()} },
 			},
 		},
@@ -81,29 +81,29 @@ func methodReference() *reference[api.ACLAuthMethod] {
 type methodFields struct {
 	flags                         *flag.FlagSet
 	displayName, description      string
-	life                          time.Duration
+	ttl                           time.Duration
 	locality, config              string
 	kubeHost, kubeCA, kubeAccount string
 }
 
 func (m *methodFields) Define(flags *flag.FlagSet) {
 	m.flags = flags
-	flags.StringVar(&m.displayName, "display-name", "", "A `name` to show to people.")
-	flags.StringVar(&m.description, "description", "", "What the method is for, as `text`.")
-	flags.DurationVar(&m.life, "max-token-ttl", 0, "How `long` a token lives that the method gave. Default: for ever.")
-	flags.StringVar(&m.locality, "token-locality", "", "Where such a token counts: `local`, in its own datacenter, or global.")
-	flags.StringVar(&m.config, "config", "", "The `configuration`, in JSON; @FILE and - are read.")
-	flags.StringVar(&m.kubeHost, "kubernetes-host", "", "The `address` of the Kubernetes API, for that type.")
-	flags.StringVar(&m.kubeCA, "kubernetes-ca-cert", "", "Its `authority`, in PEM; @FILE and - are read.")
-	flags.StringVar(&m.kubeAccount, "kubernetes-service-account-jwt", "", "The `JWT` for it; @FILE and - are read.")
+	flags.StringVar(&m.displayName, "display-name", "", "A human-readable `name`.")
+	flags.StringVar(&m.description, "description", "", "A description of the auth method.")
+	flags.DurationVar(&m.ttl, "max-token-ttl", 0, "The TTL of tokens created by this auth method. By default, they do not expire.")
+	flags.StringVar(&m.locality, "token-locality", "", "The `locality` of created tokens: local (valid in this datacenter) or global.")
+	flags.StringVar(&m.config, "config", "", "The configuration as `JSON`, @FILE to read a file, or - for standard input.")
+	flags.StringVar(&m.kubeHost, "kubernetes-host", "", "The `address` of the Kubernetes API server.")
+	flags.StringVar(&m.kubeCA, "kubernetes-ca-cert", "", "The CA certificate of the Kubernetes API server as `PEM`, @FILE, or - for standard input.")
+	flags.StringVar(&m.kubeAccount, "kubernetes-service-account-jwt", "", "The service account `JWT` for the Kubernetes API server, @FILE, or - for standard input.")
 }
 
-// change sets the fields of a method that flags name, or all.
+// change sets the fields whose flags were given, or all fields.
 func (m *methodFields) change(method *api.ACLAuthMethod, all bool, stdin io.Reader) error {
 	given := func(name string) bool { return all || isSet(m.flags, name) }
 	setIf(given("display-name"), &method.DisplayName, m.displayName)
 	setIf(given("description"), &method.Description, m.description)
-	setIf(given("max-token-ttl"), &method.MaxTokenTTL, m.life)
+	setIf(given("max-token-ttl"), &method.MaxTokenTTL, m.ttl)
 	setIf(given("token-locality"), &method.TokenLocality, m.locality)
 	if given("config") {
 		method.Config = nil
@@ -113,7 +113,7 @@ func (m *methodFields) change(method *api.ACLAuthMethod, all bool, stdin io.Read
 		}
 		if len(text) > 0 {
 			if err := json.Unmarshal(text, &method.Config); err != nil {
-				return fmt.Errorf("the value of -config is no object in JSON: %w", jsonfault.Explain(err, text))
+				return fmt.Errorf("-config must be a JSON object: %w", jsonfault.Explain(err, text))
 			}
 		}
 	}
@@ -146,13 +146,13 @@ type createMethodRunner struct {
 func (r *createMethodRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	r.fields.Define(flags)
-	flags.StringVar(&r.name, "name", "", "The `name` of the method.")
-	flags.StringVar(&r.kind, "type", "", "The `type` of proof that it takes: jwt or kubernetes.")
+	flags.StringVar(&r.name, "name", "", "The `name` of the auth method.")
+	flags.StringVar(&r.kind, "type", "", "The `type` of the auth method: jwt or kubernetes.")
 }
 
 func (r *createMethodRunner) Run(streams cli.Streams, _ []string) error {
 	if r.name == "" || r.kind == "" {
-		return errors.New("-name and -type must say what the method is called, and what it takes")
+		return errors.New("-name and -type are required")
 	}
 	method := &api.ACLAuthMethod{Name: r.name, Type: r.kind}
 	if err := r.fields.change(method, true, streams.In); err != nil {
@@ -163,10 +163,10 @@ func (r *createMethodRunner) Run(streams cli.Streams, _ []string) error {
 		return err
 	}
 	if method, _, err = client.ACL().AuthMethodCreate(method, nil); err != nil {
-		return fmt.Errorf("cannot make the auth method %q: %w", r.name, err)
+		return fmt.Errorf("cannot create the auth method %q: %w", r.name, err)
 	}
 	printWarnings(streams, methodWarnings(method))
-	return r.print(streams.Out, method, func(s *sheet) { s.method(method) })
+	return r.print(streams.Out, method, func(s *printer) { s.method(method) })
 }
 
 type updateMethodRunner struct {
@@ -180,7 +180,7 @@ func (r *updateMethodRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	r.one.Define(flags)
 	r.fields.Define(flags)
-	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace everything but name and type, also by nothing.")
+	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace all fields except the name and type, clearing those not specified.")
 }
 
 func (r *updateMethodRunner) Run(streams cli.Streams, _ []string) error {
@@ -196,19 +196,19 @@ func (r *updateMethodRunner) Run(streams cli.Streams, _ []string) error {
 		return err
 	}
 	if method, _, err = client.ACL().AuthMethodUpdate(method, nil); err != nil {
-		return fmt.Errorf("cannot change the auth method %q: %w", r.one.name, err)
+		return fmt.Errorf("cannot update the auth method %q: %w", r.one.name, err)
 	}
 	printWarnings(streams, methodWarnings(method))
-	return r.print(streams.Out, method, func(s *sheet) { s.method(method) })
+	return r.print(streams.Out, method, func(s *printer) { s.method(method) })
 }
 
-func (s *sheet) methodEntry(m *api.ACLAuthMethodListEntry) {
+func (s *printer) methodEntry(m *api.ACLAuthMethodListEntry) {
 	s.line(otherLabels, "Type", m.Type)
 	s.line(otherLabels, "Description", m.Description)
 	s.metadata(otherLabels, nil, m.CreateIndex, m.ModifyIndex)
 }
 
-func (s *sheet) method(m *api.ACLAuthMethod) {
+func (s *printer) method(m *api.ACLAuthMethod) {
 	s.line(otherLabels, "Name", m.Name)
 	s.line(otherLabels, "Type", m.Type)
 	if m.DisplayName != "" {

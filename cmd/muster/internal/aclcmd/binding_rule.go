@@ -13,27 +13,27 @@ import (
 func bindingRuleCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "binding-rule",
-		Summary: "Say what who logs in may do",
+		Summary: "Manage ACL binding rules",
 		Examples: []cli.Example{
-			{Description: "All of them", Line: "muster acl binding-rule list"},
-			{Description: "Builds of the main branch may deploy", Line: "muster acl binding-rule create -method=ci -bind-type=role -bind-name=deploy -selector='value.branch == \"main\"'"},
+			{Description: "Print the full list", Line: "muster acl binding-rule list"},
+			{Description: "Grant the deploy role to builds of the main branch", Line: "muster acl binding-rule create -method=ci -bind-type=role -bind-name=deploy -selector='value.branch == \"main\"'"},
 		},
 		Children: []*cli.Command{
 			{
 				Name:    "create",
-				Summary: "Make a binding rule",
-				Details: `Who logs in by the method, and is one that the selector is true for, gets a token
-with what the rule binds to. Where the name has ${value.NAME}, what the method
-knows of him is put in.`,
+				Summary: "Create a binding rule",
+				Details: `A login through the auth method that matches the selector receives the bound role,
+policy or identity. In the bind name, ${value.NAME} is replaced with the attribute that
+the auth method verified.`,
 				Examples: []cli.Example{
-					{Description: "Each builds its own project", Line: "muster acl binding-rule create -method=ci -bind-type=service -bind-name='${value.project}'"},
+					{Description: "Grant each project its own service identity", Line: "muster acl binding-rule create -method=ci -bind-type=service -bind-name='${value.project}'"},
 				},
 				New: func() cli.Runner { return &createRuleRunner{} },
 			},
 			{
 				Name:     "delete",
-				Summary:  "Remove a binding rule; tokens that it gave stay",
-				Examples: []cli.Example{{Description: "By the beginning of its ID", Line: "muster acl binding-rule delete -id=8fb7"}},
+				Summary:  "Delete a binding rule, keeping existing tokens",
+				Examples: []cli.Example{{Description: "Select by ID prefix", Line: "muster acl binding-rule delete -id=8fb7"}},
 				New: func() cli.Runner {
 					return &deleteRunner[api.ACLBindingRule]{
 						one: ruleReference(), title: "Binding rule", id: func(r *api.ACLBindingRule) string { return r.ID }, remove: (*api.ACL).BindingRuleDelete,
@@ -42,23 +42,23 @@ knows of him is put in.`,
 			},
 			{
 				Name:     "list",
-				Summary:  "List the binding rules, of one method or of all",
-				Examples: []cli.Example{{Description: "Of one method", Line: "muster acl binding-rule list -method=ci"}},
+				Summary:  "List binding rules",
+				Examples: []cli.Example{{Description: "List the rules of one auth method", Line: "muster acl binding-rule list -method=ci"}},
 				New:      func() cli.Runner { return &listRulesRunner{} },
 			},
 			{
 				Name:     "read",
-				Summary:  "Print one binding rule",
-				Examples: []cli.Example{{Description: "By the beginning of its ID", Line: "muster acl binding-rule read -id=8fb7"}},
+				Summary:  "Show a binding rule",
+				Examples: []cli.Example{{Description: "Select by ID prefix", Line: "muster acl binding-rule read -id=8fb7"}},
 				New: func() cli.Runner {
-					return &readRunner[api.ACLBindingRule]{one: ruleReference(), show: (*sheet).rule}
+					return &readRunner[api.ACLBindingRule]{one: ruleReference(), show: (*printer).rule}
 				},
 			},
 			{
 				Name:     "update",
-				Summary:  "Change a binding rule",
-				Details:  "Only what a flag names is changed, unless -no-merge is given.",
-				Examples: []cli.Example{{Description: "Another selector", Line: "muster acl binding-rule update -id=8fb7 -selector='value.branch == \"next\"'"}},
+				Summary:  "Update a binding rule",
+				Details:  "Changes only the specified fields, unless -no-merge is set.",
+				Examples: []cli.Example{{Description: "Replace the selector", Line: "muster acl binding-rule update -id=8fb7 -selector='value.branch == \"next\"'"}},
 				New:      func() cli.Runner { return &updateRuleRunner{one: ruleReference()} },
 			},
 		},
@@ -85,14 +85,14 @@ type ruleFields struct {
 
 func (f *ruleFields) Define(flags *flag.FlagSet) {
 	f.flags = flags
-	flags.StringVar(&f.description, "description", "", "What the rule is for, as `text`.")
-	flags.StringVar(&f.selector, "selector", "", "The `expression` that must be true for who logs in. Default: everybody.")
-	flags.StringVar(&f.kind, "bind-type", "", "The `type` of what the token gets: service, node, role, policy or templated-policy.")
-	flags.StringVar(&f.bindName, "bind-name", "", "Its `name`, in which ${value.NAME} is replaced.")
-	flags.Var(&f.variables, "bind-vars", "A variable of the templated policy, as `name:value`, in which ${value.NAME} is replaced.")
+	flags.StringVar(&f.description, "description", "", "A description of the binding rule.")
+	flags.StringVar(&f.selector, "selector", "", "An `expression` that the login's identity must match. By default, all logins match.")
+	flags.StringVar(&f.kind, "bind-type", "", "The `type` of binding: service, node, role, policy or templated-policy.")
+	flags.StringVar(&f.bindName, "bind-name", "", "The `name` to bind. May contain ${value.NAME}.")
+	flags.Var(&f.variables, "bind-vars", "A templated policy variable, as `name:value`. May contain ${value.NAME}.")
 }
 
-// change sets the fields of a rule that flags name, or all.
+// change sets the fields whose flags were given, or all fields.
 func (f *ruleFields) change(rule *api.ACLBindingRule, all bool) error {
 	given := func(name string) bool { return all || isSet(f.flags, name) }
 	setIf(given("description"), &rule.Description, f.description)
@@ -113,12 +113,12 @@ type createRuleRunner struct {
 func (r *createRuleRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	r.fields.Define(flags)
-	flags.StringVar(&r.method, "method", "", "The `name` of the auth method that the rule is for.")
+	flags.StringVar(&r.method, "method", "", "The `name` of the rule's auth method.")
 }
 
 func (r *createRuleRunner) Run(streams cli.Streams, _ []string) error {
 	if r.method == "" || r.fields.kind == "" || r.fields.bindName == "" {
-		return errors.New("-method, -bind-type and -bind-name must say who gets what")
+		return errors.New("-method, -bind-type and -bind-name are required")
 	}
 	rule := &api.ACLBindingRule{AuthMethod: r.method}
 	if err := r.fields.change(rule, true); err != nil {
@@ -129,9 +129,9 @@ func (r *createRuleRunner) Run(streams cli.Streams, _ []string) error {
 		return err
 	}
 	if rule, _, err = client.ACL().BindingRuleCreate(rule, nil); err != nil {
-		return fmt.Errorf("cannot make the binding rule: %w", err)
+		return fmt.Errorf("cannot create the binding rule: %w", err)
 	}
-	return r.print(streams.Out, rule, func(s *sheet) { s.rule(rule) })
+	return r.print(streams.Out, rule, func(s *printer) { s.rule(rule) })
 }
 
 type listRulesRunner struct {
@@ -141,7 +141,7 @@ type listRulesRunner struct {
 
 func (r *listRulesRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
-	flags.StringVar(&r.method, "method", "", "Only those of the auth method of this `name`.")
+	flags.StringVar(&r.method, "method", "", "List only the rules of the auth method with this `name`.")
 }
 
 func (r *listRulesRunner) Run(streams cli.Streams, _ []string) error {
@@ -153,7 +153,7 @@ func (r *listRulesRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the binding rules: %w", err)
 	}
-	return r.print(streams.Out, rules, func(s *sheet) {
+	return r.print(streams.Out, rules, func(s *printer) {
 		for _, rule := range rules {
 			s.below(rule.ID).ruleFields(rule)
 		}
@@ -171,7 +171,7 @@ func (r *updateRuleRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	r.one.Define(flags)
 	r.fields.Define(flags)
-	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace everything but ID and method, also by nothing.")
+	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace all fields except the ID and auth method, clearing those not specified.")
 }
 
 func (r *updateRuleRunner) Run(streams cli.Streams, _ []string) error {
@@ -188,17 +188,17 @@ func (r *updateRuleRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	id := rule.ID
 	if rule, _, err = client.ACL().BindingRuleUpdate(rule, nil); err != nil {
-		return fmt.Errorf("cannot change the binding rule %s: %w", id, err)
+		return fmt.Errorf("cannot update the binding rule %s: %w", id, err)
 	}
-	return r.print(streams.Out, rule, func(s *sheet) { s.rule(rule) })
+	return r.print(streams.Out, rule, func(s *printer) { s.rule(rule) })
 }
 
-func (s *sheet) rule(r *api.ACLBindingRule) {
+func (s *printer) rule(r *api.ACLBindingRule) {
 	s.line(otherLabels, "ID", r.ID)
 	s.ruleFields(r)
 }
 
-func (s *sheet) ruleFields(r *api.ACLBindingRule) {
+func (s *printer) ruleFields(r *api.ACLBindingRule) {
 	s.line(otherLabels, "AuthMethod", r.AuthMethod)
 	s.line(otherLabels, "Description", r.Description)
 	s.line(otherLabels, "BindType", r.BindType)

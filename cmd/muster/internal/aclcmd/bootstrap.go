@@ -12,15 +12,15 @@ import (
 func bootstrapCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "bootstrap",
-		Summary:   "Make the first token of a cluster, which may do everything",
+		Summary:   "Create the initial ACL management token",
 		Arguments: "[FILE]",
 		MaxArgs:   1,
-		Details: `It works once. Keep the secret that it prints where you keep such things: nobody
-can read it later without another token that may do everything. FILE, or - for
-standard input, holds a secret to use instead of a new one; it must be a UUID.`,
+		Details: `Succeeds only once per cluster. The token has all permissions. Store its secret safely:
+recovering it requires another management token. To choose the secret, provide a UUID in
+FILE, or use - for standard input.`,
 		Examples: []cli.Example{
-			{Description: "A new secret", Line: "muster acl bootstrap"},
-			{Description: "A secret of your own", Line: "muster acl bootstrap /run/secrets/muster"},
+			{Description: "Generate a secret", Line: "muster acl bootstrap"},
+			{Description: "Use an existing secret", Line: "muster acl bootstrap /run/secrets/muster"},
 		},
 		New: func() cli.Runner { return &bootstrapRunner{} },
 	}
@@ -39,7 +39,7 @@ func (r *bootstrapRunner) Run(streams cli.Streams, args []string) error {
 	}
 	token, _, err := client.ACL().BootstrapWithToken(secret)
 	if err != nil {
-		return fmt.Errorf("cannot make the first token: %w", err)
+		return fmt.Errorf("cannot bootstrap the ACL system: %w", err)
 	}
 	return r.printToken(streams.Out, token)
 }
@@ -53,12 +53,12 @@ func bootstrapSecret(args []string, stdin io.Reader) (string, error) {
 	}
 	secret, err := readSecret("-", stdin)
 	if err == nil && secret == "" {
-		err = errors.New("standard input holds no secret")
+		err = errors.New("standard input contains no secret")
 	}
 	return secret, err
 }
 
-// readSecret resolves an argument that is a secret, or says where one is.
+// readSecret reads a secret from a literal argument, @FILE or standard input.
 func readSecret(argument string, stdin io.Reader) (string, error) {
 	if path, ok := strings.CutPrefix(argument, "@"); ok {
 		return cli.ReadToken(path)

@@ -10,28 +10,26 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// exitUnexplained is the exit code of an explanation that was not to be had, since 1 says
-// that an access is denied.
+// exitUnexplained is the exit code for errors, because 1 means that access is denied.
 const exitUnexplained = 2
 
 func explainCommand() *cli.Command {
 	return &cli.Command{
 		Name:        "explain",
-		Summary:     "Tell whether a token allows something, and which rule says so",
+		Summary:     "Check a token's permission and show the deciding ACL rule",
 		Arguments:   "RESOURCE [NAME] ACCESS",
 		MinArgs:     2,
 		MaxArgs:     3,
 		FailureCode: exitUnexplained,
-		Details: `RESOURCE is what rules begin with: agent, event, key, node, query, service or
-session, each with a NAME, or acl, keyring, mesh, operator or peering, without one.
-ACCESS is read, list (of keys) or write. The token is that of the request.
+		Details: `RESOURCE is agent, event, key, node, query, service or session, followed by a NAME; or
+acl, keyring, mesh, operator or peering, without a NAME. ACCESS is read, write or, for
+keys, list. By default, the request's own token is checked.
 
-Exits with 0 if it is allowed, with 1 if it is denied, and with 2 if that cannot be
-told.`,
+Exits with 0 if access is allowed, with 1 if it is denied, and with 2 on errors.`,
 		Examples: []cli.Example{
-			{Description: "A key", Line: "muster acl explain key app/limit write"},
-			{Description: "For another token", Line: "muster acl explain -accessor=2bd2 service web write"},
-			{Description: "What has no name", Line: "muster acl explain operator read"},
+			{Description: "Check access to a key", Line: "muster acl explain key app/limit write"},
+			{Description: "Check another token", Line: "muster acl explain -accessor=2bd2 service web write"},
+			{Description: "Check a resource without a name", Line: "muster acl explain operator read"},
 		},
 		New: func() cli.Runner { return &explainRunner{} },
 	}
@@ -47,10 +45,10 @@ func (r *explainRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.format.Define(flags)
-	flags.StringVar(&r.accessor, "accessor", "", "The `accessor` of another token, or the beginning of it.")
+	flags.StringVar(&r.accessor, "accessor", "", "The accessor `ID` of the token to check, or a unique prefix.")
 }
 
-// explanation is the answer of the agent.
+// explanation is the agent's response.
 type explanation struct {
 	Allowed  bool
 	Access   string
@@ -62,26 +60,26 @@ type explanation struct {
 }
 
 func (r *explainRunner) Run(streams cli.Streams, args []string) error {
-	answer, err := r.ask(args)
+	response, err := r.fetch(args)
 	if err != nil {
-		return fmt.Errorf("cannot tell whether it is allowed: %w", err)
+		return fmt.Errorf("cannot check the permission: %w", err)
 	}
 	if r.format == cli.FormatJSON {
-		err = cli.PrintJSON(streams.Out, answer)
+		err = cli.PrintJSON(streams.Out, response)
 	} else {
-		answer.print(&sheet{w: streams.Out})
+		response.print(&printer{w: streams.Out})
 	}
-	if err == nil && !answer.Allowed {
+	if err == nil && !response.Allowed {
 		return cli.ExitStatus(cli.ExitFailed)
 	}
 	return err
 }
 
-// ask asks the agent. The client library does not know the question.
-func (r *explainRunner) ask(args []string) (*explanation, error) {
-	question := url.Values{"resource": {args[0]}, "access": {args[len(args)-1]}}
+// fetch queries an endpoint that the client library does not support.
+func (r *explainRunner) fetch(args []string) (*explanation, error) {
+	query := url.Values{"resource": {args[0]}, "access": {args[len(args)-1]}}
 	if len(args) == 3 && args[1] != "" {
-		question.Set("name", args[1])
+		query.Set("name", args[1])
 	}
 	if r.accessor != "" {
 		client, err := r.connection.Client()
@@ -93,9 +91,9 @@ func (r *explainRunner) ask(args []string) (*explanation, error) {
 		if err != nil {
 			return nil, err
 		}
-		question.Set("accessor", accessor)
+		query.Set("accessor", accessor)
 	}
-	body, err := r.connection.Open(context.Background(), "/v1/acl/explain", question)
+	body, err := r.connection.Open(context.Background(), "/v1/acl/explain", query)
 	if err != nil {
 		return nil, err
 	}
@@ -104,14 +102,14 @@ func (r *explainRunner) ask(args []string) (*explanation, error) {
 	if err != nil {
 		return nil, err
 	}
-	var answer explanation
-	if err := json.Unmarshal(text, &answer); err != nil {
-		return nil, fmt.Errorf("the answer cannot be read: %w", err)
+	var response explanation
+	if err := json.Unmarshal(text, &response); err != nil {
+		return nil, fmt.Errorf("cannot decode the response: %w", err)
 	}
-	return &answer, nil
+	return &response, nil
 }
 
-func (e *explanation) print(s *sheet) {
+func (e *explanation) print(s *printer) {
 	verdict := "denied"
 	if e.Allowed {
 		verdict = "allowed"

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// grants are what gives a token or a role its permissions. Only tokens have roles.
+// grants are the sources of a token's or role's permissions. Only tokens have roles.
 type grants struct {
 	policies  []*api.ACLLink
 	roles     []*api.ACLLink
@@ -23,7 +23,7 @@ type grants struct {
 	templates []*api.ACLTemplatedPolicy
 }
 
-// grantFlags describe grants. A flag that is given once and empty stands for none.
+// grantFlags specify grants. A single empty value means an empty list.
 type grantFlags struct {
 	policyIDs, policyNames     cli.ListFlag
 	roleIDs, roleNames         cli.ListFlag
@@ -33,24 +33,24 @@ type grantFlags struct {
 
 // define declares the flags, whose names begin with a prefix.
 func (g *grantFlags) define(flags *flag.FlagSet, prefix string, roles bool) {
-	flags.Var(&g.policyIDs, prefix+"policy-id", "The `ID` of a policy, or the beginning of it; may be repeated.")
-	flags.Var(&g.policyNames, prefix+"policy-name", "The `name` of a policy; may be repeated.")
+	flags.Var(&g.policyIDs, prefix+"policy-id", "A policy `ID` or unique prefix. May be repeated.")
+	flags.Var(&g.policyNames, prefix+"policy-name", "A policy `name`. May be repeated.")
 	if roles {
-		flags.Var(&g.roleIDs, prefix+"role-id", "The `ID` of a role, or the beginning of it; may be repeated.")
-		flags.Var(&g.roleNames, prefix+"role-name", "The `name` of a role; may be repeated.")
+		flags.Var(&g.roleIDs, prefix+"role-id", "A role `ID` or unique prefix. May be repeated.")
+		flags.Var(&g.roleNames, prefix+"role-name", "A role `name`. May be repeated.")
 	}
-	flags.Var(&g.services, prefix+"service-identity", "What instances of a `service` need, as NAME or NAME:DATACENTER,DATACENTER; may be repeated.")
-	flags.Var(&g.nodes, prefix+"node-identity", "What the agent on a `node` needs, as NAME:DATACENTER; may be repeated.")
-	flags.Var(&g.template, prefix+"templated-policy", "The `name` of a templated policy; -var gives its variables.")
+	flags.Var(&g.services, prefix+"service-identity", "A `service` identity, as NAME or NAME:DATACENTER,DATACENTER. May be repeated.")
+	flags.Var(&g.nodes, prefix+"node-identity", "A `node` identity, as NAME:DATACENTER. May be repeated.")
+	flags.Var(&g.template, prefix+"templated-policy", "The `name` of a templated policy. Set its variables with -var.")
 	flags.Var(&g.templateFile, prefix+"templated-policy-file", "A `file` with templated policies and their variables, in HCL or JSON.")
 }
 
 // defineVariables declares the flag for the variables of a templated policy.
 func (g *grantFlags) defineVariables(flags *flag.FlagSet) {
-	flags.Var(&g.variables, "var", "A variable of the templated policy, as `name:value`; may be repeated.")
+	flags.Var(&g.variables, "var", "A templated policy variable, as `name:value`. May be repeated.")
 }
 
-// read returns what the flags describe. A list that no flag is about is nil.
+// read resolves the flags. A list is nil if none of its flags was given.
 func (g *grantFlags) read(client *api.Client, q *api.QueryOptions, stdin io.Reader) (*grants, error) {
 	var out grants
 	var err error
@@ -75,7 +75,7 @@ func (g *grantFlags) read(client *api.Client, q *api.QueryOptions, stdin io.Read
 
 func links(what string, ids, names cli.ListFlag, list func() ([]string, error)) ([]*api.ACLLink, error) {
 	byID, err := readEach(ids, func(id string) (*api.ACLLink, error) {
-		whole, err := wholeID(what, id, list)
+		whole, err := expandID(what, id, list)
 		return &api.ACLLink{ID: whole}, err
 	})
 	if err != nil {
@@ -130,10 +130,10 @@ func nodeIdentity(text string) (*api.ACLNodeIdentity, error) {
 
 func (g *grantFlags) readTemplates(stdin io.Reader) ([]*api.ACLTemplatedPolicy, error) {
 	if len(g.template)+len(g.templateFile) > 1 {
-		return nil, errors.New("only one templated policy, or one file with several, can be given")
+		return nil, errors.New("specify only one templated policy or one templated policy file")
 	}
 	if len(g.templateFile) == 1 && len(g.variables) > 0 {
-		return nil, errors.New("-var does not go with a file, which has the variables")
+		return nil, errors.New("-var cannot be combined with a templated policy file")
 	}
 	variables, err := templateVariables(g.variables)
 	if err != nil {
@@ -143,7 +143,7 @@ func (g *grantFlags) readTemplates(stdin io.Reader) ([]*api.ACLTemplatedPolicy, 
 		return readTemplateFile(g.templateFile[0], stdin)
 	}
 	if g.template == nil && variables != nil {
-		return nil, errors.New("-var needs the name of a templated policy")
+		return nil, errors.New("-var requires the name of a templated policy")
 	}
 	return readEach(g.template, func(name string) (*api.ACLTemplatedPolicy, error) {
 		return &api.ACLTemplatedPolicy{TemplateName: name, TemplateVariables: variables}, nil
@@ -171,7 +171,7 @@ func replace[T any](list *[]T, given []T) {
 	}
 }
 
-// add adds to the lists of g what is given and not in them yet.
+// add appends the given grants that g does not already contain.
 func (g *grants) add(given *grants) {
 	sameLink := func(a, b *api.ACLLink) bool { return a.ID != "" && a.ID == b.ID || a.Name != "" && a.Name == b.Name }
 	extend(&g.policies, given.policies, sameLink)

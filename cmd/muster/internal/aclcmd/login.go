@@ -16,23 +16,23 @@ import (
 func loginCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "login",
-		Summary: "Get a token for a proof of somebody else, such as a JWT",
-		Details: `The secret of the token is written to a file that only its owner can read, and that
--token-file or MUSTER_HTTP_TOKEN_FILE can name.`,
+		Summary: "Exchange a JWT or Kubernetes service account token for an ACL token",
+		Details: `Writes the token's secret to a file that only its owner can read. Pass that file to
+other commands with -token-file or MUSTER_HTTP_TOKEN_FILE.`,
 		Examples: []cli.Example{
-			{Description: "With a JWT", Line: "muster login -method=ci -bearer-token-file=job.jwt -token-sink-file=muster.token"},
-			{Description: "Use it, and give it back", Line: "muster kv get -token-file=muster.token app/limit\n    muster logout -token-file=muster.token"},
+			{Description: "Log in with a JWT", Line: "muster login -method=ci -bearer-token-file=job.jwt -token-sink-file=muster.token"},
+			{Description: "Use the token, then log out", Line: "muster kv get -token-file=muster.token app/limit\n    muster logout -token-file=muster.token"},
 		},
 		UnsupportedFlags: map[string]string{
-			"aws-":  "there is no login by AWS: " + otherLogins,
-			"oidc-": "there is no login by a browser: " + otherLogins,
+			"aws-":  "Muster has no AWS IAM login: " + supportedLogins,
+			"oidc-": "Muster has no browser-based OIDC login: " + supportedLogins,
 		},
 		New: func() cli.Runner { return &loginRunner{} },
 	}
 }
 
-// otherLogins says which there are.
-const otherLogins = "auth methods are of the type jwt or kubernetes, and take the proof of -bearer-token-file"
+// supportedLogins names the supported alternatives.
+const supportedLogins = "use a jwt or kubernetes auth method with -bearer-token-file"
 
 type loginRunner struct {
 	connection         cli.Connection
@@ -45,36 +45,36 @@ func (r *loginRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.method, "method", "", "The `name` of the auth method.")
-	flags.StringVar(&r.kind, "type", "", "The `type` of the method, jwt or kubernetes. The method itself says it, too.")
-	flags.StringVar(&r.bearerFile, "bearer-token-file", "", "The `file` that holds the proof.")
+	flags.StringVar(&r.kind, "type", "", "The `type` of the auth method: jwt or kubernetes. Optional.")
+	flags.StringVar(&r.bearerFile, "bearer-token-file", "", "The `file` that contains the bearer token.")
 	flags.StringVar(&r.toFile, "token-sink-file", "", "The `file` to write the secret of the new token to.")
-	flags.Var(&r.meta, "meta", "What to note with the token, as `key=value`; may be repeated.")
+	flags.Var(&r.meta, "meta", "Metadata for the token, as `key=value`. May be repeated.")
 }
 
 func (r *loginRunner) Run(cli.Streams, []string) error {
 	switch {
 	case !slices.Contains([]string{"", "jwt", "kubernetes"}, r.kind):
-		return fmt.Errorf("there is no login of the type %q: %s", r.kind, otherLogins)
+		return fmt.Errorf("unsupported login type %q: %s", r.kind, supportedLogins)
 	case r.method == "" || r.bearerFile == "" || r.toFile == "":
-		return errors.New("-method, -bearer-token-file and -token-sink-file must be given")
+		return errors.New("-method, -bearer-token-file and -token-sink-file are required")
 	}
-	proof, err := cli.ReadToken(r.bearerFile)
+	bearerToken, err := cli.ReadToken(r.bearerFile)
 	if err != nil {
 		return err
 	}
-	if proof == "" {
+	if bearerToken == "" {
 		return fmt.Errorf("the file %s is empty", r.bearerFile)
 	}
 	client, err := r.connection.Client()
 	if err != nil {
 		return err
 	}
-	token, _, err := client.ACL().Login(&api.ACLLoginParams{AuthMethod: r.method, BearerToken: proof, Meta: r.meta}, nil)
+	token, _, err := client.ACL().Login(&api.ACLLoginParams{AuthMethod: r.method, BearerToken: bearerToken, Meta: r.meta}, nil)
 	if err != nil {
-		return fmt.Errorf("cannot log in by %q: %w", r.method, err)
+		return fmt.Errorf("cannot log in with the auth method %q: %w", r.method, err)
 	}
 	if err := writeSecret(r.toFile, token.SecretID); err != nil {
-		// Nobody will have the secret, so the token shall not stay.
+		// The secret is lost, so delete the token.
 		_, logout := client.ACL().Logout(&api.WriteOptions{Token: token.SecretID})
 		return errors.Join(fmt.Errorf("cannot write the secret to %s: %w", r.toFile, cli.Cause(err)), logout)
 	}
@@ -101,9 +101,9 @@ func writeSecret(path, secret string) error {
 func logoutCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "logout",
-		Summary:  "Give back the token of a login",
-		Details:  "The token of the request is deleted, if a login made it.",
-		Examples: []cli.Example{{Description: "The one in a file", Line: "muster logout -token-file=muster.token"}},
+		Summary:  "Delete an ACL token created by login",
+		Details:  "Deletes the request's own token, which must have been created by a login.",
+		Examples: []cli.Example{{Description: "Delete the token stored in a file", Line: "muster logout -token-file=muster.token"}},
 		New:      func() cli.Runner { return &logoutRunner{} },
 	}
 }

@@ -12,46 +12,45 @@ import (
 
 // Policies, roles, methods and binding rules are listed, read and deleted in the same way.
 
-// reference names a thing by its ID or its name, whichever things of its kind have.
+// reference identifies an ACL object by ID or name.
 type reference[T any] struct {
 	kind     string
 	id, name string
-	// byID and byName read one thing. One of them may be nil. What they return is nil, or
-	// an error, if there is none.
+	// byID and byName read one object. Either may be nil. A missing object yields nil or an error.
 	byID, byName func(*api.ACL, string, *api.QueryOptions) (*T, *api.QueryMeta, error)
 	ids          func(*api.ACL, *api.QueryOptions) func() ([]string, error)
 }
 
 func (r *reference[T]) Define(flags *flag.FlagSet) {
 	if r.byID != nil {
-		flags.StringVar(&r.id, "id", "", "The `ID` of the "+r.kind+", or the beginning of it.")
+		flags.StringVar(&r.id, "id", "", "The `ID` of the "+r.kind+", or a unique prefix.")
 	}
 	if r.byName != nil {
 		flags.StringVar(&r.name, "name", "", "The `name` of the "+r.kind+".")
 	}
 }
 
-// read returns what the flags name.
+// read fetches the referenced object.
 func (r *reference[T]) read(client *api.Client, q *api.QueryOptions) (*T, error) {
 	read, name := r.byName, r.name
 	switch {
 	case r.id != "":
-		id, err := wholeID(r.kind, r.id, r.ids(client.ACL(), q))
+		id, err := expandID(r.kind, r.id, r.ids(client.ACL(), q))
 		if err != nil {
 			return nil, err
 		}
 		read, name = r.byID, id
 	case r.name != "":
 	case r.byID == nil:
-		return nil, fmt.Errorf("-name must name the %s", r.kind)
+		return nil, fmt.Errorf("specify the %s with -name", r.kind)
 	case r.byName == nil:
-		return nil, fmt.Errorf("-id must name the %s", r.kind)
+		return nil, fmt.Errorf("specify the %s with -id", r.kind)
 	default:
-		return nil, fmt.Errorf("-id or -name must name the %s", r.kind)
+		return nil, fmt.Errorf("specify the %s with -id or -name", r.kind)
 	}
 	found, _, err := read(client.ACL(), name, q)
 	if err == nil && found == nil {
-		err = errors.New("there is none")
+		err = errors.New("not found")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the %s %q: %w", r.kind, name, err)
@@ -59,11 +58,11 @@ func (r *reference[T]) read(client *api.Client, q *api.QueryOptions) (*T, error)
 	return found, nil
 }
 
-// readRunner prints one thing.
+// readRunner prints one ACL object.
 type readRunner[T any] struct {
 	aclFlags
 	one      *reference[T]
-	show     func(*sheet, *T)
+	show     func(*printer, *T)
 	warnings func(*T) []string // optional
 }
 
@@ -84,16 +83,16 @@ func (r *readRunner[T]) Run(streams cli.Streams, _ []string) error {
 	if r.warnings != nil {
 		printWarnings(streams, r.warnings(found))
 	}
-	return r.print(streams.Out, found, func(s *sheet) { r.show(s, found) })
+	return r.print(streams.Out, found, func(s *printer) { r.show(s, found) })
 }
 
-// listRunner prints all things of a kind, T, each below its title.
+// listRunner prints all ACL objects of one kind.
 type listRunner[T any] struct {
 	aclFlags
 	kinds string
 	list  func(*api.ACL, *api.QueryOptions) ([]T, *api.QueryMeta, error)
 	title func(T) string
-	show  func(*sheet, T)
+	show  func(*printer, T)
 }
 
 func (r *listRunner[T]) Run(streams cli.Streams, _ []string) error {
@@ -105,18 +104,18 @@ func (r *listRunner[T]) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the %s: %w", r.kinds, err)
 	}
-	return r.print(streams.Out, found, func(s *sheet) {
+	return r.print(streams.Out, found, func(s *printer) {
 		for _, one := range found {
 			r.show(s.below(r.title(one)), one)
 		}
 	})
 }
 
-// deleteRunner removes one thing.
+// deleteRunner deletes one ACL object.
 type deleteRunner[T any] struct {
 	connection cli.Connection
 	one        *reference[T]
-	title      string // of its kind, as a sentence begins
+	title      string // the capitalized kind
 	id         func(*T) string
 	remove     func(*api.ACL, string, *api.WriteOptions) (*api.WriteMeta, error)
 }

@@ -15,22 +15,22 @@ import (
 func policyCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "policy",
-		Summary: "Look after policies, which are rules with a name",
+		Summary: "Manage ACL policies",
 		Examples: []cli.Example{
-			{Description: "All of them", Line: "muster acl policy list"},
-			{Description: "Who may change keys below app/", Line: `muster acl policy create -name=app -rules='key_prefix "app/" { policy = "write" }'`},
+			{Description: "Print the full list", Line: "muster acl policy list"},
+			{Description: "Allow writes to keys under app/", Line: `muster acl policy create -name=app -rules='key_prefix "app/" { policy = "write" }'`},
 		},
 		Children: []*cli.Command{
 			{
 				Name:     "create",
-				Summary:  "Make a policy",
-				Examples: []cli.Example{{Description: "Rules in a file", Line: "muster acl policy create -name=web -rules=@web.hcl"}},
+				Summary:  "Create a policy",
+				Examples: []cli.Example{{Description: "Read the rules from a file", Line: "muster acl policy create -name=web -rules=@web.hcl"}},
 				New:      func() cli.Runner { return &createPolicyRunner{} },
 			},
 			{
 				Name:     "delete",
-				Summary:  "Remove a policy, also from the tokens and roles that have it",
-				Examples: []cli.Example{{Description: "By its name", Line: "muster acl policy delete -name=web"}},
+				Summary:  "Delete a policy and unlink it from tokens and roles",
+				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl policy delete -name=web"}},
 				New: func() cli.Runner {
 					return &deleteRunner[api.ACLPolicy]{
 						one: policyReference(), title: "Policy", id: func(p *api.ACLPolicy) string { return p.ID }, remove: (*api.ACL).PolicyDelete,
@@ -40,29 +40,29 @@ func policyCommand() *cli.Command {
 			{
 				Name:     "list",
 				Summary:  "List all policies, without their rules",
-				Examples: []cli.Example{{Description: "All of them", Line: "muster acl policy list"}},
+				Examples: []cli.Example{{Description: "Print the full list", Line: "muster acl policy list"}},
 				New: func() cli.Runner {
 					return &listRunner[*api.ACLPolicyListEntry]{
 						kinds: "policies", list: (*api.ACL).PolicyList,
-						title: func(p *api.ACLPolicyListEntry) string { return p.Name }, show: (*sheet).policyEntry,
+						title: func(p *api.ACLPolicyListEntry) string { return p.Name }, show: (*printer).policyEntry,
 					}
 				},
 			},
 			{
 				Name:     "read",
-				Summary:  "Print one policy with its rules",
-				Examples: []cli.Example{{Description: "By its name", Line: "muster acl policy read -name=web"}},
+				Summary:  "Show a policy and its rules",
+				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl policy read -name=web"}},
 				New: func() cli.Runner {
-					return &readRunner[api.ACLPolicy]{one: policyReference(), show: (*sheet).policy, warnings: policyWarnings}
+					return &readRunner[api.ACLPolicy]{one: policyReference(), show: (*printer).policy, warnings: policyWarnings}
 				},
 			},
 			{
 				Name:    "update",
-				Summary: "Change a policy",
-				Details: "Only what a flag names is changed, unless -no-merge is given.",
+				Summary: "Update a policy",
+				Details: "Changes only the specified fields, unless -no-merge is set.",
 				Examples: []cli.Example{
-					{Description: "Other rules", Line: "muster acl policy update -name=web -rules=@web.hcl"},
-					{Description: "Another name", Line: "muster acl policy update -id=35b8 -name=frontend"},
+					{Description: "Replace the rules", Line: "muster acl policy update -name=web -rules=@web.hcl"},
+					{Description: "Rename the policy", Line: "muster acl policy update -id=35b8 -name=frontend"},
 				},
 				New: func() cli.Runner { return &updatePolicyRunner{one: policyReference()} },
 			},
@@ -85,9 +85,9 @@ type policyFields struct {
 }
 
 func (p *policyFields) Define(flags *flag.FlagSet) {
-	flags.StringVar(&p.description, "description", "", "What the policy is for, as `text`.")
-	flags.StringVar(&p.rules, "rules", "", "The `rules`; @FILE and - are read.")
-	flags.Var(&p.datacenters, "valid-datacenter", "The `name` of a datacenter where the policy counts; may be repeated. Default: everywhere.")
+	flags.StringVar(&p.description, "description", "", "A description of the policy.")
+	flags.StringVar(&p.rules, "rules", "", "The `rules` in HCL or JSON, @FILE to read a file, or - for standard input.")
+	flags.Var(&p.datacenters, "valid-datacenter", "The `name` of a datacenter in which the policy applies. May be repeated. Default: all datacenters.")
 }
 
 type createPolicyRunner struct {
@@ -104,7 +104,7 @@ func (r *createPolicyRunner) Define(flags *flag.FlagSet) {
 
 func (r *createPolicyRunner) Run(streams cli.Streams, _ []string) error {
 	if r.name == "" {
-		return errors.New("-name must name the policy")
+		return errors.New("-name is required")
 	}
 	rules, err := readText(r.fields.rules, streams.In)
 	if err != nil {
@@ -118,10 +118,10 @@ func (r *createPolicyRunner) Run(streams cli.Streams, _ []string) error {
 		Name: r.name, Description: r.fields.description, Rules: string(rules), Datacenters: r.fields.datacenters,
 	}, nil)
 	if err != nil {
-		return fmt.Errorf("cannot make the policy %q: %w", r.name, err)
+		return fmt.Errorf("cannot create the policy %q: %w", r.name, err)
 	}
 	printWarnings(streams, policyWarnings(policy))
-	return r.print(streams.Out, policy, func(s *sheet) { s.policy(policy) })
+	return r.print(streams.Out, policy, func(s *printer) { s.policy(policy) })
 }
 
 func policyWarnings(p *api.ACLPolicy) []string { return acl.Warnings(p.Rules) }
@@ -139,7 +139,7 @@ func (r *updatePolicyRunner) Define(flags *flag.FlagSet) {
 	r.one.Define(flags)
 	r.fields.Define(flags)
 	r.flags = flags
-	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace everything but ID and name, also by nothing.")
+	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace all fields except the ID and name, clearing those not specified.")
 }
 
 func (r *updatePolicyRunner) Run(streams cli.Streams, _ []string) error {
@@ -162,20 +162,20 @@ func (r *updatePolicyRunner) Run(streams cli.Streams, _ []string) error {
 	setIf(given("valid-datacenter"), &policy.Datacenters, []string(r.fields.datacenters))
 	id := policy.ID
 	if policy, _, err = client.ACL().PolicyUpdate(policy, nil); err != nil {
-		return fmt.Errorf("cannot change the policy %s: %w", id, err)
+		return fmt.Errorf("cannot update the policy %s: %w", id, err)
 	}
 	printWarnings(streams, policyWarnings(policy))
-	return r.print(streams.Out, policy, func(s *sheet) { s.policy(policy) })
+	return r.print(streams.Out, policy, func(s *printer) { s.policy(policy) })
 }
 
-func (s *sheet) policyEntry(p *api.ACLPolicyListEntry) {
+func (s *printer) policyEntry(p *api.ACLPolicyListEntry) {
 	s.line(otherLabels, "ID", p.ID)
 	s.line(otherLabels, "Description", p.Description)
 	s.line(otherLabels, "Datacenters", strings.Join(p.Datacenters, ", "))
 	s.metadata(otherLabels, p.Hash, p.CreateIndex, p.ModifyIndex)
 }
 
-func (s *sheet) policy(p *api.ACLPolicy) {
+func (s *printer) policy(p *api.ACLPolicy) {
 	s.line(otherLabels, "ID", p.ID)
 	s.line(otherLabels, "Name", p.Name)
 	s.line(otherLabels, "Description", p.Description)

@@ -11,27 +11,27 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// Widths of the column of labels. Scripts cut it off.
+// Widths of the label column, on which scripts depend.
 const (
 	tokenLabels = 18
 	otherLabels = 14
 )
 
-// sheet prints labelled values, one a line.
-type sheet struct {
+// printer prints labeled values, one per line.
+type printer struct {
 	w      io.Writer
 	meta   bool // whether to print hashes and indexes
 	indent string
 }
 
-// line prints a value behind its label.
-func (s *sheet) line(width int, label string, value any) {
+// line prints a label and its value.
+func (s *printer) line(width int, label string, value any) {
 	text := fmt.Sprintf("%s%-*s%s", s.indent, width, label+":", cli.Printable(fmt.Sprint(value)))
 	fmt.Fprintln(s.w, strings.TrimRight(text, " "))
 }
 
-// metadata prints what only -meta asks for.
-func (s *sheet) metadata(width int, hash []byte, created, modified uint64) {
+// metadata prints the hash and indexes if -meta is set.
+func (s *printer) metadata(width int, hash []byte, created, modified uint64) {
 	if !s.meta {
 		return
 	}
@@ -43,7 +43,7 @@ func (s *sheet) metadata(width int, hash []byte, created, modified uint64) {
 }
 
 // list prints a label and lines below it, or nothing if there are none.
-func (s *sheet) list(label string, lines []string) {
+func (s *printer) list(label string, lines []string) {
 	if len(lines) == 0 {
 		return
 	}
@@ -53,8 +53,8 @@ func (s *sheet) list(label string, lines []string) {
 	}
 }
 
-// text prints a label and a text of several lines below it.
-func (s *sheet) text(label, text string) {
+// text prints a label followed by multiline text.
+func (s *printer) text(label, text string) {
 	fmt.Fprintf(s.w, "%s%s:\n", s.indent, label)
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) && r != '\n' && r != '\t' {
@@ -70,14 +70,14 @@ func (s *sheet) text(label, text string) {
 	}
 }
 
-// below returns a sheet whose lines stand below a heading.
-func (s *sheet) below(heading string) *sheet {
+// below prints a heading and returns an indented printer.
+func (s *printer) below(heading string) *printer {
 	fmt.Fprintf(s.w, "%s%s:\n", s.indent, cli.Printable(heading))
-	return &sheet{w: s.w, meta: s.meta, indent: s.indent + "   "}
+	return &printer{w: s.w, meta: s.meta, indent: s.indent + "   "}
 }
 
-// grants prints what gives a token or a role its permissions.
-func (s *sheet) grants(g *grants) {
+// grants prints linked policies, roles and identities.
+func (s *printer) grants(g *grants) {
 	s.list("Policies", linkLines(g.policies))
 	s.list("Roles", linkLines(g.roles))
 	var services, nodes, templates []string
@@ -107,7 +107,7 @@ func linkLines(links []*api.ACLLink) []string {
 	return lines
 }
 
-// datacenters names where something applies.
+// datacenters formats a datacenter restriction.
 func datacenters(names []string) string {
 	if len(names) == 0 {
 		return "all"

@@ -13,22 +13,22 @@ import (
 func roleCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "role",
-		Summary: "Look after roles, which are permissions that several tokens share",
+		Summary: "Manage ACL roles",
 		Examples: []cli.Example{
-			{Description: "All of them", Line: "muster acl role list"},
-			{Description: "What all web servers need", Line: "muster acl role create -name=web -service-identity=web -policy-name=logs"},
+			{Description: "Print the full list", Line: "muster acl role list"},
+			{Description: "Create a role for all web servers", Line: "muster acl role create -name=web -service-identity=web -policy-name=logs"},
 		},
 		Children: []*cli.Command{
 			{
 				Name:     "create",
-				Summary:  "Make a role",
-				Examples: []cli.Example{{Description: "With two policies", Line: "muster acl role create -name=ops -policy-name=keys -policy-name=nodes"}},
+				Summary:  "Create a role",
+				Examples: []cli.Example{{Description: "Create a role with two policies", Line: "muster acl role create -name=ops -policy-name=keys -policy-name=nodes"}},
 				New:      func() cli.Runner { return &createRoleRunner{} },
 			},
 			{
 				Name:     "delete",
-				Summary:  "Remove a role, also from the tokens that have it",
-				Examples: []cli.Example{{Description: "By its name", Line: "muster acl role delete -name=web"}},
+				Summary:  "Delete a role and unlink it from tokens",
+				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl role delete -name=web"}},
 				New: func() cli.Runner {
 					return &deleteRunner[api.ACLRole]{
 						one: roleReference(), title: "Role", id: func(r *api.ACLRole) string { return r.ID }, remove: (*api.ACL).RoleDelete,
@@ -38,30 +38,30 @@ func roleCommand() *cli.Command {
 			{
 				Name:     "list",
 				Summary:  "List all roles",
-				Examples: []cli.Example{{Description: "All of them", Line: "muster acl role list"}},
+				Examples: []cli.Example{{Description: "Print the full list", Line: "muster acl role list"}},
 				New: func() cli.Runner {
 					return &listRunner[*api.ACLRole]{
 						kinds: "roles", list: (*api.ACL).RoleList,
-						title: func(r *api.ACLRole) string { return r.Name }, show: (*sheet).roleEntry,
+						title: func(r *api.ACLRole) string { return r.Name }, show: (*printer).roleEntry,
 					}
 				},
 			},
 			{
 				Name:     "read",
-				Summary:  "Print one role",
-				Examples: []cli.Example{{Description: "By its name", Line: "muster acl role read -name=web"}},
+				Summary:  "Show a role",
+				Examples: []cli.Example{{Description: "Select by name", Line: "muster acl role read -name=web"}},
 				New: func() cli.Runner {
-					return &readRunner[api.ACLRole]{one: roleReference(), show: (*sheet).role}
+					return &readRunner[api.ACLRole]{one: roleReference(), show: (*printer).role}
 				},
 			},
 			{
 				Name:    "update",
-				Summary: "Change a role",
-				Details: `Policies and identities that are given are added to those that the role has. With
--no-merge they take their place, as everything else does.`,
+				Summary: "Update a role",
+				Details: `Adds the specified policies and identities to the role. With -no-merge, they replace the
+existing ones.`,
 				Examples: []cli.Example{
-					{Description: "One more policy", Line: "muster acl role update -name=web -policy-name=logs"},
-					{Description: "Only that one", Line: "muster acl role update -name=web -policy-name=logs -no-merge"},
+					{Description: "Add a policy", Line: "muster acl role update -name=web -policy-name=logs"},
+					{Description: "Replace all policies and identities", Line: "muster acl role update -name=web -policy-name=logs -no-merge"},
 				},
 				New: func() cli.Runner { return &updateRoleRunner{one: roleReference()} },
 			},
@@ -88,12 +88,12 @@ func (r *createRoleRunner) Define(flags *flag.FlagSet) {
 	r.grants.define(flags, "", false)
 	r.grants.defineVariables(flags)
 	flags.StringVar(&r.name, "name", "", "The `name` of the role.")
-	flags.StringVar(&r.description, "description", "", "What the role is for, as `text`.")
+	flags.StringVar(&r.description, "description", "", "A description of the role.")
 }
 
 func (r *createRoleRunner) Run(streams cli.Streams, _ []string) error {
 	if r.name == "" {
-		return errors.New("-name must name the role")
+		return errors.New("-name is required")
 	}
 	client, err := r.connection.Client()
 	if err != nil {
@@ -106,9 +106,9 @@ func (r *createRoleRunner) Run(streams cli.Streams, _ []string) error {
 	role := &api.ACLRole{Name: r.name, Description: r.description}
 	setRoleGrants(role, given)
 	if role, _, err = client.ACL().RoleCreate(role, nil); err != nil {
-		return fmt.Errorf("cannot make the role %q: %w", r.name, err)
+		return fmt.Errorf("cannot create the role %q: %w", r.name, err)
 	}
-	return r.print(streams.Out, role, func(s *sheet) { s.role(role) })
+	return r.print(streams.Out, role, func(s *printer) { s.role(role) })
 }
 
 type updateRoleRunner struct {
@@ -126,8 +126,8 @@ func (r *updateRoleRunner) Define(flags *flag.FlagSet) {
 	r.grants.define(flags, "", false)
 	r.grants.defineVariables(flags)
 	r.flags = flags
-	flags.StringVar(&r.description, "description", "", "What the role is for, as `text`.")
-	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace everything but ID and name, also by nothing.")
+	flags.StringVar(&r.description, "description", "", "A description of the role.")
+	flags.BoolVar(&r.noMerge, "no-merge", false, "Replace all fields except the ID and name, clearing those not specified.")
 }
 
 func (r *updateRoleRunner) Run(streams cli.Streams, _ []string) error {
@@ -153,23 +153,23 @@ func (r *updateRoleRunner) Run(streams cli.Streams, _ []string) error {
 	setIf(r.noMerge || isSet(r.flags, "description"), &role.Description, r.description)
 	id := role.ID
 	if role, _, err = client.ACL().RoleUpdate(role, nil); err != nil {
-		return fmt.Errorf("cannot change the role %s: %w", id, err)
+		return fmt.Errorf("cannot update the role %s: %w", id, err)
 	}
-	return r.print(streams.Out, role, func(s *sheet) { s.role(role) })
+	return r.print(streams.Out, role, func(s *printer) { s.role(role) })
 }
 
-func (s *sheet) role(r *api.ACLRole) {
+func (s *printer) role(r *api.ACLRole) {
 	s.line(otherLabels, "ID", r.ID)
 	s.line(otherLabels, "Name", r.Name)
 	s.roleRest(r)
 }
 
-func (s *sheet) roleEntry(r *api.ACLRole) {
+func (s *printer) roleEntry(r *api.ACLRole) {
 	s.line(otherLabels, "ID", r.ID)
 	s.roleRest(r)
 }
 
-func (s *sheet) roleRest(r *api.ACLRole) {
+func (s *printer) roleRest(r *api.ACLRole) {
 	s.line(otherLabels, "Description", r.Description)
 	s.metadata(otherLabels, r.Hash, r.CreateIndex, r.ModifyIndex)
 	s.grants(grantsOfRole(r))

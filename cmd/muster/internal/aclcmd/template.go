@@ -18,25 +18,25 @@ import (
 func templatedPolicyCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "templated-policy",
-		Summary:  "See the policies that only need a name to be filled in",
-		Examples: []cli.Example{{Description: "All of them", Line: "muster acl templated-policy list"}},
+		Summary:  "List and preview ACL templated policies",
+		Examples: []cli.Example{{Description: "Print the full list", Line: "muster acl templated-policy list"}},
 		Children: []*cli.Command{
 			{
 				Name:     "list",
 				Summary:  "List the names of all templated policies",
-				Examples: []cli.Example{{Description: "All of them", Line: "muster acl templated-policy list"}},
+				Examples: []cli.Example{{Description: "Print the full list", Line: "muster acl templated-policy list"}},
 				New:      func() cli.Runner { return &listTemplatesRunner{} },
 			},
 			{
 				Name:     "preview",
-				Summary:  "Print the policy that a templated policy becomes",
-				Examples: []cli.Example{{Description: "For a service", Line: "muster acl templated-policy preview -name=builtin/service -var=name:web"}},
+				Summary:  "Render a templated policy",
+				Examples: []cli.Example{{Description: "Render the policy for a service", Line: "muster acl templated-policy preview -name=builtin/service -var=name:web"}},
 				New:      func() cli.Runner { return &previewTemplateRunner{} },
 			},
 			{
 				Name:     "read",
-				Summary:  "Print what a templated policy is for, and its variables",
-				Examples: []cli.Example{{Description: "One of them", Line: "muster acl templated-policy read -name=builtin/service"}},
+				Summary:  "Show a templated policy and its variables",
+				Examples: []cli.Example{{Description: "Show the service template", Line: "muster acl templated-policy read -name=builtin/service"}},
 				New:      func() cli.Runner { return &readTemplateRunner{} },
 			},
 		},
@@ -54,7 +54,7 @@ func (r *listTemplatesRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the templated policies: %w", err)
 	}
-	return r.print(streams.Out, templates, func(s *sheet) {
+	return r.print(streams.Out, templates, func(s *printer) {
 		for _, name := range slices.Sorted(maps.Keys(templates)) {
 			fmt.Fprintln(s.w, cli.Printable(name))
 		}
@@ -73,7 +73,7 @@ func (r *readTemplateRunner) Define(flags *flag.FlagSet) {
 
 func (r *readTemplateRunner) Run(streams cli.Streams, _ []string) error {
 	if r.name == "" {
-		return errors.New("-name must name the templated policy")
+		return errors.New("-name is required")
 	}
 	client, err := r.connection.Client()
 	if err != nil {
@@ -81,12 +81,12 @@ func (r *readTemplateRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	template, _, err := client.ACL().TemplatedPolicyReadByName(r.name, r.connection.QueryOptions())
 	if err == nil && template == nil {
-		err = errors.New("there is none")
+		err = errors.New("not found")
 	}
 	if err != nil {
 		return fmt.Errorf("cannot read the templated policy %q: %w", r.name, err)
 	}
-	return r.print(streams.Out, template, func(s *sheet) {
+	return r.print(streams.Out, template, func(s *printer) {
 		variables := "none"
 		if strings.Contains(strings.ToLower(template.Schema), `"name"`) {
 			variables = "name"
@@ -107,7 +107,7 @@ type previewTemplateRunner struct {
 func (r *previewTemplateRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	flags.StringVar(&r.name, "name", "", "The `name` of the templated policy.")
-	flags.StringVar(&r.file, "file", "", "A `file` with one templated policy and its variables instead, in HCL or JSON.")
+	flags.StringVar(&r.file, "file", "", "An HCL or JSON `file` with one templated policy and its variables, instead of -name.")
 	flags.Var(&r.variables, "var", "A variable, as `name:value`.")
 }
 
@@ -124,7 +124,7 @@ func (r *previewTemplateRunner) Run(streams cli.Streams, _ []string) error {
 	case err != nil:
 		return err
 	case len(templates) != 1:
-		return errors.New("-name or -file must name one templated policy")
+		return errors.New("specify exactly one templated policy with -name or -file")
 	}
 	client, err := r.connection.Client()
 	if err != nil {
@@ -136,12 +136,12 @@ func (r *previewTemplateRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	policy, _, err := client.ACL().TemplatedPolicyPreview(template, nil)
 	if err != nil {
-		return fmt.Errorf("cannot fill in the templated policy %q: %w", template.TemplateName, err)
+		return fmt.Errorf("cannot render the templated policy %q: %w", template.TemplateName, err)
 	}
-	return r.print(streams.Out, policy, func(s *sheet) { s.policy(policy) })
+	return r.print(streams.Out, policy, func(s *printer) { s.policy(policy) })
 }
 
-// templateVariables reads the variables of a templated policy. There is but one, a name.
+// templateVariables parses templated policy variables. The only variable is name.
 func templateVariables(given cli.ListFlag) (*api.ACLTemplatedPolicyVariables, error) {
 	var out *api.ACLTemplatedPolicyVariables
 	for _, text := range given {
@@ -153,7 +153,7 @@ func templateVariables(given cli.ListFlag) (*api.ACLTemplatedPolicyVariables, er
 		case !ok:
 			return nil, fmt.Errorf("the variable %q is not of the form name:value", text)
 		case !strings.EqualFold(name, "name"):
-			return nil, fmt.Errorf("there is no variable %q: templated policies have none but name", name)
+			return nil, fmt.Errorf("unknown variable %q: templated policies support only name", name)
 		}
 		out = &api.ACLTemplatedPolicyVariables{Name: value}
 	}

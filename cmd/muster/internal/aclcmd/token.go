@@ -14,41 +14,41 @@ import (
 func tokenCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "token",
-		Summary: "Look after tokens, which clients prove their identity with",
-		Details: "A token has an accessor, which is its public ID, and a secret.",
+		Summary: "Manage ACL tokens",
+		Details: "A token has a public accessor ID and a secret ID.",
 		Examples: []cli.Example{
-			{Description: "All of them", Line: "muster acl token list"},
-			{Description: "One for an instance of a service", Line: "muster acl token create -service-identity=web"},
+			{Description: "Print the full list", Line: "muster acl token list"},
+			{Description: "Create a token for a service", Line: "muster acl token create -service-identity=web"},
 		},
 		Children: []*cli.Command{
 			{
 				Name:    "clone",
-				Summary: "Make another token with the same permissions",
+				Summary: "Create a new token with the same permissions",
 				Examples: []cli.Example{
-					{Description: "For the next machine", Line: "muster acl token clone -accessor-id=2bd2 -description='web-2'"},
+					{Description: "Clone a token for another host", Line: "muster acl token clone -accessor-id=2bd2 -description='web-2'"},
 				},
 				New: func() cli.Runner { return &cloneTokenRunner{} },
 			},
 			createTokenCommand(),
 			{
 				Name:     "delete",
-				Summary:  "Remove a token",
-				Details:  "Whoever uses it has no more than anonymous requests have, within a second.",
-				Examples: []cli.Example{{Description: "By the beginning of its accessor", Line: "muster acl token delete -accessor-id=2bd2"}},
+				Summary:  "Delete a token",
+				Details:  "The token's permissions are revoked within a second.",
+				Examples: []cli.Example{{Description: "Select by accessor ID prefix", Line: "muster acl token delete -accessor-id=2bd2"}},
 				New:      func() cli.Runner { return &deleteTokenRunner{} },
 			},
 			{
 				Name:     "list",
 				Summary:  "List all tokens",
-				Examples: []cli.Example{{Description: "For programs", Line: "muster acl token list -format=json"}},
+				Examples: []cli.Example{{Description: "Print JSON", Line: "muster acl token list -format=json"}},
 				New:      func() cli.Runner { return &listTokensRunner{} },
 			},
 			{
 				Name:    "read",
-				Summary: "Print one token",
+				Summary: "Show a token",
 				Examples: []cli.Example{
-					{Description: "The one in use", Line: "muster acl token read -self"},
-					{Description: "Another, with the rules that it has by its policies and roles", Line: "muster acl token read -accessor-id=2bd2 -expanded"},
+					{Description: "Show the current token", Line: "muster acl token read -self"},
+					{Description: "Show another token with the rules of its policies and roles", Line: "muster acl token read -accessor-id=2bd2 -expanded"},
 				},
 				New: func() cli.Runner { return &readTokenRunner{} },
 			},
@@ -57,21 +57,21 @@ func tokenCommand() *cli.Command {
 	}
 }
 
-// tokenRef names a token by its accessor.
+// tokenRef identifies a token by its accessor ID.
 type tokenRef struct{ accessor string }
 
 func (t *tokenRef) Define(flags *flag.FlagSet) {
-	flags.StringVar(&t.accessor, "accessor-id", "", "The `accessor` of the token, or the beginning of it.")
-	flags.StringVar(&t.accessor, "id", "", "An older name of -accessor-id, for an `accessor`.")
+	flags.StringVar(&t.accessor, "accessor-id", "", "The token's accessor `ID`, or a unique prefix.")
+	flags.StringVar(&t.accessor, "id", "", "The token's accessor `ID`. Deprecated alias of -accessor-id.")
 }
 
-// find returns the whole accessor.
+// find returns the full accessor ID.
 func (t *tokenRef) find(client *api.Client, q *api.QueryOptions) (string, error) {
 	if t.accessor == "" {
-		return "", errors.New("-accessor-id must name the token")
+		return "", errors.New("-accessor-id is required")
 	}
 	list := idsOf(client.ACL().TokenList, q, func(t *api.ACLTokenListEntry) string { return t.AccessorID })
-	return wholeID("token", t.accessor, list)
+	return expandID("token", t.accessor, list)
 }
 
 type cloneTokenRunner struct {
@@ -83,7 +83,7 @@ type cloneTokenRunner struct {
 func (r *cloneTokenRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	r.token.Define(flags)
-	flags.StringVar(&r.description, "description", "", "What the new token is for, as `text`. Without it, what the old one is for.")
+	flags.StringVar(&r.description, "description", "", "A description of the new token. Default: that of the original.")
 }
 
 func (r *cloneTokenRunner) Run(streams cli.Streams, _ []string) error {
@@ -140,7 +140,7 @@ func (r *listTokensRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the tokens: %w", err)
 	}
-	return r.print(streams.Out, tokens, func(s *sheet) {
+	return r.print(streams.Out, tokens, func(s *printer) {
 		for i, t := range tokens {
 			if i > 0 {
 				fmt.Fprintln(s.w)
@@ -165,13 +165,13 @@ type readTokenRunner struct {
 func (r *readTokenRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	r.token.Define(flags)
-	flags.BoolVar(&r.self, "self", false, "The token of the request itself.")
-	flags.BoolVar(&r.expanded, "expanded", false, "Show the rules of its policies and roles too. Not with -self.")
+	flags.BoolVar(&r.self, "self", false, "Read the request's own token.")
+	flags.BoolVar(&r.expanded, "expanded", false, "Also show the rules of the token's policies and roles. Cannot be combined with -self.")
 }
 
 func (r *readTokenRunner) Run(streams cli.Streams, _ []string) error {
 	if r.self && (r.token.accessor != "" || r.expanded) {
-		return errors.New("-self goes with neither -accessor-id nor -expanded")
+		return errors.New("-self cannot be combined with -accessor-id or -expanded")
 	}
 	client, err := r.connection.Client()
 	if err != nil {
@@ -180,7 +180,7 @@ func (r *readTokenRunner) Run(streams cli.Streams, _ []string) error {
 	if r.self {
 		token, _, err := client.ACL().TokenReadSelf(r.connection.QueryOptions())
 		if err != nil {
-			return fmt.Errorf("cannot read the token of the request: %w", err)
+			return fmt.Errorf("cannot read the current token: %w", err)
 		}
 		return r.printToken(streams.Out, token)
 	}
@@ -193,7 +193,7 @@ func (r *readTokenRunner) Run(streams cli.Streams, _ []string) error {
 		if err != nil {
 			return fmt.Errorf("cannot read the token %s: %w", accessor, err)
 		}
-		return r.print(streams.Out, token, func(s *sheet) { s.expandedToken(token) })
+		return r.print(streams.Out, token, func(s *printer) { s.expandedToken(token) })
 	}
 	token, _, err := client.ACL().TokenRead(accessor, r.connection.QueryOptions())
 	if err != nil {
@@ -203,10 +203,10 @@ func (r *readTokenRunner) Run(streams cli.Streams, _ []string) error {
 }
 
 func (f *aclFlags) printToken(w io.Writer, token *api.ACLToken) error {
-	return f.print(w, token, func(s *sheet) { s.token(token) })
+	return f.print(w, token, func(s *printer) { s.token(token) })
 }
 
-func (s *sheet) token(t *api.ACLToken) {
+func (s *printer) token(t *api.ACLToken) {
 	s.line(tokenLabels, "AccessorID", t.AccessorID)
 	s.line(tokenLabels, "SecretID", t.SecretID)
 	s.line(tokenLabels, "Description", t.Description)
@@ -222,8 +222,8 @@ func (s *sheet) token(t *api.ACLToken) {
 	s.grants(grantsOfToken(t))
 }
 
-// expandedToken prints a token with the rules that it has.
-func (s *sheet) expandedToken(t *api.ACLTokenExpanded) {
+// expandedToken prints a token with its roles and policies in full.
+func (s *printer) expandedToken(t *api.ACLTokenExpanded) {
 	s.token(&t.ACLToken)
 	s.line(tokenLabels, "Resolved By", t.ResolvedByAgent)
 	s.line(tokenLabels, "Default Policy", t.AgentACLDefaultPolicy)

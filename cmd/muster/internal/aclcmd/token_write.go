@@ -14,13 +14,13 @@ import (
 func createTokenCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "create",
-		Summary: "Make a token",
-		Details: `Its permissions are those of its policies, roles and identities together.`,
+		Summary: "Create a token",
+		Details: `The token has the combined permissions of its policies, roles and identities.`,
 		Examples: []cli.Example{
-			{Description: "With a policy", Line: "muster acl token create -description='web servers' -policy-name=web"},
-			{Description: "For the instances of a service", Line: "muster acl token create -service-identity=web"},
-			{Description: "For the agent on a node", Line: "muster acl token create -node-identity=web-1:dc1"},
-			{Description: "For a day", Line: "muster acl token create -policy-name=web -expires-ttl=24h"},
+			{Description: "Link a policy", Line: "muster acl token create -description='web servers' -policy-name=web"},
+			{Description: "Create a token for a service", Line: "muster acl token create -service-identity=web"},
+			{Description: "Create an agent token", Line: "muster acl token create -node-identity=web-1:dc1"},
+			{Description: "Create a token that expires after one day", Line: "muster acl token create -policy-name=web -expires-ttl=24h"},
 		},
 		New: func() cli.Runner { return &createTokenRunner{} },
 	}
@@ -31,23 +31,23 @@ type createTokenRunner struct {
 	grants                        grantFlags
 	accessor, secret, description string
 	local                         bool
-	life                          time.Duration
+	ttl                           time.Duration
 }
 
 func (r *createTokenRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	r.grants.define(flags, "", true)
 	r.grants.defineVariables(flags)
-	flags.StringVar(&r.description, "description", "", "What the token is for, as `text`.")
-	flags.StringVar(&r.accessor, "accessor", "", "The accessor to have, a `UUID`. Default: a new one.")
-	flags.StringVar(&r.secret, "secret", "", "The secret to have, a `UUID`; with @FILE and - it is read, and seen by no other user of the machine. Default: a new one.")
-	flags.BoolVar(&r.local, "local", false, "Let the token count in its own datacenter only.")
-	flags.DurationVar(&r.life, "expires-ttl", 0, "How `long` the token lives. Default: for ever.")
+	flags.StringVar(&r.description, "description", "", "A description of the token.")
+	flags.StringVar(&r.accessor, "accessor", "", "The accessor ID, a `UUID`. Default: generated.")
+	flags.StringVar(&r.secret, "secret", "", "The secret ID, a `UUID`. Use @FILE or - to keep it out of the process list. Default: generated.")
+	flags.BoolVar(&r.local, "local", false, "Make the token valid only in the local datacenter.")
+	flags.DurationVar(&r.ttl, "expires-ttl", 0, "The token's TTL. By default, it does not expire.")
 }
 
 func (r *createTokenRunner) Run(streams cli.Streams, _ []string) error {
-	if r.life < 0 {
-		return fmt.Errorf("the value of -expires-ttl must be above zero, not %s", r.life)
+	if r.ttl < 0 {
+		return fmt.Errorf("-expires-ttl must be positive, got %s", r.ttl)
 	}
 	secret, err := readSecret(r.secret, streams.In)
 	if err != nil {
@@ -61,10 +61,10 @@ func (r *createTokenRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	token := &api.ACLToken{AccessorID: r.accessor, SecretID: secret, Description: r.description, Local: r.local, ExpirationTTL: r.life}
+	token := &api.ACLToken{AccessorID: r.accessor, SecretID: secret, Description: r.description, Local: r.local, ExpirationTTL: r.ttl}
 	setTokenGrants(token, given)
 	if token, _, err = client.ACL().TokenCreate(token, nil); err != nil {
-		return fmt.Errorf("cannot make the token: %w", err)
+		return fmt.Errorf("cannot create the token: %w", err)
 	}
 	return r.printToken(streams.Out, token)
 }
@@ -72,14 +72,13 @@ func (r *createTokenRunner) Run(streams cli.Streams, _ []string) error {
 func updateTokenCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "update",
-		Summary: "Change what a token is for and may do",
-		Details: `Only what a flag names is changed. A flag replaces all that the token had of the
-kind, one that begins with -append adds to it, and one with an empty value removes
-all.`,
+		Summary: "Update a token's description and permissions",
+		Details: `Changes only the specified fields. A flag such as -policy-name replaces the token's
+list, its -append variant adds to the list, and an empty value clears the list.`,
 		Examples: []cli.Example{
-			{Description: "Another policy instead", Line: "muster acl token update -accessor-id=2bd2 -policy-name=web"},
-			{Description: "One more", Line: "muster acl token update -accessor-id=2bd2 -append-policy-name=logs"},
-			{Description: "No role any more", Line: "muster acl token update -accessor-id=2bd2 -role-name="},
+			{Description: "Replace the policies", Line: "muster acl token update -accessor-id=2bd2 -policy-name=web"},
+			{Description: "Add a policy", Line: "muster acl token update -accessor-id=2bd2 -append-policy-name=logs"},
+			{Description: "Remove all roles", Line: "muster acl token update -accessor-id=2bd2 -role-name="},
 		},
 		New: func() cli.Runner { return &updateTokenRunner{} },
 	}
@@ -91,7 +90,7 @@ type updateTokenRunner struct {
 	flags         *flag.FlagSet
 	description   string
 	grants, added grantFlags
-	// Older flags, which say that what is given is added.
+	// Deprecated flags that turn a replacement into an append.
 	mergePolicies, mergeRoles, mergeServices, mergeNodes bool
 }
 
@@ -99,16 +98,16 @@ func (r *updateTokenRunner) Define(flags *flag.FlagSet) {
 	r.aclFlags.Define(flags)
 	r.token.Define(flags)
 	r.flags = flags
-	flags.StringVar(&r.description, "description", "", "What the token is for, as `text`.")
+	flags.StringVar(&r.description, "description", "", "A description of the token.")
 	r.grants.define(flags, "", true)
 	r.added.define(flags, "append-", true)
 	r.grants.defineVariables(flags)
-	flags.Var(&r.grants.template, "replace-templated-policy", "The same as -templated-policy, with a `name`.")
-	flags.Var(&r.grants.templateFile, "replace-templated-policy-file", "The same as -templated-policy-file, with a `file`.")
-	flags.BoolVar(&r.mergePolicies, "merge-policies", false, "Add the policies that are given. Older than -append-policy-name.")
-	flags.BoolVar(&r.mergeRoles, "merge-roles", false, "Add the roles that are given. Older than -append-role-name.")
-	flags.BoolVar(&r.mergeServices, "merge-service-identities", false, "Add the service identities that are given. Older than -append-service-identity.")
-	flags.BoolVar(&r.mergeNodes, "merge-node-identities", false, "Add the node identities that are given. Older than -append-node-identity.")
+	flags.Var(&r.grants.template, "replace-templated-policy", "A templated policy `name`. Alias of -templated-policy.")
+	flags.Var(&r.grants.templateFile, "replace-templated-policy-file", "A templated policy `file`. Alias of -templated-policy-file.")
+	flags.BoolVar(&r.mergePolicies, "merge-policies", false, "Append the specified policies. Deprecated: use -append-policy-name.")
+	flags.BoolVar(&r.mergeRoles, "merge-roles", false, "Append the specified roles. Deprecated: use -append-role-name.")
+	flags.BoolVar(&r.mergeServices, "merge-service-identities", false, "Append the specified service identities. Deprecated: use -append-service-identity.")
+	flags.BoolVar(&r.mergeNodes, "merge-node-identities", false, "Append the specified node identities. Deprecated: use -append-node-identity.")
 }
 
 func (r *updateTokenRunner) Run(streams cli.Streams, _ []string) error {
@@ -121,7 +120,7 @@ func (r *updateTokenRunner) Run(streams cli.Streams, _ []string) error {
 		return err
 	}
 	r.merge()
-	if len(r.added.template) > 0 { // the variables are for the one that is given
+	if len(r.added.template) > 0 { // -var applies to the appended template
 		r.added.variables, r.grants.variables = r.grants.variables, nil
 	}
 	given, err := r.grants.read(client, r.connection.QueryOptions(), streams.In)
@@ -133,11 +132,11 @@ func (r *updateTokenRunner) Run(streams cli.Streams, _ []string) error {
 		return err
 	}
 	if given.overlaps(added) {
-		return errors.New("a list is either replaced or added to: both are given for the same")
+		return errors.New("cannot both replace and append to the same list")
 	}
 	token, _, err := client.ACL().TokenRead(accessor, r.connection.QueryOptions())
 	if err != nil {
-		return fmt.Errorf("cannot read the token that is to be changed: %w", err)
+		return fmt.Errorf("cannot read the token to update: %w", err)
 	}
 	changed := grantsOfToken(token)
 	changed.change(given)
@@ -147,12 +146,12 @@ func (r *updateTokenRunner) Run(streams cli.Streams, _ []string) error {
 		token.Description = r.description
 	}
 	if token, _, err = client.ACL().TokenUpdate(token, nil); err != nil {
-		return fmt.Errorf("cannot change the token %s: %w", accessor, err)
+		return fmt.Errorf("cannot update the token %s: %w", accessor, err)
 	}
 	return r.printToken(streams.Out, token)
 }
 
-// merge carries out the older flags.
+// merge applies the deprecated -merge flags.
 func (r *updateTokenRunner) merge() {
 	g, a := &r.grants, &r.added
 	move := func(merge bool, from, to *cli.ListFlag) {

@@ -23,34 +23,35 @@ import (
 func agentCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "agent",
-		Summary: "Run the agent until a signal ends it",
-		Details: `Settings come from files, flags and fragments; a later source counts before an
-earlier one: files in their order, then flags, then -hcl.
+		Summary: "Run a Muster agent",
+		Details: `Configuration sources are applied in this order, and later ones override earlier ones:
+files, flags, -hcl fragments.
 
-SIGHUP reads the settings again, and so does a change of their files with
-auto_reload_config. SIGUSR1 writes the metrics of the last 10 seconds to standard
-error. SIGINT and SIGTERM end the agent: after a graceful leave with exit code 0, where
-leave_on_terminate and skip_leave_on_interrupt ask for one, else at once with exit
-code 1. A second of these signals does not wait.`,
+SIGHUP reloads the configuration, as does a file change if auto_reload_config is set.
+SIGUSR1 writes the metrics of the last 10 seconds to standard error.
+
+SIGINT and SIGTERM stop the agent. Depending on skip_leave_on_interrupt and
+leave_on_terminate, it either leaves the cluster gracefully and exits with 0, or stops
+without leaving and exits with 1. A second signal forces an immediate exit.`,
 		Examples: []cli.Example{
-			{Description: "For development: in memory, on the loopback address", Line: "muster agent -dev"},
-			{Description: "A server of its own, with its data on disk", Line: "muster agent -server -bootstrap-expect=1 -data-dir=/var/lib/muster"},
-			{Description: "With a folder of settings", Line: "muster agent -config-dir=/etc/muster.d"},
+			{Description: "Run an in-memory development server on the loopback address", Line: "muster agent -dev"},
+			{Description: "Run a single server with persistent data", Line: "muster agent -server -bootstrap-expect=1 -data-dir=/var/lib/muster"},
+			{Description: "Read the configuration from a directory", Line: "muster agent -config-dir=/etc/muster.d"},
 		},
 		New: func() cli.Runner { return &agentRunner{start: startAgent} },
 	}
 }
 
-// start makes an agent that is ready to run.
+// start creates an agent that is ready to run.
 type start func(agent.Options) (process, error)
 
-// startAgent makes a real one.
+// startAgent creates a real agent.
 func startAgent(options agent.Options) (process, error) {
-	made, err := agent.New(options)
+	created, err := agent.New(options)
 	if err != nil {
-		return nil, err // not the nil *agent.Agent, which would be no nil process
+		return nil, err // avoid a typed nil in the interface
 	}
-	return made, nil
+	return created, nil
 }
 
 type agentRunner struct {
@@ -69,7 +70,7 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 		printStartError(streams.Err, err)
 		return cli.ExitStatus(cli.ExitFailed)
 	}
-	defer func() { _ = life.close() }() // what is said from here on is on standard error
+	defer func() { _ = life.close() }() // later messages go to standard error
 	ctx, stopWatching := context.WithCancel(context.Background())
 	defer stopWatching()
 	life.changed = r.watch(ctx, life.config)
@@ -88,8 +89,7 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-// prepare reads the configuration, says what is about to start, and makes the
-// agent.
+// prepare loads the configuration, prints the banner and creates the agent.
 func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*lifecycle, error) {
 	cfg, err := r.load()
 	if err != nil {
@@ -105,33 +105,33 @@ func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*l
 		return nil, err
 	}
 	logger := logging.New(out, level, cfg.LogJSON)
-	for _, warning := range append(cfg.Warnings, exposed(cfg)...) {
+	for _, warning := range append(cfg.Warnings, exposureWarnings(cfg)...) {
 		logger.Warn(warning)
 	}
-	made, err := r.start(agent.Options{Config: cfg, Logger: logger, Level: level, Reload: r.load, Started: debug.FreeOSMemory, Supervisor: systemd.FromEnvironment(logger)})
+	created, err := r.start(agent.Options{Config: cfg, Logger: logger, Level: level, Reload: r.load, Started: debug.FreeOSMemory, Supervisor: systemd.FromEnvironment(logger)})
 	if err != nil {
 		if _, away := errors.AsType[*datadir.AwayError](err); away {
-			repeat(logger, err, signals)
+			logRepeatedly(logger, err, signals)
 		}
 		return nil, errors.Join(err, closeLogs())
 	}
-	return &lifecycle{agent: made, config: cfg, signals: signals, logger: logger, errors: streams.Err, close: closeLogs}, nil
+	return &lifecycle{agent: created, config: cfg, signals: signals, logger: logger, errors: streams.Err, close: closeLogs}, nil
 }
 
-// repeat logs for a while why the agent does not run, until a signal ends that.
-func repeat(logger *slog.Logger, err error, signals <-chan os.Signal) {
-	pause := time.NewTicker(awayPause)
+// logRepeatedly logs a startup error several times, unless a signal interrupts it.
+func logRepeatedly(logger *slog.Logger, err error, signals <-chan os.Signal) {
+	pause := time.NewTicker(rejoinErrorInterval)
 	defer pause.Stop()
-	for range awayLines {
+	for range rejoinErrorRepeats {
 		logger.Error(err.Error())
-		if !waitUnlessTold(pause.C, signals) {
+		if !waitForTick(pause.C, signals) {
 			return
 		}
 	}
 }
 
-// waitUnlessTold waits for a tick, and reports whether no signal asked to end.
-func waitUnlessTold(tick <-chan time.Time, signals <-chan os.Signal) bool {
+// waitForTick waits for a tick. It returns false if a shutdown signal arrives first.
+func waitForTick(tick <-chan time.Time, signals <-chan os.Signal) bool {
 	for {
 		select {
 		case <-tick:
@@ -144,8 +144,8 @@ func waitUnlessTold(tick <-chan time.Time, signals <-chan os.Signal) bool {
 	}
 }
 
-// watch tells when the files of the configuration changed, if it asks for that,
-// until ctx ends. Changes while one is attended to are one.
+// watch reports changes to the configuration files if auto_reload_config is set. Changes during a
+// reload are coalesced.
 func (r *agentRunner) watch(ctx context.Context, cfg *config.Config) <-chan struct{} {
 	if !cfg.AutoReload {
 		return nil
@@ -160,11 +160,10 @@ func (r *agentRunner) watch(ctx context.Context, cfg *config.Config) <-chan stru
 	return changed
 }
 
-// load reads every source of the command line, as it is now.
+// load reads the current contents of all configuration sources.
 func (r *agentRunner) load() (*config.Config, error) {
 	return config.Load(r.flags.Sources())
 }
 
-// printStartError says why the agent does not run, in the shape that people
-// look for at the end of a log.
+// printStartError prints a fatal error with the prefix that Consul uses.
 func printStartError(w io.Writer, err error) { fmt.Fprintf(w, "==> %v\n", err) }

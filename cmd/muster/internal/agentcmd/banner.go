@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/version"
 )
 
-// printBanner tells people what is about to start, before the log takes over
-// the stream. Scripts that start Consul look for its name and version.
+// printBanner prints the startup summary that precedes the log. Scripts that start Consul search
+// it for the name and version.
 func printBanner(w io.Writer, cfg *config.Config, asConsul bool) {
 	name, other := "Muster", [2]string{"Compatible with", "'Consul " + version.Consul + "'"}
 	rows := bannerRows(cfg)
@@ -31,8 +31,8 @@ func printBanner(w io.Writer, cfg *config.Config, asConsul bool) {
 	fmt.Fprint(w, "\n==> Log data will now stream in as it occurs:\n\n")
 }
 
-// bannerRows are the labels and values of the banner. Text stands in single
-// quotes; what is not known before the start is left out.
+// bannerRows returns the banner's labels and values, omitting values that are unknown before
+// startup.
 func bannerRows(cfg *config.Config) [][2]string {
 	quote := func(text string) string { return "'" + text + "'" }
 	segment := ""

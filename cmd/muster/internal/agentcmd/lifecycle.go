@@ -15,26 +15,25 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// Phrases that people search the log for.
+// Stable log phrases.
 const (
 	phraseLeaving = "Gracefully shutting down agent..."
 	phraseNoLeave = "Graceful shutdown disabled. Exiting"
 )
 
-// process is a running agent, as much of it as signals are concerned with.
+// process is the part of an agent that signals control.
 type process interface {
-	// Run serves until ctx ends, the agent left on request, or a part fails.
+	// Run serves until ctx is canceled, the agent leaves, or a component fails.
 	Run(ctx context.Context) error
-	// Leave tells the cluster that this agent goes for good.
+	// Leave gracefully leaves the cluster.
 	Leave(ctx context.Context) error
-	// Reread reads the configuration again, and takes over what may change while
-	// the agent runs, or nothing if it fails.
+	// Reread reloads the configuration. On failure it changes nothing.
 	Reread() (config.Report, error)
-	// DumpMetrics writes what was measured in the last whole interval.
+	// DumpMetrics writes the metrics of the last complete interval.
 	DumpMetrics(w io.Writer) error
 }
 
-// lifecycle runs an agent to its end and turns signals into what it is to do:
+// lifecycle runs an agent and maps signals to actions:
 //
 //	SIGHUP, files changed ───► Reread
 //	SIGUSR1 ─────────────────► DumpMetrics
@@ -46,16 +45,16 @@ type lifecycle struct {
 	agent   process
 	config  *config.Config
 	signals <-chan os.Signal
-	// changed tells that the files of the configuration did; nil never does.
+	// changed reports changes to the configuration files. It may be nil.
 	changed <-chan struct{}
-	// dumps tells that somebody asks for the metrics; nil never does.
+	// dumps delivers requests for a metrics dump. It may be nil.
 	dumps  <-chan os.Signal
 	logger *slog.Logger
 	errors io.Writer
 	close  func() error // closes the logs
 }
 
-// watchSignals delivers the signals that an agent heeds until stop is called.
+// watchSignals delivers reload and shutdown signals until stop is called.
 func watchSignals() (signals <-chan os.Signal, stop func()) {
 	channel := make(chan os.Signal, pendingSignals)
 	cli.IgnoreSignals()
@@ -91,8 +90,8 @@ func (l *lifecycle) run() int {
 	}
 }
 
-// dump writes the metrics when somebody asks for them, until ctx ends. Nobody waits for it, since
-// standard error may be a pipe that nobody reads.
+// dump writes metrics on request until ctx is canceled. Shutdown does not wait for it, because
+// standard error may be a blocked pipe.
 func (l *lifecycle) dump(ctx context.Context) {
 	for {
 		select {
@@ -106,7 +105,7 @@ func (l *lifecycle) dump(ctx context.Context) {
 	}
 }
 
-// ended is the exit code of an agent that stopped by itself.
+// ended returns the exit code of an agent that stopped without a signal.
 func (l *lifecycle) ended(err error) int {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return cli.ExitOK
@@ -123,8 +122,7 @@ func (l *lifecycle) leavesOn(received os.Signal) bool {
 	return l.config.LeaveOnTerminate
 }
 
-// reload reads the configuration again. Whatever is wrong with it, the agent
-// stays up as it is.
+// reload reloads the configuration. After an error, the agent keeps its current configuration.
 func (l *lifecycle) reload(reason string) {
 	l.logger.Info("Reloading configuration...", "reason", reason)
 	if _, err := l.agent.Reread(); err != nil {
@@ -132,14 +130,14 @@ func (l *lifecycle) reload(reason string) {
 	}
 }
 
-// leave says goodbye to the cluster, then stops.
+// leave leaves the cluster and then stops the agent.
 func (l *lifecycle) leave(stop context.CancelFunc, stopped <-chan error) int {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	left := make(chan error, 1)
 	go func() { left <- l.agent.Leave(ctx) }()
 	switch err := l.await(left, leaveTimeout); {
-	case errors.Is(err, errSecondSignal), errors.Is(err, errGaveUp):
+	case errors.Is(err, errSecondSignal), errors.Is(err, errTimeout):
 		l.logger.Error("Did not leave gracefully", "error", err)
 		return cli.ExitFailed
 	case err != nil:
@@ -148,30 +146,28 @@ func (l *lifecycle) leave(stop context.CancelFunc, stopped <-chan error) int {
 	}
 	stop()
 	if err := l.await(stopped, stopTimeout); err != nil && !errors.Is(err, context.Canceled) {
-		l.logger.Error("Did not stop in order", "error", err)
+		l.logger.Error("Did not shut down cleanly", "error", err)
 		return cli.ExitFailed
 	}
 	return cli.ExitOK
 }
 
-// stop ends the agent in order but without a word to the cluster, which counts
-// as a failure.
+// stop shuts the agent down without leaving, so the cluster sees it as failed.
 func (l *lifecycle) stop(stop context.CancelFunc, stopped <-chan error) int {
 	stop()
 	if err := l.await(stopped, stopTimeout); err != nil && !errors.Is(err, context.Canceled) {
-		l.logger.Error("Did not stop in order", "error", err)
+		l.logger.Error("Did not shut down cleanly", "error", err)
 	}
 	return cli.ExitFailed
 }
 
-// Why the agent was not waited for any longer.
+// Reasons for abandoning a graceful shutdown.
 var (
-	errSecondSignal = errors.New("a second signal came")
-	errGaveUp       = errors.New("it took too long")
+	errSecondSignal = errors.New("received a second signal")
+	errTimeout      = errors.New("timed out")
 )
 
-// await waits for the end of something, until it takes longer than limit or a
-// second signal asks to be quick.
+// await waits for a result until the timeout or a second shutdown signal.
 func (l *lifecycle) await(end <-chan error, limit time.Duration) error {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
@@ -180,7 +176,7 @@ func (l *lifecycle) await(end <-chan error, limit time.Duration) error {
 		case err := <-end:
 			return err
 		case <-timer.C:
-			return fmt.Errorf("%w: not done within %s", errGaveUp, limit)
+			return fmt.Errorf("%w after %s", errTimeout, limit)
 		case received := <-l.signals:
 			if received != syscall.SIGHUP {
 				return errSecondSignal

@@ -16,8 +16,7 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 )
 
-// fakeAgent is an agent that does what a test says. A nil function stands for
-// an agent that behaves.
+// fakeAgent is a scriptable agent. Nil functions behave normally.
 type fakeAgent struct {
 	runFunc    func(ctx context.Context) error
 	leaveFunc  func(ctx context.Context) error
@@ -53,8 +52,7 @@ func (f *fakeAgent) Reread() (config.Report, error) {
 
 func (f *fakeAgent) DumpMetrics(io.Writer) error { return nil }
 
-// never is a part of an agent that hangs whatever happens around it; release
-// lets it go when the test is over.
+// never simulates a component that hangs until it is released.
 func never(release <-chan struct{}) func(context.Context) error {
 	return func(context.Context) error {
 		<-release
@@ -62,7 +60,7 @@ func never(release <-chan struct{}) func(context.Context) error {
 	}
 }
 
-// sent is a signal and the moment that it comes, counted from the start.
+// sent is a signal and its delay from the start.
 type sent struct {
 	signal os.Signal
 	after  time.Duration
@@ -102,7 +100,7 @@ func TestLifecycle(t *testing.T) {
 
 		{name: "second signal while leaving", config: client, hangLeave: true, left: true,
 			signals: []sent{{syscall.SIGTERM, time.Second}, {os.Interrupt, 2 * time.Second}},
-			code:    1, took: 3 * time.Second, inTheLog: "a second signal came"},
+			code:    1, took: 3 * time.Second, inTheLog: "received a second signal"},
 		{name: "hangup while leaving says nothing", config: client, hangLeave: true, left: true,
 			signals: []sent{{syscall.SIGTERM, time.Second}, {syscall.SIGHUP, time.Second}, {os.Interrupt, time.Second}},
 			code:    1, took: 3 * time.Second},
@@ -110,12 +108,12 @@ func TestLifecycle(t *testing.T) {
 			signals: []sent{{syscall.SIGTERM, time.Second}, {syscall.SIGTERM, time.Second}},
 			code:    1, took: 2 * time.Second},
 		{name: "leave that does not end", config: client, hangLeave: true, left: true,
-			signals: []sent{{syscall.SIGTERM, time.Second}}, code: 1, took: time.Second + leaveTimeout, inTheLog: "not done within 15s"},
+			signals: []sent{{syscall.SIGTERM, time.Second}}, code: 1, took: time.Second + leaveTimeout, inTheLog: "timed out after 15s"},
 		{name: "leave that fails", config: client, left: true,
 			agent:   fakeAgent{leaveFunc: func(context.Context) error { return broken }},
 			signals: []sent{{syscall.SIGTERM, 0}}, code: 1, inTheLog: broken.Error()},
 		{name: "stop that does not end", config: server, hangRun: true,
-			signals: []sent{{syscall.SIGTERM, 0}}, code: 1, took: stopTimeout, inTheLog: "Did not stop in order"},
+			signals: []sent{{syscall.SIGTERM, 0}}, code: 1, took: stopTimeout, inTheLog: "Did not shut down cleanly"},
 		{name: "stop that does not end after a leave", config: client, hangRun: true, left: true,
 			signals: []sent{{syscall.SIGTERM, 0}}, code: 1, took: stopTimeout},
 
@@ -170,7 +168,7 @@ func TestLifecycle(t *testing.T) {
 				if code := life.run(); code != test.code {
 					t.Errorf("exit code = %d, want %d", code, test.code)
 				}
-				synctest.Wait() // a leave that hangs has begun, though nobody waits for it
+				synctest.Wait() // the abandoned leave must have started
 				if took := time.Since(start); took != test.took {
 					t.Errorf("it took %s, want %s", took, test.took)
 				}

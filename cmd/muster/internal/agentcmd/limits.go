@@ -3,22 +3,18 @@ package agentcmd
 import "time"
 
 const (
-	// leaveTimeout is how long an agent may take to leave its cluster after a
-	// signal, before the process ends without.
+	// leaveTimeout limits a graceful leave after a signal.
 	leaveTimeout = 15 * time.Second
-	// stopTimeout is how long an agent may take to stop in order, before the
-	// process ends without.
+	// stopTimeout limits a clean shutdown.
 	stopTimeout = 15 * time.Second
-	// syslogTries is how often the system's log is looked for, and syslogPause the
-	// time between: it may start after the agent.
+	// syslogTries and syslogPause control the attempts to connect to syslog, which may start after the
+	// agent.
 	syslogTries = 12
 	syslogPause = 5 * time.Second
-	// awayPause is between two lines of the log that say that this server was away
-	// for too long, and awayLines how many there are before the process ends: a
-	// supervisor would otherwise start it over and over.
-	awayPause = 10 * time.Second
-	awayLines = 6
-	// pendingSignals is how many signals may wait to be looked at; more of the
-	// same kind would say nothing new.
+	// rejoinErrorInterval and rejoinErrorRepeats control how a server that was offline too long repeats that error before
+	// exiting. The delay slows a supervisor's restart loop.
+	rejoinErrorInterval = 10 * time.Second
+	rejoinErrorRepeats  = 6
+	// pendingSignals is the capacity of the signal queue. Further signals would be duplicates.
 	pendingSignals = 8
 )

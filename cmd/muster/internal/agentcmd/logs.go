@@ -11,24 +11,24 @@ import (
 	"github.com/muster-sd/muster/agent/logging"
 )
 
-// leveledLog is a log that wants to be closed.
-type leveledLog interface {
+// logSink is a log destination that must be closed.
+type logSink interface {
 	io.Writer
 	io.Closer
 }
 
-// openSyslog is how the system's log is reached.
-func openSyslog(facility string) (leveledLog, error) {
-	made, err := logging.OpenSyslog(facility)
+// openSyslog connects to syslog.
+func openSyslog(facility string) (logSink, error) {
+	created, err := logging.OpenSyslog(facility)
 	if err != nil {
-		return nil, err // not the nil *logging.Syslog, which would be no nil log
+		return nil, err // avoid a typed nil in the interface
 	}
-	return made, nil
+	return created, nil
 }
 
-// openLogs returns what writes to all the logs that the configuration names,
-// beside standard output.
-func openLogs(cfg *config.Config, out io.Writer, signals <-chan os.Signal, syslog func(string) (leveledLog, error)) (io.Writer, func() error, error) {
+// openLogs returns a writer to out and all configured log destinations, and a function that closes
+// them.
+func openLogs(cfg *config.Config, out io.Writer, signals <-chan os.Signal, syslog func(string) (logSink, error)) (io.Writer, func() error, error) {
 	all, opened := []io.Writer{out}, []io.Closer{}
 	closeAll := func() error {
 		var err error
@@ -56,9 +56,9 @@ func openLogs(cfg *config.Config, out io.Writer, signals <-chan os.Signal, syslo
 	return logging.Tee(all...), closeAll, nil
 }
 
-// awaitSyslog looks for the system's log until it is there, a signal asks to end,
-// or it took too long.
-func awaitSyslog(facility string, signals <-chan os.Signal, open func(string) (leveledLog, error)) (leveledLog, error) {
+// awaitSyslog retries connecting to syslog until it succeeds, a shutdown signal arrives, or the
+// attempts run out.
+func awaitSyslog(facility string, signals <-chan os.Signal, open func(string) (logSink, error)) (logSink, error) {
 	pause := time.NewTicker(syslogPause)
 	defer pause.Stop()
 	for try := 1; ; try++ {
@@ -66,7 +66,7 @@ func awaitSyslog(facility string, signals <-chan os.Signal, open func(string) (l
 		if err == nil {
 			return log, nil
 		}
-		if try == syslogTries || !waitUnlessTold(pause.C, signals) {
+		if try == syslogTries || !waitForTick(pause.C, signals) {
 			return nil, fmt.Errorf("cannot write to syslog (see enable_syslog), tried %d times: %w", try, err)
 		}
 	}

@@ -25,9 +25,9 @@ func TestLogsOfAnAgent(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.log")
 	var out bytes.Buffer
 	var system closingBuffer
-	asked := ""
-	w, closeLogs, err := openLogs(&config.Config{LogFile: path, Syslog: true, SyslogFacility: "LOCAL3"}, &out, nil, func(facility string) (leveledLog, error) {
-		asked = facility
+	requested := ""
+	w, closeLogs, err := openLogs(&config.Config{LogFile: path, Syslog: true, SyslogFacility: "LOCAL3"}, &out, nil, func(facility string) (logSink, error) {
+		requested = facility
 		return &system, nil
 	})
 	if err != nil {
@@ -40,8 +40,8 @@ func TestLogsOfAnAgent(t *testing.T) {
 		t.Errorf("closed %v, %v", system.closed, err)
 	}
 	content, err := os.ReadFile(path)
-	if err != nil || string(content) != "line\n" || out.String() != "line\n" || system.String() != "line\n" || asked != "LOCAL3" {
-		t.Errorf("%q, %v, %q, %q of %s", content, err, &out, &system, asked)
+	if err != nil || string(content) != "line\n" || out.String() != "line\n" || system.String() != "line\n" || requested != "LOCAL3" {
+		t.Errorf("%q, %v, %q, %q of %s", content, err, &out, &system, requested)
 	}
 	if w, _, err := openLogs(&config.Config{}, &out, nil, nil); err != nil || w != &out {
 		t.Errorf("none: %v, %v", w, err)
@@ -75,7 +75,7 @@ func TestSyslogMayComeLater(t *testing.T) {
 					}()
 				}
 				tries, began := 0, time.Now()
-				log, err := awaitSyslog("LOCAL0", signals, func(string) (leveledLog, error) {
+				log, err := awaitSyslog("LOCAL0", signals, func(string) (logSink, error) {
 					if tries++; tries < c.comes {
 						return nil, errors.New("nobody is there")
 					}

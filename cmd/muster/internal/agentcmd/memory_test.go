@@ -22,8 +22,7 @@ func TestGCPercent(t *testing.T) {
 	}
 }
 
-// The collector takes its time while an agent starts, and follows the heap then, as it
-// grows and as it shrinks.
+// The GC target percentage follows the heap as it grows and shrinks.
 func TestCollectorFollowsTheHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	before := debug.SetGCPercent(defaultGCPercent)
@@ -37,7 +36,7 @@ func TestCollectorFollowsTheHeap(t *testing.T) {
 	runtime.KeepAlive(held)
 }
 
-// follows collects until the pace is the one wanted.
+// follows runs collections until the GC target percentage equals want.
 func follows(t *testing.T, want uint64) {
 	t.Helper()
 	sample := []metrics.Sample{{Name: "/gc/gogc:percent"}}

@@ -12,15 +12,14 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// writePidFile writes the number of this process, and nothing else, to path; the
-// returned function removes the file, unless it is another's by then. An empty
-// path means no file. Links stay, and so do devices and pipes, which get the number
-// as well.
+// writePidFile writes the process ID to path, unless path is empty. The returned function removes
+// the file if it still contains that ID. Symbolic links, devices and pipes are written through and
+// never removed.
 func writePidFile(path string) (remove func(), err error) {
 	if path == "" {
 		return func() {}, nil
 	}
-	// The agent may run with another working folder than it was started in.
+	// The working directory may change later.
 	if path, err = filepath.Abs(path); err != nil {
 		return nil, fmt.Errorf("cannot write the pid file: %w", err)
 	}
@@ -35,21 +34,20 @@ func writePidFile(path string) (remove func(), err error) {
 	path = place.Path
 	err = os.WriteFile(path, own, 0o644)
 	if err == nil {
-		err = os.Chmod(path, 0o644) // whatever the process's mask is, and the file was
+		err = os.Chmod(path, 0o644) // regardless of the umask and the previous mode
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot write the pid file: %w", err)
 	}
 	return func() {
-		// Nobody is left to tell of an error.
+		// Errors are ignored because the process is exiting.
 		if content, err := os.ReadFile(path); err == nil && bytes.Equal(content, own) {
 			_ = os.Remove(path)
 		}
 	}, nil
 }
 
-// writePidTo writes the number to what is no plain file. It does not wait for anybody
-// to read it.
+// writePidTo writes the process ID to a pipe or device without blocking.
 func writePidTo(path string, own []byte) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
 	if err == nil {
@@ -57,7 +55,7 @@ func writePidTo(path string, own []byte) error {
 		err = errors.Join(err, file.Close())
 	}
 	if errors.Is(err, syscall.ENXIO) {
-		return fmt.Errorf("cannot write the pid file: nobody reads the pipe %s", path)
+		return fmt.Errorf("cannot write the pid file: the pipe %s has no reader", path)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot write the pid file: %w", err)

@@ -50,14 +50,14 @@ func TestPidFile(t *testing.T) {
 	remove()
 }
 
-// A pid file that is no plain file stays what it is, before and after.
+// A PID file that is not a regular file is neither replaced nor removed.
 func TestPidFileElsewhere(t *testing.T) {
-	folder := t.TempDir()
-	pipe, link := filepath.Join(folder, "pipe"), filepath.Join(folder, "link")
+	dir := t.TempDir()
+	pipe, link := filepath.Join(dir, "pipe"), filepath.Join(dir, "link")
 	if err := errors.Join(syscall.Mkfifo(pipe, 0o600), os.Symlink("pid", link)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := writePidFile(pipe); err == nil || !strings.Contains(err.Error(), "nobody reads the pipe "+pipe) {
+	if _, err := writePidFile(pipe); err == nil || !strings.Contains(err.Error(), "has no reader") {
 		t.Errorf("a pipe that nobody reads: %v", err)
 	}
 	reader, err := os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0)
@@ -66,7 +66,7 @@ func TestPidFileElsewhere(t *testing.T) {
 	}
 	defer reader.Close()
 	own := strconv.Itoa(os.Getpid())
-	for path, at := range map[string]string{link: filepath.Join(folder, "pid"), pipe: "", "/dev/null": ""} {
+	for path, at := range map[string]string{link: filepath.Join(dir, "pid"), pipe: "", "/dev/null": ""} {
 		before, err := os.Lstat(path)
 		if err != nil {
 			t.Fatal(err)

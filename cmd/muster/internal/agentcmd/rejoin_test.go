@@ -33,7 +33,7 @@ func TestWhyAServerDoesNotComeBackIsRepeated(t *testing.T) {
 				}()
 				var log strings.Builder
 				began := time.Now()
-				repeat(slog.New(slog.NewTextHandler(&log, nil)), errors.New("it was away"), signals)
+				logRepeatedly(slog.New(slog.NewTextHandler(&log, nil)), errors.New("it was away"), signals)
 				if n := strings.Count(log.String(), "it was away"); n != c.lines || time.Since(began) != c.took {
 					t.Errorf("%d lines in %v, want %d in %v", n, time.Since(began), c.lines, c.took)
 				}

@@ -12,18 +12,17 @@ import (
 func validateCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "validate",
-		Summary:   "Check configuration files without starting an agent",
+		Summary:   "Validate configuration files without starting an agent",
 		Arguments: "PATH...",
 		MinArgs:   1,
 		MaxArgs:   -1,
-		Details: `Each PATH is a file or a folder, read as the agent would read it with -config-file
-and -config-dir; all together are checked as the configuration of one agent.
-Errors and warnings name the file, line and column. Warnings, among them those
-about checks that can never pass, go to standard error and do not change the
-exit code.`,
+		Details: `Each PATH is a file or directory, read as with -config-file and -config-dir. Together
+they are validated as the configuration of one agent. Errors and warnings name the file,
+line and column. Warnings, such as those about checks that can never pass or missing
+certificate files, go to standard error and do not affect the exit code.`,
 		Examples: []cli.Example{
-			{Description: "A folder", Line: "muster validate /etc/muster.d"},
-			{Description: "A file whose name does not tell its format", Line: "muster validate -config-format=hcl agent.conf"},
+			{Description: "Validate a directory", Line: "muster validate /etc/muster.d"},
+			{Description: "Validate a file without a .hcl or .json extension", Line: "muster validate -config-format=hcl agent.conf"},
 		},
 		New: func() cli.Runner { return &validateRunner{} },
 	}
@@ -36,15 +35,14 @@ type validateRunner struct {
 }
 
 func (r *validateRunner) Define(flags *flag.FlagSet) {
-	flags.BoolVar(&r.quiet, "quiet", false, "Say nothing if the configuration is valid.")
+	flags.BoolVar(&r.quiet, "quiet", false, "Suppress the success message.")
 	flags.BoolVar(&r.strict, "strict", false, "Validate for this host and user: missing or unreadable TLS files are errors. Exit with status 2 if the configuration is invalid.")
-	flags.StringVar(&r.format, "config-format", "", "The `format` of all files, hcl or json, whatever their names.")
+	flags.StringVar(&r.format, "config-format", "", "The `format` of all files, regardless of extension: hcl or json.")
 }
 
-// wholeAdvice is said of files without what every agent needs, which probably are
-// only a part of what one reads.
-const wholeAdvice = `What is named is checked as all that an agent reads. Files that only define
-services or checks are checked together with the others: name the whole folder.
+// partialConfigAdvice follows an error that suggests a partial configuration.
+const partialConfigAdvice = `The paths are validated as a complete agent configuration. To validate files that only
+define services or checks, specify the whole configuration directory.
 `
 
 func (r *validateRunner) Run(streams cli.Streams, paths []string) error {
@@ -52,7 +50,7 @@ func (r *validateRunner) Run(streams cli.Streams, paths []string) error {
 	if err != nil {
 		fmt.Fprintf(streams.Err, "Config validation failed: %v\n", err)
 		if strings.Contains(err.Error(), "data_dir must be set") {
-			fmt.Fprint(streams.Err, wholeAdvice)
+			fmt.Fprint(streams.Err, partialConfigAdvice)
 		}
 		if r.strict {
 			return cli.ExitStatus(exitInvalidConfig)

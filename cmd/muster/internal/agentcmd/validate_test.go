@@ -7,13 +7,13 @@ import (
 )
 
 func TestValidate(t *testing.T) {
-	folder := t.TempDir()
-	// A server of its own causes a warning, always.
+	dir := t.TempDir()
+	// A single server always causes a warning.
 	const notice = "bootstrap"
 	valid := `server = true
 bootstrap_expect = 1
 bind_addr = "127.0.0.1"
-data_dir = "` + folder + `"
+data_dir = "` + dir + `"
 `
 	for _, test := range []struct {
 		name  string
@@ -28,7 +28,7 @@ data_dir = "` + folder + `"
 			want: clitest.Want{Out: "Configuration is valid!\n", Err: "under_score"}},
 		{name: "unknown key", file: valid + "nonsense = 1\n", want: clitest.Want{Err: "Config validation failed: ", Code: 1}},
 		{name: "unknown key is named", file: valid + "nonsense = 1\n", want: clitest.Want{Err: "nonsense", Code: 1}},
-		{name: "a part", file: `service { name = "web" }`, want: clitest.Want{Err: "name the whole folder", Code: 1}},
+		{name: "a part", file: `service { name = "web" }`, want: clitest.Want{Err: "specify the whole configuration directory", Code: 1}},
 		{name: "a check that cannot pass", file: valid + `check { id = "c", tcp = "10.0.0.1", interval = "1s" }`,
 			want: clitest.Want{Out: "Configuration is valid!\n", Err: "agent.hcl:5:25: check \"c\": check.tcp = \"10.0.0.1\" has no port"}},
 		{name: "another name", file: valid, as: "agent.conf", flags: []string{"-config-format=hcl"},

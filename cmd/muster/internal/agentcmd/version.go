@@ -13,13 +13,13 @@ import (
 func versionCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "version",
-		Summary: "Print the version of Muster and the version it is compatible with",
-		Details: `With -format=json, Version is the compatibility level, because that is what
-clients and scripts look for there; MusterVersion is Muster's own. Called consul,
-by a link for instance, the command tells that level first in text as well.`,
+		Summary: "Print the Muster version and the compatible Consul version",
+		Details: `With -format=json, Version is the compatible Consul version, which clients and scripts
+expect there, and MusterVersion is Muster's own. If the binary is invoked as consul, the
+text output also starts with the Consul version.`,
 		Examples: []cli.Example{
-			{Description: "For people", Line: "muster version"},
-			{Description: "For scripts", Line: "muster version -format=json"},
+			{Description: "Print the version", Line: "muster version"},
+			{Description: "Print JSON", Line: "muster version -format=json"},
 		},
 		New: func() cli.Runner { return &versionRunner{} },
 	}
@@ -31,9 +31,8 @@ func (r *versionRunner) Define(flags *flag.FlagSet) {
 	r.format.Define(flags)
 }
 
-// versionFacts is the answer as JSON. The protocol versions are those of the
-// remote calls that clients may know by number.
-type versionFacts struct {
+// versionInfo is the JSON output. RPC holds the protocol versions that Consul clients expect.
+type versionInfo struct {
 	Version       string
 	Revision      string
 	Prerelease    string
@@ -45,7 +44,7 @@ type versionFacts struct {
 type protocolRange struct{ Default, Min, Max int }
 
 func (r *versionRunner) Run(streams cli.Streams, _ []string) error {
-	facts := versionFacts{
+	facts := versionInfo{
 		Version:       version.Consul,
 		Revision:      version.Revision(),
 		BuildDate:     version.Date(),
@@ -59,9 +58,8 @@ func (r *versionRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-// print writes the facts for people. Scripts that install Consul compare the first
-// line, so it tells the compatibility level where they ask for that program.
-func (f versionFacts) print(w io.Writer, asConsul bool) {
+// print writes the text output. Scripts that install Consul compare the first line.
+func (f versionInfo) print(w io.Writer, asConsul bool) {
 	if asConsul {
 		fmt.Fprintf(w, "Consul v%s\nMuster v%s\n", f.Version, f.MusterVersion)
 	} else {

@@ -22,8 +22,7 @@ func TestVersionForPeople(t *testing.T) {
 	}
 }
 
-// Scripts that install Consul compare the first line of what it says; what Muster
-// is called otherwise changes nothing.
+// Installers compare the first line. Only the name consul changes it.
 func TestVersionByTheNameOfTheProgram(t *testing.T) {
 	const consul, muster = "Consul v" + version.Consul, "Muster v" + version.Muster
 	for program, want := range map[string][2]string{
@@ -36,12 +35,12 @@ func TestVersionByTheNameOfTheProgram(t *testing.T) {
 		"/opt/consul/bin/consul-up": {muster, "Compatible with " + consul},
 		"":                          {muster, "Compatible with " + consul},
 	} {
-		for _, asked := range []string{"version", "-v", "--version"} {
+		for _, requested := range []string{"version", "-v", "--version"} {
 			var out, errs strings.Builder
-			code := cli.Root(Commands()).Run(program, []string{asked}, nil, &out, &errs)
+			code := cli.Root(Commands()).Run(program, []string{requested}, nil, &out, &errs)
 			lines := strings.Split(out.String(), "\n")
 			if code != 0 || errs.String() != "" || lines[0] != want[0] || !strings.HasPrefix(lines[1], want[1]) {
-				t.Errorf("%q %s: exit code %d, %q and %q, want %q first", program, asked, code, out.String(), errs.String(), want)
+				t.Errorf("%q %s: exit code %d, %q and %q, want %q first", program, requested, code, out.String(), errs.String(), want)
 			}
 		}
 	}
@@ -66,8 +65,7 @@ func TestBannerByTheNameOfTheProgram(t *testing.T) {
 	}
 }
 
-// Clients parse Version and choose by it what they send, so it is plain numbers,
-// and nothing but the object stands on standard output.
+// Clients parse Version, so it is purely numeric and the output is only JSON.
 func TestVersionForClients(t *testing.T) {
 	got := runLine("", "version", "-format=json")
 	var facts map[string]any

@@ -14,11 +14,11 @@ import (
 func catalogCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "catalog",
-		Summary:  "Look at the datacenters, nodes and services of the cluster",
+		Summary:  "List datacenters, nodes and services",
 		Children: []*cli.Command{datacentersCommand(), nodesCommand(), catalogServicesCommand()},
 		Examples: []cli.Example{
-			{Description: "The nodes that run a service", Line: "muster catalog nodes -service=web"},
-			{Description: "The services with their tags", Line: "muster catalog services -tags"},
+			{Description: "List the nodes that run a service", Line: "muster catalog nodes -service=web"},
+			{Description: "List services with their tags", Line: "muster catalog services -tags"},
 		},
 	}
 }
@@ -26,8 +26,8 @@ func catalogCommand() *cli.Command {
 func datacentersCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "datacenters",
-		Summary:  "List the datacenters that are known, one a line",
-		Examples: []cli.Example{{Description: "All of them", Line: "muster catalog datacenters"}},
+		Summary:  "List the known datacenters",
+		Examples: []cli.Example{{Description: "Print the full list", Line: "muster catalog datacenters"}},
 		New:      func() cli.Runner { return &datacentersRunner{} },
 	}
 }
@@ -64,12 +64,12 @@ func (r *datacentersRunner) Run(streams cli.Streams, _ []string) error {
 func nodesCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "nodes",
-		Summary: "List the nodes of the catalog",
+		Summary: "List the nodes in the catalog",
 		Details: "Exits with 0 if no node matches, with a notice on standard error.",
 		Examples: []cli.Example{
-			{Description: "All of them", Line: "muster catalog nodes"},
-			{Description: "Those that run a service", Line: "muster catalog nodes -service=web"},
-			{Description: "Those in one rack, with all their data", Line: "muster catalog nodes -detailed -node-meta=rack=r1"},
+			{Description: "Print the full list", Line: "muster catalog nodes"},
+			{Description: "List the nodes that run a service", Line: "muster catalog nodes -service=web"},
+			{Description: "Show details of the nodes in one rack", Line: "muster catalog nodes -detailed -node-meta=rack=r1"},
 		},
 		New: func() cli.Runner { return &nodesRunner{} },
 	}
@@ -88,11 +88,11 @@ type nodesRunner struct {
 func (r *nodesRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.BoolVar(&r.detailed, "detailed", false, "Show whole IDs, tagged addresses and metadata.")
-	flags.StringVar(&r.filter, "filter", "", "Only nodes for which this `expression` holds; @FILE and - are read.")
-	flags.StringVar(&r.near, "near", "", "Sort by the round trip from this `node`; _agent is the agent's own.")
-	flags.Var(&r.nodeMeta, "node-meta", "Only nodes with this metadata, as `key=value`; may be repeated.")
-	flags.StringVar(&r.service, "service", "", "Only nodes that run the service of this `name`.")
+	flags.BoolVar(&r.detailed, "detailed", false, "Show full IDs, tagged addresses and metadata.")
+	flags.StringVar(&r.filter, "filter", "", "A filter `expression`, @FILE to read it from a file, or - for standard input.")
+	flags.StringVar(&r.near, "near", "", "Sort by round-trip time from this `node`. Use _agent for the local node.")
+	flags.Var(&r.nodeMeta, "node-meta", "Filter by node metadata, as `key=value`. May be repeated.")
+	flags.StringVar(&r.service, "service", "", "List only nodes that run the service with this `name`.")
 	r.format.Define(flags)
 }
 
@@ -131,8 +131,7 @@ func (r *nodesRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-// nodes asks for all nodes, or for those that run the service: a node with
-// several instances is in the second answer several times.
+// nodes returns all nodes, or the distinct nodes that run the service.
 func (r *nodesRunner) nodes(catalog *api.Catalog, query *api.QueryOptions) ([]*api.Node, error) {
 	if r.service == "" {
 		nodes, _, err := catalog.Nodes(query)
@@ -175,11 +174,11 @@ func (r *nodesRunner) row(node *api.Node) []string {
 func catalogServicesCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "services",
-		Summary: "List the services of the catalog",
+		Summary: "List the services in the catalog",
 		Details: "Exits with 0 if no service matches, with a notice on standard error.",
 		Examples: []cli.Example{
-			{Description: "All of them, with their tags", Line: "muster catalog services -tags"},
-			{Description: "Those of one node", Line: "muster catalog services -node=web-1"},
+			{Description: "List services with their tags", Line: "muster catalog services -tags"},
+			{Description: "List the services on one node", Line: "muster catalog services -node=web-1"},
 		},
 		New: func() cli.Runner { return &catalogServicesRunner{} },
 	}
@@ -196,8 +195,8 @@ type catalogServicesRunner struct {
 func (r *catalogServicesRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.StringVar(&r.node, "node", "", "Only services of the node of this `name` or ID.")
-	flags.Var(&r.nodeMeta, "node-meta", "Only services of nodes with this metadata, as `key=value`; may be repeated.")
+	flags.StringVar(&r.node, "node", "", "List only services on the node with this `name` or ID.")
+	flags.Var(&r.nodeMeta, "node-meta", "Filter by node metadata, as `key=value`. May be repeated.")
 	flags.BoolVar(&r.tags, "tags", false, "Show the tags of each service.")
 	r.format.Define(flags)
 }

@@ -16,20 +16,19 @@ import (
 func dnsCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "dns",
-		Summary:   "Say what DNS answers for a name, and why",
-		Arguments: "<name> [type]",
+		Summary:   "Explain the DNS answer for a name",
+		Arguments: "NAME [TYPE]",
 		MinArgs:   1,
 		MaxArgs:   2,
-		Details: `The agent that is asked answers as its DNS does, and tells which instances are left
-out and why, which setting the TTL comes from, and what a limit of size cut. The type
-of the records is A unless it is given. An IP address stands for its own name in DNS.
-What your token may not see is missing.
+		Details: `Shows the agent's DNS answer, the excluded instances and the reason for each, the
+setting that determines the TTL, and any truncation. The record type defaults to A. An
+IP address is a reverse lookup. Results are filtered by your token's ACLs.
 
-Exits with 0 if there is an answer, else with 1.`,
+Exits with 0 if the answer contains records, and with 1 otherwise.`,
 		Examples: []cli.Example{
-			{Description: "The addresses of a service", Line: "muster dns web.service.consul"},
-			{Description: "Its ports and weights", Line: "muster dns web.service.consul SRV"},
-			{Description: "For programs", Line: "muster dns -format=json web.service.consul"},
+			{Description: "Look up the addresses of a service", Line: "muster dns web.service.consul"},
+			{Description: "Include ports and weights", Line: "muster dns web.service.consul SRV"},
+			{Description: "Print JSON", Line: "muster dns -format=json web.service.consul"},
 		},
 		New: func() cli.Runner { return &dnsRunner{} },
 	}
@@ -45,8 +44,8 @@ func (r *dnsRunner) Define(flags *flag.FlagSet) {
 	r.format.Define(flags)
 }
 
-// dnsAnswer is what the agent says, in its own order.
-type dnsAnswer struct {
+// dnsResponse is the agent's response, with fields in the same order.
+type dnsResponse struct {
 	Agent, Name, Type, Code string
 	Text                    string `json:",omitempty"`
 	Answers                 []struct {
@@ -77,23 +76,23 @@ func (r *dnsRunner) Run(streams cli.Streams, args []string) error {
 	if len(args) > 1 {
 		query.Set("type", args[1])
 	}
-	answer, err := r.ask(args[0], query)
+	response, err := r.fetch(args[0], query)
 	if err != nil {
-		return fmt.Errorf("cannot learn what DNS answers for %q: %w", args[0], err)
+		return fmt.Errorf("cannot explain the DNS answer for %q: %w", args[0], err)
 	}
 	if r.format == cli.FormatJSON {
-		err = cli.PrintJSON(streams.Out, answer)
+		err = cli.PrintJSON(streams.Out, response)
 	} else {
-		err = answer.print(streams.Out)
+		err = response.print(streams.Out)
 	}
-	if err == nil && len(answer.Answers) == 0 {
+	if err == nil && len(response.Answers) == 0 {
 		return cli.ExitStatus(cli.ExitFailed)
 	}
 	return err
 }
 
-// ask asks the agent. The client library does not know the question.
-func (r *dnsRunner) ask(name string, query url.Values) (*dnsAnswer, error) {
+// fetch queries an endpoint that the client library does not support.
+func (r *dnsRunner) fetch(name string, query url.Values) (*dnsResponse, error) {
 	body, err := r.connection.Open(context.Background(), "/v1/agent/why/dns/"+url.PathEscape(name), query)
 	if err != nil {
 		return nil, err
@@ -103,20 +102,20 @@ func (r *dnsRunner) ask(name string, query url.Values) (*dnsAnswer, error) {
 	if err != nil {
 		return nil, err
 	}
-	answer := new(dnsAnswer)
-	if err := json.Unmarshal(text, answer); err != nil {
-		return nil, fmt.Errorf("the answer cannot be read: %w", err)
+	response := new(dnsResponse)
+	if err := json.Unmarshal(text, response); err != nil {
+		return nil, fmt.Errorf("cannot decode the response: %w", err)
 	}
-	return answer, nil
+	return response, nil
 }
 
-// print writes the verdict, the records, what was left out of them, and what bears on them.
-func (a *dnsAnswer) print(w io.Writer) error {
+// print writes the summary, records, excluded instances, TTL and truncation.
+func (a *dnsResponse) print(w io.Writer) error {
 	out := bufio.NewWriter(w)
 	line := func(format string, args ...any) { fmt.Fprintf(out, format+"\n", args...) }
 	switch {
 	case len(a.Answers) > 0:
-		line("%s %s: %s, as the agent of %s answers by TCP.", cli.Printable(a.Name), cli.Printable(a.Type), records(len(a.Answers)), cli.Printable(a.Agent))
+		line("%s %s: %s from agent %s over TCP.", cli.Printable(a.Name), cli.Printable(a.Type), records(len(a.Answers)), cli.Printable(a.Agent))
 	case a.Code == "":
 		line("%s %s: %s.", cli.Printable(a.Name), cli.Printable(a.Type), cli.Printable(a.Text))
 	default:
@@ -131,12 +130,12 @@ func (a *dnsAnswer) print(w io.Writer) error {
 			continue
 		}
 		if left++; left == 1 {
-			line("\nLeft out:")
+			line("\nExcluded:")
 		}
-		line("  %s on %s (%s): %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(place(in.Address, in.Port)), cli.Printable(in.Reason))
+		line("  %s on %s (%s): %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(hostPort(in.Address, in.Port)), cli.Printable(in.Reason))
 	}
 	if left > 0 {
-		line("  More of them: muster why %s", cli.Printable(a.Service))
+		line("  For details, run: muster why %s", cli.Printable(a.Service))
 	}
 	if a.TTLFrom != "" {
 		line("\nTTL: %s.", a.ttl())
@@ -145,22 +144,22 @@ func (a *dnsAnswer) print(w io.Writer) error {
 		if r.Limit == "" {
 			continue
 		}
-		again := "and are not told that there are more"
+		again := "without the truncation flag"
 		if r.Truncated {
-			again = "and are told to ask again by TCP"
+			again = "with the truncation flag to retry over TCP"
 		}
 		if r.Client == "TCP" {
-			again = "whatever they ask by"
+			again = "as on any transport"
 		}
-		line("Cut: clients that ask by %s get %s, %s: the limit is %s.", cli.Printable(r.Client), records(r.Answers), again, cli.Printable(r.Limit))
+		line("Truncated: clients using %s receive %s, %s: the limit is %s.", cli.Printable(r.Client), records(r.Answers), again, cli.Printable(r.Limit))
 	}
 	return out.Flush()
 }
 
-// ttl says how long the reply may be cached, and where that comes from.
-func (a *dnsAnswer) ttl() string {
+// ttl describes the TTL and the setting that determines it.
+func (a *dnsResponse) ttl() string {
 	if len(a.Answers) == 0 {
-		return "that there is no answer may be cached for as long as " + cli.Printable(a.TTLFrom) + " says"
+		return "the " + cli.Printable(a.TTLFrom) + " setting controls negative caching"
 	}
 	return fmt.Sprintf("%s, from %s", time.Duration(a.Answers[0].TTL)*time.Second, cli.Printable(a.TTLFrom))
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// registration is what the agent is told of an instance. The client library
-// leaves out some fields of checks, so the list of checks is our own.
+// registration is a service registration request. It has its own check type because the client
+// library's lacks some fields.
 type registration struct {
 	api.AgentServiceRegistration
 	Checks []serviceCheck `json:",omitempty"`
@@ -22,25 +22,23 @@ type registration struct {
 	token string
 }
 
-// serviceCheck is a check of an instance, with what the client library's type
-// has no field for.
+// serviceCheck adds the fields that the client library's check type lacks.
 type serviceCheck struct {
 	api.AgentServiceCheck
 	DisableRedirects bool   `json:",omitempty"`
 	OSService        string `json:",omitempty"`
 	OutputMaxSize    int    `json:",omitempty"`
-	// H2PingUseTLS is always said, because the agent takes its absence for yes.
+	// H2PingUseTLS is always sent because the agent defaults it to true.
 	H2PingUseTLS bool
 }
 
-// register tells the agent of an instance, with the token that its definition
-// names, if it names one.
+// register registers a service, using the token in its definition if there is one.
 func register(client *api.Client, r registration) error {
 	_, err := client.Raw().Write("/v1/agent/service/register", r, nil, &api.WriteOptions{Token: r.token})
 	return err
 }
 
-// newRegistration turns a definition of a file into a request to the agent.
+// newRegistration converts a service definition to a request.
 func newRegistration(definition check.Registration) (registration, error) {
 	service := definition.Service
 	r := registration{
@@ -74,7 +72,7 @@ func newRegistration(definition check.Registration) (registration, error) {
 	}
 	if len(service.Proxy) > 0 {
 		if err := json.Unmarshal(service.Proxy, &r.Proxy); err != nil {
-			return registration{}, fmt.Errorf("the proxy of the service %q: %w", service.Name, err)
+			return registration{}, fmt.Errorf("invalid proxy of service %q: %w", service.Name, err)
 		}
 	}
 	for _, definition := range definition.Checks {
@@ -122,7 +120,7 @@ func newServiceCheck(d check.Definition) serviceCheck {
 	}
 }
 
-// durationText leaves out a duration that was not given.
+// durationText formats a duration, or returns "" for zero.
 func durationText(d time.Duration) string {
 	if d == 0 {
 		return ""
@@ -130,25 +128,24 @@ func durationText(d time.Duration) string {
 	return d.String()
 }
 
-// readRegistrations reads the services of files, in their order, and writes what is
-// doubtful in them to warnings.
+// readRegistrations reads the service definitions in files, in order, and prints any warnings.
 func readRegistrations(files []string, warnings io.Writer) ([]registration, error) {
 	var registrations []registration
 	for _, path := range files {
-		definitions, doubts, err := config.ParseServices(path)
+		definitions, messages, err := config.ParseServices(path)
 		if err != nil {
-			return nil, err // it names the file, and the line
+			return nil, err // already names the file and line
 		}
-		for _, doubt := range doubts {
-			fmt.Fprintln(warnings, doubt)
+		for _, message := range messages {
+			fmt.Fprintln(warnings, message)
 		}
 		if len(definitions) == 0 {
-			return nil, fmt.Errorf("there are no services in %s", path)
+			return nil, fmt.Errorf("no service definitions in %s", path)
 		}
 		for _, definition := range definitions {
 			registration, err := newRegistration(definition)
 			if err != nil {
-				return nil, fmt.Errorf("cannot use the services of %s: %w", path, err)
+				return nil, fmt.Errorf("invalid service definition in %s: %w", path, err)
 			}
 			registrations = append(registrations, registration)
 		}

@@ -15,14 +15,14 @@ import (
 func rttCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "rtt",
-		Summary:   "Estimate the round trip between two nodes",
-		Arguments: "<node> [NODE]",
+		Summary:   "Estimate the round-trip time between two nodes",
+		Arguments: "NODE [NODE]",
 		MinArgs:   1,
 		MaxArgs:   2,
-		Details: `Agents measure round trips while they look after each other, so nothing is sent for
-the estimate. Without a second node, the one of the agent that is asked counts.
-Names with -wan are those of servers and their datacenters, as in n1.dc1.`,
-		Examples: []cli.Example{{Description: "From this node to another", Line: "muster rtt n2"}, {"Between two others", "muster rtt n2 n3"}},
+		Details: `The estimate uses network coordinates that agents derive from gossip; no probe is sent.
+The second node defaults to the agent's node. With -wan, name servers as
+NODE.DATACENTER, for example n1.dc1.`,
+		Examples: []cli.Example{{Description: "From this node to another", Line: "muster rtt n2"}, {Description: "Between two other nodes", Line: "muster rtt n2 n3"}},
 		New:      func() cli.Runner { return &rttRunner{} },
 	}
 }
@@ -35,7 +35,7 @@ type rttRunner struct {
 
 func (r *rttRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
-	flags.BoolVar(&r.wan, "wan", false, "Between servers, also of several datacenters.")
+	flags.BoolVar(&r.wan, "wan", false, "Use the WAN coordinates of servers.")
 	r.format.Define(flags)
 }
 
@@ -47,7 +47,7 @@ func (r *rttRunner) Run(streams cli.Streams, args []string) error {
 	if len(args) == 1 {
 		self, err := client.Agent().Self()
 		if err != nil {
-			return fmt.Errorf("cannot learn the name of the agent's node: %w", err)
+			return fmt.Errorf("cannot read the agent's node name: %w", err)
 		}
 		own := fmt.Sprint(self["Config"]["NodeName"])
 		if r.wan {
@@ -57,13 +57,13 @@ func (r *rttRunner) Run(streams cli.Streams, args []string) error {
 	}
 	known, err := r.coordinates(client.Coordinate())
 	if err != nil {
-		return fmt.Errorf("cannot learn where nodes stand: %w", err)
+		return fmt.Errorf("cannot read the network coordinates: %w", err)
 	}
 	var at [2]api.CoordinateEntry
 	for i, name := range args {
 		found := slices.IndexFunc(known, func(c api.CoordinateEntry) bool { return strings.EqualFold(c.Node, name) })
 		if found < 0 || known[found].Coord == nil {
-			return fmt.Errorf("it is not known where the node %q stands: it does not exist, or has not measured any round trip yet", name)
+			return fmt.Errorf("no network coordinate for node %q: it does not exist or has not measured a round trip yet", name)
 		}
 		at[i] = known[found]
 	}
@@ -82,8 +82,8 @@ func (r *rttRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// coordinates are those of nodes, or of servers by the names that they have for other
-// datacenters.
+// coordinates returns the LAN coordinates of nodes, or the WAN coordinates of servers named
+// NODE.DATACENTER.
 func (r *rttRunner) coordinates(from *api.Coordinate) ([]api.CoordinateEntry, error) {
 	var out []api.CoordinateEntry
 	if !r.wan {

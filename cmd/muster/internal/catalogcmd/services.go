@@ -18,11 +18,11 @@ import (
 func servicesCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "services",
-		Summary:  "Register and deregister instances of services at the agent",
+		Summary:  "Register and deregister services with the local agent",
 		Children: []*cli.Command{deregisterCommand(), registerCommand()},
 		Examples: []cli.Example{
-			{Description: "An instance in one line", Line: "muster services register -name=web -id=web-1 -port=8080"},
-			{Description: "Take it away", Line: "muster services deregister -id=web-1"},
+			{Description: "Register an instance", Line: "muster services register -name=web -id=web-1 -port=8080"},
+			{Description: "Deregister it", Line: "muster services deregister -id=web-1"},
 		},
 	}
 }
@@ -30,14 +30,15 @@ func servicesCommand() *cli.Command {
 func registerCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "register",
-		Summary:   "Register instances of services",
+		Summary:   "Register service instances",
 		Arguments: "[FILE...]",
 		MaxArgs:   -1,
-		Details: `Instances come from files in the syntax of the agent's configuration, which can
-hold checks too, or one instance comes from flags: not from both.
+		Details: `Define services either in files or with flags. Files use the agent's configuration
+syntax and can include health checks.
 
-An instance that is there already keeps its other checks, since programs may have
-added them; those that its file does not have are named. -replace-checks removes them.`,
+Registering an existing instance keeps its other checks, which applications may have
+added. The command reports checks that are not in the file; -replace-checks removes
+them.`,
 		Examples: []cli.Example{
 			{Description: "From flags", Line: "muster services register -name=web -port=8080 -tag=v1 -tag=blue -meta=rack=r1"},
 			{Description: "From a file", Line: "muster services register web.json"},
@@ -66,15 +67,15 @@ func (r *registerRunner) Define(flags *flag.FlagSet) {
 	r.connection.DefineServer(flags)
 	i := &r.instance
 	flags.StringVar(&i.name, "name", "", "The `name` of the service.")
-	flags.StringVar(&i.id, "id", "", "The `ID` of the instance; without it, the name.")
-	flags.StringVar(&i.address, "address", "", "The IP `address` or host name, without a port; without it, the node's.")
+	flags.StringVar(&i.id, "id", "", "The `ID` of the instance. Default: the service name.")
+	flags.StringVar(&i.address, "address", "", "The IP `address` or host name, without a port. Default: the node's address.")
 	flags.IntVar(&i.port, "port", 0, "The `port` of the instance.")
 	flags.Var(&i.tags, "tag", "A `tag` of the instance; may be repeated.")
 	flags.Var(&i.meta, "meta", "Metadata, as `key=value`; may be repeated.")
-	flags.Var(&i.taggedAddresses, "tagged-address", "Another address, as `name=host:port`; may be repeated.")
+	flags.Var(&i.taggedAddresses, "tagged-address", "An additional address, as `name=host:port`. May be repeated.")
 	flags.StringVar(&i.socket, "socket", "", "The `path` of a Unix socket, instead of address and port.")
-	flags.StringVar(&i.kind, "kind", "", "The `kind` of the service; empty for all that is not a service mesh.")
-	flags.BoolVar(&r.replaceChecks, "replace-checks", false, "Remove checks that the instances had before and that are not given now.")
+	flags.StringVar(&i.kind, "kind", "", "The `kind` of a service mesh service. Empty for ordinary services.")
+	flags.BoolVar(&r.replaceChecks, "replace-checks", false, "Remove existing checks that are not part of this registration.")
 }
 
 func (r *registerRunner) Run(streams cli.Streams, files []string) error {
@@ -92,7 +93,7 @@ func (r *registerRunner) Run(streams cli.Streams, files []string) error {
 		}
 		fmt.Fprintf(streams.Out, "Registered service: %s\n", registration.Name)
 		if len(files) == 0 && !r.replaceChecks {
-			continue // flags describe no checks
+			continue // flags cannot define checks
 		}
 		if err := r.otherChecks(streams, client.Agent(), &registration); err != nil {
 			return fmt.Errorf("cannot replace the checks of the service %q: %w", registration.Name, err)
@@ -101,23 +102,23 @@ func (r *registerRunner) Run(streams cli.Streams, files []string) error {
 	return nil
 }
 
-// otherChecks removes the checks that an instance has beside those of its registration, or
-// names them. Maintenance is none of them.
+// otherChecks removes or reports the instance's checks that are not in its registration, except
+// for maintenance.
 func (r *registerRunner) otherChecks(streams cli.Streams, agent *api.Agent, given *registration) error {
 	id, options := cmp.Or(given.ID, given.Name), &api.QueryOptions{Token: given.token}
-	_, there, err := agent.AgentHealthServiceByIDOpts(id, options)
+	_, registered, err := agent.AgentHealthServiceByIDOpts(id, options)
 	switch {
 	case err != nil && r.replaceChecks:
 		return err
-	case err != nil || there == nil:
-		return nil // who may register need not be allowed to read
+	case err != nil || registered == nil:
+		return nil // the token may lack read permission
 	}
-	for _, check := range there.Checks {
+	for _, check := range registered.Checks {
 		isGiven := func(c serviceCheck) bool { return c.CheckID == check.CheckID }
 		switch {
 		case check.ServiceID != id, strings.HasPrefix(check.CheckID, api.ServiceMaintPrefix), slices.ContainsFunc(given.Checks, isGiven):
 		case !r.replaceChecks:
-			fmt.Fprintf(streams.Err, "%s keeps the check %q (%s), which its file does not have: -replace-checks removes it\n", id, check.CheckID, check.Status)
+			fmt.Fprintf(streams.Err, "%s keeps the check %q (%s), which is not in the file; use -replace-checks to remove it\n", id, check.CheckID, check.Status)
 		default:
 			if err := agent.CheckDeregisterOpts(check.CheckID, options); err != nil {
 				return err
@@ -128,15 +129,15 @@ func (r *registerRunner) otherChecks(streams cli.Streams, agent *api.Agent, give
 	return nil
 }
 
-// registrations are what the command line describes, by files or by flags.
+// registrations returns the services defined by files or flags.
 func (r *registerRunner) registrations(files []string, warnings io.Writer) ([]registration, error) {
 	switch {
 	case len(files) > 0 && r.instance.given():
-		return nil, fmt.Errorf("an instance comes from files or from flags, not from both")
+		return nil, fmt.Errorf("specify either files or flags, not both")
 	case len(files) > 0:
 		return readRegistrations(files, warnings)
 	case r.instance.name == "":
-		return nil, fmt.Errorf("give files with services, or at least -name")
+		return nil, fmt.Errorf("specify service definition files or -name")
 	}
 	one, err := r.instance.registration()
 	return []registration{one}, err
@@ -150,13 +151,13 @@ func (i *instanceFlags) given() bool {
 
 func (i *instanceFlags) registration() (registration, error) {
 	if _, _, err := net.SplitHostPort(i.address); err == nil {
-		return registration{}, fmt.Errorf("the address %q must not contain a port: give it with -port", i.address)
+		return registration{}, fmt.Errorf("the address %q must not contain a port; use -port", i.address)
 	}
 	tagged := make(map[string]api.ServiceAddress, len(i.taggedAddresses))
 	for name, text := range i.taggedAddresses {
 		address, err := splitAddress(text)
 		if err != nil {
-			return registration{}, fmt.Errorf("the tagged address %s: %w", name, err)
+			return registration{}, fmt.Errorf("invalid tagged address %s: %w", name, err)
 		}
 		tagged[name] = address
 	}
@@ -189,13 +190,13 @@ func splitAddress(text string) (api.ServiceAddress, error) {
 func deregisterCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "deregister",
-		Summary:   "Remove instances of services",
+		Summary:   "Deregister service instances",
 		Arguments: "[FILE...]",
 		MaxArgs:   -1,
-		Details:   "The instances are those of the files, by ID or else by name, or the one of -id.",
+		Details:   "Deregisters the instance given by -id, or those defined in the files. A definition\nwithout an ID is identified by its name.",
 		Examples: []cli.Example{
 			{Description: "By ID", Line: "muster services deregister -id=web-1"},
-			{Description: "All that a file registered", Line: "muster services deregister web.json"},
+			{Description: "Deregister all services defined in a file", Line: "muster services deregister web.json"},
 		},
 		New: func() cli.Runner { return &deregisterRunner{} },
 	}
@@ -209,7 +210,7 @@ type deregisterRunner struct {
 func (r *deregisterRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.StringVar(&r.id, "id", "", "The `instance`, by its ID.")
+	flags.StringVar(&r.id, "id", "", "The ID of the service `instance`.")
 }
 
 func (r *deregisterRunner) Run(streams cli.Streams, files []string) error {
@@ -233,11 +234,11 @@ func (r *deregisterRunner) Run(streams cli.Streams, files []string) error {
 func (r *deregisterRunner) ids(files []string, warnings io.Writer) ([]string, error) {
 	switch {
 	case len(files) > 0 && r.id != "":
-		return nil, fmt.Errorf("instances come from files or from -id, not from both")
+		return nil, fmt.Errorf("specify either files or -id, not both")
 	case r.id != "":
 		return []string{r.id}, nil
 	case len(files) == 0:
-		return nil, fmt.Errorf("give files with services, or -id")
+		return nil, fmt.Errorf("specify service definition files or -id")
 	}
 	registrations, err := readRegistrations(files, warnings)
 	if err != nil {

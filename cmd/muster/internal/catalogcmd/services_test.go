@@ -18,14 +18,14 @@ func TestRegister(t *testing.T) {
 		flags []string
 		file  string // content, in HCL
 		want  clitest.Want
-		// asked is what the agent was told, as JSON, one a request.
-		asked []string
-		token string
+		// requested holds the expected JSON body of each request.
+		requested []string
+		token     string
 	}{
 		{name: "by flags",
 			flags: []string{"-name=web", "-id=w1", "-address=10.0.0.1", "-port=80", "-tag=a", "-tag=b", "-meta=k=v", "-tagged-address=lan=10.0.0.2:81"},
 			want:  clitest.Want{Out: "Registered service: web\n"},
-			asked: []string{`{"Name":"web","ID":"w1","Address":"10.0.0.1","Port":80,"Tags":["a","b"],"Meta":{"k":"v"},
+			requested: []string{`{"Name":"web","ID":"w1","Address":"10.0.0.1","Port":80,"Tags":["a","b"],"Meta":{"k":"v"},
 				"TaggedAddresses":{"lan":{"Address":"10.0.0.2","Port":81}}}`}},
 		{name: "by a file", want: clitest.Want{Out: "Registered service: web\nRegistered service: db\n"},
 			file: `services {
@@ -39,26 +39,26 @@ func TestRegister(t *testing.T) {
 				name = "db"
 				check { id = "alive" ttl = "1m30s" }
 			}`,
-			asked: []string{
+			requested: []string{
 				`{"Name":"web","ID":"web","Port":80,"Weights":{"Passing":5,"Warning":2},"Checks":[{"HTTP":"http://127.0.0.1/","Interval":"10s",
 					"Timeout":"2s","OutputMaxSize":100,"DisableRedirects":true,"H2PingUseTLS":false}]}`,
 				`{"Name":"db","ID":"db-1","Checks":[{"CheckID":"alive","TTL":"1m30s","H2PingUseTLS":false}]}`,
 			}},
 		{name: "with a token of its own", want: clitest.Want{Out: "Registered service: web\n"}, token: "own",
-			file: `service { name = "web" token = "own" }`, asked: []string{`{"Name":"web"}`}},
+			file: `service { name = "web" token = "own" }`, requested: []string{`{"Name":"web"}`}},
 		{name: "by a file that gives a value twice", file: "\ufeffservice {\r\n name = \"old\"\r\n name = \"web\"\r\n}",
-			want: clitest.Want{Out: "Registered service: web\n", Err: "3:2: service.name is given twice"}, asked: []string{`{"Name":"web","ID":"web"}`}},
+			want: clitest.Want{Out: "Registered service: web\n", Err: "3:2: service.name is given twice"}, requested: []string{`{"Name":"web","ID":"web"}`}},
 		{name: "by flags and a file", flags: []string{"-name=web"}, file: `service { name = "web" }`,
-			want: clitest.Want{Err: "not from both", Code: 1}},
-		{name: "by nothing", want: clitest.Want{Err: "or at least -name", Code: 1}},
-		{name: "without a name", flags: []string{"-port=80"}, want: clitest.Want{Err: "at least -name", Code: 1}},
+			want: clitest.Want{Err: "not both", Code: 1}},
+		{name: "by nothing", want: clitest.Want{Err: "files or -name", Code: 1}},
+		{name: "without a name", flags: []string{"-port=80"}, want: clitest.Want{Err: "files or -name", Code: 1}},
 		{name: "with a port in the address", flags: []string{"-name=web", "-address=10.0.0.1:80"},
 			want: clitest.Want{Err: `"10.0.0.1:80" must not contain a port`, Code: 1}},
 		{name: "with a tagged address without a port", flags: []string{"-name=web", "-tagged-address=lan=10.0.0.1"},
 			want: clitest.Want{Err: `"10.0.0.1" is not of the form host:port`, Code: 1}},
 		{name: "with a port above all ports", flags: []string{"-name=web", "-tagged-address=lan=10.0.0.1:70000"},
 			want: clitest.Want{Err: `"70000"`, Code: 1}},
-		{name: "by a file without services", file: `node_name = "n"`, want: clitest.Want{Err: "there are no services in", Code: 1}},
+		{name: "by a file without services", file: `node_name = "n"`, want: clitest.Want{Err: "no service definitions in", Code: 1}},
 		{name: "by a file with an unknown key", file: `service { nam = "web" }`, want: clitest.Want{Err: "nam", Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -69,14 +69,14 @@ func TestRegister(t *testing.T) {
 			}
 			runLine("", args...).Check(t, test.want)
 			told := slices.DeleteFunc(stub.Requests, func(a clitest.Request) bool { return strings.HasPrefix(a.Line, "GET /v1/agent/health/service/id/") })
-			if len(told) != len(test.asked) {
-				t.Fatalf("the agent was told %q, want %d registrations", told, len(test.asked))
+			if len(told) != len(test.requested) {
+				t.Fatalf("the agent was told %q, want %d registrations", told, len(test.requested))
 			}
-			for i, asked := range test.asked {
+			for i, requested := range test.requested {
 				if told[i].Line != registerPath {
 					t.Errorf("the agent was asked %q", told[i].Line)
 				}
-				compareKeys(t, told[i].Body, asked)
+				compareKeys(t, told[i].Body, requested)
 				if got := told[i].Header.Get("X-Consul-Token"); got != test.token {
 					t.Errorf("token = %q, want %q", got, test.token)
 				}
@@ -85,7 +85,7 @@ func TestRegister(t *testing.T) {
 	}
 }
 
-// Registering a file again names the checks that it has no more, and removes them if asked to.
+// Registering a file again reports obsolete checks, and -replace-checks removes them.
 func TestRegisterWithOtherChecks(t *testing.T) {
 	const removal = "PUT /v1/agent/check/deregister/old"
 	file := clitest.WriteFile(t, "services.hcl", `service { name = "web" id = "web-1" check { id = "new" ttl = "1m" } }`)
@@ -113,8 +113,7 @@ func TestRegisterWithOtherChecks(t *testing.T) {
 	}
 }
 
-// compareKeys compares the keys that are wanted, and takes others that are empty
-// for absent.
+// compareKeys compares the expected keys and treats other empty keys as absent.
 func compareKeys(t *testing.T, got, want string) {
 	t.Helper()
 	var gotValue, wantValue map[string]any
@@ -139,8 +138,7 @@ func compareKeys(t *testing.T, got, want string) {
 	}
 }
 
-// dropGenerated removes from checks the states, names and IDs that reading a
-// file gives to those that have none.
+// dropGenerated removes the default status, name and ID that parsing assigns to checks.
 func dropGenerated(value any) any {
 	list, _ := value.([]any)
 	for _, element := range list {
@@ -173,8 +171,8 @@ func TestDeregister(t *testing.T) {
 		{name: "by a file", file: `services { name = "web" } services { id = "db-1" name = "db" }`,
 			want: clitest.Want{Out: "Deregistered service: web\nDeregistered service: db-1\n"}},
 		{name: "unknown", flags: []string{"-id=gone"}, want: clitest.Want{Err: `Unknown service ID "gone"`, Code: 1}},
-		{name: "nothing", want: clitest.Want{Err: "give files with services, or -id", Code: 1}},
-		{name: "both", flags: []string{"-id=web"}, file: `service { name = "web" }`, want: clitest.Want{Err: "not from both", Code: 1}},
+		{name: "nothing", want: clitest.Want{Err: "specify service definition files or -id", Code: 1}},
+		{name: "both", flags: []string{"-id=web"}, file: `service { name = "web" }`, want: clitest.Want{Err: "not both", Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			stub := clitest.NewAgent(t, deregistered)

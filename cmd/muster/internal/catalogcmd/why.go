@@ -16,28 +16,27 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// exitUnknownService tells scripts that nothing is known of a service.
+// exitUnknownService is the exit code for a service without instances or history.
 const exitUnknownService = 2
 
 func whyCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "why",
-		Summary:   "Say why the instances of a service answer, or do not",
-		Arguments: "<service>",
+		Summary:   "Explain why the instances of a service are available or unavailable",
+		Arguments: "SERVICE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `For each instance: whether DNS answers with it, which check decides that, since
-when and with what output, who registered it and from where, when it will be
-removed, and what changed last. An instance on the node of the agent that is
-asked is told with what only that agent knows. How far back changes are known
-depends on the server that answers, and is said.
+		Details: `For each instance, shows whether DNS returns it, the responsible check with its output
+and last status change, the origin of the registration, any scheduled removal, and
+recent changes. Instances on the agent's own node include local check details. The
+output states how far back the server's history reaches.
 
-Exits with 0 if at least one instance answers, with 2 if nothing is known of the
-service, else with 1.`,
+Exits with 0 if at least one instance is available, with 2 if the service is unknown,
+and with 1 otherwise.`,
 		Examples: []cli.Example{
-			{Description: "All instances", Line: "muster why web"},
-			{Description: "Those on one node, while there is no leader", Line: "muster why -node=n1 -stale web"},
-			{Description: "For programs", Line: "muster why -format=json web"},
+			{Description: "Explain all instances", Line: "muster why web"},
+			{Description: "Explain the instances on one node, without a leader", Line: "muster why -node=n1 -stale web"},
+			{Description: "Print JSON", Line: "muster why -format=json web"},
 		},
 		New: func() cli.Runner { return &whyRunner{now: time.Now} },
 	}
@@ -54,13 +53,13 @@ type whyRunner struct {
 func (r *whyRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.StringVar(&r.node, "node", "", "Only instances on the node of this `name`.")
-	flags.IntVar(&r.changes, "changes", shownChanges, "How `many` changes of each instance to show.")
+	flags.StringVar(&r.node, "node", "", "Show only instances on the node with this `name`.")
+	flags.IntVar(&r.changes, "changes", shownChanges, "The `count` of changes to show for each instance.")
 	r.format.Define(flags)
 }
 
-// whyAnswer is what the agent says, in its own order.
-type whyAnswer struct {
+// whyResponse is the agent's response, with fields in the same order.
+type whyResponse struct {
 	Service     string
 	Datacenter  string
 	Agent       string
@@ -79,7 +78,7 @@ type whyHistory struct {
 	Text   string
 }
 
-// whyInstance is what is shown of an instance, be it there or removed.
+// whyInstance describes a registered or removed instance.
 type whyInstance struct {
 	Node, ServiceID, Address string
 	Port                     int
@@ -140,27 +139,27 @@ type whyLocalCheck struct {
 
 func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	if r.changes < 0 {
-		return fmt.Errorf("the value of -changes must not be below zero, not %d", r.changes)
+		return fmt.Errorf("-changes must not be negative, got %d", r.changes)
 	}
-	answer, err := r.ask(args[0])
+	response, err := r.fetch(args[0])
 	var status api.StatusError
 	switch {
 	case errors.As(err, &status) && status.Code == http.StatusNotFound && strings.HasPrefix(status.Body, "No instance of the service"):
 		fmt.Fprintf(streams.Err, "%s.\n", cli.Printable(status.Body))
 		return cli.ExitStatus(exitUnknownService)
 	case err != nil:
-		return fmt.Errorf("cannot learn why %q answers or does not: %w", args[0], err)
+		return fmt.Errorf("cannot explain the service %q: %w", args[0], err)
 	}
-	report, err := r.pick(answer)
+	report, err := r.pick(response)
 	if err != nil {
 		return err
 	}
 	switch {
 	case r.format == cli.FormatJSON:
-		err = cli.PrintJSON(streams.Out, answer)
-	case len(report.there)+len(report.gone) == 0:
-		fmt.Fprintf(streams.Err, "%s has no instance on the node %q, and none was removed there lately: %s.\n",
-			cli.Printable(answer.Service), r.node, cli.Printable(answer.History.Text))
+		err = cli.PrintJSON(streams.Out, response)
+	case len(report.registered)+len(report.gone) == 0:
+		fmt.Fprintf(streams.Err, "%s has no current or recently removed instance on node %q: %s.\n",
+			cli.Printable(response.Service), r.node, cli.Printable(response.History.Text))
 	default:
 		report.now, report.changes = r.now(), r.changes
 		err = report.print(streams.Out)
@@ -168,16 +167,16 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	switch {
 	case err != nil:
 		return err
-	case len(report.there)+len(report.gone) == 0:
+	case len(report.registered)+len(report.gone) == 0:
 		return cli.ExitStatus(exitUnknownService)
-	case answer.Answering == 0:
+	case response.Answering == 0:
 		return cli.ExitStatus(cli.ExitFailed)
 	}
 	return nil
 }
 
-// ask asks the agent. The client library does not know the question.
-func (r *whyRunner) ask(service string) (*whyAnswer, error) {
+// fetch queries an endpoint that the client library does not support.
+func (r *whyRunner) fetch(service string) (*whyResponse, error) {
 	body, err := r.connection.Open(context.Background(), "/v1/catalog/why/"+url.PathEscape(service), url.Values{})
 	if err != nil {
 		return nil, err
@@ -187,25 +186,25 @@ func (r *whyRunner) ask(service string) (*whyAnswer, error) {
 	if err != nil {
 		return nil, err
 	}
-	var answer whyAnswer
-	if err := json.Unmarshal(text, &answer); err != nil {
-		return nil, fmt.Errorf("the answer cannot be read: %w", err)
+	var response whyResponse
+	if err := json.Unmarshal(text, &response); err != nil {
+		return nil, fmt.Errorf("cannot decode the response: %w", err)
 	}
-	return &answer, nil
+	return &response, nil
 }
 
-// pick keeps in the answer what is asked for, and reads it.
-func (r *whyRunner) pick(a *whyAnswer) (*whyReport, error) {
-	report := &whyReport{answer: a, node: r.node}
+// pick decodes the instances and filters the response by -node.
+func (r *whyRunner) pick(a *whyResponse) (*whyReport, error) {
+	report := &whyReport{response: a, node: r.node}
 	for _, list := range []struct {
 		raw  *[]json.RawMessage
 		read *[]*whyInstance
-	}{{&a.Instances, &report.there}, {&a.Removed, &report.gone}} {
+	}{{&a.Instances, &report.registered}, {&a.Removed, &report.gone}} {
 		kept := []json.RawMessage{}
 		for _, text := range *list.raw {
 			var in whyInstance
 			if err := json.Unmarshal(text, &in); err != nil {
-				return nil, fmt.Errorf("the answer cannot be read: %w", err)
+				return nil, fmt.Errorf("cannot decode the response: %w", err)
 			}
 			if r.node == "" || strings.EqualFold(r.node, in.Node) {
 				kept = append(kept, text)
@@ -215,7 +214,7 @@ func (r *whyRunner) pick(a *whyAnswer) (*whyReport, error) {
 		*list.raw = kept
 	}
 	a.Answering, a.Passing = 0, 0
-	for _, in := range report.there {
+	for _, in := range report.registered {
 		if in.DNS.Configured.Answered {
 			a.Answering++
 		}

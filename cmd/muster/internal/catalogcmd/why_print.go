@@ -14,31 +14,31 @@ import (
 )
 
 const (
-	// shownChanges is how many changes of an instance are shown that does not
-	// answer, unless told; of others, only the last.
+	// shownChanges is the default number of changes shown for an unavailable instance. Available
+	// instances show only the latest.
 	shownChanges = 5
-	// shownOutput is how many characters of a check's output are shown: its reason
-	// stands at its beginning. All of it is in the JSON.
+	// shownOutput is the number of characters of check output shown. The JSON format has the full
+	// output.
 	shownOutput = 300
 )
 
-// whyReport is what is printed for people.
+// whyReport renders the human-readable output.
 type whyReport struct {
-	answer      *whyAnswer
-	node        string // empty for all
-	there, gone []*whyInstance
-	now         time.Time
-	changes     int
+	response         *whyResponse
+	node             string // empty for all
+	registered, gone []*whyInstance
+	now              time.Time
+	changes          int
 
 	out *bufio.Writer
 }
 
-// print writes the verdict, then the instances, those first that do not answer.
+// print writes the summary and the instances, unavailable ones first.
 func (r *whyReport) print(w io.Writer) error {
 	r.out = bufio.NewWriter(w)
 	r.line("%s", r.verdict())
 	for _, answered := range []bool{false, true} {
-		for _, in := range r.there {
+		for _, in := range r.registered {
 			if in.DNS.Configured.Answered == answered {
 				r.instance(in)
 			}
@@ -47,77 +47,76 @@ func (r *whyReport) print(w io.Writer) error {
 	for i, in := range r.gone {
 		if i == 0 {
 			r.line("")
-			r.line("Removed lately:")
+			r.line("Recently removed:")
 		}
 		r.removed(in)
 	}
-	if r.answer.RemovedCut {
-		r.line("  and more before.")
+	if r.response.RemovedCut {
+		r.line("  Earlier removals are omitted.")
 	}
 	r.line("")
-	if h := r.answer.History; h.Time == nil {
-		r.line("The history reaches back to the beginning.")
+	if h := r.response.History; h.Time == nil {
+		r.line("The history is complete.")
 	} else {
-		r.line("The %s, of %s: what was before is not known.", cli.Printable(h.Text), stamp(*h.Time))
+		r.line("The %s (%s); earlier changes are unknown.", cli.Printable(h.Text), stamp(*h.Time))
 	}
 	return r.out.Flush()
 }
 
-// line writes one line. Texts from elsewhere are made harmless by whoever
-// composes it.
+// line writes one line. Callers must escape untrusted text.
 func (r *whyReport) line(format string, args ...any) { fmt.Fprintf(r.out, format+"\n", args...) }
 
-// field writes a line about an instance, behind its name.
+// field writes a labeled line.
 func (r *whyReport) field(name, format string, args ...any) {
 	r.line("  %-13s%s", name+":", fmt.Sprintf(format, args...))
 }
 
 func (r *whyReport) verdict() string {
-	what := cli.Printable(r.answer.Service)
+	what := cli.Printable(r.response.Service)
 	if r.node != "" {
 		what += " on " + cli.Printable(r.node)
 	}
-	all, some := len(r.there), r.answer.Answering
+	all, some := len(r.registered), r.response.Answering
 	text := ""
 	switch {
 	case all == 0:
-		return fmt.Sprintf("%s: no instance is registered any more.", what)
+		return fmt.Sprintf("%s: no instances remain registered.", what)
 	case all == 1 && some == 1:
-		text = fmt.Sprintf("%s: its only instance answers", what)
+		text = fmt.Sprintf("%s: the only instance is available", what)
 	case all == 1:
-		text = fmt.Sprintf("%s: its only instance does not answer", what)
+		text = fmt.Sprintf("%s: the only instance is unavailable", what)
 	case some == all:
-		text = fmt.Sprintf("%s: all %d instances answer", what, all)
+		text = fmt.Sprintf("%s: all %d instances are available", what, all)
 	case some == 0:
-		text = fmt.Sprintf("%s: none of %d instances answers", what, all)
+		text = fmt.Sprintf("%s: all %d instances are unavailable", what, all)
 	default:
-		text = fmt.Sprintf("%s: %d of %d instances answer", what, some, all)
+		text = fmt.Sprintf("%s: %d of %d instances are available", what, some, all)
 	}
-	if r.answer.OnlyPassing {
-		text += ", as the agent of " + cli.Printable(r.answer.Agent) + " has dns_config.only_passing"
+	if r.response.OnlyPassing {
+		text += "; agent " + cli.Printable(r.response.Agent) + " sets dns_config.only_passing"
 	}
-	if r.answer.Passing != some {
-		text += fmt.Sprintf(" (with ?passing: %d)", r.answer.Passing)
+	if r.response.Passing != some {
+		text += fmt.Sprintf(" (with ?passing: %d)", r.response.Passing)
 	}
 	return text + "."
 }
 
 // instance writes the block of one instance.
 func (r *whyReport) instance(in *whyInstance) {
-	does, changes := "answers", min(r.changes, 1)
+	does, changes := "is available", min(r.changes, 1)
 	if !in.DNS.Configured.Answered {
-		does, changes = "does NOT answer", r.changes
+		does, changes = "is UNAVAILABLE", r.changes
 	}
 	r.line("")
-	r.line("%s on %s (%s) %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(place(in.Address, in.Port)), does)
+	r.line("%s on %s (%s) %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(hostPort(in.Address, in.Port)), does)
 	if in.DNS.Configured.Answered {
 		r.answered(in)
 	}
-	blamed := in.DNS.Configured.Checks
+	failingChecks := in.DNS.Configured.Checks
 	if in.DNS.Configured.Answered {
-		blamed = in.Passing.Checks
+		failingChecks = in.Passing.Checks
 	}
-	for _, id := range blamed {
+	for _, id := range failingChecks {
 		for _, c := range in.Checks {
 			if c.CheckID == id {
 				r.check(in, c)
@@ -148,24 +147,24 @@ func (r *whyReport) instance(in *whyInstance) {
 	r.history(in, changes)
 }
 
-// answered writes what is worth knowing of an instance that answers.
+// answered writes the notes for an available instance.
 func (r *whyReport) answered(in *whyInstance) {
 	v := in.DNS.Configured
 	switch {
 	case v.Weight == 0:
-		r.field("Note", "its weight is 0: it comes after all others, and in SRV records with weight 0.")
+		r.field("Note", "its weight is 0: it is listed last and has weight 0 in SRV records.")
 	case len(in.Passing.Checks) == 0 && v.Weight > 1:
 		r.field("Note", "its weight is %d.", v.Weight)
 	}
 	switch {
 	case !in.Passing.Answered:
-		r.field("Note", "?passing does not show it, for the check below.")
+		r.field("Note", "?passing excludes it because of the check below.")
 	case !in.DNS.Default.Answered:
-		r.field("Note", "with default settings DNS would not answer with it.")
+		r.field("Note", "DNS would exclude it with default settings.")
 	}
 }
 
-// check writes why a check is to blame, and what to do about it.
+// check describes a failing check and suggests a fix.
 func (r *whyReport) check(in *whyInstance, c *whyCheck) {
 	name := c.CheckID
 	if c.Name != "" && c.Name != c.CheckID {
@@ -181,17 +180,17 @@ func (r *whyReport) check(in *whyInstance, c *whyCheck) {
 		r.field("Notes", "%s", shortened(c.Notes))
 	}
 	if output = strings.TrimSpace(output); output != "" {
-		r.field("It says", "%s", shortened(output))
+		r.field("Output", "%s", shortened(output))
 	}
 	switch o := c.Written.Origin; {
 	case o != nil && (o.Address == "" || strings.Contains(o.Endpoint, " /v1/agent/")):
-		r.field("Reported", "by the agent of %s.", cli.Printable(c.ReportedBy))
+		r.field("Reported", "by agent %s.", cli.Printable(c.ReportedBy))
 	case o != nil:
 		r.field("Reported", "%s.", o.String())
 	case c.Written.Unknown != "":
-		r.field("Reported", "at index %d; by whom is not known: the %s.", c.Written.Index, cli.Printable(c.Written.Unknown))
+		r.field("Reported", "at index %d; origin unknown: the %s.", c.Written.Index, cli.Printable(c.Written.Unknown))
 	}
-	r.field("To do", "%s.", cli.Printable(r.advice(in, c, local)))
+	r.field("Action", "%s.", cli.Printable(r.advice(in, c, local)))
 }
 
 func (in *whyInstance) localCheck(id string) *whyLocalCheck {
@@ -205,14 +204,14 @@ func (in *whyInstance) localCheck(id string) *whyLocalCheck {
 	return nil
 }
 
-// Checks that the cluster itself makes.
+// IDs of built-in checks.
 const (
 	checkLiveness           = "serfHealth"
 	checkNodeMaintenance    = "_node_maintenance"
 	checkServiceMaintenance = "_service_maintenance:"
 )
 
-// advice is what to do about a check.
+// advice suggests a fix for a failing check.
 func (r *whyReport) advice(in *whyInstance, c *whyCheck, local *whyLocalCheck) string {
 	kind := c.Type
 	if local != nil && local.Kind != "" {
@@ -220,31 +219,31 @@ func (r *whyReport) advice(in *whyInstance, c *whyCheck, local *whyLocalCheck) s
 	}
 	switch {
 	case c.CheckID == checkLiveness:
-		return fmt.Sprintf("start the agent of %s again, or mend its network; if the node is gone for good: muster force-leave %s", in.Node, in.Node)
+		return fmt.Sprintf("restart the agent on %s or repair its network; if the node is permanently gone, run: muster force-leave %s", in.Node, in.Node)
 	case c.CheckID == checkNodeMaintenance:
-		return fmt.Sprintf("somebody took the node out of service; to end that, on %s: muster maint -disable", in.Node)
+		return fmt.Sprintf("the node is in maintenance mode; to end it, run on %s: muster maint -disable", in.Node)
 	case strings.HasPrefix(c.CheckID, checkServiceMaintenance):
-		return fmt.Sprintf("somebody took the instance out of service; to end that, on %s: muster maint -disable -service=%s", in.Node, in.ServiceID)
+		return fmt.Sprintf("the instance is in maintenance mode; to end it, run on %s: muster maint -disable -service=%s", in.Node, in.ServiceID)
 	case kind == "alias" && local != nil && local.AliasService != "":
-		return fmt.Sprintf("look at the instance %s%s that the check mirrors", local.AliasService, onNode(local.AliasNode))
+		return fmt.Sprintf("inspect the instance %s%s, the target of this alias check", local.AliasService, onNode(local.AliasNode))
 	case kind == "alias" && local != nil && local.AliasNode != "":
-		return fmt.Sprintf("look at the node %s that the check mirrors", local.AliasNode)
+		return fmt.Sprintf("inspect the node %s, the target of this alias check", local.AliasNode)
 	case kind == "alias":
-		return "look at what the check mirrors"
+		return "inspect the target of this alias check"
 	case kind == "ttl" && local != nil && local.LastRun == nil:
-		return fmt.Sprintf("the application has not reported yet: it has to, at %s every %s at least, to PUT /v1/agent/check/pass/%s", in.Node, local.TTL, c.CheckID)
+		return fmt.Sprintf("the application has not reported yet; it must call the agent on %s at least every %s: PUT /v1/agent/check/pass/%s", in.Node, local.TTL, c.CheckID)
 	case kind == "ttl" && strings.HasPrefix(c.Output, "TTL expired"):
-		return fmt.Sprintf("the application stopped reporting: it has to, at %s, to PUT /v1/agent/check/pass/%s", in.Node, c.CheckID)
+		return fmt.Sprintf("the application stopped reporting; it must call the agent on %s: PUT /v1/agent/check/pass/%s", in.Node, c.CheckID)
 	case kind == "ttl":
-		return "look into the application: it reported this itself"
+		return "inspect the application, which reported this status"
 	case kind == "":
-		return "nobody runs this check: whoever registered it has to report again"
+		return "no agent runs this check; the client that registered it must update it"
 	case local != nil && local.LastRun == nil && local.NextRun != nil:
-		return fmt.Sprintf("wait: it has not run yet, and does %s", r.when(*local.NextRun))
+		return fmt.Sprintf("wait for the first run of the check, %s", r.when(*local.NextRun))
 	case local != nil && local.NextRun != nil:
-		return fmt.Sprintf("mend what the check asks, as it is seen from %s; it runs again %s", in.Node, r.when(*local.NextRun))
+		return fmt.Sprintf("test the check's target from %s; the check runs again %s", in.Node, r.when(*local.NextRun))
 	}
-	return fmt.Sprintf("mend what the check asks, as it is seen from %s", in.Node)
+	return fmt.Sprintf("test the check's target from %s", in.Node)
 }
 
 func onNode(node string) string {
@@ -254,7 +253,7 @@ func onNode(node string) string {
 	return " on " + node
 }
 
-// local writes what only the instance's own agent knows.
+// local writes the details that only the instance's agent has.
 func (r *whyReport) local(in *whyInstance) {
 	l := in.Local
 	if l.Flaps > 0 {
@@ -262,17 +261,17 @@ func (r *whyReport) local(in *whyInstance) {
 		if l.Flaps == 1 {
 			times = "once"
 		}
-		r.field("Flaps", "its checks turned %s within %s.", times, cli.Printable(l.FlapWindow))
+		r.field("Flaps", "its checks changed status %s within %s.", times, cli.Printable(l.FlapWindow))
 	}
 	switch {
 	case l.Refused:
-		r.field("Note", "the catalog refused it: the log of the agent says why.")
+		r.field("Note", "the catalog rejected the registration; see the agent's log.")
 	case !l.Synced:
-		r.field("Note", "the catalog does not know of it as its agent has it: that is being written.")
+		r.field("Note", "the agent has not yet synced its latest changes to the catalog.")
 	}
 	for _, c := range l.Checks {
 		if c.OutputDue != nil {
-			r.field("Note", "the output of check %s is newer than in the catalog, which is told %s.", cli.Printable(c.CheckID), r.when(*c.OutputDue))
+			r.field("Note", "the latest output of check %s will be synced to the catalog %s.", cli.Printable(c.CheckID), r.when(*c.OutputDue))
 		}
 	}
 }
@@ -292,7 +291,7 @@ func (r *whyReport) history(in *whyInstance, most int) {
 		r.line("    %s", r.change(c))
 	}
 	if more := len(in.Changes) - len(shown); more > 0 || in.ChangesCut {
-		r.line("    and more: muster why -changes=%d", max(len(in.Changes), shownChanges))
+		r.line("    For more, run: muster why -changes=%d", max(len(in.Changes), shownChanges))
 	}
 }
 
@@ -312,7 +311,7 @@ func (r *whyReport) change(c *whyChange) string {
 		case f.Before == "":
 			text += fmt.Sprintf(" %s %s", cli.Printable(f.Field), shortened(f.After))
 		case f.After == "":
-			text += fmt.Sprintf(" %s no more %s", cli.Printable(f.Field), shortened(f.Before))
+			text += fmt.Sprintf(" %s removed (was %s)", cli.Printable(f.Field), shortened(f.Before))
 		default:
 			text += fmt.Sprintf(" %s from %s to %s", cli.Printable(f.Field), shortened(f.Before), shortened(f.After))
 		}
@@ -320,32 +319,32 @@ func (r *whyReport) change(c *whyChange) string {
 	return text + ", " + c.Origin.String()
 }
 
-// removed writes of an instance that is gone how it went.
+// removed writes how an instance was removed.
 func (r *whyReport) removed(in *whyInstance) {
-	text := "it is not known how"
+	text := "cause unknown"
 	if len(in.Changes) > 0 {
 		text = r.change(in.Changes[0])
 	}
-	r.line("  %s on %s (%s): %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(place(in.Address, in.Port)), text)
+	r.line("  %s on %s (%s): %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(hostPort(in.Address, in.Port)), text)
 }
 
-// step says when something was written, and by whom.
+// step describes the time and origin of a write.
 func (r *whyReport) step(s whyStep) string {
 	if s.Time == nil || s.Origin == nil {
-		return fmt.Sprintf("at index %d; by whom is not known: the %s.", s.Index, cli.Printable(s.Unknown))
+		return fmt.Sprintf("at index %d; origin unknown: the %s.", s.Index, cli.Printable(s.Unknown))
 	}
 	return fmt.Sprintf("%s, at %s, %s.", r.ago(*s.Time), stamp(*s.Time), s.Origin.String())
 }
 
-// since says for how long something has been so.
+// since describes how long a status has lasted.
 func (r *whyReport) since(s whyStep) string {
 	if s.Time == nil {
-		return fmt.Sprintf("since before index %d, where the history begins", r.answer.History.Begins)
+		return fmt.Sprintf("since before index %d, where the history begins", r.response.History.Begins)
 	}
 	return fmt.Sprintf("for %s, since %s", span(r.now.Sub(*s.Time)), stamp(*s.Time))
 }
 
-// when is a time that is still to come, or was just now.
+// when describes a time that is upcoming or just due.
 func (r *whyReport) when(t time.Time) string {
 	if wait := t.Sub(r.now); wait > 0 {
 		return fmt.Sprintf("in %s, at %s", span(wait), stamp(t))
@@ -357,7 +356,7 @@ func (r *whyReport) ago(t time.Time) string { return span(r.now.Sub(t)) + " ago"
 
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
-// span is a time span in its two largest units.
+// span formats a duration in its two largest units.
 func span(d time.Duration) string {
 	d = max(d, 0)
 	switch {
@@ -371,15 +370,15 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%dd%dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
 }
 
-// place is an address with its port, if there is one.
-func place(address string, port int) string {
+// hostPort joins an address and an optional port.
+func hostPort(address string, port int) string {
 	if port == 0 {
 		return address
 	}
 	return net.JoinHostPort(address, strconv.Itoa(port))
 }
 
-// shortened is the beginning of a text, on one line.
+// shortened truncates and escapes text.
 func shortened(text string) string {
 	runes := []rune(text)
 	if len(runes) > shownOutput {

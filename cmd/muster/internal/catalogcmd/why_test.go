@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// whyTime is when the answers below were given.
+// whyTime is the time of the responses below.
 var whyTime = time.Date(2026, 11, 21, 3, 10, 0, 0, time.UTC)
 
 // whyInstanceJSON is an instance of a service, with fields set by the test.
@@ -19,7 +19,7 @@ func whyInstanceJSON(t *testing.T, fields string) string {
 	text := `{"Node":"n1","ServiceID":"web-1","Address":"10.0.0.1","Port":80,
 		"DNS":{"Default":{"Answered":true,"Weight":1},"Configured":{"Answered":true,"Weight":1}},"Passing":{"Answered":true},
 		"Registered":{"Index":12,"Time":"2026-11-21T01:00:00Z","Origin":{"Node":"n1","Address":"10.0.0.7:4711","Endpoint":"PUT /v1/agent/service/register"}}` + fields + `}`
-	// A field that is there twice counts as it stands last.
+	// The last occurrence of a duplicate field wins.
 	var check map[string]any
 	if err := json.Unmarshal([]byte(text), &check); err != nil {
 		t.Fatalf("%v:\n%s", err, text)
@@ -27,23 +27,23 @@ func whyInstanceJSON(t *testing.T, fields string) string {
 	return text
 }
 
-// failing is a check that decides, and the verdicts on its instance.
+// failing returns a failing check and its effect on the instance.
 func failing(check string) string {
 	return `,"DNS":{"Default":{"Answered":false,"Checks":["c"]},"Configured":{"Answered":false,"Checks":["c"]}},"Passing":{"Answered":false,"Checks":["c"]},
 		"Checks":[{"CheckID":"other","Status":"passing"},{"CheckID":"c","Name":"c","Scope":"service","Status":"critical",
 		"Turned":{"Index":40,"Time":"2026-11-21T03:05:48Z"},"Written":{"Index":41,"Origin":{"Node":"n1","Endpoint":"anti-entropy"}},"ReportedBy":"n1"` + check + `}]`
 }
 
-func whyJSON(there, removed []string, more string) string {
+func whyJSON(registered, removed []string, more string) string {
 	return fmt.Sprintf(`{"Service":"web","Datacenter":"dc1","Agent":"n1","Instances":[%s],"Removed":[%s],
 		"History":{"Begins":10,"Time":"2026-11-21T00:00:00Z","Text":"history begins at index 10"}%s}`,
-		strings.Join(there, ","), strings.Join(removed, ","), more)
+		strings.Join(registered, ","), strings.Join(removed, ","), more)
 }
 
-// whyText is what is printed of an answer.
+// whyText renders a response.
 func whyText(t *testing.T, body string, changes int) string {
 	t.Helper()
-	var a whyAnswer
+	var a whyResponse
 	if err := json.Unmarshal([]byte(body), &a); err != nil {
 		t.Fatal(err)
 	}
@@ -60,8 +60,8 @@ func whyText(t *testing.T, body string, changes int) string {
 }
 
 func TestWhyText(t *testing.T) {
-	const end = "\nThe history begins at index 10, of 2026-11-21 00:00:00 UTC: what was before is not known.\n"
-	const registered = "  Registered:  2h10m ago, at 2026-11-21 01:00:00 UTC, by 10.0.0.7:4711 through the agent of n1 (PUT /v1/agent/service/register).\n"
+	const end = "\nThe history begins at index 10 (2026-11-21 00:00:00 UTC); earlier changes are unknown.\n"
+	const registered = "  Registered:  2h10m ago, at 2026-11-21 01:00:00 UTC, by 10.0.0.7:4711 via agent n1 (PUT /v1/agent/service/register).\n"
 	changes := `,"Changes":[
 		{"Index":40,"Time":"2026-11-21T03:05:48Z","Origin":{"Node":"n1","Endpoint":"anti-entropy"},"Kind":"check turned","CheckID":"c","Fields":[{"Field":"Status","Before":"passing","After":"critical"}]},
 		{"Index":30,"Time":"2026-11-20T03:10:00Z","Origin":{"Node":"n1","Address":"a:1","Endpoint":"PUT /v1/x"},"Kind":"changed","Fields":[{"Field":"Tags","After":"v1"},{"Field":"Port","Before":"80","After":"81"},{"Field":"Kind","Before":"k"}]},
@@ -75,35 +75,35 @@ func TestWhyText(t *testing.T) {
 			failing(`,"Type":"","Turned":{"Time":null,"Unknown":"history begins at index 10"},"Written":{"Index":4,"Origin":null,"Unknown":"history begins at index 10"},"ReportedBy":""`)),
 	}, []string{`{"Node":"n9","ServiceID":"web-9","Address":"10.0.0.9","Changes":[{"Index":39,"Time":"2026-11-21T03:00:00Z","Kind":"removed with node","Origin":{"Node":"n1","Endpoint":"leader"}}]}`},
 		`,"RemovedCut":true`), 2)
-	want := `web: 1 of 3 instances answer.
+	want := `web: 1 of 3 instances are available.
 
-web-2 on n1 (10.0.0.1:80) does NOT answer.
+web-2 on n1 (10.0.0.1:80) is UNAVAILABLE.
   Why:         check c of the service is critical, for 4m12s, since 2026-11-21 03:05:48 UTC.
-  It says:     refused now
-  Reported:    by the agent of n1.
-  To do:       mend what the check asks, as it is seen from n1; it runs again in 9s, at 2026-11-21 03:10:09 UTC.
-  Flaps:       its checks turned 7 times within 10m0s.
-  Note:        the catalog does not know of it as its agent has it: that is being written.
-  Note:        the output of check c is newer than in the catalog, which is told in 1m0s, at 2026-11-21 03:11:00 UTC.
+  Output:      refused now
+  Reported:    by agent n1.
+  Action:      test the check's target from n1; the check runs again in 9s, at 2026-11-21 03:10:09 UTC.
+  Flaps:       its checks changed status 7 times within 10m0s.
+  Note:        the agent has not yet synced its latest changes to the catalog.
+  Note:        the latest output of check c will be synced to the catalog in 1m0s, at 2026-11-21 03:11:00 UTC.
   Removal:     in 2m0s, at 2026-11-21 03:12:00 UTC: check c has been critical.
   Removal:     or never.
 ` + registered + `  Last changes:
-    4m12s ago, index 40: check c turned critical, by the agent of n1 (anti-entropy)
-    1d0h ago, index 30: changed Tags v1; Port from 80 to 81; Kind no more k, by a:1 through the agent of n1 (PUT /v1/x)
-    and more: muster why -changes=5
+    4m12s ago, index 40: check c turned critical, by agent n1 (anti-entropy)
+    1d0h ago, index 30: changed Tags v1; Port from 80 to 81; Kind removed (was k), by a:1 via agent n1 (PUT /v1/x)
+    For more, run: muster why -changes=5
 
-web-3 on n1 (10.0.0.1:80) does NOT answer.
+web-3 on n1 (10.0.0.1:80) is UNAVAILABLE.
   Why:         check c of the service is critical, since before index 10, where the history begins.
-  Reported:    at index 4; by whom is not known: the history begins at index 10.
-  To do:       nobody runs this check: whoever registered it has to report again.
-  Registered:  at index 3; by whom is not known: the history begins at index 10.
+  Reported:    at index 4; origin unknown: the history begins at index 10.
+  Action:      no agent runs this check; the client that registered it must update it.
+  Registered:  at index 3; origin unknown: the history begins at index 10.
 
-web-1 on n1 (10.0.0.1:80) answers.
-` + registered + `  Last change: 4m12s ago, index 40: check c turned critical, by the agent of n1 (anti-entropy)
+web-1 on n1 (10.0.0.1:80) is available.
+` + registered + `  Last change: 4m12s ago, index 40: check c turned critical, by agent n1 (anti-entropy)
 
-Removed lately:
-  web-9 on n9 (10.0.0.9): 10m0s ago, index 39: removed with node, by the agent of n1 (leader).
-  and more before.
+Recently removed:
+  web-9 on n9 (10.0.0.9): 10m0s ago, index 39: removed with node, by agent n1 (leader).
+  Earlier removals are omitted.
 ` + end
 	if text != want {
 		t.Errorf("got\n%s\nwant\n%s", text, want)
@@ -118,37 +118,37 @@ func TestWhyTextInParts(t *testing.T) {
 		more   string
 		want   []string // lines in the text
 	}{
-		{"one that answers", "", "", []string{"web: its only instance answers."}},
-		{"a warning", warned, "", []string{"web: its only instance answers (with ?passing: 0).", "  Note:        ?passing does not show it, for the check below.",
+		{"one that answers", "", "", []string{"web: the only instance is available."}},
+		{"a warning", warned, "", []string{"web: the only instance is available (with ?passing: 0).", "  Note:        ?passing excludes it because of the check below.",
 			"  Why:         check c (disk) of the node is warning, for 1m0s, since 2026-11-21 03:09:00 UTC."}},
 		{"only_passing", failing(`,"Status":"warning","Type":"http"`) + `,"DNS":{"Default":{"Answered":true,"Weight":1},"Configured":{"Answered":false,"Checks":["c"]}}`, `,"OnlyPassing":true`,
-			[]string{"web: its only instance does not answer, as the agent of n1 has dns_config.only_passing."}},
-		{"weight 0", `,"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":0}}`, "", []string{"  Note:        its weight is 0: it comes after all others, and in SRV records with weight 0."}},
+			[]string{"web: the only instance is unavailable; agent n1 sets dns_config.only_passing."}},
+		{"weight 0", `,"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":0}}`, "", []string{"  Note:        its weight is 0: it is listed last and has weight 0 in SRV records."}},
 		{"weight 5", `,"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":5}}`, "", []string{"  Note:        its weight is 5."}},
 		{"host name", `,"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":1},"Remark":"a host name"}`, "", []string{"  Note:        a host name."}},
 		{"failed node", strings.ReplaceAll(failing(`,"Scope":"node"`), `"c"`, `"serfHealth"`), "",
-			[]string{"  To do:       start the agent of n1 again, or mend its network; if the node is gone for good: muster force-leave n1."}},
+			[]string{"  Action:      restart the agent on n1 or repair its network; if the node is permanently gone, run: muster force-leave n1."}},
 		{"node in maintenance", strings.ReplaceAll(failing(`,"Notes":"new disk"`), `"c"`, `"_node_maintenance"`), "",
-			[]string{"  Notes:       new disk", "  To do:       somebody took the node out of service; to end that, on n1: muster maint -disable."}},
+			[]string{"  Notes:       new disk", "  Action:      the node is in maintenance mode; to end it, run on n1: muster maint -disable."}},
 		{"in maintenance", strings.ReplaceAll(failing(""), `"c"`, `"_service_maintenance:web-1"`), "",
-			[]string{"  To do:       somebody took the instance out of service; to end that, on n1: muster maint -disable -service=web-1."}},
-		{"alias elsewhere", failing(`,"Type":"alias"`), "", []string{"  To do:       look at what the check mirrors."}},
+			[]string{"  Action:      the instance is in maintenance mode; to end it, run on n1: muster maint -disable -service=web-1."}},
+		{"alias elsewhere", failing(`,"Type":"alias"`), "", []string{"  Action:      inspect the target of this alias check."}},
 		{"alias here", failing(`,"Type":"alias"`) + `,"Local":{"Synced":true,"Checks":[{"CheckID":"c","Kind":"alias","AliasService":"db"}]}`, "",
-			[]string{"  To do:       look at the instance db that the check mirrors."}},
+			[]string{"  Action:      inspect the instance db, the target of this alias check."}},
 		{"alias of a node", failing(`,"Type":"alias"`) + `,"Local":{"Synced":true,"Checks":[{"CheckID":"c","Kind":"alias","AliasNode":"n7"}]}`, "",
-			[]string{"  To do:       look at the node n7 that the check mirrors."}},
+			[]string{"  Action:      inspect the node n7, the target of this alias check."}},
 		{"ttl that never came", failing(`,"Type":"ttl"`) + `,"Local":{"Synced":true,"Checks":[{"CheckID":"c","Kind":"ttl","TTL":"30s"}]}`, "",
-			[]string{"  To do:       the application has not reported yet: it has to, at n1 every 30s at least, to PUT /v1/agent/check/pass/c."}},
-		{"ttl that expired", failing(`,"Type":"ttl","Output":"TTL expired"`), "", []string{"  To do:       the application stopped reporting: it has to, at n1, to PUT /v1/agent/check/pass/c."}},
-		{"ttl that failed", failing(`,"Type":"ttl","Output":"no disk"`), "", []string{"  It says:     no disk", "  To do:       look into the application: it reported this itself."}},
+			[]string{"  Action:      the application has not reported yet; it must call the agent on n1 at least every 30s: PUT /v1/agent/check/pass/c."}},
+		{"ttl that expired", failing(`,"Type":"ttl","Output":"TTL expired"`), "", []string{"  Action:      the application stopped reporting; it must call the agent on n1: PUT /v1/agent/check/pass/c."}},
+		{"ttl that failed", failing(`,"Type":"ttl","Output":"no disk"`), "", []string{"  Output:      no disk", "  Action:      inspect the application, which reported this status."}},
 		{"not run yet", failing(`,"Type":"tcp"`) + `,"Local":{"Synced":true,"Checks":[{"CheckID":"c","Kind":"tcp","NextRun":"2026-11-21T03:10:05Z"}]}`, "",
-			[]string{"  To do:       wait: it has not run yet, and does in 5s, at 2026-11-21 03:10:05 UTC."}},
-		{"refused", failing(`,"Type":"tcp"`) + `,"Local":{"Refused":true}`, "", []string{"  To do:       mend what the check asks, as it is seen from n1.", "  Note:        the catalog refused it: the log of the agent says why."}},
+			[]string{"  Action:      wait for the first run of the check, in 5s, at 2026-11-21 03:10:05 UTC."}},
+		{"refused", failing(`,"Type":"tcp"`) + `,"Local":{"Refused":true}`, "", []string{"  Action:      test the check's target from n1.", "  Note:        the catalog rejected the registration; see the agent's log."}},
 		{"reported by somebody else", failing(`,"Written":{"Index":4,"Origin":{"Node":"n1","Address":"10.0.0.8:1","Endpoint":"PUT /v1/catalog/register"}}`), "",
-			[]string{"  Reported:    by 10.0.0.8:1 through the agent of n1 (PUT /v1/catalog/register)."}},
-		{"long output", failing(`,"Output":"` + strings.Repeat("é", shownOutput+1) + `"`), "", []string{"  It says:     " + strings.Repeat("é", shownOutput) + " ..."}},
-		{"what would harm a terminal", failing(`,"Output":"a\u001b[2J\nb"`) + `,"Node":"n\u001b1"`, "", []string{`  It says:     a\x1b[2J\nb`, `web-1 on n\x1b1 (10.0.0.1:80) does NOT answer.`}},
-		{"the beginning", "", `,"History":{"Begins":0,"Time":null}`, []string{"The history reaches back to the beginning."}},
+			[]string{"  Reported:    by 10.0.0.8:1 via agent n1 (PUT /v1/catalog/register)."}},
+		{"long output", failing(`,"Output":"` + strings.Repeat("é", shownOutput+1) + `"`), "", []string{"  Output:      " + strings.Repeat("é", shownOutput) + " ..."}},
+		{"what would harm a terminal", failing(`,"Output":"a\u001b[2J\nb"`) + `,"Node":"n\u001b1"`, "", []string{`  Output:      a\x1b[2J\nb`, `web-1 on n\x1b1 (10.0.0.1:80) is UNAVAILABLE.`}},
+		{"the beginning", "", `,"History":{"Begins":0,"Time":null}`, []string{"The history is complete."}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			text := whyText(t, whyJSON([]string{whyInstanceJSON(t, c.fields)}, nil, c.more), 5)
@@ -162,7 +162,7 @@ func TestWhyTextInParts(t *testing.T) {
 			}
 		})
 	}
-	if text := whyText(t, whyJSON(nil, []string{`{"Node":"n9","ServiceID":"web-9"}`}, ""), 5); !strings.HasPrefix(text, "web: no instance is registered any more.\n\nRemoved lately:\n  web-9 on n9 (): it is not known how.\n") {
+	if text := whyText(t, whyJSON(nil, []string{`{"Node":"n9","ServiceID":"web-9"}`}, ""), 5); !strings.HasPrefix(text, "web: no instances remain registered.\n\nRecently removed:\n  web-9 on n9 (): cause unknown.\n") {
 		t.Errorf("a service without instances:\n%s", text)
 	}
 }
@@ -171,36 +171,36 @@ func TestWhyCommand(t *testing.T) {
 	good, bad := whyInstanceJSON(t, ""), whyInstanceJSON(t, `,"Node":"n2"`+failing(""))
 	unknown := `No instance of the service "web" is known, and none was removed lately: history begins at index 10`
 	for _, test := range []struct {
-		name  string
-		args  []string
-		asked string
-		give  clitest.Response
-		code  int
-		out   string // how standard output begins
-		err   string
+		name      string
+		args      []string
+		requested string
+		give      clitest.Response
+		code      int
+		out       string // how standard output begins
+		err       string
 	}{
-		{"one of two answers", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{good, bad}, nil, "")}, 0, "web: 1 of 2 instances answer", ""},
-		{"none answers", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{bad}, nil, "")}, 1, "web: its only instance does not answer.", ""},
-		{"all are gone", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON(nil, []string{`{"Node":"n1"}`}, "")}, 1, "web: no instance is registered any more.", ""},
-		{"one node", []string{"why", "-node=N2", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{good, bad}, nil, "")}, 1, "web on N2: its only instance does not answer.", ""},
+		{"one of two answers", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{good, bad}, nil, "")}, 0, "web: 1 of 2 instances are available", ""},
+		{"none answers", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{bad}, nil, "")}, 1, "web: the only instance is unavailable.", ""},
+		{"all are gone", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON(nil, []string{`{"Node":"n1"}`}, "")}, 1, "web: no instances remain registered.", ""},
+		{"one node", []string{"why", "-node=N2", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{good, bad}, nil, "")}, 1, "web on N2: the only instance is unavailable.", ""},
 		{"no such node", []string{"why", "-node=n3", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: whyJSON([]string{good, bad}, nil, "")}, 2, "",
-			`web has no instance on the node "n3", and none was removed there lately: history begins at index 10.`},
-		{"stale, elsewhere", []string{"why", "-stale", "-datacenter=dc2", "a/b"}, "GET /v1/catalog/why/a%2Fb?dc=dc2&stale=", clitest.Response{Body: whyJSON([]string{good}, nil, "")}, 0, "web: its only instance answers.", ""},
+			`web has no current or recently removed instance on node "n3": history begins at index 10.`},
+		{"stale, elsewhere", []string{"why", "-stale", "-datacenter=dc2", "a/b"}, "GET /v1/catalog/why/a%2Fb?dc=dc2&stale=", clitest.Response{Body: whyJSON([]string{good}, nil, "")}, 0, "web: the only instance is available.", ""},
 		{"unknown", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Status: 404, Body: unknown}, 2, "", unknown + "."},
-		{"not of this version", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Status: 404, Body: "Invalid URL path"}, 1, "", `cannot learn why "web" answers or does not: `},
+		{"not of this version", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Status: 404, Body: "Invalid URL path"}, 1, "", `cannot explain the service "web": `},
 		{"no leader", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Status: 500, Body: "No cluster leader"}, 1, "", "No cluster leader"},
-		{"something else", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: "no JSON"}, 1, "", "the answer cannot be read: "},
+		{"something else", []string{"why", "web"}, "GET /v1/catalog/why/web", clitest.Response{Body: "no JSON"}, 1, "", "cannot decode the response: "},
 		{"unknown form", []string{"why", "-format=xml", "web"}, "", clitest.Response{}, 1, "", `not "xml"`},
-		{"changes below zero", []string{"why", "-changes=-1", "web"}, "", clitest.Response{}, 1, "", "not -1"},
+		{"changes below zero", []string{"why", "-changes=-1", "web"}, "", clitest.Response{}, 1, "", "got -1"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := clitest.NewAgent(t, map[string]clitest.Response{test.asked: test.give})
+			stub := clitest.NewAgent(t, map[string]clitest.Response{test.requested: test.give})
 			got := runLine("", clitest.ConnectTo(stub, 1, test.args)...)
 			if got.Code != test.code || !strings.HasPrefix(got.Out, test.out) || (test.out == "") != (got.Out == "") || !strings.Contains(got.Err, test.err) || (test.err == "") != (got.Err == "") {
 				t.Errorf("got %d\n%s\n%s\nwant %d %q %q", got.Code, got.Out, got.Err, test.code, test.out, test.err)
 			}
-			if asked := strings.Join(stub.Lines(), ", "); asked != test.asked {
-				t.Errorf("asked %q, want %q", asked, test.asked)
+			if requested := strings.Join(stub.Lines(), ", "); requested != test.requested {
+				t.Errorf("asked %q, want %q", requested, test.requested)
 			}
 		})
 	}
@@ -218,7 +218,7 @@ func TestWhyCommand(t *testing.T) {
 		if err := json.Unmarshal([]byte(got.Out), &a); err != nil || got.Code != 0 {
 			t.Fatalf("%d %v\n%s", got.Code, err, got.Out)
 		}
-		// What this program does not know is handed on.
+		// Unknown fields are preserved.
 		if a.Answering != 1 || len(a.Instances) != 1 || a.Instances[0].Node != "n2" || len(a.Instances[0].Later.A) != 1 || a.Removed == nil {
 			t.Errorf("got %+v", a)
 		}

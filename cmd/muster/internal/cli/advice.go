@@ -8,108 +8,105 @@ import (
 	"syscall"
 )
 
-// What servers say that have no leader, and how to find out why.
+// NoLeader is the error of servers without a leader.
 const (
 	NoLeader       = "No cluster leader"
-	noLeaderAdvice = `More than half of the servers must be up and reach each other to elect one.
-"muster members" shows who is up, and if it shows no server, this agent has joined
-nobody yet; "muster operator raft list-peers -stale" shows whose votes count.
-If this agent cannot call the servers, its log says why. Reads with -stale need no
-leader. If a majority is lost for good, see "muster operator raft recover -h".
+	noLeaderAdvice = `Electing a leader requires a quorum: more than half of the servers must be running and
+connected. "muster members" shows which are running; if it lists no server, this agent
+has not joined a cluster. "muster operator raft list-peers -stale" shows the voters. The
+agent's log reports connection errors. Reads with -stale do not need a leader.
+If quorum is permanently lost, see "muster operator raft recover -h".
 `
 )
 
-// What agents say that reach no server, and how to find out why.
+// The error of agents that cannot reach a server.
 const (
 	noServers       = "No known Consul servers"
-	noServersAdvice = `This agent reaches no server. "muster members" shows whom it knows: if it shows no
-server, let it join one with "muster join ADDRESS", or set retry_join. What is
-registered here, and maintenance, can be seen and changed all the same.
+	noServersAdvice = `This agent cannot reach a server. If "muster members" lists no server, run
+"muster join ADDRESS" or set retry_join. Local services, checks and maintenance mode can
+still be read and changed.
 `
 )
 
-// What agents say to those who want to look after tokens without access control, and to
-// those who show none, and what to do.
+// The errors for disabled ACLs and for a missing token.
 const (
 	aclDisabled       = "ACL support disabled"
-	aclDisabledAdvice = `Everybody may do everything: the agent's configuration does not turn access control
-on. The manual has a page about how to, docs/access-control.md.
+	aclDisabledAdvice = `ACLs are not enabled in the agent's configuration, so all requests are allowed. To
+enable them, see docs/access-control.md.
 `
 	noToken       = "Permission denied: anonymous token"
-	noTokenAdvice = `No token came with the request. -token-file, or MUSTER_HTTP_TOKEN_FILE, names the file
-that holds its secret.
+	noTokenAdvice = `The request had no ACL token. Pass one with -token-file or MUSTER_HTTP_TOKEN_FILE.
 `
 )
 
-// What agents say of a secret, and of a second bootstrap.
+// The errors for unknown credentials and for a repeated bootstrap.
 const (
 	unknownMethod       = "ACL not found: auth method"
-	unknownMethodAdvice = `"muster acl auth-method list" shows the names of all auth methods.
+	unknownMethodAdvice = `Run "muster acl auth-method list" to see the available auth methods.
 `
 	unknownToken       = "ACL not found"
-	unknownTokenAdvice = `No token of this cluster has the secret that came with the request. It may have been
-deleted, have expired, or belong to another cluster.
+	unknownTokenAdvice = `The cluster does not recognize the ACL token. It may have been deleted, have expired, or
+belong to another cluster.
 `
 	bootstrapped       = "ACL bootstrap no longer allowed"
-	bootstrappedAdvice = `There is a token that may do everything. If nobody has its secret any more, write the
-reset index, and nothing else, to the file acl-bootstrap-reset in the data directory of
-the leader, and run this again.
+	bootstrappedAdvice = `A management token already exists. If its secret is lost, write only the reset index to
+the file acl-bootstrap-reset in the leader's data directory, then run this command
+again.
 `
 )
 
-// What the TLS library says of an agent, and which flags or settings are missing.
+// TLS errors that a flag or setting can fix.
 const (
-	unknownAuthority       = "certificate signed by unknown authority"
-	unknownAuthorityAdvice = `The agent's certificate is of an authority that is not trusted here. -ca-file, or
-MUSTER_CACERT, names the file with the authority's certificate.
+	unknownCA       = "certificate signed by unknown authority"
+	unknownCAAdvice = `The agent's certificate is not signed by a trusted CA. Pass the CA certificate with
+-ca-file or MUSTER_CACERT.
 `
-	otherName       = "x509: certificate is valid for"
-	otherNameAdvice = `The agent's certificate does not have the name or address that was called. -tls-server-name,
-or MUSTER_TLS_SERVER_NAME, says which name to expect instead: one of those that it is valid
-for, or localhost, which is in all that "muster tls bootstrap" makes.
+	nameMismatch       = "x509: certificate is valid for"
+	nameMismatchAdvice = `The agent's certificate does not match the requested address. Set -tls-server-name or
+MUSTER_TLS_SERVER_NAME to a name in the certificate. All certificates created by "muster
+tls bootstrap" include localhost.
 `
 	certificateRequired       = "tls: certificate required"
-	certificateRequiredAdvice = `The agent serves only who shows a certificate of an authority that it trusts. -client-cert
-and -client-key, or MUSTER_CLIENT_CERT and MUSTER_CLIENT_KEY, name the files.
+	certificateRequiredAdvice = `The agent requires a client certificate signed by a trusted CA (mTLS). Set -client-cert
+and -client-key, or MUSTER_CLIENT_CERT and MUSTER_CLIENT_KEY.
 `
-	speaksHTTP       = "server gave HTTP response to HTTPS client"
-	speaksHTTPAdvice = `This port speaks plain HTTP. HTTPS has a port of its own, ports.https in the agent's
-configuration.
+	plainHTTP       = "server gave HTTP response to HTTPS client"
+	plainHTTPAdvice = `This port serves plain HTTP. HTTPS uses a separate port, set by ports.https in the
+agent's configuration.
 `
 )
 
-// adviceFor returns what to do about an error, by what agents and libraries say, or nothing.
+// adviceFor returns the advice for a known error message, or "".
 func adviceFor(text string) string {
-	for _, known := range []struct{ said, advice string }{
+	for _, known := range []struct{ message, advice string }{
 		{NoLeader, noLeaderAdvice}, {noServers, noServersAdvice}, {aclDisabled, aclDisabledAdvice}, {noToken, noTokenAdvice},
 		{bootstrapped, bootstrappedAdvice}, {unknownMethod, unknownMethodAdvice}, {unknownToken, unknownTokenAdvice},
-		{unknownAuthority, unknownAuthorityAdvice}, {otherName, otherNameAdvice}, {certificateRequired, certificateRequiredAdvice}, {speaksHTTP, speaksHTTPAdvice},
+		{unknownCA, unknownCAAdvice}, {nameMismatch, nameMismatchAdvice}, {certificateRequired, certificateRequiredAdvice}, {plainHTTP, plainHTTPAdvice},
 	} {
-		if strings.Contains(text, known.said) {
+		if strings.Contains(text, known.message) {
 			return known.advice
 		}
 	}
 	return ""
 }
 
-// adviceError is an error for which there is other advice than its text would lead to.
+// adviceError is an error that carries its own advice.
 type adviceError struct {
 	error
 	advice string
 }
 
-// noAgentAdvice is said when nobody listens where a command asked, with the variable that
-// says where.
-const noAgentAdvice = `No agent answers there. "muster agent -h" tells how to start one; the flag
--http-addr or the environment variable %s says where it is.
+// noAgentAdvice follows a failed connection. Its argument is the name of the address variable.
+const noAgentAdvice = `No agent is listening at this address. Start one (see "muster agent -h"), or set the
+address with -http-addr or the environment variable %s.
 `
 
-// TimeoutAdvice is said when somebody listens where a command asked, and does not answer.
-const TimeoutAdvice = `Somebody takes connections there, or the way there is cut, and no answer comes in time. The
-agent's log may say why. The environment variable MUSTER_HTTP_TIMEOUT sets another limit.
+// TimeoutAdvice follows a request that timed out.
+const TimeoutAdvice = `The request timed out. The agent may be unresponsive or unreachable; check its log. Set
+MUSTER_HTTP_TIMEOUT to change the timeout.
 `
 
-// IsTimeout reports whether a request failed because no answer came in time.
+// IsTimeout reports whether a request timed out.
 func IsTimeout(err error) bool {
 	var late interface {
 		error
@@ -118,8 +115,7 @@ func IsTimeout(err error) bool {
 	return errors.As(err, &late) && late.Timeout()
 }
 
-// IsUnreachable reports whether a request failed because nobody listens at its
-// address, or because there is no such address.
+// IsUnreachable reports whether a connection was refused or its address does not exist.
 func IsUnreachable(err error) bool {
 	var dial *net.OpError
 	if !errors.As(err, &dial) || dial.Op != "dial" {

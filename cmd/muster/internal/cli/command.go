@@ -7,36 +7,35 @@ import (
 	"strings"
 )
 
-// Command is a node of the tree of commands: a group of further ones, or a leaf
-// that can be run.
+// Command is a node of the command tree: a group with Children, or a runnable command with New.
 type Command struct {
 	Name    string
-	Summary string // one line, without a full stop
-	// Arguments says in words what follows the flags; fewest and most count it.
-	// A negative most is no bound.
+	Summary string // one line, without a final period
+	// Arguments is the synopsis of the positional arguments. MinArgs and MaxArgs limit their number; a
+	// negative MaxArgs means no limit.
 	Arguments        string
 	MinArgs, MaxArgs int
-	// Details are paragraphs that --help adds to the summary.
+	// Details follows the summary in the help text.
 	Details  string
 	Examples []Example
-	// FailureCode is the exit code of a failure, if the usual one says something else.
+	// FailureCode replaces ExitFailed for commands that give that code another meaning.
 	FailureCode int
-	// UnsupportedFlags says why flags that scripts for Consul may give are not there, by how they begin.
+	// UnsupportedFlags maps name prefixes of Consul flags to the reason why Muster lacks them.
 	UnsupportedFlags map[string]string
 	New              func() Runner
 	Children         []*Command
 
-	Path string // the whole command line up to here, filled in by link
+	Path string // the full command name, set by Root
 }
 
-// Runner is a command at work: it declares its flags, and after they were
-// parsed it runs with what followed them.
+// Runner is one invocation of a command. Define declares its flags, and Run receives the
+// positional arguments after the flags are parsed.
 type Runner interface {
 	Define(flags *flag.FlagSet)
 	Run(streams Streams, args []string) error
 }
 
-// Example is one line of a command's help.
+// Example is a sample command line for the help text.
 type Example struct{ Description, Line string }
 
 // Root returns the root of a command tree that contains the given groups and "completion".
@@ -47,7 +46,7 @@ func Root(groups ...[]*Command) *Command {
 	return root
 }
 
-// link tells each command its place in the tree.
+// link sets Path for a command and its descendants.
 func (c *Command) link(parent string) {
 	c.Path = strings.TrimSpace(parent + " " + c.Name)
 	for _, child := range c.Children {
@@ -66,8 +65,8 @@ func (c *Command) child(name string) *Command {
 	return nil
 }
 
-// checkArguments counts what follows the flags. Flags are not looked for after
-// the first argument, so one that stands there is counted, and named.
+// checkArguments checks the number of positional arguments. Flag parsing stops at the first
+// argument, so the error points out a misplaced flag.
 func (c *Command) checkArguments(args []string) error {
 	expected := "none"
 	switch {
@@ -87,7 +86,7 @@ func (c *Command) checkArguments(args []string) error {
 	hint := ""
 	for _, arg := range args[1:] {
 		if len(arg) > 1 && strings.HasPrefix(arg, "-") {
-			hint = fmt.Sprintf("; %q must stand before the first argument to count as a flag", arg)
+			hint = fmt.Sprintf("; the flag %q must come before the first argument", arg)
 			break
 		}
 	}

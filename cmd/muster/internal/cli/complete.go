@@ -6,19 +6,19 @@ import (
 	"unicode"
 )
 
-// candidate is a word that may stand where somebody types, and what it means.
-type candidate struct{ word, means string }
+// candidate is a possible completion and its description.
+type candidate struct{ word, description string }
 
-// anyFile stands for all files, which shells can list better than we can.
+// anyFile tells the shell to complete file names itself.
 const anyFile = ":files"
 
-// complete returns what may stand in the place of the last of some words, which follow the name
-// of the program. It only knows what help does: a new command needs nothing more.
+// complete returns the candidates for the last of the words after the program name. They derive
+// from the help text, so new commands need no completion code.
 func (c *Command) complete(words []string) []candidate {
 	before, word := words[:len(words)-1], words[len(words)-1]
 	for c.New == nil {
 		if len(before) == 0 {
-			return begins(c.childCandidates(), word)
+			return withPrefix(c.childCandidates(), word)
 		}
 		child := c.child(before[0])
 		if child == nil {
@@ -28,43 +28,43 @@ func (c *Command) complete(words []string) []candidate {
 	}
 	flags := flag.NewFlagSet(c.Path, flag.ContinueOnError)
 	c.New().Define(flags)
-	ask := &valueCompleter{word: word, flags: flags}
+	completer := &valueCompleter{word: word, flags: flags}
 	for len(before) > 0 && isFlag(before[0]) {
 		name, value, given := strings.Cut(strings.TrimLeft(before[0], "-"), "=")
 		before = before[1:]
 		f := flags.Lookup(name)
-		if f == nil || isSwitch(f) {
+		if f == nil || isBoolFlag(f) {
 			continue
 		}
 		if !given {
 			if len(before) == 0 {
-				return begins(ask.valueOf(f), word)
+				return withPrefix(completer.valueOf(f), word)
 			}
 			value, before = before[0], before[1:]
 		}
 		if _, ok := f.Value.(sharedFlag); ok {
-			_ = f.Value.Set(value) // the agent is asked as the command would
+			_ = f.Value.Set(value) // connect as the command itself would
 		}
 	}
 	if len(before) == 0 && strings.HasPrefix(word, "-") {
-		return completeFlag(ask, word)
+		return completeFlag(completer, word)
 	}
 	if len(before) > 0 && before[0] == "--" {
 		before = before[1:]
 	}
-	return begins(ask.offer(c.placeholder(len(before))), word)
+	return withPrefix(completer.offer(c.placeholder(len(before))), word)
 }
 
-// completeFlag returns flags, or values of the one that is there.
-func completeFlag(ask *valueCompleter, word string) []candidate {
+// completeFlag completes a flag name, or the value after its equals sign.
+func completeFlag(completer *valueCompleter, word string) []candidate {
 	name, value, given := strings.Cut(word, "=")
 	if given {
-		f := ask.flags.Lookup(strings.TrimLeft(name, "-"))
+		f := completer.flags.Lookup(strings.TrimLeft(name, "-"))
 		if f == nil {
 			return nil
 		}
-		ask.word = value
-		found := begins(ask.valueOf(f), value)
+		completer.word = value
+		found := withPrefix(completer.valueOf(f), value)
 		for i := range found {
 			if found[i].word != anyFile {
 				found[i].word = name + "=" + found[i].word
@@ -77,15 +77,15 @@ func completeFlag(ask *valueCompleter, word string) []candidate {
 		dashes = "--"
 	}
 	var found []candidate
-	ask.flags.VisitAll(func(f *flag.Flag) {
+	completer.flags.VisitAll(func(f *flag.Flag) {
 		_, usage := flag.UnquoteUsage(f)
 		end := "="
-		if isSwitch(f) {
+		if isBoolFlag(f) {
 			end = ""
 		}
 		found = append(found, candidate{dashes + f.Name + end, firstSentence(usage)})
 	})
-	return begins(found, word)
+	return withPrefix(found, word)
 }
 
 func (c *Command) childCandidates() []candidate {
@@ -96,7 +96,7 @@ func (c *Command) childCandidates() []candidate {
 	return found
 }
 
-// placeholder is what help calls an argument, without brackets. The last may stand for more.
+// placeholder returns the name of a positional argument in the synopsis, without brackets.
 func (c *Command) placeholder(number int) string {
 	names := strings.Fields(c.Arguments)
 	if len(names) == 0 {
@@ -111,8 +111,8 @@ func (c *Command) placeholder(number int) string {
 	return strings.Trim(names[number], "[]<>.")
 }
 
-// begins keeps what begins with what is there, and could stand on a command line.
-func begins(all []candidate, word string) []candidate {
+// withPrefix returns the printable candidates that start with word.
+func withPrefix(all []candidate, word string) []candidate {
 	var found []candidate
 	for _, c := range all {
 		if c.word == anyFile || strings.HasPrefix(c.word, word) && !strings.ContainsFunc(c.word, unprintable) {
@@ -124,16 +124,16 @@ func begins(all []candidate, word string) []candidate {
 
 func unprintable(r rune) bool { return r == unicode.ReplacementChar || !unicode.IsPrint(r) }
 
-// isFlag reports whether the flag package takes a word for a flag.
+// isFlag reports whether package flag parses word as a flag.
 func isFlag(word string) bool { return len(word) > 1 && word[0] == '-' && word != "--" }
 
-// isSwitch reports whether a flag needs no value.
-func isSwitch(f *flag.Flag) bool {
+// isBoolFlag reports whether a flag needs no value.
+func isBoolFlag(f *flag.Flag) bool {
 	value, ok := f.Value.(interface{ IsBoolFlag() bool })
 	return ok && value.IsBoolFlag()
 }
 
-// firstSentence is a short description.
+// firstSentence shortens a flag description.
 func firstSentence(text string) string {
 	text = strings.ReplaceAll(text, "\n", " ")
 	first, _, _ := strings.Cut(text, ". ")

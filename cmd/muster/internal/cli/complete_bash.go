@@ -5,16 +5,16 @@ import (
 	"unicode"
 )
 
-// bashLine is what somebody typed at a prompt of bash, which tells completion only what it makes
-// of it: there, the value after an equals sign is a word of its own.
+// bashLine is a parsed bash command line. Bash's own word list is unusable because it splits at
+// equals signs.
 type bashLine struct {
-	words []string // without quotes; the last is the one that is being typed
-	// kept is how many bytes of that bash leaves as they are: it replaces the rest.
+	words []string // unquoted; the last one is being completed
+	// kept is the number of leading bytes of the last word that bash does not replace.
 	kept  int
-	quote rune // that is open; zero is none
+	quote rune // the open quote, or zero
 }
 
-// readBashLine splits what was typed. breaks are the signs besides blanks that end a word for bash.
+// readBashLine splits a line into words. breaks is the value of COMP_WORDBREAKS.
 func readBashLine(line, breaks string) bashLine {
 	var l bashLine
 	var word strings.Builder
@@ -50,8 +50,8 @@ func readBashLine(line, breaks string) bashLine {
 	return l
 }
 
-// insert returns what bash has to put in for a word, so that it means that word and nothing
-// else. It reports whether there is a way.
+// insert returns the escaped text that bash must insert for word. It reports false if word cannot
+// be escaped inside the open quote.
 func (l bashLine) insert(word string) (string, bool) {
 	word = word[min(l.kept, len(word)):]
 	switch l.quote {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Words come back from bash as they are, whatever signs they have, after each kind of quote.
+// Escaped words survive bash's parsing inside every kind of quote.
 func FuzzBashLine(f *testing.F) {
 	for _, word := range []string{"a b", `$(rm -rf .)`, "x=y:z", `"'\`, "käse", "~", "!x", "-a=b c"} {
 		f.Add(word)
@@ -13,7 +13,7 @@ func FuzzBashLine(f *testing.F) {
 	f.Fuzz(func(t *testing.T, word string) {
 		readBashLine(word, bashBreaks)
 		if strings.ContainsFunc(word, unprintable) {
-			return // which is not offered
+			return // never offered as a completion
 		}
 		for _, before := range []string{"muster kv get ", `muster kv get "`, "muster kv get '"} {
 			line := readBashLine(before, bashBreaks)

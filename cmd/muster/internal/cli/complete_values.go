@@ -9,13 +9,13 @@ import (
 	"github.com/muster-sd/muster/agent/watch"
 )
 
-// valueCompleter is a word that is being typed, after some flags of a command.
+// valueCompleter completes a flag value or a positional argument.
 type valueCompleter struct {
 	word  string
 	flags *flag.FlagSet
 }
 
-// valueOf returns what may be the value of a flag.
+// valueOf returns the candidates for the value of a flag.
 func (a *valueCompleter) valueOf(f *flag.Flag) []candidate {
 	if value, ok := f.Value.(interface{ choices() []string }); ok {
 		return candidates(value.choices())
@@ -25,15 +25,15 @@ func (a *valueCompleter) valueOf(f *flag.Flag) []candidate {
 		return candidates(watch.Types())
 	}
 	if placeholder == "name" || placeholder == "type" {
-		placeholder = f.Name // says more
+		placeholder = f.Name // more specific
 	}
 	return a.offer(placeholder)
 }
 
-// offer returns what may stand where help has a word.
+// offer returns the candidates for a placeholder in the help text.
 func (a *valueCompleter) offer(placeholder string) []candidate {
 	switch placeholder {
-	case "file", "folder", "path", "FILE", "PATH", "DIR", "COMMAND":
+	case "file", "directory", "path", "FILE", "PATH", "DIR", "COMMAND":
 		return []candidate{{word: anyFile}}
 	case "DATA":
 		if a.word != "" && a.word[0] == '@' {
@@ -50,12 +50,12 @@ func (a *valueCompleter) offer(placeholder string) []candidate {
 	}
 	words, err := a.fromAgent(placeholder)
 	if err != nil {
-		return nil // there is nobody to tell it
+		return nil // completion cannot display errors
 	}
 	return candidates(words)
 }
 
-// fromAgent asks the agent for names.
+// fromAgent queries the agent for candidates.
 func (a *valueCompleter) fromAgent(placeholder string) ([]string, error) {
 	c := a.connection()
 	if placeholder == "key" || placeholder == "KEY" || placeholder == "prefix" || placeholder == "PREFIX" {
@@ -70,7 +70,7 @@ func (a *valueCompleter) fromAgent(placeholder string) ([]string, error) {
 		return nil, err
 	}
 	switch placeholder {
-	case "service":
+	case "service", "SERVICE":
 		found, _, err := client.Catalog().Services(c.QueryOptions())
 		return slices.Sorted(maps.Keys(found)), err
 	case "instance":
@@ -89,7 +89,7 @@ func (a *valueCompleter) fromAgent(placeholder string) ([]string, error) {
 	return nil, nil
 }
 
-// connection is the one that the flags before the word describe. Nobody waits for it for long.
+// connection returns a connection with the flags typed so far and a short timeout.
 func (a *valueCompleter) connection() *Connection {
 	c := &Connection{timeout: completionTimeout}
 	own := flag.NewFlagSet("", flag.ContinueOnError)

@@ -10,7 +10,7 @@ import (
 	"unicode"
 )
 
-// scripts have each shell ask the program what may come next.
+// scripts make each shell call the binary for completions.
 //
 //go:embed completion/*.sh
 var scripts embed.FS
@@ -20,18 +20,18 @@ func shells() []string { return []string{"bash", "fish", "zsh"} }
 func completionCommand() *Command {
 	return &Command{
 		Name:      "completion",
-		Summary:   "Print what has a shell complete the command line",
+		Summary:   "Print a shell completion script",
 		Arguments: "SHELL",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `SHELL is bash, fish or zsh. Commands and flags are completed, and, if the agent answers
-at once, also keys and the names of services and nodes.
+		Details: `SHELL is bash, fish or zsh. The script completes commands and flags. If the agent
+responds quickly, it also completes keys, services and nodes.
 
-"muster -autocomplete-install" sets up the shells of the user who runs it, and
-"muster -autocomplete-uninstall" undoes that.`,
+"muster -autocomplete-install" enables completion for the current user, and "muster
+-autocomplete-uninstall" disables it.`,
 		Examples: []Example{
-			{Description: "In this shell only", Line: "source <(muster completion bash)"},
-			{Description: "For all users", Line: "muster completion bash > /usr/share/bash-completion/completions/muster"},
+			{Description: "Enable completion in the current shell", Line: "source <(muster completion bash)"},
+			{Description: "Install completion for all users", Line: "muster completion bash > /usr/share/bash-completion/completions/muster"},
 		},
 		New: func() Runner { return &completionRunner{} },
 	}
@@ -40,7 +40,7 @@ at once, also keys and the names of services and nodes.
 type completionRunner struct{ program string }
 
 func (r *completionRunner) Define(flags *flag.FlagSet) {
-	flags.StringVar(&r.program, "program", "", "The `path` of the program, if shells do not find it by its name.")
+	flags.StringVar(&r.program, "program", "", "The `path` of the binary, if it is not in PATH.")
 }
 
 func (r *completionRunner) Run(streams Streams, args []string) error {
@@ -52,12 +52,12 @@ func (r *completionRunner) Run(streams Streams, args []string) error {
 	return err
 }
 
-// completionScript is what a shell has to read to complete a program that is called by a name.
-// Without a path it is looked for by that name.
+// completionScript returns the script that completes the command name. If path is empty, the
+// script finds the binary in PATH.
 func completionScript(shell, name, path string) (string, error) {
 	text, err := scripts.ReadFile("completion/" + shell + ".sh")
 	if err != nil {
-		return "", fmt.Errorf("there is no completion for the shell %q, only for %s", shell, strings.Join(shells(), ", "))
+		return "", fmt.Errorf("unsupported shell %q; supported shells: %s", shell, strings.Join(shells(), ", "))
 	}
 	if path == "" {
 		path = name
@@ -65,7 +65,7 @@ func completionScript(shell, name, path string) (string, error) {
 	return strings.NewReplacer("NAME", name, "PROGRAM", quoteForShell(path)).Replace(string(text)), nil
 }
 
-// quoteForShell makes a text one word for all the shells.
+// quoteForShell quotes text as one word for all supported shells.
 func quoteForShell(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return !isPlain(r) }) {
 		return text
@@ -73,24 +73,24 @@ func quoteForShell(text string) string {
 	return "'" + strings.NewReplacer(`'`, `'\''`).Replace(text) + "'"
 }
 
-// completeArg begins the command lines by which shells ask what may come next.
+// completeArg is the first argument of a completion request.
 const completeArg = "-complete"
 
-// isPlain reports whether a sign stands for itself in every shell.
+// isPlain reports whether a character needs no quoting in any shell.
 func isPlain(r rune) bool {
 	return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_./=:,@%+", r)
 }
 
-// printCompletions tells a shell what may come next, one word a line. zsh and fish get the words that
-// were typed, and are told what each means; bash gives the line, and the signs that end a word.
+// printCompletions prints one candidate per line. zsh and fish pass the typed words and also
+// receive descriptions. bash passes the line and its word break characters.
 func (c *Command) printCompletions(out io.Writer, args []string) error {
 	if len(args) < 2 {
-		return fmt.Errorf("%s is for the scripts that \"muster completion\" prints", completeArg)
+		return fmt.Errorf("%s is reserved for the scripts of \"muster completion\"", completeArg)
 	}
 	words := args[1:]
 	if args[0] != "bash" {
 		for _, found := range c.complete(words) {
-			fmt.Fprintln(out, strings.TrimSuffix(found.word+"\t"+found.means, "\t"))
+			fmt.Fprintln(out, strings.TrimSuffix(found.word+"\t"+found.description, "\t"))
 		}
 		return nil
 	}
@@ -108,18 +108,18 @@ func (c *Command) printCompletions(out io.Writer, args []string) error {
 	return nil
 }
 
-// bashBreaks are the signs that end a word for bash unless somebody changed that.
+// bashBreaks are the default word break characters of bash.
 const bashBreaks = "@><=;|&(:"
 
-// completeFromEnv answers shells that were set up by "consul -autocomplete-install" before
-// Muster took that name: they give the line in the environment. It reports whether one asked.
+// completeFromEnv serves shells configured by Consul's -autocomplete-install, which pass the line
+// in COMP_LINE. It reports whether this was a completion request.
 func (c *Command) completeFromEnv(streams Streams, args []string) bool {
 	line := os.Getenv("COMP_LINE")
 	if line == "" || len(args) != 0 && (len(args) != 3 || args[0] != streams.ProgramName()) {
 		return false
 	}
 	breaks := bashBreaks
-	if len(args) == 0 { // that is how fish asks
+	if len(args) == 0 { // fish passes no arguments
 		breaks = ""
 	}
 	return c.printCompletions(streams.Out, []string{"bash", line, breaks}) == nil

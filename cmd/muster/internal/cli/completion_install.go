@@ -13,17 +13,18 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// TempPattern follows the name of a file until it is whole.
+// TempPattern is the suffix of a file that is still being written.
 const TempPattern = ".*.unfinished"
 
-// completionSetup is the place where a shell reads at its start what completes one program.
+// completionSetup describes how one shell loads completion at startup.
 type completionSetup struct {
 	shell string
-	file  string // that the shell reads
-	line  string // what begins completion there; empty where the file is ours
+	file  string // read by the shell
+	line  string // added to the file; empty if Muster owns the whole file
 }
 
-// completionSetups are those of a program. The end of a line tells it from those of people.
+// completionSetups returns the setup for each shell. A trailing comment marks the lines that
+// Muster manages.
 func completionSetups(home, name, program string) []completionSetup {
 	flags := ""
 	if program != "" {
@@ -41,15 +42,14 @@ func completionSetups(home, name, program string) []completionSetup {
 	}
 }
 
-// setUpCompletion has the shells of a user complete the program from their next start on, or
-// takes that back.
+// setUpCompletion installs or uninstalls completion for the current user.
 func setUpCompletion(streams Streams, install bool) error {
 	home, err := os.UserHomeDir()
 	if err != nil {
-		return fmt.Errorf("cannot tell where the settings of shells are: %w", err)
+		return fmt.Errorf("cannot find the home directory: %w", err)
 	}
 	name := streams.ProgramName()
-	program, err := elsewhere(name)
+	program, err := explicitPath(name)
 	if err != nil {
 		return err
 	}
@@ -58,26 +58,26 @@ func setUpCompletion(streams Streams, install bool) error {
 		changed, err := setup.change(name, program, install)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			continue // there is no such shell here
+			continue // this shell is not configured
 		case err != nil:
 			return fmt.Errorf("cannot set up %s: %w", setup.shell, err)
 		case changed && install:
-			fmt.Fprintf(streams.Out, "The next %s completes %s: see %s\n", setup.shell, name, setup.file)
+			fmt.Fprintf(streams.Out, "New %s sessions will complete %s: updated %s\n", setup.shell, name, setup.file)
 		case install:
-			fmt.Fprintf(streams.Out, "%s completes %s already: see %s\n", setup.shell, name, setup.file)
+			fmt.Fprintf(streams.Out, "%s already completes %s: see %s\n", setup.shell, name, setup.file)
 		case changed:
-			fmt.Fprintf(streams.Out, "The next %s no longer completes %s: see %s\n", setup.shell, name, setup.file)
+			fmt.Fprintf(streams.Out, "New %s sessions will no longer complete %s: updated %s\n", setup.shell, name, setup.file)
 		}
 		found++
 	}
 	if found == 0 && install {
-		return fmt.Errorf(`no shell has settings in %s; make .bashrc or .zshrc there, or see "%s completion -h"`, home, name)
+		return fmt.Errorf(`no shell configuration found in %s; create .bashrc or .zshrc, or see "%s completion -h"`, home, name)
 	}
 	return nil
 }
 
-// elsewhere is the path of this program, if shells find another one, or none, by its name.
-func elsewhere(name string) (string, error) {
+// explicitPath returns the path of this binary, or "" if name resolves to it in PATH.
+func explicitPath(name string) (string, error) {
 	own, err := os.Executable()
 	if err != nil {
 		return "", err
@@ -94,7 +94,7 @@ func elsewhere(name string) (string, error) {
 	return own, nil
 }
 
-// change writes the file of a shell, and reports whether there was something to change.
+// change updates the shell's file and reports whether it changed.
 func (s completionSetup) change(name, program string, install bool) (bool, error) {
 	if s.line == "" {
 		return s.changeOwn(name, program, install)
@@ -126,7 +126,7 @@ func (s completionSetup) change(name, program string, install bool) (bool, error
 	return true, files.Replace(s.file, TempPattern, []byte(kept.String()), info.Mode().Perm())
 }
 
-// changeOwn writes a file that has nothing but our completion, or removes it.
+// changeOwn writes or removes a file that contains only the completion script.
 func (s completionSetup) changeOwn(name, program string, install bool) (bool, error) {
 	if !install {
 		err := os.Remove(s.file)

@@ -22,14 +22,13 @@ import (
 	"github.com/muster-sd/muster/agent/charset"
 )
 
-// defaultAddress is where an agent listens unless it is told otherwise.
+// defaultAddress is the default address of the agent's HTTP API.
 const defaultAddress = "127.0.0.1:8500"
 
-// sharedFlag marks the flags that many commands have, so that help can list
-// them after the command's own.
+// sharedFlag marks connection flags, which help lists separately.
 type sharedFlag interface{ shared() }
 
-// sharedString and sharedBool are flags of that kind.
+// Value types of connection flags.
 type (
 	sharedString string
 	sharedBool   bool
@@ -48,8 +47,7 @@ func (b *sharedBool) Set(value string) error {
 	return err
 }
 
-// Connection is how to reach an agent, as the flags of a command say; the
-// environment says what they leave open.
+// Connection holds the flags that select an agent. Environment variables supply unset values.
 type Connection struct {
 	Address       sharedString
 	Token         sharedString
@@ -61,49 +59,48 @@ type Connection struct {
 	tlsServerName sharedString
 	Datacenter    sharedString
 	Stale         sharedBool
-	// ignored takes the flags that only make sense with namespaces and
-	// partitions, which Muster does not have: scripts may give them.
+	// ignored receives -namespace and -partition, which scripts for Consul may pass.
 	ignored sharedString
 
-	// createsToken is whether the command makes the token that others then present.
+	// createsToken is set for commands whose output may be redirected to the token file.
 	createsToken bool
 
-	// Received counts the bytes of answers that are read while they arrive.
+	// Received counts the bytes of streamed responses.
 	Received atomic.Int64
-	// timeout is how long a request may take; zero is what the environment says.
+	// timeout overrides the request timeout unless it is zero.
 	timeout time.Duration
 
-	// lookup reads the environment; nil means that of the process.
+	// lookup reads an environment variable. Nil means os.Getenv.
 	lookup func(name string) string
 }
 
 // Define declares the flags of every command that talks to an agent.
 func (c *Connection) Define(flags *flag.FlagSet) {
 	c.createsToken = flags.Name() == "muster acl bootstrap" || flags.Name() == "muster login"
-	flags.Var(&c.Address, "http-addr", "The `address` of the agent's HTTP interface: host:port, or a URL with http://, https:// or unix://.\nA path before /v1 may follow. Or set MUSTER_HTTP_ADDR. Default: "+defaultAddress+".")
-	flags.Var(&c.Token, "token", "The `secret` of an ACL token. Or set MUSTER_HTTP_TOKEN.")
-	flags.Var(&c.tokenFile, "token-file", "A `file` that holds the secret; it counts before -token. Or set MUSTER_HTTP_TOKEN_FILE.")
-	flags.Var(&c.caFile, "ca-file", "A `file` of certificate authorities to trust. Or set MUSTER_CACERT.")
-	flags.Var(&c.caPath, "ca-path", "A `folder` of certificate authorities to trust. Or set MUSTER_CAPATH.")
-	flags.Var(&c.clientCert, "client-cert", "A `file` with the certificate to present. Or set MUSTER_CLIENT_CERT.")
-	flags.Var(&c.clientKey, "client-key", "A `file` with the key of that certificate. Or set MUSTER_CLIENT_KEY.")
-	flags.Var(&c.tlsServerName, "tls-server-name", "The `name` to expect in the agent's certificate. Or set MUSTER_TLS_SERVER_NAME.")
-	flags.Var(&c.ignored, "partition", "Accepted and ignored: there are no `partitions`.")
+	flags.Var(&c.Address, "http-addr", "The `address` of the agent's HTTP API: host:port, or an http://, https:// or unix:// URL with an optional path prefix. Overrides MUSTER_HTTP_ADDR. Default: "+defaultAddress+".")
+	flags.Var(&c.Token, "token", "The `secret` of the ACL token. Overrides MUSTER_HTTP_TOKEN.")
+	flags.Var(&c.tokenFile, "token-file", "Read the ACL token from this `file`. Overrides -token and MUSTER_HTTP_TOKEN_FILE.")
+	flags.Var(&c.caFile, "ca-file", "A `file` of trusted CA certificates. Overrides MUSTER_CACERT.")
+	flags.Var(&c.caPath, "ca-path", "A `directory` of trusted CA certificates. Overrides MUSTER_CAPATH.")
+	flags.Var(&c.clientCert, "client-cert", "The client certificate `file` for mTLS. Overrides MUSTER_CLIENT_CERT.")
+	flags.Var(&c.clientKey, "client-key", "The private key `file` of the client certificate. Overrides MUSTER_CLIENT_KEY.")
+	flags.Var(&c.tlsServerName, "tls-server-name", "The `name` to verify in the agent's certificate. Overrides MUSTER_TLS_SERVER_NAME.")
+	flags.Var(&c.ignored, "partition", "A partition `name`. Accepted for Consul compatibility and ignored.")
 }
 
-// DefineServer declares the flags of commands whose answer comes from a server.
+// DefineServer declares the flags of commands whose requests reach a server.
 func (c *Connection) DefineServer(flags *flag.FlagSet) {
-	flags.Var(&c.Datacenter, "datacenter", "The `name` of the datacenter to ask, if not the agent's own.")
-	flags.Var(&c.Stale, "stale", "Let any server answer from what it knows, even without a leader.")
-	flags.Var(&c.ignored, "namespace", "Accepted and ignored: there are no `namespaces`.")
+	flags.Var(&c.Datacenter, "datacenter", "The `name` of the datacenter to query. Default: the agent's datacenter.")
+	flags.Var(&c.Stale, "stale", "Use the stale consistency mode: any server may respond, even without a leader.")
+	flags.Var(&c.ignored, "namespace", "A namespace `name`. Accepted for Consul compatibility and ignored.")
 }
 
-// QueryOptions is how to read.
+// QueryOptions returns the options for a read.
 func (c *Connection) QueryOptions() *api.QueryOptions {
 	return &api.QueryOptions{AllowStale: bool(c.Stale)}
 }
 
-// Client makes a client for the agent that flags and environment name.
+// Client returns an API client for the agent.
 func (c *Connection) Client() (*api.Client, error) {
 	config, err := c.Config()
 	if err != nil {
@@ -116,7 +113,7 @@ func (c *Connection) Client() (*api.Client, error) {
 	return client, nil
 }
 
-// Config is how to reach the agent that flags and environment name.
+// Config resolves the flags and environment into a client configuration.
 func (c *Connection) Config() (*api.Config, error) {
 	token, err := c.secret()
 	if err != nil {
@@ -143,7 +140,7 @@ func (c *Connection) Config() (*api.Config, error) {
 		address, scheme = "localhost", "http"
 	}
 	return &api.Config{
-		// With a slash at its end, the library would ask for //v1, and so the host v1.
+		// With a trailing slash, the library would request //v1, which names the host v1.
 		Address:    strings.TrimRight(address, "/"),
 		Scheme:     scheme,
 		Token:      unresolvedToken,
@@ -157,9 +154,8 @@ func (c *Connection) Config() (*api.Config, error) {
 	}, nil
 }
 
-// NewRequest makes a request to the agent without the client library, which does not
-// know all questions, nor all names. What is special in a URL must be escaped in
-// path.
+// NewRequest builds a request for endpoints and names that the client library does not support.
+// path must be escaped.
 func (c *Connection) NewRequest(ctx context.Context, config *api.Config, method, path string, parameters url.Values, body io.Reader) (*http.Request, error) {
 	if c.Datacenter != "" {
 		parameters.Set("dc", string(c.Datacenter))
@@ -179,25 +175,24 @@ func (c *Connection) NewRequest(ctx context.Context, config *api.Config, method,
 	return request, nil
 }
 
-// stayOnPath refuses to be sent to another path, as agents before this version and
-// others do that tidy up slashes and dots: it would be about another key or
-// service. To be sent to another address or to TLS is fine.
+// stayOnPath rejects redirects to another path, which would address another key or service. Older
+// agents and proxies send them to normalize slashes and dots. Redirects to another host or to
+// HTTPS are allowed.
 func stayOnPath(request *http.Request, before []*http.Request) error {
 	first := before[0]
 	switch {
 	case request.URL.EscapedPath() != first.URL.EscapedPath():
-		return fmt.Errorf("the answer to %s sends on to %s, which is something else", first.URL.EscapedPath(), request.URL.EscapedPath())
+		return fmt.Errorf("refusing a redirect from %s to a different path, %s", first.URL.EscapedPath(), request.URL.EscapedPath())
 	case request.Method != first.Method:
-		return fmt.Errorf("the answer sends on to %s, which would do no more than read", request.URL.Redacted())
+		return fmt.Errorf("refusing a redirect to %s that changes the request method", request.URL.Redacted())
 	case len(before) >= maxRedirects:
-		return fmt.Errorf("the answers send on without an end, %d times so far", maxRedirects)
+		return fmt.Errorf("stopped after %d redirects", maxRedirects)
 	}
 	return nil
 }
 
-// baseURL is what stands before the path of every request, as the client
-// library reads an address: its own scheme counts, except that TLS is never
-// given up, and a path may follow the host.
+// baseURL interprets the address as the client library does: its scheme applies unless that would
+// disable TLS, and a path prefix may follow the host.
 func baseURL(config *api.Config) string {
 	scheme, host, ok := strings.Cut(config.Address, "://")
 	if !ok {
@@ -209,7 +204,7 @@ func baseURL(config *api.Config) string {
 	return scheme + "://" + strings.TrimSuffix(host, "/")
 }
 
-// ServerAddress is where the agent is expected, as the user wrote it.
+// ServerAddress returns the agent's address as the user wrote it.
 func (c *Connection) ServerAddress() string {
 	if address := c.flagOrEnv(c.Address, "HTTP_ADDR"); address != "" {
 		return address
@@ -217,8 +212,7 @@ func (c *Connection) ServerAddress() string {
 	return defaultAddress
 }
 
-// secret is the token to present. A file counts before a literal, and what the
-// flags say before the environment.
+// secret returns the ACL token. Flags override the environment, and a file overrides a literal.
 func (c *Connection) secret() (string, error) {
 	switch {
 	case c.tokenFile != "":
@@ -229,7 +223,7 @@ func (c *Connection) secret() (string, error) {
 	if variable, path := c.variable("HTTP_TOKEN_FILE"); path != "" {
 		token, err := ReadToken(path)
 		if _, empty := errors.AsType[emptyFileError](err); empty && c.createsToken {
-			return "", nil // the shell has made the file, for what the command will print
+			return "", nil // the shell created the file for this command's output
 		}
 		if err != nil {
 			err = fmt.Errorf("%s: %w", variable, err)
@@ -240,17 +234,16 @@ func (c *Connection) secret() (string, error) {
 	return oneLine(token, variable)
 }
 
-// oneLine returns a secret without the spaces and line ends around it. A line end inside cannot be
-// sent: somebody has taken more than the secret.
+// oneLine trims whitespace from a secret and rejects embedded control characters.
 func oneLine(text, where string) (string, error) {
 	secret := strings.TrimSpace(text)
 	if strings.ContainsFunc(secret, unicode.IsControl) {
-		return "", fmt.Errorf("%s must be a secret and nothing else, but has %d lines", where, strings.Count(secret, "\n")+1)
+		return "", fmt.Errorf("%s must contain only the secret, but has %d lines", where, strings.Count(secret, "\n")+1)
 	}
 	return secret, nil
 }
 
-// ReadToken reads a file that holds a secret and nothing else.
+// ReadToken reads a file that contains only a secret.
 func ReadToken(path string) (string, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -262,14 +255,13 @@ func ReadToken(path string) (string, error) {
 		return "", fmt.Errorf("cannot read the token file %s: %w", path, err)
 	}
 	secret, err := oneLine(string(content), "the token file "+path)
-	if err == nil && secret == "" && path != os.DevNull { // which says that there is none
+	if err == nil && secret == "" && path != os.DevNull { // the null device means no token
 		err = emptyFileError(path)
 	}
 	return secret, err
 }
 
-// emptyFileError is the path of a file that should hold a secret, and holds nothing: a pipe into
-// it may have failed.
+// emptyFileError is the path of an empty token file.
 type emptyFileError string
 
 // Error names the file.
@@ -284,20 +276,13 @@ func (c *Connection) basicAuth() *api.HttpBasicAuth {
 	return &api.HttpBasicAuth{Username: user, Password: password}
 }
 
-// transport is set up for TLS as flags and environment say.
+// transport returns a transport with the configured TLS settings.
 func (c *Connection) transport() (*http.Transport, error) {
 	verify, err := c.environmentBool("HTTP_SSL_VERIFY", true)
 	if err != nil {
 		return nil, err
 	}
-	config, err := api.SetupTLSConfig(&api.TLSConfig{
-		Address:            c.flagOrEnv(c.tlsServerName, "TLS_SERVER_NAME"),
-		CAFile:             c.flagOrEnv(c.caFile, "CACERT"),
-		CAPath:             c.flagOrEnv(c.caPath, "CAPATH"),
-		CertFile:           c.flagOrEnv(c.clientCert, "CLIENT_CERT"),
-		KeyFile:            c.flagOrEnv(c.clientKey, "CLIENT_KEY"),
-		InsecureSkipVerify: !verify,
-	})
+	config, err := c.tlsConfig(verify)
 	if err != nil {
 		return nil, fmt.Errorf("cannot set up TLS%s: %w", c.tlsVariables(), err)
 	}
@@ -313,20 +298,18 @@ func dialSocket(transport *http.Transport, path string) {
 	}
 }
 
-// unresolvedToken stands for the token of the command line inside the client
-// library, which would otherwise go looking for one by itself.
+// unresolvedToken is a placeholder that keeps the client library from reading a token from the
+// environment.
 const unresolvedToken = "the token of the command line"
 
-// resolvedTransport lets what the command resolved have the last word: the
-// client library fills gaps from CONSUL_* by itself, even where a MUSTER_*
-// variable was set, and adds tenancy that Muster does not have.
+// resolvedTransport undoes the client library's defaults: it reads CONSUL_* variables even if
+// MUSTER_* ones are set, and adds namespace and partition parameters.
 type resolvedTransport struct {
 	base  http.RoundTripper
 	token string
 }
 
-// RoundTrip sends one request with the resolved token, unless the request
-// brings its own, and without tenancy.
+// RoundTrip inserts the resolved token, unless the request has its own.
 func (t *resolvedTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	request = request.Clone(request.Context())
 	query := request.URL.Query()
@@ -341,32 +324,32 @@ func (t *resolvedTransport) RoundTrip(request *http.Request) (*http.Response, er
 	}
 	response, err := t.base.RoundTrip(request)
 	if err == nil && response.StatusCode >= http.StatusBadRequest {
-		// What cannot be read is missing in the error, whose status still counts.
-		text, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorText))
+		// A read error only truncates the message; the status is still reported.
+		text, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBody))
 		_ = response.Body.Close()
 		response.Body = &errorText{bytes.NewReader(text)}
 	}
 	return response, err
 }
 
-// errorText is the body of an error, which begins anew when it is closed: for some requests, the
-// client library closes it before it looks for the text.
+// errorText is an error body that rewinds on Close. For some requests, the client library closes
+// the body before reading it.
 type errorText struct{ *bytes.Reader }
 
-// Close goes back to the beginning.
+// Close rewinds the body.
 func (t *errorText) Close() error {
 	_, err := t.Seek(0, io.SeekStart)
 	return err
 }
 
-// ReadLimited reads everything, up to a limit in bytes.
+// ReadLimited reads r to its end, and fails if it exceeds limit bytes.
 func ReadLimited(r io.Reader, limit int64) ([]byte, error) {
 	content, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {
 		return nil, err
 	}
 	if int64(len(content)) > limit {
-		return nil, fmt.Errorf("it is larger than the limit of %d bytes", limit)
+		return nil, fmt.Errorf("the size exceeds the limit of %d bytes", limit)
 	}
 	return content, nil
 }

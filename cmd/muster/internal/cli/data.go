@@ -22,8 +22,7 @@ func ReadData(argument string, stdin io.Reader) ([]byte, error) {
 	return content, nil
 }
 
-// OpenData is readData for what is read piece by piece. name says in words
-// where the data comes from.
+// OpenData is the streaming form of [ReadData]. name describes the source for error messages.
 func OpenData(argument string, stdin io.Reader) (data io.ReadCloser, name string, err error) {
 	path, isFile := strings.CutPrefix(argument, "@")
 	switch {

@@ -9,9 +9,8 @@ import (
 	"time"
 )
 
-// variable finds a setting in the environment: of MUSTER_<name> and CONSUL_<name>, the
-// first that is set, and not empty, counts. It returns what the variable is called, too,
-// so that errors name the one that people have to look at.
+// variable returns the first non-empty variable of MUSTER_<name> and CONSUL_<name>, with its full
+// name for error messages.
 func (c *Connection) variable(name string) (variable, value string) {
 	lookup := c.lookup
 	if lookup == nil {
@@ -25,13 +24,13 @@ func (c *Connection) variable(name string) (variable, value string) {
 	return "MUSTER_" + name, ""
 }
 
-// environment is the value of a setting in the environment.
+// environment returns the value of an environment setting.
 func (c *Connection) environment(name string) string {
 	_, value := c.variable(name)
 	return value
 }
 
-// environmentBool reads a setting that is true or false.
+// environmentBool returns the value of a Boolean environment setting.
 func (c *Connection) environmentBool(name string, missing bool) (bool, error) {
 	variable, text := c.variable(name)
 	if text == "" {
@@ -44,7 +43,7 @@ func (c *Connection) environmentBool(name string, missing bool) (bool, error) {
 	return value, nil
 }
 
-// Timeout is how long the agent may take to answer, or may send nothing in the middle of an answer.
+// Timeout returns the request timeout, which is also the idle timeout of streams.
 func (c *Connection) Timeout() (time.Duration, error) {
 	variable, text := c.variable("HTTP_TIMEOUT")
 	if c.timeout != 0 || text == "" {
@@ -52,12 +51,12 @@ func (c *Connection) Timeout() (time.Duration, error) {
 	}
 	limit, err := time.ParseDuration(text)
 	if err != nil || limit <= 0 {
-		return 0, fmt.Errorf(`the environment variable %s must be a duration above zero, as in "10s", not %q`, variable, text)
+		return 0, fmt.Errorf(`the environment variable %s must be a positive duration such as "10s", not %q`, variable, text)
 	}
 	return limit, nil
 }
 
-// flagOrEnv is the flag, or else the environment.
+// flagOrEnv returns the flag's value if it is set, and otherwise the environment setting.
 func (c *Connection) flagOrEnv(given sharedString, name string) string {
 	if given != "" {
 		return string(given)
@@ -65,16 +64,15 @@ func (c *Connection) flagOrEnv(given sharedString, name string) string {
 	return c.environment(name)
 }
 
-// AddressError is the error of an address that no client can be made for.
+// AddressError adds the agent's address and its source to err.
 func (c *Connection) AddressError(err error) error {
 	if variable, address := c.variable("HTTP_ADDR"); c.Address == "" && address != "" {
-		return fmt.Errorf("cannot use the address %q of %s: %w", address, variable, err)
+		return fmt.Errorf("invalid address %q in %s: %w", address, variable, err)
 	}
-	return fmt.Errorf("cannot use the address %q: %w", c.ServerAddress(), err)
+	return fmt.Errorf("invalid address %q: %w", c.ServerAddress(), err)
 }
 
-// tlsVariables names the variables that say how to use TLS where no flag does, in
-// brackets; nothing if there are none.
+// tlsVariables lists the TLS environment variables in effect, in parentheses, or returns "".
 func (c *Connection) tlsVariables() string {
 	var set []string
 	for _, s := range []struct {

@@ -10,7 +10,7 @@ import (
 // ListFlag collects the values of a flag that may be repeated.
 type ListFlag []string
 
-// String shows the values, for help.
+// String implements [flag.Value].
 func (l *ListFlag) String() string { return strings.Join(*l, ",") }
 
 // Set adds one value.
@@ -19,11 +19,10 @@ func (l *ListFlag) Set(value string) error {
 	return nil
 }
 
-// MapFlag collects pairs key=value of a flag that may be repeated; of two with
-// the same key the later counts.
+// MapFlag collects the key=value pairs of a repeatable flag. Later values override earlier ones.
 type MapFlag map[string]string
 
-// String shows the pairs, for help.
+// String implements [flag.Value].
 func (m *MapFlag) String() string { return JoinPairs(*m, ",") }
 
 // Set adds one pair.
@@ -39,7 +38,7 @@ func (m *MapFlag) Set(text string) error {
 	return nil
 }
 
-// JoinPairs writes a map as key=value in the order of the keys.
+// JoinPairs formats a map as key=value pairs, sorted by key.
 func JoinPairs(pairs map[string]string, separator string) string {
 	texts := make([]string, 0, len(pairs))
 	for key := range pairs {
@@ -52,8 +51,7 @@ func JoinPairs(pairs map[string]string, separator string) string {
 	return strings.Join(texts, separator)
 }
 
-// closestFlag finds the flag that the error of a command line is about, and else the one whose name
-// is nearest to an unknown one; nil if none is like it.
+// closestFlag returns the flag that a parse error names, or else the most similar flag, or nil.
 func closestFlag(flags *flag.FlagSet, failed error) (meant *flag.Flag, given bool) {
 	_, name, _ := strings.Cut(failed.Error(), ": -")
 	if f := flags.Lookup(name); f != nil {

@@ -11,29 +11,31 @@ import (
 // Format is the value of -format: how a command prints its data.
 type Format string
 
+// Output formats.
 const (
-	formatPretty Format = "pretty" // for people
-	FormatJSON   Format = "json"   // as the HTTP interface answers, indented
+	formatPretty Format = "pretty" // human-readable
+	FormatJSON   Format = "json"   // the API response, indented
 )
 
+// Define declares the -format flag.
 func (f *Format) Define(flags *flag.FlagSet) {
 	*f = formatPretty
-	flags.Var(f, "format", "The `form` of the output: "+strings.Join(f.choices(), " or ")+".")
+	flags.Var(f, "format", "The output `format`: "+strings.Join(f.choices(), " or ")+".")
 }
 
 func (f *Format) choices() []string { return []string{string(formatPretty), string(FormatJSON)} }
 
-// String returns the form, for help.
+// String implements [flag.Value].
 func (f *Format) String() string { return string(*f) }
 
-// Set takes a form that is known.
+// Set implements [flag.Value].
 func (f *Format) Set(text string) error {
 	switch given := Format(text); given {
 	case formatPretty, FormatJSON:
 		*f = given
 		return nil
 	}
-	return fmt.Errorf("it must be %s, not %q", strings.Join(f.choices(), " or "), text)
+	return fmt.Errorf("must be %s, not %q", strings.Join(f.choices(), " or "), text)
 }
 
 // PrintJSON prints a value as indented JSON.
@@ -46,7 +48,7 @@ func PrintJSON(w io.Writer, value any) error {
 	return err
 }
 
-// NonNil is a list that is printed as [] if nothing is in it.
+// NonNil replaces a nil slice with an empty one, which JSON encodes as [].
 func NonNil[T any](found []T) []T {
 	if found == nil {
 		return []T{}

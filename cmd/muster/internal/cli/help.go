@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 )
 
@@ -24,13 +25,13 @@ func (c *Command) printGroup(w io.Writer) {
 	fmt.Fprintln(w, "Commands:")
 	PrintTable(w, rows, HelpGap)
 	if c.isRoot() {
-		fmt.Fprintf(w, "\n%s <command> -h explains a command.\n", c.Path)
+		fmt.Fprintf(w, "\nRun \"%s <command> -h\" for help with a command.\n", c.Path)
 		return
 	}
 	c.printExamples(w)
 }
 
-// printHelp explains a command that can be run.
+// printHelp prints the help text of a runnable command.
 func (c *Command) printHelp(w io.Writer, flags *flag.FlagSet) {
 	fmt.Fprintf(w, "Usage: %s\n\n%s.\n", c.usage(), c.Summary)
 	if c.Details != "" {
@@ -54,8 +55,7 @@ func (c *Command) printExamples(w io.Writer) {
 	}
 }
 
-// printFlags follows the error of a command line that could not be read: it shows the flag that was
-// meant, if one is like it, and says where all of them are.
+// printFlags follows a parse error with the help of the closest flag, if any.
 func (c *Command) printFlags(w io.Writer, flags *flag.FlagSet, failed error) {
 	if meant, given := closestFlag(flags, failed); given {
 		fmt.Fprintln(w, flagHelp(meant))
@@ -65,7 +65,7 @@ func (c *Command) printFlags(w io.Writer, flags *flag.FlagSet, failed error) {
 	fmt.Fprintf(w, "%s -h lists all flags.\n", c.Path)
 }
 
-// listFlags lists a command's own flags, then those that many commands share.
+// listFlags lists a command's own flags, then the connection flags.
 func listFlags(w io.Writer, flags *flag.FlagSet) {
 	own, shared := "", ""
 	flags.VisitAll(func(f *flag.Flag) {
@@ -90,14 +90,31 @@ func listFlags(w io.Writer, flags *flag.FlagSet) {
 	}
 }
 
-// flagHelp is the paragraph of one flag.
+// helpWidth is the column at which flag descriptions wrap.
+const helpWidth = 88
+
+// flagHelp returns the help text of one flag.
 func flagHelp(f *flag.Flag) string {
+	const indent = "       "
+	synopsis, usage := DescribeFlag(f)
+	text, line := "    "+synopsis+"\n", indent
+	for word := range strings.FieldsSeq(usage) {
+		if len(line)+1+len(word) > helpWidth {
+			text, line = text+line+"\n", indent
+		}
+		line += " " + word
+	}
+	return text + line + "\n"
+}
+
+// DescribeFlag returns the synopsis of a flag and its description, including any default.
+func DescribeFlag(f *flag.Flag) (synopsis, usage string) {
 	value, usage := flag.UnquoteUsage(f)
 	if value != "" {
 		value = "=<" + value + ">"
 	}
-	if f.DefValue != "" && f.DefValue != "false" && f.DefValue != "0" && f.DefValue != "0s" {
+	if !slices.Contains([]string{"", "false", "0", "0s"}, f.DefValue) {
 		usage += fmt.Sprintf(" Default: %s.", f.DefValue)
 	}
-	return fmt.Sprintf("    -%s%s\n        %s\n", f.Name, value, strings.ReplaceAll(usage, "\n", "\n        "))
+	return "-" + f.Name + value, strings.Join(strings.Fields(usage), " ")
 }

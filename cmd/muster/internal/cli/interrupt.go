@@ -9,12 +9,11 @@ import (
 	"syscall"
 )
 
-// interrupts is who sees to the user's interrupts: the command itself if it has taken them, and
-// else the process.
+// interrupts records whether the command handles interrupts itself.
 type interrupts struct{ taken atomic.Bool }
 
-// UntilInterrupted is a context that ends when the user, or the system, asks the process to. It is
-// for commands that have something to finish then.
+// UntilInterrupted returns a context that SIGINT, SIGTERM and the given signals cancel. It is for
+// commands that must clean up before they exit.
 func (s Streams) UntilInterrupted(more ...os.Signal) (context.Context, context.CancelFunc) {
 	if s.interrupts != nil {
 		s.interrupts.taken.Store(true)
@@ -22,26 +21,26 @@ func (s Streams) UntilInterrupted(more ...os.Signal) (context.Context, context.C
 	return signal.NotifyContext(context.Background(), append(more, os.Interrupt, syscall.SIGTERM)...)
 }
 
-// reportInterrupt says that a command was interrupted, and has the process end as it would have
-// without that, so that loops of shells end, too. The returned function ends the wait for it.
+// reportInterrupt prints an error on SIGINT and then re-raises the signal, so that shell loops
+// stop too. The returned function removes the handler.
 func (s Streams) reportInterrupt() (end func()) {
 	if signal.Ignored(os.Interrupt) {
 		return func() {}
 	}
-	came, done := make(chan os.Signal, 1), make(chan struct{})
-	signal.Notify(came, os.Interrupt)
+	received, done := make(chan os.Signal, 1), make(chan struct{})
+	signal.Notify(received, os.Interrupt)
 	go func() {
 		select {
 		case <-done:
-		case <-came:
+		case <-received:
 			if !s.interrupts.taken.Load() {
-				fmt.Fprintln(s.Err, "Error: interrupted before the agent had answered")
+				fmt.Fprintln(s.Err, "Error: interrupted while waiting for the agent")
 				exitByInterrupt()
 			}
 		}
 	}()
 	return func() {
-		signal.Stop(came)
+		signal.Stop(received)
 		close(done)
 	}
 }

@@ -14,17 +14,16 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// KVClient reads and writes the keys of an agent by exactly the names that it is
-// given. The client library takes a slash off their beginning, so that it would
-// delete another key, or refuses to write them.
+// KVClient sends key names to the agent literally. The client library strips or rejects a leading
+// slash, and could therefore delete the wrong key.
 type KVClient struct {
 	connection *Connection
 	config     *api.Config
-	// Fence is that of the key in the last answer, empty if nobody holds it.
+	// Fence is the fencing token in the last response, or "" if the key is not locked.
 	Fence string
 }
 
-// KV opens the store of the agent that flags and environment name.
+// KV returns a client for the agent's KV store.
 func (c *Connection) KV() (*KVClient, error) {
 	config, err := c.Config()
 	if err != nil {
@@ -48,8 +47,7 @@ func (s *KVClient) List(prefix string) (pairs []*api.KVPair, err error) {
 	return pairs, err
 }
 
-// Keys returns the names that begin with a prefix, each up to the separator that
-// follows that, if there is one.
+// Keys lists the keys under a prefix, each truncated after the next separator.
 func (s *KVClient) Keys(prefix, separator string) (names []string, err error) {
 	parameters := url.Values{"keys": {""}}
 	if separator != "" {
@@ -59,8 +57,7 @@ func (s *KVClient) Keys(prefix, separator string) (names []string, err error) {
 	return names, err
 }
 
-// Put writes the value and the flags of a key, and reports whether the conditions
-// among the parameters held.
+// Put writes a key and reports whether the conditions in parameters were met.
 func (s *KVClient) Put(pair *api.KVPair, parameters url.Values) (written bool, err error) {
 	if pair.Flags != 0 {
 		parameters.Set("flags", strconv.FormatUint(pair.Flags, 10))
@@ -69,16 +66,15 @@ func (s *KVClient) Put(pair *api.KVPair, parameters url.Values) (written bool, e
 	return written, err
 }
 
-// Delete deletes a key, or what else the parameters say, and reports whether their
-// conditions held.
+// Delete deletes a key or prefix and reports whether the conditions in parameters were met.
 func (s *KVClient) Delete(key string, parameters url.Values) (removed bool, err error) {
 	err = s.Do(http.MethodDelete, key, parameters, nil, &removed)
 	return removed, err
 }
 
-// Do sends one request about a key and decodes the answer. That there is no such
-// key is no error: answer stays as it is.
-func (s *KVClient) Do(method, key string, parameters url.Values, body []byte, answer any) error {
+// Do sends a request for a key and decodes the response. A missing key is not an error and decodes
+// nothing.
+func (s *KVClient) Do(method, key string, parameters url.Values, body []byte, result any) error {
 	if method == http.MethodGet && bool(s.connection.Stale) {
 		parameters.Set("stale", "")
 	}
@@ -96,10 +92,10 @@ func (s *KVClient) Do(method, key string, parameters url.Values, body []byte, an
 	defer response.Body.Close()
 	s.Fence = response.Header.Get("X-Muster-Fence")
 	if response.StatusCode == http.StatusOK {
-		if err := json.NewDecoder(response.Body).Decode(answer); err != nil {
-			return fmt.Errorf("the answer cannot be read: %w", err)
+		if err := json.NewDecoder(response.Body).Decode(result); err != nil {
+			return fmt.Errorf("cannot decode the response: %w", err)
 		}
-		// Only a connection that was read to the end of the answer takes the next request.
+		// Drain the body so that the connection can be reused.
 		_, _ = io.Copy(io.Discard, response.Body)
 		return nil
 	}
@@ -113,7 +109,7 @@ func (s *KVClient) Do(method, key string, parameters url.Values, body []byte, an
 	return api.StatusError{Code: response.StatusCode, Body: strings.TrimSpace(string(text))}
 }
 
-// EscapePath escapes what would not stand for itself in the path of a URL.
+// EscapePath escapes a key for use in a URL path.
 func EscapePath(key string) string { return (&url.URL{Path: key}).EscapedPath() }
 
 // ReadPrefix returns the prefix to send for a read of a key tree. On the command line "/" means

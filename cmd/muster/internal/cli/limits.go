@@ -3,25 +3,19 @@ package cli
 import "time"
 
 const (
-	// MaxData is the most bytes that a file or standard input may give as the
-	// data of an argument. The agent has its own, lower, limit for a value; this
-	// one only keeps a mistaken path from filling the memory.
+	// MaxData is the maximum size in bytes of data read into memory. It guards against a mistyped
+	// path; the agent has its own, lower limit for values.
 	MaxData = 64 << 20
-	// maxTokenFile is the most bytes of a token file: a secret is a short line.
+	// maxTokenFile is the maximum size of a token file in bytes.
 	maxTokenFile = 64 << 10
-	// maxErrorBody is the most bytes of an error that are read from an answer; the
-	// agent's own are a line.
+	// maxErrorBody is the maximum number of bytes read from an error response.
 	maxErrorBody = 64 << 10
-	// requestTimeout ends a request to the agent. It is above the longest time
-	// that an agent itself waits before it answers a question of ours.
+	// requestTimeout exceeds the longest time that an agent waits before it responds to a command.
 	requestTimeout = 90 * time.Second
-	// completionTimeout is how long a shell waits for names that the agent knows.
+	// completionTimeout limits how long shell completion waits for the agent.
 	completionTimeout = 500 * time.Millisecond
-	// progressPause is how long a command may take, and then how often it tells how far it is.
-	progressPause = time.Second
-	// maxRedirects is how often a request may be sent on: a proxy or two may stand
-	// before an agent, and more is a loop.
+	// progressInterval is the delay before the first progress update, and between updates.
+	progressInterval = time.Second
+	// maxRedirects allows for proxies in front of the agent and stops redirect loops.
 	maxRedirects = 10
-	// maxErrorText is the most bytes of an error that are read.
-	maxErrorText = 64 << 10
 )

@@ -2,12 +2,13 @@ package cli
 
 import "fmt"
 
+// Origin identifies the client, agent and endpoint of a write.
 type Origin struct{ Node, Address, Endpoint string }
 
-// origin names who asked for a change.
+// String describes the origin for display.
 func (o Origin) String() string {
 	if o.Address == "" {
-		return Printable(fmt.Sprintf("by the agent of %s (%s)", o.Node, o.Endpoint))
+		return Printable(fmt.Sprintf("by agent %s (%s)", o.Node, o.Endpoint))
 	}
-	return Printable(fmt.Sprintf("by %s through the agent of %s (%s)", o.Address, o.Node, o.Endpoint))
+	return Printable(fmt.Sprintf("by %s via agent %s (%s)", o.Address, o.Node, o.Endpoint))
 }

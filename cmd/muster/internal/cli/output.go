@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// output is standard output. It remembers the first error, so that no command has
-// to look at each line that it prints.
+// output wraps standard output and records the first write error, so that commands need not check
+// each write.
 type output struct {
 	io.Writer
 	failed error
@@ -26,8 +26,7 @@ func (r *output) Write(text []byte) (int, error) {
 	return n, err
 }
 
-// check is the exit code of a command that ended with code: if it succeeded, but what
-// it printed was lost, it failed.
+// check turns a successful exit code into a failure if a write failed.
 func (r *output) check(code int, stderr io.Writer) int {
 	if code != ExitOK || r.failed == nil {
 		return code
@@ -35,7 +34,8 @@ func (r *output) check(code int, stderr io.Writer) int {
 	return report(stderr, fmt.Errorf("cannot write to standard output: %w", Cause(r.failed)))
 }
 
-// Underlying is the stream that results go to, or the stream itself.
+// Underlying unwraps [Streams.Out], for callers that need the file. It returns other streams
+// unchanged.
 func Underlying(stream any) any {
 	if r, ok := stream.(*output); ok {
 		return r.Writer
@@ -43,14 +43,13 @@ func Underlying(stream any) any {
 	return stream
 }
 
-// Printable is a text on one line, without what would do something to the terminal.
+// Printable escapes newlines and terminal control characters.
 func Printable(text string) string {
 	quoted := strconv.Quote(text)
 	return strings.NewReplacer(`\"`, `"`, `\\`, `\`).Replace(quoted[1 : len(quoted)-1])
 }
 
-// Cause is why something could not be done with a file, without the name of the
-// file, which may be one that nobody typed.
+// Cause strips the path from a file error, because it may name a temporary file.
 func Cause(err error) error {
 	var ofPath *fs.PathError
 	var ofLink *os.LinkError
@@ -63,14 +62,14 @@ func Cause(err error) error {
 	return err
 }
 
-// CountingWriter counts what it passes on, and keeps the error that ended that.
+// CountingWriter counts the bytes written to W and records the result of the last write.
 type CountingWriter struct {
 	W   io.Writer
 	N   int64
 	Err error
 }
 
-// Write passes something on.
+// Write implements [io.Writer].
 func (s *CountingWriter) Write(p []byte) (int, error) {
 	n, err := s.W.Write(p)
 	s.N, s.Err = s.N+int64(n), err

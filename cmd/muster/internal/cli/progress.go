@@ -9,29 +9,28 @@ import (
 	"github.com/mattn/go-isatty"
 )
 
-// clearLine has a terminal begin the line anew.
+// clearLine erases the current terminal line.
 const clearLine = "\r\x1b[K"
 
-// IsTerminal reports whether somebody looks at a stream.
+// IsTerminal reports whether a stream is a terminal.
 func IsTerminal(stream any) bool {
 	file, ok := Underlying(stream).(*os.File)
 	return ok && isatty.IsTerminal(file.Fd())
 }
 
-// Megabytes is a number of bytes for people.
+// Megabytes formats a size in bytes as megabytes.
 func Megabytes(n int64) string { return fmt.Sprintf("%.1f MB", float64(n)/1e6) }
 
-// Progress tells somebody at a terminal how far a command is, once that takes longer than a second.
-// Before anything else is printed there, the returned function must be called; to call it twice
-// does no harm.
-func (s Streams) Progress(how func() string) (end func()) {
+// Progress shows a status line once per second if standard error is a terminal. Call the returned
+// function before printing anything else; it is idempotent.
+func (s Streams) Progress(status func() string) (end func()) {
 	if !IsTerminal(s.Err) {
 		return func() {}
 	}
 	stop, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
-		ticker := time.NewTicker(progressPause)
+		ticker := time.NewTicker(progressInterval)
 		defer ticker.Stop()
 		for shown := false; ; shown = true {
 			select {
@@ -41,7 +40,7 @@ func (s Streams) Progress(how func() string) (end func()) {
 				}
 				return
 			case <-ticker.C:
-				fmt.Fprint(s.Err, clearLine+how())
+				fmt.Fprint(s.Err, clearLine+status())
 			}
 		}
 	}()

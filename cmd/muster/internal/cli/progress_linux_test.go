@@ -7,7 +7,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// Somebody at a terminal sees how far a command is, and nothing of that once it has ended.
+// Progress appears only on a terminal and is erased at the end.
 func TestProgressAtTerminal(t *testing.T) {
 	t.Parallel()
 	keyboard, terminal := clitest.OpenTerminal(t)

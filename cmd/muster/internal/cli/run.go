@@ -9,23 +9,22 @@ import (
 	"time"
 )
 
-// Exit codes that every command keeps to; a few add one of their own with an
-// [exitStatus].
+// Exit codes common to all commands. Some add their own with [ExitStatus].
 const (
 	ExitOK             = 0
 	ExitFailed         = 1
 	exitUnknownCommand = 127
 )
 
-// run carries out one command line of the program that was called by a path, and
-// returns the exit code of the process.
+// Run executes a command line and returns the exit code. program is the path by which the binary
+// was invoked.
 func (c *Command) Run(program string, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	out := &output{Writer: stdout}
 	code := c.runRoot(Streams{In: stdin, Out: out, Err: stderr, AsConsul: calledConsul(program), interrupts: new(interrupts)}, args)
 	return out.check(code, stderr)
 }
 
-// runRoot answers what is asked of the program itself, and dispatches the rest.
+// runRoot handles global flags and completion requests, and dispatches everything else.
 func (c *Command) runRoot(streams Streams, args []string) int {
 	if c.completeFromEnv(streams, args) {
 		return ExitOK
@@ -48,13 +47,13 @@ func (c *Command) runRoot(streams Streams, args []string) int {
 	return c.dispatch(streams, args)
 }
 
-// ExitStatus is an error that has nothing to say but the exit code.
+// ExitStatus is an error that only sets the exit code.
 type ExitStatus int
 
 // Error satisfies the error interface; it is never printed.
 func (s ExitStatus) Error() string { return fmt.Sprintf("exit status %d", int(s)) }
 
-// dispatch walks down the tree of commands along args and runs what it finds.
+// dispatch finds the command that args name and runs it.
 func (c *Command) dispatch(streams Streams, args []string) int {
 	if c.New != nil {
 		return c.execute(streams, args)
@@ -70,8 +69,8 @@ func (c *Command) dispatch(streams Streams, args []string) int {
 		fmt.Fprintf(streams.Err, "Error: %s\n\n", c.unknown(args[0]))
 	}
 	c.printGroup(streams.Err)
-	// Scripts tell "no such command" from "the command failed" by this code; a
-	// group of commands has always failed with the plain one.
+	// Scripts distinguish an unknown command from a failure by this code. As in Consul, it applies
+	// only at the top level.
 	if c.isRoot() {
 		return exitUnknownCommand
 	}
@@ -87,11 +86,10 @@ func (c *Command) execute(streams Streams, args []string) int {
 	return code
 }
 
-// try parses the flags of one command and runs it. That it failed is told apart from what
-// the command says with its exit code.
+// try parses the flags and runs the command. failed distinguishes an error from an [ExitStatus].
 func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
 	flags := flag.NewFlagSet(c.Path, flag.ContinueOnError)
-	flags.SetOutput(io.Discard) // messages are ours, printed once
+	flags.SetOutput(io.Discard) // errors are printed below
 	runner := c.New()
 	runner.Define(flags)
 	switch err := flags.Parse(args); {
@@ -105,7 +103,7 @@ func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
 		}
 		for begin, why := range c.UnsupportedFlags {
 			if name, ok := strings.CutPrefix(err.Error(), "flag provided but not defined: "); ok && strings.HasPrefix(name, "-"+begin) {
-				fmt.Fprintf(streams.Err, "Error: the flag %s has no place here, because %s\n", name, why)
+				fmt.Fprintf(streams.Err, "Error: the flag %s is not supported because %s\n", name, why)
 				return ExitFailed, true
 			}
 		}
@@ -124,8 +122,8 @@ func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
 	return report(streams.Err, err), err != nil && !errors.As(err, &status)
 }
 
-// invalidFlag finds the flag whose value could not be read, and says what it takes where the
-// flag package itself only says "parse error".
+// invalidFlag returns the flag whose value failed to parse and the expected type, which package
+// flag omits.
 func invalidFlag(flags *flag.FlagSet, failed error) (found *flag.Flag, want string) {
 	flags.VisitAll(func(f *flag.Flag) {
 		before, _, ok := strings.Cut(failed.Error(), "-"+f.Name+": ")
@@ -136,20 +134,20 @@ func invalidFlag(flags *flag.FlagSet, failed error) (found *flag.Flag, want stri
 		if getter, ok := f.Value.(flag.Getter); ok {
 			switch getter.Get().(type) {
 			case bool:
-				want = ": it must be true or false"
+				want = ": must be true or false"
 			case time.Duration:
-				want = `: it must be a duration as in "90s" or "1h30m"`
+				want = `: must be a duration such as "90s" or "1h30m"`
 			case int, int64:
-				want = ": it must be a whole number"
+				want = ": must be an integer"
 			case uint, uint64:
-				want = ": it must be a whole number of 0 or more"
+				want = ": must be a non-negative integer"
 			}
 		}
 	})
 	return found, want
 }
 
-// report prints an error and returns the exit code that goes with it.
+// report prints an error with any advice and returns its exit code.
 func report(stderr io.Writer, err error) int {
 	var status ExitStatus
 	switch {

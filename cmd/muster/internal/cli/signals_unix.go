@@ -8,14 +8,13 @@ import (
 	"syscall"
 )
 
-// exitByInterrupt ends the process by the signal that it was sent.
+// exitByInterrupt terminates the process with SIGINT.
 func exitByInterrupt() {
 	signal.Reset(os.Interrupt)
 	_ = syscall.Kill(os.Getpid(), syscall.SIGINT)
 	select {} // until it is delivered
 }
 
-// IgnoreSignals keeps two signals from ending a process that has more to do: SIGPIPE, or
-// a reader of the agent's log that goes away would take the agent with it, and SIGUSR1
-// while the agent starts.
+// IgnoreSignals ignores SIGPIPE, so that the process survives a closed log pipe, and SIGUSR1,
+// which the agent handles only after startup.
 func IgnoreSignals() { signal.Ignore(syscall.SIGPIPE, syscall.SIGUSR1) }

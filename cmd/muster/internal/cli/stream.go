@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// Ping finds out whether an agent answers at all, before it is asked for something that
-// may take long. What it says does not matter.
+// Ping returns an error if the agent does not respond in time. It precedes requests with a long
+// timeout.
 func (c *Connection) Ping(ctx context.Context, client *api.Client) error {
 	limit, err := c.Timeout()
 	if err != nil {
@@ -29,14 +29,13 @@ func (c *Connection) Ping(ctx context.Context, client *api.Client) error {
 	return nil
 }
 
-// Open asks the agent for an answer that is read while it arrives: one that may
-// be larger than the memory, or has no end. ctx ends the stream.
-// What is special in a URL must be escaped in path.
+// Open requests a streamed response, which may be endless or exceed memory. ctx cancels the
+// stream. path must be escaped.
 func (c *Connection) Open(ctx context.Context, path string, parameters url.Values) (*Stream, error) {
 	return c.OpenSlow(ctx, path, parameters, 0)
 }
 
-// OpenSlow is open for an answer that takes the agent some time.
+// OpenSlow is like Open, but adds the expected duration of the request to the idle timeout.
 func (c *Connection) OpenSlow(ctx context.Context, path string, parameters url.Values, takes time.Duration) (*Stream, error) {
 	config, err := c.Config()
 	if err != nil {
@@ -52,7 +51,7 @@ func (c *Connection) OpenSlow(ctx context.Context, path string, parameters url.V
 		return nil, err
 	}
 	stream := &Stream{ctx: ctx, cancel: cancel, IdleTimeout: config.HttpClient.Timeout + takes, received: &c.Received}
-	config.HttpClient.Timeout = 0 // the answer may well take longer than any other
+	config.HttpClient.Timeout = 0 // only the idle timeout applies
 	if err := stream.start(config.HttpClient, request); err != nil {
 		cancel(nil)
 		return nil, err
@@ -60,17 +59,17 @@ func (c *Connection) OpenSlow(ctx context.Context, path string, parameters url.V
 	return stream, nil
 }
 
-// Stream is an answer that is still arriving.
+// Stream is a streamed response body.
 type Stream struct {
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
-	IdleTimeout time.Duration // for how long the agent may send nothing while somebody reads; zero is no limit
+	IdleTimeout time.Duration // limits each Read; zero means no limit
 	body        io.ReadCloser
-	received    *atomic.Int64 // counts the bytes, for who looks on
-	Header      http.Header   // of the answer
+	received    *atomic.Int64 // byte count for progress reports
+	Header      http.Header
 }
 
-// start sends the request and waits for the head of the answer.
+// start sends the request and waits for the response header.
 func (s *Stream) start(client *http.Client, request *http.Request) error {
 	defer s.watch()()
 	response, err := client.Do(request)
@@ -89,7 +88,7 @@ func (s *Stream) start(client *http.Client, request *http.Request) error {
 	return api.StatusError{Code: response.StatusCode, Body: strings.TrimSpace(string(text))}
 }
 
-// Read waits for the next piece.
+// Read implements [io.Reader].
 func (s *Stream) Read(p []byte) (int, error) {
 	defer s.watch()()
 	n, err := s.body.Read(p)
@@ -100,13 +99,13 @@ func (s *Stream) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close ends the stream, whether all of it was read or not.
+// Close cancels the request and closes the body.
 func (s *Stream) Close() error {
 	s.cancel(nil)
 	return s.body.Close()
 }
 
-// watch ends the stream if nothing comes until the returned function is called.
+// watch starts the idle timer. The returned function stops it.
 func (s *Stream) watch() (stop func()) {
 	if s.IdleTimeout == 0 {
 		return func() {}
@@ -117,7 +116,7 @@ func (s *Stream) watch() (stop func()) {
 	return func() { timer.Stop() }
 }
 
-// IdleError is the error of an agent that sent nothing for as long.
+// IdleError reports that the agent sent nothing for this duration.
 type IdleError time.Duration
 
 // Error satisfies the error interface.
@@ -125,11 +124,10 @@ func (s IdleError) Error() string {
 	return fmt.Sprintf("the agent sent nothing for %s", time.Duration(s))
 }
 
-// Timeout tells it from other errors.
+// Timeout marks the error as a timeout.
 func (IdleError) Timeout() bool { return true }
 
-// explain replaces the error of a request that was ended on purpose by the
-// purpose.
+// explain replaces the error of a canceled request with the cause of the cancellation.
 func (s *Stream) explain(err error) error {
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A stream on which nothing comes any more ends with a reason.
+// An idle stream fails with a timeout error.
 func TestStreamSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(context.Background())
@@ -20,7 +20,7 @@ func TestStreamSilence(t *testing.T) {
 	})
 }
 
-// stuckBody gives nothing until its request ends.
+// stuckBody blocks until its request is canceled.
 type stuckBody struct{ request context.Context }
 
 // Read waits for the end of the request.

@@ -6,20 +6,20 @@ import (
 	"strings"
 )
 
-// Streams are where a command reads and writes. Results go to out; errors,
-// warnings and notices go to err.
+// Streams are the standard streams of a command. Results go to Out; errors, warnings and notices
+// go to Err.
 type Streams struct {
 	In  io.Reader
 	Out io.Writer
 	Err io.Writer
-	// AsConsul is whether the program was called consul: what scripts compare then
-	// begins as they expect it.
+	// AsConsul is set if the binary was invoked as consul. Output that scripts compare then uses that
+	// name.
 	AsConsul bool
-	// interrupts are shared by all copies. They may be nil.
+	// interrupts is shared by all copies and may be nil.
 	interrupts *interrupts
 }
 
-// ProgramName is what the program was called.
+// ProgramName returns "consul" or "muster", depending on how the binary was invoked.
 func (s Streams) ProgramName() string {
 	if s.AsConsul {
 		return "consul"
@@ -27,15 +27,14 @@ func (s Streams) ProgramName() string {
 	return "muster"
 }
 
-// calledConsul reports whether a path of the program ends in the name that
-// installers and scripts know, by a link or by a copy.
+// calledConsul reports whether the binary was invoked as consul.
 func calledConsul(program string) bool {
 	name := strings.ToLower(filepath.Base(program))
 	return strings.TrimSuffix(name, ".exe") == "consul"
 }
 
-// ForLog are the streams of a process that goes on for long and prints its log: it
-// does not fail for want of a place for that.
+// ForLog returns streams for a long-running command, whose exit code must not depend on failed log
+// writes.
 func (s Streams) ForLog() Streams {
 	s.Out = Underlying(s.Out).(io.Writer)
 	return s

@@ -7,15 +7,14 @@ import (
 	"unicode/utf8"
 )
 
-// Widths of the empty column between two others.
+// Spaces between table columns.
 const (
-	TableGap = 2 // what scripts that split on blanks have always seen
+	TableGap = 2 // as in Consul's tables
 	HelpGap  = 4
-	WideGap  = 6 // lists of a name and what belongs to it
+	WideGap  = 6 // name and value lists
 )
 
-// PrintTable writes rows in columns aligned to the left, gap blanks apart. No
-// row ends in blanks.
+// PrintTable writes left-aligned columns, gap spaces apart, without trailing spaces.
 func PrintTable(w io.Writer, rows [][]string, gap int) {
 	var widths []int
 	for _, row := range rows {

@@ -5,16 +5,16 @@ import (
 	"strings"
 )
 
-// meshCommands are those of Consul that belong to what Muster will not have.
+// meshCommands are the Consul commands for features that Muster does not support.
 var meshCommands = []string{"config", "connect", "intention", "license", "namespace", "partition", "peering", "resource", "troubleshoot"}
 
-// unknown says that a group has no command of a name, and what may have been meant.
+// unknown returns the message for an unknown subcommand, with a suggestion if one is similar.
 func (c *Command) unknown(name string) string {
-	text := fmt.Sprintf("there is no command %q", c.Path+" "+name)
+	text := fmt.Sprintf("unknown command %q", c.Path+" "+name)
 	if c.isRoot() {
 		for _, never := range meshCommands {
 			if name == never {
-				return text + ": Muster has no service mesh, namespaces, partitions or licences"
+				return text + ": Muster has no service mesh, namespaces, partitions or licenses"
 			}
 		}
 	}
@@ -34,11 +34,10 @@ func (c *Command) unknown(name string) string {
 	return fmt.Sprintf("%s; did you mean %q?", text, c.Path+" "+best)
 }
 
-// maxCommandName is how many bytes of a name are compared. No command is as long.
+// maxCommandName limits the bytes that editDistance compares. All command names are shorter.
 const maxCommandName = 32
 
-// editDistance is how many bytes have to be put in, taken out or replaced to make
-// one name the other.
+// editDistance returns the Levenshtein distance of two names.
 func editDistance(a, b string) int {
 	a, b = a[:min(len(a), maxCommandName)], b[:min(len(b), maxCommandName)]
 	row := make([]int, len(b)+1)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Agent answers requests from a table and keeps what was asked.
+// Agent is a stub that serves responses from a table and records requests.
 type Agent struct {
 	Server    *httptest.Server
 	Responses map[string]Response // by method and path with parameters
@@ -19,28 +19,30 @@ type Agent struct {
 	Requests []Request
 }
 
+// Response is a canned HTTP response.
 type Response struct {
 	Status int // zero means 200
 	Header http.Header
 	Body   string
 }
 
-// Request is one request that an agent got.
+// Request is a recorded request.
 type Request struct {
 	Line   string // method and path with parameters
 	Body   string
 	Header http.Header
 }
 
-func NewAgent(t *testing.T, answers map[string]Response) *Agent {
+// NewAgent starts a stub that runs until the test ends.
+func NewAgent(t *testing.T, responses map[string]Response) *Agent {
 	t.Helper()
-	stub := &Agent{Responses: answers}
+	stub := &Agent{Responses: responses}
 	stub.Server = httptest.NewServer(stub)
 	t.Cleanup(stub.Server.Close)
 	return stub
 }
 
-// ServeHTTP answers one request; what is not in the table is an unknown path.
+// ServeHTTP responds with 404 to requests that are not in the table.
 func (s *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	line := r.Method + " " + r.URL.RequestURI()
@@ -49,7 +51,7 @@ func (s *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Unlock()
 	found, ok := s.Responses[line]
 	if !ok {
-		http.Error(w, "the stub has no answer for "+line, http.StatusNotFound)
+		http.Error(w, "the stub has no response for "+line, http.StatusNotFound)
 		return
 	}
 	w.Header().Set("X-Consul-Index", "7")
@@ -60,32 +62,32 @@ func (s *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, found.Body)
 }
 
+// Address returns the host and port of the stub.
 func (s *Agent) Address() string { return strings.TrimPrefix(s.Server.URL, "http://") }
 
-// Lines are the requests so far, without their bodies.
+// Lines returns the method and URI of each recorded request.
 func (s *Agent) Lines() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var lines []string
-	for _, ask := range s.Requests {
-		lines = append(lines, ask.Line)
+	for _, request := range s.Requests {
+		lines = append(lines, request.Line)
 	}
 	return lines
 }
 
-// Last is the latest request.
+// Last returns the latest request.
 func (s *Agent) Last(t *testing.T) Request {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.Requests) == 0 {
-		t.Fatal("nothing was asked")
+		t.Fatal("the agent received no request")
 	}
 	return s.Requests[len(s.Requests)-1]
 }
 
-// ConnectTo puts the address of a stub after the words of a command, where
-// flags stand.
+// ConnectTo inserts the stub's -http-addr after the first words of args.
 func ConnectTo(stub *Agent, words int, args []string) []string {
 	line := append([]string{}, args[:words]...)
 	line = append(line, "-http-addr="+stub.Address())

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// WriteFile makes a file in a folder of its own.
+// WriteFile creates a file in a temporary directory and returns its path.
 func WriteFile(t *testing.T, name, content string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
@@ -17,10 +17,10 @@ func WriteFile(t *testing.T, name, content string) string {
 	return path
 }
 
-// FileNames lists a folder.
-func FileNames(t *testing.T, folder string) string {
+// FileNames returns the names in a directory, separated by spaces.
+func FileNames(t *testing.T, dir string) string {
 	t.Helper()
-	entries, err := os.ReadDir(folder)
+	entries, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,14 +25,14 @@ func (b *Buffer) Write(p []byte) (int, error) {
 	return b.buffer.Write(p)
 }
 
-// String is all that was written so far.
+// String returns the contents of the buffer.
 func (b *Buffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.buffer.String()
 }
 
-// FullDisk takes some bytes, and then no more.
+// FullDisk is a writer that fails after Free bytes.
 type FullDisk struct{ Free int }
 
 func (d *FullDisk) Write(text []byte) (int, error) {
@@ -43,6 +43,7 @@ func (d *FullDisk) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
+// DecodeJSON decodes text or fails the test.
 func DecodeJSON[T any](t *testing.T, text string) T {
 	t.Helper()
 	var value T
@@ -52,20 +53,20 @@ func DecodeJSON[T any](t *testing.T, text string) T {
 	return value
 }
 
-// Result is what a command line did.
+// Result is the output and exit code of a command.
 type Result struct {
 	Out, Err string
 	Code     int
 }
 
-// Want is what a command line should do. The words of errors are only
-// looked for, results are compared as they are.
+// Want is the expected [Result]. Out must match exactly.
 type Want struct {
 	Out  string
-	Err  string // contained in standard error; empty means nothing is there
+	Err  string // a substring of standard error; "" requires it to be empty
 	Code int
 }
 
+// Check reports every difference from want.
 func (o Result) Check(t *testing.T, want Want) {
 	t.Helper()
 	if o.Code != want.Code {

@@ -11,13 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Screen is what somebody sees at a terminal.
+// Screen drives a pseudoterminal.
 type Screen struct {
 	T        *testing.T
 	Keyboard *os.File
 }
 
-// Enter types keys, and waits until a text appears that is not among them.
+// Enter types keys and waits until want appears. want must not occur in the echoed keys.
 func (s *Screen) Enter(keys, want string) {
 	s.T.Helper()
 	if _, err := s.Keyboard.WriteString(keys); err != nil {
@@ -31,13 +31,13 @@ func (s *Screen) Enter(keys, want string) {
 	for !strings.Contains(shown, want) {
 		n, err := s.Keyboard.Read(buffer)
 		if err != nil {
-			s.T.Fatalf("after %q, %q is awaited: %v; the screen shows\n%q", keys, want, err, shown)
+			s.T.Fatalf("after %q, waiting for %q: %v; the screen shows\n%q", keys, want, err, shown)
 		}
 		shown += string(buffer[:n])
 	}
 }
 
-// OpenTerminal makes a terminal: what is written to the first file is typed at the second.
+// OpenTerminal opens a pseudoterminal. Writes to keyboard are input to terminal.
 func OpenTerminal(t *testing.T) (keyboard, terminal *os.File) {
 	t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)

@@ -20,17 +20,16 @@ import (
 func debugCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "debug",
-		Summary: "Collect what helps to find out what is wrong with an agent",
-		Details: `Watches the agent for a while and saves what it saw in a new archive: its log at the
-level debug, metrics, members, figures of the machine, and profiles of the process. No
-secrets are in it, but names and addresses are.
+		Summary: "Capture a debug archive from an agent",
+		Details: `Captures debug logs, metrics, members, host information and Go profiles. The archive
+contains names and addresses, but no secrets.
 
-Profiles need enable_debug in the agent's configuration or, with access control, a token
-with operator:read. What cannot be had is left out, with a warning. An interrupt ends the
-watching, and the archive has what came until then.`,
+Profiles require enable_debug in the agent's configuration or, with ACLs, a token with
+operator:read. Unavailable data is skipped with a warning. An interrupt stops the
+capture and saves the data collected so far.`,
 		Examples: []cli.Example{
-			{Description: "Five minutes, in a file named by the time", Line: "muster debug"},
-			{Description: "Only the log and metrics of 30 seconds", Line: "muster debug -duration=30s -interval=10s -capture=logs -capture=metrics -output=slow"},
+			{Description: "Capture five minutes to a timestamped file", Line: "muster debug"},
+			{Description: "Capture only logs and metrics for 30 seconds", Line: "muster debug -duration=30s -interval=10s -capture=logs -capture=metrics -output=slow"},
 		},
 		New: func() cli.Runner { return &debugRunner{} },
 	}
@@ -48,12 +47,12 @@ type debugRunner struct {
 
 func (r *debugRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
-	flags.DurationVar(&r.duration, "duration", 5*time.Minute, fmt.Sprintf("How `long` to watch, %s or more.", minDebugDuration))
-	flags.DurationVar(&r.interval, "interval", 30*time.Second, fmt.Sprintf("How `long` to wait between two looks at metrics and memory, %s or more.", minDebugInterval))
-	flags.StringVar(&r.output, "output", "", "The `path` of the archive, without its ending, or of the folder. By default it has\nthe time in its name, in this folder.")
-	flags.BoolVar(&r.archive, "archive", true, "Make an archive, .tar.gz. With -archive=false it is a folder.")
-	flags.Var(&r.targets, "capture", "Only this `part`: "+strings.Join(debugTargets(), ", ")+". May be repeated.")
-	flags.DurationVar(&r.since, "since", 0, "Accepted and ignored: agents tell what they log from now on. A `duration`.")
+	flags.DurationVar(&r.duration, "duration", 5*time.Minute, fmt.Sprintf("How long to capture, at least %s.", minDebugDuration))
+	flags.DurationVar(&r.interval, "interval", 30*time.Second, fmt.Sprintf("The interval between metrics and memory samples, at least %s.", minDebugInterval))
+	flags.StringVar(&r.output, "output", "", "The output `path`, without an extension. Default: a timestamped name in the current directory.")
+	flags.BoolVar(&r.archive, "archive", true, "Create a .tar.gz archive. With -archive=false, create a directory.")
+	flags.Var(&r.targets, "capture", "Capture only this `target`: "+strings.Join(debugTargets(), ", ")+". May be repeated.")
+	flags.DurationVar(&r.since, "since", 0, "Accepted for Consul compatibility and ignored. Only new log messages are captured.")
 }
 
 func (r *debugRunner) Run(streams cli.Streams, _ []string) error {
@@ -71,28 +70,28 @@ func (r *debugRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	// Until it is whole, everything is where it does not look like a result.
+	// Collect in a hidden directory, so that an incomplete capture is not mistaken for a result.
 	unfinished, err := os.MkdirTemp(filepath.Dir(target), ".*.unfinished")
 	if err != nil {
 		return fmt.Errorf("cannot write to %s: %w", filepath.Dir(target), cli.Cause(err))
 	}
 	defer os.RemoveAll(unfinished)
 	name := filepath.Base(r.output)
-	folder := filepath.Join(unfinished, "content", name)
-	if err := os.MkdirAll(folder, 0o700); err != nil {
-		return fmt.Errorf("cannot make the folder %s: %w", name, cli.Cause(err))
+	dir := filepath.Join(unfinished, "content", name)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return fmt.Errorf("cannot create the directory %s: %w", name, cli.Cause(err))
 	}
 	ctx, stop := streams.UntilInterrupted()
 	defer stop()
-	fmt.Fprintf(streams.Out, "Watching the agent at %s for %s: %s\n", r.connection.ServerAddress(), r.duration, strings.Join(r.targets, ", "))
-	capture := &capture{connection: &r.connection, folder: folder, duration: r.duration, interval: r.interval}
+	fmt.Fprintf(streams.Out, "Capturing from the agent at %s for %s: %s\n", r.connection.ServerAddress(), r.duration, strings.Join(r.targets, ", "))
+	capture := &capture{connection: &r.connection, dir: dir, duration: r.duration, interval: r.interval}
 	if err := capture.all(ctx, streams, r.targets); err != nil {
-		return fmt.Errorf("cannot save what the agent told, and nothing is left of it: %w", err)
+		return fmt.Errorf("cannot save the capture; the data was discarded: %w", err)
 	}
 	if err := capture.index(version, r.targets); err != nil {
 		return err
 	}
-	if err := r.finish(unfinished, folder, target); err != nil {
+	if err := r.finish(unfinished, dir, target); err != nil {
 		return fmt.Errorf("cannot save %s: %w", target, cli.Cause(err))
 	}
 	fmt.Fprintf(streams.Out, "Saved %s\n", target)
@@ -102,15 +101,15 @@ func (r *debugRunner) Run(streams cli.Streams, _ []string) error {
 func (r *debugRunner) check() error {
 	switch {
 	case r.duration < minDebugDuration:
-		return fmt.Errorf("-duration=%s: it must be %s or more", r.duration, minDebugDuration)
+		return fmt.Errorf("-duration=%s: must be at least %s", r.duration, minDebugDuration)
 	case r.interval < minDebugInterval:
-		return fmt.Errorf("-interval=%s: it must be %s or more", r.interval, minDebugInterval)
+		return fmt.Errorf("-interval=%s: must be at least %s", r.interval, minDebugInterval)
 	case r.interval > r.duration:
 		return fmt.Errorf("-interval=%s must not be longer than -duration=%s", r.interval, r.duration)
 	}
 	for _, target := range r.targets {
 		if !slices.Contains(debugTargets(), target) {
-			return fmt.Errorf("-capture=%s: it must be one of %s", target, strings.Join(debugTargets(), ", "))
+			return fmt.Errorf("-capture=%s: must be one of %s", target, strings.Join(debugTargets(), ", "))
 		}
 	}
 	if len(r.targets) == 0 {
@@ -121,11 +120,11 @@ func (r *debugRunner) check() error {
 	return nil
 }
 
-// target is the file or the folder that is to be made.
+// target returns the path of the file or directory to create.
 func (r *debugRunner) target() (string, error) {
 	r.output = strings.TrimRight(r.output, string(filepath.Separator))
 	if name := filepath.Base(r.output); r.output == "" || name == "." || name == ".." {
-		return "", fmt.Errorf("-output must name a new file or folder, not %q", r.output)
+		return "", fmt.Errorf("-output must name a new file or directory, not %q", r.output)
 	}
 	target := r.output
 	if r.archive {
@@ -133,7 +132,7 @@ func (r *debugRunner) target() (string, error) {
 	}
 	for _, path := range []string{r.output, target} {
 		if _, err := os.Lstat(path); err == nil {
-			return "", fmt.Errorf("%s is there already: name another by -output", path)
+			return "", fmt.Errorf("%s already exists; choose another path with -output", path)
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return "", fmt.Errorf("cannot use %s: %w", path, cli.Cause(err))
 		}
@@ -141,7 +140,7 @@ func (r *debugRunner) target() (string, error) {
 	return target, nil
 }
 
-// version asks who is to be watched, and so whether anybody is there.
+// version returns the agent's version, which also verifies the connection.
 func (r *debugRunner) version() (string, error) {
 	client, err := r.connection.Client()
 	if err != nil {
@@ -149,17 +148,17 @@ func (r *debugRunner) version() (string, error) {
 	}
 	self, err := client.Agent().Self()
 	if err != nil {
-		return "", fmt.Errorf("cannot watch the agent: %w", err)
+		return "", fmt.Errorf("cannot query the agent: %w", err)
 	}
 	return fmt.Sprint(self["Config"]["Version"]), nil
 }
 
-// finish gives what was collected its name.
-func (r *debugRunner) finish(unfinished, folder, target string) error {
-	written := folder
+// finish archives the capture if requested and moves it to target.
+func (r *debugRunner) finish(unfinished, dir, target string) error {
+	written := dir
 	if r.archive {
 		written = filepath.Join(unfinished, "archive")
-		if err := packFolder(filepath.Dir(folder), written); err != nil {
+		if err := archiveDir(filepath.Dir(dir), written); err != nil {
 			return err
 		}
 	}
@@ -169,18 +168,18 @@ func (r *debugRunner) finish(unfinished, folder, target string) error {
 	return files.SyncFolder(filepath.Dir(target))
 }
 
-// packFolder writes all that is in a folder to a new archive.
-func packFolder(folder, path string) error {
+// archiveDir writes the contents of a directory to a new archive.
+func archiveDir(dir, path string) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	packed := gzip.NewWriter(file)
 	archive := tar.NewWriter(packed)
-	return errors.Join(archive.AddFS(os.DirFS(folder)), archive.Close(), packed.Close(), file.Sync(), file.Close())
+	return errors.Join(archive.AddFS(os.DirFS(dir)), archive.Close(), packed.Close(), file.Sync(), file.Close())
 }
 
-// fileTime is a time as it stands in names of files.
+// fileTime formats a time for use in a file name.
 func fileTime(t time.Time) string {
 	return strings.ReplaceAll(t.UTC().Format(time.RFC3339), ":", "-")
 }

@@ -21,20 +21,20 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// capture collects what an agent tells for a while, in files of a folder.
+// capture collects debug data from an agent into a directory.
 type capture struct {
 	connection *cli.Connection
-	folder     string
+	dir        string
 	duration   time.Duration
 	interval   time.Duration
 
-	giveUp  context.CancelFunc
+	abort   context.CancelFunc
 	mu      sync.Mutex
-	missing []string // what could not be had, and why
-	failed  error    // why something could not be saved
+	missing []string // warnings about unavailable data
+	failed  error    // the first write error
 }
 
-// once are the files that have what an agent is at the beginning, by what they belong to.
+// once lists the files that are captured once, at the start.
 var once = []struct{ target, file, path string }{
 	{"agent", "agent.json", "/v1/agent/self"},
 	{"host", "host.json", "/v1/agent/host"},
@@ -42,14 +42,14 @@ var once = []struct{ target, file, path string }{
 	{"members", "listpeers.json", "/v1/operator/raft/configuration?stale"},
 }
 
-// debugTargets are what can be collected.
+// debugTargets returns the valid values of -capture.
 func debugTargets() []string { return []string{"agent", "host", "logs", "members", "metrics", "pprof"} }
 
-// all collects targets until the time is over or ctx ends, which is no error.
+// all captures the targets until the duration elapses or ctx is canceled, which is not an error.
 func (c *capture) all(ctx context.Context, streams cli.Streams, targets []string) error {
-	ctx, c.giveUp = context.WithCancel(ctx)
-	defer c.giveUp()
-	// What is under way when the time is over comes to its end.
+	ctx, c.abort = context.WithCancel(ctx)
+	defer c.abort()
+	// Requests in flight at the deadline are allowed to finish.
 	watching, cancel := context.WithTimeout(ctx, c.duration)
 	defer cancel()
 	for _, one := range once {
@@ -72,7 +72,7 @@ func (c *capture) all(ctx context.Context, streams cli.Streams, targets []string
 	ticker := time.NewTicker(c.interval)
 	defer ticker.Stop()
 	for watching.Err() == nil {
-		c.look(ctx, targets)
+		c.sample(ctx, targets)
 		select {
 		case <-watching.Done():
 		case <-ticker.C:
@@ -80,7 +80,7 @@ func (c *capture) all(ctx context.Context, streams cli.Streams, targets []string
 	}
 	tasks.Wait()
 	end()
-	if c.failed != nil { // which ended all else
+	if c.failed != nil { // the cause of all other errors
 		return c.failed
 	}
 	for _, text := range c.missing {
@@ -89,8 +89,8 @@ func (c *capture) all(ctx context.Context, streams cli.Streams, targets []string
 	return nil
 }
 
-// look saves what changes all the time.
-func (c *capture) look(ctx context.Context, targets []string) {
+// sample captures the data that is sampled at each interval.
+func (c *capture) sample(ctx context.Context, targets []string) {
 	if slices.Contains(targets, "metrics") {
 		c.save(ctx, "metrics.json", "/v1/agent/metrics", 0)
 	}
@@ -101,12 +101,12 @@ func (c *capture) look(ctx context.Context, targets []string) {
 	}
 }
 
-// profile saves what the runtime measures for a while.
+// profile captures a timed runtime profile.
 func (c *capture) profile(ctx context.Context, file, path string, takes time.Duration) {
 	c.save(ctx, file, path+"?seconds="+strconv.Itoa(int(takes.Seconds())), takes)
 }
 
-// follow saves what is logged until ctx ends.
+// follow captures the log until ctx is canceled.
 func (c *capture) follow(ctx context.Context) {
 	log, err := c.connection.Open(ctx, "/v1/agent/monitor", url.Values{"loglevel": {"debug"}})
 	if err == nil {
@@ -118,7 +118,7 @@ func (c *capture) follow(ctx context.Context) {
 	}
 }
 
-// save adds an answer, which the agent needs some time for, to a file.
+// save appends a response to a file. takes is the expected duration of the request.
 func (c *capture) save(ctx context.Context, file, path string, takes time.Duration) {
 	path, query, _ := strings.Cut(path, "?")
 	parameters, err := url.ParseQuery(query)
@@ -126,17 +126,17 @@ func (c *capture) save(ctx context.Context, file, path string, takes time.Durati
 		c.miss(file, err)
 		return
 	}
-	answer, err := c.connection.OpenSlow(ctx, path, parameters, takes)
+	body, err := c.connection.OpenSlow(ctx, path, parameters, takes)
 	if err == nil {
-		err = c.write(file, answer)
+		err = c.write(file, body)
 	}
 	c.miss(file, err)
 }
 
-// write adds an answer to a file. What it returns is what is wrong with the answer.
-func (c *capture) write(name string, answer io.ReadCloser) error {
-	defer answer.Close()
-	path := filepath.Join(c.folder, name)
+// write appends a response body to a file. It returns read errors; write errors abort the capture.
+func (c *capture) write(name string, body io.ReadCloser) error {
+	defer body.Close()
+	path := filepath.Join(c.dir, name)
 	err := os.MkdirAll(filepath.Dir(path), 0o700)
 	if err != nil {
 		c.fail(err)
@@ -148,12 +148,12 @@ func (c *capture) write(name string, answer io.ReadCloser) error {
 		return nil
 	}
 	to := &cli.CountingWriter{W: file}
-	_, err = io.Copy(to, io.LimitReader(answer, maxDebugFile))
+	_, err = io.Copy(to, io.LimitReader(body, maxDebugFile))
 	if err == nil && to.N == maxDebugFile {
-		err = fmt.Errorf("it ends after the limit of %d bytes", int64(maxDebugFile))
+		err = fmt.Errorf("truncated at the limit of %d bytes", int64(maxDebugFile))
 	}
 	if filepath.Ext(name) == ".json" {
-		_, _ = to.Write([]byte("\n")) // the next answer begins on a line of its own
+		_, _ = to.Write([]byte("\n")) // one response per line
 	}
 	if failed := errors.Join(to.Err, file.Close()); failed != nil {
 		c.fail(failed)
@@ -162,32 +162,32 @@ func (c *capture) write(name string, answer io.ReadCloser) error {
 	return err
 }
 
-// fail ends everything, since what was collected cannot be kept.
+// fail aborts the capture after a write error.
 func (c *capture) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failed == nil {
 		c.failed = cli.Cause(err)
 	}
-	c.giveUp()
+	c.abort()
 }
 
-// miss notes what is not whole, and why.
+// miss records a warning for a missing or incomplete file.
 func (c *capture) miss(name string, err error) {
 	if err == nil {
 		return
 	}
-	said := strings.TrimSpace(err.Error())
-	text := fmt.Sprintf("%s is missing or not whole: %s", name, said)
+	message := strings.TrimSpace(err.Error())
+	text := fmt.Sprintf("%s is missing or incomplete: %s", name, message)
 	var status api.StatusError
 	switch {
 	case errors.Is(err, context.Canceled):
-		text = name + " is missing or not whole: the command was interrupted"
+		text = name + " is missing or incomplete: the command was interrupted"
 	case strings.HasSuffix(name, ".prof") || name == "trace.out":
 		if errors.As(err, &status) && status.Code == http.StatusNotFound {
-			text = "the agent gives no profiles: its configuration must have enable_debug = true, or control access"
+			text = "profiles are unavailable: the agent needs enable_debug = true or ACLs enabled"
 		} else {
-			text = "profiles are missing: " + said
+			text = "profiles are missing: " + message
 		}
 	}
 	c.mu.Lock()
@@ -197,7 +197,7 @@ func (c *capture) miss(name string, err error) {
 	}
 }
 
-// debugIndex says what is in an archive.
+// debugIndex describes the contents of an archive.
 type debugIndex struct {
 	Version      int
 	AgentVersion string
@@ -213,5 +213,5 @@ func (c *capture) index(version string, targets []string) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(c.folder, "index.json"), text.Bytes(), 0o600)
+	return os.WriteFile(filepath.Join(c.dir, "index.json"), text.Bytes(), 0o600)
 }

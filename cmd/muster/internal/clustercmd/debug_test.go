@@ -15,22 +15,21 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// What the agent tells is saved under the names that people know, and what it does not tell is
-// said.
+// The capture uses Consul's file names and warns about missing data.
 func TestDebugCapture(t *testing.T) {
 	for _, test := range []struct {
 		name    string
-		refuses string // the beginning of paths
+		refuses string // path prefix
 		status  int
 		files   string
 		warns   string
 	}{
 		{name: "all", files: "/goroutine.prof /heap.prof agent.json consul.log host.json listpeers.json members.json metrics.json profile.prof trace.out"},
 		{name: "no profiles", refuses: "/debug/", status: 404, files: "agent.json consul.log host.json listpeers.json members.json metrics.json",
-			warns: "Warning: the agent gives no profiles: its configuration must have enable_debug = true, or control access\n"},
+			warns: "Warning: profiles are unavailable: the agent needs enable_debug = true or ACLs enabled\n"},
 		{name: "no right to look at servers", refuses: "/v1/operator", status: 403,
 			files: "/goroutine.prof /heap.prof agent.json consul.log host.json members.json metrics.json profile.prof trace.out",
-			warns: "Warning: listpeers.json is missing or not whole: Unexpected response code: 403 (refused)\n"},
+			warns: "Warning: listpeers.json is missing or incomplete: Unexpected response code: 403 (refused)\n"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -45,15 +44,15 @@ func TestDebugCapture(t *testing.T) {
 				}
 			}))
 			defer agent.Close()
-			folder := t.TempDir()
+			dir := t.TempDir()
 			t.Setenv("MUSTER_HTTP_ADDR", agent.URL)
-			c := capture{connection: new(cli.Connection), folder: folder, duration: 300 * time.Millisecond, interval: 200 * time.Millisecond}
+			c := capture{connection: new(cli.Connection), dir: dir, duration: 300 * time.Millisecond, interval: 200 * time.Millisecond}
 			var errs strings.Builder
 			if err := c.all(t.Context(), cli.Streams{Err: &errs}, debugTargets()); err != nil {
 				t.Fatal(err)
 			}
 			var files []string
-			err := fs.WalkDir(os.DirFS(folder), ".", func(path string, entry fs.DirEntry, err error) error {
+			err := fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
 				if err == nil && !entry.IsDir() {
 					if at := filepath.Dir(path); at != "." { // a time
 						path = strings.TrimPrefix(path, at)

@@ -15,14 +15,14 @@ import (
 func healthCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "health",
-		Summary: "Exit with 0 if the agent answers, for supervisors and containers",
-		Details: `By default it is enough that the agent answers; a server that still waits for
-others to elect a leader is healthy, and so is an agent that reaches no server, or
-they would be restarted for ever. With -leader the agent must know a leader too,
-which tells when a cluster can be used. No token is needed.`,
+		Summary: "Check that the agent is responding",
+		Details: `A liveness probe for supervisors and containers. Exits with 0 if the agent responds,
+even without a leader or a reachable server, because a restart would not help then. With
+-leader, it is a readiness probe that also requires a known leader. No ACL token is
+needed.`,
 		Examples: []cli.Example{
 			{Description: "In a Dockerfile", Line: `HEALTHCHECK CMD ["/muster", "health"]`},
-			{Description: "Wait until a cluster can be used", Line: "until muster health -leader; do sleep 1; done"},
+			{Description: "Wait until the cluster is ready", Line: "until muster health -leader; do sleep 1; done"},
 		},
 		New: func() cli.Runner { return &healthRunner{} },
 	}
@@ -37,12 +37,12 @@ type healthRunner struct {
 func (r *healthRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	flags.BoolVar(&r.leader, "leader", false, "Fail unless the agent knows a leader.")
-	flags.DurationVar(&r.timeout, "timeout", healthTimeout, "How `long` to wait for the answer.")
+	flags.DurationVar(&r.timeout, "timeout", healthTimeout, "How long to wait for a response.")
 }
 
 func (r *healthRunner) Run(streams cli.Streams, _ []string) error {
 	if r.timeout <= 0 {
-		return fmt.Errorf("the value of -timeout must be above zero, not %s", r.timeout)
+		return fmt.Errorf("-timeout must be positive, got %s", r.timeout)
 	}
 	client, err := r.connection.Client()
 	if err != nil {
@@ -50,10 +50,10 @@ func (r *healthRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), r.timeout)
 	defer cancel()
-	if err := r.answers(ctx, client); err != nil {
+	if err := r.ping(ctx, client); err != nil {
 		return err
 	}
-	// Who only wants to know of the agent does not wait for its servers for long.
+	// A liveness probe must not wait long for the servers.
 	if !r.leader {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, min(r.timeout, leaderTimeout))
@@ -64,19 +64,19 @@ func (r *healthRunner) Run(streams cli.Streams, _ []string) error {
 	case err != nil && r.leader:
 		return r.unhealthy(err)
 	case leader == "" && r.leader:
-		return fmt.Errorf("the agent at %s answers, but knows no leader", r.connection.ServerAddress())
+		return fmt.Errorf("the agent at %s is running but has no known leader", r.connection.ServerAddress())
 	case err != nil:
-		fmt.Fprintf(streams.Out, "The agent answers. It cannot say who leads: %v\n", err)
+		fmt.Fprintf(streams.Out, "The agent is running. Cannot determine the leader: %v\n", err)
 	case leader == "":
-		fmt.Fprintln(streams.Out, "The agent answers. It knows no leader.")
+		fmt.Fprintln(streams.Out, "The agent is running. It has no known leader.")
 	default:
-		fmt.Fprintf(streams.Out, "The agent answers. The leader is %s.\n", leader)
+		fmt.Fprintf(streams.Out, "The agent is running. The leader is %s.\n", leader)
 	}
 	return nil
 }
 
-// answers asks the agent for what it knows by itself.
-func (r *healthRunner) answers(ctx context.Context, client *api.Client) error {
+// ping sends a request that the agent serves without a server.
+func (r *healthRunner) ping(ctx context.Context, client *api.Client) error {
 	var version map[string]any
 	_, err := client.Raw().Query("/v1/agent/version", &version, (&api.QueryOptions{}).WithContext(ctx))
 	if err != nil {
@@ -85,10 +85,10 @@ func (r *healthRunner) answers(ctx context.Context, client *api.Client) error {
 	return nil
 }
 
-// unhealthy says why the agent is not.
+// unhealthy describes a failed probe.
 func (r *healthRunner) unhealthy(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
-		return cli.WithAdvice(fmt.Errorf("the agent at %s did not answer within %s", r.connection.ServerAddress(), r.timeout), cli.TimeoutAdvice)
+		return cli.WithAdvice(fmt.Errorf("the agent at %s did not respond within %s", r.connection.ServerAddress(), r.timeout), cli.TimeoutAdvice)
 	}
 	return fmt.Errorf("the agent at %s is not healthy: %w", r.connection.ServerAddress(), err)
 }

@@ -12,8 +12,8 @@ import (
 func infoCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "info",
-		Summary:  "Print what the agent counts about itself, in groups",
-		Examples: []cli.Example{{Description: "All of it", Line: "muster info"}, {"Whether this server leads", "muster info | grep 'leader ='"}},
+		Summary:  "Show agent statistics",
+		Examples: []cli.Example{{Description: "Show all statistics", Line: "muster info"}, {Description: "Check whether this server is the leader", Line: "muster info | grep 'leader ='"}},
 		New:      func() cli.Runner { return &infoRunner{} },
 	}
 }
@@ -35,11 +35,11 @@ func (r *infoRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	self, err := client.Agent().Self()
 	if err != nil {
-		return fmt.Errorf("cannot ask the agent about itself: %w", err)
+		return fmt.Errorf("cannot query the agent: %w", err)
 	}
 	groups, ok := self["Stats"]
 	if !ok {
-		return fmt.Errorf("the agent at %s tells nothing about itself", r.connection.ServerAddress())
+		return fmt.Errorf("the agent at %s returned no statistics", r.connection.ServerAddress())
 	}
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, groups)
@@ -48,7 +48,7 @@ func (r *infoRunner) Run(streams cli.Streams, _ []string) error {
 		fmt.Fprintf(streams.Out, "%s:\n", group)
 		values, ok := groups[group].(map[string]any)
 		if !ok {
-			return fmt.Errorf("the agent's group %q is not a list of values", group)
+			return fmt.Errorf("the statistics group %q is not a JSON object", group)
 		}
 		for _, key := range slices.Sorted(maps.Keys(values)) {
 			fmt.Fprintf(streams.Out, "\t%s = %v\n", key, values[key])

@@ -14,21 +14,22 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// maxRelayFactor is the highest value of a flag that agents take and have no use for.
+// maxRelayFactor is the maximum of -relay-factor, which agents accept and ignore.
 const maxRelayFactor = 5
 
 func keyringCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "keyring",
-		Summary: "List the gossip keys of all agents, or change them while the cluster runs",
-		Details: `To replace a key, install a new one, use it, and remove the old one. Each step reaches
-every agent that lives, or fails and names those that it did not reach. A KEY is
-32 bytes in base64, as "muster keygen" prints them; - reads it from standard input and
-@FILE from a file, so that it is not seen in the list of processes.`,
+		Summary: "List and rotate gossip encryption keys",
+		Details: `To rotate a key, install the new key, make it primary with -use, and remove the old key.
+Each step either reaches all live agents or fails and lists those that it missed.
+
+KEY is 32 bytes in base64, as printed by "muster keygen". To keep it out of the process
+list, use @FILE to read a file or - to read standard input.`,
 		Examples: []cli.Example{
-			{Description: "Who has which keys", Line: "muster keyring -list"},
-			{Description: "A new key", Line: "muster keygen > new.key && muster keyring -install=@new.key && muster keyring -use=@new.key"},
-			{Description: "The old key is no longer accepted", Line: "muster keyring -remove=@old.key"},
+			{Description: "List the installed keys", Line: "muster keyring -list"},
+			{Description: "Install a new key and make it primary", Line: "muster keygen > new.key && muster keyring -install=@new.key && muster keyring -use=@new.key"},
+			{Description: "Remove the old key", Line: "muster keyring -remove=@old.key"},
 		},
 		New: func() cli.Runner { return &keyringRunner{} },
 	}
@@ -46,12 +47,12 @@ type keyringRunner struct {
 func (r *keyringRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	flags.BoolVar(&r.list, "list", false, "List all keys, with the number of agents that have each.")
-	flags.BoolVar(&r.primary, "list-primary", false, "List the keys that agents encrypt with.")
-	flags.StringVar(&r.install, "install", "", "Let all agents accept a `KEY`.")
-	flags.StringVar(&r.use, "use", "", "Have all agents encrypt with a `KEY` that is installed.")
-	flags.StringVar(&r.remove, "remove", "", "Take a `KEY` away that is not in use.")
-	flags.UintVar(&r.relay, "relay-factor", 0, "A `number` of 0 to 5 that has no effect: every agent is asked directly.")
-	flags.BoolVar(&r.local, "local-only", false, "List only the keys of the agent that is asked.")
+	flags.BoolVar(&r.primary, "list-primary", false, "List the primary keys, which agents use for encryption.")
+	flags.StringVar(&r.install, "install", "", "Install a `KEY` on all agents.")
+	flags.StringVar(&r.use, "use", "", "Make an installed `KEY` the primary key.")
+	flags.StringVar(&r.remove, "remove", "", "Remove a `KEY` that is not the primary key.")
+	flags.UintVar(&r.relay, "relay-factor", 0, "A `count` from 0 to 5. Accepted for Consul compatibility and ignored: all agents are contacted directly.")
+	flags.BoolVar(&r.local, "local-only", false, "List only the keys of the local agent.")
 	r.format.Define(flags)
 }
 
@@ -65,11 +66,11 @@ func (r *keyringRunner) Run(streams cli.Streams, _ []string) error {
 	listing := r.list || r.primary
 	switch {
 	case actions != 1:
-		return errors.New("exactly one of -list, -list-primary, -install, -use and -remove can be given")
+		return errors.New("exactly one of -list, -list-primary, -install, -use and -remove is required")
 	case r.relay > maxRelayFactor:
-		return fmt.Errorf("-relay-factor=%d: it must be 0 to %d", r.relay, maxRelayFactor)
+		return fmt.Errorf("-relay-factor=%d: must be between 0 and %d", r.relay, maxRelayFactor)
 	case r.local && !listing:
-		return errors.New("-local-only needs -list or -list-primary")
+		return errors.New("-local-only requires -list or -list-primary")
 	}
 	client, err := r.connection.Client()
 	if err != nil {
@@ -81,12 +82,12 @@ func (r *keyringRunner) Run(streams cli.Streams, _ []string) error {
 	return r.change(streams, client.Operator())
 }
 
-// change does the one thing that was asked for with a key.
+// change installs, activates or removes a key.
 func (r *keyringRunner) change(streams cli.Streams, operator *api.Operator) error {
 	argument, does, change := r.install, "Installing the gossip key", operator.KeyringInstall
 	switch {
 	case r.use != "":
-		argument, does, change = r.use, "Changing the gossip key in use", operator.KeyringUse
+		argument, does, change = r.use, "Changing the primary gossip key", operator.KeyringUse
 	case r.remove != "":
 		argument, does, change = r.remove, "Removing the gossip key", operator.KeyringRemove
 	}
@@ -98,7 +99,7 @@ func (r *keyringRunner) change(streams cli.Streams, operator *api.Operator) erro
 		return err
 	}
 	if err := change(strings.TrimSpace(string(key)), &api.WriteOptions{RelayFactor: uint8(r.relay)}); err != nil {
-		return fmt.Errorf("not all agents followed: %w", err)
+		return fmt.Errorf("the keyring change did not succeed on all agents: %w", err)
 	}
 	return nil
 }

@@ -27,8 +27,8 @@ func TestKeyring(t *testing.T) {
 		{[]string{"-remove=k"}, clitest.Want{Out: "==> Removing the gossip key...\n", Err: "Removing the primary key is not allowed", Code: 1}, `{"Key":"k"}`},
 		{nil, clitest.Want{Err: "exactly one of -list", Code: 1}, ""},
 		{[]string{"-list", "-use=k"}, clitest.Want{Err: "exactly one of -list", Code: 1}, ""},
-		{[]string{"-use=k", "-local-only"}, clitest.Want{Err: "-local-only needs -list", Code: 1}, ""},
-		{[]string{"-list", "-relay-factor=6"}, clitest.Want{Err: "-relay-factor=6: it must be 0 to 5", Code: 1}, ""},
+		{[]string{"-use=k", "-local-only"}, clitest.Want{Err: "-local-only requires -list", Code: 1}, ""},
+		{[]string{"-list", "-relay-factor=6"}, clitest.Want{Err: "-relay-factor=6: must be between 0 and 5", Code: 1}, ""},
 	} {
 		runLine("from-input\n", clitest.ConnectTo(stub, 1, append([]string{"keyring"}, test.flags...))...).Check(t, test.want)
 		if test.body != "" && strings.TrimSpace(stub.Last(t).Body) != test.body {

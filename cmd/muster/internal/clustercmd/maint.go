@@ -16,14 +16,14 @@ import (
 func maintCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "maint",
-		Summary: "Take the agent's node or one of its services out of service, or list what is",
-		Details: `What is in maintenance counts as critical: it is no longer found by DNS, nor by
-queries for what is healthy, until maintenance is disabled.`,
+		Summary: "Manage maintenance mode for the node or a service",
+		Details: `A node or service in maintenance mode is critical, so DNS and queries for healthy
+instances exclude it. Without flags, shows the current maintenance status.`,
 		Examples: []cli.Example{
-			{Description: "What is out of service", Line: "muster maint"},
-			{Description: "The node, with a reason", Line: "muster maint -enable -reason='new disk'"},
-			{Description: "One service", Line: "muster maint -enable -service=web-1"},
-			{Description: "Back to service", Line: "muster maint -disable -service=web-1"},
+			{Description: "Show the maintenance status", Line: "muster maint"},
+			{Description: "Enable maintenance for the node, with a reason", Line: "muster maint -enable -reason='new disk'"},
+			{Description: "Enable maintenance for one service", Line: "muster maint -enable -service=web-1"},
+			{Description: "Disable it again", Line: "muster maint -disable -service=web-1"},
 		},
 		New: func() cli.Runner { return &maintRunner{} },
 	}
@@ -40,10 +40,10 @@ type maintRunner struct {
 
 func (r *maintRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
-	flags.BoolVar(&r.enable, "enable", false, "Take out of service.")
-	flags.BoolVar(&r.disable, "disable", false, "Take back to service.")
-	flags.StringVar(&r.reason, "reason", "", "A `text` that tells others why, for -enable.")
-	flags.StringVar(&r.service, "service", "", "An `instance` of this agent, by its ID, instead of the node.")
+	flags.BoolVar(&r.enable, "enable", false, "Enable maintenance mode.")
+	flags.BoolVar(&r.disable, "disable", false, "Disable maintenance mode.")
+	flags.StringVar(&r.reason, "reason", "", "The reason for the maintenance. Requires -enable.")
+	flags.StringVar(&r.service, "service", "", "The ID of a local service `instance`. Default: the whole node.")
 	r.format.Define(flags)
 }
 
@@ -52,9 +52,9 @@ func (r *maintRunner) Run(streams cli.Streams, _ []string) error {
 	case r.enable && r.disable:
 		return fmt.Errorf("only one of -enable and -disable can be given")
 	case r.reason != "" && !r.enable:
-		return fmt.Errorf("-reason needs -enable")
+		return fmt.Errorf("-reason requires -enable")
 	case r.service != "" && !r.enable && !r.disable:
-		return fmt.Errorf("-service needs -enable or -disable")
+		return fmt.Errorf("-service requires -enable or -disable")
 	}
 	client, err := r.connection.Client()
 	if err != nil {
@@ -65,16 +65,16 @@ func (r *maintRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	err = r.change(streams.Out, client.Agent())
 	if err != nil && strings.Contains(err.Error(), "Unknown service ID \"") {
-		if place := whereInstance(client, r.service); place != "" {
+		if place := serviceHint(client, r.service); place != "" {
 			return fmt.Errorf("%w\n%s", err, place)
 		}
 	}
 	return err
 }
 
-// whereInstance says on which other node an instance is registered, or which instances a
-// service has whose name was given for an ID. It is empty if the catalog tells neither.
-func whereInstance(client *api.Client, id string) string {
+// serviceHint returns a hint for an unknown service ID that is registered on another node or is
+// a service name. It returns "" otherwise.
+func serviceHint(client *api.Client, id string) string {
 	names, _, err := client.Catalog().Services(nil)
 	if err != nil {
 		return ""
@@ -82,7 +82,7 @@ func whereInstance(client *api.Client, id string) string {
 	text := ""
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		if !strings.Contains(id, name) {
-			continue // most IDs have the name of their service in them; to look through all could be long
+			continue // most IDs contain the service name, and querying all services could be slow
 		}
 		instances, _, err := client.Catalog().Service(name, "", nil)
 		if err != nil {
@@ -112,7 +112,7 @@ func (r *maintRunner) change(w io.Writer, agent *api.Agent) error {
 			change = func() error { return agent.EnableNodeMaintenance(r.reason) }
 		}
 		if err := change(); err != nil {
-			return fmt.Errorf("cannot change the maintenance of the node: %w", err)
+			return fmt.Errorf("cannot change maintenance mode for the node: %w", err)
 		}
 		fmt.Fprintf(w, "Node maintenance is now %s\n", state)
 		return nil
@@ -122,17 +122,17 @@ func (r *maintRunner) change(w io.Writer, agent *api.Agent) error {
 		change = func(id string) error { return agent.EnableServiceMaintenance(id, r.reason) }
 	}
 	if err := change(r.service); err != nil {
-		return fmt.Errorf("cannot change the maintenance of the service %q: %w", r.service, err)
+		return fmt.Errorf("cannot change maintenance mode for the service %q: %w", r.service, err)
 	}
 	fmt.Fprintf(w, "Service maintenance is now %s for %q\n", state, r.service)
 	return nil
 }
 
-// list prints what is in maintenance on the agent, the node first.
+// list prints the maintenance status of the node, then of its services.
 func (r *maintRunner) list(w io.Writer, agent *api.Agent) error {
 	checks, err := agent.Checks()
 	if err != nil {
-		return fmt.Errorf("cannot list what is in maintenance: %w", err)
+		return fmt.Errorf("cannot read the maintenance status: %w", err)
 	}
 	if r.format == cli.FormatJSON {
 		maps.DeleteFunc(checks, func(id string, _ *api.AgentCheck) bool {

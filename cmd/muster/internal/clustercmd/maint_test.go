@@ -6,7 +6,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// Maintenance of a service that the agent does not have says who has it.
+// The error for a service on another node names that node.
 func TestMaintenanceOfAServiceElsewhere(t *testing.T) {
 	for id, want := range map[string]string{
 		"web-1": `"web-1" is registered on the node "n2"`,

@@ -16,18 +16,18 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// exitNoMembers is the exit code of members when nobody matches.
+// exitNoMembers is the exit code if no member matches.
 const exitNoMembers = cli.ExitStatus(2)
 
 func membersCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "members",
-		Summary: "List the members of the cluster as the agent sees them",
-		Details: `Servers stand first. Exits with 2, and prints nothing, if no member matches.`,
+		Summary: "List the cluster members known to the agent",
+		Details: `Servers are listed first. Exits with 2 and prints nothing if no member matches.`,
 		Examples: []cli.Example{
-			{Description: "Everyone", Line: "muster members"},
-			{Description: "Who is gone, with tags", Line: "muster members -detailed -status='left|failed'"},
-			{Description: "Servers only", Line: `muster members -filter='Tags.role == "consul"'`},
+			{Description: "List all members", Line: "muster members"},
+			{Description: "List members that left or failed, with their tags", Line: "muster members -detailed -status='left|failed'"},
+			{Description: "List only servers", Line: `muster members -filter='Tags.role == "consul"'`},
 		},
 		New: func() cli.Runner { return &membersRunner{} },
 	}
@@ -46,10 +46,10 @@ type membersRunner struct {
 func (r *membersRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	flags.BoolVar(&r.detailed, "detailed", false, "Show every tag of each member.")
-	flags.BoolVar(&r.wan, "wan", false, "List the servers instead, with the addresses and ports that they have for other\ndatacenters. A client agent knows none.")
-	flags.StringVar(&r.filter, "filter", "", "Only members for which this `expression` holds. Status is a number in it:\n1 alive, 2 leaving, 3 left, 4 failed.")
-	flags.StringVar(&r.status, "status", ".*", "Only members whose status matches this regular `expression`.")
-	flags.StringVar(&r.ignored, "segment", "", "Accepted and ignored: there are no network `segments`.")
+	flags.BoolVar(&r.wan, "wan", false, "List servers with their WAN addresses. The list is empty on client agents.")
+	flags.StringVar(&r.filter, "filter", "", "A filter `expression`. Status is numeric: 1 alive, 2 leaving, 3 left, 4 failed.")
+	flags.StringVar(&r.status, "status", ".*", "List only members whose status matches this `regexp`.")
+	flags.StringVar(&r.ignored, "segment", "", "A network segment `name`. Accepted for Consul compatibility and ignored.")
 	r.format.Define(flags)
 }
 
@@ -64,7 +64,7 @@ func (r *membersRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	options := api.MembersOpts{WAN: r.wan, Filter: r.filter}
 	if !r.wan {
-		options.Segment = api.AllSegments // agents refuse it beside wan
+		options.Segment = api.AllSegments // agents reject this together with wan
 	}
 	found, err := client.Agent().MembersOpts(options)
 	if err != nil {
@@ -80,7 +80,7 @@ func (r *membersRunner) Run(streams cli.Streams, _ []string) error {
 	case len(found) == 0:
 		return exitNoMembers
 	case r.format == cli.FormatJSON:
-		printDisputes(streams, client)
+		printConflicts(streams, client)
 		return nil
 	}
 	members := make([]member, 0, len(found))
@@ -100,20 +100,19 @@ func (r *membersRunner) Run(streams cli.Streams, _ []string) error {
 		}
 	}
 	cli.PrintTable(streams.Out, rows, cli.TableGap)
-	printDisputes(streams, client)
+	printConflicts(streams, client)
 	return nil
 }
 
-// printDisputes says which agents are no members because another that is there has
-// their name or their ID.
-func printDisputes(streams cli.Streams, client *api.Client) {
+// printConflicts lists agents that were rejected because of a node name or ID conflict.
+func printConflicts(streams cli.Streams, client *api.Client) {
 	self, err := client.Agent().Self()
 	if err != nil {
 		return // the list is complete without it
 	}
 	pool, _ := self["Stats"]["serf_lan"].(map[string]any)
 	if text, _ := pool["disputes"].(string); text != "" {
-		fmt.Fprintln(streams.Err, "Refused lately: "+strings.ReplaceAll(text, "\n", "\nRefused lately: "))
+		fmt.Fprintln(streams.Err, "Recently rejected: "+strings.ReplaceAll(text, "\n", "\nRecently rejected: "))
 	}
 }
 
@@ -125,7 +124,7 @@ type member struct {
 	tags                  map[string]string
 }
 
-// Segments that the list shows for members that name none.
+// Values shown for members without segment or partition tags.
 const (
 	allSegments    = "<all>"
 	defaultSegment = "<default>"
@@ -164,8 +163,8 @@ func newMember(m *api.AgentMember) member {
 	return line
 }
 
-// row is the line without tags. Of a member of unknown role nothing more is
-// known than where it is.
+// row returns the columns of the default table. Members with an unknown role have only the first
+// four.
 func (m member) row() []string {
 	if m.role == "unknown" {
 		return []string{m.name, m.address, m.status, m.role}
@@ -174,7 +173,7 @@ func (m member) row() []string {
 	return []string{m.name, m.address, m.status, m.role, build, m.tags["vsn"], m.tags["dc"], m.partition, m.segment}
 }
 
-// compareMembers puts servers first, then goes by segment, partition and name.
+// compareMembers sorts servers first, then by segment, partition and name.
 func compareMembers(a, b member) int {
 	rank := map[string]int{"server": 0, "client": 1, "unknown": 2}
 	return cmp.Or(
@@ -185,7 +184,7 @@ func compareMembers(a, b member) int {
 	)
 }
 
-// statusName is the word for the number that the interface uses.
+// statusName returns the name of a numeric member status.
 func statusName(status int) string {
 	names := [...]string{"none", "alive", "leaving", "left", "failed"}
 	if status < 0 || status >= len(names) {

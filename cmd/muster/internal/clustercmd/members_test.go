@@ -17,7 +17,7 @@ const membersAnswer = `[
 func TestMembers(t *testing.T) {
 	members := map[string]clitest.Response{"GET /v1/agent/members?segment=_all": {Body: membersAnswer}}
 	runCommandCases(t, []commandCase{
-		{name: "members", line: "members", words: 1, answers: members, want: clitest.Want{Out: clitest.Lines(
+		{name: "members", line: "members", words: 1, responses: members, want: clitest.Want{Out: clitest.Lines(
 			"Node   Address         Status  Type     Build   Protocol  DC   Partition  Segment",
 			"srv-1  [fd00::1]:8301  alive   server   1.21.4  2         dc1  default    <all>",
 			"srv-2  10.0.0.2:8301   alive   server   1.21.4  2         dc1  default    <all>",
@@ -25,23 +25,23 @@ func TestMembers(t *testing.T) {
 			"web-2  10.0.0.5:8301   failed  client   1.21.4  2         dc1  default    <default>",
 			"alien  10.0.0.9:8301   none    unknown",
 		)}},
-		{name: "members in detail", line: "members -detailed -status=^(alive|failed)$", words: 1, answers: members, want: clitest.Want{Out: clitest.Lines(
+		{name: "members in detail", line: "members -detailed -status=^(alive|failed)$", words: 1, responses: members, want: clitest.Want{Out: clitest.Lines(
 			"Node   Address         Status  Tags",
 			"srv-1  [fd00::1]:8301  alive   ap=default,build=1.21.4,dc=dc1,role=consul,segment=<all>,vsn=2",
 			"srv-2  10.0.0.2:8301   alive   ap=default,build=1.21.4:abcd,dc=dc1,role=consul,segment=<all>,vsn=2",
 			"web-2  10.0.0.5:8301   failed  ap=default,build=1.21.4:abcd,dc=dc1,role=node,segment=<default>,vsn=2",
 		)}},
-		{name: "members and who was refused", line: "members -status=alive -detailed -filter=x", words: 1, answers: map[string]clitest.Response{
+		{name: "members and who was refused", line: "members -status=alive -detailed -filter=x", words: 1, responses: map[string]clitest.Response{
 			"GET /v1/agent/members?filter=x&segment=_all": {Body: `[{"Name":"a","Addr":"10.0.0.1","Port":8301,"Status":1}]`},
 			"GET /v1/agent/self":                          {Body: `{"Stats":{"serf_lan":{"disputes":"two nodes\nthree nodes"}}}`},
-		}, want: clitest.Want{Out: clitest.Lines("Node  Address        Status  Tags", "a     10.0.0.1:8301  alive"), Err: "Refused lately: two nodes\nRefused lately: three nodes"}},
-		{name: "no member of that status", line: "members -status=leaving", words: 1, answers: members, want: clitest.Want{Code: 2}},
-		{name: "status that is no expression", line: "members -status=(", words: 1, answers: members,
+		}, want: clitest.Want{Out: clitest.Lines("Node  Address        Status  Tags", "a     10.0.0.1:8301  alive"), Err: "Recently rejected: two nodes\nRecently rejected: three nodes"}},
+		{name: "no member of that status", line: "members -status=leaving", words: 1, responses: members, want: clitest.Want{Code: 2}},
+		{name: "status that is no expression", line: "members -status=(", words: 1, responses: members,
 			want: clitest.Want{Err: "not a regular expression", Code: 1}},
 		{name: "members of the other datacenters, filtered", line: "members -wan -filter=x", words: 1,
-			answers: map[string]clitest.Response{"GET /v1/agent/members?filter=x&segment=&wan=1": {Body: "[]"}}, want: clitest.Want{Code: 2}},
+			responses: map[string]clitest.Response{"GET /v1/agent/members?filter=x&segment=&wan=1": {Body: "[]"}}, want: clitest.Want{Code: 2}},
 		{name: "members without a right", line: "members", words: 1,
-			answers: map[string]clitest.Response{"GET /v1/agent/members?segment=_all": {Status: 403, Body: "Permission denied"}},
-			want:    clitest.Want{Err: "Permission denied", Code: 1}},
+			responses: map[string]clitest.Response{"GET /v1/agent/members?segment=_all": {Status: 403, Body: "Permission denied"}},
+			want:      clitest.Want{Err: "Permission denied", Code: 1}},
 	})
 }

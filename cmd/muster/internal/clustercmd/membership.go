@@ -15,20 +15,19 @@ import (
 func joinCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "join",
-		Summary:   "Make the agent a member of the cluster that an address belongs to",
-		Arguments: "<address>...",
+		Summary:   "Join the agent to a cluster",
+		Arguments: "ADDRESS...",
 		MinArgs:   1,
 		MaxArgs:   -1,
-		Details: `An address is an IP or a name, with the port of the other agent's gossip or
-without it. Each is tried, and one that answers is enough: its members tell
-the rest. To join at every start, set retry_join instead.
+		Details: `Each address is the IP address or host name of a member, with an optional gossip port.
+All addresses are tried, and one success is enough. To join at every start, set
+retry_join instead.
 
-Two clusters cannot become one: where both agents belong to one already, the
-command says so and fails. To move an agent, stop it and start it with an empty
-data directory.`,
+Clusters cannot be merged: the command fails if the agents belong to different clusters.
+To move an agent, restart it with an empty data directory.`,
 		Examples: []cli.Example{
-			{Description: "A cluster that one of two servers is reached of", Line: "muster join 10.0.0.1 10.0.0.2"},
-			{Description: "An agent on another port", Line: "muster join 10.0.0.1:8401"},
+			{Description: "Join through either of two servers", Line: "muster join 10.0.0.1 10.0.0.2"},
+			{Description: "Join an agent with a non-default gossip port", Line: "muster join 10.0.0.1:8401"},
 		},
 		New: func() cli.Runner { return &joinRunner{} },
 	}
@@ -41,7 +40,7 @@ type joinRunner struct {
 
 func (r *joinRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
-	flags.BoolVar(&r.wan, "wan", false, "Join the pool of servers across datacenters instead. Agents of this version refuse it.")
+	flags.BoolVar(&r.wan, "wan", false, "Join the WAN gossip pool. Not supported by this version.")
 }
 
 func (r *joinRunner) Run(streams cli.Streams, addresses []string) error {
@@ -51,13 +50,13 @@ func (r *joinRunner) Run(streams cli.Streams, addresses []string) error {
 	}
 	for _, address := range addresses {
 		if strings.HasPrefix(address, "-") {
-			return fmt.Errorf("%q is no address; it must stand before the first address to count as a flag", address)
+			return fmt.Errorf("the flag %q must come before the first address", address)
 		}
 	}
 	joined := 0
 	for i, address := range addresses {
 		if err := client.Agent().Join(address, r.wan); err != nil {
-			// That nobody is there will not be otherwise for the next one.
+			// If the local agent is unreachable, the remaining addresses would fail too.
 			if cli.IsUnreachable(err) || cli.IsTimeout(err) || joined == 0 && i == len(addresses)-1 {
 				return fmt.Errorf("cannot join %s: %w", address, err)
 			}
@@ -73,16 +72,16 @@ func (r *joinRunner) Run(streams cli.Streams, addresses []string) error {
 func forceLeaveCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "force-leave",
-		Summary:   "Count a member that failed as one that left",
-		Arguments: "<node>",
+		Summary:   "Mark a failed member as left",
+		Arguments: "NODE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Its node, services and checks go from the catalog, and a server loses its part
-in Raft. A member that is alive says so, and stays, with a warning here and exit
-code 0; let that one leave by itself, by "muster leave" on its machine.`,
+		Details: `Removes the node with its services and checks from the catalog, and removes a server
+from the Raft configuration. A live member stays in the cluster; the command then prints
+a warning and exits with 0. Run "muster leave" on that member instead.`,
 		Examples: []cli.Example{
-			{Description: "A machine that does not come back", Line: "muster force-leave web-3"},
-			{Description: "Forget it at once, too", Line: "muster force-leave -prune web-3"},
+			{Description: "Remove a permanently failed node", Line: "muster force-leave web-3"},
+			{Description: "Also remove it from the member list", Line: "muster force-leave -prune web-3"},
 		},
 		New: func() cli.Runner { return &forceLeaveRunner{} },
 	}
@@ -95,8 +94,8 @@ type forceLeaveRunner struct {
 
 func (r *forceLeaveRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
-	flags.BoolVar(&r.options.Prune, "prune", false, "Also take it off the list of members at once. It may have left already.")
-	flags.BoolVar(&r.options.WAN, "wan", false, "Only in the pool of servers across datacenters; the node is then named <name>.<datacenter>.")
+	flags.BoolVar(&r.options.Prune, "prune", false, "Also remove the member from the member list immediately, even if it has already left.")
+	flags.BoolVar(&r.options.WAN, "wan", false, "Affect only the WAN gossip pool. Name the node as NODE.DATACENTER.")
 }
 
 func (r *forceLeaveRunner) Run(streams cli.Streams, args []string) error {
@@ -105,17 +104,17 @@ func (r *forceLeaveRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	if err := client.Agent().ForceLeaveOptions(args[0], r.options, nil); err != nil {
-		return fmt.Errorf("cannot count %q as left: %w", args[0], err)
+		return fmt.Errorf("cannot mark %q as left: %w", args[0], err)
 	}
-	// The agent calls it a success as well if nothing came of it.
+	// The agent reports success even if the member is still alive.
 	members, err := client.Agent().Members(r.options.WAN)
 	if err != nil {
 		return nil
 	}
 	for _, m := range members {
 		if m.Name == args[0] && statusName(m.Status) == "alive" {
-			fmt.Fprintf(streams.Err, `Warning: %q at %s is alive, so it stays a member. Stop it first, or have it leave by itself with "muster leave".
-If its process has just ended, it counts as failed within seconds; then run this again.
+			fmt.Fprintf(streams.Err, `Warning: %q at %s is alive and remains a member. Stop it, or run "muster leave" on it.
+If it has just stopped, wait a few seconds for failure detection and try again.
 `, m.Name, net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port))))
 		}
 	}

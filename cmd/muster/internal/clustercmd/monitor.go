@@ -14,12 +14,11 @@ import (
 func monitorCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "monitor",
-		Summary: "Follow the log of the agent",
-		Details: `Prints what is logged from now on until it is interrupted, and exits with 0 then,
-or with 1 if the agent ends.`,
+		Summary: "Stream the agent's log",
+		Details: `Prints new log messages. Exits with 0 when interrupted, or with 1 if the agent stops.`,
 		Examples: []cli.Example{
-			{Description: "What it logs", Line: "muster monitor"},
-			{Description: "More of it than it writes itself, as JSON", Line: "muster monitor -log-level=debug -log-json"},
+			{Description: "Stream the log", Line: "muster monitor"},
+			{Description: "Stream debug messages as JSON, regardless of the agent's log level", Line: "muster monitor -log-level=debug -log-json"},
 		},
 		New: func() cli.Runner { return &monitorRunner{} },
 	}
@@ -33,8 +32,8 @@ type monitorRunner struct {
 
 func (r *monitorRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
-	flags.StringVar(&r.level, "log-level", "", "The least `level` to show: trace, debug, info, warn or error. The agent's default is info.")
-	flags.BoolVar(&r.json, "log-json", false, "Print JSON, one object a line.")
+	flags.StringVar(&r.level, "log-level", "", "The minimum log `level`: trace, debug, info, warn or error. Default: info.")
+	flags.BoolVar(&r.json, "log-json", false, "Print one JSON object per line.")
 }
 
 func (r *monitorRunner) Run(streams cli.Streams, _ []string) error {
@@ -43,7 +42,7 @@ func (r *monitorRunner) Run(streams cli.Streams, _ []string) error {
 	return r.follow(ctx, streams.Out)
 }
 
-// follow copies the log until ctx ends, which is no error, or the agent ends.
+// follow copies the log until ctx is canceled, which is not an error, or the agent stops.
 func (r *monitorRunner) follow(ctx context.Context, w io.Writer) error {
 	parameters := url.Values{}
 	if r.level != "" {
@@ -63,5 +62,5 @@ func (r *monitorRunner) follow(ctx context.Context, w io.Writer) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	return fmt.Errorf("cannot follow the log of the agent: %w", err)
+	return fmt.Errorf("cannot stream the agent's log: %w", err)
 }

@@ -5,10 +5,10 @@ import "github.com/muster-sd/muster/cmd/muster/internal/cli"
 func operatorCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "operator",
-		Summary: "Look after the servers of a cluster",
+		Summary: "Manage Raft and Autopilot, and report usage",
 		Examples: []cli.Example{
-			{Description: "Who takes part, and who is behind", Line: "muster operator raft list-peers"},
-			{Description: "Whether all is well", Line: "muster operator autopilot state"},
+			{Description: "List the Raft peers and their replication lag", Line: "muster operator raft list-peers"},
+			{Description: "Show server health", Line: "muster operator autopilot state"},
 		},
 		Children: []*cli.Command{autopilotCommand(), raftCommand(), usageCommand()},
 	}

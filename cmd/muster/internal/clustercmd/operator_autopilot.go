@@ -17,34 +17,34 @@ import (
 func autopilotCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "autopilot",
-		Summary:  "See how the servers are, and say how they are looked after",
-		Examples: []cli.Example{{Description: "Whether all is well", Line: "muster operator autopilot state"}},
+		Summary:  "Show server health and configure Autopilot",
+		Examples: []cli.Example{{Description: "Show server health", Line: "muster operator autopilot state"}},
 		Children: []*cli.Command{
 			{
 				Name:     "get-config",
-				Summary:  "Print how the servers are looked after",
-				Examples: []cli.Example{{Description: "All settings", Line: "muster operator autopilot get-config"}},
+				Summary:  "Show the Autopilot configuration",
+				Examples: []cli.Example{{Description: "Show all settings", Line: "muster operator autopilot get-config"}},
 				New:      func() cli.Runner { return &getAutopilotRunner{} },
 			},
 			{
 				Name:    "set-config",
-				Summary: "Say how the servers are looked after",
-				Details: `Only what a flag names is changed. The cluster keeps it; the autopilot settings
-in configuration files count only before anything was set.`,
+				Summary: "Update the Autopilot configuration",
+				Details: `Changes only the specified settings. The cluster stores the result, which takes
+precedence over the autopilot block in configuration files.`,
 				Examples: []cli.Example{
-					{Description: "Keep servers that failed", Line: "muster operator autopilot set-config -cleanup-dead-servers=false"},
-					{Description: "Never clean up below three voters", Line: "muster operator autopilot set-config -min-quorum=3"},
+					{Description: "Do not remove failed servers", Line: "muster operator autopilot set-config -cleanup-dead-servers=false"},
+					{Description: "Keep at least three voters", Line: "muster operator autopilot set-config -min-quorum=3"},
 				},
 				New: func() cli.Runner { return &setAutopilotRunner{} },
 			},
 			{
 				Name:    "state",
-				Summary: "Print how the servers are, as the leader sees them",
-				Details: `The failure tolerance is how many voters that are well may fail before there
-is no leader any more.`,
+				Summary: "Show server health as seen by the leader",
+				Details: `The failure tolerance is the number of healthy voters that can fail without loss of
+quorum.`,
 				Examples: []cli.Example{
-					{Description: "For people", Line: "muster operator autopilot state"},
-					{Description: "For programs", Line: "muster operator autopilot state -format=json"},
+					{Description: "Show server health", Line: "muster operator autopilot state"},
+					{Description: "Print JSON", Line: "muster operator autopilot state -format=json"},
 				},
 				New: func() cli.Runner { return &autopilotStateRunner{} },
 			},
@@ -105,19 +105,19 @@ func (r *setAutopilotRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.flags = flags
-	flags.BoolVar(&r.given.CleanupDeadServers, "cleanup-dead-servers", false, "Whether servers that failed are removed, as far as that is safe.")
-	flags.DurationVar(&r.threshold, "last-contact-threshold", 0, "How `long` a healthy server may not have heard from the leader.")
-	flags.Uint64Var(&r.given.MaxTrailingLogs, "max-trailing-logs", 0, "How `many` log entries a healthy server may be behind.")
-	flags.UintVar(&r.given.MinQuorum, "min-quorum", 0, "How `many` voters the clean-up leaves at least.")
-	flags.DurationVar(&r.stable, "server-stabilization-time", 0, "How `long` a new server must be healthy before it gets a vote.")
-	flags.StringVar(&r.given.RedundancyZoneTag, "redundancy-zone-tag", "", "Kept, and without an effect: a `name` of metadata.")
-	flags.BoolVar(&r.given.DisableUpgradeMigration, "disable-upgrade-migration", false, "Kept, and without an effect.")
-	flags.StringVar(&r.given.UpgradeVersionTag, "upgrade-version-tag", "", "Kept, and without an effect: a `name` of metadata.")
+	flags.BoolVar(&r.given.CleanupDeadServers, "cleanup-dead-servers", false, "Remove failed servers automatically when that is safe.")
+	flags.DurationVar(&r.threshold, "last-contact-threshold", 0, "The maximum time since a healthy server's last contact with the leader.")
+	flags.Uint64Var(&r.given.MaxTrailingLogs, "max-trailing-logs", 0, "The maximum `count` of log entries by which a healthy server may lag.")
+	flags.UintVar(&r.given.MinQuorum, "min-quorum", 0, "The minimum `count` of voters that dead server cleanup keeps.")
+	flags.DurationVar(&r.stable, "server-stabilization-time", 0, "How long a new server must be healthy before it becomes a voter.")
+	flags.StringVar(&r.given.RedundancyZoneTag, "redundancy-zone-tag", "", "The `name` of a node metadata key. Stored for Consul compatibility, but has no effect.")
+	flags.BoolVar(&r.given.DisableUpgradeMigration, "disable-upgrade-migration", false, "Stored for Consul compatibility, but has no effect.")
+	flags.StringVar(&r.given.UpgradeVersionTag, "upgrade-version-tag", "", "The `name` of a node metadata key. Stored for Consul compatibility, but has no effect.")
 }
 
 func (r *setAutopilotRunner) Run(streams cli.Streams, _ []string) error {
 	if r.threshold < 0 || r.stable < 0 {
-		return errors.New("a time must not be negative")
+		return errors.New("-last-contact-threshold and -server-stabilization-time must not be negative")
 	}
 	client, err := r.connection.Client()
 	if err != nil {
@@ -125,28 +125,28 @@ func (r *setAutopilotRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	config, err := client.Operator().AutopilotGetConfiguration(nil)
 	if err != nil {
-		return fmt.Errorf("cannot read the configuration that is to be changed: %w", err)
+		return fmt.Errorf("cannot read the current configuration: %w", err)
 	}
 	if changed := r.change(config); changed == 0 {
-		return errors.New("nothing to change: no setting is given")
+		return errors.New("nothing to change: specify at least one setting")
 	}
-	doubt := r.doubtQuorum(client, config.MinQuorum)
+	warning := r.quorumWarning(client, config.MinQuorum)
 	switch done, err := client.Operator().AutopilotCASConfiguration(config, nil); {
 	case err != nil:
 		return fmt.Errorf("cannot change the configuration: %w", err)
 	case !done:
-		return errors.New("cannot change the configuration: somebody else changed it at the same time; look at it and try again")
+		return errors.New("cannot change the configuration: it was modified concurrently; review it and try again")
 	}
-	if doubt != "" {
-		fmt.Fprintf(streams.Err, "Warning: %s\n", doubt)
+	if warning != "" {
+		fmt.Fprintf(streams.Err, "Warning: %s\n", warning)
 	}
 	fmt.Fprintln(streams.Out, "Configuration updated!")
 	return nil
 }
 
-// doubtQuorum says what is to be said of a number of voters, if it was given, that
-// there are not. It may be meant for servers to come.
-func (r *setAutopilotRunner) doubtQuorum(client *api.Client, least uint) string {
+// quorumWarning returns a warning if -min-quorum exceeds the number of voters. That is allowed
+// because servers may be added later.
+func (r *setAutopilotRunner) quorumWarning(client *api.Client, least uint) string {
 	given := false
 	r.flags.Visit(func(f *flag.Flag) { given = given || f.Name == "min-quorum" })
 	if !given || least <= 1 {
@@ -154,7 +154,7 @@ func (r *setAutopilotRunner) doubtQuorum(client *api.Client, least uint) string 
 	}
 	now, err := client.Operator().RaftGetConfiguration(&api.QueryOptions{AllowStale: true})
 	if err != nil {
-		return "" // who may set it need not know it
+		return "" // the token may lack read permission
 	}
 	voters := uint(0)
 	for _, s := range now.Servers {
@@ -165,10 +165,10 @@ func (r *setAutopilotRunner) doubtQuorum(client *api.Client, least uint) string 
 	if least <= voters {
 		return ""
 	}
-	return fmt.Sprintf("-min-quorum=%d is more than the servers that vote, %d: none of those that fails is removed until there are more", least, voters)
+	return fmt.Sprintf("-min-quorum=%d exceeds the number of voters (%d): failed servers will not be removed until more are added", least, voters)
 }
 
-// change carries what the flags gave over to config, and counts it.
+// change applies the specified flags to config and returns their number.
 func (r *setAutopilotRunner) change(config *api.AutopilotConfiguration) int {
 	settings := map[string]func(){
 		"cleanup-dead-servers":      func() { config.CleanupDeadServers = r.given.CleanupDeadServers },
@@ -208,7 +208,7 @@ func (r *autopilotStateRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	state, err := client.Operator().AutopilotState(r.connection.QueryOptions())
 	if err != nil {
-		return fmt.Errorf("cannot see how the servers are: %w", err)
+		return fmt.Errorf("cannot read the Autopilot state: %w", err)
 	}
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, state)

@@ -16,51 +16,50 @@ import (
 func raftCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "raft",
-		Summary:  "See and change which servers take part in Raft",
-		Examples: []cli.Example{{Description: "Who takes part", Line: "muster operator raft list-peers"}},
+		Summary:  "Inspect and change the Raft configuration",
+		Examples: []cli.Example{{Description: "List the Raft peers", Line: "muster operator raft list-peers"}},
 		Children: []*cli.Command{
 			{
 				Name:    "list-peers",
-				Summary: "List the servers that take part in Raft",
-				Details: `The last columns tell how much of the log each server is known to have, and
-how far it is behind the leader. With -stale any server answers from what it
-knows, which is the way to look when there is no leader. Servers that do not run
-are listed as followers all the same; a warning names them.`,
+				Summary: "List the Raft peers",
+				Details: `The last two columns show each server's last known log index and its lag behind the
+leader. Use -stale if the cluster has no leader. Servers that are down are listed as
+followers and named in a warning.`,
 				Examples: []cli.Example{
-					{Description: "Who takes part, and who is behind", Line: "muster operator raft list-peers"},
-					{Description: "Without a leader", Line: "muster operator raft list-peers -stale"},
+					{Description: "List the Raft peers and their replication lag", Line: "muster operator raft list-peers"},
+					{Description: "List the peers when there is no leader", Line: "muster operator raft list-peers -stale"},
 				},
 				New: func() cli.Runner { return &listPeersRunner{} },
 			},
 			recoverCommand(),
 			{
 				Name:    "remove-peer",
-				Summary: "End the part of a server in Raft",
-				Details: `For a server that is gone for good and is listed still. One that is only down
-comes back by itself and needs nothing. A server that runs, and was removed,
-must be stopped before it can join again.`,
+				Summary: "Remove a server from the Raft configuration",
+				Details: `Use this for a permanently failed server that is still listed as a peer. A server that
+is only temporarily down rejoins by itself. A running server that was removed must be
+restarted before it can rejoin.`,
 				Examples: []cli.Example{
-					{Description: "By its ID, as list-peers shows it", Line: "muster operator raft remove-peer -id=f1bd9fd6-d17a-4d6e-b5ec-ab1c2e2b3a6c"},
-					{Description: "By its address", Line: "muster operator raft remove-peer -address=10.0.0.3:8300"},
+					{Description: "Remove a peer by the ID shown by list-peers", Line: "muster operator raft remove-peer -id=f1bd9fd6-d17a-4d6e-b5ec-ab1c2e2b3a6c"},
+					{Description: "Remove a peer by address", Line: "muster operator raft remove-peer -address=10.0.0.3:8300"},
 				},
 				New: func() cli.Runner { return &removePeerRunner{} },
 			},
 			{
 				Name:    "transfer-leader",
-				Summary: "Let the leader hand over to another server",
-				Details: `Without -id to the follower that has most of the log. Takes a moment in which
-there is no leader; writes wait for it.`,
-				Examples: []cli.Example{{Description: "Before the leader's machine is restarted", Line: "muster operator raft transfer-leader"}},
+				Summary: "Transfer leadership to another server",
+				Details: `Without -id, the most up-to-date follower becomes the leader. Writes wait briefly during
+the transfer.`,
+				Examples: []cli.Example{{Description: "Transfer leadership before restarting the leader", Line: "muster operator raft transfer-leader"}},
 				New:      func() cli.Runner { return &transferLeaderRunner{} },
 			},
 		},
 	}
 }
 
-// noServerAnswersAdvice is said when no server answered what each could.
-const noServerAnswersAdvice = `No server answered this agent, though any could have. "muster members" shows whom
-it knows. Start the servers, or ask one that runs by -http-addr. If a majority is
-lost for good, see "muster operator raft recover -h".
+// noServerAdvice follows a stale read that no server responded to.
+const noServerAdvice = `No server responded to this agent. "muster members" lists the servers that it knows.
+Start the servers, or query a running one with -http-addr.
+If quorum is permanently lost, see "muster operator raft recover -h".
 `
 
 type listPeersRunner struct {
@@ -82,10 +81,9 @@ func (r *listPeersRunner) Run(streams cli.Streams, _ []string) error {
 	known, err := client.Operator().RaftGetConfiguration(r.connection.QueryOptions())
 	if err != nil {
 		err = fmt.Errorf("cannot list the servers: %w", err)
-		// Any server may answer with -stale, without a leader, so that there is none
-		// is not why.
+		// A stale read needs no leader, so the default advice would mislead.
 		if r.connection.QueryOptions().AllowStale && strings.Contains(err.Error(), cli.NoLeader) {
-			return cli.WithAdvice(err, noServerAnswersAdvice)
+			return cli.WithAdvice(err, noServerAdvice)
 		}
 		return err
 	}
@@ -95,7 +93,7 @@ func (r *listPeersRunner) Run(streams cli.Streams, _ []string) error {
 		printPeers(streams.Out, known.Servers)
 	}
 	if gone := notAlive(client, known.Servers); r.connection.QueryOptions().Datacenter == "" && len(gone) > 0 {
-		fmt.Fprintf(streams.Err, "Warning: as the agent that was asked sees it, these do not run: %s\n", strings.Join(gone, ", "))
+		fmt.Fprintf(streams.Err, "Warning: the agent reports that these servers are not alive: %s\n", strings.Join(gone, ", "))
 	}
 	return err
 }
@@ -113,8 +111,7 @@ func printPeers(w io.Writer, servers []*api.RaftServer) {
 	cli.PrintTable(w, rows, cli.TableGap)
 }
 
-// notAlive names the servers that are no members that live, as the agent sees it: the
-// table has but leaders and followers.
+// notAlive lists the peers that are not live gossip members, which the table does not show.
 func notAlive(client *api.Client, servers []*api.RaftServer) (gone []string) {
 	members, err := client.Agent().Members(false)
 	if err != nil {
@@ -129,7 +126,7 @@ func notAlive(client *api.Client, servers []*api.RaftServer) (gone []string) {
 	for _, s := range servers {
 		switch now, ok := status[s.ID]; {
 		case !ok:
-			gone = append(gone, fmt.Sprintf("%s (no member)", s.ID))
+			gone = append(gone, fmt.Sprintf("%s (not a member)", s.ID))
 		case now != "alive":
 			gone = append(gone, fmt.Sprintf("%s (%s)", s.Node, now))
 		}
@@ -137,7 +134,7 @@ func notAlive(client *api.Client, servers []*api.RaftServer) (gone []string) {
 	return gone
 }
 
-// trails says how far a server is behind the leader, as far as that is known.
+// trails formats a server's replication lag, if known.
 func trails(s *api.RaftServer, all []*api.RaftServer) string {
 	if s.Leader {
 		return "-"
@@ -146,7 +143,7 @@ func trails(s *api.RaftServer, all []*api.RaftServer) string {
 		if !leader.Leader {
 			continue
 		}
-		// A follower that is asked with -stale does not know how far others are.
+		// A follower that serves a stale read does not know the indexes of other servers.
 		if leader.LastIndex == 0 {
 			break
 		}
@@ -160,11 +157,11 @@ func trails(s *api.RaftServer, all []*api.RaftServer) string {
 	return "unknown"
 }
 
-// whoCanLead names the servers that can lead, as far as an agent tells.
-func whoCanLead(client *api.Client, q *api.QueryOptions) string {
+// describeVoters lists the voters for an error message.
+func describeVoters(client *api.Client, q *api.QueryOptions) string {
 	known, err := client.Operator().RaftGetConfiguration(q)
 	if err != nil {
-		return fmt.Sprintf("Which servers there are is not known either: %v", err)
+		return fmt.Sprintf("Cannot list the voters either: %v", err)
 	}
 	var voters []string
 	for _, s := range known.Servers {
@@ -172,7 +169,7 @@ func whoCanLead(client *api.Client, q *api.QueryOptions) string {
 			voters = append(voters, fmt.Sprintf("%s (%s)", s.ID, s.Node))
 		}
 	}
-	return "The servers with a vote are " + strings.Join(voters, ", ")
+	return "The voters are " + strings.Join(voters, ", ")
 }
 
 type removePeerRunner struct {
@@ -184,12 +181,12 @@ func (r *removePeerRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.id, "id", "", "The `ID` of the server.")
-	flags.StringVar(&r.address, "address", "", "Its `address` instead, as host:port.")
+	flags.StringVar(&r.address, "address", "", "The `address` of the server, as host:port.")
 }
 
 func (r *removePeerRunner) Run(streams cli.Streams, _ []string) error {
 	if (r.id == "") == (r.address == "") {
-		return errors.New("exactly one of -id and -address must name the server")
+		return errors.New("exactly one of -id and -address is required")
 	}
 	client, err := r.connection.Client()
 	if err != nil {
@@ -214,7 +211,7 @@ type transferLeaderRunner struct {
 func (r *transferLeaderRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.StringVar(&r.id, "id", "", "The `ID` of the server that is to lead. Default: the one that has most of the log.")
+	flags.StringVar(&r.id, "id", "", "The `ID` of the new leader. Default: the most up-to-date follower.")
 }
 
 func (r *transferLeaderRunner) Run(streams cli.Streams, _ []string) error {
@@ -225,11 +222,11 @@ func (r *transferLeaderRunner) Run(streams cli.Streams, _ []string) error {
 	done, err := client.Operator().RaftLeaderTransfer(r.id, r.connection.QueryOptions())
 	switch {
 	case err != nil && strings.Contains(err.Error(), "Could not find address for server id"):
-		return fmt.Errorf("cannot hand over: %w. %s", err, whoCanLead(client, r.connection.QueryOptions()))
+		return fmt.Errorf("cannot transfer leadership: %w. %s", err, describeVoters(client, r.connection.QueryOptions()))
 	case err != nil:
-		return fmt.Errorf("cannot hand over: %w", err)
+		return fmt.Errorf("cannot transfer leadership: %w", err)
 	case !done.Success:
-		return errors.New("cannot hand over: the leader did not, and does not say why")
+		return errors.New("cannot transfer leadership: the leader reported a failure without a reason")
 	}
 	fmt.Fprintln(streams.Out, "Success")
 	return nil

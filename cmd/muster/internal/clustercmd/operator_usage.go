@@ -19,16 +19,16 @@ import (
 func usageCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "usage",
-		Summary:  "Count what is registered",
-		Examples: []cli.Example{{Description: "Services and instances", Line: "muster operator usage instances"}},
+		Summary:  "Report catalog usage",
+		Examples: []cli.Example{{Description: "Count services and instances", Line: "muster operator usage instances"}},
 		Children: []*cli.Command{{
 			Name:    "instances",
 			Summary: "Count services and their instances",
-			Details: `Without -billable and -connect both are counted. Billable instances are all but
-those of the servers themselves and of a service mesh.`,
+			Details: `Shows both billable and service mesh instances by default. Billable instances exclude
+the servers' own service and service mesh services.`,
 			Examples: []cli.Example{
-				{Description: "Here", Line: "muster operator usage instances"},
-				{Description: "In every datacenter, by datacenter", Line: "muster operator usage instances -all-datacenters"},
+				{Description: "Count in the local datacenter", Line: "muster operator usage instances"},
+				{Description: "Count in every datacenter", Line: "muster operator usage instances -all-datacenters"},
 			},
 			New: func() cli.Runner { return &usageRunner{} },
 		}},
@@ -48,7 +48,7 @@ func (r *usageRunner) Define(flags *flag.FlagSet) {
 	r.connection.DefineServer(flags)
 	flags.BoolVar(&r.everywhere, "all-datacenters", false, "Count in all datacenters.")
 	flags.BoolVar(&r.billable, "billable", false, "Count billable instances only.")
-	flags.BoolVar(&r.connect, "connect", false, "Count instances of a service mesh only.")
+	flags.BoolVar(&r.connect, "connect", false, "Count service mesh instances only.")
 	r.format.Define(flags)
 }
 
@@ -73,7 +73,7 @@ func (r *usageRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-// read asks for the counts. The client library cannot ask for all datacenters.
+// read fetches the counts. The client library cannot query all datacenters.
 func (r *usageRunner) read() (map[string]api.ServiceUsage, error) {
 	client, err := r.connection.Client()
 	if err != nil {
@@ -97,7 +97,7 @@ func (r *usageRunner) read() (map[string]api.ServiceUsage, error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(text, &usage); err != nil {
-		return nil, fmt.Errorf("the answer cannot be read: %w", err)
+		return nil, fmt.Errorf("cannot decode the response: %w", err)
 	}
 	return usage.Usage, nil
 }

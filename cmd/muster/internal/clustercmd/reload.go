@@ -15,11 +15,11 @@ import (
 func reloadCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "reload",
-		Summary: "Let the agent read its configuration again",
-		Details: `Takes over what may change while the agent runs, and names it, and also what waits
-for a restart. If something is wrong with the configuration, the command says what and
-the agent stays as it is.`,
-		Examples: []cli.Example{{Description: "Check, then take over", Line: "muster validate /etc/muster.d && muster reload"}},
+		Summary: "Reload the agent's configuration",
+		Details: `Applies the reloadable settings, and lists the applied changes and those that require a
+restart. If the configuration is invalid, the command reports the error and the agent
+keeps its current configuration.`,
+		Examples: []cli.Example{{Description: "Validate the configuration, then reload it", Line: "muster validate /etc/muster.d && muster reload"}},
 		New: func() cli.Runner {
 			return &reloadRunner{}
 		},
@@ -35,7 +35,7 @@ func (r *reloadRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	// The client keeps the headers of this answer to itself.
+	// The client library does not expose the headers of this response.
 	headers := &headerTransport{base: config.HttpClient.Transport}
 	config.HttpClient.Transport = headers
 	client, err := api.NewClient(config)
@@ -50,7 +50,7 @@ func (r *reloadRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-// headerTransport remembers the headers of the last answer.
+// headerTransport records the headers of the last response.
 type headerTransport struct {
 	base http.RoundTripper
 	last http.Header
@@ -65,8 +65,8 @@ func (t *headerTransport) RoundTrip(request *http.Request) (*http.Response, erro
 	return response, err
 }
 
-// printReloadReport prints what a reload led to, as the agent tells it. Agents
-// that are not Muster tell nothing.
+// printReloadReport prints the changes listed in the response header, which Consul agents do not
+// send.
 func printReloadReport(w io.Writer, header string) {
 	var report struct {
 		Applied, Restart []struct{ Key, Text string }
@@ -79,23 +79,24 @@ func printReloadReport(w io.Writer, header string) {
 		fmt.Fprintln(w, "Nothing changed")
 	}
 	for _, change := range report.Applied {
-		fmt.Fprintf(w, "Taken over: %s: %s\n", cli.Printable(change.Key), cli.Printable(change.Text))
+		fmt.Fprintf(w, "Applied: %s: %s\n", cli.Printable(change.Key), cli.Printable(change.Text))
 	}
 	for _, change := range report.Restart {
 		fmt.Fprintf(w, "Needs a restart: %s: %s\n", cli.Printable(change.Key), cli.Printable(change.Text))
 	}
 	if report.More > 0 {
-		fmt.Fprintf(w, "And %d more, which the agent's log names\n", report.More)
+		fmt.Fprintf(w, "%d more changes are listed in the agent's log\n", report.More)
 	}
 }
 
 func leaveCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "leave",
-		Summary: "Let the agent leave its cluster and stop",
-		Details: `Others see that it left, instead of that it failed; what it registered is removed.`,
+		Summary: "Gracefully leave the cluster and stop the agent",
+		Details: `Other members see the agent as left instead of failed, and its services and checks are
+deregistered.`,
 		Examples: []cli.Example{
-			{Description: "The agent on this machine", Line: "muster leave"},
+			{Description: "Stop the local agent", Line: "muster leave"},
 		},
 		New: func() cli.Runner {
 			return &requestRunner{doing: "leave the cluster", done: "Graceful leave complete", request: (*api.Agent).Leave}
@@ -103,11 +104,11 @@ func leaveCommand() *cli.Command {
 	}
 }
 
-// requestRunner asks the agent for one thing, which has neither data nor answer.
+// requestRunner sends one request that has no request or response body.
 type requestRunner struct {
 	connection cli.Connection
-	doing      string // what is asked, after "cannot"
-	done       string // the line that tells of success
+	doing      string // the action, for error messages
+	done       string // the success message
 	request    func(*api.Agent) error
 }
 

@@ -12,20 +12,20 @@ func TestCommandLine(t *testing.T) {
 		name string
 		line string
 		code int
-		out  string // contained in standard output; empty means nothing is there
+		out  string // a substring of standard output; "" requires it to be empty
 		err  string // likewise in standard error
 	}{
 		{"no command", "", 127, "", "Commands:"},
-		{"unknown command", "frobnicate", 127, "", `there is no command "muster frobnicate"`},
-		{"slip in a command", "member", 127, "", `there is no command "muster member"; did you mean "muster members"?`},
+		{"unknown command", "frobnicate", 127, "", `unknown command "muster frobnicate"`},
+		{"slip in a command", "member", 127, "", `unknown command "muster member"; did you mean "muster members"?`},
 		{"beginning of a command", "snap", 127, "", `did you mean "muster snapshot"?`},
-		{"slip in a command of a group", "kv gte a", 1, "", `there is no command "muster kv gte"; did you mean "muster kv get"?`},
-		{"nothing like any command", "xyzzyx", 127, "", "there is no command \"muster xyzzyx\"\n"},
-		{"command of the mesh", "connect ca", 127, "", `there is no command "muster connect": Muster has no service mesh`},
+		{"slip in a command of a group", "kv gte a", 1, "", `unknown command "muster kv gte"; did you mean "muster kv get"?`},
+		{"nothing like any command", "xyzzyx", 127, "", "unknown command \"muster xyzzyx\"\n"},
+		{"command of the mesh", "connect ca", 127, "", `unknown command "muster connect": Muster has no service mesh`},
 		{"help", "--help", 0, "Commands:", ""},
 		{"help with one dash", "-h", 0, "Commands:", ""},
 		{"group without a command", "kv", 1, "", "Commands:"},
-		{"group with an unknown command", "kv frobnicate", 1, "", `there is no command "muster kv frobnicate"`},
+		{"group with an unknown command", "kv frobnicate", 1, "", `unknown command "muster kv frobnicate"`},
 		{"help of a group", "kv -h", 0, "Commands:", ""},
 		{"help of a command", "kv get --help", 0, "Examples:", ""},
 		{"unknown flag", "kv get -nope a", 1, "", "-nope"},
@@ -35,11 +35,11 @@ func TestCommandLine(t *testing.T) {
 		{"flag without its value", "kv get -separator", 1, "", "flag needs an argument: -separator\n\n    -separator="},
 		{"no flag", "kv get ---a", 1, "", "bad flag syntax: ---a\n\nmuster kv get -h lists all flags.\n"},
 		{"wrong value of a flag", "kv put -flags=many a", 1, "", `"many"`},
-		{"wrong number", "kv put -flags=many a", 1, "", "it must be a whole number of 0 or more\n\n    -flags"},
-		{"wrong duration", "snapshot agent -interval=10", 1, "", `"10" for flag -interval: parse error: it must be a duration as in "90s" or "1h30m"`},
-		{"wrong switch", "operator autopilot set-config -cleanup-dead-servers=maybe", 1, "", "-cleanup-dead-servers: parse error: it must be true or false"},
+		{"wrong number", "kv put -flags=many a", 1, "", "must be a non-negative integer\n\n    -flags"},
+		{"wrong duration", "snapshot agent -interval=10", 1, "", `"10" for flag -interval: parse error: must be a duration such as "90s" or "1h30m"`},
+		{"wrong switch", "operator autopilot set-config -cleanup-dead-servers=maybe", 1, "", "-cleanup-dead-servers: parse error: must be true or false"},
 		{"flag after an argument", "kv put a -flags=1 v", 1, "", "too many arguments (expected 1 to 2, got 3)"},
-		{"that flag is named", "kv put a -flags=1 v", 1, "", `"-flags=1" must stand before`},
+		{"that flag is named", "kv put a -flags=1 v", 1, "", `"-flags=1" must come before`},
 		{"arguments where none belong", "members one", 1, "", "too many arguments (expected none, got 1)"},
 		{"argument is missing", "kv put", 1, "", "too few arguments (expected 1 to 2, got 0)"},
 		{"version", "version", 0, "Muster v", ""},
@@ -68,7 +68,7 @@ func TestCommandLine(t *testing.T) {
 	}
 }
 
-// Every command explains itself: a summary, an example, and each flag a text.
+// Every command has a summary and an example.
 func TestEveryCommandHasHelp(t *testing.T) {
 	var walk func(t *testing.T, c *cli.Command)
 	walk = func(t *testing.T, c *cli.Command) {

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// What may come next, as zsh and fish ask for it.
+// Completion requests as zsh and fish send them.
 func TestComplete(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/kv/app?keys=&separator=%2F":         {Body: `["app/","application"]`},
@@ -39,7 +39,7 @@ func TestComplete(t *testing.T) {
 		{"kv get -rec", "-recurse"},
 		{"kv get -recurse app", "app/ application"},
 		{"kv get -separator : app", "app/ application"},
-		{"kv get ", "plain"}, // and not what would ring the bell
+		{"kv get ", "plain"}, // keys with control characters are omitted
 		{"kv get app ", ""},
 		{"kv get locked", ""},
 		{"kv put x ", ""},
@@ -71,7 +71,7 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// Shells that were set up for Consul go on completing.
+// Completion works in shells that were configured for Consul.
 func TestCompletionAsConsulAsks(t *testing.T) {
 	t.Setenv("COMP_LINE", "consul kv exp")
 	for _, args := range [][]string{{"consul", "exp", "kv"}, nil} {
@@ -85,7 +85,7 @@ func TestCompletionAsConsulAsks(t *testing.T) {
 	}
 }
 
-// Settings of shells get a line once, and lose it again; what people wrote stays.
+// Installation is idempotent and reversible, and preserves the user's own lines.
 func TestCompletionInstall(t *testing.T) {
 	home := t.TempDir()
 	for _, name := range []string{"HOME", "ZDOTDIR", "XDG_CONFIG_HOME"} {

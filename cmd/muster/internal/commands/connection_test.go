@@ -16,12 +16,12 @@ import (
 )
 
 func TestEnvironment(t *testing.T) {
-	folder := t.TempDir()
-	tokenFile := filepath.Join(folder, "token")
+	dir := t.TempDir()
+	tokenFile := filepath.Join(dir, "token")
 	if err := os.WriteFile(tokenFile, []byte("  from-file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wideFile := filepath.Join(folder, "wide")
+	wideFile := filepath.Join(dir, "wide")
 	if err := os.WriteFile(wideFile, []byte("\xff\xfew\x00i\x00d\x00e\x00\r\x00\n\x00"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -99,6 +99,8 @@ func TestTLS(t *testing.T) {
 		{name: "trusted by a flag", flags: []string{"-http-addr=https://" + address, "-ca-file=" + certificate, "-tls-server-name=example.com"}},
 		{name: "trusted by the environment",
 			set: map[string]string{"MUSTER_HTTP_ADDR": address, "MUSTER_HTTP_SSL": "true", "MUSTER_CACERT": certificate, "CONSUL_CACERT": "/nonexistent"}},
+		{name: "CA file with a byte-order mark", flags: []string{"-http-addr=https://" + address, "-ca-file=" + clitest.WriteFile(t, "ca.pem", "\ufeff"+readPage(t, certificate))}},
+		{name: "CA directory", flags: []string{"-http-addr=https://" + address, "-ca-path=" + filepath.Dir(certificate)}},
 		{name: "not trusted", flags: []string{"-http-addr=https://" + address}, code: 1},
 		{name: "not looked at", set: map[string]string{"CONSUL_HTTP_SSL_VERIFY": "false"}, flags: []string{"-http-addr=https://" + address}},
 		{name: "looked at after all", code: 1, flags: []string{"-http-addr=https://" + address},
@@ -140,7 +142,7 @@ func TestPathPrefix(t *testing.T) {
 
 func TestAddressOfUnknownKind(t *testing.T) {
 	got := runLine("", "catalog", "datacenters", "-http-addr=gopher://127.0.0.1:70")
-	got.Check(t, clitest.Want{Err: `cannot use the address "gopher://127.0.0.1:70"`, Code: 1})
+	got.Check(t, clitest.Want{Err: `invalid address "gopher://127.0.0.1:70"`, Code: 1})
 }
 
 // Errors name the variable that is set, by either of its names.
@@ -148,8 +150,8 @@ func TestErrorsNameTheVariable(t *testing.T) {
 	for _, c := range []struct{ name, value, want string }{
 		{"CONSUL_HTTP_SSL", "perhaps", `the environment variable CONSUL_HTTP_SSL must be true or false, not "perhaps"`},
 		{"MUSTER_HTTP_SSL_VERIFY", "perhaps", "the environment variable MUSTER_HTTP_SSL_VERIFY must be"},
-		{"CONSUL_HTTP_ADDR", "gopher://127.0.0.1:70", `cannot use the address "gopher://127.0.0.1:70" of CONSUL_HTTP_ADDR: `},
-		{"CONSUL_HTTP_ADDR", "unix:///nonexistent", "or the environment variable CONSUL_HTTP_ADDR says where it is"},
+		{"CONSUL_HTTP_ADDR", "gopher://127.0.0.1:70", `invalid address "gopher://127.0.0.1:70" in CONSUL_HTTP_ADDR: `},
+		{"CONSUL_HTTP_ADDR", "unix:///nonexistent", "or the environment variable CONSUL_HTTP_ADDR."},
 		{"CONSUL_HTTP_TOKEN_FILE", "/nonexistent", "CONSUL_HTTP_TOKEN_FILE: cannot read the token file"},
 		{"CONSUL_CACERT", "/nonexistent", "cannot set up TLS (see CONSUL_CACERT): "},
 	} {
@@ -160,7 +162,7 @@ func TestErrorsNameTheVariable(t *testing.T) {
 	}
 }
 
-// An empty file is no token: a pipe into it has failed, or the token that it is for is yet to be made.
+// An empty token file is an error, except for commands that create the token.
 func TestEmptyTokenFile(t *testing.T) {
 	empty := clitest.WriteFile(t, "empty", "\n")
 	stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/acl/bootstrap": {Body: `{"SecretID": "s5"}`}})
@@ -180,7 +182,7 @@ func TestEmptyTokenFile(t *testing.T) {
 	}
 }
 
-// A certificate that lacks the name that was called has a way out.
+// A certificate name mismatch comes with advice.
 func TestCertificateForAnotherName(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -193,7 +195,7 @@ func TestCertificateForAnotherName(t *testing.T) {
 	}
 }
 
-// An agent that tidies up paths would let a command write to another key.
+// Following a redirect to a normalized path would write to the wrong key.
 func TestRedirects(t *testing.T) {
 	other := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/kv/a//b": {Body: "true"}, "GET /v1/kv/a//b": {Body: "[" + kvEntryJSON + "]"}})
 	to := func(status int, location string) clitest.Response {
@@ -207,16 +209,16 @@ func TestRedirects(t *testing.T) {
 		want  clitest.Want
 	}{
 		{"to another key", to(307, "/v1/kv/a/b"), []string{"kv", "put", "a//b", "v"}, "PUT /v1/kv/a//b",
-			clitest.Want{Err: `the answer to /v1/kv/a//b sends on to /v1/kv/a/b, which is something else`, Code: 1}},
+			clitest.Want{Err: `refusing a redirect from /v1/kv/a//b to a different path, /v1/kv/a/b`, Code: 1}},
 		{"to another tree", to(301, "/v1/kv/a/?recurse="), []string{"kv", "delete", "-recurse", "a//"}, "DELETE /v1/kv/a//?recurse=",
-			clitest.Want{Err: "which is something else", Code: 1}},
+			clitest.Want{Err: "to a different path", Code: 1}},
 		{"to another service", to(307, "/v1/agent/service/deregister/a"), []string{"services", "deregister", "-id=/a"}, "PUT /v1/agent/service/deregister//a",
-			clitest.Want{Err: "which is something else", Code: 1}},
+			clitest.Want{Err: "to a different path", Code: 1}},
 		{"to another agent", to(307, other.Server.URL+"/v1/kv/a//b"), []string{"kv", "put", "a//b", "v"}, "PUT /v1/kv/a//b",
 			clitest.Want{Out: "Success! Data written to: a//b\n"}},
 		{"to another agent, as a question", to(301, other.Server.URL+"/v1/kv/a//b"), []string{"kv", "put", "a//b", "v"}, "PUT /v1/kv/a//b",
-			clitest.Want{Err: "which would do no more than read", Code: 1}},
-		{"in a circle", to(307, "/v1/kv/a"), []string{"kv", "get", "a"}, "GET /v1/kv/a", clitest.Want{Err: "without an end, 10 times so far", Code: 1}},
+			clitest.Want{Err: "changes the request method", Code: 1}},
+		{"in a circle", to(307, "/v1/kv/a"), []string{"kv", "get", "a"}, "GET /v1/kv/a", clitest.Want{Err: "stopped after 10 redirects", Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			stub := clitest.NewAgent(t, map[string]clitest.Response{test.line: test.agent})
@@ -230,7 +232,7 @@ func TestRedirects(t *testing.T) {
 	}
 }
 
-// A stream is asked for where every other request goes, with the same token.
+// Streams use the same address and token as other requests.
 func TestStreamConnection(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /prefix/v1/kv/a?dc=dc2&recurse=&stale=": {Body: "[]"}})
 	for _, test := range []struct {
@@ -250,7 +252,7 @@ func TestStreamConnection(t *testing.T) {
 	}
 }
 
-// writePEM writes a certificate where flags can name it.
+// writePEM writes a certificate file.
 func writePEM(t *testing.T, path string, certificate []byte) {
 	t.Helper()
 	block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})

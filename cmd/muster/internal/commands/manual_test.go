@@ -9,8 +9,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// The page for those who know Consul lists every command that can be run, and no other
-// unless it says that it is absent.
+// The migration guide lists every command, and marks unsupported ones as absent.
 func TestCommandsOfConsul(t *testing.T) {
 	const page = sourceTop + "/docs/coming-from-consul.md"
 	_, rest, ok := strings.Cut(readPage(t, page), "\n## Commands\n")

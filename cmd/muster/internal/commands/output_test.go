@@ -11,7 +11,7 @@ import (
 
 const kvEntryJSON = `{"LockIndex":0,"Key":"app/a","Flags":3,"Value":"b25l","CreateIndex":5,"ModifyIndex":6}`
 
-// A script must not take what was cut off for the whole.
+// A command fails if its output is truncated.
 func TestLostResults(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/kv/a":                {Body: "[" + kvEntryJSON + "]"},

@@ -140,7 +140,7 @@ func TestE2EQuorumLost(t *testing.T) {
 	}
 	data := filepath.Join(survivor.settings.dir, "data")
 	got := runMuster(t, "operator", "raft", "recover", "-write", data)
-	if got.Code != 0 || !strings.Contains(got.Out, "The logs of 1 of 3 voters are here, and 2 would be a majority.") || !strings.Contains(got.Out, "WRITTEN: ") {
+	if got.Code != 0 || !strings.Contains(got.Out, "The logs of 1 of 3 voters are present, and a quorum is 2.") || !strings.Contains(got.Out, "WRITTEN: ") {
 		t.Fatalf("exit code %d: %s%s", got.Code, got.Out, got.Err)
 	}
 	if got := runMuster(t, "operator", "raft", "recover", "-write", data); got.Code != 1 || !strings.Contains(got.Err, "peers.json already") {

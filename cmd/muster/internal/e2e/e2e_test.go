@@ -116,10 +116,10 @@ func TestE2ECommands(t *testing.T) {
 	}{
 		{"kv put app/limit 100", clitest.Want{Out: "Success! Data written to: app/limit\n"}},
 		{"kv get app/limit", clitest.Want{Out: "100\n"}},
-		{"kv put -cas app/limit 200", clitest.Want{Err: "it exists already", Code: 1}},
+		{"kv put -cas app/limit 200", clitest.Want{Err: "it already exists", Code: 1}},
 		{"kv get -keys", clitest.Want{Out: "app/\n"}},
 		{"kv get -recurse app", clitest.Want{Out: "app/limit:100\n"}},
-		{"kv get nope", clitest.Want{Err: "there is no key nope", Code: 1}},
+		{"kv get nope", clitest.Want{Err: "key not found: nope", Code: 1}},
 		{"kv delete -recurse app/", clitest.Want{Out: "Success! Deleted keys with prefix: app/\n"}},
 		{"kv delete app/limit", clitest.Want{Out: "Success! Deleted key: app/limit\n"}},
 		{"services register -name=web -port=80 -tag=v1", clitest.Want{Out: "Registered service: web\n"}},

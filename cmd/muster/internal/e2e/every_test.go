@@ -208,7 +208,7 @@ func TestEveryCommandRefusesArguments(t *testing.T) {
 	for _, c := range everyCommand(t) {
 		c.expectFailure(t, c.run(t, nil, "-nonsense"), "flag provided but not defined: -nonsense")
 		if c.flags.Lookup("format") != nil {
-			c.expectFailure(t, c.run(t, nil, "-format=xml"), `it must be pretty or json, not "xml"`)
+			c.expectFailure(t, c.run(t, nil, "-format=xml"), `must be pretty or json, not "xml"`)
 		}
 		if c.MaxArgs >= 0 {
 			more := c

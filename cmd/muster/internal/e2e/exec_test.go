@@ -93,7 +93,7 @@ disable_remote_exec = %v`, i, root, root, i == 4))
 	}
 	shows(errs, "n2: the command failed with exit code 3\n")
 	interrupt(command, out, errs)
-	shows(errs, "n3: the command is ended before it is done: interrupted\n")
+	shows(errs, "n3: the command was canceled: interrupted\n")
 	shows(out, "\n2 / 3 node(s) completed / acknowledged\n")
 	expectNoChild(t, folder)
 	if _, err := os.Stat(filepath.Join(folder, "refused")); err == nil {

@@ -79,7 +79,7 @@ func TestE2ELock(t *testing.T) {
 		{"one of two", []string{"-n=2", "both", guarded}, 0, "Success! Data written to: done\n", ""},
 		{"one of three, where others say two", []string{"-n=3", "jobs/.lock", "true"}, 0, "", ""},
 		{"no prefix", []string{"/", "true"}, 1, "", "PREFIX must not be empty"},
-		{"a flag too late", []string{"jobs", "-n=2", "true"}, 1, "", "the flag -n=2 must stand before PREFIX"},
+		{"a flag too late", []string{"jobs", "-n=2", "true"}, 1, "", "the flag -n=2 must come before PREFIX"},
 		{"nobody may hold it", []string{"-n=0", "jobs", "true"}, 1, "", "at least 1"},
 	} {
 		if got := l.lock(c.args...); got.Code != c.code || got.Out != c.out || !strings.Contains(got.Err, c.err) {
@@ -114,7 +114,7 @@ func TestE2ELockIsLost(t *testing.T) {
 	}
 	first, mark := begin("jobs")
 	session := l.holder("jobs/.lock")
-	if got := l.lock("-timeout=100ms", "jobs", "echo never"); got.Code != 1 || !strings.Contains(got.Err, "others hold it for longer than 100ms") {
+	if got := l.lock("-timeout=100ms", "jobs", "echo never"); got.Code != 1 || !strings.Contains(got.Err, "timed out after 100ms") {
 		t.Errorf("a second one: %+v", got)
 	}
 	if _, err := l.client.Session().Destroy(session, nil); err != nil {
@@ -182,7 +182,7 @@ func TestE2ELockForOthers(t *testing.T) {
 	l := newLockTour(t)
 	self := binary(t) + " lock -http-addr=" + l.settings.address()
 	got := l.lock("-n=2", "jobs", self+" jobs true; "+self+" -n=3 jobs true")
-	if n := strings.Count(got.Err, "others use it with another -n"); n != 2 {
+	if n := strings.Count(got.Err, "in use with a different -n"); n != 2 {
 		t.Errorf("%d of 2 say why they do not get the lock: %s", n, got.Err)
 	}
 }

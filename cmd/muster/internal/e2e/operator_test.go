@@ -22,7 +22,7 @@ func TestE2ERecover(t *testing.T) {
 	if _, err := p.client.KV().Put(&api.KVPair{Key: "kept", Value: []byte("yes")}, nil); err != nil {
 		t.Fatal(err)
 	}
-	p.muster(t, "operator", "raft", "recover", data).Check(t, clitest.Want{Err: "is running: stop it, and all others", Code: 1})
+	p.muster(t, "operator", "raft", "recover", data).Check(t, clitest.Want{Err: "is running; stop all servers", Code: 1})
 	p.signal(t, syscall.SIGKILL)
 
 	id, err := os.ReadFile(filepath.Join(data, "node-id"))
@@ -31,7 +31,7 @@ func TestE2ERecover(t *testing.T) {
 	}
 	server := strings.TrimSpace(string(id))
 	looked := runMuster(t, "operator", "raft", "recover", data)
-	for _, want := range []string{"recommended\n", "Server " + server + " (" + data + ") is to go on.", "logs of 1 of 1 voters", "Nothing was written."} {
+	for _, want := range []string{"recommended\n", "Recover from server " + server + " (" + data + ").", "logs of 1 of 1 voters", "Nothing was written."} {
 		if looked.Code != 0 || looked.Err != "" || !strings.Contains(looked.Out, want) {
 			t.Fatalf("exit code %d, no %q in %s%s", looked.Code, want, looked.Out, looked.Err)
 		}

@@ -111,7 +111,7 @@ watches = [
 
 	p.signal(t, syscall.SIGTERM)
 	says := func() string { return command.Stderr.(*clitest.Buffer).String() }
-	is("the command misses the agent", "true", func() string { return fmt.Sprint(strings.HasPrefix(says(), "Cannot watch, and trying again: ")) })
+	is("the command misses the agent", "true", func() string { return fmt.Sprint(strings.HasPrefix(says(), "Watch failed, retrying: ")) })
 	p = startServer(t, s)
 	muster("kv", "put", "app/a", "3")
 	expect("command", "1 2 3")
@@ -123,7 +123,7 @@ watches = [
 	}
 	// Each reason is told once, and that it is over.
 	lines := slices.Collect(strings.Lines(says()))
-	if once := slices.Compact(slices.Clone(lines)); len(once) != len(lines) || lines[len(lines)-1] != "Watching again.\n" {
+	if once := slices.Compact(slices.Clone(lines)); len(once) != len(lines) || lines[len(lines)-1] != "Watch resumed.\n" {
 		t.Errorf("the command says %q", lines)
 	}
 	if got := values("key"); !strings.HasSuffix(got, " 3") {

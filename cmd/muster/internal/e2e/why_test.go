@@ -37,14 +37,14 @@ func TestE2EWhy(t *testing.T) {
 	says(why(2, "web"), `No instance of the service "web" is known`, "history begins at index ")
 
 	registerInstances(t, p, 8080)
-	says(why(1, "web"), "web: its only instance does not answer.\n", "web-8080 on n1 (127.0.0.1:8080) does NOT answer.\n",
+	says(why(1, "web"), "web: the only instance is unavailable.\n", "web-8080 on n1 (127.0.0.1:8080) is UNAVAILABLE.\n",
 		"the application has not reported yet", "by 127.0.0.1:", "(PUT /v1/agent/service/register)")
 
 	passes(t, p, "web-8080", api.HealthPassing)
 	p.expectPorts(t, name, 8080)
-	says(why(0, "web"), "web: its only instance answers.\n", "check service:web-8080 turned passing, by 127.0.0.1:", "(PUT /v1/agent/check/update/)")
-	says(why(0, "-stale", "-node=n1", "web"), "web on n1: its only instance answers.\n")
-	says(why(2, "-node=n2", "web"), `web has no instance on the node "n2"`)
+	says(why(0, "web"), "web: the only instance is available.\n", "check service:web-8080 turned passing, by 127.0.0.1:", "(PUT /v1/agent/check/update/)")
+	says(why(0, "-stale", "-node=n1", "web"), "web on n1: the only instance is available.\n")
+	says(why(2, "-node=n2", "web"), `web has no current or recently removed instance on node "n2"`)
 
 	p.muster(t, "maint", "-enable", "-service=web-8080", "-reason=new disk").Check(t, clitest.Want{Out: "Service maintenance is now enabled for \"web-8080\"\n"})
 	p.expectPorts(t, name)
@@ -67,8 +67,8 @@ func TestE2EWhy(t *testing.T) {
 
 	p.muster(t, "services", "deregister", "-id=web-8080").Check(t, clitest.Want{Out: "Deregistered service: web-8080\n"})
 	p.expectPorts(t, name)
-	says(why(1, "web"), "web: no instance is registered any more.\n", "web-8080 on n1 (127.0.0.1:8080): ", "removed, by 127.0.0.1:", "(PUT /v1/agent/service/deregister/)")
+	says(why(1, "web"), "web: no instances remain registered.\n", "web-8080 on n1 (127.0.0.1:8080): ", "removed, by 127.0.0.1:", "(PUT /v1/agent/service/deregister/)")
 
 	// The servers are a service too.
-	says(why(0, "consul"), "consul: its only instance answers.\n")
+	says(why(0, "consul"), "consul: the only instance is available.\n")
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// kvEntry is a key as it stands in an export.
+// kvEntry is one entry of an export.
 type kvEntry struct {
 	Key   string `json:"key"`
 	Flags uint64 `json:"flags"`
@@ -29,15 +29,14 @@ type kvEntry struct {
 func kvExportCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "export",
-		Summary:   "Print a tree of keys as JSON, for import",
+		Summary:   "Export keys as JSON",
 		Arguments: "[PREFIX]",
 		MaxArgs:   1,
-		Details: `Without PREFIX, every key there is. Locks and indexes are not part of an export.
-Entries are printed while they arrive: if the command fails half way, so does
-reading what it printed.`,
+		Details: `Exports all keys if PREFIX is omitted or "/". Locks and indexes are not exported. The
+output is streamed; if the command fails midway, the output is not valid JSON.`,
 		Examples: []cli.Example{
-			{Description: "A tree", Line: "muster kv export service/ > service.json"},
-			{Description: "From one cluster into another", Line: "muster kv export | muster kv import -http-addr=192.0.2.1:8500 -"},
+			{Description: "Export a prefix", Line: "muster kv export service/ > service.json"},
+			{Description: "Copy all keys to another cluster", Line: "muster kv export | muster kv import -http-addr=192.0.2.1:8500 -"},
 		},
 		New: func() cli.Runner { return &kvExportRunner{} },
 	}
@@ -56,7 +55,7 @@ func (r *kvExportRunner) Run(streams cli.Streams, args []string) error {
 		prefix = cli.ReadPrefix(args[0])
 	}
 	end := func() {}
-	if !cli.IsTerminal(streams.Out) { // where one sees how far it is
+	if !cli.IsTerminal(streams.Out) { // on a terminal, the output itself shows progress
 		end = streams.Progress(func() string { return "Read " + cli.Megabytes(r.connection.Received.Load()) })
 	}
 	out := bufio.NewWriter(streams.Out)
@@ -77,7 +76,7 @@ func (r *kvExportRunner) export(w io.Writer, prefix string, notices io.Writer) e
 	switch {
 	case errors.As(err, &status) && status.Code == http.StatusNotFound && status.Body == "":
 		explainSlash(notices, prefix)
-		_, err := fmt.Fprintln(w, "[]") // there is no such key
+		_, err := fmt.Fprintln(w, "[]") // no matching keys
 		return err
 	case err != nil:
 		return err
@@ -86,8 +85,8 @@ func (r *kvExportRunner) export(w io.Writer, prefix string, notices io.Writer) e
 	return exportPairs(w, pairs, r.checkName)
 }
 
-// checkName refuses a key that JSON cannot name: what is not UTF-8 arrives as U+FFFD, and
-// would be imported as another key. There may be a key that really has that character.
+// checkName rejects a key that is not valid UTF-8. JSON replaces such bytes with U+FFFD, so an
+// import would create a different key. Keys that really contain U+FFFD are allowed.
 func (r *kvExportRunner) checkName(key string) error {
 	if !strings.ContainsRune(key, utf8.RuneError) {
 		return nil
@@ -99,12 +98,12 @@ func (r *kvExportRunner) checkName(key string) error {
 	if pair, err := keys.Get(key); err != nil || pair != nil && pair.Key == key {
 		return err
 	}
-	return fmt.Errorf("the key %q has bytes that are not UTF-8 where it shows U+FFFD, and JSON cannot hold them: "+
+	return fmt.Errorf("the key %q is not valid UTF-8 and cannot be represented in JSON: "+
 		"rename it, export other prefixes, or save everything with muster snapshot save", key)
 }
 
-// exportPairs turns the agent's list of keys into an export, one at a time. It ends at the
-// first name that check refuses.
+// exportPairs streams the agent's key list to w in export format. It stops at the first key that
+// check rejects.
 func exportPairs(w io.Writer, pairs io.Reader, check func(key string) error) error {
 	decoder := json.NewDecoder(pairs)
 	if err := expectDelim(decoder, '['); err != nil {
@@ -114,7 +113,7 @@ func exportPairs(w io.Writer, pairs io.Reader, check func(key string) error) err
 	for decoder.More() {
 		var pair api.KVPair
 		if err := decoder.Decode(&pair); err != nil {
-			return cutShort(err)
+			return unexpectedEOF(err)
 		}
 		if err := check(pair.Key); err != nil {
 			return err
@@ -145,15 +144,15 @@ func expectDelim(decoder *json.Decoder, want json.Delim) error {
 	token, err := decoder.Token()
 	switch {
 	case err != nil:
-		return cutShort(err)
+		return unexpectedEOF(err)
 	case token != want:
 		return fmt.Errorf("expected %s, got %v", want, token)
 	}
 	return nil
 }
 
-// cutShort names the end of a text that is not complete.
-func cutShort(err error) error {
+// unexpectedEOF converts io.EOF to io.ErrUnexpectedEOF.
+func unexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}

@@ -33,15 +33,15 @@ const exported = `[
 ]
 `
 
-// A key that is not UTF-8 would be another one after an import.
+// A key that is not valid UTF-8 would be imported under a different name.
 func TestKVExportOfNamesThatJSONCannotHold(t *testing.T) {
 	const odd = `{"Key":"a\ufffd","Value":"b25l"}`
 	for _, c := range []struct {
 		name string
-		key  clitest.Response // what the agent says of the key by its name in JSON
+		key  clitest.Response // the response for the name as it appears in JSON
 		want clitest.Want
 	}{
-		{"bytes that are not UTF-8", clitest.Response{Status: 404}, clitest.Want{Err: "has bytes that are not UTF-8", Code: 1}},
+		{"bytes that are not UTF-8", clitest.Response{Status: 404}, clitest.Want{Err: "is not valid UTF-8", Code: 1}},
 		{"the character itself", clitest.Response{Body: "[" + odd + "]"}, clitest.Want{Out: "[\n\t{\n\t\t\"key\": \"a\ufffd\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"b25l\"\n\t}\n]\n"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -53,11 +53,11 @@ func TestKVExportOfNamesThatJSONCannotHold(t *testing.T) {
 
 func TestKVExport(t *testing.T) {
 	for _, test := range []struct {
-		name   string
-		prefix []string
-		asked  string
-		answer clitest.Response
-		want   clitest.Want
+		name      string
+		prefix    []string
+		requested string
+		answer    clitest.Response
+		want      clitest.Want
 	}{
 		{"tree", []string{"app/"}, "GET /v1/kv/app/?recurse=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]\n"}, clitest.Want{Out: exported}},
 		{"everything", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "[" + entryA + "," + entryB + "," + none + "]"}, clitest.Want{Out: exported}},
@@ -72,11 +72,11 @@ func TestKVExport(t *testing.T) {
 		{"answer that is no list", nil, "GET /v1/kv/?recurse=", clitest.Response{Body: "{}"}, clitest.Want{Err: `expected [, got {`, Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := clitest.NewAgent(t, map[string]clitest.Response{test.asked: test.answer})
+			stub := clitest.NewAgent(t, map[string]clitest.Response{test.requested: test.answer})
 			got := runLine("", clitest.ConnectTo(stub, 2, append([]string{"kv", "export"}, test.prefix...))...)
 			got.Check(t, test.want)
-			if asked := stub.Last(t).Line; asked != test.asked {
-				t.Errorf("the agent was asked %q, want %q", asked, test.asked)
+			if requested := stub.Last(t).Line; requested != test.requested {
+				t.Errorf("the agent was asked %q, want %q", requested, test.requested)
 			}
 		})
 	}
@@ -93,27 +93,27 @@ func TestKVImport(t *testing.T) {
 	wholeOut := clitest.Lines("Imported: app/a", "Imported: app/b", "Imported: app/c")
 	one := map[string]clitest.Response{"PUT /v1/kv/a": written}
 	for _, test := range []struct {
-		name    string
-		args    []string
-		stdin   string
-		answers map[string]clitest.Response
-		asked   []string // with bodies
-		want    clitest.Want
+		name      string
+		args      []string
+		stdin     string
+		responses map[string]clitest.Response
+		requested []string // with bodies
+		want      clitest.Want
 	}{
-		{name: "file", args: []string{"@" + file}, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
-		{name: "standard input", args: []string{"-"}, stdin: exported, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
-		{name: "argument", args: []string{exported}, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "file", args: []string{"@" + file}, responses: whole, requested: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "standard input", args: []string{"-"}, stdin: exported, responses: whole, requested: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "argument", args: []string{exported}, responses: whole, requested: wholeAsked, want: clitest.Want{Out: wholeOut}},
 		{name: "below a prefix", args: []string{"-prefix=copy", `[{"key":"a/","flags":0,"value":"b25l"}]`},
-			answers: map[string]clitest.Response{"PUT /v1/kv/copy/a/": written}, asked: []string{"PUT /v1/kv/copy/a/ one"},
+			responses: map[string]clitest.Response{"PUT /v1/kv/copy/a/": written}, requested: []string{"PUT /v1/kv/copy/a/ one"},
 			want: clitest.Want{Out: "Imported: copy/a/\n"}},
 		{name: "below a prefix with a slash", args: []string{"-prefix=copy/", `[{"key":"a","value":"b25l"}]`},
-			answers: map[string]clitest.Response{"PUT /v1/kv/copy/a": written}, asked: []string{"PUT /v1/kv/copy/a one"},
+			responses: map[string]clitest.Response{"PUT /v1/kv/copy/a": written}, requested: []string{"PUT /v1/kv/copy/a one"},
 			want: clitest.Want{Out: "Imported: copy/a\n"}},
 		{name: "members of others", args: []string{`[{"key":"a","flags":0,"value":"b25l","namespace":"default"}]`},
-			answers: one, asked: []string{"PUT /v1/kv/a one"}, want: clitest.Want{Out: "Imported: a\n"}},
-		{name: "file with a byte-order mark", args: []string{"-"}, stdin: "\ufeff" + exported, answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
-		{name: "file in UTF-16", args: []string{"-"}, stdin: "\xff\xfe" + strings.Join(strings.Split(exported, ""), "\x00") + "\x00", answers: whole, asked: wholeAsked, want: clitest.Want{Out: wholeOut}},
-		{name: "file in a code page", args: []string{"-"}, stdin: "[{\"key\":\"a\"},\r\n{\"key\":\"Z\xfcrich\"}]", answers: one, asked: []string{"PUT /v1/kv/a "},
+			responses: one, requested: []string{"PUT /v1/kv/a one"}, want: clitest.Want{Out: "Imported: a\n"}},
+		{name: "file with a byte-order mark", args: []string{"-"}, stdin: "\ufeff" + exported, responses: whole, requested: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "file in UTF-16", args: []string{"-"}, stdin: "\xff\xfe" + strings.Join(strings.Split(exported, ""), "\x00") + "\x00", responses: whole, requested: wholeAsked, want: clitest.Want{Out: wholeOut}},
+		{name: "file in a code page", args: []string{"-"}, stdin: "[{\"key\":\"a\"},\r\n{\"key\":\"Z\xfcrich\"}]", responses: one, requested: []string{"PUT /v1/kv/a "},
 			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: line 2, column 10: the text is not UTF-8", Code: 1}},
 		{name: "nothing", args: []string{"[]"}},
 		{name: "missing file", args: []string{"@" + file + "2"}, want: clitest.Want{Err: "cannot read the data", Code: 1}},
@@ -121,37 +121,36 @@ func TestKVImport(t *testing.T) {
 		{name: "no array", args: []string{"{}"}, want: clitest.Want{Err: "the data is not a JSON array", Code: 1}},
 		{name: "no data", args: []string{""}, want: clitest.Want{Err: "unexpected EOF", Code: 1}},
 		{name: "no key", args: []string{`[{"value":"b25l"}]`}, want: clitest.Want{Err: "the key must not be empty", Code: 1}},
-		{name: "key that begins with a slash", args: []string{`[{"key":"/a"}]`}, answers: map[string]clitest.Response{"PUT /v1/kv//a": written},
-			asked: []string{"PUT /v1/kv//a "}, want: clitest.Want{Out: "Imported: /a\n"}},
+		{name: "key that begins with a slash", args: []string{`[{"key":"/a"}]`}, responses: map[string]clitest.Response{"PUT /v1/kv//a": written},
+			requested: []string{"PUT /v1/kv//a "}, want: clitest.Want{Out: "Imported: /a\n"}},
 		{name: "value that is not base64", args: []string{`[{"key":"a","value":"?"}]`},
 			want: clitest.Want{Err: `the value of the key "a" is not base64`, Code: 1}},
 		{name: "entry of another kind", args: []string{"-"}, stdin: `[{"key":"a"},7]`,
-			answers: one, asked: []string{"PUT /v1/kv/a "},
-			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: it is not a key with flags and value", Code: 1}},
-		{name: "array that does not end", args: []string{`[{"key":"a"}`}, answers: one, asked: []string{"PUT /v1/kv/a "},
-			want: clitest.Want{Out: "Imported: a\n", Err: "does not end: unexpected EOF", Code: 1}},
-		{name: "something behind it", args: []string{`[{"key":"a"}][]`}, answers: one, asked: []string{"PUT /v1/kv/a "},
-			want: clitest.Want{Out: "Imported: a\n", Err: "something follows", Code: 1}},
+			responses: one, requested: []string{"PUT /v1/kv/a "},
+			want: clitest.Want{Out: "Imported: a\n", Err: "cannot import entry 2 of standard input: expected an object with key, flags and value", Code: 1}},
+		{name: "array that does not end", args: []string{`[{"key":"a"}`}, responses: one, requested: []string{"PUT /v1/kv/a "},
+			want: clitest.Want{Out: "Imported: a\n", Err: "unterminated JSON array: unexpected EOF", Code: 1}},
+		{name: "something behind it", args: []string{`[{"key":"a"}][]`}, responses: one, requested: []string{"PUT /v1/kv/a "},
+			want: clitest.Want{Out: "Imported: a\n", Err: "unexpected data after", Code: 1}},
 		{name: "what the agent refuses", args: []string{`[{"key":"a"},{"key":"b"}]`},
-			answers: map[string]clitest.Response{"PUT /v1/kv/a": {Status: 413, Body: "too large"}}, asked: []string{"PUT /v1/kv/a "},
+			responses: map[string]clitest.Response{"PUT /v1/kv/a": {Status: 413, Body: "too large"}}, requested: []string{"PUT /v1/kv/a "},
 			want: clitest.Want{Err: `cannot write the key "a": Unexpected response code: 413 (too large)`, Code: 1}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := clitest.NewAgent(t, test.answers)
+			stub := clitest.NewAgent(t, test.responses)
 			runLine(test.stdin, clitest.ConnectTo(stub, 2, append([]string{"kv", "import"}, test.args...))...).Check(t, test.want)
-			var asked []string
+			var requested []string
 			for _, ask := range stub.Requests {
-				asked = append(asked, ask.Line+" "+ask.Body)
+				requested = append(requested, ask.Line+" "+ask.Body)
 			}
-			if !slices.Equal(asked, test.asked) {
-				t.Errorf("the agent was asked %q, want %q", asked, test.asked)
+			if !slices.Equal(requested, test.requested) {
+				t.Errorf("the agent was asked %q, want %q", requested, test.requested)
 			}
 		})
 	}
 }
 
-// Whatever an import holds, it is read to its end or refused, and what was read
-// is the same after an export.
+// Any input is either rejected or survives a round trip through export.
 func FuzzKVImport(f *testing.F) {
 	for _, seed := range []string{exported, "[]", `[{"key":"a","flags":-1}]`, `[{"key":"a","value":"?"}]`, `[[`, `[]]`, "null"} {
 		f.Add(seed)
@@ -178,7 +177,7 @@ func importAll(text string) ([]*api.KVPair, error) {
 	return pairs, err
 }
 
-// exportAll exports pairs as an agent would tell them.
+// exportAll exports pairs from a simulated agent response.
 func exportAll(t *testing.T, pairs []*api.KVPair) string {
 	t.Helper()
 	list, err := json.Marshal(append([]*api.KVPair{}, pairs...))

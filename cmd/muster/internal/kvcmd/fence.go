@@ -9,23 +9,23 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// lockGuard are the flags of commands that change keys only while a lock is held.
+// lockGuard holds the flags that make a write conditional on a lock's fencing token.
 type lockGuard struct {
 	lock  string
 	fence uint64
 }
 
-func (g *lockGuard) define(flags *flag.FlagSet, does string) {
-	flags.StringVar(&g.lock, "lock", "", does+" only while this `key` is held under -fence.")
-	flags.Uint64Var(&g.fence, "fence", 0, "The `number` that -acquire printed for the key that -lock names.")
+func (g *lockGuard) define(flags *flag.FlagSet, verb string) {
+	flags.StringVar(&g.lock, "lock", "", verb+" only if this lock `key` is still held with the fencing token in -fence.")
+	flags.Uint64Var(&g.fence, "fence", 0, "The fencing token of -lock: the `number` printed by -acquire.")
 }
 
 func (g *lockGuard) check() error {
 	switch {
 	case g.lock != "" && g.fence == 0:
-		return fmt.Errorf("-lock=%s needs the -fence under which it is held", g.lock)
+		return fmt.Errorf("-lock=%s requires -fence", g.lock)
 	case g.lock == "" && g.fence != 0:
-		return fmt.Errorf("-fence=%d needs the -lock that is held under it", g.fence)
+		return fmt.Errorf("-fence=%d requires -lock", g.fence)
 	}
 	return nil
 }
@@ -37,20 +37,20 @@ func (g *lockGuard) set(conditions url.Values) {
 	}
 }
 
-// refusal says why a change was not carried out: who holds the lock now, or, if that is still
-// held under the fence, what else is wrong.
-func (g *lockGuard) refusal(keys *cli.KVClient, otherwise string) string {
+// rejection explains a rejected write: it describes the lock's current holder, or returns otherwise
+// if the fencing token is still valid.
+func (g *lockGuard) rejection(keys *cli.KVClient, otherwise string) string {
 	if g.lock == "" {
 		return otherwise
 	}
 	pair, err := keys.Get(g.lock)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("the lock %s is not held under the fence %d, or %s", g.lock, g.fence, otherwise)
+		return fmt.Sprintf("the lock %s is not held with fencing token %d, or %s", g.lock, g.fence, otherwise)
 	case pair == nil || "/"+pair.Key == g.lock || pair.Session == "": // a read may drop the slash, a guard does not
-		return fmt.Sprintf("nobody holds the lock %s any more", g.lock)
+		return fmt.Sprintf("the lock %s is no longer held", g.lock)
 	case keys.Fence != strconv.FormatUint(g.fence, 10):
-		return fmt.Sprintf("the lock %s is held by the session %s now, under the fence %s", g.lock, pair.Session, keys.Fence)
+		return fmt.Sprintf("the lock %s is now held by session %s with fencing token %s", g.lock, pair.Session, keys.Fence)
 	}
 	return otherwise
 }

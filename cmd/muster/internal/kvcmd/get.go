@@ -17,16 +17,17 @@ import (
 func kvGetCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "get",
-		Summary:   "Print the value of a key, or what stands in a tree of keys",
+		Summary:   "Read a key or list the keys under a prefix",
 		Arguments: "[KEY]",
 		MaxArgs:   1,
-		Details: `KEY may be left out with -recurse and -keys, for the whole store. With -format=json
-values are in base64, as the HTTP interface has them, and the rest is told as well.`,
+		Details: `With -recurse or -keys, an omitted KEY or "/" means all keys. If nothing matches a KEY
+with a leading slash, the slash is dropped. With -format=json, the output includes
+metadata and values are base64-encoded, as in the HTTP API.`,
 		Examples: []cli.Example{
-			{Description: "A value", Line: "muster kv get service/limit"},
-			{Description: "A value with its indexes, flags and lock", Line: "muster kv get -detailed service/limit"},
-			{Description: "Every key and value below", Line: "muster kv get -recurse service/"},
-			{Description: "The names of the next level", Line: "muster kv get -keys service/"},
+			{Description: "Read a value", Line: "muster kv get service/limit"},
+			{Description: "Include indexes, flags and the lock session", Line: "muster kv get -detailed service/limit"},
+			{Description: "Read all keys and values under a prefix", Line: "muster kv get -recurse service/"},
+			{Description: "List the keys one level below a prefix", Line: "muster kv get -keys service/"},
 		},
 		New: func() cli.Runner { return &kvGetRunner{} },
 	}
@@ -46,10 +47,10 @@ func (r *kvGetRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.BoolVar(&r.base64, "base64", false, "Print values in base64.")
-	flags.BoolVar(&r.detailed, "detailed", false, "Print indexes, flags and lock as well.")
-	flags.BoolVar(&r.keys, "keys", false, "Print names only, down to the next separator; with -recurse all of them.")
+	flags.BoolVar(&r.detailed, "detailed", false, "Also print indexes, flags and the lock session.")
+	flags.BoolVar(&r.keys, "keys", false, "Print only key names, up to the next separator. With -recurse, print full names.")
 	flags.BoolVar(&r.recurse, "recurse", false, "Print every key that begins with KEY.")
-	flags.StringVar(&r.separator, "separator", "/", "The `text` that ends a level, for -keys.")
+	flags.StringVar(&r.separator, "separator", "/", "The `string` that separates key levels for -keys.")
 	r.format.Define(flags)
 }
 
@@ -59,7 +60,7 @@ func (r *kvGetRunner) Run(streams cli.Streams, args []string) error {
 		key = args[0]
 	}
 	if key == "" && !r.keys && !r.recurse {
-		return fmt.Errorf("the key is missing; to read every key there is, add -recurse or -keys")
+		return fmt.Errorf("missing KEY argument; use -recurse or -keys to read all keys")
 	}
 	keys, err := r.connection.KV()
 	if err != nil {
@@ -127,7 +128,7 @@ func (r *kvGetRunner) printOne(w io.Writer, keys *cli.KVClient, key string) erro
 	case err != nil:
 		return fmt.Errorf("cannot read the key %q: %w", key, err)
 	case pair == nil:
-		return fmt.Errorf("there is no key %s", key)
+		return fmt.Errorf("key not found: %s", key)
 	case r.format == cli.FormatJSON:
 		return cli.PrintJSON(w, pair)
 	case r.detailed:
@@ -138,16 +139,15 @@ func (r *kvGetRunner) printOne(w io.Writer, keys *cli.KVClient, key string) erro
 	return nil
 }
 
-// explainSlash says why nothing was found, to those who know agents that have no
-// key with a slash at its beginning.
+// explainSlash warns about an empty result that may be wrong: older agents never drop a leading
+// slash.
 func explainSlash(w io.Writer, prefix string) {
 	if strings.HasPrefix(prefix, "/") {
 		fmt.Fprintf(w, "No keys found under %s. Older agents require the prefix without its leading slash.\n", prefix)
 	}
 }
 
-// printDetails prints all there is to an entry. The value stands last, because
-// it may have several lines.
+// printDetails prints all fields of an entry. The value is last because it may span lines.
 func (r *kvGetRunner) printDetails(w io.Writer, pair *api.KVPair) {
 	session := pair.Session
 	if session == "" {

@@ -19,15 +19,15 @@ import (
 func kvHistoryCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "history",
-		Summary:   "Say who changed a key, when, and to what",
+		Summary:   "Show the change history of a key",
 		Arguments: "KEY",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Newest first, as far back as the server that answers remembers. The path
-/v1/kv/KEY?raw&at=INDEX of the HTTP interface answers with an older value as a whole.`,
+		Details: `Lists the changes that the responding server retains, newest first. To read an old value
+in full, request /v1/kv/KEY?raw&at=INDEX from the HTTP API.`,
 		Examples: []cli.Example{
-			{Description: "Every change of a key", Line: "muster kv history service/limit"},
-			{Description: "What the last one changed", Line: "muster kv diff service/limit"},
+			{Description: "List the changes of a key", Line: "muster kv history service/limit"},
+			{Description: "Show the latest change", Line: "muster kv diff service/limit"},
 		},
 		New: func() cli.Runner { return &kvHistoryRunner{} },
 	}
@@ -77,7 +77,7 @@ func (r *kvHistoryRunner) Run(streams cli.Streams, args []string) error {
 		return cli.PrintJSON(streams.Out, cli.NonNil(changes))
 	}
 	if len(changes) == 0 {
-		return fmt.Errorf("no change of %s is remembered", args[0])
+		return fmt.Errorf("no history found for %s", args[0])
 	}
 	rows := [][]string{{"Index", "Time", "Op", "Value", "By"}}
 	for _, c := range changes {
@@ -87,7 +87,7 @@ func (r *kvHistoryRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// shortValue is the beginning of a value, on one line.
+// shortValue returns the value, truncated and quoted.
 func shortValue(c *keyChange) string {
 	if c.Purged {
 		return "(purged)"
@@ -106,16 +106,16 @@ func shortValue(c *keyChange) string {
 func kvDiffCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "diff",
-		Summary:   "Print what changed in a value",
+		Summary:   "Compare two versions of a key",
 		Arguments: "KEY",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Without flags: what the last change that is remembered changed. A moment is an index,
-or a time such as 2026-01-31T12:00:00Z.`,
+		Details: `Without flags, shows the latest change in the key's history. A version is a Raft index
+or a timestamp such as 2026-01-31T12:00:00Z.`,
 		Examples: []cli.Example{
-			{Description: "The last change", Line: "muster kv diff service/limit"},
-			{Description: "All that has changed since index 123", Line: "muster kv diff -from=123 service/limit"},
-			{Description: "Between two times", Line: "muster kv diff -from=2026-01-31T12:00:00Z -to=2026-01-31T13:00:00Z service/limit"},
+			{Description: "Show the latest change", Line: "muster kv diff service/limit"},
+			{Description: "Show the changes since index 123", Line: "muster kv diff -from=123 service/limit"},
+			{Description: "Compare two points in time", Line: "muster kv diff -from=2026-01-31T12:00:00Z -to=2026-01-31T13:00:00Z service/limit"},
 		},
 		New: func() cli.Runner { return &kvDiffRunner{} },
 	}
@@ -129,8 +129,8 @@ type kvDiffRunner struct {
 func (r *kvDiffRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.StringVar(&r.from, "from", "", "The `moment` of the older value. Without it, just before the last change, or that before -to.")
-	flags.StringVar(&r.to, "to", "", "The `moment` of the newer value. Without it, now.")
+	flags.StringVar(&r.from, "from", "", "The older `version`. Default: the version preceding -to.")
+	flags.StringVar(&r.to, "to", "", "The newer `version`. Default: the current value.")
 }
 
 func (r *kvDiffRunner) Run(streams cli.Streams, args []string) error {
@@ -156,7 +156,7 @@ func (r *kvDiffRunner) Run(streams cli.Streams, args []string) error {
 	return printDiff(streams.Out, key, older, newer)
 }
 
-// before is the index just before the last change, or before the last one up to -to.
+// before returns the index preceding the latest change at or before -to.
 func (r *kvDiffRunner) before(keys *cli.KVClient, key string) (string, error) {
 	changes, err := readHistory(keys, key)
 	if err != nil {
@@ -170,18 +170,18 @@ func (r *kvDiffRunner) before(keys *cli.KVClient, key string) (string, error) {
 		}
 		return strconv.FormatUint(c.Index-1, 10), nil
 	}
-	return "", fmt.Errorf("no change of %s is remembered up to then: name the older moment by -from", key)
+	return "", fmt.Errorf("no history found for %s up to that version; specify the older version with -from", key)
 }
 
-// as returns a key as of a moment, or nil if it was not there.
-func readAt(s *cli.KVClient, key, moment string) (*api.KVPair, error) {
+// readAt returns a key at an index or time, or nil if it did not exist then.
+func readAt(s *cli.KVClient, key, version string) (*api.KVPair, error) {
 	parameters := url.Values{}
-	if moment != "" {
-		parameters.Set("at", moment)
+	if version != "" {
+		parameters.Set("at", version)
 	}
 	var pairs []*api.KVPair
 	if err := s.Do("GET", key, parameters, nil, &pairs); err != nil {
-		return nil, fmt.Errorf("cannot read the key %q as it was: %w", key, err)
+		return nil, fmt.Errorf("cannot read that version of the key %q: %w", key, err)
 	}
 	if len(pairs) == 0 {
 		return nil, nil
@@ -189,23 +189,23 @@ func readAt(s *cli.KVClient, key, moment string) (*api.KVPair, error) {
 	return pairs[0], nil
 }
 
-// printDiff prints the lines that two values differ in, with those that have gone first.
+// printDiff prints the differing lines as one unified diff hunk.
 func printDiff(w io.Writer, key string, older, newer *api.KVPair) error {
 	describe := func(p *api.KVPair) (string, []byte) {
 		if p == nil {
-			return "not there", nil
+			return "absent", nil
 		}
 		return fmt.Sprintf("index %d", p.ModifyIndex), p.Value
 	}
 	was, before := describe(older)
 	is, after := describe(newer)
 	if was == is || bytes.Equal(before, after) && older != nil && newer != nil {
-		fmt.Fprintf(w, "The value of %s is the same.\n", key)
+		fmt.Fprintf(w, "The value of %s is unchanged.\n", key)
 		return nil
 	}
 	fmt.Fprintf(w, "--- %s (%s)\n+++ %s (%s)\n", key, was, key, is)
 	if !utf8.Valid(before) || !utf8.Valid(after) {
-		fmt.Fprintf(w, "%d bytes that are no text became %d bytes.\n", len(before), len(after))
+		fmt.Fprintf(w, "Binary value changed from %d to %d bytes.\n", len(before), len(after))
 		return nil
 	}
 	a, b := linesOf(before), linesOf(after)
@@ -227,7 +227,7 @@ func printDiff(w io.Writer, key string, older, newer *api.KVPair) error {
 	return nil
 }
 
-// linesOf returns those of a text, without their ends.
+// linesOf splits text into lines, without terminators.
 func linesOf(text []byte) []string {
 	if len(text) == 0 {
 		return nil

@@ -22,18 +22,19 @@ import (
 func kvImportCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "import",
-		Summary:   "Write the keys of an export",
+		Summary:   "Import keys from a JSON export",
 		Arguments: "DATA",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `DATA is @FILE for what is in a file, - for standard input, or the JSON itself.
-Keys are written one after the other, over what is there; the first that fails
-ends the command, and those before it stay written. A file is read to its end first,
-so that a damaged one changes nothing. Of a pipe, what stands before the damage is
-written.`,
+		Details: `DATA is literal JSON, @FILE to read a file, or - to read standard input. Keys are
+written in order and overwrite existing keys. The import stops at the first error and is
+not rolled back.
+
+A file is validated first, so a malformed file changes nothing. Input from a pipe is
+imported up to the first malformed entry.`,
 		Examples: []cli.Example{
-			{Description: "A file", Line: "muster kv import @service.json"},
-			{Description: "Below another key", Line: "muster kv import -prefix=copy/ @service.json"},
+			{Description: "Read the data from a file", Line: "muster kv import @service.json"},
+			{Description: "Import under another prefix", Line: "muster kv import -prefix=copy/ @service.json"},
 		},
 		New: func() cli.Runner { return &kvImportRunner{} },
 	}
@@ -47,7 +48,7 @@ type kvImportRunner struct {
 func (r *kvImportRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.StringVar(&r.prefix, "prefix", "", "Put this `key` and a slash before every key.")
+	flags.StringVar(&r.prefix, "prefix", "", "Prepend this `prefix` and a slash to every key.")
 }
 
 func (r *kvImportRunner) Run(streams cli.Streams, args []string) error {
@@ -55,7 +56,7 @@ func (r *kvImportRunner) Run(streams cli.Streams, args []string) error {
 		r.prefix += "/"
 	}
 	if isFileName(args[0]) {
-		return fmt.Errorf("%q is no JSON, but there is a file of this name: did you mean @%s?", args[0], args[0])
+		return fmt.Errorf("%q is a file name, not JSON: did you mean @%s?", args[0], args[0])
 	}
 	data, name, err := cli.OpenData(args[0], streams.In)
 	if err != nil {
@@ -71,7 +72,7 @@ func (r *kvImportRunner) Run(streams cli.Streams, args []string) error {
 	}
 	var imported atomic.Int64
 	end := func() {}
-	if !cli.IsTerminal(streams.Out) { // where one sees how far it is
+	if !cli.IsTerminal(streams.Out) { // on a terminal, the output itself shows progress
 		end = streams.Progress(func() string { return fmt.Sprintf("Imported %d keys", imported.Load()) })
 	}
 	err = eachEntry(data, func(pair *api.KVPair) error {
@@ -89,12 +90,12 @@ func (r *kvImportRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// importError is about the entry that follows the good ones.
+// importError describes the failure of the entry after the first good ones.
 func importError(err error, name string, good, written int64) error {
 	if fault, ok := errors.AsType[*charset.Error](err); ok {
-		err = fault // it is no fault of the entry's JSON
+		err = fault // an encoding error, not a JSON error
 	}
-	return fmt.Errorf("cannot import entry %d of %s: %w; keys written before: %d", good+1, name, err, written)
+	return fmt.Errorf("cannot import entry %d of %s: %w; keys already written: %d", good+1, name, err, written)
 }
 
 // isFileName reports whether an argument that should be JSON is the name of a file instead.
@@ -106,8 +107,7 @@ func isFileName(argument string) bool {
 	return err == nil && !info.IsDir()
 }
 
-// checkFile reads data that can be read again, and goes back to its beginning. It counts the
-// entries that are good.
+// checkFile validates seekable input and rewinds it. It returns the number of valid entries.
 func checkFile(data io.Reader) (good int64, err error) {
 	file, ok := data.(io.Seeker)
 	if !ok {
@@ -135,7 +135,7 @@ func (r *kvImportRunner) write(keys *cli.KVClient, pair *api.KVPair) error {
 	return nil
 }
 
-// eachEntry reads an export piece by piece and calls do with each entry.
+// eachEntry streams an export and calls do for each entry.
 func eachEntry(data io.Reader, do func(*api.KVPair) error) error {
 	decoder := json.NewDecoder(charset.NewReader(data))
 	if err := expectDelim(decoder, '['); err != nil {
@@ -149,7 +149,7 @@ func eachEntry(data io.Reader, do func(*api.KVPair) error) error {
 			err = jsonfault.Explain(json.Unmarshal(text, &entry), text)
 		}
 		if err != nil {
-			return fmt.Errorf("it is not a key with flags and value: %w", cutShort(err))
+			return fmt.Errorf("expected an object with key, flags and value: %w", unexpectedEOF(err))
 		}
 		value, err := base64.StdEncoding.DecodeString(entry.Value)
 		if err != nil {
@@ -160,10 +160,10 @@ func eachEntry(data io.Reader, do func(*api.KVPair) error) error {
 		}
 	}
 	if err := expectDelim(decoder, ']'); err != nil {
-		return fmt.Errorf("the JSON array does not end: %w", err)
+		return fmt.Errorf("unterminated JSON array: %w", err)
 	}
 	if _, err := decoder.Token(); err != io.EOF {
-		return fmt.Errorf("something follows the JSON array")
+		return fmt.Errorf("unexpected data after the JSON array")
 	}
 	return nil
 }

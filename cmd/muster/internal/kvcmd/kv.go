@@ -15,13 +15,13 @@ import (
 func kvCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "kv",
-		Summary:  "Read and write keys and values",
+		Summary:  "Read and write the key/value (KV) store",
 		Children: []*cli.Command{kvDeleteCommand(), kvDiffCommand(), kvExportCommand(), kvGetCommand(), kvHistoryCommand(), kvImportCommand(), kvPutCommand()},
 		Examples: []cli.Example{
 			{Description: "Write a value", Line: "muster kv put service/limit 100"},
 			{Description: "Read it back", Line: "muster kv get service/limit"},
-			{Description: "All keys of a tree", Line: "muster kv get -keys service/"},
-			{Description: "Remove the tree", Line: "muster kv delete -recurse service/"},
+			{Description: "List the keys under a prefix", Line: "muster kv get -keys service/"},
+			{Description: "Delete all keys under a prefix", Line: "muster kv delete -recurse service/"},
 		},
 	}
 }
@@ -33,13 +33,13 @@ func kvPutCommand() *cli.Command {
 		Arguments: "KEY [DATA]",
 		MinArgs:   1,
 		MaxArgs:   2,
-		Details: `DATA is the value itself, @FILE for what is in a file, or - for standard input.
-Without DATA the value is empty.`,
+		Details: `DATA is a literal value, @FILE to read a file, or - to read standard input. Without
+DATA, the value is empty.`,
 		Examples: []cli.Example{
-			{Description: "A value", Line: "muster kv put service/limit 100"},
-			{Description: "A file", Line: "muster kv put service/logo @logo.png"},
-			{Description: "Only if nobody made the key before", Line: "muster kv put -cas service/limit 100"},
-			{Description: "Only if nobody changed it since index 123", Line: "muster kv put -cas -modify-index=123 service/limit 200"},
+			{Description: "Write a value", Line: "muster kv put service/limit 100"},
+			{Description: "Read the data from a file", Line: "muster kv put service/logo @logo.png"},
+			{Description: "Create the key only if it does not exist", Line: "muster kv put -cas service/limit 100"},
+			{Description: "Require that the key is unchanged since index 123", Line: "muster kv put -cas -modify-index=123 service/limit 200"},
 		},
 		New: func() cli.Runner { return &kvPutRunner{} },
 	}
@@ -61,14 +61,14 @@ type kvPutRunner struct {
 func (r *kvPutRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.BoolVar(&r.cas, "cas", false, "Write only if the key was not changed since -modify-index, or, without that, only if there is none.")
-	flags.Uint64Var(&r.modifyIndex, "modify-index", 0, "The modify `index` that the key must have, for -cas.")
-	flags.Uint64Var(&r.flags, "flags", 0, "A `number` to keep with the value; its meaning is yours.")
-	flags.BoolVar(&r.base64, "base64", false, "DATA is in base64; write what it stands for.")
-	flags.StringVar(&r.session, "session", "", "The `ID` of the session that -acquire and -release are for.")
-	flags.BoolVar(&r.acquire, "acquire", false, "Lock the key for -session; without the key, make it.")
-	flags.BoolVar(&r.release, "release", false, "Give up the lock that -session has on the key.")
-	flags.DurationVar(&r.ttl, "ttl", 0, "How `long` the key lives, from 1s to 24h. Without it, for ever.")
+	flags.BoolVar(&r.cas, "cas", false, "Check-and-set: write only if the key matches -modify-index or, without that flag, does not exist.")
+	flags.Uint64Var(&r.modifyIndex, "modify-index", 0, "The expected modify `index` for -cas.")
+	flags.Uint64Var(&r.flags, "flags", 0, "An application-defined `integer` to store with the value.")
+	flags.BoolVar(&r.base64, "base64", false, "Decode DATA from base64.")
+	flags.StringVar(&r.session, "session", "", "The session `ID` for -acquire and -release.")
+	flags.BoolVar(&r.acquire, "acquire", false, "Lock the key for -session, creating the key if necessary.")
+	flags.BoolVar(&r.release, "release", false, "Release the lock that -session holds on the key.")
+	flags.DurationVar(&r.ttl, "ttl", 0, "The key's TTL, a `duration` from 1s to 24h. By default, the key does not expire.")
 	r.guard.define(flags, "Write")
 }
 
@@ -104,35 +104,35 @@ func (r *kvPutRunner) check(key string) error {
 	case r.acquire && r.release:
 		return fmt.Errorf("only one of -acquire and -release can be given")
 	case r.cas && (r.acquire || r.release):
-		return fmt.Errorf("-cas goes with neither -acquire nor -release")
+		return fmt.Errorf("-cas cannot be combined with -acquire or -release")
 	case r.acquire && r.session == "":
-		return fmt.Errorf("-acquire needs a -session to lock the key for")
+		return fmt.Errorf("-acquire requires -session")
 	case r.release && r.session == "":
-		return fmt.Errorf("-release needs the -session that has the lock")
+		return fmt.Errorf("-release requires -session")
 	case r.modifyIndex != 0 && !r.cas:
-		return fmt.Errorf("-modify-index=%d needs -cas", r.modifyIndex)
+		return fmt.Errorf("-modify-index=%d requires -cas", r.modifyIndex)
 	case r.ttl != 0 && (r.acquire || r.release):
-		return fmt.Errorf("-ttl goes with neither -acquire nor -release")
+		return fmt.Errorf("-ttl cannot be combined with -acquire or -release")
 	}
 	return r.guard.check()
 }
 
 func (r *kvPutRunner) write(streams cli.Streams, keys *cli.KVClient, pair *api.KVPair) error {
 	conditions := url.Values{}
-	success, refused := "Data written to", "it was changed, made or removed since"
+	success, refused := "Data written to", "it was modified concurrently"
 	switch {
 	case r.cas:
 		conditions.Set("cas", strconv.FormatUint(r.modifyIndex, 10))
 		refused = fmt.Sprintf("its modify index is not %d", r.modifyIndex)
 		if r.modifyIndex == 0 {
-			refused = "it exists already"
+			refused = "it already exists"
 		}
 	case r.acquire:
 		conditions.Set("acquire", r.session)
-		success, refused = "Lock acquired on", "another session has the lock, or its delay has not passed"
+		success, refused = "Lock acquired on", "another session holds the lock, or the lock delay has not expired"
 	case r.release:
 		conditions.Set("release", r.session)
-		success, refused = "Lock released on", fmt.Sprintf("the session %s does not have the lock", r.session)
+		success, refused = "Lock released on", fmt.Sprintf("session %s does not hold the lock", r.session)
 	}
 	if r.ttl != 0 {
 		conditions.Set("ttl", r.ttl.String())
@@ -144,7 +144,7 @@ func (r *kvPutRunner) write(streams cli.Streams, keys *cli.KVClient, pair *api.K
 	}
 	fence := keys.Fence
 	if !written {
-		return fmt.Errorf("did not write to %s: %s", pair.Key, r.guard.refusal(keys, refused))
+		return fmt.Errorf("did not write to %s: %s", pair.Key, r.guard.rejection(keys, refused))
 	}
 	fmt.Fprintf(streams.Out, "Success! %s: %s\n", success, pair.Key)
 	if fence != "" {
@@ -156,17 +156,17 @@ func (r *kvPutRunner) write(streams cli.Streams, keys *cli.KVClient, pair *api.K
 func kvDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "delete",
-		Summary:   "Remove a key or a tree of keys",
+		Summary:   "Delete a key or all keys under a prefix",
 		Arguments: "KEY",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `To remove a key that is not there is a success. A key is what is written, with
-every slash and dot: /app and app//name are others than app and app/name.`,
+		Details: `Deleting a missing key succeeds. KEY is taken literally, including slashes and dots:
+/app differs from app, and app//name from app/name.`,
 		Examples: []cli.Example{
-			{Description: "One key", Line: "muster kv delete service/limit"},
-			{Description: "All keys that begin so", Line: "muster kv delete -recurse service/"},
-			{Description: "A secret, with all its earlier values", Line: "muster kv delete -purge service/password"},
-			{Description: "Only if nobody changed it since index 123", Line: "muster kv delete -cas -modify-index=123 service/limit"},
+			{Description: "Delete one key", Line: "muster kv delete service/limit"},
+			{Description: "Delete all keys under a prefix", Line: "muster kv delete -recurse service/"},
+			{Description: "Delete a secret and its history", Line: "muster kv delete -purge service/password"},
+			{Description: "Require that the key is unchanged since index 123", Line: "muster kv delete -cas -modify-index=123 service/limit"},
 		},
 		New: func() cli.Runner { return &kvDeleteRunner{} },
 	}
@@ -184,24 +184,24 @@ type kvDeleteRunner struct {
 func (r *kvDeleteRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.BoolVar(&r.cas, "cas", false, "Remove only if the key was not changed since -modify-index.")
-	flags.Uint64Var(&r.modifyIndex, "modify-index", 0, "The modify `index` that the key must have, for -cas; above zero.")
-	flags.BoolVar(&r.recurse, "recurse", false, "Remove every key that begins with KEY.")
-	flags.BoolVar(&r.purge, "purge", false, "Also take the values out of the history of every server, as for a secret.")
-	r.guard.define(flags, "Remove")
+	flags.BoolVar(&r.cas, "cas", false, "Check-and-set: delete only if the key matches -modify-index.")
+	flags.Uint64Var(&r.modifyIndex, "modify-index", 0, "The expected modify `index` for -cas. Must be positive.")
+	flags.BoolVar(&r.recurse, "recurse", false, "Delete every key that begins with KEY.")
+	flags.BoolVar(&r.purge, "purge", false, "Also remove the values from the history on every server.")
+	r.guard.define(flags, "Delete")
 }
 
 func (r *kvDeleteRunner) Run(streams cli.Streams, args []string) error {
 	key := args[0]
 	switch {
 	case key == "" && !r.recurse:
-		return fmt.Errorf("the key must not be empty; to remove every key there is, add -recurse")
+		return fmt.Errorf("the key must not be empty; use -recurse to delete all keys")
 	case r.cas && r.recurse:
 		return fmt.Errorf("only one of -cas and -recurse can be given")
 	case r.cas && r.modifyIndex == 0:
-		return fmt.Errorf("-cas needs a -modify-index above zero")
+		return fmt.Errorf("-cas requires a positive -modify-index")
 	case r.modifyIndex != 0 && !r.cas:
-		return fmt.Errorf("-modify-index=%d needs -cas", r.modifyIndex)
+		return fmt.Errorf("-modify-index=%d requires -cas", r.modifyIndex)
 	}
 	if err := r.guard.check(); err != nil {
 		return err
@@ -231,7 +231,7 @@ func (r *kvDeleteRunner) remove(streams cli.Streams, keys *cli.KVClient, key str
 		return fmt.Errorf("cannot delete the key %q: %w", key, err)
 	}
 	if !removed {
-		return fmt.Errorf("did not delete %s: %s", key, r.guard.refusal(keys, fmt.Sprintf("its modify index is not %d", r.modifyIndex)))
+		return fmt.Errorf("did not delete %s: %s", key, r.guard.rejection(keys, fmt.Sprintf("its modify index is not %d", r.modifyIndex)))
 	}
 	fmt.Fprintf(streams.Out, "Success! %s: %s\n", success, key)
 	return nil

@@ -13,15 +13,15 @@ import (
 func eventCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "event",
-		Summary:   "Tell all agents of the datacenter an event",
+		Summary:   "Send a user event to the agents in the datacenter",
 		Arguments: "[PAYLOAD]",
 		MaxArgs:   1,
-		Details: `Agents that an event is meant for keep it for a while; muster watch -type=event and
-watches in configuration files act on it. Name, payload and expressions have 512
-bytes together. An agent that is away misses the event.`,
+		Details: `Matching agents keep recent events and pass them to watches of type event. The name,
+payload and filters are limited to 512 bytes in total. Agents that are offline miss the
+event.`,
 		Examples: []cli.Example{
-			{Description: "To all agents", Line: "muster event -name=deploy 42"},
-			{Description: "To those with an instance of a service that has a tag", Line: "muster event -name=restart -service='^web$' -tag=v1"},
+			{Description: "Send an event to all agents", Line: "muster event -name=deploy 42"},
+			{Description: "Target agents that run a service with a tag", Line: "muster event -name=restart -service='^web$' -tag=v1"},
 		},
 		New: func() cli.Runner { return &eventRunner{} },
 	}
@@ -35,19 +35,19 @@ type eventRunner struct {
 
 func (r *eventRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
-	flags.StringVar(&r.event.Name, "name", "", "The `name` of the event. It is needed.")
-	flags.StringVar(&r.event.NodeFilter, "node", "", "Only for nodes whose name matches this regular `expression`.")
-	flags.StringVar(&r.event.ServiceFilter, "service", "", "Only for agents with a service whose name matches this regular `expression`.")
-	flags.StringVar(&r.event.TagFilter, "tag", "", "Only for agents where a tag of such a service matches this regular `expression`.")
+	flags.StringVar(&r.event.Name, "name", "", "The `name` of the event. Required.")
+	flags.StringVar(&r.event.NodeFilter, "node", "", "Target only nodes whose name matches this `regexp`.")
+	flags.StringVar(&r.event.ServiceFilter, "service", "", "Target only nodes with a service whose name matches this `regexp`.")
+	flags.StringVar(&r.event.TagFilter, "tag", "", "Target only nodes where that service has a tag matching this `regexp`. Requires -service.")
 	r.format.Define(flags)
 }
 
 func (r *eventRunner) Run(streams cli.Streams, args []string) error {
 	switch {
 	case r.event.Name == "":
-		return errors.New("the event has no name: add -name")
+		return errors.New("-name is required")
 	case r.event.TagFilter != "" && r.event.ServiceFilter == "":
-		return errors.New("-tag needs -service: it is about the tags of a service")
+		return errors.New("-tag requires -service")
 	}
 	if len(args) > 0 {
 		r.event.Payload = []byte(args[0])
@@ -58,7 +58,7 @@ func (r *eventRunner) Run(streams cli.Streams, args []string) error {
 	}
 	id, _, err := client.Event().Fire(&r.event, nil)
 	if err != nil {
-		return fmt.Errorf("cannot tell the agents the event %q: %w", r.event.Name, err)
+		return fmt.Errorf("cannot send the event %q: %w", r.event.Name, err)
 	}
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, map[string]string{"ID": id})

@@ -22,19 +22,20 @@ import (
 func execCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "exec",
-		Summary:   "Run a command on many machines at once",
+		Summary:   "Run a command on remote nodes",
 		Arguments: "COMMAND...",
 		MinArgs:   1,
 		MaxArgs:   -1,
-		Details: `Agents run COMMAND as their own user, if their configuration says disable_remote_exec = false.
-With - in its place, they run the script from standard input. What they print comes back line
-by line after the name of the node. COMMAND is ended everywhere if you interrupt this one.
+		Details: `Agents with disable_remote_exec = false run COMMAND as the agent's user. If COMMAND is
+-, they run the script from standard input. Each line of output is prefixed with the
+node name. Interrupting this command terminates COMMAND on all nodes.
 
-The exit code is 2 if COMMAND failed on a node, or did not end there, and 1 if none ran it.`,
+Exits with 2 if COMMAND failed or did not finish on a node, and with 1 if no node ran
+it.`,
 		Examples: []cli.Example{
-			{Description: "On every machine", Line: "muster exec uptime"},
-			{Description: "Where a service runs, for a minute at most", Line: "muster exec -service='^web$' -timeout=1m systemctl reload nginx"},
-			{Description: "A script", Line: "muster exec -node='^db' - < check.sh"},
+			{Description: "Run on every node", Line: "muster exec uptime"},
+			{Description: "Run on the nodes of a service, with a timeout", Line: "muster exec -service='^web$' -timeout=1m systemctl reload nginx"},
+			{Description: "Run a script", Line: "muster exec -node='^db' - < check.sh"},
 		},
 		New: func() cli.Runner { return &execRunner{} },
 	}
@@ -53,26 +54,26 @@ type execRunner struct {
 func (r *execRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.StringVar(&r.event.NodeFilter, "node", "", "Only on nodes whose name matches this regular `expression`.")
-	flags.StringVar(&r.event.ServiceFilter, "service", "", "Only on nodes with a service whose name matches this regular `expression`.")
-	flags.StringVar(&r.event.TagFilter, "tag", "", "Only where a tag of such a service matches this regular `expression`.")
-	flags.StringVar(&r.prefix, "prefix", jobs.EventName, "What the `keys` begin with that agents find the command in, and answer by.")
-	flags.BoolVar(&r.shell, "shell", true, "Have a shell run COMMAND, as one line. With -shell=false it is run as it stands.")
-	flags.DurationVar(&r.wait, "wait", 2*time.Second, "How `long` after the last node began another one may begin.")
-	flags.DurationVar(&r.ignored, "wait-repl", 0, "Accepted and ignored: agents always find the command.")
-	flags.DurationVar(&r.timeout, "timeout", 0, "How `long` COMMAND may take before it is ended everywhere. By default, as long as it does.")
-	flags.BoolVar(&r.verbose, "verbose", false, "Tell which nodes begin and end.")
+	flags.StringVar(&r.event.NodeFilter, "node", "", "Target only nodes whose name matches this `regexp`.")
+	flags.StringVar(&r.event.ServiceFilter, "service", "", "Target only nodes with a service whose name matches this `regexp`.")
+	flags.StringVar(&r.event.TagFilter, "tag", "", "Target only nodes where that service has a tag matching this `regexp`. Requires -service.")
+	flags.StringVar(&r.prefix, "prefix", jobs.EventName, "The KV `prefix` that stores the job and its output.")
+	flags.BoolVar(&r.shell, "shell", true, "Run COMMAND with $SHELL, or /bin/sh if that is unset. With -shell=false, execute it directly.")
+	flags.DurationVar(&r.wait, "wait", 2*time.Second, "How long to wait for more nodes after the latest acknowledgment.")
+	flags.DurationVar(&r.ignored, "wait-repl", 0, "Accepted for Consul compatibility and ignored.")
+	flags.DurationVar(&r.timeout, "timeout", 0, "Terminate COMMAND on all nodes after this `duration`. Default: no timeout.")
+	flags.BoolVar(&r.verbose, "verbose", false, "Report when each node starts and finishes.")
 }
 
 func (r *execRunner) Run(streams cli.Streams, args []string) error {
 	r.prefix = strings.TrimRight(r.prefix, "/")
 	switch {
 	case r.event.TagFilter != "" && r.event.ServiceFilter == "":
-		return errors.New("-tag needs -service: it is about the tags of a service")
+		return errors.New("-tag requires -service")
 	case r.prefix == "" || strings.HasPrefix(r.prefix, "/"):
-		return errors.New("-prefix must not be empty, nor begin with a slash")
+		return errors.New("-prefix must not be empty or begin with a slash")
 	case r.wait <= 0 || r.timeout < 0:
-		return errors.New("-wait must be more than 0s, and -timeout not be negative")
+		return errors.New("-wait must be positive and -timeout must not be negative")
 	}
 	job, err := r.job(streams.In, args)
 	if err != nil {
@@ -82,7 +83,7 @@ func (r *execRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	cli.IgnoreSignals() // what runs is ended, too, if nobody reads the output any more
+	cli.IgnoreSignals() // survive SIGPIPE in order to cancel the remote commands
 	ctx, stop := streams.UntilInterrupted(fatalSignals()...)
 	defer stop()
 	if r.timeout > 0 {
@@ -95,7 +96,7 @@ func (r *execRunner) Run(streams cli.Streams, args []string) error {
 		return fmt.Errorf("cannot create a session for the command: %w", err)
 	}
 	at := jobs.Event{Prefix: r.prefix, Session: session.id}
-	defer r.forget(at.Root())
+	defer r.purgeHistory(at.Root())
 	defer session.close(nil)
 	if err := r.send(session, at, job); err != nil {
 		return err
@@ -103,12 +104,12 @@ func (r *execRunner) Run(streams cli.Streams, args []string) error {
 	return r.follow(streams, session, at.Root())
 }
 
-// job is what agents are to run.
+// job builds the job from the arguments or standard input.
 func (r *execRunner) job(in io.Reader, args []string) (*jobs.Job, error) {
-	job := &jobs.Job{Wait: execSign}
+	job := &jobs.Job{Wait: heartbeatPeriod}
 	switch {
 	case args[0] == "-" && len(args) > 1:
-		return nil, fmt.Errorf("nothing can follow -, but %q does: the script comes from standard input, without arguments", args[1])
+		return nil, fmt.Errorf("unexpected argument %q: a script from standard input takes no arguments", args[1])
 	case args[0] == "-":
 		script, err := cli.ReadLimited(charset.NewReader(in), cli.MaxData)
 		if err == nil && len(script) == 0 {
@@ -126,7 +127,7 @@ func (r *execRunner) job(in io.Reader, args []string) (*jobs.Job, error) {
 	return job, nil
 }
 
-// send puts the job where agents find it, and tells them so.
+// send stores the job in the KV store and announces it with an event.
 func (r *execRunner) send(session *lockSession, at jobs.Event, job *jobs.Job) error {
 	value, err := json.Marshal(job)
 	if err != nil {
@@ -137,22 +138,22 @@ func (r *execRunner) send(session *lockSession, at jobs.Event, job *jobs.Job) er
 	case err != nil:
 		return fmt.Errorf("cannot write the command to %s: %w", at.Prefix, err)
 	case !held:
-		return fmt.Errorf("cannot write the command to %s: its session is over", at.Prefix)
+		return fmt.Errorf("cannot write the command to %s: the session was invalidated", at.Prefix)
 	}
 	r.event.Name = jobs.EventName
 	if r.event.Payload, err = json.Marshal(at); err != nil {
 		return err
 	}
 	if _, _, err := session.client.Event().Fire(&r.event, options); err != nil {
-		return fmt.Errorf("cannot tell the agents of the command: %w", err)
+		return fmt.Errorf("cannot send the command to the agents: %w", err)
 	}
 	return nil
 }
 
-// forget takes what nodes answered out of the history of the servers. It is gone from the keys with
-// the session, and if this fails, the history drops it later by itself.
-func (r *execRunner) forget(root string) {
-	ctx, cancel := context.WithTimeout(context.Background(), lockClose)
+// purgeHistory purges the job's output from the KV history. The session deletes the keys themselves.
+// Errors are ignored because history expires anyway.
+func (r *execRunner) purgeHistory(root string) {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	config, err := r.connection.Config()
 	if err != nil {

@@ -20,53 +20,53 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// execNodes are the nodes that have taken a command.
+// execNodes tracks the nodes that acknowledged a job.
 type execNodes struct {
 	cli.Streams
 	verbose  bool
 	terminal bool
 	client   *api.Client
-	root     string          // of the keys
-	seen     map[string]bool // the keys
+	root     string          // KV prefix of the job
+	seen     map[string]bool // keys already processed
 	all      map[string]*execNode
-	began    time.Time // when the last of them was new
-	// unread is why their output cannot be printed, if it cannot.
-	unread error
+	began    time.Time // when the latest node appeared
+	// writeErr is the first error from writing their output.
+	writeErr error
 }
 
-// execNode is one of them.
+// execNode is the state of the job on one node.
 type execNode struct {
-	name  string // as it is printed
-	line  []byte // that has no end yet
-	heard time.Time
-	ended bool
-	// exited is whether it has told how the command ended, and failed whether that, or what
-	// became of the node, is a failure.
+	name        string // escaped for display
+	line        []byte // incomplete last line
+	lastContact time.Time
+	ended       bool
+	// exited is set once the node reports an exit code. failed covers both a nonzero code and a lost
+	// node.
 	exited, failed bool
 }
 
-// follow passes on what nodes answer until all have ended and no other can be expected, and tells
-// how many there were.
+// follow prints the nodes' output until all have finished and no more are expected, then prints a
+// summary.
 func (r *execRunner) follow(streams cli.Streams, session *lockSession, root string) error {
 	nodes := &execNodes{Streams: streams, verbose: r.verbose, terminal: cli.IsTerminal(streams.Out), client: session.client,
 		root: root, seen: map[string]bool{}, all: map[string]*execNode{}, began: time.Now()}
 	options := r.connection.QueryOptions().WithContext(session.ctx)
 	for {
 		if options.WaitTime = nodes.wait(r.wait); options.WaitTime <= 0 {
-			return nodes.sum()
+			return nodes.summarize()
 		}
-		index, err := nodes.look(options)
+		index, err := nodes.poll(options)
 		var status api.StatusError
 		switch {
-		case errors.Is(nodes.unread, syscall.EPIPE): // as other commands end then
-			return cli.ExitStatus(exitUnread)
-		case nodes.unread != nil:
-			return fmt.Errorf("cannot write to standard output: %w", cli.Cause(nodes.unread))
+		case errors.Is(nodes.writeErr, syscall.EPIPE): // exit as if killed by SIGPIPE
+			return cli.ExitStatus(exitBrokenPipe)
+		case nodes.writeErr != nil:
+			return fmt.Errorf("cannot write to standard output: %w", cli.Cause(nodes.writeErr))
 		case session.ctx.Err() != nil:
-			return nodes.giveUp(r.reason(session))
+			return nodes.abort(r.reason(session))
 		case errors.As(err, &status) && status.Code < http.StatusInternalServerError:
-			return fmt.Errorf("cannot read what the nodes answer: %w", err)
-		case err != nil: // the session ends if this lasts
+			return fmt.Errorf("cannot read the output of the nodes: %w", err)
+		case err != nil: // the session expires if the error persists
 			select {
 			case <-time.After(execRetry):
 			case <-session.ctx.Done():
@@ -76,18 +76,19 @@ func (r *execRunner) follow(streams cli.Streams, session *lockSession, root stri
 	}
 }
 
-// reason says why the command is ended before all nodes are done.
+// reason explains why the job is canceled.
 func (r *execRunner) reason(session *lockSession) string {
 	switch {
 	case errors.Is(session.user.Err(), context.DeadlineExceeded):
-		return fmt.Sprintf("it takes longer than %v", r.timeout)
+		return fmt.Sprintf("timed out after %v", r.timeout)
 	case session.user.Err() != nil:
 		return "interrupted"
 	}
 	return context.Cause(session.ctx).Error()
 }
 
-// wait is how long the next answer can be waited for. Without one there will be none after it.
+// wait returns how long to wait for more output, and marks silent nodes as failed. A result of
+// zero or less means that the job is over.
 func (n *execNodes) wait(others time.Duration) time.Duration {
 	now := time.Now()
 	wait := n.began.Add(others).Sub(now)
@@ -95,18 +96,18 @@ func (n *execNodes) wait(others time.Duration) time.Duration {
 		if node.ended {
 			continue
 		}
-		left := node.heard.Add(execSilence).Sub(now)
+		left := node.lastContact.Add(heartbeatTimeout).Sub(now)
 		if left <= 0 {
-			n.end(node, fmt.Sprintf("nothing was heard of it for %v", execSilence))
+			n.end(node, fmt.Sprintf("no response for %v", heartbeatTimeout))
 			continue
 		}
 		wait = max(wait, left)
 	}
-	return min(wait, execSilence)
+	return min(wait, heartbeatTimeout)
 }
 
-// look reads what nodes have answered since the last time.
-func (n *execNodes) look(options *api.QueryOptions) (index uint64, err error) {
+// poll processes the keys that nodes have written since the last call.
+func (n *execNodes) poll(options *api.QueryOptions) (index uint64, err error) {
 	keys, meta, err := n.client.KV().Keys(n.root, "", options)
 	if err != nil {
 		return 0, err
@@ -119,7 +120,7 @@ func (n *execNodes) look(options *api.QueryOptions) (index uint64, err error) {
 		}
 		_, kind := n.split(key)
 		switch kind {
-		case "exit": // after the output, which may be as new
+		case "exit": // handled after the output in the same batch
 			exits = append(exits, key)
 			continue
 		case "out":
@@ -132,7 +133,7 @@ func (n *execNodes) look(options *api.QueryOptions) (index uint64, err error) {
 			}
 		case "ack":
 			if node := n.node(key); n.verbose {
-				fmt.Fprintf(n.Err, "%s begins.\n", node.name)
+				fmt.Fprintf(n.Err, "%s started.\n", node.name)
 			}
 		}
 		n.seen[key] = true
@@ -147,7 +148,7 @@ func (n *execNodes) look(options *api.QueryOptions) (index uint64, err error) {
 		switch {
 		case pair == nil || string(pair.Value) == "0":
 		case string(pair.Value) == "-1":
-			fault = "the command was ended by a signal"
+			fault = "the command was terminated by a signal"
 		default:
 			fault = "the command failed with exit code " + cli.Printable(string(pair.Value))
 		}
@@ -157,7 +158,7 @@ func (n *execNodes) look(options *api.QueryOptions) (index uint64, err error) {
 	return meta.LastIndex, nil
 }
 
-// split returns the node that a key is of, and the kind of the answer: ack, out or exit.
+// split returns the node name in a key and the key's kind: ack, out or exit.
 func (n *execNodes) split(key string) (name, kind string) {
 	rest := strings.TrimPrefix(key, n.root)
 	if at := strings.LastIndex(rest, "/out/"); at >= 0 {
@@ -170,7 +171,7 @@ func (n *execNodes) split(key string) (name, kind string) {
 	return rest[:at], rest[at+1:]
 }
 
-// node returns the node that a new key is of, and notes that it was heard.
+// node returns the node that wrote a key and records the contact.
 func (n *execNodes) node(key string) *execNode {
 	name, _ := n.split(key)
 	node := n.all[name]
@@ -179,14 +180,14 @@ func (n *execNodes) node(key string) *execNode {
 		n.all[name] = node
 		n.began = time.Now()
 	}
-	node.heard = time.Now()
+	node.lastContact = time.Now()
 	return node
 }
 
-// print prints the lines that have come to their end.
+// print buffers text and prints complete lines.
 func (n *execNodes) print(node *execNode, text []byte) {
 	out := bufio.NewWriter(n.Out)
-	defer func() { n.unread = cmp.Or(n.unread, out.Flush()) }()
+	defer func() { n.writeErr = cmp.Or(n.writeErr, out.Flush()) }()
 	node.line = append(node.line, text...)
 	for {
 		end := bytes.IndexByte(node.line, '\n')
@@ -202,8 +203,8 @@ func (n *execNodes) print(node *execNode, text []byte) {
 	}
 }
 
-// printLine prints one line. At a terminal, what would move its cursor or change its colours is
-// shown instead: the next line is of somebody else.
+// printLine prints one line. On a terminal it escapes control characters, which would affect the
+// lines of other nodes.
 func (n *execNodes) printLine(out io.Writer, node *execNode, line []byte) {
 	text := string(line)
 	if n.terminal {
@@ -216,7 +217,7 @@ func (n *execNodes) printLine(out io.Writer, node *execNode, line []byte) {
 	fmt.Fprintf(out, "%s: %s\n", node.name, text)
 }
 
-// end notes that a node is done, and why it counts as failed if it does.
+// end marks a node as finished. A non-empty fault marks it as failed.
 func (n *execNodes) end(node *execNode, fault string) {
 	if len(node.line) > 0 {
 		n.printLine(n.Out, node, node.line)
@@ -227,25 +228,25 @@ func (n *execNodes) end(node *execNode, fault string) {
 	case fault != "":
 		fmt.Fprintf(n.Err, "%s: %s\n", node.name, fault)
 	case n.verbose:
-		fmt.Fprintf(n.Err, "%s is done.\n", node.name)
+		fmt.Fprintf(n.Err, "%s finished.\n", node.name)
 	}
 }
 
-// giveUp ends all nodes that are not done.
-func (n *execNodes) giveUp(why string) error {
+// abort fails all unfinished nodes.
+func (n *execNodes) abort(why string) error {
 	for _, name := range slices.Sorted(maps.Keys(n.all)) {
 		if node := n.all[name]; !node.ended {
-			n.end(node, "the command is ended before it is done: "+why)
+			n.end(node, "the command was canceled: "+why)
 		}
 	}
 	if len(n.all) == 0 {
-		return errors.New("no node has begun with the command: " + why)
+		return errors.New("no node started the command: " + why)
 	}
-	return n.sum()
+	return n.summarize()
 }
 
-// sum tells how many nodes there were.
-func (n *execNodes) sum() error {
+// summarize prints the node counts and returns the result of the job.
+func (n *execNodes) summarize() error {
 	exited, failed := 0, false
 	for _, node := range n.all {
 		if node.exited {
@@ -256,7 +257,7 @@ func (n *execNodes) sum() error {
 	fmt.Fprintf(n.Out, "%d / %d node(s) completed / acknowledged\n", exited, len(n.all))
 	switch {
 	case len(n.all) == 0:
-		return errors.New("no node ran the command: agents do if they have disable_remote_exec = false, -node, -service and -tag fit them, and their agent token may write the keys; their logs say which of it is missing")
+		return errors.New("no node ran the command: agents need disable_remote_exec = false, must match -node, -service and -tag, and need an agent token with write access to -prefix; see the agent logs")
 	case failed:
 		return cli.ExitStatus(exitChildFailed)
 	}

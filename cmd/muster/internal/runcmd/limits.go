@@ -3,14 +3,14 @@ package runcmd
 import "time"
 
 const (
-	// execSign is in how long a node that runs a command for others gives a sign twice, and
-	// execSilence how long one may give none before it counts as lost.
-	execSign    = 10 * time.Second
-	execSilence = 20 * time.Second
-	// execRetry is the pause after an agent did not say what nodes answer.
+	// heartbeatPeriod is the period in which a node sends two heartbeats. After heartbeatTimeout without one, the
+	// node is considered lost.
+	heartbeatPeriod  = 10 * time.Second
+	heartbeatTimeout = 20 * time.Second
+	// execRetry is the delay after a failed read of the job's output.
 	execRetry = time.Second
-	// exitUnread is the exit code of shells for a program that SIGPIPE has ended.
-	exitUnread = 141
-	// maxExecLine is the most bytes of a line of a node's output. Longer ones are broken.
+	// exitBrokenPipe is the exit code that shells report for SIGPIPE.
+	exitBrokenPipe = 141
+	// maxExecLine is the maximum length of an output line in bytes. Longer lines are split.
 	maxExecLine = 64 << 10
 )

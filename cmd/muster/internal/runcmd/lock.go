@@ -21,17 +21,22 @@ func lockCommand() *cli.Command {
 		Arguments: "PREFIX COMMAND...",
 		MinArgs:   2,
 		MaxArgs:   -1,
-		Details: `The lock is the key PREFIX/.lock. With -n above 1, so many may hold it at once.
+		Details: `Acquires the key PREFIX/.lock, ignoring leading slashes. With -n greater than 1,
+acquires a slot in a semaphore.
 
-COMMAND finds the key in MUSTER_LOCK_KEY and its fence in MUSTER_LOCK_FENCE: with them,
-"muster kv put -lock -fence" writes only while the lock is held. If the lock is lost, or may
-be because no server answers, COMMAND is ended before anybody else can hold it. It gets
-5 seconds after SIGTERM. The exit code is 1 then, and if the lock could not be had. If
-COMMAND itself fails, it is 0, or 2 with -child-exit-code.`,
+COMMAND receives the key in MUSTER_LOCK_KEY and the fencing token in MUSTER_LOCK_FENCE.
+Pass them to "muster kv put -lock -fence" to write only while the lock is held.
+
+If the lock is lost, its session cannot be renewed, or a signal such as SIGINT, SIGTERM
+or SIGHUP arrives, COMMAND and its descendants receive SIGTERM, then SIGKILL after 5
+seconds. The lock is released after they exit. Ctrl-Z is ignored while the lock is held.
+
+Exits with 1 if the lock was not acquired or was lost. If COMMAND fails, exits with 0,
+or with 2 if -child-exit-code is set.`,
 		Examples: []cli.Example{
-			{Description: "One backup at a time in the whole cluster", Line: "muster lock jobs/backup ./backup.sh"},
+			{Description: "Run one backup at a time across the cluster", Line: "muster lock jobs/backup ./backup.sh"},
 			{Description: "Write only while the lock is held", Line: `muster lock jobs/count 'muster kv put -lock=$MUSTER_LOCK_KEY -fence=$MUSTER_LOCK_FENCE jobs/done 41'`},
-			{Description: "Give up if others hold it for a minute", Line: "muster lock -timeout=1m jobs/backup ./backup.sh"},
+			{Description: "Wait at most one minute for the lock", Line: "muster lock -timeout=1m jobs/backup ./backup.sh"},
 		},
 		New: func() cli.Runner { return &lockRunner{} },
 	}
@@ -52,15 +57,15 @@ type lockRunner struct {
 func (r *lockRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.IntVar(&r.holders, "n", 1, "How `many` may hold the lock at once. All must say the same.")
-	flags.StringVar(&r.name, "name", "", "The `name` of the session. By default it is the command.")
-	flags.BoolVar(&r.shell, "shell", true, "Have a shell run COMMAND, as one line. With -shell=false it is run as it stands.")
-	flags.BoolVar(&r.passStdin, "pass-stdin", false, "Let COMMAND read the standard input.")
-	flags.DurationVar(&r.timeout, "timeout", 0, "How `long` to wait for the lock. By default, until it is free.")
-	flags.DurationVar(&r.timeout, "try", 0, "Old name of -timeout.")
-	flags.IntVar(&r.retries, "monitor-retry", 3, "How `often` in a row a look at the held lock may fail before it counts as lost.")
+	flags.IntVar(&r.holders, "n", 1, "The maximum `count` of concurrent holders. All contenders must use the same value.")
+	flags.StringVar(&r.name, "name", "", "The `name` of the session. Default: derived from COMMAND.")
+	flags.BoolVar(&r.shell, "shell", true, "Run COMMAND with $SHELL, or /bin/sh if that is unset. With -shell=false, execute it directly.")
+	flags.BoolVar(&r.passStdin, "pass-stdin", false, "Pass standard input to COMMAND.")
+	flags.DurationVar(&r.timeout, "timeout", 0, "How long to wait for the lock. Default: no timeout.")
+	flags.DurationVar(&r.timeout, "try", 0, "Deprecated alias of -timeout.")
+	flags.IntVar(&r.retries, "monitor-retry", 3, "The `count` of consecutive errors to tolerate while monitoring the held lock.")
 	flags.BoolVar(&r.childExitCode, "child-exit-code", false, "Exit with 2 if COMMAND fails.")
-	flags.BoolVar(&r.verbose, "verbose", false, "Tell what happens to the lock.")
+	flags.BoolVar(&r.verbose, "verbose", false, "Report waiting for and acquiring the lock.")
 }
 
 func (r *lockRunner) Run(streams cli.Streams, args []string) error {
@@ -69,9 +74,9 @@ func (r *lockRunner) Run(streams cli.Streams, args []string) error {
 	case prefix == "":
 		return fmt.Errorf("PREFIX must not be empty")
 	case strings.HasPrefix(args[0], "-"):
-		return fmt.Errorf("the flag %s must stand before PREFIX, not after it", args[0])
+		return fmt.Errorf("the flag %s must come before PREFIX", args[0])
 	case r.holders < 1:
-		return fmt.Errorf("-n=%d: at least 1 must be able to hold the lock", r.holders)
+		return fmt.Errorf("-n=%d: must be at least 1", r.holders)
 	case r.timeout < 0 || r.retries < 0:
 		return fmt.Errorf("-timeout and -monitor-retry must not be negative")
 	}
@@ -98,22 +103,22 @@ func (r *lockRunner) Run(streams cli.Streams, args []string) error {
 	}
 	var held *heldLock
 	defer func() { session.close(held) }()
-	r.tell(streams, "Waiting for the lock %s...", prefix)
+	r.notify(streams, "Waiting for the lock %s...", prefix)
 	if held, err = r.acquire(session, prefix); err != nil {
 		return err
 	}
 	keepRunning()
-	r.tell(streams, "Holding the lock %s.", prefix)
+	r.notify(streams, "Holding the lock %s.", prefix)
 	return r.runChild(streams, session, held, keys, args)
 }
 
-func (r *lockRunner) tell(streams cli.Streams, format string, args ...any) {
+func (r *lockRunner) notify(streams cli.Streams, format string, args ...any) {
 	if r.verbose {
 		fmt.Fprintf(streams.Err, format+"\n", args...)
 	}
 }
 
-// heldLock is a lock that the session has, or a place among those who hold it.
+// heldLock is an acquired lock or semaphore slot.
 type heldLock struct {
 	key     string
 	lost    <-chan struct{}
@@ -129,7 +134,7 @@ func (r *lockRunner) acquire(session *lockSession, prefix string) (*heldLock, er
 		held.key = prefix + "/" + api.DefaultSemaphoreKey
 		var lock *api.Lock
 		lock, err = session.client.LockOpts(&api.LockOptions{Key: held.key, Session: session.id, MonitorRetries: r.retries, MonitorRetryTime: lockRenewal})
-		// That somebody else has it already is no error: the key is then not removed.
+		// Destroy fails harmlessly if another contender has already acquired the key.
 		held.release = func() { _ = errors.Join(lock.Unlock(), lock.Destroy()) }
 		wait = func(stop <-chan struct{}) (<-chan struct{}, error) { return lock.Lock(stop) }
 	} else {
@@ -147,8 +152,8 @@ func (r *lockRunner) acquire(session *lockSession, prefix string) (*heldLock, er
 		ctx, cancel = context.WithTimeout(ctx, r.timeout)
 	}
 	defer cancel()
-	// The library answers late when it is told to stop, so nobody waits for that: the lock goes
-	// with the session.
+	// The library reacts slowly to cancellation, so do not wait for it. Destroying the session
+	// releases a lock that it acquires late.
 	ended := make(chan error, 1)
 	go func() {
 		var err error
@@ -160,35 +165,35 @@ func (r *lockRunner) acquire(session *lockSession, prefix string) (*heldLock, er
 	case <-ctx.Done():
 	}
 	switch {
-	case ctx.Err() == nil && usedOtherwise(err):
-		return nil, fmt.Errorf("cannot get the lock %s: others use it with another -n, or for something else: %w", prefix, err)
+	case ctx.Err() == nil && isLockConflict(err):
+		return nil, fmt.Errorf("cannot acquire the lock %s: it is in use with a different -n or for another purpose: %w", prefix, err)
 	case ctx.Err() == nil && err != nil:
-		return nil, fmt.Errorf("cannot get the lock %s: %w", prefix, err)
+		return nil, fmt.Errorf("cannot acquire the lock %s: %w", prefix, err)
 	case ctx.Err() == nil:
 		return held, nil
 	case session.ctx.Err() == nil:
-		return nil, fmt.Errorf("did not get the lock %s: others hold it for longer than %v", prefix, r.timeout)
+		return nil, fmt.Errorf("cannot acquire the lock %s: timed out after %v", prefix, r.timeout)
 	}
 	if err := session.lost(); err != nil {
 		return nil, err
 	}
-	return nil, fmt.Errorf("did not get the lock %s: interrupted, and the command did not run", prefix)
+	return nil, fmt.Errorf("interrupted while waiting for the lock %s; the command did not run", prefix)
 }
 
-// usedOtherwise reports whether the keys of a lock are not those of one for so many.
-func usedOtherwise(err error) bool {
+// isLockConflict reports whether the lock's keys belong to a different kind of lock or limit.
+func isLockConflict(err error) bool {
 	return errors.Is(err, api.ErrLockConflict) || errors.Is(err, api.ErrSemaphoreConflict) ||
 		err != nil && strings.HasPrefix(err.Error(), "semaphore limit conflict")
 }
 
-// child runs the command until it ends, or until the lock may be lost.
+// runChild runs the command until it exits or the lock may be lost.
 func (r *lockRunner) runChild(streams cli.Streams, session *lockSession, held *heldLock, keys *cli.KVClient, args []string) error {
 	pair, err := keys.Get(held.key)
 	switch {
 	case err != nil:
 		return fmt.Errorf("cannot read the lock %s: %w", held.key, err)
 	case pair == nil || pair.Session != session.id:
-		return fmt.Errorf("the lock %s was lost before the command began", held.key)
+		return fmt.Errorf("the lock %s was lost before the command started", held.key)
 	}
 	running, cancel := context.WithCancel(session.ctx)
 	defer cancel()
@@ -210,7 +215,7 @@ func (r *lockRunner) runChild(streams cli.Streams, session *lockSession, held *h
 	case session.ctx.Err() != nil && session.lost() != nil:
 		return session.lost()
 	case running.Err() != nil && session.user.Err() == nil:
-		return fmt.Errorf("the lock %s was lost, and the command ended", held.key)
+		return fmt.Errorf("the lock %s was lost; the command was terminated", held.key)
 	case (code != 0 || err != nil) && r.childExitCode:
 		return cli.ExitStatus(exitChildFailed)
 	}

@@ -10,30 +10,28 @@ import (
 )
 
 const (
-	// lockTTL is how long the session of a lock lives at least after it was renewed, and
-	// lockRenewal is between two renewals.
+	// lockTTL is the TTL of the session, and lockRenewal the interval between renewals.
 	lockTTL     = 15 * time.Second
 	lockRenewal = 3 * time.Second
-	// killGrace is how long a command may go on after it was asked to end, and lockEnd how
-	// long before its session may be over it is asked.
-	killGrace = 5 * time.Second
-	lockEnd   = killGrace + time.Second
-	// lockClose bounds the time to end the session. If that fails, it ends by itself.
-	lockClose = 5 * time.Second
-	// maxSessionName is how many bytes of a command become the name of its session.
+	// killGrace is the time between SIGTERM and SIGKILL. SIGTERM is sent expiryMargin before the session
+	// can expire.
+	killGrace    = 5 * time.Second
+	expiryMargin = killGrace + time.Second
+	// closeTimeout is the timeout for destroying the session. If that fails, the session expires.
+	closeTimeout = 5 * time.Second
+	// maxSessionName is the maximum length in bytes of a generated session name.
 	maxSessionName = 200
 	// exitChildFailed is the exit code for a command that failed while the lock was held.
 	exitChildFailed = 2
 )
 
-// lockSession is a session that is renewed for as long as a lock is held or waited for, or a
-// command runs on other machines.
+// lockSession is the automatically renewed session of a lock or an exec job.
 type lockSession struct {
 	client *api.Client
 	id     string
-	user   context.Context // ends when the user has had enough
-	// ctx ends when what the lock protects must end, so that it has before anybody else can
-	// hold the lock.
+	user   context.Context // canceled by a signal or the job's timeout
+	// ctx is canceled when the protected work must stop, early enough that it ends before the session
+	// can expire.
 	ctx context.Context
 	end context.CancelCauseFunc
 }
@@ -56,43 +54,42 @@ func openLockSession(ctx context.Context, client *api.Client, name string) (*loc
 	return s, nil
 }
 
-// renew renews the session until its context ends, or ends that if it cannot. The time
-// counts from when a renewal was asked for, which is before the servers begin to count.
+// renew renews the session until ctx is canceled, and ends it if renewals fail. The TTL is
+// measured from when a request was sent, which is before the servers start their timer.
 func (s *lockSession) renew(ctx context.Context, renewed time.Time) {
 	tick := time.NewTicker(lockRenewal)
 	defer tick.Stop()
 	for {
-		over := renewed.Add(lockTTL - lockEnd)
+		deadline := renewed.Add(lockTTL - expiryMargin)
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
 		began := time.Now()
-		limited, cancel := context.WithDeadline(ctx, over)
+		limited, cancel := context.WithDeadline(ctx, deadline)
 		entry, _, err := s.client.Session().Renew(s.id, (&api.WriteOptions{}).WithContext(limited))
 		cancel()
 		switch {
 		case err == nil && entry == nil:
-			s.end(errors.New("its session is over"))
+			s.end(errors.New("the session was invalidated"))
 		case err == nil:
 			renewed = began
-		case !time.Now().Before(over):
-			s.end(fmt.Errorf("its session could not be renewed for %v: %w", lockTTL-lockEnd, err))
+		case !time.Now().Before(deadline):
+			s.end(fmt.Errorf("the session could not be renewed for %v: %w", lockTTL-expiryMargin, err))
 		}
 	}
 }
 
-// lost is the error of a lock that is lost with its session, or nil if the user has ended all.
+// lost returns the reason why the session ended, or nil after an interrupt.
 func (s *lockSession) lost() error {
 	if s.user.Err() != nil {
 		return nil
 	}
-	return fmt.Errorf("the lock is lost: %w", context.Cause(s.ctx))
+	return fmt.Errorf("the lock was lost: %w", context.Cause(s.ctx))
 }
 
-// close gives the lock back, if there is one, and ends the session, and with it what that still
-// holds. Nobody waits for long for an agent that is away.
+// close releases the lock, if any, and destroys the session. Each step has a timeout.
 func (s *lockSession) close(held *heldLock) {
 	if held != nil && (s.ctx.Err() == nil || s.user.Err() != nil) {
 		released := make(chan struct{})
@@ -102,11 +99,11 @@ func (s *lockSession) close(held *heldLock) {
 		}()
 		select {
 		case <-released:
-		case <-time.After(lockClose):
+		case <-time.After(closeTimeout):
 		}
 	}
 	s.end(nil)
-	ctx, cancel := context.WithTimeout(context.Background(), lockClose)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	_, _ = s.client.Session().Destroy(s.id, (&api.WriteOptions{}).WithContext(ctx))
 }

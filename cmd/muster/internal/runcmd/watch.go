@@ -21,19 +21,19 @@ import (
 func watchCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "watch",
-		Summary:   "Run a command whenever something in the cluster changes",
+		Summary:   "Watch for changes and run a handler",
 		Arguments: "[COMMAND...]",
 		MaxArgs:   -1,
-		Details: `Types are key, keyprefix, services, nodes, service, checks and event. COMMAND gets the
-data as JSON on standard input, and its index in CONSUL_INDEX: first for what there is,
-then for each change, one run at a time. For events it gets those that are new.
+		Details: `The types are key, keyprefix, services, nodes, service, checks and event. COMMAND runs
+for the current data and then after each change, one run at a time. It receives one line
+of JSON on standard input and the index in CONSUL_INDEX. Event watches receive only new
+events. Without COMMAND, prints the current data and exits.
 
-Without COMMAND, what there is is printed once. The exit code is 1 if COMMAND fails,
-or if the agent does not answer at the beginning; later it is asked again.`,
+Exits with 1 if COMMAND or the first request fails. Later requests are retried.`,
 		Examples: []cli.Example{
-			{Description: "Render a file when instances come and go", Line: "muster watch -type=service -service=web -passingonly=true ./render.sh"},
-			{Description: "What a key has now", Line: "muster watch -type=key -key=app/limit"},
-			{Description: "Act on events", Line: "muster watch -type=event -name=deploy 'jq -r .[].Payload | base64 -d'"},
+			{Description: "Render a file when the healthy instances change", Line: "muster watch -type=service -service=web -passingonly=true ./render.sh"},
+			{Description: "Print the current state of a key", Line: "muster watch -type=key -key=app/limit"},
+			{Description: "Handle user events", Line: "muster watch -type=event -name=deploy 'jq -r .[].Payload | base64 -d'"},
 		},
 		New: func() cli.Runner { return &watchRunner{} },
 	}
@@ -47,41 +47,41 @@ type watchRunner struct {
 	shell       bool
 }
 
-// textBool is a flag that needs a value, as in -passingonly true.
+// textBool is a Boolean flag that requires a value, as in -passingonly true.
 type textBool bool
 
-// String shows the value, for help.
+// String implements [flag.Value].
 func (b *textBool) String() string { return strconv.FormatBool(bool(*b)) }
 
-// Set reads the value.
+// Set implements [flag.Value].
 func (b *textBool) Set(text string) error {
 	value, err := strconv.ParseBool(text)
 	if err != nil {
-		return errors.New("parse error") // as those of the flag package; misread says more
+		return errors.New("parse error") // as in package flag; package cli adds the expected type
 	}
 	*b = textBool(value)
 	return nil
 }
 
-// Get returns the value, which tells misread what the flag takes.
+// Get implements [flag.Getter], from which package cli learns the expected type.
 func (b *textBool) Get() any { return bool(*b) }
 
 func (r *watchRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.StringVar(&r.query.Type, "type", "", "The `type` of what is watched. It is needed.")
-	flags.StringVar(&r.query.Key, "key", "", "The `key`, for the type key.")
-	flags.StringVar(&r.query.Prefix, "prefix", "", "The `beginning` of the keys, for keyprefix.")
-	flags.StringVar(&r.query.Service, "service", "", "The `name` of the service, for service and checks.")
-	flags.Var(&r.tags, "tag", "A `tag` that instances must have, for service; may be repeated.")
-	flags.Var(&r.passingOnly, "passingonly", "Whether only instances whose checks pass count, for service: `true` or false.")
-	flags.StringVar(&r.query.State, "state", "", "The `status`, for checks.")
-	flags.StringVar(&r.query.Name, "name", "", "The `name` of the event, for event.")
-	flags.StringVar(&r.query.Filter, "filter", "", "Only what fits this `expression`, for services, nodes, service and checks.")
-	flags.BoolVar(&r.shell, "shell", true, "Have a shell run COMMAND, as one line. With -shell=false it is run as it stands.")
+	flags.StringVar(&r.query.Type, "type", "", "The `type` of watch. Required.")
+	flags.StringVar(&r.query.Key, "key", "", "The `key` to watch. For type key.")
+	flags.StringVar(&r.query.Prefix, "prefix", "", "The key `prefix` to watch; / means all keys. For type keyprefix.")
+	flags.StringVar(&r.query.Service, "service", "", "The service `name`. For types service and checks.")
+	flags.Var(&r.tags, "tag", "A `tag` that instances must have. For type service. May be repeated.")
+	flags.Var(&r.passingOnly, "passingonly", "Include only instances with passing checks (a `boolean`). For type service.")
+	flags.StringVar(&r.query.State, "state", "", "The check `status` to watch. For type checks.")
+	flags.StringVar(&r.query.Name, "name", "", "The event `name`. For type event.")
+	flags.StringVar(&r.query.Filter, "filter", "", "A filter `expression`. For types services, nodes, service and checks.")
+	flags.BoolVar(&r.shell, "shell", true, "Run COMMAND with $SHELL, or /bin/sh if that is unset. With -shell=false, execute it directly.")
 }
 
-// given are the names of the parameters that were set.
+// given returns the names of the parameters that are set.
 func (r *watchRunner) given() []string {
 	var names []string
 	for name, set := range map[string]bool{
@@ -97,7 +97,7 @@ func (r *watchRunner) given() []string {
 
 func (r *watchRunner) Run(streams cli.Streams, args []string) error {
 	if r.query.Type == "" {
-		return fmt.Errorf("the type of the watch is missing: add -type with one of %s", strings.Join(watch.Types(), ", "))
+		return fmt.Errorf("-type is required and must be one of %s", strings.Join(watch.Types(), ", "))
 	}
 	r.query.Stale, r.query.Tags, r.query.PassingOnly = bool(r.connection.Stale), r.tags, bool(r.passingOnly)
 	if err := r.query.Check(r.given()); err != nil {
@@ -134,12 +134,12 @@ func (r *watchRunner) Run(streams cli.Streams, args []string) error {
 	return r.follow(ctx, streams, follower, first, args)
 }
 
-// follow runs the command for the first data, and for each change.
+// follow runs the handler for the initial data and for each change.
 func (r *watchRunner) follow(ctx context.Context, streams cli.Streams, follower *watch.Follower, first watch.Change, args []string) error {
 	if r.shell {
 		args = check.Shell(strings.Join(args, " "))
 	}
-	tell := func(c watch.Change) error {
+	notify := func(c watch.Change) error {
 		if follower.Silent(c) {
 			return nil
 		}
@@ -152,29 +152,29 @@ func (r *watchRunner) follow(ctx context.Context, streams cli.Streams, follower 
 		case err != nil:
 			return fmt.Errorf("cannot run the command: %w", err)
 		case code != 0:
-			return fmt.Errorf("the command ended with exit code %d", code)
+			return fmt.Errorf("the command failed with exit code %d", code)
 		}
 		return nil
 	}
-	if err := tell(first); err != nil {
+	if err := notify(first); err != nil {
 		return err
 	}
-	return follower.Follow(ctx, tell, func(err error) {
+	return follower.Follow(ctx, notify, func(err error) {
 		if err != nil {
-			fmt.Fprintf(streams.Err, "Cannot watch, and trying again: %s\n", cli.Printable(err.Error()))
+			fmt.Fprintf(streams.Err, "Watch failed, retrying: %s\n", cli.Printable(err.Error()))
 		} else {
-			fmt.Fprintln(streams.Err, "Watching again.")
+			fmt.Fprintln(streams.Err, "Watch resumed.")
 		}
 	})
 }
 
-// getter asks the agent that flags and environment name, for as long as an answer may take.
+// watchGetter returns a function that sends blocking queries to the agent.
 func watchGetter(c *cli.Connection) (watch.Get, error) {
 	config, err := c.Config()
 	if err != nil {
 		return nil, err
 	}
-	config.HttpClient.Timeout = 0 // the context has one
+	config.HttpClient.Timeout = 0 // the context has a deadline
 	return func(ctx context.Context, path string, parameters url.Values, _ string) (*http.Response, error) {
 		request, err := c.NewRequest(ctx, config, http.MethodGet, path, parameters, nil)
 		if err != nil {
@@ -182,7 +182,7 @@ func watchGetter(c *cli.Connection) (watch.Get, error) {
 		}
 		response, err := config.HttpClient.Do(request)
 		if fault, ok := errors.AsType[*url.Error](err); ok {
-			return nil, fault.Err // the rest is the question, which is another one each time
+			return nil, fault.Err // omit the URL, which differs for each request
 		}
 		return response, err
 	}, nil

@@ -9,10 +9,10 @@ import (
 
 const watchedEntry = `{"LockIndex":0,"Key":"app/a","Flags":3,"Value":"b25l","CreateIndex":5,"ModifyIndex":6}`
 
-// Without a command, what there is is printed; a command that fails ends the watch.
+// Without a handler, watch prints the current data. A failing handler ends the watch.
 func TestWatch(t *testing.T) {
 	t.Parallel()
-	answers := map[string]clitest.Response{
+	responses := map[string]clitest.Response{
 		"GET /v1/kv/app%2Fa": {Body: "[" + watchedEntry + "]"},
 		"GET /v1/kv/gone":    {Status: 404},
 		"GET /v1/health/service/web?passing=&stale=&tag=v1&tag=v2": {Body: `[{"Node":{"Node":"<n&1>"}}]`},
@@ -29,18 +29,18 @@ func TestWatch(t *testing.T) {
 			clitest.Want{Out: "[\n    {\n        \"Node\": {\n            \"Node\": \"<n&1>\"\n        }\n    }\n]\n"}},
 		{[]string{"-type=event"}, clitest.Want{Out: "[]\n"}},
 		{[]string{"-type=nodes"}, clitest.Want{Err: "cannot watch: the agent answers with status 403: Permission denied", Code: 1}},
-		{[]string{"-type=key", "-key=app/a", "test \"$(cat)\" = '" + watchedEntry + "' &&", "echo $CONSUL_INDEX;", "exit 4"}, clitest.Want{Out: "7\n", Err: "the command ended with exit code 4", Code: 1}},
+		{[]string{"-type=key", "-key=app/a", "test \"$(cat)\" = '" + watchedEntry + "' &&", "echo $CONSUL_INDEX;", "exit 4"}, clitest.Want{Out: "7\n", Err: "the command failed with exit code 4", Code: 1}},
 		{[]string{"-type=checks", "-shell=false", "sh", "-c", `echo "$1"; exit 1`, "-", "a  b; $x"}, clitest.Want{Out: "a  b; $x\n", Err: "exit code 1", Code: 1}},
 		{[]string{"-type=checks", "-shell=false", "/no/such/program"}, clitest.Want{Err: "cannot run the command: ", Code: 1}},
-		{nil, clitest.Want{Err: "add -type with one of key, keyprefix, services, nodes, service, checks, event", Code: 1}},
+		{nil, clitest.Want{Err: "-type is required and must be one of key, keyprefix, services, nodes, service, checks, event", Code: 1}},
 		{[]string{"-type=roots"}, clitest.Want{Err: `must be one of key, keyprefix, services, nodes, service, checks, event, but is "roots"`, Code: 1}},
-		{[]string{"-type=service", "-service=web", "-passingonly=yes"}, clitest.Want{Err: "for flag -passingonly: parse error: it must be true or false", Code: 1}},
+		{[]string{"-type=service", "-service=web", "-passingonly=yes"}, clitest.Want{Err: "for flag -passingonly: parse error: must be true or false", Code: 1}},
 		{[]string{"-type=key"}, clitest.Want{Err: "watch of type key: key must be set", Code: 1}},
 		{[]string{"-type=nodes", "-tag=x"}, clitest.Want{Err: "watch of type nodes: it has no tag", Code: 1}},
 		{[]string{"-type=checks", "-service=a", "-state=critical"}, clitest.Want{Err: "service and state exclude each other", Code: 1}},
 	} {
 		t.Run(strings.Join(test.args, " "), func(t *testing.T) {
-			stub := clitest.NewAgent(t, answers)
+			stub := clitest.NewAgent(t, responses)
 			runLine("", clitest.ConnectTo(stub, 1, append([]string{"watch"}, test.args...))...).Check(t, test.want)
 		})
 	}

@@ -17,11 +17,10 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// partialPattern is the name of a file that is not written to its end; the star
-// stands for digits.
+// partialPattern is the name pattern of snapshot files that are still being written.
 const partialPattern = ".muster-snapshot-*.partial"
 
-// Names of the snapshot agent's files. They sort by their time.
+// archiveTime is the timestamp format in file names, which sorts chronologically.
 const archiveTime = "20060102T150405Z"
 
 var (
@@ -32,19 +31,19 @@ var (
 func snapshotAgentCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "agent",
-		Summary: "Save snapshots into a folder again and again, and keep the newest",
-		Details: `Each is read back from disk and checked before it counts. When one fails, this
-says why and tries again soon, with longer and longer pauses; what was saved
-before stays. Files are named muster-<time>-<index>.snap; others in the folder
-are never touched. Runs until it is interrupted.
+		Summary: "Save snapshots periodically and delete old ones",
+		Details: `Runs until interrupted. Each snapshot is verified on disk. Failures are logged and
+retried with exponential backoff, and existing snapshots are kept. Files are named
+muster-<time>-<index>.snap; other files in the directory are never touched.
 
--config-file names a JSON file; what flags say counts before it:
-{"snapshot_agent": {"http_addr": "", "token": "", "datacenter": "",
- "snapshot": {"interval": "1h", "retain": 30, "stale": false},
- "local_storage": {"path": "/var/backups/muster"}}}`,
+-config-file reads the following JSON. Flags override it.
+
+    {"snapshot_agent": {"http_addr": "", "token": "", "datacenter": "",
+     "snapshot": {"interval": "1h", "retain": 30, "stale": false},
+     "local_storage": {"path": "/var/backups/muster"}}}`,
 		Examples: []cli.Example{
-			{Description: "Every hour, kept for two days", Line: "muster snapshot agent -interval=1h -retain=48 -local-path=/var/backups/muster"},
-			{Description: "From a timer of the system", Line: "muster snapshot agent -once -retain=48 -local-path=/var/backups/muster"},
+			{Description: "Save hourly and keep two days of snapshots", Line: "muster snapshot agent -interval=1h -retain=48 -local-path=/var/backups/muster"},
+			{Description: "Run once, from cron or a systemd timer", Line: "muster snapshot agent -once -retain=48 -local-path=/var/backups/muster"},
 		},
 		New: func() cli.Runner { return &snapshotAgentRunner{} },
 	}
@@ -58,48 +57,48 @@ type snapshotAgentRunner struct {
 	plan       snapshotPlan
 }
 
-// snapshotPlan is how often to save, where to, and how much to keep.
+// snapshotPlan is the schedule, destination and retention of snapshots.
 type snapshotPlan struct {
 	interval time.Duration // zero: once
 	retain   int           // zero: all
-	folder   string
+	dir      string
 }
 
 func (r *snapshotAgentRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.flags = flags
-	flags.StringVar(&r.configFile, "config-file", "", "A JSON `file` with these settings.")
-	flags.DurationVar(&r.plan.interval, "interval", time.Hour, "How `long` from one snapshot to the next; 0 saves one and ends.")
-	flags.IntVar(&r.plan.retain, "retain", 30, "How `many` snapshots to keep; 0 keeps all.")
-	flags.StringVar(&r.plan.folder, "local-path", "", "The `folder` to save into. It is made if it is missing.")
-	flags.BoolVar(&r.once, "once", false, "Save one, remove old ones, and end.")
+	flags.StringVar(&r.configFile, "config-file", "", "A JSON configuration `file`.")
+	flags.DurationVar(&r.plan.interval, "interval", time.Hour, "The interval between snapshots. With 0, save one and exit.")
+	flags.IntVar(&r.plan.retain, "retain", 30, "The `count` of snapshots to keep. With 0, keep all.")
+	flags.StringVar(&r.plan.dir, "local-path", "", "The destination `directory`, created if necessary.")
+	flags.BoolVar(&r.once, "once", false, "Save one snapshot, delete old ones, and exit.")
 }
 
 func (r *snapshotAgentRunner) Run(streams cli.Streams, _ []string) error {
-	if err := r.settle(); err != nil {
+	if err := r.configure(); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(r.plan.folder, 0o700); err != nil {
-		return fmt.Errorf("cannot make the folder for snapshots: %w", err)
+	if err := os.MkdirAll(r.plan.dir, 0o700); err != nil {
+		return fmt.Errorf("cannot create the snapshot directory: %w", err)
 	}
 	ctx, stop := streams.UntilInterrupted()
 	defer stop()
-	save := func(ctx context.Context, dir string, name func(state.ArchiveMeta) string) (savedArchive, error) {
-		return saveArchive(ctx, &r.connection, dir, name)
+	save := func(ctx context.Context, dir string, name func(state.ArchiveMeta) string) (savedSnapshot, error) {
+		return saveSnapshot(ctx, &r.connection, dir, name)
 	}
 	saver := &snapshotSaver{plan: r.plan, save: save, streams: streams.ForLog()}
 	return saver.run(ctx)
 }
 
-// settle puts flags and configuration together and checks the result.
-func (r *snapshotAgentRunner) settle() error {
+// configure merges the flags with the configuration file and validates the result.
+func (r *snapshotAgentRunner) configure() error {
 	if r.configFile != "" {
 		given := map[string]bool{}
 		r.flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
 		config, err := readSnapshotConfig(r.configFile)
 		if err == nil {
-			err = r.adopt(config, given)
+			err = r.applyConfig(config, given)
 		}
 		if err != nil {
 			return fmt.Errorf("cannot use the configuration file %s: %w", r.configFile, err)
@@ -109,26 +108,26 @@ func (r *snapshotAgentRunner) settle() error {
 		r.plan.interval = 0
 	}
 	switch {
-	case r.plan.folder == "":
-		return errors.New("-local-path must name the folder to save into")
+	case r.plan.dir == "":
+		return errors.New("-local-path is required")
 	case r.plan.interval < 0:
-		return fmt.Errorf("the interval must not be negative, and is %s", r.plan.interval)
+		return fmt.Errorf("the interval must not be negative, got %s", r.plan.interval)
 	case r.plan.interval > 0 && r.plan.interval < time.Second:
-		return fmt.Errorf("the interval must be at least 1s, and is %s", r.plan.interval)
+		return fmt.Errorf("the interval must be at least 1s, got %s", r.plan.interval)
 	case r.plan.retain < 0:
-		return fmt.Errorf("the number of snapshots to keep must not be negative, and is %d", r.plan.retain)
+		return fmt.Errorf("the number of snapshots to keep must not be negative, got %d", r.plan.retain)
 	}
 	return nil
 }
 
-// snapshotSaver saves snapshots by a plan.
+// snapshotSaver saves snapshots on a schedule.
 type snapshotSaver struct {
 	plan    snapshotPlan
-	save    func(ctx context.Context, folder string, name func(state.ArchiveMeta) string) (savedArchive, error)
+	save    func(ctx context.Context, dir string, name func(state.ArchiveMeta) string) (savedSnapshot, error)
 	streams cli.Streams
 }
 
-// run saves until ctx ends, which is no error, or once.
+// run saves once, or until ctx is canceled, which is not an error.
 func (s *snapshotSaver) run(ctx context.Context) error {
 	failures := 0
 	for {
@@ -145,7 +144,7 @@ func (s *snapshotSaver) run(ctx context.Context) error {
 		if err == nil {
 			failures = 0
 		} else {
-			pause = s.pauseAfter(failures)
+			pause = s.backoff(failures)
 			s.log(s.streams.Err, "Error: %v; failure %d in a row, trying again in %s", err, failures, pause)
 		}
 		select {
@@ -156,8 +155,8 @@ func (s *snapshotSaver) run(ctx context.Context) error {
 	}
 }
 
-// pauseAfter is how long to wait after so many failures in a row.
-func (s *snapshotSaver) pauseAfter(failures int) time.Duration {
+// backoff returns the backoff after a number of consecutive failures.
+func (s *snapshotSaver) backoff(failures int) time.Duration {
 	longest := min(maxRetryPause, s.plan.interval)
 	pause := retryPause
 	for i := 1; i < failures && pause < longest; i++ {
@@ -166,11 +165,11 @@ func (s *snapshotSaver) pauseAfter(failures int) time.Duration {
 	return min(pause, longest)
 }
 
-// round saves one snapshot and removes what is too old.
+// round saves one snapshot and applies the retention limit.
 func (s *snapshotSaver) round(ctx context.Context) error {
 	at := time.Now().UTC()
-	saved, err := s.save(ctx, s.plan.folder, func(meta state.ArchiveMeta) string {
-		// The digits make names of one second sort by index.
+	saved, err := s.save(ctx, s.plan.dir, func(meta state.ArchiveMeta) string {
+		// Zero padding makes names within one second sort by index.
 		return fmt.Sprintf("muster-%s-%020d.snap", at.Format(archiveTime), meta.Index)
 	})
 	if err != nil {
@@ -180,17 +179,16 @@ func (s *snapshotSaver) round(ctx context.Context) error {
 		s.log(s.streams.Err, "Warning: %s", saved.warning)
 	}
 	s.log(s.streams.Out, "Saved and verified snapshot to index %d: %s", saved.meta.Index, saved.path)
-	// The new snapshot counts, whatever becomes of the old ones.
+	// A failed cleanup does not invalidate the new snapshot.
 	if err := s.clean(filepath.Base(saved.path), at); err != nil {
 		s.log(s.streams.Err, "Warning: cannot remove old snapshots: %v", err)
 	}
 	return nil
 }
 
-// clean removes what the plan does not keep. The newest file stays even if the
-// clock was set back and its name sorts below older ones.
+// clean deletes excess snapshots. It always keeps newest, even if the clock was set back.
 func (s *snapshotSaver) clean(newest string, now time.Time) error {
-	entries, err := os.ReadDir(s.plan.folder)
+	entries, err := os.ReadDir(s.plan.dir)
 	if err != nil {
 		return err
 	}
@@ -210,19 +208,19 @@ func (s *snapshotSaver) clean(newest string, now time.Time) error {
 	slices.Sort(ours)
 	if excess := len(ours) + 1 - s.plan.retain; s.plan.retain > 0 && excess > 0 {
 		for _, name := range ours[:excess] {
-			problems = append(problems, os.Remove(filepath.Join(s.plan.folder, name)))
+			problems = append(problems, os.Remove(filepath.Join(s.plan.dir, name)))
 		}
 	}
 	return errors.Join(problems...)
 }
 
-// removePartial removes what an earlier run, that was killed, left unfinished.
+// removePartial deletes an incomplete file left by an earlier run.
 func (s *snapshotSaver) removePartial(entry fs.DirEntry, now time.Time) error {
-	about, err := entry.Info()
-	if errors.Is(err, fs.ErrNotExist) || err == nil && now.Sub(about.ModTime()) < stalePartial {
+	info, err := entry.Info()
+	if errors.Is(err, fs.ErrNotExist) || err == nil && now.Sub(info.ModTime()) < stalePartial {
 		return nil
 	}
-	return errors.Join(err, os.Remove(filepath.Join(s.plan.folder, entry.Name())))
+	return errors.Join(err, os.Remove(filepath.Join(s.plan.dir, entry.Name())))
 }
 
 // log prints a line with the time.

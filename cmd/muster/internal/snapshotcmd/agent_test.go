@@ -17,7 +17,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// fakeSaver is a snapshot saver over a real folder, whose snapshots are one word.
+// fakeSaver writes fake snapshots to a real directory.
 type fakeSaver struct {
 	snapshotSaver
 	out, err bytes.Buffer
@@ -30,24 +30,24 @@ type fakeSaver struct {
 func newFakeSaver(t *testing.T, plan snapshotPlan) *fakeSaver {
 	t.Helper()
 	f := &fakeSaver{fail: func(uint64) error { return nil }, began: time.Now()}
-	if plan.folder == "" {
-		plan.folder = t.TempDir()
+	if plan.dir == "" {
+		plan.dir = t.TempDir()
 	}
 	f.plan, f.streams = plan, cli.Streams{Out: &f.out, Err: &f.err}
-	f.save = func(_ context.Context, folder string, name func(state.ArchiveMeta) string) (savedArchive, error) {
+	f.save = func(_ context.Context, dir string, name func(state.ArchiveMeta) string) (savedSnapshot, error) {
 		f.at = append(f.at, time.Since(f.began))
 		f.index++
 		if err := f.fail(f.index); err != nil {
-			return savedArchive{}, err
+			return savedSnapshot{}, err
 		}
 		meta := state.ArchiveMeta{Index: f.index}
-		path := filepath.Join(folder, name(meta))
-		return savedArchive{path: path, meta: meta}, os.WriteFile(path, []byte("saved"), 0o600)
+		path := filepath.Join(dir, name(meta))
+		return savedSnapshot{path: path, meta: meta}, os.WriteFile(path, []byte("saved"), 0o600)
 	}
 	return f
 }
 
-// runFor runs the saver for a time of a test's own clock.
+// runFor runs the saver for a duration of simulated time.
 func (f *fakeSaver) runFor(t *testing.T, limit time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -62,17 +62,17 @@ func TestSnapshotAgentKeepsTheNewest(t *testing.T) {
 		f := newFakeSaver(t, snapshotPlan{interval: time.Hour, retain: 2})
 		foreign := []string{"consul-1.snap", "muster-20000101T000000Z-1.snap", "muster-19990101T000000Z-00000000000000000001.snap.gz", "notes"}
 		for _, name := range foreign {
-			if err := os.WriteFile(filepath.Join(f.plan.folder, name), nil, 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(f.plan.dir, name), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := os.Mkdir(filepath.Join(f.plan.folder, "muster-19990101T000000Z-00000000000000000001.snap"), 0o700); err != nil {
+		if err := os.Mkdir(filepath.Join(f.plan.dir, "muster-19990101T000000Z-00000000000000000001.snap"), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		f.runFor(t, 4*time.Hour-time.Second)
 		want := "consul-1.snap muster-19990101T000000Z-00000000000000000001.snap muster-19990101T000000Z-00000000000000000001.snap.gz " +
 			"muster-20000101T000000Z-1.snap muster-20000101T020000Z-00000000000000000003.snap muster-20000101T030000Z-00000000000000000004.snap notes"
-		if got := clitest.FileNames(t, f.plan.folder); got != want {
+		if got := clitest.FileNames(t, f.plan.dir); got != want {
 			t.Errorf("the folder holds\n%s, want\n%s", got, want)
 		}
 		if got := fmt.Sprint(f.at); got != "[0s 1h0m0s 2h0m0s 3h0m0s]" {
@@ -91,7 +91,7 @@ func TestSnapshotAgentKeepsAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeSaver(t, snapshotPlan{interval: time.Minute})
 		f.runFor(t, 59*time.Minute+time.Second)
-		if got := len(strings.Fields(clitest.FileNames(t, f.plan.folder))); got != 60 {
+		if got := len(strings.Fields(clitest.FileNames(t, f.plan.dir))); got != 60 {
 			t.Errorf("%d files, want 60", got)
 		}
 	})
@@ -101,12 +101,12 @@ func TestSnapshotAgentKeepsAll(t *testing.T) {
 func TestSnapshotAgentKeepsWhatItJustSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeSaver(t, snapshotPlan{retain: 1})
-		future := filepath.Join(f.plan.folder, "muster-20300101T000000Z-00000000000000000009.snap")
+		future := filepath.Join(f.plan.dir, "muster-20300101T000000Z-00000000000000000009.snap")
 		if err := os.WriteFile(future, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		f.runFor(t, time.Hour)
-		if got, want := clitest.FileNames(t, f.plan.folder), "muster-20000101T000000Z-00000000000000000001.snap"; got != want {
+		if got, want := clitest.FileNames(t, f.plan.dir), "muster-20000101T000000Z-00000000000000000001.snap"; got != want {
 			t.Errorf("the folder holds %s, want %s", got, want)
 		}
 	})
@@ -138,7 +138,7 @@ func TestSnapshotAgentBacksOff(t *testing.T) {
 				t.Errorf("no line %q in\n%s", line, &f.err)
 			}
 		}
-		if got := len(strings.Fields(clitest.FileNames(t, f.plan.folder))); got != 2 {
+		if got := len(strings.Fields(clitest.FileNames(t, f.plan.dir))); got != 2 {
 			t.Errorf("%d files are left, want the 2 that were saved", got)
 		}
 	})
@@ -148,7 +148,7 @@ func TestSnapshotAgentBacksOff(t *testing.T) {
 func TestSnapshotAgentPause(t *testing.T) {
 	s := &snapshotSaver{plan: snapshotPlan{interval: 15 * time.Second}}
 	for failures, want := range map[int]time.Duration{1: 10 * time.Second, 2: 15 * time.Second, 1_000_000: 15 * time.Second} {
-		if got := s.pauseAfter(failures); got != want {
+		if got := s.backoff(failures); got != want {
 			t.Errorf("after %d failures %s, want %s", failures, got, want)
 		}
 	}
@@ -167,13 +167,13 @@ func TestSnapshotAgentOnce(t *testing.T) {
 	})
 }
 
-// What a killed run left unfinished goes after a day, and not before.
+// Incomplete files are deleted only after a day.
 func TestSnapshotAgentRemovesItsLitter(t *testing.T) {
 	f := newFakeSaver(t, snapshotPlan{})
 	for name, age := range map[string]time.Duration{
 		".muster-snapshot-1.partial": stalePartial + time.Hour, ".muster-snapshot-2.partial": time.Hour, ".other-3.partial": 99 * time.Hour,
 	} {
-		path := filepath.Join(f.plan.folder, name)
+		path := filepath.Join(f.plan.dir, name)
 		if err := os.WriteFile(path, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -185,7 +185,7 @@ func TestSnapshotAgentRemovesItsLitter(t *testing.T) {
 	if err := f.run(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if got := clitest.FileNames(t, f.plan.folder); !strings.HasPrefix(got, ".muster-snapshot-2.partial .other-3.partial muster-") {
+	if got := clitest.FileNames(t, f.plan.dir); !strings.HasPrefix(got, ".muster-snapshot-2.partial .other-3.partial muster-") {
 		t.Errorf("the folder holds %s", got)
 	}
 }
@@ -196,16 +196,16 @@ func TestSnapshotAgentCommand(t *testing.T) {
 		"GET /v1/snapshot":               {Body: string(whole)},
 		"GET /v1/snapshot?dc=dc2&stale=": {Body: string(whole)},
 	})
-	folder := filepath.Join(t.TempDir(), "a", "b")
+	dir := filepath.Join(t.TempDir(), "a", "b")
 	config := newFile(t, "agent.json", fmt.Appendf(nil, `{"snapshot_agent":{"http_addr":%q,"token":"secret","datacenter":"dc2",
-		"snapshot":{"interval":"0s","retain":1,"stale":true},"local_storage":{"path":%q}}}`, stub.Address(), folder))
+		"snapshot":{"interval":"0s","retain":1,"stale":true},"local_storage":{"path":%q}}}`, stub.Address(), dir))
 
 	for range 2 {
 		got := runLine("", "snapshot", "agent", "-config-file="+config)
-		if got.Code != 0 || got.Err != "" || !strings.Contains(got.Out, "Saved and verified snapshot to index 2: "+folder) {
+		if got.Code != 0 || got.Err != "" || !strings.Contains(got.Out, "Saved and verified snapshot to index 2: "+dir) {
 			t.Fatalf("exit code %d: %s%s", got.Code, got.Out, got.Err)
 		}
-		if name := clitest.FileNames(t, folder); !archiveName.MatchString(name) {
+		if name := clitest.FileNames(t, dir); !archiveName.MatchString(name) {
 			t.Errorf("the folder holds %q", name)
 		}
 	}
@@ -213,18 +213,18 @@ func TestSnapshotAgentCommand(t *testing.T) {
 		t.Errorf("asked %s with %v", ask.Line, ask.Header)
 	}
 
-	// What flags say counts before the file.
+	// Flags override the file.
 	other := t.TempDir()
 	got := runLine("", "snapshot", "agent", "-config-file="+config, "-interval=1h", "-once", "-local-path="+other, "-stale=false", "-datacenter=")
 	if got.Code != 0 || stub.Last(t).Line != "GET /v1/snapshot" || clitest.FileNames(t, other) == "" {
 		t.Errorf("exit code %d, asked %s: %s%s", got.Code, stub.Last(t).Line, got.Out, got.Err)
 	}
 
-	// A failure of the only attempt is one of the command, and leaves nothing.
+	// With -once, a failed save fails the command and leaves no file.
 	stub.Responses["GET /v1/snapshot"] = clitest.Response{Body: string(whole[:100])}
 	empty := t.TempDir()
 	runLine("", "snapshot", "agent", "-once", "-http-addr="+stub.Address(), "-local-path="+empty).
-		Check(t, clitest.Want{Err: "cannot save a snapshot: what was sent cannot be restored", Code: 1})
+		Check(t, clitest.Want{Err: "cannot save a snapshot: the received snapshot is invalid", Code: 1})
 	if got := clitest.FileNames(t, empty); got != "" {
 		t.Errorf("the folder holds %s", got)
 	}
@@ -232,14 +232,14 @@ func TestSnapshotAgentCommand(t *testing.T) {
 
 func TestSnapshotAgentRefuses(t *testing.T) {
 	for _, test := range []struct{ flags, file, want string }{
-		{"", "", "-local-path must name the folder"},
-		{"-local-path=x -interval=-1s", "", "must not be negative, and is -1s"},
-		{"-local-path=x -interval=1ms", "", "at least 1s, and is 1ms"},
-		{"-local-path=x -retain=-1", "", "must not be negative, and is -1"},
+		{"", "", "-local-path is required"},
+		{"-local-path=x -interval=-1s", "", "must not be negative, got -1s"},
+		{"-local-path=x -interval=1ms", "", "at least 1s, got 1ms"},
+		{"-local-path=x -retain=-1", "", "must not be negative, got -1"},
 		{"", `{"snapshot_agent":{"snapshot":{"intervall":"1h"}}}`, `unknown field "intervall"`},
 		{"", `{"snapshot_agent":{"snapshot":{"interval":"soon"}}}`, `snapshot.interval: time: invalid duration "soon"`},
-		{"", `{} x`, "something follows the settings"},
-		{"", `{"a":` + strings.Repeat(" ", maxSnapshotConfig), "larger than the limit of 1048576 bytes"},
+		{"", `{} x`, "unexpected data after the JSON object"},
+		{"", `{"a":` + strings.Repeat(" ", maxSnapshotConfig), "exceeds the limit of 1048576 bytes"},
 	} {
 		line := append([]string{"snapshot", "agent"}, strings.Fields(test.flags)...)
 		if test.file != "" {
@@ -261,7 +261,7 @@ func FuzzSnapshotConfig(f *testing.F) {
 			return
 		}
 		r := &snapshotAgentRunner{}
-		if err := r.adopt(config, nil); err == nil && config.Agent.Snapshot.Retain != nil && r.plan.retain != *config.Agent.Snapshot.Retain {
+		if err := r.applyConfig(config, nil); err == nil && config.Agent.Snapshot.Retain != nil && r.plan.retain != *config.Agent.Snapshot.Retain {
 			t.Errorf("retain is %d, want %d", r.plan.retain, *config.Agent.Snapshot.Retain)
 		}
 	})

@@ -14,8 +14,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// snapshotConfig is a configuration file of the snapshot agent. What it leaves
-// out is nil.
+// snapshotConfig is the snapshot agent's configuration file. Omitted settings are nil.
 type snapshotConfig struct {
 	Agent struct {
 		Address    *string `json:"http_addr"`
@@ -32,8 +31,8 @@ type snapshotConfig struct {
 	} `json:"snapshot_agent"`
 }
 
-// readSnapshotConfig reads a configuration file. Names that it does not know are
-// errors: a setting with a slip in its name would have no effect.
+// readSnapshotConfig reads a configuration file. It rejects unknown keys, which are probably
+// typos.
 func readSnapshotConfig(path string) (*snapshotConfig, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -55,13 +54,13 @@ func parseSnapshotConfig(text []byte) (*snapshotConfig, error) {
 		return nil, jsonfault.Explain(err, text)
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("something follows the settings")
+		return nil, errors.New("unexpected data after the JSON object")
 	}
 	return config, nil
 }
 
-// adopt takes over what no flag gave.
-func (r *snapshotAgentRunner) adopt(config *snapshotConfig, given map[string]bool) error {
+// applyConfig applies the settings that no flag overrides.
+func (r *snapshotAgentRunner) applyConfig(config *snapshotConfig, given map[string]bool) error {
 	a := &config.Agent
 	if a.Snapshot.Interval != nil && !given["interval"] {
 		interval, err := time.ParseDuration(*a.Snapshot.Interval)
@@ -71,7 +70,7 @@ func (r *snapshotAgentRunner) adopt(config *snapshotConfig, given map[string]boo
 		r.plan.interval = interval
 	}
 	setUnlessGiven(&r.plan.retain, a.Snapshot.Retain, given["retain"])
-	setUnlessGiven(&r.plan.folder, a.LocalStorage.Path, given["local-path"])
+	setUnlessGiven(&r.plan.dir, a.LocalStorage.Path, given["local-path"])
 	setUnlessGiven((*bool)(&r.connection.Stale), a.Snapshot.Stale, given["stale"])
 	setUnlessGiven((*string)(&r.connection.Address), a.Address, given["http-addr"])
 	setUnlessGiven((*string)(&r.connection.Token), a.Token, given["token"])
@@ -79,8 +78,7 @@ func (r *snapshotAgentRunner) adopt(config *snapshotConfig, given map[string]boo
 	return nil
 }
 
-// setUnlessGiven takes over a value of a file that is there, unless a flag gave
-// another.
+// setUnlessGiven applies a setting unless it is absent or its flag was given.
 func setUnlessGiven[T any](to, from *T, given bool) {
 	if from != nil && !given {
 		*to = *from

@@ -17,57 +17,54 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// savedArchive is a snapshot on disk that was read back and found whole.
-type savedArchive struct {
+// savedSnapshot is a saved and verified snapshot.
+type savedSnapshot struct {
 	path    string
 	meta    state.ArchiveMeta
-	warning string // what may be wrong with the state itself; empty is nothing
+	warning string // set if the snapshot may be stale
 }
 
-// saveArchive writes a snapshot of the cluster to a file in a folder. It gets its
-// name, which may depend on what it says, only after it was read back from
-// disk, checked, and is safe there. Where the name is a link, the file that it leads to
-// is replaced.
-func saveArchive(ctx context.Context, c *cli.Connection, folder string, name func(state.ArchiveMeta) string) (savedArchive, error) {
-	answer, err := c.Open(ctx, "/v1/snapshot", url.Values{})
+// saveSnapshot downloads a snapshot into a directory. The file gets its final name only after it is
+// synced and verified. If that name is a symbolic link, its target is replaced.
+func saveSnapshot(ctx context.Context, c *cli.Connection, dir string, name func(state.ArchiveMeta) string) (savedSnapshot, error) {
+	response, err := c.Open(ctx, "/v1/snapshot", url.Values{})
 	if err != nil {
-		return savedArchive{}, err
+		return savedSnapshot{}, err
 	}
-	defer answer.Close()
-	meta, archive, err := peekArchive(answer)
+	defer response.Close()
+	meta, archive, err := peekSnapshot(response)
 	if err != nil {
-		return savedArchive{}, fmt.Errorf("what was sent cannot be restored: %w", err)
+		return savedSnapshot{}, fmt.Errorf("the received snapshot is invalid: %w", err)
 	}
-	saved := savedArchive{path: filepath.Join(folder, name(meta)), warning: doubt(answer.Header)}
-	if saved.meta, err = writeArchive(saved.path, archive); err != nil {
-		return savedArchive{}, err
+	saved := savedSnapshot{path: filepath.Join(dir, name(meta)), warning: staleWarning(response.Header)}
+	if saved.meta, err = writeSnapshot(saved.path, archive); err != nil {
+		return savedSnapshot{}, err
 	}
 	return saved, nil
 }
 
-// peekArchive reads what an archive says of itself, and returns the archive from its
-// beginning.
-func peekArchive(archive io.Reader) (state.ArchiveMeta, io.Reader, error) {
+// peekSnapshot returns a snapshot's metadata and a reader for the entire snapshot.
+func peekSnapshot(archive io.Reader) (state.ArchiveMeta, io.Reader, error) {
 	var head bytes.Buffer
 	meta, err := state.PeekArchive(io.TeeReader(archive, &head))
 	return meta, io.MultiReader(&head, archive), err
 }
 
-// writeArchive replaces the file behind a path by an archive, once that is whole.
-func writeArchive(path string, archive io.Reader) (state.ArchiveMeta, error) {
+// writeSnapshot atomically replaces the file at path with a verified snapshot.
+func writeSnapshot(path string, archive io.Reader) (state.ArchiveMeta, error) {
 	place, err := files.Find(path)
 	if err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot make the file %s: %w", path, cli.Cause(err))
+		return state.ArchiveMeta{}, fmt.Errorf("cannot create the file %s: %w", path, cli.Cause(err))
 	}
 	if info, err := os.Stat(place.Path); place.Stream || err == nil && info.IsDir() {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot make the file %s: there is something else of that name", path)
+		return state.ArchiveMeta{}, fmt.Errorf("cannot create the file %s: it exists and is not a regular file", path)
 	}
-	folder := filepath.Dir(place.Path)
-	file, err := os.CreateTemp(folder, partialPattern)
+	dir := filepath.Dir(place.Path)
+	file, err := os.CreateTemp(dir, partialPattern)
 	if err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot make the file %s: %w", path, cli.Cause(err))
+		return state.ArchiveMeta{}, fmt.Errorf("cannot create the file %s: %w", path, cli.Cause(err))
 	}
-	defer os.Remove(file.Name()) // nothing is there any more once it has its name
+	defer os.Remove(file.Name()) // no effect after the rename
 	defer file.Close()
 	meta, err := writeVerified(file, archive)
 	if err != nil {
@@ -77,22 +74,22 @@ func writeArchive(path string, archive io.Reader) (state.ArchiveMeta, error) {
 		return state.ArchiveMeta{}, fmt.Errorf("cannot write the file %s: %w", path, cli.Cause(err))
 	}
 	if err := os.Rename(file.Name(), place.Path); err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot give the file its name, %s: %w", path, cli.Cause(err))
+		return state.ArchiveMeta{}, fmt.Errorf("cannot rename the temporary file to %s: %w", path, cli.Cause(err))
 	}
-	if err := files.SyncFolder(folder); err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("cannot tell whether the name of the file %s is safe on disk: %w", path, cli.Cause(err))
+	if err := files.SyncFolder(dir); err != nil {
+		return state.ArchiveMeta{}, fmt.Errorf("cannot sync the directory of %s: %w", path, cli.Cause(err))
 	}
 	return meta, nil
 }
 
-// writeVerified writes an archive to a file, and reads it back.
+// writeVerified writes a snapshot to a file and verifies it by reading it back.
 func writeVerified(file *os.File, archive io.Reader) (state.ArchiveMeta, error) {
 	n, err := io.Copy(file, io.LimitReader(archive, maxArchive+1))
 	switch {
 	case err != nil:
-		return state.ArchiveMeta{}, fmt.Errorf("it broke off after %d bytes: %w", n, err)
+		return state.ArchiveMeta{}, fmt.Errorf("the transfer failed after %d bytes: %w", n, err)
 	case n > maxArchive:
-		return state.ArchiveMeta{}, fmt.Errorf("it is larger than the limit of %d bytes, and could not be restored", int64(maxArchive))
+		return state.ArchiveMeta{}, fmt.Errorf("the snapshot exceeds the restore limit of %d bytes", int64(maxArchive))
 	}
 	if err := file.Sync(); err != nil {
 		return state.ArchiveMeta{}, fmt.Errorf("cannot write the file: %w", cli.Cause(err))
@@ -102,38 +99,37 @@ func writeVerified(file *os.File, archive io.Reader) (state.ArchiveMeta, error) 
 	}
 	meta, _, err := state.InspectArchive(file, state.InspectOptions{})
 	if err != nil {
-		return state.ArchiveMeta{}, fmt.Errorf("what was written cannot be restored: %w", err)
+		return state.ArchiveMeta{}, fmt.Errorf("the written snapshot is invalid: %w", err)
 	}
 	return meta, nil
 }
 
-// streamArchive writes a snapshot of the cluster to who reads it at once, and checks
-// it on its way: nothing of it has to be kept here.
-func streamArchive(ctx context.Context, c *cli.Connection, to io.Writer) (savedArchive, error) {
-	answer, err := c.Open(ctx, "/v1/snapshot", url.Values{})
+// streamSnapshot copies a snapshot to a stream and verifies it in transit.
+func streamSnapshot(ctx context.Context, c *cli.Connection, to io.Writer) (savedSnapshot, error) {
+	response, err := c.Open(ctx, "/v1/snapshot", url.Values{})
 	if err != nil {
-		return savedArchive{}, err
+		return savedSnapshot{}, err
 	}
-	defer answer.Close()
+	defer response.Close()
 	sent := &cli.CountingWriter{W: to}
-	meta, _, err := state.InspectArchive(io.TeeReader(answer, sent), state.InspectOptions{})
+	meta, _, err := state.InspectArchive(io.TeeReader(response, sent), state.InspectOptions{})
 	switch {
 	case sent.Err != nil:
-		return savedArchive{}, fmt.Errorf("it broke off after %d bytes: %w", sent.N, sent.Err)
+		return savedSnapshot{}, fmt.Errorf("the transfer failed after %d bytes: %w", sent.N, sent.Err)
 	case err != nil:
-		return savedArchive{}, fmt.Errorf("what was written cannot be restored: %w", err)
+		return savedSnapshot{}, fmt.Errorf("the written snapshot is invalid: %w", err)
 	}
-	return savedArchive{meta: meta, warning: doubt(answer.Header)}, nil
+	return savedSnapshot{meta: meta, warning: staleWarning(response.Header)}, nil
 }
 
-// doubt says why a state may not be the newest.
-func doubt(header http.Header) string {
+// staleWarning returns a warning if the response headers indicate a stale snapshot.
+func staleWarning(header http.Header) string {
 	if header.Get("X-Consul-Knownleader") == "false" {
-		return "the server that answered knows no leader: the newest changes may be missing"
+		return "the responding server has no known leader: recent changes may be missing"
 	}
 	ms, err := strconv.ParseInt(header.Get("X-Consul-Lastcontact"), 10, 64)
 	if behind := time.Duration(ms) * time.Millisecond; err == nil && behind > oldContact {
-		return fmt.Sprintf("the server that answered last heard from the leader %s ago: newer changes are missing", behind)
+		return fmt.Sprintf("the responding server last heard from the leader %s ago: newer changes are missing", behind)
 	}
 	return ""
 }

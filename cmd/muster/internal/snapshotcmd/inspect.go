@@ -14,13 +14,13 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// damagedHint is what to do about an archive that is not whole.
-const damagedHint = "Servers refuse to restore from it: take an earlier one, " +
-	"or save anew from a server that still runs (muster snapshot save -stale)"
+// damagedHint is the advice for a corrupt snapshot.
+const damagedHint = "It cannot be restored: use an earlier snapshot, " +
+	"or save a new one from a running server (muster snapshot save -stale)"
 
-// readArchive reads a whole archive and checks it.
-func readArchive[T any](path string, stdin io.Reader, read func(io.Reader) (state.ArchiveMeta, T, error)) (meta state.ArchiveMeta, content T, err error) {
-	file, err := openArchive(path, stdin)
+// readSnapshot reads and verifies a snapshot.
+func readSnapshot[T any](path string, stdin io.Reader, read func(io.Reader) (state.ArchiveMeta, T, error)) (meta state.ArchiveMeta, content T, err error) {
+	file, err := openSnapshot(path, stdin)
 	if err != nil {
 		return meta, content, err
 	}
@@ -40,17 +40,16 @@ func readArchive[T any](path string, stdin io.Reader, read func(io.Reader) (stat
 func inspectCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "inspect",
-		Summary:   "Check a snapshot and print what is in it",
-		Arguments: "<file>",
+		Summary:   "Verify a snapshot file and summarize its contents",
+		Arguments: "FILE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Needs no agent. All sums are checked: a file that is printed is whole and can
-be restored. Index is how far the state had come; of two snapshots of one
-cluster the one with the higher index is the newer. With - the snapshot is read
-from standard input.`,
+		Details: `Works offline. Verifies all checksums, so success means that the file can be restored.
+Index is the Raft index of the state; within one cluster, a higher index is newer. Use -
+to read from standard input.`,
 		Examples: []cli.Example{
-			{Description: "How much of what", Line: "muster snapshot inspect backup.snap"},
-			{Description: "Which keys take the space", Line: "muster snapshot inspect -kvdetails -kvdepth=1 backup.snap"},
+			{Description: "Show counts and sizes by type", Line: "muster snapshot inspect backup.snap"},
+			{Description: "Show the space used by each key prefix", Line: "muster snapshot inspect -kvdetails -kvdepth=1 backup.snap"},
 		},
 		New: func() cli.Runner { return &inspectRunner{} },
 	}
@@ -63,19 +62,19 @@ type inspectRunner struct {
 
 func (r *inspectRunner) Define(flags *flag.FlagSet) {
 	r.format.Define(flags)
-	flags.BoolVar(&r.options.Keys, "kvdetails", false, "Also count keys by what their names begin with.")
-	flags.IntVar(&r.options.Depth, "kvdepth", 2, "How `many` parts of a name, between slashes, count for -kvdetails.")
-	flags.StringVar(&r.options.Filter, "kvfilter", "", "Only keys with this `prefix`, for -kvdetails.")
+	flags.BoolVar(&r.options.Keys, "kvdetails", false, "Also show counts and sizes by key prefix.")
+	flags.IntVar(&r.options.Depth, "kvdepth", 2, "The `count` of key path segments to group by, for -kvdetails.")
+	flags.StringVar(&r.options.Filter, "kvfilter", "", "Include only keys with this `prefix`, for -kvdetails.")
 }
 
 func (r *inspectRunner) Run(streams cli.Streams, args []string) error {
 	switch {
 	case r.options.Depth < 1:
-		return fmt.Errorf("the value of -kvdepth must be at least 1, not %d", r.options.Depth)
+		return fmt.Errorf("-kvdepth must be at least 1, got %d", r.options.Depth)
 	case r.options.Filter != "" && !r.options.Keys:
-		return fmt.Errorf("-kvfilter needs -kvdetails")
+		return fmt.Errorf("-kvfilter requires -kvdetails")
 	}
-	meta, found, err := readArchive(args[0], streams.In, func(file io.Reader) (state.ArchiveMeta, state.Inspection, error) {
+	meta, found, err := readSnapshot(args[0], streams.In, func(file io.Reader) (state.ArchiveMeta, state.Inspection, error) {
 		return state.InspectArchive(file, r.options)
 	})
 	if err != nil {
@@ -108,12 +107,12 @@ func printInspection(w io.Writer, meta state.ArchiveMeta, found state.Inspection
 		for i, s := range servers {
 			ids[i] = s.ID
 		}
-		fmt.Fprintf(w, " Its servers were then: %s.\n", strings.Join(ids, ", "))
+		fmt.Fprintf(w, " Servers at that time: %s.\n", strings.Join(ids, ", "))
 	}
-	fmt.Fprintln(w, " All sums are right: it can be restored.")
+	fmt.Fprintln(w, " All checksums are valid: the snapshot can be restored.")
 }
 
-// printAmounts prints how much there is of what, and the sum of it.
+// printAmounts prints a table of counts and sizes, with a total.
 func printAmounts(w io.Writer, heading string, amounts []state.Amount) {
 	rows := [][]string{{" " + heading, "Count", "Size"}, {" ----", "----", "----"}}
 	total := int64(0)
@@ -126,8 +125,7 @@ func printAmounts(w io.Writer, heading string, amounts []state.Amount) {
 	cli.PrintTable(w, rows, cli.WideGap)
 }
 
-// printable is a name as it can stand in a line on a terminal: keys may have
-// anything in their names.
+// printable quotes a name if it contains special characters.
 func printable(name string) string {
 	quoted := strconv.Quote(name)
 	if quoted[1:len(quoted)-1] == name {
@@ -136,7 +134,7 @@ func printable(name string) string {
 	return quoted
 }
 
-// byteSize writes a number of bytes for people.
+// byteSize formats a size with a binary unit.
 func byteSize(n int64) string {
 	if n < 1<<10 {
 		return strconv.FormatInt(n, 10) + "B"
@@ -148,7 +146,7 @@ func byteSize(n int64) string {
 	return strconv.FormatFloat(value, 'f', 1, 64) + units[0]
 }
 
-// inspectionJSON is what programs read of an archive.
+// inspectionJSON is the JSON output of inspect.
 type inspectionJSON struct {
 	Meta struct {
 		ID      string
@@ -161,7 +159,7 @@ type inspectionJSON struct {
 	StatsKV     []amountJSON
 	TotalSize   int64
 	TotalSizeKV int64
-	// Muster is what Muster's archives say in addition.
+	// Muster is the Muster-specific metadata.
 	Muster state.ArchiveMeta
 }
 
@@ -191,15 +189,15 @@ func amountsJSON(amounts []state.Amount) (list []amountJSON, total int64) {
 func decodeCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "decode",
-		Summary:   "Print everything that is in a snapshot, one JSON object a line",
-		Arguments: "<file>",
+		Summary:   "Print the contents of a snapshot file as JSON lines",
+		Arguments: "FILE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Needs no agent. Each line is {"Type":...,"Data":...}, with one type for each kind
-of row, where inspect counts nodes, services and checks together as Register.
-What is secret in the file is not hidden.`,
+		Details: `Works offline. Each line is {"Type":...,"Data":...}. Nodes, services and checks have
+separate types, whereas inspect counts them together as Register. Secrets, including ACL
+tokens, are not redacted.`,
 		Examples: []cli.Example{
-			{Description: "The names of all keys", Line: `muster snapshot decode backup.snap | jq -r 'select(.Type == "KV").Data.Key'`},
+			{Description: "List all key names", Line: `muster snapshot decode backup.snap | jq -r 'select(.Type == "KV").Data.Key'`},
 		},
 		New: func() cli.Runner { return decodeRunner{} },
 	}
@@ -210,7 +208,7 @@ type decodeRunner struct{}
 func (decodeRunner) Define(*flag.FlagSet) {}
 
 func (decodeRunner) Run(streams cli.Streams, args []string) error {
-	_, view, err := readArchive(args[0], streams.In, func(file io.Reader) (state.ArchiveMeta, *state.View, error) {
+	_, view, err := readSnapshot(args[0], streams.In, func(file io.Reader) (state.ArchiveMeta, *state.View, error) {
 		return state.VerifyArchive(file, nil)
 	})
 	if err != nil {

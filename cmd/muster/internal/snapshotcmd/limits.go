@@ -10,23 +10,19 @@ const (
 	// maxArchive is the largest archive of a snapshot in bytes that is saved or
 	// sent: agents take no larger one back.
 	maxArchive = state.MaxArchiveSize
-	// restoreTimeout is how long it may take to send an archive and to have the
-	// state replaced by it.
+	// restoreTimeout limits the upload and restore of a snapshot.
 	restoreTimeout = time.Hour
-	// maxSnapshotConfig is the most bytes of a configuration file of the snapshot
-	// agent.
+	// maxSnapshotConfig is the maximum size of the snapshot agent's configuration file in bytes.
 	maxSnapshotConfig = 1 << 20
-	// retryPause is how long the snapshot agent waits after a first failure; the
-	// pause doubles with each further one, up to maxRetryPause or the interval.
+	// retryPause is the snapshot agent's initial backoff. It doubles up to maxRetryPause or the
+	// interval.
 	retryPause    = 10 * time.Second
 	maxRetryPause = 10 * time.Minute
-	// stalePartial is how old a file must be that was not written to its end,
-	// before the snapshot agent takes it for its own litter: no save takes so long.
+	// stalePartial is the age at which an incomplete file is considered abandoned. No save takes this
+	// long.
 	stalePartial = 24 * time.Hour
-	// oldContact is how long ago a server may have heard from the leader before a
-	// snapshot of its state comes with a warning.
+	// oldContact is the time since the last leader contact above which a snapshot causes a warning.
 	oldContact = 10 * time.Second
-	// selfTimeout is how long the agent may take to say which cluster it belongs to,
-	// where that is told beside something else.
+	// selfTimeout limits the optional lookup of the agent's cluster ID.
 	selfTimeout = 5 * time.Second
 )

@@ -20,11 +20,11 @@ import (
 func snapshotCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "snapshot",
-		Summary: "Save the whole state of a cluster to a file, and go back to it",
+		Summary: "Save, restore and inspect snapshots of the cluster state",
 		Examples: []cli.Example{
-			{Description: "Before something risky", Line: "muster snapshot save before.snap"},
-			{Description: "Every hour, kept for two days", Line: "muster snapshot agent -interval=1h -retain=48 -local-path=/var/backups/muster"},
-			{Description: "What is in a file", Line: "muster snapshot inspect before.snap"},
+			{Description: "Save a backup", Line: "muster snapshot save before.snap"},
+			{Description: "Save hourly and keep two days of snapshots", Line: "muster snapshot agent -interval=1h -retain=48 -local-path=/var/backups/muster"},
+			{Description: "Inspect a snapshot file", Line: "muster snapshot inspect before.snap"},
 		},
 		Children: []*cli.Command{snapshotAgentCommand(), decodeCommand(), inspectCommand(), restoreCommand(), saveCommand()},
 	}
@@ -33,23 +33,22 @@ func snapshotCommand() *cli.Command {
 func saveCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "save",
-		Summary:   "Save the whole state of the cluster to a file",
-		Arguments: "<file>",
+		Summary:   "Save a snapshot of the cluster state",
+		Arguments: "FILE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `With - the snapshot goes to standard output, and messages to standard error; so it
-is with /dev/stdout, pipes and devices. In a pipe it is checked while it passes: if
-the command fails, what came out of it is no snapshot.
+		Details: `The snapshot contains all replicated state, including ACL token secrets, so only its
+owner can read the file. It is verified before it replaces an existing file. With
+-stale, any server can provide the snapshot, even without a leader.
 
-The file holds everything that the servers share, secrets among it: only the
-user who saved it may read it. It is read back and checked before it gets its
-name, so a file of that name is whole, and one that was there before is kept
-until then. With -stale any server's state is saved, even without a leader.`,
+Use - to write to standard output. Messages then go to standard error, as they do for
+/dev/stdout, pipes and devices. A stream is verified in transit; discard the output if
+the command fails.`,
 		Examples: []cli.Example{
-			{Description: "Everything", Line: "muster snapshot save backup.snap"},
-			{Description: "With version and datacenter in the name", Line: "muster snapshot save -append-filename=version,dc backup.snap"},
-			{Description: "Encrypted, without a copy in plain text", Line: "muster snapshot save - | gpg --encrypt -r backup > backup.snap.gpg"},
-			{Description: "Without a leader, what one server still has", Line: "muster snapshot save -stale -http-addr=10.0.0.2:8500 last.snap"},
+			{Description: "Save a backup", Line: "muster snapshot save backup.snap"},
+			{Description: "Add the version and datacenter to the file name", Line: "muster snapshot save -append-filename=version,dc backup.snap"},
+			{Description: "Encrypt without writing a plaintext copy", Line: "muster snapshot save - | gpg --encrypt -r backup > backup.snap.gpg"},
+			{Description: "Save one server's state when there is no leader", Line: "muster snapshot save -stale -http-addr=10.0.0.2:8500 last.snap"},
 		},
 		New: func() cli.Runner { return &saveRunner{} },
 	}
@@ -63,7 +62,7 @@ type saveRunner struct {
 func (r *saveRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
-	flags.StringVar(&r.appended, "append-filename", "", "What to add to the name of the file, before its ending: `parts` of version,dc.")
+	flags.StringVar(&r.appended, "append-filename", "", "A comma-separated `list` of fields to insert before the file extension: version, dc.")
 }
 
 func (r *saveRunner) Run(streams cli.Streams, args []string) error {
@@ -80,30 +79,30 @@ func (r *saveRunner) Run(streams cli.Streams, args []string) error {
 	if target == nil {
 		saved, err := r.save(streams, args[0], parts)
 		end()
-		return r.tell(streams.Out, streams.Err, saved, err)
+		return r.report(streams.Out, streams.Err, saved, err)
 	}
 	if parts != nil {
-		return errors.Join(fmt.Errorf("-append-filename needs a plain file, and %s is none", args[0]), target.Close())
+		return errors.Join(fmt.Errorf("-append-filename requires a regular file, not %s", args[0]), target.Close())
 	}
-	// A signal ends the process at once, however long the reader of the pipe waits.
-	saved, err := streamArchive(context.Background(), &r.connection, target)
+	// Signals are not caught, so they end the process even if the pipe blocks.
+	saved, err := streamSnapshot(context.Background(), &r.connection, target)
 	end()
-	return r.tell(streams.Err, streams.Err, saved, errors.Join(err, target.Close()))
+	return r.report(streams.Err, streams.Err, saved, errors.Join(err, target.Close()))
 }
 
-// save saves to a plain file.
-func (r *saveRunner) save(streams cli.Streams, path string, parts []string) (savedArchive, error) {
-	folder, base := filepath.Split(path)
+// save saves to a regular file.
+func (r *saveRunner) save(streams cli.Streams, path string, parts []string) (savedSnapshot, error) {
+	dir, base := filepath.Split(path)
 	if base == "" {
-		return savedArchive{}, fmt.Errorf("%q: it names no file", path)
+		return savedSnapshot{}, fmt.Errorf("%q is not a file name", path)
 	}
 	ctx, stop := streams.UntilInterrupted()
 	defer stop()
-	return saveArchive(ctx, &r.connection, folder, func(meta state.ArchiveMeta) string { return appendParts(base, parts, meta) })
+	return saveSnapshot(ctx, &r.connection, dir, func(meta state.ArchiveMeta) string { return appendParts(base, parts, meta) })
 }
 
-// tell says what came of it.
-func (r *saveRunner) tell(out, errs io.Writer, saved savedArchive, err error) error {
+// report reports the result of a save.
+func (r *saveRunner) report(out, errs io.Writer, saved savedSnapshot, err error) error {
 	if err != nil {
 		return fmt.Errorf("cannot save a snapshot: %w", err)
 	}
@@ -114,7 +113,7 @@ func (r *saveRunner) tell(out, errs io.Writer, saved savedArchive, err error) er
 	return nil
 }
 
-// parts are what the name of the file is to have in addition, by their order.
+// parts parses -append-filename.
 func (r *saveRunner) parts() ([]string, error) {
 	if r.appended == "" {
 		return nil, nil
@@ -122,43 +121,43 @@ func (r *saveRunner) parts() ([]string, error) {
 	parts := strings.Split(r.appended, ",")
 	for _, part := range parts {
 		if part != "version" && part != "dc" {
-			return nil, fmt.Errorf("the value of -append-filename must list version and dc, not %q", part)
+			return nil, fmt.Errorf("-append-filename accepts only version and dc, not %q", part)
 		}
 	}
 	return parts, nil
 }
 
-// appendParts adds to a name, before its ending, what an archive says.
+// appendParts inserts snapshot metadata before the extension of name.
 func appendParts(name string, parts []string, meta state.ArchiveMeta) string {
-	ending := filepath.Ext(name)
-	name = strings.TrimSuffix(name, ending)
+	extension := filepath.Ext(name)
+	name = strings.TrimSuffix(name, extension)
 	for _, part := range parts {
 		value := meta.Datacenter
 		if part == "version" {
 			value = meta.Muster
 		}
-		// What comes from a file must not lead out of the folder.
+		// The metadata must not cause path traversal.
 		name += "-" + strings.ReplaceAll(value, string(filepath.Separator), "_")
 	}
-	return name + ending
+	return name + extension
 }
 
 func restoreCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "restore",
-		Summary:   "Replace the whole state of the cluster by that of a file",
-		Arguments: "<file>",
+		Summary:   "Restore the cluster state from a snapshot",
+		Arguments: "FILE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Everything that was changed since the file was saved is undone, on all servers:
-keys, registrations and the rest. Agents then register again what they have.
-The servers check the whole file before they replace anything, and refuse a
-damaged one, or one that Consul saved: "kv export" and "kv import" move keys from
-there. Who takes part in Raft stays as it is. To be able to go back, save the
-present state first. With - the snapshot is read from standard input.`,
+		Details: `Replaces the state on all servers and discards every change made since the snapshot.
+Agents then register their local services again. The Raft configuration is unchanged. To
+be able to roll back, save a snapshot first. Use - to read from standard input.
+
+The servers verify the whole file first and reject corrupt files and Consul snapshots.
+To migrate keys from Consul, use "kv export" and "kv import".`,
 		Examples: []cli.Example{
-			{Description: "See what it holds, keep the present state, go back", Line: "muster snapshot inspect old.snap && muster snapshot save now.snap && muster snapshot restore old.snap"},
-			{Description: "From an encrypted file", Line: "gpg --decrypt backup.snap.gpg | muster snapshot restore -"},
+			{Description: "Inspect a snapshot, back up the current state, and restore", Line: "muster snapshot inspect old.snap && muster snapshot save now.snap && muster snapshot restore old.snap"},
+			{Description: "Restore from an encrypted file", Line: "gpg --decrypt backup.snap.gpg | muster snapshot restore -"},
 		},
 		New: func() cli.Runner { return &restoreRunner{} },
 	}
@@ -172,19 +171,19 @@ func (r *restoreRunner) Define(flags *flag.FlagSet) {
 }
 
 func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
-	file, err := openArchive(args[0], streams.In)
+	file, err := openSnapshot(args[0], streams.In)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	// What is wrong with the archive the servers say. It is waited for before signals
-	// are heeded: one ends the process while nothing comes out of a pipe.
-	meta, archive, _ := peekArchive(file)
+	// The servers report an invalid snapshot. Read before catching signals, so that a signal still
+	// ends the process while a pipe blocks.
+	meta, archive, _ := peekSnapshot(file)
 	config, err := r.connection.Config()
 	if err != nil {
 		return err
 	}
-	config.HttpClient.Timeout = 0 // it may well take longer than any other request
+	config.HttpClient.Timeout = 0 // restoreTimeout applies instead
 	client, err := api.NewClient(config)
 	if err != nil {
 		return r.connection.AddressError(err)
@@ -196,10 +195,10 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	if err := r.connection.Ping(ctx, client); err != nil {
 		return fmt.Errorf("cannot restore %s, and nothing was changed: %w", args[0], err)
 	}
-	foreign := foreignTo(ctx, client, meta)
+	foreign := otherClusterWarning(ctx, client, meta)
 	var sent atomic.Int64
 	end := streams.Progress(func() string {
-		return "Sent " + cli.Megabytes(sent.Load()) + "; the servers restore the state once they have all"
+		return "Sent " + cli.Megabytes(sent.Load()) + "; the restore starts when the upload is complete"
 	})
 	err = client.Snapshot().Restore((&api.WriteOptions{}).WithContext(ctx), countingReader{archive, &sent})
 	end()
@@ -208,7 +207,7 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 		if cli.IsUnreachable(err) || errors.As(err, &refused) && !strings.Contains(refused.Body, textUncertain) {
 			return fmt.Errorf("cannot restore %s, and nothing was changed: %w", args[0], err)
 		}
-		return fmt.Errorf("cannot tell whether %s was restored: %w", args[0], err)
+		return fmt.Errorf("cannot determine whether %s was restored: %w", args[0], err)
 	}
 	if foreign != "" {
 		fmt.Fprintf(streams.Err, "Warning: %s\n", foreign)
@@ -217,17 +216,15 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// textUncertain stands in the answer of an agent that does not know what came of a
-// change.
+// textUncertain marks an agent error for a write whose outcome is unknown.
 const textUncertain = "may still take effect"
 
-// clusterTag is the tag by which a member says which cluster it belongs to.
+// clusterTag is the gossip tag that holds the cluster ID.
 const clusterTag = "cluster"
 
-// foreignTo says in words where an archive was taken, if that is another cluster
-// than the agent's. What cannot be found out is not said: the servers judge the
-// archive, not this.
-func foreignTo(ctx context.Context, client *api.Client, meta state.ArchiveMeta) string {
+// otherClusterWarning returns a warning if the snapshot comes from another cluster. Lookup errors are
+// ignored.
+func otherClusterWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta) string {
 	if meta.Cluster == "" {
 		return ""
 	}
@@ -243,6 +240,6 @@ func foreignTo(ctx context.Context, client *api.Client, meta state.ArchiveMeta) 
 	if own == "" || own == meta.Cluster {
 		return ""
 	}
-	return fmt.Sprintf("this snapshot was taken at %s in another cluster, %s in datacenter %s; the one that it was restored into is %s",
+	return fmt.Sprintf("this snapshot was taken at %s in another cluster, %s in datacenter %s; it was restored into cluster %s",
 		meta.At.Format(time.RFC3339), printable(meta.Cluster), printable(meta.Datacenter), printable(own))
 }

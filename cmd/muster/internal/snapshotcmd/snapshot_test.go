@@ -42,7 +42,7 @@ func archiveOf(t testing.TB, keys ...string) []byte {
 	return archive.Bytes()
 }
 
-// newFile makes a file in a folder of the test's own.
+// newFile creates a file in a temporary directory.
 func newFile(t *testing.T, name string, content []byte) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
@@ -55,51 +55,51 @@ func newFile(t *testing.T, name string, content []byte) string {
 func TestSnapshotSave(t *testing.T) {
 	whole := archiveOf(t, "a", "b", "c")
 	for _, test := range []struct {
-		name   string
-		flags  string
-		file   string
-		asked  string
-		answer string
-		status int
-		want   clitest.Want
-		left   string // in the folder
+		name      string
+		flags     string
+		file      string
+		requested string
+		response  string
+		status    int
+		want      clitest.Want
+		left      string // in the directory
 	}{
-		{name: "save", file: "x.snap", asked: "GET /v1/snapshot", answer: string(whole),
+		{name: "save", file: "x.snap", requested: "GET /v1/snapshot", response: string(whole),
 			want: clitest.Want{Out: "Saved and verified snapshot to index 3\n"}, left: "old.snap x.snap"},
-		{name: "replace", flags: "-stale", file: "old.snap", asked: "GET /v1/snapshot?stale=", answer: string(whole),
+		{name: "replace", flags: "-stale", file: "old.snap", requested: "GET /v1/snapshot?stale=", response: string(whole),
 			want: clitest.Want{Out: "Saved and verified snapshot to index 3\n"}, left: "old.snap"},
-		{name: "with parts in the name", flags: "-append-filename=version,dc", file: "x.snap", asked: "GET /v1/snapshot", answer: string(whole),
+		{name: "with parts in the name", flags: "-append-filename=version,dc", file: "x.snap", requested: "GET /v1/snapshot", response: string(whole),
 			want: clitest.Want{Out: "Saved and verified snapshot to index 3\n"}, left: "old.snap x-0.9-dc1.snap"},
-		{name: "with an unknown part", flags: "-append-filename=version,moon", file: "x.snap", answer: string(whole),
+		{name: "with an unknown part", flags: "-append-filename=version,moon", file: "x.snap", response: string(whole),
 			want: clitest.Want{Err: `not "moon"`, Code: 1}, left: "old.snap"},
-		{name: "half of it", file: "old.snap", asked: "GET /v1/snapshot", answer: string(whole[:len(whole)/2]),
-			want: clitest.Want{Err: "cannot save a snapshot: what was ", Code: 1}, left: "old.snap"},
-		{name: "refused", file: "x.snap", asked: "GET /v1/snapshot", answer: "No cluster leader", status: 500,
+		{name: "half of it", file: "old.snap", requested: "GET /v1/snapshot", response: string(whole[:len(whole)/2]),
+			want: clitest.Want{Err: "snapshot is invalid", Code: 1}, left: "old.snap"},
+		{name: "refused", file: "x.snap", requested: "GET /v1/snapshot", response: "No cluster leader", status: 500,
 			want: clitest.Want{Err: "500 (No cluster leader)", Code: 1}, left: "old.snap"},
-		{name: "no file", file: "", asked: "", want: clitest.Want{Err: "it names no file", Code: 1}, left: "old.snap"},
-		{name: "a folder", file: "sub", asked: "GET /v1/snapshot", answer: string(whole),
-			want: clitest.Want{Err: "sub: there is something else of that name", Code: 1}, left: "old.snap sub"},
-		{name: "no folder", file: "nowhere/x.snap", asked: "GET /v1/snapshot", answer: string(whole),
+		{name: "no file", file: "", requested: "", want: clitest.Want{Err: "is not a file name", Code: 1}, left: "old.snap"},
+		{name: "a folder", file: "sub", requested: "GET /v1/snapshot", response: string(whole),
+			want: clitest.Want{Err: "sub: it exists and is not a regular file", Code: 1}, left: "old.snap sub"},
+		{name: "no folder", file: "nowhere/x.snap", requested: "GET /v1/snapshot", response: string(whole),
 			want: clitest.Want{Err: "nowhere/x.snap: no such file or directory\n", Code: 1}, left: "old.snap"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			folder := filepath.Dir(newFile(t, "old.snap", []byte("old")))
+			dir := filepath.Dir(newFile(t, "old.snap", []byte("old")))
 			if test.file == "sub" {
-				if err := os.Mkdir(filepath.Join(folder, "sub"), 0o700); err != nil {
+				if err := os.Mkdir(filepath.Join(dir, "sub"), 0o700); err != nil {
 					t.Fatal(err)
 				}
 			}
-			stub := clitest.NewAgent(t, map[string]clitest.Response{test.asked: {Status: test.status, Body: test.answer}})
+			stub := clitest.NewAgent(t, map[string]clitest.Response{test.requested: {Status: test.status, Body: test.response}})
 			line := append([]string{"snapshot", "save"}, strings.Fields(test.flags)...)
-			line = append(line, folder+string(filepath.Separator)+test.file)
+			line = append(line, dir+string(filepath.Separator)+test.file)
 			runLine("", clitest.ConnectTo(stub, 2, line)...).Check(t, test.want)
-			if got := clitest.FileNames(t, folder); got != test.left {
+			if got := clitest.FileNames(t, dir); got != test.left {
 				t.Errorf("the folder holds %q, want %q", got, test.left)
 			}
-			if got := strings.Join(stub.Lines(), ";"); got != test.asked {
-				t.Errorf("the agent was asked %q, want %q", got, test.asked)
+			if got := strings.Join(stub.Lines(), ";"); got != test.requested {
+				t.Errorf("the agent was asked %q, want %q", got, test.requested)
 			}
-			old, err := os.ReadFile(filepath.Join(folder, "old.snap"))
+			old, err := os.ReadFile(filepath.Join(dir, "old.snap"))
 			if err != nil || (string(old) == "old") == (test.file == "old.snap" && test.want.Code == 0) {
 				t.Errorf("the file of before holds %.10q, %v", old, err)
 			}
@@ -107,14 +107,13 @@ func TestSnapshotSave(t *testing.T) {
 	}
 }
 
-// What is in the place of the file, and how it is called, does not matter: the archive
-// gets there, and links, pipes and devices stay what they are.
+// Snapshots can be saved through links, pipes and devices without replacing them.
 func TestSnapshotSaveToAnyFile(t *testing.T) {
 	whole := archiveOf(t, "a", "b")
 	const saved = "Saved and verified snapshot to index 2\n"
 	for _, c := range []struct {
 		name   string
-		target string // below the folder of the test, unless it is absolute or -
+		target string // relative to the test's directory, unless absolute or -
 		flags  string
 		sent   []byte
 		out    string // on standard output
@@ -130,18 +129,18 @@ func TestSnapshotSaveToAnyFile(t *testing.T) {
 		{name: "a link to what is not there yet", target: "to-new", out: saved, file: "far/new"},
 		{name: "a link to a folder that is not there", target: "to-none", err: "to-none: no such file or directory", code: 1},
 		{name: "a name that begins as a flag", target: "./-", out: saved, file: "-"},
-		{name: "half an archive to standard output", target: "-", sent: whole[:len(whole)-9], out: string(whole[:len(whole)-9]), err: "what was written cannot be restored", code: 1},
-		{name: "a longer name for standard output", target: "-", flags: "-append-filename=dc", err: "-append-filename needs a plain file", code: 1},
-		{name: "a full device", target: "/dev/full", err: "it broke off after 0 bytes", code: 1},
+		{name: "half an archive to standard output", target: "-", sent: whole[:len(whole)-9], out: string(whole[:len(whole)-9]), err: "the written snapshot is invalid", code: 1},
+		{name: "a longer name for standard output", target: "-", flags: "-append-filename=dc", err: "-append-filename requires a regular file", code: 1},
+		{name: "a full device", target: "/dev/full", err: "transfer failed after 0 bytes", code: 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			folder := t.TempDir()
-			at := func(name string) string { return filepath.Join(folder, name) }
+			dir := t.TempDir()
+			at := func(name string) string { return filepath.Join(dir, name) }
 			if err := errors.Join(syscall.Mkfifo(at("pipe"), 0o600), os.Mkdir(at("far"), 0o700), os.WriteFile(at("far/file"), []byte("old"), 0o600),
 				os.Symlink("pipe", at("to-pipe")), os.Symlink("far/file", at("to-file")), os.Symlink("far/new", at("to-new")), os.Symlink("none/x", at("to-none"))); err != nil {
 				t.Fatal(err)
 			}
-			before := clitest.FileNames(t, folder)
+			before := clitest.FileNames(t, dir)
 			if c.sent == nil {
 				c.sent = whole
 			}
@@ -155,7 +154,7 @@ func TestSnapshotSaveToAnyFile(t *testing.T) {
 			stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/snapshot": {Body: string(c.sent)}})
 			target := c.target
 			if target != "-" && !filepath.IsAbs(target) {
-				target = folder + "/" + target
+				target = dir + "/" + target
 			}
 			got := runLine("", append(append([]string{"snapshot", "save", "-http-addr=" + stub.Address()}, strings.Fields(c.flags)...), target)...)
 			if got.Code != c.code || got.Out != c.out || !strings.Contains(got.Err, c.err) || c.err == "" && got.Err != "" {
@@ -173,21 +172,21 @@ func TestSnapshotSaveToAnyFile(t *testing.T) {
 			if !bytes.Equal(content, whole) {
 				t.Errorf("%s holds %d bytes, want %d", c.file, len(content), len(whole))
 			}
-			if after := clitest.FileNames(t, folder); after != before && after != "- "+before {
+			if after := clitest.FileNames(t, dir); after != before && after != "- "+before {
 				t.Errorf("the folder had %s, and has %s", before, after)
 			}
-			if about, err := os.Lstat(at("to-file")); err != nil || about.Mode().Type() != os.ModeSymlink {
-				t.Errorf("the link is %v, %v", about, err)
+			if info, err := os.Lstat(at("to-file")); err != nil || info.Mode().Type() != os.ModeSymlink {
+				t.Errorf("the link is %v, %v", info, err)
 			}
 		})
 	}
 }
 
-// An archive is read from wherever it comes, and to its end.
+// Snapshots are read completely from any kind of file.
 func TestSnapshotFromAnyFile(t *testing.T) {
 	whole := archiveOf(t, "a", strings.Repeat("long", 9999))
-	folder := t.TempDir()
-	pipe := filepath.Join(folder, "pipe")
+	dir := t.TempDir()
+	pipe := filepath.Join(dir, "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +194,7 @@ func TestSnapshotFromAnyFile(t *testing.T) {
 	for _, c := range []struct{ command, source, out string }{
 		{"restore -http-addr=" + stub.Address(), "-", "Restored snapshot\n"},
 		{"restore -http-addr=" + stub.Address(), pipe, "Restored snapshot\n"},
-		{"inspect", "-", "All sums are right"}, {"inspect", pipe, "All sums are right"},
+		{"inspect", "-", "All checksums are valid"}, {"inspect", pipe, "All checksums are valid"},
 		{"decode", "-", `"Type":"KV"`}, {"decode", pipe, `"Type":"KV"`},
 	} {
 		stdin := string(whole)
@@ -214,14 +213,14 @@ func TestSnapshotFromAnyFile(t *testing.T) {
 	runLine("", "snapshot", "inspect", "-").Check(t, clitest.Want{Err: "is empty", Code: 1})
 }
 
-// The secrets in a snapshot are for its owner alone.
+// Snapshots contain secrets, so only the owner can read them.
 func TestSnapshotSaveIsPrivate(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/snapshot": {Body: string(archiveOf(t, "a"))}})
 	path := filepath.Join(t.TempDir(), "x.snap")
 	runLine("", "snapshot", "save", "-http-addr="+stub.Address(), path).Check(t, clitest.Want{Out: "Saved and verified snapshot to index 1\n"})
-	about, err := os.Stat(path)
-	if err != nil || about.Mode().Perm() != 0o600 {
-		t.Errorf("mode %v, %v", about.Mode(), err)
+	info, err := os.Stat(path)
+	if err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("mode %v, %v", info.Mode(), err)
 	}
 }
 
@@ -229,8 +228,8 @@ func TestSnapshotSaveWarns(t *testing.T) {
 	for _, test := range []struct{ leader, contact, want string }{
 		{"true", "0", ""},
 		{"true", "10000", ""},
-		{"true", "61500", "Warning: the server that answered last heard from the leader 1m1.5s ago"},
-		{"false", "0", "Warning: the server that answered knows no leader"},
+		{"true", "61500", "Warning: the responding server last heard from the leader 1m1.5s ago"},
+		{"false", "0", "Warning: the responding server has no known leader"},
 	} {
 		whole := archiveOf(t, "a")
 		agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -257,15 +256,14 @@ func TestSnapshotRestore(t *testing.T) {
 	}
 	runLine("", "snapshot", "restore", "-datacenter=dc2", "-http-addr="+stub.Address(), file).
 		Check(t, clitest.Want{Err: "and nothing was changed: Unexpected response code: 500 (failed to decompress snapshot: unexpected EOF)", Code: 1})
-	runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), filepath.Dir(file)).Check(t, clitest.Want{Err: "it is a folder", Code: 1})
+	runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), filepath.Dir(file)).Check(t, clitest.Want{Err: "it is a directory", Code: 1})
 	runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), file+"x").Check(t, clitest.Want{Err: "no such file", Code: 1})
 	stub.Server.CloseClientConnections()
 	stub.Server.Close()
 	runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), file).Check(t, clitest.Want{Err: "and nothing was changed: ", Code: 1})
 }
 
-// An archive of another cluster is restored with a word, and one of which the agent
-// does not know whether it was restored is not said to have changed nothing.
+// Restore warns about a snapshot of another cluster, and reports an unknown outcome as such.
 func TestSnapshotRestoreTells(t *testing.T) {
 	own := strings.Repeat("0", 32) // of an archive without a cluster
 	for _, c := range []struct {
@@ -277,9 +275,9 @@ func TestSnapshotRestoreTells(t *testing.T) {
 		{`{"Member":{"Tags":{}}}`, clitest.Response{}, clitest.Want{Out: "Restored snapshot\n"}},
 		{`no JSON`, clitest.Response{}, clitest.Want{Out: "Restored snapshot\n"}},
 		{`{"Member":{"Tags":{"cluster":"6f1d"}}}`, clitest.Response{}, clitest.Want{Out: "Restored snapshot\n",
-			Err: "Warning: this snapshot was taken at 2023-11-14T22:13:20Z in another cluster, " + own + " in datacenter dc1; the one that it was restored into is 6f1d\n"}},
+			Err: "Warning: this snapshot was taken at 2023-11-14T22:13:20Z in another cluster, " + own + " in datacenter dc1; it was restored into cluster 6f1d\n"}},
 		{`{"Member":{"Tags":{"cluster":"6f1d"}}}`, clitest.Response{Status: 500, Body: "No cluster leader"}, clitest.Want{Err: "and nothing was changed: ", Code: 1}},
-		{`{}`, clitest.Response{Status: 500, Body: "the server did not answer, so the change may still take effect: x"}, clitest.Want{Err: "cannot tell whether", Code: 1}},
+		{`{}`, clitest.Response{Status: 500, Body: "the server did not answer, so the change may still take effect: x"}, clitest.Want{Err: "cannot determine whether", Code: 1}},
 	} {
 		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot": c.put, "GET /v1/agent/self": {Body: c.self}})
 		runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).Check(t, c.want)
@@ -289,7 +287,7 @@ func TestSnapshotRestoreTells(t *testing.T) {
 func TestSnapshotInspect(t *testing.T) {
 	file := newFile(t, "x.snap", archiveOf(t, "app/a/1", "app/a/2", "app/b", "other\x1b"))
 	got := runLine("", "snapshot", "inspect", "-kvdetails", file)
-	got.Check(t, clitest.Want{Out: got.Out}) // it succeeds, and says nothing on standard error
+	got.Check(t, clitest.Want{Out: got.Out}) // success with empty standard error
 	parts := strings.Split(got.Out, "\n\n")
 	if len(parts) != 4 {
 		t.Fatalf("%d parts, want 4:\n%s", len(parts), got.Out)
@@ -302,7 +300,7 @@ func TestSnapshotInspect(t *testing.T) {
 		{0, "\n Index        4\n Term         2\n Version      1"},
 		{1, " Type"}, {1, "Count      Size\n ----"}, {1, " KVS"}, {1, "      4          "}, {1, "\n Total"},
 		{2, " Key Name"}, {2, "\n app/a"}, {2, "\n app/b"}, {2, "\n \"other\\x1b\""}, {2, "\n Total"},
-		{3, ` in datacenter "dc1" by Muster 0.9, of cluster 00000000000000000000000000000000.`}, {3, "servers were then: aa, bb."}, {3, "it can be restored"},
+		{3, ` in datacenter "dc1" by Muster 0.9, of cluster 00000000000000000000000000000000.`}, {3, "Servers at that time: aa, bb."}, {3, "the snapshot can be restored"},
 	} {
 		if !strings.Contains(parts[want.part], want.text) {
 			t.Errorf("part %d lacks %q:\n%s", want.part, want.text, parts[want.part])
@@ -316,14 +314,14 @@ func TestSnapshotInspect(t *testing.T) {
 		t.Errorf("got %+v", shown)
 	}
 	for _, test := range []struct{ flags, want string }{
-		{"-kvdepth=0 -kvdetails", "at least 1, not 0"}, {"-kvfilter=x", "-kvfilter needs -kvdetails"}, {"-format=xml", `not "xml"`},
+		{"-kvdepth=0 -kvdetails", "at least 1, got 0"}, {"-kvfilter=x", "-kvfilter requires -kvdetails"}, {"-format=xml", `not "xml"`},
 	} {
 		line := append([]string{"snapshot", "inspect"}, strings.Fields(test.flags)...)
 		runLine("", append(line, file)...).Check(t, clitest.Want{Err: test.want, Code: 1})
 	}
 }
 
-// What is wrong with a file is told with what to do about it.
+// Errors about corrupt files include advice.
 func TestSnapshotDamaged(t *testing.T) {
 	whole := archiveOf(t, "a", "b")
 	flipped := bytes.Clone(whole)
@@ -332,15 +330,15 @@ func TestSnapshotDamaged(t *testing.T) {
 		content []byte
 		want    string
 	}{
-		"cut":     {whole[:len(whole)-9], fmt.Sprintf("is cut short: its %d bytes ", len(whole)-9)},
+		"cut":     {whole[:len(whole)-9], fmt.Sprintf("is truncated: its %d bytes ", len(whole)-9)},
 		"flipped": {flipped, ""},
 		"empty":   {nil, "is empty: it has 0 bytes. "},
-		"text":    {[]byte("no archive"), "is not an archive of Muster's state: it does not begin as a gzip does. "},
+		"text":    {[]byte("no archive"), "is not a Muster snapshot: it has no gzip header. "},
 	} {
 		file := newFile(t, name, c.content)
 		for _, command := range []string{"inspect", "decode"} {
 			got := runLine("", "snapshot", command, file)
-			got.Check(t, clitest.Want{Err: "take an earlier one", Code: 1})
+			got.Check(t, clitest.Want{Err: "use an earlier snapshot", Code: 1})
 			if strings.Count(got.Err, "\n") != 1 || !strings.HasPrefix(got.Err, "Error: the snapshot "+file+" "+c.want) {
 				t.Errorf("%s says %q of one that %s", command, got.Err, c.want)
 			}

@@ -14,15 +14,15 @@ import (
 // standardStream is the argument that stands for standard input or output.
 const standardStream = "-"
 
-// openTarget opens what an archive is to be written to at once: standard output, a
-// pipe or a device. It returns nil for a plain file, or one that is to be made.
+// openTarget opens standard output, a pipe or a device. It returns nil for a regular or missing
+// file.
 func openTarget(path string, stdout io.Writer) (io.WriteCloser, error) {
 	if path == standardStream || isOpen(path, stdout) {
 		return keptOpen{stdout}, nil
 	}
 	place, err := files.Find(path)
 	if err != nil || !place.Stream {
-		return nil, nil // an error is told when the file is made
+		return nil, nil // the error is reported when the file is created
 	}
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
@@ -31,9 +31,8 @@ func openTarget(path string, stdout io.Writer) (io.WriteCloser, error) {
 	return file, nil
 }
 
-// openArchive opens what an archive is read from: standard input, or a file of any
-// kind that can be one.
-func openArchive(path string, stdin io.Reader) (io.ReadCloser, error) {
+// openSnapshot opens a snapshot file or standard input.
+func openSnapshot(path string, stdin io.Reader) (io.ReadCloser, error) {
 	if path == standardStream || isOpen(path, stdin) {
 		return io.NopCloser(stdin), nil
 	}
@@ -41,12 +40,12 @@ func openArchive(path string, stdin io.Reader) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the snapshot: %w", err)
 	}
-	about, err := file.Stat()
+	info, err := file.Stat()
 	switch {
-	case err == nil && about.IsDir():
-		err = errors.New("it is a folder")
-	case err == nil && about.Size() > maxArchive:
-		err = fmt.Errorf("its %d bytes are more than the limit of %d", about.Size(), int64(maxArchive))
+	case err == nil && info.IsDir():
+		err = errors.New("it is a directory")
+	case err == nil && info.Size() > maxArchive:
+		err = fmt.Errorf("its size of %d bytes exceeds the limit of %d", info.Size(), int64(maxArchive))
 	}
 	if err != nil {
 		file.Close()
@@ -55,9 +54,8 @@ func openArchive(path string, stdin io.Reader) (io.ReadCloser, error) {
 	return file, nil
 }
 
-// isOpen reports whether a path leads to what a stream of this process is, as
-// /dev/stdout does. It is not opened once more then: a socket could not be, and a
-// file would be written from its beginning.
+// isOpen reports whether path refers to stream, as /dev/stdout does. Such a path must not be
+// reopened: that fails for a socket and resets the offset of a file.
 func isOpen(path string, stream any) bool {
 	file, ok := cli.Underlying(stream).(*os.File)
 	if !ok {
@@ -68,7 +66,7 @@ func isOpen(path string, stream any) bool {
 	return err == nil && err2 == nil && os.SameFile(own, there)
 }
 
-// keptOpen is a stream that others go on to use.
+// keptOpen is a writer whose Close does nothing.
 type keptOpen struct{ io.Writer }
 
 // Close leaves the stream open.

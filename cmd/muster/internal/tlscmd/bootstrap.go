@@ -20,25 +20,25 @@ import (
 func tlsBootstrapCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "bootstrap",
-		Summary:   "Make all certificates and keys of a cluster, in a folder for each agent",
+		Summary:   "Generate the CA, certificates and keys for a cluster",
 		Arguments: "DIR",
 		MinArgs:   1, MaxArgs: 1,
-		Details: `DIR/NAME is for the agent NAME: copy it there, to any place, and add it with
--config-dir. The agent then talks to others by TLS only, encrypts gossip, and serves
-HTTPS on port 8501 to those who have a certificate. DIR itself keeps one for the command
-line, and the key of the authority, which no agent needs. What is there is never
-overwritten: run it again with more names to add agents.
+		Details: `Creates a configuration directory DIR/NAME for each agent. Copy it to the agent's host
+and load it with -config-dir. The agent then requires mTLS between agents and for HTTPS
+on port 8501, and encrypts gossip. DIR also contains a CLI certificate and the CA key,
+which agents do not need. Existing files are never overwritten; run the command again
+with new names to add agents.
 
-Clients check that an agent's certificate has the name or address that they call. Each
-has NAME, localhost and 127.0.0.1; -additional-ipaddress adds others.
+Each certificate is valid for NAME, localhost and 127.0.0.1. If clients use other
+addresses, add them with -additional-ipaddress.
 
-With -acl, the agents also control access, and deny what no rule allows. Each has a token
-for its own node, which a new cluster knows from the beginning. "muster acl bootstrap
-DIR/root.token" makes the first token for people, with the secret that is there.`,
+With -acl, ACLs are enabled with a default policy of deny, and each agent gets an agent
+token that a new cluster creates automatically. Then create the management token with
+"muster acl bootstrap DIR/root.token".`,
 		Examples: []cli.Example{
 			{Description: "Three servers and a client agent", Line: "muster tls bootstrap -acl -servers=a,b,c -clients=web-1 cluster"},
-			{Description: "An agent that others call by its address", Line: "muster tls bootstrap -servers=a -additional-ipaddress=a=10.0.0.1 cluster"},
-			{Description: "Start one of them", Line: "muster agent -config-dir=cluster/a -server -bootstrap-expect=3 -data-dir=data"},
+			{Description: "Add an IP address to an agent's certificate", Line: "muster tls bootstrap -servers=a -additional-ipaddress=a=10.0.0.1 cluster"},
+			{Description: "Start an agent with the generated configuration", Line: "muster agent -config-dir=cluster/a -server -bootstrap-expect=3 -data-dir=data"},
 		},
 		New: func() cli.Runner { return &tlsBootstrapRunner{} },
 	}
@@ -52,15 +52,15 @@ type tlsBootstrapRunner struct {
 }
 
 func (r *tlsBootstrapRunner) Define(flags *flag.FlagSet) {
-	flags.StringVar(&r.servers, "servers", "", "The `names` of the servers, with commas between them.")
-	flags.StringVar(&r.clients, "clients", "", "The `names` of the client agents, with commas between them.")
-	flags.Var(&r.addresses, "additional-ipaddress", "A further IP address of an agent, as `NAME=ADDRESS`. May be repeated.")
-	flags.BoolVar(&r.acl, "acl", false, "Let the agents control access, with a token for each.")
-	flags.StringVar(&r.datacenter, "dc", "dc1", "The `datacenter`.")
+	flags.StringVar(&r.servers, "servers", "", "Comma-separated server `names`.")
+	flags.StringVar(&r.clients, "clients", "", "Comma-separated client agent `names`.")
+	flags.Var(&r.addresses, "additional-ipaddress", "An additional IP address of an agent, as `NAME=ADDRESS`. May be repeated.")
+	flags.BoolVar(&r.acl, "acl", false, "Enable ACLs and generate a token for each agent.")
+	flags.StringVar(&r.datacenter, "dc", "dc1", "The name of the `datacenter`.")
 	flags.StringVar(&r.domain, "domain", issue.DefaultDomain, "The DNS `domain` of the cluster.")
 }
 
-// newAgent is an agent that has no folder yet.
+// newAgent is an agent that has no directory yet.
 type newAgent struct {
 	name   string
 	server bool
@@ -68,50 +68,50 @@ type newAgent struct {
 }
 
 func (r *tlsBootstrapRunner) Run(streams cli.Streams, args []string) error {
-	folder := args[0]
+	dir := args[0]
 	r.domain = strings.TrimSuffix(r.domain, ".")
 	requests, err := r.requests()
 	if err != nil {
 		return err
 	}
-	files := authorityFiles(r.domain).in(folder)
-	authority, err := files.authority()
+	files := caFiles(r.domain).in(dir)
+	ca, err := files.ca()
 	isNew := errors.Is(err, fs.ErrNotExist)
 	if isNew {
-		// One file without the other is found when both are written.
-		authority, err = issue.NewAuthority(issue.AuthorityOptions{Domain: r.domain})
+		// If only one of the CA's two files exists, saving them fails.
+		ca, err = issue.NewAuthority(issue.AuthorityOptions{Domain: r.domain})
 	}
 	if err != nil {
 		return err
 	}
-	// All certificates are made before the first file, so that a bad name leaves none.
-	agents, err := newAgents(streams, folder, authority, requests)
+	// Issue all certificates first, so that an invalid name leaves no files behind.
+	agents, err := newAgents(streams, dir, ca, requests)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	if isNew {
-		if err := saved(streams, files, authority.Pair); err != nil {
+		if err := savePair(streams, files, ca.Pair); err != nil {
 			return err
 		}
 	}
-	if err := r.commandLine(streams, folder, authority); err != nil {
+	if err := r.commandLine(streams, dir, ca); err != nil {
 		return err
 	}
-	return r.saveAll(streams, folder, agents, authority, isNew)
+	return r.saveAll(streams, dir, agents, ca, isNew)
 }
 
-// newAgents issues certificates for the agents that have no folder yet.
-func newAgents(streams cli.Streams, folder string, authority *issue.Authority, requests map[string]issue.Request) ([]newAgent, error) {
+// newAgents issues certificates for the agents that have no directory yet.
+func newAgents(streams cli.Streams, dir string, ca *issue.Authority, requests map[string]issue.Request) ([]newAgent, error) {
 	var agents []newAgent
 	for _, name := range slices.Sorted(maps.Keys(requests)) {
-		if _, err := os.Lstat(filepath.Join(folder, name)); err == nil {
-			fmt.Fprintf(streams.Err, "%s is there already, and stays as it is.\n", filepath.Join(folder, name))
+		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+			fmt.Fprintf(streams.Err, "%s already exists and was not changed.\n", filepath.Join(dir, name))
 			continue
 		}
-		pair, err := authority.Issue(requests[name])
+		pair, err := ca.Issue(requests[name])
 		if err != nil {
 			return nil, fmt.Errorf("the agent %q: %w", name, err)
 		}
@@ -120,32 +120,32 @@ func newAgents(streams cli.Streams, folder string, authority *issue.Authority, r
 	return agents, nil
 }
 
-// saveAll writes the folders of new agents, and what they share.
-func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, folder string, agents []newAgent, authority *issue.Authority, isNew bool) error {
-	key, err := gossipKeyOf(filepath.Join(folder, "gossip.key"))
+// saveAll writes the directories of new agents and their shared files.
+func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, dir string, agents []newAgent, ca *issue.Authority, isNew bool) error {
+	key, err := gossipKeyOf(filepath.Join(dir, "gossip.key"))
 	if err != nil {
 		return err
 	}
-	tokens := agentTokens(filepath.Join(folder, tokensFolder))
+	tokens := agentTokens(filepath.Join(dir, tokensDir))
 	if r.acl {
-		if err := tokens.make(agents, filepath.Join(folder, rootToken)); err != nil {
+		if err := tokens.make(agents, filepath.Join(dir, rootToken)); err != nil {
 			return err
 		}
 	}
 	for _, agent := range agents {
-		if err := r.save(folder, agent, authority, key); err != nil {
+		if err := r.save(dir, agent, ca, key); err != nil {
 			return err
 		}
-		fmt.Fprintf(streams.Out, "==> Saved %s\n", filepath.Join(folder, agent.name))
+		fmt.Fprintf(streams.Out, "==> Saved %s\n", filepath.Join(dir, agent.name))
 		if r.acl && !isNew {
-			fmt.Fprintf(streams.Out, "    A cluster that runs is told of its token by: muster acl token create -node-identity=%s:%s -secret=@%s\n",
+			fmt.Fprintf(streams.Out, "    To add its token to a running cluster: muster acl token create -node-identity=%s:%s -secret=@%s\n",
 				agent.name, r.datacenter, tokens.file(agent.name))
 		}
 	}
 	return nil
 }
 
-// requests returns what certificate each agent needs.
+// requests returns the certificate request of each agent.
 func (r *tlsBootstrapRunner) requests() (map[string]issue.Request, error) {
 	requests := map[string]issue.Request{}
 	for _, kind := range []struct {
@@ -161,10 +161,10 @@ func (r *tlsBootstrapRunner) requests() (map[string]issue.Request, error) {
 			case twice:
 				return nil, fmt.Errorf("the agent %q is named twice", name)
 			case strings.Contains(name, "."):
-				// It could be that of a server, as which a client agent must not pose.
-				return nil, fmt.Errorf("the agent %q: its name may have no dot", name)
+				// A dotted name could let a client agent impersonate a server.
+				return nil, fmt.Errorf("the agent name %q must not contain a dot", name)
 			case r.acl && name != strings.ToLower(name):
-				return nil, fmt.Errorf("the agent %q: with -acl, its name must be in lower case, as in the rules for its token", name)
+				return nil, fmt.Errorf("the agent name %q must be in lower case with -acl, to match its node identity", name)
 			case kind.role == issue.Server:
 				request.Node = name
 			}
@@ -172,12 +172,12 @@ func (r *tlsBootstrapRunner) requests() (map[string]issue.Request, error) {
 		}
 	}
 	if len(requests) == 0 {
-		return nil, errors.New("-servers or -clients must name an agent")
+		return nil, errors.New("specify at least one agent with -servers or -clients")
 	}
 	return requests, r.addAddresses(requests)
 }
 
-// addAddresses puts further addresses into the requests of the agents that have them.
+// addAddresses adds the additional IP addresses to the requests.
 func (r *tlsBootstrapRunner) addAddresses(requests map[string]issue.Request) error {
 	for _, text := range r.addresses {
 		name, address, _ := strings.Cut(text, "=")
@@ -187,7 +187,7 @@ func (r *tlsBootstrapRunner) addAddresses(requests map[string]issue.Request) err
 		case ip == nil:
 			return fmt.Errorf("-additional-ipaddress=%s must be the name of an agent and an IP address, as in a=10.0.0.1", text)
 		case !known:
-			return fmt.Errorf("-additional-ipaddress=%s: neither -servers nor -clients names %q", text, name)
+			return fmt.Errorf("-additional-ipaddress=%s: %q is not listed in -servers or -clients", text, name)
 		}
 		request.Addresses = append(request.Addresses, ip)
 		requests[name] = request
@@ -195,24 +195,24 @@ func (r *tlsBootstrapRunner) addAddresses(requests map[string]issue.Request) err
 	return nil
 }
 
-// commandLine makes the certificate for the command line unless there is one.
-func (r *tlsBootstrapRunner) commandLine(streams cli.Streams, folder string, authority *issue.Authority) error {
+// commandLine creates the CLI certificate unless it exists.
+func (r *tlsBootstrapRunner) commandLine(streams cli.Streams, dir string, ca *issue.Authority) error {
 	request := issue.Request{Role: issue.CommandLine, Datacenter: r.datacenter, Domain: r.domain}
-	pair, err := authority.Issue(request)
+	pair, err := ca.Issue(request)
 	if err != nil {
 		return err
 	}
-	err = saved(streams, certificateFiles(request, 0).in(folder), pair)
+	err = savePair(streams, certificateFiles(request, 0).in(dir), pair)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
 	}
 	return err
 }
 
-// save writes the folder of an agent, whole or not at all.
-func (r *tlsBootstrapRunner) save(folder string, agent newAgent, authority *issue.Authority, key string) error {
-	// Files are named by the agent, so that none in the folder that it is started in is
-	// taken for them. They are one folder down, where no settings are looked for.
+// save atomically creates the directory of an agent.
+func (r *tlsBootstrapRunner) save(dir string, agent newAgent, ca *issue.Authority, key string) error {
+	// File names include the agent's name, so that files in its working directory do not shadow them.
+	// They are in a subdirectory, which -config-dir does not read.
 	certificate, private, trusted := "tls/"+agent.name+".pem", "tls/"+agent.name+"-key.pem", "tls/"+agent.name+"-ca.pem"
 	settings := fmt.Sprintf(`# The name of an agent, its TLS and the gossip key. Paths are relative to this file.
 node_name  = %q
@@ -237,7 +237,7 @@ tls {
   }
 }
 `, agent.name, r.datacenter, r.domain, key, trusted, certificate, private)
-	unfinished, err := os.MkdirTemp(folder, ".unfinished-")
+	unfinished, err := os.MkdirTemp(dir, ".unfinished-")
 	if err != nil {
 		return err
 	}
@@ -249,9 +249,9 @@ tls {
 		name    string
 		content []byte
 	}
-	files := []file{{"tls.hcl", []byte(settings)}, {trusted, authority.Certificate}, {certificate, agent.pair.Certificate}, {private, agent.pair.Key}}
+	files := []file{{"tls.hcl", []byte(settings)}, {trusted, ca.Certificate}, {certificate, agent.pair.Certificate}, {private, agent.pair.Key}}
 	if r.acl {
-		access, err := agentTokens(filepath.Join(folder, tokensFolder)).settings(agent.name, agent.server)
+		access, err := agentTokens(filepath.Join(dir, tokensDir)).settings(agent.name, agent.server)
 		if err != nil {
 			return err
 		}
@@ -262,10 +262,10 @@ tls {
 			return err
 		}
 	}
-	return os.Rename(unfinished, filepath.Join(folder, agent.name))
+	return os.Rename(unfinished, filepath.Join(dir, agent.name))
 }
 
-// gossipKeyOf returns the gossip key in a file, which is made if it is not there.
+// gossipKeyOf reads the gossip key from a file, creating the file if necessary.
 func gossipKeyOf(path string) (string, error) {
 	key := newGossipKey()
 	err := saveNew(path, []byte(key+"\n"), 0o600)
@@ -278,12 +278,12 @@ func gossipKeyOf(path string) (string, error) {
 	}
 	key = strings.TrimSpace(string(text))
 	if bytes, err := base64.StdEncoding.DecodeString(key); err != nil || len(bytes) != gossipKeySize {
-		return "", fmt.Errorf("%s holds no gossip key of %d bytes in base64", path, gossipKeySize)
+		return "", fmt.Errorf("%s does not contain a gossip key of %d bytes in base64", path, gossipKeySize)
 	}
 	return key, nil
 }
 
-// in returns the files of a folder.
-func (f pairFiles) in(folder string) pairFiles {
-	return pairFiles{filepath.Join(folder, f.certificate), filepath.Join(folder, f.key)}
+// in returns the paths within a directory.
+func (f pairFiles) in(dir string) pairFiles {
+	return pairFiles{filepath.Join(dir, f.certificate), filepath.Join(dir, f.key)}
 }

@@ -14,16 +14,17 @@ import (
 )
 
 const (
-	// tokensFolder is where the agents' tokens are. No agent has a dot in its name.
-	tokensFolder = "agent.tokens"
-	// rootToken holds the secret for the first token of people.
+	// tokensDir holds the agent tokens. It cannot collide with an agent name, which has no dot.
+	tokensDir = "agent.tokens"
+	// rootToken holds the secret of the initial management token.
 	rootToken = "root.token"
 )
 
-// agentTokens is the folder with the secrets of the agents' own tokens, a file for each.
+// agentTokens is the directory of agent token secrets, with one file per agent.
 type agentTokens string
 
-// make makes the secrets that are missing, before the first server gets the list of them.
+// make creates missing secrets. It must run before the server configurations that list them are
+// written.
 func (f agentTokens) make(agents []newAgent, root string) error {
 	for _, agent := range agents {
 		if _, err := f.of(agent.name); err != nil {
@@ -36,7 +37,7 @@ func (f agentTokens) make(agents []newAgent, root string) error {
 
 func (f agentTokens) file(name string) string { return filepath.Join(string(f), name+".token") }
 
-// of returns the secret of an agent, which is made if there is none.
+// of returns an agent's secret, creating it if necessary.
 func (f agentTokens) of(name string) (string, error) {
 	if err := os.MkdirAll(string(f), 0o700); err != nil {
 		return "", err
@@ -44,7 +45,7 @@ func (f agentTokens) of(name string) (string, error) {
 	return secretIn(f.file(name))
 }
 
-// secretIn returns the secret in a file, which is made if it is not there.
+// secretIn reads a secret from a file, creating the file if necessary.
 func secretIn(path string) (string, error) {
 	secret := datadir.NewUUID().String()
 	err := saveNew(path, []byte(secret+"\n"), 0o600)
@@ -76,7 +77,7 @@ func (f agentTokens) all() (string, error) {
 	return strings.Join(lines, ""), nil
 }
 
-// settings returns the file that has an agent control access.
+// settings returns an agent's ACL configuration.
 func (f agentTokens) settings(name string, server bool) (string, error) {
 	secret, err := f.of(name)
 	if err != nil {
@@ -88,7 +89,7 @@ func (f agentTokens) settings(name string, server bool) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		first = "\n    # The first leader of the cluster makes these.\n    initial_agents {\n" + all + "    }\n"
+		first = "\n    # The first leader of the cluster creates these tokens.\n    initial_agents {\n" + all + "    }\n"
 	}
 	return fmt.Sprintf(`# Access control for the agent %s, with the token of its node.
 

@@ -12,48 +12,48 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-func tlsAuthorityCommand() *cli.Command {
+func tlsCACommand() *cli.Command {
 	return &cli.Command{
 		Name:    "create",
-		Summary: "Make an authority, in two new files of this folder",
-		Details: `Agents get the certificate, DOMAIN-agent-ca.pem. Whoever has the key,
-DOMAIN-agent-ca-key.pem, can pose as a server: keep it away from agents.`,
-		Examples: []cli.Example{{Description: "An authority", Line: "muster tls ca create"}},
-		New:      func() cli.Runner { return &tlsAuthorityRunner{} },
+		Summary: "Create a CA certificate and key in the current directory",
+		Details: `Distribute the certificate, DOMAIN-agent-ca.pem, to the agents. Do not distribute the
+key, DOMAIN-agent-ca-key.pem: anyone who has it can impersonate a server.`,
+		Examples: []cli.Example{{Description: "Create a CA", Line: "muster tls ca create"}},
+		New:      func() cli.Runner { return &tlsCARunner{} },
 	}
 }
 
-type tlsAuthorityRunner struct {
+type tlsCARunner struct {
 	options issue.AuthorityOptions
 	names   cli.ListFlag
 }
 
-func (r *tlsAuthorityRunner) Define(flags *flag.FlagSet) {
-	flags.IntVar(&r.options.Days, "days", 5*365, "How long it is valid, in `days`.")
+func (r *tlsCARunner) Define(flags *flag.FlagSet) {
+	flags.IntVar(&r.options.Days, "days", 5*365, "The validity period in `days`.")
 	flags.StringVar(&r.options.Domain, "domain", issue.DefaultDomain, "The `domain` of the cluster.")
-	flags.StringVar(&r.options.CommonName, "common-name", "", "The `name` that people see.")
-	flags.BoolVar(&r.options.Constrained, "name-constraint", false, "Let it vouch only for names in the domain and localhost.")
-	flags.Var(&r.names, "additional-name-constraint", "A further `domain` that it may vouch for, with -name-constraint. May be repeated.")
-	flags.StringVar(&r.options.ClusterID, "cluster-id", "", "An `ID` of the cluster that the certificate names.")
+	flags.StringVar(&r.options.CommonName, "common-name", "", "The common `name` of the CA.")
+	flags.BoolVar(&r.options.Constrained, "name-constraint", false, "Restrict the CA to names in the domain and localhost.")
+	flags.Var(&r.names, "additional-name-constraint", "An additional permitted `domain` for -name-constraint. May be repeated.")
+	flags.StringVar(&r.options.ClusterID, "cluster-id", "", "A cluster `ID` to include in the certificate.")
 }
 
-func (r *tlsAuthorityRunner) Run(streams cli.Streams, _ []string) error {
+func (r *tlsCARunner) Run(streams cli.Streams, _ []string) error {
 	if len(r.names) > 0 && !r.options.Constrained {
-		return errors.New("-additional-name-constraint needs -name-constraint")
+		return errors.New("-additional-name-constraint requires -name-constraint")
 	}
 	if r.options.Days == 0 {
-		return errors.New("-days=0: a certificate is valid for a day at least")
+		return errors.New("-days=0: must be at least 1")
 	}
 	r.options.Names = r.names
-	authority, err := issue.NewAuthority(r.options)
+	ca, err := issue.NewAuthority(r.options)
 	if err != nil {
 		return err
 	}
-	return saved(streams, authorityFiles(strings.TrimSuffix(r.options.Domain, ".")), authority.Pair)
+	return savePair(streams, caFiles(strings.TrimSuffix(r.options.Domain, ".")), ca.Pair)
 }
 
-// saved writes new files and says their names.
-func saved(streams cli.Streams, files pairFiles, pair issue.Pair) error {
+// savePair writes a certificate and key to new files and prints their names.
+func savePair(streams cli.Streams, files pairFiles, pair issue.Pair) error {
 	if err := files.save(pair); err != nil {
 		return err
 	}
@@ -64,12 +64,12 @@ func saved(streams cli.Streams, files pairFiles, pair issue.Pair) error {
 func tlsCertificateCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "create",
-		Summary: "Make a certificate for a server, a client agent or the command line",
-		Details: `It is signed by the authority whose files are in this folder, see "muster tls ca
-create", and saved beside them under the first number that is free.`,
+		Summary: "Create a certificate for a server, a client agent or the CLI",
+		Details: `Signs the certificate with the CA in the current directory (see "muster tls ca create")
+and saves it there, using the first unused number in the file name.`,
 		Examples: []cli.Example{
-			{Description: "For a server", Line: "muster tls cert create -server"},
-			{Description: "For a client agent that others call by a name", Line: "muster tls cert create -client -additional-dnsname=web-1.example.com"},
+			{Description: "Create a server certificate", Line: "muster tls cert create -server"},
+			{Description: "Create a client agent certificate with an additional DNS name", Line: "muster tls cert create -client -additional-dnsname=web-1.example.com"},
 		},
 		New: func() cli.Runner { return &tlsCertificateRunner{} },
 	}
@@ -77,27 +77,27 @@ create", and saved beside them under the first number that is free.`,
 
 type tlsCertificateRunner struct {
 	server, client, cli bool
-	authority           pairFiles
+	ca                  pairFiles
 	request             issue.Request
 	names, addresses    cli.ListFlag
 }
 
-// domainMark stands for the domain in the default names of an authority's files.
+// domainMark is replaced with the domain in the CA's file names.
 const domainMark = "#DOMAIN#"
 
 func (r *tlsCertificateRunner) Define(flags *flag.FlagSet) {
-	files := authorityFiles(domainMark)
-	flags.BoolVar(&r.server, "server", false, "For a server.")
-	flags.BoolVar(&r.client, "client", false, "For a client agent.")
-	flags.BoolVar(&r.cli, "cli", false, "For the command line.")
-	flags.StringVar(&r.authority.certificate, "ca", files.certificate, "The `file` with the certificate of the authority.")
-	flags.StringVar(&r.authority.key, "key", files.key, "The `file` with its key.")
-	flags.IntVar(&r.request.Days, "days", 365, "How long it is valid, in `days`, and at most as long as the authority.")
+	files := caFiles(domainMark)
+	flags.BoolVar(&r.server, "server", false, "Create a server certificate.")
+	flags.BoolVar(&r.client, "client", false, "Create a client agent certificate.")
+	flags.BoolVar(&r.cli, "cli", false, "Create a CLI certificate.")
+	flags.StringVar(&r.ca.certificate, "ca", files.certificate, "The CA certificate `file`.")
+	flags.StringVar(&r.ca.key, "key", files.key, "The CA private key `file`.")
+	flags.IntVar(&r.request.Days, "days", 365, "The validity period in `days`, limited to that of the CA.")
 	flags.StringVar(&r.request.Datacenter, "dc", "dc1", "The `datacenter` of the agent.")
 	flags.StringVar(&r.request.Domain, "domain", issue.DefaultDomain, "The `domain` of the cluster.")
-	flags.StringVar(&r.request.Node, "node", "", "The `name` of the server's node, which gets a DNS name of its own.")
-	flags.Var(&r.names, "additional-dnsname", "A further DNS `name`. May be repeated.")
-	flags.Var(&r.addresses, "additional-ipaddress", "A further IP `address`. May be repeated.")
+	flags.StringVar(&r.request.Node, "node", "", "The server's node `name`, added as the DNS name NODE.server.DC.DOMAIN.")
+	flags.Var(&r.names, "additional-dnsname", "An additional DNS `name`. May be repeated.")
+	flags.Var(&r.addresses, "additional-ipaddress", "An additional IP `address`. May be repeated.")
 }
 
 func (r *tlsCertificateRunner) Run(streams cli.Streams, _ []string) error {
@@ -109,35 +109,35 @@ func (r *tlsCertificateRunner) Run(streams cli.Streams, _ []string) error {
 	case r.cli && !r.server && !r.client:
 		r.request.Role = issue.CommandLine
 	default:
-		return errors.New("exactly one of -server, -client and -cli says who the certificate is for")
+		return errors.New("exactly one of -server, -client and -cli is required")
 	}
 	if r.request.Days == 0 {
-		return errors.New("-days=0: a certificate is valid for a day at least")
+		return errors.New("-days=0: must be at least 1")
 	}
 	r.request.DNSNames = r.names
 	for _, text := range r.addresses {
 		address := net.ParseIP(text)
 		if address == nil {
-			return fmt.Errorf("-additional-ipaddress=%s is no IP address", text)
+			return fmt.Errorf("-additional-ipaddress=%s is not an IP address", text)
 		}
 		r.request.Addresses = append(r.request.Addresses, address)
 	}
 	r.request.Domain = strings.TrimSuffix(r.request.Domain, ".")
-	r.authority.certificate = strings.ReplaceAll(r.authority.certificate, domainMark, r.request.Domain)
-	r.authority.key = strings.ReplaceAll(r.authority.key, domainMark, r.request.Domain)
-	authority, err := r.authority.authority()
+	r.ca.certificate = strings.ReplaceAll(r.ca.certificate, domainMark, r.request.Domain)
+	r.ca.key = strings.ReplaceAll(r.ca.key, domainMark, r.request.Domain)
+	ca, err := r.ca.ca()
 	if err != nil {
 		return err
 	}
-	pair, err := authority.Issue(r.request)
+	pair, err := ca.Issue(r.request)
 	if err != nil {
 		return err
 	}
 	for number := range maxCertificates {
-		err := saved(streams, certificateFiles(r.request, number), pair)
+		err := savePair(streams, certificateFiles(r.request, number), pair)
 		if !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 	}
-	return fmt.Errorf("this folder has %d certificates of the kind, and no more fit", maxCertificates)
+	return fmt.Errorf("this directory has reached the limit of %d certificates of this kind", maxCertificates)
 }

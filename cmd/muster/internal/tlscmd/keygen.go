@@ -9,17 +9,16 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// gossipKeySize is the number of bytes of a new key for gossip: the most that its
-// cipher, AES, takes.
+// gossipKeySize is the size of a new gossip key in bytes, for AES-256.
 const gossipKeySize = 32
 
 func keygenCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "keygen",
-		Summary: "Print a new key for the encryption of gossip",
-		Details: `The key is 32 random bytes in base64. All agents of a cluster have the same one, as
-the value of "encrypt" in their configuration.`,
-		Examples: []cli.Example{{Description: "A key", Line: "muster keygen"}},
+		Summary: "Generate a gossip encryption key",
+		Details: `Prints 32 random bytes in base64. Set the same key as "encrypt" in the configuration of
+every agent.`,
+		Examples: []cli.Example{{Description: "Generate a key", Line: "muster keygen"}},
 		New:      func() cli.Runner { return keygenRunner{} },
 	}
 }
@@ -33,7 +32,7 @@ func (keygenRunner) Run(streams cli.Streams, _ []string) error {
 	return err
 }
 
-// newGossipKey returns a random key as configuration has it.
+// newGossipKey returns a random key in base64.
 func newGossipKey() string {
 	var key [gossipKeySize]byte
 	_, _ = rand.Read(key[:]) // it never fails

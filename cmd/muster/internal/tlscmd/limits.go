@@ -1,9 +1,8 @@
 package tlscmd
 
 const (
-	// maxPEM is the most bytes of a file with a certificate or a key.
+	// maxPEM is the maximum size of a certificate or key file in bytes.
 	maxPEM = 1 << 20
-	// maxCertificates is how many certificates of a kind get a number of their own in
-	// a folder.
+	// maxCertificates limits the numbered certificates of one kind in a directory.
 	maxCertificates = 100000
 )

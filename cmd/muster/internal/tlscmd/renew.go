@@ -17,13 +17,13 @@ import (
 func tlsRenewCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "renew",
-		Summary:   "Issue the certificates of a cluster again",
+		Summary:   "Renew the certificates of a cluster",
 		Arguments: "DIR",
 		MinArgs:   1, MaxArgs: 1,
-		Details: `DIR is what "muster tls bootstrap" made. Each certificate in it, and in the folders of
-agents, gets a new key and a new end, and keeps its names. Copy the files of DIR/NAME/tls
-over the old ones of the agent NAME, which takes them over within seconds.`,
-		Examples: []cli.Example{{Description: "For another year", Line: "muster tls renew cluster"}},
+		Details: `DIR is the output of "muster tls bootstrap". Each agent and CLI certificate gets a new
+key and expiry date, and keeps its names. Copy the files in DIR/NAME/tls over the old
+ones on the agent NAME, which reloads them within seconds.`,
+		Examples: []cli.Example{{Description: "Renew for one year", Line: "muster tls renew cluster"}},
 		New:      func() cli.Runner { return &tlsRenewRunner{} },
 	}
 }
@@ -34,47 +34,47 @@ type tlsRenewRunner struct {
 }
 
 func (r *tlsRenewRunner) Define(flags *flag.FlagSet) {
-	flags.IntVar(&r.days, "days", 365, "How long they are valid, in `days`, and at most as long as the authority.")
+	flags.IntVar(&r.days, "days", 365, "The validity period in `days`, limited to that of the CA.")
 	flags.StringVar(&r.domain, "domain", issue.DefaultDomain, "The DNS `domain` of the cluster.")
 }
 
-// privateKey ends the names of files with keys, which certificates have beside them.
+// privateKey is the file name suffix of private keys.
 const privateKey = "-key.pem"
 
 func (r *tlsRenewRunner) Run(streams cli.Streams, args []string) error {
-	folder := args[0]
-	own := authorityFiles(strings.TrimSuffix(r.domain, "."))
-	authority, err := own.in(folder).authority()
+	dir := args[0]
+	own := caFiles(strings.TrimSuffix(r.domain, "."))
+	ca, err := own.in(dir).ca()
 	if err != nil {
 		return err
 	}
 	var keys []string
 	for _, pattern := range []string{"*" + privateKey, "*/tls/*" + privateKey} {
-		found, err := fs.Glob(os.DirFS(folder), pattern)
+		found, err := fs.Glob(os.DirFS(dir), pattern)
 		if err != nil {
 			return err
 		}
 		keys = append(keys, found...)
 	}
-	// All are issued before the first is written, so that a bad one leaves all as they are.
+	// Issue all certificates first, so that an error changes no files.
 	renewed := map[pairFiles]issue.Pair{}
 	var order []pairFiles
 	for _, key := range keys {
 		if key == own.key {
 			continue
 		}
-		pair := pairFiles{strings.TrimSuffix(key, privateKey) + ".pem", key}.in(folder)
+		pair := pairFiles{strings.TrimSuffix(key, privateKey) + ".pem", key}.in(dir)
 		old, err := readPEM(pair.certificate)
 		if err != nil {
 			return err
 		}
-		if renewed[pair], err = authority.Renew(old, r.days); err != nil {
+		if renewed[pair], err = ca.Renew(old, r.days); err != nil {
 			return fmt.Errorf("%s: %w", pair.certificate, err)
 		}
 		order = append(order, pair)
 	}
 	if len(order) == 0 {
-		return fmt.Errorf("%s has no certificate but that of the authority", folder)
+		return fmt.Errorf("%s contains no certificates other than the CA's", dir)
 	}
 	for _, pair := range order {
 		if err := pair.replace(renewed[pair]); err != nil {
@@ -85,15 +85,15 @@ func (r *tlsRenewRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// replace writes both files anew. An agent that reads them may find one of each for a
-// moment, and then goes on with what it has.
+// replace overwrites both files. An agent that briefly sees a mismatched pair keeps its current
+// certificate.
 func (f pairFiles) replace(pair issue.Pair) error {
-	about, err := os.Stat(f.certificate)
+	info, err := os.Stat(f.certificate)
 	if err != nil {
 		return err
 	}
 	const unfinished = ".unfinished-*"
-	certificate, err := files.WriteBeside(f.certificate, unfinished, pair.Certificate, about.Mode().Perm())
+	certificate, err := files.WriteBeside(f.certificate, unfinished, pair.Certificate, info.Mode().Perm())
 	if err != nil {
 		return err
 	}

@@ -13,21 +13,21 @@ import (
 func tlsCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "tls",
-		Summary: "Make certificates for agents and for the command line",
+		Summary: "Create and renew TLS certificates",
 		Examples: []cli.Example{
-			{Description: "All that a cluster needs, in a folder for each agent", Line: "muster tls bootstrap -servers=a,b,c -clients=web-1,web-2 cluster"},
-			{Description: "Piece by piece", Line: "muster tls ca create && muster tls cert create -server"},
+			{Description: "Generate all TLS files for a cluster", Line: "muster tls bootstrap -servers=a,b,c -clients=web-1,web-2 cluster"},
+			{Description: "Create a CA and one certificate", Line: "muster tls ca create && muster tls cert create -server"},
 		},
 		Children: []*cli.Command{
 			tlsBootstrapCommand(),
 			tlsRenewCommand(),
-			group("ca", "Make an authority that signs certificates", tlsAuthorityCommand()),
-			group("cert", "Make certificates of an authority", tlsCertificateCommand()),
+			group("ca", "Manage the certificate authority (CA)", tlsCACommand()),
+			group("cert", "Issue certificates signed by the CA", tlsCertificateCommand()),
 		},
 	}
 }
 
-// group is a group of one command, whose examples are its own.
+// group returns a group that contains one command and shares its examples.
 func group(name, summary string, child *cli.Command) *cli.Command {
 	return &cli.Command{Name: name, Summary: summary, Examples: child.Examples, Children: []*cli.Command{child}}
 }
@@ -35,34 +35,34 @@ func group(name, summary string, child *cli.Command) *cli.Command {
 // pairFiles are the files of a certificate and its key.
 type pairFiles struct{ certificate, key string }
 
-// authorityFiles names the files of the authority for a domain.
-func authorityFiles(domain string) pairFiles {
+// caFiles returns the CA's file names for a domain.
+func caFiles(domain string) pairFiles {
 	return pairFiles{domain + "-agent-ca.pem", domain + "-agent-ca-key.pem"}
 }
 
-// certificateFiles names the files of the certificate with a number.
+// certificateFiles returns the file names of a numbered certificate.
 func certificateFiles(request issue.Request, number int) pairFiles {
 	name := fmt.Sprintf("%s-%s-%s-%d", request.Datacenter, request.Role, request.Domain, number)
 	return pairFiles{name + ".pem", name + "-key.pem"}
 }
 
-// save writes both files, or none if one of them is there.
+// save writes both files, or neither if one exists.
 func (f pairFiles) save(pair issue.Pair) error {
 	if _, err := os.Lstat(f.certificate); err == nil {
-		return fmt.Errorf("%s is there already, and is not overwritten: %w", f.certificate, fs.ErrExist)
+		return fmt.Errorf("refusing to overwrite %s: %w", f.certificate, fs.ErrExist)
 	}
 	if err := saveNew(f.key, pair.Key, 0o600); err != nil {
 		return err
 	}
 	err := saveNew(f.certificate, pair.Certificate, 0o644)
 	if err != nil {
-		_ = os.Remove(f.key) // which is new, and of no use alone
+		_ = os.Remove(f.key) // just created, and useless without the certificate
 	}
 	return err
 }
 
-// authority reads the authority that the files hold.
-func (f pairFiles) authority() (*issue.Authority, error) {
+// ca loads a CA from the files.
+func (f pairFiles) ca() (*issue.Authority, error) {
 	certificate, err := readPEM(f.certificate)
 	if err != nil {
 		return nil, err
@@ -71,32 +71,32 @@ func (f pairFiles) authority() (*issue.Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	authority, err := issue.ReadAuthority(issue.Pair{Certificate: certificate, Key: key})
+	ca, err := issue.ReadAuthority(issue.Pair{Certificate: certificate, Key: key})
 	if err != nil {
-		return nil, fmt.Errorf("%s with the key %s is no authority: %w", f.certificate, f.key, err)
+		return nil, fmt.Errorf("%s with the key %s is not a valid CA: %w", f.certificate, f.key, err)
 	}
-	return authority, nil
+	return ca, nil
 }
 
 func readPEM(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the authority: %w", err)
+		return nil, fmt.Errorf("cannot read the certificate or key: %w", err)
 	}
 	defer file.Close()
 	text, err := cli.ReadLimited(file, maxPEM)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the authority from %s: %w", path, err)
+		return nil, fmt.Errorf("cannot read the certificate or key %s: %w", path, err)
 	}
 	return text, nil
 }
 
-// saveNew writes a file that must not be there.
+// saveNew writes a file that must not exist.
 func saveNew(path string, content []byte, mode fs.FileMode) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		return fmt.Errorf("%s is there already, and is not overwritten: %w", path, fs.ErrExist)
+		return fmt.Errorf("refusing to overwrite %s: %w", path, fs.ErrExist)
 	case err != nil:
 		return err
 	}
