@@ -162,6 +162,10 @@ func (c *counted) Packet(from, to netip.AddrPort) []time.Duration {
 // Twenty members lose every tenth packet, and none takes another for dead.
 func TestChaosNoFalseAlarms(t *testing.T) {
 	needChaos(t)
+	retryAfterStall(t, countFalseAlarms)
+}
+
+func countFalseAlarms(t *testing.T) (stall time.Duration, violation error) {
 	const members = 20
 	network := agenttest.NewNet(seedOf(t))
 	count := &counted{Filter: network}
@@ -226,8 +230,9 @@ func TestChaosNoFalseAlarms(t *testing.T) {
 		t.Error("too few packets were lost")
 	}
 	for len(alarms) > 0 {
-		blame(t, longest, "%s", <-alarms)
+		violation = errors.Join(violation, errors.New(<-alarms))
 	}
+	return longest, violation
 }
 
 // How often servers elect a leader without a cause, while clients use them and the
@@ -236,30 +241,31 @@ func TestChaosCauselessElections(t *testing.T) {
 	needChaos(t)
 	for _, multiplier := range []int{1, 5} {
 		t.Run(fmt.Sprint("multiplier ", multiplier), func(t *testing.T) {
-			x := newTrial(t, seedOf(t), 3, 1, agenttest.HCL(fmt.Sprintf("performance { raft_multiplier = %d }", multiplier)))
-			x.Net.Packets(0.1, 0)
-			x.Net.Stall(0.02)
-			before, began := x.term(), time.Now()
-			still := watchStalls(t.Context())
-			end := time.After(watched())
-			<-end
-			elections, took, longest := x.term()-before, time.Since(began), still()
-			t.Logf("%d elections in %s under load and loss: %.1f an hour, %s", elections, took.Round(time.Second), float64(elections)/took.Hours(), x.load.History.Summary())
-			x.Net.Heal()
-			x.finish(1000)
-			if perHour := float64(elections) / took.Hours(); perHour > 60 && elections > 1 {
-				blame(t, longest, "%d elections are too many", elections)
-			}
+			retryAfterStall(t, func(t *testing.T) (time.Duration, error) {
+				x := newTrial(t, seedOf(t), 3, 1, agenttest.HCL(fmt.Sprintf("performance { raft_multiplier = %d }", multiplier)))
+				x.Net.Packets(0.1, 0)
+				x.Net.Stall(0.02)
+				before, began := x.term(), time.Now()
+				still := watchStalls(t.Context())
+				end := time.After(watched())
+				<-end
+				elections, took, longest := x.term()-before, time.Since(began), still()
+				t.Logf("%d elections in %s under load and loss: %.1f an hour, %s", elections, took.Round(time.Second), float64(elections)/took.Hours(), x.load.History.Summary())
+				x.Net.Heal()
+				x.finish(1000)
+				if perHour := float64(elections) / took.Hours(); perHour > 60 && elections > 1 {
+					return longest, fmt.Errorf("%d elections are too many", elections)
+				}
+				return longest, nil
+			})
 		})
 	}
 }
 
-// longStall is how long this process may not run before what its agents find out of
-// each other says nothing.
+// longStall is the pause of this process after which its agents may rightly suspect each other.
 const longStall = 100 * time.Millisecond
 
-// watchStalls returns what tells the longest time since in which this process did
-// not run.
+// watchStalls returns a function that reports the longest pause of this process so far.
 func watchStalls(ctx context.Context) func() time.Duration {
 	var longest atomic.Int64
 	go func() {
@@ -279,13 +285,23 @@ func watchStalls(ctx context.Context) func() time.Duration {
 	return func() time.Duration { return time.Duration(longest.Load()) }
 }
 
-// blame fails a test, unless it was the machine that kept agents from answering.
-func blame(t *testing.T, stall time.Duration, format string, args ...any) {
-	t.Helper()
-	if stall > longStall {
-		t.Skipf("where a machine does not stand still for %s: "+format, append([]any{stall}, args...)...)
+// retryAfterStall runs a scenario up to three times. A violation fails the test unless the
+// process stalled and an attempt remains.
+func retryAfterStall(t *testing.T, scenario func(*testing.T) (stall time.Duration, violation error)) {
+	const attempts = 3
+	for n, retry := 1, true; retry; n++ {
+		retry = false
+		t.Run(fmt.Sprint("attempt ", n), func(t *testing.T) {
+			stall, violation := scenario(t)
+			if violation == nil {
+				return
+			}
+			if retry = stall > longStall && n < attempts; !retry {
+				t.Fatalf("%v (longest stall: %s)", violation, stall)
+			}
+			t.Logf("retrying after a stall of %s: %v", stall, violation)
+		})
 	}
-	t.Errorf(format, args...)
 }
 
 // term is the highest of the servers' terms.

@@ -70,7 +70,7 @@ func (d delegate) MergeRemoteState(b []byte, join bool) {
 	for _, leave := range wrong {
 		d.refute(leave)
 	}
-	d.silences.heard(key, false)
+	d.heard(key)
 }
 
 // NotifyJoin takes over that a member answers.
@@ -241,7 +241,7 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payl
 	}
 	d.table.mu.Unlock()
 	if !restarted {
-		d.silences.heard(key, true)
+		d.heard(key)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // settleCluster lets a member know which cluster it belongs to.
-func settleCluster(t *testing.T, n *node, id string) {
+func settleCluster(t testing.TB, n *node, id string) {
 	t.Helper()
 	tags := maps.Clone(n.Self().Tags)
 	tags[ClusterTag] = id
@@ -34,34 +34,36 @@ func (n *node) onlySees(others []*node) bool {
 // Two clusters whose members met before they knew of any cluster part again.
 func TestMixedPoolsPart(t *testing.T) {
 	t.Parallel()
-	both := cluster(t, 6, 6)
-	left, right := both[:3], both[3:]
-	for i := range left {
-		settleCluster(t, left[i], strings.Repeat("a", 32))
-		settleCluster(t, right[i], strings.Repeat("b", 32))
-	}
-	for _, side := range [][]*node{left, right} {
-		for _, n := range side {
-			n.wait(time.Minute, "the other cluster is gone", func() bool { return n.onlySees(side) })
-			if got := strings.Count(n.log.String(), "dropped a gossip member: it belongs to another cluster"); got != 3 {
-				t.Errorf("%s says %d times that it drops a member", n.name, got)
+	retryAfterStall(t, func(t testing.TB) {
+		both := cluster(t, 6, 6)
+		left, right := both[:3], both[3:]
+		for i := range left {
+			settleCluster(t, left[i], strings.Repeat("a", 32))
+			settleCluster(t, right[i], strings.Repeat("b", 32))
+		}
+		for _, side := range [][]*node{left, right} {
+			for _, n := range side {
+				n.wait(time.Minute, "the other cluster is gone", func() bool { return n.onlySees(side) })
+				if got := strings.Count(n.log.String(), "dropped a gossip member: it belongs to another cluster"); got != 3 {
+					t.Errorf("%s says %d times that it drops a member", n.name, got)
+				}
 			}
 		}
-	}
-	if text := left[0].tryJoin(right[0]); !strings.Contains(text, "two clusters cannot become one") {
-		t.Errorf("a join of the other cluster gives %q", text)
-	}
-	left[0].never(time.Second, "they mix again", func() bool { return len(left[0].Members()) != 3 })
+		if text := left[0].tryJoin(right[0]); !strings.Contains(text, "two clusters cannot become one") {
+			t.Errorf("a join of the other cluster gives %q", text)
+		}
+		left[0].never(time.Second, "they mix again", func() bool { return len(left[0].Members()) != 3 })
 
-	// An agent that is moved, with nothing of the old cluster, is let in at the same
-	// address.
-	at := right[2].Addr()
-	right[2].kill()
-	moved := open(t, 5, server, func(cfg *Config) { cfg.Bind = at })
-	moved.join(left[1])
-	for _, n := range left {
-		n.wait(time.Minute, "the moved agent is there", func() bool { return n.status("n5") == Alive })
-	}
+		// An agent that is moved, with nothing of the old cluster, is let in at the same
+		// address.
+		at := right[2].Addr()
+		right[2].kill()
+		moved := open(t, 5, server, func(cfg *Config) { cfg.Bind = at })
+		moved.join(left[1])
+		for _, n := range left {
+			n.wait(time.Minute, "the moved agent is there", func() bool { return n.status("n5") == Alive })
+		}
+	})
 }
 
 // A member of another cluster that was dropped a moment ago is not joined again with

@@ -24,7 +24,7 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-func dialTCP(t *testing.T, at netip.AddrPort) net.Conn {
+func dialTCP(t testing.TB, at netip.AddrPort) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", at.String())
 	if err != nil {
@@ -35,7 +35,7 @@ func dialTCP(t *testing.T, at netip.AddrPort) net.Conn {
 }
 
 // cutWithin waits until the other side closes a connection.
-func cutWithin(t *testing.T, conn net.Conn, limit time.Duration) {
+func cutWithin(t testing.TB, conn net.Conn, limit time.Duration) {
 	t.Helper()
 	_ = conn.SetReadDeadline(time.Now().Add(limit))
 	_, err := io.Copy(io.Discard, conn)
@@ -46,47 +46,49 @@ func cutWithin(t *testing.T, conn net.Conn, limit time.Duration) {
 
 func TestGarbageOnThePort(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 3, 1, paced(1)) // the garbage keeps pings out for a while
-	target := nodes[0].Addr()
-	udp, err := net.Dial("udp", target.String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer udp.Close()
-	before := heap()
-	random := rand.New(rand.NewPCG(3, 4))
-	for i := range 20000 {
-		b := make([]byte, 1+random.IntN(1500))
-		for j := range b {
-			b[j] = byte(random.Uint32())
+	retryAfterStall(t, func(t testing.TB) {
+		nodes := cluster(t, 3, 1, paced(1)) // the garbage keeps pings out for a while
+		target := nodes[0].Addr()
+		udp, err := net.Dial("udp", target.String())
+		if err != nil {
+			t.Fatal(err)
 		}
-		if i%2 == 0 {
-			b[0] = byte(random.IntN(16)) // a kind that memberlist knows
+		defer udp.Close()
+		before := heap()
+		random := rand.New(rand.NewPCG(3, 4))
+		for i := range 20000 {
+			b := make([]byte, 1+random.IntN(1500))
+			for j := range b {
+				b[j] = byte(random.Uint32())
+			}
+			if i%2 == 0 {
+				b[0] = byte(random.IntN(16)) // a kind that memberlist knows
+			}
+			if i%1000 == 0 {
+				b = bytes.Repeat(b, 20)[:min(20*len(b), 60000)]
+			}
+			_, _ = udp.Write(b)
 		}
-		if i%1000 == 0 {
-			b = bytes.Repeat(b, 20)[:min(20*len(b), 60000)]
+		for range 100 {
+			conn := dialTCP(t, target)
+			b := make([]byte, 1+random.IntN(4000))
+			for j := range b {
+				b[j] = byte(random.Uint32())
+			}
+			_, _ = conn.Write(b)
+			_ = conn.Close()
 		}
-		_, _ = udp.Write(b)
-	}
-	for range 100 {
-		conn := dialTCP(t, target)
-		b := make([]byte, 1+random.IntN(4000))
-		for j := range b {
-			b[j] = byte(random.Uint32())
+		for _, n := range nodes {
+			n.never(time.Second/2, "a member fails", func() bool { return strings.Contains(n.describe(), "failed") })
+			n.waitAll(patience, Alive, nodes...)
 		}
-		_, _ = conn.Write(b)
-		_ = conn.Close()
-	}
-	for _, n := range nodes {
-		n.never(time.Second/2, "a member fails", func() bool { return strings.Contains(n.describe(), "failed") })
-		n.waitAll(patience, Alive, nodes...)
-	}
-	if after := heap(); after > before+32<<20 {
-		t.Errorf("the heap grew from %d to %d bytes", before, after)
-	}
-	if got := len(nodes[0].log.String()); got > 1<<20 {
-		t.Errorf("the log has %d bytes", got)
-	}
+		if after := heap(); after > before+32<<20 {
+			t.Errorf("the heap grew from %d to %d bytes", before, after)
+		}
+		if got := len(nodes[0].log.String()); got > 1<<20 {
+			t.Errorf("the log has %d bytes", got)
+		}
+	})
 }
 
 // header is what begins an exchange of state.

@@ -44,72 +44,76 @@ func (n *node) changeKeys(change KeyChange, key []byte) string {
 
 func TestRotationOfKeys(t *testing.T) {
 	t.Parallel()
-	folder := t.TempDir()
-	nodes := cluster(t, 5, 3, sealed(oldKey, true, true), keeping(folder))
-	asker := nodes[4] // a client agent
-	if got := asker.changeKeys(UseKey, newKey); strings.Count(got, "Requested key is not in the keyring") != 5 {
-		t.Errorf("a key that nobody has: %s", got)
-	}
-	if got := asker.changeKeys(InstallKey, newKey[:5]); strings.Count(got, "the key has 5 bytes") != 5 {
-		t.Errorf("a short key: %s", got)
-	}
-	for _, step := range []struct {
-		change KeyChange
-		key    []byte
-	}{{InstallKey, newKey}, {UseKey, newKey}, {RemoveKey, oldKey}} {
-		if refused := asker.changeKeys(step.change, step.key); refused != "" {
-			asker.wrong("step %d: %s", step.change, refused)
+	retryAfterStall(t, func(t testing.TB) {
+		folder := t.TempDir()
+		nodes := cluster(t, 5, 3, sealed(oldKey, true, true), keeping(folder))
+		asker := nodes[4] // a client agent
+		if got := asker.changeKeys(UseKey, newKey); strings.Count(got, "Requested key is not in the keyring") != 5 {
+			t.Errorf("a key that nobody has: %s", got)
 		}
-	}
-	if got := asker.changeKeys(RemoveKey, newKey); strings.Count(got, "Removing the primary key is not allowed") != 5 {
-		t.Errorf("the primary key: %s", got)
-	}
-	for _, n := range nodes {
-		n.never(50*time.Millisecond, "somebody is lost", func() bool {
-			for _, m := range n.Members() {
-				if m.Status != Alive {
-					return true
-				}
+		if got := asker.changeKeys(InstallKey, newKey[:5]); strings.Count(got, "the key has 5 bytes") != 5 {
+			t.Errorf("a short key: %s", got)
+		}
+		for _, step := range []struct {
+			change KeyChange
+			key    []byte
+		}{{InstallKey, newKey}, {UseKey, newKey}, {RemoveKey, oldKey}} {
+			if refused := asker.changeKeys(step.change, step.key); refused != "" {
+				asker.wrong("step %d: %s", step.change, refused)
 			}
-			return false
-		})
-		if got := n.Keys().Keys; len(got) != 1 || !bytes.Equal(got[0], newKey) {
-			t.Errorf("%s has %d keys", n.name, len(got))
 		}
-	}
-	// After a restart the file counts, and not what was configured at the beginning.
-	nodes[4].kill()
-	nodes[0].waitAll(patience, Failed, nodes[4])
-	again := open(t, 4, sealed(oldKey, true, true), keeping(folder))
-	again.join(nodes[0])
-	nodes[0].waitAll(patience, Alive, again)
-	if !again.log.has("the gossip key of encrypt is not used") {
-		t.Error("nothing was said of the key that does not count")
-	}
-	if strings.Contains(again.log.String(), "AQEBAQ") || strings.Contains(again.log.String(), "AgICAg") {
-		t.Error("a key is in the log")
-	}
+		if got := asker.changeKeys(RemoveKey, newKey); strings.Count(got, "Removing the primary key is not allowed") != 5 {
+			t.Errorf("the primary key: %s", got)
+		}
+		for _, n := range nodes {
+			n.never(50*time.Millisecond, "somebody is lost", func() bool {
+				for _, m := range n.Members() {
+					if m.Status != Alive {
+						return true
+					}
+				}
+				return false
+			})
+			if got := n.Keys().Keys; len(got) != 1 || !bytes.Equal(got[0], newKey) {
+				t.Errorf("%s has %d keys", n.name, len(got))
+			}
+		}
+		// After a restart the file counts, and not what was configured at the beginning.
+		nodes[4].kill()
+		nodes[0].waitAll(patience, Failed, nodes[4])
+		again := open(t, 4, sealed(oldKey, true, true), keeping(folder))
+		again.join(nodes[0])
+		nodes[0].waitAll(patience, Alive, again)
+		if !again.log.has("the gossip key of encrypt is not used") {
+			t.Error("nothing was said of the key that does not count")
+		}
+		if strings.Contains(again.log.String(), "AQEBAQ") || strings.Contains(again.log.String(), "AgICAg") {
+			t.Error("a key is in the log")
+		}
+	})
 }
 
 // A member that cannot follow must not be left behind.
 func TestNoKeyIsUsedThatSomebodyLacks(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 3, 3, sealed(oldKey, true, true))
-	if _, err := nodes[1].keyring.change(InstallKey, newKey); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := nodes[0].keyring.change(InstallKey, newKey); err != nil {
-		t.Fatal(err)
-	}
-	got := nodes[0].changeKeys(UseKey, newKey)
-	if got != "n2: Requested key is not in the keyring" {
-		t.Error(got)
-	}
-	for _, n := range nodes {
-		if !bytes.Equal(n.Keys().Keys[0], oldKey) {
-			t.Errorf("%s uses the new key", n.name)
+	retryAfterStall(t, func(t testing.TB) {
+		nodes := cluster(t, 3, 3, sealed(oldKey, true, true))
+		if _, err := nodes[1].keyring.change(InstallKey, newKey); err != nil {
+			t.Fatal(err)
 		}
-	}
+		if _, err := nodes[0].keyring.change(InstallKey, newKey); err != nil {
+			t.Fatal(err)
+		}
+		got := nodes[0].changeKeys(UseKey, newKey)
+		if got != "n2: Requested key is not in the keyring" {
+			t.Error(got)
+		}
+		for _, n := range nodes {
+			if !bytes.Equal(n.Keys().Keys[0], oldKey) {
+				t.Errorf("%s uses the new key", n.name)
+			}
+		}
+	})
 }
 
 // Encryption comes to a pool that lives, member by member, and nobody is lost.

@@ -22,9 +22,10 @@ const (
 	kindReport byte = 5
 	// kindHeard: a member heard an incarnation of a member after all reports so far.
 	kindHeard byte = 6
-	// kindDoubt: a server that does not hear an incarnation of a member asks who does.
+	// kindDoubt: a server asks whether a member is reachable. Only earlier releases send it.
 	kindDoubt byte = 7
-	// kindSilent: a server heard nothing of an incarnation of a member for too long.
+	// kindSilent: a server reports a member as unresponsive. Only earlier releases send it.
+	// The member refutes it; all others leave the decision to memberlist.
 	kindSilent byte = 8
 	// kindTaken: a member took over that an incarnation of another has left.
 	kindTaken byte = 9

@@ -54,10 +54,7 @@ func (c *chronicle) settled(r *record, before Status, lasted time.Duration) {
 		return
 	}
 	text := "a member failed"
-	switch {
-	case r.down && r.silent:
-		text += ": it is silent"
-	case r.down:
+	if r.down {
 		text += ": its process is gone"
 	}
 	c.logger.Warn(text, "member", r.name, "address", r.addrPort())
@@ -82,6 +79,6 @@ func (c *chronicle) succeeded(r, old *record) {
 	c.logger.Info("a member has another name now", "member", r.name, "before", old.name, "address", r.addrPort())
 	if at := old.addrPort(); old.answers && !c.table.records.anyoneAt(at) {
 		// Should it wake now, memberlist would go on listing it beside its successor.
-		c.shunned.add(at, time.Now().Add(2*c.timing.patience(c.table.living())))
+		c.shunned.add(at, time.Now().Add(2*c.timing.failureTimeout(c.table.living())))
 	}
 }

@@ -31,7 +31,7 @@ type Pool struct {
 	foreign   *foreignClusters
 	replaced  *replacements
 	crashes   *crashDetector
-	silences  *silenceDetector
+	witness   *witness
 	joiner    *joiner
 	rejoiner  *rejoiner
 	disputes  *disputes
@@ -108,7 +108,7 @@ func newPool(cfg Config) (*Pool, error) {
 	p.foreign = &foreignClusters{common: c, admission: p.admission, shunned: shunned, lost: map[netip.AddrPort]dropped{}}
 	p.replaced = &replacements{common: c, meeting: map[netip.AddrPort]bool{}}
 	p.crashes = &crashDetector{common: c, dial: p.transport.dial, probing: newOnce(tasks, maxProbes)}
-	p.silences = &silenceDetector{common: c, crashes: p.crashes, doubted: newOnce(tasks, maxDoubts)}
+	p.witness = &witness{common: c}
 	p.snapshot = &snapshot{common: c, path: cfg.SnapshotPath, rejoinAfterLeave: cfg.RejoinAfterLeave}
 	p.former = &formerNames{common: c, farewells: map[incarnationKey]message{}}
 	p.joiner = &joiner{common: c, foreign: p.foreign, lookup: cfg.Lookup}
@@ -175,7 +175,6 @@ func (p *Pool) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { p.rejoiner.rejoin(ctx) })
-	group.Go(func() { p.silences.watch(ctx) })
 	reap := time.NewTicker(p.timing.ReapInterval)
 	defer reap.Stop()
 	reconnect := time.NewTicker(p.timing.ReconnectInterval)
@@ -254,9 +253,7 @@ func (p *Pool) take(m message) (news bool) {
 		p.crashes.begin(key, false)
 		p.replaced.answerAsk(m)
 	case kindDoubt:
-		p.silences.answer(m)
-	case kindSilent:
-		p.silences.receive(m)
+		p.witness.answer(m)
 	case kindCluster:
 		p.foreign.receiveCluster(m)
 	case kindTaken:

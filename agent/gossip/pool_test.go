@@ -41,40 +41,6 @@ func ownAddress() netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, byte(1 + os.Getpid()%250), byte(n >> 8), byte(n)}), 0)
 }
 
-// stalled is when this process was last found not to have run for a while, in
-// nanoseconds.
-var stalled atomic.Int64
-
-// watchStalls notes when this process does not run.
-var watchStalls = sync.OnceFunc(func() {
-	const every, long = 10 * time.Millisecond, 100 * time.Millisecond
-	go func() {
-		last := time.Now()
-		for range time.NewTicker(every).C {
-			now := time.Now()
-			if now.Sub(last) > long {
-				stalled.Store(now.UnixNano())
-			}
-			last = now
-		}
-	}()
-})
-
-// stoodStill reports whether this process did not run for a while lately. What its
-// members found out of each other then says nothing.
-func stoodStill() bool {
-	return time.Since(time.Unix(0, stalled.Load())) < 2*patience
-}
-
-// wrong fails the test, unless it is the machine that kept members from answering.
-func (n *node) wrong(format string, args ...any) {
-	n.t.Helper()
-	if stoodStill() {
-		n.t.Skipf("where this machine does not stand still: "+format, args...)
-	}
-	n.t.Fatalf(format, args...)
-}
-
 func nodeID(i int) string { return fmt.Sprintf("%08x-1111-4222-8333-444444444444", i) }
 
 // lines keeps what a logger wrote.
@@ -185,12 +151,12 @@ func cluster(t testing.TB, n, servers int, change ...func(*Config)) []*node {
 
 func (n *node) join(to *node) {
 	n.t.Helper()
-	for tries := 1; ; tries++ {
+	for tries, begun := 1, time.Now(); ; tries++ {
 		got, err := n.Join(context.Background(), []string{to.Addr().String()})
 		if got == 1 && err == nil {
 			return
 		}
-		if tries == 3 || !stoodStill() {
+		if tries == 3 || !stalledSince(begun) {
 			n.t.Fatalf("%s joined %d members: %v", n.name, got, err)
 		}
 	}
@@ -296,74 +262,78 @@ func TestMembersFindEachOther(t *testing.T) {
 
 func TestLeaveIsNotFailure(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 5, 3)
-	begun := time.Now()
-	done := make(chan error, 1)
-	go func() { done <- nodes[4].Leave(context.Background()) }()
-	for _, n := range nodes[:4] {
-		n.waitAll(patience, Left, nodes[4])
-	}
-	t.Logf("all saw the leave after %s", time.Since(begun))
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	if got := nodes[4].Self().Status; got != Left {
-		t.Errorf("the one who left sees itself as %s", got)
-	}
-	nodes[4].end()
-	nodes[3].kill()
-	for _, n := range nodes[:3] {
-		n.waitAll(patience, Failed, nodes[3])
-		n.never(300*time.Millisecond, "the one who left is not left", func() bool { return n.status("n4") != Left })
-	}
+	retryAfterStall(t, func(t testing.TB) {
+		nodes := cluster(t, 5, 3)
+		begun := time.Now()
+		done := make(chan error, 1)
+		go func() { done <- nodes[4].Leave(context.Background()) }()
+		for _, n := range nodes[:4] {
+			n.waitAll(patience, Left, nodes[4])
+		}
+		t.Logf("all saw the leave after %s", time.Since(begun))
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+		if got := nodes[4].Self().Status; got != Left {
+			t.Errorf("the one who left sees itself as %s", got)
+		}
+		nodes[4].end()
+		nodes[3].kill()
+		for _, n := range nodes[:3] {
+			n.waitAll(patience, Failed, nodes[3])
+			n.never(300*time.Millisecond, "the one who left is not left", func() bool { return n.status("n4") != Left })
+		}
+	})
 }
 
 func TestForceLeave(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 4, 3)
-	if err := nodes[0].ForceLeave(context.Background(), "nobody", false); !strings.Contains(fmt.Sprint(err), "nobody") {
-		t.Errorf("an unknown name gives %v", err)
-	}
-	// A live member contradicts, and is never seen to leave.
-	if err := nodes[0].ForceLeave(context.Background(), "n3", true); err != nil {
-		t.Fatal(err)
-	}
-	nodes[1].never(500*time.Millisecond, "n3 is not alive", func() bool { return nodes[1].status("n3") != Alive })
-	if nodes[0].status("n3") != Alive {
-		t.Errorf("a live member is %s", nodes[0].status("n3"))
-	}
-	nodes[3].kill()
-	for _, n := range nodes[:3] {
-		n.givenUp(nodes[3])
-		n.never(50*time.Millisecond, "the old force-leave counts", func() bool { return n.status("n3") == Left })
-	}
-	if err := nodes[0].ForceLeave(context.Background(), "n3", false); err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range nodes[:3] {
-		n.waitAll(patience, Left, nodes[3])
-	}
-	if err := nodes[1].ForceLeave(context.Background(), "n3", true); err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range nodes[:3] {
-		n.wait(patience, "n3 is not listed", func() bool { _, there := n.find("n3"); return !there })
-	}
-	if err := nodes[2].ForceLeave(context.Background(), "n3", true); err == nil {
-		t.Error("a pruned member is still known")
-	}
-	// A new member does not hear of it either, and the name is free.
-	late := open(t, 9)
-	late.join(nodes[2])
-	late.waitAll(patience, Alive, nodes[:3]...)
-	if _, there := late.find("n3"); there {
-		t.Error("a late member hears of a pruned one")
-	}
-	again := open(t, 3)
-	again.join(nodes[0])
-	for _, n := range nodes[:3] {
-		n.waitAll(patience, Alive, again)
-	}
+	retryAfterStall(t, func(t testing.TB) {
+		nodes := cluster(t, 4, 3)
+		if err := nodes[0].ForceLeave(context.Background(), "nobody", false); !strings.Contains(fmt.Sprint(err), "nobody") {
+			t.Errorf("an unknown name gives %v", err)
+		}
+		// A live member contradicts, and is never seen to leave.
+		if err := nodes[0].ForceLeave(context.Background(), "n3", true); err != nil {
+			t.Fatal(err)
+		}
+		nodes[1].never(500*time.Millisecond, "n3 is not alive", func() bool { return nodes[1].status("n3") != Alive })
+		if nodes[0].status("n3") != Alive {
+			t.Errorf("a live member is %s", nodes[0].status("n3"))
+		}
+		nodes[3].kill()
+		for _, n := range nodes[:3] {
+			n.givenUp(nodes[3])
+			n.never(50*time.Millisecond, "the old force-leave counts", func() bool { return n.status("n3") == Left })
+		}
+		if err := nodes[0].ForceLeave(context.Background(), "n3", false); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range nodes[:3] {
+			n.waitAll(patience, Left, nodes[3])
+		}
+		if err := nodes[1].ForceLeave(context.Background(), "n3", true); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range nodes[:3] {
+			n.wait(patience, "n3 is not listed", func() bool { _, there := n.find("n3"); return !there })
+		}
+		if err := nodes[2].ForceLeave(context.Background(), "n3", true); err == nil {
+			t.Error("a pruned member is still known")
+		}
+		// A new member does not hear of it either, and the name is free.
+		late := open(t, 9)
+		late.join(nodes[2])
+		late.waitAll(patience, Alive, nodes[:3]...)
+		if _, there := late.find("n3"); there {
+			t.Error("a late member hears of a pruned one")
+		}
+		again := open(t, 3)
+		again.join(nodes[0])
+		for _, n := range nodes[:3] {
+			n.waitAll(patience, Alive, again)
+		}
+	})
 }
 
 func TestRestartAtAnotherAddress(t *testing.T) {

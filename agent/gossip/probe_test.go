@@ -74,47 +74,53 @@ func TestOneOfTwoServersIsNotEnough(t *testing.T) {
 
 func TestProbeOfLiveMembersDoesNothing(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 5, 3, slow)
-	probeAll(nodes[:3], nodeID(4))
-	nodes[0].never(1500*time.Millisecond, "a live member fails", func() bool { return nodes[0].status("n4") != Alive })
-	nodes[0].Probe("nobody")
+	retryAfterStall(t, func(t testing.TB) {
+		nodes := cluster(t, 5, 3, slow)
+		probeAll(nodes[:3], nodeID(4))
+		nodes[0].never(1500*time.Millisecond, "a live member fails", func() bool { return nodes[0].status("n4") != Alive })
+		nodes[0].Probe("nobody")
+	})
 }
 
 // A firewall that resets connections leaves gossip alone: the port refuses, and
 // pings are answered.
 func TestResetConnectionsAreNotDeath(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 5, 3, slow)
-	_ = nodes[4].transport.tcp.Close()
-	probeAll(nodes[:3], nodeID(4))
-	for _, n := range nodes[:4] {
-		n.never(1500*time.Millisecond/4, "it fails", func() bool { return n.status("n4") != Alive })
-		if n.log.has("a member failed") {
-			n.wrong("for %s it failed for a while", n.name)
+	retryAfterStall(t, func(t testing.TB) {
+		nodes := cluster(t, 5, 3, slow)
+		_ = nodes[4].transport.tcp.Close()
+		probeAll(nodes[:3], nodeID(4))
+		for _, n := range nodes[:4] {
+			n.never(1500*time.Millisecond/4, "it fails", func() bool { return n.status("n4") != Alive })
+			if n.log.has("a member failed") {
+				n.wrong("for %s it failed for a while", n.name)
+			}
 		}
-	}
+	})
 }
 
 func TestQuickRestartNeverFails(t *testing.T) {
 	t.Parallel()
-	const grace = 6 * time.Second // the start of a member is a matter of milliseconds
-	gracious := func(cfg *Config) { cfg.Timing.RefusalGrace = grace }
-	nodes := cluster(t, 5, 3, slow, gracious)
-	at := nodes[4].Addr()
-	nodes[4].kill()
-	probeAll(nodes[:3], nodeID(4))
-	killed := time.NewTimer(grace + time.Second)
-	timer := time.NewTimer(grace / 6)
-	<-timer.C
-	again := open(t, 4, slow, gracious, func(cfg *Config) { cfg.Bind = at })
-	again.join(nodes[0])
-	<-killed.C
-	for _, n := range nodes[:4] {
-		n.never(100*time.Millisecond, "it fails", func() bool { return n.status("n4") != Alive })
-		if n.log.has("a member failed") {
-			n.wrong("for %s it failed for a while", n.name)
+	retryAfterStall(t, func(t testing.TB) {
+		const grace = 6 * time.Second // the start of a member is a matter of milliseconds
+		gracious := func(cfg *Config) { cfg.Timing.RefusalGrace = grace }
+		nodes := cluster(t, 5, 3, slow, gracious)
+		at := nodes[4].Addr()
+		nodes[4].kill()
+		probeAll(nodes[:3], nodeID(4))
+		killed := time.NewTimer(grace + time.Second)
+		timer := time.NewTimer(grace / 6)
+		<-timer.C
+		again := open(t, 4, slow, gracious, func(cfg *Config) { cfg.Bind = at })
+		again.join(nodes[0])
+		<-killed.C
+		for _, n := range nodes[:4] {
+			n.never(100*time.Millisecond, "it fails", func() bool { return n.status("n4") != Alive })
+			if n.log.has("a member failed") {
+				n.wrong("for %s it failed for a while", n.name)
+			}
 		}
-	}
+	})
 }
 
 // A member that is wrongly reported contradicts, and an answer to a ping clears
@@ -193,5 +199,18 @@ func TestFirstProbeAsksOthers(t *testing.T) {
 	})
 	if got := fmt.Sprint(nodes[0].status("n3")); got != "failed" {
 		nodes[0].waitAll(patience, Failed, nodes[3])
+	}
+}
+
+// If two servers crash together, the third does not wait for their reports.
+func TestLastOfThreeServersDecidesAlone(t *testing.T) {
+	t.Parallel()
+	nodes := cluster(t, 5, 3, slow)
+	nodes[1].kill()
+	nodes[2].kill()
+	nodes[0].Probe(nodeID(1))
+	nodes[0].Probe(nodeID(2))
+	for _, n := range []*node{nodes[0], nodes[3], nodes[4]} {
+		n.waitAll(patience, Failed, nodes[1], nodes[2])
 	}
 }

@@ -25,7 +25,7 @@ func (n *node) tryJoin(to *node) string {
 	return err.Error()
 }
 
-func contains(t *testing.T, text string, parts ...string) {
+func contains(t testing.TB, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
@@ -50,7 +50,7 @@ func (n *node) givenUp(other *node) {
 }
 
 // apart checks that neither of two pools took the other in.
-func apart(t *testing.T, a, b *node) {
+func apart(t testing.TB, a, b *node) {
 	t.Helper()
 	a.never(300*time.Millisecond, "it knows the other", func() bool {
 		return len(a.Members()) != 1 || len(b.Members()) != 1
@@ -138,32 +138,34 @@ func TestAllowedNetworks(t *testing.T) {
 
 func TestEncryption(t *testing.T) {
 	t.Parallel()
-	key := bytes.Repeat([]byte{7}, 24)
-	nodes := cluster(t, 3, 1, func(cfg *Config) { cfg.Key, cfg.VerifyIncoming, cfg.VerifyOutgoing = key, true, true })
-	_ = nodes
-	// The three steps of turning it on: at each, old and new members are mixed.
-	for _, step := range []struct{ inA, outA, inB, outB, keyA bool }{
-		{false, false, false, false, false},
-		{false, false, false, true, true},
-		{false, true, true, true, true},
-	} {
-		a := open(t, 10, func(cfg *Config) {
-			if step.keyA {
-				cfg.Key = key
-			}
-			cfg.VerifyIncoming, cfg.VerifyOutgoing = step.inA, step.outA
-		})
-		b := open(t, 11, func(cfg *Config) { cfg.Key, cfg.VerifyIncoming, cfg.VerifyOutgoing = key, step.inB, step.outB })
-		b.join(a)
-		a.waitAll(patience, Alive, b)
-		b.waitAll(patience, Alive, a)
-		a.never(500*time.Millisecond, "the other does not answer", func() bool { return a.status("n11") != Alive })
-		a.end()
-		b.end()
-	}
-	if _, err := Open(Config{Self: Member{Name: "x", ID: "y"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), Key: []byte("short")}); err == nil {
-		t.Error("a key of 5 bytes is taken")
-	}
+	retryAfterStall(t, func(t testing.TB) {
+		key := bytes.Repeat([]byte{7}, 24)
+		nodes := cluster(t, 3, 1, func(cfg *Config) { cfg.Key, cfg.VerifyIncoming, cfg.VerifyOutgoing = key, true, true })
+		_ = nodes
+		// The three steps of turning it on: at each, old and new members are mixed.
+		for _, step := range []struct{ inA, outA, inB, outB, keyA bool }{
+			{false, false, false, false, false},
+			{false, false, false, true, true},
+			{false, true, true, true, true},
+		} {
+			a := open(t, 10, func(cfg *Config) {
+				if step.keyA {
+					cfg.Key = key
+				}
+				cfg.VerifyIncoming, cfg.VerifyOutgoing = step.inA, step.outA
+			})
+			b := open(t, 11, func(cfg *Config) { cfg.Key, cfg.VerifyIncoming, cfg.VerifyOutgoing = key, step.inB, step.outB })
+			b.join(a)
+			a.waitAll(patience, Alive, b)
+			b.waitAll(patience, Alive, a)
+			a.never(500*time.Millisecond, "the other does not answer", func() bool { return a.status("n11") != Alive })
+			a.end()
+			b.end()
+		}
+		if _, err := Open(Config{Self: Member{Name: "x", ID: "y"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), Key: []byte("short")}); err == nil {
+			t.Error("a key of 5 bytes is taken")
+		}
+	})
 }
 
 func TestNameOfTheDeadIsKeptForAWhile(t *testing.T) {

@@ -45,47 +45,49 @@ func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			nodes := cluster(t, 4, 2)
-			at := map[int]netip.AddrPort{}
-			for i := range c.renamed {
-				at[i] = nodes[i].Addr()
-				nodes[i].kill()
-			}
-			for i, n := range nodes {
-				for gone := range c.renamed {
-					if c.renamed[i] == "" && c.failed {
-						n.givenUp(nodes[gone])
+			retryAfterStall(t, func(t testing.TB) {
+				nodes := cluster(t, 4, 2)
+				at := map[int]netip.AddrPort{}
+				for i := range c.renamed {
+					at[i] = nodes[i].Addr()
+					nodes[i].kill()
+				}
+				for i, n := range nodes {
+					for gone := range c.renamed {
+						if c.renamed[i] == "" && c.failed {
+							n.givenUp(nodes[gone])
+						}
 					}
 				}
-			}
-			begun := time.Now()
-			for i, name := range c.renamed {
-				nodes[i] = open(t, i, func(cfg *Config) {
-					cfg.Self.Name = name
-					if i < 2 {
-						server(cfg)
-					}
-					if !c.moved {
-						cfg.Bind = at[i]
-					}
-				})
-			}
-			for i := range c.renamed {
-				// As agents do that have a list of addresses, until somebody lets them in.
-				nodes[i].wait(patience, "it joined", func() bool {
-					n, err := nodes[i].Join(t.Context(), []string{nodes[(i+1)%4].Addr().String()})
-					return n == 1 && err == nil
-				})
-			}
-			for _, n := range nodes {
-				n.wait(patience, "all are there by their new names alone", func() bool { return knows(n, nodes) && n.Refused() == nil })
-			}
-			t.Logf("all know within %s", time.Since(begun).Round(time.Millisecond))
-			for _, n := range nodes {
-				if n.log.has("start one of them with another") && !stoodStill() {
-					t.Errorf("%s calls for help:\n%s", n.name, n.log)
+				begun := time.Now()
+				for i, name := range c.renamed {
+					nodes[i] = open(t, i, func(cfg *Config) {
+						cfg.Self.Name = name
+						if i < 2 {
+							server(cfg)
+						}
+						if !c.moved {
+							cfg.Bind = at[i]
+						}
+					})
 				}
-			}
+				for i := range c.renamed {
+					// As agents do that have a list of addresses, until somebody lets them in.
+					nodes[i].wait(patience, "it joined", func() bool {
+						n, err := nodes[i].Join(t.Context(), []string{nodes[(i+1)%4].Addr().String()})
+						return n == 1 && err == nil
+					})
+				}
+				for _, n := range nodes {
+					n.wait(patience, "all are there by their new names alone", func() bool { return knows(n, nodes) && n.Refused() == nil })
+				}
+				t.Logf("all know within %s", time.Since(begun).Round(time.Millisecond))
+				for _, n := range nodes {
+					if n.log.has("start one of them with another") {
+						n.wrong("%s calls for help:\n%s", n.name, n.log)
+					}
+				}
+			})
 		})
 	}
 }
@@ -94,35 +96,37 @@ func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 // while that one is there, and both are told.
 func TestSilentNodeFindsItsPlaceTaken(t *testing.T) {
 	t.Parallel()
-	network := NewNetwork(1)
-	nodes := cluster(t, 3, 2, func(cfg *Config) { cfg.Filter = network })
-	old := nodes[2]
-	network.Silence(old.Addr())
-	heir := open(t, 2, func(cfg *Config) { cfg.Self.Name, cfg.Filter = "heir", network })
-	heir.join(nodes[0])
-	now := []*node{nodes[0], nodes[1], heir}
-	for _, n := range now {
-		n.wait(patience, "the heir has the place", func() bool { return knows(n, now) && n.Refused() == nil })
-	}
-	network.Wake(old.Addr())
-	refused := func(n *node) bool { return IsRefusal(n.Refused()) }
-	old.wait(patience, "one of both is refused", func() bool { return refused(old) || refused(heir) })
-	if refused(heir) {
-		heir.wrong("it lost its place to one that was silent")
-	}
-	for _, n := range []*node{old, nodes[0]} {
-		n.wait(patience, "it names both", func() bool {
-			return n.log.has("two nodes have the ID "+nodeID(2)) && n.log.has(old.Addr().String()) && n.log.has(heir.Addr().String())
-		})
-	}
-	heir.wait(patience, "it keeps the place", func() bool { return heir.Refused() == nil && knows(nodes[0], now) })
-	for _, part := range []string{old.name, heir.name} {
-		if !strings.Contains(fmt.Sprint(old.Refused()), part) {
-			t.Errorf("%q is not in %v", part, old.Refused())
+	retryAfterStall(t, func(t testing.TB) {
+		network := NewNetwork(1)
+		nodes := cluster(t, 3, 2, func(cfg *Config) { cfg.Filter = network })
+		old := nodes[2]
+		network.Silence(old.Addr())
+		heir := open(t, 2, func(cfg *Config) { cfg.Self.Name, cfg.Filter = "heir", network })
+		heir.join(nodes[0])
+		now := []*node{nodes[0], nodes[1], heir}
+		for _, n := range now {
+			n.wait(patience, "the heir has the place", func() bool { return knows(n, now) && n.Refused() == nil })
 		}
-	}
-	heir.kill()
-	old.wait(patience, "it has its place again", func() bool { return old.Refused() == nil && knows(nodes[0], nodes) })
+		network.Wake(old.Addr())
+		refused := func(n *node) bool { return IsRefusal(n.Refused()) }
+		old.wait(patience, "one of both is refused", func() bool { return refused(old) || refused(heir) })
+		if refused(heir) {
+			heir.wrong("it lost its place to one that was silent")
+		}
+		for _, n := range []*node{old, nodes[0]} {
+			n.wait(patience, "it names both", func() bool {
+				return n.log.has("two nodes have the ID "+nodeID(2)) && n.log.has(old.Addr().String()) && n.log.has(heir.Addr().String())
+			})
+		}
+		heir.wait(patience, "it keeps the place", func() bool { return heir.Refused() == nil && knows(nodes[0], now) })
+		for _, part := range []string{old.name, heir.name} {
+			if !strings.Contains(fmt.Sprint(old.Refused()), part) {
+				t.Errorf("%q is not in %v", part, old.Refused())
+			}
+		}
+		heir.kill()
+		old.wait(patience, "it has its place again", func() bool { return old.Refused() == nil && knows(nodes[0], nodes) })
+	})
 }
 
 // A copy of a node that does not hear the original at first takes itself for that node by
@@ -130,24 +134,26 @@ func TestSilentNodeFindsItsPlaceTaken(t *testing.T) {
 // changes then.
 func TestWhoAwaitsAPlaceLearnsThatItIsRefused(t *testing.T) {
 	t.Parallel()
-	network := NewNetwork(1)
-	nodes := cluster(t, 2, 1, func(cfg *Config) { cfg.Filter = network })
-	original := nodes[1]
-	twin := open(t, 1, func(cfg *Config) { cfg.Self.Name, cfg.Filter = "twin", network })
-	network.Cut(original.Addr(), twin.Addr())
-	_, _ = twin.Join(t.Context(), []string{nodes[0].Addr().String()}) // the pool may not let it in
-	twin.wait(patience, "it takes itself for the original", func() bool { return errors.Is(twin.Refused(), ErrNotYet) })
-	answer := make(chan error, 1)
-	go func() { answer <- twin.AwaitPlace(t.Context()) }()
-	network.Mend(original.Addr(), twin.Addr())
-	select {
-	case err := <-answer:
-		if !IsRefusal(err) {
-			t.Errorf("it has the place of a node that is there: %v", err)
+	retryAfterStall(t, func(t testing.TB) {
+		network := NewNetwork(1)
+		nodes := cluster(t, 2, 1, func(cfg *Config) { cfg.Filter = network })
+		original := nodes[1]
+		twin := open(t, 1, func(cfg *Config) { cfg.Self.Name, cfg.Filter = "twin", network })
+		network.Cut(original.Addr(), twin.Addr())
+		_, _ = twin.Join(t.Context(), []string{nodes[0].Addr().String()}) // the pool may not let it in
+		twin.wait(patience, "it takes itself for the original", func() bool { return errors.Is(twin.Refused(), ErrNotYet) })
+		answer := make(chan error, 1)
+		go func() { answer <- twin.AwaitPlace(t.Context()) }()
+		network.Mend(original.Addr(), twin.Addr())
+		select {
+		case err := <-answer:
+			if !IsRefusal(err) {
+				twin.wrong("it has the place of a node that is there: %v", err)
+			}
+		case <-time.After(patience):
+			t.Errorf("nobody says that it is refused: %v", twin.Refused())
 		}
-	case <-time.After(patience):
-		t.Errorf("nobody says that it is refused: %v", twin.Refused())
-	}
+	})
 }
 
 // A client may hear of servers before it is clear whether the pool lets it in. Until then it

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -221,22 +220,13 @@ func TestShunsOnlyThoseStillParted(t *testing.T) {
 	}
 }
 
-// Members that are gone and only remembered do not keep servers from their pings, nor
-// make them more patient.
-func TestThoseWhoAreGoneDoNotCount(t *testing.T) {
+// Departed members do not lengthen timeouts that scale with the size of the pool.
+func TestDepartedMembersDoNotCount(t *testing.T) {
 	p := newTestPool()
-	p.table.leaving = false
-	before := p.silences.patience()
 	p.table.records["here"] = &record{name: "here", answers: true, status: Alive}
-	for i := range 2 * maxDirect {
-		name := fmt.Sprintf("gone-%d", i)
-		p.table.records[name] = &record{name: name, status: Left}
-	}
-	if got := p.silences.watched(); !slices.Equal(got, []incarnationKey{{"here", 0}}) {
-		t.Errorf("of %d members that are gone and one that is not, %d are pinged", 2*maxDirect, len(got))
-	}
-	if got := p.silences.patience(); got != before {
-		t.Errorf("the patience is %s, and was %s", got, before)
+	p.table.records["gone"] = &record{name: "gone", status: Left}
+	if got := p.table.living(); got != 2 {
+		t.Errorf("%d live members, want 2", got)
 	}
 }
 
@@ -254,9 +244,9 @@ func TestHeardLately(t *testing.T) {
 }
 
 // Addresses are read under the mutex: news of a member comes at any time.
-func TestAskAllWhileTagsChange(t *testing.T) {
+func TestAskServersWhileTagsChange(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 3, 2, watchful)
+	nodes := cluster(t, 3, 2, slow)
 	p := nodes[0].Pool
 	p.table.mu.Lock()
 	r := p.table.records["n2"]
@@ -272,10 +262,10 @@ func TestAskAllWhileTagsChange(t *testing.T) {
 		}
 	}()
 	for range 20 {
-		p.silences.askAll(r, key)
 		p.crashes.askServers(key)
 	}
 	<-done
+	nodes[1].waitAll(patience, Alive, nodes...)
 }
 
 func FuzzAckPayload(f *testing.F) {

@@ -15,7 +15,6 @@ func (t *table) takeReport(m message, now time.Time) bool {
 	}
 	r.reports[m.from] = m.time
 	r.reported = max(r.reported, m.time)
-	r.silent = m.kind == kindSilent
 	t.judgeReports(now)
 	return true
 }
@@ -40,36 +39,27 @@ func (t *table) judgeReports(now time.Time) {
 	}
 }
 
-// heard takes over that this agent itself heard an incarnation of another member, by a
-// packet that answers one or otherwise. doubted is that it did not answer before. If
-// the member was reported, heard returns the word that clears it.
-func (t *table) heard(key incarnationKey, now time.Time, pinged, doubted bool) (word message, clears bool) {
+// heard records direct contact with an incarnation of another member. If the member was
+// reported, it returns the message that clears the reports.
+func (t *table) heard(key incarnationKey, now time.Time) (m message, clears bool) {
 	r := t.records.find(key)
 	if r == nil || r.name == t.self.name {
 		return message{}, false
 	}
-	reported := len(r.reports) > 0
-	r.far = !pinged && (r.far || doubted && !reported)
-	r.heardAt, r.askedAt = now, 0
-	if !reported {
+	r.heardAt = now
+	if len(r.reports) == 0 {
 		return message{}, false
 	}
-	word = t.say(kindHeard, key)
-	t.takeHeard(word, now)
-	return word, true
+	m = t.say(kindHeard, key)
+	t.takeHeard(m, now)
+	return m, true
 }
 
 // takeHeard takes a member's word that it heard an incarnation of another after all
 // reports so far, and reports whether it was news.
 func (t *table) takeHeard(m message, now time.Time) bool {
 	r := t.records.find(incarnationKey{m.name, m.incarnation})
-	if r == nil {
-		return false
-	}
-	if r.askedAt > 0 && m.time > r.askedAt && m.from != t.self.name {
-		r.askedAt, r.heardAt, r.far = 0, now, len(r.reports) == 0
-	}
-	if len(r.reports) == 0 || m.time <= r.reported {
+	if r == nil || len(r.reports) == 0 || m.time <= r.reported {
 		return false
 	}
 	r.reports, r.down = nil, false

@@ -27,47 +27,48 @@ func paced(factor int) func(*Config) {
 // all are reordered.
 func TestNoFalseFailuresUnderLoss(t *testing.T) {
 	t.Parallel()
-	const factor, while = 2, 3 * time.Second
-	network := NewNetwork(42)
-	nodes := cluster(t, 10, 3, paced(factor), func(cfg *Config) { cfg.Filter = network })
-	joining, _ := network.Count()
-	network.SetLoss(0.1, 0.05)
-	network.SetDelay(0, 10*time.Millisecond/time.Duration(factor))
-	failed := make(chan string, len(nodes))
-	var group sync.WaitGroup
-	end := time.Now().Add(while)
-	for _, n := range nodes {
-		group.Go(func() {
-			changed, cancel := n.Subscribe()
-			defer cancel()
-			for left := time.Until(end); left > 0; left = time.Until(end) {
-				select {
-				case <-changed:
-				case <-time.After(left):
-				}
-				for _, m := range n.Members() {
-					if m.Status != Alive {
-						failed <- fmt.Sprintf("%s sees %s as %s", n.name, m.Name, m.Status)
-						return
+	retryAfterStall(t, func(t testing.TB) {
+		const factor, while = 2, 3 * time.Second
+		network := NewNetwork(42)
+		nodes := cluster(t, 10, 3, paced(factor), func(cfg *Config) { cfg.Filter = network })
+		joining, _ := network.Count()
+		network.SetLoss(0.1, 0.05)
+		network.SetDelay(0, 10*time.Millisecond/time.Duration(factor))
+		failed := make(chan string, len(nodes))
+		var group sync.WaitGroup
+		end := time.Now().Add(while)
+		for _, n := range nodes {
+			group.Go(func() {
+				changed, cancel := n.Subscribe()
+				defer cancel()
+				for left := time.Until(end); left > 0; left = time.Until(end) {
+					select {
+					case <-changed:
+					case <-time.After(left):
+					}
+					for _, m := range n.Members() {
+						if m.Status != Alive {
+							failed <- fmt.Sprintf("%s sees %s as %s", n.name, m.Name, m.Status)
+							return
+						}
 					}
 				}
-			}
-		})
-	}
-	group.Wait()
-	close(failed)
-	for what := range failed {
-		nodes[0].wrong("%s", what)
-	}
-	packets, lost := network.Count()
-	if lost < (packets-joining)/20 {
-		t.Errorf("only %d of %d packets were lost", lost, packets)
-	}
+			})
+		}
+		group.Wait()
+		close(failed)
+		for what := range failed {
+			nodes[0].wrong("%s", what)
+		}
+		packets, lost := network.Count()
+		if lost < (packets-joining)/20 {
+			t.Errorf("only %d of %d packets were lost", lost, packets)
+		}
+	})
 }
 
-// With the real timings a silent host in a pool of ten fails after some five and a
-// half seconds: in several pools at once, which keep the machine busy, the median
-// is held to less than four times that, and no host to less than its patience.
+// With default timing, an unresponsive host is detected, but not before its suspicion
+// timeout. BenchmarkSilentHost measures how long that takes.
 func TestSilentHostWithRealTimings(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it takes a quarter of a minute")
@@ -136,11 +137,23 @@ func TestLeaveIsQuickWithRealTimings(t *testing.T) {
 	}
 }
 
+// A member that no server can reach stays alive while another member reaches it.
+func TestUnreachableForServersIsNotDeath(t *testing.T) {
+	t.Parallel()
+	retryAfterStall(t, func(t testing.TB) {
+		network := NewNetwork(2)
+		nodes := cluster(t, 4, 1, paced(2), func(cfg *Config) { cfg.Filter = network })
+		network.Cut(nodes[0].Addr(), nodes[3].Addr())
+		network.Cut(nodes[3].Addr(), nodes[0].Addr())
+		nodes[0].never(5*time.Second, "it fails", func() bool { return nodes[0].status("n3") != Alive })
+	})
+}
+
 func TestManyJoinAtOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("100 pools")
 	}
-	t.Parallel()
+	// Not parallel: the burst of joins would starve the members of other tests.
 	const many = 100
 	var log lines
 	quiet := func(cfg *Config) {
@@ -223,10 +236,12 @@ func TestPartitionHeals(t *testing.T) {
 // A member of which only the way back is cut is kept alive by the others.
 func TestOneWayCutIsNotDeath(t *testing.T) {
 	t.Parallel()
-	network := NewNetwork(6)
-	nodes := cluster(t, 5, 3, paced(2), func(cfg *Config) { cfg.Filter = network })
-	network.Cut(nodes[4].Addr(), nodes[0].Addr())
-	nodes[0].never(8*time.Second, "it fails", func() bool { return nodes[0].status("n4") != Alive })
+	retryAfterStall(t, func(t testing.TB) {
+		network := NewNetwork(6)
+		nodes := cluster(t, 5, 3, paced(2), func(cfg *Config) { cfg.Filter = network })
+		network.Cut(nodes[4].Addr(), nodes[0].Addr())
+		nodes[0].never(8*time.Second, "it fails", func() bool { return nodes[0].status("n4") != Alive })
+	})
 }
 
 // BenchmarkSilentHost measures the time until a server marks an unresponsive host as

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 )
@@ -30,7 +31,7 @@ func (broadcast) Finished() {}
 func (broadcast) UniqueBroadcast() {}
 
 // messenger speaks to other members: by gossip, by packets of their own, and by
-// exchanges of state. Only tellAll takes the table's mutex.
+// exchanges of state. tellAll, refute and heard take the table's mutex.
 type messenger struct {
 	list   atomic.Pointer[memberlist.Memberlist] // nil while memberlist starts
 	queue  *memberlist.TransmitLimitedQueue
@@ -135,5 +136,16 @@ func (s *messenger) refute(about message) {
 	if needed {
 		s.logger.Warn("contradicted what was said of this member", "leave", about.kind == kindLeave, "from", about.from)
 		s.tasks.run(func() { s.tellAll(word) })
+	}
+}
+
+// heard records direct contact with another member. If that clears a crash report, it
+// notifies all members.
+func (s *messenger) heard(key incarnationKey) {
+	s.table.mu.Lock()
+	m, clears := s.table.heard(key, time.Now())
+	s.table.mu.Unlock()
+	if clears {
+		s.tellAll(m)
 	}
 }

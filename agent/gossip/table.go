@@ -58,7 +58,7 @@ func newTable(self *identity, leftTimeout, failedTimeout time.Duration) *table {
 func (t *table) say(kind byte, about incarnationKey) message {
 	m := message{kind: kind, time: t.clock.tick(), name: about.name, incarnation: about.incarnation}
 	switch kind {
-	case kindAsk, kindReport, kindHeard, kindDoubt, kindSilent, kindTaken:
+	case kindAsk, kindReport, kindHeard, kindTaken:
 		m.from = t.self.name
 	}
 	return m

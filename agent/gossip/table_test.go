@@ -82,7 +82,7 @@ func TestTableSettlesTheStatus(t *testing.T) {
 			s.report("s1", 5)
 			s.report("s2", 6)
 			s.clock.witness(6)
-			if _, clears := s.heard(client, s.now, true, false); !clears {
+			if _, clears := s.heard(client, s.now); !clears {
 				s.t.Error("nobody is told that it was heard")
 			}
 		}, Alive},

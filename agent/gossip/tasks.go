@@ -67,13 +67,6 @@ func (o *once) run(key incarnationKey, f func()) {
 	})
 }
 
-// has reports whether a task of the key runs.
-func (o *once) has(key incarnationKey) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.running[key]
-}
-
 // pause waits, or less if the context ends.
 func pause(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)

@@ -42,12 +42,11 @@ type Timing struct {
 	// listen again, and RefusalGap is between the two refusals that end it.
 	RefusalGrace time.Duration
 	RefusalGap   time.Duration
-	// WatchInterval is in what time a server pings every member by itself; zero is
-	// half the probe interval. Patience is how long one that answers nothing, and
-	// that nobody else hears, is given; zero is as long as it has at best if the
-	// ordinary probes find it, a probe and a suspicion.
+	// WatchInterval has no effect: servers send no pings besides memberlist's probes.
 	WatchInterval time.Duration
-	Patience      time.Duration
+	// Patience overrides the expected time to detect a failure, which determines how long
+	// the old address of a renamed node is ignored. Zero derives it from the pool's size.
+	Patience time.Duration
 }
 
 // DefaultTiming is for a local network.
@@ -78,9 +77,6 @@ func (t Timing) filled() Timing {
 			*pair[0] = *pair[1]
 		}
 	}
-	if t.WatchInterval <= 0 {
-		t.WatchInterval = t.ProbeInterval / 2
-	}
 	for _, pair := range [][2]*int{
 		{&t.GossipNodes, &d.GossipNodes}, {&t.IndirectChecks, &d.IndirectChecks},
 		{&t.SuspicionMult, &d.SuspicionMult}, {&t.RetransmitMult, &d.RetransmitMult},
@@ -92,9 +88,9 @@ func (t Timing) filled() Timing {
 	return t
 }
 
-// patience is how long a member may be silent in a pool of so many: as long as memberlist
-// takes from a probe that is not answered to giving the member up.
-func (t Timing) patience(living int) time.Duration {
+// failureTimeout is the time from an unanswered probe until memberlist declares the member
+// dead, in a pool of the given size.
+func (t Timing) failureTimeout(living int) time.Duration {
 	if t.Patience > 0 {
 		return t.Patience
 	}

@@ -1,0 +1,34 @@
+package gossip
+
+import "sync/atomic"
+
+// witness answers kindDoubt. Servers of earlier releases send it when a member misses
+// their pings, and report the member as failed unless another member vouches for it.
+type witness struct {
+	*common
+	active atomic.Int64 // requests in progress
+}
+
+// answer tells the requesting server if the member in question is this one or answers a
+// ping. The caller holds the table's mutex.
+func (w *witness) answer(m message) {
+	key := incarnationKey{m.name, m.incarnation}
+	server, subject := w.table.records[m.from], w.table.expected(key)
+	if server == nil || !server.isServer() || server.name == w.self.name || subject == nil || w.active.Load() >= maxProbes {
+		return
+	}
+	w.active.Add(1)
+	to, target := addresses([]*record{server}), subject.addrPort()
+	w.tasks.run(func() {
+		defer w.active.Add(-1)
+		for i := 0; i < witnessPings && w.tasks.ctx.Err() == nil; i++ {
+			if key.name == w.self.name || w.ping(key.name, target) {
+				w.table.mu.Lock()
+				reply := w.table.say(kindHeard, key)
+				w.table.mu.Unlock()
+				w.send(to, reply)
+				return
+			}
+		}
+	})
+}

@@ -1,0 +1,43 @@
+package gossip
+
+import (
+	"testing"
+	"time"
+)
+
+// A server of an earlier release that suspects a live member gets a reply that clears it.
+func TestMessagesOfEarlierReleases(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name string
+		kind byte
+		to   int
+	}{
+		{"another member vouches", kindDoubt, 1},
+		{"the member vouches for itself", kindDoubt, 2},
+		{"the member refutes a report", kindSilent, 2},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			// Without probes and state exchanges, only the reply can clear the report.
+			nodes := cluster(t, 3, 1, func(cfg *Config) {
+				cfg.Timing.ProbeInterval, cfg.Timing.PushPullInterval = time.Hour, time.Hour
+				cfg.Timing.ProbeTimeout, cfg.Timing.ReconnectInterval = patience, time.Hour
+			})
+			for _, n := range nodes {
+				_ = n.transport.tcp.Close()
+			}
+			old := nodes[0]
+			old.table.mu.Lock()
+			m := old.table.say(kindReport, old.table.records["n2"].key())
+			reported := old.table.takeReport(m, time.Now()) && old.table.records["n2"].down
+			old.table.mu.Unlock()
+			if !reported {
+				t.Fatal("the report had no effect")
+			}
+			m.kind = c.kind
+			delegate{nodes[c.to].Pool}.NotifyMsg(m.encode())
+			old.waitAll(patience, Alive, nodes[2])
+		})
+	}
+}
