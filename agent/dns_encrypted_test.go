@@ -83,7 +83,7 @@ tls { defaults { ca_file = %q, cert_file = %q, key_file = %q, verify_incoming = 
 	}{
 		{"GET", address, "", "", 400, "base64url"},
 		{"GET", address + "?dns=%21", "", "", 400, "base64url"},
-		{"GET", address + "?dns=AAAA", "", "", 400, "no DNS query"},
+		{"GET", address + "?dns=AAAA", "", "", 400, "not a DNS query"},
 		{"POST", address, "text/plain", "x", 415, `not "text/plain"`},
 		{"POST", address, message, strings.Repeat("x", 70000), 413, "65535 bytes"},
 		{"PUT", address, message, "x", 405, "not PUT"},

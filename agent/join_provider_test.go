@@ -23,7 +23,7 @@ func TestJoiningWithProviders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := a.Run(context.Background()); err == nil || !strings.Contains(err.Error(), "in 2 attempts") || !strings.Contains(err.Error(), "stands for an address") {
+	if err := a.Run(context.Background()); err == nil || !strings.Contains(err.Error(), "in 2 attempts") || !strings.Contains(err.Error(), "resolves to an address") {
 		t.Errorf("it ended with %v", err)
 	}
 }

@@ -43,7 +43,7 @@ func TestMembersThatALoneServerKnows(t *testing.T) {
 			t.Errorf("%s: %d %q, want %d %q", c.path, got.code, got.body, c.code, c.body)
 		}
 	}
-	if n := strings.Count(log.String(), "force-leave does nothing: the member is alive"); n != 3 {
+	if n := strings.Count(log.String(), "force-leave has no effect: the member is alive"); n != 3 {
 		t.Errorf("the log says %d times that a member that is alive was forced to leave in vain, want 3", n)
 	}
 }

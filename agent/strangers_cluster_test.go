@@ -18,7 +18,7 @@ func joins(t *testing.T, a, b *agenttest.Agent) {
 	if err != nil || status != http.StatusInternalServerError {
 		t.Errorf("%s joined %s: %d %s %v", a.Name, b.Name, status, text, err)
 	}
-	for _, part := range []string{b.Name, b.GossipAddr(), "two clusters cannot become one", "empty data directory"} {
+	for _, part := range []string{b.Name, b.GossipAddr(), "clusters cannot be merged", "empty data directory"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("the answer to a join of %s does not say %q: %s", b.Name, part, text)
 		}
@@ -57,7 +57,7 @@ func TestFreshServersThatJoinStayApart(t *testing.T) {
 	for i := range servers {
 		joins(t, servers[i], servers[1-i])
 		aloneInRaft(t, servers[i], logs[i])
-		if !strings.Contains(logs[i].String(), "two clusters cannot become one") {
+		if !strings.Contains(logs[i].String(), "clusters cannot be merged") {
 			t.Errorf("the log of %s does not say why they stay apart:\n%s", servers[i].Name, logs[i].String())
 		}
 		if err := writeKey(t, servers[i], "whose", servers[i].Name); err != nil {

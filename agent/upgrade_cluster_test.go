@@ -69,7 +69,7 @@ func TestNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 		}
 		return errors.Join(errs...)
 	}
-	want := fmt.Sprintf("the upgrade of the cluster is not finished: this needs version %d of the log, which these servers do not read yet: %s", later, old.Name)
+	want := fmt.Sprintf("the upgrade of the cluster is not finished: this operation requires log format %d, which these servers do not support yet: %s", later, old.Name)
 	c.Eventually("all refuse what "+old.Name+" cannot apply", func() error {
 		return try(func(status int, body string) error {
 			if status != http.StatusInternalServerError || !strings.HasSuffix(body, want) {

@@ -73,9 +73,9 @@ func (s *Server) Explain(ctx context.Context, through func(own Lookup) Lookup, n
 	qtype, ok := dns.StringToType[kind]
 	switch {
 	case !ok || qtype == dns.TypeAXFR || qtype == dns.TypeIXFR:
-		return nil, fmt.Errorf("%q is no type of records that can be asked for, as A, AAAA, SRV, TXT and PTR are", kind)
+		return nil, fmt.Errorf("unsupported record type %q; use a type such as A, AAAA, SRV, TXT or PTR", kind)
 	case !validName(name):
-		return nil, fmt.Errorf("%q is no name of DNS: that has up to 255 bytes, and each part up to %d", name, maxLabel)
+		return nil, fmt.Errorf("invalid DNS name %q: the limits are 255 bytes per name and %d per label", name, maxLabel)
 	}
 	set := *s.settings.Load()
 	forwards := set.recursors != nil
@@ -87,10 +87,10 @@ func (s *Server) Explain(ctx context.Context, through func(own Lookup) Lookup, n
 	x := &Explanation{Name: name, Type: kind, query: &query{server: asked, settings: &set, buffers: newBuffers()}}
 	x.query.setQuestion(name, qtype)
 	if _, reverse := cutDomain(name, "arpa."); x.query.zone == nil && !reverse {
-		x.Text = "the name is in none of the domains that the agent answers for, as " + strings.TrimSuffix(s.config.Domain, ".") + " is"
+		x.Text = "the name is outside the agent's domains (such as " + strings.TrimSuffix(s.config.Domain, ".") + ")"
 		x.Code = dns.RcodeToString[dns.RcodeRefused]
 		if forwards {
-			x.Code, x.Text = "", x.Text+": the servers in recursors are asked"
+			x.Code, x.Text = "", x.Text+"; the query is forwarded to the recursors"
 		}
 		return x, nil
 	}
@@ -98,7 +98,7 @@ func (s *Server) Explain(ctx context.Context, through func(own Lookup) Lookup, n
 	x.read()
 	if x.query.zone == nil && forwards && len(x.Answers) == 0 {
 		x.Code, x.Replies, x.TTL = "", nil, ""
-		x.Text = "no node or service that may be seen has the address: the servers in recursors are asked"
+		x.Text = "no node or service visible to the token has this address; the query is forwarded to the recursors"
 	}
 	return x, nil
 }
@@ -150,7 +150,7 @@ func recordOf(rr dns.RR) Record {
 func (x *Explanation) read() {
 	q := x.query
 	if q.zone == nil { // the name of an address
-		x.TTL = "answers about addresses are never cached"
+		x.TTL = "reverse lookups are never cached"
 		return
 	}
 	n := parseName(q.relative, q.qtype == dns.TypeSRV)
@@ -159,16 +159,16 @@ func (x *Explanation) read() {
 	switch {
 	case q.qtype == dns.TypeSOA || q.qtype == dns.TypeNS || n.kind == addressName:
 	case !n.inDatacenter(q.server.config.Datacenter):
-		x.Text = fmt.Sprintf("there is no datacenter %q, only %q", n.locality, q.server.config.Datacenter)
+		x.Text = fmt.Sprintf("unknown datacenter %q; the local datacenter is %q", n.locality, q.server.config.Datacenter)
 	case n.kind == serviceName:
 		x.Service, x.Tag = n.service()
 		x.TTL = q.settings.serviceTTLFrom(x.Service)
 	case n.kind == queryName:
 		x.Query, x.TTL = n.prepared(), "DNS.TTL of the prepared query, or else dns_config.service_ttl"
 	case n.kind == nodeName && len(x.Answers) == 0 && x.Code == dns.RcodeToString[dns.RcodeNameError]:
-		x.Text = fmt.Sprintf("there is no node %q, or it may not be seen", unescape(n.labels))
+		x.Text = fmt.Sprintf("node %q does not exist or is hidden by ACLs", unescape(n.labels))
 	case n.kind == unknownName && x.Code == dns.RcodeToString[dns.RcodeNameError]:
-		x.Text = fmt.Sprintf("no name has this form: services are called NAME.service.%s, and nodes NAME.node.%s", domain, domain)
+		x.Text = fmt.Sprintf("unrecognized name format: use NAME.service.%s for services and NAME.node.%s for nodes", domain, domain)
 	}
 	if x.Code == dns.RcodeToString[dns.RcodeNameError] || len(x.Answers) == 0 {
 		x.TTL = "dns_config.soa.min_ttl"
@@ -204,5 +204,5 @@ func (x *Explanation) Without(e *health.Entry) string {
 	case len(x.Answers) > 0 && x.Answers[0].Type == "CNAME":
 		return ""
 	}
-	return "its address is a host name, which is given out, as a CNAME, only if no other instance has an IP address"
+	return "its address is a host name, which is returned as a CNAME only if no other instance has an IP address"
 }

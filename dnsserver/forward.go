@@ -28,7 +28,7 @@ func (q *query) forward() {
 		return
 	}
 	if found.Stale() {
-		q.explain(dns.ExtendedErrorCodeStaleAnswer, "no recursor answers")
+		q.explain(dns.ExtendedErrorCodeStaleAnswer, "the recursors could not refresh the answer")
 	}
 	q.reply.Rcode = found.Rcode()
 	q.buffers.forwarded = q.appendForwarded(q.buffers.forwarded[:0], found)

@@ -130,7 +130,7 @@ func TestExplainForwarding(t *testing.T) {
 	own := func(own Lookup) Lookup { return own }
 	for name, want := range map[string]string{"192.0.2.1": "", "www.example.com": "", "10.1.1.1": "NOERROR", "none.service.consul": "NXDOMAIN"} {
 		x, err := s.Explain(t.Context(), own, name, "")
-		if err != nil || x.Code != want || strings.Contains(x.Text, "the servers in recursors are asked") != (want == "") {
+		if err != nil || x.Code != want || strings.Contains(x.Text, "the query is forwarded to the recursors") != (want == "") {
 			t.Errorf("%s: got %+v, %v", name, x, err)
 		}
 	}

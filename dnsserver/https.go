@@ -30,7 +30,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer ctx.end()
 	sc.out = s.respond(ctx, query, sc.out[:0], TCP, sc)
 	if len(sc.out) == 0 {
-		http.Error(w, "the message is no DNS query", http.StatusBadRequest)
+		http.Error(w, "the message is not a DNS query", http.StatusBadRequest)
 		return
 	}
 	w.Header().Set("Content-Type", messageType)
@@ -57,11 +57,11 @@ func queryOf(r *http.Request) ([]byte, int, error) {
 			return nil, http.StatusBadRequest, fmt.Errorf("cannot read the query: %w", err)
 		}
 		if len(query) > dns.MaxMsgSize {
-			return nil, http.StatusRequestEntityTooLarge, fmt.Errorf("a DNS message has up to %d bytes", dns.MaxMsgSize)
+			return nil, http.StatusRequestEntityTooLarge, fmt.Errorf("the DNS message exceeds the limit of %d bytes", dns.MaxMsgSize)
 		}
 		return query, 0, nil
 	}
-	return nil, http.StatusMethodNotAllowed, fmt.Errorf("DNS queries are sent by GET or POST, not %s", r.Method)
+	return nil, http.StatusMethodNotAllowed, fmt.Errorf("DNS queries must use GET or POST, not %s", r.Method)
 }
 
 // freshness is for how many seconds a reply may be cached: the smallest TTL of its answers, or

@@ -191,7 +191,7 @@ func TestLoopThroughDnsmasq(t *testing.T) {
 		}
 		select {
 		case line := <-found:
-			if !strings.Contains(line, "sends questions back to this agent") || !strings.Contains(line, dnsmasq.String()) {
+			if !strings.Contains(line, "sends queries back to this agent") || !strings.Contains(line, dnsmasq.String()) {
 				t.Errorf("the log says %s", line)
 			}
 			return

@@ -72,7 +72,7 @@ type Server struct {
 // if a domain or a setting is invalid.
 func New(c Config) (*Server, error) {
 	if c.Lookup == nil {
-		return nil, errors.New("a DNS server needs a lookup")
+		return nil, errors.New("a DNS server requires Config.Lookup")
 	}
 	if err := checkDomain("domain", c.Domain); err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func New(c Config) (*Server, error) {
 		}
 	}
 	if c.Datacenter == "" {
-		return nil, errors.New("a DNS server needs the name of its datacenter")
+		return nil, errors.New("a DNS server requires a datacenter name")
 	}
 	c.Datacenter = strings.ToLower(c.Datacenter)
 	if c.Now == nil {

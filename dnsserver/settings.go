@@ -148,5 +148,5 @@ func (s *settings) serviceTTLFrom(service string) string {
 			return key + " of " + strconv.Quote(p.prefix+"*")
 		}
 	}
-	return key + ", which names no TTL for it"
+	return key + ", which has no entry for this service"
 }

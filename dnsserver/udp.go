@@ -69,7 +69,7 @@ func newPacketSocket(conn net.PacketConn) (*packetSocket, error) {
 	err4 := ipv4.NewPacketConn(udp).SetControlMessage(ipv4.FlagDst|ipv4.FlagInterface, true)
 	err6 := ipv6.NewPacketConn(udp).SetControlMessage(ipv6.FlagDst|ipv6.FlagInterface, true)
 	if err4 != nil && err6 != nil {
-		return nil, fmt.Errorf("cannot learn where packets to %s came to: %w", local, err4)
+		return nil, fmt.Errorf("cannot enable destination address reporting on %s: %w", local, err4)
 	}
 	return p, nil
 }

@@ -66,7 +66,7 @@ func TestBadFiles(t *testing.T) {
 		{"family of a tagged address", `service {|  name = "x"|  tagged_addresses { lan_ipv4 { address = "::1" } }|}`, "3:20", `{"service": {"name": "x",|"tagged_addresses": {"lan_ipv4": {"address": "::1"}}}}`, "2:21",
 			`service "x": Service tagged address "lan_ipv4" must be a valid IPv4 address, not "::1"`},
 		{"socket beside a port", `service {|  name = "x"|  port = 1|  socket_path = "/s"|}`, "4:17", `{"service": {"name": "x", "port": 1, "socket_path": "/s"}}`, "1:53",
-			`service "x": Invalid service: a socket path ("/s") excludes an address and a port`},
+			`service "x": Invalid service: a socket path ("/s") cannot be combined with an address or a port`},
 		{"reserved service", `service {|  name = "consul"|}`, "2:10", `{"service": {"name": "consul"}}`, "1:22", `service ID "consul" is reserved for the servers of the cluster`},
 
 		// Checks.

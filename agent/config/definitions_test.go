@@ -94,7 +94,7 @@ func TestDefinitionFaults(t *testing.T) {
 		{"negative weight", `service { name = "x", weights { warning = -1 } }`, `DNS Weight must be between 0 and 65535`},
 		{"large weight", `service { name = "x", weights { passing = 65536 } }`, `DNS Weight must be between 0 and 65535`},
 		{"negative port", `service { name = "x", port = -1 }`, at + `30: service.port must be from 0 to 65535, but is -1`},
-		{"socket and port", `service { name = "x", socket_path = "/x", port = 1 }`, `a socket path ("/x") excludes an address and a port`},
+		{"socket and port", `service { name = "x", socket_path = "/x", port = 1 }`, `a socket path ("/x") cannot be combined with an address or a port`},
 		{"tagged address", `service { name = "x", tagged_addresses { lan_ipv4 { address = "::1" } } }`, `Service tagged address "lan_ipv4" must be a valid IPv4 address`},
 		{"zone without region", `service { name = "x", locality { zone = "z" } }`, `zone cannot be set without region`},
 		{"address of nobody", `service { name = "x", address = "0.0.0.0" }`, at + `33: service "x": Invalid service address`},

@@ -1,5 +1,5 @@
-// Package events keeps what people tell all agents: it sends an event by gossip, and
-// decides at each agent whether the event is meant for it.
+// Package events broadcasts user events by gossip. Each agent applies an event's node,
+// service and tag filters, and retains the recent events that match.
 package events
 
 import (
@@ -58,7 +58,7 @@ func (l *Log) Fire(e api.Event) (*api.Event, error) {
 	e.ID, e.Version, e.LTime = id.String(), version, 0
 	payload := encode(id, &e)
 	if len(payload) > api.MaxEventSize {
-		return nil, invalid("An event of %d bytes, of which the payload has %d, exceeds configured limit of %d bytes", len(payload), len(e.Payload), api.MaxEventSize)
+		return nil, invalid("Event of %d bytes (payload: %d) exceeds configured limit of %d bytes", len(payload), len(e.Payload), api.MaxEventSize)
 	}
 	if e.TagFilter != "" && e.ServiceFilter == "" {
 		return nil, invalid("Cannot provide tag filter without service filter")
@@ -67,7 +67,7 @@ func (l *Log) Fire(e api.Event) (*api.Event, error) {
 		return nil, invalid("%v", err)
 	}
 	if err := l.cfg.Spread(payload); err != nil {
-		return nil, fmt.Errorf("cannot tell the other agents of the event: %w", err)
+		return nil, fmt.Errorf("cannot broadcast the event: %w", err)
 	}
 	return &e, nil
 }
@@ -81,7 +81,7 @@ func (l *Log) Hear(clock uint64, payload []byte) {
 	select {
 	case l.heard <- heard{clock, payload}:
 	default:
-		l.cfg.Logger.Warn("dropped an event: too many wait", "limit", maxWaiting)
+		l.cfg.Logger.Warn("dropped an event: the queue is full", "limit", maxWaiting)
 	}
 }
 
@@ -117,7 +117,7 @@ func (l *Log) take(h heard) {
 		return
 	}
 	e.Version, e.LTime = version, h.clock
-	l.cfg.Logger.Debug("an event came", "name", e.Name, "id", e.ID)
+	l.cfg.Logger.Debug("received an event", "name", e.Name, "id", e.ID)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.kept = append(slices.Clone(l.kept[max(0, len(l.kept)-maxKept+1):]), e)

@@ -110,7 +110,7 @@ func TestRefusedEvents(t *testing.T) {
 		event api.Event
 		want  string
 	}{
-		{api.Event{Name: "a", Payload: make([]byte, 490)}, "An event of 514 bytes, of which the payload has 490, exceeds configured limit of 512 bytes"},
+		{api.Event{Name: "a", Payload: make([]byte, 490)}, "Event of 514 bytes (payload: 490) exceeds configured limit of 512 bytes"},
 		{api.Event{Name: strings.Repeat("a", 600)}, "exceeds configured limit of 512 bytes"},
 		{api.Event{Name: "a", TagFilter: "v1"}, "Cannot provide tag filter without service filter"},
 		{api.Event{Name: "a", NodeFilter: "("}, "Invalid node filter: error parsing regexp: missing closing ): `(`"},

@@ -27,7 +27,7 @@ func encode(id datadir.UUID, e *api.Event) []byte {
 // decode reads what encode wrote.
 func decode(b []byte) (*api.Event, error) {
 	if len(b) == 0 || b[0] != form {
-		return nil, fmt.Errorf("it has a form that this version does not know: % x", b[:min(1, len(b))])
+		return nil, fmt.Errorf("unsupported event format: % x", b[:min(1, len(b))])
 	}
 	var id datadir.UUID
 	if len(b) < 1+len(id) {
@@ -44,7 +44,7 @@ func decode(b []byte) (*api.Event, error) {
 		*part, b = string(b[n:n+int(length)]), b[n+int(length):]
 	}
 	if len(b) > 0 {
-		return nil, fmt.Errorf("%d bytes follow it", len(b))
+		return nil, fmt.Errorf("%d trailing bytes", len(b))
 	}
 	if payload != "" {
 		e.Payload = []byte(payload)
@@ -52,4 +52,4 @@ func decode(b []byte) (*api.Event, error) {
 	return e, nil
 }
 
-var errTruncated = errors.New("it is cut off")
+var errTruncated = errors.New("unexpected end of data")

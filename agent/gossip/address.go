@@ -29,7 +29,7 @@ func advertised(cfg Config, bound netip.AddrPort) (netip.AddrPort, error) {
 func privateAddr() (netip.Addr, error) {
 	all, err := net.InterfaceAddrs()
 	if err != nil {
-		return netip.Addr{}, fmt.Errorf("cannot find an address of this machine to advertise: %w", err)
+		return netip.Addr{}, fmt.Errorf("cannot find a local address to advertise: %w", err)
 	}
 	var other netip.Addr
 	for _, a := range all {
@@ -49,7 +49,7 @@ func privateAddr() (netip.Addr, error) {
 		}
 	}
 	if !other.IsValid() {
-		return netip.Addr{}, errors.New("cannot find an address of this machine to advertise: give one")
+		return netip.Addr{}, errors.New("cannot find a local address to advertise: set advertise_addr")
 	}
 	return other, nil
 }

@@ -31,7 +31,7 @@ type admission struct{ *common }
 // admit says why a candidate is refused, or nil.
 func (a *admission) admit(c candidate, now time.Time) error {
 	if c.name == "" || len(c.name) > maxName {
-		return fmt.Errorf("its name has %d bytes, 1 to %d are possible", len(c.name), maxName)
+		return fmt.Errorf("node name is %d bytes; it must be 1 to %d", len(c.name), maxName)
 	}
 	if err := a.self.fits(c.meta); err != nil {
 		return err
@@ -44,7 +44,7 @@ func (a *admission) admit(c candidate, now time.Time) error {
 			return err
 		}
 	} else if len(a.table.records) >= maxMembers {
-		return fmt.Errorf("this pool knows %d members, which is as many as it can", maxMembers)
+		return fmt.Errorf("the pool has reached the limit of %d members", maxMembers)
 	}
 	for _, r := range a.table.records {
 		if r.name == c.name || !strings.EqualFold(r.name, c.name) {
@@ -52,7 +52,7 @@ func (a *admission) admit(c candidate, now time.Time) error {
 		}
 		// The catalog would have one node for both.
 		if err := a.nameConflict(r, c, now); err != nil {
-			return &heldError{r, fmt.Errorf("the names %q and %q differ only in capital letters, so they are one: %w", r.name, c.name, err)}
+			return &heldError{r, fmt.Errorf("node names %q and %q conflict because names are case-insensitive: %w", r.name, c.name, err)}
 		}
 	}
 	return nil
@@ -75,8 +75,8 @@ func (a *admission) nameConflict(r *record, c candidate, now time.Time) error {
 
 // keptName is the error of a node that wants the name of one that failed lately.
 func keptName(wants, holder candidate, age, kept time.Duration) error {
-	return fmt.Errorf("the name %q is that of node %s at %s, which failed %s ago and keeps it for %s; node %s at %s wants it. "+
-		"To settle it at once, run: muster force-leave %s",
+	return fmt.Errorf("the name %q belongs to node %s at %s, which failed %s ago; it is reserved for %s, so node %s at %s cannot use it. "+
+		"To release it now, run: muster force-leave %s",
 		wants.name, holder.meta.tags["id"], holder.at, age.Round(time.Second), kept, wants.meta.tags["id"], wants.at, holder.name)
 }
 
@@ -84,13 +84,13 @@ func keptName(wants, holder candidate, age, kept time.Duration) error {
 // may be the newcomer.
 func sharedName(name, id string, at netip.AddrPort, otherID string, otherAt netip.AddrPort, free string) error {
 	return fmt.Errorf("two nodes have the name %q: %s at %s and %s at %s. "+
-		"To settle it, start one of them with another: muster agent -node=%s", name, id, at, otherID, otherAt, free)
+		"Restart one of them with a different name: muster agent -node=%s", name, id, at, otherID, otherAt, free)
 }
 
 // sharedID is the error of two members that are alive and have one node ID.
 func sharedID(id, name string, at netip.AddrPort, other string, otherAt netip.AddrPort, server bool) error {
 	return fmt.Errorf("two nodes have the ID %s: %q at %s and %q at %s. "+
-		"To settle it, start one of them with another: muster agent %s", id, name, at, other, otherAt, withOtherID(id, other, server))
+		"Restart one of them with a different ID: muster agent %s", id, name, at, other, otherAt, withOtherID(id, other, server))
 }
 
 // withOtherID are the flags that give a node another ID. The data of a server is of no use
@@ -98,7 +98,7 @@ func sharedID(id, name string, at netip.AddrPort, other string, otherAt netip.Ad
 func withOtherID(id, name string, server bool) string {
 	flags := "-node-id=" + otherID(id, name)
 	if server {
-		flags += " -data-dir=DIRECTORY, with an empty directory, because what a server keeps belongs to its ID"
+		flags += " -data-dir=DIRECTORY, with an empty directory, because a server's data is tied to its node ID"
 	}
 	return flags
 }
@@ -136,7 +136,7 @@ func candidateOf(n *memberlist.Node) (candidate, error) {
 	c := candidate{name: n.Name, at: netip.AddrPortFrom(addr.Unmap(), n.Port)}
 	if n.PMin > ProtocolCur || n.PMax < ProtocolCur || n.PCur < ProtocolMin || n.PCur > ProtocolMax ||
 		n.DMin > DelegateCur || n.DMax < DelegateCur || n.DCur < DelegateMin || n.DCur > DelegateMax {
-		return c, fmt.Errorf("it speaks gossip version %d of %d to %d and %d of %d to %d, this agent %d of %d to %d and %d of %d to %d",
+		return c, fmt.Errorf("incompatible gossip versions: the member uses protocol %d (supports %d to %d) and delegate %d (%d to %d); this agent uses %d (%d to %d) and %d (%d to %d)",
 			n.PCur, n.PMin, n.PMax, n.DCur, n.DMin, n.DMax,
 			ProtocolCur, ProtocolMin, ProtocolMax, DelegateCur, DelegateMin, DelegateMax)
 	}
@@ -181,8 +181,8 @@ func (a *admission) claims(c candidate) (err error, ours bool) {
 	case sameName && c.at == a.self.at, !sameName && !sameID:
 		return nil, false
 	case sameName && sameID:
-		err = fmt.Errorf("another agent with the name %q and the node ID %s answers at %s, this one is at %s. "+
-			"To settle it, give this one a name and an ID of its own: muster agent -node=%s %s",
+		err = fmt.Errorf("another agent with the name %q and the node ID %s is running at %s; this agent is at %s. "+
+			"Restart this agent with a unique name and ID: muster agent -node=%s %s",
 			c.name, id, c.at, a.self.at, c.name+"-2", withOtherID(id, c.name, a.self.server))
 	case sameName:
 		err = sharedName(a.self.name, id, c.at, a.self.id, a.self.at, a.table.records.freeName(a.self.name))

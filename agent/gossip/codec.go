@@ -9,7 +9,7 @@ import (
 )
 
 // errShort says that bytes end before what they announce.
-var errShort = errors.New("it ends too early")
+var errShort = errors.New("unexpected end of data")
 
 // reader takes values off the front of bytes. After the first error it gives
 // zeros.
@@ -62,7 +62,7 @@ func (r *reader) bytes(limit int) []byte {
 		return nil
 	}
 	if n > uint64(limit) {
-		r.fail(fmt.Errorf("a part of it has %d bytes, at most %d are possible", n, limit))
+		r.fail(fmt.Errorf("field is %d bytes; the limit is %d", n, limit))
 		return nil
 	}
 	if uint64(len(r.b)) < n {
@@ -96,7 +96,7 @@ func (r *reader) name() string {
 func (r *reader) time() uint64 {
 	v := r.uvarint()
 	if v >= maxTime {
-		r.fail(fmt.Errorf("the time %d is beyond all clocks", v))
+		r.fail(fmt.Errorf("logical time %d is out of range", v))
 		return 0
 	}
 	return v
@@ -106,7 +106,7 @@ func (r *reader) time() uint64 {
 func (r *reader) duration() time.Duration {
 	v := r.uvarint()
 	if v > uint64(1<<62/time.Millisecond) {
-		r.fail(fmt.Errorf("%d ms is no age", v))
+		r.fail(fmt.Errorf("age of %d ms is out of range", v))
 		return 0
 	}
 	return time.Duration(v) * time.Millisecond
@@ -115,7 +115,7 @@ func (r *reader) duration() time.Duration {
 // end returns the first error, which may be that something is left.
 func (r *reader) end() error {
 	if r.err == nil && len(r.b) > 0 {
-		r.err = fmt.Errorf("%d bytes follow its end", len(r.b))
+		r.err = fmt.Errorf("%d trailing bytes", len(r.b))
 	}
 	return r.err
 }

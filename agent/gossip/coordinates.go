@@ -67,7 +67,7 @@ func (c *coordinates) measured(r *record, at *Coordinate, rtt time.Duration) {
 	}
 	r.at = at
 	if _, err := c.client.Update(r.name, at, rtt); err != nil {
-		c.logger.Debug("a round trip says nothing", "member", r.name, "error", err)
+		c.logger.Debug("ignored an invalid round-trip measurement", "member", r.name, "error", err)
 	}
 }
 

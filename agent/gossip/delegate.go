@@ -211,7 +211,7 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 		// Others still hold a previous incarnation of this member.
 		d.rejoiner.reassertSoon()
 	case r != nil && r.id == id:
-		d.logger.Debug("a member is said to have moved, and is taken over once it no longer answers where it was",
+		d.logger.Debug("member announced a new address; it applies once the old address stops responding",
 			"member", c.name, "from", r.addrPort(), "to", c.at)
 	case r != nil && d.admission.nameConflict(r, c, time.Now()) != nil:
 		d.disputes.await(c)

@@ -22,7 +22,7 @@ func (e *heldError) Error() string { return e.reason.Error() }
 
 // errUndecided is why a candidate is kept out until that is clear. Only then it is said
 // that two are there.
-var errUndecided = errors.New("its name or its ID is another member's, which may be gone")
+var errUndecided = errors.New("its name or ID belongs to another member that may have failed")
 
 // disputes settles who gets a name or an ID that two agents want: whoever is there keeps
 // it, and the other one waits until that is clear.
@@ -74,7 +74,7 @@ func (d *disputes) undecided(c candidate) bool {
 	case err == nil:
 		pause(d.tasks.ctx, rand.N(spread)) // all who refused it come now
 		if err := d.joiner.joinOne(d.tasks.ctx, c.at); err != nil {
-			d.logger.Debug("cannot let a member in that was refused before", "member", c.name, "address", c.at, "error", err)
+			d.logger.Debug("cannot admit a previously rejected member", "member", c.name, "address", c.at, "error", err)
 		}
 		return false
 	case !isHeld:

@@ -1,5 +1,4 @@
-// Package gossip knows who takes part in the cluster: it finds members, tells
-// those who left from those who died, carries small events, and measures how
-// far members are. It stands on memberlist, whose opinion of who answers it
-// refines.
+// Package gossip maintains the member list of a datacenter. It builds on memberlist and
+// adds graceful leaves, fast crash detection, user events, key rotation and network
+// coordinates. DESIGN.md describes the invariants.
 package gossip

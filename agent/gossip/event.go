@@ -76,7 +76,7 @@ func (e *events) take(m message) bool {
 	case e.waiting <- m:
 	default:
 		if ok, suppressed := e.limit.allow("event queue", time.Now()); ok {
-			e.logger.Warn("dropped an event: too many wait", "limit", maxEventQueue, "suppressed", suppressed)
+			e.logger.Warn("dropped an event: the queue is full", "limit", maxEventQueue, "suppressed", suppressed)
 		}
 	}
 	return true

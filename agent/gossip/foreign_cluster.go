@@ -8,7 +8,7 @@ import (
 )
 
 // errForeign says that a member belongs to another cluster.
-var errForeign = errors.New("two clusters cannot become one")
+var errForeign = errors.New("clusters cannot be merged")
 
 // textMove is how any agent can be moved to another cluster.
 const textMove = "To move an agent, stop it and start it with an empty data directory"
@@ -17,7 +17,7 @@ const textMove = "To move an agent, stop it and start it with an empty data dire
 // this one.
 func howToMove(tags map[string]string) string {
 	if tags["role"] == RoleClient {
-		return textMove + "; a client comes over by itself once no server of its cluster is left"
+		return textMove + "; a client agent moves automatically once its cluster has no live servers"
 	}
 	return textMove
 }
@@ -55,9 +55,9 @@ func (f *foreignClusters) follows(c candidate) bool {
 func (f *foreignClusters) drop(r *record, m meta) {
 	args := []any{"member", r.name, "address", r.addrPort(), "cluster", m.tags[ClusterTag], "own_cluster", f.self.cluster()}
 	if f.follows(r.candidate()) {
-		f.logger.Debug("dropped the last server until this agent belongs to its cluster", args...)
+		f.logger.Debug("ignoring the last server until this agent joins its cluster", args...)
 	} else {
-		f.logger.Warn("dropped a gossip member: it belongs to another cluster, and two clusters cannot become one. "+howToMove(r.meta.tags), args...)
+		f.logger.Warn("dropped a gossip member: it belongs to another cluster, and clusters cannot be merged. "+howToMove(r.meta.tags), args...)
 	}
 	at, to := r.addrPort(), addresses([]*record{r})
 	// Its friends do not pass on what they refuse, so gossip alone may miss it.
@@ -191,7 +191,7 @@ func (f *foreignClusters) refusalAt(at netip.AddrPort) error {
 		return f.errDropped(at, d)
 	}
 	if f.shunned.has(at) {
-		return fmt.Errorf("it belongs to another cluster than this agent: %w", errForeign)
+		return fmt.Errorf("it belongs to another cluster: %w", errForeign)
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func TestMixedPoolsPart(t *testing.T) {
 				}
 			}
 		}
-		if text := left[0].tryJoin(right[0]); !strings.Contains(text, "two clusters cannot become one") {
+		if text := left[0].tryJoin(right[0]); !strings.Contains(text, "clusters cannot be merged") {
 			t.Errorf("a join of the other cluster gives %q", text)
 		}
 		left[0].never(time.Second, "they mix again", func() bool { return len(left[0].Members()) != 3 })

@@ -34,7 +34,7 @@ type ownMeta struct {
 // newIdentity begins an incarnation of an agent.
 func newIdentity(self Member, datacenter string) (*identity, error) {
 	if self.Name == "" || len(self.Name) > maxName || len(self.ID) > maxName || self.ID == "" {
-		return nil, fmt.Errorf("cannot open the gossip pool: the name %q has %d bytes and the ID %q %d, 1 to %d are possible",
+		return nil, fmt.Errorf("cannot open the gossip pool: node name %q is %d bytes and node ID %q is %d bytes; each must be 1 to %d",
 			self.Name, len(self.Name), self.ID, len(self.ID), maxName)
 	}
 	var random [8]byte
@@ -105,11 +105,11 @@ func (i *identity) fits(m meta) error {
 func (i *identity) understands(tags map[string]string) error {
 	for _, key := range []string{"role", "dc", "id", "vsn"} {
 		if tags[key] == "" {
-			return fmt.Errorf("its tags are malformed: there is no %q", key)
+			return fmt.Errorf("its tags are malformed: %q is missing", key)
 		}
 	}
 	if dc := tags["dc"]; dc != i.datacenter {
-		return fmt.Errorf("it is in datacenter %q, this pool is that of %q", dc, i.datacenter)
+		return fmt.Errorf("it is in datacenter %q, but this pool is in %q", dc, i.datacenter)
 	}
 	return speaks(tags, i.versions)
 }
@@ -138,10 +138,10 @@ func speaks(tags map[string]string, ours versions) error {
 		return err
 	}
 	if theirs.current < ours.low || theirs.current > ours.high {
-		return fmt.Errorf("it speaks protocol version %d, this agent understands %d to %d", theirs.current, ours.low, ours.high)
+		return fmt.Errorf("it uses protocol version %d, but this agent supports %d to %d", theirs.current, ours.low, ours.high)
 	}
 	if ours.current < theirs.low || ours.current > theirs.high {
-		return fmt.Errorf("it understands protocol versions %d to %d, this agent speaks %d", theirs.low, theirs.high, ours.current)
+		return fmt.Errorf("it supports protocol versions %d to %d, but this agent uses %d", theirs.low, theirs.high, ours.current)
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func (j *joiner) join(ctx context.Context, addresses []string) (n int, err error
 			}
 		}
 		if len(targets) > maxJoinExpanded {
-			return 0, fmt.Errorf("cannot join: the addresses stand for more than %d", maxJoinExpanded)
+			return 0, fmt.Errorf("cannot join: the names resolve to more than %d addresses", maxJoinExpanded)
 		}
 	}
 	n, err = j.joinAll(ctx, targets)
@@ -144,13 +144,13 @@ func joinError(at netip.AddrPort, err error) error {
 	text := strings.TrimPrefix(err.Error(), "failed to join "+at.String()+": ")
 	switch {
 	case strings.Contains(text, undecipherable):
-		text = "its gossip key is not this agent's (encrypt): " + text
+		text = "the agents use different gossip keys (encrypt): " + text
 	case strings.Contains(text, "encryption is configured but remote state is not encrypted"):
-		text = "one of both agents has no gossip key (encrypt): " + text
+		text = "only one of the two agents has a gossip key (encrypt): " + text
 	case strings.Contains(text, "remote state is encrypted and encryption is not configured"):
 		text = "it has a gossip key and this agent has none (encrypt): " + text
 	case text == "EOF":
-		text = "it closed the connection, and its log may say why"
+		text = "the remote agent closed the connection; check its log"
 	}
 	return errors.New(strings.TrimPrefix(text, refusalMark))
 }
@@ -167,7 +167,7 @@ func (j *joiner) expand(ctx context.Context, address string) ([]netip.AddrPort, 
 	}
 	addrs, err := j.lookup(ctx, host)
 	if err != nil {
-		return nil, fmt.Errorf("cannot look %q up: %w", host, err)
+		return nil, fmt.Errorf("cannot resolve %q: %w", host, err)
 	}
 	var out []netip.AddrPort
 	for _, addr := range addrs {
@@ -203,7 +203,7 @@ func splitAddress(address string, defaultPort uint16) (host string, port uint16,
 	}
 	n, err := strconv.ParseUint(word, 10, 16)
 	if err != nil || n == 0 || host == "" {
-		return "", 0, fmt.Errorf("%q is no host with a port of 1 to 65535", address)
+		return "", 0, fmt.Errorf("invalid address %q: expected a host and a port from 1 to 65535", address)
 	}
 	return host, uint16(n), nil
 }

@@ -42,9 +42,9 @@ func (c KeyChange) apply(keys [][]byte, key []byte) ([][]byte, error) {
 	case c == KeysStay, c == InstallKey && at >= 0, c == UseKey && at == 0, c == RemoveKey && at < 0:
 		return keys, nil
 	case c == InstallKey && memberlist.ValidateKey(key) != nil:
-		return nil, fmt.Errorf("the key has %d bytes, and 16, 24 or 32 are possible", len(key))
+		return nil, fmt.Errorf("the key has %d bytes; it must have 16, 24 or 32", len(key))
 	case c == InstallKey && len(keys) >= maxKeys:
-		return nil, fmt.Errorf("%d keys are installed, and no more are possible: remove one", maxKeys)
+		return nil, fmt.Errorf("the limit of %d installed keys is reached; remove one first", maxKeys)
 	case c == InstallKey:
 		return append(slices.Clone(keys), key), nil
 	case c == UseKey && at < 0:
@@ -52,7 +52,7 @@ func (c KeyChange) apply(keys [][]byte, key []byte) ([][]byte, error) {
 	case c == RemoveKey && at == 0:
 		return nil, errors.New("Removing the primary key is not allowed")
 	case c != UseKey && c != RemoveKey:
-		return nil, fmt.Errorf("a newer Muster is needed to change keys in the way %d", c)
+		return nil, fmt.Errorf("keyring operation %d requires a newer version of Muster", c)
 	}
 	rest := slices.Delete(slices.Clone(keys), at, at+1)
 	if c == RemoveKey {
@@ -80,11 +80,11 @@ func (k *keyring) load(configured []byte) error {
 	keys, err := readKeys(k.path)
 	switch {
 	case err != nil:
-		return fmt.Errorf("cannot read the gossip keys in %s: %w. Put a copy of another agent's file in its place, or remove it to begin with encrypt", k.path, err)
+		return fmt.Errorf("cannot read the gossip keys in %s: %w. Replace the file with another agent's keyring file, or remove it to use the encrypt setting", k.path, err)
 	case keys != nil:
 		k.kept = true
 		if configured != nil && !slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, configured) }) {
-			k.logger.Warn("the gossip key of encrypt is not used: the file of keys counts, and lacks it. To begin with encrypt again, remove the file", "path", k.path)
+			k.logger.Warn("ignoring the encrypt setting: the keyring file takes precedence and does not contain this key. Remove the file to use the setting", "path", k.path)
 		}
 	case configured != nil:
 		keys = [][]byte{configured}
@@ -115,7 +115,7 @@ func (k *keyring) change(change KeyChange, key []byte) ([][]byte, error) {
 	}
 	if k.path != "" && (!k.kept || !slices.EqualFunc(before, after, bytes.Equal)) {
 		if err := writeKeys(k.path, after); err != nil {
-			return nil, fmt.Errorf("cannot keep the keys: %w", err)
+			return nil, fmt.Errorf("cannot save the keyring: %w", err)
 		}
 		k.kept = true
 	}
@@ -167,7 +167,7 @@ func (k *keyring) keep() {
 	}
 	if err := writeKeys(k.path, k.keys()); err != nil {
 		if ok, _ := k.limit.allow("keyring", time.Now()); ok {
-			k.logger.Warn("cannot write the file of gossip keys", "path", k.path, "error", err)
+			k.logger.Warn("cannot write the keyring file", "path", k.path, "error", err)
 		}
 		return
 	}
@@ -195,15 +195,15 @@ func readKeys(path string) ([][]byte, error) {
 	var keys [][]byte
 	switch err := json.Unmarshal(text, &keys); {
 	case len(text) > maxKeyFile:
-		return nil, fmt.Errorf("it has more than %d bytes", maxKeyFile)
+		return nil, fmt.Errorf("the file exceeds the limit of %d bytes", maxKeyFile)
 	case err != nil:
-		return nil, errors.New("it is no JSON array of keys in base64") // err might quote a key
+		return nil, errors.New("expected a JSON array of base64-encoded keys") // err might quote a key
 	case len(keys) == 0 || len(keys) > maxKeys:
-		return nil, fmt.Errorf("it has %d keys, 1 to %d are possible", len(keys), maxKeys)
+		return nil, fmt.Errorf("the file has %d keys; it must have 1 to %d", len(keys), maxKeys)
 	}
 	for i, key := range keys {
 		if memberlist.ValidateKey(key) != nil {
-			return nil, fmt.Errorf("key %d has %d bytes, 16, 24 and 32 are possible", i+1, len(key))
+			return nil, fmt.Errorf("key %d has %d bytes; it must have 16, 24 or 32", i+1, len(key))
 		}
 	}
 	return keys, nil

@@ -162,7 +162,7 @@ func (k *keyring) ask(ctx context.Context, change KeyChange, key []byte) []KeyHo
 	for _, h := range waiting {
 		h.Err = err
 		if err == nil {
-			h.Err = fmt.Errorf("no answer within %v: it may lack the key that is in use here, or run a version of Muster that cannot change keys", keyWait)
+			h.Err = fmt.Errorf("no response within %v: the member may lack this agent's primary key, or run a version of Muster without key rotation", keyWait)
 		}
 		out = append(out, h)
 	}

@@ -84,7 +84,7 @@ func TestRotationOfKeys(t *testing.T) {
 		again := open(t, 4, sealed(oldKey, true, true), keeping(folder))
 		again.join(nodes[0])
 		nodes[0].waitAll(patience, Alive, again)
-		if !again.log.has("the gossip key of encrypt is not used") {
+		if !again.log.has("ignoring the encrypt setting") {
 			t.Error("nothing was said of the key that does not count")
 		}
 		if strings.Contains(again.log.String(), "AQEBAQ") || strings.Contains(again.log.String(), "AgICAg") {
@@ -171,11 +171,11 @@ func TestDamagedKeyFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "local.keyring")
 	for text, want := range map[string]string{
-		"":                     "it is no JSON array of keys",
-		`["c2VjcmV0", "x"]`:    "it is no JSON array of keys",
-		`[]`:                   "it has 0 keys",
+		"":                     "expected a JSON array",
+		`["c2VjcmV0", "x"]`:    "expected a JSON array",
+		`[]`:                   "file has 0 keys",
 		`["c2VjcmV0"]`:         "key 1 has 6 bytes",
-		`{"a": "c2VjcmV0c2Vj"`: "it is no JSON array of keys",
+		`{"a": "c2VjcmV0c2Vj"`: "expected a JSON array",
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -74,7 +74,7 @@ func (d *departure) leave(ctx context.Context) error {
 	defer d.table.mu.Unlock()
 	d.awaited = nil
 	if awaited.heard == 0 {
-		return errors.Join(fmt.Errorf("cannot be sure that others heard that this member leaves: none of %d said so within %s",
+		return errors.Join(fmt.Errorf("none of %d members acknowledged the leave within %s",
 			others, d.timing.LeaveSettle), announced)
 	}
 	return nil

@@ -46,7 +46,7 @@ func TestLeaveThatNobodyHears(t *testing.T) {
 		cfg.Timing.LeaveSettle = 300 * time.Millisecond
 	})
 	network.Silence(nodes[2].Addr())
-	if err := nodes[2].Leave(context.Background()); err == nil || !strings.Contains(err.Error(), "none of 2 said so within 300ms") {
+	if err := nodes[2].Leave(context.Background()); err == nil || !strings.Contains(err.Error(), "none of 2 members acknowledged the leave within 300ms") {
 		t.Errorf("it left with %v", err)
 	}
 	if err := nodes[2].SetTags(map[string]string{"a": "b"}); err != nil {

@@ -165,7 +165,7 @@ func libraryLevel(line string) (slog.Level, string) {
 }
 
 // otherKeys begins the lines about members whose gossip keys are not this one's.
-const otherKeys = "refused what another member sent: "
+const otherKeys = "rejected a message from another member: "
 
 // undecipherable is part of memberlist's error about a key it does not have.
 const undecipherable = "no installed keys could decrypt the message"

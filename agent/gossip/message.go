@@ -94,7 +94,7 @@ func decodeMessage(b []byte) (message, error) {
 	case kindLeave:
 		m.flags = r.byte()
 		if m.flags&^(leaveOwn|leaveFinal|leavePrune) != 0 {
-			r.fail(fmt.Errorf("a leave has unknown flags %#x", m.flags))
+			r.fail(fmt.Errorf("leave message has unknown flags %#x", m.flags))
 		}
 	case kindAlive:
 	case kindAsk, kindReport, kindHeard, kindDoubt, kindSilent, kindTaken, kindCluster:
@@ -107,7 +107,7 @@ func decodeMessage(b []byte) (message, error) {
 		m.id = r.fixed64()
 		m.payload = append([]byte{}, r.bytes(maxKeyPayload)...)
 	default:
-		r.fail(fmt.Errorf("no kind of message has the number %d", m.kind))
+		r.fail(fmt.Errorf("unknown message type %d", m.kind))
 	}
 	if err := r.end(); err != nil {
 		return message{}, fmt.Errorf("cannot read a message: %w", err)
@@ -169,12 +169,12 @@ func (e exchange) encode() []byte {
 func decodeExchange(b []byte) (exchange, error) {
 	r := reader{b: b}
 	if form := r.byte(); r.err == nil && form != stateForm {
-		return exchange{}, fmt.Errorf("cannot read the state of a member: it has form %d, this agent knows form %d", form, stateForm)
+		return exchange{}, fmt.Errorf("cannot read the state of a member: format %d is not supported; expected %d", form, stateForm)
 	}
 	e := exchange{clock: r.time(), name: r.name(), incarnation: r.fixed64()}
 	n := r.uvarint()
 	if n > maxShared {
-		r.fail(fmt.Errorf("it tells of %d members that are gone, at most %d are possible", n, maxShared))
+		r.fail(fmt.Errorf("the state lists %d departed members; the limit is %d", n, maxShared))
 	}
 	for i := uint64(0); i < n && r.err == nil; i++ {
 		e.shared = append(e.shared, r.shared())
@@ -190,7 +190,7 @@ func (r *reader) shared() shared {
 	if raw := r.bytes(16); r.err == nil {
 		addr, ok := netip.AddrFromSlice(raw)
 		if !ok {
-			r.fail(fmt.Errorf("an address has %d bytes", len(raw)))
+			r.fail(fmt.Errorf("invalid address length of %d bytes", len(raw)))
 		}
 		s.addr = addr.Unmap()
 	}
@@ -201,7 +201,7 @@ func (r *reader) shared() shared {
 	s.leaveAt, s.aliveAt = r.time(), r.time()
 	s.flags = r.byte()
 	if r.err == nil && (s.status < Alive || s.status > Failed) {
-		r.fail(fmt.Errorf("no status has the number %d", s.status))
+		r.fail(fmt.Errorf("unknown member status %d", s.status))
 	}
 	return s
 }

@@ -49,13 +49,13 @@ func (c *chronicle) settled(r *record, before Status, lasted time.Duration) {
 	if r.name != c.self.name {
 		c.count(r.status, before, lasted)
 	}
-	c.logger.Debug("a member changed", "member", r.name, "from", before, "to", r.status)
+	c.logger.Debug("member status changed", "member", r.name, "from", before, "to", r.status)
 	if r.status != Failed || before == Left || r.over { // of a member that is over, more is said
 		return
 	}
 	text := "a member failed"
 	if r.down {
-		text += ": its process is gone"
+		text += ": its process has exited"
 	}
 	c.logger.Warn(text, "member", r.name, "address", r.addrPort())
 }
@@ -76,7 +76,7 @@ func (c *chronicle) count(now, before Status, lasted time.Duration) {
 
 // succeeded logs that a node has another name, and keeps its former self out.
 func (c *chronicle) succeeded(r, old *record) {
-	c.logger.Info("a member has another name now", "member", r.name, "before", old.name, "address", r.addrPort())
+	c.logger.Info("a member was renamed", "member", r.name, "before", old.name, "address", r.addrPort())
 	if at := old.addrPort(); old.answers && !c.table.records.anyoneAt(at) {
 		// Should it wake now, memberlist would go on listing it beside its successor.
 		c.shunned.add(at, time.Now().Add(2*c.timing.failureTimeout(c.table.living())))

@@ -36,7 +36,7 @@ type packetFilter struct {
 func (s *packetFilter) refuses(b []byte, at time.Time) string {
 	if b[0] == wireCRC {
 		if len(b) < 6 {
-			return "it is too short"
+			return "packet is too short"
 		}
 		b = b[5:]
 	}
@@ -44,13 +44,13 @@ func (s *packetFilter) refuses(b []byte, at time.Time) string {
 		return s.refusesPart(b, at)
 	}
 	if len(b) < 2 || len(b) < 2+2*int(b[1]) {
-		return "it is too short"
+		return "packet is too short"
 	}
 	lengths, parts := b[2:2+2*int(b[1])], b[2+2*int(b[1]):]
 	for ; len(lengths) > 0; lengths = lengths[2:] {
 		n := int(binary.BigEndian.Uint16(lengths))
 		if n == 0 || n > len(parts) {
-			return "its parts have not the lengths that it names"
+			return "compound packet has invalid part lengths"
 		}
 		if reason := s.refusesPart(parts[:n], at); reason != "" {
 			return reason
@@ -69,12 +69,12 @@ func (s *packetFilter) refusesPart(b []byte, at time.Time) string {
 			s.second, s.indirect = second, 0
 		}
 		if s.indirect++; s.indirect > maxIndirect {
-			return fmt.Sprintf("more than %d probes for others were asked for within a second", maxIndirect)
+			return fmt.Sprintf("more than %d indirect probe requests in one second", maxIndirect)
 		}
 		return ""
 	case wireCompress:
-		return "it is compressed, as no member's are"
+		return "compressed packets are not supported"
 	default:
-		return fmt.Sprintf("no message has the kind %d", b[0])
+		return fmt.Sprintf("unknown message type %d", b[0])
 	}
 }

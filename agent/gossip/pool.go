@@ -77,7 +77,7 @@ func Open(cfg Config) (*Pool, error) {
 // newPool makes the parts of a pool and joins them up. It does no I/O.
 func newPool(cfg Config) (*Pool, error) {
 	if n := len(cfg.Key); n != 0 && n != 16 && n != 24 && n != 32 {
-		return nil, fmt.Errorf("cannot open the gossip pool: the key has %d bytes, 16, 24 and 32 are possible", n)
+		return nil, fmt.Errorf("cannot open the gossip pool: the key has %d bytes; it must have 16, 24 or 32", n)
 	}
 	self, err := newIdentity(cfg.Self, cfg.Datacenter)
 	if err != nil {
@@ -208,7 +208,7 @@ func (p *Pool) reap(now time.Time) {
 	defer p.table.mu.Unlock()
 	p.foreign.expire(now)
 	for _, r := range p.table.reap(now) {
-		p.logger.Info("forgetting a member", "member", r.name, "status", r.status, "for", now.Sub(r.since).Round(time.Second))
+		p.logger.Info("reaping a member", "member", r.name, "status", r.status, "for", now.Sub(r.since).Round(time.Second))
 	}
 }
 
@@ -290,7 +290,7 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	p.table.mu.Unlock()
 	// An error says that the others were not told yet, which goes on anyway.
 	if err := p.list.Load().UpdateNode(tagsLimit); err != nil {
-		p.logger.Debug("the new tags are still on their way", "error", err)
+		p.logger.Debug("the new tags are still propagating", "error", err)
 	}
 	return nil
 }

@@ -117,6 +117,6 @@ func (d *crashDetector) report(key incarnationKey, at netip.AddrPort) {
 	m := d.table.say(kindReport, key)
 	d.table.takeReport(m, time.Now())
 	d.table.mu.Unlock()
-	d.logger.Info("a member's gossip port is closed, and it answers no ping", "member", key.name, "address", at)
+	d.logger.Info("a member's gossip port is closed, and it does not respond to pings", "member", key.name, "address", at)
 	d.tellAll(m)
 }

@@ -72,9 +72,9 @@ func TestRefusals(t *testing.T) {
 			[]string{`datacenter "dc1"`, `"dc2"`}, []string{`datacenter \"dc2\"`, "n1"}},
 		{"protocol version", nil, func(cfg *Config) {
 			cfg.Self.Tags["vsn"], cfg.Self.Tags["vsn_min"], cfg.Self.Tags["vsn_max"] = "9", "8", "9"
-		}, []string{"protocol version 2", "8 to 9"}, []string{"protocol version 9", "understands 2 to 3"}},
+		}, []string{"protocol version 2", "8 to 9"}, []string{"protocol version 9", "supports 2 to 3"}},
 		{"another key", keyed(key), keyed(other),
-			[]string{"gossip key", "encrypt"}, []string{"refused what another member sent", "gossip key"}},
+			[]string{"gossip key", "encrypt"}, []string{"rejected a message from another member", "gossip key"}},
 		{"no key", keyed(key), nil,
 			[]string{"gossip key", "encrypt"}, []string{"not encrypted with this pool's gossip key"}},
 		{"a key where there is none", nil, keyed(key),
@@ -82,7 +82,7 @@ func TestRefusals(t *testing.T) {
 		{"live name", func(cfg *Config) { cfg.Self.Name = "n1" }, nil,
 			[]string{nodeID(0), nodeID(1), "127.", "muster agent -node=n1-2"}, []string{nodeID(0), nodeID(1), "muster agent -node=n1-2"}},
 		{"live name in capital letters", func(cfg *Config) { cfg.Self.Name = "N1" }, nil,
-			[]string{nodeID(0), nodeID(1), "127.", "muster agent -node=n1-2"}, []string{`\"N1\"`, `\"n1\"`, "differ only in capital letters"}},
+			[]string{nodeID(0), nodeID(1), "127.", "muster agent -node=n1-2"}, []string{`\"N1\"`, `\"n1\"`, "case-insensitive"}},
 		{"live ID", func(cfg *Config) { cfg.Self.ID = nodeID(1) }, nil,
 			[]string{`\"n0\"`, `\"n1\"`, "muster agent -node-id="}, []string{`n0`, `n1`, "muster agent -node-id="}},
 		{"live ID of a server, as a copy of its data directory has it", func(cfg *Config) {

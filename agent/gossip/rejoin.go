@@ -48,7 +48,7 @@ func (r *rejoiner) rejoin(ctx context.Context) {
 			return
 		}
 		if ok, _ := r.limit.allow("rejoin", time.Now()); ok {
-			r.logger.Warn("cannot rejoin the gossip members known last, and will try again", "addresses", len(targets), "error", err)
+			r.logger.Warn("cannot rejoin the last known gossip members; will retry", "addresses", len(targets), "error", err)
 		}
 		pause(ctx, r.timing.ReconnectInterval)
 	}
@@ -85,7 +85,7 @@ func (r *rejoiner) reconnect(ctx context.Context) {
 	if err := r.visit(ctx, at); err != nil {
 		r.logger.Debug("cannot reach a failed member", "address", at, "error", err)
 	} else {
-		r.logger.Info("reached a failed member again", "address", at)
+		r.logger.Info("reconnected to a failed member", "address", at)
 	}
 }
 
@@ -132,7 +132,7 @@ func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 	}
 	r.former.sayFarewell()
 	if err := r.visit(ctx, at); err != nil {
-		r.logger.Debug("cannot tell a member of this one's new address", "address", at, "error", err)
+		r.logger.Debug("cannot announce this agent's new address to a member", "address", at, "error", err)
 		r.table.mu.Lock()
 		r.reassertUntil = now.Add(reassertLimit)
 		r.table.mu.Unlock()

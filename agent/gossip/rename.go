@@ -4,7 +4,7 @@ import "errors"
 
 // ErrNotYet says that this node has its place within seconds: this member is just joining,
 // or the place is still taken by itself, which the others find out.
-var ErrNotYet = errors.New("the others do not hold this node for a member by this name yet")
+var ErrNotYet = errors.New("the gossip pool has not yet accepted this node under its name")
 
 // formerNames are the names that this node had before, and that others still hold for
 // members. The table's mutex guards the fields, and is held where nothing else is said.
@@ -22,7 +22,7 @@ func (f *formerNames) remember(c candidate) {
 		return
 	}
 	f.farewells[key] = message{kind: kindLeave, name: c.name, incarnation: c.meta.incarnation, flags: leavePrune}
-	f.logger.Info("this node was a member by another name, and takes its place", "before", c.name, "address", c.at)
+	f.logger.Info("this node was renamed; replacing its previous membership", "before", c.name, "address", c.at)
 }
 
 // noteListed takes over that others hold an incarnation of this member for one.

@@ -83,7 +83,7 @@ func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 				}
 				t.Logf("all know within %s", time.Since(begun).Round(time.Millisecond))
 				for _, n := range nodes {
-					if n.log.has("start one of them with another") {
+					if n.log.has("start one of them with a different") {
 						n.wrong("%s calls for help:\n%s", n.name, n.log)
 					}
 				}

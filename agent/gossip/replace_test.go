@@ -143,7 +143,7 @@ func TestNextLifeOfTheSameClusterNeverFails(t *testing.T) {
 			defer n.table.mu.Unlock()
 			return n.table.records["n0"].meta.incarnation == next.self.incarnation && n.table.records["n0"].status == Alive
 		})
-		if n.log.has("it was started again as one of another cluster") {
+		if n.log.has("it restarted in another cluster") {
 			t.Errorf("%s thought %+v to have failed", n.name, old)
 		}
 	}

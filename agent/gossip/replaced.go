@@ -57,7 +57,7 @@ func (p *replacements) meet(r *record, within time.Duration) {
 			pause(p.tasks.ctx, rand.N(within))
 		}
 		if err := p.exchange(at); err != nil {
-			p.logger.Debug("a member is not who it was", "member", r.name, "address", at, "error", err)
+			p.logger.Debug("a different incarnation responded at a member's address", "member", r.name, "address", at, "error", err)
 		}
 		p.table.mu.Lock()
 		p.meeting[at] = false
@@ -95,7 +95,7 @@ func (p *replacements) end(r *record, c candidate) {
 	r.answers, r.over = false, true
 	r.reports, r.down = nil, false
 	p.table.settle(r, time.Now())
-	p.logger.Warn("a member failed: it was started again as one of another cluster",
+	p.logger.Warn("a member failed: it restarted in another cluster",
 		"member", r.name, "address", r.addrPort(), "cluster", c.meta.tags[ClusterTag], "own_cluster", p.self.cluster())
 	m := p.table.say(kindAsk, r.key())
 	if to := addresses(p.table.others()); len(to) <= maxDirect {

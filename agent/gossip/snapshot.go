@@ -51,20 +51,20 @@ func (s *snapshotFile) encode() ([]byte, error) {
 func decodeSnapshot(b []byte) (*snapshotFile, error) {
 	head, body, ok := bytes.Cut(b, []byte("\n"))
 	if !ok || !bytes.HasPrefix(head, []byte(snapshotMagic)) {
-		return nil, errors.New("it is no snapshot of gossip members")
+		return nil, errors.New("not a gossip member snapshot")
 	}
 	if want := fmt.Sprintf("%s%08x", snapshotMagic, crc32.ChecksumIEEE(body)); want != string(head) {
-		return nil, errors.New("its checksum is wrong")
+		return nil, errors.New("checksum mismatch")
 	}
 	var s snapshotFile
 	if err := json.Unmarshal(body, &s); err != nil {
 		return nil, err
 	}
 	if len(s.Members) > maxMembers {
-		return nil, fmt.Errorf("it has %d members, at most %d are possible", len(s.Members), maxMembers)
+		return nil, fmt.Errorf("the file lists %d members; the limit is %d", len(s.Members), maxMembers)
 	}
 	if s.Clock >= maxTime {
-		return nil, fmt.Errorf("the time %d is beyond all clocks", s.Clock)
+		return nil, fmt.Errorf("logical time %d is out of range", s.Clock)
 	}
 	return &s, nil
 }
@@ -84,7 +84,7 @@ func readSnapshot(path string) (*snapshotFile, error) {
 		return nil, err
 	}
 	if len(b) > maxSnapshot {
-		return nil, fmt.Errorf("it has more than %d bytes", maxSnapshot)
+		return nil, fmt.Errorf("the file exceeds the limit of %d bytes", maxSnapshot)
 	}
 	return decodeSnapshot(b)
 }
@@ -129,7 +129,7 @@ func (k *snapshot) restore() {
 	}
 	s, err := readSnapshot(k.path)
 	if err != nil {
-		k.logger.Warn("ignored the file of gossip members known last: join one by hand if retry_join names none",
+		k.logger.Warn("ignored the gossip member snapshot; run muster join unless retry_join is set",
 			"path", k.path, "error", err)
 		return
 	}
@@ -204,7 +204,7 @@ func (k *snapshot) save() {
 		k.table.unsaved = true
 		k.table.mu.Unlock()
 		if ok, _ := k.limit.allow("snapshot", time.Now()); ok {
-			k.logger.Warn("cannot write the file of known gossip members: a restart may need retry_join", "path", k.path, "error", err)
+			k.logger.Warn("cannot write the gossip member snapshot; a restart may need retry_join", "path", k.path, "error", err)
 		}
 	}
 }

@@ -129,7 +129,7 @@ func TestDamagedSnapshotIsIgnored(t *testing.T) {
 				t.Fatal(err)
 			}
 			n := open(t, 0, kept(path))
-			if !n.log.has("ignored the file of gossip members") || !n.log.has("local.snapshot") {
+			if !n.log.has("ignored the gossip member snapshot") || !n.log.has("local.snapshot") {
 				t.Error("there is no warning")
 			}
 			if len(n.Members()) != 1 {
@@ -139,7 +139,7 @@ func TestDamagedSnapshotIsIgnored(t *testing.T) {
 	}
 	t.Run("directory", func(t *testing.T) {
 		n := open(t, 0, kept(t.TempDir()))
-		if !n.log.has("ignored the file of gossip members") {
+		if !n.log.has("ignored the gossip member snapshot") {
 			t.Error("there is no warning")
 		}
 	})

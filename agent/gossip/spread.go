@@ -134,7 +134,7 @@ func (s *messenger) refute(about message) {
 	word, needed := s.table.refute(about)
 	s.table.mu.Unlock()
 	if needed {
-		s.logger.Warn("contradicted what was said of this member", "leave", about.kind == kindLeave, "from", about.from)
+		s.logger.Warn("refuted a report that this member failed or left", "leave", about.kind == kindLeave, "from", about.from)
 		s.tasks.run(func() { s.tellAll(word) })
 	}
 }

@@ -115,7 +115,7 @@ func (c *streamConn) charge(n int) error {
 		return net.ErrClosed
 	}
 	if !c.budget.take(n) {
-		return fmt.Errorf("all gossip connections together would take more than %d bytes", maxStreamBytes)
+		return fmt.Errorf("gossip connections would exceed their shared memory limit of %d bytes", maxStreamBytes)
 	}
 	c.taken += n
 	return nil
@@ -134,7 +134,7 @@ func (c *streamConn) Read(b []byte) (int, error) {
 		return n, nil
 	}
 	if c.read > maxStream {
-		return 0, fmt.Errorf("a gossip connection brought more than %d bytes", maxStream)
+		return 0, fmt.Errorf("gossip connection exceeded the limit of %d bytes", maxStream)
 	}
 	n, err := c.Conn.Read(b)
 	c.read += n
@@ -178,12 +178,12 @@ type headerReader struct {
 }
 
 // errSilent says that a stream ended before its first byte.
-var errSilent = errors.New("it closed before it said anything")
+var errSilent = errors.New("the peer closed the connection without sending data")
 
 // ReadByte reads one byte.
 func (r *headerReader) ReadByte() (byte, error) {
 	if len(*r.seen) >= maxStreamHeader {
-		return 0, fmt.Errorf("its header has more than %d bytes", maxStreamHeader)
+		return 0, fmt.Errorf("header exceeds the limit of %d bytes", maxStreamHeader)
 	}
 	var b [1]byte
 	if _, err := io.ReadFull(r.conn, b[:]); err != nil {
@@ -209,20 +209,20 @@ func readHeader(r io.ByteReader) (int, error) {
 	case wireEncrypt:
 		n, err := readBig(r, 4)
 		if err == nil && n > maxStream {
-			err = fmt.Errorf("it announces %d encrypted bytes, at most %d are possible", n, maxStream)
+			err = fmt.Errorf("header announces %d encrypted bytes; the limit is %d", n, maxStream)
 		}
 		return 0, err
 	case wirePushPull:
 		return readPushPull(r)
 	default:
-		return 0, fmt.Errorf("no member sends a stream of kind %d: the other side may not be a gossip port (by default 8301; a server's own port is 8300)", kind)
+		return 0, fmt.Errorf("unknown stream type %d: the remote port may not be a gossip port (by default, gossip uses 8301 and server RPC uses 8300)", kind)
 	}
 }
 
 // readPushPull reads the msgpack map in which a member says how much state it
 // is about to send.
 func readPushPull(r io.ByteReader) (int, error) {
-	malformed := errors.New("the header of its state is malformed")
+	malformed := errors.New("malformed state header")
 	head, err := r.ReadByte()
 	if err != nil {
 		return 0, err
@@ -260,10 +260,10 @@ func readPushPull(r io.ByteReader) (int, error) {
 		}
 	}
 	if nodes > maxMembers {
-		return 0, fmt.Errorf("it announces %d members, at most %d are possible", nodes, maxMembers)
+		return 0, fmt.Errorf("header announces %d members; the limit is %d", nodes, maxMembers)
 	}
 	if state > maxStream {
-		return 0, fmt.Errorf("it announces %d bytes of state, at most %d are possible", state, maxStream)
+		return 0, fmt.Errorf("header announces %d bytes of state; the limit is %d", state, maxStream)
 	}
 	return int(nodes)*streamNodeBytes + int(state), nil
 }

@@ -47,7 +47,7 @@ type meta struct {
 // encode returns the bytes of m, or why there can be none.
 func (m meta) encode() ([]byte, error) {
 	if len(m.tags) > maxTags {
-		return nil, fmt.Errorf("cannot gossip %d tags: a member has at most %d", len(m.tags), maxTags)
+		return nil, fmt.Errorf("cannot gossip %d tags: the limit is %d", len(m.tags), maxTags)
 	}
 	b := append(make([]byte, 0, maxMeta), metaForm)
 	b = binary.BigEndian.AppendUint64(b, m.incarnation)
@@ -84,12 +84,12 @@ func decodeMeta(b []byte) (meta, error) {
 	}
 	r := reader{b: b}
 	if form := r.byte(); r.err == nil && form != metaForm {
-		return meta{}, fmt.Errorf("the tags have form %d, this agent knows form %d", form, metaForm)
+		return meta{}, fmt.Errorf("tag format %d is not supported; expected %d", form, metaForm)
 	}
 	m := meta{incarnation: r.fixed64()}
 	n := r.uvarint()
 	if n > maxTags {
-		r.fail(fmt.Errorf("there are %d of them, at most %d are possible", n, maxTags))
+		r.fail(fmt.Errorf("%d tags exceed the limit of %d", n, maxTags))
 		n = 0
 	}
 	m.tags = make(map[string]string, n)
@@ -99,7 +99,7 @@ func decodeMeta(b []byte) (meta, error) {
 			break
 		}
 		if _, twice := m.tags[key]; twice {
-			r.fail(fmt.Errorf("the tag %q is there twice", key))
+			r.fail(fmt.Errorf("duplicate tag %q", key))
 			break
 		}
 		m.tags[key] = value
@@ -128,7 +128,7 @@ func (r *reader) tag() (key, value string) {
 	default:
 		var known bool
 		if key, known = tagNames[number]; !known {
-			r.fail(fmt.Errorf("no tag has the number %d", number))
+			r.fail(fmt.Errorf("unknown tag number %d", number))
 		}
 	}
 	return key, r.string(maxMeta)

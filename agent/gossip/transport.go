@@ -77,7 +77,7 @@ func (t *transport) listen(cfg Config) (netip.AddrPort, error) {
 	}
 	t.advertise, err = advertised(cfg, t.udp.LocalAddr().(*net.UDPAddr).AddrPort())
 	if err == nil && !t.allows(t.advertise.Addr()) {
-		err = fmt.Errorf("cannot open the gossip pool: its own address %s is in no network that serf_allowed_cidrs_lan names", t.advertise.Addr())
+		err = fmt.Errorf("cannot open the gossip pool: the advertise address %s is outside serf_allowed_cidrs_lan", t.advertise.Addr())
 	}
 	if err != nil {
 		_, _ = t.tcp.Close(), t.udp.Close()
@@ -263,11 +263,11 @@ func (t *transport) readPackets() {
 func (t *transport) refusesPacket(b []byte, from netip.AddrPort, at time.Time) string {
 	switch {
 	case !t.allows(from.Addr()):
-		return "its sender is in no network that serf_allowed_cidrs_lan names"
+		return "source address is outside serf_allowed_cidrs_lan"
 	case len(b) == 0:
-		return "it is empty"
+		return "packet is empty"
 	case len(b) > maxPacket:
-		return fmt.Sprintf("it has more than %d bytes", maxPacket)
+		return fmt.Sprintf("packet exceeds the limit of %d bytes", maxPacket)
 	case t.sealed:
 		return ""
 	}
@@ -287,7 +287,7 @@ func (t *transport) acceptStreams() {
 		}
 		from := conn.RemoteAddr().(*net.TCPAddr).AddrPort()
 		if !t.allows(from.Addr()) {
-			t.logger.Warn("refused a gossip connection", "from", from, "reason", "its address is in no network that serf_allowed_cidrs_lan names")
+			t.logger.Warn("refused a gossip connection", "from", from, "reason", "source address is outside serf_allowed_cidrs_lan")
 			_ = conn.Close()
 			continue
 		}
@@ -309,9 +309,9 @@ func (t *transport) handStream(stream *streamConn, from netip.AddrPort) {
 		case t.closed():
 		case errors.Is(err, errSilent):
 			// Who looks whether a port is open says nothing: other agents do, too.
-			t.logger.Debug("cut a gossip connection", "from", from, "reason", err)
+			t.logger.Debug("closed a gossip connection", "from", from, "reason", err)
 		default:
-			t.logger.Warn("cut a gossip connection", "from", from, "reason", err)
+			t.logger.Warn("closed a gossip connection", "from", from, "reason", err)
 		}
 		return
 	}

@@ -36,7 +36,7 @@ func (r *Runner) take(ctx context.Context, e Event, do func(*answer, context.Con
 		a.logger.Warn("cannot read a job", "error", err)
 		return
 	case entry == nil:
-		a.logger.Info("nobody waits for a job any more, so it does not run")
+		a.logger.Info("skipping a canceled job")
 		return
 	}
 	a.index, a.signed = meta.Index, time.Now()
@@ -44,11 +44,11 @@ func (r *Runner) take(ctx context.Context, e Event, do func(*answer, context.Con
 	// An agent that was restarted may hear of a job again, and does not run it again.
 	ack := a.key("ack", nil)
 	if err := a.write(ctx, &kv.TxnOp{Verb: kv.VerbCheckNotExists, Key: ack.Key}, ack); err != nil {
-		a.logger.Warn("did not take a job", "error", err)
+		a.logger.Warn("cannot claim a job", "error", err)
 		return
 	}
 	if fault != nil {
-		a.end(ctx, exitCannotRun, fmt.Sprintf("the job cannot be read: %v", fault))
+		a.end(ctx, exitCannotRun, fmt.Sprintf("cannot decode the job: %v", fault))
 		return
 	}
 	do(a, ctx)
@@ -92,13 +92,13 @@ func (a *answer) write(ctx context.Context, ops ...*kv.TxnOp) error {
 
 // refuse tells that too many jobs run already.
 func (a *answer) refuse(ctx context.Context) {
-	a.end(ctx, exitCannotRun, fmt.Sprintf("%d jobs run on this machine, and no more may at once", maxRunning))
+	a.end(ctx, exitCannotRun, fmt.Sprintf("this node has reached the limit of %d concurrent jobs", maxRunning))
 }
 
 var (
-	errGone   = errors.New("this node has taken the job before, or its session is over")
-	errOver   = errors.New("nobody waits for it any more")
-	errNobody = fmt.Errorf("no server has said for %v whether anybody still waits for it", lookLimit)
+	errGone   = errors.New("this node already claimed the job, or its session has ended")
+	errOver   = errors.New("the job was canceled")
+	errNobody = fmt.Errorf("no server has confirmed for %v that the job is still active", lookLimit)
 )
 
 // run runs the job, and tells what it prints and how it ends.
@@ -118,7 +118,7 @@ func (a *answer) run(ctx context.Context) {
 		defer close(told)
 		a.tell(running, done)
 	}()
-	a.logger.Info("runs a job")
+	a.logger.Info("running a job")
 	command := check.Command{Args: program, Grace: grace}
 	code, err := command.Run(running, nil, &a.output, &a.output)
 	close(done)
@@ -126,14 +126,14 @@ func (a *answer) run(ctx context.Context) {
 	over := context.Cause(running)
 	switch {
 	case ctx.Err() != nil:
-		a.logger.Info("ended a job, because the agent stops")
-		a.end(ctx, exitStopped, "the agent stops, and has ended the command")
+		a.logger.Info("terminated a job because the agent is shutting down")
+		a.end(ctx, exitStopped, "the command was terminated because the agent is shutting down")
 	case over != nil:
-		a.logger.Info("ended a job", "reason", over)
+		a.logger.Info("terminated a job", "reason", over)
 	case err != nil:
 		a.end(ctx, exitCannotRun, "cannot run the command: "+err.Error())
 	default:
-		a.logger.Info("a job has ended", "exit_code", code)
+		a.logger.Info("job finished", "exit_code", code)
 		a.end(ctx, code, "")
 	}
 }
@@ -219,7 +219,7 @@ func (a *answer) end(ctx context.Context, code int, line string) {
 		case err == nil && last, errors.Is(err, errGone):
 			return
 		case err != nil && ctx.Err() != nil:
-			a.logger.Warn("cannot tell how a job ended", "exit_code", code, "error", err)
+			a.logger.Warn("cannot report the result of a job", "exit_code", code, "error", err)
 			return
 		case err != nil:
 			pause(ctx, lookPause)

@@ -1,16 +1,15 @@
-// Package jobs runs the commands that somebody has many machines run at once, as
-// `muster exec` does.
+// Package jobs is the agent's side of remote execution (`muster exec`).
 //
-// A job stands in the key-value store below a session of who asks, and an event tells all
-// agents of it. What they answer are keys that the same session holds:
+// The caller stores a job in the KV store under its session and announces it with an
+// event. Agents respond with keys that the same session holds:
 //
-//	PREFIX/SESSION/job              what to run, a [Job]
-//	PREFIX/SESSION/NODE/ack         the node has taken it
-//	PREFIX/SESSION/NODE/out/00000   what it prints, piece by piece; an empty piece says that it goes on
-//	PREFIX/SESSION/NODE/exit        its exit code
+//	PREFIX/SESSION/job              the [Job] to run
+//	PREFIX/SESSION/NODE/ack         the node has claimed the job
+//	PREFIX/SESSION/NODE/out/00000   output chunks; an empty chunk is a heartbeat
+//	PREFIX/SESSION/NODE/exit        the exit code
 //
-// So all of it is gone with the session, and nobody can add to it later. An agent that finds the
-// job gone ends what it runs.
+// When the session ends, all keys are deleted, no more can be added, and agents terminate
+// the command.
 package jobs
 
 import (
@@ -72,13 +71,13 @@ func New(cfg Config) *Runner { return &Runner{cfg: cfg, heard: make(chan Event, 
 func (r *Runner) Hear(payload []byte) {
 	var e Event
 	if err := json.Unmarshal(payload, &e); err != nil || e.Prefix == "" || e.Session == "" || strings.Contains(e.Session, "/") {
-		r.cfg.Logger.Warn("dropped a job: the event does not say where it is", "error", err)
+		r.cfg.Logger.Warn("dropped a job: the event has no valid prefix and session", "error", err)
 		return
 	}
 	select {
 	case r.heard <- e:
 	default:
-		r.cfg.Logger.Warn("dropped a job: too many wait", "limit", maxWaiting)
+		r.cfg.Logger.Warn("dropped a job: the queue is full", "limit", maxWaiting)
 	}
 }
 

@@ -86,9 +86,9 @@ func TestJobs(t *testing.T) {
 		{"a script of another language", script("#! /usr/bin/env\t cat\nhi\n"), "#! /usr/bin/env\t cat\nhi\n", "0"},
 		{"ended by a signal", `{"Command":"kill -9 $$"}`, "", "-1"},
 		{"no such program", `{"Args":["/nowhere/program"]}`, "cannot run the command: ", "126"},
-		{"nothing", `{}`, "the job has nothing to run\n", "126"},
-		{"no job", `{`, "the job cannot be read: ", "126"},
-		{"much", fmt.Sprintf(`{"Command":"head -c %d /dev/zero | tr '\\0' x"}`, jobs.MaxOutput+5), "5 more bytes were left out: 1048576 are passed on\n", "0"},
+		{"nothing", `{}`, "the job has no command or script\n", "126"},
+		{"no job", `{`, "cannot decode the job: ", "126"},
+		{"much", fmt.Sprintf(`{"Command":"head -c %d /dev/zero | tr '\\0' x"}`, jobs.MaxOutput+5), "output truncated: 5 bytes omitted after the limit of 1048576\n", "0"},
 	} {
 		root, _ := a.send(c.job)
 		exit, out := a.await(root, "exit"), ""

@@ -46,7 +46,7 @@ func (o *output) finish(line string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.left > 0 {
-		o.add(fmt.Sprintf("%d more bytes were left out: %d are passed on", o.left, MaxOutput))
+		o.add(fmt.Sprintf("output truncated: %d bytes omitted after the limit of %d", o.left, MaxOutput))
 	}
 	if line != "" {
 		o.add(line)

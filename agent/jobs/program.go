@@ -24,7 +24,7 @@ func (j *Job) program() (args []string, clean func(), err error) {
 	case j.Command != "":
 		return check.Shell(j.Command), clean, nil
 	}
-	return nil, nil, errors.New("the job has nothing to run")
+	return nil, nil, errors.New("the job has no command or script")
 }
 
 // writeScript writes a script where only the agent's user can read it.

@@ -39,7 +39,7 @@ func (c *comparison) compare(detail *catalog.NodeDetail, checks []*health.Check)
 	}
 	c.whole = before && detail == nil
 	if c.whole {
-		c.found.add(finding{logTakenAway, "node", c.node.Name, 0, "PUT /v1/agent/leave of this agent"})
+		c.found.add(finding{logTakenAway, "node", c.node.Name, 0, "PUT /v1/agent/leave on this agent"})
 	}
 	c.compareServices(services)
 	c.compareChecks(checks)

@@ -1,26 +1,22 @@
-// Package local keeps what is registered at this agent: its services and
-// checks, on disk and in memory, and true in the catalog.
+// Package local stores the services and checks registered at this agent, in memory and on
+// disk, and synchronizes them with the catalog (anti-entropy).
 //
-// The agent is the authority on its own services. Whatever the catalog says of
-// this node is compared with the registry and corrected, with exceptions: the
-// instance of the server itself and the check that gossip decides belong to the
-// cluster, and what stands in a file that cannot be read is left as it is. What
-// others wrote under this node is reported before it is removed, with the index
-// of their write, by which the history tells who it was.
+// The agent is authoritative for its node: catalog entries that differ from the registry
+// are corrected. The exceptions are the server's own service and the gossip health check,
+// which the leader manages, and entries whose persisted definition is unreadable. An entry
+// from another writer is logged before removal, with the index that identifies the write
+// in the history.
 //
-// The parts, in the order in which they are read best:
+// The components are:
 //
-//   - table (table.go, entry.go, due.go): what is registered at this moment, with the state
-//     of its checks, and what of it the catalog does not know yet. It does no I/O.
-//   - store (store.go, record.go, journal.go): what of it is kept on disk.
-//   - plan (plan.go): a change of both. [Registry] makes plans for clients (register.go) and
-//     for the configuration (load.go), and carries each out as a whole (registry.go).
-//   - runners (runners.go, alias.go): they carry the checks out and tell the table what
-//     the checks say.
-//   - syncer (sync.go): it decides when the catalog is compared with the table (compare.go)
-//     and when it is written to (push.go).
+//   - table (table.go, entry.go, due.go): current registrations, check states and pending
+//     catalog updates. It does no I/O.
+//   - store (store.go, record.go, journal.go): persistence.
+//   - plan (plan.go): an atomic change to both. [Registry] builds plans from API requests
+//     (register.go) and from the configuration (load.go).
+//   - runners (runners.go, alias.go): run checks and record their results in the table.
+//   - syncer (sync.go): schedules full syncs (compare.go) and catalog writes (push.go).
 //
-// A change of status goes to the catalog at once. Output alone waits for
-// [Config.CheckUpdateInterval], so that a check which says something else at each
-// run costs no writes.
+// A status change is written to the catalog immediately. A change of output alone waits
+// for [Config.CheckUpdateInterval], so that variable output does not cause a write per run.
 package local

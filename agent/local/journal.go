@@ -54,7 +54,7 @@ func (s *store) begin(e *edit) error {
 		return err
 	}
 	if len(content) > MaxJournalSize {
-		return tooLarge("the definitions of one registration have %d bytes, the limit is %d", len(content), MaxJournalSize)
+		return tooLarge("the registration is %d bytes; the limit is %d", len(content), MaxJournalSize)
 	}
 	s.stale = true
 	if err := files.Replace(filepath.Join(s.folder, journalFile), unfinished, content, 0o600); err != nil {
@@ -94,11 +94,11 @@ func (s *store) finish() error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("cannot finish a registration that was under way: %w", err)
+		return fmt.Errorf("cannot complete an interrupted registration: %w", err)
 	}
 	e, err := s.decodeJournal(content)
 	if err != nil {
-		return fmt.Errorf("cannot finish a registration that was under way: %s: %w; move the file away to start without it", path, err)
+		return fmt.Errorf("cannot complete an interrupted registration: %s: %w; move the file away to start without it", path, err)
 	}
 	s.logger.Warn(logFinished, "file", path)
 	if err := s.carryOut(e); err != nil {
@@ -116,7 +116,7 @@ func (s *store) decodeJournal(content []byte) (*edit, error) {
 	e := &edit{}
 	for _, j := range all {
 		if !filepath.IsLocal(j.Path) {
-			return nil, fmt.Errorf("it names a file outside of the data directory, %q", j.Path)
+			return nil, fmt.Errorf("path %q is outside of the data directory", j.Path)
 		}
 		e.files = append(e.files, file{filepath.Join(s.folder, j.Path), j.Content})
 	}

@@ -308,7 +308,7 @@ func (l *loading) restoreStates() error {
 		c := l.checks[record.CheckID]
 		switch {
 		case c == nil || c.fromFile || c.def.Kind() == "":
-			l.discard(stateFolder, record.CheckID, "it belongs to no check that a client registered")
+			l.discard(stateFolder, record.CheckID, "no check with this ID was registered through the API")
 		case !known(record.Status):
 			l.discard(stateFolder, record.CheckID, "its status is unknown")
 		case c.def.Kind() == check.TTL && record.expired(now):

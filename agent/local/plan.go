@@ -117,9 +117,9 @@ func (p *plan) checkLimits() error {
 	}
 	switch services, checks := services-len(p.goneServices), checks-len(p.goneChecks); {
 	case services > MaxServices:
-		return tooLarge("%d services are more than the %d that one agent may have", services, MaxServices)
+		return tooLarge("%d services exceed the limit of %d per agent", services, MaxServices)
 	case checks > MaxChecks:
-		return tooLarge("%d checks are more than the %d that one agent may have", checks, MaxChecks)
+		return tooLarge("%d checks exceed the limit of %d per agent", checks, MaxChecks)
 	}
 	return nil
 }

@@ -217,7 +217,7 @@ func decodeService(content []byte) (*serviceRecord, error) {
 		return nil, err
 	}
 	if r.Service.ID == "" {
-		return nil, fmt.Errorf("it has no service ID")
+		return nil, fmt.Errorf("missing service ID")
 	}
 	return &r, nil
 }
@@ -229,7 +229,7 @@ func decodeCheck(content []byte) (*checkRecord, error) {
 		return nil, err
 	}
 	if r.Check.CheckID == "" {
-		return nil, fmt.Errorf("it has no check ID")
+		return nil, fmt.Errorf("missing check ID")
 	}
 	return &r, nil
 }
@@ -241,7 +241,7 @@ func decodeState(content []byte) (*stateRecord, error) {
 		return nil, err
 	}
 	if r.CheckID == "" {
-		return nil, fmt.Errorf("it has no check ID")
+		return nil, fmt.Errorf("missing check ID")
 	}
 	return &r, nil
 }

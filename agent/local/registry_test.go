@@ -76,7 +76,7 @@ func TestHopelessChecks(t *testing.T) {
 	for id, want := range map[string]string{
 		"a": `critical: Every run will fail: http must begin with http:// or https://, as in "http://localhost:8080/health", but is "localhost:8080/health"`,
 		"b": `critical: Every run will fail: tcp = "tcp://localhost:80" must be a host and a port without a scheme, as in "localhost:80"`,
-		"c": `critical: Every run will fail: tcp = "localhost" has no port: write a host and a port, as in "localhost:8080"`,
+		"c": `critical: Every run will fail: tcp = "localhost" has no port: specify a host and a port, as in "localhost:8080"`,
 		"d": "critical: ",
 	} {
 		expect(t, id, said(r, id), want)
@@ -293,7 +293,7 @@ func TestLimits(t *testing.T) {
 		r.services[fmt.Sprint(i)] = &service{row: &catalog.Service{ID: fmt.Sprint(i)}}
 	}
 	if err := r.AddService(t.Context(), asker, web("one-more"), false); mvcc.CodeOf(err) != mvcc.TooLarge ||
-		err.Error() != "10001 services are more than the 10000 that one agent may have" {
+		err.Error() != "10001 services exceed the limit of 10000 per agent" {
 		t.Errorf("too many services: %v", err)
 	}
 	add(t, r, web("5"))

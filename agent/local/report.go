@@ -10,11 +10,11 @@ import (
 // What to call instead of writing to the catalog under the name of a node that
 // has an agent.
 const (
-	useServiceRegister   = "PUT /v1/agent/service/register of this agent, or PUT /v1/catalog/register under the name of a node without one"
-	useServiceDeregister = "PUT /v1/agent/service/deregister/ of this agent"
-	useCheckRegister     = "PUT /v1/agent/check/register of this agent, or PUT /v1/catalog/register under the name of a node without one"
-	useCheckUpdate       = "PUT /v1/agent/check/update/ of this agent"
-	useCheckDeregister   = "PUT /v1/agent/check/deregister/ of this agent"
+	useServiceRegister   = "PUT /v1/agent/service/register on this agent, or PUT /v1/catalog/register for a node without an agent"
+	useServiceDeregister = "PUT /v1/agent/service/deregister/ on this agent"
+	useCheckRegister     = "PUT /v1/agent/check/register on this agent, or PUT /v1/catalog/register for a node without an agent"
+	useCheckUpdate       = "PUT /v1/agent/check/update/ on this agent"
+	useCheckDeregister   = "PUT /v1/agent/check/deregister/ on this agent"
 	useConfiguration     = "the configuration of this agent"
 )
 

@@ -83,7 +83,7 @@ func TestReports(t *testing.T) {
 			{"a check taken away", func() { clear(cat.checks) }, "+a=critical",
 				`msg="Others removed an entry of this agent from the catalog, it is written anew" check=a index=0` + use(useCheckDeregister)},
 			{"the node taken away", func() { cat.node = nil; clear(cat.services); clear(cat.checks) }, "+node +web-1,a=critical",
-				`msg="Others removed an entry of this agent from the catalog, it is written anew" node=one index=0` + use("PUT /v1/agent/leave of this agent")},
+				`msg="Others removed an entry of this agent from the catalog, it is written anew" node=one index=0` + use("PUT /v1/agent/leave on this agent")},
 		} {
 			cat.mu.Lock()
 			c.meddle()

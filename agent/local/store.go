@@ -54,7 +54,7 @@ func openStore(folder string, logger *slog.Logger) (*store, error) {
 	}
 	for _, sub := range []string{servicesFolder, checksFolder, stateFolder} {
 		if err := os.MkdirAll(filepath.Join(folder, sub), 0o700); err != nil {
-			return nil, fmt.Errorf("cannot make the folder of persisted definitions: %w", err)
+			return nil, fmt.Errorf("cannot create the directory for persisted definitions: %w", err)
 		}
 	}
 	if err := files.SyncFolder(folder); err != nil {
@@ -275,7 +275,7 @@ func (s *store) readFile(folder, path string, read func([]byte) (string, error))
 		return id, nil
 	}
 	if _, old := fileNames(id); filepath.Base(path) != old {
-		return id, fmt.Errorf("it holds %q, which does not belong into a file of this name", id)
+		return id, fmt.Errorf("ID %q does not match the file name", id)
 	}
 	return id, os.Rename(path, want)
 }
@@ -292,7 +292,7 @@ func readLimited(path string, limit int) ([]byte, error) {
 		return nil, err
 	}
 	if len(content) > limit {
-		return nil, fmt.Errorf("it has more than %d bytes", limit)
+		return nil, fmt.Errorf("the file exceeds the limit of %d bytes", limit)
 	}
 	return content, nil
 }

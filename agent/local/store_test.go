@@ -187,11 +187,11 @@ func TestDamagedFiles(t *testing.T) {
 		}, "web-1 web-2", "b=critical", damaged},
 		{"too large", func(t *testing.T, r *Registry) {
 			write(t, r.store.path(checksFolder, "a"), strings.Repeat(" ", MaxFileSize+1))
-		}, "web-1 web-2", "b=critical", "it has more than 4194304 bytes"},
-		{"no ID", func(t *testing.T, r *Registry) { write(t, r.store.path(servicesFolder, "web-1"), "{}") }, "web-2", "b=critical", "it has no service ID"},
+		}, "web-1 web-2", "b=critical", "exceeds the limit of 4194304 bytes"},
+		{"no ID", func(t *testing.T, r *Registry) { write(t, r.store.path(servicesFolder, "web-1"), "{}") }, "web-2", "b=critical", "missing service ID"},
 		{"another's name", func(t *testing.T, r *Registry) {
 			os.Rename(r.store.path(checksFolder, "a"), r.store.path(checksFolder, "z"))
-		}, "web-1 web-2", "b=critical a=critical", "does not belong into a file of this name"},
+		}, "web-1 web-2", "b=critical a=critical", "does not match the file name"},
 		{"invalid service", func(t *testing.T, r *Registry) {
 			write(t, r.store.path(servicesFolder, "web-1"), `{"Service":{"ID":"web-1"},"Source":"remote"}`)
 		}, "web-2", "b=critical", "Missing service name"},

@@ -272,7 +272,7 @@ func (s *syncer) push(ctx context.Context) error {
 
 // errBetween is returned while this agent does not know its cluster: the servers that
 // answered may be those of another.
-var errBetween = errors.New("it is not known yet to which cluster the servers that answered belong")
+var errBetween = errors.New("the cluster ID of the responding servers is not known yet")
 
 // elsewhere reports whether the servers may be those of another cluster than the
 // one whose catalog was compared last.

@@ -70,7 +70,7 @@ func (l *rotatedFile) open() error {
 		return err
 	}
 	if place.Stream { // since the agent started
-		return fmt.Errorf("%s is no file any more", l.cfg.Path)
+		return fmt.Errorf("%s is no longer a regular file", l.cfg.Path)
 	}
 	f, err := os.OpenFile(place.Path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o640)
 	if err != nil {
@@ -116,7 +116,7 @@ func (l *rotatedFile) due() bool {
 // leads to is renamed, and the link stays.
 func (l *rotatedFile) rotate() error {
 	if about, err := os.Lstat(l.path); err == nil && !about.Mode().IsRegular() {
-		return fmt.Errorf("cannot rotate the log file: %s is no file any more", l.path)
+		return fmt.Errorf("cannot rotate the log file: %s is no longer a regular file", l.path)
 	}
 	folder, base, ext := l.parts()
 	archived := filepath.Join(folder, base+"-"+strconv.FormatInt(time.Now().UnixNano(), 10)+ext)

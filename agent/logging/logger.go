@@ -1,6 +1,5 @@
-// Package logging writes what the agent logs: as lines or objects, to standard
-// output, to files that are rotated, to the system's log, and to clients that
-// monitor it.
+// Package logging writes the agent's log as text or JSON to standard output, rotated
+// files, syslog and monitoring clients.
 package logging
 
 import (

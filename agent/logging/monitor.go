@@ -44,7 +44,7 @@ func (m *Monitors) Monitor(ctx context.Context, level slog.Level, asJSON bool) (
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.followers) >= maxFollowers {
-		return nil, fmt.Errorf("%d clients follow the log already, as many as may at once", len(m.followers))
+		return nil, fmt.Errorf("the limit of %d concurrent log monitors is reached", len(m.followers))
 	}
 	m.followers[f] = struct{}{}
 	m.updateLeast()

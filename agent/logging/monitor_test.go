@@ -84,7 +84,7 @@ func TestFollowersAreBounded(t *testing.T) {
 		}
 	}
 	_, err := m.Monitor(t.Context(), slog.LevelInfo, false)
-	if want := "64 clients follow the log already, as many as may at once"; err == nil || err.Error() != want {
+	if want := "the limit of 64 concurrent log monitors is reached"; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }

@@ -4,4 +4,6 @@ package logging
 
 import "errors"
 
-func dialSyslog(string) (systemLog, error) { return nil, errors.New("this system has no syslog") }
+func dialSyslog(string) (systemLog, error) {
+	return nil, errors.New("syslog is not supported on this system")
+}

@@ -21,7 +21,7 @@ var facilities = map[string]syslog.Priority{
 func dialSyslog(facility string) (systemLog, error) {
 	priority, ok := facilities[strings.ToUpper(facility)]
 	if !ok {
-		return nil, fmt.Errorf("syslog has no facility %q", facility)
+		return nil, fmt.Errorf("unknown syslog facility %q", facility)
 	}
 	w, err := syslog.New(priority|syslog.LOG_NOTICE, SyslogIdent)
 	if err != nil {

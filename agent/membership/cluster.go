@@ -1,5 +1,5 @@
-// Package membership knows which cluster this agent belongs to, who takes part in it, and
-// who may join it.
+// Package membership tracks the agent's cluster ID and the cluster's members. It handles
+// joining and leaving, and rejects servers of other clusters.
 package membership
 
 import (
@@ -140,7 +140,7 @@ func (c *Cluster) Tell() {
 		return
 	}
 	if err := c.pool.SetTags(clusterTags(c.pool.Self().Tags, id)); err != nil {
-		c.logger.Warn("cannot tell the others which cluster this agent belongs to", "error", err)
+		c.logger.Warn("cannot announce this agent's cluster ID", "error", err)
 		return
 	}
 	c.told = id

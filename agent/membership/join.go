@@ -64,7 +64,7 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 			return nil
 		}
 		if c.RetryMax > 0 && attempt >= c.RetryMax {
-			return fmt.Errorf("no address of retry_join answered in %d attempts, which is retry_max: %w", attempt, err)
+			return fmt.Errorf("no retry_join address responded in %d attempts (retry_max): %w", attempt, err)
 		}
 		j.Logger.Warn("Join cluster failed, will retry", "attempt", attempt, "retry_in", wait, "error", err)
 		if pauseFor(ctx, wait) != nil {
@@ -75,7 +75,7 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 }
 
 // errNothingToJoin says that an attempt had nobody to ask.
-var errNothingToJoin = errors.New("no entry of retry_join stands for an address")
+var errNothingToJoin = errors.New("no retry_join entry resolves to an address")
 
 // known returns the entries of a list of addresses that are some. Those that ask a
 // provider for addresses are an error in the log with each attempt, since they
@@ -179,7 +179,7 @@ func (j *Joiner) ForceLeave(ctx context.Context, node string, wan, prune bool) e
 			continue
 		}
 		if m.ID == j.Inspector.Members.ID || m.Status == gossip.Alive {
-			j.Logger.Warn("force-leave does nothing: the member is alive, and would contradict. Stop it first, or have it leave by itself with: muster leave",
+			j.Logger.Warn("force-leave has no effect: the member is alive. Stop it first, or run muster leave on it",
 				"member", m.Name, "address", netip.AddrPortFrom(m.Addr, m.Port))
 			return nil
 		}

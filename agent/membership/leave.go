@@ -36,7 +36,7 @@ func (d *Departure) Pause(ctx context.Context) bool {
 		return true
 	}
 	if err := d.HandOver(ctx, ""); err != nil {
-		d.Logger.Warn("could not hand leadership over", "error", err)
+		d.Logger.Warn("cannot transfer leadership", "error", err)
 		return false
 	}
 	return true
@@ -52,11 +52,11 @@ func (d *Departure) Run(ctx context.Context) {
 	if !d.Pause(goodbye) {
 		// Who leads alone of several can at least take itself out.
 		if err := d.Node.RemoveServer(goodbye, d.Members.ID); err != nil {
-			log.Warn("could not take this server out of Raft", "error", err)
+			log.Warn("cannot remove this server from the Raft configuration", "error", err)
 		}
 	}
 	if err := d.Members.Leave(goodbye); err != nil {
-		log.Warn("could not tell the others that this agent leaves", "error", err)
+		log.Warn("cannot announce that this agent is leaving", "error", err)
 		if !d.Members.HeardLately() {
 			// Nobody hears it, so nobody will take this server out either.
 			return

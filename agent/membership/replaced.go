@@ -46,12 +46,12 @@ func (c *Cluster) Hear(kind byte, payload []byte) {
 		if own := c.ID(); own != ([16]byte{}) && string(own[:]) != string(payload) {
 			return // it is about a cluster that this agent does not belong to
 		}
-		c.logger.Info("the state of the cluster was replaced by an archive's: what is registered here is compared with it")
+		c.logger.Info("a snapshot was restored; starting an anti-entropy sync")
 	case eventForgotten:
 		if len(payload) > 0 && c.name != string(payload) {
 			return
 		}
-		c.logger.Info("the catalog had lost nodes: what is registered here is compared with it")
+		c.logger.Info("nodes were missing from the catalog; starting an anti-entropy sync")
 	default:
 		return
 	}

@@ -57,7 +57,7 @@ func (i *Inspector) ask(ctx context.Context, id string) (ServerStats, error) {
 		return out, err
 	}
 	if err := json.Unmarshal(body, &out); err != nil {
-		return out, fmt.Errorf("cannot read how server %s is: %w", id, err)
+		return out, fmt.Errorf("cannot read the status of server %s: %w", id, err)
 	}
 	return out, nil
 }

@@ -23,7 +23,7 @@ const (
 )
 
 // errStranger says that a server belongs to another cluster.
-var errStranger = errors.New("two clusters cannot become one. To move an agent, stop it and start it with an empty data directory")
+var errStranger = errors.New("clusters cannot be merged. To move an agent, stop it and start it with an empty data directory")
 
 // belongs says why a server is and becomes no part of a cluster of some servers,
 // judged by what it says of itself, or nil. One that knows no cluster and has an
@@ -38,11 +38,11 @@ func belongs(own string, servers []string, id string, s *ServerStats) error {
 	case slices.ContainsFunc(s.Voters, func(voter string) bool { return voter != id && slices.Contains(servers, voter) }):
 		return nil
 	case s.Cluster != "":
-		return fmt.Errorf("it belongs to cluster %s, this agent to one that has no leader now, of the servers %s: %w", s.Cluster, strings.Join(servers, ", "), errStranger)
+		return fmt.Errorf("it belongs to cluster %s, but this agent belongs to a cluster without a leader (servers: %s): %w", s.Cluster, strings.Join(servers, ", "), errStranger)
 	case len(s.Voters) == 0:
-		return fmt.Errorf("it has a log, and does not say of which cluster: %w", errStranger)
+		return fmt.Errorf("it has a Raft log but reports no cluster ID: %w", errStranger)
 	}
-	return fmt.Errorf("it belongs to another cluster, which has no leader now, of the servers %s: %w", strings.Join(s.Voters, ", "), errStranger)
+	return fmt.Errorf("it belongs to another cluster, which has no leader (servers: %s): %w", strings.Join(s.Voters, ", "), errStranger)
 }
 
 // MayAdd asks a server and says why it is no part of this cluster and cannot become
@@ -53,8 +53,8 @@ func (i *Inspector) MayAdd(ctx context.Context, id string) error {
 		stats, err = ServerStats{Cluster: clusterText(refusal.HaveCluster)}, nil
 	}
 	if err != nil {
-		i.Logger.Debug("a server does not say which cluster it belongs to", "id", id, "error", err)
-		return fmt.Errorf("it does not say which cluster it belongs to: its server port at %s does not answer", i.Members.ServerAddress(id))
+		i.Logger.Debug("cannot get the cluster ID of a server", "id", id, "error", err)
+		return fmt.Errorf("cannot get its cluster ID: its server port at %s does not respond", i.Members.ServerAddress(id))
 	}
 	return belongs(i.Members.Cluster.Text(), i.ofCluster(), id, &stats)
 }

@@ -61,7 +61,7 @@ func (v *Versions) behind(version int) []string {
 	}
 	for id := range peers {
 		if !known[id] {
-			behind = append(behind, "the one with the ID "+id+", which is away")
+			behind = append(behind, "server ID "+id+" (unavailable)")
 		}
 	}
 	slices.Sort(behind)
@@ -84,6 +84,6 @@ func (v *Versions) Admit(entry []byte) error {
 		return nil
 	}
 	return &mvcc.Error{Code: mvcc.NotUpgraded, Text: fmt.Sprintf(
-		"the upgrade of the cluster is not finished: this needs version %d of the log, which these servers do not read yet: %s",
+		"the upgrade of the cluster is not finished: this operation requires log format %d, which these servers do not support yet: %s",
 		version, strings.Join(behind, ", "))}
 }

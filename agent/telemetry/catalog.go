@@ -18,8 +18,8 @@ func catalogCounts() []metric {
 	for path, name := range catalogNames {
 		rows = append(rows,
 			metric{"client.api." + name, counter, node, "HTTP requests to " + path + "."},
-			metric{"client.api.success." + name, counter, node, "HTTP requests to " + path + " that were carried out."},
-			metric{"client.rpc.error." + name, counter, node, "HTTP requests to " + path + " that were refused, or that no server answered."})
+			metric{"client.api.success." + name, counter, node, "HTTP requests to " + path + " that succeeded."},
+			metric{"client.rpc.error." + name, counter, node, "HTTP requests to " + path + " that were rejected or reached no server."})
 	}
 	return rows
 }

@@ -1,7 +1,6 @@
-// Package telemetry measures the agent. One [Registry] holds all series: those that the
-// agent measures itself, and those that Raft and memberlist measure through their own
-// library. What was measured is shown as JSON for each interval, as text for Prometheus,
-// and sent to statsd servers: see DESIGN.md.
+// Package telemetry collects metrics. One [Registry] holds the agent's own series and
+// those that Raft and memberlist report through go-metrics. It exports them as JSON, in
+// the Prometheus text format and to statsd servers. See DESIGN.md.
 package telemetry
 
 import (

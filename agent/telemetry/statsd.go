@@ -82,13 +82,13 @@ func (p *pusher) tell(err error) {
 		p.calm = 0
 		if !p.lost {
 			p.lost = true
-			log.Warn("cannot send metrics: they are dropped until the server can be reached", "error", err)
+			log.Warn("cannot send metrics; dropping them until the server is reachable", "error", err)
 		}
 	case p.conn != nil:
 		// That nobody listens for packets, the second one tells.
 		if p.calm++; p.lost && p.calm == enoughCalm {
 			p.lost = false
-			log.Info("metrics are sent again")
+			log.Info("resumed sending metrics")
 		}
 	}
 }

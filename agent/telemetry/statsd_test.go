@@ -155,7 +155,7 @@ func TestStatsdServerGoesAway(t *testing.T) {
 	for range enoughCalm {
 		round()
 	}
-	if said := log.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "metrics are sent again") {
+	if said := log.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "resumed sending metrics") {
 		t.Errorf("the log has %s", said)
 	}
 	c := Config{Sinks: []Sink{{Setting: "telemetry.statsd_address", Network: "udp", Address: "127.0.0.1:http-or-what"}}}

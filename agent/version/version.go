@@ -1,4 +1,4 @@
-// Package version tells which build this is.
+// Package version reports the version and revision of the build.
 package version
 
 import (

@@ -120,7 +120,7 @@ func (f *Follower) ask(ctx context.Context) (Change, error) {
 
 // askOnce asks the agent. With an index it waits for a higher one, but not for long.
 func (f *Follower) askOnce(ctx context.Context, index uint64, mode string) (Change, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, askLimit, fmt.Errorf("the agent did not answer within %s", askLimit))
+	ctx, cancel := context.WithTimeoutCause(ctx, askLimit, fmt.Errorf("the agent did not respond within %s", askLimit))
 	defer cancel()
 	path, parameters := f.Query.request()
 	if index > 0 {
@@ -160,23 +160,23 @@ func (f *Follower) read(response *http.Response) (Change, error) {
 		body = []byte("null")
 	case response.StatusCode != http.StatusOK:
 		text := strings.TrimSpace(string(body[:min(len(body), maxErrorBody)]))
-		return Change{}, fmt.Errorf("the agent answers with status %d: %s", response.StatusCode, text)
+		return Change{}, fmt.Errorf("the agent returned status %d: %s", response.StatusCode, text)
 	case len(body) > maxAnswer:
-		return Change{}, fmt.Errorf("the answer is larger than the limit of %d bytes", maxAnswer)
+		return Change{}, fmt.Errorf("the response exceeds the limit of %d bytes", maxAnswer)
 	case f.Query.Type == Key:
 		var entries []json.RawMessage
 		if err := json.Unmarshal(body, &entries); err != nil || len(entries) != 1 {
-			return Change{}, errors.New("the answer is not that of a key")
+			return Change{}, errors.New("the response is not a single KV entry")
 		}
 		body = entries[0]
 	}
 	index, err := strconv.ParseUint(response.Header.Get("X-Consul-Index"), 10, 64)
 	if err != nil {
-		return Change{}, errors.New("the answer has no index (X-Consul-Index)")
+		return Change{}, errors.New("the response has no valid X-Consul-Index header")
 	}
 	var line bytes.Buffer
 	if err := json.Compact(&line, body); err != nil {
-		return Change{}, fmt.Errorf("the answer is not JSON: %w", err)
+		return Change{}, fmt.Errorf("the response is not JSON: %w", err)
 	}
 	return Change{index, line.Bytes()}, nil
 }

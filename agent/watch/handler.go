@@ -61,13 +61,13 @@ func (d *Definition) handler() handler {
 		code, err := program.Run(ctx, c, output, output)
 		switch {
 		case ctx.Err() != nil:
-			log.Info("ended the handler of a watch", "output", output.String())
+			log.Info("stopped a watch handler", "output", output.String())
 		case err != nil:
-			log.Warn("cannot run the handler of a watch", "error", err)
+			log.Warn("cannot run a watch handler", "error", err)
 		case code != 0:
-			log.Warn("the handler of a watch failed", "exit_code", code, "output", output.String())
+			log.Warn("watch handler failed", "exit_code", code, "output", output.String())
 		default:
-			log.Debug("ran the handler of a watch", "output", output.String())
+			log.Debug("watch handler finished", "output", output.String())
 		}
 	}
 }
@@ -83,9 +83,9 @@ func (u *URL) handler() handler {
 		switch {
 		case ctx.Err() != nil:
 		case err != nil:
-			log.Warn("the URL of a watch was not told of a change", "error", err)
+			log.Warn("HTTP watch handler failed", "error", err)
 		default:
-			log.Debug("told the URL of a watch of a change", "answer", text)
+			log.Debug("HTTP watch handler finished", "answer", text)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func (u *URL) send(ctx context.Context, client *http.Client, c Change) (string, 
 		text = strings.ReplaceAll(text, path, "[path]") // servers repeat it when they do not know it
 	}
 	if err == nil && response.StatusCode/100 != 2 {
-		err = fmt.Errorf("%s %s answers with %s: %s", u.Method, request.URL.Host, response.Status, text)
+		err = fmt.Errorf("%s %s returned %s: %s", u.Method, request.URL.Host, response.Status, text)
 	}
 	return text, err
 }

@@ -1,5 +1,5 @@
-// Package watch follows data of the cluster and has programs and URLs told of each
-// change. It asks as any client does, by blocking queries over HTTP.
+// Package watch runs a script or HTTP handler whenever cluster data changes. It uses
+// blocking queries on the HTTP API, like any other client.
 package watch
 
 import (
@@ -76,7 +76,7 @@ func (q *Query) Check(given []string) error {
 	}
 	for _, name := range given {
 		if _, known := parameters[name]; !known {
-			return fmt.Errorf("watch of type %s: it has no %s", q.Type, name)
+			return fmt.Errorf("watch of type %s: %s is not supported", q.Type, name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(parameters)) {
@@ -85,7 +85,7 @@ func (q *Query) Check(given []string) error {
 		}
 	}
 	if q.Type == Checks && q.Service != "" && q.State != "" {
-		return errors.New("watch of type checks: service and state exclude each other")
+		return errors.New("watch of type checks: service and state are mutually exclusive")
 	}
 	return nil
 }

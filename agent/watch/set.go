@@ -119,9 +119,9 @@ func (r *running) run(before *running, log *slog.Logger) {
 		return nil
 	}, func(err error) {
 		if err == nil {
-			log.Info("a watch goes on")
+			log.Info("watch resumed")
 			return
 		}
-		log.Warn("a watch cannot ask the agent, and tries again", "error", err)
+		log.Warn("watch query failed; will retry", "error", err)
 	})
 }

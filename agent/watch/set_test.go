@@ -84,7 +84,7 @@ func TestProgram(t *testing.T) {
 	eventually(t, "the program wrote", "[\"it's\",\"$HOME\"] 5\n", read(out))
 	a.set(6, "[1]")
 	eventually(t, "the program wrote", "[\"it's\",\"$HOME\"] 5\n[1] 6\n", read(out))
-	for _, want := range []string{`msg="the handler of a watch failed" watch=nodes exit_code=3 output="said\n"`, "/no/such/program"} {
+	for _, want := range []string{`msg="watch handler failed" watch=nodes exit_code=3 output="said\n"`, "/no/such/program"} {
 		eventually(t, "the log has "+want, "true", func() string { return fmt.Sprint(strings.Contains(log.String(), want)) })
 	}
 }

@@ -38,7 +38,7 @@ func newAnswer(reply *dns.Msg, q Question, now time.Time) (*answer, error) {
 		err = new(dns.Msg).Unpack(a.message) // the library reads some records that it cannot write
 	}
 	if err != nil {
-		return nil, fmt.Errorf("an answer cannot be passed on: %w", err)
+		return nil, fmt.Errorf("cannot encode the recursor's answer: %w", err)
 	}
 	a.message = slices.Clone(a.message) // Pack allocates for the uncompressed size
 	if a.records, err = recordsOf(a.message); err != nil {
@@ -206,7 +206,7 @@ func recordsOf(m []byte) ([]int, error) {
 	for range count {
 		ttl := skipName(m, at) + 4
 		if ttl+6 > len(m) {
-			return nil, fmt.Errorf("record %d of %d lies behind the end of an answer", len(records)+1, count)
+			return nil, fmt.Errorf("record %d of %d extends past the end of the answer", len(records)+1, count)
 		}
 		records = append(records, ttl)
 		at = ttl + 6 + int(binary.BigEndian.Uint16(m[ttl+4:]))

@@ -156,9 +156,9 @@ func (c *Client) overUDP(ctx context.Context, s *server, query *dns.Msg) (*dns.M
 			}
 			reply := new(dns.Msg)
 			if err := reply.Unpack(buffer[:n]); err != nil {
-				ignored = fmt.Sprintf(", only %d bytes that are no DNS message", n)
+				ignored = fmt.Sprintf(" (ignored a malformed message of %d bytes)", n)
 			} else if !answersTo(reply, query) {
-				ignored = ", only an answer to another question"
+				ignored = " (ignored an answer to another question)"
 			} else {
 				return reply, nil
 			}
@@ -182,18 +182,18 @@ func (c *Client) overTCP(ctx context.Context, s *server, query *dns.Msg) (*dns.M
 	}
 	var length [2]byte
 	if _, err := io.ReadFull(conn, length[:]); err != nil {
-		return nil, fmt.Errorf("no answer by TCP from %v: %w", s.address, err)
+		return nil, fmt.Errorf("no answer over TCP from %v: %w", s.address, err)
 	}
 	message := make([]byte, binary.BigEndian.Uint16(length[:]))
 	if _, err := io.ReadFull(conn, message); err != nil {
-		return nil, fmt.Errorf("no whole answer by TCP from %v: %w", s.address, err)
+		return nil, fmt.Errorf("incomplete answer over TCP from %v: %w", s.address, err)
 	}
 	reply := new(dns.Msg)
 	if err := reply.Unpack(message); err != nil {
-		return nil, fmt.Errorf("%v answered by TCP with what is no DNS message: %w", s.address, err)
+		return nil, fmt.Errorf("malformed answer over TCP from %v: %w", s.address, err)
 	}
 	if !answersTo(reply, query) {
-		return nil, unusable(s, "another question by TCP")
+		return nil, unusable(s, "another question over TCP")
 	}
 	return reply, nil
 }

@@ -58,7 +58,7 @@ func (c *Client) race(k flightKey) (*answer, error) {
 				next.Reset(0)
 			}
 		case <-c.ctx.Done():
-			return nil, errors.New("the DNS server stops")
+			return nil, errors.New("the DNS server is shutting down")
 		}
 	}
 }

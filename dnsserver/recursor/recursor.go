@@ -127,8 +127,8 @@ func (c *Client) Ask(ctx context.Context, q Question, tcp bool) (Reply, error) {
 }
 
 var (
-	errBusy    = fmt.Errorf("more than %d other questions wait for the recursors", maxFlights)
-	errWaiting = fmt.Errorf("more than %d clients wait for the recursors", maxWaiting)
+	errBusy    = fmt.Errorf("the limit of %d concurrent recursor queries is reached", maxFlights)
+	errWaiting = fmt.Errorf("more than %d clients are waiting for the recursors", maxWaiting)
 	errSlow    = fmt.Errorf("the recursors did not answer within %v", refreshTimeout)
 )
 

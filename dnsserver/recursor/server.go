@@ -38,7 +38,7 @@ type turn struct {
 	over  bool
 }
 
-var errLoop = errors.New("the recursors send questions back to this agent: look where they forward them to")
+var errLoop = errors.New("forwarding loop: the recursors send queries back to this agent; check their configuration")
 
 // order returns the servers in the order in which a question goes to them: first those
 // that failed, if it is time to try them again, then those that answer, then the rest.
@@ -129,7 +129,7 @@ func (s *server) failed(began time.Time, reason error) {
 		return
 	}
 	if !s.failing {
-		s.logger.Warn("A recursor does not answer", "recursor", s.address, "error", reason)
+		s.logger.Warn("Recursor is not responding", "recursor", s.address, "error", reason)
 	}
 	s.failing, s.retry = true, time.Now().Add(retryInterval)
 }
@@ -139,7 +139,7 @@ func (s *server) answered() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.failing {
-		s.logger.Info("A recursor answers again", "recursor", s.address)
+		s.logger.Info("Recursor is responding again", "recursor", s.address)
 	}
 	s.failing, s.heard = false, time.Now()
 }
@@ -150,9 +150,9 @@ func (s *server) setLoops(is bool) {
 	defer s.mu.Unlock()
 	switch {
 	case is && !s.loops:
-		s.logger.Error("A recursor sends questions back to this agent, so it is not asked: look where it forwards them to", "recursor", s.address)
+		s.logger.Error("Forwarding loop: skipping a recursor that sends queries back to this agent; check its configuration", "recursor", s.address)
 	case !is && s.loops:
-		s.logger.Info("A recursor no longer sends questions back to this agent", "recursor", s.address)
+		s.logger.Info("Recursor no longer sends queries back to this agent", "recursor", s.address)
 	}
 	if is && !s.loops {
 		close(s.looped)

@@ -48,7 +48,7 @@ func (c *dockerChecker) check(ctx context.Context) result {
 	case errors.Is(err, context.DeadlineExceeded):
 		return timeoutResult(c.timeout, output)
 	case errors.Is(err, errStillRuns):
-		text := fmt.Sprintf("The command of an earlier run, from %s, still runs in the container: it is not started again before it ends",
+		text := fmt.Sprintf("The command started at %s is still running in the container; it is not started again until it exits",
 			c.started.Format(time.DateTime))
 		return result{status: health.Critical, output: truncate(text, c.limit), skipThresholds: true}
 	case err != nil:
@@ -58,7 +58,7 @@ func (c *dockerChecker) check(ctx context.Context) result {
 }
 
 // errStillRuns means that the command of an earlier run has not ended.
-var errStillRuns = errors.New("the command still runs")
+var errStillRuns = errors.New("the command is still running")
 
 // run executes the command and waits for its exit code. It starts no command while
 // the previous one still runs: Docker has no API to stop it, so a check that hangs

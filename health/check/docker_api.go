@@ -98,7 +98,7 @@ func (e *dockerEngine) call(ctx context.Context, path string, body, into any) er
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return fmt.Errorf("Docker API: cannot read the answer of %s: %w", path, err)
+		return fmt.Errorf("Docker API: cannot read the response to %s: %w", path, err)
 	}
 	return nil
 }
@@ -159,14 +159,14 @@ func demultiplex(w io.Writer, r io.Reader) error {
 		if _, err := io.ReadFull(r, header[:]); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
-			return fmt.Errorf("Docker API: the output of the command is cut off: %w", err)
+			return fmt.Errorf("Docker API: command output is truncated: %w", err)
 		}
 		if header[0] > 2 || header[1]|header[2]|header[3] != 0 {
-			return fmt.Errorf("Docker API: the output of the command has a frame that begins with %x", header[:4])
+			return fmt.Errorf("Docker API: invalid frame header %x in command output", header[:4])
 		}
 		length := int64(binary.BigEndian.Uint32(header[4:]))
 		if n, err := io.CopyN(w, r, length); err != nil {
-			return fmt.Errorf("Docker API: a frame of the command's output has %d bytes of %d: %w", n, length, err)
+			return fmt.Errorf("Docker API: incomplete frame in command output (%d of %d bytes): %w", n, length, err)
 		}
 	}
 }

@@ -116,12 +116,12 @@ func TestDocker(t *testing.T) {
 		"fail":     {"critical", "out err"},
 		"slow":     {"warning", "out err"},
 		"gone":     {"critical", "404: No such container: gone"},
-		"garbage":  {"critical", "cannot read the answer"},
+		"garbage":  {"critical", "cannot read the response"},
 		"nameless": {"critical", "the command has no ID"},
-		"endless":  {"critical", "cannot read the answer"},
+		"endless":  {"critical", "cannot read the response"},
 		"proxy":    {"critical", "502: sorry"},
-		"unframed": {"critical", "has a frame that begins with"},
-		"cut":      {"critical", "has 1 bytes of 100"},
+		"unframed": {"critical", "invalid frame header"},
+		"cut":      {"critical", "1 of 100 bytes"},
 		"long":     {"passing", "Captured 100 of 28890 bytes\n...\n"},
 	} {
 		d := Definition{DockerContainerID: container, ScriptArgs: []string{"probe", "-x"}}
@@ -255,8 +255,8 @@ func TestDockerCommandThatStillRuns(t *testing.T) {
 		made   int // commands so far
 	}{
 		{"it outlives its timeout", 200, running, "critical", "Timed out (1s) running check", 1},
-		{"it still runs", 200, running, "critical", "still runs in the container: it is not started again before it ends", 1},
-		{"it runs on", 200, running, "critical", "still runs in the container", 1},
+		{"it still runs", 200, running, "critical", "still running in the container; it is not started again until it exits", 1},
+		{"it runs on", 200, running, "critical", "still running in the container", 1},
 		{"the engine cannot tell", 500, `{"message":"busy"}`, "critical", "500: busy", 1},
 		{"it has ended", 200, ended, "passing", "", 2},
 		{"the next one hangs too", 200, running, "critical", "Timed out", 3},

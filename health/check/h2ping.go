@@ -42,7 +42,7 @@ func (c *h2PingChecker) check(ctx context.Context) result {
 		// The protocol is checked only after an error, because some servers support
 		// HTTP/2 without ALPN.
 		if got := secure.ConnectionState().NegotiatedProtocol; got != http2.NextProtoTLS {
-			err = fmt.Errorf("the peer speaks %q over TLS, not %q: %w", got, http2.NextProtoTLS, err)
+			err = fmt.Errorf("the peer negotiated %q over TLS, not %q: %w", got, http2.NextProtoTLS, err)
 		}
 	}
 	if err != nil {
@@ -86,10 +86,10 @@ func ping(conn io.ReadWriter) error {
 				return framer.WriteGoAway(0, http2.ErrCodeNo, nil)
 			}
 		case *http2.GoAwayFrame:
-			return fmt.Errorf("the peer went away: %v", frame.ErrCode)
+			return fmt.Errorf("the peer sent GOAWAY: %v", frame.ErrCode)
 		}
 		if _, ok := frame.(*http2.SettingsFrame); first && !ok {
-			return fmt.Errorf("the peer began with a frame of %v, not with its settings", frame.Header().Type)
+			return fmt.Errorf("the peer's first frame is %v, not SETTINGS", frame.Header().Type)
 		}
 	}
 }

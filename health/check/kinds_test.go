@@ -254,7 +254,7 @@ func TestH2Ping(t *testing.T) {
 		{"a wrong name", Definition{H2PING: overTLS, H2PingUseTLS: true, TLSServerName: "other.test"}, base, "critical", "not other.test"},
 		{"a server of HTTP/1 alone", Definition{H2PING: oldTLS, H2PingUseTLS: true, TLSSkipVerify: true}, nil, "critical", "no application protocol"},
 		{"a server that says nothing of protocols", Definition{H2PING: mute.address, H2PingUseTLS: true, TLSSkipVerify: true}, nil, "critical",
-			`HTTP2 ping failed: the peer speaks "" over TLS, not "h2"`},
+			`HTTP2 ping failed: the peer negotiated "" over TLS, not "h2"`},
 		{"a server of HTTP/2 that says nothing of protocols", Definition{H2PING: open, H2PingUseTLS: true}, base, "passing", "HTTP2 ping was successful"},
 		{"nobody there", Definition{H2PING: "127.0.0.1:1"}, nil, "critical", "Failed to dial to 127.0.0.1:1: "},
 	} {
@@ -325,7 +325,7 @@ func TestOSService(t *testing.T) {
 		{"--odd", "passing", `Service "--odd" is healthy`},
 		{"dead", "critical", `Service "dead" is inactive (dead)`},
 		{"mute", "critical", `Service "mute" has an unknown state`},
-		{"other", "critical", "systemctl ended with code 3: no bus"},
+		{"other", "critical", "systemctl exited with code 3: no bus"},
 		{"worker@", "critical", `Service "worker@" is a template: name one of its instances, as in worker@1`},
 		{"worker@.service", "critical", `is a template`},
 		{"web-*", "critical", `Service "web-*" is a pattern`},
@@ -340,7 +340,7 @@ func TestOSService(t *testing.T) {
 
 	if _, err := os.Stat(systemdRunDir); err != nil {
 		err := Available(OSService)
-		if err == nil || !strings.Contains(err.Error(), "need systemd, which does not manage this machine") {
+		if err == nil || !strings.Contains(err.Error(), "need systemd, which is not running on this host") {
 			t.Errorf("without systemd: %v", err)
 		}
 		if _, err := Start(Definition{OSService: "x", Interval: time.Second}, Options{Logger: slog.New(slog.DiscardHandler)}); err == nil {
@@ -369,7 +369,7 @@ func TestUnitStates(t *testing.T) {
 		{"loaded", "activating", "start-pre", "0", "warning", "is activating (start-pre)"},
 		{"loaded", "activating", "start", "", "warning", "is activating (start)"},
 		{"loaded", "activating", "auto-restart", "0", "critical", "systemd will restart it"},
-		{"loaded", "activating", "auto-restart", "", "critical", "is activating (auto-restart): it ended by itself"},
+		{"loaded", "activating", "auto-restart", "", "critical", "is activating (auto-restart): it exited"},
 		{"loaded", "activating", "auto-restart-queued", "4", "critical", "systemd has restarted it 4 times"},
 		{"loaded", "activating", "start", "3", "critical", "systemd has restarted it 3 times"},
 		{"loaded", "deactivating", "stop-sigterm", "0", "critical", "is deactivating (stop-sigterm)"},

@@ -32,7 +32,7 @@ func newServiceChecker(d *Definition, limit int) (*serviceChecker, error) {
 // checkSystemd returns an error if systemd does not manage this machine.
 func checkSystemd() error {
 	if _, err := os.Stat(systemdRunDir); err != nil {
-		return invalid("Invalid check: os_service checks need systemd, which does not manage this machine (%s is not there)", systemdRunDir)
+		return invalid("Invalid check: os_service checks need systemd, which is not running on this host (%s does not exist)", systemdRunDir)
 	}
 	if _, err := exec.LookPath("systemctl"); err != nil {
 		return invalid("Invalid check: os_service checks need the program systemctl: %v", err)
@@ -53,7 +53,7 @@ func (c *serviceChecker) check(ctx context.Context) result {
 	case err != nil:
 		return errorResult(err, c.limit)
 	case code != 0:
-		return errorResult(fmt.Errorf("Service %q: systemctl ended with code %d: %s", c.name, code, output.String()), c.limit)
+		return errorResult(fmt.Errorf("Service %q: systemctl exited with code %d: %s", c.name, code, output.String()), c.limit)
 	}
 	status, text := unitHealth(properties(output.String()))
 	return result{status: status, output: truncate(fmt.Sprintf("Service %q %s", c.name, text), c.limit)}
@@ -84,10 +84,10 @@ func unitHealth(unit map[string]string) (health.Status, string) {
 	case "activating":
 		// systemd resets this counter when the unit is started manually.
 		if restarts := unit["NRestarts"]; restarts != "" && restarts != "0" {
-			return health.Critical, fmt.Sprintf("%s: it ended by itself, and systemd has restarted it %s times", state, restarts)
+			return health.Critical, fmt.Sprintf("%s: it exited, and systemd has restarted it %s times", state, restarts)
 		}
 		if strings.HasPrefix(unit["SubState"], "auto-restart") {
-			return health.Critical, state + ": it ended by itself, and systemd will restart it"
+			return health.Critical, state + ": it exited, and systemd will restart it"
 		}
 		return health.Warning, state
 	case "inactive", "failed", "deactivating", "maintenance":
@@ -95,7 +95,7 @@ func unitHealth(unit map[string]string) (health.Status, string) {
 		case "not-found":
 			return health.Critical, "does not exist"
 		case "masked":
-			return health.Critical, state + ": it is masked, so that nothing can start it"
+			return health.Critical, state + ": it is masked and cannot be started"
 		case "bad-setting", "error":
 			return health.Critical, state + ": systemd cannot load its unit file (" + load + ")"
 		}

@@ -53,11 +53,11 @@ func fileFault(path string) string {
 	case err != nil:
 		return err.Error()
 	case info.IsDir():
-		return "it is a folder, not a program"
+		return "it is a directory, not a program"
 	case !info.Mode().IsRegular():
 		return "it is not a regular file"
 	case info.Mode()&0o111 == 0:
-		return fmt.Sprintf("it has no execute permission (its mode is %s): chmod +x sets it", info.Mode())
+		return fmt.Sprintf("it has no execute permission (mode %s); run chmod +x", info.Mode())
 	}
 	return ""
 }
@@ -68,7 +68,7 @@ func missingFault(path string) string {
 		return fmt.Sprintf("it is a link to %s, which does not exist", target)
 	}
 	if first, _, ok := strings.Cut(path, " "); ok && fileFault(first) == "" {
-		return fmt.Sprintf("no such file or directory: the program is %s, and each of its arguments has to be an element of its own", first)
+		return fmt.Sprintf("no such file or directory: the program is %s; pass each argument as a separate list element", first)
 	}
 	return "no such file or directory"
 }
@@ -82,19 +82,19 @@ func contentFault(start []byte) string {
 	case len(start) == 0:
 		return ""
 	case hasWindowsLineEnds(start):
-		return fmt.Sprintf("it has Windows line ends (CR LF), so that its first line asks for %q", bytes.TrimLeft(line, " \t"))
+		return fmt.Sprintf("it has Windows line endings (CR LF), so its interpreter is read as %q", bytes.TrimLeft(line, " \t"))
 	case script:
 		words := strings.Fields(string(line))
 		if len(words) == 0 {
 			return "its first line names no interpreter after #!"
 		}
 		if fault := fileFault(words[0]); fault != "" {
-			return fmt.Sprintf("its first line asks for the interpreter %s: %s", words[0], fault)
+			return fmt.Sprintf("cannot use its interpreter %s: %s", words[0], fault)
 		}
 	case bytes.HasPrefix(start, []byte("\xef\xbb\xbf")):
-		return "it begins with a byte-order mark, and has to begin with #! and an interpreter, as in #!/bin/sh"
+		return "it begins with a byte-order mark, but must begin with #! and an interpreter, as in #!/bin/sh"
 	case bytes.HasPrefix(start, []byte("\xff\xfe")), bytes.HasPrefix(start, []byte("\xfe\xff")):
-		return "it is text in UTF-16, and has to be in UTF-8"
+		return "it is encoded as UTF-16; save it as UTF-8"
 	case !bytes.Contains(start, []byte{0}):
 		return "it does not begin with #! and an interpreter, as in #!/bin/sh"
 	}
@@ -123,9 +123,9 @@ func startError(path string, err error) error {
 	switch {
 	case fault != "":
 	case errors.Is(err, fs.ErrNotExist):
-		fault = "the loader that it needs is not on this machine: it was built for another system"
+		fault = "its dynamic loader is missing: it was built for another system"
 	case errors.Is(err, syscall.ENOEXEC):
-		fault = "it is empty, or was built for another kind of machine"
+		fault = "it is empty, or was built for another architecture"
 	case errors.Is(err, fs.ErrPermission):
 		fault = "permission denied: the agent's user may not execute it, or its file system is mounted with noexec"
 	default:

@@ -64,13 +64,13 @@ func urlFault(text string) string {
 	}
 	u, err := url.Parse(text)
 	if err != nil {
-		return "is no URL: " + cause(err)
+		return "is not a valid URL: " + cause(err)
 	}
 	if u.Hostname() == "" {
-		return fmt.Sprintf("names no host in %q", shorten(u.Redacted()))
+		return fmt.Sprintf("has no host in %q", shorten(u.Redacted()))
 	}
 	if port := u.Port(); port != "" && !isPort(port) {
-		return fmt.Sprintf("has the port %q, which is not from 1 to %d", shorten(port), MaxPort)
+		return fmt.Sprintf("has the port %q, which is not between 1 and %d", shorten(port), MaxPort)
 	}
 	return ""
 }
@@ -83,7 +83,7 @@ func hostPortFault(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		if _, err := netip.ParseAddr(address); err == nil || !strings.ContainsAny(address, ":[]") {
-			return fmt.Sprintf("has no port: write a host and a port, as in %q", net.JoinHostPort(shorten(address), "8080"))
+			return fmt.Sprintf("has no port: specify a host and a port, as in %q", net.JoinHostPort(shorten(address), "8080"))
 		}
 		return `must be a host and a port, as in "127.0.0.1:8080" or "[::1]:8080"`
 	}
@@ -97,7 +97,7 @@ func hostPortFault(address string) string {
 		}
 	}
 	if !isPort(port) {
-		return fmt.Sprintf("has the port %q, which is not from 1 to %d", shorten(port), MaxPort)
+		return fmt.Sprintf("has the port %q, which is not between 1 and %d", shorten(port), MaxPort)
 	}
 	return ""
 }

@@ -37,7 +37,7 @@ func (d *Definition) Validate() error {
 	}
 	for _, text := range []struct{ what, value string }{{"ID", d.ID}, {"Name", d.Name}, {"Notes", d.Notes}} {
 		if len(text.value) > health.MaxText {
-			return invalid("Invalid check: %s has %d bytes, %d are possible", text.what, len(text.value), health.MaxText)
+			return invalid("Invalid check: %s has %d bytes; the limit is %d", text.what, len(text.value), health.MaxText)
 		}
 	}
 	if !printable(d.ID) {
@@ -61,7 +61,7 @@ func (d *Definition) ValidateRequest() error {
 	case !knownStatus(d.Status):
 		return invalid("Bad check status")
 	case d.ID == "" && !printable(d.Name):
-		return invalid("Invalid check: name %q, which is the ID too, must have printable characters only", d.Name)
+		return invalid("Invalid check: name %q is also the ID and must have printable characters only", d.Name)
 	}
 	return d.Validate()
 }
@@ -111,7 +111,7 @@ func (r *Registration) ValidateService() error {
 		return invalid("Invalid Weights: %v", err)
 	}
 	if s.SocketPath != "" && (s.Address != "" || s.Port != 0) {
-		return invalid("Invalid service: a socket path (%q) excludes an address and a port", s.SocketPath)
+		return invalid("Invalid service: a socket path (%q) cannot be combined with an address or a port", s.SocketPath)
 	}
 	if err := validatePort("port", s.Port); err != nil {
 		return err
@@ -120,7 +120,7 @@ func (r *Registration) ValidateService() error {
 		return invalid("Validation failed: 1 error occurred:\n\t* zone cannot be set without region\n\n")
 	}
 	if len(r.Checks) > MaxChecks {
-		return invalid("Invalid service: %d checks are more than the %d that one service may have", len(r.Checks), MaxChecks)
+		return invalid("Invalid service: %d checks exceed the limit of %d per service", len(r.Checks), MaxChecks)
 	}
 	return validateTaggedAddresses(s)
 }

@@ -66,7 +66,7 @@ func TestRequestRules(t *testing.T) {
 		{"good", Definition{Name: "c", TTL: 1, Status: "warning"}, ""},
 		{"no name", Definition{ID: "c", TTL: 1}, "Missing check name"},
 		{"unknown status", Definition{Name: "c", TTL: 1, Status: "splendid"}, "Bad check status"},
-		{"name that no path can carry", Definition{Name: "c\n", TTL: 1}, `Invalid check: name "c\n", which is the ID too, must have printable characters only`},
+		{"name that no path can carry", Definition{Name: "c\n", TTL: 1}, `Invalid check: name "c\n" is also the ID and must have printable characters only`},
 		{"such a name with an ID", Definition{Name: "c\n", ID: "c", TTL: 1}, ""},
 		{"ID that no path can carry", Definition{Name: "c", ID: "c\x00", TTL: 1}, `Invalid check: ID "c\x00" must have printable characters only`},
 		{"name and ID of other letters", Definition{Name: "ü c/1", ID: "é c/1", TTL: 1}, ""},
@@ -113,7 +113,7 @@ func TestRegistrationRules(t *testing.T) {
 		{"name and ID of other letters", web(func(s *catalog.Service) { s.Name, s.ID = "ü w/1", "é #1?" }), ""},
 		{"proxy that is nested too deeply", web(func(s *catalog.Service) { s.Proxy = []byte(strings.Repeat("[", 65) + strings.Repeat("]", 65)) }),
 			"Invalid service proxy: the JSON is nested 65 levels deep; the limit is 64"},
-		{"socket and port", web(func(s *catalog.Service) { s.SocketPath = "/s"; s.Port = 1 }), `Invalid service: a socket path ("/s") excludes an address and a port`},
+		{"socket and port", web(func(s *catalog.Service) { s.SocketPath = "/s"; s.Port = 1 }), `Invalid service: a socket path ("/s") cannot be combined with an address or a port`},
 		{"highest port", web(func(s *catalog.Service) { s.Port = 65535 }), ""},
 		{"port above all", web(func(s *catalog.Service) { s.Port = 65536 }), "Invalid service: port 65536 is not between 0 and 65535"},
 		{"negative port", web(func(s *catalog.Service) { s.Port = -1 }), "Invalid service: port -1 is not between 0 and 65535"},
@@ -145,7 +145,7 @@ func TestRegistrationRules(t *testing.T) {
 		{"check without a kind", Registration{Service: catalog.Service{Name: "x"}, Checks: []Definition{{}}},
 			"Invalid check: TTL must be > 0 for TTL checks"},
 		{"too many checks", Registration{Service: catalog.Service{Name: "x"}, Checks: make([]Definition, 257)},
-			"Invalid service: 257 checks are more than the 256 that one service may have"},
+			"Invalid service: 257 checks exceed the limit of 256 per service"},
 	} {
 		expectFault(t, c.about, c.reg.Validate(), mvcc.Invalid, c.fault)
 		c.reg.Normalize()
