@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/muster-sd/muster/agent/charset"
 	"github.com/muster-sd/muster/agent/files"
 )
 
@@ -188,7 +189,7 @@ func readKeys(path string) ([][]byte, error) {
 		return nil, err
 	}
 	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, maxKeyFile+1))
+	text, err := io.ReadAll(io.LimitReader(charset.NewReader(file), maxKeyFile+1))
 	if err != nil {
 		return nil, err
 	}

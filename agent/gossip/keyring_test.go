@@ -173,6 +173,8 @@ func TestDamagedKeyFile(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                     "expected a JSON array",
 		`["c2VjcmV0", "x"]`:    "expected a JSON array",
+		"\ufeff[]\r\n":         "file has 0 keys",
+		"\xff\xfe[\x00]\x00":   "file has 0 keys",
 		`[]`:                   "file has 0 keys",
 		`["c2VjcmV0"]`:         "key 1 has 6 bytes",
 		`{"a": "c2VjcmV0c2Vj"`: "expected a JSON array",

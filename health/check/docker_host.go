@@ -1,6 +1,7 @@
 package check
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -13,6 +14,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/muster-sd/muster/agent/charset"
 )
 
 // Defaults for the address of the Docker API.
@@ -90,7 +93,15 @@ func dockerTLS(env func(string) string, verify bool) (*tls.Config, error) {
 	if missing(certificate) && missing(key) && !(chosen && missing(folder)) {
 		return config, nil
 	}
-	own, err := tls.LoadX509KeyPair(certificate, key)
+	certificatePEM, err := readPEM(certificate)
+	if err != nil {
+		return nil, err
+	}
+	keyPEM, err := readPEM(key)
+	if err != nil {
+		return nil, err
+	}
+	own, err := tls.X509KeyPair(certificatePEM, keyPEM)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +116,7 @@ func missing(path string) bool {
 
 // dockerAuthority loads a CA file.
 func dockerAuthority(path string) (*x509.CertPool, error) {
-	text, err := os.ReadFile(path)
+	text, err := readPEM(path)
 	if err != nil {
 		return nil, err
 	}
@@ -114,4 +125,18 @@ func dockerAuthority(path string) (*x509.CertPool, error) {
 		return nil, fmt.Errorf("%s contains no certificate", path)
 	}
 	return roots, nil
+}
+
+// readPEM reads a PEM file in any Unicode encoding and with any line ending.
+func readPEM(path string) ([]byte, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	// Text between the blocks may be in a legacy encoding, which encoding/pem ignores.
+	if decoded, err := charset.Decode(text); err == nil {
+		text = decoded
+	}
+	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
+	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n")), nil
 }

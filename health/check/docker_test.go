@@ -370,3 +370,26 @@ func TestDockerHost(t *testing.T) {
 		}
 	}
 }
+
+func TestDockerCertificatesWithByteOrderMark(t *testing.T) {
+	server := httptest.NewTLSServer(http.NotFoundHandler())
+	defer server.Close()
+	names := []string{"ca.pem", "cert.pem", "key.pem"}
+	for _, ending := range []string{"\r\n", "\r"} {
+		dir := writeCertificates(t, server, names...)
+		for _, name := range names {
+			path := filepath.Join(dir, name)
+			text, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(path, []byte("\ufeff"+strings.ReplaceAll(string(text), "\n", ending)), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		config, err := dockerTLS(func(string) string { return dir }, true)
+		if err != nil || config.RootCAs == nil || len(config.Certificates) != 1 {
+			t.Errorf("line ending %q: certificates were not loaded: %v", ending, err)
+		}
+	}
+}
