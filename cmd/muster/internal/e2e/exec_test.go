@@ -119,7 +119,7 @@ disable_remote_exec = %v`, i, root, root, i == 4))
 	command, out, errs = start("-node=n3", onNodes)
 	shows(out, "n3: working\n")
 	agents[2].signal(t, syscall.SIGTERM)
-	shows(out, "n3: the agent stops, and has ended the command\n")
+	shows(out, "n3: the command was terminated because the agent is shutting down\n")
 	interrupt(command, out, errs)
 	expectNoChild(t, folder)
 

@@ -93,7 +93,7 @@ watches = [
 	muster("event", "-name=other", "43")
 	expect("event", "42")
 	is("the watch without a right is told of", "1", func() string {
-		return fmt.Sprint(strings.Count(p.out.String(), "a watch cannot ask the agent"))
+		return fmt.Sprint(strings.Count(p.out.String(), "watch query failed"))
 	})
 
 	command := exec.Command(binary(t), "watch", "-http-addr="+s.address(), "-token="+root, "-type=key", "-key=app/a", "cat >> "+path("command"))

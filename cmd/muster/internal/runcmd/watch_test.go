@@ -28,7 +28,7 @@ func TestWatch(t *testing.T) {
 		{[]string{"-type=service", "-service=web", "-tag=v1", "-tag=v2", "-passingonly", "true", "-stale"},
 			clitest.Want{Out: "[\n    {\n        \"Node\": {\n            \"Node\": \"<n&1>\"\n        }\n    }\n]\n"}},
 		{[]string{"-type=event"}, clitest.Want{Out: "[]\n"}},
-		{[]string{"-type=nodes"}, clitest.Want{Err: "cannot watch: the agent answers with status 403: Permission denied", Code: 1}},
+		{[]string{"-type=nodes"}, clitest.Want{Err: "cannot watch: the agent returned status 403: Permission denied", Code: 1}},
 		{[]string{"-type=key", "-key=app/a", "test \"$(cat)\" = '" + watchedEntry + "' &&", "echo $CONSUL_INDEX;", "exit 4"}, clitest.Want{Out: "7\n", Err: "the command failed with exit code 4", Code: 1}},
 		{[]string{"-type=checks", "-shell=false", "sh", "-c", `echo "$1"; exit 1`, "-", "a  b; $x"}, clitest.Want{Out: "a  b; $x\n", Err: "exit code 1", Code: 1}},
 		{[]string{"-type=checks", "-shell=false", "/no/such/program"}, clitest.Want{Err: "cannot run the command: ", Code: 1}},
@@ -36,8 +36,8 @@ func TestWatch(t *testing.T) {
 		{[]string{"-type=roots"}, clitest.Want{Err: `must be one of key, keyprefix, services, nodes, service, checks, event, but is "roots"`, Code: 1}},
 		{[]string{"-type=service", "-service=web", "-passingonly=yes"}, clitest.Want{Err: "for flag -passingonly: parse error: must be true or false", Code: 1}},
 		{[]string{"-type=key"}, clitest.Want{Err: "watch of type key: key must be set", Code: 1}},
-		{[]string{"-type=nodes", "-tag=x"}, clitest.Want{Err: "watch of type nodes: it has no tag", Code: 1}},
-		{[]string{"-type=checks", "-service=a", "-state=critical"}, clitest.Want{Err: "service and state exclude each other", Code: 1}},
+		{[]string{"-type=nodes", "-tag=x"}, clitest.Want{Err: "watch of type nodes: tag is not supported", Code: 1}},
+		{[]string{"-type=checks", "-service=a", "-state=critical"}, clitest.Want{Err: "service and state are mutually exclusive", Code: 1}},
 	} {
 		t.Run(strings.Join(test.args, " "), func(t *testing.T) {
 			stub := clitest.NewAgent(t, responses)
