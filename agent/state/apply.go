@@ -66,6 +66,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 	}
 	b.close()
 	m.view.Store(b.view)
+	m.publishZnodes(&b)
 	return results, b.done, mismatch
 }
 

@@ -22,7 +22,7 @@ func fillValue(tb testing.TB, v reflect.Value, path string, n *int) {
 		v.SetString(fmt.Sprintf("text-%d", *n))
 	case reflect.Bool:
 		v.SetBool(true)
-	case reflect.Int, reflect.Int64:
+	case reflect.Int, reflect.Int32, reflect.Int64:
 		v.SetInt(int64(*n))
 	case reflect.Uint64, reflect.Uint8:
 		v.SetUint(uint64(*n))
@@ -82,7 +82,7 @@ func changeEach(tb testing.TB, v reflect.Value, path string, f func(string)) {
 		v.SetString(v.String() + "x")
 	case reflect.Bool:
 		v.SetBool(!v.Bool())
-	case reflect.Int, reflect.Int64:
+	case reflect.Int, reflect.Int32, reflect.Int64:
 		v.SetInt(v.Int() + 1)
 	case reflect.Uint64, reflect.Uint8:
 		v.SetUint(v.Uint() + 1)

@@ -35,6 +35,8 @@ type Machine struct {
 	hashes  hashMemory
 	applied uint64 // the index of the last log entry, zero after a restore
 	passed  uint64 // the last index that the history will not reach back to, see Expect
+
+	znodeObserver ZnodeObserver
 }
 
 var _ raft.BatchingFSM = (*Machine)(nil)
@@ -83,6 +85,9 @@ func (m *Machine) replace(view *View) {
 	m.hashes.reset(view)
 	m.mismatch.Store(nil)
 	close(old.gone)
+	if m.znodeObserver != nil {
+		m.znodeObserver.Replaced(view.Znodes)
+	}
 }
 
 // snapshot is a view on its way to a snapshot store.

@@ -15,6 +15,7 @@ var schema = newSchema(
 	aclDomain,
 	sessionDomain,
 	preparedDomain,
+	znodeDomain,
 )
 
 // domain declares a table with its row types, commands and queries.

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // View is the immutable replicated state as of Index.
@@ -25,6 +26,7 @@ type View struct {
 	// Sessions are those that can hold keys.
 	Sessions session.Table
 	Prepared prepared.Table
+	Znodes   *znode.Table
 	facts    mvcc.Map[*Fact]
 
 	sum mvcc.Sum
