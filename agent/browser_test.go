@@ -12,8 +12,7 @@ import (
 	"time"
 )
 
-// browserLimit is how long the page may take for what it does at once; a machine that runs
-// many tests is slow.
+// browserLimit is the timeout for each step, generous enough for a busy machine.
 const browserLimit = time.Minute
 
 // browser is a tab of a headless Chromium. It is driven by the DevTools protocol over a pipe,
@@ -26,12 +25,12 @@ type browser struct {
 	mu      sync.Mutex
 	last    int
 	replies map[int]chan json.RawMessage
-	// wrong is what must not happen: errors of the page, breaches of its policy, and dialogs
-	// that only text which became code could open.
-	wrong []string
+	// violations are uncaught exceptions, content security policy reports, and dialogs, which only
+	// injected code would open.
+	violations []string
 }
 
-// openBrowser starts Chromium, or skips the test if there is none.
+// openBrowser starts Chromium.
 func openBrowser(t *testing.T) *browser {
 	t.Helper()
 	path := ""
@@ -41,10 +40,10 @@ func openBrowser(t *testing.T) *browser {
 		}
 	}
 	if path == "" {
-		t.Skip("there is no Chromium on this machine")
+		t.Fatal("-browser requires Chromium on PATH")
 	}
 	args := []string{"--headless", "--remote-debugging-pipe", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
-		"--disable-background-networking", "--disable-component-update", "--user-data-dir=" + t.TempDir()} // it asks nobody but the agent
+		"--disable-background-networking", "--disable-component-update", "--user-data-dir=" + t.TempDir()} // contact only the agent
 	if os.Getuid() == 0 {
 		args = append(args, "--no-sandbox") // Chromium does not start without it as root
 	}
@@ -115,11 +114,11 @@ func (b *browser) listen(from io.Reader) {
 		}
 		switch {
 		case m.Method == "Runtime.exceptionThrown":
-			b.wrong = append(b.wrong, string(m.Params.ExceptionDetails))
+			b.violations = append(b.violations, string(m.Params.ExceptionDetails))
 		case m.Method == "Page.javascriptDialogOpening":
-			b.wrong = append(b.wrong, "a dialog: "+m.Params.Message)
+			b.violations = append(b.violations, "a dialog: "+m.Params.Message)
 		case m.Method == "Log.entryAdded" && m.Params.Entry.Source == "security":
-			b.wrong = append(b.wrong, m.Params.Entry.Text)
+			b.violations = append(b.violations, m.Params.Entry.Text)
 		}
 		b.mu.Unlock()
 	}
@@ -168,7 +167,7 @@ func (b *browser) try(method string, params map[string]any) (map[string]any, err
 		}
 		return reply.Result, nil
 	case <-time.After(browserLimit):
-		return nil, fmt.Errorf("no answer within %v", browserLimit)
+		return nil, fmt.Errorf("no response within %v", browserLimit)
 	}
 }
 
@@ -191,17 +190,17 @@ func (b *browser) eval(expression string) any {
 	return result["result"].(map[string]any)["value"]
 }
 
-// until waits for an expression to be true. What it looks at may not be there yet, nor the page.
+// until waits for an expression to be true, ignoring errors while the page loads.
 func (b *browser) until(expression string) {
 	b.t.Helper()
-	isSo := func() bool {
+	holds := func() bool {
 		reply, err := b.try("Runtime.evaluate", evaluate("Boolean("+expression+")"))
 		result, _ := reply["result"].(map[string]any)
 		return err == nil && result["value"] == true
 	}
-	for end := time.Now().Add(browserLimit); !isSo(); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(browserLimit); !holds(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
-			b.t.Fatalf("not so within %v: %s\nthe page says:\n%v", browserLimit, expression, b.eval("document.body.innerText"))
+			b.t.Fatalf("condition not met within %v: %s\npage text:\n%v", browserLimit, expression, b.eval("document.body.innerText"))
 		}
 	}
 }
@@ -212,13 +211,13 @@ func (b *browser) click(selector, text string) {
 	b.until(fmt.Sprintf("(one(%q, %q).click(), true)", selector, text))
 }
 
-// resize makes the page as wide as on a certain screen.
+// resize sets the viewport width.
 func (b *browser) resize(width int) {
 	b.t.Helper()
 	b.call("Emulation.setDeviceMetricsOverride", map[string]any{"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false})
 }
 
-// fill writes a text into a field, in place of what is there.
+// fill replaces the contents of a field.
 func (b *browser) fill(selector, text string) {
 	b.t.Helper()
 	b.until(fmt.Sprintf("((field) => { field.focus(); field.select(); return document.activeElement === field; })(one(%q))", selector))
@@ -247,24 +246,24 @@ func (b *browser) press(keys ...string) {
 	}
 }
 
-// run is a step of a test, in which the page must do nothing that it must not.
+// run runs a subtest and checks for violations.
 func (b *browser) run(t *testing.T, name string, steps func(t *testing.T)) {
 	t.Run(name, func(t *testing.T) {
 		outer := b.t
 		b.t = t
 		defer func() { b.t = outer }()
+		defer b.checkViolations() // also after a fatal step, whose cause may be a script error
 		steps(t)
-		b.blameless()
 	})
 }
 
-// blameless fails the test if the page did what it must not.
-func (b *browser) blameless() {
+// checkViolations fails the test for each recorded violation.
+func (b *browser) checkViolations() {
 	b.t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, wrong := range b.wrong {
-		b.t.Error(wrong)
+	for _, violation := range b.violations {
+		b.t.Error(violation)
 	}
-	b.wrong = nil
+	b.violations = nil
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// usePageWithTokens uses the views at an agent that denies what no rule allows: as a stranger,
-// as somebody who may see a part, and as who may do everything.
+// usePageWithTokens exercises the views under default-deny ACLs: anonymously, with a restricted
+// token and with a management token.
 func usePageWithTokens(t *testing.T, b *browser) {
 	a := agenttest.Start(t, append(controlled(), agenttest.HCL(`ui_config { enabled = true }`))...)
 	for _, name := range []string{"web", "db"} {
@@ -20,7 +20,7 @@ func usePageWithTokens(t *testing.T, b *browser) {
 	a.Put(t, "/v1/session/create", `{"Name": "nightly import"}`)
 	some := grant(t, a, 1, `service "web" { policy = "read" } node_prefix "" { policy = "read" } key_prefix "app/" { policy = "read" } key "app/own" { policy = "write" }`)
 	logIn := func(secret string) {
-		b.resize(390) // a phone shows one thing at a time, and this must be one
+		b.resize(390) // the login form must be reachable in the single-pane layout
 		defer b.resize(1200)
 		b.open("#/access")
 		b.fill("input[type=password]", secret)
@@ -35,34 +35,34 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		}
 	}
 
-	b.run(t, "a stranger is asked to log in", func(*testing.T) {
+	b.run(t, "an anonymous user is asked to log in", func(*testing.T) {
 		b.call("Page.navigate", map[string]any{"url": a.URL("/ui/")})
 		b.until(`one('.notice', 'not logged in')`)
-		visit(map[string]string{"services": "no service that you may see", "nodes": "no node that you may see", "keys": "no key that you may see", "keys/secret": "key:read",
-			"sessions": "no session that you may see", "servers": "operator:read", "access": "acl:read"})
+		visit(map[string]string{"services": "No services are visible", "nodes": "No nodes are visible", "keys": "No keys are visible", "keys/secret": "key:read",
+			"sessions": "No sessions are visible", "servers": "operator:read", "access": "acl:read"})
 		b.open("#/keys")
 		b.click(".notice a", "Log in")
 		b.until(`one('h1', 'You are not logged in')`)
 	})
-	b.run(t, "a wrong token is refused in words", func(*testing.T) {
+	b.run(t, "an invalid token is rejected", func(*testing.T) {
 		b.open("#/access")
 		b.fill("input[type=password]", "mistyped")
 		b.click("form button", "Log in")
-		b.until(`one('[role=alert]', 'does not know this token')`)
+		b.until(`one('[role=alert]', 'token not found')`)
 	})
-	b.run(t, "a token for a part shows that part", func(*testing.T) {
+	b.run(t, "a restricted token sees filtered data", func(*testing.T) {
 		logIn(some)
-		visit(map[string]string{"nodes": "1 node.", "sessions": "no session that you may see", "servers": "operator:read", "access": "acl:read", "keys/secret": "key:read"})
+		visit(map[string]string{"nodes": "1 node.", "sessions": "No sessions are visible", "servers": "operator:read", "access": "acl:read", "keys/secret": "key:read"})
 		b.open("#/services/web")
 		b.until(`one('.rows a', 'web') && !one('.rows a', 'db') && !one('.notice')`)
 		b.until(`one('.why', 'no rule allows it') || one('.why', 'policy-1')`)
 		b.until(`!one('button', 'Deregister')`)
 		b.open("#/keys/app/others")
-		b.until(`one('button', 'Edit').disabled && one('button', 'Delete').disabled && one('.detail', 'may not change')`)
+		b.until(`one('button', 'Edit').disabled && one('button', 'Delete').disabled && one('.detail', 'Write access denied')`)
 		b.open("#/keys/app/own")
 		b.until(`one('pre.value', 'app/own') && !one('button', 'Edit').disabled && !one('.rows a', 'secret')`)
 	})
-	b.run(t, "who may do everything gives rights to others", func(t *testing.T) {
+	b.run(t, "a management token manages ACLs", func(t *testing.T) {
 		b.open("#/access")
 		b.click("button", "Log out")
 		b.until(`one('h1', 'You are not logged in')`)
@@ -71,7 +71,7 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		b.open("#/access/policies?new")
 		b.fill("form input", markup)
 		b.click("button", "Create")
-		b.until(`one('[role=alert]', 'Name')`) // which the agent refuses
+		b.until(`one('[role=alert]', 'Name')`) // the agent rejects the name
 		b.fill("form input", "web-team")
 		b.fill("label:nth-of-type(2) input", markup)
 		b.fill("textarea", `key_prefix "web/" { policy = "read" }`)
@@ -82,7 +82,7 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		b.fill("textarea", `key_prefix "web/" { policy = "write" }`)
 		a.Put(t, "/v1/acl/policy/"+id, `{"Name": "web-team", "Description": "theirs"}`)
 		b.click("button", "Save")
-		b.until(`one('[role=alert]', 'somebody changed this policy') && !one('button', 'Save').disabled`)
+		b.until(`one('[role=alert]', 'this policy was modified') && !one('button', 'Save').disabled`)
 		b.click("button", "Save")
 		b.until(`one('pre.value', 'write')`)
 		b.open("#/access/tokens?new")
@@ -92,13 +92,13 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		b.until(`one('h1', '<img') && one('.facts a', 'web-team')`)
 		accessor := b.eval(`one('.facts code').textContent`).(string)
 		b.open("#/access")
-		b.until(`one('h2', 'What may a token do')`)
+		b.until(`one('h2', 'Check permissions')`)
 		b.fill("label:nth-of-type(2) input", "web/x")
 		b.fill("label:nth-of-type(4) input", accessor)
 		b.click("button", "Explain")
 		b.until(`one('main [role=status]', 'Allowed') && one('pre.value', 'web/')`)
 		if n := b.eval(`document.querySelectorAll('img').length`); n != 0.0 {
-			t.Errorf("%v elements were made of text", n)
+			t.Errorf("%v elements were created from user input", n)
 		}
 	})
 }

@@ -16,33 +16,34 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-var inBrowser = flag.Bool("browser", false, "test the web page in Chromium")
+var inBrowser = flag.Bool("browser", false, "test the Web UI in Chromium")
 
-// markup is what people may write anywhere, and what no page may take for its own.
+// markup is user input that the UI must never interpret as HTML.
 const markup = `<img src=x onerror=alert(1)><script>alert(2)</script>`
 
-// TestPage uses the web page as people do.
+// TestPage exercises the Web UI in a browser.
 func TestPage(t *testing.T) {
 	if !*inBrowser {
-		t.Skip("it takes a browser: go test ./agent -run TestPage -browser")
+		t.Skip("requires a browser: go test ./agent -run TestPage -browser")
 	}
 	b := openBrowser(t)
 	b.resize(1200)
-	t.Run("everybody may do everything", func(t *testing.T) { usePage(t, b) })
-	t.Run("access control", func(t *testing.T) { usePageWithTokens(t, b) })
+	t.Run("ACLs disabled", func(t *testing.T) { usePage(t, b) })
+	t.Run("ACLs enabled", func(t *testing.T) { usePageWithTokens(t, b) })
+	b.run(t, "screenshot", func(t *testing.T) { takeScreenshot(t, b) })
 }
 
-// usePage uses every view at an agent that denies nothing.
+// usePage exercises every view with ACLs disabled.
 func usePage(t *testing.T, b *browser) {
 	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
 	a.Put(t, "/v1/agent/service/register", `{"Name": "web", "ID": "web-1", "Port": 80, "Tags": ["v2"], "Check": {"CheckID": "up", "TTL": "1h", "Status": "passing"}}`)
 	a.Put(t, "/v1/kv/app/limit", "100\r\n200")
 
-	// What stands between the browser and the agent can cut them off from each other.
+	// The proxy lets the test disconnect the browser from the agent.
 	var lost, resumed atomic.Bool
 	var streams atomic.Int32
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: a.HTTP})
-	proxy.ErrorLog = log.New(io.Discard, "", 0) // the browser ends its questions as it likes
+	proxy.ErrorLog = log.New(io.Discard, "", 0) // the browser cancels requests routinely
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if lost.Load() {
 			panic(http.ErrAbortHandler)
@@ -58,18 +59,18 @@ func usePage(t *testing.T, b *browser) {
 	}))
 	t.Cleanup(site.Close)
 	b.call("Page.navigate", map[string]any{"url": site.URL + "/"})
-	t.Cleanup(func() { b.call("Page.navigate", map[string]any{"url": "about:blank"}) }) // which ends its requests
+	t.Cleanup(func() { b.call("Page.navigate", map[string]any{"url": "about:blank"}) }) // cancels pending requests
 
-	b.run(t, "services follow what happens", func(t *testing.T) {
+	b.run(t, "live updates", func(t *testing.T) {
 		b.click(".rows a", "web")
-		b.until(`one('.why', 'Clients find it.')`)
+		b.until(`one('.why', 'Available.')`)
 		a.Put(t, "/v1/agent/check/fail/up?note=no+disk", "")
-		b.until(`one('.why', 'Clients do not find it.') && one('.checks pre', 'no disk')`)
+		b.until(`one('.why', 'Unavailable') && one('.checks pre', 'no disk')`)
 		b.until(`one('.rows a', 'web').textContent.includes('critical')`)
 		a.Put(t, "/v1/agent/service/register", `{"Name": "later"}`)
 		b.until(`one('.rows a', 'later')`)
 	})
-	b.run(t, "what was typed stays text", func(t *testing.T) {
+	b.run(t, "user input is escaped", func(t *testing.T) {
 		name, err := json.Marshal(markup)
 		if err != nil {
 			t.Fatal(err)
@@ -87,11 +88,11 @@ func usePage(t *testing.T, b *browser) {
 				b.until(fmt.Sprintf(`one(%q, %s)`, selector, name))
 			}
 			if n := b.eval(`document.querySelectorAll('img, #app script').length`); n != 0.0 {
-				t.Errorf("%s: %v elements were made of text", view, n)
+				t.Errorf("%s: %v elements were created from user input", view, n)
 			}
 		}
 	})
-	b.run(t, "an edit overwrites nothing, and is not lost", func(t *testing.T) {
+	b.run(t, "drafts and edit conflicts", func(t *testing.T) {
 		b.open("#/keys/app/limit")
 		b.click(".detail button", "Edit")
 		b.until(`document.activeElement.matches('textarea')`)
@@ -99,7 +100,7 @@ func usePage(t *testing.T, b *browser) {
 		b.click("nav a", "Services")
 		b.until(`one('h1', 'attention')`)
 		b.open("#/keys/app/limit")
-		b.until(`one('.rows a', 'limit').textContent.includes('not saved') && one('textarea').value.length === 8`)
+		b.until(`one('.rows a', 'limit').textContent.includes('unsaved') && one('textarea').value.length === 8`)
 		b.click("button", "Save")
 		b.until(`one('pre.value', '200') && !one('textarea')`)
 		mine, err := a.ReadKey(t.Context(), "app/limit", "")
@@ -118,7 +119,7 @@ func usePage(t *testing.T, b *browser) {
 		b.click("dialog button", "Discard")
 		b.until(`one('pre.value', 'theirs') && !one('textarea')`)
 	})
-	b.run(t, "what was comes back", func(t *testing.T) {
+	b.run(t, "history", func(t *testing.T) {
 		a.Put(t, "/v1/kv/app/colour", "green")
 		a.Put(t, "/v1/kv/app/colour", "blue")
 		b.eval(`location.hash = '#/keys/app/colour'`)
@@ -133,14 +134,23 @@ func usePage(t *testing.T, b *browser) {
 		}
 		b.click("nav a", "Services")
 		b.until(`one('.rows a', 'later')`)
-		b.click("button", "Look back")
+		b.click("button", "History")
 		b.until(`one('.past input')`)
 		b.eval(`((slider) => { slider.value = slider.min; slider.dispatchEvent(new Event('input', { bubbles: true })); })(one('.past input'))`)
 		b.until(`!one('.rows a', 'later')`)
-		b.click("button", "Back to now")
+		b.click("button", "Back to live")
 		b.until(`one('.rows a', 'later')`)
 	})
-	b.run(t, "by keyboard alone", func(t *testing.T) {
+	b.run(t, "a purged value cannot be restored", func(t *testing.T) {
+		a.Put(t, "/v1/kv/app/password", "secret")
+		if status, body, err := a.Do(t.Context(), http.MethodDelete, "/v1/kv/app/password?purge", nil); err != nil || status != http.StatusOK {
+			t.Fatalf("purge: %d %s %v", status, body, err)
+		}
+		b.open("#/keys/app/password")
+		b.click(".step", "Written")
+		b.until(`one('.detail', 'was purged') && !one('button', 'Restore')`)
+	})
+	b.run(t, "keyboard navigation", func(t *testing.T) {
 		b.click("nav a", "Services")
 		b.until(`one('.rows a', 'later')`)
 		b.eval("document.activeElement.blur()")
@@ -176,17 +186,17 @@ func usePage(t *testing.T, b *browser) {
 	})
 	b.run(t, "a lost connection", func(t *testing.T) {
 		b.open("#/services/web")
-		b.until(`one('.why', 'Clients do not find it.')`)
+		b.until(`one('.why', 'Unavailable')`)
 		lost.Store(true)
 		site.CloseClientConnections()
 		b.until(`one('[role=status]', 'Connection lost')`)
 		a.Put(t, "/v1/agent/check/pass/up", "")
 		resumed.Store(false)
 		lost.Store(false)
-		b.until(`one('[role=status]', 'Live') && one('.why', 'Clients find it.')`)
-		agenttest.Eventually(t, "one stream goes on where it was", func() error {
+		b.until(`one('[role=status]', 'Live') && one('.why', 'Available.')`)
+		agenttest.Eventually(t, "exactly one stream resumes", func() error {
 			if n := streams.Load(); n != 1 || !resumed.Load() {
-				return fmt.Errorf("%d are open, gone on: %v", n, resumed.Load())
+				return fmt.Errorf("%d streams open, resumed: %v", n, resumed.Load())
 			}
 			return nil
 		})

@@ -14,13 +14,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// WhyDNS explains what this agent's DNS answers to a question.
+// WhyDNS explains this agent's response to a DNS query.
 func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind string) (*api.DNSReasons, mvcc.Meta, error) {
 	server := e.DNS()
 	if server == nil {
-		return nil, mvcc.Meta{}, &mvcc.Error{Code: mvcc.Invalid, Text: "this agent does not serve DNS: ports.dns is -1, or it has no address for it"}
+		return nil, mvcc.Meta{}, &mvcc.Error{Code: mvcc.Invalid, Text: "this agent does not serve DNS: ports.dns is -1, or no DNS address is configured"}
 	}
-	seen := &seenByBoth{asker: e.Store, token: o.Token, answers: map[string]any{}}
+	seen := &seenByBoth{caller: e.Store, token: o.Token, answers: map[string]any{}}
 	x, err := server.Explain(ctx, seen.through, name, kind)
 	if err != nil {
 		return nil, mvcc.Meta{}, &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
@@ -33,10 +33,10 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	for _, r := range x.Replies {
 		out.Replies = append(out.Replies, api.DNSReply(r))
 	}
-	if seen.refusal == nil && out.Text == "" {
+	if seen.callerErr == nil && out.Text == "" {
 		err = e.dnsInstances(ctx, out, x, seen, o)
 	}
-	if err = cmp.Or(seen.refusal, err); err != nil {
+	if err = cmp.Or(seen.callerErr, err); err != nil {
 		return nil, seen.meta, err
 	}
 	if out.Text == "" && len(out.Answers) == 0 {
@@ -45,33 +45,33 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	return out, seen.meta, nil
 }
 
-// emptyReply says why there is no answer to a question about a name that could have one.
+// emptyReply explains why a valid name has no records.
 func emptyReply(r *api.DNSReasons) string {
 	switch {
 	case r.Service != "" && len(r.Instances) == 0:
-		return fmt.Sprintf("no instance of the service %q is known, or none may be seen", r.Service)
+		return fmt.Sprintf("service %q has no registered instances, or ACLs hide them", r.Service)
 	case r.Service != "":
-		return "every instance is left out"
+		return "all instances are excluded"
 	case r.Code == "NXDOMAIN":
-		return "there is no such name, or it may not be seen"
+		return "the name does not exist, or ACLs hide it"
 	case r.Code == "NOERROR":
 		return "the name has no record of type " + r.Type
 	}
-	return "the catalog could not be asked"
+	return "the catalog query failed"
 }
 
-// dnsInstances explains the instances that a question is about.
+// dnsInstances explains each instance of the queried service.
 func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dnsserver.Explanation, seen *seenByBoth, o mvcc.ReadOptions) error {
-	var found map[instance]bool // that the name asks for
-	without := ""               // why others are not among them
+	var found map[instance]bool // instances that match the name
+	without := ""               // why the others do not
 	switch {
 	case x.Query != "":
 		query, _ := seen.first.(*prepared.Found)
 		if query == nil {
-			out.Text = fmt.Sprintf("there is no prepared query %q, or it may not be used", x.Query)
+			out.Text = fmt.Sprintf("prepared query %q does not exist, or ACLs deny access to it", x.Query)
 			return nil
 		}
-		out.Service, found, without = query.Service, setOf(query.Entries), "the prepared query does not take it"
+		out.Service, found, without = query.Service, setOf(query.Entries), "it does not match the prepared query"
 	case x.Service != "":
 		entries, _ := seen.first.([]health.Entry)
 		found, without = setOf(entries), fmt.Sprintf("it lacks the tag %q", x.Tag)
@@ -95,7 +95,7 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		verdict := byDNS(entry, x.Query == "" && e.OnlyPassing())
 		switch {
 		case !visible[nameOf(entry)]:
-			shown.Reason = "the token that DNS asks with may not read it"
+			shown.Reason = "the agent's DNS token lacks service:read or node:read for it"
 		case !verdict.Answered && (x.Query == "" || !taken):
 			shown.Verdict = verdict
 			shown.Reason = checksText(entry, verdict.Checks)
@@ -110,18 +110,18 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 	return nil
 }
 
-// checksText says which checks are to blame.
-func checksText(e *health.Entry, blamed []string) string {
+// checksText describes the failing checks.
+func checksText(e *health.Entry, failing []string) string {
 	var parts []string
 	for _, c := range e.Checks {
-		if slices.Contains(blamed, c.ID) {
-			parts = append(parts, fmt.Sprintf("check %s of the %s is %s", c.ID, scope(c.ServiceID == ""), c.Status))
+		if slices.Contains(failing, c.ID) {
+			parts = append(parts, fmt.Sprintf("%s check %s is %s", scope(c.ServiceID == ""), c.ID, c.Status))
 		}
 	}
 	return strings.Join(parts, ", ")
 }
 
-// instance names one of a service.
+// instance identifies a service instance.
 type instance struct{ node, id string }
 
 func nameOf(e *health.Entry) instance { return instance{strings.ToLower(e.Node.Name), e.Service.ID} }

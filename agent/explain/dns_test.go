@@ -31,14 +31,14 @@ func TestWhyDNS(t *testing.T) {
 		limits     string
 	}{
 		{"web.service.consul", "", "NOERROR", 2, `dns_config.service_ttl of "web"`, "", []string{
-			"down: check up of the service is critical",
+			"down: service check up is critical",
 			"far: its address is a host name, which is given out, as a CNAME, only if no other instance has an IP address",
 			"same: another instance has the same address"}, "UDP without EDNS: dns_config.udp_answer_limit = 1"},
 		{"v2.web.service.consul.", "srv", "NOERROR", 3, `dns_config.service_ttl of "web"`, "", []string{
-			"down: check up of the service is critical", `same: it lacks the tag "v2"`}, "UDP without EDNS: dns_config.udp_answer_limit = 1"},
-		{"db.service.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", "every instance is left out", []string{"db: check db-up of the service is critical"}, ""},
-		{"none.service.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `no instance of the service "none" is known`, nil, ""},
-		{"none.query.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `there is no prepared query "none"`, nil, ""},
+			"down: service check up is critical", `same: it lacks the tag "v2"`}, "UDP without EDNS: dns_config.udp_answer_limit = 1"},
+		{"db.service.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", "all instances are excluded", []string{"db: service check db-up is critical"}, ""},
+		{"none.service.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `service "none" has no registered instances`, nil, ""},
+		{"none.query.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `prepared query "none" does not exist`, nil, ""},
 		{"none.node.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `there is no node "none"`, nil, ""},
 		{"web.service.dc9.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `there is no datacenter "dc9"`, nil, ""},
 		{"web.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", "no name has this form", nil, ""},
@@ -90,7 +90,7 @@ func TestWhyDNSShowsWhatBothMaySee(t *testing.T) {
 	}
 	for _, c := range []struct{ token, service, code, reasons string }{
 		{root, "web", "NOERROR", "[]"},
-		{root, "db", "NXDOMAIN", "[the token that DNS asks with may not read it]"},
+		{root, "db", "NXDOMAIN", "[the agent's DNS token lacks service:read or node:read for it]"},
 		{dnsToken, "web", "NOERROR", "[]"},
 		{nobody, "web", "NXDOMAIN", ""},
 		{nobody, "db", "NXDOMAIN", ""},

@@ -1,6 +1,6 @@
-// Package explain tells why instances of services are answered or not, where they come
-// from, and when they go. It joins what the catalog and its history say, what this agent
-// knows of its own instances, what gossip says of the others, and what DNS makes of it.
+// Package explain reports why service discovery returns or excludes an instance, how it was
+// registered and when it will be deregistered. It combines the catalog and its history with the
+// agent's local state, gossip membership and DNS behavior.
 package explain
 
 import (
@@ -21,17 +21,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Local is what is registered at this agent.
+// Local provides the state of the instances registered with this agent.
 type Local interface {
 	InstanceState(id string) (local.InstanceState, bool)
 }
 
-// Pool is who the other agents are.
+// Pool provides gossip membership.
 type Pool interface {
 	Members() []gossip.Member
-	// ForgetAfter is how long after it failed a member is forgotten.
+	// ForgetAfter returns how long a failed member is retained.
 	ForgetAfter(m *gossip.Member) time.Duration
-	// Refused is why the pool refuses this agent, or nil.
+	// Refused returns the reason why the pool rejects this agent, or nil.
 	Refused() error
 }
 
@@ -42,8 +42,7 @@ type Explainer struct {
 	Pool  Pool
 	// Datacenter and Node are this agent's own.
 	Datacenter, Node string
-	// OnlyPassing says whether DNS answers only with instances whose checks all pass, as
-	// it is configured now.
+	// OnlyPassing returns the current value of dns_config.only_passing.
 	OnlyPassing func() bool
 	// DNS returns the agent's DNS server, or nil if it has none.
 	DNS func() *dnsserver.Server
@@ -85,7 +84,7 @@ func (e *Explainer) WhyInstance(ctx context.Context, o mvcc.ReadOptions, id stri
 	if known {
 		out.Service, out.Local = here.Service.Name, localReasons(&here)
 	} else {
-		s, meta, err := e.standing(ctx, o, id)
+		s, meta, err := e.catalogInstance(ctx, o, id)
 		if err != nil {
 			return nil, meta, err
 		}
@@ -96,9 +95,9 @@ func (e *Explainer) WhyInstance(ctx context.Context, o mvcc.ReadOptions, id stri
 	case err != nil && (!known || ctx.Err() != nil):
 		return nil, meta, err
 	case err != nil:
-		out.CatalogUnknown = "the catalog cannot be read: " + err.Error()
+		out.CatalogUnknown = "cannot read the catalog: " + err.Error()
 		if refused := e.Pool.Refused(); refused != nil {
-			out.CatalogUnknown += "; the pool refuses this agent: " + refused.Error()
+			out.CatalogUnknown += "; the gossip pool rejects this agent: " + refused.Error()
 		}
 		return out, meta, nil
 	}
@@ -111,17 +110,17 @@ func (e *Explainer) WhyInstance(ctx context.Context, o mvcc.ReadOptions, id stri
 			return out, meta, nil
 		}
 	}
-	out.CatalogUnknown = "the catalog does not know of it"
+	out.CatalogUnknown = "the instance is not in the catalog"
 	if err := e.Pool.Refused(); known && err != nil {
-		out.CatalogUnknown = "the catalog does not know of it: this agent writes nothing there while the pool refuses it: " + err.Error()
+		out.CatalogUnknown = "the instance is not in the catalog: sync is paused while the gossip pool rejects this agent: " + err.Error()
 	} else if known && here.Refused {
-		out.CatalogUnknown = "the catalog does not know of it: it refused the instance, and the log of this agent says why"
+		out.CatalogUnknown = "the instance is not in the catalog: the registration was rejected; see this agent's log"
 	}
 	return out, meta, nil
 }
 
-// standing is an instance on this node that is not registered at this agent.
-func (e *Explainer) standing(ctx context.Context, o mvcc.ReadOptions, id string) (*catalog.Service, mvcc.Meta, error) {
+// catalogInstance looks up an instance on this node that exists only in the catalog.
+func (e *Explainer) catalogInstance(ctx context.Context, o mvcc.ReadOptions, id string) (*catalog.Service, mvcc.Meta, error) {
 	name := e.Node
 	detail, meta, err := api.Read[*catalog.NodeDetail](ctx, e.Store, o, &catalog.NodeServices{Node: name})
 	if err != nil {
@@ -135,10 +134,10 @@ func (e *Explainer) standing(ctx context.Context, o mvcc.ReadOptions, id string)
 		}
 	}
 	return nil, meta, &mvcc.Error{Code: mvcc.Unknown, Text: fmt.Sprintf(
-		"Unknown service ID %q: it is not registered at this agent, and the catalog has no such instance on its node %q", id, name)}
+		"Unknown service ID %q: not registered with this agent or in the catalog for node %q", id, name)}
 }
 
-// explanation is what instances are judged with.
+// explanation holds the context shared by all instances in one response.
 type explanation struct {
 	*Explainer
 	onlyPassing bool
@@ -165,7 +164,7 @@ func (x *explanation) ours(node string) bool { return strings.EqualFold(node, x.
 
 func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
-// timeOrNone is a time as clients read it, nil for none.
+// timeOrNone returns t in UTC, or nil if t is zero.
 func timeOrNone(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
@@ -174,7 +173,7 @@ func timeOrNone(t time.Time) *time.Time {
 	return &t
 }
 
-// instance explains one that is there.
+// instance explains a registered instance.
 func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 	s := r.Service
 	entry := health.Entry{Node: r.Node, Service: s}
@@ -200,7 +199,7 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 	return out
 }
 
-// removed explains an instance that went.
+// removed explains a deregistered instance.
 func (x *explanation) removed(r *state.Reason) *api.RemovedReasons {
 	s := r.Service
 	out := &api.RemovedReasons{Node: s.Node, ServiceID: s.ID, Address: s.Address, Port: s.Port,
@@ -211,48 +210,48 @@ func (x *explanation) removed(r *state.Reason) *api.RemovedReasons {
 	return out
 }
 
-// byDNS is what DNS does with an instance.
+// byDNS reports whether DNS returns an instance.
 func byDNS(e *health.Entry, onlyPassing bool) api.Verdict {
 	weight, ok := e.Weight(onlyPassing)
 	if ok {
 		return api.Verdict{Answered: true, Weight: weight, Checks: []string{}}
 	}
-	return blame(e, func(c *health.Check) bool {
+	return excludedBy(e, func(c *health.Check) bool {
 		return c.Status == health.Critical || onlyPassing && c.Status != health.Passing
 	})
 }
 
-// byPassing is what a read with ?passing does with an instance.
+// byPassing reports whether a read with ?passing returns an instance.
 func byPassing(e *health.Entry) api.Verdict {
 	if api.AllPass(e) {
 		return api.Verdict{Answered: true, Weight: e.Service.Weights.Passing, Checks: []string{}}
 	}
-	return blame(e, func(c *health.Check) bool { return c.Status != health.Passing })
+	return excludedBy(e, func(c *health.Check) bool { return c.Status != health.Passing })
 }
 
-// blame is the verdict on an instance that is not answered: these checks are why.
-func blame(e *health.Entry, guilty func(*health.Check) bool) api.Verdict {
+// excludedBy returns the verdict for an excluded instance, with its failing checks.
+func excludedBy(e *health.Entry, failing func(*health.Check) bool) api.Verdict {
 	v := api.Verdict{Checks: []string{}}
 	for _, c := range e.Checks {
-		if guilty(c) {
+		if failing(c) {
 			v.Checks = append(v.Checks, c.ID)
 		}
 	}
 	return v
 }
 
-// remark is what bears on DNS besides checks.
+// remark describes conditions other than health that affect DNS results.
 func remark(r *api.InstanceReasons) string {
 	if fault := catalog.NotInDNS(r.Service); fault != "" {
-		return "DNS cannot be asked for this service: " + fault
+		return "the service cannot be resolved through DNS: " + fault
 	}
 	if _, err := netip.ParseAddr(r.Address); err != nil && r.Address != "" {
-		return fmt.Sprintf("its address %q is a host name: DNS gives that out, as a CNAME, only if no other instance has an IP address", r.Address)
+		return fmt.Sprintf("its address %q is a hostname, which DNS returns as a CNAME only if no other instance has an IP address", r.Address)
 	}
 	return ""
 }
 
-// scope says whose check it is.
+// scope names the owner of a check.
 func scope(ofNode bool) string {
 	if ofNode {
 		return "node"
@@ -260,8 +259,7 @@ func scope(ofNode bool) string {
 	return "service"
 }
 
-// step is when something was written. What is known of it without the history is
-// its index, or zero.
+// step describes a write. If it predates the history, at most its index is known.
 func (x *explanation) step(s *state.Step, index uint64) api.StepReasons {
 	if s == nil {
 		return api.StepReasons{Index: index, Unknown: x.history.Text}
@@ -297,7 +295,7 @@ func changesOf(r *state.Reason) []*api.ChangeReasons {
 	return out
 }
 
-// localReasons is what this agent knows of an instance of its own.
+// localReasons describes an instance registered with this agent.
 func localReasons(s *local.InstanceState) *api.LocalReasons {
 	out := &api.LocalReasons{FromFile: s.FromFile, Synced: s.Synced, Refused: s.Refused, FlapWindow: local.FlapWindow.String(),
 		Checks: []*api.LocalCheckReasons{}}
@@ -320,7 +318,7 @@ func localReasons(s *local.InstanceState) *api.LocalReasons {
 	return out
 }
 
-// spanText is a time span with its units, empty for none.
+// spanText formats a duration, or returns "" for zero.
 func spanText(d time.Duration) string {
 	if d == 0 {
 		return ""

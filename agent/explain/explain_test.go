@@ -83,13 +83,13 @@ func TestWhy(t *testing.T) {
 		}, verdict{false, false, false, 0, "d-up", "check d-up has deregister_critical_service_after = 1h30m0s"}, "registered"},
 		{"ghost", [][2]string{
 			{"/v1/catalog/register", `{"Node":"legacy","Address":"10.0.0.9","Service":{"Service":"ghost"},"Check":{"CheckID":"g-up","ServiceID":"ghost","Status":"critical"}}`},
-		}, verdict{false, false, false, 0, "g-up", "never by itself"}, "registered"},
+		}, verdict{false, false, false, 0, "g-up", "manual only"}, "registered"},
 		{"esm", [][2]string{
 			{"/v1/catalog/register", `{"Node":"legacy","Address":"10.0.0.9","Service":{"Service":"esm"},"Check":{"CheckID":"e-up","ServiceID":"esm","Status":"critical","Definition":{"DeregisterCriticalServiceAfter":"2h"}}}`},
 		}, verdict{false, false, false, 0, "e-up", "check e-up has DeregisterCriticalServiceAfter = 2h0m0s"}, "registered"},
 		{"strange", [][2]string{
 			{"/v1/catalog/register", `{"Node":"legacy","Address":"10.0.0.9","Service":{"Service":"strange"},"Check":{"CheckID":"s-up","ServiceID":"strange","Status":"unknown"}}`},
-		}, verdict{true, false, false, 1, "s-up", "never by itself"}, "registered"},
+		}, verdict{true, false, false, 1, "s-up", "manual only"}, "registered"},
 	} {
 		t.Run(c.service, func(t *testing.T) {
 			for _, p := range c.puts {
@@ -239,12 +239,12 @@ func TestWhyOfAnAgentsInstance(t *testing.T) {
 	// What somebody else wrote under this node.
 	a.Put(t, "/v1/catalog/register", `{"Node":"n1","Address":"127.0.0.1","SkipNodeUpdate":true,"Service":{"Service":"foreign"}}`)
 	r = why("foreign")
-	if r.Local != nil || r.Catalog == nil || len(r.Catalog.Removal) != 1 || !strings.HasPrefix(r.Catalog.Removal[0].Text, "it is not registered at the agent") {
+	if r.Local != nil || r.Catalog == nil || len(r.Catalog.Removal) != 1 || !strings.HasPrefix(r.Catalog.Removal[0].Text, "it is not registered with its node's agent") {
 		t.Errorf("foreign: %+v", r.Catalog)
 	}
 	// What the catalog has not.
 	a.Put(t, "/v1/catalog/deregister", `{"Node":"n1","ServiceID":"web/1"}`)
-	if r = why("web/1"); r.Local == nil || r.Catalog != nil || r.CatalogUnknown != "the catalog does not know of it" {
+	if r = why("web/1"); r.Local == nil || r.Catalog != nil || r.CatalogUnknown != "the instance is not in the catalog" {
 		t.Errorf("deregistered behind the agent's back: %+v", r)
 	}
 }
@@ -292,7 +292,7 @@ func TestWhyOfAFailedNode(t *testing.T) {
 	c.Eventually("the lost agent answers without the catalog", func() error {
 		return lost.GetJSON(t.Context(), "/v1/agent/why/service/web?stale", &alone)
 	})
-	if alone.Local == nil || alone.Catalog != nil || !strings.HasPrefix(alone.CatalogUnknown, "the catalog cannot be read: ") || alone.History != nil {
+	if alone.Local == nil || alone.Catalog != nil || !strings.HasPrefix(alone.CatalogUnknown, "cannot read the catalog: ") || alone.History != nil {
 		t.Errorf("the lost agent: %+v", alone)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// removal says when an instance will be removed, as far as this agent knows.
+// removal predicts when an instance will be deregistered.
 func (x *explanation) removal(out *api.InstanceReasons, r *state.Reason) {
 	var list []api.Removal
 	add := func(at time.Time, text string, args ...any) {
@@ -29,7 +29,7 @@ func (x *explanation) removal(out *api.InstanceReasons, r *state.Reason) {
 			}
 		}
 	case x.ours(r.Service.Node):
-		add(time.Time{}, "it is not registered at the agent of its node: the next full sync of that agent removes it")
+		add(time.Time{}, "it is not registered with its node's agent, so the next anti-entropy sync removes it")
 	default:
 		x.foreignRemoval(r, add)
 	}
@@ -47,17 +47,17 @@ func (x *explanation) removal(out *api.InstanceReasons, r *state.Reason) {
 	out.Removal = append(out.Removal, list...)
 }
 
-// nodeRemoval says when the whole node goes.
+// nodeRemoval predicts when the instance's node will be deregistered.
 func (x *explanation) nodeRemoval(r *state.Reason, add func(time.Time, string, ...any)) {
 	m, ok := x.members[strings.ToLower(r.Node.Name)]
 	switch {
 	case ok && m.Status == gossip.Failed:
 		after := x.Pool.ForgetAfter(&m)
-		add(m.Since.Add(after), "its node failed, as the agent of %s sees it: the leader forgets a failed node after %s (reconnect_timeout)", x.Node, after)
+		add(m.Since.Add(after), "the agent on %s reports its node as failed; the leader removes a failed node after %s (reconnect_timeout)", x.Node, after)
 	case ok && m.Status == gossip.Left, ok && m.Status == gossip.Leaving:
-		add(time.Time{}, "its node leaves: the leader removes it with all that stands on it")
+		add(time.Time{}, "its node is leaving; the leader removes the node and its services")
 	case !ok && x.wasMember(r):
-		add(time.Time{}, "its node is not a member any more: the leader removes it with all that stands on it")
+		add(time.Time{}, "its node is no longer a member; the leader removes the node and its services")
 	}
 }
 
@@ -66,11 +66,11 @@ func (x *explanation) wasMember(r *state.Reason) bool {
 	return slices.ContainsFunc(r.Checks, func(c state.CheckReason) bool { return c.Check.ID == health.SerfHealth })
 }
 
-// foreignRemoval says when an instance on another node goes that has been critical
-// for long. Only what its checks tell the whole cluster is known here.
+// foreignRemoval predicts the deregistration of a critical instance on another node, using only
+// the check definitions in the catalog.
 func (x *explanation) foreignRemoval(r *state.Reason, add func(time.Time, string, ...any)) {
 	if !x.wasMember(r) {
-		add(time.Time{}, "never by itself: its node has no agent, so it stays until somebody deregisters it")
+		add(time.Time{}, "manual only, because its node has no agent")
 	}
 	asked := false
 	for _, c := range r.Checks {
@@ -80,12 +80,12 @@ func (x *explanation) foreignRemoval(r *state.Reason, add func(time.Time, string
 		after := c.Check.Definition.DeregisterCriticalServiceAfter
 		switch {
 		case after > 0 && c.Turned != nil:
-			add(timeOf(c.Turned.At).Add(after), "check %s has DeregisterCriticalServiceAfter = %s, for whoever runs it", c.Check.ID, after)
+			add(timeOf(c.Turned.At).Add(after), "check %s has DeregisterCriticalServiceAfter = %s, which the check's runner must enforce", c.Check.ID, after)
 		case after > 0:
-			add(time.Time{}, "%s after check %s turned critical, by whoever runs it: %s", after, c.Check.ID, x.history.Text)
+			add(time.Time{}, "%s after check %s became critical, if the check's runner enforces it; %s", after, c.Check.ID, x.history.Text)
 		case x.wasMember(r) && !asked:
 			asked = true
-			add(time.Time{}, "whether its agent removes it (deregister_critical_service_after) is known at node %s alone: ask there for /v1/agent/why/service/%s", r.Node.Name, r.Service.ID)
+			add(time.Time{}, "only the agent on %s knows whether deregister_critical_service_after applies; query its /v1/agent/why/service/%s", r.Node.Name, r.Service.ID)
 		}
 	}
 }

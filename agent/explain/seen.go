@@ -12,21 +12,19 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// seenByBoth is a lookup for DNS whose answers have what DNS may see, with its own token, and
-// who asks for an explanation may see, too. It asks each question once, so that all replies
-// that are explained together come from the same answers.
+// seenByBoth is a DNS lookup restricted to data that both the DNS token and the caller's token can
+// read. It caches each query, so that all parts of an explanation use the same results.
 type seenByBoth struct {
-	asker   api.Reader
+	caller  api.Reader
 	token   string
 	dns     dnsserver.Lookup
-	options mvcc.ReadOptions // with which DNS asks
-	answers map[string]any   // by the question
-	// first is the answer to the first question: the name is about that. Others follow where
-	// it leads to another name.
+	options mvcc.ReadOptions // the DNS server's options
+	answers map[string]any   // results by query
+	// first is the result for the queried name. Later queries resolve CNAME targets.
 	first any
 	meta  mvcc.Meta
-	// refusal is the error that who asks got.
-	refusal error
+	// callerErr is the error from a read with the caller's token.
+	callerErr error
 }
 
 func (s *seenByBoth) through(own dnsserver.Lookup) dnsserver.Lookup {
@@ -34,18 +32,18 @@ func (s *seenByBoth) through(own dnsserver.Lookup) dnsserver.Lookup {
 	return s
 }
 
-// Read answers a question of DNS.
+// Read implements [dnsserver.Lookup].
 func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	key := fmt.Sprintf("%T%+v", q, q)
 	if answer, ok := s.answers[key]; ok {
 		return answer, s.meta, nil
 	}
 	s.options = o
-	forAsker := o
-	forAsker.Token = s.token
-	his, meta, err := s.asker.Read(ctx, forAsker, q)
+	forCaller := o
+	forCaller.Token = s.token
+	allowed, meta, err := s.caller.Read(ctx, forCaller, q)
 	if err != nil {
-		s.refusal = err
+		s.callerErr = err
 		return nil, meta, err
 	}
 	filtered := s.meta.Filtered || meta.Filtered
@@ -55,7 +53,7 @@ func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 	if err != nil {
 		return nil, meta, err
 	}
-	answer := common(own, his)
+	answer := common(own, allowed)
 	s.answers[key] = answer
 	if s.first == nil {
 		s.first = answer
@@ -63,11 +61,11 @@ func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 	return answer, s.meta, nil
 }
 
-// common returns what two answers to the same question both have.
-func common(own, his any) any {
+// common returns the intersection of two results of the same query.
+func common(own, allowed any) any {
 	switch own := own.(type) {
 	case []health.Entry:
-		kept, list := setOf(his.([]health.Entry)), []health.Entry{}
+		kept, list := setOf(allowed.([]health.Entry)), []health.Entry{}
 		for _, e := range own {
 			if kept[nameOf(&e)] {
 				list = append(list, e)
@@ -75,25 +73,25 @@ func common(own, his any) any {
 		}
 		return list
 	case *prepared.Found:
-		other := his.(*prepared.Found)
+		other := allowed.(*prepared.Found)
 		if own == nil || other == nil {
 			return (*prepared.Found)(nil)
 		}
 		kept := setOf(other.Entries)
 		return own.Keep(func(e health.Entry) bool { return kept[nameOf(&e)] })
 	case *catalog.Node:
-		if his.(*catalog.Node) == nil {
-			return his
+		if allowed.(*catalog.Node) == nil {
+			return allowed
 		}
 	case *catalog.AddressOwner:
-		if his.(*catalog.AddressOwner) == nil {
-			return his
+		if allowed.(*catalog.AddressOwner) == nil {
+			return allowed
 		}
 	}
 	return own
 }
 
-// visible are the instances of a service that both may see, whatever their tags.
+// visible returns the instances that both tokens can read, regardless of tags.
 func (s *seenByBoth) visible(ctx context.Context, service string) (map[instance]bool, error) {
 	answer, _, err := s.Read(ctx, s.options, &health.ServiceQuery{Service: service})
 	if err != nil {

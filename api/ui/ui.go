@@ -1,5 +1,5 @@
-// Package ui owns the web page: its files, which are part of the program, and how browsers
-// are to treat them. What the page shows it asks of the HTTP interface, like every client.
+// Package ui serves the embedded files of the Web UI with their security and caching headers.
+// The UI reads its data from the HTTP API like any other client.
 package ui
 
 import (
@@ -16,12 +16,12 @@ import (
 	"time"
 )
 
-// files are sent as they are: there is no build step.
+// files are served unmodified: there is no build step.
 //
 //go:embed page
 var files embed.FS
 
-// kinds are the types of the page's files. The machine's own table may lack them.
+// kinds maps file extensions to content types, which the host's MIME table may lack.
 var kinds = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".css":  "text/css; charset=utf-8",
@@ -30,25 +30,25 @@ var kinds = map[string]string{
 	".txt":  "text/plain; charset=utf-8",
 }
 
-// policy lets the page load what comes with it and ask this agent, and nothing else. Names,
-// outputs and values from the catalog can never become markup or code.
+// policy restricts the UI to its own files and this agent. It prevents names, check output
+// and values from being interpreted as markup or code.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// Page serves the web page. [New] makes one.
+// Page serves the Web UI. Create one with [New].
 type Page struct{ files map[string]*file }
 
-// file is what is sent for a path, made ready by the first who asks.
+// file is the response for one path, prepared on first use.
 type file struct {
 	once          sync.Once
 	plain, zipped []byte
 	kind, tag     string
 }
 
-// New returns the page.
+// New returns a Page that serves the embedded files.
 func New() *Page {
 	p := &Page{map[string]*file{}}
-	// What is embedded can be read.
+	// Reading embedded files cannot fail.
 	_ = fs.WalkDir(files, "page", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			p.files[strings.TrimPrefix(name, "page/")] = &file{}
@@ -58,9 +58,8 @@ func New() *Page {
 	return p
 }
 
-// Serve answers a request for what stands below the page's own path, at, compressed if the
-// client takes that. Addresses that are no files are those of another page, which bookmarks
-// and chats still have: they lead to the same thing here.
+// Serve responds with the file rest under the UI's base path at, compressed if zip is set.
+// Any other path is redirected to a client-side route, so that Consul UI bookmarks work.
 func (p *Page) Serve(w http.ResponseWriter, r *http.Request, at, rest string, zip bool) {
 	if rest == "" {
 		rest = "index.html"
@@ -90,15 +89,15 @@ func (p *Page) Serve(w http.ResponseWriter, r *http.Request, at, rest string, zi
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(body))
 }
 
-// prepare reads and compresses the file of a name.
+// prepare reads and compresses the named file.
 func (f *file) prepare(name string) {
 	f.plain, _ = files.ReadFile("page/" + name)
 	f.kind = kinds[path.Ext(name)]
-	// The tag is a weak one, since it stands for the compressed file too.
+	// The ETag is weak because it covers both encodings.
 	sum := sha256.Sum256(f.plain)
 	f.tag = `W/"` + hex.EncodeToString(sum[:12]) + `"`
 	var out bytes.Buffer
-	// The level is one that there is, and writing to memory cannot fail.
+	// The level is valid, and writing to memory cannot fail.
 	z, _ := gzip.NewWriterLevel(&out, gzip.BestCompression)
 	_, _ = z.Write(f.plain)
 	_ = z.Close()

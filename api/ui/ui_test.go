@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// maxSent is how many compressed bytes the whole page may have.
+// maxSent is the budget for the compressed size of the whole UI.
 const maxSent = 250 << 10
 
 func get(t *testing.T, p *Page, rest string, zip bool, header ...string) *httptest.ResponseRecorder {
@@ -23,7 +23,7 @@ func get(t *testing.T, p *Page, rest string, zip bool, header ...string) *httpte
 	return w
 }
 
-// TestFiles asks for every file that is part of the program.
+// TestFiles requests every embedded file.
 func TestFiles(t *testing.T) {
 	p, sent := New(), 0
 	err := fs.WalkDir(files, "page", func(name string, d fs.DirEntry, err error) error {
@@ -36,10 +36,10 @@ func TestFiles(t *testing.T) {
 			t.Errorf("%s: got %d %v", rest, w.Code, w.Header())
 		}
 		if w.Header().Get("Content-Type") == "" {
-			t.Errorf("%s has no type: name its ending in kinds", path.Ext(rest))
+			t.Errorf("%s has no content type: add the extension to kinds", path.Ext(rest))
 		}
 		if !strings.Contains(w.Header().Get("Content-Security-Policy"), "default-src 'none'") || w.Header().Get("X-Content-Type-Options") != "nosniff" {
-			t.Errorf("%s: browsers are not told to load nothing else: %v", rest, w.Header())
+			t.Errorf("%s: security headers are missing: %v", rest, w.Header())
 		}
 		if again := get(t, p, rest, true, "If-None-Match", w.Header().Get("ETag")); again.Code != http.StatusNotModified || again.Body.Len() > 0 {
 			t.Errorf("%s is sent again: %d", rest, again.Code)
@@ -52,7 +52,7 @@ func TestFiles(t *testing.T) {
 	}
 	t.Logf("the page has %d compressed bytes", sent)
 	if sent > maxSent {
-		t.Errorf("the page has %d compressed bytes, and may have %d", sent, maxSent)
+		t.Errorf("the page has %d compressed bytes, want at most %d", sent, maxSent)
 	}
 }
 

@@ -1,4 +1,4 @@
-// Access control: who one is, what a token may do and why, and all tokens, policies and roles.
+// The ACLs view: login, permission checks, and the lists of tokens, policies and roles.
 
 import { read, send, token } from './agent.js';
 import { Form, Grant, kinds } from './grants.js';
@@ -14,21 +14,21 @@ const nameless = ['operator', 'keyring', 'acl'];
 export function Access({ name, query }) {
   const kind = Object.keys(kinds).find((k) => name.split('/')[0] === k) || 'tokens';
   const [search, find] = useState('');
-  const address = `${name}?${query}`; // after a change one is elsewhere
+  const address = `${name}?${query}`; // every change navigates, which reloads the list
   const me = useRead('/v1/acl/token/self');
   const off = me.error?.status === 401;
   const all = useRead(!off && (me.value || me.error) && `/v1/acl/${kind}`, address);
   const denied = useDenied('acl');
-  if (off) return html`<div class="page"><header class="head"><h1>Access control is off</h1><p>Everybody who reaches this agent may do everything. The key acl.enabled turns it on.</p></header></div>`;
+  if (off) return html`<div class="page"><header class="head"><h1>ACLs are disabled</h1><p>Any client that can reach this agent has full access. Set acl.enabled to enable ACLs.</p></header></div>`;
   const rows = (all.value || []).map((x) => ({ ...x, id: x.AccessorID || x.ID, title: x.Name || x.Description || x.AccessorID || x.ID }))
     .map((x) => ({ ...x, key: `${kind}/${x.id}` })).sort((a, b) => a.title.localeCompare(b.title));
   const shown = rows.filter((r) => matches(search, r.title, r.id, r.Description));
   const list = html`
     <${Search} value=${search} onInput=${find} label=${`Filter ${kind}`} />
-    <${Choice} label="Kind" value=${kind} onChange=${(next) => go(link('access', next))} options=${[['tokens', 'Tokens'], ['policies', 'Policies'], ['roles', 'Roles']]}>
+    <${Choice} label="Type" value=${kind} onChange=${(next) => go(link('access', next))} options=${[['tokens', 'Tokens'], ['policies', 'Policies'], ['roles', 'Roles']]}>
       ${!denied && html`<a class="button" href=${link('access', kind, { new: '' })}>New<span class="unseen"> ${kinds[kind]}</span></a>`}<//>
     <${Rows} rows=${shown} current=${name} label=${kind} href=${(r) => link('access', r.key)} draw=${(r) => html`<span class="name">${r.title}</span><span class="tags">${r.Description !== r.title && r.Description}</span>`} />
-    ${all.value && !shown.length && html`<p class="empty">${rows.length ? `No ${kinds[kind]} matches.` : `There are no ${kind} yet.`}</p>`}
+    ${all.value && !shown.length && html`<p class="empty">${rows.length ? `No matching ${kind}.` : `No ${kind} yet.`}</p>`}
     <${Problem} error=${all.error} />`;
   const one = name.includes('/');
   const detail = one ? html`<${Grant} key=${name} path=${name} editing=${query.has('edit')} />`
@@ -37,18 +37,18 @@ export function Access({ name, query }) {
   return html`<${Split} open=${!name || one || query.has('new')} list=${list}>${detail}<//>`;
 }
 
-// Me says who one is, and takes another token, which stays in this tab.
+// Me shows the current identity and the login form.
 function Me({ me }) {
   const [secret, write] = useState('');
   const [run, busy, error] = useWork();
   const use = (next) => {
     token.set(next);
-    window.location.reload(); // nothing that another could see may stay
+    window.location.reload(); // discard data loaded with the previous token
   };
   const logIn = (event) => {
     event.preventDefault();
     run(async () => {
-      const sent = secret.replace(/[^!-~]/g, ''); // what is copied may have characters that nobody sees
+      const sent = secret.replace(/[^!-~]/g, ''); // pasted text can contain invisible characters
       await send('GET', '/v1/acl/token/self', { headers: { 'X-Consul-Token': sent } });
       use(sent);
     });
@@ -62,10 +62,10 @@ function Me({ me }) {
       <button class="primary" disabled=${busy}>Log in</button>
     </form>
     <${Problem} error=${error} />
-    <p class="quiet">The token is kept in this tab only, and is gone when you close it.</p>`;
+    <p class="quiet">The token is stored only for this tab and is discarded when you close it.</p>`;
 }
 
-// Explain asks which rule allows or denies something.
+// Explain shows which rule allows or denies an operation.
 function Explain() {
   const [ask, set] = useState({ resource: 'key', name: '', access: 'read', accessor: '' });
   const [answer, tell] = useState(null);
@@ -79,16 +79,16 @@ function Explain() {
     run(async () => tell((await read(`/v1/acl/explain?${query}`)).value));
   };
   const by = answer?.By;
-  return html`<h2>What may a token do, and why?</h2>
+  return html`<h2>Check permissions</h2>
     <form class="inline" onSubmit=${explain}>
       <label>Resource <select ...${field('resource')}>${resources.map((r) => html`<option key=${r}>${r}</option>`)}</select></label>
       ${!nameless.includes(ask.resource) && html`<label>Name <input spellcheck=${false} ...${field('name')} /></label>`}
       <label>Access <select ...${field('access')}><option>read</option><option>write</option>${ask.resource === 'key' && html`<option>list</option>`}</select></label>
-      <label>Accessor ID of another token <input spellcheck=${false} placeholder="yours" ...${field('accessor')} /></label>
+      <label>Token accessor ID <input spellcheck=${false} placeholder="current token" ...${field('accessor')} /></label>
       <button disabled=${busy}>Explain</button>
     </form>
     <${Problem} error=${error} />
     ${answer && html`<p role="status"><${Status} is=${answer.Allowed ? 'passing' : 'critical'} quiet /> <b>${answer.Allowed ? 'Allowed' : 'Denied'}</b>${' '}
-      ${by ? `by a rule of ${by.Policy}${by.Role && `, which comes with the role ${by.Role}`}:` : `since no rule is about it, and the default is ${answer.Default}.`}</p>
+      ${by ? `by a rule in ${by.Policy}${by.Role && `, granted through role ${by.Role}`}:` : `by the default policy (${answer.Default}), because no rule matches.`}</p>
       ${by && html`<pre class="value">${by.Rule}</pre>`}`}`;
 }

@@ -7,16 +7,16 @@ export const token = {
   set: (secret) => (secret ? sessionStorage.setItem(tokenKey, secret) : sessionStorage.removeItem(tokenKey)),
 };
 
-// Failure is an error in words for people. Status 0 is an agent that did not answer.
+// Failure is an error with a user-facing message. Status 0 means that the agent is unreachable.
 export class Failure extends Error {
   constructor(status, text) {
-    super(text.trim() || `The agent answered with status ${status}`);
+    super(text.trim() || `The agent returned status ${status}`);
     this.status = status;
   }
 }
 
-// connection tells whether the agent answers, whether the cluster has a leader, whether it denies
-// what no rule allows, and whether it knows the token. lost is the time of the first failure, or null.
+// connection tracks whether the cluster has a leader, the default policy is deny, and the token is
+// valid. lost is the time at which the agent became unreachable, or null.
 export const connection = { lost: null, leader: true, denies: false, known: true, heard: new Set() };
 
 export function tell(change) {
@@ -44,17 +44,17 @@ export async function send(method, path, { body, signal, headers: more } = {}) {
   } catch (error) {
     if (signal?.aborted) throw error;
     tellLost();
-    throw new Failure(0, 'The agent does not answer.');
+    throw new Failure(0, 'The agent is unreachable.');
   }
   tell({ lost: null, denies: response.headers.get('X-Consul-Default-Acl-Policy') === 'deny' });
   if (response.ok || (response.status === 404 && response.headers.has('X-Consul-Index'))) return response;
   const text = await response.text();
   const unknown = text === 'ACL not found';
   if (unknown && headers['X-Consul-Token'] === token.get()) tell({ known: false });
-  throw new Failure(response.status, unknown ? 'The agent does not know this token: it is mistyped, has expired, or was deleted.' : text);
+  throw new Failure(response.status, unknown ? 'ACL token not found. It may be mistyped, expired or deleted.' : text);
 }
 
-// read returns the answer's value, null if there is none, and what its headers tell.
+// read returns the decoded response, or null for a 404, with its metadata.
 export async function read(path, options) {
   const response = await send('GET', path, options);
   const text = await response.text();
@@ -69,7 +69,7 @@ export async function read(path, options) {
   };
 }
 
-// change asks for a change, and returns what the agent says to it.
+// change sends a write request and returns the decoded response.
 export async function change(method, path, body) {
   const text = await (await send(method, path, { body })).text();
   try {

@@ -1,4 +1,4 @@
-// The frame of the page: where one is, whether the data is live, and who one is.
+// The application shell: navigation, connection status and login notice.
 
 import { connection, read, tell, token } from './agent.js';
 import { html, render, useEffect, useState } from './html.js';
@@ -14,21 +14,21 @@ import { Services } from './services.js';
 import { Sessions } from './sessions.js';
 import { span, useNow } from './words.js';
 
-const views = { services: ['Services', Services], nodes: ['Nodes', Nodes], keys: ['Keys', Keys], sessions: ['Sessions', Sessions], servers: ['Servers', Servers], access: ['Access', Access] };
+const views = { services: ['Services', Services], nodes: ['Nodes', Nodes], keys: ['Keys', Keys], sessions: ['Sessions', Sessions], servers: ['Servers', Servers], access: ['ACLs', Access] };
 
-// State says whether the page shows what is, and since when it does not.
+// State shows the connection status.
 function State() {
   const { lost, leader } = useHeard(connection);
   const now = useNow(1000);
-  const text = lost ? 'Connection lost' : !leader ? 'No leader: nothing can be changed' : '';
+  const text = lost ? 'Connection lost' : !leader ? 'No leader: writes are unavailable' : '';
   return html`<span class="state ${text ? 'lost' : ''}" role="status">${text || 'Live'}${lost && html`<span aria-hidden="true"> ${span(now - lost)} ago</span>`}</span>`;
 }
 
-// Stranger says that there may be more to see for those who log in.
-function Stranger() {
+// LoginNotice warns that ACLs may be hiding data.
+function LoginNotice() {
   const { denies, known } = useHeard(connection);
   if (known && (!denies || token.get())) return null;
-  return html`<p class="notice">${known ? 'You are not logged in, and see only what everybody may see.' : 'The agent does not know your token: it has expired, or was deleted.'} <a href=${link('access')}>Log in</a></p>`;
+  return html`<p class="notice">${known ? 'You are not logged in. Only data that is readable without a token is shown.' : 'Your token has expired or was deleted.'} <a href=${link('access')}>Log in</a></p>`;
 }
 
 function App() {
@@ -36,7 +36,7 @@ function App() {
   const summary = useLive((view === 'services' || view === 'nodes') && '/v1/health/summary');
   const [self, know] = useState({});
   useEffect(() => {
-    read('/v1/agent/self').then(({ value }) => know(value.Config), () => {}); // not everybody may
+    read('/v1/agent/self').then(({ value }) => know(value.Config), () => {}); // requires agent:read
   }, []);
   useEffect(() => {
     document.addEventListener('keydown', keys);
@@ -56,7 +56,7 @@ function App() {
       <${Past} />
       <${State} />
     </header>
-    ${view !== 'access' && html`<${Stranger} />`}
+    ${view !== 'access' && html`<${LoginNotice} />`}
     <main><${View} key=${view} name=${name} query=${query} summary=${summary} own=${self.NodeName} leader=${leader} /></main>
     <${Question} />`;
 }

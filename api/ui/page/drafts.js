@@ -1,5 +1,4 @@
-// What was typed and is not saved yet. It stays in this tab, wherever one goes meanwhile, until it
-// is saved or given up.
+// Unsaved form input. A draft survives navigation within the tab until it is saved or discarded.
 
 import { useState } from './html.js';
 import { useHeard } from './live.js';
@@ -9,7 +8,7 @@ const drafts = new Map();
 const changes = { heard: new Set() };
 
 window.addEventListener('beforeunload', (event) => {
-  if (drafts.size > 0) event.returnValue = true; // which has the browser ask
+  if (drafts.size > 0) event.returnValue = true; // makes the browser ask for confirmation
 });
 
 function store(id, fields) {
@@ -25,9 +24,8 @@ export function useDrafts() {
   return (id) => drafts.has(id);
 }
 
-// useDraft is what the fields of a form hold: what was typed there before, or else what the form
-// begins with. It returns that, a function that changes some of it, one that forgets it, and one
-// that does so after asking, and tells whether it did.
+// useDraft returns a form's fields, from its draft or from begin, and three functions: update the
+// draft, discard it, and discard it after confirmation.
 export function useDraft(id, begin) {
   const [fields, set] = useState(drafts.get(id) || begin);
   const write = (change) => {
@@ -36,7 +34,7 @@ export function useDraft(id, begin) {
   };
   const forget = () => store(id);
   const giveUp = async () => {
-    const sure = !drafts.has(id) || await confirm({ title: 'Discard your changes?', text: ['What you typed is not saved yet.'], button: 'Discard' });
+    const sure = !drafts.has(id) || await confirm({ title: 'Discard your changes?', text: ['Unsaved changes will be lost.'], button: 'Discard' });
     if (sure) forget();
     return sure;
   };

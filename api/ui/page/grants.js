@@ -1,4 +1,4 @@
-// Tokens, policies and roles: one of them, and the form that creates or changes it.
+// The detail view and the edit form for a token, policy or role.
 
 import { change, name as escape, read } from './agent.js';
 import { useDraft } from './drafts.js';
@@ -12,9 +12,9 @@ import { stamp } from './words.js';
 export const kinds = { tokens: 'token', policies: 'policy', roles: 'role' };
 
 const losses = {
-  tokens: 'Whoever uses it is refused from then on.',
-  policies: 'Tokens and roles that have it lose what it allows.',
-  roles: 'Tokens that have it lose what it allows.',
+  tokens: 'Requests that use this token will be rejected.',
+  policies: 'Tokens and roles with this policy will lose its permissions.',
+  roles: 'Tokens with this role will lose its permissions.',
 };
 
 const links = (of, kind) => of?.length > 0 && of.map((x) => html`<a key=${x.ID} href=${link('access', `${kind}/${x.ID}`)}>${x.Name}</a> `);
@@ -43,16 +43,16 @@ export function Grant({ path, editing }) {
     <${Problem} error=${failure} />
     ${g.Rules !== undefined && html`<pre class="value" tabindex="0" aria-label="Rules">${g.Rules || 'No rules.'}</pre>`}
     <${Facts} of=${[[g.AccessorID ? 'Accessor ID' : 'ID', html`<code>${g.AccessorID || g.ID}</code>`],
-    ['Secret', g.SecretID && html`<details><summary>Show</summary><code>${g.SecretID}</code></details>`],
+    ['Secret ID', g.SecretID && html`<details><summary>Show</summary><code>${g.SecretID}</code></details>`],
     ['Policies', links(g.Policies, 'policies')], ['Roles', links(g.Roles, 'roles')],
-    ['Services', g.ServiceIdentities?.map((s) => s.ServiceName).join(', ')], ['Nodes', g.NodeIdentities?.map((n) => n.NodeName).join(', ')],
-    ['Templates', g.TemplatedPolicies?.map((t) => `${t.TemplateName} ${t.TemplateVariables?.Name || ''}`).join(', ')],
+    ['Service identities', g.ServiceIdentities?.map((s) => s.ServiceName).join(', ')], ['Node identities', g.NodeIdentities?.map((n) => n.NodeName).join(', ')],
+    ['Templated policies', g.TemplatedPolicies?.map((t) => `${t.TemplateName} ${t.TemplateVariables?.Name || ''}`).join(', ')],
     ['Created', g.CreateTime && stamp(g.CreateTime)], ['Expires', g.ExpirationTime && stamp(g.ExpirationTime)]]} />`;
 }
 
 const rules = 'service "web" { policy = "read" }\nkey_prefix "web/" { policy = "write" }';
 
-// Picked is a box to tick for each policy or role, in a field of a form.
+// Picked renders a checkbox for each policy or role.
 function Picked({ kind, field, fields, write }) {
   const all = useRead(`/v1/acl/${kind}`).value || [];
   const has = (x) => fields[field].some((y) => y.ID === x.ID);
@@ -61,14 +61,14 @@ function Picked({ kind, field, fields, write }) {
     <input type="checkbox" checked=${has(x)} onChange=${() => pick(x)} /> <span>${x.Name} <span class="quiet">${x.Description}</span></span></label>`)}</fieldset>`;
 }
 
-// bodies are what a form sends, of its fields and of what was there.
+// bodies build the request body for each type from the form's fields.
 const bodies = {
   tokens: ({ Name, Rules, ExpirationTTL, ...rest }) => ({ ...rest, ...(ExpirationTTL && { ExpirationTTL }) }),
   policies: ({ Policies, Roles, ExpirationTTL, ...rest }) => rest,
   roles: ({ Rules, Roles, ExpirationTTL, ...rest }) => rest,
 };
 
-// Form creates a token, policy or role, or changes one, unless somebody else did meanwhile.
+// Form creates or updates a token, policy or role, and warns of concurrent changes.
 export function Form({ kind, of }) {
   const id = of?.AccessorID || of?.ID || '';
   const [fields, write, forget, giveUp] = useDraft(`access/${kind}/${id}`, { Name: '', Description: '', Rules: '', Policies: [], Roles: [], ExpirationTTL: '', ...of });
@@ -81,7 +81,7 @@ export function Form({ kind, of }) {
       const { Hash } = id ? (await read(address)).value : fields;
       if (Hash !== fields.Hash) {
         write({ Hash });
-        throw new Error(`Not saved, because somebody changed this ${kinds[kind]} meanwhile. To replace that with yours, save again.`);
+        throw new Error(`Not saved: this ${kinds[kind]} was modified while you were editing it. Save again to overwrite that change.`);
       }
       const saved = await change('PUT', address, bodies[kind](fields));
       forget();
@@ -92,7 +92,7 @@ export function Form({ kind, of }) {
   return html`<form class="editor" onSubmit=${save}>
     ${kind !== 'tokens' && html`<label>Name <input required spellcheck=${false} ...${field('Name')} /></label>`}
     <label>Description <input ...${field('Description')} /></label>
-    ${kind === 'tokens' && !id && html`<label>Expires after <input placeholder="never, or a time as in 24h" ...${field('ExpirationTTL')} /></label>`}
+    ${kind === 'tokens' && !id && html`<label>Expires after <input placeholder="A duration such as 24h; empty for no expiration" ...${field('ExpirationTTL')} /></label>`}
     ${kind === 'policies' ? html`<label>Rules <textarea spellcheck=${false} readonly=${busy} placeholder=${rules} ...${field('Rules')}></textarea></label>`
     : html`<${Picked} kind="policies" field="Policies" fields=${fields} write=${write} />`}
     ${kind === 'tokens' && html`<${Picked} kind="roles" field="Roles" fields=${fields} write=${write} />`}

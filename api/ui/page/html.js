@@ -1,5 +1,5 @@
-// What draws the page: Preact 11.3.0 with its hooks, and htm 3.1.1, as they were published but
-// for the path of an import. All text goes into the page as text: nothing here makes markup.
+// Rendering: Preact 11.3.0 with hooks and htm 3.1.1, unmodified except for one import path.
+// Strings are always inserted as text, never as markup.
 import { h } from './lib/preact.js';
 import htm from './lib/htm.js';
 

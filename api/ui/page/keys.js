@@ -1,5 +1,4 @@
-// Keys as a tree, and one with its value. Nothing can be changed until one chooses to edit, and
-// what changed meanwhile is never overwritten.
+// The KV tree and editor. All writes use check-and-set.
 
 import { change, name as escape, read } from './agent.js';
 import { useDraft, useDrafts } from './drafts.js';
@@ -15,11 +14,11 @@ import { bytes as size, count } from './words.js';
 const shownText = 64 << 10;
 const shownBytes = 512;
 
-// parentsOf are the folders that a key or a folder is in.
+// parentsOf returns the parent prefixes of a key.
 const parentsOf = (key) => [...key.replace(/\/$/, '').matchAll(/\//g)].map((m) => key.slice(0, m.index + 1));
 
-// useTree returns the rows of the folders that are open. Any change of any key moves the index
-// of the root, and has them read again.
+// useTree returns the rows of the expanded folders. Any KV write advances the root's index, which
+// reloads them.
 function useTree(opened) {
   const root = useLive('/v1/kv/?keys&separator=/');
   const version = useMemo(() => ({}), [opened, root.value]);
@@ -64,21 +63,21 @@ export function Keys({ name, query }) {
     <div class="bar"><span class="quiet">${found ? count(found.length, 'key') : ''}</span><a class="button" href=${link('keys', name.endsWith('/') ? name : parentsOf(name).at(-1) || '', { new: '' })}>New key</a></div>
     <${Rows} tree rows=${rows} current=${name} label="Keys" href=${(r) => link('keys', r.key)} onKey=${onKey}
       attributes=${(r) => ({ 'aria-level': r.level, 'aria-expanded': r.folder ? String(r.open) : null, ...(r.folder && { onClick: () => toggle(r) }) })}
-      draw=${(r) => html`<span class=${`name ${r.folder ? 'folder' : ''} ${r.open ? 'unfolded' : ''}`} style=${{ paddingLeft: `${(r.level - 1) * 16}px` }}>${r.text || '(empty)'}</span>${isDraft(`keys/${r.key}`) && html`<b class="tally">not saved</b>`}`} />
-    ${root.value && !rows.length && html`<p class="empty">${found ? 'No key matches.' : none('key', root)}</p>`}
+      draw=${(r) => html`<span class=${`name ${r.folder ? 'folder' : ''} ${r.open ? 'unfolded' : ''}`} style=${{ paddingLeft: `${(r.level - 1) * 16}px` }}>${r.text || '(empty)'}</span>${isDraft(`keys/${r.key}`) && html`<b class="tally">unsaved</b>`}`} />
+    ${root.value && !rows.length && html`<p class="empty">${found ? 'No matching keys.' : none('key', root)}</p>`}
     <${Problem} error=${root.error} />`;
   const isNew = query.has('new');
   return html`<${Split} open=${name || isNew} list=${list}>
-    ${isNew ? html`<${NewKey} below=${name} />` : name ? html`<${Key} key=${name} name=${name} />` : html`<p class="empty">Choose a key to see its value.</p>`}<//>`;
+    ${isNew ? html`<${NewKey} below=${name} />` : name ? html`<${Key} key=${name} name=${name} />` : html`<p class="empty">Select a key to see its value.</p>`}<//>`;
 }
 
-// flagsOf reads a number that may be greater than those that JSON.parse keeps exactly.
+// flagsOf extracts the flags as a string, because JSON.parse would round a 64-bit integer.
 const flagsOf = (text) => text.match(/"Flags":\s*(\d+)/)?.[1] || '0';
 
 function Key({ name }) {
   const path = `/v1/kv/${escape(name)}`;
   const live = useLive(path);
-  const life = useRead(live.value && !moment.at && `${path}?stale`, live.index).headers?.get('X-Muster-Ttl'); // which no stream tells
+  const ttl = useRead(live.value && !moment.at && `${path}?stale`, live.index).headers?.get('X-Muster-Ttl'); // the stream omits the TTL
   const denied = useDenied('key', name);
   const isDraft = useDrafts();
   const [editing, edit] = useState(isDraft(`keys/${name}`));
@@ -86,36 +85,36 @@ function Key({ name }) {
   const head = (more) => html`<${Head} view="keys" kind="Key" name=${name}>${more}<//><${Problem} error=${live.error} />`;
   if (live.value === undefined) return head();
   const flags = flagsOf(live.text);
-  if (editing && !moment.at) return html`${head()}<${Editor} name=${name} entry=${entry} flags=${flags} life=${life} onEnd=${() => edit(false)} />`;
-  if (!entry) return html`${head(html`<p class="quiet">${name.endsWith('/') ? 'A folder: it has no value of its own.' : 'This key does not exist.'}</p>`)}<${History} name=${name} denied=${denied} />`;
+  if (editing && !moment.at) return html`${head()}<${Editor} name=${name} entry=${entry} flags=${flags} ttl=${ttl} onEnd=${() => edit(false)} />`;
+  if (!entry) return html`${head(html`<p class="quiet">${name.endsWith('/') ? 'This prefix has no value of its own.' : 'This key does not exist.'}</p>`)}<${History} name=${name} denied=${denied} />`;
   const value = fromBase64(entry.Value);
   const text = asText(value);
   const remove = async () => {
-    if (!await confirm({ title: `Delete ${name}?`, text: ['The key and its value go, unless somebody changes it before. Who watches it is told.'], button: 'Delete' })) return;
-    if (!await change('DELETE', `${path}?cas=${entry.ModifyIndex}`)) await confirm({ title: 'Not deleted', text: ['The key changed meanwhile. Look at it again first.'], button: 'OK' });
+    if (!await confirm({ title: `Delete ${name}?`, text: ['The key will be deleted unless it has been modified in the meantime. Watchers will be notified.'], button: 'Delete' })) return;
+    if (!await change('DELETE', `${path}?cas=${entry.ModifyIndex}`)) await confirm({ title: 'Not deleted', text: ['The key was modified. Review its current value and try again.'], button: 'OK' });
   };
-  const fixed = moment.at ? 'This is a value of the past.' : denied;
-  const why = fixed || (text === null ? 'It cannot be edited here, since it is not text.' : lineEnd(text) === null ? 'It cannot be edited here: its lines end in different ways, which a text field would change.' : '');
+  const fixed = moment.at ? 'Historical values are read-only.' : denied;
+  const why = fixed || (text === null ? 'Binary values cannot be edited here.' : lineEnd(text) === null ? 'This value cannot be edited here, because the editor would not preserve its line endings.' : '');
   return html`${head(html`<div class="buttons">
       <button type="button" disabled=${why !== ''} onClick=${() => edit(true)}>Edit</button>
       <${Download} name=${name} value=${value} />
       <button type="button" disabled=${fixed !== ''} onClick=${remove}>Delete</button>
     </div>${why && html`<p class="quiet">${why}</p>`}`)}
     <${Value} bytes=${value} text=${text} />
-    <${Facts} of=${[['Size', size(value.length)], ['Flags', flags !== '0' && flags], ['Changed at index', entry.ModifyIndex], ['Created at index', entry.CreateIndex],
+    <${Facts} of=${[['Size', size(value.length)], ['Flags', flags !== '0' && flags], ['Modify index', entry.ModifyIndex], ['Create index', entry.CreateIndex],
     ['Locked by', entry.Session && html`<a href=${link('sessions', entry.Session)}>${entry.Session}</a>`],
-    ['Lives for', life && `${life} s, unless it is written again`]]} />
+    ['TTL', ttl && `${ttl} s remaining`]]} />
     ${!moment.at && html`<${History} name=${name} entry=${entry} denied=${denied} />`}`;
 }
 
-// Value shows bytes as text, or as numbers if they are none.
+// Value renders a value as text or as a hex dump.
 export function Value({ bytes, text }) {
   const [whole, all] = useState(false);
   if (bytes.length === 0) return html`<p class="quiet">The value is empty.</p>`;
   const cut = !whole && bytes.length > (text === null ? shownBytes : shownText);
   const shown = text === null ? dump(whole ? bytes : bytes.subarray(0, shownBytes)) : whole ? text : text.slice(0, shownText);
   return html`<pre class="value" tabindex="0" aria-label="Value">${shown}</pre>
-    ${cut && html`<p class="quiet">This is the beginning of ${size(bytes.length)}. <button type="button" onClick=${() => all(true)}>Show all</button></p>`}`;
+    ${cut && html`<p class="quiet">Truncated; the full value is ${size(bytes.length)}. <button type="button" onClick=${() => all(true)}>Show all</button></p>`}`;
 }
 
 function Download({ name, value }) {
@@ -130,8 +129,8 @@ function Download({ name, value }) {
   return html`<button type="button" onClick=${save}>Download</button>`;
 }
 
-// Editor writes a value only if the key is still what it was when the editing began.
-function Editor({ name, entry, flags, life, onEnd }) {
+// Editor saves a value only if the key has not changed since editing began.
+function Editor({ name, entry, flags, ttl, onEnd }) {
   const field = useRef();
   const [draft, write, forget, giveUp] = useDraft(`keys/${name}`, { index: entry?.ModifyIndex, ...textOf(entry) });
   const [run, busy, error] = useWork();
@@ -146,25 +145,25 @@ function Editor({ name, entry, flags, life, onEnd }) {
     event.preventDefault();
     run(async () => {
       const bytes = new TextEncoder().encode(draft.text.replaceAll('\n', draft.end));
-      if (!await change('PUT', `/v1/kv/${escape(name)}?cas=${draft.index}&flags=${flags}`, bytes)) throw new Error('Not saved, because somebody changed the key meanwhile.');
+      if (!await change('PUT', `/v1/kv/${escape(name)}?cas=${draft.index}&flags=${flags}`, bytes)) throw new Error('Not saved: the key was modified while you were editing it.');
       forget();
       onEnd();
     });
   };
   return html`<form class="editor" onSubmit=${save}>
     ${changed && html`<div class="problem" role="alert">
-      <p>${entry ? 'Somebody changed this key while you edited it. Its value now is:' : 'Somebody deleted this key while you edited it.'}</p>
+      <p>${entry ? 'This key was modified while you were editing it. Its current value is:' : 'This key was deleted while you were editing it.'}</p>
       ${entry && html`<${Value} bytes=${fromBase64(entry.Value)} text=${asText(fromBase64(entry.Value))} />`}
-      <button type="button" onClick=${() => write({ index })}>Go on, and replace it with mine</button>
+      <button type="button" onClick=${() => write({ index })}>Keep my version</button>
     </div>`}
     <textarea ref=${field} aria-label="Value" spellcheck=${false} readonly=${busy} value=${draft.text} onInput=${(e) => write({ text: e.target.value })}></textarea>
-    ${life && html`<p class="quiet">The key lives for a time. Saving makes it stay for good.</p>`}
+    ${ttl && html`<p class="quiet">This key has a TTL. Saving removes the TTL.</p>`}
     <${Problem} error=${error} />
     <div class="buttons"><button class="primary" disabled=${busy || changed}>Save</button><button type="button" onClick=${async () => await giveUp() && onEnd()}>Cancel</button></div>
   </form>`;
 }
 
-// textOf is a value as a text field has it, whose lines end in one way only.
+// textOf normalizes a value's line endings for a textarea, and records the original ending.
 function textOf(entry) {
   const text = asText(fromBase64(entry?.Value)) || '';
   return { text: text.replaceAll('\r\n', '\n'), end: lineEnd(text) };
@@ -176,7 +175,7 @@ function NewKey({ below }) {
   const save = (event) => {
     event.preventDefault();
     run(async () => {
-      if (!await change('PUT', `/v1/kv/${escape(key)}?cas=0`, new TextEncoder().encode(value))) throw new Error(`The key ${key} exists already.`);
+      if (!await change('PUT', `/v1/kv/${escape(key)}?cas=0`, new TextEncoder().encode(value))) throw new Error(`The key ${key} already exists.`);
       forget();
       go(link('keys', key));
     });

@@ -1,15 +1,15 @@
-// Data that keeps itself up to date. The hooks are all that the rest of the page knows of how.
+// Hooks for live data. They hide whether it comes from a stream, a blocking query or polling.
 
 import { read, tellLost } from './agent.js';
 import { useEffect, useState } from './html.js';
 import { follow } from './stream.js';
 
-const wait = 15; // seconds that the agent may hold a question; it adds up to a sixteenth
-const patience = 30_000; // after which a silent agent is taken for lost
+const wait = 15; // blocking query wait in seconds; the agent adds up to 1/16
+const timeout = 30_000; // the connection counts as lost after this long without data
 const retry = 2_000;
-const leastGap = 1_000; // between two questions, however fast things change
+const minInterval = 1_000; // between requests, regardless of the change rate
 
-// moment is the time that is shown in place of now, or null.
+// moment holds the selected point in time, or null for live data.
 export const moment = { at: null, heard: new Set() };
 
 export function show(at) {
@@ -17,22 +17,22 @@ export function show(at) {
   moment.heard.forEach((listener) => listener());
 }
 
-// asOf is a path that asks for the moment that is shown. Only some have a past.
+// asOf adds the selected point in time to a path, if the endpoint supports it.
 export const asOf = (path) => (moment.at && /^\/v1\/(health|catalog|kv)\//.test(path) ? `${path}${path.includes('?') ? '&' : '?'}at=${new Date(moment.at).toISOString()}` : path);
 
 const sleep = (time) => new Promise((done) => setTimeout(done, time));
 
-// shown ends when the tab can be seen. A browser allows six connections to an agent for all of
-// its tabs, so those in the background keep none.
+// shown resolves when the tab is visible. Browsers allow six connections per agent across all
+// tabs, so background tabs hold none.
 function shown() {
   if (!document.hidden) return Promise.resolve();
   return new Promise((done) => document.addEventListener('visibilitychange', done, { once: true })).then(shown);
 }
 
-// keep runs ask again and again while the tab can be seen, until that returns true or somebody
-// calls what keep returns. It alone finds out that the agent is silent, and comes back after
-// errors. ask gets a signal that ends it, and a function to call for every sign of life.
-function keep(ask, fail, every = leastGap) {
+// keep calls ask repeatedly while the tab is visible, until ask returns true or the returned
+// function is called. It handles all timeouts and retries. ask receives an abort signal and a
+// function that resets the timeout.
+function keep(ask, fail, every = minInterval) {
   let abort = new AbortController();
   let over = false;
   const hide = () => document.hidden && abort.abort();
@@ -51,7 +51,7 @@ function keep(ask, fail, every = leastGap) {
         timer = setTimeout(() => {
           tellLost();
           abort.abort();
-        }, patience);
+        }, timeout);
       };
       heard();
       try {
@@ -71,25 +71,24 @@ function keep(ask, fail, every = leastGap) {
   };
 }
 
-// query waits for each change of an answer. Any server may give it, so that there is something
-// to see while there is no leader.
+// query runs a blocking query. It uses stale reads so that the UI works without a leader.
 function query(path, give) {
   const join = path.includes('?') ? '&' : '?';
   let index = 0;
   return async (signal) => {
     const known = index;
-    index = 0; // who answers after an error may be another, with other indexes
+    index = 0; // after an error, a server with different indexes may respond
     const answer = await read(`${path}${join}stale${known ? `&index=${known}&wait=${wait}s` : ''}`, { signal });
     if (answer.index !== known) give(answer);
     index = answer.index < known ? 0 : answer.index;
   };
 }
 
-// failed is a state with an error. What was there stays, unless one may not see it any more.
+// failed adds an error to a state. The previous data is kept unless access was denied.
 const failed = (old, path, error) => (old.path === path && error.status !== 403 ? { ...old, error } : { path, error });
 
-// useLive is {value, index} of a path, drawn again after each change. What was does not change: it
-// is read once.
+// useLive returns {value, index} for a path and re-renders on each change. Historical data is read
+// only once.
 export function useLive(path) {
   const [state, set] = useState({});
   const { at } = useHeard(moment);
@@ -103,8 +102,8 @@ export function useLive(path) {
   return state.path === path ? state : {};
 }
 
-// useRead asks once for each path, and again for each version; but not before the last answer has
-// come, which can take longer than things stay as they are.
+// useRead reads a path once per version. A new version does not cancel a pending request, because
+// versions can change faster than responses arrive.
 export function useRead(path, version, ask = (signal) => read(asOf(path), { signal })) {
   const [state, set] = useState({});
   const due = path && (state.path !== path || state.version !== version);
@@ -115,7 +114,7 @@ export function useRead(path, version, ask = (signal) => read(asOf(path), { sign
         const answer = await ask(signal);
         set({ path, version, ...answer });
       } catch (error) {
-        if (!error.status) throw error; // nobody has answered
+        if (!error.status) throw error; // no response: retry
         set((old) => ({ ...failed(old, path, error), version }));
       }
       return true;
@@ -124,14 +123,14 @@ export function useRead(path, version, ask = (signal) => read(asOf(path), { sign
   return state.path === path ? state : {};
 }
 
-// usePolled asks again and again for what nobody can wait for.
+// usePolled polls an endpoint that does not support blocking queries.
 export function usePolled(path, every = 3000) {
   const [state, set] = useState({});
   useEffect(() => keep(async (signal) => set({ value: (await read(path, { signal })).value }), (error) => set((old) => ({ ...old, error })), every), [path, every]);
   return state;
 }
 
-// useHeard draws a component again whenever connection, or moment, changes.
+// useHeard re-renders a component when a shared object, such as connection, changes.
 export function useHeard(what) {
   const [, draw] = useState(0);
   useEffect(() => {

@@ -1,4 +1,4 @@
-// Nodes: all of them by their health, and one with its checks and what runs on it.
+// The node list, sorted by health, and the node detail view.
 
 import { name as escape } from './agent.js';
 import { NodeActions } from './actions.js';
@@ -22,9 +22,9 @@ export function Nodes({ name, summary, own }) {
     <${Rows} rows=${shown} current=${name} label="Nodes" href=${(r) => link('nodes', r.Name)} draw=${(r) => html`
       <${Status} is=${r.Status} quiet /><span class="fit"><span class="name" title=${r.Name}>${r.Name}</span><code class="tags">${r.Address}</code></span>
       <span class="tally" title="instances">${r.Passing + r.Warning + r.Critical}<span class="unseen"> instances</span></span>`} />
-    ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No node matches.' : none('node', summary)}</p>`}
+    ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching nodes.' : none('node', summary)}</p>`}
     <${Problem} error=${summary.error} />`;
-  return html`<${Split} open=${name} list=${list}>${name ? html`<${Node} key=${name} name=${name} own=${own} index=${summary.index} />` : rows.length > 0 && html`<p class="empty">${count(rows.length, 'node')}. Choose one to see its checks and services.</p>`}<//>`;
+  return html`<${Split} open=${name} list=${list}>${name ? html`<${Node} key=${name} name=${name} own=${own} index=${summary.index} />` : rows.length > 0 && html`<p class="empty">${count(rows.length, 'node')}. Select one to see its checks and services.</p>`}<//>`;
 }
 
 function Node({ name, own: asked, index }) {
@@ -33,13 +33,13 @@ function Node({ name, own: asked, index }) {
   const own = (checks.value || []).filter((c) => !c.ServiceID);
   const node = detail.value?.Node;
   const services = (detail.value?.Services || []).map((s) => ({ ...s, status: worstOf((checks.value || []).filter((c) => !c.ServiceID || c.ServiceID === s.ID)) }));
-  return html`<${Head} view="nodes" kind="Node" name=${name}>${detail.value === null || (detail.value && !node) ? html`<p class="quiet">There is no such node.</p>` : null}<//>
+  return html`<${Head} view="nodes" kind="Node" name=${name}>${detail.value === null || (detail.value && !node) ? html`<p class="quiet">Node not found.</p>` : null}<//>
     <${Problem} error=${detail.error || checks.error} />
     ${node && html`
       ${!moment.at && html`<${NodeActions} node=${node.Node} own=${asked} checks=${own} />`}
       <${Facts} of=${[['Address', html`<code>${node.Address}</code>`], ['ID', node.ID && html`<code>${node.ID}</code>`],
     ['Metadata', Object.entries(node.Meta || {}).length > 0 && Object.entries(node.Meta).map(([k, v]) => html`<code key=${k}>${k}=${v}</code> `)]]} />
-      <h2>Checks of the node</h2><${Checked} checks=${own} />
+      <h2>Node checks</h2><${Checked} checks=${own} />
       <h2>${count(services.length, 'instance')}</h2>
       <ul class="instances">${services.map((s) => html`<li key=${s.ID}><a class="instance" href=${link('services', s.Service, { instance: `${name}/${s.ID}` })}>
         <${Status} is=${s.status} quiet /><span class="name">${s.Service}</span><span class="where">${s.ID}</span><code>${s.Port || ''}</code></a></li>`)}</ul>`}`;

@@ -1,4 +1,4 @@
-// Parts that all views are made of.
+// Components shared by all views.
 
 import { connection, token } from './agent.js';
 import { html, useEffect, useLayoutEffect, useRef, useState } from './html.js';
@@ -20,16 +20,15 @@ export function Status({ is, quiet }) {
 // worst is the worst status of counted instances.
 export const worst = (c) => (c.Critical ? 'critical' : c.Warning ? 'warning' : c.Passing ? 'passing' : 'none');
 
-// Problem shows an error in its own words.
+// Problem renders an error message.
 export const Problem = ({ error }) => error && html`<p class="problem" role="alert">${error.message}</p>`;
 
-// none is what an empty list says, given the answer that it is of.
-export const none = (what, { hidden }) => (hidden || (connection.denies && !token.get()) ? `There is no ${what} that you may see.` : `There is no ${what} yet.`);
+// none returns the message for an empty list, which depends on ACL filtering.
+export const none = (what, { hidden }) => (hidden || (connection.denies && !token.get()) ? `No ${what}s are visible with your permissions.` : `No ${what}s yet.`);
 
-const rowHeight = window.matchMedia('(pointer: coarse)').matches ? 44 : 34; // for fingers
+const rowHeight = window.matchMedia('(pointer: coarse)').matches ? 44 : 34; // taller on touch screens
 
-// Rows is a list of any length, of which only what can be seen is in the page. Each row needs a
-// key. Arrows move through it, and Enter opens a row.
+// Rows is a virtualized list with keyboard navigation. Each row needs a key.
 export function Rows({ rows, height = rowHeight, href, current, draw, label, attributes, onKey, tree }) {
   const box = useRef();
   const [seen, see] = useState({ top: 0, size: 1200 });
@@ -82,7 +81,7 @@ export function Rows({ rows, height = rowHeight, href, current, draw, label, att
   </div>`;
 }
 
-// Search filters a list. The key "/" leads to it from anywhere.
+// Search is a list's filter field. The "/" key focuses it.
 export function Search({ value, onInput, label }) {
   const enter = (event) => {
     if (event.key === 'Escape' && value) {
@@ -98,7 +97,7 @@ export function Search({ value, onInput, label }) {
     spellcheck=${false} autocomplete="off" autocapitalize="off" onInput=${(e) => onInput(e.target.value)} onKeyDown=${enter} />`;
 }
 
-// byName compares names for people, quickly.
+// byName compares names in natural sort order.
 export const byName = new Intl.Collator(undefined, { numeric: true }).compare;
 
 // matches reports whether a text has all words of a search, without regard to case.
@@ -113,10 +112,10 @@ export const Choice = ({ label, options, value, onChange, children }) => html`<d
   ${children}
 </div>`;
 
-// Split is a list with what is chosen in it beside it or, on a phone, in its place.
+// Split shows a list beside a detail pane, or one of the two on a narrow screen.
 export const Split = ({ open, list, children }) => html`<div class="split ${open ? 'open' : ''}"><section class="list">${list}</section><section class="detail">${children}</section></div>`;
 
-// Head is the name of what is shown, and has the focus when that was opened by a key.
+// Head renders the detail pane's title, and takes the focus after keyboard navigation.
 export function Head({ view, name, kind, children }) {
   const title = useRef();
   useEffect(() => {
@@ -137,10 +136,10 @@ export const Facts = ({ of }) => html`<dl class="facts">
 
 let show;
 
-// confirm says in words what will be done, and returns whether that is wanted.
+// confirm opens a confirmation dialog and resolves to the user's choice.
 export const confirm = (question) => new Promise((answer) => show({ ...question, answer }));
 
-// Question shows what confirm asks.
+// Question renders the dialog for confirm.
 export function Question() {
   const [question, set] = useState(null);
   const [reason, write] = useState('');
@@ -162,14 +161,13 @@ export function Question() {
     <form onSubmit=${(e) => { e.preventDefault(); close(question.reason ? { reason } : true); }}>
       <h2 id="question">${question.title}</h2>
       ${question.text.map((line) => html`<p key=${line}>${line}</p>`)}
-      ${question.reason && html`<label>Reason, which others will see <input value=${reason} onInput=${(e) => write(e.target.value)} /></label>`}
+      ${question.reason && html`<label>Reason (visible to other users) <input value=${reason} onInput=${(e) => write(e.target.value)} /></label>`}
       <div class="buttons"><button type="button" onClick=${() => close(false)}>Cancel</button><button class="primary">${question.button}</button></div>
     </form>
   </dialog>`;
 }
 
-// useWork runs what takes a while. It returns a function that does so, whether it is under way,
-// and its error.
+// useWork returns a function that runs an async action, whether one is running, and its error.
 export function useWork() {
   const [state, set] = useState({});
   const run = async (work) => {
@@ -184,7 +182,7 @@ export function useWork() {
   return [run, state.busy, state.error];
 }
 
-// keys are those that work everywhere.
+// keys handles the global keyboard shortcuts.
 export function keys(event) {
   if (event.defaultPrevented || event.altKey || event.ctrlKey || event.metaKey || document.querySelector('dialog[open]')) return;
   const typing = event.target.matches?.('input, textarea, select');

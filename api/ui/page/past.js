@@ -1,5 +1,4 @@
-// What was: the whole page as of a moment, and the old values of a key. Servers that do not
-// remember have neither, and then nothing of this is shown.
+// The point-in-time selector and the key history. Both are hidden if the servers keep no history.
 
 import { change, name as escape, read } from './agent.js';
 import { html, useEffect, useState } from './html.js';
@@ -11,16 +10,16 @@ import { origin } from './reasons.js';
 
 const hour = 3_600_000;
 
-// oldest asks how far back the server remembers, which names that when it is asked for more. It
-// is null if the server does not remember, and an hour ago if it remembers everything.
+// oldest returns the start of the history, taken from the error for a read before it. It returns
+// null if history is unsupported, and one hour ago if the error has no timestamp.
 async function oldest() {
   const ask = (at) => read(`/v1/kv/?keys&separator=/&stale&at=${at}`).then(() => new Error(''), (error) => error);
   if ((await ask('x')).status !== 400) return null;
   const { message } = await ask('1970-01-01T00:00:01Z');
-  return Date.parse(message.match(/of (\d{4}-\d\d-\d\dT[\d:.]+Z)/)?.[1]) || Date.now() - hour;
+  return Date.parse(message.match(/2\d{3}-\d\d-\d\dT[\d:.]+Z/)?.[0]) || Date.now() - hour;
 }
 
-// Past leads to a moment in the past, and back.
+// Past selects a point in time.
 export function Past() {
   const [range, set] = useState(null);
   const { at } = useHeard(moment);
@@ -34,12 +33,12 @@ export function Past() {
     set(null);
     show(null);
   };
-  if (!range) return html`<button type="button" class="plain" onClick=${open}>Look back</button>`;
-  return html`<div class="past" role="group" aria-label="The past">
+  if (!range) return html`<button type="button" class="plain" onClick=${open}>History</button>`;
+  return html`<div class="past" role="group" aria-label="Point-in-time view">
     <label>As of <b>${stamp(at || range.to)}</b>
       <input type="range" min=${range.from} max=${range.to} step="1000" value=${at || range.to} aria-valuetext=${`${span(range.to - (at || range.to))} ago`}
         onInput=${(e) => show(Number(e.target.value))} /></label>
-    <button type="button" onClick=${close}>Back to now</button></div>`;
+    <button type="button" onClick=${close}>Back to live</button></div>`;
 }
 
 const done = { set: 'Written', delete: 'Deleted', expired: 'Expired', lock: 'Locked', unlock: 'Unlocked' };
@@ -53,16 +52,17 @@ export function History({ name, entry, denied }) {
   if (!steps?.[0]?.Op) return null;
   const step = steps.find((s) => s.Index === chosen);
   const restore = async () => {
-    if (!await confirm({ title: `Restore ${name}?`, text: [`It gets the value that it had at ${stamp(step.Time)}, unless somebody changes it before.`], button: 'Restore' })) return;
+    if (!await confirm({ title: `Restore ${name}?`, text: [`The value from ${stamp(step.Time)} will be restored unless the key has been modified in the meantime.`], button: 'Restore' })) return;
     run(async () => {
-      if (!await change('PUT', `/v1/kv/${escape(name)}?cas=${index}&flags=${step.Flags}`, fromBase64(step.Value))) throw new Error('The key changed meanwhile. Look at it again first.');
+      if (!await change('PUT', `/v1/kv/${escape(name)}?cas=${index}&flags=${step.Flags}`, fromBase64(step.Value))) throw new Error('The key was modified. Review its current value and try again.');
       choose(null);
     });
   };
   return html`<h2>History</h2><ul class="instances">${steps.map((s) => html`<li key=${s.Index}>
     <button type="button" class="step" aria-expanded=${s.Index === chosen} onClick=${() => choose(s.Index === chosen ? null : s.Index)}>
       ${done[s.Op] || s.Op} <${When} time=${s.Time} /><span class="quiet"> ${s.By && (typeof s.By === 'string' ? s.By : origin(s.By))}</span></button>
-    ${s === step && s.Op !== 'delete' && s.Op !== 'expired' && html`<div class="instance-detail">
+    ${s === step && s.Purged && html`<p class="instance-detail quiet">This value was purged.</p>`}
+    ${s === step && !s.Purged && s.Op !== 'delete' && s.Op !== 'expired' && html`<div class="instance-detail">
       <${Difference} before=${fromBase64(s.Value)} after=${fromBase64(entry?.Value)} />
       <button type="button" disabled=${busy || denied !== ''} onClick=${restore}>Restore this value</button><${Problem} error=${error} /></div>`}
   </li>`)}</ul>`;
@@ -70,9 +70,9 @@ export function History({ name, entry, denied }) {
 
 function Difference({ before, after }) {
   const [a, b] = [asText(before), asText(after)];
-  if (a === null || b === null) return html`<p class="quiet">${before.length} bytes then, ${after.length} now.</p>`;
-  if (a === b) return html`<p class="quiet">The value is the same as now.</p>`;
+  if (a === null || b === null) return html`<p class="quiet">Binary value: ${before.length} bytes in this version, ${after.length} in the current one.</p>`;
+  if (a === b) return html`<p class="quiet">Identical to the current value.</p>`;
   const signs = { '-': 'then', '+': 'now' };
   return html`<pre class="value">${compare(a, b).map(([sign, line], i) => html`<span key=${i} class=${signs[sign] || 'both'}>${`${sign} ${line}\n`}</span>`)}</pre>
-    <p class="quiet">- is what it was then, + what it is now.</p>`;
+    <p class="quiet">Lines marked - are from this version; lines marked + are current.</p>`;
 }

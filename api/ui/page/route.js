@@ -1,10 +1,11 @@
-// Where the page stands: #/VIEW/NAME?PARAMETERS. A name may contain slashes, and anything else.
+// Routes have the form #/VIEW/NAME?PARAMETERS. A name can contain any character, including
+// slashes.
 
 import { useEffect, useState } from './html.js';
 
 const views = ['services', 'nodes', 'keys', 'sessions', 'servers', 'access'];
 
-// Addresses of the page that others had here before: /ui/DATACENTER/kv/NAME/edit and the like.
+// Views in Consul UI URLs, such as /ui/DATACENTER/kv/NAME/edit.
 const older = { kv: 'keys', tokens: 'access', policies: 'access', roles: 'access', 'lock-sessions': 'sessions', 'auth-methods': 'access' };
 
 function decode(text) {
@@ -31,7 +32,7 @@ export function parse(hash) {
   return { view, name: decode(parts.slice(1).join('/')), query: new URLSearchParams(query) };
 }
 
-// link is the address of a thing.
+// link returns the URL fragment for a route.
 export const link = (view, name = '', query = {}) => {
   const parameters = new URLSearchParams(query).toString();
   return `#/${view}${name && `/${encodeURIComponent(name).replaceAll('%2F', '/')}`}${parameters && `?${parameters}`}`;

@@ -1,4 +1,4 @@
-// Servers: who leads, how far the others are, and what the loss of one would mean.
+// The servers view: leader, replication lag and failure tolerance.
 
 import { html } from './html.js';
 import { usePolled } from './live.js';
@@ -6,53 +6,53 @@ import { Facts, Problem, Status, byName } from './parts.js';
 import { link } from './route.js';
 import { Since, bytes, count, span } from './words.js';
 
-// loss says what the loss of servers would mean.
-function loss(state, voters) {
-  if (voters === 1) return 'While this server is down, nothing can be written or read. Three servers would survive the loss of one.';
-  if (state.FailureTolerance === 0) return 'No further server may be lost: nothing could be written until one is back.';
-  return `${count(state.FailureTolerance, 'server')} may be lost, and everything goes on.`;
+// tolerance describes how many more servers can fail.
+function tolerance(state, voters) {
+  if (voters === 1) return 'Failure tolerance: 0. The cluster is unavailable while this server is down. Three servers tolerate one failure.';
+  if (state.FailureTolerance === 0) return 'Failure tolerance: 0. If another server fails, the cluster loses quorum and rejects writes.';
+  return `Failure tolerance: the cluster can lose ${count(state.FailureTolerance, 'server')} and keep quorum.`;
 }
 
 // round leaves out fractions of a duration as Go writes it.
 const round = (duration) => duration.replace(/\.\d+/, '');
 
-const lives = { 1: 'alive', 2: 'leaving', 3: 'left', 4: 'failed' };
+const memberStatus = { 1: 'alive', 2: 'leaving', 3: 'left', 4: 'failed' };
 
-// Without a leader, the agents still know of each other which ones are there.
-function Alone() {
+// WithoutLeader lists the servers from gossip, because the Autopilot state requires a leader.
+function WithoutLeader() {
   const members = usePolled('/v1/agent/members').value || [];
   const servers = members.filter((m) => m.Tags.role === 'consul').sort((a, b) => byName(a.Name, b.Name));
-  return html`<div class="page"><header class="head"><h1>There is no leader</h1><p>Nothing can be written until a majority of the servers is back.</p></header>
+  return html`<div class="page"><header class="head"><h1>No cluster leader</h1><p>Writes are unavailable until a quorum of servers is restored.</p></header>
     <ul class="instances">${servers.map((m) => html`<li key=${m.Name} class="lock"><${Status} is=${m.Status === 1 ? 'passing' : 'critical'} quiet /> <b>${m.Name}</b>
-      <span class="quiet"> ${lives[m.Status]}, <code>${m.Addr}</code></span></li>`)}</ul></div>`;
+      <span class="quiet"> ${memberStatus[m.Status]}, <code>${m.Addr}</code></span></li>`)}</ul></div>`;
 }
 
-export const Servers = ({ leader }) => (leader ? html`<${Led} />` : leader !== undefined && html`<${Alone} />`);
+export const Servers = ({ leader }) => (leader ? html`<${WithLeader} />` : leader !== undefined && html`<${WithoutLeader} />`);
 
-function Led() {
+function WithLeader() {
   const { value: state, error } = usePolled('/v1/operator/autopilot/state');
   const host = usePolled('/v1/agent/host').value;
   const { value: past } = usePolled('/v1/agent/metrics/history');
   const servers = Object.values(state?.Servers || {}).sort((a, b) => (b.Status === 'leader') - (a.Status === 'leader') || a.Name.localeCompare(b.Name));
   const newest = Math.max(...servers.map((s) => s.LastIndex));
   return html`<div class="page">
-    <header class="head"><h1>${state ? count(servers.length, 'server') : 'Servers'}</h1>${state && html`<p>${loss(state, state.Voters?.length)}</p>`}</header>
+    <header class="head"><h1>${state ? count(servers.length, 'server') : 'Servers'}</h1>${state && html`<p>${tolerance(state, state.Voters?.length)}</p>`}</header>
     <${Problem} error=${error} />
     ${servers.length > 0 && html`<div class="wide"><table>
-      <thead><tr><th>Server</th><th>Role</th><th>Vote</th><th>Behind</th><th>Heard of leader</th><th>Stable</th><th>Address</th></tr></thead>
+      <thead><tr><th>Server</th><th>Role</th><th>Voter</th><th>Lag</th><th>Last contact</th><th>Stable</th><th>Address</th></tr></thead>
       <tbody>${servers.map((s) => html`<tr key=${s.ID}>
         <th scope="row"><${Status} is=${s.Healthy ? 'passing' : 'critical'} quiet /> <a href=${link('nodes', s.Name)}>${s.Name}</a></th>
         <td>${s.Status === 'leader' ? html`<b>leader</b>` : 'follower'}${s.NodeStatus !== 'alive' && `, ${s.NodeStatus}`}</td>
         <td>${s.NodeType === 'voter' ? 'yes' : 'no'}</td>
-        <td>${s.LastIndex < newest ? count(newest - s.LastIndex, 'entry', 'entries') : 'nothing'}</td>
+        <td>${s.LastIndex < newest ? count(newest - s.LastIndex, 'entry', 'entries') : '0'}</td>
         <td>${s.Status === 'leader' ? '' : `${round(s.LastContact)} ago`}</td>
         <td>${!s.StableSince.startsWith('0001') && html`<${Since} time=${s.StableSince} />`}</td>
         <td><code>${s.Address}</code></td></tr>`)}</tbody></table></div>`}
     ${(host || past) && html`<h2>This agent</h2>`}
     ${host?.Disk && html`<${Facts} of=${[['Disk', `${bytes(host.Disk.free)} free of ${bytes(host.Disk.total)}`], ['Memory', `${bytes(host.Memory.available)} free of ${bytes(host.Memory.total)}`]]} />`}
     <div class="charts">
-      <${Chart} name="Requests" of=${past} field="Requests" text=${(n) => `${n.toFixed(1)} a second`} />
-      <${Chart} name="Half are answered within" of=${past} field="Latency" text=${(n) => `${Number(n.toPrecision(2))} ms`} />
+      <${Chart} name="Requests" of=${past} field="Requests" text=${(n) => `${n.toFixed(1)}/s`} />
+      <${Chart} name="Median latency" of=${past} field="Latency" text=${(n) => `${Number(n.toPrecision(2))} ms`} />
       <${Chart} name="Memory" of=${past} field="Memory" text=${bytes} />
     </div></div>`;
 }
@@ -60,14 +60,14 @@ function Led() {
 const width = 300;
 const height = 56;
 
-// Chart is a line over the last hour, or over what there is of it.
+// Chart plots a metric for up to the last hour.
 function Chart({ name, of, field, text }) {
   const values = (of?.Moments || []).map((moment) => moment[field]);
   if (values.length < 2) return null;
   const top = Math.max(...values);
   const points = values.map((value, i) => `${((i / (values.length - 1)) * width).toFixed(1)},${(height - (value / (top || 1)) * (height - 4)).toFixed(1)}`).join(' ');
   const now = text(values.at(-1));
-  const most = `at most ${text(top)} in ${span(values.length * of.Seconds * 1000)}`;
+  const most = `peak ${text(top)} in the last ${span(values.length * of.Seconds * 1000)}`;
   return html`<figure><figcaption>${name} <b>${now}</b></figcaption>
     <svg viewBox=${`0 0 ${width} ${height}`} preserveAspectRatio="none" role="img" aria-label=${`${name}: now ${now}, ${most}`}>
       <polyline points=${points} vector-effect="non-scaling-stroke" /></svg>

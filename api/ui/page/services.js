@@ -1,4 +1,4 @@
-// Services: all of them by their health, and one with its instances.
+// The service list, sorted by health, and the service detail view.
 
 import { name as escape } from './agent.js';
 import { html, useMemo, useState } from './html.js';
@@ -11,7 +11,7 @@ import { Reasons } from './reasons.js';
 const order = { critical: 0, warning: 1, none: 2, passing: 3 };
 const shownAtOnce = 100;
 
-// Health is how many of a thing's instances pass.
+// Health renders the number of passing instances.
 const Health = ({ of }) => {
   const all = of.Passing + of.Warning + of.Critical;
   return html`<span class="tally">${of.Passing === all ? all : html`<b>${of.Passing}</b> of ${all}`}<span class="unseen"> passing</span></span>`;
@@ -31,12 +31,12 @@ export function Services({ name, summary }) {
     <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', `All ${tally.all}`], ['critical', `Critical ${tally.critical}`], ['warning', `Warning ${tally.warning}`]]} />
     <${Rows} rows=${shown} current=${name} label="Services" href=${(r) => link('services', r.Name)} draw=${(r) => html`
       <${Status} is=${r.status} quiet /><span class="name" title=${r.Name}>${r.Name}</span><span class="tags">${short(r.Tags.join(' '), 80)}</span><${Health} of=${r} />`} />
-    ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No service matches.' : none('service', summary)}</p>`}
+    ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching services.' : none('service', summary)}</p>`}
     <${Problem} error=${summary.error} />`;
   return html`<${Split} open=${name} list=${list}>${name ? html`<${Service} key=${name} name=${name} />` : html`<${Overview} summary=${summary} />`}<//>`;
 }
 
-// Overview is what is wrong just now, in the whole cluster.
+// Overview lists the failing checks of the whole cluster.
 function Overview({ summary }) {
   const { value, index } = summary;
   const bad = value && [...value.Services, ...value.Nodes].some((s) => s.Critical || s.Warning || (s.Status && s.Status !== 'passing'));
@@ -48,7 +48,7 @@ function Overview({ summary }) {
   const error = critical.error || warning.error;
   const checks = [...critical.value || [], ...warning.value || []];
   const number = critical.value && warning.value ? count(checks.length, 'check') : 'Some checks';
-  return html`<header class="head"><h1>${bad ? `${number} ${checks.length === 1 ? 'needs' : 'need'} attention` : 'Everything passes'}</h1>
+  return html`<header class="head"><h1>${bad ? `${number} ${checks.length === 1 ? 'needs' : 'need'} attention` : 'All checks are passing'}</h1>
       <p class="quiet">${count(value.Services.length, 'service')} with ${count(instances, 'instance')} on ${count(value.Nodes.length, 'node')}</p></header>
     <${Problem} error=${error} />
     <ul class="cards">${checks.slice(0, shownAtOnce).map((c) => html`<li key=${`${c.Node}\n${c.CheckID}`}>
@@ -73,7 +73,7 @@ function Service({ name }) {
   const isOpen = (e) => opened[e.key] ?? (wanted ? e.key === wanted : entries.length === 1);
   const passing = entries.filter((e) => e.status === 'passing').length;
   return html`<${Head} view="services" kind="Service" name=${name}>
-      ${live.value && html`<p class="quiet">${entries.length === 0 ? 'No instance is registered.' : `${passing} of ${count(entries.length, 'instance')} passing`}</p>`}
+      ${live.value && html`<p class="quiet">${entries.length === 0 ? 'No instances are registered.' : `${passing} of ${count(entries.length, 'instance')} passing`}</p>`}
     <//>
     <${Problem} error=${live.error} />
     ${entries.length > 10 && html`<input class="narrow" placeholder="Filter by node, ID, address or tag" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
@@ -84,7 +84,7 @@ function Service({ name }) {
       </button>
       ${isOpen(e) && html`<${Instance} entry=${e} index=${live.index} />`}
     </li>`)}</ul>
-    ${shown.length > most && html`<button type="button" onClick=${() => more(most * 4)}>Show more of ${count(shown.length, 'instance')}</button>`}
+    ${shown.length > most && html`<button type="button" onClick=${() => more(most * 4)}>Show more (${count(shown.length, 'instance')} in total)</button>`}
     ${entries.length === 0 && live.value && html`<${Reasons} service=${name} index=${live.index} />`}`;
 }
 
@@ -101,15 +101,15 @@ function Instance({ entry: { Node, Service: s, Checks }, index }) {
     ['Node', html`<a href=${link('nodes', Node.Node)}>${Node.Node}</a>`],
     ['Tags', s.Tags?.length > 0 && s.Tags.map((t) => html`<code key=${t}>${t}</code> `)],
     ['Metadata', Object.keys(s.Meta || {}).length > 0 && pairs(s.Meta)],
-    ['Weight', s.Weights && `${s.Weights.Passing} passing, ${s.Weights.Warning} in warning`],
+    ['Weights', s.Weights && `${s.Weights.Passing} passing, ${s.Weights.Warning} warning`],
   ]} />
   </div>`;
 }
 
-// Checked lists checks with what they said last.
+// Checked lists checks with their latest output.
 export const Checked = ({ checks }) => html`<ul class="checks">${[...checks].sort((a, b) => order[a.Status] - order[b.Status]).map((c) => html`<li key=${c.CheckID}>
   <${Status} is=${c.Status} /> <b>${c.Name || c.CheckID}</b>
-  <span class="quiet"> ${[c.Type, c.Interval && `every ${c.Interval}`, c.ServiceID ? '' : 'of the node'].filter(Boolean).join(', ')}</span>
+  <span class="quiet"> ${[c.Type, c.Interval && `every ${c.Interval}`, c.ServiceID ? '' : 'node check'].filter(Boolean).join(', ')}</span>
   ${c.Notes && html`<p>${c.Notes}</p>`}
   ${c.Output && html`<pre tabindex="0" aria-label=${`Output of ${c.Name || c.CheckID}`}>${c.Output.trim()}</pre>`}
-</li>`)}</ul>${!checks.length && html`<p class="quiet">None, so it always passes.</p>`}`;
+</li>`)}</ul>${!checks.length && html`<p class="quiet">No checks; always treated as passing.</p>`}`;

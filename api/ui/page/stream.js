@@ -1,9 +1,8 @@
-// The stream of changes, which sends only what is new. A tab has one at most, since it shows one
-// service or one key.
+// The change stream client. A tab has at most one stream, for the selected service or key.
 
 import { send } from './agent.js';
 
-// events yields the events of an answer: as their fields (HTML Standard, section 9.2).
+// events parses a response as server-sent events (HTML Standard, section 9.2).
 async function* events(response, heard) {
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = '';
@@ -22,12 +21,11 @@ async function* events(response, heard) {
   }
 }
 
-// paths are those whose answers the stream can tell, by what it calls them.
+// paths maps watch types to the equivalent endpoints.
 const paths = { health: '/v1/health/service/', key: '/v1/kv/' };
 
-// follow returns what live.js keeps running, so that the stream gives {value, index, text} like
-// the path, at first and after each change; or null if the stream does not have it. After a break
-// it goes on where it was.
+// follow returns a function for keep in live.js that streams {value, index, text} for a path and
+// resumes after a disconnect. It returns null if the path cannot be streamed.
 export function follow(path, give) {
   const kind = !path.includes('?') && Object.keys(paths).find((k) => path.startsWith(paths[k]));
   if (!kind) return null;
@@ -36,7 +34,7 @@ export function follow(path, give) {
   let told;
   return async (signal, heard) => {
     const response = await send('GET', `/v1/watch?stale&${kind}=${path.slice(paths[kind].length)}`, { signal, headers: last && { 'Last-Event-ID': last } });
-    if (told) give(told); // in place of an error
+    if (told) give(told); // clears a previous error
     for await (const { id, event, data: text } of events(response, heard)) {
       const { Index: index, Value, Set: set, Deleted: gone } = JSON.parse(text);
       if (event === 'state') rows = new Map();

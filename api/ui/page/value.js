@@ -1,9 +1,9 @@
 // Values of keys: any bytes, which may or may not be text.
 
-// fromBase64 returns the bytes of a value as the API has it; null is none.
+// fromBase64 decodes a value from the API; null is an empty value.
 export const fromBase64 = (text) => Uint8Array.from(atob(text || ''), (c) => c.charCodeAt(0));
 
-// asText returns bytes as text, or null if they are none. A byte order mark stays.
+// asText decodes UTF-8 text, keeping a byte order mark. It returns null for binary data.
 export function asText(bytes) {
   try {
     const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
@@ -13,14 +13,13 @@ export function asText(bytes) {
   }
 }
 
-// lineEnd returns how the lines of a text end, or null if not all do in the same way: a text
-// field would then change them.
+// lineEnd returns a text's line ending, or null if a textarea could not preserve it.
 export function lineEnd(text) {
   const end = text.includes('\r\n') ? '\r\n' : '\n';
   return text.replace(/\r\n?|\n/g, end) === text ? end : null;
 }
 
-// dump shows bytes as numbers, sixteen in a line.
+// dump returns a hex dump.
 export function dump(bytes) {
   const lines = [];
   for (let i = 0; i < bytes.length; i += 16) {
@@ -31,10 +30,9 @@ export function dump(bytes) {
   return lines.join('\n');
 }
 
-const mostCompared = 1000; // lines that differ, since the work grows with their square
+const mostCompared = 1000; // differing lines; the algorithm is quadratic
 
-// compare returns the lines of two texts, each as [sign, line]: "-" is only in the first one, "+"
-// only in the second, and what both have is left out but for the line beside it.
+// compare returns a line diff as [sign, line] pairs, with one line of context at each end.
 export function compare(before, after) {
   const [a, b] = [before.split('\n'), after.split('\n')];
   let start = 0;

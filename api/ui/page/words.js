@@ -1,10 +1,10 @@
-// Times, numbers and texts as people read them.
+// Formatting of times, numbers and strings.
 
 import { html, useEffect, useState } from './html.js';
 
 const units = [['d', 86400], ['h', 3600], ['m', 60], ['s', 1]];
 
-// span is a time in its two largest units, as in "2h 10m".
+// span formats a duration with its two largest units, as in "2h 10m".
 export function span(milliseconds) {
   let rest = Math.max(0, Math.round(milliseconds / 1000));
   const parts = [];
@@ -20,7 +20,7 @@ export function span(milliseconds) {
 
 export const stamp = (time) => new Date(time).toLocaleString('sv');
 
-// useNow is the time, which goes on while the component is shown.
+// useNow returns the current time and re-renders the component periodically.
 export function useNow(every = 5000) {
   const [now, set] = useState(Date.now());
   useEffect(() => {
@@ -30,14 +30,14 @@ export function useNow(every = 5000) {
   return now;
 }
 
-// When is a moment, told by how far it is from now.
+// When renders a time relative to now.
 export function When({ time }) {
   const now = useNow();
   const distance = now - new Date(time);
   return html`<time datetime=${time} title=${stamp(time)}>${distance >= 0 ? `${span(distance)} ago` : `in ${span(-distance)}`}</time>`;
 }
 
-// Since is how long ago a moment was, as in "for 4m 12s".
+// Since renders the time elapsed, as in "for 4m 12s".
 export const Since = ({ time }) => html`<time datetime=${time} title=${stamp(time)}>for ${span(useNow() - new Date(time))}</time>`;
 
 export const count = (n, one, many = `${one}s`) => `${n.toLocaleString('en')} ${n === 1 ? one : many}`;
@@ -48,5 +48,5 @@ export function bytes(n) {
   return `${(n / 1024 ** power).toFixed(1)} ${['', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
 }
 
-// short cuts a text after so many characters.
+// short truncates a string.
 export const short = (text, most = 200) => (text.length > most ? `${text.slice(0, most)}…` : text);
