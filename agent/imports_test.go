@@ -56,7 +56,7 @@ var mayImport = map[string][]string{
 	"agent/issuers":                    {"catalog/acl/login", "kv/cache"},
 	"agent/jsonfault":                  {},
 	"agent/jobs":                       {"health", "health/check", "kv", "kv/mvcc"},
-	"agent/leader":                     {"agent/state", "agent/gossip", "catalog", "catalog/acl", "health", "kv", "kv/mvcc", "kv/session"},
+	"agent/leader":                     {"agent/state", "agent/gossip", "catalog", "catalog/acl", "health", "kv", "kv/mvcc", "kv/session", "kv/etcd"},
 	"agent/listen":                     {"agent/internal/tlsconn", "agent/certs"},
 	"agent/logging":                    {"agent/files"},
 	"agent/local":                      {"agent/files", "catalog", "health", "health/check", "kv/mvcc"},
@@ -64,18 +64,18 @@ var mayImport = map[string][]string{
 	"agent/operator":                   {"agent/consensus", "agent/forward", "agent/gossip", "agent/leader", "agent/peer", "agent/replica", "agent/rpc", "agent/state", "api", "catalog", "kv/mvcc"},
 	"agent/parallel":                   {},
 	"agent/peer":                       {"agent/replica", "agent/rpc", "agent/state", "kv/cache", "kv/mvcc"},
-	"agent/replica":                    {"agent/coalesce", "agent/consensus", "agent/rpc", "agent/state", "catalog", "catalog/acl", "health", "kv/cache", "kv/mvcc", "kv/session"},
-	"agent/rights":                     {"agent/state", "catalog", "catalog/acl", "catalog/acl/login", "health", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session"},
+	"agent/replica":                    {"agent/coalesce", "agent/consensus", "agent/rpc", "agent/state", "catalog", "catalog/acl", "health", "kv/cache", "kv/mvcc", "kv/session", "kv/etcd"},
+	"agent/rights":                     {"agent/state", "catalog", "catalog/acl", "catalog/acl/login", "health", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd"},
 	"agent/rpc":                        {"agent/internal/tlsconn", "agent/certs", "agent/listen", "kv/mvcc"},
 	"agent/self":                       {"agent/certs", "agent/config", "agent/consensus", "agent/forward", "agent/gossip", "agent/host", "agent/leader", "agent/membership", "agent/replica", "agent/state", "agent/version", "api", "catalog"},
-	"agent/state":                      {"agent/state/internal/memory", "catalog", "catalog/acl", "health", "kv", "kv/mvcc", "health/prepared", "kv/session"},
+	"agent/state":                      {"agent/state/internal/memory", "catalog", "catalog/acl", "health", "kv", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd"},
 	"agent/state/internal/memory":      {},
 	"agent/systemd":                    {},
 	"agent/telemetry":                  {"agent/state", "api", "catalog", "catalog/acl", "health", "kv", "health/prepared", "kv/session"},
 	"agent/tokens":                     {"agent/files", "kv/mvcc"},
 	"agent/version":                    {},
 	"agent/watch":                      {"health/check"},
-	"api":                              {"agent/jsonfault", "api/ui", "catalog", "catalog/acl", "filter", "health", "health/check", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session"},
+	"api":                              {"agent/jsonfault", "api/ui", "catalog", "catalog/acl", "filter", "health", "health/check", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd"},
 	"api/ui":                           {},
 	"catalog":                          {"kv/mvcc"},
 	"catalog/acl":                      {"catalog/acl/login", "filter", "kv/mvcc", "catalog/syntax"},
@@ -88,6 +88,7 @@ var mayImport = map[string][]string{
 	"health/check":                     {"agent/charset", "catalog", "health", "kv/mvcc"},
 	"kv":                               {"kv/mvcc"},
 	"kv/cache":                         {},
+	"kv/etcd":                          {"kv/mvcc"},
 	"kv/mvcc":                          {},
 	"health/prepared":                  {"catalog", "catalog/acl", "filter", "health", "kv/mvcc"},
 	"kv/session":                       {"kv/mvcc"},
@@ -118,7 +119,7 @@ var onlyThere = map[string][]string{
 }
 
 // pure packages do no I/O, tell no time and start nothing.
-var pure = []string{"catalog", "catalog/acl", "catalog/acl/login", "catalog/syntax", "filter", "health", "kv", "kv/mvcc", "health/prepared", "kv/session"}
+var pure = []string{"kv/etcd", "catalog", "catalog/acl", "catalog/acl/login", "catalog/syntax", "filter", "health", "kv", "kv/mvcc", "health/prepared", "kv/session"}
 
 func TestImports(t *testing.T) {
 	root, err := filepath.Abs("..")

@@ -16,6 +16,7 @@ var schema = newSchema(
 	sessionDomain,
 	preparedDomain,
 	znodeDomain,
+	etcdDomain,
 )
 
 // domain declares a table with its row types, commands and queries.

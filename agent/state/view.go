@@ -6,6 +6,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
 	"github.com/muster-sd/muster/kv/znode"
@@ -27,6 +28,7 @@ type View struct {
 	Sessions session.Table
 	Prepared prepared.Table
 	Znodes   *znode.Table
+	Etcd     *etcd.Table
 	facts    mvcc.Map[*Fact]
 
 	sum mvcc.Sum

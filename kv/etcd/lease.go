@@ -44,7 +44,7 @@ type LeaseTime struct {
 	// Granted and Remaining are in seconds. Granted is zero if the lease does not exist.
 	Granted   int64    `codec:"Granted"`
 	Remaining int64    `codec:"Remaining"`
-	Keys      []string `codec:"Keys,omitempty"`
+	Keys      []string `codec:"Keys"`
 }
 
 // Duration returns the lease's TTL.

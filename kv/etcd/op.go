@@ -63,7 +63,7 @@ const (
 // Put writes a key.
 type Put struct {
 	Key   string `codec:"Key"`
-	Value []byte `codec:"Value,omitempty"`
+	Value []byte `codec:"Value"`
 	Lease int64  `codec:"Lease,omitempty"`
 	// Previous returns the replaced version.
 	Previous bool `codec:"Previous,omitempty"`
@@ -81,9 +81,9 @@ type Delete struct {
 
 // Transaction executes Then if all comparisons hold, and Else otherwise.
 type Transaction struct {
-	If   []Compare `codec:"If,omitempty"`
-	Then []Op      `codec:"Then,omitempty"`
-	Else []Op      `codec:"Else,omitempty"`
+	If   []Compare `codec:"If"`
+	Then []Op      `codec:"Then"`
+	Else []Op      `codec:"Else"`
 }
 
 // Compare tests a field of every key in a span against Value or Number.
@@ -92,7 +92,7 @@ type Compare struct {
 	Field    Field    `codec:"Field"`
 	Relation Relation `codec:"Relation,omitempty"`
 	Number   int64    `codec:"Number,omitempty"`
-	Value    []byte   `codec:"Value,omitempty"`
+	Value    []byte   `codec:"Value"`
 }
 
 // Relation is a comparison operator, with the values of the etcd API.
@@ -111,14 +111,14 @@ type Result struct {
 	// Revision is the store's revision after the operation.
 	Revision int64 `codec:"Revision"`
 	// Versions holds the keys of a range, or the previous versions of a put or deletion.
-	Versions []*Version `codec:"Versions,omitempty"`
+	Versions []*Version `codec:"Versions"`
 	// Count is the number of keys in a range before limits and filters, or of deleted keys.
 	Count int64 `codec:"Count,omitempty"`
 	// More reports that the limit of a range omitted keys.
 	More bool `codec:"More,omitempty"`
 	// Succeeded tells which branch of a transaction ran, and Results holds its results.
 	Succeeded bool     `codec:"Succeeded,omitempty"`
-	Results   []Result `codec:"Results,omitempty"`
+	Results   []Result `codec:"Results"`
 }
 
 // Branch returns Then or Else.

@@ -7,7 +7,7 @@ import "encoding/binary"
 // Version is one put or deletion of a key. It is immutable.
 type Version struct {
 	Key   string `codec:"Key"`
-	Value []byte `codec:"Value,omitempty"`
+	Value []byte `codec:"Value"`
 	// CreateRevision is the revision that created the key.
 	CreateRevision int64 `codec:"Create,omitempty"`
 	// ModRevision is the revision of this version, and Position its order within it.
