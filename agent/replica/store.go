@@ -46,6 +46,8 @@ type Config struct {
 	Admit func(command []byte) error
 	// Sessions tracks session TTLs while this server is the leader.
 	Sessions Sessions
+	// Quotas apply while this server is the leader.
+	Quotas state.Quotas
 	// Measure records the duration of a client's command. It may be nil.
 	Measure func(cmd any, began time.Time)
 	// Took records the duration of a step under a metric name. It may be nil.

@@ -10,6 +10,8 @@ var znodeTable = table[*znode.Table, *znode.Txn]{
 	empty: znode.NewTable,
 	rows:  (*znode.Table).Rows,
 	begin: func(t *znode.Table, tx *Txn) *znode.Txn { return t.Txn(&tx.journal, tx.index, tx.at) },
+
+	noHistory: true,
 }.spec()
 
 // Znodes returns the transaction on the ZooKeeper tree and its sessions.
@@ -24,20 +26,21 @@ var znodeDomain = domain{
 	},
 	commands: []commandDecl{
 		command[znode.Write]{
-			kind: 32, since: 6,
+			kind: 32, since: 6, serversOnly: true,
+			quota:   func(c *znode.Write, q Quotas) (*int64, int64) { return &c.Quota, q.ZooKeeper },
 			returns: typed(36, func(tx *Txn, c *znode.Write) (*znode.Written, error) { return tx.Znodes().Write(c), nil }),
 		},
 		command[znode.Connect]{
-			kind: 33, since: 6,
+			kind: 33, since: 6, serversOnly: true,
 			admit:   func(_ *View, c *znode.Connect) error { return c.Check() },
 			returns: typed(37, func(tx *Txn, c *znode.Connect) (*znode.SessionRef, error) { return tx.Znodes().Connect(c) }),
 		},
 		command[znode.Close]{
-			kind: 34, since: 6,
+			kind: 34, since: 6, serversOnly: true,
 			returns: typed(36, func(tx *Txn, c *znode.Close) (*znode.Written, error) { return tx.Znodes().Close(c), nil }),
 		},
 		command[znode.Renew]{
-			kind: 35, since: 6,
+			kind: 35, since: 6, serversOnly: true, noRateLimit: true,
 			returns: typed(38, func(tx *Txn, c *znode.Renew) (*znode.Renewed, error) { return nil, notLogged(tx, c).Err }),
 		},
 		command[znode.Expire]{

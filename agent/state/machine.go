@@ -106,6 +106,7 @@ func (s snapshot) Release() {}
 
 // Replay returns the view that a list of steps makes of v. It is how a history
 // is checked: the result has the rows and the hash of the last step's view.
+// The history omits the etcd and ZooKeeper stores, so compare [View.Recount] if they are in use.
 func (v *View) Replay(steps []Record) *View {
 	rows := newRowEncoder()
 	for _, r := range steps {

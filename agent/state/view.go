@@ -40,6 +40,8 @@ type View struct {
 
 	past    bool     // returned by [View.Past]; may contain purged values
 	history *History // of the machine that made the view, nil if none did
+	// partlyRetained is set if a table that the history omits may have rows.
+	partlyRetained bool
 }
 
 // Fact is a row about the cluster itself.
