@@ -35,7 +35,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster soak torture faults chaos upgrade failover e2e compat integrations docker dist
+.PHONY: all build test race lint fuzz bench bench-cluster soak torture faults chaos upgrade failover e2e compat integrations docs screenshot docker dist
 
 all: build lint test
 
@@ -110,6 +110,14 @@ compat:
 ## integrations: run Vault and Nomad against default-deny ACLs; requires root and micromamba
 integrations:
 	$(call TIMEOUT,$(LIMIT_COMPAT)) .ci/integrations
+
+## docs: regenerate the API, CLI and configuration references
+docs:
+	go test -count=1 -run Reference ./api ./agent/config ./cmd/muster/internal/commands -update
+
+## screenshot: regenerate the README's image of the Web UI; requires Chromium
+screenshot:
+	go test -count=1 -run '^TestPage$$/screenshot' ./agent -browser -screenshot=$(CURDIR)/docs/web-ui.png
 
 ## docker: build and start the container image
 docker:
