@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// The messages that the page on troubleshooting explains are those of the program: each stands in
-// the source, from one … to the next.
+// Every message quoted in the manual's error tables occurs in the source, apart from the
+// variable parts marked with an ellipsis.
 func TestTroubleshootingNamesRealMessages(t *testing.T) {
 	t.Parallel()
 	var source strings.Builder
@@ -25,15 +25,21 @@ func TestTroubleshootingNamesRealMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var pages string
+	for _, name := range []string{"troubleshooting.md", "tls.md", "gossip-encryption.md", "upgrading.md"} {
+		pages += readPage(t, filepath.Join(sourceTop, "docs", name))
+	}
+	// Commands, and messages from the operating system or the standard library.
+	exempt := regexp.MustCompile(`^(muster |too many open files|connection refused|certificate is valid for)`)
 	said, explained := source.String(), 0
-	for line := range strings.Lines(readPage(t, filepath.Join(sourceTop, "docs", "troubleshooting.md"))) {
+	for line := range strings.Lines(pages) {
 		cells := strings.Split(line, "|")
-		if len(cells) < 5 { // a row has three
+		if len(cells) < 4 { // not a table row
 			continue
 		}
-		for _, message := range regexp.MustCompile("`([^`]+ [^`]+)`").FindAllStringSubmatch(cells[1], -1) {
-			if message[1] == "too many open files" || message[1] == "connection refused" {
-				continue // which the system says
+		for _, message := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cells[1], -1) {
+			if !strings.Contains(message[1], " ") || exempt.MatchString(message[1]) {
+				continue
 			}
 			explained++
 			for _, part := range strings.Split(message[1], "…") {
