@@ -32,18 +32,18 @@ func TestWhyDNS(t *testing.T) {
 	}{
 		{"web.service.consul", "", "NOERROR", 2, `dns_config.service_ttl of "web"`, "", []string{
 			"down: service check up is critical",
-			"far: its address is a host name, which is given out, as a CNAME, only if no other instance has an IP address",
+			"far: its address is a host name, which is returned as a CNAME only if no other instance has an IP address",
 			"same: another instance has the same address"}, "UDP without EDNS: dns_config.udp_answer_limit = 1"},
 		{"v2.web.service.consul.", "srv", "NOERROR", 3, `dns_config.service_ttl of "web"`, "", []string{
 			"down: service check up is critical", `same: it lacks the tag "v2"`}, "UDP without EDNS: dns_config.udp_answer_limit = 1"},
 		{"db.service.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", "all instances are excluded", []string{"db: service check db-up is critical"}, ""},
 		{"none.service.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `service "none" has no registered instances`, nil, ""},
 		{"none.query.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `prepared query "none" does not exist`, nil, ""},
-		{"none.node.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `there is no node "none"`, nil, ""},
-		{"web.service.dc9.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `there is no datacenter "dc9"`, nil, ""},
-		{"web.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", "no name has this form", nil, ""},
-		{"web", "A", "REFUSED", 0, "", "the name is in none of the domains", nil, ""},
-		{"10.0.0.1", "", "NOERROR", 1, "answers about addresses are never cached", "", nil, ""},
+		{"none.node.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `node "none" does not exist`, nil, ""},
+		{"web.service.dc9.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `unknown datacenter "dc9"`, nil, ""},
+		{"web.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", "unrecognized name format", nil, ""},
+		{"web", "A", "REFUSED", 0, "", "the name is outside the agent's domains", nil, ""},
+		{"10.0.0.1", "", "NOERROR", 1, "reverse lookups are never cached", "", nil, ""},
 	} {
 		t.Run(c.name+" "+c.kind, func(t *testing.T) {
 			var r api.DNSReasons
