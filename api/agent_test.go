@@ -227,7 +227,7 @@ func TestRefusedServices(t *testing.T) {
 		{request: path, send: `{"Name":"x","Meta":{"a b":"c"}}`, status: 400, body: "Invalid Service Meta: Couldn't load metadata pair ('a b', 'c'): Key contains invalid characters"},
 		{request: path, send: `{"Name":"x","Check":{"Name":"c"}}`, status: 400, body: "Invalid check: TTL must be > 0 for TTL checks"},
 		{request: path, send: `{"Name":"x","Checks":[{"TTL":"1s"},{"OutputMaxSize":"9"}]}`, status: 400,
-			body: `Request decode failed: json: cannot unmarshal string "9" into Checks[1].OutputMaxSize: it must be a whole number`},
+			body: `Request decode failed: json: cannot unmarshal string "9" into Checks[1].OutputMaxSize: it must be an integer`},
 		{request: path, send: `{"Name":"x","Check":{"TTL":"soon"}}`, status: 400, body: `Request decode failed: time: invalid duration "soon"`},
 		{request: path, send: `{"Name":"x","Check":{"TTL":"10s","Status":"splendid"}}`, status: 400, body: "Status for checks must 'passing', 'warning', 'critical'"},
 		{request: path, send: `{"Name":"x","TaggedAddresses":{"lan_ipv4":{"Address":"::1"}}}`, status: 500, body: `Service tagged address "lan_ipv4" must be a valid IPv4 address, not "::1"`},

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http/httptest"
+	"net/url"
 	"runtime"
 	"slices"
 	"strings"
@@ -132,5 +133,12 @@ func TestLargeResponsesAreStreamed(t *testing.T) {
 	}
 	if got, err := io.ReadAll(zipped); err != nil || !bytes.Equal(got, do(t, h, "GET /v1/kv/?recurse", "").Body.Bytes()) || !json.Valid(got) {
 		t.Errorf("the compressed response of %d bytes differs or is invalid: %v", len(got), err)
+	}
+}
+
+func TestExpensiveFilterIsRejected(t *testing.T) {
+	expression := url.QueryEscape(`Node matches "` + strings.Repeat("a{1000}", 1100) + `"`)
+	if w := do(t, newMocks().handler(t), "GET /v1/catalog/nodes?filter="+expression, ""); w.Code != 400 {
+		t.Errorf("got %d %.200s, want 400", w.Code, w.Body)
 	}
 }

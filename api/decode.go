@@ -99,8 +99,8 @@ func decodeJSON(failed string, text []byte, v any) error {
 	return nil
 }
 
-// hintTenancy gives the refusal of a field that only namespaces and partitions
-// need the words that say so.
+// hintTenancy rewrites the error for an unknown Namespace or Partition field to name the
+// unsupported feature.
 func hintTenancy(err error) error {
 	var r *refusal
 	if !errors.As(err, &r) {
@@ -114,7 +114,7 @@ func hintTenancy(err error) error {
 	return err
 }
 
-// duration is a time span in a body: text with a unit, or whole nanoseconds.
+// duration is a duration in a request body: a string with a unit, or integer nanoseconds.
 type duration time.Duration
 
 // UnmarshalJSON accepts either form. Null and the empty string leave d unchanged.
@@ -137,7 +137,7 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// durationText is how a span that is set is written in answers; none is empty.
+// durationText formats a duration for a response. Zero is the empty string.
 func durationText(d time.Duration) string {
 	if d == 0 {
 		return ""
@@ -145,14 +145,14 @@ func durationText(d time.Duration) string {
 	return d.String()
 }
 
-// proxy is the mesh's part of an instance, which is kept and given back: a JSON
-// object in compact form with sorted names, or nothing.
+// proxy is the service mesh configuration of an instance, which is only stored and returned. It
+// is empty or a compact JSON object with sorted names.
 type proxy []byte
 
-// noProxy is how an instance without a mesh is shown in the catalog.
+// noProxy is the JSON of an empty proxy.
 const noProxy = `{"Mode":"","MeshGateway":{},"Expose":{}}`
 
-// UnmarshalJSON keeps an object that says more than the defaults.
+// UnmarshalJSON stores the object unless it has only default values.
 func (p *proxy) UnmarshalJSON(b []byte) error {
 	var given map[string]json.RawMessage
 	if err := json.Unmarshal(b, &given); err != nil {
@@ -178,7 +178,7 @@ func (p *proxy) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// MarshalJSON gives the object back, or what stands for none.
+// MarshalJSON returns the stored object, or noProxy.
 func (p proxy) MarshalJSON() ([]byte, error) {
 	if len(p) == 0 {
 		return []byte(noProxy), nil
@@ -190,7 +190,7 @@ func tooLarge(format string, args ...any) error {
 	return refuse(http.StatusRequestEntityTooLarge, format, args...)
 }
 
-// UnmarshalJSON reads a definition without minding fields it does not know.
+// UnmarshalJSON ignores unknown fields.
 func (b *definitionBody) UnmarshalJSON(text []byte) error {
 	type lax definitionBody // without this method
 	return json.Unmarshal(text, (*lax)(b))

@@ -1,4 +1,4 @@
-// Package api serves the HTTP interface: routes, parameters, JSON shapes,
-// statuses and error texts, one file per resource. What it needs from the
-// agent it declares as small interfaces.
+// Package api implements the Consul-compatible HTTP API: routes, parameters, JSON formats, status
+// codes and error messages, in one file per resource. It reaches the agent through the interfaces
+// in [Deps].
 package api

@@ -14,28 +14,27 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// shared is the value of a handler whose body depends on nothing but the request
-// and on what its meta stands for. It is encoded once for all who ask the same.
+// shared is a handler result that depends only on the request and on the index and epoch in meta.
+// It is encoded once for all identical requests.
 type shared struct {
 	meta mvcc.Meta
-	// build makes what is to be encoded, if nobody has yet.
+	// build returns the value to encode. It is not called on a cache hit.
 	build func() any
 }
 
-// bodyKey names what is asked for: requests with equal keys have one body.
+// bodyKey is the key of the response cache.
 type bodyKey struct {
 	pattern, rest string
-	// query is a query string of the parameters that shape the answer. Not all
-	// that mean the same are equal.
+	// query holds the parameters that affect the body. It is not fully normalized.
 	query string
 }
 
-// clone returns a key that may be kept: parts of a request would keep all of it.
+// clone returns a key that does not keep the request in memory.
 func (k bodyKey) clone() bodyKey {
 	return bodyKey{k.pattern, strings.Clone(k.rest), strings.Clone(k.query)}
 }
 
-// body is an encoded answer and what it stands on.
+// body is a cached response, with the index and epoch at which it is valid.
 type body struct {
 	index, line uint64
 
@@ -46,8 +45,8 @@ type body struct {
 	zipped []byte
 }
 
-// bodyOf returns the body of a request as of an index, to be encoded by the first who
-// needs it. A reader who was overtaken gets one of its own, which is not kept.
+// bodyOf returns the cache entry for a request at an index; its first user encodes it. A request
+// with an older index gets an entry that is not cached.
 func (h *Handler) bodyOf(key bodyKey, index, line uint64) *body {
 	fresh := func() *body { return &body{index: index, line: line} }
 	old, ok := h.encoded.Get(key)
@@ -69,15 +68,13 @@ func (h *Handler) grown(key bodyKey, of *body) {
 	h.encoded.Resize(key, func(b *body) bool { return b == of }, size)
 }
 
-// Encoded is how many answers have been encoded that are shared by all who ask
-// the same: far fewer than are sent, if many wait for one thing.
+// Encoded returns how many cacheable responses and events have been encoded.
 func (h *Handler) Encoded() uint64 { return h.encodings.Load() }
 
-// unshaping are the parameters that decide when and from where an answer comes,
-// but not what it says.
+// unshaping lists the parameters that do not affect the body.
 var unshaping = []string{"index", "wait", "stale", "consistent", "leader", "max_stale", "cached", "token"}
 
-// key names what is asked for.
+// key returns the request's cache key.
 func (c *call) key() bodyKey {
 	key := bodyKey{pattern: c.route.pattern, rest: c.rest}
 	count := 0
@@ -96,7 +93,7 @@ func (c *call) key() bodyKey {
 	return key
 }
 
-// shaping are the count parameters that shape the answer.
+// shaping returns the count parameters that affect the body.
 func (c *call) shaping(count int) url.Values {
 	out := make(url.Values, count)
 	for name, values := range c.query {

@@ -10,51 +10,50 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// feeds are what streams of changes are fed from: one for all who follow the same things and
-// may see the same of them.
+// feeds holds one feed for each group of streams with the same watches and ACL visibility.
 type feeds struct {
 	mu       sync.Mutex
 	open     map[string]*feed
 	payloads *cache.Cache[payloadKey, *payload]
 }
 
-// feed asks for changes and hands the events to all of its readers, as a chain that each of
-// them goes along at his own pace.
+// feed runs one blocking query for all its subscribers. It appends events to a linked list, which
+// each subscriber traverses at its own pace.
 type feed struct {
 	h       *Handler
 	key     string
 	watched *watched
 	sight   string
 
-	ctx   context.Context // ends when the readers have to
+	ctx   context.Context // done when the subscribers have to stop
 	end   context.CancelFunc
-	ended chan struct{} // closed when it asks no more
+	ended chan struct{} // closed when run returns
 
-	readers int // the lock of feeds guards it
+	readers int // guarded by feeds.mu
 
 	mu          sync.Mutex
-	first, last *link // of what is kept
+	first, last *link // the retained events
 	kept        int   // bytes
 	comment     *time.Timer
 }
 
-// link is an event in the chain.
+// link is an event in a feed's list.
 type link struct {
 	index uint64
 	event []byte
-	// failure is why a reader who gets here has to begin anew, or nil.
+	// failure is set if a subscriber that reaches this link has to leave the feed.
 	failure error
 	next    atomic.Pointer[link]
-	readers atomic.Int64  // who stand here
-	ready   chan struct{} // closed when there is a next one
+	readers atomic.Int64  // subscribers at this link
+	ready   chan struct{} // closed when next is set
 }
 
 func newLink(index uint64, event []byte) *link {
 	return &link{index: index, event: event, ready: make(chan struct{})}
 }
 
-// join returns the feed for who goes on from an index, and his place in the chain; nil if
-// the feed has not kept all that came after the index.
+// join subscribes at b.index and returns the feed and the subscriber's position. It returns nil
+// if the feed no longer has all later events.
 func (all *feeds) join(h *Handler, w *watched, b *begun) (*feed, *link) {
 	key := w.key(b.sight)
 	all.mu.Lock()
@@ -82,7 +81,7 @@ func (all *feeds) join(h *Handler, w *watched, b *begun) (*feed, *link) {
 	return f, f.first
 }
 
-// leave ends the feed with its last reader.
+// leave unsubscribes, and stops the feed if that was its last subscriber.
 func (f *feed) leave() {
 	f.h.feeds.mu.Lock()
 	f.readers--
@@ -97,14 +96,14 @@ func (f *feed) leave() {
 	}
 }
 
-// close takes no more readers. The lock of feeds is held.
+// close prevents new subscriptions. The caller holds feeds.mu.
 func (f *feed) close() {
 	if f.h.feeds.open[f.key] == f {
 		delete(f.h.feeds.open, f.key)
 	}
 }
 
-// run asks for changes until the feed ends.
+// run queries changes until the feed ends.
 func (f *feed) run(since uint64) {
 	defer close(f.ended)
 	defer f.comment.Stop()
@@ -140,9 +139,8 @@ func (f *feed) run(since uint64) {
 	}
 }
 
-// add puts links at the end of the chain, and lets go of those at its beginning: of a few late
-// ones when all readers have passed them, and in any case if too much comes after. A reader who
-// still stands there finds that he has to begin anew.
+// add appends links and trims the list: to maxLate bytes if no subscriber needs more, and to
+// maxBehind in any case. A subscriber at a trimmed link gets errBehind.
 func (f *feed) add(links ...*link) {
 	if len(links) == 0 {
 		return
@@ -175,8 +173,8 @@ func (f *feed) add(links ...*link) {
 	}
 }
 
-// at puts a reader in the chain, where everything that follows is newer than an index. It
-// returns nil if some of that is not kept any more.
+// at positions a subscriber before the first event after index. It returns nil if that event may
+// have been trimmed.
 func (f *feed) at(index uint64) *link {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -191,8 +189,8 @@ func (f *feed) at(index uint64) *link {
 	return l
 }
 
-// send sends what a stream begins with, and then every event, until the client is gone or the
-// stream has to end. An error of code [mvcc.Compacted] says that it has to begin anew.
+// send writes the initial events of b and then the feed's. It returns errEnded, or the failure
+// after which the subscriber has to catch up or reset.
 func (f *feed) send(out *stream, b *begun, l *link) error {
 	defer context.AfterFunc(f.ctx, out.end)()
 	defer func() { l.readers.Add(-1) }()

@@ -31,6 +31,9 @@ func readFilter[T any](c *call) (func(*T) bool, error) {
 // parseFilter parses the filter parameter.
 func (c *call) parseFilter() (filter.Expression, error) {
 	expression, err := filter.Parse(c.value("filter"))
+	if err == nil {
+		err = expression.CheckCost()
+	}
 	return expression, filterError(err)
 }
 

@@ -114,7 +114,7 @@ func (h *Handler) add(rt route) error {
 	names := make([]string, len(rt.verbs))
 	for i, v := range rt.verbs {
 		if v.right.decides == undecided {
-			return fmt.Errorf("cannot serve HTTP: %s %s names no right", v.method, rt.pattern)
+			return fmt.Errorf("cannot serve HTTP: %s %s has no ACL rule", v.method, rt.pattern)
 		}
 		names[i], rt.methods[v.method] = v.method, v
 	}

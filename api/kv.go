@@ -192,9 +192,9 @@ func (c *call) guardedWrite() (*kv.Write, error) {
 	case !c.has("lock") && !c.has("fence"):
 		return write, nil
 	case write.Lock == "":
-		return nil, badRequest("Missing lock: fence is the number under which the key that lock names is held")
+		return nil, badRequest("Missing lock: ?fence requires ?lock with the name of the locked key")
 	case !c.has("fence"):
-		return nil, badRequest("Missing fence: it is the number in the header X-Muster-Fence of the answer that gave the lock %q", write.Lock)
+		return nil, badRequest("Missing fence: pass the fencing token from the X-Muster-Fence header of the response that acquired the lock %q", write.Lock)
 	}
 	fence, err := strconv.ParseUint(c.value("fence"), 10, 64)
 	if err != nil || fence == 0 {

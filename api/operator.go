@@ -178,11 +178,11 @@ func putAutopilot(c *call) (any, error) {
 		value span
 	}{{"LastContactThreshold", body.LastContactThreshold}, {"ServerStabilizationTime", body.ServerStabilizationTime}} {
 		if field.value < 0 {
-			return nil, badRequest("%s must not be negative, and is %s", field.name, time.Duration(field.value))
+			return nil, badRequest("%s must not be negative, got %s", field.name, time.Duration(field.value))
 		}
 	}
 	if body.MinQuorum > maxMinQuorum {
-		return nil, badRequest("MinQuorum must be at most %d, and is %d", maxMinQuorum, body.MinQuorum)
+		return nil, badRequest("MinQuorum must be at most %d, got %d", maxMinQuorum, body.MinQuorum)
 	}
 	return fetched(c.h.Operator.SetAutopilot(c.r.Context(), c.writeOptions(), body.config(), cas))
 }

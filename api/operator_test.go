@@ -185,9 +185,9 @@ func TestAutopilotConfiguration(t *testing.T) {
 		{request: "PUT /v1/operator/autopilot/configuration", status: 400, body: "Request decode failed: EOF"},
 		{request: "PUT /v1/operator/autopilot/configuration", send: `{"LastContactThreshold":"soon"}`, status: 400, body: `Request decode failed: time: invalid duration "soon"`},
 		{request: "PUT /v1/operator/autopilot/configuration", send: `{"MinQuorum":-1}`, status: 400,
-			body: `Request decode failed: json: cannot unmarshal number -1 into MinQuorum: it must be a whole number of 0 or more`},
-		{request: "PUT /v1/operator/autopilot/configuration", send: `{"MinQuorum":1001}`, status: 400, body: "MinQuorum must be at most 1000, and is 1001"},
-		{request: "PUT /v1/operator/autopilot/configuration", send: `{"ServerStabilizationTime":"-1s"}`, status: 400, body: "ServerStabilizationTime must not be negative, and is -1s"},
+			body: `Request decode failed: json: cannot unmarshal number -1 into MinQuorum: it must be a non-negative integer`},
+		{request: "PUT /v1/operator/autopilot/configuration", send: `{"MinQuorum":1001}`, status: 400, body: "MinQuorum must be at most 1000, got 1001"},
+		{request: "PUT /v1/operator/autopilot/configuration", send: `{"ServerStabilizationTime":"-1s"}`, status: 400, body: "ServerStabilizationTime must not be negative, got -1s"},
 	})
 	want := []string{
 		" {false 200ms 250 0 10s  false  0 0}",

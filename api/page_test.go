@@ -16,7 +16,7 @@ func TestWhereTheWebPageIs(t *testing.T) {
 		location    string
 		body        string
 	}{
-		{"", "GET /", 200, "", "Its web page is off: -ui or ui_config.enabled = true turns it on."},
+		{"", "GET /", 200, "", "The Web UI is disabled; enable it with -ui or ui_config.enabled = true."},
 		{"", "GET /ui/", 404, "", "ensure the path starts with '/v1/'"},
 		{"/ui/", "GET /", 301, "/ui/", ""},
 		{"/ui/", "GET /ui", 301, "/ui/", ""},

@@ -166,7 +166,7 @@ func (c *call) readPast(o *mvcc.ReadOptions) error {
 	}
 	for _, name := range []string{"index", "hash", "consistent"} {
 		if c.has(name) {
-			return badRequest("Conflicting parameters: at asks about the past, which does not go with %s", name)
+			return badRequest("Conflicting parameters: at cannot be combined with %s", name)
 		}
 	}
 	text := c.value("at")

@@ -18,9 +18,9 @@ func (c *call) pick() (int, error) {
 	n, err := strconv.Atoi(text)
 	switch {
 	case err != nil || n < 1:
-		return 0, badRequest("Invalid value %q for ?pick: it is how many instances are wanted, 1 or more", text)
+		return 0, badRequest("Invalid value %q for ?pick: it must be a positive integer", text)
 	case c.value("index") != "":
-		return 0, badRequest("Cannot specify ?pick with ?index: each request draws anew, so there is no change to wait for")
+		return 0, badRequest("Cannot specify ?pick with ?index: a random selection does not support blocking queries")
 	}
 	return n, nil
 }

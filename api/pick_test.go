@@ -89,10 +89,10 @@ func TestPick(t *testing.T) {
 		t.Errorf("60 draws from two equal ones found only %v", seen)
 	}
 	for _, c := range []struct{ parameters, want string }{
-		{"pick", `Invalid value "" for ?pick: it is how many instances are wanted, 1 or more`},
-		{"pick=0", `Invalid value "0" for ?pick: it is how many instances are wanted, 1 or more`},
-		{"pick=some", `Invalid value "some" for ?pick: it is how many instances are wanted, 1 or more`},
-		{"pick=1&index=7", "Cannot specify ?pick with ?index: each request draws anew, so there is no change to wait for"},
+		{"pick", `Invalid value "" for ?pick: it must be a positive integer`},
+		{"pick=0", `Invalid value "0" for ?pick: it must be a positive integer`},
+		{"pick=some", `Invalid value "some" for ?pick: it must be a positive integer`},
+		{"pick=1&index=7", "Cannot specify ?pick with ?index: a random selection does not support blocking queries"},
 	} {
 		for _, path := range []string{"/v1/health/service/shop?", "/v1/query/any/execute?"} {
 			if w := g.ask(root, "GET "+path+c.parameters, ""); w.Code != 400 || w.Body.String() != c.want {

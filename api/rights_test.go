@@ -255,7 +255,7 @@ func everythingBut(one acl.Rule) []acl.Rule {
 func TestARouteWithoutARightIsRefused(t *testing.T) {
 	h := newMocks().handler(t)
 	err := h.add(route{pattern: "/v1/new", verbs: []verb{{method: "GET", serve: agentSelf}}})
-	if err == nil || !strings.Contains(err.Error(), "GET /v1/new names no right") {
+	if err == nil || !strings.Contains(err.Error(), "GET /v1/new has no ACL rule") {
 		t.Errorf("got %v", err)
 	}
 	if slices.ContainsFunc(routes(), func(rt route) bool { return len(rt.verbs) == 0 }) {

@@ -6,32 +6,32 @@ import (
 	"time"
 )
 
-// route is one line of the table: a path, whose last part may be a variable
-// "*" or one further to the left "{name}", and what is done with each method.
+// route is an entry of the route table. Its pattern may end in the variable "*" or contain the
+// variable "{name}".
 type route struct {
 	pattern string
-	// verbs are in the order in which clients read them in Allow.
+	// verbs are in the order of the Allow header.
 	verbs []verb
-	// inner marks paths whose methods the endpoint checks itself: OPTIONS is
-	// answered with an empty object, and the Allow of a refusal lacks OPTIONS.
+	// inner selects a Consul-compatible variant: OPTIONS returns an empty object, and the Allow
+	// header of a 405 omits OPTIONS.
 	inner bool
-	// partitions marks endpoints that refuse partitions but know no namespaces.
+	// partitions marks endpoints that reject partitions but ignore namespaces.
 	partitions bool
 	// copies is what ?cached means here.
 	copies copyKind
 
 	allow string
-	// before and after stand around the variable.
+	// before and after are the parts of the pattern around the variable.
 	before, after string
-	// measure notes that a request was answered, or refused.
+	// measure records a completed request.
 	measure func(method string, took time.Duration, refused bool)
 	methods map[string]verb
 }
 
-// handler answers one call with a value for the body, or an error.
+// handler returns the response body of a request, or an error.
 type handler func(*call) (any, error)
 
-// verb is what is done with a method, and the right that it needs.
+// verb is the handler of one method, with its ACL rule.
 type verb struct {
 	method string
 	right  right
@@ -51,7 +51,7 @@ func all(r right, serve handler, methods ...string) []verb {
 	return verbs
 }
 
-// routes is every path that is answered, each on one line.
+// routes returns the route table. Each entry must be documented in testdata/reference.txt.
 func routes() []route {
 	return slices.Concat(resources(), accessControl(), mesh())
 }
@@ -150,7 +150,7 @@ func resources() []route {
 	}
 }
 
-// accessControl are the endpoints of access control. Without it they answer 401.
+// accessControl returns the ACL endpoints, which respond with 401 if ACLs are disabled.
 func accessControl() []route {
 	const getMethod, putMethod, deleteMethod = http.MethodGet, http.MethodPut, http.MethodDelete
 	return []route{
@@ -192,8 +192,7 @@ func accessControl() []route {
 	}
 }
 
-// mesh are the endpoints of the service mesh, which Muster has not: each says
-// what an agent without a mesh says.
+// mesh returns the service mesh endpoints, which respond like an agent with the mesh disabled.
 func mesh() []route {
 	return []route{
 		{pattern: "/v1/agent/connect/ca/roots", verbs: get(open, connectDisabled)},
@@ -217,8 +216,8 @@ func mesh() []route {
 	}
 }
 
-// unimplemented refuses what this version knows by name only, so that no client
-// takes silence for success.
+// unimplemented rejects a known but unsupported endpoint, so that it cannot be mistaken for a
+// success.
 func unimplemented(c *call) (any, error) {
 	return nil, notYet(c.r.Method + " " + c.route.pattern)
 }

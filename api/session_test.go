@@ -184,9 +184,9 @@ func TestWritesUnderAFence(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ query, want string }{
-		{"lock=lock", `Missing fence: it is the number in the header X-Muster-Fence of the answer that gave the lock "lock"`},
-		{"fence=7", "Missing lock: fence is the number under which the key that lock names is held"},
-		{"lock=&fence=7", "Missing lock: fence is the number under which the key that lock names is held"},
+		{"lock=lock", `Missing fence: pass the fencing token from the X-Muster-Fence header of the response that acquired the lock "lock"`},
+		{"fence=7", "Missing lock: ?fence requires ?lock with the name of the locked key"},
+		{"lock=&fence=7", "Missing lock: ?fence requires ?lock with the name of the locked key"},
 		{"lock=lock&fence=", `Invalid fence "": it must be a positive number`},
 		{"lock=lock&fence=0", `Invalid fence "0": it must be a positive number`},
 		{"lock=lock&fence=-1", `Invalid fence "-1": it must be a positive number`},

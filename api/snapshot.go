@@ -34,13 +34,13 @@ func saveSnapshot(c *call) (any, error) {
 		out.end()
 		return streamed{}, nil
 	case err == nil:
-		return nil, errors.New("nothing was saved")
+		return nil, errors.New("the snapshot produced no data")
 	case !out.began:
 		return nil, err
 	}
 	// The header of success is out: only a broken connection still says that the
 	// archive is not whole.
-	c.h.Logger.Warn("A snapshot could not be sent to its end", "to", c.r.RemoteAddr, "error", err)
+	c.h.Logger.Warn("snapshot download failed before completion", "to", c.r.RemoteAddr, "error", err)
 	panic(http.ErrAbortHandler)
 }
 
@@ -142,7 +142,7 @@ func (u *upload) explain(err error) error {
 	case errors.As(u.failed, &over):
 		return archiveTooLarge()
 	case errors.Is(u.failed, os.ErrDeadlineExceeded):
-		return refuse(http.StatusRequestTimeout, "The snapshot came too slowly: each %d bytes must be received within %s", maxPiece, pieceTime)
+		return refuse(http.StatusRequestTimeout, "The snapshot upload timed out: each %d bytes must be received within %s", maxPiece, pieceTime)
 	case u.failed != nil:
 		return badRequest("Cannot read the request body: %v", u.failed)
 	}

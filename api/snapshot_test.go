@@ -63,7 +63,7 @@ func TestSaveSnapshot(t *testing.T) {
 	}
 	run(t, h, []exchange{
 		{request: "GET /v1/snapshot?dc=x", status: 500, body: "No path to datacenter"},
-		{request: "GET /v1/snapshot?consistent", status: 500, body: "nothing was saved"},
+		{request: "GET /v1/snapshot?consistent", status: 500, body: "the snapshot produced no data"},
 		{request: "GET /v1/snapshot?stale&consistent", status: 400, body: textStaleConsistent},
 		{request: "POST /v1/snapshot", status: 405, body: "method POST not allowed"},
 	})
@@ -155,7 +155,7 @@ func TestRestoreRefusesBodies(t *testing.T) {
 	}{
 		{"too large as declared", maxRestore + 1, strings.NewReader("x"), 413, "Request body too large, max size of a snapshot: 1099511627776 bytes"},
 		{"too large in chunks", -1, iotest.ErrReader(&http.MaxBytesError{Limit: maxRestore}), 413, "Request body too large, max size of a snapshot: 1099511627776 bytes"},
-		{"too slow", -1, iotest.ErrReader(os.ErrDeadlineExceeded), 408, "The snapshot came too slowly: each 1048576 bytes must be received within 1m0s"},
+		{"too slow", -1, iotest.ErrReader(os.ErrDeadlineExceeded), 408, "The snapshot upload timed out: each 1048576 bytes must be received within 1m0s"},
 		{"broken off", 10, iotest.ErrReader(io.ErrUnexpectedEOF), 400, "Cannot read the request body: unexpected EOF"},
 	} {
 		if w := send(c.length, c.body); w.Code != c.status || w.Body.String() != c.text {

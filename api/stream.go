@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// streamed is the value of a handler that has written its answer itself.
+// streamed is the result of a handler that has written its own response.
 type streamed struct{}
 
 // stream is a response that continues until the client or the agent ends it.
@@ -84,8 +84,8 @@ func (s *stream) close() {
 	}
 }
 
-// whileAllowed is the request's context, which also ends when the agent wants
-// waiting readers answered, and when the request loses the right that it needs.
+// whileAllowed returns a context that ends with the request, when the agent shuts down, or when
+// the token loses the permission in the route table.
 func (c *call) whileAllowed() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.r.Context())
 	stop := context.AfterFunc(c.h.draining, cancel)
@@ -95,7 +95,7 @@ func (c *call) whileAllowed() (context.Context, context.CancelFunc) {
 	return ctx, func() { stop(); cancel() }
 }
 
-// judge ends a request when it is not allowed any more. That nobody can tell ends nothing.
+// judge calls end when the request's permission is revoked. A failure to check it is ignored.
 func (c *call) judge(ctx context.Context, end func()) {
 	again := time.NewTicker(judgeInterval)
 	defer again.Stop()
@@ -112,10 +112,10 @@ func (c *call) judge(ctx context.Context, end func()) {
 	}
 }
 
-// levelTrace is below debug: what libraries say of each step.
+// levelTrace is the level below debug.
 const levelTrace = slog.LevelDebug - 4
 
-// logLevel reads a level by its name; none is info.
+// logLevel parses the name of a log level. The default is info.
 func logLevel(name string) (slog.Level, bool) {
 	switch strings.ToLower(name) {
 	case "":
@@ -134,7 +134,7 @@ func logLevel(name string) (slog.Level, bool) {
 	return 0, false
 }
 
-// agentMonitor sends the agent's log line by line, at a level of its own.
+// agentMonitor streams the agent's log at the requested level.
 func agentMonitor(c *call) (any, error) {
 	level, ok := logLevel(c.value("loglevel"))
 	if !ok {

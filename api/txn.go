@@ -168,7 +168,7 @@ func (o *txnOp) op(place int) (health.TxnOp, error) {
 		out.Check.Check.ModifyIndex = ch.ModifyIndex
 	}
 	if kinds > 1 {
-		return out, badRequest("Failed to parse body: operation %d has %d of KV, Node, Service and Check, and may have one", place, kinds)
+		return out, badRequest("Failed to parse body: operation %d has %d of KV, Node, Service and Check; only one is allowed", place, kinds)
 	}
 	for _, t := range tenancies {
 		if err := t.refuse(); err != nil {
@@ -176,7 +176,7 @@ func (o *txnOp) op(place int) (health.TxnOp, error) {
 		}
 	}
 	if peer != "" {
-		return out, badRequest("Invalid request body: %q - Muster has no peering", "PeerName")
+		return out, badRequest("Invalid request body: %q - Muster does not support cluster peering", "PeerName")
 	}
 	return out, nil
 }

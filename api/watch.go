@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// followable is what a stream can follow, in the order in which events of one log entry come.
+// followable lists the types of watches, in the order in which the events of one log entry are
+// sent.
 var followable = []struct {
 	parameter string
 	kind      int
@@ -27,19 +28,19 @@ var followable = []struct {
 	{"nodes", health.FollowNodes, false},
 }
 
-// watched is what one request follows.
+// watched is the set of watches of one request.
 type watched struct {
 	of      []health.Followed
-	labels  []string // what events call them
+	labels  []string // the Watch field of their events
 	options mvcc.ReadOptions
-	// shape is what else decides on what events say.
+	// shape encodes the other parameters that affect the content of events.
 	shape string
 	rows  rowFilter
 	// fallbacks are the positions in of whose names are also watched without the leading slash.
 	fallbacks []int
 }
 
-// readWatched reads what a request follows.
+// readWatched parses the watches of a request. Duplicates count once.
 func (c *call) readWatched() (*watched, error) {
 	w := &watched{}
 	kinds, seen := 0, map[health.Followed]bool{}
@@ -54,7 +55,7 @@ func (c *call) readWatched() (*watched, error) {
 		}
 		for _, name := range c.query[f.parameter] {
 			if name == "" && f.kind != health.FollowPrefix {
-				return nil, badRequest("Missing name: %s= must name what to follow", f.parameter)
+				return nil, badRequest("Missing name: %s= requires a value", f.parameter)
 			}
 			if watch := (health.Followed{Kind: f.kind, Name: name}); !seen[watch] {
 				seen[watch] = true
@@ -63,14 +64,14 @@ func (c *call) readWatched() (*watched, error) {
 		}
 	}
 	if len(w.of) == 0 {
-		return nil, badRequest("Nothing to follow: name it by health=SERVICE, key=KEY, prefix=PREFIX, services or nodes, each as often as needed")
+		return nil, badRequest("Nothing to watch: specify at least one of health=SERVICE, key=KEY, prefix=PREFIX, services or nodes")
 	}
 	if len(w.of) > maxWatches {
-		return nil, badRequest("One stream can follow %d things, and these are %d", maxWatches, len(w.of))
+		return nil, badRequest("A stream supports at most %d watches, got %d", maxWatches, len(w.of))
 	}
 	for _, name := range []string{"index", "hash", "consistent", "at"} {
 		if c.has(name) {
-			return nil, badRequest("Conflicting parameter %q: a stream tells the newest state, and then each change. To go on after an event, send its id in the header Last-Event-ID", name)
+			return nil, badRequest("Conflicting parameter %q: a stream sends the current state and then each change. To resume after an event, send its ID in the Last-Event-ID header", name)
 		}
 	}
 	var err error
@@ -85,7 +86,7 @@ func (w *watched) add(f health.Followed, label string) {
 	w.of, w.labels = append(w.of, f), append(w.labels, label)
 }
 
-// readRows reads which rows are wanted.
+// readRows parses the parameters that select rows.
 func (c *call) readRows(w *watched, kinds int) error {
 	passing, err := c.passing()
 	if err != nil {
@@ -97,7 +98,7 @@ func (c *call) readRows(w *watched, kinds int) error {
 		return nil
 	}
 	if kinds > 1 {
-		return badRequest("A filter needs things of one kind, and this request follows %d kinds: %s", kinds, strings.Join(w.labels, ", "))
+		return badRequest("A filter requires watches of a single type, got %d types: %s", kinds, strings.Join(w.labels, ", "))
 	}
 	switch w.of[0].Kind {
 	case health.FollowService:
@@ -105,10 +106,10 @@ func (c *call) readRows(w *watched, kinds int) error {
 	case health.FollowNodes:
 		w.rows.node, err = readFilter[node](c)
 	case health.FollowServices:
-		w.of[0].Kind = health.FollowInstances // whose tags count depends on the instance
+		w.of[0].Kind = health.FollowInstances // the filter applies to instances
 		w.rows.instance, err = readFilter[instance](c)
 	default:
-		return badRequest("A filter is about services and nodes, not about keys: name those by key= and prefix=")
+		return badRequest("A filter applies only to services and nodes; select keys with key= or prefix=")
 	}
 	if err != nil {
 		return badRequest("%v", err)
@@ -116,12 +117,11 @@ func (c *call) readRows(w *watched, kinds int) error {
 	return nil
 }
 
-// eventID is where a stream stands: after the event about a certain thing, as of an index.
+// eventID is a position in a stream: after the event of one watch at one index.
 type eventID struct {
 	index uint64
 	of    int // counted from 1; zero is a reset
-	// mark stands for what is followed, for what may be seen of it, and for whether the event
-	// was a state or a change.
+	// mark is a hash of the watches, the ACL visibility and the event type.
 	mark string
 }
 
@@ -129,7 +129,8 @@ func (id eventID) String() string {
 	return strconv.FormatUint(id.index, 10) + "." + strconv.Itoa(id.of) + "-" + id.mark
 }
 
-// readEventID reads what a client sends back. What no server has given out begins anew.
+// readEventID parses a Last-Event-ID header. A stream with an invalid one starts from the current
+// state.
 func readEventID(text string) (eventID, bool) {
 	position, mark, _ := strings.Cut(text, "-")
 	index, of, _ := strings.Cut(position, ".")
@@ -151,13 +152,13 @@ func (w *watched) mark(kind, sight string) string {
 	return hex.EncodeToString(h.Sum(nil)[:4])
 }
 
-// key names those who get the same events.
+// key identifies the streams that receive identical events.
 func (w *watched) key(sight string) string {
 	o := w.options
 	return strings.Join([]string{w.mark("", sight), o.Token, o.Datacenter, o.Mode.String(), o.MaxStale.String(), w.shape, strings.Join(w.labels, "\x00")}, "\x00")
 }
 
-// begun is where a stream goes on from: events to send first, and the index that they lead to.
+// begun is the start of a stream: the events to send first, and the index that they reach.
 type begun struct {
 	events []pendingEvent
 	index  uint64
@@ -165,11 +166,11 @@ type begun struct {
 	meta   mvcc.Meta
 }
 
-// resume returns what came after an event.
+// resume returns the events after id.
 func (w *watched) resume(c *call, id eventID) (*begun, error) {
 	b := &begun{index: id.index}
 	if id.of < len(w.of) {
-		// More of the same state may be missing, or more of what the log entry changed.
+		// The client may lack the rest of a state, or of the changes of one log entry.
 		if err := w.catchUp(c, b, 0); err != nil {
 			return nil, err
 		}
@@ -178,16 +179,16 @@ func (w *watched) resume(c *call, id eventID) (*begun, error) {
 		}
 		b = &begun{index: id.index}
 	}
-	told := 0
-	if id.of < len(w.of) { // there may be more of what that entry of the log changed
+	sent := 0
+	if id.of < len(w.of) { // the same log entry may have changed later watches
 		b.index--
-		told = id.of
+		sent = id.of
 	}
-	if err := w.catchUp(c, b, told); err != nil {
+	if err := w.catchUp(c, b, sent); err != nil {
 		return nil, err
 	}
 	if id.mark != w.mark(eventChange, b.sight) && id.mark != w.mark(eventState, b.sight) {
-		return nil, &mvcc.Error{Code: mvcc.Compacted, Text: "the last event was of a stream of other things, or its reader could see others"}
+		return nil, &mvcc.Error{Code: mvcc.Compacted, Text: "Last-Event-ID belongs to a stream with different watches or permissions"}
 	}
 	return b, nil
 }
@@ -200,7 +201,7 @@ func (w *watched) optionsAt(index uint64) mvcc.ReadOptions {
 	return o
 }
 
-// restOfState puts the states behind an event in front of what has come since.
+// restOfState prepends the state events that follow id.
 func (w *watched) restOfState(c *call, b *begun, id eventID) error {
 	a, _, err := w.changes(c.r.Context(), c.h.Store, w.optionsAt(id.index), 0, b.sight)
 	if err != nil {
@@ -217,9 +218,9 @@ func (w *watched) restOfState(c *call, b *begun, id eventID) error {
 	return nil
 }
 
-// catchUp adds what has come since. Of the log entry just behind the index, so many things were
-// told of already.
-func (w *watched) catchUp(c *call, b *begun, told int) error {
+// catchUp appends the changes after b.index. For the first log entry, it skips the watches before
+// position sent.
+func (w *watched) catchUp(c *call, b *begun, sent int) error {
 	a, meta, err := w.changes(c.r.Context(), c.h.Store, w.options, max(b.index, 1), b.sight)
 	if mvcc.CodeOf(err) == mvcc.TooLarge {
 		return errBehind
@@ -228,7 +229,7 @@ func (w *watched) catchUp(c *call, b *begun, told int) error {
 		return err
 	}
 	steps := a.Steps
-	for len(steps) > 0 && steps[0].Index == b.index+1 && steps[0].Of < told {
+	for len(steps) > 0 && steps[0].Index == b.index+1 && steps[0].Of < sent {
 		steps = steps[1:]
 	}
 	links, err := c.h.changeEvents(w, steps, a.Sight)
@@ -239,16 +240,16 @@ func (w *watched) catchUp(c *call, b *begun, told int) error {
 		b.events = append(b.events, encodedEvent(l.event))
 	}
 	if a.Index < b.index && meta.Mode != mvcc.Stale {
-		return &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf("the state ends at index %d, before the last event", a.Index)}
+		return &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf("Last-Event-ID is newer than the current index %d", a.Index)}
 	}
 	b.index, b.sight, b.meta = max(a.Index, b.index), a.Sight, meta
 	return nil
 }
 
-// errBehind is the reason of a reset for a slow reader.
-var errBehind = &mvcc.Error{Code: mvcc.Compacted, Text: "the reader was more than 4 MiB behind"}
+// errBehind is the reason for resetting a slow subscriber.
+var errBehind = &mvcc.Error{Code: mvcc.Compacted, Text: "the client fell more than 4 MiB behind"}
 
-// begin returns the state of everything that is followed, behind a reset if there is a reason.
+// begin returns the current state of all watches, preceded by a reset event if reason is set.
 func (w *watched) begin(c *call, reason string) (*begun, error) {
 	a, meta, err := w.changes(c.r.Context(), c.h.Store, w.options, 0, "")
 	if err != nil {
@@ -328,16 +329,16 @@ func watchChanges(c *call) (any, error) {
 			break
 		}
 		if f == nil || err != errEnded && err != errBehind {
-			// What ended the feed may have happened before this reader began.
+			// The feed may have failed at an index before this subscriber's.
 			err = w.catchUp(c, b, 0)
 		}
 		if mvcc.CodeOf(err) == mvcc.Compacted {
 			b, err = w.begin(c, err.Error())
 		}
 	}
-	// Whoever is refused by now is not told: he comes back, and is.
+	// The status has been sent, so the client sees an error only when it reconnects.
 	return streamed{}, nil
 }
 
-// errEnded ends a stream for good.
+// errEnded reports that the client is gone or the stream has to end.
 var errEnded = errors.New("the stream has ended")

@@ -25,15 +25,15 @@ func TestWatchRefusals(t *testing.T) {
 		many += "&key=" + string(rune('a'+i%26)) + time.Duration(i).String()
 	}
 	for request, want := range map[string]string{
-		"GET /v1/watch":                             "Nothing to follow: name it by health=SERVICE",
-		"GET /v1/watch?helth=web":                   "Nothing to follow",
+		"GET /v1/watch":                             "Nothing to watch: specify at least one of health=SERVICE",
+		"GET /v1/watch?helth=web":                   "Nothing to watch",
 		"GET /v1/watch?health=":                     "Missing name: health=",
 		"GET /v1/watch?key=a&index=4":               `Conflicting parameter "index"`,
-		"GET /v1/watch?key=a&nodes&filter=Node==n1": "A filter needs things of one kind, and this request follows 2 kinds: key=a, nodes",
-		"GET /v1/watch?key=a&filter=Key==a":         "A filter is about services and nodes",
+		"GET /v1/watch?key=a&nodes&filter=Node==n1": "A filter requires watches of a single type, got 2 types: key=a, nodes",
+		"GET /v1/watch?key=a&filter=Key==a":         "A filter applies only to services and nodes",
 		"GET /v1/watch?nodes&filter=Nobody==n1":     "Nobody",
 		"GET /v1/watch?health=web&passing=perhaps":  "Invalid value for ?passing",
-		many: "One stream can follow 1000 things, and these are 1001",
+		many: "A stream supports at most 1000 watches, got 1001",
 	} {
 		if w := do(t, h, request, ""); w.Code != 400 || !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%.60s: got %d %s, want 400 %s", request, w.Code, w.Body, want)

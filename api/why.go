@@ -27,7 +27,7 @@ func catalogWhy(c *call) (any, error) {
 	}
 	c.setMeta(meta, true)
 	if len(reasons.Instances)+len(reasons.Removed) == 0 {
-		return nil, refuse(http.StatusNotFound, "No instance of the service %q is known, and none was removed lately: %s", c.rest, reasons.History.Text)
+		return nil, refuse(http.StatusNotFound, "No instance of the service %q is known, and none was removed recently: %s", c.rest, reasons.History.Text)
 	}
 	return reasons, nil
 }

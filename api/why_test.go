@@ -80,7 +80,7 @@ func TestCatalogWhy(t *testing.T) {
 		{request: "GET /v1/catalog/why/web", status: 200, body: body},
 		{request: "GET /v1/catalog/why/web?stale&index=6&wait=1s", status: 200, body: body},
 		{request: "GET /v1/catalog/why/a%2Fb", status: 404,
-			body: `No instance of the service "a/b" is known, and none was removed lately: history begins at index 5`},
+			body: `No instance of the service "a/b" is known, and none was removed recently: history begins at index 5`},
 		{request: "GET /v1/catalog/why/lost", status: 500, body: "No cluster leader"},
 		{request: "GET /v1/catalog/why/", status: 400, body: textMissingService},
 		{request: "GET /v1/catalog/why/web?stale&consistent", status: 400, body: textStaleConsistent},

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Values of headers that many answers share. Nobody writes to them.
+// Header values that responses share. They must not be modified.
 var (
 	valueVary  = []string{"Accept-Encoding"}
 	valueAllow = []string{"allow"}
@@ -38,20 +38,20 @@ var (
 	valueExposition = []string{"text/plain; version=0.0.4; charset=utf-8"}
 )
 
-// Values of handlers that are not simply JSON with status 200.
+// Handler results other than JSON with status 200.
 type (
 	// empty is success without a body.
 	empty struct{}
-	// octets is success without a body where bytes were sent.
+	// octets is success without a body, with the content type of a binary upload.
 	octets struct{}
-	// absent is a 404 without a body: the thing asked for is not there.
+	// absent is a 404 without a body.
 	absent struct{}
-	// judged is JSON whose status tells something too.
+	// judged is JSON with an explicit status.
 	judged struct {
 		status int
 		value  any
 	}
-	// plain is a body of bytes as they are.
+	// plain is an unencoded body.
 	plain struct {
 		status int
 		body   []byte
@@ -60,8 +60,7 @@ type (
 	exposition []byte
 )
 
-// setMeta tells what the answer stands on. Endpoints of catalog and health also
-// tell how fresh it really is.
+// setMeta sets the query metadata headers. With effective, they include the consistency mode.
 func (c *call) setMeta(m mvcc.Meta, effective bool) {
 	header := c.w.Header()
 	c.index[0] = strconv.FormatUint(max(m.Index, 1), 10)
@@ -74,7 +73,7 @@ func (c *call) setMeta(m mvcc.Meta, effective bool) {
 	}
 }
 
-// valueOf is the value of a header that says how fresh an answer is.
+// valueOf returns the header value for a consistency mode.
 func valueOf(m mvcc.Mode) []string {
 	switch m {
 	case mvcc.Stale:
@@ -86,7 +85,7 @@ func valueOf(m mvcc.Mode) []string {
 	}
 }
 
-// setContact tells how near the answering server is to the leader.
+// setContact sets the headers that describe the server's contact with the leader.
 func (c *call) setContact(m mvcc.Meta) {
 	header := c.w.Header()
 	header["X-Consul-Knownleader"] = valueFalse
@@ -99,8 +98,7 @@ func (c *call) setContact(m mvcc.Meta) {
 	}
 }
 
-// write answers with a handler's value or error. Every answer below /v1/ but
-// the refusals of paths goes through it.
+// write responds with a handler's result or error.
 func (h *Handler) write(c *call, value any, err error) {
 	if err != nil {
 		status, text := statusOf(err)
@@ -136,8 +134,7 @@ func (h *Handler) write(c *call, value any, err error) {
 	}
 }
 
-// writeBody answers with bytes, compressed if the client takes that and it is
-// worth the while.
+// writeBody responds with body, compressed where appropriate.
 func (h *Handler) writeBody(c *call, status int, body []byte) {
 	if zips(c, body) {
 		c.w.Header()["Content-Encoding"] = valueGzip
@@ -146,12 +143,12 @@ func (h *Handler) writeBody(c *call, status int, body []byte) {
 	c.send(status, body)
 }
 
-// zips reports whether a body is to be compressed for this client.
+// zips reports whether to compress a body for this client.
 func zips(c *call, body []byte) bool {
 	return len(body) >= minGzip && acceptsGzip(c.r.Header)
 }
 
-// send writes a status and a body as it is.
+// send writes the status and the body.
 func (c *call) send(status int, body []byte) {
 	c.length[0] = strconv.Itoa(len(body))
 	c.w.Header()["Content-Length"] = c.length[:]
@@ -163,7 +160,7 @@ func (c *call) send(status int, body []byte) {
 	_, _ = out.Write(body) // an error means that the client is gone
 }
 
-// writeText answers with an error's text.
+// writeText responds with a plain-text message.
 func writeText(w http.ResponseWriter, status int, text string) {
 	w.Header()["Content-Type"] = valueUTF8
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
@@ -171,7 +168,7 @@ func writeText(w http.ResponseWriter, status int, text string) {
 	_, _ = io.WriteString(w, text)
 }
 
-// newZip makes a compressor for the pool.
+// newZip creates a compressor for the pool.
 func newZip() any { return gzip.NewWriter(nil) }
 
 // zip compresses body (RFC 1952).

@@ -1,5 +1,5 @@
-// Package jsonfault says in plain words what is wrong with a JSON text that does not fit the
-// type that it was decoded into: encoding/json speaks of Go's types, and not of the value.
+// Package jsonfault rewrites the type errors of encoding/json to name the JSON path, the value
+// and the expected type instead of Go types.
 package jsonfault
 
 import (
@@ -17,19 +17,19 @@ import (
 // maxShown is how many bytes of a value an error shows.
 const maxShown = 64
 
-// Fault is a value of another kind than the one that belongs there.
+// Fault is a JSON value of the wrong type.
 type Fault struct {
-	// Kind is what it is, by the names of JSON: "string", "number", "array".
+	// Kind is the value's JSON type, such as "string", "number" or "array".
 	Kind string
-	// Path is where it stands, as in "Checks[1].Port", and empty for the whole text.
+	// Path locates the value, such as "Checks[1].Port". It is empty for the root.
 	Path string
-	// Value is how it is written, and empty for lists and objects.
+	// Value is the value as written. It is empty for arrays and objects.
 	Value string
-	// Want is what belongs there.
+	// Want describes the expected type.
 	Want string
 }
 
-// Error says it all, and begins as encoding/json does.
+// Error returns a message with the same prefix as that of encoding/json.
 func (f *Fault) Error() string {
 	text := "json: cannot unmarshal " + f.Kind
 	if f.Value != "" {
@@ -41,7 +41,8 @@ func (f *Fault) Error() string {
 	return text + ": it must be " + f.Want
 }
 
-// Explain returns what encoding/json said of a text, as a [Fault] if it is one. Nil stays nil.
+// Explain converts a type error from decoding text into a [Fault]. It returns any other error, or
+// nil, unchanged.
 func Explain(err error, text []byte) error {
 	var fault *json.UnmarshalTypeError
 	if !errors.As(err, &fault) {
@@ -69,15 +70,14 @@ func Explain(err error, text []byte) error {
 	return out
 }
 
-// maxDepth is how many lists and maps one in the other are searched, which no request has.
+// maxDepth is the number of nested arrays and maps that are searched.
 const maxDepth = 8
 
-// search is for a value of a kind, and for a number as it is written.
+// search matches a value by its JSON type and, for a number, by its text.
 type search struct{ kind, number string }
 
-// find looks for the value below the fields that were on the way to it. Elements of lists
-// and maps are not among them: depth is how many are entered at most. Fields that the text
-// does not have are those of Go alone, which put parts of one object together.
+// find locates the value below the field path in names. That path omits array indexes and map
+// keys, of which find tries up to depth, and includes embedded structs, which it skips.
 func (s search) find(v any, names []string, depth int) (path string, value any, ok bool) {
 	if len(names) == 0 && kindOf(v) == s.kind && (s.number == "" || s.number == fmt.Sprint(v)) {
 		return "", v, true
@@ -143,13 +143,13 @@ func shown(v any) string {
 	return ""
 }
 
-// want names the values that a type takes.
+// want describes the JSON values that a Go type accepts.
 func want(t reflect.Type) string {
 	if t == nil {
-		return "another value"
+		return "a value of a different type"
 	}
 	if t == reflect.TypeFor[time.Duration]() {
-		return `a duration as in "10s"`
+		return `a duration such as "10s"`
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
@@ -159,18 +159,18 @@ func want(t reflect.Type) string {
 	case reflect.Bool:
 		return "true or false"
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		return "a whole number"
+		return "an integer"
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		return "a whole number of 0 or more"
+		return "a non-negative integer"
 	case reflect.Float32, reflect.Float64:
 		return "a number"
 	case reflect.Slice, reflect.Array:
 		if t.Elem().Kind() == reflect.Uint8 {
-			return "a string in base64"
+			return "a Base64 string"
 		}
-		return "a list"
+		return "an array"
 	case reflect.Struct, reflect.Map:
 		return "an object"
 	}
-	return "another value"
+	return "a value of a different type"
 }

@@ -26,15 +26,15 @@ func TestExplain(t *testing.T) {
 		{`{"Name": 5}`, "number 5 into Name: it must be a string"},
 		{`[]`, "array: it must be an object"},
 		{`"x"`, `string "x": it must be an object`},
-		{`{"tags": "a"}`, `string "a" into tags: it must be a list`},
+		{`{"tags": "a"}`, `string "a" into tags: it must be an array`},
 		{`{"Tags": ["a", false]}`, "bool false into Tags[1]: it must be a string"},
-		{`{"Header": {"X": ["a"], "Y": "b"}}`, `string "b" into Header.Y: it must be a list`},
-		{`{"Value": {}}`, "object into Value: it must be a string in base64"},
+		{`{"Header": {"X": ["a"], "Y": "b"}}`, `string "b" into Header.Y: it must be an array`},
+		{`{"Value": {}}`, "object into Value: it must be a Base64 string"},
 		{`{"Enabled": "yes"}`, `string "yes" into Enabled: it must be true or false`},
-		{`{"Count": -1}`, "number -1 into Count: it must be a whole number of 0 or more"},
-		{`{"Parts": [{"Port": 80}, {"Port": "80", "flags": 1}]}`, `string "80" into Parts[1].Port: it must be a whole number`},
-		{`{"Parts": [{"flags": 1}, {"flags": 1e3}]}`, "number 1e3 into Parts[1].flags: it must be a whole number of 0 or more"},
-		{`{"Count": "` + strings.Repeat("ä", 100) + `"}`, `string "` + strings.Repeat("ä", 32) + `"… into Count: it must be a whole number of 0 or more`},
+		{`{"Count": -1}`, "number -1 into Count: it must be a non-negative integer"},
+		{`{"Parts": [{"Port": 80}, {"Port": "80", "flags": 1}]}`, `string "80" into Parts[1].Port: it must be an integer`},
+		{`{"Parts": [{"flags": 1}, {"flags": 1e3}]}`, "number 1e3 into Parts[1].flags: it must be a non-negative integer"},
+		{`{"Count": "` + strings.Repeat("ä", 100) + `"}`, `string "` + strings.Repeat("ä", 32) + `"… into Count: it must be a non-negative integer`},
 	} {
 		err := json.Unmarshal([]byte(c.text), &body{})
 		if got := Explain(err, []byte(c.text)).Error(); got != "json: cannot unmarshal "+c.want {
