@@ -75,8 +75,8 @@ func TestRefusedSessions(t *testing.T) {
 		{"PUT /v1/session/create", `{"NodeChecks": ["down"]}`, 500, "apply failed: Check 'down' is in critical state"},
 		{"PUT /v1/session/create", `{"ServiceChecks": [{"ID": "x"}], "NodeChecks": []}`, 500, "apply failed: Missing check 'x' registration"},
 		{"PUT /v1/session/create", `{"LockDelay": "soon"}`, 400, `Request decode failed: time: invalid duration "soon"`},
-		{"PUT /v1/session/create", `{"Name": "` + strings.Repeat("x", 5000) + `"}`, 500, "Invalid session name of 5000 bytes: 4096 are possible"},
-		{"PUT /v1/session/create", `{"NodeChecks": [` + strings.Repeat(`"x",`, 1024) + `"x"]}`, 500, "Invalid session with 1025 checks: 1024 are possible"},
+		{"PUT /v1/session/create", `{"Name": "` + strings.Repeat("x", 5000) + `"}`, 500, "Invalid session name of 5000 bytes: the limit is 4096"},
+		{"PUT /v1/session/create", `{"NodeChecks": [` + strings.Repeat(`"x",`, 1024) + `"x"]}`, 500, "Invalid session with 1025 checks: the limit is 1024"},
 		{"PUT /v1/session/destroy/", "", 400, "Missing session"},
 		{"PUT /v1/session/renew/", "", 400, "Missing session"},
 		{"GET /v1/session/info/", "", 400, "Missing session"},
@@ -171,9 +171,9 @@ func TestWritesUnderAFence(t *testing.T) {
 	}
 	for _, c := range []struct{ key, fence, want string }{
 		{"lock", second, ""},
-		{"lock", first, `failed fence check for key \"lock\", it is held under the fence ` + second + ", not " + first},
-		{"data/a", first, `failed fence check for key \"data/a\", nobody holds it`},
-		{"none", first, `failed fence check for key \"none\", nobody holds it`},
+		{"lock", first, `failed fence check for key \"lock\", its fencing token is ` + second + ", not " + first},
+		{"data/a", first, `failed fence check for key \"data/a\", the key is not locked`},
+		{"none", first, `failed fence check for key \"none\", the key is not locked`},
 	} {
 		check := fmt.Sprintf(`{"KV": {"Verb": "check-fence", "Key": %q, "Index": %s}}`, c.key, c.fence)
 		for _, body := range []string{"[" + check + "]", "[" + check + `, {"KV": {"Verb": "set", "Key": "data/b"}}]`} {
