@@ -223,6 +223,9 @@ func registerService(c *call) (any, error) {
 			return nil, badRequest("Invalid Weights: %v", err)
 		}
 	}
+	if err := checkRepeatedBytes(&r); err != nil {
+		return nil, err
+	}
 	r.Normalize()
 	if err := c.mayRegister(&r); err != nil {
 		return nil, err

@@ -44,6 +44,7 @@ func TestBodyLimits(t *testing.T) {
 		{agent, `{"Meta":{` + strings.Repeat(`"a":"",`, 4096) + `"a":""}}`, 413, `"/Meta": 4097, max: 4096`},
 		{agent, array(array("0", 4000), 10), 413, "in total: 40010, max: 32768"},
 		{agent, strings.Repeat("[", 33), 413, "more than 32 levels"},
+		{agent, `{"Name":"` + strings.Repeat("a", 100000) + `","Checks":` + array(`{"TTL":"1m"}`, 256) + "}", 413, "take 25600000 bytes"},
 		{"txn", array("{}", 100000), 413, "too many operations (100000 > 128)"},
 		{agent, `{"Name":"a","Tags":` + array(`"a"`, 4096) + "}", 200, ""},
 		{agent, "\ufeff" + `{"Name":"a"}`, 200, ""},

@@ -70,6 +70,19 @@ func (s *serviceRegistration) registration() check.Registration {
 	return r
 }
 
+// checkRepeatedBytes rejects a registration that would expand beyond the size limit of a body:
+// each check gets a copy of the instance's name, ID and tags.
+func checkRepeatedBytes(r *check.Registration) error {
+	size := len(r.Service.Name) + len(r.Service.ID)
+	for _, tag := range r.Service.Tags {
+		size += len(tag) + 1
+	}
+	if size *= len(r.Checks); size > maxBody {
+		return tooLarge("The service's name, ID and tags, repeated in each of its %d checks, take %d bytes, max: %d", len(r.Checks), size, maxBody)
+	}
+	return nil
+}
+
 // isEmpty reports whether part of a body is missing or has only empty fields. Programs that
 // generate registrations send such an object where there is no check.
 func isEmpty[T any](part *T) bool { return isEmptyValue(reflect.ValueOf(part)) }

@@ -50,7 +50,7 @@ func TestWebPages(t *testing.T) {
 			w := httptest.NewRecorder()
 			m.handler(t).ServeHTTP(w, r)
 			want := c.refused && allowed != "*" && (allowed == "" || r.Header.Get("Origin") != allowed)
-			if got := w.Code == 403 && strings.Contains(w.Body.String(), "web page"); got != want {
+			if got := w.Code == 403 && strings.Contains(w.Body.String(), "Cross-origin request rejected"); got != want {
 				t.Errorf("%s, with %q allowed: %d %s", c.name, allowed, w.Code, w.Body)
 			}
 		}

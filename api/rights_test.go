@@ -74,7 +74,7 @@ func askedRoutes() []need {
 		{"PUT /v1/catalog/deregister", `{"Node": "n1"}`, needs(writeNode), ""},
 		{"GET /v1/catalog/datacenters", "", nil, ""},
 		{"GET /v1/catalog/nodes", "", needs(readNode), "n1"},
-		{"GET /v1/catalog/services", "", needs(readWeb), "web"},
+		{"GET /v1/catalog/services", "", needs(readNode, readWeb), "web"},
 		{"GET /v1/catalog/service/web", "", needs(readNode, readWeb), "web-1"},
 		{"GET /v1/catalog/node/n1", "", needs(readNode), "n1"},
 		{"GET /v1/catalog/node-services/n1", "", needs(readNode), "n1"},
