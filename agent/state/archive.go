@@ -128,10 +128,10 @@ func writeFiles(out *tar.Writer, v *View, meta ArchiveMeta, head []byte) error {
 	return cmp.Or(addFile(out, archiveSums, []byte(sums), meta.At), out.Close())
 }
 
-// counter counts the bytes that are written to it.
-type counter struct{ n int64 }
+// byteCounter counts the bytes that are written to it.
+type byteCounter struct{ n int64 }
 
-func (c *counter) Write(b []byte) (int, error) {
+func (c *byteCounter) Write(b []byte) (int, error) {
 	c.n += int64(len(b))
 	return len(b), nil
 }
@@ -175,7 +175,7 @@ func InspectArchive(r io.Reader, o InspectOptions) (ArchiveMeta, Inspection, err
 }
 
 func readArchive(r io.Reader, state io.Writer, o readOptions) (ArchiveMeta, *View, error) {
-	size := &counter{}
+	size := &byteCounter{}
 	packed := bufio.NewReaderSize(io.TeeReader(r, size), blockSize)
 	zip, err := unzip(packed)
 	if err != nil {
@@ -313,9 +313,9 @@ type archiveReader struct {
 	in      *inflater
 	tar     *tar.Reader
 
-	file string  // that was reached
-	size int64   // of it
-	got  counter // what was read of it
+	file string      // that was reached
+	size int64       // of it
+	got  byteCounter // what was read of it
 }
 
 // Read reads of the file that was reached.
@@ -423,7 +423,7 @@ func (a *archiveReader) next(name string, limit int64) (int64, error) {
 	case head.Size > limit:
 		return 0, fmt.Errorf("the %s of the snapshot is %d bytes, which exceeds the limit of %d", name, head.Size, limit)
 	}
-	a.file, a.size, a.got = name, head.Size, counter{}
+	a.file, a.size, a.got = name, head.Size, byteCounter{}
 	return head.Size, nil
 }
 

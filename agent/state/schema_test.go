@@ -37,7 +37,7 @@ func newQuery(kind byte) any {
 	return nil
 }
 
-// increment is the command of counterDomain. It fails after writing if Fail is set.
+// increment is the command of exampleDomain. It fails after writing if Fail is set.
 type increment struct {
 	Fail bool `codec:"Fail"`
 }
@@ -46,8 +46,8 @@ type counterRow struct {
 	Value int `codec:"Value"`
 }
 
-// counterDomain has an empty table and a command with a typed result.
-var counterDomain = domain{
+// exampleDomain has an empty table and a command with a typed result.
+var exampleDomain = domain{
 	table: table[mvcc.Map[*Fact], factTxn]{
 		field: func(*View) *mvcc.Map[*Fact] {
 			empty := mvcc.New[*Fact]()
@@ -77,7 +77,7 @@ func declare(t *testing.T, d domain) {
 }
 
 func TestUnusedTableLeavesSnapshotsUnchanged(t *testing.T) {
-	declare(t, counterDomain)
+	declare(t, exampleDomain)
 	TestGoldenSnapshot(t)
 }
 
@@ -89,7 +89,7 @@ func TestTrailerCountsNewRowKindsLast(t *testing.T) {
 }
 
 func TestTypedResult(t *testing.T) {
-	declare(t, counterDomain)
+	declare(t, exampleDomain)
 	m := NewMachine()
 	if _, err := Payload[counterRow](m.Apply(entry(t, 6, &increment{Fail: true})).(Result)); mvcc.CodeOf(err) != mvcc.Invalid {
 		t.Errorf("refused command: %v", err)

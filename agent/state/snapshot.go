@@ -89,8 +89,8 @@ func WriteSnapshot(w io.Writer, v *View) error {
 
 // snapshotSize returns how many bytes [WriteSnapshot] writes, without hashing them.
 func snapshotSize(v *View) int64 {
-	var blocks counter
-	counts, _ := writeRows(&blocks, v) // a counter cannot fail
+	var blocks byteCounter
+	counts, _ := writeRows(&blocks, v) // a byteCounter cannot fail
 	trailer := 4 + 1 + 9*len(counted(counts)) + 16 + sha256.Size
 	return int64(headerSize+4+trailer) + blocks.n
 }
