@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http/httptest"
+	"net/url"
 	"runtime"
 	"slices"
 	"strings"
@@ -43,6 +44,7 @@ func TestBodyLimits(t *testing.T) {
 		{agent, `{"Meta":{` + strings.Repeat(`"a":"",`, 4096) + `"a":""}}`, 413, `"/Meta": 4097, max: 4096`},
 		{agent, array(array("0", 4000), 10), 413, "in total: 40010, max: 32768"},
 		{agent, strings.Repeat("[", 33), 413, "more than 32 levels"},
+		{agent, `{"Name":"` + strings.Repeat("a", 100000) + `","Checks":` + array(`{"TTL":"1m"}`, 256) + "}", 413, "take 25600000 bytes"},
 		{"txn", array("{}", 100000), 413, "too many operations (100000 > 128)"},
 		{agent, `{"Name":"a","Tags":` + array(`"a"`, 4096) + "}", 200, ""},
 		{agent, "\ufeff" + `{"Name":"a"}`, 200, ""},
@@ -132,5 +134,12 @@ func TestLargeResponsesAreStreamed(t *testing.T) {
 	}
 	if got, err := io.ReadAll(zipped); err != nil || !bytes.Equal(got, do(t, h, "GET /v1/kv/?recurse", "").Body.Bytes()) || !json.Valid(got) {
 		t.Errorf("the compressed response of %d bytes differs or is invalid: %v", len(got), err)
+	}
+}
+
+func TestExpensiveFilterIsRejected(t *testing.T) {
+	expression := url.QueryEscape(`Node matches "` + strings.Repeat("a{1000}", 1100) + `"`)
+	if w := do(t, newMocks().handler(t), "GET /v1/catalog/nodes?filter="+expression, ""); w.Code != 400 {
+		t.Errorf("got %d %.200s, want 400", w.Code, w.Body)
 	}
 }

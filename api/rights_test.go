@@ -74,7 +74,7 @@ func askedRoutes() []need {
 		{"PUT /v1/catalog/deregister", `{"Node": "n1"}`, needs(writeNode), ""},
 		{"GET /v1/catalog/datacenters", "", nil, ""},
 		{"GET /v1/catalog/nodes", "", needs(readNode), "n1"},
-		{"GET /v1/catalog/services", "", needs(readWeb), "web"},
+		{"GET /v1/catalog/services", "", needs(readNode, readWeb), "web"},
 		{"GET /v1/catalog/service/web", "", needs(readNode, readWeb), "web-1"},
 		{"GET /v1/catalog/node/n1", "", needs(readNode), "n1"},
 		{"GET /v1/catalog/node-services/n1", "", needs(readNode), "n1"},
@@ -255,7 +255,7 @@ func everythingBut(one acl.Rule) []acl.Rule {
 func TestARouteWithoutARightIsRefused(t *testing.T) {
 	h := newMocks().handler(t)
 	err := h.add(route{pattern: "/v1/new", verbs: []verb{{method: "GET", serve: agentSelf}}})
-	if err == nil || !strings.Contains(err.Error(), "GET /v1/new names no right") {
+	if err == nil || !strings.Contains(err.Error(), "GET /v1/new has no ACL rule") {
 		t.Errorf("got %v", err)
 	}
 	if slices.ContainsFunc(routes(), func(rt route) bool { return len(rt.verbs) == 0 }) {
