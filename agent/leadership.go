@@ -53,6 +53,8 @@ func (a *Agent) openLeadership() error {
 		Access:        a.access.forLeader(a.reload.running.Load),
 		Took:          a.telemetry.Took,
 		Logger:        a.part("leader"),
+
+		ZooKeeperSessions: a.replica.ZooKeeperSessions,
 	}
 	return nil
 }

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/deadline"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // How often each duty is done over, whether or not anything called for it.
@@ -107,6 +109,8 @@ type Deps struct {
 
 	// Sessions keeps the time of sessions. Without it none expires.
 	Sessions *Sessions
+	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions. Without it none expires.
+	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
 
 	// Access is nil if access control is off.
 	Access *Access
@@ -143,6 +147,8 @@ func Run(ctx context.Context, d Deps) error {
 	duties.Go(func() { d.expireSessions(ctx) })
 	duties.Go(func() { d.expireKeys(ctx) })
 	duties.Go(func() { d.writeCoordinates(ctx) })
+	duties.Go(func() { d.expireZooKeeperSessions(ctx) })
+	duties.Go(func() { d.reapZnodes(ctx) })
 	duties.Wait()
 	return ctx.Err()
 }

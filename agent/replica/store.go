@@ -11,10 +11,12 @@ import (
 
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/deadline"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // Leader is a follower's client for the leader.
@@ -71,6 +73,9 @@ type Sessions interface {
 // Store is the replicated state as this server has it.
 type Store struct {
 	Config
+	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions while this server is the leader.
+	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
+
 	limits *limits
 	// answers caches the unfiltered results of queries that need a join.
 	answers *cache.Cache[string, cachedAnswer]
@@ -109,6 +114,7 @@ func New(cfg Config) *Store {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes), epoch: rand.Uint64()}
+	s.ZooKeeperSessions = new(deadline.Tracker[znode.SessionRef])
 	s.committed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, false) }
 	s.confirmed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, true) }
 	return s

@@ -1,5 +1,11 @@
 package znode
 
+import "time"
+
+// RenewInterval is how long a server collects renewals before it sends them. The leader adds it
+// to each timeout, so that a session does not expire early when its server fails.
+const RenewInterval = 50 * time.Millisecond
+
 // Apply depends on these limits, so changing one requires a new protocol version.
 const (
 	// maxSessions bounds the sessions, which clients create before they authenticate.

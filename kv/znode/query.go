@@ -2,6 +2,7 @@ package znode
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -126,9 +127,11 @@ func (t *Table) Children(q *Children, w *mvcc.Watch) (*ChildPage, uint64, error)
 		return nil, index, err
 	}
 	page, size := &ChildPage{Children: []Child{}}, 0
-	for _, n := range t.nodes.Prefix(childPrefix(parent.Path), w) {
-		if n.Name() <= q.After {
-			continue
+	prefix := childPrefix(parent.Path)
+	t.nodes.WatchPrefix(prefix, w)
+	for key, n := range t.nodes.From(prefix + q.After + "\x00") {
+		if !strings.HasPrefix(key, prefix) {
+			break
 		}
 		if pageFull(len(page.Children), q.Limit) || size > maxListBytes {
 			page.Next = page.Children[len(page.Children)-1].Name
@@ -142,14 +145,10 @@ func (t *Table) Children(q *Children, w *mvcc.Watch) (*ChildPage, uint64, error)
 
 // Sessions returns the result of a [Sessions] and the Raft index of its last change.
 func (t *Table) Sessions(q *Sessions, w *mvcc.Watch) (*SessionPage, uint64) {
-	for range t.ephemerals.Prefix("", w) {
-		break // only the watch is needed
-	}
+	t.sessions.WatchPrefix("", w)
+	t.ephemerals.WatchPrefix("", w)
 	page := &SessionPage{Sessions: []SessionInfo{}}
-	for s := range t.AllSessions(w) {
-		if s.ID <= q.After {
-			continue
-		}
+	for _, s := range t.sessions.From(numberKey(max(q.After, 0)) + "\x00") {
 		if pageFull(len(page.Sessions), q.Limit) {
 			page.Next = page.Sessions[len(page.Sessions)-1].ID
 			break

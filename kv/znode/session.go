@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"fmt"
+	"time"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -32,6 +33,11 @@ type SessionRef struct {
 
 // Ref returns the reference to the session's current epoch.
 func (s *Session) Ref() SessionRef { return SessionRef{ID: s.ID, Epoch: s.Epoch} }
+
+// TTL returns how long after a renewal the leader expires the session.
+func (s *Session) TTL() time.Duration {
+	return time.Duration(s.Timeout)*time.Millisecond + RenewInterval
+}
 
 // Connect is the command that resumes a session, or creates one if ID is zero. It returns a
 // [SessionRef], which is zero if the session is unknown or the password is wrong. The fields

@@ -2,6 +2,7 @@ package znode
 
 import (
 	"iter"
+	"time"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -93,9 +94,15 @@ func (t *Table) Session(id int64) *Session {
 	return s
 }
 
-// AllSessions yields the sessions in the order of their IDs, and adds them to w.
-func (t *Table) AllSessions(w *mvcc.Watch) iter.Seq[*Session] {
-	return values(t.sessions.Prefix("", w))
+// SessionTTLs yields each session with its [Session.TTL], and adds the set of sessions to w.
+func (t *Table) SessionTTLs(w *mvcc.Watch) iter.Seq2[SessionRef, time.Duration] {
+	return func(yield func(SessionRef, time.Duration) bool) {
+		for _, s := range t.sessions.Prefix("", w) {
+			if !yield(s.Ref(), s.TTL()) {
+				return
+			}
+		}
+	}
 }
 
 func values[V any](pairs iter.Seq2[string, V]) iter.Seq[V] {

@@ -81,6 +81,7 @@ func (x *Txn) Notify() {
 	x.sessions.Notify()
 	x.counters.Notify()
 	x.ephemerals.Notify()
+	x.due.Notify()
 }
 
 // Events returns the transaction's events in order.
