@@ -75,6 +75,7 @@ func (a *Agent) openPool() error {
 		Event:            hear,
 		Logger:           a.part("gossip"),
 	}
+	a.advertiseProtocols(cfg.Self)
 	if a.network.GossipAddr.IsValid() {
 		cfg.Bind = a.network.GossipAddr
 	}

@@ -76,6 +76,11 @@ func (v *Versions) Admit(entry []byte) error {
 	if err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
 	}
+	return v.Require(version)
+}
+
+// Require returns an error that names the servers that do not support a protocol version.
+func (v *Versions) Require(version int) error {
 	if version <= state.ReleasedVersion {
 		return nil
 	}
