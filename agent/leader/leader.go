@@ -111,6 +111,7 @@ type Deps struct {
 	Sessions *Sessions
 	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions. Without it none expires.
 	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
+	Etcd              Etcd
 
 	// Access is nil if access control is off.
 	Access *Access
@@ -149,6 +150,8 @@ func Run(ctx context.Context, d Deps) error {
 	duties.Go(func() { d.writeCoordinates(ctx) })
 	duties.Go(func() { d.expireZooKeeperSessions(ctx) })
 	duties.Go(func() { d.reapZnodes(ctx) })
+	duties.Go(func() { d.expireEtcdLeases(ctx) })
+	duties.Go(func() { d.compactEtcd(ctx) })
 	duties.Wait()
 	return ctx.Err()
 }

@@ -15,6 +15,8 @@ import (
 var leaderHandlers = []leaderHandler{
 	handle((*Store).renewSession),
 	handle((*Store).renewZooKeeperSessions),
+	handle((*Store).renewEtcdLease),
+	handle((*Store).describeEtcdLease),
 	handle((*Store).bootstrapACL),
 	handle((*Store).login),
 }

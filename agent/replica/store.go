@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/deadline"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/cache"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
 	"github.com/muster-sd/muster/kv/znode"
@@ -75,6 +76,8 @@ type Store struct {
 	Config
 	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions while this server is the leader.
 	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
+	// EtcdLeases does the same for etcd leases.
+	EtcdLeases deadline.Tracker[etcd.Lease]
 
 	limits *limits
 	// answers caches the unfiltered results of queries that need a join.

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/session"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -108,7 +109,9 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return a.preparedList(), nil
 	case *prepared.Execute:
 		return r.execute(v, a, q)
-	case *state.Autopilot, *state.Usage, *znode.Sessions, *znode.StatusQuery:
+	case *etcd.Read, *etcd.KeyQuery, *etcd.KeysQuery, *etcd.HashQuery:
+		return nil, a.checkEtcd(v.Etcd, q)
+	case *state.Autopilot, *state.Usage, *etcd.LeasesQuery, *etcd.StatusQuery, *znode.Sessions, *znode.StatusQuery:
 		return nil, a.Check(acl.Operator, "", acl.Read)
 	case *acl.GrantsQuery:
 		return r.granted(v, a, q)

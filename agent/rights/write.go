@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
 	"github.com/muster-sd/muster/kv/znode"
@@ -145,6 +146,9 @@ func (a *writer) command(cmd any) error {
 		return a.register(c)
 	case *catalog.Deregister:
 		return a.deregister(c)
+	case *etcd.Write, *etcd.Grant, *etcd.Revoke, *etcd.Compact, *etcd.SetAlarm, *etcd.KeepAlive, *etcd.TimeToLive:
+		a.granted = true // each needs write access or never enters the log
+		return a.checkEtcd(a.view.Etcd, c)
 	case *state.SetAutopilot:
 		return a.Check(acl.Operator, "", acl.Write)
 	case *acl.DeleteToken:
@@ -161,6 +165,7 @@ func (a *writer) command(cmd any) error {
 		*acl.SetAuthMethod, *acl.DeleteAuthMethod, *acl.SetBindingRule, *acl.DeleteBindingRule:
 		return a.Check(acl.ACL, "", acl.Write)
 	case *state.Begin, *state.CheckHash, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire,
+		*etcd.Expire, *etcd.Trim,
 		*znode.Expire, *znode.Reap:
 		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: this command is reserved for the leader"}
 	}

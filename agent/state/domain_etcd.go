@@ -10,6 +10,8 @@ var etcdTable = table[*etcd.Table, *etcd.Txn]{
 	empty: etcd.NewTable,
 	rows:  (*etcd.Table).Rows,
 	begin: func(t *etcd.Table, tx *Txn) *etcd.Txn { return t.Txn(&tx.journal, tx.index, tx.at) },
+
+	noHistory: true,
 }.spec()
 
 // Etcd returns the transaction on the etcd store.
@@ -26,11 +28,13 @@ var etcdDomain = domain{
 		command[etcd.Write]{
 			kind: 40, since: 6,
 			validate: func(c *etcd.Write) error { return c.Op.Check() },
+			quota:    func(c *etcd.Write, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			returns:  etcdResult((*etcd.Txn).Write),
 		},
 		command[etcd.Grant]{
 			kind: 41, since: 6,
 			validate: (*etcd.Grant).Check,
+			quota:    func(c *etcd.Grant, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			returns:  etcdResult((*etcd.Txn).Grant),
 		},
 		command[etcd.Revoke]{kind: 42, since: 6, returns: etcdResult((*etcd.Txn).Revoke)},
@@ -44,7 +48,7 @@ var etcdDomain = domain{
 			kind: 46, since: 6,
 			apply: always(func(tx *Txn, c *etcd.Trim) { tx.Etcd().Trim(c) }),
 		},
-		command[etcd.KeepAlive]{kind: 47, since: 6, returns: etcdLeaseTime[etcd.KeepAlive]()},
+		command[etcd.KeepAlive]{kind: 47, since: 6, noRateLimit: true, returns: etcdLeaseTime[etcd.KeepAlive]()},
 		command[etcd.TimeToLive]{kind: 70, since: 6, returns: etcdLeaseTime[etcd.TimeToLive]()},
 	},
 	queries: []queryDecl{
