@@ -55,6 +55,10 @@ func (a *Agent) openLeadership() error {
 		Logger:        a.part("leader"),
 
 		ZooKeeperSessions: a.replica.ZooKeeperSessions,
+		Etcd: leader.Etcd{
+			Leases: &a.replica.EtcdLeases, Retention: a.config.Etcd.CompactRetention,
+			CompactAtQuota: a.config.Etcd.CompactAtQuota, QuotaBytes: a.config.Etcd.QuotaBytes,
+		},
 	}
 	return nil
 }
