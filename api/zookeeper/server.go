@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// Store executes commands on the leader. After an error, a command may still take effect.
+// Store executes commands on the leader. After an error, a command may still take effect. Its
+// data refers to a connection's buffer and must not be retained.
 type Store interface {
 	Write(ctx context.Context, token string, c *znode.Write) (*znode.Written, error)
 	Connect(context.Context, *znode.Connect) (*znode.SessionRef, error)
