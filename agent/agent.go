@@ -189,6 +189,7 @@ func New(o Options) (*Agent, error) {
 		a.openStore,
 		a.openHTTP,
 		a.openDNS,
+		a.openZooKeeper,
 		a.openEtcd,
 		a.openReload,
 	} {
