@@ -30,6 +30,7 @@ var mayImport = map[string][]string{
 	"cmd/muster/internal/runcmd":      {"agent/charset", "agent/jobs", "agent/watch", "cmd/muster/internal/cli", "health/check"},
 	"cmd/muster/internal/snapshotcmd": {"agent/charset", "agent/files", "agent/jsonfault", "agent/state", "cmd/muster/internal/cli"},
 	"cmd/muster/internal/tlscmd":      {"agent/certs/issue", "agent/datadir", "agent/files", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/zktest":      {},
 
 	"agent":                            {"*"},
 	"agent/access":                     {"agent/charset", "agent/rights", "agent/state", "catalog/acl", "kv/cache", "kv/mvcc"},

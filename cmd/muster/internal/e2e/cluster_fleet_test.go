@@ -185,7 +185,7 @@ retry_join = [%s]
 retry_interval = "200ms"
 autopilot { server_stabilization_time = "500ms" }
 %s
-`, v.name, v.server, expect, v.data(), v.fleet.patience, p.http, p.dns, p.server, p.lan, strings.Join(join, ", "), v.fleet.extra)
+`, v.name, v.server, expect, v.data(), v.fleet.patience, p.http, p.dns, p.server, p.lan, strings.Join(join, ", "), v.fleet.extra+"\n"+v.settings.extra)
 	if err := os.WriteFile(v.settings.file(), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
