@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"sync/atomic"
@@ -37,6 +38,8 @@ type protocol struct {
 	request func(op string, began time.Time, failed bool)
 	// serve runs the front end or the relay. It is nil if the port is disabled.
 	serve func(context.Context) error
+	// metrics returns the front end's own gauges and counters. It may be nil.
+	metrics func() map[string]float64
 
 	perClient           listen.Counter[netip.Addr]
 	connections         atomic.Int64
@@ -171,6 +174,9 @@ func (a *Agent) figures() map[string]float64 {
 		prefix := "muster." + p.name
 		if len(p.listeners) > 0 {
 			out[prefix+".connections"] = float64(p.connections.Load())
+		}
+		if p.metrics != nil {
+			maps.Copy(out, p.metrics())
 		}
 		if !a.config.Server {
 			continue

@@ -38,6 +38,7 @@ func (a *Agent) openZooKeeper() error {
 	}
 	server := zookeeper.New(config)
 	a.machine.ObserveZnodes(server)
+	p.metrics = server.Metrics
 	p.serve = func(ctx context.Context) error { return server.Serve(ctx, p.listeners) }
 	return nil
 }

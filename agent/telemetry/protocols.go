@@ -15,6 +15,14 @@ func protocolMetrics(name, title string) []metric {
 	}
 }
 
+var zooKeeperMetrics = []metric{
+	{"muster.zookeeper.znodes", gauge, labelled, "Znodes in the tree."},
+	{"muster.zookeeper.sessions", gauge, labelled, "ZooKeeper sessions in the cluster."},
+	{"muster.zookeeper.watches", gauge, labelled, "Paths that this server's ZooKeeper connections watch, counted once per connection."},
+	{"muster.zookeeper.watch_events", counter, labelled, "Watch events queued for ZooKeeper clients."},
+	{"muster.zookeeper.dropped_connections", counter, labelled, "ZooKeeper connections that were closed because of invalid input, a limit or a lost leader."},
+}
+
 // ProtocolRequests returns a function that records the requests of "etcd" or "zookeeper".
 func (r *Registry) ProtocolRequests(name string) func(op string, began time.Time, failed bool) {
 	requests, failures := "muster."+name+".request", "muster."+name+".errors"

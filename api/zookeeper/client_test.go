@@ -69,7 +69,7 @@ func frame(record ...any) []byte {
 
 // client speaks the protocol without retries or pings, so that tests see every frame.
 type client struct {
-	t *testing.T
+	t testing.TB
 	net.Conn
 	session       int64
 	password      string
@@ -81,7 +81,7 @@ type client struct {
 }
 
 // handshake creates a session, or resumes that of previous.
-func handshake(t *testing.T, socket net.Conn, previous *client) *client {
+func handshake(t testing.TB, socket net.Conn, previous *client) *client {
 	t.Helper()
 	t.Cleanup(func() { socket.Close() })
 	socket.SetDeadline(time.Now().Add(2 * time.Minute))

@@ -55,8 +55,12 @@ func (h *hub) watchCount() int {
 // Metrics returns the server's gauges and counters by name.
 func (s *Server) Metrics() map[string]float64 {
 	c := &s.counters
+	tree, _ := s.hub.current()
+	status, _ := tree.Status(nil)
 	return map[string]float64{
-		"muster.zookeeper.connections_dropped": float64(c.dropped.Load()),
+		"muster.zookeeper.znodes":              float64(status.Nodes),
+		"muster.zookeeper.sessions":            float64(status.Sessions),
+		"muster.zookeeper.dropped_connections": float64(c.dropped.Load()),
 		"muster.zookeeper.watches":             float64(s.hub.watchCount()),
 		"muster.zookeeper.watch_events":        float64(c.notifications.Load()),
 	}
