@@ -68,7 +68,7 @@ func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
 }
 
 func (c *conn) warn(message string, err error) {
-	c.server.config.Logger.Warn(message, "client", c.socket.RemoteAddr().String(), "session", fmt.Sprintf("%#x", c.session.ID), "error", err)
+	c.server.config.Logger.Warn(message, "from", c.socket.RemoteAddr().String(), "session", fmt.Sprintf("%#x", c.session.ID), "error", err)
 }
 
 // serve returns the reason to close the connection. The context is the server's, because writes
@@ -133,11 +133,6 @@ func (c *conn) execute(ctx context.Context, r *jute.Request) error {
 	if err := c.commit(ctx); err != nil {
 		return err
 	}
-	if r.Opcode == jute.Sync {
-		if err := c.sync(); err != nil {
-			return err
-		}
-	}
 	if err := c.mayReply(); err != nil {
 		return err
 	}
@@ -157,6 +152,9 @@ func (c *conn) execute(ctx context.Context, r *jute.Request) error {
 	case jute.Ping:
 		c.reply(jute.Header{Xid: xidPing, Opcode: jute.Ping}, znode.OK)
 	case jute.Sync:
+		if err := c.sync(); err != nil {
+			return err
+		}
 		c.beginReply(r.Header, nil)
 		c.out.String(r.Path)
 		c.endReply(znode.OK)
@@ -180,15 +178,8 @@ const xidPing = -2
 
 // sync waits until the hub's tree has every write committed before the call.
 func (c *conn) sync() error {
-	zxid, err := c.server.config.Store.Sync(c.ctx)
-	if err != nil {
-		return err
-	}
-	return c.await(zxid)
+	return c.callLeader(func() (int64, error) { return c.server.config.Store.Sync(c.ctx) })
 }
-
-// await waits until the hub's tree has reached a zxid.
-func (c *conn) await(zxid int64) error { return c.server.hub.await(c.ctx, zxid, c.timeout) }
 
 // beginReply locks the output, starts a reply and returns the tree that it must describe. The
 // notifications up to that tree precede the reply, and all later ones follow it. If watch is not

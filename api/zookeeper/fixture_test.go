@@ -26,7 +26,7 @@ type fixture struct {
 	sockets chan net.Conn
 	log     agenttest.Buffer
 
-	// partitioned makes commands time out.
+	// partitioned makes commands hang.
 	partitioned       atomic.Bool
 	entries, renewals atomic.Int64
 
@@ -73,8 +73,6 @@ func (f *fixture) apply(ctx context.Context, command func(*znode.Txn)) error {
 	if f.partitioned.Load() {
 		delay = time.Hour
 	}
-	ctx, cancel := context.WithTimeout(ctx, 7*time.Second)
-	defer cancel()
 	select {
 	case <-time.After(delay):
 	case <-ctx.Done():

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -107,22 +106,16 @@ func (h *hub) current() (*znode.Table, <-chan struct{}) {
 }
 
 // await waits until the published tree has reached a zxid.
-func (h *hub) await(ctx context.Context, zxid int64, timeout time.Duration) error {
-	var late <-chan time.Time
+func (h *hub) await(ctx context.Context, zxid int64) error {
 	for {
 		tree, advanced := h.current()
 		if tree.Zxid() >= zxid {
 			return nil
 		}
-		if late == nil {
-			late = time.After(timeout)
-		}
 		select {
 		case <-advanced:
-		case <-late:
-			return fmt.Errorf("this server is at zxid %#x and did not reach %#x within %v", tree.Zxid(), zxid, timeout)
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return fmt.Errorf("this server is at zxid %#x and did not reach %#x in time", tree.Zxid(), zxid)
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
@@ -36,9 +38,6 @@ func (c *conn) handshake() error {
 		c.out.Handshake(jute.Handshake{Password: make([]byte, passwordBytes)})
 		c.flush()
 		return errSessionEnded
-	}
-	if err := c.await(c.session.Epoch); err != nil {
-		return err
 	}
 	if !c.server.hub.attach(c) {
 		return errSessionEnded
@@ -77,10 +76,11 @@ func (c *conn) connect(h jute.Handshake) error {
 		ID: h.Session, PasswordHash: c.passwordHash, Timeout: c.timeout.Milliseconds(),
 		Server: c.server.config.Node, Client: c.socket.RemoteAddr().String(),
 	})
-	if err == nil {
-		c.session = *ref
+	if err != nil {
+		return fmt.Errorf("cannot establish a session: %w", err)
 	}
-	return err
+	c.session = *ref
+	return c.server.hub.await(ctx, ref.Epoch)
 }
 
 // leaderTimeout is how long a handshake or a renewal waits for the leader. Clients wait as long
@@ -104,11 +104,33 @@ func (c *conn) mayReply() error {
 	return c.server.config.Store.Trusted()
 }
 
+var errLeaderLate = errors.New("the leader did not answer within two thirds of the session timeout")
+
+// callLeader runs a request that returns a zxid, and waits until this server's tree has reached it.
+// No pings are read meanwhile, and notifications may keep the client from timing out, so the
+// connection is closed before its session can expire.
+func (c *conn) callLeader(request func() (zxid int64, err error)) error {
+	if err := c.mayReply(); err != nil {
+		return err
+	}
+	defer time.AfterFunc(2*c.timeout/3, func() { c.close(errLeaderLate) }).Stop()
+	zxid, err := request()
+	if err == nil {
+		err = c.server.hub.await(c.ctx, zxid)
+	}
+	if err != nil {
+		return err
+	}
+	return c.mayReply()
+}
+
 func (c *conn) closeSession(r *jute.Request) error {
 	c.closing.Store(true)
-	written, err := c.server.config.Store.Close(c.ctx, &znode.Close{Session: c.session, PasswordHash: c.passwordHash})
+	ctx, cancel := context.WithTimeout(c.ctx, c.timeout)
+	defer cancel()
+	written, err := c.server.config.Store.Close(ctx, &znode.Close{Session: c.session, PasswordHash: c.passwordHash})
 	if err == nil {
-		err = c.await(written.Zxid)
+		err = c.server.hub.await(ctx, written.Zxid)
 	}
 	if err != nil {
 		return err

@@ -82,9 +82,6 @@ func (c *conn) commit(ctx context.Context) error {
 	}
 	c.flush() // earlier replies need not wait for the log
 	outcomes, err := c.propose(ctx)
-	if err == nil {
-		err = c.mayReply()
-	}
 	if err != nil {
 		return err
 	}
@@ -109,13 +106,17 @@ func (c *conn) propose(ctx context.Context) ([]znode.Outcome, error) {
 		}
 	}
 	if len(batch.Requests) == 0 {
-		return nil, nil
+		return nil, c.mayReply()
 	}
-	written, err := c.server.proposer.propose(ctx, q.access.Token(), batch, q.bytes)
+	var written znode.Written
+	err := c.callLeader(func() (zxid int64, err error) {
+		written, err = c.server.proposer.propose(ctx, q.access.Token(), batch, q.bytes)
+		return written.Zxid, err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("a write was not confirmed: %w", err)
 	}
-	return written.Outcomes, c.await(written.Zxid)
+	return written.Outcomes, nil
 }
 
 var errQuota = errors.New("the tree has reached the leader's zookeeper.quota_bytes; delete znodes or raise the quota")
