@@ -57,6 +57,9 @@ func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
 	context.AfterFunc(c.ctx, func() { socket.Close() })
 	c.close(c.serve(ctx))
 	s.hub.detach(c)
+	if c.session.ID != 0 && !c.closing.Load() {
+		s.abandoned.record(socket.RemoteAddr(), c.timeout)
+	}
 
 	err := context.Cause(c.ctx)
 	_, network := errors.AsType[*net.OpError](err)

@@ -44,6 +44,10 @@ const (
 const (
 	// maxQueuedEvents bounds the events that wait for the dispatcher.
 	maxQueuedEvents = 1 << 20
+	// maxServerWatchBytes bounds the watches of all connections.
+	maxServerWatchBytes = 1 << 30
+	// maxAbandoned bounds the unclosed sessions that one client address leaves behind.
+	maxAbandoned = 2000
 	// renewTimeout bounds one renewal, so that a silent leader does not delay the next.
 	renewTimeout = time.Second
 	// acceptPause follows a failure to accept a connection, such as a lack of file descriptors.

@@ -55,12 +55,13 @@ type Config struct {
 // Server serves ZooKeeper clients. The state machine supplies the tree through
 // [Server.Replaced] and [Server.Changed].
 type Server struct {
-	config   Config
-	hub      *hub
-	proposer proposer
-	renewer  *renewer
-	counters counters
-	tasks    sync.WaitGroup
+	config    Config
+	hub       *hub
+	proposer  proposer
+	renewer   *renewer
+	abandoned abandoned
+	counters  counters
+	tasks     sync.WaitGroup
 
 	closeWarnings, quotaWarnings rate.Sometimes
 }
@@ -70,6 +71,7 @@ func New(c Config) *Server {
 	return &Server{
 		config: c, hub: newHub(), renewer: newRenewer(c.Store),
 		proposer:      proposer{store: c.Store, lanes: map[string]*lane{}},
+		abandoned:     abandoned{byHost: map[string]int{}},
 		closeWarnings: rate.Sometimes{First: 10, Interval: warnInterval},
 		quotaWarnings: rate.Sometimes{Interval: warnInterval},
 	}

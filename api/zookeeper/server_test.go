@@ -169,6 +169,23 @@ func TestPartitionedServerStopsAnswering(t *testing.T) {
 	})
 }
 
+func TestAbandonedSessionsAreLimited(t *testing.T) {
+	withServer(t, func(t *testing.T, f *fixture) {
+		var last *client
+		for range 2000 {
+			last = f.connect()
+			last.Close()
+		}
+		synctest.Wait()
+		refused := f.dial()
+		refused.Write(frame(0, int64(0), 30_000, int64(0), ""))
+		refused.wantClosed()
+		f.resume(last).do(get("/"))
+		time.Sleep(sessionTimeout)
+		f.connect().do(get("/"))
+	})
+}
+
 func TestReplacedStateClosesConnections(t *testing.T) {
 	withServer(t, func(t *testing.T, f *fixture) {
 		c := f.connect()

@@ -28,6 +28,9 @@ func (c *conn) handshake() error {
 	c.credentials.Store(socketCredentials(c.socket))
 	c.timeout = min(max(time.Duration(h.Timeout)*time.Millisecond, config.MinSessionTimeout), config.MaxSessionTimeout)
 	if h.Session == 0 {
+		if err := c.server.abandoned.admit(c.socket.RemoteAddr()); err != nil {
+			return err
+		}
 		h.Password = make([]byte, passwordBytes)
 		rand.Read(h.Password)
 	}

@@ -1,6 +1,8 @@
 package zookeeper
 
 import (
+	"slices"
+
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -43,14 +45,21 @@ func (c *conn) findWatches(r *jute.Request) {
 }
 
 // setWatches restores the watches of a previous connection. A one-shot watch whose node changed
-// in the meantime triggers at once.
+// in the meantime triggers at once. Clients authenticate first, so denied watches are dropped.
 func (c *conn) setWatches(r *jute.Request) {
 	a, w := c.access(), r.Watches
+	permitted := func(paths []string, check func(string) error) []string {
+		return slices.DeleteFunc(paths, func(path string) bool { return c.denied(check(path)) })
+	}
+	for _, paths := range []*[]string{&w.Data, &w.Exist, &w.Persistent, &w.Recursive} {
+		*paths = permitted(*paths, a.CheckExists)
+	}
+	w.Child = permitted(w.Child, a.CheckRead)
 	c.beginReply(r.Header, func(tree *znode.Table) {
 		restore := func(paths []string, kind watchKind, missed func(*znode.Node, int64) znode.EventType) {
 			for _, path := range paths {
 				e := znode.Event{Path: path, Type: missed(tree.Node(path), w.Zxid)}
-				if e.Type != 0 && a.maySee(e, kind) {
+				if e.Type != 0 {
 					c.notify(e)
 				} else {
 					c.server.hub.watches.add(c, path, kind)

@@ -32,7 +32,7 @@ var triggeredBy = [...]watchKind{
 
 var (
 	errSlowWatcher    = fmt.Errorf("the client left more than %d bytes of watch events unread", maxNotificationBytes)
-	errTooManyWatches = fmt.Errorf("the client's watches exceed the limit of %d bytes", maxWatchBytes)
+	errTooManyWatches = fmt.Errorf("watches exceed the limit of %d bytes per connection or %d per server", maxWatchBytes, maxServerWatchBytes)
 )
 
 // watcher holds a connection's watches and unsent notifications.
@@ -59,13 +59,14 @@ type watchIndex struct {
 	byPath map[string]map[*conn]struct{}
 	// total counts the pairs of connection and path, and recursive those with a recursive watch.
 	total, recursive int
+	bytes            int
 	events           uint64
 }
 
 func (x *watchIndex) add(c *conn, path string, kinds watchKind) {
 	old := c.watcher.paths[path]
 	if old == 0 {
-		if c.watcher.bytes > maxWatchBytes {
+		if c.watcher.bytes > maxWatchBytes || x.bytes > maxServerWatchBytes {
 			c.close(errTooManyWatches)
 			return
 		}
@@ -74,6 +75,7 @@ func (x *watchIndex) add(c *conn, path string, kinds watchKind) {
 		}
 		x.byPath[path][c] = struct{}{}
 		x.total++
+		x.bytes += len(path) + watchOverhead
 		c.watcher.bytes += len(path) + watchOverhead
 	}
 	if kinds&^old&watchRecursive != 0 {
@@ -96,6 +98,7 @@ func (x *watchIndex) remove(c *conn, path string, kinds watchKind) {
 	}
 	delete(c.watcher.paths, path)
 	x.total--
+	x.bytes -= len(path) + watchOverhead
 	c.watcher.bytes -= len(path) + watchOverhead
 	if delete(x.byPath[path], c); len(x.byPath[path]) == 0 {
 		delete(x.byPath, path)
