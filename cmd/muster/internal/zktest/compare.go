@@ -93,7 +93,7 @@ type Step struct {
 // of a cluster. It returns the requests, and an error for the first difference. Each seed has its own subtree.
 func Compare(reference string, subject []string, seed uint64, n int, coverage *Coverage) ([]Step, error) {
 	c := &comparison{
-		generator: &generator{Rand: rand.New(rand.NewPCG(seed, 0)), root: fmt.Sprintf("/%d", seed)},
+		generator: &generator{Rand: rand.New(rand.NewPCG(seed, 0)), root: fmt.Sprintf("/%d", seed), unreadable: seed%3 == 0},
 		coverage:  coverage,
 		sides: [2]*side{
 			{normalizer: newNormalizer(), name: "reference", addresses: []string{reference}},
@@ -167,7 +167,7 @@ func (c *comparison) step(session int) error {
 		if err := c.connect(session, true); err != nil {
 			return err
 		}
-		return c.send(session, ordered, c.setWatches(), c.sync())
+		return c.send(session, ordered, append(c.avoidDifferences(session, c.setWatches()), c.sync())...)
 	case 3, 4, 5, 6, 7:
 		// These requests may overtake others, so they are not pipelined.
 		if err := c.send(session, ordered, c.sync()); err != nil {
@@ -177,7 +177,7 @@ func (c *comparison) step(session int) error {
 	}
 	requests := []Request{c.sync()}
 	for range 1 + c.IntN(40) {
-		requests = append(requests, c.request())
+		requests = append(requests, c.avoidDifferences(session, c.request())...)
 		if requests[len(requests)-1].Op == SetACL {
 			break // depending on timing, ZooKeeper 3.8.0 checks the next writes against the old ACL
 		}
@@ -220,6 +220,7 @@ func (c *comparison) send(session int, order eventOrder, requests ...Request) er
 	if err != nil {
 		return err
 	}
+	correctReference(wants)
 	gots, err := c.sides[1].exchange(session, requests)
 	if err != nil {
 		return err

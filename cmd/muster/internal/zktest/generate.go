@@ -15,8 +15,9 @@ const containerSuffix = "-container"
 // generator produces random requests for a tree that is small enough for them to collide.
 type generator struct {
 	*rand.Rand
-	root    string
-	created []string
+	root       string
+	created    []string
+	unreadable bool // ACLs may deny reading
 }
 
 func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
@@ -26,7 +27,7 @@ func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }
 // learn tracks the nodes that probably exist, so that most requests get past the existence check.
 func (g *generator) learn(request Request, r Reply) {
 	switch {
-	case r.Path != "" && r.Op != Sync:
+	case r.Path != "" && r.Path != g.root && r.Op != Sync:
 		g.created = append(g.created[max(0, len(g.created)-11):], r.Path)
 	case r.Code == NoNode, r.Code == 0 && r.Op == Delete:
 		g.created = slices.DeleteFunc(g.created, func(path string) bool { return path == request.Path })
@@ -104,6 +105,9 @@ func (g *generator) acl() []Grant {
 		return pick(g, nil, []Grant{})
 	}
 	var acl []Grant
+	if !g.unreadable {
+		acl = []Grant{{readPermission, "world", "anyone"}}
+	}
 	for range 1 + g.IntN(4) {
 		id := pick(g, [][2]string{
 			{"world", "anyone"}, {"auth", ""}, {"digest", digest("u1", "secret")}, {"digest", digest("u2", "secret")},
@@ -186,10 +190,10 @@ func (g *generator) request() Request {
 		return Request{Op: SetACL, Path: g.path(), ACL: g.acl(), Version: g.version()}
 	case n < 80:
 		return Request{Op: pick(g, Exists, GetData, GetChildren, GetChildren2), Path: g.readPath(), Watch: g.oneIn(2)}
-	case n < 90:
+	case n < 88:
 		return Request{Op: pick(g, GetACL, GetACL, GetEphemerals, CountChildren, Sync, WhoAmI), Path: g.readPath()}
 	case n < 92:
-		return Request{Op: AddWatch, Path: pick(g, g.root, g.validPath(), g.validPath()), Mode: g.Int32N(2)}
+		return Request{Op: AddWatch, Path: pick(g, g.root, g.validPath(), g.validPath())}
 	case n < 97:
 		return Request{Op: pick(g, CheckWatches, RemoveWatches), Path: g.readPath(), Mode: 1 + g.Int32N(3)}
 	}
@@ -206,7 +210,7 @@ func (g *generator) setWatches() Request {
 		r = Request{Op: SetWatches2, Watches: make([][]string, 5)}
 	}
 	for i := range r.Watches {
-		for range g.IntN(3) {
+		for range g.IntN(6) {
 			r.Watches[i] = append(r.Watches[i], g.validPath())
 		}
 	}

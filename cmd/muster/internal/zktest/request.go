@@ -73,6 +73,7 @@ const (
 	// AnyVersion makes a write unconditional.
 	AnyVersion = -1
 
+	readPermission = 1
 	allPermissions = 31
 )
 
