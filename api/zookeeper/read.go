@@ -63,6 +63,8 @@ func lookup(tree *znode.Table, caller znode.Caller, r *jute.Request) (*znode.Nod
 	switch {
 	case r.Opcode == jute.Exists && n != nil:
 		return n, znode.OK
+	case r.Opcode == jute.Exists && strings.Contains(r.Path, "\x00"):
+		return nil, znode.BadArguments
 	case r.Opcode == jute.GetACL:
 		return n, caller.Check(n, znode.PermRead|znode.PermAdmin)
 	}
@@ -78,7 +80,7 @@ func (c *conn) watchRead(tree *znode.Table, caller znode.Caller, r *jute.Request
 	if r.Opcode == jute.GetChildren || r.Opcode == jute.GetChildren2 {
 		kind = watchChildren
 	}
-	if _, code := lookup(tree, caller, r); code == znode.OK || r.Opcode == jute.Exists {
+	if _, code := lookup(tree, caller, r); code == znode.OK || code == znode.NoNode && r.Opcode == jute.Exists {
 		c.server.hub.watches.add(c, r.Path, kind)
 	}
 }
