@@ -11,6 +11,8 @@ FAULTTIME     ?= 2h
 CHAOSTIME     ?= 30m
 UPGRADETIME   ?= 10m
 FAILOVERS     ?= 20
+ZKREQUESTS    ?= 1000000
+ZKROUNDS      ?= 5
 LIMIT_BUILD    = 10m
 LIMIT_LINT     = 10m
 LIMIT_TEST     = 10m
@@ -35,7 +37,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster soak torture faults chaos upgrade failover e2e compat integrations docs screenshot docker dist
+.PHONY: all build test race lint fuzz bench bench-cluster bench-zookeeper zookeeper soak torture faults chaos upgrade failover e2e compat integrations docs screenshot docker dist
 
 all: build lint test
 
@@ -73,6 +75,14 @@ bench:
 ## bench-cluster: benchmark reads and writes in a cluster against their ceilings
 bench-cluster:
 	go test -run '^$$' -bench 'OfThree|Cluster' -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./agent ./agent/consensus $(E2E)
+
+## bench-zookeeper: compare throughput, CPU time and memory with Debian's ZooKeeper
+bench-zookeeper:
+	go test -run '^$$' -bench BesideZooKeeper -benchtime 1x -timeout $(LIMIT_BENCH) $(E2E) -zookeeper
+
+## zookeeper: compare replies with Debian's ZooKeeper, run its clients, and check histories under faults
+zookeeper:
+	go test -count=1 -run '^TestZooKeeper' -timeout $(LIMIT_FAULTS) -v $(E2E) -zookeeper -zookeeper.requests=$(ZKREQUESTS) -zookeeper.rounds=$(ZKROUNDS)
 
 ## torture: run faults and chaos, kill the binary during writes, and compare the state with a model
 torture: faults chaos

@@ -185,7 +185,7 @@ retry_join = [%s]
 retry_interval = "200ms"
 autopilot { server_stabilization_time = "500ms" }
 %s
-`, v.name, v.server, expect, v.data(), v.fleet.patience, p.http, p.dns, p.server, p.lan, strings.Join(join, ", "), v.fleet.extra+"\n"+v.settings.extra)
+`, v.name, v.server, expect, v.data(), v.fleet.patience, p.http, p.dns, p.server, p.lan, strings.Join(join, ", "), v.fleet.extra)
 	if err := os.WriteFile(v.settings.file(), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -193,10 +193,14 @@ autopilot { server_stabilization_time = "500ms" }
 	if path == "" {
 		path = v.fleet.binary
 	}
+	var flags []string
+	if v.settings.extra != "" {
+		flags = []string{"-hcl=" + v.settings.extra}
+	}
 	if v.log == nil {
-		v.agentProcess = launchBinary(t, path, v.settings, nil)
+		v.agentProcess = launchBinary(t, path, v.settings, nil, flags...)
 	} else {
-		v.agentProcess = launchBinary(t, path, v.settings, v.log.in)
+		v.agentProcess = launchBinary(t, path, v.settings, v.log.in, flags...)
 		v.out = &v.log.text
 	}
 	v.dead = false
