@@ -28,7 +28,7 @@ func TestZooKeeperClients(t *testing.T) {
 	t.Run("Curator", func(t *testing.T) { runCuratorRecipes(t, addresses) })
 	t.Run("zkCli", func(t *testing.T) { runZkCli(t, addresses[2], "") })
 	t.Run("C", func(t *testing.T) { runCClient(t, addresses[1]) })
-	t.Run("Patroni", func(t *testing.T) { runPatroniOnZooKeeper(t, addresses) })
+	t.Run("Patroni", func(t *testing.T) { runPatroni(t, "zookeeper", addresses) })
 }
 
 func TestZooKeeperClientsWithMutualTLS(t *testing.T) {

@@ -16,10 +16,10 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-const patroniOnZooKeeper = `
+const patroniConfig = `
 scope: db
 name: member%[1]d
-zookeeper: {hosts: ["%[3]s"]}
+%[6]s: {hosts: ["%[3]s"]}
 restapi: {listen: "127.0.0.1:%[2]d", connect_address: "127.0.0.1:%[2]d"}
 watchdog: {mode: "off"}
 bootstrap:
@@ -36,11 +36,11 @@ postgresql:
   authentication: {superuser: {username: postgres}, replication: {username: replicator}}
 `
 
-// runPatroniOnZooKeeper crashes a PostgreSQL primary. Its replica must take over when the session expires.
-func runPatroniOnZooKeeper(t *testing.T, addresses []string) {
-	primary := startPostgresMember(t, addresses[1])
+// runPatroni crashes a PostgreSQL primary. Its replica must take over when the session or lease expires.
+func runPatroni(t *testing.T, store string, addresses []string) {
+	primary := startPostgresMember(t, store, addresses[1])
 	primary.await(t, "CREATE TABLE t AS SELECT 1 AS n", "")
-	replica := startPostgresMember(t, addresses[2])
+	replica := startPostgresMember(t, store, addresses[2])
 	replica.await(t, "SELECT n, pg_is_in_recovery() FROM t", "1|t")
 	if err := primary.crash(); err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ type postgresMember struct {
 	port     int
 }
 
-func startPostgresMember(t *testing.T, zooKeeper string) *postgresMember {
+func startPostgresMember(t *testing.T, store, address string) *postgresMember {
 	t.Helper()
 	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(servers) == 0 {
@@ -68,7 +68,7 @@ func startPostgresMember(t *testing.T, zooKeeper string) *postgresMember {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	ports, file := agenttest.Ports(t, 2), filepath.Join(dir, "patroni.yml")
 	m := &postgresMember{patroni: exec.CommandContext(t.Context(), "patroni", file), bin: filepath.Dir(servers[0]), dir: dir, port: ports[0]}
-	if err := os.WriteFile(file, fmt.Appendf(nil, patroniOnZooKeeper, m.port, ports[1], zooKeeper, m.bin, dir), 0o644); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, patroniConfig, m.port, ports[1], address, m.bin, dir, store), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	m.patroni.Dir, m.patroni.Cancel = dir, m.crash
