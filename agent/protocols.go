@@ -142,7 +142,11 @@ func (p *protocol) token(secret string, conn *tls.ConnectionState) (string, erro
 	if accessor == "" {
 		return c.Token, nil
 	}
+	starting := p.agent.replica.Ready()
 	token, _ := p.agent.machine.View().ACL.Token(&acl.TokenQuery{Accessor: accessor}, nil)
+	if token == nil && starting != nil {
+		return "", starting // clients retry this, but not a denial
+	}
 	if token == nil {
 		return "", &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("ACL not found: no token has the accessor ID that %s.certificate_tokens lists for %q", p.name, name)}
 	}

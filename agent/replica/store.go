@@ -132,6 +132,14 @@ func (s *Store) Woken() uint64 { return s.woken.Load() }
 // CaughtUp notes that this server has applied all that was committed when it started.
 func (s *Store) CaughtUp() { s.caughtUp.Store(true) }
 
+// Ready returns an error until [Store.CaughtUp] is called. It never blocks.
+func (s *Store) Ready() error {
+	if s.caughtUp.Load() {
+		return nil
+	}
+	return notReady("this server has not caught up since it started")
+}
+
 // Trusted returns the error that this server answers with while its state is known to
 // differ from that of the others, or nil.
 func (s *Store) Trusted() error {
