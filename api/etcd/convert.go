@@ -107,11 +107,11 @@ func keyValue(v *etcd.Version) *mvccpb.KeyValue {
 	if v == nil {
 		return nil
 	}
-	return keyValues([]*etcd.Version{v}, false)[0]
+	return keyValues([]*etcd.Version{v}, &etcd.Range{})[0]
 }
 
-// keyValues converts versions with three allocations in all.
-func keyValues(versions []*etcd.Version, keysOnly bool) []*mvccpb.KeyValue {
+// keyValues converts the versions that q returned, with three allocations in all.
+func keyValues(versions []*etcd.Version, q *etcd.Range) []*mvccpb.KeyValue {
 	size := 0
 	for _, v := range versions {
 		size += len(v.Key)
@@ -121,17 +121,20 @@ func keyValues(versions []*etcd.Version, keysOnly bool) []*mvccpb.KeyValue {
 	for i, v := range versions {
 		m := &messages[i]
 		keys = append(keys[len(keys):], v.Key...)
-		m.Key, m.CreateRevision, m.ModRevision, m.Version, m.Lease = keys, v.CreateRevision, v.ModRevision, v.Version, v.Lease
-		if !keysOnly {
+		m.Key, m.CreateRevision, m.ModRevision, m.Version = keys, v.CreateRevision, v.ModRevision, v.Version
+		if !q.KeysOnly {
 			m.Value = v.Value
+		}
+		if !q.KeysOnly || q.SortBy == etcd.FieldValue { // as etcd 3.7 does
+			m.Lease = v.Lease
 		}
 		out[i] = m
 	}
 	return out
 }
 
-func rangeResponse(h *pb.ResponseHeader, r *etcd.Result, keysOnly bool) *pb.RangeResponse {
-	return &pb.RangeResponse{Header: h, Kvs: keyValues(r.Versions, keysOnly), More: r.More, Count: r.Count}
+func rangeResponse(h *pb.ResponseHeader, r *etcd.Result, q *etcd.Range) *pb.RangeResponse {
+	return &pb.RangeResponse{Header: h, Kvs: keyValues(r.Versions, q), More: r.More, Count: r.Count}
 }
 
 func putResponse(h *pb.ResponseHeader, r *etcd.Result) *pb.PutResponse {
@@ -143,7 +146,7 @@ func putResponse(h *pb.ResponseHeader, r *etcd.Result) *pb.PutResponse {
 }
 
 func deleteResponse(h *pb.ResponseHeader, r *etcd.Result) *pb.DeleteRangeResponse {
-	return &pb.DeleteRangeResponse{Header: h, Deleted: r.Count, PrevKvs: keyValues(r.Versions, false)}
+	return &pb.DeleteRangeResponse{Header: h, Deleted: r.Count, PrevKvs: keyValues(r.Versions, &etcd.Range{})}
 }
 
 func txnResponse(h *pb.ResponseHeader, t *etcd.Transaction, r *etcd.Result) *pb.TxnResponse {
@@ -158,7 +161,7 @@ func opResponse(op etcd.Op, r *etcd.Result) *pb.ResponseOp {
 	h, out := &pb.ResponseHeader{Revision: r.Revision}, new(pb.ResponseOp)
 	switch {
 	case op.Range != nil:
-		out.Response = &pb.ResponseOp_ResponseRange{ResponseRange: rangeResponse(h, r, op.Range.KeysOnly)}
+		out.Response = &pb.ResponseOp_ResponseRange{ResponseRange: rangeResponse(h, r, op.Range)}
 	case op.Put != nil:
 		out.Response = &pb.ResponseOp_ResponsePut{ResponsePut: putResponse(h, r)}
 	case op.Delete != nil:

@@ -12,23 +12,25 @@ import (
 )
 
 func (s *server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	result, err := s.readOp(ctx, rangeOp(r), r.Serializable)
+	op := rangeOp(r)
+	result, err := s.readOp(ctx, op, r.Serializable)
 	if err != nil {
 		return nil, err
 	}
-	return rangeResponse(s.header(result.Revision), result, r.KeysOnly), nil
+	return rangeResponse(s.header(result.Revision), result, op.Range), nil
 }
 
 // RangeStream sends a range in chunks. Only the last has the header and the count.
 func (s *server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
-	result, err := s.readOp(stream.Context(), rangeOp(r), r.Serializable)
+	op := rangeOp(r)
+	result, err := s.readOp(stream.Context(), op, r.Serializable)
 	if err != nil {
 		return err
 	}
 	start, size := 0, 0
 	for i, v := range result.Versions {
 		if size >= batchBytes {
-			chunk := &pb.RangeResponse{Kvs: keyValues(result.Versions[start:i], r.KeysOnly)}
+			chunk := &pb.RangeResponse{Kvs: keyValues(result.Versions[start:i], op.Range)}
 			if err := stream.Send(&pb.RangeStreamResponse{RangeResponse: chunk}); err != nil {
 				return err
 			}
@@ -38,7 +40,7 @@ func (s *server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 	}
 	rest := *result
 	rest.Versions = rest.Versions[start:]
-	return stream.Send(&pb.RangeStreamResponse{RangeResponse: rangeResponse(s.header(rest.Revision), &rest, r.KeysOnly)})
+	return stream.Send(&pb.RangeStreamResponse{RangeResponse: rangeResponse(s.header(rest.Revision), &rest, op.Range)})
 }
 
 func (s *server) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
