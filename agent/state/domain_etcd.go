@@ -26,20 +26,20 @@ var etcdDomain = domain{
 	},
 	commands: []commandDecl{
 		command[etcd.Write]{
-			kind: 40, since: 6,
+			kind: 40, since: 6, serversOnly: true,
 			validate: func(c *etcd.Write) error { return c.Op.Check() },
 			quota:    func(c *etcd.Write, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			returns:  etcdResult((*etcd.Txn).Write),
 		},
 		command[etcd.Grant]{
-			kind: 41, since: 6,
+			kind: 41, since: 6, serversOnly: true,
 			validate: (*etcd.Grant).Check,
 			quota:    func(c *etcd.Grant, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			returns:  etcdResult((*etcd.Txn).Grant),
 		},
 		command[etcd.Revoke]{kind: 42, since: 6, returns: etcdResult((*etcd.Txn).Revoke)},
 		command[etcd.Compact]{kind: 43, since: 6, returns: etcdResult((*etcd.Txn).Compact)},
-		command[etcd.SetAlarm]{kind: 44, since: 6, returns: etcdResult((*etcd.Txn).SetAlarm)},
+		command[etcd.SetAlarm]{kind: 44, since: 6, serversOnly: true, returns: etcdResult((*etcd.Txn).SetAlarm)},
 		command[etcd.Expire]{
 			kind: 45, since: 6,
 			apply: always(func(tx *Txn, c *etcd.Expire) { tx.Etcd().Expire(c) }),

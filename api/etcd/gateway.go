@@ -54,7 +54,7 @@ func (s *server) unaryGateway(m grpc.MethodDesc) http.HandlerFunc {
 func (s *server) streamGateway(method string, m grpc.StreamDesc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
-		if err := errors.Join(control.EnableFullDuplex(), control.SetReadDeadline(time.Time{})); err != nil {
+		if err := control.EnableFullDuplex(); err != nil {
 			writeError(w, err)
 			return
 		}
@@ -142,10 +142,15 @@ func startsWithBOM(r io.Reader) bool {
 // SendMsg sends m as one line and one HTTP chunk. Clients split on either.
 func (c *gatewayCall) SendMsg(m any) error {
 	c.sent = true
+	// Only a stream's first request has a deadline.
+	control := http.NewResponseController(c.w)
+	if err := control.SetReadDeadline(time.Time{}); err != nil {
+		return err
+	}
 	if err := json.NewEncoder(c.w).Encode(map[string]jsonMessage{"result": {m.(proto.Message)}}); err != nil {
 		return err
 	}
-	return http.NewResponseController(c.w).Flush()
+	return control.Flush()
 }
 
 // fail ends a stream with an error.
