@@ -26,7 +26,7 @@ const (
 )
 
 // Verb is the kind of an [Op]. The values are stored in the Raft log.
-type Verb uint8
+type Verb int32
 
 // The verbs.
 const (
