@@ -242,7 +242,7 @@ func (c *conn) sendNotifications() {
 // connection may have lost a notification.
 func (c *conn) send() {
 	if len(c.out.Bytes) > 0 && c.ctx.Err() == nil {
-		if _, err := c.socket.Write(c.out.Bytes); err != nil {
+		if err := writeFrames(c.socket, c.out.Bytes); err != nil {
 			c.close(err)
 		}
 	}
