@@ -45,6 +45,8 @@ func TestZooKeeperClientsWithMutualTLS(t *testing.T) {
 		keyStore := filepath.Join(t.TempDir(), "client.p12")
 		runToSuccess(t, "openssl", "pkcs12", "-export", "-in", client.Cert, "-inkey", client.Key, "-out", keyStore, "-passout", "pass:secret")
 		runZkCli(t, addresses[2], strings.Join([]string{
+			// Debian's class path lacks two libraries that the client needs for TLS.
+			"-cp", zooKeeperJar + ":/usr/share/java/netty-resolver.jar:/usr/share/java/netty-codec.jar",
 			"-Dzookeeper.client.secure=true", "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
 			"-Dzookeeper.ssl.keyStore.location=" + keyStore, "-Dzookeeper.ssl.keyStore.password=secret",
 			"-Dzookeeper.ssl.trustStore.location=" + ca.Cert, "-Dzookeeper.ssl.trustStore.type=PEM",

@@ -7,6 +7,8 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,12 +16,16 @@ import (
 )
 
 var (
-	zooKeeperRequests = flag.Int("zookeeper.requests", 20_000, "number of random requests in TestZooKeeperDifferential")
+	zooKeeperRequests = flag.Int("zookeeper.requests", 40_000, "number of random requests in TestZooKeeperDifferential")
 	zooKeeperSeed     = flag.Uint64("zookeeper.seed", 1, "first seed of TestZooKeeperDifferential")
 )
 
-// requestsPerSeed keeps the reproduction of a difference short.
-const requestsPerSeed = 1000
+const (
+	// requestsPerSeed keeps the reproduction of a difference short.
+	requestsPerSeed = 1000
+	// concurrentSeeds run at once, so that their writes share log entries.
+	concurrentSeeds = 40
+)
 
 // A Muster cluster sends the same replies and events as Apache ZooKeeper.
 func TestZooKeeperDifferential(t *testing.T) {
@@ -45,20 +51,33 @@ func TestZooKeeperDifferential(t *testing.T) {
 	}
 	t.Run("random", func(t *testing.T) {
 		t.Parallel()
-		coverage := zktest.NewCoverage()
-		for seed := *zooKeeperSeed; coverage.Requests < *zooKeeperRequests; seed++ {
-			if steps, err := zktest.Compare(reference, muster, seed, requestsPerSeed, coverage); err != nil {
-				for _, step := range steps {
-					t.Logf("%+v", step)
-				}
-				t.Fatalf("-zookeeper.seed=%d: %v", seed, err)
-			}
-		}
-		t.Logf("%+v", *coverage)
-		if missing := coverage.Missing(); len(missing) > 0 {
-			t.Errorf("opcodes that never succeeded: %v", missing)
-		}
+		compareRandomRequests(t, reference, muster)
 	})
+}
+
+func compareRandomRequests(t *testing.T, reference string, muster []string) {
+	coverage := zktest.NewCoverage()
+	var workers sync.WaitGroup
+	for first := range concurrentSeeds {
+		workers.Go(func() {
+			for i := first; i*requestsPerSeed < *zooKeeperRequests; i += concurrentSeeds {
+				seed := *zooKeeperSeed + uint64(i)
+				if steps, err := zktest.Compare(reference, muster, seed, requestsPerSeed, coverage); err != nil {
+					var trace strings.Builder
+					for _, step := range steps {
+						fmt.Fprintf(&trace, "%+v\n", step)
+					}
+					t.Errorf("-zookeeper.seed=%d: %v\nafter these requests:\n%s", seed, err, &trace)
+					return
+				}
+			}
+		})
+	}
+	workers.Wait()
+	t.Log(coverage)
+	if missing := coverage.Missing(); len(missing) > 0 {
+		t.Errorf("opcodes that never succeeded: %v", missing)
+	}
 }
 
 // zooKeeperEdgeCases returns requests that random runs avoid, because they touch the built-in nodes or may

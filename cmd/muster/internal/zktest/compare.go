@@ -16,38 +16,6 @@ const (
 	longTimeout = time.Minute
 )
 
-// Coverage counts what comparisons have exercised.
-type Coverage struct {
-	Requests, Events int
-	Succeeded        map[Op]int
-	Errors           map[int32]int
-}
-
-// NewCoverage returns a Coverage with all counts at zero.
-func NewCoverage() *Coverage { return &Coverage{Succeeded: map[Op]int{}, Errors: map[int32]int{}} }
-
-// Missing returns the opcodes that never succeeded.
-func (c *Coverage) Missing() []Op {
-	var missing []Op
-	for op := range opNames {
-		if op != Failure && c.Succeeded[op] == 0 {
-			missing = append(missing, op)
-		}
-	}
-	return missing
-}
-
-func (c *Coverage) add(r Reply) {
-	if r.Code != 0 {
-		c.Errors[r.Code]++
-	} else if r.Op != Failure {
-		c.Succeeded[r.Op]++
-	}
-	for _, result := range r.Results {
-		c.add(result)
-	}
-}
-
 // side is one of the two systems in a comparison.
 type side struct {
 	*normalizer
@@ -247,9 +215,7 @@ func (c *comparison) send(session int, order eventOrder, requests ...Request) er
 		}
 		early = gotEvents[due:]
 		c.learn(request, want)
-		c.coverage.add(want)
-		c.coverage.Requests++
-		c.coverage.Events += due
+		c.coverage.add(want, due)
 	}
 	return nil
 }
