@@ -53,6 +53,7 @@ var mayImport = map[string][]string{
 	"agent/gossip":                     {"agent/charset", "agent/files"},
 	"agent/host":                       {"api"},
 	"agent/internal/deadline":          {"kv/mvcc"},
+	"agent/internal/relay":             {"agent/gossip"},
 	"agent/internal/tlsconn":           {},
 	"agent/internal/store":             {"agent/access", "agent/forward", "agent/replica", "agent/rights", "agent/state", "agent/telemetry", "agent/tokens", "catalog/acl", "health", "kv/mvcc", "kv/session"},
 	"agent/issuers":                    {"catalog/acl/login", "kv/cache"},

@@ -110,7 +110,7 @@ func (p *protocol) reloaded() *config.Protocol { return p.settings(p.agent.reloa
 
 // admit counts a new connection, or returns nil to reject it.
 func (p *protocol) admit(conn net.Conn) net.Conn {
-	if a := p.agent; a.config.Server && !p.store(a.machine.View()).InUse() {
+	if a := p.agent; a.config.Server {
 		if err := a.versions.Require(state.StoresVersion); err != nil {
 			p.rejected(conn.RemoteAddr(), err)
 			return nil
