@@ -34,8 +34,6 @@ const (
 	// without their variable parts.
 	opOverhead    = 96
 	grantOverhead = 48
-	// entriesInFlight is how many log entries a server proposes at once for each token.
-	entriesInFlight = 2
 	// maxTTL is ZooKeeper's longest TTL in milliseconds.
 	maxTTL = 1<<40 - 1
 )

@@ -12,22 +12,18 @@ import (
 type proposer struct {
 	store Store
 
-	mu    sync.Mutex
-	lanes map[string]*lane // by token
+	mu sync.Mutex
+	// newest holds the last unfinished entry of each token.
+	newest map[string]*entry
 }
 
-// lane holds the unfinished entries of one token.
-type lane struct {
-	inFlight chan struct{} // semaphore
-	entries  int
-	// open is the entry that still takes batches, or nil.
-	open *entry
-}
-
-// entry is a command that the connection with its first batch proposes.
+// entry is a command that the connection with its first batch proposes, once the token's previous
+// entry is done. More entries in flight would be smaller, and lower the throughput.
 type entry struct {
 	command         znode.Write
 	requests, bytes int
+	previous        <-chan struct{} // nil if there is none
+	sealed          bool            // takes no more batches
 
 	done    chan struct{} // closed once written or err is set
 	written *znode.Written
@@ -36,9 +32,9 @@ type entry struct {
 
 // propose executes a non-empty batch of the given size in bytes, and returns its outcomes.
 func (p *proposer) propose(ctx context.Context, token string, b znode.Batch, size int) (znode.Written, error) {
-	l, e, offset := p.join(token, b, size)
+	e, offset := p.join(token, b, size)
 	if offset == 0 {
-		p.send(ctx, token, l, e)
+		p.send(ctx, token, e)
 	}
 	if <-e.done; e.err != nil {
 		return znode.Written{}, e.err
@@ -47,40 +43,37 @@ func (p *proposer) propose(ctx context.Context, token string, b znode.Batch, siz
 }
 
 // join adds a batch to an entry, and returns the position of its first request there.
-func (p *proposer) join(token string, b znode.Batch, size int) (l *lane, e *entry, offset int) {
+func (p *proposer) join(token string, b znode.Batch, size int) (e *entry, offset int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if l = p.lanes[token]; l == nil {
-		l = &lane{inFlight: make(chan struct{}, entriesInFlight)}
-		p.lanes[token] = l
+	switch e = p.newest[token]; {
+	case e == nil:
+		e = &entry{done: make(chan struct{})}
+	case e.sealed || e.requests >= maxEntryRequests || e.bytes+size > maxEntryBytes:
+		e = &entry{done: make(chan struct{}), previous: e.done}
 	}
-	if l.open == nil || l.open.requests >= maxEntryRequests || l.open.bytes+size > maxEntryBytes {
-		l.open = &entry{done: make(chan struct{})}
-		l.entries++
-	}
-	e, offset = l.open, l.open.requests
+	p.newest[token], offset = e, e.requests
 	e.command.Batches = append(e.command.Batches, b)
 	e.requests += len(b.Requests)
 	e.bytes += size
-	return l, e, offset
+	return e, offset
 }
 
 // send proposes an entry when its turn comes.
-func (p *proposer) send(ctx context.Context, token string, l *lane, e *entry) {
-	l.inFlight <- struct{}{}
-	p.mu.Lock()
-	if l.open == e {
-		l.open = nil
+func (p *proposer) send(ctx context.Context, token string, e *entry) {
+	if e.previous != nil {
+		<-e.previous
 	}
+	p.mu.Lock()
+	e.sealed = true
 	p.mu.Unlock()
 
 	e.written, e.err = p.store.Write(ctx, token, &e.command)
 	close(e.done)
-	<-l.inFlight
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if l.entries--; l.entries == 0 {
-		delete(p.lanes, token)
+	if p.newest[token] == e {
+		delete(p.newest, token)
 	}
 }

@@ -70,7 +70,7 @@ type Server struct {
 func New(c Config) *Server {
 	return &Server{
 		config: c, hub: newHub(), renewer: newRenewer(c.Store),
-		proposer:      proposer{store: c.Store, lanes: map[string]*lane{}},
+		proposer:      proposer{store: c.Store, newest: map[string]*entry{}},
 		abandoned:     abandoned{byHost: map[string]int{}},
 		closeWarnings: rate.Sometimes{First: 10, Interval: warnInterval},
 		quotaWarnings: rate.Sometimes{Interval: warnInterval},
