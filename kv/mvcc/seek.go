@@ -8,7 +8,7 @@ import (
 // From yields the rows whose keys are start or greater, in key order.
 func (m Map[V]) From(start string) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
-		m.tree.root.from(start, func(v *value[leaf[V]]) bool { return yield(v.key, v.row.row) })
+		m.tree.root.from(start, func(v *value[leaf]) bool { return yield(v.key, unwrap[V](v)) })
 	}
 }
 
