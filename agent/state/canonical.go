@@ -107,7 +107,7 @@ func (c *canonical) any(v any) bool {
 		c.znodeWritten(v)
 		c.sparse = false
 	default:
-		return false
+		return c.etcdValue(v)
 	}
 	return true
 }
