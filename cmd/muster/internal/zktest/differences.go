@@ -3,6 +3,7 @@ package zktest
 import (
 	"hash/crc32"
 	"slices"
+	"strings"
 )
 
 // This file keeps comparisons away from the requests for which Muster differs from ZooKeeper 3.8.0 on purpose.
@@ -54,6 +55,9 @@ func (g *generator) avoidDifferences(session int, r Request) []Request {
 		for i, paths := range r.Watches {
 			r.Watches[i] = slices.DeleteFunc(paths, func(path string) bool { return g.styleOf(session, path) != styles[i] })
 		}
+	case Sync:
+		// ZooKeeper echoes a supplementary character, which no valid path has, as invalid UTF-8.
+		r.Path = strings.ReplaceAll(r.Path, "😀", "")
 	case Multi:
 		// For an invalid mode, ZooKeeper 3.8.0 fails to decode the multi. Muster names the failed part.
 		r.Ops = slices.DeleteFunc(r.Ops, func(op Request) bool {
