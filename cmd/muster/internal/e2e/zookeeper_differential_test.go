@@ -25,6 +25,8 @@ const (
 	requestsPerSeed = 1000
 	// concurrentSeeds run at once, so that their writes share log entries.
 	concurrentSeeds = 40
+	// seedInterval keeps a fast machine below Muster's limit on connections that one address drops.
+	seedInterval = time.Second / 8
 )
 
 // A Muster cluster sends the same replies and events as Apache ZooKeeper.
@@ -57,10 +59,12 @@ func TestZooKeeperDifferential(t *testing.T) {
 
 func compareRandomRequests(t *testing.T, reference string, muster []string) {
 	coverage := zktest.NewCoverage()
+	pace := time.Tick(seedInterval)
 	var workers sync.WaitGroup
 	for first := range concurrentSeeds {
 		workers.Go(func() {
 			for i := first; i*requestsPerSeed < *zooKeeperRequests; i += concurrentSeeds {
+				<-pace
 				seed := *zooKeeperSeed + uint64(i)
 				if steps, err := zktest.Compare(reference, muster, seed, requestsPerSeed, coverage); err != nil {
 					var trace strings.Builder

@@ -97,6 +97,7 @@ func (c *comparison) close() {
 	for _, s := range c.sides {
 		for _, conn := range s.conns {
 			if conn != nil {
+				_, _ = conn.Do(Request{Op: CloseSession}) // otherwise it expires
 				conn.Close()
 			}
 		}
@@ -131,12 +132,12 @@ func (c *comparison) step(session int) error {
 	switch c.IntN(25) {
 	case 0:
 		return c.replace(session)
-	case 1, 2:
+	case 1:
 		if err := c.connect(session, true); err != nil {
 			return err
 		}
 		return c.send(session, ordered, append(c.avoidDifferences(session, c.setWatches()), c.sync())...)
-	case 3, 4, 5, 6, 7:
+	case 2, 3, 4, 5, 6:
 		// These requests may overtake others, so they are not pipelined.
 		if err := c.send(session, ordered, c.sync()); err != nil {
 			return err
