@@ -41,6 +41,7 @@ func BenchmarkBesideZooKeeper(b *testing.B) {
 		b.Run(fmt.Sprintf("servers=%d", servers), func(b *testing.B) {
 			peer := startApacheZooKeeper(b, servers, "")
 			peer.leaderFirst(b)
+			peer.keepAwake(b)
 			for _, load := range slices.Repeat(loads, servers) {
 				clients, disconnect := load.connect(b, peer)
 				clients.run(jvmWarmUp / time.Duration(len(loads)))
@@ -48,6 +49,7 @@ func BenchmarkBesideZooKeeper(b *testing.B) {
 			}
 			muster := newFleet(b, servers, 0, "limits { zookeeper_max_conns_per_client = 1000 }").startWithZooKeeper(b)
 			muster.leaderFirst(b)
+			muster.keepAwake(b)
 			for _, load := range loads {
 				b.Run(fmt.Sprintf("%v/clients=%d/depth=%d", load.op, load.clients, load.depth), func(b *testing.B) { load.compare(b, muster, peer) })
 			}
@@ -76,6 +78,23 @@ func (e ensemble) leaderFirst(b *testing.B) {
 		}
 	}
 	b.Fatal("no server reports that it is the leader")
+}
+
+// keepAwake pings each server until the benchmark ends. Without other traffic, a ZooKeeper 3.8.0 ensemble
+// occasionally leaves a write unanswered.
+func (e ensemble) keepAwake(b *testing.B) {
+	var pingers sync.WaitGroup
+	b.Cleanup(pingers.Wait) // after their connections have closed
+	for _, address := range e.addresses {
+		conn := dialZooKeeper(b, address)
+		pingers.Go(func() {
+			for range time.Tick(50 * time.Millisecond) {
+				if _, err := conn.Do(zktest.Request{Op: zktest.Ping}); err != nil {
+					return
+				}
+			}
+		})
+	}
 }
 
 func (l znodeLoad) compare(b *testing.B, muster, peer ensemble) {
