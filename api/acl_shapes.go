@@ -2,7 +2,6 @@ package api
 
 import (
 	"crypto/sha256"
-	"encoding/json"
 	"time"
 
 	"github.com/muster-sd/muster/catalog/acl"
@@ -171,13 +170,9 @@ func newRole(r *acl.Role) *role {
 	return &role{r.ID, r.Name, r.Description, newGrants(&r.Grants), contentHash(r.Name, r.Description, r.Grants), r.CreateIndex, r.ModifyIndex}
 }
 
-// contentHash is the same for the same content, and different for another. Clients compare
-// it to see a change.
+// contentHash returns a hash that clients compare to detect a change.
 func contentHash(content ...any) []byte {
-	text, err := json.Marshal(content)
-	if err != nil {
-		return nil // texts, numbers and lists cannot fail
-	}
-	sum := sha256.Sum256(text)
-	return sum[:]
+	hash := sha256.New()
+	_ = encodeJSON(hash, content) // strings, numbers and lists always encode
+	return hash.Sum(nil)
 }

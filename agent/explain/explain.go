@@ -140,6 +140,8 @@ func (e *Explainer) catalogInstance(ctx context.Context, o mvcc.ReadOptions, id 
 // explanation holds the context shared by all instances in one response.
 type explanation struct {
 	*Explainer
+	// checks holds each check by node and ID, so that the instances of a node share its checks.
+	checks      map[[2]string]*api.CheckReasons
 	onlyPassing bool
 	history     api.HistoryReach
 	members     map[string]gossip.Member // by name in lower case
@@ -147,7 +149,7 @@ type explanation struct {
 
 func (e *Explainer) explanation(found *state.Reasons) *explanation {
 	x := &explanation{
-		Explainer: e, onlyPassing: e.OnlyPassing(), members: map[string]gossip.Member{},
+		Explainer: e, onlyPassing: e.OnlyPassing(), members: map[string]gossip.Member{}, checks: map[[2]string]*api.CheckReasons{},
 		history: api.HistoryReach{Begins: found.Begins, Text: fmt.Sprintf("history begins at index %d", found.Begins)},
 	}
 	if found.BeganAt > 0 {
@@ -270,12 +272,17 @@ func (x *explanation) step(s *state.Step, index uint64) api.StepReasons {
 
 func (x *explanation) check(r *state.CheckReason) *api.CheckReasons {
 	c := r.Check
+	key := [2]string{c.Node, c.ID}
+	if shared := x.checks[key]; shared != nil {
+		return shared
+	}
 	out := &api.CheckReasons{CheckID: c.ID, Name: c.Name, Scope: scope(c.ServiceID == ""), Status: string(c.Status), Output: c.Output,
 		Notes: c.Notes, Type: c.Type, Interval: c.Interval, Timeout: c.Timeout,
 		Turned: x.step(r.Turned, 0), Written: x.step(r.Written, c.ModifyIndex)}
 	if r.Written != nil {
 		out.ReportedBy = r.Written.Origin.Node
 	}
+	x.checks[key] = out
 	return out
 }
 
