@@ -40,6 +40,9 @@ func (d *Deps) writeCoordinates(ctx context.Context) {
 			least = smallMove
 		}
 		moved := d.movedBy(least)
+		if len(moved) == 0 && look > 1 { // at first, other nodes may be about to join
+			moved = d.loneCoordinate()
+		}
 		if len(moved) == 0 || d.MayPropose != nil && !d.MayPropose(coordinateVersion) {
 			continue
 		}
@@ -81,4 +84,18 @@ func (d *Deps) movedBy(least float64) []catalog.Coordinate {
 		old, _ := view.Coordinates(&catalog.Coordinates{Node: c.Node}, nil)
 		return len(old) > 0 && old[0].Moved(&c) < least
 	})
+}
+
+// loneCoordinate returns the coordinate of a cluster's only member if the catalog lacks it. That
+// node has no peer to measure, so it never leaves the origin.
+func (d *Deps) loneCoordinate() []catalog.Coordinate {
+	all, view := d.Coordinates(), d.View().Catalog
+	if len(all) != 1 {
+		return nil
+	}
+	node, _ := view.Node(&catalog.NodeQuery{Name: all[0].Node}, nil)
+	if stored, _ := view.Coordinates(&catalog.Coordinates{Node: all[0].Node}, nil); node == nil || len(stored) > 0 {
+		return nil
+	}
+	return all
 }

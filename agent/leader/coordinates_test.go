@@ -95,3 +95,18 @@ func TestCoordinatesWaitForAnUpgradeInSilence(t *testing.T) {
 		}
 	})
 }
+
+func TestCoordinateOfOnlyNodeIsStoredOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{t: t, machine: state.NewMachine()}
+		w.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}}})
+		d := w.deps()
+		d.Coordinates = func() []catalog.Coordinate { return []catalog.Coordinate{{Node: "n1", Error: 1.5}} }
+		go d.writeCoordinates(t.Context())
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		if got := w.took(); len(got) != 1 {
+			t.Errorf("got %d commands, want 1", len(got))
+		}
+	})
+}

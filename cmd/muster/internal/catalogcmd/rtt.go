@@ -88,6 +88,14 @@ func (r *rttRunner) coordinates(from *api.Coordinate) ([]api.CoordinateEntry, er
 	var out []api.CoordinateEntry
 	if !r.wan {
 		nodes, _, err := from.Nodes(nil)
+		if err == nil && len(nodes) == 0 {
+			// A new single-server cluster has stored no coordinate yet, but the server has one.
+			areas, err := from.Datacenters()
+			if len(areas) == 1 && len(areas[0].Coordinates) == 1 {
+				out = areas[0].Coordinates
+			}
+			return out, err
+		}
 		for _, n := range nodes {
 			out = append(out, *n)
 		}
