@@ -13,6 +13,7 @@ import (
 
 var (
 	linkPattern    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	codePattern    = regexp.MustCompile("(?s)```.*?```|`[^`]*`")
 	mentionPattern = regexp.MustCompile(`\bdocs/[a-z-]+\.md(#[a-z-]+)?`)
 	headingPattern = regexp.MustCompile(`(?m)^#+ +(.+)$`)
 )
@@ -29,7 +30,8 @@ func TestLinks(t *testing.T) {
 		}
 		switch filepath.Ext(path) {
 		case ".md":
-			for _, match := range linkPattern.FindAllStringSubmatch(readPage(t, path), -1) {
+			prose := codePattern.ReplaceAllString(readPage(t, path), "")
+			for _, match := range linkPattern.FindAllStringSubmatch(prose, -1) {
 				checkLink(t, path, filepath.Dir(path), match[1])
 			}
 		case ".go", ".js", ".hcl", ".json", ".yml", ".yaml", ".service", ".sh":
