@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http/httptest"
 	"net/url"
@@ -141,5 +142,17 @@ func TestExpensiveFilterIsRejected(t *testing.T) {
 	expression := url.QueryEscape(`Node matches "` + strings.Repeat("a{1000}", 1100) + `"`)
 	if w := do(t, newMocks().handler(t), "GET /v1/catalog/nodes?filter="+expression, ""); w.Code != 400 {
 		t.Errorf("got %d %.200s, want 400", w.Code, w.Body)
+	}
+}
+
+// One write can match every watch of a stream.
+func TestChangeEventsStopAtTheLimit(t *testing.T) {
+	h, w := newMocks().handler(t), &watched{}
+	w.add(health.Followed{Kind: health.FollowPrefix}, "prefix=")
+	step := health.Step{Index: 2, After: health.Rows{Keys: []*kv.Entry{{Key: "a", Value: make([]byte, 500_000)}}}}
+	var err error
+	size := allocated(func() { _, err = h.changeEvents(w, slices.Repeat([]health.Step{step}, maxWatches), "") })
+	if !errors.Is(err, errBehind) || size > 8*maxBehind {
+		t.Errorf("got %v after allocating %d bytes, want %v", err, size, errBehind)
 	}
 }

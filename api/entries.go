@@ -22,7 +22,7 @@ const (
 type entries []*kv.Entry
 
 func (list entries) writeJSON(w io.Writer) error {
-	b := []byte{'['}
+	b := append(make([]byte, 0, 2*entryOverhead), '[')
 	for i, e := range list {
 		if i > 0 {
 			b = append(b, ',')

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -38,7 +37,7 @@ type Handler struct {
 	routes   map[string]*route
 	contexts sync.Pool    // *chi.Context
 	zips     sync.Pool    // *gzip.Writer
-	buffers  sync.Pool    // *bytes.Buffer
+	bodies   sync.Pool    // *responseBody
 	filling  atomic.Int64 // bytes held by all cacheFills
 	encoded  *cache.Cache[bodyKey, *body]
 	asked    asked
@@ -88,7 +87,7 @@ func New(d Deps) (*Handler, error) {
 	}
 	h := &Handler{Deps: d, mux: chi.NewMux(), routes: map[string]*route{}}
 	h.contexts.New = func() any { return chi.NewRouteContext() }
-	h.buffers.New = func() any { return new(bytes.Buffer) }
+	h.bodies.New = func() any { return new(responseBody) }
 	h.zips.New = newZip
 	h.encoded = cache.New[bodyKey, *body](maxKeptAnswers, maxKeptBodies)
 	h.feeds.payloads = cache.New[payloadKey, *payload](maxPayloads, maxPayloadBytes)

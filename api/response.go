@@ -11,11 +11,14 @@ import (
 
 // writeJSON responds with a value as JSON.
 func (h *Handler) writeJSON(c *call, status int, value any) {
-	buffer := h.buffers.Get().(*bytes.Buffer)
-	defer h.buffers.Put(buffer)
-	buffer.Reset()
+	body := h.bodies.Get().(*responseBody)
+	defer func() {
+		body.buffer.Reset()
+		*body = responseBody{buffer: body.buffer}
+		h.bodies.Put(body)
+	}()
+	body.call, body.status = c, status
 	c.w.Header()["Content-Type"] = valueJSON
-	body := &responseBody{call: c, status: status, buffer: buffer}
 	switch err := c.encode(body, value); {
 	case body.out != nil:
 		if err != nil || body.finish() != nil {
@@ -25,7 +28,7 @@ func (h *Handler) writeJSON(c *call, status int, value any) {
 	case err != nil:
 		writeText(c.w, http.StatusInternalServerError, "Cannot encode the response: "+err.Error())
 	default:
-		h.writeBody(c, status, buffer.Bytes())
+		h.writeBody(c, status, body.buffer.Bytes())
 	}
 }
 
@@ -34,7 +37,7 @@ func (h *Handler) writeJSON(c *call, status int, value any) {
 type responseBody struct {
 	call   *call
 	status int
-	buffer *bytes.Buffer
+	buffer bytes.Buffer
 	out    io.Writer    // nil until streaming starts
 	zip    *gzip.Writer // nil unless the stream is compressed
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net/http"
@@ -21,67 +22,29 @@ func bySnapshots(serve handler) handler {
 	}
 }
 
-// saveSnapshot sends the whole state as an archive.
+// saveSnapshot streams a snapshot of the state.
 func saveSnapshot(c *call) (any, error) {
 	o, err := c.readNow()
 	if err != nil {
 		return nil, err
 	}
-	out := &download{call: c, connection: http.NewResponseController(c.w)}
-	err = c.h.Snapshots.Save(c.r.Context(), o, out.begin)
-	switch {
-	case err == nil && out.began:
-		out.end()
-		return streamed{}, nil
-	case err == nil:
-		return nil, errors.New("the snapshot produced no data")
-	case !out.began:
-		return nil, err
+	started := false
+	err = c.h.Snapshots.Save(c.r.Context(), o, func(m mvcc.Meta) io.Writer {
+		started = true
+		c.setMeta(m, false)
+		c.w.Header()["Content-Type"] = valueArchive
+		c.w.WriteHeader(http.StatusOK)
+		return deadlineWriter{c.w}
+	})
+	if !started {
+		return nil, cmp.Or(err, errors.New("the snapshot produced no data"))
 	}
-	// The header of success is out: only a broken connection still says that the
-	// archive is not whole.
-	c.h.Logger.Warn("snapshot download failed before completion", "to", c.r.RemoteAddr, "error", err)
-	panic(http.ErrAbortHandler)
-}
-
-// download is an archive on its way to a client.
-type download struct {
-	call       *call
-	connection *http.ResponseController
-	began      bool
-}
-
-// begin sends the header.
-func (d *download) begin(m mvcc.Meta) io.Writer {
-	d.began = true
-	d.call.setMeta(m, false)
-	d.call.w.Header()["Content-Type"] = valueArchive
-	d.call.w.WriteHeader(http.StatusOK)
-	return d
-}
-
-// Write sends a piece. A client has to take each in a limited time: the state
-// that is being sent is held as long.
-func (d *download) Write(p []byte) (int, error) {
-	sent := 0
-	for sent < len(p) {
-		// What is no connection, as in tests, has no deadline either.
-		_ = d.connection.SetWriteDeadline(time.Now().Add(pieceTime))
-		n, err := d.call.w.Write(p[sent:min(sent+maxPiece, len(p))])
-		sent += n
-		if err != nil {
-			return sent, err
-		}
+	if err != nil {
+		// The status has been sent. Only a broken connection can still signal the failure.
+		c.h.Logger.Warn("snapshot download failed before completion", "to", c.r.RemoteAddr, "error", err)
+		panic(http.ErrAbortHandler)
 	}
-	return sent, nil
-}
-
-// end sends what is still held back, and leaves the connection to others.
-func (d *download) end() {
-	_ = d.connection.SetWriteDeadline(time.Now().Add(pieceTime))
-	// A client that is gone cannot be told.
-	_ = d.connection.Flush()
-	_ = d.connection.SetWriteDeadline(time.Time{})
+	return streamed{}, nil
 }
 
 // restoreSnapshot replaces the whole state by that of an archive.
