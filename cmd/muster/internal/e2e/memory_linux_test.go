@@ -179,8 +179,9 @@ func (s *cappedServer) burst(name, token string, n int, requests ...apiRequest) 
 			response, err := s.send(r, token)
 			started.Done()
 			if err != nil {
-				// A server that rejects a request without reading its body may reset the connection.
-				if r.body == "" || os.IsTimeout(err) {
+				// A server may reset the connection when it rejects a request without reading its body,
+				// or when a megabyte of headers exceeds the header timeout on a busy machine.
+				if r.body == "" && r.header == nil || os.IsTimeout(err) {
 					s.t.Errorf("%s: %.200v", name, errors.Unwrap(err))
 				}
 				return
