@@ -7,5 +7,5 @@
 export NAME="${1:-$(hostname)}"
 exec muster lock election '
 while muster kv put -lock="$MUSTER_LOCK_KEY" -fence="$MUSTER_LOCK_FENCE" election/leader "$NAME"; do
-	sleep 1 # the leader's work goes here
+	sleep 1 # do the work of the leader here
 done'
