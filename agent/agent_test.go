@@ -349,7 +349,7 @@ func TestANewThatFailsUndoesEverything(t *testing.T) {
 		name, hcl, want string
 		before          func(t *testing.T, dir string)
 	}{
-		{name: "a data directory of another program", want: "is Vault's", before: func(t *testing.T, dir string) {
+		{name: "a data directory of another program", want: "belongs to Vault", before: func(t *testing.T, dir string) {
 			if err := os.WriteFile(filepath.Join(dir, "vault.db"), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -43,6 +43,11 @@ func (a *Agent) ProposeCheck(ctx context.Context) error {
 	return a.leadership.apply(ctx, a.machine.Check())
 }
 
+// ProposeCheckOf has the leader a make all servers compare their state with that of other.
+func (a *Agent) ProposeCheckOf(ctx context.Context, other *Agent) error {
+	return a.leadership.apply(ctx, other.machine.Check())
+}
+
 // ProposeOther has all servers compare their state with one that none of them has.
 func (a *Agent) ProposeOther(ctx context.Context) error {
 	check := a.machine.Check()

@@ -58,8 +58,8 @@ func TestThePast(t *testing.T) {
 			{"/v1/kv/app/a?at=999999", 400, "index 999999 is in the future"},
 			{"/v1/kv/app/a?at=2099-01-01T00:00:00Z", 400, "is in the future"},
 			{"/v1/kv/app/a?at=yesterday", 400, `Invalid at "yesterday"`},
-			{"/v1/kv/app/a?at=3&index=4", 400, "does not go with index"},
-			{"/v1/catalog/nodes?at=3&consistent", 400, "does not go with consistent"},
+			{"/v1/kv/app/a?at=3&index=4", 400, "cannot be combined with index"},
+			{"/v1/catalog/nodes?at=3&consistent", 400, "cannot be combined with consistent"},
 		} {
 			if status, body, index := askAs(t, a, ask.path); status != ask.status || !strings.Contains(body, ask.body) || strings.HasSuffix(ask.path, "at="+first) && index != first {
 				t.Errorf("%s at %s: got %d %s of index %s, want %d %s", ask.path, a.Name, status, body, index, ask.status, ask.body)

@@ -38,12 +38,12 @@ tests:
         alertname: MusterNoLeader
         exp_alerts:
           - exp_labels: {job: muster, severity: critical}
-            exp_annotations: {summary: "No server leads, so nothing can be written."}
+            exp_annotations: {summary: "The cluster has no leader and cannot accept writes."}
       - eval_time: 15m
         alertname: MusterNoServerMayFail
         exp_alerts:
           - exp_labels: {job: muster, severity: critical}
-            exp_annotations: {summary: "If one more server fails, nothing can be written."}
+            exp_annotations: {summary: "The cluster will lose quorum if one more server fails."}
 
   - name: one agent in trouble
     interval: 1m
@@ -66,9 +66,9 @@ tests:
         alertname: MusterRegistrationDenied
         exp_alerts:
           - exp_labels: {job: muster, instance: a, severity: warning}
-            exp_annotations: {summary: "The tokens of a do not let it write what is registered there to the catalog."}
+            exp_annotations: {summary: "ACLs prevent a from syncing its registrations to the catalog."}
       - eval_time: 15m
         alertname: MusterRequestsFail
         exp_alerts:
           - exp_labels: {job: muster, instance: a, severity: warning}
-            exp_annotations: {summary: "More than 5 % of the HTTP requests at a fail."}
+            exp_annotations: {summary: "More than 5% of HTTP requests to a fail."}
