@@ -35,7 +35,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster soak torture faults chaos upgrade failover e2e compat integrations docs screenshot docker dist
+.PHONY: all build test race lint fuzz bench bench-cluster soak torture faults chaos upgrade failover e2e compat integrations limits docs screenshot docker dist
 
 all: build lint test
 
@@ -110,6 +110,10 @@ compat:
 ## integrations: run Vault and Nomad against default-deny ACLs; requires root and micromamba
 integrations:
 	$(call TIMEOUT,$(LIMIT_COMPAT)) .ci/integrations
+
+## limits: load a server capped at 512 MiB, and save and restore a state above 1 GiB (about 6 GiB of memory and disk)
+limits:
+	go test -count=1 -run '^Test(MemoryLimit|LargeSnapshot)$$' -timeout $(LIMIT_TORTURE) $(E2E) -memory -large-snapshot=1030
 
 ## docs: regenerate the API, CLI and configuration references
 docs:
