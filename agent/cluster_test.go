@@ -293,7 +293,7 @@ func TestLeaderThatDiffersTakesTheOthersState(t *testing.T) {
 	}
 	c.Eventually("another one leads, and it has the others' state", func() error {
 		if odd.Leads() {
-			return fmt.Errorf("it leads: %v", odd.ProposeCheckOf(t.Context(), right))
+			return fmt.Errorf("it leads: %v", odd.ProposeCheckOf(t.Context(), right.Agent))
 		}
 		if odd.Differs() {
 			return errors.New("it differs")
