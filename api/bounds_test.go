@@ -156,3 +156,22 @@ func TestChangeEventsStopAtTheLimit(t *testing.T) {
 		t.Errorf("got %v after allocating %d bytes, want %v", err, size, errBehind)
 	}
 }
+
+func TestEscapingIsStreamed(t *testing.T) {
+	value := strings.Repeat("<>&", 1<<18) + "\u2028é"
+	want, err := json.Marshal(value)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := bytes.NewBuffer(make([]byte, 0, len(want)))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	err = encodeJSON(got, value)
+	runtime.ReadMemStats(&after)
+	if err != nil || !bytes.Equal(got.Bytes(), want) {
+		t.Errorf("the encoding differs from that of encoding/json; error: %v", err)
+	}
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 2*uint64(len(want)) {
+		t.Errorf("allocated %d bytes for a response of %d", allocated, len(want))
+	}
+}

@@ -1,9 +1,12 @@
 package api
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"io"
 	"iter"
+	"slices"
 
 	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
@@ -14,7 +17,7 @@ import (
 // of its instances, and a transaction may read one tree many times. encoding/json holds a whole
 // document in memory, so responses are encoded incrementally by its successor, in the same format.
 var (
-	compactJSON = jsonv1.DefaultOptionsV1()
+	compactJSON = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsontext.EscapeForHTML(false)) // see htmlEscaper
 	prettyJSON  = jsonv2.JoinOptions(compactJSON, jsontext.WithIndent("    "))
 )
 
@@ -23,7 +26,7 @@ func encodeJSON(w io.Writer, value any) error {
 	if list, ok := value.(entries); ok {
 		return list.writeJSON(w)
 	}
-	return jsonv2.MarshalWrite(w, value, compactJSON)
+	return jsonv2.MarshalWrite(htmlEscaper{w}, value, compactJSON)
 }
 
 // encode writes value to w, indented if the request or the configuration asks for that.
@@ -34,11 +37,30 @@ func (c *call) encode(w io.Writer, value any) error {
 	if list, ok := value.(entries); ok {
 		value = lazily(list, newEntry, nil)
 	}
-	if err := jsonv2.MarshalWrite(w, value, prettyJSON); err != nil {
+	if err := jsonv2.MarshalWrite(htmlEscaper{w}, value, prettyJSON); err != nil {
 		return err
 	}
 	_, err := io.WriteString(w, "\n")
 	return err
+}
+
+// htmlEscaper escapes <, > and & in a JSON stream. The encoder would buffer a whole escaped
+// string, and allocate 30 MB while doing so for one megabyte of these characters.
+type htmlEscaper struct{ out io.Writer }
+
+func (w htmlEscaper) Write(p []byte) (written int, err error) {
+	if bytes.IndexByte(p, '<') < 0 && bytes.IndexByte(p, '>') < 0 && bytes.IndexByte(p, '&') < 0 {
+		return w.out.Write(p)
+	}
+	var escaped bytes.Buffer
+	for piece := range slices.Chunk(p, 8<<10) {
+		json.HTMLEscape(&escaped, piece)
+		if _, err := escaped.WriteTo(w.out); err != nil {
+			return written, err
+		}
+		written += len(piece)
+	}
+	return written, nil
 }
 
 // lazyList is a JSON array whose elements are built one at a time while it is encoded.

@@ -3,7 +3,6 @@ package api
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"net/http"
 	"time"
 
@@ -120,11 +119,10 @@ func (c *call) hashedService() (*agentServiceShape, <-chan struct{}, error) {
 		return nil, nil, refuse(http.StatusNotFound, "unknown service ID: %s", c.rest)
 	}
 	shown := newAgentService(service, c.h.Config.Datacenter)
-	text, err := json.Marshal(shown)
-	if err != nil {
+	hash := sha256.New()
+	if err := encodeJSON(hash, shown); err != nil {
 		return nil, nil, err
 	}
-	sum := sha256.Sum256(text)
-	shown.ContentHash = hex.EncodeToString(sum[:8])
+	shown.ContentHash = hex.EncodeToString(hash.Sum(nil)[:8])
 	return shown, changed, nil
 }
