@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -151,7 +152,7 @@ func TestRenewal(t *testing.T) {
 	begun := time.Now()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(begun)) // certificates are valid by the real clock
-		var log bytes.Buffer
+		var log lockedLog
 		store, err := Open(Config{HTTPS: Settings{CertFile: files.Cert, KeyFile: files.Key}}, slog.New(slog.NewTextHandler(&log, nil)))
 		if err != nil {
 			t.Fatal(err)
@@ -166,10 +167,9 @@ func TestRenewal(t *testing.T) {
 			if got := store.HTTPS().Certificates[0].Leaf.Subject.CommonName; got != name {
 				t.Errorf("the certificate is %q, want %q", got, name)
 			}
-			if !strings.Contains(log.String(), said) {
-				t.Errorf("the log says %s\nwant %s", &log, said)
+			if got := log.take(); !strings.Contains(got, said) {
+				t.Errorf("the log says %s\nwant %s", got, said)
 			}
-			log.Reset()
 		}
 		expect("first", "")
 		second.Replace(t, files)
@@ -338,4 +338,24 @@ func TestOutgoingChange(t *testing.T) {
 			t.Errorf("%s changed: called is %t, %v", step.name, called, err)
 		}
 	}
+}
+
+// lockedLog collects the log output of another goroutine.
+type lockedLog struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (l *lockedLog) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+// take returns the output since the last call.
+func (l *lockedLog) take() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	defer l.text.Reset()
+	return l.text.String()
 }
