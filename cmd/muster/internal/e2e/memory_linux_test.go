@@ -104,6 +104,7 @@ type cappedServer struct {
 func startCappedServer(t *testing.T) *cappedServer {
 	settings := newSettings(t, fmt.Sprintf(`encrypt = "b2xkIGV4YW1wbGUga2V5IQ=="
 acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q } }`, memoryToken))
+	settings.env = []string{"GOGC=", "GOMEMLIMIT="} // the cap must hold with the defaults
 	s := &cappedServer{agentProcess: startServer(t, settings), t: t}
 	s.http = &http.Client{Transport: &http.Transport{DisableCompression: true, DisableKeepAlives: true}, Timeout: 5 * time.Minute}
 	if err := unix.Prlimit(s.command.Process.Pid, unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryCap, Max: memoryCap}, nil); err != nil {
