@@ -34,9 +34,7 @@ type Config struct {
 	TempFile func() (*os.File, error)
 	// Replaced tells all agents that the state was replaced.
 	Replaced func() error
-	// RequireVersion fails unless all servers support a protocol version. It may be nil.
-	RequireVersion func(version int) error
-	Logger         *slog.Logger
+	Logger   *slog.Logger
 }
 
 // Archiver saves archives and restores them.

@@ -291,11 +291,7 @@ func (r *resolver) listeners() {
 		r.owners()
 	}
 
-	etcd, _ := r.client("etcd", "etcd", r.number("ports.etcd"), false)
-	zooKeeper, _ := r.client("ZooKeeper", "zookeeper", r.number("ports.zookeeper"), false)
-	c.Etcd.Addrs, c.ZooKeeper.Addrs = places(etcd), places(zooKeeper)
-
-	all := slices.Concat(dns, dnsTLS, http, https, etcd, zooKeeper)
+	all := slices.Concat(dns, dnsTLS, http, https)
 	for _, l := range []struct {
 		what, path string
 		ip         netip.Addr

@@ -56,8 +56,6 @@ func (r *resolver) resolve() {
 	r.recursors()
 	r.tls()
 	r.http()
-	r.etcd()
-	r.zooKeeper()
 	r.limits()
 	r.raft()
 	r.checks()

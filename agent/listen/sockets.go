@@ -26,8 +26,7 @@ type Sockets struct {
 	// Server is the server port.
 	Server net.Listener
 
-	limits    []*limitedListener // those of HTTP and HTTPS
-	protocols []net.Listener     // see [Sockets.OpenProtocol]
+	limits []*limitedListener // those of HTTP and HTTPS
 }
 
 // Config says which sockets an agent has.
@@ -144,7 +143,7 @@ func (s *Sockets) Close() error {
 	if s.Server != nil {
 		closeOne(s.Server)
 	}
-	for _, l := range slices.Concat(s.HTTP, s.HTTPS, s.DNSStreams, s.DNSTLS, s.protocols) {
+	for _, l := range slices.Concat(s.HTTP, s.HTTPS, s.DNSStreams, s.DNSTLS) {
 		closeOne(l)
 	}
 	for _, c := range s.DNSPackets {

@@ -15,8 +15,6 @@ var schema = newSchema(
 	aclDomain,
 	sessionDomain,
 	preparedDomain,
-	znodeDomain,
-	etcdDomain,
 )
 
 // domain declares a table with its row types, commands and queries.
@@ -65,7 +63,6 @@ func newSchema(domains ...domain) *schemaIndex {
 		}
 		for _, decl := range d.queries {
 			q := decl.spec()
-			q.noHistory = d.table.clear != nil
 			s.queries.add(q.kind, q.new(), q)
 			s.addResponse(q.response)
 		}

@@ -23,8 +23,6 @@ const (
 	Query
 	Service
 	Session
-	EtcdKey
-	Znode
 	resourceCount
 )
 
@@ -32,7 +30,6 @@ const (
 var resourceNames = [resourceCount]string{
 	ACL: "acl", Agent: "agent", Event: "event", Key: "key", Keyring: "keyring", Mesh: "mesh",
 	Node: "node", Operator: "operator", Peering: "peering", Query: "query", Service: "service", Session: "session",
-	EtcdKey: "etcd_key", Znode: "znode",
 }
 
 // String returns the name of the resource in rules.
@@ -56,10 +53,6 @@ func (r Resource) Named() bool {
 	}
 	return true
 }
-
-// isStore reports whether r belongs to the etcd or ZooKeeper store. Earlier versions accept and
-// ignore any rule for these.
-func (r Resource) isStore() bool { return r == EtcdKey || r == Znode }
 
 // fold returns a name in the form in which rules compare it. Where the catalog ignores
 // letter case, rules must do so too: else a registration of "DB" would pass a rule that

@@ -193,14 +193,10 @@ autopilot { server_stabilization_time = "500ms" }
 	if path == "" {
 		path = v.fleet.binary
 	}
-	var flags []string
-	if v.settings.extra != "" {
-		flags = []string{"-hcl=" + v.settings.extra}
-	}
 	if v.log == nil {
-		v.agentProcess = launchBinary(t, path, v.settings, nil, flags...)
+		v.agentProcess = launchBinary(t, path, v.settings, nil)
 	} else {
-		v.agentProcess = launchBinary(t, path, v.settings, v.log.in, flags...)
+		v.agentProcess = launchBinary(t, path, v.settings, v.log.in)
 		v.out = &v.log.text
 	}
 	v.dead = false
