@@ -3,6 +3,7 @@
 
 STATICCHECK    = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 E2E            = ./cmd/muster/internal/e2e
+CONFORMANCE    = api/etcd/conformance
 FUZZTIME      ?= 10s
 BENCHTIME     ?= 1s
 SOAKTIME      ?= 1h
@@ -11,6 +12,10 @@ FAULTTIME     ?= 2h
 CHAOSTIME     ?= 30m
 UPGRADETIME   ?= 10m
 FAILOVERS     ?= 20
+ZKREQUESTS    ?= 1000000
+ZKROUNDS      ?= 5
+ETCDSEED      ?= 1
+ETCDROUNDS    ?= 5
 LIMIT_BUILD    = 10m
 LIMIT_LINT     = 10m
 LIMIT_TEST     = 10m
@@ -35,13 +40,13 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster soak torture faults chaos upgrade failover e2e compat integrations limits docs screenshot docker dist
+.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd bench-zookeeper zookeeper soak torture faults chaos upgrade failover e2e compat integrations limits docs screenshot docker dist
 
 all: build lint test
 
 ## build: build a static, reproducible bin/muster
 build:
-	$(call TIMEOUT,$(LIMIT_BUILD)) env CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o bin/muster ./cmd/muster
+	$(call TIMEOUT,$(LIMIT_BUILD)) env CGO_ENABLED=0 go build -trimpath -tags=grpcnotrace -ldflags='-s -w -funcalign=16' -o bin/muster ./cmd/muster
 
 ## test: run the default tests
 test:
@@ -73,6 +78,23 @@ bench:
 ## bench-cluster: benchmark reads and writes in a cluster against their ceilings
 bench-cluster:
 	go test -run '^$$' -bench 'OfThree|Cluster' -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./agent ./agent/consensus $(E2E)
+
+## bench-etcd: compare throughput, CPU time and memory with etcd 3.7
+bench-etcd:
+	go test -C $(CONFORMANCE) -run '^$$' -bench . -benchtime 1x -timeout $(LIMIT_BENCH)
+
+## etcd: compare responses with etcd 3.7, run its clients and Kubernetes, and check histories under faults
+etcd:
+	. .ci/env && go test -C $(CONFORMANCE) -count=1 -timeout $(LIMIT_COMPAT) -parallel 4 -seed=$(ETCDSEED)
+	go test -count=1 -run '^TestEtcd' -timeout $(LIMIT_FAULTS) -v $(E2E) -etcd -etcd.rounds=$(ETCDROUNDS)
+
+## bench-zookeeper: compare throughput, CPU time and memory with Debian's ZooKeeper
+bench-zookeeper:
+	go test -run '^$$' -bench BesideZooKeeper -benchtime 1x -timeout $(LIMIT_BENCH) $(E2E) -zookeeper
+
+## zookeeper: compare replies with Debian's ZooKeeper, run its clients, and check histories under faults
+zookeeper:
+	go test -count=1 -run '^TestZooKeeper' -timeout $(LIMIT_FAULTS) -v $(E2E) -zookeeper -zookeeper.requests=$(ZKREQUESTS) -zookeeper.rounds=$(ZKROUNDS)
 
 ## torture: run faults and chaos, kill the binary during writes, and compare the state with a model
 torture: faults chaos

@@ -138,6 +138,8 @@ type Agent struct {
 	watches   *watch.Set
 	jobs      *jobs.Runner      // nil if others may run no commands here
 	dns       *dnsserver.Server // nil if DNS is off
+	etcd      *protocol
+	zookeeper *protocol
 	sockets   listen.Sockets
 	certs     *certs.Store
 	started   time.Time
@@ -177,6 +179,7 @@ func New(o Options) (*Agent, error) {
 		a.openIdentity,
 		a.openSecurity,
 		a.openSockets,
+		a.openProtocols,
 		a.openPool,
 		a.openCalls,
 		a.openConsensus,
@@ -186,6 +189,8 @@ func New(o Options) (*Agent, error) {
 		a.openStore,
 		a.openHTTP,
 		a.openDNS,
+		a.openZooKeeper,
+		a.openEtcd,
 		a.openReload,
 	} {
 		if err := step(); err != nil {
@@ -332,6 +337,7 @@ func (a *Agent) openConsensus() error {
 		ID: a.id, Datacenter: c.Datacenter, Machine: a.machine, Node: node, Leader: a.forward, Elsewhere: a.forward.Elsewhere, Admit: a.versions.Admit, Hold: c.RPCHoldTimeout, Now: a.network.now,
 		Sessions: &a.sessions, Measure: a.telemetry.Command, Took: a.telemetry.Took, Exceeded: a.telemetry.Exceeded,
 		Rights: a.network.Rights, Logger: a.part("server"),
+		Quotas: state.Quotas{Etcd: c.Etcd.QuotaBytes, ZooKeeper: c.ZooKeeper.QuotaBytes},
 	}))
 	a.replica.SetLimits(c.RequestLimitsMode, c.RequestReadRate, c.RequestWriteRate)
 	if err := ownsData(node.Peers(), a.id, a.dir); err != nil {
@@ -433,7 +439,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	back.start("cluster", func(ctx context.Context) error { return a.cluster.Follow(ctx, a.local) })
 	back.start("keepalive", a.keepalive.Run)
 	back.start("certificates", a.certs.Run)
-	back.start("metrics", func(ctx context.Context) error { return a.telemetry.Run(ctx, a.describer.Figures) })
+	back.start("metrics", func(ctx context.Context) error { return a.telemetry.Run(ctx, a.figures) })
 	back.start("metrics export", untilStopped(a.telemetry.Push))
 	back.start("supervision", untilStopped(func(ctx context.Context) error {
 		return a.supervisor.Watch(ctx, a.life.settled.came, func(ctx context.Context) { answers(ctx, a.handler) })
@@ -454,6 +460,11 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	if a.dns != nil {
 		front.start("DNS server", a.dns.Run)
+	}
+	for _, p := range a.protocols() {
+		if p.serve != nil {
+			front.start(p.name+" server", p.serve)
+		}
 	}
 	front.start("watches", untilStopped(func(ctx context.Context) error {
 		a.watches.Run(ctx, a.life.settled.came)

@@ -75,6 +75,7 @@ func (a *Agent) openPool() error {
 		Event:            hear,
 		Logger:           a.part("gossip"),
 	}
+	a.advertiseProtocols(cfg.Self)
 	if a.network.GossipAddr.IsValid() {
 		cfg.Bind = a.network.GossipAddr
 	}
@@ -107,7 +108,7 @@ func (a *Agent) openCalls() error {
 		ID: a.id, Cluster: a.cluster.ID, Resolve: a.members.Resolve, Dial: a.network.Dial, TLS: a.certs.Outgoing, Logger: a.part("client.rpc"),
 	})
 	a.undo.push("RPC client", a.rpcClient.Close)
-	a.versions = &membership.Versions{Members: a.members, Needs: a.network.Needs}
+	a.versions = &membership.Versions{Members: a.members, Needs: a.network.Needs, Machine: a.machine}
 	a.forward = forward.New(forward.Config{
 		ID: a.id, Datacenter: a.config.Datacenter, Pool: a.members, Calls: countedCalls{a.rpcClient, a.telemetry}, Exceeded: func() { a.telemetry.Count("client.rpc.exceeded") },
 		Admit: a.versions.Admit, Measure: a.telemetry.Command, Hold: a.config.RPCHoldTimeout, Now: a.network.now,

@@ -30,6 +30,7 @@ var mayImport = map[string][]string{
 	"cmd/muster/internal/runcmd":      {"agent/charset", "agent/jobs", "agent/watch", "cmd/muster/internal/cli", "health/check"},
 	"cmd/muster/internal/snapshotcmd": {"agent/charset", "agent/files", "agent/jsonfault", "agent/state", "cmd/muster/internal/cli"},
 	"cmd/muster/internal/tlscmd":      {"agent/certs/issue", "agent/datadir", "agent/files", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/zktest":      {},
 
 	"agent":                            {"*"},
 	"agent/access":                     {"agent/charset", "agent/rights", "agent/state", "catalog/acl", "kv/cache", "kv/mvcc"},
@@ -51,12 +52,14 @@ var mayImport = map[string][]string{
 	"agent/forward":                    {"agent/coalesce", "agent/gossip", "agent/rpc", "agent/state", "catalog", "health", "kv", "kv/cache", "kv/mvcc"},
 	"agent/gossip":                     {"agent/charset", "agent/files"},
 	"agent/host":                       {"api"},
+	"agent/internal/deadline":          {"kv/mvcc"},
+	"agent/internal/relay":             {"agent/gossip"},
 	"agent/internal/tlsconn":           {},
 	"agent/internal/store":             {"agent/access", "agent/forward", "agent/replica", "agent/rights", "agent/state", "agent/telemetry", "agent/tokens", "catalog/acl", "health", "kv/mvcc", "kv/session"},
 	"agent/issuers":                    {"catalog/acl/login", "kv/cache"},
 	"agent/jsonfault":                  {},
 	"agent/jobs":                       {"health", "health/check", "kv", "kv/mvcc"},
-	"agent/leader":                     {"agent/state", "agent/gossip", "catalog", "catalog/acl", "health", "kv", "kv/mvcc", "kv/session"},
+	"agent/leader":                     {"agent/internal/deadline", "agent/state", "agent/gossip", "catalog", "catalog/acl", "health", "kv", "kv/mvcc", "kv/session", "kv/etcd", "kv/znode"},
 	"agent/listen":                     {"agent/internal/tlsconn", "agent/certs"},
 	"agent/logging":                    {"agent/files"},
 	"agent/local":                      {"agent/files", "catalog", "health", "health/check", "kv/mvcc"},
@@ -64,18 +67,21 @@ var mayImport = map[string][]string{
 	"agent/operator":                   {"agent/consensus", "agent/forward", "agent/gossip", "agent/leader", "agent/peer", "agent/replica", "agent/rpc", "agent/state", "api", "catalog", "kv/mvcc"},
 	"agent/parallel":                   {},
 	"agent/peer":                       {"agent/replica", "agent/rpc", "agent/state", "kv/cache", "kv/mvcc"},
-	"agent/replica":                    {"agent/coalesce", "agent/consensus", "agent/rpc", "agent/state", "catalog", "catalog/acl", "health", "kv/cache", "kv/mvcc", "kv/session"},
-	"agent/rights":                     {"agent/state", "catalog", "catalog/acl", "catalog/acl/login", "health", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session"},
+	"agent/replica":                    {"agent/internal/deadline", "agent/coalesce", "agent/consensus", "agent/rpc", "agent/state", "catalog", "catalog/acl", "health", "kv/cache", "kv/mvcc", "kv/session", "kv/etcd", "kv/znode"},
+	"agent/rights":                     {"agent/state", "catalog", "catalog/acl", "catalog/acl/login", "health", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd", "kv/znode"},
 	"agent/rpc":                        {"agent/internal/tlsconn", "agent/certs", "agent/listen", "kv/mvcc"},
 	"agent/self":                       {"agent/certs", "agent/config", "agent/consensus", "agent/forward", "agent/gossip", "agent/host", "agent/leader", "agent/membership", "agent/replica", "agent/state", "agent/version", "api", "catalog"},
-	"agent/state":                      {"agent/state/internal/memory", "catalog", "catalog/acl", "health", "kv", "kv/mvcc", "health/prepared", "kv/session"},
+	"agent/state":                      {"agent/state/internal/memory", "catalog", "catalog/acl", "health", "kv", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd", "kv/znode"},
 	"agent/state/internal/memory":      {},
 	"agent/systemd":                    {},
 	"agent/telemetry":                  {"agent/state", "api", "catalog", "catalog/acl", "health", "kv", "health/prepared", "kv/session"},
 	"agent/tokens":                     {"agent/files", "kv/mvcc"},
 	"agent/version":                    {},
 	"agent/watch":                      {"health/check"},
-	"api":                              {"agent/jsonfault", "api/ui", "catalog", "catalog/acl", "filter", "health", "health/check", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session"},
+	"api":                              {"agent/jsonfault", "api/ui", "catalog", "catalog/acl", "filter", "health", "health/check", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd", "kv/znode"},
+	"api/zookeeper":                    {"api/zookeeper/internal/jute", "kv/znode"},
+	"api/zookeeper/internal/jute":      {"kv/znode"},
+	"api/etcd":                         {"catalog/acl", "kv/etcd", "kv/mvcc"},
 	"api/ui":                           {},
 	"catalog":                          {"kv/mvcc"},
 	"catalog/acl":                      {"catalog/acl/login", "filter", "kv/mvcc", "catalog/syntax"},
@@ -88,6 +94,8 @@ var mayImport = map[string][]string{
 	"health/check":                     {"agent/charset", "catalog", "health", "kv/mvcc"},
 	"kv":                               {"kv/mvcc"},
 	"kv/cache":                         {},
+	"kv/etcd":                          {"kv/mvcc"},
+	"kv/znode":                         {"kv/mvcc"},
 	"kv/mvcc":                          {},
 	"health/prepared":                  {"catalog", "catalog/acl", "filter", "health", "kv/mvcc"},
 	"kv/session":                       {"kv/mvcc"},
@@ -100,8 +108,9 @@ var onlyThere = map[string][]string{
 	"github.com/hashicorp/memberlist":           {"agent/gossip"},
 	"github.com/hashicorp/serf":                 {"agent/gossip"},
 	"github.com/anishathalye/porcupine":         {"agent/agenttest"},
-	"google.golang.org/grpc":                    {"agent/rpc", "health/check"},
+	"google.golang.org/grpc":                    {"agent/rpc", "health/check", "api/etcd"},
 	"github.com/hashicorp/raft-boltdb/v2":       {"agent/consensus/internal/storage"},
+	"go.etcd.io/etcd":                           {"api/etcd"},
 	"go.etcd.io/bbolt":                          {"agent/consensus/internal/storage"},
 	"github.com/hashicorp/raft-wal":             {"agent/consensus/internal/storage"},
 	"github.com/hashicorp/go-msgpack/v2/codec":  {"agent/consensus/internal/storage", "agent/state"},
@@ -118,7 +127,7 @@ var onlyThere = map[string][]string{
 }
 
 // pure packages do no I/O, tell no time and start nothing.
-var pure = []string{"catalog", "catalog/acl", "catalog/acl/login", "catalog/syntax", "filter", "health", "kv", "kv/mvcc", "health/prepared", "kv/session"}
+var pure = []string{"kv/etcd", "kv/znode", "catalog", "catalog/acl", "catalog/acl/login", "catalog/syntax", "filter", "health", "kv", "kv/mvcc", "health/prepared", "kv/session"}
 
 func TestImports(t *testing.T) {
 	root, err := filepath.Abs("..")

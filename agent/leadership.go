@@ -53,6 +53,12 @@ func (a *Agent) openLeadership() error {
 		Access:        a.access.forLeader(a.reload.running.Load),
 		Took:          a.telemetry.Took,
 		Logger:        a.part("leader"),
+
+		ZooKeeperSessions: a.replica.ZooKeeperSessions,
+		Etcd: leader.Etcd{
+			Leases: &a.replica.EtcdLeases, Retention: a.config.Etcd.CompactRetention,
+			CompactAtQuota: a.config.Etcd.CompactAtQuota, QuotaBytes: a.config.Etcd.QuotaBytes,
+		},
 	}
 	return nil
 }

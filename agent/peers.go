@@ -27,7 +27,7 @@ func (a *Agent) openServer() error {
 		Renewed: make(chan struct{}, 1),
 	}
 	a.archives = archive.New(archive.Config{
-		Version: version.Muster, Servers: a.forward, Replica: a.replica, Address: a.members.ServerAddress,
+		Version: version.Muster, Servers: a.forward, RequireVersion: a.versions.Require, Replica: a.replica, Address: a.members.ServerAddress,
 		TempFile: func() (*os.File, error) { return tempFile(a.dir) }, Replaced: a.cluster.TellReplaced, Logger: a.part("server"),
 	})
 	a.undo.push("snapshot transfers", a.archives.Close)

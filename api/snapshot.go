@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -47,17 +48,32 @@ func saveSnapshot(c *call) (any, error) {
 	return streamed{}, nil
 }
 
+// storeDiscarder is an optional extension of [Snapshots] for ?discard-stores.
+type storeDiscarder interface {
+	RestoreDiscardingStores(ctx context.Context, dc string, r io.Reader) error
+}
+
 // restoreSnapshot replaces the whole state by that of an archive.
 func restoreSnapshot(c *call) (any, error) {
 	if c.r.ContentLength > maxRestore {
 		return nil, archiveTooLarge()
+	}
+	restore := c.h.Snapshots.Restore
+	switch value := c.value("discard-stores"); {
+	case !c.has("discard-stores") || value == "false":
+	case value != "" && value != "true":
+		return nil, badRequest("Invalid value for discard-stores: %q. It must be empty, true or false", value)
+	default:
+		if s, ok := c.h.Snapshots.(storeDiscarder); ok {
+			restore = s.RestoreDiscardingStores
+		}
 	}
 	in := &upload{
 		body:       http.MaxBytesReader(c.w, c.r.Body, maxRestore),
 		connection: http.NewResponseController(c.w),
 	}
 	in.renew()
-	if err := c.h.Snapshots.Restore(c.r.Context(), c.datacenter(), in); err != nil {
+	if err := restore(c.r.Context(), c.datacenter(), in); err != nil {
 		return nil, in.explain(err)
 	}
 	return octets{}, nil

@@ -46,6 +46,8 @@ type settings struct {
 	folder string // of the data; empty is in memory
 	hcl    []string
 	log    io.Writer
+	// protocols are the keys in the ports block that still need a port.
+	protocols []string
 	// The rest is for clusters.
 	client    bool
 	expect    int      // how many servers begin the cluster; zero is this one alone
@@ -80,6 +82,12 @@ func OnDisk(folder string) Option { return func(s *settings) { s.folder = folder
 func HCL(fragment string) Option {
 	return func(s *settings) { s.hcl = append(s.hcl, fragment) }
 }
+
+// Etcd opens the etcd port; see [agent.Agent.EtcdAddr]. The port stays the same across restarts.
+func Etcd() Option { return func(s *settings) { s.protocols = append(s.protocols, "etcd") } }
+
+// ZooKeeper opens the ZooKeeper port likewise; see [agent.Agent.ZooKeeperAddr].
+func ZooKeeper() Option { return func(s *settings) { s.protocols = append(s.protocols, "zookeeper") } }
 
 // Log writes the agent's log to w, which has to be safe for concurrent use only
 // among its own readers. Without it, a failed test shows the log, and a
@@ -266,6 +274,10 @@ func (a *Agent) start() {
 // run makes and runs the agent.
 func (a *Agent) run() {
 	a.t.Helper()
+	for _, name := range a.settings.protocols {
+		HCL(fmt.Sprintf("ports { %s = %d }", name, Ports(a.t, 1)[0]))(&a.settings)
+	}
+	a.settings.protocols = nil
 	sockets := openSockets(a.t, a.settings.ports)
 	if web, dns := sockets.HTTP[0].Addr().String(), sockets.DNSPackets[0].LocalAddr().String(); web != a.HTTP || dns != a.DNS {
 		a.HTTP, a.DNS = web, dns // they stay as they are while somebody may read them

@@ -173,7 +173,7 @@ func TestRestoreBeginsOnce(t *testing.T) {
 				if _, err := f.Write(content); err != nil {
 					t.Fatal(err)
 				}
-				err = a.restoreSomewhere(t.Context(), spooled{f})
+				err = a.restoreSomewhere(t.Context(), spooled{f}, false)
 				if mvcc.CodeOf(err) != c.code || restores != c.restores {
 					t.Errorf("got %v after %d restores", err, restores)
 				}

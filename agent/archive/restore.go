@@ -30,6 +30,10 @@ const (
 
 // Restore replaces the state by that of an archive.
 func (a *Archiver) Restore(ctx context.Context, dc string, r io.Reader) error {
+	return a.restoreStream(ctx, dc, r, false)
+}
+
+func (a *Archiver) restoreStream(ctx context.Context, dc string, r io.Reader, discard bool) error {
 	if err := mvcc.CheckDatacenter(dc, a.Servers.Datacenter); err != nil {
 		return err
 	}
@@ -38,12 +42,13 @@ func (a *Archiver) Restore(ctx context.Context, dc string, r io.Reader) error {
 		return err
 	}
 	defer file.drop()
-	return a.restoreSomewhere(ctx, file)
+	return a.restoreSomewhere(ctx, file, discard)
 }
 
 // AnswerRestore restores an archive that another agent has uploaded.
 func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
-	it := a.uploads.claim(string(body))
+	name, discard := strings.CutSuffix(string(body), discardSuffix)
+	it := a.uploads.claim(name)
 	if it == nil {
 		return errNoUpload
 	}
@@ -54,7 +59,7 @@ func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body 
 	if file == nil {
 		return errNoUpload
 	}
-	if err := a.restore(mvcc.WithToken(ctx, r.Token), *file); err != nil {
+	if err := a.restore(mvcc.WithToken(ctx, r.Token), *file, discard); err != nil {
 		return err
 	}
 	return send(rpc.Reply{})
@@ -62,15 +67,15 @@ func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body 
 
 // restoreSomewhere has the leader restore an archive. It tries again, with another leader
 // if there is one by then, only if the restore certainly did not begin.
-func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled) error {
+func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, discard bool) error {
 	began := time.Now() // to look for a leader
 	for tries := 1; ; {
 		id, err := a.leader(ctx)
 		if err == nil {
 			if id == a.Servers.ID {
-				err = a.restore(ctx, file)
+				err = a.restore(ctx, file, discard)
 			} else {
-				err = a.restoreThere(ctx, id, file)
+				err = a.restoreThere(ctx, id, file, discard)
 			}
 			if err == nil || ctx.Err() != nil || !restoreAgain(err) || tries >= restoreTries {
 				return err
@@ -179,7 +184,7 @@ func invalid(err error) error {
 
 // restore replaces the state by an archive's, if this server leads. The cluster keeps its
 // ID. An error without a leader is one of a restore that did not begin.
-func (a *Archiver) restore(ctx context.Context, file spooled) error {
+func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) error {
 	if !a.Replica.Node.Leading() {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
@@ -193,6 +198,9 @@ func (a *Archiver) restore(ctx context.Context, file spooled) error {
 	if err != nil {
 		debug.FreeOSMemory() // the partial view may have filled the memory
 		return invalid(err)
+	}
+	if err := a.admitStores(view, discard); err != nil {
+		return err
 	}
 	own, theirs := a.Replica.Machine.View().Cluster(), view.Cluster()
 	if err := a.replace(ctx, meta, view); err != nil {
@@ -217,7 +225,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 	snapshot := spooled{raw}
 	defer snapshot.drop()
 	index := max(meta.Index, a.Replica.Node.Stats().LastLogIndex) + restoreRoom*uint64(1+meta.Size/restoreRoomBytes)
-	if err := state.WriteSnapshot(snapshot, view.Rehome(a.Replica.Machine.View().Cluster(), index)); err != nil {
+	if err := state.WriteSnapshot(snapshot, view.Replacing(a.Replica.Machine.View(), index)); err != nil {
 		return fmt.Errorf("cannot write the restored state to a temporary file: %w", err)
 	}
 	size, err := snapshot.Seek(0, io.SeekCurrent)
@@ -246,7 +254,7 @@ func serversOf(meta state.ArchiveMeta) string {
 }
 
 // restoreThere sends an archive to a server, and has it restored.
-func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled) error {
+func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, discard bool) error {
 	token := newToken()
 	if err := a.upload(ctx, id, token, file); err != nil {
 		if ctx.Err() == nil && rpc.TryElsewhere(err) {
@@ -260,7 +268,15 @@ func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled) er
 		limited, cancel = a.Replica.WhileLeads(limited, id, leaderGrace)
 		defer cancel()
 	}
-	_, err := a.Servers.Call(limited, id, append([]byte{peer.Restore}, token...))
+	request := append([]byte{peer.Restore}, token...)
+	var err error
+	if discard {
+		_, err = a.Servers.Call(limited, id, append(request, discardSuffix...))
+	}
+	// An older leader takes the suffix for part of an unknown name. It has no stores to discard.
+	if !discard || mvcc.CodeOf(err) == mvcc.Unknown {
+		_, err = a.Servers.Call(limited, id, request)
+	}
 	if rpc.Unsent(err) || mvcc.CodeOf(err) == mvcc.Unknown { // the server may have been started anew
 		return notBegun{err}
 	}

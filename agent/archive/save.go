@@ -34,7 +34,9 @@ type Config struct {
 	TempFile func() (*os.File, error)
 	// Replaced tells all agents that the state was replaced.
 	Replaced func() error
-	Logger   *slog.Logger
+	// RequireVersion fails unless all servers support a protocol version. It may be nil.
+	RequireVersion func(version int) error
+	Logger         *slog.Logger
 }
 
 // Archiver saves archives and restores them.

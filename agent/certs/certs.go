@@ -20,6 +20,8 @@ import (
 type Config struct {
 	// Internal is for the calls between agents, and HTTPS for the HTTP interface.
 	Internal, HTTPS Settings
+	// Etcd and ZooKeeper are zero if their ports use plaintext.
+	Etcd, ZooKeeper Settings
 	// CheckName is the name that the certificate of a checked service must have instead of
 	// the host that the check names. It may be empty.
 	CheckName string
@@ -56,7 +58,10 @@ type Store struct {
 type held struct {
 	config          Config
 	internal, https material
+	etcd, zooKeeper material
 }
+
+func (h *held) all() []*material { return []*material{&h.internal, &h.https, &h.etcd, &h.zooKeeper} }
 
 // Open reads all files that a configuration names.
 func Open(c Config, log *slog.Logger) (*Store, error) {
@@ -82,7 +87,19 @@ func read(c Config, old *held) (*held, error) {
 	if https.server != nil {
 		https.server.NextProtos = protocols(c.HTTPS.CipherSuites)
 	}
-	return &held{c, internal, https}, nil
+	etcd, err := readMaterial(c.Etcd, old.etcd.own)
+	if err != nil {
+		return nil, err
+	}
+	if etcd.server != nil {
+		// gRPC clients offer only h2. Clients that offer both want the JSON gateway.
+		etcd.server.NextProtos = []string{"http/1.1", "h2"}
+	}
+	zooKeeper, err := readMaterial(c.ZooKeeper, old.zooKeeper.own)
+	if err != nil {
+		return nil, err
+	}
+	return &held{c, internal, https, etcd, zooKeeper}, nil
 }
 
 // protocols returns the versions of HTTP that go with some cipher suites. HTTP/2 forbids
@@ -111,11 +128,9 @@ func (s *Store) replace(c Config) error {
 	if err != nil {
 		return err
 	}
-	if next.https.own == nil {
-		// The HTTPS listener stays open until the agent restarts.
-		next.https = old.https
-		next.https.pending = nil
-	}
+	next.https.keepServing(&old.https)
+	next.etcd.keepServing(&old.etcd)
+	next.zooKeeper.keepServing(&old.zooKeeper)
 	s.current.Store(next)
 	if redial := s.redial.Load(); redial != nil && !next.internal.dialsLike(&old.internal) {
 		(*redial)()
@@ -131,6 +146,12 @@ func (s *Store) OnOutgoingChange(redial func()) { s.redial.Store(&redial) }
 // HTTPS returns what the HTTP interface uses for a new connection. It is nil without a
 // certificate.
 func (s *Store) HTTPS() *tls.Config { return s.current.Load().https.server }
+
+// Etcd returns the configuration for a new etcd connection, or nil for plaintext.
+func (s *Store) Etcd() *tls.Config { return s.current.Load().etcd.server }
+
+// ZooKeeper returns the configuration for a new ZooKeeper connection, or nil for plaintext.
+func (s *Store) ZooKeeper() *tls.Config { return s.current.Load().zooKeeper.server }
 
 // DNS returns what DNS over TLS uses for a new connection: the certificate of the HTTP
 // interface, and nil without one. Resolvers have none to show, so they are not asked.
@@ -171,7 +192,7 @@ func (s *Store) Checks() *tls.Config {
 func (s *Store) Expiry() time.Time {
 	h := s.current.Load()
 	var first time.Time
-	for _, m := range []*material{&h.internal, &h.https} {
+	for _, m := range h.all() {
 		if m.own != nil && (first.IsZero() || m.own.Leaf.NotAfter.Before(first)) {
 			first = m.own.Leaf.NotAfter
 		}
@@ -221,6 +242,15 @@ func readMaterial(s Settings, previous *tls.Certificate) (material, error) {
 	}
 	m.server, m.client = m.forServer(), m.forClient()
 	return m, nil
+}
+
+// keepServing restores old if m has no certificate, because a TLS listener stays open until the
+// agent restarts.
+func (m *material) keepServing(old *material) {
+	if m.own == nil {
+		*m = *old
+		m.pending = nil
+	}
 }
 
 // preferValid keeps a valid certificate from being replaced by an invalid one. An expired

@@ -40,7 +40,7 @@ func (s *Store) Run(ctx context.Context) error {
 		h := s.current.Load()
 		// A failure is retried because its cause, such as a permission, may not show in the
 		// fingerprint. It is logged once.
-		if now == last && (now != known || failure != "" || h.internal.pendingIsValid() || h.https.pendingIsValid()) {
+		if now == last && (now != known || failure != "" || slices.ContainsFunc(h.all(), (*material).pendingIsValid)) {
 			switch err := s.renew(); {
 			case err == nil:
 				s.log.Info(PhraseRenewed)
@@ -66,7 +66,7 @@ func (s *Store) renew() error {
 func (s *Store) fingerprint() string {
 	var b strings.Builder
 	c := s.current.Load().config
-	for _, part := range []Settings{c.Internal, c.HTTPS} {
+	for _, part := range []Settings{c.Internal, c.HTTPS, c.Etcd, c.ZooKeeper} {
 		paths := []string{part.CAFile, part.CertFile, part.KeyFile}
 		if part.CAFile == "" && part.CAPath != "" {
 			_ = walkFiles(part.CAPath, func(path string, _ error) error {
@@ -106,7 +106,7 @@ func (s *Store) warn() {
 			s.log.Warn(PhraseExpires, "file", file, "expires", day(until), "days", int(until.Sub(now).Hours()/24))
 		}
 	}
-	for _, m := range []*material{&h.internal, &h.https} {
+	for _, m := range h.all() {
 		for _, err := range m.skipped {
 			if !slices.Contains(said, err.Error()) {
 				said = append(said, err.Error())

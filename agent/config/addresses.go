@@ -291,7 +291,11 @@ func (r *resolver) listeners() {
 		r.owners()
 	}
 
-	all := slices.Concat(dns, dnsTLS, http, https)
+	etcd, _ := r.client("etcd", "etcd", r.number("ports.etcd"), false)
+	zooKeeper, _ := r.client("ZooKeeper", "zookeeper", r.number("ports.zookeeper"), false)
+	c.Etcd.Addrs, c.ZooKeeper.Addrs = places(etcd), places(zooKeeper)
+
+	all := slices.Concat(dns, dnsTLS, http, https, etcd, zooKeeper)
 	for _, l := range []struct {
 		what, path string
 		ip         netip.Addr

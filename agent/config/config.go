@@ -55,6 +55,9 @@ type Config struct {
 	UnixSocketGroup  string
 	UnixSocketMode   string
 
+	Etcd      Etcd
+	ZooKeeper ZooKeeper
+
 	// Joining. Entries with "provider=" are passed on as they stand.
 	RetryJoin    []string
 	RetryJoinWAN []string

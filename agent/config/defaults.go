@@ -22,6 +22,24 @@ ports {
   server   = 8300
   serf_lan = 8301
   serf_wan = 8302
+
+  etcd      = -1
+  zookeeper = -1
+}
+
+etcd {
+  quota_bytes              = 536870912
+  max_request_bytes        = 1572864
+  max_txn_ops              = 128
+  auto_compaction          = "quota"
+  progress_notify_interval = "5s"
+}
+
+zookeeper {
+  quota_bytes         = 268435456
+  max_request_bytes   = 1048576
+  min_session_timeout = "4s"
+  max_session_timeout = "60s"
 }
 
 log_rotate_duration = "24h"
@@ -96,6 +114,9 @@ performance {
 }
 
 limits {
+  etcd_max_conns_per_client      = 200
+  zookeeper_max_conns_per_client = 200
+
   http_max_conns_per_client = 200
   https_handshake_timeout   = "5s"
   rpc_max_conns_per_client  = 100

@@ -60,6 +60,7 @@ var referenceSections = []struct{ title, prefixes string }{
 	{"TLS and mTLS", "tls server_name enable_agent_tls"},
 	{"DNS", "domain alt_domain recursors dns_config"},
 	{"HTTP API and Web UI", "http_config default_query max_query discovery_ disable_http enable_debug ui"},
+	{"etcd and ZooKeeper", "etcd zookeeper"},
 	{"Limits and rate limiting", "limits session_"},
 	{"Services", "service"},
 	{"Health checks", "check enable_script enable_local_script discard_check"},

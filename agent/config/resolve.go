@@ -56,6 +56,8 @@ func (r *resolver) resolve() {
 	r.recursors()
 	r.tls()
 	r.http()
+	r.etcd()
+	r.zooKeeper()
 	r.limits()
 	r.raft()
 	r.checks()

@@ -44,6 +44,9 @@ type Stats struct {
 	LeaseLeft time.Duration
 }
 
+// Term returns the latest term that this server knows. It is much cheaper than [Node.Stats].
+func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
+
 // Stats returns the figures of this moment.
 func (n *Node) Stats() Stats {
 	raw := n.raft.Stats()

@@ -161,7 +161,11 @@ func (s *Store) hasLeader(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeLimit)
 	defer cancel()
 	q := rpc.QueryRequest{From: s.ID, Short: true, Options: mvcc.ReadOptions{Mode: mvcc.Default}, Query: query}
-	return s.Calls.Query(ctx, id, &q, func(rpc.Reply) error { return nil })
+	err = s.Calls.Query(ctx, id, &q, func(rpc.Reply) error { return nil })
+	if mvcc.CodeOf(err) == mvcc.Denied {
+		return nil // ACLs are checked only after the leader has confirmed the view
+	}
+	return err
 }
 
 // ApplyAt has the leader carry out a command that another agent or this server encoded.

@@ -142,6 +142,15 @@ func (r *Router) Failed(id string) {
 	r.avoid(id)
 }
 
+// Probe reports whether a server responds and has a leader. If not, it calls [Router.Failed].
+func (r *Router) Probe(ctx context.Context, id string) bool {
+	err := r.probe(ctx, id)
+	if err != nil && ctx.Err() != context.Canceled {
+		r.Failed(id)
+	}
+	return err == nil
+}
+
 // setLeaderless puts a server behind the others because it said that it has no leader,
 // until it does what needs one.
 func (r *Router) setLeaderless(id string) {

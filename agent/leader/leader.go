@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/deadline"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // How often each duty is done over, whether or not anything called for it.
@@ -107,6 +109,9 @@ type Deps struct {
 
 	// Sessions keeps the time of sessions. Without it none expires.
 	Sessions *Sessions
+	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions. Without it none expires.
+	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
+	Etcd              Etcd
 
 	// Access is nil if access control is off.
 	Access *Access
@@ -143,6 +148,10 @@ func Run(ctx context.Context, d Deps) error {
 	duties.Go(func() { d.expireSessions(ctx) })
 	duties.Go(func() { d.expireKeys(ctx) })
 	duties.Go(func() { d.writeCoordinates(ctx) })
+	duties.Go(func() { d.expireZooKeeperSessions(ctx) })
+	duties.Go(func() { d.reapZnodes(ctx) })
+	duties.Go(func() { d.expireEtcdLeases(ctx) })
+	duties.Go(func() { d.compactEtcd(ctx) })
 	duties.Wait()
 	return ctx.Err()
 }

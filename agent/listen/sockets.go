@@ -26,7 +26,8 @@ type Sockets struct {
 	// Server is the server port.
 	Server net.Listener
 
-	limits []*limitedListener // those of HTTP and HTTPS
+	limits    []*limitedListener // those of HTTP and HTTPS
+	protocols []net.Listener     // see [Sockets.OpenProtocol]
 }
 
 // Config says which sockets an agent has.
@@ -143,7 +144,7 @@ func (s *Sockets) Close() error {
 	if s.Server != nil {
 		closeOne(s.Server)
 	}
-	for _, l := range slices.Concat(s.HTTP, s.HTTPS, s.DNSStreams, s.DNSTLS) {
+	for _, l := range slices.Concat(s.HTTP, s.HTTPS, s.DNSStreams, s.DNSTLS, s.protocols) {
 		closeOne(l)
 	}
 	for _, c := range s.DNSPackets {

@@ -21,6 +21,8 @@ type Versions struct {
 	Members *Members
 	// Needs are what commands ask of all servers; nil is what they really do.
 	Needs state.Needs
+	// Machine is nil on a client agent.
+	Machine *state.Machine
 }
 
 // logVersion is the version of the log that a server reads. One that tells none is as
@@ -76,7 +78,17 @@ func (v *Versions) Admit(entry []byte) error {
 	if err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
 	}
+	return v.Require(version)
+}
+
+// Require returns an error that names the servers that do not support a protocol version.
+func (v *Versions) Require(version int) error {
 	if version <= state.ReleasedVersion {
+		return nil
+	}
+	// A store in use proves that the upgrade was finished. Gossip cannot prove it for a server
+	// that has been down since this one started.
+	if version <= state.StoresVersion && v.Machine != nil && v.Machine.View().UsesStores() {
 		return nil
 	}
 	behind := v.behind(version)

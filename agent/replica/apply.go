@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/muster-sd/muster/agent/rpc"
@@ -12,7 +13,7 @@ import (
 // Apply executes a client's command on the leader, and returns the result once the command
 // is committed and applied there.
 func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
-	if err := s.admit(o.Datacenter, true); err != nil {
+	if err := s.admitCommand(o.Datacenter, cmd); err != nil {
 		return state.Result{}, err
 	}
 	defer s.Measure(cmd, time.Now())
@@ -29,13 +30,21 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 // ApplyEncoded is Apply for a command that another agent encoded. A command that a server
 // forwarded is not forwarded again.
 func (s *Store) ApplyEncoded(ctx context.Context, o mvcc.WriteOptions, command []byte, forwarded bool) (state.Result, error) {
-	if err := s.admit(o.Datacenter, true); err != nil {
-		return state.Result{}, err
-	}
 	// An entry that cannot be decoded would stop every server that applies it.
 	envelope, cmd, err := state.Decode(command)
 	if err != nil {
 		return state.Result{}, &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
+	}
+	if err := s.admitCommand(o.Datacenter, cmd); err != nil {
+		return state.Result{}, err
+	}
+	if !forwarded && state.ServersOnly(cmd) {
+		return state.Result{}, &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("Permission denied: only servers may send the command %T", cmd)}
+	}
+	if state.StampQuota(cmd, s.Quotas) {
+		if command, err = state.Encode(cmd, envelope.At, envelope.Origin); err != nil {
+			return state.Result{}, err
+		}
 	}
 	if err := s.checkVersion(command); err != nil {
 		return state.Result{}, err
@@ -75,11 +84,20 @@ type request struct {
 }
 
 func (s *Store) newRequest(o mvcc.WriteOptions, cmd any) (request, error) {
+	state.StampQuota(cmd, s.Quotas)
 	entry, err := state.Encode(cmd, s.Now().UnixMilli(), o.Origin)
 	if err != nil {
 		return request{}, err
 	}
 	return request{cmd: cmd, entry: entry, token: o.Token, origin: o.Origin}, s.checkVersion(entry)
+}
+
+// admitCommand checks the datacenter and the rate limit of a client's command.
+func (s *Store) admitCommand(datacenter string, cmd any) error {
+	if !state.RateLimited(cmd) {
+		return mvcc.CheckDatacenter(datacenter, s.Datacenter)
+	}
+	return s.admit(datacenter, true)
 }
 
 // checkVersion rejects an entry that some server of the cluster could not apply.

@@ -14,6 +14,9 @@ import (
 // leaderHandlers lists the commands that the leader does not simply append to the log.
 var leaderHandlers = []leaderHandler{
 	handle((*Store).renewSession),
+	handle((*Store).renewZooKeeperSessions),
+	handle((*Store).renewEtcdLease),
+	handle((*Store).describeEtcdLease),
 	handle((*Store).bootstrapACL),
 	handle((*Store).login),
 }

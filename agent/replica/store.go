@@ -11,10 +11,13 @@ import (
 
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/deadline"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/cache"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // Leader is a follower's client for the leader.
@@ -46,6 +49,8 @@ type Config struct {
 	Admit func(command []byte) error
 	// Sessions tracks session TTLs while this server is the leader.
 	Sessions Sessions
+	// Quotas apply while this server is the leader.
+	Quotas state.Quotas
 	// Measure records the duration of a client's command. It may be nil.
 	Measure func(cmd any, began time.Time)
 	// Took records the duration of a step under a metric name. It may be nil.
@@ -69,6 +74,11 @@ type Sessions interface {
 // Store is the replicated state as this server has it.
 type Store struct {
 	Config
+	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions while this server is the leader.
+	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
+	// EtcdLeases does the same for etcd leases.
+	EtcdLeases deadline.Tracker[etcd.Lease]
+
 	limits *limits
 	// answers caches the unfiltered results of queries that need a join.
 	answers *cache.Cache[string, cachedAnswer]
@@ -107,6 +117,7 @@ func New(cfg Config) *Store {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes), epoch: rand.Uint64()}
+	s.ZooKeeperSessions = new(deadline.Tracker[znode.SessionRef])
 	s.committed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, false) }
 	s.confirmed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, true) }
 	return s
@@ -120,6 +131,14 @@ func (s *Store) Woken() uint64 { return s.woken.Load() }
 
 // CaughtUp notes that this server has applied all that was committed when it started.
 func (s *Store) CaughtUp() { s.caughtUp.Store(true) }
+
+// Ready returns an error until [Store.CaughtUp] is called. It never blocks.
+func (s *Store) Ready() error {
+	if s.caughtUp.Load() {
+		return nil
+	}
+	return notReady("this server has not caught up since it started")
+}
 
 // Trusted returns the error that this server answers with while its state is known to
 // differ from that of the others, or nil.

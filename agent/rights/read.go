@@ -10,7 +10,9 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/session"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // filter removes the parts of a result that a caller may not read, and reports whether it
@@ -31,6 +33,10 @@ func (r *Rights) Authorize(v *state.View, token string, q any) (any, filter, err
 		return allowed, f, nil
 	case *health.Changes:
 		return r.changes(v, a, token, q)
+	case *znode.Get:
+		return a.znode(q)
+	case *znode.Children:
+		return a.znodeChildren(q)
 	}
 	f, err := r.query(v, a, token, q)
 	return q, f, err
@@ -103,7 +109,9 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return a.preparedList(), nil
 	case *prepared.Execute:
 		return r.execute(v, a, q)
-	case *state.Autopilot, *state.Usage:
+	case *etcd.Read, *etcd.KeyQuery, *etcd.KeysQuery, *etcd.HashQuery:
+		return nil, a.checkEtcd(v.Etcd, q)
+	case *state.Autopilot, *state.Usage, *etcd.LeasesQuery, *etcd.StatusQuery, *znode.Sessions, *znode.StatusQuery:
 		return nil, a.Check(acl.Operator, "", acl.Read)
 	case *acl.GrantsQuery:
 		return r.granted(v, a, q)

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 func TestEveryOperationHasARule(t *testing.T) {
@@ -29,7 +30,7 @@ func TestEveryOperationHasARule(t *testing.T) {
 			t.Errorf("%T with a management token: %v", cmd, r.Err)
 		}
 		switch cmd.(type) {
-		case *acl.Bootstrap, *acl.Login:
+		case *acl.Bootstrap, *acl.Login, *znode.Connect, *znode.Renew, *znode.Close:
 			continue
 		}
 		if r := s.Write(s.View(), "guess", cmd); r == nil || r.Err == nil || r.Err.Code != mvcc.Denied {

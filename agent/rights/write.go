@@ -12,8 +12,10 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // Write authorizes a client's command against v. It returns nil if the command may enter the
@@ -26,6 +28,8 @@ func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
 	switch cmd.(type) {
 	case *acl.Bootstrap, *acl.Login:
 		return nil // the caller has no token yet; the leader verifies both before it logs anything
+	case *znode.Connect, *znode.Renew, *znode.Close:
+		return nil // a ZooKeeper session precedes authentication; only servers send these
 	}
 	found, err := r.caller(v, token)
 	if err != nil {
@@ -125,6 +129,8 @@ func (a *writer) command(cmd any) error {
 	case *session.Renew:
 		a.granted = true // a renewal never enters the log
 		return a.ofSession(c.ID)
+	case *znode.Write:
+		return a.writeZnodes(c)
 	case *prepared.Create:
 		return a.storePrepared(&c.Query)
 	case *prepared.Update:
@@ -140,6 +146,9 @@ func (a *writer) command(cmd any) error {
 		return a.register(c)
 	case *catalog.Deregister:
 		return a.deregister(c)
+	case *etcd.Write, *etcd.Grant, *etcd.Revoke, *etcd.Compact, *etcd.SetAlarm, *etcd.KeepAlive, *etcd.TimeToLive:
+		a.granted = true // each needs write access or never enters the log
+		return a.checkEtcd(a.view.Etcd, c)
 	case *state.SetAutopilot:
 		return a.Check(acl.Operator, "", acl.Write)
 	case *acl.DeleteToken:
@@ -155,7 +164,9 @@ func (a *writer) command(cmd any) error {
 	case *acl.SetPolicy, *acl.DeletePolicy, *acl.SetRole, *acl.DeleteRole, *acl.SetToken,
 		*acl.SetAuthMethod, *acl.DeleteAuthMethod, *acl.SetBindingRule, *acl.DeleteBindingRule:
 		return a.Check(acl.ACL, "", acl.Write)
-	case *state.Begin, *state.CheckHash, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire:
+	case *state.Begin, *state.CheckHash, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire,
+		*etcd.Expire, *etcd.Trim,
+		*znode.Expire, *znode.Reap:
 		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: this command is reserved for the leader"}
 	}
 	return noRule(cmd)

@@ -384,6 +384,8 @@ func (s *Server) receive(stream grpc.ServerStream, conn *serverConn, query bool)
 
 // apply has the handler carry out a command.
 func (s *Server) apply(stream grpc.ServerStream, head request, command []byte) error {
+	// Some commands are accepted only if forwarded, which a client agent must not claim.
+	head.forwarded = head.forwarded && !connOf(stream.Context()).client
 	result, err := s.handleApply(stream.Context(), head.toApply(command))
 	if err == nil && len(result) > MaxBodyBytes {
 		err = resultTooLong(len(result))

@@ -23,6 +23,11 @@ type Answer struct {
 // Answer executes q and adds the rows that it depends on to w. An undeclared query type
 // returns an error with code [mvcc.Internal].
 func (v *View) Answer(q any, w *mvcc.Watch) (Answer, error) {
+	if v.past {
+		if spec := schema.queries.of(q); spec != nil && spec.noHistory {
+			return Answer{}, &mvcc.Error{Code: mvcc.Invalid, Text: "the etcd and ZooKeeper stores do not support point-in-time reads"}
+		}
+	}
 	a, err := v.read(q, w)
 	if v.past && containsPurged(a.Value) {
 		return Answer{}, purgedError(v.Index)

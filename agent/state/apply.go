@@ -66,6 +66,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 	}
 	b.close()
 	m.view.Store(b.view)
+	m.publishZnodes(&b)
 	return results, b.done, mismatch
 }
 
@@ -109,7 +110,7 @@ func (b *batch) apply(index uint64, e Envelope, cmd any) Result {
 		return result
 	}
 	b.view = tx.commit()
-	if changes := tx.journal.Changes(); len(changes) > 0 {
+	if changes := tx.retainedChanges(); len(changes) > 0 {
 		_, expired := cmd.(*kv.Expire)
 		m.history.add(Record{View: b.view, Changes: changes, Origin: e.Origin, expired: expired}, &tx.journal)
 	}

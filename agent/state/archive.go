@@ -175,7 +175,7 @@ func InspectArchive(r io.Reader, o InspectOptions) (ArchiveMeta, Inspection, err
 }
 
 func readArchive(r io.Reader, state io.Writer, o readOptions) (ArchiveMeta, *View, error) {
-	size := &byteCounter{}
+	size := &fileDigest{hash: sha256.New()}
 	packed := bufio.NewReaderSize(io.TeeReader(r, size), blockSize)
 	zip, err := unzip(packed)
 	if err != nil {
@@ -191,8 +191,8 @@ func readArchive(r io.Reader, state io.Writer, o readOptions) (ArchiveMeta, *Vie
 	if err != nil {
 		return ArchiveMeta{}, nil, err
 	}
-	if _, err := packed.ReadByte(); !errors.Is(err, io.EOF) {
-		return ArchiveMeta{}, nil, damaged("unexpected data after its end")
+	if err := size.checkTrailer(packed); err != nil {
+		return ArchiveMeta{}, nil, err
 	}
 	return meta, view, nil
 }

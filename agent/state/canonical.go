@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // Registrations, keys and their rows are most of a log and of a snapshot, and instances
@@ -94,8 +95,19 @@ func (c *canonical) any(v any) bool {
 		c.sparse = true
 		c.entries(v)
 		c.sparse = false
+	case *znode.Write:
+		c.sparse = true
+		c.znodeWrite(v)
+		c.sparse = false
+	case *znode.Written:
+		if v == nil {
+			return false
+		}
+		c.sparse = true
+		c.znodeWritten(v)
+		c.sparse = false
 	default:
-		return false
+		return c.etcdValue(v)
 	}
 	return true
 }
@@ -119,6 +131,10 @@ func (c *canonical) reset(v any) {
 		*v = catalog.Mark{}
 	case *health.Mark:
 		*v = health.Mark{}
+	case *znode.Write:
+		*v = znode.Write{}
+	case *znode.Written:
+		*v = znode.Written{}
 	case *[]health.Entry:
 		*v = nil
 	}
@@ -525,7 +541,7 @@ func (c *canonical) unsigned(v uint64) {
 }
 
 // integer writes or reads a number that has a sign.
-func integer[T ~int | ~int64](c *canonical, name string, v *T) {
+func integer[T ~int | ~int32 | ~int64](c *canonical, name string, v *T) {
 	if !c.key(name, *v == 0) {
 		return
 	}

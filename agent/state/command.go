@@ -34,6 +34,13 @@ type command[C any] struct {
 	// sharesTxn lets the command share a transaction with other entries during
 	// replay. Such a command must not be refused after it has changed a row.
 	sharesTxn bool
+
+	// serversOnly marks a command that carries facts which a server's front end has verified.
+	serversOnly bool
+	// noRateLimit exempts the command from the write rate limit.
+	noRateLimit bool
+	// quota returns the field that holds a store's quota, and its value; see [StampQuota].
+	quota func(*C, Quotas) (field *int64, limit int64)
 }
 
 type commandSpec struct {
@@ -41,12 +48,15 @@ type commandSpec struct {
 	need                Need
 	metric, applyMetric string
 	sharesTxn           bool
+	serversOnly         bool
+	noRateLimit         bool
 	response            *responseSpec // nil without a typed result
 
 	new      func() any
 	validate func(any) error
 	admit    func(*View, any) error
 	apply    func(*Txn, any) Result
+	quota    func(any, Quotas) (*int64, int64)
 }
 
 func (c command[C]) spec() *commandSpec {
@@ -63,10 +73,15 @@ func (c command[C]) spec() *commandSpec {
 		metric:      c.metric,
 		applyMetric: c.applyMetric,
 		sharesTxn:   c.sharesTxn,
+		serversOnly: c.serversOnly,
+		noRateLimit: c.noRateLimit,
 		response:    c.returns.response,
 		new:         newOf[C],
 		validate:    erase(c.validate),
 		apply:       func(tx *Txn, cmd any) Result { return apply(tx, cmd.(*C)) },
+	}
+	if c.quota != nil {
+		s.quota = func(cmd any, q Quotas) (*int64, int64) { return c.quota(cmd.(*C), q) }
 	}
 	if c.admit != nil {
 		s.admit = func(v *View, cmd any) error { return c.admit(v, cmd.(*C)) }
@@ -103,6 +118,34 @@ func CommandMetrics(cmd any) (request, apply string) {
 		return c.metric, c.applyMetric
 	}
 	return "", ""
+}
+
+// ServersOnly reports whether the leader must reject a command that a client agent sent.
+func ServersOnly(cmd any) bool {
+	c := schema.commands.of(cmd)
+	return c != nil && c.serversOnly
+}
+
+// RateLimited reports whether a command counts against the write rate limit.
+func RateLimited(cmd any) bool {
+	c := schema.commands.of(cmd)
+	return c == nil || !c.noRateLimit
+}
+
+// Quotas are the size limits of the etcd and ZooKeeper stores, in bytes.
+type Quotas struct{ Etcd, ZooKeeper int64 }
+
+// StampQuota sets the quota of a command that has one, and reports whether that changed it.
+// Commands carry the leader's quota because apply must not depend on a server's configuration.
+func StampQuota(cmd any, q Quotas) bool {
+	c := schema.commands.of(cmd)
+	if c == nil || c.quota == nil {
+		return false
+	}
+	field, limit := c.quota(cmd, q)
+	changed := *field != limit
+	*field = limit
+	return changed
 }
 
 // Prepare normalizes and validates a command or query without reading the state. It

@@ -456,7 +456,7 @@ func FuzzDecodeQuery(f *testing.F) {
 		}
 		a, err := m.View().Answer(q, nil)
 		if err != nil {
-			if code := mvcc.CodeOf(err); code != mvcc.Internal && code != mvcc.Compacted {
+			if code := mvcc.CodeOf(err); code != mvcc.Internal && code != mvcc.Compacted && code != mvcc.Invalid {
 				t.Error(err)
 			}
 			return

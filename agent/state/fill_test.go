@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 )
 
@@ -16,15 +17,18 @@ func fill(tb testing.TB, v any) {
 }
 
 func fillValue(tb testing.TB, v reflect.Value, path string, n *int) {
+	if strings.Count(path, ".Txn") > 1 || strings.HasSuffix(path, ".Results.Results") {
+		return // etcd transactions and their results are recursive
+	}
 	*n++
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString(fmt.Sprintf("text-%d", *n))
 	case reflect.Bool:
 		v.SetBool(true)
-	case reflect.Int, reflect.Int64:
+	case reflect.Int, reflect.Int32, reflect.Int64:
 		v.SetInt(int64(*n))
-	case reflect.Uint64, reflect.Uint8:
+	case reflect.Uint64, reflect.Uint32, reflect.Uint8:
 		v.SetUint(uint64(*n))
 	case reflect.Float64:
 		v.SetFloat(float64(*n) / 4)
@@ -82,9 +86,9 @@ func changeEach(tb testing.TB, v reflect.Value, path string, f func(string)) {
 		v.SetString(v.String() + "x")
 	case reflect.Bool:
 		v.SetBool(!v.Bool())
-	case reflect.Int, reflect.Int64:
+	case reflect.Int, reflect.Int32, reflect.Int64:
 		v.SetInt(v.Int() + 1)
-	case reflect.Uint64, reflect.Uint8:
+	case reflect.Uint64, reflect.Uint32, reflect.Uint8:
 		v.SetUint(v.Uint() + 1)
 	case reflect.Float64:
 		v.SetFloat(v.Float() + 1)

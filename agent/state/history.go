@@ -41,6 +41,21 @@ func (h *History) reset(v *View) {
 	h.changes, h.bytes = 0, 0
 }
 
+// forHistory returns v without the tables that the history omits, whose old values it would
+// otherwise keep alive. The hash remains that of the whole state.
+func (v *View) forHistory() *View {
+	if !v.partlyRetained {
+		return v
+	}
+	stripped := *v
+	for _, d := range schema.domains {
+		if d.table.clear != nil {
+			d.table.clear(&stripped)
+		}
+	}
+	return &stripped
+}
+
 // retained estimates how many bytes the history keeps alive for one transaction.
 func retained(changes []mvcc.Change, j *mvcc.Journal) int {
 	rows := j.Bytes()
@@ -83,6 +98,7 @@ func (h *History) add(r Record, j *mvcc.Journal) {
 // append puts a record behind the others. When there is no place, they move to
 // the front of their memory if a quarter of it is free, else into larger memory.
 func (h *History) append(r Record) {
+	r.View = r.View.forHistory()
 	if n := len(h.records); n == cap(h.records) {
 		if 4*n >= 3*len(h.memory) {
 			h.memory = make([]Record, 3*n/2+2)

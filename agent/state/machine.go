@@ -35,6 +35,8 @@ type Machine struct {
 	hashes  hashMemory
 	applied uint64 // the index of the last log entry, zero after a restore
 	passed  uint64 // the last index that the history will not reach back to, see Expect
+
+	znodeObserver ZnodeObserver
 }
 
 var _ raft.BatchingFSM = (*Machine)(nil)
@@ -83,6 +85,9 @@ func (m *Machine) replace(view *View) {
 	m.hashes.reset(view)
 	m.mismatch.Store(nil)
 	close(old.gone)
+	if m.znodeObserver != nil {
+		m.znodeObserver.Replaced(view.Znodes)
+	}
 }
 
 // snapshot is a view on its way to a snapshot store.
@@ -101,6 +106,7 @@ func (s snapshot) Release() {}
 
 // Replay returns the view that a list of steps makes of v. It is how a history
 // is checked: the result has the rows and the hash of the last step's view.
+// The history omits the etcd and ZooKeeper stores, so compare [View.Recount] if they are in use.
 func (v *View) Replay(steps []Record) *View {
 	rows := newRowEncoder()
 	for _, r := range steps {

@@ -64,6 +64,8 @@ type querySpec struct {
 	cacheKey   func(any) string
 	cacheIndex func(*View, any, *mvcc.Watch) uint64
 	cacheIf    func(any) bool
+
+	noHistory bool // of its table
 }
 
 func (d query[Q, R]) spec() *querySpec {

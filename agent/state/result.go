@@ -48,7 +48,7 @@ type typedApply[C any] struct {
 // typed declares a handler whose result *R is encoded as the given response kind.
 // Callers decode it with [Payload].
 func typed[C, R any](response byte, apply func(*Txn, *C) (*R, error)) typedApply[C] {
-	spec := newResponse[*R](response, nil)
+	spec := newResponse(response, decodeRow[R])
 	return typedApply[C]{spec, func(tx *Txn, c *C) Result {
 		value, err := apply(tx, c)
 		if err != nil {

@@ -15,6 +15,8 @@ var schema = newSchema(
 	aclDomain,
 	sessionDomain,
 	preparedDomain,
+	znodeDomain,
+	etcdDomain,
 )
 
 // domain declares a table with its row types, commands and queries.
@@ -63,6 +65,7 @@ func newSchema(domains ...domain) *schemaIndex {
 		}
 		for _, decl := range d.queries {
 			q := decl.spec()
+			q.noHistory = d.table.clear != nil
 			s.queries.add(q.kind, q.new(), q)
 			s.addResponse(q.response)
 		}

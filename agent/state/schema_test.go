@@ -121,7 +121,7 @@ func TestInvalidDeclarationsPanic(t *testing.T) {
 		"row kind in use":      {rows: []rowDecl{row[counterRow]{kind: 16}}},
 		"row type in use":      {rows: []rowDecl{row[kv.Entry]{kind: 127}}},
 		"no handler":           {commands: []commandDecl{command[increment]{kind: 127}}},
-		"response kind in use": {queries: []queryDecl{query[increment, *counterRow]{kind: 127, response: 16, read: read}}},
+		"response kind in use": {table: kvTable, queries: []queryDecl{query[increment, *counterRow]{kind: 127, response: 16, read: read}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer func() {

@@ -22,6 +22,9 @@ type table[T any, X interface {
 	// advance is optional. It moves an open transaction to another log entry, which
 	// lets entries share the transaction during replay; see [Machine.Expect].
 	advance func(x X, index uint64, at int64)
+	// noHistory keeps the table's changes and versions out of the [History]. A command that
+	// opens such a table must change no other.
+	noHistory bool
 }
 
 // tableTxn is an open transaction on one table.
@@ -39,6 +42,7 @@ type tableSpec struct {
 	begin   func(*Txn) tableTxn
 	commit  func(x tableTxn, next *View)
 	advance func(x tableTxn, index uint64, at int64)
+	clear   func(*View) // nil if the history retains the table
 }
 
 func (t table[T, X]) spec() *tableSpec {
@@ -47,6 +51,10 @@ func (t table[T, X]) spec() *tableSpec {
 		rows:   func(v *View, yield func(any) bool) bool { return t.rows(*t.field(v), yield) },
 		begin:  func(tx *Txn) tableTxn { return t.begin(*t.field(tx.base), tx) },
 		commit: func(x tableTxn, next *View) { *t.field(next) = x.(X).Commit() },
+	}
+	if t.noHistory {
+		empty := t.empty()
+		s.clear = func(v *View) { *t.field(v) = empty }
 	}
 	if t.advance != nil {
 		s.advance = func(x tableTxn, index uint64, at int64) { t.advance(x.(X), index, at) }

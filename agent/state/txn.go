@@ -56,6 +56,7 @@ func (tx *Txn) commit() *View {
 	next.Index, next.At, next.sum = tx.index, tx.at, tx.sum()
 	for _, o := range tx.opened {
 		o.spec.commit(o.txn, &next)
+		next.partlyRetained = next.partlyRetained || o.spec.clear != nil
 	}
 	if next.facts != tx.base.facts {
 		next.restored = restoredAt(next.facts)
@@ -65,6 +66,14 @@ func (tx *Txn) commit() *View {
 
 // sum returns the state hash including the transaction's changes.
 func (tx *Txn) sum() mvcc.Sum { return tx.base.sum.Add(tx.journal.Delta()) }
+
+// retainedChanges returns the changes that belong in the history.
+func (tx *Txn) retainedChanges() []mvcc.Change {
+	if slices.ContainsFunc(tx.opened, func(o openTable) bool { return o.spec.clear != nil }) {
+		return nil
+	}
+	return tx.journal.Changes()
+}
 
 // canAdvance reports whether another log entry can share the transaction.
 func (tx *Txn) canAdvance() bool {

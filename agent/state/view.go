@@ -6,8 +6,10 @@ import (
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // View is the immutable replicated state as of Index.
@@ -25,6 +27,8 @@ type View struct {
 	// Sessions are those that can hold keys.
 	Sessions session.Table
 	Prepared prepared.Table
+	Znodes   *znode.Table
+	Etcd     *etcd.Table
 	facts    mvcc.Map[*Fact]
 
 	sum mvcc.Sum
@@ -36,6 +40,8 @@ type View struct {
 
 	past    bool     // returned by [View.Past]; may contain purged values
 	history *History // of the machine that made the view, nil if none did
+	// partlyRetained is set if a table that the history omits may have rows.
+	partlyRetained bool
 }
 
 // Fact is a row about the cluster itself.

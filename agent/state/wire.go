@@ -206,7 +206,19 @@ const headerLength = 12
 
 // Decode decodes a log entry. If the entry comes from a newer release, the error names
 // the supported version.
-func Decode(b []byte) (Envelope, any, error) { return newDecoder().entry(b) }
+func Decode(b []byte) (Envelope, any, error) {
+	d := decoders.Get().(*decoder)
+	// The caller may modify the command, so it must share no list or map with an earlier one.
+	d.byHand = canonical{texts: d.byHand.texts}
+	e, cmd, err := d.entry(b)
+	if err == nil && len(b) <= maxKeptBuffer {
+		decoders.Put(d)
+	}
+	return e, cmd, err
+}
+
+// decoders saves the leader from creating a decoder for every forwarded write.
+var decoders = sync.Pool{New: func() any { return newDecoder() }}
 
 func (d *decoder) entry(b []byte) (Envelope, any, error) {
 	var e Envelope

@@ -251,10 +251,10 @@ func (p *parser) access(e entry, keywords string) Access {
 }
 
 // fail records an error about e. In a stored policy it is a warning if the keywords that lead
-// to it have capitals.
+// to it have capitals, or were unknown to earlier versions.
 func (p *parser) fail(e entry, keywords, format string, args ...any) {
 	switch message := fmt.Sprintf(format, args...); {
-	case p.stored && keywords != lowerASCII(keywords):
+	case p.stored && (keywords != lowerASCII(keywords) || p.rule.Resource.isStore()):
 		if p.countWarning() {
 			p.warnings = append(p.warnings, e.locate(message))
 		}

@@ -19,10 +19,14 @@ type Grant struct {
 // Permissions are everything that a token allows. They are immutable and safe for
 // concurrent use.
 type Permissions struct {
-	open   bool
-	grants []Grant
-	rules  [resourceCount]ruleIndex
+	open       bool
+	management bool
+	grants     []Grant
+	rules      [resourceCount]ruleIndex
 }
+
+// Management reports whether a [Table] compiled p for a token with the policy [GlobalManagement].
+func (p *Permissions) Management() bool { return p.management }
 
 // ruleIndex holds the rules of one resource by folded name. A lookup takes at most one
 // step for each different length of a prefix, however many rules there are.

@@ -45,6 +45,9 @@ func BuiltinPolicies() []Policy {
 func everything(a Access) []Rule {
 	rules := make([]Rule, 0, resourceCount)
 	for r := range resourceCount {
+		if r.isStore() {
+			continue // see storeRules
+		}
 		rule := Rule{Resource: r, Prefix: r.Named(), Access: a}
 		if r == Key && a == Read {
 			rule.Access = List
@@ -52,6 +55,12 @@ func everything(a Access) []Rule {
 		rules = append(rules, rule)
 	}
 	return rules
+}
+
+// storeRules returns the rules that [GlobalManagement] has beyond its text. The text cannot
+// change, because a leader of an earlier version would change it back.
+func storeRules() []Rule {
+	return []Rule{{Resource: EtcdKey, Prefix: true, Access: Write}, {Resource: Znode, Prefix: true, Access: Write}}
 }
 
 // builtin reports whether the policy always exists.

@@ -23,6 +23,8 @@ const (
 	Query
 	Service
 	Session
+	EtcdKey
+	Znode
 	resourceCount
 )
 
@@ -30,6 +32,7 @@ const (
 var resourceNames = [resourceCount]string{
 	ACL: "acl", Agent: "agent", Event: "event", Key: "key", Keyring: "keyring", Mesh: "mesh",
 	Node: "node", Operator: "operator", Peering: "peering", Query: "query", Service: "service", Session: "session",
+	EtcdKey: "etcd_key", Znode: "znode",
 }
 
 // String returns the name of the resource in rules.
@@ -53,6 +56,10 @@ func (r Resource) Named() bool {
 	}
 	return true
 }
+
+// isStore reports whether r belongs to the etcd or ZooKeeper store. Earlier versions accept and
+// ignore any rule for these.
+func (r Resource) isStore() bool { return r == EtcdKey || r == Znode }
 
 // fold returns a name in the form in which rules compare it. Where the catalog ignores
 // letter case, rules must do so too: else a registration of "DB" would pass a rule that

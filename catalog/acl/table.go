@@ -178,7 +178,9 @@ func (t *Table) asker(token *Token, s Scope) (*Asker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Asker{Accessor: token.Accessor, ExpiresAt: token.ExpiresAt, Permissions: Compile(grants, s.Open), sources: from}, nil
+	p := Compile(grants, s.Open)
+	p.management = from.policies[GlobalManagement] != nil
+	return &Asker{Accessor: token.Accessor, ExpiresAt: token.ExpiresAt, Permissions: p, sources: from}, nil
 }
 
 // grants appends the rules of a token or a role that apply in a datacenter, and notes where

@@ -356,6 +356,9 @@ func (x *Txn) putPolicy(id string, p *Policy) {
 	x.policies.Set(id, p)
 	x.policyNames.Set(p.Name, p)
 	parsed := parseStored(p.Rules)
+	if id == GlobalManagement {
+		parsed.rules = append(parsed.rules, storeRules()...)
+	}
 	x.parsed.Set(id, &parsedPolicy{parsed.rules, parsed.err})
 }
 

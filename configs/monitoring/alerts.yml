@@ -109,3 +109,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has degraded gossip health; its host or network may be overloaded."
+
+      - alert: MusterEtcdQuotaNearlyFull
+        expr: muster_etcd_store_bytes > 0.9 * muster_etcd_quota_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 90% of etcd.quota_bytes."
+
+      - alert: MusterZooKeeperQuotaNearlyFull
+        expr: muster_zookeeper_store_bytes > 0.9 * muster_zookeeper_quota_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 90% of zookeeper.quota_bytes."

@@ -6,15 +6,17 @@ import "iter"
 // of the keys. A Map never changes; a [Txn] makes the next one. [New] makes an
 // empty one.
 type Map[V any] struct {
-	tree *tree[leaf[V]]
+	tree *tree[leaf]
 }
 
 // New returns an empty map.
-func New[V any]() Map[V] { return Map[V]{tree: newTree[leaf[V]]()} }
+func New[V any]() Map[V] { return Map[V]{tree: newTree[leaf]()} }
 
 // leaf is a row with what the state hash needs to forget it again.
-type leaf[V any] struct {
-	row V
+type leaf struct {
+	// row holds a V. A type parameter here would put a copy of the tree's code into the
+	// binary for every row type. Converting a pointer does not allocate.
+	row any
 	stamp
 }
 
@@ -39,15 +41,21 @@ func (m Map[V]) Get(key string, w *Watch) (V, bool) {
 	default:
 		w.await(m.tree.absence, &m.tree.absence.keys, key, m.tree.age)
 	}
-	return rowOf(found)
+	return rowOf[V](found)
+}
+
+// unwrap returns the row of v.
+func unwrap[V any](v *value[leaf]) V {
+	row, _ := v.row.row.(V) // fails only for a nil interface, which is the zero V
+	return row
 }
 
 // rowOf is the row of a value that may be nil.
-func rowOf[V any](found *value[leaf[V]]) (row V, ok bool) {
+func rowOf[V any](found *value[leaf]) (row V, ok bool) {
 	if found == nil {
 		return row, false
 	}
-	return found.row.row, true
+	return unwrap[V](found), true
 }
 
 // Prefix yields the rows whose keys begin with prefix, in the order of their
@@ -63,7 +71,7 @@ func (m Map[V]) Prefix(prefix string, w *Watch) iter.Seq2[string, V] {
 			w.await(m.tree.absence, &m.tree.absence.prefixes, prefix, m.tree.age)
 		}
 		if top != nil {
-			top.each(func(v *value[leaf[V]]) bool { return yield(v.key, v.row.row) })
+			top.each(func(v *value[leaf]) bool { return yield(v.key, unwrap[V](v)) })
 		}
 	}
 }
@@ -75,13 +83,13 @@ func (m Map[V]) Txn(j *Journal) *Txn[V] { return &Txn[V]{base: m.tree, journal: 
 // Txn makes the next version of a [Map]. Dropping it undoes it. One that changes
 // nothing costs nothing.
 type Txn[V any] struct {
-	base    *tree[leaf[V]]
-	edit    *edit[leaf[V]] // nil until the first change
+	base    *tree[leaf]
+	edit    *edit[leaf] // nil until the first change
 	journal *Journal
 }
 
 // open is the edit of the tree, for a change.
-func (t *Txn[V]) open() *edit[leaf[V]] {
+func (t *Txn[V]) open() *edit[leaf] {
 	if t.edit == nil {
 		t.edit = t.base.edit()
 	}
@@ -89,7 +97,7 @@ func (t *Txn[V]) open() *edit[leaf[V]] {
 }
 
 // root is the tree as it is now, until the next change.
-func (t *Txn[V]) root() *node[leaf[V]] {
+func (t *Txn[V]) root() *node[leaf] {
 	if t.edit == nil {
 		return t.base.root
 	}
@@ -98,7 +106,7 @@ func (t *Txn[V]) root() *node[leaf[V]] {
 
 // Get returns the row of key as the transaction has it now.
 func (t *Txn[V]) Get(key string) (V, bool) {
-	return rowOf(t.root().get(key))
+	return rowOf[V](t.root().get(key))
 }
 
 // Prefix returns the rows whose keys begin with prefix as they are now, in
@@ -106,8 +114,8 @@ func (t *Txn[V]) Get(key string) (V, bool) {
 func (t *Txn[V]) Prefix(prefix string) []Pair[V] {
 	var out []Pair[V]
 	if top := t.root().below(prefix); top != nil {
-		top.each(func(v *value[leaf[V]]) bool {
-			out = append(out, Pair[V]{v.key, v.row.row})
+		top.each(func(v *value[leaf]) bool {
+			out = append(out, Pair[V]{v.key, unwrap[V](v)})
 			return true
 		})
 	}
@@ -117,14 +125,14 @@ func (t *Txn[V]) Prefix(prefix string) []Pair[V] {
 // Has reports whether any key begins with prefix.
 func (t *Txn[V]) Has(prefix string) bool {
 	top := t.root().below(prefix)
-	return top != nil && !top.each(func(*value[leaf[V]]) bool { return false })
+	return top != nil && !top.each(func(*value[leaf]) bool { return false })
 }
 
 // First returns the first row whose key begins with prefix, as it is now.
 func (t *Txn[V]) First(prefix string) (row V, ok bool) {
 	if top := t.root().below(prefix); top != nil {
-		top.each(func(v *value[leaf[V]]) bool {
-			row, ok = v.row.row, true
+		top.each(func(v *value[leaf]) bool {
+			row, ok = unwrap[V](v), true
 			return false
 		})
 	}
@@ -139,12 +147,12 @@ type Pair[V any] struct {
 
 // Set puts row at key and returns the row that stood there, if any.
 func (t *Txn[V]) Set(key string, row V) (V, bool) {
-	l := leaf[V]{row: row}
+	l := leaf{row: row}
 	if t.journal != nil {
 		l.stamp = t.journal.stamp(row)
 	}
 	old := t.open().set(key, l)
-	before, had := rowOf(old)
+	before, had := rowOf[V](old)
 	if t.journal != nil {
 		c := Change{Key: key, After: row}
 		var was stamp
@@ -163,9 +171,9 @@ func (t *Txn[V]) Delete(key string) (row V, had bool) {
 	}
 	old := t.open().remove(key)
 	if t.journal != nil {
-		t.record(Change{Key: key, Before: old.row.row}, old.row.stamp, stamp{})
+		t.record(Change{Key: key, Before: unwrap[V](old)}, old.row.stamp, stamp{})
 	}
-	return old.row.row, true
+	return unwrap[V](old), true
 }
 
 // record adds a change, and the tree nodes copied for it, to the journal.
@@ -195,14 +203,14 @@ func (t *Txn[V]) Notify() {
 // itself included.
 func (m Map[V]) Path(key string) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
-		m.tree.root.path(key, func(v *value[leaf[V]]) bool { return yield(v.key, v.row.row) })
+		m.tree.root.path(key, func(v *value[leaf]) bool { return yield(v.key, unwrap[V](v)) })
 	}
 }
 
 // Each yields the rows of m in order until yield returns false, and reports
 // whether all were taken.
 func Each[V any](m Map[V], yield func(row any) bool) bool {
-	return m.tree.root.each(func(v *value[leaf[V]]) bool { return yield(v.row.row) })
+	return m.tree.root.each(func(v *value[leaf]) bool { return yield(unwrap[V](v)) })
 }
 
 // Load sets the row of key, or removes it if it is not there any more.

@@ -12,12 +12,12 @@ type Rewrite[V any] struct {
 	key    string
 	below  bool
 	change func(V) V
-	done   map[*node[leaf[V]]]*node[leaf[V]]
+	done   map[*node[leaf]]*node[leaf]
 }
 
 // NewRewrite returns a Rewrite of a key or, with below, of all keys that begin with it.
 func NewRewrite[V any](key string, below bool, change func(V) V) *Rewrite[V] {
-	return &Rewrite[V]{key, below, change, map[*node[leaf[V]]]*node[leaf[V]]{}}
+	return &Rewrite[V]{key, below, change, map[*node[leaf]]*node[leaf]{}}
 }
 
 // Map returns a version with the other rows.
@@ -32,15 +32,15 @@ func (r *Rewrite[V]) Map(m Map[V]) Map[V] {
 }
 
 // node returns what a node becomes, where rest is left of the key.
-func (r *Rewrite[V]) node(n *node[leaf[V]], rest string) *node[leaf[V]] {
+func (r *Rewrite[V]) node(n *node[leaf], rest string) *node[leaf] {
 	if now, ok := r.done[n]; ok {
 		return now
 	}
-	now := &node[leaf[V]]{age: n.age, prefix: n.prefix, value: n.value, edges: slices.Clone(n.edges)}
+	now := &node[leaf]{age: n.age, prefix: n.prefix, value: n.value, edges: slices.Clone(n.edges)}
 	changed := false
 	if rest == "" && n.value != nil {
 		changed = true
-		now.value = &value[leaf[V]]{key: n.value.key, row: leaf[V]{r.change(n.value.row.row), n.value.row.stamp}}
+		now.value = &value[leaf]{key: n.value.key, row: leaf{r.change(unwrap[V](n.value)), n.value.row.stamp}}
 	}
 	for i, e := range n.edges {
 		left, further := "", r.below

@@ -72,3 +72,18 @@ tests:
         exp_alerts:
           - exp_labels: {job: muster, instance: a, severity: warning}
             exp_annotations: {summary: "More than 5% of HTTP requests to a fail."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'muster_etcd_store_bytes{instance="a"}', values: '95x30'}
+      - {series: 'muster_etcd_quota_bytes{instance="a"}', values: '100x30'}
+      - {series: 'muster_zookeeper_store_bytes{instance="a"}', values: '85x30'}
+      - {series: 'muster_zookeeper_quota_bytes{instance="a"}', values: '100x30'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: MusterEtcdQuotaNearlyFull
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations: {summary: "a uses more than 90% of etcd.quota_bytes."}
+      - eval_time: 15m
+        alertname: MusterZooKeeperQuotaNearlyFull

@@ -21,9 +21,9 @@ func explainCommand() *cli.Command {
 		MinArgs:     2,
 		MaxArgs:     3,
 		FailureCode: exitUnexplained,
-		Details: `RESOURCE is agent, event, key, node, query, service or session, followed by a NAME; or
-acl, keyring, mesh, operator or peering, without a NAME. ACCESS is read, write or, for
-keys, list. By default, the request's own token is checked.
+		Details: `RESOURCE is agent, etcd_key, event, key, node, query, service, session or znode, followed
+by a NAME; or acl, keyring, mesh, operator or peering, without a NAME. ACCESS is read,
+write or, for keys, list. By default, the request's own token is checked.
 
 Exits with 0 if access is allowed, with 1 if it is denied, and with 2 on errors.`,
 		Examples: []cli.Example{

@@ -46,7 +46,7 @@ func bannerRows(cfg *config.Config) [][2]string {
 	if cfg.NodeID != "" {
 		rows = append(rows, [2]string{"Node ID", quote(cfg.NodeID)})
 	}
-	return append(rows,
+	rows = append(rows,
 		[2]string{"Node name", quote(cfg.NodeName)},
 		[2]string{"Datacenter", fmt.Sprintf("%s (Segment: %s)", quote(cfg.Datacenter), quote(segment))},
 		[2]string{"Server", fmt.Sprintf("%t (Bootstrap: %t)", cfg.Server, cfg.Bootstrap)},
@@ -54,4 +54,26 @@ func bannerRows(cfg *config.Config) [][2]string {
 			strings.Join(cfg.ClientAddrs, " "), cfg.Ports.HTTP, cfg.Ports.HTTPS, cfg.Ports.GRPC, cfg.Ports.GRPCTLS, cfg.Ports.DNS)},
 		[2]string{"Cluster Addr", fmt.Sprintf("%s (LAN: %d, WAN: %d)", cfg.AdvertiseAddr, cfg.Ports.SerfLAN, cfg.Ports.SerfWAN)},
 	)
+	for _, p := range enabledProtocols(cfg) {
+		mode := fmt.Sprintf("TLS: %t", p.TLS)
+		if !cfg.Server {
+			mode = "relayed to servers"
+		}
+		rows = append(rows, [2]string{p.title + " Addr", fmt.Sprintf("%v (%s)", p.Addrs, mode)})
+	}
+	return rows
+}
+
+// protocol is the configuration of the etcd or ZooKeeper port.
+type protocol struct {
+	config.Protocol
+	title     string
+	mutualTLS bool
+}
+
+func enabledProtocols(c *config.Config) []protocol {
+	return slices.DeleteFunc([]protocol{
+		{c.Etcd.Protocol, "etcd", c.TLS.Etcd.VerifyIncoming},
+		{c.ZooKeeper.Protocol, "ZooKeeper", c.TLS.ZooKeeper.VerifyIncoming},
+	}, func(p protocol) bool { return len(p.Addrs) == 0 })
 }

@@ -16,6 +16,15 @@ func exposureWarnings(c *config.Config) []string {
 	} else if open != "" {
 		out = append(out, fmt.Sprintf(`tokens and data are sent to %s in plain text: set ports.https and a certificate in tls.https, and client_addr = "127.0.0.1" or ports.http = -1`, open))
 	}
+	for _, p := range enabledProtocols(c) {
+		switch open, name := beyondLoopback(p.Addrs), strings.ToLower(p.title); {
+		case open == "" || p.mutualTLS || p.TLS && !c.Server:
+		case !c.ACL.Enabled:
+			out = append(out, fmt.Sprintf(`any client that can reach %s can use the %s store: set acl.enabled = true, or require client certificates in tls.%s`, open, p.title, name))
+		case !p.TLS:
+			out = append(out, fmt.Sprintf(`tokens and data are sent to %s in plain text: set tls.%s.enabled = true`, open, name))
+		}
+	}
 	server := beyondLoopback([]string{netip.AddrPortFrom(c.BindAddr, uint16(max(c.Ports.Server, 0))).String()})
 	if c.Server && server != "" && !c.TLS.Internal.VerifyIncoming {
 		out = append(out, fmt.Sprintf(`any client that can reach %s can impersonate an agent: set tls.internal_rpc.verify_incoming = true, with certificates from "muster tls bootstrap"`, server))

@@ -193,10 +193,14 @@ autopilot { server_stabilization_time = "500ms" }
 	if path == "" {
 		path = v.fleet.binary
 	}
+	var flags []string
+	if v.settings.extra != "" {
+		flags = []string{"-hcl=" + v.settings.extra}
+	}
 	if v.log == nil {
-		v.agentProcess = launchBinary(t, path, v.settings, nil)
+		v.agentProcess = launchBinary(t, path, v.settings, nil, flags...)
 	} else {
-		v.agentProcess = launchBinary(t, path, v.settings, v.log.in)
+		v.agentProcess = launchBinary(t, path, v.settings, v.log.in, flags...)
 		v.out = &v.log.text
 	}
 	v.dead = false

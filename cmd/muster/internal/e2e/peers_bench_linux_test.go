@@ -31,6 +31,12 @@ type contestant struct {
 // processor time that each took of all its processes together.
 func (c *contestant) take(b *testing.B) (rate, cpu float64) {
 	b.Helper()
+	return c.takeFor(b, turnTime)
+}
+
+// takeFor is take with a chosen duration.
+func (c *contestant) takeFor(b *testing.B, d time.Duration) (rate, cpu float64) {
+	b.Helper()
 	spent := func() (sum time.Duration) {
 		for _, pid := range c.pids {
 			sum += spentBy(b, pid)
@@ -38,7 +44,7 @@ func (c *contestant) take(b *testing.B) (rate, cpu float64) {
 		return sum
 	}
 	before, began := spent(), time.Now()
-	n := float64(c.run(turnTime))
+	n := float64(c.run(d))
 	return n / time.Since(began).Seconds(), float64((spent() - before).Nanoseconds()) / 1e3 / n
 }
 

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -154,7 +155,10 @@ Agents then register their local services again. The Raft configuration is uncha
 be able to roll back, save a snapshot first. Use - to read from standard input.
 
 The servers verify the whole file first and reject corrupt files and Consul snapshots.
-To migrate keys from Consul, use "kv export" and "kv import".`,
+To migrate keys from Consul, use "kv export" and "kv import".
+
+A restore also replaces the etcd and ZooKeeper stores and ends all ZooKeeper sessions.
+Files that "etcdctl snapshot save" fetched from Muster are accepted.`,
 		Examples: []cli.Example{
 			{Description: "Inspect a snapshot, back up the current state, and restore", Line: "muster snapshot inspect old.snap && muster snapshot save now.snap && muster snapshot restore old.snap"},
 			{Description: "Restore from an encrypted file", Line: "gpg --decrypt backup.snap.gpg | muster snapshot restore -"},
@@ -163,9 +167,26 @@ To migrate keys from Consul, use "kv export" and "kv import".`,
 	}
 }
 
-type restoreRunner struct{ connection cli.Connection }
+type restoreRunner struct {
+	connection    cli.Connection
+	discardStores bool
+}
+
+// discardingTransport adds ?discard-stores to a restore, for which the API client has no option.
+type discardingTransport struct{ http.RoundTripper }
+
+func (t discardingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method == http.MethodPut {
+		r = r.Clone(r.Context())
+		query := r.URL.Query()
+		query.Set("discard-stores", "true")
+		r.URL.RawQuery = query.Encode()
+	}
+	return t.RoundTripper.RoundTrip(r)
+}
 
 func (r *restoreRunner) Define(flags *flag.FlagSet) {
+	flags.BoolVar(&r.discardStores, "discard-stores", false, "Restore even if that erases all etcd or ZooKeeper data because the snapshot has none.")
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }
@@ -184,6 +205,9 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	config.HttpClient.Timeout = 0 // restoreTimeout applies instead
+	if r.discardStores {
+		config.HttpClient.Transport = discardingTransport{config.HttpClient.Transport}
+	}
 	client, err := api.NewClient(config)
 	if err != nil {
 		return r.connection.AddressError(err)

@@ -1,0 +1,50 @@
+package config
+
+import "slices"
+
+var (
+	quotaRange = &Range{1, 2 << 30}
+	// requestRange leaves room for a request's encoding in a 16 MiB log entry.
+	requestRange = &Range{1 << 10, 10 << 20}
+)
+
+// protocolKeys are the keys of the etcd and ZooKeeper front ends.
+var protocolKeys = slices.Concat(
+	sharedProtocolKeys("etcd", "etcd", "2379"),
+	[]Key{
+		{Path: "etcd.max_txn_ops", Type: Int, Range: &Range{1, 1 << 16}, Usage: "maximum number of comparisons, or of operations in each branch, of a transaction"},
+		{Path: "etcd.auto_compaction", Type: String, Usage: "when the leader discards old revisions: `quota` when the store nears its quota, a retention period such as `1h`, or `off`"},
+		{Path: "etcd.progress_notify_interval", Type: Duration, Usage: "interval between progress notifications on idle watches that request them"},
+	},
+	sharedProtocolKeys("zookeeper", "ZooKeeper", "2181"),
+	[]Key{
+		{Path: "zookeeper.min_session_timeout", Type: Duration, Usage: "shortest session timeout that a client can negotiate"},
+		{Path: "zookeeper.max_session_timeout", Type: Duration, Usage: "longest session timeout that a client can negotiate"},
+	},
+)
+
+// sharedProtocolKeys returns the keys that both front ends have.
+func sharedProtocolKeys(name, title, usualPort string) []Key {
+	override := func(field string, t Type, oneOf ...string) Key {
+		return Key{Path: "tls." + name + "." + field, Type: t, OneOf: oneOf, Reloadable: true, Usage: "overrides `tls.defaults." + field + "` for the " + title + " port"}
+	}
+	return []Key{
+		{Path: "ports." + name, Type: Int, Range: portRange, Flag: name + "-port", Usage: title + " client `port`, usually " + usualPort + "; -1 disables it"},
+		{Path: "addresses." + name, Type: String, Usage: title + " listen addresses; overrides `client_addr`"},
+		{Path: "limits." + name + "_max_conns_per_client", Type: Int, Range: natural, Reloadable: true, Usage: "maximum concurrent " + title + " connections per client address; 0 means unlimited"},
+		{Path: "acl.tokens." + name, Type: String, Secret: true, Reloadable: true, Usage: "token that a server uses for " + title + " clients without credentials; defaults to the anonymous token"},
+		{Path: "tls." + name, Type: Object},
+		{Path: "tls." + name + ".enabled", Type: Bool, Usage: "require TLS on the " + title + " port; a client agent then relays only to servers that require it"},
+		override("ca_file", String),
+		override("ca_path", String),
+		override("cert_file", String),
+		override("key_file", String),
+		override("verify_incoming", Bool),
+		override("tls_min_version", String, tlsVersions...),
+		override("tls_cipher_suites", String),
+		{Path: name, Type: Object},
+		{Path: name + ".quota_bytes", Type: Int, Range: quotaRange, Usage: "memory quota of the " + title + " store; the leader's value applies"},
+		{Path: name + ".max_request_bytes", Type: Int, Range: requestRange, Usage: "maximum size of a request"},
+		{Path: name + ".certificate_tokens", Type: StringMap, Reloadable: true, Usage: "token accessor IDs by the common name of a verified client certificate"},
+	}
+}

@@ -1,0 +1,122 @@
+package config
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/certs"
+)
+
+// Limits of a ZooKeeper session timeout, which the protocol sends as 32-bit milliseconds.
+const (
+	minSessionTimeout = 100 * time.Millisecond
+	maxSessionTimeout = 24 * 24 * time.Hour
+)
+
+// Protocol holds the settings that the etcd and ZooKeeper front ends share.
+type Protocol struct {
+	// Addrs are the listen addresses as host:port. There are none if the port is disabled.
+	Addrs []string
+	// TLS reports whether clients must use TLS.
+	TLS bool
+	// MaxConnsPerClient is zero for no limit.
+	MaxConnsPerClient int
+	MaxRequestBytes   int
+	QuotaBytes        int64
+	// Token is the secret for clients without credentials, or empty.
+	Token string
+	// CertificateTokens maps the common names of client certificates to accessor IDs.
+	CertificateTokens map[string]string
+}
+
+// Etcd configures the etcd front end and store.
+type Etcd struct {
+	Protocol
+	MaxTxnOps int
+	// CompactAtQuota and CompactRetention select automatic compaction. At most one is set.
+	CompactAtQuota         bool
+	CompactRetention       time.Duration
+	ProgressNotifyInterval time.Duration
+}
+
+// ZooKeeper configures the ZooKeeper front end and store.
+type ZooKeeper struct {
+	Protocol
+	MinSessionTimeout, MaxSessionTimeout time.Duration
+}
+
+func (r *resolver) etcd() {
+	c := &r.out.Etcd
+	r.protocol("etcd", &c.Protocol, &r.out.TLS.Etcd)
+	c.MaxTxnOps = r.number("etcd.max_txn_ops")
+	c.ProgressNotifyInterval = r.positive("etcd.progress_notify_interval")
+	switch mode := r.text("etcd.auto_compaction"); mode {
+	case "off":
+	case "quota":
+		c.CompactAtQuota = true
+	default:
+		var err error
+		if c.CompactRetention, err = time.ParseDuration(mode); err != nil || c.CompactRetention <= 0 {
+			r.fail("etcd.auto_compaction", ` must be "quota", "off" or a retention period such as "1h", but is %q`, shorten(mode))
+		}
+	}
+}
+
+func (r *resolver) zooKeeper() {
+	const low, high = "zookeeper.min_session_timeout", "zookeeper.max_session_timeout"
+	c := &r.out.ZooKeeper
+	r.protocol("zookeeper", &c.Protocol, &r.out.TLS.ZooKeeper)
+	c.MinSessionTimeout, c.MaxSessionTimeout = r.duration(low), r.duration(high)
+	switch {
+	case c.MinSessionTimeout < minSessionTimeout:
+		r.fail(low, " must be at least %v, but is %v", minSessionTimeout, c.MinSessionTimeout)
+	case c.MaxSessionTimeout > maxSessionTimeout:
+		r.fail(high, " must be at most %v, but is %v", maxSessionTimeout, c.MaxSessionTimeout)
+	case c.MinSessionTimeout <= c.MaxSessionTimeout:
+	case r.given(high):
+		r.fail(high, " = %v is less than %s = %v", c.MaxSessionTimeout, low, c.MinSessionTimeout)
+	default:
+		r.fail(low, " = %v is greater than %s = %v", c.MinSessionTimeout, high, c.MaxSessionTimeout)
+	}
+}
+
+// protocol resolves the shared settings, except the addresses.
+func (r *resolver) protocol(name string, p *Protocol, secure *certs.Settings) {
+	mapping := name + ".certificate_tokens"
+	p.TLS, *secure = r.yes("tls."+name+".enabled"), r.protocolTLS(name)
+	p.MaxConnsPerClient = r.number("limits." + name + "_max_conns_per_client")
+	p.MaxRequestBytes = r.number(name + ".max_request_bytes")
+	p.QuotaBytes = int64(r.number(name + ".quota_bytes"))
+	p.Token, p.CertificateTokens = r.token(name), r.pairs(mapping)
+
+	for _, commonName := range slices.Sorted(maps.Keys(p.CertificateTokens)) {
+		if !isUUID(p.CertificateTokens[commonName]) { // not shown: it may be a secret
+			r.fail(mapping, ": the value for %q must be a token's accessor ID, a lowercase UUID", shorten(commonName))
+		}
+	}
+	if len(p.CertificateTokens) > 0 && (!secure.VerifyIncoming || !r.out.ACL.Enabled) {
+		r.note(mapping, " has no effect: it requires a server with acl.enabled, tls.%s.enabled and tls.%[1]s.verify_incoming", name)
+	}
+	if p.Token != "" && !r.out.Server {
+		r.note("acl.tokens."+name, " has no effect: it applies only to servers")
+	}
+}
+
+// protocolTLS returns the TLS settings of a server's port, which are zero for plaintext.
+func (r *resolver) protocolTLS(name string) certs.Settings {
+	section := "tls." + name
+	if !r.given(section+".enabled") && (r.given(section+".cert_file") || r.yes(section+".verify_incoming")) {
+		r.fail(section+".enabled", " must be set if %s has a certificate or verify_incoming: true requires TLS, false keeps plaintext", section)
+	}
+	if !r.yes(section+".enabled") || !r.out.Server {
+		return certs.Settings{}
+	}
+	s := r.tlsSection(name)
+	s.VerifyOutgoing = false
+	if s.CertFile == "" {
+		r.fail(section+".enabled", " = true needs cert_file and key_file in %s or tls.defaults", section)
+	}
+	r.tlsFiles(name, s)
+	return s
+}

@@ -1,0 +1,139 @@
+package deadline
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"log/slog"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+const (
+	ttl      = 2 * time.Second
+	lateness = 250 * time.Millisecond
+)
+
+// table is a set of leases with a tracker.
+type table struct {
+	Tracker[int]
+	t       *testing.T
+	failing atomic.Bool
+	resign  func()
+
+	lock    sync.Mutex
+	rows    map[int]time.Duration
+	changed chan struct{}
+}
+
+func (b *table) change(f func()) {
+	b.lock.Lock()
+	defer b.lock.Unlock()
+	f()
+	close(b.changed)
+	b.changed = make(chan struct{})
+}
+
+func (b *table) all(w *mvcc.Watch) iter.Seq2[int, time.Duration] {
+	b.lock.Lock()
+	defer b.lock.Unlock()
+	w.Add(b.changed)
+	return maps.All(maps.Clone(b.rows))
+}
+
+func (b *table) expire(_ context.Context, keys []int) error {
+	if b.failing.Load() {
+		return errors.New("no quorum")
+	}
+	b.change(func() {
+		for _, key := range keys {
+			if b.rows[key] == 0 || len(keys) > maxBatch {
+				b.t.Errorf("unexpected expiry of key %d in a batch of %d", key, len(keys))
+			}
+			delete(b.rows, key)
+		}
+	})
+	return nil
+}
+
+func (b *table) lead() {
+	ctx, cancel := context.WithCancel(b.t.Context())
+	go b.Run(ctx, Source[int]{All: b.all, Expire: b.expire, Logger: slog.New(slog.DiscardHandler)})
+	b.resign = func() { cancel(); synctest.Wait() }
+}
+
+// after advances the fake clock and checks the number of rows.
+func (b *table) after(d time.Duration, want int) {
+	b.t.Helper()
+	time.Sleep(d)
+	if got := len(maps.Collect(b.all(nil))); got != want {
+		b.t.Fatalf("%d rows remain, want %d", got, want)
+	}
+}
+
+func TestTracker(t *testing.T) {
+	const rows = 2*maxBatch + 1
+	for name, test := range map[string]func(*table){
+		"expires after one TTL": func(b *table) {
+			b.after(ttl-1, rows)
+			b.after(lateness, 0)
+		},
+		"renewal": func(b *table) {
+			b.after(ttl/2, rows)
+			if left := b.Remaining(7, ttl); left != ttl/2 || !b.Renew(7, ttl) {
+				b.t.Fatalf("cannot renew with %v left", left)
+			}
+			b.after(ttl-1, 1)
+			b.after(lateness, 0)
+		},
+		"revoked keys do not expire": func(b *table) {
+			b.after(ttl/2, rows)
+			b.change(func() { delete(b.rows, 7) })
+			b.after(ttl, 0)
+		},
+		"a failed expiry is final and is retried": func(b *table) {
+			b.failing.Store(true)
+			b.after(2*ttl, rows)
+			if b.Renew(7, ttl) || b.Remaining(7, ttl) != 0 {
+				b.t.Error("an expiring key was renewed")
+			}
+			b.failing.Store(false)
+			b.after(lateness, 0)
+		},
+		"a new term discards earlier decisions": func(b *table) {
+			b.failing.Store(true)
+			b.after(2*ttl, rows)
+			b.resign()
+			b.failing.Store(false)
+			b.lead()
+			b.after(ttl-1, rows)
+			b.after(lateness, 0)
+		},
+		"a stall restarts TTLs": func(b *table) {
+			b.after(ttl-1, rows)
+			b.advance(time.Now(), true)
+			b.after(ttl-1, rows)
+			b.after(lateness, 0)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := &table{t: t, rows: map[int]time.Duration{}, changed: make(chan struct{})}
+				b.lead()
+				b.after(time.Hour, 0)
+				b.change(func() {
+					for key := range rows {
+						b.rows[key] = ttl
+					}
+				})
+				test(b)
+			})
+		})
+	}
+}

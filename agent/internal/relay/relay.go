@@ -1,0 +1,178 @@
+// Package relay connects the etcd and ZooKeeper clients of a client agent to a server. It only
+// copies bytes, so TLS, authentication and ordering are implemented once, on servers.
+package relay
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// serverTimeout bounds a dial or a health probe.
+	serverTimeout = time.Second
+	// checkInterval is the pause between checks of a server that has relayed connections.
+	checkInterval = 500 * time.Millisecond
+	// maxFailedProbes is the number of consecutive failures after which clients are moved.
+	maxFailedProbes = 3
+	// drainTimeout is how long a server may go on sending after its client has finished.
+	drainTimeout = 30 * time.Second
+	// acceptPause follows an accept error, such as a lack of file descriptors.
+	acceptPause = 100 * time.Millisecond
+)
+
+// ErrNoServer reports that no server is alive and has a listener that the agent can reach.
+var ErrNoServer = errors.New("no live server has a reachable listener")
+
+// Server is a server's node ID and the address of its listener.
+type Server struct{ ID, Addr string }
+
+// Relay relays the connections of one protocol.
+type Relay struct {
+	// Servers lists the live servers, best first.
+	Servers func() []Server
+	// Healthy reports whether a server responds and has a leader.
+	Healthy func(ctx context.Context, id string) bool
+	// Rejected is called for a client that could not be connected to any server.
+	Rejected func(client net.Addr, err error)
+
+	tasks     sync.WaitGroup
+	mu        sync.Mutex
+	upstreams map[Server]*upstream
+}
+
+// upstream is shared by the connections to one server, which end with its context.
+type upstream struct {
+	ctx    context.Context
+	cancel context.CancelFunc
+	conns  int
+}
+
+// Serve relays until ctx is done, and then closes the listeners and all connections.
+func (r *Relay) Serve(ctx context.Context, listeners []net.Listener) {
+	r.upstreams = map[Server]*upstream{}
+	for _, l := range listeners {
+		r.tasks.Go(func() { r.accept(ctx, l) })
+	}
+	<-ctx.Done()
+	for _, l := range listeners {
+		_ = l.Close()
+	}
+	r.tasks.Wait()
+}
+
+func (r *Relay) accept(ctx context.Context, l net.Listener) {
+	for {
+		client, err := l.Accept()
+		if err == nil {
+			r.tasks.Go(func() { r.relay(ctx, client) })
+		} else if !sleep(ctx, acceptPause) {
+			return
+		}
+	}
+}
+
+func (r *Relay) relay(ctx context.Context, client net.Conn) {
+	defer client.Close()
+	server, conn, err := r.connect(ctx)
+	if err != nil {
+		if ctx.Err() == nil {
+			r.Rejected(client.RemoteAddr(), err)
+		}
+		return
+	}
+	defer conn.Close()
+	u := r.acquire(ctx, server)
+	defer r.release(server, u)
+	stop := context.AfterFunc(u.ctx, func() { _, _ = client.Close(), conn.Close() })
+	defer stop()
+
+	r.tasks.Go(func() {
+		_, _ = io.Copy(conn, client)
+		// "echo ruok | nc" closes its side and then waits for the response.
+		_ = conn.CloseWrite()
+		deadline := time.Now().Add(drainTimeout)
+		_, _ = conn.SetDeadline(deadline), client.SetDeadline(deadline)
+	})
+	_, _ = io.Copy(client, conn)
+}
+
+// connect dials the best healthy server. Without one it dials any, because status requests and
+// serializable reads need no leader.
+func (r *Relay) connect(ctx context.Context) (Server, *net.TCPConn, error) {
+	dialer, servers, err := net.Dialer{Timeout: serverTimeout}, r.Servers(), ErrNoServer
+	for _, probe := range []bool{true, false} {
+		for _, s := range servers {
+			if probe && !r.healthy(ctx, s) {
+				continue
+			}
+			var conn net.Conn
+			if conn, err = dialer.DialContext(ctx, "tcp", s.Addr); err == nil {
+				return s, conn.(*net.TCPConn), nil
+			}
+		}
+	}
+	return Server{}, nil, err
+}
+
+func (r *Relay) healthy(ctx context.Context, s Server) bool {
+	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
+	defer cancel()
+	return r.Healthy(ctx, s.ID)
+}
+
+func (r *Relay) acquire(ctx context.Context, s Server) *upstream {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	u := r.upstreams[s]
+	if u == nil || u.ctx.Err() != nil {
+		u = &upstream{}
+		u.ctx, u.cancel = context.WithCancel(ctx)
+		r.upstreams[s] = u
+		r.tasks.Go(func() {
+			r.awaitFailure(u.ctx, s)
+			u.cancel()
+		})
+	}
+	u.conns++
+	return u
+}
+
+func (r *Relay) release(s Server, u *upstream) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if u.conns--; u.conns > 0 {
+		return
+	}
+	if u.cancel(); r.upstreams[s] == u {
+		delete(r.upstreams, s)
+	}
+}
+
+// awaitFailure returns when a server is no longer alive, or stays unhealthy while another is
+// healthy. Neither a dead host nor a partitioned server would close the connections itself.
+func (r *Relay) awaitFailure(ctx context.Context, s Server) {
+	better := func(other Server) bool { return other != s && r.healthy(ctx, other) }
+	for failures := 0; sleep(ctx, checkInterval) && slices.Contains(r.Servers(), s); {
+		if failures++; r.healthy(ctx, s) {
+			failures = 0
+		}
+		if failures >= maxFailedProbes && slices.ContainsFunc(r.Servers(), better) {
+			return
+		}
+	}
+}
+
+// sleep reports whether d passed before ctx was done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

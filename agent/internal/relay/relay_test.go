@@ -1,0 +1,109 @@
+package relay
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+func TestAdvertisedListener(t *testing.T) {
+	for _, c := range []struct {
+		addrs      []string
+		from, want string
+	}{
+		{nil, "10.0.0.2", ""},
+		{[]string{"0.0.0.0:1"}, "10.0.0.2", "10.0.0.1:1"},
+		{[]string{"127.0.0.1:1"}, "10.0.0.2", ""},
+		{[]string{"127.0.0.1:1"}, "10.0.0.1", "127.0.0.1:1"},
+		{[]string{"127.0.0.1:1", "[fd00::1]:1"}, "10.0.0.2", "[fd00::1]:1"},
+		{[]string{"172.17.0.1:1", "10.0.0.1:1", "[::1]:1"}, "10.0.0.2", "10.0.0.1:1"},
+	} {
+		server := gossip.Member{Addr: netip.MustParseAddr("10.0.0.1"), Tags: map[string]string{}}
+		Advertise(server, "etcd", c.addrs, true)
+		if got := Advertised(server, "etcd", netip.MustParseAddr(c.from)); got != (Listener{c.want, c.want != ""}) {
+			t.Errorf("%v from %s: got %v, want %q", c.addrs, c.from, got, c.want)
+		}
+	}
+}
+
+func listen(t *testing.T) net.Listener {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	return l
+}
+
+// echo starts a server that reads one request to its end, and returns it with its own ID.
+func echo(t *testing.T, id string) Server {
+	l := listen(t)
+	go func() {
+		if conn, err := l.Accept(); err == nil {
+			defer conn.Close()
+			request, _ := io.ReadAll(conn)
+			conn.Write(append(request, id...))
+		}
+	}()
+	return Server{id, l.Addr().String()}
+}
+
+func TestRelayPrefersHealthyServer(t *testing.T) {
+	for healthy, want := range map[string]string{"a": "to a", "b": "to b", "unreachable": "to a"} {
+		servers, l := []Server{{"unreachable", "127.0.0.1:0"}, echo(t, "a"), echo(t, "b")}, listen(t)
+		r := Relay{
+			Servers:  func() []Server { return servers },
+			Healthy:  func(_ context.Context, id string) bool { return id == healthy },
+			Rejected: func(_ net.Addr, err error) { t.Error(err) },
+		}
+		var running sync.WaitGroup
+		running.Go(func() { r.Serve(t.Context(), []net.Listener{l}) })
+		t.Cleanup(running.Wait)
+		conn, err := net.DialTCP("tcp", nil, l.Addr().(*net.TCPAddr))
+		if err != nil {
+			t.Fatal(err)
+		}
+		io.WriteString(conn, "to ")
+		conn.CloseWrite()
+		if got, err := io.ReadAll(conn); string(got) != want {
+			t.Errorf("%s is healthy: got %q, %v; want %q", healthy, got, err, want)
+		}
+		conn.Close()
+	}
+}
+
+func TestConnectionsLeaveFailedServer(t *testing.T) {
+	a, b := Server{ID: "a"}, Server{ID: "b"}
+	for name, c := range map[string]struct {
+		alive   []Server
+		healthy string
+		closed  bool
+	}{
+		"healthy":            {[]Server{b, a}, "a", false},
+		"failed in gossip":   {[]Server{b}, "", true},
+		"partitioned":        {[]Server{a, b}, "b", true},
+		"no leader anywhere": {[]Server{a, b}, "", false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := Relay{
+				Servers:   func() []Server { return c.alive },
+				Healthy:   func(_ context.Context, id string) bool { return id == c.healthy },
+				upstreams: map[Server]*upstream{},
+			}
+			u := r.acquire(t.Context(), a)
+			time.Sleep(2 * maxFailedProbes * checkInterval)
+			if closed := u.ctx.Err() != nil; closed != c.closed {
+				t.Errorf("%s: closed = %t, want %t", name, closed, c.closed)
+			}
+			r.release(a, u)
+			r.tasks.Wait()
+		})
+	}
+}

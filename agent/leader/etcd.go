@@ -1,0 +1,113 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/deadline"
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+const (
+	// etcdCompactInterval is how often the leader checks whether to compact or trim.
+	etcdCompactInterval = time.Second
+	// etcdTrimDelay lets running watches pass a compaction before its rows are removed.
+	etcdTrimDelay = 5 * time.Second
+	// A store that has reached etcdQuotaPercent of its quota keeps etcdQuotaRetention of history.
+	etcdQuotaPercent   = 80
+	etcdQuotaRetention = 5 * time.Minute
+	// etcdCompactSteps is the number of automatic compactions per retention period.
+	etcdCompactSteps = 10
+)
+
+// Etcd configures the leader tasks of the etcd store.
+type Etcd struct {
+	// Leases tracks lease TTLs. If it is nil, no lease expires.
+	Leases *deadline.Tracker[etcd.Lease]
+	// Retention, if positive, is how much history is kept.
+	Retention time.Duration
+	// CompactAtQuota compacts the store when it nears QuotaBytes.
+	CompactAtQuota bool
+	QuotaBytes     int64
+}
+
+// expireEtcdLeases revokes the leases that were not renewed within their TTL.
+func (d *Deps) expireEtcdLeases(ctx context.Context) {
+	if d.Etcd.Leases == nil {
+		return
+	}
+	d.Etcd.Leases.Run(ctx, deadline.Source[etcd.Lease]{
+		All: func(w *mvcc.Watch) iter.Seq2[etcd.Lease, time.Duration] {
+			view := d.View()
+			w.Add(view.Gone())
+			return view.Etcd.LeaseTTLs(w)
+		},
+		Expire: func(ctx context.Context, leases []etcd.Lease) error {
+			return d.Apply(ctx, &etcd.Expire{Leases: leases})
+		},
+		Logger: d.Logger,
+	})
+}
+
+// compactEtcd compacts the store as configured, and removes the rows of all compactions. It
+// sleeps while the store is unused.
+func (d *Deps) compactEtcd(ctx context.Context) {
+	var (
+		w    mvcc.Watch
+		last time.Time // of an automatic compaction
+	)
+	for ; ctx.Err() == nil; w.Reset() {
+		if view := d.View(); !view.Etcd.InUse() {
+			view.Etcd.Meta(&w)
+			w.Add(view.Gone())
+			w.Wait(ctx, nil)
+			continue
+		}
+		if err := errors.Join(d.autoCompactEtcd(ctx, &last), d.trimEtcd(ctx)); err != nil && ctx.Err() == nil {
+			d.Logger.Warn("cannot compact the etcd store, will retry", "error", err)
+		}
+		w.Wait(ctx, time.After(etcdCompactInterval))
+	}
+}
+
+func (d *Deps) autoCompactEtcd(ctx context.Context, last *time.Time) error {
+	t, retention := d.View().Etcd, d.Etcd.Retention
+	if d.Etcd.CompactAtQuota && t.Bytes()*100 >= d.Etcd.QuotaBytes*etcdQuotaPercent {
+		retention = etcdQuotaRetention
+	}
+	if retention <= 0 || time.Since(*last) < retention/etcdCompactSteps {
+		return nil
+	}
+	revision := t.RevisionAt(d.Now().Add(-retention).UnixMilli())
+	if revision <= t.Meta(nil).Floor {
+		return nil
+	}
+	if err := d.Apply(ctx, &etcd.Compact{Revision: revision}); err != nil {
+		return err
+	}
+	*last = time.Now()
+	d.Logger.Info("compacted the etcd store according to etcd.auto_compaction",
+		"revision", revision, "retention", retention, "bytes", t.Bytes(), "quota_bytes", d.Etcd.QuotaBytes)
+	return nil
+}
+
+func (d *Deps) trimEtcd(ctx context.Context) error {
+	floor := d.View().Etcd.Meta(nil).Floor
+	pending := func() bool { return d.View().Etcd.Meta(nil).Trimmed < floor }
+	if !pending() {
+		return nil
+	}
+	select {
+	case <-ctx.Done():
+	case <-time.After(etcdTrimDelay):
+	}
+	for ctx.Err() == nil && pending() {
+		if err := d.Apply(ctx, &etcd.Trim{Floor: floor}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,58 @@
+package leader
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/deadline"
+	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// znodeReapInterval is how often the leader deletes empty containers and expired TTL nodes.
+const znodeReapInterval = time.Second
+
+// expireZooKeeperSessions ends the sessions that were not renewed within their timeout.
+func (d *Deps) expireZooKeeperSessions(ctx context.Context) {
+	if d.ZooKeeperSessions == nil {
+		return
+	}
+	d.ZooKeeperSessions.Run(ctx, deadline.Source[znode.SessionRef]{
+		All: func(w *mvcc.Watch) iter.Seq2[znode.SessionRef, time.Duration] {
+			view := d.View()
+			w.Add(view.Gone())
+			return view.Znodes.SessionTTLs(w)
+		},
+		Expire: func(ctx context.Context, refs []znode.SessionRef) error {
+			return d.Apply(ctx, &znode.Expire{Sessions: refs})
+		},
+		Logger: d.Logger,
+	})
+}
+
+// reapZnodes deletes empty containers and expired TTL nodes. It sleeps while there are no
+// candidates.
+func (d *Deps) reapZnodes(ctx context.Context) {
+	var w mvcc.Watch
+	for ; ctx.Err() == nil; w.Reset() {
+		if view := d.View(); !view.Znodes.HasReapCandidates(&w) {
+			w.Add(view.Gone())
+			w.Wait(ctx, nil)
+			continue
+		}
+		select {
+		case <-ctx.Done():
+			continue
+		case <-time.After(znodeReapInterval):
+		}
+		for reap := range d.View().Znodes.Reaps(d.Now().UnixMilli()) {
+			if err := d.Apply(ctx, reap); err != nil {
+				if ctx.Err() == nil {
+					d.Logger.Warn("cannot delete empty container and expired TTL znodes, will retry", "error", err)
+				}
+				break
+			}
+		}
+	}
+}

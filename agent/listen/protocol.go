@@ -1,0 +1,51 @@
+package listen
+
+import "net"
+
+// Protocol describes the listeners of the etcd or ZooKeeper front end.
+type Protocol struct {
+	// Name is the protocol's key in the ports block.
+	Name  string
+	Addrs []string
+	// Admit is called for each connection before its TLS handshake. It returns the
+	// connection to use, or nil to close it.
+	Admit func(net.Conn) net.Conn
+	// TLS is nil for plaintext.
+	TLS *TLS
+}
+
+// OpenProtocol opens listeners, which [Sockets.Close] closes.
+func (s *Sockets) OpenProtocol(p Protocol) ([]net.Listener, error) {
+	var opened []net.Listener
+	for _, address := range p.Addrs {
+		l, err := net.Listen("tcp", address)
+		if err != nil {
+			return nil, openError(p.Name+" clients", "ports."+p.Name, address, err)
+		}
+		l = &admitListener{l, p.Admit}
+		if p.TLS != nil {
+			l = secure(l, *p.TLS)
+		}
+		opened, s.protocols = append(opened, l), append(s.protocols, l)
+	}
+	return opened, nil
+}
+
+type admitListener struct {
+	net.Listener
+	admit func(net.Conn) net.Conn
+}
+
+// Accept waits for the next connection that is admitted.
+func (l *admitListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if admitted := l.admit(conn); admitted != nil {
+			return admitted, nil
+		}
+		_ = conn.Close()
+	}
+}

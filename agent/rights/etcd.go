@@ -1,0 +1,113 @@
+package rights
+
+import (
+	"slices"
+
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/etcd"
+)
+
+// etcdRules authorizes one request to the etcd store. A range is allowed or denied as a
+// whole, because filtering would corrupt counts and comparisons.
+type etcdRules struct {
+	*caller
+	table   *etcd.Table
+	checked map[int64]bool // leases that have passed
+}
+
+func (a *caller) checkEtcd(t *etcd.Table, request any) error {
+	return (&etcdRules{caller: a, table: t}).request(request)
+}
+
+func (a *etcdRules) request(request any) error {
+	switch r := request.(type) {
+	case *etcd.Read:
+		return a.op(r.Op)
+	case *etcd.KeyQuery:
+		return a.Check(acl.EtcdKey, r.Key, acl.Read)
+	case *etcd.KeysQuery:
+		return a.CheckBelow(acl.EtcdKey, r.Prefix, acl.Read)
+	case *etcd.HashQuery:
+		return a.CheckBelow(acl.EtcdKey, "", acl.Read)
+	case *etcd.Write:
+		if !r.Op.Writes() {
+			return a.CheckBelow(acl.EtcdKey, "", acl.Write) // readers must not grow the log
+		}
+		return a.op(r.Op)
+	case *etcd.Grant:
+		return a.anyKey(acl.Write)
+	case *etcd.Revoke:
+		return a.lease(r.ID, acl.Write)
+	case *etcd.KeepAlive:
+		return a.lease(r.ID, acl.Write)
+	case *etcd.TimeToLive:
+		if r.Keys {
+			return a.lease(r.ID, acl.Read)
+		}
+		return a.anyKey(acl.Read)
+	case *etcd.Compact, *etcd.SetAlarm:
+		return a.CheckBelow(acl.EtcdKey, "", acl.Write)
+	}
+	return noRule(request)
+}
+
+func (a *etcdRules) op(o etcd.Op) error {
+	switch {
+	case o.Range != nil:
+		return a.span(o.Range.Span, acl.Read)
+	case o.Put != nil:
+		if err := a.Check(acl.EtcdKey, o.Put.Key, acl.Write); err != nil || o.Put.Lease == 0 {
+			return err
+		}
+		return a.lease(o.Put.Lease, acl.Write)
+	case o.Delete != nil:
+		return a.span(o.Delete.Span, acl.Write)
+	case o.Txn != nil:
+		for _, c := range o.Txn.If {
+			if err := a.span(c.Span, acl.Read); err != nil {
+				return err
+			}
+		}
+		for _, nested := range slices.Concat(o.Txn.Then, o.Txn.Else) {
+			if err := a.op(nested); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (a *etcdRules) span(s etcd.Span, want acl.Access) error {
+	switch {
+	case s.End == etcd.Unbounded:
+		return a.CheckRange(acl.EtcdKey, s.Key, "", want)
+	case s.End <= s.Key: // one key, or none
+		return a.Check(acl.EtcdKey, s.Key, want)
+	}
+	return a.CheckRange(acl.EtcdKey, s.Key, s.End, want)
+}
+
+// anyKey requires access to at least one key.
+func (a *etcdRules) anyKey(want acl.Access) error {
+	if a.AllowsAnyBelow(acl.EtcdKey, "", want) {
+		return nil
+	}
+	return a.CheckBelow(acl.EtcdKey, "", want)
+}
+
+// lease requires access to every key of a lease, and to some key even if it has none.
+func (a *etcdRules) lease(id int64, want acl.Access) error {
+	if a.checked[id] || a.DecideBelow(acl.EtcdKey, "", want).Allowed {
+		return nil
+	}
+	for key := range a.table.LeaseKeys(id) {
+		if err := a.Check(acl.EtcdKey, key, want); err != nil {
+			return err
+		}
+	}
+	if a.checked == nil {
+		a.checked = map[int64]bool{}
+	}
+	a.checked[id] = true
+	return a.anyKey(want)
+}

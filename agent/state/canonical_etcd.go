@@ -1,0 +1,108 @@
+package state
+
+import "github.com/muster-sd/muster/kv/etcd"
+
+// etcdValue writes or reads what every etcd put encodes: its command, rows and result. It
+// omits zero fields, and returns false for the values that it leaves to the library.
+func (c *canonical) etcdValue(v any) bool {
+	c.sparse = true
+	defer func() { c.sparse = false }()
+	switch v := v.(type) {
+	case *etcd.Write:
+		if v.Op != (etcd.Op{Put: v.Op.Put}) {
+			return false
+		}
+		sparseStruct(c, v, (*canonical).etcdWrite)
+	case *etcd.Result:
+		if v == nil || v.Versions != nil || v.Results != nil {
+			return false
+		}
+		sparseStruct(c, v, (*canonical).etcdResult)
+	case *etcd.Version:
+		if v == nil {
+			return false
+		}
+		sparseStruct(c, v, (*canonical).etcdVersion)
+	case *etcd.Meta:
+		sparseStruct(c, v, (*canonical).etcdMeta)
+	default:
+		return false
+	}
+	return true
+}
+
+// sparseStruct writes or reads a struct with the given fields. A failed read leaves it zero.
+func sparseStruct[T any](c *canonical, v *T, fields func(*canonical, *T)) {
+	o := c.beginSmall()
+	fields(c, v)
+	if c.endSmall(o); c.reading && c.odd {
+		var zero T
+		*v = zero
+	}
+}
+
+func (c *canonical) etcdWrite(w *etcd.Write) {
+	if c.key("Op", false) {
+		sparseStruct(c, &w.Op, (*canonical).etcdOp)
+	}
+	integer(c, "Quota", &w.Quota)
+}
+
+func (c *canonical) etcdOp(o *etcd.Op) {
+	if c.key("Put", o.Put == nil) {
+		if c.reading {
+			o.Put = new(etcd.Put)
+		}
+		sparseStruct(c, o.Put, (*canonical).etcdPut)
+	}
+}
+
+func (c *canonical) etcdPut(p *etcd.Put) {
+	c.flag("KeepLease", &p.KeepLease)
+	c.flag("KeepValue", &p.KeepValue)
+	c.text("Key", &p.Key)
+	integer(c, "Lease", &p.Lease)
+	c.flag("Previous", &p.Previous)
+	c.bytes("Value", &p.Value)
+}
+
+func (c *canonical) etcdResult(r *etcd.Result) {
+	integer(c, "Count", &r.Count)
+	c.flag("More", &r.More)
+	integer(c, "Revision", &r.Revision)
+	c.flag("Succeeded", &r.Succeeded)
+}
+
+func (c *canonical) etcdVersion(v *etcd.Version) {
+	integer(c, "At", &v.At)
+	integer(c, "Create", &v.CreateRevision)
+	c.number("Index", &v.Index)
+	c.text("Key", &v.Key)
+	integer(c, "Lease", &v.Lease)
+	integer(c, "Mod", &v.ModRevision)
+	position := uint64(v.Position)
+	if c.number("Position", &position); c.reading {
+		v.Position = uint32(position)
+	}
+	c.bytes("Value", &v.Value)
+	integer(c, "Version", &v.Version)
+}
+
+func (c *canonical) etcdMeta(m *etcd.Meta) {
+	listField(c, "Alarms", &m.Alarms, (*canonical).etcdAlarm)
+	c.number("CompactIndex", &m.CompactIndex)
+	c.text("Cursor", &m.Cursor)
+	integer(c, "Floor", &m.Floor)
+	c.number("Index", &m.Index)
+	c.number("LeaseIndex", &m.LeaseIndex)
+	integer(c, "Quota", &m.Quota)
+	integer(c, "Revision", &m.Revision)
+	integer(c, "Trimmed", &m.Trimmed)
+	integer(c, "Trimming", &m.Trimming)
+}
+
+func (c *canonical) etcdAlarm(a *etcd.Alarm) {
+	defer c.endSmall(c.beginSmall())
+	c.number("Member", &a.Member)
+	integer(c, "Type", &a.Type)
+}

@@ -1,0 +1,48 @@
+package state
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/kv/etcd"
+)
+
+// A field that the hand-written encoding lacks would be lost from the log or from snapshots.
+func TestEtcdEncodingKeepsEveryField(t *testing.T) {
+	write, result, version, meta := new(etcd.Write), new(etcd.Result), new(etcd.Version), new(etcd.Meta)
+	all := []any{write, result, version, meta}
+	for _, v := range all {
+		fill(t, v)
+	}
+	write.Op, result.Versions, result.Results = etcd.Op{Put: write.Op.Put}, nil, nil
+	for _, v := range all {
+		var c canonical
+		b, ok := c.write(nil, v)
+		if want := library(t, v); v != result && !bytes.Equal(b, want) {
+			t.Errorf("%T is encoded as %q, want %q", v, b, want)
+		}
+		got := reflect.New(reflect.TypeOf(v).Elem()).Interface()
+		if !ok || !c.read(b, got) || !reflect.DeepEqual(got, v) {
+			t.Errorf("decoded %+v, want %+v", got, v)
+		}
+	}
+}
+
+// BenchmarkEtcdPut measures the state's share of a forwarded put.
+func BenchmarkEtcdPut(b *testing.B) {
+	m, value := NewMachine(), make([]byte, 256)
+	b.ReportAllocs()
+	for i := uint64(1); b.Loop(); i++ {
+		entry := mustEncode(b, &etcd.Write{Op: etcd.Op{Put: &etcd.Put{Key: fmt.Sprint("/keys/", i%10_000), Value: value}}, Quota: 1 << 40})
+		if _, _, err := Decode(entry); err != nil {
+			b.Fatal(err)
+		}
+		if _, err := Payload[etcd.Result](m.Apply(&raft.Log{Index: i, Data: entry}).(Result)); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package state
+
+import "github.com/muster-sd/muster/kv/znode"
+
+// ZooKeeper writes and their results are encoded by hand, without their zero fields. The msgpack
+// library took almost half the CPU time of a pipelined write.
+
+// beginSmall begins a sparse struct of fewer than 16 fields, whose header takes one byte.
+func (c *canonical) beginSmall() outer {
+	o := outer{c.count, len(c.b)}
+	c.count, _ = c.pairs(0, true)
+	return o
+}
+
+func (c *canonical) endSmall(o outer) {
+	if !c.reading {
+		c.b[o.head] |= byte(c.count)
+	} else if c.count != 0 {
+		c.fail()
+	}
+	c.count = o.count
+}
+
+// listOf writes or reads a list, each element with the given method.
+func listOf[L ~[]T, T any](c *canonical, list *L, element func(*canonical, *T)) {
+	n, there := c.list(len(*list), *list != nil)
+	if c.reading && there {
+		*list = make(L, 0, min(n, 256)) // n is not trusted
+	}
+	for i := 0; i < n && !(c.reading && c.odd); i++ {
+		if c.reading {
+			var zero T
+			*list = append(*list, zero)
+		}
+		element(c, &(*list)[i])
+	}
+}
+
+// listField is listOf for a field of a struct.
+func listField[L ~[]T, T any](c *canonical, name string, list *L, element func(*canonical, *T)) {
+	if c.key(name, *list == nil) {
+		listOf(c, list, element)
+	}
+}
+
+func (c *canonical) znodeWrite(w *znode.Write) {
+	defer c.endSmall(c.beginSmall())
+	listField(c, "Batches", &w.Batches, (*canonical).znodeBatch)
+	integer(c, "Quota", &w.Quota)
+}
+
+func (c *canonical) znodeBatch(b *znode.Batch) {
+	defer c.endSmall(c.beginSmall())
+	if c.key("Caller", false) {
+		caller := c.beginSmall()
+		listField(c, "Identities", &b.Caller.Identities, (*canonical).znodeIdentity)
+		c.flag("Management", &b.Caller.Management)
+		c.endSmall(caller)
+	}
+	listField(c, "Requests", &b.Requests, func(c *canonical, r *znode.Request) { listOf(c, r, (*canonical).znodeOp) })
+	if c.key("Session", false) {
+		session := c.beginSmall()
+		integer(c, "Epoch", &b.Session.Epoch)
+		integer(c, "ID", &b.Session.ID)
+		c.endSmall(session)
+	}
+}
+
+func (c *canonical) znodeIdentity(id *znode.Identity) {
+	defer c.endSmall(c.beginSmall())
+	c.text("ID", &id.ID)
+	c.text("Scheme", &id.Scheme)
+}
+
+func (c *canonical) znodeGrant(g *znode.Grant) {
+	defer c.endSmall(c.beginSmall())
+	if c.key("Identity", false) {
+		c.znodeIdentity(&g.Identity)
+	}
+	integer(c, "Perms", &g.Perms)
+}
+
+func (c *canonical) znodeOp(op *znode.Op) {
+	defer c.endSmall(c.beginSmall())
+	listField(c, "ACL", &op.ACL, (*canonical).znodeGrant)
+	integer(c, "Code", &op.Code)
+	c.flag("Container", &op.Container)
+	c.bytes("Data", &op.Data)
+	c.flag("Ephemeral", &op.Ephemeral)
+	c.text("Path", &op.Path)
+	c.flag("Sequential", &op.Sequential)
+	integer(c, "TTL", &op.TTL)
+	integer(c, "Verb", &op.Verb)
+	integer(c, "Version", &op.Version)
+	c.flag("WantStat", &op.WantStat)
+}
+
+func (c *canonical) znodeWritten(w *znode.Written) {
+	defer c.endSmall(c.beginSmall())
+	listField(c, "Outcomes", &w.Outcomes, (*canonical).znodeOutcome)
+	integer(c, "Zxid", &w.Zxid)
+}
+
+func (c *canonical) znodeOutcome(o *znode.Outcome) {
+	defer c.endSmall(c.beginSmall())
+	integer(c, "Code", &o.Code)
+	integer(c, "Failed", &o.Failed)
+	listField(c, "Results", &o.Results, (*canonical).znodeResult)
+}
+
+func (c *canonical) znodeResult(r *znode.OpResult) {
+	defer c.endSmall(c.beginSmall())
+	if c.key("Stat", r.Stat == nil) {
+		if c.reading {
+			r.Stat = new(znode.Stat)
+		}
+		c.znodeStat(r.Stat)
+	}
+	c.text("Suffix", &r.Suffix)
+}
+
+func (c *canonical) znodeStat(s *znode.Stat) {
+	defer c.endSmall(c.beginSmall())
+	integer(c, "Aversion", &s.Aversion)
+	integer(c, "Ctime", &s.Ctime)
+	integer(c, "Cversion", &s.Cversion)
+	integer(c, "Czxid", &s.Czxid)
+	integer(c, "DataLength", &s.DataLength)
+	integer(c, "EphemeralOwner", &s.EphemeralOwner)
+	integer(c, "Mtime", &s.Mtime)
+	integer(c, "Mzxid", &s.Mzxid)
+	integer(c, "NumChildren", &s.NumChildren)
+	integer(c, "Pzxid", &s.Pzxid)
+	integer(c, "Version", &s.Version)
+}

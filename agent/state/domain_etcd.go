@@ -1,0 +1,106 @@
+package state
+
+import (
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+var etcdTable = table[*etcd.Table, *etcd.Txn]{
+	field: func(v *View) **etcd.Table { return &v.Etcd },
+	empty: etcd.NewTable,
+	rows:  (*etcd.Table).Rows,
+	begin: func(t *etcd.Table, tx *Txn) *etcd.Txn { return t.Txn(&tx.journal, tx.index, tx.at) },
+
+	noHistory: true,
+}.spec()
+
+// Etcd returns the transaction on the etcd store.
+func (tx *Txn) Etcd() *etcd.Txn { return tx.open(etcdTable).(*etcd.Txn) }
+
+var etcdDomain = domain{
+	table: etcdTable,
+	rows: []rowDecl{
+		row[etcd.Meta]{kind: 40, name: "EtcdMeta"},
+		row[etcd.Lease]{kind: 41, name: "EtcdLease"},
+		row[etcd.Version]{kind: 42, name: "EtcdVersion"},
+	},
+	commands: []commandDecl{
+		command[etcd.Write]{
+			kind: 40, since: 6, serversOnly: true,
+			validate: func(c *etcd.Write) error { return c.Op.Check() },
+			quota:    func(c *etcd.Write, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
+			returns:  etcdResult((*etcd.Txn).Write),
+		},
+		command[etcd.Grant]{
+			kind: 41, since: 6, serversOnly: true,
+			validate: (*etcd.Grant).Check,
+			quota:    func(c *etcd.Grant, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
+			returns:  etcdResult((*etcd.Txn).Grant),
+		},
+		command[etcd.Revoke]{kind: 42, since: 6, returns: etcdResult((*etcd.Txn).Revoke)},
+		command[etcd.Compact]{kind: 43, since: 6, returns: etcdResult((*etcd.Txn).Compact)},
+		command[etcd.SetAlarm]{kind: 44, since: 6, serversOnly: true, returns: etcdResult((*etcd.Txn).SetAlarm)},
+		command[etcd.Expire]{
+			kind: 45, since: 6,
+			apply: always(func(tx *Txn, c *etcd.Expire) { tx.Etcd().Expire(c) }),
+		},
+		command[etcd.Trim]{
+			kind: 46, since: 6,
+			apply: always(func(tx *Txn, c *etcd.Trim) { tx.Etcd().Trim(c) }),
+		},
+		command[etcd.KeepAlive]{kind: 47, since: 6, noRateLimit: true, returns: etcdLeaseTime[etcd.KeepAlive]()},
+		command[etcd.TimeToLive]{kind: 70, since: 6, returns: etcdLeaseTime[etcd.TimeToLive]()},
+	},
+	queries: []queryDecl{
+		query[etcd.Read, *etcd.Result]{
+			kind: 40, response: 40,
+			validate: func(q *etcd.Read) error { return q.Op.Check() },
+			read: func(v *View, q *etcd.Read, w *mvcc.Watch) reply[*etcd.Result] {
+				result, err := v.Etcd.Read(q)
+				return singleOrError(result, v.Etcd.Meta(w).Index, err)
+			},
+		},
+		query[etcd.KeysQuery, *etcd.KeyPage]{
+			kind: 41, response: 41,
+			read: func(v *View, q *etcd.KeysQuery, w *mvcc.Watch) reply[*etcd.KeyPage] {
+				return single(v.Etcd.Keys(q, w))
+			},
+		},
+		query[etcd.KeyQuery, *etcd.Version]{
+			kind: 42, response: 42,
+			read: func(v *View, q *etcd.KeyQuery, w *mvcc.Watch) reply[*etcd.Version] {
+				// Never "missing": that would consult the history, which lacks this table.
+				version, index, err := v.Etcd.Key(q, w)
+				return reply[*etcd.Version]{value: version, changed: index, err: err}
+			},
+		},
+		query[etcd.LeasesQuery, *etcd.LeasePage]{
+			kind: 43, response: 43,
+			read: func(v *View, q *etcd.LeasesQuery, w *mvcc.Watch) reply[*etcd.LeasePage] {
+				return single(v.Etcd.Leases(q, w))
+			},
+		},
+		query[etcd.StatusQuery, *etcd.Status]{
+			kind: 44, response: 44,
+			read: func(v *View, _ *etcd.StatusQuery, w *mvcc.Watch) reply[*etcd.Status] {
+				return single(v.Etcd.Status(w))
+			},
+		},
+		query[etcd.HashQuery, *etcd.Hash]{
+			kind: 45, response: 45,
+			read: func(v *View, q *etcd.HashQuery, w *mvcc.Watch) reply[*etcd.Hash] {
+				hash, err := v.Etcd.Hash(q)
+				return singleOrError(hash, v.Etcd.Meta(w).Index, err)
+			},
+		},
+	},
+}
+
+func etcdResult[C any](apply func(*etcd.Txn, *C) (*etcd.Result, error)) typedApply[C] {
+	return typed(40, func(tx *Txn, c *C) (*etcd.Result, error) { return apply(tx.Etcd(), c) })
+}
+
+// etcdLeaseTime declares a command that the leader answers from its deadlines.
+func etcdLeaseTime[C any]() typedApply[C] {
+	return typedApply[C]{newResponse[*etcd.LeaseTime](47, nil), notLogged[C]}
+}

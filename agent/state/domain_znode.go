@@ -1,0 +1,122 @@
+package state
+
+import (
+	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+var znodeTable = table[*znode.Table, *znode.Txn]{
+	field: func(v *View) **znode.Table { return &v.Znodes },
+	empty: znode.NewTable,
+	rows:  (*znode.Table).Rows,
+	begin: func(t *znode.Table, tx *Txn) *znode.Txn { return t.Txn(&tx.journal, tx.index, tx.at) },
+
+	noHistory: true,
+}.spec()
+
+// Znodes returns the transaction on the ZooKeeper tree and its sessions.
+func (tx *Txn) Znodes() *znode.Txn { return tx.open(znodeTable).(*znode.Txn) }
+
+var znodeDomain = domain{
+	table: znodeTable,
+	rows: []rowDecl{
+		row[znode.Node]{kind: 32, name: "Znode"},
+		row[znode.Session]{kind: 33, name: "ZooKeeperSession"},
+		row[znode.Counter]{kind: 34, name: "ZooKeeperCounter", group: "Index"},
+	},
+	commands: []commandDecl{
+		command[znode.Write]{
+			kind: 32, since: 6, serversOnly: true,
+			quota:   func(c *znode.Write, q Quotas) (*int64, int64) { return &c.Quota, q.ZooKeeper },
+			returns: typed(36, func(tx *Txn, c *znode.Write) (*znode.Written, error) { return tx.Znodes().Write(c), nil }),
+		},
+		command[znode.Connect]{
+			kind: 33, since: 6, serversOnly: true,
+			admit:   func(_ *View, c *znode.Connect) error { return c.Check() },
+			returns: typed(37, func(tx *Txn, c *znode.Connect) (*znode.SessionRef, error) { return tx.Znodes().Connect(c) }),
+		},
+		command[znode.Close]{
+			kind: 34, since: 6, serversOnly: true,
+			returns: typed(36, func(tx *Txn, c *znode.Close) (*znode.Written, error) { return tx.Znodes().Close(c), nil }),
+		},
+		command[znode.Renew]{
+			kind: 35, since: 6, serversOnly: true, noRateLimit: true,
+			returns: typed(38, func(tx *Txn, c *znode.Renew) (*znode.Renewed, error) { return nil, notLogged(tx, c).Err }),
+		},
+		command[znode.Expire]{
+			kind: 36, since: 6,
+			apply: always(func(tx *Txn, c *znode.Expire) { tx.Znodes().Expire(c) }),
+		},
+		command[znode.Reap]{
+			kind: 37, since: 6,
+			apply: always(func(tx *Txn, c *znode.Reap) { tx.Znodes().Reap(c) }),
+		},
+	},
+	// No reply is marked as missing. [View.News] would consult the history, which lacks this table.
+	queries: []queryDecl{
+		query[znode.Get, *znode.Node]{
+			kind: 32, response: 32,
+			validate: (*znode.Get).Check,
+			read: func(v *View, q *znode.Get, w *mvcc.Watch) (r reply[*znode.Node]) {
+				r.value, r.changed, r.err = v.Znodes.Get(q, w)
+				return r
+			},
+		},
+		query[znode.Children, *znode.ChildPage]{
+			kind: 33, response: 33,
+			validate: func(q *znode.Children) error { return q.Parent.Check() },
+			read: func(v *View, q *znode.Children, w *mvcc.Watch) (r reply[*znode.ChildPage]) {
+				r.value, r.changed, r.err = v.Znodes.Children(q, w)
+				return r
+			},
+		},
+		query[znode.Sessions, *znode.SessionPage]{
+			kind: 34, response: 34,
+			read: func(v *View, q *znode.Sessions, w *mvcc.Watch) reply[*znode.SessionPage] {
+				return single(v.Znodes.Sessions(q, w))
+			},
+		},
+		query[znode.StatusQuery, *znode.Status]{
+			kind: 35, response: 35,
+			read: func(v *View, _ *znode.StatusQuery, w *mvcc.Watch) reply[*znode.Status] {
+				return single(v.Znodes.Status(w))
+			},
+		},
+	},
+}
+
+// ZnodeObserver receives every version of the ZooKeeper tree in order. Its methods run while the
+// log waits, and must not block.
+type ZnodeObserver interface {
+	// Changed receives the next version and the events that led to it.
+	Changed(t *znode.Table, events []znode.Event)
+	// Replaced receives a version that does not follow from the previous one.
+	Replaced(t *znode.Table)
+}
+
+// ObserveZnodes sets the machine's only observer and passes it the current tree.
+func (m *Machine) ObserveZnodes(o ZnodeObserver) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.znodeObserver = o
+	o.Replaced(m.View().Znodes)
+}
+
+// publishZnodes passes the changes of a published batch to the observer. The lock is held.
+func (m *Machine) publishZnodes(b *batch) {
+	if m.znodeObserver == nil {
+		return
+	}
+	var events []znode.Event
+	changed := false
+	for _, tx := range b.done {
+		for _, o := range tx.opened {
+			if x, ok := o.txn.(*znode.Txn); ok {
+				events, changed = append(events, x.Events()...), true
+			}
+		}
+	}
+	if changed {
+		m.znodeObserver.Changed(b.view.Znodes, events)
+	}
+}

@@ -1,0 +1,35 @@
+package telemetry
+
+import "time"
+
+// protocolMetrics returns the metrics of the etcd or ZooKeeper front end.
+func protocolMetrics(name, title string) []metric {
+	prefix := "muster." + name
+	return []metric{
+		{prefix + ".request", timer, labelled, "Duration of " + title + " requests by operation."},
+		{prefix + ".errors", counter, labelled, "Failed " + title + " requests by operation."},
+		{prefix + ".connections", gauge, labelled, "Open " + title + " client connections."},
+		{prefix + ".rejected_connections", counter, labelled, "Connections to the " + title + " port that were closed because of the per-client limit, an unfinished upgrade or unreachable servers."},
+		{prefix + ".store_bytes", gauge, labelled, "Bytes that count against the quota of the " + title + " store."},
+		{prefix + ".quota_bytes", gauge, labelled, "This server's " + name + ".quota_bytes."},
+	}
+}
+
+var zooKeeperMetrics = []metric{
+	{"muster.zookeeper.znodes", gauge, labelled, "Znodes in the tree."},
+	{"muster.zookeeper.sessions", gauge, labelled, "ZooKeeper sessions in the cluster."},
+	{"muster.zookeeper.watches", gauge, labelled, "Paths that this server's ZooKeeper connections watch, counted once per connection."},
+	{"muster.zookeeper.watch_events", counter, labelled, "Watch events queued for ZooKeeper clients."},
+	{"muster.zookeeper.dropped_connections", counter, labelled, "ZooKeeper connections that were closed because of invalid input, a limit or a lost leader."},
+}
+
+// ProtocolRequests returns a function that records the requests of "etcd" or "zookeeper".
+func (r *Registry) ProtocolRequests(name string) func(op string, began time.Time, failed bool) {
+	requests, failures := "muster."+name+".request", "muster."+name+".errors"
+	return func(op string, began time.Time, failed bool) {
+		r.find(timer, requests, label{"op", op}).took(time.Since(began))
+		if failed {
+			r.find(counter, failures, label{"op", op}).add(1)
+		}
+	}
+}

@@ -1,0 +1,79 @@
+// Package etcd serves the etcd v3 client API over gRPC and JSON. It translates requests
+// into the queries and commands of package kv/etcd.
+package etcd
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Config configures [Serve]. All fields are required.
+type Config struct {
+	// Listeners accept clients. With TLS they return a *tls.Conn after its handshake.
+	Listeners []net.Listener
+	Store     Store
+	Cluster   Cluster
+	// NodeID and NodeName identify this server.
+	NodeID, NodeName string
+
+	// These are the settings of the etcd block in the agent's configuration.
+	QuotaBytes                 int64
+	MaxRequestBytes, MaxTxnOps int
+	ProgressNotifyInterval     time.Duration
+
+	// ACLEnabled reports whether requests are subject to ACLs.
+	ACLEnabled bool
+	// Token maps a client's credentials, which may be empty and nil, to an ACL token.
+	Token func(secret string, cs *tls.ConnectionState) (string, error)
+	// Denied logs the reason for a denial, which etcd's fixed error text cannot carry.
+	Denied func(client string, err error)
+	// Measure records a finished request.
+	Measure func(op string, began time.Time, failed bool)
+	Logger  *slog.Logger
+}
+
+// Store is the replicated state of a server.
+type Store interface {
+	// Read authorizes and evaluates a query.
+	Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error)
+	// Apply executes a command and waits until this server has applied it.
+	Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*etcd.Result, error)
+	// LeaseTime executes an [etcd.KeepAlive] or [etcd.TimeToLive] on the leader.
+	LeaseTime(ctx context.Context, o mvcc.WriteOptions, cmd any) (*etcd.LeaseTime, error)
+	// Table returns the table without checking ACLs. A snapshot that replaces it wakes w.
+	Table(ctx context.Context, mode mvcc.Mode, w *mvcc.Watch) (*etcd.Table, error)
+	// Authorize checks a query without evaluating it.
+	Authorize(token string, q any) error
+	// Resolve validates a token. The pointer changes when the token's permissions do, and is
+	// nil if ACLs are disabled.
+	Resolve(token string) (*acl.Asker, error)
+	// Snapshot writes a snapshot file of the whole state.
+	Snapshot(ctx context.Context, token string, w io.Writer) error
+}
+
+// Cluster describes the servers.
+type Cluster interface {
+	// ID returns the cluster's ID, and Term the Raft term. Every response includes both.
+	ID() uint64
+	Term() uint64
+	// Leader returns the leader's node ID, if there is one.
+	Leader() (id string, ok bool)
+	// Indexes returns this server's Raft indexes.
+	Indexes() (committed, applied uint64)
+	Members() []Member
+}
+
+// Member is a server.
+type Member struct {
+	NodeID, Name string
+	// ClientURL is empty if the server has no reachable etcd listener.
+	PeerURL, ClientURL string
+}

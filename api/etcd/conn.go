@@ -1,0 +1,129 @@
+package etcd
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/peer"
+)
+
+// http2Start begins the HTTP/2 preface and no HTTP/1 request.
+const http2Start = "PRI "
+
+// accept routes the connections of l by their first bytes, until ctx is done.
+func (s *server) accept(ctx context.Context, l net.Listener, rpc, web *connQueue) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() {
+		<-ctx.Done()
+		l.Close()
+	})
+	for {
+		conn, err := l.Accept()
+		switch {
+		case err == nil:
+			tasks.Go(func() { route(ctx, conn, rpc, web) })
+		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
+			return
+		default:
+			s.Logger.Warn("cannot accept a connection, will retry", "error", err)
+			time.Sleep(acceptRetry)
+		}
+	}
+}
+
+func route(ctx context.Context, conn net.Conn, rpc, web *connQueue) {
+	waiting, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	keep := context.AfterFunc(waiting, func() { conn.Close() })
+	c := &clientConn{Conn: conn, unread: make([]byte, len(http2Start))}
+	if _, err := io.ReadFull(conn, c.unread); err != nil || !keep() {
+		return // cancel closes the connection
+	}
+	c.client = client{Addr: conn.RemoteAddr(), text: conn.RemoteAddr().String()}
+	if secure, ok := conn.(*tls.Conn); ok {
+		c.client.tls = new(secure.ConnectionState())
+	}
+	// gRPC cannot stop while it waits for the rest of a preface.
+	c.release = context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGrace, func() { conn.Close() }) })
+	queue := web
+	if string(c.unread) == http2Start {
+		queue = rpc
+	}
+	select {
+	case queue.conns <- c:
+	case <-ctx.Done():
+		c.Close()
+	}
+}
+
+// client is a connection's remote address. It also carries the TLS state to the handlers,
+// because TLS ends below gRPC and net/http.
+type client struct {
+	net.Addr
+	text string
+	tls  *tls.ConnectionState
+}
+
+func (c *client) String() string { return c.text }
+
+func clientOf(ctx context.Context) *client {
+	p, _ := peer.FromContext(ctx)
+	return p.Addr.(*client)
+}
+
+// clientConn is a connection whose first bytes have been inspected.
+type clientConn struct {
+	net.Conn
+	client  client
+	unread  []byte
+	release func() bool
+}
+
+func (c *clientConn) RemoteAddr() net.Addr { return &c.client }
+
+func (c *clientConn) Read(p []byte) (int, error) {
+	if len(c.unread) == 0 {
+		return c.Conn.Read(p)
+	}
+	n := copy(p, c.unread)
+	c.unread = c.unread[n:]
+	return n, nil
+}
+
+func (c *clientConn) Close() error {
+	c.release()
+	return c.Conn.Close()
+}
+
+// connQueue is the listener from which a server takes its routed connections.
+type connQueue struct {
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func newConnQueue() *connQueue {
+	return &connQueue{conns: make(chan net.Conn), closed: make(chan struct{})}
+}
+
+func (q *connQueue) Addr() net.Addr { return &net.TCPAddr{} }
+
+func (q *connQueue) Accept() (net.Conn, error) {
+	select {
+	case conn := <-q.conns:
+		return conn, nil
+	case <-q.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (q *connQueue) Close() error {
+	q.once.Do(func() { close(q.closed) })
+	return nil
+}

@@ -1,0 +1,62 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// etcdErrors maps the table's errors to etcd's, whose text clients compare.
+var etcdErrors = map[mvcc.Error]error{
+	*etcd.ErrEmptyKey:       rpctypes.ErrGRPCEmptyKey,
+	*etcd.ErrKeyNotFound:    rpctypes.ErrGRPCKeyNotFound,
+	*etcd.ErrEmptyOp:        rpctypes.ErrGRPCKeyNotFound,
+	*etcd.ErrValueProvided:  rpctypes.ErrGRPCValueProvided,
+	*etcd.ErrLeaseProvided:  rpctypes.ErrGRPCLeaseProvided,
+	*etcd.ErrTooManyOps:     rpctypes.ErrGRPCTooManyOps,
+	*etcd.ErrDuplicateKey:   rpctypes.ErrGRPCDuplicateKey,
+	*etcd.ErrInvalidSort:    rpctypes.ErrGRPCInvalidSortOption,
+	*etcd.ErrFutureRevision: rpctypes.ErrGRPCFutureRev,
+	*etcd.ErrCompacted:      rpctypes.ErrGRPCCompacted,
+	*etcd.ErrNoSpace:        rpctypes.ErrGRPCNoSpace,
+	*etcd.ErrLeaseExists:    rpctypes.ErrGRPCLeaseExist,
+	*etcd.ErrLeaseTTL:       rpctypes.ErrGRPCLeaseTTLTooLarge,
+	*etcd.ErrLeaseNotFound:  rpctypes.ErrGRPCLeaseNotFound,
+}
+
+// clientError converts an error, which may be nil, to a gRPC status.
+func (s *server) clientError(ctx context.Context, err error) error {
+	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok || err == nil {
+		return err
+	}
+	if ctx.Err() != nil {
+		return status.FromContextError(ctx.Err()).Err()
+	}
+	if coded, ok := errors.AsType[*mvcc.Error](err); ok && etcdErrors[*coded] != nil {
+		return etcdErrors[*coded]
+	}
+	s.Logger.Debug("a request failed", "client", clientOf(ctx).String(), "error", err)
+	switch mvcc.CodeOf(err) {
+	case mvcc.Denied:
+		return s.denial(ctx, err)
+	case mvcc.Invalid, mvcc.TooLarge:
+		return status.Error(codes.InvalidArgument, err.Error())
+	case mvcc.NoLeader:
+		return rpctypes.ErrGRPCNoLeader
+	case mvcc.NotReady, mvcc.NotUpgraded:
+		return status.Error(codes.Unavailable, err.Error())
+	case mvcc.ShuttingDown:
+		return rpctypes.ErrGRPCStopped
+	case mvcc.DiskFull:
+		return rpctypes.ErrGRPCNoSpace
+	case mvcc.RetryElsewhere, mvcc.RetryLater:
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	return rpctypes.ErrGRPCTimeout // the outcome is unknown
+}

@@ -1,0 +1,163 @@
+package etcd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+)
+
+// routeGateway serves the gRPC handlers as JSON over HTTP.
+func (s *server) routeGateway(mux *http.ServeMux) {
+	add := func(method string, handler http.HandlerFunc) {
+		for _, path := range []string{methods[method].path, methods[method].alias} {
+			if path != "" {
+				mux.Handle("POST /v3/"+path, handler)
+				mux.Handle("POST /v3beta/"+path, handler)
+			}
+		}
+	}
+	for _, service := range services {
+		prefix := "/" + service.ServiceName + "/"
+		for _, m := range service.Methods {
+			add(prefix+m.MethodName, s.unaryGateway(m))
+		}
+		for _, m := range service.Streams {
+			add(prefix+m.StreamName, s.streamGateway(prefix+m.StreamName, m))
+		}
+	}
+}
+
+func (s *server) unaryGateway(m grpc.MethodDesc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		call := s.newGatewayCall(w, r, false)
+		response, err := m.Handler(s, call.ctx, call.RecvMsg, s.interceptUnary)
+		if err != nil {
+			writeError(w, err)
+			return
+		}
+		writeJSON(w, http.StatusOK, jsonMessage{response.(proto.Message)})
+	}
+}
+
+func (s *server) streamGateway(method string, m grpc.StreamDesc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		control := http.NewResponseController(w)
+		if err := control.EnableFullDuplex(); err != nil {
+			writeError(w, err)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		// The request body may still be open when the stream ends, so the connection cannot
+		// be reused. The deadline interrupts the goroutine that reads it.
+		w.Header().Set("Connection", "close")
+		defer control.SetReadDeadline(time.Now())
+
+		call := s.newGatewayCall(w, r, m.ClientStreams)
+		if err := s.interceptStream(s, call, &grpc.StreamServerInfo{FullMethod: method}, m.Handler); err != nil {
+			call.fail(status.Convert(err))
+		}
+	}
+}
+
+// jsonMessage encodes a message as etcd's gateway does.
+type jsonMessage struct{ proto.Message }
+
+func (m jsonMessage) MarshalJSON() ([]byte, error) {
+	return protojson.MarshalOptions{UseProtoNames: true}.Marshal(m.Message)
+}
+
+// gatewayCall presents an HTTP request as a [grpc.ServerStream].
+type gatewayCall struct {
+	ctx context.Context
+	w   http.ResponseWriter
+	// body is refilled to limit bytes for each message.
+	body    io.LimitedReader
+	limit   int64
+	decoder *json.Decoder
+	// streaming is set if the body is a sequence of messages. Otherwise an empty body is an
+	// empty message.
+	streaming bool
+	sent      bool
+}
+
+func (s *server) newGatewayCall(w http.ResponseWriter, r *http.Request, streaming bool) *gatewayCall {
+	md := metadata.MD{
+		rpctypes.TokenFieldNameSwagger:    r.Header.Values("Authorization"),
+		rpctypes.TokenFieldNameGRPC:       r.Header.Values("Grpc-Metadata-Token"),
+		rpctypes.MetadataRequireLeaderKey: r.Header.Values("Grpc-Metadata-Hasleader"),
+	}
+	c := &gatewayCall{
+		ctx: metadata.NewIncomingContext(r.Context(), md), w: w, streaming: streaming,
+		body: io.LimitedReader{R: r.Body}, limit: int64(s.MaxRequestBytes+messageSlack) * 4 / 3, // base64
+	}
+	c.decoder = json.NewDecoder(&c.body)
+	return c
+}
+
+func (c *gatewayCall) Context() context.Context     { return c.ctx }
+func (c *gatewayCall) SetHeader(metadata.MD) error  { return nil }
+func (c *gatewayCall) SendHeader(metadata.MD) error { return nil }
+func (c *gatewayCall) SetTrailer(metadata.MD)       {}
+
+func (c *gatewayCall) RecvMsg(m any) error {
+	var raw json.RawMessage
+	c.body.N = c.limit
+	err := c.decoder.Decode(&raw)
+	switch {
+	case err == nil:
+		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(raw, m.(proto.Message))
+	case c.body.N == 0:
+		return rpctypes.ErrGRPCRequestTooLarge
+	case err == io.EOF && c.streaming:
+		return io.EOF
+	case err == io.EOF:
+		return nil
+	case startsWithBOM(c.decoder.Buffered()):
+		err = errors.New("it begins with a byte order mark; save it as UTF-8 without one")
+	}
+	if err != nil {
+		return status.Errorf(codes.InvalidArgument, "invalid JSON request: %.300s", err)
+	}
+	return nil
+}
+
+func startsWithBOM(r io.Reader) bool {
+	var start [2]byte
+	_, err := io.ReadFull(r, start[:])
+	return err == nil && slices.Contains([]string{"\xef\xbb", "\xff\xfe", "\xfe\xff"}, string(start[:]))
+}
+
+// SendMsg sends m as one line and one HTTP chunk. Clients split on either.
+func (c *gatewayCall) SendMsg(m any) error {
+	c.sent = true
+	// Only a stream's first request has a deadline.
+	control := http.NewResponseController(c.w)
+	if err := control.SetReadDeadline(time.Time{}); err != nil {
+		return err
+	}
+	if err := json.NewEncoder(c.w).Encode(map[string]jsonMessage{"result": {m.(proto.Message)}}); err != nil {
+		return err
+	}
+	return control.Flush()
+}
+
+// fail ends a stream with an error.
+func (c *gatewayCall) fail(s *status.Status) {
+	body := errorBody{Code: s.Code(), Message: s.Message(), GRPCCode: s.Code(), HTTPCode: httpStatus(s.Code())}
+	if !c.sent {
+		c.w.WriteHeader(body.HTTPCode)
+	}
+	_ = json.NewEncoder(c.w).Encode(map[string]errorBody{"error": body}) // the client is gone
+}

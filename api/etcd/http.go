@@ -1,0 +1,119 @@
+package etcd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+func (s *server) newHTTP() *http.Server {
+	mux := http.NewServeMux()
+	s.routeGateway(mux)
+	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version})
+	})
+	mux.HandleFunc("GET /health", s.serveHealth)
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	mux.HandleFunc("GET /readyz", s.serveReady)
+	mux.HandleFunc("/metrics", notFound("use /v1/agent/metrics?format=prometheus on Muster's HTTP port"))
+	mux.HandleFunc("/v2/", notFound("Muster does not support the etcd v2 API: use /v3"))
+	for _, prefix := range []string{"/v3/lock/", "/v3/election/"} {
+		mux.HandleFunc(prefix, func(w http.ResponseWriter, r *http.Request) { writeError(w, unsupported(r.URL.Path)) })
+	}
+	return &http.Server{
+		// Without this protection, any web page could write to a listener on localhost.
+		Handler:        http.NewCrossOriginProtection().Handler(mux),
+		ReadTimeout:    readTimeout,
+		IdleTimeout:    idleTimeout,
+		MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog:       slog.NewLogLogger(s.Logger.Handler(), slog.LevelWarn),
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr()})
+		},
+	}
+}
+
+func notFound(advice string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) { writeError(w, status.Error(codes.NotFound, advice)) }
+}
+
+func (s *server) serveHealth(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), healthTimeout)
+	defer cancel()
+	code, reason := http.StatusOK, ""
+	if current, err := s.status(ctx, readMode(r.URL.Query().Get("serializable") == "true")); err != nil {
+		code, reason = http.StatusServiceUnavailable, "RAFT NO LEADER"
+	} else {
+		for _, a := range current.Alarms {
+			if !slices.Contains(r.URL.Query()["exclude"], a.Type.String()) {
+				code, reason = http.StatusServiceUnavailable, "ALARM "+a.Type.String()
+			}
+		}
+	}
+	writeJSON(w, code, map[string]string{"health": strconv.FormatBool(reason == ""), "reason": reason})
+}
+
+func (s *server) serveReady(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), healthTimeout)
+	defer cancel()
+	if _, err := s.Store.Table(ctx, mvcc.Consistent, nil); err != nil {
+		http.Error(w, "a linearizable read failed: "+err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	fmt.Fprintln(w, "ok")
+}
+
+func writeJSON(w http.ResponseWriter, code int, value any) {
+	body, err := json.Marshal(value)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	_, _ = w.Write(body) // the client is gone
+}
+
+var httpStatuses = map[codes.Code]int{
+	codes.Canceled:           http.StatusRequestTimeout,
+	codes.InvalidArgument:    http.StatusBadRequest,
+	codes.FailedPrecondition: http.StatusBadRequest,
+	codes.OutOfRange:         http.StatusBadRequest,
+	codes.Unauthenticated:    http.StatusUnauthorized,
+	codes.PermissionDenied:   http.StatusForbidden,
+	codes.NotFound:           http.StatusNotFound,
+	codes.ResourceExhausted:  http.StatusTooManyRequests,
+	codes.Unimplemented:      http.StatusNotImplemented,
+	codes.Unavailable:        http.StatusServiceUnavailable,
+	codes.DeadlineExceeded:   http.StatusGatewayTimeout,
+}
+
+// errorBody has the fields of current gateways, and those that clients of older ones read.
+type errorBody struct {
+	Error    string     `json:"error,omitempty"`
+	Code     codes.Code `json:"code"`
+	Message  string     `json:"message"`
+	GRPCCode codes.Code `json:"grpc_code,omitempty"`
+	HTTPCode int        `json:"http_code,omitempty"`
+}
+
+func httpStatus(code codes.Code) int {
+	return cmp.Or(httpStatuses[code], http.StatusInternalServerError)
+}
+
+func writeError(w http.ResponseWriter, err error) {
+	s := status.Convert(err)
+	writeJSON(w, httpStatus(s.Code()), errorBody{Error: s.Message(), Code: s.Code(), Message: s.Message()})
+}

@@ -1,0 +1,105 @@
+package etcd
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+func (s *server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	op := rangeOp(r)
+	result, err := s.readOp(ctx, op, r.Serializable)
+	if err != nil {
+		return nil, err
+	}
+	return rangeResponse(s.header(result.Revision), result, op.Range), nil
+}
+
+// RangeStream sends a range in chunks. Only the last has the header and the count.
+func (s *server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
+	op := rangeOp(r)
+	result, err := s.readOp(stream.Context(), op, r.Serializable)
+	if err != nil {
+		return err
+	}
+	start, size := 0, 0
+	for i, v := range result.Versions {
+		if size >= batchBytes {
+			chunk := &pb.RangeResponse{Kvs: keyValues(result.Versions[start:i], op.Range)}
+			if err := stream.Send(&pb.RangeStreamResponse{RangeResponse: chunk}); err != nil {
+				return err
+			}
+			start, size = i, 0
+		}
+		size += v.Size()
+	}
+	rest := *result
+	rest.Versions = rest.Versions[start:]
+	return stream.Send(&pb.RangeStreamResponse{RangeResponse: rangeResponse(s.header(rest.Revision), &rest, op.Range)})
+}
+
+func (s *server) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
+	result, err := s.writeOp(ctx, putOp(r), r)
+	if err != nil {
+		return nil, err
+	}
+	return putResponse(s.header(result.Revision), result), nil
+}
+
+func (s *server) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
+	result, err := s.writeOp(ctx, deleteOp(r), r)
+	if err != nil {
+		return nil, err
+	}
+	return deleteResponse(s.header(result.Revision), result), nil
+}
+
+func (s *server) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	parser := txnParser{remaining: s.MaxTxnOps * max(s.MaxTxnOps, 3)}
+	op, err := parser.txn(r, s.MaxTxnOps)
+	if err != nil {
+		return nil, err
+	}
+	var result *etcd.Result
+	if op.Writes() {
+		result, err = s.writeOp(ctx, op, r)
+	} else {
+		result, err = s.readOp(ctx, op, parser.serializable && !parser.linearizable)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return txnResponse(s.header(result.Revision), op.Txn, result), nil
+}
+
+// Compact ignores the physical flag: no read depends on the removal of compacted rows.
+func (s *server) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
+	result, err := s.apply(ctx, &etcd.Compact{Revision: r.Revision})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.CompactionResponse{Header: s.header(result.Revision)}, nil
+}
+
+func (s *server) readOp(ctx context.Context, op etcd.Op, serializable bool) (*etcd.Result, error) {
+	return read[etcd.Result](ctx, s, readMode(serializable), &etcd.Read{Op: op})
+}
+
+func (s *server) writeOp(ctx context.Context, op etcd.Op, request proto.Message) (*etcd.Result, error) {
+	if proto.Size(request) > s.MaxRequestBytes {
+		return nil, rpctypes.ErrGRPCRequestTooLarge
+	}
+	return s.apply(ctx, &etcd.Write{Op: op})
+}
+
+func readMode(serializable bool) mvcc.Mode {
+	if serializable {
+		return mvcc.Stale
+	}
+	return mvcc.Consistent
+}

@@ -1,0 +1,55 @@
+package etcd
+
+import (
+	"context"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+)
+
+// inbox receives a stream's requests in the background, so that the handler can also wait
+// for other events.
+type inbox[R any] struct {
+	messages chan message[R]
+	// ready is signaled after a message is queued, for handlers that use an mvcc.Watch.
+	ready chan struct{}
+}
+
+// message is a request, or the error that ends the requests.
+type message[R any] struct {
+	request *R
+	err     error
+}
+
+func newInbox[R any](ctx context.Context, receive func() (*R, error)) inbox[R] {
+	in := inbox[R]{make(chan message[R], 1), make(chan struct{}, 1)}
+	go func() {
+		for m := (message[R]{}); m.err == nil; {
+			m.request, m.err = receive()
+			select {
+			case in.messages <- m:
+			case <-ctx.Done():
+				return
+			}
+			select {
+			case in.ready <- struct{}{}:
+			default:
+			}
+		}
+	}()
+	return in
+}
+
+// leaderCheck returns a function that a stream calls periodically. It fails once a stream
+// that requires a leader has had none for leaderlessTimeout.
+func (s *server) leaderCheck(ctx context.Context) func() error {
+	seen := time.Now()
+	return func() error {
+		if !s.lacksLeader(ctx) {
+			seen = time.Now()
+		} else if time.Since(seen) >= leaderlessTimeout {
+			return rpctypes.ErrGRPCNoLeader
+		}
+		return nil
+	}
+}

@@ -1,0 +1,317 @@
+package etcd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// noWatchID is the watch ID of a failed creation, and of progress for a whole stream.
+const noWatchID = -1
+
+// watchStream serves one Watch call on one goroutine, which keeps its responses in order.
+type watchStream struct {
+	*server
+	ctx    context.Context
+	stream pb.Watch_WatchServer
+
+	watches  map[int64]*watch
+	nextID   int64
+	keyBytes int
+	// shared is the cursor of the watches that have caught up. The lagging ones each have
+	// their own, and take turns.
+	shared  *cursor
+	lagging []*watch
+
+	caller  *acl.Asker // whose permissions the watches have passed
+	changes mvcc.Watch
+
+	// current is the header of the table that was read last, and notices are the responses
+	// without events that are due before that table's events.
+	current *pb.ResponseHeader
+	notices []*pb.WatchResponse
+	// progressRequests counts the unanswered requests for progress.
+	progressRequests int
+	progressDue      bool
+}
+
+func (s *server) Watch(stream pb.Watch_WatchServer) error {
+	ctx := stream.Context()
+	ws := &watchStream{server: s, ctx: ctx, stream: stream, watches: map[int64]*watch{}, shared: newCursor(0)}
+	defer ws.changes.Reset()
+	in, checkLeader := newInbox(ctx, stream.Recv), s.leaderCheck(ctx)
+	pollsPerProgress := (s.ProgressNotifyInterval + pollInterval - 1) / pollInterval
+	poll := time.NewTicker(s.ProgressNotifyInterval / pollsPerProgress)
+	defer poll.Stop()
+	for polls := time.Duration(0); ctx.Err() == nil; {
+		var m message[pb.WatchRequest]
+		select {
+		case m = <-in.messages:
+		default:
+		}
+		if m.err != nil && m.err != io.EOF { // watches outlive the end of the requests
+			return m.err
+		}
+		if err := ws.step(m.request); err != nil {
+			return err
+		}
+		if ws.changes.Add(in.ready); !ws.caughtUp() || len(in.messages) > 0 || ws.changes.Wait(ctx, poll.C) {
+			continue
+		}
+		polls++
+		ws.progressDue = ws.progressDue || polls%pollsPerProgress == 0
+		if err := checkLeader(); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func (ws *watchStream) caughtUp() bool {
+	return len(ws.lagging) == 0 && ws.shared.next > ws.current.Revision
+}
+
+// step handles a request, which may be nil, and sends one batch for the shared cursor and
+// one for the first lagging watch.
+func (ws *watchStream) step(request *pb.WatchRequest) error {
+	live, past, err := ws.collect(request)
+	if err != nil {
+		return err
+	}
+	for _, notice := range ws.notices {
+		if err := ws.send(notice); err != nil {
+			return err
+		}
+	}
+	ws.notices = nil
+	for w, events := range ws.shared.distribute(live) {
+		if err := ws.sendEvents(w, events); err != nil {
+			return err
+		}
+	}
+	if len(ws.lagging) > 0 {
+		w := ws.lagging[0]
+		if err := ws.sendEvents(w, past); err != nil {
+			return err
+		}
+		ws.lagging, w.from = ws.lagging[1:], w.cursor.next
+		ws.schedule(w)
+		ws.changes.Add(closed) // collect has not registered this watch's span
+	}
+	return ws.sendProgress()
+}
+
+var closed = func() <-chan struct{} {
+	ch := make(chan struct{})
+	close(ch)
+	return ch
+}()
+
+// collect does the part of a step that needs the table. It sends nothing, so that a client
+// that does not read cannot keep an old table in memory.
+func (ws *watchStream) collect(request *pb.WatchRequest) (live, past []event, err error) {
+	ws.changes.Reset()
+	t, err := ws.Store.Table(ws.ctx, mvcc.Stale, &ws.changes)
+	if err != nil {
+		return nil, nil, err
+	}
+	meta := t.Meta(nil)
+	ws.current = ws.header(meta.Revision)
+	if ws.shared.empty() {
+		ws.shared.next = meta.Revision + 1
+	}
+	ws.cancelDenied()
+	switch r := request.GetRequestUnion().(type) {
+	case *pb.WatchRequest_CreateRequest:
+		ws.create(r.CreateRequest, meta)
+	case *pb.WatchRequest_CancelRequest:
+		if w := ws.watches[r.CancelRequest.WatchId]; w != nil {
+			ws.cancel(w, &pb.WatchResponse{})
+		}
+	case *pb.WatchRequest_ProgressRequest:
+		ws.progressRequests++
+	}
+	ws.cancelOvertaken(meta)
+	if !ws.shared.empty() {
+		t.Watch(ws.shared.cover, &ws.changes)
+	}
+	if len(ws.lagging) > 0 {
+		past = ws.lagging[0].cursor.read(t)
+	}
+	return ws.shared.read(t), past, nil
+}
+
+// schedule gives w the shared cursor, unless that is past the revision that w needs.
+func (ws *watchStream) schedule(w *watch) {
+	if w.from >= ws.shared.next {
+		ws.shared.add(w)
+		return
+	}
+	newCursor(w.from).add(w)
+	ws.lagging = append(ws.lagging, w)
+}
+
+func (ws *watchStream) create(r *pb.WatchCreateRequest, meta etcd.Meta) {
+	began := time.Now()
+	w := &watch{
+		id: r.WatchId, span: etcd.Span{Key: cmp.Or(string(r.Key), "\x00"), End: string(r.RangeEnd)},
+		start: r.StartRevision, from: cmp.Or(r.StartRevision, meta.Revision+1), floor: meta.Floor,
+		noPut:    slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
+		noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
+		previous: r.PrevKv, fragment: r.Fragment, progress: r.ProgressNotify,
+	}
+	err := ws.admit(w)
+	ws.Measure("watch", began, err != nil)
+	if err != nil {
+		ws.notices = append(ws.notices, &pb.WatchResponse{WatchId: noWatchID, Created: true, Canceled: true, CancelReason: err.Error()})
+		return
+	}
+	if w.id == 0 {
+		for ws.watches[ws.nextID] != nil {
+			ws.nextID++
+		}
+		w.id = ws.nextID
+		ws.nextID++
+	}
+	ws.watches[w.id] = w
+	ws.keyBytes += len(w.span.Key) + len(w.span.End)
+	ws.schedule(w)
+	ws.notices = append(ws.notices, &pb.WatchResponse{WatchId: w.id, Created: true})
+	if w.from < meta.Floor {
+		ws.cancel(w, &pb.WatchResponse{CompactRevision: meta.Floor})
+	}
+}
+
+// admit returns the reason why w cannot be created, in etcd's words where it has any.
+func (ws *watchStream) admit(w *watch) error {
+	switch size := ws.keyBytes + len(w.span.Key) + len(w.span.End); {
+	case w.start < 0:
+		return rpctypes.ErrCompacted
+	case !w.span.Contains(w.span.Key):
+		return errors.New("mvcc: watcher range is empty")
+	case w.id != 0 && ws.watches[w.id] != nil:
+		return errors.New("mvcc: duplicate watch ID provided on the WatchStream")
+	case len(ws.watches) >= maxWatches:
+		return fmt.Errorf("the stream has reached the limit of %d watches", maxWatches)
+	case size > maxWatchKeyBytes:
+		return fmt.Errorf("the stream would watch %d bytes of keys, over the limit of %d", size, maxWatchKeyBytes)
+	}
+	return ws.authorize(w)
+}
+
+func (ws *watchStream) authorize(w *watch) error {
+	token, err := ws.token(ws.ctx)
+	if err == nil {
+		err = ws.Store.Authorize(token, &etcd.Read{Op: etcd.Op{Range: &etcd.Range{Span: w.span}}})
+	}
+	return ws.clientError(ws.ctx, err)
+}
+
+// cancel removes w, and completes and queues the notice that says so.
+func (ws *watchStream) cancel(w *watch, notice *pb.WatchResponse) {
+	delete(ws.watches, w.id)
+	ws.keyBytes -= len(w.span.Key) + len(w.span.End)
+	ws.lagging = without(ws.lagging, w)
+	w.cursor.remove(w)
+	notice.WatchId, notice.Canceled = w.id, true
+	ws.notices = append(ws.notices, notice)
+}
+
+// cancelDenied authorizes all watches again if the caller's permissions have changed.
+func (ws *watchStream) cancelDenied() {
+	before := ws.caller
+	token, err := ws.token(ws.ctx)
+	if err == nil {
+		ws.caller, err = ws.Store.Resolve(token)
+	}
+	if err == nil && ws.caller == before {
+		return
+	}
+	for _, w := range ws.watches {
+		if err := ws.authorize(w); err != nil {
+			ws.cancel(w, &pb.WatchResponse{CancelReason: err.Error()})
+		}
+	}
+}
+
+// cancelOvertaken cancels the watches whose next events may have been removed.
+func (ws *watchStream) cancelOvertaken(meta etcd.Meta) {
+	if ws.shared.next >= meta.Trimming && (len(ws.lagging) == 0 || ws.lagging[0].from >= meta.Trimming) {
+		return
+	}
+	for _, w := range ws.watches {
+		if max(w.from, w.cursor.next) < meta.Trimming {
+			ws.cancel(w, &pb.WatchResponse{CompactRevision: meta.Floor})
+		}
+	}
+	ws.shared.next = max(ws.shared.next, meta.Trimming)
+}
+
+func (ws *watchStream) send(response *pb.WatchResponse) error {
+	response.Header = ws.current
+	return ws.stream.Send(response)
+}
+
+func (ws *watchStream) sendEvents(w *watch, events []event) error {
+	for messages := w.messages(events); len(messages) > 0; {
+		n := len(messages)
+		if w.fragment {
+			n = fragmentLength(messages, ws.MaxRequestBytes)
+		}
+		if err := ws.send(&pb.WatchResponse{WatchId: w.id, Events: messages[:n], Fragment: n < len(messages)}); err != nil {
+			return err
+		}
+		messages, w.active = messages[n:], true
+	}
+	return nil
+}
+
+// fragmentLength returns how many events fit into limit bytes, but at least one.
+func fragmentLength(events []*mvccpb.Event, limit int) int {
+	for i, e := range events {
+		if limit -= 1 + protowire.SizeBytes(proto.Size(e)); limit < 0 {
+			return max(i, 1)
+		}
+	}
+	return len(events)
+}
+
+// sendProgress reports the revision once all events up to it have been sent. A client
+// resumes after that revision, so it is never sent to a watch that starts later.
+func (ws *watchStream) sendProgress() error {
+	if !ws.caughtUp() || ws.progressRequests == 0 && !ws.progressDue {
+		return nil
+	}
+	allStarted := len(ws.watches) > 0
+	for _, w := range ws.watches {
+		started := w.start <= ws.current.Revision
+		allStarted = allStarted && started
+		if ws.progressDue && w.progress && started && !w.active {
+			if err := ws.send(&pb.WatchResponse{WatchId: w.id}); err != nil {
+				return err
+			}
+		}
+		w.active = w.active && !ws.progressDue
+	}
+	for ; allStarted && ws.progressRequests > 0; ws.progressRequests-- {
+		if err := ws.send(&pb.WatchResponse{WatchId: noWatchID}); err != nil {
+			return err
+		}
+	}
+	ws.progressRequests, ws.progressDue = 0, false
+	return nil
+}

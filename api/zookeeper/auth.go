@@ -1,0 +1,186 @@
+package zookeeper
+
+import (
+	"crypto/sha1"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// tokenUser is the digest user whose password is the secret of an ACL token.
+const tokenUser = "muster"
+
+// Permissions are those of an ACL token. Each check returns the reason for a denial, or nil.
+type Permissions interface {
+	// Token returns the secret with which writes are sent to the leader.
+	Token() string
+	// Management reports whether the token overrides znode ACLs.
+	Management() bool
+	CheckExists(path string) error
+	CheckRead(path string) error
+	CheckOp(*znode.Op) error
+}
+
+// uniform denies everything with err, or allows everything if err is nil.
+type uniform struct{ err error }
+
+func (uniform) Token() string              { return "" }
+func (uniform) Management() bool           { return false }
+func (u uniform) CheckExists(string) error { return u.err }
+func (u uniform) CheckRead(string) error   { return u.err }
+func (u uniform) CheckOp(*znode.Op) error  { return u.err }
+
+// credentials are what a connection has presented. They are immutable.
+type credentials struct {
+	identities []znode.Identity
+	secret     string
+	tls        *tls.ConnectionState
+}
+
+// socketCredentials returns the client's address and verified certificate.
+func socketCredentials(socket net.Conn) *credentials {
+	c := &credentials{}
+	if addr, err := netip.ParseAddrPort(socket.RemoteAddr().String()); err == nil {
+		c.identities = append(c.identities, znode.Identity{Scheme: znode.SchemeIP, ID: addr.Addr().Unmap().WithZone("").String()})
+	}
+	if secure, ok := socket.(*tls.Conn); ok {
+		c.tls = new(secure.ConnectionState())
+		if chains := c.tls.VerifiedChains; len(chains) > 0 {
+			c.identities = append(c.identities, znode.Identity{Scheme: znode.SchemeX509, ID: distinguishedName(chains[0][0])})
+		}
+	}
+	return c
+}
+
+// distinguishedName returns a certificate's subject in RFC 2253 format. Unlike Subject.String, it
+// keeps the certificate's order of attributes, as the IDs in existing ACLs do.
+func distinguishedName(cert *x509.Certificate) string {
+	var name pkix.RDNSequence
+	if _, err := asn1.Unmarshal(cert.RawSubject, &name); err != nil {
+		return cert.Subject.String()
+	}
+	return name.String()
+}
+
+// access is what a connection may do at one moment. A request must pass both the token's
+// permissions and the node's ACL.
+type access struct {
+	Permissions
+	caller znode.Caller
+}
+
+func (c *conn) access() access {
+	creds := c.credentials.Load()
+	a := access{Permissions: uniform{}, caller: znode.Caller{Identities: creds.identities}}
+	if authorize := c.server.config.Authorize; authorize != nil {
+		var err error
+		if a.Permissions, err = authorize(creds.secret, creds.tls); err != nil {
+			a.Permissions = uniform{err}
+		}
+		a.caller.Management = a.Management()
+	}
+	return a
+}
+
+func (a access) checkRead(r *jute.Request) error {
+	if r.Opcode == jute.Exists {
+		return a.CheckExists(r.Path)
+	}
+	return a.CheckRead(r.Path)
+}
+
+// maySee reports whether the client may receive an event for the watches that it matched. A
+// one-shot watch reveals no more than exists does.
+func (a access) maySee(e znode.Event, matched watchKind) bool {
+	if matched&watchOneShot != 0 {
+		return a.CheckExists(e.Path) == nil
+	}
+	return a.CheckRead(e.Path) == nil && a.caller.May(e.ACL, znode.PermRead)
+}
+
+// denied reports whether a check failed, and logs why.
+func (c *conn) denied(err error) bool {
+	if err != nil {
+		c.server.config.Denied(c.socket.RemoteAddr().String(), err)
+	}
+	return err != nil
+}
+
+// authenticate adds a credential. A failure closes the connection after the reply.
+func (c *conn) authenticate(r *jute.Request) error {
+	next, err := c.credentials.Load().with(r)
+	if err == nil && c.checkToken(next.secret) != nil {
+		// Clients do not recover from AuthFailed, so rule out that this server is behind.
+		if err := c.sync(); err != nil {
+			return err
+		}
+		err = c.checkToken(next.secret)
+	}
+	if err != nil {
+		c.reply(r.Header, znode.AuthFailed)
+		return fmt.Errorf("authentication failed: %w", err)
+	}
+	c.credentials.Store(next)
+	c.reply(r.Header, znode.OK)
+	return nil
+}
+
+func (c *conn) checkToken(secret string) (err error) {
+	if authorize := c.server.config.Authorize; authorize != nil && secret != "" {
+		_, err = authorize(secret, nil)
+	}
+	return err
+}
+
+// with returns the credentials after an authentication request.
+func (c credentials) with(r *jute.Request) (*credentials, error) {
+	switch {
+	case r.Opcode == jute.SASL:
+		return nil, errors.New("SASL is not supported; use the digest scheme or a client certificate")
+	case len(r.Data) > maxCredentialBytes:
+		return nil, fmt.Errorf("the credential has %d bytes, and the limit is %d", len(r.Data), maxCredentialBytes)
+	case r.Scheme == znode.SchemeDigest:
+	case slices.ContainsFunc(c.identities, func(id znode.Identity) bool { return id.Scheme == r.Scheme }):
+		return &c, nil // the socket has already supplied this identity
+	default:
+		return nil, fmt.Errorf("scheme %.64q is not available on this connection; use digest", r.Scheme)
+	}
+	user, password, _ := strings.Cut(string(r.Data), ":")
+	if user == tokenUser {
+		c.secret = password
+	}
+	hash := sha1.Sum(r.Data) // clients compute the same digest for their ACLs
+	id := znode.Identity{Scheme: znode.SchemeDigest, ID: user + ":" + base64.StdEncoding.EncodeToString(hash[:])}
+	if !slices.Contains(c.identities, id) {
+		c.identities = append(slices.Clip(c.identities), id)
+	}
+	if len(c.identities) > maxIdentities {
+		return nil, fmt.Errorf("the connection has more than %d identities", maxIdentities)
+	}
+	return &c, nil
+}
+
+func (c *conn) whoAmI(r *jute.Request) {
+	identities := c.credentials.Load().identities
+	c.beginReply(r.Header, nil)
+	c.out.Int(int32(len(identities)))
+	for _, id := range identities {
+		if id.Scheme == znode.SchemeDigest {
+			id.ID, _, _ = strings.Cut(id.ID, ":")
+		}
+		c.out.String(id.Scheme)
+		c.out.String(id.ID)
+	}
+	c.endReply(znode.OK)
+}

@@ -1,0 +1,252 @@
+package zookeeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// conn is a client's connection. One goroutine executes its requests in order.
+type conn struct {
+	server *Server
+	socket net.Conn
+	// ctx ends with the connection. close can be called from any goroutine and does not block.
+	ctx   context.Context
+	close context.CancelCauseFunc
+
+	// These are set by the handshake.
+	session      znode.SessionRef
+	passwordHash []byte
+	timeout      time.Duration
+
+	credentials atomic.Pointer[credentials]
+	renewal     renewal
+	watcher     watcher
+	closing     atomic.Bool // the client has asked to end its session
+
+	// These belong to the connection's goroutine.
+	in     jute.Reader
+	writes writeQueue
+	// received is when the current requests were read.
+	received   time.Time
+	replyingTo jute.Opcode
+	// extended is when the socket's deadline was last moved.
+	extended time.Time
+
+	// outMu guards out and writing to the socket. It is acquired before the hub's lock.
+	outMu sync.Mutex
+	out   jute.Encoder
+}
+
+// errSessionEnded closes a connection whose session was closed, expired or moved.
+var errSessionEnded = errors.New("the session has ended or moved")
+
+func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
+	s.counters.connections.Add(1)
+	defer s.counters.connections.Add(-1)
+	c := &conn{server: s, socket: socket, in: jute.Reader{From: socket}}
+	c.ctx, c.close = context.WithCancelCause(ctx)
+	context.AfterFunc(c.ctx, func() { socket.Close() })
+	c.close(c.serve(ctx))
+	s.hub.detach(c)
+	if c.session.ID != 0 && !c.closing.Load() {
+		s.abandoned.record(socket.RemoteAddr(), c.timeout)
+	}
+
+	err := context.Cause(c.ctx)
+	_, network := errors.AsType[*net.OpError](err)
+	if network || ctx.Err() != nil || errors.Is(err, io.EOF) || errors.Is(err, errSessionEnded) {
+		return
+	}
+	s.counters.dropped.Add(1)
+	s.closeWarnings.Do(func() { c.warn("closed a ZooKeeper connection", err) })
+}
+
+func (c *conn) warn(message string, err error) {
+	c.server.config.Logger.Warn(message, "from", c.socket.RemoteAddr().String(), "session", fmt.Sprintf("%#x", c.session.ID), "error", err)
+}
+
+// serve returns the reason to close the connection. The context is the server's, because writes
+// share their log entries with other connections.
+func (c *conn) serve(ctx context.Context) error {
+	c.socket.SetDeadline(time.Now().Add(handshakeTimeout))
+	for len(c.in.Buffered()) < wordBytes {
+		if err := c.in.Fill(); err != nil {
+			return err
+		}
+	}
+	if text, ok := c.fourLetterWord(string(c.in.Buffered()[:wordBytes])); ok {
+		io.WriteString(c.socket, text)
+		return io.EOF
+	}
+	err := c.handshake()
+	for err == nil {
+		if err = c.executeBuffered(ctx); err == nil {
+			err = c.in.Fill()
+		}
+	}
+	return err
+}
+
+// executeBuffered executes the requests that have arrived, and sends their replies.
+func (c *conn) executeBuffered(ctx context.Context) error {
+	c.received = time.Now()
+	requests := 0
+	defer func() {
+		c.flush()
+		c.server.counters.finished(requests, time.Since(c.received))
+	}()
+	var r jute.Request
+	for {
+		frame, err := c.in.Next(c.server.config.MaxRequestBytes)
+		if err != nil {
+			return fmt.Errorf("%w (zookeeper.max_request_bytes)", err)
+		}
+		if frame == nil {
+			return c.commit(ctx)
+		}
+		if err := r.Decode(frame); err != nil {
+			return err
+		}
+		requests++
+		c.server.counters.received.Add(1)
+		c.server.renewer.heard(c)
+		if err := c.execute(ctx, &r); err != nil {
+			return err
+		}
+	}
+}
+
+// execute queues a write. Any other request waits for the queued writes.
+func (c *conn) execute(ctx context.Context, r *jute.Request) error {
+	if r.Opcode.Writes() {
+		if c.queueWrite(r); !c.writes.full() {
+			return nil
+		}
+		return c.commit(ctx)
+	}
+	if err := c.commit(ctx); err != nil {
+		return err
+	}
+	if err := c.mayReply(); err != nil {
+		return err
+	}
+	switch r.Opcode {
+	case jute.Exists, jute.GetData, jute.GetChildren, jute.GetChildren2, jute.GetACL, jute.GetAllChildrenNumber:
+		c.read(r)
+	case jute.MultiRead:
+		c.multiRead(r)
+	case jute.GetEphemerals:
+		c.getEphemerals(r)
+	case jute.AddWatch:
+		c.addWatch(r)
+	case jute.CheckWatches, jute.RemoveWatches:
+		c.findWatches(r)
+	case jute.SetWatches, jute.SetWatches2:
+		c.setWatches(r)
+	case jute.Ping:
+		c.reply(jute.Header{Xid: xidPing, Opcode: jute.Ping}, znode.OK)
+	case jute.Sync:
+		if err := c.sync(); err != nil {
+			return err
+		}
+		c.beginReply(r.Header, nil)
+		c.out.String(r.Path)
+		c.endReply(znode.OK)
+	case jute.WhoAmI:
+		c.whoAmI(r)
+	case jute.Auth, jute.SASL:
+		return c.authenticate(r)
+	case jute.CloseSession:
+		return c.closeSession(r)
+	case jute.Reconfig:
+		c.reply(r.Header, znode.ReconfigDisabled)
+	default:
+		c.reply(r.Header, znode.Unimplemented)
+		return fmt.Errorf("%w: unknown opcode %d", jute.ErrMalformed, r.Opcode)
+	}
+	return nil
+}
+
+// xidPing identifies the reply to a ping.
+const xidPing = -2
+
+// sync waits until the hub's tree has every write committed before the call.
+func (c *conn) sync() error {
+	return c.callLeader(func() (int64, error) { return c.server.config.Store.Sync(c.ctx) })
+}
+
+// beginReply locks the output, starts a reply and returns the tree that it must describe. The
+// notifications up to that tree precede the reply, and all later ones follow it. If watch is not
+// nil, it runs under the hub's lock, so a watch that it adds misses no event.
+func (c *conn) beginReply(to jute.Header, watch func(*znode.Table)) *znode.Table {
+	c.outMu.Lock()
+	h := c.server.hub
+	h.mu.Lock()
+	tree := h.tree
+	if watch != nil {
+		watch(tree)
+	}
+	notifications := c.watcher.take()
+	h.mu.Unlock()
+	c.out.Bytes = append(c.out.Bytes, notifications...)
+	c.out.BeginReply(to.Xid, tree.Zxid())
+	c.replyingTo = to.Opcode
+	return tree
+}
+
+// endReply completes the reply and unlocks the output.
+func (c *conn) endReply(code znode.Code) {
+	c.out.EndReply(code)
+	if len(c.out.Bytes) >= flushBytes {
+		c.send()
+	}
+	c.outMu.Unlock()
+	c.server.config.Measure(c.replyingTo.String(), c.received, code != znode.OK)
+}
+
+// reply appends a reply without a body.
+func (c *conn) reply(to jute.Header, code znode.Code) {
+	c.beginReply(to, nil)
+	c.endReply(code)
+}
+
+func (c *conn) flush() {
+	c.outMu.Lock()
+	defer c.outMu.Unlock()
+	c.send()
+}
+
+// sendNotifications sends the notifications that no reply has taken along.
+func (c *conn) sendNotifications() {
+	c.outMu.Lock()
+	defer c.outMu.Unlock()
+	h := c.server.hub
+	h.mu.Lock()
+	notifications := c.watcher.take()
+	c.watcher.scheduled = false
+	h.mu.Unlock()
+	c.out.Bytes = append(c.out.Bytes, notifications...)
+	c.send()
+}
+
+// send writes the output to the socket. outMu is held. Nothing is sent after close, because the
+// connection may have lost a notification.
+func (c *conn) send() {
+	if len(c.out.Bytes) > 0 && c.ctx.Err() == nil {
+		if err := writeFrames(c.socket, c.out.Bytes); err != nil {
+			c.close(err)
+		}
+	}
+	if c.out.Bytes = c.out.Bytes[:0]; cap(c.out.Bytes) > 2*flushBytes {
+		c.out.Bytes = nil
+	}
+}

@@ -1,0 +1,55 @@
+package zookeeper
+
+import "time"
+
+// Limits of one connection.
+const (
+	// handshakeTimeout and maxHandshakeBytes bound a connection that has no session yet.
+	handshakeTimeout  = 10 * time.Second
+	maxHandshakeBytes = 1 << 10
+	// maxIdentities and maxCredentialBytes bound what each write copies into the log.
+	maxIdentities      = 32
+	maxCredentialBytes = 1 << 10
+	// flushBytes is how many bytes of replies are collected before they are sent. A client that
+	// does not read them is not read from.
+	flushBytes = 64 << 10
+	// maxMultiReadBytes bounds the reply to a multiRead, which can name a large node many times.
+	maxMultiReadBytes = 16 << 20
+	// maxNotificationBytes bounds the notifications that wait for a slow client.
+	maxNotificationBytes = 16 << 20
+	// maxWatchBytes bounds the watches. Each watched path counts its length plus watchOverhead.
+	maxWatchBytes = 256 << 20
+	watchOverhead = 320
+)
+
+// Limits of writes.
+const (
+	// A batch or log entry takes no more requests once it has maxEntryRequests or maxEntryBytes.
+	maxEntryRequests = 256
+	maxEntryBytes    = 1 << 20
+	// maxWriteBytes bounds one request in the log, where expanded ACLs can make it much larger
+	// than its frame. It keeps an entry below Raft's limit of 16 MiB.
+	maxWriteBytes = 12 << 20
+	// opOverhead and grantOverhead bound the encoding of an operation and of an ACL entry,
+	// without their variable parts.
+	opOverhead    = 96
+	grantOverhead = 48
+	// maxTTL is ZooKeeper's longest TTL in milliseconds.
+	maxTTL = 1<<40 - 1
+)
+
+// Limits of the server.
+const (
+	// maxQueuedEvents bounds the events that wait for the dispatcher.
+	maxQueuedEvents = 1 << 20
+	// maxServerWatchBytes bounds the watches of all connections.
+	maxServerWatchBytes = 1 << 30
+	// maxAbandoned bounds the unclosed sessions that one client address leaves behind.
+	maxAbandoned = 2000
+	// renewTimeout bounds one renewal, so that a silent leader does not delay the next.
+	renewTimeout = time.Second
+	// acceptPause follows a failure to accept a connection, such as a lack of file descriptors.
+	acceptPause = 100 * time.Millisecond
+	// warnInterval is the shortest time between two warnings of one kind that clients can cause.
+	warnInterval = time.Second
+)

@@ -1,0 +1,143 @@
+package zookeeper
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// renewal is a connection's state in the renewer.
+type renewal struct {
+	// queued is set while the connection is part of the next round.
+	queued atomic.Bool
+	// acknowledged is when the last renewal that the leader accepted was sent.
+	acknowledged atomic.Pointer[time.Time]
+}
+
+// renewer tells the leader which clients were heard from, in one request for all connections.
+type renewer struct {
+	store Store
+	// wake starts a round, and urgent ends its wait for more connections.
+	wake, urgent chan struct{}
+
+	mu    sync.Mutex
+	queue []*conn
+	// done is closed and replaced at the end of each round.
+	done chan struct{}
+}
+
+func newRenewer(store Store) *renewer {
+	return &renewer{store: store, wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1), done: make(chan struct{})}
+}
+
+// signal fills a channel of capacity one.
+func signal(ch chan struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
+
+// heard renews a connection's session within [znode.RenewInterval].
+func (r *renewer) heard(c *conn) {
+	if c.renewal.queued.Swap(true) {
+		return
+	}
+	r.mu.Lock()
+	r.queue = append(r.queue, c)
+	r.mu.Unlock()
+	signal(r.wake)
+}
+
+// confirm waits until the leader has accepted a renewal sent within the last quarter of the
+// session's timeout.
+func (r *renewer) confirm(c *conn) error {
+	recent := func() bool { return time.Since(*c.renewal.acknowledged.Load()) <= c.timeout/4 }
+	if recent() {
+		return nil
+	}
+	late := time.After(c.leaderTimeout())
+	for {
+		r.mu.Lock()
+		done := r.done
+		r.mu.Unlock()
+		if recent() {
+			return nil
+		}
+		r.heard(c)
+		signal(r.urgent)
+		select {
+		case <-done:
+		case <-late:
+			return fmt.Errorf("no leader renewed the session within %v", c.leaderTimeout().Round(time.Millisecond))
+		case <-c.ctx.Done():
+			return context.Cause(c.ctx)
+		}
+	}
+}
+
+func (r *renewer) run(ctx context.Context) {
+	urgent := r.urgent
+	for {
+		select {
+		case <-r.wake:
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-urgent:
+		case <-time.After(znode.RenewInterval):
+		case <-ctx.Done():
+			return
+		}
+		r.mu.Lock()
+		round := r.queue
+		r.queue = nil
+		r.mu.Unlock()
+		if urgent = r.urgent; len(round) > 0 && !r.renew(ctx, round) {
+			urgent = nil // pause before the retry
+		}
+		r.mu.Lock()
+		close(r.done)
+		r.done = make(chan struct{})
+		r.mu.Unlock()
+	}
+}
+
+// renew sends one round and reports whether the leader answered. If not, the open connections
+// join the next round.
+func (r *renewer) renew(ctx context.Context, round []*conn) bool {
+	refs := make([]znode.SessionRef, len(round))
+	for i, c := range round {
+		c.renewal.queued.Store(false)
+		refs[i] = c.session
+	}
+	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+	defer cancel()
+	sent := time.Now()
+	renewed, err := r.store.Renew(ctx, &znode.Renew{Sessions: refs})
+	if err != nil {
+		for _, c := range round {
+			if c.ctx.Err() == nil {
+				r.heard(c)
+			}
+		}
+		return false
+	}
+	refused := map[znode.SessionRef]bool{}
+	for _, ref := range renewed.Refused {
+		refused[ref] = true
+	}
+	for _, c := range round {
+		if refused[c.session] {
+			c.epochEnded()
+		} else {
+			c.renewal.acknowledged.Store(&sent)
+		}
+	}
+	return true
+}

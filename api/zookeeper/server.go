@@ -1,0 +1,116 @@
+// Package zookeeper serves the ZooKeeper 3.8 client protocol from a server's replicated state.
+package zookeeper
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// Store executes commands on the leader. After an error, a command may still take effect. Its
+// data refers to a connection's buffer and must not be retained.
+type Store interface {
+	Write(ctx context.Context, token string, c *znode.Write) (*znode.Written, error)
+	Connect(context.Context, *znode.Connect) (*znode.SessionRef, error)
+	Close(context.Context, *znode.Close) (*znode.Written, error)
+	Renew(context.Context, *znode.Renew) (*znode.Renewed, error)
+	// Sync returns a zxid that includes every write committed before the call.
+	Sync(context.Context) (int64, error)
+	// Trusted returns an error while this server must not serve its copy of the state.
+	Trusted() error
+	// Mode returns "leader", "follower" or "standalone", or "" while the server cannot serve.
+	Mode() string
+}
+
+// Config configures a [Server].
+type Config struct {
+	Store Store
+	// Authorize returns the current permissions of a token's secret or, if that is empty, of a
+	// connection with the given TLS state, which may be nil. It must not block. It is nil if
+	// ACLs are disabled.
+	Authorize func(secret string, state *tls.ConnectionState) (Permissions, error)
+	// Denied logs why a request was denied, because the protocol carries only a code.
+	Denied func(client string, err error)
+	// Measure records a request that was answered.
+	Measure func(op string, began time.Time, failed bool)
+
+	// Node is the server's node name, and Built the build time of the program.
+	Node  string
+	Built time.Time
+
+	MaxRequestBytes                      int
+	MinSessionTimeout, MaxSessionTimeout time.Duration
+
+	Logger *slog.Logger
+}
+
+// Server serves ZooKeeper clients. The state machine supplies the tree through
+// [Server.Replaced] and [Server.Changed].
+type Server struct {
+	config    Config
+	hub       *hub
+	proposer  proposer
+	renewer   *renewer
+	abandoned abandoned
+	counters  counters
+	tasks     sync.WaitGroup
+
+	closeWarnings, quotaWarnings rate.Sometimes
+}
+
+// New returns a server with an empty tree.
+func New(c Config) *Server {
+	return &Server{
+		config: c, hub: newHub(), renewer: newRenewer(c.Store),
+		proposer:      proposer{store: c.Store, newest: map[string]*entry{}},
+		abandoned:     abandoned{byHost: map[string]int{}},
+		closeWarnings: rate.Sometimes{First: 10, Interval: warnInterval},
+		quotaWarnings: rate.Sometimes{Interval: warnInterval},
+	}
+}
+
+// Changed receives the next version of the tree and the events that led to it. It does not block.
+func (s *Server) Changed(t *znode.Table, events []znode.Event) { s.hub.enqueue(t, events, nil) }
+
+// Replaced receives a tree without the events that led to it. All connections are closed, so
+// that their clients compare their watches with the new tree. It does not block.
+func (s *Server) Replaced(t *znode.Table) { s.hub.enqueue(t, nil, errReplaced) }
+
+// Serve serves the listeners until ctx is done. It then closes them and all connections, but
+// ends no sessions.
+func (s *Server) Serve(ctx context.Context, listeners []net.Listener) error {
+	s.tasks.Go(func() { s.hub.run(ctx) })
+	s.tasks.Go(func() { s.renewer.run(ctx) })
+	for _, l := range listeners {
+		s.tasks.Go(func() { s.accept(ctx, l) })
+	}
+	<-ctx.Done()
+	for _, l := range listeners {
+		l.Close()
+	}
+	s.tasks.Wait()
+	return nil
+}
+
+func (s *Server) accept(ctx context.Context, l net.Listener) {
+	for {
+		socket, err := l.Accept()
+		switch {
+		case err == nil:
+			s.tasks.Go(func() { s.serveConn(ctx, socket) })
+		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
+			return
+		default:
+			s.closeWarnings.Do(func() { s.config.Logger.Warn("cannot accept a ZooKeeper connection", "error", err) })
+			time.Sleep(acceptPause)
+		}
+	}
+}

@@ -1,0 +1,150 @@
+package zookeeper
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+const passwordBytes = 16
+
+// handshake creates or resumes a session. It reports an expired session only if the log says so:
+// any failure closes the connection without a reply, and the client tries another server.
+func (c *conn) handshake() error {
+	h, err := c.readHandshake()
+	if err != nil {
+		return err
+	}
+	config := &c.server.config
+	if err := config.Store.Trusted(); err != nil {
+		return err
+	}
+	c.credentials.Store(socketCredentials(c.socket))
+	c.timeout = min(max(time.Duration(h.Timeout)*time.Millisecond, config.MinSessionTimeout), config.MaxSessionTimeout)
+	if h.Session == 0 {
+		if err := c.server.abandoned.admit(c.socket.RemoteAddr()); err != nil {
+			return err
+		}
+		h.Password = make([]byte, passwordBytes)
+		rand.Read(h.Password)
+	}
+	if err := c.connect(h); err != nil {
+		return err
+	}
+	if c.session.ID == 0 {
+		c.out.Handshake(jute.Handshake{Password: make([]byte, passwordBytes)})
+		c.flush()
+		return errSessionEnded
+	}
+	if !c.server.hub.attach(c) {
+		return errSessionEnded
+	}
+	if err := c.mayReply(); err != nil {
+		return err
+	}
+	c.out.Handshake(jute.Handshake{Timeout: int32(c.timeout.Milliseconds()), Session: c.session.ID, Password: h.Password})
+	return nil
+}
+
+func (c *conn) readHandshake() (jute.Handshake, error) {
+	for {
+		frame, err := c.in.Next(maxHandshakeBytes)
+		if frame != nil {
+			return jute.DecodeHandshake(frame)
+		}
+		if err == nil {
+			err = c.in.Fill()
+		}
+		if err != nil {
+			return jute.Handshake{}, err
+		}
+	}
+}
+
+// connect logs the start of an epoch, which also counts as a renewal. It gives up early enough
+// for the client to resume its session at another server.
+func (c *conn) connect(h jute.Handshake) error {
+	ctx, cancel := context.WithTimeout(c.ctx, c.leaderTimeout())
+	defer cancel()
+	hash := sha256.Sum256(h.Password)
+	c.passwordHash = hash[:]
+	c.renewal.acknowledged.Store(new(time.Now()))
+	ref, err := c.server.config.Store.Connect(ctx, &znode.Connect{
+		ID: h.Session, PasswordHash: c.passwordHash, Timeout: c.timeout.Milliseconds(),
+		Server: c.server.config.Node, Client: c.socket.RemoteAddr().String(),
+	})
+	if err != nil {
+		return fmt.Errorf("cannot establish a session: %w", err)
+	}
+	c.session = *ref
+	return c.server.hub.await(ctx, ref.Epoch)
+}
+
+// leaderTimeout is how long a handshake or a renewal waits for the leader. Clients wait as long
+// for the reply to a ping.
+func (c *conn) leaderTimeout() time.Duration { return c.timeout / 3 }
+
+// mayReply returns nil once the session is certain to last for three quarters of its timeout. A
+// client suspends its locks after two thirds without a reply, so it does so before they pass on.
+func (c *conn) mayReply() error {
+	if c.ctx.Err() != nil {
+		return context.Cause(c.ctx)
+	}
+	if err := c.server.renewer.confirm(c); err != nil {
+		return err
+	}
+	// Expiry closes a silent connection. The deadline does so at a partitioned server.
+	if at := *c.renewal.acknowledged.Load(); !at.Equal(c.extended) {
+		c.extended = at
+		c.socket.SetDeadline(at.Add(c.timeout + c.timeout/4))
+	}
+	return c.server.config.Store.Trusted()
+}
+
+var errLeaderLate = errors.New("the leader did not answer within two thirds of the session timeout")
+
+// callLeader runs a request that returns a zxid, and waits until this server's tree has reached it.
+// No pings are read meanwhile, and notifications may keep the client from timing out, so the
+// connection is closed before its session can expire.
+func (c *conn) callLeader(request func() (zxid int64, err error)) error {
+	if err := c.mayReply(); err != nil {
+		return err
+	}
+	defer time.AfterFunc(2*c.timeout/3, func() { c.close(errLeaderLate) }).Stop()
+	zxid, err := request()
+	if err == nil {
+		err = c.server.hub.await(c.ctx, zxid)
+	}
+	if err != nil {
+		return err
+	}
+	return c.mayReply()
+}
+
+func (c *conn) closeSession(r *jute.Request) error {
+	c.closing.Store(true)
+	ctx, cancel := context.WithTimeout(c.ctx, c.timeout)
+	defer cancel()
+	written, err := c.server.config.Store.Close(ctx, &znode.Close{Session: c.session, PasswordHash: c.passwordHash})
+	if err == nil {
+		err = c.server.hub.await(ctx, written.Zxid)
+	}
+	if err != nil {
+		return err
+	}
+	c.reply(r.Header, written.Outcomes[0].Code)
+	return errSessionEnded
+}
+
+// epochEnded closes the connection, unless it still has to confirm its own closeSession.
+func (c *conn) epochEnded() {
+	if !c.closing.Load() {
+		c.close(errSessionEnded)
+	}
+}

@@ -1,0 +1,148 @@
+package zookeeper
+
+import (
+	"fmt"
+
+	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// The hub's lock guards everything in this file.
+
+// watchKind is a set of watches that one connection has on one path.
+type watchKind uint8
+
+const (
+	watchData watchKind = 1 << iota
+	watchChildren
+	watchPersistent
+	watchRecursive
+
+	watchOneShot = watchData | watchChildren
+	watchAny     = watchOneShot | watchPersistent | watchRecursive
+)
+
+// triggeredBy lists the watches on a node that each event triggers.
+var triggeredBy = [...]watchKind{
+	znode.NodeCreated:     watchAny &^ watchChildren,
+	znode.NodeDeleted:     watchAny,
+	znode.DataChanged:     watchAny &^ watchChildren,
+	znode.ChildrenChanged: watchChildren | watchPersistent,
+}
+
+var (
+	errSlowWatcher    = fmt.Errorf("the client left more than %d bytes of watch events unread", maxNotificationBytes)
+	errTooManyWatches = fmt.Errorf("watches exceed the limit of %d bytes per connection or %d per server", maxWatchBytes, maxServerWatchBytes)
+)
+
+// watcher holds a connection's watches and unsent notifications.
+type watcher struct {
+	paths map[string]watchKind
+	bytes int // counts against maxWatchBytes
+
+	notifications jute.Encoder
+	// scheduled is set while a goroutine is about to take the notifications.
+	scheduled bool
+	// lastEvent numbers the last event sent. A client gets it once, however many watches match.
+	lastEvent uint64
+}
+
+// take removes and returns the encoded notifications.
+func (w *watcher) take() []byte {
+	b := w.notifications.Bytes
+	w.notifications.Bytes = nil
+	return b
+}
+
+// watchIndex finds the connections that watch a path.
+type watchIndex struct {
+	byPath map[string]map[*conn]struct{}
+	// total counts the pairs of connection and path, and recursive those with a recursive watch.
+	total, recursive int
+	bytes            int
+	events           uint64
+}
+
+func (x *watchIndex) add(c *conn, path string, kinds watchKind) {
+	old := c.watcher.paths[path]
+	if old == 0 {
+		if c.watcher.bytes > maxWatchBytes || x.bytes > maxServerWatchBytes {
+			c.close(errTooManyWatches)
+			return
+		}
+		if x.byPath[path] == nil {
+			x.byPath[path] = map[*conn]struct{}{}
+		}
+		x.byPath[path][c] = struct{}{}
+		x.total++
+		x.bytes += len(path) + watchOverhead
+		c.watcher.bytes += len(path) + watchOverhead
+	}
+	if kinds&^old&watchRecursive != 0 {
+		x.recursive++
+	}
+	c.watcher.paths[path] = old | kinds
+}
+
+func (x *watchIndex) remove(c *conn, path string, kinds watchKind) {
+	old := c.watcher.paths[path]
+	if old&kinds == 0 {
+		return
+	}
+	if old&kinds&watchRecursive != 0 {
+		x.recursive--
+	}
+	if rest := old &^ kinds; rest != 0 {
+		c.watcher.paths[path] = rest
+		return
+	}
+	delete(c.watcher.paths, path)
+	x.total--
+	x.bytes -= len(path) + watchOverhead
+	c.watcher.bytes -= len(path) + watchOverhead
+	if delete(x.byPath[path], c); len(x.byPath[path]) == 0 {
+		delete(x.byPath, path)
+	}
+}
+
+// trigger queues the notifications for an event and removes the one-shot watches that it matches.
+func (x *watchIndex) trigger(e znode.Event) {
+	x.events++
+	x.triggerAt(e.Path, triggeredBy[e.Type], e)
+	if x.recursive == 0 || e.Type == znode.ChildrenChanged {
+		return
+	}
+	for path := e.Path; path != "/"; {
+		path = znode.Parent(path)
+		x.triggerAt(path, watchRecursive, e)
+	}
+}
+
+func (x *watchIndex) triggerAt(path string, kinds watchKind, e znode.Event) {
+	for c := range x.byPath[path] {
+		matched := c.watcher.paths[path] & kinds
+		if matched == 0 || c.watcher.lastEvent == x.events {
+			continue
+		}
+		x.remove(c, path, matched&watchOneShot)
+		if c.access().maySee(e, matched) {
+			c.watcher.lastEvent = x.events
+			c.notify(e)
+		}
+	}
+}
+
+// notify queues a notification. It never waits for the client.
+func (c *conn) notify(e znode.Event) {
+	w := &c.watcher
+	if len(w.notifications.Bytes) > maxNotificationBytes {
+		c.close(errSlowWatcher)
+		return
+	}
+	w.notifications.Notification(e.Type, e.Path)
+	c.server.counters.notifications.Add(1)
+	if !w.scheduled {
+		w.scheduled = true
+		c.server.tasks.Go(c.sendNotifications)
+	}
+}

@@ -1,0 +1,146 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+)
+
+var etcdRounds = flag.Int("etcd.rounds", 1, "how often the etcd fault tests inject each fault")
+
+// etcd's guarantees hold while processes are killed and paused, and servers catch up by snapshot.
+func TestEtcdProcessFaults(t *testing.T) {
+	requireEtcdFlag(t)
+	t.Parallel()
+	f := newFleet(t, 3, 1, earlySnapshots)
+	var addresses []string
+	for i, port := range agenttest.Ports(t, len(f.all())) {
+		f.all()[i].settings.extra = fmt.Sprintf("ports { etcd = %d }", port)
+		addresses = append(addresses, fmt.Sprintf("127.0.0.1:%d", port))
+	}
+	f.start(t)
+	w := startEtcdWorkload(t, addresses)
+	kill := func(v *vessel) {
+		v.kill(t)
+		w.outlast(slices.Index(f.all(), v))
+		v.start(t)
+	}
+	w.run(func() { f.awaitWhole(t); f.checkLogs(t) }, map[string]func(){
+		"kill the leader":  func() { kill(f.leader(t)) },
+		"kill a follower":  func() { kill(f.followers(f.leader(t))[0]) },
+		"kill all servers": func() { killAll(t, &trial{fleet: f}) },
+		"pause the leader": func() {
+			leader := f.leader(t)
+			leader.send(t, syscall.SIGSTOP)
+			defer leader.send(t, syscall.SIGCONT)
+			w.outlast(slices.Index(f.all(), leader))
+		},
+	})
+}
+
+// etcd's guarantees hold while servers lose each other but keep their clients.
+func TestEtcdPartitions(t *testing.T) {
+	requireEtcdFlag(t)
+	t.Parallel()
+	c := agenttest.StartCluster(t, 3, 1, agenttest.Etcd(), agenttest.HCL(earlySnapshots), agenttest.Reconnect(time.Second))
+	var addresses []string
+	for _, a := range c.Agents() {
+		addresses = append(addresses, a.EtcdAddr())
+	}
+	w := startEtcdWorkload(t, addresses)
+	isolate := func(a *agenttest.Agent, cut func(victim, other string)) {
+		for _, other := range c.Agents() {
+			if other != a {
+				cut(a.Name, other.Name)
+			}
+		}
+		w.outlast(slices.Index(c.Agents(), a))
+	}
+	inbound := func(victim, other string) { c.Net.Cut(other, victim) }
+	both := func(victim, other string) { c.Net.Part([]string{victim}, []string{other}) }
+	w.run(c.Net.Heal, map[string]func(){
+		"isolate the leader":        func() { isolate(c.Leader(), both) },
+		"isolate a follower":        func() { isolate(c.Followers()[0], both) },
+		"cut traffic to the leader": func() { isolate(c.Leader(), inbound) },
+		"delay and reset connections": func() {
+			c.Net.Delay(5*time.Millisecond, 20*time.Millisecond)
+			for _, follower := range c.Followers() {
+				w.awaitWrites(noAgent)
+				c.Net.Reset(c.Leader().Name, follower.Name)
+			}
+		},
+	})
+}
+
+const noAgent = -1
+
+// run injects the faults in random order, then checks the history.
+func (w *etcdWorkload) run(heal func(), faults map[string]func()) {
+	w.awaitWrites(noAgent)
+	for range *etcdRounds {
+		for name, inject := range faults {
+			w.t.Log(time.Since(w.began), name)
+			inject()
+			heal()
+			w.awaitWrites(noAgent)
+		}
+	}
+	w.drain()
+	w.t.Logf("%d transactions, %d revisions, %d watch responses, %d compacted watches, %d expired leases",
+		len(w.txns), w.logged, len(w.batches), w.cancellations, w.expiries)
+	if err := w.check(); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// drain stops the workload once all leases have expired and all watchers have caught up.
+func (w *etcdWorkload) drain() {
+	w.writers.stop()
+	var last etcdTxn
+	for agent := range w.conns {
+		eventually(w.t, recoverLimit, "all leases expire", func(ctx context.Context) error {
+			last = w.transact(ctx, agent, etcdTxn{puts: []string{"end"}}, 0)
+			if !last.wrote || slices.ContainsFunc(last.read, func(e etcdEvent) bool { return strings.HasPrefix(e.key, "lease/") }) {
+				return fmt.Errorf("got %+v", last)
+			}
+			return nil
+		})
+	}
+	w.await("all watchers catch up", func() bool { return slices.Min(w.watched) >= last.revision && w.logged >= slices.Max(w.watched) })
+	w.watchers.stop()
+}
+
+// outlast waits until the other agents accept writes and expire leases without the victim.
+func (w *etcdWorkload) outlast(victim int) {
+	w.awaitWrites(victim)
+	var before int
+	w.locked(func() { before = w.expiries })
+	w.await("a lease expires", func() bool { return w.expiries > before })
+}
+
+func (w *etcdWorkload) awaitWrites(except int) {
+	var before []int64
+	w.locked(func() { before = slices.Clone(w.writes) })
+	for agent, n := range before {
+		w.await(fmt.Sprintf("agent %d accepts writes", agent), func() bool { return agent == except || w.writes[agent] >= n+15 })
+	}
+}
+
+func (w *etcdWorkload) await(what string, done func() bool) {
+	eventually(w.t, recoverLimit, what, func(context.Context) error {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if !done() {
+			return errors.New("timed out")
+		}
+		return nil
+	})
+}

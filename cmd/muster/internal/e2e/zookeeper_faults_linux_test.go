@@ -1,0 +1,171 @@
+package e2e
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
+)
+
+var zooKeeperRounds = flag.Int("zookeeper.rounds", 1, "how often the ZooKeeper fault tests inject each fault")
+
+// zooKeeperFaultSettings allow short sessions and make a server that was away catch up by snapshot.
+var zooKeeperFaultSettings = fmt.Sprintf("zookeeper { min_session_timeout = %q }", zktest.LockTimeout) + earlySnapshots
+
+// ZooKeeper's guarantees hold while processes are killed, paused and restarted.
+func TestZooKeeperProcessFaults(t *testing.T) {
+	requireZooKeeperFlag(t)
+	t.Parallel()
+	f := newFleet(t, 3, 1, zooKeeperFaultSettings)
+	x := startZooKeeperTrial(t, f.startWithZooKeeper(t).addresses)
+	address := func(v *vessel) string { return x.addresses[slices.Index(f.all(), v)] }
+	kill := func(v *vessel) {
+		x.outage(address(v), func() { v.kill(t) })
+		v.start(t)
+	}
+	pause := func(v *vessel) {
+		x.outage(address(v), func() { v.send(t, syscall.SIGSTOP) })
+		v.send(t, syscall.SIGCONT)
+	}
+	x.run(func() { f.awaitWhole(t); f.checkLogs(t) }, map[string]func(){
+		"kill the leader":       func() { kill(f.leader(t)) },
+		"kill a follower":       func() { kill(f.followers(f.leader(t))[0]) },
+		"kill the client agent": func() { kill(f.clients[0]) },
+		"pause the leader":      func() { pause(f.leader(t)) },
+		"pause a follower":      func() { pause(f.followers(f.leader(t))[0]) },
+		"kill all servers":      func() { killAll(t, &trial{fleet: f}) },
+		"rolling restart":       func() { rollingRestart(t, &trial{fleet: f}) },
+	})
+}
+
+// ZooKeeper's guarantees hold while servers lose each other but keep their clients.
+func TestZooKeeperPartitions(t *testing.T) {
+	requireZooKeeperFlag(t)
+	t.Parallel()
+	c := agenttest.StartCluster(t, 3, 1, agenttest.ZooKeeper(), agenttest.HCL(zooKeeperFaultSettings), agenttest.Reconnect(time.Second))
+	var addresses []string
+	for _, a := range c.Agents() {
+		addresses = append(addresses, a.ZooKeeperAddr())
+	}
+	awaitZooKeeper(t, addresses...)
+	x := startZooKeeperTrial(t, addresses)
+	isolate := func(a *agenttest.Agent, cut func(victim, other string)) {
+		x.outage(a.ZooKeeperAddr(), func() {
+			for _, other := range c.Agents() {
+				if other != a {
+					cut(a.Name, other.Name)
+				}
+			}
+		})
+	}
+	inbound := func(victim, other string) { c.Net.Cut(other, victim) }
+	both := func(victim, other string) { c.Net.Part([]string{victim}, []string{other}) }
+	x.run(c.Net.Heal, map[string]func(){
+		"isolate the leader":        func() { isolate(c.Leader(), both) },
+		"isolate a follower":        func() { isolate(c.Followers()[0], both) },
+		"cut traffic to the leader": func() { isolate(c.Leader(), inbound) },
+		"cut traffic to a follower": func() { isolate(c.Followers()[0], inbound) },
+		"delay and reset connections": func() {
+			c.Net.Delay(5*time.Millisecond, 20*time.Millisecond)
+			for _, follower := range c.Followers() {
+				x.awaitWrites(addresses)
+				c.Net.Reset(c.Leader().Name, follower.Name)
+			}
+		},
+	})
+}
+
+// zooKeeperTrial is a cluster under a workload.
+type zooKeeperTrial struct {
+	*zktest.Workload
+	t         *testing.T
+	addresses []string
+}
+
+func startZooKeeperTrial(t *testing.T, addresses []string) *zooKeeperTrial {
+	t.Helper()
+	x := &zooKeeperTrial{t: t, addresses: addresses}
+	eventually(t, recoverLimit, "the workload starts", func(context.Context) (err error) {
+		x.Workload, err = zktest.StartWorkload(addresses)
+		return err
+	})
+	t.Cleanup(x.Stop)
+	x.awaitWrites(addresses)
+	return x
+}
+
+// run injects the faults in random order, then checks the history against the final state at every agent.
+func (x *zooKeeperTrial) run(heal func(), faults map[string]func()) {
+	for range *zooKeeperRounds {
+		for name, inject := range faults {
+			x.t.Log(time.Now().Format(time.StampMilli), name)
+			inject()
+			heal()
+			x.awaitWrites(x.addresses)
+		}
+	}
+	x.Stop()
+	x.t.Log(x.Summary())
+	for _, address := range x.addresses {
+		var log []string
+		x.await("the log is readable", func() (err error) {
+			log, err = zktest.ReadLog(address)
+			return err
+		})
+		if err := x.Check(log); err != nil {
+			x.t.Fatalf("at %s: %v", address, err)
+		}
+	}
+}
+
+// outage disables an agent while one of its clients holds the lock, and waits until the other agents have
+// passed the lock on and accept writes.
+func (x *zooKeeperTrial) outage(address string, disable func()) {
+	x.PinLock(address)
+	defer x.PinLock("")
+	x.awaitHolder([]string{address})
+	disable()
+	others := slices.DeleteFunc(slices.Clone(x.addresses), func(a string) bool { return a == address })
+	x.awaitHolder(others)
+	x.awaitWrites(others)
+}
+
+func (x *zooKeeperTrial) awaitHolder(addresses []string) {
+	x.await(fmt.Sprint("the lock is held at one of ", addresses), func() error {
+		if holder := x.LockHolder(); !slices.Contains(addresses, holder) {
+			return fmt.Errorf("its holder is at %q", holder)
+		}
+		return nil
+	})
+}
+
+func (x *zooKeeperTrial) awaitWrites(addresses []string) {
+	want := map[string]int{}
+	for _, address := range addresses {
+		want[address] = x.Writes(address) + 20
+	}
+	x.await("writes succeed", func() error {
+		for address, n := range want {
+			if got := x.Writes(address); got < n {
+				return fmt.Errorf("%s acknowledged %d, want %d", address, got, n)
+			}
+		}
+		return nil
+	})
+}
+
+// await waits for a condition, but fails at once if a client has found a violation.
+func (x *zooKeeperTrial) await(what string, check func() error) {
+	eventually(x.t, recoverLimit, what, func(context.Context) error {
+		if err := x.Err(); err != nil {
+			x.t.Fatal(err)
+		}
+		return check()
+	})
+}

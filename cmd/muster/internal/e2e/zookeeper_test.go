@@ -1,0 +1,144 @@
+package e2e
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
+)
+
+var zooKeeperTests = flag.Bool("zookeeper", false, "run the ZooKeeper tests and benchmarks, which need the Debian packages in .ci/install")
+
+const zooKeeperJar = "/usr/share/java/zookeeper.jar"
+
+// quickJVM reduces the CPU time of a JVM whose speed is not measured.
+const quickJVM = "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+
+// stableLeader prevents elections on a busy machine, which would close client connections.
+const stableLeader = "performance { raft_multiplier = 5 }"
+
+func requireZooKeeperFlag(t testing.TB) {
+	t.Helper()
+	if !*zooKeeperTests {
+		t.Skip("requires -zookeeper")
+	}
+}
+
+// ensemble is a group of processes that serve ZooKeeper clients.
+type ensemble struct {
+	addresses []string
+	pids      []int
+}
+
+// startApacheZooKeeper starts Debian's ZooKeeper with additional settings and environment variables.
+func startApacheZooKeeper(t testing.TB, servers int, extra string, env ...string) ensemble {
+	t.Helper()
+	if _, err := os.Stat(zooKeeperJar); err != nil {
+		t.Fatalf("install the package zookeeper: %v", err)
+	}
+	common := `tickTime=3000
+initLimit=10
+syncLimit=5
+clientPortAddress=127.0.0.1
+maxClientCnxns=0
+admin.enableServer=false
+extendedTypesEnabled=true
+` + extra + "\n"
+	for id := 1; servers > 1 && id <= servers; id++ {
+		ports := agenttest.Ports(t, 2)
+		common += fmt.Sprintf("server.%d=127.0.0.1:%d:%d\n", id, ports[0], ports[1])
+	}
+	var e ensemble
+	for i, port := range agenttest.Ports(t, servers) {
+		dir := t.TempDir()
+		for name, text := range map[string]string{"myid": fmt.Sprint(i + 1), "zoo.cfg": fmt.Sprintf("%sdataDir=%s\nclientPort=%d\n", common, dir, port)} {
+			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		java := exec.CommandContext(t.Context(), "java", "-Xmx1000m", "-cp", zooKeeperJar, "org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(dir, "zoo.cfg"))
+		java.Env = append(os.Environ(), env...)
+		startInBackground(t, java)
+		e.addresses = append(e.addresses, fmt.Sprintf("127.0.0.1:%d", port))
+		e.pids = append(e.pids, java.Process.Pid)
+	}
+	awaitZooKeeper(t, e.addresses...)
+	return e
+}
+
+// startInBackground starts a command that is bound to the test's context, and returns its output.
+func startInBackground(t testing.TB, command *exec.Cmd) *clitest.Buffer {
+	t.Helper()
+	output := &clitest.Buffer{}
+	command.Stdout, command.Stderr, command.WaitDelay = output, output, exitLimit
+	if err := command.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = command.Wait() // reports the cancellation
+		if t.Failed() {
+			t.Logf("output of %s:\n%s", command, output)
+		}
+	})
+	return output
+}
+
+// startWithZooKeeper starts the fleet with a ZooKeeper port on every agent, in the order of [fleet.all].
+func (f *fleet) startWithZooKeeper(t testing.TB) ensemble {
+	t.Helper()
+	var e ensemble
+	for _, v := range f.all() {
+		port := agenttest.Ports(t, 1)[0]
+		v.settings.extra = fmt.Sprintf("ports { zookeeper = %d }", port)
+		e.addresses = append(e.addresses, fmt.Sprintf("127.0.0.1:%d", port))
+	}
+	f.start(t)
+	for _, v := range f.all() {
+		e.pids = append(e.pids, v.command.Process.Pid)
+	}
+	awaitZooKeeper(t, e.addresses...)
+	return e
+}
+
+// startZooKeeperRoles starts a cluster and returns the ZooKeeper addresses of its leader, a follower and a
+// client agent.
+func startZooKeeperRoles(t *testing.T, hcl string) []string {
+	t.Helper()
+	c := agenttest.StartCluster(t, 3, 1, agenttest.ZooKeeper(), agenttest.HCL(stableLeader), agenttest.HCL(hcl))
+	return []string{c.Leader().ZooKeeperAddr(), c.Followers()[0].ZooKeeperAddr(), c.Clients[0].ZooKeeperAddr()}
+}
+
+func awaitZooKeeper(t testing.TB, addresses ...string) {
+	t.Helper()
+	for _, address := range addresses {
+		eventually(t, recoverLimit, address+" accepts sessions", func(context.Context) error {
+			// A starting ZooKeeper can accept a connection and never answer it.
+			conn, err := zktest.Dial(address, zktest.Session{Timeout: time.Minute}, 3*time.Second)
+			if err != nil {
+				return err
+			}
+			defer conn.Close()
+			_, err = conn.Do(zktest.Request{Op: zktest.CloseSession})
+			return err
+		})
+	}
+}
+
+// dialZooKeeper opens a session whose connection closes with the test.
+func dialZooKeeper(t testing.TB, address string) *zktest.Conn {
+	t.Helper()
+	conn, err := zktest.Dial(address, zktest.Session{Timeout: time.Minute}, settleLimit)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(conn.Close)
+	return conn
+}

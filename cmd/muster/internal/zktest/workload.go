@@ -1,0 +1,140 @@
+package zktest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// The nodes of a workload.
+const (
+	registerPath = "/register"
+	logPath      = "/log"
+	lockPath     = "/lock"
+)
+
+// maxPause is the longest time between two steps of a client. It leaves CPU time to the servers.
+const maxPause = 100 * time.Millisecond
+
+// Workload is a group of clients that use a register and a lock, and record what they see.
+type Workload struct {
+	addresses []string
+	began     time.Time
+	ctx       context.Context
+	cancel    context.CancelCauseFunc // a client passes the violation that stopped it
+	clients   sync.WaitGroup
+
+	mu       sync.Mutex
+	history  history
+	writes   map[string]int // acknowledged, by address
+	holder   string         // see LockHolder
+	pinnedTo string
+}
+
+// StartWorkload starts two register clients and one lock client for each address. The servers must allow
+// session timeouts from [LockTimeout] to one minute.
+func StartWorkload(addresses []string) (*Workload, error) {
+	// A multi is safe to repeat after an unknown outcome.
+	nodes := []Request{NewNode(registerPath, Persistent, []byte("initial")), NewNode(logPath, Persistent, nil), logEntry("initial")}
+	if _, err := once(addresses[0], Request{Op: Multi, Ops: nodes}); err != nil {
+		return nil, err
+	}
+	w := &Workload{addresses: addresses, began: time.Now(), writes: map[string]int{}}
+	w.ctx, w.cancel = context.WithCancelCause(context.Background())
+	for i := range 2 * len(addresses) {
+		client := &registerClient{workload: w, id: i, session: Session{Timeout: longTimeout}}
+		w.clients.Go(client.run)
+	}
+	for _, address := range addresses {
+		w.clients.Go(func() { w.contend(address) })
+	}
+	return w, nil
+}
+
+// once runs [Conn.Do] in a new session, which it leaves to expire.
+func once(address string, requests ...Request) (Reply, error) {
+	conn, err := Dial(address, Session{Timeout: longTimeout}, longTimeout)
+	if err != nil {
+		return Reply{}, err
+	}
+	defer conn.Close()
+	return conn.Do(requests...)
+}
+
+func logEntry(value string) Request { return NewNode(logPath+"/"+value+"@", Sequential, nil) }
+
+func (w *Workload) now() time.Duration { return time.Since(w.began) }
+
+// pause waits for a random time and reports whether the workload is still running.
+func (w *Workload) pause() bool {
+	select {
+	case <-w.ctx.Done():
+	case <-time.After(rand.N(maxPause)):
+	}
+	return w.ctx.Err() == nil
+}
+
+// Writes returns the number of writes that were acknowledged at an address.
+func (w *Workload) Writes(address string) int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.writes[address]
+}
+
+// Err returns the violation that stopped the workload, if any.
+func (w *Workload) Err() error {
+	if err := context.Cause(w.ctx); !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
+}
+
+// Stop ends the clients and waits for them.
+func (w *Workload) Stop() {
+	w.cancel(nil)
+	w.clients.Wait()
+}
+
+// ReadLog returns the applied writes in their order, as seen at an address.
+func ReadLog(address string) ([]string, error) {
+	reply, err := once(address, Request{Op: Sync, Path: logPath}, Request{Op: GetChildren, Path: logPath})
+	if err != nil {
+		return nil, err
+	}
+	log := make([]string, len(reply.Names))
+	for _, name := range reply.Names {
+		value, suffix, _ := strings.Cut(name, "@")
+		i, err := strconv.Atoi(suffix)
+		if err != nil || i < 0 || i >= len(log) || log[i] != "" {
+			return nil, fmt.Errorf("%q does not fit into a sequence of %d nodes", name, len(log))
+		}
+		log[i] = value
+	}
+	return log, nil
+}
+
+// Check verifies the history of a stopped workload against a result of [ReadLog].
+func (w *Workload) Check(log []string) error {
+	w.history.log = log
+	return errors.Join(w.Err(), w.history.check())
+}
+
+// Summary describes the size of a stopped workload's history.
+func (w *Workload) Summary() string {
+	outcomes, events, moves := map[outcome]int{}, 0, 0
+	for _, ops := range w.history.sessions {
+		for i, op := range ops {
+			outcomes[op.outcome]++
+			events += len(op.announced)
+			if i > 0 && op.connection != ops[i-1].connection {
+				moves++
+			}
+		}
+	}
+	return fmt.Sprintf("operations: %v, events: %d, session moves: %d, lock acquisitions: %d", outcomes, events, moves, len(w.history.tenures))
+}

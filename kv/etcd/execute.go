@@ -1,0 +1,237 @@
+package etcd
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+)
+
+// Read executes a read-only operation. The result shares the table's rows, so the caller
+// must omit the values of a keys-only range.
+func (t *Table) Read(q *Read) (*Result, error) {
+	if q.Op.Writes() {
+		return nil, invalid("a query cannot put or delete keys")
+	}
+	e := executor{base: t}
+	result := &Result{Revision: t.Revision()}
+	if q.Op.Range != nil { // a single range is bounded by the size of the store
+		return result, e.read(q.Op.Range, result)
+	}
+	return result, e.execute(q.Op, result)
+}
+
+// Write applies c. All its changes have one revision.
+func (x *Txn) Write(c *Write) (*Result, error) {
+	x.next.Quota = c.Quota
+	e := executor{base: x.base, txn: x, noSpace: x.checkSpace()}
+	result := new(Result)
+	if err := e.execute(c.Op, result); err != nil {
+		return nil, err
+	}
+	if x.position > 0 {
+		x.save()
+	}
+	return result, nil
+}
+
+// executor executes one request. Comparisons see base, and reads also see earlier writes.
+type executor struct {
+	base    *Table
+	txn     *Txn  // nil for a query
+	noSpace error // returned by every put
+
+	scanned int // keys visited
+	bytes   int // returned, or copied by KeepValue
+}
+
+func (e *executor) execute(o Op, r *Result) (err error) {
+	switch {
+	case o.Range != nil:
+		err = e.read(o.Range, r)
+	case o.Put != nil:
+		err = e.put(o.Put, r)
+	case o.Delete != nil:
+		e.delete(o.Delete, r)
+	case o.Txn != nil:
+		err = e.transact(o.Txn, r)
+	}
+	if err != nil {
+		return err
+	}
+	for i, v := range r.Versions {
+		if o.Range != nil && o.Range.KeysOnly {
+			v = new(*v)
+			v.Value, r.Versions[i] = nil, v
+		}
+		e.bytes += v.Size()
+	}
+	if e.txn != nil {
+		r.Revision = e.txn.next.Revision
+	} else {
+		r.Revision = e.base.Revision()
+	}
+	return e.checkLimits()
+}
+
+func (e *executor) checkLimits() error {
+	switch {
+	case e.bytes > maxResultBytes:
+		return tooLarge("the request reads at least %d bytes, over the limit of %d for a transaction or prev_kv; use separate range requests", e.bytes, maxResultBytes)
+	case e.scanned > maxScannedKeys:
+		return tooLarge("the transaction visits at least %d keys, over the limit of %d; use fewer or smaller ranges", e.scanned, maxScannedKeys)
+	}
+	return nil
+}
+
+func (e *executor) transact(t *Transaction, r *Result) error {
+	r.Succeeded = true
+	for i := 0; i < len(t.If) && r.Succeeded; i++ {
+		r.Succeeded = e.compare(&t.If[i])
+		if err := e.checkLimits(); err != nil {
+			return err
+		}
+	}
+	for i, o := range t.Branch(r.Succeeded) {
+		r.Results = append(r.Results, Result{})
+		if err := e.execute(o, &r.Results[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compare evaluates c. A missing key has zero in every numeric field, and no value.
+func (e *executor) compare(c *Compare) bool {
+	found := false
+	for v := range e.base.scan(c.Span) {
+		e.scanned++
+		if v.Deleted() {
+			continue
+		}
+		if found = true; !c.holds(v) {
+			return false
+		}
+	}
+	return found || c.Field != FieldValue && c.holds(&Version{})
+}
+
+func (c *Compare) holds(v *Version) bool {
+	n := c.Number
+	order := c.Field.compare(v, &Version{Value: c.Value, Version: n, CreateRevision: n, ModRevision: n, Lease: n})
+	switch c.Relation {
+	case Equal:
+		return order == 0
+	case Greater:
+		return order > 0
+	case Less:
+		return order < 0
+	case NotEqual:
+		return order != 0
+	}
+	return true
+}
+
+func (f Field) compare(a, b *Version) int {
+	switch f {
+	case FieldKey:
+		return cmp.Compare(a.Key, b.Key)
+	case FieldVersion:
+		return cmp.Compare(a.Version, b.Version)
+	case FieldCreate:
+		return cmp.Compare(a.CreateRevision, b.CreateRevision)
+	case FieldMod:
+		return cmp.Compare(a.ModRevision, b.ModRevision)
+	case FieldValue:
+		return bytes.Compare(a.Value, b.Value)
+	case FieldLease:
+		return cmp.Compare(a.Lease, b.Lease)
+	}
+	return 0
+}
+
+func (e *executor) read(q *Range, r *Result) error {
+	if err := e.base.checkRevision(q.Revision); err != nil {
+		return err
+	}
+	keys := e.base.keyIndex
+	if e.txn != nil {
+		keys = e.txn.keys()
+	}
+	sorted, filtered := q.Sorted(), q.Filtered()
+	// Given a sort target without an order, etcd sorts only the first Limit+1 keys.
+	needsAll := q.Limit <= 0 || sorted && (q.Order != Unordered || filtered)
+	for v := range keys.scan(q.Span) {
+		e.scanned++
+		if v = keys.asOf(v, q.Revision); v == nil {
+			continue
+		}
+		r.Count++
+		if !q.CountOnly && (needsAll || int64(len(r.Versions)) <= q.Limit) && (!filtered || q.matches(v)) {
+			r.Versions = append(r.Versions, v)
+		}
+	}
+	if sorted {
+		slices.SortFunc(r.Versions, q.order)
+	}
+	if r.More = q.Limit > 0 && int64(len(r.Versions)) > q.Limit; r.More {
+		r.Versions = slices.Clone(r.Versions[:q.Limit])
+	}
+	return nil
+}
+
+// Sorted reports whether r asks for an order other than ascending keys.
+func (r *Range) Sorted() bool { return r.SortBy != FieldKey || r.Order == Descending }
+
+// Filtered reports whether r has a bound on revisions.
+func (r *Range) Filtered() bool { return r.MinMod|r.MaxMod|r.MinCreate|r.MaxCreate != 0 }
+
+func (r *Range) matches(v *Version) bool {
+	return v.ModRevision >= r.MinMod && (r.MaxMod == 0 || v.ModRevision <= r.MaxMod) &&
+		v.CreateRevision >= r.MinCreate && (r.MaxCreate == 0 || v.CreateRevision <= r.MaxCreate)
+}
+
+func (r *Range) order(a, b *Version) int {
+	if r.Order == Descending {
+		a, b = b, a
+	}
+	return r.SortBy.compare(a, b)
+}
+
+func (e *executor) put(p *Put, r *Result) error {
+	if e.noSpace != nil {
+		return e.noSpace
+	}
+	if p.Lease != 0 && e.base.Lease(p.Lease) == nil {
+		return ErrLeaseNotFound
+	}
+	v := &Version{Key: p.Key, Value: p.Value, Lease: p.Lease, Version: 1}
+	if old := e.txn.keys().get(p.Key, 0); old != nil {
+		v.Key, v.CreateRevision, v.Version = old.Key, old.CreateRevision, old.Version+1
+		if p.KeepValue {
+			v.Value = old.Value
+			e.bytes += len(old.Value)
+		}
+		if p.KeepLease {
+			v.Lease = old.Lease
+		}
+		if p.Previous {
+			r.Versions = []*Version{old}
+		}
+	} else if p.KeepValue || p.KeepLease {
+		return ErrKeyNotFound
+	}
+	e.txn.write(v)
+	return nil
+}
+
+func (e *executor) delete(d *Delete, r *Result) {
+	found := slices.Collect(e.txn.keys().scan(d.Span))
+	e.scanned += len(found)
+	found = slices.DeleteFunc(found, (*Version).Deleted)
+	for _, v := range found {
+		e.txn.write(&Version{Key: v.Key})
+	}
+	if r.Count = int64(len(found)); d.Previous {
+		r.Versions = found
+	}
+}

@@ -1,0 +1,95 @@
+package etcd
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"iter"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Changes yields the puts and deletions from a revision on, in order. They are complete
+// unless the revision is below [Meta.Trimming].
+func (t *Table) Changes(from int64) iter.Seq[*Version] {
+	return func(yield func(*Version) bool) {
+		t.history.From(historyKey(from, 0))(func(_ string, v *Version) bool { return yield(v) })
+	}
+}
+
+// Previous returns the value of v's key in the revision before v, or nil if v created the
+// key or that value has been removed.
+func (t *Table) Previous(v *Version) *Version {
+	if v.Version == 1 {
+		return nil
+	}
+	return t.get(v.Key, v.ModRevision-1)
+}
+
+// Watch makes every change in s wake w. Changes to nearby keys may wake it too.
+func (t *Table) Watch(s Span, w *mvcc.Watch) {
+	if s.Single() {
+		t.newest.Get(s.Key, w)
+	} else {
+		t.newest.WatchPrefix(s.prefix(), w)
+	}
+}
+
+// SkipIdle returns a revision, at least from, such that s did not change in between. It
+// saves the watcher of a few keys from reading the changes to all others.
+func (t *Table) SkipIdle(s Span, from int64) int64 {
+	next, steps := t.Revision()+1, 0
+	if next-from <= maxSkipSteps {
+		return from
+	}
+	for v := range t.scan(s) {
+		for ; v != nil; v = t.predecessor(v) {
+			if steps++; steps > maxSkipSteps {
+				return from
+			}
+			if v.ModRevision < from {
+				break
+			}
+			next = min(next, v.ModRevision)
+		}
+	}
+	return next
+}
+
+// HashQuery returns the [Hash] of the history up to a revision. Zero is the current one.
+type HashQuery struct {
+	Revision int64 `codec:"Revision"`
+}
+
+// Hash is equal on all servers that have the same floor.
+type Hash struct {
+	Sum uint32 `codec:"Sum"`
+	// Floor and Revision bound the hashed history.
+	Floor    int64 `codec:"Floor"`
+	Revision int64 `codec:"Revision"`
+}
+
+// Hash executes q. It skips compacted rows, so the progress of [Trim] does not affect it.
+func (t *Table) Hash(q *HashQuery) (*Hash, error) {
+	if err := t.checkRevision(q.Revision); err != nil {
+		return nil, err
+	}
+	h := &Hash{Floor: t.Meta(nil).Floor, Revision: q.Revision}
+	if q.Revision <= 0 {
+		h.Revision = t.Revision()
+	}
+	var b []byte
+	for v := range t.Changes(0) {
+		if v.ModRevision > h.Revision {
+			break
+		}
+		if v.ModRevision < h.Floor && t.get(v.Key, h.Floor) != v {
+			continue
+		}
+		b = append(append(b[:0], v.Key...), v.Value...)
+		for _, n := range []int64{int64(len(v.Key)), v.CreateRevision, v.ModRevision, v.Version, v.Lease} {
+			b = binary.AppendVarint(b, n)
+		}
+		h.Sum = crc32.Update(h.Sum, crc32.IEEETable, b)
+	}
+	return h, nil
+}

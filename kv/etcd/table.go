@@ -1,0 +1,137 @@
+package etcd
+
+import (
+	"iter"
+	"math"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Table is an immutable version of the store. [Table.Txn] creates the next one.
+type Table struct {
+	meta    mvcc.Map[*Meta]    // one row, at the empty key
+	history mvcc.Map[*Version] // by historyKey
+	leases  mvcc.Map[*Lease]   // by leaseKey
+
+	// The other fields are derived from the rows.
+	keyIndex
+	attached mvcc.Map[struct{}] // by leaseKey and key
+	usage    usage
+}
+
+type usage struct {
+	keys  int
+	bytes int64
+}
+
+// NewTable returns an empty table.
+func NewTable() *Table {
+	return &Table{
+		meta: mvcc.New[*Meta](), history: mvcc.New[*Version](), leases: mvcc.New[*Lease](),
+		keyIndex: keyIndex{mvcc.New[*Version](), mvcc.New[*Version]()},
+		attached: mvcc.New[struct{}](),
+	}
+}
+
+// Rows yields every persisted row until yield returns false.
+func (t *Table) Rows(yield func(row any) bool) bool {
+	return mvcc.Each(t.meta, yield) && mvcc.Each(t.leases, yield) && mvcc.Each(t.history, yield)
+}
+
+// InUse reports whether the store has ever been written to.
+func (t *Table) InUse() bool { return t.meta.Len() > 0 }
+
+// HasData reports whether the store holds a key or a lease.
+func (t *Table) HasData() bool { return t.usage.keys+t.leases.Len() > 0 }
+
+// Meta describes the store. Any change to the store wakes w.
+func (t *Table) Meta(w *mvcc.Watch) Meta {
+	if m, ok := t.meta.Get("", w); ok {
+		return *m
+	}
+	return Meta{Revision: 1, Floor: -1}
+}
+
+// Revision returns the current revision.
+func (t *Table) Revision() int64 { return t.Meta(nil).Revision }
+
+// Bytes returns the size that counts against the quota.
+func (t *Table) Bytes() int64 { return t.usage.bytes }
+
+// checkRevision returns an error if a revision cannot be read. Zero or less is the current one.
+func (t *Table) checkRevision(revision int64) error {
+	if revision <= 0 {
+		return nil
+	}
+	switch m := t.Meta(nil); {
+	case revision > m.Revision:
+		return ErrFutureRevision
+	case revision < m.Floor:
+		return ErrCompacted
+	}
+	return nil
+}
+
+// keyIndex finds versions by key. Each version is in exactly one of its maps.
+type keyIndex struct {
+	newest mvcc.Map[*Version] // by key, including tombstones
+	older  mvcc.Map[*Version] // by olderKey
+}
+
+// get returns a key's value as of a revision, or nil. Zero or less is the current revision.
+func (k keyIndex) get(key string, revision int64) *Version {
+	v, _ := k.newest.Get(key, nil)
+	return k.asOf(v, revision)
+}
+
+// asOf is like get, given the key's newest version or nil.
+func (k keyIndex) asOf(v *Version, revision int64) *Version {
+	if v != nil && revision > 0 && v.ModRevision > revision {
+		v = k.seekOlder(v.Key, revision, math.MaxUint32)
+	}
+	if v == nil || v.Deleted() {
+		return nil
+	}
+	return v
+}
+
+// predecessor returns the version or tombstone that v replaced, or nil.
+func (k keyIndex) predecessor(v *Version) *Version {
+	if v.Position > 0 {
+		return k.seekOlder(v.Key, v.ModRevision, v.Position-1)
+	}
+	return k.seekOlder(v.Key, v.ModRevision-1, math.MaxUint32)
+}
+
+// seekOlder returns a key's last superseded version up to a point in the history, or nil.
+func (k keyIndex) seekOlder(key string, revision int64, position uint32) *Version {
+	if v := first(k.older, olderKey(key, revision, position)); v != nil && v.Key == key {
+		return v
+	}
+	return nil
+}
+
+// scan yields the newest version or tombstone of each key in s.
+func (k keyIndex) scan(s Span) iter.Seq[*Version] {
+	return func(yield func(*Version) bool) {
+		if s.Single() {
+			if v, ok := k.newest.Get(s.Key, nil); ok {
+				yield(v)
+			}
+			return
+		}
+		for key, v := range k.newest.From(s.Key) {
+			if s.End != Unbounded && key >= s.End || !yield(v) {
+				return
+			}
+		}
+	}
+}
+
+// first returns the row at or after key, or nil.
+func first(m mvcc.Map[*Version], key string) *Version {
+	for _, v := range m.From(key) {
+		return v
+	}
+	return nil
+}

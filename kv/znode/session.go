@@ -1,0 +1,192 @@
+package znode
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"fmt"
+	"time"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Session is a client's session. It outlives connections and servers.
+type Session struct {
+	// ID is the zxid of the session's creation.
+	ID int64 `codec:"ID"`
+	// Epoch is the zxid at which the current connection created or resumed the session.
+	Epoch        int64  `codec:"Epoch"`
+	PasswordHash []byte `codec:"PasswordHash"`
+	// Timeout is in milliseconds, and Created in Unix milliseconds.
+	Timeout int64 `codec:"Timeout"`
+	Created int64 `codec:"Created"`
+	// Server is the node name of the server that accepted the last connection, and Client is
+	// that connection's remote address.
+	Server string `codec:"Server"`
+	Client string `codec:"Client"`
+}
+
+// SessionRef names a session in one epoch. It becomes invalid when the session is resumed.
+type SessionRef struct {
+	ID    int64 `codec:"ID"`
+	Epoch int64 `codec:"Epoch"`
+}
+
+// Ref returns the reference to the session's current epoch.
+func (s *Session) Ref() SessionRef { return SessionRef{ID: s.ID, Epoch: s.Epoch} }
+
+// TTL returns how long after a renewal the leader expires the session.
+func (s *Session) TTL() time.Duration {
+	return time.Duration(s.Timeout)*time.Millisecond + RenewInterval
+}
+
+// Connect is the command that resumes a session, or creates one if ID is zero. It returns a
+// [SessionRef], which is zero if the session is unknown or the password is wrong. The fields
+// are those of [Session].
+type Connect struct {
+	ID           int64  `codec:"ID"`
+	PasswordHash []byte `codec:"PasswordHash"`
+	Timeout      int64  `codec:"Timeout"`
+	Server       string `codec:"Server"`
+	Client       string `codec:"Client"`
+}
+
+// Check bounds the command, which needs no permission and passes a full quota.
+func (c *Connect) Check() error {
+	if len(c.PasswordHash) != sha256.Size || c.Timeout <= 0 || len(c.Server)+len(c.Client) > rowBytes {
+		return fmt.Errorf("invalid ZooKeeper session: it needs a SHA-256 password hash, a positive timeout and at most %d bytes of addresses", rowBytes)
+	}
+	return nil
+}
+
+// Close is the command that ends a session at its client's request. It returns a [Written] with
+// one outcome.
+type Close struct {
+	Session SessionRef `codec:"Session"`
+	// PasswordHash is the credential: the command needs no token, and IDs are predictable.
+	PasswordHash []byte `codec:"PasswordHash"`
+}
+
+// Expire is the leader's command that ends sessions, unless they were resumed in the meantime.
+type Expire struct {
+	Sessions []SessionRef `codec:"Sessions"`
+}
+
+// Renew is the command that restarts the timeouts of sessions. The leader executes it without a
+// log entry and returns a [Renewed].
+type Renew struct {
+	Sessions []SessionRef `codec:"Sessions"`
+}
+
+// Renewed is the result of a [Renew].
+type Renewed struct {
+	// Refused lists the sessions that have ended, moved or are about to expire.
+	Refused []SessionRef `codec:"Refused"`
+}
+
+// Connect applies a [Connect].
+func (x *Txn) Connect(c *Connect) (*SessionRef, error) {
+	s := &Session{PasswordHash: c.PasswordHash, Timeout: c.Timeout, Server: c.Server, Client: c.Client}
+	switch old := x.session(c.ID); {
+	case c.ID == 0 && x.sessionCount >= maxSessions:
+		return nil, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("cannot create a ZooKeeper session: the cluster has reached the limit of %d", maxSessions)}
+	case c.ID == 0:
+		s.ID, s.Created = x.counter.Zxid+1, x.at
+	case old == nil || !old.hasPassword(c.PasswordHash):
+		return &SessionRef{}, nil
+	default:
+		s.ID, s.Created = old.ID, old.Created
+		x.events = append(x.events, Event{Type: EpochEnded, Epoch: old.Epoch})
+	}
+	x.nextZxid()
+	s.Epoch, x.counter.SessionIndex = x.counter.Zxid, x.index
+	x.storeSession(s.ID, s)
+	x.flush()
+	return new(s.Ref()), nil
+}
+
+// Close applies a [Close].
+func (x *Txn) Close(c *Close) *Written {
+	code := x.checkSession(c.Session)
+	if code == OK && !x.session(c.Session.ID).hasPassword(c.PasswordHash) {
+		code = NoAuth
+	}
+	if code == OK {
+		x.endSession(c.Session)
+		x.flush()
+	}
+	return &Written{Zxid: x.counter.Zxid, Outcomes: []Outcome{{Code: code}}}
+}
+
+// Expire applies an [Expire].
+func (x *Txn) Expire(c *Expire) {
+	for _, ref := range c.Sessions {
+		if x.checkSession(ref) == OK {
+			x.endSession(ref)
+		}
+	}
+	x.flush()
+}
+
+// restoreGap is added to the zxid by a restore. It exceeds what a cluster can write while the
+// restore is in progress.
+const restoreGap = 1 << 32
+
+// Rehome prepares a table from a snapshot file to replace one whose zxid is current. It ends all
+// sessions, whose locks may have passed on since, and continues above every zxid that clients
+// have seen. It does nothing if neither table is in use.
+func (x *Txn) Rehome(current int64) {
+	last := max(current, x.counter.Zxid)
+	if last == 0 {
+		return
+	}
+	x.index = max(x.index, 1)
+	x.counter = Counter{Zxid: last + restoreGap, Index: x.index, SessionIndex: x.index}
+	for _, s := range x.sessions.Prefix("") {
+		x.endSession(s.Row.Ref())
+	}
+	x.flush()
+}
+
+// endSession deletes a session and its ephemeral nodes in one zxid.
+func (x *Txn) endSession(ref SessionRef) {
+	x.nextZxid()
+	x.counter.SessionIndex = x.index
+	for _, n := range x.ephemerals.Prefix(numberKey(ref.ID)) {
+		x.remove(n.Row)
+	}
+	x.storeSession(ref.ID, nil)
+	x.events = append(x.events, Event{Type: EpochEnded, Epoch: ref.Epoch})
+}
+
+func (s *Session) hasPassword(hash []byte) bool {
+	return subtle.ConstantTimeCompare(s.PasswordHash, hash) == 1
+}
+
+func (x *Txn) session(id int64) *Session {
+	s, _ := x.sessions.Get(numberKey(id))
+	return s
+}
+
+func (x *Txn) checkSession(ref SessionRef) Code {
+	switch s := x.session(ref.ID); {
+	case s == nil:
+		return SessionExpired
+	case s.Epoch != ref.Epoch:
+		return SessionMoved
+	}
+	return OK
+}
+
+// storeSession writes the row of a session, or deletes it if s is nil.
+func (x *Txn) storeSession(id int64, s *Session) {
+	delta := 0
+	if s != nil {
+		delta++
+	}
+	if x.session(id) != nil {
+		delta--
+	}
+	x.sessionCount += delta
+	x.bytes += int64(delta * rowBytes)
+	mvcc.Load(x.sessions, numberKey(id), s, s != nil)
+}
