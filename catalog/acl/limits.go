@@ -6,6 +6,11 @@ const (
 	// MaxRulesSize is the largest text of rules in bytes, so that a policy fits into a log
 	// entry as a value of the key-value store does.
 	MaxRulesSize = 512 << 10
+	// maxImportBatch is the size in bytes at which an import is split, so that its log entries
+	// are no larger than those of other writes. fieldOverhead is charged for each field's name
+	// and length.
+	maxImportBatch = 512 << 10
+	fieldOverhead  = 24
 	// maxDepth is how deep objects and lists of a text of rules may be nested. The deepest
 	// rule needs three.
 	maxDepth = 64

@@ -85,6 +85,13 @@ func (t *Table) bySecret(s Secret) *Token {
 	return nil
 }
 
+// IsLocal reports whether a secret belongs to a local token, which must not be sent to other
+// datacenters.
+func (t *Table) IsLocal(s Secret) bool {
+	token := t.bySecret(s)
+	return token != nil && token.Local
+}
+
 // ExpiresBefore reports whether a token expires before a time in Unix nanoseconds, so that
 // [DeleteExpired] has something to delete then.
 func (t *Table) ExpiresBefore(now int64) bool {
