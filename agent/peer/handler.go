@@ -30,6 +30,13 @@ const (
 	State     byte = 0xE8 // a snapshot of the leader's view, in pieces
 	Status    byte = 0xE9 // who leads, and who takes part
 	Bootstrap byte = 0xEA // a question about the first configuration, as JSON
+	Relay     byte = 0xEF // a request for another datacenter
+
+	// Other datacenters may make every call from here on.
+
+	Probe       byte = 0xF0 // liveness; the reply says whether a leader is known
+	FireEvent   byte = 0xF1 // a user event, as JSON
+	Datacenters byte = 0xF2 // the known datacenters, nearest first
 )
 
 // firstCall is the lowest of these numbers.
@@ -93,6 +100,9 @@ func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 		if r.Client && (number == Admit || number == State || number == Bootstrap) {
 			return &mvcc.Error{Code: mvcc.Denied, Text: "this RPC requires a server certificate (verify_server_hostname)"}
 		}
+		if r.Remote && !openToRemote(number) {
+			return &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("RPC %#x is not available to other datacenters", number)}
+		}
 		return call(ctx, r, r.Query[1:], send)
 	}
 	q, err := state.DecodeQuery(r.Query)
@@ -114,6 +124,15 @@ func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 		return err
 	}
 	return send(rpc.Reply{Meta: meta, Body: body})
+}
+
+// openToRemote reports whether other datacenters may make a call.
+func openToRemote(call byte) bool {
+	switch call {
+	case Stats, Operate, Save, Upload, Restore, Status:
+		return true
+	}
+	return call >= Probe
 }
 
 // encode encodes an answer, or takes the bytes of an equal one. The bytes are shared:

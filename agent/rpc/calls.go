@@ -18,6 +18,8 @@ type ApplyRequest struct {
 	// Forwarded says that another server passed the request on: whoever gets
 	// it answers it or fails, and does not pass it on again.
 	Forwarded bool
+	// Remote is set by the receiving server if the caller is in another datacenter.
+	Remote bool
 	// Command is the log entry, at most [MaxRequestBytes]. Nobody may change
 	// it after the call began.
 	Command []byte
@@ -37,6 +39,8 @@ type QueryRequest struct {
 	// Client says that who asks is certainly no server, by its certificate. It is set where
 	// the request arrives, if verify_incoming and verify_server_hostname are on there.
 	Client bool
+	// Remote is as in [ApplyRequest]. It implies Client.
+	Remote bool
 	// Have, if it is not zero, is what the asker has an answer of: if that is
 	// still the answer, none needs to be sent.
 	Have Stamp

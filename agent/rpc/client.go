@@ -41,6 +41,8 @@ type ClientConfig struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// TLS returns what a new connection uses, see [Dialer].
 	TLS func() *tls.Config
+	// Remote is set if the servers are in another datacenter.
+	Remote bool
 	// Logger takes what went wrong; nil drops it.
 	Logger *slog.Logger
 }
@@ -431,7 +433,11 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 func (c *Client) connect(to string) (*grpc.ClientConn, *heardConn, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, CallDialTimeout)
 	defer cancel()
-	dialled, err := c.dialer.DialContext(ctx, ProtocolCalls, to, CallDialTimeout)
+	protocol, streamWindow, connWindow := ProtocolCalls, int32(ReplyWindowBytes), int32(ConnWindowBytes)
+	if c.cfg.Remote {
+		protocol, streamWindow, connWindow = protocolRemote, remoteWindowBytes, remoteWindowBytes
+	}
+	dialled, err := c.dialer.DialContext(ctx, protocol, to, CallDialTimeout)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -455,8 +461,8 @@ func (c *Client) connect(to string) (*grpc.ClientConn, *heardConn, error) {
 		grpc.WithNoProxy(),
 		grpc.WithUserAgent(largeReplies),
 		grpc.WithIdleTimeout(0),
-		grpc.WithStaticStreamWindowSize(ReplyWindowBytes),
-		grpc.WithStaticConnWindowSize(ConnWindowBytes),
+		grpc.WithStaticStreamWindowSize(streamWindow),
+		grpc.WithStaticConnWindowSize(connWindow),
 		grpc.WithReadBufferSize(ReplyReadBufferBytes),
 		grpc.WithWriteBufferSize(WriteBufferBytes),
 		grpc.WithMaxHeaderListSize(MaxHeaderBytes),

@@ -17,6 +17,9 @@ const (
 	// protocolFrames carried short calls beside gRPC in the first release. Its
 	// agents go by gRPC alone when a server does not serve it.
 	protocolFrames byte = 3
+	// protocolRemote is ProtocolCalls for a server of another datacenter. The caller belongs to
+	// another cluster, and never counts as a server of this one.
+	protocolRemote byte = 4
 )
 
 // Forms in which a hello and what follows it can be written. The numbers cross

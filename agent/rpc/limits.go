@@ -170,6 +170,10 @@ const (
 	ReplyWindowBytes = 256 << 10
 	ConnWindowBytes  = 1 << 20
 
+	// remoteWindowBytes replaces both windows for replies from another datacenter, where each
+	// window update costs a WAN round trip.
+	remoteWindowBytes = 4 << 20
+
 	// ReadBufferBytes is what a server keeps for each connection to read into.
 	// Small requests fit; what is longer is read past it.
 	ReadBufferBytes = 4096

@@ -249,7 +249,8 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	if judged := m.judge(h, err); status == StatusAccepted || err != nil {
 		status = judged
 	}
-	server := security.mayServe(conn)
+	remote := h.protocol == protocolRemote
+	server := !remote && security.mayServe(conn)
 	if status == StatusAccepted && h.protocol == ProtocolRaft && !server {
 		status = StatusNoServer
 	}
@@ -260,7 +261,7 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		m.refuse(conn, h, status, err)
 		return
 	}
-	taken := &acceptedConn{client: !server, Conn: listen.AfterClose(conn, func() {
+	taken := &acceptedConn{client: !server, remote: remote, Conn: listen.AfterClose(conn, func() {
 		m.tracker.Remove(raw)
 		m.dismiss(h.protocol, from)
 	})}
@@ -296,7 +297,7 @@ func (m *Mux) queueOf(protocol byte) *queue {
 	switch protocol {
 	case ProtocolRaft:
 		return m.raft
-	case ProtocolCalls:
+	case ProtocolCalls, protocolRemote:
 		return m.calls
 	}
 	return nil
@@ -313,7 +314,7 @@ func (m *Mux) judge(h hello, err error) Status {
 		return StatusNotServed
 	case m.queueOf(h.protocol) == nil:
 		return StatusUnknownProtocol
-	case !sameCluster(h.cluster, m.cfg.Cluster()):
+	case h.protocol != protocolRemote && !sameCluster(h.cluster, m.cfg.Cluster()):
 		return StatusWrongCluster
 	case h.target != m.cfg.ID:
 		return StatusWrongTarget

@@ -117,6 +117,7 @@ func (s *Security) recheck(conn net.Conn, server bool, established time.Time) er
 type acceptedConn struct {
 	net.Conn
 	client   bool        // the peer's certificate is not a server certificate
+	remote   bool        // the peer is in another datacenter
 	draining atomic.Bool // the TLS settings reject the connection, which will be closed
 }
 

@@ -385,8 +385,9 @@ func (s *Server) receive(stream grpc.ServerStream, conn *serverConn, query bool)
 // apply has the handler carry out a command.
 func (s *Server) apply(stream grpc.ServerStream, head request, command []byte) error {
 	// Some commands are accepted only if forwarded, which a client agent must not claim.
-	head.forwarded = head.forwarded && !connOf(stream.Context()).client
-	result, err := s.handleApply(stream.Context(), head.toApply(command))
+	conn, request := connOf(stream.Context()), head.toApply(command)
+	request.Forwarded, request.Remote = request.Forwarded && !conn.client, conn.remote
+	result, err := s.handleApply(stream.Context(), request)
 	if err == nil && len(result) > MaxBodyBytes {
 		err = resultTooLong(len(result))
 	}
@@ -420,7 +421,8 @@ func (s *Server) query(stream grpc.ServerStream, head request, query []byte) err
 	release := context.AfterFunc(s.stopping, func() { cancel(errStopping) })
 	defer release()
 	request := head.toQuery(query)
-	request.Client = connOf(ctx).client
+	conn := connOf(ctx)
+	request.Client, request.Remote = conn.client, conn.remote
 	err := s.handleQuery(ctx, request, func(r Reply) error { return sendReply(stream, r) })
 	if err != nil {
 		return s.fail(stream, ctx, err)

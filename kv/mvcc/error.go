@@ -42,6 +42,8 @@ const (
 	NotUpgraded Code = 14
 	// Denied says that the token of the request is unknown or lacks a permission.
 	Denied Code = 15
+	// Unreachable says that no server of a known datacenter responds. The request had no effect.
+	Unreachable Code = 16
 )
 
 // Error is an error whose kind survives a trip over the wire or through the

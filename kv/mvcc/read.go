@@ -75,10 +75,12 @@ type WriteOptions struct {
 	Origin Origin
 }
 
-// CheckDatacenter refuses a datacenter that nothing is known of: one that is asked for and
-// is not the agent's own.
+// IsRemote reports whether a request names a datacenter other than the agent's own.
+func IsRemote(asked, own string) bool { return asked != "" && !strings.EqualFold(asked, own) }
+
+// CheckDatacenter returns an error of code [NoPath] if a request names another datacenter.
 func CheckDatacenter(asked, own string) error {
-	if asked == "" || strings.EqualFold(asked, own) {
+	if !IsRemote(asked, own) {
 		return nil
 	}
 	return &Error{Code: NoPath, Text: "No path to datacenter"}
