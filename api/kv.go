@@ -64,10 +64,7 @@ func getKey(c *call) (any, error) {
 		c.tellLife(e)
 	}
 	if c.has("raw") {
-		// A value is whatever somebody wrote: no browser may take it for a page.
-		c.w.Header()["X-Content-Type-Options"] = valueNoSniff
-		c.w.Header()["Content-Security-Policy"] = valueSandbox
-		return plain{http.StatusOK, e.Value}, nil
+		return c.rawValue(e.Value), nil
 	}
 	return entries{e}, nil
 }

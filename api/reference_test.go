@@ -38,6 +38,7 @@ const (
 //	@example PATH [BODY]    defaults to the path of the heading
 //	@token TOKEN            the example's token, if not the management token
 //	@setup PATH             a PUT request to send first
+//	@etcd PATH BODY         a request to send to the etcd gateway first
 //	@save VARIABLE [FIELD]  keeps the response, or a field of it, as $VARIABLE
 //	@order NUMBER           runs the example before (negative) or after the others
 //	@depth NUMBER           abbreviates the response below this depth
@@ -178,7 +179,7 @@ type exampleRunner struct {
 }
 
 func newExampleRunner(t *testing.T) *exampleRunner {
-	c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(`encrypt = "b2xkIGV4YW1wbGUga2V5IQ==" acl { enabled = true default_policy = "allow" }`))
+	c := agenttest.StartCluster(t, 3, 0, agenttest.Etcd(), agenttest.HCL(`encrypt = "b2xkIGV4YW1wbGUga2V5IQ==" acl { enabled = true default_policy = "allow" }`))
 	return &exampleRunner{t, c, c.Servers[0], map[string]string{"ROOT": rootToken, "GOSSIP": c.Servers[1].GossipAddr()}}
 }
 
@@ -203,6 +204,9 @@ func (r *exampleRunner) expand(text string) string {
 func (r *exampleRunner) run(e *endpoint) {
 	if path := e.directives.Get("@setup"); path != "" {
 		r.agent.Put(r.t, r.expand(path), "")
+	}
+	if path, body, ok := strings.Cut(e.directives.Get("@etcd"), " "); ok {
+		r.agent.PostEtcd(r.t, path, body)
 	}
 	path, body, _ := strings.Cut(r.expand(cmp.Or(e.directives.Get("@example"), e.path)), " ")
 	token := r.expand(e.directives.Get("@token"))

@@ -86,6 +86,15 @@ func askedRoutes() []need {
 		{"GET /v1/watch?health=web", "", needs(readNode, readWeb), "web-1"},
 		{"GET /v1/health/summary", "", needs(readNode, readWeb), `"web"`},
 
+		{"GET /v1/etcd/keys?prefix=a", "", needs(acl.Rule{Resource: acl.EtcdKey, Name: "a", Prefix: true, Access: acl.Read}), ""},
+		{"GET /v1/etcd/key?key=a", "", needs(allow(acl.EtcdKey, "a", acl.Read)), ""},
+		{"GET /v1/etcd/leases", "", needs(readOperator), ""},
+		{"GET /v1/etcd/status", "", needs(readOperator), ""},
+		{"GET /v1/zookeeper/children?path=/", "", needs(allow(acl.Znode, "/", acl.Read)), ""},
+		{"GET /v1/zookeeper/node?path=/", "", needs(allow(acl.Znode, "/", acl.Read)), ""},
+		{"GET /v1/zookeeper/sessions", "", needs(readOperator), ""},
+		{"GET /v1/zookeeper/status", "", needs(readOperator), ""},
+
 		{"GET /v1/agent/self", "", needs(readAgent), ""},
 		{"GET /v1/agent/version", "", nil, ""},
 		{"GET /v1/agent/members", "", needs(readNode), "n1"},

@@ -91,6 +91,15 @@ func resources() []route {
 		{pattern: "/v1/health/summary", verbs: get(byState, healthSummary)},
 		{pattern: "/v1/health/service/*", verbs: get(byState, healthService), copies: copyFollowed},
 
+		{pattern: "/v1/etcd/keys", verbs: get(byState, listEtcdKeys)},
+		{pattern: "/v1/etcd/key", verbs: get(byState, readEtcdKey)},
+		{pattern: "/v1/etcd/leases", verbs: get(byState, listEtcdLeases)},
+		{pattern: "/v1/etcd/status", verbs: get(byState, etcdStatus)},
+		{pattern: "/v1/zookeeper/children", verbs: get(byState, listZnodeChildren)},
+		{pattern: "/v1/zookeeper/node", verbs: get(byState, readZnode)},
+		{pattern: "/v1/zookeeper/sessions", verbs: get(byState, listZooKeeperSessions)},
+		{pattern: "/v1/zookeeper/status", verbs: get(byState, zooKeeperStatus)},
+
 		{pattern: "/v1/watch", verbs: get(byState, watchChanges)},
 
 		{pattern: "/v1/agent/self", verbs: get(reading(thisAgent), agentSelf)},

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/kvcmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/runcmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/snapshotcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/storecmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/tlscmd"
 )
 
@@ -23,6 +24,7 @@ func Root() *cli.Command {
 		kvcmd.Commands(),
 		runcmd.Commands(),
 		snapshotcmd.Commands(),
+		storecmd.Commands(),
 		tlscmd.Commands(),
 	)
 }
