@@ -1,7 +1,12 @@
+//go:build unix
+
 package agent_test
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -9,17 +14,25 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// Entries that nothing is found with do not keep the others from being tried, and
-// alone they are attempts that fail.
-func TestJoiningWithProviders(t *testing.T) {
+// The program runs again on each attempt, and a failing entry does not block the others.
+func TestJoinByDiscovery(t *testing.T) {
 	t.Parallel()
-	log := new(buffer)
-	agenttest.StartCluster(t, 1, 1, agenttest.Log(log), agenttest.HCL(`retry_join = ["provider=nowhere tag=x"]`))
-	if !strings.Contains(log.String(), `[ERROR] agent: Cannot look up addresses to join: error="unknown provider \"nowhere\""`) {
-		t.Errorf("the log does not tell:\n%s", log.String())
+	log, inventory := new(buffer), filepath.Join(t.TempDir(), "inventory")
+	server := agenttest.Start(t)
+	runClient(t, clientOptions(t, t.TempDir(), log, fmt.Sprintf(`retry_join = ["exec=false --key=hush", "exec=cat '%s'"]`, inventory)))
+	awaitLog(t, log, "Join cluster failed")
+	if err := os.WriteFile(inventory, []byte(server.GossipAddr()), 0o600); err != nil {
+		t.Fatal(err)
 	}
-	o := raw(t, "retry_join = [\"provider=nowhere\"]\nretry_max = 2\nretry_interval = \"1ms\"")
-	a, err := agent.New(o)
+	awaitLog(t, log, "Join cluster completed")
+	if text := log.String(); !strings.Contains(text, "exec=false <hidden>: the program exited with status 1") || strings.Contains(text, "hush") {
+		t.Errorf("unexpected log:\n%s", text)
+	}
+}
+
+func TestFailedDiscoveryCountsAsAnAttempt(t *testing.T) {
+	t.Parallel()
+	a, err := agent.New(raw(t, "retry_join = [\"exec=true\"]\nretry_max = 2\nretry_interval = \"1ms\""))
 	if err != nil {
 		t.Fatal(err)
 	}

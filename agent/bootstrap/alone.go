@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/discover"
 )
 
 // errBeganBefore says that a server in bootstrap mode finds a cluster.
@@ -45,7 +46,7 @@ func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 		case !b.mayBegin(looked):
 			return errors.New("bootstrap mode is set and join addresses are configured: searching for an existing cluster before bootstrapping")
 		}
-		b.Logger.Info("no existing cluster was found; bootstrapping this server", "retry_join", b.Join, "looked", looked.Round(time.Millisecond))
+		b.Logger.Info("no existing cluster was found; bootstrapping this server", "retry_join", discover.Redact(b.Join), "looked", looked.Round(time.Millisecond))
 		return b.begin()
 	}
 }

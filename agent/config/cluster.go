@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/muster-sd/muster/agent/internal/discover"
 )
 
 // keySizes are the lengths of gossip keys, in bytes: those of AES (FIPS 197).
@@ -46,8 +48,10 @@ func (r *resolver) joinAddresses(path string) []string {
 	for i, text := range r.list(path) {
 		pos := r.in[path].element(i)
 		text = strings.TrimSpace(text)
-		if provider, ok := Provider(text); ok {
-			r.warn(pos, path+": cannot join %q: cloud auto-join is not supported; list the addresses, or a DNS name that resolves to them", "provider="+shorten(provider))
+		if discover.IsEntry(text) {
+			if err := discover.Check(text); err != nil {
+				r.warn(pos, path+": cannot join %q: %v", shorten(discover.Label(text)), err)
+			}
 			out = append(out, text)
 			continue
 		}
@@ -84,15 +88,13 @@ func isJoinAddress(text string) bool {
 	return host != "" && !strings.ContainsAny(host, "/[],;")
 }
 
-// Provider returns the name of the provider that an entry of a list of addresses
-// to join asks for them, if it does.
-func Provider(text string) (name string, ok bool) {
-	for word := range strings.FieldsSeq(text) {
-		if name, ok := strings.CutPrefix(word, "provider="); ok {
-			return name, true
-		}
-	}
-	return "", false
+// Provider returns the cloud provider that a join entry names, if any.
+func Provider(text string) (name string, ok bool) { return discover.Provider(text) }
+
+// isJoinKey reports whether a key's values may be discovery entries, which can contain credentials.
+func isJoinKey(path string) bool {
+	path = strings.ToLower(path)
+	return strings.HasPrefix(path, "retry_join") || strings.HasPrefix(path, "start_join")
 }
 
 // gossip resolves what members of the pool say to each other, and how.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/discover"
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/health/check"
 )
@@ -101,17 +102,20 @@ func change(key *Key, old, new File) Change {
 	if key.Secret {
 		return Change{key.Path, "the value changed"}
 	}
-	return Change{key.Path, fmt.Sprintf("from %s to %s", old[key.Path].show(), new[key.Path].show())}
+	return Change{key.Path, fmt.Sprintf("from %s to %s", old[key.Path].show(key), new[key.Path].show(key))}
 }
 
 // show returns the value for people, cut if it is long.
-func (s setting) show() string {
+func (s setting) show(key *Key) string {
 	switch v := s.value.(type) {
 	case nil:
 		return "unset"
 	case string:
 		return fmt.Sprintf("%q", shorten(v))
 	case []string:
+		if isJoinKey(key.Path) {
+			v = discover.Redact(v)
+		}
 		return shorten(fmt.Sprintf("%q", v))
 	}
 	return shorten(strings.TrimPrefix(fmt.Sprint(s.value), "map"))

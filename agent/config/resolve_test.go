@@ -543,7 +543,7 @@ func TestWarnings(t *testing.T) {
 		{`retry_join_wan = ["10.0.0.1"]`, `1:18: retry_join_wan has no effect: multiple datacenters are not supported yet`},
 		{`start_join_wan = ["10.0.0.1"]`, `1:18: start_join_wan (a deprecated alias of retry_join_wan) has no effect: multiple datacenters are not supported yet`},
 		{`start_join = ["10.0.0.1"]`, `1:14: start_join is deprecated: use retry_join`},
-		{`retry_join = ["provider=aws tag_key=x"]`, `1:15: retry_join: cannot join "provider=aws"`},
+		{`retry_join = ["exec="]`, `1:15: retry_join: cannot join "exec="`},
 		{`bootstrap_expect = 2`, `1:20: bootstrap_expect = 2 provides no fault tolerance`},
 		{`bootstrap_expect = 4`, `1:20: bootstrap_expect = 4 tolerates no more failures than 3 servers do`},
 		{`bootstrap_expect = 0, bootstrap = true`, `1:35: bootstrap = true lets this server elect itself`},

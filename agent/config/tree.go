@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/agent/internal/discover"
 	"github.com/muster-sd/muster/catalog/syntax"
 )
 
@@ -225,12 +226,24 @@ func buildTree(file, format string, text []byte) (*node, error) {
 		return v.Err
 	})
 	if invalid, ok := errors.AsType[*syntax.Error](err); ok {
-		return nil, positionError{at(invalid.Pos), invalid.Text}
+		return nil, positionError{at(invalid.Pos), syntaxMessage(invalid, text)}
 	}
 	if err != nil {
 		return nil, err
 	}
 	return stack[0], nil
+}
+
+// syntaxMessage returns the message of a syntax error in text, unless it could quote the
+// credentials of a discovery entry.
+func syntaxMessage(err *syntax.Error, text []byte) string {
+	number := 0
+	for line := range bytes.Lines(text) {
+		if number++; number == err.Pos.Line && discover.Mentions(string(line)) {
+			return `invalid syntax; check the commas, and write quotes inside a string as \" (the text is not shown because it may contain credentials)`
+		}
+	}
+	return err.Text
 }
 
 // shorten truncates a value for an error message.

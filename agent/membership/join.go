@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/discover"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -47,12 +48,16 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 		wait = min(firstRetry, c.RetryInterval)
 	}
 	for attempt := 1; ; attempt++ {
+		addresses, lookupErr := discover.Resolve(ctx, c.RetryJoin)
+		if lookupErr != nil && ctx.Err() == nil {
+			j.Logger.Error("Cannot look up addresses to join", "error", lookupErr)
+		}
 		n, err := 0, errNothingToJoin
-		if addresses := known(c.RetryJoin, j.Logger); len(addresses) > 0 {
+		if len(addresses) > 0 {
 			n, err = j.Inspector.Members.Join(ctx, addresses)
 		}
 		if attempt == 1 {
-			searched(err)
+			searched(errors.Join(err, lookupErr))
 		}
 		// The list may name this agent's own address, which always answers.
 		if n > 0 && !gossip.IsRefusal(err) {
@@ -76,21 +81,6 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 
 // errNothingToJoin says that an attempt had nobody to ask.
 var errNothingToJoin = errors.New("no retry_join entry resolves to an address")
-
-// known returns the entries of a list of addresses that are some. Those that ask a
-// provider for addresses are an error in the log with each attempt, since they
-// look as if they worked.
-func known(entries []string, log *slog.Logger) []string {
-	var out []string
-	for _, entry := range entries {
-		if name, ok := config.Provider(entry); ok {
-			log.Error("Cannot look up addresses to join", "error", fmt.Sprintf("unknown provider %q", name))
-			continue
-		}
-		out = append(out, entry)
-	}
-	return out
-}
 
 // Join makes the agent a member of the pool that an address belongs to.
 func (j *Joiner) Join(ctx context.Context, address string, wan bool) error {

@@ -1,0 +1,143 @@
+// Package discover resolves the discovery entries of retry_join and retry_join_wan by running
+// external programs, which keeps cloud SDKs out of the binary. Entries may contain
+// credentials, so errors identify them only by their [Label].
+package discover
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/health/check"
+)
+
+// Resolve returns the plain addresses among entries, followed by those that the discovery
+// entries yield. The error covers the entries that failed; the addresses are valid regardless.
+func Resolve(ctx context.Context, entries []string) (addresses []string, err error) {
+	found, errs := make([][]string, len(entries)), make([]error, len(entries))
+	slots := make(chan struct{}, maxParallel)
+	var group sync.WaitGroup
+	for i, entry := range entries {
+		if !IsEntry(entry) {
+			addresses = append(addresses, entry)
+			continue
+		}
+		slots <- struct{}{}
+		group.Go(func() {
+			defer func() { <-slots }()
+			if found[i], errs[i] = lookUp(ctx, entry); errs[i] != nil {
+				errs[i] = fmt.Errorf("%s: %w", Label(entry), errs[i])
+			}
+		})
+	}
+	group.Wait()
+	return append(addresses, sample(slices.Concat(found...))...), errors.Join(errs...)
+}
+
+// sample removes duplicates, and picks maxAddresses at random if more remain.
+func sample(addresses []string) []string {
+	slices.Sort(addresses)
+	addresses = slices.Compact(addresses)
+	if len(addresses) <= maxAddresses {
+		return addresses
+	}
+	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	return addresses[:maxAddresses]
+}
+
+// lookUp runs the program of a discovery entry.
+func lookUp(ctx context.Context, entry string) ([]string, error) {
+	args, err := command(entry)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the program did not finish within %v", timeout))
+	defer cancel()
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	stdout, stderr := &output{abort: abort}, &output{abort: abort}
+	code, err := (&check.Command{Args: args}).Run(ctx, nil, stdout, stderr)
+	switch {
+	case ctx.Err() != nil:
+		return nil, context.Cause(ctx)
+	case err != nil:
+		return nil, fmt.Errorf("cannot run the program: %w", err)
+	case code < 0:
+		return nil, errors.New("the program was terminated by a signal")
+	case code > 0:
+		return nil, fmt.Errorf("the program exited with status %d (%s)", code, excerpt(stderr.lastLine(), entry))
+	}
+	return parse(stdout.data, entry)
+}
+
+// output collects one stream of a program, and aborts the program at maxOutput.
+type output struct {
+	data  []byte
+	abort context.CancelCauseFunc
+}
+
+// Write implements [io.Writer].
+func (o *output) Write(p []byte) (int, error) {
+	if len(o.data)+len(p) > maxOutput {
+		err := fmt.Errorf("the program's output exceeds the limit of %d bytes", maxOutput)
+		o.abort(err)
+		return 0, err
+	}
+	o.data = append(o.data, p...)
+	return len(p), nil
+}
+
+// lastLine returns the last line with its indented continuation lines.
+func (o *output) lastLine() string {
+	lines := bytes.Split(bytes.TrimSpace(o.data), []byte("\n"))
+	for i, line := range slices.Backward(lines) {
+		if len(line) > 0 && line[0] != ' ' && line[0] != '\t' {
+			return string(bytes.Join(lines[i:], []byte(" ")))
+		}
+	}
+	return "no error output"
+}
+
+// parse returns the addresses in a program's output. One invalid word rejects all of it,
+// because the other words of a message would pass as host names.
+func parse(raw []byte, entry string) ([]string, error) {
+	text, err := charset.Decode(raw)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the program's output: %w", err)
+	}
+	words := strings.Fields(string(text))
+	if len(words) == 0 {
+		return nil, errors.New("the program printed no addresses")
+	}
+	for _, word := range words {
+		if !isAddress(word) {
+			return nil, fmt.Errorf("the program must print addresses separated by whitespace, but printed %q", excerpt(word, entry))
+		}
+	}
+	return words, nil
+}
+
+// isAddress reports whether word is an IP address or a host name, with an optional port.
+func isAddress(word string) bool {
+	if host, port, err := net.SplitHostPort(word); err == nil {
+		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+			return false
+		}
+		word = host
+	}
+	if _, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(word, "["), "]")); err == nil {
+		return true
+	}
+	const maxHostName = 254 // RFC 1035, with a trailing dot
+	return word != "" && len(word) <= maxHostName &&
+		!strings.ContainsFunc(word, func(r rune) bool { return isSeparator(r) && !strings.ContainsRune("._-", r) })
+}

@@ -1,0 +1,125 @@
+package discover
+
+import (
+	"errors"
+	"os/exec"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/muster-sd/muster/health/check"
+)
+
+const (
+	execPrefix     = "exec="
+	providerPrefix = "provider="
+	hidden         = "<hidden>"
+)
+
+var errNotInstalled = errors.New(`cloud auto-join requires the program "discover" on the agent's PATH; ` +
+	`install it with: go install github.com/hashicorp/go-discover/cmd/discover@latest`)
+
+// Mentions reports whether text, such as a line of a file, may contain a discovery entry.
+func Mentions(text string) bool {
+	return strings.Contains(text, execPrefix) || strings.Contains(text, providerPrefix)
+}
+
+// IsEntry reports whether a join entry is a discovery entry, as opposed to an address or an
+// address template. Misspelled entries count, so that their credentials are not resolved and
+// logged as host names.
+func IsEntry(entry string) bool {
+	return Mentions(entry) || strings.Contains(entry, "=") && !strings.Contains(entry, "{{")
+}
+
+// Provider returns the provider that an entry names.
+func Provider(entry string) (name string, ok bool) {
+	for word := range strings.FieldsSeq(entry) {
+		if name, ok := strings.CutPrefix(word, providerPrefix); ok {
+			return name, true
+		}
+	}
+	return "", false
+}
+
+// Check returns the reason why a discovery entry cannot work on this host. It runs nothing.
+func Check(entry string) error {
+	_, err := command(entry)
+	return err
+}
+
+// command returns the program and arguments for a discovery entry.
+func command(entry string) ([]string, error) {
+	if line, ok := strings.CutPrefix(entry, execPrefix); ok {
+		if strings.TrimSpace(line) == "" {
+			return nil, errors.New("the command is empty")
+		}
+		return check.Shell(line), nil
+	}
+	if name, _ := Provider(entry); name == "" {
+		return nil, errors.New(`expected an address, "exec=COMMAND" or "provider=NAME KEY=VALUE ..."`)
+	}
+	path, err := exec.LookPath("discover")
+	if err != nil {
+		return nil, errNotInstalled
+	}
+	// The program parses the quoting itself. Its -q flag would also suppress errors.
+	return []string{path, "addrs", entry}, nil
+}
+
+// Redact returns the [Label] of each entry.
+func Redact(entries []string) []string {
+	out := make([]string, len(entries))
+	for i, entry := range entries {
+		out[i] = Label(entry)
+	}
+	return out
+}
+
+// Label identifies a join entry without credentials. Of a discovery entry, only the name of
+// the provider or program remains.
+func Label(entry string) string {
+	if !IsEntry(entry) {
+		return entry
+	}
+	entry = strings.TrimSpace(entry)
+	prefix := providerPrefix
+	name, ok := Provider(entry)
+	if line, isExec := strings.CutPrefix(entry, execPrefix); isExec {
+		prefix, name = execPrefix, strings.TrimSpace(line)
+	} else if !ok {
+		return hidden
+	}
+	name = strings.TrimLeft(name, `"'`)
+	if end := strings.IndexFunc(name, func(r rune) bool { return isSeparator(r) && !strings.ContainsRune("/._-", r) }); end >= 0 {
+		name = name[:end]
+	}
+	if prefix+name == entry {
+		return entry
+	}
+	return prefix + name + " " + hidden
+}
+
+func isSeparator(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+
+// excerpt returns the start of a program's output without the words that repeat a part of its
+// entry. It compares alphanumeric fragments, which survive quoting and URL encoding.
+func excerpt(output, entry string) string {
+	public := strings.FieldsFunc(Label(entry), isSeparator)
+	secrets := slices.DeleteFunc(strings.FieldsFunc(entry, isSeparator), func(s string) bool { return slices.Contains(public, s) })
+	var words []string
+	size := 0
+	for word := range strings.FieldsSeq(output) {
+		fragments := strings.FieldsFunc(word, isSeparator)
+		if slices.ContainsFunc(secrets, func(secret string) bool {
+			return slices.Contains(fragments, secret) || len(secret) >= minFragment && strings.Contains(word, secret)
+		}) {
+			word = hidden
+		}
+		if size += len(word) + 1; size > maxExcerpt {
+			words = append(words, "...")
+			break
+		}
+		words = append(words, word)
+	}
+	return strings.Join(words, " ")
+}

@@ -1,0 +1,21 @@
+package discover
+
+import "time"
+
+const (
+	// timeout bounds one lookup. Cloud APIs normally respond within seconds.
+	timeout = 30 * time.Second
+	// maxOutput is the limit, in bytes, of each output stream of a program. It fits 20,000
+	// IPv6 addresses.
+	maxOutput = 1 << 20
+	// maxAddresses is the number of discovered addresses that one attempt uses. A tag may match
+	// a whole fleet, and one member is enough to join it.
+	maxAddresses = 256
+	// maxParallel is the number of programs that run at once.
+	maxParallel = 8
+	// maxExcerpt is the length, in bytes, of program output that an error quotes.
+	maxExcerpt = 400
+	// minFragment is the length from which a part of a credential is also recognized inside
+	// a longer word. Shorter parts occur there by chance.
+	minFragment = 4
+)
