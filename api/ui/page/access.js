@@ -8,7 +8,7 @@ import { Choice, Problem, Rows, Search, Split, Status, matches, useWork } from '
 import { useDenied } from './rights.js';
 import { go, link } from './route.js';
 
-const resources = ['key', 'service', 'node', 'session', 'query', 'event', 'agent', 'operator', 'keyring', 'acl'];
+const resources = ['key', 'etcd_key', 'znode', 'service', 'node', 'session', 'query', 'event', 'agent', 'operator', 'keyring', 'acl'];
 const nameless = ['operator', 'keyring', 'acl'];
 
 export function Access({ name, query }) {

@@ -6,15 +6,15 @@ import { useHeard, useLive, usePolled } from './live.js';
 import { Question, keys } from './parts.js';
 import { link, useRoute } from './route.js';
 import { Access } from './access.js';
-import { Keys } from './keys.js';
 import { Nodes } from './nodes.js';
 import { Past } from './past.js';
 import { Servers } from './servers.js';
 import { Services } from './services.js';
 import { Sessions } from './sessions.js';
+import { Stores } from './stores.js';
 import { span, useNow } from './words.js';
 
-const views = { services: ['Services', Services], nodes: ['Nodes', Nodes], keys: ['Keys', Keys], sessions: ['Sessions', Sessions], servers: ['Servers', Servers], access: ['ACLs', Access] };
+const views = { services: ['Services', Services], nodes: ['Nodes', Nodes], keys: ['Keys', Stores], sessions: ['Sessions', Sessions], servers: ['Servers', Servers], access: ['ACLs', Access] };
 
 // State shows the connection status.
 function State() {

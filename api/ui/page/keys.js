@@ -36,7 +36,7 @@ function useTree(opened) {
   return [rows, root];
 }
 
-export function Keys({ name, query }) {
+export function Keys({ name, query, selector }) {
   const [search, find] = useState('');
   const isDraft = useDrafts();
   const [opened, open] = useState(new Set(parentsOf(name)));
@@ -58,7 +58,7 @@ export function Keys({ name, query }) {
     else if (event.key === 'ArrowLeft') move(tree.findIndex((r) => r.key === parentsOf(row.key).at(-1)));
   };
   const rows = found || tree;
-  const list = html`
+  const list = html`${selector}
     <${Search} value=${search} onInput=${find} label="Search all keys" />
     <div class="bar"><span class="quiet">${found ? count(found.length, 'key') : ''}</span><a class="button" href=${link('keys', name.endsWith('/') ? name : parentsOf(name).at(-1) || '', { new: '' })}>New key</a></div>
     <${Rows} tree rows=${rows} current=${name} label="Keys" href=${(r) => link('keys', r.key)} onKey=${onKey}
@@ -115,6 +115,12 @@ export function Value({ bytes, text }) {
   const shown = text === null ? dump(whole ? bytes : bytes.subarray(0, shownBytes)) : whole ? text : text.slice(0, shownText);
   return html`<pre class="value" tabindex="0" aria-label="Value">${shown}</pre>
     ${cut && html`<p class="quiet">Truncated; the full value is ${size(bytes.length)}. <button type="button" onClick=${() => all(true)}>Show all</button></p>`}`;
+}
+
+// StoredValue renders a read-only value from the API.
+export function StoredValue({ name, base64 }) {
+  const value = fromBase64(base64);
+  return html`<${Value} bytes=${value} text=${asText(value)} />${value.length > 0 && html`<div class="buttons"><${Download} name=${name} value=${value} /></div>`}`;
 }
 
 function Download({ name, value }) {

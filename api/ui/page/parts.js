@@ -116,14 +116,14 @@ export const Choice = ({ label, options, value, onChange, children }) => html`<d
 export const Split = ({ open, list, children }) => html`<div class="split ${open ? 'open' : ''}"><section class="list">${list}</section><section class="detail">${children}</section></div>`;
 
 // Head renders the detail pane's title, and takes the focus after keyboard navigation.
-export function Head({ view, name, kind, children }) {
+export function Head({ view, query, name, kind, children }) {
   const title = useRef();
   useEffect(() => {
     if (document.activeElement?.matches('.rows a, body')) title.current.focus({ preventScroll: true });
     title.current.closest('.detail').scrollTop = 0;
   }, [name]);
   return html`<header class="head">
-    <a class="back" href=${link(view)}>All ${view.split('/').at(-1)}</a>
+    <a class="back" href=${link(view, '', query)}>All ${view.split('/').at(-1)}</a>
     <h1 ref=${title} tabindex="-1"><span class="unseen">${kind} </span>${name}</h1>
     ${children}
   </header>`;
