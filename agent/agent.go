@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,6 +26,7 @@ import (
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/store"
+	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/jobs"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/listen"
@@ -106,6 +108,7 @@ type Agent struct {
 	self      atomic.Pointer[catalog.Node]
 	network   Network
 	pool      *gossip.Pool
+	wan       *wan.Pool
 	cluster   *membership.Cluster
 	events    *events.Log
 	members   *membership.Members
@@ -181,6 +184,7 @@ func New(o Options) (*Agent, error) {
 		a.openSockets,
 		a.openProtocols,
 		a.openPool,
+		a.openWAN,
 		a.openCalls,
 		a.openConsensus,
 		a.openServer,
@@ -396,7 +400,7 @@ func (a *Agent) openLocal() error {
 	}
 	a.local = registry
 	a.describer = &self.Describer{
-		Config: c, Pool: a.members, Replica: a.replica, Autopilot: &a.autopilot, Sessions: &a.sessions, Local: registry, Copies: &a.copied, Certs: a.certs, Node: a.self.Load,
+		Config: c, Pool: a.members, WAN: a.wan, Replica: a.replica, Autopilot: &a.autopilot, Sessions: &a.sessions, Local: registry, Copies: &a.copied, Certs: a.certs, Node: a.self.Load,
 		Debug: func() bool { return a.reload.running.Load().EnableDebug },
 	}
 	return registry.Load(c.Services, c.Checks)
@@ -430,6 +434,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		back.start("bootstrap", untilStopped(a.bootstrap.Run))
 	}
 	back.start("gossip", a.pool.Run)
+	if a.wan.Err() == nil {
+		back.start("WAN pool", a.wan.Run)
+	}
 	back.start("join", untilStopped(a.join))
 	back.start("members", func(ctx context.Context) error {
 		return a.members.Follow(ctx, a.local, a.rpcClient.Forget, a.autopilot.Meet)
@@ -491,7 +498,10 @@ func (a *Agent) Run(ctx context.Context) error {
 			departure.Pause(context.WithoutCancel(ctx))
 			return nil
 		}
+		var leaving sync.WaitGroup
+		leaving.Go(func() { a.wan.Leave(context.WithoutCancel(ctx)) })
 		departure.Run(context.WithoutCancel(ctx))
+		leaving.Wait()
 		a.life.departed.come()
 		return nil
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/events"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/jobs"
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -76,6 +77,7 @@ func (a *Agent) openPool() error {
 		Logger:           a.part("gossip"),
 	}
 	a.advertiseProtocols(cfg.Self)
+	delete(cfg.Self.Tags, wan.PortTag) // until the port is bound
 	if a.network.GossipAddr.IsValid() {
 		cfg.Bind = a.network.GossipAddr
 	}

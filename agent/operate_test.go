@@ -13,7 +13,7 @@ import (
 
 func TestMembersThatALoneServerKnows(t *testing.T) {
 	log := &buffer{}
-	a := agenttest.Start(t, agenttest.Log(log))
+	a := agenttest.Start(t, agenttest.WAN(), agenttest.Log(log))
 	put := func(path string) answer { return do(t, http.MethodPut, a.URL("/v1/agent/"+path), "") }
 	var self struct {
 		DebugConfig struct{ SerfAdvertiseAddrLAN string }

@@ -21,7 +21,7 @@ import (
 func (a *Agent) openServer() error {
 	c := a.config
 	a.inspector = &membership.Inspector{Members: a.members, Node: a.node, Call: a.forward.Call, Logger: a.part("server")}
-	a.joiner = &membership.Joiner{Config: c, Inspector: a.inspector, Logger: a.logger}
+	a.joiner = &membership.Joiner{Config: c, Inspector: a.inspector, WAN: a.wan, Logger: a.logger}
 	a.keepalive = &membership.Keepalive{
 		Members: a.members, Server: c.Server, Servers: a.forward.Servers, Calls: a.rpcClient, Closing: a.life.closing.came,
 		Renewed: make(chan struct{}, 1),

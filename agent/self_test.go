@@ -1,7 +1,6 @@
 package agent_test
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -37,7 +36,7 @@ func TestStatsHaveTheKeysThatScriptsRead(t *testing.T) {
 		" snapshot_version_max snapshot_version_min state term"
 	want["consul"] = "acl known_servers server"
 
-	c := agenttest.StartCluster(t, 1, 1, agenttest.HCL(`encrypt = "cg8StVXbQJ0gPvMd9o7yrg=="`))
+	c := agenttest.StartCluster(t, 1, 1, agenttest.WAN(), agenttest.HCL(`encrypt = "cg8StVXbQJ0gPvMd9o7yrg=="`))
 	for _, side := range []struct {
 		agent *agenttest.Agent
 		want  map[string]string
@@ -59,8 +58,7 @@ func TestStatsHaveTheKeysThatScriptsRead(t *testing.T) {
 func TestStatsOfThePools(t *testing.T) {
 	t.Parallel()
 	c := agenttest.StartCluster(t, 1, 2, agenttest.HCL(`encrypt = "cg8StVXbQJ0gPvMd9o7yrg=="
-		advertise_addr_wan = "203.0.113.7"
-		ports { serf_wan = 9302 }`))
+		advertise_addr_wan = "203.0.113.7"`), agenttest.WAN())
 	server := c.Servers[0]
 	before := stats(t, server)
 	for group, members := range map[string]string{"serf_lan": "3", "serf_wan": "1"} {
@@ -92,32 +90,11 @@ func TestStatsOfThePools(t *testing.T) {
 	if err := server.GetJSON(t.Context(), "/v1/agent/members?wan=1", &wan); err != nil {
 		t.Fatal(err)
 	}
-	if len(wan) != 1 || wan[0].Name != "s1.dc1" || wan[0].Addr != "203.0.113.7" || wan[0].Port != 9302 || wan[0].Status != 1 || wan[0].Tags["wan_join_port"] != "9302" {
+	if len(wan) != 1 || wan[0].Name != "s1.dc1" || wan[0].Addr != "203.0.113.7" || fmt.Sprint("127.0.0.1:", wan[0].Port) != server.WANAddr() || wan[0].Status != 1 || wan[0].Tags["wan_join_port"] != fmt.Sprint(wan[0].Port) {
 		t.Errorf("between datacenters there are %+v", wan)
 	}
 	// A client agent is in no pool across datacenters.
 	if err := c.Clients[0].GetJSON(t.Context(), "/v1/agent/members?wan=1", &wan); err != nil || len(wan) != 0 {
 		t.Errorf("%+v %v", wan, err)
 	}
-}
-
-// Each server knows by the catalog where the others are for other datacenters.
-func TestMembersBetweenDatacentersHaveTheirOwnAddresses(t *testing.T) {
-	t.Parallel()
-	c := agenttest.StartCluster(t, 2, 0, agenttest.Each(func(name string) []agenttest.Option {
-		return []agenttest.Option{agenttest.HCL(`advertise_addr_wan = "203.0.113.` + name[1:] + `"
-			ports { serf_wan = 9302 }`)}
-	}))
-	c.Eventually("both are listed", func() error {
-		for _, a := range c.Servers {
-			_, got, err := a.Do(t.Context(), "GET", "/v1/agent/members?wan=1", nil)
-			if err != nil {
-				return err
-			}
-			if strings.Count(got, `"Port":9302`) != 2 || !strings.Contains(got, `"Addr":"203.0.113.1"`) || !strings.Contains(got, `"Addr":"203.0.113.2"`) {
-				return errors.New(got)
-			}
-		}
-		return nil
-	})
 }

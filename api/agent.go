@@ -69,11 +69,11 @@ func newMember(m Member) *member {
 }
 
 // agentMembers lists the agents that gossip knows. With wan these are the
-// servers, as other datacenters would know them.
+// servers of all datacenters.
 func agentMembers(c *call) (any, error) {
 	wan, segment := c.value("wan") != "", c.value("segment")
 	switch {
-	case wan && segment != "":
+	case wan && segment != "" && segment != "_all":
 		return nil, badRequest(textWANSegment)
 	case segment != "" && segment != "_all":
 		return nil, refuse(http.StatusInternalServerError, textNoSegments)
@@ -90,8 +90,11 @@ func agentMembers(c *call) (any, error) {
 	if wan {
 		members = c.h.Agent.MembersWAN
 	}
-	out := []*member{}
-	for _, m := range members() {
+	all, out := members(), []*member{}
+	if wan && all == nil {
+		out = nil // this agent is not in a WAN pool
+	}
+	for _, m := range all {
 		name := m.Name
 		if wan { // there its datacenter stands behind it
 			name = strings.TrimSuffix(name, "."+m.Tags["dc"])

@@ -7,6 +7,7 @@
 package agenttest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -48,6 +49,10 @@ type settings struct {
 	log    io.Writer
 	// protocols are the keys in the ports block that still need a port.
 	protocols []string
+	// wan opens the WAN gossip port, which is wanPort once the agent has run.
+	wan        bool
+	wanPort    int
+	datacenter string
 	// The rest is for clusters.
 	client    bool
 	expect    int      // how many servers begin the cluster; zero is this one alone
@@ -238,7 +243,7 @@ func (s *settings) load(http, dns, server string, fragments []string) (*config.C
 		`bind_addr = "127.0.0.1"`,
 		`client_addr = "127.0.0.1"`,
 		`performance { raft_multiplier = 1 }`,
-		fmt.Sprintf(`ports { http = %s dns = %s server = %s }`, http, dns, server),
+		fmt.Sprintf(`ports { http = %s dns = %s server = %s serf_wan = %d }`, http, dns, server, cmp.Or(s.wanPort, -1)),
 	}}
 	if s.folder != "" {
 		sources.HCL = append(sources.HCL, `data_dir = `+strconv.Quote(s.folder))
@@ -278,6 +283,9 @@ func (a *Agent) run() {
 		HCL(fmt.Sprintf("ports { %s = %d }", name, Ports(a.t, 1)[0]))(&a.settings)
 	}
 	a.settings.protocols = nil
+	if a.settings.wan && a.settings.wanPort == 0 {
+		a.settings.wanPort = Ports(a.t, 1)[0]
+	}
 	sockets := openSockets(a.t, a.settings.ports)
 	if web, dns := sockets.HTTP[0].Addr().String(), sockets.DNSPackets[0].LocalAddr().String(); web != a.HTTP || dns != a.DNS {
 		a.HTTP, a.DNS = web, dns // they stay as they are while somebody may read them
@@ -291,7 +299,7 @@ func (a *Agent) run() {
 		network.GossipAddr = netip.MustParseAddrPort(p.gossip)
 	}
 	if n := a.settings.net; n != nil {
-		network.Gossip, network.Dial = n, n.dialer(a.Name)
+		network.Gossip, network.Dial = n, n.dialer(a.netName())
 	}
 	if c := a.settings.clock; c != nil {
 		network.Now = c.Now
@@ -319,7 +327,7 @@ func (a *Agent) run() {
 		a.t.Fatalf("cannot create the agent: %v", err)
 	}
 	if n := a.settings.net; n != nil {
-		n.name(a.Name, a.GossipAddr(), a.ServerAddr())
+		n.name(a.netName(), a.GossipAddr(), a.ServerAddr(), a.WANAddr())
 	}
 }
 

@@ -72,7 +72,12 @@ func StartCluster(t testing.TB, servers, clients int, options ...Option) *Cluste
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("the seed of the network is %d", seed)
-	c := &Cluster{Net: NewNet(seed), t: t}
+	return startCluster(t, NewNet(seed), servers, clients, options)
+}
+
+func startCluster(t testing.TB, network *Net, servers, clients int, options []Option) *Cluster {
+	t.Helper()
+	c := &Cluster{Net: network, t: t}
 	for i := range servers {
 		c.Servers = append(c.Servers, c.make(fmt.Sprintf("s%d", i+1), false, servers, options))
 	}

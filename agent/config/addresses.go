@@ -303,7 +303,7 @@ func (r *resolver) listeners() {
 	}{
 		{"server RPC", "ports.server", c.BindAddr, c.Ports.Server},
 		{"LAN gossip", "ports.serf_lan", c.SerfLANAddr, c.Ports.SerfLAN},
-		{"WAN gossip", "ports.serf_wan", r.wan, c.Ports.SerfWAN},
+		{"WAN gossip", "ports.serf_wan", c.WAN.BindAddr, c.Ports.SerfWAN},
 	} {
 		if l.ip.IsValid() && l.port > 0 {
 			all = append(all, listener{l.what, l.path, netip.AddrPortFrom(l.ip, uint16(l.port))})

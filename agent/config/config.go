@@ -78,6 +78,7 @@ type Config struct {
 	SerfLANAddr           netip.Addr     // where gossip listens
 	SerfLANAllowed        []netip.Prefix // empty is everywhere
 	GossipLAN             GossipTiming
+	WAN                   WAN
 	// DisableCoordinates has nobody told where nodes stand in the network.
 	DisableCoordinates bool
 
@@ -186,7 +187,7 @@ func (c *Config) Place(path string) string {
 	return ""
 }
 
-// GossipTiming are the settings of gossip_lan.
+// GossipTiming are the settings of gossip_lan or gossip_wan.
 type GossipTiming struct {
 	GossipInterval time.Duration
 	ProbeInterval  time.Duration

@@ -54,6 +54,8 @@ telemetry {
 
 retry_interval        = "30s"
 reconnect_timeout     = "72h"
+retry_interval_wan    = "30s"
+reconnect_timeout_wan = "72h"
 server_rejoin_age_max = "168h"
 
 encrypt_verify_incoming = true
@@ -65,6 +67,15 @@ gossip_lan {
   probe_interval  = "1s"
   probe_timeout   = "500ms"
   suspicion_mult  = 4
+  retransmit_mult = 4
+}
+
+gossip_wan {
+  gossip_interval = "500ms"
+  gossip_nodes    = 3
+  probe_interval  = "5s"
+  probe_timeout   = "3s"
+  suspicion_mult  = 6
   retransmit_mult = 4
 }
 

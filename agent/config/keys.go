@@ -119,7 +119,7 @@ var tlsVersions = []string{"TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3
 // joining, DNS, HTTP, checks, misc, gossip, Raft, limits, logging, access control
 // in keys_acl.go, TLS in keys_tls.go, the keys of services and checks in
 // keys_definitions.go, and what old files have.
-var keys = slices.Concat(agentKeys, aclKeys, tlsKeys, protocolKeys, laterKeys, definitionKeys, removedKeys)
+var keys = slices.Concat(agentKeys, wanKeys, aclKeys, tlsKeys, protocolKeys, laterKeys, definitionKeys, removedKeys)
 
 // agentKeys are the keys that have an effect, and those beside them that people
 // look for in the same place.

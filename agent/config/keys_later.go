@@ -16,16 +16,7 @@ var laterKeys = []Key{
 	{Path: "reporting.license", Type: Object},
 	{Path: "reporting.license.enabled", Type: Bool, Support: Enterprise},
 
-	// Addresses.
-	{Path: "serf_wan", Type: String, Flag: "serf-wan-bind", Usage: "`address` to bind for WAN gossip", Support: Later, Note: oneDatacenter},
-	{Path: "serf_wan_allowed_cidrs", Type: Strings, Flag: "serf-wan-allowed-cidrs", Usage: "`CIDR` block from which WAN gossip is accepted; may be repeated",
-		Support: Later, Note: oneDatacenter + ", so no WAN gossip is accepted"},
-
 	// Joining.
-	{Path: "retry_join_wan", Type: Strings, Flag: "retry-join-wan", Usage: "`address` of a server to join in another datacenter; may be repeated", Support: Later, Note: oneDatacenter},
-	{Path: "retry_interval_wan", Type: Duration, Flag: "retry-interval-wan", Usage: "`duration` between WAN join attempts", Support: Later, Note: oneDatacenter},
-	{Path: "retry_max_wan", Type: Int, Range: natural, Flag: "retry-max-wan", Usage: "maximum `number` of WAN join attempts; 0 means unlimited", Support: Later, Note: oneDatacenter},
-	{Path: "reconnect_timeout_wan", Type: Duration, Support: Later, Note: oneDatacenter},
 	{Path: "primary_gateways", Type: Strings, Flag: "primary-gateway", Usage: "`address` of a mesh gateway; not supported", Support: Mesh},
 	{Path: "primary_gateways_interval", Type: Duration, Support: Mesh},
 	{Path: "auto_config", Type: Object},
@@ -82,15 +73,6 @@ var laterKeys = []Key{
 	{Path: "default_intention_policy", Type: String, Support: Mesh},
 	{Path: "cloud", Type: Any, Support: Enterprise},
 	{Path: "snapshot_agent", Type: Any, Support: Enterprise},
-
-	// Gossip.
-	{Path: "gossip_wan", Type: Object},
-	{Path: "gossip_wan.gossip_interval", Type: Duration, Support: Later, Note: oneDatacenter},
-	{Path: "gossip_wan.gossip_nodes", Type: Int, Support: Later, Note: oneDatacenter},
-	{Path: "gossip_wan.probe_interval", Type: Duration, Support: Later, Note: oneDatacenter},
-	{Path: "gossip_wan.probe_timeout", Type: Duration, Support: Later, Note: oneDatacenter},
-	{Path: "gossip_wan.suspicion_mult", Type: Int, Support: Later, Note: oneDatacenter},
-	{Path: "gossip_wan.retransmit_mult", Type: Int, Support: Later, Note: oneDatacenter},
 
 	// Autopilot.
 	{Path: "autopilot.redundancy_zone_tag", Type: String, Support: Enterprise},

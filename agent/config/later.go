@@ -7,12 +7,6 @@ import (
 // later checks the values of keys that have no effect yet, so that a file that
 // is right today still is on the day when they get one.
 func (r *resolver) later() {
-	if ip := r.address("serf_wan"); r.text("serf_wan") == "" {
-		r.wan = r.out.BindAddr
-	} else {
-		r.wan = ip
-	}
-	r.networks("serf_wan_allowed_cidrs")
 	for i, text := range r.list("auto_config.server_addresses") {
 		r.filled(r.in["auto_config.server_addresses"].element(i), "auto_config.server_addresses", text)
 	}

@@ -263,7 +263,7 @@ func TestBadFlags(t *testing.T) {
 	if !strings.Contains(help.String(), "  -http-port port\n    \tHTTP API port; -1 disables it") {
 		t.Errorf("help: %s", help.String())
 	}
-	for _, name := range []string{"ui-dir", "join-wan", "retry-join-wan", "segment"} {
+	for _, name := range []string{"ui-dir", "segment"} {
 		if usage := fs.Lookup(name).Usage; strings.Count(usage, "not supported") != 1 {
 			t.Errorf("the help of -%s does not say once that it has no effect: %q", name, usage)
 		}

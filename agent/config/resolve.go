@@ -32,7 +32,6 @@ type resolver struct {
 	host host
 	out  *Config
 	errs *problems
-	wan  netip.Addr // where gossip between datacenters is to listen
 	// aliases are the checks that mirror services of this agent.
 	aliases []alias
 }
@@ -48,6 +47,7 @@ func (r *resolver) resolve() {
 	r.sockets()
 	r.joining()
 	r.gossip()
+	r.wanPool()
 	r.acl()
 	r.later()
 	r.listeners()

@@ -540,8 +540,8 @@ func TestWarnings(t *testing.T) {
 	tests := []struct {
 		text, want string
 	}{
-		{`retry_join_wan = ["10.0.0.1"]`, `1:18: retry_join_wan has no effect: multiple datacenters are not supported yet`},
-		{`start_join_wan = ["10.0.0.1"]`, `1:18: start_join_wan (a deprecated alias of retry_join_wan) has no effect: multiple datacenters are not supported yet`},
+		{`retry_join_wan = ["10.0.0.1"], ports { serf_wan = -1 }`, `1:18: retry_join_wan has no effect: ports.serf_wan = -1 disables WAN federation`},
+		{`serf_wan_allowed_cidrs = ["192.0.2.0/24"]`, `1:26: serf_wan_allowed_cidrs does not include this server's own address`},
 		{`start_join = ["10.0.0.1"]`, `1:14: start_join is deprecated: use retry_join`},
 		{`retry_join = ["exec="]`, `1:15: retry_join: cannot join "exec="`},
 		{`bootstrap_expect = 2`, `1:20: bootstrap_expect = 2 provides no fault tolerance`},

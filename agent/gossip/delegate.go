@@ -163,7 +163,7 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 			return err
 		}
 	}
-	return nil
+	return d.checkMerge(nodes)
 }
 
 // mayMerge says why nobody who holds this node for a member can be in one pool with this

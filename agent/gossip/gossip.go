@@ -118,6 +118,8 @@ type Config struct {
 	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 	// Logger gets what is worth reading.
 	Logger *slog.Logger
+
+	wan bool // set by OpenWAN
 }
 
 // Filter stands between a pool and the network, for tests. Its methods are

@@ -20,7 +20,7 @@ type identity struct {
 	name, id, datacenter string
 	incarnation          uint64
 	at                   netip.AddrPort // where others reach it
-	server               bool
+	server, wan          bool
 	versions             versions
 	told                 atomic.Pointer[ownMeta]
 }
@@ -32,14 +32,15 @@ type ownMeta struct {
 }
 
 // newIdentity begins an incarnation of an agent.
-func newIdentity(self Member, datacenter string) (*identity, error) {
+func newIdentity(cfg Config) (*identity, error) {
+	self := cfg.Self
 	if self.Name == "" || len(self.Name) > maxName || len(self.ID) > maxName || self.ID == "" {
 		return nil, fmt.Errorf("cannot open the gossip pool: node name %q is %d bytes and node ID %q is %d bytes; each must be 1 to %d",
 			self.Name, len(self.Name), self.ID, len(self.ID), maxName)
 	}
 	var random [8]byte
 	_, _ = rand.Read(random[:])
-	i := &identity{name: self.Name, id: self.ID, datacenter: datacenter, incarnation: binary.BigEndian.Uint64(random[:])}
+	i := &identity{name: self.Name, id: self.ID, datacenter: cfg.Datacenter, wan: cfg.wan, incarnation: binary.BigEndian.Uint64(random[:])}
 	var err error
 	if i.versions, err = versionsOf(i.complete(self.Tags)); err != nil {
 		return nil, fmt.Errorf("cannot open the gossip pool: %w", err)
@@ -58,7 +59,7 @@ func newIdentity(self Member, datacenter string) (*identity, error) {
 
 // describe makes what others are told of this member with these tags.
 func (i *identity) describe(tags map[string]string) (*ownMeta, error) {
-	m := meta{incarnation: i.incarnation, tags: i.complete(tags)}
+	m := meta{wan: i.wan, incarnation: i.incarnation, tags: i.complete(tags)}
 	raw, err := m.encode()
 	if err != nil {
 		return nil, err
@@ -80,7 +81,13 @@ func (i *identity) candidate() candidate {
 }
 
 // cluster is the cluster of this member, or empty while it is not known.
-func (i *identity) cluster() string { return i.told.Load().tags[ClusterTag] }
+// A WAN pool has none, so none of its members is foreign.
+func (i *identity) cluster() string {
+	if i.wan {
+		return ""
+	}
+	return i.told.Load().tags[ClusterTag]
+}
 
 // foreign reports whether tags are those of a member of another cluster.
 func (i *identity) foreign(tags map[string]string) bool {
@@ -90,6 +97,9 @@ func (i *identity) foreign(tags map[string]string) bool {
 
 // fits says why a member with these tags cannot be in this pool, or nil.
 func (i *identity) fits(m meta) error {
+	if err := i.checkNetwork(m); err != nil {
+		return err
+	}
 	if err := i.understands(m.tags); err != nil {
 		return err
 	}
@@ -108,7 +118,7 @@ func (i *identity) understands(tags map[string]string) error {
 			return fmt.Errorf("its tags are malformed: %q is missing", key)
 		}
 	}
-	if dc := tags["dc"]; dc != i.datacenter {
+	if dc := tags["dc"]; dc != i.datacenter && !i.wan {
 		return fmt.Errorf("it is in datacenter %q, but this pool is in %q", dc, i.datacenter)
 	}
 	return speaks(tags, i.versions)

@@ -34,6 +34,12 @@ const (
 	RemoveKey KeyChange = 3
 )
 
+// Check returns the error that the change would cause on a member that has keys.
+func (c KeyChange) Check(keys [][]byte, key []byte) error {
+	_, err := c.apply(keys, key)
+	return err
+}
+
 // apply returns the keys after a change, the primary one first. It leaves keys as it is.
 func (c KeyChange) apply(keys [][]byte, key []byte) ([][]byte, error) {
 	at := slices.IndexFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })

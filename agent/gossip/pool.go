@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -42,6 +43,7 @@ type Pool struct {
 	keyring   *keyring
 
 	coordinates *coordinates
+	merge       MergeFunc // nil in a LAN pool
 
 	ran    atomic.Bool // whether Run was called
 	ending sync.Mutex  // Leave, SetTags and Close, one at a time
@@ -58,6 +60,12 @@ func Open(cfg Config) (*Pool, error) {
 	if err := p.keyring.load(cfg.Key); err != nil {
 		return nil, err
 	}
+	return p.start(cfg)
+}
+
+// start binds the port and starts memberlist.
+func (p *Pool) start(cfg Config) (*Pool, error) {
+	var err error
 	p.transport.sealed = p.Encrypted() && cfg.VerifyIncoming
 	if p.self.at, err = p.transport.listen(cfg); err != nil {
 		return nil, err
@@ -79,7 +87,7 @@ func newPool(cfg Config) (*Pool, error) {
 	if n := len(cfg.Key); n != 0 && n != 16 && n != 24 && n != 32 {
 		return nil, fmt.Errorf("cannot open the gossip pool: the key has %d bytes; it must have 16, 24 or 32", n)
 	}
-	self, err := newIdentity(cfg.Self, cfg.Datacenter)
+	self, err := newIdentity(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -153,6 +161,9 @@ func (p *Pool) listConfig(cfg Config) *memberlist.Config {
 		c.CIDRsAllowed = append(c.CIDRsAllowed, net.IPNet{
 			IP: prefix.Addr().AsSlice(), Mask: net.CIDRMask(prefix.Bits(), prefix.Addr().BitLen()),
 		})
+	}
+	if cfg.wan {
+		c.MetricLabels = []metrics.Label{{Name: "network", Value: "wan"}}
 	}
 	d := delegate{p}
 	c.Delegate, c.Events, c.Conflict, c.Merge, c.Ping, c.Alive = d, d, d, d, d, d

@@ -125,7 +125,7 @@ func TestAllowedNetworks(t *testing.T) {
 	outside := open(t, 1)
 	outside.tryJoin(inside)
 	apart(t, inside, outside)
-	if !inside.log.has("serf_allowed_cidrs_lan") {
+	if !inside.log.has("serf_lan_allowed_cidrs") {
 		t.Error("the log does not say why")
 	}
 	if _, err := Open(Config{

@@ -148,6 +148,10 @@ func (k *snapshot) restore() {
 		if m.Status != Left && m.Address != k.self.at {
 			k.known = append(k.known, m)
 		}
+		if k.self.wan && m.Status == Alive {
+			// Until it responds, its datacenter is unreachable rather than unknown.
+			m.Status, m.Since = Failed, now
+		}
 		if m.Status == Failed || m.Status == Left {
 			k.table.adopt(&shared{
 				name: m.Name, addr: m.Address.Addr(), port: m.Address.Port(), meta: m.Meta, status: m.Status,

@@ -204,7 +204,7 @@ func readHeader(r io.ByteReader) (int, error) {
 		return 0, err
 	}
 	switch kind {
-	case wirePing, wireAck, wireError:
+	case wirePing, wireAck, wireError, wireIdentify:
 		return 0, nil
 	case wireEncrypt:
 		n, err := readBig(r, 4)

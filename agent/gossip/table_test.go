@@ -21,7 +21,7 @@ type story struct {
 }
 
 func newStory(t *testing.T) *story {
-	self, err := newIdentity(Member{Name: "self", ID: nodeID(0), Tags: map[string]string{"role": RoleServer}}, "dc1")
+	self, err := newIdentity(Config{Self: Member{Name: "self", ID: nodeID(0), Tags: map[string]string{"role": RoleServer}}, Datacenter: "dc1"})
 	if err != nil {
 		t.Fatal(err)
 	}

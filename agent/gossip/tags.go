@@ -18,6 +18,9 @@ import (
 // [maxMeta]. The node ID is 16 bytes under idBinary if it is a UUID.
 const metaForm = 1
 
+// wanForm replaces metaForm in a WAN pool, so that even the LAN pools of earlier releases reject its members.
+const wanForm = 0x81
+
 // knownTags are the keys with numbers, which cross the wire: never reuse, never
 // renumber.
 var knownTags = map[string]byte{
@@ -42,6 +45,7 @@ var tagNames = func() map[byte]string {
 type meta struct {
 	incarnation uint64
 	tags        map[string]string
+	wan         bool
 }
 
 // encode returns the bytes of m, or why there can be none.
@@ -50,6 +54,9 @@ func (m meta) encode() ([]byte, error) {
 		return nil, fmt.Errorf("cannot gossip %d tags: the limit is %d", len(m.tags), maxTags)
 	}
 	b := append(make([]byte, 0, maxMeta), metaForm)
+	if m.wan {
+		b[0] = wanForm
+	}
 	b = binary.BigEndian.AppendUint64(b, m.incarnation)
 	b = binary.AppendUvarint(b, uint64(len(m.tags)))
 	for _, key := range slices.Sorted(maps.Keys(m.tags)) {
@@ -83,10 +90,11 @@ func decodeMeta(b []byte) (meta, error) {
 		return meta{}, fmt.Errorf("the tags take %d bytes, the limit is %d", len(b), maxMeta)
 	}
 	r := reader{b: b}
-	if form := r.byte(); r.err == nil && form != metaForm {
+	form := r.byte()
+	if r.err == nil && form != metaForm && form != wanForm {
 		return meta{}, fmt.Errorf("tag format %d is not supported; expected %d", form, metaForm)
 	}
-	m := meta{incarnation: r.fixed64()}
+	m := meta{incarnation: r.fixed64(), wan: form == wanForm}
 	n := r.uvarint()
 	if n > maxTags {
 		r.fail(fmt.Errorf("%d tags exceed the limit of %d", n, maxTags))

@@ -38,6 +38,8 @@ type transport struct {
 	closing   sync.Once
 	ctx       context.Context // of what was dialed; ends with the transport
 	cancel    context.CancelFunc
+
+	nameDigest []byte // the response to wireIdentify; nil in a LAN pool
 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
@@ -77,7 +79,7 @@ func (t *transport) listen(cfg Config) (netip.AddrPort, error) {
 	}
 	t.advertise, err = advertised(cfg, t.udp.LocalAddr().(*net.UDPAddr).AddrPort())
 	if err == nil && !t.allows(t.advertise.Addr()) {
-		err = fmt.Errorf("cannot open the gossip pool: the advertise address %s is outside serf_allowed_cidrs_lan", t.advertise.Addr())
+		err = fmt.Errorf("cannot open the gossip pool: the advertise address %s is outside %s", t.advertise.Addr(), t.allowedKey())
 	}
 	if err != nil {
 		_, _ = t.tcp.Close(), t.udp.Close()
@@ -263,7 +265,7 @@ func (t *transport) readPackets() {
 func (t *transport) refusesPacket(b []byte, from netip.AddrPort, at time.Time) string {
 	switch {
 	case !t.allows(from.Addr()):
-		return "source address is outside serf_allowed_cidrs_lan"
+		return "source address is outside " + t.allowedKey()
 	case len(b) == 0:
 		return "packet is empty"
 	case len(b) > maxPacket:
@@ -287,7 +289,7 @@ func (t *transport) acceptStreams() {
 		}
 		from := conn.RemoteAddr().(*net.TCPAddr).AddrPort()
 		if !t.allows(from.Addr()) {
-			t.logger.Warn("refused a gossip connection", "from", from, "reason", "source address is outside serf_allowed_cidrs_lan")
+			t.logger.Warn("refused a gossip connection", "from", from, "reason", "source address is outside "+t.allowedKey())
 			_ = conn.Close()
 			continue
 		}
@@ -313,6 +315,11 @@ func (t *transport) handStream(stream *streamConn, from netip.AddrPort) {
 		default:
 			t.logger.Warn("closed a gossip connection", "from", from, "reason", err)
 		}
+		return
+	}
+	if stream.header[0] == wireIdentify {
+		_, _ = stream.Write(t.nameDigest)
+		_ = stream.Close()
 		return
 	}
 	_ = stream.SetDeadline(time.Time{})

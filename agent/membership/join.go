@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"net/netip"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/discover"
+	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -29,6 +26,7 @@ const firstRetry = time.Second
 type Joiner struct {
 	Config    *config.Config
 	Inspector *Inspector
+	WAN       *wan.Pool // may be nil
 	Logger    *slog.Logger
 }
 
@@ -87,27 +85,21 @@ func (j *Joiner) Join(ctx context.Context, address string, wan bool) error {
 	var err error
 	switch {
 	case address == "":
-		err = errors.New("an address is missing")
-	case wan && !j.Config.Server:
-		return errors.New("WAN federation disabled: this agent is not a server")
-	case wan && j.Config.Ports.SerfWAN <= 0:
+		err = errors.New("Failed to join : an address is missing")
+	case !wan:
+		err = j.join(ctx, address)
+	case j.WAN == nil:
 		return errors.New("WAN federation disabled")
-	case wan:
-		if j.isOwn(withPort(address, j.Config.Ports.SerfWAN), j.Config.Ports.SerfWAN) {
-			return nil
-		}
-		err = errWANLater
+	case j.WAN.Err() != nil:
+		return j.WAN.Err()
 	default:
-		if err = j.join(ctx, address); err != nil {
-			return fmt.Errorf("1 error occurred:\n\t* %w\n\n", err)
-		}
-		return nil
+		_, err = j.WAN.Join(ctx, []string{address})
 	}
-	return fmt.Errorf("1 error occurred:\n\t* Failed to join %s: %w\n\n", address, err)
+	if err != nil {
+		return fmt.Errorf("1 error occurred:\n\t* %w\n\n", err)
+	}
+	return nil
 }
-
-// errWANLater says that other datacenters cannot be joined in this version.
-var errWANLater = errors.New("joining other datacenters is not supported in this version of Muster")
 
 // join makes the agent a member of the pool that an address belongs to. It does
 // not call a success what ends as soon as both sides know that they are of two
@@ -125,59 +117,41 @@ func (j *Joiner) join(ctx context.Context, address string) error {
 	return nil
 }
 
-// withPort is an address with a port: its own if it has one.
-func withPort(address string, port int) string {
-	if _, _, err := net.SplitHostPort(address); err == nil {
-		return address
-	}
-	return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(port))
-}
-
-// isOwn reports whether an address is that of the agent's own pool.
-func (j *Joiner) isOwn(address string, port int) bool {
-	host, number, err := net.SplitHostPort(address)
-	if err != nil {
-		return false
-	}
-	// Settings that switch a port off are shown to clients as 16 bits too.
-	if n, err := strconv.ParseUint(number, 10, 16); err != nil || uint16(n) != uint16(port) {
-		return false
-	}
-	if strings.EqualFold(host, j.Config.NodeName) {
-		return true
-	}
-	ip, err := netip.ParseAddr(host)
-	return err == nil && (ip == j.Config.AdvertiseAddr || ip == j.Config.AdvertiseAddrWAN || ip == j.Config.BindAddr)
-}
-
-// ForceLeave makes a member that failed one that left. One that is alive stays
-// what it is.
+// ForceLeave marks a failed member as left; a live member stays. With wan, node is NODE.DATACENTER
+// and only the WAN pool is affected. Otherwise a server leaves both pools.
 func (j *Joiner) ForceLeave(ctx context.Context, node string, wan, prune bool) error {
-	unknown := &mvcc.Error{Code: mvcc.Unknown, Text: fmt.Sprintf("agent: No node found with name '%s'", node)}
-	name := node
-	if wan {
-		// Of the pool of all datacenters this server sees its own part.
-		dot := strings.LastIndexByte(node, '.')
-		if dot < 0 || node[dot+1:] != j.Config.Datacenter {
-			return unknown
-		}
-		name = node[:dot]
+	m, err := gossip.Member{}, gossip.ErrNoSuchMember
+	if !wan {
+		m, err = j.forceLeaveLAN(ctx, node, prune)
+	} else if j.WAN != nil {
+		m, err = j.WAN.ForceLeave(ctx, node, prune)
 	}
+	switch {
+	case m.Name == "":
+		return &mvcc.Error{Code: mvcc.Unknown, Text: fmt.Sprintf("agent: No node found with name '%s'", node)}
+	case m.Status == gossip.Alive:
+		j.Logger.Warn("force-leave has no effect: the member is alive. Stop it first, or run muster leave on it",
+			"member", m.Name, "address", m.AddrPort())
+	case !errors.Is(err, gossip.ErrNoSuchMember): // otherwise it was removed concurrently
+		return err
+	}
+	return nil
+}
+
+// forceLeaveLAN returns the member as it was, or the zero value if there is none.
+func (j *Joiner) forceLeaveLAN(ctx context.Context, node string, prune bool) (gossip.Member, error) {
 	pool := j.Inspector.Members.Pool
 	for _, m := range pool.Members() {
-		if m.Name != name || wan && !m.IsServer() {
+		if m.Name != node {
 			continue
 		}
 		if m.ID == j.Inspector.Members.ID || m.Status == gossip.Alive {
-			j.Logger.Warn("force-leave has no effect: the member is alive. Stop it first, or run muster leave on it",
-				"member", m.Name, "address", netip.AddrPortFrom(m.Addr, m.Port))
-			return nil
+			return m, nil
 		}
-		err := pool.ForceLeave(ctx, name, prune)
-		if errors.Is(err, gossip.ErrNoSuchMember) {
-			return nil // it went while it was looked for
+		if m.IsServer() && j.WAN != nil {
+			_, _ = j.WAN.ForceLeave(ctx, node+"."+j.Config.Datacenter, prune) // it may not be in that pool
 		}
-		return err
+		return m, pool.ForceLeave(ctx, node, prune)
 	}
-	return unknown
+	return gossip.Member{}, nil
 }

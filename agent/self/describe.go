@@ -1,16 +1,14 @@
 package self
 
 import (
-	"maps"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/host"
+	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/replica"
@@ -23,6 +21,7 @@ import (
 type Describer struct {
 	Config *config.Config
 	Pool   *membership.Members
+	WAN    *wan.Pool // may be nil
 	// Replica is a server's state; nil on a client agent.
 	Replica *replica.Store
 	// Autopilot and Sessions are what the leader knows; nil on a client agent.
@@ -50,44 +49,16 @@ func (d *Describer) Members() []api.Member {
 	return out
 }
 
-// MembersWAN lists the servers by where they are for other datacenters: under the
-// address that they advertise there, with the port that is configured for it. A
-// client agent is in no such pool, nor is a server that has it switched off.
+// MembersWAN lists the servers of all datacenters. It returns nil if this agent is not in a WAN pool.
 func (d *Describer) MembersWAN() []api.Member {
-	if !d.Config.Server || d.Config.Ports.SerfWAN <= 0 {
+	if d.WAN == nil {
 		return nil
 	}
-	table := d.Replica.Machine.View().Catalog
 	var out []api.Member
-	for _, m := range d.Pool.Pool.Members() {
-		port, err := strconv.ParseUint(m.Tags["wan_join_port"], 10, 16)
-		if !m.IsServer() || err != nil || port == 0 {
-			continue
-		}
-		shown := asMember(m)
-		shown.Name += "." + d.Config.Datacenter
-		shown.Port = uint16(port)
-		if addr := d.wanAddress(table, m); addr != "" {
-			shown.Addr = addr
-		}
-		shown.Tags = maps.Clone(m.Tags)
-		delete(shown.Tags, "segment")
-		out = append(out, shown)
+	for _, s := range d.WAN.Members() {
+		out = append(out, asMember(s.Member))
 	}
 	return out
-}
-
-// wanAddress is the address that a member advertises to other datacenters, as the
-// catalog has it, or "" while it has none.
-func (d *Describer) wanAddress(table catalog.Table, m gossip.Member) string {
-	n := d.Node()
-	if m.ID != d.Pool.ID {
-		n, _ = table.Node(&catalog.NodeQuery{Name: m.Name}, nil)
-	}
-	if n == nil || !strings.EqualFold(n.ID, m.ID) {
-		return ""
-	}
-	return n.TaggedAddresses["wan"]
 }
 
 // Host describes the machine, and the disk of the data directory.

@@ -2,11 +2,13 @@ package self
 
 import (
 	"fmt"
+	"net/netip"
 	"os"
 	"runtime"
 	"strconv"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/version"
@@ -52,11 +54,20 @@ func (d *Describer) debugConfig() map[string]any {
 		"NodeID":                   d.Pool.ID,
 		"NodeName":                 c.NodeName,
 		"SerfAdvertiseAddrLAN":     "tcp://" + d.Pool.Addr().String(),
+		"SerfAdvertiseAddrWAN":     wanURL(c),
 		"SerfPortLAN":              int(d.Pool.Addr().Port()),
 		"SerfPortWAN":              c.Ports.SerfWAN,
 		"ServerMode":               c.Server,
 		"ServerPort":               c.Ports.Server,
 	}
+}
+
+// wanURL returns the advertised address of WAN gossip, or "" if it is disabled.
+func wanURL(c *config.Config) string {
+	if c.Ports.SerfWAN <= 0 {
+		return ""
+	}
+	return "tcp://" + netip.AddrPortFrom(c.AdvertiseAddrWAN, uint16(c.Ports.SerfWAN)).String()
 }
 
 // listenerURLs returns a URL for each address on each network.
@@ -93,7 +104,10 @@ func (d *Describer) stats() map[string]map[string]string {
 			"cpu_count": strconv.Itoa(runtime.NumCPU()), "goroutines": strconv.Itoa(runtime.NumGoroutine()),
 			"max_procs": strconv.Itoa(runtime.GOMAXPROCS(0)), "pid": strconv.Itoa(os.Getpid()),
 		},
-		"serf_lan": d.poolStats(members),
+		"serf_lan": d.poolStats(members, d.Pool.Figures()),
+	}
+	if disputes := d.Pool.Disputes(); len(disputes) > 0 {
+		out["serf_lan"]["disputes"] = strings.Join(disputes, "\n")
 	}
 	if d.Replica == nil {
 		return out
@@ -109,8 +123,9 @@ func (d *Describer) stats() map[string]map[string]string {
 	raft := d.Replica.Node.Stats()
 	out["raft"] = raft.Map()
 	out["raft"]["latest_configuration"] = d.describePeers(raft.Peers)
-	if d.Config.Ports.SerfWAN > 0 {
-		out["serf_wan"] = d.poolStats(d.MembersWAN())
+	if d.WAN != nil && d.WAN.Err() == nil {
+		out["consul"]["known_datacenters"] = strconv.Itoa(len(d.WAN.Datacenters()))
+		out["serf_wan"] = d.poolStats(d.MembersWAN(), d.WAN.Figures())
 	}
 	view := d.Replica.Machine.View()
 	out["state"] = map[string]string{
@@ -127,10 +142,8 @@ func (d *Describer) aclWord() string {
 	return "disabled"
 }
 
-// poolStats are the figures of a pool of members. There is one gossip for both
-// pools, so that both have the same clock and health. Nobody can send queries, and
-// no coordinates are kept, so that nothing of them waits or is reset.
-func (d *Describer) poolStats(members []api.Member) map[string]string {
+// poolStats describes a gossip pool. Serf queries do not exist, and coordinate resets are not counted.
+func (d *Describer) poolStats(members []api.Member, f gossip.Figures) map[string]string {
 	failed, left := 0, 0
 	for _, m := range members {
 		switch gossip.Status(m.Status) {
@@ -140,18 +153,13 @@ func (d *Describer) poolStats(members []api.Member) map[string]string {
 			left++
 		}
 	}
-	f := d.Pool.Figures()
-	out := map[string]string{
+	return map[string]string{
 		"members": strconv.Itoa(len(members)), "failed": strconv.Itoa(failed), "left": strconv.Itoa(left),
 		"encrypted": strconv.FormatBool(d.Pool.Encrypted()), "health_score": strconv.Itoa(f.Health),
 		"member_time": strconv.FormatUint(f.Clock, 10), "intent_queue": strconv.Itoa(f.News),
 		"event_time": strconv.FormatUint(f.Newest, 10), "event_queue": strconv.Itoa(f.Events),
 		"query_time": "0", "query_queue": "0", "coordinate_resets": "0",
 	}
-	if disputes := d.Pool.Disputes(); len(disputes) > 0 {
-		out["disputes"] = strings.Join(disputes, "\n")
-	}
-	return out
 }
 
 // describePeers are the servers of Raft with their addresses, in the form that

@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/go-metrics"
@@ -14,8 +15,8 @@ func (s librarySink) find(k kind, key []string, from []metrics.Label) *series {
 	for i, l := range from {
 		labels[i] = label{l.Name, l.Value}
 	}
-	if key[0] == "memberlist" {
-		labels = append(labels, label{"network", "lan"}) // which there is one of
+	if key[0] == "memberlist" && !slices.Contains(labels, label{"network", "wan"}) {
+		labels = append(labels, label{"network", "lan"})
 	}
 	name := strings.Join(key, ".")
 	if name == "raft.fsm.applyBatch" {

@@ -1,0 +1,24 @@
+package wan
+
+import "time"
+
+const (
+	// reconnectInterval is the time between attempts to reach a failed server, or a local server
+	// that is missing from the pool.
+	reconnectInterval = 10 * time.Second
+	// scanInterval is the minimum time between two scans of the LAN pool, which may have thousands of members.
+	scanInterval = 100 * time.Millisecond
+	// firstRetry is the delay after the first failed join. It doubles up to retry_interval_wan.
+	firstRetry = time.Second
+	// introduceTimeout bounds the state exchanges with all members that follow a join.
+	introduceTimeout = time.Second
+	// leaveTimeout bounds memberlist's broadcast of a leave, which takes several gossip intervals.
+	// Every member is also notified directly.
+	leaveTimeout = 100 * time.Millisecond
+	// maxWitnesses is the number of servers of one cluster that are probed to settle a conflict.
+	maxWitnesses = 16
+	// directoryTimeout is how long a local server may take to list the datacenters.
+	directoryTimeout = 3 * time.Second
+	// keyringTimeout bounds a keyring request to another datacenter, whose members get five seconds.
+	keyringTimeout = 15 * time.Second
+)

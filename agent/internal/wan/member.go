@@ -1,0 +1,83 @@
+package wan
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+const (
+	// PortTag is the LAN tag with a server's WAN gossip port. [Open] sets it once the port is bound.
+	PortTag = "wan_join_port"
+	// addressTag is the LAN tag with a server's WAN address, if that differs from its LAN address.
+	addressTag = "wan_addr"
+	// nodeIDTag holds the node ID in the WAN pool, where "id" is the suffix of the wire name.
+	nodeIDTag  = "node_id"
+	versionTag = "log_vsn"
+
+	// firstVersion is the first protocol version with a WAN pool. Older servers set PortTag
+	// without binding the port.
+	firstVersion = 6
+)
+
+// Server is a member of the WAN pool. Its name is NODE.DATACENTER.
+type Server struct {
+	gossip.Member
+	Datacenter string
+	// Address is the server port at the WAN address.
+	Address string
+	// Cluster is zero until the server knows its cluster ID.
+	Cluster [16]byte
+	// Version is the server's protocol version.
+	Version int
+
+	wire gossip.Member
+}
+
+// Participates reports whether a member of the LAN pool is also in a WAN pool.
+func Participates(m gossip.Member) bool { return m.Tags[PortTag] != "" && version(m) >= firstVersion }
+
+// wireMember returns the identity of a local server in the gossip layer. Its name has a suffix
+// derived from the node ID and the address, so that a replacement never conflicts with a
+// predecessor that memberlist still considers alive.
+func wireMember(lan gossip.Member, at netip.AddrPort) gossip.Member {
+	name := lan.Name + "." + datacenter(lan)
+	sum := sha256.Sum256([]byte(name + " " + lan.ID + " " + at.String()))
+	suffix := hex.EncodeToString(sum[:6])
+	tags := maps.Clone(lan.Tags)
+	delete(tags, "segment")
+	tags[nodeIDTag], tags[PortTag] = lan.ID, strconv.Itoa(int(at.Port()))
+	return gossip.Member{Name: name + "/" + suffix, ID: suffix, Addr: at.Addr(), Port: at.Port(), Tags: tags}
+}
+
+// newServer reverses wireMember.
+func newServer(wire gossip.Member) Server {
+	s := Server{
+		Member: wire, Datacenter: datacenter(wire), Address: net.JoinHostPort(wire.Addr.String(), wire.Tags["port"]),
+		Version: version(wire), wire: wire,
+	}
+	s.Name, s.ID, s.Tags = strings.TrimSuffix(wire.Name, "/"+wire.ID), wire.Tags[nodeIDTag], maps.Clone(wire.Tags)
+	s.Tags["id"] = s.ID
+	delete(s.Tags, nodeIDTag)
+	if id, err := hex.DecodeString(cluster(wire)); err == nil {
+		copy(s.Cluster[:], id)
+	}
+	return s
+}
+
+func datacenter(m gossip.Member) string { return m.Tags["dc"] }
+
+func cluster(m gossip.Member) string { return m.Tags[gossip.ClusterTag] }
+
+func alive(m gossip.Member) bool { return m.Status == gossip.Alive }
+
+func version(m gossip.Member) int {
+	n, _ := strconv.Atoi(m.Tags[versionTag])
+	return n
+}

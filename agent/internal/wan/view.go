@@ -1,0 +1,138 @@
+package wan
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+// view is an immutable interpretation of the gossip layer's members.
+type view struct {
+	// holders maps each datacenter to the ID of the cluster that holds the name.
+	holders map[string]string
+	// members are the listed servers.
+	members []Server
+	// servers are the members that may receive requests, by datacenter.
+	servers map[string][]Server
+	// superseded are members of other clusters than the holder, and predecessors of listed servers.
+	superseded []gossip.Member
+}
+
+// newView interprets members, given the holders of the previous view.
+func newView(members []gossip.Member, self gossip.Member, previous map[string]string) *view {
+	// The first of several members with one name or node ID is listed.
+	slices.SortFunc(members, func(a, b gossip.Member) int {
+		return cmp.Or(trueFirst(a.Name == self.Name, b.Name == self.Name), trueFirst(alive(a), alive(b)),
+			b.Since.Compare(a.Since), strings.Compare(a.Name, b.Name))
+	})
+	v := &view{holders: chooseHolders(members, previous), servers: map[string][]Server{}}
+	if id := cluster(self); id != "" {
+		v.holders[datacenter(self)] = id
+	}
+	type node struct{ datacenter, id string }
+	names, nodes := map[string]bool{}, map[node]bool{}
+	list := func(m gossip.Member) {
+		s, holder := newServer(m), v.holders[datacenter(m)]
+		if cluster(m) != "" && cluster(m) != holder || names[s.Name] || nodes[node{s.Datacenter, s.ID}] {
+			v.superseded = append(v.superseded, m)
+			return
+		}
+		names[s.Name], nodes[node{s.Datacenter, s.ID}] = true, true
+		v.members = append(v.members, s)
+		if m.Status != gossip.Left && cluster(m) == holder {
+			v.servers[s.Datacenter] = append(v.servers[s.Datacenter], s)
+		}
+	}
+	// A server that does not know its cluster yet displaces none that does.
+	for _, known := range []bool{true, false} {
+		for _, m := range members {
+			if known == (cluster(m) != "" || m.Name == self.Name) {
+				list(m)
+			}
+		}
+	}
+	return v
+}
+
+// chooseHolders assigns each datacenter name to a cluster. It prefers one with a live server, then
+// the previous holder, then the one that has been known for longest.
+func chooseHolders(members []gossip.Member, previous map[string]string) map[string]string {
+	held := func(m gossip.Member) bool { return cluster(m) == previous[datacenter(m)] }
+	holders := map[string]string{}
+	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b gossip.Member) int {
+		return cmp.Or(trueFirst(alive(a), alive(b)), trueFirst(held(a), held(b)), a.Since.Compare(b.Since))
+	}) {
+		if dc := datacenter(m); holders[dc] == "" {
+			holders[dc] = cluster(m)
+		}
+	}
+	return holders
+}
+
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}
+
+// view returns the current view.
+func (p *Pool) view() *view {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.gossip == nil {
+		return p.current
+	}
+	// Self waits for the member table, whose lock is held until all subscribers are notified.
+	// A subscriber therefore never gets the view from before its notification.
+	p.gossip.Self()
+	select {
+	case <-p.stale:
+		p.current = newView(p.gossip.Members(), p.gossip.Self(), p.current.holders)
+	default:
+	}
+	return p.current
+}
+
+// Members lists the servers of all datacenters, including those that failed or left.
+// The caller must not modify the result.
+func (p *Pool) Members() []Server { return p.view().members }
+
+// Servers lists the servers of a datacenter that have not left, live ones first. It is empty if the
+// datacenter is unknown. The caller must not modify the result.
+func (p *Pool) Servers(dc string) []Server { return p.view().servers[dc] }
+
+// Datacenters lists the local datacenter, and then the others by median round-trip time. Those
+// without a measurement come last, by name.
+func (p *Pool) Datacenters() []string {
+	distances := map[string]time.Duration{}
+	for dc, servers := range p.view().servers {
+		distances[dc] = p.medianRTT(servers)
+	}
+	distances[p.config.Datacenter] = 0
+	return slices.SortedFunc(maps.Keys(distances), func(a, b string) int {
+		return cmp.Or(cmp.Compare(distances[a], distances[b]), strings.Compare(a, b))
+	})
+}
+
+func (p *Pool) medianRTT(servers []Server) time.Duration {
+	var measured []time.Duration
+	for _, s := range servers {
+		if rtt, ok := p.gossip.RTT(s.wire.Name); ok && alive(s.Member) {
+			measured = append(measured, rtt)
+		}
+	}
+	if len(measured) == 0 {
+		return math.MaxInt64
+	}
+	slices.Sort(measured)
+	return measured[len(measured)/2]
+}
