@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
@@ -21,6 +22,16 @@ type Access struct {
 	Datacenter string
 	// NewID returns a random UUID.
 	NewID func() string
+
+	// Replicate and Independent are set in a secondary datacenter. Replicate copies ACLs from the
+	// primary until ctx is done. Independent reports whether the datacenter still has its own.
+	Replicate   func(ctx context.Context)
+	Independent func(*acl.Table) bool
+}
+
+// ownsTokens reports whether this datacenter creates and expires global tokens.
+func (d *Deps) ownsTokens() bool {
+	return d.Access.Independent == nil || d.Access.Independent(d.View().ACL)
 }
 
 const (
@@ -38,6 +49,11 @@ func (d *Deps) keepTokens(ctx context.Context) {
 	if d.Access == nil {
 		return
 	}
+	if d.Access.Replicate != nil {
+		var replication sync.WaitGroup
+		defer replication.Wait()
+		replication.Go(func() { d.Access.Replicate(ctx) })
+	}
 	d.installTokens(ctx)
 	tick := time.NewTicker(expiryInterval)
 	defer tick.Stop()
@@ -53,7 +69,7 @@ func (d *Deps) keepTokens(ctx context.Context) {
 		case <-tick.C:
 		}
 		now := d.Now().UnixNano()
-		if !d.View().ACL.ExpiresBefore(now) {
+		if !d.ownsTokens() || !d.View().ACL.ExpiresBefore(now) {
 			continue
 		}
 		if err := d.Apply(ctx, &acl.DeleteExpired{At: now}); err != nil && ctx.Err() == nil {
@@ -93,7 +109,7 @@ func (d *Deps) agentTokens(now int64) []acl.Token {
 // installTokens tries until all servers can apply it.
 func (d *Deps) installTokens(ctx context.Context) {
 	said := ""
-	for {
+	for d.ownsTokens() {
 		now := d.Now().UnixNano()
 		var management *acl.Token
 		if secret := d.Access.Management(); secret != "" {

@@ -144,6 +144,11 @@ func (s *Store) apply(ctx context.Context, r request) (result state.Result, err 
 
 // applyAsLeader authorizes and executes a request. Every command of a client passes through it.
 func (s *Store) applyAsLeader(ctx, held context.Context, r request) (state.Result, error) {
+	if s.Secondary != nil {
+		if result := s.Secondary.Apply(ctx, mvcc.WriteOptions{Token: r.token, Origin: r.origin}, r.cmd); result != nil {
+			return *result, nil
+		}
+	}
 	view := s.Machine.View()
 	result := s.check(view, r)
 	if result == nil {

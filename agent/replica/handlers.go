@@ -19,6 +19,9 @@ var leaderHandlers = []leaderHandler{
 	handle((*Store).describeEtcdLease),
 	handle((*Store).bootstrapACL),
 	handle((*Store).login),
+	handle((*Store).describeReplication),
+	handle(notSecondary[acl.SyncReplication]),
+	handle(notSecondary[acl.ResetReplication]),
 }
 
 // leaderHandler executes authorized commands of one type on the leader. If run returns

@@ -35,6 +35,11 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 
 // read is Read for a validated query that has passed the rate limit.
 func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	if s.Secondary != nil {
+		if value, meta, err := s.Secondary.Read(ctx, o, q); value != nil || err != nil {
+			return value, meta, err
+		}
+	}
 	if o.Past.Asked() {
 		return s.past(ctx, o, q)
 	}
@@ -134,7 +139,7 @@ func isClosed(ch <-chan struct{}) bool {
 // awaitACL waits until the leader of a new cluster has created the initial tokens. It reports
 // whether a denied request should be authorized again.
 func (s *Store) awaitACL(ctx context.Context) bool {
-	if s.aclReady.Load() {
+	if s.aclReady.Load() || s.Secondary != nil { // a secondary creates none
 		return false
 	}
 	held, cancel := context.WithTimeout(ctx, s.Hold)

@@ -43,6 +43,8 @@ type Config struct {
 	Elsewhere func(context.Context, mvcc.ReadOptions, any) (any, mvcc.Meta, error)
 	// Rights enforces ACLs. Nil allows every request.
 	Rights Rights
+	// Secondary is nil unless ACLs are enabled and this is a secondary datacenter.
+	Secondary Secondary
 	// Reset allows another bootstrap of access control; nil allows none.
 	Reset Reset
 	// Admit rejects an encoded command that some server could not apply. It may be nil.

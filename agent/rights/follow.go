@@ -68,7 +68,8 @@ func (r *Rights) recheck(v *state.View) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for a := range r.waiting {
-		if !a.valid(v, now) {
+		if !r.current(a, v, now) {
+			a.revoked = true
 			delete(r.waiting, a)
 			close(a.changed)
 		}

@@ -115,6 +115,13 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return nil, a.Check(acl.Operator, "", acl.Read)
 	case *acl.GrantsQuery:
 		return r.granted(v, a, q)
+	case *acl.ResolveQuery:
+		return r.resolved(v, a, q)
+	case *acl.ExportQuery:
+		if q.Tokens {
+			return nil, a.Check(acl.ACL, "", acl.Write)
+		}
+		return nil, a.Check(acl.ACL, "", acl.Read)
 	case *acl.TokenQuery:
 		if q.Accessor == "" && token != "" && q.Secret.Equal(acl.Secret(token)) {
 			return nil, nil // every token may read itself

@@ -8,6 +8,7 @@ package rights
 import (
 	"crypto/sha256"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 	"weak"
@@ -34,6 +35,8 @@ type Config struct {
 	Now func() time.Time
 	// Ask sends the requests to identity providers that logins need.
 	Ask login.Ask
+	// Primary is nil unless this is a secondary datacenter.
+	Primary Primary
 }
 
 // Rights authorizes queries and commands. It is safe for concurrent use.
@@ -57,11 +60,14 @@ type caller struct {
 	seesNodes, seesServices, seesKeys, seesSessions bool
 
 	fingerprint func() string // see [health.Changed]
+	secret      acl.Secret
+	remote      bool // resolved by the primary datacenter
 
 	// The lock of Rights guards these.
 	table   weak.Pointer[acl.Table] // last validated against; weak, so that idle callers pin no old tables
 	readers int                     // number of blocking queries
 	changed chan struct{}           // see [Rights.Follow]
+	revoked bool                    // whether changed has been closed
 }
 
 // valid reports whether the permissions still apply as of a view. The lock is held.
@@ -78,11 +84,19 @@ func (a *caller) valid(v *state.View, now int64) bool {
 	return true
 }
 
-// caller resolves a token in v. The result is cached until the token, or one of its policies
-// or roles, changes.
+// caller resolves a token. In a secondary datacenter it may wait for the primary.
 func (r *Rights) caller(v *state.View, token string) (*caller, error) {
+	if r.Primary != nil {
+		return r.callerInSecondary(v, token)
+	}
+	return r.storedCaller(v, token)
+}
+
+// storedCaller resolves a token in v. The result is cached until the token, or one of its policies
+// or roles, changes.
+func (r *Rights) storedCaller(v *state.View, token string) (*caller, error) {
 	now := r.Now().UnixNano()
-	key := sha256.Sum256([]byte(token)) // a lookup by the secret itself would leak it through timing
+	key := callerKey(token)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if a, ok := r.callers.Get(key); ok && a.valid(v, now) {
@@ -92,11 +106,20 @@ func (r *Rights) caller(v *state.View, token string) (*caller, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := func(r acl.Resource) bool { return found.DecideBelow(r, "", acl.Read).Allowed }
-	a := &caller{Asker: found, table: weak.Make(v.ACL), seesNodes: all(acl.Node), seesServices: all(acl.Service), seesKeys: all(acl.Key), seesSessions: all(acl.Session)}
-	a.fingerprint = sync.OnceValue(func() string { return fingerprintOf(found) })
+	a := newCaller(found, token)
+	a.table = weak.Make(v.ACL)
 	r.callers.Put(key, a, found.Size())
 	return a, nil
+}
+
+// callerKey hashes a token, because a lookup by the secret itself would leak it through timing.
+func callerKey(token string) [sha256.Size]byte { return sha256.Sum256([]byte(token)) }
+
+func newCaller(found *acl.Asker, token string) *caller {
+	all := func(r acl.Resource) bool { return found.DecideBelow(r, "", acl.Read).Allowed }
+	a := &caller{Asker: found, secret: acl.Secret(strings.Clone(token)), seesNodes: all(acl.Node), seesServices: all(acl.Service), seesKeys: all(acl.Key), seesSessions: all(acl.Session)}
+	a.fingerprint = sync.OnceValue(func() string { return fingerprintOf(found) })
+	return a
 }
 
 // noRule returns the error for an operation without an ACL rule.

@@ -30,7 +30,7 @@ func TestEveryOperationHasARule(t *testing.T) {
 			t.Errorf("%T with a management token: %v", cmd, r.Err)
 		}
 		switch cmd.(type) {
-		case *acl.Bootstrap, *acl.Login, *znode.Connect, *znode.Renew, *znode.Close:
+		case *acl.Bootstrap, *acl.Login, *acl.DescribeReplication, *acl.SyncReplication, *znode.Connect, *znode.Renew, *znode.Close:
 			continue
 		}
 		if r := s.Write(s.View(), "guess", cmd); r == nil || r.Err == nil || r.Err.Code != mvcc.Denied {

@@ -28,6 +28,8 @@ func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
 	switch cmd.(type) {
 	case *acl.Bootstrap, *acl.Login:
 		return nil // the caller has no token yet; the leader verifies both before it logs anything
+	case *acl.DescribeReplication, *acl.SyncReplication:
+		return nil // neither is logged; the status is public, and only servers request a sync
 	case *znode.Connect, *znode.Renew, *znode.Close:
 		return nil // a ZooKeeper session precedes authentication; only servers send these
 	}
@@ -162,10 +164,10 @@ func (a *writer) command(cmd any) error {
 		}
 		return nil
 	case *acl.SetPolicy, *acl.DeletePolicy, *acl.SetRole, *acl.DeleteRole, *acl.SetToken,
-		*acl.SetAuthMethod, *acl.DeleteAuthMethod, *acl.SetBindingRule, *acl.DeleteBindingRule:
+		*acl.SetAuthMethod, *acl.DeleteAuthMethod, *acl.SetBindingRule, *acl.DeleteBindingRule, *acl.ResetReplication:
 		return a.Check(acl.ACL, "", acl.Write)
 	case *state.Begin, *state.CheckHash, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire,
-		*etcd.Expire, *etcd.Trim,
+		*acl.Replicate, *etcd.Expire, *etcd.Trim,
 		*znode.Expire, *znode.Reap:
 		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: this command is reserved for the leader"}
 	}

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"encoding/hex"
+
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -94,6 +96,18 @@ var aclDomain = domain{
 			validate: (*acl.Login).Check,
 			apply:    notLogged[acl.Login],
 		},
+		command[acl.Replicate]{
+			kind: 101, since: 6, applyMetric: "fsm.acl.token",
+			apply: always(func(tx *Txn, c *acl.Replicate) { tx.ACL().Replicate(c) }),
+		},
+		command[acl.DescribeReplication]{
+			kind: 102, since: 6, noRateLimit: true,
+			returns: typed(103, func(tx *Txn, c *acl.DescribeReplication) (*acl.ReplicationStatus, error) {
+				return nil, notLogged(tx, c).Err
+			}),
+		},
+		command[acl.SyncReplication]{kind: 103, since: 6, noRateLimit: true, serversOnly: true, apply: notLogged[acl.SyncReplication]},
+		command[acl.ResetReplication]{kind: 104, since: 6, apply: notLogged[acl.ResetReplication]},
 	},
 	queries: []queryDecl{
 		query[acl.PolicyQuery, *acl.Policy]{
@@ -162,7 +176,31 @@ var aclDomain = domain{
 				return list(v.ACL.BindingRules(q, w))
 			},
 		},
+		query[acl.ExportQuery, *acl.Export]{
+			kind: 101, response: 101,
+			read: func(v *View, q *acl.ExportQuery, w *mvcc.Watch) reply[*acl.Export] {
+				export, index := v.ACL.Export(q, w)
+				export.Cluster = v.aclCluster()
+				return single(export, index)
+			},
+		},
+		query[acl.ResolveQuery, *acl.Resolved]{
+			kind: 102, response: 102,
+			// Package rights fills in the permissions.
+			read: func(v *View, _ *acl.ResolveQuery, w *mvcc.Watch) reply[*acl.Resolved] {
+				return single(&acl.Resolved{Cluster: v.aclCluster()}, v.ACL.Index(w))
+			},
+		},
 	},
+}
+
+// aclCluster identifies v as a source of ACL replication. It is empty until ACLs are initialized.
+func (v *View) aclCluster() string {
+	if !v.ACL.Begun() {
+		return ""
+	}
+	id := v.Cluster()
+	return hex.EncodeToString(id[:])
 }
 
 // aclResult returns the result of a command that wrote an ACL object.

@@ -22,12 +22,12 @@ import (
 
 // Kinds of tokens, as the configuration and the file name them.
 const (
-	kindDefault  = "default"
-	kindAgent    = "agent"
-	kindRecovery = "agent_recovery"
-	kindFiles    = "config_file_service_registration"
-	kindDNS      = "dns"
-	kindOther    = "replication" // between datacenters; nothing uses it yet
+	kindDefault     = "default"
+	kindAgent       = "agent"
+	kindRecovery    = "agent_recovery"
+	kindFiles       = "config_file_service_registration"
+	kindDNS         = "dns"
+	kindReplication = "replication"
 )
 
 // kinds are the names by which a kind can be set.
@@ -35,7 +35,7 @@ var kinds = map[string]string{
 	kindDefault: kindDefault, "acl_token": kindDefault,
 	kindAgent: kindAgent, "acl_agent_token": kindAgent,
 	kindRecovery: kindRecovery, "recovery": kindRecovery, "agent_master": kindRecovery, "master": kindRecovery, "acl_agent_master_token": kindRecovery,
-	kindOther: kindOther, "acl_replication_token": kindOther,
+	kindReplication: kindReplication, "acl_replication_token": kindReplication,
 	kindFiles: kindFiles,
 	kindDNS:   kindDNS,
 }
@@ -89,6 +89,9 @@ func (t *Tokens) Files() string { return t.first(kindFiles, kindDefault) }
 
 // DNS is used for questions over DNS.
 func (t *Tokens) DNS() string { return t.first(kindDNS, kindDefault) }
+
+// Replication is used to read ACLs from the primary datacenter.
+func (t *Tokens) Replication() string { return t.first(kindReplication) }
 
 // Recovery gives access to this agent alone, or is empty.
 func (t *Tokens) Recovery() string { return t.first(kindRecovery) }

@@ -39,6 +39,7 @@ type Table struct {
 	roleNames   mvcc.Map[*Role]
 	secrets     mvcc.Map[*Token] // by secretKey
 	parsed      mvcc.Map[*parsedPolicy]
+	digests     mvcc.Map[*mvcc.Sum] // see [Table.Digests]
 }
 
 // parsedPolicy has the rules of a policy, or the error if they are invalid.
@@ -60,6 +61,7 @@ func NewTable() *Table {
 		roleNames:   mvcc.New[*Role](),
 		secrets:     mvcc.New[*Token](),
 		parsed:      mvcc.New[*parsedPolicy](),
+		digests:     mvcc.New[*mvcc.Sum](),
 	}
 }
 

@@ -21,6 +21,7 @@ type Txn struct {
 	roleNames   *mvcc.Txn[*Role]
 	secrets     *mvcc.Txn[*Token]
 	parsed      *mvcc.Txn[*parsedPolicy]
+	digests     *mvcc.Txn[*mvcc.Sum]
 
 	index uint64
 }
@@ -31,7 +32,7 @@ func (t *Table) Txn(j *mvcc.Journal, index uint64) *Txn {
 		policies: t.policies.Txn(j), roles: t.roles.Txn(j), tokens: t.tokens.Txn(j), marks: t.marks.Txn(j),
 		methods: t.methods.Txn(j), bindings: t.bindings.Txn(j),
 		policyNames: t.policyNames.Txn(nil), roleNames: t.roleNames.Txn(nil), secrets: t.secrets.Txn(nil), parsed: t.parsed.Txn(nil),
-		index: index,
+		digests: t.digests.Txn(nil), index: index,
 	}
 }
 
@@ -41,6 +42,7 @@ func (x *Txn) Commit() *Table {
 		policies: x.policies.Commit(), roles: x.roles.Commit(), tokens: x.tokens.Commit(), marks: x.marks.Commit(),
 		methods: x.methods.Commit(), bindings: x.bindings.Commit(),
 		policyNames: x.policyNames.Commit(), roleNames: x.roleNames.Commit(), secrets: x.secrets.Commit(), parsed: x.parsed.Commit(),
+		digests: x.digests.Commit(),
 	}
 }
 
@@ -347,6 +349,7 @@ func presentIf[T any](there bool, row *T) *T {
 func (x *Txn) putPolicy(id string, p *Policy) {
 	if old, ok := x.policies.Get(id); ok {
 		x.policyNames.Delete(old.Name)
+		x.updateDigest(policyBucket, id, old, mvcc.Sum.Sub)
 	}
 	if p == nil {
 		x.policies.Delete(id)
@@ -355,6 +358,7 @@ func (x *Txn) putPolicy(id string, p *Policy) {
 	}
 	x.policies.Set(id, p)
 	x.policyNames.Set(p.Name, p)
+	x.updateDigest(policyBucket, id, p, mvcc.Sum.Add)
 	parsed := parseStored(p.Rules)
 	if id == GlobalManagement {
 		parsed.rules = append(parsed.rules, storeRules()...)
@@ -366,6 +370,7 @@ func (x *Txn) putPolicy(id string, p *Policy) {
 func (x *Txn) putRole(id string, r *Role) {
 	if old, ok := x.roles.Get(id); ok {
 		x.roleNames.Delete(old.Name)
+		x.updateDigest(roleBucket, id, old, mvcc.Sum.Sub)
 	}
 	if r == nil {
 		x.roles.Delete(id)
@@ -373,12 +378,14 @@ func (x *Txn) putRole(id string, r *Role) {
 	}
 	x.roles.Set(id, r)
 	x.roleNames.Set(r.Name, r)
+	x.updateDigest(roleBucket, id, r, mvcc.Sum.Add)
 }
 
 // putToken writes a token, or deletes it if t is nil.
 func (x *Txn) putToken(accessor string, t *Token) {
 	if old, ok := x.tokens.Get(accessor); ok {
 		x.secrets.Delete(secretKey(old.Secret))
+		x.updateDigest(tokenBucket, accessor, old, mvcc.Sum.Sub)
 	}
 	if t == nil {
 		x.tokens.Delete(accessor)
@@ -386,4 +393,5 @@ func (x *Txn) putToken(accessor string, t *Token) {
 	}
 	x.tokens.Set(accessor, t)
 	x.secrets.Set(secretKey(t.Secret), t)
+	x.updateDigest(tokenBucket, accessor, t, mvcc.Sum.Add)
 }

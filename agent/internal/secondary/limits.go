@@ -1,0 +1,28 @@
+package secondary
+
+import "time"
+
+const (
+	// catchUpTimeout is how long a request waits for replication, or for the refresh of a cached
+	// token that it could use instead.
+	catchUpTimeout = time.Second
+	// resolveTimeout limits the resolution of a token at the primary.
+	resolveTimeout = 3 * time.Second
+	// roundTimeout limits one round of replication. The first one transfers every object.
+	roundTimeout = 5 * time.Minute
+	// retryInterval is the delay after a failure. The replication token and the local objects
+	// are checked for changes at the same rate.
+	retryInterval = time.Second
+	// watchWait is the wait time of the blocking query for changes, and so the longest time
+	// between rounds. watchInterval is the pause between those queries, which batches changes.
+	watchWait     = 30 * time.Second
+	watchInterval = 50 * time.Millisecond
+	// expiryInterval is the time between deletions of expired local tokens.
+	expiryInterval = 30 * time.Second
+
+	// maxCached and maxCachedBytes limit the cache of tokens that the primary has resolved.
+	maxCached      = 20_000
+	maxCachedBytes = 64 << 20
+	// maxLookups limits concurrent token resolutions, which unauthenticated clients can cause.
+	maxLookups = 1024
+)

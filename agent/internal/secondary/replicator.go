@@ -1,0 +1,200 @@
+package secondary
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Replicator copies policies, roles and global tokens from the primary datacenter.
+type Replicator struct {
+	*Config
+	requests chan request
+
+	mu     sync.Mutex
+	status acl.ReplicationStatus
+	tried  bool  // whether a round has ended during this leadership term
+	err    error // of the last round
+}
+
+// request asks for a round that starts after the request.
+type request struct {
+	reset bool
+	done  chan error // buffered
+}
+
+// NewReplicator returns a Replicator that is idle until [Replicator.Run] is called.
+func NewReplicator(c *Config) *Replicator {
+	return &Replicator{Config: c, requests: make(chan request)}
+}
+
+// Run replicates during a leadership term, which ends with ctx.
+func (r *Replicator) Run(ctx context.Context) {
+	defer r.clear()
+	changed := make(chan struct{}, 1)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watcher.Go(func() { r.watch(ctx, changed) })
+	retry, expiry := time.Tick(retryInterval), time.Tick(expiryInterval)
+
+	due := r.serve(ctx)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-expiry:
+			r.deleteExpired(ctx)
+		case <-retry:
+			if due() {
+				due = r.serve(ctx)
+			}
+		case <-changed:
+			due = r.serve(ctx)
+		case first := <-r.requests:
+			due = r.serve(ctx, r.waiting(first)...)
+		}
+	}
+}
+
+// waiting returns first and all other pending requests.
+func (r *Replicator) waiting(first request) []request {
+	for all := []request{first}; ; {
+		select {
+		case next := <-r.requests:
+			all = append(all, next)
+		default:
+			return all
+		}
+	}
+}
+
+// serve runs one round and then completes the requests. The returned function reports whether
+// another round is needed although the primary has not changed.
+func (r *Replicator) serve(term context.Context, requests ...request) (due func() bool) {
+	ctx, cancel := context.WithTimeout(term, roundTimeout)
+	defer cancel()
+	results := make([]error, len(requests))
+	for i, q := range requests {
+		if q.reset {
+			results[i] = r.reset(ctx)
+		}
+	}
+	table, token := r.View().ACL, r.Token()
+	export, err := r.round(ctx, table, token)
+	if term.Err() == nil {
+		r.record(export, err)
+	}
+	for i, q := range requests {
+		q.done <- results[i]
+	}
+	return func() bool {
+		now := r.View().ACL
+		modified := now != table && (now.Source() != table.Source() || !maps.Equal(now.Digests(), table.Digests()))
+		return modified || r.Token() != token || err != nil && !errors.Is(err, errSuspended)
+	}
+}
+
+// watch signals after each blocking query for the primary's ACL index, including failed ones.
+func (r *Replicator) watch(ctx context.Context, changed chan<- struct{}) {
+	for o := (mvcc.ReadOptions{Wait: watchWait}); ; {
+		_, meta, err := r.resolve(ctx, o, "")
+		pause := watchInterval
+		if o.Index = meta.Index; err != nil {
+			o.Index, pause = 0, retryInterval // the primary may return with lower indexes
+		}
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+// request waits for a new round. It returns the error of the reset, but not that of the round.
+func (r *Replicator) request(ctx context.Context, reset bool) error {
+	q := request{reset, make(chan error, 1)}
+	select {
+	case r.requests <- q:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case err := <-q.done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// sync waits briefly for the primary's current objects. Callers continue with the objects that
+// they have if it fails.
+func (r *Replicator) sync(ctx context.Context) {
+	if r.describe().Running {
+		ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+		defer cancel()
+		_ = r.request(ctx, false)
+	}
+}
+
+// record updates the status with the result of a round, and logs changes.
+func (r *Replicator) record(applied *acl.Export, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := &r.status
+	if applied != nil {
+		s.PolicyIndex, s.RoleIndex = applied.PolicyIndex, applied.RoleIndex
+		if r.ReplicateTokens {
+			s.TokenIndex = applied.TokenIndex
+		}
+	}
+	if err == nil {
+		if r.err != nil || !r.tried {
+			r.Logger.Info("ACL replication is up to date", "primary", r.Primary)
+		}
+		s.LastSuccess = r.Now().Unix()
+	} else {
+		if r.err == nil || mvcc.CodeOf(err) != mvcc.CodeOf(r.err) || errors.Is(err, errSuspended) != errors.Is(r.err, errSuspended) {
+			r.Logger.Warn("ACL replication failed", "error", err)
+		}
+		s.LastError, s.LastErrorMessage = r.Now().Unix(), err.Error()
+	}
+	r.tried, r.err = true, err
+}
+
+func (r *Replicator) clear() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.status, r.tried, r.err = acl.ReplicationStatus{}, false, nil
+}
+
+func (r *Replicator) describe() *acl.ReplicationStatus {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.status
+	s.Primary, s.Tokens, s.Running = r.Primary, r.ReplicateTokens, !errors.Is(r.err, errSuspended)
+	return &s
+}
+
+// Healthy returns the value of a gauge: 1 if the last round succeeded, 0 if it failed, and NaN
+// on a follower.
+func (r *Replicator) Healthy() float64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case !r.tried:
+		return math.NaN()
+	case r.err != nil:
+		return 0
+	}
+	return 1
+}

@@ -1,0 +1,243 @@
+package secondary
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/cache"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// downAccessor stands for a token that cannot be resolved. Clients compare it.
+const downAccessor = "primary-dc-down"
+
+// Resolver finds the tokens that this server's state lacks. It implements rights.Primary.
+type Resolver struct {
+	*Config
+	life     context.Context
+	allowAll *acl.Asker
+	catchUps coalesce.Group[struct{}]
+
+	mu       sync.Mutex
+	cached   *cache.Cache[tokenKey, *entry]
+	lookups  map[tokenKey]*lookup
+	writes   uint64    // number of ACL writes that this server has forwarded
+	timedOut time.Time // when a request to the primary last did
+}
+
+// tokenKey is the hash of a secret. A lookup by the secret itself would leak it through timing.
+type tokenKey [sha256.Size]byte
+
+// entry is a token that the primary has resolved.
+type entry struct {
+	asker    *acl.Asker
+	resolved *acl.Resolved
+	asked    time.Time
+	version  version
+	failed   bool // whether a refresh has failed; guarded by the resolver's lock
+}
+
+// version changes whenever this server learns that permissions may have changed.
+type version struct{ rules, writes uint64 }
+
+// lookup is a request to the primary, shared by all callers with the same token.
+type lookup struct {
+	started time.Time
+	done    chan struct{}
+	asker   *acl.Asker
+	err     error
+}
+
+// NewResolver returns a Resolver whose requests end with ctx.
+func NewResolver(ctx context.Context, c *Config) *Resolver {
+	r := &Resolver{
+		Config: c, life: ctx, allowAll: &acl.Asker{Accessor: downAccessor, Permissions: acl.Compile(nil, true)},
+		cached: cache.New[tokenKey, *entry](maxCached, maxCachedBytes), lookups: map[tokenKey]*lookup{},
+	}
+	r.catchUps.Ask = r.syncWithLeader
+	return r
+}
+
+// Resolves reports whether a token must be resolved by the primary instead of in t.
+func (r *Resolver) Resolves(t *acl.Table, token string) bool {
+	return r.resolvesRemotely(t) && !t.IsLocal(acl.Secret(token))
+}
+
+// Resolve returns the permissions of a global token from the cache or the primary. The down
+// policy applies if the primary is unavailable.
+func (r *Resolver) Resolve(token string) (*acl.Asker, error) {
+	a, err := r.find(token)
+	if err == nil && r.expired(a) {
+		return nil, &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
+	}
+	return a, err
+}
+
+func (r *Resolver) find(token string) (*acl.Asker, error) {
+	old, pending := r.refresh(token)
+	if pending == nil {
+		return old.asker, nil
+	}
+	extend := old != nil && r.extendsCache()
+	if extend {
+		if r.DownPolicy == "async-cache" || r.recentlyTimedOut() {
+			return old.asker, nil
+		}
+		select {
+		case <-pending.done:
+		case <-time.After(catchUpTimeout - time.Since(pending.started)):
+			return old.asker, nil
+		}
+	}
+	<-pending.done
+	switch err := pending.err; {
+	case err == nil || mvcc.CodeOf(err) == mvcc.Denied:
+		return pending.asker, err
+	case extend:
+		return old.asker, nil
+	case !unavailable(err):
+		return nil, err
+	case r.DownPolicy == "allow" && r.View().ACL.Source().Cluster != "":
+		// A primary that was never reached is misconfigured rather than down.
+		return r.allowAll, nil
+	}
+	return nil, &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf(
+		"Permission denied: token with AccessorID '%s' lacks permission: %v", downAccessor, r.remoteError(pending.err))}
+}
+
+// Current reports whether a result of Resolve still applies, and refreshes it in the background.
+func (r *Resolver) Current(token string, a *acl.Asker) bool {
+	e, _ := r.refresh(token)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return e != nil && e.asker == a && !r.expired(a) && (!e.failed || r.extendsCache())
+}
+
+func (r *Resolver) extendsCache() bool { return r.DownPolicy != "allow" && r.DownPolicy != "deny" }
+
+func (r *Resolver) expired(a *acl.Asker) bool {
+	return a.ExpiresAt != 0 && r.Now().UnixNano() >= a.ExpiresAt
+}
+
+// refresh returns the cache entry of a token, if any. Unless that is fresh, it also returns the
+// lookup that will replace it.
+func (r *Resolver) refresh(token string) (*entry, *lookup) {
+	key := tokenKey(sha256.Sum256([]byte(token)))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := version{r.View().ACL.RulesIndex(), r.writes}
+	old, _ := r.cached.Get(key)
+	if old != nil && old.version == now && time.Since(old.asked) < r.TokenTTL {
+		return old, nil
+	}
+	if l := r.lookups[key]; l != nil {
+		return old, l
+	}
+	l := &lookup{started: time.Now(), done: make(chan struct{})}
+	// Cached tokens are exempt, so that a flood of unknown secrets cannot delay a revocation.
+	if old == nil && len(r.lookups) >= maxLookups {
+		l.err = &mvcc.Error{Code: mvcc.RetryElsewhere, Text: fmt.Sprintf("too many tokens are being resolved at the primary datacenter: the limit is %d", maxLookups)}
+		close(l.done)
+		return nil, l
+	}
+	r.lookups[key] = l
+	go func() {
+		next := &entry{asked: l.started, version: now}
+		l.err = r.fetch(token, old, next)
+		l.asker = next.asker
+		r.store(key, old, next, l.err)
+		close(l.done)
+	}()
+	return old, l
+}
+
+// fetch fills in the permissions of next. It reuses those of old if they are unchanged.
+func (r *Resolver) fetch(token string, old, next *entry) (err error) {
+	ctx, cancel := context.WithTimeout(r.life, resolveTimeout)
+	defer cancel()
+	next.resolved, _, err = r.resolve(ctx, mvcc.ReadOptions{Token: token}, "")
+	switch {
+	case err != nil && ctx.Err() == context.DeadlineExceeded:
+		r.noteTimeout()
+		return &mvcc.Error{Code: mvcc.Unreachable, Text: fmt.Sprintf("no response within %v", resolveTimeout)}
+	case err != nil:
+		return err
+	case old != nil && reflect.DeepEqual(old.resolved, next.resolved):
+		next.asker = old.asker
+	default:
+		next.asker, err = next.resolved.Asker(r.Open)
+	}
+	return err
+}
+
+// store records the result of a lookup. Unknown secrets are not cached, so they cannot evict
+// tokens, and new tokens work at once.
+func (r *Resolver) store(key tokenKey, old, next *entry, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.lookups, key)
+	switch {
+	case err == nil:
+		r.cached.Put(key, next, 2*next.asker.Size()) // the rules are also kept as text
+	case mvcc.CodeOf(err) == mvcc.Denied:
+		r.cached.Delete(key)
+	case old != nil:
+		old.failed = true
+	}
+}
+
+// invalidate makes all cached tokens stale.
+func (r *Resolver) invalidate() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.writes++
+}
+
+func (r *Resolver) noteTimeout() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.timedOut = time.Now()
+}
+
+// recentlyTimedOut keeps a request from waiting for a silent primary each time it is authorized.
+func (r *Resolver) recentlyTimedOut() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Since(r.timedOut) < retryInterval
+}
+
+// CatchUp returns the newest view. If that lacks the token, it first waits briefly for
+// replication. Concurrent callers share one request.
+func (r *Resolver) CatchUp(token string) *state.View {
+	v := r.View()
+	known, _ := v.ACL.Token(&acl.TokenQuery{Secret: acl.Secret(token)}, nil)
+	if known != nil || Independent(v.ACL) || r.recentlyTimedOut() {
+		return v
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(r.life, catchUpTimeout)
+	defer cancel()
+	_, _ = r.catchUps.Do(ctx) // after a failure the token remains unknown
+	if time.Since(began) >= catchUpTimeout {
+		r.noteTimeout()
+	}
+	return r.View()
+}
+
+// syncWithLeader has the leader replicate, and waits until this server has applied the result.
+func (r *Resolver) syncWithLeader(context.Context) (struct{}, error) {
+	ctx, cancel := context.WithTimeout(r.life, catchUpTimeout)
+	defer cancel()
+	_, err := r.Local.Apply(ctx, mvcc.WriteOptions{}, &acl.SyncReplication{})
+	if err == nil {
+		_, _, err = r.Local.View(ctx, mvcc.ReadOptions{})
+	}
+	return struct{}{}, err
+}

@@ -1,0 +1,148 @@
+package secondary
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+var (
+	errNoToken = errors.New("no replication token is set: set acl.tokens.replication on the servers to a token with acl:write")
+	// Clients compare this text.
+	errRedacted = errors.New("failed to retrieve unredacted tokens - replication token in use does not grant acl:write")
+	// errSuspended wraps the reason why replication would lose data.
+	errSuspended = errors.New("replication is suspended")
+)
+
+func isGlobal(t *acl.Token) bool { return !t.Local }
+
+// round makes the global objects in t equal to the primary's. It returns the export that it
+// applied, if any. With [errRedacted], that export lacks the tokens.
+func (r *Replicator) round(ctx context.Context, t *acl.Table, token string) (*acl.Export, error) {
+	// Tokens that are not to be replicated are fetched once, to check that none would be lost.
+	var obsolete []string
+	if !r.ReplicateTokens {
+		obsolete = t.Accessors(isGlobal)
+	}
+	withTokens := r.ReplicateTokens || len(obsolete) > 0
+	export, err := r.export(ctx, t, token, withTokens)
+	if withTokens && mvcc.CodeOf(err) == mvcc.Denied {
+		withTokens = false
+		export, err = r.export(ctx, t, token, false)
+	}
+	if err != nil {
+		return nil, r.explain(ctx, t, err)
+	}
+	changes := t.Diff(export)
+	if export.Cluster != t.Source().Cluster && losesData(t, changes, withTokens) {
+		return nil, r.suspended(t)
+	}
+	if !r.ReplicateTokens {
+		changes.Tokens, changes.DeleteTokens = nil, obsolete
+	}
+	if err := r.apply(ctx, t, changes, acl.Source{Cluster: export.Cluster, Tokens: r.ReplicateTokens && withTokens}); err != nil {
+		return nil, err
+	}
+	if r.ReplicateTokens && !withTokens {
+		return export, errRedacted
+	}
+	return export, nil
+}
+
+func (r *Replicator) export(ctx context.Context, t *acl.Table, token string, withTokens bool) (*acl.Export, error) {
+	if token == "" {
+		return nil, errNoToken
+	}
+	o := mvcc.ReadOptions{Datacenter: r.Primary, Token: token}
+	value, _, err := r.Remote.Read(ctx, o, &acl.ExportQuery{Tokens: withTokens, Digests: t.Digests()})
+	if mvcc.CodeOf(err) == mvcc.Denied {
+		return nil, fmt.Errorf("the primary datacenter %q rejected the replication token: %w", r.Primary, err)
+	}
+	if err != nil {
+		return nil, r.remoteError(err)
+	}
+	export := value.(*acl.Export)
+	if export.Cluster == "" {
+		return nil, r.primaryDisabled()
+	}
+	return export, nil
+}
+
+// explain adds the likely cause to a failed export. A primary that lost its state has also lost
+// the replication token, so its cluster ID is read anonymously.
+func (r *Replicator) explain(ctx context.Context, t *acl.Table, err error) error {
+	unrelated := Independent(t)
+	if source := t.Source().Cluster; source != "" && mvcc.CodeOf(err) == mvcc.Denied {
+		primary, _, err := r.resolve(ctx, mvcc.ReadOptions{}, "")
+		unrelated = err == nil && primary.Cluster != source
+	}
+	if unrelated {
+		return fmt.Errorf("%w (%v)", r.suspended(t), err)
+	}
+	return err
+}
+
+// losesData reports whether changes from a new source need an operator's consent: they would
+// delete any object that this datacenter created, or every policy and token that it replicated.
+func losesData(t *acl.Table, changes *acl.Import, withTokens bool) bool {
+	tokens := len(t.Accessors(isGlobal))
+	lost := len(changes.DeletePolicies) + len(changes.DeleteTokens)
+	if !withTokens {
+		lost += tokens
+	}
+	if Independent(t) {
+		return lost+len(changes.DeleteRoles) > 0
+	}
+	return lost > 0 && lost == tokens+t.CustomPolicies()
+}
+
+func (r *Replicator) suspended(t *acl.Table) error {
+	const reset = "or use PUT /v1/acl/replication?reset to replace them with the primary's"
+	if Independent(t) {
+		return fmt.Errorf("%w: this datacenter has its own tokens and policies, which did not come from the primary datacenter %q; "+
+			"remove primary_datacenter to keep them, %s", errSuspended, r.Primary, reset)
+	}
+	return fmt.Errorf("%w: the primary datacenter %q has a new cluster ID and lacks the replicated tokens and policies; "+
+		"restore a snapshot there, %s", errSuspended, r.Primary, reset)
+}
+
+// apply logs changes to t in batches. Only the last one can mark the tokens as complete.
+func (r *Replicator) apply(ctx context.Context, t *acl.Table, changes *acl.Import, source acl.Source) error {
+	batches, before := changes.Batches(), t.Source()
+	if len(batches) == 0 && source != before {
+		batches = []*acl.Import{{}}
+	}
+	for i, batch := range batches {
+		cmd := &acl.Replicate{Import: *batch, Source: source}
+		cmd.Source.Tokens = source.Tokens && (before.Tokens || i == len(batches)-1)
+		if err := r.Propose(ctx, cmd); err != nil {
+			return fmt.Errorf("cannot store replicated ACLs: %w", err)
+		}
+	}
+	return nil
+}
+
+// reset records the current primary as the source, so that later rounds accept its objects.
+func (r *Replicator) reset(ctx context.Context) error {
+	primary, _, err := r.resolve(ctx, mvcc.ReadOptions{}, "")
+	if err != nil {
+		return r.remoteError(err)
+	}
+	t := r.View().ACL
+	return r.apply(ctx, t, &acl.Import{}, acl.Source{Cluster: primary.Cluster, Tokens: t.Source().Tokens})
+}
+
+// deleteExpired deletes expired local tokens. The primary deletes the global ones.
+func (r *Replicator) deleteExpired(ctx context.Context) {
+	t, now := r.View().ACL, r.Now().UnixNano()
+	if t.Source().Cluster == "" {
+		return
+	}
+	expired := t.Accessors(func(t *acl.Token) bool { return t.Local && t.Expired(now) })
+	if err := r.apply(ctx, t, &acl.Import{DeleteTokens: expired}, t.Source()); err != nil && ctx.Err() == nil {
+		r.Logger.Warn("cannot delete expired ACL tokens", "error", err)
+	}
+}

@@ -1,0 +1,79 @@
+package rights
+
+import (
+	"cmp"
+
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Primary gives a server in a secondary datacenter access to tokens that its own state lacks.
+type Primary interface {
+	// Resolves reports whether a token must be resolved by the primary instead of in t.
+	Resolves(t *acl.Table, token string) bool
+	// Resolve resolves such a token, and may block for a few seconds. It returns the same
+	// pointer while the permissions are unchanged.
+	Resolve(token string) (*acl.Asker, error)
+	// Current reports, without blocking, whether a result of Resolve still applies.
+	Current(token string, a *acl.Asker) bool
+	// CatchUp returns the newest view. If that lacks the token, it first waits briefly for
+	// replication.
+	CatchUp(token string) *state.View
+}
+
+// callerInSecondary is [Rights.caller] in a secondary datacenter.
+func (r *Rights) callerInSecondary(v *state.View, token string) (*caller, error) {
+	if !r.Primary.Resolves(v.ACL, token) {
+		if a, err := r.storedCaller(v, token); err == nil {
+			return a, nil
+		}
+		if v = r.Primary.CatchUp(token); !r.Primary.Resolves(v.ACL, token) {
+			return r.storedCaller(v, token)
+		}
+	}
+	found, err := r.Primary.Resolve(token)
+	if err != nil {
+		return nil, err
+	}
+	key := callerKey(token)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	a, ok := r.callers.Get(key)
+	if !ok || a.Asker != found || a.revoked {
+		a = newCaller(found, token)
+		a.remote = true
+		r.callers.Put(key, a, found.Size())
+	}
+	return a, nil
+}
+
+// current reports whether the permissions of a blocked caller still apply. The lock is held.
+func (r *Rights) current(a *caller, v *state.View, now int64) bool {
+	token := string(a.secret)
+	if r.Primary != nil && r.Primary.Resolves(v.ACL, token) {
+		return a.remote && r.Primary.Current(token, a.Asker)
+	}
+	return a.valid(v, now)
+}
+
+// resolved returns a filter that fills in the result of an [acl.ResolveQuery].
+func (r *Rights) resolved(v *state.View, a *caller, q *acl.ResolveQuery) (filter, error) {
+	accessor, code := cmp.Or(q.Accessor, a.Accessor), mvcc.Denied
+	if accessor != a.Accessor {
+		if err := a.Check(acl.ACL, "", acl.Read); err != nil {
+			return nil, err
+		}
+		code = mvcc.Unknown
+	}
+	if token, _ := v.ACL.Token(&acl.TokenQuery{Accessor: accessor}, nil); token != nil && token.Local {
+		return nil, &mvcc.Error{Code: code, Text: "ACL not found"}
+	}
+	of, err := v.ACL.AskerOf(accessor, r.Now().UnixNano(), acl.Scope{Datacenter: q.Datacenter})
+	if err != nil {
+		return nil, &mvcc.Error{Code: code, Text: err.Error()}
+	}
+	return func(value any) (any, bool) {
+		return &acl.Resolved{Cluster: value.(*acl.Resolved).Cluster, Granted: of.Granted(), Management: of.Management()}, false
+	}, nil
+}

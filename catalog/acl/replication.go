@@ -1,0 +1,119 @@
+package acl
+
+import (
+	"strings"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Marks of a secondary datacenter.
+const (
+	markSource    = "source/" // followed by the primary's cluster ID
+	markAllTokens = "replicated-tokens"
+)
+
+// Source describes where the global objects of a secondary datacenter came from.
+type Source struct {
+	// Cluster is the primary's cluster ID. It is empty before the first replication.
+	Cluster string `codec:"Cluster"`
+	// Tokens reports whether all global tokens were copied.
+	Tokens bool `codec:"Tokens"`
+}
+
+// Replicate applies changes from the primary datacenter and records their source.
+type Replicate struct {
+	Import Import `codec:"Import"`
+	Source Source `codec:"Source"`
+}
+
+// DescribeReplication requests the leader's [ReplicationStatus]. It is not logged.
+type DescribeReplication struct{}
+
+// SyncReplication makes the leader replicate the primary's current objects. It is not logged.
+type SyncReplication struct{}
+
+// ResetReplication accepts the current primary as the source, even if that deletes all global
+// objects. It is not logged.
+type ResetReplication struct{}
+
+// ReplicationStatus describes replication during the current leadership term. It is zero in the
+// primary datacenter.
+type ReplicationStatus struct {
+	Primary string `codec:"Primary"`
+	Running bool   `codec:"Running"`
+	// Tokens reports whether token replication is enabled.
+	Tokens bool `codec:"Tokens"`
+	// The indexes are the primary's.
+	PolicyIndex uint64 `codec:"PolicyIndex"`
+	RoleIndex   uint64 `codec:"RoleIndex"`
+	TokenIndex  uint64 `codec:"TokenIndex"`
+	// LastSuccess and LastError are in Unix seconds, or zero.
+	LastSuccess      int64  `codec:"LastSuccess"`
+	LastError        int64  `codec:"LastError"`
+	LastErrorMessage string `codec:"LastErrorMessage"`
+}
+
+// ResolveQuery requests the permissions that a global token has in another datacenter. An empty
+// Accessor selects the caller's token.
+type ResolveQuery struct {
+	Datacenter string `codec:"Datacenter"`
+	Accessor   string `codec:"Accessor"`
+}
+
+// Resolved is the response to a [ResolveQuery].
+type Resolved struct {
+	// Cluster is as in [Export].
+	Cluster string `codec:"Cluster"`
+	// Granted is nil if the responding server has ACLs disabled.
+	Granted    *Granted `codec:"Granted"`
+	Management bool     `codec:"Management"`
+}
+
+// Asker compiles the permissions with the default policy of the requesting datacenter.
+func (r *Resolved) Asker(open bool) (*Asker, error) {
+	g := *r.Granted
+	g.Open = open
+	a, err := g.Asker()
+	if err == nil {
+		a.management = r.Management
+	}
+	return a, err
+}
+
+// Source returns the source that the last [Replicate] recorded.
+func (t *Table) Source() (s Source) {
+	for name := range t.marks.Prefix(markSource, nil) {
+		s.Cluster = strings.TrimPrefix(name, markSource)
+	}
+	_, s.Tokens = t.marks.Get(markAllTokens, nil)
+	return s
+}
+
+// RulesIndex returns the index of the last change to a policy or role.
+func (t *Table) RulesIndex() uint64 { return t.index(nil, markPolicies, markRoles) }
+
+// Index returns the index of the last change to a policy, role or token, and adds them to w.
+func (t *Table) Index(w *mvcc.Watch) uint64 { return t.index(w, markPolicies, markRoles, markTokens) }
+
+// Replicate applies a [Replicate]. It also closes the ACL bootstrap, which would otherwise be
+// open to any client if the datacenter became the primary.
+func (x *Txn) Replicate(c *Replicate) {
+	x.Import(&c.Import)
+	source := markSource + c.Source.Cluster
+	for _, old := range x.marks.Prefix(markSource) {
+		x.setMark(old.Key, old.Key == source)
+	}
+	x.setMark(source, true)
+	x.setMark(markAllTokens, c.Source.Tokens)
+	x.setMark(markBootstrap, true)
+}
+
+// setMark creates or deletes a mark. An existing mark keeps its index.
+func (x *Txn) setMark(name string, present bool) {
+	switch _, exists := x.marks.Get(name); {
+	case present && !exists:
+		x.touch(name)
+	case !present && exists:
+		x.marks.Delete(name)
+	}
+}
