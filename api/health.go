@@ -33,6 +33,7 @@ func healthService(c *call) (any, error) {
 	if c.value("peer") != "" {
 		entries = nil // Muster has no peers
 	}
+	c.reportFailOpen(entries)
 	show := func(e health.Entry) *serviceEntry { return newServiceEntry(&e, c.shownDatacenter()) }
 	if pick > 0 {
 		return lazily(sortedNear(c, o, c.pickService(entries, pick, passing, keep), nodeOfEntry), show, nil), nil
@@ -47,9 +48,12 @@ func healthService(c *call) (any, error) {
 
 func nodeOfEntry(e health.Entry) string { return e.Node.Name }
 
-// AllPass reports whether every check of e passes, which is more than that none
-// of them is known to be bad.
+// AllPass reports whether ?passing selects e. Every check must pass, unless a traffic policy
+// drains the instance or fails open.
 func AllPass(e *health.Entry) bool {
+	if e.FailOpen || e.Drained() {
+		return e.FailOpen
+	}
 	for _, check := range e.Checks {
 		if check.Status != health.Passing {
 			return false

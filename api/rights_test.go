@@ -86,6 +86,11 @@ func askedRoutes() []need {
 		{"GET /v1/watch?health=web", "", needs(readNode, readWeb), "web-1"},
 		{"GET /v1/health/summary", "", needs(readNode, readWeb), `"web"`},
 
+		{"GET /v1/traffic", "", nil, ""}, // filtered; see TestTrafficPolicyACLs
+		{"GET /v1/traffic/web", "", needs(readWeb), ""},
+		{"PUT /v1/traffic/web", "{}", needs(writeWeb), ""},
+		{"DELETE /v1/traffic/web", "", needs(writeWeb), ""},
+
 		{"GET /v1/etcd/keys?prefix=a", "", needs(acl.Rule{Resource: acl.EtcdKey, Name: "a", Prefix: true, Access: acl.Read}), ""},
 		{"GET /v1/etcd/key?key=a", "", needs(allow(acl.EtcdKey, "a", acl.Read)), ""},
 		{"GET /v1/etcd/leases", "", needs(readOperator), ""},

@@ -91,6 +91,9 @@ func resources() []route {
 		{pattern: "/v1/health/summary", verbs: get(byState, healthSummary)},
 		{pattern: "/v1/health/service/*", verbs: get(byState, healthService), copies: copyFollowed},
 
+		{pattern: "/v1/traffic", verbs: get(byState, listTrafficPolicies)},
+		{pattern: "/v1/traffic/*", verbs: []verb{{http.MethodGet, byState, readTrafficPolicy}, {http.MethodPut, byState, putTrafficPolicy}, {http.MethodDelete, byState, deleteTrafficPolicy}}},
+
 		{pattern: "/v1/etcd/keys", verbs: get(byState, listEtcdKeys)},
 		{pattern: "/v1/etcd/key", verbs: get(byState, readEtcdKey)},
 		{pattern: "/v1/etcd/leases", verbs: get(byState, listEtcdLeases)},

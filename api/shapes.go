@@ -183,10 +183,13 @@ type serviceEntry struct {
 	Node    *node
 	Service *nodeService
 	Checks  []*healthCheck
+	// Drained and FailOpen are effects of a traffic policy.
+	Drained, FailOpen bool `json:",omitempty"`
 }
 
 func newServiceEntry(e *health.Entry, dc string) *serviceEntry {
-	return &serviceEntry{Node: newNode(e.Node, dc), Service: newNodeService(e.Service), Checks: newHealthChecks(e.Checks)}
+	return &serviceEntry{Node: newNode(e.Node, dc), Service: newNodeService(e.Service), Checks: newHealthChecks(e.Checks),
+		Drained: e.Drained(), FailOpen: e.FailOpen}
 }
 
 // readMeta is what some answers tell in their body of what they stand on.

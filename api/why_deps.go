@@ -142,6 +142,8 @@ type InstanceReasons struct {
 	Port    int
 	Tags    []string
 	Weights catalog.Weights
+	// Traffic is the effect of the service's traffic policy, if it has one.
+	Traffic *TrafficReasons `json:",omitempty"`
 	// DNS is what DNS does with it.
 	DNS DNSVerdict
 	// Passing is whether a read with ?passing shows it.
@@ -159,6 +161,12 @@ type InstanceReasons struct {
 	ChangesCut bool
 	// Local is what the agent that answered knows of it, if it is its own.
 	Local *LocalReasons `json:",omitempty"`
+}
+
+// TrafficReasons describes the effect of a traffic policy on an instance.
+type TrafficReasons struct {
+	Drained, FailOpen bool
+	Text              string
 }
 
 // RemovedReasons explains an instance that is not there any more.

@@ -109,6 +109,11 @@ type Entry struct {
 	Node    *catalog.Node    `codec:"Node"`
 	Service *catalog.Service `codec:"Service"`
 	Checks  []*Check         `codec:"Checks"`
+	// Reweighted means that Service is a copy with the weights of a [TrafficPolicy].
+	Reweighted bool `codec:"Reweighted,omitempty"`
+	// FailOpen means that failing checks do not exclude the instance, because too few
+	// instances of the service are healthy.
+	FailOpen bool `codec:"FailOpen,omitempty"`
 }
 
 // Worst returns the worst status of the entry's checks. It ignores unknown statuses.

@@ -10,3 +10,10 @@ const (
 	// The limit of agents is lower, see check_output_max_size.
 	MaxOutput = 512 << 10
 )
+
+// Limits of a traffic policy. Each instance is compared with each rule when a service changes.
+const (
+	maxWeightRules = 256
+	// maxPolicyBytes limits the service name and all selectors together.
+	maxPolicyBytes = 64 << 10
+)

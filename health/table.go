@@ -11,10 +11,12 @@ import (
 // markChecks is the name of the mark that changes with every check.
 const markChecks = "checks"
 
-// Table is an immutable set of checks. [Table.Txn] creates the next version.
+// Table is an immutable set of checks and traffic policies. [Table.Txn] creates the
+// next version.
 type Table struct {
-	checks mvcc.Map[*Check] // by node, ID
-	marks  mvcc.Map[*Mark]
+	checks   mvcc.Map[*Check] // by node, ID
+	marks    mvcc.Map[*Mark]
+	policies mvcc.Map[*TrafficPolicy] // by service
 
 	// byOwner is an index that is derived from checks and not persisted. The key is
 	// the node and the instance, or the node alone for its own checks. The checks are
@@ -24,13 +26,13 @@ type Table struct {
 
 // NewTable returns an empty table.
 func NewTable() Table {
-	return Table{checks: mvcc.New[*Check](), marks: mvcc.New[*Mark](), byOwner: mvcc.New[[]*Check]()}
+	return Table{checks: mvcc.New[*Check](), marks: mvcc.New[*Mark](), policies: mvcc.New[*TrafficPolicy](), byOwner: mvcc.New[[]*Check]()}
 }
 
 // Rows yields every persisted row, ordered by table and key, until yield returns
 // false.
 func (t Table) Rows(yield func(row any) bool) bool {
-	return mvcc.Each(t.checks, yield) && mvcc.Each(t.marks, yield)
+	return mvcc.Each(t.checks, yield) && mvcc.Each(t.marks, yield) && mvcc.Each(t.policies, yield)
 }
 
 func fold(name string) string { return strings.ToLower(name) }
@@ -40,8 +42,10 @@ func checkKey(node, id string) string { return fold(node) + "\x00" + id }
 func ownerKey(node, service string) string { return fold(node) + "\x00" + service }
 
 // Index returns the Raft index of the last change to any check.
-func (t Table) Index(w *mvcc.Watch) uint64 {
-	if m, ok := t.marks.Get(markChecks, w); ok {
+func (t Table) Index(w *mvcc.Watch) uint64 { return t.mark(markChecks, w) }
+
+func (t Table) mark(name string, w *mvcc.Watch) uint64 {
+	if m, ok := t.marks.Get(name, w); ok {
 		return m.Index
 	}
 	return 1
@@ -49,6 +53,17 @@ func (t Table) Index(w *mvcc.Watch) uint64 {
 
 // Service returns the result of a [ServiceQuery].
 func (t Table) Service(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry, uint64) {
+	entries, index := t.join(c, q, w)
+	if traffic := t.Traffic(c, q.Service); traffic.policy != nil {
+		for i := range entries {
+			traffic.Apply(&entries[i])
+		}
+	}
+	return entries, index
+}
+
+// join combines the stored instances with their checks.
+func (t Table) join(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry, uint64) {
 	instances, index := c.Instances(&catalog.Instances{Service: q.Service, Tags: q.Tags, NodeMeta: q.NodeMeta}, w)
 	out := make([]Entry, len(instances))
 	var ofNode []*Check
@@ -64,7 +79,7 @@ func (t Table) Service(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry
 	return out, index
 }
 
-// Entry returns an instance as a [ServiceQuery] shows it.
+// Entry returns an instance with its node and checks, before [Traffic.Apply].
 func (t Table) Entry(c catalog.Table, s *catalog.Service) Entry {
 	n, _ := c.Node(&catalog.NodeQuery{Name: s.Node}, nil)
 	return Entry{Node: n, Service: s, Checks: slices.Concat(t.owned(s.Node, ""), t.owned(s.Node, s.ID))}

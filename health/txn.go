@@ -11,15 +11,16 @@ import (
 // Txn creates the next version of a [Table]. To abort it, discard it. It does not
 // update nodes and instances, which is the task of package agent/state.
 type Txn struct {
-	checks  *mvcc.Txn[*Check]
-	marks   *mvcc.Txn[*Mark]
-	byOwner *mvcc.Txn[[]*Check]
-	index   uint64
+	checks   *mvcc.Txn[*Check]
+	marks    *mvcc.Txn[*Mark]
+	policies *mvcc.Txn[*TrafficPolicy]
+	byOwner  *mvcc.Txn[[]*Check]
+	index    uint64
 }
 
 // Txn starts a transaction for a Raft index. It records changed rows in j.
 func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
-	return &Txn{checks: t.checks.Txn(j), marks: t.marks.Txn(j), byOwner: t.byOwner.Txn(nil), index: index}
+	return &Txn{checks: t.checks.Txn(j), marks: t.marks.Txn(j), policies: t.policies.Txn(j), byOwner: t.byOwner.Txn(nil), index: index}
 }
 
 // GoOn assigns the following changes to another Raft index.
@@ -27,13 +28,14 @@ func (x *Txn) GoOn(index uint64) { x.index = index }
 
 // Commit returns the next version of the table.
 func (x *Txn) Commit() Table {
-	return Table{checks: x.checks.Commit(), marks: x.marks.Commit(), byOwner: x.byOwner.Commit()}
+	return Table{checks: x.checks.Commit(), marks: x.marks.Commit(), policies: x.policies.Commit(), byOwner: x.byOwner.Commit()}
 }
 
 // Notify wakes the watchers of changed rows. The derived index has no watchers.
 func (x *Txn) Notify() {
 	x.checks.Notify()
 	x.marks.Notify()
+	x.policies.Notify()
 }
 
 // Check returns the current version of a check in the transaction, or nil.
@@ -148,6 +150,8 @@ func (x *Txn) Load(before, after any) bool {
 		if after != nil {
 			x.addToOwner(r)
 		}
+	case *TrafficPolicy:
+		mvcc.Load(x.policies, fold(r.Service), r, after != nil)
 	case *Mark:
 		mvcc.Load(x.marks, r.Name, r, after != nil)
 	default:

@@ -3,17 +3,24 @@ package health
 import (
 	"cmp"
 	"slices"
+
+	"github.com/muster-sd/muster/catalog"
 )
 
-// Weight returns the share of an instance among those that clients are sent to, by its
-// checks, and whether it is healthy enough to be one of them. Those of weight zero come
-// after all others.
+// Weight returns the current weight of an instance, and whether service discovery returns
+// it. Returned instances of weight zero come after all others.
 func (e *Entry) Weight(onlyPassing bool) (weight int, ok bool) {
+	if e.Drained() {
+		return 0, false
+	}
 	warning, strange := false, false
 	for _, c := range e.Checks {
 		switch c.Status {
 		case Passing:
 		case Critical:
+			if e.FailOpen {
+				return e.weights().Passing, true
+			}
 			return 0, false
 		case Warning:
 			warning = true
@@ -21,18 +28,26 @@ func (e *Entry) Weight(onlyPassing bool) (weight int, ok bool) {
 			strange = true
 		}
 	}
-	if onlyPassing && (warning || strange) {
+	if onlyPassing && !e.FailOpen && (warning || strange) {
 		return 0, false
 	}
-	weights := e.Service.Weights
+	weights := e.weights()
 	switch {
-	case strange, weights.Passing == 0 && weights.Warning == 0:
+	case strange:
 		return 1, true
 	case warning:
 		return weights.Warning, true
 	default:
 		return weights.Passing, true
 	}
+}
+
+// weights returns the instance's weights, or the defaults if it has none.
+func (e *Entry) weights() catalog.Weights {
+	if e.Service.Weights == (catalog.Weights{}) {
+		return catalog.Weights{Passing: 1, Warning: 1}
+	}
+	return e.Service.Weights
 }
 
 // Candidate is an instance that clients may be sent to.

@@ -92,10 +92,13 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		s, taken := entry.Service, found[nameOf(entry)]
 		shown := &api.DNSInstance{Node: entry.Node.Name, ServiceID: s.ID, Address: cmp.Or(s.Address, entry.Node.Address), Port: s.Port, Verdict: api.Verdict{Checks: []string{}}}
 		out.Instances = append(out.Instances, shown)
+		entry.FailOpen = entry.FailOpen && x.Query == ""
 		verdict := byDNS(entry, x.Query == "" && e.OnlyPassing())
 		switch {
 		case !visible[nameOf(entry)]:
 			shown.Reason = "the agent's DNS token lacks service:read or node:read for it"
+		case entry.Drained():
+			shown.Reason = trafficReasons(entry).Text
 		case !verdict.Answered && (x.Query == "" || !taken):
 			shown.Verdict = verdict
 			shown.Reason = checksText(entry, verdict.Checks)

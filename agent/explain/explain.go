@@ -178,7 +178,7 @@ func timeOrNone(t time.Time) *time.Time {
 // instance explains a registered instance.
 func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 	s := r.Service
-	entry := health.Entry{Node: r.Node, Service: s}
+	entry := health.Entry{Node: r.Node, Service: s, Reweighted: r.Reweighted, FailOpen: r.FailOpen}
 	out := &api.InstanceReasons{
 		Node: r.Node.Name, NodeID: r.Node.ID, NodeAddress: r.Node.Address, ServiceID: s.ID, Service: s.Name,
 		Address: cmp.Or(s.Address, r.Node.Address), Port: s.Port, Tags: append([]string{}, s.Tags...), Weights: s.Weights,
@@ -191,7 +191,7 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 		out.Checks = append(out.Checks, x.check(&r.Checks[i]))
 	}
 	out.DNS = api.DNSVerdict{Default: byDNS(&entry, false), Configured: byDNS(&entry, x.onlyPassing), Remark: remark(out)}
-	out.Passing = byPassing(&entry)
+	out.Passing, out.Traffic = byPassing(&entry), trafficReasons(&entry)
 	if x.ours(s.Node) {
 		if here, ok := x.Local.InstanceState(s.ID); ok {
 			out.Local = localReasons(&here)

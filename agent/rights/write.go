@@ -144,6 +144,10 @@ func (a *writer) command(cmd any) error {
 	case *prepared.Delete:
 		old, _ := a.view.Prepared.Lookup(&prepared.Lookup{ID: c.ID}, nil)
 		return a.changePrepared(old)
+	case *health.SetTrafficPolicy:
+		return a.changeTraffic(c.Policy.Service)
+	case *health.DeleteTrafficPolicy:
+		return a.changeTraffic(c.Service)
 	case *health.Register:
 		return a.register(c)
 	case *catalog.Deregister:

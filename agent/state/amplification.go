@@ -77,7 +77,8 @@ func (b *repeatBudget) addRows(r *health.Rows, index uint64, before bool) {
 		b.add(rowVersion{*in, index, before}, in)
 	}
 	for i, e := range r.Entries {
-		b.add(rowVersion{e.Service, index, before}, &r.Entries[i])
+		// The pointer would not identify the row: a traffic policy copies it.
+		b.add(rowVersion{place{e.Service.Node, e.Service.ID}, index, before}, &r.Entries[i])
 	}
 	for i, s := range r.Services {
 		b.add(rowVersion{s.Name, index, before}, &r.Services[i])

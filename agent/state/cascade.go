@@ -103,3 +103,13 @@ func (tx *Txn) checkMoves(c *health.Check) {
 		tx.Catalog().TouchService(s.Name)
 	}
 }
+
+// replaceTrafficPolicy: a changed policy moves the index of its service, which wakes blocking
+// queries and invalidates caches. A service without instances has no index of its own.
+func (tx *Txn) replaceTrafficPolicy(service string, next *health.TrafficPolicy, cas *uint64) Result {
+	ok, changed := tx.Health().ReplaceTrafficPolicy(service, next, cas)
+	if changed && len(tx.base.Catalog.ServiceTags(service)) > 0 {
+		tx.Catalog().TouchService(service)
+	}
+	return Result{OK: ok}
+}

@@ -195,10 +195,31 @@ func touched(before *View, rec *Record, nodes bool) []string {
 	return out
 }
 
-// compareService returns the entries of a service that a step changed. Only those are put
-// together that a changed row can stand in.
+// compareService returns the entries of a service that a step changed.
 func compareService(name string, before *View, rec *Record) (old, now health.Rows) {
-	service := fold(name)
+	service, after := fold(name), rec.View
+	oldTraffic, traffic := before.Health.Traffic(before.Catalog, service), after.Health.Traffic(after.Catalog, service)
+	for _, p := range affectedInstances(service, before, rec, oldTraffic != traffic) {
+		b, was := before.entry(service, p)
+		a, is := after.entry(service, p)
+		if was && is && b.Equal(&a) && oldTraffic == traffic {
+			continue
+		}
+		if was {
+			oldTraffic.Apply(&b)
+			old.Entries = append(old.Entries, b)
+		}
+		if is {
+			traffic.Apply(&a)
+			now.Entries = append(now.Entries, a)
+		}
+	}
+	return old, now
+}
+
+// affectedInstances returns, in order, the instances whose entries can contain a row that a step
+// changed. With all, it adds the other instances of the service.
+func affectedInstances(service string, before *View, rec *Record, all bool) []place {
 	instances := map[place]bool{}
 	add := func(node, id string) {
 		if id != "" {
@@ -223,25 +244,18 @@ func compareService(name string, before *View, rec *Record) (old, now health.Row
 			}
 		}
 	}
+	if all {
+		current, _ := rec.View.Catalog.Instances(&catalog.Instances{Service: service}, nil)
+		for _, in := range current {
+			add(in.Service.Node, in.Service.ID)
+		}
+	}
 	places := make([]place, 0, len(instances))
 	for p := range instances {
 		places = append(places, p)
 	}
 	slices.SortFunc(places, func(a, b place) int { return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.id, b.id)) })
-	for _, p := range places {
-		b, was := before.entry(service, p)
-		a, is := rec.View.entry(service, p)
-		if was && is && b.Equal(&a) {
-			continue
-		}
-		if was {
-			old.Entries = append(old.Entries, b)
-		}
-		if is {
-			now.Entries = append(now.Entries, a)
-		}
-	}
-	return old, now
+	return places
 }
 
 // entry returns an instance with its checks, if it is one of a service.

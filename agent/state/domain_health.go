@@ -16,12 +16,31 @@ var healthTable = table[health.Table, *health.Txn]{
 // Health returns the transaction on health checks.
 func (tx *Txn) Health() *health.Txn { return tx.open(healthTable).(*health.Txn) }
 
-// healthDomain has no commands: registrations and transactions write the checks.
+// TrafficVersion is the protocol version that introduced traffic policies.
+const TrafficVersion = 6
+
+// healthDomain has no commands for checks: registrations and transactions write them.
 var healthDomain = domain{
 	table: healthTable,
 	rows: []rowDecl{
 		row[health.Check]{kind: 64, name: "Check", group: "Register"},
 		row[health.Mark]{kind: 65, name: "HealthMark", group: "Index"},
+		row[health.TrafficPolicy]{kind: 76, name: "TrafficPolicy"},
+	},
+	commands: []commandDecl{
+		command[health.SetTrafficPolicy]{
+			kind: 76, since: TrafficVersion, metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
+			validate: func(c *health.SetTrafficPolicy) error { return c.Policy.Check() },
+			apply: func(tx *Txn, c *health.SetTrafficPolicy) Result {
+				return tx.replaceTrafficPolicy(c.Policy.Service, &c.Policy, c.CAS)
+			},
+		},
+		command[health.DeleteTrafficPolicy]{
+			kind: 77, since: TrafficVersion, metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
+			apply: func(tx *Txn, c *health.DeleteTrafficPolicy) Result {
+				return tx.replaceTrafficPolicy(c.Service, nil, c.CAS)
+			},
+		},
 	},
 	queries: []queryDecl{
 		query[health.ServiceQuery, []health.Entry]{
@@ -65,6 +84,18 @@ var healthDomain = domain{
 			cacheKey: func(*health.SummaryQuery) string { return "" },
 			cacheIndex: func(v *View, _ *health.SummaryQuery, w *mvcc.Watch) uint64 {
 				return v.Health.SummaryIndex(v.Catalog, w)
+			},
+		},
+		query[health.TrafficPolicyQuery, *health.TrafficPolicy]{
+			kind: 76, response: 76,
+			read: func(v *View, q *health.TrafficPolicyQuery, w *mvcc.Watch) reply[*health.TrafficPolicy] {
+				return single(v.Health.TrafficPolicy(q.Service, w))
+			},
+		},
+		query[health.TrafficPolicies, []*health.TrafficPolicy]{
+			kind: 77, response: 77,
+			read: func(v *View, _ *health.TrafficPolicies, w *mvcc.Watch) reply[[]*health.TrafficPolicy] {
+				return list(v.Health.TrafficPolicies(w))
 			},
 		},
 	},

@@ -36,7 +36,7 @@ func (c *canonical) entries(v *[]health.Entry) {
 }
 
 func (c *canonical) healthOf(e, before *health.Entry) {
-	defer c.end(c.fields(3))
+	defer c.end(c.fields(5))
 	if c.key("Checks", e.Checks == nil) {
 		if n, there := c.list(len(e.Checks), e.Checks != nil); c.reading && there {
 			e.Checks = make([]*health.Check, n)
@@ -47,9 +47,11 @@ func (c *canonical) healthOf(e, before *health.Entry) {
 			}
 		}
 	}
+	c.flag("FailOpen", &e.FailOpen)
 	if c.key("Node", e.Node == nil) && follows(c, &e.Node, []*catalog.Node{before.Node}, 0) {
 		c.node(e.Node)
 	}
+	c.flag("Reweighted", &e.Reweighted)
 	if c.key("Service", e.Service == nil) && follows(c, &e.Service, nil, 0) {
 		c.instance(e.Service)
 	}
@@ -96,6 +98,8 @@ func readEntries(b []byte) ([]health.Entry, error) {
 		Node    codec.Raw
 		Service *catalog.Service
 		Checks  []codec.Raw
+
+		Reweighted, FailOpen bool
 	}
 	if err := d.decode(b, &others); err != nil || others == nil {
 		return nil, err
@@ -104,7 +108,7 @@ func readEntries(b []byte) ([]health.Entry, error) {
 	var before health.Entry
 	for i, other := range others {
 		e := &entries[i]
-		e.Service = other.Service
+		e.Service, e.Reweighted, e.FailOpen = other.Service, other.Reweighted, other.FailOpen
 		if err := readRow(d, other.Node, &e.Node, []*catalog.Node{before.Node}); err != nil {
 			return nil, err
 		}

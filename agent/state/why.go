@@ -58,6 +58,9 @@ type Reason struct {
 	// more.
 	Changes []InstanceChange `codec:"Changes"`
 	Cut     bool             `codec:"Cut"`
+	// Reweighted and FailOpen are as in [health.Entry].
+	Reweighted bool `codec:"Reweighted,omitempty"`
+	FailOpen   bool `codec:"FailOpen,omitempty"`
 }
 
 // CheckReason is a check with how it came to its status.
@@ -161,6 +164,7 @@ type tracer struct {
 // begin follows an instance that is there.
 func (t *tracer) begin(e *health.Entry) {
 	reason := Reason{Node: e.Node, Service: e.Service, Checks: make([]CheckReason, len(e.Checks)), Changes: []InstanceChange{}}
+	reason.Reweighted, reason.FailOpen = e.Reweighted, e.FailOpen
 	for i, c := range e.Checks {
 		reason.Checks[i].Check = c
 	}

@@ -1,0 +1,90 @@
+package health
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/catalog"
+)
+
+// Traffic is the effect of a service's [TrafficPolicy] in one version of the state. The zero
+// value has no effect, and equal values have the same.
+type Traffic struct {
+	policy   *TrafficPolicy
+	failOpen bool
+}
+
+// Traffic evaluates the policy of a service. It counts all instances, so that every caller sees
+// the same decision regardless of its tag filter and permissions.
+func (t Table) Traffic(c catalog.Table, service string) Traffic {
+	if t.policies.Len() == 0 {
+		return Traffic{}
+	}
+	p, ok := t.policies.Get(fold(service), nil)
+	if !ok || p.MinHealthyPercent == 0 {
+		return Traffic{policy: p}
+	}
+	entries, _ := t.join(c, &ServiceQuery{Service: service}, nil)
+	counted, healthy := 0, 0
+	for i := range entries {
+		e := &entries[i]
+		if weight, ok := p.WeightOf(e.Service); ok && weight == 0 || e.inMaintenance() {
+			continue
+		}
+		counted++
+		if e.Worst() != Critical {
+			healthy++
+		}
+	}
+	return Traffic{policy: p, failOpen: healthy*100 < counted*p.MinHealthyPercent}
+}
+
+// CountFailingOpen returns the number of services that are failing open.
+func (t Table) CountFailingOpen(c catalog.Table) int {
+	n := 0
+	for service := range t.policies.Prefix("", nil) {
+		if t.Traffic(c, service).failOpen {
+			n++
+		}
+	}
+	return n
+}
+
+// Apply updates an entry that was built from stored rows. It does not modify those rows.
+func (t Traffic) Apply(e *Entry) {
+	if weight, ok := t.policy.WeightOf(e.Service); ok {
+		s := *e.Service
+		s.Weights = catalog.Weights{Passing: weight, Warning: min(weight, e.weights().Warning)}
+		e.Service, e.Reweighted = &s, true
+	}
+	e.FailOpen = t.failOpen && !e.Drained() && !e.inMaintenance()
+}
+
+// Drained reports whether the traffic policy excludes the instance from service discovery.
+func (e *Entry) Drained() bool { return e.Reweighted && e.Service.Weights.Passing == 0 }
+
+func (e *Entry) inMaintenance() bool {
+	return slices.ContainsFunc(e.Checks, func(c *Check) bool {
+		return c.ID == NodeMaintenance || strings.HasPrefix(c.ID, ServiceMaintenancePrefix)
+	})
+}
+
+// WeightOf returns the weight of the first rule that matches an instance. The policy may be nil.
+func (p *TrafficPolicy) WeightOf(s *catalog.Service) (weight int, ok bool) {
+	if p == nil {
+		return 0, false
+	}
+	for i := range p.Weights {
+		if r := &p.Weights[i]; r.matches(s) {
+			return r.Weight, true
+		}
+	}
+	return 0, false
+}
+
+// matches compares names as the catalog does: only the instance ID is case-sensitive.
+func (r *WeightRule) matches(s *catalog.Service) bool {
+	return (r.ServiceID == "" || r.ServiceID == s.ID) &&
+		(r.Node == "" || strings.EqualFold(r.Node, s.Node)) &&
+		(r.Tag == "" || slices.ContainsFunc(s.Tags, func(tag string) bool { return strings.EqualFold(tag, r.Tag) }))
+}

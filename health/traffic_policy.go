@@ -1,0 +1,126 @@
+package health
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// markTraffic is the name of the mark that changes with every traffic policy.
+const markTraffic = "traffic"
+
+// TrafficPolicy overrides the weights of a service's instances, and limits the effect of failing
+// checks. It exists independently of the instances.
+type TrafficPolicy struct {
+	Service string `codec:"Service"`
+	// Weights are tried in order, and the first match applies.
+	Weights []WeightRule `codec:"Weights"`
+	// MinHealthyPercent is the share of healthy instances below which the service fails open.
+	MinHealthyPercent int    `codec:"MinHealthyPercent"`
+	CreateIndex       uint64 `codec:"CreateIndex"`
+	ModifyIndex       uint64 `codec:"ModifyIndex"`
+}
+
+// WeightRule sets the weight of the instances that match all of its non-empty selectors. Weight
+// zero drains them.
+type WeightRule struct {
+	Tag       string `codec:"Tag" json:",omitempty"`
+	Node      string `codec:"Node" json:",omitempty"`
+	ServiceID string `codec:"ServiceID" json:",omitempty"`
+	Weight    int    `codec:"Weight"`
+}
+
+// Check validates the policy. The error names the invalid field.
+func (p *TrafficPolicy) Check() error {
+	switch {
+	case p.Service == "":
+		return errors.New("the service name is missing")
+	case !utf8.ValidString(p.Service) || strings.ContainsFunc(p.Service, unicode.IsControl):
+		return fmt.Errorf("the service name %.64q must be UTF-8 without control characters", p.Service)
+	case p.MinHealthyPercent < 0 || p.MinHealthyPercent > 100:
+		return fmt.Errorf("MinHealthyPercent must be from 0 to 100, got %d", p.MinHealthyPercent)
+	case len(p.Weights) > maxWeightRules:
+		return fmt.Errorf("the limit for Weights is %d entries, got %d", maxWeightRules, len(p.Weights))
+	}
+	size := len(p.Service)
+	for i, r := range p.Weights {
+		if r.Weight < 0 || r.Weight > catalog.MaxWeight {
+			return fmt.Errorf("Weights[%d].Weight must be from 0 to %d, got %d", i, catalog.MaxWeight, r.Weight)
+		}
+		size += len(r.Tag) + len(r.Node) + len(r.ServiceID)
+	}
+	if size > maxPolicyBytes {
+		return fmt.Errorf("the limit for the service name and the selectors in Weights is %d bytes, got %d", maxPolicyBytes, size)
+	}
+	return nil
+}
+
+// SetTrafficPolicy is the command that creates or replaces a policy.
+type SetTrafficPolicy struct {
+	Policy TrafficPolicy `codec:"Policy"`
+	// CAS, if set, is the required ModifyIndex. That of a missing policy is zero.
+	CAS *uint64 `codec:"CAS"`
+}
+
+// DeleteTrafficPolicy is the command that deletes a policy. CAS is as in [SetTrafficPolicy].
+type DeleteTrafficPolicy struct {
+	Service string  `codec:"Service"`
+	CAS     *uint64 `codec:"CAS"`
+}
+
+// TrafficPolicyQuery selects the *[TrafficPolicy] of a service, ignoring letter case.
+type TrafficPolicyQuery struct {
+	Service string `codec:"Service"`
+}
+
+// TrafficPolicies selects all policies, as a []*[TrafficPolicy] ordered by service.
+type TrafficPolicies struct{}
+
+// TrafficPolicy returns the result of a [TrafficPolicyQuery].
+func (t Table) TrafficPolicy(service string, w *mvcc.Watch) (*TrafficPolicy, uint64) {
+	if p, ok := t.policies.Get(fold(service), w); ok {
+		return p, p.ModifyIndex
+	}
+	return nil, t.mark(markTraffic, nil)
+}
+
+// TrafficPolicies returns the result of a [TrafficPolicies] query.
+func (t Table) TrafficPolicies(w *mvcc.Watch) ([]*TrafficPolicy, uint64) {
+	all := make([]*TrafficPolicy, 0, t.policies.Len())
+	for _, p := range t.policies.Prefix("", nil) {
+		all = append(all, p)
+	}
+	return all, t.mark(markTraffic, w)
+}
+
+// ReplaceTrafficPolicy stores a copy of next or, if that is nil, deletes the service's policy. It
+// reports whether the cas condition held, and whether the policy changed.
+func (x *Txn) ReplaceTrafficPolicy(service string, next *TrafficPolicy, cas *uint64) (ok, changed bool) {
+	key, created, modified := fold(service), x.index, uint64(0)
+	old, exists := x.policies.Get(key)
+	if exists {
+		created, modified = old.CreateIndex, old.ModifyIndex
+	}
+	switch {
+	case cas != nil && *cas != modified:
+		return false, false
+	case next == nil && !exists:
+		return true, false
+	case next == nil:
+		x.policies.Delete(key)
+	case exists && old.MinHealthyPercent == next.MinHealthyPercent && slices.Equal(old.Weights, next.Weights):
+		return true, false
+	default:
+		stored := *next
+		stored.CreateIndex, stored.ModifyIndex = created, x.index
+		x.policies.Set(key, &stored)
+	}
+	x.marks.Set(markTraffic, &Mark{Name: markTraffic, Index: x.index})
+	return true, true
+}
