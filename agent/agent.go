@@ -173,6 +173,9 @@ func New(o Options) (*Agent, error) {
 
 		supervisor: o.Supervisor,
 	}
+	if a.network.Dial == nil {
+		a.network.Dial = dialFrom(o.Config.BindAddr)
+	}
 	a.reload.running.Store(o.Config)
 	// Sockets that were handed in are closed even if New fails before it opens others.
 	a.undo.push("sockets", a.sockets.Close)
@@ -390,7 +393,7 @@ func (a *Agent) openLocal() error {
 		CheckRan:            a.telemetry.CheckRan,
 		CheckTurned:         a.telemetry.CheckTurned,
 		Blocked:             a.telemetry.Blocked,
-		Members:             func() int { return len(a.pool.Members()) },
+		Members:             a.pool.Size,
 		Cluster:             a.cluster.Text,
 		Tokens:              a.access.forLocal(),
 		Logger:              a.part("anti_entropy"),

@@ -46,7 +46,7 @@ func (a *admission) admit(c candidate, now time.Time) error {
 	} else if len(a.table.records) >= maxMembers {
 		return fmt.Errorf("the pool has reached the limit of %d members", maxMembers)
 	}
-	for _, r := range a.table.records {
+	for _, r := range a.table.byName[foldName(c.name)] {
 		if r.name == c.name || !strings.EqualFold(r.name, c.name) {
 			continue
 		}
@@ -107,8 +107,8 @@ func withOtherID(id, name string, server bool) string {
 // there. If it is not, the candidate is the same node by a new name.
 func (a *admission) idConflict(c candidate) error {
 	id := c.meta.tags["id"]
-	for _, r := range a.table.records {
-		if r.name == c.name || r.status == Left || r.id != id || r.succeeded {
+	for _, r := range a.table.byID[id] {
+		if r.name == c.name || r.status == Left || r.succeeded {
 			continue
 		}
 		if r.status != Failed {

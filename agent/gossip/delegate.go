@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -154,6 +155,7 @@ func (d delegate) letIn(c candidate) error {
 // NotifyMerge decides whether the state of a member that joins, or that this
 // one joins, may be taken over at all.
 func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
+	nodes = d.withoutKnown(nodes)
 	d.replaced.endReplaced(nodes)
 	for _, n := range nodes {
 		if n.State == memberlist.StateLeft || n.State == memberlist.StateDead {
@@ -164,6 +166,16 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 		}
 	}
 	return d.checkMerge(nodes)
+}
+
+// withoutKnown omits the other members of this cluster that are already admitted and unchanged.
+func (d delegate) withoutKnown(nodes []*memberlist.Node) []*memberlist.Node {
+	d.table.mu.Lock()
+	defer d.table.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(nodes), func(n *memberlist.Node) bool {
+		r := d.table.records[n.Name]
+		return d.isKnown(n) && r.id != d.self.id && !d.self.foreign(r.meta.tags) && !d.foreign.shunned.has(r.addrPort())
+	})
 }
 
 // mayMerge says why nobody who holds this node for a member can be in one pool with this

@@ -80,7 +80,7 @@ func (t *table) adopt(s *shared, m meta, now time.Time) {
 	if _, stranger := t.strangers[incarnationKey{s.name, m.incarnation}]; stranger {
 		return
 	}
-	if len(t.records) >= maxMembers || t.self.fits(m) != nil || t.records.hasLater(m.tags["id"], s.name, now.Add(-s.age)) {
+	if len(t.records) >= maxMembers || t.self.fits(m) != nil || t.hasLater(m.tags["id"], s.name, now.Add(-s.age)) {
 		return
 	}
 	r := &record{

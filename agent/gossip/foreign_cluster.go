@@ -42,7 +42,7 @@ type dropped struct {
 // follows reports whether this client is about to go over to the cluster of a server,
 // having no other. Then nobody has to do anything, and no log says so.
 func (f *foreignClusters) follows(c candidate) bool {
-	if f.self.server || c.meta.tags["role"] != RoleServer || len(f.table.records.aliveServers(c.name)) > 0 {
+	if f.self.server || c.meta.tags["role"] != RoleServer || len(f.table.servers.alive(c.name)) > 0 {
 		return false
 	}
 	r := f.table.records[c.name]

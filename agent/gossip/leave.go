@@ -131,7 +131,7 @@ func (d *departure) receive(m message) bool {
 	if news && r.hidden() != pruned {
 		d.table.touch()
 	}
-	if final := leaveOwn | leaveFinal; news && m.flags&final == final && (d.self.server || len(d.table.records.aliveServers(m.name)) == 0) {
+	if final := leaveOwn | leaveFinal; news && m.flags&final == final && (d.self.server || len(d.table.servers.alive(m.name)) == 0) {
 		// Who leaves waits for this word, of servers if there are any.
 		taken, to := d.table.say(kindTaken, r.key()), addresses([]*record{r})
 		d.tasks.run(func() { d.send(to, taken) })

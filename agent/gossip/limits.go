@@ -78,6 +78,10 @@ const (
 	// maxDirect is in how large a pool urgent news is also sent to every member at
 	// once, in packets.
 	maxDirect = 512
+	// directRate is the number of recipients of such messages per second, and directBurst the
+	// number at once. Beyond that, only servers are notified directly.
+	directRate  = 128
+	directBurst = 2 * maxDirect
 	// directGap is before urgent news is sent a second time, since packets get
 	// lost.
 	directGap = 100 * time.Millisecond
@@ -97,6 +101,10 @@ const (
 	// snapshotInterval is between two looks whether the snapshot is to be
 	// written anew.
 	snapshotInterval = time.Second
+	// maxSnapshotInterval is the interval between saves in a large pool.
+	maxSnapshotInterval = time.Minute
+	// smallPool is the pool size above which periodic work is done less often.
+	smallPool = 32
 	// reassertInterval is between two tries of a member that moved to be seen at
 	// its new address, and reassertLimit how long it tries.
 	reassertInterval = time.Second

@@ -17,11 +17,11 @@ func (m members) find(key incarnationKey) *record {
 	return nil
 }
 
-// aliveServers returns the servers of which nothing bad is known, without one.
-func (m members) aliveServers(without string) []*record {
+// alive returns the live members, except for the named one.
+func (m members) alive(without string) []*record {
 	var out []*record
 	for _, r := range m {
-		if r.name != without && r.status == Alive && r.isServer() {
+		if r.name != without && r.status == Alive {
 			out = append(out, r)
 		}
 	}
@@ -38,21 +38,11 @@ func (m members) anyoneAt(at netip.AddrPort) bool {
 	return false
 }
 
-// holder returns the member with a node ID.
-func (m members) holder(id string) *record {
-	for _, r := range m {
-		if r.id == id {
-			return r
-		}
-	}
-	return nil
-}
-
 // hasLater reports whether a node is known by another name than one by which it was
 // last there at a time.
-func (m members) hasLater(id, name string, at time.Time) bool {
-	for _, r := range m {
-		if r.id == id && r.name != name && (r.answers || r.since.After(at)) {
+func (t *table) hasLater(id, name string, at time.Time) bool {
+	for _, r := range t.byID[id] {
+		if r.name != name && (r.answers || r.since.After(at)) {
 			return true
 		}
 	}

@@ -110,7 +110,7 @@ func newPool(cfg Config) (*Pool, error) {
 	p.chronicle = &chronicle{common: c, shunned: shunned, subscribers: map[chan struct{}]struct{}{}}
 	table.observer = p.chronicle
 	p.transport = &transport{
-		filter: cfg.Filter, allowed: cfg.Allowed, shunned: shunned,
+		filter: cfg.Filter, allowed: cfg.Allowed, shunned: shunned, starvation: &starvation{interval: timing.ProbeInterval},
 		logger: slog.New(limitedHandler{cfg.Logger.Handler(), limit}),
 	}
 	p.foreign = &foreignClusters{common: c, admission: p.admission, shunned: shunned, lost: map[netip.AddrPort]dropped{}}
@@ -186,6 +186,10 @@ func (p *Pool) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { p.rejoiner.rejoin(ctx) })
+	group.Go(func() { p.transport.starvation.run(ctx, p.logger) })
+	if p.self.server {
+		group.Go(func() { p.rejoiner.recheck(ctx) })
+	}
 	reap := time.NewTicker(p.timing.ReapInterval)
 	defer reap.Stop()
 	reconnect := time.NewTicker(p.timing.ReconnectInterval)
@@ -203,8 +207,8 @@ func (p *Pool) Run(ctx context.Context) error {
 			p.reap(now)
 		case <-reconnect.C:
 			p.rejoiner.reconnect(ctx)
-		case <-save.C:
-			p.snapshot.save()
+		case now := <-save.C:
+			p.snapshot.saveIfDue(now)
 			p.keyring.keep()
 		case now := <-reassert.C:
 			p.rejoiner.reassert(ctx, now)

@@ -23,8 +23,8 @@ type crashDetector struct {
 
 // connectionLost looks at the member with a node ID. The table's mutex is held.
 func (d *crashDetector) connectionLost(id string) {
-	for _, r := range d.table.records {
-		if r.id == id && r.status != Left {
+	for _, r := range d.table.byID[id] {
+		if r.status != Left {
 			d.begin(r.key(), true)
 			return
 		}
@@ -97,7 +97,7 @@ func (d *crashDetector) askServers(key incarnationKey) {
 	d.table.mu.Lock()
 	m := d.table.say(kindAsk, key)
 	var servers []*record
-	for _, r := range d.table.records.aliveServers(key.name) {
+	for _, r := range d.table.servers.alive(key.name) {
 		if r.name != d.self.name {
 			servers = append(servers, r)
 		}

@@ -21,20 +21,21 @@ func (p *Pool) Self() Member {
 
 // Members lists all members that are known, in no promised order. The caller
 // may keep the list, but not change the tags.
-func (p *Pool) Members() []Member { return p.membersBut((*record).hidden) }
+func (p *Pool) Members() []Member { return p.listed(p.table.records) }
 
 // Servers lists those of [Pool.Members] that are servers: a few of perhaps thousands.
-func (p *Pool) Servers() []Member {
-	return p.membersBut(func(r *record) bool { return !r.isServer() || r.hidden() })
-}
+func (p *Pool) Servers() []Member { return p.listed(p.table.servers) }
 
-// membersBut lists the members but those that are left out.
-func (p *Pool) membersBut(without func(*record) bool) []Member {
+// Size returns the number of known members, including those that failed or left.
+func (p *Pool) Size() int { return int(p.table.size.Load()) }
+
+// listed returns the members of one of the table's maps, except for pruned ones.
+func (p *Pool) listed(records members) []Member {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
-	var out []Member
-	for _, r := range p.table.records {
-		if !without(r) {
+	out := make([]Member, 0, len(records))
+	for _, r := range records {
+		if !r.hidden() {
 			out = append(out, r.member())
 		}
 	}

@@ -38,7 +38,7 @@ func (r *rejoiner) rejoin(ctx context.Context) {
 			break // somebody else found this member first
 		}
 		rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
-		n, err := r.joiner.joinAll(ctx, targets[:min(len(targets), maxJoinExpanded)])
+		n, err := r.joinUnknown(ctx, targets[:min(len(targets), maxJoinExpanded)])
 		if n > 0 {
 			r.logger.Info("rejoined the gossip pool", "members", n)
 			r.planCatchUps()
@@ -61,6 +61,25 @@ func (r *rejoiner) rejoin(ctx context.Context) {
 	r.snapshot.adoptMissing(time.Now())
 }
 
+// joinUnknown joins the targets in batches, and skips those that an earlier batch reported as alive.
+// Each join transfers the whole member list.
+func (r *rejoiner) joinUnknown(ctx context.Context, targets []netip.AddrPort) (joined int, err error) {
+	for len(targets) > 0 && ctx.Err() == nil {
+		batch := min(len(targets), parallelJoins)
+		var n int
+		n, err = r.joiner.joinAll(ctx, targets[:batch])
+		joined += n
+		known := map[netip.AddrPort]bool{}
+		r.table.mu.Lock()
+		for _, m := range r.table.others() {
+			known[m.addrPort()] = true
+		}
+		r.table.mu.Unlock()
+		targets = slices.DeleteFunc(targets[batch:], func(at netip.AddrPort) bool { return known[at] })
+	}
+	return joined, err
+}
+
 // reconnect tries to reach one failed member. A client that knows no server any more
 // also tries those that it once dropped as members of another cluster: it has moved
 // there, or they have come here.
@@ -72,13 +91,15 @@ func (r *rejoiner) reconnect(ctx context.Context) {
 			failed = append(failed, m.addrPort())
 		}
 	}
-	if !r.self.server && len(r.table.records.aliveServers(r.self.name)) == 0 {
+	if !r.self.server && len(r.table.servers.alive(r.self.name)) == 0 {
 		for at := range r.foreign.lost {
 			failed = append(failed, at)
 		}
 	}
+	// However large the pool, about smallPool client agents try each failed member per interval.
+	skip := !r.self.server && rand.IntN(r.table.living()) >= smallPool*len(failed)
 	r.table.mu.Unlock()
-	if len(failed) == 0 {
+	if len(failed) == 0 || skip {
 		return
 	}
 	at := failed[rand.IntN(len(failed))]
@@ -146,7 +167,7 @@ func (r *rejoiner) planCatchUps() {
 	defer r.table.mu.Unlock()
 	r.catchUps = r.catchUps[:0]
 	for i := range 3 {
-		wait := catchUpAfter << i
+		wait := (catchUpAfter << i) * time.Duration(min(1+len(r.table.records)/(4*smallPool), 8))
 		r.catchUps = append(r.catchUps, time.Now().Add(wait+rand.N(wait)))
 	}
 }

@@ -15,19 +15,23 @@ func (t *table) takeReport(m message, now time.Time) bool {
 	}
 	r.reports[m.from] = m.time
 	r.reported = max(r.reported, m.time)
-	t.judgeReports(now)
+	if r.isServer() {
+		t.judgeReports(t.records, now) // other verdicts may have waited for this server
+	} else {
+		t.judgeReports(members{r.name: r}, now)
+	}
 	return true
 }
 
 // judgeReports fails the members that enough servers reported: two, or all that could.
 // A server that is reported itself is not waited for.
-func (t *table) judgeReports(now time.Time) {
-	for _, r := range t.records {
+func (t *table) judgeReports(reported members, now time.Time) {
+	for _, r := range reported {
 		if r.down || len(r.reports) == 0 {
 			continue
 		}
 		could := 0
-		for _, s := range t.records.aliveServers(r.name) {
+		for _, s := range t.servers.alive(r.name) {
 			if len(s.reports) == 0 || r.reports[s.name] > 0 {
 				could++
 			}

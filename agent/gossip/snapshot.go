@@ -102,7 +102,7 @@ func writeSnapshot(path string, s *snapshotFile) error {
 }
 
 // snapshot is the file of the members known last, by which an agent that starts again
-// finds its pool. The table's mutex guards known and recent.
+// finds its pool. The table's mutex guards known, recent and next.
 type snapshot struct {
 	*common
 	path             string // empty: there is none
@@ -110,6 +110,7 @@ type snapshot struct {
 
 	known  []snapshotMember // of the file, until it is clear who of them is there
 	recent bool             // the file is so young that those who left since are still told of
+	next   time.Time        // the earliest time of the next periodic save
 }
 
 // addresses are where the members of the file were. The table's mutex is held.
@@ -166,13 +167,26 @@ func (k *snapshot) restore() {
 func (k *snapshot) adoptMissing(now time.Time) {
 	for _, m := range k.known {
 		tags, err := decodeMeta(m.Meta)
-		if err != nil || !k.recent || k.table.records[m.Name] != nil || k.table.records.holder(tags.tags["id"]) != nil {
+		if err != nil || !k.recent || k.table.records[m.Name] != nil || len(k.table.byID[tags.tags["id"]]) > 0 {
 			continue
 		}
 		k.table.adopt(&shared{name: m.Name, addr: m.Address.Addr(), port: m.Address.Port(), meta: m.Meta, status: Failed}, tags, now)
 	}
 	k.known = nil
 	k.table.unsaved = true
+}
+
+// saveIfDue saves at an interval that grows with the pool, because the file does too.
+func (k *snapshot) saveIfDue(now time.Time) {
+	k.table.mu.Lock()
+	due := k.table.unsaved && !now.Before(k.next)
+	if due {
+		k.next = now.Add(min(time.Duration(len(k.table.records)-smallPool)*snapshotInterval, maxSnapshotInterval))
+	}
+	k.table.mu.Unlock()
+	if due {
+		k.save()
+	}
 }
 
 // save writes the snapshot if something changed since the last.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"golang.org/x/time/rate"
 )
 
 // broadcast is a message of ours that waits to be gossiped.
@@ -35,13 +36,14 @@ func (broadcast) UniqueBroadcast() {}
 type messenger struct {
 	list   atomic.Pointer[memberlist.Memberlist] // nil while memberlist starts
 	queue  *memberlist.TransmitLimitedQueue
+	direct *rate.Limiter // counts the recipients of tellAll
 	table  *table
 	tasks  *tasks
 	logger *slog.Logger
 }
 
 func newMessenger(retransmitMult int, table *table, tasks *tasks, logger *slog.Logger) *messenger {
-	return &messenger{table: table, tasks: tasks, logger: logger, queue: &memberlist.TransmitLimitedQueue{
+	return &messenger{table: table, tasks: tasks, logger: logger, direct: rate.NewLimiter(directRate, directBurst), queue: &memberlist.TransmitLimitedQueue{
 		NumNodes:       func() int { return max(int(table.size.Load()), 1) },
 		RetransmitMult: retransmitMult,
 	}}
@@ -55,16 +57,18 @@ func (s *messenger) gossip(m message) {
 	}
 }
 
-// tellAll gossips a message. In pools that are not too large it also sends it to every
-// member at once, and a second time shortly after, since packets get lost.
+// tellAll gossips a message, and also sends it directly to every member. In a large pool, or
+// when many members fail together, only the servers get it directly.
 func (s *messenger) tellAll(m message) {
 	s.gossip(m)
 	s.table.mu.Lock()
-	to := addresses(s.table.others())
-	s.table.mu.Unlock()
-	if len(to) <= maxDirect {
-		s.send(to, m)
+	recipients := s.table.others()
+	if len(recipients) > maxDirect || !s.direct.AllowN(time.Now(), len(recipients)) {
+		recipients = s.table.servers.alive(s.table.self.name)
 	}
+	to := addresses(recipients)
+	s.table.mu.Unlock()
+	s.send(to, m)
 }
 
 func addresses(records []*record) []memberlist.Address {

@@ -20,7 +20,12 @@ type table struct {
 	leftTimeout, failedTimeout time.Duration
 
 	records members
-	early   map[incarnationKey]early
+	// servers, byID and byName index the records, so that a message or a request does not cost
+	// more in a larger pool.
+	servers      members
+	byID, byName index
+
+	early map[incarnationKey]early
 	// strangers are those who were dropped lately, since they belong to another cluster,
 	// and when. Others may still tell of them as of members.
 	strangers map[incarnationKey]time.Time
@@ -50,7 +55,8 @@ type early struct {
 func newTable(self *identity, leftTimeout, failedTimeout time.Duration) *table {
 	return &table{
 		self: self, leftTimeout: leftTimeout, failedTimeout: failedTimeout,
-		records: members{}, early: map[incarnationKey]early{}, strangers: map[incarnationKey]time.Time{},
+		records: members{}, servers: members{}, byID: index{}, byName: index{},
+		early: map[incarnationKey]early{}, strangers: map[incarnationKey]time.Time{},
 	}
 }
 
@@ -108,16 +114,9 @@ func (t *table) settle(r *record, now time.Time) {
 	t.touch()
 }
 
-// add puts a record in.
-func (t *table) add(r *record) {
-	t.records[r.name] = r
-	t.size.Store(int64(len(t.records)))
-}
-
 // forget takes a record out.
 func (t *table) forget(r *record) {
-	delete(t.records, r.name)
-	t.size.Store(int64(len(t.records)))
+	t.remove(r.name)
 	t.touch()
 }
 
@@ -126,7 +125,6 @@ func (t *table) joined(name string, at netip.AddrPort, raw []byte, m meta, now t
 	r := t.records[name]
 	if r == nil {
 		r = &record{name: name, since: now, meta: m}
-		t.add(r)
 	} else if r.meta.incarnation != m.incarnation {
 		r.begin(m)
 	}
@@ -134,7 +132,9 @@ func (t *table) joined(name string, at netip.AddrPort, raw []byte, m meta, now t
 		t.touch()
 	}
 	r.addr, r.port = at.Addr(), at.Port()
+	t.remove(name)
 	r.raw, r.meta, r.id = slices.Clone(raw), m, m.tags["id"]
+	t.add(r)
 	r.answers, r.over, r.succeeded = true, false, false
 	if e, ok := t.early[r.key()]; ok {
 		delete(t.early, r.key())
@@ -146,8 +146,8 @@ func (t *table) joined(name string, at netip.AddrPort, raw []byte, m meta, now t
 
 // succeed forgets the members that a node was before it got its name.
 func (t *table) succeed(r *record) {
-	for _, old := range t.records {
-		if old.id == r.id && old != r && old.name != t.self.name {
+	for _, old := range t.byID[r.id] {
+		if old != r && old.name != t.self.name {
 			t.forget(old)
 			t.observer.succeeded(r, old)
 		}

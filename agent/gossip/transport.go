@@ -39,6 +39,8 @@ type transport struct {
 	ctx       context.Context // of what was dialed; ends with the transport
 	cancel    context.CancelFunc
 
+	starvation *starvation
+
 	nameDigest []byte // the response to wireIdentify; nil in a LAN pool
 }
 
@@ -159,10 +161,13 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 		return nil, fmt.Errorf("the member at %s belongs to another cluster", to)
 	}
 	conn, err := t.dial(to, timeout)
+	if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() && t.starvation.active() {
+		conn, err = t.dial(to, 2*t.starvation.interval)
+	}
 	if err != nil {
 		return nil, err
 	}
-	return &streamConn{Conn: conn, budget: &t.budget}, nil
+	return &streamConn{Conn: &extendingConn{Conn: conn, starvation: t.starvation}, budget: &t.budget}, nil
 }
 
 // dial opens a bare connection to a gossip port.
@@ -293,7 +298,7 @@ func (t *transport) acceptStreams() {
 			_ = conn.Close()
 			continue
 		}
-		stream := &streamConn{Conn: conn, budget: &t.budget}
+		stream := &streamConn{Conn: &extendingConn{Conn: conn, starvation: t.starvation}, budget: &t.budget}
 		if !t.budget.enter(stream) {
 			_ = conn.Close()
 			continue

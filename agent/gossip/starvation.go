@@ -1,0 +1,109 @@
+package gossip
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+const (
+	// starvedDelay is how late a timer must fire for the process to count as starved.
+	starvedDelay = 100 * time.Millisecond
+	// starvedProbes is for how many probe intervals it then counts as starved, and by how many
+	// it extends a deadline.
+	starvedProbes = 10
+)
+
+// starvation detects that this process gets too little CPU time, or was paused. A missed
+// deadline then says little about the other member.
+type starvation struct {
+	interval time.Duration // the probe interval
+
+	mu    sync.Mutex
+	due   time.Time // of the running timer, or zero
+	until time.Time
+}
+
+// run measures the delay of a timer until ctx ends.
+func (s *starvation) run(ctx context.Context, logger *slog.Logger) {
+	var logs limiter
+	for ctx.Err() == nil {
+		now := time.Now()
+		// Aligned timers share one wake-up of an idle process.
+		wait := now.Truncate(s.interval).Add(s.interval).Sub(now)
+		if delay := s.tick(now, now.Add(wait)); delay >= s.interval {
+			if ok, _ := logs.allowSome("", now, 1, time.Minute); ok {
+				logger.Warn("this agent was paused or starved of CPU time; extending its gossip timeouts", "delay", delay.Round(time.Millisecond))
+			}
+		}
+		pause(ctx, wait)
+	}
+}
+
+// tick records when the timer fired and when it is due next. It returns the timer's delay.
+func (s *starvation) tick(now, next time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delay := s.delay(now)
+	if delay >= starvedDelay {
+		s.until = now.Add(s.extension())
+	}
+	s.due = next
+	return delay
+}
+
+func (s *starvation) delay(now time.Time) time.Duration {
+	if s.due.IsZero() {
+		return 0
+	}
+	return now.Sub(s.due)
+}
+
+// active reports whether the process is starved. After a pause, that holds even before run resumes.
+func (s *starvation) active() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	return now.Before(s.until) || s.delay(now) >= starvedDelay
+}
+
+func (s *starvation) extension() time.Duration { return starvedProbes * s.interval }
+
+// extendingConn extends its deadline once if it expires while this process is starved. memberlist
+// waits for its TCP ping before it suspects a member or probes the next one, so this delays both.
+type extendingConn struct {
+	net.Conn
+	starvation *starvation
+	extended   bool
+}
+
+// Read implements net.Conn.
+func (c *extendingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n == 0 && c.extend(err) {
+		return c.Conn.Read(b)
+	}
+	return n, err
+}
+
+// Write implements net.Conn.
+func (c *extendingConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	if c.extend(err) {
+		more, err := c.Conn.Write(b[n:])
+		return n + more, err
+	}
+	return n, err
+}
+
+func (c *extendingConn) extend(err error) bool {
+	if c.extended || !errors.Is(err, os.ErrDeadlineExceeded) || !c.starvation.active() {
+		return false
+	}
+	c.extended = true
+	return c.SetDeadline(time.Now().Add(c.starvation.extension())) == nil
+}
