@@ -25,6 +25,7 @@ import (
 	"github.com/muster-sd/muster/agent/events"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/jobs"
@@ -119,6 +120,7 @@ type Agent struct {
 	keepalive *membership.Keepalive
 	forward   *forward.Store // the state as other servers have it
 	store     *store.Store   // what front ends and local components read and write through
+	remote    *remote.Router
 	archives  *archive.Archiver
 	status    *operator.Status
 	access    *accessControl
@@ -127,6 +129,7 @@ type Agent struct {
 	machine    *state.Machine
 	node       *consensus.Node
 	replica    *replica.Store
+	gateway    *remote.Gateway
 	mux        *rpc.Mux
 	rpcServer  *rpc.Server
 	autopilot  leader.Autopilot
@@ -189,6 +192,7 @@ func New(o Options) (*Agent, error) {
 		a.openPool,
 		a.openWAN,
 		a.openCalls,
+		a.openRemote,
 		a.openConsensus,
 		a.openServer,
 		a.openLeadership,
@@ -343,7 +347,7 @@ func (a *Agent) openConsensus() error {
 	a.replica = replica.New(a.access.guard(replica.Config{
 		ID: a.id, Datacenter: c.Datacenter, Machine: a.machine, Node: node, Leader: a.forward, Elsewhere: a.forward.Elsewhere, Admit: a.versions.Admit, Hold: c.RPCHoldTimeout, Now: a.network.now,
 		Sessions: &a.sessions, Measure: a.telemetry.Command, Took: a.telemetry.Took, Exceeded: a.telemetry.Exceeded,
-		Rights: a.network.Rights, Logger: a.part("server"),
+		Rights: a.network.Rights, Failover: a.gateway.Failover, Logger: a.part("server"),
 		Quotas: state.Quotas{Etcd: c.Etcd.QuotaBytes, ZooKeeper: c.ZooKeeper.QuotaBytes},
 	}))
 	a.replica.SetLimits(c.RequestLimitsMode, c.RequestReadRate, c.RequestWriteRate)
@@ -428,6 +432,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		}
 		port.start("server port", a.mux.Run)
 		back.start("RPC server", a.rpcServer.Run)
+		back.start("WAN routing", a.gateway.Run)
 		back.start("leader tasks", a.leadership.run)
 		back.start("state repair", untilStopped(a.servers.RepairState))
 		if a.access.rights != nil {

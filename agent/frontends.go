@@ -18,7 +18,7 @@ import (
 func (a *Agent) openStore() error {
 	c := a.config
 	a.store = store.New(a.undo.context("response caches"), store.Config{
-		Node: c.NodeName, Replica: a.replica, Forward: a.forward,
+		Node: c.NodeName, Replica: a.replica, Forward: a.forward, Remote: a.remote,
 		Tokens: a.access.tokens, Rights: a.access.rights,
 		Down: access.Down{Policy: c.ACL.DownPolicy, TTL: c.ACL.TokenTTL, Open: c.ACL.Open},
 		Took: a.telemetry.Took, Copies: &a.copied, Now: a.network.now,
@@ -57,7 +57,7 @@ func (a *Agent) openHTTP() error {
 		Agent:  about{a.describer, a.joiner, a.reload, a.life, a.logger},
 
 		Operator: &operator.Operator{
-			Store: a.store, Servers: a.forward, Server: a.servers, Initial: initialAutopilot(c), Logger: a.logger,
+			Store: a.store, Servers: a.forward, Remote: a.remote, Server: a.servers, Initial: initialAutopilot(c), Logger: a.logger,
 		},
 		Snapshots: a.archives,
 		Keyring:   operator.Keyring{Pool: a.pool},

@@ -27,11 +27,11 @@ func (a *Agent) openServer() error {
 		Renewed: make(chan struct{}, 1),
 	}
 	a.archives = archive.New(archive.Config{
-		Version: version.Muster, Servers: a.forward, RequireVersion: a.versions.Require, Replica: a.replica, Address: a.members.ServerAddress,
+		Version: version.Muster, Servers: a.forward, Remote: a.remote, RequireVersion: a.versions.Require, Replica: a.replica, Address: a.members.ServerAddress,
 		TempFile: func() (*os.File, error) { return tempFile(a.dir) }, Replaced: a.cluster.TellReplaced, Logger: a.part("server"),
 	})
 	a.undo.push("snapshot transfers", a.archives.Close)
-	a.status = &operator.Status{Servers: a.forward, Replica: a.replica, Address: a.members.ServerAddress}
+	a.status = &operator.Status{Servers: a.forward, Remote: a.remote, Replica: a.replica, Address: a.members.ServerAddress}
 	if !c.Server {
 		return nil
 	}
@@ -48,7 +48,7 @@ func (a *Agent) openServer() error {
 		return err
 	}
 	a.rpcServer = rpc.NewServer(rpc.ServerConfig{
-		Listener: a.mux.Calls(), Handler: countedAnswers{peer.NewHandler(a.replica, a.calls()), a.telemetry}, Logger: a.part("server.rpc"),
+		Listener: a.mux.Calls(), Handler: a.withRemote(countedAnswers{peer.NewHandler(a.replica, a.calls()), a.telemetry}), Logger: a.part("server.rpc"),
 		StopTimeout: max(minDrain, min(c.LeaveDrainTime, stopLimit/2)),
 	})
 	return nil

@@ -52,6 +52,7 @@ func (a *Agent) openReload() error {
 		a.keepalive.Renew()
 		if a.node != nil {
 			a.node.Renew()
+			a.gateway.Renew()
 		}
 	})
 	return nil

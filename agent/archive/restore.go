@@ -34,8 +34,8 @@ func (a *Archiver) Restore(ctx context.Context, dc string, r io.Reader) error {
 }
 
 func (a *Archiver) restoreStream(ctx context.Context, dc string, r io.Reader, discard bool) error {
-	if err := mvcc.CheckDatacenter(dc, a.Servers.Datacenter); err != nil {
-		return err
+	if mvcc.IsRemote(dc, a.Servers.Datacenter) {
+		return a.restoreRemote(ctx, dc, r, discard)
 	}
 	file, err := a.spool(r)
 	if err != nil {
@@ -47,6 +47,9 @@ func (a *Archiver) restoreStream(ctx context.Context, dc string, r io.Reader, di
 
 // AnswerRestore restores an archive that another agent has uploaded.
 func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+	if r.Remote && len(body) == 0 {
+		return a.answerLeader(ctx, r.Token, send)
+	}
 	name, discard := strings.CutSuffix(string(body), discardSuffix)
 	it := a.uploads.claim(name)
 	if it == nil {
@@ -256,7 +259,7 @@ func serversOf(meta state.ArchiveMeta) string {
 // restoreThere sends an archive to a server, and has it restored.
 func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, discard bool) error {
 	token := newToken()
-	if err := a.upload(ctx, id, token, file); err != nil {
+	if err := uploadWith(ctx, a.Servers.Call, id, token, file); err != nil {
 		if ctx.Err() == nil && rpc.TryElsewhere(err) {
 			err = notBegun{err}
 		}
@@ -293,8 +296,8 @@ func newToken() string {
 	return hex.EncodeToString(b[:])
 }
 
-// upload sends an archive to a server.
-func (a *Archiver) upload(ctx context.Context, id, token string, file spooled) error {
+// uploadWith sends a snapshot to a server, with one call per chunk.
+func uploadWith(ctx context.Context, call func(context.Context, string, []byte) ([]byte, error), id, token string, file spooled) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -304,7 +307,7 @@ func (a *Archiver) upload(ctx context.Context, id, token string, file spooled) e
 		if n > 0 {
 			query := append(append([]byte{peer.Upload}, token...), buffer[:n]...)
 			limited, cancel := context.WithTimeout(ctx, pieceLimit)
-			_, err := a.Servers.Call(limited, id, query)
+			_, err := call(limited, id, query)
 			cancel()
 			if err != nil {
 				return fmt.Errorf("cannot upload the snapshot to server %s: %w", id, err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -26,6 +27,8 @@ type Config struct {
 	Version string
 	// Servers are the other servers.
 	Servers *forward.Store
+	// Remote reaches other datacenters. It may be nil.
+	Remote *remote.Router
 	// Replica is the state as this server has it; nil on a client agent.
 	Replica *replica.Store
 	// Address is where a server's port is reached, by the server's ID.
@@ -57,8 +60,8 @@ func (a *Archiver) Close() error { return a.uploads.close() }
 
 // Save writes an archive of the state.
 func (a *Archiver) Save(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error {
-	if err := mvcc.CheckDatacenter(o.Datacenter, a.Servers.Datacenter); err != nil {
-		return err
+	if mvcc.IsRemote(o.Datacenter, a.Servers.Datacenter) {
+		return a.saveRemote(ctx, o, begin)
 	}
 	if a.Replica != nil {
 		return a.save(ctx, o, begin)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -79,7 +80,7 @@ func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 		return c.from.Read(ctx, o, q)
 	}
 	if fresh {
-		o.Token = strings.Clone(o.Token) // it may be a slice of a much larger URL
+		o.Token, o.Datacenter = strings.Clone(o.Token), strings.Clone(o.Datacenter) // they may be slices of a much larger URL
 		go c.follow(f, key, o, q)
 	}
 	select {
@@ -98,6 +99,10 @@ func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	case current && late:
 		// The server that is waited for may itself not hear of changes any more.
 		return c.from.Read(ctx, o, q)
+	case current && !fresh && isVolatile(value):
+		if value, meta, err := c.from.Read(ctx, o, q); err == nil || isFinal(err) {
+			return value, meta, err
+		}
 	case !current:
 		meta.LastContact, meta.KnownLeader = age, false
 		if late {
@@ -138,14 +143,14 @@ func (c *Copies) follow(f *followed, key string, o mvcc.ReadOptions, q any) {
 	defer func() { c.bytes.Add(-size) }()
 	bound := o.MaxStale
 	o.MaxStale = 0
-	nothing := false
+	nothing, volatile := false, false
 	for first := true; c.ctx.Err() == nil; first = false {
 		o.Wait = 0
 		if o.Index > 0 {
-			o.Wait = waitFor(nothing, bound)
+			o.Wait = waitFor(nothing || volatile, bound)
 		}
 		value, meta, err := c.from.Read(c.ctx, o, q)
-		nothing = err == nil && isNothing(value)
+		nothing, volatile = err == nil && isNothing(value), isVolatile(value)
 		full := false
 		if err == nil {
 			c.count.Fetched.Add(1)
@@ -166,7 +171,7 @@ func (c *Copies) follow(f *followed, key string, o mvcc.ReadOptions, q any) {
 		if idle {
 			c.count.Forgotten.Add(1)
 		}
-		if idle || full || first && err != nil || mvcc.CodeOf(err) == mvcc.Denied {
+		if idle || full || first && err != nil || isFinal(err) {
 			return
 		}
 		if err != nil {
@@ -192,12 +197,25 @@ func (f *followed) update(value any, meta mvcc.Meta, err error, first bool, inde
 		return meta.Index
 	case first:
 		f.err = err
-	case mvcc.CodeOf(err) == mvcc.Denied:
+	case isFinal(err):
 		f.value, f.err = nil, err // a server answered: what is kept may not be seen any more
 	default:
 		f.current = false
 	}
 	return 0
+}
+
+// isFinal reports whether an error invalidates the cached result.
+func isFinal(err error) bool {
+	code := mvcc.CodeOf(err)
+	return code == mvcc.Denied || code == mvcc.NoPath
+}
+
+// isVolatile reports whether a result can change without waking a blocking query. It is served
+// from the cache only if the servers fail.
+func isVolatile(value any) bool {
+	found, _ := value.(*prepared.Found)
+	return found != nil && found.Volatile
 }
 
 // followTime is how long an answer is kept that nobody asks for.

@@ -25,7 +25,7 @@ var errUnreachable = errors.New("no server can be reached")
 // waits for long anyway.
 func (w WhileReachable) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	value, meta, err := w.read(ctx, o, q)
-	if err == nil && w.Servers.unsure(q, value) {
+	if err == nil && !mvcc.IsRemote(o.Datacenter, w.Servers.Datacenter) && w.Servers.unsure(q, value) {
 		return nil, meta, errUnsure
 	}
 	return value, meta, err

@@ -110,6 +110,11 @@ func (s *Store) admit(datacenter string) error {
 	if err := mvcc.CheckDatacenter(datacenter, s.Datacenter); err != nil {
 		return err
 	}
+	return s.Allow()
+}
+
+// Allow charges one request to the agent's rate limit.
+func (s *Store) Allow() error {
 	if s.rate.Allow() {
 		return nil
 	}

@@ -10,8 +10,8 @@ import (
 	"log/slog"
 
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/peer"
-	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -26,6 +26,8 @@ type Operator struct {
 	Store api.Store
 	// Servers are the other servers.
 	Servers *forward.Store
+	// Remote reaches other datacenters. It may be nil.
+	Remote *remote.Router
 	// Server is this agent's part as a server; nil on a client agent.
 	Server *Server
 	// Initial are the settings of autopilot until some are stored.
@@ -77,9 +79,6 @@ func (o *Operator) AutopilotConfig(ctx context.Context, r mvcc.ReadOptions) (api
 
 // SetAutopilot stores how servers are looked after.
 func (o *Operator) SetAutopilot(ctx context.Context, w mvcc.WriteOptions, c api.AutopilotConfig, cas *uint64) (bool, error) {
-	if err := mvcc.CheckDatacenter(w.Datacenter, o.Servers.Datacenter); err != nil {
-		return false, err
-	}
 	cmd := &state.SetAutopilot{Config: state.AutopilotConfig{
 		CleanupDeadServers: c.CleanupDeadServers, LastContactThreshold: c.LastContactThreshold, MaxTrailingLogs: c.MaxTrailingLogs,
 		MinQuorum: uint64(c.MinQuorum), ServerStabilizationTime: c.ServerStabilizationTime, RedundancyZoneTag: c.RedundancyZoneTag,
@@ -89,7 +88,7 @@ func (o *Operator) SetAutopilot(ctx context.Context, w mvcc.WriteOptions, c api.
 		cmd.CAS, cmd.Index = true, *cas
 	}
 	r, err := o.Store.Apply(ctx, w, cmd)
-	if err == nil && r.OK {
+	if err == nil && r.OK && !mvcc.IsRemote(w.Datacenter, o.Servers.Datacenter) {
 		o.warnOfQuorum(ctx, c.MinQuorum)
 	}
 	return r.OK, err
@@ -116,17 +115,6 @@ func (o *Operator) warnOfQuorum(ctx context.Context, least uint) {
 	}
 }
 
-// Usage counts what is registered.
-func (o *Operator) Usage(ctx context.Context, r mvcc.ReadOptions, _ bool) (map[string]api.Usage, mvcc.Meta, error) {
-	u, meta, err := api.Read[*state.UsageCounts](ctx, o.Store, r, &state.Usage{})
-	if err != nil {
-		return nil, meta, err
-	}
-	return map[string]api.Usage{o.Servers.Datacenter: {
-		Nodes: u.Nodes, Services: u.Services, Instances: u.ServiceInstances, Billable: u.BillableServiceInstances, Connect: u.ConnectServiceInstances,
-	}}, meta, nil
-}
-
 func shownAutopilot(c state.AutopilotConfig) api.AutopilotConfig {
 	return api.AutopilotConfig{
 		CleanupDeadServers: c.CleanupDeadServers, LastContactThreshold: c.LastContactThreshold, MaxTrailingLogs: c.MaxTrailingLogs,
@@ -138,30 +126,7 @@ func shownAutopilot(c state.AutopilotConfig) api.AutopilotConfig {
 
 // do has an operation done where it can be, and reads what it comes to into v.
 func (o *Operator) do(ctx context.Context, dc string, op operation, v any) error {
-	if err := mvcc.CheckDatacenter(dc, o.Servers.Datacenter); err != nil {
-		return err
-	}
-	var (
-		body []byte
-		err  error
-	)
-	if o.Server != nil {
-		body, err = o.Server.operate(ctx, op)
-	} else {
-		query, encodeErr := json.Marshal(op)
-		if encodeErr != nil {
-			return encodeErr
-		}
-		query = append([]byte{peer.Operate}, query...)
-		if op.changes() {
-			body, err = o.Servers.Operate(ctx, query)
-			err = op.outcome(ctx, o.Servers, "", err) // which one was asked is in it
-		} else {
-			var reply rpc.Reply
-			reply, err = o.Servers.Query(ctx, mvcc.ReadOptions{Token: mvcc.TokenOf(ctx)}, query)
-			body = reply.Body
-		}
-	}
+	body, err := o.send(ctx, dc, op)
 	if err != nil || v == nil {
 		return err
 	}
@@ -169,4 +134,29 @@ func (o *Operator) do(ctx context.Context, dc string, op operation, v any) error
 		return fmt.Errorf("cannot decode the result of %s: %w", op.Name, err)
 	}
 	return nil
+}
+
+// send executes an operation on this server, or sends it to a server of the datacenter.
+func (o *Operator) send(ctx context.Context, dc string, op operation) ([]byte, error) {
+	elsewhere := mvcc.IsRemote(dc, o.Servers.Datacenter)
+	if o.Server != nil && !elsewhere {
+		return o.Server.operate(ctx, op)
+	}
+	query, err := json.Marshal(op)
+	if err != nil {
+		return nil, err
+	}
+	query = append([]byte{peer.Operate}, query...)
+	options := mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}
+	switch {
+	case elsewhere && op.changes():
+		return o.Remote.Change(ctx, options, query)
+	case elsewhere:
+		return o.Remote.Call(ctx, options, query)
+	case op.changes():
+		body, err := o.Servers.Operate(ctx, query)
+		return body, op.outcome(ctx, o.Servers, "", err) // err already names the server
+	}
+	reply, err := o.Servers.Query(ctx, options, query)
+	return reply.Body, err
 }

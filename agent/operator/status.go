@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -17,6 +18,8 @@ import (
 type Status struct {
 	// Servers are the other servers.
 	Servers *forward.Store
+	// Remote reaches other datacenters. It may be nil.
+	Remote *remote.Router
 	// Replica is the state as this server has it; nil on a client agent.
 	Replica *replica.Store
 	// Address is where a server's port is reached, by the server's ID.
@@ -27,24 +30,21 @@ var _ api.Status = (*Status)(nil)
 
 // Leader returns the address of the leader's server port, or "" if none is known.
 func (s *Status) Leader(ctx context.Context, dc string) (string, error) {
-	if err := mvcc.CheckDatacenter(dc, s.Servers.Datacenter); err != nil {
-		return "", err
-	}
-	now, err := s.now(ctx)
+	now, err := s.now(ctx, dc)
 	return now.Leader, err
 }
 
 // Peers returns the addresses of all servers of the Raft configuration.
 func (s *Status) Peers(ctx context.Context, dc string) ([]string, error) {
-	if err := mvcc.CheckDatacenter(dc, s.Servers.Datacenter); err != nil {
-		return nil, err
-	}
-	now, err := s.now(ctx)
+	now, err := s.now(ctx, dc)
 	return now.Peers, err
 }
 
 // Datacenters lists the known datacenters.
-func (s *Status) Datacenters(context.Context) ([]string, error) {
+func (s *Status) Datacenters(ctx context.Context) ([]string, error) {
+	if names := s.Remote.Datacenters(ctx); len(names) > 0 {
+		return names, nil
+	}
 	return []string{s.Servers.Datacenter}, nil
 }
 
@@ -71,15 +71,19 @@ func (s *Status) here() statusReport {
 	return out
 }
 
-// now tells who leads and takes part; a client agent asks a server.
-func (s *Status) now(ctx context.Context) (out statusReport, err error) {
-	if s.Replica != nil {
+// now returns the leader and the peers of a datacenter.
+func (s *Status) now(ctx context.Context, dc string) (out statusReport, err error) {
+	var reply rpc.Reply
+	switch o := (mvcc.ReadOptions{Datacenter: dc, Mode: mvcc.Stale}); {
+	case mvcc.IsRemote(dc, s.Servers.Datacenter):
+		reply.Body, err = s.Remote.Call(ctx, o, []byte{peer.Status})
+	case s.Replica != nil:
 		return s.here(), nil
+	case len(s.Servers.Servers.List()) == 0:
+		err = s.Servers.None(nil)
+	default:
+		reply, err = s.Servers.Query(ctx, o, []byte{peer.Status})
 	}
-	if len(s.Servers.Servers.List()) == 0 {
-		return out, s.Servers.None(nil)
-	}
-	reply, err := s.Servers.Query(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}, []byte{peer.Status})
 	if err != nil {
 		return out, err
 	}

@@ -28,9 +28,12 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	}
 	value, meta, err := s.read(ctx, o, q)
 	if mvcc.CodeOf(err) == mvcc.Denied && s.awaitACL(ctx) {
-		return s.read(ctx, o, q)
+		value, meta, err = s.read(ctx, o, q)
 	}
-	return value, meta, err
+	if err != nil {
+		return value, meta, err
+	}
+	return s.failOver(ctx, o, q, value, meta)
 }
 
 // read is Read for a validated query that has passed the rate limit.

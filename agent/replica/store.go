@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/deadline"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -41,6 +42,8 @@ type Config struct {
 	// Elsewhere sends a point-in-time read to the other servers if the local history is too short.
 	// It may be nil.
 	Elsewhere func(context.Context, mvcc.ReadOptions, any) (any, mvcc.Meta, error)
+	// Failover executes a prepared query in other datacenters. It may be nil.
+	Failover func(context.Context, mvcc.ReadOptions, *prepared.Query) (found *prepared.Found, filtered bool)
 	// Rights enforces ACLs. Nil allows every request.
 	Rights Rights
 	// Secondary is nil unless ACLs are enabled and this is a secondary datacenter.

@@ -109,6 +109,8 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return a.preparedList(), nil
 	case *prepared.Execute:
 		return r.execute(v, a, q)
+	case *prepared.ExecuteRemote:
+		return a.found(), nil
 	case *etcd.Read, *etcd.KeyQuery, *etcd.KeysQuery, *etcd.HashQuery:
 		return nil, a.checkEtcd(v.Etcd, q)
 	case *state.Autopilot, *state.Usage, *etcd.LeasesQuery, *etcd.StatusQuery, *znode.Sessions, *znode.StatusQuery:
@@ -304,6 +306,11 @@ func (r *Rights) execute(v *state.View, a *caller, e *prepared.Execute) (filter,
 		}
 		a = owner
 	}
+	return a.found(), nil
+}
+
+// found returns the filter for the instances that a prepared query found.
+func (a *caller) found() filter {
 	return a.instances(func(value any) (any, bool) {
 		found := value.(*prepared.Found)
 		if found == nil {
@@ -311,7 +318,7 @@ func (r *Rights) execute(v *state.View, a *caller, e *prepared.Execute) (filter,
 		}
 		shown := found.Keep(func(e health.Entry) bool { return a.instance(e.Service) })
 		return shown, len(shown.Entries) < len(found.Entries)
-	}), nil
+	})
 }
 
 // ownToken returns the stored token of a prepared query, or "".

@@ -71,6 +71,13 @@ var preparedDomain = domain{
 				return singleOrError(v.Prepared.Execute(v.Catalog, v.Health, q, w))
 			},
 		},
+		query[prepared.ExecuteRemote, *prepared.Found]{
+			kind: 116, response: 115,
+			validate: (*prepared.ExecuteRemote).Check,
+			read: func(v *View, q *prepared.ExecuteRemote, w *mvcc.Watch) reply[*prepared.Found] {
+				return single(q.Run(v.Catalog, v.Health, w))
+			},
+		},
 	},
 }
 

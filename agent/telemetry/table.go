@@ -90,6 +90,7 @@ var measured = []metric{
 	{"client.rpc.failed", counter, everywhere, "Failed RPC requests to servers."},
 	{"rpc.request", counter, servers, "RPC requests handled by this server."},
 	{"rpc.query", counter, servers, "Read RPC requests handled by this server."},
+	{"rpc.cross-dc", counter, servers, "Requests sent to another datacenter."},
 	{"rpc.request_error", counter, servers, "RPC requests for which this server returned an error."},
 	{"rpc.accept_conn", counter, servers, "Connections accepted on the server port."},
 	{"rpc.raft_handoff", counter, servers, "Raft connections accepted on the server port."},

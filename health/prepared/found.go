@@ -21,21 +21,32 @@ type Found struct {
 	// Distances are the round trips to the entries in seconds, from the node that they are to be
 	// near to. It is nil if there is none, or nothing is known of it.
 	Distances []float64 `codec:"Distances"`
+	// Datacenter is the last failover datacenter that responded, or empty. Failovers counts those
+	// that were tried.
+	Datacenter string `codec:"Datacenter,omitempty"`
+	Failovers  int    `codec:"Failovers,omitempty"`
+	// Volatile is set if the result depends on other datacenters, which its index does not cover.
+	Volatile bool `codec:"Volatile,omitempty"`
 }
 
 // Execute returns the result of an [Execute] as of the given tables, and the index of the last
-// change of what it depends on. Muster has one datacenter
-// and no mesh: targets of a failover that are elsewhere are never reached, and nothing is found
-// where only peers or instances of a mesh are asked for.
+// change of what it depends on. It does not fail over. A query for a peer or for the service
+// mesh finds nothing.
 func (t Table) Execute(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watch) (*Found, uint64, error) {
 	q, index, err := t.Explain(e.Name, w)
 	if q == nil || err != nil {
 		return nil, index, err
 	}
+	found, index := q.execute(c, h, e, index, w)
+	return found, index, nil
+}
+
+// execute evaluates a rendered query that last changed at index.
+func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint64, w *mvcc.Watch) (*Found, uint64) {
 	s := &q.Service
 	found := &Found{Service: s.Service, TTL: q.TTL, Entries: []health.Entry{}}
 	if s.Service == "" || s.Failover.SkipLocalDatacenter || s.Peer != "" || s.Connect || e.Connect {
-		return found, index, nil
+		return found, index
 	}
 	all, changed := h.Service(c, &health.ServiceQuery{Service: s.Service, NodeMeta: s.NodeMeta}, w)
 	for _, entry := range all {
@@ -50,7 +61,7 @@ func (t Table) Execute(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watc
 		index = max(index, moved, measured)
 		found.measure(c, from)
 	}
-	return found, index, nil
+	return found, index
 }
 
 // takes reports whether an instance is healthy enough, and has the tags and the metadata.
@@ -120,7 +131,7 @@ func (f *Found) measure(c catalog.Table, from string) {
 
 // Keep returns what is left of f if only some entries may be seen.
 func (f *Found) Keep(may func(health.Entry) bool) *Found {
-	out := &Found{Service: f.Service, TTL: f.TTL, Entries: []health.Entry{}}
+	out := &Found{Service: f.Service, TTL: f.TTL, Entries: []health.Entry{}, Datacenter: f.Datacenter, Failovers: f.Failovers, Volatile: f.Volatile}
 	for i, e := range f.Entries {
 		if !may(e) {
 			continue

@@ -102,4 +102,7 @@ type Execute struct {
 	Address string `codec:"Address"`
 	// Connect is whether only instances of a service mesh are wanted.
 	Connect bool `codec:"Connect"`
+	// Failover allows a result from another datacenter. Agents of earlier releases do not set it,
+	// because they would report that result as local.
+	Failover bool `codec:"Failover,omitempty"`
 }

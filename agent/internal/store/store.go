@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rights"
 	"github.com/muster-sd/muster/agent/state"
@@ -25,6 +26,8 @@ type Config struct {
 	// Replica serves requests on a server. If it is nil, Forward sends them to the servers.
 	Replica *replica.Store
 	Forward *forward.Store
+	// Remote serves requests for other datacenters.
+	Remote *remote.Router
 
 	// Tokens holds the agent's own tokens. It is nil if ACLs are disabled.
 	Tokens *tokens.Tokens
@@ -60,6 +63,7 @@ type Store struct {
 // New returns a Store. Its caches are refreshed until ctx is done.
 func New(ctx context.Context, c Config) *Store {
 	s := &Store{config: c}
+	c.Remote.Admit = s.rejectRecovery
 	if c.Replica != nil {
 		s.backend, s.cached = c.Replica, s
 		if c.Tokens != nil {
@@ -82,6 +86,9 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if err := s.rejectRecovery(o.Token); err != nil {
 		return nil, mvcc.Meta{}, err
 	}
+	if s.isRemote(o.Datacenter) {
+		return s.config.Remote.Read(ctx, o, q)
+	}
 	if metric := telemetry.OfQuery(q); metric != "" && o.Index == 0 {
 		defer s.config.Took(metric, time.Now())
 	}
@@ -94,11 +101,18 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 	if err := s.rejectRecovery(o.Token); err != nil {
 		return state.Result{}, err
 	}
+	if s.isRemote(o.Datacenter) {
+		return s.config.Remote.Apply(ctx, o, cmd)
+	}
 	result, err := s.backend.Apply(ctx, o, cmd)
 	if s.isEarlySession(cmd, err) && s.awaitNode(ctx) {
 		return s.backend.Apply(ctx, o, cmd)
 	}
 	return result, err
+}
+
+func (s *Store) isRemote(datacenter string) bool {
+	return mvcc.IsRemote(datacenter, s.config.Forward.Datacenter)
 }
 
 // Cached returns a reader that serves stale reads from local memory, even while no server is

@@ -1,0 +1,70 @@
+package archive
+
+import (
+	"context"
+	"io"
+
+	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// saveRemote streams a snapshot from another datacenter.
+func (a *Archiver) saveRemote(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error {
+	var to io.Writer
+	return a.Remote.Stream(ctx, o, []byte{peer.Save}, func(r rpc.Reply) error {
+		if to == nil {
+			to = begin(r.Meta)
+		}
+		_, err := to.Write(r.Body)
+		return err
+	})
+}
+
+// restoreRemote uploads a snapshot to the leader of another datacenter, which restores it.
+func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, discard bool) error {
+	o := mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}
+	// The first call authorizes the request before it takes disk space.
+	if _, err := a.Remote.Call(ctx, o, []byte{peer.Restore}); err != nil {
+		return err
+	}
+	file, err := a.spool(r)
+	if err != nil {
+		return err
+	}
+	defer file.drop()
+	leader, err := a.Remote.Call(ctx, o, []byte{peer.Restore})
+	if err != nil {
+		return err
+	}
+	call := func(ctx context.Context, id string, request []byte) ([]byte, error) {
+		return a.Remote.ChangeAt(ctx, o, id, request)
+	}
+	name := newToken()
+	if err := uploadWith(ctx, call, string(leader), name, file); err != nil {
+		return err
+	}
+	if discard {
+		name += discardSuffix
+	}
+	ctx, cancel := context.WithTimeout(ctx, restoreLimit)
+	defer cancel()
+	_, err = call(ctx, string(leader), append([]byte{peer.Restore}, name...))
+	return err
+}
+
+// answerLeader serves a restore RPC that names no upload. It returns the leader's node ID if the
+// caller may restore snapshots.
+func (a *Archiver) answerLeader(ctx context.Context, token string, send func(rpc.Reply) error) error {
+	if _, _, err := a.Replica.View(ctx, mvcc.ReadOptions{}); err != nil { // a follower may lack a new token
+		return err
+	}
+	if err := a.Replica.MayReplace(token); err != nil {
+		return err
+	}
+	id, err := a.leader(ctx)
+	if err != nil {
+		return err
+	}
+	return send(rpc.Reply{Body: []byte(id)})
+}

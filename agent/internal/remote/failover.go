@@ -1,0 +1,62 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Failover executes a prepared query that found nothing locally in its failover datacenters, and
+// returns the result of the first that has instances. q has its template rendered. filtered
+// reports whether ACLs removed instances.
+func (g *Gateway) Failover(ctx context.Context, o mvcc.ReadOptions, q *prepared.Query) (found *prepared.Found, filtered bool) {
+	found = &prepared.Found{Service: q.Service.Service, TTL: q.TTL}
+	others := slices.DeleteFunc(slices.Clone(g.config.Pool.Datacenters()), func(name string) bool { return name == g.config.Datacenter })
+	order := q.Service.Failover.Order(others)
+	if g.config.LocalToken(string(q.Token)) { // no other datacenter would accept it
+		found.Failovers = len(order)
+		return found, false
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	lookups := map[string]func() (*prepared.Found, bool){}
+	for _, name := range order {
+		options := mvcc.ReadOptions{Datacenter: name, Token: cmp.Or(string(q.Token), o.Token), Mode: o.Mode, MaxStale: o.MaxStale}
+		lookups[name] = sync.OnceValues(func() (*prepared.Found, bool) { return g.executeRemote(ctx, options, q.Service) })
+	}
+	stagger := time.AfterFunc(failoverStagger, func() {
+		for _, lookup := range lookups {
+			go lookup()
+		}
+	})
+	defer stagger.Stop()
+	for _, name := range order {
+		found.Failovers++
+		if there, hidden := lookups[name](); there != nil {
+			found.Datacenter, found.Entries, filtered = name, there.Entries, filtered || hidden
+		}
+		if len(found.Entries) > 0 {
+			break
+		}
+	}
+	return found, filtered
+}
+
+// executeRemote returns the matching instances in one datacenter, or nil if the request failed.
+func (g *Gateway) executeRemote(ctx context.Context, o mvcc.ReadOptions, s prepared.Service) (found *prepared.Found, filtered bool) {
+	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
+	defer cancel()
+	s.Failover = prepared.Failover{}
+	value, meta, err := g.Read(ctx, o, &prepared.ExecuteRemote{Service: s})
+	if err != nil {
+		g.config.Logger.Debug("prepared query failover skipped a datacenter", "datacenter", o.Datacenter, "service", s.Service, "error", err)
+		return nil, false
+	}
+	return value.(*prepared.Found), meta.Filtered
+}

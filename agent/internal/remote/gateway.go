@@ -1,0 +1,143 @@
+package remote
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/wan"
+	"github.com/muster-sd/muster/agent/rpc"
+)
+
+// Pool lists the servers of all datacenters. [wan.Pool] implements it.
+type Pool interface {
+	// Datacenters returns the known datacenters, nearest first.
+	Datacenters() []string
+	Servers(datacenter string) []wan.Server
+	Subscribe() (changed <-chan struct{}, cancel func())
+}
+
+// Client calls the servers of one datacenter. [rpc.Client] implements it.
+type Client interface {
+	forward.Caller
+	Forget(id string)
+	Renew()
+	Close() error
+}
+
+// Config configures a [Gateway].
+type Config struct {
+	// Datacenter is this server's own.
+	Datacenter string
+	Pool       Pool
+	// Connect returns a new client for a datacenter. resolve maps its node IDs to addresses.
+	Connect func(datacenter string, resolve func(id string) (string, error)) Client
+	// LocalToken reports whether a secret belongs to a local token.
+	LocalToken func(secret string) bool
+	// Count increments a counter.
+	Count  func(metric string)
+	Logger *slog.Logger
+}
+
+// Gateway holds a server's connections to other datacenters.
+type Gateway struct {
+	*Router
+	config Config
+	tasks  sync.WaitGroup
+
+	mu          sync.Mutex
+	datacenters map[string]*datacenter // nil after Close
+}
+
+// NewGateway returns a Gateway, which must be closed.
+func NewGateway(c Config) *Gateway {
+	g := &Gateway{config: c, datacenters: map[string]*datacenter{}}
+	g.Router = newRouter(g)
+	return g
+}
+
+// Run follows the WAN pool until ctx is done, so that connections are open and outages known
+// before the first request.
+func (g *Gateway) Run(ctx context.Context) error {
+	changed, cancel := g.config.Pool.Subscribe()
+	defer cancel()
+	for {
+		g.sync()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (g *Gateway) sync() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	known := g.config.Pool.Datacenters()
+	for name, d := range g.datacenters {
+		if slices.Contains(known, name) {
+			d.setServers(g.config.Pool.Servers(name))
+		} else {
+			d.stop(errNoPath)
+			delete(g.datacenters, name)
+		}
+	}
+	for _, name := range known {
+		g.open(name)
+	}
+}
+
+// open returns another datacenter, or nil if it is unknown. g.mu must be held.
+func (g *Gateway) open(name string) *datacenter {
+	if d := g.datacenters[name]; d != nil || g.datacenters == nil || name == g.config.Datacenter {
+		return d
+	}
+	servers := g.config.Pool.Servers(name)
+	if len(servers) == 0 {
+		return nil
+	}
+	d := newDatacenter(name, &g.config, &g.tasks)
+	d.setServers(servers)
+	g.datacenters[name] = d
+	return d
+}
+
+// Renew moves new requests to new connections, after a change of the TLS settings.
+func (g *Gateway) Renew() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, d := range g.datacenters {
+		d.client.Renew()
+	}
+}
+
+// Close ends all requests and closes the connections.
+func (g *Gateway) Close() error {
+	g.mu.Lock()
+	for _, d := range g.datacenters {
+		d.stop(context.Canceled)
+	}
+	g.datacenters = nil
+	g.mu.Unlock()
+	g.tasks.Wait()
+	return nil
+}
+
+func (g *Gateway) do(ctx context.Context, r request, each func(rpc.Reply) error) error {
+	g.mu.Lock()
+	d := g.open(r.options.Datacenter)
+	g.mu.Unlock()
+	if d == nil {
+		return errNoPath
+	}
+	if g.config.LocalToken(r.options.Token) {
+		r.options.Token = "" // its secret never leaves this datacenter
+	}
+	g.config.Count("rpc.cross-dc")
+	return d.do(ctx, r, each)
+}
+
+func (g *Gateway) known(context.Context) []string { return g.config.Pool.Datacenters() }

@@ -1,0 +1,66 @@
+package remote
+
+import (
+	"context"
+
+	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Handler receives all RPCs of a server. It forwards those of local agents that name another
+// datacenter, before any local ACL or leader check. It never forwards a request that came from
+// another datacenter, so there are no loops.
+type Handler struct {
+	Gateway *Gateway
+	// Local serves the requests for this datacenter.
+	Local rpc.Handler
+	// Ready reports whether this server has a leader and can serve reads.
+	Ready func() bool
+}
+
+// Apply executes or forwards a command.
+func (h *Handler) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error) {
+	switch {
+	case !mvcc.IsRemote(r.Datacenter, h.Gateway.config.Datacenter):
+		return h.Local.Apply(ctx, r)
+	case r.Remote:
+		return nil, errNoPath
+	}
+	got, err := h.Gateway.fetch(ctx, request{kind: command, options: mvcc.ReadOptions{Datacenter: r.Datacenter, Token: r.Token}, body: r.Command})
+	return got.Body, err
+}
+
+// Query serves or forwards a query or a peer call.
+func (h *Handler) Query(ctx context.Context, q *rpc.QueryRequest, send func(rpc.Reply) error) error {
+	var call byte
+	if len(q.Query) > 0 {
+		call = q.Query[0]
+	}
+	switch {
+	case call == peer.Relay && !q.Remote:
+		return h.relay(ctx, q, send)
+	case mvcc.IsRemote(q.Options.Datacenter, h.Gateway.config.Datacenter):
+		return errNoPath
+	case call == peer.Datacenters:
+		return peer.SendJSON(send, h.Gateway.known(ctx))
+	case call == peer.Probe:
+		return send(rpc.Reply{Meta: mvcc.Meta{KnownLeader: h.Ready()}})
+	}
+	return h.Local.Query(ctx, q, send)
+}
+
+func (h *Handler) relay(ctx context.Context, q *rpc.QueryRequest, send func(rpc.Reply) error) error {
+	r, err := unwrap(q)
+	if err != nil {
+		return err
+	}
+	if r.kind != read {
+		return h.Gateway.do(ctx, r, send)
+	}
+	got, err := h.Gateway.share(ctx, r)
+	if err != nil {
+		return err
+	}
+	return send(got.Reply)
+}

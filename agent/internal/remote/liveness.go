@@ -1,0 +1,211 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/wan"
+	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// datacenter tracks the servers of another datacenter and whether they respond.
+type datacenter struct {
+	name   string
+	client Client
+	logger *slog.Logger
+	tasks  *sync.WaitGroup
+	ctx    context.Context // ends when the datacenter is removed
+	stop   context.CancelCauseFunc
+
+	mu sync.Mutex
+	// servers has a random but stable order, which spreads the local servers over the remote ones.
+	servers []*server
+	silent  int   // ticks since the last reply
+	failure error // of the last probe, if it failed
+	// up is canceled, with the error for callers, while the datacenter is unreachable.
+	up      context.Context
+	setDown context.CancelCauseFunc
+}
+
+// server is a server of another datacenter.
+type server struct {
+	id, address string
+	inFlight    atomic.Int64
+	stop        context.CancelFunc
+
+	// Guarded by datacenter.mu.
+	status status
+	rtt    time.Duration
+	probed time.Time // start of the pending probe, or zero
+}
+
+// status ranks servers, best first.
+type status int
+
+const (
+	healthy status = iota
+	unprobed
+	leaderless
+	failing
+)
+
+// overdue returns the time after which a reply is late.
+func (s *server) overdue() time.Duration { return 2*s.rtt + overdueMargin }
+
+func newDatacenter(name string, c *Config, tasks *sync.WaitGroup) *datacenter {
+	d := &datacenter{name: name, logger: c.Logger, tasks: tasks}
+	d.client = c.Connect(name, d.resolve)
+	d.ctx, d.stop = context.WithCancelCause(context.Background())
+	d.up, d.setDown = context.WithCancelCause(d.ctx)
+	tasks.Go(func() {
+		defer d.client.Close()
+		for sleep(d.ctx, tick) {
+			d.countSilence()
+		}
+	})
+	return d
+}
+
+// setServers starts probing new servers and disconnects from those that are gone.
+func (d *datacenter) setServers(members []wan.Server) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.servers = slices.DeleteFunc(d.servers, func(s *server) bool {
+		gone := !slices.ContainsFunc(members, func(m wan.Server) bool { return m.ID == s.id && m.Address == s.address })
+		if gone {
+			s.stop()
+		}
+		return gone
+	})
+	for _, m := range members {
+		if slices.ContainsFunc(d.servers, func(s *server) bool { return s.id == m.ID }) {
+			continue
+		}
+		ctx, stop := context.WithCancel(d.ctx)
+		s := &server{id: m.ID, address: m.Address, stop: stop, status: unprobed}
+		d.servers = slices.Insert(d.servers, rand.N(len(d.servers)+1), s)
+		d.tasks.Go(func() { d.monitor(ctx, s) })
+	}
+}
+
+func (d *datacenter) resolve(id string) (string, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, s := range d.servers {
+		if s.id == id {
+			return s.address, nil
+		}
+	}
+	return "", fmt.Errorf("server %s is not a WAN member", id)
+}
+
+// monitor probes a server until it is removed.
+func (d *datacenter) monitor(ctx context.Context, s *server) {
+	for {
+		pause := probeInterval
+		if d.probe(ctx, s) != nil {
+			pause = tick
+		}
+		if !sleep(ctx, pause) {
+			break
+		}
+	}
+	// A server that leaves still finishes its writes.
+	sleep(d.ctx, silentLimit)
+	if _, err := d.resolve(s.id); err != nil {
+		d.client.Forget(s.id)
+	}
+}
+
+func (d *datacenter) probe(ctx context.Context, s *server) error {
+	ctx, cancel := context.WithTimeout(ctx, silentLimit)
+	defer cancel()
+	d.mu.Lock()
+	s.probed = time.Now()
+	d.mu.Unlock()
+
+	// Short makes the client close a silent connection, which moves its blocking queries.
+	q := rpc.QueryRequest{Options: mvcc.ReadOptions{Datacenter: d.name}, Short: true, Query: []byte{peer.Probe}}
+	var got response
+	err := d.client.Query(ctx, s.id, &q, got.receive)
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case err != nil:
+		s.status = failing
+	case got.Meta.KnownLeader:
+		s.status, s.rtt = healthy, time.Since(s.probed)
+	default:
+		s.status = leaderless
+	}
+	s.probed, d.failure = time.Time{}, err
+	if answered(err) {
+		d.silent = 0
+		if d.up.Err() != nil && d.ctx.Err() == nil {
+			d.up, d.setDown = context.WithCancelCause(d.ctx)
+			d.logger.Info("datacenter is reachable again", "datacenter", d.name)
+		}
+	}
+	return err
+}
+
+func (d *datacenter) countSilence() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.silent++; d.silent != silentTicks {
+		return
+	}
+	cause := d.failure
+	if cause == nil || transient(cause) {
+		cause = fmt.Errorf("no response for at least %v", silentLimit)
+	}
+	d.setDown(unreachable(d.name, cause))
+	d.logger.Warn("datacenter is unreachable", "datacenter", d.name, "error", cause)
+}
+
+// candidate is a server with its status at the start of a request.
+type candidate struct {
+	server  *server
+	status  status
+	overdue time.Duration
+}
+
+// candidates returns the servers, best first, or only the one with the given ID.
+func (d *datacenter) candidates(only string) []candidate {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	list := make([]candidate, 0, len(d.servers))
+	for _, s := range d.servers {
+		c := candidate{s, s.status, s.overdue()}
+		if !s.probed.IsZero() && time.Since(s.probed) > c.overdue {
+			c.status = failing
+		}
+		if only == "" || s.id == only {
+			list = append(list, c)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b candidate) int { return cmp.Compare(a.status, b.status) })
+	return list
+}
+
+// sleep reports whether the time elapsed before ctx was done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

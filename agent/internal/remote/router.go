@@ -1,0 +1,141 @@
+// Package remote routes requests to other datacenters. A client agent relays them through a local
+// server, whose [Gateway] calls a server of the target. DESIGN.md describes retries, liveness and
+// the failover of prepared queries.
+package remote
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Router sends each request to the datacenter that its options name, which also authorizes it.
+// Errors have the code [mvcc.NoPath] if that datacenter is unknown, [mvcc.Unreachable] if it is
+// down, and [mvcc.Timeout] if the outcome of a write is unknown. A nil Router knows no datacenters.
+type Router struct {
+	// Admit rejects tokens that must not leave this agent. It may be nil.
+	Admit func(token string) error
+
+	next hop
+
+	mu    sync.Mutex
+	polls map[pollKey]*poll
+}
+
+func newRouter(next hop) *Router { return &Router{next: next, polls: map[pollKey]*poll{}} }
+
+// Through returns the Router of a client agent, which relays through the local servers.
+func Through(servers *forward.Store) *Router { return newRouter(&relay{local: servers}) }
+
+// Read evaluates a query. The result is shared and must not be modified.
+func (r *Router) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	if refusal := state.Prepare(q); refusal != nil {
+		if refusal.Err != nil {
+			return nil, mvcc.Meta{}, refusal.Err
+		}
+		return refusal.Txn, mvcc.Meta{}, nil
+	}
+	query, err := state.EncodeQuery(q)
+	if err != nil {
+		return nil, mvcc.Meta{}, err
+	}
+	got, err := r.share(ctx, request{kind: read, options: o, body: query})
+	if err != nil {
+		return nil, mvcc.Meta{}, err
+	}
+	got.decode.Do(func() { got.value, got.err = state.DecodeAnswer(q, got.Body) })
+	return got.value, got.Meta, got.err
+}
+
+// Apply executes a command.
+func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
+	if refusal := state.Prepare(cmd); refusal != nil {
+		return refusal.Split()
+	}
+	entry, err := state.Encode(cmd, time.Now().UnixMilli(), o.Origin)
+	if err != nil {
+		return state.Result{}, err
+	}
+	got, err := r.fetch(ctx, request{kind: command, options: mvcc.ReadOptions{Datacenter: o.Datacenter, Token: o.Token}, body: entry})
+	if err != nil {
+		return state.Result{}, err
+	}
+	result, err := state.DecodeResult(got.Body)
+	if err != nil {
+		return result, err
+	}
+	return result.Split()
+}
+
+// Call makes an idempotent peer call on any server. A slow call is also sent to a second server.
+func (r *Router) Call(ctx context.Context, o mvcc.ReadOptions, call []byte) ([]byte, error) {
+	got, err := r.fetch(ctx, request{kind: read, options: o, body: call})
+	return got.Body, err
+}
+
+// Change makes a peer call that must not take effect twice.
+func (r *Router) Change(ctx context.Context, o mvcc.ReadOptions, call []byte) ([]byte, error) {
+	return r.ChangeAt(ctx, o, "", call)
+}
+
+// ChangeAt is Change on the server with the given node ID.
+func (r *Router) ChangeAt(ctx context.Context, o mvcc.ReadOptions, server string, call []byte) ([]byte, error) {
+	got, err := r.fetch(ctx, request{kind: change, options: o, server: server, body: call})
+	return got.Body, err
+}
+
+// Stream makes a peer call with any number of replies.
+func (r *Router) Stream(ctx context.Context, o mvcc.ReadOptions, call []byte, each func(rpc.Reply) error) error {
+	return r.send(ctx, request{kind: stream, options: o, body: call}, each)
+}
+
+// Datacenters returns the known datacenters: the local one, then the others by distance. It is
+// empty on a client agent that no server has told yet. The result must not be modified.
+func (r *Router) Datacenters(ctx context.Context) []string {
+	if r == nil {
+		return nil
+	}
+	return r.next.known(ctx)
+}
+
+func (r *Router) send(ctx context.Context, req request, each func(rpc.Reply) error) error {
+	if r == nil {
+		return errNoPath
+	}
+	if r.Admit != nil {
+		if err := r.Admit(req.options.Token); err != nil {
+			return err
+		}
+	}
+	return r.next.do(ctx, req, each)
+}
+
+// response is a reply that is decoded at most once for all callers that share it.
+type response struct {
+	rpc.Reply
+
+	decode sync.Once
+	value  any
+	err    error
+}
+
+// fetch sends a request that has one reply. The response is never nil.
+func (r *Router) fetch(ctx context.Context, req request) (*response, error) {
+	got := new(response)
+	if req.kind != change { // a snapshot restore can take much longer
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, req.options.Wait+requestTimeout)
+		defer cancel()
+	}
+	return got, r.send(ctx, req, got.receive)
+}
+
+func (r *response) receive(reply rpc.Reply) error {
+	r.Reply = reply
+	return nil
+}

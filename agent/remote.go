@@ -1,0 +1,49 @@
+package agent
+
+import (
+	"crypto/tls"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/internal/remote"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// openRemote sets up the routing of requests to other datacenters.
+func (a *Agent) openRemote() error {
+	if !a.config.Server {
+		a.remote = remote.Through(a.forward)
+		return nil
+	}
+	a.gateway = remote.NewGateway(remote.Config{
+		Datacenter: a.config.Datacenter, Pool: a.wan, Connect: a.connectRemote, Count: a.telemetry.Count, Logger: a.part("server.wan"),
+		LocalToken: func(secret string) bool { return a.machine.View().ACL.IsLocal(acl.Secret(secret)) },
+	})
+	a.undo.push("connections to other datacenters", a.gateway.Close)
+	a.remote = a.gateway.Router
+	return nil
+}
+
+// connectRemote returns a client for the servers of another datacenter.
+func (a *Agent) connectRemote(datacenter string, resolve func(id string) (string, error)) remote.Client {
+	secure := func() *tls.Config {
+		c := a.certs.Outgoing()
+		if c != nil && c.ServerName != "" { // verify_server_hostname
+			c = c.Clone()
+			c.ServerName = "server." + datacenter + "." + strings.TrimSuffix(a.config.Domain, ".")
+		}
+		return c
+	}
+	return rpc.NewClient(rpc.ClientConfig{
+		ID: a.id, Cluster: a.cluster.ID, Resolve: resolve, Dial: a.network.Dial, TLS: secure, Remote: true,
+		Logger: a.part("server.wan").With("datacenter", datacenter),
+	})
+}
+
+// withRemote returns an RPC handler that also forwards requests to other datacenters.
+func (a *Agent) withRemote(local rpc.Handler) rpc.Handler {
+	return &remote.Handler{Gateway: a.gateway, Local: local, Ready: func() bool {
+		_, known := a.node.Leader()
+		return known && a.replica.Trusted() == nil
+	}}
+}
