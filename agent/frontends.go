@@ -7,7 +7,9 @@ import (
 	"github.com/muster-sd/muster/agent/explain"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/logging"
+	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/agent/operator"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/telemetry"
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/api"
@@ -59,9 +61,10 @@ func (a *Agent) openHTTP() error {
 		Operator: &operator.Operator{
 			Store: a.store, Servers: a.forward, Remote: a.remote, Server: a.servers, Initial: initialAutopilot(c), Logger: a.logger,
 		},
-		Snapshots: a.archives,
-		Keyring:   operator.Keyring{Pool: a.pool},
-		Events:    a.events,
+		Snapshots:       a.archives,
+		MigrationStatus: state.Payload[migration.Status],
+		Keyring:         operator.Keyring{Pool: a.pool},
+		Events:          a.events,
 		Why: &explain.Explainer{
 			Store: a.store, Local: a.local, Pool: a.pool, Datacenter: c.Datacenter, Node: c.NodeName,
 			OnlyPassing: func() bool { return a.reload.running.Load().DNS.OnlyPassing },

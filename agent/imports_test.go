@@ -24,9 +24,10 @@ var mayImport = map[string][]string{
 	"cmd/muster/internal/cli":         {"agent/certs", "agent/charset", "agent/files", "agent/watch"},
 	"cmd/muster/internal/clitest":     {"agent/parallel"},
 	"cmd/muster/internal/clustercmd":  {"agent/consensus", "agent/files", "cmd/muster/internal/cli"},
-	"cmd/muster/internal/commands":    {"cmd/muster/internal/aclcmd", "cmd/muster/internal/agentcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/runcmd", "cmd/muster/internal/snapshotcmd", "cmd/muster/internal/tlscmd"},
+	"cmd/muster/internal/commands":    {"cmd/muster/internal/aclcmd", "cmd/muster/internal/agentcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/migratecmd", "cmd/muster/internal/runcmd", "cmd/muster/internal/snapshotcmd", "cmd/muster/internal/tlscmd"},
 	"cmd/muster/internal/e2e":         {},
 	"cmd/muster/internal/kvcmd":       {"agent/charset", "agent/jsonfault", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/migratecmd":  {"agent/migration", "catalog", "catalog/acl", "catalog/acl/login", "cmd/muster/internal/cli", "health", "health/prepared"},
 	"cmd/muster/internal/runcmd":      {"agent/charset", "agent/jobs", "agent/watch", "cmd/muster/internal/cli", "health/check"},
 	"cmd/muster/internal/snapshotcmd": {"agent/charset", "agent/files", "agent/jsonfault", "agent/state", "cmd/muster/internal/cli"},
 	"cmd/muster/internal/tlscmd":      {"agent/certs/issue", "agent/datadir", "agent/files", "cmd/muster/internal/cli"},
@@ -68,21 +69,22 @@ var mayImport = map[string][]string{
 	"agent/logging":                    {"agent/files"},
 	"agent/local":                      {"agent/files", "catalog", "health", "health/check", "kv/mvcc"},
 	"agent/membership":                 {"agent/internal/wan", "agent/internal/discover", "agent/config", "agent/consensus", "agent/forward", "agent/gossip", "agent/leader", "agent/peer", "agent/rpc", "agent/state", "catalog", "kv/mvcc"},
+	"agent/migration":                  {"catalog", "catalog/acl", "health", "health/prepared", "kv", "kv/mvcc"},
 	"agent/operator":                   {"agent/internal/remote", "agent/consensus", "agent/forward", "agent/gossip", "agent/leader", "agent/peer", "agent/replica", "agent/rpc", "agent/state", "api", "catalog", "kv/mvcc"},
 	"agent/parallel":                   {},
 	"agent/peer":                       {"agent/replica", "agent/rpc", "agent/state", "kv/cache", "kv/mvcc"},
-	"agent/replica":                    {"health/prepared", "agent/internal/deadline", "agent/coalesce", "agent/consensus", "agent/rpc", "agent/state", "catalog", "catalog/acl", "health", "kv/cache", "kv/mvcc", "kv/session", "kv/etcd", "kv/znode"},
-	"agent/rights":                     {"agent/state", "catalog", "catalog/acl", "catalog/acl/login", "health", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd", "kv/znode"},
+	"agent/replica":                    {"agent/migration", "health/prepared", "agent/internal/deadline", "agent/coalesce", "agent/consensus", "agent/rpc", "agent/state", "catalog", "catalog/acl", "health", "kv/cache", "kv/mvcc", "kv/session", "kv/etcd", "kv/znode"},
+	"agent/rights":                     {"agent/migration", "agent/state", "catalog", "catalog/acl", "catalog/acl/login", "health", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd", "kv/znode"},
 	"agent/rpc":                        {"agent/internal/tlsconn", "agent/certs", "agent/listen", "kv/mvcc"},
 	"agent/self":                       {"agent/internal/wan", "agent/certs", "agent/config", "agent/consensus", "agent/forward", "agent/gossip", "agent/host", "agent/leader", "agent/membership", "agent/replica", "agent/state", "agent/version", "api", "catalog"},
-	"agent/state":                      {"agent/state/internal/memory", "catalog", "catalog/acl", "health", "kv", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd", "kv/znode"},
+	"agent/state":                      {"agent/migration", "agent/state/internal/memory", "catalog", "catalog/acl", "health", "kv", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd", "kv/znode"},
 	"agent/state/internal/memory":      {},
 	"agent/systemd":                    {},
 	"agent/telemetry":                  {"agent/state", "api", "catalog", "catalog/acl", "health", "kv", "health/prepared", "kv/session"},
 	"agent/tokens":                     {"agent/files", "kv/mvcc"},
 	"agent/version":                    {},
 	"agent/watch":                      {"health/check"},
-	"api":                              {"agent/jsonfault", "api/ui", "catalog", "catalog/acl", "filter", "health", "health/check", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd", "kv/znode"},
+	"api":                              {"agent/migration", "agent/jsonfault", "api/ui", "catalog", "catalog/acl", "filter", "health", "health/check", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd", "kv/znode"},
 	"api/zookeeper":                    {"api/zookeeper/internal/jute", "kv/znode"},
 	"api/zookeeper/internal/jute":      {"kv/znode"},
 	"api/etcd":                         {"catalog/acl", "kv/etcd", "kv/mvcc"},
@@ -131,7 +133,7 @@ var onlyThere = map[string][]string{
 }
 
 // pure packages do no I/O, tell no time and start nothing.
-var pure = []string{"kv/etcd", "kv/znode", "catalog", "catalog/acl", "catalog/acl/login", "catalog/syntax", "filter", "health", "kv", "kv/mvcc", "health/prepared", "kv/session"}
+var pure = []string{"agent/migration", "kv/etcd", "kv/znode", "catalog", "catalog/acl", "catalog/acl/login", "catalog/syntax", "filter", "health", "kv", "kv/mvcc", "health/prepared", "kv/session"}
 
 func TestImports(t *testing.T) {
 	root, err := filepath.Abs("..")

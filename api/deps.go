@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -26,6 +27,8 @@ type Deps struct {
 	Why       Why
 	Keyring   Keyring
 	Events    Events
+	// MigrationStatus decodes the result of a migration command. It is optional too.
+	MigrationStatus func(health.Result) (*migration.Status, error)
 	// Access and Tokens are nil if access control is off: everybody may then do everything.
 	Access Access
 	Tokens Tokens

@@ -124,6 +124,8 @@ func statusOf(err error) (status int, text string) {
 		return http.StatusRequestEntityTooLarge, text
 	case mvcc.Unknown:
 		return http.StatusNotFound, text
+	case mvcc.Conflict:
+		return http.StatusConflict, text
 	case mvcc.Denied:
 		return http.StatusForbidden, text
 	default:

@@ -149,6 +149,9 @@ func resources() []route {
 			{http.MethodPut, writing(gossipKeys), byKeyring(changeKeyring(UseKey))}, {http.MethodDelete, writing(gossipKeys), byKeyring(changeKeyring(RemoveKey))},
 		}},
 		{pattern: "/v1/operator/usage", verbs: get(byState, byOperator(operatorUsage))},
+		{pattern: "/v1/operator/migration", verbs: []verb{{http.MethodGet, byState, byMigration(getMigration)}, {http.MethodPut, byState, byMigration(stepMigration)}}},
+		{pattern: "/v1/operator/migration/data", verbs: []verb{{http.MethodGet, byHandler, byMigration(exportMigration)}, {http.MethodPut, byHandler, byMigration(importMigration)}}},
+		{pattern: "/v1/operator/migration/heartbeat", verbs: put(byState, byMigration(migrationHeartbeat))},
 
 		{pattern: "/v1/coordinate/datacenters", verbs: get(byHandler, byCoordinates(coordinateDatacenters)), partitions: true},
 		{pattern: "/v1/coordinate/nodes", verbs: get(byState, byCoordinates(coordinateNodes)), partitions: true},

@@ -32,6 +32,11 @@ func (a *Archiver) admitStores(view *state.View, discard bool) error {
 			return &mvcc.Error{Code: mvcc.CodeOf(err), Text: "cannot restore a snapshot with traffic policies: " + err.Error()}
 		}
 	}
+	if view.Migration.InUse() && a.RequireVersion != nil {
+		if err := a.RequireVersion(state.MigrationVersion); err != nil {
+			return &mvcc.Error{Code: mvcc.CodeOf(err), Text: "cannot restore a snapshot of a cluster that was migrated from Consul: " + err.Error()}
+		}
+	}
 	if missing := view.MissingStores(a.Replica.Machine.View()); len(missing) > 0 && !discard {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(
 			"the restore would erase all %s data, because the snapshot has none; to restore it anyway, use -discard-stores (?discard-stores in the HTTP API)",

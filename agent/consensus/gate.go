@@ -15,7 +15,7 @@ type gate struct {
 	maxCount, maxBytes int
 
 	mu           sync.Mutex
-	closed       bool // while leadership is handed over
+	closed       int // leadership transfers and pauses in progress
 	count, bytes int
 	waiting      list.List // of *ticket
 }
@@ -89,13 +89,13 @@ func (g *gate) inside() int {
 func (g *gate) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.closed = true
+	g.closed++
 }
 
 func (g *gate) open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.closed = false
+	g.closed--
 	g.admitWaiting()
 }
 
@@ -107,7 +107,7 @@ func (g *gate) empty() bool {
 }
 
 func (g *gate) fits(bytes int) bool {
-	return !g.closed && g.count < g.maxCount && g.bytes+bytes <= g.maxBytes
+	return g.closed == 0 && g.count < g.maxCount && g.bytes+bytes <= g.maxBytes
 }
 
 func (g *gate) admit(bytes int) {

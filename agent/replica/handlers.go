@@ -19,6 +19,8 @@ var leaderHandlers = []leaderHandler{
 	handle((*Store).describeEtcdLease),
 	handle((*Store).bootstrapACL),
 	handle((*Store).login),
+	handle((*Store).stepMigration),
+	handle((*Store).migrationHeartbeat),
 	handle((*Store).describeReplication),
 	handle(notSecondary[acl.SyncReplication]),
 	handle(notSecondary[acl.ResetReplication]),

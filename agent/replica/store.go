@@ -99,6 +99,8 @@ type Store struct {
 	// aclReady is set once the initial ACL tokens exist. After that, denied requests are not
 	// retried.
 	aclReady atomic.Bool
+	// idlePass is the time of the last migration pass that changed nothing, in Unix milliseconds.
+	idlePass atomic.Int64
 	// waiting counts the blocked queries, and woken their wake-ups.
 	waiting atomic.Int64
 	woken   atomic.Uint64

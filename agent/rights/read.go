@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -115,6 +116,8 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return nil, a.checkEtcd(v.Etcd, q)
 	case *state.Autopilot, *state.Usage, *etcd.LeasesQuery, *etcd.StatusQuery, *znode.Sessions, *znode.StatusQuery:
 		return nil, a.Check(acl.Operator, "", acl.Read)
+	case *migration.Export:
+		return nil, a.checkMigration(q.Objects || q.Catalog)
 	case *acl.GrantsQuery:
 		return r.granted(v, a, q)
 	case *acl.ResolveQuery:

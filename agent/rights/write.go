@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -155,6 +156,12 @@ func (a *writer) command(cmd any) error {
 	case *etcd.Write, *etcd.Grant, *etcd.Revoke, *etcd.Compact, *etcd.SetAlarm, *etcd.KeepAlive, *etcd.TimeToLive:
 		a.granted = true // each needs write access or never enters the log
 		return a.checkEtcd(a.view.Etcd, c)
+	case *migration.Step, *migration.Import:
+		a.granted = true
+		return a.checkMigration(true)
+	case *migration.Heartbeat:
+		a.granted = true // it never enters the log
+		return a.checkMigration(c.Record)
 	case *state.SetAutopilot:
 		return a.Check(acl.Operator, "", acl.Write)
 	case *acl.DeleteToken:

@@ -62,6 +62,7 @@ func (d *Describer) addServer(out map[string]float64) {
 	out["state.services"] = float64(view.Catalog.CountServices())
 	out["state.service_instances"] = float64(view.Catalog.CountInstances())
 	out["state.kv_entries"] = float64(view.KV.Len())
+	out["muster.migration.lag"] = d.Replica.MigrationLag().Seconds()
 	out["muster.traffic.failing_open"] = float64(view.Health.CountFailingOpen(view.Catalog))
 
 	raft := node.Stats()

@@ -97,7 +97,7 @@ func (b *batch) apply(index uint64, e Envelope, cmd any) Result {
 	}
 	lastIndex, lastAt := tx.index, tx.at
 	tx.advance(index, e.At)
-	result := spec.apply(tx, cmd)
+	result := spec.execute(tx, cmd)
 	result.Index = index
 	if result.Refused() || tx.discarded {
 		tx.index, tx.at = lastIndex, lastAt

@@ -89,6 +89,15 @@ func (c command[C]) spec() *commandSpec {
 	return s
 }
 
+// execute applies cmd unless a migration guards its target. [View.Admit] checks the guard too,
+// but cannot see a change of ownership that is still in flight.
+func (s *commandSpec) execute(tx *Txn, cmd any) Result {
+	if err := tx.base.Migration.Guard(cmd); err != nil {
+		return outcome(err)
+	}
+	return s.apply(tx, cmd)
+}
+
 // always adapts the handler of a command that cannot fail.
 func always[C any](apply func(*Txn, *C)) func(*Txn, *C) Result {
 	return func(tx *Txn, c *C) Result {
@@ -167,6 +176,9 @@ func Prepare(cmd any) *Result {
 // proposes it. It returns the refusal, or nil. These checks are not part of apply,
 // so they can change between releases without making servers diverge.
 func (v *View) Admit(cmd any) *Result {
+	if err := v.Migration.Guard(cmd); err != nil {
+		return refused(err)
+	}
 	if c := schema.commands.of(cmd); c != nil && c.admit != nil {
 		return refused(c.admit(v, cmd))
 	}

@@ -5,6 +5,6 @@ package state
 // be of a declared type.
 func (v *View) DryRun(cmd any) (result Result, changes bool) {
 	tx := v.begin(newRowEncoder(), v.Index+1, v.At)
-	result = schema.commands.of(cmd).apply(tx, cmd)
+	result = schema.commands.of(cmd).execute(tx, cmd)
 	return result, !result.Refused() && len(tx.journal.Changes()) > 0
 }

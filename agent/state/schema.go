@@ -17,6 +17,7 @@ var schema = newSchema(
 	preparedDomain,
 	znodeDomain,
 	etcdDomain,
+	migrationDomain,
 )
 
 // domain declares a table with its row types, commands and queries.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
@@ -25,11 +26,12 @@ type View struct {
 	Health  health.Table
 	ACL     *acl.Table
 	// Sessions are those that can hold keys.
-	Sessions session.Table
-	Prepared prepared.Table
-	Znodes   *znode.Table
-	Etcd     *etcd.Table
-	facts    mvcc.Map[*Fact]
+	Sessions  session.Table
+	Prepared  prepared.Table
+	Znodes    *znode.Table
+	Etcd      *etcd.Table
+	Migration *migration.Table
+	facts     mvcc.Map[*Fact]
 
 	sum mvcc.Sum
 	// restored separates the indexes returned before the last snapshot restore from those

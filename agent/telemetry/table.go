@@ -129,6 +129,8 @@ var measured = []metric{
 	{"autopilot.healthy", gauge, servers, "1 if all servers are healthy, otherwise 0. Reported by the leader only."},
 	{"autopilot.failure_tolerance", gauge, servers, "Servers that can fail without loss of quorum. Reported by the leader only."},
 	{"muster.raft.silence", gauge, servers, "Seconds since the last contact with a leader; 0 on the leader."},
+	{"muster.migration.lag", gauge, servers, "Seconds since the last pass of muster migrate consul; 0 on followers and outside a migration."},
+	{"muster.migration.import", timer, servers, "Time to apply a batch of objects from Consul."},
 	{"muster.disk.free_bytes", gauge, servers, "Free bytes on the data directory's file system."},
 	{"muster.disk.size_bytes", gauge, servers, "Size of the data directory's file system in bytes."},
 

@@ -44,6 +44,8 @@ const (
 	Denied Code = 15
 	// Unreachable says that no server of a known datacenter responds. The request had no effect.
 	Unreachable Code = 16
+	// Conflict means that the state of a migration forbids the write.
+	Conflict Code = 17
 )
 
 // Error is an error whose kind survives a trip over the wire or through the

@@ -1,0 +1,48 @@
+package migration
+
+import (
+	jsonv2 "github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+	jsonv1 "github.com/go-json-experiment/json/v1"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/prepared"
+)
+
+// Export is the query for the status and the selected parts of [Contents].
+type Export struct {
+	// Objects selects the ACL objects and prepared queries.
+	Objects bool `codec:"Objects"`
+	Catalog bool `codec:"Catalog"`
+}
+
+// Contents holds the stored rows that a pass compares, except keys. They include secrets.
+type Contents struct {
+	Status Status `codec:"Status"`
+	// MaxValueSize is the HTTP agent's limit for KV values, in bytes.
+	MaxValueSize int64 `codec:"MaxValueSize"`
+
+	Imported []Object           `codec:"Imported"`
+	Policies []*acl.Policy      `codec:"Policies"`
+	Roles    []*acl.Role        `codec:"Roles"`
+	Methods  []*acl.AuthMethod  `codec:"Methods"`
+	Rules    []*acl.BindingRule `codec:"Rules"`
+	Tokens   []*acl.Token       `codec:"Tokens"`
+	Queries  []*prepared.Query  `codec:"Queries"`
+
+	Nodes    []*catalog.Node    `codec:"Nodes"`
+	Services []*catalog.Service `codec:"Services"`
+	Checks   []*health.Check    `codec:"Checks"`
+}
+
+// Marshal encodes a request or response of a migration as JSON. It omits zero fields and, unlike
+// package encoding/json, reveals each [acl.Secret].
+func Marshal(value any) ([]byte, error) {
+	return jsonv2.Marshal(value, jsonv1.DefaultOptionsV1(), jsonv2.OmitZeroStructFields(true), revealSecrets)
+}
+
+var revealSecrets = jsonv2.WithMarshalers(jsonv2.MarshalToFunc(func(e *jsontext.Encoder, s acl.Secret) error {
+	return e.WriteToken(jsontext.String(string(s)))
+}))

@@ -1,0 +1,155 @@
+package migration
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Action is the effect of a [Step].
+type Action string
+
+const (
+	// Begin enables the write guard. The leader first raises the Raft index.
+	Begin Action = "begin"
+	// Pass records a completed pass.
+	Pass Action = "pass"
+	// Fence starts a new epoch, so that passes in progress cannot import older data.
+	Fence Action = "fence"
+	// Handover gives a prefix to Muster.
+	Handover Action = "handover"
+	// Undo returns a prefix to Consul.
+	Undo Action = "undo"
+	// Finish gives everything to Muster and deletes the copies of Consul's agents.
+	Finish Action = "finish"
+	// ForceFinish is Finish without deletions.
+	ForceFinish Action = "force-finish"
+)
+
+// Step changes the [Status], and returns the new one.
+type Step struct {
+	Action Action `codec:"Action"`
+	Epoch  uint64 `codec:"Epoch"`
+	// Source is for Begin and Pass.
+	Source Source `codec:"Source"`
+	// Prefix is for Handover and Undo.
+	Prefix string `codec:"Prefix"`
+	// Index is Consul's Raft index for Begin, and its KV index for Handover. For Undo, it is
+	// Muster's KV index at which the caller compared the keys.
+	Index uint64 `codec:"Index"`
+}
+
+// Heartbeat returns the [Status] with the time of the last pass, including passes that changed
+// nothing. The leader keeps that time in memory, so an idle migration does not grow the log.
+type Heartbeat struct {
+	// Record reports that such a pass has just completed.
+	Record bool `codec:"Record"`
+}
+
+// Check validates the step without reading the state.
+func (c *Step) Check() error {
+	switch c.Action {
+	case Begin, Pass:
+		if len(c.Source.Servers) == 0 {
+			return fmt.Errorf("the migration step %q requires Source.Servers", c.Action)
+		}
+		if c.Index > maxSourceIndex {
+			return fmt.Errorf("the source's index %d exceeds the limit of %d", c.Index, uint64(maxSourceIndex))
+		}
+	case Handover, Undo:
+		if c.Prefix == "" || len(c.Prefix) > maxPrefixBytes {
+			return fmt.Errorf("the prefix has %d bytes, but must have 1 to %d", len(c.Prefix), maxPrefixBytes)
+		}
+	case Fence, Finish, ForceFinish:
+	default:
+		return fmt.Errorf("unknown migration step %.64q", c.Action)
+	}
+	return nil
+}
+
+// After returns the status after a step at a time in Unix milliseconds, given the cluster's keys.
+func (s Status) After(c *Step, keys kv.Table, at int64) (Status, error) {
+	if c.Action == Begin && s.Phase == None {
+		if keys.Len() > 0 {
+			return s, conflict("muster migrate requires an empty KV store, but it has %d keys", keys.Len())
+		}
+		return Status{Phase: Copying, Epoch: 1, Floor: c.Index + IndexGap, Source: c.Source}, nil
+	}
+	if err := s.checkEpoch(c.Epoch); err != nil {
+		return s, err
+	}
+	switch c.Action {
+	case Begin:
+		return s, conflict("muster migrate has already begun")
+	case Pass:
+		s.Source, s.LastPass = c.Source, at
+		return s, nil
+	case Handover:
+		if s.Covering(c.Prefix) != nil {
+			return s, nil
+		}
+		if len(s.HandedOver) >= maxPrefixes {
+			return s, conflict("cannot hand over %q: the limit is %d prefixes", c.Prefix, maxPrefixes)
+		}
+		s.HandedOver = append(slices.Clone(s.HandedOver), Prefix{c.Prefix, c.Index})
+	case Undo:
+		if err := s.CheckUndo(c.Prefix); err != nil {
+			return s, err
+		}
+		if err := checkUnused(keys, c.Prefix, c.Index); err != nil {
+			return s, err
+		}
+		s.HandedOver = slices.DeleteFunc(slices.Clone(s.HandedOver), func(p Prefix) bool { return strings.HasPrefix(p.Name, c.Prefix) })
+	case Finish, ForceFinish:
+		s.Phase = Finished
+	}
+	s.Epoch++
+	return s, nil
+}
+
+// CheckUndo returns an error unless prefix was handed over and is not part of a shorter such prefix.
+func (s *Status) CheckUndo(prefix string) error {
+	for _, p := range s.HandedOver {
+		if p.Name != prefix && strings.HasPrefix(prefix, p.Name) {
+			return conflict("cannot undo the handover of %q: it is part of the handed-over prefix %q", prefix, p.Name)
+		}
+	}
+	if s.Covering(prefix) == nil {
+		return conflict("the prefix %q is not handed over; the handed-over prefixes are %q", prefix, s.Prefixes())
+	}
+	return nil
+}
+
+// checkUnused returns an error if a key below prefix is locked or has changed after index.
+func checkUnused(keys kv.Table, prefix string, index uint64) error {
+	entries, changed := keys.List(&kv.List{Prefix: prefix}, nil)
+	for _, e := range entries {
+		if e.Session != "" {
+			return conflict("cannot undo the handover of %q: the key %q is locked in Muster", prefix, e.Key)
+		}
+	}
+	if changed > index {
+		return conflict("cannot undo the handover of %q: keys changed in Muster during the comparison; stop their writers and try again", prefix)
+	}
+	return nil
+}
+
+// checkEpoch returns an error unless a migration is in progress in the given epoch.
+func (s *Status) checkEpoch(epoch uint64) error {
+	switch {
+	case s.Phase == None:
+		return conflict("no migration is in progress: muster migrate has not copied anything to this cluster")
+	case s.Phase == Finished:
+		return conflict("the migration is finished: muster migrate can no longer change this cluster")
+	case s.Epoch != epoch:
+		return conflict("another run of muster migrate changed the migration (epoch %d, expected %d); try again", s.Epoch, epoch)
+	}
+	return nil
+}
+
+func conflict(format string, args ...any) error {
+	return &mvcc.Error{Code: mvcc.Conflict, Text: fmt.Sprintf(format, args...)}
+}

@@ -1,0 +1,67 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// stepMigration logs a step of a migration. It raises the index before the first step, so a
+// migration that has begun always has its index floor.
+func (s *Store) stepMigration(ctx context.Context, c *migration.Step, origin mvcc.Origin) (state.Result, error) {
+	if c.Action == migration.Begin {
+		// Writes must stay paused until Raft has finished, even if the caller gives up.
+		if err := s.raiseIndex(context.WithoutCancel(ctx), c.Index+migration.IndexGap); err != nil {
+			return state.Result{}, err
+		}
+	}
+	return s.proposeCommand(ctx, c, origin)
+}
+
+// raiseIndex moves the Raft index, and that of every response, to at least floor. Raft skips
+// indexes only in a restore, so it restores the current state.
+func (s *Store) raiseIndex(ctx context.Context, floor uint64) error {
+	return s.Node.WhilePaused(ctx, func() error {
+		view, raft := s.Machine.View(), s.Node.Stats()
+		floor = max(floor, raft.LastLogIndex)
+		var snapshot bytes.Buffer
+		if err := state.WriteSnapshot(&snapshot, view.Rehome(view.Cluster(), floor)); err != nil {
+			return err
+		}
+		if s.Node.Stats().Term != raft.Term { // another leader may have accepted writes
+			return consensus.ErrNotLeader
+		}
+		return s.Node.RestoreSnapshot(ctx, floor, raft.Term, &snapshot, int64(snapshot.Len()))
+	})
+}
+
+func (s *Store) migrationHeartbeat(_ context.Context, c *migration.Heartbeat, _ mvcc.Origin) (state.Result, error) {
+	if c.Record {
+		s.idlePass.Store(s.Now().UnixMilli())
+	}
+	status := s.migrationStatus()
+	return state.ResultWith(&status), nil
+}
+
+func (s *Store) migrationStatus() migration.Status {
+	status := s.Machine.View().Migration.Status()
+	if status.Phase == migration.Copying {
+		status.LastPass = max(status.LastPass, s.idlePass.Load())
+	}
+	return status
+}
+
+// MigrationLag returns the time since the last pass of the migration in progress. It returns zero
+// if there is no such pass or this server is not the leader.
+func (s *Store) MigrationLag() time.Duration {
+	status := s.migrationStatus()
+	if status.Phase != migration.Copying || status.LastPass == 0 || !s.Node.Leading() {
+		return 0
+	}
+	return s.Now().Sub(time.UnixMilli(status.LastPass))
+}

@@ -1,0 +1,184 @@
+package state
+
+import (
+	"maps"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// MigrationVersion is the protocol version that introduced migrations from Consul.
+const MigrationVersion = 6
+
+var migrationTable = table[*migration.Table, *migration.Txn]{
+	field: func(v *View) **migration.Table { return &v.Migration },
+	empty: migration.NewTable,
+	rows:  (*migration.Table).Rows,
+	begin: func(t *migration.Table, tx *Txn) *migration.Txn { return t.Txn(&tx.journal) },
+}.spec()
+
+func (tx *Txn) migration() *migration.Txn { return tx.open(migrationTable).(*migration.Txn) }
+
+// No command of migrationDomain shares a transaction, so tx.base.Migration is always current.
+var migrationDomain = domain{
+	table: migrationTable,
+	rows: []rowDecl{
+		row[migration.Status]{kind: 8, name: "Migration"},
+		row[migration.Object]{kind: 9, name: "MigrationMark", group: "Migration"},
+	},
+	commands: []commandDecl{
+		command[migration.Step]{
+			kind: 8, since: MigrationVersion,
+			validate: (*migration.Step).Check,
+			admit: func(v *View, c *migration.Step) error {
+				_, err := v.Migration.Status().After(c, v.KV, v.At)
+				return err
+			},
+			returns: typed(8, (*Txn).stepMigration),
+		},
+		command[migration.Import]{
+			kind: 9, since: MigrationVersion, applyMetric: "muster.migration.import",
+			validate: (*migration.Import).Check,
+			admit:    (*View).admitCopies,
+			apply:    func(tx *Txn, c *migration.Import) Result { return outcome(tx.importCopies(c)) },
+		},
+		command[migration.Heartbeat]{
+			kind: 10, since: MigrationVersion, noRateLimit: true,
+			apply: notLogged[migration.Heartbeat],
+		},
+	},
+	queries: []queryDecl{
+		query[migration.Export, *migration.Contents]{kind: 8, response: 9, read: (*View).exportMigration},
+	},
+}
+
+func (tx *Txn) stepMigration(c *migration.Step) (*migration.Status, error) {
+	next, err := tx.base.Migration.Status().After(c, tx.base.KV, tx.at)
+	if err != nil {
+		return nil, err
+	}
+	tx.migration().SetStatus(next)
+	switch c.Action {
+	case migration.Undo:
+		// Consul has no TTLs, so its keys must not expire here.
+		for _, e := range tx.base.KV.Mortal().Prefix(c.Prefix, nil) {
+			tx.KV().Import(&kv.Set{Key: e.Key, Value: e.Value, Flags: e.Flags}, e.LockIndex)
+		}
+	case migration.Finish, migration.ForceFinish:
+		tx.adoptCopies(c.Action == migration.Finish)
+	}
+	return &next, nil
+}
+
+// adoptCopies unmarks the copies of external nodes. Those of agents keep their marks unless they
+// are deleted.
+func (tx *Txn) adoptCopies(deleteAgents bool) {
+	nodes, _ := tx.base.Catalog.Nodes(&catalog.Nodes{}, nil)
+	for _, n := range nodes {
+		switch {
+		case tx.isOriginal(n):
+		case tx.Health().Check(n.Name, migration.Mirror) == nil:
+			own := *n
+			own.Meta = nil
+			if len(n.Meta) > 1 {
+				own.Meta = maps.Clone(n.Meta)
+				delete(own.Meta, migration.Mirror)
+			}
+			tx.Catalog().SetNode(own)
+		case deleteAgents:
+			tx.nodeGone(n.Name)
+		}
+	}
+}
+
+// isOriginal reports whether a node exists and belongs to this cluster. An agent that has just
+// joined has serfHealth before it removes the mark.
+func (tx *Txn) isOriginal(n *catalog.Node) bool {
+	return n != nil && (n.Meta[migration.Mirror] != migration.FromConsul || tx.Health().Check(n.Name, health.SerfHealth) != nil)
+}
+
+func (v *View) admitCopies(c *migration.Import) error {
+	for i := range c.Register {
+		if err := v.admitRegister(&c.Register[i]); err != nil {
+			return err
+		}
+	}
+	return v.Migration.Admit(c)
+}
+
+func (tx *Txn) importCopies(c *migration.Import) error {
+	if err := tx.base.Migration.Admit(c); err != nil {
+		return err
+	}
+	tx.migration().Mark(c)
+	tx.ACL().Import(&c.ACL)
+	for _, k := range c.Keys {
+		tx.KV().Import(&kv.Set{Key: k.Key, Value: k.Value, Flags: k.Flags}, k.LockIndex)
+	}
+	for _, key := range c.DeleteKeys {
+		tx.KV().Delete(&kv.Delete{Key: key})
+	}
+	for _, r := range c.Register {
+		if tx.isOriginal(tx.Catalog().Node(r.Node.Name)) || tx.isOriginal(tx.Catalog().NodeByID(r.Node.ID)) {
+			continue
+		}
+		if err := tx.register(&r); err != nil {
+			return err
+		}
+	}
+	for _, d := range c.Deregister {
+		if !tx.isOriginal(tx.Catalog().Node(d.Node)) {
+			tx.deregister(&d)
+		}
+	}
+	return tx.importQueries(c.Queries, c.DeleteQueries)
+}
+
+func (tx *Txn) importQueries(queries []prepared.Query, deleted []string) error {
+	for _, id := range deleted {
+		_ = tx.Prepared().Delete(id) // fails only if the query is missing
+	}
+	// An imported query that holds one of the names was renamed in Consul; the pass writes it again.
+	for _, q := range queries {
+		holder := tx.base.Prepared.Find(q.Name)
+		if holder != nil && holder.ID != q.ID && strings.EqualFold(holder.Name, q.Name) && tx.base.Migration.IsImported(migration.Query, holder.ID) {
+			_ = tx.Prepared().Delete(holder.ID)
+		}
+	}
+	for _, q := range queries {
+		if tx.Prepared().Update(q) != nil {
+			if err := tx.Prepared().Create(q); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (v *View) exportMigration(q *migration.Export, _ *mvcc.Watch) reply[*migration.Contents] {
+	out := &migration.Contents{Status: v.Migration.Status()}
+	if q.Objects {
+		out.Imported = v.Migration.Imported()
+		out.Policies, _ = v.ACL.Policies(&acl.Policies{}, nil)
+		out.Roles, _ = v.ACL.Roles(&acl.Roles{}, nil)
+		out.Methods, _ = v.ACL.AuthMethods(&acl.AuthMethods{}, nil)
+		out.Rules, _ = v.ACL.BindingRules(&acl.BindingRules{}, nil)
+		out.Tokens, _ = v.ACL.Tokens(&acl.Tokens{}, nil)
+		out.Queries, _ = v.Prepared.List(nil)
+	}
+	if q.Catalog {
+		out.Nodes, _ = v.Catalog.Nodes(&catalog.Nodes{}, nil)
+		out.Checks, _ = v.Health.StateChecks(v.Catalog, &health.StateChecks{State: health.AnyState}, nil)
+		instances, _ := v.Catalog.Instances(&catalog.Instances{}, nil)
+		for _, i := range instances {
+			out.Services = append(out.Services, i.Service)
+		}
+	}
+	return single(out, v.Index)
+}

@@ -1,0 +1,108 @@
+package api
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// migrationStatus is the response of GET /v1/operator/migration.
+type migrationStatus struct {
+	State      migration.Phase
+	HandedOver []string
+	LastPass   *time.Time
+}
+
+// byMigration serves an endpoint that needs [Deps.MigrationStatus].
+func byMigration(serve handler) handler {
+	return func(c *call) (any, error) {
+		if c.h.MigrationStatus == nil {
+			return unimplemented(c)
+		}
+		return serve(c)
+	}
+}
+
+func getMigration(c *call) (any, error) {
+	contents, err := c.readMigration(&migration.Export{})
+	if err != nil {
+		return nil, err
+	}
+	status := &contents.Status
+	if status.Phase == migration.Copying { // only the leader knows of passes that changed nothing
+		if status, err = c.applyMigration(&migration.Heartbeat{}); err != nil {
+			return nil, err
+		}
+	}
+	out := migrationStatus{State: status.Phase, HandedOver: status.Prefixes()}
+	if status.LastPass != 0 {
+		out.LastPass = new(time.UnixMilli(status.LastPass).UTC())
+	}
+	return out, nil
+}
+
+func stepMigration(c *call) (any, error) {
+	var step migration.Step
+	if err := c.decode(&step); err != nil {
+		return nil, err
+	}
+	return c.applyMigration(&step)
+}
+
+func migrationHeartbeat(c *call) (any, error) {
+	_, err := c.applyMigration(&migration.Heartbeat{Record: true})
+	return true, err
+}
+
+func exportMigration(c *call) (any, error) {
+	if err := c.may(acl.Write, rules, operators); err != nil {
+		return nil, err
+	}
+	contents, err := c.readMigration(&migration.Export{Objects: c.has("objects"), Catalog: c.has("catalog")})
+	if err != nil {
+		return nil, err
+	}
+	out := *contents
+	out.MaxValueSize = c.h.Config.MaxValueSize
+	text, err := migration.Marshal(&out)
+	return json.RawMessage(text), err
+}
+
+func importMigration(c *call) (any, error) {
+	if err := c.may(acl.Write, rules, operators); err != nil {
+		return nil, err
+	}
+	// One object of the maximum size must fit, with JSON escapes or Base64.
+	limit := c.h.Config.MaxValueSize
+	text, err := c.readLimited(2*(maxBody+limit), "limits.kv_max_value_size")
+	if err != nil {
+		return nil, err
+	}
+	var batch migration.Import
+	if err := decodeJSON(textDecodeFailed, text, &batch); err != nil {
+		return nil, err
+	}
+	for _, k := range batch.Keys {
+		if int64(len(k.Value)) > limit {
+			return nil, tooLarge("Value for key %.256q is too large (%d > %d bytes). See limits.kv_max_value_size.", k.Key, len(k.Value), limit)
+		}
+	}
+	_, err = c.apply("", &batch)
+	return true, byAgent(err)
+}
+
+func (c *call) readMigration(q *migration.Export) (*migration.Contents, error) {
+	contents, _, err := read[*migration.Contents](c, mvcc.ReadOptions{Datacenter: c.datacenter(), Token: c.token()}, q)
+	return contents, err
+}
+
+func (c *call) applyMigration(cmd any) (*migration.Status, error) {
+	result, err := c.apply("", cmd)
+	if err != nil {
+		return nil, byAgent(err)
+	}
+	return c.h.MigrationStatus(result)
+}
