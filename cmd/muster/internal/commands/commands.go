@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/clustercmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/kvcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/migratecmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/runcmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/snapshotcmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/storecmd"
@@ -22,6 +23,7 @@ func Root() *cli.Command {
 		catalogcmd.Commands(),
 		clustercmd.Commands(),
 		kvcmd.Commands(),
+		migratecmd.Commands(),
 		runcmd.Commands(),
 		snapshotcmd.Commands(),
 		storecmd.Commands(),

@@ -89,6 +89,7 @@ var usable = map[string]string{
 	"logout":                        "",
 	"maint":                         "-enable",
 	"members":                       "reads",
+	"migrate consul":                "-from=unix:///nowhere/consul.sock",
 	"monitor":                       "",
 	"operator autopilot get-config": "reads",
 	"operator autopilot set-config": "-min-quorum=0",

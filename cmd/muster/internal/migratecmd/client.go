@@ -1,0 +1,187 @@
+package migratecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	jsonv2 "github.com/go-json-experiment/json"
+
+	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// client is the HTTP API of one side.
+type client struct {
+	isConsul   bool
+	connection *cli.Connection
+	pool       *cli.Pool
+}
+
+func connect(c *cli.Connection, isConsul bool) (*client, error) {
+	pool, err := c.Pool(concurrency + len(watched))
+	return &client{isConsul, c, pool}, err
+}
+
+func (c *client) String() string {
+	if c.isConsul {
+		return "Consul"
+	}
+	return "Muster"
+}
+
+// refusal is an error that a retry does not resolve.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+func refuse(format string, args ...any) error { return refusal(fmt.Sprintf(format, args...)) }
+
+func (c *client) lacksRights(evidence string) error {
+	flag := "-token-file"
+	if c.isConsul {
+		flag = "-from-token-file"
+	}
+	return refuse("the %s token lacks rights: %s; use a management token without deny rules (%s)", c, evidence, flag)
+}
+
+// statusError is an unexpected response.
+type statusError struct {
+	status int
+	text   string
+}
+
+func (e *statusError) Error() string { return e.text }
+
+func statusOf(err error) int {
+	if e, ok := errors.AsType[*statusError](err); ok {
+		return e.status
+	}
+	return 0
+}
+
+// get reads a route, which is an escaped path below /v1 with an optional query, in the consistent
+// mode. The default mode can be configured to be stale.
+func (c *client) get(ctx context.Context, route string, out any) (index uint64, err error) {
+	header, err := c.do(ctx, http.MethodGet, withParameter(route, "consistent"), nil, out, 0)
+	return indexOf(header), err
+}
+
+func (c *client) put(ctx context.Context, route string, in, out any) error {
+	body, err := migration.Marshal(in)
+	if err == nil {
+		_, err = c.do(ctx, http.MethodPut, route, body, out, 0)
+	}
+	return err
+}
+
+func withParameter(route, parameter string) string {
+	if strings.Contains(route, "?") {
+		return route + "&" + parameter
+	}
+	return route + "?" + parameter
+}
+
+func indexOf(header http.Header) uint64 {
+	index, _ := strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64) // zero for routes without one
+	return index
+}
+
+// do sends a request and decodes the response into out, unless that is nil. An incomplete or
+// filtered response is an error.
+func (c *client) do(ctx context.Context, method, route string, body []byte, out any, wait time.Duration) (http.Header, error) {
+	path, query, _ := strings.Cut("/v1/"+route, "?")
+	parameters, err := url.ParseQuery(query)
+	if err != nil {
+		return nil, err
+	}
+	status, response, err := c.pool.Do(ctx, method, path, parameters, body, wait)
+	switch {
+	case err != nil && c.isConsul: // not wrapped, because the CLI's advice would be about Muster
+		return nil, fmt.Errorf("cannot reach Consul (check -from and its TLS flags): %v", err)
+	case err != nil:
+		return nil, fmt.Errorf("cannot reach Muster: %w", err)
+	}
+	defer response.Close()
+	request := method + " " + path
+	if response.Header.Get("X-Consul-Results-Filtered-By-ACLs") == "true" {
+		return nil, c.lacksRights("ACLs filtered the response to " + request)
+	}
+	if status == http.StatusOK {
+		if err := decode(response, out); err != nil {
+			return nil, &statusError{status, fmt.Sprintf("cannot read %s's response to %s: %v", c, request, err)}
+		}
+		return response.Header, nil
+	}
+	text, _ := io.ReadAll(response) // the transport has buffered and limited it
+	problem := fmt.Sprintf("%s returned %d: %.500s", request, status, strings.Join(strings.Fields(string(text)), " "))
+	switch {
+	case status == http.StatusNotFound && strings.HasPrefix(route, "kv/") && indexOf(response.Header) > 0:
+		return response.Header, nil // no keys; a proxy's 404 has no index
+	case status == http.StatusForbidden:
+		return nil, c.lacksRights(problem)
+	}
+	return nil, &statusError{status, fmt.Sprintf("%s: %s", c, problem)}
+}
+
+// decode reads a JSON response to its end. Its errors contain no values.
+func decode(r io.Reader, out any) error {
+	if out == nil {
+		_, err := io.Copy(io.Discard, r)
+		return err
+	}
+	err := jsonv2.UnmarshalRead(r, out, decodeOptions)
+	if e, ok := errors.AsType[*jsonv2.SemanticError](err); ok {
+		return fmt.Errorf("unexpected JSON value at %q", e.JSONPointer)
+	}
+	return err
+}
+
+// decodeOptions accept durations as strings and as nanoseconds; Consul uses both.
+var decodeOptions = jsonv2.WithUnmarshalers(jsonv2.UnmarshalFunc(func(text []byte, d *time.Duration) (err error) {
+	switch s := string(text); {
+	case s == "null" || s == `""`:
+	case strings.HasPrefix(s, `"`):
+		*d, err = time.ParseDuration(strings.Trim(s, `"`))
+	default:
+		*d, err = time.ParseDuration(s + "ns")
+	}
+	return err
+}))
+
+// inParallel calls f for each number below n, and stops at the first error.
+func inParallel(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(n, concurrency) {
+		workers.Go(func() {
+			for i := int(next.Add(1)) - 1; i < n && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
+				if err := f(ctx, i); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	return context.Cause(ctx)
+}
+
+// sleep waits for d, and returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

@@ -1,0 +1,96 @@
+package migratecmd
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+const kindKey = "key"
+
+// entry is an element of a KV response.
+type entry struct {
+	Key, Session                  string
+	Value                         []byte
+	Flags, LockIndex, ModifyIndex uint64
+
+	garbled bool // Key is not the real name
+}
+
+func (e *entry) sameValue(o *entry) bool { return e.Flags == o.Flags && bytes.Equal(e.Value, o.Value) }
+
+// readKeys reads all keys in one request, because Consul redirects reads of names such as "a//b".
+func (s *side) readKeys(ctx context.Context) (err error) {
+	s.keys = nil
+	if s.indexes[routeKeys], err = s.client.get(ctx, "kv/?recurse", &s.keys); err != nil || !s.client.isConsul {
+		return err
+	}
+	// JSON shows invalid UTF-8 as U+FFFD, which a name may also contain literally.
+	for i := range s.keys {
+		if e := &s.keys[i]; strings.ContainsRune(e.Key, utf8.RuneError) {
+			var found []entry
+			if _, err := s.client.get(ctx, "kv/"+cli.EscapePath(e.Key), &found); err != nil {
+				return err
+			}
+			e.garbled = len(found) == 0
+		}
+	}
+	return nil
+}
+
+// pairKeys calls f once for each name on either side. A missing entry is nil.
+func pairKeys(source, target []entry, f func(name string, from, to *entry)) {
+	unpaired := make(map[string]*entry, len(target))
+	for i := range target {
+		unpaired[target[i].Key] = &target[i]
+	}
+	for i := range source {
+		name := source[i].Key
+		f(name, &source[i], unpaired[name])
+		delete(unpaired, name)
+	}
+	for i := range target {
+		if to := unpaired[target[i].Key]; to != nil {
+			f(to.Key, nil, to)
+		}
+	}
+}
+
+func (p *pass) compareKeys() {
+	pairKeys(p.source.keys, p.target.keys, func(name string, from, to *entry) {
+		switch owned, limit := p.status.Covering(name), p.target.MaxValueSize; {
+		case owned != nil:
+			if from != nil && from.ModifyIndex > owned.Index {
+				p.report(conflict, kindKey, name, "written in Consul after the handover")
+			}
+		case from == nil:
+			p.report(remove, kindKey, name, "")
+			p.edits = append(p.edits, func(b *migration.Import) { b.DeleteKeys = append(b.DeleteKeys, name) })
+		case from.garbled:
+			p.reject(kindKey, name, "its name is not valid UTF-8, so Consul cannot list it")
+		case to != nil && from.sameValue(to) && from.LockIndex == to.LockIndex:
+		case int64(len(from.Value)) > limit:
+			p.reject(kindKey, name, fmt.Sprintf("its value has %d bytes, but Muster's limits.kv_max_value_size is %d", len(from.Value), limit))
+		default:
+			p.report(createOrUpdate(to != nil), kindKey, name, "")
+			p.edits = append(p.edits, func(b *migration.Import) {
+				b.Keys = append(b.Keys, migration.Key{Key: name, Value: from.Value, Flags: from.Flags, LockIndex: from.LockIndex})
+			})
+		}
+	})
+}
+
+// locks lists the locked keys below a prefix.
+func (s *side) locks(prefix string) (locked []line) {
+	for _, e := range s.keys {
+		if e.Session != "" && strings.HasPrefix(e.Key, prefix) {
+			locked = append(locked, line{conflict, kindKey, e.Key, "locked in " + s.client.String()})
+		}
+	}
+	return locked
+}

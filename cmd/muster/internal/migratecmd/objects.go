@@ -1,0 +1,217 @@
+package migratecmd
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/acl/login"
+)
+
+// object is an ACL object or a prepared query, without its indexes.
+type object struct {
+	migration.Object
+	name string // for output
+	// unique is what no other object of the kind may share: a name, or the secret of a token.
+	unique string
+	links  []migration.Object
+	// global is set if secondary datacenters get the object through ACL replication.
+	global bool
+	// unsupported is the reason why the object is skipped, if any.
+	unsupported string
+	write       edit
+}
+
+func (o *object) builtIn() bool {
+	return o.Kind == migration.Policy && (o.ID == acl.GlobalManagement || o.ID == acl.GlobalReadOnly)
+}
+
+func (o *object) equal(other *object) bool {
+	var a, b migration.Import
+	o.write(&a)
+	other.write(&b)
+	ours, err := migration.Marshal(&a)
+	theirs, _ := migration.Marshal(&b)
+	return err == nil && bytes.Equal(ours, theirs)
+}
+
+// objectSet holds the objects of one side. Each follows the objects that it links to.
+type objectSet struct {
+	all      []*object
+	byID     map[migration.Object]*object
+	byUnique map[migration.Object]*object
+}
+
+func (s *objectSet) add(kind migration.Kind, id, name, unique string, write edit) *object {
+	o := &object{Object: migration.Object{Kind: kind, ID: id}, name: cmp.Or(name, id), unique: unique, write: write}
+	s.all = append(s.all, o)
+	s.byID[o.Object], s.byUnique[migration.Object{Kind: kind, ID: unique}] = o, o
+	return o
+}
+
+// rival returns the object with another ID that has o's name or secret, or nil.
+func (s *objectSet) rival(o *object) *object {
+	if other := s.byUnique[migration.Object{Kind: o.Kind, ID: o.unique}]; other != nil && other.ID != o.ID {
+		return other
+	}
+	return nil
+}
+
+// link records that o depends on other objects. It returns the links without names, and without
+// those to deleted objects.
+func (s *objectSet) link(o *object, kind migration.Kind, links ...acl.Link) (kept []acl.Link) {
+	for _, l := range links {
+		if to := s.byID[migration.Object{Kind: kind, ID: l.ID}]; to != nil {
+			o.links, o.unsupported = append(o.links, to.Object), cmp.Or(o.unsupported, to.unsupported)
+			kept = append(kept, acl.Link{ID: l.ID})
+		}
+	}
+	return kept
+}
+
+// newObjectSet normalizes the rows of c in place.
+func newObjectSet(c *migration.Contents) *objectSet {
+	s := &objectSet{byID: map[migration.Object]*object{}, byUnique: map[migration.Object]*object{}}
+	for _, p := range c.Policies {
+		p.CreateIndex, p.ModifyIndex = 0, 0
+		s.add(migration.Policy, p.ID, p.Name, p.Name, func(b *migration.Import) { b.ACL.Policies = append(b.ACL.Policies, *p) }).global = true
+	}
+	for _, r := range c.Roles {
+		r.CreateIndex, r.ModifyIndex = 0, 0
+		o := s.add(migration.Role, r.ID, r.Name, r.Name, func(b *migration.Import) { b.ACL.Roles = append(b.ACL.Roles, *r) })
+		o.global, r.Grants.Policies = true, s.link(o, migration.Policy, r.Grants.Policies...)
+	}
+	for _, m := range c.Methods {
+		m.CreateIndex, m.ModifyIndex = 0, 0
+		o := s.add(migration.AuthMethod, m.Name, m.Name, m.Name, func(b *migration.Import) { b.ACL.Methods = append(b.ACL.Methods, *m) })
+		if m.Type != login.TypeJWT && m.Type != login.TypeKubernetes {
+			o.unsupported = "Muster does not support auth methods of type " + m.Type
+		}
+	}
+	for _, r := range c.Rules {
+		r.CreateIndex, r.ModifyIndex = 0, 0
+		o := s.add(migration.BindingRule, r.ID, "", r.ID, func(b *migration.Import) { b.ACL.Rules = append(b.ACL.Rules, *r) })
+		s.link(o, migration.AuthMethod, acl.Link{ID: r.AuthMethod})
+	}
+	for _, t := range c.Tokens {
+		t.CreateIndex, t.ModifyIndex = 0, 0
+		o := s.add(migration.Token, t.Accessor, "", string(t.Secret), func(b *migration.Import) { b.ACL.Tokens = append(b.ACL.Tokens, *t) })
+		o.global = !t.Local
+		t.Grants.Policies, t.Roles = s.link(o, migration.Policy, t.Grants.Policies...), s.link(o, migration.Role, t.Roles...)
+		s.link(o, migration.AuthMethod, acl.Link{ID: t.AuthMethod})
+	}
+	for _, q := range c.Queries {
+		q.CreateIndex, q.ModifyIndex = 0, 0
+		unique := q.ID
+		if q.Named() {
+			unique = strings.ToLower(q.Name)
+		}
+		o := s.add(migration.Query, q.ID, q.Name, unique, func(b *migration.Import) { b.Queries = append(b.Queries, *q) })
+		if q.Session != "" {
+			o.unsupported = "it is bound to a session"
+		}
+	}
+	return s
+}
+
+// objectDiff compares the objects of both sides.
+type objectDiff struct {
+	*plan
+	from, to *objectSet
+	// imported are the objects that are marked in Muster, and missing those of Consul that Muster
+	// will lack after the pass.
+	imported, missing map[migration.Object]bool
+}
+
+// compareObjects revokes tokens first, and deletes other objects last. In between, no token lacks
+// a policy that denies it access.
+func (p *pass) compareObjects() {
+	d := objectDiff{&p.plan, newObjectSet(&p.source.Contents), newObjectSet(&p.target.Contents), map[migration.Object]bool{}, map[migration.Object]bool{}}
+	for _, id := range p.target.Imported {
+		d.imported[id] = true
+		if id.Kind == migration.Token {
+			d.deleteIfGone(id)
+		}
+	}
+	if p.secondary && p.source.acls {
+		p.report(skip, "acl", "global", "policies, roles and global tokens are replicated from the primary datacenter")
+	}
+	for _, o := range d.from.all {
+		switch {
+		case o.builtIn() || o.global && p.secondary:
+			d.missing[o.Object] = d.to.byID[o.Object] == nil
+		case o.unsupported != "":
+			p.report(skip, string(o.Kind), o.name, o.unsupported)
+		default:
+			d.copy(o)
+		}
+	}
+	for _, id := range slices.Backward(p.target.Imported) {
+		if id.Kind != migration.Token {
+			d.deleteIfGone(id)
+		}
+	}
+}
+
+func (d *objectDiff) copy(o *object) {
+	old := d.to.byID[o.Object]
+	if old != nil && d.imported[o.Object] && o.equal(old) {
+		return
+	}
+	if reason := d.obstacle(o, old); reason != "" {
+		d.missing[o.Object] = old == nil || !d.imported[o.Object]
+		d.reject(string(o.Kind), o.name, reason)
+		return
+	}
+	note := ""
+	if other := d.to.rival(o); other != nil && o.Kind == migration.Token {
+		note = "replaces the token " + other.ID + ", which has the same secret"
+	}
+	d.report(createOrUpdate(old != nil), string(o.Kind), o.name, note)
+	d.edits = append(d.edits, o.write)
+}
+
+// obstacle returns the reason why o cannot be written over old, which may be nil, or "".
+func (d *objectDiff) obstacle(o, old *object) string {
+	own := func(o *object) bool { return o != nil && !d.imported[o.Object] }
+	switch isToken := o.Kind == migration.Token; {
+	case isToken && own(old) && old.unique != o.unique:
+		return "Muster has its own token with this accessor"
+	case !isToken && (own(old) || own(d.to.rival(o))):
+		return fmt.Sprintf("Muster has its own %s with this name or ID", o.Kind)
+	}
+	for _, id := range o.links {
+		if d.missing[id] {
+			return fmt.Sprintf("it needs the %s %s, which has not been copied", id.Kind, d.from.byID[id].name)
+		}
+	}
+	if err := o.write.check(); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// deleteIfGone deletes an imported object that Consul no longer has. Of a token that has expired
+// or was replaced, only the mark is left.
+func (d *objectDiff) deleteIfGone(id migration.Object) {
+	if o := d.from.byID[id]; o != nil && o.unsupported == "" {
+		return
+	}
+	if old := d.to.byID[id]; old != nil {
+		if id.Kind == migration.Token && d.from.rival(old) != nil {
+			return // the import replaces it atomically
+		}
+		d.report(remove, string(id.Kind), old.name, "")
+	}
+	d.edits = append(d.edits, func(b *migration.Import) {
+		list := map[migration.Kind]*[]string{
+			migration.Policy: &b.ACL.DeletePolicies, migration.Role: &b.ACL.DeleteRoles, migration.Token: &b.ACL.DeleteTokens,
+			migration.AuthMethod: &b.ACL.DeleteMethods, migration.BindingRule: &b.ACL.DeleteRules, migration.Query: &b.DeleteQueries,
+		}[id.Kind]
+		*list = append(*list, id.ID)
+	})
+}

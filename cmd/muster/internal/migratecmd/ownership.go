@@ -1,0 +1,120 @@
+package migratecmd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/health"
+)
+
+// runOnce runs one pass: a dry run, a copy, a handover or the finish.
+func (m *migrator) runOnce(ctx context.Context) error {
+	p := m.newPass(allParts)
+	last, result := p.apply, ""
+	switch {
+	case m.dryRun:
+		last, result = func(context.Context) error { return nil }, "Dry run: nothing was written."
+	case m.finish:
+		last, result = p.takeOver, "The migration is finished. Muster owns all data, and Consul can be stopped."
+	case m.handover != "":
+		last, result = p.takeOver, fmt.Sprintf("Muster owns the keys with the prefix %q.", m.handover)
+	}
+	if err := p.run(ctx, p.identify, p.readSource, p.compare, last); err != nil {
+		return err
+	}
+	printLines(m.streams.Out, p.lines)
+	if result != "" {
+		fmt.Fprintln(m.streams.Err, result)
+	}
+	return nil
+}
+
+// takeOver applies the last pass for a prefix or for everything, and transfers the ownership.
+func (p *pass) takeOver(ctx context.Context) error {
+	if err := p.checkTakeOver(); err != nil {
+		return err
+	}
+	// A concurrent -follow may hold older data. After the fence it cannot import that any more,
+	// and the second comparison finds what it imported before.
+	if p.status.Phase == migration.Copying {
+		if err := p.step(ctx, migration.Step{Action: migration.Fence}); err != nil {
+			return err
+		}
+		if err := p.compare(ctx); err != nil {
+			return err
+		}
+	}
+	if err := p.apply(ctx); err != nil {
+		return err
+	}
+	if !p.finish {
+		return p.step(ctx, migration.Step{Action: migration.Handover, Prefix: p.handover, Index: p.source.indexes[routeKeys]})
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.source.hosts)) {
+		if h := p.source.hosts[name]; h.checks[health.SerfHealth] != nil && !p.target.owns(name) {
+			p.report(remove, kindNode, h.node.Name, "the copy of a Consul agent")
+		}
+	}
+	return p.step(ctx, migration.Step{Action: migration.Finish})
+}
+
+// checkTakeOver refuses while Consul still uses the data, or some of it cannot be copied.
+func (p *pass) checkTakeOver() error {
+	obstacles := p.source.locks(p.handover)
+	for _, l := range p.rejected {
+		if p.finish || l.kind == kindKey && strings.HasPrefix(l.name, p.handover) {
+			obstacles = append(obstacles, l)
+		}
+	}
+	if !p.finish {
+		return refuseFor(fmt.Sprintf("cannot hand over %q", p.handover), obstacles)
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.source.members)) {
+		if m := p.source.members[name]; m.live() && !m.isServer() {
+			obstacles = append(obstacles, line{conflict, kindNode, m.Name, "a live client agent in Consul"})
+		}
+	}
+	return refuseFor("cannot finish the migration", obstacles)
+}
+
+func (m *migrator) forceFinish(ctx context.Context) error {
+	p := m.newPass(0)
+	if err := p.readStatus(ctx); err != nil {
+		return err
+	}
+	if err := p.step(ctx, migration.Step{Action: migration.ForceFinish}); err != nil {
+		return err
+	}
+	fmt.Fprintln(m.streams.Err, "The migration is finished, and Muster owns all data. Copies of Consul's agents keep their last health; "+
+		"list them with: muster catalog nodes -node-meta=muster-mirror=consul")
+	return nil
+}
+
+// runUndo returns a prefix to Consul.
+func (m *migrator) runUndo(ctx context.Context) error {
+	p := m.newPass(partKeys)
+	if err := p.run(ctx, p.identify, p.readSource, p.readTarget); err != nil {
+		return err
+	}
+	if err := p.status.CheckUndo(m.handover); err != nil {
+		return err
+	}
+	obstacles := p.target.locks(m.handover)
+	pairKeys(p.source.keys, p.target.keys, func(name string, from, to *entry) {
+		if strings.HasPrefix(name, m.handover) && (from == nil || to == nil || !from.sameValue(to)) {
+			obstacles = append(obstacles, line{conflict, kindKey, name, "differs between Consul and Muster"})
+		}
+	})
+	if err := refuseFor(fmt.Sprintf("cannot undo the handover of %q", m.handover), obstacles); err != nil {
+		return err
+	}
+	if err := p.step(ctx, migration.Step{Action: migration.Undo, Prefix: m.handover, Index: p.target.indexes[routeKeys]}); err != nil {
+		return err
+	}
+	fmt.Fprintf(m.streams.Err, "Consul owns the keys with the prefix %q again.\n", m.handover)
+	return nil
+}

@@ -1,0 +1,318 @@
+package migratecmd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"sync/atomic"
+
+	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// Routes below /v1.
+const (
+	routeKeys     = "kv/?keys&separator=/" // has the index of all keys, but a short response
+	routeTokens   = "acl/tokens"
+	routePolicies = "acl/policies"
+	routeRoles    = "acl/roles"
+	routeMethods  = "acl/auth-methods"
+	routeRules    = "acl/binding-rules"
+	routeQueries  = "query"
+	routeNodes    = "catalog/nodes"
+	routeServices = "catalog/services"
+	routeChecks   = "health/state/any"
+
+	routeStep      = "operator/migration"
+	routeData      = "operator/migration/data"
+	routeHeartbeat = "operator/migration/heartbeat"
+)
+
+// parts is a set of the kinds of data that a pass reads and compares.
+type parts uint32
+
+const (
+	partKeys parts = 1 << iota
+	partObjects
+	partCatalog
+	partSkipped
+	allParts = partKeys | partObjects | partCatalog | partSkipped
+)
+
+const errFinished refusal = "the migration is finished: Muster owns all data, and muster migrate can no longer change it"
+
+// migrator holds what the passes of one run share.
+type migrator struct {
+	options
+	streams        cli.Streams
+	consul, muster *client
+	instances      instanceCache
+	// previous describes the last pass, so that the next one notices changes that no watch reports.
+	previous struct {
+		epoch          uint64
+		consul, muster map[string]member
+	}
+}
+
+// side is what a pass has read from one cluster.
+type side struct {
+	client *client
+	cluster
+	migration.Contents
+	keys    []entry
+	hosts   hosts
+	skipped []line
+	indexes map[string]uint64 // by route
+}
+
+// list reads a route and records its index.
+func (s *side) list(ctx context.Context, route string, out any) (err error) {
+	s.indexes[route], err = s.client.get(ctx, route, out)
+	return err
+}
+
+// index returns the highest index that was read.
+func (s *side) index() (highest uint64) {
+	for _, index := range s.indexes {
+		highest = max(highest, index)
+	}
+	return highest
+}
+
+// pass reads both sides, compares them and applies the differences.
+type pass struct {
+	*migrator
+	parts          parts
+	status         migration.Status
+	source, target side
+	secondary      bool   // Muster's datacenter is not the primary
+	raftIndex      uint64 // Consul's in a first pass, if the agent reports it
+	plan
+	written, total atomic.Int64 // edits, for the progress line
+}
+
+func (m *migrator) newPass(parts parts) *pass {
+	return &pass{migrator: m, parts: parts,
+		source: side{client: m.consul, indexes: map[string]uint64{}}, target: side{client: m.muster, indexes: map[string]uint64{}}}
+}
+
+func (p *pass) has(part parts) bool { return p.parts&part != 0 }
+
+// run executes stages in order until one fails, and shows their progress on a terminal.
+func (p *pass) run(ctx context.Context, stages ...func(context.Context) error) error {
+	received := func() int64 { return p.consul.connection.Received.Load() + p.muster.connection.Received.Load() }
+	before := received()
+	defer p.streams.Progress(func() string {
+		if total := p.total.Load(); total > 0 {
+			return fmt.Sprintf("Writing: %d of %d", p.written.Load(), total)
+		}
+		return "Reading: " + cli.Megabytes(received()-before)
+	})()
+	for _, stage := range stages {
+		if err := stage(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *pass) readStatus(ctx context.Context) error {
+	var contents migration.Contents
+	_, err := p.muster.get(ctx, routeData, &contents)
+	p.status = contents.Status
+	switch status := statusOf(err); {
+	case status == http.StatusNotFound || status == http.StatusOK || err == nil && p.status.Phase == "":
+		return refuse("the target %s is not a Muster agent that supports migration; set -http-addr (CONSUL_HTTP_ADDR also selects the target)", p.muster.connection.ServerAddress())
+	case p.status.Phase == migration.Finished:
+		return errFinished
+	}
+	return err
+}
+
+// identify reads the status and the members, and checks that the sides belong together. The epoch
+// is read before any of Consul's data, so a fence rejects all data that is older than the fence.
+func (p *pass) identify(ctx context.Context) error {
+	probe, cancel := ctx, func() {}
+	if p.follow {
+		probe, cancel = context.WithTimeout(ctx, probeTimeout)
+	}
+	defer cancel()
+	if err := p.readStatus(probe); err != nil {
+		return err
+	}
+	if err := p.readMembers(probe, p.status.Source.Servers); err != nil {
+		return err
+	}
+	if p.follow && p.status.Epoch != p.previous.epoch {
+		p.parts = allParts
+	}
+	if p.follow && !(maps.Equal(p.source.members, p.previous.consul) && maps.Equal(p.target.members, p.previous.muster)) {
+		p.parts |= partCatalog
+	}
+	if err := p.consul.checkToken(ctx, p.source.cluster); err != nil {
+		return err
+	}
+	if p.status.Phase == migration.None {
+		return p.checkSettings(ctx)
+	}
+	if p.target.acls && !p.source.acls {
+		return refuse("acl.enabled is no longer set in Consul, so its ACL objects cannot be read")
+	}
+	return nil
+}
+
+// readMembers reads both member lists. Consul must have one of the given servers, if there are any.
+func (p *pass) readMembers(ctx context.Context, servers []string) (err error) {
+	if p.source.cluster, err = p.consul.readCluster(ctx); err != nil {
+		return err
+	}
+	if p.target.cluster, err = p.muster.readCluster(ctx); err != nil {
+		return err
+	}
+	return p.source.checkSame(servers)
+}
+
+func (p *pass) readSource(ctx context.Context) error {
+	s := &p.source
+	if p.parts == allParts {
+		p.instances = instanceCache{}
+	}
+	for _, r := range []struct {
+		part parts
+		read func(context.Context) error
+	}{
+		{partObjects, s.readObjects},
+		{partSkipped, s.readSkipped},
+		{partKeys, s.readKeys},
+		{partCatalog, func(ctx context.Context) error { return s.readCatalog(ctx, &p.instances) }},
+	} {
+		if p.has(r.part) {
+			if err := r.read(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	// Servers that lost their data can come back with the same IDs.
+	if was := p.status.Source.Index; p.parts == allParts && s.index() < was {
+		return refuse("Consul's index went back from %d to %d, so it is empty or has lost data; restore its snapshot and write any key, or use -finish -force", was, s.index())
+	}
+	return nil
+}
+
+func (p *pass) readTarget(ctx context.Context) error {
+	t, route := &p.target, routeData
+	if p.has(partKeys) {
+		if err := t.readKeys(ctx); err != nil {
+			return err
+		}
+	}
+	if p.has(partObjects) {
+		var self agentSelf
+		if _, err := p.muster.get(ctx, "agent/self", &self); err != nil {
+			return err
+		}
+		p.secondary, route = self.isSecondary(), withParameter(route, "objects")
+	}
+	if p.has(partCatalog) {
+		route = withParameter(route, "catalog")
+	}
+	t.Contents = migration.Contents{}
+	_, err := p.muster.get(ctx, route, &t.Contents)
+	t.hosts = hostsOf(&t.Contents)
+	t.Nodes, t.Services, t.Checks = nil, nil, nil
+	return err
+}
+
+// compare reads Muster's data and builds the plan.
+func (p *pass) compare(ctx context.Context) error {
+	if p.parts == 0 {
+		return nil
+	}
+	if err := p.readTarget(ctx); err != nil {
+		return err
+	}
+	// During the reads, hosts may have moved, or -from may have come to mean another cluster.
+	if err := p.readMembers(ctx, p.source.servers); err != nil {
+		return err
+	}
+	p.plan = plan{}
+	if p.has(partObjects) {
+		p.compareObjects()
+	}
+	p.compareCatalog(&p.source, &p.target)
+	if p.writeBack {
+		p.compareCatalog(&p.target, &p.source)
+	}
+	p.compareKeys()
+	p.lines = append(p.lines, p.source.skipped...)
+	if p.has(partCatalog) {
+		p.previous.consul, p.previous.muster = p.source.members, p.target.members
+	}
+	if p.status.Phase == migration.None {
+		return p.checkFirstPass()
+	}
+	if index := p.source.index(); index >= p.status.Floor {
+		p.report(conflict, "index", "floor", fmt.Sprintf("Consul's index has overtaken %d, so watchers must be restarted when they move", p.status.Floor))
+	}
+	return nil
+}
+
+func (p *pass) checkFirstPass() error {
+	var existing []line
+	for _, e := range p.target.keys {
+		existing = append(existing, line{kind: kindKey, name: e.Key})
+	}
+	for _, q := range p.target.Queries {
+		existing = append(existing, line{kind: string(migration.Query), name: q.Name, note: "ID " + q.ID})
+	}
+	if len(existing) > 0 {
+		return refuseFor("the target is not empty; delete these keys and prepared queries in Muster before the first pass", existing)
+	}
+	return refuseFor("cannot begin the migration", slices.Concat(p.rejected, p.clashes))
+}
+
+// step sends a step in the current epoch and keeps the new status.
+func (p *pass) step(ctx context.Context, step migration.Step) error {
+	step.Epoch = p.status.Epoch
+	step.Source = migration.Source{Servers: p.source.servers, Index: max(p.source.index(), p.status.Source.Index)}
+	return p.muster.put(ctx, routeStep, &step, &p.status)
+}
+
+// apply executes the plan. It logs nothing in Muster if there are no differences.
+func (p *pass) apply(ctx context.Context) error {
+	if p.status.Phase == migration.None {
+		if err := p.step(ctx, migration.Step{Action: migration.Begin, Index: max(p.source.index(), p.raftIndex)}); err != nil {
+			return err
+		}
+	}
+	p.previous.epoch = p.status.Epoch
+	if err := p.pruneMembers(ctx); err != nil {
+		return err
+	}
+	if err := p.importEdits(ctx); err != nil {
+		return err
+	}
+	if err := p.writeToConsul(ctx); err != nil {
+		return err
+	}
+	if len(p.edits) > 0 || p.status.LastPass == 0 || !slices.Equal(p.source.servers, p.status.Source.Servers) {
+		return p.step(ctx, migration.Step{Action: migration.Pass})
+	}
+	return p.muster.put(ctx, routeHeartbeat, nil, nil)
+}
+
+// pruneMembers removes the dead members of hosts that have moved, and then plans again.
+func (p *pass) pruneMembers(ctx context.Context) error {
+	if len(p.prune) == 0 {
+		return nil
+	}
+	if err := inParallel(ctx, len(p.prune), func(ctx context.Context, i int) error { return p.prune[i].remove(ctx) }); err != nil {
+		return err
+	}
+	if err := p.source.readCatalog(ctx, &p.instances); err != nil {
+		return err
+	}
+	return p.compare(ctx)
+}

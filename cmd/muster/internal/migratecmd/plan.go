@@ -1,0 +1,156 @@
+package migratecmd
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/muster-sd/muster/agent/migration"
+)
+
+type verb string
+
+const (
+	create   verb = "create"
+	update   verb = "update"
+	remove   verb = "delete"
+	skip     verb = "skip"
+	conflict verb = "conflict"
+)
+
+// line is one line of output. It never contains a secret or a value.
+type line struct {
+	verb             verb
+	kind, name, note string
+}
+
+func (l line) String() string { return string(l.verb) + " " + l.subject() }
+
+func (l line) subject() string {
+	text := l.kind + " " + printable(l.name)
+	if l.note != "" {
+		text += " (" + printable(l.note) + ")"
+	}
+	return text
+}
+
+// printable quotes text that could forge a line or control a terminal.
+func printable(text string) string {
+	if strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
+// printLines prints lines and their totals.
+func printLines(w io.Writer, lines []line) {
+	out, n := bufio.NewWriter(w), map[verb]int{}
+	for _, l := range lines {
+		n[l.verb]++
+		fmt.Fprintln(out, l)
+	}
+	fmt.Fprintf(out, "Total: %d create, %d update, %d delete, %d skip, %d conflict\n", n[create], n[update], n[remove], n[skip], n[conflict])
+	_ = out.Flush() // the CLI reports failed writes
+}
+
+// refuseFor returns a refusal that names the objects of lines, or nil if there are none.
+func refuseFor(what string, lines []line) error {
+	if len(lines) == 0 {
+		return nil
+	}
+	text := what + ":"
+	for _, l := range lines[:min(len(lines), maxNamed)] {
+		text += "\n  " + l.subject()
+	}
+	if len(lines) > maxNamed {
+		text += fmt.Sprintf("\n  and %d more", len(lines)-maxNamed)
+	}
+	return refusal(text)
+}
+
+// edit adds one write to a batch.
+type edit func(*migration.Import)
+
+// check validates the write as the servers will.
+func (e edit) check() error {
+	var batch migration.Import
+	e(&batch)
+	return batch.Check()
+}
+
+// plan holds the differences that a pass has found.
+type plan struct {
+	lines []line
+	// edits are the writes to Muster, in order, and backward those to Consul.
+	edits    []edit
+	backward []nodeChange
+	// prune lists dead members that must be removed before their nodes can be copied.
+	prune []deadMember
+	// rejected are the conflicts of objects that Muster cannot store, and clashes those of nodes
+	// whose owner is unclear.
+	rejected, clashes []line
+}
+
+func (p *plan) report(v verb, kind, name, note string) line {
+	l := line{v, kind, name, note}
+	p.lines = append(p.lines, l)
+	return l
+}
+
+func (p *plan) reject(kind, name, reason string) {
+	p.rejected = append(p.rejected, p.report(conflict, kind, name, reason))
+}
+
+func createOrUpdate(exists bool) verb {
+	if exists {
+		return update
+	}
+	return create
+}
+
+// importEdits sends the edits to Muster in batches.
+func (p *pass) importEdits(ctx context.Context) error {
+	p.total.Store(int64(len(p.edits)))
+	for edits := p.edits; len(edits) > 0; {
+		batch := &migration.Import{Epoch: p.status.Epoch}
+		n, err := fillBatch(batch, edits)
+		if err != nil {
+			return err
+		}
+		if err := p.muster.put(ctx, routeData, batch, nil); err != nil {
+			return fmt.Errorf("stopped after %d of %d writes; the next pass continues: %w", p.written.Load(), len(p.edits), err)
+		}
+		p.written.Add(int64(n))
+		edits = edits[n:]
+	}
+	return nil
+}
+
+// fillBatch adds as many edits as fit, but at least one, and returns their number.
+func fillBatch(batch *migration.Import, edits []edit) (n int, err error) {
+	var size, elements int
+	var alone migration.Import
+	for _, e := range edits[:min(len(edits), maxBatchEdits)] {
+		alone = migration.Import{}
+		e(&alone)
+		text, err := migration.Marshal(&alone)
+		if err != nil {
+			return 0, err
+		}
+		size += len(text)
+		for _, before := range []byte("{[,") { // one of these precedes each element
+			elements += bytes.Count(text, []byte{before})
+		}
+		if n > 0 && (size > maxBatchBytes || elements > maxBatchElements) {
+			break
+		}
+		e(batch)
+		n++
+	}
+	return n, nil
+}

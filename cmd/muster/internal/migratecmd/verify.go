@@ -1,0 +1,53 @@
+package migratecmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+func (m *migrator) runVerify(ctx context.Context) error {
+	lines, different, err := persistentDifferences(ctx, func() ([]line, error) {
+		p := m.newPass(allParts)
+		err := p.run(ctx, p.identify, p.readSource, p.compare)
+		return p.lines, err
+	})
+	if err != nil {
+		return err
+	}
+	printLines(m.streams.Out, lines)
+	if different {
+		fmt.Fprintf(m.streams.Err, "Verification failed: these differences persisted for %v.\n", verifyWindow)
+		return exitDifferent
+	}
+	return nil
+}
+
+// persistentDifferences returns the skip lines, and the lines of the objects that differ in every
+// comparison during verifyWindow. A busy cluster always has some change in transit.
+func persistentDifferences(ctx context.Context, compare func() ([]line, error)) (lines []line, different bool, err error) {
+	var suspects map[[2]string]bool
+	var deadline time.Time
+	for first := true; ; first = false {
+		last := !first && !time.Now().Before(deadline)
+		if lines, err = compare(); err != nil {
+			return nil, false, err
+		}
+		if first {
+			deadline = time.Now().Add(verifyWindow)
+		} else {
+			lines = slices.DeleteFunc(lines, func(l line) bool { return l.verb != skip && !suspects[[2]string{l.kind, l.name}] })
+		}
+		suspects = map[[2]string]bool{}
+		for _, l := range lines {
+			if l.verb != skip {
+				suspects[[2]string{l.kind, l.name}] = true
+			}
+		}
+		// Comparing more often than -follow copies also catches an object that changes continually.
+		if last || len(suspects) == 0 || !sleep(ctx, passInterval/3) {
+			return lines, len(suspects) > 0, ctx.Err()
+		}
+	}
+}
