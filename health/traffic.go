@@ -28,7 +28,7 @@ func (t Table) Traffic(c catalog.Table, service string) Traffic {
 	counted, healthy := 0, 0
 	for i := range entries {
 		e := &entries[i]
-		if weight, ok := p.WeightOf(e.Service); ok && weight == 0 || e.inMaintenance() {
+		if rule := p.Match(e.Service); rule >= 0 && p.Weights[rule].Weight == 0 || e.inMaintenance() {
 			continue
 		}
 		counted++
@@ -52,8 +52,8 @@ func (t Table) CountFailingOpen(c catalog.Table) int {
 
 // Apply updates an entry that was built from stored rows. It does not modify those rows.
 func (t Traffic) Apply(e *Entry) {
-	if weight, ok := t.policy.WeightOf(e.Service); ok {
-		s := *e.Service
+	if rule := t.policy.Match(e.Service); rule >= 0 {
+		s, weight := *e.Service, t.policy.Weights[rule].Weight
 		s.Weights = catalog.Weights{Passing: weight, Warning: min(weight, e.weights().Warning)}
 		e.Service, e.Reweighted = &s, true
 	}
@@ -63,23 +63,26 @@ func (t Traffic) Apply(e *Entry) {
 // Drained reports whether the traffic policy excludes the instance from service discovery.
 func (e *Entry) Drained() bool { return e.Reweighted && e.Service.Weights.Passing == 0 }
 
+// sameService reports whether two entries of one node have the same instance row, or equal
+// copies of it.
+func (e *Entry) sameService(o *Entry) bool {
+	a, b := e.Service, o.Service
+	return a == b || e.Reweighted && o.Reweighted && a.ID == b.ID && a.ModifyIndex == b.ModifyIndex && a.Weights == b.Weights
+}
+
 func (e *Entry) inMaintenance() bool {
 	return slices.ContainsFunc(e.Checks, func(c *Check) bool {
 		return c.ID == NodeMaintenance || strings.HasPrefix(c.ID, ServiceMaintenancePrefix)
 	})
 }
 
-// WeightOf returns the weight of the first rule that matches an instance. The policy may be nil.
-func (p *TrafficPolicy) WeightOf(s *catalog.Service) (weight int, ok bool) {
+// Match returns the position of the first rule that matches an instance, or -1. The policy may
+// be nil.
+func (p *TrafficPolicy) Match(s *catalog.Service) int {
 	if p == nil {
-		return 0, false
+		return -1
 	}
-	for i := range p.Weights {
-		if r := &p.Weights[i]; r.matches(s) {
-			return r.Weight, true
-		}
-	}
-	return 0, false
+	return slices.IndexFunc(p.Weights, func(r WeightRule) bool { return r.matches(s) })
 }
 
 // matches compares names as the catalog does: only the instance ID is case-sensitive.

@@ -200,17 +200,15 @@ func compareService(name string, before *View, rec *Record) (old, now health.Row
 	service, after := fold(name), rec.View
 	oldTraffic, traffic := before.Health.Traffic(before.Catalog, service), after.Health.Traffic(after.Catalog, service)
 	for _, p := range affectedInstances(service, before, rec, oldTraffic != traffic) {
-		b, was := before.entry(service, p)
-		a, is := after.entry(service, p)
-		if was && is && b.Equal(&a) && oldTraffic == traffic {
+		b, was := before.entry(service, p, oldTraffic)
+		a, is := after.entry(service, p, traffic)
+		if was && is && b.Equal(&a) {
 			continue
 		}
 		if was {
-			oldTraffic.Apply(&b)
 			old.Entries = append(old.Entries, b)
 		}
 		if is {
-			traffic.Apply(&a)
 			now.Entries = append(now.Entries, a)
 		}
 	}
@@ -259,12 +257,14 @@ func affectedInstances(service string, before *View, rec *Record, all bool) []pl
 }
 
 // entry returns an instance with its checks, if it is one of a service.
-func (v *View) entry(service string, p place) (health.Entry, bool) {
+func (v *View) entry(service string, p place, traffic health.Traffic) (health.Entry, bool) {
 	s := v.Catalog.Instance(p.node, p.id)
 	if s == nil || fold(s.Name) != service {
 		return health.Entry{}, false
 	}
-	return v.Health.Entry(v.Catalog, s), true
+	e := v.Health.Entry(v.Catalog, s)
+	traffic.Apply(&e)
+	return e, true
 }
 
 // step returns the newest step before a view, or that made it, that is not above an index, with

@@ -211,6 +211,9 @@ func (t *tracer) step(rec *Record) {
 		if old, now, ok := rows[*catalog.Node](c); ok && old != nil && now != nil {
 			t.node(at, old, now)
 		}
+		if old, now, ok := rows[*health.TrafficPolicy](c); ok {
+			t.trafficPolicy(at, rec.View, old, now)
+		}
 	}
 	for _, i := range t.came {
 		t.absent[i] = true

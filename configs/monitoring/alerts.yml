@@ -110,6 +110,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has degraded gossip health; its host or network may be overloaded."
 
+      - alert: MusterServiceFailingOpen
+        expr: max by (job) (muster_traffic_failing_open) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A service has too few healthy instances, so its critical instances receive traffic.
+
       - alert: MusterEtcdQuotaNearlyFull
         expr: muster_etcd_store_bytes > 0.9 * muster_etcd_quota_bytes
         for: 5m

@@ -50,7 +50,8 @@ func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint6
 	}
 	all, changed := h.Service(c, &health.ServiceQuery{Service: s.Service, NodeMeta: s.NodeMeta}, w)
 	for _, entry := range all {
-		if s.takes(&entry) {
+		entry.FailOpen = false // a query has its own health rules, and fails over instead
+		if !entry.Drained() && s.takes(&entry) {
 			found.Entries = append(found.Entries, entry)
 		}
 	}
@@ -163,11 +164,14 @@ func (f *Found) Ordered(shuffle func(n int, swap func(i, j int))) []*health.Entr
 }
 
 // Candidate returns an instance that was found with its weight. One with critical checks was
-// found because the query ignores them, and counts like one without weights.
+// found because the query ignores them, and has weight 1 unless a traffic policy sets another.
 func Candidate(e *health.Entry) health.Candidate {
 	weight, ok := e.Weight(false)
 	if !ok {
 		weight = 1
+		if e.Reweighted {
+			weight = e.Service.Weights.Passing
+		}
 	}
 	return health.Candidate{Entry: e, Weight: weight}
 }

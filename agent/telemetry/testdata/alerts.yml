@@ -87,3 +87,16 @@ tests:
             exp_annotations: {summary: "a uses more than 90% of etcd.quota_bytes."}
       - eval_time: 15m
         alertname: MusterZooKeeperQuotaNearlyFull
+
+  - interval: 1m
+    input_series:
+      - {series: 'muster_traffic_failing_open{job="muster",instance="a"}', values: '0x5 1x10'}
+      - {series: 'muster_traffic_failing_open{job="muster",instance="b"}', values: '0x5 1x10'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MusterServiceFailingOpen
+      - eval_time: 10m
+        alertname: MusterServiceFailingOpen
+        exp_alerts:
+          - exp_labels: {job: muster, severity: critical}
+            exp_annotations: {summary: "A service has too few healthy instances, so its critical instances receive traffic."}

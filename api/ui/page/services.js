@@ -7,6 +7,7 @@ import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, matc
 import { link } from './route.js';
 import { count, short } from './words.js';
 import { Reasons } from './reasons.js';
+import { Share, Traffic, withShares } from './traffic.js';
 
 const order = { critical: 0, warning: 1, none: 2, passing: 3 };
 const shownAtOnce = 100;
@@ -67,7 +68,7 @@ function Service({ name }) {
   const [search, find] = useState('');
   const [most, more] = useState(shownAtOnce);
   const wanted = new URLSearchParams(window.location.hash.split('?')[1]).get('instance');
-  const entries = useMemo(() => (live.value || []).map((e) => ({ ...e, key: `${e.Node.Node}/${e.Service.ID}`, status: entryStatus(e) }))
+  const entries = useMemo(() => withShares(live.value || []).map((e) => ({ ...e, key: `${e.Node.Node}/${e.Service.ID}`, status: entryStatus(e) }))
     .sort((a, b) => order[a.status] - order[b.status] || byName(a.key, b.key)), [live.value]);
   const shown = entries.filter((e) => matches(search, e.key, e.Service.Address, ...(e.Service.Tags || [])));
   const isOpen = (e) => opened[e.key] ?? (wanted ? e.key === wanted : entries.length === 1);
@@ -76,11 +77,12 @@ function Service({ name }) {
       ${live.value && html`<p class="quiet">${entries.length === 0 ? 'No instances are registered.' : `${passing} of ${count(entries.length, 'instance')} passing`}</p>`}
     <//>
     <${Problem} error=${live.error} />
+    <${Traffic} service=${name} entries=${entries} />
     ${entries.length > 10 && html`<input class="narrow" placeholder="Filter by node, ID, address or tag" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
     <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((e) => html`<li key=${e.key}>
-      <button type="button" class="instance" aria-expanded=${isOpen(e)} onClick=${() => open({ ...opened, [e.key]: !isOpen(e) })}>
+      <button type="button" class="instance weighted" aria-expanded=${isOpen(e)} onClick=${() => open({ ...opened, [e.key]: !isOpen(e) })}>
         <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}</span>
-        <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code>
+        <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${e} />
       </button>
       ${isOpen(e) && html`<${Instance} entry=${e} index=${live.index} />`}
     </li>`)}</ul>

@@ -1,5 +1,5 @@
 // Package catalogcmd implements the commands that register and discover services: catalog, dns,
-// rtt, services and why.
+// rtt, services, traffic and why.
 package catalogcmd
 
 import "github.com/muster-sd/muster/cmd/muster/internal/cli"
@@ -11,6 +11,7 @@ func Commands() []*cli.Command {
 		dnsCommand(),
 		rttCommand(),
 		servicesCommand(),
+		trafficCommand(),
 		whyCommand(),
 	}
 }

@@ -86,7 +86,11 @@ type whyInstance struct {
 		Default, Configured whyVerdict
 		Remark              string
 	}
-	Passing    whyVerdict
+	Passing whyVerdict
+	Traffic *struct {
+		FailOpen bool
+		Text     string
+	}
 	Checks     []*whyCheck
 	Registered whyStep
 	Removal    []struct {
@@ -102,6 +106,8 @@ type whyInstance struct {
 		Checks          []*whyLocalCheck
 	}
 }
+
+func (in *whyInstance) failsOpen() bool { return in.Traffic != nil && in.Traffic.FailOpen }
 
 type whyVerdict struct {
 	Answered bool

@@ -92,6 +92,9 @@ func (r *whyReport) verdict() string {
 	default:
 		text = fmt.Sprintf("%s: %d of %d instances are available", what, some, all)
 	}
+	if slices.ContainsFunc(r.registered, (*whyInstance).failsOpen) {
+		text += ", but the service is FAILING OPEN"
+	}
 	if r.response.OnlyPassing {
 		text += "; agent " + cli.Printable(r.response.Agent) + " sets dns_config.only_passing"
 	}
@@ -115,6 +118,16 @@ func (r *whyReport) instance(in *whyInstance) {
 	failingChecks := in.DNS.Configured.Checks
 	if in.DNS.Configured.Answered {
 		failingChecks = in.Passing.Checks
+	}
+	if in.Traffic != nil {
+		r.field("Traffic", "%s.", cli.Printable(in.Traffic.Text))
+	}
+	if in.failsOpen() {
+		for _, c := range in.Checks {
+			if c.Status != "passing" {
+				failingChecks = append(failingChecks, c.CheckID)
+			}
+		}
 	}
 	for _, id := range failingChecks {
 		for _, c := range in.Checks {
@@ -153,7 +166,7 @@ func (r *whyReport) answered(in *whyInstance) {
 	switch {
 	case v.Weight == 0:
 		r.field("Note", "its weight is 0: it is listed last and has weight 0 in SRV records.")
-	case len(in.Passing.Checks) == 0 && v.Weight > 1:
+	case len(in.Passing.Checks) == 0 && v.Weight > 1 && in.Traffic == nil:
 		r.field("Note", "its weight is %d.", v.Weight)
 	}
 	switch {

@@ -22,7 +22,7 @@ func etcdListCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "ls",
 		Summary:   "List etcd keys",
-		Arguments: "[PREFIX]",
+		Arguments: "[ETCD_PREFIX]",
 		MaxArgs:   1,
 		Details:   "The token needs read permission on the whole prefix. Unprintable bytes are escaped.",
 		Examples:  []cli.Example{{Description: "List keys with their sizes and leases", Line: "muster etcd ls -detailed /service/"}},
@@ -56,7 +56,7 @@ func etcdGetCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "get",
 		Summary:   "Print the value of an etcd key",
-		Arguments: "KEY",
+		Arguments: "ETCD_KEY",
 		MinArgs:   1,
 		MaxArgs:   1,
 		Details:   "Unprintable bytes are escaped unless -raw is given.",

@@ -48,7 +48,7 @@ func zooKeeperListCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "ls",
 		Summary:   "List the children of a znode",
-		Arguments: "[PATH]",
+		Arguments: "[ZNODE]",
 		MaxArgs:   1,
 		Details:   "The default path is /. Children that the token may not read are omitted.",
 		Examples:  []cli.Example{{Description: "Show which sessions compete for a lock", Line: "muster zookeeper ls -detailed /locks/billing"}},
@@ -85,7 +85,7 @@ func zooKeeperGetCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "get",
 		Summary:   "Print the data of a znode",
-		Arguments: "PATH",
+		Arguments: "ZNODE",
 		MinArgs:   1,
 		MaxArgs:   1,
 		Details: `Unprintable bytes are escaped unless -raw is given. A znode whose ACL does not let

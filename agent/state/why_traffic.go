@@ -1,0 +1,33 @@
+package state
+
+import (
+	"cmp"
+	"strconv"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+)
+
+// trafficPolicy records a policy change for the instances whose weight it changed in v.
+func (t *tracer) trafficPolicy(at Step, v *View, old, now *health.TrafficPolicy) {
+	if fold(cmp.Or(now, old).Service) != t.name {
+		return
+	}
+	for i := range t.reasons {
+		s := v.Catalog.Instance(t.reasons[i].Service.Node, t.reasons[i].Service.ID)
+		if s == nil || fold(s.Name) != t.name {
+			continue
+		}
+		if before, after := policyWeight(old, s), policyWeight(now, s); before != after {
+			t.note(i, InstanceChange{Step: at, Kind: ChangeModified, Fields: []FieldChange{{Field: "traffic policy weight", Before: before, After: after}}})
+		}
+	}
+}
+
+// policyWeight returns the weight that p gives an instance, or "" if it gives none.
+func policyWeight(p *health.TrafficPolicy, s *catalog.Service) string {
+	if i := p.Match(s); i >= 0 {
+		return strconv.Itoa(p.Weights[i].Weight)
+	}
+	return ""
+}

@@ -1,0 +1,120 @@
+// Weights and shares of instances, and the editor for a service's traffic policy.
+
+import { change, name as escape } from './agent.js';
+import { useDraft, useDrafts } from './drafts.js';
+import { html, useState } from './html.js';
+import { moment, useLive } from './live.js';
+import { Problem, confirm, useWork } from './parts.js';
+import { useDenied } from './rights.js';
+import { count } from './words.js';
+
+const selectors = [['Tag', 'Tag'], ['Node', 'Node'], ['ServiceID', 'Instance ID']];
+
+// weightOf mirrors health.Entry.Weight. It returns null for an instance that DNS excludes.
+function weightOf({ Service: { Weights: w }, Checks, Drained, FailOpen }) {
+  const { Passing, Warning } = w.Passing || w.Warning ? w : { Passing: 1, Warning: 1 };
+  const failing = Checks.map((c) => c.Status).filter((status) => status !== 'passing');
+  if (Drained) return null;
+  if (failing.includes('critical')) return FailOpen ? Passing : null;
+  if (failing.some((status) => status !== 'warning')) return 1;
+  return failing.length > 0 ? Warning : Passing;
+}
+
+// withShares adds the current weight and the share of traffic to each entry.
+export function withShares(entries) {
+  const weights = entries.map(weightOf);
+  const available = weights.filter((w) => w !== null);
+  const total = available.reduce((sum, w) => sum + w, 0);
+  const share = (w) => (w === null ? 0 : total ? w / total : 1 / available.length);
+  return entries.map((e, i) => ({ ...e, weight: weights[i], share: share(weights[i]) }));
+}
+
+export const Share = ({ of: e }) => html`<span class="share">
+  <span class="quiet">${e.Drained ? 'drained' : e.weight !== null && `weight ${e.weight}`}</span>${' '}
+  <b>${e.share.toLocaleString('en', { style: 'percent', maximumSignificantDigits: 3 })}<span class="unseen"> of traffic</span></b>
+</span>`;
+
+const sameName = (a, b) => a.toLowerCase() === b.toLowerCase();
+
+// ruleOf returns the position of the first rule that matches an entry, or -1.
+const ruleOf = (rules, { Node, Service: s }) => rules.findIndex((r) => (!r.ServiceID || r.ServiceID === s.ID)
+  && (!r.Node || sameName(r.Node, Node.Node)) && (!r.Tag || (s.Tags || []).some((tag) => sameName(tag, r.Tag))));
+
+function describe(policy) {
+  const parts = (policy?.Weights || []).map((r) => {
+    const target = [r.ServiceID, r.Tag && `tag ${r.Tag}`, r.Node && `on ${r.Node}`].filter(Boolean).join(' ') || 'all others';
+    return `${target}: ${r.Weight ? `weight ${r.Weight}` : 'drained'}`;
+  });
+  if (policy?.MinHealthyPercent) parts.push(`fails open below ${policy.MinHealthyPercent}% healthy`);
+  return parts.join('; ') || 'none';
+}
+
+// Traffic shows the policy of a service. entries are its instances.
+export function Traffic({ service, entries }) {
+  const path = `/v1/traffic/${escape(service)}`;
+  const { value: policy, error } = useLive(!moment.at && path);
+  const denied = useDenied('service', service);
+  const [editing, edit] = useState(useDrafts()(path));
+  return html`${entries.some((e) => e.FailOpen) && html`<p class="problem" role="status">Failing open: too few instances are healthy, so critical instances receive traffic too.</p>`}
+    ${error && html`<p class="quiet">Cannot read the traffic policy: ${error.message}</p>`}
+    ${policy !== undefined && (editing ? html`<${Editor} path=${path} policy=${policy} entries=${entries} onEnd=${() => edit(false)} />` : html`<div class="traffic">
+      <span class="quiet">Traffic policy: ${describe(policy)}. ${denied}</span>
+      ${!denied && html`<button type="button" onClick=${() => edit(true)}>Edit weights</button>`}
+    </div>`)}`;
+}
+
+// Editor saves a policy only if it has not changed since editing began.
+function Editor({ path, policy, entries, onEnd }) {
+  const index = policy?.ModifyIndex || 0;
+  const [draft, write, forget, giveUp] = useDraft(path, { index, rules: policy?.Weights || [], percent: policy?.MinHealthyPercent || 0 });
+  const [run, busy, error] = useWork();
+  const { rules } = draft;
+  const matched = entries.map((e) => ruleOf(rules, e));
+  const conflict = !busy && index !== draft.index;
+  const add = (rule) => write({ rules: [rule, ...rules] });
+  const addInstance = ({ target }) => {
+    const e = entries.find(({ key }) => key === target.value);
+    target.value = '';
+    if (e) add({ Node: e.Node.Node, ServiceID: e.Service.ID, Weight: e.Service.Weights.Passing || 1 });
+  };
+  const save = async (event) => {
+    event.preventDefault();
+    const body = { Weights: rules.map((r) => ({ ...r, Weight: Number(r.Weight) })), MinHealthyPercent: Number(draft.percent) };
+    const drainsAll = entries.length > 0 && matched.every((i) => body.Weights[i]?.Weight === 0);
+    if (drainsAll && !await confirm({ title: 'Drain all instances?', text: ['Service discovery will return no instance of this service.'], button: 'Drain all' })) return;
+    run(async () => {
+      const target = `${path}?cas=${draft.index}`;
+      const saved = await (rules.length || body.MinHealthyPercent ? change('PUT', target, body) : change('DELETE', target));
+      if (!saved) throw new Error('Not saved: the policy was modified while you were editing it.');
+      forget();
+      onEnd();
+    });
+  };
+  return html`<form class="policy" aria-label="Traffic policy" onSubmit=${save}>
+    <p class="quiet">The first matching rule sets an instance's weight. Weight 0 drains it. HAProxy needs multiples of 256.</p>
+    ${conflict && html`<div class="problem" role="alert"><p>The policy was modified while you were editing it. It is now: ${describe(policy)}.</p>
+      <button type="button" onClick=${() => write({ index })}>Keep my version</button></div>`}
+    <div class="inline">
+      <button type="button" onClick=${() => add({ Weight: '' })}>Add rule</button>
+      <select aria-label="Add a rule for an instance" onChange=${addInstance}><option value="">Add for an instance…</option>
+        ${entries.map((e) => html`<option key=${e.key} value=${e.key}>${e.Service.ID} on ${e.Node.Node}</option>`)}</select>
+    </div>
+    ${rules.map((_, i) => html`<${Rule} rules=${rules} at=${i} matches=${matched.filter((m) => m === i).length} onChange=${(next) => write({ rules: next })} />`)}
+    <div class="inline"><label>Fail open below this percentage of healthy instances (0: never)
+      <input name="MinHealthyPercent" type="number" required min="0" max="100" value=${draft.percent} onInput=${(e) => write({ percent: e.target.value })} /></label></div>
+    <${Problem} error=${error} />
+    <div class="buttons"><button class="primary" disabled=${busy || conflict}>Save</button><button type="button" onClick=${async () => await giveUp() && onEnd()}>Cancel</button></div>
+  </form>`;
+}
+
+function Rule({ rules, at, matches, onChange }) {
+  const rule = rules[at];
+  const field = (name) => ({ name, value: rule[name] ?? '', onInput: (e) => onChange(rules.with(at, { ...rule, [name]: e.target.value })) });
+  return html`<div class="inline rule" role="group" aria-label=${`Rule ${at + 1}`}>
+    ${selectors.map(([name, label]) => html`<label key=${name}>${label} <input placeholder="any" spellcheck=${false} autocapitalize="off" ...${field(name)} /></label>`)}
+    <label>Weight <input type="number" required min="0" max="65535" ...${field('Weight')} /></label>
+    <button type="button" disabled=${at === 0} onClick=${() => onChange(rules.toSpliced(at - 1, 2, rule, rules[at - 1]))}>Up</button>
+    <button type="button" onClick=${() => onChange(rules.toSpliced(at, 1))}>Remove</button>
+    <span class="quiet">${count(matches, 'instance')}</span>
+  </div>`;
+}

@@ -1,0 +1,194 @@
+package catalogcmd
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health"
+)
+
+func trafficCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "traffic",
+		Summary: "Set weights, drain instances and configure fail-open",
+		Details: "A traffic policy overrides the weights of a service's instances without changing their\nregistrations.",
+		Children: []*cli.Command{
+			{
+				Name:      "delete",
+				Summary:   "Delete the traffic policy of a service",
+				Arguments: "SERVICE",
+				MinArgs:   1,
+				MaxArgs:   1,
+				Details:   "All instances, including drained ones, return to their registered weights.",
+				Examples:  []cli.Example{{Description: "Delete a policy", Line: "muster traffic delete web"}},
+				New:       func() cli.Runner { return &trafficDeleteRunner{} },
+			},
+			{
+				Name:     "list",
+				Summary:  "List the traffic policies",
+				Details:  "The table also shows which services are failing open.",
+				Examples: []cli.Example{{Description: "List all policies", Line: "muster traffic list"}},
+				New:      func() cli.Runner { return &trafficListRunner{} },
+			},
+			trafficSetCommand(),
+			{
+				Name:      "show",
+				Summary:   "Show a service's traffic policy and each instance's share of traffic",
+				Arguments: "SERVICE",
+				MinArgs:   1,
+				MaxArgs:   1,
+				Details: `Shares are computed from the current weights, as DNS uses them by default. The JSON
+format prints only the policy, which "traffic set" accepts.`,
+				Examples: []cli.Example{{Description: "Show the weights and shares", Line: "muster traffic show web"}},
+				New:      func() cli.Runner { return &trafficShowRunner{} },
+			},
+			trafficUnsetCommand(),
+		},
+	}
+}
+
+type trafficDeleteRunner struct{ trafficClient }
+
+func (r *trafficDeleteRunner) Run(streams cli.Streams, args []string) error {
+	if _, err := r.write(http.MethodDelete, args[0], url.Values{}, nil); err != nil {
+		return err
+	}
+	fmt.Fprintf(streams.Out, "Deleted the traffic policy of %s.\n", cli.Printable(args[0]))
+	return nil
+}
+
+type trafficShowRunner struct {
+	trafficClient
+	format cli.Format
+}
+
+func (r *trafficShowRunner) Define(flags *flag.FlagSet) {
+	r.trafficClient.Define(flags)
+	r.format.Define(flags)
+}
+
+func (r *trafficShowRunner) Run(streams cli.Streams, args []string) error {
+	if r.format != cli.FormatJSON {
+		return r.show(streams, args[0])
+	}
+	policy, err := r.policy(args[0])
+	if err != nil {
+		return err
+	}
+	return cli.PrintJSON(streams.Out, policy)
+}
+
+type trafficListRunner struct{ trafficShowRunner }
+
+func (r *trafficListRunner) Run(streams cli.Streams, _ []string) error {
+	var policies []health.TrafficPolicy
+	if err := r.get("/v1/traffic", &policies); err != nil {
+		return fmt.Errorf("cannot list the traffic policies: %w", err)
+	}
+	if r.format == cli.FormatJSON {
+		return cli.PrintJSON(streams.Out, policies)
+	}
+	rows := [][]string{{"Service", "Rules", "MinHealthyPercent", "FailingOpen"}}
+	for _, p := range policies {
+		entries, err := r.instances(p.Service)
+		if err != nil {
+			return err
+		}
+		rows = append(rows, []string{cli.Printable(p.Service), strconv.Itoa(len(p.Weights)), strconv.Itoa(p.MinHealthyPercent), strconv.FormatBool(failingOpen(entries))})
+	}
+	cli.PrintTable(streams.Out, rows, cli.TableGap)
+	return nil
+}
+
+func failingOpen(entries []health.Entry) bool {
+	return slices.ContainsFunc(entries, func(e health.Entry) bool { return e.FailOpen })
+}
+
+// show prints the policy of a service and its effect.
+func (c *trafficClient) show(streams cli.Streams, service string) error {
+	policy, err := c.policy(service)
+	if err != nil {
+		return err
+	}
+	entries, err := c.instances(service)
+	if err != nil {
+		return err
+	}
+	printPolicy(streams.Out, policy, entries)
+	if len(entries) == 0 {
+		fmt.Fprintf(streams.Err, "Warning: %s has no instances, or ACLs hide them.\n", cli.Printable(service))
+	} else if !printShares(streams.Out, entries) {
+		fmt.Fprintf(streams.Err, "Warning: no instance of %s receives traffic.\n", cli.Printable(service))
+	}
+	return nil
+}
+
+func printPolicy(out io.Writer, p *health.TrafficPolicy, entries []health.Entry) {
+	matches := make([]int, len(p.Weights))
+	for _, e := range entries {
+		if i := p.Match(e.Service); i >= 0 {
+			matches[i]++
+		}
+	}
+	rows := [][]string{{"Rule", "Weight", "Instances"}}
+	for i, r := range p.Weights {
+		rows = append(rows, []string{cli.Printable(selectorText(r)), strconv.Itoa(r.Weight), strconv.Itoa(matches[i])})
+	}
+	if len(p.Weights) == 0 {
+		fmt.Fprintln(out, "No rules: instances have their registered weights.")
+	} else {
+		cli.PrintTable(out, rows, cli.TableGap)
+	}
+	switch {
+	case failingOpen(entries):
+		fmt.Fprintf(out, "\nFAILING OPEN: fewer than %d%% of the instances are healthy.\n", p.MinHealthyPercent)
+	case p.MinHealthyPercent > 0:
+		fmt.Fprintf(out, "\nFails open if fewer than %d%% of the instances are healthy.\n", p.MinHealthyPercent)
+	}
+}
+
+// selectorText returns the flags that select a rule.
+func selectorText(r health.WeightRule) string {
+	var flags []string
+	for _, s := range [][2]string{{"-tag=", r.Tag}, {"-node=", r.Node}, {"-id=", r.ServiceID}} {
+		if s[1] != "" {
+			flags = append(flags, s[0]+s[1])
+		}
+	}
+	if flags == nil {
+		return "-all"
+	}
+	return strings.Join(flags, " ")
+}
+
+// printShares prints the instances, and reports whether any receives traffic.
+func printShares(out io.Writer, entries []health.Entry) bool {
+	total, available := 0, 0
+	for _, e := range entries {
+		if weight, ok := e.Weight(false); ok {
+			total, available = total+weight, available+1
+		}
+	}
+	rows := [][]string{{"Node", "ID", "Status", "Weight", "Share"}}
+	for _, e := range entries {
+		weight, ok := e.Weight(false)
+		share := fmt.Sprintf("%.1f%%", 100*float64(weight)/float64(max(total, 1)))
+		switch {
+		case e.Drained():
+			share = "drained"
+		case ok && total == 0: // instances of weight zero are the last resort
+			share = fmt.Sprintf("%.1f%%", 100/float64(available))
+		}
+		rows = append(rows, []string{cli.Printable(e.Service.Node), cli.Printable(e.Service.ID), string(e.Worst()), strconv.Itoa(weight), share})
+	}
+	fmt.Fprintln(out)
+	cli.PrintTable(out, rows, cli.TableGap)
+	return available > 0
+}

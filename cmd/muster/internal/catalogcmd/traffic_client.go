@@ -1,0 +1,126 @@
+package catalogcmd
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health"
+)
+
+// maxPolicyAttempts limits the retries of an edit. Each conflict means that another writer
+// succeeded, so this many concurrent commands all complete.
+const maxPolicyAttempts = 256
+
+// trafficClient calls the traffic endpoints, which the client library lacks.
+type trafficClient struct{ connection cli.Connection }
+
+func (c *trafficClient) Define(flags *flag.FlagSet) {
+	c.connection.Define(flags)
+	c.connection.DefineServer(flags)
+}
+
+func (c *trafficClient) get(path string, result any) error {
+	body, err := c.connection.Open(context.Background(), path, url.Values{})
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	return json.NewDecoder(body).Decode(result)
+}
+
+// policy returns the policy of a service, or an empty one.
+func (c *trafficClient) policy(service string) (*health.TrafficPolicy, error) {
+	p := &health.TrafficPolicy{Service: service, Weights: []health.WeightRule{}}
+	if err := c.get("/v1/traffic/"+url.PathEscape(service), p); err != nil && !errors.Is(err, api.StatusError{Code: http.StatusNotFound}) {
+		return nil, fmt.Errorf("cannot read the traffic policy of %q: %w", service, err)
+	}
+	return p, nil
+}
+
+// instances returns the entries of a service, with the fields that determine their weights.
+func (c *trafficClient) instances(service string) ([]health.Entry, error) {
+	var found []struct {
+		api.ServiceEntry
+		Drained, FailOpen bool
+	}
+	if err := c.get("/v1/health/service/"+url.PathEscape(service), &found); err != nil {
+		return nil, fmt.Errorf("cannot read the instances of %q: %w", service, err)
+	}
+	entries := make([]health.Entry, len(found))
+	for i, f := range found {
+		s := &catalog.Service{Node: f.Node.Node, ID: f.Service.ID, Tags: f.Service.Tags, Weights: catalog.Weights(f.Service.Weights)}
+		entries[i] = health.Entry{Service: s, Reweighted: f.Drained, FailOpen: f.FailOpen}
+		for _, check := range f.Checks {
+			entries[i].Checks = append(entries[i].Checks, &health.Check{Status: health.Status(check.Status)})
+		}
+	}
+	return entries, nil
+}
+
+// edit changes a policy with check-and-set, and deletes it if nothing remains.
+func (c *trafficClient) edit(service string, change func(*health.TrafficPolicy) error) error {
+	for range maxPolicyAttempts {
+		p, err := c.policy(service)
+		if err != nil {
+			return err
+		}
+		if err := change(p); err != nil {
+			return err
+		}
+		body, err := json.Marshal(p)
+		if err != nil {
+			return err
+		}
+		method := http.MethodPut
+		if len(p.Weights) == 0 && p.MinHealthyPercent == 0 {
+			method, body = http.MethodDelete, nil
+		}
+		if ok, err := c.write(method, service, url.Values{"cas": {strconv.FormatUint(p.ModifyIndex, 10)}}, body); ok || err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("cannot change the traffic policy of %q: %d attempts conflicted with other writers", service, maxPolicyAttempts)
+}
+
+// write sends a PUT or DELETE request, and reports whether its condition held.
+func (c *trafficClient) write(method, service string, parameters url.Values, body []byte) (ok bool, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("cannot change the traffic policy of %q: %w", service, err)
+		}
+	}()
+	config, err := c.connection.Config()
+	if err != nil {
+		return false, err
+	}
+	request, err := c.connection.NewRequest(context.Background(), config, method, "/v1/traffic/"+url.PathEscape(service), parameters, bytes.NewReader(body))
+	if err != nil {
+		return false, err
+	}
+	response, err := config.HttpClient.Do(request)
+	if err != nil {
+		return false, err
+	}
+	defer response.Body.Close()
+	text, err := cli.ReadLimited(response.Body, cli.MaxData)
+	if err != nil {
+		return false, err
+	}
+	if response.StatusCode != http.StatusOK {
+		return false, api.StatusError{Code: response.StatusCode, Body: strings.TrimSpace(string(text))}
+	}
+	err = json.Unmarshal(text, &ok)
+	return ok, err
+}

@@ -1,0 +1,204 @@
+package catalogcmd
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health"
+)
+
+func trafficSetCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "set",
+		Summary:   "Set a weight or the fail-open threshold of a service",
+		Arguments: "SERVICE [DATA]",
+		MinArgs:   1,
+		MaxArgs:   2,
+		Details: `Adds or changes the rule for the selected instances, and keeps the other rules. The
+first matching rule applies. New rules are placed in this order: drains, rules by ID, by
+node, by tag, and -all.
+
+DATA instead replaces the whole policy. It is JSON, @FILE, or - for standard input.
+
+HAProxy divides weights by 256 and rounds up, so give it multiples of 256.`,
+		Examples: []cli.Example{
+			{Description: "Set the default weight", Line: "muster traffic set -all -weight=95 web"},
+			{Description: "Set the weight of each canary instance", Line: "muster traffic set -tag=canary -weight=5 web"},
+			{Description: "Drain one instance", Line: "muster traffic set -node=app-1 -id=web-1 -weight=0 web"},
+			{Description: "Ignore checks when most instances fail them", Line: "muster traffic set -min-healthy-percent=50 web"},
+			{Description: "Replace the policy", Line: "muster traffic set web @policy.json"},
+		},
+		New: func() cli.Runner { return &trafficSetRunner{} },
+	}
+}
+
+func trafficUnsetCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "unset",
+		Summary:   "Remove a rule from the traffic policy of a service",
+		Arguments: "SERVICE",
+		MinArgs:   1,
+		MaxArgs:   1,
+		Details:   `The selectors must equal those of the rule, as "traffic show" prints them.`,
+		Examples:  []cli.Example{{Description: "End a drain", Line: "muster traffic unset -node=app-1 -id=web-1 web"}},
+		New:       func() cli.Runner { return &trafficUnsetRunner{} },
+	}
+}
+
+// ruleSelector holds the flags that identify a rule.
+type ruleSelector struct {
+	trafficClient
+	rule health.WeightRule
+	all  bool
+}
+
+func (s *ruleSelector) Define(flags *flag.FlagSet) {
+	s.trafficClient.Define(flags)
+	flags.Func("tag", "Select instances with this `tag`.", nonEmpty(&s.rule.Tag))
+	flags.Func("node", "Select instances on the node with this `name`.", nonEmpty(&s.rule.Node))
+	flags.Func("id", "Select instances with this `ID`.", nonEmpty(&s.rule.ServiceID))
+	flags.BoolVar(&s.all, "all", false, "Select the instances that no other rule matches.")
+}
+
+// nonEmpty rejects an empty selector, so that an unset shell variable cannot widen a drain.
+func nonEmpty(to *string) func(string) error {
+	return func(text string) error {
+		if text == "" || *to != "" {
+			return errors.New("must be given once, and not be empty")
+		}
+		*to = text
+		return nil
+	}
+}
+
+func (s *ruleSelector) check() error {
+	if s.all == (s.rule != health.WeightRule{}) {
+		return errors.New("select instances either with -tag, -node and -id, or with -all")
+	}
+	return nil
+}
+
+// find returns the position of the selected rule, or -1.
+func (s *ruleSelector) find(rules []health.WeightRule) int {
+	return slices.IndexFunc(rules, func(r health.WeightRule) bool {
+		return strings.EqualFold(r.Tag, s.rule.Tag) && strings.EqualFold(r.Node, s.rule.Node) && r.ServiceID == s.rule.ServiceID
+	})
+}
+
+type trafficSetRunner struct {
+	ruleSelector
+	weight, minHealthy *int
+}
+
+func (r *trafficSetRunner) Define(flags *flag.FlagSet) {
+	r.ruleSelector.Define(flags)
+	flags.Func("weight", "The `weight` of each selected instance, from 0 to 65535. 0 drains it.", boundedInt(&r.weight, catalog.MaxWeight))
+	flags.Func("min-healthy-percent", "Fail open below this `percentage` of healthy instances. 0 disables that.", boundedInt(&r.minHealthy, 100))
+}
+
+func boundedInt(to **int, limit int) func(string) error {
+	return func(text string) error {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 0 || n > limit {
+			return fmt.Errorf("must be an integer from 0 to %d", limit)
+		}
+		*to = &n
+		return nil
+	}
+}
+
+func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
+	var err error
+	switch hasData := len(args) == 2; {
+	case hasData && len(args[1]) > 1 && args[1][0] == '-':
+		return fmt.Errorf("the flag %q must come before the service name", args[1])
+	case r.weight == nil && (r.all || r.rule != health.WeightRule{}):
+		return errors.New("-tag, -node, -id and -all require -weight")
+	case hasData == (r.weight != nil || r.minHealthy != nil):
+		return errors.New("specify either DATA, or at least one of -weight and -min-healthy-percent")
+	case r.weight != nil && r.check() != nil:
+		return r.check()
+	case hasData:
+		err = r.replace(streams, args[0], args[1])
+	default:
+		err = r.edit(args[0], r.change)
+	}
+	if err != nil {
+		return err
+	}
+	return r.show(streams, args[0])
+}
+
+func (r *trafficSetRunner) replace(streams cli.Streams, service, argument string) error {
+	body, err := cli.ReadData(argument, streams.In)
+	if err == nil {
+		_, err = r.write(http.MethodPut, service, url.Values{}, body)
+	}
+	return err
+}
+
+func (r *trafficSetRunner) change(p *health.TrafficPolicy) error {
+	if r.minHealthy != nil {
+		p.MinHealthyPercent = *r.minHealthy
+	}
+	if r.weight == nil {
+		return nil
+	}
+	rule := r.rule
+	rule.Weight = *r.weight
+	if i := r.find(p.Weights); i >= 0 {
+		if precedence(p.Weights[i]) == precedence(rule) {
+			p.Weights[i] = rule
+			return nil
+		}
+		p.Weights = slices.Delete(p.Weights, i, i+1)
+	}
+	at := 0
+	for at < len(p.Weights) && precedence(p.Weights[at]) >= precedence(rule) {
+		at++
+	}
+	p.Weights = slices.Insert(p.Weights, at, rule)
+	return nil
+}
+
+// precedence ranks a rule, so that a broader one does not shadow it.
+func precedence(r health.WeightRule) int {
+	rank := 0
+	for bit, selector := range []string{r.Tag, r.Node, r.ServiceID} {
+		if selector != "" {
+			rank |= 1 << bit
+		}
+	}
+	if rank > 0 && r.Weight == 0 {
+		rank |= 1 << 3
+	}
+	return rank
+}
+
+type trafficUnsetRunner struct{ ruleSelector }
+
+func (r *trafficUnsetRunner) Run(streams cli.Streams, args []string) error {
+	if err := r.check(); err != nil {
+		return err
+	}
+	err := r.edit(args[0], func(p *health.TrafficPolicy) error {
+		i := r.find(p.Weights)
+		if i < 0 {
+			return fmt.Errorf("the traffic policy of %q has no rule for %s", args[0], selectorText(r.rule))
+		}
+		p.Weights = slices.Delete(p.Weights, i, i+1)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.show(streams, args[0])
+}
