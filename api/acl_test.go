@@ -209,7 +209,7 @@ func TestExplain(t *testing.T) {
 		"resource=service&name=db&access=write":              `{"Allowed":true,"Access":"write","Resource":"service","Name":"db","Token":"` + id + `","Default":"deny","By":{"Policy":"service identity db","Role":"","Rule":"service \"db\" { policy = \"write\" }"}}`,
 		"resource=operator&access=read&accessor=" + id:       `{"Allowed":false,"Access":"read","Resource":"operator","Token":"` + id + `","Default":"deny","By":null}`,
 		"resource=key&name=x&access=read&accessor=" + someID: `Permission denied: token with AccessorID '` + id + `' lacks permission 'acl:read'`,
-		"resource=keys&name=x&access=read":                   `Invalid value for resource: "keys". It must be one of acl, agent, event, key, keyring, mesh, node, operator, peering, query, service, session`,
+		"resource=keys&name=x&access=read":                   `Invalid value for resource: "keys". It must be one of acl, agent, event, key, keyring, mesh, node, operator, peering, query, service, session, etcd_key, znode`,
 		"resource=node&name=x&access=list":                   `Invalid value for access: "list". It must be read or write, or list for keys`,
 		"resource=node&name=x":                               `Invalid value for access: "". It must be read or write, or list for keys`,
 		"resource=node&access=read":                          `Missing value for name: rules for node require a name`,
