@@ -173,6 +173,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		writeText(w, http.StatusNotFound, textUnknownPath)
 	}
+	linger(w, r)
 }
 
 // match returns the line of the table for a path, and what the path's variable
