@@ -3,6 +3,7 @@ package recursor
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"strings"
 	"sync"
@@ -132,16 +133,27 @@ func TestTruncatedAnswersAreFetchedByTCP(t *testing.T) {
 	}
 }
 
-// What is in the cache gets older, is asked for anew, and is given out again while no
-// server answers.
+// awaitFlights waits for the queries that continue after their callers got a cached answer.
+func awaitFlights(c *Client) {
+	c.mu.Lock()
+	flights := maps.Clone(c.flights)
+	c.mu.Unlock()
+	for _, f := range flights {
+		<-f.done
+	}
+}
+
+// A cached answer ages, is refreshed, and is served past its TTL while no server responds.
 func TestCache(t *testing.T) {
 	u := serve(t, reply(dns.RcodeSuccess, address))
-	r, clock := client(t, 100*time.Millisecond, u)
+	r, clock := client(t, time.Second, u)
 	step := func(name string, wait time.Duration, asked int32, want string) {
 		t.Helper()
+		awaitFlights(r)
 		clock.advance(wait)
 		before := u.asked.Load()
 		got := said(r.Ask(t.Context(), about("www.example.com."), false))
+		awaitFlights(r)
 		if got != want || (u.asked.Load() > before) != (asked > 0) {
 			t.Errorf("%s: got %s, want %s; %d questions", name, got, want, u.asked.Load()-before)
 		}
