@@ -37,6 +37,8 @@ const (
 	Probe       byte = 0xF0 // liveness; the reply says whether a leader is known
 	FireEvent   byte = 0xF1 // a user event, as JSON
 	Datacenters byte = 0xF2 // the known datacenters, nearest first
+	Coordinates byte = 0xF4 // the WAN coordinates of all servers
+	Keyring     byte = 0xF5 // a keyring operation, encrypted with a gossip key
 )
 
 // firstCall is the lowest of these numbers.
