@@ -42,14 +42,13 @@ func byCoordinates(serve handler) handler {
 	}
 }
 
-// coordinateDatacenters lists where the servers stand, by datacenter. Those that have not
-// measured anything stand at the origin.
+// coordinateDatacenters lists the WAN coordinates of the servers, by datacenter.
 func coordinateDatacenters(c *call) (any, error) {
 	reader, err := c.viewer()
 	if err != nil {
 		return nil, err
 	}
-	known, _, err := read[[]*catalog.Coordinate](c, mvcc.ReadOptions{Token: c.token(), Mode: mvcc.Stale}, &catalog.Coordinates{})
+	known, err := c.serverCoordinates()
 	if err != nil {
 		return nil, err
 	}
@@ -57,19 +56,33 @@ func coordinateDatacenters(c *call) (any, error) {
 		Datacenter, AreaID string
 		Coordinates        []nodeCoordinate
 	}
-	out := area{c.h.Config.Datacenter, "wan", []nodeCoordinate{}}
-	for _, m := range c.h.Agent.MembersWAN() {
-		name := strings.TrimSuffix(m.Name, "."+m.Tags["dc"])
-		if !reader.sees(acl.Node, name) {
-			continue
+	out := make([]area, len(known))
+	for i, dc := range known {
+		out[i] = area{dc.Datacenter, "wan", []nodeCoordinate{}}
+		for _, at := range dc.Servers {
+			if reader.sees(acl.Node, at.Node) {
+				out[i].Coordinates = append(out[i].Coordinates, newNodeCoordinate(&at))
+			}
 		}
-		at := nodeCoordinate{Node: name, Coord: originCoordinate()}
-		if i := slices.IndexFunc(known, func(k *catalog.Coordinate) bool { return k.Node == name }); i >= 0 {
-			at = newNodeCoordinate(known[i])
-		}
-		out.Coordinates = append(out.Coordinates, at)
 	}
-	return []area{out}, nil
+	return out, nil
+}
+
+// serverCoordinates falls back to the LAN coordinates of the local servers if there is no [Federation].
+func (c *call) serverCoordinates() ([]DatacenterCoordinates, error) {
+	if c.h.Federation != nil {
+		return c.h.Federation.Coordinates(c.r.Context())
+	}
+	known, _, err := read[[]*catalog.Coordinate](c, mvcc.ReadOptions{Token: c.token(), Mode: mvcc.Stale}, &catalog.Coordinates{})
+	local, origin := DatacenterCoordinates{Datacenter: c.h.Config.Datacenter}, originCoordinate()
+	for _, m := range c.h.Agent.MembersWAN() {
+		at := catalog.Coordinate{Node: strings.TrimSuffix(m.Name, "."+m.Tags["dc"]), Error: origin.Error, Height: origin.Height}
+		if i := slices.IndexFunc(known, func(k *catalog.Coordinate) bool { return k.Node == at.Node }); i >= 0 {
+			at = *known[i]
+		}
+		local.Servers = append(local.Servers, at)
+	}
+	return []DatacenterCoordinates{local}, err
 }
 
 // originCoordinate is where an agent stands that has measured no round trip: the origin,

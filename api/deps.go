@@ -29,6 +29,8 @@ type Deps struct {
 	Events    Events
 	// MigrationStatus decodes the result of a migration command. It is optional too.
 	MigrationStatus func(health.Result) (*migration.Status, error)
+	// Federation may be nil: the keyring and the coordinates then cover only this datacenter.
+	Federation Federation
 	// Access and Tokens are nil if access control is off: everybody may then do everything.
 	Access Access
 	Tokens Tokens

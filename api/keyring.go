@@ -50,8 +50,7 @@ func byKeyring(serve handler) handler {
 	}
 }
 
-// keyPool counts the gossip keys of a pool: of all members of the datacenter, or of its
-// servers, which are those that other datacenters would gossip with.
+// keyPool counts the gossip keys of a pool: the members of one datacenter, or the servers of all.
 type keyPool struct {
 	WAN         bool
 	Datacenter  string
@@ -60,6 +59,8 @@ type keyPool struct {
 	Keys        map[string]int
 	PrimaryKeys map[string]int
 	NumNodes    int
+
+	failures []string
 }
 
 // name is what errors call the pool.
@@ -85,10 +86,7 @@ func listKeyring(c *call) (any, error) {
 			return nil, badRequest("Error parsing local-only: %v", err)
 		}
 	}
-	if local {
-		return c.keyPools([]KeyHolder{c.h.Keyring.Keys()})
-	}
-	return c.keyPools(c.h.Keyring.ChangeKeys(c.r.Context(), ListKeys, nil))
+	return c.keyPools(ListKeys, nil, local)
 }
 
 // changeKeyring does one thing with the key that the body names.
@@ -108,7 +106,7 @@ func changeKeyring(change KeyChange) handler {
 		if err != nil {
 			return nil, keyErrors(fmt.Sprintf("WAN error: %v", err), fmt.Sprintf("%s (LAN) error: %v", c.h.Config.Datacenter, err))
 		}
-		if _, err := c.keyPools(c.h.Keyring.ChangeKeys(c.r.Context(), change, key)); err != nil {
+		if _, err := c.keyPools(change, key, false); err != nil {
 			return nil, err
 		}
 		return empty{}, nil
@@ -131,45 +129,72 @@ func (c *call) relayFactor() error {
 	return nil
 }
 
-// keyPools counts what members say by pool. If one of them failed, the error names it.
-func (c *call) keyPools(holders []KeyHolder) ([]*keyPool, error) {
-	pools := []*keyPool{{WAN: true}, {}}
+func newKeyPool(datacenter string, wan bool) *keyPool {
+	return &keyPool{WAN: wan, Datacenter: datacenter, Keys: map[string]int{}, PrimaryKeys: map[string]int{}}
+}
+
+// add counts one member.
+func (p *keyPool) add(name string, h KeyHolder) {
+	p.NumNodes++
+	if h.Err != nil {
+		p.failures = append(p.failures, fmt.Sprintf("%s: %v", name, h.Err))
+	}
+	for i, key := range h.Keys {
+		text := base64.StdEncoding.EncodeToString(key)
+		p.Keys[text]++
+		if i == 0 {
+			p.PrimaryKeys[text]++
+		}
+	}
+}
+
+// changeKeys runs a keyring operation in all datacenters, or only in the local one.
+func (c *call) changeKeys(change KeyChange, key []byte, local bool) ([]DatacenterKeys, error) {
+	if local || c.h.Federation == nil {
+		return []DatacenterKeys{{Datacenter: c.h.Config.Datacenter, Holders: c.h.Keyring.ChangeKeys(c.r.Context(), change, key)}}, nil
+	}
+	return c.h.Federation.ChangeKeys(c.r.Context(), c.token(), change, key)
+}
+
+// keyPools runs a keyring operation and counts the keys by pool. The error names each datacenter
+// and member that failed.
+func (c *call) keyPools(change KeyChange, key []byte, local bool) ([]*keyPool, error) {
+	results, err := c.changeKeys(change, key, local)
+	if err != nil {
+		return nil, err
+	}
+	wan := newKeyPool(c.h.Config.Datacenter, true)
+	pools := []*keyPool{wan}
 	var failures []string
-	for _, p := range pools {
-		p.Datacenter, p.Keys, p.PrimaryKeys = c.h.Config.Datacenter, map[string]int{}, map[string]int{}
-		var failed []string
-		for _, h := range holders {
-			node := h.Node
-			if p.WAN {
-				node += "." + p.Datacenter
-			}
-			switch {
-			case p.WAN && !h.Server:
-				continue
-			case h.Err != nil:
-				failed = append(failed, fmt.Sprintf("%s: %v", node, h.Err))
-			}
-			p.NumNodes++
-			for i, key := range h.Keys {
-				text := base64.StdEncoding.EncodeToString(key)
-				p.Keys[text]++
-				if i == 0 {
-					p.PrimaryKeys[text]++
-				}
+	for _, result := range results {
+		lan := newKeyPool(result.Datacenter, false)
+		pools = append(pools, lan)
+		if result.Err != nil {
+			failures = append(failures, fmt.Sprintf("%s error: %v", lan.name(), result.Err))
+		}
+		for _, h := range result.Holders {
+			lan.add(h.Node, h)
+			if h.Server && !local {
+				wan.add(h.Node+"."+result.Datacenter, h)
 			}
 		}
-		if len(failed) > 0 {
-			failures = append(append(failures, fmt.Sprintf("%s error: %d/%d nodes reported failure", p.name(), len(failed), p.NumNodes)), failed...)
+	}
+	for _, p := range pools {
+		if len(p.failures) > 0 {
+			failures = append(failures, fmt.Sprintf("%s error: %d/%d nodes reported failure", p.name(), len(p.failures), p.NumNodes))
+			failures = append(failures, p.failures...)
 		}
 	}
 	if len(failures) > 0 {
 		return nil, keyErrors(failures...)
 	}
-	// A client agent alone knows no server.
 	return slices.DeleteFunc(pools, func(p *keyPool) bool { return p.NumNodes == 0 }), nil
 }
 
 // keyErrors lists errors as clients know them.
 func keyErrors(texts ...string) error {
+	if len(texts) == 1 {
+		return refuse(http.StatusInternalServerError, "1 error occurred:\n\t* %s\n\n", texts[0])
+	}
 	return refuse(http.StatusInternalServerError, "%d errors occurred:\n\t* %s\n\n", len(texts), strings.Join(texts, "\n\t* "))
 }

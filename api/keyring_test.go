@@ -30,8 +30,7 @@ func TestKeyring(t *testing.T) {
 	}{
 		{"GET", "", "", 200, `[{"WAN":true,"Datacenter":"dc1","Segment":"","Keys":{"` + a + `":1,"` + b + `":1},"PrimaryKeys":{"` + a + `":1},"NumNodes":1},` +
 			`{"WAN":false,"Datacenter":"dc1","Segment":"","Keys":{"` + a + `":2,"` + b + `":1},"PrimaryKeys":{"` + a + `":2},"NumNodes":2}]`},
-		{"GET", "?local-only=true", "", 200, `[{"WAN":true,"Datacenter":"dc1","Segment":"","Keys":{"` + a + `":1,"` + b + `":1},"PrimaryKeys":{"` + a + `":1},"NumNodes":1},` +
-			`{"WAN":false,"Datacenter":"dc1","Segment":"","Keys":{"` + a + `":1,"` + b + `":1},"PrimaryKeys":{"` + a + `":1},"NumNodes":1}]`},
+		{"GET", "?local-only=true", "", 200, `[{"WAN":false,"Datacenter":"dc1","Segment":"","Keys":{"` + a + `":2,"` + b + `":1},"PrimaryKeys":{"` + a + `":2},"NumNodes":2}]`},
 		{"GET", "?relay-factor=6", "", 400, "Invalid relay-factor: Relay factor must be in range: [0, 5]"},
 		{"POST", "", `{"Key": "` + b + `"}`, 200, ""},
 		{"POST", "", `{"Key": "short"}`, 500, "2 errors occurred:\n\t* WAN error: illegal base64 data at input byte 4\n\t* dc1 (LAN) error: illegal base64 data at input byte 4\n\n"},

@@ -21,4 +21,6 @@ const (
 	directoryTimeout = 3 * time.Second
 	// keyringTimeout bounds a keyring request to another datacenter, whose members get five seconds.
 	keyringTimeout = 15 * time.Second
+	// maxKeyRequest is the size limit of a keyring request in bytes. It holds one key.
+	maxKeyRequest = 1 << 10
 )

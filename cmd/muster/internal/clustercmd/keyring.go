@@ -22,7 +22,8 @@ func keyringCommand() *cli.Command {
 		Name:    "keyring",
 		Summary: "List and rotate gossip encryption keys",
 		Details: `To rotate a key, install the new key, make it primary with -use, and remove the old key.
-Each step either reaches all live agents or fails and lists those that it missed.
+Each step either reaches all live agents of all datacenters, or fails and lists those that
+it missed.
 
 KEY is 32 bytes in base64, as printed by "muster keygen". To keep it out of the process
 list, use @FILE to read a file or - to read standard input.`,
@@ -52,7 +53,7 @@ func (r *keyringRunner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.use, "use", "", "Make an installed `KEY` the primary key.")
 	flags.StringVar(&r.remove, "remove", "", "Remove a `KEY` that is not the primary key.")
 	flags.UintVar(&r.relay, "relay-factor", 0, "A `count` from 0 to 5. Accepted for Consul compatibility and ignored: all agents are contacted directly.")
-	flags.BoolVar(&r.local, "local-only", false, "List only the keys of the local agent.")
+	flags.BoolVar(&r.local, "local-only", false, "List only the keys of the local datacenter.")
 	r.format.Define(flags)
 }
 

@@ -28,6 +28,7 @@ To move an agent, restart it with an empty data directory.`,
 		Examples: []cli.Example{
 			{Description: "Join through either of two servers", Line: "muster join 10.0.0.1 10.0.0.2"},
 			{Description: "Join an agent with a non-default gossip port", Line: "muster join 10.0.0.1:8401"},
+			{Description: "Federate with another datacenter", Line: "muster join -wan 10.1.0.1"},
 		},
 		New: func() cli.Runner { return &joinRunner{} },
 	}
@@ -40,7 +41,7 @@ type joinRunner struct {
 
 func (r *joinRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
-	flags.BoolVar(&r.wan, "wan", false, "Join the WAN gossip pool. Not supported by this version.")
+	flags.BoolVar(&r.wan, "wan", false, "Federate with another datacenter through the WAN gossip port of one of its servers. The local agent must be a server.")
 }
 
 func (r *joinRunner) Run(streams cli.Streams, addresses []string) error {

@@ -141,7 +141,7 @@ func newTour(t *testing.T) *tour {
 	t.Helper()
 	own, web := freePorts(t), freePorts(t)
 	// The agents of a cluster have the same ports, each at its own address.
-	inside := fmt.Sprintf(" -hcl='ports { http = %d https = %d dns = %d server = %d serf_lan = %d serf_wan = -1 }' -bind=", own.http, web.server, own.dns, own.server, own.lan)
+	inside := fmt.Sprintf(" -hcl='ports { http = %d https = %d dns = %d server = %d serf_lan = %d serf_wan = %d }' -bind=", own.http, web.server, own.dns, own.server, own.lan, own.wan)
 	scratch := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(scratch, "bin"), 0o700); err != nil {
 		t.Fatal(err)

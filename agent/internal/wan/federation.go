@@ -1,0 +1,83 @@
+package wan
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Federation serves the requests that span all datacenters, on servers and client agents.
+type Federation struct {
+	Pool *Pool
+	// CallLocal calls the local server with a node ID, and CallRemote any server of o.Datacenter.
+	CallLocal  func(ctx context.Context, id string, call []byte) ([]byte, error)
+	CallRemote func(ctx context.Context, o mvcc.ReadOptions, call []byte) ([]byte, error)
+	// AuthorizeKeyring checks the token of a keyring request from another datacenter.
+	AuthorizeKeyring func(ctx context.Context, token string, want acl.Access) error
+}
+
+var _ api.Federation = (*Federation)(nil)
+
+// Coordinates lists every known datacenter with the WAN coordinates of its servers. An agent outside
+// the pool asks a local server that is in it. If there is none, only the local datacenter is known.
+func (f *Federation) Coordinates(ctx context.Context) ([]api.DatacenterCoordinates, error) {
+	if f.Pool.Err() == nil {
+		return f.Pool.coordinates(), nil
+	}
+	var failures []error
+	for _, m := range f.Pool.lan.Servers() {
+		if !alive(m) || !Participates(m) {
+			continue
+		}
+		attempt, cancel := context.WithTimeout(ctx, directoryTimeout)
+		body, err := f.CallLocal(attempt, m.ID, []byte{peer.Coordinates})
+		cancel()
+		if err == nil {
+			var out []api.DatacenterCoordinates
+			err = json.Unmarshal(body, &out)
+			return out, err
+		}
+		failures = append(failures, fmt.Errorf("cannot get the datacenters from server %s: %w", m.Name, err))
+	}
+	if failures != nil {
+		return nil, errors.Join(failures...)
+	}
+	return f.Pool.coordinates(), nil
+}
+
+// AnswerCoordinates handles [peer.Coordinates].
+func (f *Federation) AnswerCoordinates(_ context.Context, _ *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
+	return peer.SendJSON(send, f.Pool.coordinates())
+}
+
+// coordinates omits servers that have not been probed yet.
+func (p *Pool) coordinates() []api.DatacenterCoordinates {
+	if p.gossip == nil {
+		return []api.DatacenterCoordinates{{Datacenter: p.config.Datacenter}}
+	}
+	known := p.gossip.Coordinates()
+	var out []api.DatacenterCoordinates
+	for _, dc := range p.Datacenters() {
+		var servers []catalog.Coordinate
+		for _, s := range p.Servers(dc) {
+			if at := known[s.wire.Name]; at != nil {
+				c := catalog.Coordinate{Node: strings.TrimSuffix(s.Name, "."+dc), Height: at.Height, Adjustment: at.Adjustment, Error: at.Error}
+				copy(c.Vec[:], at.Vec)
+				servers = append(servers, c)
+			}
+		}
+		slices.SortFunc(servers, func(a, b catalog.Coordinate) int { return strings.Compare(a.Node, b.Node) })
+		out = append(out, api.DatacenterCoordinates{Datacenter: dc, Servers: servers})
+	}
+	return out
+}
