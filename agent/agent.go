@@ -190,6 +190,7 @@ func New(o Options) (*Agent, error) {
 		a.openSockets,
 		a.openProtocols,
 		a.openPool,
+		a.claimDataDir,
 		a.openWAN,
 		a.openCalls,
 		a.openRemote,
@@ -255,7 +256,7 @@ func (a *Agent) openIdentity() error {
 	id := c.NodeID
 	newID := func() (string, error) { return datadir.NewNodeID(c.HostNodeID, a.logger) }
 	if c.DataDir != "" {
-		dir, err := datadir.Open(c.DataDir)
+		dir, err := openDataDir(c)
 		if place := c.Place("data_dir"); err != nil && place != "" {
 			return fmt.Errorf("%s: data_dir = %q: %w", place, c.DataDir, err)
 		} else if err != nil {

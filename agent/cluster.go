@@ -18,11 +18,10 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// memberFile is where the members known last are kept, below the data directory, and
-// keyFile where the gossip keys are.
-var (
-	memberFile = filepath.Join("serf", "local.snapshot")
-	keyFile    = filepath.Join("serf", "local.keyring")
+// The files of the last known members and of the gossip keys, in the gossip directory.
+const (
+	memberFile = "local.snapshot"
+	keyFile    = "local.keyring"
 )
 
 // openPool joins nothing yet, but listens for those who join.
@@ -82,9 +81,9 @@ func (a *Agent) openPool() error {
 		cfg.Bind = a.network.GossipAddr
 	}
 	if c.DataDir != "" {
-		cfg.SnapshotPath = filepath.Join(c.DataDir, memberFile)
+		cfg.SnapshotPath = filepath.Join(a.dir.Gossip(), memberFile)
 		if !c.DisableKeyringFile {
-			cfg.KeyringPath = filepath.Join(c.DataDir, keyFile)
+			cfg.KeyringPath = filepath.Join(a.dir.Gossip(), keyFile)
 		}
 	}
 	p, err := gossip.Open(cfg)

@@ -42,7 +42,7 @@ func (a *Agent) openServer() error {
 	var err error
 	a.bootstrap, err = bootstrap.Open(bootstrap.Config{
 		ID: a.id, Datacenter: c.Datacenter, Expect: c.BootstrapExpect, Alone: c.Bootstrap, Dev: c.Dev, Join: c.RetryJoin,
-		KnewMembers: knewMembers(c.DataDir), Pool: a.pool, Node: a.node, Call: a.forward.Call, Logger: a.part("server"),
+		KnewMembers: knewMembers(a.dir), Pool: a.pool, Node: a.node, Call: a.forward.Call, Logger: a.part("server"),
 	})
 	if err != nil {
 		return err
@@ -76,11 +76,11 @@ func (a *Agent) calls() map[byte]peer.Call {
 }
 
 // knewMembers reports whether the agent keeps members that it knew before.
-func knewMembers(dataDir string) bool {
-	if dataDir == "" {
+func knewMembers(dir *datadir.Dir) bool {
+	if dir == nil {
 		return false
 	}
-	_, err := os.Stat(filepath.Join(dataDir, memberFile))
+	_, err := os.Stat(filepath.Join(dir.Gossip(), memberFile))
 	return err == nil
 }
 

@@ -34,8 +34,9 @@ const ArchivePattern = archive + unfinished
 
 // Dir is a data directory whose lock this agent holds.
 type Dir struct {
-	path string
-	lock *os.File
+	path   string
+	lock   *os.File // nil between [OpenClient] and [Dir.Claim]
+	shared bool     // with a Consul client
 }
 
 // Open makes the directory if it is missing, and takes its lock. It refuses a directory
@@ -221,7 +222,7 @@ func (d *Dir) NodeID(configured string, make func() (string, error)) (string, er
 	default:
 		return "", fmt.Errorf("the file %s is missing, but there is server data in %s: put the server's ID into the file or into node_id, or use another data directory", path, d.Raft())
 	}
-	if fresh {
+	if fresh && d.lock != nil {
 		return id, d.StoreNodeID(id)
 	}
 	return id, nil
@@ -255,7 +256,12 @@ func (d *Dir) StoreNodeID(id string) error {
 }
 
 // Close gives the lock back.
-func (d *Dir) Close() error { return d.lock.Close() }
+func (d *Dir) Close() error {
+	if d.lock == nil {
+		return nil
+	}
+	return d.lock.Close()
+}
 
 // Path returns the path of the directory.
 func (d *Dir) Path() string { return d.path }

@@ -17,6 +17,13 @@ const (
 	serverFormat = "muster 2\n"
 )
 
+// sharedFormat marks a directory that was taken over from a Consul client. Earlier versions
+// reject it, because they would use Consul's gossip keys.
+const sharedFormat = "muster 1 consul-client\n"
+
+const consulAdvice = `only a client agent can take over a Consul client's directory. ` +
+	`Give a server a separate data directory, and copy the data with "muster migrate consul"`
+
 // checkFormat reads the format file. A directory without one may hold whatever
 // people keep there, but not the state of another program.
 func checkFormat(path string) error {
@@ -24,6 +31,9 @@ func checkFormat(path string) error {
 	if err == nil {
 		if string(b) == diskFormat || string(b) == serverFormat {
 			return nil
+		}
+		if string(b) == sharedFormat {
+			return fmt.Errorf("the data directory %s was taken over from Consul: %s", path, consulAdvice)
 		}
 		return fmt.Errorf("the data directory %s has the format %q, but this version supports %q and %q: use the Muster version that wrote it, or another data directory",
 			path, strings.TrimSpace(string(b)), strings.TrimSpace(diskFormat), strings.TrimSpace(serverFormat))
@@ -40,9 +50,12 @@ func checkFormat(path string) error {
 			"If this version or an older one wrote it, restore the file: echo %s > %q",
 			path, own, formatFile, strings.TrimSpace(serverFormat), filepath.Join(path, formatFile))
 	}
-	return fmt.Errorf("the data directory %s belongs to %s (it has %q, but no file %q); Muster cannot read it and has not modified it: "+
-		"use a separate data directory and migrate the data through the API (for Consul KV data, use kv export and kv import)",
-		path, program, sign, formatFile)
+	advice := "use a separate data directory and migrate the data through the API"
+	if program == "Consul" {
+		advice = consulAdvice
+	}
+	return fmt.Errorf("the data directory %s belongs to %s (it has %q, but no file %q); Muster cannot read it and has not modified it: %s",
+		path, program, sign, formatFile, advice)
 }
 
 // signs are what other programs keep their state in, below their data directories.

@@ -3,6 +3,8 @@ package datadir
 import "time"
 
 const (
+	// maxKeyring is the size limit, in bytes, of Consul's keyring file. It fits 20,000 keys.
+	maxKeyring = 1 << 20
 	// lockLimit is how long to wait for another agent to release the data directory, as
 	// it does when it stops.
 	lockLimit = 2 * time.Second

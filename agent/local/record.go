@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"time"
@@ -43,6 +44,21 @@ type serviceJSON struct {
 	Connect           connectJSON
 }
 
+// proxy returns the proxy definition, or nil for the object of empty values that Consul stores
+// with every ordinary service.
+func (s *serviceJSON) proxy() []byte {
+	var fields map[string]json.RawMessage
+	if s.Kind != "" || json.Unmarshal(s.Proxy, &fields) != nil {
+		return s.Proxy
+	}
+	for _, value := range fields {
+		if text := string(value); text != `""` && text != "{}" && text != "null" {
+			return s.Proxy
+		}
+	}
+	return nil
+}
+
 type connectJSON struct {
 	Native bool `json:",omitempty"`
 }
@@ -50,7 +66,7 @@ type connectJSON struct {
 // checkRecord is the file of a check.
 type checkRecord struct {
 	Check   checkJSON
-	ChkType definitionJSON
+	ChkType *definitionJSON // nil for maintenance mode, as Consul writes it
 	Token   string
 	Source  string
 }
@@ -162,12 +178,12 @@ func (r *serviceRecord) registration() check.Registration {
 		Kind: s.Kind, ID: s.ID, Name: s.Service, Tags: s.Tags, Address: s.Address,
 		TaggedAddresses: s.TaggedAddresses, Meta: s.Meta, Port: s.Port, SocketPath: s.SocketPath,
 		Weights: s.Weights, EnableTagOverride: s.EnableTagOverride, Locality: s.Locality,
-		Proxy: s.Proxy, Native: s.Connect.Native,
+		Proxy: s.proxy(), Native: s.Connect.Native,
 	}}
 }
 
 func newCheckRecord(row *health.Check, d *check.Definition) checkRecord {
-	return checkRecord{
+	r := checkRecord{
 		Token:  d.Token,
 		Source: sourceRemote,
 		Check: checkJSON{
@@ -175,7 +191,7 @@ func newCheckRecord(row *health.Check, d *check.Definition) checkRecord {
 			Output: row.Output, ServiceID: row.ServiceID, ServiceName: row.ServiceName,
 			ServiceTags: row.ServiceTags, Type: row.Type, Interval: row.Interval, Timeout: row.Timeout,
 		},
-		ChkType: definitionJSON{
+		ChkType: &definitionJSON{
 			CheckID: d.ID, Name: d.Name, Status: d.Status, Notes: d.Notes, ScriptArgs: d.ScriptArgs,
 			HTTP: d.HTTP, Header: d.Header, Method: d.Method, Body: d.Body, DisableRedirects: d.DisableRedirects,
 			TCP: d.TCP, TCPUseTLS: d.TCPUseTLS, UDP: d.UDP, GRPC: d.GRPC, GRPCUseTLS: d.GRPCUseTLS,
@@ -189,11 +205,15 @@ func newCheckRecord(row *health.Check, d *check.Definition) checkRecord {
 			OutputMaxSize:                  d.OutputMaxSize,
 		},
 	}
+	if row.Type == check.Maintenance {
+		r.ChkType = nil
+	}
+	return r
 }
 
 // definition is the record as it was registered.
 func (r *checkRecord) definition() check.Definition {
-	c, d := &r.Check, &r.ChkType
+	c, d := &r.Check, cmp.Or(r.ChkType, new(definitionJSON))
 	return check.Definition{
 		ID: c.CheckID, Name: c.Name, Notes: c.Notes, ServiceID: c.ServiceID, Token: r.Token, Status: d.Status,
 		ScriptArgs: d.ScriptArgs,
