@@ -64,7 +64,9 @@ func TestE2ESecretsStaySecret(t *testing.T) {
 		known.add("the first token", uuid(1)), known.add("the recovery token", uuid(2)), known.add("the default token", uuid(3)),
 		known.add("the token for DNS", uuid(4)), known.add("the token for files", uuid(5)), known.add("the token for replication", uuid(6)),
 		known.add("the token of a service in a file", uuid(7)), known.add("the token of a check in a file", uuid(8))))
-	p := startServer(t, s, "-config-dir="+filepath.Join(folder, "cluster", "n1"), "-hcl=ports { https = -1 }")
+	const inFlag = "the credential of a discovery entry"
+	p := startServer(t, s, "-config-dir="+filepath.Join(folder, "cluster", "n1"), "-hcl=ports { https = -1 }",
+		"-retry-join=exec=echo "+known.add(inFlag, uuid(9))+" >&2; false")
 
 	answers := ""
 	ask := func(method, path, body string, header ...string) {
@@ -139,7 +141,7 @@ func TestE2ESecretsStaySecret(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		known.expectNone(t, "the list of processes", string(line))
+		known.expectNone(t, "the list of processes", strings.Replace(string(line), known[inFlag], "", 1))
 	}
 
 	if saved := p.muster(t, "snapshot", "save", "-token="+root, filepath.Join(folder, "state.snap")); saved.Code != 0 {
