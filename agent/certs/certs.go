@@ -25,6 +25,9 @@ type Config struct {
 	// CheckName is the name that the certificate of a checked service must have instead of
 	// the host that the check names. It may be empty.
 	CheckName string
+	// AutoEncrypt uses the certificate of [Store.SetIssued] for Internal, and for HTTPS unless that
+	// has its own. A reload cannot change it.
+	AutoEncrypt bool
 }
 
 // Settings are those of one kind of connection.
@@ -59,13 +62,18 @@ type held struct {
 	config          Config
 	internal, https material
 	etcd, zooKeeper material
+	issued          *issued // nil without auto_encrypt
 }
 
 func (h *held) all() []*material { return []*material{&h.internal, &h.https, &h.etcd, &h.zooKeeper} }
 
 // Open reads all files that a configuration names.
 func Open(c Config, log *slog.Logger) (*Store, error) {
-	next, err := read(c, new(held))
+	first := new(held)
+	if c.AutoEncrypt {
+		first.issued = &issued{distrusted: make(chan struct{}, 1)}
+	}
+	next, err := read(c, first)
 	if err != nil {
 		return nil, err
 	}
@@ -76,18 +84,18 @@ func Open(c Config, log *slog.Logger) (*Store, error) {
 
 // read reads the files of c, which are to replace old.
 func read(c Config, old *held) (*held, error) {
-	internal, err := readMaterial(c.Internal, old.internal.own)
+	internal, err := readMaterial(c.Internal, old.internal.own, old.issued)
 	if err != nil {
 		return nil, err
 	}
-	https, err := readMaterial(c.HTTPS, old.https.own)
+	https, err := readMaterial(c.HTTPS, old.https.own, old.issued)
 	if err != nil {
 		return nil, err
 	}
 	if https.server != nil {
 		https.server.NextProtos = protocols(c.HTTPS.CipherSuites)
 	}
-	etcd, err := readMaterial(c.Etcd, old.etcd.own)
+	etcd, err := readMaterial(c.Etcd, old.etcd.own, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -95,11 +103,16 @@ func read(c Config, old *held) (*held, error) {
 		// gRPC clients offer only h2. Clients that offer both want the JSON gateway.
 		etcd.server.NextProtos = []string{"http/1.1", "h2"}
 	}
-	zooKeeper, err := readMaterial(c.ZooKeeper, old.zooKeeper.own)
+	zooKeeper, err := readMaterial(c.ZooKeeper, old.zooKeeper.own, nil)
 	if err != nil {
 		return nil, err
 	}
-	return &held{c, internal, https, etcd, zooKeeper}, nil
+	for _, server := range []*tls.Config{etcd.server, zooKeeper.server} {
+		if server != nil {
+			server.VerifyConnection = rejectAutoEncrypted
+		}
+	}
+	return &held{c, internal, https, etcd, zooKeeper, old.issued}, nil
 }
 
 // protocols returns the versions of HTTP that go with some cipher suites. HTTP/2 forbids
@@ -124,6 +137,9 @@ func (s *Store) Reload(c Config) error {
 // replace implements Reload. The caller holds s.mu.
 func (s *Store) replace(c Config) error {
 	old := s.current.Load()
+	if c.AutoEncrypt != old.config.AutoEncrypt {
+		return errors.New("a change of auto_encrypt.tls requires a restart")
+	}
 	next, err := read(c, old)
 	if err != nil {
 		return err
@@ -187,7 +203,7 @@ func (s *Store) Checks() *tls.Config {
 	return c
 }
 
-// Expiry returns when the first of the agent's certificates expires. It is zero if there
+// Expiry returns when the first of the agent's certificate files expires. It is zero if there
 // is none.
 func (s *Store) Expiry() time.Time {
 	h := s.current.Load()
@@ -208,12 +224,13 @@ type material struct {
 	skipped     []error           // unusable CA certificates
 	pending     *x509.Certificate // in CertFile but not valid yet, so own is the previous one
 	own         *tls.Certificate  // nil if there is none
+	issued      *issued           // nil without auto_encrypt
 	server      *tls.Config       // for connections that come in; nil without a certificate
 	client      *tls.Config       // for calls; nil if they go without TLS
 }
 
-func readMaterial(s Settings, previous *tls.Certificate) (material, error) {
-	m := material{Settings: s}
+func readMaterial(s Settings, previous *tls.Certificate, auto *issued) (material, error) {
+	m := material{Settings: s, issued: auto}
 	var err error
 	if s.CAFile != "" || s.CAPath != "" {
 		set, err := readCAs(s.CAFile, s.CAPath)
@@ -235,7 +252,7 @@ func readMaterial(s Settings, previous *tls.Certificate) (material, error) {
 		}
 	}
 	switch {
-	case s.VerifyIncoming && (m.authorities == nil || m.own == nil):
+	case s.VerifyIncoming && (m.authorities == nil || m.own == nil && auto == nil):
 		return m, errors.New("verify_incoming needs a certificate (cert_file) and a CA (ca_file or ca_path)")
 	case s.VerifyOutgoing && m.authorities == nil:
 		return m, errors.New("verify_outgoing needs a CA (ca_file or ca_path)")
@@ -247,7 +264,7 @@ func readMaterial(s Settings, previous *tls.Certificate) (material, error) {
 // keepServing restores old if m has no certificate, because a TLS listener stays open until the
 // agent restarts.
 func (m *material) keepServing(old *material) {
-	if m.own == nil {
+	if m.server == nil {
 		*m = *old
 		m.pending = nil
 	}
@@ -287,11 +304,15 @@ func (m *material) base() *tls.Config {
 }
 
 func (m *material) forServer() *tls.Config {
-	if m.own == nil {
+	c := m.base()
+	switch {
+	case m.own != nil:
+		c.Certificates = []tls.Certificate{*m.own}
+	case m.issued != nil:
+		c.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return m.issued.get() }
+	default:
 		return nil
 	}
-	c := m.base()
-	c.Certificates = []tls.Certificate{*m.own}
 	// A resumed session would trust an authority that was removed meanwhile.
 	c.SessionTicketsDisabled = true
 	if m.VerifyIncoming {
@@ -307,6 +328,10 @@ func (m *material) forClient() *tls.Config {
 	c := m.base()
 	c.RootCAs, c.ServerName = m.authorities, m.ServerName
 	m.present(c)
+	if m.issued != nil {
+		c.GetClientCertificate = m.issued.presentToServer
+	}
+	c.VerifyConnection = rejectAutoEncrypted
 	if m.ServerName == "" {
 		// The library verifies a name or nothing at all.
 		c.InsecureSkipVerify = true
@@ -321,6 +346,8 @@ func (m *material) forClient() *tls.Config {
 func (m *material) present(c *tls.Config) {
 	if m.own != nil {
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return m.own, nil }
+	} else if m.issued != nil {
+		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return m.issued.get() }
 	}
 }
 
@@ -333,7 +360,7 @@ func (m *material) verifyServer(state tls.ConnectionState) error {
 	if _, err := state.PeerCertificates[0].Verify(options); err != nil {
 		return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
 	}
-	return nil
+	return rejectAutoEncrypted(state)
 }
 
 // lastAuthority returns when the last of the trusted authorities expires.

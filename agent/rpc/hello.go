@@ -20,6 +20,8 @@ const (
 	// protocolRemote is ProtocolCalls for a server of another datacenter. The caller belongs to
 	// another cluster, and never counts as a server of this one.
 	protocolRemote byte = 4
+	// protocolSign carries one auto_encrypt certificate request.
+	protocolSign byte = 5
 )
 
 // Forms in which a hello and what follows it can be written. The numbers cross

@@ -43,9 +43,10 @@ type MuxConfig struct {
 // Mux shares the server port: it reads the hello of each connection and hands
 // the connection to the listener of its protocol.
 type Mux struct {
-	cfg   MuxConfig
-	raft  *queue
-	calls *queue
+	cfg     MuxConfig
+	raft    *queue
+	calls   *queue
+	signing *queue
 
 	mu       sync.Mutex
 	greeting map[net.Conn]netip.Addr // connections whose hello is not finished, and where they come from
@@ -86,9 +87,10 @@ func NewMux(cfg MuxConfig) *Mux {
 		cfg:      cfg,
 		raft:     newQueue(cfg.Listener.Addr()),
 		calls:    newQueue(cfg.Listener.Addr()),
+		signing:  newQueue(cfg.Listener.Addr()),
 		greeting: make(map[net.Conn]netip.Addr),
 	}
-	m.calls.lazy = true
+	m.calls.lazy, m.signing.lazy = true, true
 	m.SetConnsPerClient(cfg.ConnsPerClient)
 	return m
 }
@@ -144,6 +146,7 @@ func (m *Mux) Close() error {
 	m.mu.Unlock()
 	_ = m.raft.Close()
 	_ = m.calls.Close()
+	_ = m.signing.Close()
 	if err := m.cfg.Listener.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		return fmt.Errorf("cannot close the server port: %w", err)
 	}
@@ -249,6 +252,9 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	if judged := m.judge(h, err); status == StatusAccepted || err != nil {
 		status = judged
 	}
+	if status == StatusAccepted {
+		status = confine(conn, h.protocol)
+	}
 	remote := h.protocol == protocolRemote
 	server := !remote && security.mayServe(conn)
 	if status == StatusAccepted && h.protocol == ProtocolRaft && !server {
@@ -267,6 +273,9 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	})}
 	established := time.Now()
 	m.tracker.Add(raw, security, func(next Security) error {
+		if h.protocol == protocolSign {
+			return nil // it has no certificate, and ends within seconds
+		}
 		err := next.recheck(conn, server, established)
 		taken.draining.Store(err != nil)
 		return err
@@ -299,6 +308,8 @@ func (m *Mux) queueOf(protocol byte) *queue {
 		return m.raft
 	case ProtocolCalls, protocolRemote:
 		return m.calls
+	case protocolSign:
+		return m.signing
 	}
 	return nil
 }

@@ -90,6 +90,9 @@ func (m *Mux) begin(raw net.Conn, security Security) (net.Conn, Status) {
 // certificates of clients, nobody can be told apart.
 func (s *Security) mayServe(conn net.Conn) bool {
 	secure, ok := conn.(*tls.Conn)
+	if ok && certs.AutoEncrypted(secure.ConnectionState().PeerCertificates) {
+		return false
+	}
 	if !ok || !s.Only || s.ServerName == "" {
 		return true
 	}

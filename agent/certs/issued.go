@@ -1,0 +1,72 @@
+package certs
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+)
+
+// AutoEncryptCA starts the common name of every CA that servers generate for auto_encrypt.
+const AutoEncryptCA = "Muster auto_encrypt CA "
+
+// AutoEncrypted reports whether the certificates that a peer presented can lead to the
+// auto_encrypt CA of any datacenter. Such a peer is only ever a client agent. The test is by
+// name, so it also holds if an operator has added that CA to ca_file.
+func AutoEncrypted(presented []*x509.Certificate) bool {
+	return slices.ContainsFunc(presented, func(c *x509.Certificate) bool {
+		return strings.HasPrefix(c.Issuer.CommonName, AutoEncryptCA) || strings.HasPrefix(c.Subject.CommonName, AutoEncryptCA)
+	})
+}
+
+// rejectAutoEncrypted is a VerifyConnection function for peers that must not be client agents.
+func rejectAutoEncrypted(state tls.ConnectionState) error {
+	if !AutoEncrypted(state.PeerCertificates) {
+		return nil
+	}
+	return &tls.CertificateVerificationError{
+		UnverifiedCertificates: state.PeerCertificates,
+		Err:                    errors.New("an auto_encrypt certificate identifies only a client agent"),
+	}
+}
+
+// SetIssued installs the certificate that the servers issued to this agent, and replaces the
+// connections to them. Its Leaf must be set. It requires [Config.AutoEncrypt].
+func (s *Store) SetIssued(c *tls.Certificate) {
+	s.current.Load().issued.certificate.Store(c)
+	if redial := s.redial.Load(); redial != nil {
+		(*redial)()
+	}
+}
+
+// Distrusted receives a value when a server does not accept the CA of the issued certificate.
+// It requires [Config.AutoEncrypt].
+func (s *Store) Distrusted() <-chan struct{} { return s.current.Load().issued.distrusted }
+
+// issued holds an auto_encrypt certificate. It outlives reloads.
+type issued struct {
+	certificate atomic.Pointer[tls.Certificate] // nil until the first one arrives
+	distrusted  chan struct{}
+}
+
+func (i *issued) get() (*tls.Certificate, error) {
+	if c := i.certificate.Load(); c != nil {
+		return c, nil
+	}
+	return nil, errors.New("this agent has no auto_encrypt certificate yet")
+}
+
+// presentToServer is get, and also signals distrusted.
+func (i *issued) presentToServer(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	c, err := i.get()
+	if err == nil && !slices.ContainsFunc(request.AcceptableCAs, func(name []byte) bool { return bytes.Equal(name, c.Leaf.RawIssuer) }) {
+		select {
+		case i.distrusted <- struct{}{}:
+		default:
+		}
+	}
+	return c, err
+}

@@ -1,0 +1,73 @@
+package rpc
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"slices"
+
+	"github.com/muster-sd/muster/agent/certs"
+)
+
+// signingALPN marks a connection for [protocolSign] during the TLS handshake, so that all other
+// connections still fail there without a client certificate.
+const signingALPN = "muster-sign"
+
+// AllowSigning returns a copy of a server port's configuration that also accepts the connections
+// of [Dialer.DialSigning], without a client certificate. A [Mux] hands them only to [Mux.Signing].
+func AllowSigning(c *tls.Config) *tls.Config {
+	c, anonymous := c.Clone(), c.Clone()
+	anonymous.ClientAuth, anonymous.NextProtos = tls.NoClientCert, []string{signingALPN}
+	c.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+		if slices.Contains(h.SupportedProtos, signingALPN) {
+			return anonymous, nil
+		}
+		return nil, nil
+	}
+	return c
+}
+
+// Signing returns the listener of connections that request a certificate. Their peers are not
+// authenticated. Nobody is served before its first Accept.
+func (m *Mux) Signing() net.Listener { return m.signing }
+
+// DialSigning connects to a server's [Mux.Signing] listener. It verifies the server, and presents
+// no certificate.
+func (d Dialer) DialSigning(ctx context.Context, id string) (net.Conn, error) {
+	var c *tls.Config
+	if d.TLS != nil {
+		c = d.TLS().Clone()
+	}
+	if c == nil {
+		return nil, errors.New("a certificate request requires TLS")
+	}
+	verify := c.VerifyConnection
+	c.NextProtos, c.Certificates, c.GetClientCertificate = []string{signingALPN}, nil, nil
+	c.VerifyConnection = func(state tls.ConnectionState) error {
+		if state.NegotiatedProtocol != signingALPN {
+			return errors.New("the server does not issue certificates: it needs auto_encrypt.allow_tls = true and a version that supports it")
+		}
+		if verify != nil {
+			return verify(state)
+		}
+		return nil
+	}
+	d.TLS = func() *tls.Config { return c }
+	return d.DialContext(ctx, protocolSign, id, 0)
+}
+
+// confine restricts signing connections and auto_encrypt certificates to one protocol each.
+func confine(conn net.Conn, protocol byte) Status {
+	var state tls.ConnectionState
+	if secure, ok := conn.(*tls.Conn); ok {
+		state = secure.ConnectionState()
+	}
+	switch {
+	case (state.NegotiatedProtocol == signingALPN) != (protocol == protocolSign):
+		return StatusNotServed
+	case protocol != ProtocolCalls && certs.AutoEncrypted(state.PeerCertificates):
+		return StatusNoServer
+	}
+	return StatusAccepted
+}
