@@ -96,7 +96,7 @@ func (s *Store) change(ctx context.Context, try func(ctx context.Context, id str
 		if time.Since(began) > s.limit() {
 			return s.None(last)
 		}
-		if Pause(ctx) != nil {
+		if backOff(ctx, began) != nil {
 			return endedBefore()
 		}
 	}

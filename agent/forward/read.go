@@ -129,7 +129,7 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 		case time.Since(began) > s.limit():
 			return rpc.Reply{}, s.None(err)
 		}
-		if err := Pause(ctx); err != nil {
+		if err := backOff(ctx, began); err != nil {
 			return rpc.Reply{}, err
 		}
 	}

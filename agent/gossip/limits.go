@@ -85,6 +85,19 @@ const (
 	// directGap is before urgent news is sent a second time, since packets get
 	// lost.
 	directGap = 100 * time.Millisecond
+	// busyDelay is how late a timer must fire for the host to count as busy, and starvedDelay for
+	// the process to count as starved.
+	busyDelay    = 20 * time.Millisecond
+	starvedDelay = 100 * time.Millisecond
+	// starvedProbes is the number of probe intervals for which either state lasts, and by which
+	// a starved process extends a deadline.
+	starvedProbes = 10
+	// throttleIntervals is the number of gossip intervals between gossip packets on a busy host.
+	throttleIntervals = 3
+	// recheckFor is how long servers ping a member after it failed, and recheckPings the number of
+	// such pings per probe interval.
+	recheckFor   = 2 * time.Minute
+	recheckPings = 8
 	// maxProbes is how many broken connections are looked into at once. Those
 	// beyond it are left to the ordinary probes.
 	maxProbes = 256

@@ -110,7 +110,7 @@ func newPool(cfg Config) (*Pool, error) {
 	p.chronicle = &chronicle{common: c, shunned: shunned, subscribers: map[chan struct{}]struct{}{}}
 	table.observer = p.chronicle
 	p.transport = &transport{
-		filter: cfg.Filter, allowed: cfg.Allowed, shunned: shunned, starvation: &starvation{interval: timing.ProbeInterval},
+		filter: cfg.Filter, allowed: cfg.Allowed, shunned: shunned, starvation: &starvation{interval: timing.ProbeInterval}, throttle: p.throttle,
 		logger: slog.New(limitedHandler{cfg.Logger.Handler(), limit}),
 	}
 	p.foreign = &foreignClusters{common: c, admission: p.admission, shunned: shunned, lost: map[netip.AddrPort]dropped{}}

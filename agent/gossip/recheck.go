@@ -7,13 +7,6 @@ import (
 	"time"
 )
 
-const (
-	// recheckFor is how long servers ping a member after it failed.
-	recheckFor = 2 * time.Minute
-	// recheckPings is the number of such pings per probe interval.
-	recheckPings = 8
-)
-
 // recheck exchanges state with recently failed members that respond to a ping, until ctx ends.
 // A member that missed the news of its failure cannot refute it, and would otherwise stay critical
 // in the catalog until a periodic exchange, which takes minutes in a large pool.

@@ -21,6 +21,7 @@ type rejoiner struct {
 	reassertUntil time.Time   // others hold a previous incarnation of this member
 	catchUps      []time.Time // when to exchange state once more
 	movingUntil   time.Time   // this member has left a cluster, and may come to another
+	movedFrom     string      // the cluster that it has left
 	seeks         uint64      // how often it began to look for those of its new cluster
 }
 
@@ -198,10 +199,10 @@ func (r *rejoiner) catchUp(ctx context.Context, now time.Time) {
 func (r *rejoiner) moved(before string) {
 	now := time.Now()
 	if before != "" {
-		r.movingUntil = now.Add(movingLimit)
+		r.movingUntil, r.movedFrom = now.Add(movingLimit), before
 	}
-	if now.Before(r.movingUntil) {
-		r.seeks++
+	r.seeks++
+	if now.Before(r.movingUntil) && r.self.cluster() != r.movedFrom {
 		number := r.seeks
 		r.tasks.run(func() { r.seek(number) })
 	}
@@ -211,6 +212,7 @@ func (r *rejoiner) moved(before string) {
 // times, until it changes again.
 func (r *rejoiner) seek(number uint64) {
 	wait := seekFirst
+	pause(r.tasks.ctx, rand.N(1+seekFirst*time.Duration(r.table.size.Load()/smallPool))) // all client agents move together
 	for range seekTries {
 		pause(r.tasks.ctx, wait+rand.N(wait/4))
 		wait *= 2

@@ -10,31 +10,24 @@ import (
 	"time"
 )
 
-const (
-	// starvedDelay is how late a timer must fire for the process to count as starved.
-	starvedDelay = 100 * time.Millisecond
-	// starvedProbes is for how many probe intervals it then counts as starved, and by how many
-	// it extends a deadline.
-	starvedProbes = 10
-)
-
 // starvation detects that this process gets too little CPU time, or was paused. A missed
 // deadline then says little about the other member.
 type starvation struct {
 	interval time.Duration // the probe interval
 
-	mu    sync.Mutex
-	due   time.Time // of the running timer, or zero
-	until time.Time
+	mu  sync.Mutex
+	due time.Time // of the running timer, or zero
+
+	busyUntil, starvedUntil time.Time
 }
 
 // run measures the delay of a timer until ctx ends.
 func (s *starvation) run(ctx context.Context, logger *slog.Logger) {
 	var logs limiter
-	for ctx.Err() == nil {
+	for start := time.Now(); ctx.Err() == nil; {
 		now := time.Now()
-		// Aligned timers share one wake-up of an idle process.
-		wait := now.Truncate(s.interval).Add(s.interval).Sub(now)
+		// Keeping the phase of Run's tickers saves an idle process a wake-up.
+		wait := s.interval - now.Sub(start)%s.interval
 		if delay := s.tick(now, now.Add(wait)); delay >= s.interval {
 			if ok, _ := logs.allowSome("", now, 1, time.Minute); ok {
 				logger.Warn("this agent was paused or starved of CPU time; extending its gossip timeouts", "delay", delay.Round(time.Millisecond))
@@ -49,8 +42,11 @@ func (s *starvation) tick(now, next time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delay := s.delay(now)
+	if delay >= busyDelay {
+		s.busyUntil = now.Add(s.extension())
+	}
 	if delay >= starvedDelay {
-		s.until = now.Add(s.extension())
+		s.starvedUntil = now.Add(s.extension())
 	}
 	s.due = next
 	return delay
@@ -63,12 +59,19 @@ func (s *starvation) delay(now time.Time) time.Duration {
 	return now.Sub(s.due)
 }
 
+// busy reports whether the process recently had to wait for a CPU.
+func (s *starvation) busy() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Now().Before(s.busyUntil)
+}
+
 // active reports whether the process is starved. After a pause, that holds even before run resumes.
 func (s *starvation) active() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	return now.Before(s.until) || s.delay(now) >= starvedDelay
+	return now.Before(s.starvedUntil) || s.delay(now) >= starvedDelay
 }
 
 func (s *starvation) extension() time.Duration { return starvedProbes * s.interval }

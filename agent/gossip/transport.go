@@ -40,6 +40,7 @@ type transport struct {
 	cancel    context.CancelFunc
 
 	starvation *starvation
+	throttle   func(packet []byte) // called after each packet is sent; may block
 
 	nameDigest []byte // the response to wireIdentify; nil in a LAN pool
 }
@@ -123,6 +124,7 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	if t.shunned.has(to) {
 		return time.Now(), nil
 	}
+	defer t.throttle(b)
 	if t.filter == nil {
 		_, err = t.udp.WriteToUDPAddrPort(b, to)
 		return time.Now(), err

@@ -23,6 +23,12 @@ const PhraseMoved = "This agent moved to another cluster, whose servers took the
 // lookInterval is between two looks at which cluster this agent belongs to.
 const lookInterval = 500 * time.Millisecond
 
+// In a pool of more than largePool members, client agents wait serverGrace for a failed server.
+const (
+	largePool   = 64
+	serverGrace = time.Minute
+)
+
 // Registry is what is registered with this agent. It compares that with the catalog when
 // it is told why the two may differ.
 type Registry interface {
@@ -108,6 +114,9 @@ func (c *Cluster) learn(r Registry) {
 	own := c.ID()
 	for _, m := range c.pool.Servers() {
 		id, ok := clusterOf(&m)
+		if ok && id == own && awaited(&m, c.pool.Size()) {
+			return
+		}
 		if m.Status != gossip.Alive || !ok {
 			continue
 		}
@@ -129,6 +138,12 @@ func (c *Cluster) learn(r Registry) {
 		c.last = found
 		r.Moved()
 	}
+}
+
+// awaited reports whether a failed server still holds its client agents in the cluster. When they
+// give it up, each gossips new tags, which in a large pool keeps an overloaded server from recovering.
+func awaited(server *gossip.Member, poolSize int) bool {
+	return server.Status == gossip.Failed && poolSize > largePool && time.Since(server.Since) < serverGrace
 }
 
 // Tell tells the other members which cluster this agent belongs to, unless they were told.
