@@ -117,6 +117,8 @@ var measured = []metric{
 
 	// This agent's services and checks.
 	{"muster.check.run", timer, labelled, "Health check duration by kind and resulting status."},
+	{"muster.traffic.failing_open", gauge, servers, "Services with fewer healthy instances than their traffic policy requires."},
+	{"muster.traffic.apply", timer, everywhere, "Time to write a traffic policy."},
 	{"muster.check.turns", counter, labelled, "Health check status changes by new status."},
 	{"acl.blocked.service.registration", counter, everywhere, "Service registration attempts denied by ACLs."},
 	{"acl.blocked.service.deregistration", counter, everywhere, "Service deregistration attempts denied by ACLs."},
@@ -163,6 +165,7 @@ var measured = []metric{
 	{"fsm.tombstone", timer, servers, "Time to apply the removal of KV tombstones."},
 	{"fsm.txn", timer, servers, "Time to apply a transaction."},
 	{"fsm.session", timer, servers, "Time to apply the creation or destruction of a session."},
+	{"fsm.traffic", timer, servers, "Time to apply a traffic policy change."},
 	{"fsm.prepared-query", timer, servers, "Time to apply a prepared query change."},
 	{"fsm.coordinate.batch-update", timer, servers, "Time to apply a batch of network coordinates."},
 	{"fsm.autopilot", timer, servers, "Time to apply an Autopilot configuration change."},
