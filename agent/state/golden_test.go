@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -157,7 +158,7 @@ func TestGoldenExchange(t *testing.T) {
 				t.Fatalf("%s: %v", g.name(), err)
 			}
 			if _, ok := value.([]health.Entry); ok { // whose fields were in another order
-				if want := variants(t, reflect.TypeOf(value))[1]; !reflect.DeepEqual(value, want) {
+				if want := goldenHealthEntries(t); !reflect.DeepEqual(value, want) {
 					t.Errorf("%s is read as\n%s, want\n%s", g.name(), printed(value), printed(want))
 				}
 				continue
@@ -175,6 +176,20 @@ func TestGoldenExchange(t *testing.T) {
 			again(t, g, autopilotRow(t, g.data), nil)
 		}
 	}
+}
+
+// goldenHealthEntries returns the recorded entries, which have only the fields of that release.
+func goldenHealthEntries(t *testing.T) (entries []health.Entry) {
+	var recorded []struct {
+		Node    *catalog.Node
+		Service *catalog.Service
+		Checks  []*health.Check
+	}
+	fill(t, &recorded)
+	for _, e := range recorded {
+		entries = append(entries, health.Entry{Node: e.Node, Service: e.Service, Checks: e.Checks})
+	}
+	return entries
 }
 
 // autopilotRow reads a row of autopilot's configuration, sets the same again, and
