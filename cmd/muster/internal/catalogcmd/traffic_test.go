@@ -1,0 +1,69 @@
+package catalogcmd
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/health"
+)
+
+func TestTraffic(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t)
+	run := func(line string) clitest.Result {
+		return runLine("\ufeff{\"MinHealthyPercent\": 20}\r\n", slices.Insert(strings.Fields("traffic "+line), 2, "-http-addr="+a.HTTP)...)
+	}
+	for i, status := range []string{"passing", "passing", "critical"} {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(
+			`{"Node": "n%d", "Address": "10.0.0.1", "Service": {"Service": "web", "Tags": ["t%[1]d"]}, "Check": {"CheckID": "up", "Status": %q}}`, i, status))
+	}
+	for _, step := range []struct {
+		line, want string
+		code       int
+	}{
+		{"show web", "No rules: instances have their registered weights. Node ID Status Weight Share n0 web passing 1 50.0%", 0},
+		{"set -all -weight=95 web", "-all 95 3", 0},
+		{"set -node=n0 -weight=5 web", "n0 web passing 5 5.0% n1 web passing 95 95.0% n2 web critical 0 0.0%", 0},
+		{"set -tag=t0 -weight=7 web", "-node=n0 5 1 -tag=t0 7 0 -all 95 2", 0},
+		{"set -tag=T0 -weight=0 web", "-tag=T0 0 1 -node=n0 5 0 -all 95 2 Node ID Status Weight Share n0 web passing 0 drained", 0},
+		{"set -min-healthy-percent=60 web", "n2 web critical 95 50.0%", 0},
+		{"list", "web 3 60 true", 0},
+		{"set -all -weight=0 web", "Warning: no instance of web receives traffic", 0},
+		{"unset -tag=t0 web", "n0 web passing 5 100.0%", 0},
+		{"unset -tag=t0 web", "has no rule for -tag=t0", 1},
+		{"set web -", "registered weights. Fails open if fewer than 20%", 0},
+		{"set -min-healthy-percent=0 web", "No rules", 0},
+		{"list -format=json", "[]", 0},
+		{"set -all -weight=1 typo", "Warning: typo has no instances", 0},
+		{"delete typo", "Deleted", 0},
+		{"set -weight=0 web", "select instances", 1},
+		{"set -node=n0 -id= -weight=0 web", "not be empty", 1},
+		{"set -all -weight=65536 web", "from 0 to 65535", 1},
+		{"set -tag=a web", "require -weight", 1},
+		{"set -all web -weight=1", "must come before", 1},
+		{"set web", "specify either DATA", 1},
+		{`set web {"MinHealthyPercent":101}`, "MinHealthyPercent must be", 1},
+		{"list -format=json", "[]", 0},
+	} {
+		if got := run(step.line); got.Code != step.code || !strings.Contains(strings.Join(strings.Fields(got.Out+got.Err), " "), step.want) {
+			t.Errorf("%s: got %+v, want code %d and %q", step.line, got, step.code, step.want)
+		}
+	}
+
+	var writers sync.WaitGroup
+	for i := range 8 {
+		writers.Go(func() { run(fmt.Sprintf("set -id=other-%d -weight=0 -min-healthy-percent=100 web", i)) })
+	}
+	writers.Wait()
+	if p := clitest.DecodeJSON[health.TrafficPolicy](t, run("show -format=json web").Out); len(p.Weights) != 8 {
+		t.Errorf("concurrent edits left %v, want 8 rules", p.Weights)
+	}
+	if got := runLine("", "why", "-http-addr="+a.HTTP, "web"); !strings.Contains(got.Out, "FAILING OPEN") || !strings.Contains(got.Out, "is critical") {
+		t.Errorf("why does not report failing open and its cause: %+v", got)
+	}
+}
