@@ -61,6 +61,7 @@ func (a *Agent) openHTTP() error {
 		Operator: &operator.Operator{
 			Store: a.store, Servers: a.forward, Remote: a.remote, Server: a.servers, Initial: initialAutopilot(c), Logger: a.logger,
 		},
+		Remote:          a.remoteForHTTP(),
 		Snapshots:       a.archives,
 		MigrationStatus: state.Payload[migration.Status],
 		Keyring:         operator.Keyring{Pool: a.pool},
@@ -107,6 +108,8 @@ func (a *Agent) openDNS() (err error) {
 		Limited:     func(t dnsserver.Transport) { a.telemetry.DNSLimited(t == dnsserver.UDP) },
 		CountStale:  func() { a.telemetry.Count("dns.stale_queries") },
 		Logger:      a.part("dns"),
+
+		Federated: true, TranslateAddresses: c.TranslateWANAddrs,
 	})
 	return err
 }

@@ -57,7 +57,7 @@ var mayImport = map[string][]string{
 	"agent/internal/discover":          {"agent/charset", "health/check"},
 	"agent/internal/relay":             {"agent/gossip"},
 	"agent/internal/secondary":         {"agent/coalesce", "agent/state", "catalog/acl", "kv/cache", "kv/mvcc"},
-	"agent/internal/remote":            {"agent/coalesce", "agent/forward", "agent/internal/wan", "agent/peer", "agent/rpc", "agent/state", "health/prepared", "kv/mvcc"},
+	"agent/internal/remote":            {"agent/coalesce", "agent/forward", "agent/internal/wan", "agent/peer", "agent/rpc", "agent/state", "api", "health/prepared", "kv/mvcc"},
 	"agent/internal/tlsconn":           {},
 	"agent/internal/store":             {"agent/internal/remote", "agent/access", "agent/forward", "agent/replica", "agent/rights", "agent/state", "agent/telemetry", "agent/tokens", "catalog/acl", "health", "kv/mvcc", "kv/session"},
 	"agent/internal/wan":               {"agent/config", "agent/gossip", "agent/internal/discover", "agent/peer", "agent/rpc", "api", "catalog", "catalog/acl", "kv/mvcc"},

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/archive"
 	"github.com/muster-sd/muster/agent/bootstrap"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/operator"
 	"github.com/muster-sd/muster/agent/peer"
@@ -71,6 +72,7 @@ func (a *Agent) calls() map[byte]peer.Call {
 		peer.Save:      a.archives.AnswerSave,
 		peer.Upload:    a.archives.AnswerUpload,
 		peer.Restore:   a.archives.AnswerRestore,
+		peer.FireEvent: remote.ServeEvents(a.events, a.authorizeEvent),
 		peer.Bootstrap: a.bootstrap.Answer,
 	}
 }

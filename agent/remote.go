@@ -1,12 +1,16 @@
 package agent
 
 import (
+	"context"
 	"crypto/tls"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // openRemote sets up the routing of requests to other datacenters.
@@ -46,4 +50,31 @@ func (a *Agent) withRemote(local rpc.Handler) rpc.Handler {
 		_, known := a.node.Leader()
 		return known && a.replica.Trusted() == nil
 	}}
+}
+
+// remoteAPI implements [api.Remote].
+type remoteAPI struct {
+	forward.Reader
+	router *remote.Router
+}
+
+// FireEvent broadcasts an event in another datacenter.
+func (r remoteAPI) FireEvent(ctx context.Context, o mvcc.WriteOptions, e api.Event) (*api.Event, error) {
+	return r.router.FireEvent(ctx, o, e)
+}
+
+func (a *Agent) remoteForHTTP() api.Remote {
+	return remoteAPI{forward.NewCopies(a.undo.context("cache of other datacenters"), a.store, &a.copied), a.remote}
+}
+
+// authorizeEvent checks event:write for an event from another datacenter.
+func (a *Agent) authorizeEvent(ctx context.Context, token, name string) error {
+	if a.store.Access() == nil {
+		return nil
+	}
+	caller, err := a.store.Access().Asker(ctx, token)
+	if err != nil {
+		return err
+	}
+	return caller.Check(acl.Event, name, acl.Write)
 }

@@ -115,7 +115,7 @@ func catalogNode(c *call) (any, error) {
 	return struct {
 		Node     *node
 		Services map[string]*nodeService
-	}{newNode(detail.Node, c.shownDatacenter()), services}, nil
+	}{c.showNode(detail.Node), services}, nil
 }
 
 // catalogNodeServices shows a node with a list of its instances; both are null
@@ -130,7 +130,7 @@ func catalogNodeServices(c *call) (any, error) {
 		Services []*nodeService
 	}
 	if detail != nil {
-		out.Node, out.Services = newNode(detail.Node, c.shownDatacenter()), kept
+		out.Node, out.Services = c.showNode(detail.Node), kept
 	}
 	return out, nil
 }
@@ -155,10 +155,14 @@ func nodeDetail(c *call) (*catalog.NodeDetail, []*nodeService, error) {
 	kept := make([]*nodeService, 0, len(detail.Services))
 	for _, s := range detail.Services {
 		if shown := newNodeService(s); keep(shown) {
-			kept = append(kept, shown)
+			kept = append(kept, translateIf(c.translates(o.Datacenter), shown))
 		}
 	}
 	return detail, kept, nil
+}
+
+func (c *call) showNode(n *catalog.Node) *node {
+	return translateIf(c.translates(c.datacenter()), newNode(n, c.shownDatacenter()))
 }
 
 // shownDatacenter is where the answer's rows stand.

@@ -157,22 +157,22 @@ func updateCoordinate(c *call) (any, error) {
 
 // near returns the response that build makes of rows. With ?near the rows are sorted by distance
 // first; without it the response is cacheable.
-func near[Row, T any](c *call, o mvcc.ReadOptions, meta mvcc.Meta, rows []Row, node func(Row) string, build func([]Row) lazyList[T]) any {
+func near[Row any, T translatable](c *call, o mvcc.ReadOptions, meta mvcc.Meta, rows []Row, node func(Row) string, build func([]Row) lazyList[T]) any {
 	if c.value("near") == "" {
-		return shared{meta, func() any { return build(rows) }}
+		return shared{meta, func() any { return translated(c, build(rows)) }}
 	}
-	return build(sortedNear(c, o, rows, node))
+	return translated(c, build(sortedNear(c, o, rows, node)))
 }
 
 // sortedNear returns list ordered by round-trip time from the node in ?near, without modifying it.
 // Nodes without a coordinate come last. If the origin has none, the order is unchanged.
 func sortedNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string) []T {
 	from := c.value("near")
+	if from == "_agent" {
+		from = c.nearAgent()
+	}
 	if from == "" {
 		return list
-	}
-	if from == "_agent" {
-		from = c.h.Config.NodeName
 	}
 	o.Index, o.Wait = 0, 0
 	all, _, err := read[[]*catalog.Coordinate](c, o, &catalog.Coordinates{})

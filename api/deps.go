@@ -31,6 +31,8 @@ type Deps struct {
 	MigrationStatus func(health.Result) (*migration.Status, error)
 	// Federation may be nil: the keyring and the coordinates then cover only this datacenter.
 	Federation Federation
+	// Remote may be nil if there are no other datacenters.
+	Remote Remote
 	// Access and Tokens are nil if access control is off: everybody may then do everything.
 	Access Access
 	Tokens Tokens
@@ -73,8 +75,7 @@ type Config struct {
 	// DiscoveryMaxStale, if it is above zero, makes reads of catalog and health
 	// that do not say how fresh they are to be stale ones, bounded by it.
 	DiscoveryMaxStale time.Duration
-	// TranslateAddresses tells clients that what is in other datacenters is shown
-	// with the addresses by which it is reached from here.
+	// TranslateAddresses shows nodes and services of other datacenters with their WAN addresses.
 	TranslateAddresses bool
 	// AllowUnprintable switches off the refusal of unprintable characters in paths.
 	AllowUnprintable bool

@@ -52,16 +52,18 @@ func fireEvent(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingName)
 	}
-	if err := c.ownDatacenter(c.datacenter()); err != nil {
-		return nil, err
+	if c.isRemote() && c.h.Remote == nil {
+		return nil, c.checkDatacenter()
 	}
 	payload, err := c.eventPayload()
 	if err != nil {
 		return nil, err
 	}
-	return c.h.Events.Fire(Event{
-		Name: c.rest, Payload: payload, NodeFilter: c.value("node"), ServiceFilter: c.value("service"), TagFilter: c.value("tag"),
-	})
+	e := Event{Name: c.rest, Payload: payload, NodeFilter: c.value("node"), ServiceFilter: c.value("service"), TagFilter: c.value("tag")}
+	if c.isRemote() {
+		return c.h.Remote.FireEvent(c.r.Context(), c.writeOptions(), e)
+	}
+	return c.h.Events.Fire(e)
 }
 
 // eventPayload reads the payload of an event. An empty one is nil.
@@ -81,9 +83,6 @@ func (c *call) eventPayload() ([]byte, error) {
 func listEvents(c *call) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
-		return nil, err
-	}
-	if err := c.ownDatacenter(o.Datacenter); err != nil {
 		return nil, err
 	}
 	timer := time.NewTimer(o.Wait)

@@ -60,7 +60,6 @@ func TestEvents(t *testing.T) {
 		{request: "GET /v1/event/list?name=deploy", status: 200, body: "[" + deploy + "]"},
 		{request: "GET /v1/event/list?name=Deploy", status: 200, body: "[]"},
 		{request: "GET /v1/event/list?index=x", status: 400, body: "Invalid index"},
-		{request: "GET /v1/event/list?dc=nowhere", status: 500, body: "No path to datacenter"},
 		{request: "PUT /v1/event/fire/", status: 400, body: "Missing name"},
 		{request: "PUT /v1/event/fire/refused", status: 500, body: "Invalid node filter"},
 		{request: "PUT /v1/event/fire/deploy?dc=nowhere", status: 500, body: "No path to datacenter"},

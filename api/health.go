@@ -36,7 +36,7 @@ func healthService(c *call) (any, error) {
 	c.reportFailOpen(entries)
 	show := func(e health.Entry) *serviceEntry { return newServiceEntry(&e, c.shownDatacenter()) }
 	if pick > 0 {
-		return lazily(sortedNear(c, o, c.pickService(entries, pick, passing, keep), nodeOfEntry), show, nil), nil
+		return translated(c, lazily(sortedNear(c, o, c.pickService(entries, pick, passing, keep), nodeOfEntry), show, nil)), nil
 	}
 	return near(c, o, meta, entries, nodeOfEntry, func(rows []health.Entry) lazyList[*serviceEntry] {
 		if passing {
@@ -111,5 +111,5 @@ func (c *call) checks(q any) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	return lazily(sortedNear(c, o, checks, func(h *health.Check) string { return h.Node }), newHealthCheck, keep), nil
+	return translated(c, lazily(sortedNear(c, o, checks, func(h *health.Check) string { return h.Node }), newHealthCheck, keep)), nil
 }

@@ -94,3 +94,7 @@ const (
 	// ends it within a second.
 	judgeInterval = 500 * time.Millisecond
 )
+
+// outageHold is how long a blocking query with ?cached waits while its datacenter is unreachable,
+// so that the client neither spins nor misses the recovery for long.
+const outageHold = 5 * time.Second

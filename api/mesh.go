@@ -47,7 +47,7 @@ func noEntries(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.ownDatacenter(o.Datacenter); err != nil {
+	if err := c.checkDatacenter(); err != nil {
 		return nil, err
 	}
 	if o.Index > 0 {

@@ -273,7 +273,7 @@ func ask[Q, R any](c *call, o mvcc.ReadOptions, q Q, read func(context.Context, 
 // read answers a query of the state by the type that the query's documentation names.
 func read[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 	answer, meta, err := ask(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
-		return Read[R](ctx, c.h.Store, o, q)
+		return Read[R](ctx, c.reader(o), o, q)
 	})
 	if o.Past.Asked() && mvcc.CodeOf(err) == mvcc.Invalid {
 		err = badRequest("%s", err.Error()) // a moment that has not come

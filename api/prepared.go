@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -218,7 +219,7 @@ func executeQuery(c *call) (any, error) {
 		}
 	}
 	found, meta, err := read[*prepared.Found](c, o, &prepared.Execute{Name: c.rest, Near: c.value("near"),
-		Agent: c.h.Config.NodeName, Address: c.source(), Connect: c.has("connect") && c.value("connect") != "false"})
+		Agent: c.nearAgent(), Failover: true, Address: c.source(), Connect: c.has("connect") && c.value("connect") != "false"})
 	if err != nil {
 		return nil, err
 	}
@@ -232,8 +233,9 @@ func executeQuery(c *call) (any, error) {
 	} else if limit > 0 && limit < len(entries) {
 		entries = entries[:limit]
 	}
+	datacenter := cmp.Or(found.Datacenter, c.targetDatacenter())
 	nodes := lazily(entries, func(e *health.Entry) *serviceEntry {
-		shown := newServiceEntry(e, c.shownDatacenter())
+		shown := translateIf(c.translates(datacenter), newServiceEntry(e, datacenter))
 		if len(e.Checks) == 0 {
 			shown.Checks = nil // clients expect null here
 		}
@@ -247,7 +249,7 @@ func executeQuery(c *call) (any, error) {
 		PeerName   string
 		Failovers  int
 		readMeta
-	}{Service: found.Service, Nodes: nodes, DNS: preparedDNS{found.TTL}, Datacenter: c.h.Config.Datacenter, readMeta: newReadMeta(meta)}, nil
+	}{Service: found.Service, Nodes: nodes, DNS: preparedDNS{found.TTL}, Datacenter: datacenter, Failovers: found.Failovers, readMeta: newReadMeta(meta)}, nil
 }
 
 // source is the address of who asks, as the first proxy before this agent saw it.

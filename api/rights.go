@@ -12,6 +12,8 @@ type right struct {
 	decides decider
 	access  acl.Access
 	to      subject
+	// forwarded is set if the handler sends requests for another datacenter there.
+	forwarded bool
 }
 
 // decider is who decides on a request.
@@ -37,8 +39,15 @@ var (
 	byHandler = right{decides: theHandler}
 )
 
-func reading(to subject) right { return right{theTable, acl.Read, to} }
-func writing(to subject) right { return right{theTable, acl.Write, to} }
+func reading(to subject) right { return right{decides: theTable, access: acl.Read, to: to} }
+func writing(to subject) right { return right{decides: theTable, access: acl.Write, to: to} }
+
+// atTarget leaves the check of a request for another datacenter to that datacenter, where the
+// token may have other permissions.
+func (r right) atTarget() right {
+	r.forwarded = true
+	return r
+}
 
 // subject returns what a request is about, as rules name it. It is not known if the agent
 // has nothing of that name: the handler says so to everybody with a valid token.
@@ -98,7 +107,7 @@ func (h *Handler) defaultPolicy() string {
 // allowed returns an error if the request lacks the right that its method needs and that
 // can be told from its path.
 func (c *call) allowed() error {
-	if c.right.decides != theTable {
+	if c.right.decides != theTable || c.right.forwarded && c.isRemote() {
 		return nil
 	}
 	return c.may(c.right.access, c.right.to)

@@ -132,18 +132,18 @@ func resources() []route {
 		{pattern: "/v1/agent/check/update/*", verbs: put(writing(localCheck), updateCheck)},
 		{pattern: "/v1/agent/health/service/id/*", verbs: get(reading(localService), agentHealthByID)},
 		{pattern: "/v1/agent/health/service/name/*", verbs: get(reading(namedService), agentHealthByName)},
-		{pattern: "/v1/agent/why/service/*", verbs: get(reading(localService), byWhy(agentWhy))},
-		{pattern: "/v1/agent/why/dns/*", verbs: get(byState, byWhy(agentWhyDNS))},
+		{pattern: "/v1/agent/why/service/*", verbs: get(reading(localService), byWhy(localOnly(agentWhy)))},
+		{pattern: "/v1/agent/why/dns/*", verbs: get(byState, byWhy(localOnly(agentWhyDNS)))},
 
 		{pattern: "/v1/status/leader", verbs: get(open, statusLeader)},
 		{pattern: "/v1/status/peers", verbs: get(open, statusPeers)},
 
-		{pattern: "/v1/operator/raft/configuration", verbs: get(reading(operators), byOperator(raftConfiguration))},
-		{pattern: "/v1/operator/raft/peer", verbs: all(writing(operators), byOperator(removePeer), http.MethodDelete)},
-		{pattern: "/v1/operator/raft/transfer-leader", verbs: post(writing(operators), byOperator(transferLeader))},
+		{pattern: "/v1/operator/raft/configuration", verbs: get(reading(operators).atTarget(), byOperator(raftConfiguration))},
+		{pattern: "/v1/operator/raft/peer", verbs: all(writing(operators).atTarget(), byOperator(removePeer), http.MethodDelete)},
+		{pattern: "/v1/operator/raft/transfer-leader", verbs: post(writing(operators).atTarget(), byOperator(transferLeader))},
 		{pattern: "/v1/operator/autopilot/configuration", verbs: []verb{{http.MethodGet, byState, byOperator(getAutopilot)}, {http.MethodPut, byState, byOperator(putAutopilot)}}},
-		{pattern: "/v1/operator/autopilot/health", verbs: get(reading(operators), byOperator(autopilotHealth))},
-		{pattern: "/v1/operator/autopilot/state", verbs: get(reading(operators), byOperator(autopilotState))},
+		{pattern: "/v1/operator/autopilot/health", verbs: get(reading(operators).atTarget(), byOperator(autopilotHealth))},
+		{pattern: "/v1/operator/autopilot/state", verbs: get(reading(operators).atTarget(), byOperator(autopilotState))},
 		{pattern: "/v1/operator/keyring", verbs: []verb{
 			{http.MethodGet, reading(gossipKeys), byKeyring(listKeyring)}, {http.MethodPost, writing(gossipKeys), byKeyring(changeKeyring(InstallKey))},
 			{http.MethodPut, writing(gossipKeys), byKeyring(changeKeyring(UseKey))}, {http.MethodDelete, writing(gossipKeys), byKeyring(changeKeyring(RemoveKey))},
@@ -158,10 +158,10 @@ func resources() []route {
 		{pattern: "/v1/coordinate/node/*", verbs: get(byState, byCoordinates(coordinateNode)), partitions: true},
 		{pattern: "/v1/coordinate/update", verbs: put(byState, byCoordinates(updateCoordinate)), partitions: true},
 
-		{pattern: "/v1/event/fire/*", verbs: put(writing(namedEvent), byEvents(fireEvent))},
+		{pattern: "/v1/event/fire/*", verbs: put(writing(namedEvent).atTarget(), byEvents(fireEvent))},
 		{pattern: "/v1/event/list", verbs: get(byHandler, byEvents(listEvents))},
 
-		{pattern: "/v1/snapshot", verbs: []verb{{http.MethodGet, writing(rules), bySnapshots(saveSnapshot)}, {http.MethodPut, writing(rules), bySnapshots(restoreSnapshot)}}},
+		{pattern: "/v1/snapshot", verbs: []verb{{http.MethodGet, writing(rules).atTarget(), bySnapshots(saveSnapshot)}, {http.MethodPut, writing(rules).atTarget(), bySnapshots(restoreSnapshot)}}},
 	}
 }
 
@@ -171,8 +171,8 @@ func accessControl() []route {
 	return []route{
 		{pattern: "/v1/acl/bootstrap", verbs: put(byState, byAccess(bootstrap))},
 		{pattern: "/v1/acl/replication", verbs: get(open, byAccess(aclReplication))},
-		{pattern: "/v1/acl/explain", verbs: get(byHandler, byAccess(explainAccess))},
-		{pattern: "/v1/internal/acl/authorize", verbs: post(byHandler, byAccess(authorize))},
+		{pattern: "/v1/acl/explain", verbs: get(byHandler, byAccess(localOnly(explainAccess)))},
+		{pattern: "/v1/internal/acl/authorize", verbs: post(byHandler, byAccess(localOnly(authorize)))},
 		{pattern: "/v1/agent/token/*", verbs: put(writing(thisAgent), setAgentToken)},
 
 		{pattern: "/v1/acl/tokens", verbs: get(byState, byAccess(listTokens))},

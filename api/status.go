@@ -1,9 +1,5 @@
 package api
 
-import (
-	"github.com/muster-sd/muster/kv/mvcc"
-)
-
 // statusLeader tells the server port of the leader; it is empty if none is
 // known.
 func statusLeader(c *call) (any, error) {
@@ -36,9 +32,4 @@ func listed[T any](list []T) []T {
 		return []T{}
 	}
 	return list
-}
-
-// ownDatacenter refuses writes to other datacenters.
-func (c *call) ownDatacenter(dc string) error {
-	return mvcc.CheckDatacenter(dc, c.h.Config.Datacenter)
 }

@@ -211,7 +211,7 @@ func (c *call) showTxn(t *health.Transaction, o *health.Outcome, meta mvcc.Meta)
 		}
 		return judged{http.StatusConflict, failed}
 	}
-	done := txnAnswer{Results: lazily(o.Results, func(r health.TxnResult) txnResult { return newTxnResult(&r, c.h.Config.Datacenter) }, nil)}
+	done := txnAnswer{Results: lazily(o.Results, func(r health.TxnResult) txnResult { return newTxnResult(&r, c.targetDatacenter()) }, nil)}
 	if t.ReadOnly() {
 		c.setContact(meta)
 		done.readMeta = &readMeta{Index: meta.Index, LastContact: int64(meta.LastContact), KnownLeader: meta.KnownLeader,

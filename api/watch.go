@@ -92,7 +92,7 @@ func (c *call) readRows(w *watched, kinds int) error {
 	if err != nil {
 		return err
 	}
-	w.rows = rowFilter{datacenter: c.shownDatacenter(), passing: passing}
+	w.rows = rowFilter{datacenter: c.shownDatacenter(), translate: c.translates(c.datacenter()), passing: passing}
 	w.shape = strconv.FormatBool(passing) + " " + w.rows.datacenter + " " + c.value("filter")
 	if c.value("filter") == "" {
 		return nil

@@ -10,6 +10,7 @@ import (
 // rowFilter selects and formats the rows of a change stream. A nil function accepts every row.
 type rowFilter struct {
 	datacenter string
+	translate  bool // show WAN addresses
 	passing    bool
 	entry      func(*serviceEntry) bool
 	node       func(*node) bool
@@ -29,7 +30,7 @@ func (f *rowFilter) selected(r *health.Rows) []namedRow {
 	for i := range r.Entries {
 		e := &r.Entries[i]
 		if (!f.passing || AllPass(e)) && (f.entry == nil || f.entry(newServiceEntry(e, f.datacenter))) {
-			out = append(out, namedRow{e.Service.Node + "/" + e.Service.ID, func() any { return newServiceEntry(e, f.datacenter) }})
+			out = append(out, namedRow{e.Service.Node + "/" + e.Service.ID, func() any { return translateIf(f.translate, newServiceEntry(e, f.datacenter)) }})
 		}
 	}
 	for _, e := range r.Keys {
@@ -40,7 +41,7 @@ func (f *rowFilter) selected(r *health.Rows) []namedRow {
 	}
 	for _, n := range r.Nodes {
 		if f.node == nil || f.node(newNode(n, f.datacenter)) {
-			out = append(out, namedRow{n.Name, func() any { return newNode(n, f.datacenter) }})
+			out = append(out, namedRow{n.Name, func() any { return translateIf(f.translate, newNode(n, f.datacenter)) }})
 		}
 	}
 	if len(r.Instances) > 0 {

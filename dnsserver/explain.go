@@ -158,7 +158,7 @@ func (x *Explanation) read() {
 	x.TTL = "dns_config.node_ttl"
 	switch {
 	case q.qtype == dns.TypeSOA || q.qtype == dns.TypeNS || n.kind == addressName:
-	case !n.inDatacenter(q.server.config.Datacenter):
+	case !q.selectDatacenter(n):
 		x.Text = fmt.Sprintf("unknown datacenter %q; the local datacenter is %q", n.locality, q.server.config.Datacenter)
 	case n.kind == serviceName:
 		x.Service, x.Tag = n.service()

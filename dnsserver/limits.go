@@ -8,6 +8,9 @@ const (
 	// Further queries wait in the socket buffers. The kernel drops queries when these
 	// are full, and clients retry.
 	maxUDPQueries = 1024
+	// maxRemoteLookups is how many queries may wait for other datacenters, so that an outage
+	// there cannot block local queries.
+	maxRemoteLookups = maxUDPQueries / 2
 	// idleUDPReaders is how many idle goroutines per socket wait for the next packet.
 	// Goroutines above this limit end after they have answered.
 	idleUDPReaders = 4

@@ -15,9 +15,17 @@ type Lookup interface {
 
 // read asks the lookup as the settings of this query say.
 func read[R any](q *query, about any) (R, error) {
-	value, meta, err := q.server.config.Lookup.Read(q.ctx, q.settings.read, about)
+	var none R
+	o := q.settings.read
+	if q.remote != "" {
+		o.Datacenter = q.remote
+		defer q.server.remoteLookups.Add(-1)
+		if q.server.remoteLookups.Add(1) > maxRemoteLookups {
+			return none, errRemoteBusy
+		}
+	}
+	value, meta, err := q.server.config.Lookup.Read(q.ctx, o, about)
 	if err != nil {
-		var none R
 		return none, err
 	}
 	if meta.LastContact > staleContact && q.server.config.CountStale != nil {

@@ -91,11 +91,11 @@ func (n name) service() (service, tag string) {
 	return unescape(service), unescape(tag)
 }
 
-// inDatacenter reports whether the locality selects the datacenter dc: it is empty,
-// "dc1" or "dc1.dc".
-func (n name) inDatacenter(dc string) bool {
+// datacenter returns the datacenter that the locality selects, and whether the locality is valid:
+// empty, "dc1" or "dc1.dc".
+func (n name) datacenter() (string, bool) {
 	datacenter, form, two := strings.Cut(n.locality, ".")
-	return n.locality == "" || datacenter == dc && (!two || form == "dc")
+	return datacenter, !two || form == "dc"
 }
 
 // lastLabel returns the offset of the last label of s. An escaped dot does not

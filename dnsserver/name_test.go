@@ -91,7 +91,7 @@ func FuzzName(f *testing.F) {
 			t.Fatalf("%q: got %+v", local, n)
 		}
 		n.service()
-		n.inDatacenter("dc1")
+		n.datacenter()
 		if plain := unescape(n.labels); plain != unescape(escape(plain, false)) {
 			t.Fatalf("%q does not come back", plain)
 		}

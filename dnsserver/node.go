@@ -16,6 +16,8 @@ func (q *query) answerNode(n name) {
 	case node == nil:
 		q.nxdomain()
 		return
+	case q.translate:
+		node = wanNode(node)
 	}
 	ttl, alias := q.settings.nodeTTL, isAlias(node)
 	switch q.qtype {

@@ -14,7 +14,11 @@ import (
 // answerPrepared returns the addresses or the SRV records of the instances that a prepared query
 // finds. How healthy they have to be is for the query to say.
 func (q *query) answerPrepared(n name) {
-	found, err := read[*prepared.Found](q, &prepared.Execute{Name: n.prepared(), Agent: q.server.config.NodeName, Address: q.clientAddress()})
+	execute := &prepared.Execute{Name: n.prepared(), Address: q.clientAddress(), Failover: q.server.config.Federated}
+	if q.remote == "" { // elsewhere, a node of the same name is unrelated
+		execute.Agent = q.server.config.NodeName
+	}
+	found, err := read[*prepared.Found](q, execute)
 	if err != nil {
 		q.fail(err)
 		return
@@ -22,6 +26,9 @@ func (q *query) answerPrepared(n name) {
 	if found == nil || len(found.Entries) == 0 {
 		q.nxdomain()
 		return
+	}
+	if found.Datacenter != "" {
+		q.setDatacenter(found.Datacenter)
 	}
 	q.ofClient = true
 	instances := q.found(found)

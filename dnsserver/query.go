@@ -51,6 +51,10 @@ type query struct {
 	// nodeSuffix and addressSuffix are those of the zone, with suffix as their
 	// domain.
 	nodeSuffix, addressSuffix string
+	// remote is the datacenter of the answer unless that is the local one. translate selects its
+	// WAN addresses.
+	remote    string
+	translate bool
 
 	// glueEnds is used if answers have additional records of their own, as SRV
 	// records do. It holds, for each answer, the number of additional records up to
@@ -152,7 +156,7 @@ func (q *query) resolveInZone() {
 	switch {
 	case n.kind == addressName: // the same in all datacenters
 		q.answerAddress(n)
-	case !n.inDatacenter(q.server.config.Datacenter):
+	case !q.selectDatacenter(n):
 		q.nxdomain()
 	case n.kind == serviceName:
 		q.answerService(n)
@@ -192,11 +196,12 @@ func (q *query) addSOA() {
 
 // fail turns the error of a lookup into an error reply.
 func (q *query) fail(err error) {
-	q.server.logFailure(q.name, err)
 	q.reply.Answer, q.reply.Ns, q.reply.Extra = nil, nil, nil
 	q.reply.Rcode = rcodeOf(err)
 	if q.reply.Rcode == dns.RcodeNameError {
 		q.addSOA()
+	} else {
+		q.server.logFailure(q.name, err)
 	}
 }
 

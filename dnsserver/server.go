@@ -28,6 +28,9 @@ type Config struct {
 	PacketConns []net.PacketConn
 	Listeners   []net.Listener
 	Lookup      Lookup
+	// Federated is set if Lookup can read from other datacenters. TranslateAddresses selects the
+	// WAN addresses of their nodes and services.
+	Federated, TranslateAddresses bool
 	// Now returns the time for serial numbers. The default is [time.Now].
 	Now func() time.Time
 	// Random is the source for the order of answers. It must be safe for concurrent
@@ -56,8 +59,11 @@ const (
 
 // Server answers DNS queries. It is safe for concurrent use.
 type Server struct {
-	config   Config
-	zones    []zone
+	config Config
+	zones  []zone
+	// remoteLookups counts the pending lookups in other datacenters.
+	remoteLookups atomic.Int64
+
 	random   *rand.Rand
 	settings atomic.Pointer[settings]
 	// scratches holds *scratch for reuse.

@@ -43,10 +43,10 @@ func (q *query) addInstances(instances *picker, ttl uint32) {
 	q.noData()
 }
 
-// instanceAddress returns the address of an instance for a query type, and whether
+// registeredAddress returns the address of an instance for a query type, and whether
 // it is the address of the node. An instance whose address is the name in question
 // uses that of its node, because it would be an alias of itself.
-func (q *query) instanceAddress(e *health.Entry, qtype uint16) (p address, atNode bool) {
+func (q *query) registeredAddress(e *health.Entry, qtype uint16) (p address, atNode bool) {
 	own := e.Service.Address
 	if own == "" || !strings.EqualFold(own, strings.TrimSuffix(q.name, ".")) && !strings.EqualFold(own, q.name) {
 		p = serviceAddress(e.Service, qtype)
@@ -108,7 +108,7 @@ func (q *query) addServiceRecords(instances *picker, ttl uint32) {
 			target, addresses = q.skipAliases(target, q.chaseService(target, ttl))
 			q.reply.Extra = append(q.reply.Extra, addresses...)
 		}
-		q.addAnswer(q.serviceRecord(q.name, uint16Of(weight), uint16Of(e.Service.Port), target, ttl))
+		q.addAnswer(q.serviceRecord(q.name, uint16Of(weight), uint16Of(q.instancePort(e.Service)), target, ttl))
 		if q.settings.EnableAdditionalNodeMetaTXT && len(e.Node.Meta) > 0 && !isAlias(e.Node) {
 			if owner, ok := q.nodeTarget(e.Node.Name); ok {
 				q.addMetadata(&q.reply.Extra, owner, e.Node, ttl)

@@ -33,6 +33,9 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	for _, r := range x.Replies {
 		out.Replies = append(out.Replies, api.DNSReply(r))
 	}
+	if seen.unknown != "" {
+		out.Service, out.Text = "", fmt.Sprintf("unknown datacenter %q; the local datacenter is %q", seen.unknown, e.Datacenter)
+	}
 	if seen.callerErr == nil && out.Text == "" {
 		err = e.dnsInstances(ctx, out, x, seen, o)
 	}
@@ -71,6 +74,10 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 			out.Text = fmt.Sprintf("prepared query %q does not exist, or ACLs deny access to it", x.Query)
 			return nil
 		}
+		if query.Datacenter != "" && len(query.Entries) > 0 {
+			seen.options.Datacenter = query.Datacenter
+			out.Text = fmt.Sprintf("the prepared query failed over to datacenter %q", query.Datacenter)
+		}
 		out.Service, found, without = query.Service, setOf(query.Entries), "it does not match the prepared query"
 	case x.Service != "":
 		entries, _ := seen.first.([]health.Entry)
@@ -78,6 +85,7 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 	default:
 		return nil
 	}
+	o.Datacenter = seen.options.Datacenter
 	all, meta, err := api.Read[[]health.Entry](ctx, e.Store, o, &health.ServiceQuery{Service: out.Service})
 	if err != nil {
 		return err

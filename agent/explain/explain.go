@@ -61,6 +61,9 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 		Service: found.Service, Datacenter: e.Datacenter, Agent: e.Node, OnlyPassing: x.onlyPassing,
 		Instances: []*api.InstanceReasons{}, Removed: []*api.RemovedReasons{}, RemovedCut: found.GoneCut, History: x.history,
 	}
+	if x.remote = mvcc.IsRemote(o.Datacenter, e.Datacenter); x.remote {
+		out.Datacenter, x.members = o.Datacenter, nil
+	}
 	for i := range found.Instances {
 		r := x.instance(&found.Instances[i])
 		if r.DNS.Configured.Answered {
@@ -145,6 +148,8 @@ type explanation struct {
 	onlyPassing bool
 	history     api.HistoryReach
 	members     map[string]gossip.Member // by name in lower case
+	// remote is set for another datacenter, to which local state and membership do not apply.
+	remote bool
 }
 
 func (e *Explainer) explanation(found *state.Reasons) *explanation {
@@ -162,7 +167,7 @@ func (e *Explainer) explanation(found *state.Reasons) *explanation {
 }
 
 // ours reports whether a node is that of this agent.
-func (x *explanation) ours(node string) bool { return strings.EqualFold(node, x.Node) }
+func (x *explanation) ours(node string) bool { return !x.remote && strings.EqualFold(node, x.Node) }
 
 func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 

@@ -56,7 +56,7 @@ func (x *explanation) nodeRemoval(r *state.Reason, add func(time.Time, string, .
 		add(m.Since.Add(after), "the agent on %s reports its node as failed; the leader removes a failed node after %s (reconnect_timeout)", x.Node, after)
 	case ok && m.Status == gossip.Left, ok && m.Status == gossip.Leaving:
 		add(time.Time{}, "its node is leaving; the leader removes the node and its services")
-	case !ok && x.wasMember(r):
+	case !ok && !x.remote && x.wasMember(r):
 		add(time.Time{}, "its node is no longer a member; the leader removes the node and its services")
 	}
 }

@@ -18,13 +18,15 @@ type seenByBoth struct {
 	caller  api.Reader
 	token   string
 	dns     dnsserver.Lookup
-	options mvcc.ReadOptions // the DNS server's options
+	options mvcc.ReadOptions // the DNS server's options for the queried name
 	answers map[string]any   // results by query
 	// first is the result for the queried name. Later queries resolve CNAME targets.
 	first any
 	meta  mvcc.Meta
 	// callerErr is the error from a read with the caller's token.
 	callerErr error
+	// unknown is the datacenter in the queried name, if it does not exist.
+	unknown string
 }
 
 func (s *seenByBoth) through(own dnsserver.Lookup) dnsserver.Lookup {
@@ -34,16 +36,22 @@ func (s *seenByBoth) through(own dnsserver.Lookup) dnsserver.Lookup {
 
 // Read implements [dnsserver.Lookup].
 func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	key := fmt.Sprintf("%T%+v", q, q)
+	key := fmt.Sprintf("%q %T%+v", o.Datacenter, q, q)
 	if answer, ok := s.answers[key]; ok {
 		return answer, s.meta, nil
 	}
-	s.options = o
+	if s.first == nil {
+		s.options = o
+	}
 	forCaller := o
 	forCaller.Token = s.token
 	allowed, meta, err := s.caller.Read(ctx, forCaller, q)
 	if err != nil {
-		s.callerErr = err
+		if mvcc.CodeOf(err) != mvcc.NoPath {
+			s.callerErr = err
+		} else if s.first == nil {
+			s.unknown = o.Datacenter
+		}
 		return nil, meta, err
 	}
 	filtered := s.meta.Filtered || meta.Filtered
@@ -78,7 +86,7 @@ func common(own, allowed any) any {
 			return (*prepared.Found)(nil)
 		}
 		kept := setOf(other.Entries)
-		return own.Keep(func(e health.Entry) bool { return kept[nameOf(&e)] })
+		return own.Keep(func(e health.Entry) bool { return own.Datacenter == other.Datacenter && kept[nameOf(&e)] })
 	case *catalog.Node:
 		if allowed.(*catalog.Node) == nil {
 			return allowed

@@ -159,6 +159,7 @@ func TestRead(t *testing.T) {
 		{&prepared.Explain{Name: "lent"}, `"Token":"\u003chidden\u003e"`, "root"},
 		{&prepared.List{}, `of-web lent "Token":"\u003chidden\u003e"`, "of-db spent root " + id(202)},
 		{&prepared.Execute{Name: "of-web"}, "open web-1", "closed"},
+		{&prepared.ExecuteRemote{Service: prepared.Service{Service: "web"}}, "open web-1", "closed"},
 		{&prepared.Execute{Name: "of-db"}, "open web-1", "closed"},
 		{&state.Why{Service: "web"}, "open", "closed"},
 		{&state.Usage{}, "lacks permission 'operator:read'", ""},

@@ -1,0 +1,60 @@
+package api
+
+import (
+	"cmp"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// tagWAN is the key of the tagged address that other datacenters use.
+const tagWAN = "wan"
+
+// translatable is a response element with addresses. Elements are built for each response, so
+// changing them does not affect the shared rows.
+type translatable interface{ useWAN() }
+
+func (n *node) useWAN() { n.Address = cmp.Or(n.TaggedAddresses[tagWAN], n.Address) }
+
+func (s *nodeService) useWAN() {
+	wan := s.TaggedAddresses[tagWAN]
+	s.Address, s.Port = cmp.Or(wan.Address, s.Address), cmp.Or(wan.Port, s.Port)
+}
+
+func (i *instance) useWAN() {
+	i.Address = cmp.Or(i.TaggedAddresses[tagWAN], i.Address)
+	wan := i.ServiceTaggedAddresses[tagWAN]
+	i.ServiceAddress, i.ServicePort = cmp.Or(wan.Address, i.ServiceAddress), cmp.Or(wan.Port, i.ServicePort)
+}
+
+func (*healthCheck) useWAN() {} // checks have no addresses
+
+func (e *serviceEntry) useWAN() {
+	e.Node.useWAN()
+	e.Service.useWAN()
+}
+
+// translates reports whether results from a datacenter are shown with their WAN addresses.
+func (c *call) translates(datacenter string) bool {
+	return c.h.Config.TranslateAddresses && mvcc.IsRemote(datacenter, c.h.Config.Datacenter)
+}
+
+// translateIf switches an element to its WAN addresses if enabled is set.
+func translateIf[T translatable](enabled bool, element T) T {
+	if enabled {
+		element.useWAN()
+	}
+	return element
+}
+
+// translated applies translate_wan_addrs to a list that has already been filtered.
+func translated[T translatable](c *call, list lazyList[T]) lazyList[T] {
+	if !c.translates(c.datacenter()) {
+		return list
+	}
+	return func(yield func(T) bool) {
+		list(func(element T) bool {
+			element.useWAN()
+			return yield(element)
+		})
+	}
+}

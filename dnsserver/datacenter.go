@@ -1,0 +1,76 @@
+package dnsserver
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+)
+
+// Keys of the tagged addresses that other datacenters use.
+const (
+	tagWAN     = "wan"
+	tagWANIPv4 = "wan_ipv4"
+	tagWANIPv6 = "wan_ipv6"
+)
+
+var errRemoteBusy = fmt.Errorf("too many concurrent lookups in other datacenters: the limit is %d", maxRemoteLookups)
+
+// selectDatacenter directs lookups to the datacenter in a name. It reports false if the name
+// cannot exist.
+func (q *query) selectDatacenter(n name) bool {
+	datacenter, valid := n.datacenter()
+	switch {
+	case !valid:
+		return false
+	case n.locality == "" || datacenter == q.server.config.Datacenter:
+		return true
+	case !q.server.config.Federated || n.kind == virtualName || !plainLabel(datacenter):
+		return false
+	}
+	q.setDatacenter(datacenter)
+	return true
+}
+
+// setDatacenter records where the instances of the reply are.
+func (q *query) setDatacenter(name string) {
+	q.nodeSuffix, q.addressSuffix = ".node."+name+"."+q.suffix, ".addr."+name+"."+q.suffix
+	if name == q.server.config.Datacenter {
+		name = ""
+	}
+	q.remote, q.translate = name, name != "" && q.server.config.TranslateAddresses
+}
+
+// wanNode returns a copy of n with its WAN addresses in place of the LAN addresses.
+func wanNode(n *catalog.Node) *catalog.Node {
+	out, tags := *n, n.TaggedAddresses
+	out.Address = cmp.Or(tags[tagWAN], n.Address)
+	out.TaggedAddresses = map[string]string{tagIPv4: cmp.Or(tags[tagWANIPv4], tags[tagIPv4]), tagIPv6: cmp.Or(tags[tagWANIPv6], tags[tagIPv6])}
+	return &out
+}
+
+// wanService is like wanNode for an instance.
+func wanService(s *catalog.Service) *catalog.Service {
+	out, tags := *s, s.TaggedAddresses
+	out.Address = cmp.Or(tags[tagWAN].Address, s.Address)
+	out.TaggedAddresses = map[string]catalog.ServiceAddress{tagIPv4: cmp.Or(tags[tagWANIPv4], tags[tagIPv4]), tagIPv6: cmp.Or(tags[tagWANIPv6], tags[tagIPv6])}
+	return &out
+}
+
+// instanceAddress is [query.registeredAddress] with address translation. A node's translated
+// address does not count as its own, because other agents resolve the node's name differently.
+func (q *query) instanceAddress(e *health.Entry, qtype uint16) (p address, atNode bool) {
+	if !q.translate {
+		return q.registeredAddress(e, qtype)
+	}
+	p, atNode = q.registeredAddress(&health.Entry{Node: wanNode(e.Node), Service: wanService(e.Service)}, qtype)
+	return p, atNode && p == nodeAddress(e.Node, qtype)
+}
+
+func (q *query) instancePort(s *catalog.Service) int {
+	if q.translate {
+		return cmp.Or(s.TaggedAddresses[tagWAN].Port, s.Port)
+	}
+	return s.Port
+}
