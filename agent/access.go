@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/secondary"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/issuers"
 	"github.com/muster-sd/muster/agent/leader"
@@ -31,6 +32,8 @@ type accessControl struct {
 	dataDir string // empty if the agent has none
 	now     func() time.Time
 	logger  *slog.Logger
+
+	replicator *secondary.Replicator // nil except on the servers of a secondary datacenter
 }
 
 // openAccess loads the agent's own tokens if ACLs are enabled, and calls changed whenever they
@@ -77,6 +80,7 @@ func (a *accessControl) forHTTP(d *api.Deps, s *store.Store) {
 		return // a nil pointer in an interface would not be nil
 	}
 	d.Access, d.Tokens = s.Access(), a.tokens
+	d.ACLReplication = aclReplication{a.config, s}
 	d.Config.ACLDownPolicy, d.Config.ACLDefaultPolicy = a.config.ACL.DownPolicy, "deny"
 	if a.config.ACL.Open {
 		d.Config.ACLDefaultPolicy = "allow"

@@ -197,6 +197,7 @@ func New(o Options) (*Agent, error) {
 		a.openConsensus,
 		a.openServer,
 		a.openLeadership,
+		a.openSecondary,
 		a.openLocal,
 		a.openStore,
 		a.openHTTP,

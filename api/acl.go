@@ -157,23 +157,6 @@ func one[Row, Shown any](c *call, q any, show func(*Row) Shown, missing error) (
 	return show(row), nil
 }
 
-// aclReplication tells how far tokens were copied from another datacenter, which Muster
-// does not do.
-func aclReplication(*call) (any, error) {
-	return struct {
-		Enabled              bool
-		Running              bool
-		SourceDatacenter     string
-		ReplicationType      string
-		ReplicatedIndex      uint64
-		ReplicatedRoleIndex  uint64
-		ReplicatedTokenIndex uint64
-		LastSuccess          time.Time
-		LastError            time.Time
-		LastErrorMessage     string
-	}{}, nil
-}
-
 // newUUID returns a random UUID (RFC 9562, section 5.4).
 func newUUID() string {
 	var u [16]byte

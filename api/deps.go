@@ -36,6 +36,8 @@ type Deps struct {
 	// Access and Tokens are nil if access control is off: everybody may then do everything.
 	Access Access
 	Tokens Tokens
+	// ACLReplication may be nil, which reports replication as disabled.
+	ACLReplication ACLReplication
 	// Telemetry is where requests are counted, and where the log is followed.
 	Telemetry Telemetry
 	Logger    *slog.Logger

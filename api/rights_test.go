@@ -154,6 +154,7 @@ func askedRoutes() []need {
 
 		{"PUT /v1/acl/bootstrap", "", nil, ""}, // it succeeds once
 		{"GET /v1/acl/replication", "", nil, ""},
+		{"PUT /v1/acl/replication?reset", "", needs(writeRules), ""},
 		{"GET /v1/acl/explain?resource=key&name=a&access=read", "", nil, ""},
 		{"GET /v1/acl/explain?resource=key&name=a&access=read&accessor=" + someID, "", needs(readRules), ""},
 		{"POST /v1/internal/acl/authorize", "[]", nil, ""},

@@ -170,7 +170,7 @@ func accessControl() []route {
 	const getMethod, putMethod, deleteMethod = http.MethodGet, http.MethodPut, http.MethodDelete
 	return []route{
 		{pattern: "/v1/acl/bootstrap", verbs: put(byState, byAccess(bootstrap))},
-		{pattern: "/v1/acl/replication", verbs: get(open, byAccess(aclReplication))},
+		{pattern: "/v1/acl/replication", verbs: []verb{{getMethod, open, byAccess(aclReplication)}, {putMethod, byState, byAccess(resetACLReplication)}}},
 		{pattern: "/v1/acl/explain", verbs: get(byHandler, byAccess(localOnly(explainAccess)))},
 		{pattern: "/v1/internal/acl/authorize", verbs: post(byHandler, byAccess(localOnly(authorize)))},
 		{pattern: "/v1/agent/token/*", verbs: put(writing(thisAgent), setAgentToken)},

@@ -17,6 +17,8 @@ type ACL struct {
 	TokenTTL   time.Duration
 	// ListKeys is whether a list of keys needs the permission key:list for its prefix.
 	ListKeys bool
+	// ReplicateTokens is whether a secondary datacenter stores global tokens.
+	ReplicateTokens bool
 	// PersistTokens is whether the agent's tokens that are set over HTTP are kept.
 	PersistTokens bool
 	// InitialManagement is the secret of the first token, or empty.
@@ -39,6 +41,7 @@ func (r *resolver) acl() {
 		DownPolicy:        r.text("acl.down_policy"),
 		TokenTTL:          r.duration("acl.token_ttl"),
 		ListKeys:          r.yes("acl.enable_key_list_policy"),
+		ReplicateTokens:   r.yes("acl.enable_token_replication"),
 		PersistTokens:     r.yes("acl.enable_token_persistence"),
 		InitialManagement: r.token("initial_management"),
 		InitialAgents:     r.initialAgents(),
@@ -54,6 +57,15 @@ func (r *resolver) acl() {
 	}
 	if c.InitialManagement != "" && !isUUID(c.InitialManagement) {
 		r.note("acl.tokens.initial_management", " is not a UUID and may be easier to guess")
+	}
+	if c.Enabled && r.out.PrimaryDatacenter != r.out.Datacenter {
+		const ignored = " has no effect in a secondary datacenter: tokens come from the primary datacenter %q"
+		if c.InitialManagement != "" {
+			r.note("acl.tokens.initial_management", ignored, r.out.PrimaryDatacenter)
+		}
+		if len(c.InitialAgents) > 0 {
+			r.note("acl.tokens.initial_agents", ignored, r.out.PrimaryDatacenter)
+		}
 	}
 	if c.PersistTokens && r.out.DataDir == "" {
 		r.note("acl.enable_token_persistence", " = true has no effect without data_dir")

@@ -99,9 +99,7 @@ func Keys() []Key {
 	return append([]Key(nil), keys...)
 }
 
-const (
-	oneDatacenter = "multiple datacenters are not supported yet"
-)
+const ()
 
 // Ranges that several keys have. They never change.
 var (
@@ -126,7 +124,7 @@ var keys = slices.Concat(agentKeys, wanKeys, aclKeys, tlsKeys, protocolKeys, lat
 var agentKeys = []Key{
 	// Identity and mode.
 	{Path: "datacenter", Type: String, Flag: "datacenter", Usage: "`name` of the datacenter"},
-	{Path: "primary_datacenter", Type: String, Usage: "primary datacenter; a value other than `datacenter` has no effect yet"},
+	{Path: "primary_datacenter", Type: String, Usage: "datacenter that owns ACL policies, roles and global tokens; defaults to `datacenter`"},
 	{Path: "node_name", Type: String, Flag: "node", Usage: "`name` of this node; defaults to the host name"},
 	{Path: "node_id", Type: String, Flag: "node-id", Usage: "`UUID` of this node; by default one is generated and saved in the data directory"},
 	{Path: "disable_host_node_id", Type: Bool, Flag: "disable-host-node-id", Usage: "generate a random node ID instead of deriving it from the host"},

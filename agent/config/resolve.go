@@ -141,7 +141,6 @@ func (r *resolver) identity() {
 	if name := strings.ToLower(r.text("primary_datacenter")); name != "" && name != c.Datacenter {
 		c.PrimaryDatacenter = name
 		r.datacenter("primary_datacenter", name)
-		r.note("primary_datacenter", " = %q has no effect: multiple datacenters are not supported yet", name)
 	}
 	r.nodeName()
 	if c.NodeID = strings.ToLower(r.text("node_id")); c.NodeID != "" && !isUUID(c.NodeID) {

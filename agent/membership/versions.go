@@ -91,6 +91,10 @@ func (v *Versions) Require(version int) error {
 	if version <= state.StoresVersion && v.Machine != nil && v.Machine.View().UsesStores() {
 		return nil
 	}
+	// Replicated ACLs prove it too, and a failed server must not hold up revocations.
+	if version <= state.StoresVersion && v.Machine != nil && v.Machine.View().ACL.Source().Cluster != "" {
+		return nil
+	}
 	behind := v.behind(version)
 	if len(behind) == 0 {
 		return nil

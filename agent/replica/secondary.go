@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -23,8 +22,7 @@ func (s *Store) describeReplication(context.Context, *acl.DescribeReplication, m
 	return state.ResultWith(&acl.ReplicationStatus{}), nil
 }
 
-// notSecondary rejects a replication command in the primary datacenter.
-func notSecondary[C any](s *Store, _ context.Context, _ *C, _ mvcc.Origin) (state.Result, error) {
-	text := fmt.Sprintf("ACL replication is not enabled: %q is the primary datacenter", s.Datacenter)
-	return state.Result{Err: &mvcc.Error{Code: mvcc.Invalid, Text: text}}, nil
+// notSecondary reports that a replication command had no effect, because this is the primary.
+func notSecondary[C any](*Store, context.Context, *C, mvcc.Origin) (state.Result, error) {
+	return state.Result{}, nil
 }

@@ -120,6 +120,7 @@ var measured = []metric{
 	{"muster.traffic.failing_open", gauge, servers, "Services with fewer healthy instances than their traffic policy requires."},
 	{"muster.traffic.apply", timer, everywhere, "Time to write a traffic policy."},
 	{"muster.check.turns", counter, labelled, "Health check status changes by new status."},
+	{"muster.acl.replication.healthy", gauge, labelled, "1 if the last round of ACL replication succeeded, otherwise 0. Reported by the leader of a secondary datacenter."},
 	{"acl.blocked.service.registration", counter, everywhere, "Service registration attempts denied by ACLs."},
 	{"acl.blocked.service.deregistration", counter, everywhere, "Service deregistration attempts denied by ACLs."},
 	{"acl.blocked.check.registration", counter, everywhere, "Check registration attempts denied by ACLs."},
