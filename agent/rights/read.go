@@ -95,6 +95,11 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return a.instances(a.summary(v)), nil
 	case *state.Why:
 		return a.instances(a.reasons), nil
+	case *catalog.CARootQuery:
+		if q.ForNode == "" {
+			return nil, nil
+		}
+		return nil, a.Check(acl.Node, q.ForNode, acl.Write)
 	case *catalog.Coordinates:
 		return unless(a.seesNodes, keepIn(func(c *catalog.Coordinate) bool { return a.node(c.Node) })), nil
 	case *session.Query:

@@ -177,7 +177,7 @@ func (a *writer) command(cmd any) error {
 	case *acl.SetPolicy, *acl.DeletePolicy, *acl.SetRole, *acl.DeleteRole, *acl.SetToken,
 		*acl.SetAuthMethod, *acl.DeleteAuthMethod, *acl.SetBindingRule, *acl.DeleteBindingRule, *acl.ResetReplication:
 		return a.Check(acl.ACL, "", acl.Write)
-	case *state.Begin, *state.CheckHash, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire,
+	case *state.Begin, *state.CheckHash, *state.CreateCA, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire,
 		*acl.Replicate, *etcd.Expire, *etcd.Trim,
 		*znode.Expire, *znode.Reap:
 		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: this command is reserved for the leader"}

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -39,6 +40,10 @@ var clusterDomain = domain{
 			kind: 3, since: 2, applyMetric: "fsm.autopilot",
 			apply: func(tx *Txn, c *SetAutopilot) Result { return Result{OK: tx.setAutopilot(c)} },
 		},
+		command[CreateCA]{
+			kind: 24, since: 6, serversOnly: true,
+			apply: always((*Txn).createCA),
+		},
 		command[CheckHash]{
 			kind: kindMaySkip | 4, since: 2,
 			// The machine compares the hash outside any transaction.
@@ -64,6 +69,10 @@ var clusterDomain = domain{
 		query[Why, *Reasons]{
 			kind: 5, response: 5,
 			read: (*View).readWhy,
+		},
+		query[catalog.CARootQuery, *catalog.CARoot]{
+			kind: 24, response: 24,
+			read: (*View).readCARoot,
 		},
 		query[health.Changes, *health.Changed]{
 			kind: 68, response: 68,

@@ -33,6 +33,7 @@ func hasPersistentZnodes(t *znode.Table) bool {
 func (v *View) Replacing(current *View, restored uint64) *View {
 	v = v.Rehome(current.Cluster(), restored)
 	tx := v.begin(newRowEncoder(), v.Index, v.At)
+	tx.keepCA(current)
 	tx.Etcd().Rehome(current.Etcd)
 	tx.Znodes().Rehome(current.Znodes.Zxid())
 	return tx.commit()
