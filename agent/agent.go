@@ -25,6 +25,7 @@ import (
 	"github.com/muster-sd/muster/agent/events"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/autoencrypt"
 	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/internal/wan"
@@ -150,6 +151,9 @@ type Agent struct {
 	certs     *certs.Store
 	started   time.Time
 
+	issuer     *autoencrypt.Issuer // nil without auto_encrypt.allow_tls
+	certClient *autoencrypt.Client // nil without auto_encrypt.tls
+
 	reload    *reloader
 	telemetry *telemetry.Registry
 	monitors  *logging.Monitors
@@ -191,6 +195,7 @@ func New(o Options) (*Agent, error) {
 		a.openProtocols,
 		a.openPool,
 		a.claimDataDir,
+		a.openAutoEncrypt,
 		a.openWAN,
 		a.openCalls,
 		a.openRemote,
@@ -312,7 +317,7 @@ func (a *Agent) openConsensus() error {
 	}
 	a.mux = rpc.NewMux(rpc.MuxConfig{
 		Listener: countedListener{a.sockets.Server, a.telemetry, "rpc.accept_conn"}, ID: a.id, Cluster: a.cluster.ID, ConnsPerClient: c.RPCMaxConnsPerClient,
-		HandshakeTimeout: c.RPCHandshakeTimeout, Security: rpc.SecuredBy(a.certs), Logger: a.part("server.rpc"),
+		HandshakeTimeout: c.RPCHandshakeTimeout, Security: a.portSecurity(), Logger: a.part("server.rpc"),
 	})
 	a.undo.push("server port", a.mux.Close)
 
@@ -456,6 +461,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	back.start("cluster", func(ctx context.Context) error { return a.cluster.Follow(ctx, a.local) })
 	back.start("keepalive", a.keepalive.Run)
 	back.start("certificates", a.certs.Run)
+	a.runAutoEncrypt(back)
 	back.start("metrics", func(ctx context.Context) error { return a.telemetry.Run(ctx, a.figures) })
 	back.start("metrics export", untilStopped(a.telemetry.Push))
 	back.start("supervision", untilStopped(func(ctx context.Context) error {
@@ -471,7 +477,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		}
 		for _, l := range listeners {
 			front.start(kind+" server on "+l.Addr().String(), func(ctx context.Context) error {
-				return serveHTTP(ctx, l, handler, a.config.HTTPMaxHeaderBytes, a.part("http"))
+				return serveHTTP(ctx, a.onceCertified(l), handler, a.config.HTTPMaxHeaderBytes, a.part("http"))
 			})
 		}
 	}
@@ -538,6 +544,9 @@ func (a *Agent) join(ctx context.Context) error {
 		searched = a.bootstrap.Searched
 	}
 	return a.joiner.Run(ctx, searched, func() {
+		if a.certClient != nil {
+			a.certClient.Joined(ctx)
+		}
 		a.local.ServersUp()
 		a.life.settled.come()
 	})

@@ -106,7 +106,7 @@ func (a *Agent) openPool() error {
 // openCalls makes what other servers are asked through.
 func (a *Agent) openCalls() error {
 	a.rpcClient = rpc.NewClient(rpc.ClientConfig{
-		ID: a.id, Cluster: a.cluster.ID, Resolve: a.members.Resolve, Dial: a.network.Dial, TLS: a.certs.Outgoing, Logger: a.part("client.rpc"),
+		ID: a.id, Cluster: a.cluster.ID, Resolve: a.resolveServer, Dial: a.network.Dial, TLS: a.certs.Outgoing, Logger: a.part("client.rpc"),
 	})
 	a.undo.push("RPC client", a.rpcClient.Close)
 	a.versions = &membership.Versions{Members: a.members, Needs: a.network.Needs, Machine: a.machine}

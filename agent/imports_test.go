@@ -55,6 +55,7 @@ var mayImport = map[string][]string{
 	"agent/host":                       {"api"},
 	"agent/internal/deadline":          {"kv/mvcc"},
 	"agent/internal/discover":          {"agent/charset", "health/check"},
+	"agent/internal/autoencrypt":       {"agent/certs", "agent/datadir", "agent/files", "agent/rpc", "agent/state"},
 	"agent/internal/relay":             {"agent/gossip"},
 	"agent/internal/secondary":         {"agent/coalesce", "agent/state", "catalog/acl", "kv/cache", "kv/mvcc"},
 	"agent/internal/remote":            {"agent/coalesce", "agent/forward", "agent/internal/wan", "agent/peer", "agent/rpc", "agent/state", "api", "health/prepared", "kv/mvcc"},

@@ -2,10 +2,12 @@ package agent
 
 import (
 	"context"
+	"sync"
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/internal/autoencrypt"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/replica"
@@ -23,7 +25,7 @@ func (a *Agent) openLeadership() error {
 	if a.config.DisableCoordinates {
 		coordinates = nil
 	}
-	a.leadership = &leadership{node: a.node, replica: a.replica, name: a.config.NodeName}
+	a.leadership = &leadership{node: a.node, replica: a.replica, issuer: a.issuer, name: a.config.NodeName}
 	a.leadership.began = func() {
 		a.cluster.TellSoon()
 		a.life.settled.come()
@@ -67,7 +69,8 @@ func (a *Agent) openLeadership() error {
 type leadership struct {
 	node    *consensus.Node
 	replica *replica.Store
-	name    string // of the server's node
+	issuer  *autoencrypt.Issuer // may be nil
+	name    string              // of the server's node
 	deps    leader.Deps
 	began   func() // called each time, once it is known which cluster this is
 }
@@ -82,6 +85,11 @@ func (r *leadership) run(ctx context.Context) error {
 			return err
 		}
 		r.began()
+		if r.issuer != nil {
+			var creation sync.WaitGroup
+			defer creation.Wait()
+			creation.Go(func() { r.issuer.CreateCA(ctx, r.apply) })
+		}
 		return leader.Run(ctx, r.deps)
 	})
 }

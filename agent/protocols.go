@@ -174,6 +174,9 @@ func (p *protocol) warn(limit *rate.Sometimes, message, client string, err error
 // figures returns the agent's gauges, including those of the protocols in use.
 func (a *Agent) figures() map[string]float64 {
 	out := a.describer.Figures()
+	if a.certClient != nil && a.certClient.Ready() {
+		out["muster.auto_encrypt.cert_expiry"] = time.Until(a.certClient.Expiry()).Seconds()
+	}
 	if r := a.access.replicator; r != nil {
 		out["muster.acl.replication.healthy"] = r.Healthy()
 	}

@@ -55,7 +55,7 @@ func (r *resolver) secured(path string) int {
 	switch {
 	case port <= 0:
 		return off
-	case r.text(r.tlsKey("https", "cert_file")) == "":
+	case r.text(r.tlsKey("https", "cert_file")) == "" && !r.yes("auto_encrypt.tls"):
 		r.note(path, " = %d has no effect: no certificate is configured, so the port is not opened", port)
 		return off
 	}

@@ -109,7 +109,8 @@ type Config struct {
 	UIPath string
 
 	// TLS.
-	TLS certs.Config
+	TLS         certs.Config
+	AutoEncrypt AutoEncrypt
 	// AgentTLSForChecks has health checks show the agent's certificate.
 	AgentTLSForChecks bool
 

@@ -45,10 +45,10 @@ var tlsKeys = []Key{
 	{Path: "server_name", Type: String, Usage: "server name that health checks verify instead of the target's host name, if `enable_agent_tls_for_checks` is set", Reloadable: true},
 	{Path: "enable_agent_tls_for_checks", Type: Bool, Usage: "use the agent's CA certificates and client certificate for TLS health checks"},
 	{Path: "auto_encrypt", Type: Object},
-	{Path: "auto_encrypt.tls", Type: Bool, Support: Refused, Note: "agents cannot request certificates, so this one would start without TLS; set cert_file instead"},
-	{Path: "auto_encrypt.allow_tls", Type: Bool, Support: Later, Note: "servers do not issue certificates"},
-	{Path: "auto_encrypt.dns_san", Type: Strings, Support: Later, Note: "servers do not issue certificates"},
-	{Path: "auto_encrypt.ip_san", Type: Strings, Support: Later, Note: "servers do not issue certificates"},
+	{Path: "auto_encrypt.tls", Type: Bool, Usage: "on a client agent, obtain a certificate from the servers; requires `ca_file` or `ca_path`, and implies `verify_outgoing`"},
+	{Path: "auto_encrypt.allow_tls", Type: Bool, Usage: "on a server, issue certificates to client agents and accept them on the server port"},
+	{Path: "auto_encrypt.dns_san", Type: Strings, Usage: "additional DNS names for the requested certificate"},
+	{Path: "auto_encrypt.ip_san", Type: Strings, Usage: "additional IP addresses for the requested certificate"},
 
 	// Old names.
 	{Path: "ca_file", Type: String, New: "tls.defaults.ca_file", Reloadable: true},

@@ -433,7 +433,6 @@ func TestFaults(t *testing.T) {
 // A configuration that asks for protection never starts without it.
 func TestRefused(t *testing.T) {
 	for _, text := range []string{
-		`auto_encrypt { tls = true }`,
 		`auto_config { enabled = true }`,
 		`segment = "x"`,
 		`segments = [{ name = "x" }]`,
@@ -444,7 +443,7 @@ func TestRefused(t *testing.T) {
 		}
 	}
 	_, err := resolved(testHost(), server, `auto_encrypt { tls = true }`)
-	want := "-hcl fragment 2:1:22: auto_encrypt.tls = true is rejected: agents cannot request certificates, so this one would start without TLS; set cert_file instead"
+	want := "-hcl fragment 2:1:22: auto_encrypt.tls = true applies only to client agents: a server needs cert_file and auto_encrypt.allow_tls"
 	if err == nil || err.Error() != want {
 		t.Errorf("got  %v\nwant %s", err, want)
 	}
@@ -555,7 +554,7 @@ func TestWarnings(t *testing.T) {
 		{`partition = "x"`, `1:13: partition has no effect: it is a Consul Enterprise feature`},
 		{`ca_file = ""`, `1:11: ca_file is deprecated: use tls.defaults.ca_file`},
 		{`tls { grpc { verify_incoming = true } }`, `1:32: tls.grpc.verify_incoming has no effect: the service mesh is not supported`},
-		{`auto_encrypt { allow_tls = true }`, `1:28: auto_encrypt.allow_tls has no effect: servers do not issue certificates`},
+		{`auto_encrypt { allow_tls = true }`, `1:28: auto_encrypt.allow_tls has no effect: the server has no certificate (cert_file)`},
 		{`verify_incoming = false`, `1:19: verify_incoming is deprecated: use tls.defaults.verify_incoming`},
 		{`raft_boltdb { NoFreelistSync = true }`, `1:32: raft_boltdb.NoFreelistSync is deprecated: use raft_logstore.boltdb.no_freelist_sync`},
 		{`ui = true, ui_config { enabled = true }`, `1:6: ui is a deprecated alias of ui_config.enabled and is ignored because both are set`},

@@ -26,6 +26,7 @@ func (r *resolver) tls() {
 		c.TLS.Internal.VerifyOutgoing = true
 		c.TLS.Internal.ServerName = "server." + c.Datacenter + "." + strings.TrimSuffix(c.Domain, ".")
 	}
+	r.autoEncrypt()
 	for _, s := range []struct {
 		section string
 		certs.Settings
@@ -89,7 +90,7 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 		}
 	}
 	trusts := s.CAFile != "" || s.CAPath != ""
-	if s.VerifyIncoming && (!trusts || s.CertFile == "") {
+	if s.VerifyIncoming && (!trusts || s.CertFile == "" && !r.out.TLS.AutoEncrypt) {
 		r.failOnce(key("verify_incoming"), " = true needs ca_file or ca_path to verify clients, and cert_file and key_file to enable TLS")
 	}
 	if s.VerifyOutgoing && !trusts {

@@ -25,6 +25,9 @@ const (
 	archive    = "archive"
 )
 
+// CertificateFile holds a client agent's auto_encrypt certificate and its private key.
+const CertificateFile = "auto-encrypt.pem"
+
 // unfinished follows the name of a file until it is complete.
 const unfinished = ".*.tmp"
 
@@ -154,7 +157,7 @@ func lockDir(path string) (*os.File, error) {
 // isUnfinished reports whether a name is that of a file that a crash kept [Dir.write]
 // from completing, or of a temporary archive.
 func isUnfinished(name string) bool {
-	for _, of := range []string{formatFile, nodeIDFile, seenFile, archive} {
+	for _, of := range []string{formatFile, nodeIDFile, seenFile, archive, CertificateFile} {
 		digits, ok := strings.CutPrefix(name, of+".")
 		digits, ok2 := strings.CutSuffix(digits, ".tmp")
 		if _, err := strconv.ParseUint(digits, 10, 64); ok && ok2 && err == nil {

@@ -58,6 +58,9 @@ var measured = []metric{
 	{"runtime.gc_pause_ns", timer, everywhere, "Duration of a garbage collection pause in nanoseconds."},
 	{"version", gauge, labelled, "Always 1; the labels contain the version."},
 	{"agent.tls.cert.expiry", gauge, labelled, "Seconds until the first of the agent's certificates expires."},
+	{"muster.auto_encrypt.cert_expiry", gauge, labelled, "Seconds until the client agent's auto_encrypt certificate expires."},
+	{"muster.auto_encrypt.issued", counter, labelled, "Certificates that this server issued to client agents."},
+	{"muster.auto_encrypt.rejected", counter, labelled, "Certificate requests that this server rejected."},
 
 	// The machine, with telemetry.enable_host_metrics.
 	{"host.memory.total", gauge, labelled, "Total host memory in bytes."},

@@ -29,6 +29,9 @@ func exposureWarnings(c *config.Config) []string {
 	if c.Server && server != "" && !c.TLS.Internal.VerifyIncoming {
 		out = append(out, fmt.Sprintf(`any client that can reach %s can impersonate an agent: set tls.internal_rpc.verify_incoming = true, with certificates from "muster tls bootstrap"`, server))
 	}
+	if c.AutoEncrypt.AllowTLS && server != "" && (!c.ACL.Enabled || c.ACL.Open) {
+		out = append(out, fmt.Sprintf(`any client that can reach %s can obtain a client agent's certificate (auto_encrypt.allow_tls): enable ACLs with default_policy = "deny"`, server))
+	}
 	return out
 }
 

@@ -1,0 +1,91 @@
+package autoencrypt
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"math/big"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/state"
+)
+
+// authority is a parsed CA.
+type authority struct {
+	root *x509.Certificate
+	key  crypto.PrivateKey
+}
+
+// generateCA returns the command that stores a new CA.
+func generateCA() (*state.CreateCA, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	id, now := datadir.NewUUID().String(), time.Now()
+	root := &x509.Certificate{
+		SerialNumber: big.NewInt(1), // the subject is unique
+		Subject:      pkix.Name{CommonName: certs.AutoEncryptCA + id},
+		URIs:         []*url.URL{{Scheme: "spiffe", Host: id + ".consul"}},
+		NotBefore:    now.Add(-backdate),
+		NotAfter:     now.AddDate(rootYears, 0, 0),
+		KeyUsage:     x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature,
+
+		BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
+	}
+	var c state.CreateCA
+	if c.Certificate, err = x509.CreateCertificate(rand.Reader, root, root, key.Public(), key); err != nil {
+		return nil, err
+	}
+	c.Key, err = x509.MarshalPKCS8PrivateKey(key)
+	return &c, err
+}
+
+// parseAuthority parses a stored CA. It insists on the name by which [certs.AutoEncrypted]
+// recognizes its certificates, so that a forged snapshot cannot introduce a CA for servers.
+func parseAuthority(certificate, key []byte) (a authority, err error) {
+	if certificate == nil {
+		return a, errors.New("the CA does not exist yet: the leader creates it if it sets auto_encrypt.allow_tls and all servers are upgraded")
+	}
+	if a.root, err = x509.ParseCertificate(certificate); err != nil {
+		return a, fmt.Errorf("cannot parse the CA certificate: %w", err)
+	}
+	if !strings.HasPrefix(a.root.Subject.CommonName, certs.AutoEncryptCA) || len(a.root.URIs) != 1 {
+		return a, fmt.Errorf("the stored CA %q was not generated for auto_encrypt", a.root.Subject.CommonName)
+	}
+	if a.key, err = x509.ParsePKCS8PrivateKey(key); err != nil {
+		return a, fmt.Errorf("cannot parse the CA's private key: %w", err)
+	}
+	return a, nil
+}
+
+// sign issues the certificate for a checked and authorized request. Its subject is empty,
+// because etcd and ZooKeeper derive identities from subjects.
+func (a authority) sign(r *request, datacenter string) ([]byte, error) {
+	parsed, _ := x509.ParsePKIXPublicKey(r.PublicKey)
+	key, ok := parsed.(*ecdsa.PublicKey)
+	if !ok || key.Curve != elliptic.P256() {
+		return nil, errors.New("the public key must be an ECDSA P-256 key")
+	}
+	start := time.Now().Add(-backdate)
+	return x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		DNSNames:    r.dnsNames(),
+		IPAddresses: r.ipAddresses(),
+		URIs:        []*url.URL{{Scheme: "spiffe", Host: a.root.URIs[0].Host, Path: r.spiffePath(datacenter)}},
+		NotBefore:   start,
+		NotAfter:    start.Add(leafLifetime),
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
+
+		BasicConstraintsValid: true,
+	}, a.root, key, a.key)
+}

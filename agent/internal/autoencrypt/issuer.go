@@ -1,0 +1,147 @@
+package autoencrypt
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/rpc"
+)
+
+// Issuer signs certificates on a server.
+type Issuer struct {
+	Datacenter, Domain string
+	// Stored returns the CA in this server's state, or nil for both values.
+	Stored func() (certificate, key []byte)
+	// Authorize returns an error unless the token may obtain a certificate for the node.
+	Authorize func(ctx context.Context, token, node string) error
+	// Count increments a counter.
+	Count  func(metric string)
+	Logger *slog.Logger
+}
+
+// CreateCA is a leader task. It returns once the CA exists or ctx is done.
+func (i *Issuer) CreateCA(ctx context.Context, apply func(ctx context.Context, cmd any) error) {
+	for logged := ""; ; {
+		if certificate, _ := i.Stored(); certificate != nil {
+			return
+		}
+		cmd, err := generateCA()
+		if err == nil {
+			err = apply(ctx, cmd)
+		}
+		if err == nil {
+			i.Logger.Info("Created the auto_encrypt CA")
+			return
+		}
+		if ctx.Err() == nil && err.Error() != logged {
+			logged = err.Error()
+			i.Logger.Warn("Cannot create the auto_encrypt CA, will retry", "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(firstRetry):
+		}
+	}
+}
+
+// Secure extends the server port's settings to accept certificate requests and the issued
+// certificates. The result changes only with base or the CA, because a change makes the port
+// verify all open connections again.
+func (i *Issuer) Secure(base func() rpc.Security) func() rpc.Security {
+	var (
+		mu             sync.Mutex
+		from, extended *tls.Config
+		trusted        []byte
+	)
+	return func() rpc.Security {
+		mu.Lock()
+		defer mu.Unlock()
+		s := base()
+		if s.Config == nil {
+			return s
+		}
+		if certificate, key := i.Stored(); s.Config != from || !bytes.Equal(certificate, trusted) {
+			from, trusted, extended = s.Config, certificate, rpc.AllowSigning(s.Config)
+			if ca, err := parseAuthority(certificate, key); err == nil && extended.ClientCAs != nil {
+				extended.ClientCAs = extended.ClientCAs.Clone()
+				extended.ClientCAs.AddCert(ca.root)
+			}
+		}
+		s.Config = extended
+		return s
+	}
+}
+
+// Serve answers certificate requests until ctx is done or l is closed.
+func (i *Issuer) Serve(ctx context.Context, l net.Listener) error {
+	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	slots := make(chan struct{}, maxRequests)
+	for {
+		slots <- struct{}{}
+		conn, err := l.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		requests.Go(func() {
+			defer func() { <-slots }()
+			i.answer(ctx, conn)
+		})
+	}
+}
+
+func (i *Issuer) answer(ctx context.Context, conn net.Conn) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	node, certificate, err := i.issue(ctx, conn)
+	reply := response{Certificate: certificate}
+	if err != nil {
+		reply.Error = err.Error()
+		i.Count("muster.auto_encrypt.rejected")
+		// The client logs a warning. Here, an unauthenticated peer could flood the log.
+		i.Logger.Debug("Rejected a certificate request", "from", conn.RemoteAddr(), "error", err)
+	} else {
+		i.Count("muster.auto_encrypt.issued")
+		i.Logger.Info("Issued a certificate", "node", node, "from", conn.RemoteAddr())
+	}
+	_ = json.NewEncoder(conn).Encode(reply) // the client retries
+}
+
+// issue reads, authorizes and signs one request.
+func (i *Issuer) issue(ctx context.Context, from io.Reader) (node string, certificate []byte, err error) {
+	r, err := receive[request](from)
+	if err != nil {
+		return "", nil, fmt.Errorf("cannot read the certificate request: %w", err)
+	}
+	if err := r.check(i.Domain); err != nil {
+		return "", nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, authorizeTimeout)
+	defer cancel()
+	if err := i.Authorize(ctx, r.Token, r.Node); errors.Is(err, context.DeadlineExceeded) {
+		return "", nil, fmt.Errorf("no cluster leader responded within %v", authorizeTimeout)
+	} else if err != nil {
+		return "", nil, err
+	}
+	ca, err := parseAuthority(i.Stored())
+	if err != nil {
+		return "", nil, err
+	}
+	certificate, err = ca.sign(&r, i.Datacenter)
+	return r.Node, certificate, err
+}
