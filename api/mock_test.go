@@ -314,6 +314,8 @@ func (m *mocks) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 		return found(m.keys.list(ctx, o, q))
 	case *kv.Keys:
 		return found(m.keys.keys(ctx, o, q))
+	case *catalog.CARootQuery:
+		return (*catalog.CARoot)(nil), mvcc.Meta{}, nil
 	case *catalog.Nodes:
 		return found(m.catalog.nodes(ctx, o, q))
 	case *catalog.NodeServices:

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/api"
 )
 
@@ -179,7 +180,9 @@ type exampleRunner struct {
 }
 
 func newExampleRunner(t *testing.T) *exampleRunner {
-	c := agenttest.StartCluster(t, 3, 0, agenttest.Etcd(), agenttest.HCL(`encrypt = "b2xkIGV4YW1wbGUga2V5IQ==" acl { enabled = true default_policy = "allow" }`))
+	own := certstest.SelfSigned(t, "server.dc1.consul")
+	autoEncrypt := agenttest.HCL(fmt.Sprintf(`auto_encrypt { allow_tls = true } tls { defaults { cert_file = %q key_file = %q } }`, own.Cert, own.Key))
+	c := agenttest.StartCluster(t, 3, 0, autoEncrypt, agenttest.Etcd(), agenttest.HCL(`encrypt = "b2xkIGV4YW1wbGUga2V5IQ==" acl { enabled = true default_policy = "allow" }`))
 	return &exampleRunner{t, c, c.Servers[0], map[string]string{"ROOT": rootToken, "GOSSIP": c.Servers[1].GossipAddr()}}
 }
 

@@ -140,6 +140,8 @@ func askedRoutes() []need {
 
 		{"GET /v1/status/leader", "", nil, ""},
 		{"GET /v1/status/peers", "", nil, ""},
+		{"GET /v1/connect/ca/roots", "", nil, ""},
+		{"GET /v1/agent/connect/ca/roots", "", nil, ""},
 		{"GET /v1/operator/raft/configuration", "", needs(readOperator), ""},
 		{"DELETE /v1/operator/raft/peer?id=x", "", needs(operate), ""},
 		{"POST /v1/operator/raft/transfer-leader", "", needs(operate), ""},

@@ -137,6 +137,8 @@ func resources() []route {
 
 		{pattern: "/v1/status/leader", verbs: get(open, statusLeader)},
 		{pattern: "/v1/status/peers", verbs: get(open, statusPeers)},
+		{pattern: "/v1/connect/ca/roots", verbs: get(byState, caRoots)},
+		{pattern: "/v1/agent/connect/ca/roots", verbs: get(byState, caRoots)},
 
 		{pattern: "/v1/operator/raft/configuration", verbs: get(reading(operators).atTarget(), byOperator(raftConfiguration))},
 		{pattern: "/v1/operator/raft/peer", verbs: all(writing(operators).atTarget(), byOperator(removePeer), http.MethodDelete)},
@@ -210,10 +212,8 @@ func accessControl() []route {
 // mesh returns the service mesh endpoints, which respond like an agent with the mesh disabled.
 func mesh() []route {
 	return []route{
-		{pattern: "/v1/agent/connect/ca/roots", verbs: get(open, connectDisabled)},
 		{pattern: "/v1/agent/connect/ca/leaf/*", verbs: get(open, connectDisabled)},
 		{pattern: "/v1/agent/connect/authorize", verbs: post(open, connectDisabled)},
-		{pattern: "/v1/connect/ca/roots", verbs: get(open, connectDisabled)},
 		{pattern: "/v1/connect/ca/configuration", verbs: all(open, connectDisabled, http.MethodGet, http.MethodPut)},
 		{pattern: "/v1/catalog/connect/*", verbs: get(byState, noInstances)},
 		{pattern: "/v1/health/connect/*", verbs: get(byState, noInstances)},
