@@ -9,6 +9,7 @@ import (
 	etcdapi "github.com/muster-sd/muster/api/etcd"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/imports"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -67,6 +68,9 @@ func (b etcdBackend) Table(ctx context.Context, mode mvcc.Mode, w *mvcc.Watch) (
 	view, _, err := b.agent.replica.View(ctx, mvcc.ReadOptions{Mode: mode})
 	if err != nil {
 		return nil, err
+	}
+	if view.Etcd.Importing() {
+		return nil, imports.ErrInProgress
 	}
 	w.Add(view.Gone())
 	return view.Etcd, nil

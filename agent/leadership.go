@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/internal/autoencrypt"
+	"github.com/muster-sd/muster/agent/internal/bridges"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/replica"
@@ -29,6 +30,9 @@ func (a *Agent) openLeadership() error {
 	a.leadership.began = func() {
 		a.cluster.TellSoon()
 		a.life.settled.come()
+	}
+	a.leadership.bridges = bridges.Config{
+		Node: a.config.NodeName, View: a.machine.View, Apply: a.replica.ApplyOwn, Rights: a.access.rights, Logger: a.part("bridge"),
 	}
 	a.leadership.deps = leader.Deps{
 		Pool:      a.members,
@@ -72,6 +76,7 @@ type leadership struct {
 	issuer  *autoencrypt.Issuer // may be nil
 	name    string              // of the server's node
 	deps    leader.Deps
+	bridges bridges.Config
 	began   func() // called each time, once it is known which cluster this is
 }
 
@@ -85,11 +90,12 @@ func (r *leadership) run(ctx context.Context) error {
 			return err
 		}
 		r.began()
+		var tasks sync.WaitGroup
+		defer tasks.Wait()
 		if r.issuer != nil {
-			var creation sync.WaitGroup
-			defer creation.Wait()
-			creation.Go(func() { r.issuer.CreateCA(ctx, r.apply) })
+			tasks.Go(func() { r.issuer.CreateCA(ctx, r.apply) })
 		}
+		tasks.Go(func() { bridges.Run(ctx, r.bridges) })
 		return leader.Run(ctx, r.deps)
 	})
 }

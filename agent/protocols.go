@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/internal/bridges"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -174,6 +175,9 @@ func (p *protocol) warn(limit *rate.Sometimes, message, client string, err error
 // figures returns the agent's gauges, including those of the protocols in use.
 func (a *Agent) figures() map[string]float64 {
 	out := a.describer.Figures()
+	if a.config.Server {
+		maps.Copy(out, bridges.Metrics(a.machine.View()))
+	}
 	if a.certClient != nil && a.certClient.Ready() {
 		out["muster.auto_encrypt.cert_expiry"] = time.Until(a.certClient.Expiry()).Seconds()
 	}

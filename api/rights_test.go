@@ -99,6 +99,14 @@ func askedRoutes() []need {
 		{"GET /v1/zookeeper/node?path=/", "", needs(allow(acl.Znode, "/", acl.Read)), ""},
 		{"GET /v1/zookeeper/sessions", "", needs(readOperator), ""},
 		{"GET /v1/zookeeper/status", "", needs(readOperator), ""},
+		{"GET /v1/etcd/import", "", nil, ""}, // no rule suffices; see TestImportNeedsManagementToken
+		{"PUT /v1/etcd/import", "", nil, ""},
+		{"GET /v1/zookeeper/import", "", nil, ""},
+		{"PUT /v1/zookeeper/import", "", nil, ""},
+		{"GET /v1/bridges", "", needs(readOperator), ""},
+		{"GET /v1/bridge/a", "", needs(readOperator), ""},
+		{"PUT /v1/bridge/a", `{"Format": "grpc"}`, needs(operate), ""},
+		{"DELETE /v1/bridge/a", "", needs(operate), ""},
 
 		{"GET /v1/agent/self", "", needs(readAgent), ""},
 		{"GET /v1/agent/version", "", nil, ""},

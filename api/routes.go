@@ -102,6 +102,11 @@ func resources() []route {
 		{pattern: "/v1/zookeeper/node", verbs: get(byState, readZnode)},
 		{pattern: "/v1/zookeeper/sessions", verbs: get(byState, listZooKeeperSessions)},
 		{pattern: "/v1/zookeeper/status", verbs: get(byState, zooKeeperStatus)},
+		{pattern: "/v1/etcd/import", verbs: []verb{{http.MethodGet, byState, importedEtcd}, {http.MethodPut, byHandler, importEtcd}}},
+		{pattern: "/v1/zookeeper/import", verbs: []verb{{http.MethodGet, byState, importedZooKeeper}, {http.MethodPut, byHandler, importZooKeeper}}},
+
+		{pattern: "/v1/bridges", verbs: get(byState, listBridges)},
+		{pattern: "/v1/bridge/*", verbs: []verb{{http.MethodGet, byState, readBridge}, {http.MethodPut, byState, setBridge}, {http.MethodDelete, byState, deleteBridge}}},
 
 		{pattern: "/v1/watch", verbs: get(byState, watchChanges)},
 

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -22,6 +23,8 @@ func (x *explanation) removal(out *api.InstanceReasons, r *state.Reason) {
 	x.nodeRemoval(r, add)
 	switch {
 	case r.Service.ID == catalog.ServerService:
+	case r.Node.Meta[bridge.NodeMeta] != "":
+		add(time.Time{}, "bridge %s removes it when its znode or key is deleted, or its session or lease ends", r.Node.Meta[bridge.NodeMeta])
 	case out.Local != nil:
 		for _, c := range out.Local.Checks {
 			if c.RemoveAt != nil {

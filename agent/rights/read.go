@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
@@ -119,7 +120,9 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return a.found(), nil
 	case *etcd.Read, *etcd.KeyQuery, *etcd.KeysQuery, *etcd.HashQuery:
 		return nil, a.checkEtcd(v.Etcd, q)
-	case *state.Autopilot, *state.Usage, *etcd.LeasesQuery, *etcd.StatusQuery, *znode.Sessions, *znode.StatusQuery:
+	case *etcd.ImportQuery, *znode.ImportQuery:
+		return nil, a.checkImport()
+	case *state.Autopilot, *bridge.List, *state.Usage, *etcd.LeasesQuery, *etcd.StatusQuery, *znode.Sessions, *znode.StatusQuery:
 		return nil, a.Check(acl.Operator, "", acl.Read)
 	case *migration.Export:
 		return nil, a.checkMigration(q.Objects || q.Catalog)

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
@@ -45,6 +46,11 @@ func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
 		}
 	} else if err := a.command(cmd); err != nil {
 		return refused(err)
+	}
+	if c, ok := cmd.(*bridge.Set); ok {
+		if err := r.checkBridgeToken(v, &c.Definition); err != nil {
+			return refused(err)
+		}
 	}
 	if a.granted {
 		return nil
@@ -162,7 +168,10 @@ func (a *writer) command(cmd any) error {
 	case *migration.Heartbeat:
 		a.granted = true // it never enters the log
 		return a.checkMigration(c.Record)
-	case *state.SetAutopilot:
+	case *etcd.Import, *znode.Import:
+		a.granted = true
+		return a.checkImport()
+	case *state.SetAutopilot, *bridge.Set, *bridge.Delete:
 		return a.Check(acl.Operator, "", acl.Write)
 	case *acl.DeleteToken:
 		if err := a.Check(acl.ACL, "", acl.Write); err != nil || c.Accessor != a.Accessor {
@@ -178,7 +187,7 @@ func (a *writer) command(cmd any) error {
 		*acl.SetAuthMethod, *acl.DeleteAuthMethod, *acl.SetBindingRule, *acl.DeleteBindingRule, *acl.ResetReplication:
 		return a.Check(acl.ACL, "", acl.Write)
 	case *state.Begin, *state.CheckHash, *state.CreateCA, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire,
-		*acl.Replicate, *etcd.Expire, *etcd.Trim,
+		*acl.Replicate, *etcd.Expire, *etcd.Trim, *bridge.Report,
 		*znode.Expire, *znode.Reap:
 		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: this command is reserved for the leader"}
 	}

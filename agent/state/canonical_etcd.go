@@ -24,6 +24,9 @@ func (c *canonical) etcdValue(v any) bool {
 		}
 		sparseStruct(c, v, (*canonical).etcdVersion)
 	case *etcd.Meta:
+		if v.Import != nil {
+			return false
+		}
 		sparseStruct(c, v, (*canonical).etcdMeta)
 	default:
 		return false

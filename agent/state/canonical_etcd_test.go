@@ -18,6 +18,7 @@ func TestEtcdEncodingKeepsEveryField(t *testing.T) {
 	for _, v := range all {
 		fill(t, v)
 	}
+	meta.Import = nil // left to the library
 	write.Op, result.Versions, result.Results = etcd.Op{Put: write.Op.Put}, nil, nil
 	for _, v := range all {
 		var c canonical

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 
+	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/session"
 )
@@ -112,4 +113,22 @@ func (tx *Txn) replaceTrafficPolicy(service string, next *health.TrafficPolicy, 
 		tx.Catalog().TouchService(service)
 	}
 	return Result{OK: ok}
+}
+
+// bridgeStored registers the node of a bridge, unless its name is taken.
+func (tx *Txn) bridgeStored(d *bridge.Definition) error {
+	n := tx.Catalog().Node(d.NodeName())
+	if n == nil {
+		tx.Catalog().SetNode(d.Node())
+	}
+	return d.CheckNode(n)
+}
+
+// bridgeGone deletes a bridge and its node, and reports whether the bridge existed.
+func (tx *Txn) bridgeGone(name string) bool {
+	b := tx.bridges().Delete(name)
+	if b != nil && b.CheckNode(tx.Catalog().Node(b.NodeName())) == nil {
+		tx.nodeGone(b.NodeName())
+	}
+	return b != nil
 }

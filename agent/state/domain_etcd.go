@@ -2,6 +2,7 @@ package state
 
 import (
 	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/imports"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -48,14 +49,23 @@ var etcdDomain = domain{
 			kind: 46, since: 6,
 			apply: always(func(tx *Txn, c *etcd.Trim) { tx.Etcd().Trim(c) }),
 		},
-		command[etcd.KeepAlive]{kind: 47, since: 6, noRateLimit: true, returns: etcdLeaseTime[etcd.KeepAlive]()},
-		command[etcd.TimeToLive]{kind: 70, since: 6, returns: etcdLeaseTime[etcd.TimeToLive]()},
+		command[etcd.KeepAlive]{kind: 47, since: 6, noRateLimit: true, admit: etcdOpen[etcd.KeepAlive], returns: etcdLeaseTime[etcd.KeepAlive]()},
+		command[etcd.TimeToLive]{kind: 70, since: 6, admit: etcdOpen[etcd.TimeToLive], returns: etcdLeaseTime[etcd.TimeToLive]()},
+		command[etcd.Import]{
+			kind: 71, since: 6,
+			admit: func(_ *View, c *etcd.Import) error { return c.Check() },
+			quota: func(c *etcd.Import, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
+			apply: func(tx *Txn, c *etcd.Import) Result { return outcome(tx.Etcd().Import(c)) },
+		},
 	},
 	queries: []queryDecl{
 		query[etcd.Read, *etcd.Result]{
 			kind: 40, response: 40,
 			validate: func(q *etcd.Read) error { return q.Op.Check() },
 			read: func(v *View, q *etcd.Read, w *mvcc.Watch) reply[*etcd.Result] {
+				if err := etcdOpen(v, q); err != nil {
+					return reply[*etcd.Result]{err: err}
+				}
 				result, err := v.Etcd.Read(q)
 				return singleOrError(result, v.Etcd.Meta(w).Index, err)
 			},
@@ -93,14 +103,33 @@ var etcdDomain = domain{
 				return singleOrError(hash, v.Etcd.Meta(w).Index, err)
 			},
 		},
+		query[etcd.ImportQuery, *imports.Page]{
+			kind: 71, response: 71,
+			read: func(v *View, q *etcd.ImportQuery, w *mvcc.Watch) reply[*imports.Page] {
+				return single(v.Etcd.Imported(q, w))
+			},
+		},
 	},
 }
 
 func etcdResult[C any](apply func(*etcd.Txn, *C) (*etcd.Result, error)) typedApply[C] {
-	return typed(40, func(tx *Txn, c *C) (*etcd.Result, error) { return apply(tx.Etcd(), c) })
+	return typed(40, func(tx *Txn, c *C) (*etcd.Result, error) {
+		if tx.Etcd().Importing() {
+			return nil, imports.ErrInProgress
+		}
+		return apply(tx.Etcd(), c)
+	})
 }
 
 // etcdLeaseTime declares a command that the leader answers from its deadlines.
 func etcdLeaseTime[C any]() typedApply[C] {
 	return typedApply[C]{newResponse[*etcd.LeaseTime](47, nil), notLogged[C]}
+}
+
+// etcdOpen rejects a client's request during an import.
+func etcdOpen[R any](v *View, _ *R) error {
+	if v.Etcd.Importing() {
+		return imports.ErrInProgress
+	}
+	return nil
 }

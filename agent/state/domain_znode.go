@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/muster-sd/muster/kv/imports"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -32,7 +33,12 @@ var znodeDomain = domain{
 		},
 		command[znode.Connect]{
 			kind: 33, since: 6, serversOnly: true,
-			admit:   func(_ *View, c *znode.Connect) error { return c.Check() },
+			admit: func(v *View, c *znode.Connect) error {
+				if v.Znodes.Importing() { // clients retry, which must not grow the log
+					return imports.ErrInProgress
+				}
+				return c.Check()
+			},
 			returns: typed(37, func(tx *Txn, c *znode.Connect) (*znode.SessionRef, error) { return tx.Znodes().Connect(c) }),
 		},
 		command[znode.Close]{
@@ -50,6 +56,12 @@ var znodeDomain = domain{
 		command[znode.Reap]{
 			kind: 37, since: 6,
 			apply: always(func(tx *Txn, c *znode.Reap) { tx.Znodes().Reap(c) }),
+		},
+		command[znode.Import]{
+			kind: 72, since: 6,
+			admit: func(_ *View, c *znode.Import) error { return c.Check() },
+			quota: func(c *znode.Import, q Quotas) (*int64, int64) { return &c.Quota, q.ZooKeeper },
+			apply: func(tx *Txn, c *znode.Import) Result { return outcome(tx.Znodes().Import(c)) },
 		},
 	},
 	// No reply is marked as missing. [View.News] would consult the history, which lacks this table.
@@ -80,6 +92,12 @@ var znodeDomain = domain{
 			kind: 35, response: 35,
 			read: func(v *View, _ *znode.StatusQuery, w *mvcc.Watch) reply[*znode.Status] {
 				return single(v.Znodes.Status(w))
+			},
+		},
+		query[znode.ImportQuery, *imports.Page]{
+			kind: 72, response: 71,
+			read: func(v *View, q *znode.ImportQuery, w *mvcc.Watch) reply[*imports.Page] {
+				return single(v.Znodes.Imported(q, w))
 			},
 		},
 	},

@@ -17,6 +17,7 @@ var schema = newSchema(
 	preparedDomain,
 	znodeDomain,
 	etcdDomain,
+	bridgeDomain,
 	migrationDomain,
 )
 

@@ -6,7 +6,7 @@ import "github.com/muster-sd/muster/kv/znode"
 const StoresVersion = 6
 
 // UsesStores reports whether v has rows that servers before [StoresVersion] cannot read.
-func (v *View) UsesStores() bool { return v.Etcd.InUse() || v.Znodes.InUse() }
+func (v *View) UsesStores() bool { return v.Etcd.InUse() || v.Znodes.InUse() || v.Bridges.Len() > 0 }
 
 // MissingStores names the stores that hold data in current, but none in v.
 func (v *View) MissingStores(current *View) []string {

@@ -4,6 +4,7 @@ import (
 	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
@@ -30,6 +31,7 @@ type View struct {
 	Prepared  prepared.Table
 	Znodes    *znode.Table
 	Etcd      *etcd.Table
+	Bridges   bridge.Table
 	Migration *migration.Table
 	facts     mvcc.Map[*Fact]
 

@@ -23,6 +23,12 @@ var zooKeeperMetrics = []metric{
 	{"muster.zookeeper.dropped_connections", counter, labelled, "ZooKeeper connections that were closed because of invalid input, a limit or a lost leader."},
 }
 
+var bridgeMetrics = []metric{
+	{"muster.bridge.instances", gauge, labelled, "Instances that bridges have registered."},
+	{"muster.bridge.skipped", gauge, labelled, "Znodes and etcd keys that bridges cannot register."},
+	{"muster.bridge.frozen", gauge, labelled, "Bridges that no longer update their instances."},
+}
+
 // ProtocolRequests returns a function that records the requests of "etcd" or "zookeeper".
 func (r *Registry) ProtocolRequests(name string) func(op string, began time.Time, failed bool) {
 	requests, failures := "muster."+name+".request", "muster."+name+".errors"

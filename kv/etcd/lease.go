@@ -68,9 +68,14 @@ func (t *Table) Lease(id int64) *Lease {
 	return l
 }
 
-// LeaseTTLs yields every lease with its TTL. A new or ended lease wakes w.
+// LeaseTTLs yields every lease with its TTL. A new or ended lease wakes w. TTLs do not run
+// during an import.
 func (t *Table) LeaseTTLs(w *mvcc.Watch) iter.Seq2[Lease, time.Duration] {
 	return func(yield func(Lease, time.Duration) bool) {
+		if t.Importing() {
+			t.Meta(w)
+			return
+		}
 		t.leases.Prefix("", w)(func(_ string, l *Lease) bool { return yield(*l, l.Duration()) })
 	}
 }

@@ -2,7 +2,11 @@
 // with revisions, transactions, leases and compaction. It does no I/O and reads no clock.
 package etcd
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/muster-sd/muster/kv/imports"
+)
 
 // Version is one put or deletion of a key. It is immutable.
 type Version struct {
@@ -62,6 +66,8 @@ type Meta struct {
 	Index        uint64 `codec:"Index"`
 	LeaseIndex   uint64 `codec:"LeaseIndex,omitempty"`
 	CompactIndex uint64 `codec:"CompactIndex,omitempty"`
+	// Import is set while an import keeps the store closed.
+	Import *imports.State `codec:"Import,omitempty"`
 }
 
 // Alarm is an alarm that a client has raised.

@@ -58,6 +58,13 @@ func (t *Table) Revision() int64 { return t.Meta(nil).Revision }
 // Bytes returns the size that counts against the quota.
 func (t *Table) Bytes() int64 { return t.usage.bytes }
 
+// Current yields the keys in s that exist now, in order.
+func (t *Table) Current(s Span) iter.Seq[*Version] {
+	return func(yield func(*Version) bool) {
+		t.scan(s)(func(v *Version) bool { return v.Deleted() || yield(v) })
+	}
+}
+
 // checkRevision returns an error if a revision cannot be read. Zero or less is the current one.
 func (t *Table) checkRevision(revision int64) error {
 	if revision <= 0 {

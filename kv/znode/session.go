@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/muster-sd/muster/kv/imports"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -87,6 +88,8 @@ type Renewed struct {
 func (x *Txn) Connect(c *Connect) (*SessionRef, error) {
 	s := &Session{PasswordHash: c.PasswordHash, Timeout: c.Timeout, Server: c.Server, Client: c.Client}
 	switch old := x.session(c.ID); {
+	case x.counter.Import != nil:
+		return nil, imports.ErrInProgress
 	case c.ID == 0 && x.sessionCount >= maxSessions:
 		return nil, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("cannot create a ZooKeeper session: the cluster has reached the limit of %d", maxSessions)}
 	case c.ID == 0:
@@ -140,7 +143,7 @@ func (x *Txn) Rehome(current int64) {
 		return
 	}
 	x.index = max(x.index, 1)
-	x.counter = Counter{Zxid: last + restoreGap, Index: x.index, SessionIndex: x.index}
+	x.counter = Counter{Zxid: last + restoreGap, Index: x.index, SessionIndex: x.index, Import: x.counter.Import}
 	for _, s := range x.sessions.Prefix("") {
 		x.endSession(s.Row.Ref())
 	}

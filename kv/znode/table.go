@@ -2,8 +2,10 @@ package znode
 
 import (
 	"iter"
+	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/kv/imports"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -15,6 +17,8 @@ type Counter struct {
 	// SessionIndex is the Raft index of the last change to a session or to the set of its
 	// ephemeral nodes.
 	SessionIndex uint64 `codec:"SessionIndex"`
+	// Import is set while an import keeps the store closed.
+	Import *imports.State `codec:"Import,omitempty"`
 }
 
 const counterKey = "zxid"
@@ -67,6 +71,14 @@ func (t *Table) Bytes() int64 { return t.bytes }
 // Node returns the node at a path, or nil.
 func (t *Table) Node(path string) *Node {
 	n, _ := t.nodes.Get(nodeKey(path), nil)
+	return n
+}
+
+// WatchTree is like [Table.Node], and makes every change at or below the path wake w.
+func (t *Table) WatchTree(path string, w *mvcc.Watch) *Node {
+	t.nodes.WatchPrefix(childPrefix(path), w)
+	t.nodes.WatchPrefix(strings.TrimSuffix(path, "/")+"/", w)
+	n, _ := t.nodes.Get(nodeKey(path), w)
 	return n
 }
 

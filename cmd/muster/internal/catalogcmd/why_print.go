@@ -136,6 +136,11 @@ func (r *whyReport) instance(in *whyInstance) {
 			}
 		}
 	}
+	for _, c := range in.Checks {
+		if c.Type == checkTypeBridge && !slices.Contains(failingChecks, c.CheckID) {
+			r.field("Source", "%s.", cli.Printable(c.Output))
+		}
+	}
 	if in.DNS.Remark != "" {
 		r.field("Note", "%s.", cli.Printable(in.DNS.Remark))
 	}
@@ -217,6 +222,9 @@ func (in *whyInstance) localCheck(id string) *whyLocalCheck {
 	return nil
 }
 
+// checkTypeBridge is the type of the check whose output names the source of a bridged instance.
+const checkTypeBridge = "bridge"
+
 // IDs of built-in checks.
 const (
 	checkLiveness           = "serfHealth"
@@ -249,6 +257,8 @@ func (r *whyReport) advice(in *whyInstance, c *whyCheck, local *whyLocalCheck) s
 		return fmt.Sprintf("the application stopped reporting; it must call the agent on %s: PUT /v1/agent/check/pass/%s", in.Node, c.CheckID)
 	case kind == "ttl":
 		return "inspect the application, which reported this status"
+	case kind == checkTypeBridge:
+		return "change the registration in the application; the bridge only copies its status"
 	case kind == "":
 		return "no agent runs this check; the client that registered it must update it"
 	case local != nil && local.LastRun == nil && local.NextRun != nil:

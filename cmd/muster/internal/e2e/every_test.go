@@ -62,12 +62,17 @@ var usable = map[string]string{
 	"acl token read":                "reads -self",
 	"acl token update":              "-accessor-id=5ec4e755-0000-4000-8000-000000000001 -description=x",
 	"agent":                         "-dev",
+	"bridge delete":                 "spring",
+	"bridge list":                   "reads",
+	"bridge read":                   "spring",
+	"bridge set":                    "-format=curator -path=/services spring",
 	"catalog datacenters":           "reads",
 	"catalog nodes":                 "reads",
 	"catalog services":              "reads",
 	"completion":                    "reads bash",
 	"debug":                         "-duration=10s -interval=10s -output=FOLDER/debug",
 	"dns":                           "reads consul.service.consul",
+	"etcd import":                   "-abort",
 	"event":                         "-name=deploy",
 	"exec":                          "-wait=1ms true",
 	"force-leave":                   "n9",
@@ -116,6 +121,7 @@ var usable = map[string]string{
 	"version":                       "reads",
 	"watch":                         "reads -type=nodes",
 	"why":                           "reads consul",
+	"zookeeper import":              "-abort",
 }
 
 // withoutForm print data that has one form, or one line for people.
@@ -208,7 +214,7 @@ func (c tried) expectFailure(t *testing.T, got clitest.Result, want string) {
 func TestEveryCommandRefusesArguments(t *testing.T) {
 	for _, c := range everyCommand(t) {
 		c.expectFailure(t, c.run(t, nil, "-nonsense"), "flag provided but not defined: -nonsense")
-		if c.flags.Lookup("format") != nil {
+		if c.flags.Lookup("format") != nil && c.name != "bridge set" { // whose -format is that of the registrations
 			c.expectFailure(t, c.run(t, nil, "-format=xml"), `must be pretty or json, not "xml"`)
 		}
 		if c.MaxArgs >= 0 {

@@ -1,22 +1,26 @@
-// Package storecmd implements the etcd and zookeeper commands.
+// Package storecmd implements the etcd, zookeeper and bridge commands.
 package storecmd
 
-import "github.com/muster-sd/muster/cmd/muster/internal/cli"
+import (
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/importer"
+)
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cli.Command {
 	return []*cli.Command{
+		bridgeCommand(),
 		{
 			Name:     "etcd",
-			Summary:  "Inspect the etcd store",
+			Summary:  "Inspect the etcd store, or import into it",
 			Details:  "These commands use the HTTP API of any agent. To write keys, use an etcd client.",
-			Children: []*cli.Command{etcdGetCommand(), etcdLeasesCommand(), etcdListCommand(), etcdStatusCommand()},
+			Children: []*cli.Command{etcdGetCommand(), importer.EtcdCommand(), etcdLeasesCommand(), etcdListCommand(), etcdStatusCommand()},
 		},
 		{
 			Name:     "zookeeper",
-			Summary:  "Inspect the ZooKeeper store",
+			Summary:  "Inspect the ZooKeeper store, or import into it",
 			Details:  "These commands use the HTTP API of any agent. To write znodes, use a ZooKeeper client.",
-			Children: []*cli.Command{zooKeeperGetCommand(), zooKeeperListCommand(), zooKeeperSessionsCommand(), zooKeeperStatusCommand()},
+			Children: []*cli.Command{zooKeeperGetCommand(), importer.ZooKeeperCommand(), zooKeeperListCommand(), zooKeeperSessionsCommand(), zooKeeperStatusCommand()},
 		},
 	}
 }

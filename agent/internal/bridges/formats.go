@@ -1,0 +1,178 @@
+package bridges
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strings"
+
+	"github.com/muster-sd/muster/catalog/bridge"
+)
+
+// endpoint is what a format finds in an entry, before validation.
+type endpoint struct {
+	host, port string
+	weight     string // empty for the default
+	tags       []string
+	down       string // why the instance is critical, or empty
+}
+
+// format describes a registration convention.
+type format struct {
+	// service returns the service of an entry in a directory relative to the bridge's path. It
+	// returns false for entries that are not registrations.
+	service func(dir string, e entry) (name string, ok bool)
+	parse   func(e entry) (endpoint, error)
+}
+
+var formats = map[bridge.Format]format{
+	bridge.Curator:   {curatorService, parseCurator},
+	bridge.Dubbo:     {dubboService, parseDubbo},
+	bridge.Serverset: {serversetService, parseServerset},
+	bridge.GRPC:      {func(dir string, _ entry) (string, bool) { return dir, true }, parseGRPC},
+}
+
+// curatorService ignores the parent znodes that remain after a service's last instance.
+func curatorService(dir string, e entry) (string, bool) {
+	return dir, e.owner != 0 || dir != "" && len(e.data) > 0
+}
+
+func parseCurator(e entry) (endpoint, error) {
+	var v struct {
+		Address       string
+		Port, SSLPort scalar
+		Enabled       scalar
+		Payload       json.RawMessage
+	}
+	if err := decode(e.data, &v); err != nil {
+		return endpoint{}, err
+	}
+	var payload struct {
+		Weight   scalar
+		Metadata struct {
+			Weight scalar
+			Status string `json:"instance_status"`
+		}
+	}
+	_ = json.Unmarshal(v.Payload, &payload) // applications choose the payload's type
+	if v.SSLPort != "" && (v.Port == "" || v.Port == "0") {
+		v.Port = v.SSLPort
+	}
+	out := endpoint{host: v.Address, port: string(v.Port), weight: string(cmp.Or(payload.Metadata.Weight, payload.Weight))}
+	switch status := payload.Metadata.Status; {
+	case v.Enabled == "false":
+		out.down = "enabled is false"
+	case strings.TrimSpace(status) != "" && !strings.EqualFold(status, "UP"):
+		out.down = fmt.Sprintf("instance_status is %.32q", status)
+	}
+	return out, nil
+}
+
+func dubboService(dir string, _ entry) (string, bool) {
+	name, ok := strings.CutSuffix("/"+dir, "/providers")
+	name = strings.TrimPrefix(name, "/")
+	if unescaped, err := url.QueryUnescape(name); err == nil {
+		name = unescaped
+	}
+	return name, ok
+}
+
+// splitDubboURL parses the name of a provider's znode, and drops the user and password. It does
+// not use url.Parse, because Dubbo escapes only the URL as a whole.
+func splitDubboURL(name string) (scheme, address, query string, ok bool) {
+	text, _ := url.QueryUnescape(name) // empty after an error
+	text, query, _ = strings.Cut(text, "?")
+	scheme, text, ok = strings.Cut(text, "://")
+	address, _, _ = strings.Cut(text[strings.LastIndexByte(text, '@')+1:], "/")
+	return scheme, address, query, ok
+}
+
+func parseDubbo(e entry) (endpoint, error) {
+	_, address, query, ok := splitDubboURL(e.name())
+	colon := strings.LastIndexByte(address, ':') // an IPv6 address may lack brackets
+	if !ok || colon < 0 {
+		return endpoint{}, errors.New("the name is not an escaped URL with a host and port")
+	}
+	parameters := map[string]string{}
+	for pair := range strings.SplitSeq(query, "&") {
+		key, value, _ := strings.Cut(pair, "=")
+		parameters[key] = value
+	}
+	get := func(key string) string { return cmp.Or(parameters[key], parameters["default."+key]) }
+	out := endpoint{
+		host: address[:colon], port: address[colon+1:],
+		weight: cmp.Or(get("weight"), "100"), tags: []string{get("group"), get("version")},
+	}
+	switch disabled := get("disabled"); {
+	case strings.EqualFold(disabled, "true"):
+		out.down = "disabled is true"
+	case disabled == "" && strings.EqualFold(get("enabled"), "false"):
+		out.down = "enabled is false"
+	}
+	return out, nil
+}
+
+func serversetService(dir string, e entry) (string, bool) {
+	return dir, strings.HasPrefix(e.name(), "member_")
+}
+
+func parseServerset(e entry) (endpoint, error) {
+	var v struct {
+		ServiceEndpoint struct {
+			Host string
+			Port scalar
+		}
+		Status string
+		Weight scalar
+	}
+	err := decode(e.data, &v)
+	out := endpoint{host: v.ServiceEndpoint.Host, port: string(v.ServiceEndpoint.Port), weight: string(v.Weight)}
+	if v.Status != "ALIVE" {
+		out.down = fmt.Sprintf("status is %.32q", v.Status)
+	}
+	return out, err
+}
+
+func parseGRPC(e entry) (endpoint, error) {
+	var v struct {
+		Addr     string
+		Metadata json.RawMessage
+	}
+	if err := decode(e.data, &v); err != nil {
+		return endpoint{}, err
+	}
+	host, port, err := net.SplitHostPort(v.Addr)
+	if err != nil {
+		return endpoint{}, errors.New("the field Addr is not HOST:PORT")
+	}
+	var metadata struct{ Weight scalar }
+	_ = json.Unmarshal(v.Metadata, &metadata) // applications choose the metadata's type
+	return endpoint{host: host, port: port, weight: string(metadata.Weight)}, nil
+}
+
+// scalar is the text of a JSON value, without the quotes of a string. Null is empty.
+type scalar string
+
+func (s *scalar) UnmarshalJSON(data []byte) error {
+	if json.Unmarshal(data, (*string)(s)) != nil {
+		*s = scalar(data)
+	}
+	return nil
+}
+
+// decode parses a JSON object. Its errors omit the data, which readers of the status may not be
+// allowed to see.
+func decode(data []byte, v any) error {
+	err := json.Unmarshal(bytes.TrimPrefix(data, []byte("\ufeff")), v)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
+		return fmt.Errorf("the field %.64s has the wrong JSON type", wrong.Field)
+	}
+	if err != nil {
+		return errors.New("the data is not a JSON object in UTF-8")
+	}
+	return nil
+}

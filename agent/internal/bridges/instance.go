@@ -1,0 +1,159 @@
+package bridges
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/bridge"
+	"github.com/muster-sd/muster/health"
+)
+
+// sourceMeta is the metadata key that holds a service's name as its clients wrote it.
+const sourceMeta = "bridge-service"
+
+// instance is the registration for one entry.
+type instance struct {
+	path    string // for display
+	service catalog.Service
+	check   health.Check
+}
+
+// translate returns the registration for an entry, or nil if the format ignores the entry.
+func translate(d *bridge.Definition, e entry) (*instance, error) {
+	f := formats[d.Format]
+	dir := e.path[len(d.Prefix()) : len(e.path)-len(e.name())]
+	source, ok := f.service(strings.TrimSuffix(dir, "/"), e)
+	if !ok {
+		return nil, nil
+	}
+	found, parseErr := f.parse(e)
+	name, nameErr := catalogName(source)
+	host, hostErr := parseHost(found.host)
+	port, portErr := parsePort(found.port)
+	weight, weightErr := parseWeight(found.weight)
+	tags, tagErr := parseTags(found.tags)
+	if err := cmp.Or(parseErr, nameErr, hostErr, portErr, weightErr, tagErr); err != nil {
+		return nil, err
+	}
+	if weight == 0 { // the catalog has no passing weight of 0
+		weight, found.down = 1, cmp.Or(found.down, "weight is 0")
+	}
+	id := fmt.Sprintf("%s-%.8x", name, sha256.Sum256([]byte(e.path)))
+	in := &instance{path: shownPath(e.path), service: catalog.Service{
+		Node: d.NodeName(), ID: id, Name: name, Tags: tags, Address: host, Port: port,
+		Weights: catalog.Weights{Passing: weight, Warning: 1}, Meta: map[string]string{sourceMeta: source},
+	}}
+	in.check = health.Check{
+		Node: d.NodeName(), ID: "bridge:" + id, Name: "Bridge " + d.Name, Type: bridge.CheckType,
+		ServiceID: id, ServiceName: name, ServiceTags: tags, Status: health.Passing, Output: describe(d.Format, in.path, e.owner),
+	}
+	if found.down != "" {
+		in.check.Status, in.check.Output = health.Critical, found.down+" in "+in.check.Output
+	}
+	return in, nil
+}
+
+// describe names an entry and its owner, in the notation of each store's own tools.
+func describe(f bridge.Format, path string, owner int64) string {
+	switch {
+	case f == bridge.GRPC && owner == 0:
+		return fmt.Sprintf("etcd key %s, which has no lease", path)
+	case f == bridge.GRPC:
+		return fmt.Sprintf("etcd key %s, owned by lease %016x", path, owner)
+	case owner == 0:
+		return fmt.Sprintf("znode %s, which is persistent", path)
+	}
+	return fmt.Sprintf("znode %s, owned by ZooKeeper session %#x", path, owner)
+}
+
+// shownPath returns a path for display. It keeps only the address of a URL, because Dubbo puts
+// passwords and tokens there.
+func shownPath(path string) string {
+	name := entry{path: path}.name()
+	if scheme, address, _, ok := splitDubboURL(name); ok {
+		path = strings.TrimSuffix(path, name) + scheme + "://" + address
+	} else if escape := strings.IndexByte(name, '%'); escape >= 0 {
+		path = strings.TrimSuffix(path, name[escape:]) + "..."
+	}
+	if len(path) > maxShownPath {
+		path = path[:maxShownPath] + "..."
+	}
+	return strings.ToValidUTF8(path, "?")
+}
+
+// catalogName converts a service's name into one that DNS can resolve.
+func catalogName(source string) (string, error) {
+	name := strings.Map(func(r rune) rune {
+		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
+			return r
+		}
+		return '-'
+	}, strings.ToLower(source))
+	switch {
+	case source == "":
+		return "", errors.New("the entry has no service name below the bridge's path; set the path to the parent of the services")
+	case len(source) > maxText:
+		return "", fmt.Errorf("the service name has %d bytes; the limit is %d", len(source), maxText)
+	case strings.Trim(name, "-") == "" || !utf8.ValidString(source):
+		return "", errors.New("the service name must be UTF-8 and contain an ASCII letter or digit")
+	case name == catalog.ServerService:
+		return "", fmt.Errorf("the service name %q is reserved for the servers", name)
+	}
+	return name, nil
+}
+
+func parseHost(host string) (string, error) {
+	ip, err := netip.ParseAddr(strings.Trim(host, "[]"))
+	switch ip = ip.WithZone("").Unmap(); {
+	case host == "" || ip.IsUnspecified():
+		return "", errors.New("the address is missing or is a wildcard")
+	case err == nil:
+		return ip.String(), nil
+	}
+	for label := range strings.SplitSeq(strings.TrimSuffix(host, "."), ".") {
+		const allowed = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+		if len(host) > maxText || label == "" || len(label) > 63 || strings.Trim(label, allowed) != "" {
+			return "", errors.New("the address is neither an IP address nor a host name")
+		}
+	}
+	return host, nil
+}
+
+func parsePort(text string) (int, error) {
+	port, err := strconv.ParseUint(text, 10, 16)
+	if err != nil || port == 0 {
+		return 0, fmt.Errorf("the port %.16q is not between 1 and %d", text, catalog.MaxPort)
+	}
+	return int(port), nil
+}
+
+// parseWeight rounds up, so that a small fraction does not make an instance critical.
+func parseWeight(text string) (int, error) {
+	weight, err := strconv.ParseFloat(cmp.Or(strings.TrimSpace(text), "1"), 64)
+	if err != nil || weight < 0 || math.IsNaN(weight) {
+		return 0, fmt.Errorf("the weight %.16q is not a number of at least 0", text)
+	}
+	return int(math.Ceil(min(weight, catalog.MaxWeight))), nil
+}
+
+func parseTags(values []string) ([]string, error) {
+	tags := []string{}
+	for _, tag := range values {
+		if len(tag) > maxText || !utf8.ValidString(tag) {
+			return nil, fmt.Errorf("the group or version must be at most %d bytes of UTF-8; it has %d bytes", maxText, len(tag))
+		}
+		if tag != "" && !slices.Contains(tags, tag) {
+			tags = append(tags, tag)
+		}
+	}
+	return tags, nil
+}

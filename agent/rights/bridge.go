@@ -1,0 +1,23 @@
+package rights
+
+import (
+	"fmt"
+
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/bridge"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// checkBridgeToken rejects a definition whose token is mistyped or forgotten. Replacing a
+// working definition with it would freeze the bridge or deregister its instances.
+func (r *Rights) checkBridgeToken(v *state.View, d *bridge.Definition) error {
+	switch a, err := r.caller(v, string(d.Token)); {
+	case err != nil:
+		return &mvcc.Error{Code: mvcc.Invalid, Text: "the bridge's token does not exist or has expired"}
+	case d.Token == "" && !a.AllowsAnyBelow(d.Resource(), d.Prefix(), acl.Read):
+		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(
+			"the bridge needs its own token, because the anonymous token may not read below %q; set -bridge-token-file or the field Token", d.Path)}
+	}
+	return nil
+}

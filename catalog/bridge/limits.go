@@ -1,0 +1,12 @@
+package bridge
+
+const (
+	// maxBridges bounds the bridges, each of which costs the leader a goroutine and repeated scans.
+	// Apply enforces it.
+	maxBridges = 64
+	// maxName keeps the name of a bridge's node within the 63 bytes of a DNS label.
+	maxName = 63 - len(nodePrefix)
+	// maxPath and maxToken bound a definition, in bytes.
+	maxPath  = 1024
+	maxToken = 1024
+)

@@ -1,0 +1,109 @@
+// Package importer implements the commands that copy a running etcd or ZooKeeper cluster into
+// Muster's stores. kv/imports/DESIGN.md describes the protocol.
+package importer
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+const procedure = `The store must start empty, and rejects clients until the import ends. Repeating the
+command copies the differences, and it can be interrupted at any time. Stop the source's
+writers, then add -finish. The source is only read. With ACLs, use a management token.
+
+`
+
+// EtcdCommand returns "muster etcd import".
+func EtcdCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "import",
+		Summary: "Copy a running etcd cluster into the etcd store",
+		Details: procedure + "Keys keep their revisions, versions and leases. Past versions, users and roles are not\ncopied.",
+		Examples: []cli.Example{
+			{Description: "Copy while etcd is in use", Line: "muster etcd import -from=http://10.0.0.5:2379"},
+			{Description: "After stopping the writers", Line: "muster etcd import -from=http://10.0.0.5:2379 -finish"},
+		},
+		New: func() cli.Runner {
+			return &runner{path: "/v1/etcd/import", noun: "keys and leases", from: "The client `URL` of an etcd member.", open: openEtcd}
+		},
+	}
+}
+
+// ZooKeeperCommand returns "muster zookeeper import".
+func ZooKeeperCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "import",
+		Summary: "Copy a running ZooKeeper ensemble into the ZooKeeper store",
+		Details: procedure + `Znodes keep their Stat, ACLs and sequence counters. Sessions, ephemeral znodes and
+/zookeeper are not copied. Container and TTL znodes become persistent.`,
+		Examples: []cli.Example{
+			{Description: "Copy while ZooKeeper is in use", Line: "muster zookeeper import -from=10.0.0.5:2181"},
+			{Description: "After stopping the writers", Line: "muster zookeeper import -from=10.0.0.5:2181 -finish"},
+		},
+		New: func() cli.Runner {
+			return &runner{path: "/v1/zookeeper/import", noun: "znodes", from: "The `host:port` of a ZooKeeper server.", open: openZooKeeper}
+		},
+	}
+}
+
+type runner struct {
+	path string // of the HTTP endpoint
+	noun string // for the items
+	from string // the usage of -from
+	open func(*sourceConfig) (source, error)
+
+	connection    cli.Connection
+	source        sourceFlags
+	finish, abort bool
+}
+
+func (r *runner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.source.define(flags, r.from)
+	flags.BoolVar(&r.finish, "finish", false, "Copy the last differences, verify the copy, and open the store to clients.")
+	flags.BoolVar(&r.abort, "abort", false, "Delete an unfinished import and open the empty store.")
+}
+
+func (r *runner) Run(streams cli.Streams, _ []string) error {
+	switch {
+	case r.abort && r.finish:
+		return errors.New("-finish and -abort cannot be combined")
+	case !r.abort && r.source.address == "":
+		return errors.New("-from is required, unless -abort is given")
+	}
+	config, err := r.connection.Config()
+	if err != nil {
+		return err
+	}
+	j := &job{target: newTarget(&r.connection, config, r.path), noun: r.noun}
+	end := streams.Progress(j.progress)
+	summary, err := r.execute(j)
+	end()
+	fmt.Fprint(streams.Out, summary)
+	if _, ok := errors.AsType[sourceError](err); ok { // the default advice is about the agent
+		return cli.WithAdvice(err, "Check the source and the -from flags, then repeat the command.\n")
+	}
+	return err
+}
+
+func (r *runner) execute(j *job) (summary string, err error) {
+	stored, err := j.target.list()
+	if err != nil {
+		return "", err
+	}
+	if r.abort {
+		return j.abort(stored)
+	}
+	config, err := r.source.load()
+	if err != nil {
+		return "", err
+	}
+	if j.source, err = r.open(config); err != nil {
+		return "", err
+	}
+	defer j.source.close()
+	return j.run(stored, r.finish)
+}

@@ -1,0 +1,156 @@
+package importer
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/muster-sd/muster/kv/imports"
+)
+
+// job is one run of an import command.
+type job struct {
+	source source
+	target *target
+	noun   string
+
+	read, copied, deleted, verified atomic.Int64
+}
+
+func (j *job) progress() string {
+	return fmt.Sprintf("%d read, %d copied, %d deleted, %d verified", j.read.Load(), j.copied.Load(), j.deleted.Load(), j.verified.Load())
+}
+
+// run copies the differences and optionally finishes the import. It returns a summary.
+func (j *job) run(stored *inventory, finish bool) (string, error) {
+	state, err := j.source.state()
+	if err != nil {
+		return "", err
+	}
+	if stored.state == nil && stored.hasData() {
+		if finish && j.verify(state) == nil { // the last run may have missed the response
+			return "The import is already finished, and the store matches the source.\n", nil
+		}
+		return "", errors.New("the target store is not empty and no import is in progress; an import needs an empty store")
+	}
+	if err := j.recognize(stored); err != nil {
+		return "", err
+	}
+	if err := j.copy(state); err != nil {
+		return "", err
+	}
+	summary := fmt.Sprintf("Read %d %s: %d copied, %d unchanged, %d deleted.\n%s\n",
+		j.read.Load(), j.noun, j.copied.Load(), j.read.Load()-j.copied.Load(), j.deleted.Load(), j.source.omissions())
+	if !finish {
+		return summary + "The store rejects clients. Stop the source's writers, then repeat the command with -finish.\n", nil
+	}
+	if err := j.finish(state); err != nil {
+		return summary, err
+	}
+	return summary + "The copy is verified, and the store is open to clients.\n", nil
+}
+
+// recognize rejects a source that is empty, or that has none of the items of earlier runs. An ID
+// does not suffice: ZooKeeper has none, and a recreated etcd cluster keeps its ID.
+func (j *job) recognize(stored *inventory) error {
+	errFound := errors.New("found")
+	empty, first := true, !stored.hasData()
+	err := j.source.scan(func(r record) error {
+		if r.Created != 0 && (first || stored.items[string(r.Name)].Created == r.Created) {
+			return errFound
+		}
+		empty = empty && r.Created == 0
+		return nil
+	})
+	switch {
+	case errors.Is(err, errFound):
+		return nil
+	case err != nil:
+		return err
+	case empty:
+		return errors.New("the source is empty, so nothing was changed; check -from")
+	}
+	return errors.New("the import began with a different source: this one has none of the imported data, so nothing was changed; check -from, or start over with -abort")
+}
+
+// copy makes the target equal to the source. It deletes only after a complete scan.
+func (j *job) copy(state imports.State) error {
+	stored, err := j.target.begin(state)
+	if err != nil {
+		return err
+	}
+	err = j.compare(stored, &j.read, func(r record) error {
+		j.copied.Add(1)
+		return j.target.add(r.size, r.addTo)
+	})
+	if err != nil {
+		return err
+	}
+	return j.target.delete(stored.items, func() { j.deleted.Add(1) })
+}
+
+// compare visits the source's new and changed items, and leaves in stored those that it lacks.
+func (j *job) compare(stored *inventory, count *atomic.Int64, differs func(record) error) error {
+	return j.source.scan(func(r record) error {
+		count.Add(1)
+		digest := stored.items[string(r.Name)].Digest
+		delete(stored.items, string(r.Name))
+		if bytes.Equal(digest, r.Digest) {
+			return nil
+		}
+		return differs(r)
+	})
+}
+
+var errChanged = errors.New("the source changed during the verification, so the store stays closed; stop all writers, wait for their sessions or short leases to expire, and repeat the command")
+
+// verify reads both sides again and compares them. before is the source's state before the copy.
+func (j *job) verify(before imports.State) error {
+	stored, err := j.target.list()
+	if err != nil {
+		return err
+	}
+	if err := j.compare(stored, &j.verified, func(record) error { return errChanged }); err != nil {
+		return err
+	}
+	now, err := j.source.state()
+	_, countsOnlyWrites := j.source.(*etcdSource) // a zxid also advances with each session
+	if err == nil && (len(stored.items) > 0 || countsOnlyWrites && now != before) {
+		return errChanged
+	}
+	return err
+}
+
+func (j *job) finish(before imports.State) error {
+	if err := j.verify(before); err != nil {
+		return err
+	}
+	state, err := j.source.state()
+	if err != nil {
+		return err
+	}
+	return j.target.send(imports.Finish, state)
+}
+
+// abort deletes an unfinished import, in batches so that other writes can proceed.
+func (j *job) abort(stored *inventory) (string, error) {
+	switch {
+	case stored.state == nil && stored.hasData():
+		return "", errors.New("no import is in progress, so nothing was deleted; -abort cannot undo a finished import")
+	case stored.state == nil:
+		return "No import is in progress.\n", nil
+	}
+	state := *stored.state
+	stored, err := j.target.begin(state)
+	if err != nil {
+		return "", err
+	}
+	if err := j.target.delete(stored.items, func() { j.deleted.Add(1) }); err != nil {
+		return "", err
+	}
+	if err := j.target.send(imports.Abort, state); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("Deleted %d %s. The store is empty and open to clients.\n", j.deleted.Load(), j.noun), nil
+}

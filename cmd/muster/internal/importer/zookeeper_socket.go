@@ -1,0 +1,72 @@
+package importer
+
+import (
+	"bufio"
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+)
+
+// zooKeeperSocket inspects the frames that the client library reads. The library exposes neither
+// the server's zxid nor the cause of a failed connection, and it trusts the length of a handshake.
+type zooKeeperSocket struct {
+	net.Conn
+	reader    *bufio.Reader
+	left      int // bytes of the current frame
+	connected bool
+
+	zxid    atomic.Int64
+	failure atomic.Pointer[error]
+}
+
+func dialZooKeeper(c *sourceConfig) (*zooKeeperSocket, error) {
+	plain := &net.Dialer{Timeout: sourceTimeout}
+	dial := plain.Dial
+	if c.tls != nil {
+		dial = (&tls.Dialer{NetDialer: plain, Config: c.tls}).Dial
+	}
+	conn, err := dial("tcp", c.address)
+	if err != nil {
+		return nil, err
+	}
+	return &zooKeeperSocket{Conn: conn, reader: bufio.NewReaderSize(conn, 64<<10)}, nil
+}
+
+// SetReadDeadline replaces the library's deadlines, which allow minutes for the handshake.
+func (s *zooKeeperSocket) SetReadDeadline(time.Time) error {
+	return s.Conn.SetReadDeadline(time.Now().Add(sourceTimeout))
+}
+
+func (s *zooKeeperSocket) Read(p []byte) (n int, err error) {
+	if s.left == 0 {
+		err = s.nextFrame()
+	}
+	if err == nil {
+		n, err = s.reader.Read(p[:min(len(p), s.left)])
+		s.left -= n
+	}
+	if err != nil {
+		s.failure.CompareAndSwap(nil, new(err))
+	}
+	return n, err
+}
+
+func (s *zooKeeperSocket) nextFrame() error {
+	const prefix, header = 4, 16 // the length; the xid, zxid and error code
+	head, err := s.reader.Peek(prefix + header)
+	if err != nil {
+		return err
+	}
+	length := binary.BigEndian.Uint32(head)
+	if length < header || length > maxResponse {
+		return fmt.Errorf("this may not be a ZooKeeper client port: a response claims %d bytes, but must have %d to %d", length, header, maxResponse)
+	}
+	if s.connected {
+		s.zxid.Store(max(s.zxid.Load(), int64(binary.BigEndian.Uint64(head[prefix+4:]))))
+	}
+	s.left, s.connected = prefix+int(length), true
+	return nil
+}

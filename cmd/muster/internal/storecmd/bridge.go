@@ -1,0 +1,150 @@
+package storecmd
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+func bridgeCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "bridge",
+		Summary: "Publish services from the ZooKeeper and etcd stores in the catalog",
+		Details: `A bridge registers the services that clients write below a znode or an etcd prefix, so
+that DNS and the HTTP API find them. Its instances are on the node bridge-NAME.`,
+		Children: []*cli.Command{{
+			Name: "delete", Summary: "Delete a bridge and deregister its instances", Arguments: "NAME", MinArgs: 1, MaxArgs: 1,
+			Details:  "The znodes and etcd keys are not changed. Requires operator:write.",
+			Examples: []cli.Example{{Description: "Delete a bridge", Line: "muster bridge delete spring"}},
+			New:      func() cli.Runner { return &bridgeDelete{} },
+		}, {
+			Name: "list", Summary: "List the bridges",
+			Examples: []cli.Example{{Description: "Find frozen bridges and skipped entries", Line: "muster bridge list"}},
+			New:      func() cli.Runner { return &bridgeList{} },
+		}, {
+			Name: "read", Summary: "Show a bridge and the entries that it skips", Arguments: "NAME", MinArgs: 1, MaxArgs: 1,
+			Examples: []cli.Example{{Description: "Find out why an instance is missing", Line: "muster bridge read spring"}},
+			New:      func() cli.Runner { return &bridgeRead{} },
+		}, {
+			Name: "set", Summary: "Create or replace a bridge", Arguments: "NAME", MinArgs: 1, MaxArgs: 1,
+			Details: `Requires operator:write. With ACLs, the bridge's own token needs znode:read or
+etcd_key:read below the path, and service:write on the services.`,
+			Examples: []cli.Example{
+				{Description: "Publish Spring Cloud services", Line: "muster bridge set -format=curator -path=/services spring"},
+				{Description: "Publish Dubbo providers, with ACLs", Line: "muster bridge set -format=dubbo -path=/dubbo -bridge-token-file=token dubbo"},
+			},
+			New: func() cli.Runner { return &bridgeSet{} },
+		}},
+	}
+}
+
+func bridgePath(name string) string { return "/v1/bridge/" + url.PathEscape(name) }
+
+// bridgeWriter holds what the commands that change a bridge share.
+type bridgeWriter struct{ connection cli.Connection }
+
+func (r *bridgeWriter) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+}
+
+func (r *bridgeWriter) send(method, name string, body any) (ok bool, err error) {
+	config, err := r.connection.Config()
+	if err == nil {
+		err = r.connection.CallJSON(config, method, bridgePath(name), url.Values{}, body, &ok)
+	}
+	return ok, err
+}
+
+type bridgeSet struct {
+	bridgeWriter
+	body      struct{ Format, Path, Token string }
+	hasPath   bool
+	tokenFile string
+}
+
+func (r *bridgeSet) Define(flags *flag.FlagSet) {
+	r.bridgeWriter.Define(flags)
+	flags.StringVar(&r.body.Format, "format", "", "The `convention` of the clients: curator (also Spring Cloud), dubbo, serverset or grpc (etcd). Required.")
+	flags.Func("path", "The znode or etcd `prefix` that is the parent of the services. Required; with grpc it may be empty.", func(path string) error {
+		r.body.Path, r.hasPath = path, true
+		return nil
+	})
+	flags.StringVar(&r.tokenFile, "bridge-token-file", "", "A `file` with the ACL token that the bridge uses. Default: the anonymous token.")
+}
+
+func (r *bridgeSet) Run(streams cli.Streams, args []string) (err error) {
+	if r.body.Format == "" || !r.hasPath {
+		return errors.New("-format and -path are required, as in -format=curator -path=/services")
+	}
+	if r.tokenFile != "" {
+		if r.body.Token, err = cli.ReadToken(r.tokenFile); err != nil {
+			return err
+		}
+	}
+	if _, err := r.send(http.MethodPut, args[0], r.body); err != nil {
+		return failed(err, "set bridge %q", args[0])
+	}
+	fmt.Fprintf(streams.Out, "Bridge %s is set. Its instances are on node bridge-%[1]s.\n", args[0])
+	return nil
+}
+
+type bridgeDelete struct{ bridgeWriter }
+
+func (r *bridgeDelete) Run(streams cli.Streams, args []string) error {
+	existed, err := r.send(http.MethodDelete, args[0], nil)
+	if err == nil && !existed {
+		err = errNotFound
+	}
+	if err == nil {
+		fmt.Fprintf(streams.Out, "Deleted bridge %s and its instances.\n", args[0])
+	}
+	return failed(err, "delete bridge %q", args[0])
+}
+
+type bridgeInfo struct {
+	Name, Format, Path, Node, Frozen string
+	Instances, SkippedCount          int
+	Skipped                          []struct{ Path, Reason string }
+}
+
+func (b *bridgeInfo) status() string {
+	if b.Frozen != "" {
+		return "frozen: " + b.Frozen
+	}
+	return "active"
+}
+
+type bridgeList struct{ view }
+
+func (r *bridgeList) Run(streams cli.Streams, _ []string) error {
+	var items []json.RawMessage
+	if err := r.get("/v1/bridges", url.Values{}, &items); err != nil {
+		return failed(err, "list the bridges")
+	}
+	return table[bridgeInfo]{
+		header: []string{"Name", "Format", "Path", "Instances", "Skipped", "Status"},
+		row: func(b *bridgeInfo) []any {
+			return []any{b.Name, b.Format, b.Path, b.Instances, b.SkippedCount, b.status()}
+		},
+	}.print(streams.Out, r.format, items)
+}
+
+type bridgeRead struct{ view }
+
+func (r *bridgeRead) Run(streams cli.Streams, args []string) error {
+	return failed(show(&r.view, streams.Out, bridgePath(args[0]), url.Values{}, func(b *bridgeInfo) {
+		printFields(streams.Out, [][]any{
+			{"Name", b.Name}, {"Format", b.Format}, {"Path", b.Path}, {"Node", b.Node},
+			{"Status", b.status()}, {"Instances", b.Instances}, {"Skipped", b.SkippedCount},
+		})
+		for _, s := range b.Skipped {
+			fmt.Fprintf(streams.Out, "  %s\n", cli.Printable(s.Path+": "+s.Reason))
+		}
+	}), "read bridge %q", args[0])
+}

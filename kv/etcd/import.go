@@ -1,0 +1,177 @@
+package etcd
+
+import (
+	"fmt"
+	"hash/crc32"
+	"strings"
+
+	"github.com/muster-sd/muster/kv/imports"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Prefixes of the names of imported items. Leases sort first.
+const (
+	leaseItem = "L"
+	keyItem   = "k"
+)
+
+// Import is the command that executes one step of an import.
+type Import struct {
+	imports.Step `codec:"Step"`
+	Leases       []ImportedLease `codec:"Leases"`
+	Keys         []ImportedKey   `codec:"Keys"`
+}
+
+// ImportedLease is a lease of the source, with its granted TTL in seconds.
+type ImportedLease struct {
+	ID  int64 `codec:"ID"`
+	TTL int64 `codec:"TTL"`
+}
+
+// ImportedKey is a key of the source. The fields are those of [Version].
+type ImportedKey struct {
+	Key            []byte `codec:"Key"`
+	Value          []byte `codec:"Value"`
+	CreateRevision int64  `codec:"Create"`
+	ModRevision    int64  `codec:"Mod"`
+	Version        int64  `codec:"Version"`
+	Lease          int64  `codec:"Lease"`
+}
+
+// Item summarizes l as it is stored.
+func (l ImportedLease) Item() imports.Item {
+	return imports.Item{Name: []byte(leaseItem + leaseKey(l.ID)), Digest: imports.Digest(nil, "", max(l.TTL, minLeaseTTL))}
+}
+
+// Item summarizes k.
+func (k ImportedKey) Item() imports.Item {
+	return imports.Item{
+		Name: append([]byte(keyItem), k.Key...), Created: k.CreateRevision,
+		Digest: imports.Digest(k.Value, "", k.CreateRevision, k.ModRevision, k.Version, k.Lease),
+	}
+}
+
+// Check validates c.
+func (c *Import) Check() error {
+	for _, l := range c.Leases {
+		if err := (&Grant{ID: l.ID, TTL: l.TTL}).Check(); err != nil {
+			return fmt.Errorf("cannot import lease %016x: %v", l.ID, err)
+		}
+	}
+	size := 0
+	for _, k := range c.Keys {
+		if len(k.Key) == 0 || k.Version < 1 || k.CreateRevision < 1 || k.CreateRevision > k.ModRevision || max(k.ModRevision, k.Version) > imports.MaxPosition {
+			return fmt.Errorf("cannot import key %.256q with version %d, create revision %d and mod revision %d: etcd cannot have such a key",
+				k.Key, k.Version, k.CreateRevision, k.ModRevision)
+		}
+		size += len(k.Key) + len(k.Value)
+	}
+	return c.CheckBatch(len(c.Leases)+len(c.Keys), size)
+}
+
+// Importing reports whether an import has closed the store to clients.
+func (t *Table) Importing() bool { return t.Meta(nil).Import != nil }
+
+// Importing is like [Table.Importing].
+func (x *Txn) Importing() bool { return x.next.Import != nil }
+
+// Import applies c.
+func (x *Txn) Import(c *Import) (err error) {
+	m := &x.next
+	if m.Import, err = c.Next(m.Import, !x.base.HasData()); err != nil {
+		return err
+	}
+	switch c.Action {
+	case imports.Begin:
+		if !x.base.Importing() {
+			for v := range x.base.Changes(0) { // the history of keys that were deleted
+				x.remove(v)
+			}
+		}
+	case imports.Copy:
+		err = x.importBatch(c)
+	case imports.Finish:
+		// The floor is above the source's revision, because the deletions in it are not imported.
+		m.Revision, m.Import = max(m.Revision, m.Import.Position)+1, nil
+	case imports.Abort:
+		m.Import = nil
+	}
+	m.Floor, m.Trimming, m.Trimmed, m.Cursor = m.Revision, m.Revision, m.Revision, ""
+	m.Quota, m.CompactIndex, m.LeaseIndex = c.Quota, x.index, x.index
+	x.save()
+	return err
+}
+
+func (x *Txn) importBatch(c *Import) error {
+	for _, l := range c.Leases {
+		x.removeLease(l.ID)
+		x.insertLease(&Lease{ID: l.ID, TTL: max(l.TTL, minLeaseTTL), CreateIndex: x.index})
+	}
+	for _, k := range c.Keys {
+		if _, ok := x.leases.Get(leaseKey(k.Lease)); !ok && k.Lease != 0 {
+			return fmt.Errorf("cannot import key %.256q before its lease %016x", k.Key, k.Lease)
+		}
+		x.importKey(k)
+	}
+	for _, name := range c.Delete {
+		if key, ok := strings.CutPrefix(string(name), keyItem); ok {
+			x.erase(key)
+		} else if l, ok := x.leases.Get(strings.TrimPrefix(string(name), leaseItem)); ok {
+			if x.attached.Has(leaseKey(l.ID)) {
+				return fmt.Errorf("cannot delete lease %016x before its keys", l.ID)
+			}
+			x.removeLease(l.ID)
+		}
+	}
+	return c.CheckQuota("etcd", x.base.Bytes(), x.usage.bytes)
+}
+
+func (x *Txn) importKey(k ImportedKey) {
+	v := &Version{
+		Key: string(k.Key), Value: k.Value, CreateRevision: k.CreateRevision, ModRevision: k.ModRevision,
+		Version: k.Version, Lease: k.Lease, Index: x.index, At: x.at,
+	}
+	x.erase(v.Key)
+	// The order within a revision is unknown, and invisible below the floor. Any free position does.
+	v.Position = crc32.ChecksumIEEE(k.Key)
+	for x.history.Has(historyKey(v.ModRevision, v.Position)) {
+		v.Position++
+	}
+	x.insert(v)
+	x.next.Import.Position = max(x.next.Import.Position, v.ModRevision)
+}
+
+// erase removes an imported key, which has one version, without leaving a tombstone.
+func (x *Txn) erase(key string) {
+	if v, ok := x.newest.Get(key); ok {
+		x.remove(v)
+		x.attached.Delete(leaseKey(v.Lease) + key)
+		x.usage.keys--
+	}
+}
+
+// ImportQuery returns the [imports.Page] of leases and keys that follows the item named After.
+type ImportQuery struct {
+	After string `codec:"After"`
+}
+
+// Imported executes q and returns the Raft index of the last change to the store.
+func (t *Table) Imported(q *ImportQuery, w *mvcc.Watch) (*imports.Page, uint64) {
+	m := t.Meta(w)
+	return imports.NewPage(m.Import, func(yield func(imports.Item, int) bool) {
+		after, inKeys := strings.CutPrefix(q.After, keyItem)
+		if !inKeys {
+			for _, l := range t.leases.From(strings.TrimPrefix(after, leaseItem) + "\x00") {
+				if !yield(ImportedLease{l.ID, l.TTL}.Item(), 0) {
+					return
+				}
+			}
+			after = ""
+		}
+		for v := range t.Current(Span{after + "\x00", Unbounded}) {
+			if !yield(ImportedKey{[]byte(v.Key), v.Value, v.CreateRevision, v.ModRevision, v.Version, v.Lease}.Item(), v.Size()) {
+				return
+			}
+		}
+	}), m.Index
+}

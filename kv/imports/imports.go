@@ -1,0 +1,103 @@
+// Package imports holds what imports into the etcd and ZooKeeper stores share: their life cycle,
+// and the digests by which a client finds differences. See DESIGN.md.
+package imports
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Errors of both stores.
+var (
+	ErrDenied     = &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: an import requires a token with the global-management policy"}
+	ErrInProgress = &mvcc.Error{Code: mvcc.NotReady, Text: "the store rejects clients during an import; run the import command with -finish or -abort"}
+)
+
+// Action is the kind of a [Step].
+type Action string
+
+// The actions.
+const (
+	// Begin closes an empty store to clients, or takes over an unfinished import.
+	Begin Action = "begin"
+	// Copy writes and deletes items.
+	Copy Action = "copy"
+	// Finish opens the store.
+	Finish Action = "finish"
+	// Abort opens the store once all its items are deleted.
+	Abort Action = "abort"
+)
+
+// State describes an unfinished import.
+type State struct {
+	// Source identifies the source cluster, if it has an ID.
+	Source string `codec:"Source"`
+	// Run identifies the client that last sent [Begin]. Steps of other runs are rejected.
+	Run string `codec:"Run"`
+	// Position is the source's highest known revision or zxid.
+	Position int64 `codec:"Position"`
+}
+
+// Step is the part of an import command that both stores share.
+type Step struct {
+	Action Action `codec:"Action"`
+	State  `codec:"State"`
+	// Delete names the items to delete, in order.
+	Delete [][]byte `codec:"Delete"`
+	// Quota is the leader's quota in bytes.
+	Quota int64 `codec:"Quota" json:"-"`
+}
+
+// CheckBatch validates a step that also writes a number of items, of a total size in bytes.
+func (s *Step) CheckBatch(items, size int) error {
+	for _, name := range s.Delete {
+		items, size = items+1, size+len(name)
+	}
+	switch {
+	case !slices.Contains([]Action{Begin, Copy, Finish, Abort}, s.Action):
+		return fmt.Errorf("invalid import action %.32q: use begin, copy, finish or abort", s.Action)
+	case s.Run == "" || len(s.Run) > maxID || len(s.Source) > maxID:
+		return fmt.Errorf("an import needs a Run of 1 to %d bytes and a Source of at most %[1]d; they have %d and %d", maxID, len(s.Run), len(s.Source))
+	case s.Position < 0 || s.Position > MaxPosition:
+		return fmt.Errorf("the import position %d is not between 0 and %d", s.Position, int64(MaxPosition))
+	case s.Action != Copy && items > 0:
+		return fmt.Errorf("the import action %s takes no items", s.Action)
+	case items > MaxBatchItems || size > MaxBatchBytes:
+		return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf(
+			"the import batch has %d items and %d bytes; the limits are %d and %d", items, size, MaxBatchItems, MaxBatchBytes)}
+	}
+	return nil
+}
+
+// Next returns a new state that follows from the current one, which is nil outside an import.
+func (s *Step) Next(current *State, empty bool) (*State, error) {
+	switch {
+	case s.Action == Begin && empty:
+		return new(s.State), nil
+	case s.Action == Begin && current == nil:
+		return nil, errors.New("the store is not empty and no import is in progress; an import needs an empty store")
+	case current == nil:
+		return nil, errors.New("no import is in progress")
+	case s.Action != Begin && s.Run != current.Run:
+		return nil, errors.New("another run of the import command has taken over")
+	case s.Action == Abort && !empty:
+		return nil, errors.New("the imported items must be deleted before the import is aborted")
+	case s.Action == Begin && s.Source != current.Source:
+		return nil, fmt.Errorf("the import began with a different source: cluster %s, not %s; to start over, use -abort", current.Source, s.Source)
+	case s.Action == Begin && s.Position < current.Position:
+		return nil, fmt.Errorf("the source is a different cluster or was restored: its revision or zxid is %d, but the import has reached %d; to start over, use -abort", s.Position, current.Position)
+	}
+	return &State{Source: current.Source, Run: s.Run, Position: max(current.Position, s.Position)}, nil
+}
+
+// CheckQuota rejects a step that grows a store beyond its quota.
+func (s *Step) CheckQuota(store string, before, after int64) error {
+	if after > max(before, s.Quota) {
+		return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf(
+			"the import needs at least %d bytes, but %s.quota_bytes is %d; raise it on every server and repeat the command", after, store, s.Quota)}
+	}
+	return nil
+}

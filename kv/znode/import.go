@@ -1,0 +1,185 @@
+package znode
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/muster-sd/muster/kv/imports"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Import is the command that executes one step of an import. Parents precede their children.
+type Import struct {
+	imports.Step `codec:"Step"`
+	Nodes        []ImportedNode `codec:"Nodes"`
+}
+
+// ImportedNode is a persistent node of the source.
+type ImportedNode struct {
+	Path string `codec:"Path"`
+	Data []byte `codec:"Data"`
+	ACL  ACL    `codec:"ACL"`
+	Stat Stat   `codec:"Stat"`
+}
+
+// Importable reports whether a path is outside /zookeeper, which describes the ensemble itself.
+func Importable(path string) bool { return !strings.HasPrefix(path+"/", "/zookeeper/") }
+
+// Check returns an error if the node cannot be imported without changing who may use it.
+func (n *ImportedNode) Check() error {
+	s := n.Stat
+	switch {
+	case !ValidPath(n.Path) || !Importable(n.Path):
+		return fmt.Errorf("cannot import znode %.256q: the path is invalid or reserved", n.Path)
+	case s.EphemeralOwner != 0:
+		return fmt.Errorf("cannot import znode %.256q: it is ephemeral", n.Path)
+	case max(s.Czxid, s.Mzxid, s.Pzxid) > imports.MaxPosition:
+		return fmt.Errorf("cannot import znode %.256q: its zxid %d exceeds %d", n.Path, max(s.Czxid, s.Mzxid, s.Pzxid), int64(imports.MaxPosition))
+	case len(n.ACL) > maxGrants:
+		return fmt.Errorf("cannot import znode %.256q: its ACL has %d entries; the limit is %d", n.Path, len(n.ACL), maxGrants)
+	}
+	for _, g := range n.ACL {
+		switch {
+		case !g.valid():
+			return fmt.Errorf("cannot import znode %.256q: its ACL has an unsupported %.32q entry; replace it with a world, digest, ip or x509 entry", n.Path, g.Scheme)
+		case g.Scheme == SchemeDigest && strings.HasSuffix(g.ID, ":x"):
+			return fmt.Errorf("cannot import znode %.256q: the source masked the digests in its ACL; authenticate with the admin permission on it, or as the superuser", n.Path)
+		}
+	}
+	return nil
+}
+
+// Size returns the bytes that n counts against [imports.MaxBatchBytes].
+func (n *ImportedNode) Size() int {
+	size := len(n.Path) + len(n.Data)
+	for _, g := range n.ACL {
+		size += grantBytes + len(g.Scheme) + len(g.ID)
+	}
+	return size
+}
+
+// node returns the row for n, without its children.
+func (n *ImportedNode) node() *Node {
+	s := n.Stat
+	row := &Node{
+		Path: n.Path, Data: n.Data, ACL: n.ACL, Czxid: s.Czxid, Mzxid: s.Mzxid, Pzxid: s.Pzxid,
+		Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Aversion: s.Aversion,
+		// Cversion counts creations and deletions, so it overflows before the sequence does.
+		Sequence: int32(uint32(s.Cversion+s.NumChildren) / 2),
+	}
+	if len(n.ACL) == 0 || len(n.ACL) == 1 && n.ACL[0] == openACL[0] {
+		row.ACL = nil
+	}
+	return row
+}
+
+// Item summarizes n as it is stored.
+func (n *ImportedNode) Item() imports.Item { return n.node().item() }
+
+func (n *Node) item() imports.Item {
+	text := fmt.Append(nil, n.Data == nil)
+	for _, g := range n.ACL {
+		text = fmt.Appendf(text, "%d%q%q", g.Perms, g.Scheme, g.ID)
+	}
+	return imports.Item{Name: []byte(n.Path), Created: n.Ctime, Digest: imports.Digest(n.Data, string(text),
+		n.Czxid, n.Mzxid, n.Pzxid, n.Ctime, n.Mtime, int64(n.Version), int64(n.Aversion), int64(n.Sequence))}
+}
+
+// Check validates c.
+func (c *Import) Check() error {
+	size := 0
+	for i := range c.Nodes {
+		if err := c.Nodes[i].Check(); err != nil {
+			return err
+		}
+		size += c.Nodes[i].Size()
+	}
+	return c.CheckBatch(len(c.Nodes), size)
+}
+
+// Importing reports whether an import has closed the store to clients.
+func (t *Table) Importing() bool { return t.counter.Import != nil }
+
+// Import applies c. It emits no node events, because no session exists during an import.
+func (x *Txn) Import(c *Import) (err error) {
+	root := x.node("/")
+	if x.counter.Import, err = c.Next(x.counter.Import, root.NumChildren == 1 && len(root.Data) == 0); err != nil {
+		return err
+	}
+	switch c.Action {
+	case imports.Begin:
+		for _, s := range x.sessions.Prefix("") {
+			x.endSession(s.Row.Ref())
+		}
+	case imports.Copy:
+		err = x.importBatch(c)
+	case imports.Finish:
+		x.counter.Zxid, x.counter.Import = max(x.counter.Zxid, x.counter.Import.Position), nil
+	case imports.Abort:
+		x.counter.Import = nil
+	}
+	x.nextZxid()
+	x.flush()
+	return err
+}
+
+func (x *Txn) importBatch(c *Import) error {
+	before := x.bytes
+	for i := range c.Nodes {
+		n := c.Nodes[i].node()
+		if x.node(Parent(n.Path)) == nil {
+			return fmt.Errorf("cannot import znode %.256q before its parent", n.Path)
+		}
+		x.importNode(n)
+		x.counter.Import.Position = max(x.counter.Import.Position, n.Czxid, n.Mzxid, n.Pzxid)
+	}
+	for _, path := range c.Delete {
+		switch n := x.node(string(path)); {
+		case n == nil || !Importable(n.Path):
+		case n.Path == "/":
+			x.importNode(new(*builtins[0]))
+		case n.NumChildren > 0:
+			return fmt.Errorf("cannot delete znode %.256q before its children", n.Path)
+		default:
+			x.stage(n, nil)
+			x.countImported(n, -1)
+		}
+	}
+	return c.CheckQuota("zookeeper", before, x.bytes)
+}
+
+func (x *Txn) importNode(n *Node) {
+	old := x.node(n.Path)
+	if old == nil {
+		x.countImported(n, +1)
+	} else {
+		n.NumChildren = old.NumChildren
+	}
+	x.stage(old, n)
+}
+
+// countImported adjusts the number of children of n's parent, whose other fields are the source's.
+func (x *Txn) countImported(n *Node, delta int32) {
+	if old := x.node(Parent(n.Path)); old != nil { // an edited snapshot may lack it
+		parent := *old
+		parent.NumChildren += delta
+		x.stage(old, &parent)
+	}
+}
+
+// ImportQuery returns the [imports.Page] of persistent nodes that follows the path After.
+type ImportQuery struct {
+	After string `codec:"After"`
+}
+
+// Imported executes q and returns the Raft index of the last change to the store.
+func (t *Table) Imported(q *ImportQuery, w *mvcc.Watch) (*imports.Page, uint64) {
+	_, index := t.Status(w)
+	return imports.NewPage(t.counter.Import, func(yield func(imports.Item, int) bool) {
+		for _, n := range t.nodes.From(nodeKey(q.After) + "\x00") {
+			if n.Index != 0 && n.Owner == 0 && Importable(n.Path) && !yield(n.item(), int(n.size())) {
+				return
+			}
+		}
+	}), index
+}
