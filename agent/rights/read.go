@@ -92,6 +92,10 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return a.of(q.Service, keepIn(a.check)), nil
 	case *health.NodeChecks, *health.StateChecks:
 		return a.instances(keepIn(a.check)), nil
+	case *health.TrafficPolicyQuery:
+		return nil, a.Check(acl.Service, q.Service, acl.Read)
+	case *health.TrafficPolicies:
+		return keepIn(func(p *health.TrafficPolicy) bool { return a.service(p.Service) }), nil
 	case *health.SummaryQuery:
 		return a.instances(a.summary(v)), nil
 	case *state.Why:

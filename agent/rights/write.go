@@ -152,9 +152,9 @@ func (a *writer) command(cmd any) error {
 		old, _ := a.view.Prepared.Lookup(&prepared.Lookup{ID: c.ID}, nil)
 		return a.changePrepared(old)
 	case *health.SetTrafficPolicy:
-		return a.changeTraffic(c.Policy.Service)
+		return a.Check(acl.Service, c.Policy.Service, acl.Write)
 	case *health.DeleteTrafficPolicy:
-		return a.changeTraffic(c.Service)
+		return a.Check(acl.Service, c.Service, acl.Write)
 	case *health.Register:
 		return a.register(c)
 	case *catalog.Deregister:
