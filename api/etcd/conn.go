@@ -27,7 +27,7 @@ func (s *server) accept(ctx context.Context, l net.Listener, rpc, web *connQueue
 		conn, err := l.Accept()
 		switch {
 		case err == nil:
-			tasks.Go(func() { route(ctx, conn, rpc, web) })
+			tasks.Go(func() { s.route(ctx, conn, rpc, web) })
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
 		default:
@@ -37,11 +37,11 @@ func (s *server) accept(ctx context.Context, l net.Listener, rpc, web *connQueue
 	}
 }
 
-func route(ctx context.Context, conn net.Conn, rpc, web *connQueue) {
+func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) {
 	waiting, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	keep := context.AfterFunc(waiting, func() { conn.Close() })
-	c := &clientConn{Conn: conn, unread: make([]byte, len(http2Start))}
+	c := &clientConn{Conn: conn, unread: make([]byte, len(http2Start)), denied: s.Denied}
 	if _, err := io.ReadFull(conn, c.unread); err != nil || !keep() {
 		return // cancel closes the connection
 	}
@@ -68,6 +68,8 @@ type client struct {
 	net.Addr
 	text string
 	tls  *tls.ConnectionState
+
+	allowance allowance
 }
 
 func (c *client) String() string { return c.text }
@@ -83,13 +85,19 @@ type clientConn struct {
 	client  client
 	unread  []byte
 	release func() bool
+	denied  func(client string, err error)
 }
 
 func (c *clientConn) RemoteAddr() net.Addr { return &c.client }
 
 func (c *clientConn) Read(p []byte) (int, error) {
 	if len(c.unread) == 0 {
-		return c.Conn.Read(p)
+		n, err := c.Conn.Read(p)
+		if exceeded := c.client.allowance.spend(n); exceeded != nil {
+			c.denied(c.client.text, exceeded)
+			return 0, exceeded
+		}
+		return n, err
 	}
 	n := copy(p, c.unread)
 	c.unread = c.unread[n:]

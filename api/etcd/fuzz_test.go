@@ -17,7 +17,7 @@ func FuzzTxn(f *testing.F) {
 	f.Add([]byte("\x0a\x03\x1a\x01a\x12\x09\x22\x07\x12\x05\x0a\x03\x0a\x01a"))     // compare, nested range
 	f.Fuzz(func(t *testing.T, data []byte) {
 		request := new(pb.TxnRequest)
-		if proto.Unmarshal(data, request) != nil {
+		if remainingItems(data, 1000, 128) < 0 || proto.Unmarshal(data, request) != nil {
 			return
 		}
 		op, err := (&txnParser{remaining: 1000}).txn(request, 128)

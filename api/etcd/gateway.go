@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -86,6 +87,8 @@ type gatewayCall struct {
 	body    io.LimitedReader
 	limit   int64
 	decoder *json.Decoder
+	// maxObjects bounds the memory of a decoded message. An operation has two JSON objects.
+	maxObjects int
 	// streaming is set if the body is a sequence of messages. Otherwise an empty body is an
 	// empty message.
 	streaming bool
@@ -99,7 +102,7 @@ func (s *server) newGatewayCall(w http.ResponseWriter, r *http.Request, streamin
 		rpctypes.MetadataRequireLeaderKey: r.Header.Values("Grpc-Metadata-Hasleader"),
 	}
 	c := &gatewayCall{
-		ctx: metadata.NewIncomingContext(r.Context(), md), w: w, streaming: streaming,
+		ctx: metadata.NewIncomingContext(r.Context(), md), w: w, streaming: streaming, maxObjects: 2*s.maxTxnItems() + 1,
 		body: io.LimitedReader{R: r.Body}, limit: int64(s.MaxRequestBytes+messageSlack) * 4 / 3, // base64
 	}
 	c.decoder = json.NewDecoder(&c.body)
@@ -116,6 +119,8 @@ func (c *gatewayCall) RecvMsg(m any) error {
 	c.body.N = c.limit
 	err := c.decoder.Decode(&raw)
 	switch {
+	case bytes.Count(raw, []byte("{")) > c.maxObjects:
+		return rpctypes.ErrGRPCTooManyOps
 	case err == nil:
 		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(raw, m.(proto.Message))
 	case c.body.N == 0:

@@ -60,7 +60,7 @@ func (s *server) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb
 }
 
 func (s *server) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
-	parser := txnParser{remaining: s.MaxTxnOps * max(s.MaxTxnOps, 3)}
+	parser := txnParser{remaining: s.maxTxnItems()}
 	op, err := parser.txn(r, s.MaxTxnOps)
 	if err != nil {
 		return nil, err

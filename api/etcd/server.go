@@ -59,6 +59,7 @@ func Serve(ctx context.Context, c Config) error {
 
 func (s *server) newGRPC() *grpc.Server {
 	rpc := grpc.NewServer(
+		grpc.InTapHandle(s.admitCall),
 		grpc.UnaryInterceptor(s.interceptUnary),
 		grpc.StreamInterceptor(s.interceptStream),
 		grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return status.Error(codes.Unimplemented, "") }),
@@ -73,7 +74,7 @@ func (s *server) newGRPC() *grpc.Server {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
 	)
 	for _, service := range services {
-		rpc.RegisterService(service, s)
+		rpc.RegisterService(s.withTxnLimit(*service), s)
 	}
 	healthpb.RegisterHealthServer(rpc, health.NewServer())
 	return rpc
