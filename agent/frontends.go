@@ -65,6 +65,7 @@ func (a *Agent) openHTTP() error {
 		Snapshots:       a.archives,
 		MigrationStatus: state.Payload[migration.Status],
 		Keyring:         operator.Keyring{Pool: a.pool},
+		Federation:      a.federation(),
 		Events:          a.events,
 		Why: &explain.Explainer{
 			Store: a.store, Local: a.local, Pool: a.pool, Datacenter: c.Datacenter, Node: c.NodeName,

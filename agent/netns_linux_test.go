@@ -45,6 +45,9 @@ type port struct {
 	space string // the namespace
 	tun   *os.File
 	queue chan frame
+	// Packets from another datacenter wait in wanQueue, for siteDelay longer.
+	datacenter string
+	wanQueue   chan frame
 }
 
 // frame is a packet under way.
@@ -90,10 +93,11 @@ func ip(t *testing.T, args ...string) {
 }
 
 // attach makes a namespace with a connection to the fabric and no address yet.
-func (f *fabric) attach(t *testing.T, name string, number int) *port {
+func (f *fabric) attach(t *testing.T, name, datacenter string, number int) *port {
 	t.Helper()
 	device := fmt.Sprintf("mu%d-%d", os.Getpid(), number)
 	p := &port{name: name, space: fmt.Sprintf("muster-%d-%d", os.Getpid(), number), queue: make(chan frame, portQueue)}
+	p.datacenter, p.wanQueue = datacenter, make(chan frame, portQueue)
 	ip(t, "netns", "add", p.space)
 	t.Cleanup(func() { ip(t, "netns", "delete", p.space) })
 	tun, err := openTUN(device)
@@ -113,7 +117,8 @@ func (f *fabric) attach(t *testing.T, name string, number int) *port {
 	ip(t, "-n", p.space, "link", "set", "lo", "up")
 	ip(t, "-n", p.space, "link", "set", "eth0", "up")
 	group.Go(func() { f.forward(p) })
-	group.Go(func() { p.deliver(done) })
+	group.Go(func() { p.deliver(p.queue, done) })
+	group.Go(func() { p.deliver(p.wanQueue, done) })
 	return p
 }
 
@@ -179,18 +184,22 @@ func (f *fabric) forward(from *port) {
 		if lost {
 			continue
 		}
+		queue := to.queue
+		if from.datacenter != to.datacenter {
+			queue, due = to.wanQueue, due.Add(siteDelay)
+		}
 		select {
-		case to.queue <- frame{due, slices.Clone(b[:n])}:
+		case queue <- frame{due, slices.Clone(b[:n])}:
 		default:
 		}
 	}
 }
 
 // deliver gives a namespace what is sent to it.
-func (p *port) deliver(done <-chan struct{}) {
+func (p *port) deliver(queue <-chan frame, done <-chan struct{}) {
 	for {
 		select {
-		case f := <-p.queue:
+		case f := <-queue:
 			timer := time.NewTimer(time.Until(f.due))
 			select {
 			case <-timer.C:
@@ -246,6 +255,8 @@ type island struct {
 	ended   chan struct{}
 	log     *os.File
 	client  *http.Client
+
+	settings string // HCL that overrides the common configuration
 }
 
 // spaces is a cluster of processes in namespaces, under load.
@@ -257,6 +268,8 @@ type spaces struct {
 	clients []*island
 	hints   string // where all look for the cluster
 	load    *agenttest.Load
+
+	datacenter, token string // set only in a federation
 }
 
 // addressOf is that of the n-th agent at first.
@@ -271,37 +284,8 @@ func newSpaces(t *testing.T, servers, clients int) *spaces {
 	t.Helper()
 	needChaos(t)
 	seed := seedOf(t)
-	x := &spaces{t: t, fabric: newFabric(t, seed), binary: filepath.Join(t.TempDir(), "muster")}
-	if out, err := exec.Command("go", "build", "-o", x.binary, "../cmd/muster").CombinedOutput(); err != nil {
-		t.Fatalf("cannot build the binary: %v\n%s", err, out)
-	}
-	var hints []string
-	for i := range servers {
-		hints = append(hints, `"`+addressOf(i+1).String()+`"`)
-	}
-	x.hints = strings.Join(hints, ", ")
-	for i := range servers + clients {
-		name := fmt.Sprintf("s%d", i+1)
-		if i >= servers {
-			name = fmt.Sprintf("c%d", i-servers+1)
-		}
-		// The path of a socket has to be short.
-		dir, err := os.MkdirTemp("", "muster-ns-")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = os.RemoveAll(dir) })
-		p := &island{trial: x, name: name, server: i < servers, dir: dir, at: addressOf(i + 1)}
-		if p.server {
-			x.servers = append(x.servers, p)
-		} else {
-			x.clients = append(x.clients, p)
-		}
-		p.port = x.fabric.attach(t, name, i)
-		x.fabric.move(t, p.port, p.at)
-		p.serveOutside(t)
-		t.Cleanup(p.end)
-	}
+	x := &spaces{t: t, fabric: newFabric(t, seed), binary: buildAgent(t)}
+	x.populate(0, servers, clients)
 	for _, p := range x.all() {
 		p.start()
 	}
@@ -314,6 +298,48 @@ func newSpaces(t *testing.T, servers, clients int) *spaces {
 	t.Cleanup(x.load.Stop)
 	x.awaitProgress(x.all()...)
 	return x
+}
+
+func buildAgent(t *testing.T) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "muster")
+	if out, err := exec.Command("go", "build", "-o", path, "../cmd/muster").CombinedOutput(); err != nil {
+		t.Fatalf("cannot build the binary: %v\n%s", err, out)
+	}
+	return path
+}
+
+// populate creates the agents' namespaces, numbered from first.
+func (x *spaces) populate(first, servers, clients int) {
+	t := x.t
+	var hints []string
+	for i := range servers {
+		hints = append(hints, `"`+addressOf(first+i+1).String()+`"`)
+	}
+	x.hints = strings.Join(hints, ", ")
+	for i := range servers + clients {
+		name := fmt.Sprintf("s%d", i+1)
+		if i >= servers {
+			name = fmt.Sprintf("c%d", i-servers+1)
+		}
+		name = x.datacenter + name
+		// The path of a socket has to be short.
+		dir, err := os.MkdirTemp("", "muster-ns-")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = os.RemoveAll(dir) })
+		p := &island{trial: x, name: name, server: i < servers, dir: dir, at: addressOf(first + i + 1)}
+		if p.server {
+			x.servers = append(x.servers, p)
+		} else {
+			x.clients = append(x.clients, p)
+		}
+		p.port = x.fabric.attach(t, name, x.datacenter, first+i)
+		x.fabric.move(t, p.port, p.at)
+		p.serveOutside(t)
+		t.Cleanup(p.end)
+	}
 }
 
 func (x *spaces) all() []*island { return slices.Concat(x.servers, x.clients) }
@@ -384,6 +410,9 @@ retry_interval = "500ms"
 		t.Fatal(err)
 	}
 	p.command = exec.Command("ip", "netns", "exec", p.port.space, p.trial.binary, "agent", "-config-file="+file)
+	if p.settings != "" {
+		p.command.Args = append(p.command.Args, "-hcl="+p.settings)
+	}
 	p.command.Stdout, p.command.Stderr = p.log, p.log
 	if err := p.command.Start(); err != nil {
 		t.Fatal(err)
@@ -428,23 +457,11 @@ func (p *island) stop() {
 func (p *island) get(ctx context.Context, path string, v any) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://agent"+path, nil)
+	body, err := p.request(ctx, p.trial.token, "GET "+path, "")
 	if err != nil {
 		return err
 	}
-	response, err := p.client.Do(r)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	b, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("GET %s: %s %s", path, response.Status, b)
-	}
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(b, v)
+	return json.Unmarshal([]byte(body), v)
 }
 
 // leads reports whether the agent says that it leads.

@@ -74,6 +74,9 @@ func (a *Agent) calls() map[byte]peer.Call {
 		peer.Restore:   a.archives.AnswerRestore,
 		peer.FireEvent: remote.ServeEvents(a.events, a.authorizeEvent),
 		peer.Bootstrap: a.bootstrap.Answer,
+
+		peer.Coordinates: a.federation().AnswerCoordinates,
+		peer.Keyring:     a.federation().AnswerKeyring,
 	}
 }
 

@@ -1,6 +1,11 @@
 package agent
 
-import "github.com/muster-sd/muster/agent/internal/wan"
+import (
+	"context"
+
+	"github.com/muster-sd/muster/agent/internal/wan"
+	"github.com/muster-sd/muster/catalog/acl"
+)
 
 // openWAN opens the gossip pool that connects a server to other datacenters.
 func (a *Agent) openWAN() (err error) {
@@ -11,4 +16,20 @@ func (a *Agent) openWAN() (err error) {
 		a.undo.push("WAN gossip pool", a.wan.Close)
 	}
 	return err
+}
+
+// federation returns the handler of requests that span all datacenters.
+func (a *Agent) federation() *wan.Federation {
+	return &wan.Federation{Pool: a.wan, CallLocal: a.forward.Call, CallRemote: a.remote.Call, AuthorizeKeyring: a.authorizeKeyring}
+}
+
+func (a *Agent) authorizeKeyring(ctx context.Context, token string, want acl.Access) error {
+	if a.store.Access() == nil {
+		return nil
+	}
+	caller, err := a.store.Access().Asker(ctx, token)
+	if err != nil {
+		return err
+	}
+	return caller.Check(acl.Keyring, "", want)
 }

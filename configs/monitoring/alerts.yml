@@ -104,7 +104,7 @@ groups:
           summary: More than 10% of RPC requests from {{ $labels.instance }} to servers fail.
 
       - alert: MusterGossipUnhealthy
-        expr: consul_memberlist_health_score > 0
+        expr: consul_memberlist_health_score{network!="wan"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:
