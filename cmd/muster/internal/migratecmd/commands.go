@@ -111,7 +111,7 @@ func (c *command) Run(streams cli.Streams, _ []string) (err error) {
 		ctx, stop := streams.UntilInterrupted()
 		defer stop()
 		m.streams = streams.ForLog()
-		return m.runFollow(ctx)
+		return m.runFollow(ctx, passInterval)
 	case c.verify:
 		return m.runVerify(ctx)
 	case c.undo:

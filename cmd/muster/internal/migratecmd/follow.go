@@ -22,20 +22,21 @@ var watched = map[string]parts{
 // follower runs a pass for the parts that have changed.
 type follower struct {
 	*migrator
-	dirty atomic.Uint32 // parts
-	wake  chan struct{}
+	interval time.Duration // see passInterval
+	dirty    atomic.Uint32 // parts
+	wake     chan struct{}
 	// printed holds the skip and conflict lines of earlier passes, with the parts that those read.
 	printed map[line]parts
 }
 
 // runFollow copies changes until the migration is finished or ctx ends. A refusal ends it only
 // before the first successful pass.
-func (m *migrator) runFollow(ctx context.Context) error {
+func (m *migrator) runFollow(ctx context.Context, interval time.Duration) error {
 	var watches sync.WaitGroup
 	defer watches.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	f := &follower{migrator: m, wake: make(chan struct{}, 1), printed: map[line]parts{}}
+	f := &follower{migrator: m, interval: interval, wake: make(chan struct{}, 1), printed: map[line]parts{}}
 	f.dirty.Store(uint32(allParts))
 	var following, unfinished bool
 	var failure string
@@ -75,11 +76,11 @@ func (m *migrator) runFollow(ctx context.Context) error {
 
 // wait returns when the next pass is due.
 func (f *follower) wait(ctx context.Context, previous time.Time) {
-	sleep(ctx, passInterval-time.Since(previous))
+	sleep(ctx, f.interval-time.Since(previous))
 	select {
 	case <-ctx.Done():
 	case <-f.wake:
-	case <-time.After(idleInterval - time.Since(previous)):
+	case <-time.After(2*f.interval - time.Since(previous)):
 	}
 }
 
@@ -135,7 +136,7 @@ func (f *follower) watch(ctx context.Context, c *client, route string, index uin
 			f.invalidate(watched[route])
 		}
 		index = next
-		sleep(ctx, passInterval/2-time.Since(began))
+		sleep(ctx, f.interval/2-time.Since(began))
 	}
 }
 

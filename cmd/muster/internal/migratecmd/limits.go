@@ -13,11 +13,9 @@ const (
 	// maxNamed limits the objects that one error message names.
 	maxNamed = 20
 
-	// passInterval is the minimum time between the starts of two passes.
+	// passInterval is the minimum time between the starts of two passes. At twice this interval,
+	// -follow retries errors and reads what has no blocking query: the members and the status.
 	passInterval = time.Second
-	// idleInterval is how often -follow reads what has no blocking query: the members and the
-	// status of the migration. It is also the delay after an error.
-	idleInterval = 2 * time.Second
 	// probeTimeout limits the first request of each pass of -follow, so that it retries a host that
 	// does not respond.
 	probeTimeout = 4 * time.Second
