@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/agent/rights"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
@@ -66,7 +67,7 @@ func newGuarded(t testing.TB) *guarded {
 	g.agent.members = func() []Member { return []Member{{Name: "n1"}, {Name: "n2"}} }
 	g.agent.membersWAN = func() []Member { return []Member{{Name: "n1.dc1", Tags: map[string]string{"dc": "dc1"}}} }
 	g.config.ACLDefaultPolicy, g.config.ACLDownPolicy = "deny", "extend-cache"
-	h, err := New(Deps{Config: g.config, Store: g, Status: &g.status, Access: g, Tokens: g.tokens,
+	h, err := New(Deps{Config: g.config, Store: g, Status: &g.status, Access: g, Tokens: g.tokens, MigrationStatus: state.Payload[migration.Status],
 		Local: &g.local, Agent: &g.agent, Operator: guardedOperator{&g.operator, g}, Snapshots: &g.snapshots, Events: g.events, Telemetry: &g.measure, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
@@ -100,6 +101,9 @@ func (g *guarded) commit(cmd any) (health.Result, error) {
 func (g *guarded) Apply(_ context.Context, o mvcc.WriteOptions, cmd any) (health.Result, error) {
 	if refusal := g.rights.Write(g.View(), o.Token, cmd); refusal != nil {
 		return refusal.Split()
+	}
+	if _, ok := cmd.(*migration.Heartbeat); ok {
+		return state.ResultWith(new(g.View().Migration.Status())), nil
 	}
 	if renewal, ok := cmd.(*session.Renew); ok { // carried out by the leader, without the log
 		s, _ := g.View().Sessions.Session(&session.Query{ID: renewal.ID}, nil)

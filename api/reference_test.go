@@ -38,7 +38,7 @@ const (
 //	@field NAMES: TEXT      fields of the body
 //	@example PATH [BODY]    defaults to the path of the heading
 //	@token TOKEN            the example's token, if not the management token
-//	@setup PATH             a PUT request to send first
+//	@setup [DELETE] PATH    a request to send first, by default a PUT
 //	@etcd PATH BODY         a request to send to the etcd gateway first
 //	@save VARIABLE [FIELD]  keeps the response, or a field of it, as $VARIABLE
 //	@order NUMBER           runs the example before (negative) or after the others
@@ -205,7 +205,9 @@ func (r *exampleRunner) expand(text string) string {
 
 // run sends an example until it succeeds: gossip and anti-entropy take effect asynchronously.
 func (r *exampleRunner) run(e *endpoint) {
-	if path := e.directives.Get("@setup"); path != "" {
+	if path := e.directives.Get("@setup"); strings.HasPrefix(path, "DELETE ") {
+		readAll(r.t, open(r.t, r.agent, rootToken, path, ""))
+	} else if path != "" {
 		r.agent.Put(r.t, r.expand(path), "")
 	}
 	if path, body, ok := strings.Cut(e.directives.Get("@etcd"), " "); ok {
