@@ -317,6 +317,7 @@ func (a *Agent) openConsensus() error {
 	}
 	a.mux = rpc.NewMux(rpc.MuxConfig{
 		Listener: countedListener{a.sockets.Server, a.telemetry, "rpc.accept_conn"}, ID: a.id, Cluster: a.cluster.ID, ConnsPerClient: c.RPCMaxConnsPerClient,
+		Members: a.pool.Size, IsServer: a.members.HasServerAt,
 		HandshakeTimeout: c.RPCHandshakeTimeout, Security: a.portSecurity(), Logger: a.part("server.rpc"),
 	})
 	a.undo.push("server port", a.mux.Close)

@@ -105,8 +105,13 @@ func (a *Agent) openPool() error {
 
 // openCalls makes what other servers are asked through.
 func (a *Agent) openCalls() error {
+	members := a.pool.Size
+	if a.config.Server {
+		members = nil // servers are few, and must find the leader quickly
+	}
 	a.rpcClient = rpc.NewClient(rpc.ClientConfig{
-		ID: a.id, Cluster: a.cluster.ID, Resolve: a.resolveServer, Dial: a.network.Dial, TLS: a.certs.Outgoing, Logger: a.part("client.rpc"),
+		Members: members,
+		ID:      a.id, Cluster: a.cluster.ID, Resolve: a.resolveServer, Dial: a.network.Dial, TLS: a.certs.Outgoing, Logger: a.part("client.rpc"),
 	})
 	a.undo.push("RPC client", a.rpcClient.Close)
 	a.versions = &membership.Versions{Members: a.members, Needs: a.network.Needs, Machine: a.machine}

@@ -52,9 +52,14 @@ const (
 	statsLimit = time.Second
 	// maxCoordinates is how many coordinates one command writes.
 	maxCoordinates = 1024
-	// maxMet bounds how many IDs of servers are remembered. One beyond it is waited
+	// maxMet bounds how many IDs of members are remembered. One beyond it is waited
 	// for a little longer when it is gone.
-	maxMet = 4096
+	maxMet = 1 << 17
+	// reconcileChunk is the number of members that one goroutine reconciles. Concurrent writes
+	// share a Raft commit.
+	reconcileChunk = 128
+	// restPerChunk is the pause between two passes over the members, for each full chunk of them.
+	restPerChunk = 10 * time.Millisecond
 )
 
 // Pool is what the leader asks about the members of the cluster.

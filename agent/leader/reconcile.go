@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
@@ -37,6 +38,11 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 			wait = min(wait, retryInterval)
 		}
 		timer := time.NewTimer(wait)
+		// A large pool changes constantly, and a step visits every member.
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Duration(len(d.Pool.Members())/reconcileChunk) * restPerChunk):
+		}
 		select {
 		case <-ctx.Done():
 			timer.Stop()
@@ -64,7 +70,7 @@ func (d *Deps) reconcile(ctx context.Context) error {
 		living[strings.ToLower(m.Name)] = living[strings.ToLower(m.Name)] || m.Status == gossip.Alive
 	}
 	first, empty := len(d.seen) == 0, !d.hasLiveness(d.Self().Name)
-	var forgotten []string
+	updates := make([]memberUpdate, 0, len(all))
 	for _, m := range all {
 		name := strings.ToLower(m.Name)
 		isNew := empty || !first && !d.seen[name]
@@ -74,11 +80,15 @@ func (d *Deps) reconcile(ctx context.Context) error {
 			continue // it lives on, in other capital letters
 		}
 		known := m.Status != gossip.Alive || isNew || d.hasLiveness(m.Name)
-		err := d.reconcileMember(ctx, &m)
-		if err == nil && !known {
-			forgotten = append(forgotten, m.Name)
+		updates = append(updates, memberUpdate{member: m, known: known})
+	}
+	d.applyUpdates(ctx, updates)
+	var forgotten []string
+	for _, u := range updates {
+		if u.err == nil && !u.known {
+			forgotten = append(forgotten, u.member.Name)
 		}
-		errs = append(errs, err)
+		errs = append(errs, u.err)
 	}
 	if len(forgotten) > 0 && d.TellForgotten != nil {
 		errs = append(errs, d.TellForgotten(forgotten))
@@ -93,6 +103,26 @@ func (d *Deps) reconcile(ctx context.Context) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// memberUpdate is the reconciliation of one member.
+type memberUpdate struct {
+	member gossip.Member
+	known  bool // false if the catalog has lost its node
+	err    error
+}
+
+// applyUpdates reconciles chunks of members concurrently, and records each error.
+func (d *Deps) applyUpdates(ctx context.Context, updates []memberUpdate) {
+	var group sync.WaitGroup
+	for chunk := range slices.Chunk(updates, reconcileChunk) {
+		group.Go(func() {
+			for i := range chunk {
+				chunk[i].err = d.reconcileMember(ctx, &chunk[i].member)
+			}
+		})
+	}
+	group.Wait()
 }
 
 // meet notes the ID of a member, or of one that was.

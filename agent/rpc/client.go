@@ -43,6 +43,9 @@ type ClientConfig struct {
 	TLS func() *tls.Config
 	// Remote is set if the servers are in another datacenter.
 	Remote bool
+	// Members returns the number of agents that call the same servers. The client backs off
+	// further when there are many. It may be nil, and must not block.
+	Members func() int
 	// Logger takes what went wrong; nil drops it.
 	Logger *slog.Logger
 }
@@ -408,7 +411,7 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 	case err != nil:
 		again = l.failed != nil && l.failed.Error() == err.Error()
 		l.failed = err
-		l.pause = min(max(2*l.pause, RedialMin), RedialMax)
+		l.pause = clusterSize(c.cfg.Members).redialPause(l.pause)
 		l.until = time.Now().Add(l.pause)
 	default:
 		l.failed, l.pause, l.silent = nil, 0, time.Time{}
@@ -431,13 +434,14 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 
 // connect dials a server, says hello, and waits until HTTP/2 began.
 func (c *Client) connect(to string) (*grpc.ClientConn, *heardConn, error) {
-	ctx, cancel := context.WithTimeout(c.ctx, CallDialTimeout)
+	timeout := CallDialTimeout * time.Duration(clusterSize(c.cfg.Members).timeoutFactor())
+	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
 	protocol, streamWindow, connWindow := ProtocolCalls, int32(ReplyWindowBytes), int32(ConnWindowBytes)
 	if c.cfg.Remote {
 		protocol, streamWindow, connWindow = protocolRemote, remoteWindowBytes, remoteWindowBytes
 	}
-	dialled, err := c.dialer.DialContext(ctx, protocol, to, CallDialTimeout)
+	dialled, err := c.dialer.DialContext(ctx, protocol, to, timeout)
 	if err != nil {
 		return nil, nil, err
 	}

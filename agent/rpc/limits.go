@@ -57,6 +57,24 @@ const (
 	// some 20 KB.
 	DefaultConns = 10000
 
+	// A server allows one more handshake for every agentsPerHandshake agents, and callsPerAgent
+	// calls for each agent if that exceeds MaxCalls.
+	agentsPerHandshake = 8
+	callsPerAgent      = 16
+
+	// callsBacklog replaces AcceptBacklog for RPC connections, of which thousands can arrive together.
+	callsBacklog = 4096
+
+	// A client agent's timeouts grow by their base value for every agentsPerTimeout agents, up to
+	// maxTimeoutFactor times that value.
+	agentsPerTimeout = 2000
+	maxTimeoutFactor = 6
+
+	// redialPerAgent times the number of agents replaces RedialMax if it is longer, up to
+	// maxRedialPause. A server then gets about 700 repeated dials per second.
+	redialPerAgent = 2 * time.Millisecond
+	maxRedialPause = 30 * time.Second
+
 	// flushTime is how long the answers of the last calls have to get on their way
 	// when a server stops, or to be read when it is gone.
 	flushTime = 500 * time.Millisecond

@@ -36,6 +36,11 @@ type MuxConfig struct {
 	// HandshakeTimeout is how long a connection may take to the end of its hello;
 	// zero is [HandshakeTimeout].
 	HandshakeTimeout time.Duration
+	// Members returns the number of agents, which raises Conns and [MaxHandshakes]. It may be nil.
+	Members func() int
+	// IsServer reports whether an address is another server's. Only the per-address handshake limit
+	// applies to those, so that reconnecting client agents cannot block an election. It may be nil.
+	IsServer func(netip.Addr) bool
 	// Logger takes what went wrong; nil drops it.
 	Logger *slog.Logger
 }
@@ -85,9 +90,9 @@ func NewMux(cfg MuxConfig) *Mux {
 	}
 	m := &Mux{
 		cfg:      cfg,
-		raft:     newQueue(cfg.Listener.Addr()),
-		calls:    newQueue(cfg.Listener.Addr()),
-		signing:  newQueue(cfg.Listener.Addr()),
+		raft:     newQueue(cfg.Listener.Addr(), AcceptBacklog),
+		calls:    newQueue(cfg.Listener.Addr(), callsBacklog),
+		signing:  newQueue(cfg.Listener.Addr(), callsBacklog),
 		greeting: make(map[net.Conn]netip.Addr),
 	}
 	m.calls.lazy, m.signing.lazy = true, true
@@ -181,9 +186,10 @@ func (m *Mux) accept(ctx context.Context, handshakes *sync.WaitGroup) error {
 // greet starts the handshake of one connection, if there is room for it.
 func (m *Mux) greet(conn net.Conn, handshakes *sync.WaitGroup) {
 	from := listen.ClientAddr(conn)
+	limit, server := clusterSize(m.cfg.Members).maxHandshakes(), m.cfg.IsServer != nil && m.cfg.IsServer(from)
 	m.mu.Lock()
 	closed := m.closed
-	room := !closed && len(m.greeting) < MaxHandshakes && m.count(0, from, MaxHandshakesPerClient)
+	room := !closed && (server || len(m.greeting) < limit) && m.count(0, from, MaxHandshakesPerClient)
 	if room {
 		m.greeting[conn] = from
 	}
@@ -198,7 +204,7 @@ func (m *Mux) greet(conn net.Conn, handshakes *sync.WaitGroup) {
 		_, _ = conn.Write(m.refusal(StatusBusy))
 		_ = conn.Close()
 		m.cfg.Logger.Log(context.Background(), m.refusalLevel(), "refused a connection: too many handshakes", "from", conn.RemoteAddr(),
-			"limit", MaxHandshakes, "limit_per_client", MaxHandshakesPerClient)
+			"limit", limit, "limit_per_client", MaxHandshakesPerClient)
 	default:
 		handshakes.Go(func() { m.handshake(conn, from) })
 	}
@@ -219,7 +225,7 @@ func (m *Mux) uncount(protocol byte, from netip.Addr) {
 
 // admit counts a connection that is to be handed out, if the limits allow it.
 func (m *Mux) admit(protocol byte, from netip.Addr) bool {
-	if !m.open.Add(source{protocol: protocol}, m.cfg.Conns) {
+	if !m.open.Add(source{protocol: protocol}, m.cfg.Conns+clusterSize(m.cfg.Members).agents()) {
 		return false
 	}
 	if !m.count(protocol, from, int(m.perClient.Load())) {
@@ -396,8 +402,8 @@ type queue struct {
 	closed bool
 }
 
-func newQueue(address net.Addr) *queue {
-	return &queue{address: address, conns: make(chan net.Conn, AcceptBacklog), done: make(chan struct{})}
+func newQueue(address net.Addr, backlog int) *queue {
+	return &queue{address: address, conns: make(chan net.Conn, backlog), done: make(chan struct{})}
 }
 
 // Accept waits for the next connection, and fails with net.ErrClosed after

@@ -54,6 +54,8 @@ type ServerConfig struct {
 	// StopTimeout is how long calls may take to end once the Server stops;
 	// zero is [DefaultStopTimeout].
 	StopTimeout time.Duration
+	// Members returns the number of agents, which raises [MaxCalls] in a large cluster. It may be nil.
+	Members func() int
 	// Logger takes what went wrong; nil drops it.
 	Logger *slog.Logger
 }
@@ -311,8 +313,8 @@ func (s *Server) serve(stream grpc.ServerStream, query bool) error {
 		return status.Error(codes.Internal, "a call without a connection")
 	}
 	defer s.calls.Add(-1)
-	if s.calls.Add(1) > MaxCalls {
-		return s.fail(stream, stream.Context(), busy("too many concurrent calls", MaxCalls))
+	if limit := clusterSize(s.cfg.Members).maxCalls(); s.calls.Add(1) > int64(limit) {
+		return s.fail(stream, stream.Context(), busy("too many concurrent calls", int64(limit)))
 	}
 	if s.stopping.Err() != nil {
 		return s.fail(stream, stream.Context(), &refused{errStopping.Code, errStopping.Text})

@@ -1,0 +1,80 @@
+package fleet
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"net/netip"
+	"testing"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+// Message types of memberlist.
+const (
+	wirePing     = 0
+	wireAck      = 2
+	wirePushPull = 6
+	wireCompound = 7
+)
+
+// membersAddr is the gossip address of all simulated agents.
+var membersAddr = netip.MustParseAddrPort("127.1.0.100:8301")
+
+// answerProbes keeps the simulated agents alive in the servers' member lists. They do not gossip.
+func answerProbes(b *testing.B) {
+	udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(membersAddr))
+	must(b, err)
+	tcp, err := net.Listen("tcp", membersAddr.String())
+	must(b, err)
+	b.Cleanup(func() { _, _ = udp.Close(), tcp.Close() })
+	go func() {
+		for conn, err := tcp.Accept(); err == nil; conn, err = tcp.Accept() {
+			_ = conn.Close()
+		}
+	}()
+	go func() {
+		buf := make([]byte, 4096)
+		for n, from, err := udp.ReadFrom(buf); err == nil; n, from, err = udp.ReadFrom(buf) {
+			message := buf[:n]
+			if message[0] == wireCompound {
+				message = message[2+2*int(message[1]):]
+			}
+			var ping struct{ SeqNo uint32 }
+			if message[0] == wirePing && codec.NewDecoderBytes(message[1:], &codec.MsgpackHandle{}).Decode(&ping) == nil {
+				ack := bytes.NewBuffer([]byte{wireAck})
+				codec.NewEncoder(ack, &codec.MsgpackHandle{}).MustEncode(ping)
+				_, _ = udp.WriteTo(ack.Bytes(), from)
+			}
+		}
+	}()
+}
+
+// announce adds the simulated agents to a server's member list, in one state exchange.
+func announce(b *testing.B, server process) {
+	state := bytes.NewBuffer([]byte{wirePushPull})
+	encoder := codec.NewEncoder(state, &codec.MsgpackHandle{})
+	encoder.MustEncode(struct{ Nodes int }{*agents})
+	for i := range *agents {
+		node := nodeOf(i)
+		tags := map[string]string{"role": gossip.RoleClient, "dc": "dc1", "id": node.ID, "vsn": "2", "vsn_min": "2", "vsn_max": "3"}
+		meta := []byte{1, 0, 0, 0, 0, 0, 0, 0, 1, byte(len(tags))} // see agent/gossip/tags.go
+		for key, value := range tags {
+			meta = append(append(meta, 0, byte(len(key))), key...)
+			meta = append(append(meta, byte(len(value))), value...)
+		}
+		encoder.MustEncode(map[string]any{
+			"Name": node.Name, "Addr": membersAddr.Addr().AsSlice(), "Port": membersAddr.Port(), "Meta": meta, "Incarnation": 1,
+			"Vsn": []byte{gossip.ProtocolMin, gossip.ProtocolMax, gossip.ProtocolCur, gossip.DelegateMin, gossip.DelegateMax, gossip.DelegateCur},
+		})
+	}
+	conn, err := net.Dial("tcp", server.addr.String()+":8301")
+	must(b, err)
+	defer conn.Close()
+	_, err = state.WriteTo(conn)
+	must(b, err)
+	_, err = io.Copy(io.Discard, conn)
+	must(b, err)
+}

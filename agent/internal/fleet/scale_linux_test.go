@@ -1,0 +1,152 @@
+package fleet
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/rpc"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+const (
+	startRate = 400 // agents per second
+	// changeInterval is the mean time between two changes of an agent's check.
+	changeInterval = 10 * time.Minute
+)
+
+// cluster is three real servers, the leader first, and simulated agents.
+type cluster struct {
+	b       *testing.B
+	servers []process
+	members []gossip.Member
+	workers []*rpc.Client
+	round   int64
+	term    int
+}
+
+// BenchmarkScale measures what simulated agents cost three servers: at their start, in the steady
+// state, when all connections break, and when the leader is killed.
+func BenchmarkScale(b *testing.B) {
+	if *agents < instances || *agents%instances != 0 {
+		b.Fatalf("-agents=%d must be a positive multiple of %d", *agents, instances)
+	}
+	c := newCluster(b)
+	c.phase("members", func() {
+		for _, s := range c.servers {
+			announce(b, s)
+		}
+		await(b, func() error { return c.servers[0].lists("/v1/catalog/nodes", *agents+len(c.servers)) })
+	})
+	c.phase("start", func() {
+		began := time.Now()
+		for batch := range slices.Chunk(everyNth(1), instances) {
+			time.Sleep(time.Until(began.Add(time.Duration(batch[0]) * time.Second / startRate)))
+			must(b, c.workers[batch[0]/agentsPerWorker].Call("Worker.Start", batch, nil))
+		}
+		await(b, c.current)
+	})
+	c.phase("steady", func() {
+		tick := time.Tick(changeInterval / time.Duration(*agents))
+		for began := time.Now(); time.Since(began) < *steady; <-tick {
+			must(b, c.call("Update", Change{[]int{rand.IntN(*agents)}, time.Now().String()}))
+		}
+	})
+	c.phase("reconnect", func() {
+		must(b, c.call("Reconnect", 0))
+		c.changeEveryService()
+	})
+	leader := c.servers[0]
+	c.servers = c.servers[1:]
+	c.phase("failover", func() {
+		must(b, leader.Kill())
+		time.Sleep(2 * time.Second) // until gossip would report the crash
+		alive := slices.DeleteFunc(slices.Clone(c.members), func(m gossip.Member) bool { return m.Addr == leader.addr })
+		must(b, c.call("SetServers", alive))
+		c.changeEveryService()
+	})
+}
+
+func newCluster(b *testing.B) *cluster {
+	c := &cluster{b: b, round: 1}
+	for i := range 3 {
+		c.servers = append(c.servers, start(b, serverAddr(i), "-server", "-bootstrap-expect=3"))
+	}
+	await(b, func() error { return c.servers[0].lists("/v1/catalog/service/consul", len(c.servers)) })
+	var members []gossip.Member
+	must(b, c.servers[0].get("/v1/agent/members", &members))
+	for i := range members {
+		members[i].ID = members[i].Tags["id"]
+	}
+	c.members = members
+	c.elections()
+	answerProbes(b)
+	for range (*agents + agentsPerWorker - 1) / agentsPerWorker {
+		c.workers = append(c.workers, startWorker(b))
+	}
+	must(b, c.call("SetServers", members))
+	return c
+}
+
+// phase reports the duration of run, the CPU time of all servers and the memory of the largest.
+func (c *cluster) phase(name string, run func()) {
+	before, _ := usage(c.b, c.servers...)
+	began := time.Now()
+	run()
+	after, memory := usage(c.b, c.servers...)
+	report(c.b, name+"-s", time.Since(began).Seconds())
+	report(c.b, name+"-cpu-ms", float64((after - before).Milliseconds()))
+	report(c.b, name+"-MiB", memory)
+	report(c.b, name+"-elections", float64(c.elections()))
+}
+
+// elections returns the number of Raft terms since the last call, and moves the leader to the front.
+func (c *cluster) elections() int {
+	before := c.term
+	for i, s := range c.servers {
+		var self struct {
+			Stats struct{ Raft struct{ State, Term string } }
+		}
+		must(c.b, s.get("/v1/agent/self", &self))
+		term, err := strconv.Atoi(self.Stats.Raft.Term)
+		must(c.b, err)
+		c.term = max(c.term, term)
+		if self.Stats.Raft.State == "Leader" {
+			c.servers[0], c.servers[i] = s, c.servers[0]
+		}
+	}
+	return c.term - before
+}
+
+// call calls a method of all workers at once.
+func (c *cluster) call(method string, arg any) error {
+	errs := make([]error, len(c.workers))
+	var group sync.WaitGroup
+	for i, w := range c.workers {
+		group.Go(func() { errs[i] = w.Call("Worker."+method, arg, nil) })
+	}
+	group.Wait()
+	return errors.Join(errs...)
+}
+
+func (c *cluster) current() error { return c.call("Current", c.round) }
+
+// changeEveryService updates one check of each service, and waits until all watches have seen that.
+func (c *cluster) changeEveryService() {
+	c.round++
+	must(c.b, c.call("Update", Change{everyNth(instances), fmt.Sprint(c.round)}))
+	await(c.b, c.current)
+}
+
+// everyNth returns the numbers of every nth agent.
+func everyNth(n int) (numbers []int) {
+	for i := 0; i < *agents; i += n {
+		numbers = append(numbers, i)
+	}
+	return numbers
+}
