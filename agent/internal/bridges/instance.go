@@ -31,7 +31,7 @@ type instance struct {
 func translate(d *bridge.Definition, e entry) (*instance, error) {
 	f := formats[d.Format]
 	dir := e.path[len(d.Prefix()) : len(e.path)-len(e.name())]
-	source, ok := f.service(strings.TrimSuffix(dir, "/"), e)
+	source, ok := f.service(strings.Trim(dir, "/"), e)
 	if !ok {
 		return nil, nil
 	}

@@ -1,0 +1,98 @@
+package bridges
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/bridge"
+)
+
+func provider(text string) string { return "com.foo.Bar%24Api/providers/" + url.QueryEscape(text) }
+
+func curator(fields string) string { return `{"address":"10.0.0.1","port":80,` + fields + `}` }
+
+var formatTests = []struct {
+	format           bridge.Format
+	path, data, want string
+}{
+	{bridge.Curator, "Web/1", curator(`"sslPort":null,"payload":null`), "web 10.0.0.1:80 1 [] passing: znode /s/Web/1, which is persistent"},
+	{bridge.Curator, "a/b/1", "\ufeff" + `{"address":"PC_1.lan","port":null,"sslPort":443,"payload":"text"}`, "a-b PC_1.lan:443 1"},
+	{bridge.Curator, "web/1", curator(`"sslPort":443,"payload":{"@class":"x","weight":2,"metadata":{"weight":"7","instance_status":"up"}}`), ":80 7 [] passing"},
+	{bridge.Curator, "web/1", curator(`"payload":{"metadata":[],"weight":1e9}`), " 65535 "},
+	{bridge.Curator, "web/1", curator(`"payload":{"weight":0.2}`), " 1 [] passing"},
+	{bridge.Curator, "web/1", curator(`"payload":{"weight":0}`), "critical: weight is 0"},
+	{bridge.Curator, "web/1", curator(`"payload":{"weight":-1}`), `weight "-1"`},
+	{bridge.Curator, "web/1", curator(`"payload":{"weight":"NaN"}`), `weight "NaN"`},
+	{bridge.Curator, "web/1", curator(`"enabled":false`), "critical: enabled is false"},
+	{bridge.Curator, "web/1", curator(`"payload":{"metadata":{"instance_status":"OUT_OF_SERVICE"}}`), "critical: instance_status"},
+	{bridge.Curator, "web/1", curator(`"port":65536`), `port "65536"`},
+	{bridge.Curator, "web/1", curator(`"address":"0.0.0.0"`), "wildcard"},
+	{bridge.Curator, "web/1", curator(`"address":"a secret"`), "neither an IP address"},
+	{bridge.Curator, "web/1", curator(`"address":1`), "wrong JSON type"},
+	{bridge.Curator, "web/1", "secret", "not a JSON object"},
+	{bridge.Curator, "web", "10.0.0.1", "ignored"},
+	{bridge.Curator, "Consul/1", curator(`"id":1`), "reserved"},
+	{bridge.Curator, "服务/1", curator(`"id":1`), "ASCII letter"},
+	{bridge.Curator, strings.Repeat("a", 254) + "/1", curator(`"id":1`), "254 bytes"},
+
+	{bridge.Dubbo, provider("dubbo://u:secret@10.0.0.2:20880/Bar?group=blue&methods=a,b&token=secret&x=5%;&version=1.0.0"), "",
+		"com-foo-bar-api 10.0.0.2:20880 100 [blue 1.0.0] passing: znode /s/com.foo.Bar%24Api/providers/dubbo://10.0.0.2:20880,"},
+	{bridge.Dubbo, provider("tri://[fd00::1]:50051/Bar?weight=5"), "", "fd00::1:50051 5 [] passing"},
+	{bridge.Dubbo, provider("tri://fd00::1%2:50051?default.weight=6&enabled=false"), "", "fd00::1:50051 6 [] critical"},
+	{bridge.Dubbo, provider("dubbo://h:1?disabled=true"), "", "critical: disabled"},
+	{bridge.Dubbo, provider("dubbo://h:1?disabled=false&enabled=false"), "", "passing"},
+	{bridge.Dubbo, provider("dubbo://h:1?token=secret") + "%zz", "", "not an escaped URL"},
+	{bridge.Dubbo, "Bar/consumers/" + url.QueryEscape("consumer://h:1/Bar"), "", "ignored"},
+	{bridge.Dubbo, "Bar/providers", "", "ignored"},
+
+	{bridge.Serverset, "www/prod/web/member_0000000001", `{"serviceEndpoint":{"host":"h","port":9},"additionalEndpoints":{},"status":"ALIVE","weight":"3"}`, "www-prod-web h:9 3 [] passing"},
+	{bridge.Serverset, "web/member_1", `{"serviceEndpoint":{"host":"h","port":9},"status":"STOPPING"}`, `critical: status is "STOPPING"`},
+	{bridge.Serverset, "member_1", `{"serviceEndpoint":{"host":"h","port":9}}`, "parent of the services"},
+	{bridge.Serverset, "web/vector_1", `{}`, "ignored"},
+
+	{bridge.GRPC, "pay/h:1", `{"Op":0,"Addr":"[::1]:7","Metadata":{"weight":4}}`, "pay ::1:7 4 [] passing: etcd key /s/pay/h:1, which has no lease"},
+	{bridge.GRPC, "pay/\xff", `{"Addr":"h:7","Metadata":"text"}`, "pay h:7 1"},
+	{bridge.GRPC, "pay/1", `{"Addr":"h"}`, "HOST:PORT"},
+}
+
+func TestFormats(t *testing.T) {
+	for _, test := range formatTests {
+		e, got := entry{path: "/s/" + test.path, data: []byte(test.data)}, "ignored"
+		if in, err := translate(&bridge.Definition{Name: "b", Format: test.format, Path: "/s"}, e); err != nil {
+			got = fmt.Sprint(shownPath(e.path), err)
+		} else if in != nil {
+			s := in.service
+			got = fmt.Sprintf("%s %s:%d %d %v %s: %s", s.Name, s.Address, s.Port, s.Weights.Passing, s.Tags, in.check.Status, in.check.Output)
+		}
+		if !strings.Contains(got, test.want) || strings.Contains(got, "secret") {
+			t.Errorf("%s %s %s:\ngot %s\nwant %s", test.format, test.path, test.data, got, test.want)
+		}
+	}
+}
+
+// A registration that the catalog rejects would block its batch, and one that it alters would be
+// written again in every pass.
+func FuzzTranslate(f *testing.F) {
+	for _, test := range formatTests {
+		f.Add(test.path, []byte(test.data))
+	}
+	f.Fuzz(func(t *testing.T, path string, data []byte) {
+		for format := range formats {
+			in, _ := translate(&bridge.Definition{Name: "b", Format: format, Path: "/s"}, entry{"/s/" + path, data, 1})
+			if in == nil {
+				continue
+			}
+			op := catalog.ServiceOp{Verb: catalog.VerbSet, Service: in.service}
+			if err := op.Normalize(); err != nil || !op.Service.Equal(&in.service) {
+				t.Errorf("the catalog turns %+v into %+v, error %v", in.service, op.Service, err)
+			}
+			if text := fmt.Sprint(*in); len(text) > 1<<20/maxBatch || !utf8.ValidString(text) {
+				t.Errorf("the registration is too large or not UTF-8: %q", text)
+			}
+		}
+	})
+}
