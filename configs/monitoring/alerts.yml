@@ -130,3 +130,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses more than 90% of zookeeper.quota_bytes."
+      - alert: MusterBridgeFrozen
+        expr: max by (job) (muster_bridge_frozen) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A bridge no longer updates its instances."

@@ -100,3 +100,15 @@ tests:
         exp_alerts:
           - exp_labels: {job: muster, severity: critical}
             exp_annotations: {summary: "A service has too few healthy instances, so its critical instances receive traffic."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'muster_bridge_frozen{job="muster",instance="a"}', values: '0x5 1x10'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MusterBridgeFrozen
+      - eval_time: 10m
+        alertname: MusterBridgeFrozen
+        exp_alerts:
+          - exp_labels: {job: muster, severity: warning}
+            exp_annotations: {summary: "A bridge no longer updates its instances."}
