@@ -105,7 +105,7 @@ func (a *Agent) openPool() error {
 
 // openCalls makes what other servers are asked through.
 func (a *Agent) openCalls() error {
-	members := a.pool.Size
+	members := a.pool.Live
 	if a.config.Server {
 		members = nil // servers are few, and must find the leader quickly
 	}

@@ -25,6 +25,7 @@ func foldName(name string) string { return strings.ToLower(strings.ToUpper(name)
 func (t *table) add(r *record) {
 	t.remove(r.name)
 	t.records[r.name] = r
+	t.countLive(r, 1)
 	t.byID.add(r.id, r)
 	t.byName.add(foldName(r.name), r)
 	if r.isServer() {
@@ -41,7 +42,14 @@ func (t *table) remove(name string) {
 	}
 	delete(t.records, name)
 	delete(t.servers, name)
+	t.countLive(r, -1)
 	t.byID.remove(r.id, r)
 	t.byName.remove(foldName(name), r)
 	t.size.Store(int64(len(t.records)))
+}
+
+func (t *table) countLive(r *record, delta int64) {
+	if r.status == Alive {
+		t.live.Add(delta)
+	}
 }

@@ -66,10 +66,15 @@ func Open(cfg Config) (*Pool, error) {
 // start binds the port and starts memberlist.
 func (p *Pool) start(cfg Config) (*Pool, error) {
 	var err error
-	p.transport.sealed = p.Encrypted() && cfg.VerifyIncoming
 	if p.self.at, err = p.transport.listen(cfg); err != nil {
 		return nil, err
 	}
+	return p.serve(cfg)
+}
+
+// serve starts memberlist on the transport's sockets.
+func (p *Pool) serve(cfg Config) (*Pool, error) {
+	p.transport.sealed = p.Encrypted() && cfg.VerifyIncoming
 	p.snapshot.restore()
 	p.transport.start()
 	list, err := memberlist.Create(p.listConfig(cfg))
@@ -110,7 +115,8 @@ func newPool(cfg Config) (*Pool, error) {
 	p.chronicle = &chronicle{common: c, shunned: shunned, subscribers: map[chan struct{}]struct{}{}}
 	table.observer = p.chronicle
 	p.transport = &transport{
-		filter: cfg.Filter, allowed: cfg.Allowed, shunned: shunned, starvation: &starvation{interval: timing.ProbeInterval}, throttle: p.throttle,
+		filter: cfg.Filter, allowed: cfg.Allowed, shunned: shunned,
+		connect: new(net.Dialer).DialContext, starvation: &starvation{interval: timing.ProbeInterval}, throttle: p.throttle,
 		logger: slog.New(limitedHandler{cfg.Logger.Handler(), limit}),
 	}
 	p.foreign = &foreignClusters{common: c, admission: p.admission, shunned: shunned, lost: map[netip.AddrPort]dropped{}}

@@ -29,6 +29,9 @@ func (p *Pool) Servers() []Member { return p.listed(p.table.servers) }
 // Size returns the number of known members, including those that failed or left.
 func (p *Pool) Size() int { return int(p.table.size.Load()) }
 
+// Live returns the number of live members, including this one.
+func (p *Pool) Live() int { return int(p.table.live.Load()) }
+
 // listed returns the members of one of the table's maps, except for pruned ones.
 func (p *Pool) listed(records members) []Member {
 	p.table.mu.Lock()

@@ -212,7 +212,7 @@ func (r *rejoiner) moved(before string) {
 // times, until it changes again.
 func (r *rejoiner) seek(number uint64) {
 	wait := seekFirst
-	pause(r.tasks.ctx, rand.N(1+seekFirst*time.Duration(r.table.size.Load()/smallPool))) // all client agents move together
+	pause(r.tasks.ctx, rand.N(1+seekFirst*time.Duration(r.table.live.Load()/smallPool))) // all client agents move together
 	for range seekTries {
 		pause(r.tasks.ctx, wait+rand.N(wait/4))
 		wait *= 2

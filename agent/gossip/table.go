@@ -33,6 +33,7 @@ type table struct {
 	leaving   bool         // this member leaves, and says nothing of others any more
 	unsaved   bool         // something changed that the snapshot has
 	size      atomic.Int64 // of records, for memberlist's queue, which asks under its own lock
+	live      atomic.Int64 // records with the status Alive
 }
 
 // observer is told what changes in a table. Its mutex is held.
@@ -109,7 +110,9 @@ func (t *table) settle(r *record, now time.Time) {
 		return
 	}
 	lasted := now.Sub(r.since)
+	t.countLive(r, -1)
 	r.status, r.since = status, now
+	t.countLive(r, 1)
 	t.observer.settled(r, before, lasted)
 	t.touch()
 }

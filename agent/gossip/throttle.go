@@ -9,7 +9,7 @@ import (
 // from one goroutine, so the news stays queued, and pings and acks are not delayed. Small pools
 // have too little news to overload a host, and servers have the most urgent news.
 func (p *Pool) throttle(packet []byte) {
-	if p.self.server || p.Size() <= smallPool || !p.transport.starvation.busy() {
+	if p.self.server || p.Live() <= smallPool || !p.transport.starvation.busy() {
 		return
 	}
 	if p.Encrypted() {

@@ -19,8 +19,9 @@ import (
 // would take too much memory for, and what comes from networks that are not
 // allowed, and lets a filter do to the rest what networks do.
 type transport struct {
-	tcp       *net.TCPListener
-	udp       *net.UDPConn
+	tcp       net.Listener
+	udp       packetConn
+	connect   func(ctx context.Context, network, address string) (net.Conn, error)
 	advertise netip.AddrPort
 	filter    Filter
 	allowed   []netip.Prefix
@@ -43,6 +44,14 @@ type transport struct {
 	throttle   func(packet []byte) // called after each packet is sent; may block
 
 	nameDigest []byte // the response to wireIdentify; nil in a LAN pool
+}
+
+// packetConn is the part of [net.UDPConn] that the transport uses.
+type packetConn interface {
+	ReadFromUDPAddrPort(b []byte) (int, netip.AddrPort, error)
+	WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error)
+	LocalAddr() net.Addr
+	Close() error
 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
@@ -179,7 +188,9 @@ func (t *transport) dial(to netip.AddrPort, timeout time.Duration) (net.Conn, er
 			return nil, err
 		}
 	}
-	plain, err := (&net.Dialer{Timeout: timeout}).DialContext(t.ctx, "tcp", to.String())
+	ctx, cancel := context.WithTimeout(t.ctx, timeout)
+	defer cancel()
+	plain, err := t.connect(ctx, "tcp", to.String())
 	if err != nil {
 		return nil, err
 	}

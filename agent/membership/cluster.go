@@ -114,7 +114,7 @@ func (c *Cluster) learn(r Registry) {
 	own := c.ID()
 	for _, m := range c.pool.Servers() {
 		id, ok := clusterOf(&m)
-		if ok && id == own && awaited(&m, c.pool.Size()) {
+		if ok && id == own && awaited(&m, c.pool.Live()) {
 			return
 		}
 		if m.Status != gossip.Alive || !ok {
