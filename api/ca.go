@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 type caRootList struct {
@@ -52,7 +53,7 @@ func caRoots(c *call) (any, error) {
 		return nil, err
 	}
 	root, meta, err := read[*catalog.CARoot](c, o, &catalog.CARootQuery{})
-	if err != nil {
+	if err != nil && mvcc.CodeOf(err) != mvcc.Invalid { // older servers do not know the query
 		return nil, err
 	}
 	if root == nil {

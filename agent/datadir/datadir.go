@@ -225,7 +225,7 @@ func (d *Dir) NodeID(configured string, make func() (string, error)) (string, er
 	default:
 		return "", fmt.Errorf("the file %s is missing, but there is server data in %s: put the server's ID into the file or into node_id, or use another data directory", path, d.Raft())
 	}
-	if fresh && d.lock != nil {
+	if fresh && !d.shared { // a shared directory may not be claimed yet
 		return id, d.StoreNodeID(id)
 	}
 	return id, nil

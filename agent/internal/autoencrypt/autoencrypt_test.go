@@ -178,6 +178,20 @@ func TestUnusableCertificateIsReplaced(t *testing.T) {
 	})
 }
 
+func TestRequestWaitsForTheCA(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.ca.Store(&state.CreateCA{})
+		if _, err := NewClient(f.config).fetch(t.Context()); err == nil || !strings.Contains(err.Error(), "does not exist yet") {
+			t.Errorf("got %v", err)
+		}
+		defer f.run(t)()
+		if f.replaceCA(t); !f.renewsWithin(caPollInterval) {
+			t.Error("the pending request was not signed")
+		}
+	})
+}
+
 func TestRejectedRequests(t *testing.T) {
 	f := newFixture(t)
 	f.issuer.Authorize = func(_ context.Context, token, _ string) error {

@@ -96,7 +96,7 @@ func (c *Client) Ready() bool { return c.leaf.Load() != nil }
 // Expiry returns when the certificate expires. It requires [Client.Ready].
 func (c *Client) Expiry() time.Time { return c.leaf.Load().NotAfter }
 
-// Joined reports that the agent has found its cluster, which ends the pause between two attempts.
+// Joined reports that the agent has found its cluster, which restarts the retry backoff.
 // It returns once the agent has a certificate or ctx is done.
 func (c *Client) Joined(ctx context.Context) {
 	select {
@@ -140,7 +140,7 @@ func (c *Client) caChanged(ctx context.Context, distrusted bool) bool {
 
 // renew requests a certificate until it gets one or ctx is done.
 func (c *Client) renew(ctx context.Context) {
-	for wait := firstRetry; ctx.Err() == nil; wait = min(2*wait, maxRetry) {
+	for wait := firstRetry; ctx.Err() == nil; {
 		next := time.Now().Add(wait - rand.N(wait/10))
 		certificate, err := c.fetch(ctx)
 		switch {
@@ -152,7 +152,10 @@ func (c *Client) renew(ctx context.Context) {
 		case ctx.Err() == nil:
 			c.cfg.Logger.Warn("Cannot obtain an auto_encrypt certificate, will retry", "retry_in", wait, "error", err)
 		}
-		pause(ctx, time.Until(next), c.joined)
+		wait = min(2*wait, maxRetry)
+		if pause(ctx, time.Until(next), c.joined) {
+			wait = firstRetry
+		}
 	}
 }
 

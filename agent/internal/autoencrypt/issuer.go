@@ -138,10 +138,21 @@ func (i *Issuer) issue(ctx context.Context, from io.Reader) (node string, certif
 	} else if err != nil {
 		return "", nil, err
 	}
-	ca, err := parseAuthority(i.Stored())
+	ca, err := i.awaitCA(ctx)
 	if err != nil {
 		return "", nil, err
 	}
 	certificate, err = ca.sign(&r, i.Datacenter)
 	return r.Node, certificate, err
+}
+
+// awaitCA waits for the CA until ctx is done. Requests that waited for the first leader would
+// otherwise always precede its creation.
+func (i *Issuer) awaitCA(ctx context.Context) (authority, error) {
+	for {
+		if certificate, key := i.Stored(); certificate != nil || ctx.Err() != nil {
+			return parseAuthority(certificate, key)
+		}
+		pause(ctx, caPollInterval, nil)
+	}
 }

@@ -21,6 +21,8 @@ const (
 	// within it, so that the client learns the reason.
 	requestTimeout   = 5 * time.Second
 	authorizeTimeout = 3 * time.Second
+	// caPollInterval is how often a waiting request looks for a new CA.
+	caPollInterval = 50 * time.Millisecond
 	// The interval between attempts doubles from firstRetry to maxRetry.
 	firstRetry = time.Second
 	maxRetry   = 10 * time.Second

@@ -4,6 +4,7 @@ package autoencrypt
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -48,7 +49,7 @@ func (n *Names) check(domain string) error {
 		return fmt.Errorf("auto_encrypt.dns_san and ip_san have %d names; the limit is %d", count, maxNames)
 	}
 	if slices.Contains(n.IPs, netip.Addr{}) {
-		return fmt.Errorf("auto_encrypt.ip_san contains an empty address")
+		return errors.New("auto_encrypt.ip_san contains an empty address")
 	}
 	domain = canonical(domain)
 	for _, given := range n.DNS {
