@@ -57,7 +57,7 @@ var referenceSections = []struct{ title, prefixes string }{
 	{"Gossip and gossip encryption", "serf_ encrypt gossip_ disable_keyring disable_coordinates"},
 	{"Raft and Autopilot", "raft_ autopilot performance"},
 	{"Access control (ACLs)", "acl"},
-	{"TLS and mTLS", "tls server_name enable_agent_tls"},
+	{"TLS and mTLS", "tls auto_encrypt server_name enable_agent_tls"},
 	{"DNS", "domain alt_domain recursors dns_config"},
 	{"HTTP API and Web UI", "http_config default_query max_query discovery_ disable_http enable_debug ui"},
 	{"etcd and ZooKeeper", "etcd zookeeper"},
