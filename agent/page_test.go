@@ -30,6 +30,8 @@ func TestPage(t *testing.T) {
 	b.resize(1200)
 	t.Run("ACLs disabled", func(t *testing.T) { usePage(t, b) })
 	t.Run("ACLs enabled", func(t *testing.T) { usePageWithTokens(t, b) })
+	t.Run("stores", func(t *testing.T) { browseStores(t, b) })
+	b.run(t, "traffic", func(t *testing.T) { editTraffic(t, b) })
 	b.run(t, "screenshot", func(t *testing.T) { takeScreenshot(t, b) })
 }
 

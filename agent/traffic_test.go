@@ -29,7 +29,7 @@ func expectWeights(t *testing.T, a *agenttest.Agent, want portWeights, sources .
 			case strings.HasPrefix(source, "/v1/"):
 				err = a.GetJSON(t.Context(), source, &result.Nodes)
 			default:
-				reply, err := dns.Exchange(new(dns.Msg).SetQuestion(source, dns.TypeSRV), a.DNS)
+				reply, err := dns.Exchange(new(dns.Msg).SetQuestion(source, dns.TypeSRV).SetEdns0(4096, false), a.DNS)
 				if err != nil {
 					return err
 				}
