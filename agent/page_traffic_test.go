@@ -17,7 +17,7 @@ func editTraffic(t *testing.T, b *browser) {
 	defer b.call("Page.navigate", map[string]any{"url": "about:blank"})
 	b.until(`all('.share', 'weight 95 50%').length === 2`)
 
-	b.click("button", "Edit weights")
+	b.click("button", "Change weights")
 	b.click("button", "Add rule")
 	b.fill("[name=Tag]", "canary")
 	b.fill("[name=Weight]", "5")
@@ -27,7 +27,7 @@ func editTraffic(t *testing.T, b *browser) {
 	b.until(`one('.share', 'weight 5 5%') && one('.share', 'weight 95 95%') && one('.traffic', 'tag canary: weight 5; fails open below 50%')`)
 	expectWeights(t, a, portWeights{1: 95, 2: 5}, "web.service.consul.")
 
-	b.click("button", "Edit weights")
+	b.click("button", "Change weights")
 	b.until(`((list) => { list.selectedIndex = 1; return list.dispatchEvent(new Event('change')); })(one('.policy select'))`)
 	b.until(`all('.rule').length === 2`)
 	b.fill("[name=Weight]", "0")
@@ -37,12 +37,12 @@ func editTraffic(t *testing.T, b *browser) {
 	b.click("button:enabled", "Save")
 	b.until(`one('.share', 'drained 0%') && one('.share', 'weight 5 100%')`)
 	b.click(".instance", "web-1")
-	b.until(`one('.why', 'the traffic policy drains it')`)
+	b.until(`one('.why', 'The traffic policy drains it')`)
 
 	a.Put(t, "/v1/agent/check/fail/service:web-2", "")
 	b.until(`one('.problem', 'Failing open') && one('.share', 'weight 5 100%') && one('.traffic', 'drained')`)
 
-	b.click("button", "Edit weights")
+	b.click("button", "Change weights")
 	b.click("button", "Remove")
 	b.until(`all('.rule').length === 1`)
 	b.click("button", "Remove")

@@ -59,7 +59,7 @@ export function Traffic({ service, entries }) {
     ${error && html`<p class="quiet">Cannot read the traffic policy: ${error.message}</p>`}
     ${policy !== undefined && (editing ? html`<${Editor} path=${path} policy=${policy} entries=${entries} onEnd=${() => edit(false)} />` : html`<div class="traffic">
       <span class="quiet">Traffic policy: ${describe(policy)}. ${denied}</span>
-      ${!denied && html`<button type="button" onClick=${() => edit(true)}>Edit weights</button>`}
+      ${!denied && html`<button type="button" onClick=${() => edit(true)}>Change weights</button>`}
     </div>`)}`;
 }
 
@@ -71,7 +71,8 @@ function Editor({ path, policy, entries, onEnd }) {
   const { rules } = draft;
   const matched = entries.map((e) => ruleOf(rules, e));
   const conflict = !busy && index !== draft.index;
-  const add = (rule) => write({ rules: [rule, ...rules] });
+  const add = (rule, at = 0) => write({ rules: rules.toSpliced(at, 0, rule) });
+  const afterSelective = rules.findLastIndex((r) => r.Tag || r.Node || r.ServiceID) + 1; // so that a new rule cannot end a drain
   const addInstance = ({ target }) => {
     const e = entries.find(({ key }) => key === target.value);
     target.value = '';
@@ -95,7 +96,7 @@ function Editor({ path, policy, entries, onEnd }) {
     ${conflict && html`<div class="problem" role="alert"><p>The policy was modified while you were editing it. It is now: ${describe(policy)}.</p>
       <button type="button" onClick=${() => write({ index })}>Keep my version</button></div>`}
     <div class="inline">
-      <button type="button" onClick=${() => add({ Weight: '' })}>Add rule</button>
+      <button type="button" onClick=${() => add({ Weight: '' }, afterSelective)}>Add rule</button>
       <select aria-label="Add a rule for an instance" onChange=${addInstance}><option value="">Add for an instance…</option>
         ${entries.map((e) => html`<option key=${e.key} value=${e.key}>${e.Service.ID} on ${e.Node.Node}</option>`)}</select>
     </div>
