@@ -22,7 +22,7 @@ func byMigration(serve handler) handler {
 		if c.h.MigrationStatus == nil {
 			return unimplemented(c)
 		}
-		return serve(c)
+		return localOnly(serve)(c)
 	}
 }
 

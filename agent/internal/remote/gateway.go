@@ -134,7 +134,7 @@ func (g *Gateway) do(ctx context.Context, r request, each func(rpc.Reply) error)
 		return errNoPath
 	}
 	if g.config.LocalToken(r.options.Token) {
-		r.options.Token = "" // its secret never leaves this datacenter
+		r.options.Token = "" // a local token is anonymous elsewhere
 	}
 	g.config.Count("rpc.cross-dc")
 	return d.do(ctx, r, each)

@@ -5,6 +5,7 @@ package remote
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -34,7 +35,7 @@ func Through(servers *forward.Store) *Router { return newRouter(&relay{local: se
 
 // Read evaluates a query. The result is shared and must not be modified.
 func (r *Router) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if refusal := state.Prepare(q); refusal != nil {
+	if refusal := r.prepare(ctx, o.Datacenter, q); refusal != nil {
 		if refusal.Err != nil {
 			return nil, mvcc.Meta{}, refusal.Err
 		}
@@ -54,7 +55,7 @@ func (r *Router) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 
 // Apply executes a command.
 func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
-	if refusal := state.Prepare(cmd); refusal != nil {
+	if refusal := r.prepare(ctx, o.Datacenter, cmd); refusal != nil {
 		return refusal.Split()
 	}
 	entry, err := state.Encode(cmd, time.Now().UnixMilli(), o.Origin)
@@ -70,6 +71,15 @@ func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state
 		return result, err
 	}
 	return result.Split()
+}
+
+// prepare validates a query or a command. An unknown datacenter takes precedence over other errors.
+func (r *Router) prepare(ctx context.Context, datacenter string, operation any) *state.Result {
+	refusal := state.Prepare(operation)
+	if refusal != nil && !slices.Contains(r.Datacenters(ctx), datacenter) {
+		return &state.Result{Err: errNoPath}
+	}
+	return refusal
 }
 
 // Call makes an idempotent peer call on any server. A slow call is also sent to a second server.

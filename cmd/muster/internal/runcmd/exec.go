@@ -91,7 +91,7 @@ func (r *execRunner) Run(streams cli.Streams, args []string) error {
 		ctx, cancel = context.WithTimeout(ctx, r.timeout)
 		defer cancel()
 	}
-	session, err := openLockSession(ctx, client, "muster exec")
+	session, err := openLockSession(ctx, client, "muster exec", r.connection.Datacenter != "")
 	if err != nil {
 		return fmt.Errorf("cannot create a session for the command: %w", err)
 	}

@@ -97,7 +97,7 @@ func (r *lockRunner) Run(streams cli.Streams, args []string) error {
 	}
 	ctx, stop := streams.UntilInterrupted(fatalSignals()...)
 	defer stop()
-	session, err := openLockSession(ctx, client, r.name)
+	session, err := openLockSession(ctx, client, r.name, r.connection.Datacenter != "")
 	if err != nil {
 		return fmt.Errorf("cannot create a session for the lock: %w", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -36,9 +37,27 @@ type lockSession struct {
 	end context.CancelCauseFunc
 }
 
-func openLockSession(ctx context.Context, client *api.Client, name string) (*lockSession, error) {
+// createSession creates a session on the agent's node. If anyNode is set and that node is not
+// registered, as in another datacenter, it uses a server's node and relies on the TTL alone.
+func createSession(ctx context.Context, client *api.Client, name string, anyNode bool) (string, error) {
+	entry := &api.SessionEntry{Name: name, TTL: lockTTL.String(), Behavior: api.SessionBehaviorDelete}
+	options := (&api.WriteOptions{}).WithContext(ctx)
+	id, _, err := client.Session().Create(entry, options)
+	if err == nil || !anyNode || !strings.Contains(err.Error(), "Missing node registration") {
+		return id, err
+	}
+	servers, _, lookupErr := client.Health().Service("consul", "", true, (&api.QueryOptions{}).WithContext(ctx))
+	if len(servers) == 0 {
+		return "", errors.Join(err, lookupErr)
+	}
+	entry.Node = servers[0].Node.Node
+	id, _, err = client.Session().CreateNoChecks(entry, options)
+	return id, err
+}
+
+func openLockSession(ctx context.Context, client *api.Client, name string, anyNode bool) (*lockSession, error) {
 	began := time.Now()
-	id, _, err := client.Session().Create(&api.SessionEntry{Name: name, TTL: lockTTL.String(), Behavior: api.SessionBehaviorDelete}, (&api.WriteOptions{}).WithContext(ctx))
+	id, err := createSession(ctx, client, name, anyNode)
 	if err != nil {
 		return nil, err
 	}
