@@ -244,7 +244,7 @@ var agentKeys = []Key{
 	{Path: "max_query_time", Type: Duration, Flag: "max-query-time", Usage: "maximum `duration` that a blocking query waits"},
 	{Path: "discovery_max_stale", Type: Duration, Usage: "serve catalog and health reads that specify no consistency mode as stale reads, up to this staleness"},
 	{Path: "disable_http_unprintable_char_filter", Type: Bool, Usage: "allow non-printable characters in request paths"},
-	{Path: "translate_wan_addrs", Type: Bool, Usage: "report to clients that WAN address translation is enabled"},
+	{Path: "translate_wan_addrs", Type: Bool, Usage: "return the WAN addresses of nodes and services in other datacenters"},
 	{Path: "enable_debug", Type: Bool, Usage: "serve profiles at `/debug/pprof`", Reloadable: true},
 
 	// Checks.
