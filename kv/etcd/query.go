@@ -132,6 +132,8 @@ type Status struct {
 	Quota int64 `codec:"Quota"`
 	// Alarms holds the alarms that clients have raised; see also [Status.Full].
 	Alarms []Alarm `codec:"Alarms"`
+	// Importing reports that an unfinished import keeps the store closed.
+	Importing bool `codec:"Importing,omitempty" json:",omitempty"`
 }
 
 // Full reports whether the store has reached its quota.
@@ -143,6 +145,6 @@ func (t *Table) Status(w *mvcc.Watch) (*Status, uint64) {
 	return &Status{
 		InUse: t.InUse(), Revision: m.Revision, CompactRevision: max(m.Floor, 0),
 		Keys: t.usage.keys, Versions: t.history.Len(), Leases: t.leases.Len(),
-		Bytes: t.usage.bytes, Quota: m.Quota, Alarms: m.Alarms,
+		Bytes: t.usage.bytes, Quota: m.Quota, Alarms: m.Alarms, Importing: m.Import != nil,
 	}, m.Index
 }

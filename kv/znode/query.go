@@ -86,6 +86,8 @@ type Status struct {
 	Sessions   int `codec:"Sessions"`
 	// Bytes is the size that counts against the quota.
 	Bytes int64 `codec:"Bytes"`
+	// Importing reports that an unfinished import keeps the store closed.
+	Importing bool `codec:"Importing,omitempty" json:",omitempty"`
 }
 
 // Get returns the result of a [Get] and the Raft index of its last change.
@@ -167,5 +169,6 @@ func (t *Table) Status(w *mvcc.Watch) (*Status, uint64) {
 	t.counters.Get(counterKey, w)
 	return &Status{
 		Zxid: t.Zxid(), Nodes: t.nodes.Len(), Ephemerals: t.ephemerals.Len(), Sessions: t.sessions.Len(), Bytes: t.bytes,
+		Importing: t.Importing(),
 	}, t.counter.Index
 }

@@ -64,6 +64,9 @@ func TestZooKeeperImport(t *testing.T) {
 	do(source.CreateTTL("/ttl", nil, zk.FlagTTL, open, time.Hour))
 	do(source.Create("/queue/lock", nil, zk.FlagEphemeral, zk.DigestACL(zk.PermAll, "unknown", "")))
 	run("1505 copied, 0 unchanged, 0 deleted.\nSkipped /zookeeper and 1 ephemeral")
+	if got := server.muster(t, "zookeeper", "status"); !strings.Contains(got.Out, "import is in progress") {
+		t.Errorf("status: %+v", got)
+	}
 
 	do(source.Create("/private", []byte("secret"), 0, private))
 	run(`"/private" in ZooKeeper at ` + from + ": permission denied")

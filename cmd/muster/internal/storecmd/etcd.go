@@ -3,6 +3,7 @@ package storecmd
 import (
 	"cmp"
 	"flag"
+	"fmt"
 	"net/url"
 	"strconv"
 	"strings"
@@ -133,7 +134,7 @@ type etcdStatusRunner struct{ view }
 
 func (r *etcdStatusRunner) Run(streams cli.Streams, _ []string) error {
 	type status struct {
-		InUse                                                           bool
+		InUse, Importing                                                bool
 		Revision, CompactRevision, Keys, Versions, Leases, Bytes, Quota int64
 		Alarms                                                          []string
 	}
@@ -146,6 +147,9 @@ func (r *etcdStatusRunner) Run(streams cli.Streams, _ []string) error {
 			fields = append(fields, []any{"Quota", s.Quota})
 		}
 		printFields(streams.Out, fields)
+		if s.Importing {
+			fmt.Fprintln(streams.Out, importNotice)
+		}
 	})
 	return failed(err, "read the status of the etcd store")
 }

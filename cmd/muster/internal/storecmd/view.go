@@ -17,6 +17,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
+const importNotice = "An import is in progress. The store rejects clients until it is finished or aborted."
+
 var errNotFound = errors.New("it does not exist")
 
 // view holds the flags that all read commands share.

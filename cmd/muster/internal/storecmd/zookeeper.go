@@ -151,7 +151,7 @@ type zooKeeperStatusRunner struct{ view }
 
 func (r *zooKeeperStatusRunner) Run(streams cli.Streams, _ []string) error {
 	type status struct {
-		InUse                                    bool
+		InUse, Importing                         bool
 		Zxid, Nodes, Ephemerals, Sessions, Bytes int64
 	}
 	err := show(&r.view, streams.Out, "/v1/zookeeper/status", url.Values{}, func(s *status) {
@@ -159,6 +159,9 @@ func (r *zooKeeperStatusRunner) Run(streams cli.Streams, _ []string) error {
 			{"InUse", s.InUse}, {"Zxid", formatZxid(s.Zxid)}, {"Nodes", s.Nodes},
 			{"Ephemerals", s.Ephemerals}, {"Sessions", s.Sessions}, {"Bytes", s.Bytes},
 		})
+		if s.Importing {
+			fmt.Fprintln(streams.Out, importNotice)
+		}
 	})
 	return failed(err, "read the status of the ZooKeeper store")
 }
