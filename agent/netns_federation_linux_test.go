@@ -31,9 +31,9 @@ func TestNetnsThreeDatacenters(t *testing.T) {
 	primary, second, third := s.sites[0], s.sites[1], s.sites[2]
 	operator := second.clients[0]
 	s.retry(operator, "PUT /v1/acl/token", `{"SecretID": "`+siteWriterToken+`", "Policies": [{"Name": "global-management"}]}`)
+	s.checkRoundTrips(operator, third)
 	s.startWriters()
 	s.awaitWrites(s.sites...)
-	s.checkRoundTrips(operator, third)
 
 	const keyring = " /v1/operator/keyring"
 	oldKey, newKey := fmt.Sprintf(`{"Key": %q}`, numberedGossipKey(1)), fmt.Sprintf(`{"Key": %q}`, numberedGossipKey(2))

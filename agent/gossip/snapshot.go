@@ -149,7 +149,7 @@ func (k *snapshot) restore() {
 		if m.Status != Left && m.Address != k.self.at {
 			k.known = append(k.known, m)
 		}
-		if k.self.wan && m.Status == Alive {
+		if k.self.wan && k.recent && m.Status == Alive {
 			// Until it responds, its datacenter is unreachable rather than unknown.
 			m.Status, m.Since = Failed, now
 		}

@@ -1,9 +1,7 @@
 package wan
 
 import (
-	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/muster-sd/muster/agent/gossip"
@@ -84,46 +82,4 @@ func responder(pool *gossip.Pool, members []gossip.Member) (gossip.Member, bool)
 		}
 	}
 	return gossip.Member{}, false
-}
-
-// settle prunes superseded members that are gone, and resolves competing claims to a datacenter.
-func (p *Pool) settle(ctx context.Context) {
-	v := p.view()
-	var rivals []gossip.Member
-	for _, m := range v.superseded {
-		switch dc := datacenter(m); {
-		case !alive(m):
-			_ = p.remove(ctx, m, true) // fails only if the member or the pool is gone
-		case dc != p.config.Datacenter && cluster(m) != "" && cluster(m) != v.holders[dc]:
-			rivals = append(rivals, m)
-		}
-	}
-	for dc, members := range liveByDatacenter(rivals) {
-		if rival, ok := responder(p.gossip, members); ok {
-			p.contest(ctx, v.servers[dc], rival)
-		}
-	}
-}
-
-// contest gives a datacenter name to the rival's cluster if none of the holder's servers responds.
-// Failure detection would reach the same result, but can take over a minute.
-func (p *Pool) contest(ctx context.Context, holder []Server, rival gossip.Member) {
-	var members []gossip.Member
-	for _, s := range holder {
-		members = append(members, s.wire)
-	}
-	if m, ok := responder(p.gossip, members); ok {
-		p.logger.Warn("ignoring a server of a second cluster", "member", rival.Name, "error", errDuplicate(m, rival))
-		return
-	}
-	p.logger.Warn("a new cluster replaced an unresponsive datacenter", "datacenter", datacenter(rival), "cluster", cluster(rival))
-	p.mu.Lock()
-	holders := maps.Clone(p.current.holders)
-	holders[datacenter(rival)] = cluster(rival)
-	p.current = newView(p.gossip.Members(), p.gossip.Self(), holders)
-	p.mu.Unlock()
-	p.gossip.Notify()
-	for _, m := range members {
-		_ = p.remove(ctx, m, true)
-	}
 }

@@ -17,6 +17,8 @@ const (
 	leaveTimeout = 100 * time.Millisecond
 	// maxWitnesses is the number of servers of one cluster that are probed to settle a conflict.
 	maxWitnesses = 16
+	// maxClaims is the number of received claims that wait to be checked. Senders repeat them.
+	maxClaims = 16
 	// directoryTimeout is how long a local server may take to list the datacenters.
 	directoryTimeout = 3 * time.Second
 	// keyringTimeout bounds a keyring request to another datacenter, whose members get five seconds.

@@ -41,7 +41,7 @@ type Pool struct {
 	gossip *gossip.Pool // nil if err is set
 	err    error
 
-	tagging sync.Mutex // serializes announceCluster
+	claims chan claim // received from other servers
 
 	mu      sync.Mutex
 	stale   <-chan struct{} // ready if members changed since current was built
@@ -61,6 +61,7 @@ func Open(cfg Config) (*Pool, error) {
 		p.err = fmt.Errorf("WAN federation disabled: ports.serf_wan is %d", c.Ports.SerfWAN)
 		return p, nil
 	}
+	p.claims = make(chan claim, maxClaims)
 	tags := maps.Clone(p.lan.Self().Tags)
 	pool, err := p.lan.OpenWAN(p.gossipConfig(cfg.Filter), p.admit)
 	switch {
@@ -102,6 +103,7 @@ func (p *Pool) gossipConfig(filter gossip.Filter) gossip.Config {
 		ReconnectTimeout: c.WAN.ReconnectTimeout,
 		RejoinAfterLeave: c.RejoinAfterLeave,
 		Filter:           filter,
+		Event:            p.receive,
 		Logger:           p.logger,
 	}
 	if c.DataDir != "" {
@@ -124,6 +126,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	group.Go(func() { p.onChange(ctx, p.lan, p.announceCluster) })
 	group.Go(func() { p.followLAN(ctx) })
 	group.Go(func() { p.onChange(ctx, p.gossip, func() { p.settle(ctx) }) })
+	group.Go(func() { p.followClaims(ctx) })
 	if err := p.retryJoin(ctx); err != nil {
 		return err
 	}
@@ -149,8 +152,6 @@ func (p *Pool) onChange(ctx context.Context, pool *gossip.Pool, f func()) {
 
 // announceCluster copies the cluster ID from this server's LAN tags to its WAN tags.
 func (p *Pool) announceCluster() {
-	p.tagging.Lock()
-	defer p.tagging.Unlock()
 	id, self := cluster(p.lan.Self()), p.gossip.Self()
 	if id == "" || id == cluster(self) {
 		return

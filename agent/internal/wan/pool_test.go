@@ -210,10 +210,32 @@ func TestLiveClusterKeepsItsName(t *testing.T) {
 		want     byte
 	}{{"", gossip.Alive, 2}, {"02", gossip.Alive, 2}, {"03", gossip.Alive, 3}, {"02", gossip.Failed, 3}} {
 		members := []gossip.Member{self, member("a", "dc2", "02", test.status, 1), member("a", "dc2", "03", gossip.Alive, 2), member("a", "dc2", "", gossip.Alive, 3)}
-		if got := newView(members, self, map[string]string{"dc2": test.previous}).servers["dc2"]; len(got) != 1 || got[0].Cluster[0] != test.want {
+		if got := newView(members, self, map[string]claim{"dc2": {Cluster: test.previous}}).servers["dc2"]; len(got) != 1 || got[0].Cluster[0] != test.want {
 			t.Errorf("%+v: got %+v", test, got)
 		}
 	}
+}
+
+func TestServersAgreeOnTheHolder(t *testing.T) {
+	t.Parallel()
+	one, three := start(t, configure(t, "a.dc1"), "01"), start(t, configure(t, "a.dc3"), "03")
+	old, rival := start(t, configure(t, "a.dc2"), "22"), start(t, configure(t, "b.dc2"), "22")
+	for _, s := range []*server{three, old, rival} {
+		s.join(t, one)
+	}
+	for _, s := range []*server{one, three} {
+		await(t, s.list, "a.dc1:01:alive a.dc2:22:alive a.dc3:03:alive b.dc2:22:alive")
+	}
+	tags := maps.Clone(rival.lan.Self().Tags)
+	tags[gossip.ClusterTag] = "02"
+	if err := rival.lan.SetTags(tags); err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range []*server{one, three} {
+		await(t, s.list, "a.dc1:01:alive a.dc2:22:alive a.dc3:03:alive")
+	}
+	one.adopt(claim{"dc2", "02", 2}) // as if the holder had missed this server's probe
+	await(t, three.list, "a.dc1:01:alive a.dc3:03:alive b.dc2:02:alive")
 }
 
 func TestRestartAndForceLeave(t *testing.T) {

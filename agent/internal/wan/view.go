@@ -13,8 +13,8 @@ import (
 
 // view is an immutable interpretation of the gossip layer's members.
 type view struct {
-	// holders maps each datacenter to the ID of the cluster that holds the name.
-	holders map[string]string
+	// holders maps each datacenter to the cluster that holds the name.
+	holders map[string]claim
 	// members are the listed servers.
 	members []Server
 	// servers are the members that may receive requests, by datacenter.
@@ -24,7 +24,7 @@ type view struct {
 }
 
 // newView interprets members, given the holders of the previous view.
-func newView(members []gossip.Member, self gossip.Member, previous map[string]string) *view {
+func newView(members []gossip.Member, self gossip.Member, previous map[string]claim) *view {
 	// The first of several members with one name or node ID is listed.
 	slices.SortFunc(members, func(a, b gossip.Member) int {
 		return cmp.Or(trueFirst(a.Name == self.Name, b.Name == self.Name), trueFirst(alive(a), alive(b)),
@@ -32,12 +32,12 @@ func newView(members []gossip.Member, self gossip.Member, previous map[string]st
 	})
 	v := &view{holders: chooseHolders(members, previous), servers: map[string][]Server{}}
 	if id := cluster(self); id != "" {
-		v.holders[datacenter(self)] = id
+		v.holders[datacenter(self)] = claim{Datacenter: datacenter(self), Cluster: id}
 	}
 	type node struct{ datacenter, id string }
 	names, nodes := map[string]bool{}, map[node]bool{}
 	list := func(m gossip.Member) {
-		s, holder := newServer(m), v.holders[datacenter(m)]
+		s, holder := newServer(m), v.holders[datacenter(m)].Cluster
 		if cluster(m) != "" && cluster(m) != holder || names[s.Name] || nodes[node{s.Datacenter, s.ID}] {
 			v.superseded = append(v.superseded, m)
 			return
@@ -57,21 +57,6 @@ func newView(members []gossip.Member, self gossip.Member, previous map[string]st
 		}
 	}
 	return v
-}
-
-// chooseHolders assigns each datacenter name to a cluster. It prefers one with a live server, then
-// the previous holder, then the one that has been known for longest.
-func chooseHolders(members []gossip.Member, previous map[string]string) map[string]string {
-	held := func(m gossip.Member) bool { return cluster(m) == previous[datacenter(m)] }
-	holders := map[string]string{}
-	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b gossip.Member) int {
-		return cmp.Or(trueFirst(alive(a), alive(b)), trueFirst(held(a), held(b)), a.Since.Compare(b.Since))
-	}) {
-		if dc := datacenter(m); holders[dc] == "" {
-			holders[dc] = cluster(m)
-		}
-	}
-	return holders
 }
 
 func trueFirst(a, b bool) int {

@@ -1,0 +1,139 @@
+package wan
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+// claimEvent is the kind of the gossip event that carries a claim.
+const claimEvent = 1
+
+// claim assigns a datacenter name to a cluster.
+type claim struct {
+	Datacenter, Cluster string
+	// Term increases with each change of the cluster. Zero is the guess of a server that has
+	// always seen several clusters.
+	Term uint64
+}
+
+func (c claim) beats(other claim) bool {
+	return cmp.Or(cmp.Compare(c.Term, other.Term), cmp.Compare(c.Cluster, other.Cluster)) > 0
+}
+
+// chooseHolders assigns each datacenter name to a cluster. It prefers one with a live server, then
+// the previous holder, then the one that has been known for longest.
+func chooseHolders(members []gossip.Member, previous map[string]claim) map[string]claim {
+	held := func(m gossip.Member) bool { return cluster(m) == previous[datacenter(m)].Cluster }
+	holders := map[string]claim{}
+	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b gossip.Member) int {
+		return cmp.Or(trueFirst(alive(a), alive(b)), trueFirst(held(a), held(b)), a.Since.Compare(b.Since))
+	}) {
+		dc := datacenter(m)
+		chosen, ok := holders[dc]
+		switch term := previous[dc].Term; {
+		case cluster(m) == "":
+		case !ok && held(m):
+			holders[dc] = claim{dc, cluster(m), max(term, 1)}
+		case !ok:
+			holders[dc] = claim{dc, cluster(m), term + 1}
+		case cluster(m) != chosen.Cluster && term == 0:
+			holders[dc] = claim{dc, chosen.Cluster, 0}
+		}
+	}
+	return holders
+}
+
+// settle prunes superseded members that are gone, and resolves competing claims to a datacenter.
+func (p *Pool) settle(ctx context.Context) {
+	v := p.view()
+	var rivals []gossip.Member
+	for _, m := range v.superseded {
+		switch dc := datacenter(m); {
+		case !alive(m):
+			_ = p.remove(ctx, m, true) // fails only if the member or the pool is gone
+		case dc != p.config.Datacenter && cluster(m) != "" && cluster(m) != v.holders[dc].Cluster:
+			rivals = append(rivals, m)
+		}
+	}
+	for _, members := range liveByDatacenter(rivals) {
+		if rival, ok := responder(p.gossip, members); ok {
+			p.contest(ctx, v, rival)
+		}
+	}
+}
+
+// contest gives a datacenter name to the rival's cluster if none of the holder's servers responds.
+// Failure detection would reach the same result, but can take over a minute. The outcome is
+// broadcast, so that all servers route to the same cluster.
+func (p *Pool) contest(ctx context.Context, v *view, rival gossip.Member) {
+	c := v.holders[datacenter(rival)]
+	servers := p.liveServers(c)
+	if m, ok := responder(p.gossip, servers); ok {
+		p.logger.Warn("ignoring a server of a second cluster", "member", rival.Name, "error", errDuplicate(m, rival))
+	} else {
+		c.Cluster, c.Term = cluster(rival), c.Term+1
+		p.adopt(c)
+		for _, m := range servers {
+			_ = p.remove(ctx, m, true)
+		}
+	}
+	if payload, err := json.Marshal(c); err == nil {
+		_ = p.gossip.Broadcast(claimEvent, payload) // repeated as long as the conflict lasts
+	}
+}
+
+// followClaims adopts the claims of other servers, provided that the cluster responds here too.
+func (p *Pool) followClaims(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case c := <-p.claims:
+			if c.Datacenter == p.config.Datacenter || !c.beats(p.view().holders[c.Datacenter]) {
+				continue
+			}
+			if _, ok := responder(p.gossip, p.liveServers(c)); ok {
+				p.adopt(c)
+			}
+		}
+	}
+}
+
+// receive queues a claim for followClaims.
+func (p *Pool) receive(kind byte, _ uint64, payload []byte) {
+	var c claim
+	if kind == claimEvent && json.Unmarshal(payload, &c) == nil {
+		select {
+		case p.claims <- c:
+		default:
+		}
+	}
+}
+
+func (p *Pool) liveServers(c claim) []gossip.Member {
+	return slices.DeleteFunc(p.gossip.Members(), func(m gossip.Member) bool {
+		return !alive(m) || datacenter(m) != c.Datacenter || cluster(m) != c.Cluster
+	})
+}
+
+// adopt applies a claim, unless a stronger one is in effect.
+func (p *Pool) adopt(c claim) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	old := p.current.holders[c.Datacenter]
+	if !c.beats(old) {
+		return
+	}
+	holders := maps.Clone(p.current.holders)
+	holders[c.Datacenter] = c
+	p.current = newView(p.gossip.Members(), p.gossip.Self(), holders)
+	if c.Cluster != old.Cluster {
+		p.logger.Warn("another cluster took over a datacenter name", "datacenter", c.Datacenter, "cluster", c.Cluster, "previous", old.Cluster)
+		p.gossip.Notify()
+	}
+}
