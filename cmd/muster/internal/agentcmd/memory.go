@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"time"
 )
 
 const (
@@ -16,27 +17,82 @@ const (
 	defaultGCPercent = 100
 	// gcPercentStep avoids small adjustments, each of which stops the world.
 	gcPercentStep = 10
+
+	// A process is quiet while it allocates less than quietRate bytes per second, measured over
+	// quietPeriod. Collecting at quietGCPercent then costs about 1% of a core, whatever the heap size.
+	quietRate      = 2 << 20
+	quietPeriod    = 2 * time.Second
+	quietGCPercent = 20
+	// smallHeap is the live heap in bytes below which there is too little to save.
+	smallHeap = 16 << 20
 )
 
-// limitGarbage lowers the GC target percentage as the heap grows, so that a large state does not
-// need twice its size in memory. An explicit GOGC takes precedence.
+// limitGarbage lowers the GC target percentage as the heap grows and while the process is quiet, so
+// that a large state does not need twice its size in memory. An explicit GOGC takes precedence.
 func limitGarbage() {
-	if os.Getenv("GOGC") == "" {
-		adjustAfterGC(defaultGCPercent)
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	collected := make(chan struct{}, 1)
+	signalAfterGC(collected)
+	go func() {
+		p, current := gcPolicy{since: time.Now()}, defaultGCPercent
+		heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
+		for {
+			metrics.Read(heap)
+			live := heap[0].Value.Uint64()
+			percent, release := p.decide(time.Now(), live, heap[1].Value.Uint64())
+			if percent != current {
+				debug.SetGCPercent(percent)
+				current = percent
+			}
+			if release {
+				debug.FreeOSMemory()
+			}
+			var periodOver <-chan time.Time
+			if live > smallHeap {
+				periodOver = time.After(time.Until(p.since.Add(quietPeriod)))
+			}
+			select {
+			case <-collected:
+			case <-periodOver:
+			}
+		}
+	}()
+}
+
+// signalAfterGC signals after every collection.
+func signalAfterGC(collected chan<- struct{}) {
+	runtime.AddCleanup(new(*struct{}), signalAfterGC, collected)
+	select {
+	case collected <- struct{}{}:
+	default:
 	}
 }
 
-// adjustAfterGC updates the GC target percentage after every collection.
-func adjustAfterGC(current int) {
-	runtime.AddCleanup(new(*struct{}), func(current int) {
-		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-		metrics.Read(live)
-		percent := gcPercent(live[0].Value.Uint64())
-		if percent != current {
-			debug.SetGCPercent(percent)
-		}
-		adjustAfterGC(percent)
-	}, current)
+// gcPolicy chooses the collector's settings from the heap size and the allocation rate.
+type gcPolicy struct {
+	quiet bool
+	since time.Time // the start of the current period
+	// These are the total bytes allocated at that time, and when memory was last released.
+	allocated, released uint64
+}
+
+// decide returns the GC target percentage, and whether to return the garbage of a finished burst to the
+// operating system. The runtime would keep it until the heap fills again.
+func (p *gcPolicy) decide(now time.Time, live, allocated uint64) (percent int, release bool) {
+	elapsed := now.Sub(p.since)
+	if busy := float64(allocated-p.allocated) > quietRate*max(elapsed, quietPeriod).Seconds(); busy || elapsed >= quietPeriod {
+		release = !busy && !p.quiet && live > smallHeap && allocated-p.released > live
+		p.quiet, p.since, p.allocated = !busy, now, allocated
+	}
+	if release {
+		p.released = allocated
+	}
+	if p.quiet && live > smallHeap {
+		return quietGCPercent, release
+	}
+	return gcPercent(live), release
 }
 
 // gcPercent returns the GC target percentage for a live heap size in bytes.

@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"testing"
 	"time"
 )
@@ -22,6 +23,31 @@ func TestGCPercent(t *testing.T) {
 	}
 }
 
+func TestGCPolicy(t *testing.T) {
+	now, allocated := time.Now(), uint64(0)
+	p := gcPolicy{since: now}
+	for _, step := range []struct {
+		name            string
+		after           time.Duration
+		liveMiB, newMiB uint64
+		percent         int
+		release         bool
+	}{
+		{"small and idle", time.Minute, 4, 10, defaultGCPercent, false},
+		{"loading", time.Second, 40, 200, defaultGCPercent, false},
+		{"a short pause", time.Second, 40, 0, defaultGCPercent, false},
+		{"quiet", time.Second, 40, 1, quietGCPercent, true},
+		{"a small burst", time.Millisecond, 40, 8, defaultGCPercent, false},
+		{"quiet again", quietPeriod, 40, 0, quietGCPercent, false},
+		{"light load", time.Minute, 40, 60, quietGCPercent, false},
+	} {
+		now, allocated = now.Add(step.after), allocated+step.newMiB<<20
+		if percent, release := p.decide(now, step.liveMiB<<20, allocated); percent != step.percent || release != step.release {
+			t.Errorf("%s: got %d%%, release %t; want %d%%, %t", step.name, percent, release, step.percent, step.release)
+		}
+	}
+}
+
 // The GC target percentage follows the heap as it grows and shrinks.
 func TestCollectorFollowsTheHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
@@ -29,21 +55,21 @@ func TestCollectorFollowsTheHeap(t *testing.T) {
 	t.Cleanup(func() { debug.SetGCPercent(before) })
 	limitGarbage()
 	held := make([]byte, 3*maxGarbage)
-	follows(t, minGCPercent)
+	follows(t, minGCPercent, quietGCPercent)
 	runtime.KeepAlive(held)
 	held = nil
 	follows(t, defaultGCPercent)
 	runtime.KeepAlive(held)
 }
 
-// follows runs collections until the GC target percentage equals want.
-func follows(t *testing.T, want uint64) {
+// follows runs collections until the GC target percentage is one of want.
+func follows(t *testing.T, want ...uint64) {
 	t.Helper()
 	sample := []metrics.Sample{{Name: "/gc/gogc:percent"}}
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
 		runtime.GC()
 		metrics.Read(sample)
-		if sample[0].Value.Uint64() == want {
+		if slices.Contains(want, sample[0].Value.Uint64()) {
 			return
 		}
 	}
