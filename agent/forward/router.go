@@ -103,15 +103,22 @@ func (r *Router) choose(now time.Time) []string {
 				nearest = trip
 			}
 		}
-		list = append(list, candidate{id: m.ID, draw: draw(r.self, m.ID), avoided: r.avoids(m.ID, now)})
+		list = append(list, candidate{id: m.ID, draw: draw(r.self, m.ID)})
 	}
 	for i := range list {
 		trip, known := trips[list[i].id]
 		list[i].far = known && trip > 2*nearest+nearTrip
 	}
 	slices.SortFunc(list, func(a, b candidate) int {
-		return cmp.Or(compareBool(a.avoided, b.avoided), compareBool(a.far, b.far), cmp.Compare(a.draw, b.draw))
+		return cmp.Or(compareBool(a.far, b.far), cmp.Compare(a.draw, b.draw))
 	})
+	// Probing a server that would not come first would only cost it a connection from every agent.
+	wanted := true
+	for i := range list {
+		list[i].avoided = r.avoids(list[i].id, now, wanted)
+		wanted = wanted && list[i].avoided
+	}
+	slices.SortStableFunc(list, func(a, b candidate) int { return compareBool(a.avoided, b.avoided) })
 	out := make([]string, len(list))
 	for i, c := range list {
 		out[i] = c.id
@@ -279,8 +286,8 @@ func (r *Router) suspect(ids []string) {
 }
 
 // avoids reports whether other servers go before one. When that has been so for a
-// while, it is found out, beside the requests, whether it can be asked again.
-func (r *Router) avoids(id string, now time.Time) bool {
+// while, it is found out, beside the requests, whether a wanted one can be asked again.
+func (r *Router) avoids(id string, now time.Time, wanted bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a := r.avoided[id]
@@ -291,7 +298,7 @@ func (r *Router) avoids(id string, now time.Time) bool {
 	case r.probe == nil:
 		delete(r.avoided, id)
 		return false
-	default:
+	case wanted:
 		a.probing = true
 		go r.tryAgain(id, a)
 	}

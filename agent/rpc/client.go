@@ -65,6 +65,9 @@ type Client struct {
 	links  map[string]*link
 	conns  map[*clientConn]*link // those not closed, retired ones with their last calls among them
 	closed bool
+
+	busy      error // returned instead of dialing any server until busyUntil
+	busyUntil time.Time
 }
 
 // link is what a Client knows of one server. Its fields are guarded by the
@@ -345,6 +348,9 @@ func (c *Client) take(ctx context.Context, to string, awaited bool) (*clientConn
 			return l.conn, nil
 		case l.dialing == nil && l.failed != nil && l.silent.IsZero() && time.Now().Before(l.until):
 			return nil, &unsent{l.failed}
+		case l.dialing == nil && time.Now().Before(c.busyUntil):
+			l.failed = c.busy
+			return nil, &unsent{c.busy}
 		case dialled:
 			return nil, &unsent{fmt.Errorf("the connection to server %q was closed immediately after it was established", to)}
 		}
@@ -413,6 +419,7 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 		l.failed = err
 		l.pause = clusterSize(c.cfg.Members).redialPause(l.pause)
 		l.until = time.Now().Add(l.pause)
+		c.shareBackoff(l)
 	default:
 		l.failed, l.pause, l.silent = nil, 0, time.Time{}
 		l.conn = &clientConn{grpc: conn, raw: raw}

@@ -62,6 +62,12 @@ const (
 	agentsPerHandshake = 8
 	callsPerAgent      = 16
 
+	// Above largeCluster agents, a server accepts connectRate RPC connections from client agents per
+	// second and CPU, after a burst of connectBurst per CPU. Each brings a sync and blocking queries.
+	largeCluster = 500
+	connectRate  = 50
+	connectBurst = 250
+
 	// callsBacklog replaces AcceptBacklog for RPC connections, of which thousands can arrive together.
 	callsBacklog = 4096
 

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/muster-sd/muster/agent/internal/tlsconn"
 	"github.com/muster-sd/muster/agent/listen"
 )
@@ -60,6 +62,7 @@ type Mux struct {
 
 	open      listen.Counter[source]    // connections in their hello or handed out
 	tracker   tlsconn.Tracker[Security] // connections handed out
+	connects  *rate.Limiter             // counts completed handshakes of client agents
 	perClient atomic.Int64              // the limit for each protocol and address
 }
 
@@ -93,6 +96,7 @@ func NewMux(cfg MuxConfig) *Mux {
 		raft:     newQueue(cfg.Listener.Addr(), AcceptBacklog),
 		calls:    newQueue(cfg.Listener.Addr(), callsBacklog),
 		signing:  newQueue(cfg.Listener.Addr(), callsBacklog),
+		connects: newConnectLimiter(),
 		greeting: make(map[net.Conn]netip.Addr),
 	}
 	m.calls.lazy, m.signing.lazy = true, true
@@ -186,10 +190,11 @@ func (m *Mux) accept(ctx context.Context, handshakes *sync.WaitGroup) error {
 // greet starts the handshake of one connection, if there is room for it.
 func (m *Mux) greet(conn net.Conn, handshakes *sync.WaitGroup) {
 	from := listen.ClientAddr(conn)
-	limit, server := clusterSize(m.cfg.Members).maxHandshakes(), m.cfg.IsServer != nil && m.cfg.IsServer(from)
+	limit, server := clusterSize(m.cfg.Members).maxHandshakes(), m.isServer(from)
+	tooFast := m.paced(from) && m.connects.Tokens() < 1 // refused before the cost of TLS
 	m.mu.Lock()
 	closed := m.closed
-	room := !closed && (server || len(m.greeting) < limit) && m.count(0, from, MaxHandshakesPerClient)
+	room := !closed && !tooFast && (server || len(m.greeting) < limit) && m.count(0, from, MaxHandshakesPerClient)
 	if room {
 		m.greeting[conn] = from
 	}
@@ -204,7 +209,7 @@ func (m *Mux) greet(conn net.Conn, handshakes *sync.WaitGroup) {
 		_, _ = conn.Write(m.refusal(StatusBusy))
 		_ = conn.Close()
 		m.cfg.Logger.Log(context.Background(), m.refusalLevel(), "refused a connection: too many handshakes", "from", conn.RemoteAddr(),
-			"limit", limit, "limit_per_client", MaxHandshakesPerClient)
+			"limit", limit, "limit_per_client", MaxHandshakesPerClient, "rate_limited", tooFast)
 	default:
 		handshakes.Go(func() { m.handshake(conn, from) })
 	}
@@ -265,6 +270,9 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	server := !remote && security.mayServe(conn)
 	if status == StatusAccepted && h.protocol == ProtocolRaft && !server {
 		status = StatusNoServer
+	}
+	if status == StatusAccepted && h.protocol == ProtocolCalls && m.paced(from) && !m.connects.Allow() {
+		status = StatusBusy
 	}
 	if status == StatusAccepted && !m.admit(h.protocol, from) {
 		status = StatusTooMany

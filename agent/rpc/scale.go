@@ -1,8 +1,13 @@
 package rpc
 
 import (
+	"errors"
 	"math/rand/v2"
+	"net/netip"
+	"runtime"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // clusterSize returns the number of agents, from which limits and timeouts are derived. Nil means zero.
@@ -31,4 +36,26 @@ func (s clusterSize) redialPause(previous time.Duration) time.Duration {
 	}
 	pause := min(max(3*previous, limit/4), limit)
 	return pause - rand.N(pause/2)
+}
+
+func (s clusterSize) large() bool { return s.agents() > largeCluster }
+
+func newConnectLimiter() *rate.Limiter {
+	cpus := runtime.GOMAXPROCS(0)
+	return rate.NewLimiter(rate.Limit(connectRate*cpus), connectBurst*cpus)
+}
+
+// paced reports whether the connection rate limit applies to an address.
+func (m *Mux) paced(from netip.Addr) bool {
+	return clusterSize(m.cfg.Members).large() && !m.isServer(from)
+}
+
+func (m *Mux) isServer(from netip.Addr) bool { return m.cfg.IsServer != nil && m.cfg.IsServer(from) }
+
+// shareBackoff applies the pause after a busy response to all servers, because in a large cluster they
+// are busy together. One time in eight it does not, in case only that server is. c.mu must be held.
+func (c *Client) shareBackoff(l *link) {
+	if clusterSize(c.cfg.Members).large() && errors.Is(l.failed, &Refusal{Status: StatusBusy}) && rand.N(8) > 0 {
+		c.busy, c.busyUntil = l.failed, l.until
+	}
 }

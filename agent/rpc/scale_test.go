@@ -74,3 +74,34 @@ func TestLimitsGrowWithClusterSize(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeClusterPacesConnections(t *testing.T) {
+	members := func() int { return 10_000 }
+	n := start(t, echoing, func(m *MuxConfig, _ *ServerConfig) { m.Members = members })
+	n.mux.connects.SetBurst(1)
+	n.mux.connects.SetLimit(1e-9)
+	for _, refused := range []bool{false, true} {
+		if _, err := client(t, n, nil).Apply(t.Context(), "a", &ApplyRequest{}); Unsent(err) != refused {
+			t.Errorf("got %v, want refused = %t", err, refused)
+		}
+	}
+}
+
+func TestBusyServerPausesAllDials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dials := 0
+		calls := client(t, nil, func(cfg *ClientConfig) {
+			cfg.Members = func() int { return 10_000 }
+			cfg.Resolve = func(string) (string, error) { dials++; return "", &Refusal{Status: StatusBusy} }
+		})
+		const servers = "abcdefghijklmnopqrstuvwxyz"
+		for _, id := range servers {
+			if _, err := calls.Apply(t.Context(), string(id), &ApplyRequest{}); !Unsent(err) {
+				t.Error(err)
+			}
+		}
+		if dials == len(servers) {
+			t.Error("every server was dialed")
+		}
+	})
+}

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -54,6 +53,9 @@ type client struct {
 	store    *forward.Store
 	registry *local.Registry
 
+	// offline is locked while the keepalive RPC is down, and holds back new reads. Their retries would
+	// send nothing, but those of thousands of agents would use up the CPU time of the one host.
+	offline   sync.RWMutex
 	connected atomic.Bool
 	// seen is the round in the last result of each watch that had all instances.
 	seen [watches]atomic.Int64
@@ -69,21 +71,6 @@ func nodeOf(number int) catalog.Node {
 	}
 }
 
-// slowRetries delays queries that fail locally while no server is reachable. Their retries send
-// nothing, but those of thousands of agents would use up the CPU time of the one host.
-type slowRetries struct {
-	*rpc.Client
-	servers *serverList
-}
-
-func (c slowRetries) Query(ctx context.Context, to string, r *rpc.QueryRequest, each func(rpc.Reply) error) error {
-	err := c.Client.Query(ctx, to, r, each)
-	if rpc.Unsent(err) && !slices.ContainsFunc(c.servers.Servers(), func(s gossip.Member) bool { return c.Reachable(s.ID) }) {
-		time.Sleep(900 * time.Millisecond)
-	}
-	return err
-}
-
 func newClient(number int, servers *serverList) (*client, error) {
 	c := &client{number: number, node: nodeOf(number)}
 	members := func() int { return *agents }
@@ -91,7 +78,7 @@ func newClient(number int, servers *serverList) (*client, error) {
 	c.calls = rpc.NewClient(rpc.ClientConfig{ID: c.node.ID, Members: members, Resolve: servers.resolve, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		return dialer.DialContext(ctx, "tcp", address)
 	}})
-	c.store = forward.New(forward.Config{ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: slowRetries{c.calls, servers}, Hold: 7 * time.Second, Now: time.Now})
+	c.store = forward.New(forward.Config{ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: c.calls, Hold: 7 * time.Second, Now: time.Now})
 	var err error
 	c.registry, err = local.New(local.Config{Node: c.node, Members: members, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -105,6 +92,7 @@ func newClient(number int, servers *serverList) (*client, error) {
 
 func (c *client) run(ctx context.Context) {
 	defer c.calls.Close()
+	c.offline.Lock()
 	var group sync.WaitGroup
 	group.Go(func() { _ = c.registry.Run(ctx, c) })
 	for i := range watches {
@@ -115,9 +103,12 @@ func (c *client) run(ctx context.Context) {
 		_ = c.calls.Query(ctx, id, &rpc.QueryRequest{Query: []byte{peer.Keepalive}}, func(rpc.Reply) error {
 			c.connected.Store(true)
 			c.store.Servers.Served(id)
+			c.offline.Unlock()
 			return nil
 		})
-		c.connected.Store(false)
+		if c.connected.Swap(false) {
+			c.offline.Lock()
+		}
 		c.store.Servers.Failed(id)
 	}
 	group.Wait()
@@ -127,7 +118,7 @@ func (c *client) run(ctx context.Context) {
 func (c *client) watch(ctx context.Context, i int) {
 	o := mvcc.ReadOptions{Mode: mvcc.Stale}
 	for ctx.Err() == nil {
-		entries, meta, err := read[[]health.Entry](ctx, c, o, &health.ServiceQuery{Service: serviceOf(c.number - (1+i)*instances)})
+		entries, meta, err := read[[]health.Entry](ctx, c, o, &health.ServiceQuery{Service: serviceOf(c.number - *agents/50 - i*instances)})
 		if err != nil {
 			o.Index, o.Wait = 0, 0
 			time.Sleep(500 * time.Millisecond)
@@ -154,7 +145,10 @@ func roundOf(entries []health.Entry) int64 {
 }
 
 func read[T any](ctx context.Context, c *client, o mvcc.ReadOptions, q any) (T, mvcc.Meta, error) {
-	value, meta, err := c.store.Read(ctx, o, q)
+	c.offline.RLock()
+	store := c.store
+	c.offline.RUnlock()
+	value, meta, err := store.Read(ctx, o, q)
 	typed, _ := value.(T)
 	return typed, meta, err
 }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	startRate = 400 // agents per second
+	startRate = 250 // agents per second
 	// changeInterval is the mean time between two changes of an agent's check.
 	changeInterval = 10 * time.Minute
 )
