@@ -61,6 +61,8 @@ const (
 	// MaxChecksPerCall is how many checks one registration in the catalog carries,
 	// which bounds the size of its log entry.
 	MaxChecksPerCall = 64
+	// pushRetry is the minimum pause before a failed write is repeated in a large cluster.
+	pushRetry = 5 * time.Second
 	// scaleFrom is the size of a cluster up to which full syncs are not spread
 	// further apart.
 	scaleFrom = 128

@@ -125,6 +125,7 @@ func (s *syncer) loop(ctx context.Context) {
 	retrying := false // full is due soon because something failed
 	starting := StartRetryInterval
 	lately := time.Time{} // when the last comparison began
+	var repush <-chan time.Time
 	for {
 		due := false
 		select {
@@ -140,6 +141,9 @@ func (s *syncer) loop(ctx context.Context) {
 			s.forget() // a comparison may just have been that with the old catalog
 			compared, retrying, starting = false, false, StartRetryInterval
 			full.in(s.spreadMove())
+			continue
+		case <-repush:
+			nudge(s.table.due)
 			continue
 		case <-full.C:
 			due = true
@@ -160,6 +164,10 @@ func (s *syncer) loop(ctx context.Context) {
 		}
 		if err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Error(logSyncFailed, "error", err)
+			if compared && !s.elsewhere() && s.members() > scaleFrom {
+				// The next full sync can be minutes away, which is too long for a status change.
+				repush = time.After(pushRetry + rand.N(pushRetry))
+			}
 			if !retrying {
 				retrying = true
 				pause := RetryInterval
