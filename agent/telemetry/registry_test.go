@@ -251,6 +251,7 @@ func TestEntriesAreMeasuredByKind(t *testing.T) {
 	for _, cmd := range []any{
 		&kv.Set{}, &kv.Write{}, &kv.Expire{}, &kv.Reap{}, &health.Transaction{}, &health.Register{}, &catalog.Deregister{}, &session.Expire{}, &prepared.Create{},
 		&catalog.SetCoordinates{}, &state.SetAutopilot{}, &acl.SetToken{}, &acl.SetPolicy{}, &acl.SetRole{}, &acl.SetAuthMethod{}, &acl.SetBindingRule{}, &state.Begin{},
+		&health.SetTrafficPolicy{},
 	} {
 		r.Applied(cmd, time.Now())
 	}

@@ -16,9 +16,10 @@ import (
 
 func trafficCommand() *cli.Command {
 	return &cli.Command{
-		Name:    "traffic",
-		Summary: "Set weights, drain instances and configure fail-open",
-		Details: "A traffic policy overrides the weights of a service's instances without changing their\nregistrations.",
+		Name:     "traffic",
+		Summary:  "Set weights, drain instances and configure fail-open",
+		Details:  "A traffic policy overrides the weights of a service's instances without changing their\nregistrations.",
+		Examples: []cli.Example{{Description: "Drain the instances on a node", Line: "muster traffic set -node=app-1 -weight=0 web"}},
 		Children: []*cli.Command{
 			{
 				Name:      "delete",

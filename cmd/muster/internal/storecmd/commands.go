@@ -14,12 +14,14 @@ func Commands() []*cli.Command {
 			Name:     "etcd",
 			Summary:  "Inspect the etcd store, or import into it",
 			Details:  "These commands use the HTTP API of any agent. To write keys, use an etcd client.",
+			Examples: []cli.Example{{Description: "List the keys with a prefix", Line: "muster etcd ls /service/"}},
 			Children: []*cli.Command{etcdGetCommand(), importer.EtcdCommand(), etcdLeasesCommand(), etcdListCommand(), etcdStatusCommand()},
 		},
 		{
 			Name:     "zookeeper",
 			Summary:  "Inspect the ZooKeeper store, or import into it",
 			Details:  "These commands use the HTTP API of any agent. To write znodes, use a ZooKeeper client.",
+			Examples: []cli.Example{{Description: "List the top-level znodes", Line: "muster zookeeper ls /"}},
 			Children: []*cli.Command{zooKeeperGetCommand(), importer.ZooKeeperCommand(), zooKeeperListCommand(), zooKeeperSessionsCommand(), zooKeeperStatusCommand()},
 		},
 	}
