@@ -174,7 +174,10 @@ func (p *pass) writeToConsul(ctx context.Context) error {
 		failed = append(failed, line{conflict, kindNode, change.name, err.Error()})
 		return nil
 	})
-	return errors.Join(err, refuseFor("cannot write to Consul's catalog", failed))
+	if err == nil && len(failed) > 0 { // not a refusal, so -follow retries
+		err = errors.New("the copy to Muster is complete, but Consul rejected these nodes:" + listed(failed))
+	}
+	return err
 }
 
 func (c *client) changeNode(ctx context.Context, change *nodeChange) error {

@@ -42,7 +42,8 @@ type cluster struct {
 	datacenter    string
 	acls          bool
 	defaultPolicy string // empty if the agent does not send the header
-	// old is set if a server precedes Consul 1.21, and so may filter lists without reporting it.
+	// old is set if a server precedes Consul 1.21. It may filter lists without reporting it, and
+	// lack fields.
 	old bool
 }
 
@@ -159,6 +160,24 @@ func (p *pass) checkSettings(ctx context.Context) error {
 		return refuse("Consul and Muster have a gossip key in common" + advice)
 	}
 	return nil
+}
+
+// checkReplication finds out whether Muster's datacenter is a secondary, and refuses the settings
+// with which Consul's tokens would not work there.
+func (p *pass) checkReplication(ctx context.Context) error {
+	if !p.source.acls {
+		return nil
+	}
+	var self agentSelf
+	if _, err := p.muster.get(ctx, "agent/self", &self); err != nil {
+		return err
+	}
+	p.secondary = self.isSecondary()
+	stores, err := p.muster.storesACLs(ctx)
+	if err == nil && stores != p.source.storesACLs {
+		return refuse("only one side can store local tokens; the settings primary_datacenter and acl.enable_token_replication must be equal in Consul and Muster")
+	}
+	return err
 }
 
 func (c *client) gossipKeys(ctx context.Context) (keys []string, err error) {

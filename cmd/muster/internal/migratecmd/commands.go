@@ -21,11 +21,14 @@ func Commands() []*cli.Command {
 		Name: "migrate", Summary: "Move a running Consul installation to Muster",
 		Children: []*cli.Command{{
 			Name: "consul", Summary: "Copy keys, ACLs, prepared queries and the catalog from Consul",
-			Details: "Reads both sides and applies the differences, keeping IDs and token secrets. From the first pass until -finish, " +
-				"Muster rejects writes to the keys, ACL objects and prepared queries that Consul owns. " +
-				"The command keeps no local state, so it can be stopped and run again at any time.\n\n" +
-				"The -from flags apply to Consul. The other connection flags and the environment apply to Muster. Both tokens must be management tokens.\n\n" +
-				"The exit code is 0 on success, 1 after an error or refusal, and 2 if -verify finds differences.",
+			Details: `Reads both sides and applies the differences, keeping IDs and token secrets. From the first
+pass until -finish, Muster rejects writes to the keys, ACL objects and prepared queries that
+Consul owns. The command keeps no local state, so it can be stopped and run again at any time.
+
+The -from flags apply to Consul. The other connection flags and the environment apply to
+Muster. Both tokens must be management tokens.
+
+The exit code is 0 on success, 1 after an error or refusal, and 2 if -verify finds differences.`,
 			Examples: []cli.Example{
 				{Description: "Show what would be copied", Line: "muster migrate consul -from=10.0.0.1:8500 -from-token-file=consul.token -dry-run"},
 				{Description: "Keep both catalogs complete while hosts move", Line: "muster migrate consul -from=10.0.0.1:8500 -follow -write-back"},

@@ -111,7 +111,7 @@ func (f *follower) print(p *pass, always bool) {
 // hosts arrive and conflicts are resolved, except for the keys, which the guard protects.
 func (f *follower) startWatches(ctx context.Context, watches *sync.WaitGroup, source *side) {
 	for route := range watched {
-		if strings.HasPrefix(route, "acl/") && !source.acls {
+		if strings.HasPrefix(route, "acl/") && !source.storesACLs {
 			continue
 		}
 		index := source.indexes[route]

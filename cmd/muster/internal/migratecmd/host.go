@@ -104,6 +104,15 @@ func (h *host) mirror(origin string) (copied *host, mesh []string) {
 	return copied, mesh
 }
 
+// dropNewerFields removes informational fields that older versions of Consul reject.
+func (all hosts) dropNewerFields() {
+	for _, h := range all {
+		for _, c := range h.checks {
+			c.Interval, c.Timeout = "", ""
+		}
+	}
+}
+
 // nodeChange holds the writes to one node. The registrations go first.
 type nodeChange struct {
 	name       string

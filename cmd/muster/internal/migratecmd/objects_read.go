@@ -74,7 +74,13 @@ func (g *consulGrants) grants() acl.Grants {
 // readObjects reads Consul's ACL objects and prepared queries. Each kind is read before the kinds
 // that it refers to, so a reference to a missing object means that the object was deleted.
 func (s *side) readObjects(ctx context.Context) error {
+	var err error
 	if s.acls {
+		if s.storesACLs, err = s.client.storesACLs(ctx); err != nil {
+			return err
+		}
+	}
+	if s.storesACLs {
 		for _, read := range []func(context.Context) error{s.readTokens, s.readRules, s.readMethods, s.readRoles, s.readPolicies} {
 			if err := read(ctx); err != nil {
 				return err
@@ -93,6 +99,16 @@ func (s *side) readObjects(ctx context.Context) error {
 		s.Queries = append(s.Queries, &q.Query)
 	}
 	return nil
+}
+
+// storesACLs returns false for a secondary datacenter without token replication. It has no ACL
+// objects of its own, and lists the tokens of the primary.
+func (c *client) storesACLs(ctx context.Context) (bool, error) {
+	_, err := c.get(ctx, routeMethods, nil)
+	if statusOf(err) != 0 && strings.Contains(err.Error(), "Token replication is required") {
+		return false, nil
+	}
+	return true, err
 }
 
 func (s *side) readTokens(ctx context.Context) error {

@@ -61,10 +61,11 @@ type side struct {
 	client *client
 	cluster
 	migration.Contents
-	keys    []entry
-	hosts   hosts
-	skipped []line
-	indexes map[string]uint64 // by route
+	keys       []entry
+	hosts      hosts
+	skipped    []line
+	storesACLs bool
+	indexes    map[string]uint64 // by route
 }
 
 // list reads a route and records its index.
@@ -209,11 +210,10 @@ func (p *pass) readTarget(ctx context.Context) error {
 		}
 	}
 	if p.has(partObjects) {
-		var self agentSelf
-		if _, err := p.muster.get(ctx, "agent/self", &self); err != nil {
+		if err := p.checkReplication(ctx); err != nil {
 			return err
 		}
-		p.secondary, route = self.isSecondary(), withParameter(route, "objects")
+		route = withParameter(route, "objects")
 	}
 	if p.has(partCatalog) {
 		route = withParameter(route, "catalog")
@@ -243,6 +243,9 @@ func (p *pass) compare(ctx context.Context) error {
 	}
 	p.compareCatalog(&p.source, &p.target)
 	if p.writeBack {
+		if p.source.old {
+			p.target.hosts.dropNewerFields()
+		}
 		p.compareCatalog(&p.target, &p.source)
 	}
 	p.compareKeys()

@@ -63,14 +63,18 @@ func refuseFor(what string, lines []line) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	text := what + ":"
+	return refusal(what + ":" + listed(lines))
+}
+
+// listed formats the objects of lines for an error message.
+func listed(lines []line) (text string) {
 	for _, l := range lines[:min(len(lines), maxNamed)] {
 		text += "\n  " + l.subject()
 	}
 	if len(lines) > maxNamed {
 		text += fmt.Sprintf("\n  and %d more", len(lines)-maxNamed)
 	}
-	return refusal(text)
+	return text
 }
 
 // edit adds one write to a batch.

@@ -181,6 +181,7 @@ func TestBadSourceChangesNothing(t *testing.T) {
 		{with("kv/?recurse", recording{Status: 200, Body: []byte(`[{"Value":"` + management + `"}]`)}), "unexpected JSON value"},
 		{with("health/service/db", recording{Status: 500, Body: []byte("No cluster leader")}), "No cluster leader"},
 		{with("catalog/nodes", recording{Status: 200, Body: []byte("[]")}), "is empty"},
+		{with(routeMethods, recording{Status: 500, Body: []byte("Token replication is required for auth methods to function")}), "enable_token_replication"},
 		{replay(t, nil), "-from does not point to a Consul agent"},
 		{"unix:///nowhere", "cannot reach Consul"},
 	} {
