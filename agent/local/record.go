@@ -88,6 +88,7 @@ type checkJSON struct {
 }
 
 // definitionJSON is how a check is run. Durations are in nanoseconds.
+// Newer fields are omitted if empty, because an older Consul drops a check with an unknown field.
 type definitionJSON struct {
 	CheckID                        string
 	Name                           string
@@ -98,26 +99,26 @@ type definitionJSON struct {
 	Header                         map[string][]string
 	Method                         string
 	Body                           string
-	DisableRedirects               bool
+	DisableRedirects               bool `json:",omitempty"`
 	TCP                            string
-	TCPUseTLS                      bool
-	UDP                            string
+	TCPUseTLS                      bool   `json:",omitempty"`
+	UDP                            string `json:",omitempty"`
 	GRPC                           string
 	GRPCUseTLS                     bool
-	H2PING                         string
-	H2PingUseTLS                   bool
+	H2PING                         string `json:",omitempty"`
+	H2PingUseTLS                   bool   `json:",omitempty"`
 	DockerContainerID              string
 	Shell                          string
-	OSService                      string
+	OSService                      string `json:",omitempty"`
 	AliasNode                      string
 	AliasService                   string
-	TLSServerName                  string
+	TLSServerName                  string `json:",omitempty"`
 	TLSSkipVerify                  bool
 	Interval                       span
 	Timeout                        span
 	TTL                            span
 	SuccessBeforePassing           int
-	FailuresBeforeWarning          int
+	FailuresBeforeWarning          int `json:",omitempty"`
 	FailuresBeforeCritical         int
 	DeregisterCriticalServiceAfter span
 	OutputMaxSize                  int
