@@ -40,7 +40,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd bench-zookeeper zookeeper soak torture faults chaos upgrade failover e2e compat integrations limits docs screenshot docker dist
+.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd bench-zookeeper zookeeper soak torture faults chaos upgrade migration failover e2e compat integrations limits docs screenshot docker dist
 
 all: build lint test
 
@@ -116,6 +116,10 @@ upgrade:
 ## failover: measure recovery from the loss of a server or client agent
 failover:
 	go test -count=1 -run '^TestFailover' -timeout $(LIMIT_FAILOVER) -v $(E2E) -failover=$(FAILOVERS)
+
+## migration: move a cluster host by host, from a second Muster cluster or the Consul binary CONSUL
+migration:
+	go test -count=1 -run '^TestMigration$$' -timeout 10m -v $(E2E) -migration -consul=$(CONSUL)
 
 ## soak: send every kind of request for SOAKTIME, then check for heap and goroutine leaks
 soak:
