@@ -155,7 +155,7 @@ Agents then register their local services again. The Raft configuration is uncha
 be able to roll back, save a snapshot first. Use - to read from standard input.
 
 The servers verify the whole file first and reject corrupt files and Consul snapshots.
-To migrate keys from Consul, use "kv export" and "kv import".
+To move data from Consul, use "muster migrate consul".
 
 A restore also replaces the etcd and ZooKeeper stores and ends all ZooKeeper sessions.
 Files that "etcdctl snapshot save" fetched from Muster are accepted.`,
