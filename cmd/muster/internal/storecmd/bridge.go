@@ -17,6 +17,7 @@ func bridgeCommand() *cli.Command {
 		Summary: "Publish services from the ZooKeeper and etcd stores in the catalog",
 		Details: `A bridge registers the services that clients write below a znode or an etcd prefix, so
 that DNS and the HTTP API find them. Its instances are on the node bridge-NAME.`,
+		Examples: []cli.Example{{Description: "List the bridges", Line: "muster bridge list"}},
 		Children: []*cli.Command{{
 			Name: "delete", Summary: "Delete a bridge and deregister its instances", Arguments: "NAME", MinArgs: 1, MaxArgs: 1,
 			Details:  "The znodes and etcd keys are not changed. Requires operator:write.",
