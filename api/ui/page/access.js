@@ -1,6 +1,6 @@
 // The ACLs view: login, permission checks, and the lists of tokens, policies and roles.
 
-import { read, send, token } from './agent.js';
+import { read, remote, send, token } from './agent.js';
 import { Form, Grant, kinds } from './grants.js';
 import { html, useState } from './html.js';
 import { useRead } from './live.js';
@@ -33,7 +33,7 @@ export function Access({ name, query }) {
   const one = name.includes('/');
   const detail = one ? html`<${Grant} key=${name} path=${name} editing=${query.has('edit')} />`
     : query.has('new') && kinds[name] ? html`<header class="head"><a class="back" href=${link('access', name)}>All ${name}</a><h1>New ${kinds[name]}</h1></header><${Form} key=${name} kind=${name} />`
-      : html`<${Me} me=${me} /><${Explain} />`;
+      : html`<${Me} me=${me} />${!remote && html`<${Explain} />`}`;
   return html`<${Split} open=${!name || one || query.has('new')} list=${list}>${detail}<//>`;
 }
 

@@ -1,6 +1,6 @@
 // Actions on instances and nodes. Each asks for confirmation first.
 
-import { change, name as escape } from './agent.js';
+import { change, name as escape, remote } from './agent.js';
 import { html } from './html.js';
 import { Problem, confirm, useWork } from './parts.js';
 import { useDenied } from './rights.js';
@@ -28,7 +28,7 @@ export function InstanceActions({ service, instance: i }) {
     if (!i.Local) text.push(`${i.Node} has no reachable agent. An agent that returns with this instance will register it again.`);
     if (!await confirm({ title: `Deregister ${i.ServiceID}?`, text, button: 'Deregister' })) return;
     run(() => (i.Local ? change('PUT', `/v1/agent/service/deregister/${escape(i.ServiceID)}`)
-      : change('PUT', '/v1/catalog/deregister', { Node: i.Node, ServiceID: i.ServiceID })));
+      : change('PUT', '/v1/catalog/deregister', { Datacenter: remote, Node: i.Node, ServiceID: i.ServiceID })));
   };
   return html`<div class="buttons">
       ${i.Local && html`<button type="button" disabled=${busy} onClick=${maintain}>${out ? 'Disable maintenance' : 'Enable maintenance'}</button>`}
@@ -41,7 +41,7 @@ export function NodeActions({ node, own, checks }) {
   const [run, busy, error] = useWork();
   const out = checks.some((c) => c.CheckID === '_node_maintenance');
   const liveness = checks.find((c) => c.CheckID === 'serfHealth');
-  const gone = liveness?.Status !== 'passing';
+  const gone = !liveness || (liveness.Status !== 'passing' && !remote); // force-leave acts only on the agent's datacenter
   const fixed = useDenied(node === own && 'node', node);
   const kept = useDenied(gone && (liveness ? 'operator' : 'node'), liveness ? '' : node);
   const maintain = async () => {
@@ -53,7 +53,7 @@ export function NodeActions({ node, own, checks }) {
   const deregister = async () => {
     const text = ['The node is removed from the catalog with all its instances and checks.', liveness ? 'If its agent returns, it will register them again.' : 'The client that registered it may register it again.'];
     if (!await confirm({ title: `Deregister ${node}?`, text, button: 'Deregister' })) return;
-    run(() => (liveness ? change('PUT', `/v1/agent/force-leave/${escape(node)}`) : change('PUT', '/v1/catalog/deregister', { Node: node })));
+    run(() => (liveness ? change('PUT', `/v1/agent/force-leave/${escape(node)}`) : change('PUT', '/v1/catalog/deregister', { Datacenter: remote, Node: node })));
   };
   return html`<div class="buttons">
       ${node === own && !fixed && html`<button type="button" disabled=${busy} onClick=${maintain}>${out ? 'Disable maintenance' : 'Enable maintenance'}</button>`}

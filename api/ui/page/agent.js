@@ -30,6 +30,12 @@ export const tellLost = () => tell({ lost: connection.lost || Date.now() });
 // name escapes a name for a path, whatever it contains.
 export const name = encodeURIComponent;
 
+// remote is the selected datacenter, or '' for the agent's own.
+export const remote = new URLSearchParams(window.location.search).get('dc') || '';
+
+// routed adds the selected datacenter to a path, unless the endpoint describes the agent.
+const routed = (path) => (remote && !/^\/v1\/(agent\/|catalog\/datacenters)/.test(path) ? `${path}${path.includes('?') ? '&' : '?'}dc=${name(remote)}` : path);
+
 // send makes a request and returns the response, or throws a Failure.
 export async function send(method, path, { body, signal, headers: more } = {}) {
   const own = token.get() && { 'X-Consul-Token': token.get() };
@@ -40,7 +46,7 @@ export async function send(method, path, { body, signal, headers: more } = {}) {
   }
   let response;
   try {
-    response = await fetch(path, { method, headers, body, signal, cache: 'no-store' });
+    response = await fetch(routed(path), { method, headers, body, signal, cache: 'no-store' });
   } catch (error) {
     if (signal?.aborted) throw error;
     tellLost();

@@ -1,8 +1,9 @@
 // The application shell: navigation, connection status and login notice.
 
-import { connection, read, tell, token } from './agent.js';
+import { connection, read, remote, tell, token } from './agent.js';
 import { html, render, useEffect, useState } from './html.js';
 import { useHeard, useLive, usePolled } from './live.js';
+import { Datacenters } from './datacenters.js';
 import { Question, keys } from './parts.js';
 import { link, useRoute } from './route.js';
 import { Access } from './access.js';
@@ -17,10 +18,10 @@ import { span, useNow } from './words.js';
 const views = { services: ['Services', Services], nodes: ['Nodes', Nodes], keys: ['Keys', Stores], sessions: ['Sessions', Sessions], servers: ['Servers', Servers], access: ['ACLs', Access] };
 
 // State shows the connection status.
-function State() {
+function State({ unavailable }) {
   const { lost, leader } = useHeard(connection);
   const now = useNow(1000);
-  const text = lost ? 'Connection lost' : !leader ? 'No leader: writes are unavailable' : '';
+  const text = lost ? 'Connection lost' : unavailable ? `${remote} is unavailable` : !leader ? 'No leader: writes are unavailable' : '';
   return html`<span class="state ${text ? 'lost' : ''}" role="status">${text || 'Live'}${lost && html`<span aria-hidden="true"> ${span(now - lost)} ago</span>`}</span>`;
 }
 
@@ -36,25 +37,26 @@ function App() {
   const summary = useLive((view === 'services' || view === 'nodes') && '/v1/health/summary');
   const [self, know] = useState({});
   useEffect(() => {
-    read('/v1/agent/self').then(({ value }) => know(value.Config), () => {}); // requires agent:read
+    if (!remote) read('/v1/agent/self').then(({ value }) => know(value.Config), () => {}); // requires agent:read
   }, []);
   useEffect(() => {
     document.addEventListener('keydown', keys);
     return () => document.removeEventListener('keydown', keys);
   }, []);
-  const { value: leader } = usePolled('/v1/status/leader', 5000);
+  const { value: leader, error } = usePolled('/v1/status/leader', 5000);
   useEffect(() => {
     if (leader !== undefined) tell({ leader: Boolean(leader) });
   }, [leader]);
   const [title, View] = views[view] || views.services;
   useEffect(() => {
-    document.title = `${name || title} – Muster`;
+    document.title = `${name || title}${remote && ` – ${remote}`} – Muster`;
   }, [name, title]);
   return html`<header class="top">
-      <a class="brand" href="#/services">Muster${self.Datacenter && html`<span class="quiet"> ${self.Datacenter}</span>`}</a>
+      <a class="brand" href="#/services">Muster</a>
+      <${Datacenters} view=${view} />
       <nav aria-label="Views">${Object.entries(views).map(([id, [text]]) => html`<a key=${id} href=${link(id)} aria-current=${id === view ? 'page' : null}>${text}</a>`)}</nav>
       <${Past} />
-      <${State} />
+      <${State} unavailable=${remote && error} />
     </header>
     ${view !== 'access' && html`<${LoginNotice} />`}
     <main><${View} key=${view} name=${name} query=${query} summary=${summary} own=${self.NodeName} leader=${leader} /></main>

@@ -1,5 +1,6 @@
 // The servers view: leader, replication lag and failure tolerance.
 
+import { remote } from './agent.js';
 import { html } from './html.js';
 import { usePolled } from './live.js';
 import { Facts, Problem, Status, byName } from './parts.js';
@@ -21,7 +22,7 @@ const memberStatus = { 1: 'alive', 2: 'leaving', 3: 'left', 4: 'failed' };
 // WithoutLeader lists the servers from gossip, because the Autopilot state requires a leader.
 function WithoutLeader() {
   const members = usePolled('/v1/agent/members').value || [];
-  const servers = members.filter((m) => m.Tags.role === 'consul').sort((a, b) => byName(a.Name, b.Name));
+  const servers = members.filter((m) => !remote && m.Tags.role === 'consul').sort((a, b) => byName(a.Name, b.Name));
   return html`<div class="page"><header class="head"><h1>No cluster leader</h1><p>Writes are unavailable until a quorum of servers is restored.</p></header>
     <ul class="instances">${servers.map((m) => html`<li key=${m.Name} class="lock"><${Status} is=${m.Status === 1 ? 'passing' : 'critical'} quiet /> <b>${m.Name}</b>
       <span class="quiet"> ${memberStatus[m.Status]}, <code>${m.Addr}</code></span></li>`)}</ul></div>`;
@@ -31,8 +32,6 @@ export const Servers = ({ leader }) => (leader ? html`<${WithLeader} />` : leade
 
 function WithLeader() {
   const { value: state, error } = usePolled('/v1/operator/autopilot/state');
-  const host = usePolled('/v1/agent/host').value;
-  const { value: past } = usePolled('/v1/agent/metrics/history');
   const servers = Object.values(state?.Servers || {}).sort((a, b) => (b.Status === 'leader') - (a.Status === 'leader') || a.Name.localeCompare(b.Name));
   const newest = Math.max(...servers.map((s) => s.LastIndex));
   return html`<div class="page">
@@ -48,13 +47,19 @@ function WithLeader() {
         <td>${s.Status === 'leader' ? '' : `${round(s.LastContact)} ago`}</td>
         <td>${!s.StableSince.startsWith('0001') && html`<${Since} time=${s.StableSince} />`}</td>
         <td><code>${s.Address}</code></td></tr>`)}</tbody></table></div>`}
-    ${(host || past) && html`<h2>This agent</h2>`}
+    ${!remote && html`<${ThisAgent} />`}</div>`;
+}
+
+function ThisAgent() {
+  const host = usePolled('/v1/agent/host').value;
+  const { value: past } = usePolled('/v1/agent/metrics/history');
+  return html`${(host || past) && html`<h2>This agent</h2>`}
     ${host?.Disk && html`<${Facts} of=${[['Disk', `${bytes(host.Disk.free)} free of ${bytes(host.Disk.total)}`], ['Memory', `${bytes(host.Memory.available)} free of ${bytes(host.Memory.total)}`]]} />`}
     <div class="charts">
       <${Chart} name="Requests" of=${past} field="Requests" text=${(n) => `${n.toFixed(1)}/s`} />
       <${Chart} name="Median latency" of=${past} field="Latency" text=${(n) => `${Number(n.toPrecision(2))} ms`} />
       <${Chart} name="Memory" of=${past} field="Memory" text=${bytes} />
-    </div></div>`;
+    </div>`;
 }
 
 const width = 300;
