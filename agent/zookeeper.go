@@ -36,6 +36,19 @@ func (a *Agent) openZooKeeper() error {
 			return a.access.rights.Znodes(a.machine.View(), token)
 		}
 	}
+	if a.replica.Secondary != nil {
+		config.AuthorizeNow = func(secret string, cs *tls.ConnectionState) (zookeeper.Permissions, error) {
+			token, err := p.token(secret, cs)
+			if err != nil {
+				return nil, err
+			}
+			permissions, err := a.access.rights.ZnodesNow(a.machine.View(), token)
+			if mvcc.CodeOf(err) == mvcc.NotReady {
+				err = zookeeper.ErrUndecided
+			}
+			return permissions, err
+		}
+	}
 	server := zookeeper.New(config)
 	a.machine.ObserveZnodes(server)
 	p.metrics = server.Metrics

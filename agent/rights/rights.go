@@ -61,7 +61,6 @@ type caller struct {
 
 	fingerprint func() string // see [health.Changed]
 	secret      acl.Secret
-	remote      bool // resolved by the primary datacenter
 
 	// The lock of Rights guards these.
 	table   weak.Pointer[acl.Table] // last validated against; weak, so that idle callers pin no old tables

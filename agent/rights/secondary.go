@@ -15,8 +15,8 @@ type Primary interface {
 	// Resolve resolves such a token, and may block for a few seconds. It returns the same
 	// pointer while the permissions are unchanged.
 	Resolve(token string) (*acl.Asker, error)
-	// Current reports, without blocking, whether a result of Resolve still applies.
-	Current(token string, a *acl.Asker) bool
+	// Cached returns the last result of Resolve if it still applies, or nil. It never blocks.
+	Cached(token string) *acl.Asker
 	// CatchUp returns the newest view. If that lacks the token, it first waits briefly for
 	// replication.
 	CatchUp(token string) *state.View
@@ -42,7 +42,6 @@ func (r *Rights) callerInSecondary(v *state.View, token string) (*caller, error)
 	a, ok := r.callers.Get(key)
 	if !ok || a.Asker != found || a.revoked {
 		a = newCaller(found, token)
-		a.remote = true
 		r.callers.Put(key, a, found.Size())
 	}
 	return a, nil
@@ -52,9 +51,25 @@ func (r *Rights) callerInSecondary(v *state.View, token string) (*caller, error)
 func (r *Rights) current(a *caller, v *state.View, now int64) bool {
 	token := string(a.secret)
 	if r.Primary != nil && r.Primary.Resolves(v.ACL, token) {
-		return a.remote && r.Primary.Current(token, a.Asker)
+		return r.Primary.Cached(token) == a.Asker
 	}
 	return a.valid(v, now)
+}
+
+// ZnodesNow is like [Rights.Znodes], but returns an error with code [mvcc.NotReady] instead of
+// waiting for the primary datacenter.
+func (r *Rights) ZnodesNow(v *state.View, token string) (Znodes, error) {
+	if r.Primary != nil && r.Primary.Resolves(v.ACL, token) {
+		if a := r.Primary.Cached(token); a != nil {
+			return Znodes{a, token}, nil
+		}
+		return Znodes{}, &mvcc.Error{Code: mvcc.NotReady, Text: "the token is not cached"}
+	}
+	a, err := r.storedCaller(v, token)
+	if err != nil {
+		return Znodes{}, err
+	}
+	return Znodes{a.Asker, token}, nil
 }
 
 // resolved returns a filter that fills in the result of an [acl.ResolveQuery].

@@ -80,10 +80,33 @@ type access struct {
 	caller znode.Caller
 }
 
-func (c *conn) access() access {
+// ErrUndecided means that a token cannot be resolved without waiting.
+var ErrUndecided = errors.New("the ACL token must be resolved again")
+
+// access may block, so it must not be called with the hub's lock held.
+func (c *conn) access() access { return c.accessBy(c.server.config.Authorize) }
+
+// maySee authorizes an event without blocking. If that is impossible, it closes the connection,
+// so that the client does not miss the event unknowingly.
+func (c *conn) maySee(e znode.Event, matched watchKind) bool {
+	authorize := c.server.config.AuthorizeNow
+	if authorize == nil {
+		authorize = c.server.config.Authorize
+	}
+	a := c.accessBy(authorize)
+	if denial, ok := a.Permissions.(uniform); ok && errors.Is(denial.err, ErrUndecided) {
+		c.close(denial.err)
+	}
+	return a.maySee(e, matched)
+}
+
+// refreshToken keeps the token of an idle connection cached for its watches.
+func (c *conn) refreshToken() { c.accessBy(c.server.config.AuthorizeNow) }
+
+func (c *conn) accessBy(authorize func(string, *tls.ConnectionState) (Permissions, error)) access {
 	creds := c.credentials.Load()
 	a := access{Permissions: uniform{}, caller: znode.Caller{Identities: creds.identities}}
-	if authorize := c.server.config.Authorize; authorize != nil {
+	if authorize != nil {
 		var err error
 		if a.Permissions, err = authorize(creds.secret, creds.tls); err != nil {
 			a.Permissions = uniform{err}

@@ -153,6 +153,7 @@ func (c *conn) execute(ctx context.Context, r *jute.Request) error {
 	case jute.SetWatches, jute.SetWatches2:
 		c.setWatches(r)
 	case jute.Ping:
+		c.refreshToken()
 		c.reply(jute.Header{Xid: xidPing, Opcode: jute.Ping}, znode.OK)
 	case jute.Sync:
 		if err := c.sync(); err != nil {

@@ -35,13 +35,17 @@ type fixture struct {
 }
 
 // withServer runs a test with a fake clock.
-func withServer(t *testing.T, test func(*testing.T, *fixture)) {
+func withServer(t *testing.T, test func(*testing.T, *fixture), options ...func(*zookeeper.Config)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{t: t, sockets: make(chan net.Conn), tree: znode.NewTable()}
-		f.server = zookeeper.New(zookeeper.Config{
+		config := zookeeper.Config{
 			Store: f, Measure: func(string, time.Time, bool) {}, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
 			MaxRequestBytes: 1 << 20, MinSessionTimeout: time.Second, MaxSessionTimeout: sessionTimeout,
-		})
+		}
+		for _, option := range options {
+			option(&config)
+		}
+		f.server = zookeeper.New(config)
 		go f.server.Serve(t.Context(), []net.Listener{pipeListener(f.sockets)})
 		test(t, f)
 	})

@@ -34,9 +34,10 @@ type Store interface {
 type Config struct {
 	Store Store
 	// Authorize returns the current permissions of a token's secret or, if that is empty, of a
-	// connection with the given TLS state, which may be nil. It must not block. It is nil if
-	// ACLs are disabled.
+	// connection with the given TLS state, which may be nil. It is nil if ACLs are disabled.
 	Authorize func(secret string, state *tls.ConnectionState) (Permissions, error)
+	// AuthorizeNow must be set if Authorize can block. It returns [ErrUndecided] instead.
+	AuthorizeNow func(secret string, state *tls.ConnectionState) (Permissions, error)
 	// Denied logs why a request was denied, because the protocol carries only a code.
 	Denied func(client string, err error)
 	// Measure records a request that was answered.

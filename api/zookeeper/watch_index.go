@@ -125,7 +125,7 @@ func (x *watchIndex) triggerAt(path string, kinds watchKind, e znode.Event) {
 			continue
 		}
 		x.remove(c, path, matched&watchOneShot)
-		if c.access().maySee(e, matched) {
+		if c.maySee(e, matched) {
 			c.watcher.lastEvent = x.events
 			c.notify(e)
 		}

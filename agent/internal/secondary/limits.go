@@ -8,6 +8,9 @@ const (
 	catchUpTimeout = time.Second
 	// resolveTimeout limits the resolution of a token at the primary.
 	resolveTimeout = 3 * time.Second
+	// refreshGrace is how long after its TTL a cached token still serves callers that cannot wait
+	// for the refresh. It exceeds the usual interval of ZooKeeper pings.
+	refreshGrace = 30 * time.Second
 	// roundTimeout limits one round of replication. The first one transfers every object.
 	roundTimeout = 5 * time.Minute
 	// retryInterval is the delay after a failure. The replication token and the local objects

@@ -112,12 +112,19 @@ func (r *Resolver) find(token string) (*acl.Asker, error) {
 		"Permission denied: token with AccessorID '%s' lacks permission: %v", downAccessor, r.remoteError(pending.err))}
 }
 
-// Current reports whether a result of Resolve still applies, and refreshes it in the background.
-func (r *Resolver) Current(token string, a *acl.Asker) bool {
+// Cached returns the last result of Resolve if it still applies, or nil. It refreshes that result
+// in the background, so callers must call it regularly.
+func (r *Resolver) Cached(token string) *acl.Asker {
 	e, _ := r.refresh(token)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return e != nil && e.asker == a && !r.expired(a) && (!e.failed || r.extendsCache())
+	switch {
+	case e == nil || r.expired(e.asker):
+		return nil
+	case e.failed && r.extendsCache(), !e.failed && time.Since(e.asked) < r.TokenTTL+refreshGrace:
+		return e.asker
+	}
+	return nil
 }
 
 func (r *Resolver) extendsCache() bool { return r.DownPolicy != "allow" && r.DownPolicy != "deny" }

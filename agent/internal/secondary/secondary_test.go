@@ -257,3 +257,25 @@ func TestIndependentDatacenter(t *testing.T) {
 		p.use(id(0), "")
 	})
 }
+
+func TestZnodesNowNeverWaits(t *testing.T) {
+	inBothModes(t, func(p *pair, primary *server, tokens bool) {
+		resolve := func(want string) {
+			p.t.Helper()
+			began := time.Now()
+			_, err := p.local.rights.ZnodesNow(p.local.machine.View(), "app")
+			if p.expect(err, want); time.Since(began) > 0 {
+				p.t.Error("the call blocked")
+			}
+		}
+		p.start(tokens, "extend-cache")
+		p.use("app", "")
+		for range 6 {
+			time.Sleep(13 * time.Second)
+			resolve("")
+		}
+		primary.log(&acl.DeleteToken{Accessor: id(1)})
+		time.Sleep(time.Minute)
+		resolve(map[bool]string{true: notFound, false: "not cached"}[tokens])
+	})
+}
