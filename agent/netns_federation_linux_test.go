@@ -54,6 +54,7 @@ func TestNetnsThreeDatacenters(t *testing.T) {
 	s.awaitPool()
 
 	s.phase("key rotation")
+	s.retry(operator, "POST"+keyring, newKey)
 	s.retry(operator, "PUT"+keyring, newKey)
 	s.retry(third.servers[0], "DELETE"+keyring, oldKey)
 	s.awaitWrites(s.sites...)

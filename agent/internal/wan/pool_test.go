@@ -67,8 +67,11 @@ func start(t *testing.T, c *config.Config, cluster string) *server {
 func startOn(t *testing.T, c *config.Config, cluster string, network gossip.Filter) *server {
 	t.Helper()
 	p, err := Open(Config{Agent: c, LAN: openLAN(t, c, cluster), Logger: slog.New(slog.DiscardHandler), Reconnect: 200 * time.Millisecond, Filter: network})
-	if err != nil || p.Err() != nil {
-		t.Fatalf("cannot open the pool: %v, %+v", err, p)
+	if err == nil {
+		err = p.Err()
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -279,8 +282,8 @@ func TestDatacentersByDistance(t *testing.T) {
 	await(t, func() string { return fmt.Sprint(len(own.gossip.Coordinates()), own.Datacenters()) }, "3 [own near far]")
 }
 
+// This test is serial: a forked child briefly holds the sockets that other tests close and bind again.
 func TestRetryJoin(t *testing.T) {
-	t.Parallel()
 	first, second := configure(t, "a.dc1"), configure(t, "a.dc2")
 	address := func(c *config.Config) string { return fmt.Sprint("127.0.0.1:", c.Ports.SerfWAN) }
 
