@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: Autopilot reports an unhealthy server.
 
+      - alert: MusterACLReplicationFails
+        expr: muster_acl_replication_healthy == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot replicate ACLs from the primary datacenter."
+
       - alert: MusterNoServerMayFail
         expr: max by (job) (consul_autopilot_failure_tolerance) < 1 and on (job) max by (job) (consul_raft_peers) > 2
         for: 10m

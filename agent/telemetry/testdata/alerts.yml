@@ -45,6 +45,18 @@ tests:
           - exp_labels: {job: muster, severity: critical}
             exp_annotations: {summary: "The cluster will lose quorum if one more server fails."}
 
+  - name: ACL replication fails
+    interval: 1m
+    input_series:
+      - {series: 'muster_acl_replication_healthy{instance="a"}', values: '0x30'}
+      - {series: 'muster_acl_replication_healthy{instance="b"}', values: 'NaN+0x30'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: MusterACLReplicationFails
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations: {summary: "a cannot replicate ACLs from the primary datacenter."}
+
   - name: one agent in trouble
     interval: 1m
     input_series:

@@ -26,7 +26,7 @@ survives a restart if acl.enable_token_persistence is set. TYPE is one of:
     config_file_service_registration
                  services in configuration files; falls back to the default token
     recovery     access to this agent, even if no server is reachable
-    replication  reserved for replication from another datacenter`,
+    replication  ACL replication from the primary datacenter`,
 		Examples: []cli.Example{
 			{Description: "From a file", Line: "muster acl set-agent-token agent @agent.token"},
 			{Description: "From another command", Line: "muster acl token create -node-identity=web-1:dc1 -format=json | jq -r .SecretID |\n        muster acl set-agent-token agent -"},
