@@ -22,25 +22,26 @@ func (a *Archiver) RestoreDiscardingStores(ctx context.Context, dc string, r io.
 // admitStores rejects a restore that some server could not load, or that would erase a store
 // without the caller's consent.
 func (a *Archiver) admitStores(view *state.View, discard bool) error {
-	if view.UsesStores() && a.RequireVersion != nil {
-		if err := a.RequireVersion(state.StoresVersion); err != nil {
-			return &mvcc.Error{Code: mvcc.CodeOf(err), Text: "cannot restore a snapshot with etcd or ZooKeeper data: " + err.Error()}
-		}
-	}
-	if policies, _ := view.Health.TrafficPolicies(nil); len(policies) > 0 && a.RequireVersion != nil {
-		if err := a.RequireVersion(state.TrafficVersion); err != nil {
-			return &mvcc.Error{Code: mvcc.CodeOf(err), Text: "cannot restore a snapshot with traffic policies: " + err.Error()}
-		}
-	}
-	if view.Migration.InUse() && a.RequireVersion != nil {
-		if err := a.RequireVersion(state.MigrationVersion); err != nil {
-			return &mvcc.Error{Code: mvcc.CodeOf(err), Text: "cannot restore a snapshot of a cluster that was migrated from Consul: " + err.Error()}
-		}
+	if err := admitVersion(view, a.Replica.Machine.View(), a.RequireVersion); err != nil {
+		return err
 	}
 	if missing := view.MissingStores(a.Replica.Machine.View()); len(missing) > 0 && !discard {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(
 			"the restore would erase all %s data, because the snapshot has none; to restore it anyway, use -discard-stores (?discard-stores in the HTTP API)",
 			strings.Join(missing, " and "))}
+	}
+	return nil
+}
+
+// admitVersion rejects a snapshot that some server could not load. The current state can prove
+// the version of a server that is down, which gossip may not know.
+func admitVersion(view, current *state.View, require func(version int) error) error {
+	needed, cause := view.MinProtocol()
+	if proven, _ := current.MinProtocol(); needed <= proven || require == nil {
+		return nil
+	}
+	if err := require(needed); err != nil {
+		return &mvcc.Error{Code: mvcc.CodeOf(err), Text: fmt.Sprintf("cannot restore a snapshot with %s data: %v", cause, err)}
 	}
 	return nil
 }

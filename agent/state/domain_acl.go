@@ -20,12 +20,12 @@ func (tx *Txn) ACL() *acl.Txn { return tx.open(aclTable).(*acl.Txn) }
 var aclDomain = domain{
 	table: aclTable,
 	rows: []rowDecl{
-		row[acl.Policy]{kind: 80, name: "ACLPolicy"},
-		row[acl.Role]{kind: 81, name: "ACLRole"},
-		row[acl.Token]{kind: 82, name: "ACLToken"},
-		row[acl.Mark]{kind: 83, name: "ACLMark", group: "Index"},
-		row[acl.AuthMethod]{kind: 84, name: "ACLAuthMethod"},
-		row[acl.BindingRule]{kind: 85, name: "ACLBindingRule"},
+		row[acl.Policy]{kind: 80, since: 3, name: "ACLPolicy"},
+		row[acl.Role]{kind: 81, since: 3, name: "ACLRole"},
+		row[acl.Token]{kind: 82, since: 3, name: "ACLToken"},
+		row[acl.Mark]{kind: 83, since: 3, name: "ACLMark", group: "Index"},
+		row[acl.AuthMethod]{kind: 84, since: 3, fieldsSince: (*acl.AuthMethod).MinProtocol, name: "ACLAuthMethod"},
+		row[acl.BindingRule]{kind: 85, since: 3, name: "ACLBindingRule"},
 	},
 	commands: []commandDecl{
 		command[acl.Install]{

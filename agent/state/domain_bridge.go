@@ -16,7 +16,7 @@ func (tx *Txn) bridges() *bridge.Txn { return tx.open(bridgeTable).(*bridge.Txn)
 
 var bridgeDomain = domain{
 	table: bridgeTable,
-	rows:  []rowDecl{row[bridge.Bridge]{kind: 55, name: "Bridge"}},
+	rows:  []rowDecl{row[bridge.Bridge]{kind: 55, since: 6, name: "Bridge"}},
 	commands: []commandDecl{
 		command[bridge.Set]{
 			kind: 55, since: 6,

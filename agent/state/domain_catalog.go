@@ -26,7 +26,7 @@ var catalogDomain = domain{
 		row[catalog.Node]{kind: 48, name: "Node", group: "Register"},
 		row[catalog.Service]{kind: 49, name: "Service", group: "Register"},
 		row[catalog.Mark]{kind: 50, name: "CatalogMark", group: "Index"},
-		row[catalog.Coordinate]{kind: 51, name: "Coordinate"},
+		row[catalog.Coordinate]{kind: 51, since: 4, name: "Coordinate"},
 	},
 	commands: []commandDecl{
 		command[health.Register]{

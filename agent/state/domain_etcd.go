@@ -21,9 +21,9 @@ func (tx *Txn) Etcd() *etcd.Txn { return tx.open(etcdTable).(*etcd.Txn) }
 var etcdDomain = domain{
 	table: etcdTable,
 	rows: []rowDecl{
-		row[etcd.Meta]{kind: 40, name: "EtcdMeta"},
-		row[etcd.Lease]{kind: 41, name: "EtcdLease"},
-		row[etcd.Version]{kind: 42, name: "EtcdVersion"},
+		row[etcd.Meta]{kind: 40, since: 6, name: "EtcdMeta"},
+		row[etcd.Lease]{kind: 41, since: 6, name: "EtcdLease"},
+		row[etcd.Version]{kind: 42, since: 6, name: "EtcdVersion"},
 	},
 	commands: []commandDecl{
 		command[etcd.Write]{

@@ -25,7 +25,7 @@ var healthDomain = domain{
 	rows: []rowDecl{
 		row[health.Check]{kind: 64, name: "Check", group: "Register"},
 		row[health.Mark]{kind: 65, name: "HealthMark", group: "Index"},
-		row[health.TrafficPolicy]{kind: 76, name: "TrafficPolicy"},
+		row[health.TrafficPolicy]{kind: 76, since: 6, name: "TrafficPolicy"},
 	},
 	commands: []commandDecl{
 		command[health.SetTrafficPolicy]{

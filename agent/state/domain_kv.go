@@ -22,10 +22,10 @@ func (tx *Txn) KV() *kv.Txn { return tx.open(kvTable).(*kv.Txn) }
 var kvDomain = domain{
 	table: kvTable,
 	rows: []rowDecl{
-		row[kv.Entry]{kind: 16, name: "KV", group: "KVS"},
+		row[kv.Entry]{kind: 16, fieldsSince: entryVersion, name: "KV", group: "KVS"},
 		row[kv.Tombstone]{kind: 17, name: "KVTombstone", group: "Tombstone"},
 		row[kv.Mark]{kind: 18, name: "KVMark", group: "Index"},
-		row[kv.Delay]{kind: 19, name: "KVLockDelay"},
+		row[kv.Delay]{kind: 19, since: 4, name: "KVLockDelay"},
 	},
 	commands: []commandDecl{
 		command[kv.Set]{
@@ -146,4 +146,12 @@ func (v *View) locks(w *mvcc.Watch) ([]*kv.Lock, uint64) {
 		}
 	}
 	return locks, index
+}
+
+// entryVersion returns the protocol version that introduced the fields which a key uses.
+func entryVersion(e *kv.Entry) int {
+	if e.Fence != 0 || e.Life != 0 {
+		return 4
+	}
+	return 1
 }

@@ -29,8 +29,8 @@ func (tx *Txn) migration() *migration.Txn { return tx.open(migrationTable).(*mig
 var migrationDomain = domain{
 	table: migrationTable,
 	rows: []rowDecl{
-		row[migration.Status]{kind: 8, name: "Migration"},
-		row[migration.Object]{kind: 9, name: "MigrationMark", group: "Migration"},
+		row[migration.Status]{kind: 8, since: 6, name: "Migration"},
+		row[migration.Object]{kind: 9, since: 6, name: "MigrationMark", group: "Migration"},
 	},
 	commands: []commandDecl{
 		command[migration.Step]{

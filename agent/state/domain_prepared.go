@@ -21,8 +21,8 @@ func (tx *Txn) Prepared() *prepared.Txn { return tx.open(preparedTable).(*prepar
 var preparedDomain = domain{
 	table: preparedTable,
 	rows: []rowDecl{
-		row[prepared.Query]{kind: 112, name: "PreparedQuery"},
-		row[prepared.Mark]{kind: 113, name: "PreparedQueryMark", group: "Index"},
+		row[prepared.Query]{kind: 112, since: 4, fieldsSince: (*prepared.Query).MinProtocol, name: "PreparedQuery"},
+		row[prepared.Mark]{kind: 113, since: 4, name: "PreparedQueryMark", group: "Index"},
 	},
 	commands: []commandDecl{
 		command[prepared.Create]{

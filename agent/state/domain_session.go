@@ -21,8 +21,8 @@ func (tx *Txn) Sessions() *session.Txn { return tx.open(sessionTable).(*session.
 var sessionDomain = domain{
 	table: sessionTable,
 	rows: []rowDecl{
-		row[session.Session]{kind: 96, name: "Session"},
-		row[session.Mark]{kind: 97, name: "SessionMark", group: "Index"},
+		row[session.Session]{kind: 96, since: 4, name: "Session"},
+		row[session.Mark]{kind: 97, since: 4, name: "SessionMark", group: "Index"},
 	},
 	commands: []commandDecl{
 		command[session.Create]{

@@ -21,9 +21,9 @@ func (tx *Txn) Znodes() *znode.Txn { return tx.open(znodeTable).(*znode.Txn) }
 var znodeDomain = domain{
 	table: znodeTable,
 	rows: []rowDecl{
-		row[znode.Node]{kind: 32, name: "Znode"},
-		row[znode.Session]{kind: 33, name: "ZooKeeperSession"},
-		row[znode.Counter]{kind: 34, name: "ZooKeeperCounter", group: "Index"},
+		row[znode.Node]{kind: 32, since: 6, name: "Znode"},
+		row[znode.Session]{kind: 33, since: 6, name: "ZooKeeperSession"},
+		row[znode.Counter]{kind: 34, since: 6, name: "ZooKeeperCounter", group: "Index"},
 	},
 	commands: []commandDecl{
 		command[znode.Write]{

@@ -10,7 +10,7 @@ const ProtocolVersion = 6
 // need no version check.
 const ReleasedVersion = 2
 
-// Need is the minimum protocol version of a command kind.
+// Need is the minimum protocol version of a kind of command or row.
 type Need struct {
 	// Version introduced the kind.
 	Version int
@@ -50,4 +50,25 @@ func (n Needs) Of(entry []byte) (int, error) {
 		return 0, err
 	}
 	return max(need.Version, need.Fields(cmd)), nil
+}
+
+// MinProtocol returns the protocol version that a server needs to load and serve v, and names the
+// data that requires it. It visits every row.
+func (v *View) MinProtocol() (version int, cause string) {
+	version = ReleasedVersion
+	if v.ACL.Source().Cluster != "" { // a mark that older servers load but do not obey
+		version, cause = 6, "ACL replication"
+	}
+	v.Rows(func(row any) bool {
+		spec := rowSpecOf(row)
+		needed := spec.need.Version
+		if spec.need.Fields != nil {
+			needed = max(needed, spec.need.Fields(row))
+		}
+		if needed > version {
+			version, cause = needed, spec.name
+		}
+		return true
+	})
+	return version, cause
 }

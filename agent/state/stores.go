@@ -5,7 +5,8 @@ import "github.com/muster-sd/muster/kv/znode"
 // StoresVersion is the protocol version that introduced the etcd and ZooKeeper stores.
 const StoresVersion = 6
 
-// UsesStores reports whether v has rows that servers before [StoresVersion] cannot read.
+// UsesStores reports whether v uses either store or a bridge. Unlike [View.MinProtocol], it takes
+// constant time.
 func (v *View) UsesStores() bool { return v.Etcd.InUse() || v.Znodes.InUse() || v.Bridges.Len() > 0 }
 
 // MissingStores names the stores that hold data in current, but none in v.

@@ -65,6 +65,10 @@ func (t table[T, X]) spec() *tableSpec {
 // row declares the persisted row type *R.
 type row[R any] struct {
 	kind byte
+	// since is the protocol version that introduced the row, or zero if every release has it.
+	since int
+	// fieldsSince optionally returns the protocol version that a row's contents require.
+	fieldsSince func(*R) int
 	// name is the row's type in [View.WriteJSON].
 	name string
 	// group is the Consul-compatible name under which [View.Inspect] counts the row.
@@ -75,12 +79,16 @@ type row[R any] struct {
 type rowSpec struct {
 	kind        byte
 	name, group string
+	need        Need
 	table       *tableSpec
 	new         func() any
 }
 
 func (r row[R]) spec(t *tableSpec) *rowSpec {
-	return &rowSpec{kind: r.kind, name: r.name, group: cmp.Or(r.group, r.name), table: t, new: newOf[R]}
+	return &rowSpec{
+		kind: r.kind, name: r.name, group: cmp.Or(r.group, r.name), table: t, new: newOf[R],
+		need: Need{Version: r.since, Fields: erase(r.fieldsSince)},
+	}
 }
 
 // rowSpecOf returns the declaration of a row's type. It panics if there is none.
