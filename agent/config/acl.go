@@ -59,7 +59,7 @@ func (r *resolver) acl() {
 		r.note("acl.tokens.initial_management", " is not a UUID and may be easier to guess")
 	}
 	if c.Enabled && r.out.PrimaryDatacenter != r.out.Datacenter {
-		const ignored = " has no effect in a secondary datacenter: tokens come from the primary datacenter %q"
+		const ignored = " has no effect in a secondary datacenter that gets its tokens from the primary datacenter %q"
 		if c.InitialManagement != "" {
 			r.note("acl.tokens.initial_management", ignored, r.out.PrimaryDatacenter)
 		}

@@ -181,6 +181,11 @@ var aclDomain = domain{
 			read: func(v *View, q *acl.ExportQuery, w *mvcc.Watch) reply[*acl.Export] {
 				export, index := v.ACL.Export(q, w)
 				export.Cluster = v.aclCluster()
+				for _, i := range []*uint64{&export.PolicyIndex, &export.RoleIndex, &export.TokenIndex} {
+					if *i != 0 {
+						*i = v.Tell(Answer{Changed: *i}).Index // as clients see it, also after a restore
+					}
+				}
 				return single(export, index)
 			},
 		},
