@@ -23,6 +23,7 @@ type commits struct {
 	term     uint64 // in which the followers were sent what stands here
 	followed map[raft.ServerID]*followed
 	answered time.Duration // when the last one answered, on the clock of the node
+	awaited  uint64        // the highest index passed to Announce
 }
 
 // followed is what a leader knows of one follower in its term.
@@ -37,6 +38,18 @@ type followed struct {
 
 func newCommits(t *transport) *commits {
 	return &commits{transport: t, wake: make(chan struct{}, 1), followed: make(map[raft.ServerID]*followed)}
+}
+
+// Announce sends the commit index to followers without the usual pause, because one of them is
+// waiting to apply index.
+func (n *Node) Announce(index uint64) {
+	c := n.transport.commits
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if index > c.awaited {
+		c.awaited = index
+		c.stir()
+	}
 }
 
 // of returns what is known of a follower in a term, or nil if there is a newer one.
@@ -149,7 +162,7 @@ func (c *commits) tell() (again time.Duration) {
 		if index <= f.told || f.sent > f.match || f.calling {
 			continue
 		}
-		if wait := f.asked + commitPause - now; f.asked != never && wait > 0 {
+		if wait := f.asked + commitPause - now; f.asked != never && wait > 0 && f.told >= c.awaited {
 			again = max(again, wait)
 			continue
 		}

@@ -45,6 +45,30 @@ func TestFollowersLearnAtOnce(t *testing.T) {
 	})
 }
 
+func TestAnnounceSkipsThePause(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := gather(t, "", three...)
+		defer m.stop()
+		leader := m.leader()
+		var began time.Time
+		for i := range 21 {
+			apply(t, leader.Node, 1)
+			index := leader.raft.CommitIndex()
+			leader.Announce(index)
+			if err := m.others(leader)[0].WaitApplied(t.Context(), index); err != nil {
+				t.Fatal(err)
+			}
+			if i == 0 { // the follower has caught up
+				began = time.Now()
+			}
+		}
+		if took := time.Since(began); took > 10*commitPause {
+			t.Errorf("a follower took %v to apply 20 consecutive writes", took)
+		}
+	})
+}
+
 func (m *members) applied(index uint64) bool {
 	return !slices.ContainsFunc(m.all, func(one *member) bool { return !one.hasApplied(index) })
 }

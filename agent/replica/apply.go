@@ -49,7 +49,11 @@ func (s *Store) ApplyEncoded(ctx context.Context, o mvcc.WriteOptions, command [
 	if err := s.checkVersion(command); err != nil {
 		return state.Result{}, err
 	}
-	return s.apply(ctx, request{cmd: cmd, entry: command, token: o.Token, origin: envelope.Origin, forwarded: forwarded})
+	result, err := s.apply(ctx, request{cmd: cmd, entry: command, token: o.Token, origin: envelope.Origin, forwarded: forwarded})
+	if state.ServersOnly(cmd) { // the sender applies an etcd or ZooKeeper write before it responds
+		s.Node.Announce(result.Index)
+	}
+	return result, err
 }
 
 // ApplyOwn executes a command of a leader task, without rate limits or ACLs. It fails at once

@@ -81,6 +81,14 @@ func BenchmarkBesideEtcd(b *testing.B) {
 					})
 				}
 			}
+			if servers > 1 {
+				b.Run("put/follower", func(b *testing.B) {
+					compareRates(b, muster, etcd, func(p *product, u *usage) {
+						follower := &product{clients: p.clients[1:]}
+						u.measure(b, p, func() int64 { return follower.repeat(b, 1, putKey) })
+					})
+				})
+			}
 			for _, streams := range []int{connections, watchers} {
 				b.Run(fmt.Sprint("watch/streams=", streams), func(b *testing.B) {
 					compareRates(b, muster, etcd, func(p *product, u *usage) { p.fanOut(b, streams, u) })
