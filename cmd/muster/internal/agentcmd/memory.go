@@ -9,12 +9,15 @@ import (
 )
 
 const (
-	// maxGarbage is the target for the garbage in a large heap, in bytes. Smaller heaps may
-	// double between collections, which is Go's default.
+	// minGarbage and maxGarbage bound the bytes that a busy process allocates between collections.
+	// Heaps of a size in between may double, which is Go's default. With that default, a server
+	// with little data spends a quarter of its CPU time collecting.
+	minGarbage = 32 << 20
 	maxGarbage = 64 << 20
 	// minGCPercent bounds the CPU cost of collections.
 	minGCPercent     = 40
 	defaultGCPercent = 100
+	maxGCPercent     = 400
 	// gcPercentStep avoids small adjustments, each of which stops the world.
 	gcPercentStep = 10
 
@@ -36,7 +39,7 @@ func limitGarbage() {
 	collected := make(chan struct{}, 1)
 	signalAfterGC(collected)
 	go func() {
-		p, current := gcPolicy{since: time.Now()}, defaultGCPercent
+		p, current := gcPolicy{quiet: true, since: time.Now()}, defaultGCPercent
 		heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
 		for {
 			metrics.Read(heap)
@@ -50,7 +53,7 @@ func limitGarbage() {
 				debug.FreeOSMemory()
 			}
 			var periodOver <-chan time.Time
-			if live > smallHeap {
+			if live > smallHeap || !p.quiet {
 				periodOver = time.After(time.Until(p.since.Add(quietPeriod)))
 			}
 			select {
@@ -83,23 +86,24 @@ type gcPolicy struct {
 func (p *gcPolicy) decide(now time.Time, live, allocated uint64) (percent int, release bool) {
 	elapsed := now.Sub(p.since)
 	if busy := float64(allocated-p.allocated) > quietRate*max(elapsed, quietPeriod).Seconds(); busy || elapsed >= quietPeriod {
-		release = !busy && !p.quiet && live > smallHeap && allocated-p.released > live
+		release = !busy && !p.quiet && allocated-p.released > max(live, smallHeap)
 		p.quiet, p.since, p.allocated = !busy, now, allocated
 	}
 	if release {
 		p.released = allocated
 	}
-	if p.quiet && live > smallHeap {
+	switch {
+	case !p.quiet:
+		return gcPercent(live), false
+	case live > smallHeap:
 		return quietGCPercent, release
 	}
-	return gcPercent(live), release
+	return defaultGCPercent, release
 }
 
-// gcPercent returns the GC target percentage for a live heap size in bytes.
+// gcPercent returns the GC target percentage of a busy process for a live heap size in bytes.
 func gcPercent(live uint64) int {
-	if live <= maxGarbage {
-		return defaultGCPercent
-	}
-	percent := int(maxGarbage * 100 / live)
+	garbage := min(max(live, minGarbage), maxGarbage)
+	percent := int(min(garbage*100/max(live, 1), maxGCPercent))
 	return max(minGCPercent, percent-percent%gcPercentStep)
 }

@@ -14,7 +14,7 @@ func TestGCPercent(t *testing.T) {
 		live uint64
 		want int
 	}{
-		{0, 100}, {1 << 20, 100}, {64 << 20, 100}, {65 << 20, 90}, {80 << 20, 80}, {110 << 20, 50}, {128 << 20, 50},
+		{0, 400}, {1 << 20, 400}, {16 << 20, 200}, {32 << 20, 100}, {64 << 20, 100}, {65 << 20, 90}, {80 << 20, 80}, {110 << 20, 50}, {128 << 20, 50},
 		{160 << 20, 40}, {1 << 30, 40}, {1 << 45, 40},
 	} {
 		if got := gcPercent(test.live); got != test.want {
@@ -25,7 +25,7 @@ func TestGCPercent(t *testing.T) {
 
 func TestGCPolicy(t *testing.T) {
 	now, allocated := time.Now(), uint64(0)
-	p := gcPolicy{since: now}
+	p := gcPolicy{quiet: true, since: now}
 	for _, step := range []struct {
 		name            string
 		after           time.Duration
@@ -58,7 +58,7 @@ func TestCollectorFollowsTheHeap(t *testing.T) {
 	follows(t, minGCPercent, quietGCPercent)
 	runtime.KeepAlive(held)
 	held = nil
-	follows(t, defaultGCPercent)
+	follows(t, maxGCPercent, defaultGCPercent)
 	runtime.KeepAlive(held)
 }
 
