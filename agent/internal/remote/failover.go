@@ -11,6 +11,14 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
+// lookup is the execution of a prepared query in one datacenter.
+type lookup struct {
+	start    func()        // idempotent
+	done     chan struct{} // closed once found and filtered are set
+	found    *prepared.Found
+	filtered bool
+}
+
 // Failover executes a prepared query that found nothing locally in its failover datacenters, and
 // returns the result of the first that has instances. q has its template rendered. filtered
 // reports whether ACLs removed instances.
@@ -25,21 +33,31 @@ func (g *Gateway) Failover(ctx context.Context, o mvcc.ReadOptions, q *prepared.
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	lookups := map[string]func() (*prepared.Found, bool){}
+	lookups := map[string]*lookup{}
 	for _, name := range order {
 		options := mvcc.ReadOptions{Datacenter: name, Token: cmp.Or(string(q.Token), o.Token), Mode: o.Mode, MaxStale: o.MaxStale}
-		lookups[name] = sync.OnceValues(func() (*prepared.Found, bool) { return g.executeRemote(ctx, options, q.Service) })
+		l := &lookup{done: make(chan struct{})}
+		l.start = sync.OnceFunc(func() {
+			go func() {
+				defer close(l.done)
+				l.found, l.filtered = g.executeRemote(ctx, options, q.Service)
+			}()
+		})
+		lookups[name] = l
 	}
 	stagger := time.AfterFunc(failoverStagger, func() {
-		for _, lookup := range lookups {
-			go lookup()
+		for _, l := range lookups {
+			l.start()
 		}
 	})
 	defer stagger.Stop()
 	for _, name := range order {
 		found.Failovers++
-		if there, hidden := lookups[name](); there != nil {
-			found.Datacenter, found.Entries, filtered = name, there.Entries, filtered || hidden
+		l := lookups[name]
+		l.start()
+		<-l.done
+		if l.found != nil {
+			found.Datacenter, found.Entries, filtered = name, l.found.Entries, filtered || l.filtered
 		}
 		if len(found.Entries) > 0 {
 			break

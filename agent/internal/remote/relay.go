@@ -21,7 +21,7 @@ type relay struct {
 }
 
 // errOldServer is the response of an earlier release to a wrapped request.
-var errOldServer = &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("RPC %#x needs a newer Muster", peer.Relay)}
+var errOldServer = &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the call %#x needs a newer Muster", peer.Relay)}
 
 // do tries another local server only if the previous one is down or does not know the
 // datacenter. The target's errors are final and do not count against the local server.

@@ -104,6 +104,18 @@ func TestSilentDatacenter(t *testing.T) {
 	})
 }
 
+func TestPendingWriteIsUncertain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, g := newFake(t)
+		w.set("dc2", errSilent)
+		time.Sleep(4 * time.Second)
+		err := send(t.Context(), g.Router, command)
+		if mvcc.CodeOf(err) != mvcc.Timeout || !strings.HasPrefix(err.Error(), "Remote DC has no server") || !strings.HasSuffix(err.Error(), textUncertain) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 func TestBlockingQueriesAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, g := newFake(t)
@@ -204,7 +216,7 @@ func TestRelay(t *testing.T) {
 	}{
 		"target unreachable":    {read, unreachable("dc2", io.EOF), nil, mvcc.Unreachable, 1, false},
 		"target without leader": {command, &mvcc.Error{Code: mvcc.NoLeader}, nil, mvcc.NoLeader, 1, false},
-		"one old server":        {change, errOldServer, nil, 0, 2, false},
+		"one old server":        {change, &mvcc.Error{Code: mvcc.Invalid, Text: "the call 0xef needs a newer Muster"}, nil, 0, 2, false},
 		"only old servers":      {read, errOldServer, errOldServer, mvcc.NoPath, 2, false},
 		"local server killed":   {command, errRefused(), nil, 0, 2, true},
 		"write interrupted":     {command, io.EOF, nil, mvcc.Timeout, 1, false},

@@ -62,8 +62,7 @@ func (r request) attempt(ctx context.Context, calls forward.Caller, id string, e
 	case r.kind == command && rpc.Undone(err):
 		return true, err
 	case rpc.TryElsewhere(err): // includes a stopping server, which aborts running peer calls
-		return false, &mvcc.Error{Code: mvcc.Timeout, Text: fmt.Sprintf(
-			"no response from datacenter %s (%v): the change may still take effect, so read it back before retrying", o.Datacenter, err)}
+		return false, &mvcc.Error{Code: mvcc.Timeout, Text: fmt.Sprintf("no response from datacenter %s (%v): %s", o.Datacenter, err, textUncertain)}
 	}
 	return false, err
 }
@@ -93,6 +92,9 @@ func unwrap(q *rpc.QueryRequest) (request, error) {
 	r.options.Token = q.Token
 	return r, nil
 }
+
+// textUncertain ends the error of a write whose outcome is unknown.
+const textUncertain = "the change may still take effect, so read it back before retrying"
 
 var errNoPath = &mvcc.Error{Code: mvcc.NoPath, Text: "No path to datacenter"}
 

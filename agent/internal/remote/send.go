@@ -28,7 +28,11 @@ func (d *datacenter) do(ctx context.Context, r request, each func(rpc.Reply) err
 		send = d.hedge
 	}
 	err := send(ctx, r, each)
-	if !answered(err) && up.Err() != nil {
+	switch {
+	case up.Err() == nil:
+	case mvcc.CodeOf(err) == mvcc.Timeout && (r.kind == command || r.kind == change):
+		return &mvcc.Error{Code: mvcc.Timeout, Text: fmt.Sprintf("%v: %s", context.Cause(up), textUncertain)}
+	case !answered(err):
 		return context.Cause(up)
 	}
 	return err

@@ -26,7 +26,7 @@ type Config struct {
 	// Replica serves requests on a server. If it is nil, Forward sends them to the servers.
 	Replica *replica.Store
 	Forward *forward.Store
-	// Remote serves requests for other datacenters.
+	// Remote serves requests for other datacenters. It may be nil.
 	Remote *remote.Router
 
 	// Tokens holds the agent's own tokens. It is nil if ACLs are disabled.
@@ -63,7 +63,9 @@ type Store struct {
 // New returns a Store. Its caches are refreshed until ctx is done.
 func New(ctx context.Context, c Config) *Store {
 	s := &Store{config: c}
-	c.Remote.Admit = s.rejectRecovery
+	if c.Remote != nil {
+		c.Remote.Admit = s.rejectRecovery
+	}
 	if c.Replica != nil {
 		s.backend, s.cached = c.Replica, s
 		if c.Tokens != nil {
@@ -112,7 +114,7 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 }
 
 func (s *Store) isRemote(datacenter string) bool {
-	return mvcc.IsRemote(datacenter, s.config.Forward.Datacenter)
+	return s.config.Remote != nil && mvcc.IsRemote(datacenter, s.config.Forward.Datacenter)
 }
 
 // Cached returns a reader that serves stale reads from local memory, even while no server is

@@ -219,7 +219,7 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	if err := r.connection.Ping(ctx, client); err != nil {
 		return fmt.Errorf("cannot restore %s, and nothing was changed: %w", args[0], err)
 	}
-	foreign := otherClusterWarning(ctx, client, meta)
+	foreign := otherClusterWarning(ctx, client, meta, string(r.connection.Datacenter))
 	var sent atomic.Int64
 	end := streams.Progress(func() string {
 		return "Sent " + cli.Megabytes(sent.Load()) + "; the restore starts when the upload is complete"
@@ -248,7 +248,7 @@ const clusterTag = "cluster"
 
 // otherClusterWarning returns a warning if the snapshot comes from another cluster. Lookup errors are
 // ignored.
-func otherClusterWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta) string {
+func otherClusterWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta, target string) string {
 	if meta.Cluster == "" {
 		return ""
 	}
@@ -259,6 +259,12 @@ func otherClusterWarning(ctx context.Context, client *api.Client, meta state.Arc
 	}
 	if _, err := client.Raw().Query("/v1/agent/self", &self, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
 		return ""
+	}
+	if target != "" && !strings.EqualFold(target, self.Member.Tags["dc"]) { // the agent is not in the target's cluster
+		if meta.Datacenter == target {
+			return ""
+		}
+		return fmt.Sprintf("this snapshot was taken in datacenter %s; it was restored into datacenter %s", printable(meta.Datacenter), printable(target))
 	}
 	own := self.Member.Tags[clusterTag]
 	if own == "" || own == meta.Cluster {
