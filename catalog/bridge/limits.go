@@ -5,7 +5,7 @@ const (
 	// Apply enforces it.
 	maxBridges = 64
 	// maxName keeps the name of a bridge's node within the 63 bytes of a DNS label.
-	maxName = 63 - len(nodePrefix)
+	maxName = 63 - len("bridge-")
 	// maxPath and maxToken bound a definition, in bytes.
 	maxPath  = 1024
 	maxToken = 1024
