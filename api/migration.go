@@ -90,7 +90,7 @@ func importMigration(c *call) (any, error) {
 			return nil, tooLarge("Value for key %.256q is too large (%d > %d bytes). See limits.kv_max_value_size.", k.Key, len(k.Value), limit)
 		}
 	}
-	_, err = c.apply("", &batch)
+	_, err = c.apply(c.datacenter(), &batch)
 	return true, byAgent(err)
 }
 
@@ -100,7 +100,7 @@ func (c *call) readMigration(q *migration.Export) (*migration.Contents, error) {
 }
 
 func (c *call) applyMigration(cmd any) (*migration.Status, error) {
-	result, err := c.apply("", cmd)
+	result, err := c.apply(c.datacenter(), cmd)
 	if err != nil {
 		return nil, byAgent(err)
 	}

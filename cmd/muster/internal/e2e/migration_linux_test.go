@@ -121,6 +121,8 @@ func (s *migrationSide) start(t *testing.T, h *migrationHost, flags ...string) {
 		if err := os.RemoveAll(filepath.Join(h.dir, "serf")); err != nil {
 			t.Fatal(err)
 		}
+	} else if s.program == *migrationConsul { // Consul 1.7 removes the mirror check with its default token
+		flags = append(flags, fmt.Sprintf(`-hcl=acl { tokens { default = %q } }`, migrationToken))
 	}
 	h.process = startMigrationProcess(t, s.program, append([]string{"agent", "-config-file=" + clitest.WriteFile(t, h.name+".hcl", h.config),
 		"-encrypt=" + s.key, "-retry-join=" + s.servers[0].gossip}, flags...)...)

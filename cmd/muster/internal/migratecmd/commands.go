@@ -19,6 +19,7 @@ const exitDifferent cli.ExitStatus = 2
 func Commands() []*cli.Command {
 	return []*cli.Command{{
 		Name: "migrate", Summary: "Move a running Consul installation to Muster",
+		Examples: []cli.Example{{Description: "Show what would be copied from Consul", Line: "muster migrate consul -from=10.0.0.1:8500 -dry-run"}},
 		Children: []*cli.Command{{
 			Name: "consul", Summary: "Copy keys, ACLs, prepared queries and the catalog from Consul",
 			Details: `Reads both sides and applies the differences, keeping IDs and token secrets. From the first
