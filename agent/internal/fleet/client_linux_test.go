@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log/slog"
 	"net"
@@ -22,10 +23,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-const (
-	instances = 10 // per service
-	watches   = 3  // blocking queries per agent
-)
+const instances = 10 // per service
+
+var watches = flag.Int("watches", 3, "blocking queries per simulated agent")
 
 // serverList stands in for the gossip pool of all simulated agents.
 type serverList struct {
@@ -58,11 +58,11 @@ type client struct {
 	offline   sync.RWMutex
 	connected atomic.Bool
 	// seen is the round in the last result of each watch that had all instances.
-	seen [watches]atomic.Int64
+	seen []atomic.Int64
 }
 
 func serviceOf(number int) string {
-	return fmt.Sprint("service-", (number+watches**agents)%*agents/instances)
+	return fmt.Sprint("service-", (number+*watches**agents)%*agents/instances)
 }
 
 func nodeOf(number int) catalog.Node {
@@ -72,7 +72,7 @@ func nodeOf(number int) catalog.Node {
 }
 
 func newClient(number int, servers *serverList) (*client, error) {
-	c := &client{number: number, node: nodeOf(number)}
+	c := &client{number: number, node: nodeOf(number), seen: make([]atomic.Int64, *watches)}
 	members := func() int { return *agents }
 	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(clientAddr(number), 0))}
 	c.calls = rpc.NewClient(rpc.ClientConfig{ID: c.node.ID, Members: members, Resolve: servers.resolve, Dial: func(ctx context.Context, address string) (net.Conn, error) {
@@ -95,7 +95,7 @@ func (c *client) run(ctx context.Context) {
 	c.offline.Lock()
 	var group sync.WaitGroup
 	group.Go(func() { _ = c.registry.Run(ctx, c) })
-	for i := range watches {
+	for i := range *watches {
 		group.Go(func() { c.watch(ctx, i) })
 	}
 	for ; ctx.Err() == nil; time.Sleep(time.Second) {

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -97,12 +98,36 @@ func newCluster(b *testing.B) *cluster {
 func (c *cluster) phase(name string, run func()) {
 	before, _ := usage(c.b, c.servers...)
 	began := time.Now()
+	slowest := c.watchLatency()
 	run()
+	report(c.b, name+"-stall-ms", float64(slowest().Milliseconds()))
 	after, memory := usage(c.b, c.servers...)
 	report(c.b, name+"-s", time.Since(began).Seconds())
 	report(c.b, name+"-cpu-ms", float64((after - before).Milliseconds()))
 	report(c.b, name+"-MiB", memory)
 	report(c.b, name+"-elections", float64(c.elections()))
+}
+
+// watchLatency polls the servers until the returned function is called, which returns the longest
+// response time. Raft heartbeats wait about as long.
+func (c *cluster) watchLatency() func() time.Duration {
+	ctx, cancel := context.WithCancel(c.b.Context())
+	slowest := make([]time.Duration, len(c.servers))
+	var group sync.WaitGroup
+	for i, s := range c.servers {
+		group.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+				began := time.Now()
+				_ = s.get("/v1/status/leader", new(string))
+				slowest[i] = max(slowest[i], time.Since(began))
+			}
+		})
+	}
+	return func() time.Duration {
+		cancel()
+		group.Wait()
+		return slices.Max(slowest)
+	}
 }
 
 // elections returns the number of Raft terms since the last call, and moves the leader to the front.

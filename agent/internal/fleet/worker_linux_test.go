@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 }
 
 func startWorker(b *testing.B) *rpc.Client {
-	cmd := exec.Command(os.Args[0], "-worker", fmt.Sprint("-agents=", *agents))
+	cmd := exec.Command(os.Args[0], "-worker", fmt.Sprint("-agents=", *agents), fmt.Sprint("-watches=", *watches))
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	in, err := cmd.StdinPipe()
 	must(b, err)
