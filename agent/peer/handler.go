@@ -159,6 +159,7 @@ func (h *Handler) committed(ctx context.Context, _ *rpc.QueryRequest, body []byt
 	if err != nil {
 		return replica.ReadError(err)
 	}
+	h.Store.Node.Announce(index)
 	return send(rpc.Reply{Body: binary.BigEndian.AppendUint64(nil, index)})
 }
 
