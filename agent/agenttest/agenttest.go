@@ -48,7 +48,8 @@ type settings struct {
 	hcl    []string
 	log    io.Writer
 	// protocols are the keys in the ports block that still need a port.
-	protocols []string
+	protocols     []string
+	protocolPorts []int
 	// wan opens the WAN gossip port, which is wanPort once the agent has run.
 	wan        bool
 	wanPort    int
@@ -280,7 +281,9 @@ func (a *Agent) start() {
 func (a *Agent) run() {
 	a.t.Helper()
 	for _, name := range a.settings.protocols {
-		HCL(fmt.Sprintf("ports { %s = %d }", name, Ports(a.t, 1)[0]))(&a.settings)
+		port := Ports(a.t, 1)[0]
+		a.settings.protocolPorts = append(a.settings.protocolPorts, port)
+		HCL(fmt.Sprintf("ports { %s = %d }", name, port))(&a.settings)
 	}
 	a.settings.protocols = nil
 	if a.settings.wan && a.settings.wanPort == 0 {
@@ -298,6 +301,7 @@ func (a *Agent) run() {
 	if p := a.settings.ports; p != nil {
 		network.GossipAddr = netip.MustParseAddrPort(p.gossip)
 	}
+	awaitFree(append([]int{int(network.GossipAddr.Port()), a.settings.wanPort}, a.settings.protocolPorts...)...)
 	if n := a.settings.net; n != nil {
 		network.Gossip, network.Dial = n, n.dialer(a.netName())
 	}

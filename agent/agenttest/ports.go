@@ -3,9 +3,12 @@ package agenttest
 import (
 	"fmt"
 	"net"
+	"runtime"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
+	"time"
 )
 
 const (
@@ -59,8 +62,23 @@ func Ports(t testing.TB, count int) []int {
 	return nil
 }
 
-// free reports whether nobody has a port.
+// awaitFree waits until a stopped agent's ports can be bound again. A child process that another test
+// starts holds copies of all sockets until its exec. A port that stays in use is the agent's to report.
+func awaitFree(ports ...int) {
+	deadline := time.Now().Add(time.Second)
+	for _, port := range ports {
+		for port > 0 && !free(port) && time.Now().Before(deadline) {
+			time.Sleep(lookInterval)
+		}
+	}
+}
+
+// free reports whether a port is unused.
 func free(port int) bool {
+	if runtime.GOOS == "linux" { // elsewhere, package net takes this lock itself
+		syscall.ForkLock.RLock() // keeps the probing sockets out of child processes
+		defer syscall.ForkLock.RUnlock()
+	}
 	at := fmt.Sprintf("127.0.0.1:%d", port)
 	stream, err := net.Listen("tcp", at)
 	if err != nil {
