@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -35,7 +36,7 @@ func TestEveryRouteHonorsDatacenter(t *testing.T) {
 			continue
 		}
 		path, query, _ := strings.Cut(r.Target, "?")
-		status, body, err := a.Do(t.Context(), r.Method, path+"?dc=dc9&"+query, strings.NewReader(r.Body))
+		status, body, err := a.Do(t.Context(), r.Method, path+"?dc=dc9&"+query, strings.NewReader(cmp.Or(r.Body, "{}")))
 		if status == http.StatusNotImplemented || strings.Contains(body, "Connect must be enabled") {
 			continue
 		}
