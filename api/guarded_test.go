@@ -105,6 +105,9 @@ func (g *guarded) Apply(_ context.Context, o mvcc.WriteOptions, cmd any) (health
 	if _, ok := cmd.(*migration.Heartbeat); ok {
 		return state.ResultWith(new(g.View().Migration.Status())), nil
 	}
+	if _, ok := cmd.(*acl.ResetReplication); ok {
+		return health.Result{}, nil // as in the primary datacenter
+	}
 	if renewal, ok := cmd.(*session.Renew); ok { // carried out by the leader, without the log
 		s, _ := g.View().Sessions.Session(&session.Query{ID: renewal.ID}, nil)
 		if s == nil {
