@@ -13,7 +13,12 @@ func (w *Watch) Fired() bool {
 }
 
 // Awaited is how many missing keys and prefixes somebody waits for.
-func (m Map[V]) Awaited() int {
+func (m Map[V]) Awaited() (n int) {
 	a := m.tree.absence
-	return a.keys.now.Load().size + a.prefixes.now.Load().size
+	for _, g := range []*gaps{&a.keys, &a.prefixes} {
+		if t := g.now.Load(); t != nil {
+			n += t.size
+		}
+	}
+	return n
 }
