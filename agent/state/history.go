@@ -95,12 +95,12 @@ func (h *History) add(r Record, j *mvcc.Journal) {
 	h.records = h.records[drop:]
 }
 
-// append puts a record behind the others. When there is no place, they move to
-// the front of their memory if a quarter of it is free, else into larger memory.
+// append adds a record after the others. At the end of their memory, the records move to its
+// front. The memory is resized if they fill more than three quarters of it, or less than a quarter.
 func (h *History) append(r Record) {
 	r.View = r.View.forHistory()
-	if n := len(h.records); n == cap(h.records) {
-		if 4*n >= 3*len(h.memory) {
+	if n := len(h.records); n == cap(h.records) || 4*n < len(h.memory) {
+		if 4*n >= 3*len(h.memory) || 4*n < len(h.memory) {
 			h.memory = make([]Record, 3*n/2+2)
 		}
 		copy(h.memory, h.records)
