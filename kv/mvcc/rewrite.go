@@ -36,25 +36,25 @@ func (r *Rewrite[V]) node(n *node[leaf], rest string) *node[leaf] {
 	if now, ok := r.done[n]; ok {
 		return now
 	}
-	now := &node[leaf]{age: n.age, prefix: n.prefix, value: n.value, edges: slices.Clone(n.edges)}
+	now := &node[leaf]{age: n.age, text: n.text, value: n.value, children: slices.Clone(n.children)}
 	changed := false
 	if rest == "" && n.value != nil {
 		changed = true
 		now.value = &value[leaf]{key: n.value.key, row: leaf{r.change(unwrap[V](n.value)), n.value.row.stamp}}
 	}
-	for i, e := range n.edges {
+	for i, old := range n.children {
 		left, further := "", r.below
 		if rest != "" {
-			left, further = strings.CutPrefix(rest, e.node.prefix)
-			if !further && r.below && strings.HasPrefix(e.node.prefix, rest) {
+			left, further = strings.CutPrefix(rest, old.prefix())
+			if !further && r.below && strings.HasPrefix(old.prefix(), rest) {
 				left, further = "", true
 			}
 		}
 		if !further {
 			continue
 		}
-		if child := r.node(e.node, left); child != e.node {
-			now.edges[i].node = child
+		if child := r.node(old, left); child != old {
+			now.children[i] = child
 			changed = true
 		}
 	}

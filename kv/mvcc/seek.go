@@ -31,15 +31,15 @@ func (n *node[V]) from(start string, yield func(*value[V]) bool) bool {
 	if start == "" {
 		return n.each(yield)
 	}
-	at, child := n.find(start[0])
-	if child != nil && child.prefix < start {
-		if rest, ok := strings.CutPrefix(start, child.prefix); ok && !child.from(rest, yield) {
+	at := n.rank(start[0])
+	if _, child := n.find(start[0]); child != nil && child.prefix() < start {
+		if rest, ok := strings.CutPrefix(start, child.prefix()); ok && !child.from(rest, yield) {
 			return false
 		}
 		at++
 	}
-	for _, e := range n.edges[at:] {
-		if !e.node.each(yield) {
+	for _, child := range n.children[at:] {
+		if !child.each(yield) {
 			return false
 		}
 	}

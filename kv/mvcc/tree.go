@@ -1,7 +1,7 @@
 package mvcc
 
 import (
-	"sort"
+	"slices"
 	"strings"
 )
 
@@ -24,16 +24,18 @@ type node[V any] struct {
 	// bell rings when the node, its value or anything below is replaced.
 	bell bell
 	age  uint64
-	// prefix is what keys have between the parent's part and the edges.
-	prefix string
-	value  *value[V] // of the key that ends here, or nil
-	edges  []edge[V] // by label
+	// text is the prefix, followed by one label per child. Copies of the node share it,
+	// whereas a label beside each pointer would double the size of children.
+	text     string
+	value    *value[V]  // of the key that ends here, or nil
+	children []*node[V] // ordered by label
 }
 
-type edge[V any] struct {
-	label byte // the first byte of the node's prefix
-	node  *node[V]
-}
+// prefix returns the part of the key between the parent and the children.
+func (n *node[V]) prefix() string { return n.text[:len(n.text)-len(n.children)] }
+
+// labels returns the first byte of each child's prefix.
+func (n *node[V]) labels() string { return n.text[len(n.text)-len(n.children):] }
 
 // value is a key with what is stored there. It is never changed.
 type value[V any] struct {
@@ -45,37 +47,37 @@ type value[V any] struct {
 // Sizes of a node and an edge on 64-bit platforms.
 const (
 	nodeBytes = 64
-	edgeBytes = 16
+	edgeBytes = 8
 )
-
-// manyEdges is from where halving the edges is quicker than going along them.
-const manyEdges = 8
 
 func newTree[V any]() *tree[V] { return &tree[V]{root: &node[V]{}, absence: &absence{}} }
 
-// find is the place among the edges where label is, or would be.
+// find returns the child with a label and its position. The child is nil if there is none.
 func (n *node[V]) find(label byte) (at int, child *node[V]) {
-	edges := n.edges
-	if len(edges) > manyEdges {
-		at = sort.Search(len(edges), func(i int) bool { return edges[i].label >= label })
-	} else {
-		for at < len(edges) && edges[at].label < label {
-			at++
-		}
+	if at = strings.IndexByte(n.labels(), label); at < 0 {
+		return 0, nil
 	}
-	if at < len(edges) && edges[at].label == label {
-		return at, edges[at].node
-	}
-	return at, nil
+	return at, n.children[at]
 }
 
-// get returns the value of key, or nil if there is none.
+// rank returns the number of children with a smaller label.
+func (n *node[V]) rank(label byte) (at int) {
+	for labels := n.labels(); at < len(labels) && labels[at] < label; {
+		at++
+	}
+	return at
+}
+
+// get returns the value of key, or nil if there is none. n must be a root: get follows
+// only the labels, and compares the whole key at the end.
 func (n *node[V]) get(key string) *value[V] {
-	for key != "" {
-		if _, n = n.find(key[0]); n == nil || !strings.HasPrefix(key, n.prefix) {
+	for i := 0; i < len(key); i += len(n.prefix()) {
+		if _, n = n.find(key[i]); n == nil {
 			return nil
 		}
-		key = key[len(n.prefix):]
+	}
+	if n.value == nil || n.value.key != key {
+		return nil
 	}
 	return n.value
 }
@@ -84,13 +86,13 @@ func (n *node[V]) get(key string) *value[V] {
 // are none.
 func (n *node[V]) below(prefix string) *node[V] {
 	for prefix != "" {
-		if _, n = n.find(prefix[0]); n == nil || strings.HasPrefix(n.prefix, prefix) {
+		if _, n = n.find(prefix[0]); n == nil || strings.HasPrefix(n.prefix(), prefix) {
 			return n
 		}
-		if !strings.HasPrefix(prefix, n.prefix) {
+		if !strings.HasPrefix(prefix, n.prefix()) {
 			return nil
 		}
-		prefix = prefix[len(n.prefix):]
+		prefix = prefix[len(n.prefix()):]
 	}
 	return n
 }
@@ -101,8 +103,8 @@ func (n *node[V]) each(yield func(*value[V]) bool) bool {
 	if n.value != nil && !yield(n.value) {
 		return false
 	}
-	for i := range n.edges {
-		if !n.edges[i].node.each(yield) {
+	for i := range n.children {
+		if !n.children[i].each(yield) {
 			return false
 		}
 	}
@@ -115,10 +117,10 @@ func (n *node[V]) path(key string, yield func(*value[V]) bool) {
 		if n.value != nil && !yield(n.value) || key == "" {
 			return
 		}
-		if _, n = n.find(key[0]); n == nil || !strings.HasPrefix(key, n.prefix) {
+		if _, n = n.find(key[0]); n == nil || !strings.HasPrefix(key, n.prefix()) {
 			return
 		}
-		key = key[len(n.prefix):]
+		key = key[len(n.prefix()):]
 	}
 }
 
@@ -141,10 +143,10 @@ func (e *edit[V]) own(n *node[V], more int) *node[V] {
 		return n
 	}
 	e.replaced = append(e.replaced, &n.bell)
-	e.copied += nodeBytes + edgeBytes*cap(n.edges)
-	owned := &node[V]{age: e.age, prefix: n.prefix, value: n.value}
-	if len(n.edges)+more > 0 {
-		owned.edges = append(make([]edge[V], 0, len(n.edges)+more), n.edges...)
+	e.copied += nodeBytes + edgeBytes*cap(n.children)
+	owned := &node[V]{age: e.age, text: n.text, value: n.value}
+	if len(n.children)+more > 0 {
+		owned.children = append(make([]*node[V], 0, len(n.children)+more), n.children...)
 	}
 	return owned
 }
@@ -172,17 +174,17 @@ func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], ol
 	at, child := n.find(rest[0])
 	if child == nil {
 		now = e.own(n, 1)
-		now.add(at, &node[V]{age: e.age, prefix: rest, value: v})
+		e.add(now, &node[V]{age: e.age, text: rest, value: v})
 		return now, nil
 	}
-	common := commonPrefix(rest, child.prefix)
-	if common == len(child.prefix) {
+	common := commonPrefix(rest, child.prefix())
+	if common == len(child.prefix()) {
 		child, old = e.insert(child, rest[common:], v)
 	} else {
 		child = e.split(child, common, rest, v)
 	}
 	now = e.own(n, 0)
-	now.edges[at].node = child
+	now.children[at] = child
 	return now, old
 }
 
@@ -190,23 +192,32 @@ func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], ol
 // own way or ends.
 func (e *edit[V]) split(n *node[V], common int, rest string, v *value[V]) *node[V] {
 	lower := e.own(n, 0)
-	upper := &node[V]{age: e.age, prefix: lower.prefix[:common], edges: make([]edge[V], 0, 2)}
-	lower.prefix = lower.prefix[common:]
-	upper.add(0, lower)
+	// The byte after the common prefix is the label of lower.
+	upper := &node[V]{age: e.age, text: lower.text[:common+1], children: append(make([]*node[V], 0, 2), lower)}
+	lower.text = lower.text[common:]
 	if rest = rest[common:]; rest == "" {
 		upper.value = v
 		return upper
 	}
-	at, _ := upper.find(rest[0])
-	upper.add(at, &node[V]{age: e.age, prefix: rest, value: v})
+	e.add(upper, &node[V]{age: e.age, text: rest, value: v})
 	return upper
 }
 
-// add puts a child at its place among the edges.
-func (n *node[V]) add(at int, child *node[V]) {
-	n.edges = append(n.edges, edge[V]{})
-	copy(n.edges[at+1:], n.edges[at:])
-	n.edges[at] = edge[V]{child.prefix[0], child}
+// add inserts a child into n, which the edit owns.
+func (e *edit[V]) add(n, child *node[V]) {
+	at := n.rank(child.text[0])
+	label := len(n.prefix()) + at
+	e.copied += len(n.text)
+	n.text = n.text[:label] + child.text[:1] + n.text[label:]
+	n.children = slices.Insert(n.children, at, child)
+}
+
+// drop removes the child at a position from n, which the edit owns.
+func (e *edit[V]) drop(n *node[V], at int) {
+	label := len(n.prefix()) + at
+	e.copied += len(n.text)
+	n.text = n.text[:label] + n.text[label+1:]
+	n.children = slices.Delete(n.children, at, at+1)
 }
 
 // remove removes the row of key and returns its value, or nil.
@@ -234,19 +245,19 @@ func (e *edit[V]) cut(n *node[V], rest string) (now *node[V], old *value[V]) {
 		return now, old
 	}
 	at, child := n.find(rest[0])
-	if child == nil || !strings.HasPrefix(rest, child.prefix) {
+	if child == nil || !strings.HasPrefix(rest, child.prefix()) {
 		return n, nil
 	}
-	child, old = e.cut(child, rest[len(child.prefix):])
+	child, old = e.cut(child, rest[len(child.prefix()):])
 	if old == nil {
 		return n, nil
 	}
 	now = e.own(n, 0)
-	if child.value != nil || len(child.edges) > 0 {
-		now.edges[at].node = child
+	if child.value != nil || len(child.children) > 0 {
+		now.children[at] = child
 		return now, old
 	}
-	now.edges = append(now.edges[:at], now.edges[at+1:]...)
+	e.drop(now, at)
 	e.join(now)
 	return now, old
 }
@@ -254,16 +265,16 @@ func (e *edit[V]) cut(n *node[V], rest string) (now *node[V], old *value[V]) {
 // join makes one node of n, which the edit owns, and its child, if there is but
 // one and no key ends between them. The root stays what it is.
 func (e *edit[V]) join(n *node[V]) {
-	if n.value != nil || len(n.edges) != 1 || n.prefix == "" {
+	if n.value != nil || len(n.children) != 1 || n.prefix() == "" {
 		return
 	}
-	child := n.edges[0].node
+	child := n.children[0]
 	if child.age != e.age {
 		e.replaced = append(e.replaced, &child.bell)
 	}
-	n.prefix += child.prefix
+	n.text = n.prefix() + child.text
 	n.value = child.value
-	n.edges = append([]edge[V](nil), child.edges...)
+	n.children = slices.Clone(child.children)
 }
 
 // commit returns the next version. The edit can go on from there.

@@ -25,6 +25,10 @@ func TestTreeAgainstMap(t *testing.T) {
 		}
 		for range 1 + random.IntN(6) {
 			key := randomKey(random)
+			want, exists := next[key]
+			if v := e.root.get(key); exists != (v != nil) || exists && v.row != want {
+				t.Fatalf("step %d: get(%q) = %v, want %d, %t", step, key, v, want, exists)
+			}
 			if random.IntN(2) == 0 {
 				e.set(key, step)
 				next[key] = step
@@ -78,14 +82,15 @@ func checkTree(t *testing.T, got *tree[int], want map[string]int) {
 // checkNode looks for nodes that should have been joined or removed.
 func checkNode(t *testing.T, n *node[int], root bool) {
 	t.Helper()
-	if !root && (n.prefix == "" || n.value == nil && len(n.edges) < 2) {
-		t.Fatalf("a node %q has no value and %d edges", n.prefix, len(n.edges))
+	if !root && (n.prefix() == "" || n.value == nil && len(n.children) < 2) {
+		t.Fatalf("a node %q has no value and %d edges", n.prefix(), len(n.children))
 	}
-	for i, e := range n.edges {
-		if e.node.prefix[0] != e.label || i > 0 && n.edges[i-1].label >= e.label {
-			t.Fatalf("edge %q of %q leads to %q", e.label, n.prefix, e.node.prefix)
+	labels := n.labels()
+	for i, child := range n.children {
+		if child.prefix()[0] != labels[i] || i > 0 && labels[i-1] >= labels[i] {
+			t.Fatalf("edge %q of %q leads to %q", labels[i], n.prefix(), child.prefix())
 		}
-		checkNode(t, e.node, false)
+		checkNode(t, child, false)
 	}
 }
 
