@@ -50,7 +50,7 @@ func (a *Agent) openServer() error {
 	}
 	a.rpcServer = rpc.NewServer(rpc.ServerConfig{
 		Listener: a.mux.Calls(), Handler: a.withRemote(countedAnswers{peer.NewHandler(a.replica, a.calls()), a.telemetry}), Logger: a.part("server.rpc"),
-		Members: a.pool.Size, StopTimeout: max(minDrain, min(c.LeaveDrainTime, stopLimit/2)),
+		Members: a.pool, StopTimeout: max(minDrain, min(c.LeaveDrainTime, stopLimit/2)),
 	})
 	return nil
 }

@@ -27,7 +27,7 @@ func TestVirtualPool(t *testing.T) {
 		}
 		t.Log("bytes/s per member after the joins:", traffic(5*time.Second))
 		time.Sleep(time.Duration(n) * 250 * time.Millisecond) // each member passes on every join
-		t.Log("bytes/s per idle member:", traffic(30*time.Second))
+		t.Log("bytes/s per member later:", traffic(30*time.Second))
 
 		for _, lost := range []int{1, n / 10} {
 			rest, failures := hosts[:n-lost], hosts[0].Figures().Failed
@@ -150,8 +150,10 @@ func TestBusyMemberGossipsSlowly(t *testing.T) {
 				t.Errorf("key %x: %d bytes while busy, %d before", key, busy, normal)
 			}
 			began := time.Now()
-			if !hosts[0].ping(h.self.name, h.at) || !hosts[0].ping(h.self.name, h.at) || time.Since(began) > 0 {
-				t.Errorf("key %x: acks are delayed", key)
+			for range 2 { // a pause after the first ack would delay the second
+				if !hosts[0].ping(h.self.name, h.at) || time.Since(began) > 0 {
+					t.Errorf("key %x: acks are delayed", key)
+				}
 			}
 		})
 	}

@@ -20,6 +20,7 @@ type common struct {
 	self       *identity
 	timing     Timing
 	limit      *limiter
+	merge      MergeFunc // nil in a LAN pool
 }
 
 // Pool is the members of one datacenter, as one of them sees them. It puts the parts
@@ -43,7 +44,6 @@ type Pool struct {
 	keyring   *keyring
 
 	coordinates *coordinates
-	merge       MergeFunc // nil in a LAN pool
 
 	ran    atomic.Bool // whether Run was called
 	ending sync.Mutex  // Leave, SetTags and Close, one at a time

@@ -21,7 +21,13 @@ func (s clusterSize) agents() int {
 }
 
 func (s clusterSize) maxHandshakes() int { return MaxHandshakes + s.agents()/agentsPerHandshake }
-func (s clusterSize) maxCalls() int      { return max(MaxCalls, callsPerAgent*s.agents()) }
+
+func (s *Server) maxCalls() int {
+	if s.cfg.Members == nil {
+		return MaxCalls
+	}
+	return max(MaxCalls, callsPerAgent*s.cfg.Members.Size())
+}
 
 // timeoutFactor lengthens the timeouts after which a client gives up a connection. A server with
 // thousands of clients can be slow for seconds, and would stay slow if they all reconnected.

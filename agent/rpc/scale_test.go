@@ -63,9 +63,13 @@ func TestServersConnectWhileHandshakesAreFull(t *testing.T) {
 	})
 }
 
+type fixedSize int
+
+func (n fixedSize) Size() int { return int(n) }
+
 func TestLimitsGrowWithClusterSize(t *testing.T) {
-	members := func() int { return 10_000 }
-	n := start(t, echoing, func(m *MuxConfig, s *ServerConfig) { m.Conns, m.Members, s.Members = 1, members, members })
+	members := fixedSize(10_000)
+	n := start(t, echoing, func(m *MuxConfig, s *ServerConfig) { m.Conns, m.Members, s.Members = 1, members.Size, members })
 	n.server.calls.Add(MaxCalls)
 	defer n.server.calls.Add(-MaxCalls)
 	for range 2 {

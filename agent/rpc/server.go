@@ -54,8 +54,8 @@ type ServerConfig struct {
 	// StopTimeout is how long calls may take to end once the Server stops;
 	// zero is [DefaultStopTimeout].
 	StopTimeout time.Duration
-	// Members returns the number of agents, which raises [MaxCalls] in a large cluster. It may be nil.
-	Members func() int
+	// Members counts the agents, which raises [MaxCalls] in a large cluster. It may be nil.
+	Members interface{ Size() int }
 	// Logger takes what went wrong; nil drops it.
 	Logger *slog.Logger
 }
@@ -313,7 +313,7 @@ func (s *Server) serve(stream grpc.ServerStream, query bool) error {
 		return status.Error(codes.Internal, "a call without a connection")
 	}
 	defer s.calls.Add(-1)
-	if limit := clusterSize(s.cfg.Members).maxCalls(); s.calls.Add(1) > int64(limit) {
+	if limit := s.maxCalls(); s.calls.Add(1) > int64(limit) {
 		return s.fail(stream, stream.Context(), busy("too many concurrent calls", int64(limit)))
 	}
 	if s.stopping.Err() != nil {
