@@ -12,6 +12,9 @@ FAULTTIME     ?= 2h
 CHAOSTIME     ?= 30m
 UPGRADETIME   ?= 10m
 FAILOVERS     ?= 20
+FLEET         ?= 300
+SCALE         ?= 1000 10000
+MEMBERS       ?= 500
 ZKREQUESTS    ?= 1000000
 ZKROUNDS      ?= 5
 ETCDSEED      ?= 1
@@ -40,7 +43,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd bench-zookeeper zookeeper soak torture faults chaos upgrade migration failover e2e compat integrations limits docs screenshot docker dist
+.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd bench-zookeeper zookeeper soak torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker dist
 
 all: build lint test
 
@@ -120,6 +123,15 @@ failover:
 ## migration: move a cluster host by host, from a second Muster cluster or the Consul binary CONSUL
 migration:
 	go test -count=1 -run '^TestMigration$$' -timeout 10m -v $(E2E) -migration -consul=$(CONSUL)
+
+## fleet: measure how FLEET real client agents on this host recover from overload
+fleet: build
+	go test -bench Fleet -benchtime 1x -v ./agent/internal/fleet -binary=$(CURDIR)/bin/muster -agents=$(FLEET)
+
+## scale: measure three servers with SCALE simulated agents, and gossip with MEMBERS in virtual time
+scale: build
+	for n in $(SCALE); do go test -bench Scale -benchtime 1x -v ./agent/internal/fleet -binary=$(CURDIR)/bin/muster -steady=15s -agents=$$n || exit 1; done
+	go test -count=1 -run '^TestVirtualPool$$' -timeout $(LIMIT_BENCH) -v ./agent/gossip -members=$(MEMBERS)
 
 ## soak: send every kind of request for SOAKTIME, then check for heap and goroutine leaks
 soak:
