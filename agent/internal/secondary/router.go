@@ -168,6 +168,9 @@ func (r *Router) unsupported(t *acl.Table, cmd any) string {
 
 // forward executes a command in the primary, and waits briefly until its effect is visible here.
 func (r *Router) forward(ctx context.Context, t *acl.Table, o mvcc.WriteOptions, cmd any) *state.Result {
+	if !r.Replicator.describe().Running { // the change would not arrive here
+		return failure(invalid("cannot change policies, roles or global tokens through the datacenter %q: %v", r.Datacenter, r.Replicator.suspended(t)))
+	}
 	o.Datacenter, o.Token = r.Primary, outgoing(t, o.Token)
 	// This rejects the primary's local tokens. It also fails if the target is itself a
 	// secondary, so a misconfiguration cannot forward a command in a loop.

@@ -221,6 +221,8 @@ func TestEmptyPrimary(t *testing.T) {
 		for _, secret := range []acl.Secret{"another", "root"} {
 			p.replacePrimary(newServer("dc1", 3).install(101, secret))
 			p.status(false, 0, "new cluster ID")
+			p.write("root", &acl.DeleteToken{Accessor: id(1)}, "replication is suspended")
+			p.write("root", createManager(2, "global", false), "replication is suspended")
 			policies(1)
 			if tokens {
 				p.use("app", "")
@@ -236,6 +238,7 @@ func TestEmptyPrimary(t *testing.T) {
 		p.write("root", &acl.ResetReplication{}, "")
 		p.status(true, 1, "")
 		policies(0)
+		p.write("root", createManager(2, "global", false), "")
 		p.use("app", notFound)
 	})
 }
