@@ -25,11 +25,6 @@ func (a *Archiver) admitStores(view *state.View, discard bool) error {
 	if err := admitVersion(view, a.Replica.Machine.View(), a.RequireVersion); err != nil {
 		return err
 	}
-	if view.ACL.Source().Cluster != "" && a.RequireVersion != nil {
-		if err := a.RequireVersion(state.StoresVersion); err != nil {
-			return &mvcc.Error{Code: mvcc.CodeOf(err), Text: "cannot restore a snapshot with replicated ACLs: " + err.Error()}
-		}
-	}
 	if missing := view.MissingStores(a.Replica.Machine.View()); len(missing) > 0 && !discard {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(
 			"the restore would erase all %s data, because the snapshot has none; to restore it anyway, use -discard-stores (?discard-stores in the HTTP API)",

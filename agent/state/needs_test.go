@@ -32,6 +32,7 @@ func TestMinProtocol(t *testing.T) {
 		{&kv.Entry{Key: "a"}, ReleasedVersion, ""},
 		{&kv.Entry{Key: "a", Life: 1}, 4, "KV"},
 		{&acl.Mark{Name: "tokens"}, 3, "ACLMark"},
+		{&acl.Mark{Name: "source/01"}, 6, "ACL replication"},
 		{&health.TrafficPolicy{}, 6, "TrafficPolicy"},
 		{&bridge.Bridge{}, 6, "Bridge"},
 	} {
