@@ -106,7 +106,7 @@ func (c *client) do(ctx context.Context, method, route string, body []byte, out 
 	status, response, err := c.pool.Do(ctx, method, path, parameters, body, wait)
 	switch {
 	case err != nil && c.isConsul: // not wrapped, because the CLI's advice would be about Muster
-		return nil, fmt.Errorf("cannot reach Consul (check -from and its TLS flags): %v", err)
+		return nil, fmt.Errorf("cannot reach Consul (%s): %v", sourceHint(c.connection.ServerAddress(), err), err)
 	case err != nil:
 		return nil, fmt.Errorf("cannot reach Muster: %w", err)
 	}
@@ -130,6 +130,20 @@ func (c *client) do(ctx context.Context, method, route string, body []byte, out 
 		return nil, c.lacksRights(problem)
 	}
 	return nil, &statusError{status, fmt.Sprintf("%s: %s", c, problem)}
+}
+
+// sourceHint suggests the cause of a failed request to Consul.
+func sourceHint(address string, err error) string {
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	if u, err := url.Parse(address); err == nil && u.Scheme == "http" && u.Port() == "" {
+		return "-from has no port, so 80 was used; Consul's default is 8500"
+	}
+	if cli.IsTimeout(err) {
+		return "the request timed out; check the agent that -from names"
+	}
+	return "check -from and its TLS flags"
 }
 
 // decode reads a JSON response to its end. Its errors contain no values.

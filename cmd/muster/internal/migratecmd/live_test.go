@@ -57,7 +57,7 @@ func TestChangesAndConflicts(t *testing.T) {
 	p.expect("-write-back", 0, "conflict policy both", "conflict token "+dependent, "conflict node twice", "delete token "+token)
 	p.expect("-finish", 1, "policy both")
 	call(t, target, "DELETE acl/policy/"+own, 200)
-	p.expect("-finish", 0, "create token "+dependent, "delete node old")
+	p.expect("-finish", 0, "create token "+dependent, "delete node old", "unresolved conflicts: 1.", "!can be stopped")
 	call(t, target, "GET catalog/nodes", 200, "kept", `!"old"`, "!muster-mirror")
 	call(t, target, "GET catalog/node/twice", 200, `"Port":2`)
 }
@@ -79,7 +79,7 @@ func TestHandoverAndUndo(t *testing.T) {
 		}
 		return false
 	})
-	p.expect("-handover=app/ -http-addr="+racing, 0, "update key app/a")
+	p.expect("-handover=app/ -http-addr="+racing, 0, "update key app/a", "Matching keys in Consul: 1.", "!Warning")
 	if late.Load() != http.StatusConflict {
 		t.Errorf("an import from before the handover returned %d", late.Load())
 	}
@@ -101,6 +101,9 @@ func TestHandoverAndUndo(t *testing.T) {
 	call(t, source, "PUT kv/app/a 3", 200)
 	p.expect("-handover=app/ -undo", 0)
 	call(t, target, "PUT kv/app/a 4", 409)
+	p.expect("-handover=app/*", 0, "Warning: no key in Consul has this prefix")
+	p.expect("-handover=app/* -undo", 0)
+	p.expect("-finish", 0, "Consul can be stopped", "!Warning")
 }
 
 // A run that is cut off at any write can be repeated, and raising the index loses no other write.

@@ -14,23 +14,55 @@ import (
 // runOnce runs one pass: a dry run, a copy, a handover or the finish.
 func (m *migrator) runOnce(ctx context.Context) error {
 	p := m.newPass(allParts)
-	last, result := p.apply, ""
+	last := p.apply
 	switch {
 	case m.dryRun:
-		last, result = func(context.Context) error { return nil }, "Dry run: nothing was written."
-	case m.finish:
-		last, result = p.takeOver, "The migration is finished. Muster owns all data, and Consul can be stopped."
-	case m.handover != "":
-		last, result = p.takeOver, fmt.Sprintf("Muster owns the keys with the prefix %q.", m.handover)
+		last = func(context.Context) error { return nil }
+	case m.finish || m.handover != "":
+		last = p.takeOver
 	}
 	if err := p.run(ctx, p.identify, p.readSource, p.compare, last); err != nil {
 		return err
 	}
 	printLines(m.streams.Out, p.lines)
-	if result != "" {
-		fmt.Fprintln(m.streams.Err, result)
+	switch {
+	case m.dryRun:
+		fmt.Fprintln(m.streams.Err, "Dry run: nothing was written.")
+	case m.finish:
+		p.printFinished()
+	case m.handover != "":
+		p.printHandedOver()
 	}
 	return nil
+}
+
+func (p *pass) printFinished() {
+	conflicts := 0
+	for _, l := range p.lines {
+		if l.verb == conflict {
+			conflicts++
+		}
+	}
+	if conflicts == 0 {
+		fmt.Fprintln(p.streams.Err, "The migration is finished. Muster owns all data, and Consul can be stopped.")
+		return
+	}
+	fmt.Fprintf(p.streams.Err, "The migration is finished.\nWarning: unresolved conflicts: %d. "+
+		"Review them, and copy any data that you need before you stop Consul.\n", conflicts)
+}
+
+func (p *pass) printHandedOver() {
+	keys := 0
+	for _, e := range p.source.keys {
+		if strings.HasPrefix(e.Key, p.handover) {
+			keys++
+		}
+	}
+	fmt.Fprintf(p.streams.Err, "Muster owns the keys with the prefix %q. Matching keys in Consul: %d.\n", p.handover, keys)
+	if keys == 0 {
+		fmt.Fprintln(p.streams.Err, `Warning: no key in Consul has this prefix. A leading "/" and "*" are matched literally. `+
+			"If the prefix is mistyped, repeat the command with -undo.")
+	}
 }
 
 // takeOver applies the last pass for a prefix or for everything, and transfers the ownership.
