@@ -70,6 +70,7 @@ func TestWANPoolOverHTTP(t *testing.T) {
 	for _, method := range []string{"GET", "PUT", "DELETE"} {
 		wantReply(t, client, method+keyring, key(3), 500, "dc2 (LAN) error: ")
 	}
+	wantReply(t, client, "PUT"+keyring, key(3), 500, "nothing was changed")
 	wantReply(t, client, "GET"+keyring+"?local-only=true", "", 200, fmt.Sprintf(
 		`[{"WAN":false,"Datacenter":"dc1","Segment":"","Keys":{%q:2,%q:2},"PrimaryKeys":{%[1]q:2},"NumNodes":2}]`, numberedGossipKey(2), numberedGossipKey(3)))
 

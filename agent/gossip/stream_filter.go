@@ -215,7 +215,7 @@ func readHeader(r io.ByteReader) (int, error) {
 	case wirePushPull:
 		return readPushPull(r)
 	default:
-		return 0, fmt.Errorf("unknown stream type %d: the remote port may not be a gossip port (by default, gossip uses 8301 and server RPC uses 8300)", kind)
+		return 0, fmt.Errorf("unknown stream type %d: the remote port may not be a gossip port (by default, LAN gossip uses 8301, WAN gossip uses 8302 and server RPC uses 8300)", kind)
 	}
 }
 

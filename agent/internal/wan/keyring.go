@@ -53,6 +53,11 @@ func (f *Federation) ChangeKeys(ctx context.Context, token string, change api.Ke
 	changes := map[api.KeyChange]gossip.KeyChange{api.InstallKey: gossip.InstallKey, api.UseKey: gossip.UseKey, api.RemoveKey: gossip.RemoveKey}
 	if len(datacenters) > 1 && (change == api.UseKey || change == api.RemoveKey) {
 		if results := f.changeAll(ctx, datacenters, token, keyRequest{changes[change], key, true}); slices.ContainsFunc(results, failed) {
+			for i, r := range results {
+				if r.Err != nil {
+					results[i].Err = fmt.Errorf("%w; nothing was changed in any datacenter", r.Err)
+				}
+			}
 			return results, nil
 		}
 	}

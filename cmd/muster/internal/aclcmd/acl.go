@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/muster-sd/muster/agent/charset"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -121,20 +120,6 @@ func setIf[T any](set bool, field *T, value T) {
 	if set {
 		*field = value
 	}
-}
-
-// readText is [cli.ReadData] for text, which it converts to UTF-8 with LF line endings.
-func readText(argument string, stdin io.Reader) ([]byte, error) {
-	data, name, err := cli.OpenData(argument, stdin)
-	if err != nil {
-		return nil, err
-	}
-	defer data.Close()
-	text, err := cli.ReadLimited(charset.NewReader(data), cli.MaxData)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the data from %s: %w", name, err)
-	}
-	return text, nil
 }
 
 func printWarnings(streams cli.Streams, warnings []string) {

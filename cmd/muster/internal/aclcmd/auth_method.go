@@ -107,7 +107,7 @@ func (m *methodFields) change(method *api.ACLAuthMethod, all bool, stdin io.Read
 	setIf(given("token-locality"), &method.TokenLocality, m.locality)
 	if given("config") {
 		method.Config = nil
-		text, err := readText(m.config, stdin)
+		text, err := cli.ReadText(m.config, stdin)
 		if err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func (m *methodFields) change(method *api.ACLAuthMethod, all bool, stdin io.Read
 		if !isSet(m.flags, f.flag) {
 			continue
 		}
-		text, err := readText(f.value, stdin)
+		text, err := cli.ReadText(f.value, stdin)
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
+
+	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -26,6 +29,10 @@ FILE, or use - for standard input.`,
 	}
 }
 
+const secondaryAdvice = `This is a secondary datacenter. Bootstrap ACLs in the primary datacenter
+(primary_datacenter); its global tokens also work here.
+`
+
 type bootstrapRunner struct{ aclFlags }
 
 func (r *bootstrapRunner) Run(streams cli.Streams, args []string) error {
@@ -39,7 +46,12 @@ func (r *bootstrapRunner) Run(streams cli.Streams, args []string) error {
 	}
 	token, _, err := client.ACL().BootstrapWithToken(secret)
 	if err != nil {
-		return fmt.Errorf("cannot bootstrap the ACL system: %w", err)
+		err = fmt.Errorf("cannot bootstrap the ACL system: %w", err)
+		// An agent without ACLs returns the same text with status 401.
+		if e, ok := errors.AsType[api.StatusError](err); ok && e.Code == http.StatusInternalServerError && strings.Contains(e.Body, "ACL support disabled") {
+			return cli.WithAdvice(err, secondaryAdvice)
+		}
+		return err
 	}
 	return r.printToken(streams.Out, token)
 }
@@ -63,6 +75,6 @@ func readSecret(argument string, stdin io.Reader) (string, error) {
 	if path, ok := strings.CutPrefix(argument, "@"); ok {
 		return cli.ReadToken(path)
 	}
-	content, err := readText(argument, stdin)
+	content, err := cli.ReadText(argument, stdin)
 	return strings.TrimSpace(string(content)), err
 }

@@ -106,7 +106,7 @@ func (r *createPolicyRunner) Run(streams cli.Streams, _ []string) error {
 	if r.name == "" {
 		return errors.New("-name is required")
 	}
-	rules, err := readText(r.fields.rules, streams.In)
+	rules, err := cli.ReadText(r.fields.rules, streams.In)
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (r *updatePolicyRunner) Define(flags *flag.FlagSet) {
 }
 
 func (r *updatePolicyRunner) Run(streams cli.Streams, _ []string) error {
-	rules, err := readText(r.fields.rules, streams.In)
+	rules, err := cli.ReadText(r.fields.rules, streams.In)
 	if err != nil {
 		return err
 	}

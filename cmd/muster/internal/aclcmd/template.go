@@ -167,7 +167,7 @@ func readTemplateFile(path string, stdin io.Reader) ([]*api.ACLTemplatedPolicy, 
 	if path != "-" {
 		path = "@" + path
 	}
-	text, err := readText(path, stdin)
+	text, err := cli.ReadText(path, stdin)
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"errors"
+	"io"
 	"net"
+	"net/url"
 	"os"
 	"strings"
 	"syscall"
@@ -35,7 +37,17 @@ const (
 enable them, see docs/access-control.md.
 `
 	noToken       = "Permission denied: anonymous token"
-	noTokenAdvice = `The request had no ACL token. Pass one with -token-file or MUSTER_HTTP_TOKEN_FILE.
+	noTokenAdvice = `The request had no ACL token, or had a local token and was forwarded to another datacenter,
+which requires a global token. Pass a token with -token-file or MUSTER_HTTP_TOKEN_FILE.
+`
+)
+
+// The errors of a secondary datacenter without token replication.
+const (
+	noLocalTokens          = "Local tokens are disabled"
+	noAuthMethods          = "Token replication is required"
+	tokenReplicationAdvice = `In a secondary datacenter, local tokens and auth methods require
+acl.enable_token_replication = true on the servers.
 `
 )
 
@@ -81,6 +93,7 @@ func adviceFor(text string) string {
 	for _, known := range []struct{ message, advice string }{
 		{NoLeader, noLeaderAdvice}, {noServers, noServersAdvice}, {aclDisabled, aclDisabledAdvice}, {noToken, noTokenAdvice},
 		{bootstrapped, bootstrappedAdvice}, {unknownMethod, unknownMethodAdvice}, {unknownToken, unknownTokenAdvice},
+		{noLocalTokens, tokenReplicationAdvice}, {noAuthMethods, tokenReplicationAdvice},
 		{unknownCA, unknownCAAdvice}, {nameMismatch, nameMismatchAdvice}, {certificateRequired, certificateRequiredAdvice}, {plainHTTP, plainHTTPAdvice},
 	} {
 		if strings.Contains(text, known.message) {
@@ -105,6 +118,17 @@ address with -http-addr or the environment variable %s.
 const TimeoutAdvice = `The request timed out. The agent may be unresponsive or unreachable; check its log. Set
 MUSTER_HTTP_TIMEOUT to change the timeout.
 `
+
+// closedAdvice follows a connection that was closed before the response.
+const closedAdvice = `The agent closed the connection without a response; check its log. A client agent with
+auto_encrypt does this until it has obtained its first certificate.
+`
+
+// isClosed reports whether the agent closed the connection before it responded.
+func isClosed(err error) bool {
+	_, ok := errors.AsType[*url.Error](err)
+	return ok && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
+}
 
 // IsTimeout reports whether a request timed out.
 func IsTimeout(err error) bool {

@@ -246,6 +246,9 @@ func oneLine(text, where string) (string, error) {
 // ReadToken reads a file that contains only a secret.
 func ReadToken(path string) (string, error) {
 	file, err := os.Open(path)
+	if err != nil && looksLikeUUID(strings.TrimSpace(path)) {
+		return "", fmt.Errorf("cannot read the token file: %w; its name looks like a secret, but must be the path of a file that contains one", errors.Unwrap(err))
+	}
 	if err != nil {
 		return "", fmt.Errorf("cannot read the token file: %w", err)
 	}
@@ -259,6 +262,10 @@ func ReadToken(path string) (string, error) {
 		err = emptyFileError(path)
 	}
 	return secret, err
+}
+
+func looksLikeUUID(s string) bool {
+	return len(s) == 36 && strings.Trim(s, "0123456789abcdefABCDEF-") == ""
 }
 
 // emptyFileError is the path of an empty token file.

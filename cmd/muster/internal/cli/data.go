@@ -5,6 +5,8 @@ import (
 	"io"
 	"os"
 	"strings"
+
+	"github.com/muster-sd/muster/agent/charset"
 )
 
 // ReadData resolves an argument that carries data: "@path" is the content of a
@@ -36,4 +38,18 @@ func OpenData(argument string, stdin io.Reader) (data io.ReadCloser, name string
 		return io.NopCloser(stdin), "standard input", nil
 	}
 	return io.NopCloser(strings.NewReader(argument)), "the argument", nil
+}
+
+// ReadText is [ReadData] for text, which may have a BOM or be in UTF-16.
+func ReadText(argument string, stdin io.Reader) ([]byte, error) {
+	data, name, err := OpenData(argument, stdin)
+	if err != nil {
+		return nil, err
+	}
+	defer data.Close()
+	text, err := ReadLimited(charset.NewReader(data), MaxData)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the data from %s: %w", name, err)
+	}
+	return text, nil
 }

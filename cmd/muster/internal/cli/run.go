@@ -166,6 +166,8 @@ func report(stderr io.Writer, err error) int {
 			fmt.Fprintf(stderr, noAgentAdvice, variable)
 		case IsTimeout(err):
 			fmt.Fprint(stderr, TimeoutAdvice)
+		case isClosed(err):
+			fmt.Fprint(stderr, closedAdvice)
 		default:
 			fmt.Fprint(stderr, adviceFor(err.Error()))
 		}

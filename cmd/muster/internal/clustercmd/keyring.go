@@ -92,7 +92,7 @@ func (r *keyringRunner) change(streams cli.Streams, operator *api.Operator) erro
 	case r.remove != "":
 		argument, does, change = r.remove, "Removing the gossip key", operator.KeyringRemove
 	}
-	key, err := cli.ReadData(argument, streams.In)
+	key, err := cli.ReadText(argument, streams.In)
 	if err != nil {
 		return err
 	}

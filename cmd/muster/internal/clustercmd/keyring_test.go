@@ -23,6 +23,8 @@ func TestKeyring(t *testing.T) {
 		{[]string{"-list"}, clitest.Want{Out: "==> Gathering installed encryption keys...\n\nWAN:\n  a [3/3]\n  b [3/3]\n\ndc1 (LAN):\n  a [4/5]\n  b [5/5]\n"}, ""},
 		{[]string{"-list-primary"}, clitest.Want{Out: "==> Gathering installed encryption keys...\n\nWAN:\n  a [3/3]\n\ndc1 (LAN):\n  a [5/5]\n"}, ""},
 		{[]string{"-install=k"}, clitest.Want{Out: "==> Installing the gossip key...\n"}, `{"Key":"k"}`},
+		{[]string{"-install=@" + clitest.WriteFile(t, "key", "\ufeffk\r\n")}, clitest.Want{Out: "==> Installing the gossip key...\n"}, `{"Key":"k"}`},
+		{[]string{"-install=@" + clitest.WriteFile(t, "key", "\xff\xfek\x00\n\x00")}, clitest.Want{Out: "==> Installing the gossip key...\n"}, `{"Key":"k"}`},
 		{[]string{"-install=-"}, clitest.Want{Out: "==> Installing the gossip key...\n"}, `{"Key":"from-input"}`},
 		{[]string{"-remove=k"}, clitest.Want{Out: "==> Removing the gossip key...\n", Err: "Removing the primary key is not allowed", Code: 1}, `{"Key":"k"}`},
 		{nil, clitest.Want{Err: "exactly one of -list", Code: 1}, ""},

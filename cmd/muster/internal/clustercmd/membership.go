@@ -112,11 +112,15 @@ func (r *forceLeaveRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return nil
 	}
+	delay := "a few seconds"
+	if r.options.WAN {
+		delay = "about 40 seconds"
+	}
 	for _, m := range members {
 		if m.Name == args[0] && statusName(m.Status) == "alive" {
 			fmt.Fprintf(streams.Err, `Warning: %q at %s is alive and remains a member. Stop it, or run "muster leave" on it.
-If it has just stopped, wait a few seconds for failure detection and try again.
-`, m.Name, net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port))))
+If it has just stopped, wait %s for failure detection and try again.
+`, m.Name, net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port))), delay)
 		}
 	}
 	return nil
