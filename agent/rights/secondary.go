@@ -89,6 +89,6 @@ func (r *Rights) resolved(v *state.View, a *caller, q *acl.ResolveQuery) (filter
 		return nil, &mvcc.Error{Code: code, Text: err.Error()}
 	}
 	return func(value any) (any, bool) {
-		return &acl.Resolved{Cluster: value.(*acl.Resolved).Cluster, Granted: of.Granted(), Management: of.Management()}, false
+		return &acl.Resolved{Cluster: value.(*acl.Resolved).Cluster, Granted: of.Granted()}, false
 	}, nil
 }

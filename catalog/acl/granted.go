@@ -14,6 +14,9 @@ type Granted struct {
 	// Open is whether the default policy is "allow".
 	Open   bool           `codec:"Open"`
 	Grants []GrantedRules `codec:"Grants"`
+	// Management is [Permissions.Management]. Older versions neither send nor read it, and it is
+	// omitted from JSON so that all versions compute the same fingerprint of a token.
+	Management bool `codec:"Management,omitempty" json:"-"`
 }
 
 // GrantedRules is a [Grant].
@@ -25,7 +28,7 @@ type GrantedRules struct {
 
 // Granted returns what another agent needs to make the same decisions as a.
 func (a *Asker) Granted() *Granted {
-	g := &Granted{Accessor: a.Accessor, ExpiresAt: a.ExpiresAt, Open: a.open}
+	g := &Granted{Accessor: a.Accessor, ExpiresAt: a.ExpiresAt, Open: a.open, Management: a.management}
 	for _, from := range a.grants {
 		g.Grants = append(g.Grants, GrantedRules{Policy: from.Policy, Role: from.Role, Rules: Format(from.Rules)})
 	}
@@ -43,7 +46,9 @@ func (g *Granted) Asker() (*Asker, error) {
 		}
 		grants[i] = Grant{Policy: from.Policy, Role: from.Role, Rules: parsed.rules}
 	}
-	return &Asker{Accessor: g.Accessor, ExpiresAt: g.ExpiresAt, Permissions: Compile(grants, g.Open)}, nil
+	p := Compile(grants, g.Open)
+	p.management = g.Management
+	return &Asker{Accessor: g.Accessor, ExpiresAt: g.ExpiresAt, Permissions: p}, nil
 }
 
 // Granted answers a [GrantsQuery] with the index of the last change of what permissions

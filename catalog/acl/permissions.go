@@ -25,7 +25,7 @@ type Permissions struct {
 	rules      [resourceCount]ruleIndex
 }
 
-// Management reports whether a [Table] compiled p for a token with the policy [GlobalManagement].
+// Management reports whether p belongs to a token with the policy [GlobalManagement].
 func (p *Permissions) Management() bool { return p.management }
 
 // ruleIndex holds the rules of one resource by folded name. A lookup takes at most one

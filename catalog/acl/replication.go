@@ -65,19 +65,14 @@ type Resolved struct {
 	// Cluster is as in [Export].
 	Cluster string `codec:"Cluster"`
 	// Granted is nil if the responding server has ACLs disabled.
-	Granted    *Granted `codec:"Granted"`
-	Management bool     `codec:"Management"`
+	Granted *Granted `codec:"Granted"`
 }
 
 // Asker compiles the permissions with the default policy of the requesting datacenter.
 func (r *Resolved) Asker(open bool) (*Asker, error) {
 	g := *r.Granted
 	g.Open = open
-	a, err := g.Asker()
-	if err == nil {
-		a.management = r.Management
-	}
-	return a, err
+	return g.Asker()
 }
 
 // Source returns the source that the last [Replicate] recorded.
