@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -168,6 +170,46 @@ func TestFollowsZooKeeper(t *testing.T) {
 		s.expect("db:3 web:4")
 		s.must(&znode.Expire{Sessions: []znode.SessionRef{session}})
 		s.expect("", "SkippedCount:0")
+	})
+}
+
+func TestDubboIDSurvivesRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t, bridge.Dubbo)
+		s.must(&znode.Connect{})
+		s.lead()
+		write := func(verb znode.Verb, path string) map[string]int {
+			op := znode.Op{Verb: verb, Path: path, Version: -1}
+			s.must(&znode.Write{Batches: []znode.Batch{{Session: znode.SessionRef{ID: 1, Epoch: 1}, Requests: []znode.Request{{op}}}}})
+			time.Sleep(time.Second)
+			synctest.Wait()
+			weights := map[string]int{}
+			all, _ := s.View().Catalog.Instances(&catalog.Instances{}, nil)
+			for _, in := range all {
+				weights[in.Service.ID] = in.Service.Weights.Passing
+			}
+			return weights
+		}
+		for _, path := range []string{"/s", "/s/a", "/s/a/providers"} {
+			write(znode.Create, path)
+		}
+		path := func(query string) string { return "/s/a/providers/" + url.QueryEscape("dubbo://h:1/a?"+query) }
+		id := slices.Collect(maps.Keys(write(znode.Create, path("pid=5"))))[0]
+		for _, step := range []struct {
+			verb              znode.Verb
+			query             string
+			weight, instances int
+		}{
+			{znode.Create, "pid=1&weight=2", 2, 1},
+			{znode.Create, "pid=9&weight=3", 3, 1},
+			{znode.Delete, "pid=5", 3, 1},
+			{znode.Create, "group=x", 3, 2},
+			{znode.Create, "version=x", 3, 3},
+		} {
+			if got := write(step.verb, path(step.query)); got[id] != step.weight || len(got) != step.instances {
+				t.Errorf("%+v: got weights %v; the first ID was %q", step, got, id)
+			}
+		}
 	})
 }
 

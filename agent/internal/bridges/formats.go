@@ -19,6 +19,8 @@ type endpoint struct {
 	weight     string // empty for the default
 	tags       []string
 	down       string // why the instance is critical, or empty
+	// stableName replaces the entry's name in the instance ID, if that name changes on a restart.
+	stableName string
 }
 
 // format describes a registration convention.
@@ -92,7 +94,7 @@ func splitDubboURL(name string) (scheme, address, query string, ok bool) {
 }
 
 func parseDubbo(e entry) (endpoint, error) {
-	_, address, query, ok := splitDubboURL(e.name())
+	scheme, address, query, ok := splitDubboURL(e.name())
 	colon := strings.LastIndexByte(address, ':') // an IPv6 address may lack brackets
 	if !ok || colon < 0 {
 		return endpoint{}, errors.New("the name is not an escaped URL with a host and port")
@@ -106,6 +108,7 @@ func parseDubbo(e entry) (endpoint, error) {
 	out := endpoint{
 		host: address[:colon], port: address[colon+1:],
 		weight: cmp.Or(get("weight"), "100"), tags: []string{get("group"), get("version")},
+		stableName: fmt.Sprintf("%q", []string{scheme, address, get("group"), get("version")}),
 	}
 	switch disabled := get("disabled"); {
 	case strings.EqualFold(disabled, "true"):

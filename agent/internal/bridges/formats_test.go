@@ -32,6 +32,7 @@ var formatTests = []struct {
 	{bridge.Curator, "web/1", curator(`"port":65536`), `port "65536"`},
 	{bridge.Curator, "web/1", curator(`"address":"0.0.0.0"`), "wildcard"},
 	{bridge.Curator, "web/1", curator(`"address":"a secret"`), "neither an IP address"},
+	{bridge.Curator, "web/1", curator(`"address":"127.1.0.300"`), "neither an IP address"},
 	{bridge.Curator, "web/1", curator(`"address":1`), "wrong JSON type"},
 	{bridge.Curator, "web/1", "secret", "not a JSON object"},
 	{bridge.Curator, "web", "10.0.0.1", "ignored"},

@@ -23,6 +23,7 @@ const sourceMeta = "bridge-service"
 // instance is the registration for one entry.
 type instance struct {
 	path    string // for display
+	created int64  // the czxid of a znode
 	service catalog.Service
 	check   health.Check
 }
@@ -47,7 +48,7 @@ func translate(d *bridge.Definition, e entry) (*instance, error) {
 	if weight == 0 { // the catalog has no passing weight of 0
 		weight, found.down = 1, cmp.Or(found.down, "weight is 0")
 	}
-	id := fmt.Sprintf("%s-%.8x", name, sha256.Sum256([]byte(e.path)))
+	id := fmt.Sprintf("%s-%.8x", name, sha256.Sum256([]byte(d.Prefix()+dir+cmp.Or(found.stableName, e.name()))))
 	in := &instance{path: shownPath(e.path), service: catalog.Service{
 		Node: d.NodeName(), ID: id, Name: name, Tags: tags, Address: host, Port: port,
 		Weights: catalog.Weights{Passing: weight, Warning: 1}, Meta: map[string]string{sourceMeta: source},
@@ -111,6 +112,8 @@ func catalogName(source string) (string, error) {
 	return name, nil
 }
 
+var errBadAddress = errors.New("the address is neither an IP address nor a host name")
+
 func parseHost(host string) (string, error) {
 	ip, err := netip.ParseAddr(strings.Trim(host, "[]"))
 	switch ip = ip.WithZone("").Unmap(); {
@@ -119,10 +122,14 @@ func parseHost(host string) (string, error) {
 	case err == nil:
 		return ip.String(), nil
 	}
-	for label := range strings.SplitSeq(strings.TrimSuffix(host, "."), ".") {
+	name := strings.TrimSuffix(host, ".")
+	if dot := strings.LastIndexByte(name, '.'); dot >= 0 && strings.Trim(name[dot+1:], "0123456789") == "" {
+		return "", errBadAddress // no top-level domain is numeric
+	}
+	for label := range strings.SplitSeq(name, ".") {
 		const allowed = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 		if len(host) > maxText || label == "" || len(label) > 63 || strings.Trim(label, allowed) != "" {
-			return "", errors.New("the address is neither an IP address nor a host name")
+			return "", errBadAddress
 		}
 	}
 	return host, nil

@@ -60,6 +60,9 @@ func (s *scan) run(w *mvcc.Watch) {
 	} else if root := s.view.Znodes.WatchTree(path.Clean(s.Path), w); root != nil {
 		s.walk(root, true)
 	}
+	if s.Format == bridge.Dubbo {
+		s.dropSuperseded()
+	}
 	s.dropCollisions()
 	if s.unreadable > 0 { // their names are not disclosed
 		s.status.SkippedCount += s.unreadable
@@ -91,6 +94,9 @@ func (s *scan) add(r row, e entry) {
 	t, ok := s.previous[r]
 	if !ok {
 		t.instance, t.err = translate(&s.Definition, e)
+		if t.instance != nil && r.node != nil {
+			t.created = r.node.Czxid
+		}
 	}
 	switch s.translated[r] = t; {
 	case t.err != nil:
@@ -101,6 +107,18 @@ func (s *scan) add(r row, e entry) {
 	default:
 		s.instances = append(s.instances, t.instance)
 	}
+}
+
+// dropSuperseded keeps the newest znode of each instance. A provider that restarts after a crash
+// has two until its old session expires.
+func (s *scan) dropSuperseded() {
+	newest := make(map[string]*instance, len(s.instances))
+	for _, in := range s.instances {
+		if other := newest[in.service.ID]; other == nil || in.created > other.created {
+			newest[in.service.ID] = in
+		}
+	}
+	s.instances = slices.DeleteFunc(s.instances, func(in *instance) bool { return newest[in.service.ID] != in })
 }
 
 // dropCollisions keeps one source service for each name in the catalog. A service that is already
