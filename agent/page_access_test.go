@@ -23,8 +23,9 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		b.resize(390) // the login form must be reachable in the single-pane layout
 		defer b.resize(1200)
 		b.open("#/access")
-		b.fill("input[type=password]", secret)
-		b.click("form button", "Log in")
+		b.until(`one('input[type=password]')`)
+		// Fill and submit in one tick, as a password manager may.
+		b.call("Runtime.evaluate", evaluate(fmt.Sprintf(`Object.assign(one('input[type=password]'), {value: %q}).form.requestSubmit()`, secret)))
 		b.until(`one('h1', 'Logged in')`)
 	}
 

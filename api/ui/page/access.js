@@ -39,7 +39,6 @@ export function Access({ name, query }) {
 
 // Me shows the current identity and the login form.
 function Me({ me }) {
-  const [secret, write] = useState('');
   const [run, busy, error] = useWork();
   const use = (next) => {
     token.set(next);
@@ -47,6 +46,7 @@ function Me({ me }) {
   };
   const logIn = (event) => {
     event.preventDefault();
+    const secret = event.target.querySelector('input').value; // a password manager may submit before the next render
     run(async () => {
       const sent = secret.replace(/[^!-~]/g, ''); // pasted text can contain invisible characters
       await send('GET', '/v1/acl/token/self', { headers: { 'X-Consul-Token': sent } });
@@ -58,7 +58,7 @@ function Me({ me }) {
   return html`<header class="head"><a class="back" href=${link('access', 'tokens')}>Tokens, policies and roles</a><h1>${own ? `Logged in as ${own.Description || own.AccessorID}` : token.get() ? 'Your token is not valid' : 'You are not logged in'}</h1></header>
     ${token.get() && html`<${Problem} error=${me.error} /><div class="buttons"><button type="button" onClick=${() => use('')}>Log out</button></div>`}
     <form class="inline" onSubmit=${logIn}>
-      <label>Token <input type="password" required autocomplete="off" value=${secret} onInput=${(e) => write(e.target.value)} /></label>
+      <label>Token <input type="password" required autocomplete="off" /></label>
       <button class="primary" disabled=${busy}>Log in</button>
     </form>
     <${Problem} error=${error} />
