@@ -20,7 +20,7 @@ var mayImport = map[string][]string{
 	"cmd/muster":                      {"cmd/muster/internal/commands"},
 	"cmd/muster/internal/aclcmd":      {"agent/charset", "agent/files", "agent/jsonfault", "catalog/acl", "cmd/muster/internal/cli"},
 	"cmd/muster/internal/agentcmd":    {"agent", "agent/config", "agent/datadir", "agent/files", "agent/logging", "agent/systemd", "agent/version", "cmd/muster/internal/cli"},
-	"cmd/muster/internal/catalogcmd":  {"agent/config", "catalog", "cmd/muster/internal/cli", "health", "health/check"},
+	"cmd/muster/internal/catalogcmd":  {"agent/charset", "agent/config", "catalog", "cmd/muster/internal/cli", "health", "health/check"},
 	"cmd/muster/internal/cli":         {"agent/certs", "agent/charset", "agent/files", "agent/watch"},
 	"cmd/muster/internal/clitest":     {"agent/parallel"},
 	"cmd/muster/internal/clustercmd":  {"agent/consensus", "agent/files", "cmd/muster/internal/cli"},

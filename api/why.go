@@ -27,7 +27,11 @@ func catalogWhy(c *call) (any, error) {
 	}
 	c.setMeta(meta, true)
 	if len(reasons.Instances)+len(reasons.Removed) == 0 {
-		return nil, refuse(http.StatusNotFound, "No instance of the service %q is known, and none was removed recently: %s", c.rest, reasons.History.Text)
+		hint := ""
+		if c.h.Access != nil { // for every token, so that it does not reveal hidden instances
+			hint = ". ACLs hide an instance unless the token has service:read on the service and node:read on its node"
+		}
+		return nil, refuse(http.StatusNotFound, "No instance of the service %q is known, and none was removed recently: %s%s", c.rest, reasons.History.Text, hint)
 	}
 	return reasons, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -126,5 +127,15 @@ func TestWhyMayBeMissing(t *testing.T) {
 		if w := do(t, h, request, ""); w.Code != 501 {
 			t.Errorf("%s: %d %s", request, w.Code, w.Body)
 		}
+	}
+}
+
+func TestCatalogWhyMentionsACLs(t *testing.T) {
+	g := newGuarded(t)
+	g.http.Why = &mockWhy{service: func(mvcc.ReadOptions, string) (*ServiceReasons, mvcc.Meta, error) {
+		return &ServiceReasons{}, here, nil
+	}}
+	if w := g.ask("", "GET /v1/catalog/why/web", ""); w.Code != 404 || !strings.Contains(w.Body.String(), "node:read") {
+		t.Errorf("got %d %s", w.Code, w.Body)
 	}
 }

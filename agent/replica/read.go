@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // Read evaluates a query in the consistency mode of o. If o has an index, it blocks until the
@@ -32,6 +33,11 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	}
 	if err != nil {
 		return value, meta, err
+	}
+	if shared, ok := value.(*znode.Status); ok {
+		status := *shared
+		status.Quota = s.Quotas.ZooKeeper
+		return &status, meta, nil
 	}
 	return s.failOver(ctx, o, q, value, meta)
 }

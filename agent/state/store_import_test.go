@@ -97,6 +97,7 @@ func TestZnodeImportSteps(t *testing.T) {
 	step(nodes+`[{"Path":"/a","ACL":[{"Scheme":"sasl","ID":"u"}]}]`, `"sasl"`)
 	step(nodes+`[{"Path":"/a","ACL":[{"Scheme":"digest","ID":"u:x"}]}]`, "masked")
 	step(nodes+`[{"Path":"/a","Data":"`+strings.Repeat("AAAA", 2000)+`"}]`, "zookeeper.quota_bytes")
+	step(nodes+`[{"Path":"/b","Data":"`+strings.Repeat("AAAA", 2000)+`"}]`, "start over with -abort")
 	step(nodes+`[`+strings.Repeat(`{"Path":"/a"},`, 1024)+`{"Path":"/a"}]`, "1025 items")
 	step(nodes+`[{"Path":"/a","Stat":{"Pzxid":900,"Cversion":-294967298,"NumChildren":2}},{"Path":"/a/b"}]`, "")
 	step(`"Action":"copy","Delete":["L2E="]`, "before its children")

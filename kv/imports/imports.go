@@ -97,7 +97,8 @@ func (s *Step) Next(current *State, empty bool) (*State, error) {
 func (s *Step) CheckQuota(store string, before, after int64) error {
 	if after > max(before, s.Quota) {
 		return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf(
-			"the import needs at least %d bytes, but %s.quota_bytes is %d; raise it on every server and repeat the command", after, store, s.Quota)}
+			"the import needs at least %d bytes, but %s.quota_bytes is %d; raise it on every server and repeat the command; "+
+				"copies of data that the source has deleted are removed last, so if the source has shrunk, start over with -abort", after, store, s.Quota)}
 	}
 	return nil
 }

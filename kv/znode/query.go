@@ -22,7 +22,7 @@ func (q *Get) Check() error {
 		q.Management = false
 	}
 	if !ValidPath(q.Path) {
-		return fmt.Errorf(`invalid znode path %.256q: it must begin with "/" and have no empty, "." or ".." element and no unprintable character`, q.Path)
+		return fmt.Errorf(`invalid znode path %.256q: it must begin with "/" and have no trailing slash, no empty, "." or ".." element and no unprintable character`, q.Path)
 	}
 	return nil
 }
@@ -86,6 +86,8 @@ type Status struct {
 	Sessions   int `codec:"Sessions"`
 	// Bytes is the size that counts against the quota.
 	Bytes int64 `codec:"Bytes"`
+	// Quota is the responding server's limit for Bytes. The table leaves it zero.
+	Quota int64 `codec:"Quota,omitempty" json:",omitempty"`
 	// Importing reports that an unfinished import keeps the store closed.
 	Importing bool `codec:"Importing,omitempty" json:",omitempty"`
 }

@@ -58,8 +58,17 @@ format prints only the policy, which "traffic set" accepts.`,
 type trafficDeleteRunner struct{ trafficClient }
 
 func (r *trafficDeleteRunner) Run(streams cli.Streams, args []string) error {
+	policy, err := r.policy(args[0])
+	if err != nil {
+		return err
+	}
+	// Delete in any case, because the read may be stale or filtered by ACLs.
 	if _, err := r.write(http.MethodDelete, args[0], url.Values{}, nil); err != nil {
 		return err
+	}
+	if policy.ModifyIndex == 0 {
+		fmt.Fprintf(streams.Out, "%s has no traffic policy.\n", cli.Printable(args[0]))
+		return nil
 	}
 	fmt.Fprintf(streams.Out, "Deleted the traffic policy of %s.\n", cli.Printable(args[0]))
 	return nil
@@ -125,8 +134,16 @@ func (c *trafficClient) show(streams cli.Streams, service string) error {
 	printPolicy(streams.Out, policy, entries)
 	if len(entries) == 0 {
 		fmt.Fprintf(streams.Err, "Warning: %s has no instances, or ACLs hide them.\n", cli.Printable(service))
-	} else if !printShares(streams.Out, entries) {
+		return nil
+	}
+	if !printShares(streams.Out, entries) {
 		fmt.Fprintf(streams.Err, "Warning: no instance of %s receives traffic.\n", cli.Printable(service))
+	}
+	for _, rule := range policy.Weights {
+		alone := health.TrafficPolicy{Weights: []health.WeightRule{rule}}
+		if !slices.ContainsFunc(entries, func(e health.Entry) bool { return alone.Match(e.Service) == 0 }) {
+			fmt.Fprintf(streams.Err, "Warning: the rule %s matches none of these instances.\n", cli.Printable(selectorText(rule)))
+		}
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/charset"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/health"
@@ -139,9 +140,13 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 
 func (r *trafficSetRunner) replace(streams cli.Streams, service, argument string) error {
 	body, err := cli.ReadData(argument, streams.In)
-	if err == nil {
-		_, err = r.write(http.MethodPut, service, url.Values{}, body)
+	if err != nil {
+		return err
 	}
+	if body, err = charset.Decode(body); err != nil {
+		return fmt.Errorf("cannot read the traffic policy: %w", err)
+	}
+	_, err = r.write(http.MethodPut, service, url.Values{}, body)
 	return err
 }
 

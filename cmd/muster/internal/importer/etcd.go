@@ -90,6 +90,9 @@ func (s *etcdSource) failed(err error) error {
 	case rpctypes.ErrCompacted.Error():
 		text += "; the source was compacted during the scan"
 	}
+	if s.last.Source == "" && slices.Contains([]codes.Code{codes.Unavailable, codes.Unimplemented, codes.DeadlineExceeded}, status.Code(err)) {
+		text += "; -from must name the client port of etcd (usually 2379), not its peer port (2380)"
+	}
 	return sourceError(fmt.Sprintf("cannot read etcd at %s: %s", s.address, text))
 }
 

@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -202,6 +204,30 @@ func TestSourceCredentials(t *testing.T) {
 		to.expect(1, "certificate", flags[:3]...)
 		to.expect(1, "permission denied", flags[:4]...)
 		to.expect(1, "source is empty", flags...)
+	})
+}
+
+func TestImportThroughClientAgent(t *testing.T) {
+	t.Parallel()
+	const root = "11111111-2222-4333-8444-000000000001"
+	client := agenttest.StartCluster(t, 1, 1, agenttest.Etcd(), agenttest.ZooKeeper(), agenttest.Token(root), agenttest.HCL(fmt.Sprintf(
+		`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q } }`, root))).Clients[0]
+	a := agenttest.Start(t, agenttest.Etcd(), agenttest.ZooKeeper())
+	for _, from := range []*store{{a, t, EtcdCommand, a.EtcdAddr()}, {a, t, ZooKeeperCommand, a.ZooKeeperAddr()}} {
+		from.fill("/a")
+		to := &store{Agent: client, t: t, command: from.command}
+		to.expect(1, "global-management", "-from="+from.address)
+		to.expect(0, "verified", "-from="+from.address, "-finish", "-token="+root)
+	}
+}
+
+func TestWrongPort(t *testing.T) {
+	eachStore(t, func(t *testing.T, start func(...agenttest.Option) *store) {
+		other := httptest.NewUnstartedServer(nil)
+		other.Config.ConnState = func(c net.Conn, _ http.ConnState) { c.Close() }
+		other.Start()
+		defer other.Close()
+		start().expect(1, "must name the client port", "-from="+other.URL)
 	})
 }
 

@@ -67,6 +67,9 @@ func (s *zooKeeperSource) failed(action string, err error) error {
 		err = errors.New("permission denied; add a digest identity that may read it, or the superuser, to -from-auth-file")
 	} else if cause := s.socket.failure.Load(); cause != nil && !errors.Is(err, zk.ErrAuthFailed) {
 		err = fmt.Errorf("the connection failed: %w", *cause)
+		if !s.socket.connected.Load() {
+			err = fmt.Errorf("%w; -from must name the client port of ZooKeeper (usually 2181)", err)
+		}
 	}
 	return sourceError(fmt.Sprintf("cannot %s in ZooKeeper at %s: %v", action, s.address, err))
 }

@@ -14,12 +14,12 @@ import (
 // the server's zxid nor the cause of a failed connection, and it trusts the length of a handshake.
 type zooKeeperSocket struct {
 	net.Conn
-	reader    *bufio.Reader
-	left      int // bytes of the current frame
-	connected bool
+	reader *bufio.Reader
+	left   int // bytes of the current frame
 
-	zxid    atomic.Int64
-	failure atomic.Pointer[error]
+	connected atomic.Bool
+	zxid      atomic.Int64
+	failure   atomic.Pointer[error]
 }
 
 func dialZooKeeper(c *sourceConfig) (*zooKeeperSocket, error) {
@@ -64,9 +64,9 @@ func (s *zooKeeperSocket) nextFrame() error {
 	if length < header || length > maxResponse {
 		return fmt.Errorf("this may not be a ZooKeeper client port: a response claims %d bytes, but must have %d to %d", length, header, maxResponse)
 	}
-	if s.connected {
+	if s.connected.Swap(true) {
 		s.zxid.Store(max(s.zxid.Load(), int64(binary.BigEndian.Uint64(head[prefix+4:]))))
 	}
-	s.left, s.connected = prefix+int(length), true
+	s.left = prefix + int(length)
 	return nil
 }

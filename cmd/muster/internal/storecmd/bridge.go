@@ -144,6 +144,9 @@ func (r *bridgeRead) Run(streams cli.Streams, args []string) error {
 			{"Name", b.Name}, {"Format", b.Format}, {"Path", b.Path}, {"Node", b.Node},
 			{"Status", b.status()}, {"Instances", b.Instances}, {"Skipped", b.SkippedCount},
 		})
+		if b.Instances == 0 && b.SkippedCount == 0 && b.Frozen == "" {
+			fmt.Fprintln(streams.Err, "The bridge has found no registrations. If clients have registered, check its -path and -format.")
+		}
 		for _, s := range b.Skipped {
 			fmt.Fprintf(streams.Out, "  %s\n", cli.Printable(s.Path+": "+s.Reason))
 		}

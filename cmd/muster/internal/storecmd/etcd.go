@@ -2,6 +2,7 @@ package storecmd
 
 import (
 	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"net/url"
@@ -90,6 +91,9 @@ func (r *etcdGetRunner) Run(streams cli.Streams, args []string) error {
 			{"Version", k.Version}, {"Lease", k.Lease}, {"Size", k.Size},
 		})
 	})
+	if errors.Is(err, errNotFound) && strings.Contains(args[0], `\`) {
+		err = fmt.Errorf(`%w; escapes such as \xff are not decoded, so quote the key as $'...' in Bash or Zsh`, err)
+	}
 	return failed(err, "read the etcd key %q", args[0])
 }
 

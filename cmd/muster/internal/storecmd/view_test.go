@@ -83,6 +83,7 @@ func TestEtcdViews(t *testing.T) {
 		"etcd get -raw z":           {Out: "\x00\xff"},
 		"etcd get -raw -detailed z": {Err: "cannot be combined", Code: 1},
 		"etcd get -revision=99 z":   {Err: "revisions 1 to 5 are available", Code: 1},
+		`etcd get a\xff\n`:          {Err: "$'...'", Code: 1},
 		"etcd get missing":          {Err: `"missing": it does not exist`, Code: 1},
 	} {
 		run(line).Check(t, want)
@@ -120,17 +121,23 @@ func TestZooKeeperViews(t *testing.T) {
 		"zookeeper get /app/a&b":    {Out: "held\n"},
 		"zookeeper get /app/secret": {Err: "does not let world:anyone read it", Code: 1},
 		"zookeeper get app":         {Err: `400 (invalid znode path "app"`, Code: 1},
+		"zookeeper ls /app/":        {Err: "trailing slash", Code: 1},
 		"zookeeper ls /missing":     {Err: "does not exist", Code: 1},
 	} {
 		run(line).Check(t, want)
 	}
 	checkOutputs(t, run, map[string]string{
-		"zookeeper ls -detailed /app":     fmt.Sprintf("/app/a&b ephemeral 4 0 0 %#x", conn.Session.ID),
-		"zookeeper get -detailed /app":    "NumChildren 2 DataLength 0 ACL world:anyone:cdrwa",
-		"zookeeper get -format=json /app": `"Data": null`,
-		"zookeeper sessions":              "s1 1m0s 1",
-		"zookeeper status":                "Nodes 7 Ephemerals 1",
+		"zookeeper ls -detailed /app":            fmt.Sprintf("/app/a&b ephemeral 4 0 0 %#x", conn.Session.ID),
+		"zookeeper get -detailed /app":           "NumChildren 2 DataLength 0 ACL world:anyone:cdrwa",
+		"zookeeper get -format=json /app":        `"Data": null`,
+		"zookeeper sessions":                     "s1 1m0s 1",
+		"zookeeper status":                       "Nodes 7 Ephemerals 1",
+		"zookeeper status -format=json":          `"Quota": `,
+		"bridge set -format=dubbo -path=/typo b": "is set",
 	})
+	if got := run("bridge read b"); !strings.Contains(got.Err, "check its -path and -format") {
+		t.Errorf("an empty bridge: %+v", got)
+	}
 	checkWakes(t, a, func() {
 		if _, err := conn.Do(zktest.Request{Op: zktest.Delete, Path: "/app/a&b"}); err != nil {
 			t.Fatal(err)

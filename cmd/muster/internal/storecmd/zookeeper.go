@@ -151,13 +151,13 @@ type zooKeeperStatusRunner struct{ view }
 
 func (r *zooKeeperStatusRunner) Run(streams cli.Streams, _ []string) error {
 	type status struct {
-		InUse, Importing                         bool
-		Zxid, Nodes, Ephemerals, Sessions, Bytes int64
+		InUse, Importing                                bool
+		Zxid, Nodes, Ephemerals, Sessions, Bytes, Quota int64
 	}
 	err := show(&r.view, streams.Out, "/v1/zookeeper/status", url.Values{}, func(s *status) {
 		printFields(streams.Out, [][]any{
 			{"InUse", s.InUse}, {"Zxid", formatZxid(s.Zxid)}, {"Nodes", s.Nodes},
-			{"Ephemerals", s.Ephemerals}, {"Sessions", s.Sessions}, {"Bytes", s.Bytes},
+			{"Ephemerals", s.Ephemerals}, {"Sessions", s.Sessions}, {"Bytes", s.Bytes}, {"Quota", s.Quota},
 		})
 		if s.Importing {
 			fmt.Fprintln(streams.Out, importNotice)
