@@ -148,6 +148,9 @@ func isClosed(ch <-chan struct{}) bool {
 // awaitACL waits until the leader of a new cluster has created the initial tokens. It reports
 // whether a denied request should be authorized again.
 func (s *Store) awaitACL(ctx context.Context) bool {
+	if _, disabled := s.Rights.(everything); disabled {
+		return false // the ACL of a znode can still deny a read
+	}
 	if s.aclReady.Load() || s.Secondary != nil { // a secondary creates none
 		return false
 	}
