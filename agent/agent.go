@@ -468,7 +468,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	back.start("supervision", untilStopped(func(ctx context.Context) error {
 		return a.supervisor.Watch(ctx, a.life.settled.came, func(ctx context.Context) { answers(ctx, a.handler) })
 	}))
-	back.start("local registry", func(ctx context.Context) error { return a.local.Run(ctx, ownCatalog{a.store, a.pool}) })
+	registry, stopRegistry := context.WithCancel(back.ctx)
+	defer stopRegistry()
+	back.start("local registry", untilStopped(func(context.Context) error { return a.local.Run(registry, ownCatalog{a.store, a.pool}) }))
 
 	front := newGroup(ctx)
 	for kind, listeners := range map[string][]net.Listener{"HTTP": a.sockets.HTTP, "HTTPS": a.sockets.HTTPS} {
@@ -515,6 +517,7 @@ func (a *Agent) Run(ctx context.Context) error {
 			departure.Pause(context.WithoutCancel(ctx))
 			return nil
 		}
+		stopRegistry() // a sync would register the node again after the leader has removed it
 		var leaving sync.WaitGroup
 		leaving.Go(func() { a.wan.Leave(context.WithoutCancel(ctx)) })
 		departure.Run(context.WithoutCancel(ctx))
