@@ -18,7 +18,7 @@ const module = "github.com/muster-sd/muster/"
 // Tests may import what they like.
 var mayImport = map[string][]string{
 	"cmd/muster":                      {"cmd/muster/internal/commands"},
-	"cmd/muster/internal/aclcmd":      {"agent/charset", "agent/files", "agent/jsonfault", "catalog/acl", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/aclcmd":      {"agent/files", "agent/jsonfault", "catalog/acl", "cmd/muster/internal/cli"},
 	"cmd/muster/internal/agentcmd":    {"agent", "agent/config", "agent/datadir", "agent/files", "agent/logging", "agent/systemd", "agent/version", "cmd/muster/internal/cli"},
 	"cmd/muster/internal/catalogcmd":  {"agent/charset", "agent/config", "catalog", "cmd/muster/internal/cli", "health", "health/check"},
 	"cmd/muster/internal/cli":         {"agent/certs", "agent/charset", "agent/files", "agent/watch"},

@@ -69,6 +69,11 @@ func (a *Agent) remoteForHTTP() api.Remote {
 
 // authorizeEvent checks event:write for an event from another datacenter.
 func (a *Agent) authorizeEvent(ctx context.Context, token, name string) error {
+	return a.authorizeRemote(ctx, token, acl.Event, name, acl.Write)
+}
+
+// authorizeRemote checks a request from another datacenter that does not go through the store.
+func (a *Agent) authorizeRemote(ctx context.Context, token string, resource acl.Resource, name string, want acl.Access) error {
 	if a.store.Access() == nil {
 		return nil
 	}
@@ -76,5 +81,5 @@ func (a *Agent) authorizeEvent(ctx context.Context, token, name string) error {
 	if err != nil {
 		return err
 	}
-	return caller.Check(acl.Event, name, acl.Write)
+	return caller.Check(resource, name, want)
 }

@@ -24,12 +24,5 @@ func (a *Agent) federation() *wan.Federation {
 }
 
 func (a *Agent) authorizeKeyring(ctx context.Context, token string, want acl.Access) error {
-	if a.store.Access() == nil {
-		return nil
-	}
-	caller, err := a.store.Access().Asker(ctx, token)
-	if err != nil {
-		return err
-	}
-	return caller.Check(acl.Keyring, "", want)
+	return a.authorizeRemote(ctx, token, acl.Keyring, "", want)
 }

@@ -98,3 +98,6 @@ const (
 // outageHold is how long a blocking query with ?cached waits while its datacenter is unreachable,
 // so that the client neither spins nor misses the recovery for long.
 const outageHold = 5 * time.Second
+
+// lingerTime is how long the body of a rejected request is discarded before its connection is closed.
+const lingerTime = time.Second

@@ -6,9 +6,6 @@ import (
 	"time"
 )
 
-// lingerTime is how long the body of a rejected request is discarded before its connection is closed.
-const lingerTime = time.Second
-
 // linger flushes a complete response and discards the rest of the request body. Closing a socket with unread
 // data resets the connection, and the client then loses the response. net/http guards against that
 // only for requests without "Connection: close".

@@ -30,7 +30,7 @@ const (
 	smallHeap = 16 << 20
 )
 
-// limitGarbage lowers the GC target percentage as the heap grows and while the process is quiet, so
+// limitGarbage adapts the GC target percentage to the heap size and the allocation rate, so
 // that a large state does not need twice its size in memory. An explicit GOGC takes precedence.
 func limitGarbage() {
 	if os.Getenv("GOGC") != "" {
