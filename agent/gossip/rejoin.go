@@ -142,8 +142,11 @@ func (r *rejoiner) reassertSoon() { r.reassertUntil = time.Now().Add(reassertLim
 // another address or by another name.
 func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 	r.table.mu.Lock()
-	at, found := r.anyOther()
-	needed := found && now.Before(r.reassertUntil)
+	var at netip.AddrPort
+	needed := now.Before(r.reassertUntil)
+	if needed {
+		at, needed = r.anyOther()
+	}
 	r.reassertUntil = time.Time{} // set again if it is still so
 	if !needed {
 		r.former.forget()
@@ -180,8 +183,11 @@ func (r *rejoiner) catchUpAt(t time.Time) { r.catchUps = slices.Insert(r.catchUp
 // catchUp exchanges state with some member if it is time to.
 func (r *rejoiner) catchUp(ctx context.Context, now time.Time) {
 	r.table.mu.Lock()
-	at, found := r.anyOther()
-	due := found && len(r.catchUps) > 0 && !now.Before(r.catchUps[0])
+	var at netip.AddrPort
+	due := len(r.catchUps) > 0 && !now.Before(r.catchUps[0])
+	if due {
+		at, due = r.anyOther()
+	}
 	if due {
 		r.catchUps = r.catchUps[1:]
 	}
