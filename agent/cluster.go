@@ -118,6 +118,7 @@ func (a *Agent) openCalls() error {
 	a.forward = forward.New(forward.Config{
 		ID: a.id, Datacenter: a.config.Datacenter, Pool: a.members, Calls: countedCalls{a.rpcClient, a.telemetry}, Exceeded: func() { a.telemetry.Count("client.rpc.exceeded") },
 		Admit: a.versions.Admit, Measure: a.telemetry.Command, Hold: a.config.RPCHoldTimeout, Now: a.network.now,
+		TimeoutFactor: a.rpcClient.TimeoutFactor,
 	})
 	limitForward(a.forward, a.config)
 	return nil

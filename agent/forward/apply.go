@@ -158,7 +158,7 @@ func (s *Store) hasLeader(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	ctx, cancel := context.WithTimeout(ctx, s.scaled(probeLimit))
 	defer cancel()
 	q := rpc.QueryRequest{From: s.ID, Short: true, Options: mvcc.ReadOptions{Mode: mvcc.Default}, Query: query}
 	err = s.Calls.Query(ctx, id, &q, func(rpc.Reply) error { return nil })

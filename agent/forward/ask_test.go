@@ -2,6 +2,7 @@ package forward
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,5 +92,27 @@ func TestDoubtEndsWithSlowServers(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute) // until all has ended that is beside the requests
+	})
+}
+
+// countedTardyCaller counts the queries that are sent to slow servers.
+type countedTardyCaller struct {
+	tardyCaller
+	queries atomic.Int64
+}
+
+func (c *countedTardyCaller) Query(ctx context.Context, to string, r *rpc.QueryRequest, each func(rpc.Reply) error) error {
+	c.queries.Add(1)
+	return c.tardyCaller.Query(ctx, to, r, each)
+}
+
+func TestLargeClusterDoesNotRepeatSlowReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		calls := &countedTardyCaller{tardyCaller: tardyCaller{takes: 2 * staleLimit}}
+		r := newStore(twoServers{}, 7*time.Second)
+		r.Calls, r.TimeoutFactor = calls, func() int { return 6 }
+		if _, err := r.Query(t.Context(), mvcc.ReadOptions{Mode: mvcc.Stale}, []byte("q")); err != nil || calls.queries.Load() != 1 {
+			t.Errorf("got %v after %d queries, want success after one", err, calls.queries.Load())
+		}
 	})
 }

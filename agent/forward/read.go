@@ -155,7 +155,7 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 			cancel() // the first server is overtaken
 		}
 	}
-	slow := hedgeDelay
+	slow := s.scaled(hedgeDelay)
 	if r.Options.Index > 0 {
 		slow = math.MaxInt64
 	}
@@ -201,7 +201,7 @@ func (s *Store) limitOf(o mvcc.ReadOptions) time.Duration {
 		limit = min(limit, o.Wait+timeout)
 	}
 	if o.Index == 0 && o.Mode == mvcc.Stale {
-		limit = min(limit, staleLimit) // such an answer waits for nothing
+		limit = min(limit, s.scaled(staleLimit)) // such an answer waits for nothing
 	}
 	return limit
 }

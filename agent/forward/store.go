@@ -42,6 +42,9 @@ type Config struct {
 	Exceeded func()
 	// Hold is how long a request looks for a server, or a leader, that can answer.
 	Hold time.Duration
+	// TimeoutFactor lengthens the time after which a slow read is abandoned or also sent to another
+	// server. In a large cluster, those repeats would keep the servers slow. Nil means 1.
+	TimeoutFactor func() int
 	// Now is the clock on the wall.
 	Now func() time.Time
 }
@@ -129,6 +132,14 @@ func (s *Store) limit() time.Duration {
 		return min(s.Hold, strangerLimit)
 	}
 	return s.Hold
+}
+
+// scaled applies the timeout factor.
+func (s *Store) scaled(timeout time.Duration) time.Duration {
+	if s.TimeoutFactor == nil {
+		return timeout
+	}
+	return timeout * time.Duration(s.TimeoutFactor())
 }
 
 // errNoServer says that no server is known.

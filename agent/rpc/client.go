@@ -441,7 +441,7 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 
 // connect dials a server, says hello, and waits until HTTP/2 began.
 func (c *Client) connect(to string) (*grpc.ClientConn, *heardConn, error) {
-	timeout := CallDialTimeout * time.Duration(clusterSize(c.cfg.Members).timeoutFactor())
+	timeout := CallDialTimeout * time.Duration(c.TimeoutFactor())
 	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
 	protocol, streamWindow, connWindow := ProtocolCalls, int32(ReplyWindowBytes), int32(ConnWindowBytes)

@@ -68,6 +68,14 @@ const (
 	connectRate  = 50
 	connectBurst = 250
 
+	// In such a cluster, the pacer releases paceBatch callers per CPU at a time. It then checks the run
+	// queues every pacePoll, for at most maxPaceDelay, so that other load cannot starve client agents.
+	// While more than paceBacklog callers per CPU are waiting, client agents cannot connect.
+	paceBatch    = 16
+	paceBacklog  = 256
+	pacePoll     = 500 * time.Microsecond
+	maxPaceDelay = 50 * time.Millisecond
+
 	// callsBacklog replaces AcceptBacklog for RPC connections, of which thousands can arrive together.
 	callsBacklog = 4096
 

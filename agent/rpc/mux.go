@@ -54,6 +54,7 @@ type Mux struct {
 	raft    *queue
 	calls   *queue
 	signing *queue
+	pacer   *pacer
 
 	mu       sync.Mutex
 	greeting map[net.Conn]netip.Addr // connections whose hello is not finished, and where they come from
@@ -96,6 +97,7 @@ func NewMux(cfg MuxConfig) *Mux {
 		raft:     newQueue(cfg.Listener.Addr(), AcceptBacklog),
 		calls:    newQueue(cfg.Listener.Addr(), callsBacklog),
 		signing:  newQueue(cfg.Listener.Addr(), callsBacklog),
+		pacer:    newPacer(),
 		connects: newConnectLimiter(),
 		greeting: make(map[net.Conn]netip.Addr),
 	}
@@ -191,7 +193,7 @@ func (m *Mux) accept(ctx context.Context, handshakes *sync.WaitGroup) error {
 func (m *Mux) greet(conn net.Conn, handshakes *sync.WaitGroup) {
 	from := listen.ClientAddr(conn)
 	limit, server := clusterSize(m.cfg.Members).maxHandshakes(), m.isServer(from)
-	tooFast := m.paced(from) && m.connects.Tokens() < 1 // refused before the cost of TLS
+	tooFast := m.paced(from) && (m.connects.Tokens() < 1 || m.pacer.backlogged()) // refused before the cost of TLS
 	m.mu.Lock()
 	closed := m.closed
 	room := !closed && !tooFast && (server || len(m.greeting) < limit) && m.count(0, from, MaxHandshakesPerClient)
@@ -249,6 +251,8 @@ func (m *Mux) dismiss(protocol byte, from netip.Addr) {
 // handshake reads one hello, answers it, and hands the connection on.
 func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	defer m.greeted(raw)
+	yield := m.yieldFor(from)
+	yield()
 	_ = raw.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout))
 	security := m.cfg.Security()
 	conn, status := m.begin(raw, security)
@@ -281,7 +285,7 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		m.refuse(conn, h, status, err)
 		return
 	}
-	taken := &acceptedConn{client: !server, remote: remote, Conn: listen.AfterClose(conn, func() {
+	taken := &acceptedConn{client: !server, remote: remote, yield: yield, Conn: listen.AfterClose(conn, func() {
 		m.tracker.Remove(raw)
 		m.dismiss(h.protocol, from)
 	})}

@@ -29,9 +29,11 @@ func (s *Server) maxCalls() int {
 	return max(MaxCalls, callsPerAgent*s.cfg.Members.Size())
 }
 
-// timeoutFactor lengthens the timeouts after which a client gives up a connection. A server with
-// thousands of clients can be slow for seconds, and would stay slow if they all reconnected.
-func (s clusterSize) timeoutFactor() int { return min(1+s.agents()/agentsPerTimeout, maxTimeoutFactor) }
+// TimeoutFactor returns the factor by which this client lengthens its timeouts. A server with
+// thousands of clients can be slow for seconds, and would stay slow if they all retried.
+func (c *Client) TimeoutFactor() int {
+	return min(1+clusterSize(c.cfg.Members).agents()/agentsPerTimeout, maxTimeoutFactor)
+}
 
 // redialPause returns the pause after a failed dial, given the previous pause. In a large cluster it
 // is longer and random, so that the total rate of dials does not grow with the number of agents.
@@ -54,6 +56,17 @@ func newConnectLimiter() *rate.Limiter {
 // paced reports whether the connection rate limit applies to an address.
 func (m *Mux) paced(from netip.Addr) bool {
 	return clusterSize(m.cfg.Members).large() && !m.isServer(from)
+}
+
+// yieldFor returns the function that a connection calls before each piece of work. It waits for the
+// pacer while the cluster is large, unless the connection is another server's.
+func (m *Mux) yieldFor(from netip.Addr) func() {
+	server := m.isServer(from)
+	return func() {
+		if !server && clusterSize(m.cfg.Members).large() {
+			m.pacer.wait()
+		}
+	}
 }
 
 func (m *Mux) isServer(from netip.Addr) bool { return m.cfg.IsServer != nil && m.cfg.IsServer(from) }

@@ -122,6 +122,8 @@ type acceptedConn struct {
 	client   bool        // the peer's certificate is not a server certificate
 	remote   bool        // the peer is in another datacenter
 	draining atomic.Bool // the TLS settings reject the connection, which will be closed
+	// yield waits until the server has time for this connection.
+	yield func()
 }
 
 // CloseWrite shuts down the sending side, if the connection supports that.

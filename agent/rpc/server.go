@@ -214,7 +214,7 @@ func (l *serverListener) Accept() (net.Conn, error) {
 	s := l.server
 	accepted, ok := conn.(*acceptedConn)
 	if !ok {
-		accepted = &acceptedConn{Conn: conn}
+		accepted = &acceptedConn{Conn: conn, yield: func() {}}
 	}
 	c := &serverConn{acceptedConn: accepted, server: s}
 	c.unread.Store(prefaceBytes)
@@ -241,12 +241,13 @@ type serverConn struct {
 	from   atomic.Pointer[string] // the node ID in its requests, once there was one
 }
 
-// Read reads, and notes when the preface is there.
+// Read records the arrival of the preface, and yields before gRPC handles the data or the error.
 func (c *serverConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if !c.begun.Load() && c.unread.Add(-int64(n)) <= 0 {
 		c.begun.Store(true)
 	}
+	c.yield()
 	return n, err
 }
 
@@ -425,7 +426,12 @@ func (s *Server) query(stream grpc.ServerStream, head request, query []byte) err
 	request := head.toQuery(query)
 	conn := connOf(ctx)
 	request.Client, request.Remote = conn.client, conn.remote
-	err := s.handleQuery(ctx, request, func(r Reply) error { return sendReply(stream, r) })
+	err := s.handleQuery(ctx, request, func(r Reply) error {
+		if request.Options.Index > 0 { // one change can wake thousands of blocking queries
+			conn.yield()
+		}
+		return sendReply(stream, r)
+	})
 	if err != nil {
 		return s.fail(stream, ctx, err)
 	}

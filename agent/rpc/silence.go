@@ -55,7 +55,7 @@ func (c *heardConn) Read(b []byte) (int, error) {
 // server is silent. It counts looks and not the time, so that an agent that was itself
 // stopped takes no server for dead.
 func (c *Client) monitor(to string, conn *clientConn) {
-	look := time.NewTicker(lookInterval * time.Duration(clusterSize(c.cfg.Members).timeoutFactor()))
+	look := time.NewTicker(lookInterval * time.Duration(c.TimeoutFactor()))
 	defer look.Stop()
 	heard, since := conn.raw.heard.Load(), time.Now()
 	pinged := false

@@ -78,7 +78,9 @@ func newClient(number int, servers *serverList) (*client, error) {
 	c.calls = rpc.NewClient(rpc.ClientConfig{ID: c.node.ID, Members: members, Resolve: servers.resolve, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		return dialer.DialContext(ctx, "tcp", address)
 	}})
-	c.store = forward.New(forward.Config{ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: c.calls, Hold: 7 * time.Second, Now: time.Now})
+	c.store = forward.New(forward.Config{
+		ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: c.calls, Hold: 7 * time.Second, Now: time.Now, TimeoutFactor: c.calls.TimeoutFactor,
+	})
 	var err error
 	c.registry, err = local.New(local.Config{Node: c.node, Members: members, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

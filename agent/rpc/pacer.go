@@ -1,0 +1,47 @@
+package rpc
+
+import (
+	"runtime"
+	"runtime/metrics"
+	"sync/atomic"
+	"time"
+)
+
+// pacer gives the work of client agents a lower priority than the rest of the process. Go's scheduler
+// has no priorities: a Raft heartbeat that arrives after thousands of requests waits for all of them,
+// which can take longer than the election timeout. The pacer parks those requests instead, and
+// releases a batch whenever the run queues are short.
+type pacer struct {
+	cpus     int
+	runnable func() int // the number of goroutines that are waiting for a CPU
+
+	waiting atomic.Int64
+	turn    chan struct{} // a FIFO lock for passed and runnable
+	passed  int           // callers in the current batch
+}
+
+func newPacer() *pacer {
+	sample := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+	return &pacer{cpus: runtime.GOMAXPROCS(0), turn: make(chan struct{}, 1), runnable: func() int {
+		metrics.Read(sample)
+		return int(sample[0].Value.Uint64())
+	}}
+}
+
+// backlogged reports whether so much work is waiting that the server should accept no more connections.
+func (p *pacer) backlogged() bool { return p.waiting.Load() > int64(paceBacklog*p.cpus) }
+
+// wait returns when the caller may proceed, in arrival order.
+func (p *pacer) wait() {
+	p.waiting.Add(1)
+	p.turn <- struct{}{}
+	p.waiting.Add(-1)
+	defer func() { <-p.turn }()
+	if p.passed++; p.passed < paceBatch*p.cpus {
+		return
+	}
+	p.passed = 0
+	for began := time.Now(); p.runnable() > p.cpus && time.Since(began) < maxPaceDelay; {
+		time.Sleep(pacePoll)
+	}
+}
