@@ -517,7 +517,9 @@ func (a *Agent) Run(ctx context.Context) error {
 			departure.Pause(context.WithoutCancel(ctx))
 			return nil
 		}
-		stopRegistry() // a sync would register the node again after the leader has removed it
+		// A sync would register the node again after the leader has removed it.
+		a.local.FinishSync()
+		stopRegistry()
 		var leaving sync.WaitGroup
 		leaving.Go(func() { a.wan.Leave(context.WithoutCancel(ctx)) })
 		departure.Run(context.WithoutCancel(ctx))

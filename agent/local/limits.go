@@ -45,6 +45,8 @@ const (
 	// SyncWait is how long a registration waits for the catalog to know of it. It
 	// succeeds in any case.
 	SyncWait = 2 * time.Second
+	// finishTimeout bounds how long unreachable servers can delay a leave.
+	finishTimeout = 500 * time.Millisecond
 	// FirstOutputGather is how long the first output of a check waits for that of
 	// others, so that they go in one call. Nobody reads faster.
 	FirstOutputGather = 500 * time.Millisecond

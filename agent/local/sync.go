@@ -27,6 +27,7 @@ type syncer struct {
 	serverUp chan struct{} // a comparison is due soon
 	moved    chan struct{} // one is due at once: the catalog is another
 	replaced chan struct{} // one is due soon: the catalog is not what it was
+	stop     chan struct{} // unbuffered; received between two syncs
 
 	waitingMu sync.Mutex
 	waiting   []chan struct{} // closed after the next write
@@ -39,6 +40,7 @@ func newSyncer(cfg *Config, t *table) *syncer {
 		table:    t,
 		serverUp: make(chan struct{}, 1),
 		moved:    make(chan struct{}, 1),
+		stop:     make(chan struct{}),
 		replaced: make(chan struct{}, 1),
 	}
 }
@@ -75,6 +77,15 @@ func (s *syncer) TokensChanged() { nudge(s.replaced) }
 // or by another's: what was registered here since it was kept may be missing, so it
 // is compared soon.
 func (s *syncer) Replaced() { nudge(s.replaced) }
+
+// FinishSync ends anti-entropy once the current sync is complete. A canceled write could still take
+// effect later. If the sync does not complete soon, FinishSync returns and has no effect.
+func (s *syncer) FinishSync() {
+	select {
+	case s.stop <- struct{}{}:
+	case <-time.After(finishTimeout):
+	}
+}
 
 func nudge(ch chan<- struct{}) {
 	select {
@@ -130,6 +141,8 @@ func (s *syncer) loop(ctx context.Context) {
 		due := false
 		select {
 		case <-ctx.Done():
+			return
+		case <-s.stop:
 			return
 		case <-s.serverUp:
 			full.within(s.spread(ServerUpStagger))

@@ -215,6 +215,28 @@ func TestRegistrationWaitsLittle(t *testing.T) {
 	})
 }
 
+func TestFinishSyncWaitsForTheCurrentWrite(t *testing.T) {
+	for _, write := range []time.Duration{finishTimeout / 2, CatalogTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			cat := newFakeCatalog()
+			r := open(t, Config{})
+			cat.fault = func(*health.Register) error { time.Sleep(write); return nil }
+			defer running(r, cat)()
+			synctest.Wait()
+			began := time.Now()
+			r.FinishSync()
+			if got, want := time.Since(began), min(write, finishTimeout); got != want {
+				t.Fatalf("FinishSync took %s, want %s", got, want)
+			}
+			if write < finishTimeout {
+				add(t, r, web("web-1"))
+				time.Sleep(3 * FullSyncInterval)
+				expect(t, "writes", cat.wrote(), "+node")
+			}
+		})
+	}
+}
+
 func TestRefusedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log safeLog
