@@ -130,7 +130,7 @@ fleet: build
 
 ## scale: measure three servers with SCALE simulated agents, and gossip with MEMBERS in virtual time
 scale: build
-	for n in $(SCALE); do go test -bench Scale -benchtime 1x -v ./agent/internal/fleet -binary=$(CURDIR)/bin/muster -steady=15s -agents=$$n || exit 1; done
+	for n in $(SCALE); do go test -bench Scale -benchtime 1x -v ./agent/internal/fleet -binary=$(CURDIR)/bin/muster -agents=$$n || exit 1; done
 	go test -count=1 -run '^TestVirtualPool$$' -timeout $(LIMIT_BENCH) -v ./agent/gossip -members=$(MEMBERS)
 
 ## soak: send every kind of request for SOAKTIME, then check for heap and goroutine leaks

@@ -128,6 +128,7 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 			continue
 		}
 		s.woken.Add(1)
+		rpc.Yield(ctx)
 		// The change is newer than the request, so it satisfies every consistency mode.
 		if err := s.Trusted(); err != nil {
 			return nil, meta, err

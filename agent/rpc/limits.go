@@ -68,13 +68,15 @@ const (
 	connectRate  = 50
 	connectBurst = 250
 
-	// In such a cluster, the pacer releases paceBatch callers per CPU at a time. It then checks the run
-	// queues every pacePoll, for at most maxPaceDelay, so that other load cannot starve client agents.
-	// While more than paceBacklog callers per CPU are waiting, client agents cannot connect.
-	paceBatch    = 16
-	paceBacklog  = 256
-	pacePoll     = 500 * time.Microsecond
-	maxPaceDelay = 50 * time.Millisecond
+	// In such a cluster, the pacer releases paceBatch callers at a time. If more than paceThreshold
+	// goroutines are waiting for it or for a CPU, it then polls the run queues every pacePoll, for at
+	// most maxPaceDelay. Above paceBacklog waiting callers, client agents cannot connect. The counts
+	// are per CPU.
+	paceThreshold = 64
+	paceBatch     = 16
+	paceBacklog   = 256
+	pacePoll      = 50 * time.Microsecond
+	maxPaceDelay  = 20 * time.Millisecond
 
 	// callsBacklog replaces AcceptBacklog for RPC connections, of which thousands can arrive together.
 	callsBacklog = 4096

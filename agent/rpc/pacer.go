@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"context"
 	"runtime"
 	"runtime/metrics"
 	"sync/atomic"
@@ -28,6 +29,14 @@ func newPacer() *pacer {
 	}}
 }
 
+// Yield waits until the server has time for the call of ctx, and does nothing outside a call. A handler
+// calls it after an event that can wake thousands of handlers at once.
+func Yield(ctx context.Context) {
+	if conn := connOf(ctx); conn != nil {
+		conn.yield()
+	}
+}
+
 // backlogged reports whether so much work is waiting that the server should accept no more connections.
 func (p *pacer) backlogged() bool { return p.waiting.Load() > int64(paceBacklog*p.cpus) }
 
@@ -41,7 +50,15 @@ func (p *pacer) wait() {
 		return
 	}
 	p.passed = 0
-	for began := time.Now(); p.runnable() > p.cpus && time.Since(began) < maxPaceDelay; {
+	if p.runnable()+int(p.waiting.Load()) <= paceThreshold*p.cpus {
+		return
+	}
+	// Sleeping lets the run queues drain, after which the scheduler polls the network.
+	for began := time.Now(); p.runnable() > p.cpus; {
+		if time.Since(began) >= maxPaceDelay {
+			runtime.Gosched() // under lasting load, a batch takes its turn with all other work
+			return
+		}
 		time.Sleep(pacePoll)
 	}
 }

@@ -1,11 +1,15 @@
 package rpc
 
 import (
+	"fmt"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc/peer"
 )
 
 func TestPacerReleasesBatches(t *testing.T) {
@@ -76,5 +80,45 @@ func TestOnlyClientAgentsOfLargeClustersYield(t *testing.T) {
 		if err := apply(calls); err != nil {
 			t.Errorf("%+v: an open connection during a backlog: %v", c, err)
 		}
+	}
+}
+
+func TestYield(t *testing.T) {
+	Yield(t.Context()) // outside a call
+	yields := 0
+	conn := &serverConn{acceptedConn: &acceptedConn{yield: func() { yields++ }}}
+	if Yield(peer.NewContext(t.Context(), &peer.Peer{Addr: connAddr{conn: conn}})); yields != 1 {
+		t.Errorf("the connection yielded %d times, want once", yields)
+	}
+}
+
+// BenchmarkPacer compares the peak throughput in a small and a large cluster. The clients
+// share the server's run queues, so they also count as other load.
+func BenchmarkPacer(b *testing.B) {
+	for _, c := range []struct{ clients, agents int }{{64, largeCluster}, {64, 10_000}, {400, largeCluster}, {400, 10_000}} {
+		b.Run(fmt.Sprintf("clients=%d/agents=%d", c.clients, c.agents), func(b *testing.B) {
+			n := start(b, echoing, func(m *MuxConfig, _ *ServerConfig) { m.Members, m.ConnsPerClient = fixedSize(c.agents).Size, c.clients })
+			var clients sync.WaitGroup
+			var left atomic.Int64
+			left.Store(int64(b.N))
+			connected := make(chan struct{})
+			for range c.clients {
+				calls := client(b, n, nil)
+				apply := func() {
+					if _, err := calls.Apply(b.Context(), "a", &ApplyRequest{}); err != nil {
+						b.Error(err)
+					}
+				}
+				apply()
+				clients.Go(func() {
+					for <-connected; left.Add(-1) >= 0; {
+						apply()
+					}
+				})
+			}
+			b.ResetTimer()
+			close(connected)
+			clients.Wait()
+		})
 	}
 }

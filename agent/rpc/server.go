@@ -426,12 +426,7 @@ func (s *Server) query(stream grpc.ServerStream, head request, query []byte) err
 	request := head.toQuery(query)
 	conn := connOf(ctx)
 	request.Client, request.Remote = conn.client, conn.remote
-	err := s.handleQuery(ctx, request, func(r Reply) error {
-		if request.Options.Index > 0 { // one change can wake thousands of blocking queries
-			conn.yield()
-		}
-		return sendReply(stream, r)
-	})
+	err := s.handleQuery(ctx, request, func(r Reply) error { return sendReply(stream, r) })
 	if err != nil {
 		return s.fail(stream, ctx, err)
 	}
