@@ -339,6 +339,7 @@ func (a *Agent) openConsensus() error {
 			Listener: countedListener{a.mux.Raft(), a.telemetry, "rpc.raft_handoff"},
 			dialer:   rpc.Dialer{ID: a.id, Cluster: a.cluster.ID, Resolve: a.members.Resolve, Net: a.network.Dial, TLS: a.certs.Outgoing},
 		},
+		Agents:            a.pool.Size,
 		Multiplier:        c.RaftMultiplier,
 		PreVoteDisabled:   c.RaftPreVoteDisabled,
 		SnapshotThreshold: uint64(c.RaftSnapshotThreshold),

@@ -54,6 +54,9 @@ type Config struct {
 	// Multiplier scales the heartbeat and election timeouts, from
 	// MinMultiplier to MaxMultiplier. Zero is DefaultMultiplier.
 	Multiplier int
+	// Agents returns the number of agents in the cluster. With thousands, a leader waits longer
+	// for late heartbeat responses before it steps down. It may be nil, and must not block.
+	Agents func() int
 	// PreVoteDisabled lets a server stand for election without asking first
 	// whether it could win.
 	PreVoteDisabled bool

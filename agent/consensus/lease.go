@@ -123,6 +123,17 @@ func (l *lease) heard(term uint64, id string, sent time.Duration, round int64) {
 	})
 }
 
+// lastHeartbeat returns the send time of the newest heartbeat of a term that a server has
+// acknowledged, or never.
+func (l *lease) lastHeartbeat(term uint64, id string) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if peer := l.peers[id]; peer != nil && l.term == term {
+		return peer.heartbeat
+	}
+	return never
+}
+
 // confirmed waits until a majority has answered heartbeats of a term that were sent
 // in a round or after it, and reports whether that came to pass before ended was
 // closed.

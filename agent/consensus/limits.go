@@ -159,6 +159,11 @@ const (
 	heartbeatShare    = 5
 	heartbeatPatience = 4
 
+	// A leader without responses from a quorum steps down one election timeout later for every
+	// agentsPerGrace agents, and at most maxGrace timeouts later.
+	agentsPerGrace = 2000
+	maxGrace       = 5
+
 	// changePush is how long a change of membership waits before something more
 	// is put into the log behind it.
 	changePush = 250 * time.Millisecond

@@ -37,6 +37,7 @@ type transport struct {
 	fresh  *freshness
 	wait   time.Duration // no vote for so long after a heartbeat
 	clock  func() time.Duration
+	agents func() int // may be nil
 
 	raft  *raft.Raft    // may be used when ready is closed
 	ready chan struct{} // closed when Raft has been started
@@ -76,7 +77,7 @@ func newTransport(n *Node, logger hclog.Logger, remembers bool) *transport {
 			MsgpackUseNewTimeFormat: true,
 		}),
 		layer: layer, id: n.cfg.ID, stores: n.stores, lease: n.lease, fresh: n.fresh, wait: n.cfg.timeout(), clock: n.clock,
-		ready: make(chan struct{}), consumer: make(chan raft.RPC), closing: n.stopping, stopping: n.ended,
+		ready: make(chan struct{}), consumer: make(chan raft.RPC), closing: n.stopping, stopping: n.ended, agents: n.cfg.Agents,
 	}
 	t.commits = newCommits(t)
 	if !remembers {
@@ -505,65 +506,6 @@ func (t *transport) replicates(id raft.ServerID, term uint64) bool {
 		return false
 	}
 	return slices.ContainsFunc(t.lease.members(), func(p Peer) bool { return p.ID == string(id) })
-}
-
-// isHeartbeat reports whether a call says no more than that the leader is there,
-// and is answered apart from all others.
-func isHeartbeat(r *raft.AppendEntriesRequest) bool {
-	return r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
-}
-
-// heartbeat sends a heartbeat. One that is not answered soon is sent again, on
-// another connection: where packets get lost, a connection stands still for
-// several times as long as the network takes to recover.
-func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
-	type result struct {
-		response raft.AppendEntriesResponse
-		err      error
-	}
-	results := make(chan result, heartbeatTries)
-	send := func() { // what is answered late counts too
-		var r result
-		sent, round := t.clock(), t.lease.round.Load()
-		if r.err = t.NetworkTransport.AppendEntries(id, target, request, &r.response); r.err == nil {
-			r.err = t.checkFresh(id, request.Term, r.response.Addr, sent)
-		}
-		if r.err == nil && r.response.Success && r.response.Term == request.Term {
-			t.lease.heard(request.Term, string(id), sent, round)
-		}
-		results <- r
-	}
-	go send()
-	tries := 1
-	again := time.NewTimer(t.wait / heartbeatShare)
-	defer again.Stop()
-	for failed := 0; ; {
-		select {
-		case r := <-results:
-			if r.err == nil {
-				*response = r.response
-				return nil
-			}
-			if failed++; failed == tries {
-				return r.err
-			}
-		case <-again.C:
-			if fault := t.stores.halted(); fault != nil {
-				return fault
-			}
-			if tries == heartbeatTries {
-				return fmt.Errorf("server %q has not responded to heartbeats for %v", id, t.wait*heartbeatPatience)
-			}
-			tries++
-			go send()
-			again.Reset(t.wait / heartbeatShare)
-			if tries == heartbeatTries {
-				again.Reset(t.wait * heartbeatPatience)
-			}
-		case <-t.stopping:
-			return raft.ErrTransportShutdown
-		}
-	}
 }
 
 // answered notes what a server has answered to a call that is no heartbeat. Nothing

@@ -1,0 +1,81 @@
+package consensus
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// isHeartbeat reports whether a request is a heartbeat, which bypasses the receiver's main loop.
+func isHeartbeat(r *raft.AppendEntriesRequest) bool {
+	return r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
+}
+
+// heartbeat sends a heartbeat, and repeats it on other connections if the response is late. After
+// packet loss, a connection stalls for much longer than the network takes to recover.
+func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
+	type result struct {
+		response raft.AppendEntriesResponse
+		err      error
+	}
+	results := make(chan result, heartbeatTries)
+	send := func() { // a late response also renews the lease
+		var r result
+		sent, round := t.clock(), t.lease.round.Load()
+		if r.err = t.NetworkTransport.AppendEntries(id, target, request, &r.response); r.err == nil {
+			r.err = t.checkFresh(id, request.Term, r.response.Addr, sent)
+		}
+		if r.err == nil && r.response.Success && r.response.Term == request.Term {
+			t.lease.heard(request.Term, string(id), sent, round)
+		}
+		results <- r
+	}
+	go send()
+	tries := 1
+	again := time.NewTimer(t.wait / heartbeatShare)
+	defer again.Stop()
+	for failed := 0; ; {
+		select {
+		case r := <-results:
+			if r.err == nil {
+				*response = r.response
+				return nil
+			}
+			if failed++; failed == tries {
+				return r.err
+			}
+		case <-again.C:
+			if fault := t.stores.halted(); fault != nil {
+				return fault
+			}
+			if t.withinGrace(id, request.Term) {
+				// This only postpones Raft's step-down. Reads and commits depend on real responses.
+				*response = raft.AppendEntriesResponse{Term: request.Term, Success: true}
+				return nil
+			}
+			if tries == heartbeatTries {
+				return fmt.Errorf("server %q has not responded to heartbeats for %v", id, t.wait*heartbeatPatience)
+			}
+			tries++
+			go send()
+			again.Reset(t.wait / heartbeatShare)
+			if tries == heartbeatTries {
+				again.Reset(t.wait * heartbeatPatience)
+			}
+		case <-t.stopping:
+			return raft.ErrTransportShutdown
+		}
+	}
+}
+
+// withinGrace reports whether the leader of a large cluster still tolerates late heartbeats of a server.
+// A burst of requests can delay them for seconds, and an election would add to the load.
+func (t *transport) withinGrace(id raft.ServerID, term uint64) bool {
+	if t.agents == nil {
+		return false
+	}
+	grace := t.wait * time.Duration(min(t.agents()/agentsPerGrace, maxGrace))
+	sent := t.lease.lastHeartbeat(term, string(id))
+	return sent != never && t.clock()-sent < grace
+}
