@@ -68,14 +68,38 @@ func (c *call) decode(v any) error { return c.decodeAs(textDecodeFailed, v) }
 
 // decodeAs is decode with another prefix for error messages.
 func (c *call) decodeAs(failed string, v any) error {
-	text, err := c.readBody(maxBody)
-	if errors.Is(err, errBodyTooLarge) {
-		return tooLarge("Request body too large, max size: %d bytes", maxBody)
-	}
+	text, err := c.jsonBody()
 	if err != nil {
 		return err
 	}
 	return decodeJSON(failed, text, v)
+}
+
+// decodeObject is like decode, but rejects null and trailing data, which Consul's endpoints ignore.
+func (c *call) decodeObject(v any) error {
+	text, err := c.jsonBody()
+	if err != nil {
+		return err
+	}
+	if err := decodeJSON(textDecodeFailed, text, v); err != nil {
+		return err
+	}
+	switch text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff"))); {
+	case !json.Valid(text):
+		return badRequest("%sthe body has data after its first JSON value", textDecodeFailed)
+	case string(text) == "null":
+		return badRequest("%sthe body must be a JSON object, got null", textDecodeFailed)
+	}
+	return nil
+}
+
+// jsonBody reads a body of up to maxBody bytes.
+func (c *call) jsonBody() ([]byte, error) {
+	text, err := c.readBody(maxBody)
+	if errors.Is(err, errBodyTooLarge) {
+		return nil, tooLarge("Request body too large, max size: %d bytes", maxBody)
+	}
+	return text, err
 }
 
 // decodeJSON decodes every JSON request body, and bounds the memory that this takes.

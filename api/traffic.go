@@ -42,7 +42,7 @@ func readTrafficPolicy(c *call) (any, error) {
 
 func putTrafficPolicy(c *call) (any, error) {
 	var body trafficPolicyBody
-	if err := c.decode(&body); err != nil {
+	if err := c.decodeObject(&body); err != nil {
 		return nil, err
 	}
 	if body.Service != "" && !strings.EqualFold(body.Service, c.rest) {

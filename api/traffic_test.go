@@ -25,6 +25,8 @@ func TestTrafficPolicyValidation(t *testing.T) {
 		{"web", `{"MinHealthyPercent": -1}`, "MinHealthyPercent"},
 		{"web", `{"Service": "db"}`, `Service is "db"`},
 		{"web", "", "decode failed"},
+		{"web", "null\n", "got null"},
+		{"web", `{} {"MinHealthyPercent": 50}`, "data after"},
 		{"web?cas=x", "{}", `Invalid cas "x"`},
 		{"", "{}", "service name is missing"},
 	} {
@@ -39,7 +41,7 @@ func TestTrafficPolicyValidation(t *testing.T) {
 
 func TestTrafficPolicyCheckAndSet(t *testing.T) {
 	g := newGuarded(t)
-	g.ok("PUT /v1/traffic/web?cas=0", `{"MinHealthyPercent": 50}`)
+	g.ok("PUT /v1/traffic/web?cas=0", "\ufeff"+`{"MinHealthyPercent": 50}`+"\r\n")
 	stored := g.ok("GET /v1/traffic/WEB", "")
 	var p health.TrafficPolicy
 	if err := json.Unmarshal([]byte(stored), &p); err != nil || p.Weights == nil {
