@@ -144,6 +144,11 @@ func (c *trafficClient) show(streams cli.Streams, service string) error {
 		if !slices.ContainsFunc(entries, func(e health.Entry) bool { return alone.Match(e.Service) == 0 }) {
 			fmt.Fprintf(streams.Err, "Warning: the rule %s matches none of these instances.\n", cli.Printable(selectorText(rule)))
 		}
+		if rule.Weight == 0 && rule != (health.WeightRule{}) && slices.ContainsFunc(entries, func(e health.Entry) bool {
+			return alone.Match(e.Service) == 0 && policy.Weights[policy.Match(e.Service)].Weight > 0
+		}) {
+			fmt.Fprintf(streams.Err, "Warning: the rule %s does not drain all its instances, because an earlier rule matches first.\n", cli.Printable(selectorText(rule)))
+		}
 	}
 	return nil
 }

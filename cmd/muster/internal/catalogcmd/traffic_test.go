@@ -43,6 +43,7 @@ func TestTraffic(t *testing.T) {
 		{"delete typo", "Deleted", 0},
 		{"delete typo", "typo has no traffic policy", 0},
 		{"set -id=WEB -weight=0 web", "Warning: the rule -id=WEB matches none", 0},
+		{`set web {"Weights":[{"Weight":5},{"Tag":"t0","Weight":0}]}`, "Warning: the rule -tag=t0 does not drain", 0},
 		{"set web \xff\xfe{\x00}\x00", "No rules", 0},
 		{"delete web", "traffic policy", 0},
 		{"set -weight=0 web", "select instances", 1},
