@@ -65,7 +65,7 @@ func readSegment(data []byte, info types.SegmentInfo, keep uint64, visit func(in
 			err = checkHeader(data, info)
 		}
 		if err != nil {
-			if open && isTornWrite(data[:s.written], s.end) {
+			if open && (next > keep || isTornWrite(data[:s.written], s.end)) {
 				return s, nil
 			}
 			return s, fmt.Errorf("entry %d cannot be read: %w", next, err)
