@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"strings"
@@ -74,5 +75,23 @@ func TestAgentsAreMeasured(t *testing.T) {
 				t.Errorf("a user's key is in %s", name)
 			}
 		}
+	}
+}
+
+// The libraries report to a process-wide sink, whose package depends on build tags. The test is
+// serial because the newest agent owns that sink.
+func TestLibraryMetricsAppear(t *testing.T) {
+	c := agenttest.StartCluster(t, 1, 1)
+	client := c.Clients[0]
+	client.Put(t, "/v1/kv/a-key", "x")
+	for _, name := range []string{"consul_raft_apply", "consul_raft_commitTime_count", `consul_memberlist_gossip_count{network="lan"}`} {
+		agenttest.Eventually(t, name+" is counted", func() error {
+			for _, a := range []*agenttest.Agent{c.Servers[0], client} {
+				if value := scrape(t, a)[name]; value != "" && value != "0" {
+					return nil
+				}
+			}
+			return errors.New("it is zero or missing")
+		})
 	}
 }

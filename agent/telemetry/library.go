@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hashicorp/go-metrics"
+	metrics "github.com/hashicorp/go-metrics/compat"
 )
 
 // librarySink adds what Raft and memberlist measure to the registry.

@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/go-metrics"
+	metrics "github.com/hashicorp/go-metrics/compat"
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
