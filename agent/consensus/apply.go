@@ -103,12 +103,16 @@ func (n *Node) await(ctx context.Context, limit time.Duration, call func() error
 type watchedFSM struct {
 	raft.BatchingFSM
 	applied    *applied
+	before     func([]*raft.Log) // Faults.Apply
 	growth     growthSignal
 	restoreErr error
 }
 
 // ApplyBatch hands entries to the state machine.
 func (f *watchedFSM) ApplyBatch(logs []*raft.Log) []any {
+	if f.before != nil {
+		f.before(logs)
+	}
 	results := f.BatchingFSM.ApplyBatch(logs)
 	if len(logs) > 0 {
 		f.applied.index.Store(logs[len(logs)-1].Index)

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
 // Stream connects servers, which it names by their IDs.
@@ -78,14 +79,20 @@ type Config struct {
 	faults faults
 }
 
-// Faults are called before something is stored. An error is what storing
-// returns then, in its place, as if the disk had failed; and for as long as the
-// call does not return, the disk hangs. Both may be called at the same time.
+// Faults lets tests disturb and observe a node. All fields are optional, and the functions may be
+// called concurrently. An error from Log or Stable fails the write, and the disk hangs for as
+// long as they do not return.
 type Faults struct {
 	// Log is called before entries are stored in the log, or removed from it.
 	Log func() error
 	// Stable is called before a term or a vote is stored.
 	Stable func() error
+	// Disk replaces the operating system for the files of the log and the markers.
+	Disk vfs.FS
+	// Apply is called before the state machine receives entries.
+	Apply func(entries []*raft.Log)
+	// Voted is called when this server grants its vote to another.
+	Voted func(term uint64, candidate string)
 }
 
 // faults puts tests between a node and its disk.
@@ -117,6 +124,7 @@ func (cfg Config) withDefaults() (Config, error) {
 	if cfg.Reserve == 0 {
 		cfg.Reserve = DefaultReserve
 	}
+	cfg.Faults.Disk = vfs.OrOS(cfg.Faults.Disk)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
-	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
 const (
@@ -32,6 +32,7 @@ const (
 // in no election, and counts in no quorum, until a leader admits it as a member
 // that was never there before.
 type freshness struct {
+	fs  vfs.FS
 	dir string // empty keeps the mark in memory
 
 	mu      sync.Mutex
@@ -40,13 +41,13 @@ type freshness struct {
 }
 
 // markFresh marks a folder that is being made.
-func markFresh(dir string) error {
-	return storage.WriteFile(dir, freshFile, []byte(rand.Text()+"\n"))
+func markFresh(fs vfs.FS, dir string) error {
+	return vfs.Replace(fs, filepath.Join(dir, freshFile), []byte(rand.Text()+"\n"))
 }
 
 // readFreshness reads the mark of a folder.
-func readFreshness(dir string) (*freshness, error) {
-	f := &freshness{dir: dir}
+func readFreshness(fs vfs.FS, dir string) (*freshness, error) {
+	f := &freshness{fs: fs, dir: dir}
 	if dir == "" {
 		f.nonce = rand.Text()
 		return f, nil
@@ -65,10 +66,10 @@ func readFreshness(dir string) (*freshness, error) {
 	// The name alone is the mark. A nonce that a crash has cut off is made anew:
 	// nobody was told the old one.
 	if f.nonce = strings.TrimSpace(string(data)); f.nonce == "" {
-		if err := markFresh(dir); err != nil {
+		if err := markFresh(fs, dir); err != nil {
 			return nil, fmt.Errorf("cannot write the new-server marker: %w", err)
 		}
-		return readFreshness(dir)
+		return readFreshness(fs, dir)
 	}
 	return f, nil
 }
@@ -89,11 +90,11 @@ func (f *freshness) clear() error {
 	if f.dir != "" {
 		// The promise last: it holds for as long as the mark is there.
 		for _, name := range []string{freshFile, promiseFile} {
-			if err := os.Remove(filepath.Join(f.dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			if err := f.fs.Remove(filepath.Join(f.dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 				return err
 			}
 		}
-		if err := files.SyncFolder(f.dir); err != nil {
+		if err := f.fs.SyncDir(f.dir); err != nil {
 			return err
 		}
 	}
@@ -112,7 +113,7 @@ func (f *freshness) keep(promise []byte) error {
 		return fmt.Errorf("the bootstrap promise has %d bytes, the limit is %d", len(promise), maxPromiseBytes)
 	}
 	if f.dir != "" {
-		if err := storage.WriteFile(f.dir, promiseFile, promise); err != nil {
+		if err := vfs.Replace(f.fs, filepath.Join(f.dir, promiseFile), promise); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/charset"
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/agent/internal/vfs"
 	"github.com/muster-sd/muster/agent/jsonfault"
 )
 
@@ -127,7 +128,7 @@ func checkPeers(peers []Peer) error {
 func explainPeers(dir string) error {
 	_, err := os.Stat(filepath.Join(dir, peersInfo))
 	if errors.Is(err, os.ErrNotExist) {
-		err = storage.WriteFile(dir, peersInfo, []byte(aboutPeers))
+		err = vfs.Replace(vfs.OS{}, filepath.Join(dir, peersInfo), []byte(aboutPeers))
 	}
 	if err != nil {
 		return fmt.Errorf("cannot write %s: %w", filepath.Join(dir, peersInfo), err)

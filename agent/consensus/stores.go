@@ -25,10 +25,10 @@ type stores struct {
 // openStores opens the stores in cfg.Dir, or in memory if it is empty.
 func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 	disk, err := storage.Open(storage.Options{
-		Dir: cfg.Dir, Server: cfg.Name, Reserve: cfg.Reserve, Logger: logger,
+		Dir: cfg.Dir, Server: cfg.Name, Reserve: cfg.Reserve, Logger: logger, FS: cfg.Faults.Disk,
 		CheckEntry: cfg.CheckEntry, Outdate: cfg.Outdate,
 		// The marker precedes raft.db, so that a server without Raft state never votes.
-		Initialize:   func() error { return markFresh(cfg.Dir) },
+		Initialize:   func() error { return markFresh(cfg.Faults.Disk, cfg.Dir) },
 		BeforeChange: cfg.faults.files, DiskSpace: cfg.faults.space,
 	})
 	if err != nil {
@@ -47,7 +47,7 @@ func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 		s.entries.configurations.add(index)
 	}
 	disk.Snapshots.OnComplete = s.entries.configurations.add
-	if s.fresh, err = readFreshness(cfg.Dir); err == nil {
+	if s.fresh, err = readFreshness(cfg.Faults.Disk, cfg.Dir); err == nil {
 		err = s.finishBootstrap()
 	}
 	if err != nil {

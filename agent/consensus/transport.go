@@ -37,7 +37,8 @@ type transport struct {
 	fresh  *freshness
 	wait   time.Duration // no vote for so long after a heartbeat
 	clock  func() time.Duration
-	agents func() int // may be nil
+	agents func() int                          // may be nil
+	onVote func(term uint64, candidate string) // Faults.Voted
 
 	raft  *raft.Raft    // may be used when ready is closed
 	ready chan struct{} // closed when Raft has been started
@@ -78,6 +79,7 @@ func newTransport(n *Node, logger hclog.Logger, remembers bool) *transport {
 		}),
 		layer: layer, id: n.cfg.ID, stores: n.stores, lease: n.lease, fresh: n.fresh, wait: n.cfg.timeout(), clock: n.clock,
 		ready: make(chan struct{}), consumer: make(chan raft.RPC), closing: n.stopping, stopping: n.ended, agents: n.cfg.Agents,
+		onVote: n.cfg.Faults.Voted,
 	}
 	t.commits = newCommits(t)
 	if !remembers {
@@ -128,7 +130,7 @@ func (t *transport) pass(call raft.RPC) {
 			call.Respond(&raft.RequestVoteResponse{RPCHeader: t.header(), Term: t.raft.CurrentTerm()}, nil)
 			return
 		}
-		call.RespChan = t.voted(call.RespChan)
+		call.RespChan = t.voted(request, call.RespChan)
 	case *raft.RequestPreVoteRequest:
 		if t.promised() || t.isFresh() {
 			call.Respond(&raft.RequestPreVoteResponse{RPCHeader: t.header(), Term: t.raft.CurrentTerm()}, nil)
@@ -326,11 +328,14 @@ func (t *transport) locked(limit time.Duration) bool {
 
 // voted returns a channel for the answer to a request for a vote, which is handed
 // on, and ends the vote with it.
-func (t *transport) voted(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
+func (t *transport) voted(request *raft.RequestVoteRequest, to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 	from := make(chan raft.RPCResponse, 1)
 	go func() {
 		select {
 		case answer := <-from:
+			if vote, ok := answer.Response.(*raft.RequestVoteResponse); ok && vote.Granted && t.onVote != nil {
+				t.onVote(request.Term, string(request.ID))
+			}
 			to <- answer // which has room
 		case <-t.stopping:
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"net/netip"
 	"time"
 )
@@ -131,4 +132,11 @@ type Filter interface {
 	// Stream says why a stream that from opened to to is cut, or nil. It is
 	// asked at its opening and at each read and write.
 	Stream(from, to netip.AddrPort) error
+}
+
+// Sockets replaces the operating system's network. If a [Filter] implements it, the pool uses
+// its sockets, which lets tests run agents in virtual time.
+type Sockets interface {
+	Bind(at netip.AddrPort) (net.Listener, PacketConn, error)
+	Dial(ctx context.Context, network, address string) (net.Conn, error)
 }

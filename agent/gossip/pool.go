@@ -45,8 +45,10 @@ type Pool struct {
 
 	coordinates *coordinates
 
-	ran    atomic.Bool // whether Run was called
-	ending sync.Mutex  // Leave, SetTags and Close, one at a time
+	ran atomic.Bool // whether Run was called
+	// ending serializes Leave, SetTags and Close. It is held during network waits, where a mutex
+	// would stop virtual time in tests.
+	ending chan struct{}
 	closed bool
 }
 
@@ -111,7 +113,7 @@ func newPool(cfg Config) (*Pool, error) {
 	table := newTable(self, timing.LeftTimeout, cfg.ReconnectTimeout)
 	c := &common{messenger: newMessenger(timing.RetransmitMult, table, tasks, cfg.Logger), self: self, timing: timing, limit: limit}
 
-	p := &Pool{common: c, admission: &admission{c}}
+	p := &Pool{common: c, admission: &admission{c}, ending: make(chan struct{}, 1)}
 	p.chronicle = &chronicle{common: c, shunned: shunned, subscribers: map[chan struct{}]struct{}{}}
 	table.observer = p.chronicle
 	p.transport = &transport{
@@ -292,8 +294,8 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	if err != nil {
 		return fmt.Errorf("cannot set the tags: %w", err)
 	}
-	p.ending.Lock()
-	defer p.ending.Unlock()
+	p.ending <- struct{}{}
+	defer func() { <-p.ending }()
 	if p.closed {
 		return ErrClosed
 	}
@@ -321,8 +323,8 @@ func (p *Pool) SetTags(tags map[string]string) error {
 // is no server. It waits for that no longer than [Timing].LeaveSettle, and its
 // error says if nobody said so.
 func (p *Pool) Leave(ctx context.Context) error {
-	p.ending.Lock()
-	defer p.ending.Unlock()
+	p.ending <- struct{}{}
+	defer func() { <-p.ending }()
 	if p.closed {
 		return ErrClosed
 	}
@@ -339,8 +341,8 @@ func (p *Pool) Leave(ctx context.Context) error {
 // once.
 func (p *Pool) Close() error {
 	p.tasks.stop()
-	p.ending.Lock()
-	defer p.ending.Unlock()
+	p.ending <- struct{}{}
+	defer func() { <-p.ending }()
 	if p.closed {
 		return nil
 	}

@@ -20,7 +20,7 @@ import (
 // allowed, and lets a filter do to the rest what networks do.
 type transport struct {
 	tcp       net.Listener
-	udp       packetConn
+	udp       PacketConn
 	connect   func(ctx context.Context, network, address string) (net.Conn, error)
 	advertise netip.AddrPort
 	filter    Filter
@@ -46,8 +46,8 @@ type transport struct {
 	nameDigest []byte // the response to wireIdentify; nil in a LAN pool
 }
 
-// packetConn is the part of [net.UDPConn] that the transport uses.
-type packetConn interface {
+// PacketConn is the part of [net.UDPConn] that a pool uses.
+type PacketConn interface {
 	ReadFromUDPAddrPort(b []byte) (int, netip.AddrPort, error)
 	WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error)
 	LocalAddr() net.Addr
@@ -86,7 +86,13 @@ func bind(at netip.AddrPort) (*net.TCPListener, *net.UDPConn, error) {
 // listen binds the port, and returns the address that others are told.
 func (t *transport) listen(cfg Config) (netip.AddrPort, error) {
 	var err error
-	if t.tcp, t.udp, err = bind(cfg.Bind); err != nil {
+	if sockets, ok := cfg.Filter.(Sockets); ok {
+		t.connect = sockets.Dial
+		t.tcp, t.udp, err = sockets.Bind(cfg.Bind)
+	} else {
+		t.tcp, t.udp, err = bind(cfg.Bind)
+	}
+	if err != nil {
 		return netip.AddrPort{}, err
 	}
 	t.advertise, err = advertised(cfg, t.udp.LocalAddr().(*net.UDPAddr).AddrPort())

@@ -18,7 +18,7 @@ type Protocol struct {
 func (s *Sockets) OpenProtocol(p Protocol) ([]net.Listener, error) {
 	var opened []net.Listener
 	for _, address := range p.Addrs {
-		l, err := net.Listen("tcp", address)
+		l, err := s.listenProtocol(p.Name, address)
 		if err != nil {
 			return nil, openError(p.Name+" clients", "ports."+p.Name, address, err)
 		}
@@ -29,6 +29,13 @@ func (s *Sockets) OpenProtocol(p Protocol) ([]net.Listener, error) {
 		opened, s.protocols = append(opened, l), append(s.protocols, l)
 	}
 	return opened, nil
+}
+
+func (s *Sockets) listenProtocol(name, address string) (net.Listener, error) {
+	if l := s.Protocols[name]; l != nil {
+		return l, nil
+	}
+	return net.Listen("tcp", address)
 }
 
 type admitListener struct {

@@ -25,6 +25,9 @@ type Sockets struct {
 	DNSTLS []net.Listener
 	// Server is the server port.
 	Server net.Listener
+	// Protocols are listeners of the etcd and ZooKeeper ports that are already bound, by
+	// [Protocol.Name]. [Sockets.OpenProtocol] uses them instead of the configured addresses.
+	Protocols map[string]net.Listener
 
 	limits    []*limitedListener // those of HTTP and HTTPS
 	protocols []net.Listener     // see [Sockets.OpenProtocol]

@@ -4,15 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-
-	"github.com/muster-sd/muster/agent/files"
 )
-
-// WriteFile atomically replaces a private file in dir.
-func WriteFile(dir, name string, data []byte) error {
-	return files.Replace(filepath.Join(dir, name), ".*.new", data, 0o600)
-}
 
 // ReadFile reads a file of at most limit bytes.
 func ReadFile(path string, limit int64) ([]byte, error) {

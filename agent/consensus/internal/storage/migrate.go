@@ -13,6 +13,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
 // keyLog records in raft.db where the log is. If it is absent, the log is in raft.db
@@ -33,7 +34,7 @@ func isMigrated(stable raft.StableStore) (bool, error) {
 
 // walDir returns the log directory.
 func (opts Options) walDir() walDir {
-	return walDir{dir: filepath.Join(opts.Dir, walDirName), size: segmentBytes, before: opts.BeforeChange}
+	return walDir{fs: vfs.OrOS(opts.FS), dir: filepath.Join(opts.Dir, walDirName), size: segmentBytes, before: opts.BeforeChange}
 }
 
 // legacyLog is a log of disk format 1, in a raft.db that is validated and locked.

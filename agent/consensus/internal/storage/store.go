@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
 // Options configures a [Store].
@@ -26,6 +27,8 @@ type Options struct {
 	Reserve int64
 	// Logger must not be nil.
 	Logger hclog.Logger
+	// FS changes the files of the log. Nil is the operating system.
+	FS vfs.FS
 
 	// The functions below are optional.
 

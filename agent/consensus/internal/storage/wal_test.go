@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
 // testLog is a log with fault injection.
@@ -33,7 +35,7 @@ const smallSegment = 32 << 10
 
 func newFiles(t testing.TB) *testLog {
 	t.Helper()
-	f := &testLog{t: t, directory: walDir{dir: t.TempDir(), size: smallSegment}}
+	f := &testLog{t: t, directory: walDir{fs: vfs.OS{}, dir: t.TempDir(), size: smallSegment}}
 	f.directory.before = func(change string) error {
 		if failing := f.failing.Load(); failing != nil && *failing == change {
 			return errDisk

@@ -17,12 +17,15 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
 // walDir is the log directory: the segments and their manifest. It replaces raft-wal's
 // metadata store, a second bolt file that can panic when corrupt, and its file layer,
 // with which a lost segment looks like one that was never created.
 type walDir struct {
+	fs  vfs.FS
 	dir string
 	// size is the segment size at which the log rotates.
 	size int64
@@ -109,7 +112,7 @@ func (f walDir) write(list manifest) error {
 	if err := f.beforeChange("list segments"); err != nil {
 		return err
 	}
-	return WriteFile(f.dir, manifestFile, slices.Concat([]byte(manifestSum(text)), []byte("\n"), text))
+	return vfs.Replace(f.fs, filepath.Join(f.dir, manifestFile), slices.Concat([]byte(manifestSum(text)), []byte("\n"), text))
 }
 
 // confirm records that the log reaches at least index last, until the manifest is next
@@ -131,12 +134,12 @@ func (f walDir) createSegment(info types.SegmentInfo) (err error) {
 	if err := f.beforeChange("make segment"); err != nil {
 		return err
 	}
-	file, err := os.OpenFile(f.path(info), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
+	file, err := f.fs.OpenFile(f.path(info), os.O_CREATE|os.O_EXCL|os.O_RDWR)
 	if err != nil {
 		return err
 	}
 	if err = errors.Join(file.Truncate(int64(info.SizeLimit)), file.Sync(), file.Close()); err != nil {
-		_ = os.Remove(file.Name())
+		_ = f.fs.Remove(f.path(info))
 	}
 	return err
 }
@@ -170,7 +173,7 @@ func (f walDir) Delete(_, name string) error {
 	if err := f.beforeChange("remove segment"); err != nil {
 		return err
 	}
-	return os.Remove(filepath.Join(f.dir, name))
+	return f.fs.Remove(filepath.Join(f.dir, name))
 }
 
 // OpenReader opens a segment for reading.
@@ -180,7 +183,7 @@ func (f walDir) OpenReader(_, name string) (types.ReadableFile, error) {
 
 // OpenWriter opens a segment for writing.
 func (f walDir) OpenWriter(_, name string) (types.WritableFile, error) {
-	file, err := os.OpenFile(filepath.Join(f.dir, name), os.O_RDWR, 0)
+	file, err := f.fs.OpenFile(filepath.Join(f.dir, name), os.O_RDWR)
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +192,7 @@ func (f walDir) OpenWriter(_, name string) (types.WritableFile, error) {
 
 // segmentFile is a segment that is written to.
 type segmentFile struct {
-	*os.File
+	vfs.File
 	directory walDir
 	// reserved is the offset up to which disk blocks are known to be allocated.
 	reserved int64
@@ -215,7 +218,7 @@ func (f *segmentFile) Sync() error {
 	if err := f.directory.beforeChange("flush"); err != nil {
 		return err
 	}
-	return syncData(f.File)
+	return f.File.Sync()
 }
 
 // read passes every stored entry to visit. It returns the manifest and the extent of the
@@ -339,7 +342,7 @@ func (f walDir) clear(info types.SegmentInfo, last segmentEnd) error {
 	if err := f.beforeChange("clear"); err != nil {
 		return err
 	}
-	file, err := os.OpenFile(f.path(info), os.O_RDWR, 0)
+	file, err := f.fs.OpenFile(f.path(info), os.O_RDWR)
 	if err != nil {
 		return err
 	}
