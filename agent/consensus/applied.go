@@ -52,3 +52,9 @@ func (a *applied) wake() {
 // ErrNotApplied says that the state machine has not come as far as was waited
 // for.
 var ErrNotApplied = errors.New("this server has not caught up")
+
+// Applied returns the last entry that the state machine has applied or that needs no applying.
+func (n *Node) Applied() uint64 {
+	n.hasApplied(n.raft.CommitIndex())
+	return n.applied.index.Load()
+}

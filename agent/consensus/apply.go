@@ -105,6 +105,7 @@ type watchedFSM struct {
 	applied    *applied
 	before     func([]*raft.Log) // Faults.Apply
 	growth     growthSignal
+	restored   func()
 	restoreErr error
 }
 
@@ -129,6 +130,7 @@ func (f *watchedFSM) Restore(source io.ReadCloser) error {
 		return f.restoreErr
 	}
 	if index, ok := storage.SnapshotIndex(source); ok {
+		f.restored()
 		f.applied.index.Store(index)
 		f.applied.wake()
 	}

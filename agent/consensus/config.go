@@ -55,9 +55,16 @@ type Config struct {
 	// Multiplier scales the heartbeat and election timeouts, from
 	// MinMultiplier to MaxMultiplier. Zero is DefaultMultiplier.
 	Multiplier int
-	// Agents returns the number of agents in the cluster. With thousands, a leader waits longer
-	// for late heartbeat responses before it steps down. It may be nil, and must not block.
+	// Agents is ignored.
+	//
+	// Deprecated: Raise Multiplier if a large cluster delays heartbeats.
 	Agents func() int
+	// Now returns the wall-clock time, by which a leader notices that its machine was suspended.
+	// Nil is [time.Now].
+	Now func() time.Time
+	// FirstCommand returns a command that a new leader commits before it serves requests, or nil.
+	// The function may be nil.
+	FirstCommand func() []byte
 	// PreVoteDisabled lets a server stand for election without asking first
 	// whether it could win.
 	PreVoteDisabled bool
@@ -124,7 +131,9 @@ func (cfg Config) withDefaults() (Config, error) {
 	if cfg.Reserve == 0 {
 		cfg.Reserve = DefaultReserve
 	}
-	cfg.Faults.Disk = vfs.OrOS(cfg.Faults.Disk)
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}

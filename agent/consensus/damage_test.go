@@ -173,7 +173,7 @@ func TestDamageIsRefused(t *testing.T) {
 				if !errors.Is(err, ErrDamaged) {
 					t.Fatalf("error %v, want damage", err)
 				}
-				for _, part := range []string{dir, c.file, c.says, "restore the data directory from a backup"} {
+				for _, part := range []string{dir, c.file, c.says, "let this server rejoin the cluster; otherwise restore a snapshot"} {
 					if !strings.Contains(err.Error(), part) {
 						t.Errorf("error %q does not say %q", err, part)
 					}

@@ -27,7 +27,7 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, reque
 			r.err = t.checkFresh(id, request.Term, r.response.Addr, sent)
 		}
 		if r.err == nil && r.response.Success && r.response.Term == request.Term {
-			t.lease.heard(request.Term, string(id), sent, round)
+			t.lease.heard(request.Term, string(id), sent, min(promisedTimeout(r.response.Addr), t.wait), round)
 		}
 		results <- r
 	}
@@ -49,11 +49,6 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, reque
 			if fault := t.stores.halted(); fault != nil {
 				return fault
 			}
-			if t.withinGrace(id, request.Term) {
-				// This only postpones Raft's step-down. Reads and commits depend on real responses.
-				*response = raft.AppendEntriesResponse{Term: request.Term, Success: true}
-				return nil
-			}
 			if tries == heartbeatTries {
 				return fmt.Errorf("server %q has not responded to heartbeats for %v", id, t.wait*heartbeatPatience)
 			}
@@ -67,15 +62,4 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, reque
 			return raft.ErrTransportShutdown
 		}
 	}
-}
-
-// withinGrace reports whether the leader of a large cluster still tolerates late heartbeats of a server.
-// A burst of requests can delay them for seconds, and an election would add to the load.
-func (t *transport) withinGrace(id raft.ServerID, term uint64) bool {
-	if t.agents == nil {
-		return false
-	}
-	grace := t.wait * time.Duration(min(t.agents()/agentsPerGrace, maxGrace))
-	sent := t.lease.lastHeartbeat(term, string(id))
-	return sent != never && t.clock()-sent < grace
 }

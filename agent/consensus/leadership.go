@@ -64,11 +64,8 @@ func (n *Node) LastContact() time.Duration {
 		}
 		return n.lease.silence()
 	}
-	last := n.raft.LastContact()
-	if last.IsZero() {
-		last = n.opened
-	}
-	return time.Since(last)
+	// The transport acknowledges heartbeats before Raft sees them, but knows nothing of a step-down.
+	return min(n.transport.sinceHeard(), time.Since(n.raft.LastContact()))
 }
 
 // WaitLeader waits until this server is Leading, or another is known to lead.
@@ -227,6 +224,11 @@ func (n *Node) catchUp(led *leaderTerm) {
 		}
 		n.lease.refresh(term) // a lone voter needs no answers
 		err := n.raft.Barrier(QueueTimeout).Error()
+		if err == nil && n.cfg.FirstCommand != nil {
+			if command := n.cfg.FirstCommand(); command != nil {
+				err = n.raft.Apply(command, QueueTimeout).Error()
+			}
+		}
 		switch {
 		case err == nil && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term:
 			n.makeKnown(led, term)

@@ -25,25 +25,27 @@ type Progress struct {
 
 // lease is the time for which a leader may answer reads from its own state.
 //
-// A follower that has answered a heartbeat grants no vote for the election
-// timeout after it came in. So a leader whose heartbeats a quorum has answered
-// knows that there is no other for that long after they were sent. All times
-// are read from the monotonic clock, which goes on while the process is
-// stopped, and count from one moment.
+// A follower that has acknowledged a request grants no vote for its election timeout. Once a
+// quorum has done so, no other leader can exist until those timeouts, counted from when the
+// requests were sent, have run out. All times are on the node's monotonic clock.
 type lease struct {
 	clock   func() time.Duration // since the node was opened
-	lasts   time.Duration
+	wall    func() time.Time
+	lasts   time.Duration // at most
 	self    string
 	members func() []Peer
 
-	// until is when the lease ends, forever for a lone voter, and zero if there
-	// is none.
+	// until is when the lease ends, forever for a lone voter, and zero if there is none.
 	until atomic.Int64
+	// epoch is the wall-clock time at which clock was zero, in Unix nanoseconds. It grows while
+	// the machine is suspended, because the monotonic clock then stops.
+	epoch atomic.Int64
 
 	mu        sync.Mutex
 	term      uint64 // the term in which peers have answered
 	peers     map[string]*answered
-	suspended uint64 // the term in which the lease is given up for a hand-over
+	suspended uint64        // the term in which the lease is given up for a leadership transfer
+	revoked   time.Duration // requests that were sent earlier do not count
 	// renewed is called without the lock, when a lease begins that had run out.
 	renewed func()
 
@@ -55,13 +57,13 @@ type lease struct {
 	answered chan struct{}
 }
 
-// answered is what a server has answered in the term.
+// answered is what a server has acknowledged in the term.
 type answered struct {
-	heartbeat time.Duration // when the newest heartbeat was sent that it answered
-	round     int64         // the round of that heartbeat
-	any       time.Duration // when the newest call was sent that it answered
-	match     uint64
-	fresh     bool
+	until time.Duration // the end of its share of the lease
+	round int64         // of the newest heartbeat
+	any   time.Duration // when the newest request was sent
+	match uint64
+	fresh bool
 }
 
 const never = time.Duration(-1)
@@ -69,7 +71,52 @@ const never = time.Duration(-1)
 // holds reports whether the lease holds now.
 func (l *lease) holds() bool {
 	until := l.until.Load()
-	return until == math.MaxInt64 || until > 0 && int64(l.clock()) < until
+	if until == math.MaxInt64 || until <= 0 {
+		return until > 0
+	}
+	now, gain := l.readClocks()
+	if gain > suspendLimit {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.update()
+		return l.valid()
+	}
+	return int64(now) < l.until.Load()
+}
+
+// valid is holds without the check for a suspension.
+func (l *lease) valid() bool { return int64(l.clock()) < l.until.Load() }
+
+// readClocks returns the monotonic time, and how much the wall clock has gained on it.
+func (l *lease) readClocks() (now, gain time.Duration) {
+	wall := l.wall().UnixNano()
+	now = l.clock()
+	return now, time.Duration(wall-l.epoch.Load()) - now
+}
+
+// followWallClock revokes the lease if the wall clock has jumped ahead. That costs one round
+// trip if the clock was merely set. The caller holds the lock.
+func (l *lease) followWallClock() {
+	if _, gain := l.readClocks(); gain.Abs() <= suspendLimit {
+		return
+	}
+	_, gain := l.readClocks() // again, because the thread may have been preempted between the clocks
+	if gain > suspendLimit {
+		l.revoke()
+	}
+	l.epoch.Add(int64(gain))
+}
+
+// revoke discards all acknowledgments of requests that were sent until now. The caller holds
+// the lock.
+func (l *lease) revoke() {
+	l.revoked = l.clock()
+	if until := l.until.Load(); until != math.MaxInt64 {
+		l.until.Store(min(until, int64(l.revoked)))
+	}
+	for _, peer := range l.peers {
+		peer.until = min(peer.until, l.revoked)
+	}
 }
 
 // left is for how long the lease lasts if nobody answers again.
@@ -103,35 +150,29 @@ func (l *lease) inTerm(term uint64, id string) *answered {
 	}
 	peer := l.peers[id]
 	if peer == nil {
-		peer = &answered{heartbeat: never, any: never}
+		peer = &answered{until: never, any: never}
 		l.peers[id] = peer
 	}
 	return peer
 }
 
-// heard notes that a server has answered a heartbeat of a term that was sent at a
-// moment, and in a round.
-func (l *lease) heard(term uint64, id string, sent time.Duration, round int64) {
+// extend adds a follower's promise for a request to the lease. The caller holds the lock.
+func (l *lease) extend(peer *answered, sent, timeout time.Duration) {
+	if sent >= l.revoked {
+		peer.until = max(peer.until, sent+timeout*leasePart/leaseWhole)
+	}
+}
+
+// heard records the response to a heartbeat, with the timeout that the follower has promised.
+func (l *lease) heard(term uint64, id string, sent, timeout time.Duration, round int64) {
 	l.note(term, id, func(peer *answered) {
-		peer.any = max(peer.any, sent)
-		peer.fresh = false
-		peer.heartbeat, peer.round = max(peer.heartbeat, sent), max(peer.round, round)
+		peer.any, peer.round, peer.fresh = max(peer.any, sent), max(peer.round, round), false
+		l.extend(peer, sent, timeout)
 		if l.answered != nil {
 			close(l.answered)
 			l.answered = nil
 		}
 	})
-}
-
-// lastHeartbeat returns the send time of the newest heartbeat of a term that a server has
-// acknowledged, or never.
-func (l *lease) lastHeartbeat(term uint64, id string) time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if peer := l.peers[id]; peer != nil && l.term == term {
-		return peer.heartbeat
-	}
-	return never
 }
 
 // confirmed waits until a majority has answered heartbeats of a term that were sent
@@ -162,19 +203,26 @@ func (l *lease) confirmed(term uint64, round int64, ended <-chan struct{}) bool 
 	}
 }
 
-// matched notes that a server has the entries up to an index.
-func (l *lease) matched(term uint64, id string, sent time.Duration, index uint64) {
+// matched records that a follower has the entries up to an index. If promised is set, the response
+// extends the lease by the shortest timeout that any server has. That bridges the time between the
+// heartbeats of a leader whose timeout is much longer than the follower's.
+func (l *lease) matched(term uint64, id string, sent time.Duration, index uint64, promised bool) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	if peer := l.inTerm(term, id); peer != nil {
+	peer := l.inTerm(term, id)
+	if peer != nil {
 		peer.any, peer.match = max(peer.any, sent), max(peer.match, index)
+		promised = promised && sent+BaseTimeout*leasePart/leaseWhole >= peer.until+leaseStep
+	}
+	l.mu.Unlock()
+	if promised {
+		l.note(term, id, func(peer *answered) { l.extend(peer, sent, BaseTimeout) })
 	}
 }
 
 // forgetful notes that a server says that it is fresh.
 func (l *lease) forgetful(term uint64, id string, sent time.Duration) {
 	l.note(term, id, func(peer *answered) {
-		peer.any, peer.fresh, peer.heartbeat, peer.round = max(peer.any, sent), true, never, 0
+		peer.any, peer.fresh, peer.until, peer.round, peer.match = max(peer.any, sent), true, never, 0, 0
 	})
 }
 
@@ -209,9 +257,10 @@ func (l *lease) refresh(term uint64) {
 // update computes when the lease ends, and reports whether it had run out and
 // holds now. The caller holds the lock.
 func (l *lease) update() (began bool) {
-	held := l.holds()
+	l.followWallClock()
+	held := l.valid()
 	l.until.Store(int64(l.end()))
-	return !held && l.holds()
+	return !held && l.valid()
 }
 
 // end is when the lease ends. The caller holds the lock.
@@ -219,14 +268,7 @@ func (l *lease) end() time.Duration {
 	if l.suspended == l.term {
 		return 0
 	}
-	switch sent := l.majority(func(peer *answered) int64 { return int64(peer.heartbeat) }); sent {
-	case int64(never):
-		return 0
-	case math.MaxInt64:
-		return math.MaxInt64
-	default:
-		return time.Duration(sent) + l.lasts
-	}
+	return max(0, time.Duration(l.majority(func(peer *answered) int64 { return int64(peer.until) })))
 }
 
 // majority returns the highest value that a majority of the voters has reached. This
@@ -272,11 +314,7 @@ func (l *lease) resume(term uint64) {
 		return
 	}
 	l.suspended = 0
-	for id, peer := range l.peers {
-		if id != l.self {
-			peer.heartbeat = never
-		}
-	}
+	l.revoke()
 	l.update()
 }
 

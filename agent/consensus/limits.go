@@ -134,6 +134,9 @@ const (
 
 	// reachAgain is between two tries to reach a server that entries are for.
 	reachAgain = 100 * time.Millisecond
+	// maxStoreBackoff is the longest pause before entries are sent again to a follower that could
+	// not store them.
+	maxStoreBackoff = time.Second
 
 	// commitPause is the least time between two such calls about news, so that
 	// one client who writes one key after the other does not double what a write
@@ -159,10 +162,13 @@ const (
 	heartbeatShare    = 5
 	heartbeatPatience = 4
 
-	// A leader without responses from a quorum steps down one election timeout later for every
-	// agentsPerGrace agents, and at most maxGrace timeouts later.
-	agentsPerGrace = 2000
-	maxGrace       = 5
+	// leaseStep is the least time between two renewals of the lease by entries, which keeps their
+	// cost off most writes.
+	leaseStep = 10 * time.Millisecond
+
+	// suspendLimit is how far the wall clock may gain on the monotonic clock before the leader
+	// assumes that its machine was suspended. It is below the lease's margin for clock drift.
+	suspendLimit = 20 * time.Millisecond
 
 	// changePush is how long a change of membership waits before something more
 	// is put into the log behind it.

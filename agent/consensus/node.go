@@ -80,18 +80,19 @@ func Open(cfg Config) (*Node, error) {
 		transferring: make(chan struct{}, 1), patience: DrainTimeout,
 	}
 	n.lease = &lease{
-		clock: n.clock, lasts: cfg.timeout() * leasePart / leaseWhole, self: cfg.ID,
+		clock: n.clock, wall: cfg.Now, lasts: cfg.timeout() * leasePart / leaseWhole, self: cfg.ID,
 		members: n.members, renewed: n.tellChange, peers: make(map[string]*answered),
 	}
+	n.lease.epoch.Store(cfg.Now().UnixNano() - int64(n.clock()))
 	last := stores.disk.Found.ReplayIndex
 	if cfg.Stored != nil {
 		cfg.Stored(last)
 	}
-	n.transport = newTransport(n, config.Logger, stores.disk.Found.LastIndex > 0)
+	n.transport = newTransport(n, config.Logger, stores.loadPromise(cfg.timeout()), stores.disk.Found.LastIndex > 0)
 	n.stop = sync.OnceValue(n.shutdown)
 	n.verifier.ask = n.askQuorum
 	grown := make(chan struct{}, 1)
-	fsm := &watchedFSM{BatchingFSM: cfg.FSM, applied: n.applied, before: cfg.Faults.Apply, growth: growthSignal{grown: grown}}
+	fsm := &watchedFSM{BatchingFSM: cfg.FSM, applied: n.applied, before: cfg.Faults.Apply, growth: growthSignal{grown: grown}, restored: n.restored}
 	if n.raft, err = startRaft(config, fsm, stores, n.transport); err != nil {
 		close(n.ended)
 		return nil, errors.Join(err, n.transport.Close(), stores.close())
@@ -109,6 +110,7 @@ func Open(cfg Config) (*Node, error) {
 	n.watcher.Go(func() { n.transport.commits.run(n.applied.changes, n.stopping) })
 	n.watcher.Go(func() { n.tellReplayed(last) })
 	n.calls.Go(func() { n.compactLog(grown) }) // not a watcher: it can block on the disk
+	n.calls.Go(n.shortenPromise)
 	if n.onlyVoter() {
 		if err := n.triggerElection(); err != nil {
 			return nil, errors.Join(err, n.Stop())
@@ -132,6 +134,12 @@ func startRaft(config *raft.Config, fsm *watchedFSM, s *stores, transport raft.T
 		return nil, damage
 	}
 	return nil, fmt.Errorf("cannot start Raft: %w", err)
+}
+
+// restored is called when the state machine has loaded a snapshot, while Raft's main loop waits.
+func (n *Node) restored() {
+	n.transport.forked.Store(false)
+	n.stores.dropUnverified()
 }
 
 // clock is the time since the node was opened, on the monotonic clock: it goes on
@@ -277,6 +285,9 @@ func (n *Node) TakeSnapshot(ctx context.Context) error {
 // can. Index and term are those of the snapshot; the state gets an index that is
 // higher than that and than all that are in use here. The configuration of the
 // cluster stays. Commands under way end with an error that is [ErrUncertain].
+//
+// The leader replaces its state before any follower has it. If it loses leadership in between, it
+// cannot follow the next leader: see [Node.Forked]. A command is the safe way to replace a state.
 //
 // The state machine must be able to restore the snapshot, so it is verified
 // before: Raft ends the process if it is not.

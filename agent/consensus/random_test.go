@@ -86,7 +86,6 @@ func randomHistory(t *testing.T, dir string, seed uint64) {
 		one := &member{disk: new(disk)}
 		one.cfg = on(one.disk, filepath.Join(dir, id), nil)
 		one.cfg.ID = id
-		one.cfg.Agents = func() int { return int(seed%2) * 10_000 }
 		start(one)
 		m.all = append(m.all, one)
 	}

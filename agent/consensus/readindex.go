@@ -17,10 +17,9 @@ func (n *Node) ReadIndex(ctx context.Context, verify bool) (uint64, error) {
 	if n.isStopping() {
 		return 0, ErrStopped
 	}
-	// Whatever was acknowledged before the call is committed here by now, if
-	// this server leads: that is checked after the look. A state that was restored is
-	// shown here before Raft counts it as committed.
-	index := max(n.raft.CommitIndex(), n.applied.index.Load())
+	// Whatever was acknowledged before the call is committed here by now, if this server leads,
+	// which is checked afterwards.
+	index := n.visibleIndex()
 	if !verify && n.Leading() {
 		return index, nil
 	}
@@ -35,17 +34,26 @@ func (n *Node) ReadIndex(ctx context.Context, verify bool) (uint64, error) {
 // may have applied an entry, and shown it to somebody, before the leader has.
 // Its errors are those of [Node.WaitApplied].
 func (n *Node) WaitCommitted(ctx context.Context) error {
-	return n.WaitApplied(ctx, n.raft.CommitIndex())
+	return n.WaitApplied(ctx, n.visibleIndex())
 }
+
+// visibleIndex returns the last entry that a client may have seen. [Node.RestoreSnapshot] changes
+// the state before that is committed.
+func (n *Node) visibleIndex() uint64 { return max(n.raft.CommitIndex(), n.applied.index.Load()) }
 
 // WaitApplied waits until the state machine has applied all entries up to an
 // index. Its errors are ErrNotApplied, if ctx ends first, and ErrStopped.
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
-	if n.hasApplied(index) {
+	return n.WaitTarget(ctx, func() uint64 { return index })
+}
+
+// WaitTarget is [Node.WaitApplied] for an index that can change as entries are applied.
+func (n *Node) WaitTarget(ctx context.Context, index func() uint64) error {
+	if n.hasApplied(index()) {
 		return nil
 	}
 	if ctx.Err() != nil {
-		return notApplied(ctx, index)
+		return notApplied(ctx, index())
 	}
 	// What the state machine is not given, such as a leader's first entry, is
 	// applied without a notice.
@@ -53,14 +61,14 @@ func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	defer again.Stop()
 	for {
 		changed := n.applied.changes()
-		if n.hasApplied(index) {
+		if n.hasApplied(index()) {
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-again.C:
 		case <-ctx.Done():
-			return notApplied(ctx, index)
+			return notApplied(ctx, index())
 		case <-n.stopping:
 			return ErrStopped
 		}
@@ -75,6 +83,9 @@ func notApplied(ctx context.Context, index uint64) error {
 // index. Raft gives it commands and configurations alone, so what lies between
 // its last one and the index is looked up.
 func (n *Node) hasApplied(index uint64) bool {
+	if n.raft.CommitIndex() < index {
+		return false // a snapshot may be ahead, but only a leader can confirm it
+	}
 	done := n.applied.index.Load()
 	if done >= index {
 		return true

@@ -47,20 +47,6 @@ func Inspect(dir string) (in Inspection, err error) {
 	}, nil
 }
 
-// dropSuperseded removes the uncommitted entries of a deposed leader that follow the
-// snapshot. raft.RecoverCluster would apply them on top of it.
-func (s *stores) dropSuperseded() error {
-	found := s.disk.Found
-	if !found.Superseded {
-		return nil
-	}
-	first, last := found.Snapshot.Index+1, found.ReplayIndex
-	if err := s.log.DeleteRange(first, last); err != nil {
-		return fmt.Errorf("cannot remove entries %d to %d, which a later leader has replaced: %w", first, last, err)
-	}
-	return nil
-}
-
 func peersOf(c raft.Configuration) []Peer {
 	var peers []Peer
 	for _, server := range c.Servers {
@@ -82,6 +68,18 @@ func configurationOf(peers []Peer) raft.Configuration {
 	return c
 }
 
+// Recoverable is a state machine that needs to know that committed entries may have been lost.
+type Recoverable interface {
+	raft.BatchingFSM
+	// RecoverySnapshot replaces Snapshot when a peers file is applied. Its result must depend only
+	// on the state, because several servers may be recovered.
+	RecoverySnapshot() (raft.FSMSnapshot, error)
+}
+
+type recovering struct{ Recoverable }
+
+func (r recovering) Snapshot() (raft.FSMSnapshot, error) { return r.RecoverySnapshot() }
+
 // recover replaces the configuration by the servers given, when a quorum is lost for
 // good. All that is in the log counts as committed from then on. The state machine of cfg
 // is used for it.
@@ -94,14 +92,15 @@ func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err err
 	if s.disk.Found.LastIndex == 0 {
 		return fmt.Errorf("cannot recover in %s: this server has no Raft data to recover from; join it to the other servers instead", cfg.Dir)
 	}
-	if err := s.dropSuperseded(); err != nil {
-		return err
-	}
 	// Raft asks the transport for addresses in a format that is no longer in
 	// use.
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(cfg.ID))
 	defer transport.Close()
-	if err := raft.RecoverCluster(config, cfg.FSM, s.log, s.votes, s.disk.Snapshots, transport, configurationOf(peers)); err != nil {
+	machine := cfg.FSM
+	if r, ok := machine.(Recoverable); ok {
+		machine = recovering{r}
+	}
+	if err := raft.RecoverCluster(config, machine, s.log, s.votes, s.disk.Snapshots, transport, configurationOf(peers)); err != nil {
 		return fmt.Errorf("cannot recover in %s: %w", cfg.Dir, err)
 	}
 	s.disk.Found.ReplayIndex = 0

@@ -10,8 +10,8 @@ import (
 // Tuning is what may change of a [Config] while the node runs. Zeros stand for
 // defaults, as they do there.
 //
-// The multiplier is not part of it: the lease of a leader holds only if none of
-// its followers waits for less than the leader was opened with.
+// The multiplier is not part of it: Raft cannot reload the timeout after which a leader
+// steps down.
 type Tuning struct {
 	SnapshotThreshold uint64
 	SnapshotInterval  time.Duration

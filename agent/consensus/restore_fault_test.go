@@ -11,11 +11,12 @@ import (
 // replaced: that it may have been is said.
 func TestRestoreWithAFault(t *testing.T) {
 	t.Parallel()
-	var broken atomic.Bool
+	var writesLeft atomic.Int64
+	writesLeft.Store(1 << 20)
 	machine := new(counter)
 	cfg := alone("", machine)
 	cfg.Faults = Faults{Log: func() error {
-		if broken.Load() {
+		if writesLeft.Add(-1) < 0 {
 			return errors.New("the disk is gone")
 		}
 		return nil
@@ -23,7 +24,7 @@ func TestRestoreWithAFault(t *testing.T) {
 	n := open(t, cfg)
 	bootstrap(t, n)
 	apply(t, n, 3)
-	broken.Store(true)
+	writesLeft.Store(1) // the removal of the replaced log
 	data := string(append(number(100), number(42)...))
 	err := n.RestoreSnapshot(t.Context(), 1000, 1, strings.NewReader(data), int64(len(data)))
 	if sum, _ := machine.state(); sum != 100 {

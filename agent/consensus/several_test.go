@@ -28,7 +28,6 @@ type members struct {
 	// multiplier is that of nodes which are opened, or zero.
 	multiplier int
 	// agents is the cluster size that the nodes see.
-	agents int
 }
 
 // admit ends a node's freshness.
@@ -77,7 +76,7 @@ func (m *members) open(dir, id string) *member {
 	m.t.Helper()
 	one := &member{machine: new(counter), disk: new(disk)}
 	one.cfg = on(one.disk, "", one.machine)
-	one.cfg.ID, one.cfg.Agents = id, func() int { return m.agents }
+	one.cfg.ID = id
 	one.cfg.Multiplier = max(one.cfg.Multiplier, m.multiplier)
 	if dir != "" {
 		one.cfg.Dir = filepath.Join(dir, id)

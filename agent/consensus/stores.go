@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
 // stores wraps a node's storage with fault detection and the entry cache.
@@ -24,11 +25,12 @@ type stores struct {
 
 // openStores opens the stores in cfg.Dir, or in memory if it is empty.
 func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
+	fs := vfs.OrOS(cfg.Faults.Disk)
 	disk, err := storage.Open(storage.Options{
-		Dir: cfg.Dir, Server: cfg.Name, Reserve: cfg.Reserve, Logger: logger, FS: cfg.Faults.Disk,
+		Dir: cfg.Dir, Server: cfg.Name, Reserve: cfg.Reserve, Logger: logger, FS: fs,
 		CheckEntry: cfg.CheckEntry, Outdate: cfg.Outdate,
 		// The marker precedes raft.db, so that a server without Raft state never votes.
-		Initialize:   func() error { return markFresh(cfg.Faults.Disk, cfg.Dir) },
+		Initialize:   func() error { return markFresh(fs, cfg.Dir) },
 		BeforeChange: cfg.faults.files, DiskSpace: cfg.faults.space,
 	})
 	if err != nil {
@@ -37,7 +39,7 @@ func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 	s := &stores{disk: disk, watch: newDiskWatch(cmp.Or(cfg.Dir, "memory"))}
 	log, stable := cfg.withFaults(disk.Log, disk.Stable)
 	s.votes = newWatchedStable(stable, s.watch, logger)
-	s.entries = &watchedLog{store: log, watch: s.watch, logger: logger, ending: s.votes.ending, gaveUp: s.votes.giveUpNow}
+	s.entries = &watchedLog{store: log, snapshots: disk.Snapshots, watch: s.watch, logger: logger, ending: s.votes.ending, gaveUp: s.votes.giveUpNow}
 	s.log = s.entries
 	if cfg.Dir != "" {
 		s.log = storage.NewCache(s.entries)
@@ -47,7 +49,7 @@ func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 		s.entries.configurations.add(index)
 	}
 	disk.Snapshots.OnComplete = s.entries.configurations.add
-	if s.fresh, err = readFreshness(cfg.Faults.Disk, cfg.Dir); err == nil {
+	if s.fresh, err = readFreshness(fs, cfg.Dir); err == nil {
 		err = s.finishBootstrap()
 	}
 	if err != nil {
@@ -60,6 +62,22 @@ func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 func (s *stores) close() error {
 	s.watch.close()
 	return s.disk.Close()
+}
+
+// dropUnverified removes the entries up to a newly installed snapshot unless they are known to
+// lead to it. They may be a deposed leader's, and must never reach another server. It retries
+// until it succeeds, because nothing may be appended to them.
+func (s *stores) dropUnverified() {
+	if _, _, found, err := s.disk.Unverified(); err == nil && !found {
+		return
+	}
+	s.entries.insist(storeCall{verb: "removing the entries before a snapshot"}, func() error {
+		first, last, found, err := s.disk.Unverified()
+		if err != nil || !found {
+			return err
+		}
+		return s.log.DeleteRange(first, last)
+	})
 }
 
 // finishBootstrap removes the marker of a server that crashed just after it stored its

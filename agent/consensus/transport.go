@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,19 +15,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport stands between Raft and its network transport, and adds what Raft
-// leaves out.
+// transport wraps Raft's network transport and adds the rules that Raft lacks. This file has the
+// outgoing requests, and receive.go the incoming ones.
 //
-//   - A leader sends neither entries nor heartbeats while its disk hangs. Raft
-//     sends heartbeats from goroutines that know nothing of the disk, so its
-//     followers would wait for it for ever.
-//   - Answered heartbeats make the leader's lease, and a server that has answered
-//     one grants no vote, and asks for none, for the election timeout after it.
-//     Raft's own rule forgets it when the server is started again.
-//   - A fresh server takes part in no election, and says so in its answers, so that
-//     a leader of whose configuration it is a voter does not count them.
-//   - The election that skips the check for a living leader begins only if the
-//     leader of the term asks for it, and soon after it was heard of.
+//   - A leader sends neither entries nor heartbeats while its disk hangs. Raft's heartbeat
+//     goroutines know nothing of the disk, so the followers would wait forever.
+//   - Acknowledged requests renew the leader's lease. A server that has acknowledged one neither
+//     grants nor requests a vote for its election timeout, even after a restart.
+//   - A server without Raft state takes part in no election, and marks its responses, so that a
+//     leader that lists it as a voter does not count them.
+//   - Only the current leader can start the election that overrides its lease.
 type transport struct {
 	*raft.NetworkTransport
 	layer  *streamLayer
@@ -37,7 +34,7 @@ type transport struct {
 	fresh  *freshness
 	wait   time.Duration // no vote for so long after a heartbeat
 	clock  func() time.Duration
-	agents func() int                          // may be nil
+	logger *slog.Logger
 	onVote func(term uint64, candidate string) // Faults.Voted
 
 	raft  *raft.Raft    // may be used when ready is closed
@@ -47,6 +44,14 @@ type transport struct {
 	busy     bool            // the last call of another server waited in vain for Raft
 	closing  <-chan struct{} // closed when the node begins to stop
 	stopping <-chan struct{} // closed when Raft has ended
+
+	// heartbeats holds an acknowledged heartbeat that Raft's main loop has not seen yet.
+	heartbeats chan *raft.AppendEntriesRequest
+	promise    promise
+	// transferTerm is the term of the last leader that asked this server to take over.
+	transferTerm atomic.Uint64
+	// forked is set while this server's snapshot contradicts the leader's log.
+	forked atomic.Bool
 
 	// heard is when a leader was last heard of, or the node was opened.
 	heard atomic.Int64
@@ -68,7 +73,7 @@ var (
 
 // newTransport returns the transport of a node. If it remembers something, it
 // may have answered a leader before it was opened.
-func newTransport(n *Node, logger hclog.Logger, remembers bool) *transport {
+func newTransport(n *Node, logger hclog.Logger, promise promise, remembers bool) *transport {
 	layer := newStreamLayer(n.cfg.Stream, n.cfg.ID)
 	t := &transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -78,8 +83,8 @@ func newTransport(n *Node, logger hclog.Logger, remembers bool) *transport {
 			MsgpackUseNewTimeFormat: true,
 		}),
 		layer: layer, id: n.cfg.ID, stores: n.stores, lease: n.lease, fresh: n.fresh, wait: n.cfg.timeout(), clock: n.clock,
-		ready: make(chan struct{}), consumer: make(chan raft.RPC), closing: n.stopping, stopping: n.ended, agents: n.cfg.Agents,
-		onVote: n.cfg.Faults.Voted,
+		ready: make(chan struct{}), consumer: make(chan raft.RPC), closing: n.stopping, stopping: n.ended, logger: n.cfg.Logger,
+		onVote: n.cfg.Faults.Voted, promise: promise, heartbeats: make(chan *raft.AppendEntriesRequest, 1),
 	}
 	t.commits = newCommits(t)
 	if !remembers {
@@ -106,270 +111,6 @@ var (
 	errBusy  = errors.New("timed out waiting for Raft on this server to accept the request")
 )
 
-// Consumer returns the calls of others.
-func (t *transport) Consumer() <-chan raft.RPC { return t.consumer }
-
-// run hands the calls of others to Raft, apart from those that it is not to
-// see, until Raft ends.
-func (t *transport) run() {
-	for {
-		select {
-		case call := <-t.NetworkTransport.Consumer():
-			t.pass(call)
-		case <-t.stopping:
-			return
-		}
-	}
-}
-
-// pass hands on one call.
-func (t *transport) pass(call raft.RPC) {
-	switch request := call.Command.(type) {
-	case *raft.RequestVoteRequest:
-		if !t.beginVote(request) {
-			call.Respond(&raft.RequestVoteResponse{RPCHeader: t.header(), Term: t.raft.CurrentTerm()}, nil)
-			return
-		}
-		call.RespChan = t.voted(request, call.RespChan)
-	case *raft.RequestPreVoteRequest:
-		if t.promised() || t.isFresh() {
-			call.Respond(&raft.RequestPreVoteResponse{RPCHeader: t.header(), Term: t.raft.CurrentTerm()}, nil)
-			return
-		}
-	case *raft.TimeoutNowRequest:
-		if err := t.checkTransfer(request); err != nil {
-			call.Respond(&raft.TimeoutNowResponse{RPCHeader: t.header()}, err)
-			return
-		}
-	case *raft.AppendEntriesRequest:
-		t.hear(request.Term)
-		call.RespChan = t.marked(call.RespChan)
-	case *raft.InstallSnapshotRequest:
-		t.hear(request.Term)
-		call.RespChan = t.marked(call.RespChan)
-	}
-	t.queue(call)
-}
-
-// queue hands a call to Raft's main loop. While that hangs, on its disk or in a
-// restore, calls are refused whose senders have given up, so that they do not pile up.
-func (t *transport) queue(call raft.RPC) {
-	select {
-	case t.consumer <- call:
-		t.busy = false
-		return
-	default:
-	}
-	late := time.NewTimer(t.patience())
-	defer late.Stop()
-	select {
-	case t.consumer <- call:
-		t.busy = false
-	case <-late.C:
-		t.busy = true
-		call.Respond(nil, errBusy)
-	case <-t.stopping:
-	}
-}
-
-// patience is how long the next call of another server waits for Raft.
-func (t *transport) patience() time.Duration {
-	if t.busy {
-		return busyTimeout
-	}
-	return transportTimeout
-}
-
-// inject gives Raft a call of our own and returns what it answers.
-func (t *transport) inject(command any) {
-	answer := make(chan raft.RPCResponse, 1)
-	select {
-	case t.consumer <- raft.RPC{Command: command, RespChan: answer}:
-	case <-t.closing:
-		return
-	}
-	select {
-	case <-answer:
-	case <-t.closing:
-	}
-}
-
-// forgottenIndex is an entry that no log has.
-const forgottenIndex = ^uint64(0)
-
-// forget makes Raft a follower that knows no leader, in the term that it is in,
-// as if it had just lost one. Raft has no call for that; but a leader without a
-// name, whose last entry is unknown here, has that effect and no other.
-func (t *transport) forget(term uint64) {
-	t.inject(&raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
-		Term:      term, PrevLogEntry: forgottenIndex,
-	})
-}
-
-// SetHeartbeatHandler takes Raft's handler of heartbeats, which are not queued
-// behind other calls.
-func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	if handle == nil {
-		t.NetworkTransport.SetHeartbeatHandler(nil)
-		return
-	}
-	t.NetworkTransport.SetHeartbeatHandler(func(call raft.RPC) {
-		select {
-		case <-t.ready:
-		case <-t.stopping:
-			return
-		}
-		if request, ok := call.Command.(*raft.AppendEntriesRequest); ok {
-			if !t.hearHeartbeat(request.Term) {
-				call.Respond(nil, errBusy)
-				return
-			}
-		}
-		call.RespChan = t.marked(call.RespChan)
-		handle(call)
-	})
-}
-
-// hear notes that the leader of a term is there, before anybody can know that it
-// was answered.
-func (t *transport) hear(term uint64) {
-	if term >= t.raft.CurrentTerm() {
-		t.heard.Store(int64(t.clock()))
-	}
-}
-
-// promised reports whether a leader was heard of so lately that it may still
-// count on this server.
-func (t *transport) promised() bool {
-	heard := t.heard.Load()
-	return heard >= 0 && t.clock()-time.Duration(heard) < t.wait
-}
-
-func (t *transport) isFresh() bool {
-	_, fresh := t.fresh.get()
-	return fresh
-}
-
-func (t *transport) header() raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.id), Addr: []byte(t.id)}
-}
-
-// marked returns a channel for an answer. That of a fresh server is marked as
-// such and handed on.
-func (t *transport) marked(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
-	if !t.isFresh() {
-		return to
-	}
-	from := make(chan raft.RPCResponse, 1)
-	go func() {
-		select {
-		case answer := <-from:
-			switch response := answer.Response.(type) {
-			case *raft.AppendEntriesResponse:
-				response.Addr = []byte(freshAnswer)
-			case *raft.InstallSnapshotResponse:
-				response.Addr = []byte(freshAnswer)
-			}
-			to <- answer // which has room
-		case <-t.stopping:
-		}
-	}()
-	return from
-}
-
-// beginVote reports whether Raft may be asked for a vote, and notes that it is.
-func (t *transport) beginVote(request *raft.RequestVoteRequest) bool {
-	if !t.locked(t.patience()) { // the one before was not answered
-		t.busy = true
-		return false
-	}
-	defer t.voting.Unlock()
-	if !request.LeadershipTransfer && t.promised() || t.isFresh() {
-		return false
-	}
-	t.vote = make(chan struct{})
-	return true
-}
-
-// hearHeartbeat notes that the leader of a term is there, when no vote is under
-// way. It reports whether that came to pass in time.
-func (t *transport) hearHeartbeat(term uint64) bool {
-	if !t.locked(transportTimeout) {
-		return false
-	}
-	defer t.voting.Unlock()
-	t.hear(term)
-	return true
-}
-
-// locked takes the lock of voting when no vote is under way, or Raft has ended. If
-// that takes longer than a limit, it reports false and does not hold the lock.
-func (t *transport) locked(limit time.Duration) bool {
-	var late *time.Timer
-	for {
-		t.voting.Lock()
-		vote := t.vote
-		if vote == nil {
-			return true
-		}
-		t.voting.Unlock()
-		if late == nil {
-			late = time.NewTimer(limit)
-			defer late.Stop()
-		}
-		select {
-		case <-vote:
-		case <-late.C:
-			return false
-		}
-	}
-}
-
-// voted returns a channel for the answer to a request for a vote, which is handed
-// on, and ends the vote with it.
-func (t *transport) voted(request *raft.RequestVoteRequest, to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
-	from := make(chan raft.RPCResponse, 1)
-	go func() {
-		select {
-		case answer := <-from:
-			if vote, ok := answer.Response.(*raft.RequestVoteResponse); ok && vote.Granted && t.onVote != nil {
-				t.onVote(request.Term, string(request.ID))
-			}
-			to <- answer // which has room
-		case <-t.stopping:
-		}
-		t.voting.Lock()
-		defer t.voting.Unlock()
-		close(t.vote)
-		t.vote = nil
-	}()
-	return from
-}
-
-// checkTransfer checks that it is the leader of the term that asks this server
-// to take over, and not a message that was long under way.
-func (t *transport) checkTransfer(request *raft.TimeoutNowRequest) error {
-	text, ok := strings.CutPrefix(string(request.Addr), transferMark)
-	if !ok || len(text) != 8 {
-		return fmt.Errorf("%s: the request has no term", transferRefused)
-	}
-	r := t.raft
-	term, now := binary.BigEndian.Uint64([]byte(text)), r.CurrentTerm()
-	_, leader := r.LeaderWithID()
-	switch {
-	case t.isFresh():
-		return fmt.Errorf("%s: %w", transferRefused, errFresh)
-	case term != now:
-		return fmt.Errorf("%s: the request is for term %d, but the current term is %d", transferRefused, term, now)
-	case string(request.ID) != string(leader):
-		return fmt.Errorf("%s: the request comes from %q, but the leader is %q", transferRefused, request.ID, leader)
-	case !t.promised():
-		return fmt.Errorf("%s: no contact with the leader for %v", transferRefused, t.wait)
-	}
-	return nil
-}
-
 // takeOver tells a server to stand for election now, on behalf of the leader of a
 // term.
 func (t *transport) takeOver(id string, term uint64) error {
@@ -380,6 +121,12 @@ func (t *transport) takeOver(id string, term uint64) error {
 
 // RequestVote asks a server for its vote.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, request *raft.RequestVoteRequest, response *raft.RequestVoteResponse) error {
+	if request.LeadershipTransfer && request.Term != t.transferTerm.Load()+1 {
+		// The term rose while the transfer was queued, so it would override a later leader's lease.
+		ordinary := *request
+		ordinary.LeadershipTransfer = false
+		request = &ordinary
+	}
 	if err := t.mayStand(request.LeadershipTransfer); err != nil {
 		return err
 	}
@@ -416,21 +163,32 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	return t.append(id, target, request, response)
 }
 
-// append sends entries, once the server can be reached. Raft itself would try again
-// less and less often, in the end every ten seconds, so that one that came back got
-// nothing for as long; heartbeats, which have no such pause, would call it healthy.
+// append sends entries, and retries while the follower is unreachable or cannot store them. Raft
+// would wait up to ten seconds between dials. It would also take a storage failure for a log
+// mismatch, and end up sending snapshots without a pause.
 //
-// Of many entries it takes the first from the request and leaves the rest: Raft goes on
-// after the last entry that stands in the request when it is answered.
+// A large request is shortened. Raft continues after the last entry that the request has when it
+// is acknowledged.
 func (t *transport) append(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	request.Entries = request.Entries[:batch(request.Entries)]
-	for {
+	for backoff := reachAgain; ; {
 		err := t.once(id, target, request, response)
+		wait := reachAgain
 		var dial *unreached
-		if !errors.As(err, &dial) || !t.replicates(id, request.Term) {
+		switch {
+		case err == nil && notStored(request, response):
+			err = fmt.Errorf("server %q cannot store entries; its log names the cause", id)
+			if backoff == reachAgain {
+				t.logger.Warn("replication to a follower has stalled, will retry", "error", err)
+			}
+			wait, backoff = backoff, min(2*backoff, maxStoreBackoff)
+		case !errors.As(err, &dial):
 			return err
 		}
-		pause := time.NewTimer(reachAgain)
+		if !t.replicates(id, request.Term) {
+			return err
+		}
+		pause := time.NewTimer(wait)
 		select {
 		case <-pause.C:
 		case <-t.stopping:
@@ -441,6 +199,12 @@ func (t *transport) append(id raft.ServerID, target raft.ServerAddress, request 
 			return fault
 		}
 	}
+}
+
+// notStored reports whether a follower rejected a request because its log store failed. A log
+// mismatch sets NoRetryBackoff, and an outdated leader gets a newer term.
+func notStored(request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) bool {
+	return !response.Success && !response.NoRetryBackoff && response.Term == request.Term
 }
 
 // batch is how many of some entries are sent in one call: as many as have batchBytes
@@ -523,9 +287,7 @@ func (t *transport) answered(id raft.ServerID, request *raft.AppendEntriesReques
 		return nil
 	}
 	t.commits.has(id, request)
-	if len(request.Entries) > 0 {
-		t.lease.matched(request.Term, string(id), sent, request.Entries[len(request.Entries)-1].Index)
-	}
+	t.lease.matched(request.Term, string(id), sent, request.PrevLogEntry+uint64(len(request.Entries)), string(response.Addr) != freshAnswer)
 	return nil
 }
 
@@ -558,7 +320,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 		return err
 	}
 	if response.Success && response.Term == request.Term {
-		t.lease.matched(request.Term, string(id), sent, request.LastLogIndex)
+		t.lease.matched(request.Term, string(id), sent, request.LastLogIndex, false)
 	}
 	return nil
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 )
 
 // watchedLog is a log store whose calls are watched. Its errors go to Raft, so
@@ -15,9 +17,10 @@ import (
 // something that is not stored, it tries again until it can. The store itself
 // forgets what it refused.
 type watchedLog struct {
-	store  raft.LogStore
-	watch  *diskWatch
-	logger hclog.Logger
+	store     raft.LogStore
+	snapshots *storage.Snapshots
+	watch     *diskWatch
+	logger    hclog.Logger
 	// fault is why entries were not stored the last time, or nil.
 	fault atomic.Pointer[Fault]
 	// stuck is the same while it is tried again, and Raft waits.
@@ -169,7 +172,7 @@ func (s *watchedLog) DeleteRange(first, last uint64) error {
 	if err != nil {
 		return err
 	}
-	if last < end {
+	if snapshot, _ := s.snapshots.Newest(); last < end || last <= snapshot.Index {
 		return try()
 	}
 	s.insist(call, try)
@@ -190,6 +193,8 @@ type watchedStable struct {
 	fault atomic.Pointer[Fault]
 	// begun is set by the first call that stores.
 	begun atomic.Bool
+	// voteTerm is the term of the vote whose candidate Raft stores next.
+	voteTerm uint64
 
 	ending   chan struct{} // closed when there is no use in trying any more
 	gaveUp   chan struct{} // closed when a goroutine of Raft was ended for that
@@ -221,13 +226,25 @@ func (s *watchedStable) GetUint64(key []byte) (uint64, error) {
 }
 
 // Set stores a value, however long that takes.
+//
+// Raft stores the term of a vote before its candidate, so a crash in between would grant that vote
+// to the previous candidate, without comparing logs. The order is reversed here: a wrong candidate
+// for an earlier term is harmless.
 func (s *watchedStable) Set(key, value []byte) error {
 	s.begun.Store(true)
-	return s.insist(string(key), func() error { return s.store.Set(key, value) })
+	err := s.insist(string(key), func() error { return s.store.Set(key, value) })
+	if err != nil || string(key) != storage.KeyVoteCandidate {
+		return err
+	}
+	return s.insist(storage.KeyVoteTerm, func() error { return s.store.SetUint64([]byte(storage.KeyVoteTerm), s.voteTerm) })
 }
 
 // SetUint64 stores a number, however long that takes.
 func (s *watchedStable) SetUint64(key []byte, value uint64) error {
+	if string(key) == storage.KeyVoteTerm {
+		s.voteTerm = value
+		return nil
+	}
 	if s.begun.CompareAndSwap(false, true) {
 		// The first is Raft's, on opening: the term that it has just read. A
 		// server must be able to start on a full disk, so what is there is

@@ -86,12 +86,3 @@ func Replace(fs FS, path string, data []byte) error {
 	}
 	return fs.SyncDir(filepath.Dir(path))
 }
-
-// SyncFile makes the content of an existing file durable.
-func SyncFile(fs FS, path string) error {
-	file, err := fs.OpenFile(path, os.O_RDWR)
-	if err != nil {
-		return err
-	}
-	return errors.Join(file.Sync(), file.Close())
-}

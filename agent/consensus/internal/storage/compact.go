@@ -48,7 +48,8 @@ func (s *Store) Compact(applied uint64, takeSnapshot func() error) error {
 
 // reclaim removes redundant data and reports whether a snapshot is due.
 func (s *Store) reclaim(applied uint64) (due bool, err error) {
-	index, size := s.Snapshots.newest()
+	newest, size := s.Snapshots.Newest()
+	index := newest.Index
 	growth := s.Log.bytesBetween(index, applied)
 	policy := s.retentionFor(size, growth)
 	if policy.lowSpace {

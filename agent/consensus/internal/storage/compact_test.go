@@ -35,7 +35,7 @@ func (c *compactor) run(entries int, maxState uint64) (longest uint64) {
 		first, _ := c.Log.FirstIndex()
 		longest = max(longest, c.last-first+1)
 		compacted := c.Compact(c.last, func() error {
-			c.Snapshots.index, c.Snapshots.size = c.last, int64(min(c.last, maxState))*mebi
+			c.Snapshots.newest.Index, c.Snapshots.size = c.last, int64(min(c.last, maxState))*mebi
 			c.written += c.Snapshots.size
 			return nil
 		})
@@ -82,7 +82,7 @@ func TestLowSpaceRemovesOnlyRedundantData(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		s.Snapshots.index = c.snapshot
+		s.Snapshots.newest.Index = c.snapshot
 		s.guard.measure = func(string) (Space, error) { return Space{0, 1e12}, nil }
 		if err := s.Compact(c.applied, func() error { return ErrFull }); errors.Is(err, ErrFull) != (c.applied > c.snapshot) {
 			t.Errorf("%+v: %v", c, err)

@@ -15,8 +15,9 @@ var (
 
 // damaged returns ErrDamaged for a file in the Raft directory dir, with recovery advice.
 func damaged(path, dir string, cause error) error {
-	return fmt.Errorf("%w: %s: %w; restore the data directory from a backup; or, if other servers hold the data, "+
-		"move the directory %s away and let this server rejoin the cluster", ErrDamaged, path, cause, dir)
+	return fmt.Errorf("%w: %s: %w; if other servers hold the data, move the directory %s away and let this server rejoin the cluster; "+
+		"otherwise restore a snapshot into a new cluster. Do not start a server from an old copy of its data directory while other servers run: "+
+		"it can erase acknowledged writes", ErrDamaged, path, cause, dir)
 }
 
 // LogError returns ErrDamaged for the log.

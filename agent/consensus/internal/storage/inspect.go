@@ -22,8 +22,8 @@ type Summary struct {
 	// ReplayIndex is the last log entry after the snapshot, or zero if there is none.
 	ReplayIndex uint64
 	// Superseded reports that the entries after the snapshot have an older term than the
-	// snapshot. They come from a deposed leader and were never committed; Raft keeps them
-	// until the new leader overwrites them.
+	// snapshot. They come from a deposed leader and were never committed. [Open] removes
+	// them, so only [Inspect] reports this.
 	Superseded bool
 	// Configuration is the latest Raft configuration, and ConfigurationIndex its entry.
 	Configuration      raft.Configuration

@@ -52,6 +52,10 @@ const (
 	// preallocateBytes is how much of a segment is allocated on disk at a time.
 	preallocateBytes = 256 << 10
 
+	// maxFrameGuesses bounds the search for the true length of a corrupt frame. It exceeds the
+	// number of entries in a batch.
+	maxFrameGuesses = 128
+
 	// maxManifestBytes limits the manifest, which has about 250 bytes per segment.
 	maxManifestBytes = 16 << 20
 

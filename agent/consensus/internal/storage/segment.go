@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"math/bits"
+	"math"
 	"os"
 
 	"github.com/hashicorp/raft-wal/types"
@@ -42,6 +42,8 @@ type segmentEnd struct {
 	// end is the offset after the last valid batch, and written the offset after the
 	// last nonzero frame. A torn write lies between them.
 	end, written int
+	// begin is the offset of the last valid batch.
+	begin int
 	// index is the offset of the index frame, or zero if the segment is not sealed.
 	index int
 }
@@ -65,7 +67,7 @@ func readSegment(data []byte, info types.SegmentInfo, keep uint64, visit func(in
 			err = checkHeader(data, info)
 		}
 		if err != nil {
-			if open && (next > keep || isTornWrite(data[:s.written], s.end)) {
+			if open && (next > keep || isTornWrite(data, s.end, s.written)) {
 				return s, nil
 			}
 			return s, fmt.Errorf("entry %d cannot be read: %w", next, err)
@@ -82,7 +84,7 @@ func readSegment(data []byte, info types.SegmentInfo, keep uint64, visit func(in
 			s.last = next
 			next++
 		}
-		s.end, s.index = batch.end, batch.index
+		s.begin, s.end, s.index = s.end, batch.end, batch.index
 	}
 	if open {
 		return s, nil
@@ -101,7 +103,11 @@ func readSegment(data []byte, info types.SegmentInfo, keep uint64, visit func(in
 // written returns the offset after the last nonzero byte, rounded up to the frame
 // alignment.
 func written(data []byte) int {
-	n := len(bytes.TrimRight(data, "\x00"))
+	n := len(data)
+	for zeros := make([]byte, sectorBytes); n >= sectorBytes && bytes.Equal(data[n-sectorBytes:n], zeros); {
+		n -= sectorBytes
+	}
+	n = len(bytes.TrimRight(data[:n], "\x00"))
 	return min((n+frameHeader-1)/frameHeader*frameHeader, len(data))
 }
 
@@ -162,29 +168,71 @@ func readBatch(data []byte, begin int) (b storedBatch, err error) {
 	}
 }
 
-// isTornWrite reports whether the unreadable batch at offset begin can be a write that a
-// crash interrupted: no valid batch follows, and either its commit frame is missing or
-// one of its sectors is all zeros. A corrupt batch whose payload contains a sector of
-// zeros is indistinguishable from that. data ends at the last nonzero frame.
-func isTornWrite(data []byte, begin int) bool {
-	for at := begin + frameHeader; at < len(data); at += frameHeader {
+// isTornWrite reports whether the unreadable batch at offset begin can be a write that a crash
+// interrupted: no valid batch follows, and one of its sectors is all zeros. A corrupt batch whose
+// payload contains a sector of zeros is indistinguishable from that. Only zeros follow written.
+func isTornWrite(data []byte, begin, written int) bool {
+	for at := begin + frameHeader; at < written; at += frameHeader {
 		if binary.LittleEndian.Uint32(data[at:]) != frameEntry {
 			continue
 		}
-		if _, err := readBatch(data, at); err == nil {
+		if _, err := readBatch(data[:written], at); err == nil {
 			return false
 		}
 	}
-	for at := begin; at < len(data); {
-		next := min((at/sectorBytes+1)*sectorBytes, len(data))
+	for at := begin; at < written; {
+		next := min((at/sectorBytes+1)*sectorBytes, written)
 		if len(bytes.TrimLeft(data[at:next], "\x00")) == 0 {
 			return true
 		}
 		at = next
 	}
-	// A commit frame with one flipped bit is corruption, not a missing frame.
-	end := binary.LittleEndian.Uint32(data[len(data)-frameHeader:])
-	return bits.OnesCount32(end^frameCommit) > 1
+	// All sectors up to written are present, so the batch is torn only if its frames lead into a
+	// later sector.
+	last, next := lastFrame(data[:written], begin)
+	return next >= (written+sectorBytes-1)/sectorBytes*sectorBytes && !hasOneBadHeader(data[:written], begin, last)
+}
+
+// lastFrame follows the entry and index frames of a batch. It returns the offset of the last one,
+// or -1, and the offset after it.
+func lastFrame(data []byte, begin int) (last, next int) {
+	for last, next = -1, max(begin, segmentHeader); next+frameHeader <= len(data); {
+		kind, length := binary.LittleEndian.Uint32(data[next:]), binary.LittleEndian.Uint32(data[next+4:])
+		if kind != frameEntry && kind != frameIndex {
+			break
+		}
+		last, next = next, next+frameHeader+int(min(uint64(length)+frameHeader-1, math.MaxInt32/2))/frameHeader*frameHeader
+	}
+	return last, next
+}
+
+// hasOneBadHeader reports whether the batch at offset begin was written completely, because its
+// checksum matches once the frame header at offset last is corrected.
+func hasOneBadHeader(data []byte, begin, last int) bool {
+	commit := len(data) - frameHeader
+	want := binary.LittleEndian.Uint32(data[commit+4:])
+	if last == commit { // a commit frame with a wrong kind
+		return crc32.Checksum(data[begin:commit], castagnoli) == want
+	}
+	if last < 0 || binary.LittleEndian.Uint32(data[commit:]) != frameCommit {
+		return false
+	}
+	before := crc32.Checksum(data[begin:last+4], castagnoli)
+	for end, tries := last+frameHeader, 0; end <= commit; end += frameHeader {
+		if _, next := lastFrame(data[:commit], end); next != commit {
+			continue
+		}
+		if tries++; tries > maxFrameGuesses {
+			return true
+		}
+		for padding := range min(frameHeader, end-last-frameHeader+1) {
+			sum := crc32.Update(before, castagnoli, binary.LittleEndian.AppendUint32(nil, uint32(end-last-frameHeader-padding)))
+			if crc32.Update(sum, castagnoli, data[last+frameHeader:commit]) == want {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // readSegmentFile is readSegment for the file at path. It reuses buffer.

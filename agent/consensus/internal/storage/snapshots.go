@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"errors"
+	"fmt"
 	"io"
 	"sync"
 
@@ -17,11 +19,14 @@ type Snapshots struct {
 	store raft.SnapshotStore
 
 	mu      sync.Mutex
-	index   uint64 // of the newest completed snapshot
-	size    int64  // of the same snapshot, in bytes
-	opened  string // the ID last passed to Open
+	newest  Position // of the newest completed snapshot
+	size    int64    // of the same snapshot, in bytes
+	opened  string   // the ID last passed to Open
 	openErr error
 }
+
+// Position identifies a log entry.
+type Position struct{ Index, Term uint64 }
 
 // List returns the newest snapshot, if there is one.
 func (s *Snapshots) List() ([]*raft.SnapshotMeta, error) {
@@ -48,28 +53,30 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 	if err != nil {
 		return nil, err
 	}
-	return &countingSink{SnapshotSink: sink, completed: func(size int64) {
+	return &countingSink{SnapshotSink: sink, store: s, index: index, completed: func(size int64) {
 		if s.OnComplete != nil {
 			s.OnComplete(configurationIndex)
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if index >= s.index {
-			s.index, s.size = index, size
+		if index >= s.newest.Index {
+			s.newest, s.size = Position{index, term}, size
 		}
 	}}, nil
 }
 
-// newest returns the index and size of the newest completed snapshot, or zeros.
-func (s *Snapshots) newest() (index uint64, size int64) {
+// Newest returns the last entry and the size of the newest completed snapshot, or zeros.
+func (s *Snapshots) Newest() (last Position, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.index, s.size
+	return s.newest, s.size
 }
 
 // countingSink reports the size of a snapshot once it is durable.
 type countingSink struct {
 	raft.SnapshotSink
+	store     *Snapshots
+	index     uint64
 	completed func(size int64)
 	size      int64
 	ended     bool // the library's Close returns nil after an earlier Close or Cancel
@@ -82,8 +89,12 @@ func (s *countingSink) Write(data []byte) (int, error) {
 	return n, err
 }
 
-// Close completes the snapshot.
+// Close completes the snapshot, unless a newer one has arrived from the leader meanwhile. Raft
+// would take the older one for its newest.
 func (s *countingSink) Close() error {
+	if newest, _ := s.store.Newest(); newest.Index > s.index && !s.ended {
+		return errors.Join(fmt.Errorf("the snapshot at index %d is superseded by one at index %d", s.index, newest.Index), s.Cancel())
+	}
 	err := s.SnapshotSink.Close()
 	if err == nil && !s.ended {
 		s.completed(s.size)

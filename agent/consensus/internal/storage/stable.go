@@ -21,11 +21,16 @@ const (
 	newStableFile = "raft.db.new"
 )
 
-// The keys under which Raft keeps its term and its vote in the stable store.
+// The keys under which Raft keeps its vote in the stable store.
+const (
+	KeyVoteTerm      = "LastVoteTerm"
+	KeyVoteCandidate = "LastVoteCand"
+)
+
 var (
 	keyCurrentTerm  = []byte("CurrentTerm")
-	keyLastVoteTerm = []byte("LastVoteTerm")
-	keyLastVoteCand = []byte("LastVoteCand")
+	keyLastVoteTerm = []byte(KeyVoteTerm)
+	keyLastVoteCand = []byte(KeyVoteCandidate)
 )
 
 // openStable opens raft.db, creating it in an empty directory. It also returns the

@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/files"
 	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
@@ -108,11 +107,63 @@ func (s *Store) open(opts Options) error {
 	if err := s.openSnapshots(); err != nil {
 		return err
 	}
+	if err := errors.Join(stable.Sync(), s.syncDirs(opts.walDir())); err != nil {
+		return err
+	}
 	if s.Found, err = s.summarize(scanned); err != nil {
 		return err
 	}
-	s.Snapshots.index, s.Snapshots.size = s.Found.Snapshot.Index, s.Found.Snapshot.Size
+	s.Snapshots.newest, s.Snapshots.size = Position{s.Found.Snapshot.Index, s.Found.Snapshot.Term}, s.Found.Snapshot.Size
+	if err := s.dropSuperseded(); err != nil {
+		return err
+	}
 	return s.undoPartialBootstrap()
+}
+
+// syncDirs makes the directory changes durable that a crashed process may have left in the page
+// cache, because this process relies on them.
+func (s *Store) syncDirs(log walDir) (err error) {
+	for _, dir := range []string{log.dir, filepath.Join(s.dir, snapshotDir), s.dir} {
+		err = errors.Join(err, log.fs.SyncDir(dir))
+	}
+	if err != nil {
+		return fmt.Errorf("cannot sync the Raft directory: %w", err)
+	}
+	_ = log.fs.SyncDir(filepath.Dir(s.dir)) // it need not be readable
+	return nil
+}
+
+// Unverified returns the entries up to the newest snapshot if the log does not contain the
+// snapshot's last entry. They may then be uncommitted entries of a deposed leader.
+func (s *Store) Unverified() (first, last uint64, found bool, err error) {
+	snapshot, _ := s.Snapshots.Newest()
+	if first, err = s.Log.FirstIndex(); err != nil || first == 0 || first > snapshot.Index {
+		return 0, 0, false, err
+	}
+	if last, err = s.Log.LastIndex(); err != nil || last < snapshot.Index {
+		return first, last, err == nil, err
+	}
+	var entry raft.Log
+	err = s.Log.GetLog(snapshot.Index, &entry)
+	return first, snapshot.Index, err == nil && entry.Term != snapshot.Term, err
+}
+
+// dropSuperseded removes the entries that do not lead to the newest snapshot or cannot follow it.
+func (s *Store) dropSuperseded() error {
+	first, last, found, err := s.Unverified()
+	if s.Found.Superseded {
+		first, last, found = s.Found.FirstIndex, s.Found.ReplayIndex, true
+	}
+	if err != nil || !found {
+		return err
+	}
+	if err := s.Log.DeleteRange(first, last); err != nil {
+		return fmt.Errorf("cannot remove entries %d to %d, which the snapshot has replaced: %w", first, last, err)
+	}
+	if s.Found.Superseded {
+		s.Found, err = s.summarize(new(scan))
+	}
+	return err
 }
 
 func (s *Store) openSnapshots() error {
@@ -123,10 +174,6 @@ func (s *Store) openSnapshots() error {
 	store, err := raft.NewFileSnapshotStoreWithLogger(s.dir, RetainedSnapshots, s.logger)
 	if err != nil {
 		return fmt.Errorf("cannot use the snapshot directory %s: %w", path, err)
-	}
-	// Raft syncs the content of the snapshot directory, but not its parent.
-	if err := files.SyncFolder(s.dir); err != nil {
-		return fmt.Errorf("cannot sync the Raft directory: %w", err)
 	}
 	s.Snapshots = &Snapshots{store: &guardedSnapshots{SnapshotStore: store, dir: s.dir, guard: s.guard}}
 	return checkSnapshots(s.dir, s.logger)

@@ -87,7 +87,13 @@ func (l *walStore) LastIndex() (index uint64, err error) {
 
 // GetLog reads an entry.
 func (l *walStore) GetLog(index uint64, into *raft.Log) error {
-	return l.read(func(library *wal.WAL) error { return library.GetLog(index, into) })
+	return l.read(func(library *wal.WAL) error {
+		// The library still returns removed entries from its last segment.
+		if first, err := library.FirstIndex(); err == nil && index < first {
+			return raft.ErrLogNotFound
+		}
+		return library.GetLog(index, into)
+	})
 }
 
 // read calls get, and retries if it failed while a repair was reopening the WAL.

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -138,7 +139,7 @@ func (f walDir) createSegment(info types.SegmentInfo) (err error) {
 	if err != nil {
 		return err
 	}
-	if err = errors.Join(file.Truncate(int64(info.SizeLimit)), file.Sync(), file.Close()); err != nil {
+	if err = errors.Join(file.Truncate(int64(info.SizeLimit)), file.Sync(), file.Close(), f.fs.SyncDir(f.dir)); err != nil {
 		_ = f.fs.Remove(f.path(info))
 	}
 	return err
@@ -311,8 +312,11 @@ func (f walDir) repair(list types.PersistentState, last segmentEnd) error {
 			return err
 		}
 	}
-	if last.index == 0 || !info.SealTime.IsZero() {
+	if !info.SealTime.IsZero() {
 		return nil
+	}
+	if err := f.persist(*info, last); err != nil || last.index == 0 {
+		return err
 	}
 	info.SealTime, info.MaxIndex, info.IndexStart = time.Now(), last.last, uint64(last.index)
 	next := types.SegmentInfo{
@@ -322,7 +326,7 @@ func (f walDir) repair(list types.PersistentState, last segmentEnd) error {
 	return f.CommitState(types.PersistentState{NextSegmentID: next.ID + 1, Segments: append(list.Segments, next)})
 }
 
-// removeUnlisted removes segments that are not in the manifest.
+// removeUnlisted removes segments that are not in the manifest, and unfinished manifests.
 func (f walDir) removeUnlisted(list types.PersistentState) error {
 	names, err := f.ListDir("")
 	if err != nil {
@@ -330,7 +334,7 @@ func (f walDir) removeUnlisted(list types.PersistentState) error {
 	}
 	for _, name := range names {
 		listed := slices.ContainsFunc(list.Segments, func(info types.SegmentInfo) bool { return segment.FileName(info) == name })
-		if strings.HasSuffix(name, segmentSuffix) && !listed {
+		if strings.HasSuffix(name, segmentSuffix) && !listed || strings.HasPrefix(name, manifestFile+".") && strings.HasSuffix(name, ".new") {
 			err = errors.Join(err, f.Delete("", name))
 		}
 	}
@@ -347,6 +351,23 @@ func (f walDir) clear(info types.SegmentInfo, last segmentEnd) error {
 		return err
 	}
 	_, err = file.WriteAt(make([]byte, last.written-last.end), int64(last.end))
+	return errors.Join(err, file.Sync(), file.Close())
+}
+
+// persist makes the last batch of a segment durable. It may be only in the page cache, after a
+// crash or a failed sync. The latter leaves the pages clean, so they are written again.
+func (f walDir) persist(info types.SegmentInfo, last segmentEnd) error {
+	file, err := f.fs.OpenFile(f.path(info), os.O_RDWR)
+	if err != nil {
+		return err
+	}
+	batch := make([]byte, last.end-last.begin)
+	if _, err = file.ReadAt(batch, int64(last.begin)); err == nil {
+		_, err = file.WriteAt(batch, int64(last.begin))
+	}
+	if errors.Is(err, syscall.ENOSPC) && last.index == 0 {
+		err = nil // a server must start on a full copy-on-write file system
+	}
 	return errors.Join(err, file.Sync(), file.Close())
 }
 

@@ -37,6 +37,9 @@ type Disk struct {
 type unsynced struct {
 	size    int64
 	sectors map[int64][]byte // by offset; only those that were written since
+	// dropped holds the sectors of a failed sync. As on Linux, later syncs skip them until they
+	// are written again.
+	dropped map[int64]bool
 }
 
 // content is a file without its trailing zeros.
@@ -192,7 +195,7 @@ func (f *file) dirty() (*unsynced, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &unsynced{size: info.Size(), sectors: map[int64][]byte{}}
+	u := &unsynced{size: info.Size(), sectors: map[int64][]byte{}, dropped: map[int64]bool{}}
 	f.disk.files[f.Name()] = u
 	return u, nil
 }
@@ -209,7 +212,7 @@ func (f *file) WriteAt(data []byte, at int64) (n int, err error) {
 			return err
 		}
 		for offset := first; len(old) > 0; offset, old = offset+sectorBytes, old[sectorBytes:] {
-			if u.sectors[offset] == nil {
+			if delete(u.dropped, offset); u.sectors[offset] == nil {
 				u.sectors[offset] = old[:sectorBytes]
 			}
 		}
@@ -229,8 +232,28 @@ func (f *file) Truncate(size int64) error {
 }
 
 func (f *file) Sync() error {
-	return f.disk.do("sync", func() error {
+	var failure error
+	if f.disk.Before != nil {
+		failure = f.disk.Before("sync")
+	}
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	u := f.disk.files[f.Name()]
+	switch {
+	case u == nil:
+	case failure != nil:
+		for offset := range u.sectors {
+			u.dropped[offset] = true
+		}
+	case len(u.dropped) == 0:
 		delete(f.disk.files, f.Name())
-		return nil
-	})
+	default:
+		maps.DeleteFunc(u.sectors, func(offset int64, _ []byte) bool { return !u.dropped[offset] })
+		info, err := f.Stat()
+		if err != nil {
+			return err
+		}
+		u.size = info.Size()
+	}
+	return failure
 }
