@@ -55,13 +55,6 @@ type Tombstone struct {
 	At int64 `codec:"At"`
 }
 
-// Delay keeps a key from being locked after the end of the session that held it.
-type Delay struct {
-	Key string `codec:"Key"`
-	// Until is when it ends by the leader's time, in Unix milliseconds.
-	Until int64 `codec:"Until"`
-}
-
 // Mark is an index row: the Raft index of the last change of what Name names.
 type Mark struct {
 	Name  string `codec:"Name"`

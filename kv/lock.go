@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"encoding/binary"
 	"fmt"
 	"time"
 )
@@ -93,8 +92,7 @@ func (x *Txn) SessionGone(session string, deletes bool, delay time.Duration) {
 			x.put(free)
 		}
 		if delay > 0 {
-			x.undelay(e.Key)
-			x.delay(&Delay{Key: e.Key, Until: x.at + delay.Milliseconds()})
+			x.beginDelay(e.Key, delay)
 		}
 	}
 	x.forgetDelays()
@@ -125,40 +123,5 @@ func (x *Txn) derive(old, now *Entry) {
 	}
 	if now != nil && now.Session != "" {
 		x.held.Set(heldKey(now.Session, now.Key), now)
-	}
-}
-
-// delayed is for how long a key cannot be locked yet.
-func (x *Txn) delayed(key string) time.Duration {
-	d, ok := x.delays.Get(key)
-	if !ok {
-		return 0
-	}
-	return time.Duration(d.Until-x.at) * time.Millisecond
-}
-
-func endKey(d *Delay) string {
-	return string(binary.BigEndian.AppendUint64(nil, uint64(d.Until))) + d.Key
-}
-
-func (x *Txn) delay(d *Delay) {
-	x.delays.Set(d.Key, d)
-	x.ends.Set(endKey(d), d)
-}
-
-func (x *Txn) undelay(key string) {
-	if old, ok := x.delays.Delete(key); ok {
-		x.ends.Delete(endKey(old))
-	}
-}
-
-// forgetDelays removes the delays that are over.
-func (x *Txn) forgetDelays() {
-	for {
-		first, ok := x.ends.First("")
-		if !ok || first.Until > x.at {
-			return
-		}
-		x.undelay(first.Key)
 	}
 }

@@ -21,6 +21,8 @@ type Txn struct {
 	at         int64  // of this change, in Unix milliseconds
 	// life is that of the entry which a [Write] is about to write.
 	life time.Duration
+	// timedDelays is set by [Txn.TimeDelays].
+	timedDelays bool
 }
 
 // Txn begins the change of the given Raft index and leader's time in Unix
@@ -57,12 +59,13 @@ func (x *Txn) Commit() Table {
 	}
 }
 
-// Notify wakes all who watch something that changed. Delays and derived indexes have no
-// watchers.
+// Notify wakes all who watch something that changed.
 func (x *Txn) Notify() {
 	x.entries.Notify()
 	x.tombstones.Notify()
 	x.marks.Notify()
+	x.delays.Notify()
+	x.mortal.Notify()
 }
 
 // Set carries out a [Set].

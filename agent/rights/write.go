@@ -188,7 +188,8 @@ func (a *writer) command(cmd any) error {
 		return a.Check(acl.ACL, "", acl.Write)
 	case *state.Begin, *state.CheckHash, *state.CreateCA, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire,
 		*acl.Replicate, *etcd.Expire, *etcd.Trim, *bridge.Report,
-		*znode.Expire, *znode.Reap:
+		*znode.Expire, *znode.Reap, *kv.EndDelays,
+		*state.RestorePart, *state.AbortRestore, *state.Restore, *state.RaiseIndex, *state.ResetTime, *state.TimeDelays:
 		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: this command is reserved for the leader"}
 	}
 	return noRule(cmd)

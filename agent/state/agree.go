@@ -46,6 +46,14 @@ func (m *Machine) Check() *CheckHash {
 	return &CheckHash{Index: m.applied, Hash: m.view.Load().sum}
 }
 
+// HashAt returns the state hash as of a Raft index that this server has applied, if it is known.
+func (m *Machine) HashAt(index uint64) (mvcc.Sum, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	hash, ok := m.hashes.at(index)
+	return hash, ok && index <= m.applied
+}
+
 // check compares this server's own hash at the very index of a check with the
 // one that the check carries. It returns what it found if that is the first
 // mismatch.
@@ -131,7 +139,7 @@ func (m *Machine) Offer(w io.Writer) error {
 	m.mu.Unlock()
 	head := append(make([]byte, 0, offerHeader+4), offerMagic...)
 	head = append(head, offerForm)
-	head = binary.BigEndian.AppendUint64(head, max(applied, view.Index))
+	head = binary.BigEndian.AppendUint64(head, max(applied, view.LogIndex(view.Index)))
 	head = binary.BigEndian.AppendUint32(head, crc32.Checksum(head, castagnoli))
 	if _, err := w.Write(head); err != nil {
 		return err
@@ -179,7 +187,7 @@ func (m *Machine) adopt(r io.Reader, held bool) error {
 	if err != nil {
 		return err
 	}
-	if asOf < view.Index {
+	if asOf < view.LogIndex(view.Index) {
 		return fmt.Errorf("damaged offered state: its header covers the log up to index %d, but its state is at index %d", asOf, view.Index)
 	}
 
@@ -191,7 +199,7 @@ func (m *Machine) adopt(r io.Reader, held bool) error {
 	if own, offered := old.Cluster(), view.Cluster(); own != (ClusterID{}) && own != offered {
 		return fmt.Errorf("the offered state belongs to cluster %x, but this server belongs to cluster %x", offered, own)
 	}
-	if have := max(m.applied, old.Index); asOf < have {
+	if have := max(m.applied, old.LogIndex(old.Index)); asOf < have {
 		return fmt.Errorf("%w: it covers the log up to index %d, but this server has applied %d", ErrBehind, asOf, have)
 	}
 	m.replace(view)

@@ -50,19 +50,19 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 		if err != nil {
 			panic(fmt.Sprintf("state: cannot apply log entry %d: %v", l.Index, err))
 		}
-		if l.Index <= b.view.Index {
+		if l.Index <= b.view.LogIndex(b.view.Index) {
 			results[i] = Result{Err: &mvcc.Error{Code: mvcc.Timeout, Text: fmt.Sprintf(
 				"log entry %d is included in the state received from the leader at index %d; its result is unknown", l.Index, b.view.Index)}}
 			continue
 		}
 		if check, ok := cmd.(*CheckHash); ok {
-			results[i] = Result{OK: true, Index: l.Index}
+			results[i] = Result{OK: true, Index: l.Index + b.view.basis().Offset}
 			if found := m.check(check, l.Index); found != nil {
 				mismatch = found
 			}
 			continue
 		}
-		results[i] = b.apply(l.Index, e, cmd)
+		results[i] = b.apply(l, e, cmd)
 	}
 	b.close()
 	m.view.Store(b.view)
@@ -74,39 +74,52 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 type batch struct {
 	machine *Machine
 	view    *View
-	// open is the uncommitted transaction that replayed entries share, or nil.
-	open *Txn
-	// done are the transactions whose watchers are to be woken.
-	done []*Txn
+	// open is the uncommitted transaction that replayed entries share, or nil, and shared holds
+	// the entries that have changed it.
+	open   *Txn
+	shared []*raft.Log
+	// done are the transactions whose watchers are to be woken. The first earlierEpochs of them
+	// precede a replacement of the state.
+	done          []*Txn
+	earlierEpochs int
 }
 
 // apply applies the command of a log entry.
-func (b *batch) apply(index uint64, e Envelope, cmd any) Result {
+func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 	m := b.machine
 	if m.Measure != nil {
 		defer m.Measure(cmd, time.Now())
 	}
 	spec := schema.commands.byKind[e.Kind]
-	shared := index <= m.passed && spec.sharesTxn
+	if version := int64(spec.need.Version); version > m.logVersion.Load() {
+		m.logVersion.Store(version)
+	}
+	shared := l.Index <= m.passed && spec.sharesTxn
 	if b.open != nil && !(shared && b.open.canAdvance()) {
 		b.close()
 	}
+	if next, err := b.view.nextEpoch(l.Index, e.At, cmd); next != nil || err != nil {
+		return b.replace(l.Index, next, err)
+	}
+	index := l.Index + b.view.basis().Offset
 	tx := b.open
 	if tx == nil {
 		tx = b.view.begin(m.rows, index, e.At)
 	}
-	lastIndex, lastAt := tx.index, tx.at
+	lastIndex, lastAt, lastSum := tx.index, tx.at, tx.sum()
 	tx.advance(index, e.At)
 	result := spec.execute(tx, cmd)
 	result.Index = index
 	if result.Refused() || tx.discarded {
-		tx.index, tx.at = lastIndex, lastAt
+		if tx.index, tx.at = lastIndex, lastAt; tx == b.open && tx.sum() != lastSum {
+			b.rebuild()
+		}
 		return result
 	}
-	m.hashes.add(index, tx.sum())
+	m.hashes.add(l.Index, tx.sum())
 	if shared {
 		tx.journal.Forget()
-		b.open = tx
+		b.open, b.shared = tx, append(b.shared, l)
 		return result
 	}
 	b.view = tx.commit()
@@ -121,6 +134,30 @@ func (b *batch) apply(index uint64, e Envelope, cmd any) Result {
 	return result
 }
 
+// rebuild rolls back a refused command in the shared transaction, by applying the others again.
+func (b *batch) rebuild() {
+	b.open = b.view.begin(b.machine.rows, b.view.Index, b.view.At)
+	for _, l := range b.shared {
+		e, cmd, _ := b.machine.body.entry(l.Data) // it was decoded before
+		b.open.advance(l.Index+b.view.basis().Offset, e.At)
+		schema.commands.byKind[e.Kind].execute(b.open, cmd)
+		b.open.journal.Forget()
+	}
+}
+
+// replace publishes the first view of a new epoch, unless its command failed.
+func (b *batch) replace(logIndex uint64, next *View, err error) Result {
+	if err != nil {
+		result := outcome(err)
+		result.Index = logIndex + b.view.basis().Offset
+		return result
+	}
+	b.machine.replace(next)
+	b.machine.hashes.begin(logIndex)
+	b.view, b.earlierEpochs = next, len(b.done)
+	return Result{OK: true, Index: next.Index}
+}
+
 // close commits the shared transaction and resets the history, which lacks its steps.
 func (b *batch) close() {
 	if b.open == nil {
@@ -129,7 +166,7 @@ func (b *batch) close() {
 	b.view = b.open.commit()
 	b.machine.history.reset(b.view)
 	b.done = append(b.done, b.open)
-	b.open = nil
+	b.open, b.shared = nil, b.shared[:0]
 }
 
 // Expect announces that the log will be replayed up to an index. Entries too old for the

@@ -160,6 +160,12 @@ func VerifyArchive(r io.Reader, state io.Writer) (ArchiveMeta, *View, error) {
 	return readArchive(r, state, readOptions{guard: &loadGuard{available: memory.Available}})
 }
 
+// LoadArchive is [VerifyArchive] for a restore, which also needs memory for the upload: about as
+// many bytes as the file has.
+func LoadArchive(r io.Reader, fileBytes int64) (ArchiveMeta, *View, error) {
+	return readArchive(r, nil, readOptions{guard: &loadGuard{available: func() int64 { return memory.Available() - fileBytes }}})
+}
+
 // InspectArchive verifies a snapshot file like [VerifyArchive] and counts its rows,
 // but does not keep them in memory.
 func InspectArchive(r io.Reader, o InspectOptions) (ArchiveMeta, Inspection, error) {

@@ -70,6 +70,9 @@ func (tx *Txn) sessionGone(id string) {
 		return
 	}
 	tx.Sessions().Delete(id)
+	if tx.base.TimedDelays() {
+		tx.KV().TimeDelays()
+	}
 	tx.KV().SessionGone(id, s.Behavior == session.Delete, s.Delay())
 	tx.Prepared().SessionGone(id)
 	tx.tellOfSession(s, health.Critical, "is invalid")

@@ -14,6 +14,9 @@ type command[C any] struct {
 	kind byte
 	// since is the protocol version that introduced the command.
 	since int
+	// ignoresAbsent lets the command proceed although the version of an absent server is unknown.
+	// If that server is older, it refuses the log until it is upgraded.
+	ignoresAbsent bool
 	// fieldsSince returns the protocol version that the command's contents require.
 	fieldsSince func(*C) int
 
@@ -32,7 +35,7 @@ type command[C any] struct {
 	returns typedApply[C]
 
 	// sharesTxn lets the command share a transaction with other entries during
-	// replay. Such a command must not be refused after it has changed a row.
+	// replay. It must rarely be refused after it has changed a row, which is slow.
 	sharesTxn bool
 
 	// serversOnly marks a command that carries facts which a server's front end has verified.
@@ -48,6 +51,7 @@ type commandSpec struct {
 	need                Need
 	metric, applyMetric string
 	sharesTxn           bool
+	ignoresAbsent       bool
 	serversOnly         bool
 	noRateLimit         bool
 	response            *responseSpec // nil without a typed result
@@ -68,17 +72,18 @@ func (c command[C]) spec() *commandSpec {
 		apply = c.returns.apply
 	}
 	s := &commandSpec{
-		kind:        c.kind,
-		need:        Need{Version: c.since, Fields: erase(c.fieldsSince)},
-		metric:      c.metric,
-		applyMetric: c.applyMetric,
-		sharesTxn:   c.sharesTxn,
-		serversOnly: c.serversOnly,
-		noRateLimit: c.noRateLimit,
-		response:    c.returns.response,
-		new:         newOf[C],
-		validate:    erase(c.validate),
-		apply:       func(tx *Txn, cmd any) Result { return apply(tx, cmd.(*C)) },
+		kind:          c.kind,
+		need:          Need{Version: c.since, Fields: erase(c.fieldsSince)},
+		metric:        c.metric,
+		applyMetric:   c.applyMetric,
+		sharesTxn:     c.sharesTxn,
+		ignoresAbsent: c.ignoresAbsent,
+		serversOnly:   c.serversOnly,
+		noRateLimit:   c.noRateLimit,
+		response:      c.returns.response,
+		new:           newOf[C],
+		validate:      erase(c.validate),
+		apply:         func(tx *Txn, cmd any) Result { return apply(tx, cmd.(*C)) },
 	}
 	if c.quota != nil {
 		s.quota = func(cmd any, q Quotas) (*int64, int64) { return c.quota(cmd.(*C), q) }

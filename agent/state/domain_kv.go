@@ -25,7 +25,7 @@ var kvDomain = domain{
 		row[kv.Entry]{kind: 16, fieldsSince: entryVersion, name: "KV", group: "KVS"},
 		row[kv.Tombstone]{kind: 17, name: "KVTombstone", group: "Tombstone"},
 		row[kv.Mark]{kind: 18, name: "KVMark", group: "Index"},
-		row[kv.Delay]{kind: 19, since: 4, name: "KVLockDelay"},
+		row[kv.Delay]{kind: 19, since: 4, fieldsSince: delayVersion, name: "KVLockDelay"},
 	},
 	commands: []commandDecl{
 		command[kv.Set]{
@@ -60,6 +60,10 @@ var kvDomain = domain{
 		command[kv.Expire]{
 			kind: 23, since: 4, applyMetric: "fsm.kvs",
 			apply: always(func(tx *Txn, c *kv.Expire) { tx.KV().Expire(c) }),
+		},
+		command[kv.EndDelays]{
+			kind: 28, since: RestoreVersion, applyMetric: "fsm.kvs",
+			apply: always(func(tx *Txn, c *kv.EndDelays) { tx.KV().EndDelays(c) }),
 		},
 	},
 	queries: []queryDecl{
@@ -154,4 +158,12 @@ func entryVersion(e *kv.Entry) int {
 		return 4
 	}
 	return 1
+}
+
+// delayVersion is like entryVersion for a lock delay.
+func delayVersion(d *kv.Delay) int {
+	if d.Length != 0 {
+		return RestoreVersion
+	}
+	return 4
 }

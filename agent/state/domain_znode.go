@@ -127,7 +127,7 @@ func (m *Machine) publishZnodes(b *batch) {
 	}
 	var events []znode.Event
 	changed := false
-	for _, tx := range b.done {
+	for _, tx := range b.done[b.earlierEpochs:] {
 		for _, o := range tx.opened {
 			if x, ok := o.txn.(*znode.Txn); ok {
 				events, changed = append(events, x.Events()...), true

@@ -27,6 +27,8 @@ type Machine struct {
 	view     atomic.Pointer[View]
 	mismatch atomic.Pointer[Mismatch]
 	history  History
+	// logVersion is the highest protocol version of the commands applied since the start.
+	logVersion atomic.Int64
 
 	// For whoever replaces the view: the goroutine that applies, and Adopt.
 	mu      sync.Mutex
@@ -79,7 +81,7 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 // old one are woken. The lock is held.
 func (m *Machine) replace(view *View) {
 	old := m.view.Load()
-	view.line, view.history = old.line+1, &m.history
+	view.line, view.history, view.gone = old.line+1, &m.history, make(chan struct{})
 	m.view.Store(view)
 	m.history.reset(view)
 	m.hashes.reset(view)

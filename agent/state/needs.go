@@ -4,7 +4,7 @@ import "fmt"
 
 // ProtocolVersion is the newest protocol version that this release supports. It
 // increases with each release that adds a command, or a field that changes what one does.
-const ProtocolVersion = 6
+const ProtocolVersion = 7
 
 // ReleasedVersion is the protocol version that every release supports. Commands up to it
 // need no version check.
@@ -52,6 +52,12 @@ func (n Needs) Of(entry []byte) (int, error) {
 	return max(need.Version, need.Fields(cmd)), nil
 }
 
+// IgnoresAbsentServers reports whether a log entry may be proposed while the protocol version of an
+// absent server is unknown.
+func IgnoresAbsentServers(entry []byte) bool {
+	return len(entry) > 0 && schema.commands.byKind[entry[0]] != nil && schema.commands.byKind[entry[0]].ignoresAbsent
+}
+
 // MinProtocol returns the protocol version that a server needs to load and serve v, and names the
 // data that requires it. It visits every row.
 func (v *View) MinProtocol() (version int, cause string) {
@@ -70,5 +76,15 @@ func (v *View) MinProtocol() (version int, cause string) {
 		}
 		return true
 	})
+	return version, cause
+}
+
+// MinProtocol returns the protocol version that a server needs to replicate this machine's log
+// and state, and names what requires it. It can visit every row.
+func (m *Machine) MinProtocol() (version int, cause string) {
+	version, cause = m.View().MinProtocol()
+	if logged := int(m.logVersion.Load()); logged > version {
+		return logged, "commands in the Raft log"
+	}
 	return version, cause
 }

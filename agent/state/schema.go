@@ -19,6 +19,7 @@ var schema = newSchema(
 	etcdDomain,
 	bridgeDomain,
 	migrationDomain,
+	restoreDomain,
 )
 
 // domain declares a table with its row types, commands and queries.

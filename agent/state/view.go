@@ -16,10 +16,10 @@ import (
 
 // View is the immutable replicated state as of Index.
 type View struct {
-	// Index is the Raft index of the last command in it.
+	// Index is the index of the last command in it; see [View.LogIndex].
 	Index uint64
 	// At is the leader's time of that command in Unix milliseconds. It never
-	// goes back from one view to the next.
+	// decreases within an epoch.
 	At int64
 
 	KV      kv.Table
@@ -34,6 +34,7 @@ type View struct {
 	Bridges   bridge.Table
 	Migration *migration.Table
 	facts     mvcc.Map[*Fact]
+	restore   restoreRows
 
 	sum mvcc.Sum
 	// restored separates the indexes returned before the last snapshot restore from those
@@ -60,6 +61,8 @@ const (
 	factCluster = "cluster-id"
 	// factRestored names the fact that holds View.restored, in 8 bytes, big-endian.
 	factRestored = "restored"
+	// factRecovered names the fact behind [View.Recovered].
+	factRecovered = "recovered"
 )
 
 // ClusterID identifies a cluster. It is zero until [Begin] sets it.

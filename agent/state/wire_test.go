@@ -38,7 +38,7 @@ func TestEveryCommandReturnsItsIndex(t *testing.T) {
 		cmd := filled(t, kind)
 		m := NewMachine()
 		res := m.Apply(&raft.Log{Index: 5, Data: mustEncode(t, cmd)}).(Result)
-		if res.Index != 5 || res.Err != nil && res.Err.Code == mvcc.Internal {
+		if _, raises := cmd.(*RaiseIndex); res.Index != 5 && !raises || res.Err != nil && res.Err.Code == mvcc.Internal {
 			t.Errorf("%T returns %+v", cmd, res)
 		}
 	}

@@ -170,15 +170,19 @@ func (x *Txn) SetAlarm(c *SetAlarm) (*Result, error) {
 // restoreGap separates the revisions before and after a restore.
 const restoreGap = 1 << 32
 
-// Rehome prepares a restored store to replace current. It moves the revision beyond any
-// that clients have seen and compacts up to it, which cancels all watches. Leases get a new
-// creation index, which restarts their TTL. It does nothing if neither store is in use.
+// Rehome prepares a restored store to replace current. It continues well above the revisions of
+// both, and not below the index of this change. It does nothing if neither store is in use.
 func (x *Txn) Rehome(current *Table) {
-	if !x.base.InUse() && !current.InUse() {
-		return
+	if x.base.InUse() || current.InUse() {
+		x.ContinueAt(max(max(x.next.Revision, current.Revision())+restoreGap, int64(x.index)))
 	}
+}
+
+// ContinueAt moves the store to a higher revision and compacts up to it, which cancels all
+// watches. Leases get a new creation index, which restarts their TTL.
+func (x *Txn) ContinueAt(revision int64) {
 	m := &x.next
-	m.Revision = max(m.Revision, current.Revision()) + restoreGap
+	m.Revision = revision
 	m.Floor, m.Trimming, m.Cursor = m.Revision, m.Revision, ""
 	m.CompactIndex, m.LeaseIndex = x.index, x.index
 	for _, l := range x.base.leases.From("") {

@@ -134,16 +134,20 @@ func (x *Txn) Expire(c *Expire) {
 // restore is in progress.
 const restoreGap = 1 << 32
 
-// Rehome prepares a table from a snapshot file to replace one whose zxid is current. It ends all
-// sessions, whose locks may have passed on since, and continues above every zxid that clients
-// have seen. It does nothing if neither table is in use.
+// Rehome prepares a table from a snapshot file to replace one whose zxid is current. It continues
+// well above the zxids of both, and not below the index of this change. It does nothing if neither
+// table is in use.
 func (x *Txn) Rehome(current int64) {
-	last := max(current, x.counter.Zxid)
-	if last == 0 {
-		return
+	if last := max(current, x.counter.Zxid); last != 0 {
+		x.ContinueAt(max(last+restoreGap, int64(x.index)))
 	}
+}
+
+// ContinueAt moves the table to a higher zxid. It ends all sessions, whose locks may have passed
+// on in changes that are lost.
+func (x *Txn) ContinueAt(zxid int64) {
 	x.index = max(x.index, 1)
-	x.counter = Counter{Zxid: last + restoreGap, Index: x.index, SessionIndex: x.index, Import: x.counter.Import}
+	x.counter = Counter{Zxid: zxid, Index: x.index, SessionIndex: x.index, Import: x.counter.Import}
 	for _, s := range x.sessions.Prefix("") {
 		x.endSession(s.Row.Ref())
 	}

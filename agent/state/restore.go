@@ -1,0 +1,138 @@
+package state
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"io"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// maxDateNumber is the last date from which numbers are derived, in the year 2219. It leaves
+	// room below 2^53, above which JSON clients that use doubles lose precision.
+	maxDateNumber = 1<<53 - 1<<50
+	// numberGap is how far numbers advance if the clock gives no higher one.
+	numberGap = 1 << 32
+)
+
+// NextNumber returns the index, revision or zxid that follows last after a restore or recovery at
+// a time in Unix milliseconds. Lost writes may have used higher numbers than last, but no counter
+// outruns the Unix time in microseconds.
+func NextNumber(last uint64, at int64) uint64 {
+	if at > 0 && at <= maxDateNumber/1000 && uint64(at)*1000 > last {
+		return uint64(at) * 1000
+	}
+	return last + numberGap
+}
+
+// nextEpoch applies a command whose result does not continue the history. It returns nil for any
+// other command. Like every apply function, it must never change once released.
+func (v *View) nextEpoch(logIndex uint64, at int64, cmd any) (*View, error) {
+	index := logIndex + v.basis().Offset
+	switch c := cmd.(type) {
+	case *Restore:
+		return v.restoring(c, logIndex, at)
+	case *RaiseIndex:
+		b := v.basis()
+		index = max(index, c.Floor)
+		b.Offset = index - logIndex
+		next := v.Rehome(v.Cluster(), index)
+		tx := next.begin(newRowEncoder(), index, at)
+		tx.restore().basis.Set("", &b)
+		return tx.commit(), nil
+	case *ResetTime:
+		return v.beginAt(index, at).commit(), nil
+	}
+	return nil, nil
+}
+
+// beginAt starts a transaction at a time that may be earlier than v's.
+func (v *View) beginAt(index uint64, at int64) *Txn {
+	tx := v.begin(newRowEncoder(), index, at)
+	if tx.at = at; at < v.At {
+		tx.KV().ShiftDelays(at - v.At)
+	}
+	return tx
+}
+
+// restoring returns the view that a [Restore] makes of v.
+func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
+	source := v
+	if c.Upload != "" {
+		if err := v.checkUpload(c.Upload, c.Parts); err != nil {
+			return nil, err
+		}
+		var err error
+		if source, err = v.readUpload(); err != nil {
+			return nil, fmt.Errorf("cannot load the uploaded snapshot: %w", err)
+		}
+	}
+	b := v.basis()
+	index := NextNumber(max(logIndex+b.Offset, source.Index), at)
+	b.Offset, b.Upload = index-logIndex, c.Upload
+
+	tx := source.Rehome(v.Cluster(), index).beginAt(index, at)
+	tx.dropParts()
+	tx.restore().basis.Set("", &b)
+	tx.Facts().Delete(factRecovered)
+	tx.keepCA(v)
+	if c.Etcd || v.Etcd.InUse() || source.Etcd.InUse() {
+		tx.Etcd().ContinueAt(int64(NextNumber(uint64(max(v.Etcd.Revision(), source.Etcd.Revision())), at)))
+	}
+	if c.ZooKeeper || v.Znodes.InUse() || source.Znodes.InUse() {
+		tx.Znodes().ContinueAt(int64(NextNumber(uint64(max(v.Znodes.Zxid(), source.Znodes.Zxid())), at)))
+	}
+	return tx.commit(), nil
+}
+
+func (v *View) readUpload() (*View, error) {
+	var parts []io.Reader
+	for _, p := range v.restore.parts.From("") {
+		parts = append(parts, bytes.NewReader(p.Data))
+	}
+	zip, err := gzip.NewReader(io.MultiReader(parts...))
+	if err != nil {
+		return nil, err
+	}
+	return ReadSnapshot(zip)
+}
+
+// WriteUpload writes v in the format that the parts of a [Restore] carry.
+func WriteUpload(w io.Writer, v *View) error {
+	zip, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // the level is valid
+	if err := WriteSnapshot(zip, v); err != nil {
+		return err
+	}
+	return zip.Close()
+}
+
+// Portable returns v without the rows that have a meaning only in this cluster's log. Snapshot
+// files hold such a view.
+func (v *View) Portable() *View {
+	if v.ProvenVersion() < RestoreVersion && !v.Recovered() {
+		return v
+	}
+	tx := v.begin(newRowEncoder(), v.Index, v.At)
+	tx.dropParts()
+	tx.restore().basis.Delete("")
+	tx.Facts().Delete(factRecovered)
+	tx.KV().UntimeDelays()
+	return tx.commit()
+}
+
+// Recovered reports whether v comes from a recovery that may have lost committed entries, and no
+// [Restore] has advanced its numbers since.
+func (v *View) Recovered() bool {
+	_, ok := v.facts.Get(factRecovered, nil)
+	return ok
+}
+
+// RecoverySnapshot is [Machine.Snapshot] for a recovery: see [View.Recovered].
+func (m *Machine) RecoverySnapshot() (raft.FSMSnapshot, error) {
+	v := m.View()
+	tx := v.begin(newRowEncoder(), v.Index, v.At)
+	tx.Facts().Set(factRecovered, &Fact{Name: factRecovered, Value: []byte{1}})
+	return snapshot{tx.commit()}, nil
+}
