@@ -49,7 +49,7 @@ func (b etcdBackend) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*
 	if a.machine.View().Index < result.Index {
 		held, cancel := context.WithTimeout(ctx, a.replica.Hold)
 		defer cancel()
-		if err := a.node.WaitApplied(held, result.Index); err != nil {
+		if err := a.replica.WaitApplied(held, result.Index); err != nil {
 			return nil, err
 		}
 	}

@@ -22,6 +22,9 @@ import (
 func (a *Agent) openServer() error {
 	c := a.config
 	a.inspector = &membership.Inspector{Members: a.members, Node: a.node, Call: a.forward.Call, Logger: a.part("server")}
+	if c.Server {
+		a.inspector.Machine, a.inspector.Trouble = a.machine, a.replica.Trouble
+	}
 	a.joiner = &membership.Joiner{Config: c, Inspector: a.inspector, WAN: a.wan, Logger: a.logger}
 	a.keepalive = &membership.Keepalive{
 		Members: a.members, Server: c.Server, Servers: a.forward.Servers, Calls: a.rpcClient, Closing: a.life.closing.came,
@@ -30,6 +33,7 @@ func (a *Agent) openServer() error {
 	a.archives = archive.New(archive.Config{
 		Version: version.Muster, Servers: a.forward, Remote: a.remote, RequireVersion: a.versions.Require, Replica: a.replica, Address: a.members.ServerAddress,
 		TempFile: func() (*os.File, error) { return tempFile(a.dir) }, Replaced: a.cluster.TellReplaced, Logger: a.part("server"),
+		ServesEtcd: a.etcd.serves(), ServesZooKeeper: a.zookeeper.serves(),
 	})
 	a.undo.push("snapshot transfers", a.archives.Close)
 	a.status = &operator.Status{Servers: a.forward, Remote: a.remote, Replica: a.replica, Address: a.members.ServerAddress}

@@ -25,6 +25,12 @@ const (
 	// the number of attempts if leadership changes before the restore starts.
 	restoreLimit = time.Hour
 	restoreTries = 3
+	// partBytes is the size of the log entries that carry a restored state.
+	partBytes = 1 << 20
+	// largeStateBytes is the size of a state whose memory is returned before it is loaded again.
+	largeStateBytes = 16 << 20
+	// abandonedInterval is how often the leader looks for the parts of an interrupted restore.
+	abandonedInterval = 5 * time.Second
 	// restoreRoom is how many log entries may be written while each restoreRoomBytes
 	// of state are prepared for Raft. The restored state's index must exceed them all.
 	restoreRoom      = 1 << 16

@@ -16,7 +16,6 @@ import (
 
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/peer"
-	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -194,14 +193,16 @@ func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) erro
 	if err := a.Replica.MayReplace(mvcc.TokenOf(ctx)); err != nil {
 		return err
 	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
+	size, err := file.Seek(0, io.SeekEnd)
+	if err != nil {
 		return err
 	}
-	meta, view, err := state.VerifyArchive(file, nil)
+	meta, view, err := state.LoadArchive(io.NewSectionReader(file, 0, size), size)
 	if err != nil {
 		debug.FreeOSMemory() // the partial view may have filled the memory
 		return invalid(err)
 	}
+	view = view.Portable()
 	if err := a.admitStores(view, discard); err != nil {
 		return err
 	}
@@ -215,36 +216,6 @@ func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) erro
 			"from_datacenter", meta.Datacenter, "from_servers", serversOf(meta))
 	}
 	return nil
-}
-
-// replace gives a view to Raft as the snapshot that all servers take over. It belongs to
-// this cluster from then on, at an index above any that a reader was told or is told
-// meanwhile.
-func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *state.View) error {
-	raw, err := a.TempFile()
-	if err != nil {
-		return err
-	}
-	snapshot := spooled{raw}
-	defer snapshot.drop()
-	index := max(meta.Index, a.Replica.Node.Stats().LastLogIndex) + restoreRoom*uint64(1+meta.Size/restoreRoomBytes)
-	if err := state.WriteSnapshot(snapshot, view.Replacing(a.Replica.Machine.View(), index)); err != nil {
-		return fmt.Errorf("cannot write the restored state to a temporary file: %w", err)
-	}
-	size, err := snapshot.Seek(0, io.SeekCurrent)
-	if err == nil {
-		_, err = snapshot.Seek(0, io.SeekStart)
-	}
-	if err != nil {
-		return err
-	}
-	debug.FreeOSMemory() // Raft loads the state again, in the memory that view occupied
-	err = a.Replica.Node.RestoreSnapshot(ctx, index, meta.Term, snapshot, size)
-	// If it failed, it may have been done all the same.
-	if err := a.Replaced(); err != nil {
-		a.Logger.Warn("cannot notify agents of the snapshot restore; their newer registrations return with the next anti-entropy sync", "error", err)
-	}
-	return replica.Error(err)
 }
 
 // serversOf lists the addresses of the servers that an archive was taken of.

@@ -39,20 +39,24 @@ type Config struct {
 	Replaced func() error
 	// RequireVersion fails unless all servers support a protocol version. It may be nil.
 	RequireVersion func(version int) error
-	Logger         *slog.Logger
+	// ServesEtcd and ServesZooKeeper are set if this server listens for those clients.
+	ServesEtcd, ServesZooKeeper bool
+	Logger                      *slog.Logger
 }
 
 // Archiver saves archives and restores them.
 type Archiver struct {
 	Config
 	uploads uploads
+	// restoring is full while this server passes a snapshot through the log.
+	restoring chan struct{}
 }
 
 var _ api.Snapshots = (*Archiver)(nil)
 
 // New returns an Archiver, which has to be closed.
 func New(cfg Config) *Archiver {
-	return &Archiver{Config: cfg, uploads: uploads{tempFile: cfg.TempFile}}
+	return &Archiver{Config: cfg, uploads: uploads{tempFile: cfg.TempFile}, restoring: make(chan struct{}, 1)}
 }
 
 // Close drops the archives that other agents are sending here.
@@ -86,7 +90,7 @@ func (a *Archiver) save(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc
 		return err
 	}
 	meta.Index, meta.Line = max(view.Index, 1), view.Line()
-	_, err = state.WriteArchive(&lateWriter{begin: func() io.Writer { return begin(meta) }}, view, a.meta())
+	_, err = state.WriteArchive(&lateWriter{begin: func() io.Writer { return begin(meta) }}, view.Portable(), a.meta())
 	return err
 }
 

@@ -115,6 +115,10 @@ type ServerStats struct {
 	Fresh string
 	// Full is whether its disk has no room for writes.
 	Full bool
+	// Applied is the last entry that its state machine has applied. Earlier releases report zero.
+	Applied uint64 `json:",omitempty"`
+	// Trouble says why it cannot replicate or serve the state, or is empty.
+	Trouble string `json:",omitempty"`
 }
 
 // demoteFresh takes their vote from servers that lost their memory: they get it

@@ -2,15 +2,22 @@ package membership
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
+
+// hashWait is how long a request for a state hash waits until its index is applied.
+const hashWait = 4 * time.Second
 
 // ServerStats is what a server tells another of itself.
 type ServerStats struct {
@@ -23,6 +30,8 @@ type ServerStats struct {
 	Leader string
 	// Cluster is the ID of its cluster, or empty while it is not known.
 	Cluster string `json:",omitempty"`
+	// Hash is its state hash at the Raft index in the request, if there is one and it is known.
+	Hash *mvcc.Sum `json:",omitempty"`
 }
 
 // Inspector asks servers how they are, this one among them, and which cluster they are of.
@@ -30,14 +39,48 @@ type Inspector struct {
 	Members *Members
 	// Node is this server's part of Raft; nil on a client agent.
 	Node *consensus.Node
+	// Machine is this server's state, and Trouble returns why it is stuck or diverged. Both may be nil.
+	Machine *state.Machine
+	Trouble func() error
 	// Call asks another server for something that is no question about the state.
 	Call   func(ctx context.Context, id string, query []byte) ([]byte, error)
 	Logger *slog.Logger
 }
 
-// Answer answers another agent that asks how this server is.
-func (i *Inspector) Answer(_ context.Context, _ *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
-	return peer.SendJSON(send, i.own())
+// Answer returns this server's status. The body may hold a Raft index, for the state hash.
+func (i *Inspector) Answer(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+	stats := i.own()
+	if len(body) == 8 {
+		stats.Hash = i.ownHash(ctx, binary.BigEndian.Uint64(body))
+	}
+	return peer.SendJSON(send, stats)
+}
+
+// ownHash waits until a Raft index is applied, and returns the state hash there or nil.
+func (i *Inspector) ownHash(ctx context.Context, index uint64) *mvcc.Sum {
+	ctx, cancel := context.WithTimeout(ctx, hashWait)
+	defer cancel()
+	if i.Machine == nil || i.Node.WaitApplied(ctx, index) != nil {
+		return nil
+	}
+	if hash, ok := i.Machine.HashAt(index); ok {
+		return &hash
+	}
+	return nil
+}
+
+// HashAt returns a server's state hash at a Raft index.
+func (i *Inspector) HashAt(ctx context.Context, id string, index uint64) (hash mvcc.Sum, err error) {
+	var stats ServerStats
+	if id == i.Members.ID {
+		stats.Hash = i.ownHash(ctx, index)
+	} else if stats, err = i.fetch(ctx, id, binary.BigEndian.AppendUint64([]byte{peer.Stats}, index)); err != nil {
+		return hash, err
+	}
+	if stats.Hash == nil {
+		return hash, fmt.Errorf("server %s does not know its state hash at index %d", id, index)
+	}
+	return *stats.Hash, nil
 }
 
 // Stats asks a server how it is, as far as autopilot wants to know.
@@ -51,8 +94,12 @@ func (i *Inspector) ask(ctx context.Context, id string) (ServerStats, error) {
 	if id == i.Members.ID {
 		return i.own(), nil
 	}
+	return i.fetch(ctx, id, []byte{peer.Stats})
+}
+
+func (i *Inspector) fetch(ctx context.Context, id string, query []byte) (ServerStats, error) {
 	var out ServerStats
-	body, err := i.Call(ctx, id, []byte{peer.Stats})
+	body, err := i.Call(ctx, id, query)
 	if err != nil {
 		return out, err
 	}
@@ -68,9 +115,14 @@ func (i *Inspector) own() ServerStats {
 	out := ServerStats{
 		ServerStats: leader.ServerStats{
 			Commit: stats.CommitIndex, LastIndex: stats.LastLogIndex, LastTerm: stats.LastLogTerm,
-			LastContact: i.Node.LastContact(), Full: i.Node.Full() != nil,
+			LastContact: i.Node.LastContact(), Full: i.Node.Full() != nil, Applied: i.Node.Applied(),
 		},
 		Cluster: i.Members.Cluster.Text(),
+	}
+	if i.Trouble != nil {
+		if err := i.Trouble(); err != nil {
+			out.Trouble = err.Error()
+		}
 	}
 	if nonce, fresh := i.Node.Fresh(); fresh {
 		out.Fresh = nonce

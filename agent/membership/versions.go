@@ -44,8 +44,9 @@ func (v *Versions) MayPropose(version int) bool {
 }
 
 // behind names the servers that do not read a version of the log: of those that live, and
-// of those that are away and will come back to their place in Raft.
-func (v *Versions) behind(version int) []string {
+// of those that are away and will come back to their place in Raft. If strict is set, that
+// includes those whose version is unknown.
+func (v *Versions) behind(version int, strict bool) []string {
 	known := map[string]bool{v.Members.ID: true}
 	peers := map[string]bool{}
 	for _, p := range v.Members.Peers() {
@@ -62,7 +63,7 @@ func (v *Versions) behind(version int) []string {
 		}
 	}
 	for id := range peers {
-		if !known[id] {
+		if strict && !known[id] {
 			behind = append(behind, "server ID "+id+" (unavailable)")
 		}
 	}
@@ -78,28 +79,38 @@ func (v *Versions) Admit(entry []byte) error {
 	if err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
 	}
-	return v.Require(version)
+	return v.require(version, !state.IgnoresAbsentServers(entry))
 }
 
 // Require returns an error that names the servers that do not support a protocol version.
-func (v *Versions) Require(version int) error {
+func (v *Versions) Require(version int) error { return v.require(version, true) }
+
+func (v *Versions) require(version int, strict bool) error {
 	if version <= state.ReleasedVersion {
 		return nil
 	}
-	// A store in use proves that the upgrade was finished. Gossip cannot prove it for a server
+	// A feature in use proves that the upgrade was finished. Gossip cannot prove it for a server
 	// that has been down since this one started.
-	if version <= state.StoresVersion && v.Machine != nil && v.Machine.View().UsesStores() {
+	if v.Machine != nil && version <= v.Machine.View().ProvenVersion() {
 		return nil
 	}
-	// Replicated ACLs prove it too, and a failed server must not hold up revocations.
-	if version <= state.StoresVersion && v.Machine != nil && v.Machine.View().ACL.Source().Cluster != "" {
-		return nil
-	}
-	behind := v.behind(version)
+	behind := v.behind(version, strict)
 	if len(behind) == 0 {
 		return nil
 	}
 	return &mvcc.Error{Code: mvcc.NotUpgraded, Text: fmt.Sprintf(
 		"the upgrade of the cluster is not finished: this operation requires log format %d, which these servers do not support yet: %s",
 		version, strings.Join(behind, ", "))}
+}
+
+// MayJoin returns an error if a server could not replicate the log or the state.
+func (v *Versions) MayJoin(id string) error {
+	m, ok := v.Members.Server(id)
+	if !ok || logVersion(m) >= state.ProtocolVersion {
+		return nil
+	}
+	if needed, cause := v.Machine.MinProtocol(); logVersion(m) < needed {
+		return fmt.Errorf("it supports log format %d, but the cluster's data requires format %d (%s): upgrade it", logVersion(m), needed, cause)
+	}
+	return nil
 }

@@ -51,7 +51,7 @@ func (s *Store) ApplyEncoded(ctx context.Context, o mvcc.WriteOptions, command [
 	}
 	result, err := s.apply(ctx, request{cmd: cmd, entry: command, token: o.Token, origin: envelope.Origin, forwarded: forwarded})
 	if state.ServersOnly(cmd) { // the sender applies an etcd or ZooKeeper write before it responds
-		s.Node.Announce(result.Index)
+		s.Node.Announce(s.Machine.View().LogIndex(result.Index))
 	}
 	return result, err
 }

@@ -23,9 +23,12 @@ func (s *Store) stepMigration(ctx context.Context, c *migration.Step, origin mvc
 	return s.proposeCommand(ctx, c, origin)
 }
 
-// raiseIndex moves the Raft index, and that of every response, to at least floor. Raft skips
-// indexes only in a restore, so it restores the current state.
+// raiseIndex moves the index of every response to at least floor.
 func (s *Store) raiseIndex(ctx context.Context, floor uint64) error {
+	if _, err := s.proposeCommand(ctx, &state.RaiseIndex{Floor: floor}, mvcc.Origin{}); mvcc.CodeOf(err) != mvcc.NotUpgraded {
+		return err
+	}
+	// Servers of earlier releases skip indexes only in a restore, so it restores the current state.
 	return s.Node.WhilePaused(ctx, func() error {
 		view, raft := s.Machine.View(), s.Node.Stats()
 		floor = max(floor, raft.LastLogIndex)

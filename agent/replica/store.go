@@ -150,10 +150,26 @@ func (s *Store) Ready() error {
 // Trusted returns the error that this server answers with while its state is known to
 // differ from that of the others, or nil.
 func (s *Store) Trusted() error {
+	if err := s.Node.Forked(); err != nil {
+		return notReady(err.Error())
+	}
 	if s.Machine.Mismatch() == nil {
 		return nil
 	}
 	return notReady("this server's state differs from the cluster's and is being repaired: try another server")
+}
+
+// Trouble returns why this server cannot replicate or serve the state, or nil.
+func (s *Store) Trouble() error {
+	if fault := s.Node.Fault(); fault != nil {
+		return fault
+	}
+	return s.Trusted()
+}
+
+// WaitApplied waits until this server has applied the command whose result has an index.
+func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
+	return s.Node.WaitTarget(ctx, func() uint64 { return s.Machine.View().LogIndex(index) })
 }
 
 // notReady is the error of a server that may not answer yet, while others may.
