@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/muster-sd/muster/agent/archive"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/datadir"
@@ -26,7 +27,7 @@ func (a *Agent) openLeadership() error {
 	if a.config.DisableCoordinates {
 		coordinates = nil
 	}
-	a.leadership = &leadership{node: a.node, replica: a.replica, issuer: a.issuer, name: a.config.NodeName}
+	a.leadership = &leadership{node: a.node, replica: a.replica, issuer: a.issuer, archives: a.archives, name: a.config.NodeName}
 	a.leadership.began = func() {
 		a.cluster.TellSoon()
 		a.life.settled.come()
@@ -48,7 +49,15 @@ func (a *Agent) openLeadership() error {
 			_, err := a.forward.Call(ctx, id, append([]byte{peer.Admit}, nonce...))
 			return err
 		},
-		MayAdd:        a.inspector.MayAdd,
+		MayAdd: func(ctx context.Context, id string) error {
+			if err := a.versions.MayJoin(id); err != nil {
+				return err
+			}
+			return a.inspector.MayAdd(ctx, id)
+		},
+		Leading:       a.node.Leading,
+		Acknowledged:  raftServers{a.node}.acknowledged,
+		HashAt:        a.inspector.HashAt,
 		Address:       a.members.ServerAddress,
 		Coordinates:   coordinates,
 		ForceLeave:    func(ctx context.Context, name string) error { return a.pool.ForceLeave(ctx, name, false) },
@@ -69,15 +78,31 @@ func (a *Agent) openLeadership() error {
 	return nil
 }
 
+// afterRecovery returns the command with which the first leader after a recovery advances all
+// numbers beyond those of the lost writes, or nil.
+func (a *Agent) afterRecovery() []byte {
+	if !a.machine.View().Recovered() {
+		return nil
+	}
+	if !a.versions.MayPropose(state.RestoreVersion) {
+		a.part("leader").Warn("fencing tokens, revisions and zxids may repeat after the recovery, until all servers are upgraded and a new leader is elected")
+		return nil
+	}
+	restore := &state.Restore{Etcd: a.etcd.serves(), ZooKeeper: a.zookeeper.serves()}
+	entry, _ := state.Encode(restore, a.network.now().UnixMilli(), mvcc.Origin{Node: a.config.NodeName, Endpoint: "leader"}) // the type is declared
+	return entry
+}
+
 // leadership runs the leader tasks during each leadership term.
 type leadership struct {
-	node    *consensus.Node
-	replica *replica.Store
-	issuer  *autoencrypt.Issuer // may be nil
-	name    string              // of the server's node
-	deps    leader.Deps
-	bridges bridges.Config
-	began   func() // called each time, once it is known which cluster this is
+	node     *consensus.Node
+	replica  *replica.Store
+	issuer   *autoencrypt.Issuer // may be nil
+	archives *archive.Archiver
+	name     string // of the server's node
+	deps     leader.Deps
+	bridges  bridges.Config
+	began    func() // called each time, once it is known which cluster this is
 }
 
 // run executes the leader tasks whenever this server is the leader, until ctx is done.
@@ -96,6 +121,7 @@ func (r *leadership) run(ctx context.Context) error {
 			tasks.Go(func() { r.issuer.CreateCA(ctx, r.apply) })
 		}
 		tasks.Go(func() { bridges.Run(ctx, r.bridges) })
+		tasks.Go(func() { r.archives.DiscardAbandoned(ctx) })
 		return leader.Run(ctx, r.deps)
 	})
 }
@@ -115,6 +141,14 @@ func (r raftServers) Servers() []leader.RaftServer {
 		out = append(out, leader.RaftServer{ID: p.ID, Voter: p.Voter})
 	}
 	return out
+}
+
+func (r raftServers) acknowledged() map[string]uint64 {
+	indexes := map[string]uint64{}
+	for id, p := range r.FollowerProgress() {
+		indexes[id] = p.Match
+	}
+	return indexes
 }
 
 // initialAutopilot returns the Autopilot settings from the configuration files.

@@ -41,9 +41,11 @@ type Report struct {
 // Its report can be read by anybody. The zero value is ready.
 type Autopilot struct {
 	report atomic.Pointer[Report]
-	mu     sync.Mutex
-	stable map[string]stability // guarded by mu
-	met    map[string]bool      // guarded by mu; IDs of members, over all reigns
+	// disputed is set while servers have different states and no quorum agrees on one.
+	disputed atomic.Bool
+	mu       sync.Mutex
+	stable   map[string]stability // guarded by mu
+	met      map[string]bool      // guarded by mu; IDs of members, over all reigns
 }
 
 // stability is since when a server is healthy, or not.
@@ -80,6 +82,7 @@ func (p *Autopilot) forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.report.Store(nil)
+	p.disputed.Store(false)
 	p.stable = map[string]stability{}
 }
 
@@ -93,7 +96,7 @@ func (d *Deps) runAutopilot(ctx context.Context) {
 	defer d.Autopilot.forget()
 	tick := time.NewTicker(StatsInterval)
 	defer tick.Stop()
-	cleaned := d.Now()
+	cleaned := time.Now()
 	for {
 		stats := d.collect(ctx)
 		servers := d.Raft.Servers()
@@ -101,7 +104,7 @@ func (d *Deps) runAutopilot(ctx context.Context) {
 		report := d.judge(servers, stats)
 		d.Autopilot.report.Store(report)
 		d.promoteStable(ctx, report)
-		if now := d.Now(); now.Sub(cleaned) >= CleanupInterval {
+		if now := time.Now(); now.Sub(cleaned) >= CleanupInterval {
 			cleaned = now
 			if d.Config().CleanupDeadServers {
 				d.cleanUp(ctx, report)
@@ -152,6 +155,7 @@ func (d *Deps) judge(servers []RaftServer, stats map[string]ServerStats) *Report
 		}
 	}
 	report := &Report{Healthy: true, Leader: self}
+	stuck := d.findStuck(stats)
 	voters, healthy := 0, 0
 	for _, s := range servers {
 		m := members[s.ID]
@@ -162,8 +166,8 @@ func (d *Deps) judge(servers []RaftServer, stats map[string]ServerStats) *Report
 		// lead nor take the place of one that fails.
 		h.Healthy = h.Answered && m.Status == gossip.Alive && !h.Stats.Full &&
 			h.Stats.LastContact <= config.LastContactThreshold && h.Stats.LastTerm == mine.LastTerm &&
-			h.Stats.LastIndex+config.MaxTrailingLogs >= mine.LastIndex
-		h.StableSince = d.Autopilot.since(s.ID, h.Healthy, d.Now())
+			h.Stats.LastIndex+config.MaxTrailingLogs >= mine.LastIndex && stuck[s.ID] == ""
+		h.StableSince = d.Autopilot.since(s.ID, h.Healthy, time.Now())
 		if s.Voter {
 			voters++
 			if h.Healthy {
@@ -206,7 +210,7 @@ func (p *Autopilot) keepOnly(servers []RaftServer) {
 func (d *Deps) promoteStable(ctx context.Context, report *Report) {
 	wait := d.Config().ServerStabilizationTime
 	for _, s := range report.Servers {
-		if s.Voter || !s.Healthy || d.Now().Sub(s.StableSince) < wait {
+		if s.Voter || !s.Healthy || time.Since(s.StableSince) < wait {
 			continue
 		}
 		d.Logger.Info("promoting a server to voter", "server", s.Name, "id", s.ID)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/internal/deadline"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -39,17 +40,9 @@ func (d *Deps) expireEtcdLeases(ctx context.Context) {
 	if d.Etcd.Leases == nil {
 		return
 	}
-	d.Etcd.Leases.Run(ctx, deadline.Source[etcd.Lease]{
-		All: func(w *mvcc.Watch) iter.Seq2[etcd.Lease, time.Duration] {
-			view := d.View()
-			w.Add(view.Gone())
-			return view.Etcd.LeaseTTLs(w)
-		},
-		Expire: func(ctx context.Context, leases []etcd.Lease) error {
-			return d.Apply(ctx, &etcd.Expire{Leases: leases})
-		},
-		Logger: d.Logger,
-	})
+	expire(ctx, d, d.Etcd.Leases, "etcd leases",
+		func(v *state.View, w *mvcc.Watch) iter.Seq2[etcd.Lease, time.Duration] { return v.Etcd.LeaseTTLs(w) },
+		func(leases []etcd.Lease) error { return d.Apply(ctx, &etcd.Expire{Leases: leases}) })
 }
 
 // compactEtcd compacts the store as configured, and removes the rows of all compactions. It

@@ -2,16 +2,22 @@ package leader
 
 import (
 	"context"
+	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// hashVersion is the version of the log that state hashes came in with.
-const hashVersion = 2
+const (
+	// hashVersion is the protocol version that introduced state hashes in the log.
+	hashVersion = 2
+	// pollVersion is the protocol version from which servers report their hash on request.
+	pollVersion = 7
+)
 
-// writeHashes puts the state hash into the log now and then, so that a server
-// that is not what the others are finds out.
+// writeHashes logs the state hash that a quorum has. A server with another hash, which may be the
+// leader, then stops serving and repairs its state.
 func (d *Deps) writeHashes(ctx context.Context) {
 	if d.MayPropose == nil {
 		return
@@ -26,7 +32,14 @@ func (d *Deps) writeHashes(ctx context.Context) {
 		case <-tick.C:
 		}
 		check := d.Check()
-		if check == nil || check.Hash == last || !d.MayPropose(hashVersion) {
+		if check == nil || !d.MayPropose(hashVersion) {
+			continue
+		}
+		decided, dissent := true, false
+		if d.HashAt != nil && d.MayPropose(pollVersion) {
+			decided, dissent = d.pollHashes(ctx, check)
+		}
+		if !decided || check.Hash == last && !dissent {
 			continue
 		}
 		if err := d.Apply(ctx, check); err != nil {
@@ -37,4 +50,59 @@ func (d *Deps) writeHashes(ctx context.Context) {
 		}
 		last = check.Hash
 	}
+}
+
+// pollHashes replaces the leader's hash in check with the one that prevails, if there is one. It
+// also reports whether any two servers differ.
+func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided, dissent bool) {
+	ctx, cancel := context.WithTimeout(ctx, hashLimit)
+	defer cancel()
+	var (
+		mu      sync.Mutex
+		asking  sync.WaitGroup
+		servers = d.Raft.Servers()
+		hashes  = map[string]mvcc.Sum{}
+	)
+	for _, s := range servers {
+		asking.Go(func() {
+			if hash, err := d.HashAt(ctx, s.ID, check.Index); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				hashes[s.ID] = hash
+				dissent = dissent || hash != check.Hash
+			}
+		})
+	}
+	asking.Wait()
+	check.Hash, decided = prevailing(servers, hashes, check.Hash)
+	if !decided && dissent {
+		d.Logger.Error("the servers have different states, and too few voters responded to decide which is correct; start or remove the others", "index", check.Index)
+	}
+	if d.Autopilot != nil && (decided || dissent) {
+		d.Autopilot.disputed.Store(!decided)
+	}
+	return decided, dissent
+}
+
+// prevailing returns the hash of a quorum of voters. If all voters have responded and there is no
+// such hash, the most common one prevails, and the leader's in a tie.
+func prevailing(servers []RaftServer, hashes map[string]mvcc.Sum, leader mvcc.Sum) (hash mvcc.Sum, decided bool) {
+	votes, voters, responses := map[mvcc.Sum]int{}, 0, 0
+	for _, s := range servers {
+		if !s.Voter {
+			continue
+		}
+		voters++
+		if h, ok := hashes[s.ID]; ok {
+			votes[h]++
+			responses++
+		}
+	}
+	hash = leader
+	for h, n := range votes {
+		if n > votes[hash] {
+			hash = h
+		}
+	}
+	return hash, votes[hash] > voters/2 || responses == voters
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/deadline"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -50,6 +51,8 @@ const (
 	changeLimit = 10 * time.Second
 	// statsLimit bounds how long a server may take to say how it is.
 	statsLimit = time.Second
+	// hashLimit is how long a server may take to apply an entry and report its state hash.
+	hashLimit = 5 * time.Second
 	// maxCoordinates is how many coordinates one command writes.
 	maxCoordinates = 1024
 	// maxMet bounds how many IDs of members are remembered. One beyond it is waited
@@ -82,8 +85,16 @@ type Deps struct {
 	Apply  func(ctx context.Context, cmd any) error
 	Now    func() time.Time
 	Logger *slog.Logger
+	// Leading reports whether this server can acknowledge renewals, which it cannot while its
+	// leader lease has lapsed. Nil means always.
+	Leading func() bool
 
 	Raft Raft
+	// Acknowledged returns the last entry that each follower has acknowledged in this term. It may
+	// be nil.
+	Acknowledged func() map[string]uint64
+	// HashAt asks a server for its state hash at a Raft index. If it is nil, the leader's prevails.
+	HashAt func(ctx context.Context, id string, index uint64) (mvcc.Sum, error)
 	// Autopilot keeps the newest report on the servers.
 	Autopilot *Autopilot
 	// Initial is the configuration of autopilot from files.
@@ -124,8 +135,9 @@ type Deps struct {
 	// Took notes how long a step took that began then, by the name of its metric; it may be nil.
 	Took func(metric string, began time.Time)
 
-	began time.Time
-	seen  map[string]bool // names of all who were members since then; reconcileMembers' own
+	progress map[string]progress // of the last Autopilot round, by server ID
+	began    time.Time
+	seen     map[string]bool // names of all who were members since then; reconcileMembers' own
 }
 
 // measure notes how long a step took that began then.
@@ -137,11 +149,11 @@ func (d *Deps) measure(metric string, began time.Time) {
 
 // settled reports whether this reign has lasted long enough for everybody to have
 // found each other.
-func (d *Deps) settled() bool { return d.Now().Sub(d.began) >= OrphanGrace }
+func (d *Deps) settled() bool { return time.Since(d.began) >= OrphanGrace }
 
 // Run does the duties until ctx ends, and returns when all have stopped.
 func Run(ctx context.Context, d Deps) error {
-	d.began = d.Now()
+	d.began = time.Now()
 	d.seen = map[string]bool{}
 	var duties sync.WaitGroup
 	duties.Go(func() { d.reconcileMembers(ctx) })
@@ -152,6 +164,8 @@ func Run(ctx context.Context, d Deps) error {
 	duties.Go(func() { d.keepTokens(ctx) })
 	duties.Go(func() { d.expireSessions(ctx) })
 	duties.Go(func() { d.expireKeys(ctx) })
+	duties.Go(func() { d.expireDelays(ctx) })
+	duties.Go(func() { d.watchClock(ctx) })
 	duties.Go(func() { d.writeCoordinates(ctx) })
 	duties.Go(func() { d.expireZooKeeperSessions(ctx) })
 	duties.Go(func() { d.reapZnodes(ctx) })

@@ -96,7 +96,7 @@ func TestSessionsEndAfterTwiceTheirTime(t *testing.T) {
 			if got := e.ended(); got != "" {
 				t.Errorf("%s: %s ended early", c.name, got)
 			}
-			time.Sleep(2 * expiryTick)
+			time.Sleep(2 * time.Second)
 			if got := e.ended(); got != "[short]" {
 				t.Errorf("%s: ended are %q, want the short one", c.name, got)
 			}
@@ -120,7 +120,7 @@ func TestASessionWhoseEndIsDecidedOnIsNotRenewed(t *testing.T) {
 		}
 		e.took()
 		e.failWith(nil)
-		time.Sleep(expiryTick)
+		time.Sleep(time.Second)
 		if got := e.ended(); got != "[short]" {
 			t.Errorf("ended are %q, want the short one", got)
 		}

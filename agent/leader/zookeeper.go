@@ -5,7 +5,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/deadline"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -18,17 +18,11 @@ func (d *Deps) expireZooKeeperSessions(ctx context.Context) {
 	if d.ZooKeeperSessions == nil {
 		return
 	}
-	d.ZooKeeperSessions.Run(ctx, deadline.Source[znode.SessionRef]{
-		All: func(w *mvcc.Watch) iter.Seq2[znode.SessionRef, time.Duration] {
-			view := d.View()
-			w.Add(view.Gone())
-			return view.Znodes.SessionTTLs(w)
+	expire(ctx, d, d.ZooKeeperSessions, "ZooKeeper sessions",
+		func(v *state.View, w *mvcc.Watch) iter.Seq2[znode.SessionRef, time.Duration] {
+			return v.Znodes.SessionTTLs(w)
 		},
-		Expire: func(ctx context.Context, refs []znode.SessionRef) error {
-			return d.Apply(ctx, &znode.Expire{Sessions: refs})
-		},
-		Logger: d.Logger,
-	})
+		func(refs []znode.SessionRef) error { return d.Apply(ctx, &znode.Expire{Sessions: refs}) })
 }
 
 // reapZnodes deletes empty containers and expired TTL nodes. It sleeps while there are no

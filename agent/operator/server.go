@@ -156,9 +156,10 @@ func (s *Server) autopilotState() api.AutopilotState {
 	report := s.Autopilot.Report()
 	if report == nil {
 		self, _ := s.Stats(context.Background(), s.Replica.ID) // of itself it knows
-		report = &leader.Report{Healthy: len(s.Replica.Node.Peers()) == 1 && !self.Full, Leader: s.Replica.ID, Servers: []leader.ServerHealth{{
+		healthy := !self.Full && self.Trouble == ""
+		report = &leader.Report{Healthy: len(s.Replica.Node.Peers()) == 1 && healthy, Leader: s.Replica.ID, Servers: []leader.ServerHealth{{
 			ID: s.Replica.ID, Name: s.Name, Address: s.Members.ServerAddress(s.Replica.ID), Status: 1, Version: s.Version,
-			Stats: self, Answered: true, Leader: true, Voter: true, Healthy: !self.Full, StableSince: s.Started,
+			Stats: self, Answered: true, Leader: true, Voter: true, Healthy: healthy, StableSince: s.Started,
 		}}}
 	}
 	out := api.AutopilotState{AutopilotHealth: api.AutopilotHealth{

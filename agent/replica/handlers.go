@@ -2,13 +2,10 @@ package replica
 
 import (
 	"context"
-	"fmt"
 
-	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
-	"github.com/muster-sd/muster/kv/session"
 )
 
 // leaderHandlers lists the commands that the leader does not simply append to the log.
@@ -62,26 +59,6 @@ func (s *Store) proposeCommand(ctx context.Context, cmd any, origin mvcc.Origin)
 		return state.Result{}, err
 	}
 	return s.propose(ctx, r.entry)
-}
-
-// renewSession resets the TTL of a session. Only the leader tracks TTLs, so nothing is logged.
-func (s *Store) renewSession(ctx context.Context, c *session.Renew, _ mvcc.Origin) (state.Result, error) {
-	held, cancel := context.WithTimeout(ctx, s.Hold)
-	defer cancel()
-	view, err := s.leaderView(held, false)
-	if err != nil {
-		return state.Result{}, err
-	}
-	found, _ := view.Sessions.Session(&session.Query{ID: c.ID}, nil)
-	if found == nil || !s.Sessions.Renew(found) {
-		return state.Result{Err: &mvcc.Error{Code: mvcc.Unknown, Text: fmt.Sprintf("Session id '%s' not found", c.ID)}}, nil
-	}
-	// A new leader restarts all TTLs when it is elected. That covers earlier renewals, but a
-	// later one must reach the new leader.
-	if !s.Node.Leading() {
-		return state.Result{}, consensus.ErrNotLeader
-	}
-	return state.Result{OK: true, Session: found}, nil
 }
 
 // bootstrapACL creates the first management token. The reset index comes from the operator,

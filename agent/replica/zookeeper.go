@@ -9,18 +9,18 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// renewZooKeeperSessions restarts the timeouts of sessions, in the same way as renewSession.
-func (s *Store) renewZooKeeperSessions(ctx context.Context, c *znode.Renew, _ mvcc.Origin) (state.Result, error) {
-	held, cancel := context.WithTimeout(ctx, s.Hold)
-	defer cancel()
-	view, err := s.leaderView(held, false)
-	if err != nil {
-		return state.Result{}, err
+// renewZooKeeperSessions restarts the timeouts of sessions, like [renew]. It never waits for the
+// state machine, because a server renews only sessions whose start the leader has acknowledged.
+func (s *Store) renewZooKeeperSessions(_ context.Context, c *znode.Renew, _ mvcc.Origin) (state.Result, error) {
+	find := func(ref znode.SessionRef) *znode.Session {
+		if found := s.Machine.View().Znodes.Session(ref.ID); found != nil && found.Ref() == ref {
+			return found
+		}
+		return nil
 	}
 	var renewed znode.Renewed
 	for _, ref := range c.Sessions {
-		found := view.Znodes.Session(ref.ID)
-		if found == nil || found.Ref() != ref || !s.ZooKeeperSessions.Renew(ref, found.TTL()) {
+		if found := find(ref); found == nil || !s.ZooKeeperSessions.Renew(ref, found.TTL()) || find(ref) == nil {
 			renewed.Refused = append(renewed.Refused, ref)
 		}
 	}

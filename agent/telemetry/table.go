@@ -134,6 +134,7 @@ var measured = []metric{
 	{"server.isLeader", gauge, servers, "1 on the leader, otherwise 0."},
 	{"autopilot.healthy", gauge, servers, "1 if all servers are healthy, otherwise 0. Reported by the leader only."},
 	{"autopilot.failure_tolerance", gauge, servers, "Servers that can fail without loss of quorum. Reported by the leader only."},
+	{"muster.raft.impaired", gauge, servers, "1 while this server cannot store Raft entries or its state differs from the cluster's."},
 	{"muster.raft.silence", gauge, servers, "Seconds since the last contact with a leader; 0 on the leader."},
 	{"muster.migration.lag", gauge, servers, "Seconds since the last pass of muster migrate consul; 0 on followers and outside a migration."},
 	{"muster.migration.import", timer, servers, "Time to apply a batch of objects from Consul."},

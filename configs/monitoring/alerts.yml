@@ -58,6 +58,13 @@ groups:
         annotations:
           summary: The server {{ $labels.instance }} has had no contact with a leader for {{ $value | printf "%.0f" }} s.
 
+      - alert: MusterServerImpaired
+        expr: muster_raft_impaired == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The server {{ $labels.instance }} cannot store Raft entries, or its state differs from the cluster's.
+
       - alert: MusterServerBehind
         expr: consul_raft_last_index - consul_raft_applied_index > 1000
         for: 2m

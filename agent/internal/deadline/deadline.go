@@ -1,5 +1,5 @@
-// Package deadline expires etcd leases and ZooKeeper sessions on the leader. Deadlines use the
-// monotonic clock and are not replicated, so a renewal needs no log entry.
+// Package deadline expires sessions, keys, lock delays, etcd leases and ZooKeeper sessions on the
+// leader. Deadlines use the monotonic clock and are not replicated, so a renewal needs no log entry.
 package deadline
 
 import (
@@ -15,10 +15,13 @@ import (
 )
 
 const (
-	// tick is the interval between checks for new rows and passed deadlines.
+	// tick is the longest interval between two checks for passed deadlines.
 	tick = 100 * time.Millisecond
-	// stall is the delay of a tick that restarts all TTLs: a paused leader could not accept renewals.
-	stall = 500 * time.Millisecond
+	// maxStep is the most that the tracker's clock advances at once. The rest of a longer interval
+	// was a stall, during which the leader could not accept renewals.
+	maxStep = 2 * tick
+	// minWait is the shortest such interval, which lets close deadlines share a log entry.
+	minWait = 10 * time.Millisecond
 	// scanPerRow spaces out the scans of a large table: one per second at 100,000 rows.
 	scanPerRow = 10 * time.Microsecond
 	// maxBatch is the number of keys that expire in one log entry.
@@ -31,6 +34,11 @@ type Source[K comparable] struct {
 	All func(*mvcc.Watch) iter.Seq2[K, time.Duration]
 	// Expire removes keys from the table. It must not forward them to another leader.
 	Expire func(context.Context, []K) error
+	// Serving reports whether renewals can be acknowledged. Deadlines stand still while they cannot.
+	// Nil means always.
+	Serving func() bool
+	// What names the keys in log messages, in the plural.
+	What   string
 	Logger *slog.Logger
 }
 
@@ -41,20 +49,24 @@ type Tracker[K comparable] struct {
 	entries map[K]*entry[K]
 	queue   queue[K] // the entries that are not expiring
 	scans   uint64
+	rescan  chan struct{} // closed when keys were expired, which a restore may have brought back
+	clock   clock
 }
 
-// Renew restarts the TTL of a key. It returns false if the key is already expiring.
+// Renew restarts the TTL of a key. It returns false if the key is already expiring. A key whose
+// expiry is complete is forgotten, so the caller must check afterwards that it still exists.
 func (t *Tracker[K]) Renew(key K, ttl time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.running() {
 		return true // Run starts with full TTLs
 	}
-	e := t.track(key, ttl)
+	deadline := t.clock.now() + ttl
+	e := t.track(key, deadline)
 	if e.expiring() {
 		return false
 	}
-	e.ttl, e.deadline = ttl, time.Now().Add(ttl)
+	e.deadline = deadline
 	heap.Fix(&t.queue, e.position)
 	return true
 }
@@ -64,60 +76,80 @@ func (t *Tracker[K]) Remaining(key K, ttl time.Duration) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.entries[key]; e != nil && t.running() {
-		return max(0, time.Until(e.deadline))
+		return max(0, e.deadline-t.clock.now())
 	}
 	return ttl
 }
 
+// Len returns the number of tracked keys.
+func (t *Tracker[K]) Len() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.entries)
+}
+
 // Run gives every key its full TTL, and expires keys until ctx, the leadership term, is done.
 func (t *Tracker[K]) Run(ctx context.Context, s Source[K]) {
-	t.reset(ctx)
-	defer t.reset(ctx)
+	t.reset(ctx, s.Serving)
+	defer t.reset(ctx, nil)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	// Scans and proposals have their own goroutines, so that this loop is late only if the
 	// process stalls.
 	added, batches := make(chan struct{}, 1), make(chan []K)
 	tasks.Go(func() { t.watch(ctx, s, added) })
-	tasks.Go(func() { s.propose(ctx, batches) })
+	tasks.Go(func() { t.propose(ctx, s, batches) })
 	defer close(batches)
 
-	var pending []K
-	for last := time.Now(); sleep(ctx, tick); {
-		now := time.Now()
-		due, idle := t.advance(now, now.Sub(last) > tick+stall)
-		last, pending = now, append(pending, due...)
+	timer := time.NewTimer(tick)
+	defer timer.Stop()
+	for pending := []K(nil); ctx.Err() == nil; {
+		due, next := t.advance()
+		pending = append(pending, due...)
+		var proposer chan<- []K
 		if len(pending) > 0 {
-			select {
-			case batches <- pending:
-				pending = nil
-			default:
-			}
-		} else if idle {
-			select {
-			case <-added:
-			case <-ctx.Done():
-			}
-			last = time.Now()
+			proposer = batches
+		}
+		if timer.Stop(); next > 0 {
+			timer.Reset(next)
+		}
+		select {
+		case proposer <- pending:
+			pending = nil
+		case <-timer.C:
+		case <-added:
+		case <-ctx.Done():
 		}
 	}
 }
 
 // propose expires each batch, and retries until the term ends.
-func (s Source[K]) propose(ctx context.Context, batches <-chan []K) {
+func (t *Tracker[K]) propose(ctx context.Context, s Source[K], batches <-chan []K) {
 	for batch := range batches {
 		for keys := range slices.Chunk(batch, maxBatch) {
 			for attempt := 0; ctx.Err() == nil; attempt++ {
 				err := s.Expire(ctx, keys)
 				if err == nil {
+					t.forget(keys)
 					break
 				}
 				if sleep(ctx, tick) && attempt == 0 {
-					s.Logger.Warn("cannot delete expired leases or sessions, will retry", "error", err)
+					s.Logger.Warn("cannot delete expired "+s.What+", will retry", "error", err)
 				}
 			}
 		}
 	}
+}
+
+// forget drops keys whose expiry is applied.
+func (t *Tracker[K]) forget(keys []K) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, key := range keys {
+		delete(t.entries, key)
+	}
+	close(t.rescan)
+	t.rescan = make(chan struct{})
 }
 
 // watch scans the table whenever it changes.
@@ -137,47 +169,50 @@ func (t *Tracker[K]) watch(ctx context.Context, s Source[K], added chan<- struct
 	}
 }
 
-// scan starts the TTLs of new keys, forgets removed keys, and returns the number of keys.
+// scan starts the TTLs of new keys, forgets removed keys, and returns the number of keys. An
+// expiring key is kept until its proposal has ended, so that it cannot be renewed before.
 func (t *Tracker[K]) scan(s Source[K], w *mvcc.Watch) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.scans++
-	for key, ttl := range s.All(w) {
-		t.track(key, ttl).scan = t.scans
+	w.Add(t.rescan)
+	all := s.All(w)
+	now := t.clock.now() // after the view was taken, so that no TTL starts before its row exists
+	for key, ttl := range all {
+		t.track(key, now+ttl).scan = t.scans
 	}
 	for key, e := range t.entries {
-		if e.scan == t.scans {
-			continue
-		}
-		if delete(t.entries, key); !e.expiring() {
+		if e.scan != t.scans && !e.expiring() {
+			delete(t.entries, key)
 			heap.Remove(&t.queue, e.position)
 		}
 	}
 	return len(t.entries)
 }
 
-// advance marks and returns the keys that are due, and reports whether no deadline remains.
-func (t *Tracker[K]) advance(now time.Time, stalled bool) (due []K, idle bool) {
+// advance marks and returns the keys that are due. It also returns the time until the next call,
+// or zero if no deadline remains.
+func (t *Tracker[K]) advance() (due []K, next time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if stalled {
-		restart := time.Now()
-		for _, e := range t.queue {
-			e.deadline = restart.Add(e.ttl)
-		}
-		heap.Init(&t.queue)
-	}
-	for len(t.queue) > 0 && !t.queue[0].deadline.After(now) {
+	now := t.clock.now()
+	for len(t.queue) > 0 && t.queue[0].deadline <= now {
 		due = append(due, heap.Pop(&t.queue).(*entry[K]).key)
 	}
-	return due, len(t.queue) == 0
+	switch {
+	case len(t.queue) == 0:
+		return due, 0
+	case !t.clock.running:
+		return due, tick
+	}
+	return due, min(tick, max(minWait, t.queue[0].deadline-now))
 }
 
 // track returns the entry of a key, and creates it if necessary. The lock is held.
-func (t *Tracker[K]) track(key K, ttl time.Duration) *entry[K] {
+func (t *Tracker[K]) track(key K, deadline time.Duration) *entry[K] {
 	e := t.entries[key]
 	if e == nil {
-		e = &entry[K]{key: key, ttl: ttl, deadline: time.Now().Add(ttl)}
+		e = &entry[K]{key: key, deadline: deadline}
 		t.entries[key] = e
 		heap.Push(&t.queue, e)
 	}
@@ -186,10 +221,11 @@ func (t *Tracker[K]) track(key K, ttl time.Duration) *entry[K] {
 
 func (t *Tracker[K]) running() bool { return t.term != nil && t.term.Err() == nil }
 
-func (t *Tracker[K]) reset(term context.Context) {
+func (t *Tracker[K]) reset(term context.Context, serving func() bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.term, t.entries, t.queue = term, map[K]*entry[K]{}, nil
+	t.rescan, t.clock = make(chan struct{}), clock{serving: serving}
 }
 
 // sleep reports whether d passed before ctx was done.

@@ -25,11 +25,14 @@ type table struct {
 	Tracker[int]
 	t       *testing.T
 	failing atomic.Bool
+	lapsed  atomic.Bool // the leader lease
 	resign  func()
 
-	lock    sync.Mutex
-	rows    map[int]time.Duration
-	changed chan struct{}
+	lock sync.Mutex
+	rows map[int]time.Duration
+	// restored holds rows that a restore brings back as soon as they have expired.
+	restored map[int]time.Duration
+	changed  chan struct{}
 }
 
 func (b *table) change(f func()) {
@@ -56,7 +59,9 @@ func (b *table) expire(_ context.Context, keys []int) error {
 			if b.rows[key] == 0 || len(keys) > maxBatch {
 				b.t.Errorf("unexpected expiry of key %d in a batch of %d", key, len(keys))
 			}
-			delete(b.rows, key)
+			if delete(b.rows, key); b.restored[key] > 0 {
+				b.rows[key], b.restored = b.restored[key], nil
+			}
 		}
 	})
 	return nil
@@ -64,7 +69,7 @@ func (b *table) expire(_ context.Context, keys []int) error {
 
 func (b *table) lead() {
 	ctx, cancel := context.WithCancel(b.t.Context())
-	go b.Run(ctx, Source[int]{All: b.all, Expire: b.expire, Logger: slog.New(slog.DiscardHandler)})
+	go b.Run(ctx, Source[int]{All: b.all, Expire: b.expire, Serving: func() bool { return !b.lapsed.Load() }, Logger: slog.New(slog.DiscardHandler)})
 	b.resign = func() { cancel(); synctest.Wait() }
 }
 
@@ -115,11 +120,33 @@ func TestTracker(t *testing.T) {
 			b.after(ttl-1, rows)
 			b.after(lateness, 0)
 		},
-		"a stall restarts TTLs": func(b *table) {
-			b.after(ttl-1, rows)
-			b.advance(time.Now(), true)
-			b.after(ttl-1, rows)
-			b.after(lateness, 0)
+		"a stall adds only its length": func(b *table) {
+			b.after(ttl/2, rows)
+			synctest.Wait()
+			b.mu.Lock()
+			b.clock.read = b.clock.read.Add(-time.Minute)
+			b.mu.Unlock()
+			b.after(ttl/2-maxStep-1, rows)
+			b.after(maxStep+lateness, 0)
+		},
+		"time without the leader lease does not count": func(b *table) {
+			b.after(ttl/2, rows)
+			b.lapsed.Store(true)
+			b.after(time.Minute, rows)
+			b.lapsed.Store(false)
+			b.after(ttl/2-tick-1, rows)
+			b.after(tick+lateness, 0)
+		},
+		"a key that comes back at once expires again": func(b *table) {
+			b.failing.Store(true)
+			b.after(2*ttl, rows)
+			b.change(func() { b.restored = map[int]time.Duration{7: ttl} })
+			b.failing.Store(false)
+			b.after(lateness, 1)
+			if !b.Renew(7, ttl) {
+				b.t.Error("the restored key cannot be renewed")
+			}
+			b.after(ttl+lateness, 0)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

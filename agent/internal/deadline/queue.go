@@ -4,10 +4,9 @@ import "time"
 
 type entry[K comparable] struct {
 	key      K
-	ttl      time.Duration
-	deadline time.Time
-	position int    // in the queue, or -1
-	scan     uint64 // the last one that listed the key
+	deadline time.Duration // on the tracker's clock
+	position int           // in the queue, or -1
+	scan     uint64        // the last one that listed the key
 }
 
 func (e *entry[K]) expiring() bool { return e.position < 0 }
@@ -16,7 +15,7 @@ func (e *entry[K]) expiring() bool { return e.position < 0 }
 type queue[K comparable] []*entry[K]
 
 func (q queue[K]) Len() int           { return len(q) }
-func (q queue[K]) Less(i, j int) bool { return q[i].deadline.Before(q[j].deadline) }
+func (q queue[K]) Less(i, j int) bool { return q[i].deadline < q[j].deadline }
 
 func (q queue[K]) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]

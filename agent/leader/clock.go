@@ -1,0 +1,55 @@
+package leader
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/session"
+)
+
+const (
+	// clockInterval is the time between two runs of checkClock.
+	clockInterval = time.Second
+	// maxClockLead is how far the state's time may be ahead of the leader's clock. A reset discards
+	// the history, so ordinary skew between servers must not cause one.
+	maxClockLead = time.Minute
+)
+
+// watchClock keeps wrong wall clocks from affecting the state.
+func (d *Deps) watchClock(ctx context.Context) {
+	tick := time.NewTicker(clockInterval)
+	defer tick.Stop()
+	for {
+		if err := unlessOutdated(d.checkClock(ctx)); err != nil && ctx.Err() == nil {
+			d.Logger.Debug("cannot update the state's clock settings, will retry", "error", err)
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// checkClock proposes its commands only when they are needed, because earlier releases cannot
+// open the data afterwards.
+func (d *Deps) checkClock(ctx context.Context) error {
+	view := d.View()
+	if at, now := time.UnixMilli(view.At), d.Now(); at.Sub(now) > maxClockLead {
+		if err := d.Apply(ctx, &state.ResetTime{}); err != nil {
+			return err
+		}
+		d.Logger.Warn("the state's time was ahead of this server's clock and has been reset; check the clocks of all servers", "was", at, "now", now)
+	}
+	if view.TimedDelays() {
+		return nil
+	}
+	sessions, _ := view.Sessions.List(&session.List{}, nil)
+	if slices.ContainsFunc(sessions, func(s *session.Session) bool { return s.Delay() >= kv.MinTimedDelay }) {
+		return d.Apply(ctx, &state.TimeDelays{})
+	}
+	return nil
+}
