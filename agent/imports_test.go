@@ -59,6 +59,7 @@ var mayImport = map[string][]string{
 	"agent/internal/bridges":             {"agent/rights", "agent/state", "catalog", "catalog/acl", "catalog/bridge", "health", "kv/etcd", "kv/mvcc", "kv/znode"},
 	"agent/internal/vfs":                 {"agent/files"},
 	"agent/internal/vfs/vfstest":         {"agent/internal/vfs"},
+	"agent/internal/simulator":           {},
 	"agent/internal/deadline":            {"kv/mvcc"},
 	"agent/internal/discover":            {"agent/charset", "health/check"},
 	"agent/internal/autoencrypt":         {"agent/certs", "agent/datadir", "agent/files", "agent/rpc", "agent/state"},

@@ -1,0 +1,206 @@
+package simulator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent"
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
+	"github.com/muster-sd/muster/agent/listen"
+)
+
+const (
+	serverPort    = 8300
+	httpPort      = 8500
+	etcdPort      = 2379
+	zooKeeperPort = 2181
+
+	// syncTime is how long a healthy disk takes for a write.
+	syncTime = time.Millisecond
+)
+
+var errDisk = errors.New("input/output error")
+
+// server is a machine, on which one process after another runs.
+type server struct {
+	h        *history
+	name, id string
+	addr     netip.Addr
+	dir      string
+
+	// These belong to the goroutine that injects faults.
+	disk       *vfstest.Disk
+	multiplier int
+	busy       bool // a restart is in progress
+
+	process atomic.Pointer[process] // the current or last one
+	skew    atomic.Int64            // of the wall clock
+
+	diskHangs, diskFails, applyHangs, syncFails period
+}
+
+// period is a fault that lasts until some time.
+type period struct{ until atomic.Int64 }
+
+func (p *period) start(d time.Duration) {
+	p.until.Store(max(p.until.Load(), time.Now().Add(d).UnixNano()))
+}
+func (p *period) left() time.Duration { return time.Until(time.Unix(0, p.until.Load())) }
+
+// process is one run of the agent.
+type process struct {
+	*server
+	agent *agent.Agent
+	host  *host
+	// alive ends when the process crashes. Its goroutines then stop without any effect.
+	alive context.Context
+	die   context.CancelFunc
+	stop  context.CancelFunc
+	ended chan struct{}
+
+	// crashIn counts down the disk operations until a crash; zero is never.
+	crashIn atomic.Int64
+	once    sync.Once
+}
+
+func (s *server) address(port uint16) string { return netip.AddrPortFrom(s.addr, port).String() }
+
+// running returns the process, or nil if there is none.
+func (s *server) running() *process {
+	if p := s.process.Load(); p != nil && p.alive.Err() == nil {
+		return p
+	}
+	return nil
+}
+
+func (s *server) configure() (*config.Config, error) {
+	return config.Load(config.Sources{HCL: []string{fmt.Sprintf(`
+		server = true
+		node_name = %q
+		node_id = %q
+		data_dir = %q
+		bind_addr = %q
+		client_addr = %[4]q
+		bootstrap_expect = %d
+		retry_join = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+		retry_interval = "300ms"
+		rejoin_after_leave = true
+		disable_coordinates = true
+		session_ttl_min = "1s"
+		ports { dns = -1 serf_wan = -1 etcd = %d zookeeper = %d }
+		addresses { etcd = %[4]q zookeeper = %[4]q }
+		performance { raft_multiplier = %[8]d leave_drain_time = "100ms" }
+		autopilot { cleanup_dead_servers = false server_stabilization_time = "1s" }
+		raft_snapshot_threshold = %d
+		raft_snapshot_interval = "500ms"
+		raft_trailing_logs = %d`,
+		s.name, s.id, s.dir, s.addr, len(s.h.servers), etcdPort, zooKeeperPort, s.multiplier, s.h.snapshotThreshold, s.h.trailingLogs)}})
+}
+
+// start runs a new process.
+func (s *server) start() {
+	cfg, err := s.configure()
+	if err != nil {
+		s.h.fail("%v", err)
+		return
+	}
+	p := &process{server: s, host: &host{network: s.h.network, addr: s.addr}, ended: make(chan struct{})}
+	p.alive, p.die = context.WithCancel(context.Background())
+	s.disk.Before = p.beforeFileChange
+	sockets := listen.Sockets{
+		Server: p.host.listen(serverPort), HTTP: []net.Listener{p.host.listen(httpPort)},
+		Protocols: map[string]net.Listener{"etcd": p.host.listen(etcdPort), "zookeeper": p.host.listen(zooKeeperPort)},
+	}
+	s.h.trace.add("%s starts with multiplier %d", s.name, s.multiplier)
+	p.agent, err = agent.New(agent.Options{
+		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}),
+		Network: agent.Network{
+			Gossip: p.host, Dial: p.host.dial, Reconnect: time.Second,
+			Now:    func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) },
+			Faults: consensus.Faults{Log: p.beforeWrite, Stable: p.beforeWrite, Disk: s.disk, Apply: p.beforeApply, Voted: p.voted},
+		},
+	})
+	if err != nil {
+		s.h.fail("%s cannot start: %v", s.name, err)
+		return
+	}
+	var ctx context.Context
+	ctx, p.stop = context.WithCancel(p.alive)
+	s.process.Store(p)
+	go func() {
+		defer close(p.ended)
+		if err := p.agent.Run(ctx); err != nil && ctx.Err() == nil {
+			s.h.fail("%s has failed: %v", s.name, err)
+		}
+		p.crash()
+	}()
+}
+
+// crash ends all effects of the process at once.
+func (p *process) crash() {
+	p.once.Do(func() {
+		p.h.trace.add("%s is down", p.name)
+		p.host.kill(p.h.crashSilence)
+		p.die()
+	})
+}
+
+// beforeFileChange can crash the process between any two operations on the log's files. It must
+// not sleep: callers hold mutexes, and virtual time stands still while a goroutine waits for one.
+func (p *process) beforeFileChange(operation string) error {
+	if p.crashIn.Load() > 0 && p.crashIn.Add(-1) == 0 {
+		p.h.trace.add("%s crashes before a %s", p.name, operation)
+		p.crash()
+	}
+	if p.alive.Err() != nil || operation == "sync" && p.agent != nil && p.syncFails.left() > 0 {
+		return errDisk
+	}
+	return nil
+}
+
+// beforeWrite delays or fails a write to the log, the term or the vote.
+func (p *process) beforeWrite() error {
+	if p.h.formed.Load() { // the bootstrap holds a mutex
+		sleep(p.alive, max(syncTime, p.diskHangs.left()))
+	}
+	if p.diskFails.left() > 0 {
+		return errDisk
+	}
+	return p.beforeFileChange("store")
+}
+
+func (p *process) beforeApply(entries []*raft.Log) {
+	if p.alive.Err() == nil {
+		p.h.reference.applied(p.name, entries)
+	}
+	if wait := p.applyHangs.left(); wait > 0 {
+		sleep(p.alive, wait)
+	}
+}
+
+func (p *process) voted(term uint64, candidate string) {
+	if p.alive.Err() == nil {
+		p.h.reference.voted(p.name, term, candidate)
+	}
+}
+
+// wipe replaces the disk of a stopped server with an empty one.
+func (s *server) wipe() {
+	s.disk = new(vfstest.Disk)
+	s.h.reference.forgetVotes(s.name)
+	if err := os.RemoveAll(s.dir); err != nil {
+		s.h.fail("%v", err)
+	}
+}

@@ -1,0 +1,283 @@
+package simulator
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
+)
+
+var (
+	seedFlag      = flag.Uint64("seed", 1, "seed of the first history; 0 picks a new one")
+	historiesFlag = flag.Int("histories", 12, "least number of histories")
+	durationFlag  = flag.Duration("duration", 0, "least time for which new histories are started")
+	withoutFlag   = flag.String("without", "", "comma-separated faults that are not injected")
+)
+
+const (
+	// faultTime is how long faults are injected, and convergeTime how long the servers may take
+	// to agree after the last one has ended.
+	faultTime    = 10 * time.Second
+	convergeTime = 30 * time.Second
+	// stepTime is the interval between two comparisons of the servers with the reference.
+	stepTime = 20 * time.Millisecond
+	// extraHistories is how many more histories may run to reach the remaining rare paths.
+	extraHistories = 300
+)
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400)
+	os.Exit(m.Run())
+}
+
+func TestSimulator(t *testing.T) {
+	first, began := *seedFlag, time.Now()
+	if first == 0 {
+		first = uint64(began.UnixMicro())
+	}
+	covered := coverage{counts: map[string]int{}}
+	single := *historiesFlag == 1 || testing.Short()
+	var started atomic.Int64
+	more := func(n int) bool {
+		if single {
+			return n == 0
+		}
+		return n < *historiesFlag || time.Since(began) < *durationFlag || len(covered.missing()) > 0 && n < extraHistories
+	}
+	var workers sync.WaitGroup
+	var finished atomic.Int64
+	for range runtime.GOMAXPROCS(0) {
+		workers.Go(func() {
+			for n := started.Add(1) - 1; more(int(n)) && !t.Failed(); n = started.Add(1) - 1 {
+				seed := first + uint64(n)
+				t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+					dir := memoryDir(t)
+					synctest.Test(t, func(t *testing.T) { covered.add(simulate(t, seed, dir)) })
+				})
+				finished.Add(1)
+			}
+		})
+	}
+	workers.Wait()
+	t.Logf("%d histories from seed %d; histories per rare path: %v", finished.Load(), first, covered.counts)
+	if missing := covered.missing(); len(missing) > 0 && !single && !t.Failed() {
+		t.Errorf("no history reached these paths: %q", missing)
+	}
+}
+
+// memoryDir returns a temporary directory, in memory if possible: real syncs only cost time.
+func memoryDir(t *testing.T) string {
+	dir, err := os.MkdirTemp("/dev/shm", "muster-simulator")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
+}
+
+// history is one run of a cluster with clients and faults.
+type history struct {
+	t         *testing.T
+	seed      uint64
+	trace     *trace
+	reference *reference
+	network   *network
+	servers   []*server
+	client    *host
+	http      *http.Client
+
+	snapshotThreshold, trailingLogs int
+	// crashSilence is how long the peers of a crashed server wait for its connections to end.
+	crashSilence time.Duration
+
+	// ctx ends with the history or at its first failure.
+	ctx     context.Context
+	cancel  context.CancelFunc
+	tasks   sync.WaitGroup
+	streams atomic.Uint64 // of random numbers
+	leases  leases
+	formed  atomic.Bool
+}
+
+// random returns a generator for one goroutine.
+func (h *history) random() *rand.Rand { return rand.New(rand.NewPCG(h.seed, h.streams.Add(1))) }
+
+func (h *history) fail(format string, args ...any) {
+	if h.ctx.Err() == nil {
+		h.t.Errorf(format, args...)
+		h.trace.add("FAILURE: "+format, args...)
+		h.cancel()
+	}
+}
+
+func pick[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
+
+func upTo(random *rand.Rand, d time.Duration) time.Duration {
+	return time.Duration(random.Int64N(int64(d))) + 1
+}
+
+func newHistory(t *testing.T, seed uint64, dir string) *history {
+	h := &history{t: t, seed: seed, trace: &trace{began: time.Now()}}
+	h.ctx, h.cancel = context.WithCancel(context.Background())
+	h.reference, h.network = newReference(h.fail), newNetwork(h.random())
+	h.client = &host{network: h.network, addr: netip.MustParseAddr("10.0.1.1")}
+	h.http = &http.Client{Transport: &http.Transport{DialContext: h.client.Dial, MaxIdleConnsPerHost: 32, DisableCompression: true}}
+	random := h.random()
+	h.snapshotThreshold, h.trailingLogs = pick(random, 20, 20, 100, 16384), pick(random, 1, 5, 50)
+	h.crashSilence = pick(random, 0, 2*time.Second)
+	mixed := random.IntN(3) == 0
+	for i := range pick(random, 3, 3, 3, 3, 5) {
+		name := fmt.Sprint("s", i+1)
+		s := &server{
+			h: h, name: name, id: fmt.Sprintf("00000000-0000-0000-0000-00000000000%d", i+1), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}),
+			dir: filepath.Join(dir, name), disk: new(vfstest.Disk), multiplier: 1,
+		}
+		if mixed {
+			s.multiplier = pick(random, 1, 1, 6)
+		}
+		h.servers = append(h.servers, s)
+	}
+	return h
+}
+
+func simulate(t *testing.T, seed uint64, dir string) *trace {
+	time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)))
+	h := newHistory(t, seed, dir)
+	for _, s := range h.servers {
+		s.start()
+	}
+	h.tasks.Go(h.compareServers)
+	h.await("the cluster forms", convergeTime, h.healthy)
+	h.formed.Store(true)
+
+	load, stopLoad := context.WithCancel(h.ctx)
+	clients := h.startClients(load)
+	h.injectFaults()
+	h.trace.add("all faults have ended")
+	h.await("all servers are healthy voters", convergeTime, h.healthy)
+	stopLoad()
+	clients.finish()
+	h.await("all servers have the same state", convergeTime, h.converged)
+	h.checkLeases()
+	h.reference.checkReplay()
+
+	h.stop()
+	if t.Failed() || *historiesFlag == 1 {
+		t.Logf("trace of -seed=%d -histories=1:\n%s", seed, h.trace)
+	}
+	return h.trace
+}
+
+func (h *history) stop() {
+	h.cancel()
+	h.client.kill(0)
+	for _, s := range h.servers {
+		if p := s.process.Load(); p != nil {
+			p.crash()
+			defer func() { <-p.ended }()
+		}
+	}
+	h.tasks.Wait()
+	time.Sleep(2 * time.Minute) // the libraries do not wait for all their goroutines
+}
+
+// await fails the history unless check succeeds within a time.
+func (h *history) await(what string, limit time.Duration, check func() error) {
+	for began := time.Now(); h.ctx.Err() == nil; sleep(h.ctx, 200*time.Millisecond) {
+		err := check()
+		if err == nil {
+			return
+		}
+		if time.Since(began) > limit {
+			h.fail("waited %v until %s: %v", limit, what, err)
+		}
+	}
+}
+
+// compareServers checks at every step that each server's state is a state of the reference, and
+// that at most one server holds the leader lease.
+func (h *history) compareServers() {
+	for sleep(h.ctx, stepTime) {
+		var leaders []string
+		for _, s := range h.servers {
+			p := s.running()
+			if p == nil {
+				continue
+			}
+			index, hash := p.agent.State()
+			if want := h.reference.at(index); (want.Index != index || want.Hash().String() != hash) && p.alive.Err() == nil {
+				h.fail("the state of %s at index %d is not one that the committed log leads to", s.name, index)
+			}
+			if p.agent.Leads() {
+				leaders = append(leaders, s.name)
+			}
+		}
+		// The first one is asked again, because it may have handed over during this loop.
+		if len(leaders) > 1 && h.leader() != nil && h.leader().name == leaders[0] {
+			h.fail("%v all hold the leader lease", leaders)
+		}
+	}
+}
+
+// leader returns a server that leads, or nil.
+func (h *history) leader() *server {
+	for _, s := range h.servers {
+		if p := s.running(); p != nil && p.agent.Leads() {
+			return s
+		}
+	}
+	return nil
+}
+
+// healthy returns an error unless Autopilot reports that all servers are healthy voters.
+func (h *history) healthy() error {
+	leader := h.leader()
+	if leader == nil {
+		return errNoLeader
+	}
+	var health struct {
+		Servers []struct{ Healthy, Voter bool }
+	}
+	r, err := h.request(h.ctx, leader, "GET /v1/operator/autopilot/health", "", &health)
+	if err != nil {
+		return err
+	}
+	voters := 0
+	for _, s := range health.Servers {
+		if s.Healthy && s.Voter {
+			voters++
+		}
+	}
+	if voters != len(h.servers) {
+		return fmt.Errorf("the health report is %s", r.body)
+	}
+	return nil
+}
+
+// converged returns an error unless all servers have the reference's current state.
+func (h *history) converged() error {
+	want := h.reference.current().Index
+	for _, s := range h.servers {
+		p := s.running()
+		if p == nil {
+			return fmt.Errorf("%s is down", s.name)
+		}
+		if index, _ := p.agent.State(); index != want {
+			return fmt.Errorf("%s is at index %d instead of %d", s.name, index, want)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,106 @@
+package simulator
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+)
+
+// rarePaths maps each path that a run must reach to the log message or event that shows it.
+var rarePaths = map[string]string{
+	"snapshot install":      "Installed remote snapshot",
+	"log truncation":        "clearing log suffix",
+	"torn write":            "discarding an unreadable write",
+	"failed append":         "failed to append to logs",
+	"hung leader disk":      "cannot act as leader while its disk is unresponsive",
+	"wiped voter":           "rejoined without its Raft state",
+	"promotion":             "promoting a server to voter",
+	"leadership transfer":   "transfer succeeded",
+	"restore":               "restore succeeded",
+	"interrupted restore":   "restore failed",
+	"crash in a write":      "crashes before a",
+	"Consul watch event":    "Consul watch woke",
+	"etcd watch resumed":    "etcd watch resumes",
+	"etcd watch compacted":  "etcd watch was compacted",
+	"ZooKeeper watch event": "ZooKeeper watch fired",
+	"session expiry":        "session has ended",
+	"key expiry":            "key with a TTL has ended",
+	"lease expiry":          "etcd lease has ended",
+	"ZooKeeper expiry":      "ZooKeeper client has ended",
+	"lock delay":            "lock was acquired after a delay",
+}
+
+// trace records the events of a history. The order of goroutines is not reproducible, so a
+// failure must be understood from its trace.
+type trace struct {
+	began time.Time
+
+	mu    sync.Mutex
+	lines []string
+}
+
+func (t *trace) add(format string, args ...any) {
+	line := fmt.Sprintf("%8.3f ", time.Since(t.began).Seconds()) + fmt.Sprintf(format, args...)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.lines = append(t.lines, line)
+}
+
+func (t *trace) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return strings.Join(t.lines, "\n")
+}
+
+// coverage counts the histories that reached each rare path.
+type coverage struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func (c *coverage) add(t *trace) {
+	text := t.String()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for path, message := range rarePaths {
+		if strings.Contains(text, message) {
+			c.counts[path]++
+		}
+	}
+}
+
+func (c *coverage) missing() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var paths []string
+	for path := range maps.Keys(rarePaths) {
+		if c.counts[path] == 0 {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
+// logHandler adds a process's log to the trace.
+type logHandler struct{ p *process }
+
+func (l logHandler) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= slog.LevelInfo && l.p.alive.Err() == nil && l.p.h.ctx.Err() == nil
+}
+
+func (l logHandler) Handle(_ context.Context, r slog.Record) error {
+	var text strings.Builder
+	r.Attrs(func(a slog.Attr) bool {
+		fmt.Fprintf(&text, " %s=%.200s", a.Key, a.Value)
+		return true
+	})
+	l.p.h.trace.add("    %s: %s%s", l.p.name, r.Message, &text)
+	return nil
+}
+
+func (l logHandler) WithAttrs([]slog.Attr) slog.Handler { return l }
+func (l logHandler) WithGroup(string) slog.Handler      { return l }
