@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/exectest"
 )
 
 // probe performs one run of a check as Start would.
@@ -304,9 +305,7 @@ func fakeSystemctl(t *testing.T, units map[string]string) (program string) {
 		script += name + ") printf '%s\\n' " + properties + ";;\n"
 	}
 	script += "hang) sleep 60;;\n*) echo no bus >&2; exit 3;;\nesac\n"
-	if err := os.WriteFile(program, []byte(script), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	exectest.WriteFile(t, program, script, 0o700)
 	return program
 }
 

@@ -9,18 +9,14 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/internal/exectest"
 )
 
 // writeProgram writes an executable file and returns its path.
 func writeProgram(t *testing.T, content string, mode os.FileMode) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "check")
-	if err := os.WriteFile(path, []byte(content), mode); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Chmod(path, mode); err != nil {
-		t.Fatal(err)
-	}
+	exectest.WriteFile(t, path, content, mode)
 	return path
 }
 

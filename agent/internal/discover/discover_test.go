@@ -5,12 +5,13 @@ package discover
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/internal/exectest"
 )
 
 // standIn makes a script the only program on PATH, so that no test reaches a real provider.
@@ -19,9 +20,7 @@ func standIn(t *testing.T, name, script string) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
 	t.Setenv("SHELL", "/bin/sh")
-	if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	exectest.WriteFile(t, filepath.Join(dir, name), "#!/bin/sh\n"+script, 0o700)
 }
 
 func TestResolve(t *testing.T) {
