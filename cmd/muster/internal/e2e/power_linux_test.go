@@ -18,6 +18,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 var powerCuts = flag.Int("power-cuts", 0, "number of power cuts in TestPowerCuts, which requires root and loop devices; 0 skips the test")
@@ -258,4 +260,16 @@ func (d *loopDisk) checkHolds(file *os.File) error {
 		err = fmt.Errorf("its device is backed by %s, not %s", got, image)
 	}
 	return err
+}
+
+func TestLoopDiskRejectsOtherFileSystems(t *testing.T) {
+	d := &loopDisk{image: clitest.WriteFile(t, "disk", ""), dir: t.TempDir()}
+	root, err := os.Open(d.dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	if d.checkHolds(root) == nil {
+		t.Errorf("%s counts as the mount of an image that is not mounted", d.dir)
+	}
 }
