@@ -3,6 +3,7 @@ package e2e
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -11,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -18,6 +20,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
 var record = flag.String("record", "", "`name=binary` of a released version, whose data TestRecordFormats writes to testdata/formats/name")
@@ -37,22 +44,42 @@ func TestRecordFormats(t *testing.T) {
 	}
 	want := recorded{NodeIDs: map[string]string{}}
 
-	p := launchBinary(t, path, recordedSettings(t, recordedServer, true), nil, "-hcl="+bootstrapACLs)
-	p.awaitLeader(t)
-	want.Objects = append(want.Objects, createObjects(t, p, "in-snapshot"))
-	p.send(t, changesInSnapshot())
-	eventually(t, settleLimit, "a snapshot is taken", func(context.Context) error {
-		found, err := filepath.Glob(filepath.Join(p.settings.dir, "data", "raft", "snapshots", "*", "state.bin"))
-		if err == nil && len(found) == 0 {
-			err = errors.New("there is none")
+	ca, stores := certstest.NewAuthority(t, "fixture"), newStorePorts(t)
+	first, second := recordedSettings(t, recordedServer, true), recordedSettings(t, recordedSecondary, true)
+	var p, secondary *agentProcess
+	start := func(acls string, flags ...string) {
+		p = launchBinary(t, path, first, nil, slices.Concat(serverFlags(t, first, ca, "dc1"), flags, []string{"-hcl=" + acls, "-hcl=" + stores.hcl()})...)
+		secondary = launchBinary(t, path, second, nil, append(secondaryFlags(t, second, ca), flags...)...)
+		p.awaitLeader(t)
+		secondary.awaitLeader(t)
+		joinWAN(t, p, secondary)
+	}
+	create := func(name string, compact int64) {
+		want.Objects = append(want.Objects, createObjects(t, p, name))
+		want.Etcd = append(want.Etcd, createEtcdSet(t, p, stores, name, compact))
+		want.Znodes = append(want.Znodes, createZnodeSet(t, p, stores, name))
+		want.Delays = append(want.Delays, createLockDelay(t, p, name))
+		awaitReplication(t, p, secondary)
+		local := &api.ACLToken{Description: name, Local: true, Policies: []*api.ACLLink{{Name: name}}}
+		if _, _, err := secondary.client.ACL().TokenCreate(local, nil); err != nil {
+			t.Fatal(err)
 		}
-		return err
-	})
+	}
+
+	start(bootstrapACLs)
+	var oldest int64 // the first of three revisions, of which each compaction removes one
+	for i, c := 0, dialEtcd(t, stores); i < 3; i++ {
+		oldest = cmp.Or(oldest, c.change(t, "/compacted", fmt.Sprint(i), 0))
+	}
+	create("in-snapshot", oldest+1)
+	p.send(t, changesInSnapshot())
+	for _, server := range []*agentProcess{secondary, p} {
+		server.awaitSnapshot(t)
+		server.signal(t, syscall.SIGTERM)
+	}
 	// Restart without further snapshots, so that the remaining changes stay in the log.
-	p.signal(t, syscall.SIGTERM)
-	p = launchBinary(t, path, p.settings, nil, "-hcl="+recordedACLs, "-hcl=raft_snapshot_threshold = 100000")
-	p.awaitLeader(t)
-	want.Objects = append(want.Objects, createObjects(t, p, "in-log"))
+	start(recordedACLs, "-hcl=raft_snapshot_threshold = 100000")
+	create("in-log", oldest+2)
 	p.send(t, changesBehindSnapshot())
 	eventually(t, settleLimit, "the catalog has the server's own service", func(context.Context) error {
 		checks, _, err := p.client.Health().Checks("own", nil)
@@ -73,12 +100,24 @@ func TestRecordFormats(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(folder, "archive.tgz"), b, 0o644); err != nil {
 		t.Fatal(err)
 	}
+	want.Rows = snapshotRows(t, path, filepath.Join(folder, "archive.tgz"))
+	if left := time.Until(want.Delays[0].Until); left <= 0 {
+		t.Fatalf("the first lock delay ended %s ago; record on a faster machine", -left)
+	}
 	const others = "?filter=Node%20%21%3D%20%22" + recordedServer + "%22"
 	want.Server = p.record(t, "/v1/agent/checks", "/v1/agent/services", "/v1/catalog/nodes"+others, "/v1/catalog/services",
 		"/v1/health/state/any"+others, "/v1/health/state/critical"+others, "/v1/health/service/web", "/v1/kv/?keys",
 		"/v1/kv/?keys&separator=/", "/v1/kv/?recurse", "/v1/operator/autopilot/configuration",
 		"/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/binding-rules", "/v1/session/list", "/v1/query",
 		"/v1/acl/policy/name/in-snapshot", "/v1/acl/policy/name/in-log", "/v1/acl/auth-method/in-snapshot", "/v1/acl/auth-method/in-log")
+	maps.Copy(want.Server, p.record(t, "/v1/bridges", "/v1/traffic", "/v1/connect/ca/roots", "/v1/etcd/leases"))
+	for i := range want.Etcd {
+		maps.Copy(want.Server, p.record(t, append(want.Etcd[i].paths(), want.Znodes[i].paths()...)...))
+	}
+	want.Unrestored = p.record(t, "/v1/etcd/status", "/v1/etcd/keys", "/v1/zookeeper/status", "/v1/zookeeper/sessions")
+	want.Secondary = secondary.record(t, "/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/policy/name/in-snapshot",
+		"/v1/acl/policy/name/in-log", "/v1/connect/ca/roots")
+	want.NodeIDs[recordedSecondary] = secondary.pack(t, filepath.Join(folder, "secondary.tar.gz"))
 	want.NodeIDs[recordedServer] = p.pack(t, filepath.Join(folder, "server.tar.gz"))
 
 	p = launchBinary(t, path, recordedSettings(t, recordedClient, false), nil)
@@ -97,6 +136,28 @@ func TestRecordFormats(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(folder, "expected.json"), append(text, '\n'), 0o644); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// awaitSnapshot writes a key until a Raft snapshot contains all earlier changes.
+func (p *agentProcess) awaitSnapshot(t *testing.T) {
+	t.Helper()
+	var first uint64
+	eventually(t, settleLimit, "a snapshot is taken", func(ctx context.Context) error {
+		p.send(t, []recordedChange{{"/v1/kv/filler", time.Now().String()}})
+		written, err := p.get(ctx, "/v1/kv/filler")
+		if err != nil {
+			return err
+		}
+		first = cmp.Or(first, written.Index)
+		found, err := os.ReadDir(filepath.Join(p.settings.dir, "data", "raft", "snapshots"))
+		for _, entry := range found {
+			var term, index uint64
+			if _, err := fmt.Sscanf(entry.Name(), "%d-%d-", &term, &index); err == nil && index >= first && filepath.Ext(entry.Name()) == "" {
+				return nil
+			}
+		}
+		return cmp.Or(err, fmt.Errorf("none contains index %d", first))
+	})
 }
 
 // changesInSnapshot are enough changes for a snapshot.
@@ -174,14 +235,14 @@ func (p *agentProcess) record(t *testing.T, paths ...string) map[string]recorded
 
 // pack ends the agent, writes its data to a gzipped tar and returns its node's ID. The
 // lock and the time at which a server was last seen are left out: a server that was
-// away for long does not start.
+// away for long does not start. So are the WAN members, whose ports other tests may use.
 func (p *agentProcess) pack(t *testing.T, file string) string {
 	t.Helper()
 	p.signal(t, syscall.SIGTERM)
 	var packed bytes.Buffer
 	zip := gzip.NewWriter(&packed)
 	out := tar.NewWriter(zip)
-	left := []string{"data/lock", "data/server_metadata.json"}
+	left := []string{"data/lock", "data/server_metadata.json", "data/serf/remote.snapshot"}
 	folder := os.DirFS(p.settings.dir)
 	err := fs.WalkDir(folder, "data", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || slices.Contains(left, path) {

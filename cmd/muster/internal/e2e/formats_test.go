@@ -8,13 +8,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -29,6 +32,75 @@ type recorded struct {
 	Client  map[string]recordedAnswer `json:"client"`
 	NodeIDs map[string]string         `json:"node_ids"`
 	Objects []objectSet               `json:"objects,omitempty"` // since disk format 2
+
+	// These exist since release 94339dd.
+	Unrestored map[string]recordedAnswer `json:"unrestored,omitempty"` // the server's responses that a restore changes
+	Secondary  map[string]recordedAnswer `json:"secondary,omitempty"`
+	Etcd       []etcdSet                 `json:"etcd,omitempty"`
+	Znodes     []znodeSet                `json:"znodes,omitempty"`
+	Delays     []lockDelay               `json:"delays,omitempty"`
+	Rows       map[string]int            `json:"rows,omitempty"` // of the snapshot file, by type
+}
+
+func (r recorded) hasStores() bool { return len(r.Etcd) > 0 }
+
+// fixtureServer is a server with the features that a recording needs.
+type fixtureServer struct {
+	*agentProcess
+	stores storePorts
+	ca     *certstest.Pair
+}
+
+func (r recorded) startServer(t *testing.T, s *settings, acls string, flags ...string) fixtureServer {
+	t.Helper()
+	var p fixtureServer
+	if len(r.Objects) > 0 {
+		flags = append(flags, "-hcl="+acls)
+	}
+	if r.hasStores() {
+		p.stores, p.ca = newStorePorts(t), certstest.NewAuthority(t, "fixture")
+		flags = append(append(flags, serverFlags(t, s, p.ca, "dc1")...), "-hcl="+p.stores.hcl())
+	}
+	p.agentProcess = startServer(t, s, flags...)
+	return p
+}
+
+// use checks that the recorded objects still work, and changes them.
+func (r recorded) use(t *testing.T, p fixtureServer, restored bool) {
+	t.Helper()
+	for _, set := range r.Objects {
+		set.use(t, p.agentProcess)
+	}
+	for _, set := range r.Etcd {
+		set.use(t, p.agentProcess, p.stores, restored)
+	}
+	for _, set := range r.Znodes {
+		set.use(t, p.agentProcess, p.stores, restored)
+	}
+	for _, delay := range r.Delays {
+		delay.use(t, p.agentProcess)
+	}
+	if r.hasStores() {
+		checkAutoEncrypt(t, p.agentProcess, p.ca)
+	}
+}
+
+// snapshotRows returns the number of rows of each type that a binary finds in a snapshot file.
+func snapshotRows(t *testing.T, binary, file string) map[string]int {
+	t.Helper()
+	got := resultOf(t, exec.Command(binary, "snapshot", "inspect", "-format=json", file))
+	if got.Code != 0 {
+		t.Fatal(got.Err)
+	}
+	type stat struct {
+		Name  string
+		Count int
+	}
+	rows := map[string]int{}
+	for _, s := range clitest.DecodeJSON[struct{ Stats []stat }](t, got.Out).Stats {
+		rows[s.Name] = s.Count
+	}
+	return rows
 }
 
 type recordedAnswer struct {
@@ -38,9 +110,10 @@ type recordedAnswer struct {
 
 // Names of the agents whose data is recorded.
 const (
-	recordedServer = "fixture-server"
-	recordedClient = "fixture-client"
-	restorer       = "restorer" // has no data, and restores the archive
+	recordedServer    = "fixture-server"
+	recordedClient    = "fixture-client"
+	recordedSecondary = "fixture-secondary"
+	restorer          = "restorer" // has no data, and restores the archive
 )
 
 // TestFormats opens what released versions wrote: the folders of a server and of a
@@ -74,25 +147,31 @@ func openRecorded(t *testing.T, folder string) {
 		t.Fatal(err)
 	}
 	want := clitest.DecodeJSON[recorded](t, string(text))
-	serverFlags, restorerFlags := []string{}, []string{"-node=" + restorer}
-	if len(want.Objects) > 0 {
-		serverFlags, restorerFlags = append(serverFlags, "-hcl="+recordedACLs), append(restorerFlags, "-hcl="+bootstrapACLs)
-	}
 	t.Run("server", func(t *testing.T) {
 		t.Parallel()
-		p := openFolder(t, filepath.Join(folder, "server.tar.gz"), recordedServer, true, serverFlags...)
-		p.awaitLeader(t)
-		p.answers(t, want.Server, want.NodeIDs[recordedServer], nil)
-		for _, set := range want.Objects {
-			set.use(t, p)
-		}
+		p := want.startServer(t, unpackedSettings(t, filepath.Join(folder, "server.tar.gz"), recordedServer, true), recordedACLs)
+		all := maps.Clone(want.Server)
+		maps.Copy(all, want.Unrestored)
+		p.answers(t, all, want.NodeIDs[recordedServer], nil)
+		want.use(t, p, false)
 	})
 	t.Run("client", func(t *testing.T) {
 		t.Parallel()
-		p := openFolder(t, filepath.Join(folder, "client.tar.gz"), recordedClient, false)
+		p := launch(t, unpackedSettings(t, filepath.Join(folder, "client.tar.gz"), recordedClient, false))
 		p.answers(t, want.Client, want.NodeIDs[recordedClient], nil)
 	})
 	archive := filepath.Join(folder, "archive.tgz")
+	if want.hasStores() {
+		t.Run("secondary", func(t *testing.T) {
+			t.Parallel()
+			openSecondary(t, folder, want)
+		})
+		t.Run("archive rows", func(t *testing.T) {
+			if got := snapshotRows(t, binary(t), archive); !maps.Equal(got, want.Rows) {
+				t.Errorf("the rows are %v, and were %v", got, want.Rows)
+			}
+		})
+	}
 	for name, restore := range map[string]func(t *testing.T, p *agentProcess){
 		"archive by command": func(t *testing.T, p *agentProcess) {
 			p.muster(t, "snapshot", "restore", archive).Check(t, clitest.Want{Out: "Restored snapshot\n", Err: "in another cluster"})
@@ -111,24 +190,22 @@ func openRecorded(t *testing.T, folder string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			// Its name is none of the archive's: it removes from its own node what it did not register.
-			p := startServer(t, newSettings(t, ""), restorerFlags...)
-			restore(t, p)
+			p := want.startServer(t, newSettings(t, ""), bootstrapACLs, "-node="+restorer)
+			restore(t, p.agentProcess)
 			p.answers(t, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
-			for _, set := range want.Objects {
-				set.use(t, p)
-			}
+			want.use(t, p, true)
 		})
 	}
 }
 
-// openFolder starts an agent on a copy of recorded data.
-func openFolder(t *testing.T, packed, name string, server bool, flags ...string) *agentProcess {
+// unpackedSettings are those of an agent with a copy of recorded data.
+func unpackedSettings(t *testing.T, packed, name string, server bool) *settings {
 	t.Helper()
 	s := recordedSettings(t, name, server)
 	if err := unpack(packed, s.dir); err != nil {
 		t.Fatal(err)
 	}
-	return launch(t, s, flags...)
+	return s
 }
 
 // recordedSettings are those of the agents whose data is recorded.
