@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
 )
 
 // upgradeTime is how long clusters are upgraded.
@@ -30,6 +31,12 @@ type upgrade struct {
 	witness *witness
 	checks  map[*vessel]map[string]*api.AgentCheck // as they were before
 	told    int                                    // failures of clients that were looked at
+
+	// These are used if the release has the etcd and ZooKeeper stores.
+	stores    map[*vessel]storePorts
+	etcd      *etcdWorkload
+	zooKeeper *zooKeeperTrial
+	znodes    []znodeSet // one for each mix of versions
 }
 
 // upgradeCourses are the orders in which agents are upgraded. In each state between two
@@ -60,7 +67,8 @@ func clientsFirst(t *testing.T, u *upgrade) {
 }
 
 // TestUpgrade upgrades a cluster of each release, one agent at a time, under load. Only requests
-// to the restarting agent may fail, and no acknowledged write may be lost.
+// to the restarting agent may fail, and no acknowledged write may be lost. Requests of etcd and ZooKeeper
+// clients may also fail at other agents, but their histories must be consistent.
 func TestUpgrade(t *testing.T) {
 	if *upgradeTime == 0 {
 		t.Skip("it takes minutes, and builds another version: give -upgrade")
@@ -89,6 +97,14 @@ func startUpgrade(t *testing.T, from release, released string, seed uint64) *upg
 	if from.diskFormat >= 2 {
 		f.extra = agenttest.HolderSettings + bootstrapACLs
 	}
+	if from.stores {
+		u.stores = map[*vessel]storePorts{}
+		f.extra += fmt.Sprintf("\nzookeeper { min_session_timeout = %q }", zktest.LockTimeout)
+		for _, v := range f.all() {
+			u.stores[v] = newStorePorts(t)
+			v.settings.extra = u.stores[v].hcl()
+		}
+	}
 	f.start(t)
 	u.witness = startWitness(t, f)
 	for _, v := range u.all() {
@@ -99,8 +115,30 @@ func startUpgrade(t *testing.T, from release, released string, seed uint64) *upg
 	if from.diskFormat >= 2 {
 		u.load.StartHolders(seed, 1)
 	}
-	u.awaitProgress(t, u.all()...)
+	if from.stores {
+		u.startStoreClients(t)
+	}
+	u.awaitAllClients(t)
 	return u
+}
+
+func (u *upgrade) startStoreClients(t *testing.T) {
+	t.Helper()
+	var etcd, zooKeeper []string
+	for _, v := range u.all() {
+		etcd, zooKeeper = append(etcd, u.stores[v].etcdAddress()), append(zooKeeper, u.stores[v].zooKeeperAddress())
+	}
+	u.zooKeeper, u.etcd = startZooKeeperTrial(t, zooKeeper), startEtcdWorkload(t, etcd)
+}
+
+// awaitAllClients waits until the clients of each protocol make progress at every agent.
+func (u *upgrade) awaitAllClients(t *testing.T) {
+	t.Helper()
+	u.awaitProgress(t, u.all()...)
+	if u.from.stores {
+		u.etcd.awaitWrites(noAgent)
+		u.zooKeeper.awaitWrites(u.zooKeeper.addresses)
+	}
 }
 
 // awaitChecks waits until both checks of an agent pass, and remembers them, or wants
@@ -135,6 +173,11 @@ func (u *upgrade) renew(t *testing.T, agents ...*vessel) {
 		if u.from.diskFormat >= 2 {
 			u.objects = append(u.objects, createObjects(t, v.agentProcess, "before-"+v.name))
 		}
+		var delay lockDelay
+		if u.from.stores {
+			u.znodes = append(u.znodes, createZnodeSet(t, v.agentProcess, u.stores[v], "before-"+v.name))
+			delay = createLockDelay(t, v.agentProcess, "before-"+v.name)
+		}
 		began := time.Now()
 		u.witness.excuse(v)
 		v.dead = true
@@ -148,7 +191,10 @@ func (u *upgrade) renew(t *testing.T, agents ...*vessel) {
 		u.awaitChecks(t, v)
 		u.witness.await(t)
 		u.witness.excuse(nil)
-		u.awaitProgress(t, u.all()...)
+		u.awaitAllClients(t)
+		if u.from.stores {
+			delay.use(t, v.agentProcess)
+		}
 		u.nobodyElseNoticed(t, v, "the restart of "+v.name)
 		t.Logf("%s was restarted: %s", v.name, time.Since(began).Round(time.Millisecond))
 	}
@@ -167,7 +213,7 @@ func (u *upgrade) handOver(t *testing.T, to *vessel) {
 	if leader := u.leader(t); leader != to {
 		t.Fatalf("%s leads, want %s", leader.name, to.name)
 	}
-	u.awaitProgress(t, u.all()...)
+	u.awaitAllClients(t)
 	u.nobodyElseNoticed(t, nil, "the hand-over to "+to.name)
 }
 
@@ -191,6 +237,14 @@ func (u *upgrade) finish(t *testing.T) {
 	u.witness.stop()
 	if err := u.load.Finish(); err != nil {
 		t.Error(err)
+	}
+	if u.from.stores {
+		// Without faults, run only stops the clients and checks their histories.
+		u.zooKeeper.run(nil, nil)
+		u.etcd.run(nil, nil)
+	}
+	for _, set := range u.znodes {
+		set.use(t, u.clients[0].agentProcess, u.stores[u.clients[0]], false)
 	}
 	for _, set := range u.objects {
 		set.use(t, u.clients[0].agentProcess)

@@ -10,9 +10,10 @@ import (
 type release struct {
 	commit     string
 	diskFormat int
+	stores     bool // whether it has the etcd and ZooKeeper stores, bridges and traffic policies
 }
 
-var releases = []release{{"b309bad", 1}, {"33b00ae", 2}}
+var releases = []release{{"b309bad", 1, false}, {"33b00ae", 2, false}, {"94339dd", 2, true}}
 
 // build builds the release from the repository's history and returns the path of its binary.
 func (r release) build(t testing.TB) string {
