@@ -107,7 +107,7 @@ var mayImport = map[string][]string{
 	"filter":                             {},
 	"health":                             {"catalog", "catalog/acl", "kv", "kv/mvcc", "kv/session"},
 	"health/check":                       {"agent/charset", "catalog", "health", "kv/mvcc"},
-	"internal/exectest":                  {},
+	"agent/exectest":                     {},
 	"kv":                                 {"kv/mvcc"},
 	"kv/cache":                           {},
 	"kv/imports":                         {"kv/mvcc"},

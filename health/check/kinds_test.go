@@ -21,8 +21,8 @@ import (
 	healthserver "google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/muster-sd/muster/agent/exectest"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/internal/exectest"
 )
 
 // probe performs one run of a check as Start would.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/exectest"
 	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/internal/exectest"
 )
 
 // writeProgram writes an executable file and returns its path.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/internal/exectest"
+	"github.com/muster-sd/muster/agent/exectest"
 )
 
 // standIn makes a script the only program on PATH, so that no test reaches a real provider.
