@@ -29,7 +29,7 @@ func (a *Agent) Corrupt() error {
 	if err != nil {
 		return err
 	}
-	if r := other.Apply(&raft.Log{Index: view.Index + 1, Term: 1, Type: raft.LogCommand, Data: data}).(state.Result); r.Err != nil {
+	if r := other.Apply(&raft.Log{Index: view.LogIndex(view.Index) + 1, Term: 1, Type: raft.LogCommand, Data: data}).(state.Result); r.Err != nil {
 		return fmt.Errorf("cannot corrupt the state: %w", r.Err)
 	}
 	if err := other.Offer(&offer); err != nil {

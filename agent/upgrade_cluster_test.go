@@ -90,3 +90,55 @@ func TestNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 		})
 	})
 }
+
+// Earlier releases do not know the commands of a restore through the log.
+func TestRestoreDuringAnUpgrade(t *testing.T) {
+	t.Parallel()
+	log := &buffer{}
+	c := agenttest.StartCluster(t, 3, 0, agenttest.Log(log))
+	if err := c.Followers()[0].ReadsLog(state.RestoreVersion - 1); err != nil {
+		t.Fatal(err)
+	}
+	leader := c.Leader()
+	c.Eventually("the leader knows the version", func() error {
+		if err := leader.ApplyOwn(t.Context(), &state.AbortRestore{}); mvcc.CodeOf(err) != mvcc.NotUpgraded {
+			return fmt.Errorf("a new command returns %v", err)
+		}
+		return nil
+	})
+	leader.Put(t, "/v1/kv/key", "saved")
+	_, backup, err := leader.Do(t.Context(), http.MethodGet, "/v1/snapshot", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	leader.Put(t, "/v1/kv/key", "later")
+	leader.Put(t, "/v1/snapshot", backup)
+	for _, s := range c.Servers {
+		if value, err := readKey(t, s, "key", ""); value != "saved" {
+			t.Errorf("%s has %q, %v", s.Name, value, err)
+		}
+	}
+	if !strings.Contains(log.String(), "outside the Raft log") {
+		t.Error("the log does not mention the risk")
+	}
+}
+
+func TestServerThatCannotReadTheLogIsNotAdded(t *testing.T) {
+	t.Parallel()
+	log := &buffer{}
+	c := agenttest.StartCluster(t, 1, 0, agenttest.Log(log))
+	leader, joiner := c.Leader(), c.AddServer("old")
+	if err := leader.ApplyOwn(t.Context(), &state.TimeDelays{}); err != nil {
+		t.Fatal(err)
+	}
+	if err := joiner.ReadsLog(state.RestoreVersion - 1); err != nil {
+		t.Fatal(err)
+	}
+	c.Eventually("the leader refuses to add it again", func() error {
+		if strings.Contains(log.String(), "but the cluster's data requires format 7") {
+			return nil
+		}
+		_, _, _ = leader.Do(t.Context(), http.MethodDelete, "/v1/operator/raft/peer?id="+joiner.NodeID(), nil)
+		return errors.Join(errors.New("it has not"), joiner.ReadsLog(state.RestoreVersion-1), joiner.ReadsLog(state.RestoreVersion-2))
+	})
+}

@@ -48,6 +48,9 @@ type server struct {
 	process atomic.Pointer[process] // the current or last one
 	skew    atomic.Int64            // of the wall clock
 
+	// tamper changes entries before this server applies them.
+	tamper atomic.Pointer[func([]*raft.Log)]
+
 	diskHangs, diskFails, applyHangs, syncFails period
 }
 
@@ -184,6 +187,9 @@ func (p *process) beforeWrite() error {
 func (p *process) beforeApply(entries []*raft.Log) {
 	if p.alive.Err() == nil {
 		p.h.reference.applied(p.name, entries)
+	}
+	if tamper := p.tamper.Load(); tamper != nil {
+		(*tamper)(entries)
 	}
 	if wait := p.applyHangs.left(); wait > 0 {
 		sleep(p.alive, wait)

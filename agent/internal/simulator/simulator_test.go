@@ -92,6 +92,7 @@ func memoryDir(t *testing.T) string {
 type history struct {
 	t         *testing.T
 	seed      uint64
+	dir       string
 	trace     *trace
 	reference *reference
 	network   *network
@@ -130,7 +131,8 @@ func upTo(random *rand.Rand, d time.Duration) time.Duration {
 }
 
 func newHistory(t *testing.T, seed uint64, dir string) *history {
-	h := &history{t: t, seed: seed, trace: &trace{began: time.Now()}}
+	time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)))
+	h := &history{t: t, seed: seed, dir: dir, trace: &trace{began: time.Now()}}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.reference, h.network = newReference(h.fail), newNetwork(h.random())
 	h.client = &host{network: h.network, addr: netip.MustParseAddr("10.0.1.1")}
@@ -138,30 +140,40 @@ func newHistory(t *testing.T, seed uint64, dir string) *history {
 	random := h.random()
 	h.snapshotThreshold, h.trailingLogs = pick(random, 20, 20, 100, 16384), pick(random, 1, 5, 50)
 	h.crashSilence = pick(random, 0, 2*time.Second)
-	mixed := random.IntN(3) == 0
-	for i := range pick(random, 3, 3, 3, 3, 5) {
-		name := fmt.Sprint("s", i+1)
-		s := &server{
-			h: h, name: name, id: fmt.Sprintf("00000000-0000-0000-0000-00000000000%d", i+1), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}),
-			dir: filepath.Join(dir, name), disk: new(vfstest.Disk), multiplier: 1,
-		}
-		if mixed {
-			s.multiplier = pick(random, 1, 1, 6)
-		}
-		h.servers = append(h.servers, s)
-	}
 	return h
 }
 
-func simulate(t *testing.T, seed uint64, dir string) *trace {
-	time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)))
-	h := newHistory(t, seed, dir)
+// addServers adds a server for each Raft multiplier.
+func (h *history) addServers(multipliers ...int) {
+	for i, multiplier := range multipliers {
+		name := fmt.Sprint("s", i+1)
+		h.servers = append(h.servers, &server{
+			h: h, name: name, id: fmt.Sprintf("00000000-0000-0000-0000-00000000000%d", i+1), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}),
+			dir: filepath.Join(h.dir, name), disk: new(vfstest.Disk), multiplier: multiplier,
+		})
+	}
+}
+
+// form starts the servers and waits until they are a cluster.
+func (h *history) form() {
 	for _, s := range h.servers {
 		s.start()
 	}
-	h.tasks.Go(h.compareServers)
 	h.await("the cluster forms", convergeTime, h.healthy)
 	h.formed.Store(true)
+}
+
+// simulate runs one random history and returns its trace.
+func simulate(t *testing.T, seed uint64, dir string) *trace {
+	h := newHistory(t, seed, dir)
+	random := h.random()
+	multipliers, longest := make([]int, pick(random, 3, 3, 3, 3, 5)), pick(random, 1, 1, 6)
+	for i := range multipliers {
+		multipliers[i] = pick(random, 1, 1, longest)
+	}
+	h.addServers(multipliers...)
+	h.tasks.Go(h.compareServers)
+	h.form()
 
 	load, stopLoad := context.WithCancel(h.ctx)
 	clients := h.startClients(load)
@@ -175,9 +187,6 @@ func simulate(t *testing.T, seed uint64, dir string) *trace {
 	h.reference.checkReplay()
 
 	h.stop()
-	if t.Failed() || *historiesFlag == 1 {
-		t.Logf("trace of -seed=%d -histories=1:\n%s", seed, h.trace)
-	}
 	return h.trace
 }
 
@@ -192,6 +201,9 @@ func (h *history) stop() {
 	}
 	h.tasks.Wait()
 	time.Sleep(2 * time.Minute) // the libraries do not wait for all their goroutines
+	if h.t.Failed() || *historiesFlag == 1 {
+		h.t.Logf("trace:\n%s", h.trace)
+	}
 }
 
 // await fails the history unless check succeeds within a time.

@@ -1,0 +1,212 @@
+package state
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/session"
+)
+
+var (
+	today    = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli()
+	tomorrow = today + 24*time.Hour.Milliseconds()
+)
+
+// logged is a machine with the log that it has applied.
+type logged struct {
+	*Machine
+	t   *testing.T
+	at  int64
+	log []*raft.Log
+}
+
+func newLogged(t *testing.T, at int64) *logged { return &logged{Machine: NewMachine(), t: t, at: at} }
+
+func (l *logged) do(cmd any) Result {
+	l.t.Helper()
+	data, err := Encode(cmd, l.at, mvcc.Origin{})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	l.log = append(l.log, &raft.Log{Index: uint64(len(l.log) + 1), Data: data})
+	return l.Apply(l.log[len(l.log)-1]).(Result)
+}
+
+// upload logs a view in small parts and returns the command that restores it.
+func (l *logged) upload(id string, v *View) *Restore {
+	var data bytes.Buffer
+	if err := WriteUpload(&data, v.Portable()); err != nil {
+		l.t.Fatal(err)
+	}
+	restore := &Restore{Upload: id}
+	for part := range slices.Chunk(data.Bytes(), 100) {
+		l.do(&RestorePart{Upload: id, Number: uint32(restore.Parts), Data: part})
+		restore.Parts++
+	}
+	return restore
+}
+
+func (l *logged) lock(id string, delay time.Duration) Result {
+	l.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}}})
+	l.do(create(id, func(s *session.Session) { s.LockDelay = delay }))
+	return l.do(lockBy(id, "lock"))
+}
+
+// checkRestarts verifies that a server reaches the same state from a snapshot at any entry.
+func (l *logged) checkRestarts() {
+	l.t.Helper()
+	for cut := range l.log {
+		before, after := NewMachine(), NewMachine()
+		before.ApplyBatch(l.log[:cut])
+		var snapshot bytes.Buffer
+		if err := WriteSnapshot(&snapshot, before.View()); err != nil {
+			l.t.Fatal(err)
+		}
+		if err := after.Restore(io.NopCloser(&snapshot)); err != nil {
+			l.t.Fatal(err)
+		}
+		after.Expect(1 << 40)
+		after.ApplyBatch(l.log[cut:])
+		if got, want := after.View(), l.View(); got.Hash() != want.Hash() || got.Recount() != want.Hash() || got.Index != want.Index || got.At != want.At {
+			l.t.Fatalf("a restart after entry %d gives index %d and hash %v, want %d and %v", cut, got.Index, got.Hash(), want.Index, want.Hash())
+		}
+	}
+}
+
+func TestNextNumber(t *testing.T) {
+	date := uint64(today) * 1000
+	for _, c := range []struct {
+		name string
+		last uint64
+		at   int64
+		want uint64
+	}{
+		{"the date is higher", 70_000, today, date},
+		{"the clock is behind", date + 5, today, date + 5 + numberGap},
+		{"the clock is unset", 7, 0, 7 + numberGap},
+		{"the date is not exact as a double", 7, time.Date(2300, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(), 7 + numberGap},
+	} {
+		if got := NextNumber(c.last, c.at); got != c.want {
+			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+// One backup is restored into two clusters, of which the second knows nothing of the first.
+func TestNumbersRiseAcrossRestores(t *testing.T) {
+	for name, backup := range map[string]*View{"with stores": machineWithStores(t).View(), "before their first use": newView()} {
+		var last [3]uint64
+		for _, at := range []int64{today, today + 1000} {
+			l := newLogged(t, at)
+			l.do(&kv.Set{Key: "replaced"})
+			restore := l.upload("u", backup)
+			restore.Etcd, restore.ZooKeeper = !backup.UsesStores(), !backup.UsesStores()
+			if result := l.do(restore); !result.OK || l.View().KV.Len() != backup.KV.Len() || l.View().Upload() != "" {
+				t.Fatalf("%s: %+v", name, result)
+			}
+			numbers := [3]uint64{l.lock("s", 0).Fence, uint64(l.View().Etcd.Revision()), uint64(l.View().Znodes.Zxid())}
+			for i, n := range numbers {
+				if n <= last[i]+100_000 || n >= 1<<53 {
+					t.Errorf("%s: the fencing token, revision and zxid %v follow %v", name, numbers, last)
+				}
+			}
+			if v := l.View(); v.LogIndex(v.Index) != uint64(len(l.log)) {
+				t.Errorf("%s: index %d is entry %d, want %d", name, v.Index, v.LogIndex(v.Index), len(l.log))
+			}
+			last = numbers
+			l.checkRestarts()
+		}
+	}
+}
+
+func TestInterruptedRestoreChangesNothing(t *testing.T) {
+	l := newLogged(t, today)
+	l.do(&kv.Set{Key: "kept"})
+	before := l.View().Hash()
+	first, second := l.upload("first", machineWithStores(t).View()), l.upload("second", newView())
+	l.do(&AbortRestore{Upload: "first"})
+	if portable := l.View().Portable(); portable.Hash() != before || l.View().Upload() != "second" {
+		t.Errorf("a snapshot file would contain the parts of the upload %q", l.View().Upload())
+	}
+	second.Parts++
+	if l.do(first).OK || l.do(second).OK {
+		t.Error("an incomplete upload was restored")
+	}
+	if l.do(&AbortRestore{Upload: "second"}); l.View().Hash() != before {
+		t.Error("the state has changed")
+	}
+	l.checkRestarts()
+}
+
+func TestRaiseIndex(t *testing.T) {
+	l := newLogged(t, today)
+	l.do(&RaiseIndex{Floor: 1000})
+	l.do(&RaiseIndex{Floor: 5})
+	if got := l.do(&kv.Set{Key: "a"}).Index; got != 1002 {
+		t.Errorf("the next index is %d", got)
+	}
+	l.checkRestarts()
+}
+
+func TestTimedDelayIgnoresClocks(t *testing.T) {
+	l := newLogged(t, today)
+	l.do(&TimeDelays{})
+	l.lock("first", 15*time.Second)
+	l.do(&session.Destroy{ID: "first"})
+	delays := slices.Collect(l.View().KV.Delays(nil))
+	l.at = tomorrow
+	if l.do(&kv.Reap{}); l.lock("second", 15*time.Second).OK {
+		t.Fatal("a jump of the clock ended the delay")
+	}
+	if version, _ := l.View().Portable().MinProtocol(); version >= RestoreVersion {
+		t.Errorf("a snapshot file needs protocol version %d", version)
+	}
+	l.at = today
+	if l.do(&kv.EndDelays{Delays: delays}); !l.do(lockBy("second", "lock")).OK {
+		t.Fatal("the leader could not end the delay")
+	}
+	l.do(&session.Destroy{ID: "second"})
+	if l.do(&kv.EndDelays{Delays: delays}); l.lock("third", 0).OK {
+		t.Error("a repeated command ended a later delay")
+	}
+	l.checkRestarts()
+}
+
+func TestResetTime(t *testing.T) {
+	l := newLogged(t, tomorrow)
+	l.lock("first", time.Second)
+	l.do(&session.Destroy{ID: "first"})
+	l.at = today
+	if l.do(&ResetTime{}); l.View().At != today || l.lock("second", 0).OK {
+		t.Fatalf("the time is %d, or the delay has ended early", l.View().At)
+	}
+	if l.at += 1000; !l.do(lockBy("second", "lock")).OK {
+		t.Error("the delay has not ended")
+	}
+	l.checkRestarts()
+}
+
+// The rename deletes the node's instance, and then fails for lack of it.
+func TestReplayRollsBackRefusedCommands(t *testing.T) {
+	l := newLogged(t, today)
+	node := func(name string) catalog.Node { return catalog.Node{Name: name, ID: "id", Address: "10.0.0.1"} }
+	l.do(&health.Register{Registration: catalog.Registration{Node: node("İzmir"), Service: &catalog.Service{ID: "db", Name: "db"}}})
+	for i := range 3 {
+		l.do(&kv.Set{Key: fmt.Sprint(i)})
+		rename := &health.Register{Registration: catalog.Registration{Node: node("izmir")}, Checks: []health.Check{{ID: "up", ServiceID: "db"}}}
+		if result := l.do(rename); !result.Refused() {
+			t.Fatalf("%+v", result)
+		}
+	}
+	l.checkRestarts()
+}
