@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -118,12 +117,12 @@ func (n *Node) askQuorum() error {
 		return ErrNotLeader
 	}
 	round := n.lease.round.Add(1)
-	err := n.raft.VerifyLeader().Error()
+	n.raft.VerifyLeader()
 	switch {
-	case errors.Is(err, raft.ErrRaftShutdown):
+	case n.lease.confirmed(led.number, round, led.ctx.Done()):
+		return nil
+	case n.isStopping():
 		return ErrStopped
-	case err != nil, !n.lease.confirmed(led.number, round, led.ctx.Done()):
-		return ErrNotLeader
 	}
-	return nil
+	return ErrNotLeader
 }

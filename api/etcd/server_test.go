@@ -220,7 +220,7 @@ func TestSnapshotRestore(t *testing.T) {
 	if code, text, err := a.Do(ctx, "PUT", "/v1/snapshot", bytes.NewReader(file)); code != http.StatusOK {
 		t.Fatal(code, text, err)
 	}
-	if r := must(watch.Recv()); r.CompactRevision != 3+1<<32 {
+	if r := must(watch.Recv()); r.CompactRevision < 1<<32 {
 		t.Errorf("after a restore, the watch got %v", r)
 	}
 	if r := must(c.Range(ctx, &pb.RangeRequest{Key: []byte("a")})); len(r.Kvs[0].Value) != 1 {

@@ -98,7 +98,7 @@ func (o *legacyLog) copyOut(opts Options) error {
 	if err := errors.Join(os.RemoveAll(directory.dir), os.Mkdir(directory.dir, 0o700), files.SyncFolder(o.dir)); err != nil {
 		return fmt.Errorf("cannot create the Raft log directory: %w", err)
 	}
-	log, err := openWAL(directory, nil, opts.Logger)
+	log, err := openWAL(directory, opts.Logger)
 	if err != nil {
 		return fmt.Errorf("cannot create the Raft log: %w", err)
 	}

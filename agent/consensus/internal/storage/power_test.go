@@ -60,7 +60,7 @@ func TestPowerCutsLoseNothing(t *testing.T) {
 		random, disk := rand.New(rand.NewPCG(seed, 0)), new(vfstest.Disk)
 		directory := walDir{fs: disk, dir: t.TempDir(), size: smallSegment}
 		var acknowledged []string // entry i+1
-		if log, err := openWAL(directory, nil, hclog.NewNullLogger()); err != nil || log.Close() != nil {
+		if log, err := openWAL(directory, hclog.NewNullLogger()); err != nil || log.Close() != nil {
 			t.Fatal(err)
 		}
 		for round := range 12 {
@@ -107,7 +107,7 @@ func reopenLog(t *testing.T, directory walDir) (log *walStore, entries []string,
 		err = errors.Join(repair(hclog.NewNullLogger()), directory.fs.SyncDir(directory.dir))
 	}
 	if err == nil {
-		log, err = openWAL(directory, nil, hclog.NewNullLogger())
+		log, err = openWAL(directory, hclog.NewNullLogger())
 	}
 	if err != nil {
 		return nil, nil, err

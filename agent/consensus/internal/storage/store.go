@@ -99,7 +99,7 @@ func (s *Store) open(opts Options) error {
 	if err := repair(s.logger); err != nil {
 		return fmt.Errorf("cannot open the Raft log: %w", err)
 	}
-	log, err := openWAL(opts.walDir(), s.covered, s.logger)
+	log, err := openWAL(opts.walDir(), s.logger)
 	if err != nil {
 		return s.LogError(err)
 	}
@@ -177,15 +177,6 @@ func (s *Store) openSnapshots() error {
 	}
 	s.Snapshots = &Snapshots{store: &guardedSnapshots{SnapshotStore: store, dir: s.dir, guard: s.guard}}
 	return checkSnapshots(s.dir, s.logger)
-}
-
-// covered returns the last index of the newest snapshot on disk.
-func (s *Store) covered() (uint64, error) {
-	names, err := snapshotNames(s.dir)
-	if err != nil || len(names) == 0 {
-		return 0, err
-	}
-	return names[0].index, nil
 }
 
 // undoPartialBootstrap resets the term after a crash between the two writes of a

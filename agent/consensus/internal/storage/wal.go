@@ -18,8 +18,6 @@ import (
 type walStore struct {
 	directory walDir
 	logger    hclog.Logger
-	// covered returns the last index of the newest snapshot.
-	covered func() (uint64, error)
 
 	library atomic.Pointer[wal.WAL]
 	// writing serializes writes. Reads do not take it.
@@ -30,8 +28,8 @@ type walStore struct {
 var _ raft.LogStore = (*walStore)(nil)
 
 // openWAL opens the log in a directory that is empty, or was scanned and repaired.
-func openWAL(directory walDir, covered func() (uint64, error), logger hclog.Logger) (*walStore, error) {
-	l := &walStore{directory: directory, covered: covered, logger: logger}
+func openWAL(directory walDir, logger hclog.Logger) (*walStore, error) {
+	l := &walStore{directory: directory, logger: logger}
 	return l, l.open()
 }
 
@@ -110,44 +108,18 @@ func (l *walStore) read(get func(*wal.WAL) error) error {
 // StoreLog stores an entry, and syncs it to disk.
 func (l *walStore) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs appends entries atomically and syncs them. They must follow the last entry
-// or the newest snapshot.
+// StoreLogs appends entries atomically and syncs them. They must follow the last entry, if there
+// is one.
 func (l *walStore) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	return l.write(func(library *wal.WAL) error {
-		if err := l.clearBeforeGap(library, entries[0].Index); err != nil {
-			return err
-		}
-		return library.StoreLogs(entries)
-	})
+	return l.write(func(library *wal.WAL) error { return library.StoreLogs(entries) })
 }
 
 // DeleteRange removes a prefix or a suffix of the log.
 func (l *walStore) DeleteRange(first, last uint64) error {
 	return l.write(func(library *wal.WAL) error { return library.DeleteRange(first, last) })
-}
-
-// clearBeforeGap empties the log if next does not follow its last entry. Raft leaves
-// such a gap after it restores a snapshot, and raft-wal does not allow gaps.
-func (l *walStore) clearBeforeGap(library *wal.WAL, next uint64) error {
-	last, err := library.LastIndex()
-	if err != nil || last == 0 || next <= last+1 {
-		return err
-	}
-	covered, err := l.covered()
-	if err != nil {
-		return err
-	}
-	if next > covered+1 {
-		return fmt.Errorf("entry %d cannot follow entry %d, and the newest snapshot ends at %d", next, last, covered)
-	}
-	first, err := library.FirstIndex()
-	if err != nil {
-		return err
-	}
-	return library.DeleteRange(first, last)
 }
 
 // write calls a function that changes the log.

@@ -25,8 +25,6 @@ type testLog struct {
 	log       *walStore
 	// failing is the change that fails, or nil.
 	failing atomic.Pointer[string]
-	// covered is the last entry of a snapshot.
-	covered uint64
 	logged  strings.Builder
 }
 
@@ -49,7 +47,7 @@ func newFiles(t testing.TB) *testLog {
 
 func (f *testLog) open() {
 	f.t.Helper()
-	log, err := openWAL(f.directory, func() (uint64, error) { return f.covered, nil }, hclog.NewNullLogger())
+	log, err := openWAL(f.directory, hclog.NewNullLogger())
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -195,15 +193,16 @@ func TestRemovedEntries(t *testing.T) {
 	f.has(30, 31)
 }
 
-// Entries may be missing behind a snapshot that was restored, and nowhere else.
-func TestGapAfterSnapshot(t *testing.T) {
+func TestOnlyAnEmptyLogAcceptsAGap(t *testing.T) {
 	f := newFiles(t)
 	f.store(1, 3, 1)
-	if err := f.log.StoreLog(entry(8, "8")); err == nil || !strings.Contains(err.Error(), "entry 8 cannot follow entry 3") {
-		t.Errorf("without a snapshot: %v", err)
+	if err := f.log.StoreLog(entry(8, "8")); err == nil {
+		t.Error("entry 8 follows entry 3")
 	}
 	f.has(1, 3)
-	f.covered = 7
+	if err := f.log.DeleteRange(1, 3); err != nil {
+		t.Fatal(err)
+	}
 	f.store(8, 9, 1)
 	f.has(8, 9)
 }

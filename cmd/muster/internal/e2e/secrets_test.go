@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -10,7 +12,9 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 )
 
 // secrets are texts that nobody may find in what an agent says, by what they are.
@@ -66,6 +70,7 @@ func TestE2ESecretsStaySecret(t *testing.T) {
 		known.add("the token of a service in a file", uuid(7)), known.add("the token of a check in a file", uuid(8))))
 	const inFlag = "the credential of a discovery entry"
 	p := startServer(t, s, "-config-dir="+filepath.Join(folder, "cluster", "n1"), "-hcl=ports { https = -1 }",
+		`-hcl=raft_snapshot_threshold = 1 raft_snapshot_interval = "200ms"`,
 		"-retry-join=exec=echo "+known.add(inFlag, uuid(9))+" >&2; false")
 
 	answers := ""
@@ -147,12 +152,16 @@ func TestE2ESecretsStaySecret(t *testing.T) {
 	if saved := p.muster(t, "snapshot", "save", "-token="+root, filepath.Join(folder, "state.snap")); saved.Code != 0 {
 		t.Error(saved.Err)
 	}
-	if restored := p.muster(t, "snapshot", "restore", "-token="+root, filepath.Join(folder, "state.snap")); restored.Code != 0 { // it leaves one of Raft's
+	if restored := p.muster(t, "snapshot", "restore", "-token="+root, filepath.Join(folder, "state.snap")); restored.Code != 0 {
 		t.Error(restored.Err)
 	}
-	if found, err := filepath.Glob(filepath.Join(s.dir, "data/raft/snapshots/*/state.bin")); len(found) == 0 {
-		t.Errorf("Raft has no snapshot: %v", err)
-	}
+	eventually(t, 30*time.Second, "Raft has a snapshot", func(context.Context) error {
+		if found, err := filepath.Glob(filepath.Join(s.dir, "data/raft/snapshots/*[0-9]/state.bin")); len(found) == 0 {
+			return errors.Join(os.ErrNotExist, err)
+		}
+		return nil
+	})
+	p.signal(t, syscall.SIGTERM)
 	for _, top := range []string{filepath.Join(s.dir, "data"), folder} {
 		expectPrivate(t, top)
 	}
