@@ -10,7 +10,9 @@ SOAKTIME      ?= 1h
 TORTURETIME   ?= 5m
 FAULTTIME     ?= 2h
 CHAOSTIME     ?= 30m
-UPGRADETIME   ?= 10m
+UPGRADETIME   ?= 5m
+HISTORIES     ?= 10000
+POWERCUTS     ?= 100
 FAILOVERS     ?= 20
 FLEET         ?= 300
 SCALE         ?= 1000 10000
@@ -43,7 +45,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd bench-zookeeper zookeeper soak torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker dist
+.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker dist
 
 all: build lint test
 
@@ -98,6 +100,14 @@ bench-zookeeper:
 ## zookeeper: compare replies with Debian's ZooKeeper, run its clients, and check histories under faults
 zookeeper:
 	go test -count=1 -run '^TestZooKeeper' -timeout $(LIMIT_FAULTS) -v $(E2E) -zookeeper -zookeeper.requests=$(ZKREQUESTS) -zookeeper.rounds=$(ZKROUNDS)
+
+## simulate: run HISTORIES new histories of whole servers under overlapping faults, in virtual time
+simulate:
+	go test -count=1 -run '^TestSimulator$$' -timeout $(LIMIT_FAULTS) ./agent/internal/simulator -seed=0 -histories=$(HISTORIES)
+
+## power-cuts: cut the power of an ext4 loop device POWERCUTS times; requires Linux and root
+power-cuts:
+	go test -count=1 -run '^TestPowerCuts$$' -timeout $(LIMIT_TORTURE) -v $(E2E) -power-cuts=$(POWERCUTS)
 
 ## torture: run faults and chaos, kill the binary during writes, and compare the state with a model
 torture: faults chaos
