@@ -320,12 +320,11 @@ func TestDiskHangs(t *testing.T) {
 			if o := <-queued; !errors.Is(o.err, ErrBusy) || o.took != QueueTimeout {
 				t.Errorf("a write that Raft did not take: %v after %v", o.err, o.took)
 			}
-			o := <-read
-			isFault(t, "a consistent read under way", o.err, ErrTimeout, "the disk is unresponsive")
-			if o.took != VerifyTimeout {
-				t.Errorf("a consistent read ended after %v", o.took)
+			// Confirming leadership needs no disk, and a single server is its own quorum.
+			if o := <-read; o.err != nil || o.took != 0 {
+				t.Errorf("a consistent read before the limit: %v after %v", o.err, o.took)
 			}
-			o = <-write
+			o := <-write
 			isFault(t, "a write under way", o.err, ErrTimeout, "the disk is unresponsive")
 			if o.took != ApplyTimeout || !errors.Is(o.err, ErrUncertain) {
 				t.Errorf("a write ended after %v: %v", o.took, o.err)

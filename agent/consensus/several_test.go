@@ -27,7 +27,6 @@ type members struct {
 	all []*member
 	// multiplier is that of nodes which are opened, or zero.
 	multiplier int
-	// agents is the cluster size that the nodes see.
 }
 
 // admit ends a node's freshness.
