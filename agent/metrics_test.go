@@ -81,12 +81,15 @@ func TestAgentsAreMeasured(t *testing.T) {
 // The libraries report to a process-wide sink, whose package depends on build tags. The test is
 // serial because the newest agent owns that sink.
 func TestLibraryMetricsAppear(t *testing.T) {
-	c := agenttest.StartCluster(t, 1, 1)
+	c := agenttest.StartCluster(t, 2, 1)
 	client := c.Clients[0]
 	client.Put(t, "/v1/kv/a-key", "x")
-	for _, name := range []string{"consul_raft_apply", "consul_raft_commitTime_count", `consul_memberlist_gossip_count{network="lan"}`} {
+	for _, name := range []string{
+		"consul_raft_apply", "consul_raft_commitTime_count", "consul_raft_rpc_processHeartbeat_count",
+		`consul_memberlist_gossip_count{network="lan"}`,
+	} {
 		agenttest.Eventually(t, name+" is counted", func() error {
-			for _, a := range []*agenttest.Agent{c.Servers[0], client} {
+			for _, a := range []*agenttest.Agent{c.Servers[0], c.Servers[1], client} {
 				if value := scrape(t, a)[name]; value != "" && value != "0" {
 					return nil
 				}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	metrics "github.com/hashicorp/go-metrics/compat"
 	"github.com/hashicorp/raft"
 )
 
@@ -128,6 +129,7 @@ func (t *transport) forget(term uint64) {
 // the main loop. A deposed leader could then append entries in its successor's term.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(call raft.RPC) {
+		defer metrics.MeasureSince([]string{"raft", "rpc", "processHeartbeat"}, time.Now())
 		call.Respond(t.receiveHeartbeat(call.Command.(*raft.AppendEntriesRequest)))
 	})
 }

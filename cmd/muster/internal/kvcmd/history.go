@@ -110,7 +110,7 @@ func kvDiffCommand() *cli.Command {
 		Arguments: "KEY",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Without flags, shows the latest change in the key's history. A version is a Raft index
+		Details: `Without flags, shows the latest change in the key's history. A version is a modify index
 or a timestamp such as 2026-01-31T12:00:00Z.`,
 		Examples: []cli.Example{
 			{Description: "Show the latest change", Line: "muster kv diff service/limit"},

@@ -45,7 +45,7 @@ func inspectCommand() *cli.Command {
 		MinArgs:   1,
 		MaxArgs:   1,
 		Details: `Works offline. Verifies all checksums, so success means that the file can be restored.
-Index is the Raft index of the state; within one cluster, a higher index is newer. Use -
+Index is the index of the state; within one cluster, a higher index is newer. Use -
 to read from standard input.`,
 		Examples: []cli.Example{
 			{Description: "Show counts and sizes by type", Line: "muster snapshot inspect backup.snap"},
