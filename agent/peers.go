@@ -23,7 +23,7 @@ func (a *Agent) openServer() error {
 	c := a.config
 	a.inspector = &membership.Inspector{Members: a.members, Node: a.node, Call: a.forward.Call, Logger: a.part("server")}
 	if c.Server {
-		a.inspector.Machine, a.inspector.Trouble = a.machine, a.replica.Trouble
+		a.inspector.Machine, a.inspector.Trouble, a.inspector.Now = a.machine, a.replica.Trouble, a.network.now
 	}
 	a.joiner = &membership.Joiner{Config: c, Inspector: a.inspector, WAN: a.wan, Logger: a.logger}
 	a.keepalive = &membership.Keepalive{

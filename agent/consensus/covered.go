@@ -3,6 +3,7 @@ package consensus
 import (
 	"errors"
 	"io"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -18,6 +19,9 @@ var errForked = errors.New("this server's snapshot contains changes that the clu
 // prepareAppend adapts a request so that Raft neither commits unverified entries nor needs
 // entries that the snapshot has replaced.
 func (t *transport) prepareAppend(request *raft.AppendEntriesRequest) error {
+	if !t.awaitInstall() {
+		return errBusy
+	}
 	// Raft commits up to its own last entry, which may be that of a deposed leader.
 	request.LeaderCommitIndex = min(request.LeaderCommitIndex, request.PrevLogEntry+uint64(len(request.Entries)))
 
@@ -47,16 +51,54 @@ func (t *transport) prepareInstall(call raft.RPC, request *raft.InstallSnapshotR
 		response.Term, response.Success = status.Term, status.Success
 	}
 	if response.Success {
-		if request.LastLogIndex > t.raft.AppliedIndex() {
+		if request.LastLogIndex <= t.raft.AppliedIndex() {
+			err = t.checkFork(request.LastLogIndex, request.LastLogTerm)
+		} else if !t.logContains(request.LastLogIndex, request.LastLogTerm) {
 			return true
 		}
-		err = t.checkFork(request.LastLogIndex, request.LastLogTerm)
 	}
 	go func() {
 		_, _ = io.Copy(io.Discard, call.Reader)
 		call.Respond(response, err)
 	}()
 	return false
+}
+
+// logContains reports whether the log has an entry. A snapshot that ends there is not needed, and
+// Raft would replace a later configuration in the log with that of the snapshot.
+func (t *transport) logContains(index, term uint64) bool {
+	var entry raft.Log
+	return t.stores.log.GetLog(index, &entry) == nil && entry.Term == term
+}
+
+// beginInstall returns a channel for the response to a snapshot, which it hands on.
+func (t *transport) beginInstall(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
+	from, done := make(chan raft.RPCResponse, 1), make(chan struct{})
+	t.install = done
+	go func() {
+		defer close(done)
+		select {
+		case response := <-from:
+			to <- response // which has room
+		case <-t.stopping:
+		}
+	}()
+	return from
+}
+
+// awaitInstall reports whether the last install has ended in time. Until then it is not known
+// which entries the snapshot covers.
+func (t *transport) awaitInstall() bool {
+	if t.install == nil {
+		return true
+	}
+	select {
+	case <-t.install:
+		t.install = nil
+	case <-time.After(t.patience()):
+		t.busy = true
+	}
+	return t.install == nil
 }
 
 // checkFork returns errForked if an entry of the current leader contradicts the snapshot.

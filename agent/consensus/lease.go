@@ -222,7 +222,10 @@ func (l *lease) matched(term uint64, id string, sent time.Duration, index uint64
 // forgetful notes that a server says that it is fresh.
 func (l *lease) forgetful(term uint64, id string, sent time.Duration) {
 	l.note(term, id, func(peer *answered) {
-		peer.any, peer.fresh, peer.until, peer.round, peer.match = max(peer.any, sent), true, never, 0, 0
+		if !peer.fresh {
+			peer.match = 0
+		}
+		peer.any, peer.fresh, peer.until, peer.round = max(peer.any, sent), true, never, 0
 	})
 }
 

@@ -59,6 +59,7 @@ func (t *transport) pass(call raft.RPC) {
 		if !t.prepareInstall(call, request) {
 			return
 		}
+		call.RespChan = t.beginInstall(call.RespChan)
 	}
 	t.queue(call)
 }

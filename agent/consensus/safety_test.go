@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -21,6 +23,8 @@ type script struct {
 	t      *testing.T
 	sender *raft.NetworkTransport
 }
+
+var firstPeers = []Peer{{ID: "a", Voter: true}, {ID: "x", Voter: true}, {ID: "y", Voter: true}}
 
 // scripted runs a test against a follower that has the bootstrap entry of three servers.
 func scripted(t *testing.T, test func(s *script)) {
@@ -59,12 +63,17 @@ func (s *script) send(term uint64, after storage.Position, count, commit uint64)
 
 // install sends a snapshot in which the state machine has counted count numbers.
 func (s *script) install(term uint64, last storage.Position, count uint64) error {
+	return s.installAfter(bytes.NewReader(nil), term, last, count)
+}
+
+// installAfter sends the request at once, and the snapshot when the empty reader gate has ended.
+func (s *script) installAfter(gate io.Reader, term uint64, last storage.Position, count uint64) error {
 	data := append(number(0), number(count)...)
 	var response raft.InstallSnapshotResponse
 	err := s.sender.InstallSnapshot("a", "a", &raft.InstallSnapshotRequest{
 		RPCHeader: from("x"), SnapshotVersion: 1, Term: term, LastLogIndex: last.Index, LastLogTerm: last.Term, Size: int64(len(data)),
-		Configuration: raft.EncodeConfiguration(configurationOf(s.Node.members())), ConfigurationIndex: 1,
-	}, &response, bytes.NewReader(data))
+		Configuration: raft.EncodeConfiguration(configurationOf(firstPeers)), ConfigurationIndex: 1,
+	}, &response, io.MultiReader(gate, bytes.NewReader(data)))
 	if err == nil && !response.Success {
 		return errRefused
 	}
@@ -106,6 +115,42 @@ func TestFollowerCommitsOnlyVerifiedEntries(t *testing.T) {
 		s.must(s.send(2, at(1, 1), 5, 0))
 		s.must(s.send(3, at(3, 2), 0, 6)) // entries 4 to 6 are different on this leader
 		s.wantCount(2)
+	})
+}
+
+// The late entries fit the old snapshot, but would leave a gap before the new one.
+func TestLateAppendDuringInstall(t *testing.T) {
+	scripted(t, func(s *script) {
+		s.must(s.install(2, at(10, 2), 100))
+		gate, open := io.Pipe()
+		install := begin(func() error { return s.installAfter(gate, 2, at(1000, 2), 200) })
+		synctest.Wait()
+		late := begin(func() error {
+			return s.sender.AppendEntries("a", "a", &raft.AppendEntriesRequest{
+				RPCHeader: from("x"), Term: 2, PrevLogEntry: 10, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 11, Term: 2, Data: number(1)}},
+			}, new(raft.AppendEntriesResponse))
+		})
+		synctest.Wait()
+		_ = open.Close()
+		s.must(errors.Join((<-install).err, (<-late).err))
+		s.must(s.send(2, at(1000, 2), 1, 1001))
+		s.wantCount(201)
+	})
+}
+
+func TestLateSnapshotKeepsALaterConfiguration(t *testing.T) {
+	scripted(t, func(s *script) {
+		s.must(s.send(2, at(1, 1), 20, 0))
+		four := raft.EncodeConfiguration(configurationOf(append(slices.Clone(firstPeers), Peer{ID: "z", Voter: true})))
+		s.must(s.sender.AppendEntries("a", "a", &raft.AppendEntriesRequest{
+			RPCHeader: from("x"), Term: 2, PrevLogEntry: 21, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 22, Term: 2, Type: raft.LogConfiguration, Data: four}},
+		}, new(raft.AppendEntriesResponse)))
+		s.must(s.install(2, at(21, 2), 20))
+		s.must(s.send(2, at(22, 2), 0, 22))
+		s.wantCount(20)
+		if servers := s.raft.GetConfiguration().Configuration().Servers; len(servers) != 4 {
+			s.t.Errorf("entry 22 adds a fourth server, but Raft uses %v", servers)
+		}
 	})
 }
 
@@ -319,4 +364,19 @@ func TestLeaderBacksOffFromAFailingFollower(t *testing.T) {
 		follower.disk.fail(nil, nil)
 		m.until("it catches up", 2*maxStoreBackoff, func() bool { _, count := follower.machine.state(); return count == 2 })
 	})
+}
+
+// Autopilot takes a server for stuck if the index that it has acknowledged does not rise.
+func TestFreshServerKeepsItsProgress(t *testing.T) {
+	l := &lease{clock: func() time.Duration { return 0 }, wall: time.Now, self: "a", members: func() []Peer { return firstPeers }}
+	l.matched(1, "x", 0, 50, false)
+	l.forgetful(1, "x", 0)
+	if got := l.progress(1)["x"].Match; got != 0 {
+		t.Errorf("a wiped server has entry %d", got)
+	}
+	l.matched(1, "x", 0, 20, false)
+	l.forgetful(1, "x", 0) // its next heartbeat
+	if got := l.progress(1)["x"].Match; got != 20 {
+		t.Errorf("it has acknowledged entry 20, but is at %d", got)
+	}
 }

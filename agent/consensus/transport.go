@@ -41,6 +41,7 @@ type transport struct {
 	ready chan struct{} // closed when Raft has been started
 
 	consumer chan raft.RPC
+	install  chan struct{}   // if not nil, closed when Raft has responded to the last snapshot
 	busy     bool            // the last call of another server waited in vain for Raft
 	closing  <-chan struct{} // closed when the node begins to stop
 	stopping <-chan struct{} // closed when Raft has ended

@@ -38,11 +38,11 @@ func (d *Deps) watchClock(ctx context.Context) {
 // open the data afterwards.
 func (d *Deps) checkClock(ctx context.Context) error {
 	view := d.View()
-	if at, now := time.UnixMilli(view.At), d.Now(); at.Sub(now) > maxClockLead {
+	if at, now := time.UnixMilli(view.At), d.Now(); at.Sub(now) > maxClockLead && d.aheadOfQuorum(ctx, at) {
 		if err := d.Apply(ctx, &state.ResetTime{}); err != nil {
 			return err
 		}
-		d.Logger.Warn("the state's time was ahead of this server's clock and has been reset; check the clocks of all servers", "was", at, "now", now)
+		d.Logger.Warn("the state's time was ahead of most servers' clocks and has been reset; check the clocks of all servers", "was", at, "now", now)
 	}
 	if view.TimedDelays() {
 		return nil
@@ -52,4 +52,19 @@ func (d *Deps) checkClock(ctx context.Context) error {
 		return d.Apply(ctx, &state.TimeDelays{})
 	}
 	return nil
+}
+
+// aheadOfQuorum reports whether a time is too far ahead of the clocks of a quorum. If it is ahead
+// of the leader's clock alone, that clock is the wrong one, and a reset would end TTL znodes early.
+func (d *Deps) aheadOfQuorum(ctx context.Context, at time.Time) bool {
+	stats, voters, behind := d.collect(ctx), 0, 0
+	for _, s := range d.Raft.Servers() {
+		if !s.Voter {
+			continue
+		}
+		if voters++; stats[s.ID].Now != 0 && at.Sub(time.UnixMilli(stats[s.ID].Now)) > maxClockLead {
+			behind++
+		}
+	}
+	return behind > voters/2
 }

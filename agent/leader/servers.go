@@ -119,6 +119,8 @@ type ServerStats struct {
 	Applied uint64 `json:",omitempty"`
 	// Trouble says why it cannot replicate or serve the state, or is empty.
 	Trouble string `json:",omitempty"`
+	// Now is its wall clock in Unix milliseconds. Earlier releases report zero.
+	Now int64 `json:",omitempty"`
 }
 
 // demoteFresh takes their vote from servers that lost their memory: they get it

@@ -42,6 +42,8 @@ type Inspector struct {
 	// Machine is this server's state, and Trouble returns why it is stuck or diverged. Both may be nil.
 	Machine *state.Machine
 	Trouble func() error
+	// Now is this server's wall clock. It may be nil.
+	Now func() time.Time
 	// Call asks another server for something that is no question about the state.
 	Call   func(ctx context.Context, id string, query []byte) ([]byte, error)
 	Logger *slog.Logger
@@ -118,6 +120,9 @@ func (i *Inspector) own() ServerStats {
 			LastContact: i.Node.LastContact(), Full: i.Node.Full() != nil, Applied: i.Node.Applied(),
 		},
 		Cluster: i.Members.Cluster.Text(),
+	}
+	if i.Now != nil {
+		out.Now = i.Now().UnixMilli()
 	}
 	if i.Trouble != nil {
 		if err := i.Trouble(); err != nil {

@@ -203,6 +203,7 @@ func (m *Machine) adopt(r io.Reader, held bool) error {
 		return fmt.Errorf("%w: it covers the log up to index %d, but this server has applied %d", ErrBehind, asOf, have)
 	}
 	m.replace(view)
+	m.mismatch.Store(nil)
 	m.applied = asOf
 	// The hash is that of the offered index, whatever this server's log does next.
 	m.hashes.begin(asOf)

@@ -99,7 +99,7 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 		b.close()
 	}
 	if next, err := b.view.nextEpoch(l.Index, e.At, cmd); next != nil || err != nil {
-		return b.replace(l.Index, next, err)
+		return b.replace(l.Index, cmd, next, err)
 	}
 	index := l.Index + b.view.basis().Offset
 	tx := b.open
@@ -146,13 +146,16 @@ func (b *batch) rebuild() {
 }
 
 // replace publishes the first view of a new epoch, unless its command failed.
-func (b *batch) replace(logIndex uint64, next *View, err error) Result {
+func (b *batch) replace(logIndex uint64, cmd any, next *View, err error) Result {
 	if err != nil {
 		result := outcome(err)
 		result.Index = logIndex + b.view.basis().Offset
 		return result
 	}
 	b.machine.replace(next)
+	if restore, ok := cmd.(*Restore); ok && restore.Upload != "" {
+		b.machine.mismatch.Store(nil) // the other commands keep the rows that differ
+	}
 	b.machine.hashes.begin(logIndex)
 	b.view, b.earlierEpochs = next, len(b.done)
 	return Result{OK: true, Index: next.Index}

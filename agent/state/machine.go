@@ -73,6 +73,7 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.replace(view)
+	m.mismatch.Store(nil)
 	m.applied = 0
 	return nil
 }
@@ -85,7 +86,6 @@ func (m *Machine) replace(view *View) {
 	m.view.Store(view)
 	m.history.reset(view)
 	m.hashes.reset(view)
-	m.mismatch.Store(nil)
 	close(old.gone)
 	if m.znodeObserver != nil {
 		m.znodeObserver.Replaced(view.Znodes)

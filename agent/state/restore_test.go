@@ -196,6 +196,22 @@ func TestResetTime(t *testing.T) {
 	l.checkRestarts()
 }
 
+func TestOnlyAnUploadClearsAMismatch(t *testing.T) {
+	l := newLogged(t, today)
+	l.lock("first", 0)
+	check := l.Check()
+	check.Hash = mvcc.Sum{}
+	l.do(check)
+	for _, cmd := range []any{&ResetTime{}, &RaiseIndex{Floor: 1000}, &Restore{}} {
+		if l.do(cmd); l.Mismatch() == nil {
+			t.Fatalf("the mismatch is gone after %T, which keeps the rows", cmd)
+		}
+	}
+	if l.do(l.upload("archive", NewMachine().View())); l.Mismatch() != nil {
+		t.Error("the mismatch outlives the state that had it")
+	}
+}
+
 // The rename deletes the node's instance, and then fails for lack of it.
 func TestReplayRollsBackRefusedCommands(t *testing.T) {
 	l := newLogged(t, today)

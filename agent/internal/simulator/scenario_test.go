@@ -205,3 +205,27 @@ func TestRenewalsDoNotWaitForTheStateMachine(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAQuorumOfClocksResetsTheTime(t *testing.T) {
+	for name, skew := range map[string]time.Duration{"slow leader": -time.Hour, "fast leader": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, func(h *history, leader *server, _ []*server) {
+				h.awaitRequest(leader, "PUT /v1/kv/key", "")
+				leader.skew.Store(int64(skew))
+				h.awaitRequest(leader, "PUT /v1/kv/key", "skewed")
+				sleep(h.ctx, 5*time.Second)
+				check := func() {
+					if at := time.UnixMilli(h.reference.current().At); time.Since(at).Abs() > time.Minute {
+						h.fail("the state's time is %v at %v", at.UTC(), time.Now())
+					}
+				}
+				if skew < 0 {
+					check()
+				}
+				leader.skew.Store(0)
+				sleep(h.ctx, 5*time.Second)
+				check()
+			})
+		})
+	}
+}
