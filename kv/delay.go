@@ -65,6 +65,24 @@ func (x *Txn) ShiftDelays(by int64) {
 	}
 }
 
+// InheritDelays protects the clients of a table that this one replaces, and whose time was oldAt.
+// Its lock delays start again, and a session that loses a lock causes its delay.
+func (x *Txn) InheritDelays(old Table, oldAt int64, delayOf func(session string) time.Duration) {
+	for d := range old.Delays(nil) {
+		if left := max(d.Length, time.Duration(d.Until-oldAt)*time.Millisecond); left > 0 {
+			x.beginDelay(d.Key, left)
+		}
+	}
+	for _, was := range old.held.From("") {
+		if e, ok := x.entries.Get(was.Key); ok && e.Session == was.Session {
+			continue
+		}
+		if delay := delayOf(was.Session); delay > 0 {
+			x.beginDelay(was.Key, delay)
+		}
+	}
+}
+
 func (x *Txn) beginDelay(key string, length time.Duration) {
 	d := &Delay{Key: key, Until: x.at + length.Milliseconds()}
 	if x.timedDelays && length >= MinTimedDelay {

@@ -5,8 +5,11 @@ import (
 	"compress/gzip"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/kv/session"
 )
 
 const (
@@ -78,6 +81,7 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	tx.restore().basis.Set("", &b)
 	tx.Facts().Delete(factRecovered)
 	tx.keepCA(v)
+	tx.inheritDelays(v)
 	if c.Etcd || v.Etcd.InUse() || source.Etcd.InUse() {
 		tx.Etcd().ContinueAt(int64(NextNumber(uint64(max(v.Etcd.Revision(), source.Etcd.Revision())), at)))
 	}
@@ -85,6 +89,19 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 		tx.Znodes().ContinueAt(int64(NextNumber(uint64(max(v.Znodes.Zxid(), source.Znodes.Zxid())), at)))
 	}
 	return tx.commit(), nil
+}
+
+// inheritDelays gives the lock holders of the replaced state time to notice the restore.
+func (tx *Txn) inheritDelays(old *View) {
+	if old.TimedDelays() {
+		tx.KV().TimeDelays()
+	}
+	tx.KV().InheritDelays(old.KV, old.At, func(id string) time.Duration {
+		if s, _ := old.Sessions.Session(&session.Query{ID: id}, nil); s != nil {
+			return s.Delay()
+		}
+		return 0
+	})
 }
 
 func (v *View) readUpload() (*View, error) {

@@ -196,6 +196,25 @@ func TestResetTime(t *testing.T) {
 	l.checkRestarts()
 }
 
+func TestRestoreKeepsLockDelays(t *testing.T) {
+	for name, destroyed := range map[string]bool{"the restore takes the lock": false, "the delay is running": true} {
+		t.Run(name, func(t *testing.T) {
+			l := newLogged(t, today)
+			before := l.View()
+			if l.lock("first", time.Second); destroyed {
+				l.do(&session.Destroy{ID: "first"})
+			}
+			if l.do(l.upload("archive", before)); l.lock("second", 0).OK {
+				t.Fatal("another session has the lock before the first one can have noticed")
+			}
+			if l.at += 1000; !l.do(lockBy("second", "lock")).OK {
+				t.Error("the delay has not ended")
+			}
+			l.checkRestarts()
+		})
+	}
+}
+
 func TestOnlyAnUploadClearsAMismatch(t *testing.T) {
 	l := newLogged(t, today)
 	l.lock("first", 0)

@@ -127,6 +127,18 @@ func TestE2ELockIsLost(t *testing.T) {
 		t.Errorf("the command was not asked to end: %v", err)
 	}
 
+	// A restore keeps the lock but replaces the fencing token that the command was given.
+	restored, _ := begin("restored")
+	archive := filepath.Join(t.TempDir(), "backup.snap")
+	for _, verb := range []string{"save", "restore"} {
+		if got := runMuster(t, "snapshot", verb, "-http-addr="+l.settings.address(), archive); got.Code != 0 {
+			t.Fatalf("snapshot %s: %+v", verb, got)
+		}
+	}
+	if got := <-restored; got.Code != 1 || !strings.Contains(got.Err, "lost") {
+		t.Errorf("after a restore: %+v", got)
+	}
+
 	last, _ := begin("others")
 	began := time.Now()
 	l.signal(t, syscall.SIGKILL)

@@ -197,14 +197,18 @@ func (r *lockRunner) runChild(streams cli.Streams, session *lockSession, held *h
 	}
 	running, cancel := context.WithCancel(session.ctx)
 	defer cancel()
+	program := newChild(streams, args, "CONSUL_LOCK_HELD=true", "MUSTER_LOCK_KEY="+held.key, "MUSTER_LOCK_FENCE="+keys.Fence)
 	go func() {
+		defer cancel()
 		select {
 		case <-held.lost:
-			cancel()
 		case <-running.Done():
 		}
 	}()
-	program := newChild(streams, args, "CONSUL_LOCK_HELD=true", "MUSTER_LOCK_KEY="+held.key, "MUSTER_LOCK_FENCE="+keys.Fence)
+	go func() {
+		defer cancel()
+		awaitNewFence(running, keys, held.key)
+	}()
 	if r.passStdin {
 		program.in = streams.In
 	}
@@ -220,4 +224,22 @@ func (r *lockRunner) runChild(streams cli.Streams, session *lockSession, held *h
 		return cli.ExitStatus(exitChildFailed)
 	}
 	return nil
+}
+
+// awaitNewFence returns when ctx ends or the key's fencing token is no longer the one that keys
+// has last read. A restore replaces the token but keeps the lock, and the command could then
+// neither write nor be succeeded.
+func awaitNewFence(ctx context.Context, keys *cli.KVClient, key string) {
+	tick := time.NewTicker(lockRenewal)
+	defer tick.Stop()
+	for fence := keys.Fence; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if _, err := keys.Get(key); err == nil && keys.Fence != fence && keys.Fence != "" {
+			return
+		}
+	}
 }
