@@ -380,3 +380,15 @@ func TestFreshServerKeepsItsProgress(t *testing.T) {
 		t.Errorf("it has acknowledged entry 20, but is at %d", got)
 	}
 }
+
+// A candidate can ask for a vote without a pre-vote, and the server may have voted before the wipe.
+func TestWipedServerGrantsNoVote(t *testing.T) {
+	scripted(t, func(s *script) {
+		s.member.cfg.Dir = s.t.TempDir()
+		s.restart()
+		time.Sleep(time.Minute) // of the bubble's time
+		if granted, err := s.vote("x", 2, at(5, 1)); granted || err != nil {
+			s.t.Errorf("the vote was granted: %v, %v", granted, err)
+		}
+	})
+}

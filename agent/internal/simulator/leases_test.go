@@ -180,7 +180,7 @@ func (c *clients) openZooKeeperSession(context.Context, *rand.Rand) (*lease, err
 	z, path := c.dialZooKeeper(from), "/"+unique()
 	abandon := func() {
 		from.kill(0)
-		z.conn.Close()
+		z.close()
 	}
 	if _, err := z.conn.Create(path, nil, zk.FlagEphemeral, zk.WorldACL(zk.PermAll)); err != nil {
 		abandon()

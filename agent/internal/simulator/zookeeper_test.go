@@ -18,7 +18,11 @@ import (
 const zooKeeperTimeout = 4 * time.Second
 
 // zooKeeperStore is a ZooKeeper client, which moves between servers by itself.
-type zooKeeperStore struct{ conn *zk.Conn }
+type zooKeeperStore struct {
+	conn *zk.Conn
+	// close does not wait. A second conn.Close would block on a mutex, which stops the virtual clock.
+	close func()
+}
 
 // rotation is a [zk.HostProvider] that resolves no names.
 type rotation struct {
@@ -49,8 +53,9 @@ func (h *history) dialZooKeeper(from *host) zooKeeperStore {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	context.AfterFunc(h.ctx, conn.Close)
-	return zooKeeperStore{conn}
+	open, cancel := context.WithCancel(h.ctx)
+	context.AfterFunc(open, conn.Close)
+	return zooKeeperStore{conn, cancel}
 }
 
 func (z zooKeeperStore) put(_ context.Context, key, value string) error {
