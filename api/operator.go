@@ -243,6 +243,7 @@ type autopilotServer struct {
 	LastTerm    uint64
 	LastIndex   uint64
 	Healthy     bool
+	Reason      string `json:",omitempty"`
 	StableSince time.Time
 	ReadReplica bool
 	Status      string
@@ -265,7 +266,7 @@ func newAutopilotServer(s ServerHealth) autopilotServer {
 	return autopilotServer{
 		ID: s.ID, Name: s.Name, Address: s.Address, NodeStatus: s.Status, Version: s.Version,
 		LastContact: span(s.LastContact), LastTerm: s.LastTerm, LastIndex: s.LastIndex,
-		Healthy: s.Healthy, StableSince: s.StableSince.UTC(), Status: status, Meta: meta,
+		Healthy: s.Healthy, Reason: s.Reason, StableSince: s.StableSince.UTC(), Status: status, Meta: meta,
 		// Every server is to vote once it is stable; there are no other types.
 		NodeType: "voter",
 	}

@@ -132,6 +132,8 @@ type ServerHealth struct {
 	Leader  bool
 	Voter   bool
 	Healthy bool
+	// Reason says why the server is not healthy.
+	Reason string
 	// LastContact is how long ago the server heard from the leader; zero is the
 	// leader itself.
 	LastContact time.Duration

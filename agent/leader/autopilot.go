@@ -3,6 +3,7 @@ package leader
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,8 @@ type ServerHealth struct {
 	Leader            bool
 	Voter             bool
 	Healthy           bool
+	// Reason says why it is not healthy.
+	Reason string
 	// StableSince is since when Healthy is what it is.
 	StableSince time.Time
 	Meta        map[string]string
@@ -162,11 +165,8 @@ func (d *Deps) judge(servers []RaftServer, stats map[string]ServerStats) *Report
 		h := ServerHealth{ID: s.ID, Name: m.Name, Address: d.Address(s.ID), Status: m.Status, Voter: s.Voter, Leader: s.ID == self, Meta: map[string]string{}}
 		h.Version = versionOf(&m)
 		h.Stats, h.Answered = stats[s.ID]
-		// Who has no room for writes keeps its vote, and what it has, but can neither
-		// lead nor take the place of one that fails.
-		h.Healthy = h.Answered && m.Status == gossip.Alive && !h.Stats.Full &&
-			h.Stats.LastContact <= config.LastContactThreshold && h.Stats.LastTerm == mine.LastTerm &&
-			h.Stats.LastIndex+config.MaxTrailingLogs >= mine.LastIndex && stuck[s.ID] == ""
+		h.Reason = whyUnhealthy(&h, mine, config, stuck[s.ID])
+		h.Healthy = h.Reason == ""
 		h.StableSince = d.Autopilot.since(s.ID, h.Healthy, time.Now())
 		if s.Voter {
 			voters++
@@ -181,6 +181,27 @@ func (d *Deps) judge(servers []RaftServer, stats map[string]ServerStats) *Report
 	d.Autopilot.keepOnly(servers)
 	slices.SortFunc(report.Servers, func(a, b ServerHealth) int { return cmp.Compare(a.ID, b.ID) })
 	return report
+}
+
+// whyUnhealthy returns the first reason for which a server is not healthy, or "".
+func whyUnhealthy(h *ServerHealth, leader ServerStats, config state.AutopilotConfig, stuck string) string {
+	switch s := h.Stats; {
+	case h.Status != gossip.Alive:
+		return "its gossip status is " + h.Status.String()
+	case !h.Answered:
+		return "it does not respond to the leader"
+	case s.Full: // it keeps its vote, but can neither lead nor replace a server that fails
+		return "its disk is full"
+	case stuck != "":
+		return stuck
+	case s.LastContact > config.LastContactThreshold:
+		return fmt.Sprintf("its last contact with the leader was more than %v ago", config.LastContactThreshold)
+	case s.LastTerm != leader.LastTerm:
+		return fmt.Sprintf("its last entry is of term %d, and the leader's of term %d", s.LastTerm, leader.LastTerm)
+	case s.LastIndex+config.MaxTrailingLogs < leader.LastIndex:
+		return fmt.Sprintf("it is %d entries behind the leader, more than %d", leader.LastIndex-s.LastIndex, config.MaxTrailingLogs)
+	}
+	return ""
 }
 
 // since returns since when a server is what it is now.

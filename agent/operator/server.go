@@ -159,7 +159,7 @@ func (s *Server) autopilotState() api.AutopilotState {
 		healthy := !self.Full && self.Trouble == ""
 		report = &leader.Report{Healthy: len(s.Replica.Node.Peers()) == 1 && healthy, Leader: s.Replica.ID, Servers: []leader.ServerHealth{{
 			ID: s.Replica.ID, Name: s.Name, Address: s.Members.ServerAddress(s.Replica.ID), Status: 1, Version: s.Version,
-			Stats: self, Answered: true, Leader: true, Voter: true, Healthy: healthy, StableSince: s.Started,
+			Stats: self, Answered: true, Leader: true, Voter: true, Healthy: healthy, Reason: self.Trouble, StableSince: s.Started,
 		}}}
 	}
 	out := api.AutopilotState{AutopilotHealth: api.AutopilotHealth{
@@ -169,7 +169,7 @@ func (s *Server) autopilotState() api.AutopilotState {
 	for _, h := range report.Servers {
 		shown := api.ServerHealth{
 			ID: h.ID, Name: h.Name, Address: h.Address, Status: h.Status.String(), Version: h.Version, Leader: h.Leader, Voter: h.Voter,
-			Healthy: h.Healthy, LastContact: h.Stats.LastContact, LastTerm: h.Stats.LastTerm, LastIndex: h.Stats.LastIndex,
+			Healthy: h.Healthy, Reason: h.Reason, LastContact: h.Stats.LastContact, LastTerm: h.Stats.LastTerm, LastIndex: h.Stats.LastIndex,
 			StableSince: h.StableSince.UTC().Truncate(time.Second), Meta: map[string]string{},
 		}
 		if n, _ := view.Catalog.Node(&catalog.NodeQuery{Name: h.Name}, nil); n != nil {

@@ -296,7 +296,7 @@ func (s *Store) catchUp(ctx context.Context, confirmed bool) error {
 	}
 	err = s.Node.WaitApplied(ctx, index)
 	if errors.Is(err, consensus.ErrNotApplied) {
-		return notReady(fmt.Sprintf("this server has not caught up: the commit index is %d, and the applied index is %d", index, s.Machine.View().Index))
+		return notReady(fmt.Sprintf("this server has not caught up: the commit index is %d, and the applied index is %d", index, s.Node.Applied()))
 	}
 	return err
 }

@@ -118,6 +118,9 @@ func TestStuckServerIsUnhealthy(t *testing.T) {
 				fault(followers[0]).start(15 * time.Second)
 				h.awaitRequest(leader, "PUT /v1/kv/key", "")
 				h.awaitUnhealthy(followers[0])
+				if report := h.awaitRequest(leader, "GET /v1/operator/autopilot/state", "").body; strings.Count(report, `"Reason"`) != 1 {
+					h.fail("the report does not give one reason: %s", report)
+				}
 				h.await("the metrics show a disk fault", 6*time.Second, func() error {
 					metrics := h.awaitRequest(followers[0], "GET /v1/agent/metrics?format=prometheus", "").body
 					if name != "state machine hangs" && !strings.Contains(metrics, "\nmuster_raft_impaired 1\n") {

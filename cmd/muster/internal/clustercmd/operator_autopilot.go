@@ -190,6 +190,17 @@ func (r *setAutopilotRunner) change(config *api.AutopilotConfiguration) int {
 	return changed
 }
 
+// autopilotReport is the Autopilot state with the reasons, which the client library lacks.
+type autopilotReport struct {
+	api.AutopilotState
+	Servers map[string]autopilotServer
+}
+
+type autopilotServer struct {
+	api.AutopilotServer
+	Reason string `json:",omitempty"`
+}
+
 type autopilotStateRunner struct {
 	connection cli.Connection
 	format     cli.Format
@@ -206,8 +217,8 @@ func (r *autopilotStateRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	state, err := client.Operator().AutopilotState(r.connection.QueryOptions())
-	if err != nil {
+	state := new(autopilotReport)
+	if _, err := client.Raw().Query("/v1/operator/autopilot/state", state, r.connection.QueryOptions()); err != nil {
 		return fmt.Errorf("cannot read the Autopilot state: %w", err)
 	}
 	if r.format == cli.FormatJSON {
@@ -217,7 +228,7 @@ func (r *autopilotStateRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-func printAutopilotState(w io.Writer, state *api.AutopilotState) {
+func printAutopilotState(w io.Writer, state *autopilotReport) {
 	fmt.Fprintf(w, "Healthy:                      %v\n", state.Healthy)
 	fmt.Fprintf(w, "Failure Tolerance:            %d\n", state.FailureTolerance)
 	fmt.Fprintf(w, "Optimistic Failure Tolerance: %d\n", state.OptimisticFailureTolerance)
@@ -232,7 +243,7 @@ func printAutopilotState(w io.Writer, state *api.AutopilotState) {
 	}
 }
 
-func printAutopilotServer(w io.Writer, s api.AutopilotServer) {
+func printAutopilotServer(w io.Writer, s autopilotServer) {
 	fmt.Fprintf(w, "   %s\n", s.ID)
 	for _, line := range []struct {
 		name  string
@@ -243,6 +254,9 @@ func printAutopilotServer(w io.Writer, s api.AutopilotServer) {
 		{"Last Index", s.LastIndex},
 	} {
 		fmt.Fprintf(w, "      %-16s %v\n", line.name+":", line.value)
+	}
+	if s.Reason != "" {
+		fmt.Fprintf(w, "      %-16s %s\n", "Reason:", cli.Printable(s.Reason))
 	}
 	if len(s.Meta) == 0 {
 		return

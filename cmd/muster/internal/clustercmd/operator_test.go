@@ -97,7 +97,7 @@ const (
  "ServerStabilizationTime":"10s","RedundancyZoneTag":"","DisableUpgradeMigration":false,"UpgradeVersionTag":"","CreateIndex":4,"ModifyIndex":6}`
 	autopilotState = `{"Healthy":false,"FailureTolerance":1,"OptimisticFailureTolerance":2,"Leader":"a","Voters":["a"],"Servers":{
  "b":{"ID":"b","Name":"n2","Address":"10.0.0.2:8300","NodeStatus":"failed","Version":"1.21.4","LastContact":"1.5s","LastTerm":1,"LastIndex":9,
-  "Healthy":false,"StableSince":"2024-05-06T06:08:09Z","ReadReplica":false,"Status":"non-voter","Meta":{},"NodeType":"voter"},
+  "Healthy":false,"Reason":"its gossip status is failed","StableSince":"2024-05-06T06:08:09Z","ReadReplica":false,"Status":"non-voter","Meta":{},"NodeType":"voter"},
  "a":{"ID":"a","Name":"n1","Address":"10.0.0.1:8300","NodeStatus":"alive","Version":"1.21.4","LastContact":"0s","LastTerm":2,"LastIndex":10,
   "Healthy":true,"StableSince":"2024-05-06T06:08:09Z","ReadReplica":false,"Status":"leader","Meta":{"rack":"r1","a":"b"},"NodeType":"voter"}}}`
 )
@@ -149,6 +149,7 @@ func TestAutopilotCommands(t *testing.T) {
 				"      Last Contact:    1.5s",
 				"      Last Term:       1",
 				"      Last Index:      9",
+				"      Reason:          its gossip status is failed",
 			)}},
 		{name: "state in an unknown form", line: "operator autopilot state -format=xml", words: 3, requested: []string{}, want: clitest.Want{Err: `not "xml"`, Code: 1}},
 	})
