@@ -45,7 +45,7 @@ func (t *transport) prepareAppend(request *raft.AppendEntriesRequest) error {
 // prepareInstall reports whether Raft should install a snapshot. If not, it responds.
 func (t *transport) prepareInstall(call raft.RPC, request *raft.InstallSnapshotRequest) bool {
 	// The heartbeat settles the term, and waits for the requests before it.
-	status, err := t.submit(&raft.AppendEntriesRequest{RPCHeader: request.RPCHeader, Term: request.Term, Leader: request.Leader})
+	status, err := t.submit(&raft.AppendEntriesRequest{RPCHeader: request.RPCHeader, Term: request.Term})
 	response := &raft.InstallSnapshotResponse{RPCHeader: t.header()}
 	if err == nil {
 		response.Term, response.Success = status.Term, status.Success
