@@ -46,7 +46,10 @@ func (q *query) setDatacenter(name string) {
 func wanNode(n *catalog.Node) *catalog.Node {
 	out, tags := *n, n.TaggedAddresses
 	out.Address = cmp.Or(tags[tagWAN], n.Address)
-	out.TaggedAddresses = map[string]string{tagIPv4: cmp.Or(tags[tagWANIPv4], tags[tagIPv4]), tagIPv6: cmp.Or(tags[tagWANIPv6], tags[tagIPv6])}
+	out.TaggedAddresses = map[string]string{
+		tagIPv4: wanAddress(tags[tagWANIPv4], tags[tagIPv4], n.Address, out.Address),
+		tagIPv6: wanAddress(tags[tagWANIPv6], tags[tagIPv6], n.Address, out.Address),
+	}
 	return &out
 }
 
@@ -54,8 +57,20 @@ func wanNode(n *catalog.Node) *catalog.Node {
 func wanService(s *catalog.Service) *catalog.Service {
 	out, tags := *s, s.TaggedAddresses
 	out.Address = cmp.Or(tags[tagWAN].Address, s.Address)
-	out.TaggedAddresses = map[string]catalog.ServiceAddress{tagIPv4: cmp.Or(tags[tagWANIPv4], tags[tagIPv4]), tagIPv6: cmp.Or(tags[tagWANIPv6], tags[tagIPv6])}
+	out.TaggedAddresses = map[string]catalog.ServiceAddress{
+		tagIPv4: {Address: wanAddress(tags[tagWANIPv4].Address, tags[tagIPv4].Address, s.Address, out.Address)},
+		tagIPv6: {Address: wanAddress(tags[tagWANIPv6].Address, tags[tagIPv6].Address, s.Address, out.Address)},
+	}
 	return &out
+}
+
+// wanAddress returns the translated address of one family, or "" if the plain WAN address applies.
+// A registration fills both tags of a family with its plain address, which is no translation.
+func wanAddress(wanTag, lanTag, plain, plainWAN string) string {
+	if address := cmp.Or(wanTag, lanTag); address != plain || plainWAN == plain {
+		return address
+	}
+	return ""
 }
 
 // instanceAddress is [query.registeredAddress] with address translation. A node's translated
