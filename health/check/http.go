@@ -33,7 +33,7 @@ type httpChecker struct {
 func newHTTPChecker(d *Definition, base *tls.Config, limit int) *httpChecker {
 	c := &httpChecker{
 		method:     d.Method,
-		url:        d.HTTP,
+		url:        bracketHost(d.HTTP),
 		displayURL: d.HTTP,
 		header:     make(http.Header),
 		body:       d.Body,
@@ -42,7 +42,7 @@ func newHTTPChecker(d *Definition, base *tls.Config, limit int) *httpChecker {
 	if c.method == "" {
 		c.method = http.MethodGet
 	}
-	if u, err := url.Parse(d.HTTP); err == nil && u.User != nil {
+	if u, err := url.Parse(c.url); err == nil && u.User != nil {
 		c.displayURL = u.Redacted()
 	}
 	c.header.Set("User-Agent", defaultUserAgent)
@@ -57,6 +57,7 @@ func newHTTPChecker(d *Definition, base *tls.Config, limit int) *httpChecker {
 	}
 	c.client = &http.Client{Transport: &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
+		ForceAttemptHTTP2:      true,
 		DisableKeepAlives:      true,
 		DisableCompression:     true, // the limits are for the received bytes
 		MaxResponseHeaderBytes: MaxResponseHeader,

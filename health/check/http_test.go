@@ -2,7 +2,9 @@ package check
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"io"
@@ -12,6 +14,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -143,6 +146,54 @@ func TestHTTPCertificates(t *testing.T) {
 		status, output := run(t, probe, plenty)
 		if status != c.status || !strings.Contains(output, c.part) {
 			t.Errorf("%s: got %s, %q", c.about, status, output)
+		}
+	}
+}
+
+func TestHTTPOffersHTTP2(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.Proto) }))
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	defer server.Close()
+	status, output := run(t, newHTTPChecker(&Definition{HTTP: server.URL, TLSSkipVerify: true}, nil, 4096), plenty)
+	if status != health.Passing || !strings.HasSuffix(output, "HTTP/2.0") {
+		t.Errorf("got %s, %q", status, output)
+	}
+}
+
+func TestChecksFollowTheAgentsCA(t *testing.T) {
+	server := serveTLS()
+	defer server.Close()
+	roots, results := x509.NewCertPool(), make(chan health.Status, 100)
+	var current atomic.Pointer[tls.Config]
+	current.Store(&tls.Config{RootCAs: x509.NewCertPool()})
+	runner, err := Start(Definition{HTTP: server.URL, Interval: MinInterval}, Options{
+		CurrentTLS: current.Load, FirstWithin: 1, Notify: func(status health.Status, _ string) { results <- status },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer runner.Stop()
+	first := <-results
+	roots.AddCert(server.Certificate())
+	current.Store(&tls.Config{RootCAs: roots})
+	if second := <-results; first != health.Critical || second != health.Passing && <-results != health.Passing {
+		t.Errorf("the check was %s with the old CA, and is not passing with the new one", first)
+	}
+}
+
+func TestBracketHost(t *testing.T) {
+	for text, want := range map[string]string{
+		"http://::1:8080":                 "http://[::1]:8080",
+		"https://u:p@2001:db8::1:443/a:b": "https://u:p@[2001:db8::1]:443/a:b",
+		"http://[::1]:8080/":              "",
+		"http://10.0.0.1:80?a=::1:2":      "",
+		"http://u:p@host":                 "",
+		"http://::1/":                     "",
+		"::1:80":                          "",
+	} {
+		if got := bracketHost(text); got != cmp.Or(want, text) {
+			t.Errorf("%s: got %s", text, got)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -47,6 +48,12 @@ type Options struct {
 	// client certificate. If it is nil, checks use the CAs of the system and no
 	// certificate.
 	TLS *tls.Config
+	// CurrentTLS, if it is set, replaces TLS before each run, so that a check follows
+	// changes of the certificates.
+	CurrentTLS func() *tls.Config
+	// FirstWithin, if it is positive, limits the delay of the first run. The second
+	// run then follows after a random part of the interval.
+	FirstWithin time.Duration
 	// Output is the last known output of the check.
 	Output string
 	// OutputMaxSize is the agent's limit of the output in bytes. Zero means
@@ -92,13 +99,17 @@ func Start(d Definition, o Options) (*Runner, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.CurrentTLS != nil && slices.Contains([]string{HTTP, TCP, GRPC, H2Ping}, d.Kind()) {
+		probe = &renewedChecker{definition: &d, tls: o.CurrentTLS, limit: limit}
+	}
 	p := &poller{
-		probe:      probe,
-		interval:   max(d.Interval, MinInterval),
-		timeout:    d.timeout(),
-		thresholds: newThresholds(&d),
-		notify:     o.Notify,
-		ran:        o.Ran,
+		firstWithin: o.FirstWithin,
+		probe:       probe,
+		interval:    max(d.Interval, MinInterval),
+		timeout:     d.timeout(),
+		thresholds:  newThresholds(&d),
+		notify:      o.Notify,
+		ran:         o.Ran,
 	}
 	if d.Interval < MinInterval {
 		o.Logger.Warn("check interval is below the minimum", "check", d.ID, "interval", d.Interval, "minimum", MinInterval)
@@ -141,6 +152,21 @@ func newChecker(d *Definition, base *tls.Config, limit int) (checker, error) {
 	}
 }
 
+// renewedChecker runs a check with the TLS configuration that the agent has at that time.
+type renewedChecker struct {
+	definition *Definition
+	tls        func() *tls.Config
+	limit      int
+}
+
+func (c *renewedChecker) check(ctx context.Context) result {
+	probe, err := newChecker(c.definition, c.tls(), c.limit)
+	if err != nil {
+		return errorResult(err, c.limit)
+	}
+	return probe.check(ctx)
+}
+
 // Unsupported returns the error for a kind that this build cannot run.
 func Unsupported(kind string) error {
 	return invalid("check kind %s is not supported", kind)
@@ -179,12 +205,13 @@ func (d *Definition) CutOutput(output string, agent int) string {
 // poller runs a checker at an interval. Runs never overlap. There is a goroutine
 // only during a run.
 type poller struct {
-	probe      checker
-	interval   time.Duration
-	timeout    time.Duration
-	thresholds thresholds
-	notify     func(health.Status, string)
-	ran        func(health.Status, time.Duration)
+	probe       checker
+	interval    time.Duration
+	firstWithin time.Duration // see [Options].FirstWithin
+	timeout     time.Duration
+	thresholds  thresholds
+	notify      func(health.Status, string)
+	ran         func(health.Status, time.Duration)
 
 	ctx     context.Context // ends with the check
 	cancel  context.CancelFunc
@@ -203,6 +230,9 @@ func (p *poller) start() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	first := rand.N(p.interval)
+	if p.firstWithin > 0 {
+		first = rand.N(min(p.firstWithin, p.interval))
+	}
 	p.next = time.Now().Add(first)
 	p.timer = time.AfterFunc(first, p.fire)
 }
@@ -228,9 +258,13 @@ func (p *poller) fire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.stopped {
+		wait := p.interval
+		if p.last.IsZero() && p.firstWithin > 0 {
+			wait = rand.N(wait)
+		}
 		p.last = time.Now()
-		p.next = p.last.Add(p.interval)
-		p.timer.Reset(p.interval)
+		p.next = p.last.Add(wait)
+		p.timer.Reset(wait)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 func (d *Definition) TargetFault() (key, fault string) {
 	switch kind := d.Kind(); kind {
 	case HTTP:
-		return kind, urlFault(d.HTTP)
+		return kind, urlFault(bracketHost(d.HTTP))
 	case TCP, UDP, H2Ping:
 		address := map[string]string{TCP: d.TCP, UDP: d.UDP, H2Ping: d.H2PING}[kind]
 		return kind, addressFault(address, address)
@@ -47,6 +47,20 @@ func cause(err error) string {
 		return inner.Error()
 	}
 	return err.Error()
+}
+
+// bracketHost repairs a URL that a tool has joined from an IPv6 address and a port without brackets.
+func bracketHost(text string) string {
+	scheme, rest, _ := strings.Cut(text, "://")
+	end := strings.IndexAny(rest+"/", "/?#")
+	start, colon := strings.LastIndex(rest[:end], "@")+1, strings.LastIndex(rest[:end], ":")
+	if colon < start {
+		return text
+	}
+	if ip, err := netip.ParseAddr(rest[start:colon]); err != nil || !ip.Is6() {
+		return text
+	}
+	return scheme + "://" + rest[:start] + "[" + rest[start:colon] + "]" + rest[colon:]
 }
 
 // urlFault says why no HTTP check can ask for a URL, or nothing. It shows no URL
