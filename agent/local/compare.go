@@ -1,7 +1,6 @@
 package local
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -53,8 +52,8 @@ func (c *comparison) compareServices(remote []*catalog.Service) {
 		}
 		s.unsettle()
 	}
-	ours := maps.Clone(c.goneServices)
-	clear(c.goneServices)
+	// Pending removals stay even if they are not listed: the token may not be allowed to read them.
+	ours := c.goneServices
 	for _, there := range remote {
 		here := c.services[there.ID]
 		switch {
@@ -111,8 +110,7 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 		}
 		check.unsettle()
 	}
-	ours := maps.Clone(c.goneChecks)
-	clear(c.goneChecks)
+	ours := c.goneChecks
 	for _, there := range remote {
 		here := c.checks[there.ID]
 		_, goes := c.goneServices[there.ServiceID]
@@ -149,6 +147,9 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 // output that waits does not count, nor do tags that others wrote.
 func (c *comparison) sameCheck(here *localCheck, there *health.Check) bool {
 	want := *here.row
+	if here.undecided {
+		want.Status, want.Output = there.Status, there.Output
+	}
 	if here.later != nil {
 		want.Output = there.Output
 	}

@@ -36,6 +36,9 @@ type localCheck struct {
 	// spoke is that this process has seen the check say something since it was
 	// registered, be it by a run or by a client.
 	spoke bool
+	// undecided is set from the agent's start until the first result of a check from a file.
+	// Until then the catalog keeps the status from before the start.
+	undecided bool
 	// later writes a change of output alone to the catalog, at due; nil if none
 	// waits.
 	later *time.Timer
@@ -148,7 +151,7 @@ func (s *service) inherit(old *service) {
 		row.Tags = old.row.Tags
 		s.row = &row
 	}
-	s.syncState.inherit(old.syncState, old.row.Equal(s.row))
+	s.syncState.inherit(old.syncState, old.row.Equal(s.row) && (!old.refused || old.token == s.token))
 }
 
 // inherit takes over what an earlier registration of the same check has come to.
@@ -159,7 +162,7 @@ func (c *localCheck) inherit(old *localCheck) {
 	c.row = &row
 	c.critical, c.since, c.turns = old.critical, old.since, old.turns
 	c.spoke = old.spoke && sameProbe(&old.def, &c.def)
-	c.syncState.inherit(old.syncState, old.row.Equal(&row))
+	c.syncState.inherit(old.syncState, old.row.Equal(&row) && !old.undecided && (!old.refused || old.def.Token == c.def.Token))
 }
 
 func (c *localCheck) stopTimer() {

@@ -63,8 +63,13 @@ const (
 	// MaxChecksPerCall is how many checks one registration in the catalog carries,
 	// which bounds the size of its log entry.
 	MaxChecksPerCall = 64
-	// pushRetry is the minimum pause before a failed write is repeated in a large cluster.
-	pushRetry = 5 * time.Second
+	// pushRetry is the minimum pause before a failed write is repeated. In a large cluster, it is
+	// pushRetryLarge.
+	pushRetry      = time.Second
+	pushRetryLarge = 5 * time.Second
+	// startStagger, times the number of checks, is the time within which the checks from files
+	// first run after a start.
+	startStagger = 5 * time.Millisecond
 	// scaleFrom is the size of a cluster up to which full syncs are not spread
 	// further apart.
 	scaleFrom = 128

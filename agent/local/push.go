@@ -85,12 +85,9 @@ func (w *writer) writeServices(ctx context.Context) error {
 func (w *writer) writeService(ctx context.Context, due dueService) error {
 	row, checks := due.row, due.checks
 	err := w.register(ctx, due.options, w.table.registration(row, checks))
-	switch {
-	case err == nil:
-	case !refused(err):
+	// If a check is at fault, the instance stays out too: it would look healthy without it.
+	if err != nil && !refused(err) {
 		return fmt.Errorf("cannot register service %q: %w", row.ID, err)
-	case len(checks) > 0: // perhaps a check is at fault
-		return w.writeService(ctx, dueService{row: row, options: due.options})
 	}
 	w.table.mu.Lock()
 	if s := w.table.services[row.ID]; s != nil && s.row == row {
@@ -132,15 +129,45 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 		if denied(err) || !w.lacksInstance(batch[0]) {
 			w.tellRefusal(err, "check", registration, batch[0].ID)
 		}
-		w.table.settleChecks(batch, true)
-		if !denied(err) {
+		if mvcc.CodeOf(err) == mvcc.Denied || mvcc.CodeOf(err) == mvcc.TooLarge {
+			if err := w.withdraw(ctx, batch[0]); err != nil {
+				return err
+			}
+		} else {
 			w.doubtCatalog(batch[0])
 		}
+		w.table.settleChecks(batch, true)
 		return nil
 	}
 	for _, row := range batch {
 		if err := w.writeBatch(ctx, o, []*health.Check{row}); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// withdraw removes an instance from the catalog if that has refused a critical result of its
+// check, because it would stay healthy there. The next full sync offers it again.
+func (w *writer) withdraw(ctx context.Context, row *health.Check) error {
+	t := w.table
+	t.mu.Lock()
+	s := t.services[row.ServiceID]
+	t.mu.Unlock()
+	if s == nil || row.Status != health.Critical {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, CatalogTimeout)
+	defer cancel()
+	err := w.catalog.Deregister(ctx, t.options(t.tokens.Agent(), mvcc.Origin{}), &catalog.Deregister{Node: t.name, ServiceID: row.ServiceID})
+	if err != nil && !refused(err) {
+		return fmt.Errorf("cannot deregister service %q: %w", row.ServiceID, err)
+	}
+	if err == nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if now := t.services[row.ServiceID]; now != nil {
+			now.refused = true
 		}
 	}
 	return nil
@@ -196,17 +223,27 @@ func (w *writer) settle(checks []*health.Check) {
 }
 
 func (w *writer) removeServices(ctx context.Context) error {
+	removed := map[string]bool{}
+	defer w.forgetChecksOf(removed)
 	for id, removal := range w.copyGone(w.table.goneServices) {
 		done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, ServiceID: id})
 		if err != nil {
 			return fmt.Errorf("cannot deregister service %q: %w", id, err)
 		}
 		w.forget(w.table.goneServices, id, removal)
+		removed[id] = true
 		if done {
 			w.logger.Info(logGoneService, "service", id)
 		}
 	}
 	return nil
+}
+
+// forgetChecksOf drops the removals of checks that went with their instances.
+func (w *writer) forgetChecksOf(services map[string]bool) {
+	w.table.mu.Lock()
+	defer w.table.mu.Unlock()
+	maps.DeleteFunc(w.table.goneChecks, func(_ string, gone removal) bool { return services[gone.with] })
 }
 
 func (w *writer) removeChecks(ctx context.Context) error {

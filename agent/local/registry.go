@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -164,8 +165,11 @@ func (r *Registry) carryOut(p *plan) error {
 	for _, id := range p.goneChecks {
 		r.store.forgetState(id)
 	}
-	for _, c := range p.checks {
-		r.runners.start(c)
+	for id, c := range p.checks {
+		r.runners.start(c, 0)
+		if !p.reload && c.def.Kind() == check.TTL && r.table.Check(id).Status != health.Critical {
+			r.runners.keepState(id) // its status holds from now on, also across a restart
+		}
 	}
 	nudge(r.table.due)
 	return nil

@@ -25,7 +25,12 @@ type runners struct {
 func (r *runners) begin(cat Catalog) {
 	r.running, r.catalog = true, cat
 	for _, c := range r.table.checks {
-		r.start(c)
+		// A check from a file has no last result, so it hides its instance until it has run.
+		within := time.Duration(0)
+		if c.fromFile {
+			within = time.Duration(len(r.table.checks)) * startStagger
+		}
+		r.start(c, within)
 	}
 }
 
@@ -43,26 +48,27 @@ func (r *runners) end() {
 	}
 }
 
-// start begins to carry out a check, unless somebody does or nobody can.
-func (r *runners) start(c *localCheck) {
+// start begins to carry out a check, unless somebody does or nobody can. If firstWithin is
+// positive, the first run is due within that time.
+func (r *runners) start(c *localCheck, firstWithin time.Duration) {
 	if !r.running || c.runner != nil || c.def.Kind() == "" {
 		return
 	}
 	r.table.mu.Lock()
 	id, output := c.row.ID, c.row.Output
+	c.undecided = firstWithin > 0 && c.def.Interval > 0
 	r.table.mu.Unlock()
 	options := check.Options{
 		Notify:        func(status health.Status, output string) { r.said(id, status, output) },
 		Alias:         r.target(&c.def),
+		CurrentTLS:    r.cfg.CheckTLS,
+		FirstWithin:   firstWithin,
 		Output:        output,
 		OutputMaxSize: r.cfg.CheckOutputMaxSize,
 		Logger:        r.cfg.Logger,
 	}
 	if ran, kind := r.cfg.CheckRan, c.def.Kind(); ran != nil {
 		options.Ran = func(status health.Status, took time.Duration) { ran(kind, status, took) }
-	}
-	if r.cfg.CheckTLS != nil {
-		options.TLS = r.cfg.CheckTLS()
 	}
 	runner, err := check.Start(c.def, options)
 	if err != nil { // what allow saw has changed since

@@ -16,7 +16,7 @@ func TestLargeClusterRetriesWritesBeforeTheFullSync(t *testing.T) {
 		add(t, r, web("web-1"))
 		synctest.Wait()
 		cat.setDown(nil)
-		time.Sleep(2 * pushRetry)
+		time.Sleep(2 * pushRetryLarge)
 		if services, _ := cat.rows(); services != 1 {
 			t.Errorf("the catalog has %d instances, want 1", services)
 		}

@@ -108,7 +108,10 @@ func (c *localCheck) removeAt() time.Time {
 func sameProbe(a, b *check.Definition) bool {
 	x, y := *a, *b
 	for _, d := range []*check.Definition{&x, &y} {
-		d.Name, d.Notes, d.ServiceID, d.Status, d.Token = "", "", "", "", ""
+		if d.AliasNode == "" { // the others do not read the catalog
+			d.Token = ""
+		}
+		d.Name, d.Notes, d.ServiceID, d.Status = "", "", "", ""
 		d.DeregisterCriticalServiceAfter = 0
 	}
 	return reflect.DeepEqual(x, y)

@@ -121,7 +121,7 @@ func TestRestartKeepsStatus(t *testing.T) {
 
 		var log strings.Builder
 		expect(t, "at once", states(reopen(t, folder, &log)),
-			"ill=critical new=passing ttl-ill=critical ttl-new=critical ttl-old=critical ttl-well=passing well=passing")
+			"ill=critical new=passing ttl-ill=critical ttl-new=passing ttl-old=critical ttl-well=passing well=passing")
 		time.Sleep(time.Hour)
 		again := reopen(t, folder, &log)
 		expect(t, "an hour later", states(again),

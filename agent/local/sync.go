@@ -177,8 +177,12 @@ func (s *syncer) loop(ctx context.Context) {
 		}
 		if err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Error(logSyncFailed, "error", err)
-			if compared && !s.elsewhere() && s.members() > scaleFrom {
-				// The next full sync can be minutes away, which is too long for a status change.
+			// The next full sync can be minutes away, which is too long for a status change.
+			switch {
+			case !compared || s.elsewhere():
+			case s.members() > scaleFrom:
+				repush = time.After(pushRetryLarge + rand.N(pushRetryLarge))
+			case isOutage(err):
 				repush = time.After(pushRetry + rand.N(pushRetry))
 			}
 			if !retrying {
@@ -221,10 +225,19 @@ func (a *alarm) within(wait time.Duration) {
 // longer returns the pause after the next failure of an agent that has not reached the
 // catalog yet. It doubles, except while there is no leader: one is elected soon.
 func longer(pause time.Duration, err error) time.Duration {
-	if mvcc.CodeOf(err) == mvcc.NoLeader {
+	if isOutage(err) {
 		return StartRetryInterval
 	}
 	return min(2*pause, RetryInterval)
+}
+
+// isOutage reports whether a call has failed for lack of a server or leader.
+func isOutage(err error) bool {
+	switch mvcc.CodeOf(err) {
+	case mvcc.NoLeader, mvcc.NotReady, mvcc.Timeout, mvcc.ShuttingDown, mvcc.Unreachable:
+		return true
+	}
+	return errors.Is(err, context.DeadlineExceeded)
 }
 
 // spread is a random time below base, or a multiple of it in a large cluster,

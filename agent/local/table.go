@@ -49,6 +49,8 @@ type removal struct {
 	number int    // tells one removal of an ID from the next
 	token  string // what the entry was registered with
 	asker  mvcc.Origin
+	// with is the instance whose removal also removes this check, unless it is registered again first.
+	with string
 }
 
 func newTable(cfg *Config) *table {
@@ -205,12 +207,17 @@ func (t *table) swap(p *plan) {
 		c.stopTimer()
 		delete(t.checks, id)
 		t.notifiers.notify(topic{healthOf, c.row.ServiceID})
-		if _, ok := t.goneServices[c.row.ServiceID]; !ok { // else it goes with its service
-			t.goneChecks[id] = t.removed(c.def.Token, p.by)
+		gone := t.removed(c.def.Token, p.by)
+		if _, ok := t.goneServices[c.row.ServiceID]; ok {
+			gone.with = c.row.ServiceID
 		}
+		t.goneChecks[id] = gone
 	}
 	for id, c := range p.checks {
 		t.putCheck(id, c, p.by)
+		if !p.reload && !c.critical.IsZero() {
+			c.critical = time.Now() // an application that has restarted gets the full time
+		}
 	}
 	t.followServices(p)
 }
@@ -240,7 +247,7 @@ func (t *table) putCheck(id string, c *localCheck, by mvcc.Origin) {
 // held.
 func (t *table) removed(token string, asker mvcc.Origin) removal {
 	t.removals++
-	return removal{t.removals, token, asker}
+	return removal{number: t.removals, token: token, asker: asker}
 }
 
 // followServices gives the checks of each service in the plan its name and
@@ -272,6 +279,10 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 	}
 	first := !c.spoke
 	c.spoke = true
+	if c.undecided {
+		c.undecided, c.synced = false, false
+		defer nudge(t.due)
+	}
 	if c.row.Status == status && c.row.Output == output {
 		return nil, ""
 	}

@@ -1,0 +1,174 @@
+package local
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+var errNoLeader = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
+
+// writeOnly is a catalog as a token sees it that may read no service.
+type writeOnly struct{ *fakeCatalog }
+
+func (c writeOnly) NodeServices(ctx context.Context, o mvcc.ReadOptions, q *catalog.NodeServices) (*catalog.NodeDetail, mvcc.Meta, error) {
+	detail, meta, err := c.fakeCatalog.NodeServices(ctx, o, q)
+	if detail != nil {
+		detail.Services = nil
+	}
+	return detail, meta, err
+}
+
+func (writeOnly) NodeChecks(context.Context, mvcc.ReadOptions, *health.NodeChecks) ([]*health.Check, mvcc.Meta, error) {
+	return nil, mvcc.Meta{}, nil
+}
+
+func expectRows(t *testing.T, about string, cat *fakeCatalog, want string) {
+	t.Helper()
+	synctest.Wait()
+	services, checks := cat.rows()
+	expect(t, about, fmt.Sprintf("%d instances, %d checks", services, checks), want)
+}
+
+func TestChangesDuringAnOutageArriveSoon(t *testing.T) {
+	for name, first := range map[string]func(*Registry){"by a retry": func(*Registry) {}, "by a full sync": (*Registry).Replaced} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cat, r := newFakeCatalog(), open(t, Config{})
+				defer running(r, writeOnly{cat})()
+				add(t, r, web("removed", ttl("a")))
+				add(t, r, web("redeployed", ttl("b")))
+				time.Sleep(2 * ReplacedInterval)
+				cat.setDown(errNoLeader)
+				for _, id := range []string{"removed", "redeployed"} {
+					if err := r.RemoveService(t.Context(), asker, id); err != nil {
+						t.Fatal(err)
+					}
+				}
+				add(t, r, web("redeployed"))
+				synctest.Wait()
+				cat.setDown(nil)
+				first(r)
+				time.Sleep(2 * pushRetry)
+				expectRows(t, "after the outage", cat, "1 instances, 0 checks")
+			})
+		})
+	}
+}
+
+func TestRejectedChecksHideTheirInstance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat, r := newFakeCatalog(), open(t, Config{})
+		defer running(r, cat)()
+		up := ttl("up")
+		up.Status = health.Passing
+		add(t, r, web("old", up))
+		synctest.Wait()
+		cat.setFault(func(c *health.Register) error {
+			if len(c.Checks) > 0 {
+				return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied"}
+			}
+			return nil
+		})
+		add(t, r, web("new", ttl("starting")))
+		expectRows(t, "a new instance whose check is rejected", cat, "1 instances, 1 checks")
+		update(t, r, "up", health.Critical, "")
+		expectRows(t, "a failure that is rejected", cat, "0 instances, 0 checks")
+		cat.setFault(nil)
+		time.Sleep(2 * FullSyncInterval)
+		expectRows(t, "when they are accepted", cat, "2 instances, 2 checks")
+	})
+}
+
+// The check's first run lasts until the test responds.
+func TestRestartKeepsTheCatalogsStatusUntilTheFirstRun(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	probe := check.Definition{ID: "up", Name: "up", HTTP: "http://" + listener.Addr().String(), Interval: time.Hour, Timeout: time.Hour}
+	cat := newFakeCatalog()
+	start := func() (*Registry, net.Conn, func()) {
+		r := open(t, Config{})
+		if err := r.Load([]check.Registration{web("web-1", probe)}, nil); err != nil {
+			t.Fatal(err)
+		}
+		stop := running(r, cat)
+		_ = listener.(*net.TCPListener).SetDeadline(time.Now().Add(10 * time.Second))
+		conn, err := listener.Accept()
+		if err != nil {
+			t.Fatalf("the check did not run at the start: %v", err)
+		}
+		_, _ = conn.Read(make([]byte, 4096))
+		return r, conn, stop
+	}
+	awaitStatus := func(r *Registry, want health.Status) {
+		t.Helper()
+		for limit := time.Now().Add(10 * time.Second); cat.status("up") != want; r.syncer.await(t.Context()) {
+			if time.Now().After(limit) {
+				t.Fatalf("the catalog has %q, want %q", cat.status("up"), want)
+			}
+		}
+	}
+	r, conn, stop := start()
+	_, _ = conn.Write([]byte("HTTP/1.0 200 OK\r\n\r\n"))
+	_ = conn.Close()
+	awaitStatus(r, health.Passing)
+	stop()
+
+	r, conn, stop = start()
+	defer stop()
+	add(t, r, web("web-2")) // waits for the first sync
+	expect(t, "before the first result", string(cat.status("up")), "passing")
+	_ = conn.Close()
+	awaitStatus(r, health.Critical)
+}
+
+// tokenChecked serves other nodes to one token only.
+type tokenChecked struct{ *blockingCatalog }
+
+func (c tokenChecked) NodeChecks(ctx context.Context, o mvcc.ReadOptions, q *health.NodeChecks) ([]*health.Check, mvcc.Meta, error) {
+	if q.Node != testNode.Name && o.Token != "valid" {
+		return nil, mvcc.Meta{}, &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
+	}
+	return c.blockingCatalog.NodeChecks(ctx, o, q)
+}
+
+func TestReloadGivesAnAliasItsNewToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, Config{})
+		defer running(r, tokenChecked{newBlockingCatalog()})()
+		for _, token := range []string{"deleted", "valid"} {
+			if err := r.Load(nil, []check.Definition{{ID: "db", AliasNode: "elsewhere", Token: token}}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+		}
+		expect(t, "with the new token", states(r), "db=passing")
+	})
+}
+
+func TestRegisteringAgainDefersTheRemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, Config{})
+		defer running(r, newFakeCatalog())()
+		starting := ttl("up")
+		starting.DeregisterCriticalServiceAfter = 10 * time.Minute
+		for range 2 {
+			add(t, r, web("web-1", starting))
+			time.Sleep(9 * time.Minute)
+		}
+		expect(t, "9 minutes after the second registration", ids(r), "web-1")
+		time.Sleep(2 * time.Minute)
+		expect(t, "11 minutes after it", ids(r), "")
+	})
+}
