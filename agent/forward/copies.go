@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -189,6 +190,10 @@ func (c *Copies) follow(f *followed, key string, o mvcc.ReadOptions, q any) {
 // held.
 func (f *followed) update(value any, meta mvcc.Meta, err error, first bool, index uint64) uint64 {
 	switch {
+	case err == nil && meta.Index < f.meta.Index && meta.LastContact > max(f.age(), rpc.MaxLag):
+		// This server lost the leader before the cached result was current.
+		f.current = false
+		return f.meta.Index
 	case err == nil:
 		f.value, f.meta, f.sure, f.current = value, meta, time.Now(), true
 		if meta.Index < index {

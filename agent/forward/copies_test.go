@@ -250,3 +250,16 @@ func TestCopiesAreBoundedInBytes(t *testing.T) {
 		}
 	})
 }
+
+// The only server that is still reachable lost its quorum before the cached result was read.
+func TestCachedAnswersDoNotGoBackInTime(t *testing.T) {
+	remember(t, func(t *testing.T, l *tellingLookup, r *Copies) {
+		l.set(func() { l.index, l.entries["web"] = 10, 2 })
+		_, _, _ = recalls(t, r, "web", 0)
+		l.set(func() { l.index, l.entries["web"], l.contact = 5, 1, time.Hour })
+		time.Sleep(followWait + time.Second)
+		if n, meta, err := recalls(t, r, "web", 0); n != 2 || err != nil || meta.KnownLeader {
+			t.Errorf("got %d instances, %+v, %v", n, meta, err)
+		}
+	})
+}

@@ -120,6 +120,8 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 		r.Options.Wait = max(0, wait-time.Since(began))
 		reply, err := s.askAny(ctx, s.Servers.List(), r)
 		switch {
+		case err == nil && r.Options.Index == 0 && s.lags(reply.Meta):
+			return s.askCurrent(ctx, r, reply), nil
 		case err == nil:
 			return reply, nil
 		case ctx.Err() != nil:
@@ -133,6 +135,30 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 			return rpc.Reply{}, err
 		}
 	}
+}
+
+// lags reports whether a result comes from a server that has lost the leader.
+func (s *Store) lags(meta mvcc.Meta) bool {
+	return meta.Mode == mvcc.Stale && meta.LastContact > rpc.MaxLag && meta.LastContact > s.scaled(rpc.MaxLag)
+}
+
+// askCurrent repeats a read that a lagging server has answered at the best other server, unless
+// that one is avoided too. It returns the more recent response.
+func (s *Store) askCurrent(ctx context.Context, r rpc.QueryRequest, lagging rpc.Reply) rpc.Reply {
+	servers := s.Servers.List()
+	if len(servers) == 0 || s.Servers.avoids(servers[0], time.Now(), false) {
+		return lagging
+	}
+	limited, cancel := context.WithTimeout(ctx, s.scaled(hedgeDelay)/2)
+	defer cancel()
+	reply, err := s.askOne(limited, servers[0], r)
+	if limited.Err() != nil && ctx.Err() == nil {
+		s.Servers.Failed(servers[0])
+	}
+	if err != nil || reply.Meta.LastContact > lagging.Meta.LastContact {
+		return lagging
+	}
+	return reply
 }
 
 // askAny sends a request to the first server, and to the next if that fails. A non-blocking
@@ -186,8 +212,12 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 		return nil
 	})
 	switch {
+	case err == nil && s.lags(reply.Meta):
+		s.Servers.setLagging(id, s.scaled(avoidFor))
 	case err == nil:
 		s.Servers.Served(id)
+	case ctx.Err() == nil && rpc.Leaderless(err):
+		s.Servers.setLeaderless(id)
 	case ctx.Err() == nil && rpc.TryElsewhere(err):
 		s.Servers.Failed(id)
 	}

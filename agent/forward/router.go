@@ -166,6 +166,22 @@ func (r *Router) setLeaderless(id string) {
 	r.avoid(id).leaderless = true
 }
 
+// setLagging is setLeaderless for a server whose stale result was too old. The other servers are
+// probed within a time, because this agent has to leave the lagging one as soon as it can.
+func (r *Router) setLagging(id string, within time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	soon := time.Now().Add(within)
+	for _, a := range r.avoided {
+		if a.until.After(soon) {
+			a.until = soon
+		}
+	}
+	if a := r.avoided[id]; a == nil || !a.leaderless {
+		r.avoid(id).leaderless = true
+	}
+}
+
 // avoid puts a server behind the others; r.mu is held.
 func (r *Router) avoid(id string) *avoidance {
 	a := r.avoided[id]

@@ -72,12 +72,13 @@ func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 }
 
 // wait implements blocking queries. It returns when the result's index exceeds the caller's,
-// the caller's permissions change, or the wait time elapses.
+// the caller's permissions change, the wait time elapses, or this server lags.
 func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state.View, meta mvcc.Meta) (any, mvcc.Meta, error) {
 	aclChanged, end := s.Rights.Follow(view, o.Token, q)
 	defer end()
 	timer := time.NewTimer(o.Wait)
 	defer timer.Stop()
+	defer s.expireOnLag(timer)()
 	var (
 		watch   = &mvcc.Watch{}
 		expired = false
@@ -101,7 +102,7 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 			if woken {
 				// The leader's status may have changed while the query was blocked.
 				_, meta.KnownLeader = s.Node.Leader()
-				meta.LastContact = s.Node.LastContact()
+				meta.LastContact = s.lag()
 			}
 			value, meta := s.respond(view, a, filter, meta)
 			return value, meta, nil
@@ -185,7 +186,7 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 	}
 	if o.Mode == mvcc.Stale && s.caughtUp.Load() {
 		_, meta.KnownLeader = s.Node.Leader()
-		meta.LastContact = s.Node.LastContact()
+		meta.LastContact = s.lag()
 		if o.MaxStale == 0 || meta.LastContact <= o.MaxStale {
 			return s.Machine.View(), meta, nil
 		}

@@ -104,6 +104,7 @@ type Store struct {
 	// waiting counts the blocked queries, and woken their wake-ups.
 	waiting atomic.Int64
 	woken   atomic.Uint64
+	lagging lagMonitor
 }
 
 // New returns a Store over a state machine and its Raft node.

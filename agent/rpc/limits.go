@@ -220,3 +220,7 @@ const (
 	// held only while there is something to write.
 	WriteBufferBytes = 32 << 10
 )
+
+// MaxLag is how long a server may be without the leader's changes before agents prefer another one.
+// It exceeds the time of an election, and is multiplied by [Client.TimeoutFactor].
+const MaxLag = 3 * time.Second
