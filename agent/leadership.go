@@ -57,6 +57,8 @@ func (a *Agent) openLeadership() error {
 		},
 		Leading:       a.node.Leading,
 		Acknowledged:  raftServers{a.node}.acknowledged,
+		Reach:         a.inspector.Reach,
+		Crashed:       a.pool.Crashed,
 		HashAt:        a.inspector.HashAt,
 		Address:       a.members.ServerAddress,
 		Coordinates:   coordinates,

@@ -69,6 +69,7 @@ func (a *Agent) calls() map[byte]peer.Call {
 			return send(rpc.Reply{})
 		},
 		peer.Stats:     a.inspector.Answer,
+		peer.Reach:     a.inspector.AnswerReach,
 		peer.Keepalive: a.keepalive.Answer,
 		peer.Status:    a.status.Answer,
 		peer.Operate:   a.servers.Answer,

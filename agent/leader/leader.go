@@ -89,6 +89,11 @@ type Deps struct {
 	// leader lease has lapsed. Nil means always.
 	Leading func() bool
 
+	// Reach returns the members that respond to some server, and Crashed reports whether a member is
+	// known to be gone. If they are nil, every failure in the pool is believed.
+	Reach   func(ctx context.Context, names []string) map[string]bool
+	Crashed func(name string) bool
+
 	Raft Raft
 	// Acknowledged returns the last entry that each follower has acknowledged in this term. It may
 	// be nil.
@@ -135,9 +140,10 @@ type Deps struct {
 	// Took notes how long a step took that began then, by the name of its metric; it may be nil.
 	Took func(metric string, began time.Time)
 
-	progress map[string]progress // of the last Autopilot round, by server ID
-	began    time.Time
-	seen     map[string]bool // names of all who were members since then; reconcileMembers' own
+	progress  map[string]progress // of the last Autopilot round, by server ID
+	isolation isolation           // used by reconcileMembers only
+	began     time.Time
+	seen      map[string]bool // names of all who were members since then; reconcileMembers' own
 }
 
 // measure notes how long a step took that began then.

@@ -19,7 +19,11 @@ import (
 // each change of them, and now and then in case something slipped by.
 func (d *Deps) reconcileMembers(ctx context.Context) {
 	d.onChange(ctx, "cannot reconcile the catalog with the gossip members", func() (time.Duration, error) {
-		return ReconcileInterval, d.reconcile(ctx)
+		unconfirmed, err := d.reconcile(ctx)
+		if unconfirmed > 0 {
+			return confirmInterval, err
+		}
+		return ReconcileInterval, err
 	})
 }
 
@@ -60,7 +64,9 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 // A member that lives, is not new and has no liveness was taken for gone, or somebody
 // removed its node. What was registered with it went along, and its agent may not know: if
 // only its own packets were lost, it heard the others all the time. So it is told.
-func (d *Deps) reconcile(ctx context.Context) error {
+//
+// It returns the number of failed members that it has left healthy for now.
+func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 	defer d.measure("leader.reconcile", time.Now())
 	errs := []error{d.keepAutopilotConfig(ctx)}
 	members := map[string]bool{strings.ToLower(d.Self().Name): true}
@@ -71,6 +77,7 @@ func (d *Deps) reconcile(ctx context.Context) error {
 	}
 	first, empty := len(d.seen) == 0, !d.hasLiveness(d.Self().Name)
 	updates := make([]memberUpdate, 0, len(all))
+	var suspects []gossip.Member
 	for _, m := range all {
 		name := strings.ToLower(m.Name)
 		isNew := empty || !first && !d.seen[name]
@@ -78,6 +85,10 @@ func (d *Deps) reconcile(ctx context.Context) error {
 		d.meet(m.ID)
 		if m.Status != gossip.Alive && living[name] {
 			continue // it lives on, in other capital letters
+		}
+		if d.isSuspect(&m) {
+			suspects = append(suspects, m)
+			continue
 		}
 		known := m.Status != gossip.Alive || isNew || d.hasLiveness(m.Name)
 		updates = append(updates, memberUpdate{member: m, known: known})
@@ -102,7 +113,12 @@ func (d *Deps) reconcile(ctx context.Context) error {
 			errs = append(errs, d.Apply(ctx, &catalog.Deregister{Node: c.Node}))
 		}
 	}
-	return errors.Join(errs...)
+	failed := d.confirm(ctx, suspects, all)
+	d.applyUpdates(ctx, failed)
+	for _, u := range failed {
+		errs = append(errs, u.err)
+	}
+	return len(suspects) - len(failed), errors.Join(errs...)
 }
 
 // memberUpdate is the reconciliation of one member.

@@ -30,6 +30,7 @@ const (
 	State     byte = 0xE8 // a snapshot of the leader's view, in pieces
 	Status    byte = 0xE9 // who leads, and who takes part
 	Bootstrap byte = 0xEA // a question about the first configuration, as JSON
+	Reach     byte = 0xEB // names of members as JSON; answered with those that respond
 	Relay     byte = 0xEF // a request for another datacenter
 
 	// Other datacenters may make every call from here on.

@@ -1,0 +1,109 @@
+package leader
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/health"
+)
+
+const (
+	// IsolationGrace is how long the servers keep silent client agents healthy while they reach
+	// fewer than half of them.
+	IsolationGrace = 30 * time.Second
+	// MaxReach is the largest number of members in one call of [Deps].Reach.
+	MaxReach = maxSuspects + sampleSize
+
+	// maxSuspects is how many failures one round confirms, and confirmInterval the pause before the next.
+	maxSuspects     = 512
+	confirmInterval = 250 * time.Millisecond
+	// sampleSize is how many client agents represent all, and minLost how many of them must be
+	// silent before the servers doubt their own network.
+	sampleSize = 16
+	minLost    = 3
+)
+
+// isSuspect reports whether a member has failed only by hearsay, and the catalog has it as alive.
+// One host that loses its network accuses others, and a failure ends their sessions for good.
+func (d *Deps) isSuspect(m *gossip.Member) bool {
+	return m.Status == gossip.Failed && d.Reach != nil && !d.Crashed(m.Name) && d.isPassing(m.Name)
+}
+
+func (d *Deps) isPassing(node string) bool {
+	checks, _ := d.View().Health.NodeChecks(&health.NodeChecks{Node: node}, nil)
+	return slices.ContainsFunc(checks, func(c *health.Check) bool { return c.ID == health.SerfHealth && c.Status == health.Passing })
+}
+
+// confirm returns the suspects that no server reaches, unless the servers seem to be cut off.
+func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (failed []memberUpdate) {
+	if len(suspects) == 0 {
+		if time.Since(d.isolation.began) < IsolationGrace {
+			d.isolation = isolation{} // the members are back, so the next outage gets the full time
+		}
+		return nil
+	}
+	rand.Shuffle(len(suspects), func(i, j int) { suspects[i], suspects[j] = suspects[j], suspects[i] })
+	suspects = suspects[:min(len(suspects), maxSuspects)]
+	sample := d.sampleClients(all)
+	names := slices.Clone(sample)
+	for _, m := range suspects {
+		if !slices.Contains(sample, m.Name) {
+			names = append(names, m.Name)
+		}
+	}
+	reached := d.Reach(ctx, names)
+	lost := 0
+	for _, name := range sample {
+		if !reached[name] {
+			lost++
+		}
+	}
+	waiting := d.noteIsolation(lost, len(sample))
+	for _, m := range suspects {
+		if !reached[m.Name] && (!waiting || m.IsServer()) {
+			failed = append(failed, memberUpdate{member: m, known: true})
+		}
+	}
+	return failed
+}
+
+// sampleClients picks client agents that the catalog has as alive. Gossip finds failures one at
+// a time, so the first of them does not show that all are unreachable.
+func (d *Deps) sampleClients(all []gossip.Member) (names []string) {
+	for _, i := range rand.Perm(len(all)) {
+		m := &all[i]
+		if m.IsServer() || m.Status != gossip.Alive && m.Status != gossip.Failed || d.Crashed(m.Name) || !d.isPassing(m.Name) {
+			continue
+		}
+		if names = append(names, m.Name); len(names) == sampleSize {
+			break
+		}
+	}
+	return names
+}
+
+// isolation is a period in which the servers reach fewer than half of the client agents.
+type isolation struct {
+	began, seen time.Time
+	lastRound   bool
+}
+
+// noteIsolation records the outcome of a round, and reports whether failures have to wait.
+func (d *Deps) noteIsolation(lost, asked int) bool {
+	now, i := time.Now(), &d.isolation
+	// A round after an isolated one decides nothing: the network may have recovered between its
+	// last ping to a suspect and those to the sample.
+	doubtful := i.lastRound
+	if i.lastRound = lost >= minLost && 2*lost > asked; i.lastRound {
+		if now.Sub(i.seen) > IsolationGrace {
+			i.began = now
+			d.Logger.Warn("the servers cannot reach most client agents, and wait before they mark them as failed",
+				"silent", lost, "asked", asked, "wait", IsolationGrace)
+		}
+		i.seen, doubtful = now, true
+	}
+	return doubtful && now.Sub(i.began) < IsolationGrace
+}

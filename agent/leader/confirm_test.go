@@ -1,0 +1,70 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/health"
+)
+
+// Gossip reports that c10 has failed. The silent client agents are the first ones, from c10 on.
+func TestFailuresAreConfirmed(t *testing.T) {
+	const never = time.Hour
+	for name, c := range map[string]struct {
+		clients, silent int
+		crashed         bool
+		outage          time.Duration // zero is forever
+		failsAfter      time.Duration
+	}{
+		"hearsay":                 {clients: 12, failsAfter: never},
+		"one silent host":         {clients: 12, silent: 1},
+		"half are silent":         {clients: 12, silent: 6},
+		"both of two are silent":  {clients: 2, silent: 2},
+		"most are silent":         {clients: 12, silent: 7, failsAfter: IsolationGrace},
+		"most of many are silent": {clients: 200, silent: 200, failsAfter: IsolationGrace},
+		"the network recovers":    {clients: 12, silent: 12, outage: IsolationGrace - time.Second, failsAfter: never},
+		"a crash meanwhile":       {clients: 12, silent: 12, crashed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, began := newWorld(t), time.Now()
+				var silent []string
+				for i := range c.clients {
+					m := member(fmt.Sprint("c", 10+i), gossip.RoleClient, gossip.Alive)
+					if w.members = append(w.members, m); i < c.silent {
+						silent = append(silent, m.Name)
+					}
+				}
+				d := w.deps()
+				d.Crashed = func(name string) bool { return c.crashed && name == "c10" }
+				d.Reach = func(_ context.Context, names []string) map[string]bool {
+					reached := map[string]bool{}
+					for _, name := range names {
+						reached[name] = !slices.Contains(silent, name) || c.outage > 0 && time.Since(began) > c.outage
+					}
+					return reached
+				}
+				go func() { _ = Run(t.Context(), d) }()
+				synctest.Wait()
+				members := slices.Clone(w.Members())
+				members[1].Status = gossip.Failed
+				w.change(members...)
+				for w.liveness("c10").Status == health.Passing && time.Since(began) < 2*IsolationGrace {
+					time.Sleep(100 * time.Millisecond)
+				}
+				took := time.Since(began)
+				if w.liveness("c10").Status == health.Passing {
+					took = never
+				}
+				if took < c.failsAfter || took > c.failsAfter+2*confirmInterval {
+					t.Errorf("c10 is critical after %v, want %v", took, c.failsAfter)
+				}
+			})
+		})
+	}
+}
