@@ -24,6 +24,7 @@ import (
 const (
 	serverPort    = 8300
 	httpPort      = 8500
+	dnsPort       = 8600
 	etcdPort      = 2379
 	zooKeeperPort = 2181
 
@@ -39,6 +40,8 @@ type server struct {
 	name, id string
 	addr     netip.Addr
 	dir      string
+	// clientConfig is the configuration of a machine that runs a client agent instead.
+	clientConfig string
 
 	// These belong to the goroutine that injects faults.
 	disk       *vfstest.Disk
@@ -89,6 +92,9 @@ func (s *server) running() *process {
 }
 
 func (s *server) configure() (*config.Config, error) {
+	if s.clientConfig != "" {
+		return config.Load(config.Sources{HCL: []string{s.clientConfig}})
+	}
 	return config.Load(config.Sources{HCL: []string{fmt.Sprintf(`
 		server = true
 		node_name = %q
@@ -122,9 +128,11 @@ func (s *server) start() {
 	p := &process{server: s, host: &host{network: s.h.network, addr: s.addr}, ended: make(chan struct{})}
 	p.alive, p.die = context.WithCancel(context.Background())
 	s.disk.Before = p.beforeFileChange
-	sockets := listen.Sockets{
-		Server: p.host.listen(serverPort), HTTP: []net.Listener{p.host.listen(httpPort)},
-		Protocols: map[string]net.Listener{"etcd": p.host.listen(etcdPort), "zookeeper": p.host.listen(zooKeeperPort)},
+	// The DNS listener has no TLS. It is the only kind that needs no UDP socket beside it.
+	sockets := listen.Sockets{HTTP: []net.Listener{p.host.listen(httpPort)}, DNSTLS: []net.Listener{p.host.listen(dnsPort)}}
+	if cfg.Server {
+		sockets.Server = p.host.listen(serverPort)
+		sockets.Protocols = map[string]net.Listener{"etcd": p.host.listen(etcdPort), "zookeeper": p.host.listen(zooKeeperPort)}
 	}
 	s.h.trace.add("%s starts with multiplier %d", s.name, s.multiplier)
 	p.agent, err = agent.New(agent.Options{

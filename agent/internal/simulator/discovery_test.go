@@ -1,0 +1,305 @@
+package simulator
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
+)
+
+var discoveriesFlag = flag.Int("discoveries", 2, "number of histories of TestDiscovery")
+
+const (
+	clientAgents = 8
+	// changeTime is how long registrations change after a fault has begun, and catchUpTime how long
+	// answers may then stay out of date, if the fault leaves a way to a quorum or has ended.
+	changeTime  = 4 * time.Second
+	catchUpTime = 20 * time.Second
+)
+
+// TestDiscovery compares DNS answers with a model of the registrations while links fail.
+func TestDiscovery(t *testing.T) {
+	first := *seedFlag
+	if first == 0 {
+		first = uint64(time.Now().UnixMicro())
+	}
+	for n := range uint64(*discoveriesFlag) {
+		t.Run(fmt.Sprint("seed=", first+n), func(t *testing.T) {
+			t.Parallel()
+			dir := memoryDir(t)
+			synctest.Test(t, func(t *testing.T) {
+				d := newDiscovery(newHistory(t, first+n, dir))
+				for _, i := range d.rand.Perm(len(linkFaults)) {
+					d.round(linkFaults[i])
+				}
+				d.servers = append(d.servers, d.clients...)
+				d.stop()
+			})
+		})
+	}
+}
+
+// linkFault is a fault that ends by itself.
+type linkFault struct {
+	name string
+	// passable is set if all client agents can still reach a server that has a leader.
+	passable bool
+	// begin returns how long the fault lasts, and the client agent that may fail, if any.
+	begin func(d *discovery) (time.Duration, *server)
+}
+
+var linkFaults = []linkFault{
+	{"a host is cut off", false, func(d *discovery) (time.Duration, *server) {
+		victim, length := pick(d.rand, d.clients...), pick(d.rand, 3*time.Second, 4*time.Second, 12*time.Second)
+		d.sever([]*server{victim}, slices.Concat(d.servers, d.clients), length)
+		return length, victim
+	}},
+	{"a host cannot receive", false, func(d *discovery) (time.Duration, *server) {
+		victim, length := pick(d.rand, d.clients...), upTo(d.rand, 15*time.Second)
+		for _, other := range slices.Concat(d.servers, d.clients) {
+			d.network.cut(other.addr, victim.addr, length)
+		}
+		return length, victim
+	}},
+	{"an agent restarts", false, func(d *discovery) (time.Duration, *server) {
+		victim := pick(d.rand, d.clients...)
+		p := victim.process.Load()
+		p.crash()
+		<-p.ended
+		d.http.CloseIdleConnections()
+		sleep(d.ctx, upTo(d.rand, 3*time.Second))
+		victim.start()
+		return 0, victim
+	}},
+	{"the servers are unreachable", false, func(d *discovery) (time.Duration, *server) {
+		d.sever(d.servers, d.clients, 15*time.Second)
+		return 15 * time.Second, nil
+	}},
+	{"the leader is cut from the clients", true, func(d *discovery) (time.Duration, *server) {
+		d.sever([]*server{d.leaderOrAny()}, d.clients, changeTime+catchUpTime)
+		return changeTime + catchUpTime, nil
+	}},
+	{"a server is cut from its peers", true, func(d *discovery) (time.Duration, *server) {
+		d.sever([]*server{pick(d.rand, d.servers...)}, d.servers, changeTime+catchUpTime)
+		return changeTime + catchUpTime, nil
+	}},
+	{"single links fail in one direction", true, func(d *discovery) (time.Duration, *server) {
+		for _, c := range d.clients {
+			ends := [2]*server{c, pick(d.rand, slices.Concat(d.servers, d.clients)...)}
+			from := d.rand.IntN(2)
+			d.network.cut(ends[from].addr, ends[1-from].addr, changeTime+catchUpTime)
+		}
+		return changeTime + catchUpTime, nil
+	}},
+}
+
+// discovery is a history with client agents. Each has one instance of "web" that never changes, one
+// that reloads replace, and some that come and go over HTTP.
+type discovery struct {
+	*history
+	rand    *rand.Rand
+	clients []*server
+	// model has the address of each healthy instance by its ID, and "" for a critical one.
+	model map[string]string
+	last  netip.Addr
+}
+
+func newDiscovery(h *history) *discovery {
+	d := &discovery{history: h, rand: h.random(), model: map[string]string{}, last: netip.MustParseAddr("198.18.0.0")}
+	h.addServers(2, 2, 2)
+	for i := range clientAgents {
+		name := fmt.Sprint("c", i+1)
+		c := &server{h: h, name: name, addr: netip.AddrFrom4([4]byte{10, 0, 2, byte(i + 1)}), dir: filepath.Join(h.dir, name), disk: new(vfstest.Disk)}
+		d.configure(c)
+		d.clients = append(d.clients, c)
+	}
+	h.form()
+	for _, c := range d.clients {
+		c.start()
+	}
+	d.awaitModel(slices.Concat(d.servers, d.clients), catchUpTime)
+	return d
+}
+
+func (d *discovery) newAddress() string {
+	d.last = d.last.Next()
+	return d.last.String()
+}
+
+// configure gives a client agent a new configuration file.
+func (d *discovery) configure(c *server) {
+	d.model[c.name+"-fixed"], d.model[c.name+"-file"] = c.addr.String(), d.newAddress()
+	c.clientConfig = fmt.Sprintf(`
+		node_name = %q
+		data_dir = %q
+		bind_addr = %q
+		client_addr = %[3]q
+		retry_join = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+		retry_interval = "300ms"
+		disable_coordinates = true
+		ports { dns = -1 }
+		services = [{ name = "web", id = "fixed" }, { name = "web", id = "file", address = %q }]`,
+		c.name, c.dir, c.addr, d.model[c.name+"-file"])
+}
+
+func (d *discovery) leaderOrAny() *server {
+	if leader := d.leader(); leader != nil {
+		return leader
+	}
+	return d.servers[0]
+}
+
+// sever cuts all links between two groups in both directions.
+func (d *discovery) sever(side, other []*server, length time.Duration) {
+	for _, a := range side {
+		for _, b := range other {
+			if a != b {
+				d.network.cut(a.addr, b.addr, length)
+				d.network.cut(b.addr, a.addr, length)
+			}
+		}
+	}
+}
+
+// round injects one fault, changes registrations meanwhile, and waits for all answers to be right.
+func (d *discovery) round(fault linkFault) {
+	if d.ctx.Err() != nil {
+		return
+	}
+	sessions := map[*server]string{}
+	for _, c := range d.clients {
+		var created struct{ ID string }
+		d.await("a session is created", convergeTime, func() error {
+			_, err := d.request(d.ctx, d.leaderOrAny(), "PUT /v1/session/create", fmt.Sprintf(`{"Node": %q}`, c.name), &created)
+			return err
+		})
+		sessions[c] = created.ID
+	}
+	d.trace.add("FAULT: %s", fault.name)
+	length, victim := fault.begin(d)
+	began := time.Now()
+	bystanders := slices.DeleteFunc(slices.Clone(d.clients), func(c *server) bool { return c == victim })
+	watching, stop := context.WithCancel(d.ctx)
+	defer stop()
+	d.tasks.Go(func() { d.watchBystanders(watching, bystanders) })
+
+	for time.Since(began) < changeTime-time.Second && sleep(d.ctx, upTo(d.rand, 200*time.Millisecond)) {
+		d.change(pick(d.rand, d.clients...))
+	}
+	if fault.passable {
+		d.awaitModel(d.clients, length-time.Since(began)-time.Second)
+	}
+	sleep(d.ctx, length-time.Since(began))
+	d.trace.add("the fault has ended")
+	d.awaitModel(slices.Concat(d.servers, d.clients), catchUpTime)
+	sleep(d.ctx, 10*time.Second) // false suspicions take this long to become failures
+	d.await("all servers are healthy voters", convergeTime, d.healthy)
+	for _, c := range bystanders {
+		if d.awaitRequest(d.leaderOrAny(), "GET /v1/session/info/"+sessions[c], "").body == "[]" {
+			d.fail("%s has lost its session while %s", c.name, fault.name)
+		}
+	}
+}
+
+// change reloads an agent, or registers, removes or updates one of its instances.
+func (d *discovery) change(c *server) {
+	id := fmt.Sprint("i", d.rand.IntN(2))
+	key := c.name + "-" + id
+	address, exists := d.model[key]
+	var line, body string
+	switch action := d.rand.IntN(4); {
+	case action == 0:
+		d.configure(c)
+		cfg, err := c.configure()
+		if err == nil {
+			_, err = c.process.Load().agent.Reload(cfg)
+		}
+		if d.trace.add("%s reloads", c.name); err != nil {
+			d.fail("%s cannot reload: %v", c.name, err)
+		}
+		return
+	case !exists:
+		d.model[key] = d.newAddress()
+		line = "PUT /v1/agent/service/register"
+		body = fmt.Sprintf(`{"Name": "web", "ID": %q, "Address": %q, "Check": {"TTL": "1h", "Status": "passing"}}`, id, d.model[key])
+	case action == 1 || address == "":
+		delete(d.model, key)
+		line = "PUT /v1/agent/service/deregister/" + id
+	default:
+		d.model[key] = ""
+		line = "PUT /v1/agent/check/fail/service:" + id
+	}
+	d.trace.add("%s: %s %s", c.name, line, body)
+	if _, err := d.request(d.ctx, c, line, body, nil); err != nil {
+		d.fail("%s at %s: %v", line, c.name, err)
+	}
+}
+
+// resolve returns the addresses with which an agent answers.
+func (d *discovery) resolve(ctx context.Context, s *server) ([]string, error) {
+	stream, err := d.client.dial(ctx, s.address(dnsPort))
+	if err != nil {
+		return nil, err
+	}
+	defer stream.Close()
+	_ = stream.SetDeadline(time.Now().Add(time.Second))
+	conn := &dns.Conn{Conn: stream}
+	if err := conn.WriteMsg(new(dns.Msg).SetQuestion("web.service.consul.", dns.TypeA)); err != nil {
+		return nil, err
+	}
+	reply, err := conn.ReadMsg()
+	if err != nil {
+		return nil, err
+	}
+	var addresses []string
+	for _, record := range reply.Answer {
+		addresses = append(addresses, record.(*dns.A).A.String())
+	}
+	slices.Sort(addresses)
+	return addresses, nil
+}
+
+func (d *discovery) awaitModel(agents []*server, limit time.Duration) {
+	want := slices.DeleteFunc(slices.Sorted(maps.Values(d.model)), func(address string) bool { return address == "" })
+	d.await("DNS agrees with the model", limit, func() error {
+		for _, s := range agents {
+			got, err := d.resolve(d.ctx, s)
+			if err == nil && !slices.Equal(got, want) {
+				err = fmt.Errorf("it lacks %v and has %v in excess", without(want, got), without(got, want))
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %w", s.name, err)
+			}
+		}
+		return nil
+	})
+}
+
+func without(all, some []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(some, s) })
+}
+
+// watchBystanders checks that the agents which a fault does not touch always list each other.
+func (d *discovery) watchBystanders(ctx context.Context, bystanders []*server) {
+	for n := 0; sleep(ctx, 250*time.Millisecond); n++ {
+		asked := bystanders[n%len(bystanders)]
+		got, err := d.resolve(ctx, asked)
+		for _, c := range bystanders {
+			if !slices.Contains(got, c.addr.String()) && ctx.Err() == nil {
+				d.fail("%v", errors.Join(fmt.Errorf("the answer of %s lacks the healthy instance on %s", asked.name, c.name), err))
+			}
+		}
+	}
+}
