@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miekg/dns"
@@ -39,7 +38,7 @@ func TestDiscovery(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", first+n), func(t *testing.T) {
 			t.Parallel()
 			dir := memoryDir(t)
-			synctest.Test(t, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
 				d := newDiscovery(newHistory(t, first+n, dir))
 				for _, i := range d.rand.Perm(len(linkFaults)) {
 					d.round(linkFaults[i])

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,7 +21,7 @@ import (
 func scenario(t *testing.T, story func(h *history, leader *server, followers []*server)) {
 	t.Parallel()
 	dir := memoryDir(t)
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		h := newHistory(t, 0, dir)
 		h.reference.fail = func(string, ...any) {}
 		h.addServers(1, 1, 1)
