@@ -3,6 +3,7 @@ package local
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -116,6 +117,11 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 		_, goes := c.goneServices[there.ServiceID]
 		switch {
 		case here != nil:
+			if here.undecided && here.row.Status != there.Status {
+				here.restore(there.Status, there.Output)
+				here.turn(time.Now())
+				c.notifiers.notify(topic{healthOf, here.row.ServiceID})
+			}
 			if c.sameCheck(here, there) {
 				here.settle(false)
 			}
@@ -147,9 +153,6 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 // output that waits does not count, nor do tags that others wrote.
 func (c *comparison) sameCheck(here *localCheck, there *health.Check) bool {
 	want := *here.row
-	if here.undecided {
-		want.Status, want.Output = there.Status, there.Output
-	}
 	if here.later != nil {
 		want.Output = there.Output
 	}

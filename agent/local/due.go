@@ -25,6 +25,11 @@ func (t *table) dueServices() []dueService {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	checks := map[string][]*health.Check{}
+	for _, c := range t.checks {
+		if s := t.services[c.row.ServiceID]; s != nil && !s.synced && s.refused {
+			c.unsettle() // the catalog may lack the instance, and so all its checks
+		}
+	}
 	for _, c := range t.dirtyChecks() {
 		if service := c.row.ServiceID; len(checks[service]) < MaxChecksPerCall {
 			checks[service] = append(checks[service], c.row)

@@ -37,7 +37,7 @@ type localCheck struct {
 	// registered, be it by a run or by a client.
 	spoke bool
 	// undecided is set from the agent's start until the first result of a check from a file.
-	// Until then the catalog keeps the status from before the start.
+	// Until then it takes over the status that the catalog has from before the start.
 	undecided bool
 	// later writes a change of output alone to the catalog, at due; nil if none
 	// waits.
@@ -161,8 +161,9 @@ func (c *localCheck) inherit(old *localCheck) {
 	row.Status, row.Output = old.row.Status, old.row.Output
 	c.row = &row
 	c.critical, c.since, c.turns = old.critical, old.since, old.turns
-	c.spoke = old.spoke && sameProbe(&old.def, &c.def)
-	c.syncState.inherit(old.syncState, old.row.Equal(&row) && !old.undecided && (!old.refused || old.def.Token == c.def.Token))
+	same := sameProbe(&old.def, &c.def)
+	c.spoke, c.undecided = old.spoke && same, old.undecided && same
+	c.syncState.inherit(old.syncState, old.row.Equal(&row) && (!old.refused || old.def.Token == c.def.Token))
 }
 
 func (c *localCheck) stopTimer() {

@@ -322,7 +322,7 @@ func (l *loading) restoreStates() error {
 	return err
 }
 
-// restore gives a check that is not in the registry yet what it said last.
+// restore gives a check the result that it had before the agent started.
 func (c *localCheck) restore(status health.Status, output string) {
 	row := *c.row
 	row.Status, row.Output = status, output

@@ -80,6 +80,10 @@ func TestRejectedChecksHideTheirInstance(t *testing.T) {
 		})
 		add(t, r, web("new", ttl("starting")))
 		expectRows(t, "a new instance whose check is rejected", cat, "1 instances, 1 checks")
+		moved := web("new", ttl("starting"))
+		moved.Service.Port++
+		add(t, r, moved)
+		expectRows(t, "its next registration", cat, "1 instances, 1 checks")
 		update(t, r, "up", health.Critical, "")
 		expectRows(t, "a failure that is rejected", cat, "0 instances, 0 checks")
 		cat.setFault(nil)
@@ -127,7 +131,14 @@ func TestRestartKeepsTheCatalogsStatusUntilTheFirstRun(t *testing.T) {
 
 	r, conn, stop = start()
 	defer stop()
-	add(t, r, web("web-2")) // waits for the first sync
+	tagged := web("web-1", probe)
+	tagged.Service.Tags = []string{"v2"}
+	if err := r.Load([]check.Registration{tagged}, nil); err != nil {
+		t.Fatal(err)
+	}
+	for len(cat.service("web-1").Tags) == 0 {
+		r.syncer.await(t.Context())
+	}
 	expect(t, "before the first result", string(cat.status("up")), "passing")
 	_ = conn.Close()
 	awaitStatus(r, health.Critical)
@@ -170,5 +181,30 @@ func TestRegisteringAgainDefersTheRemoval(t *testing.T) {
 		expect(t, "9 minutes after the second registration", ids(r), "web-1")
 		time.Sleep(2 * time.Minute)
 		expect(t, "11 minutes after it", ids(r), "")
+	})
+}
+
+// slowRemovals is a catalog that takes a second for each removal.
+type slowRemovals struct{ *fakeCatalog }
+
+func (c slowRemovals) Deregister(ctx context.Context, o mvcc.WriteOptions, d *catalog.Deregister) error {
+	time.Sleep(time.Second)
+	return c.fakeCatalog.Deregister(ctx, o, d)
+}
+
+func TestChecksDoNotLeaveBeforeTheirInstance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat, r := newFakeCatalog(), open(t, Config{})
+		defer running(r, slowRemovals{cat})()
+		add(t, r, web("x", ttl("a")))
+		add(t, r, web("y", ttl("b")))
+		synctest.Wait()
+		cat.wrote()
+		for _, id := range []string{"x", "y"} {
+			go func() { _ = r.RemoveService(t.Context(), asker, id) }()
+			synctest.Wait()
+		}
+		time.Sleep(5 * time.Second)
+		expect(t, "the removals", cat.wrote(), "-x -y")
 	})
 }

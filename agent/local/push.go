@@ -157,13 +157,11 @@ func (w *writer) withdraw(ctx context.Context, row *health.Check) error {
 	if s == nil || row.Status != health.Critical {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, CatalogTimeout)
-	defer cancel()
-	err := w.catalog.Deregister(ctx, t.options(t.tokens.Agent(), mvcc.Origin{}), &catalog.Deregister{Node: t.name, ServiceID: row.ServiceID})
-	if err != nil && !refused(err) {
+	done, err := w.deregister(ctx, removal{token: s.token}, &catalog.Deregister{Node: t.name, ServiceID: row.ServiceID})
+	if err != nil {
 		return fmt.Errorf("cannot deregister service %q: %w", row.ServiceID, err)
 	}
-	if err == nil {
+	if done {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if now := t.services[row.ServiceID]; now != nil {
@@ -247,7 +245,12 @@ func (w *writer) forgetChecksOf(services map[string]bool) {
 }
 
 func (w *writer) removeChecks(ctx context.Context) error {
-	for id, removal := range w.copyGone(w.table.goneChecks) {
+	checks := w.copyGone(w.table.goneChecks)
+	services := w.copyGone(w.table.goneServices)
+	for id, removal := range checks {
+		if _, ok := services[removal.with]; ok {
+			continue // its instance goes at the next write, and would look healthy until then
+		}
 		done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, CheckID: id})
 		if err != nil {
 			return fmt.Errorf("cannot deregister check %q: %w", id, err)

@@ -225,7 +225,7 @@ func (a *alarm) within(wait time.Duration) {
 // longer returns the pause after the next failure of an agent that has not reached the
 // catalog yet. It doubles, except while there is no leader: one is elected soon.
 func longer(pause time.Duration, err error) time.Duration {
-	if isOutage(err) {
+	if mvcc.CodeOf(err) == mvcc.NoLeader {
 		return StartRetryInterval
 	}
 	return min(2*pause, RetryInterval)

@@ -278,11 +278,7 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 		return nil, ""
 	}
 	first := !c.spoke
-	c.spoke = true
-	if c.undecided {
-		c.undecided, c.synced = false, false
-		defer nudge(t.due)
-	}
+	c.spoke, c.undecided = true, false
 	if c.row.Status == status && c.row.Output == output {
 		return nil, ""
 	}
