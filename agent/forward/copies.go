@@ -144,13 +144,17 @@ func (c *Copies) follow(f *followed, key string, o mvcc.ReadOptions, q any) {
 	defer func() { c.bytes.Add(-size) }()
 	bound := o.MaxStale
 	o.MaxStale = 0
-	nothing, volatile := false, false
+	nothing, volatile, lagging := false, false, false
 	for first := true; c.ctx.Err() == nil; first = false {
 		o.Wait = 0
 		if o.Index > 0 {
 			o.Wait = waitFor(nothing || volatile, bound)
 		}
+		if lagging { // the end of the lag wakes no query, and the ACL down policy depends on it
+			o.Wait = min(o.Wait, followLagging)
+		}
 		value, meta, err := c.from.Read(c.ctx, o, q)
+		lagging = meta.LastContact > rpc.MaxLag
 		nothing, volatile = err == nil && isNothing(value), isVolatile(value)
 		full := false
 		if err == nil {

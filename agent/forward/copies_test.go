@@ -263,3 +263,18 @@ func TestCachedAnswersDoNotGoBackInTime(t *testing.T) {
 		}
 	})
 }
+
+func TestCachedAnswersNoticeThatTheLeaderIsBack(t *testing.T) {
+	remember(t, func(t *testing.T, l *tellingLookup, r *Copies) {
+		l.set(func() { l.contact = time.Minute })
+		_, _, _ = recalls(t, r, "web", 0)
+		synctest.Wait()
+		l.mu.Lock()
+		l.contact = 0 // without a change of the index
+		l.mu.Unlock()
+		time.Sleep(followLagging)
+		if _, meta, err := recalls(t, r, "web", 0); !meta.KnownLeader || err != nil {
+			t.Errorf("got %+v, %v", meta, err)
+		}
+	})
+}

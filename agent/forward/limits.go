@@ -48,6 +48,8 @@ const (
 	followRetry = 500 * time.Millisecond
 	// maxFollowedBytes bounds the memory of those entries.
 	maxFollowedBytes = 64 << 20
+	// followLagging is the wait time of a refresh after a result from a server without a leader.
+	followLagging = 5 * time.Second
 	// followNothing is the idle timeout of an empty result.
 	followNothing = 20 * time.Second
 	// followLeast is the least that one question waits, however fresh answers have to

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -118,7 +119,8 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 	wait := r.Options.Wait
 	for {
 		r.Options.Wait = max(0, wait-time.Since(began))
-		reply, err := s.askAny(ctx, s.Servers.List(), r)
+		asked := s.Servers.List()
+		reply, err := s.askAny(ctx, asked, r)
 		switch {
 		case err == nil && r.Options.Index == 0 && s.lags(reply.Meta):
 			return s.askCurrent(ctx, r, reply), nil
@@ -128,6 +130,8 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 			return rpc.Reply{}, ctx.Err()
 		case !rpc.TryElsewhere(err):
 			return reply, err
+		case r.Options.Wait > 0 && slices.ContainsFunc(s.Servers.List(), func(id string) bool { return !slices.Contains(asked, id) }):
+			// A server has joined while the query was blocked.
 		case time.Since(began) > s.limit():
 			return rpc.Reply{}, s.None(err)
 		}

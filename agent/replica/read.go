@@ -121,6 +121,10 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		}
 		watch.Reset()
 		woken = !expired
+		if expired && o.Mode != mvcc.Stale && s.lag() > rpc.MaxLag {
+			// Waiting for a leader here would keep the caller from a server that has one.
+			return nil, meta, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
+		}
 		if expired {
 			// An unchanged result must also satisfy the consistency mode.
 			if view, meta, err = s.View(ctx, o); err != nil {

@@ -486,7 +486,7 @@ func TestLeadershipLostWhileWaiting(t *testing.T) {
 		r := read(t.Context(), b, mvcc.ReadOptions{Index: meta.Index, Wait: time.Minute}, "a")
 		depose(t, b)
 		<-r.done
-		if mvcc.CodeOf(r.err) != mvcc.NoLeader || r.after != time.Minute+testHold {
+		if mvcc.CodeOf(r.err) != mvcc.NoLeader || r.after != time.Minute {
 			t.Errorf("got %v after %v", r.err, r.after)
 		}
 	})
