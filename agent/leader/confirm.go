@@ -22,7 +22,7 @@ const (
 	confirmInterval = 250 * time.Millisecond
 	// sampleSize is how many client agents represent all, and minLost how many of them must be
 	// silent before the servers doubt their own network.
-	sampleSize = 16
+	sampleSize = 128
 	minLost    = 3
 )
 
@@ -97,7 +97,8 @@ func (d *Deps) noteIsolation(lost, asked int) bool {
 	// A round after an isolated one decides nothing: the network may have recovered between its
 	// last ping to a suspect and those to the sample.
 	doubtful := i.lastRound
-	if i.lastRound = lost >= minLost && 2*lost > asked; i.lastRound {
+	// The lower threshold for staying isolated keeps an unlucky sample from ending the wait.
+	if i.lastRound = lost >= minLost && (2*lost > asked || doubtful && 5*lost > 2*asked); i.lastRound {
 		if now.Sub(i.seen) > IsolationGrace {
 			i.began = now
 			d.Logger.Warn("the servers cannot reach most client agents, and wait before they mark them as failed",

@@ -26,7 +26,7 @@ func TestFailuresAreConfirmed(t *testing.T) {
 		"half are silent":         {clients: 12, silent: 6},
 		"both of two are silent":  {clients: 2, silent: 2},
 		"most are silent":         {clients: 12, silent: 7, failsAfter: IsolationGrace},
-		"most of many are silent": {clients: 200, silent: 200, failsAfter: IsolationGrace},
+		"most of many are silent": {clients: 200, silent: 130, failsAfter: IsolationGrace},
 		"the network recovers":    {clients: 12, silent: 12, outage: IsolationGrace - time.Second, failsAfter: never},
 		"a crash meanwhile":       {clients: 12, silent: 12, crashed: true},
 	} {

@@ -100,7 +100,7 @@ func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 		if !ok {
 			return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("RPC %#x needs a newer Muster", number)}
 		}
-		if r.Client && (number == Admit || number == State || number == Bootstrap) {
+		if r.Client && (number == Admit || number == State || number == Bootstrap || number == Reach) {
 			return &mvcc.Error{Code: mvcc.Denied, Text: "this RPC requires a server certificate (verify_server_hostname)"}
 		}
 		if r.Remote && !openToRemote(number) {
