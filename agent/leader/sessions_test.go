@@ -40,6 +40,7 @@ func newExpiring(t *testing.T) *expiring {
 func (e *expiring) lead() {
 	if e.end != nil {
 		e.end()
+		synctest.Wait() // the tasks of two terms never overlap
 	}
 	ctx, end := context.WithCancel(e.t.Context())
 	e.end = end
