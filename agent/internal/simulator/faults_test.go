@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/agent/consensus"
 )
 
 // nemesis injects faults and operator actions. It never waits for one to end before the next.
@@ -151,7 +153,10 @@ func (n *nemesis) cycle(s *server, r *rand.Rand, stop func(*process), prepare fu
 		return
 	}
 	stop(p)
+	// An agent that gives up on a hung Raft leaves its files locked until its process exits.
+	kill := time.AfterFunc(consensus.DrainTimeout-time.Second, p.crash)
 	<-p.ended
+	kill.Stop()
 	prepare()
 	sleep(n.ctx, upTo(r, pick(r, 50*time.Millisecond, 4*time.Second)))
 	if n.ctx.Err() == nil {
