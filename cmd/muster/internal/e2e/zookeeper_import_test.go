@@ -148,7 +148,14 @@ func TestZooKeeperBridgeFromCurator(t *testing.T) {
 	run("spring  curator  /services  1          0        active", "bridge", "list")
 	fmt.Fprintln(status, "OUT_OF_SERVICE")
 	resolve("[]")
-	run("bridge spring removes it", "why", "shop-orders")
+	// Curator deletes the znode and creates it again, and DNS is already empty in between.
+	eventually(t, recoverLimit, "the instance is listed as unhealthy", func(context.Context) error {
+		if got := server.muster(t, "why", "shop-orders"); !strings.Contains(got.Out, "bridge spring removes it") {
+			return fmt.Errorf("got %+v", got)
+		}
+		return nil
+	})
+	resolve("[]")
 	fmt.Fprintln(status, "UP")
 	resolve("8080")
 	status.Close()
