@@ -193,9 +193,8 @@ func (p *process) beforeWrite() error {
 }
 
 func (p *process) beforeApply(entries []*raft.Log) {
-	if p.alive.Err() == nil {
-		p.h.reference.applied(p.name, entries)
-	}
+	// A crashed process counts too: it can still save a snapshot with the committed entries in its queue.
+	p.h.reference.applied(p.name, entries)
 	if tamper := p.tamper.Load(); tamper != nil {
 		(*tamper)(entries)
 	}
