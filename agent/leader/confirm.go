@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// IsolationGrace is how long the servers keep silent client agents healthy while they reach
+	// isolationGrace is how long the servers keep silent client agents healthy while they reach
 	// fewer than half of them.
-	IsolationGrace = 30 * time.Second
+	isolationGrace = 30 * time.Second
 	// MaxReach is the largest number of members in one call of [Deps].Reach.
 	MaxReach = maxSuspects + sampleSize
 
@@ -40,7 +40,7 @@ func (d *Deps) isPassing(node string) bool {
 // confirm returns the suspects that no server reaches, unless the servers seem to be cut off.
 func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (failed []memberUpdate) {
 	if len(suspects) == 0 {
-		if time.Since(d.isolation.began) < IsolationGrace {
+		if time.Since(d.isolation.began) < isolationGrace {
 			d.isolation = isolation{} // the members are back, so the next outage gets the full time
 		}
 		return nil
@@ -99,12 +99,12 @@ func (d *Deps) noteIsolation(lost, asked int) bool {
 	doubtful := i.lastRound
 	// The lower threshold for staying isolated keeps an unlucky sample from ending the wait.
 	if i.lastRound = lost >= minLost && (2*lost > asked || doubtful && 5*lost > 2*asked); i.lastRound {
-		if now.Sub(i.seen) > IsolationGrace {
+		if now.Sub(i.seen) > isolationGrace {
 			i.began = now
 			d.Logger.Warn("the servers cannot reach most client agents, and wait before they mark them as failed",
-				"silent", lost, "asked", asked, "wait", IsolationGrace)
+				"silent", lost, "asked", asked, "wait", isolationGrace)
 		}
 		i.seen, doubtful = now, true
 	}
-	return doubtful && now.Sub(i.began) < IsolationGrace
+	return doubtful && now.Sub(i.began) < isolationGrace
 }

@@ -25,9 +25,9 @@ func TestFailuresAreConfirmed(t *testing.T) {
 		"one silent host":         {clients: 12, silent: 1},
 		"half are silent":         {clients: 12, silent: 6},
 		"both of two are silent":  {clients: 2, silent: 2},
-		"most are silent":         {clients: 12, silent: 7, failsAfter: IsolationGrace},
-		"most of many are silent": {clients: 200, silent: 130, failsAfter: IsolationGrace},
-		"the network recovers":    {clients: 12, silent: 12, outage: IsolationGrace - time.Second, failsAfter: never},
+		"most are silent":         {clients: 12, silent: 7, failsAfter: isolationGrace},
+		"most of many are silent": {clients: 200, silent: 130, failsAfter: isolationGrace},
+		"the network recovers":    {clients: 12, silent: 12, outage: isolationGrace - time.Second, failsAfter: never},
 		"a crash meanwhile":       {clients: 12, silent: 12, crashed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestFailuresAreConfirmed(t *testing.T) {
 				members := slices.Clone(w.Members())
 				members[1].Status = gossip.Failed
 				w.change(members...)
-				for w.liveness("c10").Status == health.Passing && time.Since(began) < 2*IsolationGrace {
+				for w.liveness("c10").Status == health.Passing && time.Since(began) < 2*isolationGrace {
 					time.Sleep(100 * time.Millisecond)
 				}
 				took := time.Since(began)
