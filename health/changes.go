@@ -143,7 +143,7 @@ func (e *Entry) Equal(o *Entry) bool {
 		return false
 	}
 	for i := range e.Checks {
-		if e.Checks[i] != o.Checks[i] {
+		if a, b := e.Checks[i], o.Checks[i]; a != b && !(a.IsDrain() && a.Equal(b)) {
 			return false
 		}
 	}

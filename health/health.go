@@ -104,7 +104,7 @@ type Mark struct {
 
 // Entry is an instance with its node and all checks that affect its health. The
 // checks of the node come first, then those of the instance. Each group is ordered
-// by ID.
+// by ID. A drained instance also has a check of [TypeDrain].
 type Entry struct {
 	Node    *catalog.Node    `codec:"Node"`
 	Service *catalog.Service `codec:"Service"`
@@ -114,6 +114,8 @@ type Entry struct {
 	// FailOpen means that failing checks do not exclude the instance, because too few
 	// instances of the service are healthy.
 	FailOpen bool `codec:"FailOpen,omitempty"`
+	// MaxOverloadPercent is positive if the service prefers the caller's zone; see [PreferZone].
+	MaxOverloadPercent int `codec:"MaxOverloadPercent,omitempty"`
 }
 
 // Worst returns the worst status of the entry's checks. It ignores unknown statuses.

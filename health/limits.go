@@ -16,4 +16,8 @@ const (
 	maxWeightRules = 256
 	// maxPolicyBytes limits the service name and all selectors together.
 	maxPolicyBytes = 64 << 10
+	// MaxOverloadLimit is the largest [TrafficPolicy.MaxOverloadPercent].
+	MaxOverloadLimit = 1000
+	// DefaultOverloadPercent applies if that field is zero.
+	DefaultOverloadPercent = 50
 )

@@ -13,6 +13,8 @@ type ServiceQuery struct {
 // an []*[Check], ordered by ID.
 type NodeChecks struct {
 	Node string `codec:"Node"`
+	// Drains includes the checks of [TypeDrain]. Anti-entropy sync and alias checks must not see them.
+	Drains bool `codec:"Drains,omitempty"`
 }
 
 // ServiceChecks selects the checks of all instances of a service, on nodes that have

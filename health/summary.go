@@ -28,6 +28,9 @@ type ServiceSummary struct {
 	Name   string   `codec:"Name"`
 	Tags   []string `codec:"Tags"`
 	Counts Counts   `codec:"Counts"`
+	// Drained is the number of drained instances, which Counts includes.
+	Drained  int  `codec:"Drained,omitempty"`
+	FailOpen bool `codec:"FailOpen,omitempty"`
 }
 
 // NodeSummary is a node, the worst status of its own checks, and the instances on it.
@@ -40,7 +43,7 @@ type NodeSummary struct {
 
 // SummaryIndex is the index of the last change of anything that a [Summary] shows.
 func (t Table) SummaryIndex(c catalog.Table, w *mvcc.Watch) uint64 {
-	return max(t.Index(w), c.NodesIndex(w))
+	return max(t.Index(w), c.NodesIndex(w), t.mark(markTraffic, w))
 }
 
 // Summary returns the result of a [SummaryQuery] over the nodes and services that may be
@@ -58,6 +61,7 @@ func (t Table) Summary(c catalog.Table, seesNode, seesService func(name string) 
 		}
 	}
 	instances, _ := c.Instances(&catalog.Instances{}, nil)
+	var traffic Traffic
 	for _, in := range instances {
 		place, ok := places[in.Node.Name]
 		if !ok || !seesService(in.Service.Name) {
@@ -67,7 +71,8 @@ func (t Table) Summary(c catalog.Table, seesNode, seesService func(name string) 
 		status := worse(out.Nodes[place].Status, own.Worst())
 		last := len(out.Services) - 1
 		if last < 0 || fold(out.Services[last].Name) != fold(in.Service.Name) {
-			out.Services = append(out.Services, ServiceSummary{Name: in.Service.Name, Tags: []string{}})
+			traffic = t.Traffic(c, in.Service.Name)
+			out.Services = append(out.Services, ServiceSummary{Name: in.Service.Name, Tags: []string{}, FailOpen: traffic.failOpen})
 			last++
 		}
 		service := &out.Services[last]
@@ -75,6 +80,9 @@ func (t Table) Summary(c catalog.Table, seesNode, seesService func(name string) 
 			if !slices.Contains(service.Tags, tag) {
 				service.Tags = append(service.Tags, tag)
 			}
+		}
+		if traffic.policy.drains(in.Service) {
+			service.Drained++
 		}
 		service.Counts.add(status)
 		out.Nodes[place].Counts.add(status)

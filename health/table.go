@@ -98,7 +98,7 @@ func (t Table) Check(node, id string) *Check {
 	return c
 }
 
-// NodeChecks returns the result of a [NodeChecks] query.
+// NodeChecks returns the stored checks that a [NodeChecks] query selects.
 func (t Table) NodeChecks(q *NodeChecks, w *mvcc.Watch) ([]*Check, uint64) {
 	out := []*Check{}
 	for _, c := range t.checks.Prefix(checkKey(q.Node, ""), nil) {
@@ -111,8 +111,13 @@ func (t Table) NodeChecks(q *NodeChecks, w *mvcc.Watch) ([]*Check, uint64) {
 func (t Table) ServiceChecks(c catalog.Table, q *ServiceChecks, w *mvcc.Watch) ([]*Check, uint64) {
 	instances, index := c.Instances(&catalog.Instances{Service: q.Service, NodeMeta: q.NodeMeta}, w)
 	out := []*Check{}
+	policy, _ := t.policies.Get(fold(q.Service), nil)
 	for _, in := range instances {
-		out = append(out, t.owned(in.Service.Node, in.Service.ID)...)
+		checks := t.owned(in.Service.Node, in.Service.ID)
+		if policy.drains(in.Service) {
+			checks = withDrain(checks, in.Service)
+		}
+		out = append(out, checks...)
 	}
 	return out, index
 }
@@ -120,7 +125,7 @@ func (t Table) ServiceChecks(c catalog.Table, q *ServiceChecks, w *mvcc.Watch) (
 // AnyState is the state that matches every check.
 const AnyState = "any"
 
-// StateChecks returns the result of a [StateChecks] query.
+// StateChecks returns the stored checks that a [StateChecks] query selects.
 func (t Table) StateChecks(c catalog.Table, q *StateChecks, w *mvcc.Watch) ([]*Check, uint64) {
 	index := t.Index(w)
 	matching := func(string) bool { return true }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -12,6 +13,8 @@ import (
 type Traffic struct {
 	policy   *TrafficPolicy
 	failOpen bool
+	// onlyFailedNodes is set if all instances that could fail open are on failed nodes.
+	onlyFailedNodes bool
 }
 
 // Traffic evaluates the policy of a service. It counts all instances, so that every caller sees
@@ -25,16 +28,20 @@ func (t Table) Traffic(c catalog.Table, service string) Traffic {
 		return Traffic{policy: p}
 	}
 	entries, _ := t.join(c, &ServiceQuery{Service: service}, nil)
-	counted, healthy := 0, 0
+	counted, healthy, onFailedNodes := 0, 0, 0
 	for i := range entries {
-		e := &entries[i]
-		if rule := p.Match(e.Service); rule >= 0 && p.Weights[rule].Weight == 0 || e.inMaintenance() {
-			continue
+		switch e := &entries[i]; {
+		case p.drains(e.Service) || e.inMaintenance():
+		case e.onFailedNode():
+			onFailedNodes++
+		case e.Worst() == Critical:
+			counted++
+		default:
+			counted, healthy = counted+1, healthy+1
 		}
-		counted++
-		if e.Worst() != Critical {
-			healthy++
-		}
+	}
+	if counted == 0 && onFailedNodes > 0 {
+		return Traffic{policy: p, failOpen: true, onlyFailedNodes: true}
 	}
 	return Traffic{policy: p, failOpen: healthy*100 < counted*p.MinHealthyPercent}
 }
@@ -57,7 +64,11 @@ func (t Traffic) Apply(e *Entry) {
 		s.Weights = catalog.Weights{Passing: weight, Warning: min(weight, e.weights().Warning)}
 		e.Service, e.Reweighted = &s, true
 	}
-	e.FailOpen = t.failOpen && !e.Drained() && !e.inMaintenance()
+	if e.Drained() {
+		e.Checks = withDrain(e.Checks, e.Service)
+	}
+	e.FailOpen = t.failOpen && !e.Drained() && !e.inMaintenance() && (t.onlyFailedNodes || !e.onFailedNode())
+	e.MaxOverloadPercent = t.policy.Overload()
 }
 
 // Drained reports whether the traffic policy excludes the instance from service discovery.
@@ -74,6 +85,19 @@ func (e *Entry) inMaintenance() bool {
 	return slices.ContainsFunc(e.Checks, func(c *Check) bool {
 		return c.ID == NodeMaintenance || strings.HasPrefix(c.ID, ServiceMaintenancePrefix)
 	})
+}
+
+func (e *Entry) onFailedNode() bool {
+	return slices.ContainsFunc(e.Checks, func(c *Check) bool { return c.ID == SerfHealth && c.Status == Critical })
+}
+
+// Overload returns the effective MaxOverloadPercent, or zero without zone preference. The policy
+// may be nil.
+func (p *TrafficPolicy) Overload() int {
+	if p == nil || !p.PreferZone {
+		return 0
+	}
+	return cmp.Or(p.MaxOverloadPercent, DefaultOverloadPercent)
 }
 
 // Match returns the position of the first rule that matches an instance, or -1. The policy may

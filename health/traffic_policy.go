@@ -25,6 +25,10 @@ type TrafficPolicy struct {
 	MinHealthyPercent int    `codec:"MinHealthyPercent"`
 	CreateIndex       uint64 `codec:"CreateIndex"`
 	ModifyIndex       uint64 `codec:"ModifyIndex"`
+	// PreferZone keeps traffic in the caller's zone, as long as no instance exceeds its weighted
+	// share by more than MaxOverloadPercent. Zero stands for [DefaultOverloadPercent].
+	PreferZone         bool `codec:"PreferZone,omitempty" json:",omitempty"`
+	MaxOverloadPercent int  `codec:"MaxOverloadPercent,omitempty" json:",omitempty"`
 }
 
 // WeightRule sets the weight of the instances that match all of its non-empty selectors. Weight
@@ -45,6 +49,8 @@ func (p *TrafficPolicy) Check() error {
 		return fmt.Errorf("the service name %.64q must be UTF-8 without control characters", p.Service)
 	case p.MinHealthyPercent < 0 || p.MinHealthyPercent > 100:
 		return fmt.Errorf("MinHealthyPercent must be from 0 to 100, got %d", p.MinHealthyPercent)
+	case p.MaxOverloadPercent < 0 || p.MaxOverloadPercent > MaxOverloadLimit:
+		return fmt.Errorf("MaxOverloadPercent must be from 1 to %d, or 0 for the default, got %d", MaxOverloadLimit, p.MaxOverloadPercent)
 	case len(p.Weights) > maxWeightRules:
 		return fmt.Errorf("the limit for Weights is %d entries, got %d", maxWeightRules, len(p.Weights))
 	}
@@ -59,6 +65,14 @@ func (p *TrafficPolicy) Check() error {
 		return fmt.Errorf("the limit for the service name and the selectors in Weights is %d bytes, got %d", maxPolicyBytes, size)
 	}
 	return nil
+}
+
+// Empty reports whether the policy has no settings.
+func (p *TrafficPolicy) Empty() bool { return p.sameSettings(&TrafficPolicy{}) }
+
+func (p *TrafficPolicy) sameSettings(o *TrafficPolicy) bool {
+	return p.MinHealthyPercent == o.MinHealthyPercent && slices.Equal(p.Weights, o.Weights) &&
+		p.PreferZone == o.PreferZone && p.MaxOverloadPercent == o.MaxOverloadPercent
 }
 
 // SetTrafficPolicy is the command that creates or replaces a policy.
@@ -114,7 +128,7 @@ func (x *Txn) ReplaceTrafficPolicy(service string, next *TrafficPolicy, cas *uin
 		return true, false
 	case next == nil:
 		x.policies.Delete(key)
-	case exists && old.MinHealthyPercent == next.MinHealthyPercent && slices.Equal(old.Weights, next.Weights):
+	case exists && old.sameSettings(next):
 		return true, false
 	default:
 		stored := *next

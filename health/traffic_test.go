@@ -22,6 +22,8 @@ func trafficTables(states []string, policy *health.TrafficPolicy) (catalog.Table
 		switch state {
 		case "maintenance":
 			check.ID, check.Status = health.ServiceMaintenancePrefix+s.ID, health.Critical
+		case "failed-node":
+			check.ID, check.ServiceID, check.Status = health.SerfHealth, "", health.Critical
 		case "node-maintenance":
 			check.ID, check.ServiceID, check.Status = health.NodeMaintenance, "", health.Critical
 		}
@@ -56,6 +58,9 @@ func TestTrafficPolicy(t *testing.T) {
 		{"drained is not counted", "critical critical passing", rules{{Tag: "canary"}}, 50, nil, "- - 10", "- - 10"},
 		{"maintenance is not counted", "maintenance node-maintenance critical passing", nil, 50, nil, "- - - 10", "- - - 10"},
 		{"maintenance is not included", "maintenance node-maintenance critical", nil, 50, nil, "- - 10", "- - 10"},
+		{"failed nodes are not counted", "passing failed-node failed-node", nil, 50, nil, "10 - -", "10 - -"},
+		{"failed nodes are not included", "critical failed-node", nil, 50, nil, "10 -", "10 -"},
+		{"failed nodes are the last resort", "passing maintenance failed-node", rules{{Tag: "canary"}}, 50, nil, "- - 10", "- - 10"},
 		{"a tag does not narrow the count", "critical passing", nil, 50, []string{"canary"}, "-", "-"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

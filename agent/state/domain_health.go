@@ -19,18 +19,29 @@ func (tx *Txn) Health() *health.Txn { return tx.open(healthTable).(*health.Txn) 
 // TrafficVersion is the protocol version that introduced traffic policies.
 const TrafficVersion = 6
 
+// zonesVersion is the protocol version that introduced zone preference.
+const zonesVersion = 8
+
+func policyVersion(p *health.TrafficPolicy) int {
+	if p.PreferZone || p.MaxOverloadPercent != 0 {
+		return zonesVersion
+	}
+	return TrafficVersion
+}
+
 // healthDomain has no commands for checks: registrations and transactions write them.
 var healthDomain = domain{
 	table: healthTable,
 	rows: []rowDecl{
 		row[health.Check]{kind: 64, name: "Check", group: "Register"},
 		row[health.Mark]{kind: 65, name: "HealthMark", group: "Index"},
-		row[health.TrafficPolicy]{kind: 76, since: 6, name: "TrafficPolicy"},
+		row[health.TrafficPolicy]{kind: 76, since: 6, fieldsSince: policyVersion, name: "TrafficPolicy"},
 	},
 	commands: []commandDecl{
 		command[health.SetTrafficPolicy]{
 			kind: 76, since: TrafficVersion, metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
-			validate: func(c *health.SetTrafficPolicy) error { return c.Policy.Check() },
+			fieldsSince: func(c *health.SetTrafficPolicy) int { return policyVersion(&c.Policy) },
+			validate:    func(c *health.SetTrafficPolicy) error { return c.Policy.Check() },
 			apply: func(tx *Txn, c *health.SetTrafficPolicy) Result {
 				return tx.replaceTrafficPolicy(c.Policy.Service, &c.Policy, c.CAS)
 			},
@@ -57,7 +68,11 @@ var healthDomain = domain{
 		query[health.NodeChecks, []*health.Check]{
 			kind: 65, response: 65,
 			read: func(v *View, q *health.NodeChecks, w *mvcc.Watch) reply[[]*health.Check] {
-				return list(v.Health.NodeChecks(q, w))
+				checks, index := v.Health.NodeChecks(q, w)
+				if q.Drains {
+					checks, index = q.AddDrains(v.Health, v.Catalog, checks, index, w)
+				}
+				return list(checks, index)
 			},
 		},
 		query[health.ServiceChecks, []*health.Check]{
@@ -73,7 +88,8 @@ var healthDomain = domain{
 		query[health.StateChecks, []*health.Check]{
 			kind: 67, response: 65,
 			read: func(v *View, q *health.StateChecks, w *mvcc.Watch) reply[[]*health.Check] {
-				return list(v.Health.StateChecks(v.Catalog, q, w))
+				checks, index := v.Health.StateChecks(v.Catalog, q, w)
+				return list(q.AddDrains(v.Health, v.Catalog, checks, index, w))
 			},
 		},
 		query[health.SummaryQuery, *health.Summary]{

@@ -58,9 +58,10 @@ type Reason struct {
 	// more.
 	Changes []InstanceChange `codec:"Changes"`
 	Cut     bool             `codec:"Cut"`
-	// Reweighted and FailOpen are as in [health.Entry].
-	Reweighted bool `codec:"Reweighted,omitempty"`
-	FailOpen   bool `codec:"FailOpen,omitempty"`
+	// Reweighted, FailOpen and MaxOverloadPercent are as in [health.Entry].
+	Reweighted         bool `codec:"Reweighted,omitempty"`
+	FailOpen           bool `codec:"FailOpen,omitempty"`
+	MaxOverloadPercent int  `codec:"MaxOverloadPercent,omitempty"`
 }
 
 // CheckReason is a check with how it came to its status.
@@ -163,10 +164,12 @@ type tracer struct {
 
 // begin follows an instance that is there.
 func (t *tracer) begin(e *health.Entry) {
-	reason := Reason{Node: e.Node, Service: e.Service, Checks: make([]CheckReason, len(e.Checks)), Changes: []InstanceChange{}}
-	reason.Reweighted, reason.FailOpen = e.Reweighted, e.FailOpen
-	for i, c := range e.Checks {
-		reason.Checks[i].Check = c
+	reason := Reason{Node: e.Node, Service: e.Service, Checks: make([]CheckReason, 0, len(e.Checks)), Changes: []InstanceChange{}}
+	reason.Reweighted, reason.FailOpen, reason.MaxOverloadPercent = e.Reweighted, e.FailOpen, e.MaxOverloadPercent
+	for _, c := range e.Checks {
+		if !c.IsDrain() { // the policy's own history explains it
+			reason.Checks = append(reason.Checks, CheckReason{Check: c})
+		}
 	}
 	t.follow(reason)
 	t.there++

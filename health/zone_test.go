@@ -1,0 +1,95 @@
+package health_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+)
+
+// zoned returns candidates for a layout such as "a:2 b:1", with an overload limit.
+func zoned(layout string, overload int) []health.Candidate {
+	var out []health.Candidate
+	for i, field := range strings.Fields(layout) {
+		zone, number, _ := strings.Cut(field, ":")
+		e := &health.Entry{Node: &catalog.Node{}, Service: &catalog.Service{ID: fmt.Sprint(i)}, MaxOverloadPercent: overload}
+		if e.Service.Locality = (&catalog.Locality{Zone: zone}); i%2 == 1 { // the node's zone applies too
+			e.Node.Locality, e.Service.Locality = e.Service.Locality, nil
+		}
+		c := health.Candidate{Entry: e}
+		fmt.Sscan(number, &c.Weight)
+		out = append(out, c)
+	}
+	return out
+}
+
+// sharesOf returns the share of each candidate by its ID.
+func sharesOf(c []health.Candidate) map[string]float64 {
+	total, shares := 0, map[string]float64{}
+	for _, x := range c {
+		total += x.Weight
+	}
+	for _, x := range c {
+		shares[x.Entry.Service.ID] = float64(x.Weight) / float64(total)
+	}
+	return shares
+}
+
+func TestPreferZone(t *testing.T) {
+	for _, tt := range []struct {
+		layout, caller string
+		overload       int
+		want           string // percentages, with "-" for a standby instance
+	}{
+		{"a:2 b:2 c:2", "b", 50, "- 100 -"},
+		{"a:2 b:1 c:2", "b", 50, "5 90 5"},
+		{"a:95 b:5", "b", 50, "85 15"},
+		{"a:95 b:5", "a", 50, "100 -"},
+		{"a:5 a:3 b:1 c:3", "b", 20, "44 26 30 -"},
+		{"a:1 b:3 b:1 b:0", "b", 50, "- 75 25 0"},
+		{"a:1 b:1", "b", 0, "50 50"},
+		{"a:1 b:1", "", 50, "50 50"},
+		{"a:1 b:1", "c", 50, "50 50"},
+		{"a:1 b:0", "b", 50, "100 0"},
+		{"a:1 b:1 :2", "b", 50, "25 25 50"},
+	} {
+		c := zoned(tt.layout, tt.overload)
+		split := health.PreferZone(c, tt.caller)
+		shares, got := sharesOf(split.Preferred), make([]string, len(c))
+		for id, share := range shares {
+			got[id[0]-'0'] = fmt.Sprintf("%.0f", 100*share)
+		}
+		for _, x := range split.Standby {
+			got[x.Entry.Service.ID[0]-'0'] = "-"
+		}
+		if text := strings.Join(got, " "); text != tt.want {
+			t.Errorf("%s from %q: got %s, want %s", tt.layout, tt.caller, text, tt.want)
+		}
+	}
+}
+
+// If all zones send equally much, no instance exceeds its share by more than the limit.
+func TestPreferZoneLimitsOverload(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 2000 {
+		layout, zones, overload := "", map[string]bool{}, 1+random.IntN(200)
+		for range 1 + random.IntN(12) {
+			zone := string(rune('a' + random.IntN(4)))
+			layout, zones[zone] = fmt.Sprintf("%s %s:%d", layout, zone, 1+random.IntN(100)), true
+		}
+		load := map[string]float64{}
+		for caller := range zones {
+			for id, share := range sharesOf(health.PreferZone(zoned(layout, overload), caller).Preferred) {
+				load[id] += share / float64(len(zones))
+			}
+		}
+		for id, fair := range sharesOf(zoned(layout, 0)) {
+			if load[id] > fair*(1+float64(overload)/100)+1e-4 {
+				t.Fatalf("%s with %d%%: instance %s gets %f, and its share is %f", layout, overload, id, load[id], fair)
+			}
+		}
+	}
+}
