@@ -153,14 +153,20 @@ func (x *Explanation) read() {
 		x.TTL = "reverse lookups are never cached"
 		return
 	}
-	n := parseName(q.relative, q.qtype == dns.TypeSRV)
+	n := q.parseName()
 	domain := strings.TrimSuffix(q.zone.domain, ".")
 	x.TTL = "dns_config.node_ttl"
 	switch {
 	case q.qtype == dns.TypeSOA || q.qtype == dns.TypeNS || n.kind == addressName:
 	case !q.selectDatacenter(n):
 		x.Text = fmt.Sprintf("unknown datacenter %q; the local datacenter is %q", n.locality, q.server.config.Datacenter)
-	case n.kind == serviceName:
+	case n.kind == weightedName && q.qtype != dns.TypeSRV:
+		x.Service, x.Tag = n.service()
+		x.TTL = "weighted addresses are never cached"
+		for i := range x.Replies {
+			x.Replies[i].Limit = "one address, drawn by weight"
+		}
+	case n.kind == serviceName, n.kind == weightedName:
 		x.Service, x.Tag = n.service()
 		x.TTL = q.settings.serviceTTLFrom(x.Service)
 	case n.kind == queryName:
@@ -173,6 +179,17 @@ func (x *Explanation) read() {
 	if x.Code == dns.RcodeToString[dns.RcodeNameError] || len(x.Answers) == 0 {
 		x.TTL = "dns_config.soa.min_ttl"
 	}
+}
+
+// Candidates returns the entries of a service that the answer is drawn from, with their weights
+// in it, and those that zone preference omits.
+func (x *Explanation) Candidates(entries []health.Entry) health.ZoneSplit {
+	q := x.query
+	split := q.preferZone(q.available(entries))
+	if q.qtype == dns.TypeSRV && q.parseName().kind == weightedName {
+		health.ScaleWeights(split.Preferred)
+	}
+	return split
 }
 
 // Without returns why an instance that is healthy enough has no answer of its own, or

@@ -12,6 +12,7 @@ type kind uint8
 const (
 	unknownName kind = iota
 	serviceName
+	weightedName // a service, for clients that need help to follow weights
 	nodeName
 	addressName
 	queryName   // a prepared query
@@ -46,12 +47,28 @@ func parseName(local string, services bool) name {
 			}
 			return name{k, local[:start-1], locality}
 		}
+		if label == weightedLabel && start >= 2 && keyword(local[lastLabel(local[:start-1]):start-1]) == unknownName {
+			return name{weightedName, local[:start-1], locality}
+		}
 		if services && strings.HasPrefix(label, "_") {
 			return name{serviceName, local[:end], locality}
 		}
 		end = start - 1
 	}
 	return name{}
+}
+
+// weightedLabel is a keyword only where it cannot be the datacenter after another keyword.
+const weightedLabel = "weighted"
+
+// parseName parses the name of the question.
+func (q *query) parseName() name {
+	n := parseName(q.relative, q.qtype == dns.TypeSRV)
+	if n.kind == weightedName && q.server.config.Datacenter == weightedLabel && q.qtype == dns.TypeSRV &&
+		(n.locality == "" || n.locality == "dc") && n.labels[lastLabel(n.labels)] == '_' {
+		return name{serviceName, n.labels, weightedLabel} // _service._tag.DATACENTER
+	}
+	return n
 }
 
 func keyword(label string) kind {

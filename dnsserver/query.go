@@ -152,13 +152,13 @@ func (q *query) resolveInZone() {
 		q.reply.Rcode = dns.RcodeNotImplemented
 		return
 	}
-	n := parseName(q.relative, q.qtype == dns.TypeSRV)
+	n := q.parseName()
 	switch {
 	case n.kind == addressName: // the same in all datacenters
 		q.answerAddress(n)
 	case !q.selectDatacenter(n):
 		q.nxdomain()
-	case n.kind == serviceName:
+	case n.kind == serviceName, n.kind == weightedName:
 		q.answerService(n)
 	case n.kind == queryName && !strings.Contains(n.locality, "."):
 		q.answerPrepared(n)
@@ -205,18 +205,22 @@ func (q *query) fail(err error) {
 	}
 }
 
-// healthy returns the instances that are healthy enough for a reply, in random
-// order. If byWeight is set, instances with more weight tend to come first.
-func (q *query) healthy(entries []health.Entry, byWeight bool) picker {
+// available returns the instances that are healthy enough for a reply.
+func (q *query) available(entries []health.Entry) []health.Candidate {
 	for i := range entries {
 		if weight, ok := entries[i].Weight(q.settings.OnlyPassing); ok {
 			q.candidates = append(q.candidates, health.Candidate{Entry: &entries[i], Weight: weight})
 		}
 	}
-	if byWeight && len(q.candidates) > 0 {
-		return shuffleByWeight(q.candidates, q.random)
+	return q.candidates
+}
+
+// preferZone applies the service's zone preference, which does not extend to other datacenters.
+func (q *query) preferZone(c []health.Candidate) health.ZoneSplit {
+	if q.remote != "" {
+		return health.ZoneSplit{Preferred: c}
 	}
-	return shuffle(q.candidates, q.random)
+	return health.PreferZone(c, q.server.config.LocalityZone)
 }
 
 // addAnswer adds an answer without additional records of its own.

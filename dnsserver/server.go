@@ -19,6 +19,8 @@ import (
 type Config struct {
 	// Datacenter and NodeName are those of the agent.
 	Datacenter, NodeName string
+	// LocalityZone is the agent's locality.zone, or empty.
+	LocalityZone string
 	// Domain is the zone that the server is authoritative for. AltDomain is an
 	// optional second name of the zone. Both are in lower case with a trailing dot.
 	Domain, AltDomain string

@@ -24,13 +24,24 @@ func (q *query) answerService(n name) {
 		q.fail(err)
 		return
 	}
-	// Clients apply the weights of SRV records themselves.
-	instances := q.healthy(entries, q.qtype != dns.TypeSRV)
-	if len(instances.rest) == 0 {
+	candidates := q.preferZone(q.available(entries)).Preferred
+	if len(candidates) == 0 {
 		q.nxdomain()
 		return
 	}
-	q.addInstances(&instances, q.settings.serviceTTL(service))
+	ttl := q.settings.serviceTTL(service)
+	switch {
+	case q.qtype == dns.TypeSRV: // clients apply the weights themselves
+		if n.kind == weightedName {
+			health.ScaleWeights(candidates)
+		}
+		q.addServiceRecords(new(shuffle(candidates, q.random)), ttl)
+	case n.kind == weightedName: // resolvers can neither reorder nor cache this
+		q.addInstanceAddresses(new(shuffleByWeight(candidates, q.random)), 0, 1)
+	default:
+		q.addInstanceAddresses(new(shuffleByWeight(candidates, q.random)), ttl, q.settings.ARecordLimit)
+	}
+	q.noData()
 }
 
 // addInstances adds the records of instances that the question is for.
@@ -38,7 +49,7 @@ func (q *query) addInstances(instances *picker, ttl uint32) {
 	if q.qtype == dns.TypeSRV {
 		q.addServiceRecords(instances, ttl)
 	} else {
-		q.addInstanceAddresses(instances, ttl)
+		q.addInstanceAddresses(instances, ttl, q.settings.ARecordLimit)
 	}
 	q.noData()
 }
@@ -57,12 +68,12 @@ func (q *query) registeredAddress(e *health.Entry, qtype uint16) (p address, atN
 	return nodeAddress(e.Node, qtype), true
 }
 
-// addInstanceAddresses adds each address once. It answers with an alias only if no
-// instance has an address of either family: resolvers cache an alias for all query
-// types, where it would hide the addresses (RFC 1034 §3.6.2).
-func (q *query) addInstanceAddresses(instances *picker, ttl uint32) {
+// addInstanceAddresses adds each address once, up to a limit unless that is zero. It answers with
+// an alias only if no instance has an address of either family: resolvers cache an alias for all
+// query types, where it would hide the addresses (RFC 1034 §3.6.2).
+func (q *query) addInstanceAddresses(instances *picker, ttl uint32, limit int) {
 	most := q.maxAnswers + 1
-	if limit := q.settings.ARecordLimit; limit > 0 {
+	if limit > 0 {
 		most = min(most, limit)
 	}
 	seen := q.addressSet()

@@ -111,7 +111,7 @@ func (q *query) nameServers() []nameServer {
 		q.server.logFailure(q.name, err)
 		return nil
 	}
-	instances := q.healthy(entries, false)
+	instances := shuffle(q.available(entries), q.random)
 	servers := make([]nameServer, 0, maxNameServers)
 	for e := instances.next(); e != nil && len(servers) < maxNameServers; e = instances.next() {
 		if !safeLabel(e.Node.Name) || isAlias(e.Node) { // RFC 2181 §10.3 forbids aliases here
