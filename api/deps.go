@@ -48,6 +48,8 @@ type Config struct {
 	// Datacenter and NodeName are the agent's own.
 	Datacenter string
 	NodeName   string
+	// Zone is the agent's locality.zone, or empty.
+	Zone string
 	// Pretty indents every JSON answer, as dev mode does.
 	Pretty bool
 	// MaxValueSize is the largest value of a key in bytes; zero means

@@ -80,7 +80,7 @@ func healthNode(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingNode)
 	}
-	return c.checks(&health.NodeChecks{Node: c.rest})
+	return c.checks(&health.NodeChecks{Node: c.rest, Drains: true})
 }
 
 // healthChecks shows the checks of all instances of a service.

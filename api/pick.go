@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // pick is how many instances the request wants, drawn by weight, or zero for all.
@@ -41,7 +42,7 @@ func draw(from []health.Candidate, n int, take func(*health.Entry) bool) {
 	}
 }
 
-// pickService draws n instances of those that a read of a service found.
+// pickService draws n of the entries that pass the filter.
 func (c *call) pickService(entries []health.Entry, n int, passing bool, keep func(*serviceEntry) bool) []health.Entry {
 	from := make([]health.Candidate, 0, len(entries))
 	for i := range entries {
@@ -49,9 +50,16 @@ func (c *call) pickService(entries []health.Entry, n int, passing bool, keep fun
 			from = append(from, health.Candidate{Entry: &entries[i], Weight: weight})
 		}
 	}
+	passes := func(e *health.Entry) bool { return keep(newServiceEntry(e, c.shownDatacenter())) }
+	if len(from) > 0 && from[0].Entry.MaxOverloadPercent > 0 && !mvcc.IsRemote(c.datacenter(), c.h.Config.Datacenter) {
+		if c.has("filter") { // the shares of the zones depend on it
+			from = slices.DeleteFunc(from, func(x health.Candidate) bool { return !passes(x.Entry) })
+		}
+		from = health.PreferZone(from, c.h.Config.Zone).Preferred
+	}
 	out := make([]health.Entry, 0, min(n, len(from)))
 	draw(from, n, func(e *health.Entry) bool {
-		if !keep(newServiceEntry(e, c.shownDatacenter())) {
+		if !passes(e) {
 			return false
 		}
 		out = append(out, *e)

@@ -13,6 +13,8 @@ type serviceSummary struct {
 	Name                       string
 	Tags                       []string
 	Passing, Warning, Critical int
+	Drained                    int  `json:",omitempty"`
+	FailOpen                   bool `json:",omitempty"`
 }
 
 // nodeSummary has the worst status of the node's own checks beside its instances.
@@ -36,7 +38,7 @@ func healthSummary(c *call) (any, error) {
 	return shared{meta, func() any {
 		out := summary{make([]serviceSummary, len(found.Services)), make([]nodeSummary, len(found.Nodes))}
 		for i, s := range found.Services {
-			out.Services[i] = serviceSummary{s.Name, s.Tags, s.Counts.Passing, s.Counts.Warning, s.Counts.Critical}
+			out.Services[i] = serviceSummary{s.Name, s.Tags, s.Counts.Passing, s.Counts.Warning, s.Counts.Critical, s.Drained, s.FailOpen}
 		}
 		for i, n := range found.Nodes {
 			out.Nodes[i] = nodeSummary{n.Name, n.Address, string(n.Status), n.Counts.Passing, n.Counts.Warning, n.Counts.Critical}

@@ -17,6 +17,8 @@ type trafficPolicyBody struct {
 		Weight *int
 	}
 	MinHealthyPercent        int
+	PreferZone               bool
+	MaxOverloadPercent       int
 	CreateIndex, ModifyIndex uint64
 }
 
@@ -48,7 +50,10 @@ func putTrafficPolicy(c *call) (any, error) {
 	if body.Service != "" && !strings.EqualFold(body.Service, c.rest) {
 		return nil, badRequest("Invalid traffic policy: Service is %.64q, but the path names %.64q", body.Service, c.rest)
 	}
-	policy := health.TrafficPolicy{Service: c.rest, Weights: make([]health.WeightRule, len(body.Weights)), MinHealthyPercent: body.MinHealthyPercent}
+	policy := health.TrafficPolicy{
+		Service: c.rest, Weights: make([]health.WeightRule, len(body.Weights)),
+		MinHealthyPercent: body.MinHealthyPercent, PreferZone: body.PreferZone, MaxOverloadPercent: body.MaxOverloadPercent,
+	}
 	for i, r := range body.Weights {
 		if r.Weight == nil {
 			return nil, badRequest("Invalid traffic policy: Weights[%d].Weight is required", i)

@@ -47,6 +47,8 @@ type ServiceReasons struct {
 	Removed    []*RemovedReasons
 	RemovedCut bool
 	History    HistoryReach
+	// Zone describes the effect of zone preference on the agent's callers, if the service has it.
+	Zone string `json:",omitempty"`
 }
 
 // AgentReasons explains an instance of an agent.
@@ -144,6 +146,8 @@ type InstanceReasons struct {
 	Weights catalog.Weights
 	// Traffic is the effect of the service's traffic policy, if it has one.
 	Traffic *TrafficReasons `json:",omitempty"`
+	// XDS says why the agent's xDS server omits the instance even while it is available.
+	XDS string `json:",omitempty"`
 	// DNS is what DNS does with it.
 	DNS DNSVerdict
 	// Passing is whether a read with ?passing shows it.

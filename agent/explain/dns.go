@@ -67,6 +67,7 @@ func emptyReply(r *api.DNSReasons) string {
 func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dnsserver.Explanation, seen *seenByBoth, o mvcc.ReadOptions) error {
 	var found map[instance]bool // instances that match the name
 	without := ""               // why the others do not
+	weights, standby := map[instance]int{}, map[instance]bool{}
 	switch {
 	case x.Query != "":
 		query, _ := seen.first.(*prepared.Found)
@@ -82,6 +83,13 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 	case x.Service != "":
 		entries, _ := seen.first.([]health.Entry)
 		found, without = setOf(entries), fmt.Sprintf("it lacks the tag %q", x.Tag)
+		split := x.Candidates(entries)
+		for _, c := range split.Preferred {
+			weights[nameOf(c.Entry)] = c.Weight
+		}
+		for _, c := range split.Standby {
+			standby[nameOf(c.Entry)] = true
+		}
 	default:
 		return nil
 	}
@@ -95,8 +103,8 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 	if err != nil {
 		return err
 	}
-	for i := range all {
-		entry := &all[i]
+	for _, own := range all { // a copy, because the result is shared with DNS itself
+		entry := &own
 		s, taken := entry.Service, found[nameOf(entry)]
 		shown := &api.DNSInstance{Node: entry.Node.Name, ServiceID: s.ID, Address: cmp.Or(s.Address, entry.Node.Address), Port: s.Port, Verdict: api.Verdict{Checks: []string{}}}
 		out.Instances = append(out.Instances, shown)
@@ -112,9 +120,11 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 			shown.Reason = checksText(entry, verdict.Checks)
 		case !taken:
 			shown.Reason = without
+		case standby[nameOf(entry)]:
+			shown.Reason = fmt.Sprintf("zone preference sends none of this agent's calls to its zone %s", entry.Zone())
 		default:
 			if shown.Reason = x.Without(entry); shown.Reason == "" {
-				shown.Answered, shown.Weight = true, prepared.Candidate(entry).Weight
+				shown.Answered, shown.Weight = true, cmp.Or(weights[nameOf(entry)], prepared.Candidate(entry).Weight)
 			}
 		}
 	}

@@ -42,6 +42,10 @@ type Explainer struct {
 	Pool  Pool
 	// Datacenter and Node are this agent's own.
 	Datacenter, Node string
+	// Zone is this agent's locality.zone, or empty.
+	Zone string
+	// XDSOmits returns why xDS omits an instance, or "". It is nil unless the agent serves xDS.
+	XDSOmits func(*health.Entry) string
 	// OnlyPassing returns the current value of dns_config.only_passing.
 	OnlyPassing func() bool
 	// DNS returns the agent's DNS server, or nil if it has none.
@@ -73,6 +77,9 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 			out.Passing++
 		}
 		out.Instances = append(out.Instances, r)
+	}
+	if !x.remote {
+		out.Zone = x.zoneText(found.Instances)
 	}
 	for i := range found.Gone {
 		out.Removed = append(out.Removed, x.removed(&found.Gone[i]))
@@ -183,7 +190,7 @@ func timeOrNone(t time.Time) *time.Time {
 // instance explains a registered instance.
 func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 	s := r.Service
-	entry := health.Entry{Node: r.Node, Service: s, Reweighted: r.Reweighted, FailOpen: r.FailOpen}
+	entry := entryOf(r)
 	out := &api.InstanceReasons{
 		Node: r.Node.Name, NodeID: r.Node.ID, NodeAddress: r.Node.Address, ServiceID: s.ID, Service: s.Name,
 		Address: cmp.Or(s.Address, r.Node.Address), Port: s.Port, Tags: append([]string{}, s.Tags...), Weights: s.Weights,
@@ -192,11 +199,15 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 		Changes: changesOf(r), ChangesCut: r.Cut,
 	}
 	for i := range r.Checks {
-		entry.Checks = append(entry.Checks, r.Checks[i].Check)
 		out.Checks = append(out.Checks, x.check(&r.Checks[i]))
 	}
-	out.DNS = api.DNSVerdict{Default: byDNS(&entry, false), Configured: byDNS(&entry, x.onlyPassing), Remark: remark(out)}
-	out.Passing, out.Traffic = byPassing(&entry), trafficReasons(&entry)
+	out.DNS = api.DNSVerdict{Default: byDNS(entry, false), Configured: byDNS(entry, x.onlyPassing), Remark: remark(out)}
+	out.Passing, out.Traffic = byPassing(entry), trafficReasons(entry)
+	if x.XDSOmits != nil && !x.remote {
+		if reason := x.XDSOmits(entry); reason != "" {
+			out.XDS = "xDS omits it, because " + reason
+		}
+	}
 	if x.ours(s.Node) {
 		if here, ok := x.Local.InstanceState(s.ID); ok {
 			out.Local = localReasons(&here)
@@ -204,6 +215,14 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 	}
 	x.removal(out, r)
 	return out
+}
+
+func entryOf(r *state.Reason) *health.Entry {
+	e := &health.Entry{Node: r.Node, Service: r.Service, Reweighted: r.Reweighted, FailOpen: r.FailOpen, MaxOverloadPercent: r.MaxOverloadPercent}
+	for _, c := range r.Checks {
+		e.Checks = append(e.Checks, c.Check)
+	}
+	return e
 }
 
 // removed explains a deregistered instance.

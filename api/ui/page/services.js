@@ -7,14 +7,17 @@ import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, matc
 import { link } from './route.js';
 import { count, short } from './words.js';
 import { Reasons } from './reasons.js';
-import { Share, Traffic, withShares } from './traffic.js';
+import { Share, Traffic, withShares, zoneOf } from './traffic.js';
 
 const order = { critical: 0, warning: 1, none: 2, passing: 3 };
 const shownAtOnce = 100;
 
-// Health renders the number of passing instances.
+const allDrained = (s) => s.Drained === s.Passing + s.Warning + s.Critical;
+
+// Health renders the number of passing instances, unless the traffic policy overrides their health.
 const Health = ({ of }) => {
   const all = of.Passing + of.Warning + of.Critical;
+  if (allDrained(of) || of.FailOpen) return html`<span class="tally"><b>${of.FailOpen ? 'failing open' : 'drained'}</b></span>`;
   return html`<span class="tally">${of.Passing === all ? all : html`<b>${of.Passing}</b> of ${all}`}<span class="unseen"> passing</span></span>`;
 };
 
@@ -22,7 +25,7 @@ export function Services({ name, summary }) {
   const [search, find] = useState('');
   const [status, choose] = useState('all');
   const all = summary.value?.Services;
-  const rows = useMemo(() => (all || []).map((s) => ({ ...s, key: s.Name, status: worst(s) }))
+  const rows = useMemo(() => (all || []).map((s) => ({ ...s, key: s.Name, status: allDrained(s) ? 'critical' : worst(s) }))
     .sort((a, b) => order[a.status] - order[b.status] || byName(a.Name, b.Name)), [all]);
   const tally = { all: rows.length, critical: 0, warning: 0, passing: 0, none: 0 };
   rows.forEach((r) => { tally[r.status] += 1; });
@@ -40,14 +43,15 @@ export function Services({ name, summary }) {
 // Overview lists the failing checks of the whole cluster.
 function Overview({ summary }) {
   const { value, index } = summary;
-  const bad = value && [...value.Services, ...value.Nodes].some((s) => s.Critical || s.Warning || (s.Status && s.Status !== 'passing'));
+  const bad = value && [...value.Services, ...value.Nodes].some((s) => s.Critical || s.Warning || allDrained(s) || (s.Status && s.Status !== 'passing'));
   const critical = useRead(bad && '/v1/health/state/critical?stale', index);
   const warning = useRead(bad && '/v1/health/state/warning?stale', index);
   if (!value) return null;
   if (!value.Nodes.length) return html`<p class="empty">${none('node', summary)}</p>`;
   const instances = value.Nodes.reduce((n, s) => n + s.Passing + s.Warning + s.Critical, 0);
   const error = critical.error || warning.error;
-  const checks = [...critical.value || [], ...warning.value || []];
+  const drained = new Set(value.Services.filter(allDrained).map((s) => s.Name.toLowerCase()));
+  const checks = [...critical.value || [], ...warning.value || []].filter((c) => c.Type !== 'drain' || drained.has(c.ServiceName.toLowerCase()));
   const number = critical.value && warning.value ? count(checks.length, 'check') : 'Some checks';
   return html`<header class="head"><h1>${bad ? `${number} ${checks.length === 1 ? 'needs' : 'need'} attention` : 'All checks are passing'}</h1>
       <p class="quiet">${count(value.Services.length, 'service')} with ${count(instances, 'instance')} on ${count(value.Nodes.length, 'node')}</p></header>
@@ -60,7 +64,8 @@ function Overview({ summary }) {
     ${checks.length > shownAtOnce && html`<p class="quiet">and ${count(checks.length - shownAtOnce, 'more check')}</p>`}`;
 }
 
-const entryStatus = (entry) => ['critical', 'warning'].find((s) => entry.Checks.some((c) => c.Status === s)) || 'passing';
+// entryStatus is the worst status of an instance's own checks. A drained instance is not shown as passing.
+const entryStatus = (entry) => ['critical', 'warning'].find((s) => entry.Checks.some((c) => c.Status === s && c.Type !== 'drain')) || (entry.Drained ? 'none' : 'passing');
 
 function Service({ name }) {
   const live = useLive(`/v1/health/service/${escape(name)}`);
@@ -70,18 +75,20 @@ function Service({ name }) {
   const wanted = new URLSearchParams(window.location.hash.split('?')[1]).get('instance');
   const entries = useMemo(() => withShares(live.value || []).map((e) => ({ ...e, key: `${e.Node.Node}/${e.Service.ID}`, status: entryStatus(e) }))
     .sort((a, b) => order[a.status] - order[b.status] || byName(a.key, b.key)), [live.value]);
-  const shown = entries.filter((e) => matches(search, e.key, e.Service.Address, ...(e.Service.Tags || [])));
+  const shown = entries.filter((e) => matches(search, e.key, e.Service.Address, zoneOf(e) || '', ...(e.Service.Tags || [])));
   const isOpen = (e) => opened[e.key] ?? (wanted ? e.key === wanted : entries.length === 1);
   const passing = entries.filter((e) => e.status === 'passing').length;
+  const drained = entries.filter((e) => e.Drained).length;
   return html`<${Head} view="services" kind="Service" name=${name}>
-      ${live.value && html`<p class="quiet">${entries.length === 0 ? 'No instances are registered.' : `${passing} of ${count(entries.length, 'instance')} passing`}</p>`}
+      ${live.value && html`<p class="quiet">${entries.length === 0 ? 'No instances are registered.' : `${passing} of ${count(entries.length, 'instance')} passing${drained ? `, ${drained} drained` : ''}`}</p>`}
     <//>
     <${Problem} error=${live.error} />
     <${Traffic} service=${name} entries=${entries} />
-    ${entries.length > 10 && html`<input class="narrow" placeholder="Filter by node, ID, address or tag" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
+    ${entries.length > 10 && html`<input class="narrow" placeholder="Filter by node, ID, address, zone or tag" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
     <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((e) => html`<li key=${e.key}>
       <button type="button" class="instance weighted" aria-expanded=${isOpen(e)} onClick=${() => open({ ...opened, [e.key]: !isOpen(e) })}>
-        <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}</span>
+        <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}${zoneOf(e) && html` <span class="zone">in ${zoneOf(e)}</span>`}
+          ${' '}<span class="tags">${short((e.Service.Tags || []).join(' '), 80)}</span></span>
         <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${e} />
       </button>
       ${isOpen(e) && html`<${Instance} entry=${e} index=${live.index} />`}

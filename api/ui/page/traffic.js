@@ -29,6 +29,8 @@ export function withShares(entries) {
   return entries.map((e, i) => ({ ...e, weight: weights[i], share: share(weights[i]) }));
 }
 
+export const zoneOf = (e) => e.Service.Locality?.Zone || e.Node.Locality?.Zone;
+
 export const Share = ({ of: e }) => html`<span class="share">
   <span class="quiet">${e.Drained ? 'drained' : e.weight !== null && `weight ${e.weight}`}</span>${' '}
   <b>${e.share.toLocaleString('en', { style: 'percent', maximumSignificantDigits: 3 })}<span class="unseen"> of traffic</span></b>
@@ -46,6 +48,7 @@ function describe(policy) {
     return `${target}: ${r.Weight ? `weight ${r.Weight}` : 'drained'}`;
   });
   if (policy?.MinHealthyPercent) parts.push(`fails open below ${policy.MinHealthyPercent}% healthy`);
+  if (policy?.PreferZone) parts.push(`prefers the caller's zone, up to an overload of ${policy.MaxOverloadPercent || 50}% (the shares are without that)`);
   return parts.join('; ') || 'none';
 }
 
@@ -56,6 +59,7 @@ export function Traffic({ service, entries }) {
   const denied = useDenied('service', service);
   const [editing, edit] = useState(useDrafts()(path));
   return html`${entries.some((e) => e.FailOpen) && html`<p class="problem" role="status">Failing open: too few instances are healthy, so critical instances receive traffic too.</p>`}
+    ${entries.length > 0 && entries.every((e) => e.Drained) && html`<p class="problem" role="status">All instances are drained, so the service receives no traffic.</p>`}
     ${error && html`<p class="quiet">Cannot read the traffic policy: ${error.message}</p>`}
     ${policy !== undefined && (editing ? html`<${Editor} path=${path} policy=${policy} entries=${entries} onEnd=${() => edit(false)} />` : html`<div class="traffic">
       <span class="quiet">Traffic policy: ${describe(policy)}. ${denied}</span>
@@ -66,7 +70,9 @@ export function Traffic({ service, entries }) {
 // Editor saves a policy only if it has not changed since editing began.
 function Editor({ path, policy, entries, onEnd }) {
   const index = policy?.ModifyIndex || 0;
-  const [draft, write, forget, giveUp] = useDraft(path, { index, rules: policy?.Weights || [], percent: policy?.MinHealthyPercent || 0 });
+  const [draft, write, forget, giveUp] = useDraft(path, {
+    index, rules: policy?.Weights || [], percent: policy?.MinHealthyPercent || 0, preferZone: Boolean(policy?.PreferZone), overload: policy?.MaxOverloadPercent || '',
+  });
   const [run, busy, error] = useWork();
   const { rules } = draft;
   const matched = entries.map((e) => ruleOf(rules, e));
@@ -81,18 +87,19 @@ function Editor({ path, policy, entries, onEnd }) {
   const save = async (event) => {
     event.preventDefault();
     const body = { Weights: rules.map((r) => ({ ...r, Weight: Number(r.Weight) })), MinHealthyPercent: Number(draft.percent) };
+    if (draft.preferZone) Object.assign(body, { PreferZone: true, MaxOverloadPercent: Number(draft.overload) });
     const drainsAll = entries.length > 0 && matched.every((i) => body.Weights[i]?.Weight === 0);
     if (drainsAll && !await confirm({ title: 'Drain all instances?', text: ['Service discovery will return no instance of this service.'], button: 'Drain all' })) return;
     run(async () => {
       const target = `${path}?cas=${draft.index}`;
-      const saved = await (rules.length || body.MinHealthyPercent ? change('PUT', target, body) : change('DELETE', target));
+      const saved = await (rules.length || body.MinHealthyPercent || body.PreferZone ? change('PUT', target, body) : change('DELETE', target));
       if (!saved) throw new Error('Not saved: the policy was modified while you were editing it.');
       forget();
       onEnd();
     });
   };
   return html`<form class="policy" aria-label="Traffic policy" onSubmit=${save}>
-    <p class="quiet">The first matching rule sets an instance's weight. Weight 0 drains it. HAProxy needs multiples of 256.</p>
+    <p class="quiet">The first matching rule sets an instance's weight. Weight 0 drains it.</p>
     ${conflict && html`<div class="problem" role="alert"><p>The policy was modified while you were editing it. It is now: ${describe(policy)}.</p>
       <button type="button" onClick=${() => write({ index })}>Keep my version</button></div>`}
     <div class="inline">
@@ -103,6 +110,10 @@ function Editor({ path, policy, entries, onEnd }) {
     ${rules.map((_, i) => html`<${Rule} rules=${rules} at=${i} matches=${matched.filter((m) => m === i).length} onChange=${(next) => write({ rules: next })} />`)}
     <div class="inline"><label>Fail open below this percentage of healthy instances (0: never)
       <input name="MinHealthyPercent" type="number" required min="0" max="100" value=${draft.percent} onInput=${(e) => write({ percent: e.target.value })} /></label></div>
+    <div class="inline"><label>Prefer the caller's zone
+      <input name="PreferZone" type="checkbox" checked=${draft.preferZone} onChange=${(e) => write({ preferZone: e.target.checked })} /></label>
+      ${draft.preferZone && html`<label>Largest overload of an instance, in percent
+        <input name="MaxOverloadPercent" type="number" min="1" max="1000" placeholder="50" value=${draft.overload} onInput=${(e) => write({ overload: e.target.value })} /></label>`}</div>
     <${Problem} error=${error} />
     <div class="buttons"><button class="primary" disabled=${busy || conflict}>Save</button><button type="button" onClick=${async () => await giveUp() && onEnd()}>Cancel</button></div>
   </form>`;

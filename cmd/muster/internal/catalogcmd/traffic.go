@@ -1,6 +1,7 @@
 package catalogcmd
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
@@ -17,7 +18,7 @@ import (
 func trafficCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "traffic",
-		Summary:  "Set weights, drain instances and configure fail-open",
+		Summary:  "Set weights, drain instances, and configure fail-open and zone preference",
 		Details:  "A traffic policy overrides the weights of a service's instances without changing their\nregistrations.",
 		Examples: []cli.Example{{Description: "Drain the instances on a node", Line: "muster traffic set -node=app-1 -weight=0 web"}},
 		Children: []*cli.Command{
@@ -86,7 +87,8 @@ func (r *trafficShowRunner) Define(flags *flag.FlagSet) {
 
 func (r *trafficShowRunner) Run(streams cli.Streams, args []string) error {
 	if r.format != cli.FormatJSON {
-		return r.show(streams, args[0])
+		_, _, err := r.show(streams, args[0])
+		return err
 	}
 	policy, err := r.policy(args[0])
 	if err != nil {
@@ -121,20 +123,20 @@ func failingOpen(entries []health.Entry) bool {
 	return slices.ContainsFunc(entries, func(e health.Entry) bool { return e.FailOpen })
 }
 
-// show prints the policy of a service and its effect.
-func (c *trafficClient) show(streams cli.Streams, service string) error {
+// show prints the policy of a service and its effect, and returns what it read.
+func (c *trafficClient) show(streams cli.Streams, service string) (*health.TrafficPolicy, []health.Entry, error) {
 	policy, err := c.policy(service)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	entries, err := c.instances(service)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	printPolicy(streams.Out, policy, entries)
 	if len(entries) == 0 {
 		fmt.Fprintf(streams.Err, "Warning: %s has no instances, or ACLs hide them.\n", cli.Printable(service))
-		return nil
+		return policy, nil, nil
 	}
 	if !printShares(streams.Out, entries) {
 		fmt.Fprintf(streams.Err, "Warning: no instance of %s receives traffic.\n", cli.Printable(service))
@@ -150,7 +152,7 @@ func (c *trafficClient) show(streams cli.Streams, service string) error {
 			fmt.Fprintf(streams.Err, "Warning: the rule %s does not drain all its instances, because an earlier rule matches first.\n", cli.Printable(selectorText(rule)))
 		}
 	}
-	return nil
+	return policy, entries, nil
 }
 
 func printPolicy(out io.Writer, p *health.TrafficPolicy, entries []health.Entry) {
@@ -174,6 +176,12 @@ func printPolicy(out io.Writer, p *health.TrafficPolicy, entries []health.Entry)
 		fmt.Fprintf(out, "\nFAILING OPEN: fewer than %d%% of the instances are healthy.\n", p.MinHealthyPercent)
 	case p.MinHealthyPercent > 0:
 		fmt.Fprintf(out, "\nFails open if fewer than %d%% of the instances are healthy.\n", p.MinHealthyPercent)
+	}
+	switch {
+	case p.PreferZone:
+		fmt.Fprintf(out, "\nPrefers the caller's zone, up to an overload of %d%%. The shares below are without that.\n", p.Overload())
+	case p.MaxOverloadPercent > 0:
+		fmt.Fprintf(out, "\nThe overload limit of %d%% has no effect without -prefer-zone.\n", p.MaxOverloadPercent)
 	}
 }
 
@@ -200,6 +208,10 @@ func printShares(out io.Writer, entries []health.Entry) bool {
 		}
 	}
 	rows := [][]string{{"Node", "ID", "Status", "Weight", "Share"}}
+	zoned := slices.ContainsFunc(entries, func(e health.Entry) bool { return e.Zone() != "" })
+	if zoned {
+		rows[0] = append(rows[0], "Zone")
+	}
 	for _, e := range entries {
 		weight, ok := e.Weight(false)
 		share := fmt.Sprintf("%.1f%%", 100*float64(weight)/float64(max(total, 1)))
@@ -209,7 +221,11 @@ func printShares(out io.Writer, entries []health.Entry) bool {
 		case ok && total == 0: // instances of weight zero are the last resort
 			share = fmt.Sprintf("%.1f%%", 100/float64(available))
 		}
-		rows = append(rows, []string{cli.Printable(e.Service.Node), cli.Printable(e.Service.ID), string(e.Worst()), strconv.Itoa(weight), share})
+		row := []string{cli.Printable(e.Service.Node), cli.Printable(e.Service.ID), string(e.Worst()), strconv.Itoa(weight), share}
+		if zoned {
+			row = append(row, cli.Printable(cmp.Or(e.Zone(), "-")))
+		}
+		rows = append(rows, row)
 	}
 	fmt.Fprintln(out)
 	cli.PrintTable(out, rows, cli.TableGap)

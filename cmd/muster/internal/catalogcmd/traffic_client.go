@@ -61,9 +61,13 @@ func (c *trafficClient) instances(service string) ([]health.Entry, error) {
 	entries := make([]health.Entry, len(found))
 	for i, f := range found {
 		s := &catalog.Service{Node: f.Node.Node, ID: f.Service.ID, Tags: f.Service.Tags, Weights: catalog.Weights(f.Service.Weights)}
-		entries[i] = health.Entry{Service: s, Reweighted: f.Drained, FailOpen: f.FailOpen}
+		s.Locality = (*catalog.Locality)(f.Service.Locality)
+		node := &catalog.Node{Locality: (*catalog.Locality)(f.Node.Locality)}
+		entries[i] = health.Entry{Node: node, Service: s, Reweighted: f.Drained, FailOpen: f.FailOpen}
 		for _, check := range f.Checks {
-			entries[i].Checks = append(entries[i].Checks, &health.Check{Status: health.Status(check.Status)})
+			if check.Type != health.TypeDrain {
+				entries[i].Checks = append(entries[i].Checks, &health.Check{Status: health.Status(check.Status)})
+			}
 		}
 	}
 	return entries, nil
@@ -84,7 +88,7 @@ func (c *trafficClient) edit(service string, change func(*health.TrafficPolicy) 
 			return err
 		}
 		method := http.MethodPut
-		if len(p.Weights) == 0 && p.MinHealthyPercent == 0 {
+		if p.Empty() {
 			method, body = http.MethodDelete, nil
 		}
 		if ok, err := c.write(method, service, url.Values{"cas": {strconv.FormatUint(p.ModifyIndex, 10)}}, body); ok || err != nil {

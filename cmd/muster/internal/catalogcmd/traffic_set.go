@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -19,7 +20,7 @@ import (
 func trafficSetCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "set",
-		Summary:   "Set a weight or the fail-open threshold of a service",
+		Summary:   "Set a weight, the fail-open threshold or zone preference of a service",
 		Arguments: "SERVICE [DATA]",
 		MinArgs:   1,
 		MaxArgs:   2,
@@ -27,14 +28,16 @@ func trafficSetCommand() *cli.Command {
 first matching rule applies. New rules are placed in this order: drains, rules by ID, by
 node, by tag, and -all.
 
-DATA instead replaces the whole policy. It is JSON, @FILE, or - for standard input.
+Weights are relative and apply to each instance. Load balancers that use DNS follow them
+through the name SERVICE.weighted.consul.
 
-HAProxy divides weights by 256 and rounds up, so give it multiples of 256.`,
+DATA instead replaces the whole policy. It is JSON, @FILE, or - for standard input.`,
 		Examples: []cli.Example{
 			{Description: "Set the default weight", Line: "muster traffic set -all -weight=95 web"},
 			{Description: "Set the weight of each canary instance", Line: "muster traffic set -tag=canary -weight=5 web"},
 			{Description: "Drain one instance", Line: "muster traffic set -node=app-1 -id=web-1 -weight=0 web"},
 			{Description: "Ignore checks when most instances fail them", Line: "muster traffic set -min-healthy-percent=50 web"},
+			{Description: "Keep calls in the caller's zone", Line: "muster traffic set -prefer-zone web"},
 			{Description: "Replace the policy", Line: "muster traffic set web @policy.json"},
 		},
 		New: func() cli.Runner { return &trafficSetRunner{} },
@@ -96,13 +99,24 @@ func (s *ruleSelector) find(rules []health.WeightRule) int {
 
 type trafficSetRunner struct {
 	ruleSelector
-	weight, minHealthy *int
+	weight, minHealthy, maxOverload *int
+	preferZone                      *bool
 }
 
 func (r *trafficSetRunner) Define(flags *flag.FlagSet) {
 	r.ruleSelector.Define(flags)
 	flags.Func("weight", "The `weight` of each selected instance, from 0 to 65535. 0 drains it.", boundedInt(&r.weight, catalog.MaxWeight))
 	flags.Func("min-healthy-percent", "Fail open below this `percentage` of healthy instances. 0 disables that.", boundedInt(&r.minHealthy, 100))
+	flags.BoolFunc("prefer-zone", "Prefer the instances in the caller's zone. -prefer-zone=false ends that.", func(text string) error {
+		prefer, err := strconv.ParseBool(text)
+		if err != nil {
+			return errors.New("must be true or false")
+		}
+		r.preferZone = &prefer
+		return nil
+	})
+	flags.Func("max-overload-percent", "With -prefer-zone, the `percentage` by which an instance may exceed its share, up to 1000. 0 means the default, 50.",
+		boundedInt(&r.maxOverload, health.MaxOverloadLimit))
 }
 
 func boundedInt(to **int, limit int) func(string) error {
@@ -123,8 +137,8 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 		return fmt.Errorf("the flag %q must come before the service name", args[1])
 	case r.weight == nil && (r.all || r.rule != health.WeightRule{}):
 		return errors.New("-tag, -node, -id and -all require -weight")
-	case hasData == (r.weight != nil || r.minHealthy != nil):
-		return errors.New("specify either DATA, or at least one of -weight and -min-healthy-percent")
+	case hasData == (r.weight != nil || r.minHealthy != nil || r.preferZone != nil || r.maxOverload != nil):
+		return errors.New("specify either DATA, or at least one of -weight, -min-healthy-percent, -prefer-zone and -max-overload-percent")
 	case r.weight != nil && r.check() != nil:
 		return r.check()
 	case hasData:
@@ -135,7 +149,43 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	return r.show(streams, args[0])
+	policy, entries, err := r.show(streams, args[0])
+	if err != nil {
+		return err
+	}
+	for i := range policy.Weights {
+		if len(args) == 2 || r.weight != nil && i == r.find(policy.Weights) {
+			warnOfShare(streams.Err, policy, i, entries)
+		}
+	}
+	if r.weight != nil && *r.weight > 0 || len(args) == 2 && len(policy.Weights) > 0 {
+		fmt.Fprintf(streams.Err, "Hint: with DNS, resolve %[1]s.weighted.consul, or _%[1]s._tcp.weighted.consul in HAProxy, to get these shares.\n", cli.Printable(args[0]))
+	}
+	return nil
+}
+
+// warnOfShare warns if the weight of a rule, read as a percentage, is off by more than a factor of two.
+// A rule without available instances is judged by the first that it will get.
+func warnOfShare(out io.Writer, p *health.TrafficPolicy, rule int, entries []health.Entry) {
+	weight, own, others := p.Weights[rule].Weight, 0, 0
+	for _, e := range entries {
+		if w, _ := e.Weight(false); p.Match(e.Service) == rule {
+			own += w
+		} else {
+			others += w
+		}
+	}
+	if weight == 0 || weight > 100 || others == 0 {
+		return
+	}
+	gives := "gives its instances"
+	if own == 0 {
+		own, gives = weight, "would give one instance"
+	}
+	if share := 100 * float64(own) / float64(own+others); share > 2*float64(weight) || 2*share < float64(weight) {
+		fmt.Fprintf(out, "Warning: the rule %s %s %.1f%% of the traffic, not %d%%. Weights are relative, and those of the other instances add up to %d.\n",
+			cli.Printable(selectorText(p.Weights[rule])), gives, share, weight, others)
+	}
 }
 
 func (r *trafficSetRunner) replace(streams cli.Streams, service, argument string) error {
@@ -153,6 +203,14 @@ func (r *trafficSetRunner) replace(streams cli.Streams, service, argument string
 func (r *trafficSetRunner) change(p *health.TrafficPolicy) error {
 	if r.minHealthy != nil {
 		p.MinHealthyPercent = *r.minHealthy
+	}
+	if r.preferZone != nil {
+		if p.PreferZone = *r.preferZone; !p.PreferZone {
+			p.MaxOverloadPercent = 0
+		}
+	}
+	if r.maxOverload != nil {
+		p.MaxOverloadPercent = *r.maxOverload
 	}
 	if r.weight == nil {
 		return nil
@@ -205,5 +263,6 @@ func (r *trafficUnsetRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	return r.show(streams, args[0])
+	_, _, err = r.show(streams, args[0])
+	return err
 }

@@ -27,7 +27,15 @@ func TestTraffic(t *testing.T) {
 		code       int
 	}{
 		{"show web", "No rules: instances have their registered weights. Node ID Status Weight Share n0 web passing 1 50.0%", 0},
+		{"set -tag=t0 -weight=5 web", "Warning: the rule -tag=t0 gives its instances 83.3% of the traffic, not 5%.", 0},
+		{"set -tag=new -weight=5 web", "-tag=new would give one instance 45.5%", 0},
+		{"delete web", "Deleted", 0},
+		{"set -prefer-zone -max-overload-percent=20 web", "up to an overload of 20%", 0},
+		{"set -max-overload-percent=1001 web", "from 0 to 1000", 1},
+		{"set -prefer-zone=false web", "No rules", 0},
+		{"list -format=json", "[]", 0},
 		{"set -all -weight=95 web", "-all 95 3", 0},
+		{"set -node=n0 -weight=5 web", "0.0% Hint: with DNS, resolve web.weighted.consul", 0},
 		{"set -node=n0 -weight=5 web", "n0 web passing 5 5.0% n1 web passing 95 95.0% n2 web critical 0 0.0%", 0},
 		{"set -tag=t0 -weight=7 web", "-node=n0 5 1 -tag=t0 7 0 -all 95 2", 0},
 		{"set -tag=T0 -weight=0 web", "-tag=T0 0 1 -node=n0 5 0 -all 95 2 Node ID Status Weight Share n0 web passing 0 drained", 0},

@@ -70,6 +70,7 @@ type whyResponse struct {
 	Removed     []json.RawMessage
 	RemovedCut  bool
 	History     whyHistory
+	Zone        string `json:",omitempty"`
 }
 
 type whyHistory struct {
@@ -87,6 +88,7 @@ type whyInstance struct {
 		Remark              string
 	}
 	Passing whyVerdict
+	XDS     string
 	Traffic *struct {
 		FailOpen bool
 		Text     string

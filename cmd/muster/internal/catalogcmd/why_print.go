@@ -37,6 +37,9 @@ type whyReport struct {
 func (r *whyReport) print(w io.Writer) error {
 	r.out = bufio.NewWriter(w)
 	r.line("%s", r.verdict())
+	if r.response.Zone != "" {
+		r.line("%s.", cli.Printable(r.response.Zone))
+	}
 	for _, answered := range []bool{false, true} {
 		for _, in := range r.registered {
 			if in.DNS.Configured.Answered == answered {
@@ -143,6 +146,9 @@ func (r *whyReport) instance(in *whyInstance) {
 	}
 	if in.DNS.Remark != "" {
 		r.field("Note", "%s.", cli.Printable(in.DNS.Remark))
+	}
+	if in.XDS != "" {
+		r.field("Note", "%s.", cli.Printable(in.XDS))
 	}
 	if l := in.Local; l != nil {
 		r.local(in)
