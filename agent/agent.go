@@ -44,6 +44,7 @@ import (
 	"github.com/muster-sd/muster/agent/telemetry"
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/api/xds"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/dnsserver"
 )
@@ -145,6 +146,8 @@ type Agent struct {
 	watches   *watch.Set
 	jobs      *jobs.Runner      // nil if others may run no commands here
 	dns       *dnsserver.Server // nil if DNS is off
+	xds       *xds.Server       // nil if xDS is off
+	xdsPort   *clientPort
 	etcd      *protocol
 	zookeeper *protocol
 	sockets   listen.Sockets
@@ -207,6 +210,7 @@ func New(o Options) (*Agent, error) {
 		a.openStore,
 		a.openHTTP,
 		a.openDNS,
+		a.openXDS,
 		a.openZooKeeper,
 		a.openEtcd,
 		a.openReload,
@@ -489,6 +493,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	if a.dns != nil {
 		front.start("DNS server", a.dns.Run)
+	}
+	if a.xds != nil {
+		front.start("xDS server", func(ctx context.Context) error { return a.xds.Serve(ctx, a.xdsPort.listeners) })
 	}
 	for _, p := range a.protocols() {
 		if p.serve != nil {

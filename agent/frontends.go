@@ -35,6 +35,7 @@ func (a *Agent) openHTTP() error {
 		Config: api.Config{
 			Datacenter:       c.Datacenter,
 			NodeName:         c.NodeName,
+			Zone:             c.Zone(),
 			Pretty:           c.Dev,
 			MaxValueSize:     c.KVMaxValueSize,
 			MaxTxnSize:       c.TxnMaxReqLen,
@@ -68,7 +69,7 @@ func (a *Agent) openHTTP() error {
 		Federation:      a.federation(),
 		Events:          a.events,
 		Why: &explain.Explainer{
-			Store: a.store, Local: a.local, Pool: a.pool, Datacenter: c.Datacenter, Node: c.NodeName,
+			Store: a.store, Local: a.local, Pool: a.pool, Datacenter: c.Datacenter, Node: c.NodeName, Zone: c.Zone(), XDSOmits: xdsOmits(c),
 			OnlyPassing: func() bool { return a.reload.running.Load().DNS.OnlyPassing },
 			DNS:         func() *dnsserver.Server { return a.dns },
 		},
@@ -97,18 +98,19 @@ func (a *Agent) openDNS() (err error) {
 		return nil
 	}
 	a.dns, err = dnsserver.New(dnsserver.Config{
-		Datacenter:  c.Datacenter,
-		NodeName:    c.NodeName,
-		Domain:      c.Domain,
-		AltDomain:   c.AltDomain,
-		Settings:    dnsSettings(c),
-		PacketConns: a.sockets.DNSPackets,
-		Listeners:   slices.Concat(a.sockets.DNSStreams, a.sockets.DNSTLS),
-		Lookup:      a.access.forDNS(a.store.Cached()),
-		Measure:     a.telemetry.DNS,
-		Limited:     func(t dnsserver.Transport) { a.telemetry.DNSLimited(t == dnsserver.UDP) },
-		CountStale:  func() { a.telemetry.Count("dns.stale_queries") },
-		Logger:      a.part("dns"),
+		Datacenter:   c.Datacenter,
+		NodeName:     c.NodeName,
+		LocalityZone: c.Zone(),
+		Domain:       c.Domain,
+		AltDomain:    c.AltDomain,
+		Settings:     dnsSettings(c),
+		PacketConns:  a.sockets.DNSPackets,
+		Listeners:    slices.Concat(a.sockets.DNSStreams, a.sockets.DNSTLS),
+		Lookup:       a.access.forDNS(a.store.Cached()),
+		Measure:      a.telemetry.DNS,
+		Limited:      func(t dnsserver.Transport) { a.telemetry.DNSLimited(t == dnsserver.UDP) },
+		CountStale:   func() { a.telemetry.Count("dns.stale_queries") },
+		Logger:       a.part("dns"),
 
 		Federated: true, TranslateAddresses: c.TranslateWANAddrs,
 	})

@@ -11,13 +11,24 @@ func editTraffic(t *testing.T, b *browser) {
 	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
 	for i, tag := range []string{"stable", "canary"} {
 		a.Put(t, "/v1/agent/service/register", fmt.Sprintf(
-			`{"Name": "web", "ID": "web-%d", "Port": %[1]d, "Tags": [%q], "Weights": {"Passing": 95, "Warning": 1}, "Check": {"TTL": "1h", "Status": "passing"}}`, i+1, tag))
+			`{"Name": "web", "ID": "web-%d", "Port": %[1]d, "Tags": [%q], "Locality": {"Region": "r", "Zone": "z%[1]d"}, "Weights": {"Passing": 95, "Warning": 1}, "Check": {"TTL": "1h", "Status": "passing"}}`, i+1, tag))
 	}
 	b.call("Page.navigate", map[string]any{"url": a.URL("/ui/#/services/web")})
 	defer b.call("Page.navigate", map[string]any{"url": "about:blank"})
 	b.until(`all('.share', 'weight 95 50%').length === 2`)
 
+	b.until(`one('.instance .where', 'in z2 canary')`)
+
+	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Weight": 0}], "PreferZone": true, "MaxOverloadPercent": 20}`)
+	b.until(`one('.problem', 'All instances are drained') && one('.tally', 'drained')?.parentNode.querySelector('.critical') && !one('.instance .passing')`)
+	b.until(`one('.traffic', 'drained')`)
 	b.click("button", "Change weights")
+	b.click("button", "Remove")
+	b.click("button", "Save")
+	b.until(`one('.traffic', 'policy: prefers the') && one('.traffic', 'overload of 20%') && !one('.problem')`)
+
+	b.click("button", "Change weights")
+	b.click("[name=PreferZone]", "")
 	b.click("button", "Add rule")
 	b.fill("[name=Tag]", "canary")
 	b.fill("[name=Weight]", "5")
@@ -40,7 +51,7 @@ func editTraffic(t *testing.T, b *browser) {
 	b.until(`one('.why', 'The traffic policy drains it')`)
 
 	a.Put(t, "/v1/agent/check/fail/service:web-2", "")
-	b.until(`one('.problem', 'Failing open') && one('.share', 'weight 5 100%') && one('.traffic', 'drained')`)
+	b.until(`one('.problem', 'Failing open') && one('.tally', 'failing open') && one('.share', 'weight 5 100%') && one('.traffic', 'drained')`)
 
 	b.click("button", "Change weights")
 	b.click("button", "Remove")

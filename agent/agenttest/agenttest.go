@@ -95,6 +95,9 @@ func Etcd() Option { return func(s *settings) { s.protocols = append(s.protocols
 // ZooKeeper opens the ZooKeeper port likewise; see [agent.Agent.ZooKeeperAddr].
 func ZooKeeper() Option { return func(s *settings) { s.protocols = append(s.protocols, "zookeeper") } }
 
+// XDS opens the xDS port likewise; see [agent.Agent.XDSAddr].
+func XDS() Option { return func(s *settings) { s.protocols = append(s.protocols, "xds") } }
+
 // Log writes the agent's log to w, which has to be safe for concurrent use only
 // among its own readers. Without it, a failed test shows the log, and a
 // benchmark has none.

@@ -20,8 +20,8 @@ import (
 type Config struct {
 	// Internal is for the calls between agents, and HTTPS for the HTTP interface.
 	Internal, HTTPS Settings
-	// Etcd and ZooKeeper are zero if their ports use plaintext.
-	Etcd, ZooKeeper Settings
+	// Etcd, ZooKeeper and XDS are zero if their ports use plaintext.
+	Etcd, ZooKeeper, XDS Settings
 	// CheckName is the name that the certificate of a checked service must have instead of
 	// the host that the check names. It may be empty.
 	CheckName string
@@ -59,13 +59,15 @@ type Store struct {
 
 // held is what was read at one time. It never changes.
 type held struct {
-	config          Config
-	internal, https material
-	etcd, zooKeeper material
-	issued          *issued // nil without auto_encrypt
+	config               Config
+	internal, https      material
+	etcd, zooKeeper, xds material
+	issued               *issued // nil without auto_encrypt
 }
 
-func (h *held) all() []*material { return []*material{&h.internal, &h.https, &h.etcd, &h.zooKeeper} }
+func (h *held) all() []*material {
+	return []*material{&h.internal, &h.https, &h.etcd, &h.zooKeeper, &h.xds}
+}
 
 // Open reads all files that a configuration names.
 func Open(c Config, log *slog.Logger) (*Store, error) {
@@ -107,12 +109,19 @@ func read(c Config, old *held) (*held, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, server := range []*tls.Config{etcd.server, zooKeeper.server} {
+	xds, err := readMaterial(c.XDS, old.xds.own, nil)
+	if err != nil {
+		return nil, err
+	}
+	if xds.server != nil {
+		xds.server.NextProtos = []string{"h2"}
+	}
+	for _, server := range []*tls.Config{etcd.server, zooKeeper.server, xds.server} {
 		if server != nil {
 			server.VerifyConnection = rejectAutoEncrypted
 		}
 	}
-	return &held{c, internal, https, etcd, zooKeeper, old.issued}, nil
+	return &held{c, internal, https, etcd, zooKeeper, xds, old.issued}, nil
 }
 
 // protocols returns the versions of HTTP that go with some cipher suites. HTTP/2 forbids
@@ -147,6 +156,7 @@ func (s *Store) replace(c Config) error {
 	next.https.keepServing(&old.https)
 	next.etcd.keepServing(&old.etcd)
 	next.zooKeeper.keepServing(&old.zooKeeper)
+	next.xds.keepServing(&old.xds)
 	s.current.Store(next)
 	if redial := s.redial.Load(); redial != nil && !next.internal.dialsLike(&old.internal) {
 		(*redial)()
@@ -168,6 +178,9 @@ func (s *Store) Etcd() *tls.Config { return s.current.Load().etcd.server }
 
 // ZooKeeper returns the configuration for a new ZooKeeper connection, or nil for plaintext.
 func (s *Store) ZooKeeper() *tls.Config { return s.current.Load().zooKeeper.server }
+
+// XDS returns the configuration for a new xDS connection, or nil for plaintext.
+func (s *Store) XDS() *tls.Config { return s.current.Load().xds.server }
 
 // DNS returns what DNS over TLS uses for a new connection: the certificate of the HTTP
 // interface, and nil without one. Resolvers have none to show, so they are not asked.

@@ -66,7 +66,7 @@ func (s *Store) renew() error {
 func (s *Store) fingerprint() string {
 	var b strings.Builder
 	c := s.current.Load().config
-	for _, part := range []Settings{c.Internal, c.HTTPS, c.Etcd, c.ZooKeeper} {
+	for _, part := range []Settings{c.Internal, c.HTTPS, c.Etcd, c.ZooKeeper, c.XDS} {
 		paths := []string{part.CAFile, part.CertFile, part.KeyFile}
 		if part.CAFile == "" && part.CAPath != "" {
 			_ = walkFiles(part.CAPath, func(path string, _ error) error {

@@ -293,9 +293,10 @@ func (r *resolver) listeners() {
 
 	etcd, _ := r.client("etcd", "etcd", r.number("ports.etcd"), false)
 	zooKeeper, _ := r.client("ZooKeeper", "zookeeper", r.number("ports.zookeeper"), false)
-	c.Etcd.Addrs, c.ZooKeeper.Addrs = places(etcd), places(zooKeeper)
+	xds, _ := r.client("xDS", "xds", r.number("ports.xds"), false)
+	c.Etcd.Addrs, c.ZooKeeper.Addrs, c.XDS.Addrs = places(etcd), places(zooKeeper), places(xds)
 
-	all := slices.Concat(dns, dnsTLS, http, https, etcd, zooKeeper)
+	all := slices.Concat(dns, dnsTLS, http, https, etcd, zooKeeper, xds)
 	for _, l := range []struct {
 		what, path string
 		ip         netip.Addr

@@ -55,6 +55,7 @@ type Config struct {
 	UnixSocketGroup  string
 	UnixSocketMode   string
 
+	XDS       XDS
 	Etcd      Etcd
 	ZooKeeper ZooKeeper
 
@@ -237,4 +238,12 @@ type DNS struct {
 // SOA are the settings of dns_config.soa, in seconds (RFC 1035 §3.3.13).
 type SOA struct {
 	Refresh, Retry, Expire, MinTTL uint32
+}
+
+// Zone returns locality.zone, or "".
+func (c *Config) Zone() string {
+	if c.Locality == nil {
+		return ""
+	}
+	return c.Locality.Zone
 }

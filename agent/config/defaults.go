@@ -25,6 +25,7 @@ ports {
 
   etcd      = -1
   zookeeper = -1
+  xds       = -1
 }
 
 etcd {
@@ -127,6 +128,7 @@ performance {
 limits {
   etcd_max_conns_per_client      = 200
   zookeeper_max_conns_per_client = 200
+  xds_max_conns_per_client       = 2000
 
   http_max_conns_per_client = 200
   https_handshake_timeout   = "5s"

@@ -8,7 +8,7 @@ var (
 	requestRange = &Range{1 << 10, 10 << 20}
 )
 
-// protocolKeys are the keys of the etcd and ZooKeeper front ends.
+// protocolKeys are the keys of the etcd, ZooKeeper and xDS front ends.
 var protocolKeys = slices.Concat(
 	sharedProtocolKeys("etcd", "etcd", "2379"),
 	[]Key{
@@ -21,10 +21,22 @@ var protocolKeys = slices.Concat(
 		{Path: "zookeeper.min_session_timeout", Type: Duration, Usage: "shortest session timeout that a client can negotiate"},
 		{Path: "zookeeper.max_session_timeout", Type: Duration, Usage: "longest session timeout that a client can negotiate"},
 	},
+	portKeys("xds", "xDS", "8510", ""),
 )
 
-// sharedProtocolKeys returns the keys that both front ends have.
+// sharedProtocolKeys returns the keys that the etcd and ZooKeeper front ends both have.
 func sharedProtocolKeys(name, title, usualPort string) []Key {
+	return append(portKeys(name, title, usualPort, "; a client agent then relays only to servers that require it"),
+		Key{Path: "acl.tokens." + name, Type: String, Secret: true, Reloadable: true, Usage: "token that a server uses for " + title + " clients without credentials; defaults to the anonymous token"},
+		Key{Path: name, Type: Object},
+		Key{Path: name + ".quota_bytes", Type: Int, Range: quotaRange, Usage: "memory quota of the " + title + " store; the leader's value applies"},
+		Key{Path: name + ".max_request_bytes", Type: Int, Range: requestRange, Usage: "maximum size of a request"},
+		Key{Path: name + ".certificate_tokens", Type: StringMap, Reloadable: true, Usage: "token accessor IDs by the common name of a verified client certificate"},
+	)
+}
+
+// portKeys returns the keys of an optional port.
+func portKeys(name, title, usualPort, tlsRemark string) []Key {
 	override := func(field string, t Type, oneOf ...string) Key {
 		return Key{Path: "tls." + name + "." + field, Type: t, OneOf: oneOf, Reloadable: true, Usage: "overrides `tls.defaults." + field + "` for the " + title + " port"}
 	}
@@ -32,9 +44,8 @@ func sharedProtocolKeys(name, title, usualPort string) []Key {
 		{Path: "ports." + name, Type: Int, Range: portRange, Flag: name + "-port", Usage: title + " client `port`, usually " + usualPort + "; -1 disables it"},
 		{Path: "addresses." + name, Type: String, Usage: title + " listen addresses; overrides `client_addr`"},
 		{Path: "limits." + name + "_max_conns_per_client", Type: Int, Range: natural, Reloadable: true, Usage: "maximum concurrent " + title + " connections per client address; 0 means unlimited"},
-		{Path: "acl.tokens." + name, Type: String, Secret: true, Reloadable: true, Usage: "token that a server uses for " + title + " clients without credentials; defaults to the anonymous token"},
 		{Path: "tls." + name, Type: Object},
-		{Path: "tls." + name + ".enabled", Type: Bool, Usage: "require TLS on the " + title + " port; a client agent then relays only to servers that require it"},
+		{Path: "tls." + name + ".enabled", Type: Bool, Usage: "require TLS on the " + title + " port" + tlsRemark},
 		override("ca_file", String),
 		override("ca_path", String),
 		override("cert_file", String),
@@ -42,9 +53,5 @@ func sharedProtocolKeys(name, title, usualPort string) []Key {
 		override("verify_incoming", Bool),
 		override("tls_min_version", String, tlsVersions...),
 		override("tls_cipher_suites", String),
-		{Path: name, Type: Object},
-		{Path: name + ".quota_bytes", Type: Int, Range: quotaRange, Usage: "memory quota of the " + title + " store; the leader's value applies"},
-		{Path: name + ".max_request_bytes", Type: Int, Range: requestRange, Usage: "maximum size of a request"},
-		{Path: name + ".certificate_tokens", Type: StringMap, Reloadable: true, Usage: "token accessor IDs by the common name of a verified client certificate"},
 	}
 }

@@ -46,6 +46,19 @@ type ZooKeeper struct {
 	MinSessionTimeout, MaxSessionTimeout time.Duration
 }
 
+// XDS configures the xDS front end. Its fields are as in [Protocol].
+type XDS struct {
+	Addrs             []string
+	TLS               bool
+	MaxConnsPerClient int
+}
+
+func (r *resolver) xds() {
+	c := &r.out.XDS
+	c.TLS, r.out.TLS.XDS = r.yes("tls.xds.enabled"), r.protocolTLS("xds", true)
+	c.MaxConnsPerClient = r.number("limits.xds_max_conns_per_client")
+}
+
 func (r *resolver) etcd() {
 	c := &r.out.Etcd
 	r.protocol("etcd", &c.Protocol, &r.out.TLS.Etcd)
@@ -84,7 +97,7 @@ func (r *resolver) zooKeeper() {
 // protocol resolves the shared settings, except the addresses.
 func (r *resolver) protocol(name string, p *Protocol, secure *certs.Settings) {
 	mapping := name + ".certificate_tokens"
-	p.TLS, *secure = r.yes("tls."+name+".enabled"), r.protocolTLS(name)
+	p.TLS, *secure = r.yes("tls."+name+".enabled"), r.protocolTLS(name, r.out.Server)
 	p.MaxConnsPerClient = r.number("limits." + name + "_max_conns_per_client")
 	p.MaxRequestBytes = r.number(name + ".max_request_bytes")
 	p.QuotaBytes = int64(r.number(name + ".quota_bytes"))
@@ -103,13 +116,14 @@ func (r *resolver) protocol(name string, p *Protocol, secure *certs.Settings) {
 	}
 }
 
-// protocolTLS returns the TLS settings of a server's port, which are zero for plaintext.
-func (r *resolver) protocolTLS(name string) certs.Settings {
+// protocolTLS returns the TLS settings of a port. They are zero for plaintext, and unless this
+// agent terminates TLS.
+func (r *resolver) protocolTLS(name string, terminates bool) certs.Settings {
 	section := "tls." + name
 	if !r.given(section+".enabled") && (r.given(section+".cert_file") || r.yes(section+".verify_incoming")) {
 		r.fail(section+".enabled", " must be set if %s has a certificate or verify_incoming: true requires TLS, false keeps plaintext", section)
 	}
-	if !r.yes(section+".enabled") || !r.out.Server {
+	if !r.yes(section+".enabled") || !terminates {
 		return certs.Settings{}
 	}
 	s := r.tlsSection(name)

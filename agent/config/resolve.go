@@ -56,6 +56,7 @@ func (r *resolver) resolve() {
 	r.recursors()
 	r.tls()
 	r.http()
+	r.xds()
 	r.etcd()
 	r.zooKeeper()
 	r.limits()

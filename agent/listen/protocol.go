@@ -2,7 +2,7 @@ package listen
 
 import "net"
 
-// Protocol describes the listeners of the etcd or ZooKeeper front end.
+// Protocol describes the listeners of the etcd, ZooKeeper or xDS front end.
 type Protocol struct {
 	// Name is the protocol's key in the ports block.
 	Name  string

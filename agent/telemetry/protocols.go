@@ -23,6 +23,14 @@ var zooKeeperMetrics = []metric{
 	{"muster.zookeeper.dropped_connections", counter, labelled, "ZooKeeper connections that were closed because of invalid input, a limit or a lost leader."},
 }
 
+var xdsMetrics = []metric{
+	{"muster.xds.streams", gauge, labelled, "Open xDS streams."},
+	{"muster.xds.updates", counter, labelled, "Responses sent to xDS clients."},
+	{"muster.xds.rejected", counter, labelled, "Responses that xDS clients rejected. The log has their reasons."},
+	{"muster.xds.connections", gauge, labelled, "Open xDS client connections."},
+	{"muster.xds.rejected_connections", counter, labelled, "Connections to the xDS port that were closed because of the per-client limit."},
+}
+
 var bridgeMetrics = []metric{
 	{"muster.bridge.instances", gauge, labelled, "Instances that bridges have registered."},
 	{"muster.bridge.skipped", gauge, labelled, "Znodes and etcd keys that bridges cannot register."},

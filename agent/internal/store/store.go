@@ -54,10 +54,10 @@ type backend interface {
 // Store reads and writes the replicated state on behalf of a caller, whose token is in the
 // options of each call. It is safe for concurrent use.
 type Store struct {
-	config  Config
-	backend backend
-	cached  forward.Reader
-	access  *access.Access
+	config            Config
+	backend           backend
+	cached, discovery forward.Reader
+	access            *access.Access
 }
 
 // New returns a Store. Its caches are refreshed until ctx is done.
@@ -67,14 +67,14 @@ func New(ctx context.Context, c Config) *Store {
 		c.Remote.Admit = s.rejectRecovery
 	}
 	if c.Replica != nil {
-		s.backend, s.cached = c.Replica, s
+		s.backend, s.cached, s.discovery = c.Replica, s, s
 		if c.Tokens != nil {
 			s.access = access.Server(c.Node, c.Tokens.Recovery, s, c.Replica.View, c.Rights)
 		}
 		return s
 	}
 	servers := forward.WhileReachable{From: s, Servers: c.Forward}
-	s.backend, s.cached = c.Forward, forward.NewCopies(ctx, servers, c.Copies)
+	s.backend, s.cached, s.discovery = c.Forward, forward.NewCopies(ctx, servers, c.Copies), servers
 	if c.Tokens != nil {
 		// Permissions have their own cache, which DNS clients cannot fill.
 		s.access = access.Client(c.Node, c.Tokens.Recovery, s, forward.NewCopies(ctx, servers, c.Copies), c.Down, c.Now)
@@ -120,6 +120,10 @@ func (s *Store) isRemote(datacenter string) bool {
 // Cached returns a reader that serves stale reads from local memory, even while no server is
 // reachable.
 func (s *Store) Cached() forward.Reader { return s.cached }
+
+// Discovery returns a reader that fails rather than report a service as empty only because this
+// agent is joining or leaving. [Store.Cached] does that too.
+func (s *Store) Discovery() forward.Reader { return s.discovery }
 
 // Access resolves tokens for requests that do not touch the replicated state. It is nil if
 // ACLs are disabled.

@@ -61,6 +61,9 @@ func bannerRows(cfg *config.Config) [][2]string {
 		}
 		rows = append(rows, [2]string{p.title + " Addr", fmt.Sprintf("%v (%s)", p.Addrs, mode)})
 	}
+	if len(cfg.XDS.Addrs) > 0 {
+		rows = append(rows, [2]string{"xDS Addr", fmt.Sprintf("%v (TLS: %t)", cfg.XDS.Addrs, cfg.XDS.TLS)})
+	}
 	return rows
 }
 

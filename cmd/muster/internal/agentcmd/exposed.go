@@ -25,6 +25,9 @@ func exposureWarnings(c *config.Config) []string {
 			out = append(out, fmt.Sprintf(`tokens and data are sent to %s in plain text: set tls.%s.enabled = true`, open, name))
 		}
 	}
+	if open := beyondLoopback(c.XDS.Addrs); open != "" && c.ACL.Enabled && !c.XDS.TLS {
+		out = append(out, fmt.Sprintf(`tokens and data are sent to %s in plain text: set tls.xds.enabled = true`, open))
+	}
 	server := beyondLoopback([]string{netip.AddrPortFrom(c.BindAddr, uint16(max(c.Ports.Server, 0))).String()})
 	if c.Server && server != "" && !c.TLS.Internal.VerifyIncoming {
 		out = append(out, fmt.Sprintf(`any client that can reach %s can impersonate an agent: set tls.internal_rpc.verify_incoming = true, with certificates from "muster tls bootstrap"`, server))

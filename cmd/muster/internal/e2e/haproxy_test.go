@@ -103,13 +103,12 @@ func newInstance(t *testing.T, name string) *instance {
 	return i
 }
 
-// register tells the agent of the instance, or of its new weight, in the unit
-// of HAProxy.
+// register tells the agent of the instance, or of its new weight.
 func (i *instance) register(t *testing.T, agent *agentProcess, weight int) {
 	t.Helper()
 	err := agent.client.Agent().ServiceRegister(&api.AgentServiceRegistration{
 		ID: i.name, Name: "web", Address: "127.0.0.1", Port: i.port,
-		Weights: &api.AgentWeights{Passing: 256 * weight, Warning: 1},
+		Weights: &api.AgentWeights{Passing: weight, Warning: 1},
 		Check: &api.AgentServiceCheck{
 			HTTP:     fmt.Sprintf("http://127.0.0.1:%d/health", i.port),
 			Interval: "1s", Timeout: "1s", Status: api.HealthPassing,
@@ -231,7 +230,7 @@ func (p *haproxy) request(ctx context.Context) (string, error) {
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("HAProxy answers %s", response.Status)
+		err = fmt.Errorf("the proxy answers %s", response.Status)
 	}
 	return string(body), err
 }

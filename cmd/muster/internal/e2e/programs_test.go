@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
@@ -26,7 +27,13 @@ func findProgram(t *testing.T, name string) string {
 // integrationSample returns the configuration that the manual has for a program.
 func integrationSample(t *testing.T, program string) string {
 	t.Helper()
-	_, section, _ := strings.Cut(readPage(t, filepath.Join(sourceTop, "docs", "integrations.md")), "\n## "+program+"\n")
+	return manualSample(t, "integrations.md", program)
+}
+
+// manualSample returns the first code block in a page's section about a program.
+func manualSample(t *testing.T, page, program string) string {
+	t.Helper()
+	_, section, _ := strings.Cut(readPage(t, filepath.Join(sourceTop, "docs", page)), "\n## "+program+"\n")
 	_, sample, _ := strings.Cut(section, "```")
 	_, sample, _ = strings.Cut(sample, "\n") // behind the language
 	sample, _, whole := strings.Cut(sample, "```")
@@ -37,8 +44,8 @@ func integrationSample(t *testing.T, program string) string {
 }
 
 // runProgram runs another program on a file with its configuration, whose path is added to
-// the last argument, and returns what it says. The process is killed, by its number, when the test
-// ends.
+// the last argument, and returns what it says. The process and its children are killed when the
+// test ends.
 func runProgram(t *testing.T, path, configuration string, arguments ...string) *clitest.Buffer {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), filepath.Base(path)+".yml")
@@ -49,11 +56,12 @@ func runProgram(t *testing.T, path, configuration string, arguments ...string) *
 	var output clitest.Buffer
 	command := exec.Command(path, arguments...)
 	command.Stdout, command.Stderr = &output, &output
+	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := command.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = command.Process.Kill()
+		_ = syscall.Kill(-command.Process.Pid, syscall.SIGKILL)
 		_ = command.Wait()
 		if t.Failed() {
 			t.Logf("output of %s:\n%s", filepath.Base(path), &output)

@@ -23,6 +23,8 @@ const (
 	tourLimit = time.Minute
 	// buildCommand builds bin/muster. Tests link the binary that they share instead.
 	buildCommand = "go build -o bin/muster ./cmd/muster"
+	// buildExample builds the gRPC example, which tests share likewise.
+	buildExample = "go build -o /tmp/muster-tour/example ./api/xds/example"
 	// devAgent begins the block that starts an agent in a terminal of its own.
 	devAgent = "bin/muster agent -dev"
 )
@@ -64,6 +66,9 @@ func TestREADME(t *testing.T) {
 				if flags, ok := strings.CutPrefix(strings.TrimPrefix(b.commands, buildCommand+" && "), devAgent); ok {
 					tour.startDevAgent(t, strings.Fields(tour.translate(flags))...)
 					continue
+				}
+				if strings.Contains(b.commands, buildExample) {
+					b.commands = strings.Replace(b.commands, buildExample, "ln -s "+grpcExample(t)+" /tmp/muster-tour/example", 1)
 				}
 				tour.run(t, b)
 			}
@@ -158,7 +163,7 @@ func newTour(t *testing.T) *tour {
 			buildCommand, "true",
 			"bin/muster", scratch+"/bin/muster",
 			"/tmp/muster-tour", scratch+"/tour", " -bind=", inside,
-			"8500", strconv.Itoa(own.http), "8501", strconv.Itoa(web.server), "8600", strconv.Itoa(own.dns),
+			"8500", strconv.Itoa(own.http), "8501", strconv.Itoa(web.server), "8600", strconv.Itoa(own.dns), "8510", strconv.Itoa(web.lan),
 			"9001", strconv.Itoa(min(web.http, web.dns)), "9002", strconv.Itoa(max(web.http, web.dns)),
 		),
 		out:   &clitest.Buffer{},

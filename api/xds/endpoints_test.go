@@ -1,0 +1,78 @@
+package xds
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	eds "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+)
+
+// Describe validates an assignment and returns its localities as "PRIORITY/ZONE/RANK=WEIGHT[PORT...]".
+func Describe(t testing.TB, a *eds.ClusterLoadAssignment) string {
+	t.Helper()
+	if err := a.ValidateAll(); err != nil {
+		t.Error(err)
+	}
+	var parts []string
+	for _, l := range a.Endpoints {
+		var ports []uint32
+		var sum uint32
+		for _, e := range l.LbEndpoints {
+			ports, sum = append(ports, e.GetEndpoint().Address.GetSocketAddress().GetPortValue()), sum+e.LoadBalancingWeight.Value
+		}
+		if sum != l.LoadBalancingWeight.Value {
+			t.Errorf("the locality %v does not have the weight of its endpoints", l)
+		}
+		parts = append(parts, fmt.Sprintf("%d/%s/%s=%d%v", l.Priority, l.Locality.Zone, l.Locality.SubZone, sum, ports))
+	}
+	return strings.Join(parts, " ")
+}
+
+func entry(address string, port, weight int, zone string) health.Entry {
+	return health.Entry{Node: &catalog.Node{Address: "10.0.0.1"}, MaxOverloadPercent: 50, Service: &catalog.Service{
+		Address: address, Port: port, Weights: catalog.Weights{Passing: weight, Warning: 1}, Locality: &catalog.Locality{Zone: zone},
+	}}
+}
+
+func TestAssignments(t *testing.T) {
+	type entries = []health.Entry
+	drained, critical, tagged := entry("", 8, 0, ""), entry("", 9, 1, ""), entry("db.example.com", 7, 1, "")
+	drained.Reweighted, critical.Checks = true, []*health.Check{{Status: health.Critical}}
+	tagged.Service.TaggedAddresses = map[string]catalog.ServiceAddress{"lan_ipv4": {Address: "10.0.0.7"}}
+	for _, tt := range []struct {
+		name, caller, want string
+		entries            entries
+	}{
+		{"none", "", "", entries{drained, critical}},
+		{"by rank", "", "0//1=190[1 3] 0//2=5[2]", entries{entry("", 3, 95, ""), entry("", 2, 5, ""), entry("", 1, 95, "")}},
+		{"weight zero", "", "0//1=2[2] 1//1=1[1]", entries{entry("", 1, 0, ""), entry("", 2, 2, "")}},
+		{"only weight zero", "", "0//1=2[1 2]", entries{entry("", 1, 0, ""), entry("", 2, 0, "")}},
+		{"duplicates", "", "0//1=5[1]", entries{entry("", 1, 0, ""), entry("10.0.0.1", 1, 2, ""), entry("::ffff:10.0.0.1", 1, 3, "")}},
+		{"unusable", "", "0//1=2[7 1]", entries{entry("db.example.com", 2, 1, ""), entry("", 0, 1, ""), entry("", 70000, 1, ""), entry("fe80::1%eth0", 1, 1, ""), tagged}},
+		{"zones", "", "0/?/1=1[2] 0/a/1=1[1]", entries{entry("", 1, 1, "a"), entry("", 2, 1, "\xff")}},
+		{"preferred zone", "b", "0/b/1=1[2] 1/a/1=1[1]", entries{entry("", 1, 1, "a"), entry("", 2, 1, "b")}},
+		{"spill", "b", "0/a/1=65280[1] 0/b/1=11520[2]", entries{entry("", 1, 95, "a"), entry("", 2, 5, "b")}},
+		{"unusable in the caller's zone", "b", "0/a/1=1[1]", entries{entry("", 1, 1, "a"), entry("host", 2, 1, "b")}},
+	} {
+		var a eds.ClusterLoadAssignment
+		if err := encodeAssignment("web", endpointsOf(tt.entries, false, tt.caller)).UnmarshalTo(&a); err != nil {
+			t.Fatal(err)
+		}
+		if got := Describe(t, &a); got != tt.want {
+			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestWeightsFit32Bits(t *testing.T) {
+	entries := append(slices.Repeat([]health.Entry{entry("", 1, catalog.MaxWeight, "")}, 70_000), entry("", 2, 1, ""))
+	if got := endpointsOf(entries, false, ""); len(got) != 2 || got[1].weight != 1 || got[0].weight >= math.MaxUint32 || got[0].weight < 1<<30 {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -1,0 +1,185 @@
+package xds
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// feedKey identifies the streams that get the same assignment.
+type feedKey struct{ name, token, zone string }
+
+// feed keeps one assignment current with a blocking query.
+type feed struct {
+	key    feedKey
+	latest atomic.Pointer[update] // nil before the first result
+	stop   context.CancelFunc
+
+	// These are guarded by feeds.mu.
+	subscribers map[chan<- struct{}]bool
+	interrupt   context.CancelFunc // ends the running query
+}
+
+// update is a version of an assignment, or the denial that ended its feed.
+type update struct {
+	assignment *anypb.Any
+	// filtered is set if ACLs hid instances.
+	filtered bool
+	denied   error
+}
+
+// feeds holds the feeds that have subscribers.
+type feeds struct {
+	store    Store
+	settings func() Settings
+	running  sync.WaitGroup
+
+	mu    sync.Mutex
+	byKey map[feedKey]*feed
+}
+
+func newFeeds(c Config) *feeds {
+	return &feeds{store: c.Store, settings: c.Settings, byKey: map[feedKey]*feed{}}
+}
+
+// subscribe returns the feed for key, which signals its updates on wake without blocking.
+func (all *feeds) subscribe(key feedKey, wake chan<- struct{}) (*feed, error) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	f := all.byKey[key]
+	if f == nil {
+		if len(all.byKey) >= maxFeeds {
+			return nil, status.Errorf(codes.ResourceExhausted, "this agent already serves %d combinations of resource, token and zone, which is the limit", maxFeeds)
+		}
+		ctx, stop := context.WithCancel(context.Background())
+		f = &feed{key: key, stop: stop, subscribers: map[chan<- struct{}]bool{}, interrupt: func() {}}
+		all.byKey[key] = f
+		all.running.Go(func() { all.follow(ctx, f) })
+	}
+	f.subscribers[wake] = true
+	return f, nil
+}
+
+func (all *feeds) unsubscribe(f *feed, wake chan<- struct{}) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if delete(f.subscribers, wake); len(f.subscribers) == 0 {
+		all.remove(f)
+	}
+}
+
+// remove stops a feed. The caller holds all.mu.
+func (all *feeds) remove(f *feed) {
+	f.stop()
+	if all.byKey[f.key] == f {
+		delete(all.byKey, f.key)
+	}
+}
+
+// publish makes u the latest update, unless it equals the previous one.
+func (all *feeds) publish(f *feed, u *update) {
+	if old := f.latest.Load(); old != nil && u.denied == nil && bytes.Equal(old.assignment.Value, u.assignment.Value) {
+		if old.filtered == u.filtered {
+			return
+		}
+		u.assignment = old.assignment
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	f.latest.Store(u)
+	if u.denied != nil {
+		all.remove(f) // the token may be valid again for the next stream
+	}
+	for wake := range f.subscribers {
+		select {
+		case wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// watchSettings interrupts all queries when the settings change, until ctx is done.
+func (all *feeds) watchSettings(ctx context.Context) {
+	ticker := time.NewTicker(settingsInterval)
+	defer ticker.Stop()
+	for previous := all.settings(); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		if current := all.settings(); current != previous {
+			previous = current
+			all.mu.Lock()
+			for _, f := range all.byKey {
+				f.interrupt()
+			}
+			all.mu.Unlock()
+		}
+	}
+}
+
+// follow publishes the changes of an assignment until ctx is done or the token is denied. While
+// reads fail it publishes nothing, so clients keep their endpoints.
+func (all *feeds) follow(ctx context.Context, f *feed) {
+	q := queryOf(f.key.name)
+	if q.Service == "" { // such a query would select all services
+		all.publish(f, &update{assignment: encodeAssignment(f.key.name, nil)})
+		return
+	}
+	o := mvcc.ReadOptions{Mode: mvcc.Stale}
+	for previous := all.settings(); ctx.Err() == nil; {
+		query, done := all.interruptible(ctx, f)
+		settings := all.settings()
+		if settings != previous {
+			previous, o.Wait = settings, time.Millisecond
+		}
+		o.Token = cmp.Or(f.key.token, settings.DefaultToken)
+		value, meta, err := all.store.Read(query, o, q)
+		done()
+		switch {
+		case mvcc.CodeOf(err) == mvcc.Denied:
+			all.publish(f, &update{denied: err})
+			return
+		case err != nil, meta.Index < o.Index && (!meta.KnownLeader || meta.LastContact > maxLag):
+			o.Wait = recheckWait
+			select {
+			case <-ctx.Done():
+			case <-time.After(retryDelay):
+			}
+		default:
+			o.Index, o.Wait = meta.Index, queryWait
+			found := endpointsOf(value.([]health.Entry), settings.OnlyPassing, f.key.zone)
+			all.publish(f, &update{assignment: encodeAssignment(f.key.name, found), filtered: meta.Filtered})
+		}
+	}
+}
+
+// interruptible returns the context for a feed's next query.
+func (all *feeds) interruptible(ctx context.Context, f *feed) (context.Context, context.CancelFunc) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	ctx, f.interrupt = context.WithCancel(ctx)
+	return ctx, f.interrupt
+}
+
+// queryOf returns the query for a resource name, which is SERVICE or TAG.SERVICE.
+func queryOf(name string) *health.ServiceQuery {
+	dot := strings.LastIndexByte(name, '.')
+	q := &health.ServiceQuery{Service: name[dot+1:]}
+	if dot > 0 {
+		q.Tags = []string{name[:dot]}
+	}
+	return q
+}

@@ -1,0 +1,112 @@
+package xds
+
+import (
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/status"
+)
+
+// Server is an xDS server.
+type Server struct {
+	config  Config
+	feeds   *feeds
+	streams atomic.Int64
+
+	rejections, denials, failures rate.Sometimes
+}
+
+// New returns a Server.
+func New(c Config) *Server {
+	s := &Server{config: c, feeds: newFeeds(c)}
+	s.rejections.Interval, s.denials.Interval, s.failures.Interval = logInterval, logInterval, logInterval
+	return s
+}
+
+// Streams returns the number of open streams.
+func (s *Server) Streams() int { return int(s.streams.Load()) }
+
+// Serve serves clients until ctx is done, and then closes the listeners and connections. With TLS,
+// the listeners complete the handshake.
+func (s *Server) Serve(ctx context.Context, listeners []net.Listener) error {
+	rpc := grpc.NewServer(
+		grpc.MaxRecvMsgSize(maxRequestBytes),
+		grpc.MaxHeaderListSize(maxHeaderBytes),
+		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: idlePing}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
+		grpc.WaitForHandlers(true),
+	)
+	discovery.RegisterAggregatedDiscoveryServiceServer(rpc, service{s})
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	failed := make(chan error, len(listeners))
+	var tasks sync.WaitGroup
+	for _, l := range listeners {
+		tasks.Go(func() {
+			if err := rpc.Serve(closingListener{l, ctx}); ctx.Err() == nil {
+				failed <- err
+				stop()
+			}
+		})
+	}
+	s.feeds.watchSettings(ctx)
+	rpc.Stop()
+	tasks.Wait()
+	s.feeds.running.Wait()
+	close(failed)
+	return <-failed
+}
+
+// service implements the gRPC service.
+type service struct{ *Server }
+
+func (s service) StreamAggregatedResources(client discovery.AggregatedDiscoveryService_StreamAggregatedResourcesServer) error {
+	s.streams.Add(1)
+	defer s.streams.Add(-1)
+	return newStream(s.Server, client).serve()
+}
+
+func (service) DeltaAggregatedResources(discovery.AggregatedDiscoveryService_DeltaAggregatedResourcesServer) error {
+	return status.Error(codes.Unimplemented, "incremental xDS is not supported: use state of the world (api_type GRPC)")
+}
+
+// warn logs a warning, or a debug message if it is over the limit.
+func (s *Server) warn(limit *rate.Sometimes, message string, attributes ...any) {
+	log := s.config.Logger.Debug
+	limit.Do(func() { log = s.config.Logger.Warn })
+	log(message, attributes...)
+}
+
+// closingListener closes its connections when ctx is done. gRPC cannot stop while it waits for a
+// client's preface.
+type closingListener struct {
+	net.Listener
+	ctx context.Context
+}
+
+func (l closingListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return closingConn{conn, context.AfterFunc(l.ctx, func() { conn.Close() })}, nil
+}
+
+type closingConn struct {
+	net.Conn
+	release func() bool
+}
+
+func (c closingConn) Close() error {
+	c.release()
+	return c.Conn.Close()
+}

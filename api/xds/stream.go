@@ -1,0 +1,275 @@
+package xds
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"time"
+
+	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// stream serves one client. Its requests and responses are handled in turn, so a client that does
+// not read is not heard either, and later gets only the newest assignments.
+type stream struct {
+	*Server
+	client      discovery.AggregatedDiscoveryService_StreamAggregatedResourcesServer
+	address     string
+	identified  bool
+	token, zone string
+
+	// names holds the sorted listener and cluster names that were last sent, by type.
+	names         map[string][]string
+	subscriptions map[string]*subscription
+	wake          chan struct{}
+	responses     uint64
+	loggedFilter  bool
+}
+
+// subscription is a stream's interest in an assignment.
+type subscription struct {
+	feed *feed
+	sent *anypb.Any
+}
+
+func newStream(s *Server, client discovery.AggregatedDiscoveryService_StreamAggregatedResourcesServer) *stream {
+	p, _ := peer.FromContext(client.Context())
+	return &stream{
+		Server: s, client: client, address: p.Addr.String(),
+		names: map[string][]string{}, subscriptions: map[string]*subscription{}, wake: make(chan struct{}, 1),
+	}
+}
+
+func (s *stream) serve() error {
+	ctx, began := s.client.Context(), time.Now()
+	err := s.exchange(ctx)
+	_ = s.subscribe(nil)
+	if code := status.Code(err); errors.Is(err, io.EOF) || code == codes.Canceled || code == codes.Unavailable {
+		return nil
+	}
+	s.warn(&s.failures, "ended a stream", "from", s.address, "error", status.Convert(err).Message())
+	if s.responses > 0 {
+		select {
+		case <-ctx.Done():
+		case <-time.After(minStreamTime - time.Since(began)):
+		}
+	}
+	return err
+}
+
+// exchange handles requests and updates until either fails.
+func (s *stream) exchange(ctx context.Context) (err error) {
+	type received struct {
+		request *discovery.DiscoveryRequest
+		err     error
+	}
+	requests := make(chan received)
+	go func() {
+		for {
+			request, err := s.client.Recv()
+			select {
+			case requests <- received{request, err}:
+			case <-ctx.Done():
+				return
+			}
+			if err != nil {
+				return
+			}
+		}
+	}()
+	for err == nil {
+		select {
+		case r := <-requests:
+			if err = r.err; err == nil {
+				err = s.handle(ctx, r.request)
+			}
+		case <-s.wake:
+			err = s.sendAssignments(ctx)
+		case <-ctx.Done():
+			err = io.EOF
+		}
+	}
+	return err
+}
+
+func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) error {
+	names, err := namesOf(r)
+	if err == nil && !s.identified {
+		err = s.identify(ctx, r)
+	}
+	if err != nil {
+		return err
+	}
+	if r.ErrorDetail != nil {
+		s.config.Count("muster.xds.rejected")
+		s.warn(&s.rejections, "a client rejected an update", "from", s.address, "type", truncate(r.TypeUrl), "error", truncate(r.ErrorDetail.Message))
+	}
+	switch r.TypeUrl {
+	case typeListener:
+		return s.sendStatic(r.TypeUrl, names, encodeListener)
+	case typeCluster:
+		return s.sendStatic(r.TypeUrl, names, encodeCluster)
+	case typeAssignment:
+		if err := s.subscribe(names); err != nil {
+			return err
+		}
+		if len(names) > 0 {
+			return s.sendAssignments(ctx)
+		}
+	}
+	if r.ResponseNonce == "" { // otherwise it acknowledges the empty response
+		return s.send(r.TypeUrl, nil)
+	}
+	return nil
+}
+
+// namesOf validates a request and returns its distinct resource names in order, without wildcards.
+func namesOf(r *discovery.DiscoveryRequest) ([]string, error) {
+	switch {
+	case r.TypeUrl == "":
+		return nil, status.Error(codes.InvalidArgument, "the request has no type_url")
+	case len(r.ResourceNames) > maxResources:
+		return nil, status.Errorf(codes.InvalidArgument, "the limit is %d resource names, got %d", maxResources, len(r.ResourceNames))
+	}
+	err := checkLength("type_url", r.TypeUrl)
+	for _, name := range r.ResourceNames {
+		err = cmp.Or(err, checkLength("a resource name", name))
+	}
+	slices.Sort(r.ResourceNames)
+	return slices.DeleteFunc(slices.Compact(r.ResourceNames), func(name string) bool { return name == "" || name == "*" }), err
+}
+
+func checkLength(what, value string) error {
+	if len(value) > maxNameBytes {
+		return status.Errorf(codes.InvalidArgument, "the limit for %s is %d bytes, got %d", what, maxNameBytes, len(value))
+	}
+	return nil
+}
+
+// identify takes the zone and the token from the first request, and rejects an invalid token.
+func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest) error {
+	s.identified, s.zone = true, cmp.Or(r.GetNode().GetLocality().GetZone(), s.config.Zone)
+	if err := checkLength("node.locality.zone", s.zone); err != nil || s.config.Resolve == nil {
+		return err
+	}
+	if header := metadata.ValueFromIncomingContext(ctx, "x-consul-token"); len(header) > 0 && header[0] != "" {
+		s.token = header[0]
+	} else if field := r.GetNode().GetMetadata().GetFields()["token"]; field != nil {
+		text, ok := field.Kind.(*structpb.Value_StringValue)
+		if !ok {
+			return status.Error(codes.InvalidArgument, "node.metadata.token must be a string")
+		}
+		s.token = text.StringValue
+	}
+	if err := checkLength("the token", s.token); err != nil {
+		return err
+	}
+	// Other errors are outages, which the feeds wait out.
+	if _, err := s.resolve(ctx); mvcc.CodeOf(err) == mvcc.Denied {
+		return status.Error(codes.Unauthenticated, err.Error())
+	}
+	return nil
+}
+
+func (s *stream) resolve(ctx context.Context) (*acl.Asker, error) {
+	return s.config.Resolve(ctx, cmp.Or(s.token, s.config.Settings().DefaultToken))
+}
+
+// sendStatic sends all named resources of a type, if the names have changed.
+func (s *stream) sendStatic(typeURL string, names []string, encode func(string) *anypb.Any) error {
+	if old, ok := s.names[typeURL]; ok && slices.Equal(old, names) {
+		return nil
+	}
+	s.names[typeURL] = slices.Clone(names)
+	resources := make([]*anypb.Any, len(names))
+	for i, name := range names {
+		resources[i] = encode(name)
+	}
+	return s.send(typeURL, resources)
+}
+
+// subscribe replaces the subscriptions by those for the sorted names.
+func (s *stream) subscribe(names []string) error {
+	for name, old := range s.subscriptions {
+		if _, wanted := slices.BinarySearch(names, name); !wanted {
+			s.feeds.unsubscribe(old.feed, s.wake)
+			delete(s.subscriptions, name)
+		}
+	}
+	for _, name := range names {
+		if s.subscriptions[name] == nil {
+			f, err := s.feeds.subscribe(feedKey{name, s.token, s.zone}, s.wake)
+			if err != nil {
+				return err
+			}
+			s.subscriptions[name] = &subscription{feed: f}
+		}
+	}
+	return nil
+}
+
+// sendAssignments sends the assignments that have changed.
+func (s *stream) sendAssignments(ctx context.Context) error {
+	var batch []*anypb.Any
+	size := 0
+	for name, sub := range s.subscriptions {
+		u := sub.feed.latest.Load()
+		if u == nil {
+			continue
+		}
+		if u.denied != nil {
+			return status.Error(codes.Unauthenticated, u.denied.Error())
+		}
+		if u.filtered && !s.loggedFilter {
+			s.logFilter(ctx, queryOf(name).Service)
+		}
+		if u.assignment == sub.sent {
+			continue
+		}
+		sub.sent, batch, size = u.assignment, append(batch, u.assignment), size+len(u.assignment.Value)
+		if size >= batchBytes {
+			if err := s.send(typeAssignment, batch); err != nil {
+				return err
+			}
+			batch, size = nil, 0
+		}
+	}
+	if batch == nil {
+		return nil
+	}
+	return s.send(typeAssignment, batch)
+}
+
+// logFilter names the permission for lack of which instances are omitted. The client cannot be told.
+func (s *stream) logFilter(ctx context.Context, service string) {
+	s.loggedFilter = true
+	reason := fmt.Errorf("the token lacks node:read for some nodes of the service %q", service)
+	if s.config.Resolve != nil {
+		if token, err := s.resolve(ctx); err == nil {
+			reason = cmp.Or(token.Check(acl.Service, service, acl.Read), reason)
+		}
+	}
+	s.warn(&s.denials, "ACLs hide instances from a client", "from", s.address, "error", reason)
+}
+
+func (s *stream) send(typeURL string, resources []*anypb.Any) error {
+	s.responses++
+	s.config.Count("muster.xds.updates")
+	number := strconv.FormatUint(s.responses, 10)
+	return s.client.Send(&discovery.DiscoveryResponse{TypeUrl: typeURL, VersionInfo: number, Nonce: number, Resources: resources})
+}
+
+func truncate(text string) string { return fmt.Sprintf("%.*s", maxLoggedBytes, text) }

@@ -1,0 +1,172 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+)
+
+const (
+	canaryBatch = 100
+	// canaryBatches make one sample. At a share of 50%, its standard deviation is about one point.
+	canaryBatches = 20
+)
+
+// canaryLoad sends requests without a pause, and fails the test if one fails.
+type canaryLoad struct{ counts chan int }
+
+// startCanaryLoad repeats batch, which returns how many of its requests reached the canary.
+func startCanaryLoad(t *testing.T, batch func() (int, error)) *canaryLoad {
+	l := &canaryLoad{make(chan int)}
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() {
+		defer close(l.counts)
+		for t.Context().Err() == nil {
+			n, err := batch()
+			if err != nil && t.Context().Err() == nil {
+				t.Errorf("a request failed: %v", err)
+				return
+			}
+			select {
+			case l.counts <- n:
+			case <-time.After(10 * time.Millisecond): // no sample is being taken
+			}
+		}
+	})
+	return l
+}
+
+// reach waits for a sample in which the canary's share is within two points of percent, or is zero.
+func (l *canaryLoad) reach(t *testing.T, percent float64) {
+	t.Helper()
+	began := time.Now()
+	eventually(t, settleLimit, fmt.Sprintf("the canary gets %v%%", percent), func(context.Context) error {
+		total := 0
+		for range canaryBatches {
+			n, running := <-l.counts
+			if !running {
+				t.FailNow()
+			}
+			total += n
+		}
+		got := 100 * float64(total) / (canaryBatch * canaryBatches)
+		if math.Abs(got-percent) > min(2, percent) {
+			return fmt.Errorf("it gets %.1f%%", got)
+		}
+		t.Logf("the canary got %.1f%% after %v", got, time.Since(began).Round(10*time.Millisecond))
+		return nil
+	})
+}
+
+// Each proxy follows a canary and a drain with the manual's configuration, without a failed request.
+func TestE2ECanary(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T, string, *agentProcess) *haproxy{
+		"haproxy": func(t *testing.T, program string, agent *agentProcess) *haproxy {
+			return startHAProxy(t, program, agent.settings.ports.dns)
+		},
+		"nginx":   startWeightedNginx,
+		"traefik": startWeightedTraefik,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			program, agent := findProgram(t, name), startServer(t, newSettings(t, ""))
+			registrations := []*api.AgentServiceRegistration{
+				{ID: "stable", Port: newInstance(t, "stable").port},
+				{ID: "canary", Port: newInstance(t, "canary").port, Tags: []string{"canary"}},
+			}
+			if name != "haproxy" { // the scripts must omit it
+				registrations = append(registrations, &api.AgentServiceRegistration{ID: "odd", Address: "1.2.3.4\n{{ x }};", Port: 1})
+			}
+			for _, r := range registrations {
+				r.Name = "web"
+				if err := agent.client.Agent().ServiceRegister(r); err != nil {
+					t.Fatal(err)
+				}
+			}
+			setTraffic(t, agent, "-all -weight=95")
+			setTraffic(t, agent, "-tag=canary -weight=5")
+			proxy := start(t, program, agent)
+			t.Cleanup(proxy.client.CloseIdleConnections)
+			eventually(t, settleLimit, "the proxy answers", func(ctx context.Context) error {
+				_, err := proxy.request(ctx)
+				return err
+			})
+			load := startCanaryLoad(t, func() (toCanary int, err error) {
+				for range canaryBatch {
+					name, err := proxy.request(t.Context())
+					if err != nil {
+						return 0, err
+					} else if name == "canary" {
+						toCanary++
+					}
+				}
+				return toCanary, nil
+			})
+			load.reach(t, 5)
+			setTraffic(t, agent, "-tag=canary -weight=95")
+			load.reach(t, 50)
+			setTraffic(t, agent, "-tag=canary -weight=0")
+			load.reach(t, 0)
+		})
+	}
+}
+
+// watchWith runs a script of configs as the handler of a watch, and waits for its first file.
+func watchWith(t *testing.T, agent *agentProcess, script, file string, arguments ...string) {
+	findProgram(t, "jq")
+	watch := exec.Command(binary(t), append([]string{"watch", "-http-addr=" + agent.settings.address(), "-type=service", "-service=web",
+		"-passingonly=true", "-shell=false", filepath.Join(sourceTop, "configs", script), "web", file}, arguments...)...)
+	watch.Stderr = t.Output()
+	if err := watch.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = watch.Process.Signal(os.Interrupt)
+		_ = watch.Wait()
+	})
+	eventually(t, settleLimit, script+" writes the instances", func(context.Context) error {
+		text, err := os.ReadFile(file)
+		if err == nil && strings.Count(string(text), "127.0.0.1:") != 2 {
+			err = fmt.Errorf("it wrote %s", text)
+		}
+		return err
+	})
+}
+
+func startWeightedNginx(t *testing.T, program string, agent *agentProcess) *haproxy {
+	dir, address := t.TempDir(), "127.0.0.1:"+strconv.Itoa(freePorts(t).http)
+	watchWith(t, agent, "nginx-upstream.sh", dir+"/web.conf", "sh", "-c", `[ ! -s "$0" ] || kill -HUP "$(cat "$0")"`, dir+"/nginx.pid")
+	text := "daemon off;\npid nginx.pid;\nerror_log stderr;\nevents {}\nhttp {\naccess_log off;\ninclude " + dir + "/web.conf;\n"
+	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
+		text += kind + "_temp_path " + dir + "/" + kind + ";\n"
+	}
+	sample := replaceOnce(t, manualSample(t, "load-balancing.md", "nginx"), "listen 80;", "listen "+address+";")
+	runProgram(t, program, text+sample+"}\n", "-p", dir, "-c", "")
+	return &haproxy{address: address, client: &http.Client{Timeout: settleLimit}}
+}
+
+func startWeightedTraefik(t *testing.T, program string, agent *agentProcess) *haproxy {
+	dir, address := t.TempDir(), "127.0.0.1:"+strconv.Itoa(freePorts(t).http)
+	watchWith(t, agent, "traefik-service.sh", dir+"/web.yml")
+	if err := os.WriteFile(dir+"/routers.yml", []byte(manualSample(t, "load-balancing.md", "Traefik")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	runProgram(t, program, fmt.Sprintf(`providers: {file: {directory: %q}}
+entryPoints: {web: {address: %q}}
+global: {checkNewVersion: false, sendAnonymousUsage: false}
+`, dir, address), "--configFile=")
+	return &haproxy{address: address, client: &http.Client{Timeout: settleLimit}}
+}

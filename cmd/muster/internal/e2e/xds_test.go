@@ -1,0 +1,139 @@
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+var builtExample = sync.OnceValues(func() (string, error) {
+	path := filepath.Join(binaryFolder, "example")
+	if output, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", path, sourceTop+"/api/xds/example").CombinedOutput(); err != nil {
+		return "", fmt.Errorf("cannot build the gRPC example: %w\n%s", err, output)
+	}
+	return path, nil
+})
+
+// grpcExample returns the path of the manual's gRPC program.
+func grpcExample(t *testing.T) string {
+	t.Helper()
+	path, err := builtExample()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// Unmodified gRPC clients follow a canary and a drain without a failed call, while the leader is
+// killed.
+func TestE2EXDS(t *testing.T) {
+	t.Parallel()
+	binary(t)
+	t.Run("grpc-go", func(t *testing.T) { followCanary(t, exec.Command(grpcExample(t), "call", "xds:///web", "-")) })
+	t.Run("C core", func(t *testing.T) {
+		if err := exec.Command("/usr/bin/python3", "-c", "import grpc").Run(); err != nil {
+			t.Skip("python3-grpcio is not installed")
+		}
+		followCanary(t, exec.Command("/usr/bin/python3", "testdata/xds_client.py", "xds:///web"))
+	})
+}
+
+func followCanary(t *testing.T, client *exec.Cmd) {
+	servers, port := threeServers(t), agenttest.Ports(t, 1)[0]
+	agent := startServer(t, newSettings(t, "server = false\nbootstrap_expect = 0"),
+		"-node=app", fmt.Sprint("-xds-port=", port), fmt.Sprint("-retry-join=127.0.0.1:", servers[0].settings.ports.lan))
+	stable, canary := startGRPCServer(t, agent, "stable"), startGRPCServer(t, agent, "canary")
+	setTraffic(t, agent, "-all -weight=95")
+	setTraffic(t, agent, "-tag=canary -weight=5")
+	agent.expectPorts(t, "web.service.consul.", stable.AddrPort().Port(), canary.AddrPort().Port())
+
+	client.Env = append(os.Environ(), fmt.Sprintf(`GRPC_XDS_BOOTSTRAP_CONFIG={"node": {"id": "test", "locality": {}},
+		"xds_servers": [{"server_uri": "127.0.0.1:%d", "channel_creds": [{"type": "insecure"}], "server_features": ["xds_v3"]}]}`, port))
+	calls := startCalls(t, client, canary.String())
+	calls.reach(t, 5)
+	leader := slices.IndexFunc(servers, func(p *agentProcess) bool { return p.leads(t) })
+	servers[max(leader, 0)].signal(t, syscall.SIGKILL)
+	calls.reach(t, 5)
+	setTraffic(t, agent, "-tag=canary -weight=95")
+	calls.reach(t, 50)
+	setTraffic(t, agent, "-tag=canary -weight=0")
+	calls.reach(t, 0)
+}
+
+// setTraffic changes the policy of web. It retries, because the leader may just have failed.
+func setTraffic(t *testing.T, agent *agentProcess, flags string) {
+	t.Helper()
+	eventually(t, settleLimit, "traffic set "+flags, func(context.Context) error {
+		if got := agent.muster(t, strings.Fields("traffic set "+flags+" web")...); got.Code != 0 {
+			return fmt.Errorf("%+v", got)
+		}
+		return nil
+	})
+}
+
+// startGRPCServer registers an instance of web. It serves the health service, and returns its
+// address from any other method.
+func startGRPCServer(t *testing.T, agent *agentProcess, tag string) *net.TCPAddr {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := l.Addr().(*net.TCPAddr)
+	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, call grpc.ServerStream) error {
+		if err := call.RecvMsg(new(wrapperspb.StringValue)); err != nil {
+			return err
+		}
+		return call.SendMsg(wrapperspb.String(address.String()))
+	}))
+	healthpb.RegisterHealthServer(server, health.NewServer())
+	go server.Serve(l)
+	t.Cleanup(server.Stop)
+	agent.muster(t, "services", "register", "-name=web", "-id="+tag, "-tag="+tag, "-port="+strconv.Itoa(address.Port)).
+		Check(t, clitest.Want{Out: "Registered service: web\n"})
+	return address
+}
+
+// startCalls keeps a client calling without a pause, in batches of 100.
+func startCalls(t *testing.T, client *exec.Cmd, canary string) *canaryLoad {
+	var stderr clitest.Buffer
+	client.Stderr = &stderr
+	in, _ := client.StdinPipe()
+	out, _ := client.StdoutPipe()
+	if err := client.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = client.Process.Kill()
+		_ = client.Wait()
+	})
+	lines := bufio.NewScanner(out)
+	return startCanaryLoad(t, func() (toCanary int, err error) {
+		if fmt.Fprintln(in, canaryBatch); !lines.Scan() {
+			return 0, fmt.Errorf("the client ended: %s", &stderr)
+		}
+		for field := range strings.FieldsSeq(lines.Text()) {
+			if count, ok := strings.CutPrefix(field, canary+"="); ok {
+				return strconv.Atoi(count)
+			}
+		}
+		return 0, nil
+	})
+}
