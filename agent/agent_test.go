@@ -482,7 +482,7 @@ func TestReload(t *testing.T) {
 		`[INFO]  agent.reload: A setting was taken over: key=dns_config.node_ttl change="from unset to 7s"`,
 		`[INFO]  agent.reload: A setting was taken over: key=services change="1 added (new), 1 removed (old)"`,
 	} {
-		if strings.Count(log.String(), line+"\n") != 1 {
+		if strings.Count(log.String(), line+" detail=") != 1 {
 			t.Errorf("the log does not say once: %s\n%s", line, log.String())
 		}
 	}

@@ -2,14 +2,53 @@ package agent
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 
-	"github.com/muster-sd/muster/agent/gossip"
-	"github.com/muster-sd/muster/api"
-	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/self"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog"
 )
+
+// openLocal opens the registry of this agent's services and checks.
+func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error) {
+	c := p.config
+	var checkTLS func() *tls.Config
+	if c.AgentTLSForChecks {
+		checkTLS = n.certs.Checks
+	}
+	return local.New(local.Config{
+		Node:                *n.self.Load(),
+		DataDir:             c.DataDir,
+		CheckUpdateInterval: c.CheckUpdateInterval,
+		CheckOutputMaxSize:  c.CheckOutputMaxSize,
+		DiscardCheckOutput:  c.DiscardCheckOutput,
+		EnableScriptChecks:  c.EnableScriptChecks,
+		EnableLocalScripts:  c.EnableLocalScripts,
+		CheckTLS:            checkTLS,
+		CheckRan:            p.telemetry.CheckRan,
+		CheckTurned:         p.telemetry.CheckTurned,
+		Blocked:             p.telemetry.Blocked,
+		Members:             g.pool.Size,
+		Cluster:             g.cluster.Text,
+		Tokens:              n.access.forLocal(),
+		Logger:              p.part("anti_entropy"),
+	})
+}
+
+// newDescriber returns the source of the agent's own status.
+func newDescriber(p *process, n *identity, g *gossipLayer, s *raftLayer, registry *local.Registry) *self.Describer {
+	return &self.Describer{
+		Config: p.config, Pool: g.members, WAN: g.wan, Replica: s.replica, Autopilot: &s.autopilot, Sessions: &s.sessions,
+		Local: registry, Copies: &p.copied, Certs: n.certs, Node: n.self.Load,
+		Debug: func() bool { return p.reload.running.Load().EnableDebug },
+	}
+}
 
 // ownCatalog is the catalog as anti-entropy sync sees it. Sync is suspended while the gossip
 // pool rejects this agent because of a name or ID conflict.
@@ -32,12 +71,12 @@ func (c ownCatalog) NodeChecks(ctx context.Context, o mvcc.ReadOptions, q *healt
 	return api.Read[[]*health.Check](ctx, c, o, q)
 }
 
-// Register writes what the registry has.
+// Register writes a registration.
 func (c ownCatalog) Register(ctx context.Context, o mvcc.WriteOptions, r *health.Register) error {
 	return c.write(ctx, o, r)
 }
 
-// Deregister removes what the registry no longer has.
+// Deregister removes one.
 func (c ownCatalog) Deregister(ctx context.Context, o mvcc.WriteOptions, d *catalog.Deregister) error {
 	return c.write(ctx, o, d)
 }

@@ -5,32 +5,37 @@ import (
 
 	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/agent/explain"
+	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/internal/store"
+	"github.com/muster-sd/muster/agent/internal/wan"
+	"github.com/muster-sd/muster/agent/listen"
+	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/logging"
 	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/agent/operator"
+	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/self"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/telemetry"
-	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/dnsserver"
 )
 
-// openStore creates the store that all front ends share.
-func (a *Agent) openStore() error {
-	c := a.config
-	a.store = store.New(a.undo.context("response caches"), store.Config{
-		Node: c.NodeName, Replica: a.replica, Forward: a.forward, Remote: a.remote,
-		Tokens: a.access.tokens, Rights: a.access.rights,
+// newStore returns the store that all front ends share. local is nil on a client agent.
+func newStore(p *process, auth *accessControl, calls *callLayer, local *replica.Store) *store.Store {
+	c := p.config
+	return store.New(p.undo.context("response caches"), store.Config{
+		Node: c.NodeName, Replica: local, Forward: calls.forward, Remote: calls.remote,
+		Tokens: auth.tokens, Rights: auth.rights,
 		Down: access.Down{Policy: c.ACL.DownPolicy, TTL: c.ACL.TokenTTL, Open: c.ACL.Open},
-		Took: a.telemetry.Took, Copies: &a.copied, Now: a.network.now,
+		Took: p.telemetry.Took, Copies: &p.copied, Now: p.network.now,
 	})
-	return nil
 }
 
-// openHTTP creates the HTTP API and the watches that use it.
-func (a *Agent) openHTTP() error {
-	c := a.config
+// newHTTP returns the handler of the HTTP API. dns may be nil.
+func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, v *serverServices, federation *wan.Federation,
+	s *store.Store, registry *local.Registry, describer *self.Describer, dns *dnsserver.Server) (*api.Handler, error) {
+	c := p.config
 	deps := api.Deps{
 		Config: api.Config{
 			Datacenter:       c.Datacenter,
@@ -54,65 +59,57 @@ func (a *Agent) openHTTP() error {
 			DiscoveryMaxStale:  c.DiscoveryMaxStale,
 			TranslateAddresses: c.TranslateWANAddrs,
 		},
-		Store:  a.store,
-		Status: a.status,
-		Local:  a.local,
-		Agent:  about{a.describer, a.joiner, a.reload, a.life, a.logger},
+		Store:  s,
+		Status: v.status,
+		Local:  registry,
+		Agent:  about{describer, v.joiner, p.reload, p.life, p.logger},
 
 		Operator: &operator.Operator{
-			Store: a.store, Servers: a.forward, Remote: a.remote, Server: a.servers, Initial: initialAutopilot(c), Logger: a.logger,
+			Store: s, Servers: calls.forward, Remote: calls.remote, Server: v.servers, Initial: initialAutopilot(c), Logger: p.logger,
 		},
-		Remote:          a.remoteForHTTP(),
-		Snapshots:       a.archives,
+		Remote:          remoteAPI{forward.NewCopies(p.undo.context("cache of other datacenters"), s, &p.copied), calls.remote},
+		Snapshots:       v.archives,
 		MigrationStatus: state.Payload[migration.Status],
-		Keyring:         operator.Keyring{Pool: a.pool},
-		Federation:      a.federation(),
-		Events:          a.events,
+		Keyring:         operator.Keyring{Pool: g.pool},
+		Federation:      federation,
+		Events:          g.events,
 		Why: &explain.Explainer{
-			Store: a.store, Local: a.local, Pool: a.pool, Datacenter: c.Datacenter, Node: c.NodeName, Zone: c.Zone(), XDSOmits: xdsOmits(c),
-			OnlyPassing: func() bool { return a.reload.running.Load().DNS.OnlyPassing },
-			DNS:         func() *dnsserver.Server { return a.dns },
+			Store: s, Local: registry, Pool: g.pool, Datacenter: c.Datacenter, Node: c.NodeName, Zone: c.Zone(), XDSOmits: xdsOmits(c),
+			OnlyPassing: func() bool { return p.reload.running.Load().DNS.OnlyPassing },
+			DNS:         func() *dnsserver.Server { return dns },
 		},
 
 		Telemetry: struct {
 			*telemetry.Registry
 			*logging.Monitors
-		}{a.telemetry, a.monitors},
-		Logger: a.part("http"),
+		}{p.telemetry, p.monitors},
+		Logger: p.part("http"),
 	}
-	a.access.forHTTP(&deps, a.store)
-	handler, err := api.New(deps)
-	if err != nil {
-		return err
-	}
-	a.handler = handler
-	a.watches = watch.NewSet(askItself(handler), a.part("watch"))
-	a.watches.Load(c.Watches)
-	return nil
+	auth.forHTTP(&deps, s)
+	return api.New(deps)
 }
 
-// openDNS creates the DNS server, if it has a listener.
-func (a *Agent) openDNS() (err error) {
-	c := a.config
-	if len(a.sockets.DNSPackets)+len(a.sockets.DNSTLS)+len(a.sockets.HTTPS) == 0 {
-		return nil
+// newDNS returns the DNS server, or nil if it has no listener.
+func newDNS(p *process, auth *accessControl, s *store.Store, sockets *listen.Sockets) (*dnsserver.Server, error) {
+	c := p.config
+	if len(sockets.DNSPackets)+len(sockets.DNSTLS)+len(sockets.HTTPS) == 0 {
+		return nil, nil
 	}
-	a.dns, err = dnsserver.New(dnsserver.Config{
+	return dnsserver.New(dnsserver.Config{
 		Datacenter:   c.Datacenter,
 		NodeName:     c.NodeName,
 		LocalityZone: c.Zone(),
 		Domain:       c.Domain,
 		AltDomain:    c.AltDomain,
 		Settings:     dnsSettings(c),
-		PacketConns:  a.sockets.DNSPackets,
-		Listeners:    slices.Concat(a.sockets.DNSStreams, a.sockets.DNSTLS),
-		Lookup:       a.access.forDNS(a.store.Cached()),
-		Measure:      a.telemetry.DNS,
-		Limited:      func(t dnsserver.Transport) { a.telemetry.DNSLimited(t == dnsserver.UDP) },
-		CountStale:   func() { a.telemetry.Count("dns.stale_queries") },
-		Logger:       a.part("dns"),
+		PacketConns:  sockets.DNSPackets,
+		Listeners:    slices.Concat(sockets.DNSStreams, sockets.DNSTLS),
+		Lookup:       auth.forDNS(s.Cached()),
+		Measure:      p.telemetry.DNS,
+		Limited:      func(t dnsserver.Transport) { p.telemetry.DNSLimited(t == dnsserver.UDP) },
+		CountStale:   func() { p.telemetry.Count("dns.stale_queries") },
+		Logger:       p.part("dns"),
 
 		Federated: true, TranslateAddresses: c.TranslateWANAddrs,
 	})
-	return err
 }

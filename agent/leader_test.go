@@ -51,7 +51,10 @@ func dropMetrics(t *testing.T) {
 func newLeader(t *testing.T) *Agent {
 	t.Helper()
 	dropMetrics(t)
-	a := &Agent{id: "a", config: &config.Config{Server: true, Datacenter: "dc1", NodeName: "n1"}, machine: state.NewMachine()}
+	a := &Agent{
+		process:  &process{config: &config.Config{Server: true, Datacenter: "dc1", NodeName: "n1"}},
+		identity: &identity{id: "a"}, gossipLayer: &gossipLayer{machine: state.NewMachine()}, raftLayer: new(raftLayer),
+	}
 	var err error
 	if a.node, err = consensus.Open(consensus.Config{ID: a.id, FSM: a.machine, Stream: &nowhere{closed: make(chan struct{})}, Multiplier: 1}); err != nil {
 		t.Fatal(err)

@@ -8,90 +8,88 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/internal/autoencrypt"
 	"github.com/muster-sd/muster/agent/internal/bridges"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/leader"
-	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// openLeadership prepares the leader tasks of a server.
-func (a *Agent) openLeadership() error {
-	if !a.config.Server {
-		return nil
-	}
-	coordinates := a.members.Coordinates
-	if a.config.DisableCoordinates {
+// newLeadership prepares the leader tasks of a server.
+func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.Issuer, servers *forward.Store, s *raftLayer, v *serverServices) *leadership {
+	coordinates := g.members.Coordinates
+	if p.config.DisableCoordinates {
 		coordinates = nil
 	}
-	a.leadership = &leadership{node: a.node, replica: a.replica, issuer: a.issuer, archives: a.archives, name: a.config.NodeName}
-	a.leadership.began = func() {
-		a.cluster.TellSoon()
-		a.life.settled.come()
+	l := &leadership{node: s.node, replica: s.replica, issuer: issuer, archives: v.archives, name: p.config.NodeName}
+	l.began = func() {
+		g.cluster.TellSoon()
+		p.life.settled.come()
 	}
-	a.leadership.bridges = bridges.Config{
-		Node: a.config.NodeName, View: a.machine.View, Apply: a.replica.ApplyOwn, Rights: a.access.rights, Logger: a.part("bridge"),
+	l.bridges = bridges.Config{
+		Node: p.config.NodeName, View: g.machine.View, Apply: s.replica.ApplyOwn, Rights: n.access.rights, Logger: p.part("bridge"),
 	}
-	a.leadership.deps = leader.Deps{
-		Pool:      a.members,
-		Self:      func() catalog.Node { return *a.self.Load() },
-		View:      a.machine.View,
-		Apply:     a.leadership.apply,
-		Now:       a.network.now,
-		Raft:      raftServers{a.node},
-		Autopilot: &a.autopilot,
-		Initial:   initialAutopilot(a.config),
-		Stats:     a.inspector.Stats,
+	l.deps = leader.Deps{
+		Pool:      g.members,
+		Self:      func() catalog.Node { return *n.self.Load() },
+		View:      g.machine.View,
+		Apply:     l.apply,
+		Now:       p.network.now,
+		Raft:      raftServers{s.node},
+		Autopilot: &s.autopilot,
+		Initial:   initialAutopilot(p.config),
+		Stats:     v.inspector.Stats,
 		Admit: func(ctx context.Context, id, nonce string) error {
-			_, err := a.forward.Call(ctx, id, append([]byte{peer.Admit}, nonce...))
+			_, err := servers.Call(ctx, id, method.Admit.Request([]byte(nonce)))
 			return err
 		},
 		MayAdd: func(ctx context.Context, id string) error {
-			if err := a.versions.MayJoin(id); err != nil {
+			if err := g.versions.MayJoin(id); err != nil {
 				return err
 			}
-			return a.inspector.MayAdd(ctx, id)
+			return v.inspector.MayAdd(ctx, id)
 		},
-		Leading:       a.node.Leading,
-		Acknowledged:  raftServers{a.node}.acknowledged,
-		Reach:         a.inspector.Reach,
-		Crashed:       a.pool.Crashed,
-		HashAt:        a.inspector.HashAt,
-		Address:       a.members.ServerAddress,
+		Leading:       s.node.Leading,
+		Acknowledged:  raftServers{s.node}.acknowledged,
+		Reach:         v.inspector.Reach,
+		Crashed:       g.pool.Crashed,
+		HashAt:        v.inspector.HashAt,
+		Address:       g.members.ServerAddress,
 		Coordinates:   coordinates,
-		ForceLeave:    func(ctx context.Context, name string) error { return a.pool.ForceLeave(ctx, name, false) },
-		TellForgotten: a.cluster.TellForgotten,
-		Check:         a.servers.Check,
-		MayPropose:    a.versions.MayPropose,
-		Sessions:      &a.sessions,
-		Access:        a.access.forLeader(a.reload.running.Load),
-		Took:          a.telemetry.Took,
-		Logger:        a.part("leader"),
+		ForceLeave:    func(ctx context.Context, name string) error { return g.pool.ForceLeave(ctx, name, false) },
+		TellForgotten: g.cluster.TellForgotten,
+		Check:         v.servers.Check,
+		MayPropose:    g.versions.MayPropose,
+		Sessions:      &s.sessions,
+		Access:        n.access.forLeader(p.reload.running.Load),
+		Took:          p.telemetry.Took,
+		Logger:        p.part("leader"),
 
-		ZooKeeperSessions: a.replica.ZooKeeperSessions,
+		ZooKeeperSessions: s.replica.ZooKeeperSessions,
 		Etcd: leader.Etcd{
-			Leases: &a.replica.EtcdLeases, Retention: a.config.Etcd.CompactRetention,
-			CompactAtQuota: a.config.Etcd.CompactAtQuota, QuotaBytes: a.config.Etcd.QuotaBytes,
+			Leases: &s.replica.EtcdLeases, Retention: p.config.Etcd.CompactRetention,
+			CompactAtQuota: p.config.Etcd.CompactAtQuota, QuotaBytes: p.config.Etcd.QuotaBytes,
 		},
 	}
-	return nil
+	return l
 }
 
 // afterRecovery returns the command with which the first leader after a recovery advances all
 // numbers beyond those of the lost writes, or nil.
-func (a *Agent) afterRecovery() []byte {
-	if !a.machine.View().Recovered() {
+func afterRecovery(p *process, g *gossipLayer) []byte {
+	if !g.machine.View().Recovered() {
 		return nil
 	}
-	if !a.versions.MayPropose(state.RestoreVersion) {
-		a.part("leader").Warn("fencing tokens, revisions and zxids may repeat after the recovery, until all servers are upgraded and a new leader is elected")
+	if !g.versions.MayPropose(state.RestoreVersion) {
+		p.part("leader").Warn("fencing tokens, revisions and zxids may repeat after the recovery, until all servers are upgraded and a new leader is elected")
 		return nil
 	}
-	restore := &state.Restore{Etcd: a.etcd.serves(), ZooKeeper: a.zookeeper.serves()}
-	entry, _ := state.Encode(restore, a.network.now().UnixMilli(), mvcc.Origin{Node: a.config.NodeName, Endpoint: "leader"}) // the type is declared
+	restore := &state.Restore{Etcd: serves(p.config, &p.config.Etcd.Protocol), ZooKeeper: serves(p.config, &p.config.ZooKeeper.Protocol)}
+	entry, _ := state.Encode(restore, p.network.now().UnixMilli(), mvcc.Origin{Node: p.config.NodeName, Endpoint: "leader"}) // the type is declared
 	return entry
 }
 

@@ -7,18 +7,21 @@ import (
 	"net"
 
 	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/logging"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/telemetry"
 	"github.com/muster-sd/muster/agent/version"
 )
 
-// openMetrics makes what counts and measures.
-func (a *Agent) openMetrics() error {
-	t := a.config.Telemetry
+// openTelemetry sets up log monitors and metrics.
+func (p *process) openTelemetry() error {
+	p.monitors = logging.NewMonitors()
+	p.logger = p.monitors.Attach(p.logger)
+	t := p.config.Telemetry
 	c := telemetry.Config{
-		Server: a.config.Server, Datacenter: a.config.Datacenter, Node: a.config.NodeName, Version: version.Muster,
+		Server: p.config.Server, Datacenter: p.config.Datacenter, Node: p.config.NodeName, Version: version.Muster,
 		Prefix: t.MetricsPrefix, DisableHostname: t.DisableHostname, Retention: t.PrometheusRetention,
-		Logger: a.part("telemetry"),
+		Logger: p.part("telemetry"),
 	}
 	for _, s := range t.MetricsServers {
 		c.Sinks = append(c.Sinks, telemetry.Sink{
@@ -31,23 +34,23 @@ func (a *Agent) openMetrics() error {
 		}
 	}
 	var err error
-	if a.telemetry, err = telemetry.New(c); err != nil {
+	if p.telemetry, err = telemetry.New(c); err != nil {
 		return fmt.Errorf("cannot initialize telemetry: %w", err)
 	}
-	a.setMetricsFilter(a.config)
+	p.setMetricsFilter(p.config)
 	return nil
 }
 
-// setMetricsFilter takes over which metrics are shown, and warns of what names none.
-func (a *Agent) setMetricsFilter(c *config.Config) {
-	filter := telemetry.Filter{Allow: c.Telemetry.Allowed, Block: c.Telemetry.Blocked, Others: a.config.Telemetry.FilterDefault}
-	a.telemetry.SetFilter(filter)
-	for _, beginning := range a.telemetry.Idle(filter) {
-		a.part("telemetry").Warn("telemetry.prefix_filter has a prefix that matches no metric", "prefix", beginning)
+// setMetricsFilter applies telemetry.prefix_filter, and warns of prefixes that match nothing.
+func (p *process) setMetricsFilter(c *config.Config) {
+	filter := telemetry.Filter{Allow: c.Telemetry.Allowed, Block: c.Telemetry.Blocked, Others: p.config.Telemetry.FilterDefault}
+	p.telemetry.SetFilter(filter)
+	for _, beginning := range p.telemetry.Idle(filter) {
+		p.part("telemetry").Warn("telemetry.prefix_filter has a prefix that matches no metric", "prefix", beginning)
 	}
 }
 
-// DumpMetrics writes what was measured in the last whole interval, as lines for people.
+// DumpMetrics writes the metrics of the last complete interval as text.
 func (a *Agent) DumpMetrics(w io.Writer) error { return a.telemetry.Dump(w) }
 
 // countedCalls counts the calls of this agent to servers.
@@ -56,7 +59,7 @@ type countedCalls struct {
 	to *telemetry.Registry
 }
 
-// count takes a call for failed that another server might have answered.
+// count counts a call as failed if another server might have served it.
 func (c countedCalls) count(ctx context.Context, err error) {
 	c.to.Count("client.rpc")
 	if err != nil && ctx.Err() == nil && rpc.TryElsewhere(err) {
@@ -64,21 +67,21 @@ func (c countedCalls) count(ctx context.Context, err error) {
 	}
 }
 
-// Apply has a server carry out a command.
+// Apply sends a command.
 func (c countedCalls) Apply(ctx context.Context, to string, r *rpc.ApplyRequest) ([]byte, error) {
 	result, err := c.Client.Apply(ctx, to, r)
 	c.count(ctx, err)
 	return result, err
 }
 
-// Query has a server answer.
+// Query sends a query.
 func (c countedCalls) Query(ctx context.Context, to string, r *rpc.QueryRequest, each func(rpc.Reply) error) error {
 	err := c.Client.Query(ctx, to, r, each)
 	c.count(ctx, err)
 	return err
 }
 
-// countedAnswers counts what other agents ask this server.
+// countedAnswers counts the requests of other agents.
 type countedAnswers struct {
 	rpc.Handler
 	to *telemetry.Registry
@@ -91,14 +94,14 @@ func (a countedAnswers) count(err error) {
 	}
 }
 
-// Apply carries out a command of another agent.
+// Apply serves a command.
 func (a countedAnswers) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error) {
 	result, err := a.Handler.Apply(ctx, r)
 	a.count(err)
 	return result, err
 }
 
-// Query answers another agent.
+// Query serves a query.
 func (a countedAnswers) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.Reply) error) error {
 	a.to.Count("rpc.query")
 	err := a.Handler.Query(ctx, r, send)

@@ -9,83 +9,100 @@ import (
 	"github.com/muster-sd/muster/agent/archive"
 	"github.com/muster-sd/muster/agent/bootstrap"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/remote"
+	"github.com/muster-sd/muster/agent/internal/store"
+	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/operator"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/version"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// openServer makes what is asked about the servers and their state, and, on a server, what
-// answers other agents.
-func (a *Agent) openServer() error {
-	c := a.config
-	a.inspector = &membership.Inspector{Members: a.members, Node: a.node, Call: a.forward.Call, Logger: a.part("server")}
-	if c.Server {
-		a.inspector.Machine, a.inspector.Trouble, a.inspector.Now = a.machine, a.replica.Trouble, a.network.now
-	}
-	a.joiner = &membership.Joiner{Config: c, Inspector: a.inspector, WAN: a.wan, Logger: a.logger}
-	a.keepalive = &membership.Keepalive{
-		Members: a.members, Server: c.Server, Servers: a.forward.Servers, Calls: a.rpcClient, Closing: a.life.closing.came,
-		Renewed: make(chan struct{}, 1),
-	}
-	a.archives = archive.New(archive.Config{
-		Version: version.Muster, Servers: a.forward, Remote: a.remote, RequireVersion: a.versions.Require, Replica: a.replica, Address: a.members.ServerAddress,
-		TempFile: func() (*os.File, error) { return tempFile(a.dir) }, Replaced: a.cluster.TellReplaced, Logger: a.part("server"),
-		ServesEtcd: a.etcd.serves(), ServesZooKeeper: a.zookeeper.serves(),
-	})
-	a.undo.push("snapshot transfers", a.archives.Close)
-	a.status = &operator.Status{Servers: a.forward, Remote: a.remote, Replica: a.replica, Address: a.members.ServerAddress}
-	if !c.Server {
-		return nil
-	}
-	a.servers = &operator.Server{
-		Replica: a.replica, Servers: a.forward, Members: a.members, Autopilot: &a.autopilot, Stats: a.inspector.Stats,
-		Name: c.NodeName, Version: version.Consul, Started: a.started, Logger: a.part("server"),
-	}
-	var err error
-	a.bootstrap, err = bootstrap.Open(bootstrap.Config{
-		ID: a.id, Datacenter: c.Datacenter, Expect: c.BootstrapExpect, Alone: c.Bootstrap, Dev: c.Dev, Join: c.RetryJoin,
-		KnewMembers: knewMembers(a.dir), Pool: a.pool, Node: a.node, Call: a.forward.Call, Logger: a.part("server"),
-	})
-	if err != nil {
-		return err
-	}
-	a.rpcServer = rpc.NewServer(rpc.ServerConfig{
-		Listener: a.mux.Calls(), Handler: a.withRemote(countedAnswers{peer.NewHandler(a.replica, a.calls()), a.telemetry}), Logger: a.part("server.rpc"),
-		Members: a.pool, StopTimeout: max(minDrain, min(c.LeaveDrainTime, stopLimit/2)),
-	})
-	return nil
+// serverServices holds the components that call servers about themselves, and serve those calls on
+// a server.
+type serverServices struct {
+	inspector *membership.Inspector
+	joiner    *membership.Joiner
+	keepalive *membership.Keepalive
+	archives  *archive.Archiver
+	status    *operator.Status
+	// These are nil on a client agent.
+	servers   *operator.Server
+	bootstrap *bootstrap.Bootstrapper
 }
 
-// calls are what other agents ask this server about itself. Each part answers its own.
-func (a *Agent) calls() map[byte]peer.Call {
-	return map[byte]peer.Call{
-		peer.Admit: func(_ context.Context, _ *rpc.QueryRequest, nonce []byte, send func(rpc.Reply) error) error {
-			if err := a.node.Admit(string(nonce)); err != nil {
+func openServerServices(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raftLayer) (*serverServices, error) {
+	c, v := p.config, new(serverServices)
+	v.inspector = &membership.Inspector{Members: g.members, Node: s.node, Call: calls.forward.Call, Logger: p.part("server")}
+	if c.Server {
+		v.inspector.Machine, v.inspector.Trouble, v.inspector.Now = g.machine, s.replica.Trouble, p.network.now
+	}
+	v.joiner = &membership.Joiner{Config: c, Inspector: v.inspector, WAN: g.wan, Logger: p.logger}
+	v.keepalive = &membership.Keepalive{
+		Members: g.members, Server: c.Server, Servers: calls.forward.Servers, Calls: calls.rpcClient, Closing: p.life.closing.came,
+		Renewed: make(chan struct{}, 1),
+	}
+	v.archives = archive.New(archive.Config{
+		Version: version.Muster, Servers: calls.forward, Remote: calls.remote, RequireVersion: g.versions.Require, Replica: s.replica, Address: g.members.ServerAddress,
+		TempFile: func() (*os.File, error) { return tempFile(n.dir) }, Replaced: g.cluster.TellReplaced, Logger: p.part("server"),
+		ServesEtcd: serves(c, &c.Etcd.Protocol), ServesZooKeeper: serves(c, &c.ZooKeeper.Protocol),
+	})
+	p.undo.push("snapshot transfers", v.archives.Close)
+	v.status = &operator.Status{Servers: calls.forward, Remote: calls.remote, Replica: s.replica, Address: g.members.ServerAddress}
+	if !c.Server {
+		return v, nil
+	}
+	v.servers = &operator.Server{
+		Replica: s.replica, Servers: calls.forward, Members: g.members, Autopilot: &s.autopilot, Stats: v.inspector.Stats,
+		Name: c.NodeName, Version: version.Consul, Started: p.started, Logger: p.part("server"),
+	}
+	var err error
+	v.bootstrap, err = bootstrap.Open(bootstrap.Config{
+		ID: n.id, Datacenter: c.Datacenter, Expect: c.BootstrapExpect, Alone: c.Bootstrap, Dev: c.Dev, Join: c.RetryJoin,
+		KnewMembers: knewMembers(n.dir), Pool: g.pool, Node: s.node, Call: calls.forward.Call, Logger: p.part("server"),
+	})
+	return v, err
+}
+
+// newRPCServer returns the server for the requests of other agents.
+func newRPCServer(p *process, g *gossipLayer, gateway *remote.Gateway, s *raftLayer, v *serverServices, federation *wan.Federation, st *store.Store) *rpc.Server {
+	local := peer.NewHandler(s.replica, map[byte]peer.Call{
+		method.Admit.Number: func(_ context.Context, _ *rpc.QueryRequest, nonce []byte, send func(rpc.Reply) error) error {
+			if err := s.node.Admit(string(nonce)); err != nil {
 				return err
 			}
 			return send(rpc.Reply{})
 		},
-		peer.Stats:     a.inspector.Answer,
-		peer.Reach:     a.inspector.AnswerReach,
-		peer.Keepalive: a.keepalive.Answer,
-		peer.Status:    a.status.Answer,
-		peer.Operate:   a.servers.Answer,
-		peer.State:     a.servers.AnswerState,
-		peer.Save:      a.archives.AnswerSave,
-		peer.Upload:    a.archives.AnswerUpload,
-		peer.Restore:   a.archives.AnswerRestore,
-		peer.FireEvent: remote.ServeEvents(a.events, a.authorizeEvent),
-		peer.Bootstrap: a.bootstrap.Answer,
-
-		peer.Coordinates: a.federation().AnswerCoordinates,
-		peer.Keyring:     a.federation().AnswerKeyring,
-	}
+		method.FireEvent.Number: remote.ServeEvents(g.events, func(ctx context.Context, token, name string) error {
+			return authorizeRemote(ctx, st, token, acl.Event, name, acl.Write)
+		}),
+		method.Stats.Number:          v.inspector.Answer,
+		method.Reach.Number:          v.inspector.AnswerReach,
+		method.Keepalive.Number:      v.keepalive.Answer,
+		method.Status.Number:         v.status.Answer,
+		method.OperatorChange.Number: v.servers.Answer,
+		method.State.Number:          v.servers.AnswerState,
+		method.Save.Number:           v.archives.AnswerSave,
+		method.Upload.Number:         v.archives.AnswerUpload,
+		method.Restore.Number:        v.archives.AnswerRestore,
+		method.Bootstrap.Number:      v.bootstrap.Answer,
+		method.Coordinates.Number:    federation.AnswerCoordinates,
+		method.Keyring.Number:        federation.AnswerKeyring,
+	})
+	handler := &remote.Handler{Gateway: gateway, Local: countedAnswers{local, p.telemetry}, Ready: func() bool {
+		_, known := s.node.Leader()
+		return known && s.replica.Trusted() == nil
+	}}
+	return rpc.NewServer(rpc.ServerConfig{
+		Listener: s.mux.Calls(), Handler: handler, Logger: p.part("server.rpc"),
+		Members: g.pool, StopTimeout: max(minDrain, min(p.config.LeaveDrainTime, stopLimit/2)),
+	})
 }
 
-// knewMembers reports whether the agent keeps members that it knew before.
+// knewMembers reports whether the agent has a stored member list.
 func knewMembers(dir *datadir.Dir) bool {
 	if dir == nil {
 		return false
@@ -94,7 +111,7 @@ func knewMembers(dir *datadir.Dir) bool {
 	return err == nil
 }
 
-// tempFile makes a file for an archive, which does not outlive the agent.
+// tempFile creates a temporary file for a snapshot.
 func tempFile(d *datadir.Dir) (*os.File, error) {
 	dir := ""
 	if d != nil {

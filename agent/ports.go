@@ -1,21 +1,110 @@
 package agent
 
 import (
+	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
+	"strconv"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"github.com/muster-sd/muster/agent/archive"
+	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/listen"
+	"github.com/muster-sd/muster/agent/membership"
+	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/telemetry"
 )
 
 // portLogInterval is the shortest time between two warnings of one kind about clients.
 const portLogInterval = time.Second
+
+// openSockets binds the HTTP, DNS and server ports, unless they were passed in.
+func openSockets(p *process, own *certs.Store, sockets *listen.Sockets) error {
+	c := p.config
+	wanted := listen.Config{
+		HTTP: c.HTTPAddrs, HTTPS: c.HTTPSAddrs, HTTPConnsPerClient: c.HTTPMaxConnsPerClient, DNS: c.DNSAddrs, Logger: p.logger,
+		TLS:       listen.TLS{Config: own.HTTPS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.part("http")},
+		DNSTLS:    c.DNSTLSAddrs,
+		SecureDNS: listen.TLS{Config: own.DNS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.part("dns")},
+		Unix:      listen.Owner{Mode: c.UnixSocketMode, User: c.UnixSocketUser, Group: c.UnixSocketGroup},
+	}
+	if c.Server {
+		wanted.Server = net.JoinHostPort(c.BindAddr.String(), strconv.Itoa(c.Ports.Server))
+	}
+	if err := sockets.Open(wanted); err != nil {
+		return err
+	}
+	// Again, so that they are closed before the next agent gets the data directory.
+	p.undo.push("sockets", sockets.Close)
+	return nil
+}
+
+// clientPorts holds the ports of the optional front ends.
+type clientPorts struct{ etcd, zookeeper, xds *clientPort }
+
+func (c *clientPorts) all() []*clientPort { return []*clientPort{c.etcd, c.zookeeper, c.xds} }
+
+// openClientPorts binds the ports that are enabled.
+func openClientPorts(p *process, own *certs.Store, versions *membership.Versions, sockets *listen.Sockets) (*clientPorts, error) {
+	c, running := p.config, &p.reload.running
+	ports := &clientPorts{
+		etcd:      &clientPort{name: "etcd", maxConns: func() int { return running.Load().Etcd.MaxConnsPerClient }},
+		zookeeper: &clientPort{name: "zookeeper", maxConns: func() int { return running.Load().ZooKeeper.MaxConnsPerClient }},
+		xds:       &clientPort{name: "xds", maxConns: func() int { return running.Load().XDS.MaxConnsPerClient }},
+	}
+	if c.Server {
+		upgraded := func() error { return versions.Require(state.StoresVersion) }
+		ports.etcd.ready, ports.zookeeper.ready = upgraded, upgraded
+	}
+	for _, o := range []struct {
+		port  *clientPort
+		addrs []string
+		// secure is false on a client agent that relays TLS.
+		secure bool
+		tls    func() *tls.Config
+	}{
+		{ports.etcd, c.Etcd.Addrs, c.Etcd.TLS && c.Server, own.Etcd},
+		{ports.zookeeper, c.ZooKeeper.Addrs, c.ZooKeeper.TLS && c.Server, own.ZooKeeper},
+		{ports.xds, c.XDS.Addrs, c.XDS.TLS, own.XDS},
+	} {
+		o.port.telemetry, o.port.logger = p.telemetry, p.part(o.port.name)
+		var secure *listen.TLS
+		if o.secure {
+			secure = &listen.TLS{Config: o.tls, Timeout: c.HTTPSHandshakeTimeout, Logger: o.port.logger}
+		}
+		if err := o.port.open(sockets, o.addrs, secure); err != nil {
+			return nil, err
+		}
+	}
+	return ports, nil
+}
+
+// connect gives each open port its front end or, for etcd and ZooKeeper on a client agent, a relay.
+func (c *clientPorts) connect(p *process, auth *accessControl, g *gossipLayer, servers *forward.Store, local *replica.Store, s *store.Store, archives *archive.Archiver) {
+	if len(c.xds.listeners) > 0 {
+		serveXDS(p, c.xds, auth, s)
+	}
+	etcd := protocol{p, c.etcd, g.members, s, func(c *config.Config) *config.Protocol { return &c.Etcd.Protocol }}
+	zookeeper := protocol{p, c.zookeeper, g.members, s, func(c *config.Config) *config.Protocol { return &c.ZooKeeper.Protocol }}
+	if !p.config.Server {
+		etcd.relay(servers.Servers)
+		zookeeper.relay(servers.Servers)
+		return
+	}
+	serveEtcd(etcd, local.Node, archives)
+	serveZooKeeper(zookeeper, local.Node)
+}
 
 // clientPort holds the listeners of an optional front end, and limits their connections.
 type clientPort struct {
@@ -26,6 +115,11 @@ type clientPort struct {
 	ready     func() error
 	telemetry *telemetry.Registry
 	logger    *slog.Logger
+
+	// serve runs the front end. It is nil if the port is disabled.
+	serve func(context.Context) error
+	// gauges returns the front end's own gauges and counters. It may be nil.
+	gauges func() map[string]float64
 
 	listeners           []net.Listener
 	perClient           listen.Counter[netip.Addr]
@@ -67,10 +161,13 @@ func (p *clientPort) admit(conn net.Conn) net.Conn {
 	})
 }
 
-// addGauges adds the number of connections, if the port is open.
+// addGauges adds the gauges of an open port.
 func (p *clientPort) addGauges(to map[string]float64) {
 	if len(p.listeners) > 0 {
 		to["muster."+p.name+".connections"] = float64(p.connections.Load())
+	}
+	if p.gauges != nil {
+		maps.Copy(to, p.gauges())
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"net"
 	"slices"
 
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/relay"
 )
@@ -20,51 +22,56 @@ type protocolServer struct {
 }
 
 // advertiseProtocols adds a server's listeners to its gossip tags.
-func (a *Agent) advertiseProtocols(self gossip.Member) {
-	for _, p := range a.protocols() {
-		if p.serves() {
-			relay.Advertise(self, p.name, p.settings(a.config).Addrs, p.secure)
+func advertiseProtocols(c *config.Config, self gossip.Member) {
+	for name, p := range map[string]*config.Protocol{"etcd": &c.Etcd.Protocol, "zookeeper": &c.ZooKeeper.Protocol} {
+		if serves(c, p) {
+			relay.Advertise(self, name, p.Addrs, p.TLS)
 		}
 	}
 }
 
 // servers lists the servers that have not left the cluster.
-func (p *protocol) servers() []protocolServer {
+func (p protocol) servers() []protocolServer {
 	var out []protocolServer
-	for _, m := range p.agent.pool.Servers() {
+	for _, m := range p.members.Servers() {
 		if m.Status != gossip.Left {
-			l := relay.Advertised(m, p.name, p.agent.config.AdvertiseAddr)
-			out = append(out, protocolServer{ID: m.ID, Name: m.Name, PeerAddr: p.agent.members.ServerAddress(m.ID), ClientAddr: l.Addr, TLS: l.TLS})
+			l := relay.Advertised(m, p.port.name, p.config.AdvertiseAddr)
+			out = append(out, protocolServer{ID: m.ID, Name: m.Name, PeerAddr: p.members.ServerAddress(m.ID), ClientAddr: l.Addr, TLS: l.TLS})
 		}
 	}
 	return out
 }
 
-// relay connects the clients of a client agent to servers until ctx is done.
-func (p *protocol) relay(ctx context.Context) error {
+// relay makes the port of a client agent, if it is open, pass its connections to servers.
+func (p protocol) relay(router *forward.Router) {
+	if len(p.port.listeners) == 0 {
+		return
+	}
 	r := relay.Relay{
-		Servers: p.relayTargets,
-		Healthy: p.agent.forward.Servers.Probe,
+		Servers: func() []relay.Server { return p.relayTargets(router) },
+		Healthy: router.Probe,
 		Rejected: func(client net.Addr, err error) {
 			if errors.Is(err, relay.ErrNoServer) {
-				err = fmt.Errorf("%w: check ports.%s, addresses.%[2]s (loopback by default) and tls.%[2]s.enabled on the servers", err, p.name)
+				err = fmt.Errorf("%w: check ports.%s, addresses.%[2]s (loopback by default) and tls.%[2]s.enabled on the servers", err, p.port.name)
 			}
-			p.rejected(client, err)
+			p.port.rejected(client, err)
 		},
 	}
-	r.Serve(ctx, p.listeners)
-	return nil
+	p.port.serve = func(ctx context.Context) error {
+		r.Serve(ctx, p.port.listeners)
+		return nil
+	}
 }
 
 // relayTargets lists the live servers with a usable listener, best first.
-func (p *protocol) relayTargets() []relay.Server {
+func (p protocol) relayTargets(router *forward.Router) []relay.Server {
 	var out []relay.Server
-	servers, own := p.servers(), p.settings(p.agent.config).Addrs
-	for _, id := range p.agent.forward.Servers.List() {
+	servers, own := p.servers(), p.settings(p.config)
+	for _, id := range router.List() {
 		for _, s := range servers {
 			// Containers that advertise one host address have separate loopback interfaces, so
 			// a server's listen address can be the relay's own.
-			if s.ID == id && s.ClientAddr != "" && (s.TLS || !p.secure) && !slices.Contains(own, s.ClientAddr) {
+			if s.ID == id && s.ClientAddr != "" && (s.TLS || !own.TLS) && !slices.Contains(own.Addrs, s.ClientAddr) {
 				out = append(out, relay.Server{ID: id, Addr: s.ClientAddr})
 			}
 		}

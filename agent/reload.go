@@ -67,10 +67,12 @@ func (r *reloader) takeOver(c *config.Config) (config.Report, error) {
 	report := config.Compare(r.started, old, c)
 	log := r.logger.With(logging.ComponentKey, "reload")
 	for _, change := range report.Applied {
-		log.Info(PhraseReloaded, "key", change.Key, "change", change.Text)
+		log.Info(PhraseReloaded, "key", change.Key, "change", change.Text,
+			"detail", "applied a changed setting")
 	}
 	for _, change := range report.Restart {
-		log.Warn(PhraseNeedsRestart, "key", change.Key, "change", change.Text)
+		log.Warn(PhraseNeedsRestart, "key", change.Key, "change", change.Text,
+			"detail", "the changed setting takes effect after a restart")
 	}
 	// Last, so that the lines above are written as the level was.
 	if r.level != nil {

@@ -4,32 +4,33 @@ import (
 	"context"
 
 	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/internal/secondary"
 	"github.com/muster-sd/muster/agent/internal/store"
+	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// openSecondary connects the ACL system of a server in a secondary datacenter to the primary.
-func (a *Agent) openSecondary() error {
-	c, rights := a.config, a.access.rights
+// connectToPrimary connects the ACL system of a server in a secondary datacenter to the primary.
+func connectToPrimary(p *process, access *accessControl, router *remote.Router, local *replica.Store, l *leadership) {
+	c, rights := p.config, access.rights
 	if rights == nil || !isSecondary(c) {
-		return nil
+		return
 	}
 	cfg := &secondary.Config{
-		Scope: rights.Scope, Primary: c.PrimaryDatacenter, Token: a.access.tokens.Replication,
+		Scope: rights.Scope, Primary: c.PrimaryDatacenter, Token: access.tokens.Replication,
 		ReplicateTokens: c.ACL.ReplicateTokens, DownPolicy: c.ACL.DownPolicy, TokenTTL: c.ACL.TokenTTL,
-		Remote: a.remote, Local: a.replica, Rights: rights, View: a.machine.View, Propose: a.leadership.apply,
-		Now: a.network.now, Logger: a.part("acl.replication"),
+		Remote: router, Local: local, Rights: rights, View: local.Machine.View, Propose: l.apply,
+		Now: p.network.now, Logger: p.part("acl.replication"),
 	}
-	replicator, resolver := secondary.NewReplicator(cfg), secondary.NewResolver(a.undo.context("ACL resolver"), cfg)
+	replicator, resolver := secondary.NewReplicator(cfg), secondary.NewResolver(p.undo.context("ACL resolver"), cfg)
 	rights.Primary = resolver
-	a.replica.Secondary = &secondary.Router{Config: cfg, Replicator: replicator, Resolver: resolver}
-	tasks := a.leadership.deps.Access
+	local.Secondary = &secondary.Router{Config: cfg, Replicator: replicator, Resolver: resolver}
+	tasks := l.deps.Access
 	tasks.Replicate, tasks.Independent = replicator.Run, secondary.Independent
-	a.access.replicator = replicator
-	return nil
+	access.replicator = replicator
 }
 
 func isSecondary(c *config.Config) bool {

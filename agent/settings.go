@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/dnsserver"
 )
 
-// openReload names the parts that take over settings while the agent runs.
-func (a *Agent) openReload() error {
+// enableReload connects the components that apply settings while the agent runs.
+func (a *Agent) enableReload() {
 	r := a.reload
 	r.logger = a.logger
 	if a.dns != nil {
@@ -22,12 +22,11 @@ func (a *Agent) openReload() error {
 	}
 	r.refusing = append(r.refusing,
 		func(c *config.Config) error { return a.certs.Reload(c.TLS) },
-		// Definitions come last: what they start, and take from the catalog, cannot be
-		// undone.
+		// Definitions come last, because their checks and deregistrations cannot be undone.
 		func(c *config.Config) error { return a.local.Load(c.Services, c.Checks) })
 
 	r.follow = func(c *config.Config) {
-		// A node that is what it was needs no write to the catalog.
+		// An unchanged node needs no write to the catalog.
 		if n := self.Node(withMeta(a.config, c), a.id); !reflect.DeepEqual(n, *a.self.Load()) {
 			a.self.Store(&n)
 			a.local.SetNode(n)
@@ -55,11 +54,9 @@ func (a *Agent) openReload() error {
 			a.gateway.Renew()
 		}
 	})
-	return nil
 }
 
-// limitForward takes over the limits of what other servers are asked. What a server asks
-// others is asked of it, and limited there.
+// limitForward applies the limits of outgoing RPCs. A server limits its incoming requests instead.
 func limitForward(f *forward.Store, c *config.Config) {
 	rate := c.RPCRate
 	if c.Server {
@@ -68,7 +65,7 @@ func limitForward(f *forward.Store, c *config.Config) {
 	f.SetLimits(c.RPCClientTimeout, rate, c.RPCMaxBurst)
 }
 
-// raftTuning are the settings of Raft that may change.
+// raftTuning returns the reloadable Raft settings.
 func raftTuning(c *config.Config) consensus.Tuning {
 	return consensus.Tuning{
 		SnapshotThreshold: uint64(c.RaftSnapshotThreshold),
@@ -77,7 +74,7 @@ func raftTuning(c *config.Config) consensus.Tuning {
 	}
 }
 
-// dnsSettings are the DNS settings in the words of package dnsserver.
+// dnsSettings converts the DNS settings.
 func dnsSettings(c *config.Config) dnsserver.Settings {
 	d := c.DNS
 	return dnsserver.Settings{
@@ -91,8 +88,7 @@ func dnsSettings(c *config.Config) dnsserver.Settings {
 	}
 }
 
-// withMeta is the configuration that the agent was started with, with the node's
-// metadata of c.
+// withMeta returns the initial configuration with the node metadata of c.
 func withMeta(started, c *config.Config) *config.Config {
 	next := *started
 	next.NodeMeta = c.NodeMeta

@@ -15,10 +15,10 @@ func openDataDir(c *config.Config) (*datadir.Dir, error) {
 
 // claimDataDir runs once all ports are bound, which shows that Consul has stopped. No earlier
 // step may write to a client agent's data directory.
-func (a *Agent) claimDataDir() error {
-	first, err := a.dir.Claim()
+func claimDataDir(p *process, dir *datadir.Dir) error {
+	first, err := dir.Claim()
 	if first {
-		a.logger.Info("Took over the data directory of a Consul client; Consul can still use it for a rollback", "data_dir", a.dir.Path())
+		p.logger.Info("Took over the data directory of a Consul client; Consul can still use it for a rollback", "data_dir", dir.Path())
 	}
 	return err
 }

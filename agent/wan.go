@@ -3,26 +3,28 @@ package agent
 import (
 	"context"
 
+	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
 // openWAN opens the gossip pool that connects a server to other datacenters.
-func (a *Agent) openWAN() (err error) {
-	a.wan, err = wan.Open(wan.Config{
-		Agent: a.config, LAN: a.pool, Filter: a.network.Gossip, Reconnect: a.network.Reconnect, Logger: a.part("gossip.wan"),
+func (g *gossipLayer) openWAN(p *process) (err error) {
+	g.wan, err = wan.Open(wan.Config{
+		Agent: p.config, LAN: g.pool, Filter: p.network.Gossip, Reconnect: p.network.Reconnect, Logger: p.part("gossip.wan"),
 	})
 	if err == nil {
-		a.undo.push("WAN gossip pool", a.wan.Close)
+		p.undo.push("WAN gossip pool", g.wan.Close)
 	}
 	return err
 }
 
-// federation returns the handler of requests that span all datacenters.
-func (a *Agent) federation() *wan.Federation {
-	return &wan.Federation{Pool: a.wan, CallLocal: a.forward.Call, CallRemote: a.remote.Call, AuthorizeKeyring: a.authorizeKeyring}
-}
-
-func (a *Agent) authorizeKeyring(ctx context.Context, token string, want acl.Access) error {
-	return a.authorizeRemote(ctx, token, acl.Keyring, "", want)
+// newFederation returns the handler of requests that span all datacenters.
+func newFederation(pool *wan.Pool, calls *callLayer, s *store.Store) *wan.Federation {
+	return &wan.Federation{
+		Pool: pool, CallLocal: calls.forward.Call, CallRemote: calls.remote.Call,
+		AuthorizeKeyring: func(ctx context.Context, token string, want acl.Access) error {
+			return authorizeRemote(ctx, s, token, acl.Keyring, "", want)
+		},
+	}
 }

@@ -1,45 +1,33 @@
 package agent
 
 import (
+	"context"
+
 	"github.com/muster-sd/muster/agent/config"
-	"github.com/muster-sd/muster/agent/listen"
+	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/api/xds"
 	"github.com/muster-sd/muster/health"
 )
 
-// openXDS binds the xDS port and creates its server, if the port is enabled.
-func (a *Agent) openXDS() error {
-	c, running, tokens := a.config, &a.reload.running, a.access.tokens
-	a.xdsPort = &clientPort{
-		name: "xds", telemetry: a.telemetry, logger: a.part("xds"),
-		maxConns: func() int { return running.Load().XDS.MaxConnsPerClient },
-	}
-	if len(c.XDS.Addrs) == 0 {
-		return nil
-	}
-	server := xds.Config{
-		Store: a.store.Discovery(), Zone: c.Zone(), Count: a.telemetry.Count, Logger: a.xdsPort.logger,
+// serveXDS connects the xDS front end to its port.
+func serveXDS(p *process, port *clientPort, auth *accessControl, s *store.Store) {
+	c := xds.Config{
+		Store: s.Discovery(), Zone: p.config.Zone(), Count: p.telemetry.Count, Logger: port.logger,
 		Settings: func() xds.Settings {
-			s := xds.Settings{OnlyPassing: running.Load().DNS.OnlyPassing}
-			if tokens != nil {
-				s.DefaultToken = tokens.Default()
+			settings := xds.Settings{OnlyPassing: p.reload.running.Load().DNS.OnlyPassing}
+			if auth.tokens != nil {
+				settings.DefaultToken = auth.tokens.Default()
 			}
-			return s
+			return settings
 		},
 	}
-	if tokens != nil {
-		server.Resolve = a.store.Access().Asker
+	if auth.tokens != nil {
+		c.Resolve = s.Access().Asker
 	}
-	a.xds = xds.New(server)
-	var secure *listen.TLS
-	if c.XDS.TLS {
-		secure = &listen.TLS{Config: a.certs.XDS, Timeout: c.HTTPSHandshakeTimeout, Logger: a.xdsPort.logger}
-	}
-	return a.xdsPort.open(&a.sockets, c.XDS.Addrs, secure)
+	server := xds.New(c)
+	port.serve = func(ctx context.Context) error { return server.Serve(ctx, port.listeners) }
+	port.gauges = func() map[string]float64 { return map[string]float64{"muster.xds.streams": float64(server.Streams())} }
 }
-
-// XDSAddr returns the first xDS listen address, or "" if the port is disabled.
-func (a *Agent) XDSAddr() string { return a.xdsPort.addr() }
 
 // xdsOmits returns [xds.Omits] if the agent serves xDS, and otherwise nil.
 func xdsOmits(c *config.Config) func(*health.Entry) string {

@@ -4,7 +4,8 @@ import (
 	"context"
 	"crypto/tls"
 
-	"github.com/muster-sd/muster/agent/replica"
+	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/api/zookeeper"
@@ -12,53 +13,51 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// openZooKeeper creates the ZooKeeper front end of a server that has a listener for it.
-func (a *Agent) openZooKeeper() error {
-	p, c := a.zookeeper, a.config
-	if !p.serves() {
-		return nil
+// serveZooKeeper connects a server's ZooKeeper front end to its port, if that is open.
+func serveZooKeeper(p protocol, node *consensus.Node) {
+	c, port := p.config, p.port
+	if len(port.listeners) == 0 {
+		return
 	}
 	config := zookeeper.Config{
-		Store:  zooKeeperStore{a.replica, mvcc.Origin{Node: c.NodeName, Endpoint: "zookeeper"}},
-		Denied: p.denied, Measure: p.request, Logger: p.logger,
+		Store:  zooKeeperStore{p.store, node, p.members.ID, mvcc.Origin{Node: c.NodeName, Endpoint: "zookeeper"}},
+		Denied: port.denied, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
 		Node: c.NodeName, Built: version.Date(),
 
 		MaxRequestBytes:   c.ZooKeeper.MaxRequestBytes,
 		MinSessionTimeout: c.ZooKeeper.MinSessionTimeout,
 		MaxSessionTimeout: c.ZooKeeper.MaxSessionTimeout,
 	}
-	if a.access.rights != nil {
-		config.Authorize = func(secret string, cs *tls.ConnectionState) (zookeeper.Permissions, error) {
+	authorize := func(wait bool) func(string, *tls.ConnectionState) (zookeeper.Permissions, error) {
+		return func(secret string, cs *tls.ConnectionState) (zookeeper.Permissions, error) {
 			token, err := p.token(secret, cs)
 			if err != nil {
 				return nil, err
 			}
-			return a.access.rights.Znodes(a.machine.View(), token)
-		}
-	}
-	if a.replica.Secondary != nil {
-		config.AuthorizeNow = func(secret string, cs *tls.ConnectionState) (zookeeper.Permissions, error) {
-			token, err := p.token(secret, cs)
-			if err != nil {
-				return nil, err
-			}
-			permissions, err := a.access.rights.ZnodesNow(a.machine.View(), token)
-			if mvcc.CodeOf(err) == mvcc.NotReady {
+			permissions, err := p.store.Znodes(token, wait)
+			if !wait && mvcc.CodeOf(err) == mvcc.NotReady {
 				err = zookeeper.ErrUndecided
 			}
 			return permissions, err
 		}
 	}
+	if c.ACL.Enabled {
+		config.Authorize = authorize(true)
+		if isSecondary(c) {
+			config.AuthorizeNow = authorize(false)
+		}
+	}
 	server := zookeeper.New(config)
-	a.machine.ObserveZnodes(server)
-	p.metrics = server.Metrics
-	p.serve = func(ctx context.Context) error { return server.Serve(ctx, p.listeners) }
-	return nil
+	p.store.ObserveZnodes(server)
+	port.gauges = server.Metrics
+	port.serve = func(ctx context.Context) error { return server.Serve(ctx, port.listeners) }
 }
 
-// zooKeeperStore adapts a server's store to [zookeeper.Store].
+// zooKeeperStore implements [zookeeper.Store].
 type zooKeeperStore struct {
-	*replica.Store
+	*store.Store
+	node   *consensus.Node
+	id     string
 	origin mvcc.Origin
 }
 
@@ -87,7 +86,7 @@ func applyZooKeeper[R any](ctx context.Context, s zooKeeperStore, token string, 
 }
 
 func (s zooKeeperStore) Sync(ctx context.Context) (int64, error) {
-	view, _, err := s.View(ctx, mvcc.ReadOptions{Mode: mvcc.Consistent})
+	view, err := s.View(ctx, mvcc.Consistent)
 	if err != nil {
 		return 0, err
 	}
@@ -95,12 +94,12 @@ func (s zooKeeperStore) Sync(ctx context.Context) (int64, error) {
 }
 
 func (s zooKeeperStore) Mode() string {
-	switch leader, known := s.Node.Leader(); {
+	switch leader, known := s.node.Leader(); {
 	case !known || s.Trusted() != nil:
 		return ""
-	case leader != s.ID:
+	case leader != s.id:
 		return "follower"
-	case len(s.Node.Peers()) == 1:
+	case len(s.node.Peers()) == 1:
 		return "standalone"
 	}
 	return "leader"

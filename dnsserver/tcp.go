@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // streamServer answers the queries of one TCP listener (RFC 7766). Pipelined queries
@@ -54,7 +56,7 @@ func (t *streamServer) run() error {
 			return fmt.Errorf("cannot accept DNS connections at %s: %w", t.listener.Addr(), err)
 		}
 		t.server.config.Logger.Debug("Cannot accept a DNS connection", "error", err)
-		pause(t.readCtx, retryDelay)
+		backoff.Sleep(t.readCtx, retryDelay)
 	}
 }
 

@@ -7,11 +7,12 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"time"
 
 	"github.com/miekg/dns"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // packetSocket reads queries from a UDP socket and writes the replies.
@@ -210,16 +211,6 @@ func (p *packetServer) endsReading(err error) bool {
 		return true
 	}
 	p.server.config.Logger.Debug("Cannot read a DNS query", "error", err)
-	pause(p.readCtx, retryDelay)
+	backoff.Sleep(p.readCtx, retryDelay)
 	return p.readCtx.Err() != nil
-}
-
-// pause waits for d or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/downpolicy"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -47,7 +48,7 @@ func (c client) find(ctx context.Context, token string) (*acl.Asker, error) {
 		return c.unknown()
 	case err != nil:
 		return nil, err
-	case !meta.KnownLeader && meta.LastContact > c.down.TTL && (c.down.Policy == "allow" || c.down.Policy == "deny"):
+	case !meta.KnownLeader && meta.LastContact > c.down.TTL && !downpolicy.Of(c.down.Policy).ExtendsCache:
 		return c.unknown()
 	case g.ExpiresAt != 0 && c.now().UnixNano() >= g.ExpiresAt:
 		return nil, &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
@@ -75,7 +76,7 @@ func down(err error) bool {
 // unknown returns the owner of a token that nothing is known of, while no server can be
 // reached.
 func (c client) unknown() (*acl.Asker, error) {
-	if c.down.Policy == "allow" || c.down.Policy != "deny" && c.down.Open {
+	if p := downpolicy.Of(c.down.Policy); p.Allows || p.ExtendsCache && c.down.Open {
 		return &acl.Asker{Accessor: acl.AnonymousAccessor, Permissions: acl.Compile(nil, true)}, nil
 	}
 	return nil, &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: no server can be reached to resolve the token, and acl.down_policy is \"" + c.down.Policy + "\""}

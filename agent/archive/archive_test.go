@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -81,7 +82,7 @@ func TestSaveAtAnotherServer(t *testing.T) {
 		{"it says nothing", func(ctx context.Context, _ func(rpc.Reply) error) error {
 			<-ctx.Done()
 			return ctx.Err()
-		}, 1, 2, nil, "archive", testHold + callGrace},
+		}, 1, 2, nil, "archive", testHold + 2*time.Second},
 		{"it refuses", func(context.Context, func(rpc.Reply) error) error { return &mvcc.Error{Code: mvcc.Invalid} }, 1, 1, &mvcc.Error{Code: mvcc.Invalid}, "", 0},
 		{"it breaks after the first piece", func(_ context.Context, each func(rpc.Reply) error) error {
 			return errors.Join(each(rpc.Reply{Body: []byte("arch")}), broken)
@@ -92,7 +93,7 @@ func TestSaveAtAnotherServer(t *testing.T) {
 			}
 			<-ctx.Done()
 			return ctx.Err()
-		}, 1, 1, errSilent, "arch", pieceLimit},
+		}, 1, 1, route.ErrSilent, "arch", route.ChunkTimeout},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -7,12 +7,8 @@ import (
 )
 
 const (
-	// callGrace is added to the RPC hold time when waiting for a snapshot's first byte.
-	callGrace = 2 * time.Second
 	// leaderGrace is how long a deposed leader may still report the result of a restore.
 	leaderGrace = 2 * time.Second
-	// pieceLimit is the timeout for one chunk of a snapshot. It allows for a slow disk.
-	pieceLimit = 30 * time.Second
 	// maxUploads limits concurrent uploads to the leader, and maxUploadBytes their total
 	// size. An upload is discarded after being idle for uploadLimit.
 	maxUploads     = 4

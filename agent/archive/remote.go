@@ -4,28 +4,16 @@ import (
 	"context"
 	"io"
 
-	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
-
-// saveRemote streams a snapshot from another datacenter.
-func (a *Archiver) saveRemote(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error {
-	var to io.Writer
-	return a.Remote.Stream(ctx, o, []byte{peer.Save}, func(r rpc.Reply) error {
-		if to == nil {
-			to = begin(r.Meta)
-		}
-		_, err := to.Write(r.Body)
-		return err
-	})
-}
 
 // restoreRemote uploads a snapshot to the leader of another datacenter, which restores it.
 func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, discard bool) error {
 	o := mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}
 	// The first call authorizes the request before it takes disk space.
-	if _, err := a.Remote.Call(ctx, o, []byte{peer.Restore}); err != nil {
+	if _, err := a.Remote.Call(ctx, o, method.RestoreTarget, "", nil); err != nil {
 		return err
 	}
 	file, err := a.spool(r)
@@ -33,12 +21,13 @@ func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, di
 		return err
 	}
 	defer file.drop()
-	leader, err := a.Remote.Call(ctx, o, []byte{peer.Restore})
+	leader, err := a.Remote.Call(ctx, o, method.RestoreTarget, "", nil)
 	if err != nil {
 		return err
 	}
-	call := func(ctx context.Context, id string, request []byte) ([]byte, error) {
-		return a.Remote.ChangeAt(ctx, o, id, request)
+	call := func(ctx context.Context, m method.Method, body []byte) error {
+		_, err := a.Remote.Call(ctx, o, m, string(leader), body)
+		return err
 	}
 	name := newToken()
 	if err := uploadWith(ctx, call, string(leader), name, file); err != nil {
@@ -49,8 +38,7 @@ func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, di
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreLimit)
 	defer cancel()
-	_, err = call(ctx, string(leader), append([]byte{peer.Restore}, name...))
-	return err
+	return call(ctx, method.Restore, []byte(name))
 }
 
 // answerLeader serves a restore RPC that names no upload. It returns the leader's node ID if the

@@ -12,9 +12,9 @@ import (
 	"os"
 	"runtime/debug"
 	"strings"
-	"time"
 
-	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
@@ -67,48 +67,28 @@ func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body 
 	return send(rpc.Reply{})
 }
 
-// restoreSomewhere has the leader restore an archive. It tries again, with another leader
-// if there is one by then, only if the restore certainly did not begin.
+// restoreSomewhere has the leader restore a snapshot. It retries, possibly with a new leader, only
+// if the restore certainly did not begin.
 func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, discard bool) error {
-	began := time.Now() // to look for a leader
-	for tries := 1; ; {
-		id, err := a.leader(ctx)
-		if err == nil {
-			if id == a.Servers.ID {
+	tries, foundLeader := 0, false
+	return method.Failover{
+		Hold: method.For(a.Servers.Hold), GiveUp: func(last error) error { return last },
+		Try: func(string) (retry bool, err error) {
+			id, err := a.leader(ctx)
+			switch foundLeader = err == nil; {
+			case !foundLeader:
+				return method.Read.Retry(err), err
+			case id == a.Servers.ID:
 				err = a.restore(ctx, file, discard)
-			} else {
-				err = a.restoreThere(ctx, id, file, discard)
+				retry = method.Restore.Kind.Retry(err)
+			default:
+				retry, err = a.restoreThere(ctx, id, file, discard)
 			}
-			if err == nil || ctx.Err() != nil || !restoreAgain(err) || tries >= restoreTries {
-				return err
-			}
-			began = time.Now()
 			tries++
-		} else if ctx.Err() != nil || !rpc.TryElsewhere(err) || time.Since(began) > a.Servers.Hold {
-			return err
-		}
-		if err := forward.Pause(ctx); err != nil {
-			return err
-		}
-	}
-}
-
-// notBegun marks the error of a restore that did not begin, and may do better at another
-// try.
-type notBegun struct{ error }
-
-// Unwrap returns what went wrong.
-func (e notBegun) Unwrap() error { return e.error }
-
-// restoreAgain reports whether a restore certainly did not begin, and may do better at
-// another try.
-func restoreAgain(err error) bool {
-	var early notBegun
-	switch mvcc.CodeOf(err) {
-	case mvcc.NoLeader, mvcc.NotReady:
-		return true
-	}
-	return errors.As(err, &early)
+			return retry && tries < restoreTries, err
+		},
+		Progress: func() bool { return foundLeader }, // an upload can take longer than the hold time
+	}.Run(ctx)
 }
 
 // leader returns the ID of the server that leads, which may be this one. A server waits
@@ -130,7 +110,7 @@ func (a *Archiver) leader(ctx context.Context) (string, error) {
 
 // leaderThere asks a server which one leads.
 func (a *Archiver) leaderThere(ctx context.Context) (string, error) {
-	reply, err := a.Servers.Query(ctx, mvcc.ReadOptions{}, []byte{peer.Stats})
+	reply, err := a.Servers.Query(ctx, mvcc.ReadOptions{}, method.Stats.Request())
 	if err != nil {
 		return "", err
 	}
@@ -210,10 +190,12 @@ func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) erro
 	if err := a.replace(ctx, meta, view); err != nil {
 		return err
 	}
-	a.Logger.Info(PhraseRestored, "index", meta.Index, "taken", meta.At, "from_datacenter", meta.Datacenter, "from_cluster", hex.EncodeToString(theirs[:]))
+	a.Logger.Info(PhraseRestored, "index", meta.Index, "taken", meta.At, "from_datacenter", meta.Datacenter, "from_cluster", hex.EncodeToString(theirs[:]),
+		"detail", "restored a snapshot")
 	if own != theirs {
 		a.Logger.Warn(PhraseForeign, "cluster", hex.EncodeToString(own[:]), "from_cluster", hex.EncodeToString(theirs[:]),
-			"from_datacenter", meta.Datacenter, "from_servers", serversOf(meta))
+			"from_datacenter", meta.Datacenter, "from_servers", serversOf(meta),
+			"detail", "the restored snapshot is from a different cluster")
 	}
 	return nil
 }
@@ -227,14 +209,15 @@ func serversOf(meta state.ArchiveMeta) string {
 	return strings.Join(list, ", ")
 }
 
-// restoreThere sends an archive to a server, and has it restored.
-func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, discard bool) error {
-	token := newToken()
-	if err := uploadWith(ctx, a.Servers.Call, id, token, file); err != nil {
-		if ctx.Err() == nil && rpc.TryElsewhere(err) {
-			err = notBegun{err}
-		}
+// restoreThere uploads a snapshot to the leader and has it restored.
+func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, discard bool) (retry bool, err error) {
+	call := func(ctx context.Context, m method.Method, body []byte) error {
+		_, err := a.Servers.Call(ctx, id, m.Request(body))
 		return err
+	}
+	token := newToken()
+	if err := uploadWith(ctx, call, id, token, file); err != nil {
+		return method.Read.Retry(err), err // a new upload starts from the beginning
 	}
 	limited, cancel := context.WithTimeout(ctx, restoreLimit)
 	defer cancel()
@@ -242,19 +225,15 @@ func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, di
 		limited, cancel = a.Replica.WhileLeads(limited, id, leaderGrace)
 		defer cancel()
 	}
-	request := append([]byte{peer.Restore}, token...)
-	var err error
 	if discard {
-		_, err = a.Servers.Call(limited, id, append(request, discardSuffix...))
+		err = call(limited, method.Restore, []byte(token+discardSuffix))
 	}
 	// An older leader takes the suffix for part of an unknown name. It has no stores to discard.
 	if !discard || mvcc.CodeOf(err) == mvcc.Unknown {
-		_, err = a.Servers.Call(limited, id, request)
+		err = call(limited, method.Restore, []byte(token))
 	}
-	if rpc.Unsent(err) || mvcc.CodeOf(err) == mvcc.Unknown { // the server may have been started anew
-		return notBegun{err}
-	}
-	return a.Servers.UncertainCall(ctx, id, err)
+	// A server that has restarted does not know the upload.
+	return method.Restore.Kind.Retry(err) || mvcc.CodeOf(err) == mvcc.Unknown, a.Servers.UncertainCall(ctx, id, err)
 }
 
 // tokenLength is how many bytes name an upload. It crosses the wire.
@@ -268,7 +247,7 @@ func newToken() string {
 }
 
 // uploadWith sends a snapshot to a server, with one call per chunk.
-func uploadWith(ctx context.Context, call func(context.Context, string, []byte) ([]byte, error), id, token string, file spooled) error {
+func uploadWith(ctx context.Context, call func(context.Context, method.Method, []byte) error, id, token string, file spooled) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -276,9 +255,8 @@ func uploadWith(ctx context.Context, call func(context.Context, string, []byte) 
 	for {
 		n, err := io.ReadFull(file, buffer)
 		if n > 0 {
-			query := append(append([]byte{peer.Upload}, token...), buffer[:n]...)
-			limited, cancel := context.WithTimeout(ctx, pieceLimit)
-			_, err := call(limited, id, query)
+			limited, cancel := context.WithTimeout(ctx, route.ChunkTimeout)
+			err := call(limited, method.Upload, append([]byte(token), buffer[:n]...))
 			cancel()
 			if err != nil {
 				return fmt.Errorf("cannot upload the snapshot to server %s: %w", id, err)

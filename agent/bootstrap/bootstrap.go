@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -173,7 +174,7 @@ func (b *Bootstrapper) ask(ctx context.Context, id string, r request) (out respo
 	if err != nil {
 		return out, err
 	}
-	body, err := b.Call(ctx, id, append([]byte{peer.Bootstrap}, query...))
+	body, err := b.Call(ctx, id, method.Bootstrap.Request(query))
 	if err != nil {
 		return out, startingOr(err)
 	}

@@ -43,10 +43,11 @@ func (s *Store) Run(ctx context.Context) error {
 		if now == last && (now != known || failure != "" || slices.ContainsFunc(h.all(), (*material).pendingIsValid)) {
 			switch err := s.renew(); {
 			case err == nil:
-				s.log.Info(PhraseRenewed)
+				s.log.Info(PhraseRenewed, "detail", "reloaded the TLS certificates")
 				failure, warned = "", time.Time{}
 			case now != known || err.Error() != failure:
-				s.log.Error(PhraseBad, "error", err)
+				s.log.Error(PhraseBad, "error", err,
+					"detail", "cannot load the changed TLS certificates; keeping the previous ones")
 				failure = err.Error()
 			}
 			known = now

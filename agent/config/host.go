@@ -6,7 +6,7 @@ import (
 	"os"
 	"os/user"
 
-	"github.com/muster-sd/muster/agent/config/internal/addrtemplate"
+	sockaddr "github.com/hashicorp/go-sockaddr/template"
 )
 
 // host is what the configuration asks of the machine.
@@ -28,7 +28,7 @@ type host struct {
 }
 
 func thisHost() host {
-	return host{name: os.Hostname, addresses: interfaceAddresses, interfaceAddress: interfaceAddress, expand: addrtemplate.Expand, openFiles: openFiles, hasUser: hasUser, hasGroup: hasGroup, starts: true}
+	return host{name: os.Hostname, addresses: interfaceAddresses, interfaceAddress: interfaceAddress, expand: sockaddr.Parse, openFiles: openFiles, hasUser: hasUser, hasGroup: hasGroup, starts: true}
 }
 
 func hasUser(text string) bool {

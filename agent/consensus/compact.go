@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // compactLog enforces the byte limits of the log until the node stops; Raft's own limits
@@ -23,7 +25,7 @@ func (n *Node) compactLog(grown <-chan struct{}) {
 		if err := n.stores.disk.Compact(n.applied.index.Load(), n.Snapshot); err == nil {
 			wake, delay = grown, compactInterval
 		} else if !n.isStopping() {
-			wake, delay = nil, min(2*delay, maxCompactBackoff)
+			wake, delay = nil, backoff.Next(delay, maxCompactBackoff)
 			n.cfg.Logger.Warn("cannot compact the Raft log", "error", err, "retry_in", delay)
 		}
 		timer.Reset(delay)

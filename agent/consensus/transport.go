@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // transport wraps Raft's network transport and adds the rules that Raft lacks. This file has the
@@ -172,17 +174,17 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 // is acknowledged.
 func (t *transport) append(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	request.Entries = request.Entries[:batch(request.Entries)]
-	for backoff := reachAgain; ; {
+	for delay := reachAgain; ; {
 		err := t.once(id, target, request, response)
 		wait := reachAgain
 		var dial *unreached
 		switch {
 		case err == nil && notStored(request, response):
 			err = fmt.Errorf("server %q cannot store entries; its log names the cause", id)
-			if backoff == reachAgain {
+			if delay == reachAgain {
 				t.logger.Warn("replication to a follower has stalled, will retry", "error", err)
 			}
-			wait, backoff = backoff, min(2*backoff, maxStoreBackoff)
+			wait, delay = delay, backoff.Next(delay, maxStoreBackoff)
 		case !errors.As(err, &dial):
 			return err
 		}

@@ -10,14 +10,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Apply has any server carry out a command. A command that may have been carried out is
-// not tried again.
+// Apply executes a command through any server. It is retried only if it certainly had no effect.
 func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
 	if err := s.admit(o.Datacenter); err != nil {
 		return state.Result{}, err
@@ -36,9 +36,9 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 		}
 	}
 	var body []byte
-	err = s.change(ctx, func(ctx context.Context, id string) (undone bool, err error) {
+	err = s.change(ctx, method.Command, func(ctx context.Context, id string) (err error) {
 		body, err = s.Calls.Apply(ctx, id, &rpc.ApplyRequest{From: s.ID, Token: o.Token, Command: command})
-		return rpc.Unsent(err) || rpc.Undone(err), err
+		return err
 	})
 	if err != nil {
 		return state.Result{}, err
@@ -50,60 +50,58 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 	return result.Split()
 }
 
-// Operate has any server do something that changes who leads or takes part. It is not
-// tried again either if it may have been done.
+// Operate is like [Store.Apply] for an RPC with side effects.
 func (s *Store) Operate(ctx context.Context, query []byte) ([]byte, error) {
 	if err := s.admit(""); err != nil {
 		return nil, err
 	}
 	var body []byte
-	err := s.change(ctx, func(ctx context.Context, id string) (undone bool, err error) {
+	err := s.change(ctx, method.Change, func(ctx context.Context, id string) (err error) {
 		body, err = s.Call(ctx, id, query)
-		return rpc.Unsent(err) || rpc.Leaderless(err), err
+		return err
 	})
 	return body, err
 }
 
-// change tries something at one server after the other, for as long as it was certainly
-// not done.
-func (s *Store) change(ctx context.Context, try func(ctx context.Context, id string) (undone bool, err error)) error {
+// change sends a write to one server after the other, as long as it certainly had no effect.
+func (s *Store) change(ctx context.Context, kind method.Kind, try func(ctx context.Context, id string) error) error {
 	began := time.Now()
-	var last error
-	for {
-		servers := s.Servers.List()
-		if len(servers) > 1 && s.Servers.doubtful(servers[0]) {
-			servers, last = s.ledFirst(ctx, servers)
-		}
-		for _, id := range servers {
-			undone, err := s.tryChange(ctx, id, try)
+	err := method.Failover{
+		Hold: s.limit, GiveUp: s.None,
+		Servers: func() ([]string, error) {
+			servers := s.Servers.List()
+			if len(servers) > 1 && s.Servers.doubtful(servers[0]) {
+				return s.ledFirst(ctx, servers)
+			}
+			return servers, nil
+		},
+		Try: func(id string) (bool, error) {
+			err := s.tryChange(ctx, id, try)
 			switch {
 			case err == nil:
-				return nil
-			case undone && ctx.Err() != nil:
-				return endedBefore()
-			case !undone:
+				return false, nil
+			case !kind.Retry(err):
 				if ctx.Err() == nil {
 					s.doubt(id, err)
 				}
-				return s.Uncertain(ctx, id, err)
+				return false, s.Uncertain(ctx, id, err)
+			case ctx.Err() != nil:
+				return false, ctx.Err()
 			}
-			s.putBehind(id, err)
-			last = err
-			if time.Since(began) > s.limit() {
-				return s.None(last) // the next request goes to another server
+			if s.putBehind(id, err); time.Since(began) > s.limit() {
+				return false, s.None(err) // another server could hold the write as long again
 			}
-		}
-		if time.Since(began) > s.limit() {
-			return s.None(last)
-		}
-		if backOff(ctx, began) != nil {
-			return endedBefore()
-		}
+			return true, err
+		},
+	}.Run(ctx)
+	if err != nil && err == ctx.Err() {
+		return &mvcc.Error{Code: mvcc.Timeout, Text: "the request was canceled before a server accepted it: nothing was changed"}
 	}
+	return err
 }
 
-// tryChange tries something at one server, within the time that a server has.
-func (s *Store) tryChange(ctx context.Context, id string, try func(ctx context.Context, id string) (bool, error)) (undone bool, err error) {
+// tryChange makes one attempt, within rpc_client_timeout.
+func (s *Store) tryChange(ctx context.Context, id string, try func(ctx context.Context, id string) error) (err error) {
 	if timeout := time.Duration(s.timeout.Load()); timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)
@@ -114,8 +112,8 @@ func (s *Store) tryChange(ctx context.Context, id string, try func(ctx context.C
 	return try(ctx, id)
 }
 
-// ledFirst returns servers with one first that has a leader; none of them, and why, if
-// those that answer have none. All who want to know share one question.
+// ledFirst moves a server that has a leader to the front, or returns why none has. Concurrent
+// callers share one probe.
 func (s *Store) ledFirst(ctx context.Context, servers []string) ([]string, error) {
 	id, err := s.Servers.led.Do(ctx)
 	if err != nil {
@@ -129,7 +127,7 @@ func (s *Store) ledFirst(ctx context.Context, servers []string) ([]string, error
 	return slices.Concat(servers[i:i+1], servers[:i], servers[i+1:]), nil
 }
 
-// putBehind puts a server behind the others because it did not do what it was asked for.
+// putBehind demotes a server that could not serve a write.
 func (s *Store) putBehind(id string, err error) {
 	s.Servers.Failed(id)
 	if rpc.Leaderless(err) {
@@ -138,8 +136,8 @@ func (s *Store) putBehind(id string, err error) {
 	}
 }
 
-// doubt notes that nobody knows what came of a change: the server did not answer, or had
-// no answer of its leader or of the other voters.
+// doubt records a write with an unknown outcome: the server did not respond, or got no response
+// from its leader or from a quorum.
 func (s *Store) doubt(id string, err error) {
 	var known *mvcc.Error
 	switch {
@@ -151,8 +149,7 @@ func (s *Store) doubt(id string, err error) {
 	}
 }
 
-// hasLeader asks a server for something that it cannot answer without a leader, and
-// returns why it could not.
+// hasLeader probes a server with a read that requires a leader.
 func (s *Store) hasLeader(ctx context.Context, id string) error {
 	query, err := state.EncodeQuery(&kv.Get{})
 	if err != nil {
@@ -168,8 +165,8 @@ func (s *Store) hasLeader(ctx context.Context, id string) error {
 	return err
 }
 
-// ApplyAt has the leader carry out a command that another agent or this server encoded.
-// An error of code [mvcc.NoLeader] says that it was certainly not carried out.
+// ApplyAt executes an encoded command on the leader. An error with code [mvcc.NoLeader] means that
+// it certainly had no effect.
 func (s *Store) ApplyAt(ctx context.Context, leader, token string, command []byte) (state.Result, error) {
 	body, err := s.Calls.Apply(ctx, leader, &rpc.ApplyRequest{From: s.ID, Token: token, Forwarded: true, Command: command})
 	if err == nil {
@@ -181,18 +178,14 @@ func (s *Store) ApplyAt(ctx context.Context, leader, token string, command []byt
 	return state.Result{}, s.Uncertain(ctx, leader, err)
 }
 
-// committedCall is the first byte of the question to a leader for how far its log is
-// committed. The number crosses the wire: see package peer.
-const committedCall byte = 0xE0
-
-// Committed asks the leader how far its log is committed.
+// Committed returns the leader's commit index.
 func (s *Store) Committed(ctx context.Context, leader string, confirmed bool) (uint64, error) {
 	flag := byte(0)
 	if confirmed {
 		flag = 1
 	}
 	var body []byte
-	r := rpc.QueryRequest{From: s.ID, Forwarded: true, Short: true, Query: []byte{committedCall, flag}}
+	r := rpc.QueryRequest{From: s.ID, Forwarded: true, Short: true, Query: method.Committed.Request([]byte{flag})}
 	err := s.Calls.Query(ctx, leader, &r, func(got rpc.Reply) error {
 		body = got.Body
 		return nil
@@ -206,7 +199,7 @@ func (s *Store) Committed(ctx context.Context, leader string, confirmed bool) (u
 	return binary.BigEndian.Uint64(body), nil
 }
 
-// Call asks one server for something that is no question about the state.
+// Call sends an encoded RPC to one server, without retries.
 func (s *Store) Call(ctx context.Context, to string, query []byte) ([]byte, error) {
 	var body []byte
 	err := s.Calls.Query(ctx, to, &rpc.QueryRequest{From: s.ID, Token: mvcc.TokenOf(ctx), Forwarded: true, Query: query}, func(got rpc.Reply) error {
@@ -216,8 +209,8 @@ func (s *Store) Call(ctx context.Context, to string, query []byte) ([]byte, erro
 	return body, err
 }
 
-// Uncertain is the error of a change that was sent to a server, and whose answer did not
-// come. What the server itself said stays as it is.
+// Uncertain returns the error of a write that was sent but got no response. An error from the
+// server itself is returned unchanged.
 func (s *Store) Uncertain(ctx context.Context, id string, err error) error {
 	var known *mvcc.Error
 	if errors.As(err, &known) {
@@ -226,19 +219,19 @@ func (s *Store) Uncertain(ctx context.Context, id string, err error) error {
 	return &mvcc.Error{Code: mvcc.Timeout, Text: s.why(ctx, id, err) + ": the change may still take effect, so read it back before retrying"}
 }
 
-// UncertainCall is Uncertain for a change that went by [Store.Call]: a server that stops ends
-// the calls under way, so that it is shutting down says nothing of what was done.
+// UncertainCall is Uncertain for [Store.Call]. A stopping server aborts running calls, so its
+// error leaves the outcome open.
 func (s *Store) UncertainCall(ctx context.Context, id string, err error) error {
 	switch {
 	case err == nil, rpc.Unsent(err):
 		return err
 	case mvcc.CodeOf(err) == mvcc.ShuttingDown:
-		err = fmt.Errorf("the server stopped: %s", err) // the kind of its error says too little
+		err = fmt.Errorf("the server stopped: %s", err) // drops the code, which would permit a retry
 	}
 	return s.Uncertain(ctx, id, err)
 }
 
-// why says in words why an answer of a server did not come.
+// why describes why a server's response did not arrive.
 func (s *Store) why(ctx context.Context, id string, err error) string {
 	server := "the server"
 	if id != "" {
@@ -256,10 +249,4 @@ func (s *Store) why(ctx context.Context, id string, err error) string {
 		return fmt.Sprintf("%s lost leadership or became unreachable before it responded", server)
 	}
 	return strings.ReplaceAll(err.Error(), "server "+strconv.Quote(id), server)
-}
-
-// endedBefore is the error of a request whose client is gone, or whose agent stops,
-// before anything was done.
-func endedBefore() error {
-	return &mvcc.Error{Code: mvcc.Timeout, Text: "the request was canceled before a server accepted it: nothing was changed"}
 }

@@ -13,7 +13,7 @@ const (
 	// strangerLimit is how long an agent that never met a server looks for one
 	// before it says so: resolvers give up on DNS after 5 s.
 	strangerLimit = time.Second
-	// retryPause is between two looks for a leader, or for a server that answers.
+	// retryPause is the duration of [Pause].
 	retryPause = 50 * time.Millisecond
 
 	// listFor is how long an agent goes by the servers that it chose last.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -115,30 +116,26 @@ func (s *Store) Query(ctx context.Context, o mvcc.ReadOptions, query []byte) (rp
 
 // Ask sends a request to any server, and retries until the hold timeout.
 func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) {
-	began := time.Now()
-	wait := r.Options.Wait
-	for {
-		r.Options.Wait = max(0, wait-time.Since(began))
-		asked := s.Servers.List()
-		reply, err := s.askAny(ctx, asked, r)
-		switch {
-		case err == nil && r.Options.Index == 0 && s.lags(reply.Meta):
-			return s.askCurrent(ctx, r, reply), nil
-		case err == nil:
-			return reply, nil
-		case ctx.Err() != nil:
-			return rpc.Reply{}, ctx.Err()
-		case !rpc.TryElsewhere(err):
-			return reply, err
-		case r.Options.Wait > 0 && slices.ContainsFunc(s.Servers.List(), func(id string) bool { return !slices.Contains(asked, id) }):
-			// A server has joined while the query was blocked.
-		case time.Since(began) > s.limit():
-			return rpc.Reply{}, s.None(err)
-		}
-		if err := backOff(ctx, began); err != nil {
-			return rpc.Reply{}, err
-		}
+	var asked []string
+	var reply rpc.Reply
+	end := time.Now().Add(r.Options.Wait)
+	err := method.Failover{
+		Hold: s.limit, GiveUp: s.None,
+		Try: func(string) (retry bool, err error) {
+			r.Options.Wait, asked = max(0, time.Until(end)), s.Servers.List()
+			if reply, err = s.askAny(ctx, asked, r); err != nil && ctx.Err() != nil {
+				return false, ctx.Err()
+			}
+			return method.Read.Retry(err), err
+		},
+		Progress: func() bool { // a server has joined while the query was blocked
+			return r.Options.Wait > 0 && slices.ContainsFunc(s.Servers.List(), func(id string) bool { return !slices.Contains(asked, id) })
+		},
+	}.Run(ctx)
+	if err == nil && r.Options.Index == 0 && s.lags(reply.Meta) {
+		reply = s.askCurrent(ctx, r, reply)
 	}
+	return reply, err
 }
 
 // lags reports whether a result comes from a server that has lost the leader.
@@ -192,7 +189,7 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 	timer := time.AfterFunc(slow, askOthers)
 	reply, err := s.askOne(asking, servers[0], r)
 	late := !timer.Stop()
-	if err == nil || ctx.Err() != nil || asking.Err() == nil && !rpc.TryElsewhere(err) {
+	if err == nil || ctx.Err() != nil || asking.Err() == nil && !method.Read.Retry(err) {
 		return reply, err
 	}
 	if late {

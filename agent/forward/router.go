@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -333,7 +334,7 @@ func (r *Router) tryAgain(id string, a *avoidance) {
 		}
 		return
 	}
-	a.backoff = min(2*a.backoff, avoidMost)
+	a.backoff = backoff.Next(a.backoff, avoidMost)
 	a.until = time.Now().Add(a.backoff)
 }
 

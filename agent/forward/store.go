@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/cache"
@@ -158,14 +159,10 @@ func (s *Store) None(last error) error {
 	return &mvcc.Error{Code: mvcc.NoLeader, Text: "No server could be reached: " + last.Error()}
 }
 
-// Pause waits a moment before a leader, or a server that answers, is looked for again.
+// Pause waits briefly, and returns the error of ctx if that is done first.
 func Pause(ctx context.Context) error {
-	timer := time.NewTimer(retryPause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, retryPause) {
 		return ctx.Err()
 	}
+	return nil
 }

@@ -74,11 +74,10 @@ func TestServersMayTakeSoLong(t *testing.T) {
 		expect("a read with less time", 2*time.Second, query(mvcc.ReadOptions{}))
 		expect("one that waits", 62*time.Second, query(mvcc.ReadOptions{Index: 5, Wait: time.Minute}))
 		expect("a write", 2*time.Second, func() error {
-			_, err := r.tryChange(t.Context(), "s", func(ctx context.Context, _ string) (bool, error) {
+			return r.tryChange(t.Context(), "s", func(ctx context.Context, _ string) error {
 				<-ctx.Done()
-				return false, ctx.Err()
+				return ctx.Err()
 			})
-			return err
 		})
 	})
 }

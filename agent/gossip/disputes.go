@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // heldError says that a candidate wants the name or the ID of a member that may be
@@ -53,7 +55,7 @@ func (d *disputes) await(c candidate) {
 		ctx, cancel := context.WithTimeout(d.tasks.ctx, awaitLimit)
 		defer cancel()
 		for ctx.Err() == nil && d.undecided(c) {
-			pause(ctx, d.timing.ProbeInterval)
+			backoff.Sleep(ctx, d.timing.ProbeInterval)
 		}
 	})
 }
@@ -72,7 +74,7 @@ func (d *disputes) undecided(c candidate) bool {
 	d.table.mu.Unlock()
 	switch {
 	case err == nil:
-		pause(d.tasks.ctx, rand.N(spread)) // all who refused it come now
+		backoff.Sleep(d.tasks.ctx, rand.N(spread)) // all who refused it come now
 		if err := d.joiner.joinOne(d.tasks.ctx, c.at); err != nil {
 			d.logger.Debug("cannot admit a previously rejected member", "member", c.name, "address", c.at, "error", err)
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // errForeign says that a member belongs to another cluster.
@@ -71,7 +73,7 @@ func (f *foreignClusters) drop(r *record, m meta) {
 	f.table.forget(r)
 	f.tasks.run(func() {
 		f.send(to, word)
-		pause(f.tasks.ctx, partGrace)
+		backoff.Sleep(f.tasks.ctx, partGrace)
 		f.table.mu.Lock()
 		defer f.table.mu.Unlock()
 		if since, still := f.table.strangers[key]; still && since.Equal(now) && !f.table.records.anyoneAt(at) {
@@ -121,7 +123,7 @@ func (f *foreignClusters) droppedLately(c candidate) bool {
 // since it tells of news only, and what dropped the member may have been older than what
 // memberlist knows. It takes the mutex.
 func (f *foreignClusters) takeBack(c candidate) {
-	pause(f.tasks.ctx, f.timing.GossipInterval)
+	backoff.Sleep(f.tasks.ctx, f.timing.GossipInterval)
 	raw, err := c.meta.encode()
 	if err != nil || !f.answers(c) {
 		return
@@ -159,7 +161,7 @@ func (f *foreignClusters) moved() {
 	clear(f.table.strangers)
 	f.shunned.clear()
 	f.tasks.run(func() {
-		pause(f.tasks.ctx, partGrace)
+		backoff.Sleep(f.tasks.ctx, partGrace)
 		f.table.mu.Lock()
 		defer f.table.mu.Unlock()
 		for _, r := range f.table.records {

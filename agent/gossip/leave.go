@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // departure tells the others that this member leaves, and takes over that others do. The
@@ -54,7 +56,7 @@ func (d *departure) leave(ctx context.Context) error {
 
 	d.announce(leaveOwn)
 	d.snapshot.save()
-	pause(ctx, min(d.timing.GossipInterval/4, directGap/2))
+	backoff.Sleep(ctx, min(d.timing.GossipInterval/4, directGap/2))
 	d.table.mu.Lock()
 	awaited := newTakers(d.table.others())
 	d.awaited = awaited

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // pingsPerProbe is how often a member whose connection broke is pinged before
@@ -60,7 +62,7 @@ func (d *crashDetector) isGone(key incarnationKey, at netip.AddrPort, first bool
 	answered := make(chan struct{}, pingsPerProbe)
 	for i := range pingsPerProbe {
 		d.tasks.run(func() {
-			pause(d.tasks.ctx, d.timing.RefusalGrace*time.Duration(i)/pingsPerProbe)
+			backoff.Sleep(d.tasks.ctx, d.timing.RefusalGrace*time.Duration(i)/pingsPerProbe)
 			if d.tasks.ctx.Err() == nil && d.ping(key.name, at) {
 				answered <- struct{}{}
 			}

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // recheck exchanges state with recently failed members that respond to a ping, until ctx ends.
@@ -24,7 +26,7 @@ func (r *rejoiner) recheck(ctx context.Context) {
 			})
 		}
 		group.Wait()
-		pause(ctx, r.timing.ProbeInterval)
+		backoff.Sleep(ctx, r.timing.ProbeInterval)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // rejoiner exchanges state with members again whenever this one and they may not know of
@@ -51,9 +53,9 @@ func (r *rejoiner) rejoin(ctx context.Context) {
 		if ok, _ := r.limit.allow("rejoin", time.Now()); ok {
 			r.logger.Warn("cannot rejoin the last known gossip members; will retry", "addresses", len(targets), "error", err)
 		}
-		pause(ctx, r.timing.ReconnectInterval)
+		backoff.Sleep(ctx, r.timing.ReconnectInterval)
 	}
-	pause(ctx, r.timing.ReconnectInterval)
+	backoff.Sleep(ctx, r.timing.ReconnectInterval)
 	if ctx.Err() != nil {
 		return
 	}
@@ -218,9 +220,9 @@ func (r *rejoiner) moved(before string) {
 // times, until it changes again.
 func (r *rejoiner) seek(number uint64) {
 	wait := seekFirst
-	pause(r.tasks.ctx, rand.N(1+seekFirst*time.Duration(r.table.live.Load()/smallPool))) // all client agents move together
+	backoff.Sleep(r.tasks.ctx, rand.N(1+seekFirst*time.Duration(r.table.live.Load()/smallPool))) // all client agents move together
 	for range seekTries {
-		pause(r.tasks.ctx, wait+rand.N(wait/4))
+		backoff.Sleep(r.tasks.ctx, wait+rand.N(wait/4))
 		wait *= 2
 		r.table.mu.Lock()
 		over := r.seeks != number || r.table.leaving || r.tasks.ctx.Err() != nil

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // follow has a client belong to the cluster of its servers, as agents do.
@@ -79,7 +81,7 @@ func TestReplacedServerTakesItsClients(t *testing.T) {
 			}
 			if strings.HasSuffix(first, "late") {
 				next.wait(patience, "it met them", func() bool { return len(next.Members()) > 1 })
-				pause(t.Context(), 3*next.timing.GossipInterval)
+				backoff.Sleep(t.Context(), 3*next.timing.GossipInterval)
 			}
 			settleCluster(t, next, after)
 			if first == "it joins" {
@@ -212,7 +214,7 @@ func TestShunsOnlyThoseStillParted(t *testing.T) {
 	n.table.records["another"] = &record{name: "another", addr: at.Addr(), port: records[2].port, answers: true, status: Alive}
 	n.table.mu.Unlock()
 	n.wait(patience, "the first is shunned", func() bool { return n.foreign.shunned.has(records[0].addrPort()) })
-	pause(t.Context(), 100*time.Millisecond)
+	backoff.Sleep(t.Context(), 100*time.Millisecond)
 	for _, r := range records[1:] {
 		if n.foreign.shunned.has(r.addrPort()) {
 			t.Errorf("%s is shunned", r.name)

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // replacements finds the members that were started again as members of another cluster.
@@ -54,7 +56,7 @@ func (p *replacements) meet(r *record, within time.Duration) {
 	p.meeting[at] = true
 	p.tasks.run(func() {
 		if within > 0 {
-			pause(p.tasks.ctx, rand.N(within))
+			backoff.Sleep(p.tasks.ctx, rand.N(within))
 		}
 		if err := p.exchange(at); err != nil {
 			p.logger.Debug("a different incarnation responded at a member's address", "member", r.name, "address", at, "error", err)
@@ -62,7 +64,7 @@ func (p *replacements) meet(r *record, within time.Duration) {
 		p.table.mu.Lock()
 		p.meeting[at] = false
 		p.table.mu.Unlock()
-		pause(p.tasks.ctx, p.timing.ProbeInterval) // before it is asked again
+		backoff.Sleep(p.tasks.ctx, p.timing.ProbeInterval) // before it is asked again
 		p.table.mu.Lock()
 		delete(p.meeting, at)
 		p.table.mu.Unlock()

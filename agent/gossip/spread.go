@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/time/rate"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // broadcast is a message of ours that waits to be gossiped.
@@ -84,7 +86,7 @@ func (s *messenger) send(to []memberlist.Address, m message) {
 	b := m.encode()
 	s.sendOnce(to, b)
 	s.tasks.run(func() {
-		pause(s.tasks.ctx, directGap)
+		backoff.Sleep(s.tasks.ctx, directGap)
 		s.sendOnce(to, b)
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // starvation detects that this process gets too little CPU time, or was paused. A missed
@@ -33,7 +35,7 @@ func (s *starvation) run(ctx context.Context, logger *slog.Logger) {
 				logger.Warn("this agent was paused or starved of CPU time; extending its gossip timeouts", "delay", delay.Round(time.Millisecond))
 			}
 		}
-		pause(ctx, wait)
+		backoff.Sleep(ctx, wait)
 	}
 }
 

@@ -3,7 +3,6 @@ package gossip
 import (
 	"context"
 	"sync"
-	"time"
 )
 
 // tasks are the goroutines of a pool. None begins once they were stopped.
@@ -65,14 +64,4 @@ func (o *once) run(key incarnationKey, f func()) {
 		}()
 		f()
 	})
-}
-
-// pause waits, or less if the context ends.
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }

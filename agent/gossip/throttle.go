@@ -3,6 +3,8 @@ package gossip
 import (
 	"crypto/aes"
 	"crypto/cipher"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // throttle pauses after a packet of a gossip round while the host is busy. memberlist sends those
@@ -16,7 +18,7 @@ func (p *Pool) throttle(packet []byte) {
 		packet = plaintext(packet, p.keyring.ring.GetPrimaryKey())
 	}
 	if isGossipRound(packet) {
-		pause(p.tasks.ctx, throttleIntervals*p.timing.GossipInterval)
+		backoff.Sleep(p.tasks.ctx, throttleIntervals*p.timing.GossipInterval)
 	}
 }
 

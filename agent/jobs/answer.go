@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv"
@@ -154,7 +155,7 @@ func (a *answer) awaitEnd(ctx context.Context) error {
 			return errNobody
 		default:
 			index = 0 // another server may count otherwise
-			pause(ctx, lookPause)
+			backoff.Sleep(ctx, lookPause)
 		}
 	}
 }
@@ -222,17 +223,7 @@ func (a *answer) end(ctx context.Context, code int, line string) {
 			a.logger.Warn("cannot report the result of a job", "exit_code", code, "error", err)
 			return
 		case err != nil:
-			pause(ctx, lookPause)
+			backoff.Sleep(ctx, lookPause)
 		}
-	}
-}
-
-// pause waits, or less if ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
 	}
 }

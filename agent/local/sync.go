@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -228,7 +229,7 @@ func longer(pause time.Duration, err error) time.Duration {
 	if mvcc.CodeOf(err) == mvcc.NoLeader {
 		return StartRetryInterval
 	}
-	return min(2*pause, RetryInterval)
+	return backoff.Next(pause, RetryInterval)
 }
 
 // isOutage reports whether a call has failed for lack of a server or leader.

@@ -129,7 +129,8 @@ func (c *Cluster) learn(r Registry) {
 	}
 	last, none := c.last, [16]byte{}
 	if found != none && last != none && found != last {
-		c.logger.Info(PhraseMoved, "left", hex.EncodeToString(last[:]), "joined", hex.EncodeToString(found[:]))
+		c.logger.Info(PhraseMoved, "left", hex.EncodeToString(last[:]), "joined", hex.EncodeToString(found[:]),
+			"detail", "the servers were replaced by a new cluster; registering this agent's services and checks there")
 	}
 	if found != none || own != none {
 		c.joined.Store(&found)

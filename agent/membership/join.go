@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,15 +15,10 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// PhraseJoined is what people search logs for. It does not change.
+// PhraseJoined is a stable log message.
 const PhraseJoined = "Join cluster completed"
 
-// firstRetry is the pause after the first attempt to join; it doubles up to
-// retry_interval.
-const firstRetry = time.Second
-
-// Joiner has this agent join others: those that its configuration names, and those that
-// a client names. It also takes out members that failed.
+// Joiner joins the configured addresses and those of join requests. It also removes failed members.
 type Joiner struct {
 	Config    *config.Config
 	Inspector *Inspector
@@ -30,23 +26,18 @@ type Joiner struct {
 	Logger    *slog.Logger
 }
 
-// Run finds the pool that the configuration names, over and over until one of its members
-// answered, which is told to joined. The error of the first attempt is told to searched:
-// all addresses were tried by then. Without any, none has failed.
+// Run joins the retry_join addresses, retrying until a member responds, and then calls joined. It
+// passes the error of the first attempt, which has tried all addresses, to searched.
 func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) error {
 	c := j.Config
 	if len(c.RetryJoin) == 0 {
 		searched(nil)
 		return nil
 	}
-	wait := c.RetryInterval
-	if c.RetryMax == 0 {
-		// Agents that start together miss each other by a moment: the first tries
-		// come soon.
-		wait = min(firstRetry, c.RetryInterval)
-	}
-	for attempt := 1; ; attempt++ {
-		addresses, lookupErr := discover.Resolve(ctx, c.RetryJoin)
+	retry := discover.Retry{Entries: c.RetryJoin, Interval: c.RetryInterval, Max: c.RetryMax, Failed: func(attempt int, delay time.Duration, err error) {
+		j.Logger.Warn("Join cluster failed, will retry", "attempt", attempt, "retry_in", delay, "error", err)
+	}}
+	err := retry.Run(ctx, func(attempt int, addresses []string, lookupErr error) (bool, error) {
 		if lookupErr != nil && ctx.Err() == nil {
 			j.Logger.Error("Cannot look up addresses to join", "error", lookupErr)
 		}
@@ -57,27 +48,20 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 		if attempt == 1 {
 			searched(errors.Join(err, lookupErr))
 		}
-		// The list may name this agent's own address, which always answers.
-		if n > 0 && !gossip.IsRefusal(err) {
-			j.Logger.Info(PhraseJoined, "contacted", n)
-			joined()
-			return nil
+		// The list may name this agent's own address, which always responds.
+		if n == 0 || gossip.IsRefusal(err) {
+			return false, cmp.Or(err, errNothingToJoin)
 		}
-		if ctx.Err() != nil {
-			return nil
-		}
-		if c.RetryMax > 0 && attempt >= c.RetryMax {
-			return fmt.Errorf("no retry_join address responded in %d attempts (retry_max): %w", attempt, err)
-		}
-		j.Logger.Warn("Join cluster failed, will retry", "attempt", attempt, "retry_in", wait, "error", err)
-		if pauseFor(ctx, wait) != nil {
-			return nil
-		}
-		wait = min(2*wait, c.RetryInterval)
+		j.Logger.Info(PhraseJoined, "contacted", n)
+		joined()
+		return true, nil
+	})
+	if err != nil {
+		return fmt.Errorf("no retry_join address responded in %d attempts (retry_max): %w", c.RetryMax, err)
 	}
+	return nil
 }
 
-// errNothingToJoin says that an attempt had nobody to ask.
 var errNothingToJoin = errors.New("no retry_join entry resolves to an address")
 
 // Join makes the agent a member of the pool that an address belongs to.

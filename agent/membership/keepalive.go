@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/forward"
-	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -144,7 +144,7 @@ func (k *Keepalive) wanted() map[string]bool {
 // keep keeps one call open until it breaks or ctx ends.
 func (k *Keepalive) keep(ctx context.Context, id string) {
 	answered := false
-	err := k.Calls.Query(ctx, id, &rpc.QueryRequest{From: k.Members.ID, Query: []byte{peer.Keepalive}}, func(rpc.Reply) error {
+	err := k.Calls.Query(ctx, id, &rpc.QueryRequest{From: k.Members.ID, Query: method.Keepalive.Request()}, func(rpc.Reply) error {
 		answered = true
 		k.Servers.Served(id)
 		return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -40,7 +41,7 @@ func (i *Inspector) Reach(ctx context.Context, names []string) map[string]bool {
 		asked++
 		go func() {
 			var reached []string
-			if body, err := i.Call(ctx, s.ID, append([]byte{peer.Reach}, query...)); err == nil {
+			if body, err := i.Call(ctx, s.ID, method.Reach.Request(query)); err == nil {
 				_ = json.Unmarshal(body, &reached)
 			}
 			results <- reached

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -76,7 +77,7 @@ func (i *Inspector) HashAt(ctx context.Context, id string, index uint64) (hash m
 	var stats ServerStats
 	if id == i.Members.ID {
 		stats.Hash = i.ownHash(ctx, index)
-	} else if stats, err = i.fetch(ctx, id, binary.BigEndian.AppendUint64([]byte{peer.Stats}, index)); err != nil {
+	} else if stats, err = i.fetch(ctx, id, binary.BigEndian.AppendUint64(nil, index)); err != nil {
 		return hash, err
 	}
 	if stats.Hash == nil {
@@ -96,12 +97,12 @@ func (i *Inspector) ask(ctx context.Context, id string) (ServerStats, error) {
 	if id == i.Members.ID {
 		return i.own(), nil
 	}
-	return i.fetch(ctx, id, []byte{peer.Stats})
+	return i.fetch(ctx, id, nil)
 }
 
-func (i *Inspector) fetch(ctx context.Context, id string, query []byte) (ServerStats, error) {
+func (i *Inspector) fetch(ctx context.Context, id string, request []byte) (ServerStats, error) {
 	var out ServerStats
-	body, err := i.Call(ctx, id, query)
+	body, err := i.Call(ctx, id, method.Stats.Request(request))
 	if err != nil {
 		return out, err
 	}

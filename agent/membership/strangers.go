@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/rpc"
 )
@@ -87,7 +88,7 @@ func (i *Inspector) awaitCluster(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, strangerWait)
 	defer cancel()
 	for i.hasBegun() && i.Members.Cluster.ID() == [16]byte{} {
-		if pauseFor(ctx, strangerLook) != nil {
+		if !backoff.Sleep(ctx, strangerLook) {
 			return
 		}
 	}
@@ -121,7 +122,7 @@ func (i *Inspector) findStranger(ctx context.Context, began time.Time) error {
 		if dropped := i.Members.DroppedSince(began); dropped != nil {
 			return dropped
 		}
-		if found != nil || !waits || pauseFor(ctx, strangerLook) != nil {
+		if found != nil || !waits || !backoff.Sleep(ctx, strangerLook) {
 			return found
 		}
 	}
@@ -138,16 +139,4 @@ func (i *Inspector) unnamed() []gossip.Member {
 		_, named := clusterOf(&m)
 		return named || m.Status != gossip.Alive || m.ID == i.Members.ID || slices.Contains(own, m.ID)
 	})
-}
-
-// pauseFor waits, or less if ctx ends, which is its error.
-func pauseFor(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -4,8 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
-	"github.com/muster-sd/muster/agent/forward"
-	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -31,8 +30,12 @@ const (
 	opHealth        = "autopilot-health"
 )
 
-// changes reports whether to do it twice is not the same as to do it once.
-func (o operation) changes() bool { return o.Name == opRemove || o.Name == opTransfer }
+func (o operation) method() method.Method {
+	if o.Name == opRemove || o.Name == opTransfer {
+		return method.OperatorChange
+	}
+	return method.OperatorRead
+}
 
 // Answer does an operation for another agent.
 func (s *Server) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
@@ -47,78 +50,48 @@ func (s *Server) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, s
 	return send(rpc.Reply{Body: out})
 }
 
-// operate does an operation on this server, or has the leader do it. What changes
-// something is tried again only if it was certainly not done.
-func (s *Server) operate(ctx context.Context, op operation) ([]byte, error) {
+// operate executes an operation on the leader, or on this server if it accepts a stale result.
+func (s *Server) operate(ctx context.Context, op operation) (out []byte, err error) {
+	if op.Stale {
+		return s.operateHere(ctx, op)
+	}
 	held, cancel := context.WithTimeout(ctx, s.Servers.Hold)
 	defer cancel()
-	for {
-		if op.Stale {
-			return s.operateHere(ctx, op)
-		}
-		err := s.Replica.WaitLeader(held)
-		if err != nil {
-			return nil, err
-		}
-		var out []byte
-		switch {
-		case s.Replica.Node.Leading():
-			out, err = s.operateHere(ctx, op)
-		case op.Relayed:
-			return nil, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
-		default:
-			out, err = s.relay(ctx, op)
-		}
-		if err == nil || ctx.Err() != nil || !undone(op, err) {
-			return out, err
-		}
-		if forward.Pause(held) != nil {
-			return nil, replica.Because(err)
-		}
-	}
+	err = method.Failover{
+		Hold: method.For(s.Servers.Hold), GiveUp: replica.Because,
+		Try: func(string) (retry bool, err error) {
+			switch err = s.Replica.WaitLeader(held); {
+			case err != nil:
+			case s.Replica.Node.Leading():
+				out, err = s.operateHere(ctx, op)
+				retry = rpc.Leaderless(err)
+			case op.Relayed:
+				err = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
+			default:
+				out, retry, err = s.relay(ctx, op)
+			}
+			return retry, err
+		},
+	}.Run(ctx)
+	return out, err
 }
 
-// relay has the leader do an operation. It is not sent to one that was not heard of
-// for a while, and not waited for if it leads no more: what it came to might then
-// never be known.
-func (s *Server) relay(ctx context.Context, op operation) ([]byte, error) {
+// relay sends an operation to the leader. It neither calls a leader that has been silent nor waits
+// for a deposed one, because the outcome could stay unknown.
+func (s *Server) relay(ctx context.Context, op operation) (out []byte, retry bool, err error) {
+	m := op.method()
 	id, err := s.Replica.LivingLeader()
 	if err != nil {
-		return nil, err
+		return nil, m.Kind.Retry(err), err
 	}
 	op.Relayed = true
-	query, err := json.Marshal(op)
+	body, err := json.Marshal(op)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	led, cancel := s.Replica.WhileLeads(ctx, id, leaderGrace)
 	defer cancel()
-	out, err := s.Servers.Call(led, id, append([]byte{peer.Operate}, query...))
-	return out, op.outcome(ctx, s.Servers, id, err)
-}
-
-// outcome is the error of an operation that another server was asked for: one that
-// may have been done says so.
-func (o operation) outcome(ctx context.Context, s *forward.Store, id string, err error) error {
-	if o.changes() {
-		return s.UncertainCall(ctx, id, err)
-	}
-	if err == nil || rpc.Unsent(err) {
-		return err
-	}
-	return s.Uncertain(ctx, id, err)
-}
-
-// undone reports whether an operation that failed was certainly not done, or may be
-// done twice, and may do better at another try. A server that stops ends what is
-// under way, so that it is shutting down says nothing of what was done.
-func undone(op operation, err error) bool {
-	if rpc.Unsent(err) {
-		return true
-	}
-	switch mvcc.CodeOf(err) {
-	case mvcc.ShuttingDown, mvcc.Timeout:
-		return !op.changes()
-	}
-	return rpc.Leaderless(err)
+	out, err = s.Servers.Call(led, id, m.Request(body))
+	unconfirmed := m.Kind == method.Read && mvcc.CodeOf(err) == mvcc.Timeout // the next leader can confirm it
+	return out, m.Kind.Retry(err) || unconfirmed, s.Servers.UncertainCall(ctx, id, err)
 }

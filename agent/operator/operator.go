@@ -11,7 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/internal/remote"
-	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -111,7 +111,8 @@ func (o *Operator) warnOfQuorum(ctx context.Context, least uint) {
 		}
 	}
 	if least > voters {
-		o.Logger.Warn(PhraseMinQuorum, "min_quorum", least, "voters", voters)
+		o.Logger.Warn(PhraseMinQuorum, "min_quorum", least, "voters", voters,
+			"detail", "MinQuorum exceeds the number of voters, so Autopilot will not remove failed servers")
 	}
 }
 
@@ -124,9 +125,17 @@ func shownAutopilot(c state.AutopilotConfig) api.AutopilotConfig {
 	}
 }
 
-// do has an operation done where it can be, and reads what it comes to into v.
+// do executes an operation in a datacenter, and decodes its result into v unless that is nil.
 func (o *Operator) do(ctx context.Context, dc string, op operation, v any) error {
-	body, err := o.send(ctx, dc, op)
+	body, err := json.Marshal(op)
+	if err != nil {
+		return err
+	}
+	router := route.Router{Servers: o.Servers, Remote: o.Remote}
+	if o.Server != nil {
+		router.Handler = o.Server.Answer
+	}
+	body, err = router.Call(ctx, mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}, op.method(), body)
 	if err != nil || v == nil {
 		return err
 	}
@@ -134,29 +143,4 @@ func (o *Operator) do(ctx context.Context, dc string, op operation, v any) error
 		return fmt.Errorf("cannot decode the result of %s: %w", op.Name, err)
 	}
 	return nil
-}
-
-// send executes an operation on this server, or sends it to a server of the datacenter.
-func (o *Operator) send(ctx context.Context, dc string, op operation) ([]byte, error) {
-	elsewhere := mvcc.IsRemote(dc, o.Servers.Datacenter)
-	if o.Server != nil && !elsewhere {
-		return o.Server.operate(ctx, op)
-	}
-	query, err := json.Marshal(op)
-	if err != nil {
-		return nil, err
-	}
-	query = append([]byte{peer.Operate}, query...)
-	options := mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}
-	switch {
-	case elsewhere && op.changes():
-		return o.Remote.Change(ctx, options, query)
-	case elsewhere:
-		return o.Remote.Call(ctx, options, query)
-	case op.changes():
-		body, err := o.Servers.Operate(ctx, query)
-		return body, op.outcome(ctx, o.Servers, "", err) // err already names the server
-	}
-	reply, err := o.Servers.Query(ctx, options, query)
-	return reply.Body, err
 }

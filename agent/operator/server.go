@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/api"
@@ -45,7 +46,7 @@ type Server struct {
 // operateHere does an operation with what this server knows and may, if who asks may have it
 // done. The agent that took the request may have let him through without looking.
 func (s *Server) operateHere(ctx context.Context, op operation) ([]byte, error) {
-	if err := s.Replica.MayOperate(ctx, op.changes()); err != nil {
+	if err := s.Replica.MayOperate(ctx, op.method().Kind == method.Change); err != nil {
 		return nil, err
 	}
 	var (

@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -54,13 +56,15 @@ func (s *Server) RepairState(ctx context.Context) error {
 func (r *repairer) look(ctx context.Context) {
 	if found := r.mismatch(); found != nil {
 		if found != r.said {
-			r.log.Error(PhraseDiffers, "index", found.Index, "own_hash", found.Have.String(), "leader_hash", found.Want.String())
+			r.log.Error(PhraseDiffers, "index", found.Index, "own_hash", found.Have.String(), "leader_hash", found.Want.String(),
+				"detail", "this server's state has diverged; it rejects reads until it has fetched the leader's state")
 			r.said = found
 		}
 		if r.alone() {
 			// To refuse everything for ever would help nobody: there is no other state.
 			if r.accept(found) {
-				r.log.Error(PhraseGoesOn, "index", found.Index, "own_hash", found.Have.String(), "former_hash", found.Want.String())
+				r.log.Error(PhraseGoesOn, "index", found.Index, "own_hash", found.Have.String(), "former_hash", found.Want.String(),
+					"detail", "the state hash does not match, and there is no other voter to repair it from; compare the data with your latest snapshot, and restore that if data is missing")
 			}
 			return
 		}
@@ -78,7 +82,7 @@ func (r *repairer) look(ctx context.Context) {
 	}
 	// Until it is on disk, a restart would bring back what differs.
 	if err := r.save(ctx); err != nil {
-		r.pause = min(2*r.pause, repairRepeat)
+		r.pause = backoff.Next(r.pause, repairRepeat)
 		r.again = time.Now().Add(r.pause)
 		r.complain("cannot save the state fetched from the leader, will retry", err)
 		return
@@ -133,7 +137,7 @@ func (s *Server) adopt(ctx context.Context, held bool) error {
 	if !ok || id == s.Replica.ID {
 		return errors.New("no other server is the leader")
 	}
-	query := binary.BigEndian.AppendUint64([]byte{peer.State}, s.Replica.Node.Stats().AppliedIndex)
+	query := method.State.Request(binary.BigEndian.AppendUint64(nil, s.Replica.Node.Stats().AppliedIndex))
 	reader, writer := io.Pipe()
 	go func() {
 		err := s.Servers.Calls.Query(ctx, id, &rpc.QueryRequest{From: s.Replica.ID, Query: query}, func(r rpc.Reply) error {

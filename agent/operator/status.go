@@ -6,7 +6,9 @@ import (
 	"fmt"
 
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/remote"
+	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -73,21 +75,17 @@ func (s *Status) here() statusReport {
 
 // now returns the leader and the peers of a datacenter.
 func (s *Status) now(ctx context.Context, dc string) (out statusReport, err error) {
-	var reply rpc.Reply
-	switch o := (mvcc.ReadOptions{Datacenter: dc, Mode: mvcc.Stale}); {
-	case mvcc.IsRemote(dc, s.Servers.Datacenter):
-		reply.Body, err = s.Remote.Call(ctx, o, []byte{peer.Status})
-	case s.Replica != nil:
-		return s.here(), nil
-	case len(s.Servers.Servers.List()) == 0:
-		err = s.Servers.None(nil)
-	default:
-		reply, err = s.Servers.Query(ctx, o, []byte{peer.Status})
+	router := route.Router{Servers: s.Servers, Remote: s.Remote}
+	if s.Replica != nil {
+		router.Handler = s.Answer
+	} else if !mvcc.IsRemote(dc, s.Servers.Datacenter) && len(s.Servers.Servers.List()) == 0 {
+		return out, s.Servers.None(nil) // clients poll this, so it does not wait for a server
 	}
+	body, err := router.Call(ctx, mvcc.ReadOptions{Datacenter: dc, Mode: mvcc.Stale}, method.Status, nil)
 	if err != nil {
 		return out, err
 	}
-	if err := json.Unmarshal(reply.Body, &out); err != nil {
+	if err := json.Unmarshal(body, &out); err != nil {
 		return out, fmt.Errorf("cannot decode the leader status: %w", err)
 	}
 	return out, nil

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
@@ -15,73 +16,62 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// What an agent asks a server about the server itself, not about the state: the first
-// byte of a query. Queries of the state have lower numbers. The numbers cross the wire:
-// never reuse, never renumber.
+// The numbers of the RPCs that are not queries of the state. Package internal/method declares
+// them, and new ones get no constant here.
 const (
-	Committed byte = 0xE0 // one byte: whether a quorum has to confirm; answered with 8 bytes
-	Stats     byte = 0xE1 // how the server is
-	Admit     byte = 0xE2 // a nonce: the server may vote again
-	Keepalive byte = 0xE3 // stays open for as long as both sides live
-	Operate   byte = 0xE4 // an operation as JSON, for the leader
-	Save      byte = 0xE5 // an archive of the state, in pieces
-	Upload    byte = 0xE6 // a piece of an archive
-	Restore   byte = 0xE7 // an archive that was uploaded
-	State     byte = 0xE8 // a snapshot of the leader's view, in pieces
-	Status    byte = 0xE9 // who leads, and who takes part
-	Bootstrap byte = 0xEA // a question about the first configuration, as JSON
-	Reach     byte = 0xEB // names of members as JSON; answered with those that respond
-	Relay     byte = 0xEF // a request for another datacenter
-
-	// Other datacenters may make every call from here on.
-
-	Probe       byte = 0xF0 // liveness; the reply says whether a leader is known
-	FireEvent   byte = 0xF1 // a user event, as JSON
-	Datacenters byte = 0xF2 // the known datacenters, nearest first
-	Coordinates byte = 0xF4 // the WAN coordinates of all servers
-	Keyring     byte = 0xF5 // a keyring operation, encrypted with a gossip key
+	Committed   byte = 0xE0
+	Stats       byte = 0xE1
+	Admit       byte = 0xE2
+	Keepalive   byte = 0xE3
+	Operate     byte = 0xE4
+	Save        byte = 0xE5
+	Upload      byte = 0xE6
+	Restore     byte = 0xE7
+	State       byte = 0xE8
+	Status      byte = 0xE9
+	Bootstrap   byte = 0xEA
+	Relay       byte = 0xEF
+	Probe       byte = 0xF0
+	FireEvent   byte = 0xF1
+	Datacenters byte = 0xF2
+	Coordinates byte = 0xF4
+	Keyring     byte = 0xF5
 )
 
-// firstCall is the lowest of these numbers.
-const firstCall = Committed
-
+// Limits of the cache of encoded results. Queries longer than maxEncodedQuery bytes rarely recur.
 const (
-	// maxEncoded is how many encoded answers are kept for the next agent that asks the
-	// same, and maxEncodedBytes their size in all.
 	maxEncoded      = 8192
 	maxEncodedBytes = 32 << 20
-	// maxEncodedQuery is the longest query in bytes whose answer is kept: longer ones are
-	// not asked twice.
 	maxEncodedQuery = 1 << 10
 )
 
-// Call answers one kind of call; body is what follows its number.
+// Call serves one RPC. body is the request without its number.
 type Call func(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error
 
-// Handler answers the calls of other agents.
+// Handler serves the RPCs of other agents.
 type Handler struct {
 	Store *replica.Store
-	// Calls are those that are no question about the state, by their numbers.
+	// Calls holds the RPCs that are not queries of the state, by number.
 	Calls map[byte]Call
-	// encoded are answers as they are sent, by the bytes of the query, so that one change
-	// is encoded once for all agents that wait for it.
+	// encoded caches results by the bytes of their query, so that a change is encoded once for all
+	// blocked agents.
 	encoded *cache.Cache[string, encodedAnswer]
 }
 
-// encodedAnswer is true for an index and an epoch of the history.
+// encodedAnswer is valid for one index and epoch.
 type encodedAnswer struct {
 	index, epoch uint64
 	body         []byte
 }
 
-// NewHandler returns a Handler that answers [Committed] and the given calls.
+// NewHandler returns a Handler that serves [Committed] and the given calls.
 func NewHandler(store *replica.Store, calls map[byte]Call) *Handler {
 	h := &Handler{Store: store, Calls: calls, encoded: cache.New[string, encodedAnswer](maxEncoded, maxEncodedBytes)}
-	h.Calls[Committed] = h.committed
+	h.Calls[method.Committed.Number] = h.committed
 	return h
 }
 
-// Apply carries out a command that another agent encoded.
+// Apply executes a command that another agent encoded.
 func (h *Handler) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error) {
 	result, err := h.Store.ApplyEncoded(ctx, mvcc.WriteOptions{Token: r.Token, Datacenter: r.Datacenter}, r.Command, r.Forwarded)
 	if err != nil {
@@ -90,21 +80,18 @@ func (h *Handler) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error
 	return state.EncodeResult(result)
 }
 
-// Query answers a question about the state, or about this server.
+// Query serves a query of the state, or another RPC.
 func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.Reply) error) error {
 	if len(r.Query) == 0 {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "the query is empty"}
 	}
-	if number := r.Query[0]; number >= firstCall {
+	if number := r.Query[0]; number >= method.First {
 		call, ok := h.Calls[number]
 		if !ok {
 			return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("RPC %#x needs a newer Muster", number)}
 		}
-		if r.Client && (number == Admit || number == State || number == Bootstrap || number == Reach) {
-			return &mvcc.Error{Code: mvcc.Denied, Text: "this RPC requires a server certificate (verify_server_hostname)"}
-		}
-		if r.Remote && !openToRemote(number) {
-			return &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("RPC %#x is not available to other datacenters", number)}
+		if err := method.Authorize(r); err != nil {
+			return err
 		}
 		return call(ctx, r, r.Query[1:], send)
 	}
@@ -129,17 +116,7 @@ func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 	return send(rpc.Reply{Meta: meta, Body: body})
 }
 
-// openToRemote reports whether other datacenters may make a call.
-func openToRemote(call byte) bool {
-	switch call {
-	case Stats, Operate, Save, Upload, Restore, Status:
-		return true
-	}
-	return call >= Probe
-}
-
-// encode encodes an answer, or takes the bytes of an equal one. The bytes are shared:
-// nobody may write to them.
+// encode encodes a result. The bytes are shared and must not be modified.
 func (h *Handler) encode(query []byte, q any, meta mvcc.Meta, value any) ([]byte, error) {
 	if !state.ServerCacheable(q) || len(query) > maxEncodedQuery {
 		return state.EncodeAnswer(value)
@@ -154,7 +131,7 @@ func (h *Handler) encode(query []byte, q any, meta mvcc.Meta, value any) ([]byte
 	return body, err
 }
 
-// committed answers how far the log is committed, if this server leads.
+// committed returns the commit index, if this server is the leader.
 func (h *Handler) committed(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	index, err := h.Store.Node.ReadIndex(ctx, len(body) > 0 && body[0] == 1)
 	if err != nil {
@@ -164,7 +141,7 @@ func (h *Handler) committed(ctx context.Context, _ *rpc.QueryRequest, body []byt
 	return send(rpc.Reply{Body: binary.BigEndian.AppendUint64(nil, index)})
 }
 
-// SendJSON answers with a value.
+// SendJSON replies with a value as JSON.
 func SendJSON(send func(rpc.Reply) error, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -173,10 +150,10 @@ func SendJSON(send func(rpc.Reply) error, v any) error {
 	return send(rpc.Reply{Body: b})
 }
 
-// PieceSize is how many bytes of an archive or a snapshot go from agent to agent at once.
+// PieceSize is the size in bytes of the chunks in which snapshots are transferred.
 const PieceSize = 256 << 10
 
-// Writer sends what is written to it to another agent, in pieces.
+// Writer sends what is written to it to another agent, in chunks.
 type Writer struct {
 	Meta mvcc.Meta
 	Send func(rpc.Reply) error

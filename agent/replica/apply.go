@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -140,7 +141,7 @@ func (s *Store) apply(ctx context.Context, r request) (result state.Result, err 
 		if err == nil {
 			return result.Split()
 		}
-		if pause(held) != nil {
+		if !backoff.Sleep(held, retryPause) {
 			return state.Result{}, endOf(ctx, Because(err))
 		}
 	}

@@ -55,15 +55,3 @@ func (s *Store) WhileLeads(ctx context.Context, id string, grace time.Duration) 
 	}()
 	return ctx, cancel
 }
-
-// pause waits a moment before a leader is looked for again.
-func pause(ctx context.Context) error {
-	timer := time.NewTimer(retryPause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}

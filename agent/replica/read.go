@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
@@ -163,7 +164,7 @@ func (s *Store) awaitACL(ctx context.Context) bool {
 	held, cancel := context.WithTimeout(ctx, s.Hold)
 	defer cancel()
 	for !s.Machine.View().ACL.Begun() {
-		if pause(held) != nil {
+		if !backoff.Sleep(held, retryPause) {
 			return false
 		}
 	}
@@ -258,7 +259,7 @@ func (s *Store) current(ctx context.Context, confirmed bool) (*state.View, error
 		if last == nil || !errors.Is(err, context.DeadlineExceeded) {
 			last = err
 		}
-		if !rpc.TryElsewhere(err) || pause(ctx) != nil {
+		if !rpc.TryElsewhere(err) || !backoff.Sleep(ctx, retryPause) {
 			return nil, Because(last)
 		}
 	}

@@ -432,7 +432,8 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 	switch {
 	case err == nil:
 	case forTLS(err) && !again:
-		c.cfg.Logger.Warn(PhraseTLS, "to", to, "error", err)
+		c.cfg.Logger.Warn(PhraseTLS, "to", to, "error", err,
+			"detail", "the TLS handshake with a server failed; check the TLS settings and certificates of both agents")
 	default:
 		c.cfg.Logger.Debug("cannot connect to a server", "to", to, "error", err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/internal/tlsconn"
 	"github.com/muster-sd/muster/agent/listen"
 )
@@ -184,7 +185,7 @@ func (m *Mux) accept(ctx context.Context, handshakes *sync.WaitGroup) error {
 				return nil
 			case <-time.After(pause):
 			}
-			pause = min(2*pause, acceptRetryMax)
+			pause = backoff.Next(pause, acceptRetryMax)
 		}
 	}
 }

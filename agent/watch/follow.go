@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // Get sends a GET request to an agent, for a path below /v1 in which what is special in a
@@ -76,7 +78,7 @@ func (f *Follower) look(ctx context.Context) (change Change, news bool, err erro
 		return change, true, nil
 	}
 	if time.Since(began) < calm {
-		pause(ctx, calm)
+		backoff.Sleep(ctx, calm)
 	}
 	return change, false, nil
 }
@@ -198,7 +200,7 @@ func (f *Follower) Follow(ctx context.Context, tell func(Change) error, failed f
 				failed(err)
 			}
 			failures++
-			pause(ctx, retryAfter(failures))
+			backoff.Sleep(ctx, retryAfter(failures))
 			continue
 		}
 		if failures > 0 {
@@ -217,14 +219,4 @@ func (f *Follower) Follow(ctx context.Context, tell func(Change) error, failed f
 func retryAfter(failures int) time.Duration {
 	failures = min(failures, 100)
 	return min(firstRetry*time.Duration(failures*failures), maxRetry)
-}
-
-// pause waits, or less if ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }

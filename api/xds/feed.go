@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -154,10 +155,7 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 			return
 		case err != nil, meta.Index < o.Index && (!meta.KnownLeader || meta.LastContact > maxLag):
 			o.Wait = recheckWait
-			select {
-			case <-ctx.Done():
-			case <-time.After(retryDelay):
-			}
+			backoff.Sleep(ctx, retryDelay)
 		default:
 			o.Index, o.Wait = meta.Index, queryWait
 			found := endpointsOf(value.([]health.Entry), settings.OnlyPassing, f.key.zone)

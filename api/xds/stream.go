@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -62,10 +63,7 @@ func (s *stream) serve() error {
 	}
 	s.warn(&s.failures, "ended a stream", "from", s.address, "error", status.Convert(err).Message())
 	if s.responses > 0 {
-		select {
-		case <-ctx.Done():
-		case <-time.After(minStreamTime - time.Since(began)):
-		}
+		backoff.Sleep(ctx, minStreamTime-time.Since(began))
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -43,7 +44,7 @@ func newAliasChecker(d *Definition, target Target, limit int) *aliasChecker {
 func (c *aliasChecker) check(ctx context.Context) result {
 	for {
 		if c.failures > 0 {
-			sleep(ctx, aliasPause(c.failures))
+			backoff.Sleep(ctx, aliasPause(c.failures))
 		}
 		state, err := c.target.Next(ctx)
 		if err == nil {
@@ -59,23 +60,7 @@ func (c *aliasChecker) check(ctx context.Context) result {
 
 // aliasPause returns the delay after a number of failures in a row.
 func aliasPause(failures int) time.Duration {
-	wait := AliasRetry
-	for range failures - aliasQuickRetries {
-		if wait *= 2; wait >= AliasMaxRetry {
-			return AliasMaxRetry
-		}
-	}
-	return wait
-}
-
-// sleep waits for the given time or until ctx ends.
-func sleep(ctx context.Context, wait time.Duration) {
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	return backoff.After(failures-aliasQuickRetries, AliasRetry, AliasMaxRetry)
 }
 
 // judge returns the worst status of the target's checks.

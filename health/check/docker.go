@@ -10,6 +10,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -91,7 +92,7 @@ func (c *dockerChecker) run(ctx context.Context, output *Tail) (code int, err er
 			c.unfinished = ""
 			return *state.ExitCode, nil
 		}
-		if sleep(ctx, DockerPoll); ctx.Err() != nil {
+		if backoff.Sleep(ctx, DockerPoll); ctx.Err() != nil {
 			return 0, ctx.Err()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/certs"
 )
 
@@ -116,7 +117,7 @@ func (c *Client) Run(ctx context.Context) error {
 			c.renew(ctx)
 		}
 		// A server that keeps rejecting the CA must not cause a tight loop.
-		pause(ctx, firstRetry, nil)
+		backoff.Sleep(ctx, firstRetry)
 		distrusted := pause(ctx, checkInterval, c.cfg.Certs.Distrusted())
 		if ctx.Err() == nil && c.caChanged(ctx, distrusted) {
 			c.renewAt = time.Time{}
@@ -152,7 +153,7 @@ func (c *Client) renew(ctx context.Context) {
 		case ctx.Err() == nil:
 			c.cfg.Logger.Warn("Cannot obtain an auto_encrypt certificate, will retry", "retry_in", wait, "error", err)
 		}
-		wait = min(2*wait, maxRetry)
+		wait = backoff.Next(wait, maxRetry)
 		if pause(ctx, time.Until(next), c.joined) {
 			wait = firstRetry
 		}

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
@@ -153,6 +154,6 @@ func (i *Issuer) awaitCA(ctx context.Context) (authority, error) {
 		if certificate, key := i.Stored(); certificate != nil || ctx.Err() != nil {
 			return parseAuthority(certificate, key)
 		}
-		pause(ctx, caPollInterval, nil)
+		backoff.Sleep(ctx, caPollInterval)
 	}
 }

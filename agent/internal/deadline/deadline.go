@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -133,7 +134,7 @@ func (t *Tracker[K]) propose(ctx context.Context, s Source[K], batches <-chan []
 					t.forget(keys)
 					break
 				}
-				if sleep(ctx, tick) && attempt == 0 {
+				if backoff.Sleep(ctx, tick) && attempt == 0 {
 					s.Logger.Warn("cannot delete expired "+s.What+", will retry", "error", err)
 				}
 			}
@@ -163,7 +164,7 @@ func (t *Tracker[K]) watch(ctx context.Context, s Source[K], added chan<- struct
 		case added <- struct{}{}:
 		default:
 		}
-		if !sleep(ctx, max(tick, time.Duration(rows)*scanPerRow)) || !w.Wait(ctx, nil) {
+		if !backoff.Sleep(ctx, max(tick, time.Duration(rows)*scanPerRow)) || !w.Wait(ctx, nil) {
 			return
 		}
 	}
@@ -226,14 +227,4 @@ func (t *Tracker[K]) reset(term context.Context, serving func() bool) {
 	defer t.mu.Unlock()
 	t.term, t.entries, t.queue = term, map[K]*entry[K]{}, nil
 	t.rescan, t.clock = make(chan struct{}), clock{serving: serving}
-}
-
-// sleep reports whether d passed before ctx was done.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 const (
@@ -70,7 +72,7 @@ func (r *Relay) accept(ctx context.Context, l net.Listener) {
 		client, err := l.Accept()
 		if err == nil {
 			r.tasks.Go(func() { r.relay(ctx, client) })
-		} else if !sleep(ctx, acceptPause) {
+		} else if !backoff.Sleep(ctx, acceptPause) {
 			return
 		}
 	}
@@ -157,22 +159,12 @@ func (r *Relay) release(s Server, u *upstream) {
 // healthy. Neither a dead host nor a partitioned server would close the connections itself.
 func (r *Relay) awaitFailure(ctx context.Context, s Server) {
 	better := func(other Server) bool { return other != s && r.healthy(ctx, other) }
-	for failures := 0; sleep(ctx, checkInterval) && slices.Contains(r.Servers(), s); {
+	for failures := 0; backoff.Sleep(ctx, checkInterval) && slices.Contains(r.Servers(), s); {
 		if failures++; r.healthy(ctx, s) {
 			failures = 0
 		}
 		if failures >= maxFailedProbes && slices.ContainsFunc(r.Servers(), better) {
 			return
 		}
-	}
-}
-
-// sleep reports whether d passed before ctx was done.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

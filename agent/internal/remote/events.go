@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/api"
@@ -17,7 +18,7 @@ func (r *Router) FireEvent(ctx context.Context, o mvcc.WriteOptions, e api.Event
 	if err != nil {
 		return nil, err
 	}
-	body, err = r.Change(ctx, mvcc.ReadOptions{Datacenter: o.Datacenter, Token: o.Token}, append([]byte{peer.FireEvent}, body...))
+	body, err = r.Call(ctx, mvcc.ReadOptions{Datacenter: o.Datacenter, Token: o.Token}, method.FireEvent, "", body)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -44,7 +45,7 @@ func errRefused() error {
 // newFake returns a Gateway that has probed all servers. It must be called in a synctest bubble.
 func newFake(t *testing.T) (*fakeWAN, *Gateway) {
 	w := &fakeWAN{faults: map[string]error{}, serve: func(ctx context.Context, q *rpc.QueryRequest) any {
-		sleep(ctx, q.Options.Wait)
+		backoff.Sleep(ctx, q.Options.Wait)
 		return &kv.Entry{Key: q.Options.Datacenter + q.Token}
 	}}
 	g := NewGateway(Config{
@@ -79,9 +80,9 @@ func (w *fakeWAN) deliver(ctx context.Context, id string, probe bool) error {
 	}
 	w.mu.Unlock()
 	if fault == errSilent {
-		sleep(ctx, rpc.CallDialTimeout)
+		backoff.Sleep(ctx, rpc.CallDialTimeout)
 	}
-	sleep(ctx, roundTrip)
+	backoff.Sleep(ctx, roundTrip)
 	return cmp.Or(ctx.Err(), fault)
 }
 

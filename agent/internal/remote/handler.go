@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -27,7 +28,7 @@ func (h *Handler) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error
 	case r.Remote:
 		return nil, errNoPath
 	}
-	got, err := h.Gateway.fetch(ctx, request{kind: command, options: mvcc.ReadOptions{Datacenter: r.Datacenter, Token: r.Token}, body: r.Command})
+	got, err := h.Gateway.fetch(ctx, request{kind: method.Command, options: mvcc.ReadOptions{Datacenter: r.Datacenter, Token: r.Token}, body: r.Command})
 	return got.Body, err
 }
 
@@ -38,13 +39,13 @@ func (h *Handler) Query(ctx context.Context, q *rpc.QueryRequest, send func(rpc.
 		call = q.Query[0]
 	}
 	switch {
-	case call == peer.Relay && !q.Remote:
+	case call == method.Relay.Number && method.Authorize(q) == nil:
 		return h.relay(ctx, q, send)
 	case mvcc.IsRemote(q.Options.Datacenter, h.Gateway.config.Datacenter):
 		return errNoPath
-	case call == peer.Datacenters:
+	case call == method.Datacenters.Number && method.Authorize(q) == nil:
 		return peer.SendJSON(send, h.Gateway.known(ctx))
-	case call == peer.Probe:
+	case call == method.Probe.Number && method.Authorize(q) == nil:
 		return send(rpc.Reply{Meta: mvcc.Meta{KnownLeader: h.Ready()}})
 	}
 	return h.Local.Query(ctx, q, send)
@@ -55,7 +56,7 @@ func (h *Handler) relay(ctx context.Context, q *rpc.QueryRequest, send func(rpc.
 	if err != nil {
 		return err
 	}
-	if r.kind != read {
+	if r.kind != method.Read {
 		return h.Gateway.do(ctx, r, send)
 	}
 	got, err := h.Gateway.share(ctx, r)

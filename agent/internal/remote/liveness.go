@@ -11,8 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/wan"
-	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -68,7 +69,7 @@ func newDatacenter(name string, c *Config, tasks *sync.WaitGroup) *datacenter {
 	d.up, d.setDown = context.WithCancelCause(d.ctx)
 	tasks.Go(func() {
 		defer d.client.Close()
-		for sleep(d.ctx, tick) {
+		for backoff.Sleep(d.ctx, tick) {
 			d.countSilence()
 		}
 	})
@@ -115,12 +116,12 @@ func (d *datacenter) monitor(ctx context.Context, s *server) {
 		if d.probe(ctx, s) != nil {
 			pause = tick
 		}
-		if !sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, pause) {
 			break
 		}
 	}
 	// A server that leaves still finishes its writes.
-	sleep(d.ctx, silentLimit)
+	backoff.Sleep(d.ctx, silentLimit)
 	if _, err := d.resolve(s.id); err != nil {
 		d.client.Forget(s.id)
 	}
@@ -134,7 +135,7 @@ func (d *datacenter) probe(ctx context.Context, s *server) error {
 	d.mu.Unlock()
 
 	// Short makes the client close a silent connection, which moves its blocking queries.
-	q := rpc.QueryRequest{Options: mvcc.ReadOptions{Datacenter: d.name}, Short: true, Query: []byte{peer.Probe}}
+	q := rpc.QueryRequest{Options: mvcc.ReadOptions{Datacenter: d.name}, Short: true, Query: method.Probe.Request()}
 	var got response
 	err := d.client.Query(ctx, s.id, &q, got.receive)
 
@@ -196,16 +197,4 @@ func (d *datacenter) candidates(only string) []candidate {
 	}
 	slices.SortStableFunc(list, func(a, b candidate) int { return cmp.Compare(a.status, b.status) })
 	return list
-}
-
-// sleep reports whether the time elapsed before ctx was done.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -6,10 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	"github.com/muster-sd/muster/agent/forward"
-	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -21,7 +20,7 @@ type relay struct {
 }
 
 // errOldServer is the response of an earlier release to a wrapped request.
-var errOldServer = &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the call %#x needs a newer Muster", peer.Relay)}
+var errOldServer = &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the call %#x needs a newer Muster", method.Relay.Number)}
 
 // do tries another local server only if the previous one is down or does not know the
 // datacenter. The target's errors are final and do not count against the local server.
@@ -30,42 +29,40 @@ func (h *relay) do(ctx context.Context, r request, each func(rpc.Reply) error) e
 		return err
 	}
 	r = r.wrap()
-	var deadline time.Time
-	for {
-		var failure error
-		unknown := false
-		for _, id := range h.local.Servers.List() {
+	rounds, unknown, servers := 0, false, h.local.Servers
+	var left []string // the servers of this round that have not been tried
+	return method.Failover{
+		Hold: method.For(h.local.Hold), GiveUp: h.local.None,
+		Servers: func() ([]string, error) {
+			rounds, left = rounds+1, servers.List()
+			return left, nil
+		},
+		Try: func(id string) (bool, error) {
+			left = left[1:]
 			retry, err := r.attempt(ctx, h.local.Calls, id, each)
 			switch {
 			case mvcc.CodeOf(err) == mvcc.NoPath, errors.Is(err, errOldServer):
 				unknown = true
 			case !retry, rpc.Leaderless(err):
-				return err
+				return false, err
 			case ctx.Err() != nil:
-				return ctx.Err()
+				return false, ctx.Err()
 			default:
-				h.local.Servers.Failed(id)
-				failure = err
+				servers.Failed(id)
 			}
-		}
-		switch {
-		case unknown:
-			return errNoPath
-		case deadline.IsZero():
-			deadline = time.Now().Add(h.local.Hold)
-		case time.Now().After(deadline):
-			return h.local.None(failure)
-		}
-		if err := forward.Pause(ctx); err != nil {
-			return err
-		}
-	}
+			if unknown && len(left) == 0 {
+				return false, errNoPath
+			}
+			return true, err
+		},
+		Progress: func() bool { return rounds == 1 }, // the first round may have been a blocking query
+	}.Run(ctx)
 }
 
 // known asks the local servers for the datacenters, and returns their previous response if none
 // answers. A server that knows only its own may not have joined the WAN pool, so the next is asked.
 func (h *relay) known(ctx context.Context) []string {
-	r := request{kind: read, body: []byte{peer.Datacenters}}
+	r := request{kind: method.Read, body: method.Datacenters.Request()}
 	var names []string
 	for _, id := range h.local.Servers.List() {
 		retry, _ := r.attempt(ctx, h.local.Calls, id, func(reply rpc.Reply) error { return json.Unmarshal(reply.Body, &names) })

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/catalog"
@@ -23,6 +24,10 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
+type kind = method.Kind
+
+const read, change, command = method.Read, method.Change, method.Command
+
 var dc2 = mvcc.ReadOptions{Datacenter: "dc2"}
 
 func send(ctx context.Context, r *Router, k kind) (err error) {
@@ -30,7 +35,7 @@ func send(ctx context.Context, r *Router, k kind) (err error) {
 	case command:
 		_, err = r.Apply(ctx, mvcc.WriteOptions{Datacenter: "dc2"}, &kv.Set{Key: "a"})
 	case change:
-		_, err = r.Change(ctx, dc2, []byte{peer.Operate})
+		_, err = r.Call(ctx, dc2, method.OperatorChange, "", nil)
 	default:
 		_, _, err = r.Read(ctx, dc2, &kv.Get{Key: "a"})
 	}

@@ -4,27 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/muster-sd/muster/agent/forward"
-	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// kind determines when a request may be repeated. The numbers cross the wire.
-type kind byte
-
-const (
-	read    kind = 1 // has one reply and may be repeated
-	stream  kind = 2 // may be repeated until its first reply
-	change  kind = 3 // a peer call with side effects
-	command kind = 4 // a log entry, which is sent with the Apply RPC
-)
-
 // request is an encoded request for the datacenter in its options.
 type request struct {
-	kind    kind
+	kind    method.Kind
 	options mvcc.ReadOptions
 	server  string // the node ID of the only server that may serve it, or empty
 	body    []byte
@@ -40,7 +29,7 @@ type hop interface {
 // and repeating it is safe.
 func (r request) attempt(ctx context.Context, calls forward.Caller, id string, each func(rpc.Reply) error) (retry bool, err error) {
 	o, replied := r.options, false
-	if r.kind == command {
+	if r.kind == method.Command {
 		var result []byte
 		if result, err = calls.Apply(ctx, id, &rpc.ApplyRequest{Datacenter: o.Datacenter, Token: o.Token, Command: r.body}); err == nil {
 			return false, each(rpc.Reply{Body: result})
@@ -53,13 +42,9 @@ func (r request) attempt(ctx context.Context, calls forward.Caller, id string, e
 		})
 	}
 	switch {
-	case err == nil, r.kind == stream && replied:
+	case err == nil, r.kind == method.Stream && replied:
 		return false, err
-	case rpc.Unsent(err), rpc.Leaderless(err):
-		return true, err
-	case r.kind == read, r.kind == stream:
-		return rpc.TryElsewhere(err), err
-	case r.kind == command && rpc.Undone(err):
+	case r.kind.Retry(err):
 		return true, err
 	case rpc.TryElsewhere(err): // includes a stopping server, which aborts running peer calls
 		return false, &mvcc.Error{Code: mvcc.Timeout, Text: fmt.Sprintf("no response from datacenter %s (%v): %s", o.Datacenter, err, textUncertain)}
@@ -69,13 +54,13 @@ func (r request) attempt(ctx context.Context, calls forward.Caller, id string, e
 
 // wrap returns r as a client agent sends it to a local server:
 //
-//	[peer.Relay][kind 1][length of the server ID 1][server ID][body]
+//	[method.Relay][kind 1][length of the server ID 1][server ID][body]
 //
 // Earlier releases ignore the datacenter of a peer call and would serve it locally, but they
 // reject this call. They do check the datacenter of a command.
 func (r request) wrap() request {
-	if r.kind != command {
-		r.body = slices.Concat([]byte{peer.Relay, byte(r.kind), byte(len(r.server))}, []byte(r.server), r.body)
+	if r.kind != method.Command {
+		r.body = method.Relay.Request([]byte{byte(r.kind), byte(len(r.server))}, []byte(r.server), r.body)
 	}
 	return r
 }
@@ -84,11 +69,11 @@ func (r request) wrap() request {
 func unwrap(q *rpc.QueryRequest) (request, error) {
 	const header = 3
 	b := q.Query
-	if len(b) < header || len(b) <= header+int(b[2]) || kind(b[1]) < read || kind(b[1]) > change {
+	if len(b) < header || len(b) <= header+int(b[2]) || method.Kind(b[1]) < method.Read || method.Kind(b[1]) > method.Change {
 		return request{}, &mvcc.Error{Code: mvcc.Invalid, Text: "the request for another datacenter is malformed"}
 	}
 	end := header + int(b[2])
-	r := request{kind: kind(b[1]), options: q.Options, server: string(b[header:end]), body: b[end:]}
+	r := request{kind: method.Kind(b[1]), options: q.Options, server: string(b[header:end]), body: b[end:]}
 	r.options.Token = q.Token
 	return r, nil
 }

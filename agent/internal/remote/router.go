@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -45,7 +46,7 @@ func (r *Router) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	if err != nil {
 		return nil, mvcc.Meta{}, err
 	}
-	got, err := r.share(ctx, request{kind: read, options: o, body: query})
+	got, err := r.share(ctx, request{kind: method.Read, options: o, body: query})
 	if err != nil {
 		return nil, mvcc.Meta{}, err
 	}
@@ -62,7 +63,7 @@ func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state
 	if err != nil {
 		return state.Result{}, err
 	}
-	got, err := r.fetch(ctx, request{kind: command, options: mvcc.ReadOptions{Datacenter: o.Datacenter, Token: o.Token}, body: entry})
+	got, err := r.fetch(ctx, request{kind: method.Command, options: mvcc.ReadOptions{Datacenter: o.Datacenter, Token: o.Token}, body: entry})
 	if err != nil {
 		return state.Result{}, err
 	}
@@ -82,26 +83,25 @@ func (r *Router) prepare(ctx context.Context, datacenter string, operation any) 
 	return refusal
 }
 
-// Call makes an idempotent peer call on any server. A slow call is also sent to a second server.
-func (r *Router) Call(ctx context.Context, o mvcc.ReadOptions, call []byte) ([]byte, error) {
-	got, err := r.fetch(ctx, request{kind: read, options: o, body: call})
+// Send calls a method on the server with a node ID, or on any if that is empty. A slow read is also
+// sent to a second server.
+func (r *Router) Send(ctx context.Context, o mvcc.ReadOptions, m method.Method, server string, body []byte, each func(rpc.Reply) error) error {
+	req := request{kind: m.Kind, options: o, server: server, body: m.Request(body)}
+	if m.Kind == method.Stream {
+		return r.send(ctx, req, each)
+	}
+	got, err := r.fetch(ctx, req)
+	if err != nil {
+		return err
+	}
+	return each(got.Reply)
+}
+
+// Call is Send for a method with one reply.
+func (r *Router) Call(ctx context.Context, o mvcc.ReadOptions, m method.Method, server string, body []byte) ([]byte, error) {
+	var got response
+	err := r.Send(ctx, o, m, server, body, got.receive)
 	return got.Body, err
-}
-
-// Change makes a peer call that must not take effect twice.
-func (r *Router) Change(ctx context.Context, o mvcc.ReadOptions, call []byte) ([]byte, error) {
-	return r.ChangeAt(ctx, o, "", call)
-}
-
-// ChangeAt is Change on the server with the given node ID.
-func (r *Router) ChangeAt(ctx context.Context, o mvcc.ReadOptions, server string, call []byte) ([]byte, error) {
-	got, err := r.fetch(ctx, request{kind: change, options: o, server: server, body: call})
-	return got.Body, err
-}
-
-// Stream makes a peer call with any number of replies.
-func (r *Router) Stream(ctx context.Context, o mvcc.ReadOptions, call []byte, each func(rpc.Reply) error) error {
-	return r.send(ctx, request{kind: stream, options: o, body: call}, each)
 }
 
 // Datacenters returns the known datacenters: the local one, then the others by distance. It is
@@ -137,7 +137,7 @@ type response struct {
 // fetch sends a request that has one reply. The response is never nil.
 func (r *Router) fetch(ctx context.Context, req request) (*response, error) {
 	got := new(response)
-	if req.kind != change { // a snapshot restore can take much longer
+	if req.kind != method.Change { // a snapshot restore can take much longer
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, req.options.Wait+requestTimeout)
 		defer cancel()

@@ -7,6 +7,8 @@ import (
 	"os"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -24,13 +26,13 @@ func (d *datacenter) do(ctx context.Context, r request, each func(rpc.Reply) err
 	defer context.AfterFunc(up, cancel)()
 
 	send := d.retry
-	if r.kind == read && r.options.Wait == 0 {
+	if r.kind == method.Read && r.options.Wait == 0 {
 		send = d.hedge
 	}
 	err := send(ctx, r, each)
 	switch {
 	case up.Err() == nil:
-	case mvcc.CodeOf(err) == mvcc.Timeout && (r.kind == command || r.kind == change):
+	case mvcc.CodeOf(err) == mvcc.Timeout && (r.kind == method.Command || r.kind == method.Change):
 		return &mvcc.Error{Code: mvcc.Timeout, Text: fmt.Sprintf("%v: %s", context.Cause(up), textUncertain)}
 	case !answered(err):
 		return context.Cause(up)
@@ -79,7 +81,7 @@ func (d *datacenter) retry(ctx context.Context, r request, each func(rpc.Reply) 
 		if !again || rounds > silentTicks {
 			return err
 		}
-		if rounds > 0 && !sleep(ctx, tick) {
+		if rounds > 0 && !backoff.Sleep(ctx, tick) {
 			return ctx.Err()
 		}
 	}

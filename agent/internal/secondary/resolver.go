@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/internal/downpolicy"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/cache"
@@ -85,9 +86,9 @@ func (r *Resolver) find(token string) (*acl.Asker, error) {
 	if pending == nil {
 		return old.asker, nil
 	}
-	extend := old != nil && r.extendsCache()
+	extend := old != nil && r.down().ExtendsCache
 	if extend {
-		if r.DownPolicy == "async-cache" || r.recentlyTimedOut() {
+		if r.down().Async || r.recentlyTimedOut() {
 			return old.asker, nil
 		}
 		select {
@@ -104,7 +105,7 @@ func (r *Resolver) find(token string) (*acl.Asker, error) {
 		return old.asker, nil
 	case !unavailable(err):
 		return nil, err
-	case r.DownPolicy == "allow" && r.View().ACL.Source().Cluster != "":
+	case r.down().Allows && r.View().ACL.Source().Cluster != "":
 		// A primary that was never reached is misconfigured rather than down.
 		return r.allowAll, nil
 	}
@@ -121,13 +122,13 @@ func (r *Resolver) Cached(token string) *acl.Asker {
 	switch {
 	case e == nil || r.expired(e.asker):
 		return nil
-	case e.failed && r.extendsCache(), !e.failed && time.Since(e.asked) < r.TokenTTL+refreshGrace:
+	case e.failed && r.down().ExtendsCache, !e.failed && time.Since(e.asked) < r.TokenTTL+refreshGrace:
 		return e.asker
 	}
 	return nil
 }
 
-func (r *Resolver) extendsCache() bool { return r.DownPolicy != "allow" && r.DownPolicy != "deny" }
+func (r *Resolver) down() downpolicy.Policy { return downpolicy.Of(r.DownPolicy) }
 
 func (r *Resolver) expired(a *acl.Asker) bool {
 	return a.ExpiresAt != 0 && r.Now().UnixNano() >= a.ExpiresAt

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/api"
@@ -19,9 +20,9 @@ import (
 // Federation serves the requests that span all datacenters, on servers and client agents.
 type Federation struct {
 	Pool *Pool
-	// CallLocal calls the local server with a node ID, and CallRemote any server of o.Datacenter.
+	// CallLocal calls the local server with a node ID, and CallRemote a server of o.Datacenter.
 	CallLocal  func(ctx context.Context, id string, call []byte) ([]byte, error)
-	CallRemote func(ctx context.Context, o mvcc.ReadOptions, call []byte) ([]byte, error)
+	CallRemote func(ctx context.Context, o mvcc.ReadOptions, m method.Method, server string, body []byte) ([]byte, error)
 	// AuthorizeKeyring checks the token of a keyring request from another datacenter.
 	AuthorizeKeyring func(ctx context.Context, token string, want acl.Access) error
 }
@@ -40,7 +41,7 @@ func (f *Federation) Coordinates(ctx context.Context) ([]api.DatacenterCoordinat
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, directoryTimeout)
-		body, err := f.CallLocal(attempt, m.ID, []byte{peer.Coordinates})
+		body, err := f.CallLocal(attempt, m.ID, method.Coordinates.Request())
 		cancel()
 		if err == nil {
 			var out []api.DatacenterCoordinates
@@ -55,7 +56,7 @@ func (f *Federation) Coordinates(ctx context.Context) ([]api.DatacenterCoordinat
 	return f.Pool.coordinates(), nil
 }
 
-// AnswerCoordinates handles [peer.Coordinates].
+// AnswerCoordinates handles [method.Coordinates].
 func (f *Federation) AnswerCoordinates(_ context.Context, _ *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
 	return peer.SendJSON(send, f.Pool.coordinates())
 }

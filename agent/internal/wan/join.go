@@ -1,6 +1,7 @@
 package wan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/discover"
 )
@@ -45,39 +47,21 @@ func (p *Pool) retryJoin(ctx context.Context) error {
 	if len(c.RetryJoinWAN) == 0 {
 		return nil
 	}
-	interval := c.WAN.RetryInterval
-	if interval <= 0 {
-		interval = firstRetry
-	}
-	wait := interval
-	if c.WAN.RetryMax == 0 {
-		wait = min(firstRetry, interval)
-	}
-	for attempt := 1; ; attempt++ {
-		addresses, unresolved := discover.Resolve(ctx, c.RetryJoinWAN)
+	retry := discover.Retry{Entries: c.RetryJoinWAN, Interval: c.WAN.RetryInterval, Max: c.WAN.RetryMax, Failed: func(attempt int, delay time.Duration, err error) {
+		p.logger.Warn("cannot join the WAN pool; will retry", "attempt", attempt, "retry_in", delay, "error", err)
+	}}
+	err := retry.Run(ctx, func(attempt int, addresses []string, lookupErr error) (bool, error) {
 		n, err := p.Join(ctx, addresses)
-		err = errors.Join(unresolved, err)
-		last := attempt == c.WAN.RetryMax
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case n > 0 && (err == nil || last || p.federated()):
+		if err = errors.Join(lookupErr, err); n > 0 && ctx.Err() == nil && (err == nil || attempt == retry.Max || p.federated()) {
 			p.logger.Info("joined the WAN pool", "contacted", n)
-			return nil
-		case err == nil:
-			err = errors.New("no retry_join_wan entry resolves to an address")
+			return true, nil
 		}
-		if last {
-			return fmt.Errorf("no retry_join_wan address responded in %d attempts (retry_max_wan): %w", attempt, err)
-		}
-		p.logger.Warn("cannot join the WAN pool; will retry", "attempt", attempt, "retry_in", wait, "error", err)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(wait):
-		}
-		wait = min(2*wait, interval)
+		return false, cmp.Or(err, errors.New("no retry_join_wan entry resolves to an address"))
+	})
+	if err != nil {
+		return fmt.Errorf("no retry_join_wan address responded in %d attempts (retry_max_wan): %w", retry.Max, err)
 	}
+	return nil
 }
 
 // federated reports whether the pool has a live server of another datacenter.
@@ -133,9 +117,6 @@ func (p *Pool) followLAN(ctx context.Context) {
 				p.logger.Debug("contacted local servers that were missing from the WAN pool", "addresses", missing, "error", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(scanInterval):
-		}
+		backoff.Sleep(ctx, scanInterval)
 	})
 }

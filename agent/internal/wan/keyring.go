@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/muster-sd/muster/agent/gossip"
-	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -99,7 +99,7 @@ func (f *Federation) changeIn(ctx context.Context, dc, token string, r keyReques
 	}
 	ctx, cancel := context.WithTimeout(ctx, keyringTimeout)
 	defer cancel()
-	response, err := f.CallRemote(ctx, mvcc.ReadOptions{Datacenter: dc, Token: token}, append([]byte{peer.Keyring}, request...))
+	response, err := f.CallRemote(ctx, mvcc.ReadOptions{Datacenter: dc, Token: token}, method.Keyring, "", request)
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (f *Federation) changeLocal(ctx context.Context, r keyRequest) []keyHolder 
 	return out
 }
 
-// AnswerKeyring handles [peer.Keyring]. The request and the response are encrypted with a gossip
+// AnswerKeyring handles [method.Keyring]. The request and the response are encrypted with a gossip
 // key, because the server port may have neither TLS nor ACLs.
 func (f *Federation) AnswerKeyring(ctx context.Context, call *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if len(body) > maxKeyRequest {

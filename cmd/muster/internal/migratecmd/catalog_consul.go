@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/health"
@@ -206,7 +207,7 @@ func (m deadMember) remove(ctx context.Context) error {
 	if _, err := m.client.do(ctx, http.MethodPut, "agent/force-leave/"+name+"?prune", nil, nil, 0); err != nil && statusOf(err) != http.StatusNotFound {
 		return err
 	}
-	for deadline := time.Now().Add(pruneTimeout); sleep(ctx, pruneInterval) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(pruneTimeout); backoff.Sleep(ctx, pruneInterval) && time.Now().Before(deadline); {
 		var checks []consulCheck
 		_, err := m.client.get(ctx, "health/node/"+name, &checks)
 		if err != nil || !slices.ContainsFunc(checks, func(c consulCheck) bool { return c.CheckID == health.SerfHealth }) {

@@ -189,13 +189,3 @@ func inParallel(ctx context.Context, n int, f func(ctx context.Context, i int) e
 	workers.Wait()
 	return context.Cause(ctx)
 }
-
-// sleep waits for d, and returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}

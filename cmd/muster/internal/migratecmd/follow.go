@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // watched maps the routes of blocking queries to the part that a change invalidates.
@@ -76,7 +78,7 @@ func (m *migrator) runFollow(ctx context.Context, interval time.Duration) error 
 
 // wait returns when the next pass is due.
 func (f *follower) wait(ctx context.Context, previous time.Time) {
-	sleep(ctx, f.interval-time.Since(previous))
+	backoff.Sleep(ctx, f.interval-time.Since(previous))
 	select {
 	case <-ctx.Done():
 	case <-f.wake:
@@ -136,7 +138,7 @@ func (f *follower) watch(ctx context.Context, c *client, route string, index uin
 			f.invalidate(watched[route])
 		}
 		index = next
-		sleep(ctx, f.interval/2-time.Since(began))
+		backoff.Sleep(ctx, f.interval/2-time.Since(began))
 	}
 }
 

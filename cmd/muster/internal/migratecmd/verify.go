@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 func (m *migrator) runVerify(ctx context.Context) error {
@@ -46,7 +48,7 @@ func persistentDifferences(ctx context.Context, compare func() ([]line, error)) 
 			}
 		}
 		// Comparing more often than -follow copies also catches an object that changes continually.
-		if last || len(suspects) == 0 || !sleep(ctx, passInterval/3) {
+		if last || len(suspects) == 0 || !backoff.Sleep(ctx, passInterval/3) {
 			return lines, len(suspects) > 0, ctx.Err()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -157,12 +158,7 @@ func (s *snapshotSaver) run(ctx context.Context) error {
 
 // backoff returns the backoff after a number of consecutive failures.
 func (s *snapshotSaver) backoff(failures int) time.Duration {
-	longest := min(maxRetryPause, s.plan.interval)
-	pause := retryPause
-	for i := 1; i < failures && pause < longest; i++ {
-		pause *= 2
-	}
-	return min(pause, longest)
+	return backoff.After(failures-1, retryPause, min(maxRetryPause, s.plan.interval))
 }
 
 // round saves one snapshot and applies the retention limit.

@@ -1,0 +1,94 @@
+package agent
+
+import (
+	"context"
+	"crypto/tls"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/remote"
+	"github.com/muster-sd/muster/agent/internal/store"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// callLayer holds the clients for the servers of this and of other datacenters.
+type callLayer struct {
+	rpcClient *rpc.Client
+	forward   *forward.Store
+	remote    *remote.Router
+	gateway   *remote.Gateway // nil on a client agent
+}
+
+func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *callLayer {
+	c, calls, members := p.config, new(callLayer), g.pool.Live
+	if c.Server {
+		members = nil // servers are few, and must find the leader quickly
+	}
+	calls.rpcClient = rpc.NewClient(rpc.ClientConfig{
+		ID: n.id, Members: members, Cluster: g.cluster.ID, Dial: p.network.Dial, TLS: n.certs.Outgoing, Logger: p.part("client.rpc"),
+		Resolve: func(id string) (string, error) { return auto.resolveServer(g.members, id) },
+	})
+	p.undo.push("RPC client", calls.rpcClient.Close)
+	calls.forward = forward.New(forward.Config{
+		ID: n.id, Datacenter: c.Datacenter, Pool: g.members, Calls: countedCalls{calls.rpcClient, p.telemetry},
+		Admit: g.versions.Admit, Measure: p.telemetry.Command, Exceeded: func() { p.telemetry.Count("client.rpc.exceeded") },
+		Hold: c.RPCHoldTimeout, Now: p.network.now, TimeoutFactor: calls.rpcClient.TimeoutFactor,
+	})
+	limitForward(calls.forward, c)
+	if !c.Server {
+		calls.remote = remote.Through(calls.forward)
+		return calls
+	}
+	calls.gateway = remote.NewGateway(remote.Config{
+		Datacenter: c.Datacenter, Pool: g.wan, Count: p.telemetry.Count, Logger: p.part("server.wan"),
+		LocalToken: func(secret string) bool { return g.machine.View().ACL.IsLocal(acl.Secret(secret)) },
+		Connect: func(datacenter string, resolve func(id string) (string, error)) remote.Client {
+			return connectRemote(p, n, g, datacenter, resolve)
+		},
+	})
+	p.undo.push("connections to other datacenters", calls.gateway.Close)
+	calls.remote = calls.gateway.Router
+	return calls
+}
+
+// connectRemote returns a client for the servers of another datacenter.
+func connectRemote(p *process, n *identity, g *gossipLayer, datacenter string, resolve func(id string) (string, error)) remote.Client {
+	secure := func() *tls.Config {
+		c := n.certs.Outgoing()
+		if c != nil && c.ServerName != "" { // verify_server_hostname
+			c = c.Clone()
+			c.ServerName = "server." + datacenter + "." + strings.TrimSuffix(p.config.Domain, ".")
+		}
+		return c
+	}
+	return rpc.NewClient(rpc.ClientConfig{
+		ID: n.id, Cluster: g.cluster.ID, Resolve: resolve, Dial: p.network.Dial, TLS: secure, Remote: true,
+		Logger: p.part("server.wan").With("datacenter", datacenter),
+	})
+}
+
+// remoteAPI implements [api.Remote].
+type remoteAPI struct {
+	forward.Reader
+	router *remote.Router
+}
+
+// FireEvent broadcasts an event in another datacenter.
+func (r remoteAPI) FireEvent(ctx context.Context, o mvcc.WriteOptions, e api.Event) (*api.Event, error) {
+	return r.router.FireEvent(ctx, o, e)
+}
+
+// authorizeRemote checks a request from another datacenter that does not go through the store.
+func authorizeRemote(ctx context.Context, s *store.Store, token string, resource acl.Resource, name string, want acl.Access) error {
+	if s.Access() == nil {
+		return nil
+	}
+	caller, err := s.Access().Asker(ctx, token)
+	if err != nil {
+		return err
+	}
+	return caller.Check(resource, name, want)
+}

@@ -1,0 +1,98 @@
+package method
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+func TestEveryDeclaration(t *testing.T) {
+	source, err := os.ReadFile("method.go")
+	if n := strings.Count(string(source), "= Method{"); err != nil || n != len(All) {
+		t.Errorf("All lists %d of %d declarations: %v", len(All), n, err)
+	}
+	// Opening a method to more callers requires a change here too.
+	serversOnly, localOnly := []byte{0xE2, 0xE8, 0xEA, 0xEB, 0xEC}, []byte{0xE0, 0xE3, 0xEF}
+	undeclared := Method{0xEC, Read, Servers}
+	for i, m := range append(slices.Clone(All), undeclared) {
+		if m.Number < First || m.Kind < Read || m.Kind > Change || m.Callers&Servers == 0 {
+			t.Errorf("%+v is incomplete", m)
+		}
+		for _, other := range All[:i] {
+			if other.Number == m.Number && (other.Kind == m.Kind || other.Callers != m.Callers) {
+				t.Errorf("%+v conflicts with %+v", m, other)
+			}
+		}
+		allowed := func(r rpc.QueryRequest) bool {
+			r.Query = m.Request()
+			return Authorize(&r) == nil
+		}
+		client := !slices.Contains(serversOnly, m.Number)
+		remote := client && !slices.Contains(localOnly, m.Number)
+		if !allowed(rpc.QueryRequest{}) || allowed(rpc.QueryRequest{Client: true}) != client || allowed(rpc.QueryRequest{Remote: true}) != remote {
+			t.Errorf("%+v: want client agents %t, other datacenters %t", m, client, remote)
+		}
+	}
+}
+
+func TestRetry(t *testing.T) {
+	for err, want := range map[error][]Kind{
+		nil:                                  nil,
+		io.EOF:                               {Read, Stream},
+		&mvcc.Error{Code: mvcc.NoLeader}:     {Read, Stream, Change, Command},
+		&mvcc.Error{Code: mvcc.ShuttingDown}: {Read, Stream, Command},
+		&mvcc.Error{Code: mvcc.Timeout}:      nil,
+		&mvcc.Error{Code: mvcc.Denied}:       nil,
+	} {
+		for kind := Read; kind <= Command; kind++ {
+			if kind.Retry(err) != slices.Contains(want, kind) {
+				t.Errorf("kind %d after %#v: got %t", kind, err, kind.Retry(err))
+			}
+		}
+	}
+}
+
+func TestFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var tried []string
+		succeedAt, progress := 3, 0
+		f := Failover{
+			Hold:    For(7 * time.Second),
+			Servers: func() ([]string, error) { return []string{"a", "b"}, nil },
+			Try: func(id string) (bool, error) {
+				if tried = append(tried, id); len(tried) == succeedAt {
+					return false, nil
+				}
+				return true, io.EOF
+			},
+			Progress: func() bool { return len(tried) == progress },
+			GiveUp:   func(last error) error { return fmt.Errorf("gave up: %w", last) },
+		}
+		run := func(ctx context.Context, want error, least, most time.Duration) {
+			t.Helper()
+			began := time.Now()
+			tried = nil
+			if err, took := f.Run(ctx), time.Since(began); !errors.Is(err, want) || took < least || took > most || len(tried) > 120 {
+				t.Errorf("got %v after %v and %d attempts, want %v", err, took, len(tried), want)
+			}
+		}
+		run(t.Context(), nil, minDelay, minDelay)
+		succeedAt = 0
+		run(t.Context(), io.EOF, f.Hold(), f.Hold()+maxDelay)
+		progress = 40
+		run(t.Context(), io.EOF, f.Hold()+time.Second, 2*f.Hold())
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		run(ctx, context.DeadlineExceeded, time.Second, time.Second)
+	})
+}

@@ -1,0 +1,4 @@
+package migration
+
+// ChangedBy exposes changedBy.
+var ChangedBy = changedBy

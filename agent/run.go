@@ -1,0 +1,176 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/bridges"
+	"github.com/muster-sd/muster/agent/membership"
+)
+
+// Run serves until ctx is done, Leave is called or a component fails. It then stops the front ends,
+// which answers all blocking queries, then the background tasks, Raft and the files. It returns nil
+// unless something failed, and must be called only once.
+func (a *Agent) Run(ctx context.Context) error {
+	defer a.life.stopped.come()
+	// Raft treats the closing of its port as a failure, so the port outlives it.
+	port := newGroup(context.WithoutCancel(ctx))
+	back := newGroup(context.WithoutCancel(ctx))
+	if a.config.Server {
+		if a.dir != nil && !a.config.Dev {
+			back.start("server metadata writer", untilStopped(func(ctx context.Context) error { return a.dir.RecordSeen(ctx, a.logger) }))
+		}
+		port.start("server port", a.mux.Run)
+		back.start("RPC server", a.rpcServer.Run)
+		back.start("WAN routing", a.gateway.Run)
+		back.start("leader tasks", a.leadership.run)
+		back.start("state repair", untilStopped(a.servers.RepairState))
+		if a.access.rights != nil {
+			back.start("ACL monitor", func(ctx context.Context) error { return a.access.rights.Run(ctx, a.machine.View) })
+		}
+		back.start("lag monitor", func(ctx context.Context) error { return a.replica.WatchLag(ctx, a.rpcClient.TimeoutFactor) })
+		back.start("disk monitor", untilStopped(a.servers.WatchDisk))
+		back.start("bootstrap", untilStopped(a.bootstrap.Run))
+	}
+	back.start("gossip", a.pool.Run)
+	if a.wan.Err() == nil {
+		back.start("WAN pool", a.wan.Run)
+	}
+	back.start("join", untilStopped(a.join))
+	back.start("members", func(ctx context.Context) error {
+		return a.members.Follow(ctx, a.local, a.rpcClient.Forget, a.autopilot.Meet)
+	})
+	back.start("snapshot restore monitor", func(ctx context.Context) error { return a.cluster.FollowReplaced(ctx, a.local) })
+	back.start("events", a.events.Run)
+	back.start("cluster", func(ctx context.Context) error { return a.cluster.Follow(ctx, a.local) })
+	back.start("keepalive", a.keepalive.Run)
+	back.start("certificates", a.certs.Run)
+	a.autoEncrypt.start(back, a.mux)
+	back.start("metrics", func(ctx context.Context) error { return a.telemetry.Run(ctx, a.figures) })
+	back.start("metrics export", untilStopped(a.telemetry.Push))
+	back.start("supervision", untilStopped(func(ctx context.Context) error {
+		return a.supervisor.Watch(ctx, a.life.settled.came, func(ctx context.Context) { answers(ctx, a.handler) })
+	}))
+	registry, stopRegistry := context.WithCancel(back.ctx)
+	defer stopRegistry()
+	back.start("local registry", untilStopped(func(context.Context) error { return a.local.Run(registry, ownCatalog{a.store, a.pool}) }))
+
+	front := newGroup(ctx)
+	for kind, listeners := range map[string][]net.Listener{"HTTP": a.sockets.HTTP, "HTTPS": a.sockets.HTTPS} {
+		var handler drainer = a.handler
+		if kind == "HTTPS" && a.dns != nil {
+			handler = withDNS{a.handler, a.dns, func() bool { return a.reload.running.Load().DNS.OverHTTPS }}
+		}
+		for _, l := range listeners {
+			front.start(kind+" server on "+l.Addr().String(), func(ctx context.Context) error {
+				return serveHTTP(ctx, a.onceCertified(l), handler, a.config.HTTPMaxHeaderBytes, a.part("http"))
+			})
+		}
+	}
+	if a.dns != nil {
+		front.start("DNS server", a.dns.Run)
+	}
+	for _, p := range a.ports.all() {
+		if p.serve != nil {
+			front.start(p.name+" server", p.serve)
+		}
+	}
+	front.start("watches", untilStopped(func(ctx context.Context) error {
+		a.watches.Run(ctx, a.life.settled.came)
+		return nil
+	}))
+	if a.jobs != nil {
+		front.start("remote exec runner", untilStopped(func(ctx context.Context) error {
+			a.jobs.Run(ctx, a.store)
+			return nil
+		}))
+	}
+	front.start("agent", func(ctx context.Context) error {
+		leaves := false
+		select {
+		case <-ctx.Done():
+		case <-a.life.leave.came:
+			leaves = true
+		case <-back.ctx.Done():
+		case <-port.ctx.Done():
+		}
+		a.supervisor.Stopping()
+		departure := membership.Departure{Members: a.members, Node: a.node, HandOver: a.servers.HandOver, Logger: a.logger}
+		if !leaves {
+			departure.Pause(context.WithoutCancel(ctx))
+			return nil
+		}
+		// A sync would register the node again after the leader has removed it.
+		a.local.FinishSync()
+		stopRegistry()
+		var leaving sync.WaitGroup
+		leaving.Go(func() { a.wan.Leave(context.WithoutCancel(ctx)) })
+		departure.Run(context.WithoutCancel(ctx))
+		leaving.Wait()
+		a.life.departed.come()
+		return nil
+	})
+	a.logger.Info(PhraseRunning)
+
+	err := front.wait(stopLimit)
+	a.life.closing.come()
+	back.cancel()
+	err = errors.Join(err, back.wait(stopLimit), a.undo.run(stopLimit))
+	port.cancel()
+	err = errors.Join(err, port.wait(stopLimit))
+	a.logger.Info(PhraseStopped)
+	return err
+}
+
+// join joins the configured addresses.
+func (a *Agent) join(ctx context.Context) error {
+	c := a.config
+	if len(c.RetryJoin) == 0 && !c.Dev && !c.Bootstrap {
+		a.life.settled.come() // other agents may join this one
+	}
+	searched := func(error) {}
+	if a.bootstrap != nil {
+		searched = a.bootstrap.Searched
+	}
+	return a.joiner.Run(ctx, searched, func() {
+		if a.certClient != nil {
+			a.certClient.Joined(ctx)
+		}
+		a.local.ServersUp()
+		a.life.settled.come()
+	})
+}
+
+// untilStopped wraps a task that may finish early, so that only its failure stops the group.
+func untilStopped(run func(ctx context.Context) error) func(ctx context.Context) error {
+	return func(ctx context.Context) error {
+		if err := run(ctx); err != nil {
+			return err
+		}
+		<-ctx.Done()
+		return nil
+	}
+}
+
+// figures returns the agent's gauges.
+func (a *Agent) figures() map[string]float64 {
+	out := a.describer.Figures()
+	if a.config.Server {
+		maps.Copy(out, bridges.Metrics(a.machine.View()))
+		addStoreGauges(out, a.config, a.machine.View())
+	}
+	if a.certClient != nil && a.certClient.Ready() {
+		out["muster.auto_encrypt.cert_expiry"] = time.Until(a.certClient.Expiry()).Seconds()
+	}
+	if r := a.access.replicator; r != nil {
+		out["muster.acl.replication.healthy"] = r.Healthy()
+	}
+	for _, p := range a.ports.all() {
+		p.addGauges(out)
+	}
+	return out
+}
