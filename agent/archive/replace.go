@@ -41,7 +41,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 		debug.FreeOSMemory() // the state machine loads the state again, in the memory that view occupied
 	}
 	err = a.Replica.ApplyOwn(ctx, mvcc.WriteOptions{}, restore)
-	// Loading a large state takes longer than a write may.
+	// Loading a large state can exceed the write timeout.
 	if mvcc.CodeOf(err) == mvcc.Timeout && a.Replica.Node.WaitCommitted(ctx) == nil && a.Replica.Machine.View().Restored(restore.Upload) {
 		err = nil
 	}
@@ -49,7 +49,8 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 	return err
 }
 
-// partWriter logs what is written to it as parts of a restore, and counts them there.
+// partWriter appends each write to the Raft log as one part of a restore, and counts the parts in
+// restore.Parts.
 type partWriter struct {
 	ctx     context.Context
 	replica *replica.Store

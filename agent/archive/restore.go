@@ -21,13 +21,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Phrases that people search logs for. They do not change.
+// Stable log phrases. Operators search logs for them, so they must not change.
 const (
 	PhraseRestored = "The state was replaced by an archive's"
 	PhraseForeign  = "The archive that was restored is that of another cluster"
 )
 
-// Restore replaces the state by that of an archive.
+// Restore replaces the cluster state with the contents of a snapshot file.
 func (a *Archiver) Restore(ctx context.Context, dc string, r io.Reader) error {
 	return a.restoreStream(ctx, dc, r, false)
 }
@@ -44,7 +44,7 @@ func (a *Archiver) restoreStream(ctx context.Context, dc string, r io.Reader, di
 	return a.restoreSomewhere(ctx, file, discard)
 }
 
-// AnswerRestore restores an archive that another agent has uploaded.
+// AnswerRestore restores a snapshot that another agent has uploaded.
 func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if r.Remote && len(body) == 0 {
 		return a.answerLeader(ctx, r.Token, send)
@@ -91,8 +91,8 @@ func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, discard b
 	}.Run(ctx)
 }
 
-// leader returns the ID of the server that leads, which may be this one. A server waits
-// for one; a client agent asks a server.
+// leader returns the ID of the leader, which may be this server. A server waits for a leader to be
+// elected; a client agent queries a server.
 func (a *Archiver) leader(ctx context.Context) (string, error) {
 	if a.Replica == nil {
 		return a.leaderThere(ctx)
@@ -108,7 +108,7 @@ func (a *Archiver) leader(ctx context.Context) (string, error) {
 	return a.Replica.LivingLeader()
 }
 
-// leaderThere asks a server which one leads.
+// leaderThere queries a server for the leader's ID.
 func (a *Archiver) leaderThere(ctx context.Context) (string, error) {
 	reply, err := a.Servers.Query(ctx, mvcc.ReadOptions{}, method.Stats.Request())
 	if err != nil {
@@ -124,7 +124,7 @@ func (a *Archiver) leaderThere(ctx context.Context) (string, error) {
 	return stats.Leader, nil
 }
 
-// spooled is an archive in a file of its own.
+// spooled is a snapshot stored in a temporary file.
 type spooled struct {
 	*os.File
 }
@@ -164,8 +164,8 @@ func invalid(err error) error {
 	return &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
 }
 
-// restore replaces the state by an archive's, if this server leads. The cluster keeps its
-// ID. An error without a leader is one of a restore that did not begin.
+// restore replaces the state with the contents of a snapshot file, if this server is the leader.
+// The cluster keeps its ID. A NoLeader error means that the restore did not begin.
 func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) error {
 	if !a.Replica.Node.Leading() {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
@@ -200,7 +200,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) erro
 	return nil
 }
 
-// serversOf lists the addresses of the servers that an archive was taken of.
+// serversOf returns the addresses of the servers in the cluster that a snapshot was taken from.
 func serversOf(meta state.ArchiveMeta) string {
 	var list []string
 	for _, s := range meta.Configuration.Servers {
@@ -228,7 +228,8 @@ func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, di
 	if discard {
 		err = call(limited, method.Restore, []byte(token+discardSuffix))
 	}
-	// An older leader takes the suffix for part of an unknown name. It has no stores to discard.
+	// An older leader treats the suffix as part of the upload ID and reports an unknown upload. It
+	// has no stores to discard.
 	if !discard || mvcc.CodeOf(err) == mvcc.Unknown {
 		err = call(limited, method.Restore, []byte(token))
 	}
@@ -236,10 +237,10 @@ func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, di
 	return method.Restore.Kind.Retry(err) || mvcc.CodeOf(err) == mvcc.Unknown, a.Servers.UncertainCall(ctx, id, err)
 }
 
-// tokenLength is how many bytes name an upload. It crosses the wire.
+// tokenLength is the length of an upload ID in bytes. It is part of the wire protocol.
 const tokenLength = 36
 
-// newToken makes a name for an upload that nobody guesses.
+// newToken returns an unguessable upload ID.
 func newToken() string {
 	var b [tokenLength / 2]byte
 	_, _ = rand.Read(b[:]) // it never fails

@@ -20,21 +20,21 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Config is what an [Archiver] is made of.
+// Config configures an [Archiver].
 type Config struct {
-	// Version is that of the program.
+	// Version is the Muster version.
 	Version string
-	// Servers are the other servers.
+	// Servers sends requests to the other servers.
 	Servers *forward.Store
 	// Remote reaches other datacenters. It may be nil.
 	Remote *remote.Router
-	// Replica is the state as this server has it; nil on a client agent.
+	// Replica is this server's replica of the state. It is nil on a client agent.
 	Replica *replica.Store
-	// Address is where a server's port is reached, by the server's ID.
+	// Address returns the address of the server port of the server with the given ID.
 	Address func(id string) string
-	// TempFile makes a file for what does not outlive the agent.
+	// TempFile creates a temporary file for data that does not outlive the agent.
 	TempFile func() (*os.File, error)
-	// Replaced tells all agents that the state was replaced.
+	// Replaced notifies all agents that the state was replaced.
 	Replaced func() error
 	// RequireVersion fails unless all servers support a protocol version. It may be nil.
 	RequireVersion func(version int) error
@@ -43,7 +43,7 @@ type Config struct {
 	Logger                      *slog.Logger
 }
 
-// Archiver saves archives and restores them.
+// Archiver saves and restores snapshot files.
 type Archiver struct {
 	Config
 	uploads uploads
@@ -53,15 +53,15 @@ type Archiver struct {
 
 var _ api.Snapshots = (*Archiver)(nil)
 
-// New returns an Archiver, which has to be closed.
+// New returns an Archiver. The caller must close it.
 func New(cfg Config) *Archiver {
 	return &Archiver{Config: cfg, uploads: uploads{tempFile: cfg.TempFile}, restoring: make(chan struct{}, 1)}
 }
 
-// Close drops the archives that other agents are sending here.
+// Close discards the uploads in progress from other agents.
 func (a *Archiver) Close() error { return a.uploads.close() }
 
-// Save writes an archive of the state.
+// Save writes a snapshot of the state to the writer that begin returns.
 func (a *Archiver) Save(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error {
 	router := route.Router{Servers: a.Servers, Remote: a.Remote}
 	if a.Replica != nil {
@@ -77,7 +77,7 @@ func (a *Archiver) Save(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc
 	})
 }
 
-// AnswerSave writes an archive for another agent.
+// AnswerSave serves a save RPC by streaming a snapshot to the caller.
 func (a *Archiver) AnswerSave(ctx context.Context, r *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
 	o := r.Options
 	o.Token = r.Token
@@ -93,7 +93,7 @@ func (a *Archiver) AnswerSave(ctx context.Context, r *rpc.QueryRequest, _ []byte
 	return err
 }
 
-// meta is what an archive says of where it was taken.
+// meta returns the snapshot metadata that describes the source cluster.
 func (a *Archiver) meta() state.ArchiveMeta {
 	node := a.Replica.Node
 	m := state.ArchiveMeta{

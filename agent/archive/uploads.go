@@ -14,8 +14,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// AnswerUpload takes a piece of an archive that another agent sends here to have it
-// restored.
+// AnswerUpload receives one chunk of a snapshot that another agent uploads for a restore.
 func (a *Archiver) AnswerUpload(_ context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if len(body) < tokenLength {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("a snapshot chunk of %d bytes is shorter than its upload ID of %d bytes", len(body), tokenLength)}
@@ -33,30 +32,30 @@ func (a *Archiver) AnswerUpload(_ context.Context, r *rpc.QueryRequest, body []b
 	return send(rpc.Reply{Body: binary.BigEndian.AppendUint64(nil, uint64(size))})
 }
 
-// uploads are archives that come in pieces. One that nobody goes on with is let go
-// by time.
+// uploads tracks the snapshots that are being uploaded in chunks. An idle upload expires after
+// uploadLimit.
 type uploads struct {
 	tempFile func() (*os.File, error)
 
 	mu     sync.Mutex
 	closed bool
-	open   map[string]*upload // by token
-	held   int                // how many have a file, those that are being restored among them
-	bytes  int64              // of all that have a file
+	open   map[string]*upload // by upload ID
+	held   int                // number of unreleased uploads, including those being restored
+	bytes  int64              // total size of the unreleased uploads
 }
 
-// upload is one archive. Its file is used by one at a time.
+// upload is one uploaded snapshot. Only one goroutine at a time uses its file.
 type upload struct {
-	size    int64 // what was taken, or is being written
+	size    int64 // bytes written or being written
 	silence *time.Timer
 
 	mu   sync.Mutex
-	file *spooled // nil before the first piece, and once it was let go
+	file *spooled // nil before the first chunk and after release
 	gone bool
 }
 
-// take adds a piece to an upload, which the first piece begins, and returns how many bytes
-// the upload has then.
+// take appends a chunk to an upload and returns the upload's new size in bytes. The first chunk
+// creates the upload.
 func (u *uploads) take(token string, piece []byte) (size int64, err error) {
 	it, err := u.admit(token, int64(len(piece)))
 	if err == nil {
@@ -68,7 +67,8 @@ func (u *uploads) take(token string, piece []byte) (size int64, err error) {
 	return size, err
 }
 
-// admit finds room for a piece. The upload is nil if there is none of it yet.
+// admit reserves space for a chunk, and creates the upload if necessary. On error, it still returns
+// the upload if one already exists, and nil otherwise.
 func (u *uploads) admit(token string, size int64) (*upload, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -96,7 +96,7 @@ func (u *uploads) admit(token string, size int64) (*upload, error) {
 	return it, nil
 }
 
-// write adds a piece to the file, which the first one makes.
+// write appends a chunk to the file. The first call creates the file.
 func (it *upload) write(tempFile func() (*os.File, error), piece []byte) (int64, error) {
 	it.mu.Lock()
 	defer it.mu.Unlock()
@@ -116,11 +116,12 @@ func (it *upload) write(tempFile func() (*os.File, error), piece []byte) (int64,
 	return it.file.Seek(0, io.SeekCurrent)
 }
 
-// errNoUpload says that an archive was let go, or never came. Its kind is the one
-// by which other agents know that nothing was restored.
+// errNoUpload is returned for an upload that was discarded or never received. Its error code tells
+// other agents that nothing was restored.
 var errNoUpload = &mvcc.Error{Code: mvcc.Unknown, Text: "the snapshot upload is unknown or has expired"}
 
-// claim takes an upload out, for one who drops it afterwards. Nobody else will.
+// claim removes an upload from the open set and returns it, or nil if it is unknown. The caller
+// becomes its sole owner and must release it.
 func (u *uploads) claim(token string) *upload {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -133,7 +134,7 @@ func (u *uploads) claim(token string) *upload {
 	return it
 }
 
-// drop lets go of an upload, unless somebody claimed it.
+// drop discards an upload unless it has been claimed.
 func (u *uploads) drop(token string, it *upload) {
 	u.mu.Lock()
 	mine := u.open[token] == it
@@ -147,7 +148,7 @@ func (u *uploads) drop(token string, it *upload) {
 	}
 }
 
-// release gives back what an upload held that is no longer among the open ones.
+// release frees the file and the quota of an upload that has been removed from the open set.
 func (u *uploads) release(it *upload) {
 	it.mu.Lock()
 	it.gone = true
@@ -162,7 +163,7 @@ func (u *uploads) release(it *upload) {
 	u.bytes -= it.size
 }
 
-// close drops all.
+// close discards all open uploads and rejects new ones.
 func (u *uploads) close() error {
 	u.mu.Lock()
 	u.closed = true

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// target returns what an alias check mirrors, nil for checks of other kinds. The
-// change lock is held.
+// target returns the target that an alias check mirrors, or nil for other kinds of checks. The
+// caller must hold the change lock.
 func (r *runners) target(d *check.Definition) check.Target {
 	switch {
 	case d.Kind() != check.Alias:
@@ -29,9 +29,9 @@ func (r *runners) target(d *check.Definition) check.Target {
 	}
 }
 
-// decides reports whether a check counts for an instance of its node, or for the
-// node if service is empty: those of the instance and those of the node do. Alias
-// checks of the node do not: two of them would hold each other critical for ever.
+// decides reports whether a check affects the health of an instance on its node, or of the node
+// itself if service is empty. The instance's checks and node-level checks do. Node-level alias
+// checks are excluded, because two of them would keep each other critical forever.
 func decides(c *health.Check, kind, service string) bool {
 	if c.ServiceID == "" {
 		return kind != check.Alias
@@ -39,15 +39,16 @@ func decides(c *health.Check, kind, service string) bool {
 	return c.ServiceID == service
 }
 
-// localTarget is an instance of this agent.
+// localTarget is an alias target that is an instance registered at this agent.
 type localTarget struct {
 	table   *table
 	self    string // the ID of the alias check
 	service string
-	changed [2]<-chan struct{} // of the instance and of the node, since the last look
+	changed [2]<-chan struct{} // signal instance and node changes since the last read
 }
 
-// Next waits for a change, but not the first time.
+// Next returns the state of the target. Every call but the first waits for a change, for at most
+// [check.AliasInterval].
 func (t *localTarget) Next(ctx context.Context) (check.TargetState, error) {
 	if t.changed[0] != nil {
 		limit := time.NewTimer(check.AliasInterval)
@@ -78,7 +79,7 @@ func (t *localTarget) look() check.TargetState {
 	return state
 }
 
-// remoteTarget is a node, or an instance on it, as the catalog knows it.
+// remoteTarget is an alias target that is read from the catalog: a node, or an instance on it.
 type remoteTarget struct {
 	catalog       Catalog
 	token         func() string
@@ -93,10 +94,10 @@ type remoteTarget struct {
 	looked      bool
 }
 
-// Next reads the catalog, and waits for it to change if that is not the first
-// time.
+// Next reads the state of the target from the catalog. Every call but the first uses blocking
+// queries to wait for a change.
 func (t *remoteTarget) Next(ctx context.Context) (check.TargetState, error) {
-	if t.looked { // else a catalog that changes all the time would be asked all the time
+	if t.looked { // rate limit the reads of a catalog that changes constantly
 		pause := time.NewTimer(AliasPause)
 		defer pause.Stop()
 		select {
@@ -112,8 +113,8 @@ func (t *remoteTarget) Next(ctx context.Context) (check.TargetState, error) {
 	return t.state(), nil
 }
 
-// look asks for the node's services and its checks at once. The first time it
-// takes both answers, later the one that changes first.
+// look queries the node's services and checks concurrently. On the first call and after an error,
+// it waits for both responses. Otherwise it returns as soon as either query does.
 func (t *remoteTarget) look(ctx context.Context) error {
 	both := t.detailIndex == 0 || t.checksIndex == 0
 	ctx, cancel := context.WithTimeout(ctx, check.AliasInterval+CatalogTimeout)
@@ -151,7 +152,7 @@ func (t *remoteTarget) look(ctx context.Context) error {
 	return nil
 }
 
-// state is what the catalog said last.
+// state returns the state of the target according to the latest catalog responses.
 func (t *remoteTarget) state() check.TargetState {
 	state := check.TargetState{}
 	for _, c := range t.checks {
@@ -165,7 +166,7 @@ func (t *remoteTarget) state() check.TargetState {
 		state.Found = known && slices.ContainsFunc(t.detail.Services, func(s *catalog.Service) bool { return s.ID == t.service })
 	case known:
 		state.Found = len(state.Checks) > 0
-	default: // clients know it so of a node that is not there
+	default: // clients expect this result for a node that does not exist
 		state = check.TargetState{Found: true}
 	}
 	return state

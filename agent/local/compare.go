@@ -9,18 +9,19 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// comparison is one of the catalog with what is registered here. It marks what differs, and
-// finds what others did that is worth telling. While it lasts, the table's lock is held.
+// comparison is the diff step of a full sync. It compares the catalog with the local registrations,
+// marks the entries that differ, and collects changes by other writers for logging. The table's
+// lock is held throughout.
 type comparison struct {
 	*table
 	found       findings
 	keepForeign bool // see [Config.KeepForeign]
-	// whole is that somebody took the node away with all that it had.
+	// whole is set if another writer removed the node with all its services and checks.
 	whole bool
 }
 
-// compare is given what the catalog has of the node. That is shared with all readers of the
-// catalog, and is not written to.
+// compare compares the table with the catalog's entries for this node. The arguments are shared
+// with all readers of the catalog and must not be modified.
 func (c *comparison) compare(detail *catalog.NodeDetail, checks []*health.Check) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,7 +47,7 @@ func (c *comparison) compare(detail *catalog.NodeDetail, checks []*health.Check)
 }
 
 func (c *comparison) compareServices(remote []*catalog.Service) {
-	missing := map[string]bool{} // what the catalog had and has no more
+	missing := map[string]bool{} // previously synced services that the catalog no longer has
 	for id, s := range c.services {
 		if s.synced && !s.refused {
 			missing[id] = true
@@ -89,7 +90,7 @@ func (c *comparison) compareServices(remote []*catalog.Service) {
 	}
 }
 
-// takeTags gives an instance the tags that others wrote in the catalog.
+// takeTags updates an instance with the tags that another writer set in the catalog.
 func (c *comparison) takeTags(s *service, tags []string) {
 	if slices.Equal(s.row.Tags, tags) {
 		return
@@ -106,7 +107,8 @@ func (c *comparison) takeTags(s *service, tags []string) {
 func (c *comparison) compareChecks(remote []*health.Check) {
 	missing := map[string]bool{}
 	for id, check := range c.checks {
-		if s := c.services[check.row.ServiceID]; check.synced && !check.refused && (s == nil || s.synced) { // else it went with its service
+		// A check that was removed together with its service is not reported separately.
+		if s := c.services[check.row.ServiceID]; check.synced && !check.refused && (s == nil || s.synced) {
 			missing[id] = true
 		}
 		check.unsettle()
@@ -149,8 +151,8 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 	}
 }
 
-// sameCheck reports whether the catalog is right about a check. A change of
-// output that waits does not count, nor do tags that others wrote.
+// sameCheck reports whether the catalog's entry for a check is up to date. It ignores a deferred
+// output change, and tags that another writer is allowed to override.
 func (c *comparison) sameCheck(here *localCheck, there *health.Check) bool {
 	want := *here.row
 	if here.later != nil {

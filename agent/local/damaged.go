@@ -1,7 +1,7 @@
 package local
 
-// damaged are the files of definitions that could not be read, by folder and name. What
-// they stand for is left alone in the catalog. They are guarded by the table's lock.
+// damaged is the set of unreadable definition files, keyed by directory and file name. The
+// corresponding catalog entries are left unchanged. It is guarded by the table's lock.
 type damaged map[string]bool
 
 // has reports whether the definition of an ID could not be read.
@@ -13,8 +13,8 @@ func (d damaged) has(folder, id string) bool {
 	return d[folder+"/"+name] || d[folder+"/"+old]
 }
 
-// mend forgets that the definition of an ID could not be read: it was registered again,
-// or removed.
+// mend clears the record of an unreadable definition after its ID has been registered again or
+// removed.
 func (d damaged) mend(folder, id string) {
 	if len(d) == 0 {
 		return

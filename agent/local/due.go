@@ -9,18 +9,18 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// dueService is an instance that has to be written to the catalog, with the checks that
-// go along.
+// dueService is an instance that must be written to the catalog, with the checks to include in the
+// same write.
 type dueService struct {
 	row     *catalog.Service
 	checks  []*health.Check
 	options mvcc.WriteOptions
 }
 
-// dueServices returns the instances that the catalog does not know as they are, by ID.
-// Their checks go along, whatever their own tokens: without them, an instance looks
-// healthy. All are of one moment, so that no instance goes with the checks of a later
-// registration.
+// dueServices returns the instances that are out of sync with the catalog, sorted by ID. Each
+// includes up to [MaxChecksPerCall] of its unsynced checks, regardless of their own tokens, because
+// an instance without its checks looks healthy. The result is a consistent snapshot, so an instance
+// is never paired with the checks of a later registration.
 func (t *table) dueServices() []dueService {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -45,9 +45,9 @@ func (t *table) dueServices() []dueService {
 	return due
 }
 
-// dueChecks returns the checks that the catalog does not know as they are and whose
-// instance it does know, by the options of their write. An instance that was registered a
-// moment ago takes its checks along at the next push: alone, they would be refused.
+// dueChecks returns the unsynced checks, grouped by write options. It skips the checks of unsynced
+// instances: the catalog would reject them on their own, so the next push writes them together with
+// the newly registered instance.
 func (t *table) dueChecks() (order []mvcc.WriteOptions, groups map[mvcc.WriteOptions][]*health.Check) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -65,8 +65,8 @@ func (t *table) dueChecks() (order []mvcc.WriteOptions, groups map[mvcc.WriteOpt
 	return order, groups
 }
 
-// dirtyChecks returns the checks that the catalog does not know as they are, by ID. The
-// lock is held.
+// dirtyChecks returns the checks that are out of sync with the catalog, sorted by ID. The caller
+// must hold t.mu.
 func (t *table) dirtyChecks() []*localCheck {
 	var out []*localCheck
 	for _, c := range t.checks {
@@ -78,8 +78,8 @@ func (t *table) dirtyChecks() []*localCheck {
 	return out
 }
 
-// options returns the options of a write to the catalog, which names this agent if nobody
-// asked for it.
+// options returns the options for a catalog write. If no caller requested the write, its origin is
+// this agent.
 func (t *table) options(token string, asker mvcc.Origin) mvcc.WriteOptions {
 	if asker == (mvcc.Origin{}) {
 		asker = mvcc.Origin{Node: t.name, Endpoint: syncOrigin}
@@ -87,8 +87,8 @@ func (t *table) options(token string, asker mvcc.Origin) mvcc.WriteOptions {
 	return mvcc.WriteOptions{Token: token, Origin: asker}
 }
 
-// registration is the command for an instance and checks. The catalog may write
-// to what it is given, so it gets copies.
+// registration returns the command that registers an instance and checks. It copies them, because
+// the catalog may modify its arguments.
 func (t *table) registration(row *catalog.Service, checks []*health.Check) *health.Register {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -106,7 +106,7 @@ func (t *table) registration(row *catalog.Service, checks []*health.Check) *heal
 	return c
 }
 
-// settleChecks notes that the catalog knows or refuses checks, but for those that have
+// settleChecks records that the catalog accepted or rejected checks. It skips those that have
 // changed since they were sent.
 func (t *table) settleChecks(checks []*health.Check, refused bool) {
 	t.mu.Lock()
@@ -119,8 +119,8 @@ func (t *table) settleChecks(checks []*health.Check, refused bool) {
 	}
 }
 
-// forgetSynced marks everything as unknown to the catalog. A catalog that never had the
-// entries is then not said to have lost them.
+// forgetSynced marks all entries as unsynced, so that a catalog that never had them is not reported
+// as having lost them.
 func (t *table) forgetSynced() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

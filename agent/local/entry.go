@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// service is an instance and what the registry knows of it.
+// service is a registered instance and its local state.
 type service struct {
 	row      *catalog.Service // shared: replaced, never written to
 	declared []string         // the tags as they were registered
@@ -21,53 +21,54 @@ type service struct {
 	syncState
 }
 
-// localCheck is a check and what the registry knows of it.
+// localCheck is a registered check and its local state.
 type localCheck struct {
 	row      *health.Check // shared: replaced, never written to
 	def      check.Definition
 	fromFile bool
 	syncState
-	// critical is when the check turned critical, zero while it is not.
+	// critical is when the check became critical, or zero if it is not critical.
 	critical time.Time
-	// since is when the status changed last, and turns when it did before; both as
-	// this process saw it.
+	// since is the time of the last status change, and turns holds the times of recent changes.
+	// Both cover only what this process has observed.
 	since time.Time
 	turns []time.Time
-	// spoke is that this process has seen the check say something since it was
-	// registered, be it by a run or by a client.
+	// spoke is set once this process has received a result for the check since its registration,
+	// either from a run or from a client.
 	spoke bool
-	// undecided is set from the agent's start until the first result of a check from a file.
-	// Until then it takes over the status that the catalog has from before the start.
+	// undecided is set from agent startup until the first result of a check from a configuration
+	// file. During that time, the check adopts the status that the catalog recorded before the
+	// start.
 	undecided bool
-	// later writes a change of output alone to the catalog, at due; nil if none
-	// waits.
+	// later is the timer that syncs a deferred output-only change at the time due. It is nil if no
+	// change is pending.
 	later *time.Timer
 	due   time.Time
-	// caller is who sets the status of a TTL check right now, to called.
+	// caller is the origin of the TTL update in progress, and called is the status that it sets.
 	caller mvcc.Origin
 	called health.Status
-	// runner carries the check out; guarded by the registry's change lock.
+	// runner runs the check. It is guarded by the registry's change lock.
 	runner *check.Runner
 }
 
-// syncState is what the catalog knows of an instance or a check, and who asked for the
-// write that is due. The log of the catalog then names the caller, and not only this agent.
+// syncState records whether an instance or check is in sync with the catalog, and which caller
+// requested the pending write. The catalog's history can then name that caller, not just this
+// agent.
 type syncState struct {
-	synced  bool // or refused, so that there is nothing to do until the next full sync
+	synced  bool // also set if rejected: nothing to do until the next full sync
 	refused bool
 	asker   mvcc.Origin // the zero Origin is this agent itself
 }
 
-// settle notes that the catalog knows the entry as it is, or refuses it. Nobody asked for
-// what is written after that, unless he asks again.
+// settle records that the catalog accepted or rejected the entry. It clears the caller, so later
+// writes are attributed to this agent unless a caller requests them.
 func (s *syncState) settle(refused bool) { *s = syncState{synced: true, refused: refused} }
 
-// unsettle notes that the catalog is not known to have the entry. Who asked for a write
-// that is due still did.
+// unsettle marks the entry as unsynced. It preserves the caller of a pending write.
 func (s *syncState) unsettle() { s.synced, s.refused = false, false }
 
-// inherit takes over what the catalog knows of an earlier registration of the entry. One
-// that changes nothing asks for no write.
+// inherit copies the sync state from an earlier registration of the entry. A registration that
+// changes nothing causes no write.
 func (s *syncState) inherit(old syncState, same bool) {
 	s.refused = old.refused
 	if same {
@@ -75,7 +76,7 @@ func (s *syncState) inherit(old syncState, same bool) {
 	}
 }
 
-// newService is an instance as it stands in the registry.
+// newService returns the registry entry for a service registration.
 func (c *Config) newService(reg *check.Registration, fromFile bool) *service {
 	row := reg.Service
 	row.Node = c.Node.Name
@@ -88,8 +89,8 @@ func (c *Config) newService(reg *check.Registration, fromFile bool) *service {
 	return &service{row: &row, declared: row.Tags, token: reg.Token, fromFile: fromFile}
 }
 
-// newCheck is a check as it stands in the registry. A check that came inside a
-// service shows no interval where it has none.
+// newCheck returns the registry entry for a check definition. For a check embedded in a service, an
+// unset interval or timeout is shown as an empty string.
 func (c *Config) newCheck(d check.Definition, s *catalog.Service, embedded, fromFile bool) *localCheck {
 	row := &health.Check{
 		Node: c.Node.Name, ID: d.ID, Name: d.Name, Status: d.Status, Notes: d.Notes, ServiceID: d.ServiceID,
@@ -107,12 +108,12 @@ func (c *Config) newCheck(d check.Definition, s *catalog.Service, embedded, from
 	if s != nil {
 		row.ServiceName, row.ServiceTags = s.Name, s.Tags
 	} else if fromFile {
-		row.Type = "" // as clients know it of checks of the node
+		row.Type = "" // clients expect no type on node-level checks from files
 	}
 	return &localCheck{row: row, def: d, fromFile: fromFile}
 }
 
-// newMaintenance is a check that nobody runs: it is critical until it is removed.
+// newMaintenance returns a maintenance check. It is never run, and is critical until it is removed.
 func (c *Config) newMaintenance(d check.Definition, s *catalog.Service) *localCheck {
 	d.Normalize()
 	m := c.newCheck(d, s, true, false)
@@ -120,7 +121,8 @@ func (c *Config) newMaintenance(d check.Definition, s *catalog.Service) *localCh
 	return m
 }
 
-// allow reports why this agent does not carry out a check.
+// allow returns an error if this agent must not or cannot run a check. It logs warnings for
+// settings that are accepted but probably wrong.
 func (c *Config) allow(d *check.Definition, fromFile bool) error {
 	if d.RunsCommand() {
 		switch {
@@ -134,7 +136,7 @@ func (c *Config) allow(d *check.Definition, fromFile bool) error {
 	if err := check.Available(d.Kind()); err != nil {
 		return err
 	}
-	if key, fault := d.TargetFault(); fault != "" && !fromFile { // of files the configuration warns
+	if key, fault := d.TargetFault(); fault != "" && !fromFile { // config loading warns for files
 		c.Logger.Warn(logHopeless, "check", d.ID, "service", d.ServiceID, "reason", key+" "+fault)
 	}
 	if after := d.DeregisterCriticalServiceAfter; after > 0 && after < check.MinDeregisterAfter {
@@ -143,8 +145,8 @@ func (c *Config) allow(d *check.Definition, fromFile bool) error {
 	return nil
 }
 
-// inherit takes over the tags that others gave the instance in the catalog, if
-// it allows that.
+// inherit copies the sync state from an earlier registration of the instance. If tag override is
+// enabled, it also keeps the tags that other writers set in the catalog.
 func (s *service) inherit(old *service) {
 	if s.row.EnableTagOverride && old.row.EnableTagOverride && !slices.Equal(old.row.Tags, old.declared) {
 		row := *s.row
@@ -154,7 +156,8 @@ func (s *service) inherit(old *service) {
 	s.syncState.inherit(old.syncState, old.row.Equal(s.row) && (!old.refused || old.token == s.token))
 }
 
-// inherit takes over what an earlier registration of the same check has come to.
+// inherit copies the status, output, history and sync state from an earlier registration of the
+// same check.
 func (c *localCheck) inherit(old *localCheck) {
 	old.stopTimer()
 	row := *c.row
@@ -172,7 +175,7 @@ func (c *localCheck) stopTimer() {
 	}
 }
 
-// noLonger ends the wait of a change of output. The table's lock is held.
+// noLonger cancels a deferred output update. The caller must hold the table's lock.
 func (c *localCheck) noLonger() {
 	c.stopTimer()
 	c.later, c.due = nil, time.Time{}

@@ -11,23 +11,23 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// journalFile holds the edit that is under way, below the data directory, if it
-// replaces several files. An agent that ends in the middle of it finds the file
-// at its next start and carries the edit out to its end, so that a service never
-// comes back with the checks of another registration. One file for a service with
-// its checks would need a journal as well: a check can move from one service to
-// another.
+// journalFile is the file in the data directory that records an edit in progress, if the edit
+// replaces several files. An agent that stops during the edit finds the journal at its next start
+// and completes the edit, so a service is never restored with the checks of a different
+// registration. Storing a service and its checks in one file would still require a journal, because
+// a check can move from one service to another.
 const journalFile = "definitions.edit"
 
-// journaled is a file of an edit, as the journal holds it.
+// journaled is the journal record for one file of an edit.
 type journaled struct {
-	Path    string // below the data directory
+	Path    string // relative to the data directory
 	Content []byte // null to remove the file
 }
 
-// needsJournal reports whether an edit that is cut short could leave a state
-// that nobody asked for. New files alone cannot: a check without its service,
-// which comes last, is dropped. Nor can removals, where the service goes first.
+// needsJournal reports whether interrupting the edit could leave a state that no caller requested.
+// An edit that only creates files cannot: the service is written last, and a check without its
+// service is dropped on load. Nor can an edit that only removes files, because the service is
+// removed first.
 func (e *edit) needsJournal() bool {
 	writes, replaces := false, false
 	for _, f := range e.files {
@@ -38,8 +38,8 @@ func (e *edit) needsJournal() bool {
 	return len(e.files) > 1 && writes && replaces
 }
 
-// begin writes the journal. Once it has returned, the edit will be carried out
-// whatever happens to this process.
+// begin writes the journal. After it succeeds, the edit will be completed even if this process
+// crashes.
 func (s *store) begin(e *edit) error {
 	var all []journaled
 	for _, f := range e.files {
@@ -63,8 +63,8 @@ func (s *store) begin(e *edit) error {
 	return nil
 }
 
-// end removes the journal, for good: brought back by a crash later on, it would
-// undo what was written since.
+// end durably removes the journal. If the journal reappeared after a later crash, replaying it
+// would undo subsequent writes.
 func (s *store) end() error {
 	err := os.Remove(filepath.Join(s.folder, journalFile))
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -77,8 +77,7 @@ func (s *store) end() error {
 	return nil
 }
 
-// finish carries out an edit that was under way when the agent ended, if there
-// was one.
+// finish completes the edit that was in progress when the agent stopped, if there was one.
 func (s *store) finish() error {
 	left, err := fs.Glob(os.DirFS(s.folder), journalFile+"*"+temporary)
 	if err != nil {
@@ -107,7 +106,7 @@ func (s *store) finish() error {
 	return s.end()
 }
 
-// decodeJournal reads a journal. Its files are below the data directory.
+// decodeJournal parses a journal. It rejects paths outside the data directory.
 func (s *store) decodeJournal(content []byte) (*edit, error) {
 	var all []journaled
 	if err := json.Unmarshal(content, &all); err != nil {

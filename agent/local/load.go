@@ -12,13 +12,12 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Load puts the definitions of the configuration files, and at the first call
-// those that clients registered before the agent stopped, into the registry. A
-// later call is a reload: what is no longer in the files goes, what clients
-// registered stays, and checks that are still there keep their status and
-// output. Where a file and a client defined the same ID, the file wins and the
-// other is forgotten. An error names the definition in the files that is at
-// fault, and leaves the registry as it was.
+// Load registers the definitions from the configuration files. The first call also restores the
+// definitions that clients registered before the agent stopped. Later calls are reloads:
+// definitions that are no longer in the files are removed, client registrations are kept, and
+// remaining checks keep their status and output. If a file and a client define the same ID, the
+// file takes precedence and the client's definition is discarded. On error, the registry is
+// unchanged, and the error names the invalid definition in the files.
 func (r *Registry) Load(fileServices []check.Registration, fileChecks []check.Definition) error {
 	r.change.Lock()
 	defer r.change.Unlock()
@@ -55,21 +54,21 @@ func (r *Registry) Load(fileServices []check.Registration, fileChecks []check.De
 	return nil
 }
 
-// loading is a load under way.
+// loading holds the state of a load in progress.
 type loading struct {
 	*plan
-	rows map[string]*catalog.Service // what will be there afterwards
+	rows map[string]*catalog.Service // the instances that will exist after the load
 	gone []purged
-	// damagedServices are the names of files of services that could not be read,
-	// or would have if they belonged to the ID in them. Their checks are then left
-	// alone.
+	// damagedServices lists the names of unreadable service files. If a file contains an ID, the
+	// name expected for that ID is listed too. The checks of these services are left on disk.
+	// damagedChecks is the equivalent list for check files.
 	damagedServices, damagedChecks []string
 }
 
-// purged is a persisted definition that is forgotten once the load succeeded.
+// purged is a persisted definition that is deleted after the load succeeds.
 type purged struct{ folder, id, why string }
 
-// Reasons to forget a persisted definition.
+// Reasons for deleting a persisted definition.
 const (
 	whyConfigured = "the configuration defines it"
 	whySource     = "its source is unknown"
@@ -103,7 +102,7 @@ func (l *loading) serviceFromFile(reg *check.Registration) error {
 		return err
 	}
 	id := reg.Service.ID
-	for check, c := range l.checks { // of an earlier definition of this ID
+	for check, c := range l.checks { // drop the checks of an earlier definition of this ID
 		if c.def.ServiceID == id {
 			delete(l.checks, check)
 		}
@@ -134,7 +133,7 @@ func (l *loading) checksFromFiles(defs []check.Definition) error {
 	return nil
 }
 
-// lonelyCheckFromFile loads a check that was not written inside a service.
+// lonelyCheckFromFile loads a check that is defined outside of a service definition.
 func (l *loading) lonelyCheckFromFile(d check.Definition) error {
 	if d.ID == "" {
 		return invalid("Missing check name")
@@ -160,8 +159,8 @@ func (l *loading) checkFromFile(d check.Definition, row *catalog.Service, embedd
 	return nil
 }
 
-// keptFromMemory keeps the services that clients registered, and returns such
-// checks.
+// keptFromMemory adds the services that clients registered to the plan, and returns the checks that
+// clients registered.
 func (l *loading) keptFromMemory() ([]*localCheck, error) {
 	l.table.mu.Lock()
 	defer l.table.mu.Unlock()
@@ -183,7 +182,7 @@ func (l *loading) keptFromMemory() ([]*localCheck, error) {
 	return checks, nil
 }
 
-// keptFromDisk is keptFromMemory of an agent that was restarted.
+// keptFromDisk is like keptFromMemory, but reads the persisted definitions after a restart.
 func (l *loading) keptFromDisk() ([]*localCheck, error) {
 	damaged, err := l.store.readFolder(servicesFolder, func(content []byte) (string, error) {
 		record, err := decodeService(content)
@@ -216,8 +215,7 @@ func (l *loading) keptFromDisk() ([]*localCheck, error) {
 	return checks, err
 }
 
-// keepService takes over the file of an instance, unless the configuration
-// defines it.
+// keepService adds a persisted instance to the plan, unless the configuration defines the same ID.
 func (l *loading) keepService(record *serviceRecord) error {
 	id := record.Service.ID
 	switch {
@@ -241,8 +239,8 @@ func (l *loading) keepService(record *serviceRecord) error {
 	return nil
 }
 
-// restoredCheck is a check as it was registered, or critical if it waits to be told and
-// never was. What it said since then is known to [loading.restoreStates].
+// restoredCheck returns a persisted check as it was registered. A TTL check, or a check with an
+// invalid status, starts as critical. [loading.restoreStates] applies any later result.
 func (l *loading) restoredCheck(record *checkRecord) *localCheck {
 	d := record.definition()
 	if record.Check.Type == check.Maintenance {
@@ -257,8 +255,7 @@ func (l *loading) restoredCheck(record *checkRecord) *localCheck {
 	return c
 }
 
-// addKept adds the checks that clients registered, as far as they can still be
-// carried out.
+// addKept adds the checks that clients registered to the plan, if they are still valid and allowed.
 func (l *loading) addKept(checks []*localCheck) {
 	for _, c := range checks {
 		id := c.row.ID
@@ -296,8 +293,9 @@ func (l *loading) stillAllowed(c *localCheck) error {
 	return l.cfg.allow(&c.def, false)
 }
 
-// restoreStates gives checks the status that they had last. That of a TTL check holds for
-// its time only. Checks from files begin anew with each start, as clients know it.
+// restoreStates restores the last persisted status of each check. The status of a TTL check is
+// valid only until its TTL expires. Checks from configuration files are reset at every start, as
+// clients expect.
 func (l *loading) restoreStates() error {
 	now := time.Now().Unix()
 	_, err := l.store.readFolder(stateFolder, func(content []byte) (string, error) {
@@ -312,7 +310,7 @@ func (l *loading) restoreStates() error {
 		case !known(record.Status):
 			l.discard(stateFolder, record.CheckID, "its status is unknown")
 		case c.def.Kind() == check.TTL && record.expired(now):
-			// The file stays, or the next start would go by the registration.
+			// Keep the file, or the next start would use the status from the registration.
 			c.restore(health.Critical, "")
 		default:
 			c.restore(record.Status, record.Output)
@@ -322,14 +320,14 @@ func (l *loading) restoreStates() error {
 	return err
 }
 
-// restore gives a check the result that it had before the agent started.
+// restore sets a check's result to the one that it had before the agent started.
 func (c *localCheck) restore(status health.Status, output string) {
 	row := *c.row
 	row.Status, row.Output = status, output
 	c.row = &row
 }
 
-// dropRest removes what is in the registry but no longer defined.
+// dropRest plans the removal of registered entries that are no longer defined.
 func (l *loading) dropRest() {
 	for id := range l.table.services {
 		if l.services[id] == nil {
@@ -346,9 +344,9 @@ func (l *loading) dropRest() {
 	}
 }
 
-// noteDamage remembers which files could not be read, so that what they stand for
-// is not taken from the catalog. What a file of the configuration defines is as
-// it should be.
+// noteDamage records the unreadable files, so that the corresponding entries are not removed from
+// the catalog. IDs that the load did register, such as those from configuration files, are not
+// treated as damaged.
 func (l *loading) noteDamage() {
 	l.table.mu.Lock()
 	defer l.table.mu.Unlock()

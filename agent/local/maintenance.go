@@ -8,7 +8,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Names and remarks of the checks that take something out of service.
+// Names and default notes of the maintenance checks.
 const (
 	nodeMaintenanceName    = "Node Maintenance Mode"
 	serviceMaintenanceName = "Service Maintenance Mode"
@@ -16,9 +16,9 @@ const (
 	serviceNoReason        = "Maintenance mode is enabled for this service, but no reason was provided. This is a default message."
 )
 
-// SetNodeMaintenance takes the node with all its instances out of service, or
-// puts it back. To ask for what is so already changes nothing, not even the
-// reason. It survives a restart.
+// SetNodeMaintenance enables or disables maintenance mode for the node, which takes all its
+// instances out of service. Requesting the current mode changes nothing, not even the reason. The
+// mode persists across restarts.
 func (r *Registry) SetNodeMaintenance(ctx context.Context, o mvcc.WriteOptions, on bool, reason string) error {
 	if reason == "" {
 		reason = nodeNoReason
@@ -26,8 +26,7 @@ func (r *Registry) SetNodeMaintenance(ctx context.Context, o mvcc.WriteOptions, 
 	return r.setMaintenance(ctx, o, on, check.Definition{ID: health.NodeMaintenance, Token: o.Token, Name: nodeMaintenanceName, Notes: reason})
 }
 
-// SetServiceMaintenance does for one instance what [Registry.SetNodeMaintenance]
-// does for all.
+// SetServiceMaintenance is like [Registry.SetNodeMaintenance], but applies to a single instance.
 func (r *Registry) SetServiceMaintenance(ctx context.Context, o mvcc.WriteOptions, id string, on bool, reason string) error {
 	if reason == "" {
 		reason = serviceNoReason

@@ -1,20 +1,20 @@
 package local
 
-// notifiers wake those who wait for a change. A channel is made when somebody waits, and
-// deleted when it is closed, so that there are no more than instances and alias checks. The
-// table's lock guards them.
+// notifiers wakes goroutines that are waiting for a change. A channel is created on demand and
+// deleted when it is closed, so the map's size is bounded by the number of instances and alias
+// checks. It is guarded by the table's lock.
 type notifiers map[topic]chan struct{}
 
-// topic names what may change.
+// topic identifies the subject of a change notification.
 type topic struct {
 	what    byte
-	service string // the instance's ID; empty is the node
+	service string // the instance's ID, or empty for the node
 }
 
-// What may change about an instance or the node.
+// Kinds of change to an instance or the node.
 const (
 	definitionOf byte = iota // the row of the instance
-	healthOf                 // its checks, or that it is there
+	healthOf                 // its checks, or its existence
 )
 
 // wait returns a channel that is closed at the next change.

@@ -1,6 +1,6 @@
 package local
 
-// Messages of the log. People search their logs for them: never change one.
+// Stable log phrases. Operators search logs for them, so they must not change.
 const (
 	logSyncedService   = "Synced service"
 	logSyncedCheck     = "Synced check"

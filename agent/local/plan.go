@@ -9,31 +9,31 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// plan is a change of what is registered: what comes or is replaced, and what goes. It is
-// made from what is there, and carried out, under one hold of the registry's change lock.
+// plan is a change to the registrations: the entries to add, replace and remove. It is built from
+// the current state and applied without releasing the registry's change lock in between.
 type plan struct {
 	cfg   *Config
-	table *table // as it is before the change
+	table *table // the state before the change
 	store *store
 
-	by           mvcc.Origin // who asks for it
+	by           mvcc.Origin // the caller that requested the change
 	services     map[string]*service
 	checks       map[string]*localCheck
 	goneServices []string
 	goneChecks   []string
 	files        edit
-	// reload lets the time of a TTL check go on. A client that registers one again
-	// begins it anew.
+	// reload keeps the timers of TTL checks running. In contrast, a client that registers a TTL
+	// check again resets its TTL.
 	reload bool
 }
 
-// isEmpty reports whether nothing is to be changed.
+// isEmpty reports whether the plan changes nothing.
 func (p *plan) isEmpty() bool {
 	return len(p.services)+len(p.checks)+len(p.goneServices)+len(p.goneChecks) == 0
 }
 
-// addService plans an instance with its checks. Other checks that it has stay, unless
-// replace is set.
+// addService adds an instance and its checks to the plan. The instance's other checks are kept
+// unless replace is set.
 func (p *plan) addService(reg *check.Registration, replace bool) error {
 	s := p.cfg.newService(reg, false)
 	p.services[s.row.ID] = s
@@ -58,40 +58,39 @@ func (p *plan) addService(reg *check.Registration, replace bool) error {
 			return err
 		}
 	}
-	// The service comes last: a check without its service is dropped at the next
-	// start, a service without its checks would look healthy.
+	// Write the service last: a check without its service is dropped at the next start, whereas a
+	// service without its checks would look healthy.
 	return p.store.put(&p.files, servicesFolder, s.row.ID, newServiceRecord(s.row, s.token))
 }
 
-// addCheck plans a check that came alone.
+// addCheck adds a separately registered check to the plan.
 func (p *plan) addCheck(c *localCheck) error {
 	p.checks[c.row.ID] = c
 	return p.keep(c)
 }
 
-// keep plans the file of a check.
+// keep adds the write of a check's definition file to the plan.
 func (p *plan) keep(c *localCheck) error {
 	return p.store.put(&p.files, checksFolder, c.row.ID, newCheckRecord(c.row, &c.def))
 }
 
-// removeService plans that an instance goes, with its checks.
+// removeService plans the removal of an instance and its checks.
 func (p *plan) removeService(id string) {
 	p.goneServices = append(p.goneServices, id)
-	p.store.drop(&p.files, servicesFolder, id) // first, as it came last
+	p.store.drop(&p.files, servicesFolder, id) // removed first, as it is written last
 	for _, check := range p.table.checksOf(id) {
 		p.removeCheck(check)
 	}
 }
 
-// removeCheck plans that a check goes, with all that is on disk about it.
+// removeCheck plans the removal of a check, including its definition and state files.
 func (p *plan) removeCheck(id string) {
 	p.goneChecks = append(p.goneChecks, id)
 	p.store.drop(&p.files, checksFolder, id)
 	p.store.drop(&p.files, stateFolder, id)
 }
 
-// serviceOf returns the instance that a check belongs to, nil for one of the
-// node.
+// serviceOf returns the instance that a check belongs to, or nil for a node-level check.
 func (p *plan) serviceOf(d *check.Definition) (*catalog.Service, error) {
 	if d.ServiceID == "" {
 		return nil, nil
@@ -102,7 +101,7 @@ func (p *plan) serviceOf(d *check.Definition) (*catalog.Service, error) {
 	return nil, unknown("ServiceID %q does not exist", d.ServiceID)
 }
 
-// checkLimits refuses a change after which the agent had more than one agent may have.
+// checkLimits rejects a plan that would exceed [MaxServices] or [MaxChecks].
 func (p *plan) checkLimits() error {
 	services, checks := len(p.table.services), len(p.table.checks)
 	for id := range p.services {

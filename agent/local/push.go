@@ -12,20 +12,19 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// writer tells the catalog what it does not know. Only the syncer calls it.
+// writer writes unsynced entries to the catalog. Only the syncer calls it.
 type writer struct {
 	table   *table
 	catalog Catalog
 	logger  *slog.Logger
 	blocked func(what, change string) // see [Config.Blocked]
-	// doubt is set when the catalog refused a check of an instance that it should have.
+	// doubt is set when the catalog rejects a check of an instance that it is expected to have.
 	doubt bool
 }
 
-// write writes to the catalog what is marked as different: the node, then
-// services with their checks, then other checks, then what is gone. What is new
-// goes first, so that an instance which takes another's place leaves no gap. It
-// stops at the first call that failed for reasons that may pass.
+// write sends the pending changes to the catalog: first the node, then services with their checks,
+// then other checks, and finally removals. Registrations precede removals so that there is no gap
+// when one instance replaces another. It stops at the first error that may be transient.
 func (w *writer) write(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		w.writeNode, w.writeServices, w.writeChecks, w.removeServices, w.removeChecks,
@@ -37,8 +36,8 @@ func (w *writer) write(ctx context.Context) error {
 	return nil
 }
 
-// refused reports whether the catalog refused an entry for good. Such an entry is not
-// offered again before the next full sync.
+// refused reports whether err is a permanent rejection by the catalog. A rejected entry is not
+// retried until the next full sync.
 func refused(err error) bool {
 	switch mvcc.CodeOf(err) {
 	case mvcc.Invalid, mvcc.TooLarge, mvcc.Unknown, mvcc.Denied:
@@ -63,7 +62,7 @@ func (w *writer) writeNode(ctx context.Context) error {
 		t.mu.Unlock()
 		return nil
 	}
-	if err != nil { // were the node refused, its services would stand on another's
+	if err != nil { // if the node was rejected, its services would be attached to another node
 		return fmt.Errorf("cannot register node %q: %w", node.Name, err)
 	}
 	t.mu.Lock()
@@ -85,7 +84,8 @@ func (w *writer) writeServices(ctx context.Context) error {
 func (w *writer) writeService(ctx context.Context, due dueService) error {
 	row, checks := due.row, due.checks
 	err := w.register(ctx, due.options, w.table.registration(row, checks))
-	// If a check is at fault, the instance stays out too: it would look healthy without it.
+	// If a check causes the rejection, the instance is not registered either, because it would look
+	// healthy without that check.
 	if err != nil && !refused(err) {
 		return fmt.Errorf("cannot register service %q: %w", row.ID, err)
 	}
@@ -115,8 +115,8 @@ func (w *writer) writeChecks(ctx context.Context) error {
 	return nil
 }
 
-// writeBatch registers checks in one call. If that is refused, each is offered
-// alone, to find the one that is at fault.
+// writeBatch registers checks in one call. If the call is rejected, it retries each check
+// separately to find the cause.
 func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*health.Check) error {
 	err := w.register(ctx, o, w.table.registration(nil, batch))
 	switch {
@@ -147,8 +147,9 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 	return nil
 }
 
-// withdraw removes an instance from the catalog if that has refused a critical result of its
-// check, because it would stay healthy there. The next full sync offers it again.
+// withdraw removes an instance from the catalog after the catalog has rejected a critical result of
+// one of its checks, because the instance would otherwise stay healthy there. The next full sync
+// tries to register it again.
 func (w *writer) withdraw(ctx context.Context, row *health.Check) error {
 	t := w.table
 	t.mu.Lock()
@@ -171,11 +172,11 @@ func (w *writer) withdraw(ctx context.Context, row *health.Check) error {
 	return nil
 }
 
-// What was refused, as metrics name it.
+// Kinds of rejected operation, as named in metrics.
 const registration, deregistration = "registration", "deregistration"
 
-// tellRefusal tells of an entry that the catalog refused. What a token may not write is for
-// those who manage tokens to mend.
+// tellRefusal logs an entry that the catalog rejected. An ACL denial is logged as a warning and
+// reported to the blocked callback, because it must be fixed by an ACL administrator.
 func (w *writer) tellRefusal(err error, what, change, id string) {
 	if !denied(err) {
 		w.logger.Error(logRefused, what, id, "error", err)
@@ -187,7 +188,8 @@ func (w *writer) tellRefusal(err error, what, change, id string) {
 	}
 }
 
-// lacksInstance reports whether the catalog has refused the instance of a check, which was told then.
+// lacksInstance reports whether the catalog has rejected the instance of a check. That rejection
+// has already been logged.
 func (w *writer) lacksInstance(row *health.Check) bool {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
@@ -195,8 +197,8 @@ func (w *writer) lacksInstance(row *health.Check) bool {
 	return s != nil && s.refused
 }
 
-// doubtCatalog notes that the catalog refused a check of an instance that it was
-// thought to have: it may have lost the instance, or the whole node.
+// doubtCatalog records that the catalog rejected a check of an instance that was considered synced.
+// The catalog may have lost the instance or the whole node.
 func (w *writer) doubtCatalog(row *health.Check) {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
@@ -205,14 +207,14 @@ func (w *writer) doubtCatalog(row *health.Check) {
 	}
 }
 
-// takeDoubt reports whether there was such a doubt since it was asked last.
+// takeDoubt reports whether doubt was set since the last call, and clears it.
 func (w *writer) takeDoubt() bool {
 	doubt := w.doubt
 	w.doubt = false
 	return doubt
 }
 
-// settle notes that the catalog knows of checks.
+// settle marks checks as synced and logs them.
 func (w *writer) settle(checks []*health.Check) {
 	w.table.settleChecks(checks, false)
 	for _, row := range checks {
@@ -237,7 +239,7 @@ func (w *writer) removeServices(ctx context.Context) error {
 	return nil
 }
 
-// forgetChecksOf drops the removals of checks that went with their instances.
+// forgetChecksOf drops the pending removals of checks that were removed with their instances.
 func (w *writer) forgetChecksOf(services map[string]bool) {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
@@ -249,7 +251,7 @@ func (w *writer) removeChecks(ctx context.Context) error {
 	services := w.copyGone(w.table.goneServices)
 	for id, removal := range checks {
 		if _, ok := services[removal.with]; ok {
-			continue // its instance goes at the next write, and would look healthy until then
+			continue // the next write removes its instance, which would look healthy until then
 		}
 		done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, CheckID: id})
 		if err != nil {
@@ -269,8 +271,8 @@ func (w *writer) copyGone(gone map[string]removal) map[string]removal {
 	return maps.Clone(gone)
 }
 
-// forget takes a removal off the list, unless the entry came back and was
-// removed again meanwhile.
+// forget drops a completed removal from the pending set, unless the entry was registered and
+// removed again in the meantime.
 func (w *writer) forget(gone map[string]removal, id string, done removal) {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
@@ -285,9 +287,9 @@ func (w *writer) register(ctx context.Context, o mvcc.WriteOptions, c *health.Re
 	return w.catalog.Register(ctx, o, c)
 }
 
-// deregister removes an entry: by the token of the agent or, if that is not allowed, by the
-// one that the entry was registered with. One that the catalog will never let go is given up
-// until the next full sync finds it again.
+// deregister removes an entry from the catalog. It uses the agent token and, if that is denied, the
+// token that the entry was registered with. A permanently rejected removal is abandoned until the
+// next full sync finds the entry again.
 func (w *writer) deregister(ctx context.Context, gone removal, c *catalog.Deregister) (done bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, CatalogTimeout)
 	defer cancel()

@@ -11,14 +11,14 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Where a persisted definition came from.
+// Sources of a persisted definition.
 const (
 	sourceRemote = "remote"
 	sourceLocal  = "local"
 )
 
-// serviceRecord is the file of an instance. Its shape is that of Consul's data
-// directory, so that an agent can take over another's.
+// serviceRecord is the file format of a persisted instance. It matches the format in Consul's data
+// directory, so that an agent can reuse the other's data directory.
 type serviceRecord struct {
 	Token                      string
 	Service                    serviceJSON
@@ -26,7 +26,7 @@ type serviceRecord struct {
 	LocallyRegisteredAsSidecar bool
 }
 
-// serviceJSON is an instance as node-services shows it.
+// serviceJSON is an instance in the format of the node-services endpoint.
 type serviceJSON struct {
 	Kind              string `json:",omitempty"`
 	ID                string
@@ -63,7 +63,7 @@ type connectJSON struct {
 	Native bool `json:",omitempty"`
 }
 
-// checkRecord is the file of a check.
+// checkRecord is the file format of a persisted check.
 type checkRecord struct {
 	Check   checkJSON
 	ChkType *definitionJSON // nil for maintenance mode, as Consul writes it
@@ -71,7 +71,7 @@ type checkRecord struct {
 	Source  string
 }
 
-// checkJSON is the part of a check that its definition does not have.
+// checkJSON holds the catalog fields of a check, which complement its definition.
 type checkJSON struct {
 	Node        string
 	CheckID     string
@@ -87,8 +87,8 @@ type checkJSON struct {
 	Timeout     string
 }
 
-// definitionJSON is how a check is run. Durations are in nanoseconds.
-// Newer fields are omitted if empty, because an older Consul drops a check with an unknown field.
+// definitionJSON describes how a check is run. Durations are in nanoseconds. Newer fields are
+// omitted if empty, because an older Consul drops a check with an unknown field.
 type definitionJSON struct {
 	CheckID                        string
 	Name                           string
@@ -124,8 +124,8 @@ type definitionJSON struct {
 	OutputMaxSize                  int
 }
 
-// stateRecord is the file of what a check last said. What a TTL check said holds until
-// Expires, in seconds of Unix time; for others that is 0.
+// stateRecord is the file format of a check's last result. For a TTL check, the result is valid
+// until Expires, in Unix seconds. For other checks, Expires is 0.
 type stateRecord struct {
 	CheckID string
 	Output  string
@@ -133,15 +133,15 @@ type stateRecord struct {
 	Expires int64
 }
 
-// expired reports whether a TTL check would have become critical since it said this.
+// expired reports whether a TTL check would have become critical since this result was recorded.
 func (r *stateRecord) expired(now int64) bool {
 	return r.Status != health.Critical && r.Expires != 0 && r.Expires <= now
 }
 
-// span is a duration that is written in nanoseconds, and read as text too.
+// span is a duration that is encoded in nanoseconds and can also be decoded from a string.
 type span time.Duration
 
-// UnmarshalJSON reads a number of nanoseconds or a text such as "10s".
+// UnmarshalJSON accepts a number of nanoseconds or a string such as "10s".
 func (s *span) UnmarshalJSON(data []byte) error {
 	if len(data) > 0 && data[0] == '"' {
 		var text string
@@ -172,7 +172,7 @@ func newServiceRecord(s *catalog.Service, token string) serviceRecord {
 	}
 }
 
-// registration is the record as it was registered, without checks.
+// registration converts the record to a registration without checks.
 func (r *serviceRecord) registration() check.Registration {
 	s := &r.Service
 	return check.Registration{Token: r.Token, Service: catalog.Service{
@@ -212,7 +212,7 @@ func newCheckRecord(row *health.Check, d *check.Definition) checkRecord {
 	return r
 }
 
-// definition is the record as it was registered.
+// definition converts the record to the check definition that was registered.
 func (r *checkRecord) definition() check.Definition {
 	c, d := &r.Check, cmp.Or(r.ChkType, new(definitionJSON))
 	return check.Definition{
@@ -231,7 +231,7 @@ func (r *checkRecord) definition() check.Definition {
 	}
 }
 
-// decodeService reads the file of an instance.
+// decodeService parses a service definition file.
 func decodeService(content []byte) (*serviceRecord, error) {
 	var r serviceRecord
 	if err := json.Unmarshal(content, &r); err != nil {
@@ -243,7 +243,7 @@ func decodeService(content []byte) (*serviceRecord, error) {
 	return &r, nil
 }
 
-// decodeCheck reads the file of a check.
+// decodeCheck parses a check definition file.
 func decodeCheck(content []byte) (*checkRecord, error) {
 	var r checkRecord
 	if err := json.Unmarshal(content, &r); err != nil {
@@ -255,7 +255,7 @@ func decodeCheck(content []byte) (*checkRecord, error) {
 	return &r, nil
 }
 
-// decodeState reads the file of a check's state.
+// decodeState parses a check state file.
 func decodeState(content []byte) (*stateRecord, error) {
 	var r stateRecord
 	if err := json.Unmarshal(content, &r); err != nil {

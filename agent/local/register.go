@@ -10,11 +10,10 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// AddService registers an instance with its checks, in place of one with the
-// same ID. A check that was there before keeps its status and output. Checks of
-// the instance that reg does not name stay, unless replace is set. When it
-// returns without an error, the registration survives a crash; that the catalog
-// knows of it by then is likely but not promised.
+// AddService registers an instance with its checks, replacing any instance with the same ID.
+// Existing checks keep their status and output. Checks of the instance that are not in reg are kept
+// unless replace is set. After a successful return, the registration survives a crash. It has
+// usually reached the catalog by then, but that is not guaranteed.
 func (r *Registry) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.Registration, replace bool) error {
 	reg.Normalize()
 	if err := reg.Validate(); err != nil {
@@ -34,7 +33,8 @@ func (r *Registry) AddService(ctx context.Context, o mvcc.WriteOptions, reg chec
 	return r.commit(ctx, o.Origin, func(p *plan) error { return p.addService(&reg, replace) })
 }
 
-// notReserved keeps clients from what the cluster itself writes for this node.
+// notReserved rejects service and check IDs that are reserved for the entries that the cluster
+// itself writes for this node.
 func notReserved(reg *check.Registration) error {
 	if reg.Service.ID == catalog.ServerService {
 		return invalid("Invalid service ID %q: it is reserved for the servers of the cluster", reg.Service.ID)
@@ -70,8 +70,8 @@ func (r *Registry) RemoveService(ctx context.Context, o mvcc.WriteOptions, id st
 	})
 }
 
-// AddCheck registers a check of the node or, if d names one, of an instance of
-// this agent. It promises what [Registry.AddService] does.
+// AddCheck registers a node-level check or, if d has a service ID, a check of that local instance.
+// It provides the same guarantees as [Registry.AddService].
 func (r *Registry) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.Definition) error {
 	if err := d.ValidateRequest(); err != nil {
 		return err

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Catalog is what keeping the catalog true needs of the cluster.
+// Catalog is the set of cluster operations that anti-entropy requires.
 type Catalog interface {
 	NodeServices(ctx context.Context, o mvcc.ReadOptions, q *catalog.NodeServices) (*catalog.NodeDetail, mvcc.Meta, error)
 	NodeChecks(ctx context.Context, o mvcc.ReadOptions, q *health.NodeChecks) ([]*health.Check, mvcc.Meta, error)
@@ -21,53 +21,53 @@ type Catalog interface {
 	Deregister(ctx context.Context, o mvcc.WriteOptions, d *catalog.Deregister) error
 }
 
-// Config is what a registry is made of.
+// Config configures a [Registry].
 type Config struct {
-	// Node is this agent's node as it has to stand in the catalog.
+	// Node is this agent's node as it should appear in the catalog.
 	Node catalog.Node
-	// DataDir is where registrations are kept; empty keeps none.
+	// DataDir is the directory in which registrations are persisted. If it is empty, nothing is
+	// persisted.
 	DataDir string
-	// CheckUpdateInterval holds back changes of output alone, by half of it and a
-	// random time up to it. Zero holds back nothing.
+	// CheckUpdateInterval defers the sync of output-only changes by a random time between 0.5 and
+	// 1.5 times its value. Zero disables the delay.
 	CheckUpdateInterval time.Duration
 	// CheckOutputMaxSize bounds the output of checks in bytes; zero means
 	// [check.DefaultOutputMaxSize].
 	CheckOutputMaxSize int
-	// DiscardCheckOutput keeps no output at all, until the registry is told
-	// otherwise.
+	// DiscardCheckOutput discards all check output. [Registry.DiscardCheckOutput] changes the
+	// setting at run time.
 	DiscardCheckOutput bool
-	// EnableScriptChecks allows checks that run commands from any source,
-	// EnableLocalScripts only those from files.
+	// EnableScriptChecks allows checks that run commands, regardless of their source.
+	// EnableLocalScripts allows them only in configuration files.
 	EnableScriptChecks bool
 	EnableLocalScripts bool
-	// KeepForeign leaves alone what others wrote in the catalog under this node.
-	// Otherwise it is removed, as clients know it. It is reported in both cases.
+	// KeepForeign preserves catalog entries that other writers created under this node. By default
+	// they are removed, as clients expect. They are logged in either case.
 	KeepForeign bool
-	// CheckTLS returns what checks with TLS stand on, see [check.Options]. It may
-	// be nil, and return nil.
+	// CheckTLS returns the base TLS configuration for checks; see [check.Options]. It may be nil,
+	// and it may return nil.
 	CheckTLS func() *tls.Config
-	// CheckRan is told of each run of a check, by its kind; CheckTurned of each
-	// change of a check's status, with the check as it is now. Both may be nil, are
-	// called by many goroutines at once, and must not call the registry.
+	// CheckRan is called after each run of a check, with the check's kind. CheckTurned is called
+	// after each status change, with the updated check. Both may be nil. They are called
+	// concurrently and must not call the registry.
 	CheckRan    func(kind string, status health.Status, took time.Duration)
 	CheckTurned func(now *health.Check, before health.Status)
-	// Blocked is told that a permission was missing for the registration or the
-	// deregistration of a node, a service or a check. It may be nil.
+	// Blocked is called when ACLs deny the registration or deregistration of a node, service or
+	// check. It may be nil.
 	Blocked func(what, change string)
-	// Members returns the size of the cluster, by which full syncs are spread. It
-	// may be nil.
+	// Members returns the cluster size, which scales the jitter of full syncs. It may be nil.
 	Members func() int
-	// Cluster names the cluster that this agent belongs to, and is empty while that
-	// is not known. When it changes, [Registry.Moved] is to be called. It may be nil.
+	// Cluster returns the ID of the cluster that this agent belongs to, or "" while that is
+	// unknown. Call [Registry.Moved] when the result changes. It may be nil.
 	Cluster func() string
-	// Tokens are the agent's own. They may be nil.
+	// Tokens provides the agent's ACL tokens. It may be nil.
 	Tokens Tokens
 	Logger *slog.Logger
 }
 
-// Registry holds the services and checks of this agent: the table has them in memory, the
-// store on disk, the runners carry the checks out, and the syncer keeps the catalog true.
-// Its methods may be called at once from many goroutines.
+// Registry holds the services and checks of this agent. The table keeps them in memory, the store
+// persists them, the runners run the checks, and the syncer synchronizes the catalog. Its methods
+// are safe for concurrent use.
 type Registry struct {
 	*table
 	*syncer
@@ -75,14 +75,14 @@ type Registry struct {
 	store   *store
 	runners runners
 
-	// change is held for writing while services and checks come and go, and for
-	// reading while a TTL check is updated: no runner is stopped meanwhile. It is
-	// taken before the table's lock, never after.
+	// change is held for writing while services and checks are added or removed, and for reading
+	// during a TTL update, so that no runner is stopped meanwhile. It must be acquired before the
+	// table's lock, never after.
 	change sync.RWMutex
 	loaded bool // persisted definitions have been read
 }
 
-// New returns a registry that holds nothing yet; see [Registry.Load].
+// New returns an empty registry; see [Registry.Load].
 func New(cfg Config) (*Registry, error) {
 	if cfg.Tokens == nil {
 		cfg.Tokens = noTokens{}
@@ -98,12 +98,12 @@ func New(cfg Config) (*Registry, error) {
 	return r, nil
 }
 
-// DiscardCheckOutput says whether the output of checks is kept from their next
-// run on.
+// DiscardCheckOutput sets whether check output is discarded. It takes effect at each check's next
+// run.
 func (r *Registry) DiscardCheckOutput(discard bool) { r.runners.discard.Store(discard) }
 
-// Run carries out the checks and keeps the catalog true until ctx ends. Then it
-// stops every check and waits for what is under way.
+// Run runs the checks and anti-entropy until ctx is done. It then stops all checks and waits for
+// work in progress.
 func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 	r.change.Lock()
 	r.runners.begin(cat)
@@ -118,8 +118,8 @@ func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 	return nil
 }
 
-// commit makes the change that prepare plans, and waits a little for the catalog to know
-// of it.
+// commit applies the plan that prepare builds, and waits up to [SyncWait] for the change to reach
+// the catalog.
 func (r *Registry) commit(ctx context.Context, by mvcc.Origin, prepare func(*plan) error) error {
 	changed, err := r.prepareAndCarryOut(by, prepare)
 	if changed && err == nil {
@@ -128,7 +128,7 @@ func (r *Registry) commit(ctx context.Context, by mvcc.Origin, prepare func(*pla
 	return err
 }
 
-// prepareAndCarryOut does so, and reports whether there was anything to change.
+// prepareAndCarryOut builds a plan, applies it, and reports whether it contained any change.
 func (r *Registry) prepareAndCarryOut(by mvcc.Origin, prepare func(*plan) error) (changed bool, err error) {
 	r.change.Lock()
 	defer r.change.Unlock()
@@ -139,13 +139,13 @@ func (r *Registry) prepareAndCarryOut(by mvcc.Origin, prepare func(*plan) error)
 	return true, r.carryOut(p)
 }
 
-// newPlan begins a change. The change lock is held until it is carried out.
+// newPlan returns an empty plan. The caller must hold the change lock until the plan is applied.
 func (r *Registry) newPlan(by mvcc.Origin) *plan {
 	return &plan{cfg: &r.cfg, table: r.table, store: r.store, by: by, services: map[string]*service{}, checks: map[string]*localCheck{}}
 }
 
-// carryOut makes a plan true: on disk first, so that what was confirmed is not
-// lost, then in memory in one step, so that nobody sees half of it.
+// carryOut applies a plan. It writes to disk first, so that an acknowledged change is not lost, and
+// then updates memory atomically, so that readers never see a partial change.
 func (r *Registry) carryOut(p *plan) error {
 	if err := p.checkLimits(); err != nil {
 		return err
@@ -168,7 +168,7 @@ func (r *Registry) carryOut(p *plan) error {
 	for id, c := range p.checks {
 		r.runners.start(c, 0)
 		if !p.reload && c.def.Kind() == check.TTL && r.table.Check(id).Status != health.Critical {
-			r.runners.keepState(id) // its status holds from now on, also across a restart
+			r.runners.keepState(id) // persist the reset TTL, so that it survives a restart
 		}
 	}
 	nudge(r.table.due)

@@ -7,8 +7,7 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// What to call instead of writing to the catalog under the name of a node that
-// has an agent.
+// Suggested alternatives to writing directly to the catalog under a node that has an agent.
 const (
 	useServiceRegister   = "PUT /v1/agent/service/register on this agent, or PUT /v1/catalog/register for a node without an agent"
 	useServiceDeregister = "PUT /v1/agent/service/deregister/ on this agent"
@@ -18,19 +17,19 @@ const (
 	useConfiguration     = "the configuration of this agent"
 )
 
-// finding is something that others wrote in the catalog under this node.
+// finding is a change that another writer made to this node's catalog entries.
 type finding struct {
 	message string
 	key     string // "service", "check" or "node"
 	id      string
-	index   uint64 // of the write; zero if the catalog does not tell
+	index   uint64 // index of the write; zero if the catalog does not report it
 	use     string
 }
 
-// findings are those of one comparison. A write is reported once, however often
-// it is found again.
+// findings collects the findings of one full sync. Each write is reported once, even if later syncs
+// find it again.
 type findings struct {
-	before map[string]uint64 // index by key and ID, of the last comparison
+	before map[string]uint64 // indexes from the previous full sync, by key and ID
 	now    map[string]uint64
 	fresh  []finding
 }
@@ -43,20 +42,20 @@ func (f *findings) add(n finding) {
 	}
 }
 
-// report logs what others wrote to the catalog under this node. The history names the
-// author of a write by its index, and use is the call to make instead.
+// report logs the changes that other writers made to this node's catalog entries. The logged index
+// identifies the author of a write in the history, and use names the call to make instead.
 func (f *findings) report(logger *slog.Logger) {
 	for _, f := range f.fresh {
 		logger.Warn(f.message, f.key, f.id, "index", f.index, "use", f.use)
 	}
 }
 
-// foreignService notes an instance that nobody registered at this agent.
+// foreignService records a catalog instance that is not registered at this agent.
 func (c *comparison) foreignService(there *catalog.Service) {
 	c.found.add(finding{c.foreign(), "service", there.ID, there.ModifyIndex, useServiceRegister})
 }
 
-// foreignCheck does the same for a check.
+// foreignCheck records a catalog check that is not registered at this agent.
 func (c *comparison) foreignCheck(there *health.Check) {
 	c.found.add(finding{c.foreign(), "check", there.ID, there.ModifyIndex, useCheckRegister})
 }

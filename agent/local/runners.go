@@ -8,20 +8,20 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// runners carry out the checks. They are started and stopped under the registry's change
-// lock, and tell the table what the checks say.
+// runners runs the checks and records their results in the table. Checks are started and stopped
+// under the registry's change lock.
 type runners struct {
 	cfg   *Config
 	table *table
 	store *store
-	// running is that checks are carried out; catalog is what some of them look at.
+	// running is set while checks are being run. catalog is read by remote alias checks.
 	running bool
 	catalog Catalog
-	// discard says that the output of checks is not kept.
+	// discard is set if check output is discarded.
 	discard atomic.Bool
 }
 
-// begin carries out all checks from now on.
+// begin starts all checks and allows new ones to be started.
 func (r *runners) begin(cat Catalog) {
 	r.running, r.catalog = true, cat
 	for _, c := range r.table.checks {
@@ -34,8 +34,8 @@ func (r *runners) begin(cat Catalog) {
 	}
 }
 
-// end stops all checks, and waits for those under way. Output that was held back stays
-// unwritten: the agent ends.
+// end stops all checks and waits for runs in progress. Deferred output is not written, because the
+// agent is shutting down.
 func (r *runners) end() {
 	r.running = false
 	for id := range r.table.checks {
@@ -48,8 +48,8 @@ func (r *runners) end() {
 	}
 }
 
-// start begins to carry out a check, unless somebody does or nobody can. If firstWithin is
-// positive, the first run is due within that time.
+// start starts a check, unless it is already running or cannot be run. If firstWithin is positive,
+// the first run is scheduled within that time.
 func (r *runners) start(c *localCheck, firstWithin time.Duration) {
 	if !r.running || c.runner != nil || c.def.Kind() == "" {
 		return
@@ -71,14 +71,14 @@ func (r *runners) start(c *localCheck, firstWithin time.Duration) {
 		options.Ran = func(status health.Status, took time.Duration) { ran(kind, status, took) }
 	}
 	runner, err := check.Start(c.def, options)
-	if err != nil { // what allow saw has changed since
+	if err != nil { // conditions have changed since allow accepted the check
 		r.publish(id, health.Critical, err.Error())
 		return
 	}
 	c.runner = runner
 }
 
-// stop ends a check, if it is carried out.
+// stop stops a check if it is running.
 func (r *runners) stop(id string) {
 	if c := r.table.checks[id]; c != nil && c.runner != nil {
 		c.runner.Stop()
@@ -86,8 +86,8 @@ func (r *runners) stop(id string) {
 	}
 }
 
-// handOver gives a runner to the same check registered anew, and reports whether it could:
-// a client that registers often must not keep the check from ever being run.
+// handOver moves a runner to a new registration of the same check, and reports whether it could.
+// Otherwise, a client that registers frequently could prevent the check from ever running.
 func handOver(old, now *localCheck, reload bool) bool {
 	if old.runner == nil || (old.def.Kind() == check.TTL && !reload) || !sameProbe(&old.def, &now.def) {
 		return false
@@ -96,22 +96,22 @@ func handOver(old, now *localCheck, reload bool) bool {
 	return true
 }
 
-// said notes what a run of a check has come to, or that its time ran out. The next start
-// goes on from the last status. Who updates a TTL check writes that down himself, once he
-// keeps nobody else waiting.
+// said records the result of a check run or a TTL expiry. It persists status changes, so that the
+// next start resumes from the last status. During a TTL update, [Registry.UpdateTTL] persists the
+// state instead, after releasing the locks that would block other callers.
 func (r *runners) said(id string, status health.Status, output string) {
 	if r.publish(id, status, output) && !r.table.isUpdated(id) {
 		r.keepState(id)
 	}
 }
 
-// keepState writes down what a check says now.
+// keepState persists the current result of a check.
 func (r *runners) keepState(id string) {
 	r.store.keepState(id, func() *stateRecord { return r.table.stateOf(id) })
 }
 
-// publish notes what a check says now, tells people if its status turned, and reports
-// whether it did.
+// publish records the result of a check and reports whether its status changed. On a change, it
+// calls [Config.CheckTurned], and logs a warning if the new status is critical.
 func (r *runners) publish(id string, status health.Status, output string) (turned bool) {
 	if r.discard.Load() {
 		output = ""

@@ -9,16 +9,16 @@ import (
 	"sync"
 )
 
-// stateLock is the lock of the file of a check's state.
+// stateLock returns the lock that guards a check's state file.
 func (s *store) stateLock(id string) *sync.Mutex {
 	h := fnv.New32a()
 	h.Write([]byte(id))
 	return &s.states[h.Sum32()%stateLocks]
 }
 
-// keepState writes the state of a check to its file; now returns it, or nil if there is
-// nothing to keep. Updates of one check wait for each other, so that the newest is written
-// last. An error is logged and not returned, because the next update comes soon.
+// keepState writes the state of a check to its file. The function now returns that state, or nil if
+// there is nothing to persist. Updates of one check are serialized, so that the newest is written
+// last. Errors are logged, not returned, because the next update follows soon.
 func (s *store) keepState(id string, now func() *stateRecord) {
 	if s.folder == "" {
 		return
@@ -39,8 +39,7 @@ func (s *store) keepState(id string, now func() *stateRecord) {
 	}
 }
 
-// forgetState removes the state that somebody wrote down while its check was
-// being removed.
+// forgetState removes a state file that was written concurrently with the removal of its check.
 func (s *store) forgetState(id string) {
 	if s.folder == "" {
 		return
@@ -53,8 +52,8 @@ func (s *store) forgetState(id string) {
 	}
 }
 
-// writeQuick replaces a file at once but leaves it to the system when it reaches
-// the disk: it survives the death of the process, not that of the machine.
+// writeQuick replaces a file atomically, without syncing it to disk. The write survives a process
+// crash, but not necessarily a machine crash.
 func writeQuick(path string, content []byte) error {
 	if err := os.WriteFile(path+temporary, content, 0o600); err != nil {
 		return err

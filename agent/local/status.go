@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// UpdateTTL sets the status and output of a TTL check and begins its time anew.
+// UpdateTTL sets the status and output of a TTL check and resets its TTL.
 func (r *Registry) UpdateTTL(_ context.Context, o mvcc.WriteOptions, id string, status health.Status, output string) error {
 	if !known(status) {
 		return invalid("Invalid check status: '%s'", status)
@@ -35,7 +35,7 @@ func (r *Registry) updateTTL(o mvcc.WriteOptions, id string, status health.Statu
 	}
 	r.table.setCaller(c, o.Origin, status)
 	defer r.table.setCaller(c, mvcc.Origin{}, "")
-	if c.runner == nil || !c.runner.Update(status, output) { // time begins with Run
+	if c.runner == nil || !c.runner.Update(status, output) { // the TTL starts only with Run
 		r.runners.publish(id, status, c.def.CutOutput(output, r.cfg.CheckOutputMaxSize))
 	}
 	return nil
@@ -45,7 +45,7 @@ func known(status health.Status) bool {
 	return status == health.Passing || status == health.Warning || status == health.Critical
 }
 
-// turn notes that the status has just changed.
+// turn records a status change at the given time.
 func (c *localCheck) turn(now time.Time) {
 	c.critical = time.Time{}
 	if c.row.Status == health.Critical {
@@ -58,7 +58,7 @@ func (c *localCheck) turn(now time.Time) {
 	c.turns = append(c.turns, now)
 }
 
-// flaps is how often the status changed within the window that ends now.
+// flaps returns the number of status changes in the [FlapWindow] that ends at now.
 func (c *localCheck) flaps(now time.Time) int {
 	recent := 0
 	for _, at := range c.turns {
@@ -69,33 +69,31 @@ func (c *localCheck) flaps(now time.Time) int {
 	return recent
 }
 
-// CheckState is what this agent knows of a check beyond what the catalog holds.
+// CheckState is the agent-local state of a check, which the catalog does not store.
 type CheckState struct {
-	Check *health.Check // shared: nobody may write to it
-	// Since is when the status changed last, or when the check was registered, as
-	// this process saw it.
+	Check *health.Check // shared; must not be modified
+	// Since is the time of the last status change or of the check's registration, as observed by
+	// this process.
 	Since time.Time
-	// Flaps is how often the status changed within [FlapWindow], at most
-	// [MaxFlaps].
+	// Flaps is the number of status changes within [FlapWindow], up to [MaxFlaps].
 	Flaps int
-	// RemoveAt is when the check's instance will be removed, by the first sweep
-	// after it, if the check stays critical. Zero means it will not.
+	// RemoveAt is the time after which the next sweep removes the instance if the check stays
+	// critical. It is zero if no removal is scheduled.
 	RemoveAt time.Time
-	// FromFile is whether a file of the configuration defines the check.
+	// FromFile reports whether the check is defined in a configuration file.
 	FromFile bool
-	// Synced is whether the catalog knows of the check as it is, but for output
-	// that waits.
+	// Synced reports whether the catalog is up to date for the check, ignoring deferred output.
 	Synced bool
 }
 
-// state is what is known of the check. The table's lock is held.
+// state returns the agent-local state of the check. The caller must hold the table's lock.
 func (c *localCheck) state(now time.Time) CheckState {
 	return CheckState{Check: c.row, Since: c.since, Flaps: c.flaps(now), RemoveAt: c.removeAt(),
 		FromFile: c.fromFile, Synced: c.synced && !c.refused}
 }
 
-// removeAt is when the check will have been critical for long enough that its
-// instance is removed, or zero.
+// removeAt returns the time at which the check will have been critical long enough for its instance
+// to be removed, or zero if no removal is scheduled.
 func (c *localCheck) removeAt() time.Time {
 	after := c.def.DeregisterCriticalServiceAfter
 	if after <= 0 || c.row.ServiceID == "" || c.critical.IsZero() {
@@ -104,11 +102,11 @@ func (c *localCheck) removeAt() time.Time {
 	return c.critical.Add(max(after, check.MinDeregisterAfter))
 }
 
-// sameProbe reports whether two definitions ask for the same runs.
+// sameProbe reports whether two definitions run the same probe on the same schedule.
 func sameProbe(a, b *check.Definition) bool {
 	x, y := *a, *b
 	for _, d := range []*check.Definition{&x, &y} {
-		if d.AliasNode == "" { // the others do not read the catalog
+		if d.AliasNode == "" { // only remote alias checks read the catalog
 			d.Token = ""
 		}
 		d.Name, d.Notes, d.ServiceID, d.Status = "", "", "", ""

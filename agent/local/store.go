@@ -18,35 +18,35 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// Folders of persisted definitions, below the data directory.
+// Directories of persisted definitions, relative to the data directory.
 const (
 	servicesFolder = "services"
 	checksFolder   = "checks"
 	stateFolder    = "checks/state"
 )
 
-// temporary ends the name of a file that is not complete yet. Digits are before it, but for
-// the state of a check, and for what earlier versions wrote.
+// temporary is the file name suffix of an incomplete file. It is preceded by digits, except in
+// check state files and in files written by earlier versions.
 const (
 	temporary  = ".tmp"
 	unfinished = ".*" + temporary
 )
 
-// store keeps definitions in files. Its zero folder keeps nothing.
+// store persists definitions in files. If folder is empty, it persists nothing.
 type store struct {
 	folder string
 	logger *slog.Logger
-	// stale is whether a journal may be left of an edit that was not confirmed.
+	// stale is set if the journal of an unacknowledged edit may still be on disk.
 	stale bool
-	// states orders the writers of the state of a check, each lock for a part of the
-	// checks.
+	// states serializes writes to check state files. Each lock covers a subset of the checks.
 	states [stateLocks]sync.Mutex
 }
 
-// stateLocks is how many locks the files of states share.
+// stateLocks is the number of locks shared by the check state files.
 const stateLocks = 32
 
-// openStore makes the folders of definitions below the data directory.
+// openStore creates the definition directories in the data directory, and completes any interrupted
+// edit.
 func openStore(folder string, logger *slog.Logger) (*store, error) {
 	s := &store{folder: folder, logger: logger}
 	if folder == "" {
@@ -63,14 +63,13 @@ func openStore(folder string, logger *slog.Logger) (*store, error) {
 	return s, s.finish()
 }
 
-// path is where the definition of an ID stands.
+// path returns the path of the definition file for an ID.
 func (s *store) path(folder, id string) string {
 	name, _ := fileNames(id)
 	return filepath.Join(s.folder, folder, name)
 }
 
-// fileNames are the name of the file of an ID, and the one that it had in
-// earlier times.
+// fileNames returns the current and the legacy file name for an ID.
 func fileNames(id string) (name, old string) {
 	now, before := sha256.Sum256([]byte(id)), md5.Sum([]byte(id))
 	return hex.EncodeToString(now[:]), hex.EncodeToString(before[:])
@@ -81,13 +80,13 @@ type edit struct {
 	files []file
 }
 
-// file is a path and its content, nil to remove it.
+// file is a path and its new content. Nil content means that the file is removed.
 type file struct {
 	path    string
 	content []byte
 }
 
-// put adds a definition to be written.
+// put adds the write of a definition to an edit.
 func (s *store) put(e *edit, folder, id string, record any) error {
 	if s.folder == "" {
 		return nil
@@ -103,19 +102,19 @@ func (s *store) put(e *edit, folder, id string, record any) error {
 	return nil
 }
 
-// drop adds a definition to be removed, if there is one.
+// drop adds the removal of a definition to an edit. The file need not exist.
 func (s *store) drop(e *edit, folder, id string) {
 	if s.folder != "" {
 		e.files = append(e.files, file{path: s.path(folder, id)})
 	}
 }
 
-// apply carries out an edit so that it survives a crash once it has returned,
-// and is there as a whole or not at all if one comes before. If it fails, the
-// files are put back as they were, as far as that goes.
+// apply applies an edit atomically and durably: the edit survives a crash after apply returns, and
+// an earlier crash leaves either all of it or none. On failure, apply restores the previous files
+// on a best-effort basis.
 func (s *store) apply(e *edit) error {
 	if s.stale {
-		// The next start would carry it out over whatever is confirmed from now on.
+		// The next start would replay the stale journal over edits acknowledged from now on.
 		if err := s.end(); err != nil {
 			return err
 		}
@@ -129,8 +128,8 @@ func (s *store) apply(e *edit) error {
 	return errors.Join(s.carryOut(e), s.end())
 }
 
-// carryOut writes and removes the files of an edit. All new content is on disk before the
-// first file is replaced: when a disk is full, nothing has to be put back.
+// carryOut writes and removes the files of an edit. All new content is on disk before the first
+// file is replaced, so a full disk requires no rollback.
 func (s *store) carryOut(e *edit) error {
 	written, err := writeAll(e.files)
 	if err != nil {
@@ -152,8 +151,8 @@ func (s *store) carryOut(e *edit) error {
 	return syncFolders(e.files)
 }
 
-// writeAll writes the content of each file beside it, and returns where; nothing for those
-// to remove.
+// writeAll writes the content of each file to a temporary file in the same directory. It returns
+// the temporary paths, with "" for files that are to be removed.
 func writeAll(all []file) (written []string, err error) {
 	written = make([]string, len(all))
 	for i, f := range all {
@@ -176,8 +175,7 @@ func removeAll(written []string) {
 	}
 }
 
-// replace puts what was written beside a file in its place, or removes the file if nothing
-// was.
+// replace renames the temporary file written to path, or removes path if written is empty.
 func replace(path, written string) error {
 	if written != "" {
 		return os.Rename(written, path)
@@ -188,7 +186,7 @@ func replace(path, written string) error {
 	return nil
 }
 
-// restore writes files back as they were before an edit that failed.
+// restore rolls files back to their contents before a failed edit.
 func (s *store) restore(before []file) {
 	for _, f := range before {
 		var err error
@@ -203,7 +201,7 @@ func (s *store) restore(before []file) {
 	}
 }
 
-// syncFolders makes renames and removals last.
+// syncFolders syncs the parent directories of the files, which makes renames and removals durable.
 func syncFolders(all []file) error {
 	done := map[string]bool{}
 	for _, f := range all {
@@ -219,9 +217,9 @@ func syncFolders(all []file) error {
 	return nil
 }
 
-// readFolder decodes each definition of a folder by read, which returns the ID
-// in it. What cannot be read is named in the log and left as it is. The names
-// that such files have, or should have, are returned.
+// readFolder decodes each definition in a directory by calling read, which returns the definition's
+// ID. Unreadable files are logged and left in place. It returns their names and, where the ID is
+// known, the names expected for those IDs.
 func (s *store) readFolder(folder string, read func(content []byte) (id string, err error)) (damaged []string, err error) {
 	entries, err := os.ReadDir(filepath.Join(s.folder, folder))
 	if err != nil {
@@ -250,8 +248,8 @@ func (s *store) readFolder(folder string, read func(content []byte) (id string, 
 	return damaged, nil
 }
 
-// isDefinition reports whether a file, finished or not, is named by the hash of an ID.
-// Others are people's own: some keep their configuration in such a folder.
+// isDefinition reports whether a file, complete or temporary, is named after the hash of an ID.
+// Other files belong to users, some of whom keep their configuration in these directories.
 func isDefinition(name string) bool {
 	if strings.HasSuffix(name, temporary) {
 		name, _, _ = strings.Cut(name, ".")
@@ -260,8 +258,8 @@ func isDefinition(name string) bool {
 	return err == nil && (len(hash) == sha256.Size || len(hash) == md5.Size)
 }
 
-// readFile decodes one definition and returns its ID as far as that is known. A
-// file that is named by the older hash of its ID gets its present name.
+// readFile decodes one definition and returns its ID, if known. A file named after the legacy hash
+// of its ID is renamed to its current name.
 func (s *store) readFile(folder, path string, read func([]byte) (string, error)) (id string, err error) {
 	content, err := readLimited(path, MaxFileSize)
 	if err != nil {
@@ -280,7 +278,7 @@ func (s *store) readFile(folder, path string, read func([]byte) (string, error))
 	return id, os.Rename(path, want)
 }
 
-// readLimited reads a file that has at most limit bytes.
+// readLimited reads a file, and fails if it is larger than limit bytes.
 func readLimited(path string, limit int) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -297,7 +295,7 @@ func readLimited(path string, limit int) ([]byte, error) {
 	return content, nil
 }
 
-// purge removes definitions that are of no more use.
+// purge removes an obsolete definition file.
 func (s *store) purge(folder, id, why string) {
 	if s.folder == "" {
 		return

@@ -15,24 +15,24 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// syncer keeps the catalog true (anti-entropy): it compares what the catalog has of this
-// node with the table from time to time, and writes at once what changes here.
+// syncer performs anti-entropy. It periodically compares this node's catalog entries with the
+// table, and writes local changes immediately.
 type syncer struct {
 	cfg   *Config
 	table *table
-	// writer, home and reported are of the goroutine that runs alone.
+	// writer, home and reported are accessed only by the goroutine that calls run.
 	writer   *writer
 	home     string            // the cluster whose catalog was compared last
-	reported map[string]uint64 // findings of the last comparison, see findings
+	reported map[string]uint64 // findings of the last full sync; see findings
 
-	serverUp chan struct{} // a comparison is due soon
-	moved    chan struct{} // one is due at once: the catalog is another
-	replaced chan struct{} // one is due soon: the catalog is not what it was
+	serverUp chan struct{} // requests a full sync soon
+	moved    chan struct{} // requests one promptly: the agent is in a different cluster
+	replaced chan struct{} // requests one soon: the catalog or the tokens were replaced
 	stop     chan struct{} // unbuffered; received between two syncs
 
 	waitingMu sync.Mutex
 	waiting   []chan struct{} // closed after the next write
-	syncing   bool            // it runs, so that there is something to wait for
+	syncing   bool            // set while the loop runs, so that await has a write to wait for
 }
 
 func newSyncer(cfg *Config, t *table) *syncer {
@@ -46,7 +46,7 @@ func newSyncer(cfg *Config, t *table) *syncer {
 	}
 }
 
-// run keeps a catalog true until ctx ends.
+// run synchronizes the catalog until ctx is done or FinishSync stops it.
 func (s *syncer) run(ctx context.Context, cat Catalog) {
 	s.writer = &writer{table: s.table, catalog: cat, logger: s.cfg.Logger, blocked: s.cfg.Blocked}
 	s.setSyncing(true)
@@ -61,22 +61,20 @@ func (s *syncer) setSyncing(on bool) {
 	s.syncing = on
 }
 
-// ServersUp says that servers can be reached again, so that a comparison with
-// the catalog is worth while soon.
+// ServersUp signals that servers are reachable again, and schedules a full sync soon.
 func (s *syncer) ServersUp() { nudge(s.serverUp) }
 
-// Moved says that this agent belongs to another cluster than before, or knows for
-// the first time which it is. The catalog of another knows nothing of what is
-// registered here: it is written at once.
+// Moved signals that this agent has joined a different cluster, or has learned its cluster for the
+// first time. The new catalog has none of the local registrations, so they are written promptly.
 func (s *syncer) Moved() { nudge(s.moved) }
 
-// TokensChanged says that the agent has other tokens, so that what was refused before may be
-// accepted now.
+// TokensChanged signals that the agent's tokens have changed, so previously rejected writes may now
+// succeed.
 func (s *syncer) TokensChanged() { nudge(s.replaced) }
 
-// Replaced says that the catalog was replaced by an older one of the same cluster,
-// or by another's: what was registered here since it was kept may be missing, so it
-// is compared soon.
+// Replaced signals that the catalog was replaced by an older one from the same cluster, or by one
+// from another cluster. Registrations made since that catalog was saved may be missing, so a full
+// sync is scheduled soon.
 func (s *syncer) Replaced() { nudge(s.replaced) }
 
 // FinishSync ends anti-entropy once the current sync is complete. A canceled write could still take
@@ -91,11 +89,11 @@ func (s *syncer) FinishSync() {
 func nudge(ch chan<- struct{}) {
 	select {
 	case ch <- struct{}{}:
-	default: // somebody did already
+	default: // a signal is already pending
 	}
 }
 
-// await waits until the catalog was written to, for [SyncWait] at most.
+// await waits for the next catalog write to finish, for at most [SyncWait].
 func (s *syncer) await(ctx context.Context) {
 	s.waitingMu.Lock()
 	if !s.syncing {
@@ -129,14 +127,14 @@ func release(waiting []chan struct{}) {
 	}
 }
 
-// loop is the only writer to the catalog, so that what it reads there is what it wrote.
+// loop is this agent's only catalog writer, so its reads reflect all of the agent's writes.
 func (s *syncer) loop(ctx context.Context) {
 	full := newAlarm()
 	defer full.stop()
 	compared := false // the catalog was read at least once
-	retrying := false // full is due soon because something failed
+	retrying := false // full is set to retry after a failure
 	starting := StartRetryInterval
-	lately := time.Time{} // when the last comparison began
+	lately := time.Time{} // when the last full sync began
 	var repush <-chan time.Time
 	for {
 		due := false
@@ -152,7 +150,7 @@ func (s *syncer) loop(ctx context.Context) {
 			full.within(max(s.spreadMove(), ReplacedInterval-time.Since(lately)))
 			continue
 		case <-s.moved:
-			s.forget() // a comparison may just have been that with the old catalog
+			s.forget() // the last full sync may have used the old catalog
 			compared, retrying, starting = false, false, StartRetryInterval
 			full.in(s.spreadMove())
 			continue
@@ -162,8 +160,8 @@ func (s *syncer) loop(ctx context.Context) {
 		case <-full.C:
 			due = true
 		case <-s.table.due:
-			// The catalog may have tags to keep, or be another than the one that was
-			// written to.
+			// Run a full sync first if the catalog may have tags to preserve, or may differ from
+			// the one that was last written to.
 			due = !compared || s.elsewhere()
 		}
 		var err error
@@ -199,32 +197,32 @@ func (s *syncer) loop(ctx context.Context) {
 	}
 }
 
-// alarm is a timer that knows when it is due.
+// alarm is a timer that records its deadline.
 type alarm struct {
 	*time.Timer
 	at time.Time
 }
 
-// newAlarm returns one that is due now.
+// newAlarm returns an alarm that fires immediately.
 func newAlarm() *alarm { return &alarm{time.NewTimer(0), time.Now()} }
 
 func (a *alarm) stop() { a.Timer.Stop() }
 
-// in sets the alarm anew.
+// in resets the alarm to fire after wait.
 func (a *alarm) in(wait time.Duration) {
 	a.at = time.Now().Add(wait)
 	a.Reset(wait)
 }
 
-// within sets the alarm anew unless it is due before.
+// within resets the alarm to fire after wait, unless it is due earlier.
 func (a *alarm) within(wait time.Duration) {
 	if time.Now().Add(wait).Before(a.at) {
 		a.in(wait)
 	}
 }
 
-// longer returns the pause after the next failure of an agent that has not reached the
-// catalog yet. It doubles, except while there is no leader: one is elected soon.
+// longer returns the next retry delay for an agent that has not reached the catalog yet. The delay
+// doubles, except while there is no leader, because an election completes soon.
 func longer(pause time.Duration, err error) time.Duration {
 	if mvcc.CodeOf(err) == mvcc.NoLeader {
 		return StartRetryInterval
@@ -241,14 +239,14 @@ func isOutage(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded)
 }
 
-// spread is a random time below base, or a multiple of it in a large cluster,
-// so that its servers do not hear from all agents at once.
+// spread returns a random duration below base, or below a multiple of base in a large cluster, so
+// that the agents do not all contact the servers at once.
 func (s *syncer) spread(base time.Duration) time.Duration {
 	return rand.N(time.Duration(scale(s.members())) * base)
 }
 
-// spreadMove is a random time that a handful of agents take no notice of, and
-// that keeps thousands from a new cluster's servers at once.
+// spreadMove returns a random delay that is negligible for a few agents, but prevents thousands
+// from contacting a new cluster's servers at once.
 func (s *syncer) spreadMove() time.Duration {
 	members := max(s.members(), 1)
 	return rand.N(min(time.Duration(members)*MoveStagger, time.Duration(scale(members))*ServerUpStagger))
@@ -261,7 +259,7 @@ func (s *syncer) members() int {
 	return s.cfg.Members()
 }
 
-// scale is by how much the work of a cluster is spread further apart.
+// scale returns the factor by which jitter is multiplied in a cluster of the given size.
 func scale(members int) int {
 	if members <= scaleFrom {
 		return 1
@@ -269,8 +267,7 @@ func scale(members int) int {
 	return int(math.Ceil(math.Log2(float64(members)/scaleFrom))) + 1
 }
 
-// fullSync compares all that the catalog has of this node with the registry and
-// corrects the catalog.
+// fullSync compares all of this node's catalog entries with the registry and corrects the catalog.
 func (s *syncer) fullSync(ctx context.Context) error {
 	defer release(s.takeWaiting())
 	limited, cancel := context.WithTimeout(ctx, CatalogTimeout)
@@ -278,7 +275,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	name, options := s.cfg.Node.Name, mvcc.ReadOptions{Token: s.cfg.Tokens.Agent()}
 	detail, _, err := s.writer.catalog.NodeServices(limited, options, &catalog.NodeServices{Node: name})
 	if denied(err) && s.settleIn() == nil {
-		err = errors.Join(err, s.push(ctx)) // what is registered may have tokens that are valid
+		err = errors.Join(err, s.push(ctx)) // the registrations may have valid tokens of their own
 	}
 	if err != nil {
 		return fmt.Errorf("cannot read the services of the node: %w", err)
@@ -295,28 +292,28 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	c.found.report(s.cfg.Logger)
 	s.reported = c.found.now
 	err = s.push(ctx)
-	s.writer.takeDoubt() // what is refused now is not so for want of a comparison
+	s.writer.takeDoubt() // another full sync would not resolve these rejections
 	return err
 }
 
-// push writes what the catalog does not know, and releases the callers of await.
+// push writes unsynced entries to the catalog, and releases the callers of await.
 func (s *syncer) push(ctx context.Context) error {
 	defer release(s.takeWaiting())
 	return s.writer.write(ctx)
 }
 
-// errBetween is returned while this agent does not know its cluster: the servers that
-// answered may be those of another.
+// errBetween is returned while this agent's cluster is unknown, because the responding servers may
+// belong to a different cluster.
 var errBetween = errors.New("the cluster ID of the responding servers is not known yet")
 
-// elsewhere reports whether the servers may be those of another cluster than the
-// one whose catalog was compared last.
+// elsewhere reports whether the servers may belong to a different cluster than at the last full
+// sync.
 func (s *syncer) elsewhere() bool {
 	return s.cfg.Cluster != nil && s.cfg.Cluster() != s.home
 }
 
-// settleIn starts over when this agent belongs to another cluster than before, since its
-// catalog knows nothing of what is registered here.
+// settleIn resets the sync state if this agent has moved to a different cluster, because that
+// cluster's catalog has none of the local registrations.
 func (s *syncer) settleIn() error {
 	if !s.elsewhere() {
 		return nil
@@ -330,7 +327,7 @@ func (s *syncer) settleIn() error {
 	return nil
 }
 
-// forget starts over with a catalog that is another than before.
+// forget resets the sync state for use with a different catalog.
 func (s *syncer) forget() {
 	s.reported = nil
 	s.table.forgetSynced()

@@ -14,42 +14,42 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// table is what is registered at this agent, at this moment, and what the catalog knows of
-// it. It reads no file, calls no runner and asks no server, so that its lock is held for
-// short times only.
+// table holds the current registrations of this agent and their sync state. It performs no file
+// I/O, runner calls or RPCs, so its lock is held only briefly.
 type table struct {
-	name string // of the node
+	name string // the node name
 	// outputInterval is [Config.CheckUpdateInterval].
 	outputInterval time.Duration
 	tokens         Tokens
-	// due is sent to when something has to be written to the catalog.
+	// due is signaled when a change must be written to the catalog.
 	due chan struct{}
 
 	mu       sync.Mutex
 	node     catalog.Node
-	nodeSync bool // the catalog knows the node as it is
-	// nodeDenied is whether the agent may not write the node. It is not offered again before
-	// the next full sync, and what stands on it is registered without it.
+	nodeSync bool // the catalog's node entry is up to date
+	// nodeDenied is set if ACLs denied the write of the node. The write is not retried until the
+	// next full sync, and services and checks are registered without updating the node.
 	nodeDenied bool
-	// services and checks come and go only while the registry's change lock is held, too.
-	// Who holds that may look them up without mu.
+	// Adding or removing entries in services and checks also requires the registry's change lock. A
+	// holder of that lock may look up entries without mu.
 	services map[string]*service
 	checks   map[string]*localCheck
-	// goneServices and goneChecks still have to be taken from the catalog.
+	// goneServices and goneChecks are the pending removals from the catalog.
 	goneServices map[string]removal
 	goneChecks   map[string]removal
-	removals     int // so far
+	removals     int // number of removals so far
 	damaged      damaged
 	notifiers    notifiers
-	soon         bool // dueSoon has been called, and due not yet sent to
+	soon         bool // dueSoon was called and has not signaled due yet
 }
 
-// removal is an entry that the catalog has and the registry has not.
+// removal is the pending removal of an entry that is in the catalog but not in the registry.
 type removal struct {
-	number int    // tells one removal of an ID from the next
-	token  string // what the entry was registered with
+	number int    // distinguishes successive removals of the same ID
+	token  string // the token that the entry was registered with
 	asker  mvcc.Origin
-	// with is the instance whose removal also removes this check, unless it is registered again first.
+	// with is the instance whose removal also removes this check, unless it is registered again
+	// first.
 	with string
 }
 
@@ -69,8 +69,7 @@ func newTable(cfg *Config) *table {
 	}
 }
 
-// Services returns the instances by ID. They are shared: nobody may write to
-// them.
+// Services returns the instances sorted by ID. They are shared and must not be modified.
 func (t *table) Services() []*catalog.Service {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,7 +81,7 @@ func (t *table) Services() []*catalog.Service {
 	return out
 }
 
-// Checks returns the checks by ID. They are shared: nobody may write to them.
+// Checks returns the checks sorted by ID. They are shared and must not be modified.
 func (t *table) Checks() []*health.Check {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,7 +93,7 @@ func (t *table) Checks() []*health.Check {
 	return out
 }
 
-// Check returns the check with an ID, or nil. It is shared: nobody may write to it.
+// Check returns the check with the given ID, or nil. It is shared and must not be modified.
 func (t *table) Check(id string) *health.Check {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -104,9 +103,8 @@ func (t *table) Check(id string) *health.Check {
 	return nil
 }
 
-// WatchService returns an instance and a channel that is closed when it is no
-// longer what was returned. Both are nil if it is not registered here. Nobody may
-// write to the instance.
+// WatchService returns an instance and a channel that is closed when the instance changes or is
+// removed. Both are nil if it is not registered at this agent. The instance must not be modified.
 func (t *table) WatchService(id string) (*catalog.Service, <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -117,7 +115,7 @@ func (t *table) WatchService(id string) (*catalog.Service, <-chan struct{}) {
 	return s.row, t.notifiers.wait(topic{definitionOf, id})
 }
 
-// Stats returns the numbers that operators read under "agent".
+// Stats returns the counts that are reported in the "agent" section of the agent's statistics.
 func (t *table) Stats() map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -139,8 +137,7 @@ func (t *table) Stats() map[string]string {
 	}
 }
 
-// SetNode replaces what has to stand in the catalog about the node itself,
-// whose name must not change.
+// SetNode replaces the node entry to be written to the catalog. The node name must not change.
 func (t *table) SetNode(n catalog.Node) {
 	t.mu.Lock()
 	t.node, t.nodeSync = n, false
@@ -158,7 +155,7 @@ func (t *table) service(id string) *catalog.Service {
 	return nil
 }
 
-// checksOf returns the IDs of the checks of an instance, in order.
+// checksOf returns the sorted IDs of an instance's checks.
 func (t *table) checksOf(service string) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -172,14 +169,13 @@ func (t *table) checksOf(service string) []string {
 	return ids
 }
 
-// swap puts the rows of a plan in place. A check that was there before keeps
-// the status and output that it has at this moment.
+// swap applies a plan to the table. Existing checks keep their current status and output.
 func (t *table) swap(p *plan) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range p.goneServices {
 		token := ""
-		if s := t.services[id]; s != nil { // else its file is damaged
+		if s := t.services[id]; s != nil { // nil if its file is damaged
 			token = s.token
 		}
 		delete(t.services, id)
@@ -222,7 +218,7 @@ func (t *table) swap(p *plan) {
 	t.followServices(p)
 }
 
-// putCheck puts a check in place of an earlier one, if there is one. The lock is held.
+// putCheck adds a check, replacing any check with the same ID. The caller must hold t.mu.
 func (t *table) putCheck(id string, c *localCheck, by mvcc.Origin) {
 	c.asker = by
 	if old := t.checks[id]; old != nil {
@@ -243,15 +239,15 @@ func (t *table) putCheck(id string, c *localCheck, by mvcc.Origin) {
 	t.damaged.mend(checksFolder, id)
 }
 
-// removed returns the removal of an entry that was registered with a token. The lock is
-// held.
+// removed returns a new removal for an entry that was registered with token. The caller must hold
+// t.mu.
 func (t *table) removed(token string, asker mvcc.Origin) removal {
 	t.removals++
 	return removal{number: t.removals, token: token, asker: asker}
 }
 
-// followServices gives the checks of each service in the plan its name and
-// tags. The lock is held.
+// followServices copies the name and tags of each service in the plan to its checks. The caller
+// must hold t.mu.
 func (t *table) followServices(p *plan) {
 	if len(p.services) == 0 {
 		return
@@ -267,9 +263,9 @@ func (t *table) followServices(p *plan) {
 	}
 }
 
-// setStatus notes what a check says now. If its status turned, it returns the new row and
-// the status before. A change of status goes to the catalog at once, and so does the first
-// output of a check; a change of output alone is held back.
+// setStatus records the result of a check. If the status changed, it returns the new row and the
+// previous status. A status change is synced immediately, and the first output of a check within
+// [FirstOutputGather]. Later output-only changes are deferred.
 func (t *table) setStatus(id string, status health.Status, output string) (now *health.Check, before health.Status) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -291,7 +287,7 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 	if interval := t.outputInterval; !turned && interval > 0 {
 		switch {
 		case first:
-			// Until then the catalog has a status and no word why.
+			// Until this is synced, the catalog has a status with no output to explain it.
 			c.synced = false
 			t.dueSoon()
 		case c.later == nil:
@@ -310,8 +306,8 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 	return c.row, before
 }
 
-// dueSoon wakes the syncer once the first output of other checks may have come, too: many
-// are registered together. The lock is held.
+// dueSoon wakes the syncer after [FirstOutputGather]. Checks are often registered together, so the
+// delay batches their first outputs. The caller must hold t.mu.
 func (t *table) dueSoon() {
 	if t.soon {
 		return
@@ -325,7 +321,7 @@ func (t *table) dueSoon() {
 	})
 }
 
-// holdBack lets a change of output wait. The lock is held.
+// holdBack defers the sync of an output change by wait. The caller must hold t.mu.
 func (t *table) holdBack(c *localCheck, wait time.Duration) {
 	c.due = time.Now().Add(wait)
 	c.later = time.AfterFunc(wait, func() {
@@ -340,15 +336,15 @@ func (t *table) holdBack(c *localCheck, wait time.Duration) {
 	})
 }
 
-// setCaller records who is about to set the status of a TTL check to what, so that the write
-// to the catalog can name the caller. The zero Origin ends that.
+// setCaller records the caller and the status of a TTL update that is about to be applied, so that
+// the catalog write can name the caller. The zero Origin and an empty status clear the record.
 func (t *table) setCaller(c *localCheck, caller mvcc.Origin, status health.Status) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c.caller, c.called = caller, status
 }
 
-// isUpdated reports whether somebody sets the status of a TTL check right now.
+// isUpdated reports whether an update of a TTL check is in progress.
 func (t *table) isUpdated(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -356,8 +352,8 @@ func (t *table) isUpdated(id string) bool {
 	return c != nil && c.called != ""
 }
 
-// stateOf is what a check of a client's says now, as it is kept on disk; nil for those from
-// files, which begin anew with each start.
+// stateOf returns the state to persist for a check that a client registered. It returns nil for
+// checks from configuration files, which are reset at every start.
 func (t *table) stateOf(id string) *stateRecord {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -372,8 +368,8 @@ func (t *table) stateOf(id string) *stateRecord {
 	return record
 }
 
-// criticalTooLong returns the instances to remove, each with a check that is the
-// reason.
+// criticalTooLong returns the IDs of the instances to remove, each mapped to the ID of a check that
+// has been critical for too long.
 func (t *table) criticalTooLong() map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -5,27 +5,28 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Tokens are the agent's own. They may change at any time.
+// Tokens provides the agent's ACL tokens. They may change at any time.
 type Tokens interface {
-	// Agent is used for the node itself, for what is removed, and to read the catalog.
+	// Agent returns the token for registering the node, removing entries and reading the catalog.
 	Agent() string
-	// Files is used for what the configuration defines without a token, and Default for what
-	// a client registered without one.
+	// Files returns the token for definitions in configuration files that have no token. Default
+	// returns the token for client registrations that have none.
 	Files() string
 	Default() string
 }
 
-// noTokens are those of an agent that needs none.
+// noTokens implements [Tokens] for an agent that needs no tokens.
 type noTokens struct{}
 
 func (noTokens) Agent() string   { return "" }
 func (noTokens) Files() string   { return "" }
 func (noTokens) Default() string { return "" }
 
-// serviceToken returns the token by which an instance is written to the catalog.
+// serviceToken returns the token used to write an instance to the catalog.
 func (t *table) serviceToken(s *service) string { return t.tokenOf(s.token, s.fromFile) }
 
-// checkToken likewise. A check that takes the node out of service is the agent's own.
+// checkToken returns the token used to write a check to the catalog. A node maintenance check
+// without its own token uses the agent token.
 func (t *table) checkToken(c *localCheck) string {
 	if c.def.Token == "" && c.row.Type == check.Maintenance && c.row.ServiceID == "" {
 		return t.tokens.Agent()
@@ -43,5 +44,5 @@ func (t *table) tokenOf(own string, fromFile bool) string {
 	return t.tokens.Default()
 }
 
-// denied reports whether the catalog refused a call for want of a permission.
+// denied reports whether err is an ACL denial.
 func denied(err error) bool { return mvcc.CodeOf(err) == mvcc.Denied }

@@ -10,38 +10,37 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// InstanceState is what this agent knows of one of its instances beyond what the
-// catalog holds.
+// InstanceState is the agent-local state of an instance, which the catalog does not store.
 type InstanceState struct {
-	Service *catalog.Service // shared: nobody may write to it
-	// FromFile is whether a file of the configuration defines the instance.
+	Service *catalog.Service // shared; must not be modified
+	// FromFile reports whether the instance is defined in a configuration file.
 	FromFile bool
-	// Synced is whether the catalog knows of the instance as it is. Refused is
-	// whether the catalog would not take it; it is offered again at times.
+	// Synced reports whether the catalog is up to date for the instance. Refused reports whether
+	// the catalog rejected it; a rejected instance is retried at each full sync.
 	Synced, Refused bool
-	// Checks are those that decide its health: of the node first, then its own,
-	// each ordered by ID. What the cluster itself says of the node is not among
-	// them.
+	// Checks lists the checks that determine the instance's health: node-level checks first, then
+	// its own, each group sorted by ID. The gossip health check, which the cluster manages, is not
+	// included.
 	Checks []CheckDetail
 }
 
-// CheckDetail is all that this agent knows of a check.
+// CheckDetail is the complete agent-local information about a check.
 type CheckDetail struct {
 	CheckState
-	// Definition is how it is carried out. It is shared: nobody may write to it.
+	// Definition describes how the check is run. It is shared and must not be modified.
 	Definition *check.Definition
-	// LastRun and NextRun are as [check.Runner.Schedule] says; both are zero while
-	// nobody carries the check out.
+	// LastRun and NextRun are the results of [check.Runner.Schedule]. Both are zero if the check
+	// has no runner.
 	LastRun, NextRun time.Time
-	// OutputDue is when the catalog will be told what the check says now, if that
-	// waits because only the output has changed; else zero.
+	// OutputDue is when a deferred output-only change will be written to the catalog, or zero if
+	// none is pending.
 	OutputDue time.Time
 }
 
-// InstanceState tells about an instance that is registered here.
+// InstanceState returns the state of an instance that is registered at this agent.
 func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
-	// Runners belong to the change lock. They have locks of their own, under which
-	// they take the table's: those are not taken under it.
+	// The change lock guards the runners. A runner acquires the table's lock while holding its own,
+	// so runner locks must not be acquired while the table's lock is held.
 	r.change.RLock()
 	defer r.change.RUnlock()
 	runners := map[string]*check.Runner{}
@@ -79,15 +78,15 @@ func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
 	return state, true
 }
 
-// What the log says of writes that no caller asked for: those that keep the catalog true,
-// and the removal of an instance that was critical for too long.
+// Origins recorded for writes that no caller requested: anti-entropy writes, and the removal of an
+// instance that was critical for too long.
 const (
 	syncOrigin  = "anti-entropy"
 	sweepOrigin = "deregister_critical_service_after"
 )
 
-// turnedBy records who changed the status of a TTL check. If its time ran out, that was no
-// caller. The table's lock is held.
+// turnedBy records the caller that changed the status of a TTL check. A TTL expiry has no caller.
+// The table's lock must be held.
 func (c *localCheck) turnedBy() {
 	switch {
 	case c.def.Kind() != check.TTL:

@@ -8,23 +8,23 @@ import (
 	"github.com/muster-sd/muster/agent/leader"
 )
 
-// diskMonitor hands leadership over when this server leads and its disk is full: it takes
-// no writes then, and another server may have room for them. It tells the log once of a disk
-// that is full, and of one that has room again, whether this server leads or not.
+// diskMonitor transfers leadership when this server is the leader and its disk is full: it cannot
+// accept writes, and another server may have free space. On leaders and followers alike, it logs
+// once when the disk fills up and once when space is available again.
 type diskMonitor struct {
-	full     func() error // why no more can be written, or nil
+	full     func() error // returns the reason that writes are impossible, or nil
 	leading  func() bool
-	voters   func() []string // the IDs of the others
+	voters   func() []string // returns the IDs of the other voters
 	stats    func(ctx context.Context, id string) (leader.ServerStats, error)
 	handOver func(ctx context.Context, id string) error
 	log      *slog.Logger
 
-	before bool   // it was full at the last look
-	said   string // what the log was told last
+	before bool   // whether the disk was full at the previous poll
+	said   string // the last message logged
 }
 
-// WatchDisk hands leadership over whenever this server leads and its disk is full, until
-// ctx ends.
+// WatchDisk transfers leadership whenever this server is the leader and its disk is full. It runs
+// until ctx is done.
 func (s *Server) WatchDisk(ctx context.Context) error {
 	m := &diskMonitor{
 		full: s.Replica.Node.Full, leading: s.Replica.Node.Leading, voters: s.otherVoters, stats: s.Stats, handOver: s.HandOver, log: s.Logger,
@@ -32,7 +32,7 @@ func (s *Server) WatchDisk(ctx context.Context) error {
 	return every(ctx, diskInterval, m.look)
 }
 
-// otherVoters are the IDs of the voters but for this server.
+// otherVoters returns the IDs of all voters except this server.
 func (s *Server) otherVoters() (ids []string) {
 	for _, p := range s.Replica.Node.Peers() {
 		if p.Voter && p.ID != s.Replica.ID {
@@ -42,7 +42,7 @@ func (s *Server) otherVoters() (ids []string) {
 	return ids
 }
 
-// every does something now, and again after each interval, until ctx ends.
+// every calls do immediately and then once per interval, until ctx is done.
 func every(ctx context.Context, interval time.Duration, do func(context.Context)) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
@@ -56,15 +56,15 @@ func every(ctx context.Context, interval time.Duration, do func(context.Context)
 	}
 }
 
-// look acts on the second full reading in a row: writes under way are counted, and can make
-// one reading too high.
+// look polls the disk. It acts only on the second consecutive full reading, because writes in
+// progress are counted and can inflate a single reading.
 func (m *diskMonitor) look(ctx context.Context) {
 	why := m.full()
 	again := m.before
 	m.before = why != nil
 	switch {
 	case why == nil && again:
-		return // as above
+		return // recovery also requires two consecutive readings
 	case why == nil:
 		if m.said != "" {
 			m.log.Warn("this server's disk has free space again: accepting writes")
@@ -91,7 +91,8 @@ func (m *diskMonitor) look(ctx context.Context) {
 	m.tell("this server's disk is full: transferred leadership", "to", to, "error", why)
 }
 
-// other returns the server with room that is furthest, or nothing.
+// other returns the ID of the most up-to-date voter that has free space and Raft state, or "" if
+// there is none.
 func (m *diskMonitor) other(ctx context.Context) (id string) {
 	var furthest uint64
 	for _, voter := range m.voters() {
@@ -105,7 +106,7 @@ func (m *diskMonitor) other(ctx context.Context) (id string) {
 	return id
 }
 
-// tell tells the log what is new.
+// tell logs a warning unless it repeats the previous message.
 func (m *diskMonitor) tell(what string, about ...any) {
 	if m.said != what {
 		m.said = what

@@ -7,15 +7,15 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// Keyring is the gossip keys of a pool in the words of package api.
+// Keyring adapts the gossip keyring of a pool to [api.Keyring].
 type Keyring struct{ Pool *gossip.Pool }
 
 var _ api.Keyring = Keyring{}
 
-// Keys returns those of this agent.
+// Keys returns this agent's gossip keys.
 func (k Keyring) Keys() api.KeyHolder { return holder(k.Pool.Keys()) }
 
-// ChangeKeys changes those of all members.
+// ChangeKeys applies a keyring operation to all members of the pool.
 func (k Keyring) ChangeKeys(ctx context.Context, change api.KeyChange, key []byte) []api.KeyHolder {
 	changes := map[api.KeyChange]gossip.KeyChange{
 		api.ListKeys: gossip.KeysStay, api.InstallKey: gossip.InstallKey, api.UseKey: gossip.UseKey, api.RemoveKey: gossip.RemoveKey,

@@ -3,22 +3,22 @@ package operator
 import "time"
 
 const (
-	// leaderGrace is how long a server that leads no more is waited for: to hand leadership
-	// over is one of the things that operators ask for, and the server that did it has to
-	// say so.
+	// leaderGrace is how long to wait for a response from a deposed leader. Leadership transfer is
+	// itself an operator request, and the former leader must be able to report its result.
 	leaderGrace = 2 * time.Second
-	// SilentFor is how long a voter has answered nothing that counts as silent when another
-	// one is to be removed: ten election timeouts.
+	// SilentFor is how long a voter must be unresponsive to count as unreachable when another
+	// server is to be removed. It equals ten election timeouts.
 	SilentFor = 5 * time.Second
-	// handOverLimit bounds handing leadership over.
+	// handOverLimit is the timeout for a leadership transfer.
 	handOverLimit = 2 * time.Second
-	// diskInterval is between two looks whether the disk of this server is full.
+	// diskInterval is how often this server checks whether its disk is full.
 	diskInterval = 500 * time.Millisecond
-	// statsLimit bounds the question to a server for how it is.
+	// statsLimit is the timeout for requesting the statistics of a server.
 	statsLimit = time.Second
-	// repairInterval is between two looks whether this server's state is what the others
-	// have, adoptLimit how long taking theirs over may take, and repairRepeat the pause after
-	// which the log is told again of what keeps it from that.
+	// repairInterval is how often this server checks whether its state has diverged. adoptLimit is
+	// the timeout for fetching the state from the leader, and for saving it. repairRepeat is how
+	// often a persistent repair failure is logged, and the maximum backoff between attempts to
+	// save.
 	repairInterval = time.Second
 	adoptLimit     = 10 * time.Minute
 	repairRepeat   = time.Minute

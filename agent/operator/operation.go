@@ -10,19 +10,20 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// operation is what one agent has another do.
+// operation is an operator request that one agent sends to another.
 type operation struct {
 	Name string
 	ID   string `json:",omitempty"`
-	// Address is that of a server's port.
+	// Address is the address of a server's server port.
 	Address string `json:",omitempty"`
-	// Stale takes the answer of any server.
+	// Stale allows any server to respond, not only the leader.
 	Stale bool `json:",omitempty"`
-	// Relayed is set by a server that hands the operation on, which happens once.
+	// Relayed is set by a server that forwards the operation. An operation is forwarded at most
+	// once.
 	Relayed bool `json:",omitempty"`
 }
 
-// Names of operations. They cross the wire.
+// Operation names. They are part of the wire protocol.
 const (
 	opConfiguration = "raft-configuration"
 	opRemove        = "raft-remove"
@@ -37,7 +38,7 @@ func (o operation) method() method.Method {
 	return method.OperatorRead
 }
 
-// Answer does an operation for another agent.
+// Answer serves an operator RPC.
 func (s *Server) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var op operation
 	if err := json.Unmarshal(body, &op); err != nil {

@@ -17,33 +17,33 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// PhraseMinQuorum is what people search logs for. It does not change.
+// PhraseMinQuorum is a stable log phrase. Operators search logs for it, so it must not change.
 const PhraseMinQuorum = "MinQuorum of autopilot is more than there are voters: no voter that fails is removed until there are more"
 
-// Operator is what clients ask about the servers. What this agent cannot do itself it has
-// the leader do.
+// Operator implements [api.Operator]. It forwards requests that this agent cannot serve itself to
+// the leader.
 type Operator struct {
 	Store api.Store
-	// Servers are the other servers.
+	// Servers sends requests to the other servers.
 	Servers *forward.Store
 	// Remote reaches other datacenters. It may be nil.
 	Remote *remote.Router
-	// Server is this agent's part as a server; nil on a client agent.
+	// Server executes operations locally. It is nil on a client agent.
 	Server *Server
-	// Initial are the settings of autopilot until some are stored.
+	// Initial is the Autopilot configuration that applies until one is stored.
 	Initial state.AutopilotConfig
 	Logger  *slog.Logger
 }
 
 var _ api.Operator = (*Operator)(nil)
 
-// RaftConfiguration lists who takes part in Raft.
+// RaftConfiguration returns the servers in the Raft configuration.
 func (o *Operator) RaftConfiguration(ctx context.Context, r mvcc.ReadOptions) (out api.RaftConfiguration, err error) {
 	err = o.do(ctx, r.Datacenter, operation{Name: opConfiguration, Stale: r.Mode == mvcc.Stale}, &out)
 	return out, err
 }
 
-// RemovePeer ends the part of one server.
+// RemovePeer removes a server from the Raft configuration.
 func (o *Operator) RemovePeer(ctx context.Context, dc string, p api.PeerName) error {
 	return o.do(ctx, dc, operation{Name: opRemove, ID: p.ID, Address: p.Address}, nil)
 }
@@ -53,19 +53,19 @@ func (o *Operator) TransferLeader(ctx context.Context, dc, id string) error {
 	return o.do(ctx, dc, operation{Name: opTransfer, ID: id}, nil)
 }
 
-// AutopilotHealth is what the leader knows of the servers' health.
+// AutopilotHealth returns the health of the servers as seen by the leader.
 func (o *Operator) AutopilotHealth(ctx context.Context, r mvcc.ReadOptions) (api.AutopilotHealth, error) {
 	s, err := o.AutopilotState(ctx, r)
 	return s.AutopilotHealth, err
 }
 
-// AutopilotState is the same in more detail.
+// AutopilotState is like [Operator.AutopilotHealth], but returns more detail.
 func (o *Operator) AutopilotState(ctx context.Context, r mvcc.ReadOptions) (out api.AutopilotState, err error) {
 	err = o.do(ctx, r.Datacenter, operation{Name: opHealth}, &out)
 	return out, err
 }
 
-// AutopilotConfig is how servers are looked after.
+// AutopilotConfig returns the Autopilot configuration.
 func (o *Operator) AutopilotConfig(ctx context.Context, r mvcc.ReadOptions) (api.AutopilotConfig, error) {
 	stored, _, err := api.Read[*state.AutopilotConfig](ctx, o.Store, r, &state.Autopilot{})
 	if err != nil {
@@ -77,7 +77,7 @@ func (o *Operator) AutopilotConfig(ctx context.Context, r mvcc.ReadOptions) (api
 	return shownAutopilot(*stored), nil
 }
 
-// SetAutopilot stores how servers are looked after.
+// SetAutopilot stores the Autopilot configuration.
 func (o *Operator) SetAutopilot(ctx context.Context, w mvcc.WriteOptions, c api.AutopilotConfig, cas *uint64) (bool, error) {
 	cmd := &state.SetAutopilot{Config: state.AutopilotConfig{
 		CleanupDeadServers: c.CleanupDeadServers, LastContactThreshold: c.LastContactThreshold, MaxTrailingLogs: c.MaxTrailingLogs,
@@ -94,15 +94,15 @@ func (o *Operator) SetAutopilot(ctx context.Context, w mvcc.WriteOptions, c api.
 	return r.OK, err
 }
 
-// warnOfQuorum warns of a number of voters that there are not: it may be meant for
-// servers to come, and until then no server that fails is removed.
+// warnOfQuorum logs a warning if MinQuorum exceeds the number of voters. The value may anticipate
+// servers that have yet to join, but until they do, no failed server is removed.
 func (o *Operator) warnOfQuorum(ctx context.Context, least uint) {
 	if least <= 1 {
 		return
 	}
 	now, err := o.RaftConfiguration(ctx, mvcc.ReadOptions{Mode: mvcc.Stale})
 	if err != nil {
-		return // the setting itself is written
+		return // the configuration was stored regardless
 	}
 	voters := uint(0)
 	for _, s := range now.Servers {

@@ -9,9 +9,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// mayRemove says why a server must not be taken out of Raft now: the voters that
-// would be left could elect nobody, since too many of them do not answer. Those
-// that are dead can always be taken out, which makes it better.
+// mayRemove returns an error if removing a server from Raft would leave too few reachable voters to
+// elect a leader. While the cluster has quorum, a failed server can always be removed, because that
+// only improves availability.
 func (s *Server) mayRemove(id string) error {
 	left, silent := votersWithout(id, s.Replica.ID, s.Replica.Node.Peers(), s.Replica.Node.FollowerProgress(), func(id string) bool {
 		m, _ := s.Members.Server(id)
@@ -28,9 +28,9 @@ func (s *Server) mayRemove(id string) error {
 		s.name(id), left, left-len(silent), quorum(left), strings.Join(silent, ", "))}
 }
 
-// votersWithout counts the voters that would be left without a server, and returns
-// those of them that count in no majority now, as the leader self knows it. There are
-// none if the server has no vote to lose.
+// votersWithout returns the number of voters that would remain without server id, and the IDs of
+// those that currently cannot count toward quorum, as seen by the leader self. It returns 0 and nil
+// if the server is a non-voter.
 func votersWithout(id, self string, peers []consensus.Peer, progress map[string]consensus.Progress, lives func(id string) bool) (left int, silent []string) {
 	for _, p := range peers {
 		switch {
@@ -44,9 +44,9 @@ func votersWithout(id, self string, peers []consensus.Peer, progress map[string]
 		if p.ID == self || !ok {
 			continue
 		}
-		// Who leads since a moment ago was not answered yet.
+		// A newly elected leader has had no responses yet, so it relies on gossip.
 		answers := known.LastContact < 0 && lives(p.ID) || known.LastContact >= 0 && known.LastContact < SilentFor
-		// One without its memory answers, and counts in no majority.
+		// A server without Raft state responds, but does not count toward quorum.
 		if !answers || known.Fresh {
 			silent = append(silent, p.ID)
 		}
@@ -54,10 +54,10 @@ func votersWithout(id, self string, peers []consensus.Peer, progress map[string]
 	return left, silent
 }
 
-// quorum is how many of some voters elect a leader.
+// quorum returns the number of votes needed to elect a leader.
 func quorum(voters int) int { return voters/2 + 1 }
 
-// name is the name and the ID of a server.
+// name formats a server's name and ID for use in messages.
 func (s *Server) name(id string) string {
 	if m, ok := s.Members.Server(id); ok {
 		return fmt.Sprintf("%q (id %s)", m.Name, id)

@@ -21,30 +21,31 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Members finds the servers among the members of the pool, by their IDs.
+// Members looks up servers in the gossip pool by ID.
 type Members interface {
 	Server(id string) (gossip.Member, bool)
-	// ServerAddress is where the server's port is reached, or the ID if nobody has it.
+	// ServerAddress returns the address of the server port, or id if no member has that ID.
 	ServerAddress(id string) string
 }
 
-// Server does what operators ask of a server, and looks after the server itself.
+// Server executes operator requests on a server. It also monitors the server's disk and repairs its
+// state.
 type Server struct {
 	Replica *replica.Store
-	// Servers are the other servers.
+	// Servers sends requests to the other servers.
 	Servers   *forward.Store
 	Members   Members
 	Autopilot *leader.Autopilot
-	// Stats tells how a server is, this one among them.
+	// Stats returns the statistics of any server, including this one.
 	Stats func(ctx context.Context, id string) (leader.ServerStats, error)
-	// Name is the node's, and Version that of the interface it answers.
+	// Name is the node name, and Version is the Consul API version that the server implements.
 	Name, Version string
 	Started       time.Time
 	Logger        *slog.Logger
 }
 
-// operateHere does an operation with what this server knows and may, if who asks may have it
-// done. The agent that took the request may have let him through without looking.
+// operateHere authorizes an operation and executes it on this server. The agent that received the
+// request may not have checked the caller's permissions.
 func (s *Server) operateHere(ctx context.Context, op operation) ([]byte, error) {
 	if err := s.Replica.MayOperate(ctx, op.method().Kind == method.Change); err != nil {
 		return nil, err
@@ -71,7 +72,7 @@ func (s *Server) operateHere(ctx context.Context, op operation) ([]byte, error) 
 	return json.Marshal(out)
 }
 
-// raftConfiguration lists the servers of the configuration.
+// raftConfiguration returns the servers in the Raft configuration.
 func (s *Server) raftConfiguration() api.RaftConfiguration {
 	out := api.RaftConfiguration{Servers: []api.RaftServer{}, Index: s.Replica.Node.PeersIndex()}
 	last := map[string]uint64{s.Replica.ID: s.Replica.Node.Stats().LastLogIndex}
@@ -92,7 +93,7 @@ func (s *Server) raftConfiguration() api.RaftConfiguration {
 	return out
 }
 
-// removePeer takes a server out of the configuration.
+// removePeer removes a server from the Raft configuration.
 func (s *Server) removePeer(ctx context.Context, op operation) error {
 	id, what := op.ID, fmt.Sprintf("id %q", op.ID)
 	if op.Address != "" {
@@ -114,7 +115,7 @@ func (s *Server) removePeer(ctx context.Context, op operation) error {
 	return &mvcc.Error{Code: mvcc.Unknown, Text: what + " was not found in the Raft configuration"}
 }
 
-// transfer hands leadership over.
+// transfer validates and executes a leadership transfer request.
 func (s *Server) transfer(ctx context.Context, id string) error {
 	voters, known := 0, id == ""
 	for _, p := range s.Replica.Node.Peers() {
@@ -132,16 +133,16 @@ func (s *Server) transfer(ctx context.Context, id string) error {
 	return replica.Error(s.transferLeadership(ctx, id))
 }
 
-// HandOver has the server with an ID take leadership over, or, if that is empty, the best
-// prepared one. It gives up after a moment.
+// HandOver transfers leadership to the server with the given ID or, if id is empty, to the best
+// candidate. It times out after handOverLimit.
 func (s *Server) HandOver(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, handOverLimit)
 	defer cancel()
 	return s.transferLeadership(ctx, id)
 }
 
-// transferLeadership has a server take over, or, if the ID is empty, the best prepared one.
-// The error names the server that did not.
+// transferLeadership transfers leadership to the server with the given ID or, if id is empty, to
+// the best candidate. The error names the server that failed to become leader.
 func (s *Server) transferLeadership(ctx context.Context, id string) error {
 	err := s.Replica.Node.TransferLeadership(ctx, id)
 	var failed *consensus.TransferError
@@ -151,12 +152,12 @@ func (s *Server) transferLeadership(ctx context.Context, id string) error {
 	return err
 }
 
-// autopilotState is what autopilot holds of the servers; a server that leads but
-// has not asked them yet knows itself.
+// autopilotState returns Autopilot's view of the servers. A leader that has not polled them yet
+// reports only itself.
 func (s *Server) autopilotState() api.AutopilotState {
 	report := s.Autopilot.Report()
 	if report == nil {
-		self, _ := s.Stats(context.Background(), s.Replica.ID) // of itself it knows
+		self, _ := s.Stats(context.Background(), s.Replica.ID) // never fails for this server
 		healthy := !self.Full && self.Trouble == ""
 		report = &leader.Report{Healthy: len(s.Replica.Node.Peers()) == 1 && healthy, Leader: s.Replica.ID, Servers: []leader.ServerHealth{{
 			ID: s.Replica.ID, Name: s.Name, Address: s.Members.ServerAddress(s.Replica.ID), Status: 1, Version: s.Version,

@@ -18,14 +18,15 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Phrases that people search logs for. They do not change.
+// Stable log phrases. Operators search logs for them, so they must not change.
 const (
 	PhraseDiffers = "This server's state is not what the others have: it answers nothing until it has taken the leader's over"
 	PhraseGoesOn  = "No other server has a state that could be taken over: this one goes on with its own. Compare it with your newest snapshot, and restore that if something is missing"
 )
 
-// repairer takes the leader's state over when this server's is not what the others have:
-// the view, and by a new snapshot what is on disk. Log, term and vote stay.
+// repairer replaces this server's state with the leader's when it has diverged from the other
+// servers. It replaces the in-memory view, and then the state on disk by taking a new snapshot. The
+// Raft log, term and vote are preserved.
 type repairer struct {
 	mismatch func() *state.Mismatch
 	accept   func(*state.Mismatch) bool
@@ -34,17 +35,17 @@ type repairer struct {
 	save     func(context.Context) error
 	log      *slog.Logger
 
-	said    *state.Mismatch // what the log was told of
-	behind  bool            // whether the last offer was too old when it was here
-	unsaved bool            // whether the state that was taken over is not on disk yet
-	again   time.Time       // when to try to save it, and the pause that led to that
+	said    *state.Mismatch // the last mismatch logged
+	behind  bool            // whether the last fetched state was outdated on arrival
+	unsaved bool            // whether the fetched state has yet to be saved to disk
+	again   time.Time       // the time of the next save attempt; pause is its backoff
 	pause   time.Duration
-	trouble string // what went wrong last, and when the log was told
+	trouble string // the last failure logged; told is when it was logged
 	told    time.Time
 }
 
-// RepairState takes the leader's state over whenever this server's is found to differ,
-// until ctx ends.
+// RepairState replaces this server's state with the leader's whenever it is found to have diverged.
+// It runs until ctx is done.
 func (s *Server) RepairState(ctx context.Context) error {
 	r := &repairer{
 		mismatch: s.Replica.Machine.Mismatch, accept: s.Replica.Machine.Accept, alone: s.alone, adopt: s.adopt, save: s.renewSnapshots, log: s.Logger,
@@ -52,7 +53,7 @@ func (s *Server) RepairState(ctx context.Context) error {
 	return every(ctx, repairInterval, r.look)
 }
 
-// look takes the next step of a repair, if there is one.
+// look performs the next step of a repair, if one is needed.
 func (r *repairer) look(ctx context.Context) {
 	if found := r.mismatch(); found != nil {
 		if found != r.said {
@@ -61,7 +62,7 @@ func (r *repairer) look(ctx context.Context) {
 			r.said = found
 		}
 		if r.alone() {
-			// To refuse everything for ever would help nobody: there is no other state.
+			// There is no other state to repair from, so rejecting requests forever is pointless.
 			if r.accept(found) {
 				r.log.Error(PhraseGoesOn, "index", found.Index, "own_hash", found.Have.String(), "former_hash", found.Want.String(),
 					"detail", "the state hash does not match, and there is no other voter to repair it from; compare the data with your latest snapshot, and restore that if data is missing")
@@ -80,7 +81,7 @@ func (r *repairer) look(ctx context.Context) {
 	if !r.unsaved || time.Now().Before(r.again) {
 		return
 	}
-	// Until it is on disk, a restart would bring back what differs.
+	// Until the fetched state is saved, a restart would bring back the diverged state.
 	if err := r.save(ctx); err != nil {
 		r.pause = backoff.Next(r.pause, repairRepeat)
 		r.again = time.Now().Add(r.pause)
@@ -91,10 +92,10 @@ func (r *repairer) look(ctx context.Context) {
 	r.log.Info("saved the state fetched from the leader")
 }
 
-// complain tells the log what goes wrong: once, and again every now and then.
+// complain logs a failure. An identical failure is logged again only after repairRepeat.
 func (r *repairer) complain(what string, err error) {
 	if errors.Is(err, context.Canceled) {
-		return // the agent ends
+		return // the agent is shutting down
 	}
 	if trouble := what + err.Error(); trouble != r.trouble || time.Since(r.told) >= repairRepeat {
 		r.trouble, r.told = trouble, time.Now()
@@ -102,8 +103,8 @@ func (r *repairer) complain(what string, err error) {
 	}
 }
 
-// abdicate hands leadership over, if this server has it: what differs from the
-// others must not become what they all take over.
+// abdicate transfers leadership if this server is the leader, so that the other servers do not
+// adopt its diverged state.
 func (s *Server) abdicate(ctx context.Context) error {
 	if !s.Replica.Node.Leading() {
 		return nil
@@ -116,8 +117,8 @@ func (s *Server) abdicate(ctx context.Context) error {
 	return s.Replica.WaitLeader(limited)
 }
 
-// Check is the command by which others compare their state with this server's, or
-// nil while that is known to differ.
+// Check returns the command that makes other servers compare their state with this server's, or nil
+// while this server's state is known to have diverged.
 func (s *Server) Check() *state.CheckHash {
 	if s.Replica.Machine.Mismatch() != nil {
 		return nil
@@ -125,8 +126,8 @@ func (s *Server) Check() *state.CheckHash {
 	return s.Replica.Machine.Check()
 }
 
-// adopt replaces this server's state by the leader's. If held is set, this server's
-// log waits until that is here.
+// adopt replaces this server's state with the leader's. If held is set, this server stops applying
+// log entries until the state has arrived.
 func (s *Server) adopt(ctx context.Context, held bool) error {
 	ctx, cancel := context.WithTimeout(ctx, adoptLimit)
 	defer cancel()
@@ -144,7 +145,7 @@ func (s *Server) adopt(ctx context.Context, held bool) error {
 			_, err := writer.Write(r.Body)
 			return err
 		})
-		_ = writer.CloseWithError(err) // nil is the end
+		_ = writer.CloseWithError(err) // a nil error means EOF
 	}()
 	take := s.Replica.Machine.Adopt
 	if held {
@@ -155,20 +156,20 @@ func (s *Server) adopt(ctx context.Context, held bool) error {
 	return err
 }
 
-// renewSnapshots puts the state that was taken over on disk. Two snapshots are kept:
-// the one with the old state goes with the second.
+// renewSnapshots saves the fetched state to disk. Two snapshots are retained, so it takes two: the
+// second evicts the last snapshot of the diverged state.
 func (s *Server) renewSnapshots(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, adoptLimit)
 	defer cancel()
 	return errors.Join(s.Replica.Node.TakeSnapshot(ctx), s.Replica.Node.TakeSnapshot(ctx))
 }
 
-// alone reports whether this server leads and is the only one that votes: then no other can
-// lead, and there is no state but its own.
+// alone reports whether this server is the leader and the only voter. In that case no other server
+// can become leader, and there is no other state to repair from.
 func (s *Server) alone() bool { return len(s.otherVoters()) == 0 && s.Replica.Node.Leading() }
 
-// AnswerState sends the newest view to a server that found its own to differ, if this one
-// leads. The body is the index that the view must have reached.
+// AnswerState sends the latest view to a server whose state has diverged. It fails unless this
+// server is the leader. The body is the minimum index that the view must have reached.
 func (s *Server) AnswerState(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if !s.Replica.Node.Leading() {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}

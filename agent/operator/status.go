@@ -16,15 +16,15 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Status tells who leads and who takes part.
+// Status reports the Raft leader and peers.
 type Status struct {
-	// Servers are the other servers.
+	// Servers sends requests to the other servers.
 	Servers *forward.Store
 	// Remote reaches other datacenters. It may be nil.
 	Remote *remote.Router
-	// Replica is the state as this server has it; nil on a client agent.
+	// Replica is this server's replica of the state. It is nil on a client agent.
 	Replica *replica.Store
-	// Address is where a server's port is reached, by the server's ID.
+	// Address returns the address of the server port of the server with the given ID.
 	Address func(id string) string
 }
 
@@ -50,18 +50,18 @@ func (s *Status) Datacenters(ctx context.Context) ([]string, error) {
 	return []string{s.Servers.Datacenter}, nil
 }
 
-// Answer tells another agent what this server knows of it.
+// Answer serves a status RPC with the leader and peers known to this server.
 func (s *Status) Answer(_ context.Context, _ *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
 	return peer.SendJSON(send, s.here())
 }
 
-// statusReport is who leads and who takes part, as addresses of server ports.
+// statusReport holds the server port addresses of the leader and the peers.
 type statusReport struct {
 	Leader string
 	Peers  []string
 }
 
-// here is what this server knows of it.
+// here returns the leader and peers known to this server.
 func (s *Status) here() statusReport {
 	out := statusReport{Peers: []string{}}
 	if id, ok := s.Replica.Node.Leader(); ok {
