@@ -10,17 +10,19 @@ set -eu
 name=$1 file=$2
 shift 2
 jq -r --arg name "$name" '
+  def ipv4: test("\\A((25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])(\\.(?!\\z)|\\z)){4}\\z");
+  def ipv6: split("::") as $halves | [$halves[] | select(. != "") | split(":")[]] as $groups
+    | all($groups[]; test("\\A[0-9a-fA-F]{1,4}\\z"))
+      and if $halves | length == 2 then $groups | length < 8 else ($halves | length == 1) and ($groups | length == 8) end;
   map({
     host: (if .Service.Address == "" then .Node.Address else .Service.Address end),
     port: .Service.Port,
     weight: ([.Service.Weights.Passing, 1] | max)
   })
   | map(select(.port > 0 and .port < 65536))
-  | map(if .host | test("\\A[0-9]{1,3}(\\.[0-9]{1,3}){3}\\z") then .
-        elif .host | test("\\A[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*\\z") then .host = "[\(.host)]"
-        else empty end)
+  | map(if .host | ipv4 then . elif .host | ipv6 then .host = "[\(.host)]" else empty end)
   | map("    server \(.host):\(.port) weight=\(.weight);")
   | "upstream \($name) {", (.[] // "    server 127.0.0.1:1 down;"), "}"
 ' >"$file.new"
 mv "$file.new" "$file"
-"$@"
+"$@" || echo "$0: the reload failed; the next change tries again" >&2

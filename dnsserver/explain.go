@@ -162,10 +162,7 @@ func (x *Explanation) read() {
 		x.Text = fmt.Sprintf("unknown datacenter %q; the local datacenter is %q", n.locality, q.server.config.Datacenter)
 	case n.kind == weightedName && q.qtype != dns.TypeSRV:
 		x.Service, x.Tag = n.service()
-		x.TTL = "weighted addresses are never cached"
-		for i := range x.Replies {
-			x.Replies[i].Limit = "one address, drawn by weight"
-		}
+		x.TTL = "the weighted name, which draws one address for each query"
 	case n.kind == serviceName, n.kind == weightedName:
 		x.Service, x.Tag = n.service()
 		x.TTL = q.settings.serviceTTLFrom(x.Service)

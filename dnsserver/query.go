@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/miekg/dns"
@@ -217,8 +218,17 @@ func (q *query) available(entries []health.Entry) []health.Candidate {
 
 // preferZone applies the service's zone preference, which does not extend to other datacenters.
 func (q *query) preferZone(c []health.Candidate) health.ZoneSplit {
-	if q.remote != "" {
+	if q.remote != "" || len(c) == 0 || c[0].Entry.MaxOverloadPercent == 0 {
 		return health.ZoneSplit{Preferred: c}
+	}
+	if q.qtype == dns.TypeA || q.qtype == dns.TypeAAAA { // a zone may have only the other family
+		lacks := func(x health.Candidate) bool {
+			p, _ := q.instanceAddress(x.Entry, q.qtype)
+			return !p.ip.IsValid()
+		}
+		if slices.ContainsFunc(c, func(x health.Candidate) bool { return !lacks(x) }) {
+			c = slices.DeleteFunc(c, lacks)
+		}
 	}
 	return health.PreferZone(c, q.server.config.LocalityZone)
 }

@@ -72,6 +72,21 @@ func TestWeightedNames(t *testing.T) {
 	}
 }
 
+func TestPreferredZoneLacksTheFamily(t *testing.T) {
+	var entries []health.Entry
+	for zone, address := range map[string]string{"a": "10.0.0.1", "b": "fd00::1"} {
+		e := instance(&catalog.Node{Name: zone, Address: address, Locality: &catalog.Locality{Zone: zone}}, catalog.Service{Name: "web"})
+		e.MaxOverloadPercent = 50
+		entries = append(entries, e)
+	}
+	s := newServer(t, lookupIn(entries), func(c *Config) { c.LocalityZone = "b" })
+	for _, qtype := range []string{"A", "AAAA"} {
+		if got := s.Answer(t.Context(), question("web.service.consul", qtype), TCP).Answer; len(got) != 1 {
+			t.Errorf("%s: got %v", qtype, got)
+		}
+	}
+}
+
 // BenchmarkWeighted compares a weighted query with the service query of the same type.
 func BenchmarkWeighted(b *testing.B) {
 	for _, c := range benchCases {

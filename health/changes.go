@@ -143,7 +143,7 @@ func (e *Entry) Equal(o *Entry) bool {
 		return false
 	}
 	for i := range e.Checks {
-		if a, b := e.Checks[i], o.Checks[i]; a != b && !(a.IsDrain() && a.Equal(b)) {
+		if a, b := e.Checks[i], o.Checks[i]; a != b && !(a.isDrain() && a.Equal(b)) {
 			return false
 		}
 	}

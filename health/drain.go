@@ -23,8 +23,7 @@ func drainCheck(s *catalog.Service) *Check {
 	}
 }
 
-// IsDrain reports whether c stands for a drain, and is not a stored check.
-func (c *Check) IsDrain() bool {
+func (c *Check) isDrain() bool {
 	return c.Type == TypeDrain && c.ID == ServiceMaintenancePrefix+c.ServiceID
 }
 

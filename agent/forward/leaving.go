@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"context"
 	"slices"
 
 	"github.com/muster-sd/muster/health"
@@ -24,6 +25,26 @@ type finder interface {
 
 // errUnsure stands in for the answer that there is none while that may be due to this agent.
 var errUnsure = &mvcc.Error{Code: mvcc.RetryElsewhere, Text: "this agent is joining or leaving the cluster, so an empty result is not reliable"}
+
+// Settled is a Reader that fails rather than report a service as empty only because this agent is
+// joining or leaving.
+type Settled struct {
+	From    Reader
+	Servers *Store
+}
+
+// Read evaluates a query.
+func (s Settled) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	value, meta, err := s.From.Read(ctx, o, q)
+	return s.check(o, q, value, meta, err)
+}
+
+func (s Settled) check(o mvcc.ReadOptions, q, value any, meta mvcc.Meta, err error) (any, mvcc.Meta, error) {
+	if err == nil && !mvcc.IsRemote(o.Datacenter, s.Servers.Datacenter) && s.Servers.unsure(q, value) {
+		return nil, meta, errUnsure
+	}
+	return value, meta, err
+}
 
 // unsure reports whether an answer says that there is none only because this agent comes or
 // goes.

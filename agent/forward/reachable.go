@@ -8,11 +8,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// WhileReachable is a Reader that looks for a server, and waits for a leader, only while
-// there is a server that could be reached: resolvers give up soon, and what they ask
-// piles up until then. Each question is put all the same, so that a server that is back
-// is found. While this agent joins or leaves, it may return an error instead of the answer that
-// there is none: who asks in the moment of a restart would believe it.
+// WhileReachable is a [Settled] reader that waits for a server or a leader only while some server
+// can be reached. Resolvers give up soon, and their queries would pile up.
 type WhileReachable struct {
 	From    Reader
 	Servers *Store
@@ -21,14 +18,10 @@ type WhileReachable struct {
 // errUnreachable ends a question while no server can be reached.
 var errUnreachable = errors.New("no server can be reached")
 
-// Read asks for as long as a server can be reached. A question that waits for a change
-// waits for long anyway.
+// Read evaluates a query.
 func (w WhileReachable) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	value, meta, err := w.read(ctx, o, q)
-	if err == nil && !mvcc.IsRemote(o.Datacenter, w.Servers.Datacenter) && w.Servers.unsure(q, value) {
-		return nil, meta, errUnsure
-	}
-	return value, meta, err
+	return Settled(w).check(o, q, value, meta, err)
 }
 
 func (w WhileReachable) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {

@@ -167,7 +167,7 @@ func (t *tracer) begin(e *health.Entry) {
 	reason := Reason{Node: e.Node, Service: e.Service, Checks: make([]CheckReason, 0, len(e.Checks)), Changes: []InstanceChange{}}
 	reason.Reweighted, reason.FailOpen, reason.MaxOverloadPercent = e.Reweighted, e.FailOpen, e.MaxOverloadPercent
 	for _, c := range e.Checks {
-		if !c.IsDrain() { // the policy's own history explains it
+		if t.view.Health.Check(c.Node, c.ID) == c { // the policy's history explains a drain check
 			reason.Checks = append(reason.Checks, CheckReason{Check: c})
 		}
 	}

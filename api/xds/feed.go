@@ -147,21 +147,42 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 			previous, o.Wait = settings, time.Millisecond
 		}
 		o.Token = cmp.Or(f.key.token, settings.DefaultToken)
-		value, meta, err := all.store.Read(query, o, q)
+		entries, meta, err := all.read(query, o, q)
 		done()
 		switch {
 		case mvcc.CodeOf(err) == mvcc.Denied:
 			all.publish(f, &update{denied: err})
 			return
-		case err != nil, meta.Index < o.Index && (!meta.KnownLeader || meta.LastContact > maxLag):
+		case err != nil:
 			o.Wait = recheckWait
 			backoff.Sleep(ctx, retryDelay)
 		default:
 			o.Index, o.Wait = meta.Index, queryWait
-			found := endpointsOf(value.([]health.Entry), settings.OnlyPassing, f.key.zone)
+			found := endpointsOf(entries, settings.OnlyPassing, f.key.zone)
 			all.publish(f, &update{assignment: encodeAssignment(f.key.name, found), filtered: meta.Filtered})
 		}
 	}
+}
+
+// read returns a result that is not older than the client's. Any server may lag, so the first
+// result, and one whose index has fallen, must be confirmed by the leader.
+func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, q *health.ServiceQuery) ([]health.Entry, mvcc.Meta, error) {
+	value, meta, err := all.store.Read(ctx, o, q)
+	entries, _ := value.([]health.Entry)
+	if err != nil || o.Index > 0 && meta.Index >= o.Index {
+		return entries, meta, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	value, confirmed, err := all.store.Read(ctx, mvcc.ReadOptions{Token: o.Token}, q)
+	if err == nil {
+		return value.([]health.Entry), confirmed, nil
+	}
+	// Without a leader, a new client is better off with old endpoints than with none.
+	if o.Index == 0 && mvcc.CodeOf(err) != mvcc.Denied && len(endpointsOf(entries, false, "")) > 0 {
+		return entries, meta, nil
+	}
+	return nil, meta, err
 }
 
 // interruptible returns the context for a feed's next query.

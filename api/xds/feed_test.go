@@ -4,7 +4,6 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -38,20 +37,24 @@ func TestFeedPublishesOnlyChanges(t *testing.T) {
 			t.Error("equal subscriptions do not share a feed")
 		}
 		one := []health.Entry{entry("", 1, 1, "")}
+		outage, empty := result{err: &mvcc.Error{Code: mvcc.NoLeader}}, result{meta: mvcc.Meta{Index: 2, KnownLeader: true}}
 		for _, step := range []struct {
 			name      string
-			result    result
+			results   []result // the second is the leader's
 			published bool
 		}{
-			{"an outage at the start", result{err: &mvcc.Error{Code: mvcc.NoLeader}}, false},
-			{"the first result, without a leader", result{entries: one, meta: mvcc.Meta{Index: 5, LastContact: time.Hour}}, true},
-			{"an invisible change", result{entries: one, meta: mvcc.Meta{Index: 6, KnownLeader: true}}, false},
-			{"an outage", result{err: &mvcc.Error{Code: mvcc.NoLeader}}, false},
-			{"an older result of a partitioned server", result{meta: mvcc.Meta{Index: 2, LastContact: time.Minute}}, false},
-			{"a replaced cluster", result{meta: mvcc.Meta{Index: 2, KnownLeader: true}}, true},
-			{"a denial", result{err: &mvcc.Error{Code: mvcc.Denied}}, true},
+			{"an outage at the start", []result{outage}, false},
+			{"an empty first result, without a leader", []result{empty, outage}, false},
+			{"the first result, without a leader", []result{{entries: one, meta: mvcc.Meta{Index: 5}}, outage}, true},
+			{"an invisible change", []result{{entries: one, meta: mvcc.Meta{Index: 6}}}, false},
+			{"an outage", []result{outage}, false},
+			{"an older result of a lagging server", []result{empty, outage}, false},
+			{"a replaced cluster", []result{empty, empty}, true},
+			{"a denial", []result{{err: &mvcc.Error{Code: mvcc.Denied}}}, true},
 		} {
-			store <- step.result
+			for _, r := range step.results {
+				store <- r
+			}
 			synctest.Wait()
 			if published := len(wake) > 0; published != step.published {
 				t.Errorf("%s: published is %t", step.name, published)

@@ -39,8 +39,8 @@ const (
 	// recheckWait is the duration of the first query after a failure, which may have hidden a change
 	// of permissions.
 	recheckWait = time.Second
-	// maxLag is the time without a leader after which a server's older result is ignored.
-	maxLag = time.Second
+	// leaderTimeout limits the wait for the leader's confirmation of a result.
+	leaderTimeout = time.Second
 	// settingsInterval is how often [Config.Settings] is checked for changes.
 	settingsInterval = time.Second
 	// logInterval is the shortest time between two warnings of one kind.

@@ -327,6 +327,20 @@ func TestOutage(t *testing.T) {
 	c.expect("web 0//1=2[1 2]")
 }
 
+// An agent that leaves takes its instances with it, but must not empty its own clients.
+func TestLeavingAgent(t *testing.T) {
+	t.Parallel()
+	cluster := agenttest.StartCluster(t, 3, 1, agenttest.XDS())
+	for _, a := range []*agenttest.Agent{cluster.Clients[0], cluster.Followers()[0]} {
+		a.Put(t, "/v1/agent/service/register", `{"Name": "on-`+a.Name+`", "Port": 1}`)
+		expectText(t, a, "/v1/health/service/on-"+a.Name, "serfHealth")
+		c := open(t, dial(t, a), assignments("on-"+a.Name))
+		c.expect("on-" + a.Name + " 0//1=1[1]")
+		a.Put(t, "/v1/agent/leave", "")
+		c.expectError(codes.Unavailable, "")
+	}
+}
+
 // A client that does not read gets only the newest version once it does.
 func TestSlowClient(t *testing.T) {
 	t.Parallel()

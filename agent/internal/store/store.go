@@ -67,7 +67,7 @@ func New(ctx context.Context, c Config) *Store {
 		c.Remote.Admit = s.rejectRecovery
 	}
 	if c.Replica != nil {
-		s.backend, s.cached, s.discovery = c.Replica, s, s
+		s.backend, s.cached, s.discovery = c.Replica, s, forward.Settled{From: s, Servers: c.Forward}
 		if c.Tokens != nil {
 			s.access = access.Server(c.Node, c.Tokens.Recovery, s, c.Replica.View, c.Rights)
 		}
@@ -122,7 +122,7 @@ func (s *Store) isRemote(datacenter string) bool {
 func (s *Store) Cached() forward.Reader { return s.cached }
 
 // Discovery returns a reader that fails rather than report a service as empty only because this
-// agent is joining or leaving. [Store.Cached] does that too.
+// agent is joining or leaving.
 func (s *Store) Discovery() forward.Reader { return s.discovery }
 
 // Access resolves tokens for requests that do not touch the replicated state. It is nil if

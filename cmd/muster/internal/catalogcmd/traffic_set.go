@@ -135,6 +135,8 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 	switch hasData := len(args) == 2; {
 	case hasData && len(args[1]) > 1 && args[1][0] == '-':
 		return fmt.Errorf("the flag %q must come before the service name", args[1])
+	case hasData && r.preferZone != nil && (args[0] == "true" || args[0] == "false"):
+		return fmt.Errorf("write -prefer-zone=%s, with an equals sign", args[0])
 	case r.weight == nil && (r.all || r.rule != health.WeightRule{}):
 		return errors.New("-tag, -node, -id and -all require -weight")
 	case hasData == (r.weight != nil || r.minHealthy != nil || r.preferZone != nil || r.maxOverload != nil):
@@ -176,6 +178,12 @@ func warnOfShare(out io.Writer, p *health.TrafficPolicy, rule int, entries []hea
 		}
 	}
 	if weight == 0 || weight > 100 || others == 0 {
+		return
+	}
+	alone := health.TrafficPolicy{Weights: p.Weights[rule : rule+1]}
+	if !slices.ContainsFunc(entries, func(e health.Entry) bool { return p.Match(e.Service) == rule }) &&
+		slices.ContainsFunc(entries, func(e health.Entry) bool { return alone.Match(e.Service) == 0 }) {
+		fmt.Fprintf(out, "Warning: the rule %s has no effect now, because earlier rules match all its instances.\n", cli.Printable(selectorText(p.Weights[rule])))
 		return
 	}
 	gives := "gives its instances"
