@@ -33,7 +33,9 @@ type accessControl struct {
 	now     func() time.Time
 	logger  *slog.Logger
 
-	replicator *secondary.Replicator // nil except on the servers of a secondary datacenter
+	// These are nil except on the servers of a secondary datacenter.
+	replicator *secondary.Replicator
+	secrets    *secondary.Secrets
 }
 
 // openAccess loads the agent's own tokens if ACLs are enabled, and calls changed whenever they

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/logging"
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/self"
@@ -114,6 +115,8 @@ type process struct {
 	telemetry  *telemetry.Registry
 	monitors   *logging.Monitors
 	copied     forward.CopyCounts
+	memory     *memory.Detector
+	budget     *memory.Budget // for requests and responses
 }
 
 // part returns the logger of a component.
@@ -152,6 +155,7 @@ func New(o Options) (*Agent, error) {
 // open builds the components in their start order. The arguments of each step are its dependencies.
 func (a *Agent) open(replayed func()) (err error) {
 	p, late := a.process, new(later)
+	p.openBudget()
 	if err = p.openTelemetry(); err != nil {
 		return err
 	}

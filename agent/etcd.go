@@ -8,6 +8,7 @@ import (
 	"github.com/muster-sd/muster/agent/archive"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/store"
+	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/state"
 	etcdapi "github.com/muster-sd/muster/api/etcd"
 	"github.com/muster-sd/muster/kv/etcd"
@@ -21,13 +22,13 @@ func serveEtcd(p protocol, node *consensus.Node, archives *archive.Archiver) {
 	if len(port.listeners) == 0 {
 		return
 	}
-	backend := etcdBackend{p.store, node, archives, p.servers}
+	backend := etcdBackend{p.store, node, archives, p.servers, p.versions}
 	front := etcdapi.Config{
-		Listeners: port.listeners, Store: backend, Cluster: backend, NodeID: p.members.ID, NodeName: c.NodeName,
+		Listeners: port.listeners, Budget: p.budget, Store: backend, Cluster: backend, NodeID: p.members.ID, NodeName: c.NodeName,
 		QuotaBytes: c.Etcd.QuotaBytes, MaxRequestBytes: c.Etcd.MaxRequestBytes, MaxTxnOps: c.Etcd.MaxTxnOps,
 		ProgressNotifyInterval: c.Etcd.ProgressNotifyInterval,
 
-		ACLEnabled: c.ACL.Enabled, Token: p.token, Denied: port.denied, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
+		ACLEnabled: c.ACL.Enabled, Token: p.awaitToken, Denied: port.denied, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
 	}
 	port.serve = func(ctx context.Context) error { return etcdapi.Serve(ctx, front) }
 }
@@ -38,6 +39,7 @@ type etcdBackend struct {
 	node     *consensus.Node
 	archives *archive.Archiver
 	servers  func() []protocolServer
+	versions *membership.Versions
 }
 
 func (b etcdBackend) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*etcd.Result, error) {
@@ -47,6 +49,19 @@ func (b etcdBackend) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*
 		return nil, err
 	}
 	return state.Payload[etcd.Result](result)
+}
+
+// MayBatch keeps writes apart under a rate limit, which counts log entries.
+func (b etcdBackend) MayBatch() bool {
+	return !b.Limited() && b.versions.MayPropose(state.BatchVersion)
+}
+
+func (b etcdBackend) ApplyBatch(ctx context.Context, o mvcc.WriteOptions, c *etcd.Batch) (*etcd.Batched, error) {
+	result, err := b.ApplyHere(ctx, o, c)
+	if err != nil {
+		return nil, err
+	}
+	return state.Payload[etcd.Batched](result)
 }
 
 func (b etcdBackend) LeaseTime(ctx context.Context, o mvcc.WriteOptions, cmd any) (*etcd.LeaseTime, error) {

@@ -31,7 +31,7 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 		p.life.settled.come()
 	}
 	l.bridges = bridges.Config{
-		Node: p.config.NodeName, View: g.machine.View, Apply: s.replica.ApplyOwn, Rights: n.access.rights, Logger: p.part("bridge"),
+		Node: p.config.NodeName, View: g.machine.View, Apply: s.replica.ApplyOwn, Full: s.replica.Full, Rights: n.access.rights, Logger: p.part("bridge"),
 	}
 	l.deps = leader.Deps{
 		Pool:      g.members,
@@ -73,6 +73,7 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 		Etcd: leader.Etcd{
 			Leases: &s.replica.EtcdLeases, Retention: p.config.Etcd.CompactRetention,
 			CompactAtQuota: p.config.Etcd.CompactAtQuota, QuotaBytes: p.config.Etcd.QuotaBytes,
+			Room: func() int64 { return s.replica.Ceiling() - g.machine.View().Bytes() },
 		},
 	}
 	return l

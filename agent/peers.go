@@ -39,6 +39,7 @@ func openServerServices(p *process, n *identity, g *gossipLayer, calls *callLaye
 	v.inspector = &membership.Inspector{Members: g.members, Node: s.node, Call: calls.forward.Call, Logger: p.part("server")}
 	if c.Server {
 		v.inspector.Machine, v.inspector.Trouble, v.inspector.Now = g.machine, s.replica.Trouble, p.network.now
+		v.inspector.Memory, s.replica.Memory = p.memory.Limit, v.inspector.MemoryLimits
 	}
 	v.joiner = &membership.Joiner{Config: c, Inspector: v.inspector, WAN: g.wan, Logger: p.logger}
 	v.keepalive = &membership.Keepalive{

@@ -95,8 +95,8 @@ func (c *clientPorts) connect(p *process, auth *accessControl, g *gossipLayer, s
 	if len(c.xds.listeners) > 0 {
 		serveXDS(p, c.xds, auth, s)
 	}
-	etcd := protocol{p, c.etcd, g.members, s, func(c *config.Config) *config.Protocol { return &c.Etcd.Protocol }}
-	zookeeper := protocol{p, c.zookeeper, g.members, s, func(c *config.Config) *config.Protocol { return &c.ZooKeeper.Protocol }}
+	etcd := protocol{p, c.etcd, g.members, g.versions, auth.secrets, s, func(c *config.Config) *config.Protocol { return &c.Etcd.Protocol }}
+	zookeeper := protocol{p, c.zookeeper, g.members, g.versions, auth.secrets, s, func(c *config.Config) *config.Protocol { return &c.ZooKeeper.Protocol }}
 	if !p.config.Server {
 		etcd.relay(servers.Servers)
 		zookeeper.relay(servers.Servers)

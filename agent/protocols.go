@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/internal/secondary"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/state"
@@ -16,6 +17,8 @@ type protocol struct {
 	*process
 	port     *clientPort
 	members  *membership.Members
+	versions *membership.Versions
+	secrets  *secondary.Secrets // nil except in a secondary datacenter
 	store    *store.Store
 	settings func(*config.Config) *config.Protocol
 }
@@ -23,8 +26,13 @@ type protocol struct {
 // serves reports whether an agent runs the front end of a protocol, rather than a relay or nothing.
 func serves(c *config.Config, p *config.Protocol) bool { return c.Server && len(p.Addrs) > 0 }
 
-// token returns the token secret for a client's credentials. The connection state may be nil.
-func (p protocol) token(secret string, conn *tls.ConnectionState) (string, error) {
+func (p protocol) awaitToken(secret string, conn *tls.ConnectionState) (string, error) {
+	return p.token(secret, conn, true)
+}
+
+// token returns the token secret for a client's credentials. The connection state may be nil. Unless wait
+// is set, it fails with [mvcc.NotReady] instead of waiting for the primary datacenter.
+func (p protocol) token(secret string, conn *tls.ConnectionState, wait bool) (string, error) {
 	if secret != "" || !p.config.ACL.Enabled {
 		return secret, nil
 	}
@@ -38,6 +46,9 @@ func (p protocol) token(secret string, conn *tls.ConnectionState) (string, error
 		return c.Token, nil
 	}
 	secret, err := p.store.Secret(accessor)
+	if secret == "" && err == nil && p.secrets != nil {
+		secret, err = p.secrets.Find(accessor, wait)
+	}
 	if secret == "" && err == nil {
 		err = &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("ACL not found: no token has the accessor ID that %s.certificate_tokens lists for %q", p.port.name, name)}
 	}

@@ -159,6 +159,7 @@ func untilStopped(run func(ctx context.Context) error) func(ctx context.Context)
 // figures returns the agent's gauges.
 func (a *Agent) figures() map[string]float64 {
 	out := a.describer.Figures()
+	addMemoryGauges(out, a.process, a.replica)
 	if a.config.Server {
 		maps.Copy(out, bridges.Metrics(a.machine.View()))
 		addStoreGauges(out, a.config, a.machine.View())

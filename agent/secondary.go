@@ -30,7 +30,7 @@ func connectToPrimary(p *process, access *accessControl, router *remote.Router, 
 	local.Secondary = &secondary.Router{Config: cfg, Replicator: replicator, Resolver: resolver}
 	tasks := l.deps.Access
 	tasks.Replicate, tasks.Independent = replicator.Run, secondary.Independent
-	access.replicator = replicator
+	access.replicator, access.secrets = replicator, &secondary.Secrets{Config: cfg}
 }
 
 func isSecondary(c *config.Config) bool {

@@ -22,7 +22,7 @@ func serveZooKeeper(p protocol, node *consensus.Node) {
 	config := zookeeper.Config{
 		Store:  zooKeeperStore{p.store, node, p.members.ID, mvcc.Origin{Node: c.NodeName, Endpoint: "zookeeper"}},
 		Denied: port.denied, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
-		Node: c.NodeName, Built: version.Date(),
+		Node: c.NodeName, Built: version.Date(), Budget: p.budget,
 
 		MaxRequestBytes:   c.ZooKeeper.MaxRequestBytes,
 		MinSessionTimeout: c.ZooKeeper.MinSessionTimeout,
@@ -30,11 +30,11 @@ func serveZooKeeper(p protocol, node *consensus.Node) {
 	}
 	authorize := func(wait bool) func(string, *tls.ConnectionState) (zookeeper.Permissions, error) {
 		return func(secret string, cs *tls.ConnectionState) (zookeeper.Permissions, error) {
-			token, err := p.token(secret, cs)
-			if err != nil {
-				return nil, err
+			var permissions zookeeper.Permissions
+			token, err := p.token(secret, cs, wait)
+			if err == nil {
+				permissions, err = p.store.Znodes(token, wait)
 			}
-			permissions, err := p.store.Znodes(token, wait)
 			if !wait && mvcc.CodeOf(err) == mvcc.NotReady {
 				err = zookeeper.ErrUndecided
 			}

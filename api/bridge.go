@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/bridge"
@@ -14,6 +15,7 @@ type bridgeInfo struct {
 	Name      string
 	Format    bridge.Format
 	Path      string
+	Host      string `json:",omitempty"`
 	Node      string
 	Instances int
 	bridge.Status
@@ -22,11 +24,12 @@ type bridgeInfo struct {
 }
 
 func setBridge(c *call) (any, error) {
-	var body struct{ Format, Path, Token string }
+	var body struct{ Format, Path, Token, Host, CACert, ServiceAccountJWT string }
 	if err := c.decode(&body); err != nil {
 		return nil, err
 	}
 	d := bridge.Definition{Name: c.rest, Format: bridge.Format(body.Format), Path: body.Path, Token: acl.Secret(body.Token)}
+	d.Host, d.CACert, d.ServiceAccountJWT = body.Host, body.CACert, acl.Secret(strings.TrimSpace(body.ServiceAccountJWT))
 	if err := d.Check(); err != nil {
 		return nil, badRequest("%v", err)
 	}
@@ -72,7 +75,7 @@ func (c *call) bridges(name string) ([]bridgeInfo, error) {
 	for i, info := range found {
 		b := info.Bridge
 		b.Status.Skipped = append([]bridge.Skipped{}, b.Status.Skipped...) // never null
-		out[i] = bridgeInfo{b.Name, b.Format, b.Path, b.NodeName(), info.Instances, b.Status, b.CreateIndex, b.ModifyIndex}
+		out[i] = bridgeInfo{b.Name, b.Format, b.Path, b.Host, b.NodeName(), info.Instances, b.Status, b.CreateIndex, b.ModifyIndex}
 	}
 	return out, nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/jsonfault"
+	"github.com/muster-sd/muster/agent/memory"
 )
 
 // errBodyTooLarge is returned by readBody. Each caller replaces it with the message that clients
@@ -26,11 +27,22 @@ func (c *call) readBody(limit int64) (data []byte, err error) {
 	// A writer without a connection does not support deadlines and needs none.
 	setDeadline := func() { _ = http.NewResponseController(c.w).SetReadDeadline(time.Now().Add(bodyTime)) }
 	setDeadline()
+	size, body := c.r.ContentLength, io.Reader(c.r.Body)
+	if size < 0 { // a chunked body is assumed to reach the limit, unless it ends early
+		start, err := io.ReadAll(io.LimitReader(body, memory.Small/memory.RequestCopies))
+		if size = int64(len(start)); err == nil && size == memory.Small/memory.RequestCopies {
+			size = limit
+		}
+		body = io.MultiReader(bytes.NewReader(start), body)
+	}
+	if err := c.reserve(memory.RequestCopies*int(size), true); err != nil {
+		return nil, err
+	}
 	if n := c.r.ContentLength; n > 0 {
 		data = make([]byte, n)
-		_, err = io.ReadFull(c.r.Body, data)
+		_, err = io.ReadFull(body, data)
 	} else {
-		data, err = io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, limit))
+		data, err = io.ReadAll(http.MaxBytesReader(c.w, io.NopCloser(body), limit))
 		data = bytes.Clone(data) // a stored value must not keep spare capacity
 	}
 	switch _, over := errors.AsType[*http.MaxBytesError](err); {
@@ -43,6 +55,19 @@ func (c *call) readBody(limit int64) (data []byte, err error) {
 	}
 	setDeadline() // the old deadline would cancel the request while it is being applied
 	return data, nil
+}
+
+// reserve waits for the memory of a large request or response, and replaces any earlier reservation.
+func (c *call) reserve(bytes int, request bool) (err error) {
+	if bytes <= memory.Small {
+		return nil
+	}
+	c.reserved.Release()
+	c.reserved, err = c.h.Budget.Reserve(c.r.Context(), memory.Claim{Bytes: bytes, Request: request, Abort: func() {
+		control := http.NewResponseController(c.w)
+		_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now())
+	}})
+	return err
 }
 
 // readLimited is readBody for a limit that a configuration key sets.

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -21,6 +22,8 @@ type Deps struct {
 	Status Status
 	Local  Local
 	Agent  Agent
+	// Budget bounds large requests and responses. It may be nil.
+	Budget *memory.Budget
 	// Operator, Snapshots, Why, Keyring and Events may be missing: their endpoints then say so.
 	Operator  Operator
 	Snapshots Snapshots

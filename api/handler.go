@@ -197,6 +197,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, rt *route, rest 
 	c := &call{h: h, w: w, r: r, route: rt, right: v.right}
 	refused := true
 	defer func() {
+		c.reserved.Release()
 		took := time.Since(began)
 		rt.measure(r.Method, took, refused)
 		if !c.streams && !c.has("index") && !c.has("hash") {
@@ -229,6 +230,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, rt *route, rest 
 		if err == nil {
 			value, err = v.serve(c)
 		}
+		c.reserved.Release()
 		_, c.streams = value.(streamed)
 		if err == nil && from != nil {
 			c.setCopied(from)

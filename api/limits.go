@@ -49,6 +49,8 @@ const (
 const (
 	// maxBuffered is the size in bytes above which a response is streamed.
 	maxBuffered = 256 << 10
+	// responseBytes is the memory of a large response: its buffer and its compressor.
+	responseBytes = maxBuffered + 1<<20
 	// minGzip is the size in bytes from which a body is compressed. A smaller one fits in one
 	// packet anyway.
 	minGzip = 1400
@@ -101,3 +103,6 @@ const outageHold = 5 * time.Second
 
 // lingerTime is how long the body of a rejected request is discarded before its connection is closed.
 const lingerTime = time.Second
+
+// readyTimeout is below the default timeout of a Kubernetes probe.
+const readyTimeout = 800 * time.Millisecond

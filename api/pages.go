@@ -1,13 +1,10 @@
 package api
 
 import (
-	"net"
 	"net/http"
-	"net/netip"
-	"strconv"
 	"strings"
 
-	"golang.org/x/net/publicsuffix"
+	"github.com/muster-sd/muster/api/internal/rebinding"
 )
 
 // A browser on the same machine, or in the same network, reaches an agent for every page
@@ -38,7 +35,7 @@ func (h *Handler) allowPages() {
 // intrudes reports whether a request comes from a web page that has no business here.
 func (h *Handler) intrudes(r *http.Request) bool {
 	form := r.Method == http.MethodPost && formCouldSend(r.Header.Get("Content-Type")) && h.pages.Check(r) != nil
-	if !form && !(publicName(r.Host) && fromBrowser(r.Header) && overLoopback(r)) {
+	if !form && !rebinding.Suspect(r) {
 		return false
 	}
 	origin := r.Header.Get("Origin")
@@ -53,49 +50,4 @@ func formCouldSend(contentType string) bool {
 		return true
 	}
 	return false
-}
-
-// publicName reports whether a host is a name that anybody could have registered.
-func publicName(host string) bool {
-	if host == "" || host[0] == '[' || '0' <= host[0] && host[0] <= '9' && isAddress(host) {
-		return false // most requests end here
-	}
-	name, _, err := net.SplitHostPort(host)
-	if err != nil {
-		name = host
-	}
-	name = strings.ToLower(strings.TrimSuffix(name, "."))
-	suffix, registry := publicsuffix.PublicSuffix(name)
-	return suffix != name && (registry || strings.Contains(suffix, "."))
-}
-
-func isAddress(host string) bool {
-	if _, err := netip.ParseAddrPort(host); err == nil {
-		return true
-	}
-	_, err := netip.ParseAddr(host)
-	return err == nil
-}
-
-// fromBrowser reports whether a browser sent a request for a page, or for somebody who
-// typed its address.
-func fromBrowser(header http.Header) bool {
-	return header.Get("Origin") != "" || header.Get("Referer") != "" || strings.HasPrefix(header.Get("User-Agent"), "Mozilla/")
-}
-
-// overLoopback reports whether a request came over the loopback interface, to the port that
-// it names. One that a proxy on this machine passes on names the proxy's port.
-func overLoopback(r *http.Request) bool {
-	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if !ok || !local.IP.IsLoopback() {
-		return false
-	}
-	_, port, err := net.SplitHostPort(r.Host)
-	if err != nil {
-		port = "80"
-		if r.TLS != nil {
-			port = "443"
-		}
-	}
-	return port == strconv.Itoa(local.Port)
 }

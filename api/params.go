@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -29,6 +30,8 @@ type call struct {
 	index, length [1]string
 	// streams is whether the answer was sent bit by bit.
 	streams bool
+	// reserved is the memory of a large request body, or later of the response.
+	reserved *memory.Reservation
 }
 
 // flags are the queries of one parameter without a value that are asked most.

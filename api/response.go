@@ -7,6 +7,9 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // writeJSON responds with a value as JSON.
@@ -25,6 +28,8 @@ func (h *Handler) writeJSON(c *call, status int, value any) {
 			// The status has been sent. Only a broken connection can still signal the failure.
 			panic(http.ErrAbortHandler)
 		}
+	case mvcc.CodeOf(err) == mvcc.RetryLater:
+		h.write(c, nil, err)
 	case err != nil:
 		writeText(c.w, http.StatusInternalServerError, "Cannot encode the response: "+err.Error())
 	default:
@@ -40,9 +45,17 @@ type responseBody struct {
 	buffer bytes.Buffer
 	out    io.Writer    // nil until streaming starts
 	zip    *gzip.Writer // nil unless the stream is compressed
+	large  bool         // whether it has a reservation
 }
 
 func (b *responseBody) Write(p []byte) (int, error) {
+	// The response to a write is not delayed, because a refusal would hide its effect.
+	if !b.large && b.buffer.Len()+len(p) > memory.Small && reads(b.call.r.Method) {
+		if err := b.call.reserve(responseBytes, false); err != nil {
+			return 0, err
+		}
+		b.large = true
+	}
 	if b.buffer.Len()+len(p) <= maxBuffered {
 		return b.buffer.Write(p)
 	}

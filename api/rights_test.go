@@ -109,6 +109,7 @@ func askedRoutes() []need {
 		{"DELETE /v1/bridge/a", "", needs(operate), ""},
 
 		{"GET /v1/agent/self", "", needs(readAgent), ""},
+		{"GET /v1/agent/ready", "", nil, ""},
 		{"GET /v1/agent/version", "", nil, ""},
 		{"GET /v1/agent/members", "", needs(readNode), "n1"},
 		{"GET /v1/agent/members?wan=1", "", needs(readNode), "n1"},

@@ -111,6 +111,7 @@ func resources() []route {
 		{pattern: "/v1/watch", verbs: get(byState, watchChanges)},
 
 		{pattern: "/v1/agent/self", verbs: get(reading(thisAgent), agentSelf)},
+		{pattern: "/v1/agent/ready", verbs: get(open, agentReady)},
 		{pattern: "/v1/agent/version", verbs: get(open, agentVersion)},
 		{pattern: "/v1/agent/members", verbs: get(byHandler, agentMembers)},
 		{pattern: "/v1/agent/host", verbs: get(reading(operators), agentHost)},

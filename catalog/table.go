@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"iter"
 	"net/netip"
 	"slices"
 	"strings"
@@ -153,6 +154,11 @@ func (t Table) NodeByID(id string) *Node {
 func (t Table) Instance(node, id string) *Service {
 	s, _ := t.services.Get(serviceKey(node, id), nil)
 	return s
+}
+
+// Diff yields the instances of a node that changed since old, as in [mvcc.Map.Diff].
+func (t Table) Diff(old Table, node string) iter.Seq2[*Service, *Service] {
+	return t.services.Diff(old.services, serviceKey(node, ""))
 }
 
 // minIDPrefix is how many characters of a node's ID have to be given.

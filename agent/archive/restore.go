@@ -186,6 +186,9 @@ func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) erro
 	if err := a.admitStores(view, discard); err != nil {
 		return err
 	}
+	if err := a.Replica.CheckRestore(view, size); err != nil {
+		return err
+	}
 	own, theirs := a.Replica.Machine.View().Cluster(), view.Cluster()
 	if err := a.replace(ctx, meta, view); err != nil {
 		return err

@@ -122,9 +122,11 @@ type Config struct {
 	HTTPMaxConnsPerClient int
 	HTTPSHandshakeTimeout time.Duration
 	RPCMaxConnsPerClient  int
-	RPCHoldTimeout        time.Duration
-	RPCHandshakeTimeout   time.Duration
-	RPCClientTimeout      time.Duration
+	// MemoryBytes is zero if the limit is detected.
+	MemoryBytes         int64
+	RPCHoldTimeout      time.Duration
+	RPCHandshakeTimeout time.Duration
+	RPCClientTimeout    time.Duration
 	// RPCRate is how many requests a second an agent that is no server may send to
 	// servers, without end below zero, and RPCMaxBurst how many at once.
 	RPCRate     float64

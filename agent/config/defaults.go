@@ -133,6 +133,7 @@ limits {
   http_max_conns_per_client = 200
   https_handshake_timeout   = "5s"
   rpc_max_conns_per_client  = 100
+  memory_bytes              = 0
   rpc_handshake_timeout     = "5s"
   rpc_client_timeout        = "60s"
   rpc_rate                  = -1.0

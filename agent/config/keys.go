@@ -320,6 +320,7 @@ var agentKeys = []Key{
 	{Path: "limits.rpc_client_timeout", Type: Duration, Usage: "timeout of an RPC request to a server", Reloadable: true},
 	{Path: "limits.rpc_rate", Type: Float, Usage: "rate limit for RPC requests from a client agent, per second; -1 means unlimited", Reloadable: true},
 	{Path: "limits.rpc_max_burst", Type: Int, Usage: "burst size for `limits.rpc_rate`", Range: positive, Reloadable: true},
+	{Path: "limits.memory_bytes", Type: Int, Usage: "memory that the agent may use, at least 64 MiB; 0 takes the limit of its cgroup or the machine", Range: natural},
 	{Path: "limits.rpc_max_conns_per_client", Type: Int, Usage: "maximum concurrent RPC connections to a server per source address", Range: positive, Reloadable: true},
 	{Path: "limits.kv_max_value_size", Type: Int, Usage: "maximum size of a KV value in bytes", Range: positive},
 	{Path: "limits.txn_max_req_len", Type: Int, Usage: "maximum size of a transaction request body in bytes", Range: positive},

@@ -23,6 +23,10 @@ func (x *explanation) removal(out *api.InstanceReasons, r *state.Reason) {
 	x.nodeRemoval(r, add)
 	switch {
 	case r.Service.ID == catalog.ServerService:
+	case r.BridgeFrozen != "":
+		add(time.Time{}, "bridge %s is frozen, and neither updates nor removes it: %s", r.Node.Meta[bridge.NodeMeta], r.BridgeFrozen)
+	case r.Node.Meta[bridge.NodeMeta] != "" && r.Service.Meta[bridge.ServiceMeta] != "":
+		add(time.Time{}, "bridge %s removes it when it leaves the Kubernetes Service", r.Node.Meta[bridge.NodeMeta])
 	case r.Node.Meta[bridge.NodeMeta] != "":
 		add(time.Time{}, "bridge %s removes it when its znode or key is deleted, or its session or lease ends", r.Node.Meta[bridge.NodeMeta])
 	case out.Local != nil:

@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/leader"
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
@@ -33,6 +35,8 @@ type ServerStats struct {
 	Cluster string `json:",omitempty"`
 	// Hash is its state hash at the Raft index in the request, if there is one and it is known.
 	Hash *mvcc.Sum `json:",omitempty"`
+	// Memory is its memory limit. Earlier releases do not send it.
+	Memory *memory.Limit `json:",omitempty"`
 }
 
 // Inspector asks servers how they are, this one among them, and which cluster they are of.
@@ -48,6 +52,25 @@ type Inspector struct {
 	// Call asks another server for something that is no question about the state.
 	Call   func(ctx context.Context, id string, query []byte) ([]byte, error)
 	Logger *slog.Logger
+	// Memory returns this server's memory limit. It may be nil.
+	Memory func() memory.Limit
+
+	limits sync.Map // the last memory.Limit of each other server, by ID
+}
+
+// MemoryLimits returns the memory limit of this server, and the lowest that a Raft peer has reported.
+func (i *Inspector) MemoryLimits() (own, lowest memory.Limit) {
+	own = i.Memory()
+	lowest = own
+	for _, p := range i.Node.Peers() {
+		if limit, ok := i.limits.Load(p.ID); ok && limit.(memory.Limit).Bytes < lowest.Bytes {
+			lowest = limit.(memory.Limit)
+			if m, ok := i.Members.Server(p.ID); ok {
+				lowest.Source += " of server " + m.Name
+			}
+		}
+	}
+	return own, lowest
 }
 
 // Answer returns this server's status. The body may hold a Raft index, for the state hash.
@@ -109,6 +132,9 @@ func (i *Inspector) fetch(ctx context.Context, id string, request []byte) (Serve
 	if err := json.Unmarshal(body, &out); err != nil {
 		return out, fmt.Errorf("cannot read the status of server %s: %w", id, err)
 	}
+	if out.Memory != nil {
+		i.limits.Store(id, *out.Memory)
+	}
 	return out, nil
 }
 
@@ -124,6 +150,9 @@ func (i *Inspector) own() ServerStats {
 	}
 	if i.Now != nil {
 		out.Now = i.Now().UnixMilli()
+	}
+	if i.Memory != nil {
+		out.Memory = new(i.Memory())
 	}
 	if i.Trouble != nil {
 		if err := i.Trouble(); err != nil {

@@ -157,7 +157,7 @@ func (s *Store) applyAsLeader(ctx, held context.Context, r request) (state.Resul
 	view := s.Machine.View()
 	result := s.check(view, r)
 	if result == nil {
-		return s.execute(ctx, r)
+		return s.executeWithin(ctx, r)
 	}
 	if result.Err != nil && result.Err.Code == mvcc.Denied {
 		s.awaitACL(ctx)
@@ -169,7 +169,7 @@ func (s *Store) applyAsLeader(ctx, held context.Context, r request) (state.Resul
 	}
 	if current != view {
 		if result = s.check(current, r); result == nil {
-			return s.execute(ctx, r)
+			return s.executeWithin(ctx, r)
 		}
 	}
 	return *result, nil

@@ -15,6 +15,14 @@ const (
 	committedLimit = 2 * time.Second
 	// handoverGrace is how long a former leader may take to respond to a forwarded command.
 	handoverGrace = 500 * time.Millisecond
+	// memoryInterval is how often the leader reads the memory limits and its heap size.
+	memoryInterval = 100 * time.Millisecond
+	// fullHeapPercent of the memory limit is the live heap at which growth stops, whatever the estimate.
+	fullHeapPercent = 75
+	// oversizedPercent of the ceiling is more than the writes in flight can reach.
+	oversizedPercent = 105
+	// entryGrowth is how much more memory than its log entry a write is assumed to need.
+	entryGrowth = 8
 	// rateLogInterval is the minimum time between rate limit warnings.
 	rateLogInterval = 10 * time.Second
 )

@@ -50,6 +50,13 @@ func (s *Store) SetLimits(mode string, reads, writes float64) {
 	s.limits.mode = mode
 }
 
+// Limited reports whether requests count against rate limits.
+func (s *Store) Limited() bool {
+	s.limits.mu.Lock()
+	defer s.limits.mu.Unlock()
+	return s.limits.mode == Permissive || s.limits.mode == Enforcing
+}
+
 // admit refuses a request for another datacenter, and one that is one too many.
 func (s *Store) admit(datacenter string, write bool) error {
 	if err := mvcc.CheckDatacenter(datacenter, s.Datacenter); err != nil {

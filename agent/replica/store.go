@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/deadline"
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/cache"
@@ -56,6 +57,8 @@ type Config struct {
 	Sessions Sessions
 	// Quotas apply while this server is the leader.
 	Quotas state.Quotas
+	// Memory returns the memory limit of this server, and the lowest of all servers. Nil means no limit.
+	Memory func() (own, lowest memory.Limit)
 	// Measure records the duration of a client's command. It may be nil.
 	Measure func(cmd any, began time.Time)
 	// Took records the duration of a step under a metric name. It may be nil.
@@ -105,6 +108,7 @@ type Store struct {
 	waiting atomic.Int64
 	woken   atomic.Uint64
 	lagging lagMonitor
+	growth  growthGuard
 }
 
 // New returns a Store over a state machine and its Raft node.
@@ -114,6 +118,9 @@ func New(cfg Config) *Store {
 	}
 	if cfg.Measure == nil {
 		cfg.Measure = func(any, time.Time) {}
+	}
+	if cfg.Memory == nil {
+		cfg.Memory = func() (own, lowest memory.Limit) { return memory.None, memory.None }
 	}
 	if cfg.Took == nil {
 		cfg.Took = func(string, time.Time) {}
@@ -126,6 +133,7 @@ func New(cfg Config) *Store {
 	}
 	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes), epoch: rand.Uint64()}
 	s.ZooKeeperSessions = new(deadline.Tracker[znode.SessionRef])
+	s.growth.pending = memory.NewBudget(func() int64 { return s.Ceiling() - s.Machine.View().Bytes() })
 	s.committed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, false) }
 	s.confirmed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, true) }
 	return s

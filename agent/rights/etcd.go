@@ -2,6 +2,7 @@ package rights
 
 import (
 	"slices"
+	"sort"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/etcd"
@@ -34,6 +35,13 @@ func (a *etcdRules) request(request any) error {
 			return a.CheckBelow(acl.EtcdKey, "", acl.Write) // readers must not grow the log
 		}
 		return a.op(r.Op)
+	case *etcd.Batch:
+		for _, o := range r.Ops {
+			if err := a.request(&etcd.Write{Op: o}); err != nil {
+				return err
+			}
+		}
+		return a.anyKey(acl.Write)
 	case *etcd.Grant:
 		return a.anyKey(acl.Write)
 	case *etcd.Revoke:
@@ -100,9 +108,16 @@ func (a *etcdRules) lease(id int64, want acl.Access) error {
 	if a.checked[id] || a.DecideBelow(acl.EtcdKey, "", want).Allowed {
 		return nil
 	}
-	for key := range a.table.LeaseKeys(id) {
+	for key, ok := a.table.NextLeaseKey(id, ""); ok; key, ok = a.table.NextLeaseKey(id, key) {
 		if err := a.Check(acl.EtcdKey, key, want); err != nil {
 			return err
+		}
+		// Skip the keys below the shortest prefix that is allowed as a whole.
+		n := sort.Search(len(key)+1, func(n int) bool { return a.DecideBelow(acl.EtcdKey, key[:n], want).Allowed })
+		if n > len(key) {
+			key += "\x00"
+		} else if key = etcd.PrefixSpan(key[:n]).End; key == etcd.Unbounded {
+			break
 		}
 	}
 	if a.checked == nil {

@@ -159,7 +159,7 @@ func (a *writer) command(cmd any) error {
 		return a.register(c)
 	case *catalog.Deregister:
 		return a.deregister(c)
-	case *etcd.Write, *etcd.Grant, *etcd.Revoke, *etcd.Compact, *etcd.SetAlarm, *etcd.KeepAlive, *etcd.TimeToLive:
+	case *etcd.Write, *etcd.Batch, *etcd.Grant, *etcd.Revoke, *etcd.Compact, *etcd.SetAlarm, *etcd.KeepAlive, *etcd.TimeToLive:
 		a.granted = true // each needs write access or never enters the log
 		return a.checkEtcd(a.view.Etcd, c)
 	case *migration.Step, *migration.Import:

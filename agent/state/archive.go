@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-sd/muster/agent/state/internal/memory"
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 

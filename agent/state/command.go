@@ -42,6 +42,8 @@ type command[C any] struct {
 	serversOnly bool
 	// noRateLimit exempts the command from the write rate limit.
 	noRateLimit bool
+	// grows reports whether the command adds data. Without it, [View.Grows] tries the command.
+	grows func(*C) bool
 	// quota returns the field that holds a store's quota, and its value; see [StampQuota].
 	quota func(*C, Quotas) (field *int64, limit int64)
 }
@@ -61,6 +63,7 @@ type commandSpec struct {
 	admit    func(*View, any) error
 	apply    func(*Txn, any) Result
 	quota    func(any, Quotas) (*int64, int64)
+	grows    func(any) bool
 }
 
 func (c command[C]) spec() *commandSpec {
@@ -83,6 +86,7 @@ func (c command[C]) spec() *commandSpec {
 		response:      c.returns.response,
 		new:           newOf[C],
 		validate:      erase(c.validate),
+		grows:         erase(c.grows),
 		apply:         func(tx *Txn, cmd any) Result { return apply(tx, cmd.(*C)) },
 	}
 	if c.quota != nil {

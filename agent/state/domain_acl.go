@@ -33,7 +33,7 @@ var aclDomain = domain{
 			apply: func(tx *Txn, c *acl.Install) Result { return outcome(tx.ACL().Install(c)) },
 		},
 		command[acl.Bootstrap]{
-			kind: 81, since: 3, applyMetric: "fsm.acl.token",
+			kind: 81, since: 3, grows: never[acl.Bootstrap], applyMetric: "fsm.acl.token",
 			validate: (*acl.Bootstrap).Check,
 			apply:    func(tx *Txn, c *acl.Bootstrap) Result { return aclResult(tx.ACL().Bootstrap(c)) },
 		},
@@ -43,7 +43,7 @@ var aclDomain = domain{
 			apply:    func(tx *Txn, c *acl.SetPolicy) Result { return aclResult(tx.ACL().SetPolicy(c)) },
 		},
 		command[acl.DeletePolicy]{
-			kind: 83, since: 3, applyMetric: "fsm.acl.policy",
+			kind: 83, since: 3, grows: never[acl.DeletePolicy], applyMetric: "fsm.acl.policy",
 			apply: func(tx *Txn, c *acl.DeletePolicy) Result { return outcome(tx.ACL().DeletePolicy(c)) },
 		},
 		command[acl.SetRole]{
@@ -52,7 +52,7 @@ var aclDomain = domain{
 			apply:    func(tx *Txn, c *acl.SetRole) Result { return aclResult(tx.ACL().SetRole(c)) },
 		},
 		command[acl.DeleteRole]{
-			kind: 85, since: 3, applyMetric: "fsm.acl.role",
+			kind: 85, since: 3, grows: never[acl.DeleteRole], applyMetric: "fsm.acl.role",
 			apply: func(tx *Txn, c *acl.DeleteRole) Result { return outcome(tx.ACL().DeleteRole(c)) },
 		},
 		command[acl.SetToken]{
@@ -61,7 +61,7 @@ var aclDomain = domain{
 			apply:    func(tx *Txn, c *acl.SetToken) Result { return aclResult(tx.ACL().SetToken(c)) },
 		},
 		command[acl.DeleteToken]{
-			kind: 87, since: 3, applyMetric: "fsm.acl.token",
+			kind: 87, since: 3, grows: never[acl.DeleteToken], applyMetric: "fsm.acl.token",
 			apply: func(tx *Txn, c *acl.DeleteToken) Result { return outcome(tx.ACL().DeleteToken(c)) },
 		},
 		command[acl.DeleteExpired]{
@@ -88,7 +88,7 @@ var aclDomain = domain{
 			apply: func(tx *Txn, c *acl.DeleteBindingRule) Result { return outcome(tx.ACL().DeleteBindingRule(c)) },
 		},
 		command[acl.Logout]{
-			kind: 93, since: 3, applyMetric: "fsm.acl.token",
+			kind: 93, since: 3, grows: never[acl.Logout], applyMetric: "fsm.acl.token",
 			apply: func(tx *Txn, c *acl.Logout) Result { return outcome(tx.ACL().Logout(c)) },
 		},
 		command[acl.Login]{

@@ -16,11 +16,15 @@ func (tx *Txn) bridges() *bridge.Txn { return tx.open(bridgeTable).(*bridge.Txn)
 
 var bridgeDomain = domain{
 	table: bridgeTable,
-	rows:  []rowDecl{row[bridge.Bridge]{kind: 55, since: 6, name: "Bridge"}},
+	rows: []rowDecl{row[bridge.Bridge]{
+		kind: 55, since: 6, name: "Bridge",
+		fieldsSince: func(b *bridge.Bridge) int { return bridgeVersion(&b.Definition) },
+	}},
 	commands: []commandDecl{
 		command[bridge.Set]{
 			kind: 55, since: 6,
-			admit: func(_ *View, c *bridge.Set) error { return c.Definition.Check() },
+			fieldsSince: func(c *bridge.Set) int { return bridgeVersion(&c.Definition) },
+			admit:       func(_ *View, c *bridge.Set) error { return c.Definition.Check() },
 			apply: func(tx *Txn, c *bridge.Set) Result {
 				if err := tx.bridges().Set(c.Definition); err != nil {
 					return outcome(err)
@@ -49,4 +53,12 @@ var bridgeDomain = domain{
 			},
 		},
 	},
+}
+
+// bridgeVersion returns the protocol version that a definition requires.
+func bridgeVersion(d *bridge.Definition) int {
+	if d.Format == bridge.Kubernetes {
+		return 8
+	}
+	return StoresVersion
 }

@@ -39,7 +39,7 @@ var catalogDomain = domain{
 			},
 		},
 		command[catalog.Deregister]{
-			kind: 49, since: 1, metric: "catalog.deregister", applyMetric: "fsm.deregister", sharesTxn: true,
+			kind: 49, since: 1, grows: never[catalog.Deregister], metric: "catalog.deregister", applyMetric: "fsm.deregister", sharesTxn: true,
 			validate: validateDeregister,
 			apply:    always((*Txn).deregister),
 		},

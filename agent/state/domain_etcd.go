@@ -1,10 +1,15 @@
 package state
 
 import (
+	"slices"
+
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/imports"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
+
+// BatchVersion is the protocol version that introduced [etcd.Batch].
+const BatchVersion = 8
 
 var etcdTable = table[*etcd.Table, *etcd.Txn]{
 	field: func(v *View) **etcd.Table { return &v.Etcd },
@@ -30,7 +35,20 @@ var etcdDomain = domain{
 			kind: 40, since: 6, serversOnly: true,
 			validate: func(c *etcd.Write) error { return c.Op.Check() },
 			quota:    func(c *etcd.Write, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
+			grows:    func(c *etcd.Write) bool { return c.Op.Puts() },
 			returns:  etcdResult((*etcd.Txn).Write),
+		},
+		command[etcd.Batch]{
+			kind: 73, since: BatchVersion, serversOnly: true,
+			validate: (*etcd.Batch).Check,
+			quota:    func(c *etcd.Batch, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
+			grows:    func(c *etcd.Batch) bool { return slices.ContainsFunc(c.Ops, etcd.Op.Puts) },
+			returns: typed(73, func(tx *Txn, c *etcd.Batch) (*etcd.Batched, error) {
+				if tx.Etcd().Importing() {
+					return nil, imports.ErrInProgress
+				}
+				return tx.Etcd().Batch(c)
+			}),
 		},
 		command[etcd.Grant]{
 			kind: 41, since: 6, serversOnly: true,
@@ -38,9 +56,9 @@ var etcdDomain = domain{
 			quota:    func(c *etcd.Grant, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			returns:  etcdResult((*etcd.Txn).Grant),
 		},
-		command[etcd.Revoke]{kind: 42, since: 6, returns: etcdResult((*etcd.Txn).Revoke)},
-		command[etcd.Compact]{kind: 43, since: 6, returns: etcdResult((*etcd.Txn).Compact)},
-		command[etcd.SetAlarm]{kind: 44, since: 6, serversOnly: true, returns: etcdResult((*etcd.Txn).SetAlarm)},
+		command[etcd.Revoke]{kind: 42, since: 6, grows: never[etcd.Revoke], returns: etcdResult((*etcd.Txn).Revoke)},
+		command[etcd.Compact]{kind: 43, since: 6, grows: never[etcd.Compact], returns: etcdResult((*etcd.Txn).Compact)},
+		command[etcd.SetAlarm]{kind: 44, since: 6, grows: never[etcd.SetAlarm], serversOnly: true, returns: etcdResult((*etcd.Txn).SetAlarm)},
 		command[etcd.Expire]{
 			kind: 45, since: 6,
 			apply: always(func(tx *Txn, c *etcd.Expire) { tx.Etcd().Expire(c) }),

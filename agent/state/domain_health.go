@@ -39,7 +39,7 @@ var healthDomain = domain{
 	},
 	commands: []commandDecl{
 		command[health.SetTrafficPolicy]{
-			kind: 76, since: TrafficVersion, metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
+			kind: 76, since: TrafficVersion, grows: never[health.SetTrafficPolicy], metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
 			fieldsSince: func(c *health.SetTrafficPolicy) int { return policyVersion(&c.Policy) },
 			validate:    func(c *health.SetTrafficPolicy) error { return c.Policy.Check() },
 			apply: func(tx *Txn, c *health.SetTrafficPolicy) Result {
@@ -47,7 +47,7 @@ var healthDomain = domain{
 			},
 		},
 		command[health.DeleteTrafficPolicy]{
-			kind: 77, since: TrafficVersion, metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
+			kind: 77, since: TrafficVersion, grows: never[health.DeleteTrafficPolicy], metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
 			apply: func(tx *Txn, c *health.DeleteTrafficPolicy) Result {
 				return tx.replaceTrafficPolicy(c.Service, nil, c.CAS)
 			},

@@ -37,15 +37,15 @@ var kvDomain = domain{
 			apply: func(tx *Txn, c *kv.CAS) Result { return Result{OK: tx.KV().CAS(c)} },
 		},
 		command[kv.Delete]{
-			kind: 18, since: 1, metric: "kvs.apply", applyMetric: "fsm.kvs", sharesTxn: true,
+			kind: 18, since: 1, grows: never[kv.Delete], metric: "kvs.apply", applyMetric: "fsm.kvs", sharesTxn: true,
 			apply: always(func(tx *Txn, c *kv.Delete) { tx.KV().Delete(c) }),
 		},
 		command[kv.DeleteCAS]{
-			kind: 19, since: 1, metric: "kvs.apply", applyMetric: "fsm.kvs",
+			kind: 19, since: 1, grows: never[kv.DeleteCAS], metric: "kvs.apply", applyMetric: "fsm.kvs",
 			apply: func(tx *Txn, c *kv.DeleteCAS) Result { return Result{OK: tx.KV().DeleteCAS(c)} },
 		},
 		command[kv.DeleteTree]{
-			kind: 20, since: 1, metric: "kvs.apply", applyMetric: "fsm.kvs",
+			kind: 20, since: 1, grows: never[kv.DeleteTree], metric: "kvs.apply", applyMetric: "fsm.kvs",
 			apply: always(func(tx *Txn, c *kv.DeleteTree) { tx.KV().DeleteTree(c) }),
 		},
 		command[kv.Reap]{

@@ -31,7 +31,7 @@ var sessionDomain = domain{
 			apply:    func(tx *Txn, c *session.Create) Result { return outcome(tx.createSession(c)) },
 		},
 		command[session.Destroy]{
-			kind: 97, since: 4, metric: "session.apply", applyMetric: "fsm.session",
+			kind: 97, since: 4, grows: never[session.Destroy], metric: "session.apply", applyMetric: "fsm.session",
 			validate: foldingID(func(c *session.Destroy) *string { return &c.ID }),
 			apply:    always(func(tx *Txn, c *session.Destroy) { tx.sessionGone(c.ID) }),
 		},

@@ -27,12 +27,12 @@ var znodeDomain = domain{
 	},
 	commands: []commandDecl{
 		command[znode.Write]{
-			kind: 32, since: 6, serversOnly: true,
+			kind: 32, since: 6, grows: never[znode.Write], serversOnly: true,
 			quota:   func(c *znode.Write, q Quotas) (*int64, int64) { return &c.Quota, q.ZooKeeper },
 			returns: typed(36, func(tx *Txn, c *znode.Write) (*znode.Written, error) { return tx.Znodes().Write(c), nil }),
 		},
 		command[znode.Connect]{
-			kind: 33, since: 6, serversOnly: true,
+			kind: 33, since: 6, grows: never[znode.Connect], serversOnly: true,
 			admit: func(v *View, c *znode.Connect) error {
 				if v.Znodes.Importing() { // clients retry, which must not grow the log
 					return imports.ErrInProgress
@@ -42,7 +42,7 @@ var znodeDomain = domain{
 			returns: typed(37, func(tx *Txn, c *znode.Connect) (*znode.SessionRef, error) { return tx.Znodes().Connect(c) }),
 		},
 		command[znode.Close]{
-			kind: 34, since: 6, serversOnly: true,
+			kind: 34, since: 6, grows: never[znode.Close], serversOnly: true,
 			returns: typed(36, func(tx *Txn, c *znode.Close) (*znode.Written, error) { return tx.Znodes().Close(c), nil }),
 		},
 		command[znode.Renew]{

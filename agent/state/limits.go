@@ -49,6 +49,12 @@ const (
 	memoryReserve    = 64 << 20
 	memoryCheckBytes = 1 << 20
 	rowOverhead      = 512
+	// storedRowBytes estimates the memory of a row and its indexes, beyond its encoded size.
+	storedRowBytes = 640
+	// A command may add growthSlack bytes without counting as growth, such as a lock's session, and
+	// checkSlack more for the output of each check that it updates.
+	growthSlack = 64
+	checkSlack  = 8 << 10
 	// maxRowValues limits the msgpack values in one row of a snapshot file, because each
 	// grows when decoded. A request body of 1 MiB holds at most half as many.
 	maxRowValues = 1 << 20

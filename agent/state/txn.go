@@ -54,6 +54,7 @@ func (tx *Txn) open(t *tableSpec) tableTxn {
 func (tx *Txn) commit() *View {
 	next := *tx.base
 	next.Index, next.At, next.sum = tx.index, tx.at, tx.sum()
+	next.bytes += tx.growth()
 	for _, o := range tx.opened {
 		o.spec.commit(o.txn, &next)
 		next.partlyRetained = next.partlyRetained || o.spec.clear != nil

@@ -36,7 +36,8 @@ type View struct {
 	facts     mvcc.Map[*Fact]
 	restore   restoreRows
 
-	sum mvcc.Sum
+	sum   mvcc.Sum
+	bytes int64
 	// restored separates the indexes returned before the last snapshot restore from those
 	// returned after it. It is zero if there was no restore.
 	restored uint64

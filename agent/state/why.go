@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -62,6 +63,8 @@ type Reason struct {
 	Reweighted         bool `codec:"Reweighted,omitempty"`
 	FailOpen           bool `codec:"FailOpen,omitempty"`
 	MaxOverloadPercent int  `codec:"MaxOverloadPercent,omitempty"`
+	// BridgeFrozen is why the instance's bridge no longer updates it, or empty.
+	BridgeFrozen string `codec:"BridgeFrozen,omitempty"`
 }
 
 // CheckReason is a check with how it came to its status.
@@ -166,6 +169,9 @@ type tracer struct {
 func (t *tracer) begin(e *health.Entry) {
 	reason := Reason{Node: e.Node, Service: e.Service, Checks: make([]CheckReason, 0, len(e.Checks)), Changes: []InstanceChange{}}
 	reason.Reweighted, reason.FailOpen, reason.MaxOverloadPercent = e.Reweighted, e.FailOpen, e.MaxOverloadPercent
+	if b := t.view.Bridges.Get(e.Node.Meta[bridge.NodeMeta], nil); b != nil {
+		reason.BridgeFrozen = b.Status.Frozen
+	}
 	for _, c := range e.Checks {
 		if t.view.Health.Check(c.Node, c.ID) == c { // the policy's history explains a drain check
 			reason.Checks = append(reason.Checks, CheckReason{Check: c})

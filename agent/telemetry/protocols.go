@@ -31,6 +31,16 @@ var xdsMetrics = []metric{
 	{"muster.xds.rejected_connections", counter, labelled, "Connections to the xDS port that were closed because of the per-client limit."},
 }
 
+var memoryMetrics = []metric{
+	{"muster.memory.limit_bytes", gauge, labelled, "The agent's memory limit."},
+	{"muster.memory.data_bytes", gauge, labelled, "Estimated memory of the stored data."},
+	{"muster.memory.data_limit_bytes", gauge, labelled, "Size of the data at which this server, as the leader, refuses growth."},
+	{"muster.memory.in_flight_bytes", gauge, labelled, "Memory reserved for large requests and responses."},
+	{"muster.memory.in_flight_limit_bytes", gauge, labelled, "Memory available for large requests and responses."},
+	{"muster.memory.refused", counter, labelled, "Large requests and responses that found no memory in time."},
+	{"muster.memory.aborted", counter, labelled, "Large transfers that were ended because their clients were slow while others waited."},
+}
+
 var bridgeMetrics = []metric{
 	{"muster.bridge.instances", gauge, labelled, "Instances that bridges have registered."},
 	{"muster.bridge.skipped", gauge, labelled, "Znodes and etcd keys that bridges cannot register."},

@@ -10,17 +10,20 @@ import (
 	"net"
 	"time"
 
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Config configures [Serve]. All fields are required.
+// Config configures [Serve]. Fields are required unless stated otherwise.
 type Config struct {
 	// Listeners accept clients. With TLS they return a *tls.Conn after its handshake.
 	Listeners []net.Listener
 	Store     Store
 	Cluster   Cluster
+	// Budget bounds large requests and responses. It may be nil.
+	Budget *memory.Budget
 	// NodeID and NodeName identify this server.
 	NodeID, NodeName string
 
@@ -57,6 +60,14 @@ type Store interface {
 	Resolve(token string) (*acl.Asker, error)
 	// Snapshot writes a snapshot file of the whole state.
 	Snapshot(ctx context.Context, token string, w io.Writer) error
+}
+
+// Batcher is implemented by a [Store] that can execute the writes of several clients in one log entry.
+type Batcher interface {
+	// MayBatch reports whether that is possible now.
+	MayBatch() bool
+	// ApplyBatch is like [Store.Apply].
+	ApplyBatch(ctx context.Context, o mvcc.WriteOptions, c *etcd.Batch) (*etcd.Batched, error)
 }
 
 // Cluster describes the servers.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/peer"
+
+	"github.com/muster-sd/muster/api/internal/bounded"
 )
 
 // http2Start begins the HTTP/2 preface and no HTTP/1 request.
@@ -45,7 +47,7 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 	if _, err := io.ReadFull(conn, c.unread); err != nil || !keep() {
 		return // cancel closes the connection
 	}
-	c.client = client{Addr: conn.RemoteAddr(), text: conn.RemoteAddr().String()}
+	c.client = client{Client: bounded.NewClient(conn), text: conn.RemoteAddr().String()}
 	if secure, ok := conn.(*tls.Conn); ok {
 		c.client.tls = new(secure.ConnectionState())
 	}
@@ -65,7 +67,7 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 // client is a connection's remote address. It also carries the TLS state to the handlers,
 // because TLS ends below gRPC and net/http.
 type client struct {
-	net.Addr
+	*bounded.Client
 	text string
 	tls  *tls.ConnectionState
 
@@ -106,6 +108,7 @@ func (c *clientConn) Read(p []byte) (int, error) {
 
 func (c *clientConn) Close() error {
 	c.release()
+	c.client.Closed()
 	return c.Conn.Close()
 }
 

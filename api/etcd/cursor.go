@@ -1,9 +1,6 @@
 package etcd
 
 import (
-	"iter"
-	"slices"
-
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/muster-sd/muster/kv/etcd"
@@ -11,152 +8,143 @@ import (
 
 // watch is one watch of a stream.
 type watch struct {
-	id   int64
-	span etcd.Span
+	id int64
+	selection
 	// start is the requested start revision, or zero.
 	start int64
 	// from is the first revision that the watch needs from its cursor.
 	from int64
-	// floor is the compaction floor at the watch's creation. Events at it have no prev_kv.
-	floor int64
 
-	noPut, noDelete, previous, fragment, progress bool
+	fragment, progress bool
 
-	cursor *cursor
+	subscriber *subscriber
+	cursor     *cursor
 	// active is set if events were sent since the last progress interval.
 	active bool
 }
 
-func (w *watch) wants(v *etcd.Version) bool {
-	return v.ModRevision >= w.from && !(v.Deleted() && w.noDelete) && !(!v.Deleted() && w.noPut) && w.span.Contains(v.Key)
+// selection determines which events a watch gets, and in which form.
+type selection struct {
+	span                      etcd.Span
+	noPut, noDelete, previous bool
+	// floor is the compaction floor at the watch's creation. Events at it have no prev_kv.
+	floor int64
 }
 
-// event is a change with its messages, which the watches of a cursor share.
-type event struct {
-	*etcd.Version
-	plain, withPrevious *mvccpb.Event
+func (w *watch) wants(v *etcd.Version) bool {
+	return v.ModRevision >= w.from && !(v.Deleted() && w.noDelete) && !(!v.Deleted() && w.noPut)
+}
+
+// event is a change, and the value before it if the watch has asked for that.
+type event struct{ change, previous *etcd.Version }
+
+// size is an upper bound on the encoded size of e.
+func (e event) size() int {
+	if e.previous == nil {
+		return e.change.Size()
+	}
+	return e.change.Size() + e.previous.Size()
+}
+
+func (e event) message() *mvccpb.Event {
+	m := &mvccpb.Event{Kv: keyValue(e.change), PrevKv: keyValue(e.previous)}
+	if e.change.Deleted() {
+		m.Type = mvccpb.Event_DELETE
+	}
+	return m
+}
+
+// delivery holds the events for one watch.
+type delivery struct {
+	*watch
+	events []event
 }
 
 // cursor reads the history for a set of watches.
 type cursor struct {
 	// next is the first revision that has not been read.
-	next int64
-	// cover contains the spans of all watches. It shrinks only when the cursor is empty.
-	cover  etcd.Span
-	byKey  map[string][]*watch
-	ranges []*watch
-	// previous counts the watches that want prev_kv.
-	previous int
+	next    int64
+	watches spanIndex
+	// Before the revision known, only those in changed concern the watches.
+	changed []int64
+	known   int64
 }
-
-func newCursor(next int64) *cursor { return &cursor{next: next, byKey: map[string][]*watch{}} }
-
-func (c *cursor) empty() bool { return len(c.byKey)+len(c.ranges) == 0 }
 
 func (c *cursor) add(w *watch) {
-	if c.empty() {
-		c.cover = w.span
-	}
-	w.cursor, c.cover = c, c.cover.Cover(w.span)
-	if w.previous {
-		c.previous++
-	}
-	if w.span.Single() {
-		c.byKey[w.span.Key] = append(c.byKey[w.span.Key], w)
-	} else {
-		c.ranges = append(c.ranges, w)
-	}
+	w.cursor = c
+	c.watches.add(w)
 }
 
-func (c *cursor) remove(w *watch) {
-	if w.previous {
-		c.previous--
-	}
-	if key := w.span.Key; !w.span.Single() {
-		c.ranges = without(c.ranges, w)
-	} else if c.byKey[key] = without(c.byKey[key], w); len(c.byKey[key]) == 0 {
-		delete(c.byKey, key)
-	}
-}
-
-func without(watches []*watch, w *watch) []*watch {
-	if at := slices.Index(watches, w); at >= 0 {
-		return slices.Delete(watches, at, at+1)
-	}
-	return watches
-}
-
-// read advances the cursor by a bounded number of whole revisions, and returns the events
-// that its watches may want.
-func (c *cursor) read(t *etcd.Table) (events []event) {
-	if !c.empty() {
-		c.next = t.SkipIdle(c.cover, c.next)
-		scanned, size := 0, 0
-		for v := range t.Changes(c.next) {
-			if v.ModRevision >= c.next && (scanned >= batchVersions || size >= batchBytes) {
-				return events
-			}
-			c.next = v.ModRevision + 1
-			scanned++
-			if c.byKey[v.Key] != nil || slices.ContainsFunc(c.ranges, func(w *watch) bool { return w.wants(v) }) {
-				e := c.newEvent(t, v)
-				events = append(events, e)
-				size += v.Size() + len(e.withPrevious.GetPrevKv().GetValue())
-			}
+// read advances the cursor by a bounded number of whole revisions, and returns their events.
+func (c *cursor) read(t *etcd.Table) []delivery {
+	var b batch
+	for c.skipUnchanged(); !c.watches.empty() && c.next <= t.Revision(); c.skipUnchanged() {
+		if b.full() {
+			return b.deliveries
 		}
+		c.readRun(t, &b)
 	}
 	c.next = max(c.next, t.Revision()+1)
-	return events
+	return b.deliveries
 }
 
-func (c *cursor) newEvent(t *etcd.Table, v *etcd.Version) event {
-	e := event{Version: v, plain: &mvccpb.Event{Kv: keyValue(v)}}
-	if v.Deleted() {
-		e.plain.Type = mvccpb.Event_DELETE
+// skipUnchanged advances to the next revision that may concern the watches.
+func (c *cursor) skipUnchanged() {
+	for len(c.changed) > 0 && c.changed[0] < c.next {
+		c.changed = c.changed[1:]
 	}
-	if c.previous > 0 {
-		e.withPrevious = &mvccpb.Event{Type: e.plain.Type, Kv: e.plain.Kv, PrevKv: keyValue(t.Previous(v))}
+	if len(c.changed) > 0 {
+		c.next = c.changed[0]
+	} else {
+		c.next, c.changed = max(c.next, c.known), nil
 	}
-	return e
 }
 
-// distribute yields the watches that may want some of the events, each with its candidates.
-func (c *cursor) distribute(events []event) iter.Seq2[*watch, []event] {
-	return func(yield func(*watch, []event) bool) {
-		if len(events) == 0 {
+// readRun reads consecutive revisions, at least one, until b is full or some may be skipped.
+func (c *cursor) readRun(t *etcd.Table, b *batch) {
+	first := c.next
+	for v := range t.Changes(first) {
+		if v.ModRevision >= c.next && c.next > first && (b.full() || c.next < c.known) {
 			return
 		}
-		for _, w := range c.ranges {
-			if !yield(w, events) {
-				return
-			}
-		}
-		byKey := map[string][]event{}
-		for _, e := range events {
-			if c.byKey[e.Key] != nil {
-				byKey[e.Key] = append(byKey[e.Key], e)
-			}
-		}
-		for key, events := range byKey {
-			for _, w := range c.byKey[key] {
-				if !yield(w, events) {
-					return
-				}
-			}
-		}
+		c.next = v.ModRevision + 1
+		b.add(t, v, &c.watches)
 	}
+	c.next = t.Revision() + 1
 }
 
-// messages returns the events that w wants, in the form that it asked for.
-func (w *watch) messages(events []event) (out []*mvccpb.Event) {
-	for _, e := range events {
-		switch {
-		case !w.wants(e.Version):
-		case w.previous && e.ModRevision > w.floor:
-			out = append(out, e.withPrevious)
-		default:
-			out = append(out, e.plain)
+// batch collects the events of one read.
+type batch struct {
+	deliveries []delivery
+	positions  map[*watch]int
+	// bytes counts each change once, and events once for each watch.
+	scanned, bytes, events int
+}
+
+func (b *batch) full() bool {
+	return b.scanned >= batchVersions || b.bytes >= batchBytes || b.events >= batchEvents
+}
+
+func (b *batch) add(t *etcd.Table, v *etcd.Version, watches *spanIndex) {
+	b.scanned++
+	size := 0
+	for w := range watches.matching(v.Key) {
+		if !w.wants(v) {
+			continue
 		}
+		e := event{change: v}
+		if w.previous && v.ModRevision > w.floor {
+			e.previous = t.Previous(v)
+		}
+		at, ok := b.positions[w]
+		if !ok {
+			if b.positions == nil {
+				b.positions = map[*watch]int{}
+			}
+			at, b.positions[w], b.deliveries = len(b.deliveries), len(b.deliveries), append(b.deliveries, delivery{watch: w})
+		}
+		b.deliveries[at].events = append(b.deliveries[at].events, e)
+		b.events, size = b.events+1, max(size, e.size())
 	}
-	return out
+	b.bytes += size
 }

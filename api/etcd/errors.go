@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -54,6 +55,9 @@ func (s *server) clientError(ctx context.Context, err error) error {
 	case mvcc.ShuttingDown:
 		return rpctypes.ErrGRPCStopped
 	case mvcc.DiskFull:
+		if strings.HasPrefix(err.Error(), mvcc.TextMemoryFull) {
+			return status.Errorf(codes.ResourceExhausted, "%v: %v", rpctypes.ErrNoSpace, err)
+		}
 		return rpctypes.ErrGRPCNoSpace
 	case mvcc.RetryElsewhere, mvcc.RetryLater:
 		return rpctypes.ErrGRPCRequestTooManyRequests

@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-sd/muster/agent/memory"
 )
 
 // routeGateway serves the gRPC handlers as JSON over HTTP.
@@ -44,10 +46,17 @@ func (s *server) unaryGateway(m grpc.MethodDesc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		call := s.newGatewayCall(w, r, false)
 		response, err := m.Handler(s, call.ctx, call.RecvMsg, s.interceptUnary)
+		call.request.Release()
 		if err != nil {
 			writeError(w, err)
 			return
 		}
+		reservation, err := call.reserve(proto.Size(response.(proto.Message)), false)
+		if err != nil { // the request has been executed
+			writeError(w, rpctypes.ErrGRPCTimeout)
+			return
+		}
+		defer reservation.Release()
 		writeJSON(w, http.StatusOK, jsonMessage{response.(proto.Message)})
 	}
 }
@@ -66,6 +75,7 @@ func (s *server) streamGateway(method string, m grpc.StreamDesc) http.HandlerFun
 		defer control.SetReadDeadline(time.Now())
 
 		call := s.newGatewayCall(w, r, m.ClientStreams)
+		defer func() { call.request.Release() }()
 		if err := s.interceptStream(s, call, &grpc.StreamServerInfo{FullMethod: method}, m.Handler); err != nil {
 			call.fail(status.Convert(err))
 		}
@@ -81,6 +91,12 @@ func (m jsonMessage) MarshalJSON() ([]byte, error) {
 
 // gatewayCall presents an HTTP request as a [grpc.ServerStream].
 type gatewayCall struct {
+	server *server
+	// request is the memory of a unary call's body.
+	request *memory.Reservation
+	// length is the size of that body, or negative if it is unknown.
+	length int64
+
 	ctx context.Context
 	w   http.ResponseWriter
 	// body is refilled to limit bytes for each message.
@@ -102,11 +118,28 @@ func (s *server) newGatewayCall(w http.ResponseWriter, r *http.Request, streamin
 		rpctypes.MetadataRequireLeaderKey: r.Header.Values("Grpc-Metadata-Hasleader"),
 	}
 	c := &gatewayCall{
-		ctx: metadata.NewIncomingContext(r.Context(), md), w: w, streaming: streaming, maxObjects: 2*s.maxTxnItems() + 1,
+		server: s, length: r.ContentLength, w: w, streaming: streaming, maxObjects: 2*s.maxTxnItems() + 1,
 		body: io.LimitedReader{R: r.Body}, limit: int64(s.MaxRequestBytes+messageSlack) * 4 / 3, // base64
 	}
+	c.ctx = context.WithValue(metadata.NewIncomingContext(r.Context(), md), gatewayKey{}, c)
 	c.decoder = json.NewDecoder(&c.body)
 	return c
+}
+
+type gatewayKey struct{}
+
+// gatewayCallOf returns the call of a context, or nil if it is a gRPC call.
+func gatewayCallOf(ctx context.Context) *gatewayCall {
+	c, _ := ctx.Value(gatewayKey{}).(*gatewayCall)
+	return c
+}
+
+// reserve waits for the memory of a message with a size in bytes.
+func (c *gatewayCall) reserve(size int, request bool) (*memory.Reservation, error) {
+	if size <= memory.Small/2 {
+		return nil, nil
+	}
+	return c.server.Budget.Reserve(c.ctx, memory.Claim{Bytes: jsonCopies * size, Request: request, Abort: clientOf(c.ctx).Abort})
 }
 
 func (c *gatewayCall) Context() context.Context     { return c.ctx }
@@ -116,8 +149,17 @@ func (c *gatewayCall) SetTrailer(metadata.MD)       {}
 
 func (c *gatewayCall) RecvMsg(m any) error {
 	var raw json.RawMessage
-	c.body.N = c.limit
-	err := c.decoder.Decode(&raw)
+	var err error
+	if c.body.N = c.limit; !c.streaming {
+		size := c.limit
+		if c.length >= 0 {
+			size = min(size, c.length)
+		}
+		if c.request, err = c.reserve(int(size), true); err != nil {
+			return c.server.clientError(c.ctx, err)
+		}
+	}
+	err = c.decoder.Decode(&raw)
 	switch {
 	case bytes.Count(raw, []byte("{")) > c.maxObjects:
 		return rpctypes.ErrGRPCTooManyOps
@@ -142,6 +184,16 @@ func startsWithBOM(r io.Reader) bool {
 	var start [2]byte
 	_, err := io.ReadFull(r, start[:])
 	return err == nil && slices.Contains([]string{"\xef\xbb", "\xff\xfe", "\xfe\xff"}, string(start[:]))
+}
+
+// sendBuilt sends a message of a size in bytes, which it builds once there is memory for it.
+func (c *gatewayCall) sendBuilt(size int, build func() proto.Message) error {
+	reservation, err := c.reserve(size, false)
+	if err != nil {
+		return err
+	}
+	defer reservation.Release()
+	return c.SendMsg(build())
 }
 
 // SendMsg sends m as one line and one HTTP chunk. Clients split on either.

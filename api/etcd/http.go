@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-sd/muster/api/internal/rebinding"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -34,7 +35,7 @@ func (s *server) newHTTP() *http.Server {
 	}
 	return &http.Server{
 		// Without this protection, any web page could write to a listener on localhost.
-		Handler:        http.NewCrossOriginProtection().Handler(mux),
+		Handler:        http.NewCrossOriginProtection().Handler(rejectRebinding(mux)),
 		ReadTimeout:    readTimeout,
 		IdleTimeout:    idleTimeout,
 		MaxHeaderBytes: maxHeaderBytes,
@@ -42,6 +43,16 @@ func (s *server) newHTTP() *http.Server {
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr()})
 		},
+	}
+}
+
+func rejectRebinding(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if rebinding.Suspect(r) {
+			writeError(w, status.Error(codes.PermissionDenied, "a browser must use an IP address or localhost to reach a loopback listener"))
+			return
+		}
+		next.ServeHTTP(w, r)
 	}
 }
 

@@ -31,7 +31,7 @@ func (s *server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 	for i, v := range result.Versions {
 		if size >= batchBytes {
 			chunk := &pb.RangeResponse{Kvs: keyValues(result.Versions[start:i], op.Range)}
-			if err := stream.Send(&pb.RangeStreamResponse{RangeResponse: chunk}); err != nil {
+			if err := s.sendBounded(stream, &pb.RangeStreamResponse{RangeResponse: chunk}); err != nil {
 				return err
 			}
 			start, size = i, 0
@@ -40,7 +40,7 @@ func (s *server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 	}
 	rest := *result
 	rest.Versions = rest.Versions[start:]
-	return stream.Send(&pb.RangeStreamResponse{RangeResponse: rangeResponse(s.header(rest.Revision), &rest, op.Range)})
+	return s.sendBounded(stream, &pb.RangeStreamResponse{RangeResponse: rangeResponse(s.header(rest.Revision), &rest, op.Range)})
 }
 
 func (s *server) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
@@ -91,10 +91,11 @@ func (s *server) readOp(ctx context.Context, op etcd.Op, serializable bool) (*et
 }
 
 func (s *server) writeOp(ctx context.Context, op etcd.Op, request proto.Message) (*etcd.Result, error) {
-	if proto.Size(request) > s.MaxRequestBytes {
+	size := proto.Size(request)
+	if size > s.MaxRequestBytes {
 		return nil, rpctypes.ErrGRPCRequestTooLarge
 	}
-	return s.apply(ctx, &etcd.Write{Op: op})
+	return s.write(ctx, op, size)
 }
 
 func readMode(serializable bool) mvcc.Mode {

@@ -18,6 +18,10 @@ const (
 	// windowBytes is the HTTP/2 flow-control window. A fixed window saves the ping that gRPC
 	// otherwise sends after small requests to estimate the bandwidth.
 	windowBytes = 2 << 20
+	// streamWindowBytes is what a call can send before it has reserved memory. It is gRPC's minimum.
+	streamWindowBytes = 64 << 10
+	// jsonCopies is how many times its size a message needs in the gateway.
+	jsonCopies = 6
 	// streamWorkers is the number of reused handler goroutines, whose stacks have already
 	// grown. Further calls start their own.
 	streamWorkers = 256
@@ -50,6 +54,8 @@ const (
 	// client does not read holds at most two batches.
 	batchVersions = 1000
 	batchBytes    = 1 << 20
+	// batchEvents does the same, counting each event once per watch that gets it.
+	batchEvents = 16 << 10
 	// snapshotChunk is the size in bytes of a snapshot message. A client must accept each
 	// within snapshotStall, because saving keeps an old state in memory.
 	snapshotChunk = 32 << 10

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/api/internal/bounded"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -29,12 +31,19 @@ type server struct {
 	pb.UnimplementedAuthServer
 
 	Config
-	memberID uint64
+	memberID   uint64
+	writes     coalesce.Batcher[queuedWrite, writeOutcome]
+	dispatcher dispatcher
 }
 
 // Serve serves clients until ctx is done, and then closes the listeners and connections.
 func Serve(ctx context.Context, c Config) error {
 	s := &server{Config: c, memberID: memberID(c.NodeID)}
+	batches, endBatches := context.WithCancel(context.WithoutCancel(ctx))
+	defer endBatches()
+	s.writes.Send = func(token string, writes []queuedWrite) ([]writeOutcome, error) {
+		return s.sendBatch(batches, token, writes)
+	}
 	rpc, web := s.newGRPC(), s.newHTTP()
 	rpcConns, webConns := newConnQueue(), newConnQueue()
 	var tasks sync.WaitGroup
@@ -49,6 +58,7 @@ func Serve(ctx context.Context, c Config) error {
 	grace, cancel := context.WithTimeout(context.Background(), shutdownGrace)
 	defer cancel()
 	context.AfterFunc(grace, rpc.Stop)
+	context.AfterFunc(grace, endBatches)
 	tasks.Go(rpc.GracefulStop)
 	if web.Shutdown(grace) != nil {
 		web.Close()
@@ -60,13 +70,14 @@ func Serve(ctx context.Context, c Config) error {
 func (s *server) newGRPC() *grpc.Server {
 	rpc := grpc.NewServer(
 		grpc.InTapHandle(s.admitCall),
-		grpc.UnaryInterceptor(s.interceptUnary),
+		grpc.UnaryInterceptor(s.interceptGRPC),
+		bounded.Codec(),
 		grpc.StreamInterceptor(s.interceptStream),
 		grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return status.Error(codes.Unimplemented, "") }),
 		grpc.MaxRecvMsgSize(s.MaxRequestBytes+messageSlack),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
-		grpc.StaticStreamWindowSize(windowBytes),
+		grpc.StaticStreamWindowSize(streamWindowBytes),
 		grpc.StaticConnWindowSize(windowBytes),
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.ConnectionTimeout(readTimeout),
@@ -74,10 +85,17 @@ func (s *server) newGRPC() *grpc.Server {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
 	)
 	for _, service := range services {
-		rpc.RegisterService(s.withTxnLimit(*service), s)
+		rpc.RegisterService(s.withBudget(*service), s)
 	}
 	healthpb.RegisterHealthServer(rpc, health.NewServer())
 	return rpc
+}
+
+func (s *server) interceptGRPC(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	if info.FullMethod == pb.KV_Range_FullMethodName {
+		handler = s.encodedRange
+	}
+	return s.interceptUnary(ctx, request, info, handler)
 }
 
 func (s *server) interceptUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {

@@ -11,7 +11,7 @@ import (
 // for other events.
 type inbox[R any] struct {
 	messages chan message[R]
-	// ready is signaled after a message is queued, for handlers that use an mvcc.Watch.
+	// ready is signaled after a message is queued, for handlers that take it later.
 	ready chan struct{}
 }
 

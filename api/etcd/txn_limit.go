@@ -1,17 +1,8 @@
 package etcd
 
 import (
-	"context"
-	"slices"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/emptypb"
 )
 
 // Field numbers of TxnRequest, and of the nested transaction in RequestOp.
@@ -23,32 +14,11 @@ const (
 // maxTxnItems limits the operations and comparisons of all levels of a transaction together.
 func (s *server) maxTxnItems() int { return s.MaxTxnOps * max(s.MaxTxnOps, 3) }
 
-// withTxnLimit returns a service whose Txn method counts operations before it decodes them. An
-// operation of two bytes takes over a hundred once decoded.
-func (s *server) withTxnLimit(service grpc.ServiceDesc) *grpc.ServiceDesc {
-	service.Methods = slices.Clone(service.Methods)
-	for i, m := range service.Methods {
-		if m.MethodName != "Txn" {
-			continue
-		}
-		service.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
-			return m.Handler(srv, ctx, func(r any) error { return s.decodeTxn(decode, r.(*pb.TxnRequest)) }, intercept)
-		}
-	}
-	return &service
-}
-
-func (s *server) decodeTxn(decode func(any) error, r *pb.TxnRequest) error {
-	var opaque emptypb.Empty // keeps every field undecoded
-	if err := decode(&opaque); err != nil {
-		return err
-	}
-	encoded := opaque.ProtoReflect().GetUnknown()
+// checkTxnItems counts the operations of a transaction before they are decoded. An operation of two bytes
+// takes over a hundred once decoded.
+func (s *server) checkTxnItems(encoded []byte) error {
 	if remainingItems(encoded, s.maxTxnItems(), s.MaxTxnOps) < 0 {
 		return rpctypes.ErrGRPCTooManyOps
-	}
-	if err := proto.Unmarshal(encoded, r); err != nil {
-		return status.Errorf(codes.InvalidArgument, "invalid transaction: %v", err)
 	}
 	return nil
 }

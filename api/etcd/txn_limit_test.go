@@ -31,7 +31,7 @@ func TestOperationsAreCountedBeforeDecoding(t *testing.T) {
 		"too deep":           {nested(129, nil), rpctypes.ErrGRPCTooManyOps},
 	} {
 		var r pb.TxnRequest
-		err := s.decodeTxn(func(m any) error { return proto.Unmarshal(c.txn, m.(proto.Message)) }, &r)
+		err := s.decode(c.txn, &r)
 		if decoded := proto.Size(&r) > 0; !errors.Is(err, c.want) || decoded != (c.want == nil) {
 			t.Errorf("%s: got error %v, decoded %t; want %v", name, err, decoded, c.want)
 		}

@@ -10,10 +10,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/etcd"
@@ -37,8 +34,8 @@ type watchStream struct {
 	shared  *cursor
 	lagging []*watch
 
-	caller  *acl.Asker // whose permissions the watches have passed
-	changes mvcc.Watch
+	caller     *acl.Asker // whose permissions the watches have passed
+	subscriber subscriber
 
 	// current is the header of the table that was read last, and notices are the responses
 	// without events that are due before that table's events.
@@ -51,8 +48,13 @@ type watchStream struct {
 
 func (s *server) Watch(stream pb.Watch_WatchServer) error {
 	ctx := stream.Context()
-	ws := &watchStream{server: s, ctx: ctx, stream: stream, watches: map[int64]*watch{}, shared: newCursor(0)}
-	defer ws.changes.Reset()
+	ws := &watchStream{server: s, ctx: ctx, stream: stream, watches: map[int64]*watch{}, shared: new(cursor)}
+	ws.subscriber.wake = make(chan struct{}, 1)
+	defer func() {
+		for _, w := range ws.watches {
+			ws.unschedule(w)
+		}
+	}()
 	in, checkLeader := newInbox(ctx, stream.Recv), s.leaderCheck(ctx)
 	pollsPerProgress := (s.ProgressNotifyInterval + pollInterval - 1) / pollInterval
 	poll := time.NewTicker(s.ProgressNotifyInterval / pollsPerProgress)
@@ -69,8 +71,16 @@ func (s *server) Watch(stream pb.Watch_WatchServer) error {
 		if err := ws.step(m.request); err != nil {
 			return err
 		}
-		if ws.changes.Add(in.ready); !ws.caughtUp() || len(in.messages) > 0 || ws.changes.Wait(ctx, poll.C) {
+		if !ws.caughtUp() || len(in.messages) > 0 {
 			continue
+		}
+		select {
+		case <-in.ready:
+			continue
+		case <-ws.subscriber.wake:
+			continue
+		case <-ctx.Done():
+		case <-poll.C:
 		}
 		polls++
 		ws.progressDue = ws.progressDue || polls%pollsPerProgress == 0
@@ -98,46 +108,36 @@ func (ws *watchStream) step(request *pb.WatchRequest) error {
 		}
 	}
 	ws.notices = nil
-	for w, events := range ws.shared.distribute(live) {
-		if err := ws.sendEvents(w, events); err != nil {
+	for _, d := range append(live, past...) {
+		if err := ws.sendEvents(d); err != nil {
 			return err
 		}
 	}
 	if len(ws.lagging) > 0 {
 		w := ws.lagging[0]
-		if err := ws.sendEvents(w, past); err != nil {
-			return err
-		}
 		ws.lagging, w.from = ws.lagging[1:], w.cursor.next
 		ws.schedule(w)
-		ws.changes.Add(closed) // collect has not registered this watch's span
 	}
 	return ws.sendProgress()
 }
 
-var closed = func() <-chan struct{} {
-	ch := make(chan struct{})
-	close(ch)
-	return ch
-}()
-
 // collect does the part of a step that needs the table. It sends nothing, so that a client
 // that does not read cannot keep an old table in memory.
-func (ws *watchStream) collect(request *pb.WatchRequest) (live, past []event, err error) {
-	ws.changes.Reset()
-	t, err := ws.Store.Table(ws.ctx, mvcc.Stale, &ws.changes)
+func (ws *watchStream) collect(request *pb.WatchRequest) (live, past []delivery, err error) {
+	ws.shared.next = ws.dispatcher.skip(&ws.subscriber, ws.shared.next)
+	t, err := ws.Store.Table(ws.ctx, mvcc.Stale, nil)
 	if err != nil {
 		return nil, nil, err
 	}
 	meta := t.Meta(nil)
 	ws.current = ws.header(meta.Revision)
-	if ws.shared.empty() {
+	if ws.shared.watches.empty() {
 		ws.shared.next = meta.Revision + 1
 	}
 	ws.cancelDenied()
 	switch r := request.GetRequestUnion().(type) {
 	case *pb.WatchRequest_CreateRequest:
-		ws.create(r.CreateRequest, meta)
+		ws.create(r.CreateRequest, t)
 	case *pb.WatchRequest_CancelRequest:
 		if w := ws.watches[r.CancelRequest.WatchId]; w != nil {
 			ws.cancel(w, &pb.WatchResponse{})
@@ -146,9 +146,6 @@ func (ws *watchStream) collect(request *pb.WatchRequest) (live, past []event, er
 		ws.progressRequests++
 	}
 	ws.cancelOvertaken(meta)
-	if !ws.shared.empty() {
-		t.Watch(ws.shared.cover, &ws.changes)
-	}
 	if len(ws.lagging) > 0 {
 		past = ws.lagging[0].cursor.read(t)
 	}
@@ -159,20 +156,33 @@ func (ws *watchStream) collect(request *pb.WatchRequest) (live, past []event, er
 func (ws *watchStream) schedule(w *watch) {
 	if w.from >= ws.shared.next {
 		ws.shared.add(w)
+		ws.dispatcher.add(ws.Store, w, ws.shared.next)
 		return
 	}
-	newCursor(w.from).add(w)
+	if w.cursor == nil {
+		(&cursor{next: w.from}).add(w)
+	}
 	ws.lagging = append(ws.lagging, w)
 }
 
-func (ws *watchStream) create(r *pb.WatchCreateRequest, meta etcd.Meta) {
-	began := time.Now()
+// unschedule removes w from the shared cursor, if it uses that.
+func (ws *watchStream) unschedule(w *watch) {
+	if w.cursor == ws.shared {
+		ws.shared.watches.remove(w)
+		ws.dispatcher.remove(w)
+	}
+}
+
+func (ws *watchStream) create(r *pb.WatchCreateRequest, t *etcd.Table) {
+	began, meta := time.Now(), t.Meta(nil)
 	w := &watch{
-		id: r.WatchId, span: etcd.Span{Key: cmp.Or(string(r.Key), "\x00"), End: string(r.RangeEnd)},
-		start: r.StartRevision, from: cmp.Or(r.StartRevision, meta.Revision+1), floor: meta.Floor,
-		noPut:    slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
-		noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
-		previous: r.PrevKv, fragment: r.Fragment, progress: r.ProgressNotify,
+		id: r.WatchId, start: r.StartRevision, from: cmp.Or(r.StartRevision, meta.Revision+1),
+		selection: selection{
+			span: etcd.Span{Key: cmp.Or(string(r.Key), "\x00"), End: string(r.RangeEnd)}, floor: meta.Floor, previous: r.PrevKv,
+			noPut:    slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
+			noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
+		},
+		fragment: r.Fragment, progress: r.ProgressNotify, subscriber: &ws.subscriber,
 	}
 	err := ws.admit(w)
 	ws.Measure("watch", began, err != nil)
@@ -193,6 +203,10 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest, meta etcd.Meta) {
 	ws.notices = append(ws.notices, &pb.WatchResponse{WatchId: w.id, Created: true})
 	if w.from < meta.Floor {
 		ws.cancel(w, &pb.WatchResponse{CompactRevision: meta.Floor})
+	} else if w.cursor != ws.shared {
+		if changed, ok := t.Revisions(w.span, w.from); ok {
+			w.cursor.changed, w.cursor.known = changed, meta.Revision+1
+		}
 	}
 }
 
@@ -225,8 +239,9 @@ func (ws *watchStream) authorize(w *watch) error {
 func (ws *watchStream) cancel(w *watch, notice *pb.WatchResponse) {
 	delete(ws.watches, w.id)
 	ws.keyBytes -= len(w.span.Key) + len(w.span.End)
-	ws.lagging = without(ws.lagging, w)
-	w.cursor.remove(w)
+	if ws.unschedule(w); w.cursor != ws.shared {
+		ws.lagging = slices.DeleteFunc(ws.lagging, func(other *watch) bool { return other == w })
+	}
 	notice.WatchId, notice.Canceled = w.id, true
 	ws.notices = append(ws.notices, notice)
 }
@@ -264,30 +279,6 @@ func (ws *watchStream) cancelOvertaken(meta etcd.Meta) {
 func (ws *watchStream) send(response *pb.WatchResponse) error {
 	response.Header = ws.current
 	return ws.stream.Send(response)
-}
-
-func (ws *watchStream) sendEvents(w *watch, events []event) error {
-	for messages := w.messages(events); len(messages) > 0; {
-		n := len(messages)
-		if w.fragment {
-			n = fragmentLength(messages, ws.MaxRequestBytes)
-		}
-		if err := ws.send(&pb.WatchResponse{WatchId: w.id, Events: messages[:n], Fragment: n < len(messages)}); err != nil {
-			return err
-		}
-		messages, w.active = messages[n:], true
-	}
-	return nil
-}
-
-// fragmentLength returns how many events fit into limit bytes, but at least one.
-func fragmentLength(events []*mvccpb.Event, limit int) int {
-	for i, e := range events {
-		if limit -= 1 + protowire.SizeBytes(proto.Size(e)); limit < 0 {
-			return max(i, 1)
-		}
-	}
-	return len(events)
 }
 
 // sendProgress reports the revision once all events up to it have been sent. A client

@@ -6,13 +6,16 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Config configures a [Server].
 type Config struct {
-	Store Store
+	// Budget bounds large responses. It may be nil.
+	Budget *memory.Budget
+	Store  Store
 	// Zone is the zone of clients that name none. It may be empty.
 	Zone string
 	// Settings returns the current settings.

@@ -39,6 +39,8 @@ const (
 	// recheckWait is the duration of the first query after a failure, which may have hidden a change
 	// of permissions.
 	recheckWait = time.Second
+	// resourceOverhead bounds the bytes that frame a resource in a response.
+	resourceOverhead = 8
 	// leaderTimeout limits the wait for the leader's confirmation of a result.
 	leaderTimeout = time.Second
 	// settingsInterval is how often [Config.Settings] is checked for changes.

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
+
+	"github.com/muster-sd/muster/api/internal/bounded"
 )
 
 // Server is an xDS server.
@@ -44,6 +46,7 @@ func (s *Server) Serve(ctx context.Context, listeners []net.Listener) error {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: idlePing}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
 		grpc.WaitForHandlers(true),
+		bounded.Codec(),
 	)
 	discovery.RegisterAggregatedDiscoveryServiceServer(rpc, service{s})
 	ctx, stop := context.WithCancel(ctx)
@@ -98,15 +101,19 @@ func (l closingListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return closingConn{conn, context.AfterFunc(l.ctx, func() { conn.Close() })}, nil
+	return closingConn{conn, bounded.NewClient(conn), context.AfterFunc(l.ctx, func() { conn.Close() })}, nil
 }
 
 type closingConn struct {
 	net.Conn
+	client  *bounded.Client
 	release func() bool
 }
 
+func (c closingConn) RemoteAddr() net.Addr { return c.client }
+
 func (c closingConn) Close() error {
 	c.release()
+	c.client.Closed()
 	return c.Conn.Close()
 }

@@ -15,10 +15,13 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/api/internal/bounded"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -267,7 +270,24 @@ func (s *stream) send(typeURL string, resources []*anypb.Any) error {
 	s.responses++
 	s.config.Count("muster.xds.updates")
 	number := strconv.FormatUint(s.responses, 10)
-	return s.client.Send(&discovery.DiscoveryResponse{TypeUrl: typeURL, VersionInfo: number, Nonce: number, Resources: resources})
+	response := &discovery.DiscoveryResponse{TypeUrl: typeURL, VersionInfo: number, Nonce: number}
+	size := 0
+	for _, r := range resources {
+		size += proto.Size(r) + resourceOverhead
+	}
+	if size <= memory.Small {
+		response.Resources = resources
+		return s.client.Send(response)
+	}
+	body := bounded.Body{Bytes: size, Parts: func(yield func(proto.Message) bool) { yield(&discovery.DiscoveryResponse{Resources: resources}) }}
+	if len(resources) == 1 {
+		body.Key = resources[0]
+	}
+	encoded, err := bounded.Encode(s.client.Context(), s.config.Budget, response, body)
+	if err != nil {
+		return status.Error(codes.ResourceExhausted, err.Error()) // clients keep their endpoints and reconnect
+	}
+	return s.client.SendMsg(encoded)
 }
 
 func truncate(text string) string { return fmt.Sprintf("%.*s", maxLoggedBytes, text) }

@@ -2,17 +2,20 @@ package zookeeper
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/kv/znode"
 )
 
-// abandoned counts by client address the connections that ended without closing their session,
-// until that session's timeout. Sessions need no permission and outlive their connections, so
-// one client could otherwise use up the cluster's session limit.
+// abandoned holds by client address the sessions whose connections ended without closing them, until
+// their timeout. Sessions need no permission and outlive their connections, so one client could
+// otherwise use up the cluster's session limit.
 type abandoned struct {
 	mu     sync.Mutex
-	byHost map[string]int
+	byHost map[string]map[znode.SessionRef]struct{}
 }
 
 func hostOf(addr net.Addr) string {
@@ -20,25 +23,36 @@ func hostOf(addr net.Addr) string {
 	return host
 }
 
-func (a *abandoned) record(client net.Addr, timeout time.Duration) {
+func (a *abandoned) record(client net.Addr, session znode.SessionRef, timeout time.Duration) {
 	host := hostOf(client)
-	a.add(host, 1)
-	time.AfterFunc(timeout, func() { a.add(host, -1) })
-}
-
-func (a *abandoned) add(host string, n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.byHost[host] += n; a.byHost[host] == 0 {
-		delete(a.byHost, host)
+	if a.byHost[host] == nil {
+		a.byHost[host] = map[znode.SessionRef]struct{}{}
 	}
+	a.byHost[host][session] = struct{}{}
+	time.AfterFunc(timeout, func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if delete(a.byHost[host], session); len(a.byHost[host]) == 0 {
+			delete(a.byHost, host)
+		}
+	})
 }
 
-// admit returns an error if a client may not create another session yet.
-func (a *abandoned) admit(client net.Addr) error {
+// admit returns an error if a client may not create another session yet. Sessions that have ended, or
+// were resumed at any server, do not count.
+func (a *abandoned) admit(client net.Addr, tree *znode.Table) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if n := a.byHost[hostOf(client)]; n >= maxAbandoned {
+	sessions := a.byHost[hostOf(client)]
+	if len(sessions) >= maxAbandoned {
+		maps.DeleteFunc(sessions, func(ref znode.SessionRef, _ struct{}) bool {
+			s := tree.Session(ref.ID)
+			return s == nil || s.Ref() != ref
+		})
+	}
+	if n := len(sessions); n >= maxAbandoned {
 		return fmt.Errorf("this address disconnected from %d sessions without closing them, and the limit is %d; new sessions are refused until they time out", n, maxAbandoned)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -35,6 +36,8 @@ type conn struct {
 	// These belong to the connection's goroutine.
 	in     jute.Reader
 	writes writeQueue
+	// request is the memory of a large request that is being received or executed.
+	request *memory.Reservation
 	// received is when the current requests were read.
 	received   time.Time
 	replyingTo jute.Opcode
@@ -55,10 +58,11 @@ func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
 	c := &conn{server: s, socket: socket, in: jute.Reader{From: socket}}
 	c.ctx, c.close = context.WithCancelCause(ctx)
 	context.AfterFunc(c.ctx, func() { socket.Close() })
-	c.close(c.serve(ctx))
+	c.close(c.serve())
+	c.releaseRequest()
 	s.hub.detach(c)
 	if c.session.ID != 0 && !c.closing.Load() {
-		s.abandoned.record(socket.RemoteAddr(), c.timeout)
+		s.abandoned.record(socket.RemoteAddr(), c.session, c.timeout)
 	}
 
 	err := context.Cause(c.ctx)
@@ -74,9 +78,8 @@ func (c *conn) warn(message string, err error) {
 	c.server.config.Logger.Warn(message, "from", c.socket.RemoteAddr().String(), "session", fmt.Sprintf("%#x", c.session.ID), "error", err)
 }
 
-// serve returns the reason to close the connection. The context is the server's, because writes
-// share their log entries with other connections.
-func (c *conn) serve(ctx context.Context) error {
+// serve returns the reason to close the connection.
+func (c *conn) serve() error {
 	c.socket.SetDeadline(time.Now().Add(handshakeTimeout))
 	for len(c.in.Buffered()) < wordBytes {
 		if err := c.in.Fill(); err != nil {
@@ -89,18 +92,21 @@ func (c *conn) serve(ctx context.Context) error {
 	}
 	err := c.handshake()
 	for err == nil {
-		if err = c.executeBuffered(ctx); err == nil {
-			err = c.in.Fill()
+		if err = c.executeBuffered(); err == nil {
+			err = c.fill()
 		}
 	}
 	return err
 }
 
 // executeBuffered executes the requests that have arrived, and sends their replies.
-func (c *conn) executeBuffered(ctx context.Context) error {
+func (c *conn) executeBuffered() error {
 	c.received = time.Now()
 	requests := 0
 	defer func() {
+		if requests > 0 {
+			c.releaseRequest()
+		}
 		c.flush()
 		c.server.counters.finished(requests, time.Since(c.received))
 	}()
@@ -111,7 +117,7 @@ func (c *conn) executeBuffered(ctx context.Context) error {
 			return fmt.Errorf("%w (zookeeper.max_request_bytes)", err)
 		}
 		if frame == nil {
-			return c.commit(ctx)
+			return c.commit()
 		}
 		if err := r.Decode(frame); err != nil {
 			return err
@@ -119,21 +125,21 @@ func (c *conn) executeBuffered(ctx context.Context) error {
 		requests++
 		c.server.counters.received.Add(1)
 		c.server.renewer.heard(c)
-		if err := c.execute(ctx, &r); err != nil {
+		if err := c.execute(&r); err != nil {
 			return err
 		}
 	}
 }
 
 // execute queues a write. Any other request waits for the queued writes.
-func (c *conn) execute(ctx context.Context, r *jute.Request) error {
+func (c *conn) execute(r *jute.Request) error {
 	if r.Opcode.Writes() {
 		if c.queueWrite(r); !c.writes.full() {
 			return nil
 		}
-		return c.commit(ctx)
+		return c.commit()
 	}
-	if err := c.commit(ctx); err != nil {
+	if err := c.commit(); err != nil {
 		return err
 	}
 	if err := c.mayReply(); err != nil {
@@ -198,7 +204,7 @@ func (c *conn) beginReply(to jute.Header, watch func(*znode.Table)) *znode.Table
 	}
 	notifications := c.watcher.take()
 	h.mu.Unlock()
-	c.out.Bytes = append(c.out.Bytes, notifications...)
+	c.appendNotifications(notifications)
 	c.out.BeginReply(to.Xid, tree.Zxid())
 	c.replyingTo = to.Opcode
 	return tree
@@ -223,19 +229,6 @@ func (c *conn) reply(to jute.Header, code znode.Code) {
 func (c *conn) flush() {
 	c.outMu.Lock()
 	defer c.outMu.Unlock()
-	c.send()
-}
-
-// sendNotifications sends the notifications that no reply has taken along.
-func (c *conn) sendNotifications() {
-	c.outMu.Lock()
-	defer c.outMu.Unlock()
-	h := c.server.hub
-	h.mu.Lock()
-	notifications := c.watcher.take()
-	c.watcher.scheduled = false
-	h.mu.Unlock()
-	c.out.Bytes = append(c.out.Bytes, notifications...)
 	c.send()
 }
 

@@ -137,6 +137,8 @@ func (h *hub) detach(c *conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.conns, c.session.Epoch)
+	unsent := c.watcher.take()
+	unsent.release()
 	for path := range c.watcher.paths {
 		h.watches.remove(c, path, watchAny)
 	}

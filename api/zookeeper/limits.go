@@ -15,8 +15,15 @@ const (
 	flushBytes = 64 << 10
 	// maxMultiReadBytes bounds the reply to a multiRead, which can name a large node many times.
 	maxMultiReadBytes = 16 << 20
+	// resultOverhead bounds a result without its variable parts, each of which has lengthBytes.
+	resultOverhead = 96
+	lengthBytes    = 4
 	// maxNotificationBytes bounds the notifications that wait for a slow client.
 	maxNotificationBytes = 16 << 20
+	// pointerBytes is the memory of a queued notification whose frame is shared, with spare capacity.
+	pointerBytes = 10
+	// notificationPiece is how many bytes of notifications are copied before they are sent.
+	notificationPiece = 16 << 10
 	// maxWatchBytes bounds the watches. Each watched path counts its length plus watchOverhead.
 	maxWatchBytes = 256 << 20
 	watchOverhead = 320
@@ -24,9 +31,6 @@ const (
 
 // Limits of writes.
 const (
-	// A batch or log entry takes no more requests once it has maxEntryRequests or maxEntryBytes.
-	maxEntryRequests = 256
-	maxEntryBytes    = 1 << 20
 	// maxWriteBytes bounds one request in the log, where expanded ACLs can make it much larger
 	// than its frame. It keeps an entry below Raft's limit of 16 MiB.
 	maxWriteBytes = 12 << 20

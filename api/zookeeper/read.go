@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -17,10 +18,41 @@ func (c *conn) read(r *jute.Request) {
 	}
 	tree := c.beginReply(r.Header, func(tree *znode.Table) { c.watchRead(tree, a.caller, r) })
 	n, code := lookup(tree, a.caller, r)
-	if code == znode.OK {
-		c.encodeNode(tree, a.caller, r.Opcode, n)
+	if code != znode.OK {
+		c.endReply(code)
+		return
 	}
-	c.endReply(code)
+	// A node's row is replaced whenever its data or its children change.
+	var key any
+	size := resultSize(tree, r.Opcode, n)
+	if size > memory.Small && r.Opcode != jute.GetACL {
+		key = resultKey{n, r.Opcode}
+	}
+	c.endReplyWith(size, key, func(out *jute.Encoder) { encodeNode(out, tree, a.caller, r.Opcode, n) })
+}
+
+// resultKey identifies a result that is the same for all clients.
+type resultKey struct {
+	node   *znode.Node
+	opcode jute.Opcode
+}
+
+// resultSize returns an upper bound on the size of a successful read.
+func resultSize(tree *znode.Table, opcode jute.Opcode, n *znode.Node) int {
+	size := resultOverhead
+	switch opcode {
+	case jute.GetData:
+		size += len(n.Data)
+	case jute.GetACL:
+		for _, g := range n.ACL {
+			size += identitySize(g.Identity)
+		}
+	case jute.GetChildren, jute.GetChildren2:
+		for child := range tree.ChildrenOf(n) {
+			size += lengthBytes + len(child.Name())
+		}
+	}
+	return size
 }
 
 // multiRead executes reads on one version of the tree. Each has its own result.
@@ -37,24 +69,33 @@ func (c *conn) multiRead(r *jute.Request) {
 			}
 		}
 	})
-	for i := range r.Parts {
-		part := &r.Parts[i]
-		switch n, code := lookup(tree, a.caller, part); {
-		case denied[i]:
-			c.out.FailedPart(znode.NoAuth)
-		case code != znode.OK:
-			c.out.FailedPart(code)
-		default:
-			c.out.Part(part.Opcode)
-			c.encodeNode(tree, a.caller, part.Opcode, n)
-		}
-		if c.out.Len() > maxMultiReadBytes {
-			c.endReply(znode.MarshallingError)
-			return
+	size := resultOverhead
+	for i := 0; i < len(r.Parts) && size <= maxMultiReadBytes; i++ {
+		if n, code := lookup(tree, a.caller, &r.Parts[i]); !denied[i] && code == znode.OK {
+			size += resultSize(tree, r.Parts[i].Opcode, n)
+		} else {
+			size += resultOverhead
 		}
 	}
-	c.out.EndParts()
-	c.endReply(znode.OK)
+	if size > maxMultiReadBytes {
+		c.endReply(znode.MarshallingError)
+		return
+	}
+	c.endReplyWith(size, nil, func(out *jute.Encoder) {
+		for i := range r.Parts {
+			part := &r.Parts[i]
+			switch n, code := lookup(tree, a.caller, part); {
+			case denied[i]:
+				out.FailedPart(znode.NoAuth)
+			case code != znode.OK:
+				out.FailedPart(code)
+			default:
+				out.Part(part.Opcode)
+				encodeNode(out, tree, a.caller, part.Opcode, n)
+			}
+		}
+		out.EndParts()
+	})
 }
 
 // lookup returns the node of a read and checks its ACL.
@@ -86,22 +127,22 @@ func (c *conn) watchRead(tree *znode.Table, caller znode.Caller, r *jute.Request
 }
 
 // encodeNode appends the result of a successful read.
-func (c *conn) encodeNode(tree *znode.Table, caller znode.Caller, opcode jute.Opcode, n *znode.Node) {
+func encodeNode(out *jute.Encoder, tree *znode.Table, caller znode.Caller, opcode jute.Opcode, n *znode.Node) {
 	switch opcode {
 	case jute.GetData:
-		c.out.Buffer(n.Data)
+		out.Buffer(n.Data)
 	case jute.GetACL:
-		c.out.ACL(caller.Visible(n.ACL))
+		out.ACL(caller.Visible(n.ACL))
 	case jute.GetChildren, jute.GetChildren2:
-		c.out.Int(n.NumChildren)
+		out.Int(n.NumChildren)
 		for child := range tree.ChildrenOf(n) {
-			c.out.String(child.Name())
+			out.String(child.Name())
 		}
 	case jute.GetAllChildrenNumber:
-		c.out.Int(int32(tree.Descendants(n)))
+		out.Int(int32(tree.Descendants(n)))
 	}
 	if opcode != jute.GetChildren && opcode != jute.GetAllChildrenNumber {
-		c.out.Stat(n.Stat())
+		out.Stat(n.Stat())
 	}
 }
 
@@ -112,9 +153,14 @@ func (c *conn) getEphemerals(r *jute.Request) {
 		prefix = ""
 	}
 	nodes := slices.Collect(c.beginReply(r.Header, nil).Ephemerals(c.session.ID, prefix))
-	c.out.Int(int32(len(nodes)))
+	size := resultOverhead
 	for _, n := range nodes {
-		c.out.String(n.Path)
+		size += lengthBytes + len(n.Path)
 	}
-	c.endReply(znode.OK)
+	c.endReplyWith(size, nil, func(out *jute.Encoder) {
+		out.Int(int32(len(nodes)))
+		for _, n := range nodes {
+			out.String(n.Path)
+		}
+	})
 }

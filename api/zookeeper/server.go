@@ -12,6 +12,8 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -33,6 +35,8 @@ type Store interface {
 // Config configures a [Server].
 type Config struct {
 	Store Store
+	// Budget bounds large requests, replies and queues of events. It may be nil.
+	Budget *memory.Budget
 	// Authorize returns the current permissions of a token's secret or, if that is empty, of a
 	// connection with the given TLS state, which may be nil. It is nil if ACLs are disabled.
 	Authorize func(secret string, state *tls.ConnectionState) (Permissions, error)
@@ -58,7 +62,7 @@ type Config struct {
 type Server struct {
 	config    Config
 	hub       *hub
-	proposer  proposer
+	writes    coalesce.Batcher[znode.Batch, znode.Written]
 	renewer   *renewer
 	abandoned abandoned
 	counters  counters
@@ -71,8 +75,7 @@ type Server struct {
 func New(c Config) *Server {
 	return &Server{
 		config: c, hub: newHub(), renewer: newRenewer(c.Store),
-		proposer:      proposer{store: c.Store, newest: map[string]*entry{}},
-		abandoned:     abandoned{byHost: map[string]int{}},
+		abandoned:     abandoned{byHost: map[string]map[znode.SessionRef]struct{}{}},
 		closeWarnings: rate.Sometimes{First: 10, Interval: warnInterval},
 		quotaWarnings: rate.Sometimes{Interval: warnInterval},
 	}
@@ -88,6 +91,9 @@ func (s *Server) Replaced(t *znode.Table) { s.hub.enqueue(t, nil, errReplaced) }
 // Serve serves the listeners until ctx is done. It then closes them and all connections, but
 // ends no sessions.
 func (s *Server) Serve(ctx context.Context, listeners []net.Listener) error {
+	s.writes.Send = func(token string, batches []znode.Batch) ([]znode.Written, error) {
+		return s.sendBatches(ctx, token, batches)
+	}
 	s.tasks.Go(func() { s.hub.run(ctx) })
 	s.tasks.Go(func() { s.renewer.run(ctx) })
 	for _, l := range listeners {

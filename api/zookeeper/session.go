@@ -28,7 +28,8 @@ func (c *conn) handshake() error {
 	c.credentials.Store(socketCredentials(c.socket))
 	c.timeout = min(max(time.Duration(h.Timeout)*time.Millisecond, config.MinSessionTimeout), config.MaxSessionTimeout)
 	if h.Session == 0 {
-		if err := c.server.abandoned.admit(c.socket.RemoteAddr()); err != nil {
+		tree, _ := c.server.hub.current()
+		if err := c.server.abandoned.admit(c.socket.RemoteAddr(), tree); err != nil {
 			return err
 		}
 		h.Password = make([]byte, passwordBytes)

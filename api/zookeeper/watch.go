@@ -60,7 +60,7 @@ func (c *conn) setWatches(r *jute.Request) {
 			for _, path := range paths {
 				e := znode.Event{Path: path, Type: missed(tree.Node(path), w.Zxid)}
 				if e.Type != 0 {
-					c.notify(e)
+					c.notify(&notification{Event: e})
 				} else {
 					c.server.hub.watches.add(c, path, kind)
 				}

@@ -3,7 +3,6 @@ package zookeeper
 import (
 	"fmt"
 
-	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -30,28 +29,18 @@ var triggeredBy = [...]watchKind{
 	znode.ChildrenChanged: watchChildren | watchPersistent,
 }
 
-var (
-	errSlowWatcher    = fmt.Errorf("the client left more than %d bytes of watch events unread", maxNotificationBytes)
-	errTooManyWatches = fmt.Errorf("watches exceed the limit of %d bytes per connection or %d per server", maxWatchBytes, maxServerWatchBytes)
-)
+var errTooManyWatches = fmt.Errorf("watches exceed the limit of %d bytes per connection or %d per server", maxWatchBytes, maxServerWatchBytes)
 
 // watcher holds a connection's watches and unsent notifications.
 type watcher struct {
 	paths map[string]watchKind
 	bytes int // counts against maxWatchBytes
 
-	notifications jute.Encoder
+	queue notifications
 	// scheduled is set while a goroutine is about to take the notifications.
 	scheduled bool
 	// lastEvent numbers the last event sent. A client gets it once, however many watches match.
 	lastEvent uint64
-}
-
-// take removes and returns the encoded notifications.
-func (w *watcher) take() []byte {
-	b := w.notifications.Bytes
-	w.notifications.Bytes = nil
-	return b
 }
 
 // watchIndex finds the connections that watch a path.
@@ -106,7 +95,8 @@ func (x *watchIndex) remove(c *conn, path string, kinds watchKind) {
 }
 
 // trigger queues the notifications for an event and removes the one-shot watches that it matches.
-func (x *watchIndex) trigger(e znode.Event) {
+func (x *watchIndex) trigger(event znode.Event) {
+	e := &notification{Event: event}
 	x.events++
 	x.triggerAt(e.Path, triggeredBy[e.Type], e)
 	if x.recursive == 0 || e.Type == znode.ChildrenChanged {
@@ -118,31 +108,16 @@ func (x *watchIndex) trigger(e znode.Event) {
 	}
 }
 
-func (x *watchIndex) triggerAt(path string, kinds watchKind, e znode.Event) {
+func (x *watchIndex) triggerAt(path string, kinds watchKind, e *notification) {
 	for c := range x.byPath[path] {
 		matched := c.watcher.paths[path] & kinds
 		if matched == 0 || c.watcher.lastEvent == x.events {
 			continue
 		}
 		x.remove(c, path, matched&watchOneShot)
-		if c.maySee(e, matched) {
+		if c.maySee(e.Event, matched) {
 			c.watcher.lastEvent = x.events
 			c.notify(e)
 		}
-	}
-}
-
-// notify queues a notification. It never waits for the client.
-func (c *conn) notify(e znode.Event) {
-	w := &c.watcher
-	if len(w.notifications.Bytes) > maxNotificationBytes {
-		c.close(errSlowWatcher)
-		return
-	}
-	w.notifications.Notification(e.Type, e.Path)
-	c.server.counters.notifications.Add(1)
-	if !w.scheduled {
-		w.scheduled = true
-		c.server.tasks.Go(c.sendNotifications)
 	}
 }

@@ -1,10 +1,10 @@
 package zookeeper
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
+	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -26,7 +26,7 @@ type write struct {
 }
 
 func (q *writeQueue) full() bool {
-	return len(q.queued) >= maxEntryRequests || q.bytes >= maxEntryBytes
+	return len(q.queued) >= coalesce.BatchCount || q.bytes >= coalesce.BatchBytes
 }
 
 // queueWrite translates and authorizes a request.
@@ -75,13 +75,13 @@ func identitySize(id znode.Identity) int { return grantOverhead + len(id.Scheme)
 
 // commit executes the queued writes and appends their replies. An error closes the connection,
 // which is how ZooKeeper clients learn that an outcome is unknown.
-func (c *conn) commit(ctx context.Context) error {
+func (c *conn) commit() error {
 	q := &c.writes
 	if len(q.queued) == 0 {
 		return nil
 	}
 	c.flush() // earlier replies need not wait for the log
-	outcomes, err := c.propose(ctx)
+	outcomes, err := c.propose()
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (c *conn) commit(ctx context.Context) error {
 }
 
 // propose returns the outcomes of the logged writes, once this server's tree includes them.
-func (c *conn) propose(ctx context.Context) ([]znode.Outcome, error) {
+func (c *conn) propose() ([]znode.Outcome, error) {
 	q := &c.writes
 	batch := znode.Batch{Session: c.session, Caller: q.access.caller}
 	for _, w := range q.queued {
@@ -110,7 +110,7 @@ func (c *conn) propose(ctx context.Context) ([]znode.Outcome, error) {
 	}
 	var written znode.Written
 	err := c.callLeader(func() (zxid int64, err error) {
-		written, err = c.server.proposer.propose(ctx, q.access.Token(), batch, q.bytes)
+		written, err = c.server.writes.Do(q.access.Token(), batch, len(batch.Requests), q.bytes)
 		return written.Zxid, err
 	})
 	if err != nil {
@@ -119,7 +119,7 @@ func (c *conn) propose(ctx context.Context) ([]znode.Outcome, error) {
 	return written.Outcomes, nil
 }
 
-var errQuota = errors.New("the tree has reached the leader's zookeeper.quota_bytes; delete znodes or raise the quota")
+var errQuota = errors.New("the tree has reached the leader's zookeeper.quota_bytes, or the servers' memory limit (limits.memory_bytes); delete data or raise the limit")
 
 func (c *conn) replyToWrite(w *write) {
 	code := w.outcome.Code

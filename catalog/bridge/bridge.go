@@ -1,9 +1,12 @@
 // Package bridge is the table of bridges, which publish the services that ZooKeeper and etcd
-// clients register in the catalog. It holds their definitions and status; the leader runs them.
+// clients register, or those of Kubernetes, in the catalog. It holds their definitions and status; the leader runs them.
 package bridge
 
 import (
+	"crypto/x509"
+	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"unicode"
@@ -16,12 +19,13 @@ import (
 // Format is the convention by which clients register services.
 type Format string
 
-// The formats. GRPC reads the etcd store, and the others the ZooKeeper store.
+// The formats. GRPC reads the etcd store, Kubernetes an API server, and the others the ZooKeeper store.
 const (
-	Curator   Format = "curator"
-	Dubbo     Format = "dubbo"
-	Serverset Format = "serverset"
-	GRPC      Format = "grpc"
+	Curator    Format = "curator"
+	Dubbo      Format = "dubbo"
+	Serverset  Format = "serverset"
+	GRPC       Format = "grpc"
+	Kubernetes Format = "kubernetes"
 )
 
 const (
@@ -29,6 +33,8 @@ const (
 	CheckType = "bridge"
 	// NodeMeta is the metadata key whose value names the bridge that owns a node.
 	NodeMeta = "muster-bridge"
+	// ServiceMeta is the metadata key whose value names the Kubernetes Service of an instance.
+	ServiceMeta = "k8s-service"
 
 	nodePrefix = "bridge-"
 )
@@ -37,10 +43,17 @@ const (
 type Definition struct {
 	Name   string `codec:"Name"`
 	Format Format `codec:"Format"`
-	// Path is the parent of the services. With GRPC, an empty path selects all keys.
+	// Path is the parent of the services. With GRPC, an empty path selects all keys. With
+	// Kubernetes, it is a namespace, or empty for all.
 	Path string `codec:"Path"`
 	// Token limits what the bridge reads and registers. Queries never return it.
 	Token acl.Secret `codec:"Token"`
+
+	// Host is the URL of a Kubernetes API server, and CACert its CA in PEM format, or empty for the
+	// system's. Queries never return the JWT.
+	Host              string     `codec:"Host,omitempty"`
+	CACert            string     `codec:"CACert,omitempty"`
+	ServiceAccountJWT acl.Secret `codec:"ServiceAccountJWT,omitempty"`
 }
 
 // Bridge is a row of the table.
@@ -76,16 +89,37 @@ func (d *Definition) Check() error {
 	switch {
 	case d.Name == "" || len(d.Name) > maxName || strings.Trim(d.Name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
 		return fmt.Errorf("invalid bridge name %.100q: use 1 to %d lowercase letters, digits and hyphens", d.Name, maxName)
-	case !slices.Contains([]Format{Curator, Dubbo, Serverset, GRPC}, d.Format):
-		return fmt.Errorf("invalid bridge format %.100q: use curator (also for Spring Cloud), dubbo, serverset or grpc", d.Format)
+	case !slices.Contains([]Format{Curator, Dubbo, Serverset, GRPC, Kubernetes}, d.Format):
+		return fmt.Errorf("invalid bridge format %.100q: use curator (also for Spring Cloud), dubbo, serverset, grpc or kubernetes", d.Format)
 	case len(d.Path) > maxPath:
 		return fmt.Errorf("the bridge's path has %d bytes; the limit is %d", len(d.Path), maxPath)
 	case len(d.Token) > maxToken:
 		return fmt.Errorf("the bridge's token has %d bytes; the limit is %d", len(d.Token), maxToken)
 	case strings.ContainsFunc(d.Path, unicode.IsControl):
 		return fmt.Errorf("invalid bridge path %q: it contains a control character", d.Path)
+	case d.Format == Kubernetes:
+		return d.checkKubernetes()
+	case d.Host != "" || d.CACert != "" || d.ServiceAccountJWT != "":
+		return fmt.Errorf("only the format kubernetes takes a host, CA certificate or JWT, but the format is %s", d.Format)
 	case d.Format != GRPC && !znode.ValidPath(d.Prefix()+"service"):
 		return fmt.Errorf(`invalid bridge path %q: a znode path begins with "/" and has no empty, "." or ".." element`, d.Path)
+	}
+	return nil
+}
+
+func (d *Definition) checkKubernetes() error {
+	host, err := url.Parse(d.Host)
+	switch size := len(d.Host) + len(d.CACert) + len(d.ServiceAccountJWT); {
+	case size > maxConnection:
+		return fmt.Errorf("the host, CA certificate and JWT have %d bytes; the limit is %d", size, maxConnection)
+	case err != nil || host.Scheme != "https" || host.Host == "" || host.User != nil || strings.ContainsAny(d.Host, "?#"):
+		return errors.New("the Kubernetes host must be an HTTPS URL without credentials or a query, such as https://k8s.example.com:6443")
+	case d.CACert != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(d.CACert)):
+		return errors.New("the Kubernetes CA certificate is not in PEM format; on the command line, name a file as @FILE")
+	case d.ServiceAccountJWT == "" || strings.ContainsFunc(string(d.ServiceAccountJWT), func(r rune) bool { return r <= ' ' || r > '~' }):
+		return errors.New("the service account's JWT must be one line of printable ASCII without spaces")
+	case len(d.Path) > maxNamespace || strings.Trim(d.Path, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
+		return fmt.Errorf("invalid namespace %q: use up to %d lowercase letters, digits and hyphens", d.Path, maxNamespace)
 	}
 	return nil
 }

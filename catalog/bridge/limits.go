@@ -9,4 +9,7 @@ const (
 	// maxPath and maxToken bound a definition, in bytes.
 	maxPath  = 1024
 	maxToken = 1024
+	// maxConnection bounds the host, CA certificate and JWT together, in bytes.
+	maxConnection = 256 << 10
+	maxNamespace  = 63
 )

@@ -65,7 +65,7 @@ func (t Table) List(c catalog.Table, q *List, w *mvcc.Watch) ([]Info, uint64) {
 			continue
 		}
 		info := Info{Bridge: *b}
-		info.Bridge.Token = ""
+		info.Bridge.Token, info.Bridge.ServiceAccountJWT = "", ""
 		detail, changed := c.NodeServices(&catalog.NodeServices{Node: b.NodeName()}, w)
 		if detail != nil && b.CheckNode(detail.Node) == nil {
 			info.Instances = len(detail.Services)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"iter"
+	"slices"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -30,7 +31,7 @@ func (t *Table) Watch(s Span, w *mvcc.Watch) {
 	if s.Single() {
 		t.newest.Get(s.Key, w)
 	} else {
-		t.newest.WatchPrefix(s.prefix(), w)
+		t.newest.WatchPrefix(s.Prefix(), w)
 	}
 }
 
@@ -53,6 +54,45 @@ func (t *Table) SkipIdle(s Span, from int64) int64 {
 		}
 	}
 	return next
+}
+
+// Revisions returns the revisions from a given one on that changed s, in order. It searches by key, and
+// returns false if reading [Table.Changes] is about as cheap.
+func (t *Table) Revisions(s Span, from int64) ([]int64, bool) {
+	for steps := minSearchSteps; steps <= maxSearchSteps && t.changedMore(from, steps); steps *= 4 {
+		if found, ok := t.searchRevisions(s, from, steps); ok {
+			slices.Sort(found)
+			return slices.Compact(found), true
+		}
+	}
+	return nil, false
+}
+
+// changedMore reports whether there are more than n changes from a revision on.
+func (t *Table) changedMore(from int64, n int) bool {
+	for range t.Changes(from) {
+		if n--; n < 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *Table) searchRevisions(s Span, from int64, steps int) (found []int64, ok bool) {
+	for v := range t.scan(s) {
+		for ; v != nil && v.ModRevision >= from && steps >= 0; v = t.predecessor(v) {
+			found, steps = append(found, v.ModRevision), steps-1
+		}
+		if steps--; steps < 0 {
+			return nil, false
+		}
+	}
+	return found, true
+}
+
+// Diff yields the newest versions of the keys below a prefix that changed since old, as in [mvcc.Map.Diff].
+func (t *Table) Diff(old *Table, prefix string) iter.Seq2[*Version, *Version] {
+	return t.newest.Diff(old.newest, prefix)
 }
 
 // HashQuery returns the [Hash] of the history up to a revision. Zero is the current one.

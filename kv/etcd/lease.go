@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -86,6 +87,15 @@ func (t *Table) LeaseKeys(id int64) iter.Seq[string] {
 		prefix := leaseKey(id)
 		t.attached.Prefix(prefix, nil)(func(key string, _ struct{}) bool { return yield(key[len(prefix):]) })
 	}
+}
+
+// NextLeaseKey returns the first key of a lease that is not less than start.
+func (t *Table) NextLeaseKey(id int64, start string) (string, bool) {
+	prefix := leaseKey(id)
+	for key := range t.attached.From(prefix + start) {
+		return strings.CutPrefix(key, prefix)
+	}
+	return "", false
 }
 
 // Grant applies c.

@@ -18,6 +18,8 @@ const (
 	// counts responseOverhead bytes extra.
 	maxResultBytes   = 32 << 20
 	responseOverhead = 128
+	// maxBatchedBytes ends a [Batch] whose results have reached this size.
+	maxBatchedBytes = 4 << 20
 	// maxScannedKeys limits the keys that one transaction visits, and so how long it delays
 	// the log. It exceeds the number of keys that the largest quota holds.
 	maxScannedKeys = 8 << 20
@@ -41,6 +43,9 @@ const (
 	maxPageBytes = 4 << 20
 	// maxSkipSteps is the number of versions that [Table.SkipIdle] inspects.
 	maxSkipSteps = 16
+	// minSearchSteps and maxSearchSteps bound the versions that [Table.Revisions] inspects.
+	minSearchSteps = 256
+	maxSearchSteps = 16 << 10
 )
 
 // Errors that have an equivalent in etcd. Use errors.Is, which also works after an RPC.

@@ -35,11 +35,11 @@ func (s Span) Cover(other Span) Span {
 	if s == other {
 		return s
 	}
-	return PrefixSpan(commonPrefix(s.prefix(), other.prefix()))
+	return PrefixSpan(commonPrefix(s.Prefix(), other.Prefix()))
 }
 
-// prefix returns a prefix of every key in s.
-func (s Span) prefix() string {
+// Prefix returns a prefix of every key in s.
+func (s Span) Prefix() string {
 	switch s.End {
 	case "":
 		return s.Key

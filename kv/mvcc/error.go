@@ -17,7 +17,7 @@ const (
 	NotReady Code = 4
 	// Compacted says that the index asked for is older than the history kept.
 	Compacted Code = 5
-	// DiskFull says that a write was refused to keep room for Raft's records.
+	// DiskFull says that a write was refused to keep room for Raft's records, or for lack of memory.
 	DiskFull Code = 6
 	// Invalid says that the request itself cannot be carried out: what it names
 	// is missing, malformed or in conflict with what is stored.
@@ -47,6 +47,9 @@ const (
 	// Conflict means that the state of a migration forbids the write.
 	Conflict Code = 17
 )
+
+// TextMemoryFull begins the text of a [DiskFull] error that is about memory.
+const TextMemoryFull = "the servers are out of memory for data"
 
 // Error is an error whose kind survives a trip over the wire or through the
 // log. Only package api turns a code into an HTTP status, and only package

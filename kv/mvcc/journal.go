@@ -25,6 +25,9 @@ type Journal struct {
 	sum     Sum
 	bytes   int
 	copied  int
+
+	addedRows  int
+	addedBytes int64
 }
 
 // stamp returns what a map keeps beside a new row.
@@ -39,7 +42,16 @@ func (j *Journal) add(c Change, old, now stamp) {
 	j.sum = j.sum.Add(now.sum).Sub(old.sum)
 	j.bytes += int(now.size) + int(old.size)
 	j.changes = append(j.changes, c)
+	j.addedBytes += int64(now.size) - int64(old.size)
+	if c.Before == nil {
+		j.addedRows++
+	} else if c.After == nil {
+		j.addedRows--
+	}
 }
+
+// Growth returns by how much the transaction changes the number of rows and their encoded size.
+func (j *Journal) Growth() (rows int, bytes int64) { return j.addedRows, j.addedBytes }
 
 // Forget forgets the changes, but not how they change the state hash.
 func (j *Journal) Forget() {

@@ -82,6 +82,19 @@ func (t *Table) WatchTree(path string, w *mvcc.Watch) *Node {
 	return n
 }
 
+// Diff yields the nodes below a path that changed since old, as in [mvcc.Map.Diff].
+func (t *Table) Diff(old *Table, path string) iter.Seq2[*Node, *Node] {
+	return func(yield func(before, after *Node) bool) {
+		for _, prefix := range []string{childPrefix(path), strings.TrimSuffix(path, "/") + "/"} {
+			for before, after := range t.nodes.Diff(old.nodes, prefix) {
+				if !yield(before, after) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // ChildrenOf yields the children of a node in the order of their names.
 func (t *Table) ChildrenOf(n *Node) iter.Seq[*Node] {
 	return values(t.nodes.Prefix(childPrefix(n.Path), nil))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"net/url"
 	"slices"
 	"strings"
@@ -89,6 +90,17 @@ func (s *server) expect(instances string, status ...string) {
 	s.t.Helper()
 	time.Sleep(time.Second)
 	synctest.Wait()
+	s.check(instances, status...)
+}
+
+func (s *server) check(instances string, status ...string) {
+	s.t.Helper()
+	if err := s.compare(instances, status...); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *server) compare(instances string, status ...string) error {
 	var got []string
 	all, _ := s.View().Catalog.Instances(&catalog.Instances{}, nil)
 	for _, in := range all {
@@ -98,8 +110,9 @@ func (s *server) expect(instances string, status ...string) {
 	info, _ := s.View().Bridges.List(s.View().Catalog, &bridge.List{}, nil)
 	text := fmt.Sprintf("%+v", info)
 	if strings.Join(got, " ") != instances || strings.Contains(text, "unlisted") || slices.ContainsFunc(status, func(part string) bool { return !strings.Contains(text, part) }) {
-		s.t.Fatalf("got instances %q and %s, want %q and %q", got, text, instances, status)
+		return fmt.Errorf("got instances %q and %s, want %q and %q", got, text, instances, status)
 	}
+	return nil
 }
 
 func put(key string, port int, lease int64) *etcd.Write {
@@ -252,24 +265,68 @@ func TestLeavesAnotherNodeAlone(t *testing.T) {
 	})
 }
 
-// BenchmarkPass measures a pass over 20,000 instances, with and without cached translations.
-func BenchmarkPass(b *testing.B) {
-	s, k := newServer(b, bridge.GRPC), new(worker)
-	for i := range 20_000 {
-		s.must(put(fmt.Sprintf("/s/web%d/%d", i%500, i), 80, 0))
+// Ordinary changes are applied without a scan, and must give the same catalog as one.
+func TestUpdatesMatchScans(t *testing.T) {
+	s, k, random := newServer(t, bridge.GRPC), new(worker), rand.New(rand.NewPCG(1, 2))
+	scans := 0
+	for range 1000 {
+		key := fmt.Sprintf("/s/%s/%d", []string{"web", "web", "web", "db", "db", "db", "a-b", "a_b"}[random.IntN(8)], random.IntN(4))
+		if random.IntN(3) == 0 {
+			s.must(&etcd.Write{Op: etcd.Op{Delete: &etcd.Delete{Span: etcd.Span{Key: key}}}})
+		} else {
+			s.must(put(key, random.IntN(30), 0))
+		}
+		before := k.wanted
+		if s.pass(k); k.wanted != before {
+			scans++
+		}
+		view := s.View()
+		if s.pass(new(worker)); s.View() != view {
+			t.Fatalf("after a change of %s, a scan changed the catalog or the status", key)
+		}
 	}
-	pass := func() {
-		commands, _ := k.plan(s.View(), s.View().Bridges.Get("b", nil), nil)
-		s.must(commands...)
+	if scans > 500 {
+		t.Errorf("%d of 1000 passes were scans", scans)
 	}
-	pass()
-	for _, cached := range []bool{true, false} {
-		b.Run(fmt.Sprint("cached=", cached), func(b *testing.B) {
-			for b.Loop() {
-				if !cached {
-					k.translated = nil
-				}
-				pass()
+}
+
+func TestFullServersStillUpdateAndRemove(t *testing.T) {
+	s, k := newServer(t, bridge.GRPC), new(worker)
+	s.must(put("/s/a/1", 1, 0), put("/s/b/1", 1, 0))
+	s.pass(k)
+	k.Full = func() error { return errors.New("full") }
+	s.must(put("/s/a/1", 2, 0), put("/s/b/1", 0, 0), put("/s/c/1", 3, 0))
+	s.pass(k)
+	s.pass(k)
+	s.check("a:2", "1 new instances", "limits.memory_bytes")
+	k.Full = nil
+	s.pass(k)
+	s.check("a:2 c:3")
+}
+
+// pass runs one pass of a worker.
+func (s *server) pass(k *worker) {
+	k.Logger = slog.New(slog.DiscardHandler)
+	k.Apply = func(_ context.Context, _ mvcc.WriteOptions, cmd any) error { s.must(cmd); return nil }
+	view := s.View()
+	b := view.Bridges.Get("b", nil)
+	c, status := k.plan(s.t.Context(), view, b, nil)
+	k.apply(s.t.Context(), view, b, c, status)
+}
+
+// BenchmarkChange measures one change beside many instances.
+func BenchmarkChange(b *testing.B) {
+	for _, instances := range []int{2000, 20_000} {
+		b.Run(fmt.Sprint("instances=", instances), func(b *testing.B) {
+			s, k := newServer(b, bridge.GRPC), new(worker)
+			for i := range instances {
+				s.must(put(fmt.Sprintf("/s/web%d/%d", i/20, i), 80, 0))
+			}
+			s.pass(k)
+			s.pass(k)
+			for i := 0; b.Loop(); i++ {
+				s.must(put("/s/web0/0", 1+i%2, 0))
+				s.pass(k)
 			}
 		})
 	}

@@ -17,13 +17,17 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// sourceMeta is the metadata key that holds a service's name as its clients wrote it.
+// sourceMeta is the metadata key that holds a service's name as its clients wrote it, or its namespace
+// in Kubernetes. Only one source can publish a name.
 const sourceMeta = "bridge-service"
 
 // instance is the registration for one entry.
 type instance struct {
-	path    string // for display
-	created int64  // the czxid of a znode
+	// entry is the znode, key or Service, and path its form for display.
+	entry, path string
+	// source is what sourceMeta holds.
+	source  string
+	created int64 // the czxid of a znode
 	service catalog.Service
 	check   health.Check
 }
@@ -49,18 +53,27 @@ func translate(d *bridge.Definition, e entry) (*instance, error) {
 		weight, found.down = 1, cmp.Or(found.down, "weight is 0")
 	}
 	id := fmt.Sprintf("%s-%.8x", name, sha256.Sum256([]byte(d.Prefix()+dir+cmp.Or(found.stableName, e.name()))))
-	in := &instance{path: shownPath(e.path), service: catalog.Service{
+	in := &instance{entry: e.path, path: shownPath(e.path), source: source, service: catalog.Service{
 		Node: d.NodeName(), ID: id, Name: name, Tags: tags, Address: host, Port: port,
 		Weights: catalog.Weights{Passing: weight, Warning: 1}, Meta: map[string]string{sourceMeta: source},
 	}}
-	in.check = health.Check{
-		Node: d.NodeName(), ID: "bridge:" + id, Name: "Bridge " + d.Name, Type: bridge.CheckType,
-		ServiceID: id, ServiceName: name, ServiceTags: tags, Status: health.Passing, Output: describe(d.Format, in.path, e.owner),
-	}
+	output := describe(d.Format, in.path, e.owner)
 	if found.down != "" {
-		in.check.Status, in.check.Output = health.Critical, found.down+" in "+in.check.Output
+		output = found.down + " in " + output
 	}
+	in.setCheck(d, found.down == "", output)
 	return in, nil
+}
+
+func (in *instance) setCheck(d *bridge.Definition, passing bool, output string) {
+	s := &in.service
+	in.check = health.Check{
+		Node: s.Node, ID: "bridge:" + s.ID, Name: "Bridge " + d.Name, Type: bridge.CheckType,
+		ServiceID: s.ID, ServiceName: s.Name, ServiceTags: s.Tags, Status: health.Critical, Output: output,
+	}
+	if passing {
+		in.check.Status = health.Passing
+	}
 }
 
 // describe names an entry and its owner, in the notation of each store's own tools.

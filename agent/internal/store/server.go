@@ -38,6 +38,9 @@ func (s *Store) ApplyHere(ctx context.Context, o mvcc.WriteOptions, cmd any) (st
 	return result, s.config.Replica.WaitApplied(held, result.Index)
 }
 
+// Limited reports whether requests count against rate limits.
+func (s *Store) Limited() bool { return s.config.Replica.Limited() }
+
 // Authorize checks a query without evaluating it.
 func (s *Store) Authorize(token string, q any) error {
 	if err := s.rejectRecovery(token); err != nil {

@@ -31,6 +31,15 @@ func (e *Encoder) Len() int { return len(e.Bytes) - e.start }
 // End completes a frame.
 func (e *Encoder) End() { binary.BigEndian.PutUint32(e.Bytes[e.start-prefixBytes:], uint32(e.Len())) }
 
+// Detach removes and returns the current frame, whose last bytes are sent separately. The result is valid
+// until the encoder is used again.
+func (e *Encoder) Detach(following int) []byte {
+	frame := e.Bytes[e.start-prefixBytes:]
+	binary.BigEndian.PutUint32(frame, uint32(e.Len()+following))
+	e.Bytes = e.Bytes[:e.start-prefixBytes]
+	return frame
+}
+
 // BeginReply starts the frame of a reply. The body and EndReply follow.
 func (e *Encoder) BeginReply(xid int32, zxid int64) {
 	e.Begin()

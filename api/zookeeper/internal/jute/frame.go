@@ -49,6 +49,14 @@ func (r *Reader) Next(limit int) ([]byte, error) {
 	return b[prefixBytes : prefixBytes+n], nil
 }
 
+// NextSize returns the length of the next frame, or zero if that is not known yet.
+func (r *Reader) NextSize() int {
+	if b := r.Buffered(); len(b) >= prefixBytes {
+		return int(int32(binary.BigEndian.Uint32(b)))
+	}
+	return 0
+}
+
 // Fill reads from the stream once.
 func (r *Reader) Fill() error {
 	rest, size := r.Buffered(), cap(r.buf)

@@ -73,6 +73,7 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 	defer func() { _ = life.close() }() // later messages go to standard error
 	ctx, stopWatching := context.WithCancel(context.Background())
 	defer stopWatching()
+	go limitHeap(ctx, life.config.MemoryBytes)
 	life.changed = r.watch(ctx, life.config)
 	var stopDumps func()
 	life.dumps, stopDumps = watchDumps()

@@ -1,11 +1,14 @@
 package agentcmd
 
 import (
+	"context"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/muster-sd/muster/agent/memory"
 )
 
 const (
@@ -28,6 +31,8 @@ const (
 	quietGCPercent = 20
 	// smallHeap is the live heap in bytes below which there is too little to save.
 	smallHeap = 16 << 20
+	// heapPercent is the part of the usable memory that the runtime aims to stay within.
+	heapPercent = 85
 )
 
 // limitGarbage adapts the GC target percentage to the heap size and the allocation rate, so
@@ -62,6 +67,27 @@ func limitGarbage() {
 			}
 		}
 	}()
+}
+
+// limitHeap makes the collector work harder before the process reaches its memory limit, until ctx is done.
+// An explicit GOMEMLIMIT takes precedence.
+func limitHeap(ctx context.Context, configured int64) {
+	if os.Getenv("GOMEMLIMIT") != "" {
+		return
+	}
+	collected, detector := make(chan struct{}, 1), memory.Detector{Configured: configured}
+	signalAfterGC(collected)
+	for current := memory.None; ; {
+		if limit := detector.Limit(); limit != current {
+			debug.SetMemoryLimit(limit.Usable() / 100 * heapPercent)
+			current = limit
+		}
+		select {
+		case <-collected:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // signalAfterGC signals after every collection.

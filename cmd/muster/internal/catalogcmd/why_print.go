@@ -157,7 +157,7 @@ func (r *whyReport) instance(in *whyInstance) {
 		At   *time.Time
 		Text string
 	}) bool {
-		return x.At != nil
+		return x.At != nil || strings.Contains(x.Text, " is frozen, ")
 	}) {
 		for _, removal := range in.Removal {
 			if removal.At == nil {

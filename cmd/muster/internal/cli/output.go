@@ -37,6 +37,9 @@ func (r *output) check(code int, stderr io.Writer) int {
 // Underlying unwraps [Streams.Out], for callers that need the file. It returns other streams
 // unchanged.
 func Underlying(stream any) any {
+	if e, ok := stream.(*escaper); ok {
+		stream = e.to
+	}
 	if r, ok := stream.(*output); ok {
 		return r.Writer
 	}

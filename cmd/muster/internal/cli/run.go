@@ -20,7 +20,7 @@ const (
 // was invoked.
 func (c *Command) Run(program string, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	out := &output{Writer: stdout}
-	code := c.runRoot(Streams{In: stdin, Out: out, Err: stderr, AsConsul: calledConsul(program), interrupts: new(interrupts)}, args)
+	code := c.runRoot(Streams{In: stdin, Out: &escaper{to: out}, Err: stderr, AsConsul: calledConsul(program), interrupts: new(interrupts)}, args)
 	return out.check(code, stderr)
 }
 
@@ -156,7 +156,7 @@ func report(stderr io.Writer, err error) int {
 	case errors.As(err, &status):
 		return int(status)
 	default:
-		fmt.Fprintf(stderr, "Error: %v\n", err)
+		fmt.Fprintf(&escaper{to: stderr}, "Error: %v\n", err)
 		var more adviceError
 		switch {
 		case errors.As(err, &more):

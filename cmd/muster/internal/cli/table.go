@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -14,11 +15,16 @@ const (
 	WideGap  = 6 // name and value lists
 )
 
-// PrintTable writes left-aligned columns, gap spaces apart, without trailing spaces.
+// PrintTable writes left-aligned columns, gap spaces apart, without trailing spaces. It escapes the
+// control characters in rows.
 func PrintTable(w io.Writer, rows [][]string, gap int) {
 	var widths []int
 	for _, row := range rows {
 		for i, cell := range row {
+			if strings.ContainsFunc(cell, unicode.IsControl) {
+				cell = Printable(cell)
+				row[i] = cell
+			}
 			if i == len(widths) {
 				widths = append(widths, 0)
 			}

@@ -66,6 +66,9 @@ func (r *kvGetRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
+	if !r.keys && r.format != cli.FormatJSON && !cli.IsTerminal(streams.Out) {
+		streams.Out = cli.Verbatim(streams.Out) // scripts need the exact values
+	}
 	switch {
 	case r.keys:
 		return r.printNames(streams, keys, cli.ReadPrefix(key))

@@ -48,6 +48,7 @@ type execNode struct {
 // follow prints the nodes' output until all have finished and no more are expected, then prints a
 // summary.
 func (r *execRunner) follow(streams cli.Streams, session *lockSession, root string) error {
+	streams.Out = cli.Verbatim(streams.Out) // the output of commands is escaped only for a terminal
 	nodes := &execNodes{Streams: streams, verbose: r.verbose, terminal: cli.IsTerminal(streams.Out), client: session.client,
 		root: root, seen: map[string]bool{}, all: map[string]*execNode{}, began: time.Now()}
 	options := r.connection.QueryOptions().WithContext(session.ctx)

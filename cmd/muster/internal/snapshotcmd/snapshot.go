@@ -71,7 +71,7 @@ func (r *saveRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	target, err := openTarget(args[0], streams.Out)
+	target, err := openTarget(args[0], cli.Verbatim(streams.Out))
 	if err != nil {
 		return err
 	}

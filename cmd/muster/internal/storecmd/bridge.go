@@ -14,13 +14,14 @@ import (
 func bridgeCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "bridge",
-		Summary: "Publish services from the ZooKeeper and etcd stores in the catalog",
-		Details: `A bridge registers the services that clients write below a znode or an etcd prefix, so
-that DNS and the HTTP API find them. Its instances are on the node bridge-NAME.`,
+		Summary: "Publish services from ZooKeeper clients, etcd clients or Kubernetes in the catalog",
+		Details: `A bridge registers the services that clients write below a znode or an etcd prefix, or
+the annotated Services of a Kubernetes cluster, so that DNS and the HTTP API find them.
+Its instances are on the node bridge-NAME.`,
 		Examples: []cli.Example{{Description: "List the bridges", Line: "muster bridge list"}},
 		Children: []*cli.Command{{
 			Name: "delete", Summary: "Delete a bridge and deregister its instances", Arguments: "NAME", MinArgs: 1, MaxArgs: 1,
-			Details:  "The znodes and etcd keys are not changed. Requires operator:write.",
+			Details:  "Znodes, etcd keys and Kubernetes objects are not changed. Requires operator:write.",
 			Examples: []cli.Example{{Description: "Delete a bridge", Line: "muster bridge delete spring"}},
 			New:      func() cli.Runner { return &bridgeDelete{} },
 		}, {
@@ -33,11 +34,12 @@ that DNS and the HTTP API find them. Its instances are on the node bridge-NAME.`
 			New:      func() cli.Runner { return &bridgeRead{} },
 		}, {
 			Name: "set", Summary: "Create or replace a bridge", Arguments: "NAME", MinArgs: 1, MaxArgs: 1,
-			Details: `Requires operator:write. With ACLs, the bridge's own token needs znode:read or
-etcd_key:read below the path, and service:write on the services.`,
+			Details: `Requires operator:write. With ACLs, the bridge's own token needs service:write on the
+services and, except for Kubernetes, znode:read or etcd_key:read below the path.`,
 			Examples: []cli.Example{
 				{Description: "Publish Spring Cloud services", Line: "muster bridge set -format=curator -path=/services spring"},
 				{Description: "Publish Dubbo providers, with ACLs", Line: "muster bridge set -format=dubbo -path=/dubbo -bridge-token-file=token dubbo"},
+				{Description: "Publish Kubernetes Services", Line: "muster bridge set -format=kubernetes -kubernetes-host=https://k8s.example.com:6443 -kubernetes-ca-cert=@ca.crt -kubernetes-service-account-jwt=@reader.jwt east"},
 			},
 			New: func() cli.Runner { return &bridgeSet{} },
 		}},
@@ -64,24 +66,37 @@ func (r *bridgeWriter) send(method, name string, body any) (ok bool, err error) 
 
 type bridgeSet struct {
 	bridgeWriter
-	body      struct{ Format, Path, Token string }
+	body struct {
+		Format, Path, Token             string
+		Host, CACert, ServiceAccountJWT string `json:",omitempty"`
+	}
 	hasPath   bool
 	tokenFile string
 }
 
 func (r *bridgeSet) Define(flags *flag.FlagSet) {
 	r.bridgeWriter.Define(flags)
-	flags.StringVar(&r.body.Format, "format", "", "The `convention` of the clients: curator (also Spring Cloud), dubbo, serverset or grpc (etcd). Required.")
-	flags.Func("path", "The znode or etcd `prefix` that is the parent of the services. Required; with grpc it may be empty.", func(path string) error {
+	flags.StringVar(&r.body.Format, "format", "", "The `convention` of the clients: curator (also Spring Cloud), dubbo, serverset, grpc (etcd) or kubernetes. Required.")
+	flags.Func("path", "The znode or etcd `prefix` that is the parent of the services. Required; with grpc it may be empty. With kubernetes, an optional namespace.", func(path string) error {
 		r.body.Path, r.hasPath = path, true
 		return nil
 	})
 	flags.StringVar(&r.tokenFile, "bridge-token-file", "", "A `file` with the ACL token that the bridge uses. Default: the anonymous token.")
+	flags.StringVar(&r.body.Host, "kubernetes-host", "", "The HTTPS `URL` of the Kubernetes API server.")
+	flags.StringVar(&r.body.CACert, "kubernetes-ca-cert", "", "The CA certificate of the Kubernetes API server as `PEM`, @FILE, or - for standard input.")
+	flags.StringVar(&r.body.ServiceAccountJWT, "kubernetes-service-account-jwt", "", "The service account `JWT` for the Kubernetes API server, @FILE, or - for standard input.")
 }
 
 func (r *bridgeSet) Run(streams cli.Streams, args []string) (err error) {
-	if r.body.Format == "" || !r.hasPath {
+	if r.body.Format == "" || !r.hasPath && r.body.Format != "kubernetes" {
 		return errors.New("-format and -path are required, as in -format=curator -path=/services")
+	}
+	for _, field := range []*string{&r.body.CACert, &r.body.ServiceAccountJWT} {
+		text, err := cli.ReadText(*field, streams.In)
+		if err != nil {
+			return err
+		}
+		*field = string(text)
 	}
 	if r.tokenFile != "" {
 		if r.body.Token, err = cli.ReadToken(r.tokenFile); err != nil {
@@ -109,9 +124,9 @@ func (r *bridgeDelete) Run(streams cli.Streams, args []string) error {
 }
 
 type bridgeInfo struct {
-	Name, Format, Path, Node, Frozen string
-	Instances, SkippedCount          int
-	Skipped                          []struct{ Path, Reason string }
+	Name, Format, Path, Host, Node, Frozen string
+	Instances, SkippedCount                int
+	Skipped                                []struct{ Path, Reason string }
 }
 
 func (b *bridgeInfo) status() string {
@@ -140,11 +155,17 @@ type bridgeRead struct{ view }
 
 func (r *bridgeRead) Run(streams cli.Streams, args []string) error {
 	return failed(show(&r.view, streams.Out, bridgePath(args[0]), url.Values{}, func(b *bridgeInfo) {
-		printFields(streams.Out, [][]any{
+		fields := [][]any{
 			{"Name", b.Name}, {"Format", b.Format}, {"Path", b.Path}, {"Node", b.Node},
 			{"Status", b.status()}, {"Instances", b.Instances}, {"Skipped", b.SkippedCount},
-		})
-		if b.Instances == 0 && b.SkippedCount == 0 && b.Frozen == "" {
+		}
+		if b.Host != "" {
+			fields = append(fields, []any{"Host", b.Host})
+		}
+		printFields(streams.Out, fields)
+		if empty := b.Instances == 0 && b.SkippedCount == 0 && b.Frozen == ""; empty && b.Host != "" {
+			fmt.Fprintln(streams.Err, `The bridge has found no instances. A Service needs the annotation consul.hashicorp.com/service-sync: "true".`)
+		} else if empty {
 			fmt.Fprintln(streams.Err, "The bridge has found no registrations. If clients have registered, check its -path and -format.")
 		}
 		for _, s := range b.Skipped {

@@ -175,7 +175,7 @@ func (v *valueView) checkFlags() error {
 func (v *valueView) print(out io.Writer, value []byte, metadata [][]any) {
 	switch {
 	case v.raw:
-		fmt.Fprintf(out, "%s", value)
+		fmt.Fprintf(cli.Verbatim(out), "%s", value)
 	case v.detailed:
 		printFields(out, append(metadata, []any{"Value", string(value)}))
 	default:

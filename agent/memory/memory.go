@@ -1,5 +1,5 @@
-// Package memory reports how much more memory the process can allocate. The Go runtime
-// cannot recover from running out, so large loads check beforehand.
+// Package memory finds the memory limit of the process, and bounds what requests hold of it. The Go
+// runtime cannot recover from running out. See DESIGN.md.
 package memory
 
 import (

@@ -1,0 +1,291 @@
+package bridges
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/muster-sd/muster/catalog/bridge"
+)
+
+// resource is a kind of Kubernetes object.
+type resource struct{ group, name string }
+
+var (
+	services       = resource{"/api/v1", "services"}
+	endpointSlices = resource{"/apis/discovery.k8s.io/v1", "endpointslices"}
+)
+
+// object holds the fields in use of a Service or an EndpointSlice. It is immutable once it is decoded.
+type object struct {
+	Metadata struct {
+		Name, Namespace, ResourceVersion string
+		Annotations                      map[string]string
+		Labels                           struct {
+			Service string `json:"kubernetes.io/service-name"`
+		}
+	}
+	// These belong to a Service.
+	Spec struct {
+		Type  string
+		Ports []port
+	}
+	Status struct {
+		LoadBalancer struct {
+			Ingress []struct{ IP, Hostname string }
+		}
+	}
+	// These belong to an EndpointSlice.
+	Ports     []port
+	Endpoints []struct {
+		Addresses  []string
+		Conditions struct {
+			Ready       *bool
+			Terminating bool
+		}
+		Zone      string
+		TargetRef struct{ Name string }
+	}
+
+	bytes int // of its JSON
+}
+
+type port struct {
+	Name string
+	Port int
+}
+
+func (o *object) key() string { return o.Metadata.Namespace + "/" + o.Metadata.Name }
+
+func decodeObject(raw []byte) (*object, error) {
+	o := &object{bytes: len(raw)}
+	if len(raw) > maxObjectBytes {
+		return nil, errObjectSize
+	}
+	if err := decode(raw, o); err != nil {
+		return nil, fmt.Errorf("invalid object: %w", err)
+	}
+	maps.DeleteFunc(o.Metadata.Annotations, func(key, _ string) bool { return !strings.HasPrefix(key, annotationPrefix) })
+	return o, nil
+}
+
+var (
+	// errExpired is "410 Gone": the version to continue from has been compacted.
+	errExpired    = errors.New("the resource version has expired")
+	errObjectSize = fmt.Errorf("an object exceeds the limit of %d bytes", maxObjectBytes)
+	errNoList     = errors.New("the response is not a list of Kubernetes objects")
+)
+
+// apiServer lists and watches objects.
+type apiServer struct {
+	bridge.Definition
+	client *http.Client
+}
+
+func newAPIServer(d bridge.Definition) *apiServer {
+	secure := new(tls.Config)
+	if d.CACert != "" {
+		secure.RootCAs = x509.NewCertPool()
+		secure.RootCAs.AppendCertsFromPEM([]byte(d.CACert))
+	}
+	return &apiServer{d, &http.Client{
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport: &http.Transport{
+			DialContext: (&net.Dialer{Timeout: pingInterval}).DialContext, TLSClientConfig: secure, TLSHandshakeTimeout: pingInterval,
+			ResponseHeaderTimeout: listTimeout, IdleConnTimeout: listTimeout,
+			ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: pingInterval, PingTimeout: pingInterval},
+		},
+	}}
+}
+
+// response reads JSON values of a limited size.
+type response struct {
+	*json.Decoder
+	io.Closer
+	body io.LimitedReader
+}
+
+// next decodes the next value. The decoder reads ahead, so decodeObject enforces the exact limit.
+func (r *response) next(v any) error {
+	r.body.N = 2 * maxObjectBytes
+	err := r.Decode(v)
+	if err != nil && r.body.N == 0 {
+		return errObjectSize
+	}
+	return err
+}
+
+// failure is the Status object of a failed request.
+type failure struct {
+	Code    int
+	Message string
+}
+
+func (f failure) err() error {
+	if f.Code == http.StatusGone {
+		return errExpired
+	}
+	return errors.New(strings.TrimSuffix(fmt.Sprintf("%d %s: %s", f.Code, http.StatusText(f.Code), f.Message), ": "))
+}
+
+func (a *apiServer) get(ctx context.Context, r resource, query url.Values) (*response, error) {
+	path := r.group
+	if a.Path != "" {
+		path += "/namespaces/" + a.Path
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(a.Host, "/")+path+"/"+r.name+"?"+query.Encode(), nil)
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Authorization", "Bearer "+string(a.ServiceAccountJWT))
+	got, err := a.client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	out := &response{Closer: got.Body, body: io.LimitedReader{R: got.Body, N: maxObjectBytes}}
+	if out.Decoder = json.NewDecoder(&out.body); got.StatusCode == http.StatusOK {
+		return out, nil
+	}
+	defer out.Close()
+	var f failure
+	_ = out.next(&f) // a proxy may send something else
+	f.Code = got.StatusCode
+	return nil, f.err()
+}
+
+// list passes all objects to add, and returns the version from which to watch.
+func (a *apiServer) list(ctx context.Context, r resource, add func(*object) error) (version string, err error) {
+	query := url.Values{"limit": {strconv.Itoa(pageSize)}}
+	for range maxObjects {
+		meta, err := a.page(ctx, r, query, add)
+		if err != nil || meta.Continue == "" {
+			return meta.ResourceVersion, err
+		}
+		query.Set("continue", meta.Continue)
+	}
+	return "", errNoList
+}
+
+type listMeta struct{ ResourceVersion, Continue string }
+
+func (a *apiServer) page(ctx context.Context, r resource, query url.Values, add func(*object) error) (meta listMeta, err error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	in, err := a.get(ctx, r, query)
+	if err != nil {
+		return meta, err
+	}
+	defer in.Close()
+	if start, _ := in.Token(); start != json.Delim('{') {
+		return meta, errNoList
+	}
+	for err == nil && in.More() {
+		var field json.Token
+		switch field, err = in.Token(); {
+		case err != nil:
+		case field == "metadata":
+			err = in.next(&meta)
+		case field == "items":
+			err = in.items(add)
+		default:
+			err = in.next(new(json.RawMessage))
+		}
+	}
+	if err == nil {
+		_, err = in.Token() // fails if the response is truncated
+	}
+	if err == nil && meta.ResourceVersion == "" {
+		err = errNoList
+	}
+	return meta, err
+}
+
+func (r *response) items(add func(*object) error) error {
+	if start, err := r.Token(); err != nil || start == nil {
+		return err
+	} else if start != json.Delim('[') {
+		return errNoList
+	}
+	for r.More() {
+		var raw json.RawMessage
+		if err := r.next(&raw); err != nil {
+			return err
+		}
+		o, err := decodeObject(raw)
+		if err == nil {
+			err = add(o)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, err := r.Token()
+	return err
+}
+
+// watch reports the changes after a version, which it advances, until the server ends the request.
+func (a *apiServer) watch(ctx context.Context, r resource, version *string, started func(), change func(o *object, deleted bool) error) error {
+	ctx, cancel := context.WithTimeout(ctx, watchTime+listTimeout)
+	defer cancel()
+	in, err := a.get(ctx, r, url.Values{
+		"watch": {"true"}, "allowWatchBookmarks": {"true"}, "resourceVersion": {*version}, "timeoutSeconds": {strconv.Itoa(int(watchTime.Seconds()))},
+	})
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	for started(); ; {
+		var event struct {
+			Type   string
+			Object json.RawMessage
+		}
+		if err := in.next(&event); err == io.EOF {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if event.Type == "ERROR" {
+			var f failure
+			_ = json.Unmarshal(event.Object, &f) // any error ends the watch
+			return f.err()
+		}
+		o, err := decodeObject(event.Object)
+		if err == nil && event.Type != "BOOKMARK" {
+			err = change(o, event.Type == "DELETED")
+		}
+		if err != nil {
+			return err
+		}
+		*version = o.Metadata.ResourceVersion
+	}
+}
+
+// describe returns an error for the bridge's status. It omits the JWT, and the details that differ between
+// attempts.
+func (a *apiServer) describe(r resource, err error) error {
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		err = failed.Err
+	}
+	if failed, ok := errors.AsType[*net.OpError](err); ok {
+		err = failed.Err
+	}
+	if failed, ok := errors.AsType[*net.DNSError](err); ok {
+		err = fmt.Errorf("cannot resolve %s", failed.Name)
+	}
+	if failed, ok := errors.AsType[x509.CertificateInvalidError](err); ok {
+		failed.Detail = "" // may hold the current time
+		err = failed
+	}
+	text := strings.ReplaceAll(err.Error(), string(a.ServiceAccountJWT), "<hidden>")
+	return fmt.Errorf("cannot read the %s of %s: %.*s", r.name, a.Host, maxShownPath, strings.ToValidUTF8(text, "?"))
+}

@@ -1,0 +1,158 @@
+package bridges
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/bridge"
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// entry is an etcd key or a znode without children.
+type entry struct {
+	path  string
+	data  []byte
+	owner int64 // the lease or session, or zero
+}
+
+func (e entry) name() string { return e.path[strings.LastIndexByte(e.path, '/')+1:] }
+
+// row identifies one version of an entry. Rows of the stores are immutable.
+type row struct {
+	node *znode.Node
+	key  *etcd.Version
+}
+
+// translation is a result of [translate].
+type translation struct {
+	*instance
+	err error
+}
+
+// storeSource reads the etcd or ZooKeeper store.
+type storeSource struct {
+	// previous holds the translations of the last scan, so that the next parses only changed rows.
+	previous, translated map[row]translation
+}
+
+func (*storeSource) watch(s *scan, w *mvcc.Watch) error {
+	importing := s.view.Etcd.Importing()
+	if _, ok := formats[s.Format]; !ok {
+		return fmt.Errorf("the leader's version does not support the format %q", s.Format)
+	} else if s.Format == bridge.GRPC {
+		s.view.Etcd.Watch(etcd.PrefixSpan(s.Prefix()), w)
+	} else {
+		s.view.Znodes.WatchTree(path.Clean(s.Path), w)
+		importing = s.view.Znodes.Importing()
+	}
+	if importing {
+		return errors.New("an import into its store is in progress")
+	}
+	return nil
+}
+
+func (*storeSource) check(*scan, *wanted) error { return nil }
+
+func (src *storeSource) scan(s *scan) {
+	src.translated = make(map[row]translation, len(src.previous))
+	if s.Format == bridge.GRPC {
+		for v := range s.view.Etcd.Current(etcd.PrefixSpan(s.Prefix())) {
+			src.add(s, row{key: v}, entry{v.Key, v.Value, v.Lease})
+		}
+	} else if root := s.view.Znodes.Node(path.Clean(s.Path)); root != nil {
+		src.walk(s, root, true)
+	}
+	src.previous, src.translated = src.translated, nil
+}
+
+func (src *storeSource) update(s *scan, old *state.View, to *wanted) bool {
+	if s.Format == bridge.GRPC {
+		for before, after := range s.view.Etcd.Diff(old.Etcd, s.Prefix()) {
+			part := s.part()
+			if after != nil && !after.Deleted() {
+				src.add(part, row{key: after}, entry{after.Key, after.Value, after.Lease})
+			}
+			if !to.replace(cmp.Or(after, before).Key, part) {
+				return false
+			}
+		}
+		return true
+	}
+	tree, root := s.view.Znodes, path.Clean(s.Path)
+	if private(tree.Node(root)) != private(old.Znodes.Node(root)) {
+		return false
+	}
+	for before, after := range tree.Diff(old.Znodes, root) {
+		name, part := cmp.Or(after, before).Path, s.part()
+		if private(before) != private(after) {
+			return false
+		}
+		if name == root || hidden(tree, root, name) {
+			continue
+		}
+		if after != nil && after.NumChildren == 0 {
+			src.walk(part, after, false)
+		}
+		if !to.replace(name, part) {
+			return false
+		}
+	}
+	return true
+}
+
+func private(n *znode.Node) bool { return n != nil && !(znode.Caller{}).May(n.ACL, znode.PermRead) }
+
+// hidden reports whether a node or an ancestor up to root is private.
+func hidden(tree *znode.Table, root, name string) bool {
+	for !private(tree.Node(name)) {
+		if name == root {
+			return false
+		}
+		name = znode.Parent(name)
+	}
+	return true
+}
+
+func (src *storeSource) walk(s *scan, n *znode.Node, root bool) {
+	switch {
+	case private(n) && !s.allows(acl.Znode, n.Path, acl.Read):
+		s.skipUnreadable(n.Path)
+	case private(n):
+		s.skip(n.Path, shownPath(n.Path), "the znode's ACL does not let world:anyone read it")
+	case n.NumChildren == 0 && !root:
+		src.add(s, row{node: n}, entry{n.Path, n.Data, n.Owner})
+	default:
+		for child := range s.view.Znodes.ChildrenOf(n) {
+			src.walk(s, child, false)
+		}
+	}
+}
+
+func (src *storeSource) add(s *scan, r row, e entry) {
+	if !s.allows(s.Resource(), e.path, acl.Read) {
+		s.skipUnreadable(e.path)
+		return
+	}
+	t, ok := src.previous[r]
+	if !ok {
+		t.instance, t.err = translate(&s.Definition, e)
+		if t.instance != nil && r.node != nil {
+			t.created = r.node.Czxid
+		}
+	}
+	if src.translated != nil {
+		src.translated[r] = t
+	}
+	if t.err != nil {
+		s.skip(e.path, shownPath(e.path), t.err.Error())
+	} else if t.instance != nil {
+		s.add(t.instance)
+	}
+}

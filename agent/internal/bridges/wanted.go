@@ -1,0 +1,111 @@
+package bridges
+
+import (
+	"slices"
+
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/bridge"
+	"github.com/muster-sd/muster/health"
+)
+
+// wanted holds the result of a scan, so that ordinary changes need no other.
+type wanted struct {
+	byEntry, byID map[string][]*instance
+	// sources holds the source service of each name in the catalog, or "" if several collide.
+	sources map[string]string
+	// skipped holds the entries that the status counts.
+	skipped map[string]bool
+	status  bridge.Status
+	// dirty holds the IDs to compare with the catalog.
+	dirty map[string]bool
+}
+
+func (s *scan) wanted() *wanted {
+	w := &wanted{
+		byEntry: map[string][]*instance{}, byID: map[string][]*instance{}, dirty: map[string]bool{},
+		sources: s.sources, skipped: s.skipped, status: s.status,
+	}
+	w.add(s.instances)
+	return w
+}
+
+func (w *wanted) add(instances []*instance) {
+	for _, in := range instances {
+		id := in.service.ID
+		w.byEntry[in.entry], w.byID[id], w.dirty[id] = append(w.byEntry[in.entry], in), append(w.byID[id], in), true
+	}
+}
+
+// replace takes the result of a scan of one entry. It returns false if that may affect other entries or
+// the status.
+func (w *wanted) replace(entry string, s *scan) bool {
+	if w.skipped[entry] || len(s.skipped) > 0 {
+		return false
+	}
+	for _, in := range s.instances {
+		if source, ok := w.sources[in.service.Name]; ok && source != in.source {
+			return false
+		}
+		w.sources[in.service.Name] = in.source
+	}
+	for _, in := range w.byEntry[entry] {
+		id := in.service.ID
+		if w.sources[in.service.Name] == "" {
+			return false
+		}
+		if w.byID[id] = slices.DeleteFunc(w.byID[id], func(other *instance) bool { return other == in }); len(w.byID[id]) == 0 {
+			delete(w.byID, id)
+		}
+		w.dirty[id] = true
+	}
+	delete(w.byEntry, entry)
+	w.add(s.instances)
+	return true
+}
+
+// instance returns the newest instance with an ID, or nil. A Dubbo provider that restarts after a crash
+// has two znodes until its old session expires.
+func (w *wanted) instance(id string) (newest *instance) {
+	for _, in := range w.byID[id] {
+		if newest == nil || in.created > newest.created {
+			newest = in
+		}
+	}
+	return newest
+}
+
+// changes holds the operations for each instance that must change. They are applied in the order of the
+// fields, so that a service whose instances are replaced is never empty.
+type changes struct{ added, updated, removed [][]health.TxnOp }
+
+// differences compares the dirty instances with the catalog.
+func (w *wanted) differences(view *state.View, node string) (c changes) {
+	for id := range w.dirty {
+		in, service := w.instance(id), view.Catalog.Instance(node, id)
+		if in == nil {
+			if service != nil {
+				gone := catalog.Service{Node: node, ID: id, Name: service.Name}
+				c.removed = append(c.removed, []health.TxnOp{{Service: &catalog.ServiceOp{Verb: catalog.VerbDelete, Service: gone}}})
+			}
+			continue
+		}
+		if check := view.Health.Check(node, in.check.ID); service != nil && check != nil && service.Equal(&in.service) && check.Equal(&in.check) {
+			continue
+		}
+		if service == nil {
+			c.added = append(c.added, in.operations())
+		} else {
+			c.updated = append(c.updated, in.operations())
+		}
+	}
+	w.dirty = map[string]bool{}
+	return c
+}
+
+func (in *instance) operations() []health.TxnOp {
+	return []health.TxnOp{
+		{Service: &catalog.ServiceOp{Verb: catalog.VerbSet, Service: in.service}},
+		{Check: &health.CheckOp{Verb: catalog.VerbSet, Check: in.check}},
+	}
+}

@@ -1,0 +1,234 @@
+package memory
+
+import (
+	"container/list"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Budget bounds the bytes that concurrent operations hold. Claims are granted in order, and one that
+// exceeds the capacity is granted alone. A nil Budget grants everything.
+type Budget struct {
+	capacity func() int64
+
+	mu       sync.Mutex
+	used     int64
+	queue    list.List // of the *charge values that wait
+	shared   map[any]*charge
+	held     map[*Reservation]struct{}
+	requests int64 // waiting claims with Request set
+	searched time.Time
+	counts   Usage
+}
+
+// Usage describes a [Budget].
+type Usage struct {
+	Bytes, Capacity int64
+	// Refused and Aborted count the claims that were not granted, and those that were held too long.
+	Refused, Aborted int64
+}
+
+// NewBudget returns a budget whose capacity may change.
+func NewBudget(capacity func() int64) *Budget {
+	return &Budget{capacity: capacity, shared: map[any]*charge{}, held: map[*Reservation]struct{}{}}
+}
+
+// Claim describes memory that an operation needs.
+type Claim struct {
+	Bytes int
+	// Key, unless it is nil, is a comparable value that identifies the content. Claims with the same key
+	// are counted once, and share [Reservation.Data].
+	Key any
+	// Request marks a claim whose client can send more while it waits. Such claims are refused at once
+	// if too many wait.
+	Request bool
+	// Abort makes the operation release its reservation, usually by closing the connection. It is called
+	// if a slow client makes others wait, and never after Release. It must not block, and may be nil.
+	Abort func()
+}
+
+// charge is memory that one or more reservations hold or wait for.
+type charge struct {
+	bytes   int64
+	key     any
+	users   int
+	queued  *list.Element // nil once granted
+	granted chan struct{}
+
+	build sync.Once
+	data  []byte
+}
+
+// Reservation is a granted claim. It is nil if the claim needed none.
+type Reservation struct {
+	budget *Budget
+	charge *charge // nil once released
+	abort  func()
+	since  time.Time
+}
+
+// Reserve waits until a claim is granted. It fails with [mvcc.RetryLater] if that takes too long.
+func (b *Budget) Reserve(ctx context.Context, c Claim) (*Reservation, error) {
+	if b == nil || c.Bytes <= Small {
+		return nil, nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	r := &Reservation{budget: b, charge: b.join(c), abort: c.Abort}
+	if err := b.wait(ctx, r.charge, c.Request); err != nil {
+		b.leave(r.charge)
+		return nil, err
+	}
+	b.hold(r)
+	return r, nil
+}
+
+// Overdraw grants a claim without waiting, for work that cannot be delayed. It may exceed the capacity
+// by half, and otherwise fails like [Budget.Reserve]. Unlike there, small claims count.
+func (b *Budget) Overdraw(c Claim) (*Reservation, error) {
+	if b == nil {
+		return nil, nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.used+int64(c.Bytes) > b.capacity()*3/2 {
+		b.abortSlow()
+		return nil, b.refuse(int64(c.Bytes))
+	}
+	b.used += int64(c.Bytes)
+	r := &Reservation{budget: b, charge: &charge{bytes: int64(c.Bytes), users: 1}, abort: c.Abort}
+	b.hold(r)
+	return r, nil
+}
+
+// Usage returns the current usage.
+func (b *Budget) Usage() Usage {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	u := b.counts
+	u.Bytes, u.Capacity = b.used, b.capacity()
+	return u
+}
+
+// Data returns the content, which only the first reservation with the same key builds. It must not be
+// modified.
+func (r *Reservation) Data(build func() []byte) []byte {
+	if r == nil {
+		return build()
+	}
+	c := r.charge
+	c.build.Do(func() { c.data = build() })
+	return c.data
+}
+
+// Release returns the memory to the budget. Further calls do nothing.
+func (r *Reservation) Release() {
+	if r == nil {
+		return
+	}
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if r.charge != nil {
+		delete(b.held, r)
+		b.leave(r.charge)
+		r.charge = nil
+	}
+}
+
+// The following methods require the lock.
+
+func (b *Budget) join(claim Claim) *charge {
+	c := b.shared[claim.Key]
+	if c == nil {
+		c = &charge{bytes: int64(claim.Bytes), key: claim.Key, granted: make(chan struct{})}
+		if c.queued = b.queue.PushBack(c); c.key != nil {
+			b.shared[c.key] = c
+		}
+		b.grant()
+	}
+	c.users++
+	return c
+}
+
+func (b *Budget) hold(r *Reservation) {
+	if r.abort != nil {
+		r.since, b.held[r] = time.Now(), struct{}{}
+	}
+}
+
+func (b *Budget) leave(c *charge) {
+	if c.users--; c.users > 0 {
+		return
+	}
+	delete(b.shared, c.key)
+	if c.queued != nil {
+		b.queue.Remove(c.queued)
+	} else {
+		b.used -= c.bytes
+	}
+	b.grant()
+}
+
+func (b *Budget) grant() {
+	for first := b.queue.Front(); first != nil; first = b.queue.Front() {
+		c := first.Value.(*charge)
+		if b.used > 0 && b.used+c.bytes > b.capacity() {
+			return
+		}
+		b.queue.Remove(first)
+		b.used, c.queued = b.used+c.bytes, nil
+		close(c.granted)
+	}
+}
+
+// wait releases the lock until c is granted.
+func (b *Budget) wait(ctx context.Context, c *charge, request bool) error {
+	if c.queued != nil && request {
+		if b.requests*waitingBytes >= b.capacity() {
+			return b.refuse(c.bytes)
+		}
+		b.requests++
+		defer func() { b.requests-- }()
+	}
+	for began := time.Now(); c.queued != nil; {
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case time.Since(began) >= maxWait:
+			return b.refuse(c.bytes)
+		}
+		b.abortSlow()
+		b.mu.Unlock()
+		select {
+		case <-c.granted:
+		case <-ctx.Done():
+		case <-time.After(abortInterval):
+		}
+		b.mu.Lock()
+	}
+	return nil
+}
+
+func (b *Budget) abortSlow() {
+	if time.Since(b.searched) < abortInterval {
+		return
+	}
+	b.searched = time.Now()
+	for r := range b.held {
+		if time.Since(r.since) >= maxHold+time.Duration(r.charge.bytes/slowRate)*time.Second {
+			b.counts.Aborted++
+			r.abort()
+		}
+	}
+}
+
+func (b *Budget) refuse(bytes int64) error {
+	b.counts.Refused++
+	return &mvcc.Error{Code: mvcc.RetryLater, Text: fmt.Sprintf(
+		"too many large requests or responses are in progress: this one needs %d bytes, and %d of %d are in use; try again later", bytes, b.used, b.capacity())}
+}

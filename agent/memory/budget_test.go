@@ -1,0 +1,124 @@
+package memory
+
+import (
+	"context"
+	"testing"
+	"testing/fstest"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+const mib = 1 << 20
+
+func withBudget(t *testing.T, test func(*testing.T, *Budget, func(Claim) *Reservation)) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBudget(func() int64 { return mib })
+		test(t, b, func(c Claim) *Reservation {
+			r, err := b.Reserve(t.Context(), c)
+			if err != nil {
+				t.Errorf("%d bytes: %v", c.Bytes, err)
+			}
+			return r
+		})
+		if u := b.Usage(); u.Bytes != 0 || b.queue.Len()+len(b.shared)+len(b.held) != 0 {
+			t.Errorf("something is still reserved: %+v", u)
+		}
+	})
+}
+
+func TestClaimsWaitInOrder(t *testing.T) {
+	withBudget(t, func(t *testing.T, b *Budget, reserve func(Claim) *Reservation) {
+		first, granted := reserve(Claim{Bytes: mib / 2}), make(chan *Reservation, 2)
+		for _, bytes := range []int{3 * mib, mib / 4} {
+			go func() { granted <- reserve(Claim{Bytes: bytes}) }()
+			synctest.Wait()
+		}
+		reserve(Claim{Bytes: Small}).Release()
+		for _, want := range []int64{3 * mib, mib / 4} {
+			if len(granted) > 0 {
+				t.Fatal("a claim was granted early")
+			}
+			first.Release()
+			first.Release()
+			first = <-granted
+			if synctest.Wait(); b.Usage().Bytes != want {
+				t.Errorf("%d bytes are in use, want %d", b.Usage().Bytes, want)
+			}
+		}
+		first.Release()
+	})
+}
+
+func TestIdenticalContentIsBuiltOnce(t *testing.T) {
+	withBudget(t, func(t *testing.T, b *Budget, reserve func(Claim) *Reservation) {
+		builds := 0
+		for range 3 {
+			r := reserve(Claim{Bytes: mib, Key: "list"})
+			defer r.Release()
+			r.Data(func() []byte { builds++; return nil })
+		}
+		if builds != 1 || b.Usage().Bytes != mib {
+			t.Errorf("%d builds, %+v", builds, b.Usage())
+		}
+	})
+}
+
+func TestSlowHolderIsAbortedOnlyUnderPressure(t *testing.T) {
+	withBudget(t, func(t *testing.T, b *Budget, reserve func(Claim) *Reservation) {
+		var slow *Reservation
+		slow = reserve(Claim{Bytes: mib, Abort: func() { go slow.Release() }})
+		if time.Sleep(time.Hour); b.Usage().Aborted != 0 {
+			t.Error("aborted without need")
+		}
+		slow = reserve(Claim{Bytes: mib, Abort: func() { go slow.Release() }})
+		began := time.Now()
+		if reserve(Claim{Bytes: mib}).Release(); time.Since(began) != maxHold {
+			t.Errorf("waited %v", time.Since(began))
+		}
+	})
+}
+
+func TestRefusals(t *testing.T) {
+	withBudget(t, func(t *testing.T, b *Budget, reserve func(Claim) *Reservation) {
+		defer reserve(Claim{Bytes: mib}).Release()
+		expect := func(c Claim, after time.Duration) {
+			began := time.Now()
+			if _, err := b.Reserve(t.Context(), c); mvcc.CodeOf(err) != mvcc.RetryLater || time.Since(began) != after {
+				t.Errorf("got %v after %v, want a refusal after %v", err, time.Since(began), after)
+			}
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		for range mib / waitingBytes {
+			go b.Reserve(ctx, Claim{Bytes: mib, Request: true})
+		}
+		synctest.Wait()
+		expect(Claim{Bytes: mib, Request: true}, 0)
+		cancel()
+		expect(Claim{Bytes: mib}, maxWait)
+		extra, err := b.Overdraw(Claim{Bytes: mib / 2})
+		if _, beyond := b.Overdraw(Claim{Bytes: 1}); err != nil || beyond == nil {
+			t.Errorf("overdrawing: %v, then %v", err, beyond)
+		}
+		extra.Release()
+	})
+}
+
+func TestDetect(t *testing.T) {
+	root := fstest.MapFS{}
+	for _, step := range []struct {
+		file, text string
+		want       Limit
+	}{
+		{"proc/self/cgroup", "0::/a\n", None},
+		{"proc/meminfo", "MemTotal: 4 kB\n", Limit{4096, "the machine's memory"}},
+		{"sys/fs/cgroup/a/memory.max", "3000\n", Limit{3000, "the cgroup"}},
+		{"proc/self/limits", "Max data size   2000   unlimited   bytes\n", Limit{2000, "RLIMIT_DATA"}},
+	} {
+		root[step.file] = &fstest.MapFile{Data: []byte(step.text)}
+		if got := detect(root); got != step.want {
+			t.Errorf("with %s: got %v", step.file, got)
+		}
+	}
+}

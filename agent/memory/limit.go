@@ -1,0 +1,81 @@
+package memory
+
+import (
+	"io/fs"
+	"math"
+	"os"
+	"runtime/metrics"
+	"sync/atomic"
+	"time"
+)
+
+// Limit is the memory that a process may use.
+type Limit struct {
+	Bytes int64
+	// Source names what sets the limit.
+	Source string
+}
+
+// Configured is the Source of a limit from the configuration.
+const Configured = "limits.memory_bytes"
+
+// None is the limit on systems where it cannot be detected.
+var None = Limit{Bytes: math.MaxInt64}
+
+// Usable returns the bytes that are left for data and requests.
+func (l Limit) Usable() int64 { return max(l.Bytes-baseBytes, l.Bytes/2) }
+
+// Data returns the size at which the stored data must stop growing.
+func (l Limit) Data() int64 { return l.Usable() / 100 * dataPercent }
+
+// InFlight returns the capacity of the [Budget] for requests and responses.
+func (l Limit) InFlight() int64 { return min(max(l.Bytes/inFlightShare, minInFlight), maxInFlight) }
+
+// Detector finds the limit of this process.
+type Detector struct {
+	// Configured replaces the detected limit if it is positive.
+	Configured int64
+
+	last atomic.Pointer[detected]
+}
+
+type detected struct {
+	Limit
+	at time.Time
+}
+
+// Limit returns the current limit. It is cheap enough for every request.
+func (d *Detector) Limit() Limit {
+	if d.Configured > 0 {
+		return Limit{d.Configured, Configured}
+	}
+	last := d.last.Load()
+	if last == nil || time.Since(last.at) >= limitAge {
+		last = &detected{detect(os.DirFS("/")), time.Now()}
+		d.last.Store(last)
+	}
+	return last.Limit
+}
+
+// detect returns the lowest limit below root.
+func detect(root fs.FS) Limit {
+	lowest := None
+	read := func(source, file, label string) {
+		if n, ok := number(root, file, label); ok && n < lowest.Bytes {
+			lowest = Limit{n, source}
+		}
+	}
+	read("the machine's memory", "proc/meminfo", "MemTotal:")
+	read("RLIMIT_DATA", "proc/self/limits", "Max data size")
+	for _, file := range cgroupLimitFiles(root) {
+		read("the cgroup", file, "")
+	}
+	return lowest
+}
+
+// Live returns the bytes that the last garbage collection found in use.
+func Live() int64 {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	return int64(live[0].Value.Uint64())
+}

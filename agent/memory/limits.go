@@ -1,0 +1,33 @@
+package memory
+
+import "time"
+
+const (
+	// Small is the size in bytes up to which a [Claim] needs no reservation. Renewals, pings and
+	// health updates therefore never wait.
+	Small = 32 << 10
+	// RequestCopies is how often a request is in memory at once: received, decoded, in the log
+	// and decoded from it.
+	RequestCopies = 4
+
+	// The budget for bytes in flight is 1/inFlightShare of the limit, within these bounds.
+	inFlightShare = 8
+	minInFlight   = 16 << 20
+	maxInFlight   = 512 << 20
+	// maxWait is how long a claim waits before it is refused.
+	maxWait = 30 * time.Second
+	// waitingBytes is what a waiting request may already have sent.
+	waitingBytes = 64 << 10
+	// While claims wait, a reservation is aborted after maxHold plus one second per slowRate bytes.
+	maxHold  = 10 * time.Second
+	slowRate = 4 << 20
+	// abortInterval is the time between searches for such reservations.
+	abortInterval = time.Second
+
+	// baseBytes is the part of the limit that an agent needs without any data.
+	baseBytes = 64 << 20
+	// dataPercent is the part of the rest that stored data may use. A restore holds it twice.
+	dataPercent = 40
+	// limitAge is how long a detected limit is cached. Limits can change while the process runs.
+	limitAge = 250 * time.Millisecond
+)

@@ -1,0 +1,71 @@
+package etcd
+
+import (
+	"context"
+
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// queuedWrite is an operation that may share a log entry.
+type queuedWrite struct {
+	ctx context.Context
+	op  etcd.Op
+}
+
+// writeOutcome is the result of a queuedWrite. If it is zero, the operation was not executed.
+type writeOutcome struct {
+	result *etcd.Result
+	err    error
+}
+
+// write executes an operation of a size in bytes, together with those of other clients if possible.
+func (s *server) write(ctx context.Context, op etcd.Op, size int) (*etcd.Result, error) {
+	if op.Batchable() && op.Check() == nil {
+		token, err := s.token(ctx)
+		if err != nil {
+			return nil, err
+		}
+		o, err := s.writes.Do(token, queuedWrite{ctx, op}, 1, size)
+		if err != nil {
+			return nil, err
+		}
+		if o.result != nil || o.err != nil {
+			return o.result, o.err
+		}
+	}
+	return s.apply(ctx, &etcd.Write{Op: op})
+}
+
+// sendBatch executes writes with the same token in one log entry.
+func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWrite) ([]writeOutcome, error) {
+	outcomes := make([]writeOutcome, len(writes))
+	if len(writes) == 1 {
+		outcomes[0].result, outcomes[0].err = s.apply(writes[0].ctx, &etcd.Write{Op: writes[0].op})
+		return outcomes, nil
+	}
+	batcher, ok := s.Store.(Batcher)
+	if !ok || !batcher.MayBatch() {
+		return outcomes, nil
+	}
+	batch := &etcd.Batch{Ops: make([]etcd.Op, len(writes))}
+	for i, w := range writes {
+		batch.Ops[i] = w.op
+	}
+	written, err := batcher.ApplyBatch(ctx, mvcc.WriteOptions{Token: token, Origin: mvcc.Origin{Node: s.NodeName, Endpoint: "etcd"}}, batch)
+	switch mvcc.CodeOf(err) {
+	case 0:
+	case mvcc.Denied, mvcc.DiskFull, mvcc.NotUpgraded:
+		return outcomes, nil // the refusal may concern only some of the writes
+	default:
+		return nil, err
+	}
+	for i := range written.Outcomes {
+		if o := &written.Outcomes[i]; o.Err != nil {
+			outcomes[i].err = o.Err
+		} else {
+			outcomes[i].result = &o.Result
+		}
+	}
+	return outcomes, nil
+}

@@ -1,0 +1,94 @@
+package etcd
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/api/internal/bounded"
+)
+
+// messageReader is implemented by gRPC's transport stream. gRPC has no documented way to learn the size
+// of a request before it lets the client send all of it.
+type messageReader interface {
+	ReadMessageHeader(header []byte) error
+	Read(n int) (mem.BufferSlice, error)
+}
+
+// withBudget returns a service whose unary calls reserve memory for their requests and responses.
+func (s *server) withBudget(service grpc.ServiceDesc) *grpc.ServiceDesc {
+	service.Methods = slices.Clone(service.Methods)
+	for i, m := range service.Methods {
+		service.Methods[i].Handler = func(srv any, ctx context.Context, _ func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+			var reservation *memory.Reservation
+			response, err := m.Handler(srv, ctx, func(request any) (err error) {
+				reservation, err = s.receive(ctx, request.(proto.Message))
+				return s.clientError(ctx, err)
+			}, intercept)
+			reservation.Release()
+			if message, ok := response.(proto.Message); ok && err == nil {
+				response, err = s.encodeResponse(ctx, message)
+			}
+			return response, err
+		}
+	}
+	return &service
+}
+
+// encodeResponse waits for the memory of a response. The request has been executed, so its error must
+// not say that it had no effect.
+func (s *server) encodeResponse(ctx context.Context, m proto.Message) (any, error) {
+	response, err := bounded.Message(ctx, s.Budget, m)
+	if err != nil {
+		return nil, s.clientError(ctx, context.DeadlineExceeded)
+	}
+	return response, nil
+}
+
+// receive reads and decodes the request of a unary call.
+func (s *server) receive(ctx context.Context, request proto.Message) (*memory.Reservation, error) {
+	stream := grpc.ServerTransportStreamFromContext(ctx).(messageReader)
+	var header [5]byte
+	if err := stream.ReadMessageHeader(header[:]); err != nil {
+		return nil, status.Errorf(codes.Internal, "cannot read the request: %v", err)
+	}
+	size, limit := int64(binary.BigEndian.Uint32(header[1:])), int64(s.MaxRequestBytes+messageSlack)
+	switch {
+	case header[0] != 0:
+		return nil, status.Error(codes.InvalidArgument, "compressed requests are not supported")
+	case size > limit: // clients compare the text
+		return nil, status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit)
+	}
+	reservation, err := s.Budget.Reserve(ctx, memory.Claim{Bytes: memory.RequestCopies * int(size), Request: true, Abort: clientOf(ctx).Abort})
+	if err != nil {
+		return nil, err
+	}
+	data, err := stream.Read(int(size))
+	if err != nil {
+		return reservation, status.Errorf(codes.Internal, "cannot read the request: %v", err)
+	}
+	defer data.Free()
+	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer buffer.Free()
+	return reservation, s.decode(buffer.ReadOnlyData(), request)
+}
+
+func (s *server) decode(encoded []byte, request proto.Message) error {
+	if _, ok := request.(*pb.TxnRequest); ok {
+		if err := s.checkTxnItems(encoded); err != nil {
+			return err
+		}
+	}
+	if err := proto.Unmarshal(encoded, request); err != nil {
+		return status.Errorf(codes.InvalidArgument, "invalid request: %v", err)
+	}
+	return nil
+}

@@ -1,0 +1,132 @@
+package etcd
+
+import (
+	"context"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/api/internal/bounded"
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// rangeKey identifies the keys of a range response.
+type rangeKey struct {
+	etcd.Range
+	revision int64
+	first    *etcd.Version
+}
+
+// encodedRange is Range for gRPC. It encodes a large result once for all clients that wait for it.
+func (s *server) encodedRange(ctx context.Context, request any) (any, error) {
+	r := request.(*pb.RangeRequest)
+	op := rangeOp(r)
+	result, err := s.readOp(ctx, op, r.Serializable)
+	if err != nil {
+		return nil, err
+	}
+	size := 0
+	for _, v := range result.Versions {
+		if size += v.Size(); r.KeysOnly {
+			size -= len(v.Value)
+		}
+	}
+	if size <= memory.Small {
+		return rangeResponse(s.header(result.Revision), result, op.Range), nil
+	}
+	head := &pb.RangeResponse{Header: s.header(result.Revision), More: result.More, Count: result.Count}
+	return bounded.Encode(ctx, s.Budget, head, bounded.Body{
+		Bytes: size, Key: rangeKey{*op.Range, result.Revision, result.Versions[0]},
+		Parts: func(yield func(proto.Message) bool) {
+			for versions := range slices.Chunk(result.Versions, batchVersions) {
+				if !yield(&pb.RangeResponse{Kvs: keyValues(versions, op.Range)}) {
+					return
+				}
+			}
+		},
+	})
+}
+
+// sendBounded sends a message of a gRPC stream, once there is memory for it.
+func (s *server) sendBounded(stream grpc.ServerStream, m proto.Message) error {
+	encoded, err := bounded.Message(stream.Context(), s.Budget, m)
+	if err != nil {
+		return err
+	}
+	return stream.SendMsg(encoded)
+}
+
+// eventsKey identifies the events of a watch response.
+type eventsKey struct {
+	selection
+	first, last event
+}
+
+func (ws *watchStream) sendEvents(d delivery) error {
+	for events := d.events; len(events) > 0; {
+		n := len(events)
+		if d.fragment {
+			n = fragmentLength(events, ws.MaxRequestBytes)
+		}
+		if err := ws.sendFragment(d.watch, events[:n], n < len(events)); err != nil {
+			return err
+		}
+		events, d.active = events[n:], true
+	}
+	return nil
+}
+
+func (ws *watchStream) sendFragment(w *watch, events []event, more bool) error {
+	response, size := &pb.WatchResponse{Header: ws.current, WatchId: w.id, Fragment: more}, 0
+	for _, e := range events {
+		size += e.size()
+	}
+	if size <= memory.Small || ws.Budget == nil {
+		return ws.stream.Send(withEvents(response, events))
+	}
+	body := bounded.Body{
+		Bytes: size, Key: eventsKey{w.selection, events[0], events[len(events)-1]},
+		Parts: func(yield func(proto.Message) bool) {
+			for part := range slices.Chunk(events, batchVersions) {
+				if !yield(withEvents(new(pb.WatchResponse), part)) {
+					return
+				}
+			}
+		},
+	}
+	for {
+		var err error
+		if call := gatewayCallOf(ws.ctx); call != nil {
+			err = call.sendBuilt(size, func() proto.Message { return withEvents(response, events) })
+		} else if encoded, failed := bounded.Encode(ws.ctx, ws.Budget, response, body); failed == nil {
+			err = ws.stream.SendMsg(encoded)
+		} else {
+			err = failed
+		}
+		if mvcc.CodeOf(err) != mvcc.RetryLater { // a watch waits as long as it takes
+			return err
+		}
+	}
+}
+
+func withEvents(response *pb.WatchResponse, events []event) *pb.WatchResponse {
+	for _, e := range events {
+		response.Events = append(response.Events, e.message())
+	}
+	return response
+}
+
+// fragmentLength returns how many events fit into limit bytes, but at least one.
+func fragmentLength(events []event, limit int) int {
+	for i, e := range events {
+		if limit -= 1 + protowire.SizeBytes(proto.Size(e.message())); limit < 0 {
+			return max(i, 1)
+		}
+	}
+	return len(events)
+}

@@ -1,0 +1,64 @@
+// Package rebinding recognizes requests from a web page whose host name was made to resolve to a loopback
+// address after it was loaded (DNS rebinding).
+package rebinding
+
+import (
+	"net"
+	"net/http"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"golang.org/x/net/publicsuffix"
+)
+
+// Suspect reports whether a browser sent r to a public host name over the loopback interface, where no
+// legitimate client needs such a name.
+func Suspect(r *http.Request) bool {
+	return publicName(r.Host) && fromBrowser(r.Header) && overLoopback(r)
+}
+
+// publicName reports whether a host is a name that anybody could have registered.
+func publicName(host string) bool {
+	if host == "" || host[0] == '[' || '0' <= host[0] && host[0] <= '9' && isAddress(host) {
+		return false // most requests end here
+	}
+	name, _, err := net.SplitHostPort(host)
+	if err != nil {
+		name = host
+	}
+	name = strings.ToLower(strings.TrimSuffix(name, "."))
+	suffix, registry := publicsuffix.PublicSuffix(name)
+	return suffix != name && (registry || strings.Contains(suffix, "."))
+}
+
+func isAddress(host string) bool {
+	if _, err := netip.ParseAddrPort(host); err == nil {
+		return true
+	}
+	_, err := netip.ParseAddr(host)
+	return err == nil
+}
+
+// fromBrowser reports whether a browser sent a request for a page, or for somebody who
+// typed its address.
+func fromBrowser(header http.Header) bool {
+	return header.Get("Origin") != "" || header.Get("Referer") != "" || strings.HasPrefix(header.Get("User-Agent"), "Mozilla/")
+}
+
+// overLoopback reports whether a request came over the loopback interface, to the port that
+// it names. One that a proxy on this machine passes on names the proxy's port.
+func overLoopback(r *http.Request) bool {
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	if !ok || !local.IP.IsLoopback() {
+		return false
+	}
+	_, port, err := net.SplitHostPort(r.Host)
+	if err != nil {
+		port = "80"
+		if r.TLS != nil {
+			port = "443"
+		}
+	}
+	return port == strconv.Itoa(local.Port)
+}

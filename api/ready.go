@@ -1,0 +1,28 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// agentReady reports whether a read in the default consistency mode succeeds. That needs a leader, and a
+// server that has applied the leader's commits.
+func agentReady(c *call) (any, error) {
+	ctx, cancel := context.WithTimeout(c.r.Context(), readyTimeout)
+	defer cancel()
+	_, _, err := c.h.Store.Read(ctx, mvcc.ReadOptions{Token: string(acl.AnonymousSecret)}, &catalog.NodeQuery{Name: c.h.Config.NodeName})
+	switch code := mvcc.CodeOf(err); {
+	case c.h.draining.Err() != nil:
+		return nil, refuse(http.StatusServiceUnavailable, "Not ready: the agent is shutting down")
+	case err == nil, code == mvcc.Denied, code == mvcc.RetryElsewhere: // a server has responded
+		return plain{http.StatusOK, []byte("ready")}, nil
+	case errors.Is(err, context.DeadlineExceeded):
+		return nil, refuse(http.StatusServiceUnavailable, "Not ready: no leader confirmed the data within %v", readyTimeout)
+	}
+	return nil, refuse(http.StatusServiceUnavailable, "Not ready: %v", err)
+}

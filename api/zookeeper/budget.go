@@ -1,0 +1,74 @@
+package zookeeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+var errSlowClient = errors.New("the client transferred a large request or reply too slowly while others waited for memory")
+
+func (c *conn) abort() { c.close(errSlowClient) }
+
+// reserve waits for memory. No pings are read meanwhile, so it gives up before the session can expire.
+// The protocol has no error for that: clients retry after a lost connection.
+func (c *conn) reserve(bytes int, key any) (*memory.Reservation, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, c.leaderTimeout())
+	defer cancel()
+	r, err := c.server.config.Budget.Reserve(ctx, memory.Claim{Bytes: bytes, Key: key, Abort: c.abort})
+	if err != nil {
+		return nil, fmt.Errorf("too many large requests or replies are in progress to reserve %d bytes: %w", bytes, err)
+	}
+	return r, nil
+}
+
+// fill reads from the socket. It first reserves the memory for an incomplete request.
+func (c *conn) fill() (err error) {
+	if size := memory.RequestCopies * c.in.NextSize(); c.request == nil && size > memory.Small {
+		if c.request, err = c.reserve(size, nil); err != nil {
+			return err
+		}
+	}
+	return c.in.Fill()
+}
+
+func (c *conn) releaseRequest() {
+	c.request.Release()
+	c.request = nil
+}
+
+// endReplyWith completes a successful reply with a body of at most size bytes. Connections share a large
+// body that has the same key, unless that is nil.
+func (c *conn) endReplyWith(size int, key any, encode func(*jute.Encoder)) {
+	if size <= memory.Small {
+		encode(&c.out)
+		c.endReply(znode.OK)
+		return
+	}
+	c.releaseRequest()
+	reservation, err := c.reserve(size, key)
+	if err == nil {
+		body := reservation.Data(func() []byte {
+			e := jute.Encoder{Bytes: make([]byte, 0, size)}
+			encode(&e)
+			return e.Bytes
+		})
+		header := c.out.Detach(len(body))
+		if c.send(); c.ctx.Err() == nil {
+			_, err = c.socket.Write(header)
+		}
+		if err == nil && c.ctx.Err() == nil {
+			_, err = c.socket.Write(body)
+		}
+		reservation.Release()
+	}
+	if err != nil {
+		c.close(err)
+	}
+	c.outMu.Unlock()
+	c.server.config.Measure(c.replyingTo.String(), c.received, err != nil)
+}

@@ -1,0 +1,84 @@
+package etcd
+
+import (
+	"slices"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Batch is the command that executes the operations of several clients, each like a [Write]. They must
+// be [Op.Batchable]. It returns a [Batched].
+type Batch struct {
+	Ops []Op `codec:"Ops"`
+	// Quota is the leader's quota in bytes.
+	Quota int64 `codec:"Quota"`
+}
+
+// Batched holds the outcomes of a [Batch]. If they grow too large, the remaining operations are not
+// executed and have none.
+type Batched struct {
+	Outcomes []Outcome `codec:"Outcomes"`
+}
+
+// Outcome is the result or the error of an operation.
+type Outcome struct {
+	Result Result      `codec:"Result"`
+	Err    *mvcc.Error `codec:"Err,omitempty"`
+}
+
+// Batchable reports whether o reads only single keys and writes at most one. Such an operation cannot
+// fail after it has changed something.
+func (o Op) Batchable() bool {
+	t := o.Txn
+	if t == nil {
+		return o.onOneKey()
+	}
+	single := func(branch []Op) bool { return len(branch) == 0 || len(branch) == 1 && branch[0].onOneKey() }
+	return single(t.Then) && single(t.Else) && !slices.ContainsFunc(t.If, func(c Compare) bool { return !c.Span.Single() })
+}
+
+func (o Op) onOneKey() bool {
+	return o.Put != nil || o.Delete != nil && o.Delete.Span.Single() || o.Range != nil && o.Range.Span.Single() && o.Range.Revision <= 0
+}
+
+// Puts reports whether any branch of o has a put.
+func (o Op) Puts() bool {
+	return o.Put != nil || o.Txn != nil && (slices.ContainsFunc(o.Txn.Then, Op.Puts) || slices.ContainsFunc(o.Txn.Else, Op.Puts))
+}
+
+// Check validates c without reading the store.
+func (c *Batch) Check() error {
+	for _, o := range c.Ops {
+		if err := o.Check(); err != nil {
+			return err
+		}
+		if !o.Batchable() {
+			return invalid("an operation of the batch has a range or several writes")
+		}
+	}
+	return nil
+}
+
+// Batch applies c. Each operation that writes takes one revision.
+func (x *Txn) Batch(c *Batch) (*Batched, error) {
+	x.next.Quota = c.Quota
+	out, base := &Batched{Outcomes: make([]Outcome, 0, len(c.Ops))}, *x.base
+	revision, bytes := x.next.Revision, 0
+	for i := 0; i < len(c.Ops) && bytes < maxBatchedBytes; i++ {
+		base.keyIndex, x.position = x.keys(), 0
+		e := executor{base: &base, txn: x, noSpace: x.checkSpace()}
+		var o Outcome
+		if err := e.execute(c.Ops[i], &o.Result); err != nil {
+			coded, ok := err.(*mvcc.Error)
+			if !ok || x.position > 0 { // impossible within the limit on requests
+				return nil, err
+			}
+			o = Outcome{Err: coded}
+		}
+		out.Outcomes, bytes = append(out.Outcomes, o), bytes+e.bytes
+	}
+	if x.next.Revision > revision {
+		x.save()
+	}
+	return out, nil
+}

@@ -1,0 +1,42 @@
+package mvcc
+
+import (
+	"iter"
+	"strings"
+)
+
+// Diff yields the rows below a prefix that were created, replaced or deleted since old, as pairs of the
+// old and the new row. A missing row is the zero value. If the maps are versions of each other, the cost
+// depends only on the number of changes.
+func (m Map[V]) Diff(old Map[V], prefix string) iter.Seq2[V, V] {
+	return func(yield func(before, after V) bool) {
+		var none V
+		was, is := old.tree.root, m.tree.root
+		_ = is.unshared(was, "", prefix, func(v *value[leaf]) bool {
+			previous := was.get(v.key)
+			before, _ := rowOf[V](previous)
+			return previous == v || yield(before, unwrap[V](v))
+		}) && was.unshared(is, "", prefix, func(v *value[leaf]) bool {
+			return is.get(v.key) != nil || yield(unwrap[V](v), none)
+		})
+	}
+}
+
+// unshared is like each, but skips keys that lack the prefix, and subtrees that the tree of another root
+// shares. path is the part of the keys above n.
+func (n *node[V]) unshared(other *node[V], path, prefix string, yield func(*value[V]) bool) bool {
+	path += n.prefix()
+	inside := strings.HasPrefix(path, prefix)
+	if !inside && !strings.HasPrefix(prefix, path) || other.below(path) == n {
+		return true
+	}
+	if inside && n.value != nil && !yield(n.value) {
+		return false
+	}
+	for _, child := range n.children {
+		if !child.unshared(other, path, prefix, yield) {
+			return false
+		}
+	}
+	return true
+}
