@@ -60,7 +60,7 @@ type charge struct {
 	granted chan struct{}
 
 	build sync.Once
-	data  []byte
+	data  [][]byte
 }
 
 // Reservation is a granted claim. It is nil if the claim needed none.
@@ -114,9 +114,9 @@ func (b *Budget) Usage() Usage {
 	return u
 }
 
-// Data returns the content, which only the first reservation with the same key builds. It must not be
+// Data returns the pieces of the content, which only the first reservation with the same key builds. It must not be
 // modified.
-func (r *Reservation) Data(build func() []byte) []byte {
+func (r *Reservation) Data(build func() [][]byte) [][]byte {
 	if r == nil {
 		return build()
 	}

@@ -57,7 +57,7 @@ func TestIdenticalContentIsBuiltOnce(t *testing.T) {
 		for range 3 {
 			r := reserve(Claim{Bytes: mib, Key: "list"})
 			defer r.Release()
-			r.Data(func() []byte { builds++; return nil })
+			r.Data(func() [][]byte { builds++; return nil })
 		}
 		if builds != 1 || b.Usage().Bytes != mib {
 			t.Errorf("%d builds, %+v", builds, b.Usage())

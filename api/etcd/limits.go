@@ -20,6 +20,8 @@ const (
 	windowBytes = 2 << 20
 	// streamWindowBytes is what a call can send before it has reserved memory. It is gRPC's minimum.
 	streamWindowBytes = 64 << 10
+	// pieceBytes is the size of the pieces in which a large response is encoded.
+	pieceBytes = 128 << 10
 	// jsonCopies is how many times its size a message needs in the gateway.
 	jsonCopies = 6
 	// streamWorkers is the number of reused handler goroutines, whose stacks have already

@@ -2,7 +2,7 @@ package etcd
 
 import (
 	"context"
-	"slices"
+	"iter"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -43,13 +43,29 @@ func (s *server) encodedRange(ctx context.Context, request any) (any, error) {
 	return bounded.Encode(ctx, s.Budget, head, bounded.Body{
 		Bytes: size, Key: rangeKey{*op.Range, result.Revision, result.Versions[0]},
 		Parts: func(yield func(proto.Message) bool) {
-			for versions := range slices.Chunk(result.Versions, batchVersions) {
+			for versions := range pieces(result.Versions, (*etcd.Version).Size) {
 				if !yield(&pb.RangeResponse{Kvs: keyValues(versions, op.Range)}) {
 					return
 				}
 			}
 		},
 	})
+}
+
+// pieces splits items into runs of about pieceBytes.
+func pieces[T any](items []T, size func(T) int) iter.Seq[[]T] {
+	return func(yield func([]T) bool) {
+		start, bytes := 0, 0
+		for i, item := range items {
+			if bytes += size(item); bytes < pieceBytes && i < len(items)-1 {
+				continue
+			}
+			if !yield(items[start : i+1]) {
+				return
+			}
+			start, bytes = i+1, 0
+		}
+	}
 }
 
 // sendBounded sends a message of a gRPC stream, once there is memory for it.
@@ -92,7 +108,7 @@ func (ws *watchStream) sendFragment(w *watch, events []event, more bool) error {
 	body := bounded.Body{
 		Bytes: size, Key: eventsKey{w.selection, events[0], events[len(events)-1]},
 		Parts: func(yield func(proto.Message) bool) {
-			for part := range slices.Chunk(events, batchVersions) {
+			for part := range pieces(events, event.size) {
 				if !yield(withEvents(new(pb.WatchResponse), part)) {
 					return
 				}

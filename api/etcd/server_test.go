@@ -37,7 +37,7 @@ type client struct {
 	conn *grpc.ClientConn
 }
 
-func dial(t *testing.T, a *agenttest.Agent) client {
+func dial(t testing.TB, a *agenttest.Agent) client {
 	c := must(grpc.NewClient(a.EtcdAddr(), grpc.WithTransportCredentials(insecure.NewCredentials())))
 	t.Cleanup(func() { c.Close() })
 	return client{pb.NewKVClient(c), pb.NewWatchClient(c), pb.NewLeaseClient(c), pb.NewClusterClient(c), pb.NewMaintenanceClient(c), pb.NewAuthClient(c), c}

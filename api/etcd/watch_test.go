@@ -5,8 +5,10 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -224,6 +226,41 @@ func TestWatchesAreCompleteAndOrdered(t *testing.T) {
 		}
 		if slices.Min(seen[:]) != 3*revisions || all[len(all)-1].WatchId != noWatchID {
 			t.Errorf("got %v events; want %d each, followed by progress", seen, 3*revisions)
+		}
+	})
+}
+
+// Watches on a few keys skip most of the history, in the past and in the present.
+func TestSparseWatchesAreComplete(t *testing.T) {
+	withRig(t, func(r *rig) {
+		random := rand.New(rand.NewPCG(1, 2))
+		var watches []*pb.WatchCreateRequest
+		got := map[int64][]int64{}
+		for i := range 4000 {
+			r.write(put(fmt.Sprintf("%03d", random.IntN(300)), 0))
+			if i%100 == 0 {
+				span := etcd.PrefixSpan(fmt.Sprintf("%03d", random.IntN(300))[:1+random.IntN(3)])
+				watches = append(watches, &pb.WatchCreateRequest{Key: []byte(span.Key), RangeEnd: []byte(span.End), StartRevision: 1 + random.Int64N(int64(i)+50)})
+				r.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: watches[len(watches)-1]}}
+			}
+			if random.IntN(200) == 0 || i == 3999 {
+				for _, response := range r.drain() {
+					for _, e := range response.Events {
+						got[response.WatchId] = append(got[response.WatchId], e.Kv.ModRevision)
+					}
+				}
+			}
+		}
+		for id, w := range watches {
+			var want []int64
+			for v := range r.table.Load().Changes(w.StartRevision) {
+				if strings.HasPrefix(v.Key, string(w.Key)) {
+					want = append(want, v.ModRevision)
+				}
+			}
+			if !slices.Equal(got[int64(id)], want) {
+				t.Errorf("%v: got %d events, want %d", w, len(got[int64(id)]), len(want))
+			}
 		}
 	})
 }

@@ -52,11 +52,11 @@ func (c *conn) endReplyWith(size int, key any, encode func(*jute.Encoder)) {
 	c.releaseRequest()
 	reservation, err := c.reserve(size, key)
 	if err == nil {
-		body := reservation.Data(func() []byte {
+		body := reservation.Data(func() [][]byte {
 			e := jute.Encoder{Bytes: make([]byte, 0, size)}
 			encode(&e)
-			return e.Bytes
-		})
+			return [][]byte{e.Bytes}
+		})[0]
 		header := c.out.Detach(len(body))
 		if c.send(); c.ctx.Err() == nil {
 			_, err = c.socket.Write(header)

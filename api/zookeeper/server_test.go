@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/api/zookeeper"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -166,6 +168,43 @@ func TestPartitionedServerStopsAnswering(t *testing.T) {
 		if took := time.Since(began); took >= sessionTimeout {
 			t.Errorf("clients learned of the partition after %v", took)
 		}
+	})
+}
+
+func TestResumedSessionsAreNotAbandoned(t *testing.T) {
+	withServer(t, func(t *testing.T, f *fixture) {
+		c := f.connect()
+		for range 2100 {
+			c.Close()
+			c = f.resume(c)
+		}
+		synctest.Wait()
+		f.connect().do(get("/"))
+	})
+}
+
+func TestLargeRepliesAndEventsKeepTheirOrder(t *testing.T) {
+	var budget *memory.Budget
+	withServer(t, func(t *testing.T, f *fixture) {
+		writer, watcher, data := f.connect(), f.connect(), strings.Repeat("x", 100_000)
+		writer.do(create("/a", 0))
+		watcher.do(fields{jute.AddWatch, "/a", 1})
+		var creates []fields
+		for i := range 2000 {
+			creates = append(creates, create(fmt.Sprintf("/a/%050d", i), 0))
+		}
+		writer.do(set("/a", data), multi(jute.Multi, creates...))
+		watcher.send(get("/"), get("/a"), fields{jute.GetChildren, "/a", false}, get("/"))
+		watcher.receive(znode.OK)
+		watcher.receive(znode.OK, data)
+		watcher.receive(znode.OK, 2000, fmt.Sprintf("%050d", 0))
+		watcher.receive(znode.OK)
+		if synctest.Wait(); len(watcher.events) != 2001 || budget.Usage().Bytes != 0 {
+			t.Errorf("got %d events, and %+v", len(watcher.events), budget.Usage())
+		}
+	}, func(c *zookeeper.Config) {
+		budget = memory.NewBudget(func() int64 { return 1 << 20 })
+		c.Budget, c.MaxRequestBytes = budget, 1<<20
 	})
 }
 

@@ -131,6 +131,13 @@ groups:
         annotations:
           summary: A service has too few healthy instances, so its critical instances receive traffic.
 
+      - alert: MusterMemoryNearlyFull
+        expr: muster_memory_data_bytes > 0.8 * muster_memory_data_limit_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} holds more than 80% of the data that its memory allows."
+
       - alert: MusterEtcdQuotaNearlyFull
         expr: muster_etcd_store_bytes > 0.9 * muster_etcd_quota_bytes
         for: 5m

@@ -91,7 +91,7 @@ func FuzzTranslate(f *testing.F) {
 			if err := op.Normalize(); err != nil || !op.Service.Equal(&in.service) {
 				t.Errorf("the catalog turns %+v into %+v, error %v", in.service, op.Service, err)
 			}
-			if text := fmt.Sprint(*in); len(text) > 1<<20/maxBatch || !utf8.ValidString(text) {
+			if text := fmt.Sprint(in.path, in.service, in.check); len(text) > 1<<20/maxBatch || !utf8.ValidString(text) {
 				t.Errorf("the registration is too large or not UTF-8: %q", text)
 			}
 		}

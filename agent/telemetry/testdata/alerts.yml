@@ -87,11 +87,18 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'muster_memory_data_bytes{instance="a"}', values: '85x30'}
+      - {series: 'muster_memory_data_limit_bytes{instance="a"}', values: '100x30'}
       - {series: 'muster_etcd_store_bytes{instance="a"}', values: '95x30'}
       - {series: 'muster_etcd_quota_bytes{instance="a"}', values: '100x30'}
       - {series: 'muster_zookeeper_store_bytes{instance="a"}', values: '85x30'}
       - {series: 'muster_zookeeper_quota_bytes{instance="a"}', values: '100x30'}
     alert_rule_test:
+      - eval_time: 15m
+        alertname: MusterMemoryNearlyFull
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations: {summary: "a holds more than 80% of the data that its memory allows."}
       - eval_time: 15m
         alertname: MusterEtcdQuotaNearlyFull
         exp_alerts:

@@ -73,7 +73,8 @@ type Body struct {
 	Bytes int
 	// Key identifies the content as in [memory.Claim]. It may be nil.
 	Key any
-	// Parts yields messages that are merged into the body.
+	// Parts yields at least one message, and all are merged into the body. Each is one allocation, and large
+	// ones fragment the heap.
 	Parts func(yield func(proto.Message) bool)
 }
 
@@ -86,12 +87,12 @@ func Encode(ctx context.Context, budget *memory.Budget, head proto.Message, body
 	}
 	// Encoding fails only for invalid UTF-8, and the front ends send none in a large message.
 	start, _ := proto.Marshal(head)
-	data := reservation.Data(func() []byte {
-		b := make([]byte, 0, max(body.Bytes, memory.Small)) // gRPC frees no small buffer
+	pieces := reservation.Data(func() (pieces [][]byte) {
 		for part := range body.Parts {
-			b, _ = proto.MarshalOptions{}.MarshalAppend(b, part)
+			piece, _ := proto.MarshalOptions{}.MarshalAppend(make([]byte, 0, minPooled), part)
+			pieces = append(pieces, piece)
 		}
-		return b
+		return pieces
 	})
 	// gRPC frees no buffer of a closed connection, nor one that it never received.
 	sent := context.AfterFunc(client.open, reservation.Release)
@@ -99,7 +100,11 @@ func Encode(ctx context.Context, budget *memory.Budget, head proto.Message, body
 		sent()
 		reservation.Release()
 	})
-	return &Encoded{mem.BufferSlice{mem.SliceBuffer(start), mem.NewBuffer(&data, release)}, context.AfterFunc(ctx, release)}, nil
+	buffers, last := mem.BufferSlice{mem.SliceBuffer(start)}, pieces[len(pieces)-1]
+	for _, piece := range pieces[:len(pieces)-1] {
+		buffers = append(buffers, mem.SliceBuffer(piece))
+	}
+	return &Encoded{append(buffers, mem.NewBuffer(&last, release)), context.AfterFunc(ctx, release)}, nil
 }
 
 // Message returns m if it is small, and otherwise its encoding.
@@ -110,6 +115,9 @@ func Message(ctx context.Context, budget *memory.Budget, m proto.Message) (any, 
 	}
 	return Encode(ctx, budget, nil, Body{Bytes: size, Parts: func(yield func(proto.Message) bool) { yield(m) }})
 }
+
+// minPooled is a capacity at which gRPC returns a buffer to its pool.
+const minPooled = 2 << 10
 
 // releaser is the pool to which gRPC returns a buffer.
 type releaser func()

@@ -32,7 +32,7 @@ const (
 	// smallHeap is the live heap in bytes below which there is too little to save.
 	smallHeap = 16 << 20
 	// heapPercent is the part of the usable memory that the runtime aims to stay within.
-	heapPercent = 85
+	heapPercent = 75
 )
 
 // limitGarbage adapts the GC target percentage to the heap size and the allocation rate, so

@@ -34,6 +34,7 @@ func TestMemoryLimit(t *testing.T) {
 	if !*memoryTest {
 		t.Skip("enable with -memory")
 	}
+	t.Run("all protocols", testAllProtocols)
 	routes := documentedRoutes(t)
 	// Accepted writes are data, which a server has to keep. Each route with a body therefore gets
 	// its own server, prepared by the examples before it.
