@@ -45,6 +45,7 @@ func (c *call) readBody(limit int64) (data []byte, err error) {
 		data, err = io.ReadAll(http.MaxBytesReader(c.w, io.NopCloser(body), limit))
 		data = bytes.Clone(data) // a stored value must not keep spare capacity
 	}
+	c.reserved.Received()
 	switch _, over := errors.AsType[*http.MaxBytesError](err); {
 	case over:
 		return nil, errBodyTooLarge

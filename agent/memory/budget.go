@@ -125,6 +125,15 @@ func (r *Reservation) Data(build func() [][]byte) [][]byte {
 	return c.data
 }
 
+// Received exempts r from [Claim.Abort], because any further delay is not the client's.
+func (r *Reservation) Received() {
+	if r != nil {
+		r.budget.mu.Lock()
+		defer r.budget.mu.Unlock()
+		delete(r.budget.held, r)
+	}
+}
+
 // Release returns the memory to the budget. Further calls do nothing.
 func (r *Reservation) Release() {
 	if r == nil {

@@ -93,6 +93,9 @@ func (s *Server) relay(ctx context.Context, op operation) (out []byte, retry boo
 	led, cancel := s.Replica.WhileLeads(ctx, id, leaderGrace)
 	defer cancel()
 	out, err = s.Servers.Call(led, id, m.Request(body))
+	if m.Kind == method.Read && mvcc.CodeOf(err) == mvcc.ShuttingDown {
+		return nil, true, err
+	}
 	unconfirmed := m.Kind == method.Read && mvcc.CodeOf(err) == mvcc.Timeout // the next leader can confirm it
 	return out, m.Kind.Retry(err) || unconfirmed, s.Servers.UncertainCall(ctx, id, err)
 }

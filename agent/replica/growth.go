@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -25,11 +26,10 @@ type growthGuard struct {
 	own     memory.Limit
 	// lowest is the limit of the server with the least memory.
 	lowest memory.Limit
-	// oversized is set if the data of this epoch was above the ceiling from the start. Such a cluster
-	// predates the ceiling, or was given less memory, and only its heap limits it.
-	oversized bool
-	heapFull  bool
-	warned    time.Time
+	// least is the smallest size of the data that this server has seen in the epoch.
+	least    int64
+	heapFull bool
+	warned   time.Time
 }
 
 // ceiling returns the size at which the data in v stops growing, and the limit that determines it.
@@ -42,14 +42,16 @@ func (s *Store) ceiling(v *state.View) (int64, memory.Limit) {
 		g.own, g.lowest = s.Memory()
 		g.heapFull = memory.Live() > g.own.Bytes/100*fullHeapPercent
 		if first {
-			g.oversized = g.own.Source != memory.Configured && v.Bytes() > g.own.Data()/100*oversizedPercent
+			g.least = v.Bytes()
 		}
 	}
+	g.least = min(g.least, v.Bytes())
 	switch {
 	case g.heapFull && g.own.Source != memory.Configured:
 		return min(v.Bytes(), g.own.Data()), g.own
-	case g.oversized:
-		return g.lowest.Bytes, g.lowest
+	case g.least > g.lowest.Data()/100*oversizedPercent && !strings.HasPrefix(g.lowest.Source, memory.Configured):
+		// The data predates the ceiling, or the servers were given less memory.
+		return g.lowest.Bytes / 100 * fullHeapPercent, g.lowest
 	}
 	return g.lowest.Data(), g.lowest
 }
@@ -88,17 +90,23 @@ func (s *Store) Full() error {
 
 // executeWithin executes a client's request unless it adds data that does not fit.
 func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, error) {
-	reservation, err := s.growth.pending.Reserve(ctx, memory.Claim{Bytes: entryGrowth * len(r.entry)})
-	if err != nil {
-		return state.Result{}, err
+	write, zookeeper := r.cmd.(*znode.Write)
+	if !zookeeper && !state.MayGrow(r.cmd) {
+		return s.execute(ctx, r)
 	}
-	defer reservation.Release()
+	if bytes := entryGrowth * len(r.entry); bytes > memory.Small && s.Full() == nil {
+		reservation, err := s.growth.pending.Reserve(ctx, memory.Claim{Bytes: bytes})
+		if err != nil {
+			return state.Result{}, err
+		}
+		defer reservation.Release()
+	}
 	if err := s.Full(); err != nil {
 		if s.Machine.View().Grows(r.cmd) {
 			return state.Result{}, err
 		}
 		// A ZooKeeper entry holds the requests of many clients. Its quota refuses growth for each.
-		if write, ok := r.cmd.(*znode.Write); ok {
+		if zookeeper {
 			if r.entry, err = state.Encode(&znode.Write{Batches: write.Batches, Quota: 1}, s.Now().UnixMilli(), r.origin); err != nil {
 				return state.Result{}, err
 			}

@@ -13,6 +13,12 @@ func (tx *Txn) growth() int64 {
 	return int64(rows)*storedRowBytes + bytes
 }
 
+// MayGrow reports whether a command can add data to some view.
+func MayGrow(cmd any) bool {
+	spec := schema.commands.of(cmd)
+	return spec != nil && !spec.noRateLimit && (spec.grows == nil || spec.grows(cmd)) // renewals have no rate limit
+}
+
 // Grows reports whether a client's command adds data to v. That can take as long as applying it.
 func (v *View) Grows(cmd any) bool {
 	spec := schema.commands.of(cmd)

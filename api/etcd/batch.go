@@ -45,12 +45,15 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 		return outcomes, nil
 	}
 	batcher, ok := s.Store.(Batcher)
-	if !ok || !batcher.MayBatch() {
-		return outcomes, nil
+	if _, led := s.Cluster.Leader(); !ok || !led || !batcher.MayBatch() {
+		return outcomes, nil // alone, a write that waits for a leader ends with its call
 	}
-	batch := &etcd.Batch{Ops: make([]etcd.Op, len(writes))}
+	batch := &etcd.Batch{Ops: make([]etcd.Op, 0, len(writes))}
+	sent := make([]*writeOutcome, 0, len(writes))
 	for i, w := range writes {
-		batch.Ops[i] = w.op
+		if outcomes[i].err = w.ctx.Err(); outcomes[i].err == nil {
+			batch.Ops, sent = append(batch.Ops, w.op), append(sent, &outcomes[i])
+		}
 	}
 	written, err := batcher.ApplyBatch(ctx, mvcc.WriteOptions{Token: token, Origin: mvcc.Origin{Node: s.NodeName, Endpoint: "etcd"}}, batch)
 	switch mvcc.CodeOf(err) {
@@ -62,9 +65,9 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 	}
 	for i := range written.Outcomes {
 		if o := &written.Outcomes[i]; o.Err != nil {
-			outcomes[i].err = o.Err
+			sent[i].err = o.Err
 		} else {
-			outcomes[i].result = &o.Result
+			sent[i].result = &o.Result
 		}
 	}
 	return outcomes, nil

@@ -160,6 +160,7 @@ func (c *gatewayCall) RecvMsg(m any) error {
 		}
 	}
 	err = c.decoder.Decode(&raw)
+	c.request.Received()
 	switch {
 	case bytes.Count(raw, []byte("{")) > c.maxObjects:
 		return rpctypes.ErrGRPCTooManyOps

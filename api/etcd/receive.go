@@ -75,6 +75,7 @@ func (s *server) receive(ctx context.Context, request proto.Message) (*memory.Re
 	if err != nil {
 		return reservation, status.Errorf(codes.Internal, "cannot read the request: %v", err)
 	}
+	reservation.Received()
 	defer data.Free()
 	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer buffer.Free()

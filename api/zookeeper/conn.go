@@ -123,6 +123,7 @@ func (c *conn) executeBuffered() error {
 			return err
 		}
 		requests++
+		c.request.Received()
 		c.server.counters.received.Add(1)
 		c.server.renewer.heard(c)
 		if err := c.execute(&r); err != nil {

@@ -8,6 +8,7 @@ package bounded
 import (
 	"context"
 	"net"
+	"runtime"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
@@ -101,6 +102,7 @@ func Encode(ctx context.Context, budget *memory.Budget, head proto.Message, body
 		reservation.Release()
 	})
 	buffers, last := mem.BufferSlice{mem.SliceBuffer(start)}, pieces[len(pieces)-1]
+	runtime.AddCleanup(&last, func(r releaser) { r() }, release) // nor one whose stream was reset as it was queued
 	for _, piece := range pieces[:len(pieces)-1] {
 		buffers = append(buffers, mem.SliceBuffer(piece))
 	}
