@@ -104,7 +104,7 @@ func (b etcdBackend) Indexes() (committed, applied uint64) {
 
 func (b etcdBackend) Members() (members []etcdapi.Member) {
 	for _, s := range b.servers() {
-		m := etcdapi.Member{NodeID: s.ID, Name: s.Name, PeerURL: "http://" + s.PeerAddr}
+		m := etcdapi.Member{NodeID: s.ID, Name: s.Name, PeerURL: "http://" + s.PeerAddr, Advertised: s.EtcdURLs}
 		if s.ClientAddr != "" && s.TLS {
 			m.ClientURL = "https://" + s.ClientAddr
 		} else if s.ClientAddr != "" {

@@ -69,7 +69,8 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 		Took:          p.telemetry.Took,
 		Logger:        p.part("leader"),
 
-		ZooKeeperSessions: s.replica.ZooKeeperSessions,
+		ZooKeeperSessions:      s.replica.ZooKeeperSessions,
+		ContainerCheckInterval: p.config.ZooKeeper.ContainerCheckInterval,
 		Etcd: leader.Etcd{
 			Leases: &s.replica.EtcdLeases, Retention: p.config.Etcd.CompactRetention,
 			CompactAtQuota: p.config.Etcd.CompactAtQuota, QuotaBytes: p.config.Etcd.QuotaBytes,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/forward"
@@ -19,7 +20,11 @@ type protocolServer struct {
 	// PeerAddr is the server port. ClientAddr is empty without a reachable listener.
 	PeerAddr, ClientAddr string
 	TLS                  bool
+	// EtcdURLs is its etcd.advertise_client_urls.
+	EtcdURLs string
 }
+
+const etcdURLsTag = "etcd_urls"
 
 // advertiseProtocols adds a server's listeners to its gossip tags.
 func advertiseProtocols(c *config.Config, self gossip.Member) {
@@ -27,6 +32,9 @@ func advertiseProtocols(c *config.Config, self gossip.Member) {
 		if serves(c, p) {
 			relay.Advertise(self, name, p.Addrs, p.TLS)
 		}
+	}
+	if c.Server && len(c.Etcd.ClientURLs) > 0 {
+		self.Tags[etcdURLsTag] = strings.Join(c.Etcd.ClientURLs, ",")
 	}
 }
 
@@ -36,7 +44,7 @@ func (p protocol) servers() []protocolServer {
 	for _, m := range p.members.Servers() {
 		if m.Status != gossip.Left {
 			l := relay.Advertised(m, p.port.name, p.config.AdvertiseAddr)
-			out = append(out, protocolServer{ID: m.ID, Name: m.Name, PeerAddr: p.members.ServerAddress(m.ID), ClientAddr: l.Addr, TLS: l.TLS})
+			out = append(out, protocolServer{ID: m.ID, Name: m.Name, PeerAddr: p.members.ServerAddress(m.ID), ClientAddr: l.Addr, TLS: l.TLS, EtcdURLs: m.Tags[etcdURLsTag]})
 		}
 	}
 	return out

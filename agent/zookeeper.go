@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"crypto/tls"
+	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/store"
@@ -22,7 +23,7 @@ func serveZooKeeper(p protocol, node *consensus.Node) {
 	config := zookeeper.Config{
 		Store:  zooKeeperStore{p.store, node, p.members.ID, mvcc.Origin{Node: c.NodeName, Endpoint: "zookeeper"}},
 		Denied: port.denied, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
-		Node: c.NodeName, Built: version.Date(), Budget: p.budget,
+		Node: c.NodeName, Built: version.Date(), Budget: p.budget, Followers: func() int { return liveFollowers(node) },
 
 		MaxRequestBytes:   c.ZooKeeper.MaxRequestBytes,
 		MinSessionTimeout: c.ZooKeeper.MinSessionTimeout,
@@ -51,6 +52,18 @@ func serveZooKeeper(p protocol, node *consensus.Node) {
 	p.store.ObserveZnodes(server)
 	port.gauges = server.Metrics
 	port.serve = func(ctx context.Context) error { return server.Serve(ctx, port.listeners) }
+}
+
+// followerSilence is the time without a response after which mntr no longer counts a follower.
+const followerSilence = 5 * time.Second
+
+func liveFollowers(node *consensus.Node) (n int) {
+	for _, p := range node.FollowerProgress() {
+		if p.Voter && !p.Fresh && p.LastContact >= 0 && p.LastContact < followerSilence {
+			n++
+		}
+	}
+	return n
 }
 
 // zooKeeperStore implements [zookeeper.Store].

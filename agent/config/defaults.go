@@ -41,6 +41,7 @@ zookeeper {
   max_request_bytes   = 1048576
   min_session_timeout = "4s"
   max_session_timeout = "60s"
+  container_check_interval = "30s"
 }
 
 log_rotate_duration = "24h"
@@ -126,7 +127,7 @@ performance {
 }
 
 limits {
-  etcd_max_conns_per_client      = 200
+  etcd_max_conns_per_client      = 4096
   zookeeper_max_conns_per_client = 200
   xds_max_conns_per_client       = 2000
 

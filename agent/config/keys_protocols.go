@@ -13,12 +13,14 @@ var protocolKeys = slices.Concat(
 	sharedProtocolKeys("etcd", "etcd", "2379"),
 	[]Key{
 		{Path: "etcd.max_txn_ops", Type: Int, Range: &Range{1, 1 << 16}, Usage: "maximum number of comparisons, or of operations in each branch, of a transaction"},
+		{Path: "etcd.advertise_client_urls", Type: Strings, Usage: "URLs of this server in etcd's member list; defaults to its listen address"},
 		{Path: "etcd.auto_compaction", Type: String, Usage: "when the leader discards old revisions: `quota` when the store nears its quota, a retention period such as `1h`, or `off`"},
 		{Path: "etcd.progress_notify_interval", Type: Duration, Usage: "interval between progress notifications on idle watches that request them"},
 	},
 	sharedProtocolKeys("zookeeper", "ZooKeeper", "2181"),
 	[]Key{
 		{Path: "zookeeper.min_session_timeout", Type: Duration, Usage: "shortest session timeout that a client can negotiate"},
+		{Path: "zookeeper.container_check_interval", Type: Duration, Usage: "interval between searches for empty containers, which are deleted if the next search finds them unchanged"},
 		{Path: "zookeeper.max_session_timeout", Type: Duration, Usage: "longest session timeout that a client can negotiate"},
 	},
 	portKeys("xds", "xDS", "8510", ""),

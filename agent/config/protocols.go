@@ -2,7 +2,9 @@ package config
 
 import (
 	"maps"
+	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/certs"
@@ -13,6 +15,9 @@ const (
 	minSessionTimeout = 100 * time.Millisecond
 	maxSessionTimeout = 24 * 24 * time.Hour
 )
+
+// maxClientURLs limits the bytes of etcd.advertise_client_urls, which gossip carries in a tag.
+const maxClientURLs = 100
 
 // Protocol holds the settings that the etcd and ZooKeeper front ends share.
 type Protocol struct {
@@ -34,6 +39,8 @@ type Protocol struct {
 type Etcd struct {
 	Protocol
 	MaxTxnOps int
+	// ClientURLs replaces the listen address in the member list.
+	ClientURLs []string
 	// CompactAtQuota and CompactRetention select automatic compaction. At most one is set.
 	CompactAtQuota         bool
 	CompactRetention       time.Duration
@@ -44,6 +51,7 @@ type Etcd struct {
 type ZooKeeper struct {
 	Protocol
 	MinSessionTimeout, MaxSessionTimeout time.Duration
+	ContainerCheckInterval               time.Duration
 }
 
 // XDS configures the xDS front end. Its fields are as in [Protocol].
@@ -64,6 +72,16 @@ func (r *resolver) etcd() {
 	r.protocol("etcd", &c.Protocol, &r.out.TLS.Etcd)
 	c.MaxTxnOps = r.number("etcd.max_txn_ops")
 	c.ProgressNotifyInterval = r.positive("etcd.progress_notify_interval")
+	const urls = "etcd.advertise_client_urls"
+	c.ClientURLs = r.list(urls)
+	for _, text := range c.ClientURLs {
+		if u, err := url.Parse(text); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" || text != u.Scheme+"://"+u.Host || strings.Contains(text, ",") {
+			r.fail(urls, ` must hold URLs such as "https://etcd-1.example.com:2379", but has %q`, shorten(text))
+		}
+	}
+	if n := len(strings.Join(c.ClientURLs, ",")); n > maxClientURLs {
+		r.fail(urls, " has %d bytes; the limit is %d", n, maxClientURLs)
+	}
 	switch mode := r.text("etcd.auto_compaction"); mode {
 	case "off":
 	case "quota":
@@ -80,6 +98,7 @@ func (r *resolver) zooKeeper() {
 	const low, high = "zookeeper.min_session_timeout", "zookeeper.max_session_timeout"
 	c := &r.out.ZooKeeper
 	r.protocol("zookeeper", &c.Protocol, &r.out.TLS.ZooKeeper)
+	c.ContainerCheckInterval = r.positive("zookeeper.container_check_interval")
 	c.MinSessionTimeout, c.MaxSessionTimeout = r.duration(low), r.duration(high)
 	switch {
 	case c.MinSessionTimeout < minSessionTimeout:
@@ -110,6 +129,9 @@ func (r *resolver) protocol(name string, p *Protocol, secure *certs.Settings) {
 	}
 	if len(p.CertificateTokens) > 0 && (!secure.VerifyIncoming || !r.out.ACL.Enabled) {
 		r.note(mapping, " has no effect: it requires a server with acl.enabled, tls.%s.enabled and tls.%[1]s.verify_incoming", name)
+	}
+	if secure.VerifyIncoming && !r.out.ACL.Enabled {
+		r.note("tls."+name+".verify_incoming", " protects only its own port: without ACLs, the HTTP API of every agent serves the %s store; set acl.enabled with a default policy of deny", name)
 	}
 	if p.Token != "" && !r.out.Server {
 		r.note("acl.tokens."+name, " has no effect: it applies only to servers")

@@ -20,6 +20,7 @@ func TestInvalidProtocolSettings(t *testing.T) {
 		`ports { etcd = 2379 zookeeper = 2379 }`:                 "conflicts with etcd",
 		`ports { etcd = 2379 } addresses { etcd = "unix:///s" }`: "addresses.etcd must be an IP address",
 		`etcd { quota_bytes = 2147483649 }`:                      "2147483648",
+		`etcd { advertise_client_urls = ["a:2379"] }`:            `but has "a:2379"`,
 		`etcd { auto_compaction = "1" }`:                         `"quota", "off" or a retention period`,
 		`etcd { auto_compaction = "-1h" }`:                       `but is "-1h"`,
 		`etcd { progress_notify_interval = "0s" }`:               "must be greater than 0s",

@@ -132,7 +132,9 @@ type Deps struct {
 	Sessions *Sessions
 	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions. Without it none expires.
 	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
-	Etcd              Etcd
+	// ContainerCheckInterval is the least time for which a container znode is empty before it is deleted.
+	ContainerCheckInterval time.Duration
+	Etcd                   Etcd
 
 	// Access is nil if access control is off.
 	Access *Access

@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
@@ -29,6 +30,8 @@ func (d *Deps) expireZooKeeperSessions(ctx context.Context) {
 // candidates.
 func (d *Deps) reapZnodes(ctx context.Context) {
 	var w mvcc.Watch
+	var searched time.Time
+	var empty map[znode.NodeRef]bool // the containers of that search
 	for ; ctx.Err() == nil; w.Reset() {
 		if view := d.View(); !view.Znodes.HasReapCandidates(&w) {
 			w.Add(view.Gone())
@@ -40,7 +43,24 @@ func (d *Deps) reapZnodes(ctx context.Context) {
 			continue
 		case <-time.After(znodeReapInterval):
 		}
-		for reap := range d.View().Znodes.Reaps(d.Now().UnixMilli()) {
+		tree, before, search := d.View().Znodes, empty, time.Since(searched) >= d.ContainerCheckInterval
+		if search {
+			searched, empty = time.Now(), map[znode.NodeRef]bool{}
+		}
+		for reap := range tree.Reaps(d.Now().UnixMilli()) {
+			// Watches on a container must outlast the restart of its only child.
+			reap.Nodes = slices.DeleteFunc(reap.Nodes, func(ref znode.NodeRef) bool {
+				if d.ContainerCheckInterval == 0 || !tree.Node(ref.Path).Container {
+					return false
+				}
+				if search {
+					empty[ref] = true
+				}
+				return !search || !before[ref]
+			})
+			if len(reap.Nodes) == 0 {
+				continue
+			}
 			if err := d.Apply(ctx, reap); err != nil {
 				if ctx.Err() == nil {
 					d.Logger.Warn("cannot delete empty container and expired TTL znodes, will retry", "error", err)

@@ -17,8 +17,8 @@ func TestUnauthenticatedConnectionIsLimitedInBytes(t *testing.T) {
 		`acl { enabled = true, default_policy = "deny", tokens { initial_management = "`+secret+`" } }`))
 
 	open := anonymous.watch(ctx, "a", 0)
-	expect(t, anonymous.put(ctx, "a", 1<<20, 0), rpctypes.ErrGRPCPermissionDenied)
-	expect(t, anonymous.put(ctx, "a", 1<<20, 0), rpctypes.ErrGRPCPermissionDenied)
+	expect(t, anonymous.put(ctx, "a", 1<<20, 0), rpctypes.ErrGRPCUserEmpty)
+	expect(t, anonymous.put(ctx, "a", 1<<20, 0), rpctypes.ErrGRPCUserEmpty)
 	expectText(t, anonymous.put(ctx, "a", 1<<20, 0), codes.Unavailable, "")
 	expectText(t, errOf(open.Recv()), codes.Unavailable, "")
 

@@ -28,13 +28,16 @@ func (s *server) token(ctx context.Context) (string, error) {
 }
 
 // denial logs why a call was denied and returns etcd's error. "Invalid auth token" makes
-// clients authenticate again, so it is only for those that sent a secret.
+// clients authenticate again, so it is only for those that sent a secret. "User name is empty" does
+// the same for clients that have not needed their password so far.
 func (s *server) denial(ctx context.Context, reason error) error {
 	s.Denied(clientOf(ctx).String(), reason)
 	if secret := secretOf(ctx); secret != "" {
 		if _, err := s.Store.Resolve(secret); err != nil {
 			return rpctypes.ErrGRPCInvalidAuthToken
 		}
+	} else if cs := clientOf(ctx).tls; cs == nil || len(cs.VerifiedChains) == 0 {
+		return rpctypes.ErrGRPCUserEmpty
 	}
 	return rpctypes.ErrGRPCPermissionDenied
 }

@@ -87,4 +87,6 @@ type Member struct {
 	NodeID, Name string
 	// ClientURL is empty if the server has no reachable etcd listener.
 	PeerURL, ClientURL string
+	// Advertised replaces ClientURL unless it is empty. It holds URLs, separated by commas.
+	Advertised string
 }

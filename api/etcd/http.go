@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/api/internal/rebinding"
+	"github.com/muster-sd/muster/kv/imports"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -30,9 +32,6 @@ func (s *server) newHTTP() *http.Server {
 	mux.HandleFunc("GET /readyz", s.serveReady)
 	mux.HandleFunc("/metrics", notFound("use /v1/agent/metrics?format=prometheus on Muster's HTTP port"))
 	mux.HandleFunc("/v2/", notFound("Muster does not support the etcd v2 API: use /v3"))
-	for _, prefix := range []string{"/v3/lock/", "/v3/election/"} {
-		mux.HandleFunc(prefix, func(w http.ResponseWriter, r *http.Request) { writeError(w, unsupported(r.URL.Path)) })
-	}
 	return &http.Server{
 		// Without this protection, any web page could write to a listener on localhost.
 		Handler:        http.NewCrossOriginProtection().Handler(rejectRebinding(mux)),
@@ -63,9 +62,13 @@ func notFound(advice string) http.HandlerFunc {
 func (s *server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), healthTimeout)
 	defer cancel()
-	code, reason := http.StatusOK, ""
-	if current, err := s.status(ctx, readMode(r.URL.Query().Get("serializable") == "true")); err != nil {
-		code, reason = http.StatusServiceUnavailable, "RAFT NO LEADER"
+	code, reason, local := http.StatusOK, "", r.URL.Query().Get("serializable") == "true"
+	if current, err := s.status(ctx, readMode(local)); err != nil {
+		if !errors.Is(err, imports.ErrInProgress) {
+			code, reason = http.StatusServiceUnavailable, "RAFT NO LEADER"
+		} else if !local { // a supervisor must not restart a server for that
+			code, reason = http.StatusServiceUnavailable, "IMPORT IN PROGRESS"
+		}
 	} else {
 		for _, a := range current.Alarms {
 			if !slices.Contains(r.URL.Query()["exclude"], a.Type.String()) {

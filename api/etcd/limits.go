@@ -63,3 +63,6 @@ const (
 	snapshotChunk = 32 << 10
 	snapshotStall = time.Minute
 )
+
+// defaultLockTTL is the TTL in seconds of the lease for a lock or campaign that names none.
+const defaultLockTTL = 60

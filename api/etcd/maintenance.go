@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -34,8 +35,8 @@ func (s *server) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.M
 	response := &pb.MemberListResponse{Header: s.header(0)}
 	for _, m := range s.Cluster.Members() {
 		member := &pb.Member{ID: memberID(m.NodeID), Name: m.Name, PeerURLs: []string{m.PeerURL}}
-		if m.ClientURL != "" {
-			member.ClientURLs = []string{m.ClientURL}
+		if urls := cmp.Or(m.Advertised, m.ClientURL); urls != "" {
+			member.ClientURLs = strings.Split(urls, ",")
 		}
 		response.Members = append(response.Members, member)
 	}

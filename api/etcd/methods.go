@@ -12,6 +12,7 @@ import (
 var services = []*grpc.ServiceDesc{
 	&pb.KV_ServiceDesc, &pb.Watch_ServiceDesc, &pb.Lease_ServiceDesc,
 	&pb.Cluster_ServiceDesc, &pb.Maintenance_ServiceDesc, &pb.Auth_ServiceDesc,
+	&lockService, &electionService,
 }
 
 // methods gives each call its gateway paths and its label in the request metrics.
@@ -31,6 +32,14 @@ var methods = map[string]struct{ path, alias, op string }{
 	pb.Lease_LeaseKeepAlive_FullMethodName:  {path: "lease/keepalive"},
 	pb.Lease_LeaseTimeToLive_FullMethodName: {path: "lease/timetolive", alias: "kv/lease/timetolive", op: "lease_time_to_live"},
 	pb.Lease_LeaseLeases_FullMethodName:     {path: "lease/leases", alias: "kv/lease/leases", op: "lease_leases"},
+
+	methodLock:     {path: "lock/lock"},
+	methodUnlock:   {path: "lock/unlock", op: "unlock"},
+	methodCampaign: {path: "election/campaign"},
+	methodProclaim: {path: "election/proclaim", op: "proclaim"},
+	methodLeader:   {path: "election/leader", op: "leader"},
+	methodObserve:  {path: "election/observe"},
+	methodResign:   {path: "election/resign", op: "resign"},
 
 	pb.Cluster_MemberAdd_FullMethodName:     {path: "cluster/member/add"},
 	pb.Cluster_MemberRemove_FullMethodName:  {path: "cluster/member/remove"},
@@ -75,13 +84,7 @@ var alternatives = []struct{ prefix, advice string }{
 	{"/etcdserverpb.Auth/Auth", "set acl.enabled in the agent configuration"},
 	{"/etcdserverpb.Auth/User", "use 'muster acl token'; a token's secret is the password of any user name"},
 	{"/etcdserverpb.Auth/Role", "use 'muster acl policy' with etcd_key and etcd_key_prefix rules"},
-	{"/v3lockpb.", lockAdvice},
-	{"/v3electionpb.", lockAdvice},
-	{"/v3/lock/", lockAdvice},
-	{"/v3/election/", lockAdvice},
 }
-
-const lockAdvice = "use a client-side recipe, such as 'etcdctl lock', 'etcdctl elect' or clientv3's concurrency package"
 
 func unsupported(method string) error {
 	advice := "use the etcd v3 client API"

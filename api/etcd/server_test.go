@@ -133,7 +133,6 @@ func TestLimits(t *testing.T) {
 
 	expectText(t, errOf(c.MemberAdd(ctx, &pb.MemberAddRequest{})), codes.Unimplemented, "muster join")
 	expectText(t, errOf(c.UserAdd(ctx, &pb.AuthUserAddRequest{})), codes.Unimplemented, "muster acl token")
-	expectText(t, c.conn.Invoke(ctx, "/v3lockpb.Lock/Lock", &pb.StatusRequest{}, nil), codes.Unimplemented, "etcdctl lock")
 }
 
 func TestQuotaAndAlarms(t *testing.T) {
@@ -175,7 +174,7 @@ func TestACLs(t *testing.T) {
 	}
 	root, app, denied := login(rootSecret), login(token.SecretID), rpctypes.ErrGRPCPermissionDenied
 	expect(t, errOf(c.Authenticate(ctx, &pb.AuthenticateRequest{Password: "wrong"})), rpctypes.ErrGRPCAuthFailed)
-	expect(t, c.put(ctx, "app/a", 0, 0), denied)
+	expect(t, c.put(ctx, "app/a", 0, 0), rpctypes.ErrGRPCUserEmpty)
 	expect(t, c.put(app, "other", 0, 0), denied)
 	expect(t, c.txn(app, repeat(1, get("app/n", "app0"))), nil)
 	expect(t, c.txn(app, repeat(1, get("app/", "app0"))), denied)
@@ -185,7 +184,7 @@ func TestACLs(t *testing.T) {
 	expect(t, errOf(c.Compact(app, &pb.CompactionRequest{Revision: 1})), denied)
 	expect(t, errOf(c.LeaseLeases(app, &pb.LeaseLeasesRequest{})), denied)
 	expect(t, errOf(must(c.Snapshot(app, &pb.SnapshotRequest{})).Recv()), denied)
-	expect(t, errOf(c.LeaseGrant(ctx, &pb.LeaseGrantRequest{})), denied)
+	expect(t, errOf(c.LeaseGrant(ctx, &pb.LeaseGrantRequest{})), rpctypes.ErrGRPCUserEmpty)
 
 	lease := must(c.LeaseGrant(app, &pb.LeaseGrantRequest{TTL: 600})).ID
 	expect(t, c.put(app, "app/a", 0, lease), nil)
@@ -305,5 +304,12 @@ func TestGateway(t *testing.T) {
 		if got := must(watch.ReadString('\n')); !strings.Contains(got, want) {
 			t.Errorf("the watch got %s, want %s", got, want)
 		}
+	}
+}
+
+func TestAdvertisedClientURLs(t *testing.T) {
+	ctx, _, c := start(t, agenttest.HCL(`etcd { advertise_client_urls = ["https://a.example.com:1", "http://b.example.com:2"] }`))
+	if got := must(c.MemberList(ctx, &pb.MemberListRequest{})).Members[0].ClientURLs; fmt.Sprint(got) != "[https://a.example.com:1 http://b.example.com:2]" {
+		t.Errorf("got %q", got)
 	}
 }

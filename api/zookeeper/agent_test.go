@@ -23,7 +23,7 @@ func connectTo(t testing.TB, a *agenttest.Agent, previous *client) *client {
 }
 
 func TestLeaderDeletesExpiredNodes(t *testing.T) {
-	a := agenttest.Start(t, agenttest.ZooKeeper())
+	a := agenttest.Start(t, agenttest.ZooKeeper(), agenttest.HCL(`zookeeper { container_check_interval = "1s" }`))
 	c := connectTo(t, a, nil)
 	c.do(fields{jute.CreateContainer, "/unused", "", open, container}, fields{jute.CreateContainer, "/locks", "", open, container},
 		fields{jute.CreateTTL, "/later", "", open, withTTL, int64(3_600_000)})
@@ -67,7 +67,7 @@ func TestFullQuotaAllowsDeletes(t *testing.T) {
 	}
 	c := connectTo(t, a, nil)
 	c.do(large("/a"))
-	c.call(large("/b"), znode.QuotaExceeded)
+	c.call(large("/b"), -1)
 	connectTo(t, a, nil).do(remove("/a"), large("/b"))
 }
 

@@ -3,9 +3,6 @@ package zookeeper
 import (
 	"crypto/sha1"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/asn1"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -57,20 +54,12 @@ func socketCredentials(socket net.Conn) *credentials {
 	if secure, ok := socket.(*tls.Conn); ok {
 		c.tls = new(secure.ConnectionState())
 		if chains := c.tls.VerifiedChains; len(chains) > 0 {
-			c.identities = append(c.identities, znode.Identity{Scheme: znode.SchemeX509, ID: distinguishedName(chains[0][0])})
+			for _, id := range subjectIDs(chains[0][0]) {
+				c.identities = append(c.identities, znode.Identity{Scheme: znode.SchemeX509, ID: id})
+			}
 		}
 	}
 	return c
-}
-
-// distinguishedName returns a certificate's subject in RFC 2253 format. Unlike Subject.String, it
-// keeps the certificate's order of attributes, as the IDs in existing ACLs do.
-func distinguishedName(cert *x509.Certificate) string {
-	var name pkix.RDNSequence
-	if _, err := asn1.Unmarshal(cert.RawSubject, &name); err != nil {
-		return cert.Subject.String()
-	}
-	return name.String()
 }
 
 // access is what a connection may do at one moment. A request must pass both the token's
@@ -151,7 +140,13 @@ func (c *conn) authenticate(r *jute.Request) error {
 		err = c.checkToken(next.secret)
 	}
 	if err != nil {
-		c.reply(r.Header, znode.AuthFailed)
+		if r.Opcode == jute.SASL { // the Java client reads a token before it looks at the error
+			c.beginReply(r.Header, nil)
+			c.out.FailedToken(znode.AuthFailed)
+			c.endReply(znode.OK)
+		} else {
+			c.reply(r.Header, znode.AuthFailed)
+		}
 		return fmt.Errorf("authentication failed: %w", err)
 	}
 	c.credentials.Store(next)

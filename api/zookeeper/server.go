@@ -44,6 +44,8 @@ type Config struct {
 	AuthorizeNow func(secret string, state *tls.ConnectionState) (Permissions, error)
 	// Denied logs why a request was denied, because the protocol carries only a code.
 	Denied func(client string, err error)
+	// Followers returns the number of other voters that this leader has recently heard from. It may be nil.
+	Followers func() int
 	// Measure records a request that was answered.
 	Measure func(op string, began time.Time, failed bool)
 

@@ -39,7 +39,7 @@ func (c *conn) handshake() error {
 		return err
 	}
 	if c.session.ID == 0 {
-		c.out.Handshake(jute.Handshake{Password: make([]byte, passwordBytes)})
+		c.out.Handshake(jute.Handshake{Password: make([]byte, passwordBytes), Short: h.Short})
 		c.flush()
 		return errSessionEnded
 	}
@@ -49,7 +49,7 @@ func (c *conn) handshake() error {
 	if err := c.mayReply(); err != nil {
 		return err
 	}
-	c.out.Handshake(jute.Handshake{Timeout: int32(c.timeout.Milliseconds()), Session: c.session.ID, Password: h.Password})
+	c.out.Handshake(jute.Handshake{Timeout: int32(c.timeout.Milliseconds()), Session: c.session.ID, Password: h.Password, Short: h.Short})
 	return nil
 }
 

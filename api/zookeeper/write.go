@@ -119,12 +119,16 @@ func (c *conn) propose() ([]znode.Outcome, error) {
 	return written.Outcomes, nil
 }
 
+// codeFull is SystemError. Clients before ZooKeeper 3.7 crash on QuotaExceeded.
+const codeFull znode.Code = -1
+
 var errQuota = errors.New("the tree has reached the leader's zookeeper.quota_bytes, or the servers' memory limit (limits.memory_bytes); delete data or raise the limit")
 
 func (c *conn) replyToWrite(w *write) {
 	code := w.outcome.Code
 	if code == znode.QuotaExceeded {
 		c.server.quotaWarnings.Do(func() { c.warn("refused a ZooKeeper write", errQuota) })
+		code, w.outcome.Code = codeFull, codeFull
 	}
 	c.beginReply(w.Header, nil)
 	switch {

@@ -102,6 +102,6 @@ func TestEtcdctlPassword(t *testing.T) {
 	user.start("watch app/ --prefix --rev=1").awaitOutput(t, "PUT\napp/a\n1\n")
 	user.run("lock app/mutex --ttl=60 echo taken", "taken")
 	user.run("get app/ --from-key", "Error: etcdserver: permission denied")
-	newEtcdctl(t, server).run("get app/a", "Error: etcdserver: permission denied")
+	newEtcdctl(t, server).run("get app/a", "Error: etcdserver: user name is empty")
 	newEtcdctl(t, server, "--user=app:wrong").run("get app/a", "Error: etcdserver: authentication failed")
 }

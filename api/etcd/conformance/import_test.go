@@ -72,7 +72,7 @@ func TestImportFromEtcd(t *testing.T) {
 	run("may read all keys")
 	run("may read all keys", as("app:pass:word"))
 	run("authentication failed", as("root:wrong"))
-	run(": 1 copied, 10403 unchanged, 102 deleted", as("root:pass:word"), "-finish")
+	run(": 1 copied, 10403 unchanged, 102 deleted", as("root:pass:word"), "-finish", "-quiet-period=0")
 
 	target := connect(t, agent.endpoint)
 	got, err := target.Get(ctx, "", clientv3.WithPrefix())
@@ -98,7 +98,7 @@ func BenchmarkImport(b *testing.B) {
 			writeKeys(b, member, keys, 100)
 			baseline := writeKeys(b, startMuster(b, 1, 0, "")[0], keys, 1)
 			target, began := startMuster(b, 1, 0, "")[0], time.Now()
-			target.expectCommand(b, "verified", "etcd", "import", "-from="+member.endpoint, "-finish")
+			target.expectCommand(b, "verified", "etcd", "import", "-from="+member.endpoint, "-finish", "-quiet-period=0")
 			b.ReportMetric(float64(time.Since(began)), "ns/op")
 			b.ReportMetric(float64(time.Since(began))/float64(baseline), "import/clients")
 		})

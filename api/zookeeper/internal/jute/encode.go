@@ -57,6 +57,13 @@ func (e *Encoder) EndReply(code znode.Code) {
 	e.End()
 }
 
+// FailedToken gives the current reply an error, and the null token that a SASL reply has even then.
+func (e *Encoder) FailedToken(code znode.Code) {
+	e.Bytes = e.Bytes[:e.start+headerBytes-4]
+	e.Int(int32(code))
+	e.Buffer(nil)
+}
+
 // Handshake appends the frame that answers a client's handshake.
 func (e *Encoder) Handshake(h Handshake) {
 	e.Begin()
@@ -64,7 +71,9 @@ func (e *Encoder) Handshake(h Handshake) {
 	e.Int(h.Timeout)
 	e.Long(h.Session)
 	e.Buffer(h.Password)
-	e.Bool(false) // read-only
+	if !h.Short {
+		e.Bool(false) // read-only
+	}
 	e.End()
 }
 

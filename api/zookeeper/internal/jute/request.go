@@ -79,6 +79,8 @@ type Handshake struct {
 	Timeout  int32
 	Session  int64
 	Password []byte
+	// Short is set if the read-only flag is absent. Clients that omit it reject a response that has it.
+	Short bool
 }
 
 // DecodeHandshake decodes a client's first frame. The password refers to the frame.
@@ -87,6 +89,7 @@ func DecodeHandshake(frame []byte) (Handshake, error) {
 	d.int()  // protocol version
 	d.long() // last zxid seen
 	h := Handshake{Timeout: d.int(), Session: d.long(), Password: d.buffer()}
+	h.Short = len(d.rest) == 0
 	return h, d.err
 }
 

@@ -152,7 +152,7 @@ func testAllProtocols(t *testing.T) {
 		}
 	}
 	for i, err := range grow() {
-		if want := []string{"memory limit", "memory limit", "-125"}[i]; !strings.Contains(fmt.Sprint(err), want) {
+		if want := []string{"memory limit", "memory limit", "error: -1"}[i]; !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("write %d to full servers: got %v, want %q", i, err, want)
 		}
 	}

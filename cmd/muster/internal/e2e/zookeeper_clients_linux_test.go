@@ -22,7 +22,7 @@ const recipesLimit = 4 * time.Minute
 func TestZooKeeperClients(t *testing.T) {
 	requireZooKeeperFlag(t)
 	t.Parallel()
-	addresses := startZooKeeperRoles(t, "")
+	addresses := startZooKeeperRoles(t, `zookeeper { container_check_interval = "500ms" }`)
 	awaitZooKeeper(t, addresses...)
 	t.Run("kazoo", func(t *testing.T) { runKazooRecipes(t, addresses...) })
 	t.Run("Curator", func(t *testing.T) { runCuratorRecipes(t, addresses) })

@@ -75,7 +75,7 @@ func TestZooKeeperImport(t *testing.T) {
 	do(nil, source.Delete("/queue/ü-0000001499", -1))
 	run(": 3 copied, 1502 unchanged, 1 deleted", "-from-auth-file="+auth)
 	do(nil, source.Delete("/queue/lock", -1))
-	run("verified", "-from-auth-file="+auth, "-finish")
+	run("verified", "-from-auth-file="+auth, "-finish", "-quiet-period=0")
 
 	target := connect(to)
 	describe := func(c *zk.Conn, path string) (string, []string) {

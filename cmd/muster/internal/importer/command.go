@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"time"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -58,12 +59,14 @@ type runner struct {
 	connection    cli.Connection
 	source        sourceFlags
 	finish, abort bool
+	quiet         time.Duration
 }
 
 func (r *runner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.source.define(flags, r.from)
 	flags.BoolVar(&r.finish, "finish", false, "Copy the last differences, verify the copy, and open the store to clients.")
+	flags.DurationVar(&r.quiet, "quiet-period", 12*time.Second, "With -finish, the `duration` for which the source must stay unchanged. It should exceed the interval of its slowest writer.")
 	flags.BoolVar(&r.abort, "abort", false, "Delete an unfinished import and open the empty store.")
 }
 
@@ -78,7 +81,7 @@ func (r *runner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	j := &job{target: newTarget(&r.connection, config, r.path), noun: r.noun}
+	j := &job{target: newTarget(&r.connection, config, r.path), noun: r.noun, quiet: r.quiet}
 	end := streams.Progress(j.progress)
 	summary, err := r.execute(j)
 	end()

@@ -159,7 +159,7 @@ func TestBadSourceChangesNothing(t *testing.T) {
 		}
 		to.expect(0, "empty and open", "-abort")
 		to.expect(0, "No import", "-abort")
-		to.expect(0, "verified", "-from="+other.address, "-finish")
+		to.expect(0, "verified", "-from="+other.address, "-finish", "-quiet-period=0")
 	})
 }
 
@@ -217,7 +217,7 @@ func TestImportThroughClientAgent(t *testing.T) {
 		from.fill("/a")
 		to := &store{Agent: client, t: t, command: from.command}
 		to.expect(1, "global-management", "-from="+from.address)
-		to.expect(0, "verified", "-from="+from.address, "-finish", "-token="+root)
+		to.expect(0, "verified", "-from="+from.address, "-finish", "-quiet-period=0", "-token="+root)
 	}
 }
 

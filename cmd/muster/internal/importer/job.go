@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/muster-sd/muster/kv/imports"
 )
@@ -14,6 +15,8 @@ type job struct {
 	source source
 	target *target
 	noun   string
+	// quiet is the time between the last copy and its verification.
+	quiet time.Duration
 
 	read, copied, deleted, verified atomic.Int64
 }
@@ -45,6 +48,7 @@ func (j *job) run(stored *inventory, finish bool) (string, error) {
 	if !finish {
 		return summary + "The store rejects clients. Stop the source's writers, then repeat the command with -finish.\n", nil
 	}
+	time.Sleep(j.quiet) // a forgotten writer may be between two writes
 	if err := j.finish(state); err != nil {
 		return summary, err
 	}

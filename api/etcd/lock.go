@@ -1,0 +1,221 @@
+package etcd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// A contender for a lock or an election holds the key NAME/LEASE, and the oldest key wins. Client-side
+// recipes use the same keys, so both kinds exclude each other.
+
+// Clients compare these errors.
+var (
+	errSessionExpired = status.Error(codes.Unknown, "mutex: session is expired")
+	errNotLeader      = status.Error(codes.Unknown, "election: not leader")
+	errNoLeader       = status.Error(codes.Unknown, "election: no leader")
+	errNoLeaderKey    = status.Error(codes.Unknown, `"leader" field must be provided`)
+)
+
+func (s *server) lock(ctx context.Context, r record) (record, error) {
+	own, revision, err := s.contend(ctx, r.text("name"), r.field("lease").Int(), nil, errSessionExpired)
+	if err != nil {
+		return record{}, err
+	}
+	return newRecord("LockResponse", s.header(revision), own.Key), nil
+}
+
+func (s *server) unlock(ctx context.Context, r record) (record, error) {
+	response, err := s.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: r.field("key").Bytes()})
+	if err != nil {
+		return record{}, err
+	}
+	return newRecord("HeaderResponse", response.Header), nil
+}
+
+func (s *server) campaign(ctx context.Context, r record) (record, error) {
+	value := append([]byte{}, r.field("value").Bytes()...)
+	own, revision, err := s.contend(ctx, r.text("name"), r.field("lease").Int(), value, errNotLeader)
+	if err != nil {
+		return record{}, err
+	}
+	return newRecord("CampaignResponse", s.header(revision), newRecord("LeaderKey", r.text("name"), own.Key, own.CreateRevision, own.Lease).Interface()), nil
+}
+
+func (s *server) proclaim(ctx context.Context, r record) (record, error) {
+	return s.asLeader(ctx, r, errNotLeader, func(key string, lease int64) etcd.Op {
+		return etcd.Op{Put: &etcd.Put{Key: key, Value: r.field("value").Bytes(), Lease: lease}}
+	})
+}
+
+func (s *server) resign(ctx context.Context, r record) (record, error) {
+	return s.asLeader(ctx, r, nil, func(key string, _ int64) etcd.Op { return deleteKey(key) })
+}
+
+// asLeader executes an operation if the request's leader key still exists, and otherwise returns lost.
+func (s *server) asLeader(ctx context.Context, r record, lost error, op func(key string, lease int64) etcd.Op) (record, error) {
+	leader := record{r.field("leader").Message()}
+	key, created := leader.text("key"), leader.field("rev").Int()
+	if key == "" || created == 0 {
+		return record{}, errNoLeaderKey
+	}
+	result, err := s.writeOp(ctx, ifCreated(key, created, op(key, leader.field("lease").Int())), r.Interface())
+	if err != nil {
+		return record{}, err
+	}
+	if !result.Succeeded && lost != nil {
+		return record{}, lost
+	}
+	return newRecord("HeaderResponse", s.header(result.Revision)), nil
+}
+
+func (s *server) leader(ctx context.Context, r record) (record, error) {
+	result, err := s.readOp(ctx, oldest(r.text("name")), false)
+	if err != nil {
+		return record{}, err
+	}
+	if len(result.Versions) == 0 {
+		return record{}, errNoLeader
+	}
+	return newRecord("LeaderResponse", s.header(result.Revision), keyValue(result.Versions[0])), nil
+}
+
+// observe sends the leader's key whenever the leader or its value changes.
+func (s *server) observe(stream grpc.ServerStream) error {
+	ctx, r := stream.Context(), newRecord("LeaderRequest")
+	if err := stream.RecvMsg(r.Interface()); err != nil {
+		return err
+	}
+	var changes mvcc.Watch
+	defer changes.Reset()
+	query, checkLeader, sent := oldest(r.text("name")), s.leaderCheck(ctx), new(etcd.Version)
+	for mode := mvcc.Consistent; ctx.Err() == nil; mode = mvcc.Stale {
+		changes.Reset()
+		t, result, err := s.readLocally(ctx, mode, query, &changes)
+		if err == nil {
+			err = checkLeader()
+		}
+		if err != nil {
+			return err
+		}
+		t.Watch(query.Range.Span, &changes)
+		var unsent []*etcd.Version
+		for _, v := range result.Versions {
+			for ; v != nil && (v.CreateRevision != sent.CreateRevision || v.ModRevision > sent.ModRevision); v = t.Previous(v) {
+				if unsent = append(unsent, v); v.CreateRevision != sent.CreateRevision {
+					break // a new leader's earlier values were never the leader's
+				}
+			}
+		}
+		for _, sent = range slices.Backward(unsent) {
+			if err := stream.SendMsg(newRecord("LeaderResponse", s.header(result.Revision), keyValue(sent)).Interface()); err != nil {
+				return err
+			}
+		}
+		changes.Wait(ctx, time.After(pollInterval))
+	}
+	return ctx.Err()
+}
+
+// contend creates the caller's key, or updates its value unless that is nil, and waits until it is the oldest.
+// It returns lost if the key is deleted meanwhile.
+func (s *server) contend(ctx context.Context, name string, lease int64, value []byte, lost error) (own *etcd.Version, revision int64, err error) {
+	if lease == 0 {
+		granted, err := s.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultLockTTL})
+		if err != nil {
+			return nil, 0, err
+		}
+		lease = granted.ID
+	}
+	key := fmt.Sprintf("%s/%x", name, lease)
+	put, get := etcd.Op{Put: &etcd.Put{Key: key, Value: value, Lease: lease}}, etcd.Op{Range: &etcd.Range{Span: etcd.Span{Key: key}}}
+	enter := ifCreated(key, 0, put, get)
+	if enter.Txn.Else = []etcd.Op{get}; value != nil {
+		enter.Txn.Else = enter.Txn.Then
+	}
+	request := &pb.PutRequest{Key: []byte(key), Value: value}
+	result, err := s.writeOp(ctx, enter, request)
+	if mvcc.CodeOf(err) == mvcc.Timeout { // repeating it is harmless
+		result, err = s.writeOp(ctx, enter, request)
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	own = result.Results[len(result.Results)-1].Versions[0]
+	if revision, err = s.awaitTurn(ctx, name, own, lost); err != nil && result.Succeeded {
+		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), healthTimeout)
+		defer cancel()
+		_, _ = s.apply(leaving, &etcd.Write{Op: ifCreated(key, own.CreateRevision, deleteKey(key))}) // otherwise its lease deletes it
+	}
+	return own, revision, err
+}
+
+// awaitTurn waits until no older key is left, and a quorum has confirmed that own still exists. It outlasts
+// leader changes.
+func (s *server) awaitTurn(ctx context.Context, name string, own *etcd.Version, lost error) (revision int64, err error) {
+	var changes mvcc.Watch
+	defer changes.Reset()
+	last := oldest(name) // own and the key before it
+	last.Range.Order, last.Range.MaxCreate, last.Range.Limit = etcd.Descending, own.CreateRevision, 2
+	for mode, checkLeader := mvcc.Stale, s.leaderCheck(ctx); ctx.Err() == nil; changes.Reset() {
+		t, result, err := s.readLocally(ctx, mode, last, &changes)
+		switch code := mvcc.CodeOf(err); {
+		case code == mvcc.NoLeader || code == mvcc.NotReady:
+		case err != nil:
+			return 0, err
+		case !slices.ContainsFunc(result.Versions, func(v *etcd.Version) bool { return v.Key == own.Key && v.CreateRevision == own.CreateRevision }):
+			return 0, lost
+		case len(result.Versions) == 1 && mode == mvcc.Consistent:
+			return result.Revision, nil
+		case len(result.Versions) == 1:
+			mode = mvcc.Consistent
+			continue
+		default:
+			for _, v := range result.Versions {
+				t.Watch(etcd.Span{Key: v.Key}, &changes)
+			}
+		}
+		if err := checkLeader(); err != nil {
+			return 0, err
+		}
+		changes.Wait(ctx, time.After(pollInterval))
+	}
+	return 0, ctx.Err()
+}
+
+// readLocally authorizes a read, and executes it on a table that the caller can watch.
+func (s *server) readLocally(ctx context.Context, mode mvcc.Mode, op etcd.Op, w *mvcc.Watch) (*etcd.Table, *etcd.Result, error) {
+	query := &etcd.Read{Op: op}
+	token, err := s.token(ctx)
+	if err == nil {
+		err = s.Store.Authorize(token, query)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	t, err := s.Store.Table(ctx, mode, w)
+	if err != nil {
+		return nil, nil, err
+	}
+	result, err := t.Read(query)
+	return t, result, err
+}
+
+func oldest(name string) etcd.Op {
+	return etcd.Op{Range: &etcd.Range{Span: etcd.PrefixSpan(name + "/"), SortBy: etcd.FieldCreate, Order: etcd.Ascending, Limit: 1}}
+}
+
+func deleteKey(key string) etcd.Op { return etcd.Op{Delete: &etcd.Delete{Span: etcd.Span{Key: key}}} }
+
+func ifCreated(key string, revision int64, then ...etcd.Op) etcd.Op {
+	return etcd.Op{Txn: &etcd.Transaction{If: []etcd.Compare{{Span: etcd.Span{Key: key}, Field: etcd.FieldCreate, Number: revision}}, Then: then}}
+}
