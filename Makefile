@@ -45,7 +45,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker dist
+.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd kubernetes bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker dist
 
 all: build lint test
 
@@ -92,6 +92,10 @@ bench-etcd:
 etcd:
 	. .ci/env && go test -C $(CONFORMANCE) -count=1 -timeout $(LIMIT_COMPAT) -parallel 4 -seed=$(ETCDSEED)
 	go test -count=1 -run '^TestEtcd' -timeout $(LIMIT_FAULTS) -v $(E2E) -etcd -etcd.rounds=$(ETCDROUNDS)
+
+## kubernetes: test the bridge and the manifests with real Kubernetes control planes; requires root
+kubernetes:
+	. .ci/env && go test -count=1 -run '^TestKubernetes' -timeout $(LIMIT_E2E) -v $(E2E) -kubernetes
 
 ## bench-zookeeper: compare throughput, CPU time and memory with Debian's ZooKeeper
 bench-zookeeper:
