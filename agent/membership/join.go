@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/agent/config"
@@ -51,6 +52,10 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 		// The list may name this agent's own address, which always responds.
 		if n == 0 || gossip.IsRefusal(err) {
 			return false, cmp.Or(err, errNothingToJoin)
+		}
+		other := func(m gossip.Member) bool { return m.ID != j.Inspector.Members.ID && m.Status == gossip.Alive }
+		if c.BootstrapExpect > 1 && !slices.ContainsFunc(j.Inspector.Members.Pool.Members(), other) {
+			return false, cmp.Or(err, errors.New("only this agent responded"))
 		}
 		j.Logger.Info(PhraseJoined, "contacted", n)
 		joined()

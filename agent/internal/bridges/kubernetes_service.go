@@ -45,7 +45,9 @@ func parsePublication(d *bridge.Definition, service *object) (*publication, erro
 	for _, key := range slices.Sorted(maps.Keys(service.Metadata.Annotations)) {
 		name, value := key[len(annotationPrefix):], service.Metadata.Annotations[key]
 		if field, ok := strings.CutPrefix(name, "meta-"); ok {
-			meta[field] = value
+			if meta[field] = value; len(meta) > maxMeta || len(value) > maxMetaValue {
+				unknown = fmt.Errorf("the metadata exceeds the limit of %d values of %d bytes at %.100q", maxMeta, maxMetaValue, key)
+			}
 		} else if slices.Contains([]string{"sync", "name", "port", "tags", "weight", "ignore"}, name) {
 			annotations[name] = strings.TrimSpace(value)
 		} else {

@@ -34,6 +34,8 @@ const (
 	maxObjectBytes = 4 << 20
 	maxInstances   = 50_000
 	maxTags        = 64
+	maxMeta        = 64
+	maxMetaValue   = 512
 	// pageSize is the number of objects per list request, which must finish within listTimeout.
 	pageSize    = 500
 	listTimeout = time.Minute
