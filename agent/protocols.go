@@ -45,12 +45,17 @@ func (p protocol) token(secret string, conn *tls.ConnectionState, wait bool) (st
 	if accessor == "" {
 		return c.Token, nil
 	}
+	return p.secretOf(accessor, "certificate_tokens", name, wait)
+}
+
+// secretOf returns the secret of the token that a configuration key lists for a name.
+func (p protocol) secretOf(accessor, key, name string, wait bool) (string, error) {
 	secret, err := p.store.Secret(accessor)
 	if secret == "" && err == nil && p.secrets != nil {
 		secret, err = p.secrets.Find(accessor, wait)
 	}
 	if secret == "" && err == nil {
-		err = &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("ACL not found: no token has the accessor ID that %s.certificate_tokens lists for %q", p.port.name, name)}
+		err = &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("ACL not found: no token has the accessor ID that %s.%s lists for %q", p.port.name, key, name)}
 	}
 	return secret, err
 }

@@ -42,7 +42,14 @@ func serveZooKeeper(p protocol, node *consensus.Node) {
 			return permissions, err
 		}
 	}
+	config.SASLPassword = func(user string) string { return p.reload.running.Load().ZooKeeper.SASLUsers[user] }
 	if c.ACL.Enabled {
+		config.SASLToken = func(user string) (string, error) {
+			if accessor := p.reload.running.Load().ZooKeeper.SASLTokens[user]; accessor != "" {
+				return p.secretOf(accessor, "sasl_tokens", user, true)
+			}
+			return "", nil
+		}
 		config.Authorize = authorize(true)
 		if isSecondary(c) {
 			config.AuthorizeNow = authorize(false)

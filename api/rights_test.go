@@ -98,6 +98,7 @@ func askedRoutes() []need {
 		{"GET /v1/zookeeper/children?path=/", "", needs(allow(acl.Znode, "/", acl.Read)), ""},
 		{"GET /v1/zookeeper/node?path=/", "", needs(allow(acl.Znode, "/", acl.Read)), ""},
 		{"GET /v1/zookeeper/sessions", "", needs(readOperator), ""},
+		{"DELETE /v1/zookeeper/session/0x1", "", needs(operate), ""},
 		{"GET /v1/zookeeper/status", "", needs(readOperator), ""},
 		{"GET /v1/etcd/import", "", nil, ""}, // no rule suffices; see TestImportNeedsManagementToken
 		{"PUT /v1/etcd/import", "", nil, ""},

@@ -101,6 +101,7 @@ func resources() []route {
 		{pattern: "/v1/zookeeper/children", verbs: get(byState, listZnodeChildren)},
 		{pattern: "/v1/zookeeper/node", verbs: get(byState, readZnode)},
 		{pattern: "/v1/zookeeper/sessions", verbs: get(byState, listZooKeeperSessions)},
+		{pattern: "/v1/zookeeper/session/*", verbs: []verb{{http.MethodDelete, byState, endZooKeeperSession}}},
 		{pattern: "/v1/zookeeper/status", verbs: get(byState, zooKeeperStatus)},
 		{pattern: "/v1/etcd/import", verbs: []verb{{http.MethodGet, byState, importedEtcd}, {http.MethodPut, byHandler, importEtcd}}},
 		{pattern: "/v1/zookeeper/import", verbs: []verb{{http.MethodGet, byState, importedZooKeeper}, {http.MethodPut, byHandler, importZooKeeper}}},

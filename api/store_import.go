@@ -17,7 +17,7 @@ func importedEtcd(c *call) (any, error) {
 }
 
 func importedZooKeeper(c *call) (any, error) {
-	return c.importPage(func(after string) any { return &znode.ImportQuery{After: after} })
+	return c.importPage(func(after string) any { return &znode.ImportQuery{After: after, Root: c.value("path")} })
 }
 
 // importStep decodes the body into cmd and applies it. The leader authorizes the command too, but

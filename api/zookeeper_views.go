@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/kv/znode"
@@ -105,6 +107,15 @@ func listZooKeeperSessions(c *call) (any, error) {
 			Next     string
 		}{sessions, formatZooKeeperSession(page.Next)}
 	})
+}
+
+func endZooKeeperSession(c *call) (any, error) {
+	id, err := strconv.ParseInt(strings.TrimPrefix(c.rest, "0x"), 16, 64)
+	if err != nil {
+		return nil, badRequest("Invalid session ID %.32q: it must be hexadecimal, as in 0x2a", c.rest)
+	}
+	result, err := c.apply(c.datacenter(), &znode.End{ID: id})
+	return result.OK, err
 }
 
 func zooKeeperStatus(c *call) (any, error) {

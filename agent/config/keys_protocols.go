@@ -19,6 +19,8 @@ var protocolKeys = slices.Concat(
 	},
 	sharedProtocolKeys("zookeeper", "ZooKeeper", "2181"),
 	[]Key{
+		{Path: "zookeeper.sasl_users", Type: StringMap, Secret: true, Reloadable: true, Usage: "passwords by user name, for SASL with DIGEST-MD5"},
+		{Path: "zookeeper.sasl_tokens", Type: StringMap, Reloadable: true, Usage: "token accessor IDs by SASL user name"},
 		{Path: "zookeeper.min_session_timeout", Type: Duration, Usage: "shortest session timeout that a client can negotiate"},
 		{Path: "zookeeper.container_check_interval", Type: Duration, Usage: "interval between searches for empty containers, which are deleted if the next search finds them unchanged"},
 		{Path: "zookeeper.max_session_timeout", Type: Duration, Usage: "longest session timeout that a client can negotiate"},

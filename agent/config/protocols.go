@@ -52,6 +52,8 @@ type ZooKeeper struct {
 	Protocol
 	MinSessionTimeout, MaxSessionTimeout time.Duration
 	ContainerCheckInterval               time.Duration
+	// SASLUsers holds passwords, and SASLTokens accessor IDs, by user name.
+	SASLUsers, SASLTokens map[string]string
 }
 
 // XDS configures the xDS front end. Its fields are as in [Protocol].
@@ -98,6 +100,17 @@ func (r *resolver) zooKeeper() {
 	const low, high = "zookeeper.min_session_timeout", "zookeeper.max_session_timeout"
 	c := &r.out.ZooKeeper
 	r.protocol("zookeeper", &c.Protocol, &r.out.TLS.ZooKeeper)
+	c.SASLUsers, c.SASLTokens = r.pairs("zookeeper.sasl_users"), r.pairs("zookeeper.sasl_tokens")
+	for _, user := range slices.Sorted(maps.Keys(c.SASLUsers)) {
+		if c.SASLUsers[user] == "" {
+			r.fail("zookeeper.sasl_users", ": the password of %q is empty", shorten(user))
+		}
+	}
+	for _, user := range slices.Sorted(maps.Keys(c.SASLTokens)) {
+		if !isUUID(c.SASLTokens[user]) || c.SASLUsers[user] == "" {
+			r.fail("zookeeper.sasl_tokens", ": %q must be in zookeeper.sasl_users, and its value must be a token's accessor ID, a lowercase UUID", shorten(user))
+		}
+	}
 	c.ContainerCheckInterval = r.positive("zookeeper.container_check_interval")
 	c.MinSessionTimeout, c.MaxSessionTimeout = r.duration(low), r.duration(high)
 	switch {

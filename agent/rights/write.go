@@ -171,7 +171,7 @@ func (a *writer) command(cmd any) error {
 	case *etcd.Import, *znode.Import:
 		a.granted = true
 		return a.checkImport()
-	case *state.SetAutopilot, *bridge.Set, *bridge.Delete:
+	case *state.SetAutopilot, *bridge.Set, *bridge.Delete, *znode.End:
 		return a.Check(acl.Operator, "", acl.Write)
 	case *acl.DeleteToken:
 		if err := a.Check(acl.ACL, "", acl.Write); err != nil || c.Accessor != a.Accessor {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/muster-sd/muster/kv/etcd"
@@ -71,7 +72,12 @@ var etcdDomain = domain{
 		command[etcd.TimeToLive]{kind: 70, since: 6, admit: etcdOpen[etcd.TimeToLive], returns: etcdLeaseTime[etcd.TimeToLive]()},
 		command[etcd.Import]{
 			kind: 71, since: 6,
-			admit: func(_ *View, c *etcd.Import) error { return c.Check() },
+			admit: func(_ *View, c *etcd.Import) error {
+				if c.Root != "" {
+					return errors.New("only a ZooKeeper import takes a Root")
+				}
+				return c.Check()
+			},
 			quota: func(c *etcd.Import, q Quotas) (*int64, int64) { return &c.Quota, q.Etcd },
 			apply: func(tx *Txn, c *etcd.Import) Result { return outcome(tx.Etcd().Import(c)) },
 		},

@@ -23,7 +23,10 @@ var znodeDomain = domain{
 	rows: []rowDecl{
 		row[znode.Node]{kind: 32, since: 6, name: "Znode"},
 		row[znode.Session]{kind: 33, since: 6, name: "ZooKeeperSession"},
-		row[znode.Counter]{kind: 34, since: 6, name: "ZooKeeperCounter", group: "Index"},
+		row[znode.Counter]{
+			kind: 34, since: 6, name: "ZooKeeperCounter", group: "Index",
+			fieldsSince: func(c *znode.Counter) int { return importVersion(c.Import) },
+		},
 	},
 	commands: []commandDecl{
 		command[znode.Write]{
@@ -53,15 +56,20 @@ var znodeDomain = domain{
 			kind: 36, since: 6,
 			apply: always(func(tx *Txn, c *znode.Expire) { tx.Znodes().Expire(c) }),
 		},
+		command[znode.End]{
+			kind: 74, since: 8, grows: never[znode.End],
+			apply: func(tx *Txn, c *znode.End) Result { return Result{OK: tx.Znodes().End(c)} },
+		},
 		command[znode.Reap]{
 			kind: 37, since: 6,
 			apply: always(func(tx *Txn, c *znode.Reap) { tx.Znodes().Reap(c) }),
 		},
 		command[znode.Import]{
 			kind: 72, since: 6,
-			admit: func(_ *View, c *znode.Import) error { return c.Check() },
-			quota: func(c *znode.Import, q Quotas) (*int64, int64) { return &c.Quota, q.ZooKeeper },
-			apply: func(tx *Txn, c *znode.Import) Result { return outcome(tx.Znodes().Import(c)) },
+			fieldsSince: func(c *znode.Import) int { return importVersion(&c.State) },
+			admit:       func(_ *View, c *znode.Import) error { return c.Check() },
+			quota:       func(c *znode.Import, q Quotas) (*int64, int64) { return &c.Quota, q.ZooKeeper },
+			apply:       func(tx *Txn, c *znode.Import) Result { return outcome(tx.Znodes().Import(c)) },
 		},
 	},
 	// No reply is marked as missing. [View.News] would consult the history, which lacks this table.
@@ -101,6 +109,14 @@ var znodeDomain = domain{
 			},
 		},
 	},
+}
+
+// importVersion returns the protocol version that an import requires. s may be nil.
+func importVersion(s *imports.State) int {
+	if s != nil && s.Root != "" {
+		return 8
+	}
+	return StoresVersion
 }
 
 // ZnodeObserver receives every version of the ZooKeeper tree in order. Its methods run while the

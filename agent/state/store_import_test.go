@@ -94,7 +94,7 @@ func TestZnodeImportSteps(t *testing.T) {
 	s.do(new(znode.Connect), connect, "during an import")
 	step(nodes+`[{"Path":"/a/b"}]`, "before its parent")
 	step(nodes+`[{"Path":"/zookeeper/quota"}]`, "reserved")
-	step(nodes+`[{"Path":"/a","ACL":[{"Scheme":"sasl","ID":"u"}]}]`, `"sasl"`)
+	step(nodes+`[{"Path":"/a","ACL":[{"Scheme":"krb","ID":"u"}]}]`, `"krb"`)
 	step(nodes+`[{"Path":"/a","ACL":[{"Scheme":"digest","ID":"u:x"}]}]`, "masked")
 	step(nodes+`[{"Path":"/a","Data":"`+strings.Repeat("AAAA", 2000)+`"}]`, "zookeeper.quota_bytes")
 	step(nodes+`[{"Path":"/b","Data":"`+strings.Repeat("AAAA", 2000)+`"}]`, "start over with -abort")

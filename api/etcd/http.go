@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -18,7 +17,6 @@ import (
 
 	"github.com/muster-sd/muster/api/internal/rebinding"
 	"github.com/muster-sd/muster/kv/imports"
-	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 func (s *server) newHTTP() *http.Server {
@@ -28,8 +26,7 @@ func (s *server) newHTTP() *http.Server {
 		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version})
 	})
 	mux.HandleFunc("GET /health", s.serveHealth)
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
-	mux.HandleFunc("GET /readyz", s.serveReady)
+	s.routeProbes(mux)
 	mux.HandleFunc("/metrics", notFound("use /v1/agent/metrics?format=prometheus on Muster's HTTP port"))
 	mux.HandleFunc("/v2/", notFound("Muster does not support the etcd v2 API: use /v3"))
 	return &http.Server{
@@ -77,16 +74,6 @@ func (s *server) serveHealth(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	writeJSON(w, code, map[string]string{"health": strconv.FormatBool(reason == ""), "reason": reason})
-}
-
-func (s *server) serveReady(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), healthTimeout)
-	defer cancel()
-	if _, err := s.Store.Table(ctx, mvcc.Consistent, nil); err != nil {
-		http.Error(w, "a linearizable read failed: "+err.Error(), http.StatusServiceUnavailable)
-		return
-	}
-	fmt.Fprintln(w, "ok")
 }
 
 func writeJSON(w http.ResponseWriter, code int, value any) {

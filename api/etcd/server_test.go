@@ -281,6 +281,8 @@ func TestGateway(t *testing.T) {
 		{"GET /version", "", 200, `"etcdserver":"3.7.0"`},
 		{"GET /health", "", 200, `"health":"true"`},
 		{"GET /readyz", "", 200, "ok"},
+		{"GET /readyz?verbose&exclude=serializable_read", "", 200, "ok\n[+]linearizable_read"},
+		{"GET /livez/serializable_read", "", 200, "ok"},
 		{"GET /v2/keys", "", 404, "use /v3"},
 		{"POST /v3/lease/grant", `{"ID": 7, "TTL": 600}`, 200, `"ID":"7","TTL":"600"`},
 		{"POST /v3/lease/grant", "", 200, `"TTL":"2"`},

@@ -140,13 +140,7 @@ func (c *conn) authenticate(r *jute.Request) error {
 		err = c.checkToken(next.secret)
 	}
 	if err != nil {
-		if r.Opcode == jute.SASL { // the Java client reads a token before it looks at the error
-			c.beginReply(r.Header, nil)
-			c.out.FailedToken(znode.AuthFailed)
-			c.endReply(znode.OK)
-		} else {
-			c.reply(r.Header, znode.AuthFailed)
-		}
+		c.reply(r.Header, znode.AuthFailed)
 		return fmt.Errorf("authentication failed: %w", err)
 	}
 	c.credentials.Store(next)
@@ -164,8 +158,6 @@ func (c *conn) checkToken(secret string) (err error) {
 // with returns the credentials after an authentication request.
 func (c credentials) with(r *jute.Request) (*credentials, error) {
 	switch {
-	case r.Opcode == jute.SASL:
-		return nil, errors.New("SASL is not supported; use the digest scheme or a client certificate")
 	case len(r.Data) > maxCredentialBytes:
 		return nil, fmt.Errorf("the credential has %d bytes, and the limit is %d", len(r.Data), maxCredentialBytes)
 	case r.Scheme == znode.SchemeDigest:
@@ -179,14 +171,18 @@ func (c credentials) with(r *jute.Request) (*credentials, error) {
 		c.secret = password
 	}
 	hash := sha1.Sum(r.Data) // clients compute the same digest for their ACLs
-	id := znode.Identity{Scheme: znode.SchemeDigest, ID: user + ":" + base64.StdEncoding.EncodeToString(hash[:])}
+	return &c, c.add(znode.Identity{Scheme: znode.SchemeDigest, ID: user + ":" + base64.StdEncoding.EncodeToString(hash[:])})
+}
+
+// add adds an identity to a copy of a connection's credentials.
+func (c *credentials) add(id znode.Identity) error {
 	if !slices.Contains(c.identities, id) {
 		c.identities = append(slices.Clip(c.identities), id)
 	}
 	if len(c.identities) > maxIdentities {
-		return nil, fmt.Errorf("the connection has more than %d identities", maxIdentities)
+		return fmt.Errorf("the connection has more than %d identities", maxIdentities)
 	}
-	return &c, nil
+	return nil
 }
 
 func (c *conn) whoAmI(r *jute.Request) {

@@ -36,6 +36,7 @@ type conn struct {
 	// These belong to the connection's goroutine.
 	in     jute.Reader
 	writes writeQueue
+	nonce  string // of the SASL challenge that awaits its response
 	// request is the memory of a large request that is being received or executed.
 	request *memory.Reservation
 	// received is when the current requests were read.
@@ -171,7 +172,9 @@ func (c *conn) execute(r *jute.Request) error {
 		c.endReply(znode.OK)
 	case jute.WhoAmI:
 		c.whoAmI(r)
-	case jute.Auth, jute.SASL:
+	case jute.SASL:
+		return c.sasl(r)
+	case jute.Auth:
 		return c.authenticate(r)
 	case jute.CloseSession:
 		return c.closeSession(r)

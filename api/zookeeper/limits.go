@@ -10,6 +10,8 @@ const (
 	// maxIdentities and maxCredentialBytes bound what each write copies into the log.
 	maxIdentities      = 32
 	maxCredentialBytes = 1 << 10
+	// maxDigestBytes is the limit of RFC 2831 on a SASL response.
+	maxDigestBytes = 4096
 	// flushBytes is how many bytes of replies are collected before they are sent. A client that
 	// does not read them is not read from.
 	flushBytes = 64 << 10

@@ -102,6 +102,8 @@ func (c *conn) multiRead(r *jute.Request) {
 func lookup(tree *znode.Table, caller znode.Caller, r *jute.Request) (*znode.Node, znode.Code) {
 	n := tree.Node(r.Path)
 	switch {
+	case tree.Blocked(r.Path):
+		return nil, znode.OperationTimeout
 	case r.Opcode == jute.Exists && n != nil:
 		return n, znode.OK
 	case r.Opcode == jute.Exists && strings.Contains(r.Path, "\x00"):

@@ -42,6 +42,10 @@ type Config struct {
 	Authorize func(secret string, state *tls.ConnectionState) (Permissions, error)
 	// AuthorizeNow must be set if Authorize can block. It returns [ErrUndecided] instead.
 	AuthorizeNow func(secret string, state *tls.ConnectionState) (Permissions, error)
+	// SASLPassword returns the password of a SASL user, or "". SASLToken returns the secret of the user's
+	// token, or "" if none is configured. Both may be nil.
+	SASLPassword func(user string) string
+	SASLToken    func(user string) (string, error)
 	// Denied logs why a request was denied, because the protocol carries only a code.
 	Denied func(client string, err error)
 	// Followers returns the number of other voters that this leader has recently heard from. It may be nil.

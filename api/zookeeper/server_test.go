@@ -293,7 +293,7 @@ func TestZnodeACLs(t *testing.T) {
 			other.call(r, znode.NoAuth)
 		}
 		other.wantEvents()
-		other.call(fields{jute.SASL, ""}, znode.AuthFailed)
+		other.call(fields{jute.SASL, "\x60Kerberos"}, znode.AuthFailed)
 		other.wantClosed()
 	})
 }

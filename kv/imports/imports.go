@@ -39,6 +39,8 @@ type State struct {
 	Run string `codec:"Run"`
 	// Position is the source's highest known revision or zxid.
 	Position int64 `codec:"Position"`
+	// Root is the znode whose subtree is imported, or empty for the whole store.
+	Root string `codec:"Root,omitempty" json:",omitempty"`
 }
 
 // Step is the part of an import command that both stores share.
@@ -75,6 +77,10 @@ func (s *Step) CheckBatch(items, size int) error {
 // Next returns a new state that follows from the current one, which is nil outside an import.
 func (s *Step) Next(current *State, empty bool) (*State, error) {
 	switch {
+	case current != nil && current.Root != s.Root && current.Root == "":
+		return nil, errors.New("an import of the whole store is in progress; finish or abort it first")
+	case current != nil && current.Root != s.Root:
+		return nil, fmt.Errorf("an import of the subtree %q is in progress; finish or abort it first", current.Root)
 	case s.Action == Begin && empty:
 		return new(s.State), nil
 	case s.Action == Begin && current == nil:
@@ -90,7 +96,7 @@ func (s *Step) Next(current *State, empty bool) (*State, error) {
 	case s.Action == Begin && s.Position < current.Position:
 		return nil, fmt.Errorf("the source is a different cluster or was restored: its revision or zxid is %d, but the import has reached %d; to start over, use -abort", s.Position, current.Position)
 	}
-	return &State{Source: current.Source, Run: s.Run, Position: max(current.Position, s.Position)}, nil
+	return &State{Source: current.Source, Run: s.Run, Root: s.Root, Position: max(current.Position, s.Position)}, nil
 }
 
 // CheckQuota rejects a step that grows a store beyond its quota.

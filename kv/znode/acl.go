@@ -24,6 +24,7 @@ const (
 	SchemeDigest = "digest"
 	SchemeIP     = "ip"
 	SchemeX509   = "x509"
+	SchemeSASL   = "sasl"
 )
 
 // schemeAuth stands for the caller's authenticated identities in a requested ACL.
@@ -130,6 +131,8 @@ func (id Identity) valid() bool {
 		return strings.Count(strings.TrimRight(id.ID, ":"), ":") == 1
 	case SchemeIP:
 		return parseNetwork(id.ID).IsValid()
+	case SchemeSASL:
+		return id.ID != ""
 	case SchemeX509:
 		return strings.Contains(id.ID, "=")
 	}

@@ -23,6 +23,7 @@ const (
 	NoWatcher               Code = -121
 	ReconfigDisabled        Code = -123
 	QuotaExceeded           Code = -125
+	OperationTimeout        Code = -7
 )
 
 // Verb is the kind of an [Op]. The values are stored in the Raft log.

@@ -1,6 +1,7 @@
 package znode
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -41,7 +42,7 @@ func (n *ImportedNode) Check() error {
 	for _, g := range n.ACL {
 		switch {
 		case !g.valid():
-			return fmt.Errorf("cannot import znode %.256q: its ACL has an unsupported %.32q entry; replace it with a world, digest, ip or x509 entry", n.Path, g.Scheme)
+			return fmt.Errorf("cannot import znode %.256q: its ACL has an unsupported %.32q entry; replace it with a world, digest, ip, sasl or x509 entry", n.Path, g.Scheme)
 		case g.Scheme == SchemeDigest && strings.HasSuffix(g.ID, ":x"):
 			return fmt.Errorf("cannot import znode %.256q: the source masked the digests in its ACL; authenticate with the admin permission on it, or as the superuser", n.Path)
 		}
@@ -94,14 +95,24 @@ func (c *Import) Check() error {
 		}
 		size += c.Nodes[i].Size()
 	}
+	if c.Root != "" {
+		if err := c.checkSubtree(); err != nil {
+			return err
+		}
+	}
 	return c.CheckBatch(len(c.Nodes), size)
 }
 
 // Importing reports whether an import has closed the store to clients.
-func (t *Table) Importing() bool { return t.counter.Import != nil }
+func (t *Table) Importing() bool { return t.counter.closed() }
 
-// Import applies c. It emits no node events, because no session exists during an import.
+func (c *Counter) closed() bool { return c.Import != nil && c.Import.Root == "" }
+
+// Import applies c. An import of the whole tree emits no node events, because no session exists meanwhile.
 func (x *Txn) Import(c *Import) (err error) {
+	if c.Root != "" {
+		return x.importSubtree(c)
+	}
 	root := x.node("/")
 	if x.counter.Import, err = c.Next(x.counter.Import, root.NumChildren == 1 && len(root.Data) == 0); err != nil {
 		return err
@@ -170,6 +181,8 @@ func (x *Txn) countImported(n *Node, delta int32) {
 // ImportQuery returns the [imports.Page] of persistent nodes that follows the path After.
 type ImportQuery struct {
 	After string `codec:"After"`
+	// Root, if it is set, selects a subtree.
+	Root string `codec:"Root,omitempty"`
 }
 
 // Imported executes q and returns the Raft index of the last change to the store.
@@ -177,7 +190,7 @@ func (t *Table) Imported(q *ImportQuery, w *mvcc.Watch) (*imports.Page, uint64) 
 	_, index := t.Status(w)
 	return imports.NewPage(t.counter.Import, func(yield func(imports.Item, int) bool) {
 		for _, n := range t.nodes.From(nodeKey(q.After) + "\x00") {
-			if n.Index != 0 && n.Owner == 0 && Importable(n.Path) && !yield(n.item(), int(n.size())) {
+			if n.Index != 0 && n.Owner == 0 && Importable(n.Path) && Within(n.Path, cmp.Or(q.Root, "/")) && !yield(n.item(), int(n.size())) {
 				return
 			}
 		}

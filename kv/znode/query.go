@@ -90,6 +90,8 @@ type Status struct {
 	Quota int64 `codec:"Quota,omitempty" json:",omitempty"`
 	// Importing reports that an unfinished import keeps the store closed.
 	Importing bool `codec:"Importing,omitempty" json:",omitempty"`
+	// ImportingPath is the subtree that an unfinished import keeps closed instead.
+	ImportingPath string `codec:"ImportingPath,omitempty" json:",omitempty"`
 }
 
 // Get returns the result of a [Get] and the Raft index of its last change.
@@ -171,6 +173,6 @@ func (t *Table) Status(w *mvcc.Watch) (*Status, uint64) {
 	t.counters.Get(counterKey, w)
 	return &Status{
 		Zxid: t.Zxid(), Nodes: t.nodes.Len(), Ephemerals: t.ephemerals.Len(), Sessions: t.sessions.Len(), Bytes: t.bytes,
-		Importing: t.Importing(),
+		Importing: t.Importing(), ImportingPath: t.ImportedSubtree(),
 	}, t.counter.Index
 }

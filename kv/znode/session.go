@@ -72,6 +72,11 @@ type Expire struct {
 	Sessions []SessionRef `codec:"Sessions"`
 }
 
+// End is an operator's command that ends a session, and deletes its ephemeral nodes.
+type End struct {
+	ID int64 `codec:"ID"`
+}
+
 // Renew is the command that restarts the timeouts of sessions. The leader executes it without a
 // log entry and returns a [Renewed].
 type Renew struct {
@@ -88,7 +93,7 @@ type Renewed struct {
 func (x *Txn) Connect(c *Connect) (*SessionRef, error) {
 	s := &Session{PasswordHash: c.PasswordHash, Timeout: c.Timeout, Server: c.Server, Client: c.Client}
 	switch old := x.session(c.ID); {
-	case x.counter.Import != nil:
+	case x.counter.closed():
 		return nil, imports.ErrInProgress
 	case c.ID == 0 && x.sessionCount >= maxSessions:
 		return nil, &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("cannot create a ZooKeeper session: the cluster has reached the limit of %d", maxSessions)}
@@ -118,6 +123,16 @@ func (x *Txn) Close(c *Close) *Written {
 		x.flush()
 	}
 	return &Written{Zxid: x.counter.Zxid, Outcomes: []Outcome{{Code: code}}}
+}
+
+// End applies an [End], and reports whether the session existed.
+func (x *Txn) End(c *End) bool {
+	s := x.session(c.ID)
+	if s != nil {
+		x.endSession(s.Ref())
+		x.flush()
+	}
+	return s != nil
 }
 
 // Expire applies an [Expire].

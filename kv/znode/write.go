@@ -53,6 +53,8 @@ func (x *Txn) request(b *Batch, r Request, quota int64) Outcome {
 // it is the same as ZooKeeper's.
 func (x *Txn) operation(b *Batch, op *Op) (*Node, Code) {
 	switch {
+	case x.counter.blocks(op.Path) || op.Sequential && x.counter.Import != nil && x.counter.blocks(op.Path+x.nextSuffix(op.Path)):
+		return nil, OperationTimeout
 	case op.Verb == Create:
 		return x.create(b, op)
 	case op.Verb == Delete:
@@ -67,6 +69,14 @@ func (x *Txn) operation(b *Batch, op *Op) (*Node, Code) {
 		return nil, op.Code
 	}
 	return nil, Unimplemented
+}
+
+// nextSuffix returns the suffix that a sequential node at a path would get.
+func (x *Txn) nextSuffix(path string) string {
+	if parent := x.node(Parent(path)); parent != nil {
+		return fmt.Sprintf("%010d", parent.Sequence)
+	}
+	return ""
 }
 
 func (x *Txn) create(b *Batch, op *Op) (*Node, Code) {

@@ -199,7 +199,7 @@ func TestACLs(t *testing.T) {
 	for want, ids := range map[string][]Identity{
 		"allowed": {anyone, {"auth", ""}, {"ip", "10.1.2.3"}, {"ip", "10.9.9.9/8"}, {"digest", "ann:hash"}, {"x509", "CN=app"}},
 		"denied":  {{"ip", "10.1.2.4"}, {"ip", "::/0"}, {"digest", "ann:other"}, {"x509", "CN=other"}},
-		"invalid": {{"world", "all"}, {"ip", "host"}, {"ip", "10.0.0.0/33"}, {"digest", "ann"}, {"sasl", "ann"}},
+		"invalid": {{"world", "all"}, {"ip", "host"}, {"ip", "10.0.0.0/33"}, {"digest", "ann"}, {"sasl", ""}},
 	} {
 		for _, id := range ids {
 			acl, ok := c.Resolve([]Grant{{PermRead, id}})

@@ -50,7 +50,8 @@ func (*storeSource) watch(s *scan, w *mvcc.Watch) error {
 		s.view.Etcd.Watch(etcd.PrefixSpan(s.Prefix()), w)
 	} else {
 		s.view.Znodes.WatchTree(path.Clean(s.Path), w)
-		importing = s.view.Znodes.Importing()
+		subtree := s.view.Znodes.ImportedSubtree()
+		importing = s.view.Znodes.Importing() || s.view.Znodes.Blocked(path.Clean(s.Path)) || subtree != "" && znode.Within(subtree, path.Clean(s.Path))
 	}
 	if importing {
 		return errors.New("an import into its store is in progress")

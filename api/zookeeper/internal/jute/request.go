@@ -105,7 +105,7 @@ type Request struct {
 	Header
 
 	Path string
-	// Data is a node's data or the credential of [Auth]. It refers to the frame.
+	// Data is a node's data or the credential of [Auth] or [SASL]. It refers to the frame.
 	Data    []byte
 	ACL     []znode.Grant
 	Version int32
@@ -154,6 +154,8 @@ func (r *Request) body(d *decoder) {
 		r.Path = d.string()
 	case AddWatch, CheckWatches, RemoveWatches:
 		r.Path, r.Mode = d.string(), d.int()
+	case SASL:
+		r.Data = d.buffer()
 	case Auth:
 		_, r.Scheme, r.Data = d.int(), d.string(), d.buffer()
 	case SetWatches, SetWatches2:

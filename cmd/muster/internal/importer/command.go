@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
@@ -60,6 +61,7 @@ type runner struct {
 	source        sourceFlags
 	finish, abort bool
 	quiet         time.Duration
+	root          string
 }
 
 func (r *runner) Define(flags *flag.FlagSet) {
@@ -67,6 +69,9 @@ func (r *runner) Define(flags *flag.FlagSet) {
 	r.source.define(flags, r.from)
 	flags.BoolVar(&r.finish, "finish", false, "Copy the last differences, verify the copy, and open the store to clients.")
 	flags.DurationVar(&r.quiet, "quiet-period", 12*time.Second, "With -finish, the `duration` for which the source must stay unchanged. It should exceed the interval of its slowest writer.")
+	if strings.Contains(r.path, "zookeeper") {
+		flags.StringVar(&r.root, "path", "", "Import only the subtree at this `znode`, which must not exist yet. The rest of the store stays in use.")
+	}
 	flags.BoolVar(&r.abort, "abort", false, "Delete an unfinished import and open the empty store.")
 }
 
@@ -82,6 +87,8 @@ func (r *runner) Run(streams cli.Streams, _ []string) error {
 		return err
 	}
 	j := &job{target: newTarget(&r.connection, config, r.path), noun: r.noun, quiet: r.quiet}
+	r.root = strings.TrimSuffix(r.root, "/")
+	j.target.root = r.root
 	end := streams.Progress(j.progress)
 	summary, err := r.execute(j)
 	end()
@@ -104,6 +111,7 @@ func (r *runner) execute(j *job) (summary string, err error) {
 	if err != nil {
 		return "", err
 	}
+	config.root = r.root
 	if j.source, err = r.open(config); err != nil {
 		return "", err
 	}

@@ -25,6 +25,13 @@ func (j *job) progress() string {
 	return fmt.Sprintf("%d read, %d copied, %d deleted, %d verified", j.read.Load(), j.copied.Load(), j.deleted.Load(), j.verified.Load())
 }
 
+func (j *job) scope() string {
+	if j.target.root != "" {
+		return "subtree"
+	}
+	return "store"
+}
+
 // run copies the differences and optionally finishes the import. It returns a summary.
 func (j *job) run(stored *inventory, finish bool) (string, error) {
 	state, err := j.source.state()
@@ -35,7 +42,14 @@ func (j *job) run(stored *inventory, finish bool) (string, error) {
 		if finish && j.verify(state) == nil { // the last run may have missed the response
 			return "The import is already finished, and the store matches the source.\n", nil
 		}
+		if j.target.root != "" {
+			return "", fmt.Errorf("znode %q already exists in Muster; an import needs a path that does not", j.target.root)
+		}
 		return "", errors.New("the target store is not empty and no import is in progress; an import needs an empty store")
+	}
+	if stored.state != nil && stored.state.Root != j.target.root {
+		_, err := (&imports.Step{State: imports.State{Root: j.target.root}}).Next(stored.state, false)
+		return "", err
 	}
 	if err := j.recognize(stored); err != nil {
 		return "", err
@@ -46,13 +60,13 @@ func (j *job) run(stored *inventory, finish bool) (string, error) {
 	summary := fmt.Sprintf("Read %d %s: %d copied, %d unchanged, %d deleted.\n%s\n",
 		j.read.Load(), j.noun, j.copied.Load(), j.read.Load()-j.copied.Load(), j.deleted.Load(), j.source.omissions())
 	if !finish {
-		return summary + "The store rejects clients. Stop the source's writers, then repeat the command with -finish.\n", nil
+		return summary + "The " + j.scope() + " rejects clients. Stop the source's writers, then repeat the command with -finish.\n", nil
 	}
 	time.Sleep(j.quiet) // a forgotten writer may be between two writes
 	if err := j.finish(state); err != nil {
 		return summary, err
 	}
-	return summary + "The copy is verified, and the store is open to clients.\n", nil
+	return summary + "The copy is verified, and the " + j.scope() + " is open to clients.\n", nil
 }
 
 // recognize rejects a source that is empty, or that has none of the items of earlier runs. An ID
@@ -156,5 +170,5 @@ func (j *job) abort(stored *inventory) (string, error) {
 	if err := j.target.send(imports.Abort, state); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Deleted %d %s. The store is empty and open to clients.\n", j.deleted.Load(), j.noun), nil
+	return fmt.Sprintf("Deleted %d %s. The %s is empty and open to clients.\n", j.deleted.Load(), j.noun, j.scope()), nil
 }

@@ -62,6 +62,7 @@ func (f *sourceFlags) define(flags *flag.FlagSet, from string) {
 
 // sourceConfig holds the values of [sourceFlags], with the files read.
 type sourceConfig struct {
+	root        string      // of a ZooKeeper subtree, or empty
 	address     string      // host and port
 	tls         *tls.Config // nil for plaintext
 	credentials []string    // USER:PASSWORD

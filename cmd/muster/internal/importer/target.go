@@ -31,6 +31,7 @@ type batch struct {
 type target struct {
 	call    func(method string, parameters url.Values, body, result any) error
 	run     string
+	root    string // of the subtree, or empty
 	pending batch
 }
 
@@ -58,7 +59,11 @@ func (in *inventory) hasData() bool {
 
 func (t *target) list() (*inventory, error) {
 	in := &inventory{items: map[string]imports.Item{}}
-	for parameters := (url.Values{}); ; {
+	parameters := url.Values{}
+	if t.root != "" {
+		parameters.Set("path", t.root)
+	}
+	for {
 		var page imports.Page
 		if err := t.call(http.MethodGet, parameters, nil, &page); err != nil {
 			return nil, fmt.Errorf("cannot read Muster's store: %w", err)
@@ -115,7 +120,7 @@ func (t *target) flush() error {
 
 func (t *target) send(action imports.Action, source imports.State) error {
 	b := t.pending
-	t.pending, source.Run = batch{}, t.run
+	t.pending, source.Run, source.Root = batch{}, t.run, t.root
 	b.Action, b.State = action, source
 	if err := t.call(http.MethodPut, url.Values{}, &b, new(bool)); err != nil {
 		return fmt.Errorf("the import failed at step %q: %w", action, err)

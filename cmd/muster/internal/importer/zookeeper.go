@@ -19,10 +19,10 @@ import (
 // zooKeeperSource reads ZooKeeper over one connection. It never reconnects, because the address
 // might then lead to another ensemble.
 type zooKeeperSource struct {
-	address    string
-	socket     *zooKeeperSocket
-	client     *zk.Conn
-	ephemerals int // in the last scan
+	address, root string
+	socket        *zooKeeperSocket
+	client        *zk.Conn
+	ephemerals    int // in the last scan
 }
 
 func openZooKeeper(c *sourceConfig) (source, error) {
@@ -43,7 +43,7 @@ func openZooKeeper(c *sourceConfig) (source, error) {
 		socket.Close()
 		return nil, err
 	}
-	s := &zooKeeperSource{address: c.address, socket: socket, client: client}
+	s := &zooKeeperSource{address: c.address, root: cmp.Or(c.root, "/"), socket: socket, client: client}
 	for _, credential := range c.credentials {
 		if err := client.AddAuth(znode.SchemeDigest, []byte(credential)); err != nil {
 			defer s.close()
@@ -87,7 +87,7 @@ func (s *zooKeeperSource) scan(visit func(record) error) error {
 		return err
 	}
 	s.ephemerals = 0
-	for pending := []string{"/"}; len(pending) > 0; {
+	for pending := []string{s.root}; len(pending) > 0; {
 		rest := max(0, len(pending)-concurrentReads)
 		nodes, err := fetchAll(pending[rest:], s.fetch)
 		if err != nil {

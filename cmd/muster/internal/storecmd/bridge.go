@@ -48,24 +48,24 @@ services and, except for Kubernetes, znode:read or etcd_key:read below the path.
 
 func bridgePath(name string) string { return "/v1/bridge/" + url.PathEscape(name) }
 
-// bridgeWriter holds what the commands that change a bridge share.
-type bridgeWriter struct{ connection cli.Connection }
+// writer holds what the commands that change something share.
+type writer struct{ connection cli.Connection }
 
-func (r *bridgeWriter) Define(flags *flag.FlagSet) {
+func (r *writer) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }
 
-func (r *bridgeWriter) send(method, name string, body any) (ok bool, err error) {
+func (r *writer) send(method, path string, body any) (ok bool, err error) {
 	config, err := r.connection.Config()
 	if err == nil {
-		err = r.connection.CallJSON(config, method, bridgePath(name), url.Values{}, body, &ok)
+		err = r.connection.CallJSON(config, method, path, url.Values{}, body, &ok)
 	}
 	return ok, err
 }
 
 type bridgeSet struct {
-	bridgeWriter
+	writer
 	body struct {
 		Format, Path, Token             string
 		Host, CACert, ServiceAccountJWT string `json:",omitempty"`
@@ -75,7 +75,7 @@ type bridgeSet struct {
 }
 
 func (r *bridgeSet) Define(flags *flag.FlagSet) {
-	r.bridgeWriter.Define(flags)
+	r.writer.Define(flags)
 	flags.StringVar(&r.body.Format, "format", "", "The `convention` of the clients: curator (also Spring Cloud), dubbo, serverset, grpc (etcd) or kubernetes. Required.")
 	flags.Func("path", "The znode or etcd `prefix` that is the parent of the services. Required; with grpc it may be empty. With kubernetes, an optional namespace.", func(path string) error {
 		r.body.Path, r.hasPath = path, true
@@ -103,17 +103,17 @@ func (r *bridgeSet) Run(streams cli.Streams, args []string) (err error) {
 			return err
 		}
 	}
-	if _, err := r.send(http.MethodPut, args[0], r.body); err != nil {
+	if _, err := r.send(http.MethodPut, bridgePath(args[0]), r.body); err != nil {
 		return failed(err, "set bridge %q", args[0])
 	}
 	fmt.Fprintf(streams.Out, "Bridge %s is set. Its instances are on node bridge-%[1]s.\n", args[0])
 	return nil
 }
 
-type bridgeDelete struct{ bridgeWriter }
+type bridgeDelete struct{ writer }
 
 func (r *bridgeDelete) Run(streams cli.Streams, args []string) error {
-	existed, err := r.send(http.MethodDelete, args[0], nil)
+	existed, err := r.send(http.MethodDelete, bridgePath(args[0]), nil)
 	if err == nil && !existed {
 		err = errNotFound
 	}

@@ -22,7 +22,7 @@ func Commands() []*cli.Command {
 			Summary:  "Inspect the ZooKeeper store, or import into it",
 			Details:  "These commands use the HTTP API of any agent. To write znodes, use a ZooKeeper client.",
 			Examples: []cli.Example{{Description: "List the top-level znodes", Line: "muster zookeeper ls /"}},
-			Children: []*cli.Command{zooKeeperGetCommand(), importer.ZooKeeperCommand(), zooKeeperListCommand(), zooKeeperSessionsCommand(), zooKeeperStatusCommand()},
+			Children: []*cli.Command{zooKeeperEndSessionCommand(), zooKeeperGetCommand(), importer.ZooKeeperCommand(), zooKeeperListCommand(), zooKeeperSessionsCommand(), zooKeeperStatusCommand()},
 		},
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"net/http"
 	"net/url"
 	"time"
 
@@ -137,6 +138,28 @@ func (r *zooKeeperSessionsRunner) Run(streams cli.Streams, _ []string) error {
 	}.print(streams.Out, r.format, sessions)
 }
 
+func zooKeeperEndSessionCommand() *cli.Command {
+	return &cli.Command{
+		Name: "end-session", Summary: "End a ZooKeeper session and release its locks", Arguments: "ID", MinArgs: 1, MaxArgs: 1,
+		Details:  "Its ephemeral znodes are deleted at once, so stop the client's work first. Requires\noperator:write.",
+		Examples: []cli.Example{{Description: "End the session of a hung lock holder", Line: "muster zookeeper end-session 0x2a"}},
+		New:      func() cli.Runner { return &zooKeeperEndSession{} },
+	}
+}
+
+type zooKeeperEndSession struct{ writer }
+
+func (r *zooKeeperEndSession) Run(streams cli.Streams, args []string) error {
+	existed, err := r.send(http.MethodDelete, "/v1/zookeeper/session/"+url.PathEscape(args[0]), nil)
+	if err == nil && !existed {
+		err = errNotFound
+	}
+	if err == nil {
+		fmt.Fprintf(streams.Out, "Ended session %s.\n", args[0])
+	}
+	return failed(err, "end the session %q", args[0])
+}
+
 func zooKeeperStatusCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "status",
@@ -151,6 +174,7 @@ type zooKeeperStatusRunner struct{ view }
 
 func (r *zooKeeperStatusRunner) Run(streams cli.Streams, _ []string) error {
 	type status struct {
+		ImportingPath                                   string
 		InUse, Importing                                bool
 		Zxid, Nodes, Ephemerals, Sessions, Bytes, Quota int64
 	}
@@ -159,6 +183,9 @@ func (r *zooKeeperStatusRunner) Run(streams cli.Streams, _ []string) error {
 			{"InUse", s.InUse}, {"Zxid", formatZxid(s.Zxid)}, {"Nodes", s.Nodes},
 			{"Ephemerals", s.Ephemerals}, {"Sessions", s.Sessions}, {"Bytes", s.Bytes}, {"Quota", s.Quota},
 		})
+		if s.ImportingPath != "" {
+			fmt.Fprintf(streams.Out, "An unfinished import keeps the subtree %s closed.\n", s.ImportingPath)
+		}
 		if s.Importing {
 			fmt.Fprintln(streams.Out, importNotice)
 		}

@@ -1,0 +1,79 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/imports"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// probe is one of the checks behind /livez and /readyz. It has etcd's name.
+type probe struct {
+	name string
+	run  func(context.Context) error
+}
+
+func (s *server) routeProbes(mux *http.ServeMux) {
+	read := func(mode mvcc.Mode) func(context.Context) error {
+		return func(ctx context.Context) error {
+			_, err := s.Store.Table(ctx, mode, nil)
+			return err
+		}
+	}
+	// A restart does not end an import, a repair or the wait for a leader, so none of them fails liveness.
+	alive := func(context.Context) error { return nil }
+	for path, probes := range map[string][]probe{
+		"/livez":  {{"serializable_read", alive}},
+		"/readyz": {{"data_corruption", s.checkCorruption}, {"serializable_read", read(mvcc.Stale)}, {"linearizable_read", read(mvcc.Consistent)}, {"non_learner", alive}},
+	} {
+		mux.Handle("GET "+path, serveProbes(probes...))
+		for _, p := range probes {
+			mux.Handle("GET "+path+"/"+p.name, serveProbes(p))
+		}
+	}
+}
+
+func (s *server) checkCorruption(ctx context.Context) error {
+	current, err := s.status(ctx, mvcc.Stale)
+	if errors.Is(err, imports.ErrInProgress) {
+		return nil
+	}
+	if err == nil && slices.ContainsFunc(current.Alarms, func(a etcd.Alarm) bool { return a.Type == etcd.Corrupt }) {
+		return errors.New("alarm activated: CORRUPT")
+	}
+	return err
+}
+
+func serveProbes(probes ...probe) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), healthTimeout)
+		defer cancel()
+		var report strings.Builder
+		failed := false
+		for _, p := range probes {
+			if slices.Contains(r.URL.Query()["exclude"], p.name) {
+				continue
+			}
+			if err := p.run(ctx); err != nil {
+				fmt.Fprintf(&report, "[-]%s failed: %v\n", p.name, err)
+				failed = true
+			} else {
+				fmt.Fprintf(&report, "[+]%s ok\n", p.name)
+			}
+		}
+		if failed {
+			http.Error(w, report.String(), http.StatusServiceUnavailable)
+			return
+		}
+		if !r.URL.Query().Has("verbose") {
+			report.Reset()
+		}
+		fmt.Fprintln(w, report.String()+"ok")
+	}
+}

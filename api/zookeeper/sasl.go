@@ -1,0 +1,133 @@
+package zookeeper
+
+import (
+	"cmp"
+	"crypto/md5"
+	"crypto/rand"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// saslRealm is the realm and the server name that ZooKeeper clients use with DIGEST-MD5 (RFC 2831).
+const saslRealm = "zk-sasl-md5"
+
+// sasl handles one step of the exchange: an empty token gets a challenge, and the next must answer it.
+// A failure closes the connection after the reply.
+func (c *conn) sasl(r *jute.Request) error {
+	nonce := c.nonce
+	if c.nonce = ""; nonce == "" && len(r.Data) == 0 {
+		c.nonce = rand.Text()
+		c.replyWithToken(r.Header, fmt.Sprintf(`realm="%s",nonce="%s",qop="auth",charset=utf-8,algorithm=md5-sess`, saslRealm, c.nonce))
+		return nil
+	}
+	user, proof, err := c.verifyDigest(nonce, r.Data)
+	next := *c.credentials.Load()
+	if err == nil {
+		err = next.add(znode.Identity{Scheme: znode.SchemeSASL, ID: user})
+	}
+	if err == nil && c.server.config.SASLToken != nil {
+		secret, tokenErr := c.server.config.SASLToken(user)
+		if tokenErr != nil { // clients do not recover from AuthFailed, so rule out that this server is behind
+			if err := c.sync(); err != nil {
+				return err
+			}
+			secret, tokenErr = c.server.config.SASLToken(user)
+		}
+		if tokenErr != nil && mvcc.CodeOf(tokenErr) != mvcc.Denied {
+			return tokenErr
+		}
+		next.secret, err = cmp.Or(secret, next.secret), tokenErr
+	}
+	if err != nil {
+		c.beginReply(r.Header, nil)
+		c.out.FailedToken(znode.AuthFailed) // the Java client reads a token before it looks at the error
+		c.endReply(znode.OK)
+		return fmt.Errorf("SASL authentication failed: %w", err)
+	}
+	c.credentials.Store(&next)
+	c.replyWithToken(r.Header, "rspauth="+proof)
+	return nil
+}
+
+func (c *conn) replyWithToken(to jute.Header, token string) {
+	c.beginReply(to, nil)
+	c.out.String(token)
+	c.endReply(znode.OK)
+}
+
+// verifyDigest checks the response to a challenge. It returns the user, and the proof that this server knows
+// the password too.
+func (c *conn) verifyDigest(nonce string, response []byte) (user, proof string, err error) {
+	if nonce == "" {
+		return "", "", errors.New("only DIGEST-MD5 is supported, not Kerberos")
+	}
+	if len(response) > maxDigestBytes {
+		return "", "", fmt.Errorf("the response has %d bytes, and the limit is %d", len(response), maxDigestBytes)
+	}
+	d := parseDirectives(string(response))
+	user = d["username"]
+	if d["nonce"] != nonce || cmp.Or(d["qop"], "auth") != "auth" || cmp.Or(d["authzid"], user) != user {
+		return "", "", errors.New("the response does not match the challenge, or names another user to act as")
+	}
+	password := ""
+	if c.server.config.SASLPassword != nil {
+		password = c.server.config.SASLPassword(user)
+	}
+	// The RFC hashes each part in ISO 8859-1 if it can, but some clients always use UTF-8.
+	for _, encode := range []func(string) string{latin1, strings.Clone} {
+		secret := md5.Sum([]byte(encode(user) + ":" + encode(d["realm"]) + ":" + encode(password)))
+		a1 := string(secret[:]) + ":" + nonce + ":" + d["cnonce"]
+		if d["authzid"] != "" {
+			a1 += ":" + d["authzid"]
+		}
+		digest := func(method string) string {
+			a2 := md5.Sum([]byte(method + ":" + d["digest-uri"]))
+			return fmt.Sprintf("%x", md5.Sum(fmt.Appendf(nil, "%x:%s:%s:%s:auth:%x", md5.Sum([]byte(a1)), nonce, d["nc"], d["cnonce"], a2)))
+		}
+		if subtle.ConstantTimeCompare([]byte(digest("AUTHENTICATE")), []byte(d["response"])) == 1 && password != "" {
+			return user, digest(""), nil
+		}
+	}
+	return "", "", fmt.Errorf("user %.64q is not in zookeeper.sasl_users, or the password is wrong", user)
+}
+
+// latin1 returns text in ISO 8859-1, or unchanged if that lacks one of its characters.
+func latin1(text string) string {
+	var out []byte
+	for _, r := range text {
+		if r > 0xff {
+			return text
+		}
+		out = append(out, byte(r))
+	}
+	return string(out)
+}
+
+// parseDirectives parses a list of NAME=VALUE pairs whose values may be quoted.
+func parseDirectives(text string) map[string]string {
+	directives := map[string]string{}
+	for text != "" {
+		name, rest, _ := strings.Cut(text, "=")
+		var value []byte
+		quoted, i := false, 0
+		for ; i < len(rest) && (quoted || rest[i] != ','); i++ {
+			switch {
+			case rest[i] == '"':
+				quoted = !quoted
+			case quoted && rest[i] == '\\' && i+1 < len(rest):
+				i++
+				value = append(value, rest[i])
+			case quoted || rest[i] != ' ':
+				value = append(value, rest[i])
+			}
+		}
+		directives[strings.ToLower(strings.Trim(name, " ,"))], text = string(value), rest[i:]
+	}
+	return directives
+}
