@@ -32,6 +32,10 @@ func (p *Pool) admit(pool *gossip.Pool, remote []gossip.Member) error {
 }
 
 func errDuplicate(one, other gossip.Member) error {
+	if cluster(one) == "" || cluster(other) == "" { // as after all servers have restarted, until they elect a leader
+		return fmt.Errorf("the servers %s and %s of datacenter %q cannot join over the WAN until they have met in its LAN pool or know their cluster",
+			newServer(one).Name, newServer(other).Name, datacenter(one))
+	}
 	return fmt.Errorf("two clusters use the datacenter name %q: one has the server %s at %s, the other %s at %s. "+
 		"Give one of them another datacenter name, or stop it. A new server of an existing datacenter must join its LAN pool first",
 		datacenter(one), newServer(one).Name, one.AddrPort(), newServer(other).Name, other.AddrPort())

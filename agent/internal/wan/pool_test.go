@@ -168,6 +168,9 @@ func TestRefusedJoins(t *testing.T) {
 	for _, second := range []struct{ name, cluster string }{{"a.dc2", "22"}, {"b.dc2", "22"}, {"b.dc2", ""}, {"a.dc1", "11"}} {
 		s := start(t, configure(t, second.name), second.cluster)
 		want := fmt.Sprintf("two clusters use the datacenter name %q", s.config.Datacenter)
+		if second.cluster == "" {
+			want = "until they have met in its LAN pool"
+		}
 		wantError(t, s.tryJoin(t, one.gossip.Addr()), want)
 		wantError(t, one.tryJoin(t, s.gossip.Addr()), want)
 	}
