@@ -71,10 +71,10 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 
 		ZooKeeperSessions:      s.replica.ZooKeeperSessions,
 		ContainerCheckInterval: p.config.ZooKeeper.ContainerCheckInterval,
+		Room:                   func() int64 { return s.replica.Ceiling() - g.machine.View().Bytes() },
 		Etcd: leader.Etcd{
 			Leases: &s.replica.EtcdLeases, Retention: p.config.Etcd.CompactRetention,
 			CompactAtQuota: p.config.Etcd.CompactAtQuota, QuotaBytes: p.config.Etcd.QuotaBytes,
-			Room: func() int64 { return s.replica.Ceiling() - g.machine.View().Bytes() },
 		},
 	}
 	return l

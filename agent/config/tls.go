@@ -84,6 +84,8 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 		own, err := certs.ReadCertificate(s.CertFile, s.KeyFile)
 		if err != nil {
 			r.tlsFileError(key("cert_file"), err)
+		} else if r.out.Server && s.ServerName != "" && own.Leaf.VerifyHostname(s.ServerName) != nil {
+			r.note(key("cert_file"), ": the certificate in %s is not valid for %s, so agents with verify_server_hostname will reject this server; use a server's certificate, or set server = false", s.CertFile, s.ServerName)
 		} else if end := own.Leaf.NotAfter; time.Now().After(end) {
 			// The agent is started all the same: DNS and plain HTTP need no certificate.
 			r.note(key("cert_file"), ": the certificate in %s expired on %s: peers that verify it will reject this agent", s.CertFile, end.UTC().Format(time.DateOnly))

@@ -94,6 +94,9 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		return nil
 	}
 	o.Datacenter = seen.options.Datacenter
+	if o.Mode == mvcc.Default { // DNS may answer without a leader
+		o.Mode = seen.options.Mode
+	}
 	all, meta, err := api.Read[[]health.Entry](ctx, e.Store, o, &health.ServiceQuery{Service: out.Service})
 	if err != nil {
 		return err

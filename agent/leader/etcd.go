@@ -33,8 +33,6 @@ type Etcd struct {
 	// CompactAtQuota compacts the store when it nears QuotaBytes.
 	CompactAtQuota bool
 	QuotaBytes     int64
-	// Room returns how many bytes of data the servers can still take. It may be nil.
-	Room func() int64
 }
 
 // expireEtcdLeases revokes the leases that were not renewed within their TTL.
@@ -71,8 +69,8 @@ func (d *Deps) compactEtcd(ctx context.Context) {
 func (d *Deps) autoCompactEtcd(ctx context.Context, last *time.Time) error {
 	t, retention := d.View().Etcd, d.Etcd.Retention
 	quota := d.Etcd.QuotaBytes
-	if d.Etcd.Room != nil {
-		quota = min(quota, t.Bytes()+min(d.Etcd.Room(), quota))
+	if d.Room != nil {
+		quota = min(quota, t.Bytes()+min(d.Room(), quota))
 	}
 	if d.Etcd.CompactAtQuota && t.Bytes()*100 >= quota*etcdQuotaPercent {
 		retention = etcdQuotaRetention

@@ -134,7 +134,9 @@ type Deps struct {
 	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
 	// ContainerCheckInterval is the least time for which a container znode is empty before it is deleted.
 	ContainerCheckInterval time.Duration
-	Etcd                   Etcd
+	// Room returns how many bytes of data the servers can still take. It may be nil.
+	Room func() int64
+	Etcd Etcd
 
 	// Access is nil if access control is off.
 	Access *Access
