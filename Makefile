@@ -45,7 +45,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd kubernetes bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker dist
+.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker dist
 
 all: build lint test
 
@@ -96,6 +96,10 @@ etcd:
 ## kubernetes: test the bridge and the manifests with real Kubernetes control planes; requires root
 kubernetes:
 	. .ci/env && go test -count=1 -run '^TestKubernetes' -timeout $(LIMIT_E2E) -v $(E2E) -kubernetes
+
+## moving: run RabbitMQ, kube-apiserver, ClickHouse and a SASL client through a leader kill; see CONTRIBUTING.md
+moving:
+	. .ci/env && go test -count=1 -run '^TestMoving' -timeout $(LIMIT_COMPAT) -v $(E2E) -moving
 
 ## bench-zookeeper: compare throughput, CPU time and memory with Debian's ZooKeeper
 bench-zookeeper:

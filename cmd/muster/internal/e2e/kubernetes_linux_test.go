@@ -286,18 +286,25 @@ type kubeCluster struct {
 // launchKube starts an API server, whose storage is a Muster server of its own.
 func launchKube(t *testing.T, flags ...string) *kubeCluster {
 	t.Helper()
-	ports, pair, roots := agenttest.Ports(t, 2), certstest.SelfSigned(t, "kube-apiserver"), x509.NewCertPool()
+	port := agenttest.Ports(t, 1)[0]
+	startServer(t, newSettings(t, ""), fmt.Sprint("-etcd-port=", port))
+	return launchKubeOn(t, []string{fmt.Sprint("127.0.0.1:", port)}, flags...)
+}
+
+// launchKubeOn starts an API server, whose storage is at these etcd addresses.
+func launchKubeOn(t *testing.T, storage []string, flags ...string) *kubeCluster {
+	t.Helper()
+	port, pair, roots := agenttest.Ports(t, 1)[0], certstest.SelfSigned(t, "kube-apiserver"), x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(readPage(t, pair.Cert)))
-	startServer(t, newSettings(t, ""), fmt.Sprint("-etcd-port=", ports[0]))
 	runProgram(t, findProgram(t, "kube-apiserver"), kubeAdminToken+",admin,1,system:masters\n", append(flags,
-		fmt.Sprint("--etcd-servers=http://127.0.0.1:", ports[0]), fmt.Sprint("--secure-port=", ports[1]),
+		"--etcd-servers=http://"+strings.Join(storage, ",http://"), fmt.Sprint("--secure-port=", port),
 		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
 		"--tls-cert-file", pair.Cert, "--tls-private-key-file", pair.Key, "--service-cluster-ip-range=10.96.0.0/24",
 		"--service-account-issuer=test", "--service-account-key-file", pair.Cert, "--service-account-signing-key-file", pair.Key,
 		"--authorization-mode=RBAC", "--token-auth-file=")...)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	t.Cleanup(transport.CloseIdleConnections)
-	return &kubeCluster{url: fmt.Sprint("https://127.0.0.1:", ports[1]), pair: pair, client: &http.Client{Transport: transport}}
+	return &kubeCluster{url: fmt.Sprint("https://127.0.0.1:", port), pair: pair, client: &http.Client{Transport: transport}}
 }
 
 // await waits for the API server, and then starts the controllers.
