@@ -8,8 +8,6 @@ const (
 	reconnectInterval = 10 * time.Second
 	// scanInterval is the minimum time between two scans of the LAN pool, which may have thousands of members.
 	scanInterval = 100 * time.Millisecond
-	// firstRetry is the delay after the first failed join. It doubles up to retry_interval_wan.
-	firstRetry = time.Second
 	// introduceTimeout bounds the state exchanges with all members that follow a join.
 	introduceTimeout = time.Second
 	// leaveTimeout bounds memberlist's broadcast of a leave, which takes several gossip intervals.

@@ -67,8 +67,8 @@ func TestREADME(t *testing.T) {
 					tour.startDevAgent(t, strings.Fields(tour.translate(flags))...)
 					continue
 				}
-				if strings.Contains(b.commands, buildExample) {
-					b.commands = strings.Replace(b.commands, buildExample, "ln -s "+grpcExample(t)+" /tmp/muster-tour/example", 1)
+				if before, after, ok := strings.Cut(b.commands, buildExample); ok {
+					b.commands = before + "ln -s " + grpcExample(t) + " /tmp/muster-tour/example" + after
 				}
 				tour.run(t, b)
 			}
