@@ -139,29 +139,31 @@ func (s *server) contend(ctx context.Context, name string, lease int64, value []
 	key := fmt.Sprintf("%s/%x", name, lease)
 	put, get := etcd.Op{Put: &etcd.Put{Key: key, Value: value, Lease: lease}}, etcd.Op{Range: &etcd.Range{Span: etcd.Span{Key: key}}}
 	enter := ifCreated(key, 0, put, get)
-	if enter.Txn.Else = []etcd.Op{get}; value != nil {
-		enter.Txn.Else = enter.Txn.Then
-	}
-	request := &pb.PutRequest{Key: []byte(key), Value: value}
-	result, err := s.writeOp(ctx, enter, request)
-	if mvcc.CodeOf(err) == mvcc.Timeout { // repeating it is harmless
-		result, err = s.writeOp(ctx, enter, request)
+	// An existing key is written too, so that an earlier call that gives up cannot delete it.
+	enter.Txn.Else = []etcd.Op{{Put: &etcd.Put{Key: key, Value: value, Lease: lease, KeepValue: value == nil}}, get}
+	// The write outlasts the call, so that a key which it creates can be deleted again.
+	detached, request := context.WithoutCancel(ctx), &pb.PutRequest{Key: []byte(key), Value: value}
+	result, err := s.writeOp(detached, enter, request)
+	repeated := mvcc.CodeOf(err) == mvcc.Timeout
+	if repeated {
+		result, err = s.writeOp(detached, enter, request)
 	}
 	if err != nil {
 		return nil, 0, err
 	}
-	own = result.Results[len(result.Results)-1].Versions[0]
-	if revision, err = s.awaitTurn(ctx, name, own, lost); err != nil && result.Succeeded {
-		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), healthTimeout)
-		defer cancel()
-		_, _ = s.apply(leaving, &etcd.Write{Op: ifCreated(key, own.CreateRevision, deleteKey(key))}) // otherwise its lease deletes it
+	own = result.Results[1].Versions[0]
+	revision, waited, err := s.awaitTurn(ctx, name, own, lost)
+	if err != nil && (result.Succeeded || repeated || waited) { // otherwise the caller may already hold the lock
+		leave := ifCreated(key, own.CreateRevision, deleteKey(key))
+		leave.Txn.If = append(leave.Txn.If, etcd.Compare{Span: etcd.Span{Key: key}, Field: etcd.FieldMod, Number: own.ModRevision})
+		_, _ = s.apply(detached, &etcd.Write{Op: leave}) // otherwise the end of its lease deletes it
 	}
 	return own, revision, err
 }
 
 // awaitTurn waits until no older key is left, and a quorum has confirmed that own still exists. It outlasts
 // leader changes.
-func (s *server) awaitTurn(ctx context.Context, name string, own *etcd.Version, lost error) (revision int64, err error) {
+func (s *server) awaitTurn(ctx context.Context, name string, own *etcd.Version, lost error) (revision int64, waited bool, err error) {
 	var changes mvcc.Watch
 	defer changes.Reset()
 	last := oldest(name) // own and the key before it
@@ -171,25 +173,26 @@ func (s *server) awaitTurn(ctx context.Context, name string, own *etcd.Version, 
 		switch code := mvcc.CodeOf(err); {
 		case code == mvcc.NoLeader || code == mvcc.NotReady:
 		case err != nil:
-			return 0, err
+			return 0, waited, err
 		case !slices.ContainsFunc(result.Versions, func(v *etcd.Version) bool { return v.Key == own.Key && v.CreateRevision == own.CreateRevision }):
-			return 0, lost
+			return 0, waited, lost
 		case len(result.Versions) == 1 && mode == mvcc.Consistent:
-			return result.Revision, nil
+			return result.Revision, waited, nil
 		case len(result.Versions) == 1:
 			mode = mvcc.Consistent
 			continue
 		default:
+			waited = true
 			for _, v := range result.Versions {
 				t.Watch(etcd.Span{Key: v.Key}, &changes)
 			}
 		}
 		if err := checkLeader(); err != nil {
-			return 0, err
+			return 0, waited, err
 		}
 		changes.Wait(ctx, time.After(pollInterval))
 	}
-	return 0, ctx.Err()
+	return 0, waited, ctx.Err()
 }
 
 // readLocally authorizes a read, and executes it on a table that the caller can watch.

@@ -59,7 +59,7 @@ func (c *conn) setWatches(r *jute.Request) {
 		restore := func(paths []string, kind watchKind, missed func(*znode.Node, int64) znode.EventType) {
 			for _, path := range paths {
 				e := znode.Event{Path: path, Type: missed(tree.Node(path), w.Zxid)}
-				if e.Type != 0 {
+				if e.Type != 0 && !tree.Blocked(path) { // an import sends its events when it finishes
 					c.notify(&notification{Event: e})
 				} else {
 					c.server.hub.watches.add(c, path, kind)

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -201,7 +202,14 @@ func (k *kubernetesSource) add(s *scan, key string) error {
 			return err
 		}
 		instances = p.instances(service, k.owned[key])
+		hasEndpoints := func(slice *object) bool { return len(slice.Endpoints) > 0 }
+		if len(instances) == 0 && service.Spec.Type != "LoadBalancer" && slices.ContainsFunc(slices.Collect(maps.Values(k.owned[key])), hasEndpoints) {
+			return fmt.Errorf("no endpoint has the port %.64q yet", p.template.Meta[portMeta])
+		}
 		k.published[key] = instances
+	}
+	if len(instances) > 0 && !s.allows(acl.Service, instances[0].service.Name, acl.Write) {
+		return fmt.Errorf("the bridge's token lacks service:write on %q", instances[0].service.Name)
 	}
 	s.add(instances...)
 	return nil
@@ -210,7 +218,7 @@ func (k *kubernetesSource) add(s *scan, key string) error {
 // keep lists a Service as skipped. If it has a registered instance, it stays published with the settings
 // of that instance, and still follows its endpoints.
 func (k *kubernetesSource) keep(s *scan, key string, registered *catalog.Service, reason error) {
-	if registered == nil || errors.Is(reason, errServiceType) {
+	if registered == nil || errors.Is(reason, errServiceType) || !s.allows(acl.Service, registered.Name, acl.Write) {
 		s.skip(key, key, reason.Error())
 		return
 	}
@@ -226,8 +234,8 @@ func (k *kubernetesSource) check(s *scan, result *wanted) error {
 		return fmt.Errorf("the cluster has more instances than the limit of %d; use one bridge per namespace", maxInstances)
 	case k.relisted: // the worker has been woken
 		return errStarting
-	case n == 0 && !k.trusted && len(s.registered()) > 0:
-		return errors.New("the API server lists no instance, which would remove them all; if that is right, delete the bridge and create it again")
+	case (n == 0 || len(k.slices.byKey) == 0) && !k.trusted && len(s.registered()) > 0:
+		return errors.New("the API server lists no instance or no EndpointSlice, which would remove them all; if that is right, delete the bridge and create it again")
 	}
 	k.trusted = true
 	return nil

@@ -75,7 +75,7 @@ func decodeObject(raw []byte) (*object, error) {
 	if err := decode(raw, o); err != nil {
 		return nil, fmt.Errorf("invalid object: %w", err)
 	}
-	maps.DeleteFunc(o.Metadata.Annotations, func(key, _ string) bool { return !strings.HasPrefix(key, annotationPrefix) })
+	maps.DeleteFunc(o.Metadata.Annotations, func(key, _ string) bool { return !strings.HasPrefix(key, strings.TrimSuffix(annotationPrefix, "-")) })
 	return o, nil
 }
 

@@ -43,7 +43,7 @@ func parsePublication(d *bridge.Definition, service *object) (*publication, erro
 	annotations, meta := map[string]string{}, map[string]string{}
 	var unknown error
 	for _, key := range slices.Sorted(maps.Keys(service.Metadata.Annotations)) {
-		name, value := key[len(annotationPrefix):], service.Metadata.Annotations[key]
+		name, value := strings.TrimPrefix(key, annotationPrefix), service.Metadata.Annotations[key]
 		if field, ok := strings.CutPrefix(name, "meta-"); ok {
 			if meta[field] = value; len(meta) > maxMeta || len(value) > maxMetaValue {
 				unknown = fmt.Errorf("the metadata exceeds the limit of %d values of %d bytes at %.100q", maxMeta, maxMetaValue, key)
@@ -126,7 +126,7 @@ func (p *publication) instances(service *object, owned map[string]*object) []*in
 			at = 0
 		}
 		for _, e := range slice.Endpoints {
-			if at < 0 || len(e.Addresses) == 0 {
+			if at < 0 && service.Spec.Type != "LoadBalancer" || len(e.Addresses) == 0 {
 				continue
 			}
 			down, subject := "", "endpoint "+e.Addresses[0]

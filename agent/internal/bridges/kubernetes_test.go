@@ -102,6 +102,10 @@ func TestKubernetesRemovesNothingByMistake(t *testing.T) {
 		api.send("services", "MODIFIED", kubeService("shop", "web", annotations))
 		await("front:1", reason)
 	}
+	api.send("services", "MODIFIED", strings.Replace(web, `"http", "port": 80`, `"a", "port": 80}, {"name": "b", "port": 81`, 1))
+	await("front:1", `no endpoint has the port "a"`)
+	api.send("services", "MODIFIED", strings.Replace(web, "service-sync", "service_sync", 1))
+	await("front:1", "service_sync")
 	api.send("endpointslices", "MODIFIED", kubeSlice("shop", "web", 2))
 	await("front:2", "previous settings")
 	api.send("services", "MODIFIED", web)
