@@ -101,7 +101,7 @@ var mayImport = map[string][]string{
 	"api":                              {"api/internal/rebinding", "agent/memory", "agent/migration", "agent/jsonfault", "api/ui", "catalog", "catalog/acl", "filter", "health", "health/check", "kv", "kv/cache", "kv/mvcc", "health/prepared", "kv/session", "kv/etcd", "kv/znode", "catalog/bridge", "kv/imports"},
 	"api/zookeeper":                    {"kv/mvcc", "agent/coalesce", "agent/memory", "api/zookeeper/internal/jute", "kv/znode"},
 	"api/zookeeper/internal/jute":      {"kv/znode"},
-	"api/etcd":                         {"api/internal/rebinding", "api/internal/bounded", "agent/coalesce", "agent/memory", "catalog/acl", "kv/etcd", "kv/mvcc"},
+	"api/etcd":                         {"kv/imports", "api/internal/rebinding", "api/internal/bounded", "agent/coalesce", "agent/memory", "catalog/acl", "kv/etcd", "kv/mvcc"},
 	"api/xds/example":                  {},
 	"api/ui":                           {},
 	"catalog":                          {"kv/mvcc"},

@@ -36,7 +36,7 @@ func TestEtcdEncodingKeepsEveryField(t *testing.T) {
 // State hashes cover these bytes. The library would also write the fields that are zero.
 func TestEtcdRowsOmitZeroFields(t *testing.T) {
 	for want, row := range map[string]*etcd.Version{
-		"\x82\xa3Key\xa1k\xa3Mod\x02":                     {Key: "k", ModRevision: 2},
+		"\x82\xa3Key\xa1k\xa3Mod\x02":                      {Key: "k", ModRevision: 2},
 		"\x83\xa3Key\xa1k\xa5Value\xc4\x00\xa7Version\x01": {Key: "k", Value: []byte{}, Version: 1},
 	} {
 		if got := newRowEncoder().append(nil, row)[1:]; string(got) != want {

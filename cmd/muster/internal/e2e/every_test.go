@@ -130,6 +130,7 @@ var usable = map[string]string{
 	"version":                       "reads",
 	"watch":                         "reads -type=nodes",
 	"why":                           "reads consul",
+	"zookeeper end-session":         "0x2a",
 	"zookeeper get":                 "reads -detailed /",
 	"zookeeper ls":                  "reads",
 	"zookeeper sessions":            "reads",
