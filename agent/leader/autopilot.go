@@ -192,6 +192,8 @@ func whyUnhealthy(h *ServerHealth, leader ServerStats, config state.AutopilotCon
 		return "it does not respond to the leader"
 	case s.Full: // it keeps its vote, but can neither lead nor replace a server that fails
 		return "its disk is full"
+	case h.Voter && s.Fresh != "": // it would otherwise count toward the failure tolerance
+		return "it has lost its Raft state, and its vote does not count"
 	case stuck != "":
 		return stuck
 	case s.LastContact > config.LastContactThreshold:

@@ -1,0 +1,18 @@
+package leader
+
+import (
+	"testing"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/state"
+)
+
+// An operator who trusted such a report would stop a second server, and lose the quorum.
+func TestWipedVoterIsUnhealthy(t *testing.T) {
+	for _, voter := range []bool{true, false} {
+		h := &ServerHealth{Status: gossip.Alive, Answered: true, Voter: voter, Stats: ServerStats{Fresh: "nonce"}}
+		if reason := whyUnhealthy(h, ServerStats{}, state.AutopilotConfig{}, ""); (reason != "") != voter {
+			t.Errorf("voter %t: got %q", voter, reason)
+		}
+	}
+}
