@@ -261,7 +261,10 @@ func (s *protocolServer) overload(load *sync.WaitGroup) {
 	}
 	run("child lists", len(consumers), func(i int) error {
 		defer consumers[i].Close()
-		_, _, err := consumers[i].Children("/queue")
+		err := zk.ErrConnectionClosed // the protocol's refusal, until the stalled watchers are disconnected
+		for try := 0; try < 8 && errors.Is(err, zk.ErrConnectionClosed); try++ {
+			_, _, err = consumers[i].Children("/queue")
+		}
 		return err
 	})
 	run("key lists", 8, func(i int) error { return s.call("GET", fmt.Sprint("/v1/kv/large/?recurse&n=", i), nil, io.Discard) })
