@@ -2,8 +2,10 @@ package zookeeper_test
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +44,35 @@ func TestLeaderDeletesExpiredNodes(t *testing.T) {
 	if connectTo(t, a, holder).session != 0 {
 		t.Error("an expired session was resumed")
 	}
+}
+
+func TestEmptyContainerOutlastsARestartOfItsChild(t *testing.T) {
+	c := connectTo(t, agenttest.Start(t, agenttest.ZooKeeper()), nil)
+	c.do(fields{jute.CreateContainer, "/service", "", open, container}, create("/service/a", 0), remove("/service/a"), fields{jute.AddWatch, "/", 1})
+	for range 2 { // each deletion shows a pass of the leader
+		c.events = nil
+		c.do(fields{jute.CreateTTL, "/soon", "", open, withTTL, int64(1)})
+		for !slices.Contains(c.events, "deleted /soon") {
+			c.events = append(c.events, eventOf(c.frame()))
+		}
+	}
+	c.do(get("/service"))
+}
+
+func TestLeaderReportsLiveFollowers(t *testing.T) {
+	cluster := agenttest.StartCluster(t, 3, 0, agenttest.ZooKeeper())
+	cluster.Eventually("mntr counts the followers", func() error {
+		conn, err := net.Dial("tcp", cluster.Leader().ZooKeeperAddr())
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		io.WriteString(conn, "mntr")
+		if got, _ := io.ReadAll(conn); !strings.Contains(string(got), "zk_synced_followers\t2\n") {
+			return fmt.Errorf("got %s", got)
+		}
+		return nil
+	})
 }
 
 func TestSessionSurvivesItsServer(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/go-zookeeper/zk"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -125,6 +126,17 @@ type hookedSource struct {
 func (s *hookedSource) scan(visit func(record) error) error {
 	s.scans++
 	return s.source.scan(func(r record) error { return errors.Join(s.hook(s.scans), visit(r)) })
+}
+
+func TestFinishWaitsForTheQuietPeriod(t *testing.T) {
+	eachStore(t, func(t *testing.T, start func(...agenttest.Option) *store) {
+		from, to := start(), start()
+		from.fill("/a")
+		began := time.Now()
+		if to.expect(0, "verified", "-from="+from.address, "-finish", "-quiet-period=1s"); time.Since(began) < time.Second {
+			t.Errorf("the import finished after %v", time.Since(began))
+		}
+	})
 }
 
 func TestBadSourceChangesNothing(t *testing.T) {

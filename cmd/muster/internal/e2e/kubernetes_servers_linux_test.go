@@ -1,0 +1,279 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+// kubePod holds the fields of a Pod that are needed to run it.
+type kubePod struct {
+	Metadata struct{ Name string }
+	Spec     struct {
+		Hostname, Subdomain string
+		SecurityContext     struct{ RunAsUser, RunAsGroup int }
+		Containers          []struct {
+			Command, Args []string
+			Env           []struct {
+				Name      string
+				ValueFrom struct{ FieldRef struct{ FieldPath string } }
+			}
+			Ports []struct {
+				Name          string
+				ContainerPort int
+			}
+			VolumeMounts                                []struct{ MountPath string }
+			ReadinessProbe, LivenessProbe, StartupProbe kubeProbe
+		}
+	}
+
+	root, address string
+	process       *exec.Cmd
+}
+
+type kubeProbe struct {
+	HTTPGet        struct{ Path, Port string }
+	TimeoutSeconds int
+}
+
+// The API server accepts the servers' manifest, and the command lines of its pods form a cluster that
+// survives new addresses.
+func TestKubernetesStatefulSet(t *testing.T) {
+	requireKubernetesFlag(t)
+	var list struct{ Items []*kubePod }
+	if text := os.Getenv(kubePodsVariable); text != "" {
+		if err := json.Unmarshal([]byte(text), &list); err != nil {
+			t.Fatal(err)
+		}
+		runKubePods(t, list.Items)
+		return
+	}
+	if !t.Run("manifest", func(t *testing.T) {
+		k := launchKube(t)
+		k.await(t)
+		k.apply(t, "kubernetes.yaml")
+		eventually(t, settleLimit, "all pods are created, although none is ready", func(ctx context.Context) error {
+			err := k.request(ctx, "GET", "/api/v1/namespaces/muster/pods", "", &list)
+			if err == nil && len(list.Items) != 3 {
+				err = fmt.Errorf("there are %d", len(list.Items))
+			}
+			return err
+		})
+	}) {
+		return
+	}
+	if os.Getuid() != 0 {
+		t.Skip("creating namespaces requires root")
+	}
+	text, err := json.Marshal(list)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The test runs again with its own network and mounts. Like the image, it needs a static binary.
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m", "-kubernetes")
+	child.Env = append(os.Environ(), kubePodsVariable+"="+string(text), "CGO_ENABLED=0")
+	child.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS}
+	output, err := child.CombinedOutput()
+	if t.Logf("%s", regexp.MustCompile(`(?m)^`).ReplaceAll(output, []byte("| "))); err != nil || !bytes.Contains(output, []byte("--- PASS")) {
+		t.Fatalf("the pods' processes failed: %v", err)
+	}
+}
+
+func runKubePods(t *testing.T, pods []*kubePod) {
+	coreDNS := findProgram(t, "coredns")
+	runToSuccess(t, "sh", "-ec", `mount -t tmpfs tmpfs /run; ip link set lo up
+		ip link add pods type bridge; ip address add 10.244.0.1/16 dev pods; ip link set pods up`)
+	for _, p := range pods {
+		p.createRoot(t)
+	}
+	startAll := func(subnet int) {
+		var records string
+		for i, p := range pods {
+			p.address = fmt.Sprintf("10.244.%d.%d", subnet, i+1)
+			record := fmt.Sprintf("%s %s.%s\n", p.address, p.Spec.Hostname, p.Spec.Subdomain)
+			p.write(t, "etc/hosts", record) // the cluster's DNS lags, so a server finds only itself at first
+			p.start(t)
+			records += record
+		}
+		for _, p := range pods {
+			c := p.Spec.Containers[0]
+			p.expectProbe(t, c.StartupProbe, http.StatusOK)
+			p.expectProbe(t, c.ReadinessProbe, http.StatusServiceUnavailable)
+		}
+		began := time.Now()
+		for _, p := range pods {
+			p.write(t, "etc/hosts", records)
+		}
+		for _, p := range pods {
+			p.expectProbe(t, p.Spec.Containers[0].ReadinessProbe, http.StatusOK)
+		}
+		t.Logf("the servers in 10.244.%d.0/24 were ready %v after their names resolved", subnet, time.Since(began))
+		eventually(t, settleLimit, "all servers vote at their addresses", func(ctx context.Context) error {
+			raft, err := pods[0].client(t).Operator().RaftGetConfiguration((&api.QueryOptions{}).WithContext(ctx))
+			if err != nil {
+				return err
+			}
+			for _, p := range pods {
+				if len(raft.Servers) != len(pods) || !slices.ContainsFunc(raft.Servers, func(s *api.RaftServer) bool {
+					return s.Voter && s.Node == p.Metadata.Name && s.Address == p.endpoint("server")
+				}) {
+					return fmt.Errorf("%s is not one of %d voters at %s", p.Metadata.Name, len(pods), p.address)
+				}
+			}
+			return nil
+		})
+	}
+
+	startAll(1)
+	eventually(t, settleLimit, "the data is written", func(context.Context) error {
+		_, keyErr := pods[0].client(t).KV().Put(&api.KVPair{Key: "key", Value: []byte("kept")}, nil)
+		_, err := pods[0].client(t).Catalog().Register(&api.CatalogRegistration{
+			Node: "host", Address: "192.0.2.1", Service: &api.AgentService{Service: "web", Port: 80}}, nil)
+		return errors.Join(keyErr, err)
+	})
+	for _, p := range pods {
+		p.stop(syscall.SIGKILL)
+	}
+	startAll(2)
+	for _, p := range pods {
+		if pair, _, err := p.client(t).KV().Get("key", nil); err != nil || pair == nil || string(pair.Value) != "kept" {
+			t.Errorf("%s returned %v, %v", p.Metadata.Name, pair, err)
+		}
+		if self, err := p.client(t).Agent().Self(); err != nil || self["Config"]["Datacenter"] != "from-secret" {
+			t.Errorf("%s did not read its configuration: %v, %v", p.Metadata.Name, self["Config"], err)
+		}
+	}
+
+	pods[1].stop(syscall.SIGTERM)
+	pods[2].stop(syscall.SIGTERM)
+	last := pods[0]
+	last.expectProbe(t, last.Spec.Containers[0].ReadinessProbe, http.StatusServiceUnavailable)
+	last.expectProbe(t, last.Spec.Containers[0].LivenessProbe, http.StatusOK)
+	rule := manualSample(t, "kubernetes.md", "CoreDNS forwarding")
+	manifest := readPage(t, filepath.Join(sourceTop, "configs", "kubernetes.yaml"))
+	if !strings.Contains(strings.ReplaceAll(manifest, "#     ", ""), rule) {
+		t.Errorf("the manifest's comment lacks the manual's rule:\n%s", rule)
+	}
+	// A Service without endpoints refuses connections, as this closed port does.
+	runProgram(t, coreDNS, strings.NewReplacer("10.96.0.53", "127.0.0.1:1", "10.96.0.54", last.endpoint("dns-tcp")).Replace(rule), "-conf=")
+	eventually(t, settleLimit, "CoreDNS resolves the service without quorum", func(ctx context.Context) error {
+		got, err := kubeLookup(ctx, "127.0.0.1:53", kubeWebName)
+		if err == nil && !slices.Equal(got, []string{"192.0.2.1"}) {
+			err = fmt.Errorf("got %v", got)
+		}
+		return err
+	})
+}
+
+// createRoot creates the container's file system. Only its volumes are writable.
+func (p *kubePod) createRoot(t *testing.T) {
+	t.Helper()
+	p.root = t.TempDir()
+	runToSuccess(t, "install", "-d", p.root, p.root+"/etc")
+	runToSuccess(t, "install", binary(t), p.root+"/muster")
+	for _, mount := range p.Spec.Containers[0].VolumeMounts {
+		runToSuccess(t, "install", "-d", "-m2775", fmt.Sprint("-g", p.Spec.SecurityContext.RunAsGroup), p.root+mount.MountPath)
+	}
+	// The files of a Secret are symbolic links.
+	runToSuccess(t, "install", "-d", p.root+"/config/..data")
+	runToSuccess(t, "ln", "-s", "..data/server.hcl", p.root+"/config")
+	p.write(t, "config/..data/server.hcl", `datacenter = "from-secret"`)
+}
+
+func (p *kubePod) write(t *testing.T, name, text string) {
+	t.Helper()
+	path := filepath.Join(p.root, name)
+	if err := errors.Join(os.WriteFile(path, []byte(text), 0o644), os.Chmod(path, 0o644)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// start runs the container's command line in a new network namespace, which is named after its address.
+func (p *kubePod) start(t *testing.T) {
+	t.Helper()
+	runToSuccess(t, "sh", "-ec", `ip netns add $0; ip link add v$0 type veth peer name eth0 netns $0; ip link set v$0 master pods up
+		ip -n $0 address add $0/16 dev eth0; ip -n $0 link set eth0 up; ip -n $0 link set lo up`, p.address)
+	c, user := p.Spec.Containers[0], p.Spec.SecurityContext
+	line, fields := slices.Concat(c.Command, c.Args), map[string]string{"metadata.name": p.Metadata.Name, "status.podIP": p.address}
+	for _, variable := range c.Env {
+		for i := range line {
+			line[i] = strings.ReplaceAll(line[i], "$("+variable.Name+")", fields[variable.ValueFrom.FieldRef.FieldPath])
+		}
+	}
+	process := exec.Command("ip", append([]string{"netns", "exec", p.address,
+		"chroot", fmt.Sprintf("--userspec=%d:%d", user.RunAsUser, user.RunAsGroup), p.root}, line...)...)
+	var output clitest.Buffer
+	process.Env, process.Stdout, process.Stderr = []string{"PATH=" + os.Getenv("PATH")}, &output, &output
+	if err := process.Start(); err != nil {
+		t.Fatal(err)
+	}
+	p.process = process
+	t.Cleanup(func() {
+		_ = process.Process.Kill() // it may have been stopped
+		_ = process.Wait()
+		if t.Failed() {
+			t.Logf("output of %s:\n%s", process, &output)
+		}
+	})
+}
+
+// stop ends the process, and disconnects its address.
+func (p *kubePod) stop(signal syscall.Signal) {
+	_ = p.process.Process.Signal(signal)
+	_ = p.process.Wait()
+	_ = exec.Command("ip", "link", "delete", "v"+p.address).Run()
+}
+
+// endpoint returns the address of a named port.
+func (p *kubePod) endpoint(name string) string {
+	for _, port := range p.Spec.Containers[0].Ports {
+		if port.Name == name {
+			return fmt.Sprint(p.address, ":", port.ContainerPort)
+		}
+	}
+	return "no port named " + name
+}
+
+// kubePodClient ignores the proxy settings of the environment, as a kubelet's probes do.
+var kubePodClient = &http.Client{Timeout: settleLimit, Transport: &http.Transport{DisableKeepAlives: true}}
+
+func (p *kubePod) client(t *testing.T) *api.Client {
+	t.Helper()
+	client, err := api.NewClient(&api.Config{Address: p.endpoint("http"), HttpClient: kubePodClient})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return client
+}
+
+func (p *kubePod) expectProbe(t *testing.T, probe kubeProbe, status int) {
+	t.Helper()
+	client, url := *kubePodClient, "http://"+p.endpoint(probe.HTTPGet.Port)+probe.HTTPGet.Path
+	client.Timeout = time.Duration(probe.TimeoutSeconds) * time.Second
+	eventually(t, readyLimit, fmt.Sprint(url, " returns ", status), func(context.Context) error {
+		response, err := client.Get(url)
+		if err != nil {
+			return err
+		}
+		if response.Body.Close(); response.StatusCode != status {
+			return errors.New(response.Status)
+		}
+		return nil
+	})
+}
