@@ -5,14 +5,12 @@ import (
 	"crypto/tls"
 	"fmt"
 
-	"github.com/muster-sd/muster/health"
-	"github.com/muster-sd/muster/kv/mvcc"
-
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/local"
-	"github.com/muster-sd/muster/agent/self"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // openLocal opens the registry of this agent's services and checks.
@@ -39,15 +37,6 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 		Tokens:              n.access.forLocal(),
 		Logger:              p.part("anti_entropy"),
 	})
-}
-
-// newDescriber returns the source of the agent's own status.
-func newDescriber(p *process, n *identity, g *gossipLayer, s *raftLayer, registry *local.Registry) *self.Describer {
-	return &self.Describer{
-		Config: p.config, Pool: g.members, WAN: g.wan, Replica: s.replica, Autopilot: &s.autopilot, Sessions: &s.sessions,
-		Local: registry, Copies: &p.copied, Certs: n.certs, Node: n.self.Load,
-		Debug: func() bool { return p.reload.running.Load().EnableDebug },
-	}
 }
 
 // ownCatalog is the catalog as anti-entropy sync sees it. Sync is suspended while the gossip

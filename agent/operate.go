@@ -5,10 +5,20 @@ import (
 	"log/slog"
 
 	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/self"
 	"github.com/muster-sd/muster/api"
 )
+
+// newDescriber returns the source of the agent's own status.
+func newDescriber(p *process, n *identity, g *gossipLayer, s *raftLayer, registry *local.Registry) *self.Describer {
+	return &self.Describer{
+		Config: p.config, Pool: g.members, WAN: g.wan, Replica: s.replica, Autopilot: &s.autopilot, Sessions: &s.sessions,
+		Local: registry, Copies: &p.copied, Certs: n.certs, Node: n.self.Load,
+		Debug: func() bool { return p.reload.running.Load().EnableDebug },
+	}
+}
 
 // about tells clients what this agent is, and does what they ask of it as a whole.
 type about struct {

@@ -3,10 +3,10 @@ package agent
 import (
 	"context"
 	"crypto/tls"
-	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/store"
+	"github.com/muster-sd/muster/agent/operator"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/api/zookeeper"
@@ -61,12 +61,10 @@ func serveZooKeeper(p protocol, node *consensus.Node) {
 	port.serve = func(ctx context.Context) error { return server.Serve(ctx, port.listeners) }
 }
 
-// followerSilence is the time without a response after which mntr no longer counts a follower.
-const followerSilence = 5 * time.Second
-
+// liveFollowers counts the other voters that could form a quorum with this leader.
 func liveFollowers(node *consensus.Node) (n int) {
 	for _, p := range node.FollowerProgress() {
-		if p.Voter && !p.Fresh && p.LastContact >= 0 && p.LastContact < followerSilence {
+		if p.Voter && !p.Fresh && p.LastContact >= 0 && p.LastContact < operator.SilentFor {
 			n++
 		}
 	}

@@ -68,3 +68,6 @@ const (
 	// connections.
 	reservedFiles = 20
 )
+
+// minMemoryBytes is the lowest limits.memory_bytes.
+const minMemoryBytes = 64 << 20

@@ -418,8 +418,8 @@ func (r *resolver) limits() {
 	}
 	c.HTTPSHandshakeTimeout = r.positive("limits.https_handshake_timeout")
 	c.RPCMaxConnsPerClient = r.number("limits.rpc_max_conns_per_client")
-	if c.MemoryBytes = int64(r.number("limits.memory_bytes")); c.MemoryBytes > 0 && c.MemoryBytes < 64<<20 {
-		r.fail("limits.memory_bytes", " must be 0 or at least %d (64 MiB), but is %d", 64<<20, c.MemoryBytes)
+	if c.MemoryBytes = int64(r.number("limits.memory_bytes")); c.MemoryBytes > 0 && c.MemoryBytes < minMemoryBytes {
+		r.fail("limits.memory_bytes", " must be 0 or at least %d (%d MiB), but is %d", minMemoryBytes, minMemoryBytes>>20, c.MemoryBytes)
 	}
 	c.RPCHoldTimeout = r.duration("performance.rpc_hold_timeout")
 	c.LeaveDrainTime = r.duration("performance.leave_drain_time")

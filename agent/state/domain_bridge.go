@@ -55,10 +55,13 @@ var bridgeDomain = domain{
 	},
 }
 
+// kubernetesVersion is the protocol version that introduced Kubernetes bridges.
+const kubernetesVersion = 8
+
 // bridgeVersion returns the protocol version that a definition requires.
 func bridgeVersion(d *bridge.Definition) int {
 	if d.Format == bridge.Kubernetes {
-		return 8
+		return kubernetesVersion
 	}
 	return StoresVersion
 }

@@ -111,10 +111,13 @@ var znodeDomain = domain{
 	},
 }
 
+// subtreeVersion is the protocol version that introduced imports of subtrees.
+const subtreeVersion = 8
+
 // importVersion returns the protocol version that an import requires. s may be nil.
 func importVersion(s *imports.State) int {
 	if s != nil && s.Root != "" {
-		return 8
+		return subtreeVersion
 	}
 	return StoresVersion
 }

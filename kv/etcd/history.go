@@ -37,6 +37,8 @@ func (t *Table) Watch(s Span, w *mvcc.Watch) {
 
 // SkipIdle returns a revision, at least from, such that s did not change in between. It
 // saves the watcher of a few keys from reading the changes to all others.
+//
+// Deprecated: Use [Table.Revisions].
 func (t *Table) SkipIdle(s Span, from int64) int64 {
 	next, steps := t.Revision()+1, 0
 	if next-from <= maxSkipSteps {

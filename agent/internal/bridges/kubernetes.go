@@ -71,7 +71,7 @@ func followKubernetes(ctx context.Context, d bridge.Definition) *kubernetesSourc
 
 func (k *kubernetesSource) follow(ctx context.Context, r resource, all *objects) {
 	defer k.api.client.CloseIdleConnections()
-	for pause := minRetryPause; ; pause = min(2*pause, maxRetryPause) {
+	for pause := minRetryPause; ; pause = backoff.Next(pause, maxRetryPause) {
 		began := time.Now()
 		if err := k.listAndWatch(ctx, r, all); !errors.Is(err, errExpired) || pause == maxRetryPause && time.Since(began) < maxRetryPause {
 			k.edit(func() { all.problem = k.api.describe(r, err) })

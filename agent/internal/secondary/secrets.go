@@ -9,8 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Secrets finds the secrets of global tokens that are not replicated, for the client certificates that
-// the configuration maps to them. The [Resolver] decides whether such a token is still valid.
+// Secrets finds the secrets of global tokens that are not replicated, for the client certificates and
+// SASL users that the configuration maps to them. The [Resolver] decides whether such a token is valid.
 type Secrets struct {
 	*Config
 
@@ -68,7 +68,7 @@ func (s *Secrets) fetch(accessor string, e *secret) {
 	defer s.mu.Unlock()
 	switch e.err = nil; {
 	case mvcc.CodeOf(err) == mvcc.Denied || token != nil && token.Secret == acl.HiddenSecret:
-		e.err = &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: certificate_tokens needs a replication token with acl:write"}
+		e.err = &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: certificate_tokens and sasl_tokens need a replication token with acl:write"}
 	case err != nil:
 		e.err = &mvcc.Error{Code: mvcc.NotReady, Text: s.remoteError(err).Error()}
 	case token == nil || token.Local:

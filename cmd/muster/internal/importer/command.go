@@ -46,7 +46,7 @@ func ZooKeeperCommand() *cli.Command {
 			{Description: "After stopping the writers", Line: "muster zookeeper import -from=10.0.0.5:2181 -finish"},
 		},
 		New: func() cli.Runner {
-			return &runner{path: "/v1/zookeeper/import", noun: "znodes", from: "The `host:port` of a ZooKeeper server.", open: openZooKeeper}
+			return &runner{path: "/v1/zookeeper/import", noun: "znodes", from: "The `host:port` of a ZooKeeper server.", open: openZooKeeper, subtrees: true}
 		},
 	}
 }
@@ -56,6 +56,8 @@ type runner struct {
 	noun string // for the items
 	from string // the usage of -from
 	open func(*sourceConfig) (source, error)
+	// subtrees enables -path.
+	subtrees bool
 
 	connection    cli.Connection
 	source        sourceFlags
@@ -68,8 +70,8 @@ func (r *runner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.source.define(flags, r.from)
 	flags.BoolVar(&r.finish, "finish", false, "Copy the last differences, verify the copy, and open the store to clients.")
-	flags.DurationVar(&r.quiet, "quiet-period", 12*time.Second, "With -finish, the `duration` for which the source must stay unchanged. It should exceed the interval of its slowest writer.")
-	if strings.Contains(r.path, "zookeeper") {
+	flags.DurationVar(&r.quiet, "quiet-period", defaultQuietPeriod, "With -finish, the `duration` for which the source must stay unchanged. It should exceed the interval of its slowest writer.")
+	if r.subtrees {
 		flags.StringVar(&r.root, "path", "", "Import only the subtree at this `znode`, which must not exist yet. The rest of the store stays in use.")
 	}
 	flags.BoolVar(&r.abort, "abort", false, "Delete an unfinished import and open the empty store.")

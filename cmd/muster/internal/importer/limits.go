@@ -20,3 +20,6 @@ const (
 	// maxAuthFile bounds the file of credentials, in bytes.
 	maxAuthFile = 64 << 10
 )
+
+// defaultQuietPeriod exceeds 10 s, a common interval of heartbeats and leader locks.
+const defaultQuietPeriod = 12 * time.Second
