@@ -22,12 +22,16 @@ const metaForm = 1
 const wanForm = 0x81
 
 // knownTags are the keys with numbers, which cross the wire: never reuse, never
-// renumber.
+// renumber. Earlier releases reject a member with an unknown number, so new tags go by name.
 var knownTags = map[string]byte{
 	"role": 1, "dc": 2, "id": 3, "build": 4, "segment": 5, "vsn": 6, "vsn_min": 7, "vsn_max": 8,
 	"port": 9, "wan_join_port": 10, "raft_vsn": 11, "bootstrap": 12, "expect": 13, "acls": 14,
 	"use_tls": 15, "grpc_port": 16, "grpc_tls_port": 17, "ft_fs": 18, "ft_si": 19, "rc_tm": 20,
 }
+
+// optionalTag is left out if the other tags leave no space for it. It only informs operators, and
+// a configuration that fit before the tag existed must keep working.
+const optionalTag = "muster_version"
 
 // idBinary is the tag "id" as 16 bytes.
 const idBinary = 127
@@ -74,6 +78,11 @@ func (m meta) encode() ([]byte, error) {
 			b = appendString(append(b, 0), key)
 		}
 		b = appendString(b, value)
+	}
+	if _, ok := m.tags[optionalTag]; ok && len(b) > maxMeta {
+		m.tags = maps.Clone(m.tags)
+		delete(m.tags, optionalTag)
+		return m.encode()
 	}
 	if len(b) > maxMeta {
 		return nil, fmt.Errorf("cannot gossip the tags of this member: they take %d bytes, the limit is %d", len(b), maxMeta)

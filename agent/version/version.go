@@ -10,7 +10,10 @@ import (
 )
 
 // Muster is Muster's own version, after the rules of semantic versioning.
-const Muster = "0.1.0-dev"
+const Muster = "0.4.0"
+
+// Tag is the gossip tag in which every agent publishes [Muster]. Releases before 0.4 do not set it.
+const Tag = "muster_version"
 
 // Consul is the version of Consul whose public interface this agent
 // answers. Clients find it wherever that interface tells a version, and choose
