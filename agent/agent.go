@@ -186,6 +186,7 @@ func (a *Agent) open(replayed func()) (err error) {
 	if a.serverServices, err = openServerServices(p, a.identity, a.gossipLayer, a.callLayer, a.raftLayer); err != nil {
 		return err
 	}
+	a.doctor = newDoctor(p, a.identity, a.gossipLayer, a.callLayer, a.raftLayer, a.serverServices, a.store, late)
 	federation := newFederation(a.wan, a.callLayer, a.store)
 	if p.config.Server {
 		a.rpcServer = newRPCServer(p, a.gossipLayer, a.gateway, a.raftLayer, a.serverServices, federation, a.store)

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/events"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/doctor"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/jobs"
 	"github.com/muster-sd/muster/agent/membership"
@@ -32,6 +33,7 @@ type gossipLayer struct {
 	members  *membership.Members
 	versions *membership.Versions
 	events   *events.Log
+	surveys  doctor.Inbox
 	jobs     *jobs.Runner // nil if remote exec is disabled
 	// machine is a server's state, from which the cluster ID is read. It is nil on a client agent.
 	machine *state.Machine
@@ -39,7 +41,7 @@ type gossipLayer struct {
 
 // openGossip binds the port of the LAN pool, but joins nothing yet.
 func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLayer, error) {
-	c, g := p.config, new(gossipLayer)
+	c, g := p.config, &gossipLayer{surveys: doctor.NewInbox()}
 	var view func() *state.View
 	if c.Server {
 		g.machine = state.NewMachine()
@@ -62,12 +64,15 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 		Logger:   p.part("events"),
 	})
 	hear := func(kind byte, clock uint64, payload []byte) {
-		if kind == membership.EventOfPeople {
+		switch kind {
+		case membership.EventOfPeople:
 			p.telemetry.Count("serf.events")
 			g.events.Hear(clock, payload)
-			return
+		case membership.EventSurvey:
+			g.surveys.Hear(payload)
+		default:
+			g.cluster.Hear(kind, payload)
 		}
-		g.cluster.Hear(kind, payload)
 	}
 	cfg := gossip.Config{
 		Self:           self.Member(c, n.id, serverPort),

@@ -32,6 +32,12 @@ func newStore(p *process, auth *accessControl, calls *callLayer, local *replica.
 	})
 }
 
+func newOperator(p *process, calls *callLayer, v *serverServices, s *store.Store) *operator.Operator {
+	return &operator.Operator{
+		Store: s, Servers: calls.forward, Remote: calls.remote, Server: v.servers, Initial: initialAutopilot(p.config), Logger: p.logger,
+	}
+}
+
 // newHTTP returns the handler of the HTTP API. dns may be nil.
 func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, v *serverServices, federation *wan.Federation,
 	s *store.Store, registry *local.Registry, describer *self.Describer, dns *dnsserver.Server) (*api.Handler, error) {
@@ -65,9 +71,8 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Local:  registry,
 		Agent:  about{describer, v.joiner, p.reload, p.life, p.logger},
 
-		Operator: &operator.Operator{
-			Store: s, Servers: calls.forward, Remote: calls.remote, Server: v.servers, Initial: initialAutopilot(c), Logger: p.logger,
-		},
+		Operator:        newOperator(p, calls, v, s),
+		Doctor:          v.doctor,
 		Remote:          remoteAPI{forward.NewCopies(p.undo.context("cache of other datacenters"), s, &p.copied), calls.remote},
 		Snapshots:       v.archives,
 		MigrationStatus: state.Payload[migration.Status],

@@ -66,6 +66,7 @@ var mayImport = map[string][]string{
 	"agent/internal/route":             {"agent/forward", "agent/internal/method", "agent/internal/remote", "agent/peer", "agent/rpc", "kv/mvcc"},
 	"api/internal/bounded":             {"agent/memory"},
 	"api/internal/rebinding":           {},
+	"agent/internal/doctor":            {"agent/version", "agent/access", "agent/certs", "agent/config", "agent/forward", "agent/gossip", "agent/internal/method", "agent/internal/route", "agent/local", "agent/membership", "agent/peer", "agent/rpc", "api", "catalog/acl", "catalog/bridge", "health", "kv/etcd", "kv/mvcc", "kv/znode"},
 	"agent/internal/deadline":          {"agent/backoff", "kv/mvcc"},
 	"agent/internal/discover":          {"agent/backoff", "agent/charset", "health/check"},
 	"agent/internal/autoencrypt":       {"agent/backoff", "agent/certs", "agent/datadir", "agent/files", "agent/rpc", "agent/state"},

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/archive"
 	"github.com/muster-sd/muster/agent/bootstrap"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/internal/doctor"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/internal/store"
@@ -29,6 +30,7 @@ type serverServices struct {
 	keepalive *membership.Keepalive
 	archives  *archive.Archiver
 	status    *operator.Status
+	doctor    *doctor.Doctor
 	// These are nil on a client agent.
 	servers   *operator.Server
 	bootstrap *bootstrap.Bootstrapper
@@ -82,6 +84,8 @@ func newRPCServer(p *process, g *gossipLayer, gateway *remote.Gateway, s *raftLa
 		}),
 		method.Stats.Number:          v.inspector.Answer,
 		method.Reach.Number:          v.inspector.AnswerReach,
+		method.Examine.Number:        v.doctor.Answer,
+		method.Report.Number:         v.doctor.Surveyor.Answer,
 		method.Keepalive.Number:      v.keepalive.Answer,
 		method.Status.Number:         v.status.Answer,
 		method.OperatorChange.Number: v.servers.Answer,

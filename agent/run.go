@@ -46,6 +46,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	})
 	back.start("snapshot restore monitor", func(ctx context.Context) error { return a.cluster.FollowReplaced(ctx, a.local) })
 	back.start("events", a.events.Run)
+	back.start("surveys", a.doctor.Surveyor.Run)
 	back.start("cluster", func(ctx context.Context) error { return a.cluster.Follow(ctx, a.local) })
 	back.start("keepalive", a.keepalive.Run)
 	back.start("certificates", a.certs.Run)

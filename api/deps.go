@@ -24,8 +24,9 @@ type Deps struct {
 	Agent  Agent
 	// Budget bounds large requests and responses. It may be nil.
 	Budget *memory.Budget
-	// Operator, Snapshots, Why, Keyring and Events may be missing: their endpoints then say so.
+	// Operator, Doctor, Snapshots, Why, Keyring and Events may be missing: their endpoints then say so.
 	Operator  Operator
+	Doctor    Doctor
 	Snapshots Snapshots
 	Why       Why
 	Keyring   Keyring

@@ -157,6 +157,7 @@ func resources() []route {
 			{http.MethodGet, reading(gossipKeys), byKeyring(listKeyring)}, {http.MethodPost, writing(gossipKeys), byKeyring(changeKeyring(InstallKey))},
 			{http.MethodPut, writing(gossipKeys), byKeyring(changeKeyring(UseKey))}, {http.MethodDelete, writing(gossipKeys), byKeyring(changeKeyring(RemoveKey))},
 		}},
+		{pattern: "/v1/operator/doctor", verbs: get(byHandler, examine)},
 		{pattern: "/v1/operator/usage", verbs: get(byState, byOperator(operatorUsage))},
 		{pattern: "/v1/operator/migration", verbs: []verb{{http.MethodGet, byState, byMigration(getMigration)}, {http.MethodPut, byState, byMigration(stepMigration)}}},
 		{pattern: "/v1/operator/migration/data", verbs: []verb{{http.MethodGet, byHandler, byMigration(exportMigration)}, {http.MethodPut, byHandler, byMigration(importMigration)}}},

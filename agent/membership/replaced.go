@@ -13,6 +13,8 @@ const (
 	// eventForgotten: the catalog had lost the node of the member whose name it carries, or
 	// those of many if it carries none.
 	eventForgotten byte = 3
+	// EventSurvey asks every agent to send its report to a server that examines the datacenter.
+	EventSurvey byte = 4
 )
 
 // maxForgotten is how many members are told one by one that their nodes were lost.

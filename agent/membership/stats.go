@@ -111,12 +111,12 @@ func (i *Inspector) HashAt(ctx context.Context, id string, index uint64) (hash m
 
 // Stats asks a server how it is, as far as autopilot wants to know.
 func (i *Inspector) Stats(ctx context.Context, id string) (leader.ServerStats, error) {
-	stats, err := i.ask(ctx, id)
+	stats, err := i.Status(ctx, id)
 	return stats.ServerStats, err
 }
 
-// ask asks a server how it is; of itself it knows.
-func (i *Inspector) ask(ctx context.Context, id string) (ServerStats, error) {
+// Status returns the status of a server, which may be this one.
+func (i *Inspector) Status(ctx context.Context, id string) (ServerStats, error) {
 	if id == i.Members.ID {
 		return i.own(), nil
 	}

@@ -49,7 +49,7 @@ func belongs(own string, servers []string, id string, s *ServerStats) error {
 // MayAdd asks a server and says why it is no part of this cluster and cannot become
 // one, or nil. The error is no errStranger if that is not known yet.
 func (i *Inspector) MayAdd(ctx context.Context, id string) error {
-	stats, err := i.ask(ctx, id)
+	stats, err := i.Status(ctx, id)
 	if refusal, ok := errors.AsType[*rpc.Refusal](err); ok && refusal.Status == rpc.StatusWrongCluster {
 		stats, err = ServerStats{Cluster: clusterText(refusal.HaveCluster)}, nil
 	}

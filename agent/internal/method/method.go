@@ -63,6 +63,10 @@ var (
 	Bootstrap = Method{0xEA, Change, Servers}
 	// Names of members as JSON; those that respond to pings.
 	Reach = Method{0xEB, Read, Servers}
+	// Nothing; the diagnosis of the datacenter as JSON.
+	Examine = Method{0xEC, Read, everyone}
+	// An agent's response to a survey as JSON; nothing.
+	Report = Method{0xED, Read, local}
 	// A request for another datacenter, which carries its own kind; its response.
 	Relay = Method{0xEF, Change, local}
 	// Nothing; metadata that says whether a leader is known.
@@ -80,7 +84,7 @@ var (
 // All lists the declarations.
 var All = []Method{
 	Committed, Stats, Admit, Keepalive, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget,
-	State, Status, Bootstrap, Reach, Relay, Probe, FireEvent, Datacenters, Coordinates, Keyring,
+	State, Status, Bootstrap, Reach, Examine, Report, Relay, Probe, FireEvent, Datacenters, Coordinates, Keyring,
 }
 
 // Request returns the encoded request with the given body.

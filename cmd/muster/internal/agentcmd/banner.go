@@ -70,13 +70,12 @@ func bannerRows(cfg *config.Config) [][2]string {
 // protocol is the configuration of the etcd or ZooKeeper port.
 type protocol struct {
 	config.Protocol
-	title     string
-	mutualTLS bool
+	title string
 }
 
 func enabledProtocols(c *config.Config) []protocol {
 	return slices.DeleteFunc([]protocol{
-		{c.Etcd.Protocol, "etcd", c.TLS.Etcd.VerifyIncoming},
-		{c.ZooKeeper.Protocol, "ZooKeeper", c.TLS.ZooKeeper.VerifyIncoming},
+		{c.Etcd.Protocol, "etcd"},
+		{c.ZooKeeper.Protocol, "ZooKeeper"},
 	}, func(p protocol) bool { return len(p.Addrs) == 0 })
 }

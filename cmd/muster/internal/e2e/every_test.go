@@ -80,6 +80,7 @@ var usable = map[string]string{
 	"event":                         "-name=deploy",
 	"exec":                          "-wait=1ms true",
 	"force-leave":                   "n9",
+	"doctor":                        "reads",
 	"health":                        "reads",
 	"info":                          "reads",
 	"join":                          "192.0.2.1",

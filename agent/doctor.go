@@ -1,0 +1,39 @@
+package agent
+
+import (
+	"fmt"
+
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/internal/doctor"
+	"github.com/muster-sd/muster/agent/internal/route"
+	"github.com/muster-sd/muster/agent/internal/store"
+)
+
+// newDoctor returns the component that examines the datacenter, and responds to the examinations of others.
+func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raftLayer, v *serverServices, st *store.Store, late *later) *doctor.Doctor {
+	report := func() doctor.Report {
+		c := p.reload.running.Load()
+		r := doctor.Report{
+			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.Exposures(), Rejected: late.local.Rejections(),
+		}
+		if at := g.pool.Addr(); !at.Addr().IsLoopback() && !(g.pool.Encrypted() && c.EncryptVerifyIncoming) {
+			r.Exposed = append(r.Exposed, config.Exposure{
+				Problem: fmt.Sprintf("any client that can reach %s can join the gossip pool", at),
+				Fix:     `set encrypt to the same key from "muster keygen" on all agents, and leave encrypt_verify_incoming enabled`,
+			})
+		}
+		if s.replica != nil {
+			r.DataBytes, r.DataLimit = g.machine.View().Bytes(), s.replica.Ceiling()
+		}
+		return r
+	}
+	c := p.config
+	return &doctor.Doctor{
+		Node: c.NodeName, Datacenter: c.Datacenter, Dev: c.Dev, Router: route.Router{Servers: calls.forward, Remote: calls.remote},
+		Store: st, Inspector: v.inspector, Autopilot: newOperator(p, calls, v, st).AutopilotHealth, Access: st.Access(),
+		OnlyPassing: func() bool { return p.reload.running.Load().DNS.OnlyPassing },
+		Surveyor: &doctor.Surveyor{
+			Inbox: g.surveys, Members: g.members, Servers: calls.forward, Server: c.Server, Report: report, Now: p.network.now,
+		},
+	}
+}

@@ -1,0 +1,106 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/bridge"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// checkServices reports the services for which DNS has no instance.
+func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findings) {
+	summary, meta, err := api.Read[*health.Summary](ctx, d.Store, o, &health.SummaryQuery{})
+	if err != nil {
+		f.skip(checkService, "Services were not examined: %v.", plainTimeout(err))
+		return
+	}
+	if meta.Filtered {
+		f.skipFiltered()
+	}
+	if !meta.KnownLeader {
+		f.skip(checkService, "Without a leader, the catalog does not show recent changes of health.")
+	}
+	for _, s := range summary.Services {
+		if s.Counts.Passing > s.Drained {
+			continue
+		}
+		entries, meta, err := api.Read[[]health.Entry](ctx, d.Store, o, &health.ServiceQuery{Service: s.Name})
+		if err != nil {
+			f.skip(checkService, "Not all services were examined: %v.", plainTimeout(err))
+			return
+		}
+		available := slices.ContainsFunc(entries, func(e health.Entry) bool {
+			_, ok := e.Weight(d.OnlyPassing())
+			return ok
+		})
+		out := api.Finding{Check: checkService, Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + operand(s.Name)}
+		switch {
+		case len(entries) == 0 || meta.Filtered: // an available instance may be hidden
+			continue
+		case !available:
+			out.Severity = api.SeverityError
+			out.Summary = fmt.Sprintf("Service %s has no available instance: of %d, %d critical and %d drained.", s.Name, len(entries), s.Counts.Critical, s.Drained)
+		case s.FailOpen:
+			out.Severity = api.SeverityWarning
+			out.Summary = fmt.Sprintf("Service %s is failing open, so clients get instances that fail their checks.", s.Name)
+		default:
+			continue
+		}
+		f.add(out)
+	}
+}
+
+// checkBridges reports the bridges that do not keep the catalog current.
+func (d *Doctor) checkBridges(ctx context.Context, o mvcc.ReadOptions, f *findings) {
+	bridges, _, err := api.Read[[]bridge.Info](ctx, d.Store, o, &bridge.List{})
+	if err != nil {
+		f.skip(checkBridge, "Bridges were not examined: %v.", plainTimeout(err))
+	}
+	for _, info := range bridges {
+		b := info.Bridge
+		out := api.Finding{Severity: api.SeverityWarning, Check: checkBridge, Node: b.NodeName(), Command: "muster bridge read " + operand(b.Name)}
+		switch {
+		case b.Status.Frozen != "":
+			out.Severity, out.Summary = api.SeverityError, fmt.Sprintf("Bridge %s is frozen: %s.", b.Name, b.Status.Frozen)
+			out.Fix = `Remove the cause, or correct the definition with "muster bridge set". The bridge then resumes by itself.`
+		case b.Status.SkippedCount > 0:
+			out.Summary = fmt.Sprintf("Bridge %s skips invalid entries: %d.", b.Name, b.Status.SkippedCount)
+			out.Fix = "List the entries, and correct them at their source."
+		default:
+			continue
+		}
+		f.add(out)
+	}
+}
+
+// checkQuotas reports the etcd and ZooKeeper stores if they are nearly full.
+func (d *Doctor) checkQuotas(ctx context.Context, o mvcc.ReadOptions, f *findings) {
+	check := func(title, name string, used, quota int64) {
+		if severity, ok := fullness(used, quota); ok {
+			f.add(api.Finding{Severity: severity, Check: checkQuota,
+				Summary: fmt.Sprintf("The %s store takes %d bytes, and its quota is %d.", title, used, quota),
+				Fix:     fmt.Sprintf("Delete data, or raise %s.quota_bytes on all servers.", name), Command: "muster " + name + " status"})
+		}
+	}
+	if s, _, err := api.Read[*etcd.Status](ctx, d.Store, o, &etcd.StatusQuery{}); err != nil {
+		f.skip(checkQuota, "The etcd store was not examined: %v.", plainTimeout(err))
+	} else {
+		check("etcd", "etcd", s.Bytes, s.Quota)
+		for _, alarm := range s.Alarms {
+			f.add(api.Finding{Severity: api.SeverityError, Check: checkQuota,
+				Summary: fmt.Sprintf("A client has raised the %v alarm of the etcd store.", alarm.Type),
+				Fix:     "Clear it once its cause is removed.", Command: "etcdctl alarm disarm"})
+		}
+	}
+	if s, _, err := api.Read[*znode.Status](ctx, d.Store, o, &znode.StatusQuery{}); err != nil {
+		f.skip(checkQuota, "The ZooKeeper store was not examined: %v.", plainTimeout(err))
+	} else {
+		check("ZooKeeper", "zookeeper", s.Bytes, s.Quota)
+	}
+}

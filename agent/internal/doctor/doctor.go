@@ -1,0 +1,152 @@
+// Package doctor examines a datacenter and names its faults. DESIGN.md describes the data flow.
+package doctor
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+
+	"github.com/muster-sd/muster/agent/access"
+	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/route"
+	"github.com/muster-sd/muster/agent/membership"
+	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Doctor implements [api.Doctor].
+type Doctor struct {
+	Node, Datacenter string
+	// Dev is set on a development agent, which is not expected to tolerate failures.
+	Dev bool
+	// Router sends an examination to a server. Its Handler is unused.
+	Router    route.Router
+	Store     api.Reader
+	Inspector *membership.Inspector
+	Autopilot func(context.Context, mvcc.ReadOptions) (api.AutopilotHealth, error)
+	Surveyor  *Surveyor
+	// Access is nil if ACLs are disabled.
+	Access *access.Access
+	// OnlyPassing reports whether DNS omits instances with warnings.
+	OnlyPassing func() bool
+}
+
+var _ api.Doctor = (*Doctor)(nil)
+
+// Examine has a server of the datacenter in o examine it. If no server of this datacenter can, the
+// result holds what this agent knows.
+func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis, error) {
+	o.Mode = mvcc.Stale
+	if mvcc.IsRemote(o.Datacenter, d.Datacenter) {
+		return d.call(ctx, o)
+	}
+	caller, err := d.caller(ctx, o.Token)
+	switch {
+	case mvcc.CodeOf(err) == mvcc.Denied:
+		return api.Diagnosis{}, err
+	case err != nil:
+		return d.unauthenticated(err), nil
+	case d.Inspector.Node != nil:
+		return d.examine(ctx, o.Token, caller), nil
+	case isRecovery(caller):
+		return d.examineClient(caller, "the agent recovery token is not valid on servers", false), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	out, err := d.call(ctx, o)
+	switch code := mvcc.CodeOf(err); {
+	case err == nil, code == mvcc.Denied:
+		return out, err
+	case code == mvcc.Invalid: // the server runs an earlier release
+		return d.examineClient(caller, err.Error(), false), nil
+	case ctx.Err() != nil:
+		return d.examineClient(caller, fmt.Sprintf("no server responded within %v", callTimeout), true), nil
+	}
+	return d.examineClient(caller, err.Error(), true), nil
+}
+
+func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions) (out api.Diagnosis, err error) {
+	body, err := d.Router.Call(ctx, o, method.Examine, nil)
+	if err != nil {
+		return out, err
+	}
+	if err := json.Unmarshal(body, &out); err != nil {
+		return out, fmt.Errorf("cannot decode the diagnosis: %w", err)
+	}
+	return out, nil
+}
+
+// Answer serves [method.Examine].
+func (d *Doctor) Answer(ctx context.Context, r *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
+	caller, err := d.caller(ctx, r.Token)
+	if err != nil {
+		return err
+	}
+	return peer.SendJSON(send, d.examine(ctx, r.Token, caller))
+}
+
+// caller resolves and authorizes a token. The result is nil if ACLs are disabled.
+func (d *Doctor) caller(ctx context.Context, token string) (*acl.Asker, error) {
+	if d.Access == nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	caller, err := d.Access.Asker(ctx, token)
+	if err != nil || isRecovery(caller) {
+		return caller, err
+	}
+	return caller, caller.Check(acl.Operator, "", acl.Read)
+}
+
+func isRecovery(caller *acl.Asker) bool {
+	return caller != nil && caller.Accessor == access.RecoveryAccessor
+}
+
+// examine runs all checks on this server.
+func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) api.Diagnosis {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	f, o := &findings{caller: caller, datacenter: d.Datacenter}, mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}
+	members := d.Inspector.Members.Members()
+	var probes sync.WaitGroup
+	probes.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
+	probes.Go(func() { f.checkAgents(members, d.Surveyor.collect(ctx, members)) })
+	probes.Go(func() { d.checkServices(ctx, o, f) })
+	probes.Go(func() { d.checkBridges(ctx, o, f) })
+	probes.Go(func() { d.checkQuotas(ctx, o, f) })
+	f.checkMembers(members)
+	probes.Wait()
+	return f.diagnosis(d.Node)
+}
+
+// examineClient runs the checks that need no server.
+func (d *Doctor) examineClient(caller *acl.Asker, reason string, unreachable bool) api.Diagnosis {
+	f := &findings{caller: caller, datacenter: d.Datacenter}
+	if unreachable {
+		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Node: d.Node,
+			Summary: fmt.Sprintf("Agent %s cannot use any server: %s.", d.Node, reason),
+			Fix:     "Start the servers, and check retry_join, the firewall and the TLS settings. The agent's log has the cause.",
+			Command: "muster monitor"})
+	}
+	f.checkMembers(d.Inspector.Members.Members())
+	f.checkReport(d.Surveyor.report())
+	f.skip(checkAll, "Only the member list and agent %s were examined: %s.", d.Node, reason)
+	return f.diagnosis(d.Node)
+}
+
+// unauthenticated returns the result for a caller whose token cannot be resolved. It reveals no more than
+// the readiness endpoint, which needs no token.
+func (d *Doctor) unauthenticated(err error) api.Diagnosis {
+	f := &findings{datacenter: d.Datacenter}
+	f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum,
+		Summary: fmt.Sprintf("This agent has no leader that could validate the token: %v.", err),
+		Fix:     "Start the missing servers. For details, run the examination on a server with its agent recovery token.",
+		Command: "muster doctor -token-file=RECOVERY-TOKEN-FILE"})
+	f.skip(checkAll, "Nothing else was examined, because the token could not be validated.")
+	return f.diagnosis("")
+}

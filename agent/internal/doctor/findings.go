@@ -1,0 +1,138 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// Names of the checks. Scripts compare them, so they do not change.
+const (
+	checkQuorum       = "quorum"
+	checkService      = "service"
+	checkServer       = "server"
+	checkMember       = "member"
+	checkRegistration = "registration"
+	checkMemory       = "memory"
+	checkQuota        = "quota"
+	checkBridge       = "bridge"
+	checkCertificate  = "certificate"
+	checkClock        = "clock"
+	checkAudit        = "audit"
+	checkVersion      = "version"
+	checkPort         = "port"
+
+	// checkAgent stands for the checks that need an agent's report, and checkAll for any check.
+	checkAgent = "agent"
+	checkAll   = "all"
+)
+
+// checkOrder is the order of findings of equal severity: outages first.
+var checkOrder = []string{
+	checkQuorum, checkService, checkServer, checkMember, checkRegistration, checkMemory, checkQuota,
+	checkBridge, checkCertificate, checkClock, checkAudit, checkVersion, checkPort,
+}
+
+// findings collects the results of concurrent checks, and hides those that the caller may not read.
+type findings struct {
+	caller     *acl.Asker // nil if ACLs are disabled
+	datacenter string
+
+	mu        sync.Mutex
+	found     []api.Finding
+	unchecked []api.Unchecked
+}
+
+// sees reports whether the caller may read a resource, and records it if not.
+func (f *findings) sees(r acl.Resource, name string) bool {
+	if f.caller == nil || f.caller.Decide(r, name, acl.Read).Allowed {
+		return true
+	}
+	f.skipFiltered()
+	return false
+}
+
+func (f *findings) skipFiltered() {
+	f.skip(checkAll, "The token lacks node:read or service:read for some nodes or services, so they were not examined.")
+}
+
+func (f *findings) add(finding api.Finding) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.found = append(f.found, finding)
+}
+
+// skip records what could not be checked.
+func (f *findings) skip(check, format string, args ...any) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if u := (api.Unchecked{Check: check, Reason: fmt.Sprintf(format, args...)}); !slices.Contains(f.unchecked, u) {
+		f.unchecked = append(f.unchecked, u)
+	}
+}
+
+// diagnosis returns the sorted findings. All checks must have returned.
+func (f *findings) diagnosis(examiner string) api.Diagnosis {
+	slices.SortFunc(f.found, func(a, b api.Finding) int {
+		return cmp.Or(cmp.Compare(a.Severity, b.Severity), // "error" sorts before "warning"
+			cmp.Compare(slices.Index(checkOrder, a.Check), slices.Index(checkOrder, b.Check)),
+			cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Summary, b.Summary))
+	})
+	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: examiner, Findings: []api.Finding{}}
+	counts := map[string]int{}
+	for _, finding := range f.found {
+		if counts[finding.Check]++; counts[finding.Check] <= maxPerCheck {
+			out.Findings = append(out.Findings, finding)
+		}
+	}
+	for check, n := range counts {
+		if n > maxPerCheck {
+			f.skip(check, "Only the first %d of %d findings are listed.", maxPerCheck, n)
+		}
+	}
+	slices.SortFunc(f.unchecked, func(a, b api.Unchecked) int {
+		return cmp.Or(cmp.Compare(a.Check, b.Check), cmp.Compare(a.Reason, b.Reason))
+	})
+	out.Unchecked = append([]api.Unchecked{}, f.unchecked...)
+	return out
+}
+
+// plainTimeout replaces the error of an expired probe with one that names the timeout.
+func plainTimeout(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("timed out after %v", probeTimeout)
+	}
+	return err
+}
+
+// nameList returns the first names in order, and the number of the others.
+func nameList(names []string) string {
+	names = slices.Sorted(slices.Values(names))
+	if len(names) > maxNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
+	}
+	return strings.Join(names, ", ")
+}
+
+// shellWord quotes a name for a POSIX shell. Users choose names, and operators paste commands.
+func shellWord(name string) string {
+	if name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:") == "" {
+		return name
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+}
+
+// operand is like shellWord for a command's last argument, which must not be taken for a flag.
+func operand(name string) string {
+	if strings.HasPrefix(name, "-") {
+		return "-- " + shellWord(name)
+	}
+	return shellWord(name)
+}

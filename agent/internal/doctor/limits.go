@@ -1,0 +1,30 @@
+package doctor
+
+import "time"
+
+const (
+	// probeTimeout bounds each of the probes of an examination, which run concurrently.
+	probeTimeout = 3 * time.Second
+	// callTimeout is how long a client agent waits for a server's examination before it makes its own.
+	callTimeout = probeTimeout + 2*time.Second
+	// rebroadcastInterval is the time between two broadcasts of a survey, which gossip may lose.
+	rebroadcastInterval = time.Second
+	// maxPendingSurveys is the number of surveys that may wait for this agent's report.
+	maxPendingSurveys = 8
+
+	// maxReportBytes limits the encoded report of one agent, and maxRejected the rejected
+	// registrations that it lists.
+	maxReportBytes = 16 << 10
+	maxRejected    = 10
+	// maxTextRunes is the length at which names and paths in a report are cut.
+	maxTextRunes = 200
+	// maxPerCheck is the number of findings of one check that are listed. The others are counted.
+	maxPerCheck = 50
+	// maxNames is the number of nodes that one sentence names.
+	maxNames = 5
+
+	// maxSkew is the largest difference between clocks that is not reported.
+	maxSkew = 2 * time.Second
+	// fullPercent is the use of a memory limit or quota from which it is reported.
+	fullPercent = 90
+)

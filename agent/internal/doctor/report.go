@@ -1,0 +1,165 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/version"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// Report holds the facts that only an agent itself knows. It is sent as JSON.
+type Report struct {
+	Node string
+	// Now is the agent's wall clock.
+	Now time.Time
+	// ACLs is set if ACLs are enabled.
+	ACLs     bool              `json:",omitempty"`
+	Expiring []certs.Expiring  `json:",omitempty"`
+	Exposed  []config.Exposure `json:",omitempty"`
+	// Rejected holds the first of RejectedCount rejected registrations.
+	Rejected      []local.Rejection `json:",omitempty"`
+	RejectedCount int               `json:",omitempty"`
+	// DataBytes is the size of a server's state, and DataLimit the size at which it stops growing.
+	DataBytes, DataLimit int64 `json:",omitempty"`
+	// AuditFault is the reason why audit records are being lost, or empty.
+	AuditFault string `json:",omitempty"`
+}
+
+// trim makes the report fit into maxReportBytes.
+func (r *Report) trim() {
+	r.RejectedCount = len(r.Rejected)
+	r.Rejected = r.Rejected[:min(len(r.Rejected), maxRejected)]
+	for i := range r.Rejected {
+		r.Rejected[i].ID = fmt.Sprintf("%.*s", maxTextRunes, r.Rejected[i].ID)
+	}
+}
+
+// checkAgents reports the faults of all live members.
+func (f *findings) checkAgents(members []gossip.Member, reports map[string]received) {
+	var old, silent []string
+	var serverOffsets []time.Duration
+	for _, m := range members {
+		if r, ok := reports[m.Name]; ok && m.IsServer() {
+			serverOffsets = append(serverOffsets, r.minOffset)
+		}
+	}
+	slices.Sort(serverOffsets)
+	for _, m := range members {
+		switch r, ok := reports[m.Name]; {
+		case m.Status != gossip.Alive || !f.sees(acl.Node, m.Name):
+		case ok:
+			f.checkReport(r.Report)
+			f.checkClock(r, serverOffsets)
+		case m.Tags[version.Tag] == "":
+			old = append(old, m.Name)
+		default:
+			silent = append(silent, m.Name)
+		}
+	}
+	const what = "Clocks, certificates, registrations, memory and ports were not examined on"
+	if len(old) > 0 {
+		f.skip(checkAgent, "%s %s: these agents run a version before 0.4.", what, nameList(old))
+	}
+	if len(silent) > 0 {
+		f.skip(checkAgent, "%s %s.", what, nameList(silent))
+		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkMember,
+			Summary: fmt.Sprintf("These agents are alive in gossip, but no report from them reached a server within %v: %s.", probeTimeout, nameList(silent)),
+			Fix:     "They may be overloaded, or unable to use the server port. Repeat the examination on one of them.", Command: "muster doctor"})
+	}
+}
+
+// checkClock compares an agent's clock with the median of the servers' clocks, so that an examiner with a
+// wrong clock blames only itself.
+func (f *findings) checkClock(r received, serverOffsets []time.Duration) {
+	if len(serverOffsets) == 0 {
+		return
+	}
+	reference := serverOffsets[len(serverOffsets)/2]
+	skew, direction := r.minOffset-reference, "ahead of"
+	if behind := reference - r.maxOffset; behind > 0 {
+		skew, direction = behind, "behind"
+	}
+	if skew > maxSkew {
+		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkClock, Node: r.Node,
+			Summary: fmt.Sprintf("The clock of %s is %v %s the servers' clocks.", r.Node, skew.Round(time.Second), direction),
+			Fix:     fmt.Sprintf("Synchronize the time on %s.", r.Node), Command: "sudo timedatectl set-ntp true"})
+	}
+}
+
+// checkReport reports the faults of one agent.
+func (f *findings) checkReport(r Report) {
+	f.checkRejected(r)
+	for _, c := range r.Expiring {
+		f.add(expiring(r, c))
+	}
+	for _, e := range r.Exposed {
+		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkPort, Node: r.Node,
+			Summary: fmt.Sprintf("On %s, %s.", r.Node, e.Problem),
+			Fix:     fmt.Sprintf("In its configuration, %s. Then restart the agent.", e.Fix), Command: restartCommand})
+	}
+	if severity, ok := fullness(r.DataBytes, r.DataLimit); ok {
+		f.add(api.Finding{Severity: severity, Check: checkMemory, Node: r.Node,
+			Summary: fmt.Sprintf("The data on server %s takes %d bytes, and writes that add data are refused from %d.", r.Node, r.DataBytes, r.DataLimit),
+			Fix:     "Give the servers more memory, or delete data.", Command: "muster kv delete -recurse PREFIX"})
+	}
+	if r.AuditFault != "" {
+		f.add(api.Finding{Severity: api.SeverityError, Check: checkAudit, Node: r.Node,
+			Summary: fmt.Sprintf("Agent %s is losing audit records: %s.", r.Node, r.AuditFault),
+			Fix:     fmt.Sprintf("Free space for audit_file on %s.", r.Node), Command: "df -h"})
+	}
+}
+
+func (f *findings) checkRejected(r Report) {
+	for _, e := range r.Rejected {
+		if e.Service != "" && !f.sees(acl.Service, e.Service) {
+			continue
+		}
+		out := api.Finding{Severity: api.SeverityError, Check: checkRegistration, Node: r.Node, Service: e.Service,
+			Summary: fmt.Sprintf("The servers rejected the registration of %s %q on %s.", e.Kind, e.ID, r.Node),
+			Fix:     fmt.Sprintf("Correct the definition. The log on %s has the cause.", r.Node), Command: logCommand}
+		switch {
+		case r.ACLs && e.Service != "":
+			out.Fix = fmt.Sprintf(`The usual cause is a missing token. Create one, set it as "token" in the definition, and run "muster reload" on %s.`, r.Node)
+			out.Command = "muster acl token create -service-identity=" + shellWord(e.Service)
+		case r.ACLs:
+			out.Fix = fmt.Sprintf(`The usual cause is a missing token. Create one, and set it on %s as acl.tokens.agent, or as "token" in a check's definition.`, r.Node)
+			out.Command = "muster acl token create -node-identity=" + shellWord(r.Node+":"+f.datacenter)
+		}
+		f.add(out)
+	}
+	if r.RejectedCount > len(r.Rejected) {
+		f.skip(checkRegistration, "Only the first %d of %d rejected registrations on %s are listed.", len(r.Rejected), r.RejectedCount, r.Node)
+	}
+}
+
+func expiring(r Report, c certs.Expiring) api.Finding {
+	out := api.Finding{Severity: api.SeverityWarning, Check: checkCertificate, Node: r.Node,
+		Fix: fmt.Sprintf("Renew it in the output directory of \"muster tls bootstrap\", and copy the new files to %s.", r.Node), Command: "muster tls renew DIR"}
+	what, verb := "certificate "+c.File, "expires"
+	switch {
+	case c.CA:
+		what, out.Fix, out.Command = "CA "+what, "Create a new CA, and rotate to it as the manual's page on TLS describes.", "muster tls ca create"
+	case c.File == "":
+		what, out.Fix, out.Command = "auto_encrypt certificate", fmt.Sprintf("Its renewal is failing. The log on %s has the cause.", r.Node), logCommand
+	}
+	if r.Now.After(c.At) {
+		out.Severity, verb = api.SeverityError, "expired"
+	}
+	out.Summary = fmt.Sprintf("The %s on %s %s at %s.", what, r.Node, verb, c.At.UTC().Format(time.RFC3339))
+	return out
+}
+
+// fullness returns the severity of a use of a limit, unless it is harmless.
+func fullness(used, limit int64) (api.Severity, bool) {
+	if used >= limit {
+		return api.SeverityError, limit > 0
+	}
+	return api.SeverityWarning, used >= limit/100*fullPercent
+}

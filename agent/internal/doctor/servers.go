@@ -1,0 +1,156 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/membership"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+const (
+	restartCommand = "sudo systemctl restart muster"
+	logCommand     = "journalctl -u muster -n 100"
+)
+
+// server is what the examiner has learned about one server.
+type server struct {
+	id, name string
+	// peer is set if the server is in the examiner's Raft configuration.
+	peer, voter bool
+	stats       membership.ServerStats
+	// err is the error of the request for stats.
+	err error
+	// unhealthy is Autopilot's reason, or empty.
+	unhealthy string
+}
+
+// raftState is what the examiner has learned about all servers.
+type raftState struct {
+	examiner string
+	servers  []server
+	dev      bool
+	// autopilotErr is set if a leader is known but did not return its health report.
+	autopilotErr error
+}
+
+// inspectServers asks each server for its status, which needs no leader, and the leader for its view of them.
+func (d *Doctor) inspectServers(ctx context.Context, o mvcc.ReadOptions, recovery bool) raftState {
+	r, members := raftState{examiner: d.Node, dev: d.Dev}, d.Inspector.Members
+	for _, p := range d.Inspector.Node.Peers() {
+		s := server{id: p.ID, name: p.ID, peer: true, voter: p.Voter}
+		if m, ok := members.Server(p.ID); ok {
+			s.name = m.Name
+		}
+		r.servers = append(r.servers, s)
+	}
+	for _, m := range members.Servers() {
+		if m.Status == gossip.Alive && !slices.ContainsFunc(r.servers, func(s server) bool { return s.id == m.ID }) {
+			r.servers = append(r.servers, server{id: m.ID, name: m.Name})
+		}
+	}
+	var calls sync.WaitGroup
+	for i := range r.servers {
+		s := &r.servers[i]
+		calls.Go(func() {
+			s.stats, s.err = d.Inspector.Status(ctx, s.id)
+			s.err = plainTimeout(s.err)
+		})
+	}
+	var health api.AutopilotHealth
+	if _, known := d.Inspector.Node.Leader(); known && !recovery {
+		health, r.autopilotErr = d.Autopilot(mvcc.WithToken(ctx, o.Token), o)
+	}
+	calls.Wait()
+	for _, h := range health.Servers {
+		if i := slices.IndexFunc(r.servers, func(s server) bool { return s.id == h.ID }); i >= 0 && !h.Healthy {
+			r.servers[i].unhealthy = h.Reason
+		}
+	}
+	return r
+}
+
+// hasLeader reports whether a server that responded leads.
+func (r raftState) hasLeader() bool {
+	return slices.ContainsFunc(r.servers, func(s server) bool { return s.err == nil && s.stats.Leader == s.id })
+}
+
+// checkServers reports stuck servers, and the quorum that the others provide.
+func (f *findings) checkServers(r raftState) {
+	hasLeader := r.hasLeader()
+	var healthy, faulty []string
+	for _, s := range r.servers {
+		finding, ok := s.fault(r.examiner, hasLeader)
+		if ok {
+			f.add(finding)
+		}
+		if s.voter && ok {
+			faulty = append(faulty, s.name)
+		} else if s.voter {
+			healthy = append(healthy, s.name)
+		}
+	}
+	if r.autopilotErr != nil {
+		f.skip(checkServer, "Replication lag was not examined: %v.", plainTimeout(r.autopilotErr))
+	}
+	voters := len(healthy) + len(faulty)
+	quorum := voters/2 + 1
+	count := fmt.Sprintf("%d of %d voters are healthy (%s), and a quorum needs %d", len(healthy), voters, nameList(healthy), quorum)
+	if len(faulty) > 0 {
+		count = fmt.Sprintf("%d of %d voters are healthy (not %s), and a quorum needs %d", len(healthy), voters, nameList(faulty), quorum)
+	}
+	switch {
+	case voters == 0:
+		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Node: r.examiner,
+			Summary: fmt.Sprintf("Server %s is not part of a cluster yet. Servers that it knows: %d.", r.examiner, len(r.servers)),
+			Fix:     "Start as many servers as bootstrap_expect names, and join them.", Command: "muster join ADDRESS"})
+	case !hasLeader:
+		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum,
+			Summary: fmt.Sprintf("Server %s finds no leader, so writes fail: %s.", r.examiner, count),
+			Fix:     `Start or reconnect the other servers. If they are lost for good, see "muster operator raft recover -h".`, Command: restartCommand})
+	case len(healthy) <= quorum && len(faulty) > 0:
+		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkQuorum,
+			Summary: fmt.Sprintf("The cluster tolerates no further server failure: %s.", count),
+			Fix:     "Repair these servers before you restart another, and watch them recover.", Command: "muster operator autopilot state"})
+	case len(healthy) <= quorum && !r.dev:
+		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkQuorum,
+			Summary: fmt.Sprintf("The cluster tolerates no server failure: %s.", count),
+			Fix:     "Run three or five servers. Start each new one, and join it.", Command: "muster join ADDRESS"})
+	}
+}
+
+// fault returns the finding about a server, if there is one.
+func (s server) fault(examiner string, hasLeader bool) (api.Finding, bool) {
+	out := api.Finding{Severity: api.SeverityError, Check: checkServer, Node: s.name, Command: logCommand}
+	var problem string
+	switch {
+	case s.err != nil:
+		problem = fmt.Sprintf("does not respond to %s: %v", examiner, s.err)
+		out.Fix, out.Command = fmt.Sprintf("Check the network and the TLS settings of %s, or restart its agent.", s.name), restartCommand
+	case s.stats.Full:
+		problem = "has a full disk"
+		out.Fix, out.Command = fmt.Sprintf("Free space for the data directory on %s. The server then recovers by itself.", s.name), "df -h"
+	case s.stats.Trouble != "":
+		problem = "is stuck: " + s.stats.Trouble
+		out.Fix, out.Command = fmt.Sprintf("Read the log on %s, and restart its agent.", s.name), restartCommand
+	case !hasLeader:
+		return out, false
+	case !s.peer || s.stats.Fresh != "":
+		out.Severity, problem = api.SeverityWarning, "has not been admitted to Raft as a voter"
+		out.Fix = "A new server is admitted within a minute. Otherwise the leader's log has the reason."
+	case s.stats.Leader == "":
+		problem = "has lost contact with the leader"
+		out.Fix = fmt.Sprintf("Make sure that the leader can connect to the server port of %s. The leader's log has the cause.", s.name)
+	case s.unhealthy != "":
+		out.Severity, problem = api.SeverityWarning, "is unhealthy: "+s.unhealthy
+		out.Fix, out.Command = fmt.Sprintf("Check the load, disk and network of %s.", s.name), "muster operator autopilot state"
+	default:
+		return out, false
+	}
+	out.Summary = fmt.Sprintf("Server %s %s.", s.name, problem)
+	return out, true
+}

@@ -1,0 +1,58 @@
+package api
+
+import (
+	"context"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Doctor examines datacenters.
+type Doctor interface {
+	// Examine returns the faults of the datacenter in o. It authorizes the token in o, and needs no leader.
+	Examine(ctx context.Context, o mvcc.ReadOptions) (Diagnosis, error)
+}
+
+// Diagnosis is the result of an examination.
+type Diagnosis struct {
+	Datacenter string
+	// Examiner is the agent whose view the findings describe.
+	Examiner string `json:",omitempty"`
+	// Findings are sorted with outages first.
+	Findings  []Finding
+	Unchecked []Unchecked
+}
+
+// Severity is the urgency of a finding.
+type Severity string
+
+// An error affects clients now, or means that a component has stopped working. A warning may lead to that.
+const (
+	SeverityError   Severity = "error"
+	SeverityWarning Severity = "warning"
+)
+
+// Finding is one fault.
+type Finding struct {
+	Severity Severity
+	// Check is the stable name of the check that found it.
+	Check   string
+	Node    string `json:",omitempty"`
+	Service string `json:",omitempty"`
+	Summary string
+	// Fix describes the remedy, and Command is the shell command for it.
+	Fix, Command string
+}
+
+// Unchecked describes a part of the examination that was impossible.
+type Unchecked struct{ Check, Reason string }
+
+func examine(c *call) (any, error) {
+	if c.h.Doctor == nil {
+		return unimplemented(c)
+	}
+	o, err := c.readNow()
+	if err != nil {
+		return nil, err
+	}
+	return c.h.Doctor.Examine(c.r.Context(), o)
+}

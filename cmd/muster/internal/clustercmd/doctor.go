@@ -1,0 +1,114 @@
+package clustercmd
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// Exit codes of the doctor command, as monitoring plugins use them.
+const (
+	doctorWarnings cli.ExitStatus = 1
+	doctorErrors   cli.ExitStatus = 2
+)
+
+func doctorCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "doctor",
+		Summary: "Examine the datacenter and list its faults",
+		Details: `Checks quorum, servers, versions, clocks, certificates, registrations, services, bridges,
+memory, quotas and ports on all agents. It works without a leader, and lists what it could
+not check. Exits with 0 if it finds nothing, 1 for warnings or an incomplete examination,
+and 2 for errors or if the examination fails. The token needs operator:read, and read
+access to the nodes and services.`,
+		Examples: []cli.Example{
+			{Description: "Examine the local datacenter", Line: "muster doctor"},
+			{Description: "List the findings for a script", Line: "muster doctor -format=json"},
+		},
+		FailureCode: int(doctorErrors),
+		New:         func() cli.Runner { return &doctorRunner{} },
+	}
+}
+
+type doctorRunner struct {
+	connection cli.Connection
+	format     cli.Format
+}
+
+// diagnosis is the response of /v1/operator/doctor.
+type diagnosis struct {
+	Datacenter string
+	Examiner   string `json:",omitempty"`
+	Findings   []struct {
+		Severity, Check       string
+		Node, Service         string `json:",omitempty"`
+		Summary, Fix, Command string
+	}
+	Unchecked []struct{ Check, Reason string }
+}
+
+func (r *doctorRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+	r.format.Define(flags)
+}
+
+func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
+	d, err := r.examine()
+	switch {
+	case err != nil:
+	case r.format == cli.FormatJSON:
+		err = cli.PrintJSON(streams.Out, d)
+	default:
+		d.print(streams.Out)
+	}
+	switch {
+	case err != nil:
+		return err
+	case d.errors() > 0:
+		return doctorErrors
+	case len(d.Findings)+len(d.Unchecked) > 0:
+		return doctorWarnings
+	}
+	return nil
+}
+
+func (r *doctorRunner) examine() (d diagnosis, err error) {
+	config, err := r.connection.Config()
+	if err == nil {
+		err = r.connection.CallJSON(config, http.MethodGet, "/v1/operator/doctor", url.Values{}, nil, &d)
+	}
+	if err != nil {
+		return d, fmt.Errorf("cannot examine the datacenter: %w", err)
+	}
+	return d, nil
+}
+
+func (d *diagnosis) errors() (n int) {
+	for _, f := range d.Findings {
+		if f.Severity == "error" {
+			n++
+		}
+	}
+	return n
+}
+
+func (d *diagnosis) print(out io.Writer) {
+	for _, f := range d.Findings {
+		fmt.Fprintf(out, "%s [%s] %s\n    %s\n    $ %s\n\n", strings.ToUpper(cli.Printable(f.Severity)), cli.Printable(f.Check),
+			cli.Printable(f.Summary), cli.Printable(f.Fix), cli.Printable(f.Command))
+	}
+	for _, u := range d.Unchecked {
+		fmt.Fprintf(out, "NOT CHECKED [%s] %s\n\n", cli.Printable(u.Check), cli.Printable(u.Reason))
+	}
+	if len(d.Findings)+len(d.Unchecked) == 0 {
+		fmt.Fprintf(out, "No problems found in datacenter %s.\n", d.Datacenter)
+		return
+	}
+	fmt.Fprintf(out, "Datacenter %s: errors: %d, warnings: %d, not checked: %d\n", d.Datacenter, d.errors(), len(d.Findings)-d.errors(), len(d.Unchecked))
+}
