@@ -159,6 +159,7 @@ func askedRoutes() []need {
 		{"PUT /v1/operator/autopilot/configuration", "{}", needs(operate), ""},
 		{"GET /v1/operator/autopilot/health", "", needs(readOperator), ""},
 		{"GET /v1/operator/autopilot/state", "", needs(readOperator), ""},
+		{"GET /v1/operator/doctor", "", nil, ""}, // the Doctor authorizes, because it must also work without a leader
 		{"GET /v1/operator/usage", "", needs(readOperator), ""},
 		{"GET /v1/operator/migration", "", needs(readOperator), "none"},
 		{"PUT /v1/operator/migration", `{"Action": "x"}`, needs(operate, writeRules), "unknown migration step"},

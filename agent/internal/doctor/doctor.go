@@ -115,10 +115,15 @@ func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) a
 	members := d.Inspector.Members.Members()
 	var probes sync.WaitGroup
 	probes.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
-	probes.Go(func() { f.checkAgents(members, d.Surveyor.collect(ctx, members)) })
-	probes.Go(func() { d.checkServices(ctx, o, f) })
-	probes.Go(func() { d.checkBridges(ctx, o, f) })
-	probes.Go(func() { d.checkQuotas(ctx, o, f) })
+	if isRecovery(caller) {
+		f.checkReport(d.Surveyor.report())
+		f.skip(checkAll, "The agent recovery token gives no access to the catalog or to other agents' reports.")
+	} else {
+		probes.Go(func() { f.checkAgents(members, d.Surveyor.collect(ctx, members)) })
+		probes.Go(func() { d.checkServices(ctx, o, f) })
+		probes.Go(func() { d.checkBridges(ctx, o, f) })
+		probes.Go(func() { d.checkQuotas(ctx, o, f) })
+	}
 	f.checkMembers(members)
 	probes.Wait()
 	return f.diagnosis(d.Node)

@@ -1,0 +1,130 @@
+package agent_test
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/api"
+)
+
+// awaitFindings waits until an examination has exactly the wanted findings, each written as
+// "SEVERITY CHECK NODE/SERVICE" or "unchecked CHECK".
+func awaitFindings(t *testing.T, a *agenttest.Agent, query string, want ...string) (d api.Diagnosis) {
+	t.Helper()
+	agenttest.Eventually(t, "the findings at "+a.Name, func() error {
+		d = api.Diagnosis{}
+		if err := a.GetJSON(t.Context(), "/v1/operator/doctor"+query, &d); err != nil {
+			return err
+		}
+		var got []string
+		for _, f := range d.Findings {
+			if got = append(got, fmt.Sprintf("%s %s %s/%s", f.Severity, f.Check, f.Node, f.Service)); f.Fix == "" || f.Command == "" {
+				t.Fatalf("no remedy: %+v", f)
+			}
+		}
+		for _, u := range d.Unchecked {
+			got = append(got, "unchecked "+u.Check)
+		}
+		if !slices.Equal(got, want) {
+			return fmt.Errorf("got %q, want %q in %+v", got, want, d)
+		}
+		return nil
+	})
+	return d
+}
+
+func TestDoctorNamesFaultsOfOtherAgents(t *testing.T) {
+	t.Parallel()
+	const root, operator = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"
+	acls := agenttest.HCL(fmt.Sprintf(`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q } }`, root))
+	c := agenttest.StartCluster(t, 3, 1, agenttest.Token(root), acls)
+	client := c.Clients[0]
+	awaitFindings(t, client, "")
+
+	clock := new(agenttest.Clock)
+	clock.Set(-time.Minute)
+	cert := certstest.NewAuthority(t, "ca").Issue(t, "faulty", certstest.Until(time.Now().Add(time.Hour)))
+	c.AddClient("faulty", agenttest.Token(root), acls, agenttest.Clocked(clock), agenttest.HCL(fmt.Sprintf(`
+		service { name = "shop" port = 80 }
+		tls { https { cert_file = %q key_file = %q } }`, cert.Cert, cert.Key)))
+	register := func(service, id, status, tag string) {
+		client.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "host", "Address": "10.0.0.1",
+			"Service": {"Service": %q, "ID": %q, "Tags": [%q]}, "Check": {"Name": %[2]q, "ServiceID": %[2]q, "Status": %[4]q}}`, service, id, tag, status))
+	}
+	register("it's down", "down", "critical", "blue")
+	// Both have one drained and one critical instance. Only in "mixed" are these different ones.
+	register("mixed", "m1", "critical", "blue")
+	register("mixed", "m2", "passing", "green")
+	register("up", "u1", "passing", "blue")
+	register("up", "u2", "critical", "green")
+	for _, service := range []string{"mixed", "up"} {
+		client.Put(t, "/v1/traffic/"+service, `{"Weights": [{"Tag": "green", "Weight": 0}]}`)
+	}
+	d := awaitFindings(t, client, "", "error service /it's down", "error service /mixed", "error registration faulty/shop",
+		"warning certificate faulty/", "warning clock faulty/")
+	if got := d.Findings[0].Command; got != `muster why 'it'\''s down'` {
+		t.Errorf("the command is %s", got)
+	}
+
+	if status, body, _ := client.Do(t.Context(), http.MethodGet, "/v1/operator/doctor?token=anonymous", nil); status != http.StatusForbidden {
+		t.Errorf("without a token: %d %s", status, body)
+	}
+	client.Put(t, "/v1/acl/policy", `{"Name": "p", "Rules": "operator = \"read\" node \"host\" { policy = \"read\" } service \"mixed\" { policy = \"read\" }"}`)
+	client.Put(t, "/v1/acl/token", `{"SecretID": "`+operator+`", "Policies": [{"Name": "p"}]}`)
+	awaitFindings(t, client, "?token="+operator, "error service /mixed", "unchecked all")
+}
+
+func TestDoctorWithoutLeader(t *testing.T) {
+	t.Parallel()
+	const root, recovery = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"
+	c := agenttest.StartCluster(t, 2, 1, agenttest.Token(root), agenttest.HCL(fmt.Sprintf(
+		`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q agent_recovery = %q } }`, root, recovery)))
+	client, left, gone := c.Clients[0], c.Leader(), c.Followers()[0]
+	awaitFindings(t, client, "", "warning quorum /")
+
+	if err := gone.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	failed := "warning member " + gone.Name + "/"
+	d := awaitFindings(t, client, "", "error quorum /", "error server "+gone.Name+"/", failed, "unchecked service")
+	if !strings.Contains(d.Findings[0].Summary, gone.Name) {
+		t.Errorf("the quorum finding does not name %s: %s", gone.Name, d.Findings[0].Summary)
+	}
+
+	// After a restart, a server cannot validate tokens until there is a leader.
+	if err := left.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	left.Rerun()
+	awaitFindings(t, left, "", "error quorum /", "unchecked all")
+	agenttest.Eventually(t, "the recovery token works", func() error {
+		if err := left.GetJSON(t.Context(), "/v1/operator/doctor?token="+recovery, &d); err != nil || len(d.Findings) < 2 || d.Findings[1].Check != "server" {
+			return fmt.Errorf("got %+v, %v", d, err)
+		}
+		return nil
+	})
+}
+
+func TestDoctorWithoutServers(t *testing.T) {
+	t.Parallel()
+	c := agenttest.StartCluster(t, 1, 1)
+	server, client := c.Servers[0], c.Clients[0]
+	if err := server.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	awaitFindings(t, client, "", "error quorum "+client.Name+"/", "warning member "+server.Name+"/", "unchecked all")
+}
+
+func TestDoctorInAnotherDatacenter(t *testing.T) {
+	t.Parallel()
+	f := agenttest.StartFederation(t, 2, 1, 0)
+	if d := awaitFindings(t, f[0].Servers[0], "?dc=dc2", "warning quorum /"); d.Datacenter != "dc2" {
+		t.Errorf("examined %s", d.Datacenter)
+	}
+}

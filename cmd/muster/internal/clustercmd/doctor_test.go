@@ -1,0 +1,28 @@
+package clustercmd
+
+import (
+	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+func TestDoctor(t *testing.T) {
+	respond := func(fields string) map[string]clitest.Response {
+		return map[string]clitest.Response{"GET /v1/operator/doctor": {Body: `{"Datacenter": "dc1"` + fields + `}`}}
+	}
+	finding := func(severity string) map[string]clitest.Response {
+		return respond(`, "Findings": [{"Severity": "` + severity + `", "Check": "port", "Summary": "a\nb", "Fix": "c", "Command": "d"}]`)
+	}
+	runCommandCases(t, []commandCase{
+		{name: "healthy", line: "doctor", words: 1, responses: respond(""),
+			want: clitest.Want{Out: clitest.Lines("No problems found in datacenter dc1.")}},
+		{name: "warning", line: "doctor", words: 1, responses: finding("warning"),
+			want: clitest.Want{Code: 1, Out: clitest.Lines(`WARNING [port] a\nb`, "    c", "    $ d", "", "Datacenter dc1: errors: 0, warnings: 1, not checked: 0")}},
+		{name: "error", line: "doctor", words: 1, responses: finding("error"),
+			want: clitest.Want{Code: 2, Out: clitest.Lines(`ERROR [port] a\nb`, "    c", "    $ d", "", "Datacenter dc1: errors: 1, warnings: 0, not checked: 0")}},
+		{name: "incomplete", line: "doctor", words: 1, responses: respond(`, "Unchecked": [{"Check": "agent", "Reason": "r"}]`),
+			want: clitest.Want{Code: 1, Out: clitest.Lines("NOT CHECKED [agent] r", "", "Datacenter dc1: errors: 0, warnings: 0, not checked: 1")}},
+		{name: "denied", line: "doctor", words: 1, responses: map[string]clitest.Response{"GET /v1/operator/doctor": {Status: 403, Body: "Permission denied"}},
+			want: clitest.Want{Code: 2, Err: "cannot examine the datacenter"}},
+	})
+}
