@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/forward"
@@ -114,6 +115,7 @@ type process struct {
 	reload     *reloader
 	telemetry  *telemetry.Registry
 	monitors   *logging.Monitors
+	audit      *audit.Log // nil without audit_file
 	copied     forward.CopyCounts
 	memory     *memory.Detector
 	budget     *memory.Budget // for requests and responses
@@ -183,6 +185,9 @@ func (a *Agent) open(replayed func()) (err error) {
 		return err
 	}
 	a.store = newStore(p, a.access, a.callLayer, a.replica)
+	if err = p.openAudit(a.store); err != nil {
+		return err
+	}
 	if a.serverServices, err = openServerServices(p, a.identity, a.gossipLayer, a.callLayer, a.raftLayer); err != nil {
 		return err
 	}

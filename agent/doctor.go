@@ -25,6 +25,9 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 		if s.replica != nil {
 			r.DataBytes, r.DataLimit = g.machine.View().Bytes(), s.replica.Ceiling()
 		}
+		if lost, cause := p.audit.Lost(); cause != nil {
+			r.AuditFault = fmt.Sprintf("%d so far, because %v", lost, cause)
+		}
 		return r
 	}
 	c := p.config

@@ -28,7 +28,7 @@ func serveEtcd(p protocol, node *consensus.Node, archives *archive.Archiver) {
 		QuotaBytes: c.Etcd.QuotaBytes, MaxRequestBytes: c.Etcd.MaxRequestBytes, MaxTxnOps: c.Etcd.MaxTxnOps,
 		ProgressNotifyInterval: c.Etcd.ProgressNotifyInterval,
 
-		ACLEnabled: c.ACL.Enabled, Token: p.awaitToken, Denied: port.denied, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
+		ACLEnabled: c.ACL.Enabled, Token: p.awaitToken, Denied: port.denied, Audit: p.audit, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
 	}
 	port.serve = func(ctx context.Context) error { return etcdapi.Serve(ctx, front) }
 }

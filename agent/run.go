@@ -161,6 +161,10 @@ func untilStopped(run func(ctx context.Context) error) func(ctx context.Context)
 func (a *Agent) figures() map[string]float64 {
 	out := a.describer.Figures()
 	addMemoryGauges(out, a.process, a.replica)
+	if a.audit != nil {
+		lost, _ := a.audit.Lost()
+		out["muster.audit.lost"] = float64(lost)
+	}
 	if a.config.Server {
 		maps.Copy(out, bridges.Metrics(a.machine.View()))
 		addStoreGauges(out, a.config, a.machine.View())

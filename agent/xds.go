@@ -12,7 +12,7 @@ import (
 // serveXDS connects the xDS front end to its port.
 func serveXDS(p *process, port *clientPort, auth *accessControl, s *store.Store) {
 	c := xds.Config{
-		Store: s.Discovery(), Budget: p.budget, Zone: p.config.Zone(), Count: p.telemetry.Count, Logger: port.logger,
+		Store: s.Discovery(), Budget: p.budget, Audit: p.audit, Zone: p.config.Zone(), Count: p.telemetry.Count, Logger: port.logger,
 		Settings: func() xds.Settings {
 			settings := xds.Settings{OnlyPassing: p.reload.running.Load().DNS.OnlyPassing}
 			if auth.tokens != nil {

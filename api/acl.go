@@ -48,7 +48,7 @@ func bootstrap(c *call) (any, error) {
 // writeRow carries out a command that writes a policy, a role or a token, and returns it as
 // it was written.
 func (c *call) writeRow(cmd any) (*acl.Row, error) {
-	done, err := c.h.Store.Apply(c.r.Context(), c.writeOptions(), cmd)
+	done, err := c.apply(c.datacenter(), cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func respell[Row any](c *call, links []acl.Link, query func(name string) any, na
 
 // deleteRow carries out a command that deletes a policy, a role or a token.
 func (c *call) deleteRow(cmd any) (any, error) {
-	if _, err := c.h.Store.Apply(c.r.Context(), c.writeOptions(), cmd); err != nil {
+	if _, err := c.apply(c.datacenter(), cmd); err != nil {
 		return nil, err
 	}
 	return true, nil

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/catalog"
@@ -24,6 +25,8 @@ type Deps struct {
 	Agent  Agent
 	// Budget bounds large requests and responses. It may be nil.
 	Budget *memory.Budget
+	// Audit may be nil.
+	Audit *audit.Log
 	// Operator, Doctor, Snapshots, Why, Keyring and Events may be missing: their endpoints then say so.
 	Operator  Operator
 	Doctor    Doctor

@@ -157,8 +157,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !h.Config.AllowUnprintable && strings.ContainsFunc(r.URL.Path, unprintable):
 		writeText(w, http.StatusBadRequest, tellUnprintable(r.URL, rest))
 	case h.intrudes(r):
+		h.auditRefusal(r, rt, rest)
 		writeText(w, http.StatusForbidden, textStrangePage)
 	case h.blocked(path):
+		h.auditRefusal(r, rt, rest)
 		writeText(w, http.StatusForbidden, textBlocked)
 	case rt != nil:
 		h.serve(w, r, rt, rest)
@@ -196,7 +198,11 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, rt *route, rest 
 	v, ok := rt.methods[r.Method]
 	c := &call{h: h, w: w, r: r, route: rt, right: v.right}
 	refused := true
+	if ok {
+		c.beginAudit()
+	}
 	defer func() {
+		c.endAudit(rest)
 		c.reserved.Release()
 		took := time.Since(began)
 		rt.measure(r.Method, took, refused)
@@ -215,6 +221,8 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, rt *route, rest 
 	}
 	switch {
 	case !c.mayWrite():
+		c.audit = nil
+		h.auditRefusal(r, rt, rest)
 		writeText(w, http.StatusForbidden, textRestricted)
 	case r.Method == http.MethodOptions:
 		c.options()
@@ -224,7 +232,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, rt *route, rest 
 	default:
 		var value any
 		from, err := c.prepare(rest)
-		if err == nil {
+		if c.auditCaller(); err == nil {
 			err = c.allowed()
 		}
 		if err == nil {
@@ -236,6 +244,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, rt *route, rest 
 			c.setCopied(from)
 		}
 		refused = err != nil
+		c.auditResult(value, err)
 		h.write(c, value, err)
 	}
 }
@@ -318,6 +327,7 @@ func (h *Handler) profile(w http.ResponseWriter, r *http.Request) {
 		err = c.may(acl.Read, operators)
 	}
 	if err != nil {
+		h.auditRefusal(r, &route{pattern: "/debug/pprof"}, "")
 		h.write(c, nil, err)
 		return
 	}

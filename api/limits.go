@@ -106,3 +106,6 @@ const lingerTime = time.Second
 
 // readyTimeout is below the default timeout of a Kubernetes probe.
 const readyTimeout = 800 * time.Millisecond
+
+// auditedIDBytes is how much of a token ID the audit log keeps if it is not known to be an accessor ID.
+const auditedIDBytes = 8

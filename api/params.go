@@ -32,6 +32,7 @@ type call struct {
 	streams bool
 	// reserved is the memory of a large request body, or later of the response.
 	reserved *memory.Reservation
+	audit    *auditEntry
 }
 
 // flags are the queries of one parameter without a value that are asked most.
@@ -298,7 +299,9 @@ func (c *call) writeOptions() mvcc.WriteOptions {
 func (c *call) apply(datacenter string, cmd any) (health.Result, error) {
 	o := c.writeOptions()
 	o.Datacenter = datacenter
-	return c.h.Store.Apply(c.r.Context(), o, cmd)
+	result, err := c.h.Store.Apply(c.r.Context(), o, cmd)
+	c.auditCommand(cmd, result)
+	return result, err
 }
 
 // hold waits as long as the options say for a change that cannot come, so that

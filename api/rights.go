@@ -132,6 +132,7 @@ func (c *call) may(access acl.Access, to ...subject) error {
 // mayRegister returns an error if the request may not write an instance with its checks,
 // or what any of them takes the place of.
 func (c *call) mayRegister(r *check.Registration) error {
+	c.auditObjects(r.Service.ID)
 	to := []subject{
 		func(c *call) (acl.Resource, string, bool) { return c.instanceOf(r.Service.ID) },
 		func(*call) (acl.Resource, string, bool) { return acl.Service, r.Service.Name, true },
@@ -145,6 +146,7 @@ func (c *call) mayRegister(r *check.Registration) error {
 // mayAddCheck returns an error if the request may not write what a check will belong to,
 // or what a check that it takes the place of belongs to.
 func (c *call) mayAddCheck(d *check.Definition) error {
+	c.auditObjects(d.ID)
 	owner := thisNode
 	if d.ServiceID != "" {
 		owner = func(c *call) (acl.Resource, string, bool) { return c.instanceOf(d.ServiceID) }

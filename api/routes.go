@@ -19,6 +19,7 @@ type route struct {
 	partitions bool
 	// copies is what ?cached means here.
 	copies copyKind
+	audit  auditKind
 
 	allow string
 	// before and after are the parts of the pattern around the variable.
@@ -64,16 +65,16 @@ func resources() []route {
 
 		{pattern: "/v1/session/create", verbs: put(byState, createSession)},
 		{pattern: "/v1/session/destroy/*", verbs: put(byState, destroySession)},
-		{pattern: "/v1/session/renew/*", verbs: put(byState, renewSession)},
+		{pattern: "/v1/session/renew/*", audit: auditRoutine, verbs: put(byState, renewSession)},
 		{pattern: "/v1/session/info/*", verbs: get(byState, readSession)},
 		{pattern: "/v1/session/node/*", verbs: get(byState, nodeSessions)},
 		{pattern: "/v1/session/list", verbs: get(byState, listSessions)},
 		{pattern: "/v1/session/locks", verbs: get(byState, listLocks)},
 
-		{pattern: "/v1/query", verbs: []verb{{http.MethodGet, byState, listQueries}, {http.MethodPost, byState, createQuery}}},
-		{pattern: "/v1/query/*", verbs: []verb{{http.MethodGet, byState, readQuery}, {http.MethodPut, byState, updateQuery}, {http.MethodDelete, byState, deleteQuery}}, inner: true},
+		{pattern: "/v1/query", audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, listQueries}, {http.MethodPost, byState, createQuery}}},
+		{pattern: "/v1/query/*", audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, readQuery}, {http.MethodPut, byState, updateQuery}, {http.MethodDelete, byState, deleteQuery}}, inner: true},
 		{pattern: "/v1/query/{name}/execute", verbs: get(byState, executeQuery), inner: true, copies: copySimple},
-		{pattern: "/v1/query/{name}/explain", verbs: get(byState, explainQuery), inner: true},
+		{pattern: "/v1/query/{name}/explain", audit: auditSecrets, verbs: get(byState, explainQuery), inner: true},
 
 		{pattern: "/v1/catalog/register", verbs: put(byState, register)},
 		{pattern: "/v1/catalog/deregister", verbs: put(byState, deregister)},
@@ -133,10 +134,10 @@ func resources() []route {
 		{pattern: "/v1/agent/checks", verbs: get(byHandler, agentChecks)},
 		{pattern: "/v1/agent/check/register", verbs: put(byHandler, registerCheck)},
 		{pattern: "/v1/agent/check/deregister/*", verbs: put(writing(localCheck), deregisterCheck)},
-		{pattern: "/v1/agent/check/pass/*", verbs: put(writing(localCheck), passCheck)},
-		{pattern: "/v1/agent/check/warn/*", verbs: put(writing(localCheck), warnCheck)},
-		{pattern: "/v1/agent/check/fail/*", verbs: put(writing(localCheck), failCheck)},
-		{pattern: "/v1/agent/check/update/*", verbs: put(writing(localCheck), updateCheck)},
+		{pattern: "/v1/agent/check/pass/*", audit: auditRoutine, verbs: put(writing(localCheck), passCheck)},
+		{pattern: "/v1/agent/check/warn/*", audit: auditRoutine, verbs: put(writing(localCheck), warnCheck)},
+		{pattern: "/v1/agent/check/fail/*", audit: auditRoutine, verbs: put(writing(localCheck), failCheck)},
+		{pattern: "/v1/agent/check/update/*", audit: auditRoutine, verbs: put(writing(localCheck), updateCheck)},
 		{pattern: "/v1/agent/health/service/id/*", verbs: get(reading(localService), agentHealthByID)},
 		{pattern: "/v1/agent/health/service/name/*", verbs: get(reading(namedService), agentHealthByName)},
 		{pattern: "/v1/agent/why/service/*", verbs: get(reading(localService), byWhy(localOnly(agentWhy)))},
@@ -153,25 +154,25 @@ func resources() []route {
 		{pattern: "/v1/operator/autopilot/configuration", verbs: []verb{{http.MethodGet, byState, byOperator(getAutopilot)}, {http.MethodPut, byState, byOperator(putAutopilot)}}},
 		{pattern: "/v1/operator/autopilot/health", verbs: get(reading(operators).atTarget(), byOperator(autopilotHealth))},
 		{pattern: "/v1/operator/autopilot/state", verbs: get(reading(operators).atTarget(), byOperator(autopilotState))},
-		{pattern: "/v1/operator/keyring", verbs: []verb{
+		{pattern: "/v1/operator/keyring", audit: auditSecrets, verbs: []verb{
 			{http.MethodGet, reading(gossipKeys), byKeyring(listKeyring)}, {http.MethodPost, writing(gossipKeys), byKeyring(changeKeyring(InstallKey))},
 			{http.MethodPut, writing(gossipKeys), byKeyring(changeKeyring(UseKey))}, {http.MethodDelete, writing(gossipKeys), byKeyring(changeKeyring(RemoveKey))},
 		}},
 		{pattern: "/v1/operator/doctor", verbs: get(byHandler, examine)},
 		{pattern: "/v1/operator/usage", verbs: get(byState, byOperator(operatorUsage))},
 		{pattern: "/v1/operator/migration", verbs: []verb{{http.MethodGet, byState, byMigration(getMigration)}, {http.MethodPut, byState, byMigration(stepMigration)}}},
-		{pattern: "/v1/operator/migration/data", verbs: []verb{{http.MethodGet, byHandler, byMigration(exportMigration)}, {http.MethodPut, byHandler, byMigration(importMigration)}}},
-		{pattern: "/v1/operator/migration/heartbeat", verbs: put(byState, byMigration(migrationHeartbeat))},
+		{pattern: "/v1/operator/migration/data", audit: auditSecrets, verbs: []verb{{http.MethodGet, byHandler, byMigration(exportMigration)}, {http.MethodPut, byHandler, byMigration(importMigration)}}},
+		{pattern: "/v1/operator/migration/heartbeat", audit: auditRoutine, verbs: put(byState, byMigration(migrationHeartbeat))},
 
 		{pattern: "/v1/coordinate/datacenters", verbs: get(byHandler, byCoordinates(coordinateDatacenters)), partitions: true},
 		{pattern: "/v1/coordinate/nodes", verbs: get(byState, byCoordinates(coordinateNodes)), partitions: true},
 		{pattern: "/v1/coordinate/node/*", verbs: get(byState, byCoordinates(coordinateNode)), partitions: true},
-		{pattern: "/v1/coordinate/update", verbs: put(byState, byCoordinates(updateCoordinate)), partitions: true},
+		{pattern: "/v1/coordinate/update", audit: auditRoutine, verbs: put(byState, byCoordinates(updateCoordinate)), partitions: true},
 
 		{pattern: "/v1/event/fire/*", verbs: put(writing(namedEvent).atTarget(), byEvents(fireEvent))},
 		{pattern: "/v1/event/list", verbs: get(byHandler, byEvents(listEvents))},
 
-		{pattern: "/v1/snapshot", verbs: []verb{{http.MethodGet, writing(rules).atTarget(), bySnapshots(saveSnapshot)}, {http.MethodPut, writing(rules).atTarget(), bySnapshots(restoreSnapshot)}}},
+		{pattern: "/v1/snapshot", audit: auditSecrets, verbs: []verb{{http.MethodGet, writing(rules).atTarget(), bySnapshots(saveSnapshot)}, {http.MethodPut, writing(rules).atTarget(), bySnapshots(restoreSnapshot)}}},
 	}
 }
 
@@ -182,13 +183,13 @@ func accessControl() []route {
 		{pattern: "/v1/acl/bootstrap", verbs: put(byState, byAccess(bootstrap))},
 		{pattern: "/v1/acl/replication", verbs: []verb{{getMethod, open, byAccess(aclReplication)}, {putMethod, byState, byAccess(resetACLReplication)}}},
 		{pattern: "/v1/acl/explain", verbs: get(byHandler, byAccess(localOnly(explainAccess)))},
-		{pattern: "/v1/internal/acl/authorize", verbs: post(byHandler, byAccess(localOnly(authorize)))},
+		{pattern: "/v1/internal/acl/authorize", audit: auditNoWrites, verbs: post(byHandler, byAccess(localOnly(authorize)))},
 		{pattern: "/v1/agent/token/*", verbs: put(writing(thisAgent), setAgentToken)},
 
-		{pattern: "/v1/acl/tokens", verbs: get(byState, byAccess(listTokens))},
+		{pattern: "/v1/acl/tokens", audit: auditSecrets, verbs: get(byState, byAccess(listTokens))},
 		{pattern: "/v1/acl/token", verbs: put(byState, byAccess(createToken))},
-		{pattern: "/v1/acl/token/self", verbs: get(byState, byAccess(readOwnToken))},
-		{pattern: "/v1/acl/token/*", verbs: []verb{{getMethod, byState, byAccess(readToken)}, {putMethod, byState, byAccess(changeToken)}, {deleteMethod, byState, byAccess(deleteToken)}}},
+		{pattern: "/v1/acl/token/self", audit: auditSecrets, verbs: get(byState, byAccess(readOwnToken))},
+		{pattern: "/v1/acl/token/*", audit: auditSecrets, verbs: []verb{{getMethod, byState, byAccess(readToken)}, {putMethod, byState, byAccess(changeToken)}, {deleteMethod, byState, byAccess(deleteToken)}}},
 
 		{pattern: "/v1/acl/policies", verbs: get(byState, byAccess(listPolicies))},
 		{pattern: "/v1/acl/policy", verbs: put(byState, byAccess(createPolicy))},
@@ -202,11 +203,11 @@ func accessControl() []route {
 
 		{pattern: "/v1/acl/templated-policies", verbs: get(reading(rules), byAccess(listTemplates))},
 		{pattern: "/v1/acl/templated-policy/name/*", verbs: get(reading(rules), byAccess(readTemplate))},
-		{pattern: "/v1/acl/templated-policy/preview/*", verbs: post(reading(rules), byAccess(previewTemplate))},
+		{pattern: "/v1/acl/templated-policy/preview/*", audit: auditNoWrites, verbs: post(reading(rules), byAccess(previewTemplate))},
 
 		{pattern: "/v1/acl/auth-methods", verbs: get(byState, byAccess(listAuthMethods))},
 		{pattern: "/v1/acl/auth-method", verbs: put(byState, byAccess(createAuthMethod))},
-		{pattern: "/v1/acl/auth-method/*", verbs: []verb{{getMethod, byState, byAccess(readAuthMethod)}, {putMethod, byState, byAccess(updateAuthMethod)}, {deleteMethod, byState, byAccess(deleteAuthMethod)}}},
+		{pattern: "/v1/acl/auth-method/*", audit: auditSecrets, verbs: []verb{{getMethod, byState, byAccess(readAuthMethod)}, {putMethod, byState, byAccess(updateAuthMethod)}, {deleteMethod, byState, byAccess(deleteAuthMethod)}}},
 
 		{pattern: "/v1/acl/binding-rules", verbs: get(byState, byAccess(listBindingRules))},
 		{pattern: "/v1/acl/binding-rule", verbs: put(byState, byAccess(createBindingRule))},

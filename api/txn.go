@@ -105,12 +105,14 @@ func transact(c *call) (any, error) {
 	}
 	if t.ReadOnly() {
 		outcome, meta, err := read[*health.Outcome](c, o, t)
+		c.auditTxn(t, outcome)
 		if err != nil {
 			return nil, err
 		}
 		return c.showTxn(t, outcome, meta), nil
 	}
 	done, err := c.h.Store.Apply(c.r.Context(), c.writeOptions(), t)
+	c.auditTxn(t, done.Txn)
 	if err != nil {
 		return nil, err
 	}

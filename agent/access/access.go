@@ -70,7 +70,7 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 
 // Asker returns the owner of a token with his permissions.
 func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
-	if secret := a.recovery(); secret != "" && acl.Secret(secret).Equal(acl.Secret(token)) {
+	if a.isRecovery(token) {
 		return a.owner, nil
 	}
 	found, err := a.finder.find(ctx, token)
@@ -84,6 +84,25 @@ func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
 		return g.Asker()
 	}
 	return nil, err
+}
+
+// Accessor returns the accessor ID of a token, or "" if this agent cannot find it. Unlike [Access.Asker],
+// it does not ask the leader about an unknown token.
+func (a *Access) Accessor(ctx context.Context, token string) string {
+	if a.isRecovery(token) {
+		return RecoveryAccessor
+	}
+	found, err := a.finder.find(ctx, token)
+	// The down policy takes an unknown token for the anonymous one.
+	if err != nil || found.Accessor == acl.AnonymousAccessor && token != "" && token != string(acl.AnonymousSecret) {
+		return ""
+	}
+	return found.Accessor
+}
+
+func (a *Access) isRecovery(token string) bool {
+	secret := a.recovery()
+	return secret != "" && acl.Secret(secret).Equal(acl.Secret(token))
 }
 
 // AskerOf is Asker for the token with an accessor, for the owner of another one.

@@ -164,6 +164,9 @@ type Config struct {
 	// Logging.
 	LogLevel slog.Level // Trace is below slog.LevelDebug: see agent/log.go
 	LogJSON  bool
+	// AuditFile is the path of the audit log, or empty. It is rotated like LogFile.
+	AuditFile           string
+	AuditExcludeRoutine bool
 	// LogFile gets the log too; empty is none.
 	LogFile           string
 	LogRotateBytes    int64         // zero or below is no limit

@@ -480,6 +480,7 @@ func (r *resolver) logging() {
 	c := r.out
 	c.LogJSON = r.yes("log_json")
 	r.logFiles()
+	r.auditFile()
 	switch strings.ToLower(r.text("log_level")) {
 	case "trace":
 		c.LogLevel = LevelTrace
@@ -534,6 +535,28 @@ func (r *resolver) logFiles() {
 	}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		r.fail("log_file", ": %s is a directory: add a trailing slash to create the log file in it", path)
+	}
+}
+
+// auditFile resolves the audit log. It must run after logFiles.
+func (r *resolver) auditFile() {
+	c, path := r.out, r.text("audit_file")
+	c.AuditExcludeRoutine = r.yes("audit_exclude_routine")
+	if path == "" {
+		return
+	}
+	if absolute, err := filepath.Abs(path); err == nil {
+		path = absolute
+	}
+	c.AuditFile = path
+	if info, err := os.Stat(filepath.Dir(path)); err != nil || !info.IsDir() {
+		r.fail("audit_file", " requires the directory %s, which does not exist", filepath.Dir(path))
+	}
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		r.fail("audit_file", ": %s is a directory; name a file in it", path)
+	}
+	if path == c.LogFile {
+		r.fail("audit_file", ": %s is also the log_file; use separate files", path)
 	}
 }
 

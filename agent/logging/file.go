@@ -34,7 +34,8 @@ type FileConfig struct {
 // rotatedFile is a log file that is rotated. The old file gets the time into its
 // name: agent.log becomes agent-1700000000000000000.log.
 type rotatedFile struct {
-	cfg FileConfig
+	cfg     FileConfig
+	private bool // see OpenPrivate
 
 	mu     sync.Mutex
 	path   string // where links led when the file was opened
@@ -72,11 +73,18 @@ func (l *rotatedFile) open() error {
 	if place.Stream { // since the agent started
 		return fmt.Errorf("%s is no longer a regular file", l.cfg.Path)
 	}
-	f, err := os.OpenFile(place.Path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o640)
+	mode := fs.FileMode(0o640)
+	if l.private {
+		mode = privateMode
+	}
+	f, err := os.OpenFile(place.Path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, mode)
 	if err != nil {
 		return err
 	}
 	info, err := f.Stat()
+	if err == nil && l.private && info.Mode().Perm() != mode {
+		err = f.Chmod(mode)
+	}
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
@@ -99,6 +107,11 @@ func (l *rotatedFile) Write(b []byte) (int, error) {
 		}
 	}
 	n, err := l.file.Write(b)
+	if err != nil && l.private {
+		var dropErr error
+		n, dropErr = l.dropPartialLine(b[:n])
+		err = errors.Join(err, dropErr)
+	}
 	l.size += int64(n)
 	return n, errors.Join(failure, err)
 }

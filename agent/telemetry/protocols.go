@@ -41,6 +41,10 @@ var memoryMetrics = []metric{
 	{"muster.memory.aborted", counter, labelled, "Large transfers that were ended because their clients were slow while others waited."},
 }
 
+var auditMetrics = []metric{
+	{"muster.audit.lost", counter, labelled, "Lines that could not be written to the audit log."},
+}
+
 var bridgeMetrics = []metric{
 	{"muster.bridge.instances", gauge, labelled, "Instances that bridges have registered."},
 	{"muster.bridge.skipped", gauge, labelled, "Znodes and etcd keys that bridges cannot register."},

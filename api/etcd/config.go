@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/etcd"
@@ -36,6 +37,8 @@ type Config struct {
 	ACLEnabled bool
 	// Token maps a client's credentials, which may be empty and nil, to an ACL token.
 	Token func(secret string, cs *tls.ConnectionState) (string, error)
+	// Audit may be nil.
+	Audit *audit.Log
 	// Denied logs the reason for a denial, which etcd's fixed error text cannot carry.
 	Denied func(client string, err error)
 	// Measure records a finished request.

@@ -104,7 +104,9 @@ func (s *server) interceptUnary(ctx context.Context, request any, info *grpc.Una
 	}
 	began := time.Now()
 	response, err := handler(ctx, request)
-	return response, s.finish(ctx, info.FullMethod, began, err)
+	err = s.finish(ctx, info.FullMethod, began, err)
+	s.audit(ctx, info.FullMethod, request, response, err)
+	return response, err
 }
 
 func (s *server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
@@ -112,7 +114,9 @@ func (s *server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 		return rpctypes.ErrGRPCNoLeader
 	}
 	began := time.Now()
-	return s.finish(stream.Context(), info.FullMethod, began, handler(srv, stream))
+	err := s.finish(stream.Context(), info.FullMethod, began, handler(srv, stream))
+	s.audit(stream.Context(), info.FullMethod, nil, nil, err)
+	return err
 }
 
 // finish records a call's metrics and returns its error as the client gets it.

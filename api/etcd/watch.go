@@ -232,7 +232,10 @@ func (ws *watchStream) authorize(w *watch) error {
 	if err == nil {
 		err = ws.Store.Authorize(token, &etcd.Read{Op: etcd.Op{Range: &etcd.Range{Span: w.span}}})
 	}
-	return ws.clientError(ws.ctx, err)
+	if err = ws.clientError(ws.ctx, err); err != nil {
+		ws.audit(ws.ctx, pb.Watch_Watch_FullMethodName, &pb.WatchCreateRequest{Key: []byte(w.span.Key), RangeEnd: []byte(w.span.End)}, nil, err)
+	}
+	return err
 }
 
 // cancel removes w, and completes and queues the notice that says so.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -15,7 +16,9 @@ import (
 type Config struct {
 	// Budget bounds large responses. It may be nil.
 	Budget *memory.Budget
-	Store  Store
+	// Audit may be nil.
+	Audit *audit.Log
+	Store Store
 	// Zone is the zone of clients that name none. It may be empty.
 	Zone string
 	// Settings returns the current settings.

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/api/internal/bounded"
@@ -180,9 +181,18 @@ func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest) er
 	}
 	// Other errors are outages, which the feeds wait out.
 	if _, err := s.resolve(ctx); mvcc.CodeOf(err) == mvcc.Denied {
-		return status.Error(codes.Unauthenticated, err.Error())
+		return s.deny(ctx, err)
 	}
 	return nil
+}
+
+// deny records a denial, and returns the error that ends the stream.
+func (s *stream) deny(ctx context.Context, reason error, resources ...string) error {
+	s.config.Audit.Add(audit.Record{
+		Protocol: "xds", Source: s.address, Operation: "subscribe", Objects: resources, Result: audit.Denied,
+		Accessor: s.config.Audit.Accessor(ctx, cmp.Or(s.token, s.config.Settings().DefaultToken)),
+	})
+	return status.Error(codes.Unauthenticated, reason.Error())
 }
 
 func (s *stream) resolve(ctx context.Context) (*acl.Asker, error) {
@@ -232,7 +242,7 @@ func (s *stream) sendAssignments(ctx context.Context) error {
 			continue
 		}
 		if u.denied != nil {
-			return status.Error(codes.Unauthenticated, u.denied.Error())
+			return s.deny(ctx, u.denied, name)
 		}
 		if u.filtered && !s.loggedFilter {
 			s.logFilter(ctx, queryOf(name).Service)

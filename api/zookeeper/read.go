@@ -13,13 +13,16 @@ import (
 func (c *conn) read(r *jute.Request) {
 	a := c.access()
 	if c.denied(a.checkRead(r)) {
+		c.auditDenial(a, r.Opcode, r.Path)
 		c.reply(r.Header, znode.NoAuth)
 		return
 	}
 	tree := c.beginReply(r.Header, func(tree *znode.Table) { c.watchRead(tree, a.caller, r) })
 	n, code := lookup(tree, a.caller, r)
 	if code != znode.OK {
-		c.endReply(code)
+		if c.endReply(code); code == znode.NoAuth {
+			c.auditDenial(a, r.Opcode, r.Path)
+		}
 		return
 	}
 	// A node's row is replaced whenever its data or its children change.
@@ -69,6 +72,7 @@ func (c *conn) multiRead(r *jute.Request) {
 			}
 		}
 	})
+	defer c.auditMultiRead(a, tree, r.Parts, denied)
 	size := resultOverhead
 	for i := 0; i < len(r.Parts) && size <= maxMultiReadBytes; i++ {
 		if n, code := lookup(tree, a.caller, &r.Parts[i]); !denied[i] && code == znode.OK {

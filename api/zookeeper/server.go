@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/kv/znode"
@@ -46,6 +47,8 @@ type Config struct {
 	// token, or "" if none is configured. Both may be nil.
 	SASLPassword func(user string) string
 	SASLToken    func(user string) (string, error)
+	// Audit may be nil.
+	Audit *audit.Log
 	// Denied logs why a request was denied, because the protocol carries only a code.
 	Denied func(client string, err error)
 	// Followers returns the number of other voters that this leader has recently heard from. It may be nil.

@@ -49,6 +49,7 @@ func (c *conn) handshake() error {
 	if err := c.mayReply(); err != nil {
 		return err
 	}
+	c.auditSession("connect")
 	c.out.Handshake(jute.Handshake{Timeout: int32(c.timeout.Milliseconds()), Session: c.session.ID, Password: h.Password, Short: h.Short})
 	return nil
 }
@@ -139,6 +140,7 @@ func (c *conn) closeSession(r *jute.Request) error {
 	if err != nil {
 		return err
 	}
+	c.auditSession(r.Opcode.String())
 	c.reply(r.Header, written.Outcomes[0].Code)
 	return errSessionEnded
 }

@@ -19,6 +19,7 @@ func (c *conn) addWatch(r *jute.Request) {
 	case !ok:
 		c.reply(r.Header, znode.BadArguments)
 	case c.denied(c.access().CheckExists(r.Path)):
+		c.auditDenial(c.access(), r.Opcode, r.Path)
 		c.reply(r.Header, znode.NoAuth)
 	default:
 		c.beginReply(r.Header, func(*znode.Table) { c.server.hub.watches.add(c, r.Path, kind) })
@@ -49,7 +50,13 @@ func (c *conn) findWatches(r *jute.Request) {
 func (c *conn) setWatches(r *jute.Request) {
 	a, w := c.access(), r.Watches
 	permitted := func(paths []string, check func(string) error) []string {
-		return slices.DeleteFunc(paths, func(path string) bool { return c.denied(check(path)) })
+		return slices.DeleteFunc(paths, func(path string) bool {
+			denied := c.denied(check(path))
+			if denied {
+				c.auditDenial(a, r.Opcode, path)
+			}
+			return denied
+		})
 	}
 	for _, paths := range []*[]string{&w.Data, &w.Exist, &w.Persistent, &w.Recursive} {
 		*paths = permitted(*paths, a.CheckExists)

@@ -83,12 +83,16 @@ func (c *conn) commit() error {
 	c.flush() // earlier replies need not wait for the log
 	outcomes, err := c.propose()
 	if err != nil {
+		for _, w := range q.queued {
+			c.auditWrite(&w, false)
+		}
 		return err
 	}
 	for _, w := range q.queued {
 		if w.logged() {
 			w.outcome, outcomes = outcomes[0], outcomes[1:]
 		}
+		c.auditWrite(&w, true)
 		c.replyToWrite(&w)
 	}
 	clear(q.queued)

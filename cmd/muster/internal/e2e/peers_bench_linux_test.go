@@ -71,12 +71,12 @@ func compare(b *testing.B, muster, peer *contestant) {
 }
 
 // musterServers are servers whose clients each write a key of their own.
-func musterServers(b *testing.B, n int) *contestant {
+func musterServers(b *testing.B, n int, hcl string) *contestant {
 	b.Helper()
 	out := &contestant{}
 	value := strings.Repeat("v", 256)
 	var runs []func(time.Duration) int
-	for s, v := range startFleet(b, n, 0, "").servers {
+	for s, v := range startFleet(b, n, 0, hcl).servers {
 		var texts [][]byte
 		for i := s; i < manyAskers; i += n {
 			texts = append(texts, fmt.Appendf(nil, "PUT /v1/kv/bench/%d HTTP/1.1\r\nHost: muster\r\nContent-Length: %d\r\n\r\n%s", i, len(value), value))
@@ -161,9 +161,16 @@ func BenchmarkWritesBesideEtcd(b *testing.B) {
 	for _, servers := range []int{1, 3} {
 		b.Run(fmt.Sprintf("servers=%d", servers), func(b *testing.B) {
 			peer := etcdServers(b, servers)
-			compare(b, musterServers(b, servers), peer)
+			compare(b, musterServers(b, servers, ""), peer)
 		})
 	}
+}
+
+// BenchmarkAuditedWrites compares a server that writes an audit log with one that does not.
+func BenchmarkAuditedWrites(b *testing.B) {
+	const acls = `acl { enabled = true default_policy = "deny" tokens { initial_management = %q default = %[1]q } }`
+	hcl := fmt.Sprintf(acls, "11111111-2222-4333-8444-000000000001")
+	compare(b, musterServers(b, 1, fmt.Sprintf("%s\naudit_file = %q", hcl, filepath.Join(b.TempDir(), "audit.log"))), musterServers(b, 1, hcl))
 }
 
 // BenchmarkDNSBesideCoreDNS has 64 clients ask for a service with 3 instances, which CoreDNS has

@@ -1,0 +1,23 @@
+package audit
+
+import "time"
+
+const (
+	// maxQueueBytes limits the records that wait for the disk. Later ones are counted as lost.
+	maxQueueBytes = 8 << 20
+	// maxKeptBytes is the largest buffer that is reused.
+	maxKeptBytes = 256 << 10
+	// maxNameBytes is the length at which the name of an object is cut.
+	maxNameBytes = 1024
+	// maxObjects is the number of objects in one line. A larger transaction takes several lines.
+	maxObjects = 128
+
+	// writeInterval is the least time between two writes, which lets records share a system call.
+	writeInterval = 10 * time.Millisecond
+	// retryInterval is the time between two attempts to record a loss.
+	retryInterval = time.Second
+	// warnInterval is the least time between two log lines about losses.
+	warnInterval = time.Minute
+	// closeTimeout is how long a stopping agent waits for a disk that hangs.
+	closeTimeout = 2 * time.Second
+)

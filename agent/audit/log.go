@@ -1,0 +1,163 @@
+// Package audit writes the audit log: one JSON object per line for each write, denial, login and read
+// of secrets. Front ends describe their requests, and a single goroutine writes the lines, so a slow or
+// full disk loses records but delays no request.
+package audit
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// Config configures a [Log].
+type Config struct {
+	// File receives whole lines. After an error, its result must count only the lines that it kept.
+	File           io.WriteCloser
+	ExcludeRoutine bool
+	// Accessor returns the accessor ID of a token, or "". It is nil if ACLs are disabled.
+	Accessor func(ctx context.Context, token string) string
+	Logger   *slog.Logger
+}
+
+// Log is an audit log. It is safe for concurrent use. A nil Log records nothing.
+type Log struct {
+	config     Config
+	wake       chan struct{}
+	stop, done chan struct{}
+	warnings   rate.Sometimes
+
+	mu    sync.Mutex
+	queue []byte
+	// lost counts all lost lines, and reported those that the file mentions.
+	lost, reported uint64
+	// cause is the reason for the last loss.
+	cause error
+}
+
+var errQueueFull = fmt.Errorf("more than %d bytes of records are waiting for the disk", maxQueueBytes)
+
+// New starts a log, which must be closed.
+func New(c Config) *Log {
+	l := &Log{
+		config: c, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
+		warnings: rate.Sometimes{Interval: warnInterval},
+	}
+	go l.run()
+	return l
+}
+
+// Accessor returns the accessor ID of a token, or "" if it has none.
+func (l *Log) Accessor(ctx context.Context, token string) string {
+	if l == nil || l.config.Accessor == nil {
+		return ""
+	}
+	return l.config.Accessor(context.WithoutCancel(ctx), token) // a client cannot hide by disconnecting
+}
+
+// Add queues a record. It does not wait for the disk.
+func (l *Log) Add(r Record) {
+	if l == nil || r.Routine && l.config.ExcludeRoutine && r.Result != Denied {
+		return
+	}
+	lines := r.encode(time.Now())
+	l.mu.Lock()
+	fits := len(l.queue)+len(lines) <= maxQueueBytes
+	if fits {
+		l.queue = append(l.queue, lines...)
+	}
+	l.mu.Unlock()
+	if !fits {
+		l.lose(lines, errQueueFull)
+	}
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (l *Log) lose(lines []byte, cause error) {
+	l.mu.Lock()
+	l.lost, l.cause = l.lost+uint64(bytes.Count(lines, []byte{'\n'})), cause
+	lost := l.lost
+	l.mu.Unlock()
+	l.warnings.Do(func() {
+		l.config.Logger.Error("cannot write to the audit log; records are being lost", "lost", lost, "error", cause)
+	})
+}
+
+// Lost returns the number of lines that were lost, and the cause if the file does not record that yet.
+func (l *Log) Lost() (lines uint64, cause error) {
+	if l == nil {
+		return 0, nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lost > l.reported {
+		cause = l.cause
+	}
+	return l.lost, cause
+}
+
+func (l *Log) run() {
+	defer close(l.done)
+	var spare []byte
+	for stopping := false; !stopping; {
+		var retry <-chan time.Time
+		if _, cause := l.Lost(); cause != nil {
+			retry = time.After(retryInterval)
+		}
+		select {
+		case <-l.wake:
+			time.Sleep(writeInterval)
+		case <-retry:
+		case <-l.stop:
+			stopping = true
+		}
+		spare = l.flush(spare)
+	}
+}
+
+// flush writes the queue, which it replaces with spare. It returns the next spare buffer.
+func (l *Log) flush(spare []byte) []byte {
+	l.mu.Lock()
+	lines, gap := l.queue, l.lost-l.reported
+	l.queue = spare[:0]
+	l.mu.Unlock()
+	if gap > 0 {
+		notice := line{Time: time.Now(), Record: Record{Protocol: "audit", Operation: "write", Objects: []string{}, Result: Failed}, Lost: gap}.encode()
+		if n, _ := l.config.File.Write(notice); n == len(notice) { // the cause is known already
+			l.mu.Lock()
+			l.reported += gap
+			l.mu.Unlock()
+		}
+	}
+	if len(lines) > 0 {
+		if n, err := l.config.File.Write(lines); n < len(lines) {
+			l.lose(lines[n:], err)
+		} else if err != nil {
+			l.config.Logger.Error("cannot rotate the audit log", "error", err)
+		}
+	}
+	if cap(lines) > maxKeptBytes {
+		return nil
+	}
+	return lines
+}
+
+// Close writes the queued records and closes the file.
+func (l *Log) Close() error {
+	close(l.stop)
+	select {
+	case <-l.done:
+		return l.config.File.Close()
+	case <-time.After(closeTimeout):
+		return errors.New("timed out writing the last records of the audit log")
+	}
+}

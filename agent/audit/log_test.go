@@ -1,0 +1,98 @@
+package audit
+
+import (
+	"encoding/json"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// disk is a file whose writes fail while full is set, and wait while hung is open.
+type disk struct {
+	hung chan struct{}
+	mu   sync.Mutex
+	full bool
+	text strings.Builder
+}
+
+func (d *disk) Write(b []byte) (int, error) {
+	if d.hung != nil {
+		<-d.hung
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.full {
+		return 0, syscall.ENOSPC
+	}
+	return d.text.Write(b)
+}
+
+func (d *disk) Close() error { return nil }
+
+func parse(t *testing.T, text string) (lines []line) {
+	t.Helper()
+	for encoded := range strings.Lines(text) {
+		var l line
+		if err := json.Unmarshal([]byte(encoded), &l); err != nil {
+			t.Fatal(err)
+		}
+		lines = append(lines, l)
+	}
+	return lines
+}
+
+func TestLossIsRecordedOnceThereIsSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{full: true}
+		l := New(Config{File: d, Logger: slog.New(slog.DiscardHandler)})
+		l.Add(Record{})
+		l.Add(Record{})
+		time.Sleep(time.Minute)
+		if lost, cause := l.Lost(); lost != 2 || cause != syscall.ENOSPC {
+			t.Errorf("while full: %d lost, because %v", lost, cause)
+		}
+		d.mu.Lock()
+		d.full = false
+		d.mu.Unlock()
+		time.Sleep(2 * retryInterval)
+		if lost, cause := l.Lost(); lost != 2 || cause != nil {
+			t.Errorf("afterwards: %d lost, because %v", lost, cause)
+		}
+		l.Close()
+		if lines := parse(t, d.text.String()); len(lines) != 1 || lines[0].Lost != 2 {
+			t.Errorf("the file has %+v", lines)
+		}
+	})
+}
+
+func TestHungDiskBlocksNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{hung: make(chan struct{})}
+		l := New(Config{File: d, Logger: slog.New(slog.DiscardHandler)})
+		const added = 2 * maxQueueBytes / maxNameBytes
+		for range added {
+			l.Add(Record{Objects: []string{strings.Repeat("x", maxNameBytes)}})
+		}
+		close(d.hung)
+		l.Close()
+		lost, _ := l.Lost()
+		if lines := parse(t, d.text.String()); lost == 0 || lines[0].Lost != lost || len(lines)-1+int(lost) != added {
+			t.Errorf("of %d records, %d were lost, and the file has %d lines", added, lost, len(lines))
+		}
+	})
+}
+
+func TestNames(t *testing.T) {
+	long := "x" + strings.Repeat("é", maxNameBytes)
+	names := append(slices.Repeat([]string{"a"}, maxObjects), "line\nbreak", "\xff\x00", long)
+	lines := parse(t, string(Record{Objects: names}.encode(time.Now())))
+	want := []string{"line\nbreak", `"\xff\x00"`, long[:maxNameBytes-1] + "..."}
+	if len(lines) != 2 || len(lines[0].Objects) != maxObjects || !slices.Equal(lines[1].Objects, want) {
+		t.Errorf("got %+v", lines)
+	}
+}

@@ -1,0 +1,36 @@
+package logging
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestPrivateFilesRotateAndKeepWholeLines(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "audit.log")
+	log, err := OpenPrivate(FileConfig{Path: path, MaxBytes: 4})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	const torn = "two\nthr" // what a full disk took of a longer write
+	for _, text := range []string{"one\n", torn} {
+		if _, err := log.Write([]byte(text)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	kept, err := log.(*rotatedFile).dropPartialLine([]byte(torn))
+	if text, _ := os.ReadFile(path); err != nil || kept != 4 || string(text) != "two\n" {
+		t.Errorf("kept %d bytes, %q, %v", kept, text, err)
+	}
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if info, err := e.Info(); err != nil || info.Mode().Perm() != privateMode {
+			t.Errorf("%s is %v, %v", e.Name(), info, err)
+		}
+	}
+	if len(entries) != 2 {
+		t.Errorf("the directory has %v", entries)
+	}
+}

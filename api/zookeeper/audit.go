@@ -1,0 +1,90 @@
+package zookeeper
+
+import (
+	"fmt"
+
+	"github.com/muster-sd/muster/agent/audit"
+	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// audit completes a record with the connection's identity and adds it to the audit log.
+func (c *conn) audit(a access, r audit.Record) {
+	log := c.server.config.Audit
+	if log == nil {
+		return
+	}
+	r.Protocol, r.Source = "zookeeper", c.socket.RemoteAddr().String()
+	if _, unresolved := a.Permissions.(uniform); a.Permissions != nil && !unresolved {
+		r.Accessor = log.Accessor(c.ctx, a.Token())
+	}
+	for _, id := range a.caller.Identities {
+		if id.Scheme == znode.SchemeSASL || id.Scheme == znode.SchemeX509 && r.User == "" { // anyone can claim a digest user
+			r.User = id.ID
+		}
+	}
+	log.Add(r)
+}
+
+// auditDenial records a read or watch that the token or the znode's ACL does not allow.
+func (c *conn) auditDenial(a access, opcode jute.Opcode, path string) {
+	c.audit(a, audit.Record{Operation: opcode.String(), Objects: []string{path}, Result: audit.Denied})
+}
+
+// auditMultiRead records the parts that the token denied, or whose znode's ACL does.
+func (c *conn) auditMultiRead(a access, tree *znode.Table, parts []jute.Request, denied []bool) {
+	for i := 0; i < len(parts) && c.server.config.Audit != nil; i++ {
+		if _, code := lookup(tree, a.caller, &parts[i]); denied[i] || code == znode.NoAuth {
+			c.auditDenial(a, parts[i].Opcode, parts[i].Path)
+		}
+	}
+}
+
+// auditLogin records an authentication. A failed one names nobody.
+func (c *conn) auditLogin(opcode jute.Opcode, err error) {
+	switch {
+	case c.server.config.Audit == nil:
+	case err != nil:
+		c.audit(access{}, audit.Record{Operation: opcode.String(), Result: audit.Denied})
+	default:
+		c.audit(c.access(), audit.Record{Operation: opcode.String(), Result: audit.OK})
+	}
+}
+
+// auditSession records the start, resumption or end of a session.
+func (c *conn) auditSession(operation string) {
+	if c.server.config.Audit != nil {
+		c.audit(c.access(), audit.Record{Operation: operation, Objects: []string{fmt.Sprintf("%#x", c.session.ID)}, Result: audit.OK, Routine: true})
+	}
+}
+
+// auditWrite records a queued write. Unless confirmed is set, the leader has not returned its outcome.
+func (c *conn) auditWrite(w *write, confirmed bool) {
+	if c.server.config.Audit == nil {
+		return
+	}
+	r := audit.Record{Operation: w.Opcode.String(), Result: audit.Failed}
+	switch {
+	case !confirmed && w.logged():
+		r.Result = audit.Unknown
+	case w.outcome.Code == znode.OK:
+		r.Result = audit.OK
+	case w.outcome.Code == znode.NoAuth:
+		r.Result = audit.Denied
+	}
+	verbs := map[znode.Verb]string{znode.Create: "create ", znode.Delete: "delete ", znode.SetData: "set_data ", znode.Check: "check "}
+	for i, op := range w.ops {
+		name := op.Path
+		if name == "" { // not translated, after an earlier part was refused
+			continue
+		}
+		if r.Result == audit.OK {
+			name += w.outcome.Results[i].Suffix
+		}
+		if w.Opcode == jute.Multi {
+			name = verbs[op.Verb] + name
+		}
+		r.Objects = append(r.Objects, name)
+	}
+	c.audit(c.writes.access, r)
+}
