@@ -35,6 +35,8 @@ type Describer struct {
 	Node func() *catalog.Node
 	// Debug reports whether enable_debug is on now.
 	Debug func() bool
+	// Running returns the configuration of the last reload. Nil stands for Config.
+	Running func() *config.Config
 }
 
 // Registry counts what is registered with this agent.

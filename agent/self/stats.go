@@ -19,8 +19,13 @@ import (
 // that Muster lacks are reported as disabled whatever the configuration says, because
 // schedulers such as Nomad place workloads by these fields.
 func (d *Describer) debugConfig() map[string]any {
-	c := d.Config
+	c, running := d.Config, d.Config
+	if d.Running != nil {
+		running = d.Running()
+	}
 	return map[string]any{
+		"Settings": config.Settings(c, running),
+
 		"ACLsEnabled":              c.ACL.Enabled,
 		"ClientAddrs":              c.ClientAddrs,
 		"ConnectEnabled":           false,

@@ -21,8 +21,8 @@ func debugCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "debug",
 		Summary: "Capture a debug archive from an agent",
-		Details: `Captures debug logs, metrics, members, host information and Go profiles. The archive
-contains names and addresses, but no secrets.
+		Details: `Captures the agent's settings, debug logs, metrics, members, host information and Go
+profiles. The archive contains names and addresses. Secrets in the settings are hidden.
 
 Profiles require enable_debug in the agent's configuration or, with ACLs, a token with
 operator:read. Unavailable data is skipped with a warning. An interrupt stops the

@@ -75,5 +75,8 @@ func interruptedDebug(t *testing.T, p *agentProcess, flags ...string) map[string
 			t.Errorf("%s is not in the archive", name)
 		}
 	}
+	if !strings.Contains(files["agent.json"], `"limits.kv_max_value_size"`) {
+		t.Errorf("agent.json lacks the settings: %s", files["agent.json"])
+	}
 	return files
 }

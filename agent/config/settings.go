@@ -1,0 +1,150 @@
+package config
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/discover"
+)
+
+// hiddenValue replaces a value that is or may contain a secret.
+const hiddenValue = "<hidden>"
+
+// maxListedDefinitions limits the services, checks and watches that [Settings] lists of each kind,
+// because clients poll the endpoint that returns them.
+const maxListedDefinitions = 100
+
+// redactions covers the keys that are not [Key.Secret], but whose strings can contain credentials.
+// TestEveryStringKeyIsReviewed fails for a new key until it is classified.
+var redactions = map[string]func(string) string{
+	"retry_join":                         discover.Label,
+	"retry_join_wan":                     discover.Label,
+	"check.http":                         urlOrigin,
+	"etcd.advertise_client_urls":         urlOrigin,
+	"watches.http_handler_config.path":   urlOrigin,
+	"check.args":                         hide,
+	"check.body":                         hide,
+	"check.header":                       hide,
+	"check.notes":                        hide,
+	"http_config.response_headers":       hide,
+	"service.meta":                       hide,
+	"watches.args":                       hide,
+	"watches.handler":                    hide,
+	"watches.http_handler_config.header": hide,
+}
+
+// Settings returns the settings in effect by key path, ready for JSON and without secrets. Reloadable
+// keys come from running, and the others from started. It omits keys that have no effect, and those
+// that are unset and have no fixed default.
+func Settings(started, running *Config) map[string]any {
+	effective := File{}
+	for path, f := range table.paths {
+		from := started
+		if f.key.Reloadable {
+			from = running
+		}
+		if s, ok := from.settings[path]; ok {
+			effective[path] = s
+		}
+	}
+	out := effective.redacted("")
+	out["leave_on_terminate"], out["skip_leave_on_interrupt"] = started.LeaveOnTerminate, started.SkipLeaveOnInterrupt
+	return out
+}
+
+// redacted returns the settings of f by their paths without prefix.
+func (f File) redacted(prefix string) map[string]any {
+	out := map[string]any{}
+	for path, s := range f {
+		if key := table.paths[path].key; key.Support == Works {
+			out[strings.TrimPrefix(path, prefix)] = key.redacted(s.value)
+		}
+	}
+	return out
+}
+
+func (k *Key) redacted(value any) any {
+	redact := redactions[k.Path]
+	if k.Secret {
+		redact = hide
+	} else if redact == nil {
+		redact = func(s string) string { return s }
+	}
+	redactAll := func(list []string) []string { return convertList(list, redact) }
+	object := func(r record) any {
+		if k.Of != "" {
+			return r.values.redacted(k.Of + ".")
+		}
+		return r.values.redacted(k.Path + ".")
+	}
+	switch v := value.(type) {
+	case string:
+		return redact(v)
+	case []string:
+		return redactAll(v)
+	case map[string]string:
+		return convertMap(v, redact)
+	case map[string][]string:
+		return convertMap(v, redactAll)
+	}
+	if k.Secret || redactions[k.Path] != nil {
+		return hiddenValue
+	}
+	switch v := value.(type) {
+	case time.Duration:
+		return v.String()
+	case map[string]time.Duration:
+		return convertMap(v, time.Duration.String)
+	case map[string]record:
+		return convertMap(v, object)
+	case []record:
+		list := convertList(v[:min(len(v), maxListedDefinitions)], object)
+		if more := len(v) - len(list); more > 0 {
+			list = append(list, fmt.Sprintf("%d more", more))
+		}
+		return list
+	case *node:
+		return v.plain()
+	}
+	return value
+}
+
+// hide leaves an empty string, which shows that no secret is set.
+func hide(s string) string {
+	if s == "" {
+		return ""
+	}
+	return hiddenValue
+}
+
+// urlOrigin keeps the scheme and host of a URL. Webhooks have their secret in the path.
+func urlOrigin(s string) string {
+	u, err := url.Parse(s)
+	// A password with an unescaped slash would be taken for a host and port.
+	if err != nil || u.Host == "" || u.User == nil && strings.Contains(s, "@") {
+		return hide(s)
+	}
+	origin := u.Scheme + "://" + u.Host
+	if strings.TrimSuffix(s, "/") == origin {
+		return s
+	}
+	return origin + "/" + hiddenValue
+}
+
+func convertList[A, B any](in []A, convert func(A) B) []B {
+	out := make([]B, len(in))
+	for i, v := range in {
+		out[i] = convert(v)
+	}
+	return out
+}
+
+func convertMap[A, B any](in map[string]A, convert func(A) B) map[string]B {
+	out := make(map[string]B, len(in))
+	for name, v := range in {
+		out[name] = convert(v)
+	}
+	return out
+}
