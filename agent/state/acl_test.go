@@ -74,3 +74,45 @@ func TestACLCommandsArePrepared(t *testing.T) {
 		}
 	}
 }
+
+func TestNullRulesWaitForTheUpgrade(t *testing.T) {
+	for rules, want := range map[string]int{
+		`{"keyring": null, "key": null, "operator": "read"}`:         8,
+		`{"service": {"a": {"policy": "read", "intentions": null}}}`: 8,
+		`{"Keyring": null, "etcd_key": null, "namespace": null}`:     3,
+		`key "null" { policy = "read" }`:                             3,
+	} {
+		cmd := &acl.SetPolicy{Policy: acl.Policy{ID: aclID, Name: "p", Rules: rules}, Create: true}
+		if r := Prepare(cmd); r != nil {
+			t.Errorf("%s: %v", rules, r.Err)
+		}
+		m := NewMachine()
+		m.Apply(entry(t, 1, cmd))
+		stored, _ := m.View().MinProtocol()
+		if got, err := CommandNeeds().Of(mustEncode(t, cmd)); got != want || stored != want || err != nil {
+			t.Errorf("%s: the command needs version %d and the state %d, want %d (%v)", rules, got, stored, want, err)
+		}
+	}
+}
+
+func TestRoleNamesAreUniqueRegardlessOfCase(t *testing.T) {
+	set := func(id, name string, create bool) *acl.SetRole {
+		return &acl.SetRole{Role: acl.Role{ID: id, Name: name}, Create: create}
+	}
+	// Earlier releases logged both spellings, and their entries must still apply.
+	m := NewMachine()
+	m.Apply(entry(t, 1, set("a", "Ops", true)))
+	m.Apply(entry(t, 2, set("b", "OPS", true)))
+	m.Apply(entry(t, 3, set("c", "dev", true)))
+	if roles, _ := m.View().ACL.Roles(&acl.Roles{}, nil); len(roles) != 3 {
+		t.Fatalf("the log created %d roles", len(roles))
+	}
+	for cmd, want := range map[*acl.SetRole]bool{
+		set("d", "DEV", true): false, set("d", "ops", true): false, set("c", "ops", false): false, set("a", "ops", false): false,
+		set("a", "Ops", false): true, set("b", "OPS", false): true, set("c", "Dev", false): true, set("d", "qa", true): true,
+	} {
+		if r := m.View().Admit(cmd); (r == nil) != want {
+			t.Errorf("%+v: got %+v", cmd, r)
+		}
+	}
+}

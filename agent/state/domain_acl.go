@@ -20,7 +20,7 @@ func (tx *Txn) ACL() *acl.Txn { return tx.open(aclTable).(*acl.Txn) }
 var aclDomain = domain{
 	table: aclTable,
 	rows: []rowDecl{
-		row[acl.Policy]{kind: 80, since: 3, name: "ACLPolicy"},
+		row[acl.Policy]{kind: 80, since: 3, fieldsSince: (*acl.Policy).MinProtocol, name: "ACLPolicy"},
 		row[acl.Role]{kind: 81, since: 3, name: "ACLRole"},
 		row[acl.Token]{kind: 82, since: 3, name: "ACLToken"},
 		row[acl.Mark]{kind: 83, since: 3, name: "ACLMark", group: "Index"},
@@ -39,8 +39,9 @@ var aclDomain = domain{
 		},
 		command[acl.SetPolicy]{
 			kind: 82, since: 3, applyMetric: "fsm.acl.policy",
-			validate: (*acl.SetPolicy).Check,
-			apply:    func(tx *Txn, c *acl.SetPolicy) Result { return aclResult(tx.ACL().SetPolicy(c)) },
+			validate:    (*acl.SetPolicy).Check,
+			fieldsSince: func(c *acl.SetPolicy) int { return c.Policy.MinProtocol() },
+			apply:       func(tx *Txn, c *acl.SetPolicy) Result { return aclResult(tx.ACL().SetPolicy(c)) },
 		},
 		command[acl.DeletePolicy]{
 			kind: 83, since: 3, grows: never[acl.DeletePolicy], applyMetric: "fsm.acl.policy",
@@ -49,6 +50,7 @@ var aclDomain = domain{
 		command[acl.SetRole]{
 			kind: 84, since: 3, applyMetric: "fsm.acl.role",
 			validate: (*acl.SetRole).Check,
+			admit:    func(v *View, c *acl.SetRole) error { return v.ACL.CheckRoleName(&c.Role) },
 			apply:    func(tx *Txn, c *acl.SetRole) Result { return aclResult(tx.ACL().SetRole(c)) },
 		},
 		command[acl.DeleteRole]{

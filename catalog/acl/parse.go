@@ -12,9 +12,9 @@ import (
 )
 
 // Parse returns the rules of a policy written in HCL version 1 or JSON. Keywords and access
-// levels are case-insensitive. Keys that belong to other editions or products, such as
-// "namespace" and "sentinel", have no effect, and [Warnings] reports them. The error has code
-// [mvcc.Invalid].
+// levels are case-insensitive, and null stands for an absent rule. Keys that belong to other
+// editions or products, such as "namespace" and "sentinel", have no effect, and [Warnings]
+// reports them. The error has code [mvcc.Invalid].
 func Parse(text string) ([]Rule, error) {
 	if len(text) > MaxRulesSize {
 		return nil, invalid("Failed to parse ACL rules: %d bytes exceed the limit of %d", len(text), MaxRulesSize)
@@ -144,7 +144,8 @@ type parser struct {
 
 	rules    []Rule
 	warnings []string
-	omitted  int // warnings beyond maxWarnings
+	omitted  int  // warnings beyond maxWarnings
+	hasNull  bool // a null stands where earlier versions reject it, even in a stored policy
 	err      error
 }
 
@@ -174,6 +175,8 @@ func (p *parser) readKeyword(e entry) {
 	rule, known := ruleForKeyword(e.Key)
 	p.keyword, p.rule = "", rule
 	switch {
+	case e.Kind == syntax.Null && !e.inList:
+		p.hasNull = p.hasNull || known && !p.lenient(e.Key)
 	case known && rule.Resource.Named():
 		p.keyword = e.Key
 		if !e.isBlock() {
@@ -212,6 +215,8 @@ func (p *parser) readAttribute(e entry) {
 		if p.rule.Access == 0 || access == Deny || p.rule.Access != Deny && e.Key == key {
 			p.rule.Access, p.policy = access, e.Key
 		}
+	case e.Kind == syntax.Null:
+		p.hasNull = p.hasNull || key == "intentions" && p.rule.Resource == Service && !p.lenient(p.keyword+e.Key)
 	case key == "intentions" && p.rule.Resource == Service:
 		if e.Kind == syntax.String && e.Text == "" || p.access(e, p.keyword+" "+e.Key) != 0 {
 			p.ignore(e, "the service mesh is not supported")
@@ -250,11 +255,16 @@ func (p *parser) access(e entry, keywords string) Access {
 	return 0
 }
 
-// fail records an error about e. In a stored policy it is a warning if the keywords that lead
+// lenient reports whether an error is only a warning in a stored policy: the keywords that lead
 // to it have capitals, or were unknown to earlier versions.
+func (p *parser) lenient(keywords string) bool {
+	return keywords != lowerASCII(keywords) || p.rule.Resource.isStore()
+}
+
+// fail records an error about e, or a warning; see [parser.lenient].
 func (p *parser) fail(e entry, keywords, format string, args ...any) {
 	switch message := fmt.Sprintf(format, args...); {
-	case p.stored && (keywords != lowerASCII(keywords) || p.rule.Resource.isStore()):
+	case p.stored && p.lenient(keywords):
 		if p.countWarning() {
 			p.warnings = append(p.warnings, e.locate(message))
 		}

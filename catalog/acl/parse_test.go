@@ -198,3 +198,16 @@ func TestParseWorstCases(t *testing.T) {
 		}
 	}
 }
+
+func TestNullIsAnAbsentRule(t *testing.T) {
+	const text = `{"acl": null, "service": {"a": {"policy": "read", "intentions": null}}, "key_prefix": null, "namespace": null, "operator": "read"}`
+	if rules, err := acl.Parse(text); len(rules) != 2 || err != nil || acl.Warnings(text) != nil {
+		t.Errorf("got %v, %v and the warnings %q", rules, err, acl.Warnings(text))
+	}
+	// A named rule without an access level may have been meant to deny.
+	for _, text := range []string{`{"key": {"a": null}}`, `{"key": {"a": {"policy": null}}}`, `{"key": [null]}`} {
+		if _, err := acl.Parse(text); err == nil {
+			t.Errorf("%s is accepted", text)
+		}
+	}
+}

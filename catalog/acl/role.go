@@ -2,6 +2,7 @@ package acl
 
 import (
 	"regexp"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -33,6 +34,21 @@ func (r *Role) Check() error {
 	}
 	if err := r.Grants.check(); err != nil {
 		return invalid("Invalid Role: %v", err)
+	}
+	return nil
+}
+
+// CheckRoleName rejects a new name that another role has, regardless of case. A role may keep its
+// name, because earlier releases stored names that differ only in case. For the same reason,
+// [Txn.SetRole] must keep comparing exact names.
+func (t *Table) CheckRoleName(r *Role) error {
+	if old, ok := t.roles.Get(r.ID, nil); ok && old.Name == r.Name {
+		return nil
+	}
+	for name, other := range t.roleNames.Prefix("", nil) {
+		if other.ID != r.ID && strings.EqualFold(name, r.Name) {
+			return invalid("Invalid Role: A Role with Name %q already exists", name)
+		}
 	}
 	return nil
 }
