@@ -9,8 +9,8 @@ import (
 )
 
 // ReadAuthorities reads the CA certificates in file or, if file is empty, in all files
-// below the directory folder. It skips certificates that cannot be parsed, and returns an
-// error if none is usable.
+// below the directory folder, which may also name a single file. It skips certificates that
+// cannot be parsed, and returns an error if none is usable.
 func ReadAuthorities(file, folder string) ([]*x509.Certificate, error) {
 	set, err := readCAs(file, folder)
 	return set.certificates, err
@@ -24,6 +24,9 @@ type caSet struct {
 }
 
 func readCAs(file, dir string) (set caSet, err error) {
+	if file == "" && isFile(dir) {
+		file = dir
+	}
 	if file != "" {
 		err = set.addFile(file)
 	} else {
@@ -42,6 +45,11 @@ func readCAs(file, dir string) (set caSet, err error) {
 		return set, fmt.Errorf("%s contains a private key instead of a CA certificate", file)
 	}
 	return set, fmt.Errorf("%s has no certificate in PEM format", file)
+}
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
 }
 
 func (s *caSet) addFile(path string) error {

@@ -284,6 +284,22 @@ func TestFileEncodings(t *testing.T) {
 	}
 }
 
+func TestCAPathNamesOneFile(t *testing.T) {
+	file := writeFile(t, filepath.Join(t.TempDir(), "ca.pem"), readFile(t, certstest.NewAuthority(t, "ca").Cert))
+	store, err := Open(Config{Internal: Settings{CAPath: file}}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := store.fingerprint()
+	writeFile(t, file, "empty")
+	if store.fingerprint() == before {
+		t.Error("a change of the file is not detected")
+	}
+	if _, err := ReadAuthorities("", file); err == nil || !strings.Contains(err.Error(), file+" has no certificate") {
+		t.Errorf("without a certificate: %v", err)
+	}
+}
+
 // Subdirectories are read and watched, and an unusable certificate only causes a warning.
 func TestCADirectory(t *testing.T) {
 	const unusable = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"

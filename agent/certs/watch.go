@@ -69,7 +69,9 @@ func (s *Store) fingerprint() string {
 	c := s.current.Load().config
 	for _, part := range []Settings{c.Internal, c.HTTPS, c.Etcd, c.ZooKeeper, c.XDS} {
 		paths := []string{part.CAFile, part.CertFile, part.KeyFile}
-		if part.CAFile == "" && part.CAPath != "" {
+		if part.CAFile == "" && isFile(part.CAPath) {
+			paths[0] = part.CAPath
+		} else if part.CAFile == "" && part.CAPath != "" {
 			_ = walkFiles(part.CAPath, func(path string, _ error) error {
 				paths = append(paths, path)
 				return nil
