@@ -43,6 +43,7 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 	node, err := consensus.Open(consensus.Config{
 		ID:         n.id,
 		Name:       p.config.NodeName,
+		NameOf:     g.members.ServerName,
 		Dir:        dir,
 		FSM:        g.machine,
 		CheckEntry: state.CheckEntry,

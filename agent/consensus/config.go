@@ -30,6 +30,8 @@ type Config struct {
 	ID string
 	// Name is what people know this server by, for messages. Empty leaves it out.
 	Name string
+	// NameOf returns the node name of another server for Raft's log, or "" if it is unknown. It may be nil.
+	NameOf func(id string) string
 	// Dir is the folder of the log and the snapshots, made if it is missing.
 	// Empty keeps all in memory.
 	Dir string
@@ -177,6 +179,20 @@ func (cfg Config) raftConfig() *raft.Config {
 	// A server that is removed becomes a follower of nobody. Whether it ends
 	// is for the agent to say.
 	c.ShutdownOnRemove = false
-	c.Logger = newLogger(cfg.Logger)
+	c.Logger = &logger{out: cfg.Logger, describe: cfg.describe}
 	return c
+}
+
+// describe returns "NAME (ID)" for a server, or the ID alone if the name is unknown.
+func (cfg Config) describe(id string) string {
+	name := ""
+	if id == cfg.ID {
+		name = cfg.Name
+	} else if cfg.NameOf != nil {
+		name = cfg.NameOf(id)
+	}
+	if name == "" {
+		return id
+	}
+	return name + " (" + id + ")"
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 )
 
 // levelTrace is where Raft's trace level stands among slog's.
@@ -20,11 +21,11 @@ type logger struct {
 	out     *slog.Logger
 	name    string
 	implied []any
+	// describe names the server with an ID.
+	describe func(id string) string
 }
 
 var _ hclog.Logger = (*logger)(nil)
-
-func newLogger(out *slog.Logger) *logger { return &logger{out: out} }
 
 // slogLevel returns where an hclog level stands.
 func slogLevel(level hclog.Level) slog.Level {
@@ -49,7 +50,7 @@ func (l *logger) Log(level hclog.Level, message string, args ...any) {
 	if strings.HasPrefix(message, "failed to heartbeat to") {
 		level = hclog.Debug // twice a second; that a server is out of contact is said beside it
 	}
-	l.out.LogAttrs(context.Background(), slogLevel(level), l.prefix()+message, attributes(args)...)
+	l.out.LogAttrs(context.Background(), slogLevel(level), l.prefix()+message, l.attributes(args)...)
 }
 
 // ofForgetting reports whether a line is about the call by which Raft is made to
@@ -75,12 +76,12 @@ func (l *logger) ImpliedArgs() []any { return l.implied }
 
 // With returns a logger that adds keys and values to each line.
 func (l *logger) With(args ...any) hclog.Logger {
-	values := attributes(args)
+	values := l.attributes(args)
 	added := make([]any, len(values))
 	for i, value := range values {
 		added[i] = value
 	}
-	return &logger{out: l.out.With(added...), name: l.name, implied: append(slices.Clip(l.implied), args...)}
+	return &logger{out: l.out.With(added...), name: l.name, implied: append(slices.Clip(l.implied), args...), describe: l.describe}
 }
 
 // Name returns what Named has put together.
@@ -97,7 +98,7 @@ func (l *logger) Named(name string) hclog.Logger {
 
 // ResetNamed returns a logger whose messages begin with name.
 func (l *logger) ResetNamed(name string) hclog.Logger {
-	return &logger{out: l.out, name: name, implied: l.implied}
+	return &logger{out: l.out, name: name, implied: l.implied, describe: l.describe}
 }
 
 // SetLevel does nothing: the level is the [slog.Logger]'s.
@@ -153,7 +154,7 @@ func (w *lineWriter) Write(line []byte) (int, error) {
 
 // attributes pairs hclog's alternating keys and values. A value without a key
 // keeps the key that hclog has for it.
-func attributes(args []any) []slog.Attr {
+func (l *logger) attributes(args []any) []slog.Attr {
 	result := make([]slog.Attr, 0, (len(args)+1)/2)
 	for len(args) > 0 {
 		if len(args) == 1 {
@@ -163,10 +164,41 @@ func attributes(args []any) []slog.Attr {
 		if !ok {
 			key = fmt.Sprint(args[0])
 		}
-		result = append(result, slog.Any(strings.ReplaceAll(key, "-", "_"), plain(args[1])))
+		result = append(result, slog.Any(strings.ReplaceAll(key, "-", "_"), plain(l.named(key, args[1]))))
 		args = args[2:]
 	}
 	return result
+}
+
+// named adds node names to the values by which Raft identifies servers. A server's Raft address is its ID.
+func (l *logger) named(key string, value any) any {
+	switch v := value.(type) {
+	case raft.ServerID:
+		return l.describe(string(v))
+	case raft.ServerAddress:
+		return l.describe(string(v))
+	case raft.Server:
+		return l.describe(string(v.ID))
+	case string:
+		if key == "leader-id" {
+			return l.describe(v)
+		}
+	case hclog.Format:
+		if key == "servers" && len(v) == 2 {
+			if servers, ok := v[1].([]raft.Server); ok {
+				return l.configuration(servers)
+			}
+		}
+	}
+	return value
+}
+
+func (l *logger) configuration(servers []raft.Server) string {
+	names := make([]string, len(servers))
+	for i, s := range servers {
+		names[i] = s.Suffrage.String() + " " + l.describe(string(s.ID))
+	}
+	return "[" + strings.Join(names, ", ") + "]"
 }
 
 // plain writes out what a handler could not: hclog's own formats, and values

@@ -8,7 +8,13 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 )
+
+func newLogger(out *slog.Logger) hclog.Logger {
+	names := map[string]string{"id-2": "two"}
+	return Config{ID: "id-1", Name: "one", NameOf: func(id string) string { return names[id] }, Logger: out}.raftConfig().Logger
+}
 
 func TestLogger(t *testing.T) {
 	for _, c := range []struct {
@@ -17,6 +23,12 @@ func TestLogger(t *testing.T) {
 		want string // empty: nothing is written
 	}{
 		{"level and values", func(l hclog.Logger) { l.Warn("failed to contact", "server-id", "b", "time", 5) }, `level=WARN msg="failed to contact" server_id=b time=5`},
+		{"node names", func(l hclog.Logger) {
+			l.Named("n").With("a", 1).Info("m", "peer", raft.Server{ID: "id-2", Address: "id-2"}, "from", raft.ServerAddress("id-1"), "id", raft.ServerID("id-3"))
+		}, `level=INFO msg="n: m" a=1 peer="two (id-2)" from="one (id-1)" id=id-3`},
+		{"configuration", func(l hclog.Logger) {
+			l.Info("m", "servers", hclog.Fmt("%+v", []raft.Server{{ID: "id-1"}, {ID: "id-2", Suffrage: raft.Nonvoter}}))
+		}, `level=INFO msg=m servers="[Voter one (id-1), Nonvoter two (id-2)]"`},
 		{"error", func(l hclog.Logger) { l.Error("failed", "error", errors.New("no route")) }, `level=ERROR msg=failed error="no route"`},
 		{"debug", func(l hclog.Logger) { l.Debug("small") }, `level=DEBUG msg=small`},
 		{"trace is below", func(l hclog.Logger) { l.Trace("smaller") }, ""},

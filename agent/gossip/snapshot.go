@@ -26,6 +26,9 @@ type snapshotFile struct {
 	Saved   time.Time        `json:"saved"`
 	Clock   uint64           `json:"clock"`
 	Members []snapshotMember `json:"members"`
+	// Name and ID are those of the member that wrote the file, for [SavedNames].
+	Name string `json:"name,omitempty"`
+	ID   string `json:"id,omitempty"`
 }
 
 type snapshotMember struct {
@@ -87,6 +90,26 @@ func readSnapshot(path string) (*snapshotFile, error) {
 		return nil, fmt.Errorf("the file exceeds the limit of %d bytes", maxSnapshot)
 	}
 	return decodeSnapshot(b)
+}
+
+// SavedNames returns the node names in the file at [Config.SnapshotPath] by node ID. It returns
+// nil if the file is missing or unreadable.
+func SavedNames(path string) map[string]string {
+	s, _ := readSnapshot(path)
+	if s == nil {
+		return nil
+	}
+	names := map[string]string{}
+	for _, m := range s.Members {
+		// A renamed node is also listed under its former name.
+		if meta, err := decodeMeta(m.Meta); err == nil && (m.Status == Alive || names[meta.tags["id"]] == "") {
+			names[meta.tags["id"]] = m.Name
+		}
+	}
+	if s.ID != "" {
+		names[s.ID] = s.Name
+	}
+	return names
 }
 
 // writeSnapshot replaces a snapshot file.
@@ -200,7 +223,7 @@ func (k *snapshot) save() {
 		return
 	}
 	k.table.unsaved = false
-	s := snapshotFile{Left: k.table.leaving, Saved: time.Now(), Clock: uint64(k.table.clock)}
+	s := snapshotFile{Left: k.table.leaving, Saved: time.Now(), Clock: uint64(k.table.clock), Name: k.self.name, ID: k.self.id}
 	for _, r := range k.table.records {
 		if r.name == k.self.name {
 			continue

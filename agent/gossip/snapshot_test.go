@@ -190,3 +190,17 @@ func TestPoolThatNeverRanLeavesItsFile(t *testing.T) {
 		t.Errorf("the file was %q and is %q: %v", before, after, err)
 	}
 }
+
+func TestSavedNames(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "local.snapshot")
+	if names := SavedNames(path); names != nil {
+		t.Errorf("without a file: %v", names)
+	}
+	other, saving := open(t, 1), open(t, 7, kept(path))
+	saving.join(other)
+	saving.waitAll(patience, Alive, other)
+	saving.end()
+	if names := SavedNames(path); len(names) != 2 || names[nodeID(1)] != "n1" || names[nodeID(7)] != "n7" {
+		t.Errorf("got %v", names)
+	}
+}

@@ -60,6 +60,12 @@ func (m *Members) Server(id string) (gossip.Member, bool) {
 	return found, ok
 }
 
+// ServerName returns the node name of the server with an ID, or "" if it is not a member.
+func (m *Members) ServerName(id string) string {
+	server, _ := m.Server(id)
+	return server.Name
+}
+
 // Resolve finds the address of another server's port by the server's ID.
 func (m *Members) Resolve(id string) (string, error) {
 	if server, ok := m.Server(id); ok {

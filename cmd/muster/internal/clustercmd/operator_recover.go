@@ -1,12 +1,14 @@
 package clustercmd
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +18,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -41,14 +44,15 @@ delete the file before then.`,
 			{Description: "Review the recovery plan", Line: "muster operator raft recover /mnt/srv1/data /mnt/srv2/data"},
 			{Description: "Recover from the recommended server", Line: "muster operator raft recover -write /mnt/srv1/data /mnt/srv2/data"},
 		},
-		New: func() cli.Runner { return &recoverRunner{inspect: consensus.Inspect} },
+		New: func() cli.Runner { return &recoverRunner{inspect: consensus.Inspect, savedNames: gossip.SavedNames} },
 	}
 }
 
 type recoverRunner struct {
-	write   bool
-	server  string
-	inspect func(dir string) (consensus.Inspection, error)
+	write      bool
+	server     string
+	inspect    func(dir string) (consensus.Inspection, error)
+	savedNames func(path string) map[string]string
 }
 
 func (r *recoverRunner) Define(flags *flag.FlagSet) {
@@ -68,8 +72,10 @@ type storedServer struct {
 
 func (r *recoverRunner) Run(streams cli.Streams, args []string) error {
 	var servers []*storedServer
+	names := map[string]string{} // by node ID; Raft itself stores no names
 	for _, arg := range args {
 		s := r.read(arg)
+		maps.Copy(names, r.savedNames(filepath.Join(s.raft, "..", "serf", "local.snapshot")))
 		if errors.Is(s.failed, consensus.ErrLocked) {
 			return fmt.Errorf("the server in %s is running; stop all servers first: %w", s.dir, s.failed)
 		}
@@ -79,11 +85,11 @@ func (r *recoverRunner) Run(streams cli.Streams, args []string) error {
 		servers = append(servers, s)
 	}
 	plan, err := newRecovery(servers, r.server)
-	printStored(streams.Out, servers, plan)
+	printStored(streams.Out, servers, plan, names)
 	if err != nil {
 		return err
 	}
-	plan.explain(streams.Out)
+	plan.explain(streams.Out, names)
 	if !r.write {
 		plan.printSteps(streams.Out, false)
 		return nil
@@ -257,18 +263,15 @@ func (s *storedServer) newerThan(o *storedServer) bool {
 }
 
 // printStored prints a table of the servers' on-disk state.
-func printStored(w io.Writer, servers []*storedServer, p *recovery) {
-	rows := [][]string{{"Directory", "Node ID", "Last Term", "Last Index", "Snapshot Index", "Voter", "Last Written", "Remarks"}}
+func printStored(w io.Writer, servers []*storedServer, p *recovery, names map[string]string) {
+	rows := [][]string{{"Directory", "Node", "Node ID", "Last Term", "Last Index", "Snapshot Index", "Voter", "Last Written", "Remarks"}}
 	for _, s := range servers {
-		id := s.id
-		if id == "" {
-			id = "-"
-		}
+		name, id := cmp.Or(names[s.id], "-"), cmp.Or(s.id, "-")
 		if s.failed != nil {
-			rows = append(rows, []string{s.dir, id, "-", "-", "-", "-", "-", "cannot be read, see below"})
+			rows = append(rows, []string{s.dir, name, id, "-", "-", "-", "-", "-", "cannot be read, see below"})
 			continue
 		}
-		rows = append(rows, []string{s.dir, id, strconv.FormatUint(s.LastTerm, 10), strconv.FormatUint(s.LastIndex, 10),
+		rows = append(rows, []string{s.dir, name, id, strconv.FormatUint(s.LastTerm, 10), strconv.FormatUint(s.LastIndex, 10),
 			strconv.FormatUint(s.SnapshotIndex, 10), yesNo(p.votes(s.id)), s.lastWritten(), p.remark(s)})
 	}
 	cli.PrintTable(w, rows, cli.TableGap)
@@ -316,7 +319,7 @@ func (p *recovery) remark(s *storedServer) string {
 func (p *recovery) quorum() int { return len(p.voters)/2 + 1 }
 
 // explain describes the possible data loss.
-func (p *recovery) explain(w io.Writer) {
+func (p *recovery) explain(w io.Writer, names map[string]string) {
 	left := len(p.voters) - len(p.missing)
 	fmt.Fprintf(w, "Recover from server %s (%s). Its last log entry has index %d and term %d.\n\n", p.chosen.id, p.chosen.dir, p.chosen.LastIndex, p.chosen.LastTerm)
 	fmt.Fprintf(w, "WHAT MAY BE LOST\n")
@@ -339,8 +342,13 @@ func (p *recovery) explain(w io.Writer) {
 	if !p.votes(p.chosen.id) && len(p.voters) > 0 {
 		fmt.Fprintf(w, "This server was not a voter, so it may have lagged far behind.\n")
 	}
-	if len(p.missing) > 0 {
-		fmt.Fprintf(w, "Missing: %s.\n", strings.Join(p.missing, ", "))
+	if missing := slices.Clone(p.missing); len(missing) > 0 {
+		for i, id := range missing {
+			if names[id] != "" {
+				missing[i] = names[id] + " (" + id + ")"
+			}
+		}
+		fmt.Fprintf(w, "Missing: %s.\n", strings.Join(missing, ", "))
 	}
 	fmt.Fprintln(w)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -41,7 +42,7 @@ func leftovers(t *testing.T, left map[string]consensus.Inspection) (base string,
 			t.Fatal(err)
 		}
 	}
-	return base, &recoverRunner{inspect: func(dir string) (consensus.Inspection, error) {
+	return base, &recoverRunner{savedNames: gossip.SavedNames, inspect: func(dir string) (consensus.Inspection, error) {
 		id := filepath.Base(filepath.Dir(dir))
 		in, ok := left[id]
 		switch {
@@ -134,6 +135,25 @@ func TestRecover(t *testing.T) {
 				expectPeersFile(t, base, test.go_, write)
 			}
 		})
+	}
+}
+
+func TestRecoverShowsNodeNames(t *testing.T) {
+	base, r := leftovers(t, map[string]consensus.Inspection{"a": stored(3, 9)})
+	r.savedNames = func(path string) map[string]string {
+		if want := filepath.Join(base, "a", "serf", "local.snapshot"); path != want {
+			t.Errorf("the names are read from %s, want %s", path, want)
+		}
+		return map[string]string{"a": "srv-a", "c": "srv-c"}
+	}
+	var out strings.Builder
+	if err := r.Run(cli.Streams{Out: &out}, []string{filepath.Join(base, "a")}); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"  srv-a  a  ", "Missing: b, srv-c (c), d, e."} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("no %q in\n%s", want, &out)
+		}
 	}
 }
 
