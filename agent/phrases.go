@@ -1,6 +1,7 @@
 package agent
 
-// Phrases that people search logs for. They do not change.
+// Stable log phrases. Operators search logs for them, so they must not change. Where a phrase is
+// unclear, its "detail" attribute restates it in standard terms.
 const (
 	PhraseRunning      = "Muster agent running!"
 	PhraseStopped      = "Agent stopped"

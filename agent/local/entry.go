@@ -137,7 +137,7 @@ func (c *Config) allow(d *check.Definition, fromFile bool) error {
 		return err
 	}
 	if key, fault := d.TargetFault(); fault != "" && !fromFile { // config loading warns for files
-		c.Logger.Warn(logHopeless, "check", d.ID, "service", d.ServiceID, "reason", key+" "+fault)
+		c.Logger.Warn(logHopeless, "check", d.ID, "service", d.ServiceID, "reason", key+" "+fault, detail(logHopeless))
 	}
 	if after := d.DeregisterCriticalServiceAfter; after > 0 && after < check.MinDeregisterAfter {
 		c.Logger.Warn(logShortDeregister, "check", d.ID, "given", after, "minimum", check.MinDeregisterAfter)

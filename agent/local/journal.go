@@ -85,7 +85,7 @@ func (s *store) finish() error {
 	}
 	for _, name := range left {
 		path := filepath.Join(s.folder, name)
-		s.logger.Warn(logTemporary, "file", path, "error", os.Remove(path))
+		s.logger.Warn(logTemporary, "file", path, "error", os.Remove(path), detail(logTemporary))
 	}
 	path := filepath.Join(s.folder, journalFile)
 	content, err := readLimited(path, MaxJournalSize)
@@ -99,7 +99,7 @@ func (s *store) finish() error {
 	if err != nil {
 		return fmt.Errorf("cannot complete an interrupted registration: %s: %w; move the file away to start without it", path, err)
 	}
-	s.logger.Warn(logFinished, "file", path)
+	s.logger.Warn(logFinished, "file", path, detail(logFinished))
 	if err := s.carryOut(e); err != nil {
 		return err
 	}

@@ -264,7 +264,7 @@ func (l *loading) addKept(checks []*localCheck) {
 			continue
 		}
 		if c.row.ServiceID != "" && l.rows[c.row.ServiceID] == nil && len(l.damagedServices) > 0 {
-			l.cfg.Logger.Warn(logOrphan, "check", id, "service", c.row.ServiceID)
+			l.cfg.Logger.Warn(logOrphan, "check", id, "service", c.row.ServiceID, detail(logOrphan))
 			continue
 		}
 		if err := l.stillAllowed(c); err != nil {

@@ -1,5 +1,7 @@
 package local
 
+import "log/slog"
+
 // Stable log phrases. Operators search logs for them, so they must not change.
 const (
 	logSyncedService   = "Synced service"
@@ -29,3 +31,23 @@ const (
 	logNotInDNS        = "DNS cannot be asked for a service"
 	logStateFile       = "Cannot keep the state of a check"
 )
+
+// details restates the phrases that do not use standard terms.
+var details = map[string]string{
+	logSameCheckID: "duplicate check ID in a service definition; the last definition takes precedence",
+	logTemporary:   "removed a temporary file of an interrupted write",
+	logFinished:    "completed a registration that a crash or shutdown interrupted",
+	logDamagedFile: "skipping an unreadable service or check file; repair or delete it, and register the definition again",
+	logOrphan:      "skipping a persisted check whose service is not loaded",
+	logForeign:     "anti-entropy is deregistering a catalog entry that is not registered with this agent",
+	logForeignKept: "anti-entropy is keeping a catalog entry that is not registered with this agent",
+	logOverwritten: "anti-entropy is reverting a change that was made directly in the catalog",
+	logTakenAway:   "anti-entropy is restoring an entry that is missing from the catalog",
+	logKeptDamaged: "anti-entropy is keeping a catalog entry because its local definition is unreadable",
+	logHopeless:    "the check definition is invalid, so the check cannot pass",
+	logNotInDNS:    "the service is not discoverable through DNS",
+	logStateFile:   "cannot update the file that preserves the check's status across restarts",
+}
+
+// detail returns the attribute that accompanies a phrase in details.
+func detail(phrase string) slog.Attr { return slog.String("detail", details[phrase]) }

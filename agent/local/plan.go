@@ -39,7 +39,7 @@ func (p *plan) addService(reg *check.Registration, replace bool) error {
 	p.services[s.row.ID] = s
 	for _, d := range reg.Checks {
 		if p.checks[d.ID] != nil {
-			p.cfg.Logger.Warn(logSameCheckID, "service", s.row.ID, "check", d.ID)
+			p.cfg.Logger.Warn(logSameCheckID, "service", s.row.ID, "check", d.ID, detail(logSameCheckID))
 		}
 		if d.Token == "" {
 			d.Token = reg.Token

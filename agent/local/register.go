@@ -23,7 +23,7 @@ func (r *Registry) AddService(ctx context.Context, o mvcc.WriteOptions, reg chec
 		return err
 	}
 	if fault := catalog.NotInDNS(reg.Service.Name); fault != "" {
-		r.cfg.Logger.Warn(logNotInDNS, "service", reg.Service.ID, "reason", fault)
+		r.cfg.Logger.Warn(logNotInDNS, "service", reg.Service.ID, "reason", fault, detail(logNotInDNS))
 	}
 	for i := range reg.Checks {
 		if err := r.cfg.allow(&reg.Checks[i], false); err != nil {

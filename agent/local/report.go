@@ -46,7 +46,7 @@ func (f *findings) add(n finding) {
 // identifies the author of a write in the history, and use names the call to make instead.
 func (f *findings) report(logger *slog.Logger) {
 	for _, f := range f.fresh {
-		logger.Warn(f.message, f.key, f.id, "index", f.index, "use", f.use)
+		logger.Warn(f.message, f.key, f.id, "index", f.index, "use", f.use, detail(f.message))
 	}
 }
 

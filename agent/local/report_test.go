@@ -48,7 +48,7 @@ func (l *safeLog) logger() *slog.Logger {
 func TestReports(t *testing.T) {
 	const foreign, kept = `msg="Removing what is not registered at this agent from its node in the catalog" `,
 		`msg="The catalog has something under this node that is not registered at this agent" `
-	use := func(s string) string { return ` use="` + s + "\"\n" }
+	use := func(s, phrase string) string { return ` use="` + s + `" detail="` + details[phrase] + "\"\n" }
 	synctest.Test(t, func(t *testing.T) {
 		var log safeLog
 		cat := newFakeCatalog()
@@ -69,21 +69,21 @@ func TestReports(t *testing.T) {
 			{"a foreign service with a check", func() {
 				cat.services["x"] = &catalog.Service{ID: "x", ModifyIndex: 7}
 				cat.checks["xc"] = &health.Check{ID: "xc", ServiceID: "x"}
-			}, "-x", foreign + "service=x index=7" + use(useServiceRegister)},
+			}, "-x", foreign + "service=x index=7" + use(useServiceRegister, logForeign)},
 			{"a foreign check", func() { cat.checks["y"] = &health.Check{ID: "y", ModifyIndex: 8} }, "-y",
-				foreign + "check=y index=8" + use(useCheckRegister)},
+				foreign + "check=y index=8" + use(useCheckRegister, logForeign)},
 			{"a service changed", func() {
 				cat.services["web-1"] = &catalog.Service{Node: "one", ID: "web-1", Name: "web", Port: 81, ModifyIndex: 9}
 			}, "+web-1",
-				`msg="Others changed an entry of this agent in the catalog, it is written anew" service=web-1 index=9` + use(useServiceRegister)},
+				`msg="Others changed an entry of this agent in the catalog, it is written anew" service=web-1 index=9` + use(useServiceRegister, logOverwritten)},
 			{"a status changed", func() { c := *cat.checks["a"]; c.Status, c.ModifyIndex = "passing", 10; cat.checks["a"] = &c }, "+a=critical",
-				`msg="Others changed an entry of this agent in the catalog, it is written anew" check=a index=10` + use(useCheckUpdate)},
+				`msg="Others changed an entry of this agent in the catalog, it is written anew" check=a index=10` + use(useCheckUpdate, logOverwritten)},
 			{"a service taken away", func() { clear(cat.services); clear(cat.checks) }, "+web-1,a=critical",
-				`msg="Others removed an entry of this agent from the catalog, it is written anew" service=web-1 index=0` + use(useServiceDeregister)},
+				`msg="Others removed an entry of this agent from the catalog, it is written anew" service=web-1 index=0` + use(useServiceDeregister, logTakenAway)},
 			{"a check taken away", func() { clear(cat.checks) }, "+a=critical",
-				`msg="Others removed an entry of this agent from the catalog, it is written anew" check=a index=0` + use(useCheckDeregister)},
+				`msg="Others removed an entry of this agent from the catalog, it is written anew" check=a index=0` + use(useCheckDeregister, logTakenAway)},
 			{"the node taken away", func() { cat.node = nil; clear(cat.services); clear(cat.checks) }, "+node +web-1,a=critical",
-				`msg="Others removed an entry of this agent from the catalog, it is written anew" node=one index=0` + use("PUT /v1/agent/leave on this agent")},
+				`msg="Others removed an entry of this agent from the catalog, it is written anew" node=one index=0` + use("PUT /v1/agent/leave on this agent", logTakenAway)},
 		} {
 			cat.mu.Lock()
 			c.meddle()
@@ -128,7 +128,7 @@ func TestReports(t *testing.T) {
 		cat.mu.Unlock()
 		time.Sleep(10 * FullSyncInterval)
 		expect(t, "kept", cat.wrote(), "")
-		expect(t, "kept, reported once", log.take(), kept+"service=x index=7"+use(useServiceRegister)+kept+"check=xc index=8"+use(useCheckRegister))
+		expect(t, "kept, reported once", log.take(), kept+"service=x index=7"+use(useServiceRegister, logForeignKept)+kept+"check=xc index=8"+use(useCheckRegister, logForeignKept))
 		if err := r.RemoveService(t.Context(), asker, "web-1"); err != nil {
 			t.Fatal(err)
 		}
@@ -137,7 +137,7 @@ func TestReports(t *testing.T) {
 		cat.services["x"] = &catalog.Service{ID: "x", ModifyIndex: 11}
 		cat.mu.Unlock()
 		time.Sleep(2 * FullSyncInterval)
-		expect(t, "written again, reported again", log.take(), kept+"service=x index=11"+use(useServiceRegister))
+		expect(t, "written again, reported again", log.take(), kept+"service=x index=11"+use(useServiceRegister, logForeignKept))
 	})
 }
 

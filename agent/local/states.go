@@ -35,7 +35,7 @@ func (s *store) keepState(id string, now func() *stateRecord) {
 		err = writeQuick(s.path(stateFolder, id), content)
 	}
 	if err != nil {
-		s.logger.Error(logStateFile, "check", id, "error", err)
+		s.logger.Error(logStateFile, "check", id, "error", err, detail(logStateFile))
 	}
 }
 
@@ -48,7 +48,7 @@ func (s *store) forgetState(id string) {
 	lock.Lock()
 	defer lock.Unlock()
 	if err := os.Remove(s.path(stateFolder, id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.logger.Error(logStateFile, "check", id, "error", err)
+		s.logger.Error(logStateFile, "check", id, "error", err, detail(logStateFile))
 	}
 }
 

@@ -196,7 +196,7 @@ func (s *store) restore(before []file) {
 			err = files.Replace(f.path, unfinished, f.content, 0o600)
 		}
 		if err != nil {
-			s.logger.Error(logDamagedFile, "file", f.path, "error", err)
+			s.logger.Error(logDamagedFile, "file", f.path, "error", err, detail(logDamagedFile))
 		}
 	}
 }
@@ -231,14 +231,14 @@ func (s *store) readFolder(folder string, read func(content []byte) (id string, 
 			continue
 		}
 		if strings.HasSuffix(path, temporary) {
-			s.logger.Warn(logTemporary, "file", path, "error", os.Remove(path))
+			s.logger.Warn(logTemporary, "file", path, "error", os.Remove(path), detail(logTemporary))
 			continue
 		}
 		id, err := s.readFile(folder, path, read)
 		if err == nil {
 			continue
 		}
-		s.logger.Error(logDamagedFile, "file", path, "error", err)
+		s.logger.Error(logDamagedFile, "file", path, "error", err, detail(logDamagedFile))
 		damaged = append(damaged, entry.Name())
 		if id != "" {
 			name, _ := fileNames(id)
@@ -303,7 +303,7 @@ func (s *store) purge(folder, id, why string) {
 	path := s.path(folder, id)
 	if err := os.Remove(path); err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			s.logger.Error(logDamagedFile, "file", path, "error", err)
+			s.logger.Error(logDamagedFile, "file", path, "error", err, detail(logDamagedFile))
 		}
 		return
 	}
