@@ -28,6 +28,8 @@ type browser struct {
 	// violations are uncaught exceptions, content security policy reports, and dialogs, which only
 	// injected code would open.
 	violations []string
+	// logged are the errors in the console, which include failed requests.
+	logged []string
 }
 
 // openBrowser starts Chromium.
@@ -101,7 +103,7 @@ func (b *browser) listen(from io.Reader) {
 			Params struct {
 				Message          string
 				ExceptionDetails json.RawMessage
-				Entry            struct{ Source, Text string }
+				Entry            struct{ Source, Level, Text, URL string }
 			}
 		}
 		if json.Unmarshal(line[:len(line)-1], &m) != nil {
@@ -119,6 +121,8 @@ func (b *browser) listen(from io.Reader) {
 			b.violations = append(b.violations, "a dialog: "+m.Params.Message)
 		case m.Method == "Log.entryAdded" && m.Params.Entry.Source == "security":
 			b.violations = append(b.violations, m.Params.Entry.Text)
+		case m.Method == "Log.entryAdded" && m.Params.Entry.Level == "error":
+			b.logged = append(b.logged, m.Params.Entry.URL+": "+m.Params.Entry.Text)
 		}
 		b.mu.Unlock()
 	}
@@ -255,6 +259,15 @@ func (b *browser) run(t *testing.T, name string, steps func(t *testing.T)) {
 		defer b.checkViolations() // also after a fatal step, whose cause may be a script error
 		steps(t)
 	})
+}
+
+// consoleErrors returns the errors that the console has shown since the last call.
+func (b *browser) consoleErrors() []string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	logged := b.logged
+	b.logged = nil
+	return logged
 }
 
 // checkViolations fails the test for each recorded violation.

@@ -36,6 +36,12 @@ func TestPage(t *testing.T) {
 	b.run(t, "screenshot", func(t *testing.T) { takeScreenshot(t, b) })
 }
 
+func proxyTo(a *agenttest.Agent) http.Handler {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: a.HTTP})
+	proxy.ErrorLog = log.New(io.Discard, "", 0) // the browser cancels requests routinely
+	return proxy
+}
+
 // usePage exercises every view with ACLs disabled.
 func usePage(t *testing.T, b *browser) {
 	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
@@ -45,8 +51,7 @@ func usePage(t *testing.T, b *browser) {
 	// The proxy lets the test disconnect the browser from the agent.
 	var lost, resumed atomic.Bool
 	var streams atomic.Int32
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: a.HTTP})
-	proxy.ErrorLog = log.New(io.Discard, "", 0) // the browser cancels requests routinely
+	proxy := proxyTo(a)
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if lost.Load() {
 			panic(http.ErrAbortHandler)
@@ -64,6 +69,15 @@ func usePage(t *testing.T, b *browser) {
 	b.call("Page.navigate", map[string]any{"url": site.URL + "/"})
 	t.Cleanup(func() { b.call("Page.navigate", map[string]any{"url": "about:blank"}) }) // cancels pending requests
 
+	b.run(t, "Keys logs no console error", func(t *testing.T) {
+		b.consoleErrors()
+		b.call("Page.navigate", map[string]any{"url": site.URL + "/ui/?#/keys/app/limit"})
+		b.until(`one('.rows a', 'limit') && one('.step', 'Written') && one('button', 'History')`)
+		for _, line := range b.consoleErrors() {
+			t.Error(line)
+		}
+		b.open("#/services")
+	})
 	b.run(t, "live updates", func(t *testing.T) {
 		b.click(".rows a", "web")
 		b.until(`one('.why', 'Available.')`)
@@ -121,6 +135,26 @@ func usePage(t *testing.T, b *browser) {
 		b.click("button", "Cancel")
 		b.click("dialog button", "Discard")
 		b.until(`one('pre.value', 'theirs') && !one('textarea')`)
+	})
+	b.run(t, "invalid JSON needs confirmation", func(t *testing.T) {
+		a.Put(t, "/v1/kv/app/settings", `{"timeout": "1s"}`)
+		b.open("#/keys/app/settings")
+		b.until(`one('pre.value', '1s')`)
+		save := func(value string) {
+			b.click(".detail button", "Edit")
+			b.fill("textarea", value)
+			b.click("button", "Save")
+		}
+		save(`{"timeout": "2s"}`)
+		b.until(`one('pre.value', '2s') && !one('textarea')`)
+		save(`{"timeout": "5s",,}`)
+		b.until(`one('dialog', 'invalid JSON')`)
+		b.click("dialog button", "Cancel")
+		b.until(`!one('dialog') && one('textarea').value.includes(',,')`)
+		expectBody(t, a, "/v1/kv/app/settings?raw", `{"timeout": "2s"}`)
+		b.click("button", "Save")
+		b.click("dialog button", "Save anyway")
+		b.until(`one('pre.value', ',,') && !one('textarea')`)
 	})
 	b.run(t, "history", func(t *testing.T) {
 		a.Put(t, "/v1/kv/app/colour", "green")

@@ -84,3 +84,6 @@ export async function change(method, path, body) {
     return text;
   }
 }
+
+// self resolves to the agent's description of itself, or to an empty object without agent:read.
+export const self = read('/v1/agent/self').then(({ value }) => value, () => ({}));

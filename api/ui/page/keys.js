@@ -8,7 +8,7 @@ import { History } from './past.js';
 import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, none, useWork } from './parts.js';
 import { useDenied } from './rights.js';
 import { go, link } from './route.js';
-import { asText, dump, fromBase64, lineEnd } from './value.js';
+import { asText, dump, fromBase64, jsonWarning, lineEnd } from './value.js';
 import { bytes as size, count } from './words.js';
 
 const shownText = 64 << 10;
@@ -147,10 +147,12 @@ function Editor({ name, entry, flags, ttl, onEnd }) {
   }, []);
   const index = entry?.ModifyIndex || 0;
   const changed = !busy && index !== draft.index;
-  const save = (event) => {
+  const save = async (event) => {
     event.preventDefault();
+    const bytes = new TextEncoder().encode(draft.text.replaceAll('\n', draft.end));
+    const text = jsonWarning(fromBase64(entry?.Value), bytes);
+    if (text.length > 0 && !await confirm({ title: 'Save invalid JSON?', text, button: 'Save anyway' })) return;
     run(async () => {
-      const bytes = new TextEncoder().encode(draft.text.replaceAll('\n', draft.end));
       if (!await change('PUT', `/v1/kv/${escape(name)}?cas=${draft.index}&flags=${flags}`, bytes)) throw new Error('Not saved: the key was modified while you were editing it.');
       forget();
       onEnd();

@@ -1,21 +1,19 @@
-// The point-in-time selector and the key history. Both are hidden if the servers keep no history.
+// The point-in-time selector and the key history.
 
 import { change, name as escape, read } from './agent.js';
-import { html, useEffect, useState } from './html.js';
+import { html, useState } from './html.js';
 import { moment, show, useHeard, useRead } from './live.js';
 import { Problem, confirm, useWork } from './parts.js';
-import { asText, compare, fromBase64 } from './value.js';
+import { asText, compare, fromBase64, jsonWarning } from './value.js';
 import { When, span, stamp } from './words.js';
 import { origin } from './reasons.js';
 
 const hour = 3_600_000;
 
-// oldest returns the start of the history, taken from the error for a read before it. It returns
-// null if history is unsupported, and one hour ago if the error has no timestamp.
+// oldest returns the start of the history, taken from the error for a read before it, or one hour
+// ago if the error has no timestamp.
 async function oldest() {
-  const ask = (at) => read(`/v1/kv/?keys&separator=/&stale&at=${at}`).then(() => new Error(''), (error) => error);
-  if ((await ask('x')).status !== 400) return null;
-  const { message } = await ask('1970-01-01T00:00:01Z');
+  const { message = '' } = await read('/v1/kv/?keys&separator=/&stale&at=1970-01-01T00:00:01Z').catch((error) => error);
   return Date.parse(message.match(/2\d{3}-\d\d-\d\dT[\d:.]+Z/)?.[0]) || Date.now() - hour;
 }
 
@@ -23,11 +21,6 @@ async function oldest() {
 export function Past() {
   const [range, set] = useState(null);
   const { at } = useHeard(moment);
-  const [able, know] = useState(false);
-  useEffect(() => {
-    oldest().then((from) => know(Boolean(from)));
-  }, []);
-  if (!able) return null;
   const open = () => oldest().then((from) => set({ from: Math.min(from + 1000, Date.now()), to: Date.now() }));
   const close = () => {
     set(null);
@@ -52,7 +45,8 @@ export function History({ name, entry, denied }) {
   if (!steps?.[0]?.Op) return null;
   const step = steps.find((s) => s.Index === chosen);
   const restore = async () => {
-    if (!await confirm({ title: `Restore ${name}?`, text: [`The value from ${stamp(step.Time)} will be restored unless the key has been modified in the meantime.`], button: 'Restore' })) return;
+    const text = [`The value from ${stamp(step.Time)} will be restored unless the key has been modified in the meantime.`, ...jsonWarning(fromBase64(entry?.Value), fromBase64(step.Value))];
+    if (!await confirm({ title: `Restore ${name}?`, text, button: 'Restore' })) return;
     run(async () => {
       if (!await change('PUT', `/v1/kv/${escape(name)}?cas=${index}&flags=${step.Flags}`, fromBase64(step.Value))) throw new Error('The key was modified. Review its current value and try again.');
       choose(null);

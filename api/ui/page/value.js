@@ -19,6 +19,22 @@ export function lineEnd(text) {
   return text.replace(/\r\n?|\n/g, end) === text ? end : null;
 }
 
+function jsonError(bytes) {
+  try {
+    JSON.parse(new TextDecoder().decode(bytes));
+    return '';
+  } catch (error) {
+    return error.message;
+  }
+}
+
+// jsonWarning returns the lines of a warning if invalid JSON would replace a JSON object or array.
+// A number or a quoted string is not evidence that clients expect JSON.
+export function jsonWarning(before, after) {
+  const error = /^\s*[[{]/.test(asText(before)) && !jsonError(before) && jsonError(after);
+  return error ? ['The current value is valid JSON, but the new value is not. Clients that parse it may fail.', error] : [];
+}
+
 // dump returns a hex dump.
 export function dump(bytes) {
   const lines = [];
