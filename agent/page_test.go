@@ -30,6 +30,7 @@ func TestPage(t *testing.T) {
 	b.resize(1200)
 	t.Run("ACLs disabled", func(t *testing.T) { usePage(t, b) })
 	t.Run("ACLs enabled", func(t *testing.T) { usePageWithTokens(t, b) })
+	t.Run("overview", func(t *testing.T) { readOverview(t, b) })
 	t.Run("stores", func(t *testing.T) { browseStores(t, b) })
 	b.run(t, "traffic", func(t *testing.T) { editTraffic(t, b) })
 	t.Run("datacenters", func(t *testing.T) { usePageWithDatacenters(t, b) })

@@ -64,7 +64,7 @@ export function Keys({ name, query, selector }) {
     <${Rows} tree rows=${rows} current=${name} label="Keys" href=${(r) => link('keys', r.key)} onKey=${onKey}
       attributes=${(r) => ({ 'aria-level': r.level, 'aria-expanded': r.folder ? String(r.open) : null, ...(r.folder && { onClick: () => toggle(r) }) })}
       draw=${(r) => html`<span class=${`name ${r.folder ? 'folder' : ''} ${r.open ? 'unfolded' : ''}`} style=${{ paddingLeft: `${(r.level - 1) * 16}px` }}>${r.text || '(empty)'}</span>${isDraft(`keys/${r.key}`) && html`<b class="tally">unsaved</b>`}`} />
-    ${root.value && !rows.length && html`<p class="empty">${found ? 'No matching keys.' : none('key', root)}</p>`}
+    ${root.value && !rows.length && html`<p class="empty">${found ? 'No matching keys.' : none('keys', root)}</p>`}
     <${Problem} error=${root.error} />`;
   const isNew = query.has('new');
   return html`<${Split} open=${name || isNew} list=${list}>

@@ -2,14 +2,13 @@
 
 import { name as escape } from './agent.js';
 import { NodeActions } from './actions.js';
+import { order } from './health.js';
 import { html, useMemo, useState } from './html.js';
 import { moment, useRead } from './live.js';
-import { Facts, Head, Problem, Rows, Search, Split, Status, byName, matches, none, worst } from './parts.js';
+import { Facts, Head, Problem, Rows, Search, Split, Status, byName, matches, none, pairs, worst } from './parts.js';
 import { link } from './route.js';
 import { Checked } from './services.js';
 import { count } from './words.js';
-
-const order = { critical: 0, warning: 1, passing: 2 };
 
 export function Nodes({ name, summary, own }) {
   const [search, find] = useState('');
@@ -22,7 +21,7 @@ export function Nodes({ name, summary, own }) {
     <${Rows} rows=${shown} current=${name} label="Nodes" href=${(r) => link('nodes', r.Name)} draw=${(r) => html`
       <${Status} is=${r.Status} quiet /><span class="fit"><span class="name" title=${r.Name}>${r.Name}</span><code class="tags">${r.Address}</code></span>
       <span class="tally" title="instances">${r.Passing + r.Warning + r.Critical}<span class="unseen"> instances</span></span>`} />
-    ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching nodes.' : none('node', summary)}</p>`}
+    ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching nodes.' : none('nodes', summary)}</p>`}
     <${Problem} error=${summary.error} />`;
   return html`<${Split} open=${name} list=${list}>${name ? html`<${Node} key=${name} name=${name} own=${own} index=${summary.index} />` : rows.length > 0 && html`<p class="empty">${count(rows.length, 'node')}. Select one to see its checks and services.</p>`}<//>`;
 }
@@ -38,7 +37,7 @@ function Node({ name, own: asked, index }) {
     ${node && html`
       ${!moment.at && html`<${NodeActions} node=${node.Node} own=${asked} checks=${own} />`}
       <${Facts} of=${[['Address', html`<code>${node.Address}</code>`], ['ID', node.ID && html`<code>${node.ID}</code>`],
-    ['Metadata', Object.entries(node.Meta || {}).length > 0 && Object.entries(node.Meta).map(([k, v]) => html`<code key=${k}>${k}=${v}</code> `)]]} />
+    ['Metadata', pairs(node.Meta)]]} />
       <h2>Node checks</h2><${Checked} checks=${own} />
       <h2>${count(services.length, 'instance')}</h2>
       <ul class="instances">${services.map((s) => html`<li key=${s.ID}><a class="instance" href=${link('services', s.Service, { instance: `${name}/${s.ID}` })}>

@@ -24,7 +24,7 @@ export const worst = (c) => (c.Critical ? 'critical' : c.Warning ? 'warning' : c
 export const Problem = ({ error }) => error && html`<p class="problem" role="alert">${error.message}</p>`;
 
 // none returns the message for an empty list, which depends on ACL filtering.
-export const none = (what, { hidden }) => (hidden || (connection.denies && !token.get()) ? `No ${what}s are visible with your permissions.` : `No ${what}s yet.`);
+export const none = (what, { hidden }) => (hidden || (connection.denies && !token.get()) ? `No ${what} are visible with your permissions.` : `No ${what} yet.`);
 
 const rowHeight = window.matchMedia('(pointer: coarse)').matches ? 44 : 34; // taller on touch screens
 
@@ -115,6 +115,19 @@ export const Choice = ({ label, options, value, onChange, children }) => html`<d
 // Split shows a list beside a detail pane, or one of the two on a narrow screen.
 export const Split = ({ open, list, children }) => html`<div class="split ${open ? 'open' : ''}"><section class="list">${list}</section><section class="detail">${children}</section></div>`;
 
+const narrow = window.matchMedia('(max-width: 760px)'); // as in style.css
+
+// useNarrow reports whether Split shows only one pane.
+export function useNarrow() {
+  const [is, set] = useState(narrow.matches);
+  useEffect(() => {
+    const listener = () => set(narrow.matches);
+    narrow.addEventListener('change', listener);
+    return () => narrow.removeEventListener('change', listener);
+  }, []);
+  return is;
+}
+
 // Head renders the detail pane's title, and takes the focus after keyboard navigation.
 export function Head({ view, query, name, kind, children }) {
   const title = useRef();
@@ -123,7 +136,7 @@ export function Head({ view, query, name, kind, children }) {
     title.current.closest('.detail').scrollTop = 0;
   }, [name]);
   return html`<header class="head">
-    <a class="back" href=${link(view, '', query)}>All ${view.split('/').at(-1)}</a>
+    <a class="back" href=${link(view, '', query)}>All ${view.split('/').at(-1).replace('-', ' ')}</a>
     <h1 ref=${title} tabindex="-1"><span class="unseen">${kind} </span>${name}</h1>
     ${children}
   </header>`;
@@ -133,6 +146,19 @@ export function Head({ view, query, name, kind, children }) {
 export const Facts = ({ of }) => html`<dl class="facts">
   ${of.filter(([, value]) => value !== undefined && value !== null && value !== '' && value !== false).map(([name, value]) => html`<div key=${name}><dt>${name}</dt><dd>${value}</dd></div>`)}
 </dl>`;
+
+// codes renders a string or a list of strings as code, or returns false if there is none.
+export const codes = (of) => of?.length > 0 && [of].flat().map((text) => html`<code>${text}</code> `);
+
+// pairs renders the entries of a map, or returns false if there are none.
+export const pairs = (of) => codes(Object.entries(of || {}).map(([key, value]) => `${key}=${value}`));
+
+const mostCards = 100;
+
+// Cards renders the first items of a list, and counts the rest.
+export const Cards = ({ title, cards }) => cards.length > 0 && html`${title && html`<h2>${title}</h2>`}
+  <ul class="cards" aria-label=${title}>${cards.slice(0, mostCards)}</ul>
+  ${cards.length > mostCards && html`<p class="quiet">and ${(cards.length - mostCards).toLocaleString('en')} more</p>`}`;
 
 let show;
 

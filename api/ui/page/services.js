@@ -1,67 +1,37 @@
 // The service list, sorted by health, and the service detail view.
 
 import { name as escape } from './agent.js';
+import { Health, byHealth, order, statusOf } from './health.js';
 import { html, useMemo, useState } from './html.js';
-import { useLive, useRead } from './live.js';
-import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, matches, none, worst } from './parts.js';
+import { useLive } from './live.js';
+import { Overview } from './overview.js';
+import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, codes, matches, none, pairs, useNarrow } from './parts.js';
 import { link } from './route.js';
 import { count, short } from './words.js';
 import { Reasons } from './reasons.js';
 import { Share, Traffic, withShares, zoneOf } from './traffic.js';
 
-const order = { critical: 0, warning: 1, none: 2, passing: 3 };
 const shownAtOnce = 100;
 
-const allDrained = (s) => s.Drained === s.Passing + s.Warning + s.Critical;
-
-// Health renders the number of passing instances, unless the traffic policy overrides their health.
-const Health = ({ of }) => {
-  const all = of.Passing + of.Warning + of.Critical;
-  if (allDrained(of) || of.FailOpen) return html`<span class="tally"><b>${of.FailOpen ? 'failing open' : 'drained'}</b></span>`;
-  return html`<span class="tally">${of.Passing === all ? all : html`<b>${of.Passing}</b> of ${all}`}<span class="unseen"> passing</span></span>`;
-};
-
-export function Services({ name, summary }) {
+export function Services({ name, query, summary }) {
+  const narrow = useNarrow();
+  const open = name || query.has('overview');
   const [search, find] = useState('');
   const [status, choose] = useState('all');
   const all = summary.value?.Services;
-  const rows = useMemo(() => (all || []).map((s) => ({ ...s, key: s.Name, status: allDrained(s) ? 'critical' : worst(s) }))
-    .sort((a, b) => order[a.status] - order[b.status] || byName(a.Name, b.Name)), [all]);
+  const rows = useMemo(() => (all || []).map((s) => ({ ...s, key: s.Name, status: statusOf(s) })).sort(byHealth), [all]);
   const tally = { all: rows.length, critical: 0, warning: 0, passing: 0, none: 0 };
   rows.forEach((r) => { tally[r.status] += 1; });
   const shown = useMemo(() => rows.filter((r) => (status === 'all' || r.status === status) && matches(search, r.Name, ...r.Tags)), [rows, status, search]);
   const list = html`
     <${Search} value=${search} onInput=${find} label="Filter by name or tag" />
-    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', `All ${tally.all}`], ['critical', `Critical ${tally.critical}`], ['warning', `Warning ${tally.warning}`]]} />
+    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', `All ${tally.all}`], ['critical', `Critical ${tally.critical}`], ['warning', `Warning ${tally.warning}`]]}>
+      ${narrow && html`<a class="button" href=${link('services', '', { overview: '' })}>Overview</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Services" href=${(r) => link('services', r.Name)} draw=${(r) => html`
       <${Status} is=${r.status} quiet /><span class="name" title=${r.Name}>${r.Name}</span><span class="tags">${short(r.Tags.join(' '), 80)}</span><${Health} of=${r} />`} />
-    ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching services.' : none('service', summary)}</p>`}
+    ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching services.' : none('services', summary)}</p>`}
     <${Problem} error=${summary.error} />`;
-  return html`<${Split} open=${name} list=${list}>${name ? html`<${Service} key=${name} name=${name} />` : html`<${Overview} summary=${summary} />`}<//>`;
-}
-
-// Overview lists the failing checks of the whole cluster.
-function Overview({ summary }) {
-  const { value, index } = summary;
-  const bad = value && [...value.Services, ...value.Nodes].some((s) => s.Critical || s.Warning || allDrained(s) || (s.Status && s.Status !== 'passing'));
-  const critical = useRead(bad && '/v1/health/state/critical?stale', index);
-  const warning = useRead(bad && '/v1/health/state/warning?stale', index);
-  if (!value) return null;
-  if (!value.Nodes.length) return html`<p class="empty">${none('node', summary)}</p>`;
-  const instances = value.Nodes.reduce((n, s) => n + s.Passing + s.Warning + s.Critical, 0);
-  const error = critical.error || warning.error;
-  const drained = new Set(value.Services.filter(allDrained).map((s) => s.Name.toLowerCase()));
-  const checks = [...critical.value || [], ...warning.value || []].filter((c) => c.Type !== 'drain' || drained.has(c.ServiceName.toLowerCase()));
-  const number = critical.value && warning.value ? count(checks.length, 'check') : 'Some checks';
-  return html`<header class="head"><h1>${bad ? `${number} ${checks.length === 1 ? 'needs' : 'need'} attention` : 'All checks are passing'}</h1>
-      <p class="quiet">${count(value.Services.length, 'service')} with ${count(instances, 'instance')} on ${count(value.Nodes.length, 'node')}</p></header>
-    <${Problem} error=${error} />
-    <ul class="cards">${checks.slice(0, shownAtOnce).map((c) => html`<li key=${`${c.Node}\n${c.CheckID}`}>
-      <${Status} is=${c.Status} /> <a href=${c.ServiceName ? link('services', c.ServiceName, { instance: `${c.Node}/${c.ServiceID}` }) : link('nodes', c.Node)}>${c.ServiceName || c.Node}</a>
-      <span class="quiet"> ${c.Name || c.CheckID}${c.ServiceName && `, ${c.ServiceID} on ${c.Node}`}</span>
-      ${c.Output && html`<pre>${short(c.Output.trim(), 300)}</pre>`}
-    </li>`)}</ul>
-    ${checks.length > shownAtOnce && html`<p class="quiet">and ${count(checks.length - shownAtOnce, 'more check')}</p>`}`;
+  return html`<${Split} open=${open} list=${list}>${name ? html`<${Service} key=${name} name=${name} />` : (open || !narrow) && html`<${Overview} summary=${summary} />`}<//>`;
 }
 
 // entryStatus is the worst status of an instance's own checks. A drained instance is not shown as passing.
@@ -99,8 +69,6 @@ function Service({ name }) {
 
 const place = (address, port) => (port ? `${address.includes(':') ? `[${address}]` : address}:${port}` : address);
 
-const pairs = (of) => Object.entries(of || {}).map(([k, v]) => html`<code key=${k}>${k}=${v}</code> `);
-
 function Instance({ entry: { Node, Service: s, Checks }, index }) {
   return html`<div class="instance-detail">
     <${Reasons} service=${s.Service} node=${Node.Node} id=${s.ID} index=${index} />
@@ -108,8 +76,8 @@ function Instance({ entry: { Node, Service: s, Checks }, index }) {
     <${Checked} checks=${Checks} />
     <${Facts} of=${[
     ['Node', html`<a href=${link('nodes', Node.Node)}>${Node.Node}</a>`],
-    ['Tags', s.Tags?.length > 0 && s.Tags.map((t) => html`<code key=${t}>${t}</code> `)],
-    ['Metadata', Object.keys(s.Meta || {}).length > 0 && pairs(s.Meta)],
+    ['Tags', codes(s.Tags)],
+    ['Metadata', pairs(s.Meta)],
     ['Weights', s.Weights && `${s.Weights.Passing} passing, ${s.Weights.Warning} warning`],
   ]} />
   </div>`;

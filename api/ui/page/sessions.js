@@ -21,7 +21,7 @@ export function Sessions({ name }) {
     <${Search} value=${search} onInput=${find} label="Filter by name, node or key" />
     <${Rows} rows=${shown} current=${name} label="Sessions" href=${(r) => link('sessions', r.ID)} draw=${(r) => html`
       <span class="name">${r.Name || r.ID}</span><span class="tags">${r.Node}</span><span class="tally">${r.locks.length ? count(r.locks.length, 'lock') : ''}</span>`} />
-    ${sessions.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching sessions.' : none('session', sessions)}</p>`}
+    ${sessions.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching sessions.' : none('sessions', sessions)}</p>`}
     <${Problem} error=${sessions.error || locks.error} />`;
   return html`<${Split} open=${name} list=${list}>
     ${name ? sessions.value && html`<${Session} key=${name} name=${name} session=${chosen} />` : html`

@@ -1,0 +1,44 @@
+// The findings of "muster doctor".
+
+import { html, useEffect, useState } from './html.js';
+import { moment, useHeard, useRead } from './live.js';
+import { Cards, Problem, Status } from './parts.js';
+import { link } from './route.js';
+
+const interval = 30_000; // between examinations, because each one contacts every agent
+
+// useDoctor returns the latest report, and a function that requests a new one. It is not offered
+// for a point in time, without operator:read, or by an agent that lacks the endpoint.
+export function useDoctor() {
+  const { at } = useHeard(moment);
+  const [round, set] = useState(0);
+  const { value, error, version } = useRead(!at && '/v1/operator/doctor', round);
+  const offered = !at && error?.status !== 403 && error?.status !== 404;
+  const busy = version !== round;
+  const refresh = () => !busy && set(round + 1);
+  useEffect(() => {
+    if (!offered || busy) return undefined;
+    const timer = setTimeout(refresh, interval);
+    return () => clearTimeout(timer);
+  }, [offered, busy, round]);
+  return { value, error, offered, busy, refresh };
+}
+
+export const Remedy = ({ of: f, children }) => html`<div class="under">${children}${f.Fix}${f.Command && html`<pre class="command">${f.Command}</pre>`}</div>`;
+
+export const Finding = ({ of: f }) => html`<li>
+  <${Status} is=${f.Severity === 'error' ? 'critical' : 'warning'} quiet /> <b>${f.Check}</b>
+  ${f.Service && html` <a href=${link('services', f.Service)}>${f.Service}</a>`}${f.Node && html`${f.Service && ' on'} <a href=${link('nodes', f.Node)}>${f.Node}</a>`}
+  <${Remedy} of=${f}>${f.Summary}${' '}<//></li>`;
+
+// Findings lists the findings that are not outages, and the checks that could not run.
+export function Findings({ doctor: { value, error, offered, busy, refresh }, findings }) {
+  if (!offered) return null;
+  const result = busy ? 'Examining the datacenter…' : value && !error && !findings.length && (value.Findings.length ? 'No other findings.' : 'No findings.');
+  return html`<section class="doctor" aria-label="Doctor">
+    <header><h2>Doctor</h2><span class="quiet">${result}</span><button type="button" aria-disabled=${busy} onClick=${refresh}>Check again</button></header>
+    <${Problem} error=${error} />
+    <${Cards} cards=${findings.map((f) => html`<${Finding} of=${f} />`)} />
+    <${Cards} title="Not checked" cards=${(value?.Unchecked || []).map((u) => html`<li><b>${u.Check}</b> <span class="quiet">${u.Reason}</span></li>`)} />
+  </section>`;
+}
