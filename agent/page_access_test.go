@@ -40,7 +40,7 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		b.call("Page.navigate", map[string]any{"url": a.URL("/ui/")})
 		b.until(`one('.notice', 'not logged in')`)
 		visit(map[string]string{"services": "No services are visible", "nodes": "No nodes are visible", "keys": "No keys are visible", "keys/secret": "key:read",
-			"sessions": "No sessions are visible", "servers": "operator:read", "access": "acl:read"})
+			"sessions": "No sessions are visible", "servers": "operator:read", "bridges": "operator:read", "queries": "No prepared queries are visible", "access": "acl:read"})
 		b.open("#/keys")
 		b.click(".notice a", "Log in")
 		b.until(`one('h1', 'You are not logged in')`)

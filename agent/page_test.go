@@ -31,6 +31,7 @@ func TestPage(t *testing.T) {
 	t.Run("ACLs disabled", func(t *testing.T) { usePage(t, b) })
 	t.Run("ACLs enabled", func(t *testing.T) { usePageWithTokens(t, b) })
 	t.Run("overview", func(t *testing.T) { readOverview(t, b) })
+	t.Run("definitions", func(t *testing.T) { readDefinitions(t, b) })
 	t.Run("stores", func(t *testing.T) { browseStores(t, b) })
 	b.run(t, "traffic", func(t *testing.T) { editTraffic(t, b) })
 	t.Run("datacenters", func(t *testing.T) { usePageWithDatacenters(t, b) })
@@ -70,6 +71,13 @@ func usePage(t *testing.T, b *browser) {
 	b.call("Page.navigate", map[string]any{"url": site.URL + "/"})
 	t.Cleanup(func() { b.call("Page.navigate", map[string]any{"url": "about:blank"}) }) // cancels pending requests
 
+	b.run(t, "the header shows the version", func(t *testing.T) {
+		var self struct{ Muster struct{ Version string } }
+		if err := a.GetJSON(t.Context(), "/v1/agent/self", &self); err != nil {
+			t.Fatal(err)
+		}
+		b.until(fmt.Sprintf(`one('.version').textContent === %q`, self.Muster.Version))
+	})
 	b.run(t, "Keys logs no console error", func(t *testing.T) {
 		b.consoleErrors()
 		b.call("Page.navigate", map[string]any{"url": site.URL + "/ui/?#/keys/app/limit"})

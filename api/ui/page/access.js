@@ -1,9 +1,10 @@
-// The ACLs view: login, permission checks, and the lists of tokens, policies and roles.
+// The ACLs view: login, permission checks, and the lists of tokens, policies, roles and auth methods.
 
 import { read, remote, send, token } from './agent.js';
-import { Form, Grant, kinds } from './grants.js';
+import { Form, Grant, granted, kinds } from './grants.js';
 import { html, useState } from './html.js';
 import { useRead } from './live.js';
+import { Method } from './methods.js';
 import { Choice, Problem, Rows, Search, Split, Status, matches, useWork } from './parts.js';
 import { useDenied } from './rights.js';
 import { go, link } from './route.js';
@@ -11,8 +12,20 @@ import { go, link } from './route.js';
 const resources = ['key', 'etcd_key', 'znode', 'service', 'node', 'session', 'query', 'event', 'agent', 'operator', 'keyring', 'acl'];
 const nameless = ['operator', 'keyring', 'acl'];
 
+const lists = [['tokens', 'Tokens'], ['policies', 'Policies'], ['roles', 'Roles'], ['auth-methods', 'Auth methods']];
+
+// rowOf describes an item of any list. A token without a description is named by its permissions.
+function rowOf(kind, x) {
+  const id = x.AccessorID || x.ID || x.Name;
+  const notes = [x.Name, x.Type, x.Description, granted(x)].filter(Boolean);
+  const title = notes.shift() || id;
+  if (!x.Name && !x.Description && title !== id) notes.push(id);
+  return { key: `${kind}/${id}`, id, title, note: notes.join(' · ') };
+}
+
 export function Access({ name, query }) {
-  const kind = Object.keys(kinds).find((k) => name.split('/')[0] === k) || 'tokens';
+  const [kind, label] = lists.find(([id]) => name.split('/')[0] === id) || lists[0];
+  const plural = label.toLowerCase();
   const [search, find] = useState('');
   const address = `${name}?${query}`; // every change navigates, which reloads the list
   const me = useRead('/v1/acl/token/self');
@@ -20,18 +33,18 @@ export function Access({ name, query }) {
   const all = useRead(!off && (me.value || me.error) && `/v1/acl/${kind}`, address);
   const denied = useDenied('acl');
   if (off) return html`<div class="page"><header class="head"><h1>ACLs are disabled</h1><p>Any client that can reach this agent has full access. Set acl.enabled to enable ACLs.</p></header></div>`;
-  const rows = (all.value || []).map((x) => ({ ...x, id: x.AccessorID || x.ID, title: x.Name || x.Description || x.AccessorID || x.ID }))
-    .map((x) => ({ ...x, key: `${kind}/${x.id}` })).sort((a, b) => a.title.localeCompare(b.title));
-  const shown = rows.filter((r) => matches(search, r.title, r.id, r.Description));
+  const rows = (all.value || []).map((x) => rowOf(kind, x)).sort((a, b) => a.title.localeCompare(b.title));
+  const shown = rows.filter((r) => matches(search, r.title, r.id, r.note));
   const list = html`
-    <${Search} value=${search} onInput=${find} label=${`Filter ${kind}`} />
-    <${Choice} label="Type" value=${kind} onChange=${(next) => go(link('access', next))} options=${[['tokens', 'Tokens'], ['policies', 'Policies'], ['roles', 'Roles']]}>
-      ${!denied && html`<a class="button" href=${link('access', kind, { new: '' })}>New<span class="unseen"> ${kinds[kind]}</span></a>`}<//>
-    <${Rows} rows=${shown} current=${name} label=${kind} href=${(r) => link('access', r.key)} draw=${(r) => html`<span class="name">${r.title}</span><span class="tags">${r.Description !== r.title && r.Description}</span>`} />
-    ${all.value && !shown.length && html`<p class="empty">${rows.length ? `No matching ${kind}.` : `No ${kind} yet.`}</p>`}
+    <${Search} value=${search} onInput=${find} label=${`Filter ${plural}`} />
+    <${Choice} label="Type" value=${kind} onChange=${(next) => go(link('access', next))} options=${lists} />
+    ${!denied && kinds[kind] && html`<div class="bar"><span></span><a class="button" href=${link('access', kind, { new: '' })}>New ${kinds[kind]}</a></div>`}
+    <${Rows} rows=${shown} current=${name} label=${label} href=${(r) => link('access', r.key)} draw=${(r) => html`<span class="name" title=${r.title}>${r.title}</span><span class="tags" title=${r.note}>${r.note}</span>`} />
+    ${all.value && !shown.length && html`<p class="empty">${rows.length ? `No matching ${plural}.` : `No ${plural} yet.`}</p>`}
     <${Problem} error=${all.error} />`;
   const one = name.includes('/');
-  const detail = one ? html`<${Grant} key=${name} path=${name} editing=${query.has('edit')} />`
+  const detail = one && kind === 'auth-methods' ? html`<${Method} key=${name} name=${name.slice(kind.length + 1)} />`
+    : one ? html`<${Grant} key=${name} path=${name} editing=${query.has('edit')} />`
     : query.has('new') && kinds[name] ? html`<header class="head"><a class="back" href=${link('access', name)}>All ${name}</a><h1>New ${kinds[name]}</h1></header><${Form} key=${name} kind=${name} />`
       : html`<${Me} me=${me} />${!remote && html`<${Explain} />`}`;
   return html`<${Split} open=${!name || one || query.has('new')} list=${list}>${detail}<//>`;
@@ -55,7 +68,7 @@ function Me({ me }) {
   };
   const own = me.value;
   if (!own && !me.error) return null;
-  return html`<header class="head"><a class="back" href=${link('access', 'tokens')}>Tokens, policies and roles</a><h1>${own ? `Logged in as ${own.Description || own.AccessorID}` : token.get() ? 'Your token is not valid' : 'You are not logged in'}</h1></header>
+  return html`<header class="head"><a class="back" href=${link('access', 'tokens')}>Tokens, policies, roles and auth methods</a><h1>${own ? `Logged in as ${own.Description || own.AccessorID}` : token.get() ? 'Your token is not valid' : 'You are not logged in'}</h1></header>
     ${token.get() && html`<${Problem} error=${me.error} /><div class="buttons"><button type="button" onClick=${() => use('')}>Log out</button></div>`}
     <form class="inline" onSubmit=${logIn}>
       <label>Token <input type="password" required autocomplete="off" /></label>

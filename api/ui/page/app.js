@@ -1,21 +1,26 @@
 // The application shell: navigation, connection status and login notice.
 
-import { connection, read, remote, tell, token } from './agent.js';
+import { connection, remote, self, tell, token } from './agent.js';
 import { html, render, useEffect, useState } from './html.js';
 import { useHeard, useLive, usePolled } from './live.js';
 import { Datacenters } from './datacenters.js';
 import { Question, keys } from './parts.js';
 import { link, useRoute } from './route.js';
 import { Access } from './access.js';
+import { Bridges } from './bridges.js';
 import { Nodes } from './nodes.js';
 import { Past } from './past.js';
+import { Queries } from './queries.js';
 import { Servers } from './servers.js';
 import { Services } from './services.js';
 import { Sessions } from './sessions.js';
 import { Stores } from './stores.js';
 import { span, useNow } from './words.js';
 
-const views = { services: ['Services', Services], nodes: ['Nodes', Nodes], keys: ['Keys', Stores], sessions: ['Sessions', Sessions], servers: ['Servers', Servers], access: ['ACLs', Access] };
+const views = {
+  services: ['Services', Services], nodes: ['Nodes', Nodes], keys: ['Keys', Stores], sessions: ['Sessions', Sessions],
+  queries: ['Queries', Queries], bridges: ['Bridges', Bridges], servers: ['Servers', Servers], access: ['ACLs', Access],
+};
 
 // State shows the connection status.
 function State({ unavailable }) {
@@ -35,9 +40,9 @@ function LoginNotice() {
 function App() {
   const { view, name, query } = useRoute();
   const summary = useLive((view === 'services' || view === 'nodes') && '/v1/health/summary');
-  const [self, know] = useState({});
+  const [agent, know] = useState({});
   useEffect(() => {
-    if (!remote) read('/v1/agent/self').then(({ value }) => know(value.Config), () => {}); // requires agent:read
+    self.then(know);
   }, []);
   useEffect(() => {
     document.addEventListener('keydown', keys);
@@ -52,14 +57,14 @@ function App() {
     document.title = `${name || title}${remote && ` – ${remote}`} – Muster`;
   }, [name, title]);
   return html`<header class="top">
-      <a class="brand" href="#/services">Muster</a>
+      <a class="brand" href="#/services">Muster${agent.Muster && html` <span class="version" title="Version of the connected agent">${agent.Muster.Version}</span>`}</a>
       <${Datacenters} view=${view} />
       <nav aria-label="Views">${Object.entries(views).map(([id, [text]]) => html`<a key=${id} href=${link(id)} aria-current=${id === view ? 'page' : null}>${text}</a>`)}</nav>
       <${Past} />
       <${State} unavailable=${remote && error} />
     </header>
     ${view !== 'access' && html`<${LoginNotice} />`}
-    <main><${View} key=${view} name=${name} query=${query} summary=${summary} own=${self.NodeName} leader=${leader} /></main>
+    <main><${View} key=${view} name=${name} query=${query} summary=${summary} own=${remote ? undefined : agent.Config?.NodeName} leader=${leader} /></main>
     <${Question} />`;
 }
 

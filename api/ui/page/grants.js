@@ -3,6 +3,7 @@
 import { change, name as escape, read } from './agent.js';
 import { useDraft } from './drafts.js';
 import { html } from './html.js';
+import { Identities, withIdentities } from './identities.js';
 import { useRead } from './live.js';
 import { Facts, Head, Problem, confirm, useWork } from './parts.js';
 import { useDenied } from './rights.js';
@@ -18,6 +19,15 @@ const losses = {
 };
 
 const links = (of, kind) => of?.length > 0 && of.map((x) => html`<a key=${x.ID} href=${link('access', `${kind}/${x.ID}`)}>${x.Name}</a> `);
+
+// granted summarizes the permissions of a token or role in one line.
+export const granted = (g) => [
+  ...(g.Policies || []).map((p) => p.Name), ...(g.Roles || []).map((r) => `role ${r.Name}`),
+  ...(g.ServiceIdentities || []).map((s) => `service ${s.ServiceName}`), ...(g.NodeIdentities || []).map((n) => `node ${n.NodeName}`),
+  ...(g.TemplatedPolicies || []).map(templated),
+].join(', ');
+
+const templated = (t) => `${t.TemplateName} ${t.TemplateVariables?.Name || ''}`.trim();
 
 // Grant is a token, policy or role.
 export function Grant({ path, editing }) {
@@ -45,8 +55,10 @@ export function Grant({ path, editing }) {
     <${Facts} of=${[[g.AccessorID ? 'Accessor ID' : 'ID', html`<code>${g.AccessorID || g.ID}</code>`],
     ['Secret ID', g.SecretID && html`<details><summary>Show</summary><code>${g.SecretID}</code></details>`],
     ['Policies', links(g.Policies, 'policies')], ['Roles', links(g.Roles, 'roles')],
-    ['Service identities', g.ServiceIdentities?.map((s) => s.ServiceName).join(', ')], ['Node identities', g.NodeIdentities?.map((n) => n.NodeName).join(', ')],
-    ['Templated policies', g.TemplatedPolicies?.map((t) => `${t.TemplateName} ${t.TemplateVariables?.Name || ''}`).join(', ')],
+    ['Service identities', g.ServiceIdentities?.map((s) => `${s.ServiceName}${s.Datacenters ? ` (${s.Datacenters.join(', ')})` : ''}`).join(', ')],
+    ['Node identities', g.NodeIdentities?.map((n) => `${n.NodeName} (${n.Datacenter})`).join(', ')],
+    ['Templated policies', g.TemplatedPolicies?.map(templated).join(', ')],
+    ['Auth method', g.AuthMethod && html`<a href=${link('access', `auth-methods/${g.AuthMethod}`)}>${g.AuthMethod}</a>`],
     ['Created', g.CreateTime && stamp(g.CreateTime)], ['Expires', g.ExpirationTime && stamp(g.ExpirationTime)]]} />`;
 }
 
@@ -63,9 +75,9 @@ function Picked({ kind, field, fields, write }) {
 
 // bodies build the request body for each type from the form's fields.
 const bodies = {
-  tokens: ({ Name, Rules, ExpirationTTL, ...rest }) => ({ ...rest, ...(ExpirationTTL && { ExpirationTTL }) }),
+  tokens: ({ Name, Rules, ExpirationTTL, ...rest }) => withIdentities({ ...rest, ...(ExpirationTTL && { ExpirationTTL }) }),
   policies: ({ Policies, Roles, ExpirationTTL, ...rest }) => rest,
-  roles: ({ Rules, Roles, ExpirationTTL, ...rest }) => rest,
+  roles: ({ Rules, Roles, ExpirationTTL, ...rest }) => withIdentities(rest),
 };
 
 // Form creates or updates a token, policy or role, and warns of concurrent changes.
@@ -96,6 +108,7 @@ export function Form({ kind, of }) {
     ${kind === 'policies' ? html`<label>Rules <textarea spellcheck=${false} readonly=${busy} placeholder=${rules} ...${field('Rules')}></textarea></label>`
     : html`<${Picked} kind="policies" field="Policies" fields=${fields} write=${write} />`}
     ${kind === 'tokens' && html`<${Picked} kind="roles" field="Roles" fields=${fields} write=${write} />`}
+    ${kind !== 'policies' && html`<${Identities} fields=${fields} write=${write} />`}
     <${Problem} error=${error} />
     <div class="buttons"><button class="primary" disabled=${busy}>${id ? 'Save' : 'Create'}</button><button type="button" onClick=${leave}>Cancel</button></div>
   </form>`;

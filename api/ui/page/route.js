@@ -3,7 +3,7 @@
 
 import { useEffect, useState } from './html.js';
 
-const views = ['services', 'nodes', 'keys', 'sessions', 'servers', 'access'];
+const views = ['services', 'nodes', 'keys', 'sessions', 'queries', 'bridges', 'servers', 'access'];
 
 // Views in Consul UI URLs, such as /ui/DATACENTER/kv/NAME/edit.
 const older = { kv: 'keys', tokens: 'access', policies: 'access', roles: 'access', 'lock-sessions': 'sessions', 'auth-methods': 'access' };
@@ -26,7 +26,7 @@ export function parse(hash) {
     parts[0] = older[old] || old;
     if (old === 'kv' && parts.at(-1) === 'edit') parts.pop();
     if (old === 'services' || old === 'nodes') parts = parts.slice(0, 2);
-    if (parts[0] === 'access') parts = ['access'];
+    if (parts[0] === 'access') parts = old === 'auth-methods' ? ['access', old] : ['access'];
   }
   const view = views.includes(parts[0]) ? parts[0] : 'services';
   return { view, name: decode(parts.slice(1).join('/')), query: new URLSearchParams(query) };
