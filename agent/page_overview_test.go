@@ -19,6 +19,7 @@ var doctorReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [
 	{"Severity": "error", "Check": "service", "Service": "Zero", "Summary": "Zero is down.", "Fix": "Repair it.", "Command": "muster why zero"},
 	{"Severity": "error", "Check": "service", "Service": "fine", "Summary": "fine is down.", "Fix": "Repair it.", "Command": "muster why fine"},
 	{"Severity": "error", "Check": "service", "Service": "unlisted", "Summary": "unlisted is down.", "Fix": "Repair it.", "Command": "muster why unlisted"},
+	{"Severity": "warning", "Check": "service", "Service": "open", "Summary": "open is failing open.", "Fix": "Repair it.", "Command": "muster why open"},
 	{"Severity": "warning", "Check": "version", "Summary": "Versions differ.", "Fix": "Upgrade.", "Command": "muster members"}],
 	"Unchecked": [{"Check": "clock", "Reason": %[1]q}]}`, markup)
 
@@ -37,12 +38,13 @@ func readOverview(t *testing.T, b *browser) {
 	a.Put(t, "/v1/traffic/open", `{"MinHealthyPercent": 50}`)
 	a.Put(t, "/v1/catalog/register", `{"Node": "rack", "Address": "10.0.0.2", "Check": {"Name": "Disk", "Status": "warning", "Output": "91% full"}}`)
 
+	// Unless doctorStatus is 0, the proxy responds with doctorReport in place of the agent.
 	var doctorStatus, examinations atomic.Int32
 	var summaryFails atomic.Bool
 	proxy := proxyTo(a)
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case r.URL.Path == "/v1/operator/doctor":
+		case r.URL.Path == "/v1/operator/doctor" && doctorStatus.Load() != 0:
 			examinations.Add(1)
 			w.WriteHeader(int(doctorStatus.Load()))
 			_, _ = io.WriteString(w, doctorReport)
@@ -84,6 +86,11 @@ func readOverview(t *testing.T, b *browser) {
 		if n := examinations.Load(); n != 1 {
 			t.Errorf("%d examinations after opening, want 1", n)
 		}
+		doctorStatus.Store(0)
+		b.click("button", "Check again")
+		expect(outages, "idle zero")
+		expect(`[aria-label=Outages] .command`, "muster why idle muster why zero")
+		b.until(`one('h1', '2 outages') && !one('.doctor a', 'open') && one('[aria-disabled=false]', 'Check again')`)
 		doctorStatus.Store(http.StatusNotFound)
 		b.click("button", "Check again")
 		b.until(`!one('.doctor') && !one('.problem')`)
@@ -99,6 +106,7 @@ func readOverview(t *testing.T, b *browser) {
 		}
 		b.click(".list a", "Overview")
 		expect(outages, "quorum service service service")
+		expect(".doctor li > b", "certificate service version clock")
 		b.until(`all('nav, .detail').every((e) => e.scrollWidth <= e.clientWidth)`)
 	})
 }

@@ -29,25 +29,27 @@ function useFailing(wanted, index) {
   return [(kind, name) => groups.get(fold(`${kind}/${name}`)) || [], critical.error || warning.error];
 }
 
-// arrange merges the live summary with the doctor's findings, which may be older. An outage that
-// both report appears once, and one that has ended is dropped unless the summary is outdated.
+// arrange merges the live summary with the doctor's findings, which may be older. A service that
+// both report appears once, and an outage that has ended is dropped unless the summary is outdated.
 function arrange(summary, outdated, findings = []) {
   const known = new Set((summary?.Services || []).map((s) => fold(s.Name)));
-  const reported = new Map(findings.filter((f) => f.Check === 'service').map((f) => [fold(f.Service), f]));
+  const reported = new Map(findings.filter(isServiceOutage).map((f) => [fold(f.Service), f]));
   const services = (summary?.Services || []).map((s) => ({ ...s, finding: (outdated || !isAvailable(s)) && reported.get(fold(s.Name)) }))
     .filter((s) => s.finding || statusOf(s) !== 'passing').sort(byHealth);
+  const rest = findings.filter((f) => f.Check !== 'service' || !known.has(fold(f.Service)));
   const down = (s) => s.finding || isOutage(s);
   return {
-    quorum: findings.filter(isQuorumLoss),
+    quorum: rest.filter(isQuorumLoss),
     outages: services.filter(down),
-    unlisted: findings.filter((f) => f.Check === 'service' && !known.has(fold(f.Service))),
-    others: findings.filter((f) => f.Check !== 'service' && !isQuorumLoss(f)),
+    unlisted: rest.filter(isServiceOutage),
+    others: rest.filter((f) => !isServiceOutage(f) && !isQuorumLoss(f)),
     degraded: services.filter((s) => !down(s)),
     nodes: (summary?.Nodes || []).filter((n) => n.Status !== 'passing').sort((a, b) => order[a.Status] - order[b.Status]),
   };
 }
 
 const isQuorumLoss = (f) => f.Check === 'quorum' && f.Severity === 'error';
+const isServiceOutage = (f) => f.Check === 'service' && f.Severity === 'error'; // a warning means failing open
 
 function headline(outages, others) {
   const parts = [outages > 0 && count(outages, 'outage'), others > 0 && count(others, outages > 0 ? 'other problem' : 'problem')];
