@@ -6,7 +6,7 @@ var tlsKeys = []Key{
 	{Path: "tls", Type: Object},
 	{Path: "tls.defaults", Type: Object},
 	{Path: "tls.defaults.ca_file", Type: String, Usage: "PEM file of trusted certificate authority (CA) certificates", Reloadable: true},
-	{Path: "tls.defaults.ca_path", Type: String, Usage: "directory of CA certificate files, used if `ca_file` is not set", Reloadable: true},
+	{Path: "tls.defaults.ca_path", Type: String, Usage: "directory of CA certificate files, or one such file; used if `ca_file` is not set", Reloadable: true},
 	{Path: "tls.defaults.cert_file", Type: String, Usage: "PEM file of the agent's certificate", Reloadable: true},
 	{Path: "tls.defaults.key_file", Type: String, Usage: "PEM file of the certificate's private key", Reloadable: true},
 	{Path: "tls.defaults.verify_incoming", Type: Bool, Usage: "require a client certificate signed by a trusted CA (mutual TLS, mTLS)", Reloadable: true},

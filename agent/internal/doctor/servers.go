@@ -2,7 +2,9 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 
@@ -58,6 +60,9 @@ func (d *Doctor) inspectServers(ctx context.Context, o mvcc.ReadOptions, recover
 		s := &r.servers[i]
 		calls.Go(func() {
 			s.stats, s.err = d.Inspector.Status(ctx, s.id)
+			if dial, ok := errors.AsType[*net.OpError](s.err); ok { // without the node IDs around it
+				s.err = dial
+			}
 			s.err = plainTimeout(s.err)
 		})
 	}
