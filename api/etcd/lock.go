@@ -2,11 +2,13 @@ package etcd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -26,6 +28,17 @@ var (
 	errNoLeaderKey    = status.Error(codes.Unknown, `"leader" field must be provided`)
 )
 
+// lockError gives the table's errors the code Unknown, as etcd's Lock and Election services do. Temporary
+// failures and denials keep their codes, by which clients decide to retry or authenticate.
+func lockError(err error) error {
+	if coded, ok := errors.AsType[*mvcc.Error](err); ok && etcdErrors[*coded] != nil {
+		err = etcdErrors[*coded]
+	} else if !errors.Is(err, rpctypes.ErrGRPCRequestTooLarge) {
+		return err
+	}
+	return status.Error(codes.Unknown, status.Convert(err).Message())
+}
+
 func (s *server) lock(ctx context.Context, r record) (record, error) {
 	own, revision, err := s.contend(ctx, r.text("name"), r.field("lease").Int(), nil, errSessionExpired)
 	if err != nil {
@@ -44,31 +57,36 @@ func (s *server) unlock(ctx context.Context, r record) (record, error) {
 
 func (s *server) campaign(ctx context.Context, r record) (record, error) {
 	value := append([]byte{}, r.field("value").Bytes()...)
-	own, revision, err := s.contend(ctx, r.text("name"), r.field("lease").Int(), value, errNotLeader)
+	own, _, err := s.contend(ctx, r.text("name"), r.field("lease").Int(), value, errNotLeader)
 	if err != nil {
 		return record{}, err
 	}
-	return newRecord("CampaignResponse", s.header(revision), newRecord("LeaderKey", r.text("name"), own.Key, own.CreateRevision, own.Lease).Interface()), nil
+	return newRecord("CampaignResponse", s.header(own.ModRevision), newRecord("LeaderKey", r.text("name"), own.Key, own.CreateRevision, own.Lease).Interface()), nil
 }
 
 func (s *server) proclaim(ctx context.Context, r record) (record, error) {
-	return s.asLeader(ctx, r, errNotLeader, func(key string, lease int64) etcd.Op {
-		return etcd.Op{Put: &etcd.Put{Key: key, Value: r.field("value").Bytes(), Lease: lease}}
+	return s.asLeader(ctx, r, errNotLeader, func(key string, lease int64) (etcd.Op, error) {
+		lease, err := s.leaseOrNew(ctx, lease)
+		return etcd.Op{Put: &etcd.Put{Key: key, Value: r.field("value").Bytes(), Lease: lease}}, err
 	})
 }
 
 func (s *server) resign(ctx context.Context, r record) (record, error) {
-	return s.asLeader(ctx, r, nil, func(key string, _ int64) etcd.Op { return deleteKey(key) })
+	return s.asLeader(ctx, r, nil, func(key string, _ int64) (etcd.Op, error) { return deleteKey(key), nil })
 }
 
 // asLeader executes an operation if the request's leader key still exists, and otherwise returns lost.
-func (s *server) asLeader(ctx context.Context, r record, lost error, op func(key string, lease int64) etcd.Op) (record, error) {
+func (s *server) asLeader(ctx context.Context, r record, lost error, build func(key string, lease int64) (etcd.Op, error)) (record, error) {
 	leader := record{r.field("leader").Message()}
-	key, created := leader.text("key"), leader.field("rev").Int()
-	if key == "" || created == 0 {
+	if !leader.IsValid() {
 		return record{}, errNoLeaderKey
 	}
-	result, err := s.writeOp(ctx, ifCreated(key, created, op(key, leader.field("lease").Int())), r.Interface())
+	key := leader.text("key")
+	op, err := build(key, leader.field("lease").Int())
+	if err != nil {
+		return record{}, err
+	}
+	result, err := s.writeOp(ctx, ifCreated(key, leader.field("rev").Int(), op), r.Interface())
 	if err != nil {
 		return record{}, err
 	}
@@ -76,6 +94,15 @@ func (s *server) asLeader(ctx context.Context, r record, lost error, op func(key
 		return record{}, lost
 	}
 	return newRecord("HeaderResponse", s.header(result.Revision)), nil
+}
+
+// leaseOrNew grants a lease if a request names none, so that its key cannot stay forever.
+func (s *server) leaseOrNew(ctx context.Context, lease int64) (int64, error) {
+	if lease != 0 {
+		return lease, nil
+	}
+	granted, err := s.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultLockTTL})
+	return granted.GetID(), err
 }
 
 func (s *server) leader(ctx context.Context, r record) (record, error) {
@@ -129,12 +156,8 @@ func (s *server) observe(stream grpc.ServerStream) error {
 // contend creates the caller's key, or updates its value unless that is nil, and waits until it is the oldest.
 // It returns lost if the key is deleted meanwhile.
 func (s *server) contend(ctx context.Context, name string, lease int64, value []byte, lost error) (own *etcd.Version, revision int64, err error) {
-	if lease == 0 {
-		granted, err := s.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultLockTTL})
-		if err != nil {
-			return nil, 0, err
-		}
-		lease = granted.ID
+	if lease, err = s.leaseOrNew(ctx, lease); err != nil {
+		return nil, 0, err
 	}
 	key := fmt.Sprintf("%s/%x", name, lease)
 	put, get := etcd.Op{Put: &etcd.Put{Key: key, Value: value, Lease: lease}}, etcd.Op{Range: &etcd.Range{Span: etcd.Span{Key: key}}}

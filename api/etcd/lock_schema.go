@@ -90,7 +90,7 @@ func lockMethod(name string, request protoreflect.Name, run func(*server, contex
 			return intercept(ctx, r.Interface(), &grpc.UnaryServerInfo{FullMethod: name}, func(ctx context.Context, _ any) (any, error) {
 				response, err := run(srv.(*server), ctx, r)
 				if err != nil {
-					return nil, err
+					return nil, lockError(err)
 				}
 				return response.Interface(), nil
 			})

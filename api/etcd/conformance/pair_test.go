@@ -127,6 +127,8 @@ func invoke(ctx context.Context, conn *grpc.ClientConn, request proto.Message) (
 		return leases.LeaseLeases(ctx, r)
 	case *pb.LeaseKeepAliveRequest:
 		return keepAliveOnce(ctx, leases, r)
+	case lockCall:
+		return r.invoke(ctx, conn)
 	case *pb.AlarmRequest:
 		return pb.NewMaintenanceClient(conn).Alarm(ctx, r)
 	}
