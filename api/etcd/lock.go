@@ -164,24 +164,40 @@ func (s *server) contend(ctx context.Context, name string, lease int64, value []
 	enter := ifCreated(key, 0, put, get)
 	// An existing key is written too, so that an earlier call that gives up cannot delete it.
 	enter.Txn.Else = []etcd.Op{{Put: &etcd.Put{Key: key, Value: value, Lease: lease, KeepValue: value == nil}}, get}
-	// The write outlasts the call, so that a key which it creates can be deleted again.
-	detached, request := context.WithoutCancel(ctx), &pb.PutRequest{Key: []byte(key), Value: value}
-	result, err := s.writeOp(detached, enter, request)
-	repeated := mvcc.CodeOf(err) == mvcc.Timeout
-	if repeated {
-		result, err = s.writeOp(detached, enter, request)
-	}
+	result, err := s.writeUntilKnown(ctx, enter, &pb.PutRequest{Key: []byte(key), Value: value})
 	if err != nil {
 		return nil, 0, err
 	}
 	own = result.Results[1].Versions[0]
 	revision, waited, err := s.awaitTurn(ctx, name, own, lost)
-	if err != nil && (result.Succeeded || repeated || waited) { // otherwise the caller may already hold the lock
+	if err != nil && (result.Succeeded || waited) { // otherwise the caller may already hold the lock
 		leave := ifCreated(key, own.CreateRevision, deleteKey(key))
 		leave.Txn.If = append(leave.Txn.If, etcd.Compare{Span: etcd.Span{Key: key}, Field: etcd.FieldMod, Number: own.ModRevision})
-		_, _ = s.apply(detached, &etcd.Write{Op: leave}) // otherwise the end of its lease deletes it
+		_, _ = s.apply(context.WithoutCancel(ctx), &etcd.Write{Op: leave}) // otherwise the end of its lease deletes it
 	}
 	return own, revision, err
+}
+
+// writeUntilKnown repeats an idempotent write whose outcome is unknown, for as long as the caller waits.
+func (s *server) writeUntilKnown(ctx context.Context, op etcd.Op, request *pb.PutRequest) (*etcd.Result, error) {
+	for unknown, checkLeader := false, s.leaderCheck(ctx); ; {
+		pause := time.After(pollInterval)
+		// The write outlasts the call, so that a key which it creates can be deleted again.
+		result, err := s.writeOp(context.WithoutCancel(ctx), op, request)
+		switch code := mvcc.CodeOf(err); {
+		case code == mvcc.Timeout:
+			unknown = true
+		case !unknown || code != mvcc.NoLeader && code != mvcc.NotReady:
+			return result, err
+		}
+		select {
+		case <-pause:
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil || checkLeader() != nil {
+			return nil, rpctypes.ErrGRPCTimeout
+		}
+	}
 }
 
 // awaitTurn waits until no older key is left, and a quorum has confirmed that own still exists. It outlasts

@@ -1,0 +1,114 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/peer"
+
+	"github.com/muster-sd/muster/kv/etcd"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// uncertainStore applies each write, and then lets fail replace its result with an error.
+type uncertainStore struct {
+	*rig
+	fail func() error
+}
+
+func (u uncertainStore) Apply(_ context.Context, _ mvcc.WriteOptions, cmd any) (result *etcd.Result, err error) {
+	write := *cmd.(*etcd.Write)
+	write.Quota = 1 << 30
+	u.change(func(x *etcd.Txn) (*etcd.Result, error) {
+		result, err = x.Write(&write)
+		return result, err
+	})
+	if err := u.fail(); err != nil {
+		return nil, err
+	}
+	return result, nil
+}
+
+// lockWith calls Lock with the name "n" and the lease 1, and runs fail after each of its writes.
+func (r *rig) lockWith(ctx context.Context, fail func() error) error {
+	s := &server{Config: Config{Store: uncertainStore{r, fail}, Cluster: r, MaxRequestBytes: 1000}}
+	s.writes.Send = func(token string, writes []queuedWrite) ([]writeOutcome, error) {
+		return s.sendBatch(ctx, token, writes)
+	}
+	_, err := s.lock(peer.NewContext(ctx, &peer.Peer{Addr: new(client)}), newRecord("LockRequest", "n", int64(1)))
+	return err
+}
+
+func (r *rig) expectContenders(want int) {
+	r.t.Helper()
+	result, err := r.table.Load().Read(&etcd.Read{Op: etcd.Op{Range: &etcd.Range{Span: etcd.PrefixSpan("n/")}}})
+	if err != nil || len(result.Versions) != want {
+		r.t.Errorf("got %+v, %v; want %d keys", result, err, want)
+	}
+}
+
+// failWith returns errors with the codes in turn, and then nil.
+func failWith(codes ...mvcc.Code) func() error {
+	return func() error {
+		if len(codes) == 0 {
+			return nil
+		}
+		err := &mvcc.Error{Code: codes[0]}
+		codes = codes[1:]
+		return err
+	}
+}
+
+func TestLockWithUnknownOutcome(t *testing.T) {
+	for name, test := range map[string]func(*rig){
+		"succeeds": func(r *rig) {
+			if err := r.lockWith(r.Context(), failWith(mvcc.Timeout, mvcc.Timeout, mvcc.NoLeader, mvcc.NotReady)); err != nil {
+				r.t.Error(err)
+			}
+			r.expectContenders(1)
+		},
+		"leaves the queue when canceled": func(r *rig) {
+			r.write(put("n/holder", 0))
+			ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
+			defer cancel()
+			if err := r.lockWith(ctx, failWith(mvcc.Timeout, mvcc.Timeout)); !errors.Is(err, context.DeadlineExceeded) {
+				r.t.Errorf("got %v", err)
+			}
+			r.expectContenders(1)
+		},
+		"keeps a lock that the client took at another server": func(r *rig) {
+			ctx, cancel := context.WithCancel(r.Context())
+			defer cancel()
+			next := failWith(mvcc.Timeout)
+			_ = r.lockWith(ctx, func() error { // the client is gone
+				if ctx.Err() == nil {
+					cancel()
+					if err := r.lockWith(r.Context(), failWith()); err != nil {
+						r.t.Error(err)
+					}
+				}
+				return next()
+			})
+			r.expectContenders(1)
+		},
+		"ends without a leader if it requires one": func(r *rig) {
+			r.leaderless.Store(true)
+			if err := r.lockWith(r.Context(), func() error { return &mvcc.Error{Code: mvcc.Timeout} }); !errors.Is(err, rpctypes.ErrGRPCTimeout) {
+				r.t.Errorf("got %v", err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := &rig{t: t}
+				r.table.Store(etcd.NewTable())
+				r.change(func(x *etcd.Txn) (*etcd.Result, error) { return x.Grant(&etcd.Grant{ID: 1, TTL: 600, Quota: 1 << 30}) })
+				test(r)
+			})
+		})
+	}
+}
