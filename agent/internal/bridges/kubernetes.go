@@ -62,7 +62,8 @@ func (all *objects) set(o *object, deleted bool) error {
 
 // followKubernetes returns a source that runs until ctx is done.
 func followKubernetes(ctx context.Context, d bridge.Definition) *kubernetesSource {
-	k := &kubernetesSource{api: newAPIServer(d), changed: make(chan struct{}, 1), dirty: map[string]bool{}, published: map[string][]*instance{}}
+	k := &kubernetesSource{changed: make(chan struct{}, 1), dirty: map[string]bool{}, published: map[string][]*instance{}}
+	k.api = newAPIServer(d, k.reportSilence)
 	k.services.problem, k.slices.problem = errStarting, errStarting
 	go k.follow(ctx, services, &k.services)
 	go k.follow(ctx, endpointSlices, &k.slices)
@@ -83,6 +84,20 @@ func (k *kubernetesSource) follow(ctx context.Context, r resource, all *objects)
 			return
 		}
 	}
+}
+
+// reportSilence freezes the bridge until the resource's watch runs again. It keeps an earlier reason, so that
+// the status does not alternate between attempts.
+func (k *kubernetesSource) reportSilence(r resource) {
+	all := &k.services
+	if r == endpointSlices {
+		all = &k.slices
+	}
+	k.edit(func() {
+		if all.problem == nil || all.problem == errStarting {
+			all.problem = k.api.describe(r, errSilent)
+		}
+	})
 }
 
 func (k *kubernetesSource) listAndWatch(ctx context.Context, r resource, all *objects) error {

@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/muster-sd/muster/catalog/bridge"
 )
@@ -83,6 +84,7 @@ var (
 	// errExpired is "410 Gone": the version to continue from has been compacted.
 	errExpired    = errors.New("the resource version has expired")
 	errObjectSize = fmt.Errorf("an object exceeds the limit of %d bytes", maxObjectBytes)
+	errSilent     = fmt.Errorf("no response for %v", responseDelay)
 	errNoList     = errors.New("the response is not a list of Kubernetes objects")
 )
 
@@ -90,9 +92,11 @@ var (
 type apiServer struct {
 	bridge.Definition
 	client *http.Client
+	// silent is called when a request has waited for responseDelay.
+	silent func(resource)
 }
 
-func newAPIServer(d bridge.Definition) *apiServer {
+func newAPIServer(d bridge.Definition, silent func(resource)) *apiServer {
 	secure := new(tls.Config)
 	if d.CACert != "" {
 		secure.RootCAs = x509.NewCertPool()
@@ -105,7 +109,7 @@ func newAPIServer(d bridge.Definition) *apiServer {
 			ResponseHeaderTimeout: listTimeout, IdleConnTimeout: listTimeout,
 			ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: pingInterval, PingTimeout: pingInterval},
 		},
-	}}
+	}, silent}
 }
 
 // response reads JSON values of a limited size.
@@ -148,7 +152,15 @@ func (a *apiServer) get(ctx context.Context, r resource, query url.Values) (*res
 		return nil, err
 	}
 	request.Header.Set("Authorization", "Bearer "+string(a.ServiceAccountJWT))
+	reported := make(chan struct{})
+	delay := time.AfterFunc(responseDelay, func() {
+		defer close(reported)
+		a.silent(r)
+	})
 	got, err := a.client.Do(request)
+	if !delay.Stop() {
+		<-reported // a late report would freeze a bridge whose watch runs
+	}
 	if err != nil {
 		return nil, err
 	}

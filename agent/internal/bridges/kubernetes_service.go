@@ -35,7 +35,7 @@ type publication struct {
 
 // publicationOf recovers the publication of a registered instance.
 func publicationOf(d *bridge.Definition, s *catalog.Service) *publication {
-	return &publication{d, catalog.Service{Node: s.Node, Name: s.Name, Tags: s.Tags, Weights: s.Weights, Meta: s.Meta}}
+	return &publication{d, catalog.Service{Node: s.Node, Name: s.Name, Port: s.Port, Tags: s.Tags, Weights: s.Weights, Meta: s.Meta}}
 }
 
 // parsePublication reads the annotations of a Service. It returns nil if the Service has not opted in.
@@ -105,9 +105,18 @@ func choosePort(ports []port, wanted string) (port, error) {
 	return port{}, fmt.Errorf("the annotation service-port is %.32q, but the Service has no port with that name or number", wanted)
 }
 
+// findPort returns the index of the published port, or -1. A recovered publication also knows the port's
+// number, which outlasts a change of its name.
+func (p *publication) findPort(ports []port) int {
+	at := slices.IndexFunc(ports, func(q port) bool { return q.Name == p.template.Meta[portMeta] })
+	if at < 0 {
+		at = slices.IndexFunc(ports, func(q port) bool { return q.Port == p.template.Port })
+	}
+	return at
+}
+
 // instances returns the instances of a Service with the given EndpointSlices.
 func (p *publication) instances(service *object, owned map[string]*object) []*instance {
-	named := func(q port) bool { return q.Name == p.template.Meta[portMeta] }
 	found, anyReady := map[string]*instance{}, false
 	add := func(address string, port int, zone, subject, down string) {
 		host, err := parseHost(address)
@@ -121,7 +130,7 @@ func (p *publication) instances(service *object, owned map[string]*object) []*in
 	}
 	for _, name := range slices.Sorted(maps.Keys(owned)) {
 		slice := owned[name]
-		at := slices.IndexFunc(slice.Ports, named)
+		at := p.findPort(slice.Ports)
 		if at < 0 && len(slice.Ports) == 1 && len(service.Spec.Ports) == 1 { // the port is being renamed
 			at = 0
 		}
@@ -143,7 +152,7 @@ func (p *publication) instances(service *object, owned map[string]*object) []*in
 			}
 		}
 	}
-	if at := slices.IndexFunc(service.Spec.Ports, named); at >= 0 && service.Spec.Type == "LoadBalancer" {
+	if at := p.findPort(service.Spec.Ports); at >= 0 && service.Spec.Type == "LoadBalancer" {
 		down := "without a ready endpoint"
 		if anyReady {
 			down = ""

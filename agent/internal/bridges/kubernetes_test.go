@@ -7,11 +7,13 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/bridge"
 )
 
@@ -69,56 +71,145 @@ func kubeSlice(namespace, service string, port int) string {
 		"ports": [{"name": "http", "port": %d}], "endpoints": [{"addresses": ["10.0.0.1"], "zone": "a"}]}`, namespace, service, port)
 }
 
-func TestKubernetesRemovesNothingByMistake(t *testing.T) {
-	web := kubeService("shop", "web", `"~sync": "true", "~name": "front"`)
-	api := &fakeAPI{
-		lists:  map[string]string{"services": "[" + web + "]", "endpointslices": "[" + kubeSlice("shop", "web", 1) + "," + kubeSlice("other", "front", 9) + "]"},
+func newFakeAPI(services, endpointSlices []string) *fakeAPI {
+	return &fakeAPI{
+		lists:  map[string]string{"services": "[" + strings.Join(services, ",") + "]", "endpointslices": "[" + strings.Join(endpointSlices, ",") + "]"},
 		events: map[string]chan string{"services": make(chan string), "endpointslices": make(chan string)},
 	}
-	listener := httptest.NewTLSServer(api)
-	t.Cleanup(listener.Close)
+}
+
+// newKubernetesServer starts an API server, and returns a server whose bridge reads from it.
+func newKubernetesServer(t *testing.T, api *httptest.Server) *server {
+	api.StartTLS()
+	t.Cleanup(api.Close)
 	s := newServer(t, bridge.GRPC)
 	s.must(&bridge.Set{Definition: bridge.Definition{
-		Name: "b", Format: bridge.Kubernetes, Host: listener.URL, ServiceAccountJWT: testJWT,
-		CACert: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: listener.Certificate().Raw})),
+		Name: "b", Format: bridge.Kubernetes, Host: api.URL, ServiceAccountJWT: testJWT,
+		CACert: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})),
 	}})
-	s.lead()
-	await := func(instances string, status ...string) {
-		t.Helper()
-		timeout := time.After(20 * time.Second)
-		for tick := time.Tick(5 * time.Millisecond); s.compare(instances, status...) != nil; {
-			select {
-			case <-tick:
-			case <-timeout:
-				t.Fatal(s.compare(instances, status...))
-			}
+	return s
+}
+
+func (s *server) eventually(try func() error) {
+	s.t.Helper()
+	timeout := time.After(30 * time.Second)
+	for tick := time.Tick(5 * time.Millisecond); try() != nil; {
+		select {
+		case <-tick:
+		case <-timeout:
+			s.t.Fatal(try())
 		}
 	}
-	await("front:1")
+}
+
+// await waits for the instances and for parts of the status.
+func (s *server) await(instances string, status ...string) {
+	s.t.Helper()
+	s.eventually(func() error { return s.compare(instances, status...) })
+}
+
+// awaitHealth waits for instances in the form ADDRESS:PORT=STATUS.
+func (s *server) awaitHealth(want ...string) {
+	s.t.Helper()
+	s.eventually(func() error {
+		var got []string
+		view := s.View()
+		all, _ := view.Catalog.Instances(&catalog.Instances{}, nil)
+		for _, in := range all {
+			check := view.Health.Check(in.Service.Node, "bridge:"+in.Service.ID)
+			got = append(got, fmt.Sprintf("%s:%d=%s", in.Service.Address, in.Service.Port, check.Status))
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			return fmt.Errorf("got %q, want %q", got, want)
+		}
+		return nil
+	})
+}
+
+func TestKubernetesRemovesNothingByMistake(t *testing.T) {
+	web := kubeService("shop", "web", `"~sync": "true", "~name": "front"`)
+	api := newFakeAPI([]string{web}, []string{kubeSlice("shop", "web", 1), kubeSlice("other", "front", 9)})
+	s := newKubernetesServer(t, httptest.NewUnstartedServer(api))
+	s.lead()
+	s.await("front:1")
 	for annotations, reason := range map[string]string{
 		`"~sync": "ture"`: `"ture"`, `"~synk": "true"`: "service-synk", `"~sync": "true", "~weight": "x"`: `weight "x"`,
 		`"~sync": "true", "~port": "https"`: `"https"`,
 	} {
 		api.send("services", "MODIFIED", kubeService("shop", "web", annotations))
-		await("front:1", reason)
+		s.await("front:1", reason)
 	}
 	api.send("services", "MODIFIED", strings.Replace(web, `"http", "port": 80`, `"a", "port": 80}, {"name": "b", "port": 81`, 1))
-	await("front:1", `no endpoint has the port "a"`)
+	s.await("front:1", `no endpoint has the port "a"`)
 	api.send("services", "MODIFIED", strings.Replace(web, "service-sync", "service_sync", 1))
-	await("front:1", "service_sync")
+	s.await("front:1", "service_sync")
 	api.send("endpointslices", "MODIFIED", kubeSlice("shop", "web", 2))
-	await("front:2", "previous settings")
+	s.await("front:2", "previous settings")
 	api.send("services", "MODIFIED", web)
 	api.send("services", "ADDED", kubeService("other", "front", `"~sync": "true"`))
-	await("front:2", `the namespace "shop" already publishes`)
+	s.await("front:2", `the namespace "shop" already publishes`)
 	api.relist("null")
-	await("front:2", "would remove them all")
+	s.await("front:2", "would remove them all")
 	api.send("services", "ADDED", web)
-	await("front:2", "Frozen: ")
+	s.await("front:2", "Frozen: ")
 	api.send("services", "DELETED", web)
-	await("", "Frozen: ")
+	s.await("", "Frozen: ")
 	api.send("services", "ADDED", web)
-	await("front:2")
+	s.await("front:2")
 	api.relist("")
-	await("front:2", "403 Forbidden: no access for Bearer <hidden>")
+	s.await("front:2", "403 Forbidden: no access for Bearer <hidden>")
+}
+
+func TestKubernetesLoadBalancer(t *testing.T) {
+	const (
+		annotations = `"~sync": "true", "~port": "https"`
+		ports       = `{"name": "http", "port": 80}, {"name": "https", "port": 443}`
+		ingress     = `{"ip": "192.0.2.1", "hostname": "unused.example.com"}, {"hostname": "lb.example.com"}`
+	)
+	balancer := func(annotations, ports, ingress string) string {
+		metadata, _, _ := strings.Cut(kubeService("shop", "web", annotations), `"spec"`)
+		return fmt.Sprintf(`%s"spec": {"type": "LoadBalancer", "ports": [%s]}, "status": {"loadBalancer": {"ingress": [%s]}}}`, metadata, ports, ingress)
+	}
+	slice := kubeSlice("shop", "web", 8080)
+	api := newFakeAPI([]string{balancer(annotations, ports, ingress)}, []string{slice})
+	s := newKubernetesServer(t, httptest.NewUnstartedServer(api))
+	s.lead()
+	awaitBoth := func(status string) {
+		t.Helper()
+		s.awaitHealth("192.0.2.1:443="+status, "lb.example.com:443="+status)
+	}
+	awaitBoth("passing")
+	for _, condition := range []string{`"ready": false`, `"terminating": true`} {
+		api.send("endpointslices", "MODIFIED", strings.Replace(slice, `"zone": "a"`, `"conditions": {`+condition+`}`, 1))
+		awaitBoth("critical")
+		api.send("endpointslices", "MODIFIED", slice)
+		awaitBoth("passing")
+	}
+	api.send("services", "MODIFIED", balancer(`"~sync": "ture"`, ports, ingress))
+	s.await("web:443 web:443", `"ture"`)
+	api.send("services", "MODIFIED", balancer(annotations, strings.Replace(ports, "https", "renamed", 1), ingress))
+	s.await("web:443 web:443", `no port with that name`)
+	api.send("endpointslices", "DELETED", slice)
+	awaitBoth("critical")
+	api.send("endpointslices", "ADDED", slice)
+	api.send("services", "MODIFIED", balancer(`"~sync": "true"`, ports, `{"ip": "192.0.2.2"}`))
+	s.awaitHealth("192.0.2.2:80=passing")
+	api.send("services", "MODIFIED", balancer(annotations, ports, ""))
+	s.await("", "SkippedCount:0", "Frozen: ")
+	api.send("services", "MODIFIED", kubeService("shop", "web", `"~sync": "true"`))
+	s.awaitHealth("10.0.0.1:8080=passing")
+}
+
+func TestKubernetesKeepsPodsOfARenamedPort(t *testing.T) {
+	addPort := strings.NewReplacer(`"ports": [`, `"ports": [{"name": "metrics", "port": 9}, `).Replace
+	rename := strings.NewReplacer(`"name": "http"`, `"name": "renamed"`).Replace
+	web, slice := addPort(kubeService("shop", "web", `"~sync": "true", "~port": "http"`)), addPort(kubeSlice("shop", "web", 8080))
+	api := newFakeAPI([]string{web}, []string{slice})
+	s := newKubernetesServer(t, httptest.NewUnstartedServer(api))
+	s.lead()
+	s.await("web:8080")
+	api.send("services", "MODIFIED", rename(web))
+	s.await("web:8080", "no port with that name")
+	api.send("endpointslices", "MODIFIED", strings.Replace(rename(slice), "10.0.0.1", "10.0.0.2", 1))
+	s.awaitHealth("10.0.0.2:8080=passing")
 }

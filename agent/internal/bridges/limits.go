@@ -43,6 +43,9 @@ const (
 	watchTime = 5 * time.Minute
 	// pingInterval is the silence after which a connection is pinged, and the timeout of that ping.
 	pingInterval = 5 * time.Second
+	// responseDelay is how long a request may wait for its response before the bridge freezes. The request
+	// continues, because a busy API server queues requests for longer.
+	responseDelay = 10 * time.Second
 	// The pause after a failure doubles from minRetryPause to maxRetryPause.
 	minRetryPause = 100 * time.Millisecond
 	maxRetryPause = 10 * time.Second
