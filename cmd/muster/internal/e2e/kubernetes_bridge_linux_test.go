@@ -139,6 +139,24 @@ func TestKubernetesBridge(t *testing.T) {
 		expectExact(t)
 	})
 
+	step("mistyped annotation", func(t *testing.T) {
+		annotate := func(sync string) {
+			west.must(t, "PATCH", "/api/v1/namespaces/default/services/web",
+				fmt.Sprintf(`{"metadata": {"annotations": {"consul.hashicorp.com/service-sync": %q}}}`, sync), nil)
+		}
+		defer observeKubeDNS(t, []*vessel{at}, east.subnet, west.subnet)()
+		annotate("ture")
+		eventually(t, settleLimit, "the bridge reports the annotation", func(context.Context) error {
+			if got := at.muster(t, "bridge", "read", "west"); !strings.Contains(got.Out, `"ture"`) {
+				return errors.New(got.Out + got.Err)
+			}
+			return nil
+		})
+		west.replaceOldest(t)
+		expectExact(t)
+		annotate("true")
+	})
+
 	step("denied access", func(t *testing.T) {
 		east.must(t, "DELETE", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/muster-bridge", "", nil)
 		east.awaitAccess(t, eastJWT, http.StatusForbidden)
