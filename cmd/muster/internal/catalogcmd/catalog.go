@@ -11,6 +11,9 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
+// instancePermissions are the ACL permissions that reveal a service instance.
+const instancePermissions = "service:read and node:read"
+
 func catalogCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "catalog",
@@ -114,6 +117,11 @@ func (r *nodesRunner) Run(streams cli.Streams, _ []string) error {
 	if len(nodes) == 0 {
 		fmt.Fprintln(streams.Err, "No node matches.")
 	}
+	needs := "node:read"
+	if r.service != "" {
+		needs = instancePermissions
+	}
+	r.connection.HintFiltered(streams.Err, len(nodes), needs)
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, cli.NonNil(nodes))
 	}
@@ -215,6 +223,7 @@ func (r *catalogServicesRunner) Run(streams cli.Streams, _ []string) error {
 	if len(services) == 0 {
 		fmt.Fprintln(streams.Err, "No service matches.")
 	}
+	r.connection.HintFiltered(streams.Err, len(services), instancePermissions)
 	if r.format == cli.FormatJSON {
 		return cli.PrintJSON(streams.Out, services)
 	}

@@ -67,6 +67,8 @@ type Connection struct {
 
 	// Received counts the bytes of streamed responses.
 	Received atomic.Int64
+	// acls records the signs of ACL filtering in the responses.
+	acls aclSigns
 	// timeout overrides the request timeout unless it is zero.
 	timeout time.Duration
 
@@ -147,7 +149,7 @@ func (c *Connection) Config() (*api.Config, error) {
 		Datacenter: string(c.Datacenter),
 		HttpAuth:   c.basicAuth(),
 		HttpClient: &http.Client{
-			Transport:     &resolvedTransport{base: transport, token: token},
+			Transport:     &resolvedTransport{base: transport, token: token, acls: &c.acls},
 			CheckRedirect: stayOnPath,
 			Timeout:       limit,
 		},
@@ -314,6 +316,7 @@ const unresolvedToken = "the token of the command line"
 type resolvedTransport struct {
 	base  http.RoundTripper
 	token string
+	acls  *aclSigns
 }
 
 // RoundTrip inserts the resolved token, unless the request has its own.
@@ -330,13 +333,17 @@ func (t *resolvedTransport) RoundTrip(request *http.Request) (*http.Response, er
 		}
 	}
 	response, err := t.base.RoundTrip(request)
-	if err == nil && response.StatusCode >= http.StatusBadRequest {
+	if err != nil {
+		return nil, err
+	}
+	t.acls.record(request, response)
+	if response.StatusCode >= http.StatusBadRequest {
 		// A read error only truncates the message; the status is still reported.
 		text, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBody))
 		_ = response.Body.Close()
 		response.Body = &errorText{bytes.NewReader(text)}
 	}
-	return response, err
+	return response, nil
 }
 
 // errorText is an error body that rewinds on Close. For some requests, the client library closes

@@ -70,6 +70,7 @@ func (r *membersRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the members: %w", err)
 	}
+	r.connection.HintFiltered(streams.Err, len(found), "node:read")
 	found = slices.DeleteFunc(found, func(m *api.AgentMember) bool { return !status.MatchString(statusName(m.Status)) })
 	if r.format == cli.FormatJSON {
 		if err := cli.PrintJSON(streams.Out, cli.NonNil(found)); err != nil {
