@@ -37,10 +37,12 @@ func RegisterFlags(fs *flag.FlagSet) *Flags {
 		return nil
 	})
 	fs.StringVar(&f.format, "config-format", "", "`format` of all configuration files, hcl or json, regardless of their extensions")
+	builtInValues := fragment(builtIn, defaults, &problems{})
 	for i := range keys {
 		if k := &keys[i]; k.Flag != "" {
 			for _, name := range spellings(k.Flag) {
 				fs.Var(&flagValue{key: k, name: name, into: f.values}, name, k.usage())
+				fs.Lookup(name).DefValue = k.flagDefault(builtInValues)
 			}
 		}
 	}
@@ -61,6 +63,22 @@ func (k *Key) usage() string {
 		}
 	}
 	return k.Usage
+}
+
+// flagDefault returns the default that the help shows for a flag, or "" if there is none.
+func (k *Key) flagDefault(builtInValues File) string {
+	switch k.Path {
+	case "advertise_addr":
+		return "the -bind address, or the host's private address if that is 0.0.0.0"
+	case "advertise_addr_wan":
+		return "the -advertise address"
+	case "serf_lan", "serf_wan":
+		return "the -bind address"
+	}
+	if s, ok := builtInValues[k.Path]; ok {
+		return strings.TrimSuffix(fmt.Sprint(s.value), ".") // the domain ends in a dot
+	}
+	return ""
 }
 
 // spellings returns the name of a flag, and the one with dashes if it has
@@ -84,7 +102,7 @@ type flagValue struct {
 	into File
 }
 
-// String is what the flag package shows as the default: nothing.
+// String implements [flag.Value]. [RegisterFlags] sets the default that the help shows.
 func (v *flagValue) String() string { return "" }
 
 // IsBoolFlag tells the flag package that the value may be left out.

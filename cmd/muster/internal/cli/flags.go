@@ -57,15 +57,7 @@ func closestFlag(flags *flag.FlagSet, failed error) (meant *flag.Flag, given boo
 	if f := flags.Lookup(name); f != nil {
 		return f, true
 	}
-	distance := len(name)/3 + 2
-	flags.VisitAll(func(f *flag.Flag) {
-		d := editDistance(name, f.Name)
-		if len(name) > 2 && strings.HasPrefix(f.Name, name) {
-			d = 1
-		}
-		if d < distance {
-			meant, distance = f, d
-		}
-	})
-	return meant, false
+	var names []string
+	flags.VisitAll(func(f *flag.Flag) { names = append(names, f.Name) })
+	return flags.Lookup(Closest(name, names)), false
 }

@@ -12,6 +12,16 @@ func (c *Command) usage() string {
 	return strings.TrimSpace(c.Path + " [flags] " + c.Arguments)
 }
 
+// helpArgs returns the command line that prints the help for words. It drops the words after the
+// name of a runnable command, which would otherwise run.
+func (c *Command) helpArgs(words []string) []string {
+	n := 0
+	for at := c; at != nil && at.New == nil && n < len(words); n++ {
+		at = at.child(words[n])
+	}
+	return append(slices.Clone(words[:n]), "-h")
+}
+
 // printGroup lists the commands of a group.
 func (c *Command) printGroup(w io.Writer) {
 	fmt.Fprintf(w, "Usage: %s <command> [flags] [arguments]\n\n", c.Path)
@@ -114,7 +124,7 @@ func DescribeFlag(f *flag.Flag) (synopsis, usage string) {
 		value = "=<" + value + ">"
 	}
 	if !slices.Contains([]string{"", "false", "0", "0s"}, f.DefValue) {
-		usage += fmt.Sprintf(" Default: %s.", f.DefValue)
+		usage = fmt.Sprintf("%s. Default: %s.", strings.TrimSuffix(usage, "."), f.DefValue)
 	}
 	return "-" + f.Name + value, strings.Join(strings.Fields(usage), " ")
 }

@@ -16,6 +16,8 @@ const (
 	completionTimeout = 500 * time.Millisecond
 	// progressInterval is the delay before the first progress update, and between updates.
 	progressInterval = time.Second
+	// maxComparedName is the number of bytes that suggestions compare. A DNS label fits.
+	maxComparedName = 64
 	// maxRedirects allows for proxies in front of the agent and stops redirect loops.
 	maxRedirects = 10
 )

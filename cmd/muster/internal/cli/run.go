@@ -39,9 +39,8 @@ func (c *Command) runRoot(streams Streams, args []string) int {
 			return report(streams.Err, c.printCompletions(streams.Out, args[1:]))
 		case "-v", "-version", "--version":
 			args = append([]string{"version"}, args[1:]...)
-		case "-h", "-help", "--help", "help":
-			c.printGroup(streams.Out)
-			return ExitOK
+		case "help":
+			args = c.helpArgs(args[1:])
 		}
 	}
 	return c.dispatch(streams, args)

@@ -2,58 +2,54 @@ package cli
 
 import (
 	"fmt"
-	"strings"
+	"slices"
 )
 
 // meshCommands are the Consul commands for features that Muster does not support.
 var meshCommands = []string{"config", "connect", "intention", "license", "namespace", "partition", "peering", "resource", "troubleshoot"}
 
-// unknown returns the message for an unknown subcommand, with a suggestion if one is similar.
-func (c *Command) unknown(name string) string {
-	text := fmt.Sprintf("unknown command %q", c.Path+" "+name)
-	if c.isRoot() {
-		for _, never := range meshCommands {
-			if name == never {
-				return text + ": Muster has no service mesh, namespaces, partitions or licenses"
-			}
-		}
+// commandHint returns the advice for a command that other tools have. The most similar name would
+// often mislead: "get" is not a misspelling of "set".
+func commandHint(path string) string {
+	switch path {
+	case "muster status":
+		return `to check the datacenter, run "muster doctor"; to list its agents, run "muster members"`
+	case "muster services list", "muster services ls":
+		return `to list services, run "muster catalog services"`
+	case "muster nodes":
+		return `to list nodes, run "muster catalog nodes"`
+	case "muster kv set", "muster kv write":
+		return `to write a key, run "muster kv put"`
+	case "muster kv read":
+		return `to read a key, run "muster kv get"`
+	case "muster kv ls", "muster kv list":
+		return `to list keys, run "muster kv get -keys"`
+	case "muster kv rm", "muster kv del":
+		return `to delete a key, run "muster kv delete"`
+	case "muster etcd put", "muster etcd set", "muster etcd del", "muster etcd delete", "muster etcd rm":
+		return "to change keys, use an etcd client such as etcdctl"
+	case "muster zookeeper create", "muster zookeeper set", "muster zookeeper put", "muster zookeeper delete", "muster zookeeper rm":
+		return "to change znodes, use a ZooKeeper client such as zkCli.sh"
 	}
-	best, distance := "", len(name)/3+2
-	for _, child := range c.Children {
-		d := editDistance(name, child.Name)
-		if len(name) > 2 && strings.HasPrefix(child.Name, name) {
-			d = 1
-		}
-		if d < distance {
-			best, distance = child.Name, d
-		}
-	}
-	if best == "" {
-		return text
-	}
-	return fmt.Sprintf("%s; did you mean %q?", text, c.Path+" "+best)
+	return ""
 }
 
-// maxCommandName limits the bytes that editDistance compares. All command names are shorter.
-const maxCommandName = 32
-
-// editDistance returns the Levenshtein distance of two names.
-func editDistance(a, b string) int {
-	a, b = a[:min(len(a), maxCommandName)], b[:min(len(b), maxCommandName)]
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
+// unknown returns the message for an unknown subcommand, with a suggestion if there is one.
+func (c *Command) unknown(name string) string {
+	path := c.Path + " " + name
+	text := fmt.Sprintf("unknown command %q", path)
+	if c.isRoot() && slices.Contains(meshCommands, name) {
+		return text + ": Muster has no service mesh, namespaces, partitions or licenses"
 	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost = 1 + min(diagonal, row[j], row[j+1])
-			}
-			diagonal, row[j+1] = row[j+1], cost
-		}
+	if hint := commandHint(path); hint != "" {
+		return text + "; " + hint
 	}
-	return row[len(b)]
+	var names []string
+	for _, child := range c.Children {
+		names = append(names, child.Name)
+	}
+	if best := Closest(name, names); best != "" {
+		return fmt.Sprintf("%s; did you mean %q?", text, c.Path+" "+best)
+	}
+	return text
 }
