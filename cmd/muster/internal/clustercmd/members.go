@@ -23,7 +23,10 @@ func membersCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "members",
 		Summary: "List the cluster members known to the agent",
-		Details: `Servers are listed first. Exits with 2 and prints nothing if no member matches.`,
+		Details: `Servers are listed first. Build is the compatible Consul version, and Muster is the
+agent's own version. Releases before 0.4 do not report it, and are shown as <0.4.
+
+Exits with 2 and prints no table if no member matches.`,
 		Examples: []cli.Example{
 			{Description: "List all members", Line: "muster members"},
 			{Description: "List members that left or failed, with their tags", Line: "muster members -detailed -status='left|failed'"},
@@ -89,15 +92,19 @@ func (r *membersRunner) Run(streams cli.Streams, _ []string) error {
 		members = append(members, newMember(m))
 	}
 	slices.SortStableFunc(members, compareMembers)
-	rows := [][]string{{"Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Partition", "Segment"}}
-	if r.detailed {
+	rows := [][]string{{"Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Partition", "Segment", "Muster"}}
+	switch {
+	case r.detailed:
 		rows = [][]string{{"Node", "Address", "Status", "Tags"}}
+	case streams.AsConsul: // scripts for Consul may count columns from the end
+		rows[0] = rows[0][:len(rows[0])-1]
 	}
 	for _, m := range members {
 		if r.detailed {
 			rows = append(rows, []string{m.name, m.address, m.status, cli.JoinPairs(m.tags, ",")})
 		} else {
-			rows = append(rows, m.row())
+			row := m.row()
+			rows = append(rows, row[:min(len(row), len(rows[0]))])
 		}
 	}
 	cli.PrintTable(streams.Out, rows, cli.TableGap)
@@ -132,6 +139,13 @@ const (
 	onlyPartition  = "default"
 )
 
+// versionTag is the gossip tag with the Muster version. Releases that lack it are shown as
+// untaggedVersion.
+const (
+	versionTag      = "muster_version"
+	untaggedVersion = "<0.4"
+)
+
 func newMember(m *api.AgentMember) member {
 	tags := maps.Clone(m.Tags)
 	if tags == nil {
@@ -159,6 +173,7 @@ func newMember(m *api.AgentMember) member {
 	if tags[api.MemberTagKeyPartition] == "" {
 		tags[api.MemberTagKeyPartition] = onlyPartition
 	}
+	tags[versionTag] = cmp.Or(tags[versionTag], untaggedVersion)
 	line.partition = tags[api.MemberTagKeyPartition]
 	line.segment = tags[api.MemberTagKeySegment]
 	return line
@@ -171,7 +186,7 @@ func (m member) row() []string {
 		return []string{m.name, m.address, m.status, m.role}
 	}
 	build, _, _ := strings.Cut(m.tags["build"], ":")
-	return []string{m.name, m.address, m.status, m.role, build, m.tags["vsn"], m.tags["dc"], m.partition, m.segment}
+	return []string{m.name, m.address, m.status, m.role, build, m.tags["vsn"], m.tags["dc"], m.partition, m.segment, m.tags[versionTag]}
 }
 
 // compareMembers sorts servers first, then by segment, partition and name.
