@@ -1,6 +1,11 @@
 package api
 
-import "net/http"
+import (
+	"net/http"
+	"slices"
+
+	"github.com/muster-sd/muster/catalog/acl"
+)
 
 // byWhy serves an endpoint that needs the part of the agent that explains.
 func byWhy(serve handler) handler {
@@ -25,15 +30,36 @@ func catalogWhy(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if reasons.LocalOnly, err = c.readable(reasons.LocalOnly); err != nil {
+		return nil, err
+	}
 	c.setMeta(meta, true)
-	if len(reasons.Instances)+len(reasons.Removed) == 0 {
+	if len(reasons.Instances)+len(reasons.Removed)+len(reasons.LocalOnly) == 0 {
 		hint := ""
-		if c.h.Access != nil { // for every token, so that it does not reveal hidden instances
-			hint = ". ACLs hide an instance unless the token has service:read on the service and node:read on its node"
+		if reasons.History.Begins > 0 {
+			hint = ": " + reasons.History.Text
 		}
-		return nil, refuse(http.StatusNotFound, "No instance of the service %q is known, and none was removed recently: %s%s", c.rest, reasons.History.Text, hint)
+		if c.h.Access != nil { // for every token, so that it does not reveal hidden instances
+			hint += ". ACLs hide an instance unless the token has service:read on the service and node:read on its node"
+		}
+		return nil, refuse(http.StatusNotFound, "No instance of the service %q is known, and none was removed recently%s", c.rest, hint)
 	}
 	return reasons, nil
+}
+
+// readable removes the instances that the caller could not read in the catalog. They come from the
+// agent's local state, so no server has filtered them.
+func (c *call) readable(instances []*LocalOnlyInstance) ([]*LocalOnlyInstance, error) {
+	if len(instances) == 0 {
+		return nil, nil
+	}
+	reader, err := c.viewer()
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(instances, func(in *LocalOnlyInstance) bool {
+		return !reader.sees(acl.Service, in.Service) || !reader.sees(acl.Node, in.Node)
+	}), nil
 }
 
 // agentWhy explains an instance of this agent.
@@ -67,6 +93,9 @@ func agentWhyDNS(c *call) (any, error) {
 	reasons, meta, err := c.h.Why.WhyDNS(c.r.Context(), o, c.rest, c.value("type"))
 	if err != nil {
 		return nil, byAgent(err)
+	}
+	if reasons.LocalOnly, err = c.readable(reasons.LocalOnly); err != nil {
+		return nil, err
 	}
 	c.setMeta(meta, true)
 	return reasons, nil

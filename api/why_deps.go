@@ -49,6 +49,23 @@ type ServiceReasons struct {
 	History    HistoryReach
 	// Zone describes the effect of zone preference on the agent's callers, if the service has it.
 	Zone string `json:",omitempty"`
+	// LocalOnly lists the agent's own instances that are missing from the catalog.
+	LocalOnly []*LocalOnlyInstance `json:",omitempty"`
+}
+
+// LocalOnlyInstance is an instance that is registered with the agent, but is not in the catalog.
+type LocalOnlyInstance struct {
+	Node      string
+	ServiceID string
+	Service   string
+	SyncProblem
+}
+
+// SyncProblem explains why the catalog lacks the agent's registration of an instance.
+type SyncProblem struct {
+	Cause string
+	// Fix is the action that resolves the problem.
+	Fix string
 }
 
 // AgentReasons explains an instance of an agent.
@@ -90,6 +107,10 @@ type DNSReasons struct {
 	// that are left out, too.
 	Service   string `json:",omitempty"`
 	Instances []*DNSInstance
+	// LocalOnly is as in [ServiceReasons].
+	LocalOnly []*LocalOnlyInstance `json:",omitempty"`
+	// Suggestion is the name that the caller probably meant, if Name lacks the domain.
+	Suggestion string `json:",omitempty"`
 }
 
 // DNSRecord is a record of a reply.
@@ -120,6 +141,8 @@ type DNSInstance struct {
 	Verdict
 	// Reason says why it is left out; empty if it is not.
 	Reason string `json:",omitempty"`
+	// Denied is set if the agent's DNS token cannot read the instance.
+	Denied bool `json:",omitempty"`
 }
 
 // HistoryReach says how far back the server that answered remembers.
@@ -215,6 +238,9 @@ type CheckReasons struct {
 	// Interval and Timeout are as they were registered.
 	Interval string `json:",omitempty"`
 	Timeout  string `json:",omitempty"`
+	// DefinitionOnly is set if the check was registered in the catalog with a Definition, which no
+	// agent runs.
+	DefinitionOnly bool `json:",omitempty"`
 	// Turned is when it took its status, and Written its last effective write.
 	Turned  StepReasons
 	Written StepReasons
@@ -271,6 +297,8 @@ type Removal struct {
 	At *time.Time
 	// Text says why, by whom, or why it is not known.
 	Text string
+	// Frozen is set if the instance stays because its bridge is frozen.
+	Frozen bool `json:",omitempty"`
 }
 
 // LocalReasons is what an agent knows of an instance of its own.
@@ -281,6 +309,8 @@ type LocalReasons struct {
 	// the catalog would not take it.
 	Synced  bool
 	Refused bool
+	// Rejection is set if Refused is.
+	Rejection *SyncProblem `json:",omitempty"`
 	// Flaps is how often its checks turned within FlapWindow, all together.
 	Flaps      int
 	FlapWindow string

@@ -33,6 +33,9 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	for _, r := range x.Replies {
 		out.Replies = append(out.Replies, api.DNSReply(r))
 	}
+	if x.Code == "REFUSED" || x.Code == "" { // outside the agent's domains
+		out.Suggestion = completed(x.Name, server.Domain())
+	}
 	if seen.unknown != "" {
 		out.Service, out.Text = "", fmt.Sprintf("unknown datacenter %q; the local datacenter is %q", seen.unknown, e.Datacenter)
 	}
@@ -48,11 +51,23 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	return out, seen.meta, nil
 }
 
+// completed returns the full form of a name such as "web." or "web.service.", or "" for any other.
+func completed(name, domain string) string {
+	switch labels := strings.Split(strings.TrimSuffix(name, "."), "."); {
+	case labels[0] == "":
+	case len(labels) == 1:
+		return name + "service." + domain
+	case slices.Contains([]string{"service", "weighted", "node", "query"}, labels[len(labels)-1]):
+		return name + domain
+	}
+	return ""
+}
+
 // emptyReply explains why a valid name has no records.
 func emptyReply(r *api.DNSReasons) string {
 	switch {
 	case r.Service != "" && len(r.Instances) == 0:
-		return fmt.Sprintf("service %q has no registered instances, or ACLs hide them", r.Service)
+		return fmt.Sprintf("service %q has no instances in the catalog, or ACLs hide them", r.Service)
 	case r.Service != "":
 		return "all instances are excluded"
 	case r.Code == "NXDOMAIN":
@@ -102,8 +117,14 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		return err
 	}
 	seen.meta.Filtered = seen.meta.Filtered || meta.Filtered
+	if !mvcc.IsRemote(o.Datacenter, e.Datacenter) {
+		out.LocalOnly = e.localOnly(out.Service, setOf(all))
+	}
+	denial := "the agent's DNS token lacks service:read or node:read for it"
 	visible, err := seen.visible(ctx, out.Service)
-	if err != nil {
+	if mvcc.CodeOf(err) == mvcc.Denied && seen.callerErr == nil {
+		denial = "the servers reject the agent's DNS token: " + err.Error()
+	} else if err != nil {
 		return err
 	}
 	for _, own := range all { // a copy, because the result is shared with DNS itself
@@ -115,7 +136,7 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		verdict := byDNS(entry, x.Query == "" && e.OnlyPassing())
 		switch {
 		case !visible[nameOf(entry)]:
-			shown.Reason = "the agent's DNS token lacks service:read or node:read for it"
+			shown.Reason, shown.Denied = denial, true
 		case entry.Drained():
 			shown.Reason = trafficReasons(entry).Text
 		case !verdict.Answered && (x.Query == "" || !taken):
@@ -148,7 +169,9 @@ func checksText(e *health.Entry, failing []string) string {
 // instance identifies a service instance.
 type instance struct{ node, id string }
 
-func nameOf(e *health.Entry) instance { return instance{strings.ToLower(e.Node.Name), e.Service.ID} }
+func instanceOn(node, id string) instance { return instance{strings.ToLower(node), id} }
+
+func nameOf(e *health.Entry) instance { return instanceOn(e.Node.Name, e.Service.ID) }
 
 func setOf(entries []health.Entry) map[instance]bool {
 	set := make(map[instance]bool, len(entries))

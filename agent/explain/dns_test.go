@@ -37,7 +37,7 @@ func TestWhyDNS(t *testing.T) {
 		{"v2.web.service.consul.", "srv", "NOERROR", 3, `dns_config.service_ttl of "web"`, "", []string{
 			"down: service check up is critical", `same: it lacks the tag "v2"`}, "UDP without EDNS: dns_config.udp_answer_limit = 1"},
 		{"db.service.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", "all instances are excluded", []string{"db: service check db-up is critical"}, ""},
-		{"none.service.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `service "none" has no registered instances`, nil, ""},
+		{"none.service.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `service "none" has no instances in the catalog`, nil, ""},
 		{"none.query.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `prepared query "none" does not exist`, nil, ""},
 		{"none.node.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `node "none" does not exist`, nil, ""},
 		{"web.service.dc9.consul", "A", "NXDOMAIN", 0, "dns_config.soa.min_ttl", `unknown datacenter "dc9"`, nil, ""},

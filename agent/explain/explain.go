@@ -23,6 +23,7 @@ import (
 
 // Local provides the state of the instances registered with this agent.
 type Local interface {
+	Services() []*catalog.Service
 	InstanceState(id string) (local.InstanceState, bool)
 }
 
@@ -68,8 +69,10 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 	if x.remote = mvcc.IsRemote(o.Datacenter, e.Datacenter); x.remote {
 		out.Datacenter, x.members = o.Datacenter, nil
 	}
+	inCatalog := map[instance]bool{}
 	for i := range found.Instances {
 		r := x.instance(&found.Instances[i])
+		inCatalog[instanceOn(r.Node, r.ServiceID)] = true
 		if r.DNS.Configured.Answered {
 			out.Answering++
 		}
@@ -79,7 +82,7 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 		out.Instances = append(out.Instances, r)
 	}
 	if !x.remote {
-		out.Zone = x.zoneText(found.Instances)
+		out.Zone, out.LocalOnly = x.zoneText(found.Instances), e.localOnly(service, inCatalog)
 	}
 	for i := range found.Gone {
 		out.Removed = append(out.Removed, x.removed(&found.Gone[i]))
@@ -121,10 +124,8 @@ func (e *Explainer) WhyInstance(ctx context.Context, o mvcc.ReadOptions, id stri
 		}
 	}
 	out.CatalogUnknown = "the instance is not in the catalog"
-	if err := e.Pool.Refused(); known && err != nil {
-		out.CatalogUnknown = "the instance is not in the catalog: sync is paused while the gossip pool rejects this agent: " + err.Error()
-	} else if known && here.Refused {
-		out.CatalogUnknown = "the instance is not in the catalog: the registration was rejected; see this agent's log"
+	if known && (!here.Synced || e.Pool.Refused() != nil) {
+		out.CatalogUnknown += ": " + e.syncProblem(&here).Cause
 	}
 	return out, meta, nil
 }
@@ -163,6 +164,9 @@ func (e *Explainer) explanation(found *state.Reasons) *explanation {
 	x := &explanation{
 		Explainer: e, onlyPassing: e.OnlyPassing(), members: map[string]gossip.Member{}, checks: map[[2]string]*api.CheckReasons{},
 		history: api.HistoryReach{Begins: found.Begins, Text: fmt.Sprintf("history begins at index %d", found.Begins)},
+	}
+	if found.Begins == 0 {
+		x.history.Text = "history is complete"
 	}
 	if found.BeganAt > 0 {
 		x.history.Time = timeOrNone(timeOf(found.BeganAt))
@@ -302,7 +306,8 @@ func (x *explanation) check(r *state.CheckReason) *api.CheckReasons {
 	}
 	out := &api.CheckReasons{CheckID: c.ID, Name: c.Name, Scope: scope(c.ServiceID == ""), Status: string(c.Status), Output: c.Output,
 		Notes: c.Notes, Type: c.Type, Interval: c.Interval, Timeout: c.Timeout,
-		Turned: x.step(r.Turned, 0), Written: x.step(r.Written, c.ModifyIndex)}
+		DefinitionOnly: c.Definition.Kind() != "", // agents do not sync the definitions of their checks
+		Turned:         x.step(r.Turned, 0), Written: x.step(r.Written, c.ModifyIndex)}
 	if r.Written != nil {
 		out.ReportedBy = r.Written.Origin.Node
 	}
@@ -328,8 +333,8 @@ func changesOf(r *state.Reason) []*api.ChangeReasons {
 
 // localReasons describes an instance registered with this agent.
 func localReasons(s *local.InstanceState) *api.LocalReasons {
-	out := &api.LocalReasons{FromFile: s.FromFile, Synced: s.Synced, Refused: s.Refused, FlapWindow: local.FlapWindow.String(),
-		Checks: []*api.LocalCheckReasons{}}
+	out := &api.LocalReasons{FromFile: s.FromFile, Synced: s.Synced, Refused: s.Refused, Rejection: rejection(s),
+		FlapWindow: local.FlapWindow.String(), Checks: []*api.LocalCheckReasons{}}
 	for i := range s.Checks {
 		c := &s.Checks[i]
 		d := c.Definition

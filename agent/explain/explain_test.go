@@ -130,7 +130,7 @@ func TestWhy(t *testing.T) {
 	}
 	t.Run("unknown", func(t *testing.T) {
 		status, text, err := a.Do(t.Context(), http.MethodGet, "/v1/catalog/why/nobody", nil)
-		if err != nil || status != http.StatusNotFound || !strings.Contains(text, `the service "nobody"`) || !strings.Contains(text, "history begins at index ") {
+		if err != nil || status != http.StatusNotFound || !strings.Contains(text, `the service "nobody"`) || strings.Contains(text, "history") {
 			t.Errorf("%d %s %v", status, text, err)
 		}
 	})

@@ -24,7 +24,8 @@ func (x *explanation) removal(out *api.InstanceReasons, r *state.Reason) {
 	switch {
 	case r.Service.ID == catalog.ServerService:
 	case r.BridgeFrozen != "":
-		add(time.Time{}, "bridge %s is frozen, and neither updates nor removes it: %s", r.Node.Meta[bridge.NodeMeta], r.BridgeFrozen)
+		text := fmt.Sprintf("bridge %s is frozen, and neither updates nor removes it: %s", r.Node.Meta[bridge.NodeMeta], r.BridgeFrozen)
+		list = append(list, api.Removal{Text: text, Frozen: true})
 	case r.Node.Meta[bridge.NodeMeta] != "" && r.Service.Meta[bridge.ServiceMeta] != "":
 		add(time.Time{}, "bridge %s removes it when it leaves the Kubernetes Service", r.Node.Meta[bridge.NodeMeta])
 	case r.Node.Meta[bridge.NodeMeta] != "":

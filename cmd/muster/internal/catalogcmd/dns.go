@@ -68,7 +68,10 @@ type dnsResponse struct {
 		Weight                   int
 		Checks                   []string
 		Reason                   string `json:",omitempty"`
+		Denied                   bool   `json:",omitempty"`
 	}
+	LocalOnly  []localOnlyInstance `json:",omitempty"`
+	Suggestion string              `json:",omitempty"`
 }
 
 func (r *dnsRunner) Run(streams cli.Streams, args []string) error {
@@ -86,9 +89,20 @@ func (r *dnsRunner) Run(streams cli.Streams, args []string) error {
 		err = response.print(streams.Out)
 	}
 	if err == nil && len(response.Answers) == 0 {
+		printSuggestion(streams.Err, r.suggestion(response))
 		return cli.ExitStatus(cli.ExitFailed)
 	}
 	return err
+}
+
+// suggestion returns the name that the user probably meant, or "".
+func (r *dnsRunner) suggestion(a *dnsResponse) string {
+	if a.Code == "NXDOMAIN" && a.Service != "" && len(a.Instances)+len(a.LocalOnly) == 0 {
+		if meant := similarService(&r.connection, a.Service); meant != "" {
+			return withService(a.Name, a.Service, meant)
+		}
+	}
+	return a.Suggestion
 }
 
 // fetch queries an endpoint that the client library does not support.
@@ -136,6 +150,10 @@ func (a *dnsResponse) print(w io.Writer) error {
 	}
 	if left > 0 {
 		line("  For details, run: muster why %s", cli.Printable(a.Service))
+	}
+	for _, in := range a.LocalOnly {
+		line("\n%s on %s is not in the catalog: %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(in.Cause))
+		line("  To fix this, %s.", cli.Printable(in.Fix))
 	}
 	if a.TTLFrom != "" {
 		line("\nTTL: %s.", a.ttl())

@@ -28,8 +28,9 @@ func whyCommand() *cli.Command {
 		MaxArgs:   1,
 		Details: `For each instance, shows whether DNS returns it, the responsible check with its output
 and last status change, the origin of the registration, any scheduled removal, and
-recent changes. Instances on the agent's own node include local check details. The
-output states how far back the server's history reaches.
+recent changes. Instances on the agent's own node include local check details, and are
+shown even if the servers rejected their registration. The output states how far back
+the server's history reaches.
 
 Exits with 0 if at least one instance is available, with 2 if the service is unknown,
 and with 1 otherwise.`,
@@ -70,8 +71,17 @@ type whyResponse struct {
 	Removed     []json.RawMessage
 	RemovedCut  bool
 	History     whyHistory
-	Zone        string `json:",omitempty"`
+	Zone        string              `json:",omitempty"`
+	LocalOnly   []localOnlyInstance `json:",omitempty"`
 }
+
+// localOnlyInstance is registered with the agent, but is not in the catalog.
+type localOnlyInstance struct {
+	Node, ServiceID, Service string
+	syncProblem
+}
+
+type syncProblem struct{ Cause, Fix string }
 
 type whyHistory struct {
 	Begins uint64
@@ -95,14 +105,12 @@ type whyInstance struct {
 	}
 	Checks     []*whyCheck
 	Registered whyStep
-	Removal    []struct {
-		At   *time.Time
-		Text string
-	}
+	Removal    []whyRemoval
 	Changes    []*whyChange
 	ChangesCut bool
 	Local      *struct {
 		Synced, Refused bool
+		Rejection       *syncProblem
 		Flaps           int
 		FlapWindow      string
 		Checks          []*whyLocalCheck
@@ -110,6 +118,15 @@ type whyInstance struct {
 }
 
 func (in *whyInstance) failsOpen() bool { return in.Traffic != nil && in.Traffic.FailOpen }
+
+type whyRemoval struct {
+	At     *time.Time
+	Text   string
+	Frozen bool
+}
+
+// urgent reports whether the removal is shown for an available instance too.
+func (r whyRemoval) urgent() bool { return r.At != nil || r.Frozen }
 
 type whyVerdict struct {
 	Answered bool
@@ -119,6 +136,7 @@ type whyVerdict struct {
 
 type whyCheck struct {
 	CheckID, Name, Scope, Status, Output, Notes, Type, ReportedBy string
+	DefinitionOnly                                                bool
 	Turned, Written                                               whyStep
 }
 
@@ -154,6 +172,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	switch {
 	case errors.As(err, &status) && status.Code == http.StatusNotFound && strings.HasPrefix(status.Body, "No instance of the service"):
 		fmt.Fprintf(streams.Err, "%s.\n", cli.Printable(status.Body))
+		printSuggestion(streams.Err, similarService(&r.connection, args[0]))
 		return cli.ExitStatus(exitUnknownService)
 	case err != nil:
 		return fmt.Errorf("cannot explain the service %q: %w", args[0], err)
@@ -165,9 +184,12 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	switch {
 	case r.format == cli.FormatJSON:
 		err = cli.PrintJSON(streams.Out, response)
-	case len(report.registered)+len(report.gone) == 0:
-		fmt.Fprintf(streams.Err, "%s has no current or recently removed instance on node %q: %s.\n",
-			cli.Printable(response.Service), r.node, cli.Printable(response.History.Text))
+	case report.empty():
+		reach := ""
+		if response.History.Begins > 0 {
+			reach = ": " + cli.Printable(response.History.Text)
+		}
+		fmt.Fprintf(streams.Err, "%s has no current or recently removed instance on node %q%s.\n", cli.Printable(response.Service), r.node, reach)
 	default:
 		report.now, report.changes = r.now(), r.changes
 		err = report.print(streams.Out)
@@ -175,7 +197,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	switch {
 	case err != nil:
 		return err
-	case len(report.registered)+len(report.gone) == 0:
+	case report.empty():
 		return cli.ExitStatus(exitUnknownService)
 	case response.Answering == 0:
 		return cli.ExitStatus(cli.ExitFailed)
@@ -220,6 +242,9 @@ func (r *whyRunner) pick(a *whyResponse) (*whyReport, error) {
 			}
 		}
 		*list.raw = kept
+	}
+	if r.node != "" && !strings.EqualFold(r.node, a.Agent) {
+		a.LocalOnly = nil
 	}
 	a.Answering, a.Passing = 0, 0
 	for _, in := range report.registered {

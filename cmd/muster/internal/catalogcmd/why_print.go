@@ -33,12 +33,22 @@ type whyReport struct {
 	out *bufio.Writer
 }
 
+func (r *whyReport) empty() bool {
+	return len(r.registered)+len(r.gone)+len(r.response.LocalOnly) == 0
+}
+
 // print writes the summary and the instances, unavailable ones first.
 func (r *whyReport) print(w io.Writer) error {
 	r.out = bufio.NewWriter(w)
 	r.line("%s", r.verdict())
 	if r.response.Zone != "" {
 		r.line("%s.", cli.Printable(r.response.Zone))
+	}
+	for _, in := range r.response.LocalOnly {
+		r.line("")
+		r.line("%s on %s is NOT IN THE CATALOG.", cli.Printable(in.ServiceID), cli.Printable(in.Node))
+		r.field("Why", "%s.", cli.Printable(in.Cause))
+		r.field("Action", "%s.", cli.Printable(in.Fix))
 	}
 	for _, answered := range []bool{false, true} {
 		for _, in := range r.registered {
@@ -79,7 +89,7 @@ func (r *whyReport) verdict() string {
 	if r.node != "" {
 		what += " on " + cli.Printable(r.node)
 	}
-	all, some := len(r.registered), r.response.Answering
+	all, some := len(r.registered)+len(r.response.LocalOnly), r.response.Answering
 	text := ""
 	switch {
 	case all == 0:
@@ -143,6 +153,10 @@ func (r *whyReport) instance(in *whyInstance) {
 		if c.Type == checkTypeBridge && !slices.Contains(failingChecks, c.CheckID) {
 			r.field("Source", "%s.", cli.Printable(c.Output))
 		}
+		if c.DefinitionOnly {
+			r.field("Note", "no agent runs the Definition of check %s; it stays %s until a client, such as an external monitor, updates it.",
+				cli.Printable(c.CheckID), cli.Printable(c.Status))
+		}
 	}
 	if in.DNS.Remark != "" {
 		r.field("Note", "%s.", cli.Printable(in.DNS.Remark))
@@ -153,12 +167,7 @@ func (r *whyReport) instance(in *whyInstance) {
 	if l := in.Local; l != nil {
 		r.local(in)
 	}
-	if !in.DNS.Configured.Answered || slices.ContainsFunc(in.Removal, func(x struct {
-		At   *time.Time
-		Text string
-	}) bool {
-		return x.At != nil || strings.Contains(x.Text, " is frozen, ")
-	}) {
+	if !in.DNS.Configured.Answered || slices.ContainsFunc(in.Removal, whyRemoval.urgent) {
 		for _, removal := range in.Removal {
 			if removal.At == nil {
 				r.field("Removal", "%s.", cli.Printable(removal.Text))
@@ -251,6 +260,8 @@ func (r *whyReport) advice(in *whyInstance, c *whyCheck, local *whyLocalCheck) s
 		return fmt.Sprintf("the node is in maintenance mode; to end it, run on %s: muster maint -disable", in.Node)
 	case strings.HasPrefix(c.CheckID, checkServiceMaintenance):
 		return fmt.Sprintf("the instance is in maintenance mode; to end it, run on %s: muster maint -disable -service=%s", in.Node, in.ServiceID)
+	case c.DefinitionOnly:
+		return "update the status with PUT /v1/catalog/register, or register the instance and its check with an agent instead"
 	case kind == "alias" && local != nil && local.AliasService != "":
 		return fmt.Sprintf("inspect the instance %s%s, the target of this alias check", local.AliasService, onNode(local.AliasNode))
 	case kind == "alias" && local != nil && local.AliasNode != "":
@@ -293,7 +304,10 @@ func (r *whyReport) local(in *whyInstance) {
 		r.field("Flaps", "its checks changed status %s within %s.", times, cli.Printable(l.FlapWindow))
 	}
 	switch {
-	case l.Refused:
+	case l.Rejection != nil:
+		r.field("Note", "the catalog may be out of date: %s.", cli.Printable(l.Rejection.Cause))
+		r.field("Action", "%s.", cli.Printable(l.Rejection.Fix))
+	case l.Refused: // agents before 0.4 report no cause
 		r.field("Note", "the catalog rejected the registration; see the agent's log.")
 	case !l.Synced:
 		r.field("Note", "the agent has not yet synced its latest changes to the catalog.")

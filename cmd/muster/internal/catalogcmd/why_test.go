@@ -144,6 +144,8 @@ func TestWhyTextInParts(t *testing.T) {
 		{"not run yet", failing(`,"Type":"tcp"`) + `,"Local":{"Synced":true,"Checks":[{"CheckID":"c","Kind":"tcp","NextRun":"2026-11-21T03:10:05Z"}]}`, "",
 			[]string{"  Action:      wait for the first run of the check, in 5s, at 2026-11-21 03:10:05 UTC."}},
 		{"refused", failing(`,"Type":"tcp"`) + `,"Local":{"Refused":true}`, "", []string{"  Action:      test the check's target from n1.", "  Note:        the catalog rejected the registration; see the agent's log."}},
+		{"rejected update", `,"Local":{"Refused":true,"Rejection":{"Cause":"no token","Fix":"set one"}}`, "", []string{"  Note:        the catalog may be out of date: no token.", "  Action:      set one."}},
+		{"frozen bridge", `,"Removal":[{"Text":"never","Frozen":true}]`, "", []string{"  Removal:     never."}},
 		{"reported by somebody else", failing(`,"Written":{"Index":4,"Origin":{"Node":"n1","Address":"10.0.0.8:1","Endpoint":"PUT /v1/catalog/register"}}`), "",
 			[]string{"  Reported:    by 10.0.0.8:1 via agent n1 (PUT /v1/catalog/register)."}},
 		{"long output", failing(`,"Output":"` + strings.Repeat("é", shownOutput+1) + `"`), "", []string{"  Output:      " + strings.Repeat("é", shownOutput) + " ..."}},
@@ -199,7 +201,7 @@ func TestWhyCommand(t *testing.T) {
 			if got.Code != test.code || !strings.HasPrefix(got.Out, test.out) || (test.out == "") != (got.Out == "") || !strings.Contains(got.Err, test.err) || (test.err == "") != (got.Err == "") {
 				t.Errorf("got %d\n%s\n%s\nwant %d %q %q", got.Code, got.Out, got.Err, test.code, test.out, test.err)
 			}
-			if requested := strings.Join(stub.Lines(), ", "); requested != test.requested {
+			if requested := strings.Join(stub.Lines(), ", "); strings.TrimSuffix(requested, ", GET /v1/catalog/services") != test.requested {
 				t.Errorf("asked %q, want %q", requested, test.requested)
 			}
 		})

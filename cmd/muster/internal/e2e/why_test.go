@@ -34,7 +34,7 @@ func TestE2EWhy(t *testing.T) {
 			}
 		}
 	}
-	says(why(2, "web"), `No instance of the service "web" is known`, "history begins at index ")
+	says(why(2, "web"), `No instance of the service "web" is known`)
 
 	registerInstances(t, p, 8080)
 	says(why(1, "web"), "web: the only instance is unavailable.\n", "web-8080 on n1 (127.0.0.1:8080) is UNAVAILABLE.\n",

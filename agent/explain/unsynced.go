@@ -1,0 +1,52 @@
+package explain
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/api"
+)
+
+// localOnly returns this agent's instances of a service that it has not synced and that are not
+// among those in the catalog. It applies no ACLs.
+func (e *Explainer) localOnly(service string, inCatalog map[instance]bool) (list []*api.LocalOnlyInstance) {
+	for _, s := range e.Local.Services() {
+		if !strings.EqualFold(s.Name, service) || inCatalog[instanceOn(e.Node, s.ID)] {
+			continue
+		}
+		if here, ok := e.Local.InstanceState(s.ID); ok && !here.Synced {
+			list = append(list, &api.LocalOnlyInstance{Node: e.Node, ServiceID: s.ID, Service: s.Name, SyncProblem: e.syncProblem(&here)})
+		}
+	}
+	return list
+}
+
+// syncProblem explains an instance that is not synced.
+func (e *Explainer) syncProblem(s *local.InstanceState) api.SyncProblem {
+	if err := e.Pool.Refused(); err != nil {
+		return api.SyncProblem{
+			Cause: "sync is paused while the gossip pool rejects this agent: " + err.Error(),
+			Fix:   "resolve that conflict; the agent's log has the details",
+		}
+	}
+	if s.Refused {
+		return *rejection(s)
+	}
+	return api.SyncProblem{Cause: "the agent has not synced it yet", Fix: "if this persists, look for sync errors in the agent's log"}
+}
+
+// rejection explains why the servers rejected an instance. It returns nil if they did not.
+func rejection(s *local.InstanceState) *api.SyncProblem {
+	if !s.Refused {
+		return nil
+	}
+	use := "register the instance again with it"
+	if s.FromFile {
+		use = `set it as "token" in the service's definition; then run "muster reload"`
+	}
+	return &api.SyncProblem{
+		Cause: fmt.Sprintf("the servers rejected its registration, usually because it has no ACL token with service:write on %q; the agent's log has the error", s.Service.Name),
+		Fix:   fmt.Sprintf(`create a token with "muster acl token create -service-identity=%s", and %s`, s.Service.Name, use),
+	}
+}
