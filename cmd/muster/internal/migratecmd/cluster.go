@@ -114,9 +114,12 @@ func (c *client) checkToken(ctx context.Context, consul cluster) error {
 
 // agentSelf is the response of agent/self.
 type agentSelf struct {
-	Config      struct{ Datacenter, PrimaryDatacenter string }
-	DebugConfig struct{ ACLDefaultPolicy string }
-	Stats       struct {
+	Config      struct{ NodeName, Datacenter, PrimaryDatacenter string }
+	DebugConfig struct {
+		ACLDefaultPolicy, DNSDomain, DNSAltDomain string
+		DNSAddrs                                  []string
+	}
+	Stats struct {
 		Raft struct {
 			LastIndex uint64 `json:"last_log_index,string"`
 		} `json:"raft"`

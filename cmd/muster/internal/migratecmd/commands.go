@@ -29,7 +29,8 @@ Consul owns. The command keeps no local state, so it can be stopped and run agai
 The -from flags apply to Consul. The other connection flags and the environment apply to
 Muster. Both tokens must be management tokens.
 
-The exit code is 0 on success, 1 after an error or refusal, and 2 if -verify finds differences.`,
+The exit code is 0 on success, 1 after an error or refusal, and 2 if -verify finds differences
+or a DNS token that cannot read any service.`,
 			Examples: []cli.Example{
 				{Description: "Show what would be copied", Line: "muster migrate consul -from=10.0.0.1:8500 -from-token-file=consul.token -dry-run"},
 				{Description: "Keep both catalogs complete while hosts move", Line: "muster migrate consul -from=10.0.0.1:8500 -follow -write-back"},
@@ -55,7 +56,7 @@ func (c *command) Define(flags *flag.FlagSet) {
 	c.from.DefineSource(flags)
 	c.to.Define(flags)
 	flags.BoolVar(&c.dryRun, "dry-run", false, "Print the differences and write nothing.")
-	flags.BoolVar(&c.verify, "verify", false, "Like -dry-run, but exit with 2 if differences persist for 5 seconds.")
+	flags.BoolVar(&c.verify, "verify", false, "Like -dry-run, but exit with 2 if differences persist for 5 seconds, or if the agent's DNS token cannot read any service.")
 	flags.BoolVar(&c.follow, "follow", false, "Keep copying changes until the migration is finished.")
 	flags.BoolVar(&c.writeBack, "write-back", false, "Also copy Muster's nodes to Consul. Without this flag, Consul is only read.")
 	flags.Func("handover", "Run a last pass for the keys with this `prefix`, and make Muster their owner.", func(prefix string) error {

@@ -21,7 +21,7 @@ import (
 
 func TestChangesAndConflicts(t *testing.T) {
 	t.Parallel()
-	source, target := startAgent(t, "old", withACLs), startAgent(t, "new", withACLs, encrypted)
+	source, target := startAgent(t, "old", withACLs), startAgent(t, "new", withDNSToken, encrypted)
 	p := newPair(t, source.HTTP, target.HTTP)
 	named := func(name string) string { return ` {"Name":"` + name + `","Service":{"Service":"web"}}` }
 	a, b := created(t, source, "POST query"+named("a")), created(t, source, "POST query"+named("b"))

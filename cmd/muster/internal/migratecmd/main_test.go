@@ -26,6 +26,7 @@ const (
 	gossipKey    = "bXVzdGVyIHRlc3Qga2V5IQ=="
 	encrypted    = `encrypt = "` + gossipKey + `"`
 	withACLs     = `acl { enabled = true default_policy = "deny" tokens { initial_management = "` + management + `" agent = "` + management + `" } }`
+	withDNSToken = `acl { enabled = true default_policy = "deny" tokens { initial_management = "` + management + `" agent = "` + management + `" dns = "` + management + `" } }`
 	unchanged    = "Total: 0 create, 0 update, 0 delete"
 )
 

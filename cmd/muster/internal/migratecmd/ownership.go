@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/agent/migration"
-	"github.com/muster-sd/muster/health"
 )
 
 // runOnce runs one pass: a dry run, a copy, a handover or the finish.
@@ -25,6 +24,8 @@ func (m *migrator) runOnce(ctx context.Context) error {
 		return err
 	}
 	printLines(m.streams.Out, p.lines)
+	p.warnStranded()
+	p.printWarnings(m.streams.Err)
 	switch {
 	case m.dryRun:
 		fmt.Fprintln(m.streams.Err, "Dry run: nothing was written.")
@@ -86,11 +87,10 @@ func (p *pass) takeOver(ctx context.Context) error {
 	if !p.finish {
 		return p.step(ctx, migration.Step{Action: migration.Handover, Prefix: p.handover, Index: p.source.indexes[routeKeys]})
 	}
-	for _, name := range slices.Sorted(maps.Keys(p.source.hosts)) {
-		if h := p.source.hosts[name]; h.checks[health.SerfHealth] != nil && !p.target.owns(name) {
-			p.report(remove, kindNode, h.node.Name, "the copy of a Consul agent")
-		}
+	if err := p.checkDNS(ctx); err != nil {
+		return err
 	}
+	p.reportAgentCopies()
 	return p.step(ctx, migration.Step{Action: migration.Finish})
 }
 
@@ -110,7 +110,7 @@ func (p *pass) checkTakeOver() error {
 			obstacles = append(obstacles, line{conflict, kindNode, m.Name, "a live client agent in Consul"})
 		}
 	}
-	return refuseFor("cannot finish the migration", obstacles)
+	return refuseFor("cannot finish the migration", append(obstacles, p.stranded()...))
 }
 
 func (m *migrator) forceFinish(ctx context.Context) error {

@@ -98,12 +98,24 @@ type plan struct {
 	// rejected are the conflicts of objects that Muster cannot store, and clashes those of nodes
 	// whose owner is unclear.
 	rejected, clashes []line
+	// warnings describe problems that are not differences.
+	warnings []string
 }
 
 func (p *plan) report(v verb, kind, name, note string) line {
 	l := line{v, kind, name, note}
 	p.lines = append(p.lines, l)
 	return l
+}
+
+func (p *plan) warn(format string, args ...any) {
+	p.warnings = append(p.warnings, fmt.Sprintf(format, args...))
+}
+
+func (p *plan) printWarnings(w io.Writer) {
+	for _, text := range p.warnings {
+		fmt.Fprintln(w, "Warning: "+text)
+	}
 }
 
 func (p *plan) reject(kind, name, reason string) {

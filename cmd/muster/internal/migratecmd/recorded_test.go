@@ -101,7 +101,7 @@ func content(t *testing.T, text string) []map[string]any {
 
 func TestRecordedConsul(t *testing.T) {
 	t.Parallel()
-	recorded, target := recordings(t, "management"), startAgent(t, "new", withACLs, encrypted)
+	recorded, target := recordings(t, "management"), startAgent(t, "new", withDNSToken, encrypted)
 	p := newPair(t, replay(t, recorded), target.HTTP)
 	planned := p.expect("-dry-run", 0, "create key app//double\n", "create key /leading\n", "create node host1\n", "create policy app\n",
 		"update token 00000000-0000-0000-0000-000000000002", "skip auth-method aws (", "skip query with-session (", "skip session ",
@@ -156,7 +156,7 @@ func TestRecordedConsul(t *testing.T) {
 
 func TestBadSourceChangesNothing(t *testing.T) {
 	t.Parallel()
-	recorded, target := recordings(t, "management"), startAgent(t, "new", withACLs, encrypted)
+	recorded, target := recordings(t, "management"), startAgent(t, "new", withDNSToken, encrypted)
 	p := newPair(t, replay(t, recorded), target.HTTP)
 	p.expect("", 0)
 	with := func(route string, r recording) string {

@@ -7,23 +7,37 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/migration"
 )
 
 func (m *migrator) runVerify(ctx context.Context) error {
+	var p *pass
 	lines, different, err := persistentDifferences(ctx, func() ([]line, error) {
-		p := m.newPass(allParts)
+		p = m.newPass(allParts)
 		err := p.run(ctx, p.identify, p.readSource, p.compare)
 		return p.lines, err
 	})
 	if err != nil {
 		return err
 	}
-	printLines(m.streams.Out, lines)
-	if different {
-		fmt.Fprintf(m.streams.Err, "Verification failed: these differences persisted for %v.\n", verifyWindow)
-		return exitDifferent
+	p.lines = lines
+	if p.status.Phase == migration.Copying { // before that, Muster lacks the tokens
+		if err := p.checkDNS(ctx); err != nil {
+			return err
+		}
 	}
-	return nil
+	printLines(m.streams.Out, p.lines)
+	p.warnStranded()
+	p.printWarnings(m.streams.Err)
+	switch {
+	case different:
+		fmt.Fprintf(m.streams.Err, "Verification failed: these differences persisted for %v.\n", verifyWindow)
+	case len(p.lines) > len(lines):
+		fmt.Fprintln(m.streams.Err, "Verification failed: the data is equal, but Muster's DNS cannot read it.")
+	default:
+		return nil
+	}
+	return exitDifferent
 }
 
 // persistentDifferences returns the skip lines, and the lines of the objects that differ in every
