@@ -81,7 +81,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Federation:      federation,
 		Events:          g.events,
 		Why: &explain.Explainer{
-			Store: s, Local: registry, Pool: g.pool, Datacenter: c.Datacenter, Node: c.NodeName, Zone: c.Zone(), XDSOmits: xdsOmits(c),
+			Store: s, Local: registry, Services: registry.Services, Pool: g.pool, Datacenter: c.Datacenter, Node: c.NodeName, Zone: c.Zone(), XDSOmits: xdsOmits(c),
 			OnlyPassing: func() bool { return p.reload.running.Load().DNS.OnlyPassing },
 			DNS:         func() *dnsserver.Server { return dns },
 		},

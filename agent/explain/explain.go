@@ -23,7 +23,6 @@ import (
 
 // Local provides the state of the instances registered with this agent.
 type Local interface {
-	Services() []*catalog.Service
 	InstanceState(id string) (local.InstanceState, bool)
 }
 
@@ -40,7 +39,9 @@ type Pool interface {
 type Explainer struct {
 	Store api.Reader
 	Local Local
-	Pool  Pool
+	// Services lists the instances of Local. It may be nil.
+	Services func() []*catalog.Service
+	Pool     Pool
 	// Datacenter and Node are this agent's own.
 	Datacenter, Node string
 	// Zone is this agent's locality.zone, or empty.

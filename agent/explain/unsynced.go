@@ -6,12 +6,17 @@ import (
 
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // localOnly returns this agent's instances of a service that it has not synced and that are not
 // among those in the catalog. It applies no ACLs.
 func (e *Explainer) localOnly(service string, inCatalog map[instance]bool) (list []*api.LocalOnlyInstance) {
-	for _, s := range e.Local.Services() {
+	if e.Services == nil {
+		return nil
+	}
+	for _, s := range e.Services() {
 		if !strings.EqualFold(s.Name, service) || inCatalog[instanceOn(e.Node, s.ID)] {
 			continue
 		}
@@ -41,12 +46,20 @@ func rejection(s *local.InstanceState) *api.SyncProblem {
 	if !s.Refused {
 		return nil
 	}
+	if mvcc.CodeOf(s.Rejection) != mvcc.Denied {
+		return &api.SyncProblem{Cause: fmt.Sprint("the servers rejected its registration: ", s.Rejection), Fix: "correct the registration"}
+	}
+	// The text of a denial is omitted, because it names the token's accessor.
 	use := "register the instance again with it"
 	if s.FromFile {
 		use = `set it as "token" in the service's definition; then run "muster reload"`
 	}
+	identity := s.Service.Name
+	if catalog.NotInDNS(identity) != "" { // not a valid identity, and not safe in a shell
+		identity = "NAME"
+	}
 	return &api.SyncProblem{
-		Cause: fmt.Sprintf("the servers rejected its registration, usually because it has no ACL token with service:write on %q; the agent's log has the error", s.Service.Name),
-		Fix:   fmt.Sprintf(`create a token with "muster acl token create -service-identity=%s", and %s`, s.Service.Name, use),
+		Cause: fmt.Sprintf("the servers rejected its registration, because it has no valid ACL token with service:write on %q", s.Service.Name),
+		Fix:   fmt.Sprintf(`create a token with "muster acl token create -service-identity=%s", and %s`, identity, use),
 	}
 }

@@ -58,6 +58,8 @@ type syncState struct {
 	synced  bool // also set if rejected: nothing to do until the next full sync
 	refused bool
 	asker   mvcc.Origin // the zero Origin is this agent itself
+	// rejection is the catalog's error for an instance. It is meaningful only while refused is set.
+	rejection error
 }
 
 // settle records that the catalog accepted or rejected the entry. It clears the caller, so later
@@ -70,7 +72,7 @@ func (s *syncState) unsettle() { s.synced, s.refused = false, false }
 // inherit copies the sync state from an earlier registration of the entry. A registration that
 // changes nothing causes no write.
 func (s *syncState) inherit(old syncState, same bool) {
-	s.refused = old.refused
+	s.refused, s.rejection = old.refused, old.rejection
 	if same {
 		s.synced, s.asker = old.synced, old.asker
 	}

@@ -92,6 +92,7 @@ func (w *writer) writeService(ctx context.Context, due dueService) error {
 	w.table.mu.Lock()
 	if s := w.table.services[row.ID]; s != nil && s.row == row {
 		s.settle(err != nil)
+		s.rejection = err
 	}
 	w.table.mu.Unlock()
 	if err != nil {
@@ -130,7 +131,7 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 			w.tellRefusal(err, "check", registration, batch[0].ID)
 		}
 		if mvcc.CodeOf(err) == mvcc.Denied || mvcc.CodeOf(err) == mvcc.TooLarge {
-			if err := w.withdraw(ctx, batch[0]); err != nil {
+			if err := w.withdraw(ctx, batch[0], err); err != nil {
 				return err
 			}
 		} else {
@@ -150,7 +151,7 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 // withdraw removes an instance from the catalog after the catalog has rejected a critical result of
 // one of its checks, because the instance would otherwise stay healthy there. The next full sync
 // tries to register it again.
-func (w *writer) withdraw(ctx context.Context, row *health.Check) error {
+func (w *writer) withdraw(ctx context.Context, row *health.Check, rejection error) error {
 	t := w.table
 	t.mu.Lock()
 	s := t.services[row.ServiceID]
@@ -166,7 +167,7 @@ func (w *writer) withdraw(ctx context.Context, row *health.Check) error {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if now := t.services[row.ServiceID]; now != nil {
-			now.refused = true
+			now.refused, now.rejection = true, fmt.Errorf("check %q: %w", row.ID, rejection)
 		}
 	}
 	return nil

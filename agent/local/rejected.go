@@ -11,6 +11,8 @@ type Rejection struct {
 	Kind, ID string
 	// Service is the name of the service that the entry belongs to, or empty.
 	Service string
+	// Cause is the error for an instance that was rejected for a reason other than ACLs.
+	Cause string `json:",omitempty"`
 }
 
 // Rejections returns the rejected registrations, without the checks of rejected instances.
@@ -23,12 +25,16 @@ func (r *Registry) Rejections() []Rejection {
 	}
 	for id, s := range r.services {
 		if s.refused {
-			out = append(out, Rejection{"service", id, s.row.Name})
+			e := Rejection{Kind: "service", ID: id, Service: s.row.Name}
+			if s.rejection != nil && !denied(s.rejection) {
+				e.Cause = s.rejection.Error()
+			}
+			out = append(out, e)
 		}
 	}
 	for id, c := range r.checks {
 		if s := r.services[c.row.ServiceID]; c.refused && (s == nil || !s.refused) {
-			out = append(out, Rejection{"check", id, c.row.ServiceName})
+			out = append(out, Rejection{Kind: "check", ID: id, Service: c.row.ServiceName})
 		}
 	}
 	slices.SortFunc(out, func(a, b Rejection) int {

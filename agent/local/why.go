@@ -18,6 +18,8 @@ type InstanceState struct {
 	// Synced reports whether the catalog is up to date for the instance. Refused reports whether
 	// the catalog rejected it; a rejected instance is retried at each full sync.
 	Synced, Refused bool
+	// Rejection is the catalog's error, if Refused is set.
+	Rejection error
 	// Checks lists the checks that determine the instance's health: node-level checks first, then
 	// its own, each group sorted by ID. The gossip health check, which the cluster manages, is not
 	// included.
@@ -50,7 +52,7 @@ func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
 		r.table.mu.Unlock()
 		return InstanceState{}, false
 	}
-	state = InstanceState{Service: s.row, FromFile: s.fromFile, Synced: s.synced && !s.refused, Refused: s.refused}
+	state = InstanceState{Service: s.row, FromFile: s.fromFile, Synced: s.synced && !s.refused, Refused: s.refused, Rejection: s.rejection}
 	now := time.Now()
 	for checkID, c := range r.checks {
 		if c.row.ServiceID != "" && c.row.ServiceID != id {

@@ -14,10 +14,10 @@ const (
 
 	// maxReportBytes limits the encoded report of one agent, and maxRejected the rejected
 	// registrations that it lists.
-	maxReportBytes = 16 << 10
+	maxReportBytes = 64 << 10
 	maxRejected    = 10
-	// maxTextRunes is the length at which names and paths in a report are cut.
-	maxTextRunes = 200
+	// maxTextRunes is the length at which names and errors in a report are cut.
+	maxTextRunes = 256
 	// maxPerCheck is the number of findings of one check that are listed. The others are counted.
 	maxPerCheck = 50
 	// maxNames is the number of nodes that one sentence names.

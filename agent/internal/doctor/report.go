@@ -37,7 +37,9 @@ func (r *Report) trim() {
 	r.RejectedCount = len(r.Rejected)
 	r.Rejected = r.Rejected[:min(len(r.Rejected), maxRejected)]
 	for i := range r.Rejected {
-		r.Rejected[i].ID = fmt.Sprintf("%.*s", maxTextRunes, r.Rejected[i].ID)
+		for _, text := range []*string{&r.Rejected[i].ID, &r.Rejected[i].Service, &r.Rejected[i].Cause} {
+			*text = fmt.Sprintf("%.*s", maxTextRunes, *text)
+		}
 	}
 }
 
@@ -125,6 +127,8 @@ func (f *findings) checkRejected(r Report) {
 			Summary: fmt.Sprintf("The servers rejected the registration of %s %q on %s.", e.Kind, e.ID, r.Node),
 			Fix:     fmt.Sprintf("Correct the definition. The log on %s has the cause.", r.Node), Command: logCommand}
 		switch {
+		case e.Cause != "":
+			out.Fix, out.Command = fmt.Sprintf("Correct the definition on %s (%s), and reload it there.", r.Node, e.Cause), "muster reload"
 		case r.ACLs && e.Service != "":
 			out.Fix = fmt.Sprintf(`The usual cause is a missing token. Create one, set it as "token" in the definition, and run "muster reload" on %s.`, r.Node)
 			out.Command = "muster acl token create -service-identity=" + shellWord(e.Service)
