@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rights"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/tokens"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -69,6 +70,12 @@ func (a *accessControl) guard(c replica.Config) replica.Config {
 	}
 	if c.Rights == nil {
 		c.Rights = a.rights
+	}
+	c.Accessor = func(v *state.View, token string) string {
+		if caller, err := a.rights.Asker(v, token); err == nil {
+			return caller.Accessor
+		}
+		return ""
 	}
 	if a.dataDir != "" {
 		c.Reset = access.ResetFile{Path: filepath.Join(a.dataDir, access.ResetFileName), Logger: a.logger}

@@ -266,6 +266,8 @@ type ChangeOrigin struct {
 	Address string
 	// Endpoint is what was called, or the duty of the agent that it did by itself.
 	Endpoint string
+	// Accessor is the accessor ID of the caller's token. It is shown only with acl:read.
+	Accessor string `json:",omitempty"`
 }
 
 // ChangeReasons is one change of an instance, of a check that counts for it, or

@@ -157,7 +157,7 @@ func (s *Store) applyAsLeader(ctx, held context.Context, r request) (state.Resul
 	view := s.Machine.View()
 	result := s.check(view, r)
 	if result == nil {
-		return s.executeWithin(ctx, r)
+		return s.executeWithin(ctx, s.attributed(view, r))
 	}
 	if result.Err != nil && result.Err.Code == mvcc.Denied {
 		s.awaitACL(ctx)
@@ -169,10 +169,19 @@ func (s *Store) applyAsLeader(ctx, held context.Context, r request) (state.Resul
 	}
 	if current != view {
 		if result = s.check(current, r); result == nil {
-			return s.executeWithin(ctx, r)
+			return s.executeWithin(ctx, s.attributed(current, r))
 		}
 	}
 	return *result, nil
+}
+
+// attributed adds the caller's accessor ID to the origin. The sender's claim is not trusted.
+func (s *Store) attributed(v *state.View, r request) request {
+	if s.Accessor != nil {
+		r.origin.Accessor = s.Accessor(v, r.token)
+		r.entry = state.WithOrigin(r.entry, r.origin)
+	}
+	return r
 }
 
 // check returns the result of a request that must not enter the log, or nil.

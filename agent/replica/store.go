@@ -49,6 +49,8 @@ type Config struct {
 	Rights Rights
 	// Secondary is nil unless ACLs are enabled and this is a secondary datacenter.
 	Secondary Secondary
+	// Accessor returns the accessor ID of a token, or "". It is nil if ACLs are disabled.
+	Accessor func(v *state.View, token string) string
 	// Reset allows another bootstrap of access control; nil allows none.
 	Reset Reset
 	// Admit rejects an encoded command that some server could not apply. It may be nil.

@@ -64,7 +64,7 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 	case *kv.Get:
 		return nil, a.Check(acl.Key, q.Key, acl.Read)
 	case *kv.History:
-		return nil, a.Check(acl.Key, q.Key, acl.Read)
+		return unless(a.seesAuthors(), hideKeyAuthors), a.Check(acl.Key, q.Key, acl.Read)
 	case *kv.List:
 		return a.keys(keepIn(func(e *kv.Entry) bool { return a.key(e.Key) })), r.list(a, q.Prefix)
 	case *kv.Keys:
@@ -99,6 +99,9 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 	case *health.SummaryQuery:
 		return a.instances(a.summary(v)), nil
 	case *state.Why:
+		if !a.seesAuthors() {
+			return a.reasonsWithoutAuthors, nil
+		}
 		return a.instances(a.reasons), nil
 	case *catalog.CARootQuery:
 		if q.ForNode == "" {

@@ -2,10 +2,13 @@ package rights
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv"
 )
 
 // redacted returns a filter that hides the credentials in a *T or a []*T, or nil for a caller
@@ -61,4 +64,46 @@ func hideCredentials(m *acl.AuthMethod) {
 		config, _ := json.Marshal(fields) // every value is valid JSON
 		m.Config = string(config)
 	}
+}
+
+// seesAuthors reports whether the history may show the caller the accessor IDs of other tokens.
+func (a *caller) seesAuthors() bool { return a.Decide(acl.ACL, "", acl.Read).Allowed }
+
+func hideKeyAuthors(value any) (any, bool) {
+	shown := *value.(*kv.Told)
+	shown.Steps = slices.Clone(shown.Steps)
+	for i := range shown.Steps {
+		shown.Steps[i].Origin.Accessor = ""
+	}
+	return &shown, false
+}
+
+// reasonsWithoutAuthors is like [caller.reasons], and also hides accessor IDs.
+func (a *caller) reasonsWithoutAuthors(value any) (any, bool) {
+	value, filtered := a.reasons(value)
+	shown := value.(*state.Reasons)
+	for _, list := range []*[]state.Reason{&shown.Instances, &shown.Gone} {
+		*list = slices.Clone(*list)
+		for i := range *list {
+			r := &(*list)[i]
+			r.Registered, r.Written = withoutAuthor(r.Registered), withoutAuthor(r.Written)
+			r.Checks, r.Changes = slices.Clone(r.Checks), slices.Clone(r.Changes)
+			for j, c := range r.Checks {
+				r.Checks[j].Turned, r.Checks[j].Written = withoutAuthor(c.Turned), withoutAuthor(c.Written)
+			}
+			for j := range r.Changes {
+				r.Changes[j].Step.Origin.Accessor = ""
+			}
+		}
+	}
+	return shown, filtered
+}
+
+func withoutAuthor(s *state.Step) *state.Step {
+	if s == nil {
+		return nil
+	}
+	shown := *s
+	shown.Origin.Accessor = ""
+	return &shown
 }

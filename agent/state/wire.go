@@ -183,13 +183,26 @@ func Stamp(entry []byte, at int64) {
 	}
 }
 
+// WithOrigin returns a copy of a valid log entry with another origin.
+func WithOrigin(entry []byte, o mvcc.Origin) []byte {
+	body := entry[headerLength+int(binary.BigEndian.Uint16(entry[headerLength-2:])):]
+	b := append(make([]byte, 0, headerLength+originLength(o)+len(body)), entry[:headerLength-2]...)
+	return append(appendOrigin(b, o), body...)
+}
+
 // originLength is at least how many bytes appendOrigin appends after the length.
-func originLength(o mvcc.Origin) int { return 3 + len(o.Node) + len(o.Address) + len(o.Endpoint) }
+func originLength(o mvcc.Origin) int {
+	return 4 + len(o.Node) + len(o.Address) + len(o.Endpoint) + len(o.Accessor)
+}
 
 func appendOrigin(b []byte, o mvcc.Origin) []byte {
 	length := len(b)
 	b = append(b, 0, 0)
-	for _, text := range []string{o.Node, o.Address, o.Endpoint} {
+	texts := []string{o.Node, o.Address, o.Endpoint, o.Accessor}
+	if o.Accessor == "" {
+		texts = texts[:3]
+	}
+	for _, text := range texts {
 		text = text[:min(len(text), maxOriginField)]
 		b = append(b, byte(len(text)))
 		b = append(b, text...)
@@ -268,7 +281,7 @@ func readOrigin(b []byte, o *mvcc.Origin) ([]byte, error) {
 		return nil, fmt.Errorf("a log entry's origin of %d bytes is truncated after %d", n, len(b))
 	}
 	texts, rest := string(b[:n]), b[n:]
-	for _, field := range []*string{&o.Node, &o.Address, &o.Endpoint} {
+	for _, field := range []*string{&o.Node, &o.Address, &o.Endpoint, &o.Accessor} {
 		if len(texts) == 0 {
 			break
 		}

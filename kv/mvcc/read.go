@@ -117,4 +117,7 @@ type Origin struct {
 	// Endpoint is what was called, as in "PUT /v1/kv/". Duties of the agent
 	// itself write their own name, as in "anti-entropy".
 	Endpoint string
+	// Accessor is the accessor ID of the caller's token, which the leader fills in. It is empty if ACLs
+	// are disabled.
+	Accessor string `codec:"Accessor,omitempty"`
 }

@@ -8,7 +8,8 @@ import { Problem } from './parts.js';
 import { Since, When, short } from './words.js';
 
 // origin describes the author of a change.
-export const origin = (o) => (o.Address ? `by ${o.Address} through the agent on ${o.Node} (${o.Endpoint})` : `by the agent on ${o.Node} (${o.Endpoint})`);
+export const origin = (o) => (o.Address ? `by ${o.Address} through the agent on ${o.Node} (${o.Endpoint})` : `by the agent on ${o.Node} (${o.Endpoint})`)
+  + (o.Accessor ? ` with token ${o.Accessor}` : '');
 
 const Step = ({ step }) => (step.Time && step.Origin
   ? html`<${When} time=${step.Time} />, ${origin(step.Origin)}`

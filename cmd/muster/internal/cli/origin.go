@@ -3,12 +3,19 @@ package cli
 import "fmt"
 
 // Origin identifies the client, agent and endpoint of a write.
-type Origin struct{ Node, Address, Endpoint string }
+type Origin struct {
+	Node, Address, Endpoint string
+	Accessor                string `json:",omitempty"`
+}
 
 // String describes the origin for display.
 func (o Origin) String() string {
+	text := fmt.Sprintf("by %s via agent %s (%s)", o.Address, o.Node, o.Endpoint)
 	if o.Address == "" {
-		return Printable(fmt.Sprintf("by agent %s (%s)", o.Node, o.Endpoint))
+		text = fmt.Sprintf("by agent %s (%s)", o.Node, o.Endpoint)
 	}
-	return Printable(fmt.Sprintf("by %s via agent %s (%s)", o.Address, o.Node, o.Endpoint))
+	if o.Accessor != "" {
+		text += " with token " + o.Accessor
+	}
+	return Printable(text)
 }
