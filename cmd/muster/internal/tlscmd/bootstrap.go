@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"maps"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,22 +24,28 @@ func tlsBootstrapCommand() *cli.Command {
 		Summary:   "Generate the CA, certificates and keys for a cluster",
 		Arguments: "DIR",
 		MinArgs:   1, MaxArgs: 1,
-		Details: `Creates a configuration directory DIR/NAME for each agent. Copy it to the agent's host
-and load it with -config-dir. The agent then requires mTLS between agents and for HTTPS
-on port 8501, and encrypts gossip. DIR also contains a CLI certificate and the CA key,
-which agents do not need. Existing files are never overwritten; run the command again
-with new names to add agents.
-
-Each certificate is valid for NAME, localhost and 127.0.0.1. If clients use other
-addresses, add them with -additional-ipaddress.
+		Details: `Creates a configuration directory DIR/NAME for each agent. The agent then requires mTLS
+between agents and for HTTPS on port 8501, and encrypts gossip. DIR also contains a CLI
+certificate and the CA key, which agents do not need. An agent's directory is never
+overwritten; run the command again with new names to add agents.
 
 With -acl, ACLs are enabled with a default policy of deny, and each agent gets an agent
-token that a new cluster creates automatically. Then create the management token with
-"muster acl bootstrap DIR/root.token".`,
+token that a new cluster creates automatically.
+
+If the servers are given as NAME=ADDRESS, each directory is a complete configuration,
+with the agent's role, its bind address and the addresses to join, and servers accept
+HTTPS from other hosts. Install it with "muster setup host", start the servers, and run
+"muster setup acl DIR". Later runs reuse the servers, -acl, -dc and -domain.
+
+Without addresses, a directory contains only the security settings. Load it with
+-config-dir, and create the management token with "muster acl bootstrap DIR/root.token".
+
+Each certificate is valid for NAME, ADDRESS, localhost and 127.0.0.1. If clients use
+other addresses, add them with -additional-ipaddress.`,
 		Examples: []cli.Example{
-			{Description: "Three servers and a client agent", Line: "muster tls bootstrap -acl -servers=a,b,c -clients=web-1 cluster"},
-			{Description: "Add an IP address to an agent's certificate", Line: "muster tls bootstrap -servers=a -additional-ipaddress=a=10.0.0.1 cluster"},
-			{Description: "Start an agent with the generated configuration", Line: "muster agent -config-dir=cluster/a -server -bootstrap-expect=3 -data-dir=data"},
+			{Description: "Three servers and a client agent", Line: "muster tls bootstrap -acl -servers=a=10.0.0.1,b=10.0.0.2,c=10.0.0.3 -clients=web-1 cluster"},
+			{Description: "Only the security settings, with an IP address in the certificate", Line: "muster tls bootstrap -servers=a -additional-ipaddress=a=10.0.0.1 cluster"},
+			{Description: "Start an agent with those settings", Line: "muster agent -config-dir=cluster/a -server -bootstrap-expect=3 -data-dir=data"},
 		},
 		New: func() cli.Runner { return &tlsBootstrapRunner{} },
 	}
@@ -49,11 +56,16 @@ type tlsBootstrapRunner struct {
 	addresses          cli.ListFlag
 	datacenter, domain string
 	acl                bool
+	flags              *flag.FlagSet
+
+	bind    map[string]netip.Addr // the addresses in -servers and -clients, by name
+	cluster *cluster              // nil if the servers have no addresses
 }
 
 func (r *tlsBootstrapRunner) Define(flags *flag.FlagSet) {
-	flags.StringVar(&r.servers, "servers", "", "Comma-separated server `names`.")
-	flags.StringVar(&r.clients, "clients", "", "Comma-separated client agent `names`.")
+	r.flags = flags
+	flags.StringVar(&r.servers, "servers", "", "Comma-separated server `names`, each as NAME or NAME=ADDRESS.")
+	flags.StringVar(&r.clients, "clients", "", "Comma-separated client agent `names`, each as NAME or NAME=ADDRESS.")
 	flags.Var(&r.addresses, "additional-ipaddress", "An additional IP address of an agent, as `NAME=ADDRESS`. May be repeated.")
 	flags.BoolVar(&r.acl, "acl", false, "Enable ACLs and generate a token for each agent.")
 	flags.StringVar(&r.datacenter, "dc", "dc1", "The name of the `datacenter`.")
@@ -70,8 +82,14 @@ type newAgent struct {
 func (r *tlsBootstrapRunner) Run(streams cli.Streams, args []string) error {
 	dir := args[0]
 	r.domain = strings.TrimSuffix(r.domain, ".")
+	if err := r.resume(dir); err != nil {
+		return err
+	}
 	requests, err := r.requests()
 	if err != nil {
+		return err
+	}
+	if err := r.addServers(requests); err != nil {
 		return err
 	}
 	files := caFiles(r.domain).in(dir)
@@ -126,6 +144,11 @@ func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, dir string, agents []n
 	if err != nil {
 		return err
 	}
+	if r.cluster != nil {
+		if err := r.cluster.save(dir); err != nil {
+			return err
+		}
+	}
 	tokens := agentTokens(filepath.Join(dir, tokensDir))
 	if r.acl {
 		if err := tokens.make(agents, filepath.Join(dir, rootToken)); err != nil {
@@ -137,9 +160,15 @@ func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, dir string, agents []n
 			return err
 		}
 		fmt.Fprintf(streams.Out, "==> Saved %s\n", filepath.Join(dir, agent.name))
-		if r.acl && !isNew {
+		if r.acl && !isNew && r.cluster == nil {
 			fmt.Fprintf(streams.Out, "    To add its token to a running cluster: muster acl token create -node-identity=%s:%s -secret=@%s\n",
 				agent.name, r.datacenter, tokens.file(agent.name))
+		}
+	}
+	if r.cluster != nil && len(agents) > 0 {
+		fmt.Fprintln(streams.Out, `Copy each agent's directory to its host, and install it there with "muster setup host".`)
+		if r.acl {
+			fmt.Fprintf(streams.Out, "Once the servers are running, create the tokens with \"muster setup acl %s\".\n", dir)
 		}
 	}
 	return nil
@@ -148,25 +177,33 @@ func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, dir string, agents []n
 // requests returns the certificate request of each agent.
 func (r *tlsBootstrapRunner) requests() (map[string]issue.Request, error) {
 	requests := map[string]issue.Request{}
+	r.bind = map[string]netip.Addr{}
 	for _, kind := range []struct {
 		role  issue.Role
 		names string
 	}{{issue.Server, r.servers}, {issue.Client, r.clients}} {
-		for name := range strings.SplitSeq(kind.names, ",") {
-			name = strings.TrimSpace(name)
+		for entry := range strings.SplitSeq(kind.names, ",") {
+			name, address, hasAddress := strings.Cut(strings.TrimSpace(entry), "=")
 			request := issue.Request{Role: kind.role, Datacenter: r.datacenter, Domain: r.domain, DNSNames: []string{name}}
 			switch _, twice := requests[name]; {
-			case name == "":
+			case name == "" && !hasAddress:
 				continue
 			case twice:
 				return nil, fmt.Errorf("the agent %q is named twice", name)
 			case strings.Contains(name, "."):
 				// A dotted name could let a client agent impersonate a server.
-				return nil, fmt.Errorf("the agent name %q must not contain a dot", name)
+				return nil, fmt.Errorf("the agent name %q must not contain a dot; give an address as NAME=ADDRESS", name)
 			case r.acl && name != strings.ToLower(name):
 				return nil, fmt.Errorf("the agent name %q must be in lower case with -acl, to match its node identity", name)
 			case kind.role == issue.Server:
 				request.Node = name
+			}
+			if hasAddress {
+				ip, err := netip.ParseAddr(address)
+				if err != nil || name == "" || ip.IsUnspecified() || ip.Zone() != "" {
+					return nil, fmt.Errorf("%q must be the name of an agent and the IP address of its host, as in a=10.0.0.1", entry)
+				}
+				r.bind[name], request.Addresses = ip, []net.IP{ip.AsSlice()}
 			}
 			requests[name] = request
 		}
@@ -209,6 +246,12 @@ func (r *tlsBootstrapRunner) commandLine(streams cli.Streams, dir string, ca *is
 	return err
 }
 
+// file is a file in an agent's directory.
+type file struct {
+	name    string // relative to the directory
+	content []byte
+}
+
 // save atomically creates the directory of an agent.
 func (r *tlsBootstrapRunner) save(dir string, agent newAgent, ca *issue.Authority, key string) error {
 	// File names include the agent's name, so that files in its working directory do not shadow them.
@@ -242,23 +285,23 @@ tls {
 		return err
 	}
 	defer os.RemoveAll(unfinished)
-	if err := os.Mkdir(filepath.Join(unfinished, "tls"), 0o700); err != nil {
-		return err
-	}
-	type file struct {
-		name    string
-		content []byte
-	}
 	files := []file{{"tls.hcl", []byte(settings)}, {trusted, ca.Certificate}, {certificate, agent.pair.Certificate}, {private, agent.pair.Key}}
+	if r.cluster != nil {
+		files = append(files, file{mainConfig, []byte(r.cluster.settings(agent.server, r.bind[agent.name]))})
+	}
 	if r.acl {
-		access, err := agentTokens(filepath.Join(dir, tokensDir)).settings(agent.name, agent.server)
+		access, err := aclFiles(dir, agent, r.cluster != nil)
 		if err != nil {
 			return err
 		}
-		files = append(files, file{"acl.hcl", []byte(access)})
+		files = append(files, access...)
 	}
 	for _, file := range files {
-		if err := saveNew(filepath.Join(unfinished, file.name), file.content, 0o600); err != nil {
+		path := filepath.Join(unfinished, file.name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			return err
+		}
+		if err := saveNew(path, file.content, 0o600); err != nil {
 			return err
 		}
 	}

@@ -18,6 +18,12 @@ const (
 	tokensDir = "agent.tokens"
 	// rootToken holds the secret of the initial management token.
 	rootToken = "root.token"
+	// dnsToken and backupToken hold the secrets that all agents and all servers share.
+	dnsToken    = "dns.token"
+	backupToken = "backup.token"
+	// backupEnvironment is the EnvironmentFile of muster-backup.service. It is in a subdirectory,
+	// because an agent warns about unknown files in its configuration directory.
+	backupEnvironment = "backup/environment"
 )
 
 // agentTokens is the directory of agent token secrets, with one file per agent.
@@ -55,18 +61,26 @@ func secretIn(path string) (string, error) {
 	return secret, err
 }
 
+// names returns the agents that have a secret.
+func (f agentTokens) names() ([]string, error) {
+	files, err := os.ReadDir(string(f))
+	var names []string
+	for _, file := range files {
+		if name, ok := strings.CutSuffix(file.Name(), ".token"); ok {
+			names = append(names, name)
+		}
+	}
+	return names, err
+}
+
 // all returns the secrets of all agents as lines of a configuration.
 func (f agentTokens) all() (string, error) {
-	files, err := os.ReadDir(string(f))
+	names, err := f.names()
 	if err != nil {
 		return "", err
 	}
 	var lines []string
-	for _, file := range files {
-		name, ok := strings.CutSuffix(file.Name(), ".token")
-		if !ok {
-			continue
-		}
+	for _, name := range names {
 		secret, err := cli.ReadToken(f.file(name))
 		if err != nil {
 			return "", err
@@ -77,19 +91,41 @@ func (f agentTokens) all() (string, error) {
 	return strings.Join(lines, ""), nil
 }
 
-// settings returns an agent's ACL configuration.
-func (f agentTokens) settings(name string, server bool) (string, error) {
+// aclFiles returns the files with an agent's tokens. With shared, they include the DNS and backup
+// tokens, which only "muster setup acl" creates.
+func aclFiles(dir string, agent newAgent, shared bool) ([]file, error) {
+	var files []file
+	var dns string
+	if shared {
+		secret, err := secretIn(filepath.Join(dir, dnsToken))
+		if err != nil {
+			return nil, err
+		}
+		dns = fmt.Sprintf("    dns   = %q\n", secret)
+	}
+	if shared && agent.server {
+		secret, err := secretIn(filepath.Join(dir, backupToken))
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, file{backupEnvironment, []byte("MUSTER_HTTP_TOKEN=" + secret + "\n")})
+	}
+	settings, err := agentTokens(filepath.Join(dir, tokensDir)).settings(agent.name, agent.server, dns)
+	return append(files, file{"acl.hcl", []byte(settings)}), err
+}
+
+// settings returns an agent's ACL configuration, with more lines for its tokens block.
+func (f agentTokens) settings(name string, server bool, more string) (string, error) {
 	secret, err := f.of(name)
 	if err != nil {
 		return "", err
 	}
-	first := ""
 	if server {
 		all, err := f.all()
 		if err != nil {
 			return "", err
 		}
-		first = "\n    # The first leader of the cluster creates these tokens.\n    initial_agents {\n" + all + "    }\n"
+		more += "\n    # The first leader of the cluster creates these tokens.\n    initial_agents {\n" + all + "    }\n"
 	}
 	return fmt.Sprintf(`# Access control for the agent %s, with the token of its node.
 
@@ -102,5 +138,5 @@ acl {
     agent = %q
 %s  }
 }
-`, name, secret, first), nil
+`, name, secret, more), nil
 }

@@ -1,8 +1,19 @@
 package tlscmd
 
+import "time"
+
 const (
 	// maxPEM is the maximum size of a certificate or key file in bytes.
 	maxPEM = 1 << 20
 	// maxCertificates limits the numbered certificates of one kind in a directory.
 	maxCertificates = 100000
+	// maxConfig is the maximum size of a generated configuration file in bytes. A server's acl.hcl
+	// has a line of about 100 bytes for each agent.
+	maxConfig = 16 << 20
+	// setupWait is how long "setup acl" waits for a leader by default. It covers the first election.
+	setupWait = time.Minute
+	// setupRequest limits each request of "setup acl", so that a silent server does not use up the wait.
+	setupRequest = 10 * time.Second
+	// setupPause is the time between attempts of "setup acl".
+	setupPause = 250 * time.Millisecond
 )

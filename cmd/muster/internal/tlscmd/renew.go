@@ -21,8 +21,9 @@ func tlsRenewCommand() *cli.Command {
 		Arguments: "DIR",
 		MinArgs:   1, MaxArgs: 1,
 		Details: `DIR is the output of "muster tls bootstrap". Each agent and CLI certificate gets a new
-key and expiry date, and keeps its names. Copy the files in DIR/NAME/tls over the old
-ones on the agent NAME, which reloads them within seconds.`,
+key and expiry date, and keeps its names. Install DIR/NAME on its host again with "muster
+setup host", or copy the files in DIR/NAME/tls over the old ones. The agent reloads them
+within seconds.`,
 		Examples: []cli.Example{{Description: "Renew for one year", Line: "muster tls renew cluster"}},
 		New:      func() cli.Runner { return &tlsRenewRunner{} },
 	}
@@ -37,6 +38,9 @@ func (r *tlsRenewRunner) Define(flags *flag.FlagSet) {
 	flags.IntVar(&r.days, "days", 365, "The validity period in `days`, limited to that of the CA.")
 	flags.StringVar(&r.domain, "domain", issue.DefaultDomain, "The DNS `domain` of the cluster.")
 }
+
+// unfinishedFile is the name suffix of a file that is still being written.
+const unfinishedFile = ".unfinished-*"
 
 // privateKey is the file name suffix of private keys.
 const privateKey = "-key.pem"
@@ -92,12 +96,11 @@ func (f pairFiles) replace(pair issue.Pair) error {
 	if err != nil {
 		return err
 	}
-	const unfinished = ".unfinished-*"
-	certificate, err := files.WriteBeside(f.certificate, unfinished, pair.Certificate, info.Mode().Perm())
+	certificate, err := files.WriteBeside(f.certificate, unfinishedFile, pair.Certificate, info.Mode().Perm())
 	if err != nil {
 		return err
 	}
-	key, err := files.WriteBeside(f.key, unfinished, pair.Key, 0o600)
+	key, err := files.WriteBeside(f.key, unfinishedFile, pair.Key, 0o600)
 	if err != nil {
 		return errors.Join(err, os.Remove(certificate))
 	}
