@@ -102,7 +102,10 @@ func (r *setupACLRunner) Run(streams cli.Streams, args []string) error {
 			if err == nil {
 				return server.save(streams, filepath.Join(dir, cliEnvironment))
 			}
-			if status, ok := errors.AsType[api.StatusError](err); ok && status.Code < http.StatusInternalServerError {
+			switch status, _ := errors.AsType[api.StatusError](err); status.Code {
+			case http.StatusForbidden:
+				return cli.WithAdvice(err, fmt.Sprintf("%s must contain the secret of one of this cluster's management tokens.\n", server.token))
+			case http.StatusBadRequest, http.StatusUnauthorized:
 				return err
 			}
 			failures = append(failures, fmt.Errorf("%s: %w", server.url, err))
@@ -174,8 +177,7 @@ func createTokens(streams cli.Streams, client *api.Client, rootFile string, toke
 		return err
 	} else if !exists {
 		if _, _, err := acl.BootstrapWithToken(root); err != nil {
-			return cli.WithAdvice(fmt.Errorf("cannot bootstrap the ACL system: %w", err),
-				fmt.Sprintf("If the cluster already has a management token, write its secret to %s.\n", rootFile))
+			return fmt.Errorf("cannot bootstrap the ACL system: %w", err)
 		}
 		fmt.Fprintf(streams.Out, "==> Created the token in %s\n", rootFile)
 	}
