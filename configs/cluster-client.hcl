@@ -4,7 +4,8 @@
 #     muster agent -config-file configs/cluster-client.hcl -config-file configs/service-web.hcl
 #
 # It runs the health checks of local services, syncs them to the servers, and serves
-# HTTP and DNS to local clients.
+# HTTP and DNS to local clients. With the package, this file replaces
+# /etc/muster.d/muster.hcl.
 
 datacenter = "dc1"
 server     = false

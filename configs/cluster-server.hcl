@@ -4,7 +4,8 @@
 #     muster agent -config-file configs/cluster-server.hcl
 #
 # The first election waits for all three servers. After that, the cluster needs a
-# quorum of two. Other hosts use cluster-client.hcl.
+# quorum of two. Other hosts use cluster-client.hcl. With the package, this file
+# replaces /etc/muster.d/muster.hcl. docs/secure-cluster.md adds ACLs and TLS.
 
 datacenter = "dc1"
 

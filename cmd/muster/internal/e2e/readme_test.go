@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -56,7 +57,7 @@ func TestREADME(t *testing.T) {
 	}
 	for _, page := range manual(t) {
 		blocks := readBlocks(t, page)
-		if len(blocks) == 0 || filepath.Base(page) == securePage {
+		if len(blocks) == 0 || slices.Contains([]string{securePage, tlsPage, gossipPage}, filepath.Base(page)) {
 			continue
 		}
 		t.Run(filepath.Base(page), func(t *testing.T) {

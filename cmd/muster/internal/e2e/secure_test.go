@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,14 +22,18 @@ import (
 	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
-// securePage is the page that brings up a cluster by five commands.
-const securePage = "secure-cluster.md"
+// These pages have tests of their own, so TestREADME omits them.
+const (
+	securePage = "secure-cluster.md"    // installs the package on several hosts
+	tlsPage    = "tls.md"               // starts a trial cluster with five commands
+	gossipPage = "gossip-encryption.md" // uses that cluster
+)
 
-// The manual's secure cluster starts with five commands and rejects unauthenticated clients.
+// The manual's trial cluster starts with five commands and rejects unauthenticated clients.
 // No request fails while its gossip key, CA and certificates are rotated.
 func TestE2ESecureCluster(t *testing.T) {
 	t.Parallel()
-	blocks := readBlocks(t, filepath.Join(sourceTop, "docs", securePage))
+	blocks := readBlocks(t, filepath.Join(sourceTop, "docs", tlsPage))
 	if commands := regexp.MustCompile(`(?m)^[a-z]`).FindAllString(strings.ReplaceAll(blocks[0].commands, "\ndone", ""), -1); len(commands) != 5 {
 		t.Errorf("the cluster needs %d commands", len(commands))
 	}
@@ -52,7 +57,7 @@ func TestE2ESecureCluster(t *testing.T) {
 
 	finish := c.use(t)
 	last := len(blocks) - 1
-	for _, b := range blocks[1:last] {
+	for _, b := range slices.Concat(blocks[1:last], readBlocks(t, filepath.Join(sourceTop, "docs", gossipPage))) {
 		tour.run(t, b)
 	}
 	c.expectRenewed(t)
@@ -60,6 +65,10 @@ func TestE2ESecureCluster(t *testing.T) {
 	keys := runMuster(t, "keyring", "-list", "-http-addr="+c.at(c.hosts[0], tour.ports.http), "-token-file="+c.file("root.token"))
 	if strings.Count(keys.Out, "/4]") != 1 || strings.Count(keys.Out, "[4/4]") != 1 {
 		t.Errorf("after the old key was removed: %s%s", keys.Out, keys.Err)
+	}
+	key := strings.TrimSpace(readPage(t, c.file("gossip.key")))
+	if !strings.Contains(keys.Out, key) || !strings.Contains(readPage(t, c.file("app-1/tls.hcl")), key) {
+		t.Error("gossip.key and the agents' configuration do not have the new key")
 	}
 	tour.run(t, blocks[last])
 }
