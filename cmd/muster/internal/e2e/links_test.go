@@ -21,7 +21,13 @@ var (
 // Links in Markdown files resolve, as do references to the manual in code, samples and alert rules.
 func TestLinks(t *testing.T) {
 	t.Parallel()
-	err := filepath.WalkDir(sourceTop, func(path string, entry fs.DirEntry, err error) error {
+	checkLinks(t, sourceTop)
+}
+
+// checkLinks verifies the links in all files below top.
+func checkLinks(t *testing.T, top string) {
+	t.Helper()
+	err := filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -36,7 +42,7 @@ func TestLinks(t *testing.T) {
 			}
 		case ".go", ".js", ".hcl", ".json", ".yml", ".yaml", ".service", ".sh":
 			for _, link := range mentionPattern.FindAllString(readPage(t, path), -1) {
-				checkLink(t, path, sourceTop, link)
+				checkLink(t, path, top, link)
 			}
 		}
 		return nil

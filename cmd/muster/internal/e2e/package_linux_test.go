@@ -1,0 +1,99 @@
+package e2e
+
+import (
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// The guide needs at most five commands on each host.
+func TestSecureGuideIsShort(t *testing.T) {
+	notCommands := regexp.MustCompile(`(?s)\\\n|<<END\n.*?\nEND|^# [^\n]*\n`)
+	setup, _ := guideSteps(t)
+	counts := map[string]int{}
+	for _, step := range setup {
+		for _, name := range step.hosts {
+			counts[name] += strings.Count(notCommands.ReplaceAllString(step.commands, ""), "\n")
+		}
+	}
+	for name, count := range counts {
+		if count > 5 {
+			t.Errorf("%s needs %d commands", name, count)
+		}
+	}
+}
+
+// The package contains every file that its manual links to.
+func TestPackageLinks(t *testing.T) {
+	needPackage(t)
+	dir := t.TempDir()
+	if out, err := exec.Command("dpkg-deb", "--extract", *debianPackage, dir).CombinedOutput(); err != nil {
+		t.Fatalf("cannot extract the package: %v: %s", err, out)
+	}
+	checkLinks(t, filepath.Join(dir, "usr/share/doc/muster"))
+}
+
+// The guide leads from the Debian package to a secure cluster, which survives routine maintenance.
+func TestPackageCluster(t *testing.T) {
+	c := startPackageCluster(t)
+	workstation, server, app := c.hosts["workstation"], c.hosts["server-1"], c.hosts["app-1"]
+	const resolve, resolved = "dig @127.0.0.1 -p 8600 ssh.service.consul +short", "10.0.0.21\n"
+	expect := func(h *packageHost, script, want string) {
+		t.Helper()
+		if got := h.must(t, script); got != want {
+			t.Errorf("on %s, %s\nprints\n%swant\n%s", h.name, script, got, want)
+		}
+	}
+
+	for _, name := range []string{"server-1", "server-2", "server-3", "app-1"} {
+		h := c.hosts[name]
+		expect(h, "sudo find /etc/muster.d -printf '%y %m %u:%g\n' | sort -u", "d 750 root:muster\nf 640 root:muster\n")
+		expect(h, "ps -o user= -C muster", "muster\n")
+		expect(h, "sudo muster validate -strict /etc/muster.d 2>&1", "Configuration is valid!\n")
+		expect(h, "curl -s localhost:8500/v1/catalog/services", "{}")
+		h.await(t, resolve, resolved)
+	}
+	const exposed = `ss -Hltn | awk '$4 !~ /^127\.|:22$/ {print $4}' | sort`
+	expect(server, exposed, "10.0.0.11:8300\n10.0.0.11:8301\n10.0.0.11:8302\n10.0.0.11:8501\n")
+	expect(app, exposed, "10.0.0.21:8301\n")
+	if got := workstation.run("curl -sS --cacert cluster/consul-agent-ca.pem https://10.0.0.11:8501/v1/status/leader"); got.Code == 0 {
+		t.Errorf("HTTPS does not require a client certificate: %s", got.Out)
+	}
+	if got := c.muster("keyring -list"); !strings.Contains(got.Out, "[4/4]") {
+		t.Errorf("the agents do not share a gossip key: %+v", got)
+	}
+
+	expect(server, "sudo systemctl is-active muster-backup.timer; sudo systemctl show muster-backup.timer -P Triggers", "active\nmuster-backup.service\n")
+	expect(server, "sudo find /var/lib/muster-backup -printf '%y %m %u\n' | sort -u", "d 700 muster\nf 600 muster\n")
+	server.must(t, "sudo muster snapshot inspect $(sudo find /var/lib/muster-backup -name '*.snap' -print -quit)")
+
+	// Agents can be added, and DNS follows the check.
+	c.boot(t, "app-2")
+	_, later := guideSteps(t)
+	c.follow(t, later)
+	c.hosts["app-2"].await(t, resolve, resolved)
+	workstation.await(t, ". cluster/cli.env; muster catalog nodes | grep -c app-2", "1\n")
+	app.must(t, "sudo systemctl stop ssh.socket")
+	app.await(t, resolve, "")
+	app.must(t, "sudo systemctl start ssh.socket")
+
+	// A wrong management token is reported without waiting for the timeout.
+	got := workstation.run("cp -r cluster other; cat /proc/sys/kernel/random/uuid > other/root.token; muster setup acl other")
+	if got.Code != 1 || !strings.Contains(got.Err, "other/root.token must contain") {
+		t.Errorf("setup acl with an unknown token: %+v", got)
+	}
+
+	// Renewed certificates are installed like the first ones, and need no restart.
+	workstation.must(t, "muster tls renew cluster; scp -r cluster/server-1 server-1:")
+	server.must(t, "sudo muster setup host server-1")
+	workstation.await(t, `openssl s_client -connect 10.0.0.11:8501 </dev/null | openssl x509 || true`,
+		readPage(t, filepath.Join(c.homes, "workstation/cluster/server-1/tls/server-1.pem")))
+
+	// Installing the package again keeps the configuration without a prompt.
+	app.must(t, "sudo dpkg --install muster_*.deb; sudo cmp app-1/muster.hcl /etc/muster.d/muster.hcl; sudo systemctl restart muster")
+	app.await(t, resolve, resolved)
+	server.must(t, "sudo dpkg --purge muster; sudo ls /var/lib/muster-backup | grep snap")
+	expect(server, "find /etc/systemd/system -name 'muster*'; pgrep -x muster || true", "")
+}
