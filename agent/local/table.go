@@ -288,6 +288,7 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 		switch {
 		case first:
 			// Until this is synced, the catalog has a status with no output to explain it.
+			c.noLonger() // a full sync ignores deferred output
 			c.synced = false
 			t.dueSoon()
 		case c.later == nil:
