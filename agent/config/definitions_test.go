@@ -314,7 +314,7 @@ func TestValidateWithoutNetwork(t *testing.T) {
 func TestValidate(t *testing.T) {
 	dir := folder(t, map[string]string{"a.hcl": server, "b.json": `{"service": {"name": "a", "check": {"ttl": "1s"}}}`})
 	warnings, err := Validate([]string{dir}, "")
-	if err != nil || len(warnings) != 1 {
+	if err != nil || len(warnings) != 0 {
 		t.Errorf("%q, %v", warnings, err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "c.hcl"), []byte("log_level = \"x\""), 0o600); err != nil {

@@ -65,7 +65,7 @@ var referenceSections = []struct{ title, prefixes string }{
 	{"Services", "service"},
 	{"Health checks", "check enable_script enable_local_script discard_check"},
 	{"Watches", "watches"},
-	{"Logging", "log_ enable_syslog syslog_"},
+	{"Logging", "log_ audit_ enable_syslog syslog_"},
 	{"Telemetry", "telemetry"},
 }
 

@@ -247,7 +247,6 @@ func (r *resolver) expecting(expect int) {
 		r.fail("bootstrap_expect", " = %d needs server = true", expect)
 	case expect == 1:
 		c.Bootstrap = true
-		r.note("bootstrap_expect", " = 1 is the same as bootstrap = true: this server elects itself")
 	case expect == 2:
 		r.note("bootstrap_expect", " = 2 provides no fault tolerance: the cluster loses quorum if either server fails")
 	case expect%2 == 0:

@@ -48,9 +48,7 @@ func TestSamples(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, w := range c.Warnings {
-				if !strings.Contains(w, "bootstrap_expect = 1 is the same") {
-					t.Error(w)
-				}
+				t.Error(w)
 			}
 			if strings.HasPrefix(entry.Name(), "service-") && len(c.Services) != 1 {
 				t.Errorf("%d services", len(c.Services))

@@ -113,6 +113,8 @@ var usable = map[string]string{
 	"rtt":                           "n1 n2",
 	"services deregister":           "-id=web",
 	"services register":             "-name=web",
+	"setup acl":                     "FOLDER",
+	"setup host":                    "-root=FOLDER FOLDER",
 	"snapshot agent":                "-once -local-path=FOLDER",
 	"snapshot decode":               "FILE",
 	"snapshot inspect":              "FILE",
