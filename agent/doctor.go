@@ -23,7 +23,9 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 			})
 		}
 		if s.replica != nil {
-			r.DataBytes, r.DataLimit = g.machine.View().Bytes(), s.replica.Ceiling()
+			if own, lowest := v.inspector.MemoryLimits(); own.Bytes == lowest.Bytes { // otherwise a smaller server is the cause
+				r.DataBytes, r.DataLimit = g.machine.View().Bytes(), s.replica.Ceiling()
+			}
 		}
 		if lost, cause := p.audit.Lost(); cause != nil {
 			r.AuditFault = fmt.Sprintf("%d so far, because %v", lost, cause)

@@ -109,7 +109,7 @@ func (f *findings) checkReport(r Report) {
 	if severity, ok := fullness(r.DataBytes, r.DataLimit); ok {
 		f.add(api.Finding{Severity: severity, Check: checkMemory, Node: r.Node,
 			Summary: fmt.Sprintf("The data on server %s takes %d bytes, and writes that add data are refused from %d.", r.Node, r.DataBytes, r.DataLimit),
-			Fix:     "Give the servers more memory, or delete data.", Command: "muster kv delete -recurse PREFIX"})
+			Fix:     fmt.Sprintf("Give %s more memory, or delete data.", r.Node), Command: "muster kv delete -recurse PREFIX"})
 	}
 	if r.AuditFault != "" {
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkAudit, Node: r.Node,
@@ -145,7 +145,7 @@ func (f *findings) checkRejected(r Report) {
 
 func expiring(r Report, c certs.Expiring) api.Finding {
 	out := api.Finding{Severity: api.SeverityWarning, Check: checkCertificate, Node: r.Node,
-		Fix: fmt.Sprintf("Renew it in the output directory of \"muster tls bootstrap\", and copy the new files to %s.", r.Node), Command: "muster tls renew DIR"}
+		Fix: fmt.Sprintf("Renew it in the output directory of \"muster tls bootstrap\", and install the new files on %s with \"muster setup host\".", r.Node), Command: "muster tls renew DIR"}
 	what, verb := "certificate "+c.File, "expires"
 	switch {
 	case c.CA:

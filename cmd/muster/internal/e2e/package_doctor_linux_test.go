@@ -53,7 +53,8 @@ func TestPackageDoctor(t *testing.T) {
 
 	// The bridge's API server is a closed port on the leader's own host.
 	workstation.must(t, `. cluster/cli.env
-		muster bridge set -format=kubernetes -kubernetes-host=https://127.0.0.1:1 -kubernetes-service-account-jwt=jwt pods
+		muster bridge set -format=kubernetes -kubernetes-host=https://127.0.0.1:1 -kubernetes-service-account-jwt=jwt \
+			-bridge-token-file=cluster/root.token pods
 		head -c 400000 /dev/zero > value
 		for i in $(seq 34); do muster kv put large/$i @value; done`)
 	configure(server, "limits { memory_bytes = 67108864 }")
