@@ -79,12 +79,12 @@ func TestOriginIsCutAndExtensible(t *testing.T) {
 	if err != nil || len(e.Origin.Node) != maxOriginField || e.Origin.Endpoint != "e" {
 		t.Errorf("origin %+v, %v", e.Origin, err)
 	}
-	// A later program adds a fourth text: this one reads past it.
+	// A later release adds a fifth string, which this one skips.
 	later := append([]byte{}, b[:10]...)
-	later = append(later, 0, 8, 1, 'n', 0, 1, 'e', 2, 'i', 'd')
+	later = append(later, 0, 10, 1, 'n', 0, 1, 'e', 2, 'i', 'd', 1, 'x')
 	later = append(later, b[len(b)-len(bodyOf(t, b)):]...)
 	e, cmd, err := Decode(later)
-	if err != nil || e.Origin != (mvcc.Origin{Node: "n", Endpoint: "e"}) || cmd.(*kv.Delete).Key != "k" {
+	if err != nil || e.Origin != (mvcc.Origin{Node: "n", Endpoint: "e", Accessor: "id"}) || cmd.(*kv.Delete).Key != "k" {
 		t.Errorf("with a later text: %+v %+v %v", e, cmd, err)
 	}
 }

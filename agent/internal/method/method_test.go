@@ -22,8 +22,8 @@ func TestEveryDeclaration(t *testing.T) {
 		t.Errorf("All lists %d of %d declarations: %v", len(All), n, err)
 	}
 	// Opening a method to more callers requires a change here too.
-	serversOnly, localOnly := []byte{0xE2, 0xE8, 0xEA, 0xEB, 0xEC}, []byte{0xE0, 0xE3, 0xEF}
-	undeclared := Method{0xEC, Read, Servers}
+	serversOnly, localOnly := []byte{0xE2, 0xE8, 0xEA, 0xEB, 0xEE}, []byte{0xE0, 0xE3, 0xED, 0xEF}
+	undeclared := Method{0xEE, Read, Servers}
 	for i, m := range append(slices.Clone(All), undeclared) {
 		if m.Number < First || m.Kind < Read || m.Kind > Change || m.Callers&Servers == 0 {
 			t.Errorf("%+v is incomplete", m)
