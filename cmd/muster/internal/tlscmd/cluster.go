@@ -38,7 +38,7 @@ type cluster struct {
 	Datacenter string
 	Domain     string
 	ACL        bool
-	// BootstrapExpect is the initial number of servers. Servers that are added later use it too.
+	// BootstrapExpect is the initial number of servers.
 	BootstrapExpect int
 	Servers         map[string]netip.Addr
 }
@@ -105,12 +105,13 @@ retry_interval = "5s"
 		return text
 	}
 	https := slices.Compact([]string{address.String(), "127.0.0.1"})
+	if c.BootstrapExpect > 1 || len(c.Servers) == 1 { // an added server must not elect itself
+		text += fmt.Sprintf("\nbootstrap_expect = %d\n", c.BootstrapExpect)
+	}
 	return text + fmt.Sprintf(`
-bootstrap_expect = %d
-
 # A failed server stays in the Raft configuration until a replacement has joined.
 autopilot {
-  min_quorum = %[1]d
+  min_quorum = %d
 }
 
 # Other hosts can use HTTPS with a client certificate. HTTP and DNS listen only on 127.0.0.1.

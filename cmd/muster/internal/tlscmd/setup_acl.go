@@ -4,11 +4,13 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -150,9 +152,19 @@ func (r *setupACLRunner) plan(dir string, c *cluster) ([]plannedToken, error) {
 		if _, err := secretIn(path); err != nil {
 			return nil, err
 		}
-		identity := []*api.ACLServiceIdentity{{ServiceName: name}}
-		tokens = append(tokens, plannedToken{path, api.ACLToken{Description: "Service " + name, ServiceIdentities: identity}})
 	}
+	services := agentTokens(filepath.Join(dir, serviceTokensDir)) // it has the same layout
+	if names, err = services.names(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, name := range names {
+		identity := []*api.ACLServiceIdentity{{ServiceName: name}}
+		tokens = append(tokens, plannedToken{services.file(name), api.ACLToken{Description: "Service " + name, ServiceIdentities: identity}})
+	}
+	tokens = slices.DeleteFunc(tokens, func(t plannedToken) bool { // revoked
+		_, err := os.Stat(t.file)
+		return errors.Is(err, fs.ErrNotExist)
+	})
 	for i := range tokens {
 		if tokens[i].token.SecretID, err = cli.ReadToken(tokens[i].file); err != nil {
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"github.com/muster-sd/muster/agent/files"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
@@ -17,6 +18,9 @@ import (
 
 // replacedDir keeps the previous version of each configuration file that "setup host" changes.
 const replacedDir = "replaced"
+
+// caSuffix ends the name of the CA file in an agent's directory.
+const caSuffix = "-ca.pem"
 
 func setupCommand() *cli.Command {
 	host, acl := setupHostCommand(), setupACLCommand()
@@ -70,7 +74,7 @@ func (r *setupHostRunner) Run(streams cli.Streams, args []string) error {
 		return fmt.Errorf("the group %q has the ID %q, which is not a number", r.group, group.Gid)
 	}
 	target := installation{filepath.Join(r.root, configDir), gid}
-	err = r.checkData(target.dir)
+	err = r.checkData(target.dir, generated)
 	if err == nil {
 		err = target.install(streams, generated)
 	}
@@ -102,16 +106,25 @@ func readAgentFiles(dir string) ([]file, error) {
 	return found, nil
 }
 
-// checkData rejects a first installation on a host that has run a server, typically with the
-// package's default configuration. That server would keep its own cluster and never join the others.
-func (r *setupHostRunner) checkData(config string) error {
-	current, err := readConfig(filepath.Join(config, mainConfig))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
+// checkData rejects a host that has run a server of another cluster, typically with the package's default
+// configuration. That server would keep its own cluster and never join the others.
+func (r *setupHostRunner) checkData(config string, generated []file) error {
 	data := filepath.Join(r.root, dataDir)
-	if _, err := os.Stat(filepath.Join(data, "raft")); err != nil || r.keepData || bytes.HasPrefix(current, []byte(generatedMark)) {
+	if _, err := os.Stat(filepath.Join(data, "raft")); err != nil || r.keepData {
 		return nil
+	}
+	for _, f := range generated {
+		if !strings.HasSuffix(f.name, caSuffix) {
+			continue
+		}
+		installed, err := readConfig(filepath.Join(config, f.name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		// During a CA rotation, one of the files has both CAs.
+		if len(installed) > 0 && (bytes.Contains(installed, f.content) || bytes.Contains(f.content, installed)) {
+			return nil
+		}
 	}
 	return cli.WithAdvice(fmt.Errorf("%s contains the Raft state of an earlier server, which cannot join a new cluster", data),
 		fmt.Sprintf("Run \"systemctl stop muster\", move or delete %s, and try again.\nIf the state belongs to this cluster, pass -keep-data.\n", data))
@@ -134,8 +147,8 @@ func (in installation) install(streams cli.Streams, generated []file) error {
 			return err
 		}
 		note := ""
-		if err == nil && filepath.Ext(f.name) != ".pem" && !bytes.Equal(old, f.content) {
-			kept := file{filepath.Join(replacedDir, filepath.Base(f.name)), old}
+		if err == nil && (filepath.Ext(f.name) != ".pem" || strings.HasSuffix(f.name, caSuffix)) && !bytes.Equal(old, f.content) {
+			kept := file{in.unusedName(filepath.Join(replacedDir, filepath.Base(f.name))), old}
 			if err := in.write(kept); err != nil {
 				return err
 			}
@@ -147,6 +160,15 @@ func (in installation) install(streams cli.Streams, generated []file) error {
 		fmt.Fprintf(streams.Out, "==> Installed %s%s\n", path, note)
 	}
 	return nil
+}
+
+// unusedName returns name, with a number appended if a file has that name.
+func (in installation) unusedName(name string) string {
+	for n, candidate := 1, name; ; n, candidate = n+1, name+"."+strconv.Itoa(n) {
+		if _, err := os.Lstat(filepath.Join(in.dir, candidate)); err != nil {
+			return candidate
+		}
+	}
 }
 
 func (in installation) mkdir(dir string) error {

@@ -65,6 +65,11 @@ func TestBootstrapWithAddresses(t *testing.T) {
 	expectText(t, "cluster/db/muster.hcl", `"10.0.0.3", "10.0.0.4"]`)
 	expectText(t, "cluster/db/tls.hcl", `datacenter = "east"`)
 	expectText(t, "cluster/db/acl.hcl", `default_policy = "deny"`, `dns = "`)
+	mustRun(t, "tls bootstrap -servers=a=10.0.0.1 single")
+	mustRun(t, "tls bootstrap -servers=b=10.0.0.2 single")
+	if text, _ := os.ReadFile("single/b/muster.hcl"); strings.Contains(string(text), "bootstrap_expect") {
+		t.Errorf("a second server could elect itself:\n%s", text)
+	}
 	run("tls bootstrap -dc=west -clients=x cluster").Check(t, clitest.Want{Err: "generated with -dc=east, not west", Code: 1})
 	run("tls bootstrap -servers=a=10.0.0.7 cluster").Check(t, clitest.Want{Err: "has the address 10.0.0.1, not 10.0.0.7", Code: 1})
 }
@@ -104,6 +109,13 @@ func TestSetupHost(t *testing.T) {
 	for name, mode := range map[string]os.FileMode{".": 0o750, "tls": 0o750, "tls/a-key.pem": 0o640, "acl.hcl": 0o640, "backup/environment": 0o640} {
 		expectMode(t, filepath.Join("host/etc/muster.d", name), mode)
 	}
+
+	// Another cluster's configuration neither takes over the state nor replaces the saved files.
+	mustRun(t, "tls bootstrap -servers=a=10.0.0.2 other")
+	run(setup+"other/a").Check(t, clitest.Want{Err: "the Raft state of an earlier server", Code: 1})
+	mustRun(t, setup+"-keep-data other/a")
+	expectText(t, "host/etc/muster.d/replaced/muster.hcl.1", "10.0.0.1")
+	expectText(t, "host/etc/muster.d/replaced/a-ca.pem", "CERTIFICATE")
 }
 
 // TestPackageCluster in the e2e package covers the command with servers.
