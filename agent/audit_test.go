@@ -108,6 +108,8 @@ func TestAuditOfHTTP(t *testing.T) {
 		{"GET /v1/acl/tokens", "", "root GET /v1/acl/tokens [] ok"},
 		{"GET /v1/acl/token/" + auditSecret, "", "root GET /v1/acl/token [33333333...] denied"},
 		{"DELETE /v1/acl/token/" + auditSecret, "", "root DELETE /v1/acl/token [33333333...] failed"},
+		{"PUT /v1/agent/token/" + auditSecret, "{}", "root PUT /v1/agent/token [33333333...] failed"},
+		{"PUT /v1/agent/join/key=" + auditValue + "?token=anonymous", "", "anonymous PUT /v1/agent/join [key=...] denied"},
 		{"POST /v1/acl/login?token=anonymous", `{"AuthMethod": "k8s", "BearerToken": "` + auditValue + `"}`, "anonymous POST /v1/acl/login [k8s] denied"},
 		{"DELETE /v1/acl/token/" + auditAccessor, "", "root DELETE /v1/acl/token [" + auditAccessor + "] ok"},
 	} {
@@ -134,6 +136,7 @@ func TestAuditOfEtcd(t *testing.T) {
 		{"kv/range", other},
 		{"kv/txn", `"success": [{"request_put": {` + key + `}}], "failure": [{"request_delete_range": {` + key + `}}]`},
 		{"kv/txn", `"success": [{"request_range": {` + key + `}}]`},
+		{"kv/txn", `"failure": [{"request_put": {` + key + `}}]`},
 		{"lease/grant", `"ID": 255, "TTL": 60`},
 		{"lease/keepalive", `"ID": 255`},
 		{"lock/lock", `"name": "YXBw", "lease": 255`},
@@ -152,7 +155,7 @@ func TestAuditOfEtcd(t *testing.T) {
 		response.Body.Close()
 	}
 	a.expect(t, "etcd", "app Authenticate [] ok", "nobody Authenticate [] denied", "app Put [app] ok", "app Range [x] denied", "app Txn [put app] ok",
-		"app LeaseGrant [ff] ok", "app LeaseKeepAlive [ff] ok", "app Lock [app] ok", "app Snapshot [] denied")
+		"app Txn [put app] failed", "app LeaseGrant [ff] ok", "app LeaseKeepAlive [ff] ok", "app Lock [app] ok", "app Snapshot [] denied")
 }
 
 func TestAuditOfZooKeeper(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/muster-sd/muster/agent/audit"
@@ -33,8 +34,8 @@ const (
 // auditEntry collects the audit record of a request. It is nil without an audit log.
 type auditEntry struct {
 	audit.Record
-	// always is set unless only a denial is recorded.
-	always bool
+	// always is set unless only a denial is recorded, and identified once the token has been resolved.
+	always, identified bool
 }
 
 // beginAudit decides whether a request is recorded.
@@ -51,7 +52,8 @@ func (c *call) beginAudit() {
 // auditCaller resolves the token before a write, which may delete it.
 func (c *call) auditCaller() {
 	if c.audit != nil && c.audit.always {
-		c.audit.Accessor = c.h.Audit.Accessor(c.r.Context(), c.token())
+		c.h.Audit.Identify(&c.audit.Record, c.token())
+		c.audit.identified = true
 	}
 }
 
@@ -91,15 +93,11 @@ func (c *call) endAudit(rest string) {
 	if e == nil || !e.always && e.Result != audit.Denied {
 		return
 	}
-	if e.Accessor == "" {
-		e.Accessor = c.h.Audit.Accessor(c.r.Context(), c.token())
+	if !e.identified {
+		c.h.Audit.Identify(&e.Record, c.token())
 	}
-	if name, err := url.PathUnescape(rest); e.Objects == nil && err == nil && name != "" {
-		// A caller may have passed a token's secret in place of its accessor ID.
-		if c.route.pattern == "/v1/acl/token/*" && e.Result != audit.OK {
-			name = name[:min(len(name), auditedIDBytes)] + "..."
-		}
-		e.Objects = []string{name}
+	if name, err := url.PathUnescape(rest); e.Objects == nil && err == nil && (name != "" || c.has("recurse")) {
+		e.Objects = []string{auditedName(c.route.pattern, name, e.Result)}
 	}
 	e.Protocol, e.Source, e.Datacenter = "http", c.r.RemoteAddr, c.value("dc")
 	e.Operation = c.r.Method + " " + strings.TrimSuffix(c.route.pattern, "/*")
@@ -108,8 +106,27 @@ func (c *call) endAudit(rest string) {
 			e.Operation += " " + variant
 		}
 	}
+	if on, err := strconv.ParseBool(c.value("enable")); err == nil { // maintenance mode
+		e.Operation += " enable=" + strconv.FormatBool(on)
+	}
+	if c.route.pattern == tokenPattern && strings.HasSuffix(rest, "/clone") {
+		e.Operation += " clone"
+	}
 	e.Result = cmp.Or(e.Result, audit.Unknown) // the handler has aborted the response
 	c.h.Audit.Add(e.Record)
+}
+
+const tokenPattern = "/v1/acl/token/*"
+
+// auditedName returns the name in a path, without the parts that may be a secret.
+func auditedName(pattern, name string, result audit.Result) string {
+	switch {
+	case result != audit.OK && (pattern == tokenPattern || pattern == "/v1/agent/token/*"): // a secret by mistake
+		return name[:min(len(name), auditedIDBytes)] + "..."
+	case pattern == "/v1/agent/join/*" && strings.Contains(name, "="): // the settings of a cloud provider
+		return name[:strings.Index(name, "=")] + "=..."
+	}
+	return name
 }
 
 // auditRefusal records a request that was refused before its route was served. Its path is not recorded,
@@ -131,11 +148,15 @@ func (c *call) auditCommand(cmd any, result health.Result) {
 	}
 	switch cmd := cmd.(type) {
 	case *acl.SetToken:
-		if cmd.Create { // otherwise the path names it
+		if cmd.Create && c.rest != "" { // a clone, whose source has been read
+			c.auditObjects(c.rest, cmd.Token.Accessor)
+		} else if cmd.Create {
 			c.auditObjects(cmd.Token.Accessor)
 		}
 	case *acl.Bootstrap:
-		c.auditObjects(cmd.Token.Accessor)
+		if result.ACL != nil {
+			c.auditObjects(cmd.Token.Accessor)
+		}
 	case *acl.Login:
 		if c.auditObjects(cmd.AuthMethod); result.ACL != nil {
 			c.audit.Accessor = cmd.Accessor

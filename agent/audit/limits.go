@@ -12,6 +12,12 @@ const (
 	// maxObjects is the number of objects in one line. A larger transaction takes several lines.
 	maxObjects = 128
 
+	// quickLookup is how long a request waits for the accessor ID of its token. The lookup is then repeated
+	// in the background for up to slowLookup, by at most maxLookups goroutines.
+	quickLookup = 20 * time.Millisecond
+	slowLookup  = 5 * time.Second
+	maxLookups  = 256
+
 	// writeInterval is the least time between two writes, which lets records share a system call.
 	writeInterval = 10 * time.Millisecond
 	// retryInterval is the time between two attempts to record a loss.

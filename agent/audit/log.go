@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 )
 
@@ -32,6 +33,10 @@ type Log struct {
 	wake       chan struct{}
 	stop, done chan struct{}
 	warnings   rate.Sometimes
+	lookups    *semaphore.Weighted
+	// open ends the lookups when the log is closed.
+	open       context.Context
+	endLookups context.CancelFunc
 
 	mu    sync.Mutex
 	queue []byte
@@ -47,26 +52,47 @@ var errQueueFull = fmt.Errorf("more than %d bytes of records are waiting for the
 func New(c Config) *Log {
 	l := &Log{
 		config: c, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
-		warnings: rate.Sometimes{Interval: warnInterval},
+		warnings: rate.Sometimes{Interval: warnInterval}, lookups: semaphore.NewWeighted(maxLookups),
 	}
+	l.open, l.endLookups = context.WithCancel(context.Background())
 	go l.run()
 	return l
 }
 
-// Accessor returns the accessor ID of a token, or "" if it has none.
-func (l *Log) Accessor(ctx context.Context, token string) string {
+// Identify sets the accessor ID of a record from the caller's token. A write should call it first, because
+// it may delete that token.
+func (l *Log) Identify(r *Record, token string) {
 	if l == nil || l.config.Accessor == nil {
-		return ""
+		return
 	}
-	return l.config.Accessor(context.WithoutCancel(ctx), token) // a client cannot hide by disconnecting
+	ctx, cancel := context.WithTimeout(context.Background(), quickLookup)
+	defer cancel()
+	if r.Accessor = l.config.Accessor(ctx, token); r.Accessor == "" {
+		r.token, r.slow = &token, ctx.Err() != nil
+	}
 }
 
-// Add queues a record. It does not wait for the disk.
+// Add queues a record. It waits neither for the disk nor for a server.
 func (l *Log) Add(r Record) {
 	if l == nil || r.Routine && l.config.ExcludeRoutine && r.Result != Denied {
 		return
 	}
-	lines := r.encode(time.Now())
+	now := time.Now()
+	// A token that the leader has accepted may be newer than this agent's state.
+	if r.Accessor != "" || r.token == nil || !r.slow && r.Result != OK || !l.lookups.TryAcquire(1) {
+		l.enqueue(r.encode(now))
+		return
+	}
+	go func() {
+		defer l.lookups.Release(1)
+		ctx, cancel := context.WithTimeout(l.open, slowLookup)
+		defer cancel()
+		r.Accessor = l.config.Accessor(ctx, *r.token)
+		l.enqueue(r.encode(now))
+	}()
+}
+
+func (l *Log) enqueue(lines []byte) {
 	l.mu.Lock()
 	fits := len(l.queue)+len(lines) <= maxQueueBytes
 	if fits {
@@ -153,11 +179,15 @@ func (l *Log) flush(spare []byte) []byte {
 
 // Close writes the queued records and closes the file.
 func (l *Log) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	l.endLookups()
+	_ = l.lookups.Acquire(ctx, maxLookups) // a timeout shows below
 	close(l.stop)
 	select {
 	case <-l.done:
 		return l.config.File.Close()
-	case <-time.After(closeTimeout):
+	case <-ctx.Done():
 		return errors.New("timed out writing the last records of the audit log")
 	}
 }

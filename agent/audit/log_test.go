@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"context"
 	"encoding/json"
 	"log/slog"
 	"slices"
@@ -83,6 +84,31 @@ func TestHungDiskBlocksNothing(t *testing.T) {
 		lost, _ := l.Lost()
 		if lines := parse(t, d.text.String()); lost == 0 || lines[0].Lost != lost || len(lines)-1+int(lost) != added {
 			t.Errorf("of %d records, %d were lost, and the file has %d lines", added, lost, len(lines))
+		}
+	})
+}
+
+func TestSlowLookupDelaysNoRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := new(disk)
+		l := New(Config{File: d, Accessor: func(ctx context.Context, token string) string {
+			select {
+			case <-time.After(time.Second):
+				return "accessor of " + token
+			case <-ctx.Done():
+				return ""
+			}
+		}})
+		began, r := time.Now(), Record{Result: Failed}
+		l.Identify(&r, "a")
+		if l.Add(r); time.Since(began) > quickLookup {
+			t.Errorf("the request waited for %v", time.Since(began))
+		}
+		time.Sleep(2 * time.Second)
+		l.Add(r) // closing must not lose it
+		l.Close()
+		if lines := parse(t, d.text.String()); len(lines) != 2 || lines[0].Accessor != "accessor of a" {
+			t.Errorf("the file has %+v", lines)
 		}
 	})
 }

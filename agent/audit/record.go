@@ -38,6 +38,10 @@ type Record struct {
 	Result  Result   `json:"result"`
 	// Routine marks a periodic write, such as a renewal.
 	Routine bool `json:"-"`
+
+	// token is set by [Log.Identify] if it has found no accessor ID, and slow if that was for lack of time.
+	token *string
+	slow  bool
 }
 
 // line is the format of the file.

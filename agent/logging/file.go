@@ -101,6 +101,11 @@ func (l *rotatedFile) Write(b []byte) (int, error) {
 		return 0, os.ErrClosed
 	}
 	var failure error
+	if l.private && l.moved() {
+		if err := l.reopen(); err != nil {
+			return 0, err
+		}
+	}
 	if l.due() {
 		if failure = l.rotate(); failure != nil {
 			l.failed = time.Now()

@@ -34,3 +34,19 @@ func TestPrivateFilesRotateAndKeepWholeLines(t *testing.T) {
 		t.Errorf("the directory has %v", entries)
 	}
 }
+
+func TestPrivateFileIsCreatedAgain(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	log, err := OpenPrivate(FileConfig{Path: path})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	if err := os.Remove(path); err != nil {
+		t.Fatal(err)
+	}
+	_, err = log.Write([]byte("one\n"))
+	if text, _ := os.ReadFile(path); err != nil || string(text) != "one\n" {
+		t.Errorf("the file has %q, %v", text, err)
+	}
+}

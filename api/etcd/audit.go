@@ -26,15 +26,18 @@ func (s *server) audit(ctx context.Context, method string, request, response any
 	}
 	client := clientOf(ctx)
 	r.Protocol, r.Source, r.Operation, r.Objects = "etcd", client.String(), path.Base(method), auditObjects(request, response)
+	if txn, ok := request.(*pb.TxnRequest); ok && err == nil && len(r.Objects) == 0 { // its comparisons prevented all writes
+		r.Objects, r.Result = txnObjects(nil, txn, nil, false), audit.Failed
+	}
 	if client.tls != nil && len(client.tls.VerifiedChains) > 0 {
 		r.User = client.tls.VerifiedChains[0][0].Subject.CommonName
 	}
 	if login, ok := request.(*pb.AuthenticateRequest); ok {
 		if login.Password != "" {
-			r.Accessor = s.Audit.Accessor(ctx, login.Password)
+			s.Audit.Identify(&r, login.Password)
 		}
 	} else if token, err := s.token(ctx); err == nil {
-		r.Accessor = s.Audit.Accessor(ctx, token)
+		s.Audit.Identify(&r, token)
 	}
 	s.Audit.Add(r)
 }

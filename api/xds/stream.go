@@ -181,17 +181,16 @@ func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest) er
 	}
 	// Other errors are outages, which the feeds wait out.
 	if _, err := s.resolve(ctx); mvcc.CodeOf(err) == mvcc.Denied {
-		return s.deny(ctx, err)
+		return s.deny(err)
 	}
 	return nil
 }
 
 // deny records a denial, and returns the error that ends the stream.
-func (s *stream) deny(ctx context.Context, reason error, resources ...string) error {
-	s.config.Audit.Add(audit.Record{
-		Protocol: "xds", Source: s.address, Operation: "subscribe", Objects: resources, Result: audit.Denied,
-		Accessor: s.config.Audit.Accessor(ctx, cmp.Or(s.token, s.config.Settings().DefaultToken)),
-	})
+func (s *stream) deny(reason error, resources ...string) error {
+	r := audit.Record{Protocol: "xds", Source: s.address, Operation: "subscribe", Objects: resources, Result: audit.Denied}
+	s.config.Audit.Identify(&r, cmp.Or(s.token, s.config.Settings().DefaultToken))
+	s.config.Audit.Add(r)
 	return status.Error(codes.Unauthenticated, reason.Error())
 }
 
@@ -242,7 +241,7 @@ func (s *stream) sendAssignments(ctx context.Context) error {
 			continue
 		}
 		if u.denied != nil {
-			return s.deny(ctx, u.denied, name)
+			return s.deny(u.denied, name)
 		}
 		if u.filtered && !s.loggedFilter {
 			s.logFilter(ctx, queryOf(name).Service)

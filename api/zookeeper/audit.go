@@ -16,7 +16,7 @@ func (c *conn) audit(a access, r audit.Record) {
 	}
 	r.Protocol, r.Source = "zookeeper", c.socket.RemoteAddr().String()
 	if _, unresolved := a.Permissions.(uniform); a.Permissions != nil && !unresolved {
-		r.Accessor = log.Accessor(c.ctx, a.Token())
+		log.Identify(&r, a.Token())
 	}
 	for _, id := range a.caller.Identities {
 		if id.Scheme == znode.SchemeSASL || id.Scheme == znode.SchemeX509 && r.User == "" { // anyone can claim a digest user
@@ -41,20 +41,20 @@ func (c *conn) auditMultiRead(a access, tree *znode.Table, parts []jute.Request,
 }
 
 // auditLogin records an authentication. A failed one names nobody.
-func (c *conn) auditLogin(opcode jute.Opcode, err error) {
+func (c *conn) auditLogin(operation string, err error) {
 	switch {
 	case c.server.config.Audit == nil:
 	case err != nil:
-		c.audit(access{}, audit.Record{Operation: opcode.String(), Result: audit.Denied})
+		c.audit(access{}, audit.Record{Operation: operation, Result: audit.Denied})
 	default:
-		c.audit(c.access(), audit.Record{Operation: opcode.String(), Result: audit.OK})
+		c.audit(c.access(), audit.Record{Operation: operation, Result: audit.OK})
 	}
 }
 
 // auditSession records the start, resumption or end of a session.
-func (c *conn) auditSession(operation string) {
+func (c *conn) auditSession(operation string, id int64, result audit.Result) {
 	if c.server.config.Audit != nil {
-		c.audit(c.access(), audit.Record{Operation: operation, Objects: []string{fmt.Sprintf("%#x", c.session.ID)}, Result: audit.OK, Routine: true})
+		c.audit(c.access(), audit.Record{Operation: operation, Objects: []string{fmt.Sprintf("%#x", id)}, Result: result, Routine: true})
 	}
 }
 

@@ -140,12 +140,12 @@ func (c *conn) authenticate(r *jute.Request) error {
 		err = c.checkToken(next.secret)
 	}
 	if err != nil {
-		c.auditLogin(r.Opcode, err)
+		c.auditLogin("auth", err)
 		c.reply(r.Header, znode.AuthFailed)
 		return fmt.Errorf("authentication failed: %w", err)
 	}
 	c.credentials.Store(next)
-	c.auditLogin(r.Opcode, nil)
+	c.auditLogin("auth", nil)
 	c.reply(r.Header, znode.OK)
 	return nil
 }

@@ -45,14 +45,14 @@ func (c *conn) sasl(r *jute.Request) error {
 		next.secret, err = cmp.Or(secret, next.secret), tokenErr
 	}
 	if err != nil {
-		c.auditLogin(r.Opcode, err)
+		c.auditLogin("sasl", err)
 		c.beginReply(r.Header, nil)
 		c.out.FailedToken(znode.AuthFailed) // the Java client reads a token before it looks at the error
 		c.endReply(znode.OK)
 		return fmt.Errorf("SASL authentication failed: %w", err)
 	}
 	c.credentials.Store(&next)
-	c.auditLogin(r.Opcode, nil)
+	c.auditLogin("sasl", nil)
 	c.replyWithToken(r.Header, "rspauth="+proof)
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -39,6 +40,7 @@ func (c *conn) handshake() error {
 		return err
 	}
 	if c.session.ID == 0 {
+		c.auditSession("connect", h.Session, audit.Denied) // it has expired, or the password is wrong
 		c.out.Handshake(jute.Handshake{Password: make([]byte, passwordBytes), Short: h.Short})
 		c.flush()
 		return errSessionEnded
@@ -49,7 +51,7 @@ func (c *conn) handshake() error {
 	if err := c.mayReply(); err != nil {
 		return err
 	}
-	c.auditSession("connect")
+	c.auditSession("connect", c.session.ID, audit.OK)
 	c.out.Handshake(jute.Handshake{Timeout: int32(c.timeout.Milliseconds()), Session: c.session.ID, Password: h.Password, Short: h.Short})
 	return nil
 }
@@ -140,7 +142,7 @@ func (c *conn) closeSession(r *jute.Request) error {
 	if err != nil {
 		return err
 	}
-	c.auditSession(r.Opcode.String())
+	c.auditSession(r.Opcode.String(), c.session.ID, audit.OK)
 	c.reply(r.Header, written.Outcomes[0].Code)
 	return errSessionEnded
 }
