@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/muster-sd/muster/agent/config"
@@ -11,8 +12,9 @@ import (
 
 // newDoctor returns the component that examines the datacenter, and responds to the examinations of others.
 func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raftLayer, v *serverServices, st *store.Store, late *later) *doctor.Doctor {
-	report := func() doctor.Report {
-		c := p.reload.running.Load()
+	report := func(ctx context.Context) doctor.Report {
+		c := *p.config // a reload changes no listener, but does change the TLS settings
+		c.TLS = p.reload.running.Load().TLS
 		r := doctor.Report{
 			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.Exposures(), Rejected: late.local.Rejections(),
 		}
@@ -21,6 +23,13 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 				Problem: fmt.Sprintf("any client that can reach %s can join the gossip pool", at),
 				Fix:     `set encrypt to the same key from "muster keygen" on all agents, and leave encrypt_verify_incoming enabled`,
 			})
+		}
+		if tokens := n.access.tokens; tokens != nil {
+			var dns *string
+			if len(c.DNSAddrs) > 0 {
+				dns = new(tokens.DNS())
+			}
+			r.Tokens = doctor.CheckTokens(ctx, st.Access(), tokens.Agent(), dns)
 		}
 		if s.replica != nil {
 			if own, lowest := v.inspector.MemoryLimits(); own.Bytes == lowest.Bytes { // otherwise a smaller server is the cause

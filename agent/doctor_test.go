@@ -42,7 +42,7 @@ func awaitFindings(t *testing.T, a *agenttest.Agent, query string, want ...strin
 func TestDoctorNamesFaultsOfOtherAgents(t *testing.T) {
 	t.Parallel()
 	const root, operator = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"
-	acls := agenttest.HCL(fmt.Sprintf(`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q } }`, root))
+	acls := agenttest.HCL(fmt.Sprintf(`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q } }`, root))
 	c := agenttest.StartCluster(t, 3, 1, agenttest.Token(root), acls)
 	client := c.Clients[0]
 	awaitFindings(t, client, "")
@@ -80,11 +80,23 @@ func TestDoctorNamesFaultsOfOtherAgents(t *testing.T) {
 	awaitFindings(t, client, "?token="+operator, "error service /mixed", "unchecked all")
 }
 
+func TestDoctorChecksTheAgentsTokens(t *testing.T) {
+	t.Parallel()
+	const root, unknown = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"
+	a := agenttest.Start(t, agenttest.Token(root), agenttest.HCL(fmt.Sprintf(
+		`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q } }`, root)))
+	awaitFindings(t, a, "", "warning token "+a.Name+"/")
+	a.Put(t, "/v1/agent/token/dns", `{"Token": "`+unknown+`"}`)
+	awaitFindings(t, a, "", "error token "+a.Name+"/")
+	a.Put(t, "/v1/agent/token/dns", `{"Token": "`+root+`"}`)
+	awaitFindings(t, a, "")
+}
+
 func TestDoctorWithoutLeader(t *testing.T) {
 	t.Parallel()
 	const root, recovery = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"
 	c := agenttest.StartCluster(t, 2, 1, agenttest.Token(root), agenttest.HCL(fmt.Sprintf(
-		`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q agent_recovery = %q } }`, root, recovery)))
+		`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q agent_recovery = %q } }`, root, recovery)))
 	client, left, gone := c.Clients[0], c.Leader(), c.Followers()[0]
 	awaitFindings(t, client, "", "warning quorum /")
 
@@ -97,10 +109,12 @@ func TestDoctorWithoutLeader(t *testing.T) {
 		t.Errorf("the quorum finding does not name %s: %s", gone.Name, d.Findings[0].Summary)
 	}
 
-	// After a restart, a server cannot validate tokens until there is a leader.
 	if err := left.Stop(); err != nil {
 		t.Fatal(err)
 	}
+	awaitFindings(t, client, "?token=uncached", "error quorum /", "unchecked all")
+
+	// After a restart, a server cannot validate tokens until there is a leader.
 	left.Rerun()
 	awaitFindings(t, left, "", "error quorum /", "unchecked all")
 	agenttest.Eventually(t, "the recovery token works", func() error {
@@ -109,6 +123,26 @@ func TestDoctorWithoutLeader(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestDoctorNamesASilentAgent(t *testing.T) {
+	t.Parallel()
+	c := agenttest.StartCluster(t, 1, 2, agenttest.HCL(`gossip_lan { probe_interval = "1h" }`))
+	asked, silent := c.Clients[0], c.Clients[1]
+	awaitFindings(t, asked, "", "warning quorum /")
+	c.Net.Part([]string{silent.Name}, []string{c.Servers[0].Name})
+	defer c.Net.Heal()
+	d := awaitFindings(t, asked, "", "warning quorum /", "warning member /", "unchecked agent")
+	if !strings.Contains(d.Findings[1].Summary, silent.Name) {
+		t.Errorf("%s is not named: %s", silent.Name, d.Findings[1].Summary)
+	}
+}
+
+func TestDoctorIgnoresSettingsThatNeedARestart(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t)
+	reloadProtocols(t, a, `node_name = "other" addresses { http = "0.0.0.0" }`)
+	awaitFindings(t, a, "")
 }
 
 func TestDoctorWithoutServers(t *testing.T) {

@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/internal/downpolicy"
@@ -79,5 +80,12 @@ func (c client) unknown() (*acl.Asker, error) {
 	if p := downpolicy.Of(c.down.Policy); p.Allows || p.ExtendsCache && c.down.Open {
 		return &acl.Asker{Accessor: acl.AnonymousAccessor, Permissions: acl.Compile(nil, true)}, nil
 	}
-	return nil, &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: no server can be reached to resolve the token, and acl.down_policy is \"" + c.down.Policy + "\""}
+	return nil, &mvcc.Error{Code: mvcc.Denied, Text: textUnreachable + ", and acl.down_policy is \"" + c.down.Policy + "\""}
+}
+
+const textUnreachable = "Permission denied: no server can be reached to resolve the token"
+
+// IsUnreachable reports whether a token was denied only because no server could resolve it.
+func IsUnreachable(err error) bool {
+	return err != nil && strings.HasPrefix(err.Error(), textUnreachable)
 }

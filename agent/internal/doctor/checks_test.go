@@ -58,6 +58,23 @@ func TestServers(t *testing.T) {
 	}
 }
 
+func TestLeaderBeyondABrokenLink(t *testing.T) {
+	r := raftState{examiner: "a", servers: []server{{id: "a"}, {id: "b", err: errors.New("timed out")}, {id: "c"}}}
+	for i := range r.servers {
+		s := &r.servers[i]
+		s.name, s.peer, s.voter = s.id, true, true
+	}
+	r.servers[2].stats.Leader = "b"
+	f := new(findings)
+	f.checkServers(r)
+	expect(t, "in contact", f, "error server a", "warning quorum", "warning server b")
+
+	r.servers[2].stats.LastContact = maxLeaderSilence
+	f = new(findings)
+	f.checkServers(r)
+	expect(t, "silent", f, "error quorum", "error server b")
+}
+
 func TestReports(t *testing.T) {
 	now := time.Now()
 	for name, c := range map[string]struct {

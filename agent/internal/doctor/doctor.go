@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/muster-sd/muster/agent/access"
+	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/membership"
@@ -40,33 +42,33 @@ var _ api.Doctor = (*Doctor)(nil)
 // Examine has a server of the datacenter in o examine it. If no server of this datacenter can, the
 // result holds what this agent knows.
 func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis, error) {
-	o.Mode = mvcc.Stale
+	o.Mode = mvcc.Default // a stale read would be abandoned before a slow probe has timed out
 	if mvcc.IsRemote(o.Datacenter, d.Datacenter) {
 		return d.call(ctx, o)
 	}
 	caller, err := d.caller(ctx, o.Token)
 	switch {
-	case mvcc.CodeOf(err) == mvcc.Denied:
+	case mvcc.CodeOf(err) == mvcc.Denied && !access.IsUnreachable(err):
 		return api.Diagnosis{}, err
 	case err != nil:
-		return d.unauthenticated(err), nil
+		return d.unauthenticated(ctx, err), nil
 	case d.Inspector.Node != nil:
 		return d.examine(ctx, o.Token, caller), nil
 	case isRecovery(caller):
-		return d.examineClient(caller, "the agent recovery token is not valid on servers", false), nil
+		return d.examineClient(ctx, caller, "the agent recovery token is not valid on servers", false), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	out, err := d.call(ctx, o)
+	out, err := d.call(limited, o)
 	switch code := mvcc.CodeOf(err); {
 	case err == nil, code == mvcc.Denied:
 		return out, err
 	case code == mvcc.Invalid: // the server runs an earlier release
-		return d.examineClient(caller, err.Error(), false), nil
-	case ctx.Err() != nil:
-		return d.examineClient(caller, fmt.Sprintf("no server responded within %v", callTimeout), true), nil
+		return d.examineClient(ctx, caller, err.Error(), false), nil
+	case limited.Err() != nil:
+		return d.examineClient(ctx, caller, fmt.Sprintf("no server responded within %v", callTimeout), true), nil
 	}
-	return d.examineClient(caller, err.Error(), true), nil
+	return d.examineClient(ctx, caller, err.Error(), true), nil
 }
 
 func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions) (out api.Diagnosis, err error) {
@@ -116,7 +118,7 @@ func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) a
 	var probes sync.WaitGroup
 	probes.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
 	if isRecovery(caller) {
-		f.checkReport(d.Surveyor.report())
+		f.checkReport(d.Surveyor.report(ctx))
 		f.skip(checkAll, "The agent recovery token gives no access to the catalog or to other agents' reports.")
 	} else {
 		probes.Go(func() { f.checkAgents(members, d.Surveyor.collect(ctx, members)) })
@@ -130,28 +132,31 @@ func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) a
 }
 
 // examineClient runs the checks that need no server.
-func (d *Doctor) examineClient(caller *acl.Asker, reason string, unreachable bool) api.Diagnosis {
+func (d *Doctor) examineClient(ctx context.Context, caller *acl.Asker, reason string, unreachable bool) api.Diagnosis {
 	f := &findings{caller: caller, datacenter: d.Datacenter}
 	if unreachable {
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Node: d.Node,
 			Summary: fmt.Sprintf("Agent %s cannot use any server: %s.", d.Node, reason),
 			Fix:     "Start the servers, and check retry_join, the firewall and the TLS settings. The agent's log has the cause.",
-			Command: "muster monitor"})
+			Command: logCommand})
 	}
 	f.checkMembers(d.Inspector.Members.Members())
-	f.checkReport(d.Surveyor.report())
+	f.checkReport(d.Surveyor.report(ctx))
 	f.skip(checkAll, "Only the member list and agent %s were examined: %s.", d.Node, reason)
 	return f.diagnosis(d.Node)
 }
 
 // unauthenticated returns the result for a caller whose token cannot be resolved. It reveals no more than
-// the readiness endpoint, which needs no token.
-func (d *Doctor) unauthenticated(err error) api.Diagnosis {
+// the readiness endpoint, which needs no token, and a TLS handshake.
+func (d *Doctor) unauthenticated(ctx context.Context, err error) api.Diagnosis {
 	f := &findings{datacenter: d.Datacenter}
 	f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum,
 		Summary: fmt.Sprintf("This agent has no leader that could validate the token: %v.", err),
-		Fix:     "Start the missing servers. For details, run the examination on a server with its agent recovery token.",
-		Command: "muster doctor -token-file=RECOVERY-TOKEN-FILE"})
+		Fix:     "Start the servers, and check retry_join, the firewall and the TLS settings. The agent's log has the cause.", Command: logCommand})
+	if r := d.Surveyor.report(ctx); slices.ContainsFunc(r.Expiring, func(c certs.Expiring) bool { return r.Now.After(c.At) }) {
+		f.add(api.Finding{Severity: api.SeverityError, Check: checkCertificate, Summary: "A certificate of this agent has expired.",
+			Fix: renewFix("this host"), Command: renewCommand})
+	}
 	f.skip(checkAll, "Nothing else was examined, because the token could not be validated.")
 	return f.diagnosis("")
 }

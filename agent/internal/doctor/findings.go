@@ -20,6 +20,7 @@ const (
 	checkServer       = "server"
 	checkMember       = "member"
 	checkRegistration = "registration"
+	checkToken        = "token"
 	checkMemory       = "memory"
 	checkQuota        = "quota"
 	checkBridge       = "bridge"
@@ -36,7 +37,7 @@ const (
 
 // checkOrder is the order of findings of equal severity: outages first.
 var checkOrder = []string{
-	checkQuorum, checkService, checkServer, checkMember, checkRegistration, checkMemory, checkQuota,
+	checkQuorum, checkService, checkServer, checkMember, checkToken, checkRegistration, checkMemory, checkQuota,
 	checkBridge, checkCertificate, checkClock, checkAudit, checkVersion, checkPort,
 }
 

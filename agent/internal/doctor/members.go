@@ -25,7 +25,7 @@ func (f *findings) checkMembers(members []gossip.Member) {
 		case m.Status == gossip.Failed:
 			f.add(api.Finding{Severity: api.SeverityWarning, Check: checkMember, Node: m.Name,
 				Summary: fmt.Sprintf("Node %s at %s has failed.", m.Name, m.Addr),
-				Fix:     "Start its agent. If the host is gone for good, remove it.", Command: "muster force-leave " + operand(m.Name)})
+				Fix:     "Restart its agent. If the host is gone for good, remove it with: muster force-leave " + operand(m.Name), Command: restartCommand})
 		}
 	}
 	if len(byVersion) < 2 {

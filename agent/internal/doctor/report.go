@@ -23,6 +23,7 @@ type Report struct {
 	ACLs     bool              `json:",omitempty"`
 	Expiring []certs.Expiring  `json:",omitempty"`
 	Exposed  []config.Exposure `json:",omitempty"`
+	Tokens   TokenFaults       `json:",omitzero"`
 	// Rejected holds the first of RejectedCount rejected registrations.
 	Rejected      []local.Rejection `json:",omitempty"`
 	RejectedCount int               `json:",omitempty"`
@@ -65,7 +66,7 @@ func (f *findings) checkAgents(members []gossip.Member, reports map[string]recei
 			silent = append(silent, m.Name)
 		}
 	}
-	const what = "Clocks, certificates, registrations, memory and ports were not examined on"
+	const what = "Clocks, certificates, tokens, registrations, memory and ports were not examined on"
 	if len(old) > 0 {
 		f.skip(checkAgent, "%s %s: these agents run a version before 0.4.", what, nameList(old))
 	}
@@ -73,7 +74,7 @@ func (f *findings) checkAgents(members []gossip.Member, reports map[string]recei
 		f.skip(checkAgent, "%s %s.", what, nameList(silent))
 		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkMember,
 			Summary: fmt.Sprintf("These agents are alive in gossip, but no report from them reached a server within %v: %s.", probeTimeout, nameList(silent)),
-			Fix:     "They may be overloaded, or unable to use the server port. Repeat the examination on one of them.", Command: "muster doctor"})
+			Fix:     "Check their load, their certificates, and their access to the server port. Their logs have the cause.", Command: logCommand})
 	}
 }
 
@@ -97,6 +98,7 @@ func (f *findings) checkClock(r received, serverOffsets []time.Duration) {
 
 // checkReport reports the faults of one agent.
 func (f *findings) checkReport(r Report) {
+	f.checkTokens(r)
 	f.checkRejected(r)
 	for _, c := range r.Expiring {
 		f.add(expiring(r, c))
@@ -128,9 +130,9 @@ func (f *findings) checkRejected(r Report) {
 			Fix:     fmt.Sprintf("Correct the definition. The log on %s has the cause.", r.Node), Command: logCommand}
 		switch {
 		case e.Cause != "":
-			out.Fix, out.Command = fmt.Sprintf("Correct the definition on %s (%s), and reload it there.", r.Node, e.Cause), "muster reload"
+			out.Fix, out.Command = fmt.Sprintf("Correct the definition on %s (%s), and reload it there.", r.Node, e.Cause), reloadCommand
 		case r.ACLs && e.Service != "":
-			out.Fix = fmt.Sprintf(`The usual cause is a missing token. Create one, set it as "token" in the definition, and run "muster reload" on %s.`, r.Node)
+			out.Fix = fmt.Sprintf(`The usual cause is a missing token. Create one, set it as "token" in the definition, and run "%s" on %s.`, reloadCommand, r.Node)
 			out.Command = "muster acl token create -service-identity=" + shellWord(e.Service)
 		case r.ACLs:
 			out.Fix = fmt.Sprintf(`The usual cause is a missing token. Create one, and set it on %s as acl.tokens.agent, or as "token" in a check's definition.`, r.Node)
@@ -145,7 +147,7 @@ func (f *findings) checkRejected(r Report) {
 
 func expiring(r Report, c certs.Expiring) api.Finding {
 	out := api.Finding{Severity: api.SeverityWarning, Check: checkCertificate, Node: r.Node,
-		Fix: fmt.Sprintf("Renew it in the output directory of \"muster tls bootstrap\", and install the new files on %s with \"muster setup host\".", r.Node), Command: "muster tls renew DIR"}
+		Fix: renewFix(r.Node), Command: renewCommand}
 	what, verb := "certificate "+c.File, "expires"
 	switch {
 	case c.CA:
@@ -158,6 +160,10 @@ func expiring(r Report, c certs.Expiring) api.Finding {
 	}
 	out.Summary = fmt.Sprintf("The %s on %s %s at %s.", what, r.Node, verb, c.At.UTC().Format(time.RFC3339))
 	return out
+}
+
+func renewFix(host string) string {
+	return fmt.Sprintf(`Renew the certificate in the output directory of "muster tls bootstrap", and install it on %s with "muster setup host".`, host)
 }
 
 // fullness returns the severity of a use of a limit, unless it is harmless.

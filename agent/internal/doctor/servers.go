@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/membership"
@@ -16,6 +18,8 @@ import (
 
 const (
 	restartCommand = "sudo systemctl restart muster"
+	reloadCommand  = "sudo systemctl reload muster"
+	renewCommand   = "muster tls renew DIR"
 	logCommand     = "journalctl -u muster -n 100"
 )
 
@@ -79,21 +83,31 @@ func (d *Doctor) inspectServers(ctx context.Context, o mvcc.ReadOptions, recover
 	return r
 }
 
-// hasLeader reports whether a server that responded leads.
-func (r raftState) hasLeader() bool {
-	return slices.ContainsFunc(r.servers, func(s server) bool { return s.err == nil && s.stats.Leader == s.id })
+// leader returns the ID of the leader, or "". A leader that does not respond to the examiner counts while
+// another server is in contact with it.
+func (r raftState) leader() (id string) {
+	for _, s := range r.servers {
+		switch {
+		case s.err != nil:
+		case s.stats.Leader == s.id:
+			return s.id
+		case s.stats.Leader != "" && s.stats.LastContact < maxLeaderSilence:
+			id = s.stats.Leader
+		}
+	}
+	return id
 }
 
 // checkServers reports stuck servers, and the quorum that the others provide.
 func (f *findings) checkServers(r raftState) {
-	hasLeader := r.hasLeader()
+	leader := r.leader()
 	var healthy, faulty []string
 	for _, s := range r.servers {
-		finding, ok := s.fault(r.examiner, hasLeader)
+		finding, ok := s.fault(r.examiner, leader)
 		if ok {
 			f.add(finding)
 		}
-		if s.voter && ok {
+		if s.voter && ok && (s.err == nil || s.id != leader) {
 			faulty = append(faulty, s.name)
 		} else if s.voter {
 			healthy = append(healthy, s.name)
@@ -113,10 +127,14 @@ func (f *findings) checkServers(r raftState) {
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Node: r.examiner,
 			Summary: fmt.Sprintf("Server %s is not part of a cluster yet. Servers that it knows: %d.", r.examiner, len(r.servers)),
 			Fix:     "Start as many servers as bootstrap_expect names, and join them.", Command: "muster join ADDRESS"})
-	case !hasLeader:
+	case leader == "" && len(healthy) >= quorum:
+		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum,
+			Summary: fmt.Sprintf("Server %s finds no leader, although %s.", r.examiner, count),
+			Fix:     "An election takes a few seconds. If this persists, check the network between the servers, and read their logs.", Command: logCommand})
+	case leader == "":
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum,
 			Summary: fmt.Sprintf("Server %s finds no leader, so writes fail: %s.", r.examiner, count),
-			Fix:     `Start or reconnect the other servers. If they are lost for good, see "muster operator raft recover -h".`, Command: restartCommand})
+			Fix:     `Repair these servers as their findings describe. If they are lost for good, recover the cluster.`, Command: "muster operator raft recover -h"})
 	case len(healthy) <= quorum && len(faulty) > 0:
 		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkQuorum,
 			Summary: fmt.Sprintf("The cluster tolerates no further server failure: %s.", count),
@@ -129,25 +147,31 @@ func (f *findings) checkServers(r raftState) {
 }
 
 // fault returns the finding about a server, if there is one.
-func (s server) fault(examiner string, hasLeader bool) (api.Finding, bool) {
+func (s server) fault(examiner, leader string) (api.Finding, bool) {
 	out := api.Finding{Severity: api.SeverityError, Check: checkServer, Node: s.name, Command: logCommand}
 	var problem string
 	switch {
+	case s.err != nil && s.id == leader:
+		out.Severity, problem = api.SeverityWarning, fmt.Sprintf("leads the other servers, but does not respond to %s: %v", examiner, s.err)
+		out.Fix = fmt.Sprintf("Check the network between %s and %s.", examiner, s.name)
 	case s.err != nil:
 		problem = fmt.Sprintf("does not respond to %s: %v", examiner, s.err)
 		out.Fix, out.Command = fmt.Sprintf("Check the network and the TLS settings of %s, or restart its agent.", s.name), restartCommand
-	case s.stats.Full:
+		if strings.Contains(problem, "expired") { // either side of a handshake may report it
+			out.Fix, out.Command = renewFix("the server"), renewCommand
+		}
+	case s.stats.Full || strings.Contains(s.stats.Trouble, syscall.ENOSPC.Error()):
 		problem = "has a full disk"
 		out.Fix, out.Command = fmt.Sprintf("Free space for the data directory on %s. The server then recovers by itself.", s.name), "df -h"
 	case s.stats.Trouble != "":
 		problem = "is stuck: " + s.stats.Trouble
 		out.Fix, out.Command = fmt.Sprintf("Read the log on %s, and restart its agent.", s.name), restartCommand
-	case !hasLeader:
+	case leader == "":
 		return out, false
 	case !s.peer || s.stats.Fresh != "":
 		out.Severity, problem = api.SeverityWarning, "has not been admitted to Raft as a voter"
 		out.Fix = "A new server is admitted within a minute. Otherwise the leader's log has the reason."
-	case s.stats.Leader == "":
+	case s.stats.Leader == "" || s.stats.Leader != s.id && s.stats.LastContact >= probeTimeout:
 		problem = "has lost contact with the leader"
 		out.Fix = fmt.Sprintf("Make sure that the leader can connect to the server port of %s. The leader's log has the cause.", s.name)
 	case s.unhealthy != "":

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-sd/muster/agent/forward"
@@ -68,31 +69,43 @@ type Surveyor struct {
 	Servers *forward.Store
 	Server  bool
 	// Report returns this agent's report, and Now its wall clock.
-	Report func() Report
+	Report func(context.Context) Report
 	Now    func() time.Time
 
 	mu   sync.Mutex
 	open map[string]*collection // by nonce
 }
 
-func (s *Surveyor) report() Report {
-	r := s.Report()
+func (s *Surveyor) report(ctx context.Context) Report {
+	r := s.Report(ctx)
 	r.trim()
 	r.Now = s.Now()
 	return r
 }
 
-// Run responds to surveys until ctx is done.
+// Run responds to surveys until ctx is done. It does so concurrently, because a collector may be unreachable.
 func (s *Surveyor) Run(ctx context.Context) error {
-	var last survey
+	var (
+		responses sync.WaitGroup
+		slots     = make(chan struct{}, maxPendingSurveys)
+		delivered atomic.Pointer[survey]
+	)
+	defer responses.Wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case next := <-s.Inbox:
-			if next != last && s.respond(ctx, next) == nil {
-				last = next
+			if last := delivered.Load(); last != nil && *last == next || len(slots) == cap(slots) {
+				continue
 			}
+			slots <- struct{}{}
+			responses.Go(func() {
+				if s.respond(ctx, next) == nil {
+					delivered.Store(&next)
+				}
+				<-slots
+			})
 		}
 	}
 }
@@ -102,7 +115,7 @@ func (s *Surveyor) Run(ctx context.Context) error {
 func (s *Surveyor) respond(ctx context.Context, to survey) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	body, err := json.Marshal(response{to, s.report()})
+	body, err := json.Marshal(response{to, s.report(ctx)})
 	switch {
 	case err != nil:
 	case s.Server:
@@ -115,7 +128,7 @@ func (s *Surveyor) respond(ctx context.Context, to survey) error {
 
 // Answer serves [method.Report].
 func (s *Surveyor) Answer(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
 	if err := s.deliver(ctx, body); err != nil {
 		// An unreachable collector must not make the client agent distrust this server.

@@ -1,12 +1,15 @@
 package clustercmd
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"strings"
+
+	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -21,9 +24,11 @@ func doctorCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "doctor",
 		Summary: "Examine the datacenter and list its faults",
-		Details: `Checks quorum, servers, versions, clocks, certificates, registrations, services, bridges,
-memory, quotas and ports on all agents. It works without a leader, and lists what it could
-not check. Exits with 0 if it finds nothing, 1 for warnings or an incomplete examination,
+		Details: `Checks quorum, servers, versions, clocks, certificates, tokens, registrations, services,
+bridges, memory, quotas and ports on all agents. It works without a leader, and lists
+what it could not check.
+
+Exits with 0 if it finds nothing, 1 for warnings or an incomplete examination,
 and 2 for errors or if the examination fails. The token needs operator:read, and read
 access to the nodes and services.`,
 		Examples: []cli.Example{
@@ -82,6 +87,9 @@ func (r *doctorRunner) examine() (d diagnosis, err error) {
 	config, err := r.connection.Config()
 	if err == nil {
 		err = r.connection.CallJSON(config, http.MethodGet, "/v1/operator/doctor", url.Values{}, nil, &d)
+	}
+	if status, ok := errors.AsType[api.StatusError](err); ok && status.Code == http.StatusNotFound {
+		return d, fmt.Errorf("the agent at %s runs a version before 0.4; use an upgraded agent", r.connection.ServerAddress())
 	}
 	if err != nil {
 		return d, fmt.Errorf("cannot examine the datacenter: %w", err)

@@ -57,8 +57,10 @@ func TestPackageDoctor(t *testing.T) {
 			-bridge-token-file=cluster/root.token pods
 		head -c 400000 /dev/zero > value
 		for i in $(seq 34); do muster kv put large/$i @value; done`)
-	configure(server, "limits { memory_bytes = 67108864 }")
-	expect("error bridge pods", "error memory server-2")
+	configure(server, `limits { memory_bytes = 67108864 }
+		audit_file = "/var/log/muster/audit.log"`)
+	workstation.must(t, `. cluster/cli.env; muster acl token delete -accessor-id=$(muster acl token read -self -token-file=cluster/dns.token | awk '/^AccessorID/ {print $2}')`)
+	expect("error bridge pods", "error memory server-2", "error token app-1")
 
 	c.hosts["server-3"].must(t, "sudo systemctl kill --signal=STOP muster")
 	expect("error server server-3", "warning quorum server-3", "warning member server-3")
