@@ -56,8 +56,12 @@ type server struct {
 }
 
 func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
-	limited, cancel := context.WithTimeout(ctx, lookLimit)
-	defer cancel()
+	limited := ctx
+	if ctx.Err() == nil { // a caller that does not wait needs no timer
+		var cancel context.CancelFunc
+		limited, cancel = context.WithTimeout(ctx, lookLimit)
+		defer cancel()
+	}
 	v, _, err := s.view(limited, mvcc.ReadOptions{Mode: mvcc.Stale})
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {
 		err = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader: ACL tokens cannot be resolved yet; only the agent recovery token is accepted"}

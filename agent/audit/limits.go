@@ -7,6 +7,8 @@ const (
 	maxQueueBytes = 8 << 20
 	// maxKeptBytes is the largest buffer that is reused.
 	maxKeptBytes = 256 << 10
+	// usualLineBytes is the size of the buffer on the stack in which a record is encoded.
+	usualLineBytes = 512
 	// maxNameBytes is the length at which the name of an object is cut.
 	maxNameBytes = 1024
 	// maxObjects is the number of objects in one line. A larger transaction takes several lines.

@@ -37,6 +37,8 @@ type Log struct {
 	// open ends the lookups when the log is closed.
 	open       context.Context
 	endLookups context.CancelFunc
+	// expired makes a lookup fail rather than wait.
+	expired context.Context
 
 	mu    sync.Mutex
 	queue []byte
@@ -55,6 +57,9 @@ func New(c Config) *Log {
 		warnings: rate.Sometimes{Interval: warnInterval}, lookups: semaphore.NewWeighted(maxLookups),
 	}
 	l.open, l.endLookups = context.WithCancel(context.Background())
+	expired, cancel := context.WithCancel(context.Background())
+	cancel()
+	l.expired = expired
 	go l.run()
 	return l
 }
@@ -63,6 +68,10 @@ func New(c Config) *Log {
 // it may delete that token.
 func (l *Log) Identify(r *Record, token string) {
 	if l == nil || l.config.Accessor == nil {
+		return
+	}
+	// Most tokens are in memory, and a timer would cost more than the rest of the record.
+	if r.Accessor = l.config.Accessor(l.expired, token); r.Accessor != "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), quickLookup)
@@ -80,7 +89,7 @@ func (l *Log) Add(r Record) {
 	now := time.Now()
 	// A token that the leader has accepted may be newer than this agent's state.
 	if r.Accessor != "" || r.token == nil || !r.slow && r.Result != OK || !l.lookups.TryAcquire(1) {
-		l.enqueue(r.encode(now))
+		l.enqueue(r, now)
 		return
 	}
 	go func() {
@@ -88,11 +97,12 @@ func (l *Log) Add(r Record) {
 		ctx, cancel := context.WithTimeout(l.open, slowLookup)
 		defer cancel()
 		r.Accessor = l.config.Accessor(ctx, *r.token)
-		l.enqueue(r.encode(now))
+		l.enqueue(r, now)
 	}()
 }
 
-func (l *Log) enqueue(lines []byte) {
+func (l *Log) enqueue(r Record, now time.Time) {
+	lines := r.appendTo(make([]byte, 0, usualLineBytes), now)
 	l.mu.Lock()
 	fits := len(l.queue)+len(lines) <= maxQueueBytes
 	if fits {
@@ -157,7 +167,7 @@ func (l *Log) flush(spare []byte) []byte {
 	l.queue = spare[:0]
 	l.mu.Unlock()
 	if gap > 0 {
-		notice := line{Time: time.Now(), Record: Record{Protocol: "audit", Operation: "write", Objects: []string{}, Result: Failed}, Lost: gap}.encode()
+		notice := line{Time: time.Now(), Record: Record{Protocol: "audit", Operation: "write", Result: Failed}, Lost: gap}.appendTo(nil)
 		if n, _ := l.config.File.Write(notice); n == len(notice) { // the cause is known already
 			l.mu.Lock()
 			l.reported += gap

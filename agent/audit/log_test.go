@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -116,9 +117,22 @@ func TestSlowLookupDelaysNoRequest(t *testing.T) {
 func TestNames(t *testing.T) {
 	long := "x" + strings.Repeat("é", maxNameBytes)
 	names := append(slices.Repeat([]string{"a"}, maxObjects), "line\nbreak", "\xff\x00", long)
-	lines := parse(t, string(Record{Objects: names}.encode(time.Now())))
+	lines := parse(t, string(Record{Objects: names}.appendTo(nil, time.Now())))
 	want := []string{"line\nbreak", `"\xff\x00"`, long[:maxNameBytes-1] + "..."}
 	if len(lines) != 2 || len(lines[0].Objects) != maxObjects || !slices.Equal(lines[1].Objects, want) {
 		t.Errorf("got %+v", lines)
 	}
+}
+
+func FuzzLine(f *testing.F) {
+	f.Add("a", uint64(0))
+	f.Add("\"\\\n\x7f<é\u2028", uint64(1))
+	f.Fuzz(func(t *testing.T, s string, lost uint64) {
+		fill := func(s string) line {
+			return line{time.Unix(1, 2).UTC(), Record{Protocol: s, Source: s, Accessor: s, User: s, Datacenter: s, Operation: s, Objects: []string{s, s}, Result: Result(s)}, lost}
+		}
+		if got := parse(t, string(fill(s).appendTo(nil))); len(got) != 1 || !reflect.DeepEqual(got[0], fill(printable(s))) {
+			t.Errorf("%q became %+v", s, got)
+		}
+	})
 }

@@ -2,7 +2,6 @@ package audit
 
 import (
 	"encoding/json"
-	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -52,27 +51,52 @@ type line struct {
 	Lost uint64 `json:"lost,omitempty"`
 }
 
-// encode returns the lines of a record.
-func (r Record) encode(now time.Time) []byte {
-	names := make([]string, len(r.Objects))
-	for i, name := range r.Objects {
-		names[i] = printable(name)
+// appendTo appends the lines of a record.
+func (r Record) appendTo(b []byte, now time.Time) []byte {
+	for rest := r.Objects; ; {
+		n := min(len(rest), maxObjects)
+		r.Objects, rest = rest[:n], rest[n:]
+		if b = (line{Time: now, Record: r}).appendTo(b); len(rest) == 0 {
+			return b
+		}
 	}
-	r.Datacenter = printable(r.Datacenter)
-	if r.Objects = names; len(names) <= maxObjects {
-		return line{Time: now, Record: r}.encode()
-	}
-	var out []byte
-	for r.Objects = range slices.Chunk(names, maxObjects) {
-		out = append(out, line{Time: now, Record: r}.encode()...)
-	}
-	return out
 }
 
-func (l line) encode() []byte {
-	l.Time = l.Time.UTC()
-	text, _ := json.Marshal(l) // strings and the current time always encode
-	return append(text, '\n')
+// appendTo encodes a line as encoding/json would, whose reflection took half of the log's CPU time.
+func (l line) appendTo(b []byte) []byte {
+	b = l.Time.UTC().AppendFormat(append(b, `{"time":"`...), time.RFC3339Nano)
+	b = appendString(append(b, `","protocol":`...), l.Protocol)
+	b = appendString(append(b, `,"source":`...), l.Source)
+	b = appendString(append(b, `,"accessor_id":`...), l.Accessor)
+	if l.User != "" {
+		b = appendString(append(b, `,"user":`...), l.User)
+	}
+	if l.Datacenter != "" {
+		b = appendString(append(b, `,"datacenter":`...), l.Datacenter)
+	}
+	b = append(appendString(append(b, `,"operation":`...), l.Operation), `,"objects":[`...)
+	for i, name := range l.Objects {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendString(b, name)
+	}
+	b = appendString(append(b, `],"result":`...), string(l.Result))
+	if l.Lost > 0 {
+		b = strconv.AppendUint(append(b, `,"lost":`...), l.Lost, 10)
+	}
+	return append(b, "}\n"...)
+}
+
+func appendString(b []byte, s string) []byte {
+	s = printable(s)
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+			quoted, _ := json.Marshal(s) // a string always encodes
+			return append(b, quoted...)
+		}
+	}
+	return append(append(append(b, '"'), s...), '"')
 }
 
 // printable cuts a long name, and quotes a binary one, whose bytes JSON would replace.
