@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"bytes"
 	"errors"
 	"flag"
 	"fmt"
@@ -70,7 +71,9 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	case r.format == cli.FormatJSON:
 		err = cli.PrintJSON(streams.Out, d)
 	default:
-		d.print(streams.Out)
+		var text bytes.Buffer
+		d.print(&text)
+		_, err = text.WriteTo(streams.Out) // a failure must not pass for a warning
 	}
 	switch {
 	case err != nil:

@@ -400,7 +400,11 @@ func TestE2EEveryCommandAnswered(t *testing.T) {
 			return
 		}
 		plain := c.run(t, nil, flags...)
-		if plain.Code != 0 {
+		code := 0
+		if c.name == "doctor" { // it warns of the single server
+			code = 1
+		}
+		if plain.Code != code {
 			t.Errorf("muster %s: %+v", c.name, plain)
 		}
 		if plain.Out != "" {
@@ -416,7 +420,7 @@ func TestE2EEveryCommandAnswered(t *testing.T) {
 			return
 		}
 		got := c.run(t, nil, append(flags, "-format=json")...)
-		if got.Code != 0 || !json.Valid([]byte(got.Out)) {
+		if got.Code != code || !json.Valid([]byte(got.Out)) {
 			t.Errorf("muster %s -format=json: %+v", c.name, got)
 		}
 	})
