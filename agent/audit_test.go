@@ -13,7 +13,13 @@ import (
 	"testing"
 	"time"
 
+	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"github.com/go-zookeeper/zk"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/audit"
@@ -38,7 +44,7 @@ func startAudited(t *testing.T, hcl string) audited {
 	if err := os.WriteFile(path, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	a := agenttest.Start(t, agenttest.Etcd(), agenttest.ZooKeeper(), agenttest.Token(auditRoot), agenttest.HCL(hcl), agenttest.HCL(fmt.Sprintf(
+	a := agenttest.Start(t, agenttest.Etcd(), agenttest.ZooKeeper(), agenttest.XDS(), agenttest.Token(auditRoot), agenttest.HCL(hcl), agenttest.HCL(fmt.Sprintf(
 		`audit_file = %q acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[2]q } }`, path, auditRoot)))
 	rules := `key_prefix "app" { policy = "write" } etcd_key_prefix "app" { policy = "write" } znode_prefix "/app" { policy = "write" }
 		service "web" { policy = "write" }`
@@ -104,6 +110,8 @@ func TestAuditOfHTTP(t *testing.T) {
 		{"PUT /v1/agent/check/pass/service:web?token=anonymous", "", "anonymous PUT /v1/agent/check/pass [service:web] denied"},
 		{"PUT /v1/catalog/register", `{"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "db", "ID": "db"}}`, "root PUT /v1/catalog/register [n n/db] ok"},
 		{"PUT /v1/event/fire/x", "", "root PUT /v1/event/fire [x] denied"},
+		{"GET /debug/pprof/heap?token=anonymous", "", "anonymous GET /debug/pprof [] denied"},
+		{"GET /debug/pprof/heap?%zz", "", ""},
 		{"GET /v1/snapshot", "", "root GET /v1/snapshot [] ok"},
 		{"GET /v1/acl/tokens", "", "root GET /v1/acl/tokens [] ok"},
 		{"GET /v1/acl/token/" + auditSecret, "", "root GET /v1/acl/token [33333333...] denied"},
@@ -179,6 +187,26 @@ func TestAuditOfZooKeeper(t *testing.T) {
 	conn.AddAuth("digest", []byte("muster:"+auditValue))
 	a.expect(t, "zookeeper", "anonymous create [/app] denied", "app auth [] ok", "app create [/app] ok", "app create [/app] failed",
 		"app multi [create /app/n0000000000 set_data /app] ok", "app get_data [/app/n0000000000] denied", "app get_data [/other] denied", "nobody auth [] denied")
+}
+
+func TestAuditOfXDS(t *testing.T) {
+	t.Parallel()
+	a := startAudited(t, "")
+	conn, err := grpc.NewClient(a.XDSAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "x-consul-token", auditValue)
+	stream, err := discovery.NewAggregatedDiscoveryServiceClient(conn).StreamAggregatedResources(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stream.Send(&discovery.DiscoveryRequest{TypeUrl: "type.googleapis.com/envoy.config.cluster.v3.Cluster"}) // Recv reports a failure
+	if _, err := stream.Recv(); status.Code(err) != codes.Unauthenticated {
+		t.Fatalf("got %v", err)
+	}
+	a.expect(t, "xds", "nobody subscribe [] denied")
 }
 
 func TestAuditOnAFullDisk(t *testing.T) {

@@ -92,6 +92,15 @@ func TestDoctorChecksTheAgentsTokens(t *testing.T) {
 	awaitFindings(t, a, "")
 }
 
+func TestDoctorNamesANearlyFullStore(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t, agenttest.Etcd(), agenttest.HCL(`etcd { quota_bytes = 100000 }`))
+	a.PostEtcd(t, "/v3/kv/put", `{"key": "YQ=="}`)
+	awaitFindings(t, a, "")
+	a.PostEtcd(t, "/v3/kv/put", `{"key": "Yg==", "value": "`+strings.Repeat("AAAA", 31000)+`"}`) // 93,000 bytes
+	awaitFindings(t, a, "", "warning quota /")
+}
+
 func TestDoctorWithoutLeader(t *testing.T) {
 	t.Parallel()
 	const root, recovery = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"

@@ -129,8 +129,8 @@ func auditedName(pattern, name string, result audit.Result) string {
 	return name
 }
 
-// auditRefusal records a request that was refused before its route was served. Its path is not recorded,
-// because it may be anything.
+// auditRefusal records a request that was refused before its route was served. If rt is nil, the
+// path is not recorded, because it may be anything.
 func (h *Handler) auditRefusal(r *http.Request, rt *route, rest string) {
 	if h.Audit == nil {
 		return

@@ -327,7 +327,9 @@ func (h *Handler) profile(w http.ResponseWriter, r *http.Request) {
 		err = c.may(acl.Read, operators)
 	}
 	if err != nil {
-		h.auditRefusal(r, &route{pattern: "/debug/pprof"}, "")
+		if status, _ := statusOf(err); status == http.StatusForbidden {
+			h.auditRefusal(r, &route{pattern: "/debug/pprof"}, "")
+		}
 		h.write(c, nil, err)
 		return
 	}
