@@ -23,7 +23,7 @@ var mayImport = map[string][]string{
 	"cmd/muster/internal/catalogcmd":  {"agent/charset", "agent/config", "catalog", "cmd/muster/internal/cli", "health", "health/check"},
 	"cmd/muster/internal/cli":         {"agent/certs", "agent/charset", "agent/files", "agent/watch"},
 	"cmd/muster/internal/clitest":     {"agent/parallel"},
-	"cmd/muster/internal/clustercmd":  {"agent/gossip", "agent/consensus", "agent/files", "cmd/muster/internal/cli"},
+	"cmd/muster/internal/clustercmd":  {"agent/version", "agent/gossip", "agent/consensus", "agent/files", "cmd/muster/internal/cli"},
 	"cmd/muster/internal/commands":    {"cmd/muster/internal/aclcmd", "cmd/muster/internal/agentcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/migratecmd", "cmd/muster/internal/runcmd", "cmd/muster/internal/snapshotcmd", "cmd/muster/internal/storecmd", "cmd/muster/internal/tlscmd"},
 	"cmd/muster/internal/e2e":         {},
 	"cmd/muster/internal/importer":    {"agent/certs", "agent/charset", "cmd/muster/internal/cli", "kv/etcd", "kv/imports", "kv/znode"},

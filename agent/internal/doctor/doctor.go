@@ -20,6 +20,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
+const noServerFix = "Start the servers, and check retry_join, the firewall and the TLS settings. The agent's log has the cause."
+
 // Doctor implements [api.Doctor].
 type Doctor struct {
 	Node, Datacenter string
@@ -137,7 +139,7 @@ func (d *Doctor) examineClient(ctx context.Context, caller *acl.Asker, reason st
 	if unreachable {
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Node: d.Node,
 			Summary: fmt.Sprintf("Agent %s cannot use any server: %s.", d.Node, reason),
-			Fix:     "Start the servers, and check retry_join, the firewall and the TLS settings. The agent's log has the cause.",
+			Fix:     noServerFix,
 			Command: logCommand})
 	}
 	f.checkMembers(d.Inspector.Members.Members())
@@ -152,7 +154,7 @@ func (d *Doctor) unauthenticated(ctx context.Context, err error) api.Diagnosis {
 	f := &findings{datacenter: d.Datacenter}
 	f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum,
 		Summary: fmt.Sprintf("This agent has no leader that could validate the token: %v.", err),
-		Fix:     "Start the servers, and check retry_join, the firewall and the TLS settings. The agent's log has the cause.", Command: logCommand})
+		Fix:     noServerFix, Command: logCommand})
 	if r := d.Surveyor.report(ctx); slices.ContainsFunc(r.Expiring, func(c certs.Expiring) bool { return r.Now.After(c.At) }) {
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkCertificate, Summary: "A certificate of this agent has expired.",
 			Fix: renewFix("this host"), Command: renewCommand})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -139,12 +140,8 @@ const (
 	onlyPartition  = "default"
 )
 
-// versionTag is the gossip tag with the Muster version. Releases that lack it are shown as
-// untaggedVersion.
-const (
-	versionTag      = "muster_version"
-	untaggedVersion = "<0.4"
-)
+// untaggedVersion is shown for releases that lack [version.Tag].
+const untaggedVersion = "<0.4"
 
 func newMember(m *api.AgentMember) member {
 	tags := maps.Clone(m.Tags)
@@ -173,7 +170,7 @@ func newMember(m *api.AgentMember) member {
 	if tags[api.MemberTagKeyPartition] == "" {
 		tags[api.MemberTagKeyPartition] = onlyPartition
 	}
-	tags[versionTag] = cmp.Or(tags[versionTag], untaggedVersion)
+	tags[version.Tag] = cmp.Or(tags[version.Tag], untaggedVersion)
 	line.partition = tags[api.MemberTagKeyPartition]
 	line.segment = tags[api.MemberTagKeySegment]
 	return line
@@ -186,7 +183,7 @@ func (m member) row() []string {
 		return []string{m.name, m.address, m.status, m.role}
 	}
 	build, _, _ := strings.Cut(m.tags["build"], ":")
-	return []string{m.name, m.address, m.status, m.role, build, m.tags["vsn"], m.tags["dc"], m.partition, m.segment, m.tags[versionTag]}
+	return []string{m.name, m.address, m.status, m.role, build, m.tags["vsn"], m.tags["dc"], m.partition, m.segment, m.tags[version.Tag]}
 }
 
 // compareMembers sorts servers first, then by segment, partition and name.
