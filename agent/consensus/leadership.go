@@ -285,3 +285,6 @@ func (n *Node) Changed() <-chan struct{} {
 // Silence is how long after it was last heard of a leader may be taken for lost:
 // several heartbeats, and well before anybody stands for election.
 func (n *Node) Silence() time.Duration { return n.cfg.timeout() / 2 }
+
+// ElectionTimeout is [BaseTimeout] scaled by the configured multiplier.
+func (n *Node) ElectionTimeout() time.Duration { return n.cfg.timeout() }

@@ -241,7 +241,7 @@ func (s *Store) why(ctx context.Context, id string, err error) string {
 	switch {
 	case errors.As(err, &silence):
 		return fmt.Sprintf("%s has been unresponsive for %v", server, silence.For.Round(100*time.Millisecond))
-	case ctx.Err() != nil:
+	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), rpc.ErrDeposed):
 		return fmt.Sprintf("the request was canceled before %s responded", server)
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("%s did not respond in time", server)

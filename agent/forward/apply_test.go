@@ -238,3 +238,16 @@ func TestUncertainWrites(t *testing.T) {
 		}
 	})
 }
+
+func TestUncertainNamesWhyTheCallWasCanceled(t *testing.T) {
+	for cause, want := range map[error]string{
+		context.Canceled: "the request was canceled before the server responded",
+		rpc.ErrDeposed:   "the server lost leadership or became unreachable before it responded",
+	} {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(cause)
+		if err := newStore(twoServers{}, testHold).Uncertain(ctx, "", ctx.Err()); !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("got %q, want %q", err, want)
+		}
+	}
+}

@@ -218,7 +218,8 @@ func (s *Store) forward(ctx context.Context, token string, command []byte) (stat
 	if err != nil {
 		return state.Result{}, err
 	}
-	led, cancel := s.WhileLeads(ctx, id, handoverGrace)
+	// A leader that transfers leadership holds writes for up to an election timeout, then rejects them.
+	led, cancel := s.WhileLeads(ctx, id, s.Node.ElectionTimeout())
 	defer cancel()
 	return s.Leader.ApplyAt(led, id, token, command)
 }

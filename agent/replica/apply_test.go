@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"runtime"
@@ -10,7 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/rights"
+	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -173,6 +176,55 @@ func TestOwnCommandIsNotForwarded(t *testing.T) {
 			t.Errorf("an expiry was forwarded %d times: %v", leader.commands-1, err)
 		}
 	})
+}
+
+// yieldingLeader loses leadership when it receives a command, and responds after a delay.
+type yieldingLeader struct {
+	Leader
+	yield func()
+	delay time.Duration
+}
+
+func (l *yieldingLeader) ApplyAt(ctx context.Context, _, _ string, _ []byte) (state.Result, error) {
+	l.yield()
+	if !backoff.Sleep(ctx, l.delay) {
+		return state.Result{}, context.Cause(ctx)
+	}
+	return state.Result{OK: true}, nil
+}
+
+func TestFormerLeaderHasOneElectionTimeoutToRespond(t *testing.T) {
+	for _, c := range []struct {
+		multiplier int
+		delay      time.Duration
+		want       error
+	}{
+		{1, 400 * time.Millisecond, nil},
+		{1, 600 * time.Millisecond, rpc.ErrDeposed},
+		{4, 1900 * time.Millisecond, nil},
+		{4, 2100 * time.Millisecond, rpc.ErrDeposed},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			leader := &yieldingLeader{delay: c.delay}
+			first, follower, stop := newPair(t, leader, c.multiplier)
+			defer stop()
+			leader.yield = func() {
+				if err := first.Node.Stop(); err != nil {
+					t.Fatal(err)
+				}
+				for {
+					changed := follower.Node.Changed()
+					if _, known := follower.Node.Leader(); !known {
+						return
+					}
+					<-changed
+				}
+			}
+			if _, err := apply(t.Context(), follower, &kv.Set{Key: "a"}); !errors.Is(err, c.want) {
+				t.Errorf("multiplier %d, response after %v: got %v, want %v", c.multiplier, c.delay, err, c.want)
+			}
+		})
+	}
 }
 
 // The clock is read once to encode a command and once to propose it, so it can depose the

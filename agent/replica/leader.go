@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -28,11 +29,11 @@ func (s *Store) LivingLeader() (string, error) {
 	return id, nil
 }
 
-// WhileLeads returns a context that ends when a server is not the leader any more, or was
-// not heard of for too long, and grace has passed since: a leader that hands over still
-// answers for what it has.
+// WhileLeads returns a context that ends with the cause [rpc.ErrDeposed] once a server has not been
+// the known leader for the grace period. A leader that transfers leadership still responds to the
+// requests that it has received.
 func (s *Store) WhileLeads(ctx context.Context, id string, grace time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		for {
 			changed := s.Node.Changed()
@@ -49,9 +50,9 @@ func (s *Store) WhileLeads(ctx context.Context, id string, grace time.Duration) 
 		defer timer.Stop()
 		select {
 		case <-timer.C:
-			cancel()
+			cancel(rpc.ErrDeposed)
 		case <-ctx.Done():
 		}
 	}()
-	return ctx, cancel
+	return ctx, func() { cancel(nil) }
 }

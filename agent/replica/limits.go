@@ -13,8 +13,6 @@ const (
 	retryPause = 50 * time.Millisecond
 	// committedLimit is the timeout for fetching the leader's commit index.
 	committedLimit = 2 * time.Second
-	// handoverGrace is how long a former leader may take to respond to a forwarded command.
-	handoverGrace = 500 * time.Millisecond
 	// memoryInterval is how often the leader reads the memory limits and its heap size.
 	memoryInterval = 100 * time.Millisecond
 	// fullHeapPercent of the memory limit is the live heap at which growth stops, whatever the estimate.

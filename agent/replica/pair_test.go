@@ -66,12 +66,19 @@ func (p *pipePort) Dial(id string, timeout time.Duration) (net.Conn, error) {
 // as the test says; stop is called before the bubble ends.
 func newFollower(t *testing.T, leader Leader) (follower *Store, stop func()) {
 	t.Helper()
+	_, follower, stop = newPair(t, leader, 1)
+	return follower, stop
+}
+
+// newPair is like newFollower with a Raft multiplier, and also returns the leader's store.
+func newPair(t *testing.T, leader Leader, multiplier int) (first, follower *Store, stop func()) {
+	t.Helper()
 	dropMetrics(t)
 	net := &pipes{ports: map[string]*pipePort{}}
 	var both []*Store
 	for _, id := range []string{"a", "b"} {
 		machine := state.NewMachine()
-		node, err := consensus.Open(consensus.Config{ID: id, FSM: machine, Stream: net.port(id), Multiplier: 1})
+		node, err := consensus.Open(consensus.Config{ID: id, FSM: machine, Stream: net.port(id), Multiplier: multiplier})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,7 +96,7 @@ func newFollower(t *testing.T, leader Leader) (follower *Store, stop func()) {
 	if err := both[1].Node.WaitLeader(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return both[1], func() {
+	return both[0], both[1], func() {
 		for _, s := range both {
 			if err := s.Node.Stop(); err != nil {
 				t.Error(err)

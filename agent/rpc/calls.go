@@ -77,6 +77,9 @@ type Handler interface {
 	Query(ctx context.Context, r *QueryRequest, send func(Reply) error) error
 }
 
+// ErrDeposed is the cause with which a server cancels its call to a former leader.
+var ErrDeposed = errors.New("the server is no longer the leader")
+
 // unsent marks an error of a call that certainly did nothing on the server.
 type unsent struct{ err error }
 
