@@ -15,7 +15,9 @@ import (
 // agent while it restarts.
 func TestAccessComesToARunningCluster(t *testing.T) {
 	t.Parallel()
-	c := agenttest.StartCluster(t, 3, 1)
+	// On a busy machine, a restart can take long enough for Autopilot to remove the server, and
+	// heartbeats can be late enough to cause an election. Clients would notice both.
+	c := agenttest.StartCluster(t, 3, 1, agenttest.HCL(`autopilot { min_quorum = 3 } performance { raft_multiplier = 6 }`))
 	var targets []agenttest.Target
 	for _, a := range c.Agents() {
 		targets = append(targets, agenttest.Target{Name: a.Name, Address: a.HTTP, Server: strings.HasPrefix(a.Name, "s")})

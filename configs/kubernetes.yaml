@@ -121,6 +121,8 @@ spec:
             - agent
             - -server
             - -bootstrap-expect=3
+            # Keeps the vote of a pod that restarts slowly. Must equal the number of replicas.
+            - -hcl=autopilot { min_quorum = 3 }
             - -node=$(POD_NAME)
             - -advertise=$(POD_IP)
             - -client=0.0.0.0

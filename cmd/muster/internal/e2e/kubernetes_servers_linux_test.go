@@ -160,6 +160,11 @@ func runKubePods(t *testing.T, pods []*kubePod) {
 		}
 	}
 
+	// Otherwise a pod that restarts slowly loses its vote, and is ready before it has regained it.
+	if autopilot, err := pods[0].client(t).Operator().AutopilotGetConfiguration(nil); err != nil || int(autopilot.MinQuorum) != len(pods) {
+		t.Errorf("Autopilot must keep all %d voters: %+v, %v", len(pods), autopilot, err)
+	}
+
 	pods[1].stop(syscall.SIGTERM)
 	pods[2].stop(syscall.SIGTERM)
 	last := pods[0]
