@@ -193,7 +193,28 @@ func (k *kubernetesSource) scan(s *scan) {
 			k.keep(s, key, registered()[key], err)
 		}
 	}
+	for k.keepRenamed(s, registered) { // a name that is kept can block another rename
+	}
 	k.dirty, k.relisted = map[string]bool{}, false
+}
+
+// keepRenamed keeps each registered Service under its old name while another namespace has its new one.
+// It reports whether it found any.
+func (k *kubernetesSource) keepRenamed(s *scan, registered func() map[string]*catalog.Service) bool {
+	s.assignNames()
+	refused := map[string]error{}
+	s.instances = slices.DeleteFunc(s.instances, func(in *instance) bool {
+		if err := s.collision(in); err != nil {
+			if old := registered()[in.entry]; old != nil && old.Name != in.service.Name {
+				refused[in.entry] = err
+			}
+		}
+		return refused[in.entry] != nil
+	})
+	for _, key := range slices.Sorted(maps.Keys(refused)) {
+		k.keep(s, key, registered()[key], refused[key])
+	}
+	return len(refused) > 0
 }
 
 func (k *kubernetesSource) update(s *scan, _ *state.View, to *wanted) bool {

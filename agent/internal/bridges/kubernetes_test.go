@@ -160,6 +160,27 @@ func TestKubernetesRemovesNothingByMistake(t *testing.T) {
 	s.await("front:2", "403 Forbidden: no access for Bearer <hidden>")
 }
 
+func TestKubernetesKeepsAServiceWhoseNewNameIsTaken(t *testing.T) {
+	const sync = `"~sync": "true"`
+	cart := kubeService("other", "cart", sync)
+	api := newFakeAPI([]string{kubeService("shop", "web", sync), cart}, []string{kubeSlice("shop", "web", 1), kubeSlice("other", "cart", 9)})
+	s := newKubernetesServer(t, httptest.NewUnstartedServer(api))
+	s.lead()
+	s.await("cart:9 web:1")
+	api.send("services", "MODIFIED", kubeService("shop", "web", sync+`, "~name": "cart"`))
+	s.await("cart:9 web:1", `the namespace "other" already publishes the service "cart"; its previous settings still apply`, "SkippedCount:1")
+	api.send("endpointslices", "MODIFIED", kubeSlice("shop", "web", 2))
+	s.await("cart:9 web:2")
+	// The old name is not free either.
+	api.send("endpointslices", "ADDED", kubeSlice("third", "pay", 7))
+	api.send("services", "ADDED", kubeService("third", "pay", sync))
+	s.await("cart:9 pay:7 web:2")
+	api.send("services", "MODIFIED", kubeService("third", "pay", sync+`, "~name": "web"`))
+	s.await("cart:9 pay:7 web:2", "SkippedCount:2")
+	api.send("services", "DELETED", cart)
+	s.await("cart:2 web:7", "SkippedCount:0")
+}
+
 func TestKubernetesLoadBalancer(t *testing.T) {
 	const (
 		annotations = `"~sync": "true", "~port": "https"`

@@ -22,6 +22,8 @@ type scan struct {
 	// sources and skipped are as in [wanted].
 	sources map[string]string
 	skipped map[string]bool
+	// contested holds the names in the catalog that several sources claim.
+	contested map[string]bool
 }
 
 // part returns an empty scan of the same view, for one entry.
@@ -57,44 +59,61 @@ func (s *scan) finish() {
 	}
 }
 
-// dropCollisions keeps one source for each name in the catalog. A source that is already registered wins,
+// assignNames chooses one source for each name in the catalog. A source that is already registered wins,
 // so that a newcomer cannot take its traffic.
-func (s *scan) dropCollisions() {
+func (s *scan) assignNames() {
 	s.sources = map[string]string{}
+	rivals := map[string]map[string]bool{}
 	for _, in := range s.instances {
-		if s.sources[in.service.Name] == "" {
-			s.sources[in.service.Name] = in.source
+		switch name := in.service.Name; {
+		case s.sources[name] == "":
+			s.sources[name] = in.source
+		case s.sources[name] == in.source:
+		case rivals[name] == nil:
+			rivals[name] = map[string]bool{in.source: true}
+		default:
+			rivals[name][in.source] = true
 		}
 	}
-	contested := map[string]map[string]bool{}
-	for _, in := range s.instances {
-		if name := in.service.Name; in.source != s.sources[name] {
-			if contested[name] == nil {
-				contested[name] = map[string]bool{}
-			}
-			contested[name][in.source] = true
-		}
-	}
-	if len(contested) == 0 {
+	if len(rivals) == 0 {
 		return
 	}
 	for _, service := range s.registered() {
-		if source := service.Meta[sourceMeta]; contested[service.Name][source] {
+		if source := service.Meta[sourceMeta]; rivals[service.Name][source] {
 			s.sources[service.Name] = source
 		}
 	}
+	if s.contested == nil {
+		s.contested = map[string]bool{}
+	}
+	for name := range rivals {
+		s.contested[name] = true
+	}
+}
+
+// collision returns an error if the name of an instance is assigned to another source.
+func (s *scan) collision(in *instance) error {
+	switch winner := s.sources[in.service.Name]; {
+	case in.source == winner:
+		return nil
+	case s.Format == bridge.Kubernetes:
+		return fmt.Errorf("the namespace %q already publishes the service %q", winner, in.service.Name)
+	default:
+		return fmt.Errorf("the service %q collides with %q: both become %q", in.source, winner, in.service.Name)
+	}
+}
+
+// dropCollisions skips the entries whose name is assigned to another source.
+func (s *scan) dropCollisions() {
+	s.assignNames()
 	s.instances = slices.DeleteFunc(s.instances, func(in *instance) bool {
-		winner := s.sources[in.service.Name]
-		switch {
-		case in.source == winner || s.skipped[in.entry]:
-		case s.Format == bridge.Kubernetes:
-			s.skip(in.entry, in.path, fmt.Sprintf("the namespace %q already publishes the service %q", winner, in.service.Name))
-		default:
-			s.skip(in.entry, in.path, fmt.Sprintf("the service %q collides with %q: both become %q", in.source, winner, in.service.Name))
+		err := s.collision(in)
+		if err != nil && !s.skipped[in.entry] {
+			s.skip(in.entry, in.path, err.Error())
 		}
-		return in.source != winner
+		return err != nil
 	})
-	for name := range contested {
+	for name := range s.contested {
 		s.sources[name] = ""
 	}
 }
