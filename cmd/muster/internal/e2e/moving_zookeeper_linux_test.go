@@ -189,12 +189,14 @@ func TestMovingSASL(t *testing.T) {
 	source := startApacheZooKeeper(t, 1, "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
 		quickJVM+" -Djava.security.auth.login.config="+jaas+
 			" -Dzookeeper.DigestAuthenticationProvider.superDigest=app:F6Y+U5gIoCbNNoLQExmvxRFeatA=").addresses
+	auditFile := filepath.Join(t.TempDir(), "audit.log") // all servers append to it
 	f := newFleet(t, 3, 0, fmt.Sprintf(`log_level = "trace"
+audit_file = %[3]q
 acl { enabled = true default_policy = "deny" tokens { initial_management = "root" agent = "root" default = "root" } }
 zookeeper {
-  sasl_users { broker = "%s-broker" other = "%[1]s-other" unmapped = "%[1]s-unmapped" }
+  sasl_users { broker = "%[1]s-broker" other = "%[1]s-other" unmapped = "%[1]s-unmapped" }
   sasl_tokens { broker = %[2]q other = %[2]q }
-}`, password, accessor))
+}`, password, accessor, auditFile))
 	addresses := f.startWithZooKeeper(t).addresses
 	for _, args := range [][]string{
 		{"acl", "policy", "create", "-name=app", `-rules=znode "/app" { policy = "write" } znode_prefix "/app/" { policy = "write" }`},
@@ -276,6 +278,16 @@ zookeeper {
 	}
 	for _, v := range f.servers {
 		outputs["log of "+v.name] = v.out.String() + v.err.String()
+	}
+	outputs["audit log"] = readPage(t, auditFile)
+	for _, record := range []string{
+		`"accessor_id":"` + accessor + `","user":"broker","operation":"sasl","objects":[],"result":"ok"`,
+		`"user":"unmapped","operation":"sasl","objects":[],"result":"ok"`,
+		`"operation":"sasl","objects":[],"result":"denied"`,
+	} {
+		if !strings.Contains(outputs["audit log"], record) {
+			t.Errorf("the audit log lacks %s:\n%s", record, outputs["audit log"])
+		}
 	}
 	for name, text := range outputs {
 		if strings.Contains(text, password) {
