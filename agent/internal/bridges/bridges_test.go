@@ -304,6 +304,17 @@ func TestFullServersStillUpdateAndRemove(t *testing.T) {
 	s.check("a:2 c:3")
 }
 
+func TestFullServersStillRename(t *testing.T) {
+	s, k := newServer(t, bridge.GRPC), new(worker)
+	s.must(put("/s/a/1", 1, 0))
+	s.pass(k)
+	k.Full = func() error { return errors.New("full") }
+	s.must(put("/s/a/1", 0, 0), put("/s/b/1", 1, 0), put("/s/c/1", 3, 0))
+	s.pass(k)
+	s.pass(k)
+	s.check("b:1", "1 new instances")
+}
+
 // pass runs one pass of a worker.
 func (s *server) pass(k *worker) {
 	k.Logger = slog.New(slog.DiscardHandler)

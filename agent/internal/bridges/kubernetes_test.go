@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/bridge"
+	"github.com/muster-sd/muster/health"
 )
 
 const testJWT = "unlisted.jwt"
@@ -179,6 +180,23 @@ func TestKubernetesKeepsAServiceWhoseNewNameIsTaken(t *testing.T) {
 	s.await("cart:9 pay:7 web:2", "SkippedCount:2")
 	api.send("services", "DELETED", cart)
 	s.await("cart:2 web:7", "SkippedCount:0")
+}
+
+// After a failed removal, the catalog can hold a name for its former namespace and for the new one.
+func TestStaleRegistrationDoesNotReclaimItsName(t *testing.T) {
+	s := newServer(t, bridge.GRPC)
+	scan := &scan{Definition: s.View().Bridges.Get("b", nil).Definition}
+	s.pass(new(worker))
+	for _, namespace := range []string{"new", "former"} {
+		p := publication{&scan.Definition, catalog.Service{Node: scan.NodeName(), Name: "web", Meta: map[string]string{sourceMeta: namespace}}}
+		in := p.instance("10.0.0.1", 1, "", "", "")
+		s.must(&health.Transaction{Ops: in.operations()})
+		scan.add(in)
+	}
+	scan.view = s.View()
+	if scan.assignNames(); scan.sources["web"] != "new" {
+		t.Errorf("the name is assigned to %q", scan.sources["web"])
+	}
 }
 
 func TestKubernetesLoadBalancer(t *testing.T) {

@@ -2,6 +2,7 @@ package bridges
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/muster-sd/muster/agent/state"
@@ -60,7 +61,7 @@ func (s *scan) finish() {
 }
 
 // assignNames chooses one source for each name in the catalog. A source that is already registered wins,
-// so that a newcomer cannot take its traffic.
+// so that a newcomer cannot take its traffic. If several are, because a removal has failed, the first keeps it.
 func (s *scan) assignNames() {
 	s.sources = map[string]string{}
 	rivals := map[string]map[string]bool{}
@@ -78,9 +79,14 @@ func (s *scan) assignNames() {
 	if len(rivals) == 0 {
 		return
 	}
+	first := maps.Clone(s.sources)
 	for _, service := range s.registered() {
-		if source := service.Meta[sourceMeta]; rivals[service.Name][source] {
-			s.sources[service.Name] = source
+		switch name, source := service.Name, service.Meta[sourceMeta]; {
+		case rivals[name] != nil && source == first[name]:
+			s.sources[name] = source
+			clear(rivals[name])
+		case rivals[name][source]:
+			s.sources[name] = source
 		}
 	}
 	if s.contested == nil {

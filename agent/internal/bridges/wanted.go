@@ -76,17 +76,25 @@ func (w *wanted) instance(id string) (newest *instance) {
 }
 
 // changes holds the operations for each instance that must change. They are applied in the order of the
-// fields, so that a service whose instances are replaced is never empty.
+// fields, so that a service whose instances are replaced is never empty. An instance that replaces one at
+// the same address and port counts as updated, so that servers at their memory limit accept it.
 type changes struct{ added, updated, removed [][]health.TxnOp }
 
 // differences compares the dirty instances with the catalog.
 func (w *wanted) differences(view *state.View, node string) (c changes) {
+	type endpoint struct {
+		address string
+		port    int
+	}
+	var missing []*instance
+	vacated := map[endpoint]int{}
 	for id := range w.dirty {
 		in, service := w.instance(id), view.Catalog.Instance(node, id)
 		if in == nil {
 			if service != nil {
 				gone := catalog.Service{Node: node, ID: id, Name: service.Name}
 				c.removed = append(c.removed, []health.TxnOp{{Service: &catalog.ServiceOp{Verb: catalog.VerbDelete, Service: gone}}})
+				vacated[endpoint{service.Address, service.Port}]++
 			}
 			continue
 		}
@@ -94,9 +102,17 @@ func (w *wanted) differences(view *state.View, node string) (c changes) {
 			continue
 		}
 		if service == nil {
-			c.added = append(c.added, in.operations())
+			missing = append(missing, in)
 		} else {
 			c.updated = append(c.updated, in.operations())
+		}
+	}
+	for _, in := range missing {
+		if at := (endpoint{in.service.Address, in.service.Port}); vacated[at] > 0 {
+			vacated[at]--
+			c.updated = append(c.updated, in.operations())
+		} else {
+			c.added = append(c.added, in.operations())
 		}
 	}
 	w.dirty = map[string]bool{}
