@@ -148,7 +148,8 @@ func TestProtocolConnectionLimit(t *testing.T) {
 
 func TestProtocolRestoreAndFailover(t *testing.T) {
 	t.Parallel()
-	c := agenttest.StartCluster(t, 3, 1, agenttest.Etcd())
+	// Each server must keep its vote, however long it takes to restart.
+	c := agenttest.StartCluster(t, 3, 1, agenttest.Etcd(), agenttest.HCL(`autopilot { min_quorum = 3 }`))
 	relay := c.Clients[0]
 	put := func() error { return gatewayPut(relay, nil, "") }
 	expect := func(method, path, body string, want int) string {
