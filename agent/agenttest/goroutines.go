@@ -2,8 +2,10 @@ package agenttest
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"fmt"
+	"io"
 	"runtime/pprof"
 	"strings"
 	"sync/atomic"
@@ -41,23 +43,40 @@ func labelled(label string) string {
 	return strings.Join(found, "\n\n")
 }
 
-// awaitGoroutines fails the test if goroutines with a label are left. Those that
-// ended a connection, say, may need a moment more than who told them to.
+// anyLabelled reports whether a goroutine has a label. It searches the binary profile, which costs a
+// fraction of the text that labelled returns.
+func anyLabelled(label string) (bool, error) {
+	var compressed bytes.Buffer
+	if err := pprof.Lookup("goroutine").WriteTo(&compressed, 0); err != nil {
+		return false, err
+	}
+	r, err := gzip.NewReader(&compressed)
+	if err != nil {
+		return false, err
+	}
+	profile, err := io.ReadAll(r)
+	return bytes.Contains(profile, []byte(label)), err
+}
+
+// awaitGoroutines fails the test if goroutines with a label do not end. Some outlive the agent's Run
+// briefly, such as those of closed connections.
 func awaitGoroutines(t testing.TB, label string) {
 	t.Helper()
 	limit := time.NewTimer(stopLimit)
 	defer limit.Stop()
-	again := time.NewTicker(time.Millisecond) // nothing tells of a goroutine's end
+	again := time.NewTicker(lookInterval) // a goroutine's end cannot be awaited
 	defer again.Stop()
 	for {
-		left := labelled(label)
-		if left == "" {
+		if left, err := anyLabelled(label); err != nil {
+			t.Errorf("cannot list the goroutines: %v", err)
+			return
+		} else if !left {
 			return
 		}
 		select {
 		case <-again.C:
 		case <-limit.C:
-			t.Errorf("the agent leaked goroutines:\n%s", left)
+			t.Errorf("the agent leaked goroutines:\n%s", labelled(label))
 			return
 		}
 	}
