@@ -59,7 +59,7 @@ test:
 
 ## race: run the short tests with the race detector
 race:
-	CGO_ENABLED=1 go test -race -short -timeout $(LIMIT_RACE) ./...
+	CGO_ENABLED=1 go test -race -short -parallel 3 -timeout $(LIMIT_RACE) ./...
 
 ## lint: run gofmt, vet and staticcheck
 lint:
