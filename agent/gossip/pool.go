@@ -78,13 +78,16 @@ func (p *Pool) start(cfg Config) (*Pool, error) {
 func (p *Pool) serve(cfg Config) (*Pool, error) {
 	p.transport.sealed = p.Encrypted() && cfg.VerifyIncoming
 	p.snapshot.restore()
-	p.transport.start()
+	p.transport.prepare()
 	list, err := memberlist.Create(p.listConfig(cfg))
 	if err != nil {
 		_ = p.transport.Shutdown()
 		return nil, fmt.Errorf("cannot open the gossip pool: %w", err)
 	}
 	p.list.Store(list)
+	// Create handles messages before it lists this member. One about this member's name could leave
+	// it listed as dead for good, so the sockets are not read until now.
+	p.transport.start()
 	p.tasks.run(p.events.tell)
 	return p, nil
 }

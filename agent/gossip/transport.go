@@ -106,14 +106,18 @@ func (t *transport) listen(cfg Config) (netip.AddrPort, error) {
 	return t.advertise, nil
 }
 
-// start begins to read. It is called once.
-func (t *transport) start() {
+// prepare makes the transport usable by memberlist. It is called once.
+func (t *transport) prepare() {
 	t.packets = make(chan *memberlist.Packet)
 	t.streams = make(chan net.Conn)
 	t.places = make(chan struct{}, maxExchanges)
 	t.done = make(chan struct{})
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.budget.open = map[*streamConn]struct{}{}
+}
+
+// start begins to read from the sockets. It is called once, after prepare.
+func (t *transport) start() {
 	t.group.Go(t.readPackets)
 	t.group.Go(t.acceptStreams)
 }
