@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
 )
 
@@ -41,6 +42,11 @@ const (
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
+	if agenttest.RaceDetector {
+		// The timers of a synctest bubble share one race detector context. The detector crashes if two
+		// threads fire them at once; see https://go.dev/issue/78156.
+		runtime.GOMAXPROCS(1)
+	}
 	os.Exit(m.Run())
 }
 
