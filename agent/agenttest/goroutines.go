@@ -43,8 +43,8 @@ func labelled(label string) string {
 	return strings.Join(found, "\n\n")
 }
 
-// anyLabelled reports whether a goroutine has a label. It searches the binary profile, which costs a
-// fraction of the text that labelled returns.
+// anyLabelled reports whether a goroutine has a label. It searches the binary profile, which is
+// cheaper to produce than the text that labelled returns.
 func anyLabelled(label string) (bool, error) {
 	var compressed bytes.Buffer
 	if err := pprof.Lookup("goroutine").WriteTo(&compressed, 0); err != nil {
