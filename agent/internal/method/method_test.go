@@ -16,13 +16,21 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
+// Only servers of this cluster may call a method that is not listed here. Before you list one, make
+// sure that its handler checks the token or returns nothing that needs one.
+var (
+	openToClientAgents = []Method{Committed, Keepalive, Report, Relay}
+	openToEveryone     = []Method{
+		Stats, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget, Status, Examine, Probe, FireEvent,
+		Datacenters, Coordinates, Keyring,
+	}
+)
+
 func TestEveryDeclaration(t *testing.T) {
 	source, err := os.ReadFile("method.go")
 	if n := strings.Count(string(source), "= Method{"); err != nil || n != len(All) {
 		t.Errorf("All lists %d of %d declarations: %v", len(All), n, err)
 	}
-	// Opening a method to more callers requires a change here too.
-	serversOnly, localOnly := []byte{0xE2, 0xE8, 0xEA, 0xEB, 0xEE}, []byte{0xE0, 0xE3, 0xED, 0xEF}
 	undeclared := Method{0xEE, Read, Servers}
 	for i, m := range append(slices.Clone(All), undeclared) {
 		if m.Number < First || m.Kind < Read || m.Kind > Change || m.Callers&Servers == 0 {
@@ -37,10 +45,10 @@ func TestEveryDeclaration(t *testing.T) {
 			r.Query = m.Request()
 			return Authorize(&r) == nil
 		}
-		client := !slices.Contains(serversOnly, m.Number)
-		remote := client && !slices.Contains(localOnly, m.Number)
+		remote := slices.Contains(openToEveryone, m)
+		client := remote || slices.Contains(openToClientAgents, m)
 		if !allowed(rpc.QueryRequest{}) || allowed(rpc.QueryRequest{Client: true}) != client || allowed(rpc.QueryRequest{Remote: true}) != remote {
-			t.Errorf("%+v: want client agents %t, other datacenters %t", m, client, remote)
+			t.Errorf("RPC %#x: the lists in this file allow client agents: %t, other datacenters: %t; the declaration differs", m.Number, client, remote)
 		}
 	}
 }
