@@ -302,6 +302,9 @@ func newSpaces(t *testing.T, servers, clients int) *spaces {
 
 func buildAgent(t *testing.T) string {
 	t.Helper()
+	if path := os.Getenv("MUSTER_TEST_BINARY"); path != "" {
+		return path
+	}
 	path := filepath.Join(t.TempDir(), "muster")
 	if out, err := exec.Command("go", "build", "-o", path, "../cmd/muster").CombinedOutput(); err != nil {
 		t.Fatalf("cannot build the binary: %v\n%s", err, out)

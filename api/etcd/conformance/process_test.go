@@ -30,7 +30,9 @@ func TestMain(m *testing.M) {
 		}
 		defer os.RemoveAll(dir)
 		*binDir = dir
-		build("muster", "../../..", "./cmd/muster")
+		if os.Getenv("MUSTER_TEST_BINARY") == "" {
+			build("muster", "../../..", "./cmd/muster")
+		}
 		build("etcd", ".", "go.etcd.io/etcd/server/v3")
 		build("etcdctl", ".", "go.etcd.io/etcd/etcdctl/v3")
 	}
@@ -43,7 +45,12 @@ func build(name, module, pkg string) {
 	}
 }
 
-func binary(name string) string { return filepath.Join(*binDir, name) }
+func binary(name string) string {
+	if path := os.Getenv("MUSTER_TEST_BINARY"); name == "muster" && path != "" {
+		return path
+	}
+	return filepath.Join(*binDir, name)
+}
 
 // process is a background program that is killed when its test ends.
 type process struct {

@@ -33,9 +33,15 @@ func TestMain(m *testing.M) {
 // binaryFolder is where the binary under test is built; TestMain sets it.
 var binaryFolder string
 
+// prebuiltBinary, if set, is tested instead of a new build. It is read before TestMain clears the environment.
+var prebuiltBinary = os.Getenv("MUSTER_TEST_BINARY")
+
 // builtBinary builds muster once for all tests that need it. The settings are those of
 // the tests, so that no package is compiled twice; in CI they are those of a release.
 var builtBinary = sync.OnceValues(func() (string, error) {
+	if prebuiltBinary != "" {
+		return prebuiltBinary, nil
+	}
 	path := filepath.Join(binaryFolder, "muster")
 	output, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", path, "../..").CombinedOutput()
 	if err != nil {
