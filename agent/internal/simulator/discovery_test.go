@@ -15,6 +15,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/muster-sd/muster/agent/internal/bubble"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
 )
 
@@ -37,7 +38,7 @@ func TestDiscovery(t *testing.T) {
 	for n := range uint64(*discoveriesFlag) {
 		t.Run(fmt.Sprint("seed=", first+n), func(t *testing.T) {
 			t.Parallel()
-			dir := memoryDir(t)
+			dir := bubble.TempDir(t)
 			inBubble(t, func(t *testing.T) {
 				d := newDiscovery(newHistory(t, first+n, dir))
 				for _, i := range d.rand.Perm(len(linkFaults)) {
@@ -68,7 +69,7 @@ var linkFaults = []linkFault{
 	{"a host cannot receive", false, func(d *discovery) (time.Duration, *server) {
 		victim, length := pick(d.rand, d.clients...), upTo(d.rand, 15*time.Second)
 		for _, other := range slices.Concat(d.servers, d.clients) {
-			d.network.cut(other.addr, victim.addr, length)
+			d.network.CutFor(other.name, victim.name, length)
 		}
 		return length, victim
 	}},
@@ -98,7 +99,7 @@ var linkFaults = []linkFault{
 		for _, c := range d.clients {
 			ends := [2]*server{c, pick(d.rand, slices.Concat(d.servers, d.clients)...)}
 			from := d.rand.IntN(2)
-			d.network.cut(ends[from].addr, ends[1-from].addr, changeTime+catchUpTime)
+			d.network.CutFor(ends[from].name, ends[1-from].name, changeTime+catchUpTime)
 		}
 		return changeTime + catchUpTime, nil
 	}},
@@ -165,8 +166,8 @@ func (d *discovery) sever(side, other []*server, length time.Duration) {
 	for _, a := range side {
 		for _, b := range other {
 			if a != b {
-				d.network.cut(a.addr, b.addr, length)
-				d.network.cut(b.addr, a.addr, length)
+				d.network.CutFor(a.name, b.name, length)
+				d.network.CutFor(b.name, a.name, length)
 			}
 		}
 	}
@@ -248,7 +249,7 @@ func (d *discovery) change(c *server) {
 
 // resolve returns the addresses with which an agent answers.
 func (d *discovery) resolve(ctx context.Context, s *server) ([]string, error) {
-	stream, err := d.client.dial(ctx, s.address(dnsPort))
+	stream, err := d.client.DialTCP(ctx, s.address(dnsPort))
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ type etcdStore struct{ conn *grpc.ClientConn }
 // dialEtcd returns a client for each server.
 func (h *history) dialEtcd() (clients []etcdStore) {
 	for _, s := range h.servers {
-		conn, err := grpc.NewClient("passthrough:///"+s.address(etcdPort), grpc.WithContextDialer(h.client.dial), grpc.WithDisableRetry(),
+		conn, err := grpc.NewClient("passthrough:///"+s.address(etcdPort), grpc.WithContextDialer(h.client.DialTCP), grpc.WithDisableRetry(),
 			grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithConnectParams(grpc.ConnectParams{
 				Backoff: backoff.Config{BaseDelay: 200 * time.Millisecond, Multiplier: 1, MaxDelay: 200 * time.Millisecond}, MinConnectTimeout: requestTime,
 			}))

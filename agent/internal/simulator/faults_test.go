@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 // nemesis injects faults and operator actions. It never waits for one to end before the next.
@@ -69,7 +70,7 @@ func (h *history) injectFaults() {
 		sleep(h.ctx, upTo(n.random, pick(n.random, 5*time.Millisecond, 300*time.Millisecond, 2*time.Second)))
 	}
 	n.pending.Wait()
-	sleep(h.ctx, retransmission)
+	sleep(h.ctx, memnet.Retransmission)
 }
 
 func (n *nemesis) endure(d time.Duration, periods ...*period) {
@@ -84,54 +85,56 @@ func (n *nemesis) isolate(s *server, r *rand.Rand) {
 	d, direction := upTo(r, 4*time.Second), r.IntN(4)
 	for _, other := range n.servers {
 		if direction != 0 {
-			n.network.cut(s.addr, other.addr, d)
+			n.network.CutFor(s.name, other.name, d)
 		}
 		if direction != 1 {
-			n.network.cut(other.addr, s.addr, d)
+			n.network.CutFor(other.name, s.name, d)
 		}
 	}
 	sleep(n.ctx, d)
 }
 
 func (n *nemesis) cutLink(s *server, r *rand.Rand) {
-	from, to, d := s.addr, pick(r, n.servers...).addr, upTo(r, 5*time.Second)
+	from, to, d := s.name, pick(r, n.servers...).name, upTo(r, 5*time.Second)
 	if r.IntN(2) == 0 {
 		from, to = to, from
 	}
-	n.network.cut(from, to, d)
+	n.network.CutFor(from, to, d)
 	sleep(n.ctx, d)
 }
 
-// between matches the connections between a server and other servers.
-func (n *nemesis) between(s *server) func(*conn) bool {
-	return func(c *conn) bool {
-		local, remote := c.local.Addr(), c.remote.Addr()
-		return (local == s.addr || remote == s.addr) && local != n.client.addr && remote != n.client.addr
-	}
-}
-
+// stallConnections stalls half of the connections between a server and other servers.
 func (n *nemesis) stallConnections(s *server, r *rand.Rand) {
 	longest := pick(r, 300*time.Millisecond, 3*time.Second)
-	n.network.disturb(0.5, n.between(s), func(c *conn) { c.stalled = later(c.stalled, time.Now().Add(upTo(r, longest))) })
+	for _, c := range n.network.Conns() {
+		local, remote := c.Hosts()
+		if (local == s.name || remote == s.name) && local != clientName && remote != clientName && r.Float64() < 0.5 {
+			c.Stall(upTo(r, longest))
+		}
+	}
 	sleep(n.ctx, longest)
 }
 
-func (n *nemesis) resetConnections(s *server, _ *rand.Rand) {
-	n.network.disturb(0.3, func(c *conn) bool { return c.local.Addr() == s.addr }, (*conn).reset)
+func (n *nemesis) resetConnections(s *server, r *rand.Rand) {
+	for _, c := range n.network.Conns() {
+		if local, _ := c.Hosts(); local == s.name && r.Float64() < 0.3 {
+			c.Reset()
+		}
+	}
 }
 
 func (n *nemesis) slowNetwork(_ *server, r *rand.Rand) {
-	n.network.setDelay(upTo(r, 60*time.Millisecond))
+	n.network.Change(func(c *memnet.Conditions) { c.Delay = upTo(r, 60*time.Millisecond) })
 	sleep(n.ctx, upTo(r, 3*time.Second))
-	n.network.setDelay(latency)
+	n.network.Change(func(c *memnet.Conditions) { c.Delay = 0 })
 }
 
 // pause holds the network, disk and state machine of a server. Its timers keep running.
 func (n *nemesis) pause(s *server, r *rand.Rand) {
 	d := upTo(r, 4*time.Second)
-	for _, other := range append([]*server{{addr: n.client.addr}}, n.servers...) {
-		n.network.cut(s.addr, other.addr, d)
-		n.network.cut(other.addr, s.addr, d)
+	for _, other := range append([]*server{{name: clientName}}, n.servers...) {
+		n.network.CutFor(s.name, other.name, d)
+		n.network.CutFor(other.name, s.name, d)
 	}
 	n.endure(d, &s.diskHangs, &s.applyHangs)
 }

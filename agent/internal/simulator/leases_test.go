@@ -176,10 +176,10 @@ func grantEtcdLease(ctx context.Context, clients []etcdStore, r *rand.Rand) (*le
 // openZooKeeperSession creates an ephemeral znode. Every reply promises three quarters of the
 // session timeout.
 func (c *clients) openZooKeeperSession(context.Context, *rand.Rand) (*lease, error) {
-	from := &host{network: c.network, addr: c.client.addr}
+	from := c.clientHost()
 	z, path := c.dialZooKeeper(from), "/"+unique()
 	abandon := func() {
-		from.kill(0)
+		from.Kill(0)
 		z.close()
 	}
 	if _, err := z.conn.Create(path, nil, zk.FlagEphemeral, zk.WorldACL(zk.PermAll)); err != nil {

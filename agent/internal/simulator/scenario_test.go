@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/agent/internal/bubble"
 	"github.com/muster-sd/muster/agent/leader"
 )
 
@@ -20,7 +21,7 @@ import (
 // allowed to differ from the committed log, so they are not compared with it.
 func scenario(t *testing.T, story func(h *history, leader *server, followers []*server)) {
 	t.Parallel()
-	dir := memoryDir(t)
+	dir := bubble.TempDir(t)
 	inBubble(t, func(t *testing.T) {
 		h := newHistory(t, 0, dir)
 		h.reference.fail = func(string, ...any) {}

@@ -17,6 +17,8 @@ import (
 	"github.com/muster-sd/muster/agent"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/internal/memnet/gossipnet"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
 	"github.com/muster-sd/muster/agent/listen"
 )
@@ -69,7 +71,7 @@ func (p *period) left() time.Duration { return time.Until(time.Unix(0, p.until.L
 type process struct {
 	*server
 	agent *agent.Agent
-	host  *host
+	host  *memnet.Host
 	// alive ends when the process crashes. Its goroutines then stop without any effect.
 	alive context.Context
 	die   context.CancelFunc
@@ -125,20 +127,20 @@ func (s *server) start() {
 		s.h.fail("%v", err)
 		return
 	}
-	p := &process{server: s, host: &host{network: s.h.network, addr: s.addr}, ended: make(chan struct{})}
+	p := &process{server: s, host: s.h.network.Host(s.name, s.addr), ended: make(chan struct{})}
 	p.alive, p.die = context.WithCancel(context.Background())
 	s.disk.Before = p.beforeFileChange
 	// The DNS listener has no TLS. It is the only kind that needs no UDP socket beside it.
-	sockets := listen.Sockets{HTTP: []net.Listener{p.host.listen(httpPort)}, DNSTLS: []net.Listener{p.host.listen(dnsPort)}}
+	sockets := listen.Sockets{HTTP: []net.Listener{p.listen(httpPort)}, DNSTLS: []net.Listener{p.listen(dnsPort)}}
 	if cfg.Server {
-		sockets.Server = p.host.listen(serverPort)
-		sockets.Protocols = map[string]net.Listener{"etcd": p.host.listen(etcdPort), "zookeeper": p.host.listen(zooKeeperPort)}
+		sockets.Server = p.listen(serverPort)
+		sockets.Protocols = map[string]net.Listener{"etcd": p.listen(etcdPort), "zookeeper": p.listen(zooKeeperPort)}
 	}
 	s.h.trace.add("%s starts with multiplier %d", s.name, s.multiplier)
 	p.agent, err = agent.New(agent.Options{
 		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}),
 		Network: agent.Network{
-			Gossip: p.host, Dial: p.host.dial, Reconnect: time.Second,
+			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, Reconnect: time.Second,
 			Now:    func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) },
 			Faults: consensus.Faults{Log: p.beforeWrite, Stable: p.beforeWrite, Disk: s.disk, Apply: p.beforeApply, Voted: p.voted},
 		},
@@ -159,11 +161,19 @@ func (s *server) start() {
 	}()
 }
 
+func (p *process) listen(port uint16) net.Listener {
+	l, err := p.host.Listen(port)
+	if err != nil {
+		panic(err) // the previous process is dead, so its ports are free
+	}
+	return l
+}
+
 // crash ends all effects of the process at once.
 func (p *process) crash() {
 	p.once.Do(func() {
 		p.h.trace.add("%s is down", p.name)
-		p.host.kill(p.h.crashSilence)
+		p.host.Kill(p.h.crashSilence)
 		p.die()
 	})
 }

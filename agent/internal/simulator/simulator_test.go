@@ -11,14 +11,13 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/internal/bubble"
+	"github.com/muster-sd/muster/agent/internal/memnet"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
 )
 
@@ -38,15 +37,14 @@ const (
 	stepTime = 20 * time.Millisecond
 	// extraHistories is how many more histories may run to reach the remaining rare paths.
 	extraHistories = 300
+	// latency is the one-way delay of a healthy link.
+	latency = 200 * time.Microsecond
+	// clientName is the name of the clients' machine on the network.
+	clientName = "clients"
 )
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
-	if agenttest.RaceDetector {
-		// The timers of a synctest bubble share one race detector context. The detector crashes if two
-		// threads fire them at once; see https://go.dev/issue/78156.
-		runtime.GOMAXPROCS(1)
-	}
 	os.Exit(m.Run())
 }
 
@@ -71,7 +69,7 @@ func TestSimulator(t *testing.T) {
 			for n := started.Add(1) - 1; more(int(n)) && !t.Failed(); n = started.Add(1) - 1 {
 				seed := first + uint64(n)
 				t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-					dir := memoryDir(t)
+					dir := bubble.TempDir(t)
 					inBubble(t, func(t *testing.T) { covered.add(simulate(t, seed, dir)) })
 				})
 				finished.Add(1)
@@ -87,24 +85,7 @@ func TestSimulator(t *testing.T) {
 
 // inBubble runs a history in virtual time. Raft never answers a command that was queued at the
 // moment of its shutdown, which leaves a goroutine that only the end of a real process would stop.
-func inBubble(t *testing.T, run func(*testing.T)) {
-	defer func() {
-		if p := recover(); p != nil && !strings.Contains(fmt.Sprint(p), "main bubble goroutine has exited") {
-			panic(p)
-		}
-	}()
-	synctest.Test(t, run)
-}
-
-// memoryDir returns a temporary directory, in memory if possible: real syncs only cost time.
-func memoryDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("/dev/shm", "muster-simulator")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
+func inBubble(t *testing.T, run func(*testing.T)) { _ = bubble.Run(t, run) }
 
 // history is one run of a cluster with clients and faults.
 type history struct {
@@ -113,9 +94,9 @@ type history struct {
 	dir       string
 	trace     *trace
 	reference *reference
-	network   *network
+	network   *memnet.Network
 	servers   []*server
-	client    *host
+	client    *memnet.Host
 	http      *http.Client
 
 	snapshotThreshold, trailingLogs int
@@ -148,17 +129,40 @@ func upTo(random *rand.Rand, d time.Duration) time.Duration {
 	return time.Duration(random.Int64N(int64(d))) + 1
 }
 
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+// sleep reports whether d passed before ctx was done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
 func newHistory(t *testing.T, seed uint64, dir string) *history {
-	time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)))
 	h := &history{t: t, seed: seed, dir: dir, trace: &trace{began: time.Now()}}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
-	h.reference, h.network = newReference(h.fail), newNetwork(h.random())
-	h.client = &host{network: h.network, addr: netip.MustParseAddr("10.0.1.1")}
+	h.reference, h.network = newReference(h.fail), memnet.New(h.random().Uint64(), latency)
+	h.client = h.clientHost()
 	h.http = &http.Client{Transport: &http.Transport{DialContext: h.client.Dial, MaxIdleConnsPerHost: 32, DisableCompression: true}}
 	random := h.random()
 	h.snapshotThreshold, h.trailingLogs = pick(random, 20, 20, 100, 16384), pick(random, 1, 5, 50)
 	h.crashSilence = pick(random, 0, 2*time.Second)
 	return h
+}
+
+// clientHost returns a new process on the clients' machine.
+func (h *history) clientHost() *memnet.Host {
+	return h.network.Host(clientName, netip.MustParseAddr("10.0.1.1"))
 }
 
 // addServers adds a server for each Raft multiplier.
@@ -210,7 +214,7 @@ func simulate(t *testing.T, seed uint64, dir string) *trace {
 
 func (h *history) stop() {
 	h.cancel()
-	h.client.kill(0)
+	h.client.Kill(0)
 	for _, s := range h.servers {
 		if p := s.process.Load(); p != nil {
 			p.crash()

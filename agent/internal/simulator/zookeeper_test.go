@@ -11,6 +11,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/muster-sd/muster/agent/internal/memnet"
 	"github.com/muster-sd/muster/agent/state"
 )
 
@@ -39,7 +40,7 @@ func (r *rotation) Next() (server string, retryStart bool) {
 	return r.servers[n%len(r.servers)], n%(len(r.servers)+1) == 0
 }
 
-func (h *history) dialZooKeeper(from *host) zooKeeperStore {
+func (h *history) dialZooKeeper(from *memnet.Host) zooKeeperStore {
 	var servers []string
 	for _, s := range h.servers {
 		servers = append(servers, s.address(zooKeeperPort))
@@ -48,7 +49,7 @@ func (h *history) dialZooKeeper(from *host) zooKeeperStore {
 		zk.WithMaxConnBufferSize(1<<10), zk.WithDialer(func(_, address string, timeout time.Duration) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(h.ctx, timeout)
 			defer cancel()
-			return from.dial(ctx, address)
+			return from.DialTCP(ctx, address)
 		}))
 	if err != nil {
 		h.t.Fatal(err)

@@ -1,0 +1,149 @@
+package memnet
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// Host is the network interface of one process.
+type Host struct {
+	network  *Network
+	name     string
+	addr     netip.Addr
+	observer bool
+	dead     bool
+}
+
+// Host adds a process with an address. Faults refer to it by name. Processes on one machine, such as
+// the runs of a server, have the same name.
+func (n *Network) Host(name string, addr netip.Addr) *Host {
+	return &Host{network: n, name: name, addr: addr}
+}
+
+// Observer adds a nameless process to which the [Conditions] do not apply, for a test's own requests.
+func (n *Network) Observer(addr netip.Addr) *Host {
+	return &Host{network: n, addr: addr, observer: true}
+}
+
+func (h *Host) lock() (unlock func()) {
+	h.network.mu.Lock()
+	return h.network.mu.Unlock
+}
+
+// Kill disconnects the process for good. Its peers see their streams end after the given silence, as
+// after a power cut.
+func (h *Host) Kill(silence time.Duration) {
+	defer h.lock()()
+	h.dead = true
+	for _, c := range slices.Clone(h.network.conns) {
+		if c.host == h {
+			c.peer.stalled = later(c.peer.stalled, time.Now().Add(silence))
+			c.close()
+		}
+	}
+}
+
+// Claim makes the host's faults apply to the address of a real socket, in [Network.Delays],
+// [Network.Connected] and [Host.Pipe].
+func (h *Host) Claim(at netip.AddrPort) {
+	defer h.lock()()
+	h.network.owners[at] = h
+}
+
+// address returns the host's address with a port. Port 0 selects an unused one.
+func (h *Host) address(port uint16) netip.AddrPort {
+	n, at := h.network, netip.AddrPortFrom(h.addr, port)
+	for port == 0 && (at.Port() == 0 || n.listeners[at] != nil || n.sockets[at] != nil) {
+		at = netip.AddrPortFrom(h.addr, uint16(firstEphemeral+n.ports%(1<<16-firstEphemeral)))
+		n.ports++
+	}
+	return at
+}
+
+// Dial connects to an IP address and port, like [net.Dialer.DialContext]. The network is "tcp" or "udp".
+func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	to, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
+	}
+	if strings.HasPrefix(network, "udp") {
+		p, err := h.ListenPacket(0)
+		if err != nil {
+			return nil, err
+		}
+		return &connectedPacketConn{p, to}, nil
+	}
+	defer h.lock()()
+	if err := h.handshake(ctx, to); err != nil {
+		return nil, err
+	}
+	l := h.network.listeners[to]
+	if l == nil || l.host.dead {
+		return nil, dialError(to, os.NewSyscallError("connect", syscall.ECONNREFUSED))
+	}
+	near := h.connect(l.host, to)
+	l.backlog = append(l.backlog, near.peer)
+	l.changed.broadcast()
+	return near, nil
+}
+
+// DialTCP is [Host.Dial] for a stream.
+func (h *Host) DialTCP(ctx context.Context, address string) (net.Conn, error) {
+	return h.Dial(ctx, "tcp", address)
+}
+
+// Pipe is like [Host.DialTCP], but needs no listener and returns both ends. The caller can connect the
+// far one to a real socket.
+func (h *Host) Pipe(ctx context.Context, to netip.AddrPort) (near, far *Conn, err error) {
+	defer h.lock()()
+	if err := h.handshake(ctx, to); err != nil {
+		return nil, nil, err
+	}
+	near = h.connect(h.network.owner(to), to)
+	return near, near.peer, nil
+}
+
+// handshake waits until a connection to an address can be opened. On a healthy link it takes no time.
+func (h *Host) handshake(ctx context.Context, to netip.AddrPort) error {
+	n := h.network
+	peer := n.owner(to)
+	done := time.Now().Add(n.segmentDelay(h, peer, resendHandshake) + n.segmentDelay(peer, h, resendHandshake))
+	for {
+		until := later(done, n.downUntil(h, peer))
+		switch err := ctx.Err(); {
+		case h.dead:
+			return dialError(to, os.NewSyscallError("connect", syscall.ENETDOWN))
+		case errors.Is(err, context.DeadlineExceeded):
+			return dialError(to, os.ErrDeadlineExceeded)
+		case err != nil:
+			return dialError(to, err)
+		case !time.Now().Before(until):
+			return nil
+		}
+		n.wait(&n.mended, until, ctx.Done())
+	}
+}
+
+// connect creates a stream and returns this host's end.
+func (h *Host) connect(peer *Host, to netip.AddrPort) *Conn {
+	from := h.address(0)
+	near := &Conn{inbox: inbox{host: h}, local: from, remote: to}
+	near.peer = &Conn{inbox: inbox{host: peer}, local: to, remote: from, peer: near}
+	h.network.conns = append(h.network.conns, near, near.peer)
+	return near
+}
+
+func dialError(to netip.AddrPort, err error) error {
+	return &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: err}
+}
+
+func inUseError(network string, at net.Addr) error {
+	return &net.OpError{Op: "listen", Net: network, Addr: at, Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}
+}

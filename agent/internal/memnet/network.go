@@ -1,0 +1,216 @@
+// Package memnet is a network in memory for tests, with streams, datagrams and faults. It starts no
+// goroutines and holds no mutex while it waits, so it works in real time and in a
+// [testing/synctest] bubble.
+//
+// Faults apply between the names of hosts, not between addresses. Hosts may therefore share an
+// address, as processes on a loopback interface do. A cut link rejects nothing: datagrams are
+// lost, and streams and dials wait.
+package memnet
+
+import (
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// Retransmission bounds how long a stream stays silent after the end of a [Network.CutFor].
+	Retransmission = 400 * time.Millisecond
+
+	// resendData and resendHandshake are TCP's first retransmission timeouts. Each further one doubles.
+	resendData, resendHandshake = 200 * time.Millisecond, time.Second
+	// maxResends is how many times in a row a segment can be lost.
+	maxResends = 4
+	// maxDatagrams is how many datagrams a socket buffers.
+	maxDatagrams = 512
+	// firstEphemeral is the lowest port that the network assigns.
+	firstEphemeral = 32768
+)
+
+// forever is the end of a cut that lasts until it is mended.
+var forever = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// Network connects hosts. It is safe for concurrent use.
+type Network struct {
+	latency time.Duration
+
+	mu         sync.Mutex // also guards all hosts and sockets
+	random     *rand.Rand
+	conditions Conditions
+	down       map[link]time.Time // when each cut ends
+	mended     signal
+	owners     map[netip.AddrPort]*Host // the last host that used each address
+	listeners  map[netip.AddrPort]*listener
+	sockets    map[netip.AddrPort]*PacketConn
+	conns      []*Conn // the open ends, oldest first
+	ports      int     // how many ephemeral ports were assigned
+}
+
+// link is one direction between two hosts.
+type link struct{ from, to string }
+
+// Conditions are the faults of all links. The zero value has none.
+type Conditions struct {
+	// Delay is added to the latency, and so is a random time below Jitter. Jitter reorders datagrams.
+	Delay, Jitter time.Duration
+	// Loss and Duplication are the shares of datagrams that arrive never and twice.
+	Loss, Duplication float64
+	// Stall is the share of stream writes that need a retransmission, which delays all later ones.
+	Stall float64
+}
+
+// New returns a network without faults. The seed determines its random choices, and latency is the
+// one-way delay of a healthy link.
+func New(seed uint64, latency time.Duration) *Network {
+	n := &Network{
+		latency: latency, down: map[link]time.Time{}, owners: map[netip.AddrPort]*Host{},
+		listeners: map[netip.AddrPort]*listener{}, sockets: map[netip.AddrPort]*PacketConn{},
+	}
+	n.Seed(seed)
+	return n
+}
+
+// Seed restarts the random choices from a seed.
+func (n *Network) Seed(seed uint64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.random = rand.New(rand.NewPCG(seed, seed))
+}
+
+// Cut stops the traffic from one host to another until [Network.Mend] or [Network.Heal].
+func (n *Network) Cut(from, to string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.down[link{from, to}] = forever
+}
+
+// CutFor stops the traffic from one host to another for a time. Each open stream resumes up to
+// [Retransmission] later.
+func (n *Network) CutFor(from, to string, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l, until := link{from, to}, time.Now().Add(d)
+	n.down[l] = later(n.down[l], until)
+	for _, c := range n.conns {
+		if c.inbound() == l {
+			c.stalled = later(c.stalled, until.Add(n.upTo(Retransmission)))
+		}
+	}
+}
+
+// Mend undoes a [Network.Cut].
+func (n *Network) Mend(from, to string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.down, link{from, to})
+	n.resume()
+}
+
+// Heal mends all cuts and clears the [Conditions].
+func (n *Network) Heal() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	clear(n.down)
+	n.conditions = Conditions{}
+	n.resume()
+}
+
+// resume wakes the dials and reads that may be waiting for a link.
+func (n *Network) resume() {
+	n.mended.broadcast()
+	for _, c := range n.conns {
+		if len(c.queue) > 0 {
+			c.changed.broadcast()
+		}
+	}
+}
+
+// Change edits the conditions for all later traffic. edit must not use the network.
+func (n *Network) Change(edit func(*Conditions)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	edit(&n.conditions)
+}
+
+// Conns returns both ends of all open streams, oldest first.
+func (n *Network) Conns() []*Conn {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.conns)
+}
+
+// Delays returns the delay of each copy of a datagram between two addresses, or none if it is lost.
+// It lets a caller apply the faults to real sockets; see [Host.Claim].
+func (n *Network) Delays(from, to netip.AddrPort) []time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.datagramDelays(n.owner(from), n.owner(to))
+}
+
+// Connected reports whether traffic passes both ways between two addresses, and its least delay.
+func (n *Network) Connected(a, b netip.AddrPort) (delay time.Duration, ok bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	from, to := n.owner(a), n.owner(b)
+	return n.latency + n.between(from, to).Delay, !time.Now().Before(n.downUntil(from, to))
+}
+
+// owner returns the last host that used an address, or a nameless one.
+func (n *Network) owner(at netip.AddrPort) *Host {
+	if h := n.owners[at]; h != nil {
+		return h
+	}
+	return &Host{network: n, addr: at.Addr()}
+}
+
+// downUntil returns when both directions between two hosts work again.
+func (n *Network) downUntil(a, b *Host) time.Time {
+	return later(n.down[link{a.name, b.name}], n.down[link{b.name, a.name}])
+}
+
+func (n *Network) between(a, b *Host) Conditions {
+	if a.observer || b.observer {
+		return Conditions{}
+	}
+	return n.conditions
+}
+
+func (n *Network) datagramDelays(from, to *Host) []time.Duration {
+	c := n.between(from, to)
+	if time.Now().Before(n.down[link{from.name, to.name}]) || n.chance(c.Loss) {
+		return nil
+	}
+	delays := []time.Duration{n.latency + c.Delay + n.upTo(c.Jitter)}
+	if n.chance(c.Duplication) {
+		delays = append(delays, n.latency+c.Delay+n.upTo(c.Jitter))
+	}
+	return delays
+}
+
+// segmentDelay returns what the conditions add to the latency of one segment of a stream.
+func (n *Network) segmentDelay(from, to *Host, resend time.Duration) time.Duration {
+	c := n.between(from, to)
+	delay := c.Delay + n.upTo(c.Jitter)
+	for i := 0; i < maxResends && n.chance(c.Stall); i++ {
+		delay += resend << i
+	}
+	return delay
+}
+
+func (n *Network) chance(share float64) bool { return share > 0 && n.random.Float64() < share }
+
+func (n *Network) upTo(d time.Duration) time.Duration {
+	if d <= 0 {
+		return 0
+	}
+	return time.Duration(n.random.Int64N(int64(d)))
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

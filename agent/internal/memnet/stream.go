@@ -1,0 +1,184 @@
+package memnet
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// Listen accepts streams on a port. Port 0 selects an unused one.
+func (h *Host) Listen(port uint16) (net.Listener, error) {
+	defer h.lock()()
+	n, l := h.network, &listener{host: h, at: h.address(port)}
+	if old := n.listeners[l.at]; old != nil && !old.host.dead {
+		return nil, inUseError("tcp", l.Addr())
+	}
+	n.listeners[l.at], n.owners[l.at] = l, h
+	return l, nil
+}
+
+type listener struct {
+	host    *Host
+	at      netip.AddrPort
+	backlog []*Conn
+	changed signal
+	closed  bool
+}
+
+func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.at) }
+
+func (l *listener) Accept() (net.Conn, error) {
+	defer l.host.lock()()
+	for len(l.backlog) == 0 {
+		if l.closed {
+			return nil, net.ErrClosed
+		}
+		l.host.network.wait(&l.changed, time.Time{}, nil)
+	}
+	c := l.backlog[0]
+	l.backlog = l.backlog[1:]
+	return c, nil
+}
+
+func (l *listener) Close() error {
+	defer l.host.lock()()
+	if n := l.host.network; n.listeners[l.at] == l {
+		delete(n.listeners, l.at)
+	}
+	for _, c := range l.backlog {
+		c.close()
+	}
+	l.backlog, l.closed = nil, true
+	l.changed.broadcast()
+	return nil
+}
+
+// Conn is one end of a stream. Writes never block: libraries hold mutexes while they write, and
+// virtual time stands still while a goroutine waits for a mutex.
+type Conn struct {
+	inbox
+	local, remote netip.AddrPort
+	peer          *Conn
+
+	stalled time.Time // nothing arrives before it
+	first   []byte    // the first byte written
+	ended   bool      // the end of the stream was sent
+}
+
+// Hosts returns the names of the hosts at this end and at the other.
+func (c *Conn) Hosts() (local, remote string) { return c.host.name, c.peer.host.name }
+
+func (c *Conn) inbound() link { return link{c.peer.host.name, c.host.name} }
+
+// FirstByte returns the first byte written to this end, which tells TLS from plaintext.
+func (c *Conn) FirstByte() (b byte, ok bool) {
+	defer c.host.lock()()
+	if c.first == nil {
+		return 0, false
+	}
+	return c.first[0], true
+}
+
+// Stall keeps data from arriving at this end for a time.
+func (c *Conn) Stall(d time.Duration) {
+	defer c.host.lock()()
+	c.stalled = later(c.stalled, time.Now().Add(d))
+}
+
+// Reset breaks both ends at once and loses the data in flight.
+func (c *Conn) Reset() {
+	defer c.host.lock()()
+	for _, end := range []*Conn{c, c.peer} {
+		end.end(&net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET})
+	}
+}
+
+// Read implements [net.Conn].
+func (c *Conn) Read(b []byte) (int, error) {
+	if len(b) == 0 {
+		return 0, nil
+	}
+	defer c.host.lock()()
+	if err := c.await(func() time.Time { return later(c.stalled, c.host.network.down[c.inbound()]) }); err != nil {
+		return 0, err
+	}
+	first := &c.queue[0]
+	if first.data == nil {
+		return 0, io.EOF
+	}
+	n := copy(b, first.data)
+	if first.data = first.data[n:]; len(first.data) == 0 {
+		c.pop()
+	}
+	return n, nil
+}
+
+// Write implements [net.Conn].
+func (c *Conn) Write(b []byte) (int, error) {
+	defer c.host.lock()()
+	if err := c.check(time.Now(), c.writeDeadline); err != nil {
+		return 0, err
+	}
+	if c.ended {
+		return 0, &net.OpError{Op: "write", Net: "tcp", Err: syscall.EPIPE}
+	}
+	if len(b) > 0 {
+		if c.first == nil {
+			c.first = []byte{b[0]}
+		}
+		c.send(bytes.Clone(b))
+	}
+	return len(b), nil
+}
+
+func (c *Conn) send(data []byte) {
+	if n, to := c.host.network, c.peer; to.err == nil && !c.ended {
+		due := time.Now().Add(n.latency + n.segmentDelay(c.host, to.host, resendData))
+		if to.queue = append(to.queue, message{data: data, due: due}); len(to.queue) == 1 {
+			to.changed.broadcast()
+		}
+	}
+	c.ended = data == nil
+}
+
+// CloseWrite ends the stream in one direction, like [net.TCPConn.CloseWrite].
+func (c *Conn) CloseWrite() error {
+	defer c.host.lock()()
+	if c.err == nil {
+		c.send(nil)
+	}
+	return c.err
+}
+
+// Close implements [net.Conn]. The peer receives the data in flight first.
+func (c *Conn) Close() error {
+	defer c.host.lock()()
+	c.close()
+	return nil
+}
+
+func (c *Conn) close() {
+	if c.err == nil {
+		c.send(nil)
+		c.end(net.ErrClosed)
+	}
+}
+
+// end fails an open connection and removes it from the network.
+func (c *Conn) end(err error) {
+	n := c.host.network
+	if i := slices.Index(n.conns, c); i >= 0 {
+		n.conns = slices.Delete(n.conns, i, i+1)
+		c.fail(err)
+	}
+}
+
+// LocalAddr implements [net.Conn].
+func (c *Conn) LocalAddr() net.Addr { return net.TCPAddrFromAddrPort(c.local) }
+
+// RemoteAddr implements [net.Conn].
+func (c *Conn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.remote) }
