@@ -1,0 +1,46 @@
+package ports
+
+import (
+	"net"
+	"slices"
+	"strconv"
+	"testing"
+)
+
+// TestReserve asks for more ports than there are at once, some of which are taken.
+func TestReserve(t *testing.T) {
+	before := Reserve(t, 1)[0]
+	// The next but one is taken for UDP alone, as a query's socket would.
+	taken, err := net.ListenPacket("udp", "127.0.0.1:"+strconv.Itoa(before+2))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	seen := map[int]bool{before: true}
+	for range 100 {
+		for _, port := range Reserve(t, 5) {
+			if port == before+2 {
+				t.Errorf("port %d is taken", port)
+			}
+			if seen[port] || port <= block.first || port >= block.first+blockSize {
+				t.Errorf("port %d was given before, or is none of the block of %d", port, block.first)
+			}
+			seen[port] = true
+		}
+	}
+	for range blockSize { // and round again
+		Reserve(t, 5)
+	}
+}
+
+// The ports of a stopped agent are unbound, but its test needs them again.
+func TestReservedPortsAreSkipped(t *testing.T) {
+	kept := Reserve(t, 1)[0]
+	for range 4 {
+		t.Run("other test", func(t *testing.T) {
+			if slices.Contains(Reserve(t, blockSize/3), kept) {
+				t.Errorf("port %d was returned again", kept)
+			}
+		})
+	}
+}
