@@ -176,7 +176,7 @@ func (u *upgrade) renew(t *testing.T, agents ...*vessel) {
 		var delay lockDelay
 		if u.from.stores {
 			u.znodes = append(u.znodes, createZnodeSet(t, v.agentProcess, u.stores[v], "before-"+v.name))
-			delay = createLockDelay(t, v.agentProcess, "before-"+v.name)
+			delay = createLockDelay(t, v.agentProcess, "before-"+v.name, longestLockDelay)
 		}
 		began := time.Now()
 		u.witness.excuse(v)

@@ -29,6 +29,9 @@ import (
 
 var record = flag.String("record", "", "`name=binary` of a released version, whose data TestRecordFormats writes to testdata/formats/name")
 
+// logOnly keeps all changes in the Raft log.
+const logOnly = "raft_snapshot_threshold = 100000"
+
 // recordedChange is a change that is made before the data is recorded.
 type recordedChange struct{ path, body string }
 
@@ -45,10 +48,11 @@ func TestRecordFormats(t *testing.T) {
 	want := recorded{NodeIDs: map[string]string{}}
 
 	ca, stores := certstest.NewAuthority(t, "fixture"), newStorePorts(t)
+	kubernetes := startKubernetesStub(t, recordedKubernetesAddress)
 	first, second := recordedSettings(t, recordedServer, true), recordedSettings(t, recordedSecondary, true)
 	var p, secondary *agentProcess
 	start := func(acls string, flags ...string) {
-		p = launchBinary(t, path, first, nil, slices.Concat(serverFlags(t, first, ca, "dc1"), flags, []string{"-hcl=" + acls, "-hcl=" + stores.hcl()})...)
+		p = launchBinary(t, path, first, nil, slices.Concat(serverFlags(t, first, ca, "dc1"), flags, []string{"-hcl=" + acls, "-hcl=" + stores.hcl(), "-hcl=" + inZoneA})...)
 		secondary = launchBinary(t, path, second, nil, append(secondaryFlags(t, second, ca), flags...)...)
 		p.awaitLeader(t)
 		secondary.awaitLeader(t)
@@ -58,7 +62,11 @@ func TestRecordFormats(t *testing.T) {
 		want.Objects = append(want.Objects, createObjects(t, p, name))
 		want.Etcd = append(want.Etcd, createEtcdSet(t, p, stores, name, compact))
 		want.Znodes = append(want.Znodes, createZnodeSet(t, p, stores, name))
-		want.Delays = append(want.Delays, createLockDelay(t, p, name))
+		want.Delays = append(want.Delays, createLockDelay(t, p, name, longestLockDelay))
+		want.Batches = append(want.Batches, createBatch(t, p, stores, name))
+		want.Zoned = append(want.Zoned, createZonedService(t, p, name))
+		want.Kubernetes = append(want.Kubernetes, createKubernetesBridge(t, p, kubernetes, name))
+		endZooKeeperSession(t, path, p, stores, "/"+name+"/members/ended")
 		awaitReplication(t, p, secondary)
 		local := &api.ACLToken{Description: name, Local: true, Policies: []*api.ACLLink{{Name: name}}}
 		if _, _, err := secondary.client.ACL().TokenCreate(local, nil); err != nil {
@@ -67,19 +75,25 @@ func TestRecordFormats(t *testing.T) {
 	}
 
 	start(bootstrapACLs)
+	restoreThroughLog(t, p, saveSnapshot(t, p), "restored")
 	var oldest int64 // the first of three revisions, of which each compaction removes one
 	for i, c := 0, dialEtcd(t, stores); i < 3; i++ {
 		oldest = cmp.Or(oldest, c.change(t, "/compacted", fmt.Sprint(i), 0))
 	}
 	create("in-snapshot", oldest+1)
+	want.Import = beginSubtreeImport(t, p, "in-snapshot", 5)
 	p.send(t, changesInSnapshot())
 	for _, server := range []*agentProcess{secondary, p} {
 		server.awaitSnapshot(t)
 		server.signal(t, syscall.SIGTERM)
 	}
 	// Restart without further snapshots, so that the remaining changes stay in the log.
-	start(recordedACLs, "-hcl=raft_snapshot_threshold = 100000")
+	start(recordedACLs, "-hcl="+logOnly)
 	create("in-log", oldest+2)
+	// Only one import runs at a time. The log finishes that of the snapshot, and begins another.
+	finished := want.Import
+	finished.finish(t, p, stores, 5)
+	want.Import = beginSubtreeImport(t, p, "in-log", importedZxid)
 	p.send(t, changesBehindSnapshot())
 	eventually(t, settleLimit, "the catalog has the server's own service", func(context.Context) error {
 		checks, _, err := p.client.Health().Checks("own", nil)
@@ -88,16 +102,8 @@ func TestRecordFormats(t *testing.T) {
 		}
 		return err
 	})
-	archive, _, err := p.client.Snapshot().Save(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer archive.Close()
-	b, err := io.ReadAll(archive)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(folder, "archive.tgz"), b, 0o644); err != nil {
+	archive := saveSnapshot(t, p)
+	if err := os.WriteFile(filepath.Join(folder, "archive.tgz"), archive, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	want.Rows = snapshotRows(t, path, filepath.Join(folder, "archive.tgz"))
@@ -110,15 +116,30 @@ func TestRecordFormats(t *testing.T) {
 		"/v1/kv/?keys&separator=/", "/v1/kv/?recurse", "/v1/operator/autopilot/configuration",
 		"/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/binding-rules", "/v1/session/list", "/v1/query",
 		"/v1/acl/policy/name/in-snapshot", "/v1/acl/policy/name/in-log", "/v1/acl/auth-method/in-snapshot", "/v1/acl/auth-method/in-log")
-	maps.Copy(want.Server, p.record(t, "/v1/bridges", "/v1/traffic", "/v1/connect/ca/roots", "/v1/etcd/leases"))
+	maps.Copy(want.Server, p.record(t, "/v1/bridges", "/v1/traffic", "/v1/connect/ca/roots", "/v1/etcd/leases",
+		"/v1/zookeeper/import?path="+string(want.Import), "/v1/zookeeper/children?path="+string(finished)))
 	for i := range want.Etcd {
 		maps.Copy(want.Server, p.record(t, append(want.Etcd[i].paths(), want.Znodes[i].paths()...)...))
+		maps.Copy(want.Server, p.record(t, "/v1/health/service/"+string(want.Zoned[i]), "/v1/health/service/"+want.Kubernetes[i].service()))
 	}
 	want.Unrestored = p.record(t, "/v1/etcd/status", "/v1/etcd/keys", "/v1/zookeeper/status", "/v1/zookeeper/sessions")
 	want.Secondary = secondary.record(t, "/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/policy/name/in-snapshot",
 		"/v1/acl/policy/name/in-log", "/v1/connect/ca/roots")
 	want.NodeIDs[recordedSecondary] = secondary.pack(t, filepath.Join(folder, "secondary.tar.gz"))
 	want.NodeIDs[recordedServer] = p.pack(t, filepath.Join(folder, "server.tar.gz"))
+
+	// A restore in that server's log would replace the state of its snapshot, so another server records one.
+	third := recordedSettings(t, recordedRestored, true)
+	p = launchBinary(t, path, third, nil, append(serverFlags(t, third, ca, "dc1"),
+		"-hcl="+bootstrapACLs, "-hcl="+stores.hcl(), "-hcl="+inZoneA, "-hcl="+logOnly)...)
+	p.awaitLeader(t)
+	restoreThroughLog(t, p, archive, "restored")
+	want.BriefDelay = createLockDelay(t, p, "in-log", briefLockDelay)
+	want.Restored = p.record(t, "/v1/kv/restored", "/v1/kv/"+want.BriefDelay.Key, "/v1/etcd/status", "/v1/zookeeper/status")
+	want.NodeIDs[recordedRestored] = p.pack(t, filepath.Join(folder, "restored.tar.gz"))
+	if left := time.Until(want.BriefDelay.Until); left <= 0 {
+		t.Fatalf("the brief lock delay ended %s ago; record on a faster machine", -left)
+	}
 
 	p = launchBinary(t, path, recordedSettings(t, recordedClient, false), nil)
 	eventually(t, readyLimit, "the client agent answers", func(ctx context.Context) error {
@@ -144,11 +165,15 @@ func (p *agentProcess) awaitSnapshot(t *testing.T) {
 	var first uint64
 	eventually(t, settleLimit, "a snapshot is taken", func(ctx context.Context) error {
 		p.send(t, []recordedChange{{"/v1/kv/filler", time.Now().String()}})
-		written, err := p.get(ctx, "/v1/kv/filler")
-		if err != nil {
-			return err
+		if first == 0 { // the index of a response is not Raft's after a restore
+			var self struct{ Stats struct{ Raft map[string]string } }
+			if _, err := p.client.Raw().Query("/v1/agent/self", &self, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
+				return err
+			}
+			if _, err := fmt.Sscan(self.Stats.Raft["last_log_index"], &first); err != nil {
+				return err
+			}
 		}
-		first = cmp.Or(first, written.Index)
 		found, err := os.ReadDir(filepath.Join(p.settings.dir, "data", "raft", "snapshots"))
 		for _, entry := range found {
 			var term, index uint64

@@ -313,22 +313,25 @@ func (s znodeSet) closeSession(t *testing.T, ports storePorts, restored bool) {
 	}
 }
 
-// lockDelay is a key whose session was destroyed, with the longest possible lock delay.
+// longestLockDelay is the limit on a session's lock delay.
+const longestLockDelay = time.Minute
+
+// lockDelay is a key whose session was destroyed.
 type lockDelay struct {
 	Key   string    `json:"key"`
 	Until time.Time `json:"until"` // the delay ends shortly after
 	Fence uint64    `json:"fence"`
 }
 
-func createLockDelay(t *testing.T, p *agentProcess, name string) lockDelay {
+func createLockDelay(t *testing.T, p *agentProcess, name string, length time.Duration) lockDelay {
 	t.Helper()
-	session, _, err := p.client.Session().CreateNoChecks(&api.SessionEntry{Node: name, LockDelay: time.Minute}, nil)
+	session, _, err := p.client.Session().CreateNoChecks(&api.SessionEntry{Node: name, LockDelay: length}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := lockDelay{Key: name + "/delayed"}
+	d := lockDelay{Key: name + "/delayed-" + length.String()}
 	p.send(t, []recordedChange{{"/v1/kv/" + d.Key + "?acquire=" + session, "held"}})
-	d.Fence, d.Until = d.fence(t, p), time.Now().Add(time.Minute-time.Millisecond)
+	d.Fence, d.Until = d.fence(t, p), time.Now().Add(length-time.Millisecond)
 	if _, err := p.client.Session().Destroy(session, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -350,14 +353,15 @@ func (d lockDelay) fence(t *testing.T, p *agentProcess) uint64 {
 }
 
 // use checks that the key cannot be locked during the delay, and gets a higher fencing token after it.
-func (d lockDelay) use(t *testing.T, p *agentProcess) {
+// It reports whether it locked the key.
+func (d lockDelay) use(t *testing.T, p *agentProcess) (locked bool) {
 	t.Helper()
 	session, _, err := p.client.Session().CreateNoChecks(&api.SessionEntry{Node: path.Dir(d.Key)}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	over := time.Since(d.Until) > settleLimit
-	locked, _, err := p.client.KV().Acquire(&api.KVPair{Key: d.Key, Session: session}, nil)
+	locked, _, err = p.client.KV().Acquire(&api.KVPair{Key: d.Key, Session: session}, nil)
 	switch left := time.Until(d.Until); {
 	case err != nil:
 		t.Fatal(err)
@@ -368,4 +372,5 @@ func (d lockDelay) use(t *testing.T, p *agentProcess) {
 	case locked && d.fence(t, p) <= d.Fence:
 		t.Errorf("%s has the fencing token %d, want more than %d", d.Key, d.fence(t, p), d.Fence)
 	}
+	return locked
 }

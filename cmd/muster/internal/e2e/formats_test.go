@@ -16,6 +16,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
@@ -40,26 +41,40 @@ type recorded struct {
 	Znodes     []znodeSet                `json:"znodes,omitempty"`
 	Delays     []lockDelay               `json:"delays,omitempty"`
 	Rows       map[string]int            `json:"rows,omitempty"` // of the snapshot file, by type
+
+	// These exist since release 52b8ce33.
+	Batches    []concurrentWrites        `json:"batches,omitempty"`
+	Zoned      []zonedService            `json:"zoned,omitempty"`
+	Kubernetes []kubernetesBridge        `json:"kubernetes,omitempty"`
+	Import     subtreeImport             `json:"import,omitempty"`
+	Restored   map[string]recordedAnswer `json:"restored,omitempty"`   // the responses of the server that restored the snapshot file
+	BriefDelay lockDelay                 `json:"brief_delay,omitzero"` // is pending on that server
 }
+
+func (r recorded) hasProtocol8() bool { return r.Import != "" }
 
 func (r recorded) hasStores() bool { return len(r.Etcd) > 0 }
 
 // fixtureServer is a server with the features that a recording needs.
 type fixtureServer struct {
 	*agentProcess
-	stores storePorts
-	ca     *certstest.Pair
+	stores   storePorts
+	ca       *certstest.Pair
+	launched time.Time
 }
 
 func (r recorded) startServer(t *testing.T, s *settings, acls string, flags ...string) fixtureServer {
 	t.Helper()
-	var p fixtureServer
+	p := fixtureServer{launched: time.Now()}
 	if len(r.Objects) > 0 {
 		flags = append(flags, "-hcl="+acls)
 	}
 	if r.hasStores() {
 		p.stores, p.ca = newStorePorts(t), certstest.NewAuthority(t, "fixture")
 		flags = append(append(flags, serverFlags(t, s, p.ca, "dc1")...), "-hcl="+p.stores.hcl())
+	}
+	if r.hasProtocol8() {
+		flags = append(flags, "-hcl="+inZoneA)
 	}
 	p.agentProcess = startServer(t, s, flags...)
 	return p
@@ -68,6 +83,12 @@ func (r recorded) startServer(t *testing.T, s *settings, acls string, flags ...s
 // use checks that the recorded objects still work, and changes them.
 func (r recorded) use(t *testing.T, p fixtureServer, restored bool) {
 	t.Helper()
+	for _, delay := range r.Delays {
+		if r.hasProtocol8() && !restored { // a new leader restarts it
+			delay.Until = p.launched.Add(longestLockDelay)
+		}
+		delay.use(t, p.agentProcess)
+	}
 	for _, set := range r.Objects {
 		set.use(t, p.agentProcess)
 	}
@@ -77,8 +98,17 @@ func (r recorded) use(t *testing.T, p fixtureServer, restored bool) {
 	for _, set := range r.Znodes {
 		set.use(t, p.agentProcess, p.stores, restored)
 	}
-	for _, delay := range r.Delays {
-		delay.use(t, p.agentProcess)
+	for _, writes := range r.Batches {
+		writes.use(t, p.stores)
+	}
+	for _, service := range r.Zoned {
+		service.use(t, p.agentProcess)
+	}
+	for _, bridge := range r.Kubernetes {
+		bridge.use(t, p.agentProcess)
+	}
+	if r.hasProtocol8() {
+		r.Import.finish(t, p.agentProcess, p.stores, importedZxid)
 	}
 	if r.hasStores() {
 		checkAutoEncrypt(t, p.agentProcess, p.ca)
@@ -113,6 +143,7 @@ const (
 	recordedServer    = "fixture-server"
 	recordedClient    = "fixture-client"
 	recordedSecondary = "fixture-secondary"
+	recordedRestored  = "fixture-restored"
 	restorer          = "restorer" // has no data, and restores the archive
 )
 
@@ -147,6 +178,13 @@ func openRecorded(t *testing.T, folder string) {
 		t.Fatal(err)
 	}
 	want := clitest.DecodeJSON[recorded](t, string(text))
+	if want.hasProtocol8() {
+		startKubernetesStub(t, recordedKubernetesAddress)
+		t.Run("restored server", func(t *testing.T) {
+			t.Parallel()
+			openRestored(t, folder, want)
+		})
+	}
 	t.Run("server", func(t *testing.T) {
 		t.Parallel()
 		p := want.startServer(t, unpackedSettings(t, filepath.Join(folder, "server.tar.gz"), recordedServer, true), recordedACLs)
@@ -197,6 +235,24 @@ func openRecorded(t *testing.T, folder string) {
 		})
 	}
 }
+
+// openRestored starts a server whose log holds a restore, and after it a lock delay that has yet to end.
+func openRestored(t *testing.T, folder string, want recorded) {
+	p := want.startServer(t, unpackedSettings(t, filepath.Join(folder, "restored.tar.gz"), recordedRestored, true), recordedACLs)
+	p.answers(t, want.Restored, want.NodeIDs[recordedRestored], nil)
+	want.use(t, p, true)
+	delay := want.BriefDelay
+	delay.Until = p.launched.Add(briefLockDelay)
+	eventually(t, settleLimit, "the leader ends the lock delay of "+delay.Key, func(context.Context) error {
+		if !delay.use(t, p.agentProcess) {
+			return errors.New("the key cannot be locked")
+		}
+		return nil
+	})
+}
+
+// briefLockDelay is the length of a recorded lock delay whose end a test can wait for.
+const briefLockDelay = 2 * time.Second
 
 // unpackedSettings are those of an agent with a copy of recorded data.
 func unpackedSettings(t *testing.T, packed, name string, server bool) *settings {

@@ -1,0 +1,109 @@
+package e2e
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"math/big"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+)
+
+const (
+	// recordedKubernetesAddress is where the recorded bridges look for their API server. It is part of the
+	// recorded data, so it cannot be chosen anew. The port is below those of the kernel and of agenttest.Ports.
+	recordedKubernetesAddress = "127.0.0.1:11443"
+
+	kubernetesStubJWT = "fixture.reader.jwt"
+)
+
+// kubernetesStub is an API server on which every namespace has one Service, NAMESPACE-pods, with one endpoint.
+// It has the same certificate in every run.
+type kubernetesStub struct{ url, certificate string }
+
+// startKubernetesStub waits for the address if another test process is using it.
+func startKubernetesStub(t *testing.T, address string) kubernetesStub {
+	t.Helper()
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC),
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+	}
+	// An Ed25519 signature uses no randomness.
+	certificate, err := x509.CreateCertificate(nil, template, template, issuerKey().Public(), issuerKey())
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &httptest.Server{
+		Config: &http.Server{Handler: http.HandlerFunc(serveKubernetesStub)},
+		TLS:    &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: issuerKey()}}},
+	}
+	eventually(t, 5*settleLimit, address+" is free for the Kubernetes API server", func(context.Context) (err error) {
+		server.Listener, err = net.Listen("tcp", address)
+		return err
+	})
+	server.StartTLS()
+	t.Cleanup(func() { server.Config.Close() }) // unlike server.Close, it does not wait for watches
+	return kubernetesStub{server.URL, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}))}
+}
+
+func serveKubernetesStub(w http.ResponseWriter, r *http.Request) {
+	const list = `{"metadata": {"resourceVersion": "1"}, "items": [%s]}`
+	_, rest, _ := strings.Cut(r.URL.Path, "/namespaces/")
+	namespace, resource, _ := strings.Cut(rest, "/")
+	switch {
+	case r.Header.Get("Authorization") != "Bearer "+kubernetesStubJWT || namespace == "":
+		w.WriteHeader(http.StatusForbidden)
+	case r.URL.Query().Has("watch"):
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	case resource == "services":
+		fmt.Fprintf(w, list, fmt.Sprintf(`{"metadata": {"namespace": %q, "name": "%[1]s-pods",
+			"annotations": {"consul.hashicorp.com/service-sync": "true"}}, "spec": {"ports": [{"name": "http", "port": 80}]}}`, namespace))
+	default:
+		fmt.Fprintf(w, list, fmt.Sprintf(`{"metadata": {"namespace": %q, "name": "slice", "labels": {"kubernetes.io/service-name": "%[1]s-pods"}},
+			"ports": [{"name": "http", "port": 87}], "endpoints": [{"addresses": ["10.3.0.3"], "zone": "a"}]}`, namespace))
+	}
+}
+
+// kubernetesBridge is the name of a bridge, of its namespace and, with the suffix "-pods", of its service.
+type kubernetesBridge string
+
+func createKubernetesBridge(t *testing.T, p *agentProcess, stub kubernetesStub, name string) kubernetesBridge {
+	t.Helper()
+	p.send(t, []recordedChange{{"/v1/bridge/" + name, fmt.Sprintf(
+		`{"Format":"kubernetes","Path":%q,"Token":"fixture-management","Host":%q,"CACert":%q,"ServiceAccountJWT":%q}`,
+		name, stub.url, stub.certificate, kubernetesStubJWT)}})
+	b := kubernetesBridge(name)
+	p.expectPorts(t, b.service()+".service.consul.", 87)
+	return b
+}
+
+func (b kubernetesBridge) service() string { return string(b) + "-pods" }
+
+// use checks that the bridge still reads its API server, which it must do to restore a deregistered instance.
+func (b kubernetesBridge) use(t *testing.T, p *agentProcess) {
+	t.Helper()
+	before, _, err := p.client.Catalog().Service(b.service(), "", nil)
+	if err != nil || len(before) != 1 {
+		t.Fatalf("the instances of %s are %v, %v; want one", b.service(), before, err)
+	}
+	if _, err := p.client.Catalog().Deregister(&api.CatalogDeregistration{Node: before[0].Node, ServiceID: before[0].ServiceID}, nil); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, settleLimit, "the bridge registers "+b.service()+" again", func(context.Context) error {
+		after, _, err := p.client.Catalog().Service(b.service(), "", nil)
+		if err == nil && (len(after) != 1 || after[0].ServiceID != before[0].ServiceID || after[0].CreateIndex <= before[0].CreateIndex) {
+			err = fmt.Errorf("its instances are %v", after)
+		}
+		return err
+	})
+	p.expectPorts(t, b.service()+".service.consul.", 87)
+}
