@@ -16,17 +16,18 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // Somebody gets a token for a JWT, may do what the binding rule says, and logs out.
 func TestE2ELogin(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, newSettings(t, `acl { enabled = true default_policy = "deny" }`))
-	p.muster(t, "kv", "put", "a", "b").Check(t, clitest.Want{Err: "MUSTER_HTTP_TOKEN_FILE", Code: 1})
+	p := startServer(t, proctest.NewConfig(t, `acl { enabled = true default_policy = "deny" }`))
+	muster(t, p, "kv", "put", "a", "b").Check(t, clitest.Want{Err: "MUSTER_HTTP_TOKEN_FILE", Code: 1})
 	folder := t.TempDir()
 	root, proof, sink := filepath.Join(folder, "root"), filepath.Join(folder, "jwt"), filepath.Join(folder, "token")
-	first := clitest.DecodeJSON[api.ACLToken](t, p.muster(t, "acl", "bootstrap", "-format=json").Out)
+	first := clitest.DecodeJSON[api.ACLToken](t, muster(t, p, "acl", "bootstrap", "-format=json").Out)
 	write := func(path, text string) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -35,7 +36,7 @@ func TestE2ELogin(t *testing.T) {
 	write(root, first.SecretID)
 	manage := func(args ...string) {
 		t.Helper()
-		if got := p.muster(t, append(args, "-token-file="+root)...); got.Code != 0 || got.Err != "" {
+		if got := muster(t, p, append(args, "-token-file="+root)...); got.Code != 0 || got.Err != "" {
 			t.Fatalf("%s: exit code %d, %s", strings.Join(args, " "), got.Code, got.Err)
 		}
 	}
@@ -61,19 +62,19 @@ func TestE2ELogin(t *testing.T) {
 
 	login := []string{"login", "-method=ci", "-bearer-token-file=" + proof, "-token-sink-file=" + sink}
 	write(proof, signed+"x")
-	p.muster(t, login...).Check(t, clitest.Want{Err: "cannot log in with the auth method", Code: 1})
+	muster(t, p, login...).Check(t, clitest.Want{Err: "cannot log in with the auth method", Code: 1})
 	write(proof, signed)
-	p.muster(t, login...).Check(t, clitest.Want{})
-	if got := p.muster(t, "acl", "explain", "-token-file="+sink, "service", "db", "write"); got.Code != 1 || !strings.HasPrefix(got.Out, "denied: service:write") {
+	muster(t, p, login...).Check(t, clitest.Want{})
+	if got := muster(t, p, "acl", "explain", "-token-file="+sink, "service", "db", "write"); got.Code != 1 || !strings.HasPrefix(got.Out, "denied: service:write") {
 		t.Errorf("exit code %d, %s%s", got.Code, got.Out, got.Err)
 	}
-	p.muster(t, "services", "register", "-token-file="+sink, "-name=web").Check(t, clitest.Want{Out: "Registered service: web\n"})
-	p.muster(t, "services", "register", "-token-file="+sink, "-name=db").Check(t, clitest.Want{Err: "lacks permission 'service:write' on \"db\"", Code: 1})
+	muster(t, p, "services", "register", "-token-file="+sink, "-name=web").Check(t, clitest.Want{Out: "Registered service: web\n"})
+	muster(t, p, "services", "register", "-token-file="+sink, "-name=db").Check(t, clitest.Want{Err: "lacks permission 'service:write' on \"db\"", Code: 1})
 
-	p.muster(t, "logout", "-token-file="+root).Check(t, clitest.Want{Err: "token wasn't created via login", Code: 1})
-	p.muster(t, "logout", "-token-file="+sink).Check(t, clitest.Want{})
-	p.muster(t, "services", "register", "-token-file="+sink, "-name=web").Check(t, clitest.Want{Err: "ACL not found", Code: 1})
-	if log := p.out.String() + p.err.String(); strings.Contains(log, signed) || strings.Contains(log, first.SecretID) {
+	muster(t, p, "logout", "-token-file="+root).Check(t, clitest.Want{Err: "token wasn't created via login", Code: 1})
+	muster(t, p, "logout", "-token-file="+sink).Check(t, clitest.Want{})
+	muster(t, p, "services", "register", "-token-file="+sink, "-name=web").Check(t, clitest.Want{Err: "ACL not found", Code: 1})
+	if log := p.Output(); strings.Contains(log, signed) || strings.Contains(log, first.SecretID) {
 		t.Error("the log has a secret")
 	}
 }

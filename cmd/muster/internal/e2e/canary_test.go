@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 const (
@@ -73,16 +75,16 @@ func (l *canaryLoad) reach(t *testing.T, percent float64) {
 // Each proxy follows a canary and a drain with the manual's configuration, without a failed request.
 func TestE2ECanary(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(*testing.T, string, *agentProcess) *haproxy{
-		"haproxy": func(t *testing.T, program string, agent *agentProcess) *haproxy {
-			return startHAProxy(t, program, agent.settings.ports.dns)
+	for name, start := range map[string]func(*testing.T, string, *proctest.Agent) *haproxy{
+		"haproxy": func(t *testing.T, program string, agent *proctest.Agent) *haproxy {
+			return startHAProxy(t, program, agent.Ports.DNS)
 		},
 		"nginx":   startWeightedNginx,
 		"traefik": startWeightedTraefik,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			program, agent := findProgram(t, name), startServer(t, newSettings(t, ""))
+			program, agent := findProgram(t, name), startServer(t, proctest.NewConfig(t, ""))
 			registrations := []*api.AgentServiceRegistration{
 				{ID: "stable", Port: newInstance(t, "stable").port},
 				{ID: "canary", Port: newInstance(t, "canary").port, Tags: []string{"canary"}},
@@ -92,7 +94,7 @@ func TestE2ECanary(t *testing.T) {
 			}
 			for _, r := range registrations {
 				r.Name = "web"
-				if err := agent.client.Agent().ServiceRegister(r); err != nil {
+				if err := agent.Client.Agent().ServiceRegister(r); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -125,9 +127,9 @@ func TestE2ECanary(t *testing.T) {
 }
 
 // watchWith runs a script of configs as the handler of a watch, and waits for its first file.
-func watchWith(t *testing.T, agent *agentProcess, script, file string, arguments ...string) {
+func watchWith(t *testing.T, agent *proctest.Agent, script, file string, arguments ...string) {
 	findProgram(t, "jq")
-	watch := exec.Command(binary(t), append([]string{"watch", "-http-addr=" + agent.settings.address(), "-type=service", "-service=web",
+	watch := exec.Command(binary(t), append([]string{"watch", "-http-addr=" + agent.Address(), "-type=service", "-service=web",
 		"-passingonly=true", "-shell=false", filepath.Join(sourceTop, "configs", script), "web", file}, arguments...)...)
 	watch.Stderr = t.Output()
 	if err := watch.Start(); err != nil {
@@ -146,8 +148,8 @@ func watchWith(t *testing.T, agent *agentProcess, script, file string, arguments
 	})
 }
 
-func startWeightedNginx(t *testing.T, program string, agent *agentProcess) *haproxy {
-	dir, address := t.TempDir(), "127.0.0.1:"+strconv.Itoa(freePorts(t).http)
+func startWeightedNginx(t *testing.T, program string, agent *proctest.Agent) *haproxy {
+	dir, address := t.TempDir(), "127.0.0.1:"+strconv.Itoa(proctest.FreePorts(t).HTTP)
 	watchWith(t, agent, "nginx-upstream.sh", dir+"/web.conf", "sh", "-c", `[ ! -s "$0" ] || kill -HUP "$(cat "$0")"`, dir+"/nginx.pid")
 	text := "daemon off;\npid nginx.pid;\nerror_log stderr;\nevents {}\nhttp {\naccess_log off;\ninclude " + dir + "/web.conf;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
@@ -158,8 +160,8 @@ func startWeightedNginx(t *testing.T, program string, agent *agentProcess) *hapr
 	return &haproxy{address: address, client: &http.Client{Timeout: settleLimit}}
 }
 
-func startWeightedTraefik(t *testing.T, program string, agent *agentProcess) *haproxy {
-	dir, address := t.TempDir(), "127.0.0.1:"+strconv.Itoa(freePorts(t).http)
+func startWeightedTraefik(t *testing.T, program string, agent *proctest.Agent) *haproxy {
+	dir, address := t.TempDir(), "127.0.0.1:"+strconv.Itoa(proctest.FreePorts(t).HTTP)
 	watchWith(t, agent, "traefik-service.sh", dir+"/web.yml")
 	if err := os.WriteFile(dir+"/routers.yml", []byte(manualSample(t, "load-balancing.md", "Traefik")), 0o600); err != nil {
 		t.Fatal(err)

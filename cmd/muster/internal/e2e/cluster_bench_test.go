@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 const (
@@ -143,27 +145,27 @@ func getting(target string) []byte {
 // of each agent's processor time, in nanoseconds.
 type turn struct {
 	rate float64
-	cpu  map[*vessel]float64
+	cpu  map[*proctest.Agent]float64
 }
 
-// take asks for a while and looks at what all agents spent on it.
-func (f *fleet) take(b *testing.B, run func(time.Duration) int) turn {
+// measureTurn asks for a while and looks at what all agents spent on it.
+func measureTurn(b *testing.B, f *proctest.Cluster, run func(time.Duration) int) turn {
 	b.Helper()
-	before := map[*vessel]time.Duration{}
-	for _, v := range f.all() {
-		before[v] = usageOf(b, v.command.Process.Pid).cpu
+	before := map[*proctest.Agent]time.Duration{}
+	for _, v := range f.Agents() {
+		before[v] = usageOf(b, v.Pid()).cpu
 	}
 	began := time.Now()
 	n := float64(run(turnTime))
-	t := turn{rate: n / time.Since(began).Seconds(), cpu: map[*vessel]float64{}}
-	for _, v := range f.all() {
-		t.cpu[v] = float64(usageOf(b, v.command.Process.Pid).cpu-before[v]) / n
+	t := turn{rate: n / time.Since(began).Seconds(), cpu: map[*proctest.Agent]float64{}}
+	for _, v := range f.Agents() {
+		t.cpu[v] = float64(usageOf(b, v.Pid()).cpu-before[v]) / n
 	}
 	return t
 }
 
 // of is what some agents spent on one question.
-func (t turn) of(vessels ...*vessel) float64 {
+func (t turn) of(vessels ...*proctest.Agent) float64 {
 	sum := 0.0
 	for _, v := range vessels {
 		sum += t.cpu[v]
@@ -171,13 +173,13 @@ func (t turn) of(vessels ...*vessel) float64 {
 	return sum
 }
 
-// compared lets some runs take turns, and gives the turns of each.
-func (f *fleet) compared(b *testing.B, runs ...func(time.Duration) int) [][]turn {
+// compareTurns lets some runs take turns, and gives the turns of each.
+func compareTurns(b *testing.B, f *proctest.Cluster, runs ...func(time.Duration) int) [][]turn {
 	b.Helper()
 	out := make([][]turn, len(runs))
 	for range turns {
 		for i, run := range runs {
-			out[i] = append(out[i], f.take(b, run))
+			out[i] = append(out[i], measureTurn(b, f, run))
 		}
 	}
 	return out
@@ -217,15 +219,15 @@ func idling(d time.Duration) int {
 
 // benchFleet is three servers and a client agent, which know a key and services of
 // 3 and 50 instances, each on a node of its own with a check that passes.
-func benchFleet(b *testing.B) (f *fleet, leader *vessel) {
+func benchFleet(b *testing.B) (f *proctest.Cluster, leader *proctest.Agent) {
 	b.Helper()
-	f = startFleet(b, 3, 1, "")
-	leader = f.leader(b)
+	f = startFastCluster(b, 3, 1, "")
+	leader = f.Leader(b)
 	put := func(path, body string) {
 		b.Helper()
 		ctx, cancel := context.WithTimeout(context.Background(), askLimit)
 		defer cancel()
-		status, answer, err := request(ctx, http.DefaultClient, "PUT", "http://"+leader.settings.address()+path, body)
+		status, answer, err := request(ctx, http.DefaultClient, "PUT", "http://"+leader.Address()+path, body)
 		if err != nil || status != http.StatusOK {
 			b.Fatalf("%s: status %d %s %v", path, status, answer, err)
 		}
@@ -272,42 +274,42 @@ func BenchmarkClusterReads(b *testing.B) {
 		for _, askers := range []int{fewAskers, manyAskers} {
 			b.Run(fmt.Sprint(c.name, "/", askers), func(b *testing.B) {
 				for b.Loop() {
-					f.benchReads(b, leader, askers, everyTarget(c.target))
+					benchReads(b, f, leader, askers, everyTarget(c.target))
 				}
 			})
 		}
 	}
-	f.mustLead(b, leader)
+	mustLead(b, f, leader)
 }
 
-func (f *fleet) benchReads(b *testing.B, leader *vessel, askers int, texts [][]byte) {
-	follower, client := f.followers(leader)[0], f.clients[0]
-	to := func(v *vessel) func(time.Duration) int {
-		return asking(b, askers, "tcp", v.settings.address(), texts...)
+func benchReads(b *testing.B, f *proctest.Cluster, leader *proctest.Agent, askers int, texts [][]byte) {
+	follower, client := f.Followers(leader)[0], f.Clients[0]
+	to := func(v *proctest.Agent) func(time.Duration) int {
+		return asking(b, askers, "tcp", v.Address(), texts...)
 	}
 	var three []func(time.Duration) int
-	for _, v := range f.servers {
+	for _, v := range f.Servers {
 		three = append(three, to(v))
 	}
-	got := f.compared(b, idling, to(leader), to(follower), together(three...), to(client))
+	got := compareTurns(b, f, idling, to(leader), to(follower), together(three...), to(client))
 	idle, own, followed, shared, asked := got[0], got[1], got[2], got[3], got[4]
-	spent := func(turns []turn, by ...*vessel) float64 {
+	spent := func(turns []turn, by ...*proctest.Agent) float64 {
 		return middle(turns, func(t turn) float64 { return t.of(by...) })
 	}
 	// What a process spends on being there is no part of any read.
-	busy := func(turns []turn, by ...*vessel) float64 {
+	busy := func(turns []turn, by ...*proctest.Agent) float64 {
 		return middle(turns, func(t turn) float64 { return t.of(by...) - spent(idle, by...)/t.rate })
 	}
 	b.ReportMetric(spent(idle, leader)/1e6, "leader-idle-cpu-ms/s")
-	b.ReportMetric(spent(idle, f.all()...)/1e6, "all-idle-cpu-ms/s")
+	b.ReportMetric(spent(idle, f.Agents()...)/1e6, "all-idle-cpu-ms/s")
 	b.ReportMetric(spent(own, leader), "leader-cpu-ns/read")
 	b.ReportMetric(spent(followed, leader), "leader-cpu-ns/followed-read")
 	b.ReportMetric(busy(followed, leader)/busy(own, leader), "leader-share")
 	b.ReportMetric(spent(followed, follower), "follower-cpu-ns/read")
 	b.ReportMetric(spent(asked, client), "client-cpu-ns/read")
-	b.ReportMetric(spent(asked, f.all()...), "client-all-cpu-ns/read")
+	b.ReportMetric(spent(asked, f.Agents()...), "client-all-cpu-ns/read")
 	b.ReportMetric(busy(asked, client)/busy(own, leader), "client-share")
-	b.ReportMetric(busy(asked, f.all()...)/busy(own, leader), "client-all-share")
+	b.ReportMetric(busy(asked, f.Agents()...)/busy(own, leader), "client-all-share")
 	b.ReportMetric(middle(own, rateOf), "leader-reads/s")
 	b.ReportMetric(middle(followed, rateOf), "follower-reads/s")
 	b.ReportMetric(middle(shared, rateOf), "three-reads/s")
@@ -315,10 +317,10 @@ func (f *fleet) benchReads(b *testing.B, leader *vessel, askers int, texts [][]b
 }
 
 // mustLead fails if another server leads than was measured as the leader.
-func (f *fleet) mustLead(b *testing.B, leader *vessel) {
+func mustLead(b *testing.B, f *proctest.Cluster, leader *proctest.Agent) {
 	b.Helper()
-	if now := f.leader(b); now != leader {
-		b.Errorf("%s leads, and %s did at first: the figures are of a change", now.name, leader.name)
+	if now := f.Leader(b); now != leader {
+		b.Errorf("%s leads, and %s did at first: the figures are of a change", now.Name, leader.Name)
 	}
 }
 
@@ -326,7 +328,7 @@ func (f *fleet) mustLead(b *testing.B, leader *vessel) {
 // memory, for a service of three instances.
 func BenchmarkClusterDNS(b *testing.B) {
 	f, leader := benchFleet(b)
-	follower, client := f.followers(leader)[0], f.clients[0]
+	follower, client := f.Followers(leader)[0], f.Clients[0]
 	for _, c := range []struct {
 		name  string
 		qtype uint16
@@ -336,14 +338,14 @@ func BenchmarkClusterDNS(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			to := func(v *vessel) func(time.Duration) int {
-				return asking(b, fewAskers, "udp", fmt.Sprintf("127.0.0.1:%d", v.settings.ports.dns), text)
+			to := func(v *proctest.Agent) func(time.Duration) int {
+				return asking(b, fewAskers, "udp", v.DNSAddress(), text)
 			}
 			for b.Loop() {
-				got := f.compared(b, to(follower), to(client))
+				got := compareTurns(b, f, to(follower), to(client))
 				b.ReportMetric(middle(got[0], func(t turn) float64 { return t.of(follower) }), "server-cpu-ns/query")
 				b.ReportMetric(middle(got[1], func(t turn) float64 { return t.of(client) }), "client-cpu-ns/query")
-				b.ReportMetric(middle(got[1], func(t turn) float64 { return t.of(f.servers...) }), "servers-cpu-ns/client-query")
+				b.ReportMetric(middle(got[1], func(t turn) float64 { return t.of(f.Servers...) }), "servers-cpu-ns/client-query")
 				b.ReportMetric(middle(got[0], rateOf), "server-queries/s")
 				b.ReportMetric(middle(got[1], rateOf), "client-queries/s")
 			}
@@ -354,17 +356,17 @@ func BenchmarkClusterDNS(b *testing.B) {
 // BenchmarkClusterIdle says what the agents of a cluster weigh, and spend, when
 // nobody asks them anything.
 func BenchmarkClusterIdle(b *testing.B) {
-	f := startFleet(b, 3, 1, "")
-	leader := f.leader(b)
+	f := startFastCluster(b, 3, 1, "")
+	leader := f.Leader(b)
 	for b.Loop() {
 		idling(quietTime)
-		got := f.compared(b, idling)[0]
-		for name, v := range map[string]*vessel{"client": f.clients[0], "leader": leader, "follower": f.followers(leader)[0]} {
-			u := usageOf(b, v.command.Process.Pid)
+		got := compareTurns(b, f, idling)[0]
+		for name, v := range map[string]*proctest.Agent{"client": f.Clients[0], "leader": leader, "follower": f.Followers(leader)[0]} {
+			u := usageOf(b, v.Pid())
 			b.ReportMetric(mib(u.resident), name+"-RSS-MiB")
 			b.ReportMetric(mib(u.anonymous), name+"-anonymous-MiB")
 			b.ReportMetric(middle(got, func(t turn) float64 { return t.of(v) })/1e6, name+"-cpu-ms/s")
 		}
 	}
-	b.ReportMetric(float64(sizeOf(b, f.binary))/1e6, "binary-MB")
+	b.ReportMetric(float64(sizeOf(b, f.Binary))/1e6, "binary-MB")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/consul/api"
 	"github.com/miekg/dns"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
@@ -66,54 +67,54 @@ func TestFailoverOfLeader(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		goal time.Duration
-		lose func(t *testing.T, f *fleet, old, survivor *vessel) time.Duration
+		lose func(t *testing.T, f *proctest.Cluster, old, survivor *proctest.Agent) time.Duration
 	}{
-		{"kill -9 of the leader", time.Second, func(t *testing.T, f *fleet, old, survivor *vessel) time.Duration {
+		{"kill -9 of the leader", time.Second, func(t *testing.T, f *proctest.Cluster, old, survivor *proctest.Agent) time.Duration {
 			began := time.Now()
-			old.send(t, syscall.SIGKILL)
-			took := survivor.firstWrite(t, began)
-			old.exit(t)
-			old.start(t)
+			old.Signal(t, syscall.SIGKILL)
+			took := timeFirstWrite(t, survivor, began)
+			old.Wait(t)
+			old.Start(t)
 			return took
 		}},
-		{"stop of the leader", time.Second, func(t *testing.T, f *fleet, old, survivor *vessel) time.Duration {
+		{"stop of the leader", time.Second, func(t *testing.T, f *proctest.Cluster, old, survivor *proctest.Agent) time.Duration {
 			began := time.Now()
-			old.send(t, syscall.SIGSTOP)
-			took := survivor.firstWrite(t, began)
-			old.send(t, syscall.SIGCONT)
+			old.Signal(t, syscall.SIGSTOP)
+			took := timeFirstWrite(t, survivor, began)
+			old.Signal(t, syscall.SIGCONT)
 			return took
 		}},
 		{"graceful leave of the leader", 300 * time.Millisecond, leaveLeader},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := startFleet(t, 3, 0, "")
+			f := startFastCluster(t, 3, 0, "")
 			m := times{name: c.name, goal: c.goal}
 			for round := range *failoverRounds {
-				old := f.leader(t)
-				survivor := f.followers(old)[round%2]
-				for _, v := range f.servers {
-					eventually(t, settleLimit, "every server is connected", func(ctx context.Context) error { return v.put(ctx, "warm") })
+				old := f.Leader(t)
+				survivor := f.Followers(old)[round%2]
+				for _, v := range f.Servers {
+					eventually(t, settleLimit, "every server is connected", func(ctx context.Context) error { return writeKey(ctx, v, "warm") })
 				}
 				<-time.After(failoverPause)
 				m.add(t, c.lose(t, f, old, survivor))
-				f.awaitWhole(t)
+				f.AwaitHealthy(t)
 			}
 			m.report(t)
 		})
 	}
 }
 
-// firstWrite is the time until the agent acknowledges a write.
-func (v *vessel) firstWrite(t *testing.T, began time.Time) time.Duration {
+// timeFirstWrite is the time until the agent acknowledges a write.
+func timeFirstWrite(t *testing.T, v *proctest.Agent, began time.Time) time.Duration {
 	t.Helper()
-	eventually(t, recoverLimit, "a write is taken again", func(ctx context.Context) error { return v.put(ctx, "first") })
+	eventually(t, recoverLimit, "a write is taken again", func(ctx context.Context) error { return writeKey(ctx, v, "first") })
 	return time.Since(began)
 }
 
 // leaveLeader makes the leader leave, and returns the longest time between two
 // writes that were acknowledged one after the other: until it hands over, writes
 // go on.
-func leaveLeader(t *testing.T, _ *fleet, old, survivor *vessel) time.Duration {
+func leaveLeader(t *testing.T, _ *proctest.Cluster, old, survivor *proctest.Agent) time.Duration {
 	ctx, cancel := context.WithTimeout(t.Context(), recoverLimit)
 	defer cancel()
 	gaps := make(chan time.Duration, 1)
@@ -121,7 +122,7 @@ func leaveLeader(t *testing.T, _ *fleet, old, survivor *vessel) time.Duration {
 	go func() {
 		longest, last := time.Duration(0), time.Now()
 		for after := 0; after < 20 && ctx.Err() == nil; {
-			if survivor.put(ctx, "meanwhile") == nil {
+			if writeKey(ctx, survivor, "meanwhile") == nil {
 				longest, last = max(longest, time.Since(last)), time.Now()
 				select {
 				case <-gone:
@@ -133,14 +134,14 @@ func leaveLeader(t *testing.T, _ *fleet, old, survivor *vessel) time.Duration {
 		gaps <- longest
 	}()
 	began := time.Now()
-	if err := old.client.Agent().Leave(); err != nil {
+	if err := old.Client.Agent().Leave(); err != nil {
 		t.Error(err)
 	}
 	t.Logf("the leave was answered after %s", time.Since(began).Round(time.Millisecond))
-	old.exit(t)
+	old.Wait(t)
 	close(gone)
 	longest := <-gaps
-	old.start(t)
+	old.Start(t)
 	return longest
 }
 
@@ -150,23 +151,23 @@ func TestFailoverOfClient(t *testing.T) {
 	if *failoverRounds == 0 {
 		t.Skip("it measures: give -failover")
 	}
-	f := startFleet(t, 3, failoverPool-3, "")
-	for _, v := range f.clients {
-		v.offer(t)
+	f := startFastCluster(t, 3, failoverPool-3, "")
+	for _, v := range f.Clients {
+		offerService(t, v)
 	}
-	server := f.servers[0]
-	lost := func(name string, goal time.Duration, status gossip.Status, lose, back func(v *vessel)) {
+	server := f.Servers[0]
+	lost := func(name string, goal time.Duration, status gossip.Status, lose, back func(v *proctest.Agent)) {
 		t.Run(name, func(t *testing.T) {
 			whole := times{name: name, goal: goal}
 			for round := range *failoverRounds {
-				v := f.clients[round%len(f.clients)]
-				server.awaitOffered(t, v)
+				v := f.Clients[round%len(f.Clients)]
+				awaitOffered(t, server, v)
 				<-time.After(failoverPause)
 				began := time.Now()
 				lose(v)
 				var took [3]time.Duration
-				eventually(t, recoverLimit, v.name+" is missed", func(ctx context.Context) error {
-					for i, seen := range server.misses(ctx, v, status) {
+				eventually(t, recoverLimit, v.Name+" is missed", func(ctx context.Context) error {
+					for i, seen := range seesMissing(ctx, server, v, status) {
 						if seen && took[i] == 0 {
 							took[i] = time.Since(began)
 						}
@@ -181,36 +182,36 @@ func TestFailoverOfClient(t *testing.T) {
 				back(v)
 			}
 			whole.report(t)
-			f.awaitWhole(t)
+			f.AwaitHealthy(t)
 		})
 	}
-	again := func(v *vessel) { v.start(t); v.offer(t) }
+	again := func(v *proctest.Agent) { v.Start(t); offerService(t, v) }
 	lost("kill -9 of a client agent", 1500*time.Millisecond, gossip.Failed,
-		func(v *vessel) { v.signal(t, syscall.SIGKILL) }, again)
+		func(v *proctest.Agent) { v.Stop(t, syscall.SIGKILL) }, again)
 	lost("graceful leave of a client agent", 500*time.Millisecond, gossip.Left,
-		func(v *vessel) {
-			go func() { _ = v.client.Agent().Leave() }() // what comes of it is looked at
+		func(v *proctest.Agent) {
+			go func() { _ = v.Client.Agent().Leave() }() // what comes of it is looked at
 		},
-		func(v *vessel) { v.exit(t); again(v) })
+		func(v *proctest.Agent) { v.Wait(t); again(v) })
 	lost("a silent host in a pool of ten", 8*time.Second, gossip.Failed,
-		func(v *vessel) { v.send(t, syscall.SIGSTOP) }, func(v *vessel) { v.send(t, syscall.SIGCONT) })
+		func(v *proctest.Agent) { v.Signal(t, syscall.SIGSTOP) }, func(v *proctest.Agent) { v.Signal(t, syscall.SIGCONT) })
 	t.Run("restart within a second", func(t *testing.T) { restartSoon(t, f) })
 }
 
 // restartSoon kills and starts client agents within a second each, and wants none
 // of them to be critical at any time.
-func restartSoon(t *testing.T, f *fleet) {
-	server := f.servers[0]
+func restartSoon(t *testing.T, f *proctest.Cluster) {
+	server := f.Servers[0]
 	var longest time.Duration
 	for round := range *failoverRounds {
-		v := f.clients[round%len(f.clients)]
-		server.awaitOffered(t, v)
+		v := f.Clients[round%len(f.Clients)]
+		awaitOffered(t, server, v)
 		ctx, cancel := context.WithCancel(t.Context())
 		bad := make(chan string, 1)
 		go func() {
 			defer close(bad)
 			for ctx.Err() == nil {
-				checks, _, err := server.client.Health().Node(v.name, (&api.QueryOptions{}).WithContext(ctx))
+				checks, _, err := server.Client.Health().Node(v.Name, (&api.QueryOptions{}).WithContext(ctx))
 				for _, c := range checks {
 					if err == nil && c.CheckID == "serfHealth" && c.Status != api.HealthPassing {
 						bad <- c.Status + ": " + c.Output
@@ -221,66 +222,66 @@ func restartSoon(t *testing.T, f *fleet) {
 			}
 		}()
 		began := time.Now()
-		v.signal(t, syscall.SIGKILL)
-		<-time.After(time.Duration(round%len(f.clients)) * 100 * time.Millisecond)
-		v.start(t)
-		eventually(t, settleLimit, v.name+" answers again", func(ctx context.Context) error {
-			_, err := v.self(ctx)
+		v.Kill(t)
+		<-time.After(time.Duration(round%len(f.Clients)) * 100 * time.Millisecond)
+		v.Start(t)
+		eventually(t, settleLimit, v.Name+" answers again", func(ctx context.Context) error {
+			_, err := agentSelf(ctx, v)
 			return err
 		})
 		took := time.Since(began)
 		longest = max(longest, took)
-		v.offer(t)
+		offerService(t, v)
 		<-time.After(3 * time.Second) // as long as noticing takes, and again
 		cancel()
 		if text, was := <-bad; was && took < time.Second {
-			t.Errorf("%s was back after %s, and was %s", v.name, took, text)
+			t.Errorf("%s was back after %s, and was %s", v.Name, took, text)
 		} else if was {
-			t.Logf("%s was back only after %s, and was %s", v.name, took, text)
+			t.Logf("%s was back only after %s, and was %s", v.Name, took, text)
 		}
 	}
 	t.Logf("RESULT restart within a second: %d rounds, back after %.3f s at most", *failoverRounds, longest.Seconds())
 }
 
-// offer registers a service of the agent's own name.
-func (v *vessel) offer(t testing.TB) {
+// offerService registers a service of the agent's own name.
+func offerService(t testing.TB, v *proctest.Agent) {
 	t.Helper()
-	eventually(t, settleLimit, v.name+" takes a registration", func(ctx context.Context) error {
-		return v.client.Agent().ServiceRegisterOpts(&api.AgentServiceRegistration{Name: "at-" + v.name, Port: 80}, api.ServiceRegisterOpts{}.WithContext(ctx))
+	eventually(t, settleLimit, v.Name+" takes a registration", func(ctx context.Context) error {
+		return v.Client.Agent().ServiceRegisterOpts(&api.AgentServiceRegistration{Name: "at-" + v.Name, Port: 80}, api.ServiceRegisterOpts{}.WithContext(ctx))
 	})
 }
 
 // awaitOffered waits until an agent is alive, passing and in DNS.
-func (v *vessel) awaitOffered(t testing.TB, other *vessel) {
+func awaitOffered(t testing.TB, v *proctest.Agent, other *proctest.Agent) {
 	t.Helper()
-	eventually(t, recoverLimit, other.name+" is there", func(ctx context.Context) error {
-		reply, err := v.lookup(ctx, "at-"+other.name+".service.consul.", dns.TypeSRV)
+	eventually(t, recoverLimit, other.Name+" is there", func(ctx context.Context) error {
+		reply, err := lookupDNS(ctx, v, "at-"+other.Name+".service.consul.", dns.TypeSRV)
 		if err == nil && len(reply.Answer) == 0 {
 			err = errors.New("it is not in DNS")
 		}
-		if err == nil && slices.Contains(v.misses(ctx, other, gossip.Failed), true) {
+		if err == nil && slices.Contains(seesMissing(ctx, v, other, gossip.Failed), true) {
 			err = errors.New("it is missed")
 		}
 		return err
 	})
 }
 
-// misses reports whether an agent is critical in the catalog or out of it, has a
+// seesMissing reports whether an agent is critical in the catalog or out of it, has a
 // status in the list of members, and is out of DNS.
-func (v *vessel) misses(ctx context.Context, other *vessel, status gossip.Status) []bool {
+func seesMissing(ctx context.Context, v *proctest.Agent, other *proctest.Agent, status gossip.Status) []bool {
 	out := make([]bool, 3)
-	if checks, _, err := v.client.Health().Node(other.name, (&api.QueryOptions{}).WithContext(ctx)); err == nil {
+	if checks, _, err := v.Client.Health().Node(other.Name, (&api.QueryOptions{}).WithContext(ctx)); err == nil {
 		out[0] = len(checks) == 0
 		for _, c := range checks {
 			out[0] = out[0] || c.CheckID == "serfHealth" && c.Status == api.HealthCritical
 		}
 	}
-	if members, err := v.client.Agent().Members(false); err == nil {
+	if members, err := v.Client.Agent().Members(false); err == nil {
 		for _, m := range members {
-			out[1] = out[1] || m.Name == other.name && m.Status == int(status)
+			out[1] = out[1] || m.Name == other.Name && m.Status == int(status)
 		}
 	}
-	if reply, err := v.lookup(ctx, "at-"+other.name+".service.consul.", dns.TypeSRV); err == nil {
+	if reply, err := lookupDNS(ctx, v, "at-"+other.Name+".service.consul.", dns.TypeSRV); err == nil {
 		out[2] = len(reply.Answer) == 0
 	}
 	return out

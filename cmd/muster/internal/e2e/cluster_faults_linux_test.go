@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -11,11 +12,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // How long clusters of real processes are treated badly.
@@ -45,7 +49,7 @@ const (
 
 // trial is one cluster under load, and what is done to it.
 type trial struct {
-	*fleet
+	*proctest.Cluster
 	load   *agenttest.Load
 	random *rand.Rand
 	stop   time.Duration
@@ -69,8 +73,8 @@ type course struct {
 
 var courses = []course{
 	{name: "three servers", servers: 3, clients: 1, faults: []fault{
-		{"the leader is killed", func(t *testing.T, x *trial) { x.killAndReturn(t, x.leader(t)) }},
-		{"a follower is killed", func(t *testing.T, x *trial) { x.killAndReturn(t, x.followers(x.leader(t))[x.random.IntN(2)]) }},
+		{"the leader is killed", func(t *testing.T, x *trial) { x.killAndReturn(t, x.Leader(t)) }},
+		{"a follower is killed", func(t *testing.T, x *trial) { x.killAndReturn(t, x.Followers(x.Leader(t))[x.random.IntN(2)]) }},
 		{"the leader stops and goes on", stopLeader},
 		{"all are killed at once", killAll},
 		{"one after the other restarts", rollingRestart},
@@ -79,13 +83,13 @@ var courses = []course{
 	}},
 	{name: "five servers", servers: 5, faults: []fault{
 		{"two of five are killed", func(t *testing.T, x *trial) {
-			leader := x.leader(t)
-			x.killAndReturn(t, leader, x.followers(leader)[x.random.IntN(4)])
+			leader := x.Leader(t)
+			x.killAndReturn(t, leader, x.Followers(leader)[x.random.IntN(4)])
 		}},
 	}},
 	{name: "small disks", servers: 3, small: true, faults: []fault{
-		{"the leader's disk is full", func(t *testing.T, x *trial) { x.fill(t, x.leader(t)) }},
-		{"a follower's disk is full", func(t *testing.T, x *trial) { x.fill(t, x.followers(x.leader(t))[x.random.IntN(2)]) }},
+		{"the leader's disk is full", func(t *testing.T, x *trial) { x.fill(t, x.Leader(t)) }},
+		{"a follower's disk is full", func(t *testing.T, x *trial) { x.fill(t, x.Followers(x.Leader(t))[x.random.IntN(2)]) }},
 	}},
 	{name: "snapshots", servers: 3, extra: earlySnapshots, ordered: true, faults: []fault{
 		{"a follower needs a snapshot", missLog},
@@ -130,15 +134,15 @@ func TestFaults(t *testing.T) {
 
 // run takes a cluster through the course, and returns how many operations it took.
 func (c course) run(t *testing.T, random *rand.Rand) int {
-	x := &trial{fleet: newFleet(t, c.servers, c.clients, c.extra+agenttest.HolderSettings), random: random, stop: stopShort}
+	x := &trial{Cluster: newFastCluster(t, c.servers, c.clients, c.extra+agenttest.HolderSettings), random: random, stop: stopShort}
 	if *faultTime >= longFaults {
 		x.stop = stopLong
 	}
 	if c.small {
 		x.mountSmall(t)
 	}
-	x.fleet.start(t)
-	x.load = agenttest.StartLoad("h", random.Uint64(), faultClients, x.targets())
+	x.Cluster.Start(t)
+	x.load = agenttest.StartLoad("h", random.Uint64(), faultClients, loadTargets(x.Cluster))
 	x.load.StartHolders(random.Uint64(), 1)
 	x.load.StartFollowers(random.Uint64())
 	defer x.load.Stop()
@@ -148,11 +152,11 @@ func (c course) run(t *testing.T, random *rand.Rand) int {
 	}
 	for _, i := range order {
 		began := time.Now()
-		x.awaitProgress(t, x.all()...)
+		x.awaitProgress(t, x.Agents()...)
 		c.faults[i].do(t, x)
-		x.awaitWhole(t)
-		x.awaitProgress(t, x.all()...)
-		x.checkLogs(t)
+		x.AwaitHealthy(t)
+		x.awaitProgress(t, x.Agents()...)
+		checkLogs(t, x.Cluster)
 		x.load.Pause()
 		err := errors.Join(x.load.SameState(t.Context()), x.load.Followed(t.Context()))
 		x.load.Resume()
@@ -182,16 +186,16 @@ func (c course) run(t *testing.T, random *rand.Rand) int {
 }
 
 // awaitProgress waits until each of some agents carries out operations.
-func (x *trial) awaitProgress(t *testing.T, agents ...*vessel) {
+func (x *trial) awaitProgress(t *testing.T, agents ...*proctest.Agent) {
 	t.Helper()
 	const some = 20
 	begin := map[string]int{}
 	for _, v := range agents {
-		begin[v.name] = x.load.Answered(v.name)
+		begin[v.Name] = x.load.Answered(v.Name)
 	}
 	for _, v := range agents {
-		eventually(t, progressLimit, v.name+" carries out operations", func(context.Context) error {
-			if n := x.load.Answered(v.name) - begin[v.name]; n < some {
+		eventually(t, progressLimit, v.Name+" carries out operations", func(context.Context) error {
+			if n := x.load.Answered(v.Name) - begin[v.Name]; n < some {
 				return fmt.Errorf("there were %d", n)
 			}
 			return nil
@@ -212,10 +216,10 @@ func (x *trial) awaitOperations(t *testing.T, n int) {
 }
 
 // living are the agents that the test did not kill.
-func (x *trial) living() []*vessel {
-	var out []*vessel
-	for _, v := range x.all() {
-		if !v.dead {
+func (x *trial) living() []*proctest.Agent {
+	var out []*proctest.Agent
+	for _, v := range x.Agents() {
+		if v.Running() {
 			out = append(out, v)
 		}
 	}
@@ -223,87 +227,85 @@ func (x *trial) living() []*vessel {
 }
 
 // killAndReturn kills servers, and starts them again when the others have gone on.
-func (x *trial) killAndReturn(t *testing.T, servers ...*vessel) {
+func (x *trial) killAndReturn(t *testing.T, servers ...*proctest.Agent) {
 	t.Helper()
 	for _, v := range servers {
-		v.kill(t)
+		v.Kill(t)
 	}
-	x.leader(t)
+	x.Leader(t)
 	x.awaitProgress(t, x.living()...)
 	for _, v := range servers {
-		v.start(t)
+		v.Start(t)
 	}
 }
 
 func killAll(t *testing.T, x *trial) {
-	for _, v := range x.servers {
-		v.dead = true
-		v.send(t, syscall.SIGKILL)
+	for _, v := range x.Servers {
+		v.Signal(t, syscall.SIGKILL)
 	}
-	for _, v := range x.servers {
-		v.exit(t)
+	for _, v := range x.Servers {
+		v.Wait(t)
 	}
-	for _, v := range x.servers {
-		v.start(t)
+	for _, v := range x.Servers {
+		v.Start(t)
 	}
 }
 
 func stopLeader(t *testing.T, x *trial) {
-	old := x.leader(t)
-	old.send(t, syscall.SIGSTOP)
+	old := x.Leader(t)
+	old.Signal(t, syscall.SIGSTOP)
 	wake := time.After(x.stop)
-	x.leader(t, old)
-	x.awaitProgress(t, slices.DeleteFunc(x.all(), func(v *vessel) bool { return v == old })...)
+	x.Leader(t, old)
+	x.awaitProgress(t, slices.DeleteFunc(x.Agents(), func(v *proctest.Agent) bool { return v == old })...)
 	<-wake
-	old.send(t, syscall.SIGCONT)
+	old.Signal(t, syscall.SIGCONT)
 }
 
 func rollingRestart(t *testing.T, x *trial) {
-	for _, v := range x.servers {
-		v.dead = true
-		if code := v.signal(t, syscall.SIGTERM); code != 0 && code != 1 {
-			t.Errorf("%s ended with %d", v.name, code)
+	for _, v := range x.Servers {
+		if code := v.Stop(t, syscall.SIGTERM); code != 0 && code != 1 {
+			t.Errorf("%s ended with %d", v.Name, code)
 		}
-		v.start(t)
-		x.awaitWhole(t)
+		v.Start(t)
+		x.AwaitHealthy(t)
 	}
 }
 
 // wipe kills a server, takes its data away, and starts it again.
 func (x *trial) wipe(t *testing.T, keepID bool) {
-	v := x.servers[x.random.IntN(len(x.servers))]
-	v.kill(t)
+	v := x.Servers[x.random.IntN(len(x.Servers))]
+	v.Kill(t)
 	x.load.Pause()
-	x.load.Lost(v.name)
+	x.load.Lost(v.Name)
 	x.load.Resume()
-	x.leader(t)
+	x.Leader(t)
 	x.awaitProgress(t, x.living()...)
-	id, err := os.ReadFile(filepath.Join(v.data(), "node-id"))
+	id, err := os.ReadFile(filepath.Join(v.DataDir(), "node-id"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.RemoveAll(v.data()); err != nil {
+	if err := os.RemoveAll(v.DataDir()); err != nil {
 		t.Fatal(err)
 	}
 	if keepID {
-		if err := errors.Join(os.Mkdir(v.data(), 0o700), os.WriteFile(filepath.Join(v.data(), "node-id"), id, 0o600)); err != nil {
+		if err := errors.Join(os.Mkdir(v.DataDir(), 0o700), os.WriteFile(filepath.Join(v.DataDir(), "node-id"), id, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	v.start(t)
+	v.Start(t)
 }
 
 // mountSmall puts the data of all servers on small disks.
 func (x *trial) mountSmall(t *testing.T) {
-	for _, v := range x.servers {
-		if err := os.MkdirAll(v.data(), 0o700); err != nil {
+	for _, v := range x.Servers {
+		if err := os.MkdirAll(v.DataDir(), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if err := syscall.Mount("tmpfs", v.data(), "tmpfs", 0, smallDisk); err != nil {
+		if err := syscall.Mount("tmpfs", v.DataDir(), "tmpfs", 0, smallDisk); err != nil {
 			t.Skipf("cannot mount a small file system here: %v", err)
 		}
 		t.Cleanup(func() {
-			if err := syscall.Unmount(v.data(), syscall.MNT_DETACH); err != nil {
+			if err := syscall.Unmount(v.DataDir(), syscall.MNT_DETACH); err != nil {
 				t.Error(err)
 			}
 		})
@@ -316,8 +318,8 @@ func (endless) Read(p []byte) (int, error) { return len(p), nil }
 
 // fill fills the disk of a server for a while. The others go on, with another
 // leader if they need one.
-func (x *trial) fill(t *testing.T, v *vessel) {
-	path := filepath.Join(v.data(), "filler")
+func (x *trial) fill(t *testing.T, v *proctest.Agent) {
+	path := filepath.Join(v.DataDir(), "filler")
 	filler, err := os.Create(path)
 	if err != nil {
 		t.Fatal(err)
@@ -328,15 +330,15 @@ func (x *trial) fill(t *testing.T, v *vessel) {
 	}
 	full := time.After(fullFor)
 	began := time.Now()
-	others := x.followers(v)
+	others := x.Followers(v)
 	eventually(t, progressLimit, "a write is taken although a disk is full", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		return others[0].put(ctx, "full")
+		return writeKey(ctx, others[0], "full")
 	})
 	t.Logf("a write was taken %s after the disk was full", time.Since(began).Round(time.Millisecond))
 	<-full
-	t.Logf("the disk of %s was full, and at last %s led", v.name, x.leader(t).name)
+	t.Logf("the disk of %s was full, and at last %s led", v.Name, x.Leader(t).Name)
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
@@ -347,22 +349,22 @@ func (x *trial) fill(t *testing.T, v *vessel) {
 
 // missLog lets a server miss so much that its leader has no log for it any more.
 func missLog(t *testing.T, x *trial) {
-	v := x.followers(x.leader(t))[x.random.IntN(2)]
-	v.kill(t)
+	v := x.Followers(x.Leader(t))[x.random.IntN(2)]
+	v.Kill(t)
 	x.awaitOperations(t, 1500)
-	v.start(t)
+	v.Start(t)
 }
 
 // longLog restarts all servers with a long log behind an old snapshot.
 func longLog(t *testing.T, x *trial) {
-	for _, v := range x.servers {
-		if names, _ := filepath.Glob(filepath.Join(v.data(), "raft", "snapshots", "*-*-*")); len(names) == 0 {
-			t.Errorf("%s has no snapshot", v.name)
+	for _, v := range x.Servers {
+		if names, _ := filepath.Glob(filepath.Join(v.DataDir(), "raft", "snapshots", "*-*-*")); len(names) == 0 {
+			t.Errorf("%s has no snapshot", v.Name)
 		}
 	}
-	x.extra = noSnapshots
+	x.HCL = noSnapshots
 	killAll(t, x)
-	x.awaitWhole(t)
+	x.AwaitHealthy(t)
 	x.awaitOperations(t, 4000)
 	killAll(t, x)
 }
@@ -393,33 +395,35 @@ func TestFaultsOfLease(t *testing.T) {
 // are stopped and nobody reads its log. It returns what is wrong with what clients saw.
 func stopWithoutLog(t *testing.T, path string) error {
 	t.Helper()
-	f := newFleet(t, 3, 0, "")
-	f.binary = path
-	for _, v := range f.servers {
-		v.log = newValve(t)
+	f := newFastCluster(t, 3, 0, "")
+	f.Binary = path
+	logs := map[*proctest.Agent]*logPipe{}
+	for _, v := range f.Servers {
+		logs[v] = newLogPipe(t)
+		v.Log = logs[v].in
 	}
-	f.start(t)
-	x := &trial{fleet: f, load: agenttest.StartLoad("h", 1, faultClients, f.targets())}
+	f.Start(t)
+	x := &trial{Cluster: f, load: agenttest.StartLoad("h", 1, faultClients, loadTargets(f))}
 	defer x.load.Stop()
-	x.awaitProgress(t, x.all()...)
-	old := x.leader(t)
-	old.send(t, syscall.SIGSTOP)
-	open := old.log.close()
-	x.leader(t, old)
-	x.awaitProgress(t, f.followers(old)...)
-	for _, v := range f.followers(old) {
-		v.send(t, syscall.SIGSTOP)
+	x.awaitProgress(t, x.Agents()...)
+	old := x.Leader(t)
+	old.Signal(t, syscall.SIGSTOP)
+	unblock := logs[old].block()
+	x.Leader(t, old)
+	x.awaitProgress(t, f.Followers(old)...)
+	for _, v := range f.Followers(old) {
+		v.Signal(t, syscall.SIGSTOP)
 	}
-	old.send(t, syscall.SIGCONT)
+	old.Signal(t, syscall.SIGCONT)
 	alone := time.After(stopShort)
-	x.load.ReadAll(old.name, agenttest.Default)
+	x.load.ReadAll(old.Name, agenttest.Default)
 	<-alone
-	for _, v := range f.followers(old) {
-		v.send(t, syscall.SIGCONT)
+	for _, v := range f.Followers(old) {
+		v.Signal(t, syscall.SIGCONT)
 	}
-	open()
-	f.awaitWhole(t)
-	x.awaitProgress(t, x.all()...)
+	unblock()
+	f.AwaitHealthy(t)
+	x.awaitProgress(t, x.Agents()...)
 	x.load.Stop()
 	err := x.load.Finish()
 	t.Log(x.load.History.Summary())
@@ -444,4 +448,57 @@ func withoutLease(t *testing.T) string {
 		t.Fatalf("%s has no lease check to take out", source)
 	}
 	return buildWith(t, map[string]string{source: broken})
+}
+
+// logPipe is a pipe for an agent's log that can be made to block the agent's writes.
+type logPipe struct {
+	in      *os.File
+	blocked sync.Mutex // held while nothing is read
+	text    proctest.Buffer
+}
+
+func newLogPipe(t *testing.T) *logPipe {
+	out, in, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &logPipe{in: in}
+	var reading sync.WaitGroup
+	reading.Go(func() { _, _ = io.Copy(p, out) })
+	t.Cleanup(func() {
+		in.Close()
+		reading.Wait()
+		if out.Close(); t.Failed() {
+			t.Logf("log of an agent:\n%s", &p.text)
+		}
+	})
+	return p
+}
+
+func (p *logPipe) Write(data []byte) (int, error) {
+	p.blocked.Lock()
+	defer p.blocked.Unlock()
+	_, err := p.text.Write(bytes.Trim(data, "\x00"))
+	return len(data), err
+}
+
+// block stops reading and fills the pipe.
+func (p *logPipe) block() (unblock func()) {
+	p.blocked.Lock()
+	var written atomic.Int64
+	var stop atomic.Bool
+	var filling sync.WaitGroup
+	filling.Go(func() {
+		for err := error(nil); err == nil && !stop.Load(); written.Add(1) {
+			_, err = p.in.Write(make([]byte, 512))
+		}
+	})
+	for last := int64(-1); written.Load() != last || last == 0; <-time.After(5 * pollInterval) {
+		last = written.Load()
+	}
+	return func() {
+		stop.Store(true)
+		p.blocked.Unlock()
+		filling.Wait()
+	}
 }

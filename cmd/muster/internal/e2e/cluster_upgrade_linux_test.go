@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
 )
 
@@ -29,11 +30,11 @@ type upgrade struct {
 	objects []objectSet // one for each mix of versions
 	next    string      // the binary of the other version
 	witness *witness
-	checks  map[*vessel]map[string]*api.AgentCheck // as they were before
-	told    int                                    // failures of clients that were looked at
+	checks  map[*proctest.Agent]map[string]*api.AgentCheck // as they were before
+	told    int                                            // failures of clients that were looked at
 
 	// These are used if the release has the etcd and ZooKeeper stores.
-	stores    map[*vessel]storePorts
+	stores    map[*proctest.Agent]storePorts
 	etcd      *etcdWorkload
 	zooKeeper *zooKeeperTrial
 	znodes    []znodeSet // one for each mix of versions
@@ -46,23 +47,23 @@ var upgradeCourses = []struct {
 	run  func(t *testing.T, u *upgrade)
 }{
 	{name: "servers first", run: func(t *testing.T, u *upgrade) {
-		last := u.leader(t)
-		others := u.followers(last)
+		last := u.Leader(t)
+		others := u.Followers(last)
 		u.renew(t, others[0]) // an old server leads a new one
 		u.handOver(t, others[0])
 		u.renew(t, others[1]) // a new server leads an old one
 		u.handOver(t, last)
 		u.renew(t, last)
-		u.renew(t, u.clients...) // old clients have asked new servers
+		u.renew(t, u.Clients...) // old clients have asked new servers
 	}},
 	{name: "clients first", run: clientsFirst},
 }
 
 // clientsFirst upgrades a server that leads in the middle.
 func clientsFirst(t *testing.T, u *upgrade) {
-	u.renew(t, u.clients...) // new clients ask old servers
-	leader := u.leader(t)
-	others := u.followers(leader)
+	u.renew(t, u.Clients...) // new clients ask old servers
+	leader := u.Leader(t)
+	others := u.Followers(leader)
 	u.renew(t, others[0], leader, others[1])
 }
 
@@ -90,27 +91,27 @@ func TestUpgrade(t *testing.T) {
 // startUpgrade starts a cluster of a released binary, and the clients that use it.
 func startUpgrade(t *testing.T, from release, released string, seed uint64) *upgrade {
 	t.Helper()
-	f := newFleet(t, 3, 2, "")
-	u := &upgrade{trial: &trial{fleet: f}, from: from, next: f.binary, checks: map[*vessel]map[string]*api.AgentCheck{}}
-	f.binary = released
-	f.patience = 4 // prevents elections that a busy machine would cause
+	f := newCluster(t, 3, 2, "")
+	u := &upgrade{trial: &trial{Cluster: f}, from: from, next: f.Binary, checks: map[*proctest.Agent]map[string]*api.AgentCheck{}}
+	f.Binary = released
+	f.RaftMultiplier = 4 // prevents elections that a busy machine would cause
 	if from.diskFormat >= 2 {
-		f.extra = agenttest.HolderSettings + bootstrapACLs
+		f.HCL = agenttest.HolderSettings + bootstrapACLs
 	}
 	if from.stores {
-		u.stores = map[*vessel]storePorts{}
-		f.extra += fmt.Sprintf("\nzookeeper { min_session_timeout = %q }", zktest.LockTimeout)
-		for _, v := range f.all() {
+		u.stores = map[*proctest.Agent]storePorts{}
+		f.HCL += fmt.Sprintf("\nzookeeper { min_session_timeout = %q }", zktest.LockTimeout)
+		for _, v := range f.Agents() {
 			u.stores[v] = newStorePorts(t)
-			v.settings.extra = u.stores[v].hcl()
+			v.HCL = u.stores[v].hcl()
 		}
 	}
-	f.start(t)
+	f.Start(t)
 	u.witness = startWitness(t, f)
-	for _, v := range u.all() {
+	for _, v := range u.Agents() {
 		u.awaitChecks(t, v)
 	}
-	u.load = agenttest.StartLoad("u", seed, upgradeClients, u.targets())
+	u.load = agenttest.StartLoad("u", seed, upgradeClients, loadTargets(u.Cluster))
 	t.Cleanup(u.load.Stop)
 	if from.diskFormat >= 2 {
 		u.load.StartHolders(seed, 1)
@@ -125,7 +126,7 @@ func startUpgrade(t *testing.T, from release, released string, seed uint64) *upg
 func (u *upgrade) startStoreClients(t *testing.T) {
 	t.Helper()
 	var etcd, zooKeeper []string
-	for _, v := range u.all() {
+	for _, v := range u.Agents() {
 		etcd, zooKeeper = append(etcd, u.stores[v].etcdAddress()), append(zooKeeper, u.stores[v].zooKeeperAddress())
 	}
 	u.zooKeeper, u.etcd = startZooKeeperTrial(t, zooKeeper), startEtcdWorkload(t, etcd)
@@ -134,7 +135,7 @@ func (u *upgrade) startStoreClients(t *testing.T) {
 // awaitAllClients waits until the clients of each protocol make progress at every agent.
 func (u *upgrade) awaitAllClients(t *testing.T) {
 	t.Helper()
-	u.awaitProgress(t, u.all()...)
+	u.awaitProgress(t, u.Agents()...)
 	if u.from.stores {
 		u.etcd.awaitWrites(noAgent)
 		u.zooKeeper.awaitWrites(u.zooKeeper.addresses)
@@ -143,10 +144,10 @@ func (u *upgrade) awaitAllClients(t *testing.T) {
 
 // awaitChecks waits until both checks of an agent pass, and remembers them, or wants
 // them to be what they were.
-func (u *upgrade) awaitChecks(t *testing.T, v *vessel) {
+func (u *upgrade) awaitChecks(t *testing.T, v *proctest.Agent) {
 	t.Helper()
-	eventually(t, settleLimit, "the checks of "+v.name+" pass", func(context.Context) error {
-		checks, err := v.client.Agent().Checks()
+	eventually(t, settleLimit, "the checks of "+v.Name+" pass", func(context.Context) error {
+		checks, err := v.Client.Agent().Checks()
 		if err != nil {
 			return err
 		}
@@ -167,63 +168,62 @@ func (u *upgrade) awaitChecks(t *testing.T, v *vessel) {
 
 // renew stops agents in order, one after the other, and starts the other version on
 // their folders.
-func (u *upgrade) renew(t *testing.T, agents ...*vessel) {
+func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 	t.Helper()
 	for _, v := range agents {
 		if u.from.diskFormat >= 2 {
-			u.objects = append(u.objects, createObjects(t, v.agentProcess, "before-"+v.name))
+			u.objects = append(u.objects, createObjects(t, v, "before-"+v.Name))
 		}
 		var delay lockDelay
 		if u.from.stores {
-			u.znodes = append(u.znodes, createZnodeSet(t, v.agentProcess, u.stores[v], "before-"+v.name))
-			delay = createLockDelay(t, v.agentProcess, "before-"+v.name, longestLockDelay)
+			u.znodes = append(u.znodes, createZnodeSet(t, v, u.stores[v], "before-"+v.Name))
+			delay = createLockDelay(t, v, "before-"+v.Name, longestLockDelay)
 		}
 		began := time.Now()
 		u.witness.excuse(v)
-		v.dead = true
-		if code := v.signal(t, syscall.SIGTERM); code != 0 && code != 1 {
-			t.Errorf("%s ended with %d", v.name, code)
+		if code := v.Stop(t, syscall.SIGTERM); code != 0 && code != 1 {
+			t.Errorf("%s ended with %d", v.Name, code)
 		}
-		u.checkLogs(t)
-		v.binary = u.next
-		v.start(t)
-		u.awaitWhole(t)
+		checkLogs(t, u.Cluster)
+		v.Binary = u.next
+		v.Start(t)
+		u.AwaitHealthy(t)
 		u.awaitChecks(t, v)
 		u.witness.await(t)
 		u.witness.excuse(nil)
 		u.awaitAllClients(t)
 		if u.from.stores {
-			delay.use(t, v.agentProcess)
+			delay.use(t, v)
 		}
-		u.nobodyElseNoticed(t, v, "the restart of "+v.name)
-		t.Logf("%s was restarted: %s", v.name, time.Since(began).Round(time.Millisecond))
+		u.nobodyElseNoticed(t, v, "the restart of "+v.Name)
+		t.Logf("%s was restarted: %s", v.Name, time.Since(began).Round(time.Millisecond))
 	}
 }
 
 // handOver makes a server lead.
-func (u *upgrade) handOver(t *testing.T, to *vessel) {
+func (u *upgrade) handOver(t *testing.T, to *proctest.Agent) {
 	t.Helper()
-	self, err := to.self(t.Context())
+	self, err := agentSelf(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := to.client.Operator().RaftLeaderTransfer(fmt.Sprint(self["Config"]["NodeID"]), nil); err != nil {
+	if _, err := to.Client.Operator().RaftLeaderTransfer(fmt.Sprint(self["Config"]["NodeID"]), nil); err != nil {
 		t.Fatal(err)
 	}
-	if leader := u.leader(t); leader != to {
-		t.Fatalf("%s leads, want %s", leader.name, to.name)
+	if leader := u.Leader(t); leader != to {
+		t.Fatalf("%s leads, want %s", leader.Name, to.Name)
 	}
 	u.awaitAllClients(t)
-	u.nobodyElseNoticed(t, nil, "the hand-over to "+to.name)
+	u.nobodyElseNoticed(t, nil, "the hand-over to "+to.Name)
 }
 
 // nobodyElseNoticed wants no request to have failed since it was last asked, but those
 // to an agent that was away.
-func (u *upgrade) nobodyElseNoticed(t *testing.T, away *vessel, what string) {
+func (u *upgrade) nobodyElseNoticed(t *testing.T, away *proctest.Agent, what string) {
 	t.Helper()
 	failures := u.load.Failures()
 	for _, f := range append(failures[u.told:], u.witness.take()...) {
-		if away == nil || f.Agent != away.name {
+		if away == nil || f.Agent != away.Name {
 			t.Errorf("%s was noticed at %s: %s", what, f.Agent, f.Text)
 		}
 	}
@@ -244,11 +244,11 @@ func (u *upgrade) finish(t *testing.T) {
 		u.etcd.run(nil, nil)
 	}
 	for _, set := range u.znodes {
-		set.use(t, u.clients[0].agentProcess, u.stores[u.clients[0]], false)
+		set.use(t, u.Clients[0], u.stores[u.Clients[0]], false)
 	}
 	for _, set := range u.objects {
-		set.use(t, u.clients[0].agentProcess)
+		set.use(t, u.Clients[0])
 	}
-	u.checkLogs(t)
+	checkLogs(t, u.Cluster)
 	t.Logf("%s; %d answers of DNS", u.load.History.Summary(), u.witness.looks)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 const (
@@ -24,28 +25,28 @@ const (
 // witness asks the DNS of every agent of a fleet all the time for the instances of
 // steady. Those of all agents are to be there but those of one that is away.
 type witness struct {
-	fleet  *fleet
+	fleet  *proctest.Cluster
 	cancel context.CancelFunc
 	group  sync.WaitGroup
 
 	mu     sync.Mutex
-	away   *vessel
+	away   *proctest.Agent
 	turn   int // how often that has changed
 	failed []agenttest.Failure
 	looks  int
 }
 
 // startWitness registers the instances and begins to look.
-func startWitness(t *testing.T, f *fleet) *witness {
+func startWitness(t *testing.T, f *proctest.Cluster) *witness {
 	t.Helper()
-	for i, v := range f.all() {
-		v.registerSteady(t, i)
+	for i, v := range f.Agents() {
+		registerSteady(t, v, i)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &witness{fleet: f, cancel: cancel}
 	t.Cleanup(w.stop)
 	w.await(t)
-	for _, v := range f.all() {
+	for _, v := range f.Agents() {
 		w.group.Go(func() {
 			tick := time.NewTicker(pollInterval)
 			defer tick.Stop()
@@ -60,17 +61,17 @@ func startWitness(t *testing.T, f *fleet) *witness {
 
 // registerSteady registers the instance of an agent, with a state that an agent keeps on
 // disk, and another service whose state it finds out again.
-func (v *vessel) registerSteady(t *testing.T, number int) {
+func registerSteady(t *testing.T, v *proctest.Agent, number int) {
 	t.Helper()
 	for _, s := range []*api.AgentServiceRegistration{
 		{Name: steady, Port: steadyPort(number), Check: &api.AgentServiceCheck{CheckID: "said", TTL: "1000h"}},
-		{Name: "probed", Tags: []string{v.name}, Check: &api.AgentServiceCheck{CheckID: "probed", TCP: v.settings.address(), Interval: "1s"}},
+		{Name: "probed", Tags: []string{v.Name}, Check: &api.AgentServiceCheck{CheckID: "probed", TCP: v.Address(), Interval: "1s"}},
 	} {
-		if err := v.client.Agent().ServiceRegister(s); err != nil {
+		if err := v.Client.Agent().ServiceRegister(s); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := v.client.Agent().UpdateTTL("said", "by "+v.name, api.HealthPassing); err != nil {
+	if err := v.Client.Agent().UpdateTTL("said", "by "+v.Name, api.HealthPassing); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -85,7 +86,7 @@ func (w *witness) stop() {
 }
 
 // excuse says which agent is away; nil is none.
-func (w *witness) excuse(v *vessel) {
+func (w *witness) excuse(v *proctest.Agent) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.away = v
@@ -95,8 +96,8 @@ func (w *witness) excuse(v *vessel) {
 // await waits until all agents know all instances.
 func (w *witness) await(t *testing.T) {
 	t.Helper()
-	for _, v := range w.fleet.all() {
-		eventually(t, settleLimit, "the DNS of "+v.name+" knows all instances", func(ctx context.Context) error {
+	for _, v := range w.fleet.Agents() {
+		eventually(t, settleLimit, "the DNS of "+v.Name+" knows all instances", func(ctx context.Context) error {
 			return w.ask(ctx, v, nil)
 		})
 	}
@@ -104,7 +105,7 @@ func (w *witness) await(t *testing.T) {
 
 // look asks an agent that is there, and remembers what is wrong if nobody left or came
 // back meanwhile.
-func (w *witness) look(at *vessel) {
+func (w *witness) look(at *proctest.Agent) {
 	w.mu.Lock()
 	turn, away := w.turn, w.away
 	w.mu.Unlock()
@@ -116,26 +117,26 @@ func (w *witness) look(at *vessel) {
 	defer w.mu.Unlock()
 	w.looks++
 	if err != nil && turn == w.turn {
-		w.failed = append(w.failed, agenttest.Failure{Agent: at.name, Text: err.Error()})
+		w.failed = append(w.failed, agenttest.Failure{Agent: at.Name, Text: err.Error()})
 	}
 }
 
 // ask wants an agent to know the instances of all agents but one.
-func (w *witness) ask(ctx context.Context, at, away *vessel) error {
+func (w *witness) ask(ctx context.Context, at, away *proctest.Agent) error {
 	question := new(dns.Msg)
 	question.SetQuestion(steady+".service.consul.", dns.TypeSRV)
 	client := &dns.Client{Net: "tcp", Timeout: dnsLimit}
-	reply, _, err := client.ExchangeContext(ctx, question, fmt.Sprintf("127.0.0.1:%d", at.settings.ports.dns))
+	reply, _, err := client.ExchangeContext(ctx, question, at.DNSAddress())
 	if err != nil {
 		return err
 	}
-	for i, v := range w.fleet.all() {
+	for i, v := range w.fleet.Agents() {
 		has := func(r dns.RR) bool {
 			s, ok := r.(*dns.SRV)
 			return ok && int(s.Port) == steadyPort(i)
 		}
 		if v != away && !slices.ContainsFunc(reply.Answer, has) {
-			return fmt.Errorf("DNS answers %s with %d instances, but not that of %s", dns.RcodeToString[reply.Rcode], len(reply.Answer), v.name)
+			return fmt.Errorf("DNS answers %s with %d instances, but not that of %s", dns.RcodeToString[reply.Rcode], len(reply.Answer), v.Name)
 		}
 	}
 	return nil

@@ -14,15 +14,16 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // interruptedDebug has the command watch an agent, interrupts it once something was saved, and
 // returns the files of the archive, which is whole all the same.
-func interruptedDebug(t *testing.T, p *agentProcess, flags ...string) map[string]string {
+func interruptedDebug(t *testing.T, p *proctest.Agent, flags ...string) map[string]string {
 	t.Helper()
 	folder := t.TempDir()
-	line := append([]string{"debug", "-http-addr=" + p.settings.address(), "-duration=10m", "-interval=10m", "-output=" + folder + "/found"}, flags...)
+	line := append([]string{"debug", "-http-addr=" + p.Address(), "-duration=10m", "-interval=10m", "-output=" + folder + "/found"}, flags...)
 	c := exec.Command(binary(t), line...)
 	var out clitest.Buffer
 	c.Stdout, c.Stderr = &out, &out

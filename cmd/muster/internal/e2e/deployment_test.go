@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -21,7 +22,7 @@ const denyByDefault = `acl { enabled = true default_policy = "deny" tokens { ini
 
 // reloadLikeSystemd runs the ExecReload commands of the sample unit, and reports whether
 // systemd would count the reload as successful.
-func reloadLikeSystemd(t *testing.T, p *agentProcess, configPath string) bool {
+func reloadLikeSystemd(t *testing.T, p *proctest.Agent, configPath string) bool {
 	t.Helper()
 	unit, err := os.ReadFile("../../../../configs/muster.service")
 	if err != nil {
@@ -33,7 +34,7 @@ func reloadLikeSystemd(t *testing.T, p *agentProcess, configPath string) bool {
 	}
 	for _, m := range regexp.MustCompile(`(?m)^ExecReload=(.*)`).FindAllStringSubmatch(string(unit), -1) {
 		command := exec.CommandContext(t.Context(), "/bin/sh", "-c", strings.ReplaceAll(m[1], "/etc/muster.d", `"$CONFIG"`))
-		command.Env = []string{"PATH=" + filepath.Dir(binary(t)), "CONFIG=" + configPath, fmt.Sprint("MAINPID=", p.command.Process.Pid)}
+		command.Env = []string{"PATH=" + filepath.Dir(binary(t)), "CONFIG=" + configPath, fmt.Sprint("MAINPID=", p.Pid())}
 		out, err := command.CombinedOutput()
 		if !slices.Contains(success, strconv.Itoa(command.ProcessState.ExitCode())) {
 			t.Logf("%s: %v: %s", m[1], err, out)
@@ -45,7 +46,7 @@ func reloadLikeSystemd(t *testing.T, p *agentProcess, configPath string) bool {
 
 func TestE2EUnitReload(t *testing.T) {
 	t.Parallel()
-	s := newSettings(t, denyByDefault)
+	s := proctest.NewConfig(t, denyByDefault)
 	p := startServer(t, s)
 	for _, c := range []struct {
 		added string
@@ -55,14 +56,14 @@ func TestE2EUnitReload(t *testing.T) {
 		{`tls { defaults { ca_file = "absent.pem" } }`, false},
 		{`service { name = "web" }`, true},
 	} {
-		s.extra = denyByDefault + c.added
-		s.write(t)
-		if ok := reloadLikeSystemd(t, p, s.file()); ok != c.ok {
+		s.HCL = denyByDefault + c.added
+		s.Write(t)
+		if ok := reloadLikeSystemd(t, p, s.File()); ok != c.ok {
 			t.Fatalf("with %s, success is %v", c.added, ok)
 		}
 	}
 	eventually(t, readyLimit, "the new service is registered", func(ctx context.Context) error {
-		_, _, err := p.client.Agent().Service("web", (&api.QueryOptions{Token: "root"}).WithContext(ctx))
+		_, _, err := p.Client.Agent().Service("web", (&api.QueryOptions{Token: "root"}).WithContext(ctx))
 		return err
 	})
 }
@@ -71,10 +72,10 @@ func TestE2EUnitReload(t *testing.T) {
 // objects by name and reads a policy that was saved on Windows.
 func TestE2EContainerSetup(t *testing.T) {
 	t.Parallel()
-	s := newSettings(t, "")
-	s.env = []string{"CONSUL_LOCAL_CONFIG=" + denyByDefault}
+	s := proctest.NewConfig(t, "")
+	s.Env = []string{"CONSUL_LOCAL_CONFIG=" + denyByDefault}
 	p := startServer(t, s)
-	p.muster(t, "kv", "put", "a", "b").Check(t, clitest.Want{Err: "Permission denied", Code: 1})
+	muster(t, p, "kv", "put", "a", "b").Check(t, clitest.Want{Err: "Permission denied", Code: 1})
 	utf16 := "\xff\xfe" + strings.Join(strings.Split("agent_prefix \"\" { policy = \"read\" }\r\nkye = 1\r\n", ""), "\x00") + "\x00"
 	for _, c := range []struct {
 		args []string
@@ -85,7 +86,7 @@ func TestE2EContainerSetup(t *testing.T) {
 		{[]string{"token", "update", "-id=anonymous", "-policy-name=agents"}, " - Agents"},
 		{[]string{"token", "create", "-policy-id=global-management"}, " - global-management"},
 	} {
-		got := p.muster(t, slices.Concat([]string{"acl"}, c.args, []string{"-token=root"})...)
+		got := muster(t, p, slices.Concat([]string{"acl"}, c.args, []string{"-token=root"})...)
 		if got.Code != 0 || !strings.Contains(got.Out+got.Err, c.want) {
 			t.Fatalf("%q: exit status %d, %s%s", c.args, got.Code, got.Out, got.Err)
 		}
@@ -94,13 +95,13 @@ func TestE2EContainerSetup(t *testing.T) {
 
 func TestE2EDebugConfig(t *testing.T) {
 	t.Parallel()
-	s := newSettings(t, "")
-	self, err := startServer(t, s).client.Agent().Self()
+	s := proctest.NewConfig(t, "")
+	self, err := startServer(t, s).Client.Agent().Self()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for field, want := range map[string]string{
-		"DNSAddrs": fmt.Sprintf("[tcp://127.0.0.1:%d udp://127.0.0.1:%[1]d]", s.ports.dns),
+		"DNSAddrs": fmt.Sprintf("[tcp://127.0.0.1:%d udp://127.0.0.1:%[1]d]", s.Ports.DNS),
 		"GRPCPort": "-1", "GRPCTLSPort": "-1", "ConnectEnabled": "false",
 	} {
 		if got := fmt.Sprint(self["DebugConfig"][field]); got != want {

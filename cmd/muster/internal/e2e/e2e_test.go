@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -21,74 +22,74 @@ import (
 // outlives a restart.
 func TestE2EServiceLife(t *testing.T) {
 	t.Parallel()
-	s := newSettings(t, "")
+	s := proctest.NewConfig(t, "")
 	p := startServer(t, s)
 	registerInstances(t, p, 8080, 8081)
 	name := "web.service.consul."
 
-	p.expectPorts(t, name)
+	expectPorts(t, p, name)
 	passes(t, p, "web-8080", api.HealthPassing)
-	p.expectPorts(t, name, 8080)
+	expectPorts(t, p, name, 8080)
 	passes(t, p, "web-8081", api.HealthPassing)
-	p.expectPorts(t, name, 8080, 8081)
-	p.expectAddress(t, name, netip.MustParseAddr("127.0.0.1"))
+	expectPorts(t, p, name, 8080, 8081)
+	expectAddress(t, p, name, netip.MustParseAddr("127.0.0.1"))
 	passes(t, p, "web-8080", api.HealthCritical)
-	p.expectPorts(t, name, 8081)
+	expectPorts(t, p, name, 8081)
 
-	if _, err := p.client.KV().Put(&api.KVPair{Key: "greeting", Value: []byte("hello")}, nil); err != nil {
+	if _, err := p.Client.KV().Put(&api.KVPair{Key: "greeting", Value: []byte("hello")}, nil); err != nil {
 		t.Fatal(err)
 	}
-	if code := p.signal(t, syscall.SIGTERM); code != 1 {
+	if code := p.Stop(t, syscall.SIGTERM); code != 1 {
 		t.Errorf("a server that is terminated exits with %d, want 1", code)
 	}
 
 	p = startServer(t, s)
-	pair, _, err := p.client.KV().Get("greeting", nil)
+	pair, _, err := p.Client.KV().Get("greeting", nil)
 	if err != nil || pair == nil || string(pair.Value) != "hello" {
 		t.Fatalf("the key after a restart: %v, %v", pair, err)
 	}
-	p.expectPorts(t, name, 8081)
+	expectPorts(t, p, name, 8081)
 	for _, port := range []int{8080, 8081} {
-		if err := p.client.Agent().ServiceDeregister(instanceID(port)); err != nil {
+		if err := p.Client.Agent().ServiceDeregister(instanceID(port)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	p.expectPorts(t, name)
+	expectPorts(t, p, name)
 }
 
 // Checks that the agent runs itself: one against the agent's own port, and one
 // against a port that closes.
 func TestE2ERunningChecks(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, newSettings(t, ""))
+	p := startServer(t, proctest.NewConfig(t, ""))
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
 	port := listener.Addr().(*net.TCPAddr).Port
-	err = p.client.Agent().ServiceRegister(&api.AgentServiceRegistration{
+	err = p.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{
 		Name: "db", Address: "127.0.0.1", Port: port,
 		Checks: api.AgentServiceChecks{
 			{TCP: listener.Addr().String(), Interval: "1s", Timeout: "1s"},
-			{HTTP: fmt.Sprintf("http://%s/v1/status/leader", p.settings.address()), Interval: "1s", Timeout: "1s"},
+			{HTTP: fmt.Sprintf("http://%s/v1/status/leader", p.Address()), Interval: "1s", Timeout: "1s"},
 		},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.expectPorts(t, "db.service.consul.", uint16(port))
+	expectPorts(t, p, "db.service.consul.", uint16(port))
 	listener.Close()
-	p.expectPorts(t, "db.service.consul.")
+	expectPorts(t, p, "db.service.consul.")
 }
 
 func instanceID(port int) string { return "web-" + strconv.Itoa(port) }
 
 // registerInstances registers instances of web, each with a check that waits to be told.
-func registerInstances(t *testing.T, p *agentProcess, ports ...int) {
+func registerInstances(t *testing.T, p *proctest.Agent, ports ...int) {
 	t.Helper()
 	for _, port := range ports {
-		err := p.client.Agent().ServiceRegister(&api.AgentServiceRegistration{
+		err := p.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{
 			ID: instanceID(port), Name: "web", Address: "127.0.0.1", Port: port,
 			Check: &api.AgentServiceCheck{TTL: "1h"},
 		})
@@ -99,9 +100,9 @@ func registerInstances(t *testing.T, p *agentProcess, ports ...int) {
 }
 
 // passes tells the state of an instance's check.
-func passes(t *testing.T, p *agentProcess, id, status string) {
+func passes(t *testing.T, p *proctest.Agent, id, status string) {
 	t.Helper()
-	if err := p.client.Agent().UpdateTTL("service:"+id, "", status); err != nil {
+	if err := p.Client.Agent().UpdateTTL("service:"+id, "", status); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -109,7 +110,7 @@ func passes(t *testing.T, p *agentProcess, id, status string) {
 // The commands of the binary against a running agent.
 func TestE2ECommands(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, newSettings(t, ""))
+	p := startServer(t, proctest.NewConfig(t, ""))
 	for _, step := range []struct {
 		line string
 		want clitest.Want
@@ -129,16 +130,16 @@ func TestE2ECommands(t *testing.T) {
 		{"members -status=failed", clitest.Want{Code: 2}},
 	} {
 		t.Run(step.line, func(t *testing.T) {
-			p.muster(t, strings.Fields(step.line)...).Check(t, step.want)
+			muster(t, p, strings.Fields(step.line)...).Check(t, step.want)
 		})
 	}
 	for line, want := range map[string]string{
-		"members":          "n1    127.0.0.1:" + strconv.Itoa(p.settings.ports.lan) + "  alive   server  1.21.4",
+		"members":          "n1    127.0.0.1:" + strconv.Itoa(p.Ports.LAN) + "  alive   server  1.21.4",
 		"catalog nodes":    "127.0.0.1  dc1",
 		"catalog services": "consul",
-		"health -leader":   "The leader is 127.0.0.1:" + strconv.Itoa(p.settings.ports.server),
+		"health -leader":   "The leader is 127.0.0.1:" + strconv.Itoa(p.Ports.Server),
 	} {
-		if got := p.muster(t, strings.Fields(line)...); got.Code != 0 || !strings.Contains(got.Out, want) {
+		if got := muster(t, p, strings.Fields(line)...); got.Code != 0 || !strings.Contains(got.Out, want) {
 			t.Errorf("%s: exit code %d, %s%s want %q in it", line, got.Code, got.Out, got.Err, want)
 		}
 	}
@@ -158,22 +159,20 @@ func TestE2ESignals(t *testing.T) {
 		{"server that leaves, interrupted", "skip_leave_on_interrupt = false", syscall.SIGINT, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			s := newSettings(t, test.extra)
-			pidFile := filepath.Join(s.dir, "pid")
+			s := proctest.NewConfig(t, test.extra)
+			pidFile := filepath.Join(s.Dir, "pid")
 			p := startServer(t, s, "-pid-file="+pidFile)
-			if pid, err := os.ReadFile(pidFile); err != nil || string(pid) != strconv.Itoa(p.command.Process.Pid) {
-				t.Errorf("the pid file holds %q (%v), want %d", pid, err, p.command.Process.Pid)
+			if pid, err := os.ReadFile(pidFile); err != nil || string(pid) != strconv.Itoa(p.Pid()) {
+				t.Errorf("the pid file holds %q (%v), want %d", pid, err, p.Pid())
 			}
-			if err := p.command.Process.Signal(syscall.SIGUSR1); err != nil {
-				t.Fatal(err)
-			}
+			p.Signal(t, syscall.SIGUSR1)
 			eventually(t, settleLimit, "the metrics are on standard error", func(context.Context) error {
-				if !strings.Contains(p.err.String(), ".runtime.num_goroutines': ") {
+				if !strings.Contains(p.Stderr.String(), ".runtime.num_goroutines': ") {
 					return fmt.Errorf("they are not")
 				}
 				return nil
 			})
-			if code := p.signal(t, test.signal); code != test.code {
+			if code := p.Stop(t, test.signal); code != test.code {
 				t.Errorf("exit code = %d, want %d", code, test.code)
 			}
 			if _, err := os.Stat(pidFile); !os.IsNotExist(err) {
@@ -186,28 +185,26 @@ func TestE2ESignals(t *testing.T) {
 // SIGHUP takes over a changed file; a broken one changes nothing.
 func TestE2EReload(t *testing.T) {
 	t.Parallel()
-	s := newSettings(t, "")
+	s := proctest.NewConfig(t, "")
 	p := startServer(t, s)
 	hangup := func(extra string) {
 		t.Helper()
-		s.extra = extra
-		s.write(t)
-		if err := p.command.Process.Signal(syscall.SIGHUP); err != nil {
-			t.Fatal(err)
-		}
+		s.HCL = extra
+		s.Write(t)
+		p.Signal(t, syscall.SIGHUP)
 	}
 	hangup(`service { name = "web" port = 80 }`)
-	p.expectPorts(t, "web.service.consul.", 80)
+	expectPorts(t, p, "web.service.consul.", 80)
 	hangup(`nonsense = 1`)
 	eventually(t, settleLimit, "the log tells of the broken file", func(context.Context) error {
-		if !strings.Contains(p.out.String(), "Failed to reload configuration") {
+		if !strings.Contains(p.Stdout.String(), "Failed to reload configuration") {
 			return fmt.Errorf("it does not")
 		}
 		return nil
 	})
-	p.expectPorts(t, "web.service.consul.", 80)
+	expectPorts(t, p, "web.service.consul.", 80)
 	hangup("")
-	p.expectPorts(t, "web.service.consul.")
+	expectPorts(t, p, "web.service.consul.")
 }
 
 // What keeps an agent from starting is said on standard error, with exit code 1.
@@ -219,7 +216,7 @@ func TestE2EStartErrors(t *testing.T) {
 	}
 	defer taken.Close()
 	takenPort := taken.Addr().(*net.TCPAddr).Port
-	other := startServer(t, newSettings(t, ""))
+	other := startServer(t, proctest.NewConfig(t, ""))
 	for _, test := range []struct {
 		name  string
 		flags []string
@@ -228,18 +225,18 @@ func TestE2EStartErrors(t *testing.T) {
 		{"unknown key", []string{"-hcl=nonsense = 1"}, "nonsense"},
 		{"missing file", []string{"-config-file=/nonexistent.hcl"}, "==> "},
 		{"taken port", []string{"-http-port=" + strconv.Itoa(takenPort)}, strconv.Itoa(takenPort)},
-		{"taken data", []string{"-data-dir=" + filepath.Join(other.settings.dir, "data")}, "==> "},
+		{"taken data", []string{"-data-dir=" + other.DataDir()}, "==> "},
 		{"pid file in a missing folder", []string{"-pid-file=/nonexistent/pid"}, "==> cannot write the pid file"},
 		{"argument", []string{"-dev", "now"}, "too many arguments"},
 		{"unknown flag", []string{"-nope"}, "-nope"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			p := launch(t, newSettings(t, ""), test.flags...)
-			if code := p.exit(t); code != 1 {
+			p := launch(t, proctest.NewConfig(t, ""), test.flags...)
+			if code := p.Wait(t); code != 1 {
 				t.Errorf("exit code = %d, want 1", code)
 			}
-			if !strings.Contains(p.err.String(), test.want) {
-				t.Errorf("standard error = %q, want %q in it", p.err, test.want)
+			if !strings.Contains(p.Stderr.String(), test.want) {
+				t.Errorf("standard error = %q, want %q in it", p.Stderr, test.want)
 			}
 		})
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 var etcdRounds = flag.Int("etcd.rounds", 1, "how often the etcd fault tests inject each fault")
@@ -20,28 +21,28 @@ var etcdRounds = flag.Int("etcd.rounds", 1, "how often the etcd fault tests inje
 func TestEtcdProcessFaults(t *testing.T) {
 	requireEtcdFlag(t)
 	t.Parallel()
-	f := newFleet(t, 3, 1, earlySnapshots)
+	f := newFastCluster(t, 3, 1, earlySnapshots)
 	var addresses []string
-	for i, port := range agenttest.Ports(t, len(f.all())) {
-		f.all()[i].settings.extra = fmt.Sprintf("ports { etcd = %d }", port)
+	for i, port := range agenttest.Ports(t, len(f.Agents())) {
+		f.Agents()[i].HCL = fmt.Sprintf("ports { etcd = %d }", port)
 		addresses = append(addresses, fmt.Sprintf("127.0.0.1:%d", port))
 	}
-	f.start(t)
+	f.Start(t)
 	w := startEtcdWorkload(t, addresses)
-	kill := func(v *vessel) {
-		v.kill(t)
-		w.outlast(slices.Index(f.all(), v))
-		v.start(t)
+	kill := func(v *proctest.Agent) {
+		v.Kill(t)
+		w.outlast(slices.Index(f.Agents(), v))
+		v.Start(t)
 	}
-	w.run(func() { f.awaitWhole(t); f.checkLogs(t) }, map[string]func(){
-		"kill the leader":  func() { kill(f.leader(t)) },
-		"kill a follower":  func() { kill(f.followers(f.leader(t))[0]) },
-		"kill all servers": func() { killAll(t, &trial{fleet: f}) },
+	w.run(func() { f.AwaitHealthy(t); checkLogs(t, f) }, map[string]func(){
+		"kill the leader":  func() { kill(f.Leader(t)) },
+		"kill a follower":  func() { kill(f.Followers(f.Leader(t))[0]) },
+		"kill all servers": func() { killAll(t, &trial{Cluster: f}) },
 		"pause the leader": func() {
-			leader := f.leader(t)
-			leader.send(t, syscall.SIGSTOP)
-			defer leader.send(t, syscall.SIGCONT)
-			w.outlast(slices.Index(f.all(), leader))
+			leader := f.Leader(t)
+			leader.Signal(t, syscall.SIGSTOP)
+			defer leader.Signal(t, syscall.SIGCONT)
+			w.outlast(slices.Index(f.Agents(), leader))
 		},
 	})
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 	"github.com/muster-sd/muster/cmd/muster/internal/commands"
@@ -376,10 +377,10 @@ var withoutToken = map[string]bool{"catalog datacenters": true, "health": true, 
 func TestE2EEveryCommandAnswered(t *testing.T) {
 	t.Parallel()
 	const root = "5ec4e755-0000-4000-8000-000000000001"
-	s := newSettings(t, fmt.Sprintf("acl { enabled = true\n tokens { initial_management = %q } }", root))
+	s := proctest.NewConfig(t, fmt.Sprintf("acl { enabled = true\n tokens { initial_management = %q } }", root))
 	p := startServer(t, s)
 	eventually(t, tourLimit, "the first token is there", func(context.Context) error {
-		_, _, err := p.client.ACL().TokenReadSelf(&api.QueryOptions{Token: root})
+		_, _, err := p.Client.ACL().TokenReadSelf(&api.QueryOptions{Token: root})
 		return err
 	})
 	unread, closed, err := os.Pipe()
@@ -391,7 +392,7 @@ func TestE2EEveryCommandAnswered(t *testing.T) {
 	sideBySide(t, everyCommand(t), func(c tried) {
 		var flags []string
 		if c.asks {
-			flags = []string{"-http-addr=" + s.address(), "-token=" + root}
+			flags = []string{"-http-addr=" + s.Address(), "-token=" + root}
 			if !withoutToken[c.name] {
 				c.expectFailure(t, c.run(t, nil, flags[0], "-token=x"), "another cluster")
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -29,21 +30,21 @@ func TestE2EExec(t *testing.T) {
 	t.Parallel()
 	const root = "5ec4e755-0000-4000-8000-000000000001"
 	folder := t.TempDir()
-	var agents []*agentProcess
+	var agents []*proctest.Agent
 	for i := 1; i <= 4; i++ {
-		s := newSettings(t, fmt.Sprintf(`node_name = "n%d"
+		s := proctest.NewConfig(t, fmt.Sprintf(`node_name = "n%d"
 acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %q } }
 disable_remote_exec = %v`, i, root, root, i == 4))
-		s.env = []string{fmt.Sprintf("NODE=n%d", i), "FOLDER=" + folder}
+		s.Env = []string{fmt.Sprintf("NODE=n%d", i), "FOLDER=" + folder}
 		if i == 1 {
 			agents = append(agents, startServer(t, s))
 			continue
 		}
-		agents = append(agents, launch(t, s, "-server=false", "-bootstrap-expect=0", "-retry-interval=1s", fmt.Sprintf("-retry-join=127.0.0.1:%d", agents[0].settings.ports.lan)))
+		agents = append(agents, launch(t, s, "-server=false", "-bootstrap-expect=0", "-retry-interval=1s", fmt.Sprintf("-retry-join=127.0.0.1:%d", agents[0].Ports.LAN)))
 	}
 	asker := agents[0]
 	eventually(t, settleLimit, "all agents are there", func(context.Context) error {
-		nodes, _, err := asker.client.Catalog().Nodes(&api.QueryOptions{Token: root})
+		nodes, _, err := asker.Client.Catalog().Nodes(&api.QueryOptions{Token: root})
 		if err == nil && len(nodes) < len(agents) {
 			err = fmt.Errorf("%d nodes are", len(nodes))
 		}
@@ -51,16 +52,16 @@ disable_remote_exec = %v`, i, root, root, i == 4))
 	})
 	policy := `session_prefix "" { policy = "write" } key_prefix "_rexec/" { policy = "write" }`
 	token := func(rules string) string {
-		rules = strings.TrimSpace(asker.muster(t, "acl", "policy", "create", "-token="+root, "-format=json", "-name=p"+strconv.Itoa(len(rules)), "-rules="+rules).Out)
-		made := asker.muster(t, "acl", "token", "create", "-token="+root, "-format=json", "-policy-id="+clitest.DecodeJSON[api.ACLPolicy](t, rules).ID)
+		rules = strings.TrimSpace(muster(t, asker, "acl", "policy", "create", "-token="+root, "-format=json", "-name=p"+strconv.Itoa(len(rules)), "-rules="+rules).Out)
+		made := muster(t, asker, "acl", "token", "create", "-token="+root, "-format=json", "-policy-id="+clitest.DecodeJSON[api.ACLPolicy](t, rules).ID)
 		return clitest.DecodeJSON[api.ACLToken](t, made.Out).SecretID
 	}
-	asker.muster(t, "exec", "-token="+token(policy), "true").Check(t, clitest.Want{Err: "lacks permission 'event:write' on \"_rexec\"", Code: 1})
+	muster(t, asker, "exec", "-token="+token(policy), "true").Check(t, clitest.Want{Err: "lacks permission 'event:write' on \"_rexec\"", Code: 1})
 	may := "-token=" + token(policy+` event "_rexec" { policy = "write" }`)
 
 	// The user has had enough once all but the slow one are done.
 	start := func(args ...string) (command *exec.Cmd, out, errs *clitest.Buffer) {
-		command = exec.Command(binary(t), append([]string{"exec", "-wait=1m", "-http-addr=" + asker.settings.address(), may}, args...)...)
+		command = exec.Command(binary(t), append([]string{"exec", "-wait=1m", "-http-addr=" + asker.Address(), may}, args...)...)
 		out, errs = &clitest.Buffer{}, &clitest.Buffer{}
 		command.Stdout, command.Stderr = out, errs
 		if err := command.Start(); err != nil {
@@ -99,7 +100,7 @@ disable_remote_exec = %v`, i, root, root, i == 4))
 	if _, err := os.Stat(filepath.Join(folder, "refused")); err == nil {
 		t.Error("an agent with disable_remote_exec ran the command")
 	}
-	asker.muster(t, "kv", "get", "-token="+root, "-keys", "_rexec").Check(t, clitest.Want{})
+	muster(t, asker, "kv", "get", "-token="+root, "-keys", "_rexec").Check(t, clitest.Want{})
 
 	// Nobody reads what the nodes print.
 	unread, closed, err := os.Pipe()
@@ -107,7 +108,7 @@ disable_remote_exec = %v`, i, root, root, i == 4))
 		t.Fatal(err)
 	}
 	unread.Close()
-	quiet := exec.Command(binary(t), "exec", "-wait=1m", "-http-addr="+asker.settings.address(), may, "-node=n3", onNodes)
+	quiet := exec.Command(binary(t), "exec", "-wait=1m", "-http-addr="+asker.Address(), may, "-node=n3", onNodes)
 	quiet.Stdout = closed
 	if err := quiet.Run(); quiet.ProcessState.ExitCode() != exitUnread {
 		t.Errorf("with its output closed it ends with %v", err)
@@ -118,12 +119,12 @@ disable_remote_exec = %v`, i, root, root, i == 4))
 	// An agent that stops ends what it runs, and says so.
 	command, out, errs = start("-node=n3", onNodes)
 	shows(out, "n3: working\n")
-	agents[2].signal(t, syscall.SIGTERM)
+	agents[2].Stop(t, syscall.SIGTERM)
 	shows(out, "n3: the command was terminated because the agent is shutting down\n")
 	interrupt(command, out, errs)
 	expectNoChild(t, folder)
 
-	asker.muster(t, "exec", may, "-wait=100ms", "-node=n4", "true").Check(t, clitest.Want{Out: "0 / 0 node(s) completed / acknowledged\n", Err: "disable_remote_exec = false", Code: 1})
+	muster(t, asker, "exec", may, "-wait=100ms", "-node=n4", "true").Check(t, clitest.Want{Out: "0 / 0 node(s) completed / acknowledged\n", Err: "disable_remote_exec = false", Code: 1})
 }
 
 // expectNoChild waits until the process is gone whose number is in the folder.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/consensus"
 )
 
@@ -33,7 +34,7 @@ func TestFirstWrite(t *testing.T) {
 			election := time.Duration(multiplier) * consensus.BaseTimeout
 			var fresh, again []time.Duration
 			for range firstWriteRuns {
-				s := newSettings(t, "")
+				s := proctest.NewConfig(t, "")
 				flag := fmt.Sprintf("-hcl=performance { raft_multiplier = %d }", multiplier)
 				fresh = append(fresh, firstWrite(t, s, flag))
 				again = append(again, firstWrite(t, s, flag))
@@ -56,14 +57,14 @@ func TestFirstWrite(t *testing.T) {
 
 // firstWrite starts the agent, returns how long after that it acknowledged a
 // write, and ends it.
-func firstWrite(t *testing.T, s *settings, flag string) time.Duration {
+func firstWrite(t *testing.T, s *proctest.Config, flag string) time.Duration {
 	t.Helper()
 	begin := time.Now()
 	p := launch(t, s, flag)
 	ticker := time.NewTicker(time.Millisecond)
 	defer ticker.Stop()
 	for {
-		_, err := p.client.KV().Put(&api.KVPair{Key: "first"}, nil)
+		_, err := p.Client.KV().Put(&api.KVPair{Key: "first"}, nil)
 		if err == nil {
 			break
 		}
@@ -72,14 +73,14 @@ func firstWrite(t *testing.T, s *settings, flag string) time.Duration {
 		}
 		select {
 		case <-ticker.C:
-		case <-p.ended:
-			t.Fatalf("the agent ended: %s", p.err)
+		case <-p.Done:
+			t.Fatalf("the agent ended: %s", p.Stderr)
 		}
 	}
 	took := time.Since(begin)
-	if _, _, err := p.client.Session().Create(nil, nil); err != nil {
+	if _, _, err := p.Client.Session().Create(nil, nil); err != nil {
 		t.Errorf("no session can be created after the first write: %v", err)
 	}
-	p.signal(t, syscall.SIGTERM)
+	p.Stop(t, syscall.SIGTERM)
 	return took
 }

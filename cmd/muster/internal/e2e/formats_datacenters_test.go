@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
@@ -23,7 +24,7 @@ acl { enable_token_replication = true tokens { replication = "fixture-management
 `
 
 // serverFlags enable the WAN pool and auto_encrypt on a server of a datacenter.
-func serverFlags(t *testing.T, s *settings, ca *certstest.Pair, datacenter string) []string {
+func serverFlags(t *testing.T, s *proctest.Config, ca *certstest.Pair, datacenter string) []string {
 	t.Helper()
 	own := ca.Issue(t, "server."+datacenter+".consul")
 	return []string{"-datacenter=" + datacenter, fmt.Sprintf(`-hcl=
@@ -32,32 +33,32 @@ auto_encrypt { allow_tls = true }
 tls {
   defaults { ca_file = %q cert_file = %q key_file = %q }
   internal_rpc { verify_incoming = true verify_outgoing = true verify_server_hostname = true }
-}`, s.ports.wan, ca.Cert, own.Cert, own.Key)}
+}`, s.Ports.WAN, ca.Cert, own.Cert, own.Key)}
 }
 
 // secondaryFlags are those of the recorded server of the secondary datacenter.
-func secondaryFlags(t *testing.T, s *settings, ca *certstest.Pair) []string {
+func secondaryFlags(t *testing.T, s *proctest.Config, ca *certstest.Pair) []string {
 	t.Helper()
 	return append(serverFlags(t, s, ca, "dc2"), "-hcl="+recordedACLs, "-hcl="+secondarySettings)
 }
 
 // joinWAN makes the primary join the secondary, which may not have the tokens to authorize that yet.
-func joinWAN(t *testing.T, primary, secondary *agentProcess) {
+func joinWAN(t *testing.T, primary, secondary *proctest.Agent) {
 	t.Helper()
-	if err := primary.client.Agent().Join(fmt.Sprintf("127.0.0.1:%d", secondary.settings.ports.wan), true); err != nil {
+	if err := primary.Client.Agent().Join(fmt.Sprintf("127.0.0.1:%d", secondary.Ports.WAN), true); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // awaitReplication creates a token in the primary, and waits until the secondary has it in its own state.
-func awaitReplication(t *testing.T, primary, secondary *agentProcess) {
+func awaitReplication(t *testing.T, primary, secondary *proctest.Agent) {
 	t.Helper()
-	token, _, err := primary.client.ACL().TokenCreate(&api.ACLToken{Description: "replicated"}, nil)
+	token, _, err := primary.Client.ACL().TokenCreate(&api.ACLToken{Description: "replicated"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, settleLimit, "the secondary replicates a token", func(ctx context.Context) error {
-		status, _, err := secondary.client.ACL().Replication((&api.QueryOptions{}).WithContext(ctx))
+		status, _, err := secondary.Client.ACL().Replication((&api.QueryOptions{}).WithContext(ctx))
 		if err == nil && (!status.Running || status.ReplicatedTokenIndex < token.CreateIndex) {
 			err = fmt.Errorf("its status is %+v", status)
 		}
@@ -71,13 +72,13 @@ func openSecondary(t *testing.T, folder string, want recorded) {
 	ca := certstest.NewAuthority(t, "fixture")
 	s := unpackedSettings(t, filepath.Join(folder, "secondary.tar.gz"), recordedSecondary, true)
 	p := startServer(t, s, secondaryFlags(t, s, ca)...)
-	p.answers(t, want.Secondary, want.NodeIDs[recordedSecondary], nil)
+	expectAnswers(t, p, want.Secondary, want.NodeIDs[recordedSecondary], nil)
 	for _, set := range want.Objects {
 		token := &api.QueryOptions{Token: set.Secret}
-		if _, _, err := p.client.KV().Get(set.Name+"/key", token); err != nil {
+		if _, _, err := p.Client.KV().Get(set.Name+"/key", token); err != nil {
 			t.Errorf("a replicated token cannot read below %s: %v", set.Name, err)
 		}
-		if _, _, err := p.client.KV().Get("other", token); err == nil {
+		if _, _, err := p.Client.KV().Get("other", token); err == nil {
 			t.Errorf("the token of %s reads other keys", set.Name)
 		}
 	}
@@ -88,23 +89,23 @@ func openSecondary(t *testing.T, folder string, want recorded) {
 	awaitReplication(t, primary, p)
 	after := maps.Clone(want.Secondary)
 	delete(after, "/v1/acl/tokens") // has the new token
-	p.answers(t, after, "", nil)
+	expectAnswers(t, p, after, "", nil)
 }
 
 // checkAutoEncrypt checks that a server still has the private key of its auto_encrypt CA.
-func checkAutoEncrypt(t *testing.T, server *agentProcess, ca *certstest.Pair) {
+func checkAutoEncrypt(t *testing.T, server *proctest.Agent, ca *certstest.Pair) {
 	t.Helper()
 	s := recordedSettings(t, "encrypted", false)
-	launch(t, s, "-hcl="+recordedACLs, fmt.Sprintf("-retry-join=127.0.0.1:%d", server.settings.ports.lan), fmt.Sprintf(`-hcl=
+	launch(t, s, "-hcl="+recordedACLs, fmt.Sprintf("-retry-join=127.0.0.1:%d", server.Ports.LAN), fmt.Sprintf(`-hcl=
 acl { tokens { agent = "fixture-management" } }
 auto_encrypt { tls = true }
 tls { defaults { ca_file = %q } internal_rpc { verify_server_hostname = true } }`, ca.Cert))
 	var issued []byte
 	eventually(t, readyLimit, "a client agent gets a certificate", func(context.Context) (err error) {
-		issued, err = os.ReadFile(filepath.Join(s.dir, "data", "auto-encrypt.pem"))
+		issued, err = os.ReadFile(filepath.Join(s.DataDir(), "auto-encrypt.pem"))
 		return err
 	})
-	list, _, err := server.client.Connect().CARoots(nil)
+	list, _, err := server.Client.Connect().CARoots(nil)
 	if err != nil || len(list.Roots) != 1 {
 		t.Fatalf("the roots are %+v, %v", list, err)
 	}

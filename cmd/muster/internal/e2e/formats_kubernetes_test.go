@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 const (
@@ -76,34 +78,34 @@ func serveKubernetesStub(w http.ResponseWriter, r *http.Request) {
 // kubernetesBridge is the name of a bridge, of its namespace and, with the suffix "-pods", of its service.
 type kubernetesBridge string
 
-func createKubernetesBridge(t *testing.T, p *agentProcess, stub kubernetesStub, name string) kubernetesBridge {
+func createKubernetesBridge(t *testing.T, p *proctest.Agent, stub kubernetesStub, name string) kubernetesBridge {
 	t.Helper()
-	p.send(t, []recordedChange{{"/v1/bridge/" + name, fmt.Sprintf(
+	sendChanges(t, p, []recordedChange{{"/v1/bridge/" + name, fmt.Sprintf(
 		`{"Format":"kubernetes","Path":%q,"Token":"fixture-management","Host":%q,"CACert":%q,"ServiceAccountJWT":%q}`,
 		name, stub.url, stub.certificate, kubernetesStubJWT)}})
 	b := kubernetesBridge(name)
-	p.expectPorts(t, b.service()+".service.consul.", 87)
+	expectPorts(t, p, b.service()+".service.consul.", 87)
 	return b
 }
 
 func (b kubernetesBridge) service() string { return string(b) + "-pods" }
 
 // use checks that the bridge still reads its API server, which it must do to restore a deregistered instance.
-func (b kubernetesBridge) use(t *testing.T, p *agentProcess) {
+func (b kubernetesBridge) use(t *testing.T, p *proctest.Agent) {
 	t.Helper()
-	before, _, err := p.client.Catalog().Service(b.service(), "", nil)
+	before, _, err := p.Client.Catalog().Service(b.service(), "", nil)
 	if err != nil || len(before) != 1 {
 		t.Fatalf("the instances of %s are %v, %v; want one", b.service(), before, err)
 	}
-	if _, err := p.client.Catalog().Deregister(&api.CatalogDeregistration{Node: before[0].Node, ServiceID: before[0].ServiceID}, nil); err != nil {
+	if _, err := p.Client.Catalog().Deregister(&api.CatalogDeregistration{Node: before[0].Node, ServiceID: before[0].ServiceID}, nil); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, settleLimit, "the bridge registers "+b.service()+" again", func(context.Context) error {
-		after, _, err := p.client.Catalog().Service(b.service(), "", nil)
+		after, _, err := p.Client.Catalog().Service(b.service(), "", nil)
 		if err == nil && (len(after) != 1 || after[0].ServiceID != before[0].ServiceID || after[0].CreateIndex <= before[0].CreateIndex) {
 			err = fmt.Errorf("its instances are %v", after)
 		}
 		return err
 	})
-	p.expectPorts(t, b.service()+".service.consul.", 87)
+	expectPorts(t, p, b.service()+".service.consul.", 87)
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 const (
@@ -33,13 +35,13 @@ type objectSet struct {
 func issuerKey() ed25519.PrivateKey { return ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)) }
 
 // createObjects creates an objectSet through the agent.
-func createObjects(t *testing.T, p *agentProcess, name string) objectSet {
+func createObjects(t *testing.T, p *proctest.Agent, name string) objectSet {
 	t.Helper()
 	public, err := x509.MarshalPKIXPublicKey(issuerKey().Public())
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.send(t, []recordedChange{
+	sendChanges(t, p, []recordedChange{
 		{"/v1/acl/policy", fmt.Sprintf(`{"Name":%q,"Rules":%q}`, name, `key_prefix "`+name+`/" { policy = "read" }`)},
 		{"/v1/acl/role", fmt.Sprintf(`{"Name":%[1]q,"Policies":[{"Name":%[1]q}],"ServiceIdentities":[{"ServiceName":%[1]q}]}`, name)},
 		{"/v1/acl/auth-method", fmt.Sprintf(`{"Name":%q,"Type":"jwt","Config":{"JWTValidationPubKeys":[%q],"JWTSupportedAlgs":["EdDSA"],
@@ -49,32 +51,32 @@ func createObjects(t *testing.T, p *agentProcess, name string) objectSet {
 		{"/v1/kv/" + name + "/ttl?ttl=24h", "temporary"},
 	})
 	query := &api.PreparedQueryDefinition{Name: name, Service: api.ServiceQuery{Service: name, OnlyPassing: true}, DNS: api.QueryDNSOptions{TTL: "7s"}}
-	if _, _, err := p.client.PreparedQuery().Create(query, nil); err != nil {
+	if _, _, err := p.Client.PreparedQuery().Create(query, nil); err != nil {
 		t.Fatal(err)
 	}
-	token, _, err := p.client.ACL().TokenCreate(&api.ACLToken{Description: name, Roles: []*api.ACLLink{{Name: name}}}, nil)
+	token, _, err := p.Client.ACL().TokenCreate(&api.ACLToken{Description: name, Roles: []*api.ACLLink{{Name: name}}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	session, _, err := p.client.Session().Create(&api.SessionEntry{Name: name, Node: name, NodeChecks: []string{"up"}, TTL: "24h"}, nil)
+	session, _, err := p.Client.Session().Create(&api.SessionEntry{Name: name, Node: name, NodeChecks: []string{"up"}, TTL: "24h"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.send(t, []recordedChange{{"/v1/kv/" + name + "/lock?acquire=" + session, "held"}})
+	sendChanges(t, p, []recordedChange{{"/v1/kv/" + name + "/lock?acquire=" + session, "held"}})
 	set := objectSet{Name: name, Secret: token.SecretID, Session: session}
 	set.login(t, p)
 	return set
 }
 
 // login returns the secret of a new token from the set's auth method.
-func (s objectSet) login(t *testing.T, p *agentProcess) string {
+func (s objectSet) login(t *testing.T, p *proctest.Agent) string {
 	t.Helper()
 	claims := jwt.MapClaims{"sub": s.Name, "aud": "muster", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}
 	bearer, err := jwt.NewWithClaims(jwt.SigningMethodEdDSA, claims).SignedString(issuerKey())
 	if err != nil {
 		t.Fatal(err)
 	}
-	token, _, err := p.client.ACL().Login(&api.ACLLoginParams{AuthMethod: s.Name, BearerToken: bearer}, nil)
+	token, _, err := p.Client.ACL().Login(&api.ACLLoginParams{AuthMethod: s.Name, BearerToken: bearer}, nil)
 	if err != nil {
 		t.Fatalf("login with %s: %v", s.Name, err)
 	}
@@ -82,9 +84,9 @@ func (s objectSet) login(t *testing.T, p *agentProcess) string {
 }
 
 // use checks that the objects still work. It ends the session.
-func (s objectSet) use(t *testing.T, p *agentProcess) {
+func (s objectSet) use(t *testing.T, p *proctest.Agent) {
 	t.Helper()
-	keys, lock := p.client.KV(), s.Name+"/lock"
+	keys, lock := p.Client.KV(), s.Name+"/lock"
 	for _, secret := range []string{s.Secret, s.login(t, p)} {
 		if got, _, err := keys.Get(lock, &api.QueryOptions{Token: secret}); err != nil || got == nil || got.Session != s.Session {
 			t.Errorf("%s = %+v, %v; want it held by %s", lock, got, err, s.Session)
@@ -93,15 +95,15 @@ func (s objectSet) use(t *testing.T, p *agentProcess) {
 			t.Errorf("a read-only token deleted %s", lock)
 		}
 	}
-	if _, err := p.client.Session().Destroy(s.Session, nil); err != nil {
+	if _, err := p.Client.Session().Destroy(s.Session, nil); err != nil {
 		t.Fatal(err)
 	}
 	if got, _, err := keys.Get(lock, nil); err != nil || got == nil || got.Session != "" {
 		t.Errorf("%s = %+v, %v; want it released with its session", lock, got, err)
 	}
-	p.expectPorts(t, s.Name+".query.consul.", 81)
+	expectPorts(t, p, s.Name+".query.consul.", 81)
 
-	response, err := http.Get("http://" + p.settings.address() + "/v1/kv/" + s.Name + "/ttl")
+	response, err := http.Get("http://" + p.Address() + "/v1/kv/" + s.Name + "/ttl")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
 )
 
@@ -22,27 +23,27 @@ const inZoneA = `locality { region = "fixture" zone = "a" }`
 // zonedService is the name of a service with zone preference and an instance in each of two zones.
 type zonedService string
 
-func createZonedService(t *testing.T, p *agentProcess, name string) zonedService {
+func createZonedService(t *testing.T, p *proctest.Agent, name string) zonedService {
 	t.Helper()
 	s := zonedService(name + "-zoned")
 	const instance = `{"Node":%q,"Address":"10.4.0.1","Service":{"ID":%q,"Service":%[1]q,"Port":%[3]d,
 		"Weights":{"Passing":%d,"Warning":1},"Locality":{"Region":"fixture","Zone":%[2]q}}}`
-	p.send(t, []recordedChange{
+	sendChanges(t, p, []recordedChange{
 		{"/v1/catalog/register", fmt.Sprintf(instance, s, "a", 85, 1)},
 		{"/v1/catalog/register", fmt.Sprintf(instance, s, "b", 86, 3)},
 		// With the default of 50%, a quarter of the calls would go to zone b.
 		{"/v1/traffic/" + string(s), `{"PreferZone":true,"MaxOverloadPercent":100}`},
 	})
-	p.expectPorts(t, string(s)+".service.consul.", 85)
+	expectPorts(t, p, string(s)+".service.consul.", 85)
 	return s
 }
 
 // use checks that an agent in zone a omits the other zone until the preference ends.
-func (s zonedService) use(t *testing.T, p *agentProcess) {
+func (s zonedService) use(t *testing.T, p *proctest.Agent) {
 	t.Helper()
-	p.expectPorts(t, string(s)+".service.consul.", 85)
-	p.send(t, []recordedChange{{"/v1/traffic/" + string(s), `{"MinHealthyPercent":1}`}})
-	p.expectPorts(t, string(s)+".service.consul.", 85, 86)
+	expectPorts(t, p, string(s)+".service.consul.", 85)
+	sendChanges(t, p, []recordedChange{{"/v1/traffic/" + string(s), `{"MinHealthyPercent":1}`}})
+	expectPorts(t, p, string(s)+".service.consul.", 85, 86)
 }
 
 // concurrentWrites are etcd writes that were sent together, so that they can share a log entry.
@@ -84,11 +85,11 @@ func writeConcurrently(t *testing.T, c etcdClient, prefix string) concurrentWrit
 }
 
 // createBatch makes concurrent writes on an idle server, and fails unless most of them share log entries.
-func createBatch(t *testing.T, p *agentProcess, ports storePorts, name string) concurrentWrites {
+func createBatch(t *testing.T, p *proctest.Agent, ports storePorts, name string) concurrentWrites {
 	t.Helper()
 	index := func() uint64 {
 		t.Helper()
-		return p.record(t, "/v1/etcd/status")["/v1/etcd/status"].Index
+		return recordAnswers(t, p, "/v1/etcd/status")["/v1/etcd/status"].Index
 	}
 	c := dialEtcd(t, ports)
 	c.change(t, "/"+name+"/batched", "start", 0) // connects, and makes the store's index that of the last entry
@@ -118,7 +119,7 @@ type subtreeImport string
 // importedZxid is the source's zxid. It is above those that a restore gives before the year 2190.
 const importedZxid = 7_000_000_000_000_000
 
-func beginSubtreeImport(t *testing.T, p *agentProcess, name string, zxid int64) subtreeImport {
+func beginSubtreeImport(t *testing.T, p *proctest.Agent, name string, zxid int64) subtreeImport {
 	t.Helper()
 	root := subtreeImport("/" + name + "-imported")
 	root.step(t, p, fmt.Sprintf(`"Action":"begin","Position":%d`, zxid))
@@ -127,14 +128,14 @@ func beginSubtreeImport(t *testing.T, p *agentProcess, name string, zxid int64) 
 	return root
 }
 
-func (root subtreeImport) step(t *testing.T, p *agentProcess, fields string) {
+func (root subtreeImport) step(t *testing.T, p *proctest.Agent, fields string) {
 	t.Helper()
-	p.send(t, []recordedChange{{"/v1/zookeeper/import", fmt.Sprintf(`{"Run":"fixture","Root":%q,%s}`, root, fields)}})
+	sendChanges(t, p, []recordedChange{{"/v1/zookeeper/import", fmt.Sprintf(`{"Run":"fixture","Root":%q,%s}`, root, fields)}})
 }
 
 // finish checks that the subtree is closed, copies another znode and ends the import. The store's zxid
 // must then exceed that of the source.
-func (root subtreeImport) finish(t *testing.T, p *agentProcess, ports storePorts, zxid int64) {
+func (root subtreeImport) finish(t *testing.T, p *proctest.Agent, ports storePorts, zxid int64) {
 	t.Helper()
 	const operationTimeout = -7
 	awaitZooKeeper(t, ports.zooKeeperAddress())
@@ -155,7 +156,7 @@ func (root subtreeImport) finish(t *testing.T, p *agentProcess, ports storePorts
 }
 
 // endZooKeeperSession opens a session with an ephemeral znode, and ends it as an operator does.
-func endZooKeeperSession(t *testing.T, binary string, p *agentProcess, ports storePorts, znode string) {
+func endZooKeeperSession(t *testing.T, binary string, p *proctest.Agent, ports storePorts, znode string) {
 	t.Helper()
 	conn, err := zktest.Dial(ports.zooKeeperAddress(), zktest.Session{Timeout: time.Hour}, settleLimit)
 	if err != nil {
@@ -165,16 +166,16 @@ func endZooKeeperSession(t *testing.T, binary string, p *agentProcess, ports sto
 	if _, err := conn.Do(zktest.NewNode(znode, zktest.Ephemeral, nil)); err != nil {
 		t.Fatal(err)
 	}
-	end := exec.Command(binary, "zookeeper", "end-session", "-http-addr="+p.settings.address(), fmt.Sprintf("%#x", conn.Session.ID))
+	end := exec.Command(binary, "zookeeper", "end-session", "-http-addr="+p.Address(), fmt.Sprintf("%#x", conn.Session.ID))
 	if got := resultOf(t, end); got.Code != 0 {
 		t.Fatal(got.Err)
 	}
 }
 
 // saveSnapshot returns a snapshot file of the agent's cluster.
-func saveSnapshot(t *testing.T, p *agentProcess) []byte {
+func saveSnapshot(t *testing.T, p *proctest.Agent) []byte {
 	t.Helper()
-	snapshot, _, err := p.client.Snapshot().Save(nil)
+	snapshot, _, err := p.Client.Snapshot().Save(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,13 +191,13 @@ func saveSnapshot(t *testing.T, p *agentProcess) []byte {
 const restoredIndex = 1e15
 
 // restoreThroughLog restores a snapshot file, and writes a key that must have such an index.
-func restoreThroughLog(t *testing.T, p *agentProcess, file []byte, key string) {
+func restoreThroughLog(t *testing.T, p *proctest.Agent, file []byte, key string) {
 	t.Helper()
-	if err := p.client.Snapshot().Restore(nil, bytes.NewReader(file)); err != nil {
+	if err := p.Client.Snapshot().Restore(nil, bytes.NewReader(file)); err != nil {
 		t.Fatal(err)
 	}
-	p.send(t, []recordedChange{{"/v1/kv/" + key, "after a restore"}})
-	if got, _, err := p.client.KV().Get(key, nil); err != nil || got == nil || got.ModifyIndex < restoredIndex {
+	sendChanges(t, p, []recordedChange{{"/v1/kv/" + key, "after a restore"}})
+	if got, _, err := p.Client.KV().Get(key, nil); err != nil || got == nil || got.ModifyIndex < restoredIndex {
 		t.Fatalf("%s = %+v, %v; want an index of 16 digits", key, got, err)
 	}
 }

@@ -24,6 +24,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
@@ -50,12 +51,12 @@ func TestRecordFormats(t *testing.T) {
 	ca, stores := certstest.NewAuthority(t, "fixture"), newStorePorts(t)
 	kubernetes := startKubernetesStub(t, recordedKubernetesAddress)
 	first, second := recordedSettings(t, recordedServer, true), recordedSettings(t, recordedSecondary, true)
-	var p, secondary *agentProcess
+	var p, secondary *proctest.Agent
 	start := func(acls string, flags ...string) {
-		p = launchBinary(t, path, first, nil, slices.Concat(serverFlags(t, first, ca, "dc1"), flags, []string{"-hcl=" + acls, "-hcl=" + stores.hcl(), "-hcl=" + inZoneA})...)
-		secondary = launchBinary(t, path, second, nil, append(secondaryFlags(t, second, ca), flags...)...)
-		p.awaitLeader(t)
-		secondary.awaitLeader(t)
+		p = launchBinary(t, path, first, slices.Concat(serverFlags(t, first, ca, "dc1"), flags, []string{"-hcl=" + acls, "-hcl=" + stores.hcl(), "-hcl=" + inZoneA})...)
+		secondary = launchBinary(t, path, second, append(secondaryFlags(t, second, ca), flags...)...)
+		p.AwaitLeader(t)
+		secondary.AwaitLeader(t)
 		joinWAN(t, p, secondary)
 	}
 	create := func(name string, compact int64) {
@@ -69,7 +70,7 @@ func TestRecordFormats(t *testing.T) {
 		endZooKeeperSession(t, path, p, stores, "/"+name+"/members/ended")
 		awaitReplication(t, p, secondary)
 		local := &api.ACLToken{Description: name, Local: true, Policies: []*api.ACLLink{{Name: name}}}
-		if _, _, err := secondary.client.ACL().TokenCreate(local, nil); err != nil {
+		if _, _, err := secondary.Client.ACL().TokenCreate(local, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -82,10 +83,10 @@ func TestRecordFormats(t *testing.T) {
 	}
 	create("in-snapshot", oldest+1)
 	want.Import = beginSubtreeImport(t, p, "in-snapshot", 5)
-	p.send(t, changesInSnapshot())
-	for _, server := range []*agentProcess{secondary, p} {
-		server.awaitSnapshot(t)
-		server.signal(t, syscall.SIGTERM)
+	sendChanges(t, p, changesInSnapshot())
+	for _, server := range []*proctest.Agent{secondary, p} {
+		awaitStoredSnapshot(t, server)
+		server.Stop(t, syscall.SIGTERM)
 	}
 	// Restart without further snapshots, so that the remaining changes stay in the log.
 	start(recordedACLs, "-hcl="+logOnly)
@@ -94,9 +95,9 @@ func TestRecordFormats(t *testing.T) {
 	finished := want.Import
 	finished.finish(t, p, stores, 5)
 	want.Import = beginSubtreeImport(t, p, "in-log", importedZxid)
-	p.send(t, changesBehindSnapshot())
+	sendChanges(t, p, changesBehindSnapshot())
 	eventually(t, settleLimit, "the catalog has the server's own service", func(context.Context) error {
-		checks, _, err := p.client.Health().Checks("own", nil)
+		checks, _, err := p.Client.Health().Checks("own", nil)
 		if err == nil && (len(checks) != 1 || checks[0].Status != "warning") {
 			err = fmt.Errorf("its checks are %v", checks)
 		}
@@ -111,44 +112,44 @@ func TestRecordFormats(t *testing.T) {
 		t.Fatalf("the first lock delay ended %s ago; record on a faster machine", -left)
 	}
 	const others = "?filter=Node%20%21%3D%20%22" + recordedServer + "%22"
-	want.Server = p.record(t, "/v1/agent/checks", "/v1/agent/services", "/v1/catalog/nodes"+others, "/v1/catalog/services",
+	want.Server = recordAnswers(t, p, "/v1/agent/checks", "/v1/agent/services", "/v1/catalog/nodes"+others, "/v1/catalog/services",
 		"/v1/health/state/any"+others, "/v1/health/state/critical"+others, "/v1/health/service/web", "/v1/kv/?keys",
 		"/v1/kv/?keys&separator=/", "/v1/kv/?recurse", "/v1/operator/autopilot/configuration",
 		"/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/binding-rules", "/v1/session/list", "/v1/query",
 		"/v1/acl/policy/name/in-snapshot", "/v1/acl/policy/name/in-log", "/v1/acl/auth-method/in-snapshot", "/v1/acl/auth-method/in-log")
-	maps.Copy(want.Server, p.record(t, "/v1/bridges", "/v1/traffic", "/v1/connect/ca/roots", "/v1/etcd/leases",
+	maps.Copy(want.Server, recordAnswers(t, p, "/v1/bridges", "/v1/traffic", "/v1/connect/ca/roots", "/v1/etcd/leases",
 		"/v1/zookeeper/import?path="+string(want.Import), "/v1/zookeeper/children?path="+string(finished)))
 	for i := range want.Etcd {
-		maps.Copy(want.Server, p.record(t, append(want.Etcd[i].paths(), want.Znodes[i].paths()...)...))
-		maps.Copy(want.Server, p.record(t, "/v1/health/service/"+string(want.Zoned[i]), "/v1/health/service/"+want.Kubernetes[i].service()))
+		maps.Copy(want.Server, recordAnswers(t, p, append(want.Etcd[i].paths(), want.Znodes[i].paths()...)...))
+		maps.Copy(want.Server, recordAnswers(t, p, "/v1/health/service/"+string(want.Zoned[i]), "/v1/health/service/"+want.Kubernetes[i].service()))
 	}
-	want.Unrestored = p.record(t, "/v1/etcd/status", "/v1/etcd/keys", "/v1/zookeeper/status", "/v1/zookeeper/sessions")
-	want.Secondary = secondary.record(t, "/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/policy/name/in-snapshot",
+	want.Unrestored = recordAnswers(t, p, "/v1/etcd/status", "/v1/etcd/keys", "/v1/zookeeper/status", "/v1/zookeeper/sessions")
+	want.Secondary = recordAnswers(t, secondary, "/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/policy/name/in-snapshot",
 		"/v1/acl/policy/name/in-log", "/v1/connect/ca/roots")
-	want.NodeIDs[recordedSecondary] = secondary.pack(t, filepath.Join(folder, "secondary.tar.gz"))
-	want.NodeIDs[recordedServer] = p.pack(t, filepath.Join(folder, "server.tar.gz"))
+	want.NodeIDs[recordedSecondary] = packData(t, secondary, filepath.Join(folder, "secondary.tar.gz"))
+	want.NodeIDs[recordedServer] = packData(t, p, filepath.Join(folder, "server.tar.gz"))
 
 	// A restore in that server's log would replace the state of its snapshot, so another server records one.
 	third := recordedSettings(t, recordedRestored, true)
-	p = launchBinary(t, path, third, nil, append(serverFlags(t, third, ca, "dc1"),
+	p = launchBinary(t, path, third, append(serverFlags(t, third, ca, "dc1"),
 		"-hcl="+bootstrapACLs, "-hcl="+stores.hcl(), "-hcl="+inZoneA, "-hcl="+logOnly)...)
-	p.awaitLeader(t)
+	p.AwaitLeader(t)
 	restoreThroughLog(t, p, archive, "restored")
 	want.BriefDelay = createLockDelay(t, p, "in-log", briefLockDelay)
-	want.Restored = p.record(t, "/v1/kv/restored", "/v1/kv/"+want.BriefDelay.Key, "/v1/etcd/status", "/v1/zookeeper/status")
-	want.NodeIDs[recordedRestored] = p.pack(t, filepath.Join(folder, "restored.tar.gz"))
+	want.Restored = recordAnswers(t, p, "/v1/kv/restored", "/v1/kv/"+want.BriefDelay.Key, "/v1/etcd/status", "/v1/zookeeper/status")
+	want.NodeIDs[recordedRestored] = packData(t, p, filepath.Join(folder, "restored.tar.gz"))
 	if left := time.Until(want.BriefDelay.Until); left <= 0 {
 		t.Fatalf("the brief lock delay ended %s ago; record on a faster machine", -left)
 	}
 
-	p = launchBinary(t, path, recordedSettings(t, recordedClient, false), nil)
+	p = launchBinary(t, path, recordedSettings(t, recordedClient, false))
 	eventually(t, readyLimit, "the client agent answers", func(ctx context.Context) error {
-		_, err := p.get(ctx, "/v1/agent/services")
+		_, err := getAnswer(ctx, p, "/v1/agent/services")
 		return err
 	})
-	p.send(t, changesOfClient())
-	want.Client = p.record(t, "/v1/agent/checks", "/v1/agent/services")
-	want.NodeIDs[recordedClient] = p.pack(t, filepath.Join(folder, "client.tar.gz"))
+	sendChanges(t, p, changesOfClient())
+	want.Client = recordAnswers(t, p, "/v1/agent/checks", "/v1/agent/services")
+	want.NodeIDs[recordedClient] = packData(t, p, filepath.Join(folder, "client.tar.gz"))
 
 	text, err := json.MarshalIndent(want, "", " ")
 	if err != nil {
@@ -159,22 +160,24 @@ func TestRecordFormats(t *testing.T) {
 	}
 }
 
-// awaitSnapshot writes a key until a Raft snapshot contains all earlier changes.
-func (p *agentProcess) awaitSnapshot(t *testing.T) {
+// awaitStoredSnapshot writes a key until a Raft snapshot contains all earlier changes.
+func awaitStoredSnapshot(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	var first uint64
 	eventually(t, settleLimit, "a snapshot is taken", func(ctx context.Context) error {
-		p.send(t, []recordedChange{{"/v1/kv/filler", time.Now().String()}})
+		sendChanges(t, p, []recordedChange{{"/v1/kv/filler", time.Now().String()}})
 		if first == 0 { // the index of a response is not Raft's after a restore
-			var self struct{ Stats struct{ Raft map[string]string } }
-			if _, err := p.client.Raw().Query("/v1/agent/self", &self, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
+			var self struct {
+				Stats struct{ Raft map[string]string }
+			}
+			if _, err := p.Client.Raw().Query("/v1/agent/self", &self, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
 				return err
 			}
 			if _, err := fmt.Sscan(self.Stats.Raft["last_log_index"], &first); err != nil {
 				return err
 			}
 		}
-		found, err := os.ReadDir(filepath.Join(p.settings.dir, "data", "raft", "snapshots"))
+		found, err := os.ReadDir(filepath.Join(p.DataDir(), "raft", "snapshots"))
 		for _, entry := range found {
 			var term, index uint64
 			if _, err := fmt.Sscanf(entry.Name(), "%d-%d-", &term, &index); err == nil && index >= first && filepath.Ext(entry.Name()) == "" {
@@ -224,11 +227,11 @@ func changesOfClient() []recordedChange {
 	}
 }
 
-// send makes changes, one after the other.
-func (p *agentProcess) send(t *testing.T, changes []recordedChange) {
+// sendChanges makes changes, one after the other.
+func sendChanges(t *testing.T, p *proctest.Agent, changes []recordedChange) {
 	t.Helper()
 	for _, c := range changes {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+p.settings.address()+c.path, strings.NewReader(c.body))
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+p.Address()+c.path, strings.NewReader(c.body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -244,12 +247,12 @@ func (p *agentProcess) send(t *testing.T, changes []recordedChange) {
 	}
 }
 
-// record returns what paths answer.
-func (p *agentProcess) record(t *testing.T, paths ...string) map[string]recordedAnswer {
+// recordAnswers returns what paths answer.
+func recordAnswers(t *testing.T, p *proctest.Agent, paths ...string) map[string]recordedAnswer {
 	t.Helper()
 	out := map[string]recordedAnswer{}
 	for _, path := range paths {
-		a, err := p.get(t.Context(), path)
+		a, err := getAnswer(t.Context(), p, path)
 		if err != nil {
 			t.Fatalf("%s: %v", path, err)
 		}
@@ -258,17 +261,17 @@ func (p *agentProcess) record(t *testing.T, paths ...string) map[string]recorded
 	return out
 }
 
-// pack ends the agent, writes its data to a gzipped tar and returns its node's ID. The
+// packData ends the agent, writes its data to a gzipped tar and returns its node's ID. The
 // lock and the time at which a server was last seen are left out: a server that was
 // away for long does not start. So are the WAN members, whose ports other tests may use.
-func (p *agentProcess) pack(t *testing.T, file string) string {
+func packData(t *testing.T, p *proctest.Agent, file string) string {
 	t.Helper()
-	p.signal(t, syscall.SIGTERM)
+	p.Stop(t, syscall.SIGTERM)
 	var packed bytes.Buffer
 	zip := gzip.NewWriter(&packed)
 	out := tar.NewWriter(zip)
 	left := []string{"data/lock", "data/server_metadata.json", "data/serf/remote.snapshot"}
-	folder := os.DirFS(p.settings.dir)
+	folder := os.DirFS(p.Dir)
 	err := fs.WalkDir(folder, "data", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || slices.Contains(left, path) {
 			return err
@@ -292,7 +295,7 @@ func (p *agentProcess) pack(t *testing.T, file string) string {
 	if err := os.WriteFile(file, packed.Bytes(), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	id, err := os.ReadFile(filepath.Join(p.settings.dir, "data", "node-id"))
+	id, err := os.ReadFile(filepath.Join(p.DataDir(), "node-id"))
 	if err != nil {
 		t.Fatal(err)
 	}

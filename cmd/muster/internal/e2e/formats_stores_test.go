@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
 )
 
@@ -95,7 +96,7 @@ func (c etcdClient) change(t *testing.T, key, value string, lease int64) int64 {
 }
 
 // createEtcdSet creates an etcdSet, and compacts the store up to a revision that precedes it.
-func createEtcdSet(t *testing.T, p *agentProcess, ports storePorts, name string, compact int64) etcdSet {
+func createEtcdSet(t *testing.T, p *proctest.Agent, ports storePorts, name string, compact int64) etcdSet {
 	t.Helper()
 	c := dialEtcd(t, ports)
 	lease, err := c.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: int64(storeTTL.Seconds())})
@@ -107,8 +108,8 @@ func createEtcdSet(t *testing.T, p *agentProcess, ports storePorts, name string,
 	for _, value := range etcdChanges() {
 		s.Last = c.change(t, s.key(), value, 0)
 	}
-	p.send(t, []recordedChange{{"/v1/bridge/" + name + "-grpc", `{"Format":"grpc","Path":"/` + name + `/services","Token":"fixture-management"}`}})
-	p.expectPorts(t, name+"-grpc.service.consul.", 83)
+	sendChanges(t, p, []recordedChange{{"/v1/bridge/" + name + "-grpc", `{"Format":"grpc","Path":"/` + name + `/services","Token":"fixture-management"}`}})
+	expectPorts(t, p, name+"-grpc.service.consul.", 83)
 
 	before := etcdVersions(t, p)
 	if _, err := c.Compact(t.Context(), &pb.CompactionRequest{Revision: compact}); err != nil {
@@ -123,10 +124,10 @@ func createEtcdSet(t *testing.T, p *agentProcess, ports storePorts, name string,
 	return s
 }
 
-func etcdVersions(t *testing.T, p *agentProcess) int {
+func etcdVersions(t *testing.T, p *proctest.Agent) int {
 	t.Helper()
 	var status struct{ Versions int }
-	if _, err := p.client.Raw().Query("/v1/etcd/status", &status, nil); err != nil {
+	if _, err := p.Client.Raw().Query("/v1/etcd/status", &status, nil); err != nil {
 		t.Fatal(err)
 	}
 	return status.Versions
@@ -140,7 +141,7 @@ func (s etcdSet) paths() []string {
 }
 
 // use checks that the set still works, and revokes its lease. A restore compacts the history.
-func (s etcdSet) use(t *testing.T, p *agentProcess, ports storePorts, restored bool) {
+func (s etcdSet) use(t *testing.T, p *proctest.Agent, ports storePorts, restored bool) {
 	t.Helper()
 	c, compacted := dialEtcd(t, ports), s.Compacted
 	if restored {
@@ -154,11 +155,11 @@ func (s etcdSet) use(t *testing.T, p *agentProcess, ports storePorts, restored b
 	if revision := c.change(t, s.key(), "new", 0); revision <= s.Last {
 		t.Errorf("a write has revision %d, want more than %d", revision, s.Last)
 	}
-	p.expectPorts(t, s.Name+"-grpc.service.consul.", 83)
+	expectPorts(t, p, s.Name+"-grpc.service.consul.", 83)
 	if _, err := c.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: s.Lease}); err != nil {
 		t.Fatal(err)
 	}
-	p.expectPorts(t, s.Name+"-grpc.service.consul.")
+	expectPorts(t, p, s.Name+"-grpc.service.consul.")
 }
 
 func (s etcdSet) checkHistory(t *testing.T, c etcdClient) {
@@ -201,7 +202,7 @@ type znodeSet struct {
 // znodeOwner is the digest credential for the private znodes.
 const znodeOwner = "owner:secret"
 
-func createZnodeSet(t *testing.T, p *agentProcess, ports storePorts, name string) znodeSet {
+func createZnodeSet(t *testing.T, p *proctest.Agent, ports storePorts, name string) znodeSet {
 	t.Helper()
 	awaitZooKeeper(t, ports.zooKeeperAddress())
 	conn, err := zktest.Dial(ports.zooKeeperAddress(), zktest.Session{Timeout: time.Hour}, settleLimit)
@@ -230,11 +231,11 @@ func createZnodeSet(t *testing.T, p *agentProcess, ports storePorts, name string
 	)...); err != nil {
 		t.Fatal(err)
 	}
-	p.send(t, []recordedChange{
+	sendChanges(t, p, []recordedChange{
 		{"/v1/bridge/" + name + "-curator", `{"Format":"curator","Path":"` + top + `/services","Token":"fixture-management"}`},
 		{"/v1/traffic/" + name + "-curator", `{"Weights":[{"Tag":"canary","Weight":0},{"Weight":95}],"MinHealthyPercent":50}`},
 	})
-	p.expectPorts(t, name+"-curator.service.consul.", 84)
+	expectPorts(t, p, name+"-curator.service.consul.", 84)
 	return znodeSet{Name: name, Session: conn.Session}
 }
 
@@ -248,7 +249,7 @@ func (s znodeSet) paths() []string {
 }
 
 // use checks that the set still works, and deletes its bridged instance. A restore ends the session.
-func (s znodeSet) use(t *testing.T, p *agentProcess, ports storePorts, restored bool) {
+func (s znodeSet) use(t *testing.T, p *proctest.Agent, ports storePorts, restored bool) {
 	t.Helper()
 	const noAuth = -102
 	awaitZooKeeper(t, ports.zooKeeperAddress())
@@ -269,24 +270,24 @@ func (s znodeSet) use(t *testing.T, p *agentProcess, ports storePorts, restored 
 	}
 
 	service := s.Name + "-curator.service.consul."
-	p.expectPorts(t, service, 84)
-	if got, err := p.lookup(t.Context(), service, dns.TypeSRV); err != nil || len(got.Answer) != 1 || got.Answer[0].(*dns.SRV).Weight != 95 {
+	expectPorts(t, p, service, 84)
+	if got, err := lookupDNS(t.Context(), p, service, dns.TypeSRV); err != nil || len(got.Answer) != 1 || got.Answer[0].(*dns.SRV).Weight != 95 {
 		t.Errorf("%s = %v, %v; want the weight 95 of its traffic policy", service, got, err)
 	}
 	if _, err := conn.Do(zktest.Request{Op: zktest.Delete, Path: top + "/services/" + s.Name + "-curator/1"}); err != nil {
 		t.Fatal(err)
 	}
-	p.expectPorts(t, service)
+	expectPorts(t, p, service)
 }
 
 // login returns a request that selects a token for the set's znodes. A management token would bypass their ACLs.
-func (s znodeSet) login(t *testing.T, p *agentProcess) zktest.Request {
+func (s znodeSet) login(t *testing.T, p *proctest.Agent) zktest.Request {
 	t.Helper()
-	policy, _, err := p.client.ACL().PolicyCreate(&api.ACLPolicy{Name: s.Name + "-znodes", Rules: `znode_prefix "/` + s.Name + `" { policy = "write" }`}, nil)
+	policy, _, err := p.Client.ACL().PolicyCreate(&api.ACLPolicy{Name: s.Name + "-znodes", Rules: `znode_prefix "/` + s.Name + `" { policy = "write" }`}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	token, _, err := p.client.ACL().TokenCreate(&api.ACLToken{Policies: []*api.ACLLink{{ID: policy.ID}}}, nil)
+	token, _, err := p.Client.ACL().TokenCreate(&api.ACLToken{Policies: []*api.ACLLink{{ID: policy.ID}}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -323,24 +324,24 @@ type lockDelay struct {
 	Fence uint64    `json:"fence"`
 }
 
-func createLockDelay(t *testing.T, p *agentProcess, name string, length time.Duration) lockDelay {
+func createLockDelay(t *testing.T, p *proctest.Agent, name string, length time.Duration) lockDelay {
 	t.Helper()
-	session, _, err := p.client.Session().CreateNoChecks(&api.SessionEntry{Node: name, LockDelay: length}, nil)
+	session, _, err := p.Client.Session().CreateNoChecks(&api.SessionEntry{Node: name, LockDelay: length}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	d := lockDelay{Key: name + "/delayed-" + length.String()}
-	p.send(t, []recordedChange{{"/v1/kv/" + d.Key + "?acquire=" + session, "held"}})
+	sendChanges(t, p, []recordedChange{{"/v1/kv/" + d.Key + "?acquire=" + session, "held"}})
 	d.Fence, d.Until = d.fence(t, p), time.Now().Add(length-time.Millisecond)
-	if _, err := p.client.Session().Destroy(session, nil); err != nil {
+	if _, err := p.Client.Session().Destroy(session, nil); err != nil {
 		t.Fatal(err)
 	}
 	return d
 }
 
-func (d lockDelay) fence(t *testing.T, p *agentProcess) uint64 {
+func (d lockDelay) fence(t *testing.T, p *proctest.Agent) uint64 {
 	t.Helper()
-	response, err := http.Get("http://" + p.settings.address() + "/v1/kv/" + d.Key)
+	response, err := http.Get("http://" + p.Address() + "/v1/kv/" + d.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -354,14 +355,14 @@ func (d lockDelay) fence(t *testing.T, p *agentProcess) uint64 {
 
 // use checks that the key cannot be locked during the delay, and gets a higher fencing token after it.
 // It reports whether it locked the key.
-func (d lockDelay) use(t *testing.T, p *agentProcess) (locked bool) {
+func (d lockDelay) use(t *testing.T, p *proctest.Agent) (locked bool) {
 	t.Helper()
-	session, _, err := p.client.Session().CreateNoChecks(&api.SessionEntry{Node: path.Dir(d.Key)}, nil)
+	session, _, err := p.Client.Session().CreateNoChecks(&api.SessionEntry{Node: path.Dir(d.Key)}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	over := time.Since(d.Until) > settleLimit
-	locked, _, err = p.client.KV().Acquire(&api.KVPair{Key: d.Key, Session: session}, nil)
+	locked, _, err = p.Client.KV().Acquire(&api.KVPair{Key: d.Key, Session: session}, nil)
 	switch left := time.Until(d.Until); {
 	case err != nil:
 		t.Fatal(err)

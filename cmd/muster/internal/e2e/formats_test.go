@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
@@ -57,13 +58,13 @@ func (r recorded) hasStores() bool { return len(r.Etcd) > 0 }
 
 // fixtureServer is a server with the features that a recording needs.
 type fixtureServer struct {
-	*agentProcess
+	*proctest.Agent
 	stores   storePorts
 	ca       *certstest.Pair
 	launched time.Time
 }
 
-func (r recorded) startServer(t *testing.T, s *settings, acls string, flags ...string) fixtureServer {
+func (r recorded) startServer(t *testing.T, s *proctest.Config, acls string, flags ...string) fixtureServer {
 	t.Helper()
 	p := fixtureServer{launched: time.Now()}
 	if len(r.Objects) > 0 {
@@ -76,7 +77,7 @@ func (r recorded) startServer(t *testing.T, s *settings, acls string, flags ...s
 	if r.hasProtocol8() {
 		flags = append(flags, "-hcl="+inZoneA)
 	}
-	p.agentProcess = startServer(t, s, flags...)
+	p.Agent = startServer(t, s, flags...)
 	return p
 }
 
@@ -87,31 +88,31 @@ func (r recorded) use(t *testing.T, p fixtureServer, restored bool) {
 		if r.hasProtocol8() && !restored { // a new leader restarts it
 			delay.Until = p.launched.Add(longestLockDelay)
 		}
-		delay.use(t, p.agentProcess)
+		delay.use(t, p.Agent)
 	}
 	for _, set := range r.Objects {
-		set.use(t, p.agentProcess)
+		set.use(t, p.Agent)
 	}
 	for _, set := range r.Etcd {
-		set.use(t, p.agentProcess, p.stores, restored)
+		set.use(t, p.Agent, p.stores, restored)
 	}
 	for _, set := range r.Znodes {
-		set.use(t, p.agentProcess, p.stores, restored)
+		set.use(t, p.Agent, p.stores, restored)
 	}
 	for _, writes := range r.Batches {
 		writes.use(t, p.stores)
 	}
 	for _, service := range r.Zoned {
-		service.use(t, p.agentProcess)
+		service.use(t, p.Agent)
 	}
 	for _, bridge := range r.Kubernetes {
-		bridge.use(t, p.agentProcess)
+		bridge.use(t, p.Agent)
 	}
 	if r.hasProtocol8() {
-		r.Import.finish(t, p.agentProcess, p.stores, importedZxid)
+		r.Import.finish(t, p.Agent, p.stores, importedZxid)
 	}
 	if r.hasStores() {
-		checkAutoEncrypt(t, p.agentProcess, p.ca)
+		checkAutoEncrypt(t, p.Agent, p.ca)
 	}
 }
 
@@ -190,13 +191,13 @@ func openRecorded(t *testing.T, folder string) {
 		p := want.startServer(t, unpackedSettings(t, filepath.Join(folder, "server.tar.gz"), recordedServer, true), recordedACLs)
 		all := maps.Clone(want.Server)
 		maps.Copy(all, want.Unrestored)
-		p.answers(t, all, want.NodeIDs[recordedServer], nil)
+		expectAnswers(t, p.Agent, all, want.NodeIDs[recordedServer], nil)
 		want.use(t, p, false)
 	})
 	t.Run("client", func(t *testing.T) {
 		t.Parallel()
 		p := launch(t, unpackedSettings(t, filepath.Join(folder, "client.tar.gz"), recordedClient, false))
-		p.answers(t, want.Client, want.NodeIDs[recordedClient], nil)
+		expectAnswers(t, p, want.Client, want.NodeIDs[recordedClient], nil)
 	})
 	archive := filepath.Join(folder, "archive.tgz")
 	if want.hasStores() {
@@ -210,17 +211,17 @@ func openRecorded(t *testing.T, folder string) {
 			}
 		})
 	}
-	for name, restore := range map[string]func(t *testing.T, p *agentProcess){
-		"archive by command": func(t *testing.T, p *agentProcess) {
-			p.muster(t, "snapshot", "restore", archive).Check(t, clitest.Want{Out: "Restored snapshot\n", Err: "in another cluster"})
+	for name, restore := range map[string]func(t *testing.T, p *proctest.Agent){
+		"archive by command": func(t *testing.T, p *proctest.Agent) {
+			muster(t, p, "snapshot", "restore", archive).Check(t, clitest.Want{Out: "Restored snapshot\n", Err: "in another cluster"})
 		},
-		"archive by HTTP": func(t *testing.T, p *agentProcess) {
+		"archive by HTTP": func(t *testing.T, p *proctest.Agent) {
 			f, err := os.Open(archive)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer f.Close()
-			if err := p.client.Snapshot().Restore(nil, f); err != nil {
+			if err := p.Client.Snapshot().Restore(nil, f); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -228,9 +229,9 @@ func openRecorded(t *testing.T, folder string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			// Its name is none of the archive's: it removes from its own node what it did not register.
-			p := want.startServer(t, newSettings(t, ""), bootstrapACLs, "-node="+restorer)
-			restore(t, p.agentProcess)
-			p.answers(t, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
+			p := want.startServer(t, proctest.NewConfig(t, ""), bootstrapACLs, "-node="+restorer)
+			restore(t, p.Agent)
+			expectAnswers(t, p.Agent, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
 			want.use(t, p, true)
 		})
 	}
@@ -239,12 +240,12 @@ func openRecorded(t *testing.T, folder string) {
 // openRestored starts a server whose log holds a restore, and after it a lock delay that has yet to end.
 func openRestored(t *testing.T, folder string, want recorded) {
 	p := want.startServer(t, unpackedSettings(t, filepath.Join(folder, "restored.tar.gz"), recordedRestored, true), recordedACLs)
-	p.answers(t, want.Restored, want.NodeIDs[recordedRestored], nil)
+	expectAnswers(t, p.Agent, want.Restored, want.NodeIDs[recordedRestored], nil)
 	want.use(t, p, true)
 	delay := want.BriefDelay
 	delay.Until = p.launched.Add(briefLockDelay)
 	eventually(t, settleLimit, "the leader ends the lock delay of "+delay.Key, func(context.Context) error {
-		if !delay.use(t, p.agentProcess) {
+		if !delay.use(t, p.Agent) {
 			return errors.New("the key cannot be locked")
 		}
 		return nil
@@ -255,25 +256,25 @@ func openRestored(t *testing.T, folder string, want recorded) {
 const briefLockDelay = 2 * time.Second
 
 // unpackedSettings are those of an agent with a copy of recorded data.
-func unpackedSettings(t *testing.T, packed, name string, server bool) *settings {
+func unpackedSettings(t *testing.T, packed, name string, server bool) *proctest.Config {
 	t.Helper()
 	s := recordedSettings(t, name, server)
-	if err := unpack(packed, s.dir); err != nil {
+	if err := unpack(packed, s.Dir); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
 // recordedSettings are those of the agents whose data is recorded.
-func recordedSettings(t *testing.T, name string, server bool) *settings {
+func recordedSettings(t *testing.T, name string, server bool) *proctest.Config {
 	t.Helper()
-	s := newSettings(t, "")
+	s := proctest.NewConfig(t, "")
 	text := fmt.Sprintf(`
 node_name = %q
 bind_addr = "127.0.0.1"
 data_dir = %q
 ports { http = %d dns = %d server = %d serf_lan = %d serf_wan = -1 }
-`, name, filepath.Join(s.dir, "data"), s.ports.http, s.ports.dns, s.ports.server, s.ports.lan)
+`, name, s.DataDir(), s.Ports.HTTP, s.Ports.DNS, s.Ports.Server, s.Ports.LAN)
 	if server {
 		text += `
 server = true
@@ -284,15 +285,15 @@ raft_snapshot_interval = "500ms"
 raft_trailing_logs = 5
 `
 	}
-	if err := os.WriteFile(s.file(), []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(s.File(), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-// answers waits until all recorded answers are given, with no lower index, by an agent
+// expectAnswers waits until all recorded answers are given, with no lower index, by an agent
 // of a node ID if there is one to compare. Adjusted is what counts of a body; nil is all.
-func (p *agentProcess) answers(t *testing.T, want map[string]recordedAnswer, id string, adjusted func(path string, body any) any) {
+func expectAnswers(t *testing.T, p *proctest.Agent, want map[string]recordedAnswer, id string, adjusted func(path string, body any) any) {
 	t.Helper()
 	if len(want) == 0 {
 		t.Fatal("nothing is expected")
@@ -302,7 +303,7 @@ func (p *agentProcess) answers(t *testing.T, want map[string]recordedAnswer, id 
 			continue // that is not in an archive
 		}
 		eventually(t, settleLimit, path+" answers as it did", func(ctx context.Context) error {
-			got, err := p.get(ctx, path)
+			got, err := getAnswer(ctx, p, path)
 			if err != nil {
 				return err
 			}
@@ -322,7 +323,7 @@ func (p *agentProcess) answers(t *testing.T, want map[string]recordedAnswer, id 
 	if id == "" {
 		return
 	}
-	self, err := p.client.Agent().Self()
+	self, err := p.Client.Agent().Self()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -331,10 +332,10 @@ func (p *agentProcess) answers(t *testing.T, want map[string]recordedAnswer, id 
 	}
 }
 
-// get reads a path of the agent.
-func (p *agentProcess) get(ctx context.Context, path string) (recordedAnswer, error) {
+// getAnswer reads a path of the agent.
+func getAnswer(ctx context.Context, p *proctest.Agent, path string) (recordedAnswer, error) {
 	var a recordedAnswer
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.settings.address()+path, nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.Address()+path, nil)
 	if err != nil {
 		return a, err
 	}

@@ -12,12 +12,12 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -38,13 +38,13 @@ const (
 func TestE2EHAProxy(t *testing.T) {
 	t.Parallel()
 	program := findProgram(t, "haproxy")
-	s := newSettings(t, "")
+	s := proctest.NewConfig(t, "")
 	agent := startServer(t, s)
 	light, middle, heavy := newInstance(t, "light"), newInstance(t, "middle"), newInstance(t, "heavy")
 	light.register(t, agent, 1)
 	middle.register(t, agent, 3)
 	heavy.register(t, agent, 6)
-	proxy := startHAProxy(t, program, s.ports.dns)
+	proxy := startHAProxy(t, program, s.Ports.DNS)
 	proxy.reaches(t, weights{"light": 1, "middle": 3, "heavy": 6})
 
 	proxy.follows(t, "a changed weight", weights{"light": 6, "middle": 3, "heavy": 6}, func() {
@@ -57,17 +57,17 @@ func TestE2EHAProxy(t *testing.T) {
 		heavy.ill.Store(false)
 	})
 	proxy.follows(t, "an instance in maintenance", weights{"light": 6, "heavy": 6}, func() {
-		agent.muster(t, "maint", "-enable", "-service=middle", "-reason=new version").
+		muster(t, agent, "maint", "-enable", "-service=middle", "-reason=new version").
 			Check(t, clitest.Want{Out: "Service maintenance is now enabled for \"middle\"\n"})
 	})
 	proxy.follows(t, "the end of maintenance", weights{"light": 6, "middle": 3, "heavy": 6}, func() {
-		agent.muster(t, "maint", "-disable", "-service=middle").
+		muster(t, agent, "maint", "-disable", "-service=middle").
 			Check(t, clitest.Want{Out: "Service maintenance is now disabled for \"middle\"\n"})
 	})
 	proxy.follows(t, "an instance that is removed", weights{"middle": 3, "heavy": 6}, func() {
-		agent.muster(t, "services", "deregister", "-id=light").Check(t, clitest.Want{Out: "Deregistered service: light\n"})
+		muster(t, agent, "services", "deregister", "-id=light").Check(t, clitest.Want{Out: "Deregistered service: light\n"})
 	})
-	agent.signal(t, syscall.SIGKILL)
+	agent.Kill(t)
 	proxy.keeps(t, weights{"middle": 3, "heavy": 6})
 	// An agent that starts again takes its instances for critical until their checks
 	// ran once, so requests may fail then.
@@ -104,9 +104,9 @@ func newInstance(t *testing.T, name string) *instance {
 }
 
 // register tells the agent of the instance, or of its new weight.
-func (i *instance) register(t *testing.T, agent *agentProcess, weight int) {
+func (i *instance) register(t *testing.T, agent *proctest.Agent, weight int) {
 	t.Helper()
-	err := agent.client.Agent().ServiceRegister(&api.AgentServiceRegistration{
+	err := agent.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{
 		ID: i.name, Name: "web", Address: "127.0.0.1", Port: i.port,
 		Weights: &api.AgentWeights{Passing: weight, Warning: 1},
 		Check: &api.AgentServiceCheck{
@@ -136,7 +136,7 @@ func startHAProxy(t *testing.T, program string, dnsPort int) *haproxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &haproxy{address: fmt.Sprintf("127.0.0.1:%d", freePorts(t).http), client: &http.Client{Timeout: settleLimit}}
+	p := &haproxy{address: fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP), client: &http.Client{Timeout: settleLimit}}
 	text := replaceOnce(t, string(sample), "nameserver local 127.0.0.1:8600", fmt.Sprintf("nameserver local 127.0.0.1:%d", dnsPort))
 	text = replaceOnce(t, text, "bind 127.0.0.1:8080", "bind "+p.address)
 	runProgram(t, program, text, "-db", "-f", "")

@@ -19,6 +19,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // Two Kubernetes clusters publish a Service of the same name. The subtests build on each other.
@@ -26,9 +28,9 @@ func TestKubernetesBridge(t *testing.T) {
 	requireKubernetesFlag(t)
 	// Without the watch cache, a watch expires as soon as the storage is compacted.
 	east, west := launchKube(t, "--watch-cache=false", "--etcd-compaction-interval=1s"), launchKube(t)
-	f := newFleet(t, 3, 0, "")
-	f.patience = 3
-	f.start(t)
+	f := newCluster(t, 3, 0, "")
+	f.RaftMultiplier = 3
+	f.Start(t)
 	for i, k := range []*kubeCluster{east, west} {
 		k.await(t)
 		k.apply(t, "kubernetes-bridge.yaml")
@@ -38,9 +40,9 @@ func TestKubernetesBridge(t *testing.T) {
 	proxyCA := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: proxy.Certificate().Raw})
 	eastJWT, _ := east.credentials(t)
 	westJWT, westCA := west.credentials(t)
-	at := f.followers(f.leader(t))[0]
+	at := f.Followers(f.Leader(t))[0]
 	setBridge := func(name, host, ca, jwt string) {
-		got := at.muster(t, "bridge", "set", "-format=kubernetes", "-kubernetes-host="+host, "-kubernetes-ca-cert="+ca,
+		got := muster(t, at, "bridge", "set", "-format=kubernetes", "-kubernetes-host="+host, "-kubernetes-ca-cert="+ca,
 			"-kubernetes-service-account-jwt="+jwt, name)
 		if got.Code != 0 {
 			t.Fatalf("cannot set bridge %s: %+v", name, got)
@@ -77,13 +79,13 @@ func TestKubernetesBridge(t *testing.T) {
 	})
 
 	step("rolling update", func(t *testing.T) {
-		before, leader := westIndexes(expectExact(t)), f.leader(t)
-		survivors := f.followers(leader)
+		before, leader := westIndexes(expectExact(t)), f.Leader(t)
+		survivors := f.Followers(leader)
 		at = survivors[0]
 		// West's instances would hide a gap in east's, so each cluster must be in every answer.
 		defer observeKubeDNS(t, survivors, east.subnet, west.subnet)()
 		east.replaceOldest(t)
-		leader.kill(t)
+		leader.Kill(t)
 		east.replaceOldest(t)
 		east.replaceOldest(t)
 		expectExact(t)
@@ -104,9 +106,9 @@ func TestKubernetesBridge(t *testing.T) {
 		}
 		east.replaceOldest(t)
 		expectExact(t)
-		for _, v := range f.servers {
-			if strings.Contains(v.out.String()+v.err.String(), "a bridge is frozen") {
-				t.Errorf("a bridge was frozen on %s", v.name)
+		for _, v := range f.Servers {
+			if strings.Contains(v.Output(), "a bridge is frozen") {
+				t.Errorf("a bridge was frozen on %s", v.Name)
 			}
 		}
 	})
@@ -117,7 +119,7 @@ func TestKubernetesBridge(t *testing.T) {
 			pod, ready, began := west.pods[0], i%2 == 1, time.Now()
 			west.setReady(t, pod, ready)
 			for { // without the pauses of eventually, which would dominate the result
-				got, err := kubeLookup(t.Context(), at.dnsAddress(), kubeWebName)
+				got, err := kubeLookup(t.Context(), at.DNSAddress(), kubeWebName)
 				if err == nil && slices.Contains(got, west.address(pod)) == ready {
 					break
 				} else if time.Since(began) > settleLimit {
@@ -144,10 +146,10 @@ func TestKubernetesBridge(t *testing.T) {
 			west.must(t, "PATCH", "/api/v1/namespaces/default/services/web",
 				fmt.Sprintf(`{"metadata": {"annotations": {"consul.hashicorp.com/service-sync": %q}}}`, sync), nil)
 		}
-		defer observeKubeDNS(t, []*vessel{at}, east.subnet, west.subnet)()
+		defer observeKubeDNS(t, []*proctest.Agent{at}, east.subnet, west.subnet)()
 		annotate("ture")
 		eventually(t, settleLimit, "the bridge reports the annotation", func(context.Context) error {
-			if got := at.muster(t, "bridge", "read", "west"); !strings.Contains(got.Out, `"ture"`) {
+			if got := muster(t, at, "bridge", "read", "west"); !strings.Contains(got.Out, `"ture"`) {
 				return errors.New(got.Out + got.Err)
 			}
 			return nil
@@ -174,17 +176,15 @@ func TestKubernetesBridge(t *testing.T) {
 		expectKubeInstances(t, at, west.addresses())
 	})
 
-	f.checkLogs(t)
-	shown := at.muster(t, "bridge", "list").Out
-	for _, v := range f.servers {
-		shown += v.out.String() + v.err.String()
+	checkLogs(t, f)
+	shown := muster(t, at, "bridge", "list").Out
+	for _, v := range f.Servers {
+		shown += v.Output()
 	}
 	if strings.Contains(shown, eastJWT) || strings.Contains(shown, westJWT) {
 		t.Error("a log or the list of bridges shows a JWT")
 	}
 }
-
-func (v *vessel) dnsAddress() string { return fmt.Sprintf("127.0.0.1:%d", v.settings.ports.dns) }
 
 // kubeLookup returns the sorted addresses of a name. It uses TCP, so that the answer is complete.
 func kubeLookup(ctx context.Context, server, name string) (addresses []string, err error) {
@@ -203,13 +203,13 @@ func kubeLookup(ctx context.Context, server, name string) (addresses []string, e
 }
 
 // expectKubeInstances waits until DNS and the catalog have exactly these addresses for web.
-func expectKubeInstances(t *testing.T, v *vessel, want []string) (entries []*api.ServiceEntry) {
+func expectKubeInstances(t *testing.T, v *proctest.Agent, want []string) (entries []*api.ServiceEntry) {
 	t.Helper()
 	slices.Sort(want)
 	eventually(t, settleLimit, fmt.Sprint("web has the addresses ", want), func(ctx context.Context) error {
-		got, err := kubeLookup(ctx, v.dnsAddress(), kubeWebName)
+		got, err := kubeLookup(ctx, v.DNSAddress(), kubeWebName)
 		if err == nil {
-			entries, _, err = v.client.Health().Service("web", "", false, (&api.QueryOptions{}).WithContext(ctx))
+			entries, _, err = v.Client.Health().Service("web", "", false, (&api.QueryOptions{}).WithContext(ctx))
 		}
 		if err == nil && (!slices.Equal(got, want) || len(entries) != len(want)) {
 			err = fmt.Errorf("DNS has %v, and the catalog has %d instances", got, len(entries))
@@ -219,10 +219,10 @@ func expectKubeInstances(t *testing.T, v *vessel, want []string) (entries []*api
 	return entries
 }
 
-func expectKubeWhy(t *testing.T, v *vessel, phrases ...string) {
+func expectKubeWhy(t *testing.T, v *proctest.Agent, phrases ...string) {
 	t.Helper()
 	eventually(t, settleLimit, fmt.Sprintf("why prints %q", phrases), func(context.Context) error {
-		got := v.muster(t, "why", "web")
+		got := muster(t, v, "why", "web")
 		text := strings.Join(strings.Fields(got.Out), " ")
 		if slices.ContainsFunc(phrases, func(phrase string) bool { return !strings.Contains(text, phrase) }) {
 			return errors.New(got.Out + got.Err)
@@ -232,7 +232,7 @@ func expectKubeWhy(t *testing.T, v *vessel, phrases ...string) {
 }
 
 // observeKubeDNS requires an address of each subnet in every answer, until stop is called.
-func observeKubeDNS(t *testing.T, servers []*vessel, subnets ...string) (stop func()) {
+func observeKubeDNS(t *testing.T, servers []*proctest.Agent, subnets ...string) (stop func()) {
 	var observers sync.WaitGroup
 	var stopped atomic.Bool
 	var answers atomic.Int64
@@ -241,10 +241,10 @@ func observeKubeDNS(t *testing.T, servers []*vessel, subnets ...string) (stop fu
 			ticker := time.NewTicker(2 * time.Millisecond)
 			defer ticker.Stop()
 			for ; !stopped.Load(); <-ticker.C {
-				got, err := kubeLookup(t.Context(), v.dnsAddress(), kubeWebName)
+				got, err := kubeLookup(t.Context(), v.DNSAddress(), kubeWebName)
 				for _, subnet := range subnets {
 					if !slices.ContainsFunc(got, func(address string) bool { return strings.HasPrefix(address, subnet) }) {
-						t.Errorf("%s returned no address in %s0/24: %v, %v", v.name, subnet, got, err)
+						t.Errorf("%s returned no address in %s0/24: %v, %v", v.Name, subnet, got, err)
 						return
 					}
 				}

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
@@ -53,7 +54,7 @@ type kubeCluster struct {
 func launchKube(t *testing.T, flags ...string) *kubeCluster {
 	t.Helper()
 	port := agenttest.Ports(t, 1)[0]
-	startServer(t, newSettings(t, ""), fmt.Sprint("-etcd-port=", port))
+	startServer(t, proctest.NewConfig(t, ""), fmt.Sprint("-etcd-port=", port))
 	return launchKubeOn(t, []string{fmt.Sprint("127.0.0.1:", port)}, flags...)
 }
 

@@ -28,22 +28,22 @@ func TestLargeSnapshot(t *testing.T) {
 		_, _ = rand.NewChaCha8([32]byte{byte(i), byte(i >> 8)}).Read(b)
 		return b
 	}
-	f, keys := newFleet(t, 1, 1, ""), 2**largeSnapshot
-	server, client := f.servers[0], f.clients[0]
-	server.binary = releases[len(releases)-1].build(t)
-	server.start(t)
-	server.awaitLeader(t)
+	f, keys := newCluster(t, 1, 1, ""), 2**largeSnapshot
+	server, client := f.Servers[0], f.Clients[0]
+	server.Binary = releases[len(releases)-1].build(t)
+	server.Start(t)
+	server.AwaitLeader(t)
 	for i := range keys {
-		if _, err := server.client.KV().Put(&api.KVPair{Key: fmt.Sprint("large/", i), Value: value(i)}, nil); err != nil {
+		if _, err := server.Client.KV().Put(&api.KVPair{Key: fmt.Sprint("large/", i), Value: value(i)}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	server.kill(t)
-	server.binary = ""
-	server.start(t)
-	eventually(t, 5*time.Minute, "the upgraded server accepts writes", func(ctx context.Context) error { return server.put(ctx, "ready") })
-	client.start(t)
-	eventually(t, time.Minute, "the client agent accepts writes", func(ctx context.Context) error { return client.put(ctx, "ready") })
+	server.Kill(t)
+	server.Binary = ""
+	server.Start(t)
+	eventually(t, 5*time.Minute, "the upgraded server accepts writes", func(ctx context.Context) error { return writeKey(ctx, server, "ready") })
+	client.Start(t)
+	eventually(t, time.Minute, "the client agent accepts writes", func(ctx context.Context) error { return writeKey(ctx, client, "ready") })
 
 	file := filepath.Join(t.TempDir(), "large.snap")
 	for _, args := range [][]string{
@@ -53,7 +53,7 @@ func TestLargeSnapshot(t *testing.T) {
 		{"snapshot", "restore", file},
 	} {
 		if args[1] != "inspect" {
-			args = slices.Insert(args, 2, "-http-addr="+client.settings.address())
+			args = slices.Insert(args, 2, "-http-addr="+client.Address())
 		}
 		began := time.Now()
 		if r := runMuster(t, args...); r.Code != 0 {
@@ -65,7 +65,7 @@ func TestLargeSnapshot(t *testing.T) {
 		t.Errorf("the snapshot file is smaller than its data: %v, %v", info, err)
 	}
 	for i := range keys {
-		if got, _, err := server.client.KV().Get(fmt.Sprint("large/", i), nil); err != nil || got == nil || !bytes.Equal(got.Value, value(i)) {
+		if got, _, err := server.Client.KV().Get(fmt.Sprint("large/", i), nil); err != nil || got == nil || !bytes.Equal(got.Value, value(i)) {
 			t.Fatalf("key %d was not restored: %v", i, err)
 		}
 	}

@@ -25,7 +25,7 @@ func (l *lockTour) startJob(t *testing.T, setup, script string) (*exec.Cmd, *os.
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), tourLimit)
 	t.Cleanup(cancel)
-	job := exec.CommandContext(ctx, "sh", "-c", "ulimit -c 0; "+setup+"\n"+`exec "$@"`, "sh", binary(t), "lock", "-http-addr="+l.settings.address(), t.Name(), script)
+	job := exec.CommandContext(ctx, "sh", "-c", "ulimit -c 0; "+setup+"\n"+`exec "$@"`, "sh", binary(t), "lock", "-http-addr="+l.Address(), t.Name(), script)
 	job.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	out, err := job.StdoutPipe()
 	if err != nil {
@@ -81,7 +81,7 @@ func TestE2ELockSignals(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			l.muster(t, "lock", "-timeout=1m", t.Name(), fmt.Sprintf("test -e /proc/%d || echo alone", process.Pid)).Check(t, clitest.Want{Out: "alone\n"})
+			muster(t, l.Agent, "lock", "-timeout=1m", t.Name(), fmt.Sprintf("test -e /proc/%d || echo alone", process.Pid)).Check(t, clitest.Want{Out: "alone\n"})
 			if err := job.Wait(); err != nil {
 				t.Error(err)
 			}

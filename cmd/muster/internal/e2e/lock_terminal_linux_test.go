@@ -26,7 +26,7 @@ func TestE2EChildUsesTerminal(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			keyboard, terminal := clitest.OpenTerminal(t)
 			c := exec.CommandContext(t.Context(), "sh", append([]string{"-mc", `"$@"; exit $?`, "sh", binary(t)}, test.args...)...)
-			c.Env = append(os.Environ(), "MUSTER_HTTP_ADDR="+l.settings.address())
+			c.Env = append(os.Environ(), "MUSTER_HTTP_ADDR="+l.Address())
 			c.Stdin, c.Stdout, c.Stderr = terminal, terminal, terminal
 			c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 			if err := c.Start(); err != nil {

@@ -14,19 +14,20 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // lockTour is an agent at which commands run under locks.
 type lockTour struct {
-	*agentProcess
+	*proctest.Agent
 	t *testing.T
 }
 
 func newLockTour(t *testing.T) *lockTour {
-	p := startServer(t, newSettings(t, ""))
+	p := startServer(t, proctest.NewConfig(t, ""))
 	eventually(t, readyLimit, "the node is registered", func(ctx context.Context) error {
-		checks, _, err := p.client.Health().State(api.HealthPassing, (&api.QueryOptions{}).WithContext(ctx))
+		checks, _, err := p.Client.Health().State(api.HealthPassing, (&api.QueryOptions{}).WithContext(ctx))
 		if err == nil && len(checks) == 0 {
 			err = fmt.Errorf("it has no check yet")
 		}
@@ -37,7 +38,7 @@ func newLockTour(t *testing.T) *lockTour {
 
 // lock runs "muster lock" in a process of its own, so that its command has an output.
 func (l *lockTour) lock(args ...string) clitest.Result {
-	return runMuster(l.t, append([]string{"lock", "-http-addr=" + l.settings.address()}, args...)...)
+	return runMuster(l.t, append([]string{"lock", "-http-addr=" + l.Address()}, args...)...)
 }
 
 // holder waits until somebody holds a key, and returns the session.
@@ -45,7 +46,7 @@ func (l *lockTour) holder(key string) string {
 	l.t.Helper()
 	var session string
 	eventually(l.t, readyLimit, "somebody holds "+key, func(ctx context.Context) error {
-		pair, _, err := l.client.KV().Get(key, (&api.QueryOptions{}).WithContext(ctx))
+		pair, _, err := l.Client.KV().Get(key, (&api.QueryOptions{}).WithContext(ctx))
 		if err == nil && (pair == nil || pair.Session == "") {
 			err = fmt.Errorf("nobody does")
 		}
@@ -61,7 +62,7 @@ func (l *lockTour) holder(key string) string {
 func TestE2ELock(t *testing.T) {
 	t.Parallel()
 	l := newLockTour(t)
-	guarded := binary(t) + " kv put -http-addr=" + l.settings.address() + ` -lock="$MUSTER_LOCK_KEY" -fence="$MUSTER_LOCK_FENCE" done 41`
+	guarded := binary(t) + " kv put -http-addr=" + l.Address() + ` -lock="$MUSTER_LOCK_KEY" -fence="$MUSTER_LOCK_FENCE" done 41`
 	for _, c := range []struct {
 		name string
 		args []string
@@ -86,10 +87,10 @@ func TestE2ELock(t *testing.T) {
 			t.Errorf("%s: exit code %d, output %q, errors %q, want %d, %q, %q", c.name, got.Code, got.Out, got.Err, c.code, c.out, c.err)
 		}
 	}
-	if keys, _, err := l.client.KV().Keys("", "", nil); err != nil || strings.Join(keys, " ") != "done" {
+	if keys, _, err := l.Client.KV().Keys("", "", nil); err != nil || strings.Join(keys, " ") != "done" {
 		t.Errorf("left are the keys %q, %v", keys, err)
 	}
-	if sessions, _, err := l.client.Session().List(nil); err != nil || len(sessions) != 0 {
+	if sessions, _, err := l.Client.Session().List(nil); err != nil || len(sessions) != 0 {
 		t.Errorf("left are the sessions %+v, %v", sessions, err)
 	}
 }
@@ -117,7 +118,7 @@ func TestE2ELockIsLost(t *testing.T) {
 	if got := l.lock("-timeout=100ms", "jobs", "echo never"); got.Code != 1 || !strings.Contains(got.Err, "timed out after 100ms") {
 		t.Errorf("a second one: %+v", got)
 	}
-	if _, err := l.client.Session().Destroy(session, nil); err != nil {
+	if _, err := l.Client.Session().Destroy(session, nil); err != nil {
 		t.Fatal(err)
 	}
 	if got := <-first; got.Code != 1 || !strings.Contains(got.Err, "lost") {
@@ -131,7 +132,7 @@ func TestE2ELockIsLost(t *testing.T) {
 	restored, _ := begin("restored")
 	archive := filepath.Join(t.TempDir(), "backup.snap")
 	for _, verb := range []string{"save", "restore"} {
-		if got := runMuster(t, "snapshot", verb, "-http-addr="+l.settings.address(), archive); got.Code != 0 {
+		if got := runMuster(t, "snapshot", verb, "-http-addr="+l.Address(), archive); got.Code != 0 {
 			t.Fatalf("snapshot %s: %+v", verb, got)
 		}
 	}
@@ -141,7 +142,7 @@ func TestE2ELockIsLost(t *testing.T) {
 
 	last, _ := begin("others")
 	began := time.Now()
-	l.signal(t, syscall.SIGKILL)
+	l.Kill(t)
 	if got := <-last; got.Code != 1 || !strings.Contains(got.Err, "lost") {
 		t.Errorf("without an agent: %+v", got)
 	}
@@ -155,7 +156,7 @@ func TestE2ELockIsInterrupted(t *testing.T) {
 	t.Parallel()
 	l := newLockTour(t)
 	begin := func(command string) (*exec.Cmd, *bytes.Buffer) {
-		c := exec.Command(binary(t), "lock", "-verbose", "-child-exit-code", "-http-addr="+l.settings.address(), "jobs", command)
+		c := exec.Command(binary(t), "lock", "-verbose", "-child-exit-code", "-http-addr="+l.Address(), "jobs", command)
 		var errs bytes.Buffer
 		c.Stderr = &errs
 		if err := c.Start(); err != nil {
@@ -178,7 +179,7 @@ func TestE2ELockIsInterrupted(t *testing.T) {
 	l.holder("jobs/.lock")
 	waits, waitsErrs := begin("true")
 	eventually(t, tourLimit, "a second one waits", func(ctx context.Context) error {
-		sessions, _, err := l.client.Session().List((&api.QueryOptions{}).WithContext(ctx))
+		sessions, _, err := l.Client.Session().List((&api.QueryOptions{}).WithContext(ctx))
 		if err == nil && len(sessions) != 2 {
 			err = fmt.Errorf("there are %d sessions", len(sessions))
 		}
@@ -192,7 +193,7 @@ func TestE2ELockIsInterrupted(t *testing.T) {
 func TestE2ELockForOthers(t *testing.T) {
 	t.Parallel()
 	l := newLockTour(t)
-	self := binary(t) + " lock -http-addr=" + l.settings.address()
+	self := binary(t) + " lock -http-addr=" + l.Address()
 	got := l.lock("-n=2", "jobs", self+" jobs true; "+self+" -n=3 jobs true")
 	if n := strings.Count(got.Err, "in use with a different -n"); n != 2 {
 		t.Errorf("%d of 2 say why they do not get the lock: %s", n, got.Err)
@@ -209,7 +210,7 @@ func TestE2ELeaderScript(t *testing.T) {
 	}
 	run := func(name string) *exec.Cmd {
 		c := exec.Command(filepath.Join(sourceTop, "configs", "leader.sh"), name)
-		c.Env = append(os.Environ(), "PATH="+folder+":"+os.Getenv("PATH"), "MUSTER_HTTP_ADDR="+l.settings.address())
+		c.Env = append(os.Environ(), "PATH="+folder+":"+os.Getenv("PATH"), "MUSTER_HTTP_ADDR="+l.Address())
 		if err := c.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -219,7 +220,7 @@ func TestE2ELeaderScript(t *testing.T) {
 	leads := func(name string) {
 		t.Helper()
 		eventually(t, tourLimit, name+" leads", func(ctx context.Context) error {
-			pair, _, err := l.client.KV().Get("election/leader", (&api.QueryOptions{}).WithContext(ctx))
+			pair, _, err := l.Client.KV().Get("election/leader", (&api.QueryOptions{}).WithContext(ctx))
 			if err == nil && (pair == nil || string(pair.Value) != name) {
 				err = fmt.Errorf("the leader is %+v", pair)
 			}

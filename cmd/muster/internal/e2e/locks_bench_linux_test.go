@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 const (
@@ -130,9 +131,9 @@ func (n *notifier) rest(b *testing.B) {
 
 // musterNotifies is an agent whose readers wait for one service.
 func musterNotifies(b *testing.B) *notifier {
-	p := startServer(b, newSettings(b, fmt.Sprintf("limits { http_max_conns_per_client = %d }", readers+10)))
+	p := startServer(b, proctest.NewConfig(b, fmt.Sprintf("limits { http_max_conns_per_client = %d }", readers+10)))
 	return &notifier{
-		pid: p.command.Process.Pid, address: p.settings.address(),
+		pid: p.Pid(), address: p.Address(),
 		change: func(tb testing.TB, by *line, value string) {
 			by.ask(tb, http.MethodPut, "/v1/catalog/register", fmt.Sprintf(`{"Node":"n9","Address":"10.0.0.9","Service":{"Service":"web","Tags":[%q]}}`, value))
 		},
@@ -209,13 +210,13 @@ func BenchmarkWake(b *testing.B) {
 // other to release it, and compares that with what one write takes that the server answers when
 // it is on disk.
 func BenchmarkHandOver(b *testing.B) {
-	p := startServer(b, newSettings(b, ""))
+	p := startServer(b, proctest.NewConfig(b, ""))
 	var clients [2]*line
 	var sessions [2]string
 	for i := range clients {
-		clients[i] = dialLine(b, p.settings.address())
+		clients[i] = dialLine(b, p.Address())
 		eventually(b, settleLimit, "a session, for which the node must be known", func(context.Context) (err error) {
-			sessions[i], _, err = p.client.Session().Create(nil, nil)
+			sessions[i], _, err = p.Client.Session().Create(nil, nil)
 			return err
 		})
 	}

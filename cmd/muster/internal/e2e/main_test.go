@@ -2,65 +2,32 @@ package e2e
 
 import (
 	"encoding/json"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// TestMain keeps the developer's own settings away from the tests, and removes
-// the binary that some of them build.
 func TestMain(m *testing.M) {
-	folder, err := os.MkdirTemp("", "muster")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	binaryFolder = folder
-	code := clitest.Main(m)
-	os.RemoveAll(folder)
-	os.Exit(code)
+	defer proctest.RemoveBuilds()
+	clitest.Main(m)
 }
 
-// binaryFolder is where the binary under test is built; TestMain sets it.
-var binaryFolder string
-
-// prebuiltBinary, if set, is tested instead of a new build. It is read before TestMain clears the environment.
-var prebuiltBinary = os.Getenv("MUSTER_TEST_BINARY")
-
-// builtBinary builds muster once for all tests that need it. The settings are those of
-// the tests, so that no package is compiled twice; in CI they are those of a release.
-var builtBinary = sync.OnceValues(func() (string, error) {
-	if prebuiltBinary != "" {
-		return prebuiltBinary, nil
-	}
-	path := filepath.Join(binaryFolder, "muster")
-	output, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", path, "../..").CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("cannot build muster: %w\n%s", err, output)
-	}
-	return path, nil
-})
-
-// binary is the path of the binary under test. The race detector does not see into it.
+// binary returns the path of the binary under test. It skips the test under the race detector,
+// which does not see into another process.
 func binary(t testing.TB) string {
 	t.Helper()
 	if agenttest.RaceDetector {
 		t.Skip("it is about another process")
 	}
-	path, err := builtBinary()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return proctest.Binary(t)
 }
 
 // The binary answers to another name by a link, because tools look for it under

@@ -14,7 +14,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -24,11 +23,13 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // protocolServer is a capped server with all its ports open.
 type protocolServer struct {
-	*agentProcess
+	*proctest.Agent
 	t               *testing.T
 	flags           []string
 	etcd, zookeeper string
@@ -36,34 +37,34 @@ type protocolServer struct {
 
 func startProtocolServers(t *testing.T, n int) (servers []*protocolServer) {
 	for i := range n {
-		spare := freePorts(t)
-		s := &protocolServer{t: t, etcd: fmt.Sprint("127.0.0.1:", spare.http), zookeeper: fmt.Sprint("127.0.0.1:", spare.dns)}
-		settings := newSettings(t, "")
-		settings.env = []string{"GOGC=", "GOMEMLIMIT="}
+		spare := proctest.FreePorts(t)
+		s := &protocolServer{t: t, etcd: fmt.Sprint("127.0.0.1:", spare.HTTP), zookeeper: fmt.Sprint("127.0.0.1:", spare.DNS)}
+		settings := proctest.NewConfig(t, "")
+		settings.Env = []string{"GOGC=", "GOMEMLIMIT="}
 		s.flags = []string{fmt.Sprint("-node=n", i+1), fmt.Sprint("-bootstrap-expect=", n), "-hcl=performance { raft_multiplier = 5 }"}
-		s.flags = append(s.flags, fmt.Sprint("-etcd-port=", spare.http), fmt.Sprint("-zookeeper-port=", spare.dns))
+		s.flags = append(s.flags, fmt.Sprint("-etcd-port=", spare.HTTP), fmt.Sprint("-zookeeper-port=", spare.DNS))
 		if i > 0 {
-			s.flags = append(s.flags, "-retry-interval=1s", fmt.Sprint("-retry-join=127.0.0.1:", servers[0].settings.ports.lan))
+			s.flags = append(s.flags, "-retry-interval=1s", fmt.Sprint("-retry-join=127.0.0.1:", servers[0].Ports.LAN))
 		}
 		s.start(settings)
 		servers = append(servers, s)
 	}
 	for _, s := range servers {
-		s.awaitLeader(t)
+		s.AwaitLeader(t)
 	}
 	return servers
 }
 
-func (s *protocolServer) start(settings *settings) {
-	s.agentProcess = launch(s.t, settings, s.flags...)
-	if err := unix.Prlimit(s.command.Process.Pid, unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryCap, Max: memoryCap}, nil); err != nil {
+func (s *protocolServer) start(settings *proctest.Config) {
+	s.Agent = launch(s.t, settings, s.flags...)
+	if err := unix.Prlimit(s.Pid(), unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryCap, Max: memoryCap}, nil); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
 // call sends an HTTP request and copies the response to out. Any status but 200 is an error.
 func (s *protocolServer) call(method, path string, body io.Reader, out io.Writer) error {
-	request, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+s.settings.address()+path, body)
+	request, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+s.Address()+path, body)
 	if err != nil {
 		return err
 	}
@@ -164,7 +165,7 @@ func testAllProtocols(t *testing.T) {
 	load.Wait()
 	verify()
 	for _, s := range servers {
-		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.command.Process.Pid))
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.Pid()))
 		t.Log(regexp.MustCompile(`VmData:.*`).FindString(string(status)))
 	}
 
@@ -183,8 +184,8 @@ func testAllProtocols(t *testing.T) {
 	empty := startProtocolServers(t, 1)[0]
 	empty.must(restore(empty))
 	last := servers[2]
-	last.signal(t, syscall.SIGKILL)
-	last.start(last.settings)
+	last.Kill(t)
+	last.start(last.Config)
 	for _, s := range append(servers, empty) {
 		eventually(t, settleLimit, "the data is there", func(context.Context) error { return s.call("GET", "/v1/kv/fill/0/0", nil, io.Discard) })
 	}
@@ -317,7 +318,7 @@ func keepAlive(t *testing.T, servers []*protocolServer) (verify func()) {
 			return err
 		})
 		every(20*time.Millisecond, func() error {
-			_, took, err := (&dns.Client{Timeout: settleLimit}).Exchange(new(dns.Msg).SetQuestion("n1.node.consul.", dns.TypeA), fmt.Sprint("127.0.0.1:", s.settings.ports.dns))
+			_, took, err := (&dns.Client{Timeout: settleLimit}).Exchange(new(dns.Msg).SetQuestion("n1.node.consul.", dns.TypeA), s.DNSAddress())
 			latencies[i] = append(latencies[i], took)
 			return err
 		})

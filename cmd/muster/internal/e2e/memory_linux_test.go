@@ -18,6 +18,8 @@ import (
 
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 var memoryTest = flag.Bool("memory", false, "run TestMemoryLimit, which takes minutes")
@@ -95,7 +97,7 @@ func TestMemoryLimit(t *testing.T) {
 
 // cappedServer is a server process with default-deny ACLs and memoryCap bytes of memory.
 type cappedServer struct {
-	*agentProcess
+	*proctest.Agent
 	t    *testing.T
 	http *http.Client
 	ids  []string // pairs of an ID in the reference and the ID on this server
@@ -103,20 +105,20 @@ type cappedServer struct {
 }
 
 func startCappedServer(t *testing.T) *cappedServer {
-	settings := newSettings(t, fmt.Sprintf(`encrypt = "b2xkIGV4YW1wbGUga2V5IQ=="
+	settings := proctest.NewConfig(t, fmt.Sprintf(`encrypt = "b2xkIGV4YW1wbGUga2V5IQ=="
 acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q } }`, memoryToken))
-	settings.env = []string{"GOGC=", "GOMEMLIMIT="} // the cap must hold with the defaults
-	s := &cappedServer{agentProcess: startServer(t, settings), t: t}
+	settings.Env = []string{"GOGC=", "GOMEMLIMIT="} // the cap must hold with the defaults
+	s := &cappedServer{Agent: startServer(t, settings), t: t}
 	s.http = &http.Client{Transport: &http.Transport{DisableCompression: true, DisableKeepAlives: true}, Timeout: 5 * time.Minute}
-	if err := unix.Prlimit(s.command.Process.Pid, unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryCap, Max: memoryCap}, nil); err != nil {
+	if err := unix.Prlimit(s.Pid(), unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryCap, Max: memoryCap}, nil); err != nil {
 		t.Fatal(err)
 	}
-	s.expectPorts(t, "consul.service.consul.", uint16(settings.ports.server))
+	expectPorts(t, s.Agent, "consul.service.consul.", uint16(settings.Ports.Server))
 	return s
 }
 
 func (s *cappedServer) send(r apiRequest, token string) (*http.Response, error) {
-	request, err := http.NewRequest(r.method, "http://"+s.settings.address()+r.path, strings.NewReader(r.body))
+	request, err := http.NewRequest(r.method, "http://"+s.Address()+r.path, strings.NewReader(r.body))
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +146,7 @@ func (s *cappedServer) write(r apiRequest) (status int, body string) {
 // localize makes an example refer to this server's objects and ports.
 func (s *cappedServer) localize(r documentedRoute) documentedRoute {
 	r.example.path = regexp.MustCompile(`127\.[\d.]+:\d+`).ReplaceAllString(
-		strings.NewReplacer(s.ids...).Replace(r.example.path), fmt.Sprint("127.0.0.1:", s.settings.ports.lan))
+		strings.NewReplacer(s.ids...).Replace(r.example.path), fmt.Sprint("127.0.0.1:", s.Ports.LAN))
 	return r
 }
 
@@ -199,7 +201,7 @@ func (s *cappedServer) burst(name, token string, n int, requests ...apiRequest) 
 	if err := cmp.Or(during, s.queryDNS()); err != nil {
 		s.t.Fatalf("%s: the server does not answer DNS queries: %v", name, err)
 	}
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.command.Process.Pid))
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.Pid()))
 	_, rest, _ := strings.Cut(string(status), "VmData:")
 	var kib int
 	if _, err := fmt.Sscan(rest, &kib); err != nil {
@@ -213,7 +215,7 @@ func (s *cappedServer) burst(name, token string, n int, requests ...apiRequest) 
 
 func (s *cappedServer) queryDNS() error {
 	client := &dns.Client{Timeout: settleLimit}
-	reply, _, err := client.Exchange(new(dns.Msg).SetQuestion("n1.node.consul.", dns.TypeA), fmt.Sprint("127.0.0.1:", s.settings.ports.dns))
+	reply, _, err := client.Exchange(new(dns.Msg).SetQuestion("n1.node.consul.", dns.TypeA), s.DNSAddress())
 	if err == nil && len(reply.Answer) == 0 {
 		err = fmt.Errorf("got %s without an address", dns.RcodeToString[reply.Rcode])
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -26,7 +27,7 @@ const etcdProgramLimit = 3 * time.Minute
 
 // startEtcdFleetFor starts three servers with default limits, and returns their etcd addresses.
 // It fails if the program under test is missing.
-func startEtcdFleetFor(t *testing.T, program string) (f *fleet, addresses []string) {
+func startEtcdFleetFor(t *testing.T, program string) (f *proctest.Cluster, addresses []string) {
 	t.Helper()
 	if !*movingIn {
 		t.Skip("requires -moving")
@@ -34,13 +35,13 @@ func startEtcdFleetFor(t *testing.T, program string) (f *fleet, addresses []stri
 	if _, err := exec.LookPath(program); err != nil {
 		t.Fatalf("%v; run .ci/install %s", err, program)
 	}
-	f = newFleet(t, 3, 0, "")
-	f.patience = 3
-	for i, port := range agenttest.Ports(t, len(f.servers)) {
-		f.servers[i].settings.extra = fmt.Sprintf("ports { etcd = %d }", port)
+	f = newCluster(t, 3, 0, "")
+	f.RaftMultiplier = 3
+	for i, port := range agenttest.Ports(t, len(f.Servers)) {
+		f.Servers[i].HCL = fmt.Sprintf("ports { etcd = %d }", port)
 		addresses = append(addresses, fmt.Sprint("127.0.0.1:", port))
 	}
-	f.start(t)
+	f.Start(t)
 	return f, addresses
 }
 
@@ -59,9 +60,9 @@ func TestMovingRabbitMQ(t *testing.T) {
 	})
 
 	first := startRabbit(t, "first@localhost", epmd, addresses)
-	leader := f.leader(t)
-	leader.kill(t)
-	leader = f.leader(t, leader)
+	leader := f.Leader(t)
+	leader.Kill(t)
+	leader = f.Leader(t, leader)
 	second := startRabbit(t, "second@localhost", epmd, addresses)
 
 	want := []string{first.name, second.name}
@@ -70,13 +71,13 @@ func TestMovingRabbitMQ(t *testing.T) {
 			t.Errorf("the cluster of %s has the nodes %v, want %v", node.name, got, want)
 		}
 	}
-	keys := leader.muster(t, "etcd", "ls", "/rabbitmq/")
+	keys := muster(t, leader, "etcd", "ls", "/rabbitmq/")
 	for _, name := range want {
 		if !strings.Contains(keys.Out, "/nodes/"+name) {
 			t.Errorf("%s is not registered: %+v", name, keys)
 		}
 	}
-	f.checkLogs(t)
+	checkLogs(t, f)
 }
 
 type rabbitNode struct {
@@ -168,7 +169,7 @@ func TestMovingKubernetesCRDs(t *testing.T) {
 
 	began := time.Now()
 	addTypes(0, count/2)
-	f.leader(t).kill(t)
+	f.Leader(t).Kill(t)
 	killed := time.Now()
 	addWidget(0, "b")
 	t.Logf("the first write succeeded %v after the leader was killed", time.Since(killed).Round(time.Millisecond))
@@ -191,7 +192,7 @@ func TestMovingKubernetesCRDs(t *testing.T) {
 	eventually(t, settleLimit, "the API server is still ready", func(ctx context.Context) error {
 		return k.request(ctx, "GET", "/readyz", "", nil)
 	})
-	f.checkLogs(t)
+	checkLogs(t, f)
 }
 
 const widgetCRD = `apiVersion: apiextensions.k8s.io/v1

@@ -18,6 +18,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -28,8 +29,8 @@ func TestMovingClickHouse(t *testing.T) {
 		t.Skip("requires -moving")
 	}
 	source := startApacheZooKeeper(t, 1, "", quickJVM)
-	f := newFleet(t, 3, 0, "")
-	addresses := f.startWithZooKeeper(t).addresses
+	f := newCluster(t, 3, 0, "")
+	addresses := startWithZooKeeper(t, f).addresses
 	neighbor, _, err := zk.Connect(addresses, time.Minute, zk.WithLogger(log.New(io.Discard, "", 0)))
 	if err != nil {
 		t.Fatal(err)
@@ -79,12 +80,12 @@ func TestMovingClickHouse(t *testing.T) {
 	replicate()
 
 	// ClickHouse picks a server at random, so only a kill of each one is sure to break its connections.
-	leader := f.leader(t)
-	for _, v := range append([]*vessel{leader}, f.followers(leader)...) {
-		v.kill(t)
+	leader := f.Leader(t)
+	for _, v := range append([]*proctest.Agent{leader}, f.Followers(leader)...) {
+		v.Kill(t)
 		replicate()
-		v.start(t)
-		f.awaitWhole(t)
+		v.Start(t)
+		f.AwaitHealthy(t)
 	}
 	replicas[0].await(t, "OPTIMIZE TABLE events FINAL", "")
 	for _, r := range replicas {
@@ -95,15 +96,15 @@ func TestMovingClickHouse(t *testing.T) {
 		_, _, err := neighbor.Get("/neighbor")
 		return err
 	})
-	f.checkLogs(t)
+	checkLogs(t, f)
 }
 
 // importSubtree finishes an import. It retries while the sessions of stopped clients expire at the source.
-func importSubtree(t *testing.T, f *fleet, from, path string, flags ...string) {
+func importSubtree(t *testing.T, f *proctest.Cluster, from, path string, flags ...string) {
 	t.Helper()
 	args := append([]string{"zookeeper", "import", "-from=" + from, "-path=" + path, "-finish", "-quiet-period=1s"}, flags...)
 	eventually(t, recoverLimit, "the source is quiet", func(context.Context) error {
-		got := f.servers[0].muster(t, args...)
+		got := muster(t, f.Servers[0], args...)
 		if strings.Contains(got.Err, "the source changed") {
 			return fmt.Errorf("got %+v", got)
 		}
@@ -190,19 +191,19 @@ func TestMovingSASL(t *testing.T) {
 		quickJVM+" -Djava.security.auth.login.config="+jaas+
 			" -Dzookeeper.DigestAuthenticationProvider.superDigest=app:F6Y+U5gIoCbNNoLQExmvxRFeatA=").addresses
 	auditFile := filepath.Join(t.TempDir(), "audit.log") // all servers append to it
-	f := newFleet(t, 3, 0, fmt.Sprintf(`log_level = "trace"
+	f := newCluster(t, 3, 0, fmt.Sprintf(`log_level = "trace"
 audit_file = %[3]q
 acl { enabled = true default_policy = "deny" tokens { initial_management = "root" agent = "root" default = "root" } }
 zookeeper {
   sasl_users { broker = "%[1]s-broker" other = "%[1]s-other" unmapped = "%[1]s-unmapped" }
   sasl_tokens { broker = %[2]q other = %[2]q }
 }`, password, accessor, auditFile))
-	addresses := f.startWithZooKeeper(t).addresses
+	addresses := startWithZooKeeper(t, f).addresses
 	for _, args := range [][]string{
 		{"acl", "policy", "create", "-name=app", `-rules=znode "/app" { policy = "write" } znode_prefix "/app/" { policy = "write" }`},
 		{"acl", "token", "create", "-policy-name=app", "-accessor=" + accessor},
 	} {
-		if got := f.servers[0].muster(t, args...); got.Code != 0 {
+		if got := muster(t, f.Servers[0], args...); got.Code != 0 {
 			t.Fatalf("%q: %+v", args, got)
 		}
 	}
@@ -237,8 +238,8 @@ zookeeper {
 	importSubtree(t, f, source[0], "/app", "-from-auth-file="+writeClientFile(t, "app:secret\n", "auth"))
 
 	// The clients connect to the leader, so its death makes them authenticate again at another server.
-	leader := f.leader(t)
-	first := slices.Index(f.servers, leader)
+	leader := f.Leader(t)
+	first := slices.Index(f.Servers, leader)
 	addresses = slices.Concat(addresses[first:], addresses[:first])
 	owners := checkOutcomes(addresses)
 	for i, program := range programs {
@@ -247,7 +248,7 @@ zookeeper {
 		owners[i].expect("create /elsewhere", "NOAUTH")
 		login(program, "unmapped", addresses).expect("get /", "NOAUTH")
 	}
-	leader.kill(t)
+	leader.Kill(t)
 	for i, program := range programs {
 		owners[i].expect("set /app/lock-"+program, "OK")
 		owners[i].expect("acl /app/lock-"+program, "sasl:broker:31")
@@ -255,29 +256,29 @@ zookeeper {
 	checkOutcomes(addresses[1:])
 
 	outputs := map[string]string{}
-	for _, v := range f.followers(leader) {
-		config, err := os.ReadFile(v.settings.file())
+	for _, v := range f.Followers(leader) {
+		config, err := os.ReadFile(v.File())
 		if err != nil {
 			t.Fatal(err)
 		}
 		rotated := strings.ReplaceAll(string(config), password+"-broker", password+"-rotated")
-		if err := os.WriteFile(v.settings.file(), []byte(rotated), 0o600); err != nil {
+		if err := os.WriteFile(v.File(), []byte(rotated), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		reload := v.muster(t, "reload")
-		self, err := v.self(t.Context())
+		reload := muster(t, v, "reload")
+		self, err := agentSelf(t.Context(), v)
 		if reload.Code != 0 || err != nil {
 			t.Fatalf("reload: %+v; self: %v", reload, err)
 		}
-		outputs["reload of "+v.name], outputs["/v1/agent/self of "+v.name] = reload.Out+reload.Err, fmt.Sprint(self)
+		outputs["reload of "+v.Name], outputs["/v1/agent/self of "+v.Name] = reload.Out+reload.Err, fmt.Sprint(self)
 	}
 	for i, program := range programs {
 		startSASLClient(t, program, "broker", password+"-broker", addresses[1:], "AUTHFAILED")
 		startSASLClient(t, program, "broker", password+"-rotated", addresses[1:], "OK").expect("get /app", "data")
 		owners[i].expect("get /app", "data")
 	}
-	for _, v := range f.servers {
-		outputs["log of "+v.name] = v.out.String() + v.err.String()
+	for _, v := range f.Servers {
+		outputs["log of "+v.Name] = v.Output()
 	}
 	outputs["audit log"] = readPage(t, auditFile)
 	for _, record := range []string{
@@ -294,7 +295,7 @@ zookeeper {
 			t.Errorf("the %s contains a password:\n%s", name, text)
 		}
 	}
-	f.checkLogs(t)
+	checkLogs(t, f)
 }
 
 // saslClient is a running Sasl.java or sasl_client.py.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 	"github.com/muster-sd/muster/cmd/muster/internal/commands"
 )
@@ -28,10 +29,10 @@ const manyCommands = "limits { http_max_conns_per_client = 900 }"
 // imported and deleted beside its neighbours.
 func TestE2EKeysAreLiteral(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, newSettings(t, manyCommands))
+	p := startServer(t, proctest.NewConfig(t, manyCommands))
 	muster := func(arguments ...string) string {
 		t.Helper()
-		got := clitest.Run(commands.Root(), "", append(arguments[:2:2], append([]string{"-http-addr=" + p.settings.address()}, arguments[2:]...)...)...)
+		got := clitest.Run(commands.Root(), "", append(arguments[:2:2], append([]string{"-http-addr=" + p.Address()}, arguments[2:]...)...)...)
 		if got.Code != 0 {
 			t.Errorf("muster %q exits with %d: %s", arguments, got.Code, got.Err)
 		}
@@ -63,7 +64,7 @@ func TestE2EKeysAreLiteral(t *testing.T) {
 	for _, name := range oddNames {
 		reads = append(reads, &api.TxnOp{KV: &api.KVTxnOp{Verb: api.KVGet, Key: name}})
 	}
-	ok, answer, _, err := p.client.Txn().Txn(reads, nil)
+	ok, answer, _, err := p.Client.Txn().Txn(reads, nil)
 	if err != nil || !ok || len(answer.Results) != len(oddNames) {
 		t.Fatalf("a transaction that reads all: %t, %+v, %v", ok, answer, err)
 	}
@@ -100,10 +101,10 @@ func TestE2EKeysAreLiteral(t *testing.T) {
 // Instances, nodes and services are those that the command line says.
 func TestE2EServicesAreLiteral(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, newSettings(t, manyCommands))
+	p := startServer(t, proctest.NewConfig(t, manyCommands))
 	muster := func(want string, command string, arguments ...string) {
 		t.Helper()
-		line := append(strings.Fields(command), "-http-addr="+p.settings.address())
+		line := append(strings.Fields(command), "-http-addr="+p.Address())
 		got := clitest.Run(commands.Root(), "", append(line, arguments...)...)
 		if got.Code != 0 || !strings.Contains(got.Out, want) {
 			t.Errorf("muster %s %q exits with %d, without %q:\n%s%s", command, arguments, got.Code, want, got.Out, got.Err)
@@ -111,7 +112,7 @@ func TestE2EServicesAreLiteral(t *testing.T) {
 	}
 	instances := func() []string {
 		t.Helper()
-		services, err := p.client.Agent().Services()
+		services, err := p.Client.Agent().Services()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +137,7 @@ func TestE2EServicesAreLiteral(t *testing.T) {
 	}
 	for i, name := range oddNames {
 		registration := &api.CatalogRegistration{Node: "node " + name, Address: "192.0.2.1", Service: &api.AgentService{Service: "service " + name, Port: i}}
-		if _, err := p.client.Catalog().Register(registration, nil); err != nil {
+		if _, err := p.Client.Catalog().Register(registration, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

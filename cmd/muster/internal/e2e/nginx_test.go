@@ -6,19 +6,21 @@ import (
 	"net/http"
 	"strconv"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // nginx with the configuration of the manual reaches an instance for as long as it is well.
 func TestE2ENginx(t *testing.T) {
 	t.Parallel()
 	program := findProgram(t, "nginx")
-	s := newSettings(t, "")
+	s := proctest.NewConfig(t, "")
 	agent := startServer(t, s)
 	web := newInstance(t, "web-1")
 	web.register(t, agent, 1)
 
-	address := fmt.Sprintf("127.0.0.1:%d", freePorts(t).http)
-	sample := replaceOnce(t, integrationSample(t, "nginx"), "127.0.0.1:8600", fmt.Sprintf("127.0.0.1:%d", s.ports.dns))
+	address := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP)
+	sample := replaceOnce(t, integrationSample(t, "nginx"), "127.0.0.1:8600", s.DNSAddress())
 	sample = replaceOnce(t, sample, "listen 80;", "listen "+address+";")
 	sample = replaceOnce(t, sample, ":9001", ":"+strconv.Itoa(web.port))
 	folder := t.TempDir()

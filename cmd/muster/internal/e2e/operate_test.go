@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -17,7 +17,7 @@ import (
 // before it did.
 func TestE2EOperate(t *testing.T) {
 	t.Parallel()
-	s := newSettings(t, `service { name = "web" port = 80 }`)
+	s := proctest.NewConfig(t, `service { name = "web" port = 80 }`)
 	p := startServer(t, s)
 	const tree = "[\n\t{\n\t\t\"key\": \"app/a\",\n\t\t\"flags\": 3,\n\t\t\"value\": \"PG9uZT4=\"\n\t}\n]\n"
 	for _, step := range []struct {
@@ -41,69 +41,49 @@ func TestE2EOperate(t *testing.T) {
 		{[]string{"reload"}, clitest.Want{Out: "Configuration reload triggered\nNothing changed\n"}},
 	} {
 		t.Run(strings.Join(step.args, " "), func(t *testing.T) {
-			p.muster(t, step.args...).Check(t, step.want)
+			muster(t, p, step.args...).Check(t, step.want)
 		})
 	}
-	info := p.muster(t, "info").Out
+	info := muster(t, p, "info").Out
 	for _, want := range []string{"agent:\n\tcheck_monitors = 0\n", "\nconsul:\n\t", "\n\tleader = true\n", "\nraft:\n\t", "\nruntime:\n\t", "\nserf_lan:\n\t"} {
 		if !strings.Contains(info, want) {
 			t.Errorf("info has no %q in it:\n%s", want, info)
 		}
 	}
-	s.extra = "nonsense = 1"
-	s.write(t)
-	p.muster(t, "reload").Check(t, clitest.Want{Err: "nonsense", Code: 1})
+	s.HCL = "nonsense = 1"
+	s.Write(t)
+	muster(t, p, "reload").Check(t, clitest.Want{Err: "nonsense", Code: 1})
 }
 
 // monitor shows what is logged until it is interrupted, or the agent leaves.
 func TestE2EMonitorAndLeave(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, newSettings(t, ""))
-	interrupted, left := p.monitor(t), p.monitor(t)
-	if err := interrupted.command.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
+	p := startServer(t, proctest.NewConfig(t, ""))
+	interrupted, left := startMonitor(t, p), startMonitor(t, p)
+	if code := interrupted.Stop(t, syscall.SIGINT); code != 0 {
+		t.Errorf("monitor that is interrupted exits with %d, want 0: %s", code, interrupted.Stderr)
 	}
-	if code := interrupted.exit(t); code != 0 {
-		t.Errorf("monitor that is interrupted exits with %d, want 0: %s", code, interrupted.err)
-	}
-	p.muster(t, "leave").Check(t, clitest.Want{Out: "Graceful leave complete\n"})
-	if code := p.exit(t); code != 0 {
+	muster(t, p, "leave").Check(t, clitest.Want{Out: "Graceful leave complete\n"})
+	if code := p.Wait(t); code != 0 {
 		t.Errorf("an agent that left exits with %d, want 0", code)
 	}
-	if code := left.exit(t); code != 1 || !strings.Contains(left.err.String(), "the agent ended the stream") {
-		t.Errorf("monitor of an agent that left exits with %d and says %q, want 1 and the end of the stream", code, left.err)
+	if code := left.Wait(t); code != 1 || !strings.Contains(left.Stderr.String(), "the agent ended the stream") {
+		t.Errorf("monitor of an agent that left exits with %d and says %q, want 1 and the end of the stream", code, left.Stderr)
 	}
 }
 
-// monitor starts the command of that name, and waits until it shows a line: as
+// startMonitor starts the command of that name, and waits until it shows a line: as
 // long as it does not, another one is caused.
-func (p *agentProcess) monitor(t *testing.T) *agentProcess {
+func startMonitor(t *testing.T, p *proctest.Agent) *proctest.Process {
 	t.Helper()
-	m := &agentProcess{
-		command: exec.Command(binary(t), "monitor", "-log-level=debug", "-http-addr="+p.settings.address()),
-		out:     &clitest.Buffer{},
-		err:     &clitest.Buffer{},
-		ended:   make(chan struct{}),
-	}
-	m.command.Stdout, m.command.Stderr = m.out, m.err
-	if err := m.command.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		_ = m.command.Wait() // the exit code is looked at where it matters
-		close(m.ended)
-	}()
-	t.Cleanup(func() {
-		_ = m.command.Process.Kill()
-		<-m.ended
-	})
+	m := startMuster(t, "monitor", "-log-level=debug", "-http-addr="+p.Address())
 	eventually(t, settleLimit, "monitor shows a line", func(context.Context) error {
-		if strings.HasSuffix(m.out.String(), "\n") {
+		if strings.HasSuffix(m.Stdout.String(), "\n") {
 			return nil
 		}
-		_, err := p.client.Status().Leader()
+		_, err := p.Client.Status().Leader()
 		if err == nil {
-			err = fmt.Errorf("it shows %q", m.out)
+			err = fmt.Errorf("it shows %q", m.Stdout)
 		}
 		return err
 	})
@@ -114,11 +94,11 @@ func (p *agentProcess) monitor(t *testing.T) *agentProcess {
 func TestE2ELogFile(t *testing.T) {
 	t.Parallel()
 	folder := t.TempDir()
-	s := newSettings(t, `log_file = "`+folder+`/"`)
+	s := proctest.NewConfig(t, `log_file = "`+folder+`/"`)
 	p := startServer(t, s)
-	p.signal(t, syscall.SIGTERM)
+	p.Stop(t, syscall.SIGTERM)
 	content, err := os.ReadFile(filepath.Join(folder, "consul.log"))
-	_, logged, found := strings.Cut(p.out.String(), "as it occurs:\n\n")
+	_, logged, found := strings.Cut(p.Stdout.String(), "as it occurs:\n\n")
 	if err != nil || !found || string(content) != logged {
 		t.Errorf("%v; standard output has\n%s\nthe file has\n%s", err, logged, content)
 	}

@@ -4,11 +4,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -16,14 +16,14 @@ import (
 // all of it.
 func TestE2ERecover(t *testing.T) {
 	t.Parallel()
-	s := newSettings(t, "")
-	data := filepath.Join(s.dir, "data")
+	s := proctest.NewConfig(t, "")
+	data := s.DataDir()
 	p := startServer(t, s)
-	if _, err := p.client.KV().Put(&api.KVPair{Key: "kept", Value: []byte("yes")}, nil); err != nil {
+	if _, err := p.Client.KV().Put(&api.KVPair{Key: "kept", Value: []byte("yes")}, nil); err != nil {
 		t.Fatal(err)
 	}
-	p.muster(t, "operator", "raft", "recover", data).Check(t, clitest.Want{Err: "is running; stop all servers", Code: 1})
-	p.signal(t, syscall.SIGKILL)
+	muster(t, p, "operator", "raft", "recover", data).Check(t, clitest.Want{Err: "is running; stop all servers", Code: 1})
+	p.Kill(t)
 
 	id, err := os.ReadFile(filepath.Join(data, "node-id"))
 	if err != nil {
@@ -46,7 +46,7 @@ func TestE2ERecover(t *testing.T) {
 	if _, err := os.Stat(peers); !os.IsNotExist(err) {
 		t.Errorf("peers.json is still there: %v", err)
 	}
-	pair, _, err := p.client.KV().Get("kept", nil)
+	pair, _, err := p.Client.KV().Get("kept", nil)
 	if err != nil || pair == nil || string(pair.Value) != "yes" {
 		t.Errorf("the key after the recovery: %v, %v", pair, err)
 	}
@@ -55,7 +55,7 @@ func TestE2ERecover(t *testing.T) {
 // The operator's commands against one server.
 func TestE2EOperator(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, newSettings(t, ""))
+	p := startServer(t, proctest.NewConfig(t, ""))
 	for _, step := range []struct {
 		line string
 		want clitest.Want
@@ -72,7 +72,7 @@ func TestE2EOperator(t *testing.T) {
 		{"join 127.0.0.1:1", clitest.Want{Err: "Failed to join 127.0.0.1:1", Code: 1}},
 	} {
 		t.Run(step.line, func(t *testing.T) {
-			p.muster(t, strings.Fields(step.line)...).Check(t, step.want)
+			muster(t, p, strings.Fields(step.line)...).Check(t, step.want)
 		})
 	}
 	for line, want := range map[string]string{
@@ -80,7 +80,7 @@ func TestE2EOperator(t *testing.T) {
 		"operator autopilot state": "Failure Tolerance:            0\n",
 		"operator usage instances": "Billable Service Instances Total: 0\n",
 	} {
-		if got := p.muster(t, strings.Fields(line)...); got.Code != 0 || !strings.Contains(got.Out, want) {
+		if got := muster(t, p, strings.Fields(line)...); got.Code != 0 || !strings.Contains(got.Out, want) {
 			t.Errorf("%s: exit code %d, %s%s want %q in it", line, got.Code, got.Out, got.Err, want)
 		}
 	}
@@ -89,32 +89,32 @@ func TestE2EOperator(t *testing.T) {
 // A snapshot is saved, looked at, and gone back to.
 func TestE2ESnapshot(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, newSettings(t, ""))
+	p := startServer(t, proctest.NewConfig(t, ""))
 	file := filepath.Join(t.TempDir(), "x.snap")
 	backups := filepath.Join(t.TempDir(), "backups")
 	put := func(value string) {
 		t.Helper()
-		if _, err := p.client.KV().Put(&api.KVPair{Key: "app/a", Value: []byte(value)}, nil); err != nil {
+		if _, err := p.Client.KV().Put(&api.KVPair{Key: "app/a", Value: []byte(value)}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
 	put("before")
-	if got := p.muster(t, "snapshot", "save", file); got.Code != 0 || !strings.HasPrefix(got.Out, "Saved and verified snapshot to index ") {
+	if got := muster(t, p, "snapshot", "save", file); got.Code != 0 || !strings.HasPrefix(got.Out, "Saved and verified snapshot to index ") {
 		t.Fatalf("exit code %d: %s%s", got.Code, got.Out, got.Err)
 	}
 	put("after")
-	if got := p.muster(t, "snapshot", "inspect", "-kvdetails", file); got.Code != 0 || !strings.Contains(got.Out, "\n app/a ") {
+	if got := muster(t, p, "snapshot", "inspect", "-kvdetails", file); got.Code != 0 || !strings.Contains(got.Out, "\n app/a ") {
 		t.Errorf("exit code %d: %s%s", got.Code, got.Out, got.Err)
 	}
-	if got := p.muster(t, "snapshot", "decode", file); got.Code != 0 || !strings.Contains(got.Out, `"Key":"app/a"`) {
+	if got := muster(t, p, "snapshot", "decode", file); got.Code != 0 || !strings.Contains(got.Out, `"Key":"app/a"`) {
 		t.Errorf("exit code %d: %s%s", got.Code, got.Out, got.Err)
 	}
-	if got := p.muster(t, "snapshot", "agent", "-once", "-local-path="+backups); got.Code != 0 || !archiveName.MatchString(clitest.FileNames(t, backups)) {
+	if got := muster(t, p, "snapshot", "agent", "-once", "-local-path="+backups); got.Code != 0 || !archiveName.MatchString(clitest.FileNames(t, backups)) {
 		t.Errorf("exit code %d, the folder holds %q: %s%s", got.Code, clitest.FileNames(t, backups), got.Out, got.Err)
 	}
-	p.muster(t, "snapshot", "restore", p.settings.file()).Check(t, clitest.Want{Err: "failed to decompress snapshot: gzip: invalid header", Code: 1})
-	p.muster(t, "kv", "get", "app/a").Check(t, clitest.Want{Out: "after\n"})
-	p.muster(t, "snapshot", "restore", file).Check(t, clitest.Want{Out: "Restored snapshot\n"})
-	p.muster(t, "kv", "get", "app/a").Check(t, clitest.Want{Out: "before\n"})
+	muster(t, p, "snapshot", "restore", p.File()).Check(t, clitest.Want{Err: "failed to decompress snapshot: gzip: invalid header", Code: 1})
+	muster(t, p, "kv", "get", "app/a").Check(t, clitest.Want{Out: "after\n"})
+	muster(t, p, "snapshot", "restore", file).Check(t, clitest.Want{Out: "Restored snapshot\n"})
+	muster(t, p, "kv", "get", "app/a").Check(t, clitest.Want{Out: "before\n"})
 	put("on and on")
 }

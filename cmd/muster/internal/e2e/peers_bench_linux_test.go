@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // contestant is a system that does some work over and over.
@@ -76,13 +77,13 @@ func musterServers(b *testing.B, n int, hcl string) *contestant {
 	out := &contestant{}
 	value := strings.Repeat("v", 256)
 	var runs []func(time.Duration) int
-	for s, v := range startFleet(b, n, 0, hcl).servers {
+	for s, v := range startFastCluster(b, n, 0, hcl).Servers {
 		var texts [][]byte
 		for i := s; i < manyAskers; i += n {
 			texts = append(texts, fmt.Appendf(nil, "PUT /v1/kv/bench/%d HTTP/1.1\r\nHost: muster\r\nContent-Length: %d\r\n\r\n%s", i, len(value), value))
 		}
-		out.pids = append(out.pids, v.command.Process.Pid)
-		runs = append(runs, asking(b, len(texts), "tcp", v.settings.address(), texts...))
+		out.pids = append(out.pids, v.Pid())
+		runs = append(runs, asking(b, len(texts), "tcp", v.Address(), texts...))
 	}
 	out.run = together(runs...)
 	return out
@@ -180,11 +181,11 @@ func BenchmarkDNSBesideCoreDNS(b *testing.B) {
 	if err != nil {
 		b.Skip("coredns is not there to compare with")
 	}
-	p := startServer(b, newSettings(b, ""))
+	p := startServer(b, proctest.NewConfig(b, ""))
 	zone := "$ORIGIN consul.\n$TTL 0\n@ SOA ns hostmaster 1 3600 600 86400 0\n@ NS ns\nns A 127.0.0.1\n"
 	for i := 1; i <= 3; i++ {
 		body := fmt.Sprintf(`{"Node": "n%d", "Address": "192.0.2.%[1]d", "Service": {"Service": "web", "Port": 80}}`, i)
-		if status, answer, err := request(b.Context(), http.DefaultClient, http.MethodPut, "http://"+p.settings.address()+"/v1/catalog/register", body); err != nil || status != http.StatusOK {
+		if status, answer, err := request(b.Context(), http.DefaultClient, http.MethodPut, "http://"+p.Address()+"/v1/catalog/register", body); err != nil || status != http.StatusOK {
 			b.Fatal(status, answer, err)
 		}
 		zone += fmt.Sprintf("n%d.node.dc1 A 192.0.2.%[1]d\nweb.service A 192.0.2.%[1]d\nweb.service SRV 1 1 80 n%[1]d.node.dc1\n", i)
@@ -203,7 +204,7 @@ func BenchmarkDNSBesideCoreDNS(b *testing.B) {
 	for _, kind := range []uint16{dns.TypeA, dns.TypeSRV} {
 		b.Run(dns.TypeToString[kind], func(b *testing.B) {
 			question := new(dns.Msg).SetQuestion("web.service.consul.", kind).SetEdns0(4096, false)
-			for _, at := range []int{port, p.settings.ports.dns} {
+			for _, at := range []int{port, p.Ports.DNS} {
 				eventually(b, readyLimit, "it answers", func(ctx context.Context) error {
 					reply, _, err := new(dns.Client).ExchangeContext(ctx, question, fmt.Sprintf("127.0.0.1:%d", at))
 					if err == nil && len(reply.Answer) != 3 {
@@ -219,7 +220,7 @@ func BenchmarkDNSBesideCoreDNS(b *testing.B) {
 			ask := func(pid, port int) *contestant {
 				return &contestant{[]int{pid}, asking(b, manyAskers, "udp", fmt.Sprintf("127.0.0.1:%d", port), packed)}
 			}
-			compare(b, ask(p.command.Process.Pid, p.settings.ports.dns), ask(command.Process.Pid, port))
+			compare(b, ask(p.Pid(), p.Ports.DNS), ask(command.Process.Pid, port))
 		})
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/consul/api"
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -38,8 +39,8 @@ func TestPowerCuts(t *testing.T) {
 	if *powerCuts == 0 {
 		t.Skip("requires -power-cuts")
 	}
-	s := newSettings(t, earlySnapshots)
-	disk := newLoopDisk(t, filepath.Join(s.dir, "data"))
+	s := proctest.NewConfig(t, earlySnapshots)
+	disk := newLoopDisk(t, s.DataDir())
 	writers := make([]*powerWriter, powerWriters)
 	for i := range writers {
 		writers[i] = &powerWriter{prefix: fmt.Sprintf("w%d/", i), stored: map[string][]byte{}}
@@ -68,11 +69,11 @@ func TestPowerCuts(t *testing.T) {
 }
 
 // startVerified starts the server and compares its keys with the acknowledged writes.
-func startVerified(t *testing.T, s *settings, writers []*powerWriter) *agentProcess {
+func startVerified(t *testing.T, s *proctest.Config, writers []*powerWriter) *proctest.Agent {
 	t.Helper()
 	p := startServer(t, s)
 	for _, w := range writers {
-		w.verify(t, p.client.KV())
+		w.verify(t, p.Client.KV())
 	}
 	if t.Failed() {
 		t.FailNow()
@@ -80,7 +81,7 @@ func startVerified(t *testing.T, s *settings, writers []*powerWriter) *agentProc
 	return p
 }
 
-func cutUnderLoad(t *testing.T, disk *loopDisk, p *agentProcess, writers []*powerWriter) {
+func cutUnderLoad(t *testing.T, disk *loopDisk, p *proctest.Agent, writers []*powerWriter) {
 	var off atomic.Bool
 	var running sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
@@ -88,7 +89,7 @@ func cutUnderLoad(t *testing.T, disk *loopDisk, p *agentProcess, writers []*powe
 	defer cancel()
 	for _, w := range writers {
 		running.Go(func() {
-			if err := w.write(ctx, p.client.KV(), &off); err != nil {
+			if err := w.write(ctx, p.Client.KV(), &off); err != nil {
 				t.Errorf("a write failed before the cut: %v", err)
 			}
 		})
@@ -210,18 +211,18 @@ func (d *loopDisk) unmount(t *testing.T) {
 }
 
 // cutPower discards everything that is not yet on the disk, kills the server and mounts the disk again.
-func (d *loopDisk) cutPower(t *testing.T, p *agentProcess) {
+func (d *loopDisk) cutPower(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	select {
-	case <-p.ended:
-		t.Fatalf("the server exited with %d before the cut", p.exit(t))
+	case <-p.Done:
+		t.Fatalf("the server exited with %d before the cut", p.Wait(t))
 	default:
 	}
 	if err := d.shutDown(); err != nil {
 		t.Fatal(err)
 	}
-	_ = p.command.Process.Kill() // it may have exited after an I/O error
-	p.exit(t)
+	_ = p.Cmd.Process.Kill() // it may have exited after an I/O error
+	p.Wait(t)
 	d.unmount(t)
 	d.mount(t)
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // Prometheus with the configuration of the manual finds services in the catalog and scrapes
@@ -19,10 +21,10 @@ import (
 func TestE2EPrometheus(t *testing.T) {
 	t.Parallel()
 	program := findProgram(t, "prometheus")
-	s := newSettings(t, "")
-	address := fmt.Sprintf("127.0.0.1:%d", freePorts(t).http)
+	s := proctest.NewConfig(t, "")
+	address := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP)
 	sample := "global: {scrape_interval: 100ms, scrape_timeout: 100ms}\n" +
-		replaceOnce(t, integrationSample(t, "Prometheus"), `"127.0.0.1:8500"`, `"`+s.address()+`", refresh_interval: 100ms`)
+		replaceOnce(t, integrationSample(t, "Prometheus"), `"127.0.0.1:8500"`, `"`+s.Address()+`", refresh_interval: 100ms`)
 	agent := startServer(t, s)
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "orders_total 7") }))
 	t.Cleanup(web.Close)
@@ -34,7 +36,7 @@ func TestE2EPrometheus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := agent.client.Agent().ServiceRegister(&api.AgentServiceRegistration{Name: "shop", Address: "127.0.0.1", Port: port}); err != nil {
+	if err := agent.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{Name: "shop", Address: "127.0.0.1", Port: port}); err != nil {
 		t.Fatal(err)
 	}
 	output := runProgram(t, program, sample, "--storage.tsdb.path="+t.TempDir(), "--web.listen-address="+address, "--config.file=")
@@ -52,7 +54,7 @@ func TestE2EPrometheus(t *testing.T) {
 		})
 	}
 	has("only a service of people is scraped", "shop=1")
-	if err := agent.client.Agent().ServiceDeregister("shop"); err != nil {
+	if err := agent.Client.Agent().ServiceDeregister("shop"); err != nil {
 		t.Fatal(err)
 	}
 	has("a service that is gone is scraped no longer", "")

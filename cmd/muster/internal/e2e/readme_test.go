@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -131,7 +132,7 @@ func readBlocks(t *testing.T, page string) []block {
 
 // tour is the shell that the commands of a page run in.
 type tour struct {
-	ports    ports
+	ports    proctest.Ports
 	https    int    // where agents of a cluster serve it
 	dir      string // that the page calls /tmp/muster-tour
 	replacer *strings.Replacer
@@ -145,9 +146,9 @@ type tour struct {
 // newTour starts a shell at the top of the source.
 func newTour(t *testing.T) *tour {
 	t.Helper()
-	own, web := freePorts(t), freePorts(t)
+	own, web := proctest.FreePorts(t), proctest.FreePorts(t)
 	// The agents of a cluster have the same ports, each at its own address.
-	inside := fmt.Sprintf(" -hcl='ports { http = %d https = %d dns = %d server = %d serf_lan = %d serf_wan = %d }' -bind=", own.http, web.server, own.dns, own.server, own.lan, own.wan)
+	inside := fmt.Sprintf(" -hcl='ports { http = %d https = %d dns = %d server = %d serf_lan = %d serf_wan = %d }' -bind=", own.HTTP, web.Server, own.DNS, own.Server, own.LAN, own.WAN)
 	scratch := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(scratch, "bin"), 0o700); err != nil {
 		t.Fatal(err)
@@ -157,15 +158,15 @@ func newTour(t *testing.T) *tour {
 	}
 	tour := &tour{
 		ports: own,
-		https: web.server,
+		https: web.Server,
 		dir:   scratch + "/tour",
 		// The service's ports are put in order, because pages sort by them.
 		replacer: strings.NewReplacer(
 			buildCommand, "true",
 			"bin/muster", scratch+"/bin/muster",
 			"/tmp/muster-tour", scratch+"/tour", " -bind=", inside,
-			"8500", strconv.Itoa(own.http), "8501", strconv.Itoa(web.server), "8600", strconv.Itoa(own.dns), "8510", strconv.Itoa(web.lan),
-			"9001", strconv.Itoa(min(web.http, web.dns)), "9002", strconv.Itoa(max(web.http, web.dns)),
+			"8500", strconv.Itoa(own.HTTP), "8501", strconv.Itoa(web.Server), "8600", strconv.Itoa(own.DNS), "8510", strconv.Itoa(web.LAN),
+			"9001", strconv.Itoa(min(web.HTTP, web.DNS)), "9002", strconv.Itoa(max(web.HTTP, web.DNS)),
 		),
 		out:   &clitest.Buffer{},
 		err:   &clitest.Buffer{},
@@ -173,7 +174,7 @@ func newTour(t *testing.T) *tour {
 	}
 	tour.shell = exec.Command("sh", "-e")
 	tour.shell.Dir = sourceTop
-	tour.shell.Env = append(os.Environ(), fmt.Sprintf("MUSTER_HTTP_ADDR=127.0.0.1:%d", own.http))
+	tour.shell.Env = append(os.Environ(), fmt.Sprintf("MUSTER_HTTP_ADDR=127.0.0.1:%d", own.HTTP))
 	tour.shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	tour.shell.Stdout, tour.shell.Stderr = tour.out, tour.err
 	tour.shell.WaitDelay = time.Second // a server that outlives the shell holds its output open
@@ -201,12 +202,8 @@ func newTour(t *testing.T) *tour {
 // startDevAgent starts the agent that the page starts in another terminal.
 func (o *tour) startDevAgent(t *testing.T, flags ...string) {
 	t.Helper()
-	s := &settings{dir: t.TempDir(), ports: o.ports}
-	text := fmt.Sprintf("ports { http = %d dns = %d server = %d serf_lan = %d serf_wan = %d }",
-		s.ports.http, s.ports.dns, s.ports.server, s.ports.lan, s.ports.wan)
-	if err := os.WriteFile(s.file(), []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	s := &proctest.Config{Dir: t.TempDir(), Ports: o.ports}
+	writeDevConfig(t, s)
 	startServer(t, s, append([]string{"-dev"}, flags...)...)
 }
 

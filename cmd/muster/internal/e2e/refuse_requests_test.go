@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // A request that is refused says why and leaves nothing behind, neither in what
@@ -20,7 +22,7 @@ import (
 func TestRefuseRequests(t *testing.T) {
 	t.Parallel()
 	const node = `"Node":"n9","Address":"192.0.2.9"`
-	s := newSettings(t, "")
+	s := proctest.NewConfig(t, "")
 	p := startServer(t, s)
 	awaitItself(t, p)
 	before := stateHash(t, p)
@@ -65,7 +67,7 @@ func TestRefuseRequests(t *testing.T) {
 			strings.Repeat("eHh4", 180_000) + `"}}]`, 413, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			status, body := p.put(t, test.path, test.body)
+			status, body := httpPut(t, p, test.path, test.body)
 			if status != test.status || !strings.Contains(body, test.want) {
 				t.Errorf("PUT /v1/%s: %d %.300q, want %d and %q in it", test.path, status, body, test.status, test.want)
 			}
@@ -75,7 +77,7 @@ func TestRefuseRequests(t *testing.T) {
 		t.Errorf("the state is %s, and was %s before all that was refused", after, before)
 	}
 	expectNothing(t, p)
-	p.signal(t, syscall.SIGTERM)
+	p.Stop(t, syscall.SIGTERM)
 	p = startServer(t, s)
 	awaitItself(t, p)
 	expectNothing(t, p)
@@ -85,10 +87,10 @@ func TestRefuseRequests(t *testing.T) {
 }
 
 // awaitItself waits until the server has written about itself to the catalog.
-func awaitItself(t *testing.T, p *agentProcess) {
+func awaitItself(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	eventually(t, settleLimit, "the server is in its catalog", func(ctx context.Context) error {
-		checks, _, err := p.client.Health().Node("n1", (&api.QueryOptions{}).WithContext(ctx))
+		checks, _, err := p.Client.Health().Node("n1", (&api.QueryOptions{}).WithContext(ctx))
 		if err == nil && len(checks) != 1 {
 			err = fmt.Errorf("it has %d checks", len(checks))
 		}
@@ -97,9 +99,9 @@ func awaitItself(t *testing.T, p *agentProcess) {
 }
 
 // stateHash is the hash over all that the cluster has agreed on.
-func stateHash(t *testing.T, p *agentProcess) string {
+func stateHash(t *testing.T, p *proctest.Agent) string {
 	t.Helper()
-	self, err := p.client.Agent().Self()
+	self, err := p.Client.Agent().Self()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,10 +113,10 @@ func stateHash(t *testing.T, p *agentProcess) string {
 	return hash
 }
 
-// put sends a request and returns the answer.
-func (p *agentProcess) put(t *testing.T, path, body string) (status int, answer string) {
+// httpPut sends a request and returns the answer.
+func httpPut(t *testing.T, p *proctest.Agent, path, body string) (status int, answer string) {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+p.settings.address()+"/v1/"+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+p.Address()+"/v1/"+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,34 +133,34 @@ func (p *agentProcess) put(t *testing.T, path, body string) (status int, answer 
 }
 
 // expectNothing fails the test if the agent has anything but itself.
-func expectNothing(t *testing.T, p *agentProcess) {
+func expectNothing(t *testing.T, p *proctest.Agent) {
 	t.Helper()
-	keys, _, err := p.client.KV().Keys("", "", nil)
+	keys, _, err := p.Client.KV().Keys("", "", nil)
 	if err != nil || len(keys) > 0 {
 		t.Errorf("there are the keys %v (%v), want none", keys, err)
 	}
-	nodes, _, err := p.client.Catalog().Nodes(nil)
+	nodes, _, err := p.Client.Catalog().Nodes(nil)
 	if err != nil || len(nodes) != 1 {
 		t.Errorf("there are %d nodes (%v), want one", len(nodes), err)
 	}
-	services, _, err := p.client.Catalog().Services(nil)
+	services, _, err := p.Client.Catalog().Services(nil)
 	if err != nil || len(services) != 1 {
 		t.Errorf("there are the services %v (%v), want only the server itself", services, err)
 	}
-	checks, _, err := p.client.Health().State(api.HealthAny, nil)
+	checks, _, err := p.Client.Health().State(api.HealthAny, nil)
 	if err != nil || len(checks) != 1 {
 		t.Errorf("there are %d checks (%v), want one", len(checks), err)
 	}
-	local, err := p.client.Agent().Services()
+	local, err := p.Client.Agent().Services()
 	if err != nil || len(local) > 0 {
 		t.Errorf("the agent has the services %v (%v), want none", local, err)
 	}
-	localChecks, err := p.client.Agent().Checks()
+	localChecks, err := p.Client.Agent().Checks()
 	if err != nil || len(localChecks) > 0 {
 		t.Errorf("the agent has the checks %v (%v), want none", localChecks, err)
 	}
 	for _, folder := range []string{"services", "checks"} {
-		for name, is := range tree(t, filepath.Join(p.settings.dir, "data", folder)) {
+		for name, is := range tree(t, filepath.Join(p.DataDir(), folder)) {
 			if is[0] != os.ModeDir.String()[0] {
 				t.Errorf("there is the file %s/%s", folder, name)
 			}

@@ -14,45 +14,47 @@ import (
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // refusal is a start that must fail. Its settings are a server's; prepare makes
 // them impossible.
 type refusal struct {
 	name    string
-	prepare func(t *testing.T, s *settings) (flags []string)
+	prepare func(t *testing.T, s *proctest.Config) (flags []string)
 	want    []string // all contained in standard error
 	noData  bool     // there was no data folder before, and must be none after
 }
 
 // run starts the agent and looks at what is left of it: a message, the exit code
 // of a failure, and nothing else.
-func (r refusal) run(t *testing.T, s *settings) {
+func (r refusal) run(t *testing.T, s *proctest.Config) {
 	t.Helper()
 	flags := r.prepare(t, s)
 	pidFile := filepath.Join(t.TempDir(), "pid")
-	before := tree(t, s.dir)
+	before := tree(t, s.Dir)
 	p := launch(t, s, append(flags, "-pid-file="+pidFile)...)
-	if code := p.exit(t); code != 1 {
+	if code := p.Wait(t); code != 1 {
 		t.Errorf("exit code = %d, want 1", code)
 	}
 	for _, want := range r.want {
-		if !strings.Contains(p.err.String(), want) {
-			t.Errorf("standard error = %q, want %q in it", p.err, want)
+		if !strings.Contains(p.Stderr.String(), want) {
+			t.Errorf("standard error = %q, want %q in it", p.Stderr, want)
 		}
 	}
-	if !strings.HasPrefix(p.err.String(), "==> ") {
-		t.Errorf("standard error = %q, want it to begin with an arrow", p.err)
+	if !strings.HasPrefix(p.Stderr.String(), "==> ") {
+		t.Errorf("standard error = %q, want it to begin with an arrow", p.Stderr)
 	}
 	if _, err := os.Stat(pidFile); !os.IsNotExist(err) {
 		t.Errorf("a pid file was left: %v", err)
 	}
 	if r.noData {
-		if _, err := os.Stat(filepath.Join(s.dir, "data")); !os.IsNotExist(err) {
+		if _, err := os.Stat(s.DataDir()); !os.IsNotExist(err) {
 			t.Errorf("a data folder was made: %v", err)
 		}
 	}
-	after := tree(t, s.dir)
+	after := tree(t, s.Dir)
 	for name, was := range before {
 		if after[name] != was && filepath.Base(name) != "raft.db" { // which opening alone changes
 			t.Errorf("%s was %s, and is %q", name, was, after[name])
@@ -105,9 +107,9 @@ func expectUntouched(t *testing.T, folder string, before map[string]string) {
 
 func TestRefuseConfiguration(t *testing.T) {
 	t.Parallel()
-	file := func(name, text string) func(*testing.T, *settings) []string {
-		return func(t *testing.T, s *settings) []string {
-			path := filepath.Join(s.dir, name)
+	file := func(name, text string) func(*testing.T, *proctest.Config) []string {
+		return func(t *testing.T, s *proctest.Config) []string {
+			path := filepath.Join(s.Dir, name)
 			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -130,7 +132,7 @@ func TestRefuseConfiguration(t *testing.T) {
 		t.Run(r.name, func(t *testing.T) {
 			t.Parallel()
 			r.noData = true
-			r.run(t, newSettings(t, ""))
+			r.run(t, proctest.NewConfig(t, ""))
 		})
 	}
 }
@@ -139,17 +141,17 @@ func TestRefusePortInUse(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		name, network, setting string
-		number                 func(ports) int
+		number                 func(proctest.Ports) int
 	}{
-		{"HTTP", "tcp", "ports.http", func(p ports) int { return p.http }},
-		{"DNS over UDP", "udp", "ports.dns", func(p ports) int { return p.dns }},
-		{"DNS over TCP", "tcp", "ports.dns", func(p ports) int { return p.dns }},
-		{"server", "tcp", "ports.server", func(p ports) int { return p.server }},
+		{"HTTP", "tcp", "ports.http", func(p proctest.Ports) int { return p.HTTP }},
+		{"DNS over UDP", "udp", "ports.dns", func(p proctest.Ports) int { return p.DNS }},
+		{"DNS over TCP", "tcp", "ports.dns", func(p proctest.Ports) int { return p.DNS }},
+		{"server", "tcp", "ports.server", func(p proctest.Ports) int { return p.Server }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSettings(t, "")
-			address := net.JoinHostPort("127.0.0.1", strconv.Itoa(test.number(s.ports)))
+			s := proctest.NewConfig(t, "")
+			address := net.JoinHostPort("127.0.0.1", strconv.Itoa(test.number(s.Ports)))
 			var holder interface{ Close() error }
 			var err error
 			if test.network == "udp" {
@@ -161,7 +163,7 @@ func TestRefusePortInUse(t *testing.T) {
 				t.Fatal(err)
 			}
 			refusal{
-				prepare: func(*testing.T, *settings) []string { return nil },
+				prepare: func(*testing.T, *proctest.Config) []string { return nil },
 				want:    []string{test.setting, address, "in use"},
 			}.run(t, s)
 			// What was begun does not stand in the way of the next start.
@@ -174,9 +176,9 @@ func TestRefusePortInUse(t *testing.T) {
 }
 
 // put writes a file of the data folder, and the folders that it is in.
-func put(t *testing.T, s *settings, name, text string) {
+func put(t *testing.T, s *proctest.Config, name, text string) {
 	t.Helper()
-	path := filepath.Join(s.dir, "data", filepath.FromSlash(name))
+	path := filepath.Join(s.DataDir(), filepath.FromSlash(name))
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -187,8 +189,8 @@ func put(t *testing.T, s *settings, name, text string) {
 
 // puts is a preparation that writes files of the data folder, given as pairs of
 // name and text.
-func puts(files ...string) func(*testing.T, *settings) []string {
-	return func(t *testing.T, s *settings) []string {
+func puts(files ...string) func(*testing.T, *proctest.Config) []string {
+	return func(t *testing.T, s *proctest.Config) []string {
 		for i := 0; i < len(files); i += 2 {
 			put(t, s, files[i], files[i+1])
 		}
@@ -211,9 +213,9 @@ func TestRefuseForeignData(t *testing.T) {
 	} {
 		t.Run(r.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSettings(t, "")
+			s := proctest.NewConfig(t, "")
 			r.prepare(t, s)
-			folder := filepath.Join(s.dir, "data")
+			folder := s.DataDir()
 			before := tree(t, folder)
 			r.want = append(r.want, folder)
 			r.run(t, s)
@@ -226,25 +228,25 @@ func TestRefuseForeignData(t *testing.T) {
 func TestRefuseUnwritableData(t *testing.T) {
 	t.Parallel()
 	for _, r := range []refusal{
-		{name: "a file in its place", prepare: func(t *testing.T, s *settings) []string {
+		{name: "a file in its place", prepare: func(t *testing.T, s *proctest.Config) []string {
 			put(t, s, "../data", "not a folder")
 			return nil
 		}, want: []string{"data_dir", "is not a directory"}},
-		{name: "a file in the place of the one above", prepare: func(t *testing.T, s *settings) []string {
+		{name: "a file in the place of the one above", prepare: func(t *testing.T, s *proctest.Config) []string {
 			put(t, s, "../file", "not a folder")
-			return []string{"-data-dir=" + filepath.Join(s.dir, "file", "data")}
+			return []string{"-data-dir=" + filepath.Join(s.Dir, "file", "data")}
 		}, want: []string{"not a directory"}, noData: true},
-		{name: "no permission", prepare: func(t *testing.T, s *settings) []string {
+		{name: "no permission", prepare: func(t *testing.T, s *proctest.Config) []string {
 			if os.Getuid() == 0 {
 				t.Skip("root may write everywhere")
 			}
-			if err := os.Mkdir(filepath.Join(s.dir, "data"), 0o500); err != nil {
+			if err := os.Mkdir(s.DataDir(), 0o500); err != nil {
 				t.Fatal(err)
 			}
 			return nil
 		}, want: []string{"permission denied"}},
-		{name: "a file system that is read only", prepare: func(t *testing.T, s *settings) []string {
-			folder := filepath.Join(s.dir, "data")
+		{name: "a file system that is read only", prepare: func(t *testing.T, s *proctest.Config) []string {
+			folder := s.DataDir()
 			if err := os.Mkdir(folder, 0o755); err != nil {
 				t.Fatal(err)
 			}
@@ -261,8 +263,8 @@ func TestRefuseUnwritableData(t *testing.T) {
 	} {
 		t.Run(r.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSettings(t, "")
-			r.want = append(r.want, "data", s.dir)
+			s := proctest.NewConfig(t, "")
+			r.want = append(r.want, "data", s.Dir)
 			r.run(t, s)
 		})
 	}
@@ -271,19 +273,19 @@ func TestRefuseUnwritableData(t *testing.T) {
 // What another agent uses is left to it.
 func TestRefuseDataInUse(t *testing.T) {
 	t.Parallel()
-	other := startServer(t, newSettings(t, ""))
-	folder := filepath.Join(other.settings.dir, "data")
-	if _, err := other.client.KV().Put(&api.KVPair{Key: "a", Value: []byte("b")}, nil); err != nil {
+	other := startServer(t, proctest.NewConfig(t, ""))
+	folder := other.DataDir()
+	if _, err := other.Client.KV().Put(&api.KVPair{Key: "a", Value: []byte("b")}, nil); err != nil {
 		t.Fatal(err)
 	}
 	refusal{
-		prepare: func(*testing.T, *settings) []string { return []string{"-data-dir=" + folder} },
+		prepare: func(*testing.T, *proctest.Config) []string { return []string{"-data-dir=" + folder} },
 		want:    []string{folder, "in use by another agent"}, noData: true,
-	}.run(t, newSettings(t, ""))
-	if pair, _, err := other.client.KV().Get("a", nil); err != nil || pair == nil {
+	}.run(t, proctest.NewConfig(t, ""))
+	if pair, _, err := other.Client.KV().Get("a", nil); err != nil || pair == nil {
 		t.Errorf("the key of the other agent: %v, %v", pair, err)
 	}
-	if _, err := other.client.KV().Put(&api.KVPair{Key: "c"}, nil); err != nil {
+	if _, err := other.Client.KV().Put(&api.KVPair{Key: "c"}, nil); err != nil {
 		t.Errorf("the other agent takes no writes any more: %v", err)
 	}
 }
@@ -293,15 +295,15 @@ func TestRefuseDataInUse(t *testing.T) {
 // right, all is there.
 func TestRefuseDamagedData(t *testing.T) {
 	t.Parallel()
-	template := newSettings(t, busySnapshots)
+	template := proctest.NewConfig(t, busySnapshots)
 	p := startServer(t, template)
 	for i := range 100 {
-		if _, err := p.client.KV().Put(&api.KVPair{Key: fmt.Sprint(i), Value: []byte(strings.Repeat("x", 1000))}, nil); err != nil {
+		if _, err := p.Client.KV().Put(&api.KVPair{Key: fmt.Sprint(i), Value: []byte(strings.Repeat("x", 1000))}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	p.signal(t, syscall.SIGTERM)
-	id, err := os.ReadFile(filepath.Join(template.dir, "data", "node-id"))
+	p.Stop(t, syscall.SIGTERM)
+	id, err := os.ReadFile(filepath.Join(template.DataDir(), "node-id"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -319,24 +321,24 @@ func TestRefuseDamagedData(t *testing.T) {
 		{name: "snapshots that are missing", prepare: removes("raft/snapshots"), want: []string{"raft/wal", "snapshot"}},
 		{name: "format that is missing", prepare: removes("format"), want: []string{"format"}},
 		{name: "node ID that is no UUID", prepare: edits("node-id", func([]byte) []byte { return []byte("n1") }), want: []string{"node-id", `"n1"`, "not a UUID"}},
-		{name: "node ID of the configuration", prepare: func(*testing.T, *settings) []string { return []string{"-node-id=" + otherID} }, want: []string{otherID, string(id)}},
+		{name: "node ID of the configuration", prepare: func(*testing.T, *proctest.Config) []string { return []string{"-node-id=" + otherID} }, want: []string{otherID, string(id)}},
 		{name: "node ID of another node", prepare: edits("node-id", func([]byte) []byte { return []byte(otherID) }), want: []string{otherID, string(id)}},
 		{name: "node ID that is missing", prepare: removes("node-id"), want: []string{"node-id is missing"}},
 	} {
 		t.Run(r.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSettings(t, "")
-			folder := filepath.Join(s.dir, "data")
-			if err := os.CopyFS(folder, os.DirFS(filepath.Join(template.dir, "data"))); err != nil {
+			s := proctest.NewConfig(t, "")
+			folder := s.DataDir()
+			if err := os.CopyFS(folder, os.DirFS(template.DataDir())); err != nil {
 				t.Fatal(err)
 			}
 			flags := r.prepare(t, s)
 			damaged := tree(t, folder)
-			r.prepare = func(*testing.T, *settings) []string { return flags }
+			r.prepare = func(*testing.T, *proctest.Config) []string { return flags }
 			r.want = append(r.want, folder)
 			r.run(t, s)
-			repair(t, folder, filepath.Join(template.dir, "data"), damaged)
-			keys, _, err := startServer(t, s).client.KV().Keys("", "", nil)
+			repair(t, folder, template.DataDir(), damaged)
+			keys, _, err := startServer(t, s).Client.KV().Keys("", "", nil)
 			if err != nil || len(keys) != 100 {
 				t.Errorf("once it is repaired, there are %d keys (%v), want 100", len(keys), err)
 			}
@@ -369,8 +371,8 @@ func repair(t *testing.T, folder, whole string, damaged map[string]string) {
 }
 
 // edits is a preparation that changes files of the data folder.
-func edits(pattern string, change func([]byte) []byte) func(*testing.T, *settings) []string {
-	return func(t *testing.T, s *settings) []string {
+func edits(pattern string, change func([]byte) []byte) func(*testing.T, *proctest.Config) []string {
+	return func(t *testing.T, s *proctest.Config) []string {
 		for _, path := range matching(t, s, pattern) {
 			content, err := os.ReadFile(path)
 			if err == nil {
@@ -385,8 +387,8 @@ func edits(pattern string, change func([]byte) []byte) func(*testing.T, *setting
 }
 
 // removes is a preparation that removes files and folders of the data folder.
-func removes(pattern string) func(*testing.T, *settings) []string {
-	return func(t *testing.T, s *settings) []string {
+func removes(pattern string) func(*testing.T, *proctest.Config) []string {
+	return func(t *testing.T, s *proctest.Config) []string {
 		for _, path := range matching(t, s, pattern) {
 			if err := os.RemoveAll(path); err != nil {
 				t.Fatal(err)
@@ -396,9 +398,9 @@ func removes(pattern string) func(*testing.T, *settings) []string {
 	}
 }
 
-func matching(t *testing.T, s *settings, pattern string) []string {
+func matching(t *testing.T, s *proctest.Config, pattern string) []string {
 	t.Helper()
-	paths, err := filepath.Glob(filepath.Join(s.dir, "data", filepath.FromSlash(pattern)))
+	paths, err := filepath.Glob(filepath.Join(s.DataDir(), filepath.FromSlash(pattern)))
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("nothing in the data folder is called %s (%v)", pattern, err)
 	}

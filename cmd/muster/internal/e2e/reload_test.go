@@ -4,6 +4,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -12,22 +13,22 @@ import (
 func TestE2EAutoReload(t *testing.T) {
 	t.Parallel()
 	const auto = "auto_reload_config = true\n"
-	s := newSettings(t, auto)
+	s := proctest.NewConfig(t, auto)
 	p := startServer(t, s)
-	s.extra = auto + `service { name = "web" port = 80 }`
-	s.write(t)
-	p.expectPorts(t, "web.service.consul.", 80)
+	s.HCL = auto + `service { name = "web" port = 80 }`
+	s.Write(t)
+	expectPorts(t, p, "web.service.consul.", 80)
 
-	s.extra = auto + `nonsense = 1`
-	s.write(t)
-	p.muster(t, "reload").Check(t, clitest.Want{Err: "nonsense", Code: 1})
-	p.expectPorts(t, "web.service.consul.", 80)
+	s.HCL = auto + `nonsense = 1`
+	s.Write(t)
+	muster(t, p, "reload").Check(t, clitest.Want{Err: "nonsense", Code: 1})
+	expectPorts(t, p, "web.service.consul.", 80)
 
-	if err := os.Remove(s.file()); err != nil {
+	if err := os.Remove(s.File()); err != nil {
 		t.Fatal(err)
 	}
-	s.extra = auto + "service { name = \"web\" port = 81 }\ndomain = \"example\""
-	s.write(t)
-	p.expectPorts(t, "web.service.consul.", 81)
-	p.muster(t, "reload").Check(t, clitest.Want{Out: "Configuration reload triggered\nNeeds a restart: domain: from \"consul.\" to \"example\"\n"})
+	s.HCL = auto + "service { name = \"web\" port = 81 }\ndomain = \"example\""
+	s.Write(t)
+	expectPorts(t, p, "web.service.consul.", 81)
+	muster(t, p, "reload").Check(t, clitest.Want{Out: "Configuration reload triggered\nNeeds a restart: domain: from \"consul.\" to \"example\"\n"})
 }

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // secrets are texts that nobody may find in what an agent says, by what they are.
@@ -59,7 +61,7 @@ func TestE2ESecretsStaySecret(t *testing.T) {
 	known.add("the gossip key", inFolder("gossip.key"))
 	known.add("the agent's token", inFolder("agent.tokens/n1.token"))
 	known.add("the private key", strings.Split(inFolder("n1/tls/n1-key.pem"), "\n")[1])
-	s := newSettings(t, fmt.Sprintf(`
+	s := proctest.NewConfig(t, fmt.Sprintf(`
 		log_level = "trace"
 		enable_debug = true
 		acl { tokens { initial_management = %q, agent_recovery = %q, default = %q, dns = %q, config_file_service_registration = %q, replication = %q } }
@@ -76,7 +78,7 @@ func TestE2ESecretsStaySecret(t *testing.T) {
 	answers := ""
 	ask := func(method, path, body string, header ...string) {
 		t.Helper()
-		request, err := http.NewRequestWithContext(t.Context(), method, "http://"+s.address()+path, strings.NewReader(body))
+		request, err := http.NewRequestWithContext(t.Context(), method, "http://"+s.Address()+path, strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,36 +135,36 @@ func TestE2ESecretsStaySecret(t *testing.T) {
 		"/v1/catalog/service/filed", "/v1/agent/members", "/debug/pprof/cmdline", "/debug/pprof/goroutine?debug=2"} {
 		ask("GET", path, "", tokenHeader, root)
 	}
-	if reloaded := p.muster(t, "reload", "-token="+root); reloaded.Code != 0 {
+	if reloaded := muster(t, p, "reload", "-token="+root); reloaded.Code != 0 {
 		t.Error(reloaded.Err)
 	}
 	known.expectNone(t, "an answer", answers)
 	for name, text := range interruptedDebug(t, p, "-token="+root) {
 		known.expectNone(t, "what muster debug saves as "+name, text)
 	}
-	known.expectNone(t, "the log", p.out.String()+p.err.String())
+	known.expectNone(t, "the log", p.Output())
 	if runtime.GOOS == "linux" {
-		line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.command.Process.Pid))
+		line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.Pid()))
 		if err != nil {
 			t.Error(err)
 		}
 		known.expectNone(t, "the list of processes", strings.Replace(string(line), known[inFlag], "", 1))
 	}
 
-	if saved := p.muster(t, "snapshot", "save", "-token="+root, filepath.Join(folder, "state.snap")); saved.Code != 0 {
+	if saved := muster(t, p, "snapshot", "save", "-token="+root, filepath.Join(folder, "state.snap")); saved.Code != 0 {
 		t.Error(saved.Err)
 	}
-	if restored := p.muster(t, "snapshot", "restore", "-token="+root, filepath.Join(folder, "state.snap")); restored.Code != 0 {
+	if restored := muster(t, p, "snapshot", "restore", "-token="+root, filepath.Join(folder, "state.snap")); restored.Code != 0 {
 		t.Error(restored.Err)
 	}
 	eventually(t, 30*time.Second, "Raft has a snapshot", func(context.Context) error {
-		if found, err := filepath.Glob(filepath.Join(s.dir, "data/raft/snapshots/*[0-9]/state.bin")); len(found) == 0 {
+		if found, err := filepath.Glob(filepath.Join(s.Dir, "data/raft/snapshots/*[0-9]/state.bin")); len(found) == 0 {
 			return errors.Join(os.ErrNotExist, err)
 		}
 		return nil
 	})
-	p.signal(t, syscall.SIGTERM)
-	for _, top := range []string{filepath.Join(s.dir, "data"), folder} {
+	p.Stop(t, syscall.SIGTERM)
+	for _, top := range []string{s.DataDir(), folder} {
 		expectPrivate(t, top)
 	}
 }

@@ -62,7 +62,7 @@ func TestE2ESecureCluster(t *testing.T) {
 	}
 	c.expectRenewed(t)
 	finish()
-	keys := runMuster(t, "keyring", "-list", "-http-addr="+c.at(c.hosts[0], tour.ports.http), "-token-file="+c.file("root.token"))
+	keys := runMuster(t, "keyring", "-list", "-http-addr="+c.at(c.hosts[0], tour.ports.HTTP), "-token-file="+c.file("root.token"))
 	if strings.Count(keys.Out, "/4]") != 1 || strings.Count(keys.Out, "[4/4]") != 1 {
 		t.Errorf("after the old key was removed: %s%s", keys.Out, keys.Err)
 	}
@@ -85,7 +85,7 @@ func (c *secureCluster) at(host string, port int) string { return fmt.Sprintf("%
 func (c *secureCluster) client(t *testing.T, host string) *api.KV {
 	t.Helper()
 	secret := strings.TrimSpace(readPage(t, c.file("root.token")))
-	client, err := api.NewClient(&api.Config{Address: c.at(host, c.tour.ports.http), Token: secret})
+	client, err := api.NewClient(&api.Config{Address: c.at(host, c.tour.ports.HTTP), Token: secret})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func (c *secureCluster) refusesStrangers(t *testing.T) {
 			"/v1/kv/secret": "403", "/v1/kv/?recurse": "404", "/v1/agent/self": "403", "/v1/agent/metrics": "403", "/v1/snapshot": "403",
 			"/v1/operator/keyring": "403", "/v1/acl/tokens": "403", "/v1/catalog/nodes": "200 []", "/v1/catalog/services": "200 {}", "/v1/agent/services": "200 {}",
 		} {
-			response, err := http.Get("http://" + c.at(host, ports.http) + path)
+			response, err := http.Get("http://" + c.at(host, ports.HTTP) + path)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -114,7 +114,7 @@ func (c *secureCluster) refusesStrangers(t *testing.T) {
 				t.Errorf("GET %s without a token at %s: %s %v", path, host, got, err)
 			}
 		}
-		reply, err := dns.Exchange(new(dns.Msg).SetQuestion("consul.service.consul.", dns.TypeA), c.at(host, ports.dns))
+		reply, err := dns.Exchange(new(dns.Msg).SetQuestion("consul.service.consul.", dns.TypeA), c.at(host, ports.DNS))
 		if err != nil || len(reply.Answer) > 0 {
 			t.Errorf("DNS at %s without a token: %v %v", host, reply, err)
 		}
@@ -122,11 +122,11 @@ func (c *secureCluster) refusesStrangers(t *testing.T) {
 	if got := plain(t, c.at(c.hosts[0], c.tour.https)); !strings.Contains(got, "400 Bad Request") {
 		t.Errorf("plain text at the HTTPS port: %q", got)
 	}
-	if got := plain(t, c.at(c.hosts[0], ports.server)); strings.Contains(got, "200") {
+	if got := plain(t, c.at(c.hosts[0], ports.Server)); strings.Contains(got, "200") {
 		t.Errorf("plain text at the server port: %q", got)
 	}
 	foreign := certstest.NewAuthority(t, "foreign").Issue(t, "server.dc1.consul")
-	for _, port := range []int{c.tour.https, ports.server} {
+	for _, port := range []int{c.tour.https, ports.Server} {
 		if err := c.takes(port, "", ""); err == nil {
 			t.Errorf("port %d takes a connection without a certificate", port)
 		}

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // What the load chooses from. The sets are small and fixed, so that the agent
@@ -37,7 +39,7 @@ const (
 
 // soakLoad asks an agent for all that it can do.
 type soakLoad struct {
-	process  *agentProcess
+	process  *proctest.Agent
 	base     string // URL of the agent
 	dns      string // its address
 	rate     int    // requests per second
@@ -73,12 +75,12 @@ func soakRequests() []soakRequest {
 	}
 }
 
-func newSoakLoad(t *testing.T, p *agentProcess, rate int) *soakLoad {
+func newSoakLoad(t *testing.T, p *proctest.Agent, rate int) *soakLoad {
 	t.Helper()
 	l := &soakLoad{
 		process:  p,
-		base:     "http://" + p.settings.address(),
-		dns:      fmt.Sprintf("127.0.0.1:%d", p.settings.ports.dns),
+		base:     "http://" + p.Address(),
+		dns:      p.DNSAddress(),
 		rate:     max(rate, soakWorkers),
 		client:   &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: soakWorkers + soakWaiters}},
 		requests: map[string]*atomic.Uint64{"wait": {}},
@@ -269,7 +271,7 @@ func (l *soakLoad) writeAgent(r *rand.Rand) {
 		l.call("PUT", "/v1/agent/check/register", fmt.Sprintf(`{"ID":"alone-%d","Name":"alone","TTL":"15s"}`, id), 200)
 	case 5:
 		l.call("PUT", "/v1/agent/check/register", fmt.Sprintf(
-			`{"ID":"polled-%d","Name":"polled","TCP":%q,"Interval":"1s","Timeout":"1s"}`, r.IntN(soakPolled), l.process.settings.address()), 200)
+			`{"ID":"polled-%d","Name":"polled","TCP":%q,"Interval":"1s","Timeout":"1s"}`, r.IntN(soakPolled), l.process.Address()), 200)
 	default:
 		l.call("PUT", "/v1/agent/service/register", fmt.Sprintf(
 			`{"ID":"own-%d","Name":"soak-%d","Port":%d,"Tags":["own"],"Check":{"CheckID":"ttl-%d","TTL":"15s","Status":"passing"}}`,

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 var (
@@ -49,7 +51,7 @@ func TestSoak(t *testing.T) {
 	if *soak == 0 {
 		t.Skip("give -soak=1h to run it")
 	}
-	s := newSettings(t, "enable_debug = true\nlog_level = \"ERR\"\nlimits { http_max_conns_per_client = 1000 }")
+	s := proctest.NewConfig(t, "enable_debug = true\nlog_level = \"ERR\"\nlimits { http_max_conns_per_client = 1000 }")
 	p := startServer(t, s)
 	load := newSoakLoad(t, p, *soakRate)
 	round := min(soakRound, *soak/soakRounds)
@@ -136,7 +138,7 @@ func (l *soakLoad) sample(t *testing.T, at time.Duration) soakSample {
 	l.profile(t, "heap?gc=1&debug=1") // pools let go of what they hold at the second collection
 	text := l.profile(t, "heap?gc=1&debug=1")
 	s.heap, s.objects = profileField(t, text, "# HeapAlloc = "), profileField(t, text, "# HeapObjects = ")
-	usage := usageOf(t, l.process.command.Process.Pid)
+	usage := usageOf(t, l.process.Pid())
 	s.resident, s.cpu = usage.resident, usage.cpu
 	return s
 }

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // What a loaded server holds.
@@ -39,11 +41,11 @@ const (
 // are medians.
 func BenchmarkStart(b *testing.B) {
 	b.Run("dev", func(b *testing.B) {
-		benchmarkStarts(b, func() *settings { return devSettings(b) }, "-dev")
+		benchmarkStarts(b, func() *proctest.Config { return devSettings(b) }, "-dev")
 		b.ReportMetric(float64(sizeOf(b, binary(b)))/1e6, "binary-MB")
 	})
 	b.Run("fresh", func(b *testing.B) {
-		benchmarkStarts(b, func() *settings { return newSettings(b, "") })
+		benchmarkStarts(b, func() *proctest.Config { return proctest.NewConfig(b, "") })
 	})
 }
 
@@ -52,50 +54,46 @@ func BenchmarkStart(b *testing.B) {
 func BenchmarkRestart(b *testing.B) {
 	for _, bench := range []struct {
 		name, extra string
-		filled      func(testing.TB, *agentProcess)
+		filled      func(testing.TB, *proctest.Agent)
 	}{
 		{"log", "raft_snapshot_threshold = 10000000", fill},
 		{"snapshot", "", fillAndSnapshot},
 	} {
 		b.Run(bench.name, func(b *testing.B) {
-			s := newSettings(b, bench.extra)
+			s := proctest.NewConfig(b, bench.extra)
 			p := startServer(b, s)
 			bench.filled(b, p)
-			full := usageOf(b, p.command.Process.Pid)
-			p.signal(b, syscall.SIGTERM)
-			benchmarkStarts(b, func() *settings { return s })
+			full := usageOf(b, p.Pid())
+			p.Stop(b, syscall.SIGTERM)
+			benchmarkStarts(b, func() *proctest.Config { return s })
 			b.ReportMetric(mib(full.resident), "filled-MiB")
 		})
 	}
 }
 
 // devSettings are for -dev, which decides all but the ports by itself.
-func devSettings(b *testing.B) *settings {
+func devSettings(b *testing.B) *proctest.Config {
 	b.Helper()
-	s := newSettings(b, "")
-	text := fmt.Sprintf("ports { http = %d dns = %d server = %d serf_lan = %d serf_wan = %d grpc = -1 }\n",
-		s.ports.http, s.ports.dns, s.ports.server, s.ports.lan, s.ports.wan)
-	if err := os.WriteFile(s.file(), []byte(text), 0o600); err != nil {
-		b.Fatal(err)
-	}
+	s := proctest.NewConfig(b, "")
+	writeDevConfig(b, s)
 	return s
 }
 
 // benchmarkStarts starts agents one after the other.
-func benchmarkStarts(b *testing.B, next func() *settings, flags ...string) {
+func benchmarkStarts(b *testing.B, next func() *proctest.Config, flags ...string) {
 	var ready, write, cpu, resident, anonymous, peak []int
 	for b.Loop() {
 		began := time.Now()
 		p := launch(b, next(), flags...)
-		ready = append(ready, int(p.until(b, "GET", "/v1/status/leader", "", func(body string) bool { return len(body) > 2 }).Sub(began)))
-		write = append(write, int(p.until(b, "PUT", "/v1/kv/start", "x", func(body string) bool { return body == "true" }).Sub(began)))
+		ready = append(ready, int(requestUntil(b, p, "GET", "/v1/status/leader", "", func(body string) bool { return len(body) > 2 }).Sub(began)))
+		write = append(write, int(requestUntil(b, p, "PUT", "/v1/kv/start", "x", func(body string) bool { return body == "true" }).Sub(began)))
 		b.StopTimer()
-		cpu = append(cpu, int(usageOf(b, p.command.Process.Pid).cpu))
+		cpu = append(cpu, int(usageOf(b, p.Pid()).cpu))
 		rest := time.NewTimer(quietTime)
 		<-rest.C
-		now := usageOf(b, p.command.Process.Pid)
+		now := usageOf(b, p.Pid())
 		resident, anonymous, peak = append(resident, now.resident), append(anonymous, now.anonymous), append(peak, now.peak)
-		p.signal(b, syscall.SIGTERM)
+		p.Stop(b, syscall.SIGTERM)
 		b.StartTimer()
 	}
 	b.ReportMetric(float64(medianOf(ready))/1e6, "ready-ms")
@@ -106,22 +104,22 @@ func benchmarkStarts(b *testing.B, next func() *settings, flags ...string) {
 	b.ReportMetric(mib(medianOf(peak)), "peak-MiB")
 }
 
-// until asks an agent that starts until it answers as wanted, and says when it
+// requestUntil asks an agent that starts until it answers as wanted, and says when it
 // did.
-func (p *agentProcess) until(b testing.TB, method, path, body string, wanted func(string) bool) time.Time {
+func requestUntil(b testing.TB, p *proctest.Agent, method, path, body string, wanted func(string) bool) time.Time {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startLimit)
 	defer cancel()
 	ticker := time.NewTicker(lookInterval)
 	defer ticker.Stop()
 	for {
-		status, answer, err := request(ctx, http.DefaultClient, method, "http://"+p.settings.address()+path, body)
+		status, answer, err := request(ctx, http.DefaultClient, method, "http://"+p.Address()+path, body)
 		if err == nil && status == http.StatusOK && wanted(strings.TrimSpace(answer)) {
 			return time.Now()
 		}
 		select {
-		case <-p.ended:
-			b.Fatalf("the agent ended while it started:\n%s%s", p.out, p.err)
+		case <-p.Done:
+			b.Fatalf("the agent ended while it started:\n%s%s", p.Stdout, p.Stderr)
 		case <-ctx.Done():
 			b.Fatalf("%s %s did not succeed within %s: status %d, %v", method, path, startLimit, status, err)
 		case <-ticker.C:
@@ -145,13 +143,13 @@ func request(ctx context.Context, client *http.Client, method, url, body string)
 
 // fill writes keys and instances, each with a request of its own, so that the
 // log has as many entries.
-func fill(b testing.TB, p *agentProcess) {
+func fill(b testing.TB, p *proctest.Agent) {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), loadLimit)
 	defer cancel()
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: loadClients}}
 	defer client.CloseIdleConnections()
-	base, value := "http://"+p.settings.address(), strings.Repeat("v", loadedValue)
+	base, value := "http://"+p.Address(), strings.Repeat("v", loadedValue)
 	var next atomic.Int64
 	var group sync.WaitGroup
 	for range loadClients {
@@ -175,12 +173,12 @@ func fill(b testing.TB, p *agentProcess) {
 }
 
 // fillAndSnapshot fills a server and waits for the first snapshot after that.
-func fillAndSnapshot(b testing.TB, p *agentProcess) {
+func fillAndSnapshot(b testing.TB, p *proctest.Agent) {
 	b.Helper()
 	fill(b, p)
 	full := time.Now()
 	eventually(b, loadLimit, "there is a snapshot", func(context.Context) error {
-		states, err := filepath.Glob(filepath.Join(p.settings.dir, "data", "raft", "snapshots", "*[0-9]", "state.bin"))
+		states, err := filepath.Glob(filepath.Join(p.DataDir(), "raft", "snapshots", "*[0-9]", "state.bin"))
 		for _, state := range states {
 			if info, err := os.Stat(state); err == nil && info.ModTime().After(full) {
 				return nil

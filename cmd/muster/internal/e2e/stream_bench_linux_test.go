@@ -32,12 +32,12 @@ func BenchmarkStream(b *testing.B) {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur < needed {
 		b.Skipf("%d streams need %d open files, and this process may have %d (%v)", followers, needed, files.Cur, err)
 	}
-	f := startFleet(b, 1, 0, fmt.Sprintf(`limits { http_max_conns_per_client = %d }`, followers+100))
-	server := f.servers[0]
+	f := startFastCluster(b, 1, 0, fmt.Sprintf(`limits { http_max_conns_per_client = %d }`, followers+100))
+	server := f.Servers[0]
 	change := func(i, port int) {
 		ctx, cancel := context.WithTimeout(context.Background(), askLimit)
 		defer cancel()
-		status, answer, err := request(ctx, http.DefaultClient, "PUT", "http://"+server.settings.address()+"/v1/catalog/register", fmt.Sprintf(
+		status, answer, err := request(ctx, http.DefaultClient, "PUT", "http://"+server.Address()+"/v1/catalog/register", fmt.Sprintf(
 			`{"Node": "of-%d", "Address": "10.0.0.1", "Service": {"ID": "web-%[1]d", "Service": "web", "Port": %d}, "Check": {"CheckID": "alive", "Status": "passing", "ServiceID": "web-%[1]d"}}`, i, port))
 		if err != nil || status != http.StatusOK {
 			b.Fatalf("status %d %s %v", status, answer, err)
@@ -48,7 +48,7 @@ func BenchmarkStream(b *testing.B) {
 	}
 	var streams, others audience
 	for range followers {
-		streams.join(b, server.settings.address(), getting("/v1/watch?health=web"))
+		streams.join(b, server.Address(), getting("/v1/watch?health=web"))
 	}
 	streams.await(b, followers)
 	plain, err := net.Listen("tcp", "127.0.0.1:0")
@@ -70,10 +70,10 @@ func BenchmarkStream(b *testing.B) {
 	for b.Loop() {
 		for range 10 {
 			changes++
-			before := spentBy(b, server.command.Process.Pid)
+			before := spentBy(b, server.Pid())
 			change(changes%followedInstances, 1+changes)
 			streams.await(b, int64(followers*(1+changes)))
-			used += spentBy(b, server.command.Process.Pid) - before
+			used += spentBy(b, server.Pid()) - before
 			floor += writeAll(b, conns, append(bytes.Repeat([]byte{'x'}, int(streams.size.Load())-1), '\n'))
 			others.await(b, int64(followers*changes))
 		}

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // listenAsSupervisor hears what an agent tells its service manager.
@@ -52,34 +54,30 @@ func TestE2ESupervised(t *testing.T) {
 			}
 		}
 	}
-	s := newSettings(t, "")
+	s := proctest.NewConfig(t, "")
 	p := launch(t, s)
 	await("READY=1\nSTATUS=")
-	if leader, err := p.client.Status().Leader(); err != nil || leader == "" {
+	if leader, err := p.Client.Status().Leader(); err != nil || leader == "" {
 		t.Errorf("it is ready, and its leader is %q, %v", leader, err)
 	}
 	await("WATCHDOG=1")
 	for _, text := range []string{"", "nonsense = 1"} {
-		s.extra = text
-		s.write(t)
-		if err := p.command.Process.Signal(syscall.SIGHUP); err != nil {
-			t.Fatal(err)
-		}
+		s.HCL = text
+		s.Write(t)
+		p.Signal(t, syscall.SIGHUP)
 		await("RELOADING=1\nMONOTONIC_USEC=")
 		await("READY=1\nSTATUS=" + map[bool]string{true: "The configuration was not reloaded: "}[text != ""])
 	}
-	if err := p.command.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	p.Signal(t, syscall.SIGTERM)
 	await("STOPPING=1")
-	p.exit(t)
+	p.Wait(t)
 }
 
 // What a check runs does not speak to the service manager in the agent's name.
 func TestE2EChecksAreNotSupervised(t *testing.T) {
 	listenAsSupervisor(t, "60000000")
 	seen := filepath.Join(t.TempDir(), "environment")
-	s := newSettings(t, `enable_local_script_checks = true
+	s := proctest.NewConfig(t, `enable_local_script_checks = true
 check { name = "env" interval = "1s" args = ["/bin/sh", "-c", "env > `+seen+`.new && mv `+seen+`.new `+seen+`"] }`)
 	startServer(t, s)
 	eventually(t, settleLimit, "the check ran", func(context.Context) error { _, err := os.Stat(seen); return err })

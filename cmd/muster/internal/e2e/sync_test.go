@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/config"
 )
 
@@ -49,18 +50,18 @@ func TestSyncBeforeAnswer(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSettings(t, test.extra)
+			s := proctest.NewConfig(t, test.extra)
 			var flags []string
 			if test.dev {
 				flags = []string{"-dev"}
-				s.writeDev(t)
+				writeDevConfig(t, s)
 			}
 			p := startServer(t, s, flags...)
 			stop := traceSystemCalls(t, p)
 			writes := makeWrites(t, p)
 			events := parseTrace(stop())
 			for _, w := range writes {
-				err := syncedBeforeAnswer(events, w.marker, filepath.Join(s.dir, "data", w.folder))
+				err := syncedBeforeAnswer(events, w.marker, filepath.Join(s.DataDir(), w.folder))
 				if test.dev && !errors.Is(err, errNotStored) {
 					t.Errorf("%s: %v, want %v", w.marker, err, errNotStored)
 				}
@@ -95,25 +96,15 @@ func TestNoKeyTurnsSyncingOff(t *testing.T) {
 	}
 }
 
-// writeDev puts settings in place that have no folder for data.
-func (s *settings) writeDev(t *testing.T) {
-	t.Helper()
-	text := fmt.Sprintf("ports { http = %d dns = %d server = %d serf_lan = %d serf_wan = %d grpc = -1 }\n",
-		s.ports.http, s.ports.dns, s.ports.server, s.ports.lan, s.ports.wan)
-	if err := os.WriteFile(s.file(), []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // syncWrite is a write that was acknowledged: text that only its request and
 // what is stored of it have, and the folder of data that it is stored in.
 type syncWrite struct{ marker, folder string }
 
 // makeWrites makes writes of each kind, one after the other.
-func makeWrites(t *testing.T, p *agentProcess) []syncWrite {
+func makeWrites(t *testing.T, p *proctest.Agent) []syncWrite {
 	t.Helper()
 	var writes []syncWrite
-	kv := p.client.KV()
+	kv := p.Client.KV()
 	for _, kind := range []struct {
 		name, folder string
 		write        func(marker string) error
@@ -138,16 +129,16 @@ func makeWrites(t *testing.T, p *agentProcess) []syncWrite {
 			return err
 		}},
 		{"catalog", "raft", func(marker string) error {
-			_, err := p.client.Catalog().Register(&api.CatalogRegistration{
+			_, err := p.Client.Catalog().Register(&api.CatalogRegistration{
 				Node: marker, Address: "192.0.2.1", Service: &api.AgentService{Service: "web"},
 			}, nil)
 			return err
 		}},
 		{"service", "services", func(marker string) error {
-			return p.client.Agent().ServiceRegister(&api.AgentServiceRegistration{ID: marker, Name: "web"})
+			return p.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{ID: marker, Name: "web"})
 		}},
 		{"check", "checks", func(marker string) error {
-			return p.client.Agent().CheckRegister(&api.AgentCheckRegistration{
+			return p.Client.Agent().CheckRegister(&api.AgentCheckRegistration{
 				ID: marker, Name: "web", AgentServiceCheck: api.AgentServiceCheck{TTL: "1h"},
 			})
 		}},
@@ -165,15 +156,15 @@ func makeWrites(t *testing.T, p *agentProcess) []syncWrite {
 
 // traceSystemCalls lets strace watch an agent. The returned function ends that
 // and returns what was written down.
-func traceSystemCalls(t *testing.T, p *agentProcess) (stop func() string) {
+func traceSystemCalls(t *testing.T, p *proctest.Agent) (stop func() string) {
 	t.Helper()
 	program, err := exec.LookPath("strace")
 	if err != nil {
 		t.Skip("strace is not installed")
 	}
-	path := filepath.Join(p.settings.dir, "trace")
+	path := filepath.Join(p.Dir, "trace")
 	command := exec.Command(program, "-f", "-yy", "-s", "100000", "-e", "signal=none",
-		"-e", "trace=read,write,writev,pwrite64,fsync,fdatasync", "-o", path, "-p", strconv.Itoa(p.command.Process.Pid))
+		"-e", "trace=read,write,writev,pwrite64,fsync,fdatasync", "-o", path, "-p", strconv.Itoa(p.Pid()))
 	messages, err := command.StderrPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // What "tls bootstrap" writes is all that an agent needs, wherever it is copied to.
@@ -22,17 +23,17 @@ func TestE2EBootstrappedAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	port := agenttest.Ports(t, 1)[0]
-	p := startServer(t, newSettings(t, ""), "-config-dir="+copied, fmt.Sprintf("-hcl=ports { https = %d }", port))
+	p := startServer(t, proctest.NewConfig(t, ""), "-config-dir="+copied, fmt.Sprintf("-hcl=ports { https = %d }", port))
 
-	if keys := p.muster(t, "keyring", "-list"); keys.Code != 0 || strings.Count(keys.Out, " [1/1]\n") != 2 {
+	if keys := muster(t, p, "keyring", "-list"); keys.Code != 0 || strings.Count(keys.Out, " [1/1]\n") != 2 {
 		t.Errorf("%d %s %s", keys.Code, keys.Out, keys.Err)
 	}
 	trusting := []string{"kv", "put", fmt.Sprintf("-http-addr=https://127.0.0.1:%d", port), "-ca-file=" + filepath.Join(cluster, "consul-agent-ca.pem")}
-	if put := p.muster(t, append(trusting, "a", "b")...); put.Code == 0 {
+	if put := muster(t, p, append(trusting, "a", "b")...); put.Code == 0 {
 		t.Error("a client without a certificate was served")
 	}
 	known := append(trusting, "-client-cert="+filepath.Join(cluster, "dc1-cli-consul-0.pem"), "-client-key="+filepath.Join(cluster, "dc1-cli-consul-0-key.pem"))
-	if put := p.muster(t, append(known, "a", "b")...); put.Code != 0 {
+	if put := muster(t, p, append(known, "a", "b")...); put.Code != 0 {
 		t.Error(put.Err)
 	}
 }

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -13,15 +14,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
-
-	"flag"
 
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // How long and from where the agent is killed over and over. The variables of
@@ -103,7 +102,7 @@ func TestTorture(t *testing.T) {
 	default:
 		rounds = tortureFull
 	}
-	v := &victim{settings: newSettings(t, ""), random: rand.New(rand.NewPCG(seed, 0)), writers: newWriters(seed), fewest: 1 << 20}
+	v := &victim{settings: proctest.NewConfig(t, ""), random: rand.New(rand.NewPCG(seed, 0)), writers: newWriters(seed), fewest: 1 << 20}
 	deadline := time.Now().Add(*torture)
 	for i := uint64(0); ; i++ {
 		r := tortureCycle[i%uint64(len(tortureCycle))]
@@ -124,7 +123,7 @@ func TestTorture(t *testing.T) {
 
 // victim is an agent that is killed, and what is known of its past lives.
 type victim struct {
-	settings *settings
+	settings *proctest.Config
 	random   *rand.Rand
 	writers  []writer
 	index    uint64 // the highest that was seen
@@ -140,11 +139,11 @@ type victim struct {
 // round starts the agent, has it checked, and kills it.
 func (v *victim) round(t *testing.T, r round) {
 	t.Helper()
-	v.settings.extra = ""
+	v.settings.HCL = ""
 	if r.busy {
-		v.settings.extra = busySnapshots
+		v.settings.HCL = busySnapshots
 	}
-	v.settings.write(t)
+	v.settings.Write(t)
 	if r.moment == inReplay {
 		v.killAtStart(t)
 		v.killInReplay(t)
@@ -171,13 +170,13 @@ func (v *victim) upTo(limit time.Duration) time.Duration {
 }
 
 // start starts the agent, waits until it leads, and remembers how long it took.
-func (v *victim) start(t *testing.T) *agentProcess {
+func (v *victim) start(t *testing.T) *proctest.Agent {
 	t.Helper()
 	begin := time.Now()
 	p := launch(t, v.settings)
 	awaitBound(t, p)
 	v.bindTime = time.Since(begin)
-	p.awaitLeader(t)
+	p.AwaitLeader(t)
 	v.startTime = time.Since(begin)
 	return p
 }
@@ -187,7 +186,7 @@ func (v *victim) killAtStart(t *testing.T) {
 	t.Helper()
 	p := launch(t, v.settings)
 	<-time.After(v.upTo(v.bindTime))
-	p.signal(t, syscall.SIGKILL)
+	p.Kill(t)
 	v.early++
 }
 
@@ -199,16 +198,16 @@ func (v *victim) killInReplay(t *testing.T) {
 	w := v.startWriters(t, p)
 	<-time.After(v.upTo(max(0, v.startTime-v.bindTime) / 2))
 	v.kill(t, p, w)
-	if !strings.Contains(p.out.String(), agent.PhraseLeading) {
+	if !strings.Contains(p.Stdout.String(), agent.PhraseLeading) {
 		v.inside++
 	}
 }
 
 // awaitBound waits until the agent takes connections. It answers them later.
-func awaitBound(t *testing.T, p *agentProcess) {
+func awaitBound(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	eventually(t, readyLimit, "the agent takes connections", func(ctx context.Context) error {
-		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", p.settings.address())
+		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", p.Address())
 		if err == nil {
 			err = c.Close()
 		}
@@ -217,14 +216,14 @@ func awaitBound(t *testing.T, p *agentProcess) {
 }
 
 // unfinishedSnapshots are the folders of snapshots that are being written.
-func unfinishedSnapshots(s *settings) []string {
-	names, _ := filepath.Glob(filepath.Join(s.dir, "data", "raft", "snapshots", "*.tmp")) // the pattern is right
+func unfinishedSnapshots(s *proctest.Config) []string {
+	names, _ := filepath.Glob(filepath.Join(s.DataDir(), "raft", "snapshots", "*.tmp")) // the pattern is right
 	return names
 }
 
 // awaitSnapshot returns when a snapshot is being written. It looks without a
 // pause: writing one takes a few milliseconds.
-func awaitSnapshot(t *testing.T, s *settings) {
+func awaitSnapshot(t *testing.T, s *proctest.Config) {
 	t.Helper()
 	for deadline := time.Now().Add(snapshotLimit); len(unfinishedSnapshots(s)) == 0; runtime.Gosched() {
 		if time.Now().After(deadline) {
@@ -243,10 +242,10 @@ type writing struct {
 
 // startWriters lets all writers write, each as fast as it can, until the agent
 // is killed.
-func (v *victim) startWriters(t *testing.T, p *agentProcess) *writing {
+func (v *victim) startWriters(t *testing.T, p *proctest.Agent) *writing {
 	t.Helper()
 	w := &writing{}
-	client := writersClient(t, p.settings, &w.inFlight)
+	client := writersClient(t, p.Config, &w.inFlight)
 	for _, one := range v.writers {
 		w.group.Go(func() {
 			for !w.killed.Load() {
@@ -263,14 +262,14 @@ func (v *victim) startWriters(t *testing.T, p *agentProcess) *writing {
 }
 
 // kill kills the agent while enough writes are under way.
-func (v *victim) kill(t *testing.T, p *agentProcess, w *writing) {
+func (v *victim) kill(t *testing.T, p *proctest.Agent, w *writing) {
 	t.Helper()
 	deadline := time.Now().Add(settleLimit)
 	for w.inFlight.Load() < tortureInFlight && time.Now().Before(deadline) {
 		runtime.Gosched()
 	}
 	inFlight := int(w.inFlight.Load())
-	p.signal(t, syscall.SIGKILL)
+	p.Kill(t)
 	w.killed.Store(true)
 	w.group.Wait()
 	v.fewest = min(v.fewest, inFlight)
@@ -278,7 +277,7 @@ func (v *victim) kill(t *testing.T, p *agentProcess, w *writing) {
 }
 
 // check holds what the agent has against what the writers know.
-func (v *victim) check(t *testing.T, p *agentProcess) {
+func (v *victim) check(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	has := readAll(t, p)
 	for _, w := range v.writers {

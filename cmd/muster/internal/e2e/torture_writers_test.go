@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // Kinds of writers, which are prefixes of the names that they write, too.
@@ -245,12 +247,12 @@ func (l *link) check(t *testing.T, has *holdings) {
 
 // writersClient is a client for all writers of one life of the agent, which
 // counts the writes that are under way.
-func writersClient(t *testing.T, s *settings, inFlight *atomic.Int64) *api.Client {
+func writersClient(t *testing.T, s *proctest.Config, inFlight *atomic.Int64) *api.Client {
 	t.Helper()
 	transport := &http.Transport{MaxIdleConnsPerHost: 64}
 	t.Cleanup(transport.CloseIdleConnections)
 	client, err := api.NewClient(&api.Config{
-		Address:    s.address(),
+		Address:    s.Address(),
 		HttpClient: &http.Client{Transport: countWrites{transport, inFlight}, Timeout: settleLimit},
 	})
 	if err != nil {
@@ -283,11 +285,11 @@ type holdings struct {
 }
 
 // readAll reads everything, and fails the test for what is there by half.
-func readAll(t *testing.T, p *agentProcess) *holdings {
+func readAll(t *testing.T, p *proctest.Agent) *holdings {
 	t.Helper()
 	has := &holdings{versions: map[string]int{}, chains: map[string]string{}}
 	options := &api.QueryOptions{RequireConsistent: true}
-	pairs, meta, err := p.client.KV().List("", options)
+	pairs, meta, err := p.Client.KV().List("", options)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -323,13 +325,13 @@ func versionOf(t *testing.T, name, text string) int {
 }
 
 // localVersions are the instances that the agent itself has.
-func localVersions(t *testing.T, p *agentProcess) map[string]int {
+func localVersions(t *testing.T, p *proctest.Agent) map[string]int {
 	t.Helper()
-	services, err := p.client.Agent().Services()
+	services, err := p.Client.Agent().Services()
 	if err != nil {
 		t.Fatal(err)
 	}
-	checks, err := p.client.Agent().Checks()
+	checks, err := p.Client.Agent().Checks()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -352,7 +354,7 @@ func localVersions(t *testing.T, p *agentProcess) map[string]int {
 }
 
 // catalogVersions are the instances of a service in the catalog, whole ones.
-func catalogVersions(t *testing.T, p *agentProcess, service string) map[string]int {
+func catalogVersions(t *testing.T, p *proctest.Agent, service string) map[string]int {
 	t.Helper()
 	found, err := instanceVersions(p, service)
 	if err != nil {
@@ -361,8 +363,8 @@ func catalogVersions(t *testing.T, p *agentProcess, service string) map[string]i
 	return found
 }
 
-func instanceVersions(p *agentProcess, service string) (map[string]int, error) {
-	entries, _, err := p.client.Health().Service(service, "", false, &api.QueryOptions{RequireConsistent: true})
+func instanceVersions(p *proctest.Agent, service string) (map[string]int, error) {
+	entries, _, err := p.Client.Health().Service(service, "", false, &api.QueryOptions{RequireConsistent: true})
 	if err != nil {
 		return nil, err
 	}
@@ -393,9 +395,9 @@ func instanceVersions(p *agentProcess, service string) (map[string]int, error) {
 }
 
 // checkLonely finds nodes and checks in the catalog without an instance.
-func (h *holdings) checkLonely(t *testing.T, p *agentProcess) {
+func (h *holdings) checkLonely(t *testing.T, p *proctest.Agent) {
 	t.Helper()
-	nodes, _, err := p.client.Catalog().Nodes(nil)
+	nodes, _, err := p.Client.Catalog().Nodes(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -404,7 +406,7 @@ func (h *holdings) checkLonely(t *testing.T, p *agentProcess) {
 			t.Errorf("the node %s is in the catalog without its instance", n.Node)
 		}
 	}
-	checks, _, err := p.client.Health().State(api.HealthAny, nil)
+	checks, _, err := p.Client.Health().State(api.HealthAny, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -435,7 +437,7 @@ func (h *holdings) checkStrangers(t *testing.T, writers []writer) {
 
 // checkSynced waits until the catalog has the agent's own instances as the agent
 // has them, and no others.
-func checkSynced(t *testing.T, p *agentProcess) {
+func checkSynced(t *testing.T, p *proctest.Agent) {
 	t.Helper()
 	want := localVersions(t, p)
 	begin := time.Now()

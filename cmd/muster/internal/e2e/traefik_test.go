@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // Traefik with the configuration of the manual follows the catalog, and routers and services
@@ -16,17 +18,17 @@ import (
 func TestE2ETraefik(t *testing.T) {
 	t.Parallel()
 	program := findProgram(t, "traefik")
-	s := newSettings(t, "")
+	s := proctest.NewConfig(t, "")
 	agent := startServer(t, s)
 	one, two := newInstance(t, "one"), newInstance(t, "two")
 	one.register(t, agent, 1)
 	two.register(t, agent, 1)
-	if err := agent.client.Agent().ServiceRegister(&api.AgentServiceRegistration{Name: "hidden", Port: one.port, Tags: []string{"traefik.enable=false"}}); err != nil {
+	if err := agent.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{Name: "hidden", Port: one.port, Tags: []string{"traefik.enable=false"}}); err != nil {
 		t.Fatal(err)
 	}
 	put := func(key, value string) {
 		t.Helper()
-		if _, err := agent.client.KV().Put(&api.KVPair{Key: "traefik/http/" + key, Value: []byte(value)}, nil); err != nil {
+		if _, err := agent.Client.KV().Put(&api.KVPair{Key: "traefik/http/" + key, Value: []byte(value)}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -36,8 +38,8 @@ func TestE2ETraefik(t *testing.T) {
 	put("services/shop/loadBalancer/servers/1/url", fmt.Sprintf("http://127.0.0.1:%d", two.port))
 	put("services/shop/loadBalancer/servers/1/weight", "3")
 
-	address := fmt.Sprintf("127.0.0.1:%d", freePorts(t).http)
-	sample := strings.ReplaceAll(integrationSample(t, "Traefik"), "127.0.0.1:8500", s.address())
+	address := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP)
+	sample := strings.ReplaceAll(integrationSample(t, "Traefik"), "127.0.0.1:8500", s.Address())
 	// Changes are taken over at once, and nobody outside is asked for news.
 	sample = replaceOnce(t, sample, "providers:\n", "providers:\n  providersThrottleDuration: 50ms\n")
 	runProgram(t, program, sample+`

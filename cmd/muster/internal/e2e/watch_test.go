@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -29,19 +30,19 @@ func TestE2EWatch(t *testing.T) {
 		fmt.Fprintf(told, "%s\n", body)
 	}))
 	defer hook.Close()
-	s := newSettings(t, "")
-	path := func(name string) string { return filepath.Join(s.dir, name) }
+	s := proctest.NewConfig(t, "")
+	path := func(name string) string { return filepath.Join(s.Dir, name) }
 	write := func(name string) string {
 		return fmt.Sprintf("args = [\"/bin/sh\", \"-c\", \"cat >> %s\"]", path(name))
 	}
-	s.extra = fmt.Sprintf(`acl { enabled = true, default_policy = "deny", tokens { initial_management = %q } }
+	s.HCL = fmt.Sprintf(`acl { enabled = true, default_policy = "deny", tokens { initial_management = %q } }
 watches = [
 	{ type = "key", key = "app/a", token = %[1]q, %[2]s },
 	{ type = "key", key = "app/a", %[3]s },
 	{ type = "event", name = "deploy", token = %[1]q, %[4]s },
 	{ type = "keyprefix", prefix = "app/", token = %[1]q, handler_type = "http", http_handler_config { path = %[5]q } },
 ]`, root, write("key"), write("denied"), write("event"), hook.URL)
-	s.write(t)
+	s.Write(t)
 	p := startServer(t, s)
 	muster := func(args ...string) {
 		t.Helper()
@@ -49,7 +50,7 @@ watches = [
 		if args[0] == "kv" {
 			words = 2
 		}
-		got := p.muster(t, append(append(append([]string{}, args[:words]...), "-token="+root), args[words:]...)...)
+		got := muster(t, p, append(append(append([]string{}, args[:words]...), "-token="+root), args[words:]...)...)
 		if got.Code != 0 {
 			t.Fatalf("%v: %s", args, got.Err)
 		}
@@ -93,10 +94,10 @@ watches = [
 	muster("event", "-name=other", "43")
 	expect("event", "42")
 	is("the watch without a right is told of", "1", func() string {
-		return fmt.Sprint(strings.Count(p.out.String(), "watch query failed"))
+		return fmt.Sprint(strings.Count(p.Stdout.String(), "watch query failed"))
 	})
 
-	command := exec.Command(binary(t), "watch", "-http-addr="+s.address(), "-token="+root, "-type=key", "-key=app/a", "cat >> "+path("command"))
+	command := exec.Command(binary(t), "watch", "-http-addr="+s.Address(), "-token="+root, "-type=key", "-key=app/a", "cat >> "+path("command"))
 	command.Stderr = &clitest.Buffer{}
 	if err := command.Start(); err != nil {
 		t.Fatal(err)
@@ -109,7 +110,7 @@ watches = [
 	expect("command", "1 2")
 	expect("event", "42 44")
 
-	p.signal(t, syscall.SIGTERM)
+	p.Stop(t, syscall.SIGTERM)
 	says := func() string { return command.Stderr.(*clitest.Buffer).String() }
 	is("the command misses the agent", "true", func() string { return fmt.Sprint(strings.HasPrefix(says(), "Watch failed, retrying: ")) })
 	p = startServer(t, s)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -16,11 +17,11 @@ import (
 // DNS has it.
 func TestE2EWhy(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, newSettings(t, ""))
+	p := startServer(t, proctest.NewConfig(t, ""))
 	name := "web.service.consul."
 	why := func(code int, args ...string) string {
 		t.Helper()
-		got := p.muster(t, append([]string{"why"}, args...)...)
+		got := muster(t, p, append([]string{"why"}, args...)...)
 		if got.Code != code {
 			t.Errorf("why %v exits with %d, want %d:\n%s%s", args, got.Code, code, got.Out, got.Err)
 		}
@@ -41,13 +42,13 @@ func TestE2EWhy(t *testing.T) {
 		"the application has not reported yet", "by 127.0.0.1:", "(PUT /v1/agent/service/register)")
 
 	passes(t, p, "web-8080", api.HealthPassing)
-	p.expectPorts(t, name, 8080)
+	expectPorts(t, p, name, 8080)
 	says(why(0, "web"), "web: the only instance is available.\n", "check service:web-8080 turned passing, by 127.0.0.1:", "(PUT /v1/agent/check/update/)")
 	says(why(0, "-stale", "-node=n1", "web"), "web on n1: the only instance is available.\n")
 	says(why(2, "-node=n2", "web"), `web has no current or recently removed instance on node "n2"`)
 
-	p.muster(t, "maint", "-enable", "-service=web-8080", "-reason=new disk").Check(t, clitest.Want{Out: "Service maintenance is now enabled for \"web-8080\"\n"})
-	p.expectPorts(t, name)
+	muster(t, p, "maint", "-enable", "-service=web-8080", "-reason=new disk").Check(t, clitest.Want{Out: "Service maintenance is now enabled for \"web-8080\"\n"})
+	expectPorts(t, p, name)
 	says(why(1, "web"), "  Notes:       new disk\n", "muster maint -disable -service=web-8080",
 		"check _service_maintenance:web-8080 registered critical, by 127.0.0.1:", "(PUT /v1/agent/service/maintenance/)")
 	var a struct {
@@ -65,8 +66,8 @@ func TestE2EWhy(t *testing.T) {
 		t.Errorf("as JSON: %+v", a)
 	}
 
-	p.muster(t, "services", "deregister", "-id=web-8080").Check(t, clitest.Want{Out: "Deregistered service: web-8080\n"})
-	p.expectPorts(t, name)
+	muster(t, p, "services", "deregister", "-id=web-8080").Check(t, clitest.Want{Out: "Deregistered service: web-8080\n"})
+	expectPorts(t, p, name)
 	says(why(1, "web"), "web: no instances remain registered.\n", "web-8080 on n1 (127.0.0.1:8080): ", "removed, by 127.0.0.1:", "(PUT /v1/agent/service/deregister/)")
 
 	// The servers are a service too.

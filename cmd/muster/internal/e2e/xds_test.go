@@ -7,12 +7,9 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -21,25 +18,14 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
-
-var builtExample = sync.OnceValues(func() (string, error) {
-	path := filepath.Join(binaryFolder, "example")
-	if output, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", path, sourceTop+"/api/xds/example").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("cannot build the gRPC example: %w\n%s", err, output)
-	}
-	return path, nil
-})
 
 // grpcExample returns the path of the manual's gRPC program.
 func grpcExample(t *testing.T) string {
 	t.Helper()
-	path, err := builtExample()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return proctest.Build(t, "example", sourceTop, "./api/xds/example")
 }
 
 // Unmodified gRPC clients follow a canary and a drain without a failed call, while the leader is
@@ -58,19 +44,19 @@ func TestE2EXDS(t *testing.T) {
 
 func followCanary(t *testing.T, client *exec.Cmd) {
 	servers, port := threeServers(t), agenttest.Ports(t, 1)[0]
-	agent := startServer(t, newSettings(t, "server = false\nbootstrap_expect = 0"),
-		"-node=app", fmt.Sprint("-xds-port=", port), fmt.Sprint("-retry-join=127.0.0.1:", servers[0].settings.ports.lan))
+	agent := startServer(t, proctest.NewConfig(t, "server = false\nbootstrap_expect = 0"),
+		"-node=app", fmt.Sprint("-xds-port=", port), fmt.Sprint("-retry-join=127.0.0.1:", servers[0].Ports.LAN))
 	stable, canary := startGRPCServer(t, agent, "stable"), startGRPCServer(t, agent, "canary")
 	setTraffic(t, agent, "-all -weight=95")
 	setTraffic(t, agent, "-tag=canary -weight=5")
-	agent.expectPorts(t, "web.service.consul.", stable.AddrPort().Port(), canary.AddrPort().Port())
+	expectPorts(t, agent, "web.service.consul.", stable.AddrPort().Port(), canary.AddrPort().Port())
 
 	client.Env = append(os.Environ(), fmt.Sprintf(`GRPC_XDS_BOOTSTRAP_CONFIG={"node": {"id": "test", "locality": {}},
 		"xds_servers": [{"server_uri": "127.0.0.1:%d", "channel_creds": [{"type": "insecure"}], "server_features": ["xds_v3"]}]}`, port))
 	calls := startCalls(t, client, canary.String())
 	calls.reach(t, 5)
-	leader := slices.IndexFunc(servers, func(p *agentProcess) bool { return p.leads(t) })
-	servers[max(leader, 0)].signal(t, syscall.SIGKILL)
+	leader := slices.IndexFunc(servers, func(p *proctest.Agent) bool { return leads(t, p) })
+	servers[max(leader, 0)].Kill(t)
 	calls.reach(t, 5)
 	setTraffic(t, agent, "-tag=canary -weight=95")
 	calls.reach(t, 50)
@@ -79,10 +65,10 @@ func followCanary(t *testing.T, client *exec.Cmd) {
 }
 
 // setTraffic changes the policy of web. It retries, because the leader may just have failed.
-func setTraffic(t *testing.T, agent *agentProcess, flags string) {
+func setTraffic(t *testing.T, agent *proctest.Agent, flags string) {
 	t.Helper()
 	eventually(t, settleLimit, "traffic set "+flags, func(context.Context) error {
-		if got := agent.muster(t, strings.Fields("traffic set "+flags+" web")...); got.Code != 0 {
+		if got := muster(t, agent, strings.Fields("traffic set "+flags+" web")...); got.Code != 0 {
 			return fmt.Errorf("%+v", got)
 		}
 		return nil
@@ -91,7 +77,7 @@ func setTraffic(t *testing.T, agent *agentProcess, flags string) {
 
 // startGRPCServer registers an instance of web. It serves the health service, and returns its
 // address from any other method.
-func startGRPCServer(t *testing.T, agent *agentProcess, tag string) *net.TCPAddr {
+func startGRPCServer(t *testing.T, agent *proctest.Agent, tag string) *net.TCPAddr {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +92,7 @@ func startGRPCServer(t *testing.T, agent *agentProcess, tag string) *net.TCPAddr
 	healthpb.RegisterHealthServer(server, health.NewServer())
 	go server.Serve(l)
 	t.Cleanup(server.Stop)
-	agent.muster(t, "services", "register", "-name=web", "-id="+tag, "-tag="+tag, "-port="+strconv.Itoa(address.Port)).
+	muster(t, agent, "services", "register", "-name=web", "-id="+tag, "-tag="+tag, "-port="+strconv.Itoa(address.Port)).
 		Check(t, clitest.Want{Out: "Registered service: web\n"})
 	return address
 }

@@ -47,7 +47,7 @@ func BenchmarkBesideZooKeeper(b *testing.B) {
 				clients.run(jvmWarmUp / time.Duration(len(loads)))
 				disconnect()
 			}
-			muster := newFleet(b, servers, 0, "limits { zookeeper_max_conns_per_client = 1000 }").startWithZooKeeper(b)
+			muster := startWithZooKeeper(b, newFastCluster(b, servers, 0, "limits { zookeeper_max_conns_per_client = 1000 }"))
 			muster.leaderFirst(b)
 			muster.keepAwake(b)
 			for _, load := range loads {
@@ -58,7 +58,7 @@ func BenchmarkBesideZooKeeper(b *testing.B) {
 	b.Run("memory", func(b *testing.B) {
 		for b.Loop() {
 			peer := residentWithZnodes(b, startApacheZooKeeper(b, 1, ""))
-			muster := residentWithZnodes(b, newFleet(b, 1, 0, "").startWithZooKeeper(b))
+			muster := residentWithZnodes(b, startWithZooKeeper(b, newFastCluster(b, 1, 0, "")))
 			b.ReportMetric(muster, "MiB")
 			b.ReportMetric(peer, "peer-MiB")
 			b.ReportMetric(muster/peer, "x-memory")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
 )
 
@@ -22,25 +23,25 @@ var zooKeeperFaultSettings = fmt.Sprintf("zookeeper { min_session_timeout = %q }
 func TestZooKeeperProcessFaults(t *testing.T) {
 	requireZooKeeperFlag(t)
 	t.Parallel()
-	f := newFleet(t, 3, 1, zooKeeperFaultSettings)
-	x := startZooKeeperTrial(t, f.startWithZooKeeper(t).addresses)
-	address := func(v *vessel) string { return x.addresses[slices.Index(f.all(), v)] }
-	kill := func(v *vessel) {
-		x.outage(address(v), func() { v.kill(t) })
-		v.start(t)
+	f := newFastCluster(t, 3, 1, zooKeeperFaultSettings)
+	x := startZooKeeperTrial(t, startWithZooKeeper(t, f).addresses)
+	address := func(v *proctest.Agent) string { return x.addresses[slices.Index(f.Agents(), v)] }
+	kill := func(v *proctest.Agent) {
+		x.outage(address(v), func() { v.Kill(t) })
+		v.Start(t)
 	}
-	pause := func(v *vessel) {
-		x.outage(address(v), func() { v.send(t, syscall.SIGSTOP) })
-		v.send(t, syscall.SIGCONT)
+	pause := func(v *proctest.Agent) {
+		x.outage(address(v), func() { v.Signal(t, syscall.SIGSTOP) })
+		v.Signal(t, syscall.SIGCONT)
 	}
-	x.run(func() { f.awaitWhole(t); f.checkLogs(t) }, map[string]func(){
-		"kill the leader":       func() { kill(f.leader(t)) },
-		"kill a follower":       func() { kill(f.followers(f.leader(t))[0]) },
-		"kill the client agent": func() { kill(f.clients[0]) },
-		"pause the leader":      func() { pause(f.leader(t)) },
-		"pause a follower":      func() { pause(f.followers(f.leader(t))[0]) },
-		"kill all servers":      func() { killAll(t, &trial{fleet: f}) },
-		"rolling restart":       func() { rollingRestart(t, &trial{fleet: f}) },
+	x.run(func() { f.AwaitHealthy(t); checkLogs(t, f) }, map[string]func(){
+		"kill the leader":       func() { kill(f.Leader(t)) },
+		"kill a follower":       func() { kill(f.Followers(f.Leader(t))[0]) },
+		"kill the client agent": func() { kill(f.Clients[0]) },
+		"pause the leader":      func() { pause(f.Leader(t)) },
+		"pause a follower":      func() { pause(f.Followers(f.Leader(t))[0]) },
+		"kill all servers":      func() { killAll(t, &trial{Cluster: f}) },
+		"rolling restart":       func() { rollingRestart(t, &trial{Cluster: f}) },
 	})
 }
 

@@ -18,12 +18,13 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // startZooKeeperServer starts one Muster server, and returns it with its ZooKeeper address.
-func startZooKeeperServer(t *testing.T) (*agentProcess, string) {
+func startZooKeeperServer(t *testing.T) (*proctest.Agent, string) {
 	port := agenttest.Ports(t, 1)[0]
-	return startServer(t, newSettings(t, ""), fmt.Sprint("-zookeeper-port=", port)), fmt.Sprint("127.0.0.1:", port)
+	return startServer(t, proctest.NewConfig(t, ""), fmt.Sprint("-zookeeper-port=", port)), fmt.Sprint("127.0.0.1:", port)
 }
 
 func TestZooKeeperImport(t *testing.T) {
@@ -46,7 +47,7 @@ func TestZooKeeperImport(t *testing.T) {
 	}
 	run := func(want string, flags ...string) {
 		t.Helper()
-		got := server.muster(t, append([]string{"zookeeper", "import", "-from=" + from}, flags...)...)
+		got := muster(t, server, append([]string{"zookeeper", "import", "-from=" + from}, flags...)...)
 		if text := got.Out + got.Err; !strings.Contains(text, want) || strings.Contains(text, "secret") {
 			t.Fatalf("got %+v, want %q", got, want)
 		}
@@ -64,7 +65,7 @@ func TestZooKeeperImport(t *testing.T) {
 	do(source.CreateTTL("/ttl", nil, zk.FlagTTL, open, time.Hour))
 	do(source.Create("/queue/lock", nil, zk.FlagEphemeral, zk.DigestACL(zk.PermAll, "unknown", "")))
 	run("1505 copied, 0 unchanged, 0 deleted.\nSkipped /zookeeper and 1 ephemeral")
-	if got := server.muster(t, "zookeeper", "status"); !strings.Contains(got.Out, "import is in progress") {
+	if got := muster(t, server, "zookeeper", "status"); !strings.Contains(got.Out, "import is in progress") {
 		t.Errorf("status: %+v", got)
 	}
 
@@ -115,14 +116,14 @@ func TestZooKeeperBridgeFromCurator(t *testing.T) {
 	server, address := startZooKeeperServer(t)
 	run := func(want string, args ...string) {
 		t.Helper()
-		if got := server.muster(t, args...); !strings.Contains(got.Out, want) {
+		if got := muster(t, server, args...); !strings.Contains(got.Out, want) {
 			t.Fatalf("%q: got %+v, want %q", args, got, want)
 		}
 	}
 	resolve := func(want string) {
 		t.Helper()
 		eventually(t, recoverLimit, "DNS returns "+want, func(ctx context.Context) error {
-			reply, err := server.lookup(ctx, "shop-orders.service.consul.", dns.TypeSRV)
+			reply, err := lookupDNS(ctx, server, "shop-orders.service.consul.", dns.TypeSRV)
 			if err == nil && !strings.Contains(fmt.Sprint(reply.Answer), want) {
 				return fmt.Errorf("got %v", reply.Answer)
 			}
@@ -150,7 +151,7 @@ func TestZooKeeperBridgeFromCurator(t *testing.T) {
 	resolve("[]")
 	// Curator deletes the znode and creates it again, and DNS is already empty in between.
 	eventually(t, recoverLimit, "the instance is listed as unhealthy", func(context.Context) error {
-		if got := server.muster(t, "why", "shop-orders"); !strings.Contains(got.Out, "bridge spring removes it") {
+		if got := muster(t, server, "why", "shop-orders"); !strings.Contains(got.Out, "bridge spring removes it") {
 			return fmt.Errorf("got %+v", got)
 		}
 		return nil

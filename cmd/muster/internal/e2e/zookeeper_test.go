@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
 )
@@ -92,17 +93,17 @@ func startInBackground(t testing.TB, command *exec.Cmd) *clitest.Buffer {
 }
 
 // startWithZooKeeper starts the fleet with a ZooKeeper port on every agent, in the order of [fleet.all].
-func (f *fleet) startWithZooKeeper(t testing.TB) ensemble {
+func startWithZooKeeper(t testing.TB, f *proctest.Cluster) ensemble {
 	t.Helper()
 	var e ensemble
-	for _, v := range f.all() {
+	for _, v := range f.Agents() {
 		port := agenttest.Ports(t, 1)[0]
-		v.settings.extra = fmt.Sprintf("ports { zookeeper = %d }", port)
+		v.HCL = fmt.Sprintf("ports { zookeeper = %d }", port)
 		e.addresses = append(e.addresses, fmt.Sprintf("127.0.0.1:%d", port))
 	}
-	f.start(t)
-	for _, v := range f.all() {
-		e.pids = append(e.pids, v.command.Process.Pid)
+	f.Start(t)
+	for _, v := range f.Agents() {
+		e.pids = append(e.pids, v.Pid())
 	}
 	awaitZooKeeper(t, e.addresses...)
 	return e
