@@ -69,12 +69,7 @@ lint:
 
 ## fuzz: run each fuzz test for FUZZTIME
 fuzz:
-	@$(call TIMEOUT,$(LIMIT_FUZZ)) sh -c 'for package in $$(go list ./...); do \
-		for name in $$(go test -list "^Fuzz" $$package | grep "^Fuzz"); do \
-			echo "$$package $$name"; \
-			go test -run "^$$" -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) $$package || exit 1; \
-		done; \
-	done'
+	$(call TIMEOUT,$(LIMIT_FUZZ)) .ci/fuzz $(FUZZTIME)
 
 ## bench: run every benchmark
 bench:
@@ -97,7 +92,7 @@ etcd:
 kubernetes:
 	. .ci/env && go test -count=1 -run '^TestKubernetes' -timeout $(LIMIT_E2E) -v $(E2E) -kubernetes
 
-## moving: run RabbitMQ, kube-apiserver, ClickHouse and a SASL client through a leader kill; see CONTRIBUTING.md
+## moving: run RabbitMQ, kube-apiserver, ClickHouse and a SASL client through a leader kill
 moving:
 	. .ci/env && go test -count=1 -run '^TestMoving' -timeout $(LIMIT_COMPAT) -v $(E2E) -moving
 
