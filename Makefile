@@ -45,7 +45,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker dist
+.PHONY: all build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker dist
 
 all: build lint test
 
@@ -70,6 +70,10 @@ lint:
 ## fuzz: run each fuzz test for FUZZTIME
 fuzz:
 	$(call TIMEOUT,$(LIMIT_FUZZ)) .ci/fuzz $(FUZZTIME)
+
+## planted: check that the tests catch each bug in .ci/planted
+planted:
+	.ci/plant
 
 ## bench: run every benchmark
 bench:
