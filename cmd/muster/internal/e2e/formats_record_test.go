@@ -135,6 +135,9 @@ func TestRecordFormats(t *testing.T) {
 		"-hcl="+bootstrapACLs, "-hcl="+stores.hcl(), "-hcl="+inZoneA, "-hcl="+logOnly)...)
 	p.AwaitLeader(t)
 	restoreThroughLog(t, p, archive, "restored")
+	// The leader starts to time lock delays within a second of the first session that has one, so it ends the second.
+	createLockDelay(t, p, "in-log", 1500*time.Millisecond).awaitEnd(t, p)
+	createLockDelay(t, p, "in-log", time.Second).awaitEnd(t, p)
 	want.BriefDelay = createLockDelay(t, p, "in-log", briefLockDelay)
 	want.Restored = recordAnswers(t, p, "/v1/kv/restored", "/v1/kv/"+want.BriefDelay.Key, "/v1/etcd/status", "/v1/zookeeper/status")
 	want.NodeIDs[recordedRestored] = packData(t, p, filepath.Join(folder, "restored.tar.gz"))

@@ -357,10 +357,11 @@ func (d lockDelay) fence(t *testing.T, p *proctest.Agent) uint64 {
 // It reports whether it locked the key.
 func (d lockDelay) use(t *testing.T, p *proctest.Agent) (locked bool) {
 	t.Helper()
-	session, _, err := p.Client.Session().CreateNoChecks(&api.SessionEntry{Node: path.Dir(d.Key)}, nil)
+	session, _, err := p.Client.Session().CreateNoChecks(&api.SessionEntry{Node: path.Dir(d.Key), LockDelay: time.Millisecond}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+	defer p.Client.Session().Destroy(session, nil)
 	over := time.Since(d.Until) > settleLimit
 	locked, _, err = p.Client.KV().Acquire(&api.KVPair{Key: d.Key, Session: session}, nil)
 	switch left := time.Until(d.Until); {
@@ -374,4 +375,15 @@ func (d lockDelay) use(t *testing.T, p *proctest.Agent) (locked bool) {
 		t.Errorf("%s has the fencing token %d, want more than %d", d.Key, d.fence(t, p), d.Fence)
 	}
 	return locked
+}
+
+// awaitEnd is use until it locks the key.
+func (d lockDelay) awaitEnd(t *testing.T, p *proctest.Agent) {
+	t.Helper()
+	eventually(t, settleLimit, "the lock delay of "+d.Key+" ends", func(context.Context) error {
+		if !d.use(t, p) {
+			return errors.New("the key cannot be locked")
+		}
+		return nil
+	})
 }

@@ -241,15 +241,10 @@ func openRecorded(t *testing.T, folder string) {
 func openRestored(t *testing.T, folder string, want recorded) {
 	p := want.startServer(t, unpackedSettings(t, filepath.Join(folder, "restored.tar.gz"), recordedRestored, true), recordedACLs)
 	expectAnswers(t, p.Agent, want.Restored, want.NodeIDs[recordedRestored], nil)
-	want.use(t, p, true)
 	delay := want.BriefDelay
-	delay.Until = p.launched.Add(briefLockDelay)
-	eventually(t, settleLimit, "the leader ends the lock delay of "+delay.Key, func(context.Context) error {
-		if !delay.use(t, p.Agent) {
-			return errors.New("the key cannot be locked")
-		}
-		return nil
-	})
+	delay.Until = p.launched.Add(briefLockDelay) // a new leader restarts it
+	delay.awaitEnd(t, p.Agent)
+	want.use(t, p, true)
 }
 
 // briefLockDelay is the length of a recorded lock delay whose end a test can wait for.
