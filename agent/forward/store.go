@@ -5,7 +5,6 @@ package forward
 import (
 	"context"
 	"errors"
-	"math"
 	"sync/atomic"
 	"time"
 
@@ -100,7 +99,7 @@ func New(cfg Config) *Store {
 func (s *Store) SetLimits(timeout time.Duration, perSecond float64, burst int) {
 	s.timeout.Store(int64(timeout))
 	if perSecond < 0 {
-		perSecond = math.Inf(1)
+		perSecond = float64(rate.Inf) // an IEEE infinity can turn the token count into NaN
 	}
 	s.rate.SetLimit(rate.Limit(perSecond))
 	s.rate.SetBurst(max(burst, 1))

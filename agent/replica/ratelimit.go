@@ -40,7 +40,7 @@ func newLimits() *limits {
 func (s *Store) SetLimits(mode string, reads, writes float64) {
 	for limiter, perSecond := range map[*rate.Limiter]float64{s.limits.read: reads, s.limits.write: writes} {
 		if perSecond < 0 {
-			perSecond = math.Inf(1)
+			perSecond = float64(rate.Inf) // an IEEE infinity can turn the token count into NaN
 		}
 		limiter.SetLimit(rate.Limit(perSecond))
 		limiter.SetBurst(int(min(max(perSecond, 1), math.MaxInt32)))

@@ -67,3 +67,16 @@ func TestRequestLimits(t *testing.T) {
 		}
 	})
 }
+
+// No time passes between the calls, as on a system with a coarse clock.
+func TestLimitAppliesAfterNoLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLeader(t)
+		l.SetLimits(Enforcing, -1, -1)
+		l.SetLimits(Enforcing, 1, 1)
+		_ = l.admit("", false)
+		if err := l.admit("", false); mvcc.CodeOf(err) != mvcc.RetryElsewhere {
+			t.Errorf("the second read within a second returned %v", err)
+		}
+	})
+}
