@@ -8,7 +8,6 @@ import (
 	"encoding/hex"
 	"log/slog"
 	"maps"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -53,7 +52,9 @@ type Cluster struct {
 	joined atomic.Pointer[[16]byte] // the cluster of a client agent
 	last   [16]byte                 // the same, or the last one that was known; of Follow alone
 
-	telling sync.Mutex // held while the others are told
+	// telling serializes Tell and guards told. It is held during network waits, where a mutex would stop
+	// virtual time.
+	telling chan struct{}
 	told    [16]byte
 	due     chan struct{} // sent a value when the cluster has just been given its ID
 
@@ -63,7 +64,7 @@ type Cluster struct {
 // NewCluster returns that of an agent with the name of its node. A server has a state,
 // whose newest view is given; a client agent gives nil.
 func NewCluster(name string, view func() *state.View, logger *slog.Logger) *Cluster {
-	return &Cluster{name: name, view: view, logger: logger, due: make(chan struct{}, 1), replaced: make(chan struct{}, 1)}
+	return &Cluster{name: name, view: view, logger: logger, telling: make(chan struct{}, 1), due: make(chan struct{}, 1), replaced: make(chan struct{}, 1)}
 }
 
 // SetPool gives the pool whose members are told. Until then the cluster can only hear.
@@ -149,8 +150,8 @@ func awaited(server *gossip.Member, poolSize int) bool {
 
 // Tell tells the other members which cluster this agent belongs to, unless they were told.
 func (c *Cluster) Tell() {
-	c.telling.Lock()
-	defer c.telling.Unlock()
+	c.telling <- struct{}{}
+	defer func() { <-c.telling }()
 	id := c.ID()
 	if id == c.told {
 		return
