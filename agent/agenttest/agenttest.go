@@ -1,9 +1,15 @@
-// Package agenttest runs agents in-process for tests, on ports that the kernel assigns. A test
-// fails if its agents leak goroutines.
+// Package agenttest runs agents, clusters and federations in the test's process. A test fails if its
+// agents leak goroutines.
 //
-// Cluster tests mostly wait for elections and gossip, so they should call t.Parallel: their
-// agents share no network, port or directory with other tests. Tests that take measurements or
-// use process-wide state, such as the environment or library metrics, must run serially.
+// Most tests should use [Virtual]. Elections, gossip and timeouts then take no real time, and a busy
+// machine causes no elections. Such a test reaches its agents through their methods, such as
+// [Agent.Do], [Agent.Exchange], [Agent.Client] and [Agent.Dial]. Virtual time stands still while a
+// goroutine waits for a mutex or a real socket, so code that holds a mutex during a network wait
+// hangs the test. The stack dump then shows the waiting goroutine without the note "durable".
+//
+// Outside Virtual, agents follow the wall clock and listen on real loopback ports. That is for tests of
+// sockets, health checks, browsers and other processes. They should call t.Parallel, unless they take
+// measurements or use process-wide state, such as the environment or library metrics.
 package agenttest
 
 import (
@@ -26,6 +32,8 @@ import (
 	"github.com/muster-sd/muster/agent"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/internal/memnet/gossipnet"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/logging"
 	"github.com/muster-sd/muster/agent/replica"
@@ -117,9 +125,11 @@ type Agent struct {
 	HTTP, DNS string
 
 	t        testing.TB
+	virtual  *virtual // nil in real time
 	settings settings
 	level    *slog.LevelVar
 	label    string
+	host     *memnet.Host // of the current run; nil without a Net
 	cancel   context.CancelFunc
 	ended    chan struct{} // closed when Run has returned, after err is set
 	err      error
@@ -137,7 +147,7 @@ func Start(t testing.TB, options ...Option) *Agent {
 	for _, o := range options {
 		o(&s)
 	}
-	a := &Agent{Name: s.name, t: t, settings: s}
+	a := &Agent{Name: s.name, t: t, virtual: virtualOf(t), settings: s}
 	a.start()
 	t.Cleanup(func() {
 		if err := a.Stop(); err != nil {
@@ -192,7 +202,13 @@ func (a *Agent) Stop() error {
 	case <-timer.C:
 		a.t.Fatalf("the agent did not stop within %s:\n%s", stopLimit, labelled(a.label))
 	}
-	awaitGoroutines(a.t, a.label)
+	if a.virtual == nil {
+		awaitGoroutines(a.t, a.label)
+	} else {
+		// Virtual finds leaks at the end of the test, which costs far less than goroutine profiles. Until
+		// then, the agent's peers must not release a leaked goroutine by closing its connection.
+		a.host.Freeze()
+	}
 	return a.err
 }
 
@@ -292,24 +308,20 @@ func (a *Agent) run() {
 	if a.settings.wan && a.settings.wanPort == 0 {
 		a.settings.wanPort = Ports(a.t, 1)[0]
 	}
-	sockets := openSockets(a.t, a.settings.ports)
+	at := fixedPorts{server: anyPort, gossip: anyPort, http: anyPort, dns: anyPort}
+	if a.settings.ports != nil {
+		at = *a.settings.ports
+	}
+	sockets, network := a.connect(at)
 	if web, dns := sockets.HTTP[0].Addr().String(), sockets.DNSPackets[0].LocalAddr().String(); web != a.HTTP || dns != a.DNS {
 		a.HTTP, a.DNS = web, dns // they stay as they are while somebody may read them
 	}
 	cfg, err := a.settings.load(port(sockets.HTTP[0]), port(sockets.DNSStreams[0]), port(sockets.Server), nil)
+	if err == nil && a.virtual != nil {
+		err = addVirtualSockets(&sockets, a.host, cfg)
+	}
 	if err != nil {
 		a.t.Fatal(errors.Join(fmt.Errorf("cannot load the configuration: %w", err), sockets.Close()))
-	}
-	network := agent.Network{GossipAddr: netip.MustParseAddrPort("127.0.0.1:0"), Faults: a.settings.faults, Reconnect: a.settings.reconnect, Needs: a.settings.needs, Rights: a.settings.rights}
-	if p := a.settings.ports; p != nil {
-		network.GossipAddr = netip.MustParseAddrPort(p.gossip)
-	}
-	awaitFree(append([]int{int(network.GossipAddr.Port()), a.settings.wanPort}, a.settings.protocolPorts...)...)
-	if n := a.settings.net; n != nil {
-		network.Gossip, network.Dial = n, n.dialer(a.netName())
-	}
-	if c := a.settings.clock; c != nil {
-		network.Now = c.Now
 	}
 	a.level = new(slog.LevelVar)
 	a.level.Set(cfg.LogLevel)
@@ -334,8 +346,30 @@ func (a *Agent) run() {
 		a.t.Fatalf("cannot create the agent: %v", err)
 	}
 	if n := a.settings.net; n != nil {
-		n.name(a.netName(), a.GossipAddr(), a.ServerAddr(), a.WANAddr())
+		n.attach(a)
 	}
+}
+
+// connect opens the agent's sockets, and returns them with its network hooks.
+func (a *Agent) connect(at fixedPorts) (listen.Sockets, agent.Network) {
+	a.t.Helper()
+	s := &a.settings
+	hooks := agent.Network{GossipAddr: netip.MustParseAddrPort(at.gossip), Faults: s.faults, Reconnect: s.reconnect, Needs: s.needs, Rights: s.rights}
+	if s.clock != nil {
+		hooks.Now = s.clock.Now
+	}
+	if a.virtual != nil {
+		a.host = a.virtual.net.network.Host(a.netName(), loopback)
+		hooks.Gossip, hooks.Dial = gossipnet.On(a.host), a.host.DialTCP
+		return openVirtualSockets(a.t, a.host, at), hooks
+	}
+	if s.net != nil {
+		a.host = s.net.network.Host(a.netName(), loopback)
+		hooks.Gossip, hooks.Dial = s.net, dialThrough(a.host)
+	}
+	sockets := openSockets(a.t, at)
+	awaitFree(append([]int{int(hooks.GossipAddr.Port()), s.wanPort}, s.protocolPorts...)...)
+	return sockets, hooks
 }
 
 // Level is the level of the agent's log.
@@ -346,7 +380,7 @@ func (a *Agent) Level() slog.Level { return a.level.Level() }
 func (a *Agent) awaitReady() error {
 	ctx, cancel := context.WithTimeout(context.Background(), readyLimit)
 	defer cancel()
-	transport := &http.Transport{}
+	transport := &http.Transport{DialContext: a.Dial}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport}
 	index, last := "", errors.New("no answer")
@@ -412,12 +446,8 @@ const portLimit = 10 * time.Second
 // openSockets opens the sockets of an agent on ports that the kernel chooses, or on
 // fixed ones. DNS needs the same one for UDP and TCP, which takes another
 // try now and then.
-func openSockets(t testing.TB, fixed *fixedPorts) listen.Sockets {
+func openSockets(t testing.TB, at fixedPorts) listen.Sockets {
 	t.Helper()
-	at := fixedPorts{server: anyPort, http: anyPort, dns: anyPort}
-	if fixed != nil {
-		at = *fixed
-	}
 	var l listen.Sockets
 	retry := func(open func() error) {
 		deadline := time.Now().Add(portLimit)

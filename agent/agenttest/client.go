@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/miekg/dns"
 )
 
 // keyLimit bounds a request of a test for a key: a cluster that has lost its leader
@@ -45,6 +47,18 @@ func (a *Agent) ReadKey(ctx context.Context, key, query string) (string, error) 
 		err = fmt.Errorf("GET %s at %s: %d %s", key, a.Name, status, body)
 	}
 	return body, err
+}
+
+// Exchange sends a DNS query to the agent over "udp" or "tcp", and returns the reply.
+func (a *Agent) Exchange(network string, query *dns.Msg) (*dns.Msg, error) {
+	conn, err := a.Dial(context.Background(), network, a.DNS)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	client := dns.Client{Timeout: keyLimit}
+	reply, _, err := client.ExchangeWithConn(query, &dns.Conn{Conn: conn})
+	return reply, err
 }
 
 // Buffer is a log that can be read while it is written.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"os"
 	"slices"
@@ -70,9 +71,9 @@ type Cluster struct {
 // all of them. It is stopped when the test ends.
 func StartCluster(t testing.TB, servers, clients int, options ...Option) *Cluster {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano())
+	seed := rand.Uint64()
 	t.Logf("the seed of the network is %d", seed)
-	return startCluster(t, NewNet(seed), servers, clients, options)
+	return startCluster(t, netFor(t, seed), servers, clients, options)
 }
 
 func startCluster(t testing.TB, network *Net, servers, clients int, options []Option) *Cluster {
@@ -136,7 +137,7 @@ func (c *Cluster) Agents() []*Agent {
 // make starts one agent, which joins the servers that run.
 func (c *Cluster) make(name string, client bool, expect int, options []Option) *Agent {
 	c.t.Helper()
-	s := settings{name: name, log: io.Discard, client: client, expect: expect, net: c.Net, folder: c.t.TempDir()}
+	s := settings{name: name, log: io.Discard, client: client, expect: expect, net: c.Net, folder: dataDir(c.t)}
 	if test, ok := c.t.(*testing.T); ok {
 		s.log = outputOf(test)
 	}
@@ -149,7 +150,7 @@ func (c *Cluster) make(name string, client bool, expect int, options []Option) *
 		}
 	}
 	s.ports = newFixedPorts(c.t)
-	a := &Agent{Name: name, t: c.t, settings: s}
+	a := &Agent{Name: name, t: c.t, virtual: virtualOf(c.t), settings: s}
 	a.run()
 	c.t.Cleanup(func() {
 		c.Net.Heal()
@@ -311,7 +312,7 @@ func (a *Agent) Do(ctx context.Context, method, path string, body io.Reader) (in
 	}
 	request.Close = true
 	a.sign(request)
-	response, err := http.DefaultClient.Do(request)
+	response, err := a.Client().Do(request)
 	if err != nil {
 		return 0, "", err
 	}

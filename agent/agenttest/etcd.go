@@ -12,7 +12,7 @@ import (
 // with [Etcd]. It retries until the request succeeds.
 func (a *Agent) PostEtcd(t testing.TB, path, body string) {
 	t.Helper()
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Transport: &http.Transport{DialContext: a.Dial, DisableKeepAlives: true}}
 	Eventually(t, "POST "+path, func() error {
 		response, err := client.Post("http://"+a.EtcdAddr()+path, "application/json", strings.NewReader(body))
 		if err != nil {

@@ -49,7 +49,7 @@ type Federation []*Cluster
 func StartFederation(t testing.TB, datacenters, servers, clients int, options ...Option) Federation {
 	t.Helper()
 	var f Federation
-	network := NewNet(1)
+	network := netFor(t, 1)
 	for i := range datacenters {
 		own := []Option{Datacenter(fmt.Sprintf("dc%d", i+1)), Reconnect(time.Second), HCL(`gossip_wan { gossip_interval = "50ms" }`)}
 		if i > 0 {

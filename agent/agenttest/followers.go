@@ -63,13 +63,13 @@ func (l *Load) StartFollowers(seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 3))
 	l.wg.Go(func() {
 		for i := 0; l.ctx.Err() == nil; i++ {
-			l.gate.RLock()
+			l.gate.enter()
 			ctx, cancel := context.WithTimeout(l.ctx, requestLimit)
 			what := all[i%len(all)]
 			// Whether it was done is seen by the followers.
 			_, _, _ = l.request(ctx, l.targets[random.IntN(len(l.targets))], http.MethodPut, what.write, strings.NewReader(what.body(fmt.Sprint(i))), nil)
 			cancel()
-			l.gate.RUnlock()
+			l.gate.leave()
 			rest(l.ctx, time.Duration(random.Int64N(int64(followPause))))
 		}
 	})

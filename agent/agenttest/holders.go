@@ -59,8 +59,8 @@ func (h *holder) rest(most time.Duration) {
 
 // ask makes the request of an operation, reads its answer and notes what came of it.
 func (h *holder) ask(s *slot, o *LockOp, method, path, body string, answer any) http.Header {
-	h.load.gate.RLock()
-	defer h.load.gate.RUnlock()
+	h.load.gate.enter()
+	defer h.load.gate.leave()
 	ctx, cancel := h.limited()
 	defer cancel()
 	o.Client, o.Agent, o.Call = h.id, h.target.Name, h.load.History.Now()
@@ -132,8 +132,8 @@ func (h *holder) newSession() string {
 
 // renew lets a session live on, if it still does.
 func (h *holder) renew(session string) error {
-	h.load.gate.RLock()
-	defer h.load.gate.RUnlock()
+	h.load.gate.enter()
+	defer h.load.gate.leave()
 	ctx, cancel := h.limited()
 	defer cancel()
 	_, _, err := h.load.request(ctx, h.target, http.MethodPut, "/v1/session/renew/"+session, http.NoBody, nil)

@@ -45,6 +45,13 @@ type Target struct {
 	Name    string
 	Address string // of the HTTP interface, as host:port
 	Server  bool
+
+	agent *Agent // nil unless it runs in this process
+}
+
+// Target returns the agent as a target of a [Load]. A [Virtual] test must get its targets from here.
+func (a *Agent) Target() Target {
+	return Target{Name: a.Name, Address: a.HTTP, Server: !a.settings.client, agent: a}
 }
 
 // Load is clients that read and write the same keys and registrations at the same
@@ -57,7 +64,7 @@ type Load struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
-	gate    sync.RWMutex // held for reading by each step of a client
+	gate    *gate // of the steps of all clients
 	client  *http.Client
 	slots   []*slot
 	locks   []*slot
@@ -129,10 +136,13 @@ const registrations = "reg"
 // StartLoad lets so many clients work at each agent. What they do by chance comes
 // from the seed; names tells several loads of one cluster apart.
 func StartLoad(names string, seed uint64, clients int, targets []Target) *Load {
+	transport := &http.Transport{MaxIdleConnsPerHost: clients + 1}
+	if len(targets) > 0 && targets[0].agent != nil {
+		transport.DialContext = targets[0].agent.Dial
+	}
 	l := &Load{
-		History: NewHistory(), targets: targets, name: names,
-		client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients + 1}},
-		kept:   map[string]string{}, denied: map[string]bool{}, local: map[[2]string]string{}, states: map[uint64]string{}, asked: map[string]int{},
+		History: NewHistory(), targets: targets, name: names, gate: newGate(), client: &http.Client{Transport: transport},
+		kept: map[string]string{}, denied: map[string]bool{}, local: map[[2]string]string{}, states: map[uint64]string{}, asked: map[string]int{},
 	}
 	l.think.Store(int64(thinkTime))
 	l.ctx, l.cancel = context.WithCancel(context.Background())
@@ -155,10 +165,10 @@ func (l *Load) Calm() { l.think.Store(int64(calmTime)) }
 
 // Pause waits until no client has a request under way, and lets none begin until
 // Resume.
-func (l *Load) Pause() { l.gate.Lock() }
+func (l *Load) Pause() { l.gate.close() }
 
 // Resume lets the clients go on.
-func (l *Load) Resume() { l.gate.Unlock() }
+func (l *Load) Resume() { l.gate.open() }
 
 // Stop ends the clients. Requests under way are waited for.
 func (l *Load) Stop() {
@@ -437,9 +447,9 @@ type worker struct {
 // run works until the load is stopped.
 func (w *worker) run() {
 	for {
-		w.load.gate.RLock()
+		w.load.gate.enter()
 		outcome := w.step()
-		w.load.gate.RUnlock()
+		w.load.gate.leave()
 		pause := time.Duration(w.random.Int64N(w.load.think.Load()))
 		if outcome != Done {
 			pause = refusedPause

@@ -8,17 +8,17 @@ import (
 
 // What clients see of a cluster whose leader is parted from the others, and comes
 // back, can have happened; and a value that was changed afterwards cannot.
-func TestLoadOnCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes seconds")
-	}
+func TestLoadOnCluster(t *testing.T) { Virtual(t, testLoadOnCluster) }
+
+func testLoadOnCluster(t *testing.T) {
 	c := StartCluster(t, 3, 1, HCL(`performance { rpc_hold_timeout = "2s" }`), HCL(HolderSettings))
 	var targets []Target
 	for _, a := range c.Agents() {
-		targets = append(targets, Target{Name: a.Name, Address: a.HTTP, Server: a != c.Clients[0]})
+		targets = append(targets, a.Target())
 	}
 	load := StartLoad("h", 1, 3, targets)
 	defer load.Stop()
+	load.Calm()
 	load.StartHolders(1, 2)
 	progress := func(agents ...*Agent) {
 		t.Helper()

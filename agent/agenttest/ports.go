@@ -9,8 +9,12 @@ import (
 
 // Ports returns distinct ports that are free on 127.0.0.1 for both TCP and UDP. Neither the kernel nor
 // another test process assigns them, and this process reuses them only after all its other ports.
+// In a [Virtual] test, they are ports of its own network.
 func Ports(t testing.TB, count int) []int {
 	t.Helper()
+	if v := virtualOf(t); v != nil {
+		return v.reservePorts(count)
+	}
 	return ports.Reserve(t, count)
 }
 

@@ -14,19 +14,21 @@ import (
 )
 
 // lingerTime is how long goroutines may outlive a test. Raft and memberlist do not wait for all of theirs.
-const lingerTime = 2 * time.Minute
+const lingerTime = 40 * time.Second
 
 // start is the time at which a test begins. A bubble's own start, in 2000, is not a plausible wall clock.
 var start = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Run runs a test in a bubble, and returns the stacks of the goroutines that never ended.
 //
-// Under the race detector, the process uses one thread while any such test runs. The timers of a bubble
-// share one detector context, and the detector crashes if two threads fire them at once; see
-// https://go.dev/issue/78156.
+// Under the race detector, such tests run one at a time, and the process uses one thread meanwhile. The
+// timers of a bubble share one detector context, and the detector crashes if two threads fire them at
+// once; see https://go.dev/issue/78156.
 func Run(t *testing.T, test func(*testing.T)) (leaked string) {
 	if raceDetector {
-		defer useOneThread()()
+		oneThread.Lock()
+		defer oneThread.Unlock()
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	}
 	var id string
 	defer func() {
@@ -62,26 +64,8 @@ func stacksWith(s string) string {
 	return strings.Join(found, "\n\n")
 }
 
-// oneThread counts the tests that need GOMAXPROCS to be 1.
-var oneThread struct {
-	sync.Mutex
-	tests, before int
-}
-
-func useOneThread() (release func()) {
-	oneThread.Lock()
-	defer oneThread.Unlock()
-	if oneThread.tests++; oneThread.tests == 1 {
-		oneThread.before = runtime.GOMAXPROCS(1)
-	}
-	return func() {
-		oneThread.Lock()
-		defer oneThread.Unlock()
-		if oneThread.tests--; oneThread.tests == 0 {
-			runtime.GOMAXPROCS(oneThread.before)
-		}
-	}
-}
+// oneThread is held by the test that has set GOMAXPROCS to 1.
+var oneThread sync.Mutex
 
 // TempDir is like t.TempDir, but in memory if possible. Real syncs take no virtual time, so they only
 // slow a test down.

@@ -13,7 +13,7 @@ func TestRunReportsOnlyGoroutinesThatNeverEnd(t *testing.T) {
 	if leaked := Run(t, func(*testing.T) { go blockForever() }); !strings.Contains(leaked, "blockForever") {
 		t.Errorf("a blocked goroutine is not among the leaks: %q", leaked)
 	}
-	if leaked := Run(t, func(*testing.T) { go time.Sleep(time.Minute) }); leaked != "" {
+	if leaked := Run(t, func(*testing.T) { go time.Sleep(lingerTime / 2) }); leaked != "" {
 		t.Errorf("a goroutine that ends counts as a leak: %s", leaked)
 	}
 }

@@ -50,6 +50,16 @@ func (h *Host) Kill(silence time.Duration) {
 	}
 }
 
+// Freeze keeps anything more from arriving on the process's open streams, even their end.
+func (h *Host) Freeze() {
+	defer h.lock()()
+	for _, c := range h.network.conns {
+		if c.host == h {
+			c.stalled = forever
+		}
+	}
+}
+
 // Claim makes the host's faults apply to the address of a real socket, in [Network.Delays],
 // [Network.Connected] and [Host.Pipe].
 func (h *Host) Claim(at netip.AddrPort) {
@@ -86,6 +96,8 @@ func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, err
 	}
 	l := h.network.listeners[to]
 	if l == nil || l.host.dead {
+		// The round trip lets virtual time pass for a caller that retries at once.
+		h.network.wait(nil, time.Now().Add(2*h.network.latency), ctx.Done())
 		return nil, dialError(to, os.NewSyscallError("connect", syscall.ECONNREFUSED))
 	}
 	near := h.connect(l.host, to)

@@ -134,6 +134,14 @@ func TestStallResetAndKill(t *testing.T) {
 	})
 }
 
+func TestFreezeHidesTheEndOfAStream(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.b.Freeze()
+		_ = p.near.Close()
+		p.expect(p.far, "", time.Minute, os.ErrDeadlineExceeded)
+	})
+}
+
 func TestConditions(t *testing.T) {
 	withPair(t, func(t *testing.T, p *pair) {
 		p.Change(func(c *Conditions) { *c = Conditions{Delay: time.Second, Duplication: 1, Stall: 1} })

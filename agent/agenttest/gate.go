@@ -1,0 +1,50 @@
+package agenttest
+
+import "sync"
+
+// gate pauses goroutines between their steps. It works like a [sync.RWMutex], but virtual time
+// passes while a goroutine waits for it.
+type gate struct {
+	changed *sync.Cond
+	closed  bool
+	steps   int // in progress
+}
+
+func newGate() *gate { return &gate{changed: sync.NewCond(new(sync.Mutex))} }
+
+// enter begins a step, once the gate is open.
+func (g *gate) enter() {
+	g.changed.L.Lock()
+	defer g.changed.L.Unlock()
+	for g.closed {
+		g.changed.Wait()
+	}
+	g.steps++
+}
+
+// leave ends a step.
+func (g *gate) leave() {
+	g.changed.L.Lock()
+	defer g.changed.L.Unlock()
+	g.steps--
+	g.changed.Broadcast()
+}
+
+// close lets no further step begin, and waits for those in progress.
+func (g *gate) close() {
+	g.changed.L.Lock()
+	defer g.changed.L.Unlock()
+	for g.closed {
+		g.changed.Wait()
+	}
+	for g.closed = true; g.steps > 0; {
+		g.changed.Wait()
+	}
+}
+
+func (g *gate) open() {
+	g.changed.L.Lock()
+	defer g.changed.L.Unlock()
+	g.closed = false
+	g.changed.Broadcast()
+}
