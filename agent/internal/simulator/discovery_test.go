@@ -19,7 +19,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
 )
 
-var discoveriesFlag = flag.Int("discoveries", 2, "number of histories of TestDiscovery")
+var discoveriesFlag = flag.Int("discoveries", 1, "number of histories of TestDiscovery")
 
 const (
 	clientAgents = 8

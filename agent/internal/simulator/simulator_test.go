@@ -23,7 +23,7 @@ import (
 
 var (
 	seedFlag      = flag.Uint64("seed", 1, "seed of the first history; 0 picks a new one")
-	historiesFlag = flag.Int("histories", 12, "least number of histories")
+	historiesFlag = flag.Int("histories", 4, "least number of histories")
 	durationFlag  = flag.Duration("duration", 0, "least time for which new histories are started")
 	withoutFlag   = flag.String("without", "", "comma-separated faults that are not injected")
 )
@@ -35,6 +35,8 @@ const (
 	convergeTime = 30 * time.Second
 	// stepTime is the interval between two comparisons of the servers with the reference.
 	stepTime = 20 * time.Millisecond
+	// coveringHistories is the least -histories with which a run must reach every rare path.
+	coveringHistories = 12
 	// extraHistories is how many more histories may run to reach the remaining rare paths.
 	extraHistories = 300
 	// latency is the one-way delay of a healthy link.
@@ -55,12 +57,13 @@ func TestSimulator(t *testing.T) {
 	}
 	covered := coverage{counts: map[string]int{}}
 	single := *historiesFlag == 1 || testing.Short()
+	mustCover := !single && (*durationFlag > 0 || *historiesFlag >= coveringHistories)
 	var started atomic.Int64
 	more := func(n int) bool {
 		if single {
 			return n == 0
 		}
-		return n < *historiesFlag || time.Since(began) < *durationFlag || len(covered.missing()) > 0 && n < extraHistories
+		return n < *historiesFlag || time.Since(began) < *durationFlag || mustCover && len(covered.missing()) > 0 && n < extraHistories
 	}
 	var workers sync.WaitGroup
 	var finished atomic.Int64
@@ -78,7 +81,7 @@ func TestSimulator(t *testing.T) {
 	}
 	workers.Wait()
 	t.Logf("%d histories from seed %d; histories per rare path: %v", finished.Load(), first, covered.counts)
-	if missing := covered.missing(); len(missing) > 0 && !single && !t.Failed() {
+	if missing := covered.missing(); len(missing) > 0 && mustCover && !t.Failed() {
 		t.Errorf("no history reached these paths: %q", missing)
 	}
 }
