@@ -54,8 +54,9 @@ func grant(t *testing.T, a *agenttest.Agent, n int, rules string) (secret string
 
 // TestAccessInACluster asks every agent of a cluster with tokens that may see a part, and
 // again after the leader has gone.
-func TestAccessInACluster(t *testing.T) {
-	t.Parallel()
+func TestAccessInACluster(t *testing.T) { agenttest.Virtual(t, testAccessInACluster) }
+
+func testAccessInACluster(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 1, controlled()...)
 	leader, client := c.Leader(), c.Clients[0]
 	some := grant(t, client, 1, `key_prefix "app/" { policy = "write" } key "app/secret" { policy = "deny" } service "web" { policy = "write" } node_prefix "" { policy = "read" }`)
@@ -90,7 +91,6 @@ func TestAccessInACluster(t *testing.T) {
 	for _, a := range []*agenttest.Agent{leader, c.Followers()[0], client} {
 		logInAndOut(t, a)
 	}
-	logInFromKubernetes(t, client)
 	if err := leader.Stop(); err != nil {
 		t.Error(err)
 	}
@@ -138,6 +138,12 @@ func logInAndOut(t *testing.T, a *agenttest.Agent) {
 	do(http.MethodPost, "/v1/acl/logout", own.SecretID, "", http.StatusForbidden)
 }
 
+// The Kubernetes API is a real HTTPS server, so this test runs in real time.
+func TestLoginFromKubernetesAtAClientAgent(t *testing.T) {
+	t.Parallel()
+	logInFromKubernetes(t, agenttest.StartCluster(t, 1, 1, controlled()...).Clients[0])
+}
+
 // logInFromKubernetes gets a token for that of a service account, which the API of Kubernetes
 // reviews.
 func logInFromKubernetes(t *testing.T, a *agenttest.Agent) {
@@ -173,8 +179,9 @@ func logInFromKubernetes(t *testing.T, a *agenttest.Agent) {
 // TestWhatWasSeenIsGone has readers wait at every agent, and DNS keep its answers. Then their
 // permissions end in three ways. Each reader is told at once, though nothing that he asked for has
 // changed.
-func TestWhatWasSeenIsGone(t *testing.T) {
-	t.Parallel()
+func TestWhatWasSeenIsGone(t *testing.T) { agenttest.Virtual(t, testWhatWasSeenIsGone) }
+
+func testWhatWasSeenIsGone(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 1, controlled()...)
 	agents := []*agenttest.Agent{c.Leader(), c.Followers()[0], c.Clients[0]}
 	const rules = `key "a" { policy = "read" } service "web" { policy = "read" } node_prefix "" { policy = "read" }`
@@ -227,7 +234,7 @@ func TestWhatWasSeenIsGone(t *testing.T) {
 
 // found checks whether DNS at an agent names a service.
 func found(a *agenttest.Agent, service string, want bool) error {
-	answer, err := dns.Exchange(new(dns.Msg).SetQuestion(service+".service.consul.", dns.TypeSRV), a.DNS)
+	answer, err := a.Exchange("udp", new(dns.Msg).SetQuestion(service+".service.consul.", dns.TypeSRV))
 	if err != nil {
 		return err
 	}
@@ -237,7 +244,10 @@ func found(a *agenttest.Agent, service string, want bool) error {
 // TestRegistrationsNeedATokenOfTheirOwn registers services at a client agent whose own token
 // can write the node, and nothing else.
 func TestRegistrationsNeedATokenOfTheirOwn(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testRegistrationsNeedATokenOfTheirOwn)
+}
+
+func testRegistrationsNeedATokenOfTheirOwn(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 0, controlled()...)
 	server := c.Servers[0]
 	agent := grant(t, server, 1, `node "c1" { policy = "write" } service_prefix "" { policy = "read" }`)
@@ -270,8 +280,9 @@ func TestRegistrationsNeedATokenOfTheirOwn(t *testing.T) {
 
 // TestBootstrap creates the first token, and another one after an operator allowed it on the
 // disk of the leader.
-func TestBootstrap(t *testing.T) {
-	t.Parallel()
+func TestBootstrap(t *testing.T) { agenttest.Virtual(t, testBootstrap) }
+
+func testBootstrap(t *testing.T) {
 	folder := t.TempDir()
 	a := agenttest.Start(t, agenttest.OnDisk(folder), agenttest.HCL(`acl { enabled = true }`))
 	bootstrap := func(n int) error {
@@ -304,8 +315,9 @@ func TestBootstrap(t *testing.T) {
 
 // TestAgentWithoutServers asks a client agent about itself when its only server has gone. It
 // goes by what it knew, and the recovery token is known to it alone.
-func TestAgentWithoutServers(t *testing.T) {
-	t.Parallel()
+func TestAgentWithoutServers(t *testing.T) { agenttest.Virtual(t, testAgentWithoutServers) }
+
+func testAgentWithoutServers(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 0, controlled()...)
 	reader := grant(t, c.Servers[0], 1, `agent "c1" { policy = "read" }`)
 	client := c.AddClient("c1", agenttest.Token(management), agenttest.HCL(`acl { enabled = true, default_policy = "deny", token_ttl = "0s"

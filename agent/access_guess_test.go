@@ -14,8 +14,9 @@ import (
 // TestNobodyLearnsWhatExists asks about tokens, policies and roles that are there and others that are
 // not, without the permission to see them. It also comes with secrets that were never valid, that have
 // expired and that were deleted. The answers must not differ.
-func TestNobodyLearnsWhatExists(t *testing.T) {
-	t.Parallel()
+func TestNobodyLearnsWhatExists(t *testing.T) { agenttest.Virtual(t, testNobodyLearnsWhatExists) }
+
+func testNobodyLearnsWhatExists(t *testing.T) {
 	a := agenttest.Start(t, controlled()...)
 	reader := grant(t, a, 1, `key_prefix "" { policy = "read" }`)
 	grant(t, a, 5, ``) // whom the reader asks about

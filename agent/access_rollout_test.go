@@ -14,13 +14,14 @@ import (
 // know nothing of tokens go on by those of their agents. Nobody notices, but those who use an
 // agent while it restarts.
 func TestAccessComesToARunningCluster(t *testing.T) {
-	t.Parallel()
-	// On a busy machine, a restart can take long enough for Autopilot to remove the server, and
-	// heartbeats can be late enough to cause an election. Clients would notice both.
-	c := agenttest.StartCluster(t, 3, 1, agenttest.HCL(`autopilot { min_quorum = 3 } performance { raft_multiplier = 6 }`))
+	agenttest.Virtual(t, testAccessComesToARunningCluster)
+}
+
+func testAccessComesToARunningCluster(t *testing.T) {
+	c := agenttest.StartCluster(t, 3, 1)
 	var targets []agenttest.Target
 	for _, a := range c.Agents() {
-		targets = append(targets, agenttest.Target{Name: a.Name, Address: a.HTTP, Server: strings.HasPrefix(a.Name, "s")})
+		targets = append(targets, a.Target())
 	}
 	load := agenttest.StartLoad("acl", 1, 2, targets)
 	load.Calm()

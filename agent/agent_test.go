@@ -36,19 +36,19 @@ type answer struct {
 
 func do(t *testing.T, method, url, body string) answer {
 	t.Helper()
-	a, err := try(t.Context(), method, url, body)
+	a, err := try(t.Context(), agenttest.Client(t), method, url, body)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return a
 }
 
-func try(ctx context.Context, method, url, body string) (answer, error) {
+func try(ctx context.Context, client *http.Client, method, url, body string) (answer, error) {
 	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return answer{}, err
 	}
-	response, err := http.DefaultClient.Do(request)
+	response, err := client.Do(request)
 	if err != nil {
 		return answer{}, err
 	}
@@ -65,7 +65,7 @@ func eventually(t *testing.T, a *agenttest.Agent, path string, wanted func(answe
 	defer cancel()
 	query := ""
 	for {
-		got, err := try(ctx, "GET", a.URL(path)+query, "")
+		got, err := try(ctx, a.Client(), "GET", a.URL(path)+query, "")
 		if err != nil {
 			t.Fatalf("%s: %v", path, err)
 		}
@@ -80,6 +80,10 @@ func eventually(t *testing.T, a *agenttest.Agent, path string, wanted func(answe
 type buffer = agenttest.Buffer
 
 func TestTheAgentStandsInItsCatalog(t *testing.T) {
+	agenttest.Virtual(t, testTheAgentStandsInItsCatalog)
+}
+
+func testTheAgentStandsInItsCatalog(t *testing.T) {
 	a := agenttest.Start(t, agenttest.Name("Alpha"), agenttest.HCL(`
 		advertise_addr_wan = "192.0.2.7"
 		tagged_addresses { special = "192.0.2.8" }
@@ -116,7 +120,9 @@ func TestTheAgentStandsInItsCatalog(t *testing.T) {
 	}
 }
 
-func TestChangesCarryTheirOrigin(t *testing.T) {
+func TestChangesCarryTheirOrigin(t *testing.T) { agenttest.Virtual(t, testChangesCarryTheirOrigin) }
+
+func testChangesCarryTheirOrigin(t *testing.T) {
 	a := agenttest.Start(t)
 	start := a.History().Oldest()
 	do(t, "PUT", a.URL("/v1/kv/some/key"), "1")
@@ -144,6 +150,10 @@ func TestChangesCarryTheirOrigin(t *testing.T) {
 }
 
 func TestWaitingReadersAreAnsweredWhenTheAgentStops(t *testing.T) {
+	agenttest.Virtual(t, testWaitingReadersAreAnsweredWhenTheAgentStops)
+}
+
+func testWaitingReadersAreAnsweredWhenTheAgentStops(t *testing.T) {
 	a := agenttest.Start(t)
 	do(t, "PUT", a.URL("/v1/kv/key"), "1")
 	index := do(t, "GET", a.URL("/v1/kv/key"), "").header.Get("X-Consul-Index")
@@ -151,11 +161,11 @@ func TestWaitingReadersAreAnsweredWhenTheAgentStops(t *testing.T) {
 	began := make(chan struct{})
 	go func() {
 		// A first question on the connection tells that it is open.
-		if _, err := try(context.Background(), "GET", a.URL("/v1/status/leader"), ""); err != nil {
+		if _, err := try(context.Background(), a.Client(), "GET", a.URL("/v1/status/leader"), ""); err != nil {
 			t.Error(err)
 		}
 		close(began)
-		got, err := try(context.Background(), "GET", a.URL("/v1/kv/key?raw&wait=5m&index="+index), "")
+		got, err := try(context.Background(), a.Client(), "GET", a.URL("/v1/kv/key?raw&wait=5m&index="+index), "")
 		if err != nil {
 			t.Error(err)
 		}
@@ -192,6 +202,10 @@ func waitForReader(t *testing.T, a *agenttest.Agent) {
 }
 
 func TestLeaveEndsTheAgentAndKeepsItsData(t *testing.T) {
+	agenttest.Virtual(t, testLeaveEndsTheAgentAndKeepsItsData)
+}
+
+func testLeaveEndsTheAgentAndKeepsItsData(t *testing.T) {
 	a := agenttest.Start(t, agenttest.OnDisk(t.TempDir()))
 	do(t, "PUT", a.URL("/v1/kv/key"), "1")
 	ended, cancel := context.WithCancel(t.Context())
@@ -428,14 +442,16 @@ func lookup(t *testing.T, a *agenttest.Agent, name string) *dns.Msg {
 
 func exchange(t *testing.T, a *agenttest.Agent, name string, kind uint16) *dns.Msg {
 	t.Helper()
-	m, _, err := (&dns.Client{Timeout: 30 * time.Second}).Exchange(new(dns.Msg).SetQuestion(name, kind), a.DNS)
+	m, err := a.Exchange("udp", new(dns.Msg).SetQuestion(name, kind))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return m
 }
 
-func TestReload(t *testing.T) {
+func TestReload(t *testing.T) { agenttest.Virtual(t, testReload) }
+
+func testReload(t *testing.T) {
 	log := new(buffer)
 	a := agenttest.Start(t, agenttest.Log(log), agenttest.HCL(`service { name = "old" port = 1 }`))
 	eventually(t, a, "/v1/catalog/services", func(got answer) bool { return strings.Contains(got.body, `"old"`) })

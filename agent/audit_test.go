@@ -1,10 +1,12 @@
 package agent_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -90,8 +92,9 @@ func (a audited) expect(t *testing.T, protocol string, want ...string) {
 	}
 }
 
-func TestAuditOfHTTP(t *testing.T) {
-	t.Parallel()
+func TestAuditOfHTTP(t *testing.T) { agenttest.Virtual(t, testAuditOfHTTP) }
+
+func testAuditOfHTTP(t *testing.T) {
 	a := startAudited(t, `audit_exclude_routine = true http_config { block_endpoints = ["/v1/event"] }`)
 	const app, txn = "token=" + auditSecret, `[{"KV": {"Verb": %q, "Key": %q}}]`
 	var want []string
@@ -132,8 +135,9 @@ func TestAuditOfHTTP(t *testing.T) {
 	a.expect(t, "http", want...)
 }
 
-func TestAuditOfEtcd(t *testing.T) {
-	t.Parallel()
+func TestAuditOfEtcd(t *testing.T) { agenttest.Virtual(t, testAuditOfEtcd) }
+
+func testAuditOfEtcd(t *testing.T) {
 	a := startAudited(t, "")
 	const key, other, value = `"key": "YXBw"`, `"key": "eA=="`, `"value": "Y29uZmlkZW50aWFs"` // app, x and auditValue
 	for _, c := range [][2]string{
@@ -155,7 +159,7 @@ func TestAuditOfEtcd(t *testing.T) {
 			t.Fatal(err)
 		}
 		request.Header.Set("Authorization", auditSecret)
-		response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+		response, err := (&http.Transport{DialContext: a.Dial, DisableKeepAlives: true}).RoundTrip(request)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -166,10 +170,14 @@ func TestAuditOfEtcd(t *testing.T) {
 		"app Txn [put app] failed", "app LeaseGrant [ff] ok", "app LeaseKeepAlive [ff] ok", "app Lock [app] ok", "app Snapshot [] denied")
 }
 
-func TestAuditOfZooKeeper(t *testing.T) {
-	t.Parallel()
+func TestAuditOfZooKeeper(t *testing.T) { agenttest.Virtual(t, testAuditOfZooKeeper) }
+
+func testAuditOfZooKeeper(t *testing.T) {
 	a := startAudited(t, "audit_exclude_routine = true")
-	conn, _, err := zk.Connect([]string{a.ZooKeeperAddr()}, time.Minute, zk.WithLogger(log.New(io.Discard, "", 0)))
+	conn, _, err := zk.Connect([]string{a.ZooKeeperAddr()}, time.Minute, zk.WithLogger(log.New(io.Discard, "", 0)),
+		zk.WithDialer(func(network, address string, _ time.Duration) (net.Conn, error) {
+			return a.Dial(t.Context(), network, address)
+		}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,10 +197,12 @@ func TestAuditOfZooKeeper(t *testing.T) {
 		"app multi [create /app/n0000000000 set_data /app] ok", "app get_data [/app/n0000000000] denied", "app get_data [/other] denied", "nobody auth [] denied")
 }
 
-func TestAuditOfXDS(t *testing.T) {
-	t.Parallel()
+func TestAuditOfXDS(t *testing.T) { agenttest.Virtual(t, testAuditOfXDS) }
+
+func testAuditOfXDS(t *testing.T) {
 	a := startAudited(t, "")
-	conn, err := grpc.NewClient(a.XDSAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+a.XDSAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return a.Dial(ctx, "tcp", address) }))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,10 @@ import (
 )
 
 func TestHistoryNamesTheWritersToken(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testHistoryNamesTheWritersToken)
+}
+
+func testHistoryNamesTheWritersToken(t *testing.T) {
 	const root, accessor, secret = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002", "11111111-2222-4333-8444-000000000003"
 	c := agenttest.StartCluster(t, 1, 1, agenttest.Token(root), agenttest.HCL(fmt.Sprintf(
 		`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q } }`, root)))

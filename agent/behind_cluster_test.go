@@ -6,20 +6,28 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/consensus"
 )
 
 // A server that lags behind says that, and not that nobody leads; who asks it
 // through a client agent is answered by another.
 func TestServerThatLagsSaysThatItIsNotReady(t *testing.T) {
-	t.Parallel()
-	// Who lags must not come to lead, on however busy a machine: elections take patience.
-	c := agenttest.StartCluster(t, 3, 1, agenttest.HCL(`performance { rpc_hold_timeout = "2s" raft_multiplier = 4 }`))
+	agenttest.Virtual(t, testServerThatLagsSaysThatItIsNotReady)
+}
+
+func testServerThatLagsSaysThatItIsNotReady(t *testing.T) {
+	machines := map[string]*disk{}
+	c := agenttest.StartCluster(t, 3, 1, agenttest.HCL(`performance { rpc_hold_timeout = "2s" }`), agenttest.Each(func(name string) []agenttest.Option {
+		machine := &disk{}
+		machines[name] = machine
+		return []agenttest.Option{agenttest.Faults(consensus.Faults{Apply: func([]*raft.Log) { _ = machine.call() }})}
+	}))
 	behind, client := c.Followers()[0], c.Clients[0]
-	release, err := behind.HoldLog()
-	if err != nil {
-		t.Fatal(err)
-	}
+	machines[behind.Name].hang()
+	defer machines[behind.Name].mend()
 	c.Eventually("a write is taken", func() error { return writeKey(t, c.Leader(), "key", "1") })
 	for _, query := range []string{"", "?consistent"} {
 		c.Eventually("the server that lags says so", func() error {
@@ -39,7 +47,7 @@ func TestServerThatLagsSaysThatItIsNotReady(t *testing.T) {
 			return err
 		})
 	}
-	release()
+	machines[behind.Name].mend()
 	c.Eventually("it answers", func() error {
 		_, err := readKey(t, behind, "key", "")
 		return err

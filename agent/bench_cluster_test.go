@@ -107,7 +107,7 @@ func startMembers(b *testing.B) []*member {
 	})
 	for _, m := range all {
 		await(b, "all agents take writes", func() bool {
-			got, err := try(b.Context(), "PUT", "http://"+m.http+"/v1/kv/ready", "x")
+			got, err := try(b.Context(), http.DefaultClient, "PUT", "http://"+m.http+"/v1/kv/ready", "x")
 			return err == nil && got.code == http.StatusOK
 		})
 	}

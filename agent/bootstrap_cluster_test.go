@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/consensus"
 )
 
 // votes waits until servers are those that vote, and no others.
@@ -40,14 +41,20 @@ func votes(c *agenttest.Cluster, at *agenttest.Agent, t *testing.T, names ...str
 }
 
 func TestMoreServersThanExpectedBeginOneCluster(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testMoreServersThanExpectedBeginOneCluster)
+}
+
+func testMoreServersThanExpectedBeginOneCluster(t *testing.T) {
 	c := agenttest.StartCluster(t, 4, 0, agenttest.HCL(`bootstrap_expect = 2 autopilot { server_stabilization_time = "300ms" }`))
 	votes(c, c.Leader(), t, "s1", "s2", "s3", "s4")
 	sameState(t, c)
 }
 
 func TestServersThatExpectNothingAreNoDisagreement(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testServersThatExpectNothingAreNoDisagreement)
+}
+
+func testServersThatExpectNothingAreNoDisagreement(t *testing.T) {
 	log := &buffer{}
 	c := agenttest.StartCluster(t, 2, 0, agenttest.Log(log), agenttest.HCL(`autopilot { server_stabilization_time = "300ms" }`))
 	c.AddServer("s3", agenttest.Log(log))
@@ -71,25 +78,34 @@ func TestServersThatExpectNothingAreNoDisagreement(t *testing.T) {
 // A server in bootstrap mode that lost its data, or was never to be in that mode,
 // begins no cluster of its own beside the one that its addresses lead to.
 func TestBootstrapModeBesideACluster(t *testing.T) {
-	t.Parallel()
-	log := &buffer{}
-	c := agenttest.StartCluster(t, 1, 0, agenttest.HCL(`autopilot { server_stabilization_time = "300ms" }`))
+	agenttest.Virtual(t, testBootstrapModeBesideACluster)
+}
+
+func testBootstrapModeBesideACluster(t *testing.T) {
+	log, leaderDisk := &buffer{}, &disk{}
+	c := agenttest.StartCluster(t, 1, 0, agenttest.Faults(consensus.Faults{Log: leaderDisk.call}), agenttest.HCL(`autopilot { server_stabilization_time = "300ms" }`))
 	if err := writeKey(t, c.Leader(), "key", "kept"); err != nil {
 		t.Fatal(err)
 	}
+	// A server that the leader adds at once has nothing to wait for, and logs nothing.
+	leaderDisk.hang()
+	defer leaderDisk.mend()
 	second := c.AddServer("s2", agenttest.HCL(`bootstrap = true`), agenttest.Log(log))
+	awaitLog(t, log, "a cluster already exists")
+	leaderDisk.mend()
 	votes(c, c.Leader(), t, "s1", "s2")
 	if got, err := readKey(t, second, "key", ""); err != nil || got != "kept" {
 		t.Errorf("it reads %q: %v", got, err)
-	}
-	if !strings.Contains(log.String(), "a cluster already exists") {
-		t.Errorf("it does not say why it waits: %s", log.String())
 	}
 	sameState(t, c)
 }
 
 // Where nobody listens there is nobody to wait for.
 func TestBootstrapModeWithNobodyThere(t *testing.T) {
+	agenttest.Virtual(t, testBootstrapModeWithNobodyThere)
+}
+
+func testBootstrapModeWithNobodyThere(t *testing.T) {
 	log := &buffer{}
 	// Nobody listens on the port for what nobody listens for; the other address is
 	// the server's own.
@@ -107,7 +123,9 @@ func TestBootstrapModeWithNobodyThere(t *testing.T) {
 }
 
 // Servers that expect different numbers each say so once, however often they look.
-func TestDisagreementIsSaidOnce(t *testing.T) {
+func TestDisagreementIsSaidOnce(t *testing.T) { agenttest.Virtual(t, testDisagreementIsSaidOnce) }
+
+func testDisagreementIsSaidOnce(t *testing.T) {
 	logs := map[string]*buffer{}
 	c := agenttest.StartCluster(t, 0, 0)
 	for i := range 3 {

@@ -8,10 +8,16 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
+// failoverTime is how long a request to a silent server may take, in virtual time.
+const failoverTime = 2 * time.Second
+
 // A server that says nothing at all is not the end of a client agent's reads:
 // others are asked within the hold time, and next time they are asked first.
 func TestClientAsksAnotherThanSilentServers(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testClientAsksAnotherThanSilentServers)
+}
+
+func testClientAsksAnotherThanSilentServers(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 1)
 	client := c.Clients[0]
 	if err := writeKey(t, client, "key", "1"); err != nil {
@@ -23,7 +29,7 @@ func TestClientAsksAnotherThanSilentServers(t *testing.T) {
 		for _, query := range []string{"", "&consistent", "&stale"} {
 			began := time.Now()
 			got, err := readKey(t, client, "key", query)
-			if took := time.Since(began); err != nil || got != "1" || took > 5*time.Second {
+			if took := time.Since(began); err != nil || got != "1" || took > failoverTime {
 				t.Errorf("while %s is silent, a read with %q takes %s: %q, %v", silent.Name, query, took, got, err)
 			}
 		}
@@ -34,7 +40,10 @@ func TestClientAsksAnotherThanSilentServers(t *testing.T) {
 // A change that was sent to a server which then says nothing at all may have been made:
 // it fails soon, and says so, and the next ones go to another server.
 func TestClientWritesElsewhereThanToSilentServers(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testClientWritesElsewhereThanToSilentServers)
+}
+
+func testClientWritesElsewhereThanToSilentServers(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 1)
 	client := c.Clients[0]
 	for _, silent := range c.Servers {
@@ -57,7 +66,7 @@ func TestClientWritesElsewhereThanToSilentServers(t *testing.T) {
 					t.Errorf("while %s is silent, a write fails with %v", silent.Name, err)
 				}
 			}
-			if took > 5*time.Second {
+			if took > failoverTime {
 				t.Errorf("while %s is silent, a write takes %v: %v", silent.Name, took, err)
 			}
 		}

@@ -16,6 +16,8 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/internal/memnet/gossipnet"
 )
 
 const (
@@ -147,6 +149,7 @@ func TestChaosManyJoin(t *testing.T) {
 // counted counts the packets that pass a filter, and those that it loses.
 type counted struct {
 	gossip.Filter
+	gossip.Sockets
 	packets, lost atomic.Int64
 }
 
@@ -160,15 +163,14 @@ func (c *counted) Packet(from, to netip.AddrPort) []time.Duration {
 }
 
 // Twenty members lose every tenth packet, and none takes another for dead.
-func TestChaosNoFalseAlarms(t *testing.T) {
-	needChaos(t)
-	retryAfterStall(t, countFalseAlarms)
-}
+func TestChaosNoFalseAlarms(t *testing.T) { agenttest.Virtual(t, testChaosNoFalseAlarms) }
 
-func countFalseAlarms(t *testing.T) (stall time.Duration, violation error) {
+func testChaosNoFalseAlarms(t *testing.T) {
+	needChaos(t)
 	const members = 20
 	network := agenttest.NewNet(seedOf(t))
-	count := &counted{Filter: network}
+	sockets := gossipnet.On(memnet.New(0, 0).Host("", netip.MustParseAddr("127.0.0.1"))).(gossip.Sockets)
+	count := &counted{Filter: network, Sockets: sockets}
 	ctx, cancel := context.WithCancel(t.Context())
 	var group sync.WaitGroup
 	defer group.Wait()
@@ -201,7 +203,7 @@ func countFalseAlarms(t *testing.T) (stall time.Duration, violation error) {
 	joining := count.packets.Load()
 	network.Packets(0.1, 0.02)
 	network.Delay(0, 5*time.Millisecond)
-	began, still := time.Now(), watchStalls(ctx)
+	began := time.Now()
 	end := time.After(watched())
 	alarms := make(chan string, members)
 	for _, p := range pools {
@@ -223,16 +225,14 @@ func countFalseAlarms(t *testing.T) (stall time.Duration, violation error) {
 	}
 	<-end
 	packets, lost := count.packets.Load(), count.lost.Load()
-	longest := still()
 	cancel() // who closes is no alarm
 	t.Logf("%d members for %s: %d false alarms, %d of %d packets lost", members, time.Since(began).Round(time.Second), len(alarms), lost, packets)
 	if lost < (packets-joining)/20 {
 		t.Error("too few packets were lost")
 	}
 	for len(alarms) > 0 {
-		violation = errors.Join(violation, errors.New(<-alarms))
+		t.Error(<-alarms)
 	}
-	return longest, violation
 }
 
 // How often servers elect a leader without a cause, while clients use them and the
@@ -240,67 +240,21 @@ func countFalseAlarms(t *testing.T) (stall time.Duration, violation error) {
 func TestChaosCauselessElections(t *testing.T) {
 	needChaos(t)
 	for _, multiplier := range []int{1, 5} {
-		t.Run(fmt.Sprint("multiplier ", multiplier), func(t *testing.T) {
-			retryAfterStall(t, func(t *testing.T) (time.Duration, error) {
-				x := newTrial(t, seedOf(t), 3, 1, agenttest.HCL(fmt.Sprintf("performance { raft_multiplier = %d }", multiplier)))
-				x.Net.Packets(0.1, 0)
-				x.Net.Stall(0.02)
-				before, began := x.term(), time.Now()
-				still := watchStalls(t.Context())
-				end := time.After(watched())
-				<-end
-				elections, took, longest := x.term()-before, time.Since(began), still()
-				t.Logf("%d elections in %s under load and loss: %.1f an hour, %s", elections, took.Round(time.Second), float64(elections)/took.Hours(), x.load.History.Summary())
-				x.Net.Heal()
-				x.finish(1000)
-				if perHour := float64(elections) / took.Hours(); perHour > 60 && elections > 1 {
-					return longest, fmt.Errorf("%d elections are too many", elections)
-				}
-				return longest, nil
-			})
-		})
-	}
-}
-
-// longStall is the pause of this process after which its agents may rightly suspect each other.
-const longStall = 100 * time.Millisecond
-
-// watchStalls returns a function that reports the longest pause of this process so far.
-func watchStalls(ctx context.Context) func() time.Duration {
-	var longest atomic.Int64
-	go func() {
-		tick := time.NewTicker(longStall / 10)
-		defer tick.Stop()
-		for last := time.Now(); ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
+		test := func(t *testing.T) {
+			x := newTrial(t, seedOf(t), 3, 1, agenttest.HCL(fmt.Sprintf("performance { raft_multiplier = %d }", multiplier)))
+			x.Net.Packets(0.1, 0)
+			x.Net.Stall(0.02)
+			before, began := x.term(), time.Now()
+			time.Sleep(watched())
+			elections, took := x.term()-before, time.Since(began)
+			t.Logf("%d elections in %s under load and loss: %.1f an hour, %s", elections, took.Round(time.Second), float64(elections)/took.Hours(), x.load.History.Summary())
+			x.Net.Heal()
+			x.finish(1000)
+			if perHour := float64(elections) / took.Hours(); perHour > 60 && elections > 1 {
+				t.Errorf("%d elections are too many", elections)
 			}
-			now := time.Now()
-			longest.Store(max(longest.Load(), int64(now.Sub(last))))
-			last = now
 		}
-	}()
-	return func() time.Duration { return time.Duration(longest.Load()) }
-}
-
-// retryAfterStall runs a scenario up to three times. A violation fails the test unless the
-// process stalled and an attempt remains.
-func retryAfterStall(t *testing.T, scenario func(*testing.T) (stall time.Duration, violation error)) {
-	const attempts = 3
-	for n, retry := 1, true; retry; n++ {
-		retry = false
-		t.Run(fmt.Sprint("attempt ", n), func(t *testing.T) {
-			stall, violation := scenario(t)
-			if violation == nil {
-				return
-			}
-			if retry = stall > longStall && n < attempts; !retry {
-				t.Fatalf("%v (longest stall: %s)", violation, stall)
-			}
-			t.Logf("retrying after a stall of %s: %v", stall, violation)
-		})
+		t.Run(fmt.Sprint("multiplier ", multiplier), func(t *testing.T) { agenttest.Virtual(t, test) })
 	}
 }
 

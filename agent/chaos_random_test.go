@@ -30,7 +30,7 @@ func TestChaosRandom(t *testing.T) {
 	began := time.Now()
 	operations, clusters := 0, 0
 	for ; clusters == 0 || time.Since(began) < *chaosTime && !t.Failed(); clusters++ {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+		test := func(t *testing.T) {
 			t.Logf("to do the same again: -chaos.seed=%d", seed)
 			rounds, fewest := roundsShort, 1000
 			if *chaosTime >= time.Minute {
@@ -48,6 +48,10 @@ func TestChaosRandom(t *testing.T) {
 				}
 			}
 			operations += x.finish(fewest)
+		}
+		// The outer subtest waits for the parallel one.
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Run("virtual", func(t *testing.T) { agenttest.Virtual(t, test) })
 		})
 		seed++
 	}

@@ -10,9 +10,10 @@ import (
 
 // Who waits for changes misses none, is told none twice, and never sees an index go back: while
 // leaders fail, agents restart, and an archive takes the place of the state.
-func TestChaosReaders(t *testing.T) {
+func TestChaosReaders(t *testing.T) { agenttest.Virtual(t, testChaosReaders) }
+
+func testChaosReaders(t *testing.T) {
 	needChaos(t)
-	t.Parallel()
 	seed := seedOf(t)
 	c := agenttest.StartCluster(t, 3, 1, agenttest.HCL(chaosSettings))
 	x := &trial{Cluster: c, t: t}

@@ -29,7 +29,7 @@ const (
 	chaosClients = 2
 	// progressLimit is how long agents may take to carry out operations, and
 	// wholeLimit how long a cluster may take to be whole when nothing is wrong any
-	// more; a busy machine is slow.
+	// more.
 	progressLimit = 90 * time.Second
 	wholeLimit    = 2 * time.Minute
 	// fewOperations tell that an agent goes on.
@@ -137,11 +137,8 @@ func newTrial(t *testing.T, seed uint64, servers, clients int, options ...agentt
 
 func (x *trial) targets() []agenttest.Target {
 	var out []agenttest.Target
-	for _, a := range x.Servers {
-		out = append(out, agenttest.Target{Name: a.Name, Address: a.HTTP, Server: true})
-	}
-	for _, a := range x.Clients {
-		out = append(out, agenttest.Target{Name: a.Name, Address: a.HTTP})
+	for _, a := range x.Agents() {
+		out = append(out, a.Target())
 	}
 	return out
 }
@@ -441,8 +438,9 @@ func (x *trial) run(faults ...chaosFault) {
 	}
 }
 
-func TestChaosThreeServers(t *testing.T) {
-	t.Parallel()
+func TestChaosThreeServers(t *testing.T) { agenttest.Virtual(t, testChaosThreeServers) }
+
+func testChaosThreeServers(t *testing.T) {
 	x := newTrial(t, seedOf(t), 3, 1)
 	x.run(
 		chaosFault{"the leader is cut off", partLeader},
@@ -454,9 +452,10 @@ func TestChaosThreeServers(t *testing.T) {
 	x.finish(1000)
 }
 
-func TestChaosBadNetwork(t *testing.T) {
+func TestChaosBadNetwork(t *testing.T) { agenttest.Virtual(t, testChaosBadNetwork) }
+
+func testChaosBadNetwork(t *testing.T) {
 	needChaos(t)
-	t.Parallel()
 	x := newTrial(t, seedOf(t), 3, 1)
 	x.run(
 		chaosFault{"a third of all packets is lost", lossy},
@@ -466,9 +465,10 @@ func TestChaosBadNetwork(t *testing.T) {
 }
 
 // A minority that is cut off, with client agents on its side, does nothing; the
-// majority changes who takes part meanwhile. It keeps a processor busy by itself, and so it
-// runs alone.
-func TestChaosFiveServers(t *testing.T) {
+// majority changes who takes part meanwhile.
+func TestChaosFiveServers(t *testing.T) { agenttest.Virtual(t, testChaosFiveServers) }
+
+func testChaosFiveServers(t *testing.T) {
 	needChaos(t)
 	x := newTrial(t, seedOf(t), 5, 2)
 	x.run(
@@ -548,9 +548,10 @@ func seedOf(t *testing.T) uint64 {
 
 // All servers come back at new addresses, two of them at each other's, while a
 // client agent looks for them. They know only where all were before.
-func TestChaosServersSwap(t *testing.T) {
+func TestChaosServersSwap(t *testing.T) { agenttest.Virtual(t, testChaosServersSwap) }
+
+func testChaosServersSwap(t *testing.T) {
 	needChaos(t)
-	t.Parallel()
 	x := newTrial(t, seedOf(t), 3, 1)
 	x.run(chaosFault{"two servers exchange their addresses, and the third has a new one", func(x *trial) {
 		for _, s := range x.Servers {

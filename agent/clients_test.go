@@ -13,8 +13,9 @@ import (
 
 // TestRequestsOfOtherPrograms sends what programs are known to send that no test runs, and looks
 // for what they rely on. {NAME} stands for what an answer before had.
-func TestRequestsOfOtherPrograms(t *testing.T) {
-	t.Parallel()
+func TestRequestsOfOtherPrograms(t *testing.T) { agenttest.Virtual(t, testRequestsOfOtherPrograms) }
+
+func testRequestsOfOtherPrograms(t *testing.T) {
 	a := agenttest.Start(t)
 	// want is a pattern for the status and the body. What its groups match is kept.
 	type step struct{ request, body, want string }

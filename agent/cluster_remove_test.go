@@ -12,8 +12,11 @@ import (
 
 // A voter is not removed while those that would be left elect nobody; a dead one is.
 func TestRemovingAPeerLeavesAQuorum(t *testing.T) {
-	t.Parallel()
-	c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(`autopilot { cleanup_dead_servers = false } performance { raft_multiplier = 4 }`))
+	agenttest.Virtual(t, testRemovingAPeerLeavesAQuorum)
+}
+
+func testRemovingAPeerLeavesAQuorum(t *testing.T) {
+	c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(`autopilot { cleanup_dead_servers = false }`))
 	dead := c.Followers()[1]
 	if err := dead.Stop(); err != nil {
 		t.Fatal(err)
@@ -42,7 +45,7 @@ func TestRemovingAPeerLeavesAQuorum(t *testing.T) {
 		return leader.Do(t.Context(), http.MethodDelete, "/v1/operator/raft/peer?id="+a.NodeID(), nil)
 	}
 	c.Eventually("the one that lives is refused", func() error {
-		leader := c.Leader() // which a busy machine may change
+		leader := c.Leader()
 		if silence, ok := leader.Silence()[dead.NodeID()]; !ok || silence >= 0 && silence < leader.SilentFor() {
 			return fmt.Errorf("the dead one is silent for %v", silence)
 		}

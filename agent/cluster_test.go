@@ -23,9 +23,10 @@ func readKey(t *testing.T, a *agenttest.Agent, key, query string) (string, error
 	return a.ReadKey(t.Context(), key, query)
 }
 
-func TestClusterAnswersEverywhere(t *testing.T) {
-	t.Parallel()
-	c := agenttest.StartCluster(t, 3, 2, agenttest.HCL(`performance { raft_multiplier = 4 }`)) // no election breaks in
+func TestClusterAnswersEverywhere(t *testing.T) { agenttest.Virtual(t, testClusterAnswersEverywhere) }
+
+func testClusterAnswersEverywhere(t *testing.T) {
+	c := agenttest.StartCluster(t, 3, 2)
 	for i, writer := range c.Agents() {
 		key, value := fmt.Sprintf("k%d", i), "by "+writer.Name
 		if err := writeKey(t, writer, key, value); err != nil {
@@ -83,8 +84,9 @@ func sameState(t *testing.T, c *agenttest.Cluster) {
 	})
 }
 
-func TestClusterSurvivesItsLeader(t *testing.T) {
-	t.Parallel()
+func TestClusterSurvivesItsLeader(t *testing.T) { agenttest.Virtual(t, testClusterSurvivesItsLeader) }
+
+func testClusterSurvivesItsLeader(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 1)
 	if err := writeKey(t, c.Clients[0], "before", "1"); err != nil {
 		t.Fatal(err)
@@ -110,7 +112,10 @@ func TestClusterSurvivesItsLeader(t *testing.T) {
 }
 
 func TestPartedLeaderAnswersNothing(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testPartedLeaderAnswersNothing)
+}
+
+func testPartedLeaderAnswersNothing(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(`performance { rpc_hold_timeout = "1s" }`))
 	old := c.Leader()
 	if err := writeKey(t, old, "key", "old"); err != nil {
@@ -152,8 +157,9 @@ func TestPartedLeaderAnswersNothing(t *testing.T) {
 	sameState(t, c)
 }
 
-func TestServersMoveWithoutHands(t *testing.T) {
-	t.Parallel()
+func TestServersMoveWithoutHands(t *testing.T) { agenttest.Virtual(t, testServersMoveWithoutHands) }
+
+func testServersMoveWithoutHands(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 0)
 	if err := writeKey(t, c.Leader(), "key", "kept"); err != nil {
 		t.Fatal(err)
@@ -178,7 +184,10 @@ func TestServersMoveWithoutHands(t *testing.T) {
 }
 
 func TestWipedServerComesBackWithoutAVote(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testWipedServerComesBackWithoutAVote)
+}
+
+func testWipedServerComesBackWithoutAVote(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(`autopilot { server_stabilization_time = "300ms" }`))
 	if err := writeKey(t, c.Leader(), "key", "kept"); err != nil {
 		t.Fatal(err)
@@ -217,8 +226,9 @@ func TestWipedServerComesBackWithoutAVote(t *testing.T) {
 	sameState(t, c)
 }
 
-func TestNewServerJoins(t *testing.T) {
-	t.Parallel()
+func TestNewServerJoins(t *testing.T) { agenttest.Virtual(t, testNewServerJoins) }
+
+func testNewServerJoins(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(`autopilot { server_stabilization_time = "300ms" }`))
 	fourth := c.AddServer("s4")
 	c.Eventually("it votes", func() error {
@@ -242,7 +252,10 @@ func TestNewServerJoins(t *testing.T) {
 }
 
 func TestClientAnswersWhileServersAreGone(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testClientAnswersWhileServersAreGone)
+}
+
+func testClientAnswersWhileServersAreGone(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1)
 	client := c.Clients[0]
 	ctx := t.Context()
@@ -267,7 +280,7 @@ func TestClientAnswersWhileServersAreGone(t *testing.T) {
 func digSRV(a *agenttest.Agent, name string) error {
 	q := new(dns.Msg)
 	q.SetQuestion(name, dns.TypeSRV)
-	got, _, err := new(dns.Client).Exchange(q, a.DNS)
+	got, err := a.Exchange("udp", q)
 	if err == nil && len(got.Answer) == 0 {
 		err = fmt.Errorf("%s answers %s with %s and nothing", a.Name, name, dns.RcodeToString[got.Rcode])
 	}
@@ -277,7 +290,10 @@ func digSRV(a *agenttest.Agent, name string) error {
 // A leader that learns that its state is another than that of the others hands over
 // and takes theirs, instead of having them take its own.
 func TestLeaderThatDiffersTakesTheOthersState(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testLeaderThatDiffersTakesTheOthersState)
+}
+
+func testLeaderThatDiffersTakesTheOthersState(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 0)
 	if err := writeKey(t, c.Leader(), "key", "1"); err != nil {
 		t.Fatal(err)
@@ -309,7 +325,10 @@ func TestLeaderThatDiffersTakesTheOthersState(t *testing.T) {
 }
 
 func TestServerThatDiffersTakesTheLeadersState(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testServerThatDiffersTakesTheLeadersState)
+}
+
+func testServerThatDiffersTakesTheLeadersState(t *testing.T) {
 	log := &buffer{}
 	c := agenttest.StartCluster(t, 3, 0, agenttest.Log(log))
 	if err := writeKey(t, c.Leader(), "key", "1"); err != nil {
@@ -354,8 +373,9 @@ func TestServerThatDiffersTakesTheLeadersState(t *testing.T) {
 
 // Two clusters do not grow into one, whoever joins whom, and a client agent stays
 // with its own.
-func TestClustersStayApart(t *testing.T) {
-	t.Parallel()
+func TestClustersStayApart(t *testing.T) { agenttest.Virtual(t, testClustersStayApart) }
+
+func testClustersStayApart(t *testing.T) {
 	log := &buffer{}
 	c := agenttest.StartCluster(t, 1, 1, agenttest.Log(log))
 	other := agenttest.Start(t, agenttest.Name("foreign"))

@@ -12,8 +12,9 @@ import (
 
 // Agents find out how far they are from each other, and lists at any of them begin with what
 // is near.
-func TestWhatIsNearComesFirst(t *testing.T) {
-	t.Parallel()
+func TestWhatIsNearComesFirst(t *testing.T) { agenttest.Virtual(t, testWhatIsNearComesFirst) }
+
+func testWhatIsNearComesFirst(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1)
 	server, client := c.Servers[0], c.Clients[0]
 	for _, a := range c.Agents() {

@@ -11,15 +11,12 @@ import (
 // goneWithin is how long an agent that is cut off from all others may take to
 // leave or to stop. It takes three seconds at most, and a server that leaves five
 // more, since it heard the others a moment ago and waits for them to take it out of
-// Raft; a busy machine is slow.
-const goneWithin = 20 * time.Second
+// Raft.
+const goneWithin = 10 * time.Second
 
 // An agent that nobody hears does not wait for an answer for long.
 func TestCutOffAgentsEndSoon(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it cuts clusters apart")
-	}
 	for name, end := range map[string]func(t *testing.T, a *agenttest.Agent){
 		"leave": func(t *testing.T, a *agenttest.Agent) {
 			if code, body, err := a.Do(t.Context(), http.MethodPut, "/v1/agent/leave", nil); err != nil || code != http.StatusOK {
@@ -28,8 +25,7 @@ func TestCutOffAgentsEndSoon(t *testing.T) {
 		},
 		"stop": func(t *testing.T, a *agenttest.Agent) { go func() { _ = a.Stop() }() },
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		test := func(t *testing.T) {
 			c := agenttest.StartCluster(t, 3, 1)
 			for _, a := range []*agenttest.Agent{c.Clients[0], c.Followers()[0]} {
 				var others []string
@@ -51,6 +47,7 @@ func TestCutOffAgentsEndSoon(t *testing.T) {
 				}
 				c.Net.Heal()
 			}
-		})
+		}
+		t.Run(name, func(t *testing.T) { agenttest.Virtual(t, test) })
 	}
 }

@@ -13,7 +13,10 @@ import (
 // An agent whose ID is another's writes nothing to the catalog while that one is there,
 // and takes its place once it is gone.
 func TestAgentThatIsRefusedWritesNothing(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testAgentThatIsRefusedWritesNothing)
+}
+
+func testAgentThatIsRefusedWritesNothing(t *testing.T) {
 	log := &buffer{}
 	service := agenttest.HCL(`service { name = "web" port = 80 }`)
 	c := agenttest.StartCluster(t, 1, 1, service)

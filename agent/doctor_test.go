@@ -40,7 +40,10 @@ func awaitFindings(t *testing.T, a *agenttest.Agent, query string, want ...strin
 }
 
 func TestDoctorNamesFaultsOfOtherAgents(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testDoctorNamesFaultsOfOtherAgents)
+}
+
+func testDoctorNamesFaultsOfOtherAgents(t *testing.T) {
 	const root, operator = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"
 	acls := agenttest.HCL(fmt.Sprintf(`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q } }`, root))
 	c := agenttest.StartCluster(t, 3, 1, agenttest.Token(root), acls)
@@ -81,7 +84,10 @@ func TestDoctorNamesFaultsOfOtherAgents(t *testing.T) {
 }
 
 func TestDoctorChecksTheAgentsTokens(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testDoctorChecksTheAgentsTokens)
+}
+
+func testDoctorChecksTheAgentsTokens(t *testing.T) {
 	const root, unknown = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"
 	a := agenttest.Start(t, agenttest.Token(root), agenttest.HCL(fmt.Sprintf(
 		`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q } }`, root)))
@@ -93,7 +99,10 @@ func TestDoctorChecksTheAgentsTokens(t *testing.T) {
 }
 
 func TestDoctorNamesANearlyFullStore(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testDoctorNamesANearlyFullStore)
+}
+
+func testDoctorNamesANearlyFullStore(t *testing.T) {
 	a := agenttest.Start(t, agenttest.Etcd(), agenttest.HCL(`etcd { quota_bytes = 100000 }`))
 	a.PostEtcd(t, "/v3/kv/put", `{"key": "YQ=="}`)
 	awaitFindings(t, a, "")
@@ -101,8 +110,9 @@ func TestDoctorNamesANearlyFullStore(t *testing.T) {
 	awaitFindings(t, a, "", "warning quota /")
 }
 
-func TestDoctorWithoutLeader(t *testing.T) {
-	t.Parallel()
+func TestDoctorWithoutLeader(t *testing.T) { agenttest.Virtual(t, testDoctorWithoutLeader) }
+
+func testDoctorWithoutLeader(t *testing.T) {
 	const root, recovery = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"
 	c := agenttest.StartCluster(t, 2, 1, agenttest.Token(root), agenttest.HCL(fmt.Sprintf(
 		`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q agent_recovery = %q } }`, root, recovery)))
@@ -134,8 +144,9 @@ func TestDoctorWithoutLeader(t *testing.T) {
 	})
 }
 
-func TestDoctorNamesASilentAgent(t *testing.T) {
-	t.Parallel()
+func TestDoctorNamesASilentAgent(t *testing.T) { agenttest.Virtual(t, testDoctorNamesASilentAgent) }
+
+func testDoctorNamesASilentAgent(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 2, agenttest.HCL(`gossip_lan { probe_interval = "1h" }`))
 	asked, silent := c.Clients[0], c.Clients[1]
 	awaitFindings(t, asked, "", "warning quorum /")
@@ -148,14 +159,18 @@ func TestDoctorNamesASilentAgent(t *testing.T) {
 }
 
 func TestDoctorIgnoresSettingsThatNeedARestart(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testDoctorIgnoresSettingsThatNeedARestart)
+}
+
+func testDoctorIgnoresSettingsThatNeedARestart(t *testing.T) {
 	a := agenttest.Start(t)
 	reloadProtocols(t, a, `node_name = "other" addresses { http = "0.0.0.0" }`)
 	awaitFindings(t, a, "")
 }
 
-func TestDoctorWithoutServers(t *testing.T) {
-	t.Parallel()
+func TestDoctorWithoutServers(t *testing.T) { agenttest.Virtual(t, testDoctorWithoutServers) }
+
+func testDoctorWithoutServers(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1)
 	server, client := c.Servers[0], c.Clients[0]
 	if err := server.Stop(); err != nil {
@@ -164,8 +179,9 @@ func TestDoctorWithoutServers(t *testing.T) {
 	awaitFindings(t, client, "", "error quorum "+client.Name+"/", "warning member "+server.Name+"/", "unchecked all")
 }
 
-func TestDoctorInAnotherDatacenter(t *testing.T) {
-	t.Parallel()
+func TestDoctorInAnotherDatacenter(t *testing.T) { agenttest.Virtual(t, testDoctorInAnotherDatacenter) }
+
+func testDoctorInAnotherDatacenter(t *testing.T) {
 	f := agenttest.StartFederation(t, 2, 1, 0)
 	if d := awaitFindings(t, f[0].Servers[0], "?dc=dc2", "warning quorum /"); d.Datacenter != "dc2" {
 		t.Errorf("examined %s", d.Datacenter)

@@ -13,11 +13,12 @@ import (
 )
 
 // Readers of checks see a drain as maintenance, and nothing else acts on it.
-func TestDrainCheck(t *testing.T) {
-	t.Parallel()
+func TestDrainCheck(t *testing.T) { agenttest.Virtual(t, testDrainCheck) }
+
+func testDrainCheck(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1)
 	a := c.Clients[0]
-	client, err := api.NewClient(&api.Config{Address: a.HTTP})
+	client, err := api.NewClient(&api.Config{Address: a.HTTP, HttpClient: a.Client()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,8 +83,9 @@ func TestDrainCheck(t *testing.T) {
 	expect("web-2 maintenance")
 }
 
-func TestDiagnosisChangesNoAnswer(t *testing.T) {
-	t.Parallel()
+func TestDiagnosisChangesNoAnswer(t *testing.T) { agenttest.Virtual(t, testDiagnosisChangesNoAnswer) }
+
+func testDiagnosisChangesNoAnswer(t *testing.T) {
 	for _, a := range agenttest.StartCluster(t, 1, 1).Agents() {
 		name := "web-" + a.Name
 		a.Put(t, "/v1/agent/service/register", `{"Name": "`+name+`", "Port": 1, "Check": {"TTL": "1h"}}`)
@@ -101,8 +103,9 @@ func TestDiagnosisChangesNoAnswer(t *testing.T) {
 }
 
 // A client agent applies zone preference for its own zone.
-func TestZonePreference(t *testing.T) {
-	t.Parallel()
+func TestZonePreference(t *testing.T) { agenttest.Virtual(t, testZonePreference) }
+
+func testZonePreference(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 0)
 	a := c.AddClient("in-b", agenttest.HCL(`locality { region = "r" zone = "b" }`))
 	register := func(port int, zone string) {

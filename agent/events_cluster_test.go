@@ -14,7 +14,10 @@ import (
 // An event reaches every agent once, servers and clients, if it is meant for it, and as a
 // whole if it is as large as it may be.
 func TestEventsReachThoseTheyAreFor(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testEventsReachThoseTheyAreFor)
+}
+
+func testEventsReachThoseTheyAreFor(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 2)
 	if status, body, err := c.Clients[0].Do(t.Context(), http.MethodPut, "/v1/agent/service/register", strings.NewReader(`{"Name":"web","Tags":["v1"]}`)); err != nil || status != http.StatusOK {
 		t.Fatal(status, body, err)

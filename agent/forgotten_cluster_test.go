@@ -13,7 +13,10 @@ import (
 // registered with it is back soon after the leader found that out, and not only at the next
 // regular comparison.
 func TestRemovedNodeComesBackWithItsServices(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testRemovedNodeComesBackWithItsServices)
+}
+
+func testRemovedNodeComesBackWithItsServices(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1)
 	ctx, server, client := t.Context(), c.Servers[0], c.Clients[0]
 	put := func(at *agenttest.Agent, path, body string) {

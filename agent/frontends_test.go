@@ -10,8 +10,9 @@ import (
 )
 
 // TestStoreWithoutHTTP uses the store as a new front end would, on both kinds of agent.
-func TestStoreWithoutHTTP(t *testing.T) {
-	t.Parallel()
+func TestStoreWithoutHTTP(t *testing.T) { agenttest.Virtual(t, testStoreWithoutHTTP) }
+
+func testStoreWithoutHTTP(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1, controlled()...)
 	ctx, token := t.Context(), grant(t, c.Leader(), 1, `key_prefix "app/" { policy = "write" }`)
 	for _, a := range c.Agents() {

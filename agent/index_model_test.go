@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/bubble"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv"
@@ -508,12 +509,19 @@ func (r rows) any(is func(row) bool) bool {
 	return false
 }
 
-// It runs alone: in virtual time, nobody else may use the libraries' metrics.
 func TestReadersAreToldWhatChangesAndNothingElse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	t.Parallel()
+	steps := 250
+	if testing.Short() {
+		steps = 50
+	}
+	leaked := bubble.Run(t, func(t *testing.T) {
 		m := newModel(t)
-		for i := range 250 {
+		for i := range steps {
 			m.step(i)
 		}
 	})
+	if leaked != "" {
+		t.Error(leaked)
+	}
 }

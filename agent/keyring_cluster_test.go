@@ -17,7 +17,10 @@ import (
 // While gossip keys are replaced, agents go on as if nothing happened. An agent that
 // starts again afterwards has the new key, whatever its configuration says.
 func TestGossipKeysAreReplacedUnderLoad(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testGossipKeysAreReplacedUnderLoad)
+}
+
+func testGossipKeysAreReplacedUnderLoad(t *testing.T) {
 	key := func(i int) string {
 		return base64.StdEncoding.EncodeToString([]byte(fmt.Sprintf("a key of 16 b %02d", i)))
 	}

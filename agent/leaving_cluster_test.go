@@ -3,7 +3,6 @@ package agent_test
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/miekg/dns"
 
@@ -12,16 +11,16 @@ import (
 
 // While a client agent leaves, its DNS goes on with the instances of others, and never says
 // that there are none of its own: it may be back in a moment, and load balancers believe it.
-func TestDNSOfAnAgentThatLeaves(t *testing.T) {
-	t.Parallel()
+func TestDNSOfAnAgentThatLeaves(t *testing.T) { agenttest.Virtual(t, testDNSOfAnAgentThatLeaves) }
+
+func testDNSOfAnAgentThatLeaves(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1, agenttest.Each(func(name string) []agenttest.Option {
 		return []agenttest.Option{agenttest.HCL(fmt.Sprintf(`services = [{ name = "shared" }, { name = "only-%s" }]`, name))}
 	}))
 	a := c.Clients[0]
 	names := []string{"shared.service.consul.", "only-" + a.Name + ".service.consul.", a.Name + ".node.consul."}
 	ask := func(name string) (*dns.Msg, error) {
-		m, _, err := (&dns.Client{Timeout: time.Second}).Exchange(new(dns.Msg).SetQuestion(name, dns.TypeA), a.DNS)
-		return m, err
+		return a.Exchange("udp", new(dns.Msg).SetQuestion(name, dns.TypeA))
 	}
 	c.Eventually("the agent answers for its services", func() error {
 		for _, name := range names {

@@ -35,7 +35,9 @@ func exhausted(t *testing.T, a *agenttest.Agent, method, path string) (int, stri
 	return status, body
 }
 
-func TestRequestsAreLimited(t *testing.T) {
+func TestRequestsAreLimited(t *testing.T) { agenttest.Virtual(t, testRequestsAreLimited) }
+
+func testRequestsAreLimited(t *testing.T) {
 	const elsewhere = "rate limit exceeded, try again later or against a different server"
 	c := agenttest.StartCluster(t, 1, 1)
 	server, client := c.Servers[0], c.Clients[0]

@@ -60,8 +60,9 @@ func lastLogIndex(t *testing.T, a *agenttest.Agent) int {
 
 // A lock and the delay of another outlast the leader that gave them: nobody gets either
 // before its time.
-func TestLocksOutlastTheirLeader(t *testing.T) {
-	t.Parallel()
+func TestLocksOutlastTheirLeader(t *testing.T) { agenttest.Virtual(t, testLocksOutlastTheirLeader) }
+
+func testLocksOutlastTheirLeader(t *testing.T) {
 	const delay = 6 * time.Second
 	c := agenttest.StartCluster(t, 3, 1)
 	client, leader := c.Agents()[3], c.Leader()
@@ -104,7 +105,10 @@ func TestLocksOutlastTheirLeader(t *testing.T) {
 // A client agent tells how long a key lives, though the life begins anew without a change that
 // its readers see.
 func TestClientAgentsTellHowLongKeysLive(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testClientAgentsTellHowLongKeysLive)
+}
+
+func testClientAgentsTellHowLongKeysLive(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1)
 	client := c.Agents()[1]
 	for _, step := range []struct{ query, least, most string }{
@@ -112,7 +116,7 @@ func TestClientAgentsTellHowLongKeysLive(t *testing.T) {
 	} {
 		put(t, client, "/v1/kv/a"+step.query)
 		for range 2 { // the second answer may be one that the agent has kept
-			response, err := http.Get(client.URL("/v1/kv/a"))
+			response, err := client.Client().Get(client.URL("/v1/kv/a"))
 			if err != nil {
 				t.Fatal(err)
 			}

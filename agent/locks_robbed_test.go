@@ -31,7 +31,7 @@ func (r *robbery) ask(ctx context.Context, a *agenttest.Agent, path string) (bod
 	if err != nil {
 		return "", 0, err
 	}
-	response, err := http.DefaultClient.Do(request)
+	response, err := a.Client().Do(request)
 	if err != nil {
 		return "", 0, err
 	}
@@ -98,7 +98,10 @@ func (r *robbery) work(ctx context.Context, agents []*agenttest.Agent, session s
 // leader is stopped and another takes over. No such write is carried out after somebody else
 // has the lock.
 func TestHoldersWhoLostTheirLockWriteNothing(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testHoldersWhoLostTheirLockWriteNothing)
+}
+
+func testHoldersWhoLostTheirLockWriteNothing(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 1)
 	newSession(t, c.Agents()[3], `{"Name": "the nodes are registered"}`)
 	ctx, cancel := context.WithCancel(t.Context())

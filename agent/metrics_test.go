@@ -18,7 +18,7 @@ func scrape(t *testing.T, a *agenttest.Agent) map[string]string {
 		t.Fatal(err)
 	}
 	request.Header.Set("Accept", "application/openmetrics-text;version=1.0.0;q=0.6,text/plain;version=0.0.4;q=0.5,*/*;q=0.1")
-	answer, err := http.DefaultClient.Do(request)
+	answer, err := a.Client().Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,8 +39,9 @@ func scrape(t *testing.T, a *agenttest.Agent) map[string]string {
 	return lines
 }
 
-func TestAgentsAreMeasured(t *testing.T) {
-	t.Parallel()
+func TestAgentsAreMeasured(t *testing.T) { agenttest.Virtual(t, testAgentsAreMeasured) }
+
+func testAgentsAreMeasured(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1, agenttest.HCL(`telemetry { prefix_filter = ["-consul.txn"] }`))
 	server, client := c.Servers[0], c.Clients[0]
 	client.Put(t, "/v1/kv/a-key", "x")

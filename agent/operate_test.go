@@ -12,6 +12,10 @@ import (
 )
 
 func TestMembersThatALoneServerKnows(t *testing.T) {
+	agenttest.Virtual(t, testMembersThatALoneServerKnows)
+}
+
+func testMembersThatALoneServerKnows(t *testing.T) {
 	log := &buffer{}
 	a := agenttest.Start(t, agenttest.WAN(), agenttest.Log(log))
 	put := func(path string) answer { return do(t, http.MethodPut, a.URL("/v1/agent/"+path), "") }
@@ -55,9 +59,13 @@ func closedAddress(t *testing.T) string {
 }
 
 func TestLeaveAnswersAndThenEndsTheAgent(t *testing.T) {
+	agenttest.Virtual(t, testLeaveAnswersAndThenEndsTheAgent)
+}
+
+func testLeaveAnswersAndThenEndsTheAgent(t *testing.T) {
 	a := agenttest.Start(t)
 	// One who follows the log does not hold the agent up.
-	r, err := http.Get(a.URL("/v1/agent/monitor?loglevel=debug"))
+	r, err := a.Client().Get(a.URL("/v1/agent/monitor?loglevel=debug"))
 	if err != nil {
 		t.Fatal(err)
 	}

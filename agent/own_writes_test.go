@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,30 +14,20 @@ import (
 
 // manyReadAtOnce has many clients of each agent change a key and an instance of their
 // own and read them at the same agent: each reads what it wrote, whether it is new,
-// as before, or gone. On a busy machine a server may seem silent, and a client not learn
-// what became of its write: what it reads then says nothing.
+// as before, or gone.
 func manyReadAtOnce(t *testing.T, agents []*agenttest.Agent) {
 	t.Helper()
 	var group sync.WaitGroup
-	var unsure atomic.Int32
 	for _, a := range agents {
 		for i := range 8 {
 			group.Go(func() {
-				err := readsItsWrites(t.Context(), a, fmt.Sprintf("own-%s-%d", a.Name, i))
-				switch {
-				case err == nil:
-				case strings.Contains(err.Error(), "may still take effect"):
-					unsure.Add(1)
-				default:
+				if err := readsItsWrites(t.Context(), a, fmt.Sprintf("own-%s-%d", a.Name, i)); err != nil {
 					t.Errorf("client %d of %s: %v", i, a.Name, err)
 				}
 			})
 		}
 	}
 	group.Wait()
-	if n := int(unsure.Load()); n > 4*len(agents) {
-		t.Errorf("%d of %d clients did not learn what became of a write", n, 8*len(agents))
-	}
 }
 
 func readsItsWrites(ctx context.Context, a *agenttest.Agent, name string) error {

@@ -16,7 +16,7 @@ import (
 // askAs asks an agent and returns status, body and index.
 func askAs(t testing.TB, a *agenttest.Agent, path string) (int, string, string) {
 	t.Helper()
-	response, err := http.Get(a.URL(path))
+	response, err := a.Client().Get(a.URL(path))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,8 +29,9 @@ func askAs(t testing.TB, a *agenttest.Agent, path string) (int, string, string) 
 }
 
 // TestThePast writes and removes a key, and asks for what was, by index and by time.
-func TestThePast(t *testing.T) {
-	t.Parallel()
+func TestThePast(t *testing.T) { agenttest.Virtual(t, testThePast) }
+
+func testThePast(t *testing.T) {
 	c := agenttest.StartCluster(t, 2, 1)
 	leader, other, client := c.Leader(), c.Followers()[0], c.Agents()[2]
 	leader.Put(t, "/v1/kv/app/a", "one")

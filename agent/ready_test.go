@@ -8,8 +8,9 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-func TestReadinessFollowsQuorum(t *testing.T) {
-	t.Parallel()
+func TestReadinessFollowsQuorum(t *testing.T) { agenttest.Virtual(t, testReadinessFollowsQuorum) }
+
+func testReadinessFollowsQuorum(t *testing.T) {
 	c := agenttest.StartCluster(t, 2, 1)
 	follower, remaining := c.Followers()[0], []*agenttest.Agent{c.Leader(), c.Clients[0]}
 	expect := func(want int) {

@@ -92,7 +92,9 @@ func TestReloadOfWhatCannotBeAcceptedChangesNothing(t *testing.T) {
 }
 
 // What a check said last stands while others come and go.
-func TestReloadKeepsWhatChecksSaid(t *testing.T) {
+func TestReloadKeepsWhatChecksSaid(t *testing.T) { agenttest.Virtual(t, testReloadKeepsWhatChecksSaid) }
+
+func testReloadKeepsWhatChecksSaid(t *testing.T) {
 	a := agenttest.Start(t, agenttest.HCL(`check { id = "said" name = "said" ttl = "1h" }`))
 	if got := do(t, "PUT", a.URL("/v1/agent/check/warn/said?note=as+it+was"), ""); got.code != 200 {
 		t.Fatal(got)
@@ -112,7 +114,9 @@ func TestReloadKeepsWhatChecksSaid(t *testing.T) {
 	}
 }
 
-func TestReloadOfLimitsAndSwitches(t *testing.T) {
+func TestReloadOfLimitsAndSwitches(t *testing.T) { agenttest.Virtual(t, testReloadOfLimitsAndSwitches) }
+
+func testReloadOfLimitsAndSwitches(t *testing.T) {
 	a := agenttest.Start(t, agenttest.HCL("enable_debug = false\ncheck { id = \"c\" name = \"c\" ttl = \"1h\" }"))
 	reload := func(fragments ...string) []config.Change {
 		t.Helper()
@@ -149,9 +153,11 @@ func TestReloadOfLimitsAndSwitches(t *testing.T) {
 		t.Error("debugging is off")
 	}
 	// The client of this test keeps one connection, which is as many as may be.
-	other := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	other := &http.Client{Transport: &http.Transport{DialContext: a.Dial, DisableKeepAlives: true}}
 	if r, err := other.Get(a.URL("/v1/agent/self")); err != nil || r.StatusCode != http.StatusTooManyRequests {
 		t.Errorf("a second connection: %v, %v", r, err)
+	} else {
+		_ = r.Body.Close()
 	}
 	if applied := reload(); len(applied) != 7 {
 		t.Errorf("back again were %v", applied)
@@ -168,6 +174,10 @@ func TestReloadOfLimitsAndSwitches(t *testing.T) {
 
 // What is as it was is not written to the catalog again.
 func TestReloadWithoutChangesSyncsNothing(t *testing.T) {
+	agenttest.Virtual(t, testReloadWithoutChangesSyncsNothing)
+}
+
+func testReloadWithoutChangesSyncsNothing(t *testing.T) {
 	log := new(buffer)
 	a := agenttest.Start(t, agenttest.Log(log), agenttest.HCL(`
 		node_meta { rack = "r1" }

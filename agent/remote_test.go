@@ -1,7 +1,9 @@
 package agent_test
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -26,7 +28,7 @@ func expectReply(t *testing.T, a *agenttest.Agent, request, payload string, part
 	agenttest.Eventually(t, request+" on "+a.Name, func() error {
 		var got string
 		if qtype, ok := dns.StringToType[method]; ok {
-			got = fmt.Sprint(dns.Exchange(new(dns.Msg).SetQuestion(target, qtype), a.DNS))
+			got = fmt.Sprint(a.Exchange("udp", new(dns.Msg).SetQuestion(target, qtype)))
 		} else {
 			status, text, err := a.Do(t.Context(), method, target, strings.NewReader(payload))
 			got, body = fmt.Sprintf("HTTP %d %s %v", status, text, err), text
@@ -41,8 +43,9 @@ func expectReply(t *testing.T, a *agenttest.Agent, request, payload string, part
 	return body
 }
 
-func TestRemoteRequests(t *testing.T) {
-	t.Parallel()
+func TestRemoteRequests(t *testing.T) { agenttest.Virtual(t, testRemoteRequests) }
+
+func testRemoteRequests(t *testing.T) {
 	f := agenttest.StartFederation(t, 2, 1, 0)
 	server, target := f[0].Servers[0], f[1].Servers[0]
 	client := f[0].AddClient("c1", agenttest.HCL(`translate_wan_addrs = true`))
@@ -121,8 +124,9 @@ func TestRemoteRequests(t *testing.T) {
 	}
 }
 
-func TestRemoteAuthorizationAndTLS(t *testing.T) {
-	t.Parallel()
+func TestRemoteAuthorizationAndTLS(t *testing.T) { agenttest.Virtual(t, testRemoteAuthorizationAndTLS) }
+
+func testRemoteAuthorizationAndTLS(t *testing.T) {
 	ca := certstest.NewAuthority(t, "ca")
 	start := func(datacenter, certificate string) *agenttest.Agent {
 		own := ca.Issue(t, certificate)
@@ -150,10 +154,14 @@ func TestRemoteAuthorizationAndTLS(t *testing.T) {
 }
 
 func TestRemoteServersAreUnprivileged(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testRemoteServersAreUnprivileged)
+}
+
+func testRemoteServersAreUnprivileged(t *testing.T) {
 	a := agenttest.Start(t)
 	c := rpc.NewClient(rpc.ClientConfig{
-		ID: "other", Remote: true, Cluster: func() [16]byte { return [16]byte{1} },
+		Dial: func(ctx context.Context, address string) (net.Conn, error) { return a.Dial(ctx, "tcp", address) },
+		ID:   "other", Remote: true, Cluster: func() [16]byte { return [16]byte{1} },
 		Resolve: func(string) (string, error) { return a.ServerAddr(), nil },
 	})
 	defer c.Close()

@@ -57,8 +57,9 @@ func inPlace(t *testing.T, at *agenttest.Agent, want map[string]place) error {
 
 // Agents that come back by other names, one after the other or all at once, are found
 // by those alone: with their services, and servers with their votes.
-func TestRenamedAgents(t *testing.T) {
-	t.Parallel()
+func TestRenamedAgents(t *testing.T) { agenttest.Virtual(t, testRenamedAgents) }
+
+func testRenamedAgents(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 2, agenttest.HCL(`autopilot { server_stabilization_time = "300ms" }`))
 	services := map[string]string{}
 	for i, a := range c.Clients {

@@ -98,7 +98,10 @@ func withoutSecret[L ~[]T, T any](list L, name func(T) string) L {
 // question, at the leader, a follower and a client agent. It fails if a server did not
 // decide for each of them, or if one sees what only the other may see.
 func TestEveryAnswerIsDecidedForWhoAsks(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testEveryAnswerIsDecidedForWhoAsks)
+}
+
+func testEveryAnswerIsDecidedForWhoAsks(t *testing.T) {
 	rights := &twoTokens{asked: map[string]int{}}
 	c := agenttest.StartCluster(t, 3, 1, agenttest.Rights(rights))
 	ask := func(a *agenttest.Agent, method, path, token, body string) (int, string, error) {

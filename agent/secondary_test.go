@@ -30,8 +30,9 @@ func awaitResponse(t *testing.T, a *agenttest.Agent, request string, status int,
 
 // TestACLReplication covers the path through HTTP and RPC. Package secondary tests timing and
 // failures with a simulated clock.
-func TestACLReplication(t *testing.T) {
-	t.Parallel()
+func TestACLReplication(t *testing.T) { agenttest.Virtual(t, testACLReplication) }
+
+func testACLReplication(t *testing.T) {
 	f := agenttest.StartFederation(t, 3, 1, 0, append(controlled(), agenttest.In("dc2", secondaryOfDC1(true)), agenttest.In("dc3", secondaryOfDC1(false)))...)
 	primary, on, off := f[0].Servers[0], f[1].Servers[0], f[2].Servers[0]
 	expect := func(a *agenttest.Agent, request string, status int, want string) string {
@@ -84,7 +85,10 @@ func TestACLReplication(t *testing.T) {
 }
 
 func TestClusterWithOwnTokensNamesAPrimary(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testClusterWithOwnTokensNamesAPrimary)
+}
+
+func testClusterWithOwnTokensNamesAPrimary(t *testing.T) {
 	a := agenttest.StartCluster(t, 1, 0, controlled()...).Servers[0]
 	before := grant(t, a, 1, `key "k" { policy = "write" }`)
 	a.Renew(agenttest.HCL(`primary_datacenter = "elsewhere"`))

@@ -22,6 +22,10 @@ func stats(t *testing.T, a *agenttest.Agent) map[string]map[string]string {
 
 // Scripts read these keys.
 func TestStatsHaveTheKeysThatScriptsRead(t *testing.T) {
+	agenttest.Virtual(t, testStatsHaveTheKeysThatScriptsRead)
+}
+
+func testStatsHaveTheKeysThatScriptsRead(t *testing.T) {
 	const pool = "coordinate_resets encrypted event_queue event_time failed health_score intent_queue left member_time members query_queue query_time"
 	want := map[string]string{
 		"agent":   "check_monitors check_ttls checks services",
@@ -55,8 +59,9 @@ func TestStatsHaveTheKeysThatScriptsRead(t *testing.T) {
 	}
 }
 
-func TestStatsOfThePools(t *testing.T) {
-	t.Parallel()
+func TestStatsOfThePools(t *testing.T) { agenttest.Virtual(t, testStatsOfThePools) }
+
+func testStatsOfThePools(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 2, agenttest.HCL(`encrypt = "cg8StVXbQJ0gPvMd9o7yrg=="
 		advertise_addr_wan = "203.0.113.7"`), agenttest.WAN())
 	server := c.Servers[0]

@@ -43,6 +43,10 @@ func aloneInRaft(t *testing.T, a *agenttest.Agent, log *buffer) {
 // Two servers that have each begun a cluster alone, a moment ago, do not grow into
 // one: a join says so at once, whichever of them is asked, and so do both logs.
 func TestFreshServersThatJoinStayApart(t *testing.T) {
+	agenttest.Virtual(t, testFreshServersThatJoinStayApart)
+}
+
+func testFreshServersThatJoinStayApart(t *testing.T) {
 	logs := [2]*buffer{{}, {}}
 	var servers [2]*agenttest.Agent
 	for i := range servers {
@@ -74,6 +78,10 @@ func TestFreshServersThatJoinStayApart(t *testing.T) {
 // A server of another cluster that has not said so in its tags, as none can that has
 // only just begun, is asked before it becomes a part of Raft, or a join a success.
 func TestStrangerThatNamesNoCluster(t *testing.T) {
+	agenttest.Virtual(t, testStrangerThatNamesNoCluster)
+}
+
+func testStrangerThatNamesNoCluster(t *testing.T) {
 	logs := [2]*buffer{{}, {}}
 	own := agenttest.Start(t, agenttest.Name("own"), agenttest.Log(logs[0]))
 	stranger := agenttest.Start(t, agenttest.Name("stranger"), agenttest.Log(logs[1]))
@@ -87,8 +95,9 @@ func TestStrangerThatNamesNoCluster(t *testing.T) {
 
 // A server that was taken out of Raft while it was away belongs to the cluster all
 // the same, though it does not know yet which that is: its log has no snapshot.
-func TestRemovedServerIsAddedAgain(t *testing.T) {
-	t.Parallel()
+func TestRemovedServerIsAddedAgain(t *testing.T) { agenttest.Virtual(t, testRemovedServerIsAddedAgain) }
+
+func testRemovedServerIsAddedAgain(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(`autopilot { cleanup_dead_servers = false server_stabilization_time = "300ms" }`))
 	away := c.Followers()[0]
 	if err := away.Stop(); err != nil {

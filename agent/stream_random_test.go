@@ -69,7 +69,7 @@ type edition struct {
 // cut, at any agent.
 type follower struct {
 	query, parameters, token string
-	sleeps                   *sync.RWMutex // held while it has a stream; nil for one that never rests
+	sleeps                   chan struct{} // full while it has a stream or is held off; nil for one that never rests
 
 	mu     sync.Mutex
 	p      picture
@@ -84,7 +84,7 @@ type follower struct {
 func (f *follower) run(ctx context.Context, agents []*agenttest.Agent, r *rand.Rand) {
 	for ctx.Err() == nil {
 		if f.sleeps != nil {
-			f.sleeps.RLock()
+			f.sleeps <- struct{}{}
 		}
 		life, cut := context.WithTimeout(ctx, time.Duration(r.ExpFloat64()*float64(streamLife)))
 		s, err := openStream(life, agents[r.IntN(len(agents))], f.query+"&"+f.parameters, f.last.id, f.token)
@@ -101,7 +101,7 @@ func (f *follower) run(ctx context.Context, agents []*agenttest.Agent, r *rand.R
 		<-life.Done() // an agent that is down is not asked over and over
 		cut()
 		if f.sleeps != nil {
-			f.sleeps.RUnlock()
+			<-f.sleeps
 		}
 	}
 }
@@ -204,7 +204,6 @@ type proof struct {
 	seed      uint64 // of the next who does something by chance
 	client    *http.Client
 	followers []*follower
-	awake     sync.RWMutex // held by those who sleep
 	marks     int
 }
 
@@ -227,7 +226,7 @@ func (x *proof) ask(a *agenttest.Agent, method, path, token, body string) (strin
 	return string(text), err
 }
 
-// must makes a request until it works. A server may have lost its leader, or the machine be slow.
+// must makes a request until it works. A server may have lost its leader.
 func (x *proof) must(method, path, body string) (text string) {
 	x.t.Helper()
 	x.Eventually(method+" "+path, func() (err error) {
@@ -426,12 +425,14 @@ func (x *proof) plain() error {
 // them, each stream being cut at any moment and going on at another agent. Each follower must be
 // told everything that plain reads of the past know, once and in order. With -streams, servers
 // restart, leaders change, archives are restored and the history is forgotten meanwhile.
-func TestStreamsLoseNothing(t *testing.T) {
-	t.Parallel()
+func TestStreamsLoseNothing(t *testing.T) { agenttest.Virtual(t, testStreamsLoseNothing) }
+
+func testStreamsLoseNothing(t *testing.T) {
 	seed := seedOf(t)
 	options := append(controlled(), agenttest.HCL(`raft_snapshot_threshold = 1000, raft_snapshot_interval = "1s", raft_trailing_logs = 1000
 		limits { http_max_conns_per_client = 1000 }`))
-	x := &proof{Cluster: agenttest.StartCluster(t, 3, 1, options...), t: t, seed: seed, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 2 * streamWriters, DisableCompression: true}}}
+	x := &proof{Cluster: agenttest.StartCluster(t, 3, 1, options...), t: t, seed: seed}
+	x.client = &http.Client{Transport: &http.Transport{DialContext: x.Clients[0].Dial, MaxIdleConnsPerHost: 2 * streamWriters, DisableCompression: true}}
 	defer x.client.CloseIdleConnections()
 	x.random = x.chance()
 	steps, count, each := []step{{name: "an archive is restored", do: x.restore, forgets: true}}, fewStreamChanges, 1
@@ -451,7 +452,7 @@ func TestStreamsLoseNothing(t *testing.T) {
 		for n := range each {
 			f := &follower{query: by.watches, parameters: by.parameters, token: token, p: picture{}, told: map[string][]edition{}, seen: map[string]bool{}, resets: map[string]int{}}
 			if n == 1 {
-				f.sleeps = &x.awake
+				f.sleeps = make(chan struct{}, 1)
 			}
 			x.followers = append(x.followers, f)
 			r := x.chance()
@@ -512,8 +513,12 @@ func (x *proof) troubles(steps []step) []step {
 		{"the client agent stops", func() { restart(x.Clients[0]) }, false},
 		{"another server leads", func() { x.must(http.MethodPost, "/v1/operator/raft/transfer-leader", "") }, false},
 		{"the history is forgotten while some are away", func() {
-			x.awake.Lock()
-			defer x.awake.Unlock()
+			for _, f := range x.followers {
+				if f.sleeps != nil {
+					f.sleeps <- struct{}{}
+					defer func() { <-f.sleeps }()
+				}
+			}
 			x.change(streamWriters, func() {})
 			x.forget()
 		}, true},

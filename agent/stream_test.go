@@ -44,7 +44,7 @@ func openStream(ctx context.Context, a *agenttest.Agent, query, last, token stri
 	if last != "" {
 		r.Header.Set("Last-Event-ID", last)
 	}
-	response, err := http.DefaultClient.Do(r)
+	response, err := a.Client().Do(r)
 	if err != nil {
 		return nil, err
 	}
@@ -144,8 +144,9 @@ func named(watch string, value any) map[string]string {
 }
 
 // TestStreamsEndWithTheirRights narrows what a token may see while it follows changes.
-func TestStreamsEndWithTheirRights(t *testing.T) {
-	t.Parallel()
+func TestStreamsEndWithTheirRights(t *testing.T) { agenttest.Virtual(t, testStreamsEndWithTheirRights) }
+
+func testStreamsEndWithTheirRights(t *testing.T) {
 	a := agenttest.Start(t, controlled()...)
 	a.Put(t, "/v1/kv/app/a", "one")
 	index := func() string { _, _, i := askAs(t, a, "/v1/kv/app/a?token="+management); return i }()

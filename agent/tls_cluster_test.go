@@ -12,9 +12,10 @@ import (
 
 // A cluster that is in use comes to speak nothing but TLS, agent by agent and step by
 // step, without a request that fails.
-func TestTLSComesToARunningCluster(t *testing.T) {
-	t.Parallel()
-	c := agenttest.StartCluster(t, 3, 1, agenttest.HCL(`performance { raft_multiplier = 4 }`)) // no election breaks in
+func TestTLSComesToARunningCluster(t *testing.T) { agenttest.Virtual(t, testTLSComesToARunningCluster) }
+
+func testTLSComesToARunningCluster(t *testing.T) {
+	c := agenttest.StartCluster(t, 3, 1)
 	ca := certstest.NewAuthority(t, "ca")
 	files := map[string]string{}
 	var targets []agenttest.Target
@@ -30,7 +31,7 @@ func TestTLSComesToARunningCluster(t *testing.T) {
 	}
 	issue()
 	for _, a := range c.Agents() {
-		targets = append(targets, agenttest.Target{Name: a.Name, Address: a.HTTP, Server: strings.HasPrefix(a.Name, "s")})
+		targets = append(targets, a.Target())
 	}
 	load := agenttest.StartLoad("tls", 1, 2, targets)
 	load.Calm()
@@ -67,10 +68,6 @@ func TestTLSComesToARunningCluster(t *testing.T) {
 	step(all)
 	load.Stop()
 	for _, f := range load.Failures() {
-		if strings.Contains(f.Text, "unresponsive") {
-			t.Logf("a busy machine was silent: %s", f.Text)
-			continue
-		}
 		t.Errorf("after %v at %s: %s", f.At.Round(time.Millisecond), f.Agent, f.Text)
 	}
 	if err := load.Finish(); err != nil {

@@ -29,7 +29,7 @@ func expectWeights(t *testing.T, a *agenttest.Agent, want portWeights, sources .
 			case strings.HasPrefix(source, "/v1/"):
 				err = a.GetJSON(t.Context(), source, &result.Nodes)
 			default:
-				reply, err := dns.Exchange(new(dns.Msg).SetQuestion(source, dns.TypeSRV).SetEdns0(4096, false), a.DNS)
+				reply, err := a.Exchange("udp", new(dns.Msg).SetQuestion(source, dns.TypeSRV).SetEdns0(4096, false))
 				if err != nil {
 					return err
 				}
@@ -60,8 +60,9 @@ func expectBody(t *testing.T, a *agenttest.Agent, path, want string) {
 }
 
 // TestTrafficPolicy follows a policy through every kind of read, at a server and a client agent.
-func TestTrafficPolicy(t *testing.T) {
-	t.Parallel()
+func TestTrafficPolicy(t *testing.T) { agenttest.Virtual(t, testTrafficPolicy) }
+
+func testTrafficPolicy(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1)
 	server, client := c.Servers[0], c.Clients[0]
 	send := func(method, path, body string) string {
@@ -85,7 +86,7 @@ func TestTrafficPolicy(t *testing.T) {
 			expectWeights(t, a, want, "web.service.consul.", passing, "/v1/health/service/web?pick=9")
 			expectWeights(t, a, fromQuery, "q.query.consul.", "/v1/query/q/execute")
 		}
-		response, err := http.Get(client.URL(passing))
+		response, err := client.Client().Get(client.URL(passing))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -27,7 +27,10 @@ func kindOf(t *testing.T, cmd any) byte {
 // at every agent while one server is of the version before, and taken once that one is
 // upgraded. Here the deletion of trees came later, and the flags of a key.
 func TestNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testNewCommandsWaitForTheLastServerToBeUpgraded)
+}
+
+func testNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 	const later = state.ProtocolVersion + 1
 	needs := state.CommandNeeds()
 	needs[kindOf(t, &kv.DeleteTree{})] = state.Need{Version: later}
@@ -92,8 +95,9 @@ func TestNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 }
 
 // Earlier releases do not know the commands of a restore through the log.
-func TestRestoreDuringAnUpgrade(t *testing.T) {
-	t.Parallel()
+func TestRestoreDuringAnUpgrade(t *testing.T) { agenttest.Virtual(t, testRestoreDuringAnUpgrade) }
+
+func testRestoreDuringAnUpgrade(t *testing.T) {
 	log := &buffer{}
 	c := agenttest.StartCluster(t, 3, 0, agenttest.Log(log))
 	if err := c.Followers()[0].ReadsLog(state.RestoreVersion - 1); err != nil {
@@ -124,7 +128,10 @@ func TestRestoreDuringAnUpgrade(t *testing.T) {
 }
 
 func TestServerThatCannotReadTheLogIsNotAdded(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testServerThatCannotReadTheLogIsNotAdded)
+}
+
+func testServerThatCannotReadTheLogIsNotAdded(t *testing.T) {
 	log := &buffer{}
 	c := agenttest.StartCluster(t, 1, 0, agenttest.Log(log))
 	leader, joiner := c.Leader(), c.AddServer("old")

@@ -8,7 +8,10 @@ import (
 )
 
 func TestMembersPublishTheirVersion(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testMembersPublishTheirVersion)
+}
+
+func testMembersPublishTheirVersion(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1, agenttest.WAN())
 	for path, want := range map[string]int{"/v1/agent/members": 2, "/v1/agent/members?wan=1": 1} {
 		var members []struct{ Tags map[string]string }

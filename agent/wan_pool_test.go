@@ -35,8 +35,9 @@ func numberedGossipKey(n int) string {
 	return base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "gossip key no. %d", n))
 }
 
-func TestWANPoolOverHTTP(t *testing.T) {
-	t.Parallel()
+func TestWANPoolOverHTTP(t *testing.T) { agenttest.Virtual(t, testWANPoolOverHTTP) }
+
+func testWANPoolOverHTTP(t *testing.T) {
 	f := agenttest.StartFederation(t, 2, 1, 1, agenttest.HCL(fmt.Sprintf(
 		`encrypt = %q gossip_wan { probe_interval = "200ms" suspicion_mult = 150 }`, numberedGossipKey(1))))
 	server, client, remote := f[0].Servers[0], f[0].Clients[0], f[1].Servers[0]

@@ -30,7 +30,10 @@ func saveArchive(t *testing.T, c *agenttest.Cluster, a *agenttest.Agent) (saved 
 // Every agent saves and restores. An archive of another cluster is restored too, but
 // not without a word.
 func TestArchivesOfThisClusterAndOfAnother(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testArchivesOfThisClusterAndOfAnother)
+}
+
+func testArchivesOfThisClusterAndOfAnother(t *testing.T) {
 	log := &agenttest.Buffer{}
 	c := agenttest.StartCluster(t, 3, 1, agenttest.Log(log))
 	foreign := agenttest.Start(t, agenttest.Name("foreign"))
@@ -95,7 +98,7 @@ func waitEverywhere(t *testing.T, c *agenttest.Cluster, key string) <-chan struc
 	var group sync.WaitGroup
 	for _, a := range c.Agents() {
 		for _, target := range []string{"/v1/kv/" + key, "/v1/kv/" + key + "?recurse"} {
-			response, err := http.Get(a.URL(target))
+			response, err := a.Client().Get(a.URL(target))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -121,7 +124,9 @@ func waitEverywhere(t *testing.T, c *agenttest.Cluster, key string) <-chan struc
 }
 
 // What is no whole archive is refused with a line that says why, and nothing changes.
-func TestBrokenArchivesAreRefused(t *testing.T) {
+func TestBrokenArchivesAreRefused(t *testing.T) { agenttest.Virtual(t, testBrokenArchivesAreRefused) }
+
+func testBrokenArchivesAreRefused(t *testing.T) {
 	a := agenttest.Start(t, agenttest.Name("one"))
 	a.Put(t, "/v1/kv/key", "before")
 	// An archive is not to be trimmed.
@@ -149,7 +154,10 @@ func TestBrokenArchivesAreRefused(t *testing.T) {
 // after that is restored, whoever is asked to restore it: their periodic comparison is
 // a minute or two away.
 func TestRegistrationsSurviveARestore(t *testing.T) {
-	t.Parallel()
+	agenttest.Virtual(t, testRegistrationsSurviveARestore)
+}
+
+func testRegistrationsSurviveARestore(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 1)
 	agents := c.Agents()
 	in := func(service string) {

@@ -79,7 +79,9 @@ func TestWhyDNS(t *testing.T) {
 }
 
 // TestWhyDNSShowsWhatBothMaySee asks with tokens that may see more and less than DNS.
-func TestWhyDNSShowsWhatBothMaySee(t *testing.T) {
+func TestWhyDNSShowsWhatBothMaySee(t *testing.T) { agenttest.Virtual(t, testWhyDNSShowsWhatBothMaySee) }
+
+func testWhyDNSShowsWhatBothMaySee(t *testing.T) {
 	const root, dnsToken, nobody = "11111111-2222-4333-8444-000000000000", "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002"
 	a := agenttest.Start(t, agenttest.Token(root), agenttest.HCL(`acl { enabled = true, default_policy = "deny", tokens { initial_management = "`+root+`", agent = "`+root+`", dns = "`+dnsToken+`" } }`))
 	a.Put(t, "/v1/acl/policy", `{"Name": "web", "Rules": "service \"web\" { policy = \"read\" } node_prefix \"\" { policy = \"read\" }"}`)

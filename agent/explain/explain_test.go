@@ -30,7 +30,7 @@ func whyOf(t *testing.T, a *agenttest.Agent, service string) *api.ServiceReasons
 func answeredBy(t *testing.T, a *agenttest.Agent, service string) (byDNS, byPassing bool) {
 	t.Helper()
 	question := new(dns.Msg).SetQuestion(service+".service.consul.", dns.TypeSRV)
-	reply, _, err := (&dns.Client{Timeout: 30 * time.Second}).Exchange(question, a.DNS)
+	reply, err := a.Exchange("udp", question)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +180,9 @@ func TestWhy(t *testing.T) {
 	})
 }
 
-func TestWhyOfAnAgentsInstance(t *testing.T) {
+func TestWhyOfAnAgentsInstance(t *testing.T) { agenttest.Virtual(t, testWhyOfAnAgentsInstance) }
+
+func testWhyOfAnAgentsInstance(t *testing.T) {
 	a := agenttest.Start(t)
 	why := func(id string) *api.AgentReasons {
 		t.Helper()
@@ -249,8 +251,9 @@ func TestWhyOfAnAgentsInstance(t *testing.T) {
 	}
 }
 
-func TestWhyOfAFailedNode(t *testing.T) {
-	t.Parallel()
+func TestWhyOfAFailedNode(t *testing.T) { agenttest.Virtual(t, testWhyOfAFailedNode) }
+
+func testWhyOfAFailedNode(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 2, agenttest.HCL(`performance { rpc_hold_timeout = "1s" }`))
 	server, lost, asked := c.Servers[0], c.Clients[0], c.Clients[1]
 	lost.Put(t, "/v1/agent/service/register", `{"Name":"web","Check":{"CheckID":"up","TTL":"1h"}}`)

@@ -11,7 +11,9 @@ import (
 
 // A number of voters that there are not is taken, for servers to come, and not
 // without a word.
-func TestMinQuorumAboveTheVoters(t *testing.T) {
+func TestMinQuorumAboveTheVoters(t *testing.T) { agenttest.Virtual(t, testMinQuorumAboveTheVoters) }
+
+func testMinQuorumAboveTheVoters(t *testing.T) {
 	log := &agenttest.Buffer{}
 	a := agenttest.Start(t, agenttest.Log(log))
 	for _, c := range []struct {
