@@ -3,9 +3,11 @@ package proctest
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -38,7 +40,7 @@ type Config struct {
 	Name   string
 	Server bool
 	Dir    string // contains the configuration file and the data directory
-	IP     string // of all listeners; the default is 127.0.0.1
+	IP     string // the default is 127.0.0.1
 	Ports  Ports
 	HCL    string // overrides the other settings
 
@@ -46,7 +48,7 @@ type Config struct {
 	Wrapper []string  // a command that runs the binary, such as "ip netns exec NAME"
 	Env     []string  // added to the test's environment
 	Log     io.Writer // receives the standard output instead of [Process.Stdout]
-	Token   string    // the ACL token of [Agent.Client]
+	Token   string    // the ACL token of [Agent.Client] and [Agent.Get]
 }
 
 // NewConfig writes and returns the configuration of a single server named n1.
@@ -125,10 +127,23 @@ func (a *Agent) Start(t testing.TB, flags ...string) {
 	a.Client, a.Process = client, Start(t, cmd)
 }
 
-// Get decodes the JSON response of an HTTP endpoint into result. The path has no query.
+// Get decodes the JSON response of an HTTP endpoint into result.
 func (a *Agent) Get(ctx context.Context, path string, result any) error {
-	_, err := a.Client.Raw().Query(path, result, (&api.QueryOptions{}).WithContext(ctx))
-	return err
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.Address()+path, nil)
+	if err != nil {
+		return err
+	}
+	request.Header.Set("X-Consul-Token", a.Token)
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET %s: %s: %s", path, response.Status, body)
+	}
+	return cmp.Or(err, json.Unmarshal(body, result))
 }
 
 // IsLeader reports whether the agent responds that it is the leader.

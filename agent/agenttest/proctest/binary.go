@@ -2,7 +2,7 @@
 // agenttest is faster, and serves all tests that do not need a real process.
 //
 // The binary is built once per test process, so TestMain must call [RemoveBuilds]. To test an
-// existing binary instead, set MUSTER_TEST_BINARY to its absolute path.
+// existing binary instead, set MUSTER_TEST_BINARY to the absolute path of a file named muster.
 package proctest
 
 import (

@@ -4,17 +4,19 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // BenchmarkFleet runs a server and real client agents on this host. It measures how long the catalog
 // takes to become exact after they start, after a pause of all, and after crashes.
 func BenchmarkFleet(b *testing.B) {
 	server := start(b, serverAddr(0), "-server", "-bootstrap-expect=1")
-	var clients []process
-	check := func() error { return server.lists("/v1/health/service/web?passing", len(clients)) }
-	signal := func(to []process, s syscall.Signal) {
+	var clients []*proctest.Agent
+	check := func() error { return lists(server, "/v1/health/service/web?passing", len(clients)) }
+	signal := func(to []*proctest.Agent, s syscall.Signal) {
 		for _, p := range to {
-			must(b, p.Signal(s))
+			p.Signal(b, s)
 		}
 	}
 	await(b, check)

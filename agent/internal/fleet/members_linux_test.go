@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
@@ -53,7 +54,7 @@ func answerProbes(b *testing.B) {
 }
 
 // announce adds the simulated agents to a server's member list, in one state exchange.
-func announce(b *testing.B, server process) {
+func announce(b *testing.B, server *proctest.Agent) {
 	state := bytes.NewBuffer([]byte{wirePushPull})
 	encoder := codec.NewEncoder(state, &codec.MsgpackHandle{})
 	encoder.MustEncode(struct{ Nodes int }{*agents})
@@ -70,7 +71,7 @@ func announce(b *testing.B, server process) {
 			"Vsn": []byte{gossip.ProtocolMin, gossip.ProtocolMax, gossip.ProtocolCur, gossip.DelegateMin, gossip.DelegateMax, gossip.DelegateCur},
 		})
 	}
-	conn, err := net.Dial("tcp", server.addr.String()+":8301")
+	conn, err := net.Dial("tcp", server.IP+":8301")
 	must(b, err)
 	defer conn.Close()
 	_, err = state.WriteTo(conn)

@@ -3,25 +3,22 @@
 package fleet
 
 import (
-	"encoding/json"
+	"context"
 	"flag"
 	"fmt"
-	"io"
-	"net/http"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 var (
-	binary  = flag.String("binary", "", "absolute path of the muster binary to measure")
-	agents  = flag.Int("agents", 300, "number of client agents")
+	agents  = flag.Int("agents", 0, "number of client agents")
 	steady  = flag.Duration("steady", 30*time.Second, "how long to measure the steady state")
 	timeout = flag.Duration("phase-timeout", 150*time.Second, "how long to wait for each recovery")
 )
@@ -39,60 +36,42 @@ func must(b *testing.B, err error) {
 	}
 }
 
-// process is a running agent.
-type process struct {
-	*os.Process
-	addr netip.Addr
-}
-
-// start starts an agent that joins the first server. The -artifacts flag keeps its log.
-func start(b *testing.B, addr netip.Addr, flags ...string) process {
-	if *binary == "" {
-		b.Skip("requires -binary")
+// start starts an agent with the default settings, which joins the first server. The -artifacts flag
+// keeps its log.
+func start(b *testing.B, addr netip.Addr, flags ...string) *proctest.Agent {
+	if *agents == 0 {
+		b.Skip("requires -agents")
 	}
 	name := "node-" + strings.ReplaceAll(addr.String(), ".", "-")
 	log, err := os.Create(filepath.Join(b.ArtifactDir(), name+".log"))
 	must(b, err)
 	defer log.Close()
-	cmd := exec.Command(*binary, append([]string{
-		"agent", "-node=" + name, "-bind=" + addr.String(), "-client=" + addr.String(), "-data-dir=" + b.TempDir(),
-		"-retry-join=" + serverAddr(0).String(), "-hcl=enable_debug = true",
-	}, flags...)...)
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	must(b, cmd.Start())
-	b.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
-	return process{cmd.Process, addr}
+	a := &proctest.Agent{Config: &proctest.Config{Dir: b.TempDir(), IP: addr.String(), Ports: proctest.Ports{HTTP: 8500}, Log: log}}
+	must(b, os.WriteFile(a.File(), []byte("enable_debug = true"), 0o600))
+	a.Start(b, append(flags, "-node="+name, "-bind="+a.IP, "-client="+a.IP, "-data-dir="+a.DataDir(), "-retry-join="+serverAddr(0).String())...)
+	return a
 }
 
 // get decodes the response of an HTTP endpoint.
-func (p process) get(path string, into any) error {
-	client := http.Client{Timeout: 20 * time.Second}
-	response, err := client.Get("http://" + p.addr.String() + ":8500" + path)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		body, _ := io.ReadAll(response.Body)
-		return fmt.Errorf("GET %s: %s: %s", path, response.Status, body)
-	}
-	return json.NewDecoder(response.Body).Decode(into)
+func get(a *proctest.Agent, path string, into any) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	return a.Get(ctx, path, into)
 }
 
 // lists returns an error unless an endpoint returns a list of the given length.
-func (p process) lists(path string, want int) error {
+func lists(p *proctest.Agent, path string, want int) error {
 	var list []struct{}
-	if err := p.get(path, &list); err != nil || len(list) == want {
+	if err := get(p, path, &list); err != nil || len(list) == want {
 		return err
 	}
 	return fmt.Errorf("%s lists %d, want %d", path, len(list), want)
 }
 
 // usage returns the total CPU time of processes, and the resident memory of the largest in MiB.
-func usage(b *testing.B, processes ...process) (cpu time.Duration, memory float64) {
+func usage(b *testing.B, processes ...*proctest.Agent) (cpu time.Duration, memory float64) {
 	for _, p := range processes {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid))
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid()))
 		must(b, err)
 		field := func(number int) int { // as numbered in proc_pid_stat(5)
 			n, err := strconv.Atoi(strings.Fields(string(stat))[number-1])

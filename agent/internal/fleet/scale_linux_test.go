@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/rpc"
+	"os"
 	"slices"
 	"strconv"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
@@ -24,7 +26,7 @@ const (
 // cluster is three real servers, the leader first, and simulated agents.
 type cluster struct {
 	b       *testing.B
-	servers []process
+	servers []*proctest.Agent
 	members []gossip.Member
 	workers []*rpc.Client
 	round   int64
@@ -34,15 +36,15 @@ type cluster struct {
 // BenchmarkScale measures what simulated agents cost three servers: at their start, in the steady
 // state, when all connections break, and when the leader is killed.
 func BenchmarkScale(b *testing.B) {
-	if *agents < instances || *agents%instances != 0 {
-		b.Fatalf("-agents=%d must be a positive multiple of %d", *agents, instances)
+	if *agents%instances != 0 {
+		b.Fatalf("-agents=%d must be a multiple of %d", *agents, instances)
 	}
 	c := newCluster(b)
 	c.phase("members", func() {
 		for _, s := range c.servers {
 			announce(b, s)
 		}
-		await(b, func() error { return c.servers[0].lists("/v1/catalog/nodes", *agents+len(c.servers)) })
+		await(b, func() error { return lists(c.servers[0], "/v1/catalog/nodes", *agents+len(c.servers)) })
 	})
 	c.phase("start", func() {
 		began := time.Now()
@@ -65,9 +67,9 @@ func BenchmarkScale(b *testing.B) {
 	leader := c.servers[0]
 	c.servers = c.servers[1:]
 	c.phase("failover", func() {
-		must(b, leader.Kill())
+		leader.Signal(b, os.Kill)
 		time.Sleep(2 * time.Second) // until gossip would report the crash
-		alive := slices.DeleteFunc(slices.Clone(c.members), func(m gossip.Member) bool { return m.Addr == leader.addr })
+		alive := slices.DeleteFunc(slices.Clone(c.members), func(m gossip.Member) bool { return m.Addr.String() == leader.IP })
 		must(b, c.call("SetServers", alive))
 		c.changeEveryService()
 	})
@@ -78,9 +80,9 @@ func newCluster(b *testing.B) *cluster {
 	for i := range 3 {
 		c.servers = append(c.servers, start(b, serverAddr(i), "-server", "-bootstrap-expect=3"))
 	}
-	await(b, func() error { return c.servers[0].lists("/v1/catalog/service/consul", len(c.servers)) })
+	await(b, func() error { return lists(c.servers[0], "/v1/catalog/service/consul", len(c.servers)) })
 	var members []gossip.Member
-	must(b, c.servers[0].get("/v1/agent/members", &members))
+	must(b, get(c.servers[0], "/v1/agent/members", &members))
 	for i := range members {
 		members[i].ID = members[i].Tags["id"]
 	}
@@ -118,7 +120,7 @@ func (c *cluster) watchLatency() func() time.Duration {
 		group.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
 				began := time.Now()
-				_ = s.get("/v1/status/leader", new(string))
+				_ = get(s, "/v1/status/leader", new(string))
 				slowest[i] = max(slowest[i], time.Since(began))
 			}
 		})
@@ -137,7 +139,7 @@ func (c *cluster) elections() int {
 		var self struct {
 			Stats struct{ Raft struct{ State, Term string } }
 		}
-		must(c.b, s.get("/v1/agent/self", &self))
+		must(c.b, get(s, "/v1/agent/self", &self))
 		term, err := strconv.Atoi(self.Stats.Raft.Term)
 		must(c.b, err)
 		c.term = max(c.term, term)

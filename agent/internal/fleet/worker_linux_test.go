@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -29,6 +30,7 @@ type pipes struct {
 
 func TestMain(m *testing.M) {
 	if flag.Parse(); !*isWorker {
+		defer proctest.RemoveBuilds()
 		m.Run()
 		return
 	}
