@@ -185,17 +185,22 @@ func (c course) run(t *testing.T, random *rand.Rand) int {
 	return x.load.History.Len()
 }
 
-// awaitProgress waits until each of some agents carries out operations.
+// awaitProgress waits until each agent has served more operations.
 func (x *trial) awaitProgress(t *testing.T, agents ...*proctest.Agent) {
 	t.Helper()
-	const some = 20
-	begin := map[string]int{}
-	for _, v := range agents {
-		begin[v.Name] = x.load.Answered(v.Name)
+	awaitResponses(t, progressLimit, x.load, 20, agents)
+}
+
+// awaitResponses waits until each agent has served count more operations of a load.
+func awaitResponses(t *testing.T, limit time.Duration, load *agenttest.Load, count int, agents []*proctest.Agent) {
+	t.Helper()
+	before := map[string]int{}
+	for _, a := range agents {
+		before[a.Name] = load.Answered(a.Name)
 	}
-	for _, v := range agents {
-		eventually(t, progressLimit, v.Name+" carries out operations", func(context.Context) error {
-			if n := x.load.Answered(v.Name) - begin[v.Name]; n < some {
+	for _, a := range agents {
+		eventually(t, limit, a.Name+" serves operations", func(context.Context) error {
+			if n := load.Answered(a.Name) - before[a.Name]; n < count {
 				return fmt.Errorf("there were %d", n)
 			}
 			return nil

@@ -1,4 +1,4 @@
-package agent_test
+package e2e
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/gossip"
 )
@@ -22,59 +23,62 @@ const (
 	// The secrets of the management token, and of the global token that the writers use.
 	siteManagement  = "7c0e8f52-5f0b-4d0a-9a53-0c4f6a1d2b01"
 	siteWriterToken = "7c0e8f52-5f0b-4d0a-9a53-0c4f6a1d2b02"
+	// The gossip keys before and after the rotation.
+	siteOldKey, siteNewKey = "Z29zc2lwIGtleSBuby4gMQ==", "Z29zc2lwIGtleSBuby4gMg=="
 )
 
 // Three secured datacenters lose no acknowledged write during a partition, a gossip key rotation
 // and the loss of the primary.
 func TestNetnsThreeDatacenters(t *testing.T) {
+	t.Parallel()
 	s := startSites(t)
 	primary, second, third := s.sites[0], s.sites[1], s.sites[2]
-	operator := second.clients[0]
-	s.retry(operator, "PUT /v1/acl/token", `{"SecretID": "`+siteWriterToken+`", "Policies": [{"Name": "global-management"}]}`)
-	s.checkRoundTrips(operator, third)
+	admin := second.Clients[0]
+	s.retry(admin, "PUT /v1/acl/token", `{"SecretID": "`+siteWriterToken+`", "Policies": [{"Name": "global-management"}]}`)
+	s.checkRoundTrips(admin, third)
 	s.startWriters()
 	s.awaitWrites(s.sites...)
 
 	const keyring = " /v1/operator/keyring"
-	oldKey, newKey := fmt.Sprintf(`{"Key": %q}`, numberedGossipKey(1)), fmt.Sprintf(`{"Key": %q}`, numberedGossipKey(2))
-	s.retry(operator, "POST"+keyring, newKey)
+	oldKey, newKey := fmt.Sprintf(`{"Key": %q}`, siteOldKey), fmt.Sprintf(`{"Key": %q}`, siteNewKey)
+	s.retry(admin, "POST"+keyring, newKey)
 
 	s.phase("partition")
-	third.fabric.part(islandNames(third.all()), islandNames(slices.Concat(primary.all(), second.all())))
-	s.awaitUnreachable(operator, third)
-	if _, err := operator.request(t.Context(), siteManagement, "PUT"+keyring, newKey); err == nil || !strings.Contains(err.Error(), "dc3 (LAN) error") {
+	third.network.partition(third.Agents(), slices.Concat(primary.Agents(), second.Agents()))
+	s.awaitUnreachable(admin, third)
+	if _, err := requestAs(t.Context(), admin, siteManagement, "PUT"+keyring, newKey); err == nil || !strings.Contains(err.Error(), "dc3 (LAN) error") {
 		t.Errorf("activating a key without dc3: %v", err)
 	}
-	s.awaitMembers(primary.servers[0], 6)
+	s.awaitMembers(primary.Servers[0], 6)
 	s.awaitWrites(primary, second)
 	s.awaitWrites(third)
 	s.phase("healing")
-	third.fabric.heal()
+	third.network.heal()
 	s.awaitWrites(s.sites...)
 	s.awaitPool()
 
 	s.phase("key rotation")
-	s.retry(operator, "POST"+keyring, newKey)
-	s.retry(operator, "PUT"+keyring, newKey)
-	s.retry(third.servers[0], "DELETE"+keyring, oldKey)
+	s.retry(admin, "POST"+keyring, newKey)
+	s.retry(admin, "PUT"+keyring, newKey)
+	s.retry(third.Servers[0], "DELETE"+keyring, oldKey)
 	s.awaitWrites(s.sites...)
 
 	s.phase("loss of the primary")
-	for _, p := range primary.servers {
-		p.end()
+	for _, p := range primary.Servers {
+		p.Kill(t)
 	}
-	s.awaitUnreachable(operator, primary)
-	leader := second.leader()
-	leader.end()
-	leader.start()
+	s.awaitUnreachable(admin, primary)
+	leader := second.Leader(t)
+	leader.Kill(t)
+	leader.Start(t)
 	s.awaitWrites(second, third)
 	s.phase("return of the primary") // with the old key in its configuration, and no retry_join_wan
-	for _, p := range primary.servers {
-		p.start()
+	for _, p := range primary.Servers {
+		p.Start(t)
 	}
 	s.awaitWrites(s.sites...)
 	s.awaitPool()
-	if keys := s.retry(operator, "GET"+keyring, ""); strings.Contains(keys, numberedGossipKey(1)) || strings.Count(keys, `"NumNodes"`) != 4 {
+	if keys := s.retry(admin, "GET"+keyring, ""); strings.Contains(keys, siteOldKey) || strings.Count(keys, `"NumNodes"`) != 4 {
 		t.Errorf("after the rotation, the keyring is %s", keys)
 	}
 	s.phase("verification")
@@ -84,35 +88,33 @@ func TestNetnsThreeDatacenters(t *testing.T) {
 // sites are federated datacenters in network namespaces.
 type sites struct {
 	t     *testing.T
-	sites []*spaces
+	sites []*netnsCluster
 	began time.Time
 
 	stopWriters func()
 	mu          sync.Mutex
-	acked       map[[2]*spaces][]string // keys, by source and target
-	lastError   map[[2]*spaces]error
+	acked       map[[2]*netnsCluster][]string // keys, by source and target
+	lastError   map[[2]*netnsCluster]error
 }
 
 func startSites(t *testing.T) *sites {
-	needChaos(t)
-	s := &sites{t: t, acked: map[[2]*spaces][]string{}, lastError: map[[2]*spaces]error{}}
-	network, binary, ca := newFabric(t, seedOf(t)), buildAgent(t), certstest.NewAuthority(t, "ca")
-	s.began = time.Now()
+	network, _ := newTUNNetwork(t)
+	ca := certstest.NewAuthority(t, "ca")
+	s := &sites{t: t, began: time.Now(), acked: map[[2]*netnsCluster][]string{}, lastError: map[[2]*netnsCluster]error{}}
 	for i := range 3 {
-		x := &spaces{t: t, fabric: network, binary: binary, datacenter: fmt.Sprintf("dc%d", i+1), token: siteManagement}
+		x := newNetnsCluster(t, network, fmt.Sprint("dc", i+1), 10*i+1, 3, 1)
 		s.sites = append(s.sites, x)
-		x.populate(10*i, 3, 1)
-		for _, p := range x.all() {
+		for _, p := range x.Agents() {
+			p.Token, p.Ports.WAN = siteManagement, 8302
 			role := "client"
-			if p.server {
+			if p.Server {
 				role = "server"
 			}
 			own := ca.Issue(t, role+"."+x.datacenter+".consul")
-			p.settings = fmt.Sprintf(`
+			p.HCL += fmt.Sprintf(`
 datacenter = %q
 primary_datacenter = "dc1"
 encrypt = %q
-ports { serf_wan = 8302 }
 gossip_wan { probe_interval = "1s" probe_timeout = "500ms" suspicion_mult = 4 }
 tls {
 	defaults { ca_file = %q cert_file = %q key_file = %q }
@@ -122,15 +124,15 @@ acl {
 	enabled = true default_policy = "deny" enable_token_replication = true
 	tokens { initial_management = %[6]q agent = %[6]q replication = %[6]q }
 }
-`, x.datacenter, numberedGossipKey(1), ca.Cert, own.Cert, own.Key, siteManagement)
-			if i > 0 && p.server {
-				p.settings += fmt.Sprintf("retry_join_wan = [%q]", addressOf(1))
+`, x.datacenter, siteOldKey, ca.Cert, own.Cert, own.Key, siteManagement)
+			if i > 0 && p.Server {
+				p.HCL += fmt.Sprintf("retry_join_wan = [%q]", netnsAddress(1))
 			}
-			p.start()
+			p.Start(t)
 		}
 	}
 	for _, x := range s.sites {
-		x.awaitWhole()
+		x.AwaitHealthy(t)
 	}
 	s.awaitPool()
 	return s
@@ -143,20 +145,21 @@ func (s *sites) phase(name string) {
 
 func (s *sites) await(what string, check func() error) {
 	s.t.Helper()
-	s.sites[0].within(wholeLimit, what, check)
+	eventually(s.t, netnsLimit, what, func(context.Context) error { return check() })
 }
 
-// request sends "METHOD PATH" and returns the body of a 200 response.
-func (p *island) request(ctx context.Context, token, request, body string) (string, error) {
+// requestAs sends "METHOD PATH" and returns the body of a 200 response.
+func requestAs(ctx context.Context, p *proctest.Agent, token, request, body string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	method, path, _ := strings.Cut(request, " ")
-	r, err := http.NewRequestWithContext(ctx, method, "http://agent"+path, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, method, "http://"+p.Address()+path, strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}
 	r.Header.Set("X-Consul-Token", token)
-	response, err := p.client.Do(r)
+	r.Close = true
+	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return "", err
 	}
@@ -169,19 +172,19 @@ func (p *island) request(ctx context.Context, token, request, body string) (stri
 }
 
 // retry repeats a request until it succeeds.
-func (s *sites) retry(p *island, request, body string) (response string) {
+func (s *sites) retry(p *proctest.Agent, request, body string) (response string) {
 	s.t.Helper()
 	s.await(request+" succeeds", func() (err error) {
-		response, err = p.request(s.t.Context(), siteManagement, request, body)
+		response, err = requestAs(s.t.Context(), p, siteManagement, request, body)
 		return err
 	})
 	return response
 }
 
-func (s *sites) awaitUnreachable(from *island, target *spaces) {
+func (s *sites) awaitUnreachable(from *proctest.Agent, target *netnsCluster) {
 	s.t.Helper()
 	s.await(target.datacenter+" is unreachable", func() error {
-		_, err := from.request(s.t.Context(), siteManagement, "GET /v1/catalog/nodes?dc="+target.datacenter, "")
+		_, err := requestAs(s.t.Context(), from, siteManagement, "GET /v1/catalog/nodes?dc="+target.datacenter, "")
 		if err == nil || !strings.Contains(err.Error(), "Remote DC has no server currently reachable") {
 			return fmt.Errorf("the error is %v", err)
 		}
@@ -190,15 +193,15 @@ func (s *sites) awaitUnreachable(from *island, target *spaces) {
 }
 
 // awaitMembers waits until a server lists the given number of live WAN members.
-func (s *sites) awaitMembers(p *island, live int) {
+func (s *sites) awaitMembers(p *proctest.Agent, live int) {
 	s.t.Helper()
 	type member struct {
 		Name   string
 		Status gossip.Status
 	}
-	s.await(fmt.Sprintf("%s lists %d live servers", p.name, live), func() error {
+	eventually(s.t, netnsLimit, fmt.Sprintf("%s lists %d live servers", p.Name, live), func(ctx context.Context) error {
 		var members []member
-		if err := p.get(s.t.Context(), "/v1/agent/members?wan=1", &members); err != nil {
+		if err := p.Get(ctx, "/v1/agent/members?wan=1", &members); err != nil {
 			return err
 		}
 		if members = slices.DeleteFunc(members, func(m member) bool { return m.Status != gossip.Alive }); len(members) != live {
@@ -211,7 +214,7 @@ func (s *sites) awaitMembers(p *island, live int) {
 func (s *sites) awaitPool() {
 	s.t.Helper()
 	for _, x := range s.sites {
-		for _, p := range x.servers {
+		for _, p := range x.Servers {
 			s.awaitMembers(p, 9)
 		}
 	}
@@ -219,7 +222,7 @@ func (s *sites) awaitPool() {
 
 // checkRoundTrips counts the WAN round trips of a remote read. It takes the fastest of several
 // reads, because a busy machine only adds time.
-func (s *sites) checkRoundTrips(from *island, target *spaces) {
+func (s *sites) checkRoundTrips(from *proctest.Agent, target *netnsCluster) {
 	s.t.Helper()
 	fastest := time.Hour
 	for i := 0; i < 10 || i < 100 && fastest >= 4*siteDelay; i++ {
@@ -242,19 +245,19 @@ func (s *sites) startWriters() {
 	s.t.Cleanup(s.stopWriters)
 	for _, from := range s.sites {
 		for i, to := range s.sites {
-			group.Go(func() { s.write(ctx, from.clients[0], to) })
-			group.Go(func() { s.write(ctx, from.servers[i], to) })
+			group.Go(func() { s.write(ctx, from, from.Clients[0], to) })
+			group.Go(func() { s.write(ctx, from, from.Servers[i], to) })
 		}
 	}
 }
 
-func (s *sites) write(ctx context.Context, via *island, to *spaces) {
-	route := [2]*spaces{via.trial, to}
+func (s *sites) write(ctx context.Context, from *netnsCluster, via *proctest.Agent, to *netnsCluster) {
+	route := [2]*netnsCluster{from, to}
 	pace := time.NewTicker(50 * time.Millisecond)
 	defer pace.Stop()
 	for n := 0; ctx.Err() == nil; n++ {
-		key := fmt.Sprintf("%s/%s/%d", to.datacenter, via.name, n)
-		body, err := via.request(ctx, siteWriterToken, "PUT /v1/kv/"+key+"?dc="+to.datacenter, key)
+		key := fmt.Sprintf("%s/%s/%d", to.datacenter, via.Name, n)
+		body, err := requestAs(ctx, via, siteWriterToken, "PUT /v1/kv/"+key+"?dc="+to.datacenter, key)
 		s.mu.Lock()
 		if err == nil && body == "true" {
 			s.acked[route] = append(s.acked[route], key)
@@ -267,14 +270,14 @@ func (s *sites) write(ctx context.Context, via *island, to *spaces) {
 }
 
 // awaitWrites waits for new acknowledged writes within and between the datacenters.
-func (s *sites) awaitWrites(among ...*spaces) {
+func (s *sites) awaitWrites(among ...*netnsCluster) {
 	s.t.Helper()
-	want := map[[2]*spaces]int{}
+	want := map[[2]*netnsCluster]int{}
 	s.mu.Lock()
 	for _, from := range among {
 		for _, to := range among {
-			route := [2]*spaces{from, to}
-			want[route] = len(s.acked[route]) + fewOperations
+			route := [2]*netnsCluster{from, to}
+			want[route] = len(s.acked[route]) + netnsOperations
 		}
 	}
 	s.mu.Unlock()
@@ -300,7 +303,7 @@ func (s *sites) verifyWrites() {
 			Key   string
 			Value []byte
 		}
-		if err := json.Unmarshal([]byte(s.retry(x.servers[0], "GET /v1/kv/?recurse&consistent", "")), &entries); err != nil {
+		if err := json.Unmarshal([]byte(s.retry(x.Servers[0], "GET /v1/kv/?recurse&consistent", "")), &entries); err != nil {
 			s.t.Fatal(err)
 		}
 		for _, e := range entries {
