@@ -35,7 +35,7 @@ func TestKubeAPIServer(t *testing.T) {
 	failures := 0
 	for i := range 60 {
 		if i == 20 {
-			nodes[musterLeader(t, nodes)].kill()
+			nodes[musterLeader(t, nodes)].Kill(t)
 		}
 		name, began := fmt.Sprintf("map-%02d", i), time.Now()
 		eventually(t, func(ctx context.Context) error {

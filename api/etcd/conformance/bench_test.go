@@ -237,8 +237,8 @@ func (p *product) cpuSeconds(b *testing.B) (sum float64) {
 	return sum
 }
 
-func (p *process) stat(b *testing.B, field int) float64 {
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Process.Pid))
+func (p *node) stat(b *testing.B, field int) float64 {
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid()))
 	check(b, err)
 	value, err := strconv.ParseFloat(strings.Fields(string(data))[field-1], 64)
 	check(b, err)

@@ -12,6 +12,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // managementToken authorizes the tests' HTTP requests to Muster and to kube-apiserver.
@@ -19,7 +21,7 @@ const managementToken = "5f0c1b7e-3d52-4a86-9c41-7e2a6b8d0f13"
 
 // node is a process that serves etcd clients.
 type node struct {
-	*process
+	*proctest.Process
 	endpoint string
 	api      string // the URL of Muster's HTTP API
 	peer     string // the Raft address
@@ -28,25 +30,16 @@ type node struct {
 // startMuster starts a durable cluster. It returns the leader, the followers and the client agents, in that order.
 func startMuster(t testing.TB, servers, clients int, hcl string) []*node {
 	t.Helper()
+	programs(t)
+	c := proctest.NewCluster(t, servers, clients, hcl)
 	var nodes []*node
-	var join []string
-	for i := range servers + clients {
-		etcd, api, peer, gossip := freePort(t), freePort(t), freePort(t), freePort(t)
-		config := fmt.Appendf(nil, `
-node_name = "n%d"
-data_dir = %q
-bind_addr = "127.0.0.1"
-ports { etcd = %d http = %d server = %d serf_lan = %d serf_wan = -1 dns = -1 }
-retry_interval = "200ms"
-performance { raft_multiplier = 3 }
-`, i, t.TempDir(), etcd, api, peer, gossip)
-		args := append([]string{"agent", "-config-file", writeFile(t, "agent.hcl", append(config, hcl...))}, join...)
-		if i < servers {
-			args = append(args, "-server", fmt.Sprint("-bootstrap-expect=", servers))
-			join = append(join, "-retry-join", loopback(gossip))
-		}
-		nodes = append(nodes, &node{start(t, binary("muster"), args...), loopback(etcd), "http://" + loopback(api), loopback(peer)})
+	for _, a := range c.Agents() {
+		port := freePort(t)
+		a.Token = managementToken
+		a.Start(t, fmt.Sprint("-etcd-port=", port))
+		nodes = append(nodes, &node{a.Process, loopback(port), "http://" + a.Address(), loopback(a.Ports.Server)})
 	}
+	c.AwaitHealthy(t)
 	for _, n := range nodes {
 		eventually(t, func(ctx context.Context) error {
 			var registered []struct{}
@@ -93,7 +86,7 @@ func startEtcd(t testing.TB, servers int) []*node {
 		members = append(members, fmt.Sprintf("n%d=%s", i, nodes[i].peer))
 	}
 	for i, n := range nodes {
-		n.process = start(t, binary("etcd"), fmt.Sprint("--name=n", i), "--data-dir", t.TempDir(), "--log-level=panic",
+		n.Process = start(t, programs(t)["etcd"], fmt.Sprint("--name=n", i), "--data-dir", t.TempDir(), "--log-level=panic",
 			"--listen-client-urls=http://"+n.endpoint, "--advertise-client-urls=http://"+n.endpoint,
 			"--listen-peer-urls", n.peer, "--initial-advertise-peer-urls", n.peer, "--initial-cluster", strings.Join(members, ","))
 	}

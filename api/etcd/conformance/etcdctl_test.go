@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // etcdctl runs the program against one endpoint.
@@ -24,7 +26,7 @@ func newEtcdctl(t *testing.T, n *node, flags ...string) etcdctl {
 // pattern starts with "Error".
 func (e etcdctl) run(args, pattern string) string {
 	e.t.Helper()
-	command := exec.CommandContext(testContext(e.t), binary("etcdctl"), append(e.flags, strings.Fields(args)...)...)
+	command := exec.CommandContext(testContext(e.t), programs(e.t)["etcdctl"], append(e.flags, strings.Fields(args)...)...)
 	command.Stdin = strings.NewReader(e.input)
 	output, err := command.CombinedOutput()
 	match := regexp.MustCompile(pattern).FindStringSubmatch(string(output))
@@ -34,8 +36,8 @@ func (e etcdctl) run(args, pattern string) string {
 	return match[len(match)-1]
 }
 
-func (e etcdctl) start(args string) *process {
-	return start(e.t, binary("etcdctl"), append(e.flags, strings.Fields(args)...)...)
+func (e etcdctl) start(args string) *proctest.Process {
+	return start(e.t, programs(e.t)["etcdctl"], append(e.flags, strings.Fields(args)...)...)
 }
 
 func TestEtcdctl(t *testing.T) {
@@ -52,7 +54,7 @@ func TestEtcdctl(t *testing.T) {
 	txn.run("txn", "^SUCCESS")
 	watch := agent.start("watch k/ --prefix --rev=4")
 	leader.run("del k/b", "^1\n$")
-	watch.awaitOutput(t, "PUT\nk/b\n3\nDELETE\nk/b\n")
+	awaitOutput(t, watch, "PUT\nk/b\n3\nDELETE\nk/b\n")
 	follower.run("compaction 3", "compacted revision 3")
 	agent.run("get k/a --rev=2", "Error: .* has been compacted")
 
@@ -76,20 +78,22 @@ func TestEtcdctl(t *testing.T) {
 		{"elect office first", "elect office second", "office/", "second"},
 	} {
 		holder := follower.start(c.first)
-		holder.awaitOutput(t, c.held)
+		awaitOutput(t, holder, c.held)
 		waiter := agent.start(c.second)
 		awaitCount(t, connect(t, nodes[0].endpoint), c.held, 2)
-		if strings.Contains(waiter.output(), c.taken) {
+		if strings.Contains(waiter.Output(), c.taken) {
 			t.Fatalf("%q did not wait for %q", c.second, c.first)
 		}
-		check(t, holder.Process.Signal(os.Interrupt))
-		waiter.awaitOutput(t, c.taken)
+		holder.Signal(t, os.Interrupt)
+		awaitOutput(t, waiter, c.taken)
 	}
 
 	snapshot := filepath.Join(t.TempDir(), "snapshot")
 	agent.run("snapshot save "+snapshot, "Snapshot saved")
 	leader.run("put k/a later", "OK")
-	check(t, start(t, binary("muster"), "snapshot", "restore", "-http-addr", nodes[0].api, snapshot).Wait())
+	if code := start(t, programs(t)["muster"], "snapshot", "restore", "-http-addr", nodes[0].api, snapshot).Wait(t); code != 0 {
+		t.Fatalf("snapshot restore exited with code %d", code)
+	}
 	awaitReads(t, nodes)
 	follower.run("get k/ --prefix", "^k/a\n2\n$")
 }
@@ -99,7 +103,7 @@ func TestEtcdctlPassword(t *testing.T) {
 	server := startMuster(t, 1, 0, denyByDefault)[0]
 	user := newEtcdctl(t, server, "--user=app:"+createToken(t, server, "app/"))
 	user.run("put app/a 1", "OK")
-	user.start("watch app/ --prefix --rev=1").awaitOutput(t, "PUT\napp/a\n1\n")
+	awaitOutput(t, user.start("watch app/ --prefix --rev=1"), "PUT\napp/a\n1\n")
 	user.run("lock app/mutex --ttl=60 echo taken", "taken")
 	user.run("get app/ --from-key", "Error: etcdserver: permission denied")
 	newEtcdctl(t, server).run("get app/a", "Error: etcdserver: user name is empty")

@@ -18,7 +18,7 @@ import (
 // expectCommand runs a muster command against the node, and expects a part of its output.
 func (n *node) expectCommand(t testing.TB, want string, args ...string) {
 	t.Helper()
-	command := exec.CommandContext(testContext(t), binary("muster"), args...)
+	command := exec.CommandContext(testContext(t), programs(t)["muster"], args...)
 	command.Env = []string{"MUSTER_HTTP_ADDR=" + n.api}
 	if output, err := command.CombinedOutput(); !strings.Contains(string(output), want) {
 		t.Fatalf("%s: got %s (%v), want %q", command, output, err, want)
@@ -161,7 +161,7 @@ func TestBridgeFromEndpointsManager(t *testing.T) {
 	expect("[{10.0.0.1 50051 {7}}]")
 	follower.expectCommand(t, fmt.Sprintf("etcd key services/shop.Pay/a, owned by lease %016x", lease.ID), "why", "shop-pay")
 
-	nodes[0].kill() // the next leader takes over the bridge
+	nodes[0].Kill(t) // the next leader takes over the bridge
 	eventually(t, func(ctx context.Context) error {
 		if _, err := client.Revoke(ctx, lease.ID); err != rpctypes.ErrLeaseNotFound {
 			return err
