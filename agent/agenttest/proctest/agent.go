@@ -46,6 +46,7 @@ type Config struct {
 
 	Binary  string    // the default is the cluster's, or else [Binary]
 	Wrapper []string  // a command that runs the binary, such as "ip netns exec NAME"
+	Flags   []string  // of every start
 	Env     []string  // added to the test's environment
 	Log     io.Writer // receives the standard output instead of [Process.Stdout]
 	Token   string    // the ACL token of [Agent.Client] and [Agent.Get]
@@ -117,7 +118,7 @@ func (a *Agent) Start(t testing.TB, flags ...string) {
 	if binary == "" {
 		binary = Binary(t)
 	}
-	args := slices.Concat(a.Wrapper, []string{binary, "agent", "-config-file=" + a.File()}, flags)
+	args := slices.Concat(a.Wrapper, []string{binary, "agent", "-config-file=" + a.File()}, a.Flags, flags)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env, cmd.Stdout = append(os.Environ(), a.Env...), a.Log
 	client, err := api.NewClient(&api.Config{Address: a.Address(), Token: a.Token})

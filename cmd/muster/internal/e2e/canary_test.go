@@ -6,7 +6,6 @@ import (
 	"math"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -129,16 +128,9 @@ func TestE2ECanary(t *testing.T) {
 // watchWith runs a script of configs as the handler of a watch, and waits for its first file.
 func watchWith(t *testing.T, agent *proctest.Agent, script, file string, arguments ...string) {
 	findProgram(t, "jq")
-	watch := exec.Command(binary(t), append([]string{"watch", "-http-addr=" + agent.Address(), "-type=service", "-service=web",
+	watch := startMuster(t, append([]string{"watch", "-http-addr=" + agent.Address(), "-type=service", "-service=web",
 		"-passingonly=true", "-shell=false", filepath.Join(sourceTop, "configs", script), "web", file}, arguments...)...)
-	watch.Stderr = t.Output()
-	if err := watch.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = watch.Process.Signal(os.Interrupt)
-		_ = watch.Wait()
-	})
+	t.Cleanup(func() { watch.Stop(t, os.Interrupt) }) // which ends a running handler
 	eventually(t, settleLimit, script+" writes the instances", func(context.Context) error {
 		text, err := os.ReadFile(file)
 		if err == nil && strings.Count(string(text), "127.0.0.1:") != 2 {

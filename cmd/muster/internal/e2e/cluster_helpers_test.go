@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,6 +40,29 @@ func startFastCluster(t testing.TB, servers, clients int, hcl string) *proctest.
 	c := newFastCluster(t, servers, clients, hcl)
 	c.Start(t)
 	return c
+}
+
+// openPort gives every agent of a cluster a port for a protocol, such as "etcd", before it starts.
+// It returns the addresses in the order of [proctest.Cluster.Agents].
+func openPort(t testing.TB, c *proctest.Cluster, protocol string) (addresses []string) {
+	t.Helper()
+	for _, a := range c.Agents() {
+		port := agenttest.Ports(t, 1)[0]
+		a.Flags = append(a.Flags, fmt.Sprintf("-%s-port=%d", protocol, port))
+		addresses = append(addresses, fmt.Sprint("127.0.0.1:", port))
+	}
+	return addresses
+}
+
+// startRoles starts a cluster, and returns the addresses at which its leader, a follower and a client
+// agent serve a protocol.
+func startRoles(t *testing.T, protocol, hcl string) []string {
+	t.Helper()
+	c := newCluster(t, 3, 1, hcl)
+	addresses := openPort(t, c, protocol)
+	c.Start(t)
+	leader := slices.Index(c.Servers, c.Leader(t))
+	return []string{addresses[leader], addresses[(leader+1)%3], addresses[3]}
 }
 
 // loadTargets returns the agents as targets of an [agenttest.Load].

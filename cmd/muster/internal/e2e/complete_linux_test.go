@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -45,13 +46,7 @@ func TestE2EShellsComplete(t *testing.T) {
 				"PATH=" + filepath.Dir(program) + ":" + os.Getenv("PATH")}
 			c.Stdin, c.Stdout, c.Stderr = terminal, terminal, terminal
 			c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-			if err := c.Start(); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() {
-				_ = c.Process.Kill()
-				_ = c.Wait()
-			})
+			proctest.Start(t, c)
 			screen := &clitest.Screen{T: t, Keyboard: keyboard}
 			screen.Enter(shell.setUp+"\r", "ready> ")
 			screen.Enter("muster vers\t-form\tj\t\r", `"MusterVersion"`)

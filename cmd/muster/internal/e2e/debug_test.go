@@ -4,18 +4,15 @@ import (
 	"archive/tar"
 	"compress/gzip"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // interruptedDebug has the command watch an agent, interrupts it once something was saved, and
@@ -24,23 +21,17 @@ func interruptedDebug(t *testing.T, p *proctest.Agent, flags ...string) map[stri
 	t.Helper()
 	folder := t.TempDir()
 	line := append([]string{"debug", "-http-addr=" + p.Address(), "-duration=10m", "-interval=10m", "-output=" + folder + "/found"}, flags...)
-	c := exec.Command(binary(t), line...)
-	var out clitest.Buffer
-	c.Stdout, c.Stderr = &out, &out
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = c.Process.Kill() }()
+	c := startMuster(t, line...)
 	eventually(t, tourLimit, "the agent was looked at", func(context.Context) error {
 		for _, name := range []string{"consul.log", "*/goroutine.prof"} {
 			if found, err := filepath.Glob(filepath.Join(folder, ".*.unfinished", "content", "found", name)); len(found) == 0 {
-				return fmt.Errorf("there is no %s: %v\n%s", name, err, &out)
+				return fmt.Errorf("there is no %s: %v", name, err)
 			}
 		}
 		return nil
 	})
-	if err := errors.Join(c.Process.Signal(syscall.SIGINT), c.Wait()); err != nil {
-		t.Fatalf("%v\n%s", err, &out)
+	if code := c.Stop(t, syscall.SIGINT); code != 0 {
+		t.Fatalf("muster debug exited with code %d", code)
 	}
 	if left, err := os.ReadDir(folder); err != nil || len(left) != 1 {
 		t.Errorf("beside the archive there is %v, %v", left, err)

@@ -3,8 +3,6 @@ package e2e
 import (
 	"flag"
 	"testing"
-
-	"github.com/muster-sd/muster/agent/agenttest"
 )
 
 var etcdTests = flag.Bool("etcd", false, "run the etcd fault and client tests, which need the Debian packages in .ci/install")
@@ -21,8 +19,7 @@ func requireEtcdFlag(t *testing.T) {
 func TestEtcdClients(t *testing.T) {
 	requireEtcdFlag(t)
 	t.Parallel()
-	c := agenttest.StartCluster(t, 3, 1, agenttest.Etcd(), agenttest.HCL(stableLeader))
-	addresses := []string{c.Leader().EtcdAddr(), c.Followers()[0].EtcdAddr(), c.Clients[0].EtcdAddr()}
+	addresses := startRoles(t, "etcd", "")
 	t.Run("python-etcd3", func(t *testing.T) {
 		runToSuccess(t, "/usr/bin/python3", append([]string{"testdata/etcd/client.py"}, addresses...)...)
 	})

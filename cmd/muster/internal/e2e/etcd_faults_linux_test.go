@@ -22,11 +22,7 @@ func TestEtcdProcessFaults(t *testing.T) {
 	requireEtcdFlag(t)
 	t.Parallel()
 	f := newFastCluster(t, 3, 1, earlySnapshots)
-	var addresses []string
-	for i, port := range agenttest.Ports(t, len(f.Agents())) {
-		f.Agents()[i].HCL = fmt.Sprintf("ports { etcd = %d }", port)
-		addresses = append(addresses, fmt.Sprintf("127.0.0.1:%d", port))
-	}
+	addresses := openPort(t, f, "etcd")
 	f.Start(t)
 	w := startEtcdWorkload(t, addresses)
 	kill := func(v *proctest.Agent) {

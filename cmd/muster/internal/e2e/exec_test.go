@@ -30,18 +30,13 @@ func TestE2EExec(t *testing.T) {
 	t.Parallel()
 	const root = "5ec4e755-0000-4000-8000-000000000001"
 	folder := t.TempDir()
-	var agents []*proctest.Agent
-	for i := 1; i <= 4; i++ {
-		s := proctest.NewConfig(t, fmt.Sprintf(`node_name = "n%d"
-acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %q } }
-disable_remote_exec = %v`, i, root, root, i == 4))
-		s.Env = []string{fmt.Sprintf("NODE=n%d", i), "FOLDER=" + folder}
-		if i == 1 {
-			agents = append(agents, startServer(t, s))
-			continue
-		}
-		agents = append(agents, launch(t, s, "-server=false", "-bootstrap-expect=0", "-retry-interval=1s", fmt.Sprintf("-retry-join=127.0.0.1:%d", agents[0].Ports.LAN)))
+	c := newCluster(t, 1, 3, fmt.Sprintf(`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q } }`, root))
+	agents := c.Agents()
+	for i, a := range agents {
+		a.Name, a.Token, a.HCL = fmt.Sprint("n", i+1), root, fmt.Sprint("disable_remote_exec = ", i == 3)
+		a.Env = []string{"NODE=" + a.Name, "FOLDER=" + folder}
 	}
+	c.Start(t)
 	asker := agents[0]
 	eventually(t, settleLimit, "all agents are there", func(context.Context) error {
 		nodes, _, err := asker.Client.Catalog().Nodes(&api.QueryOptions{Token: root})
@@ -60,17 +55,10 @@ disable_remote_exec = %v`, i, root, root, i == 4))
 	may := "-token=" + token(policy+` event "_rexec" { policy = "write" }`)
 
 	// The user has had enough once all but the slow one are done.
-	start := func(args ...string) (command *exec.Cmd, out, errs *clitest.Buffer) {
-		command = exec.Command(binary(t), append([]string{"exec", "-wait=1m", "-http-addr=" + asker.Address(), may}, args...)...)
-		out, errs = &clitest.Buffer{}, &clitest.Buffer{}
-		command.Stdout, command.Stderr = out, errs
-		if err := command.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = command.Process.Kill() })
-		return command, out, errs
+	start := func(args ...string) *proctest.Process {
+		return startMuster(t, append([]string{"exec", "-wait=1m", "-http-addr=" + asker.Address(), may}, args...)...)
 	}
-	shows := func(b *clitest.Buffer, text string) {
+	shows := func(b *proctest.Buffer, text string) {
 		t.Helper()
 		eventually(t, settleLimit, "it says "+text, func(context.Context) error {
 			if !strings.Contains(b.String(), text) {
@@ -79,23 +67,20 @@ disable_remote_exec = %v`, i, root, root, i == 4))
 			return nil
 		})
 	}
-	interrupt := func(command *exec.Cmd, out, errs *clitest.Buffer) {
+	interrupt := func(command *proctest.Process) {
 		t.Helper()
-		if err := command.Process.Signal(os.Interrupt); err != nil {
-			t.Fatal(err)
-		}
-		if err := command.Wait(); command.ProcessState.ExitCode() != exitChildFailed {
-			t.Errorf("it ended with %v: %s%s", err, out, errs)
+		if code := command.Stop(t, os.Interrupt); code != exitChildFailed {
+			t.Errorf("it exited with code %d", code)
 		}
 	}
-	command, out, errs := start(onNodes)
+	command := start(onNodes)
 	for _, line := range []string{"n1: fine\n", "n2: oh\n", "n3: working\n"} {
-		shows(out, line)
+		shows(command.Stdout, line)
 	}
-	shows(errs, "n2: the command failed with exit code 3\n")
-	interrupt(command, out, errs)
-	shows(errs, "n3: the command was canceled: interrupted\n")
-	shows(out, "\n2 / 3 node(s) completed / acknowledged\n")
+	shows(command.Stderr, "n2: the command failed with exit code 3\n")
+	interrupt(command)
+	shows(command.Stderr, "n3: the command was canceled: interrupted\n")
+	shows(command.Stdout, "\n2 / 3 node(s) completed / acknowledged\n")
 	expectNoChild(t, folder)
 	if _, err := os.Stat(filepath.Join(folder, "refused")); err == nil {
 		t.Error("an agent with disable_remote_exec ran the command")
@@ -117,11 +102,11 @@ disable_remote_exec = %v`, i, root, root, i == 4))
 	expectNoChild(t, folder)
 
 	// An agent that stops ends what it runs, and says so.
-	command, out, errs = start("-node=n3", onNodes)
-	shows(out, "n3: working\n")
+	command = start("-node=n3", onNodes)
+	shows(command.Stdout, "n3: working\n")
 	agents[2].Stop(t, syscall.SIGTERM)
-	shows(out, "n3: the command was terminated because the agent is shutting down\n")
-	interrupt(command, out, errs)
+	shows(command.Stdout, "n3: the command was terminated because the agent is shutting down\n")
+	interrupt(command)
 	expectNoChild(t, folder)
 
 	muster(t, asker, "exec", may, "-wait=100ms", "-node=n4", "true").Check(t, clitest.Want{Out: "0 / 0 node(s) completed / acknowledged\n", Err: "disable_remote_exec = false", Code: 1})

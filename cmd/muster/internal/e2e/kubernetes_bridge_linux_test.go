@@ -28,9 +28,7 @@ func TestKubernetesBridge(t *testing.T) {
 	requireKubernetesFlag(t)
 	// Without the watch cache, a watch expires as soon as the storage is compacted.
 	east, west := launchKube(t, "--watch-cache=false", "--etcd-compaction-interval=1s"), launchKube(t)
-	f := newCluster(t, 3, 0, "")
-	f.RaftMultiplier = 3
-	f.Start(t)
+	f := threeServers(t)
 	for i, k := range []*kubeCluster{east, west} {
 		k.await(t)
 		k.apply(t, "kubernetes-bridge.yaml")

@@ -19,7 +19,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // kubePod holds the fields of a Pod that are needed to run it.
@@ -44,7 +44,7 @@ type kubePod struct {
 	}
 
 	root, address string
-	process       *exec.Cmd
+	process       *proctest.Process
 }
 
 type kubeProbe struct {
@@ -88,6 +88,9 @@ func TestKubernetesStatefulSet(t *testing.T) {
 	// The test runs again with its own network and mounts. Like the image, it needs a static binary.
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m", "-kubernetes")
 	child.Env = append(os.Environ(), kubePodsVariable+"="+string(text), "CGO_ENABLED=0")
+	if os.Getenv("CGO_ENABLED") == "0" {
+		child.Env = append(child.Env, "MUSTER_TEST_BINARY="+binary(t))
+	}
 	child.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS}
 	output, err := child.CombinedOutput()
 	if t.Logf("%s", regexp.MustCompile(`(?m)^`).ReplaceAll(output, []byte("| "))); err != nil || !bytes.Contains(output, []byte("--- PASS")) {
@@ -148,7 +151,7 @@ func runKubePods(t *testing.T, pods []*kubePod) {
 		return errors.Join(keyErr, err)
 	})
 	for _, p := range pods {
-		p.stop(syscall.SIGKILL)
+		p.stop(t, syscall.SIGKILL)
 	}
 	startAll(2)
 	for _, p := range pods {
@@ -165,8 +168,8 @@ func runKubePods(t *testing.T, pods []*kubePod) {
 		t.Errorf("Autopilot must keep all %d voters: %+v, %v", len(pods), autopilot, err)
 	}
 
-	pods[1].stop(syscall.SIGTERM)
-	pods[2].stop(syscall.SIGTERM)
+	pods[1].stop(t, syscall.SIGTERM)
+	pods[2].stop(t, syscall.SIGTERM)
 	last := pods[0]
 	last.expectProbe(t, last.Spec.Containers[0].ReadinessProbe, http.StatusServiceUnavailable)
 	last.expectProbe(t, last.Spec.Containers[0].LivenessProbe, http.StatusOK)
@@ -223,25 +226,13 @@ func (p *kubePod) start(t *testing.T) {
 	}
 	process := exec.Command("ip", append([]string{"netns", "exec", p.address,
 		"chroot", fmt.Sprintf("--userspec=%d:%d", user.RunAsUser, user.RunAsGroup), p.root}, line...)...)
-	var output clitest.Buffer
-	process.Env, process.Stdout, process.Stderr = []string{"PATH=" + os.Getenv("PATH")}, &output, &output
-	if err := process.Start(); err != nil {
-		t.Fatal(err)
-	}
-	p.process = process
-	t.Cleanup(func() {
-		_ = process.Process.Kill() // it may have been stopped
-		_ = process.Wait()
-		if t.Failed() {
-			t.Logf("output of %s:\n%s", process, &output)
-		}
-	})
+	process.Env = []string{"PATH=" + os.Getenv("PATH")}
+	p.process = proctest.Start(t, process)
 }
 
 // stop ends the process, and disconnects its address.
-func (p *kubePod) stop(signal syscall.Signal) {
-	_ = p.process.Process.Signal(signal)
-	_ = p.process.Wait()
+func (p *kubePod) stop(t *testing.T, signal syscall.Signal) {
+	p.process.Stop(t, signal)
 	_ = exec.Command("ip", "link", "delete", "v"+p.address).Run()
 }
 

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -155,29 +154,19 @@ func TestE2ELockIsLost(t *testing.T) {
 func TestE2ELockIsInterrupted(t *testing.T) {
 	t.Parallel()
 	l := newLockTour(t)
-	begin := func(command string) (*exec.Cmd, *bytes.Buffer) {
-		c := exec.Command(binary(t), "lock", "-verbose", "-child-exit-code", "-http-addr="+l.Address(), "jobs", command)
-		var errs bytes.Buffer
-		c.Stderr = &errs
-		if err := c.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = c.Process.Kill() })
-		return c, &errs
+	begin := func(command string) *proctest.Process {
+		return startMuster(t, "lock", "-verbose", "-child-exit-code", "-http-addr="+l.Address(), "jobs", command)
 	}
-	end := func(c *exec.Cmd, errs *bytes.Buffer, code int, want string) {
+	end := func(p *proctest.Process, code int, want string) {
 		t.Helper()
-		if err := c.Process.Signal(os.Interrupt); err != nil {
-			t.Fatal(err)
-		}
-		_ = c.Wait()
-		if got := c.ProcessState.ExitCode(); got != code || !strings.Contains(errs.String(), want) {
-			t.Errorf("exit code %d, errors %q, want %d, %q", got, errs, code, want)
+		if got := p.Stop(t, os.Interrupt); got != code || !strings.Contains(p.Stderr.String(), want) {
+			t.Errorf("exit code %d, errors %q, want %d, %q", got, p.Stderr, code, want)
 		}
 	}
-	holds, holdsErrs := begin("sleep 600")
+	holds := begin("echo running; exec sleep 600")
 	l.holder("jobs/.lock")
-	waits, waitsErrs := begin("true")
+	awaitOutput(t, holds, "running")
+	waits := begin("true")
 	eventually(t, tourLimit, "a second one waits", func(ctx context.Context) error {
 		sessions, _, err := l.Client.Session().List((&api.QueryOptions{}).WithContext(ctx))
 		if err == nil && len(sessions) != 2 {
@@ -185,8 +174,8 @@ func TestE2ELockIsInterrupted(t *testing.T) {
 		}
 		return err
 	})
-	end(waits, waitsErrs, 1, "the command did not run")
-	end(holds, holdsErrs, exitChildFailed, "Holding the lock")
+	end(waits, 1, "the command did not run")
+	end(holds, exitChildFailed, "Holding the lock")
 }
 
 // TestE2ELockForOthers asks for a lock that others use for another number of holders.
@@ -208,14 +197,10 @@ func TestE2ELeaderScript(t *testing.T) {
 	if err := os.Symlink(binary(t), filepath.Join(folder, "muster")); err != nil {
 		t.Fatal(err)
 	}
-	run := func(name string) *exec.Cmd {
+	run := func(name string) *proctest.Process {
 		c := exec.Command(filepath.Join(sourceTop, "configs", "leader.sh"), name)
 		c.Env = append(os.Environ(), "PATH="+folder+":"+os.Getenv("PATH"), "MUSTER_HTTP_ADDR="+l.Address())
-		if err := c.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = c.Process.Kill() })
-		return c
+		return proctest.Start(t, c)
 	}
 	leads := func(name string) {
 		t.Helper()
@@ -230,15 +215,12 @@ func TestE2ELeaderScript(t *testing.T) {
 	first := run("first")
 	leads("first")
 	second := run("second")
-	for _, c := range []*exec.Cmd{first, second} {
+	for _, c := range []*proctest.Process{first, second} {
 		if c == second {
 			leads("second")
 		}
-		if err := c.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Fatal(err)
-		}
-		if err := c.Wait(); err != nil {
-			t.Errorf("%s: %v", c.Args, err)
+		if code := c.Stop(t, syscall.SIGTERM); code != 0 {
+			t.Errorf("%s exited with code %d", c.Cmd, code)
 		}
 	}
 }

@@ -156,10 +156,7 @@ func etcdNotifies(b *testing.B) *notifier {
 	client, peer := fmt.Sprintf("http://127.0.0.1:%d", ports[0]), fmt.Sprintf("http://127.0.0.1:%d", ports[1])
 	command := exec.Command(path, "--data-dir", b.TempDir(), "--enable-v2", "--log-level=error", "--initial-cluster=default="+peer,
 		"--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer)
-	if err := command.Start(); err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = command.Process.Kill(); _ = command.Wait() })
+	proctest.Start(b, command)
 	eventually(b, readyLimit, "etcd answers", func(ctx context.Context) error {
 		status, text, err := request(ctx, http.DefaultClient, http.MethodPut, client+"/v2/keys/web?value=0", "")
 		if err == nil && status/100 != 2 {

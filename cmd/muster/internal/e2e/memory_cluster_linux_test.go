@@ -31,32 +31,23 @@ import (
 type protocolServer struct {
 	*proctest.Agent
 	t               *testing.T
-	flags           []string
 	etcd, zookeeper string
 }
 
 func startProtocolServers(t *testing.T, n int) (servers []*protocolServer) {
-	for i := range n {
-		spare := proctest.FreePorts(t)
-		s := &protocolServer{t: t, etcd: fmt.Sprint("127.0.0.1:", spare.HTTP), zookeeper: fmt.Sprint("127.0.0.1:", spare.DNS)}
-		settings := proctest.NewConfig(t, "")
-		settings.Env = []string{"GOGC=", "GOMEMLIMIT="}
-		s.flags = []string{fmt.Sprint("-node=n", i+1), fmt.Sprint("-bootstrap-expect=", n), "-hcl=performance { raft_multiplier = 5 }"}
-		s.flags = append(s.flags, fmt.Sprint("-etcd-port=", spare.HTTP), fmt.Sprint("-zookeeper-port=", spare.DNS))
-		if i > 0 {
-			s.flags = append(s.flags, "-retry-interval=1s", fmt.Sprint("-retry-join=127.0.0.1:", servers[0].Ports.LAN))
-		}
-		s.start(settings)
-		servers = append(servers, s)
+	c := newCluster(t, n, 0, "")
+	etcd, zookeeper := openPort(t, c, "etcd"), openPort(t, c, "zookeeper")
+	for i, a := range c.Servers {
+		a.Name, a.Env = fmt.Sprint("n", i+1), []string{"GOGC=", "GOMEMLIMIT="}
+		servers = append(servers, &protocolServer{a, t, etcd[i], zookeeper[i]})
+		servers[i].start()
 	}
-	for _, s := range servers {
-		s.AwaitLeader(t)
-	}
+	c.AwaitHealthy(t)
 	return servers
 }
 
-func (s *protocolServer) start(settings *proctest.Config) {
-	s.Agent = launch(s.t, settings, s.flags...)
+func (s *protocolServer) start() {
+	s.Start(s.t)
 	if err := unix.Prlimit(s.Pid(), unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryCap, Max: memoryCap}, nil); err != nil {
 		s.t.Fatal(err)
 	}
@@ -185,7 +176,7 @@ func testAllProtocols(t *testing.T) {
 	empty.must(restore(empty))
 	last := servers[2]
 	last.Kill(t)
-	last.start(last.Config)
+	last.start()
 	for _, s := range append(servers, empty) {
 		eventually(t, settleLimit, "the data is there", func(context.Context) error { return s.call("GET", "/v1/kv/fill/0/0", nil, io.Discard) })
 	}

@@ -25,9 +25,9 @@ func BenchmarkMigration(b *testing.B) {
 				writing := time.Since(began).Seconds()
 				pass := func(want string) (seconds, megabytes float64) {
 					began := time.Now()
-					p := startMigrationProcess(b, binary(b), "migrate", "consul", "-from="+source, "-http-addr="+target)
-					p.expect(b, 0, want)
-					return time.Since(began).Seconds(), float64(p.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) * 1024 / 1e6
+					p := startWithoutEnv(b, binary(b), "migrate", "consul", "-from="+source, "-http-addr="+target)
+					expectExit(b, p, 0, want)
+					return time.Since(began).Seconds(), float64(p.Cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) * 1024 / 1e6
 				}
 				copying, memory := pass(fmt.Sprintf("Total: %d create", keys+keys/50+1))
 				comparing, _ := pass("Total: 0 create, 0 update, 0 delete")
@@ -43,7 +43,7 @@ func BenchmarkMigration(b *testing.B) {
 
 func startMigrationServer(b *testing.B, name string, flags ...string) (address string) {
 	ports := agenttest.Ports(b, 3)
-	startMigrationProcess(b, binary(b), append([]string{"agent", "-server", "-bootstrap", "-bind=127.0.0.1", "-node=" + name, "-data-dir=" + b.TempDir(),
+	startWithoutEnv(b, binary(b), append([]string{"agent", "-server", "-bootstrap", "-bind=127.0.0.1", "-node=" + name, "-data-dir=" + b.TempDir(),
 		fmt.Sprintf("-hcl=ports { dns = -1 serf_wan = -1 http = %d serf_lan = %d server = %d }", ports[0], ports[1], ports[2])}, flags...)...)
 	address = fmt.Sprint("http://127.0.0.1:", ports[0])
 	agenttest.Eventually(b, name+" leads", func() error { return migrationPut(http.DefaultClient, address+"/v1/session/create", "") })

@@ -25,6 +25,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
@@ -36,46 +37,22 @@ var (
 
 const migrationToken = "11111111-0000-4000-8000-000000000001"
 
-// migrationProcess is a child process that ends with the test.
-type migrationProcess struct {
-	*exec.Cmd
-	log  clitest.Buffer
-	done chan struct{}
+// startWithoutEnv starts a program with an empty environment.
+func startWithoutEnv(t testing.TB, program string, args ...string) *proctest.Process {
+	command := exec.Command(program, args...)
+	command.Env = []string{}
+	return proctest.Start(t, command)
 }
 
-func startMigrationProcess(t testing.TB, program string, args ...string) *migrationProcess {
-	p := &migrationProcess{Cmd: exec.Command(program, args...), done: make(chan struct{})}
-	p.Stdout, p.Stderr, p.Env = &p.log, &p.log, []string{}
-	if err := p.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		_ = p.Wait() // ProcessState has the result
-		close(p.done)
-	}()
-	t.Cleanup(func() {
-		if p.stop(os.Kill); t.Failed() {
-			text := p.log.String()
-			t.Logf("%s:\n%s", p.Args, text[max(0, len(text)-20000):])
-		}
-	})
-	return p
-}
-
-func (p *migrationProcess) stop(signal os.Signal) {
-	_ = p.Process.Signal(signal) // it may have exited
-	<-p.done
-}
-
-func (p *migrationProcess) expect(t testing.TB, code int, text string) {
+// expectExit waits for a migration command, and checks its exit code and a part of its output.
+func expectExit(t testing.TB, p *proctest.Process, code int, text string) {
 	t.Helper()
 	select {
-	case <-p.done:
-	case <-time.After(3 * time.Minute):
-		t.Fatalf("%s did not exit", p.Args)
+	case <-p.Done:
+	case <-time.After(2 * time.Minute): // in addition to the timeout of Wait
 	}
-	if p.ProcessState.ExitCode() != code || !strings.Contains(p.log.String(), text) {
-		t.Fatalf("%s: %v, want exit code %d and %q", p.Args, p.ProcessState, code, text)
+	if got := p.Wait(t); got != code || !strings.Contains(p.Output(), text) {
+		t.Fatalf("%s exited with code %d, want %d and %q", p.Cmd, got, code, text)
 	}
 }
 
@@ -89,7 +66,7 @@ type migrationSide struct {
 type migrationHost struct {
 	*api.Client
 	name, dir, https, dns, gossip, config string
-	process                               *migrationProcess
+	process                               *proctest.Process
 	port                                  int // of its instance
 	// moves is odd while the host may be missing from DNS.
 	moves atomic.Int32
@@ -124,7 +101,7 @@ func (s *migrationSide) start(t *testing.T, h *migrationHost, flags ...string) {
 	} else if s.program == *migrationConsul { // Consul 1.7 removes the mirror check with its default token
 		flags = append(flags, fmt.Sprintf(`-hcl=acl { tokens { default = %q } }`, migrationToken))
 	}
-	h.process = startMigrationProcess(t, s.program, append([]string{"agent", "-config-file=" + clitest.WriteFile(t, h.name+".hcl", h.config),
+	h.process = startWithoutEnv(t, s.program, append([]string{"agent", "-config-file=" + clitest.WriteFile(t, h.name+".hcl", h.config),
 		"-encrypt=" + s.key, "-retry-join=" + s.servers[0].gossip}, flags...)...)
 }
 
@@ -207,8 +184,8 @@ func (s *migrationScene) register(h *migrationHost) {
 	s.until("web is registered", func() error { return h.Agent().ServiceRegisterOpts(web, api.ServiceRegisterOpts{Token: s.webToken}) })
 }
 
-func (s *migrationScene) migrate(flags ...string) *migrationProcess {
-	return startMigrationProcess(s.T, s.muster.program, slices.Concat(s.flags, flags)...)
+func (s *migrationScene) migrate(flags ...string) *proctest.Process {
+	return startWithoutEnv(s.T, s.muster.program, slices.Concat(s.flags, flags)...)
 }
 
 func (s *migrationScene) servers() []*migrationHost {
@@ -326,7 +303,7 @@ func (s *migrationScene) awaitDNS() {
 func (s *migrationScene) move(h *migrationHost, to *migrationSide, signal os.Signal) {
 	began := time.Now()
 	h.moves.Add(1)
-	h.process.stop(signal)
+	h.process.Stop(s.T, signal)
 	to.start(s.T, h)
 	s.until(h.name+" has kept its check", func() error { return h.Agent().UpdateTTL("service:web", "", api.HealthPassing) })
 	s.register(h)
@@ -357,10 +334,10 @@ func TestMigration(t *testing.T) {
 	}
 	s := newMigrationScene(t)
 	old, target := s.consul.servers[0], s.muster.servers[0]
-	s.migrate("-verify").expect(t, 2, "create policy dns")
+	expectExit(t, s.migrate("-verify"), 2, "create policy dns")
 	follow := s.migrate("-follow", "-write-back")
 	s.awaitDNS()
-	s.migrate("-verify", "-write-back").expect(t, 0, "0 conflict")
+	expectExit(t, s.migrate("-verify", "-write-back"), 0, "0 conflict")
 
 	observers := []*atomic.Int32{s.watch(old), s.watch(target)}
 	for _, at := range slices.Concat(s.servers(), s.hosts) {
@@ -370,7 +347,7 @@ func TestMigration(t *testing.T) {
 	inMuster, _ := s.contend(target)
 	s.move(s.hosts[0], s.muster, syscall.SIGTERM)
 	s.move(s.hosts[1], s.muster, os.Kill)
-	follow.stop(os.Kill)
+	follow.Kill(t)
 	follow = s.migrate("-follow", "-write-back")
 	s.move(s.hosts[2], s.muster, syscall.SIGTERM)
 
@@ -379,16 +356,16 @@ func TestMigration(t *testing.T) {
 	if inMuster.Load() > 0 {
 		t.Error("Muster granted the lock before the handover")
 	}
-	s.migrate("-handover=app/").expect(t, 0, "Muster owns")
+	expectExit(t, s.migrate("-handover=app/"), 0, "Muster owns")
 	s.awaitCount("the lock is used in Muster", inMuster)
 	s.move(s.hosts[3], s.muster, syscall.SIGTERM)
 	s.move(s.hosts[4], s.muster, syscall.SIGTERM)
 
 	s.move(s.hosts[0], s.consul, syscall.SIGTERM)
-	s.migrate("-finish").expect(t, 1, "host1")
+	expectExit(t, s.migrate("-finish"), 1, "host1")
 	s.move(s.hosts[0], s.muster, syscall.SIGTERM)
-	s.migrate("-finish").expect(t, 0, "delete node old1")
-	follow.expect(t, 0, "The migration is finished")
+	expectExit(t, s.migrate("-finish"), 0, "delete node old1")
+	expectExit(t, follow, 0, "The migration is finished")
 	s.awaitDNS()
 	for _, count := range observers {
 		s.awaitCount("an observer has seen the catalog", count)

@@ -25,9 +25,9 @@ var movingIn = flag.Bool("moving", false, "run real etcd and ZooKeeper programs 
 // etcdProgramLimit allows for a slow start of RabbitMQ or kube-apiserver on a busy machine.
 const etcdProgramLimit = 3 * time.Minute
 
-// startEtcdFleetFor starts three servers with default limits, and returns their etcd addresses.
+// startEtcdClusterFor starts three servers with default limits, and returns their etcd addresses.
 // It fails if the program under test is missing.
-func startEtcdFleetFor(t *testing.T, program string) (f *proctest.Cluster, addresses []string) {
+func startEtcdClusterFor(t *testing.T, program string) (f *proctest.Cluster, addresses []string) {
 	t.Helper()
 	if !*movingIn {
 		t.Skip("requires -moving")
@@ -36,18 +36,14 @@ func startEtcdFleetFor(t *testing.T, program string) (f *proctest.Cluster, addre
 		t.Fatalf("%v; run .ci/install %s", err, program)
 	}
 	f = newCluster(t, 3, 0, "")
-	f.RaftMultiplier = 3
-	for i, port := range agenttest.Ports(t, len(f.Servers)) {
-		f.Servers[i].HCL = fmt.Sprintf("ports { etcd = %d }", port)
-		addresses = append(addresses, fmt.Sprint("127.0.0.1:", port))
-	}
+	addresses = openPort(t, f, "etcd")
 	f.Start(t)
 	return f, addresses
 }
 
 // The second RabbitMQ node finds the first one, which registered before the leader was killed.
 func TestMovingRabbitMQ(t *testing.T) {
-	f, addresses := startEtcdFleetFor(t, "rabbitmq-server")
+	f, addresses := startEtcdClusterFor(t, "rabbitmq-server")
 	epmd := agenttest.Ports(t, 1)[0]
 	// RabbitMQ would otherwise start epmd as a daemon, which outlives the test.
 	runProgram(t, "sh", fmt.Sprint("exec epmd -address 127.0.0.1 -port ", epmd), "")
@@ -81,9 +77,8 @@ func TestMovingRabbitMQ(t *testing.T) {
 }
 
 type rabbitNode struct {
-	name   string
-	env    []string
-	output *clitest.Buffer
+	name string
+	env  []string
 }
 
 // startRabbit starts a node that knows only the etcd endpoints, and waits until it has booted.
@@ -108,9 +103,9 @@ func startRabbit(t *testing.T, name string, epmd int, endpoints []string) *rabbi
 		"RABBITMQ_CONFIG_FILE=" + dir + "/rabbitmq.conf", "RABBITMQ_ENABLED_PLUGINS_FILE=" + dir + "/plugins",
 		"RABBITMQ_MNESIA_BASE=" + dir + "/data", "RABBITMQ_LOG_BASE=" + dir + "/log", "RABBITMQ_LOGS=-",
 	}}
-	node.output = runProgram(t, "env", "exec rabbitmq-server", slices.Concat(node.env, []string{"sh", ""})...)
+	server := runProgram(t, "env", "exec rabbitmq-server", slices.Concat(node.env, []string{"sh", ""})...)
 	eventually(t, etcdProgramLimit, name+" boots", func(context.Context) error {
-		if text := node.output.String(); strings.Contains(text, "BOOT FAILED") {
+		if text := server.Output(); strings.Contains(text, "BOOT FAILED") {
 			t.Fatalf("%s failed to boot", name)
 		} else if !strings.Contains(text, "Server startup complete") {
 			return errors.New("it has not logged the end of its startup")
@@ -143,7 +138,7 @@ func (n *rabbitNode) runningNodes(t *testing.T) []string {
 // kube-apiserver opens an etcd connection per resource type. Half of the types are added after the leader was killed.
 func TestMovingKubernetesCRDs(t *testing.T) {
 	const count = 300
-	f, addresses := startEtcdFleetFor(t, "kube-apiserver")
+	f, addresses := startEtcdClusterFor(t, "kube-apiserver")
 	k := launchKubeOn(t, addresses)
 	eventually(t, etcdProgramLimit, "the API server is ready", func(ctx context.Context) error {
 		return k.request(ctx, "GET", "/readyz", "", nil)

@@ -141,13 +141,10 @@ func (r *clickHouseReplica) start(t *testing.T, zooKeeper []string) {
 </yandex>`, r.ports[0], r.ports[1], r.dir, nodes), "config.xml")
 	server := exec.CommandContext(t.Context(), "clickhouse-server", "--config-file="+config)
 	server.Dir = r.dir
-	startInBackground(t, server)
+	process := proctest.Start(t, server)
 	r.stop = func() {
-		if err := server.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Fatal(err)
-		}
-		if err := server.Wait(); err != nil {
-			t.Fatal(err)
+		if code := process.Stop(t, syscall.SIGTERM); code != 0 {
+			t.Fatalf("ClickHouse exited with code %d", code)
 		}
 	}
 	r.await(t, "SELECT 1", "1")

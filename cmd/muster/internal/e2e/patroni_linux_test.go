@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 const patroniConfig = `
@@ -67,11 +68,11 @@ func startPostgresMember(t *testing.T, store, address string) *postgresMember {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	ports, file := agenttest.Ports(t, 2), filepath.Join(dir, "patroni.yml")
-	m := &postgresMember{patroni: exec.CommandContext(t.Context(), "patroni", file), bin: filepath.Dir(servers[0]), dir: dir, port: ports[0]}
+	m := &postgresMember{patroni: exec.Command("patroni", file), bin: filepath.Dir(servers[0]), dir: dir, port: ports[0]}
 	if err := os.WriteFile(file, fmt.Appendf(nil, patroniConfig, m.port, ports[1], address, m.bin, dir, store), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	m.patroni.Dir, m.patroni.Cancel = dir, m.crash
+	m.patroni.Dir = dir
 	m.patroni.Env = []string{"PATH=/usr/bin:/bin", "HOME=" + dir}
 	if os.Getuid() == 0 { // PostgreSQL refuses to run as root
 		account, err := user.Lookup("postgres")
@@ -85,7 +86,8 @@ func startPostgresMember(t *testing.T, store, address string) *postgresMember {
 		}
 		m.patroni.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
 	}
-	startInBackground(t, m.patroni)
+	proctest.Start(t, m.patroni)
+	t.Cleanup(func() { _ = m.crash() }) // it may have crashed before
 	return m
 }
 

@@ -114,10 +114,7 @@ func etcdServers(b *testing.B, n int) *contestant {
 		client, peer := fmt.Sprintf("http://127.0.0.1:%d", ports[i]), fmt.Sprintf("http://127.0.0.1:%d", ports[n+i])
 		command := exec.Command(path, fmt.Sprintf("--name=n%d", i), "--data-dir="+b.TempDir(), "--log-level=error", "--initial-cluster="+strings.Join(members, ","),
 			"--listen-client-urls="+client, "--advertise-client-urls="+client, "--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer)
-		if err := command.Start(); err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() { _ = command.Process.Kill(); _ = command.Wait() })
+		proctest.Start(b, command)
 		out.pids = append(out.pids, command.Process.Pid)
 	}
 	put := func(ctx context.Context, client int) error {
@@ -197,10 +194,7 @@ func BenchmarkDNSBesideCoreDNS(b *testing.B) {
 		}
 	}
 	command := exec.Command(path, "-conf", filepath.Join(folder, "Corefile"))
-	if err := command.Start(); err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = command.Process.Kill(); _ = command.Wait() })
+	proctest.Start(b, command)
 	for _, kind := range []uint16{dns.TypeA, dns.TypeSRV} {
 		b.Run(dns.TypeToString[kind], func(b *testing.B) {
 			question := new(dns.Msg).SetQuestion("web.service.consul.", kind).SetEdns0(4096, false)

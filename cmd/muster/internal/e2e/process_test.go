@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -143,4 +144,15 @@ func launchBinary(t testing.TB, path string, c *proctest.Config, flags ...string
 	other := *c
 	other.Binary = path
 	return launch(t, &other, flags...)
+}
+
+// awaitOutput waits until a process has printed a text.
+func awaitOutput(t testing.TB, p *proctest.Process, want string) {
+	t.Helper()
+	eventually(t, readyLimit, fmt.Sprintf("%s prints %q", p.Cmd, want), func(context.Context) error {
+		if !strings.Contains(p.Output(), want) {
+			return errors.New("it has not")
+		}
+		return nil
+	})
 }

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
 
 // findProgram returns the path of another program, also where users other than root do not
@@ -44,28 +44,16 @@ func manualSample(t *testing.T, page, program string) string {
 }
 
 // runProgram runs another program on a file with its configuration, whose path is added to
-// the last argument, and returns what it says. The process and its children are killed when the
+// the last argument, and returns the process. The process and its children are killed when the
 // test ends.
-func runProgram(t *testing.T, path, configuration string, arguments ...string) *clitest.Buffer {
+func runProgram(t *testing.T, path, configuration string, arguments ...string) *proctest.Process {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), filepath.Base(path)+".yml")
 	if err := os.WriteFile(file, []byte(configuration), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	arguments[len(arguments)-1] += file
-	var output clitest.Buffer
 	command := exec.Command(path, arguments...)
-	command.Stdout, command.Stderr = &output, &output
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := command.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = syscall.Kill(-command.Process.Pid, syscall.SIGKILL)
-		_ = command.Wait()
-		if t.Failed() {
-			t.Logf("output of %s:\n%s", filepath.Base(path), &output)
-		}
-	})
-	return &output
+	return proctest.Start(t, command)
 }

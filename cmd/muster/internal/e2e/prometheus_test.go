@@ -39,11 +39,11 @@ func TestE2EPrometheus(t *testing.T) {
 	if err := agent.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{Name: "shop", Address: "127.0.0.1", Port: port}); err != nil {
 		t.Fatal(err)
 	}
-	output := runProgram(t, program, sample, "--storage.tsdb.path="+t.TempDir(), "--web.listen-address="+address, "--config.file=")
+	prometheus := runProgram(t, program, sample, "--storage.tsdb.path="+t.TempDir(), "--web.listen-address="+address, "--config.file=")
 	has := func(what, want string) {
 		t.Helper()
 		eventually(t, settleLimit, what, func(ctx context.Context) error {
-			if strings.Contains(output.String(), "field consul_sd_configs not found") {
+			if strings.Contains(prometheus.Output(), "field consul_sd_configs not found") {
 				t.Skipf("%s was built without this kind of service discovery", program)
 			}
 			got, err := queryPrometheus(ctx, address, "up")

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -97,12 +96,7 @@ watches = [
 		return fmt.Sprint(strings.Count(p.Stdout.String(), "watch query failed"))
 	})
 
-	command := exec.Command(binary(t), "watch", "-http-addr="+s.Address(), "-token="+root, "-type=key", "-key=app/a", "cat >> "+path("command"))
-	command.Stderr = &clitest.Buffer{}
-	if err := command.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = command.Process.Kill() }()
+	command := startMuster(t, "watch", "-http-addr="+s.Address(), "-token="+root, "-type=key", "-key=app/a", "cat >> "+path("command"))
 	expect("command", "1")
 	muster("reload")
 	muster("kv", "put", "app/a", "2")
@@ -111,16 +105,13 @@ watches = [
 	expect("event", "42 44")
 
 	p.Stop(t, syscall.SIGTERM)
-	says := func() string { return command.Stderr.(*clitest.Buffer).String() }
+	says := command.Stderr.String
 	is("the command misses the agent", "true", func() string { return fmt.Sprint(strings.HasPrefix(says(), "Watch failed, retrying: ")) })
 	p = startServer(t, s)
 	muster("kv", "put", "app/a", "3")
 	expect("command", "1 2 3")
-	if err := command.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if err := command.Wait(); err != nil {
-		t.Errorf("the command was ended, and says %v", err)
+	if code := command.Stop(t, syscall.SIGTERM); code != 0 {
+		t.Errorf("the command exited with code %d", code)
 	}
 	// Each reason is told once, and that it is over.
 	lines := slices.Collect(strings.Lines(says()))

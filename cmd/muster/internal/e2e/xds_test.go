@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,7 +16,6 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
@@ -43,20 +41,19 @@ func TestE2EXDS(t *testing.T) {
 }
 
 func followCanary(t *testing.T, client *exec.Cmd) {
-	servers, port := threeServers(t), agenttest.Ports(t, 1)[0]
-	agent := startServer(t, proctest.NewConfig(t, "server = false\nbootstrap_expect = 0"),
-		"-node=app", fmt.Sprint("-xds-port=", port), fmt.Sprint("-retry-join=127.0.0.1:", servers[0].Ports.LAN))
+	c := newCluster(t, 3, 1, "")
+	agent, address := c.Clients[0], openPort(t, c, "xds")[3]
+	c.Start(t)
 	stable, canary := startGRPCServer(t, agent, "stable"), startGRPCServer(t, agent, "canary")
 	setTraffic(t, agent, "-all -weight=95")
 	setTraffic(t, agent, "-tag=canary -weight=5")
 	expectPorts(t, agent, "web.service.consul.", stable.AddrPort().Port(), canary.AddrPort().Port())
 
 	client.Env = append(os.Environ(), fmt.Sprintf(`GRPC_XDS_BOOTSTRAP_CONFIG={"node": {"id": "test", "locality": {}},
-		"xds_servers": [{"server_uri": "127.0.0.1:%d", "channel_creds": [{"type": "insecure"}], "server_features": ["xds_v3"]}]}`, port))
+		"xds_servers": [{"server_uri": %q, "channel_creds": [{"type": "insecure"}], "server_features": ["xds_v3"]}]}`, address))
 	calls := startCalls(t, client, canary.String())
 	calls.reach(t, 5)
-	leader := slices.IndexFunc(servers, func(p *proctest.Agent) bool { return leads(t, p) })
-	servers[max(leader, 0)].Kill(t)
+	c.Leader(t).Kill(t)
 	calls.reach(t, 5)
 	setTraffic(t, agent, "-tag=canary -weight=95")
 	calls.reach(t, 50)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
@@ -22,7 +23,7 @@ const recipesLimit = 4 * time.Minute
 func TestZooKeeperClients(t *testing.T) {
 	requireZooKeeperFlag(t)
 	t.Parallel()
-	addresses := startZooKeeperRoles(t, `zookeeper { container_check_interval = "500ms" }`)
+	addresses := startRoles(t, "zookeeper", `zookeeper { container_check_interval = "500ms" }`)
 	awaitZooKeeper(t, addresses...)
 	t.Run("kazoo", func(t *testing.T) { runKazooRecipes(t, addresses...) })
 	t.Run("Curator", func(t *testing.T) { runCuratorRecipes(t, addresses) })
@@ -36,7 +37,7 @@ func TestZooKeeperClientsWithMutualTLS(t *testing.T) {
 	t.Parallel()
 	ca := certstest.NewAuthority(t, "ca")
 	server, client := ca.Issue(t, "server"), ca.Issue(t, "app")
-	addresses := startZooKeeperRoles(t, fmt.Sprintf(
+	addresses := startRoles(t, "zookeeper", fmt.Sprintf(
 		`tls { zookeeper { enabled = true verify_incoming = true ca_file = %q cert_file = %q key_file = %q } }`, ca.Cert, server.Cert, server.Key))
 	t.Run("kazoo", func(t *testing.T) {
 		runKazooRecipes(t, slices.Concat(addresses, []string{ca.Cert, client.Cert, client.Key})...)
@@ -93,8 +94,9 @@ func runDialog(t *testing.T, command *exec.Cmd, lines []dialogLine) {
 	}
 	// zkCli.sh runs the JVM as a child process.
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	command.Cancel = func() error { return syscall.Kill(-command.Process.Pid, syscall.SIGKILL) }
-	output, seen := startInBackground(t, command), 0
+	output, seen := new(proctest.Buffer), 0
+	command.Stdout, command.Stderr = output, output
+	proctest.Start(t, command)
 	for _, line := range lines {
 		if line.input != "" {
 			seen = len(output.String())

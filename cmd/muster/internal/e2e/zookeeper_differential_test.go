@@ -34,7 +34,7 @@ func TestZooKeeperDifferential(t *testing.T) {
 	requireZooKeeperFlag(t)
 	t.Parallel()
 	reference := startApacheZooKeeper(t, 1, "forceSync=no\nminSessionTimeout=4000", quickJVM).addresses[0]
-	muster := startZooKeeperRoles(t, "")
+	muster := startRoles(t, "zookeeper", "")
 	awaitZooKeeper(t, muster...)
 
 	t.Run("edge cases", func(t *testing.T) {

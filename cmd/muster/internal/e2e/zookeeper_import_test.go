@@ -141,7 +141,7 @@ func TestZooKeeperBridgeFromCurator(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	startInBackground(t, provider)
+	proctest.Start(t, provider)
 
 	fmt.Fprintln(status, "UP")
 	resolve("1 5 8080 0a000007.addr.")

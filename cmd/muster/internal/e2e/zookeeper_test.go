@@ -12,7 +12,6 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 	"github.com/muster-sd/muster/cmd/muster/internal/zktest"
 )
 
@@ -22,9 +21,6 @@ const zooKeeperJar = "/usr/share/java/zookeeper.jar"
 
 // quickJVM reduces the CPU time of a JVM whose speed is not measured.
 const quickJVM = "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
-
-// stableLeader prevents elections on a busy machine, which would close client connections.
-const stableLeader = "performance { raft_multiplier = 5 }"
 
 func requireZooKeeperFlag(t testing.TB) {
 	t.Helper()
@@ -67,7 +63,7 @@ extendedTypesEnabled=true
 		}
 		java := exec.CommandContext(t.Context(), "java", "-Xmx1000m", "-cp", zooKeeperJar, "org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(dir, "zoo.cfg"))
 		java.Env = append(os.Environ(), env...)
-		startInBackground(t, java)
+		proctest.Start(t, java)
 		e.addresses = append(e.addresses, fmt.Sprintf("127.0.0.1:%d", port))
 		e.pids = append(e.pids, java.Process.Pid)
 	}
@@ -75,46 +71,16 @@ extendedTypesEnabled=true
 	return e
 }
 
-// startInBackground starts a command that is bound to the test's context, and returns its output.
-func startInBackground(t testing.TB, command *exec.Cmd) *clitest.Buffer {
-	t.Helper()
-	output := &clitest.Buffer{}
-	command.Stdout, command.Stderr, command.WaitDelay = output, output, exitLimit
-	if err := command.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = command.Wait() // reports the cancellation
-		if t.Failed() {
-			t.Logf("output of %s:\n%s", command, output)
-		}
-	})
-	return output
-}
-
-// startWithZooKeeper starts the fleet with a ZooKeeper port on every agent, in the order of [fleet.all].
+// startWithZooKeeper starts a cluster with a ZooKeeper port on every agent.
 func startWithZooKeeper(t testing.TB, f *proctest.Cluster) ensemble {
 	t.Helper()
-	var e ensemble
-	for _, v := range f.Agents() {
-		port := agenttest.Ports(t, 1)[0]
-		v.HCL = fmt.Sprintf("ports { zookeeper = %d }", port)
-		e.addresses = append(e.addresses, fmt.Sprintf("127.0.0.1:%d", port))
-	}
+	e := ensemble{addresses: openPort(t, f, "zookeeper")}
 	f.Start(t)
 	for _, v := range f.Agents() {
 		e.pids = append(e.pids, v.Pid())
 	}
 	awaitZooKeeper(t, e.addresses...)
 	return e
-}
-
-// startZooKeeperRoles starts a cluster and returns the ZooKeeper addresses of its leader, a follower and a
-// client agent.
-func startZooKeeperRoles(t *testing.T, hcl string) []string {
-	t.Helper()
-	c := agenttest.StartCluster(t, 3, 1, agenttest.ZooKeeper(), agenttest.HCL(stableLeader), agenttest.HCL(hcl))
-	return []string{c.Leader().ZooKeeperAddr(), c.Followers()[0].ZooKeeperAddr(), c.Clients[0].ZooKeeperAddr()}
 }
 
 func awaitZooKeeper(t testing.TB, addresses ...string) {
