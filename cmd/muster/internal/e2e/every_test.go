@@ -20,6 +20,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
@@ -251,16 +252,12 @@ func TestEveryCommandRefusesArguments(t *testing.T) {
 // Each command that needs an agent says where it looked for one, and how to say that it is
 // elsewhere.
 func TestEveryCommandWithoutAgent(t *testing.T) {
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed.Close()
+	closed := fmt.Sprint("127.0.0.1:", agenttest.Ports(t, 1)[0]) // reserved, so that no other test listens there
 	for _, c := range everyCommand(t) {
 		if !c.asks || c.name == "snapshot agent" { // which tries again, and logs why
 			continue
 		}
-		for address, shown := range map[string]string{closed.Addr().String(): closed.Addr().String(), "unix:///nowhere/muster.sock": "/nowhere/muster.sock"} {
+		for address, shown := range map[string]string{closed: closed, "unix:///nowhere/muster.sock": "/nowhere/muster.sock"} {
 			got := c.run(t, nil, "-http-addr="+address)
 			c.expectFailure(t, got, shown)
 			c.expectFailure(t, got, "MUSTER_HTTP_ADDR")

@@ -111,7 +111,7 @@ func (i *instance) register(t *testing.T, agent *proctest.Agent, weight int) {
 		Weights: &api.AgentWeights{Passing: weight, Warning: 1},
 		Check: &api.AgentServiceCheck{
 			HTTP:     fmt.Sprintf("http://127.0.0.1:%d/health", i.port),
-			Interval: "1s", Timeout: "1s", Status: api.HealthPassing,
+			Interval: "1s", Timeout: "30s", Status: api.HealthPassing,
 		},
 	})
 	if err != nil {

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -69,8 +70,11 @@ func TestREADME(t *testing.T) {
 					tour.startDevAgent(t, strings.Fields(tour.translate(flags))...)
 					continue
 				}
-				if before, after, ok := strings.Cut(b.commands, buildExample); ok {
-					b.commands = before + "ln -s " + grpcExample(t) + " /tmp/muster-tour/example" + after
+				if strings.Contains(b.commands, buildExample) {
+					// The program's random path must not pass through translate, which replaces port numbers.
+					if err := errors.Join(os.MkdirAll(tour.dir, 0o700), os.Symlink(grpcExample(t), tour.dir+"/example")); err != nil {
+						t.Fatal(err)
+					}
 				}
 				tour.run(t, b)
 			}
@@ -162,7 +166,7 @@ func newTour(t *testing.T) *tour {
 		dir:   scratch + "/tour",
 		// The service's ports are put in order, because pages sort by them.
 		replacer: strings.NewReplacer(
-			buildCommand, "true",
+			buildCommand, "true", buildExample, "true",
 			"bin/muster", scratch+"/bin/muster",
 			"/tmp/muster-tour", scratch+"/tour", " -bind=", inside,
 			"8500", strconv.Itoa(own.HTTP), "8501", strconv.Itoa(web.Server), "8600", strconv.Itoa(own.DNS), "8510", strconv.Itoa(web.LAN),

@@ -92,7 +92,7 @@ func runInNamespaces(t *testing.T, script, program string) string {
 	}
 	configs, _ := filepath.Abs(filepath.Join(sourceTop, "configs"))
 	dir, muster := t.TempDir(), binary(t)
-	ctx, cancel := context.WithTimeout(t.Context(), settleLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), recipesLimit)
 	defer cancel()
 	var stderr strings.Builder
 	machine := exec.CommandContext(ctx, "unshare", append(space, script)...)

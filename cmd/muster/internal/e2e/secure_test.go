@@ -122,19 +122,19 @@ func (c *secureCluster) refusesStrangers(t *testing.T) {
 	if got := plain(t, c.at(c.hosts[0], c.tour.https)); !strings.Contains(got, "400 Bad Request") {
 		t.Errorf("plain text at the HTTPS port: %q", got)
 	}
-	if got := plain(t, c.at(c.hosts[0], ports.Server)); strings.Contains(got, "200") {
+	if got := plain(t, c.at(c.hosts[0], ports.Server)); regexp.MustCompile(`HTTP/\S+ 200|aGlkZGVu`).MatchString(got) { // the secret in base64
 		t.Errorf("plain text at the server port: %q", got)
 	}
 	foreign := certstest.NewAuthority(t, "foreign").Issue(t, "server.dc1.consul")
 	for _, port := range []int{c.tour.https, ports.Server} {
-		if err := c.takes(port, "", ""); err == nil {
-			t.Errorf("port %d takes a connection without a certificate", port)
+		for name, pair := range map[string][2]string{"no certificate": {}, "a foreign certificate": {foreign.Cert, foreign.Key}} {
+			if err := c.firstRead(port, pair[0], pair[1], settleLimit); !strings.Contains(fmt.Sprint(err), "remote error: tls") {
+				t.Errorf("port %d with %s: got %v, want a TLS alert", port, name, err)
+			}
 		}
-		if err := c.takes(port, foreign.Cert, foreign.Key); err == nil {
-			t.Errorf("port %d takes a foreign certificate", port)
-		}
-		if err := c.takes(port, c.file("app-1/tls/app-1.pem"), c.file("app-1/tls/app-1-key.pem")); err != nil {
-			t.Errorf("port %d takes no certificate of the cluster: %v", port, err)
+		// Neither port speaks first, so a timeout means that the connection was accepted.
+		if err := c.firstRead(port, c.file("app-1/tls/app-1.pem"), c.file("app-1/tls/app-1-key.pem"), time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("port %d rejects a certificate of the cluster: %v", port, err)
 		}
 	}
 }
@@ -158,20 +158,17 @@ func plain(t *testing.T, address string) string {
 	return string(answer)
 }
 
-// takes returns why the first server refuses a connection by TLS. It says so after the handshake,
-// with the first bytes.
-func (c *secureCluster) takes(port int, cert, key string) error {
+// firstRead connects to the first server with TLS, and returns the error of the first read. A server
+// reports a rejected client certificate there, after the handshake.
+func (c *secureCluster) firstRead(port int, cert, key string, timeout time.Duration) error {
 	conn, err := c.connect(port, c.hosts[0], cert, key)
 	if err != nil {
-		return err
+		return fmt.Errorf("cannot connect: %v", err)
 	}
 	defer conn.Close()
-	// Neither port speaks first, so silence means that the connection is taken.
-	_ = conn.SetReadDeadline(time.Now().Add(time.Second))
-	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		return err
-	}
-	return nil
+	_ = conn.SetReadDeadline(time.Now().Add(timeout))
+	_, err = conn.Read(make([]byte, 1))
+	return err
 }
 
 func (c *secureCluster) connect(port int, host, cert, key string) (*tls.Conn, error) {
