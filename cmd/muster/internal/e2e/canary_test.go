@@ -19,30 +19,39 @@ import (
 )
 
 const (
-	canaryBatch = 100
-	// canaryBatches make one sample. At a share of 50%, its standard deviation is about one point.
-	canaryBatches = 20
+	// canarySample requests measure a share. At 50%, its standard deviation is about one point.
+	canarySample = 2000
+	// canaryProbe requests show whether a sample is worth taking.
+	canaryProbe = 50
+	// requestInterval is the pause between requests while a proxy has yet to follow a change.
+	requestInterval = 5 * time.Millisecond
 )
 
-// canaryLoad sends requests without a pause, and fails the test if one fails.
-type canaryLoad struct{ counts chan int }
+// canaryLoad sends requests throughout a test, and fails it if one fails.
+type canaryLoad struct {
+	samples chan int // asks for this many requests at full speed
+	counts  chan int // how many of them reached the canary
+}
 
-// startCanaryLoad repeats batch, which returns how many of its requests reached the canary.
-func startCanaryLoad(t *testing.T, batch func() (int, error)) *canaryLoad {
-	l := &canaryLoad{make(chan int)}
+// startCanaryLoad repeats send, which makes n requests and returns how many reached the canary.
+func startCanaryLoad(t *testing.T, send func(n int) (int, error)) *canaryLoad {
+	l := &canaryLoad{make(chan int, 1), make(chan int, 1)}
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	running.Go(func() {
 		defer close(l.counts)
 		for t.Context().Err() == nil {
-			n, err := batch()
+			size := 1
+			select {
+			case size = <-l.samples:
+			case <-time.After(requestInterval):
+			}
+			n, err := send(size)
 			if err != nil && t.Context().Err() == nil {
 				t.Errorf("a request failed: %v", err)
 				return
-			}
-			select {
-			case l.counts <- n:
-			case <-time.After(10 * time.Millisecond): // no sample is being taken
+			} else if size > 1 {
+				l.counts <- n
 			}
 		}
 	})
@@ -52,17 +61,21 @@ func startCanaryLoad(t *testing.T, batch func() (int, error)) *canaryLoad {
 // reach waits for a sample in which the canary's share is within two points of percent, or is zero.
 func (l *canaryLoad) reach(t *testing.T, percent float64) {
 	t.Helper()
-	began := time.Now()
-	eventually(t, settleLimit, fmt.Sprintf("the canary gets %v%%", percent), func(context.Context) error {
-		total := 0
-		for range canaryBatches {
-			n, running := <-l.counts
-			if !running {
-				t.FailNow()
-			}
-			total += n
+	share := func(requests int) float64 {
+		l.samples <- requests
+		n, running := <-l.counts
+		if !running {
+			t.FailNow()
 		}
-		got := 100 * float64(total) / (canaryBatch * canaryBatches)
+		return 100 * float64(n) / float64(requests)
+	}
+	began := time.Now()
+	eventually(t, recoverLimit, fmt.Sprintf("the canary gets %v%%", percent), func(context.Context) error {
+		if got := share(canaryProbe); math.Abs(got-percent) > 20 {
+			<-time.After(canaryProbe * requestInterval)
+			return fmt.Errorf("it gets about %.0f%%", got)
+		}
+		got := share(canarySample)
 		if math.Abs(got-percent) > min(2, percent) {
 			return fmt.Errorf("it gets %.1f%%", got)
 		}
@@ -105,8 +118,8 @@ func TestE2ECanary(t *testing.T) {
 				_, err := proxy.request(ctx)
 				return err
 			})
-			load := startCanaryLoad(t, func() (toCanary int, err error) {
-				for range canaryBatch {
+			load := startCanaryLoad(t, func(n int) (toCanary int, err error) {
+				for range n {
 					name, err := proxy.request(t.Context())
 					if err != nil {
 						return 0, err

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -114,22 +115,23 @@ func TestFaults(t *testing.T) {
 	if *faultTime == 0 {
 		t.Skip("it takes minutes: give -faults")
 	}
-	seed := *faultSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	began := time.Now()
-	operations, rounds := 0, 0
+	t.Parallel()
+	seed := cmp.Or(*faultSeed, uint64(time.Now().UnixNano()))
+	began, rounds := time.Now(), 0
+	var operations atomic.Int64
 	for ; rounds == 0 || time.Since(began) < *faultTime && !t.Failed(); rounds++ {
-		for i, c := range courses {
-			t.Run(fmt.Sprintf("%s %d", c.name, rounds), func(t *testing.T) {
-				t.Logf("to begin with this round: -faults.seed=%d", seed)
-				operations += c.run(t, rand.New(rand.NewPCG(seed, uint64(i))))
-			})
-		}
+		t.Run(fmt.Sprint("round ", rounds), func(t *testing.T) {
+			for i, c := range courses {
+				t.Run(c.name, func(t *testing.T) {
+					t.Parallel()
+					t.Logf("to begin with this round: -faults.seed=%d", seed)
+					operations.Add(int64(c.run(t, rand.New(rand.NewPCG(seed, uint64(i))))))
+				})
+			}
+		})
 		seed++
 	}
-	t.Logf("%d rounds with %d operations in %s", rounds, operations, time.Since(began).Round(time.Second))
+	t.Logf("%d rounds with %d operations in %s", rounds, operations.Load(), time.Since(began).Round(time.Second))
 }
 
 // run takes a cluster through the course, and returns how many operations it took.
@@ -383,6 +385,7 @@ func TestFaultsOfLease(t *testing.T) {
 	if *faultTime == 0 {
 		t.Skip("it builds a broken binary: give -faults")
 	}
+	t.Parallel()
 	t.Run("as it is", func(t *testing.T) {
 		if err := stopWithoutLog(t, binary(t)); err != nil {
 			t.Error(err)

@@ -31,6 +31,7 @@ func TestFirstWrite(t *testing.T) {
 	binary(t) // which may have to be built first
 	for _, multiplier := range []int{1, consensus.MaxMultiplier} {
 		t.Run(fmt.Sprintf("multiplier %d", multiplier), func(t *testing.T) {
+			t.Parallel()
 			election := time.Duration(multiplier) * consensus.BaseTimeout
 			var fresh, again []time.Duration
 			for range firstWriteRuns {
@@ -61,7 +62,7 @@ func firstWrite(t *testing.T, s *proctest.Config, flag string) time.Duration {
 	t.Helper()
 	begin := time.Now()
 	p := launch(t, s, flag)
-	ticker := time.NewTicker(time.Millisecond)
+	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
 	for {
 		_, err := p.Client.KV().Put(&api.KVPair{Key: "first"}, nil)

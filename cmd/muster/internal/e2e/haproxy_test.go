@@ -31,6 +31,8 @@ const (
 	// shareTolerance is how far the share of an instance may be from what its
 	// weight says, as a part of that.
 	shareTolerance = 0.03
+	// A probe is a small sample that costs little CPU time.
+	probeRequests, probeTolerance = 100, 0.3
 )
 
 // HAProxy with the sample configuration shares requests out by the weights that
@@ -156,7 +158,7 @@ func replaceOnce(t *testing.T, text, old, replacement string) string {
 func (p *haproxy) reaches(t *testing.T, want weights) {
 	t.Helper()
 	eventually(t, settleLimit, "HAProxy knows every instance", func(ctx context.Context) error {
-		_, err := p.sample(ctx, want)
+		_, err := p.check(ctx, want)
 		return err
 	})
 }
@@ -168,7 +170,7 @@ func (p *haproxy) follows(t *testing.T, what string, want weights, change func()
 	change()
 	start := time.Now()
 	eventually(t, settleLimit, "HAProxy follows "+what, func(ctx context.Context) error {
-		failed, err := p.sample(ctx, want)
+		failed, err := p.check(ctx, want)
 		if failed && ctx.Err() == nil {
 			t.Fatalf("a request failed while HAProxy follows %s: %v", what, err)
 		}
@@ -182,17 +184,29 @@ func (p *haproxy) follows(t *testing.T, what string, want weights, change func()
 func (p *haproxy) keeps(t *testing.T, want weights) {
 	t.Helper()
 	for start := time.Now(); time.Since(start) < followLimit; {
-		if _, err := p.sample(t.Context(), want); err != nil {
+		if _, err := p.sample(t.Context(), want, probeRequests, requestInterval, probeTolerance); err != nil {
 			t.Fatalf("without the agent: %v", err)
 		}
 	}
+	if _, err := p.check(t.Context(), want); err != nil {
+		t.Fatalf("without the agent: %v", err)
+	}
+}
+
+// check takes a full sample if a slow probe is close to the weights.
+func (p *haproxy) check(ctx context.Context, want weights) (failed bool, err error) {
+	if failed, err := p.sample(ctx, want, probeRequests, requestInterval, probeTolerance); err != nil {
+		return failed, err
+	}
+	return p.sample(ctx, want, sampleRequests, 0, shareTolerance)
 }
 
 // sample sends requests and compares who answered with the weights. It says
 // whether one failed.
-func (p *haproxy) sample(ctx context.Context, want weights) (failed bool, err error) {
+func (p *haproxy) sample(ctx context.Context, want weights, requests int, pause time.Duration, tolerance float64) (failed bool, err error) {
 	answered := map[string]int{}
-	for range sampleRequests {
+	for range requests {
+		time.Sleep(pause)
 		name, err := p.request(ctx)
 		if err != nil {
 			return true, err
@@ -209,9 +223,9 @@ func (p *haproxy) sample(ctx context.Context, want weights) (failed bool, err er
 		}
 	}
 	for name, weight := range want {
-		expected := float64(sampleRequests*weight) / float64(sum)
-		if math.Abs(float64(answered[name])-expected) > expected*shareTolerance {
-			return false, fmt.Errorf("%s answered %d of %d requests, want %.0f", name, answered[name], sampleRequests, expected)
+		expected := float64(requests*weight) / float64(sum)
+		if math.Abs(float64(answered[name])-expected) > expected*tolerance {
+			return false, fmt.Errorf("%s answered %d of %d requests, want %.0f", name, answered[name], requests, expected)
 		}
 	}
 	return false, nil

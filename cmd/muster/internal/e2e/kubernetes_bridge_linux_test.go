@@ -26,6 +26,7 @@ import (
 // Two Kubernetes clusters publish a Service of the same name. The subtests build on each other.
 func TestKubernetesBridge(t *testing.T) {
 	requireKubernetesFlag(t)
+	t.Parallel()
 	// Without the watch cache, a watch expires as soon as the storage is compacted.
 	east, west := launchKube(t, "--watch-cache=false", "--etcd-compaction-interval=1s"), launchKube(t)
 	f := threeServers(t)

@@ -56,6 +56,7 @@ type kubeProbe struct {
 // survives new addresses.
 func TestKubernetesStatefulSet(t *testing.T) {
 	requireKubernetesFlag(t)
+	t.Parallel()
 	var list struct{ Items []*kubePod }
 	if text := os.Getenv(kubePodsVariable); text != "" {
 		if err := json.Unmarshal([]byte(text), &list); err != nil {

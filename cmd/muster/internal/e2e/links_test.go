@@ -41,8 +41,13 @@ func checkLinks(t *testing.T, top string) {
 				checkLink(t, path, filepath.Dir(path), match[1])
 			}
 		case ".go", ".js", ".hcl", ".json", ".yml", ".yaml", ".service", ".sh":
-			for _, link := range mentionPattern.FindAllString(readPage(t, path), -1) {
-				checkLink(t, path, top, link)
+			for line := range strings.Lines(readPage(t, path)) {
+				if !strings.Contains(line, "docs/") { // much faster than the pattern
+					continue
+				}
+				for _, link := range mentionPattern.FindAllString(line, -1) {
+					checkLink(t, path, top, link)
+				}
 			}
 		}
 		return nil

@@ -71,6 +71,7 @@ func TestE2ELockSignals(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
 			job, process := l.startJob(t, "", test.script)
 			target := job.Process.Pid
 			if test.group {

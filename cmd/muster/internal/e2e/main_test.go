@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,10 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	// Most tests wait for other processes. The command line overrides this.
+	if err := flag.Set("test.parallel", "16"); err != nil {
+		panic(err)
+	}
 	defer proctest.RemoveBuilds()
 	clitest.Main(m)
 }
@@ -69,7 +74,7 @@ func buildWith(t testing.TB, replaced map[string]string) string {
 	if err := os.WriteFile(file, list, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if output, err := exec.Command("go", "build", "-overlay="+file, "-o", path, "../..").CombinedOutput(); err != nil {
+	if output, err := exec.Command("go", "build", "-ldflags=-s -w", "-overlay="+file, "-o", path, "../..").CombinedOutput(); err != nil {
 		t.Fatalf("cannot build muster: %v\n%s", err, output)
 	}
 	return path

@@ -32,6 +32,7 @@ func startEtcdClusterFor(t *testing.T, program string) (f *proctest.Cluster, add
 	if !*movingIn {
 		t.Skip("requires -moving")
 	}
+	t.Parallel()
 	if _, err := exec.LookPath(program); err != nil {
 		t.Fatalf("%v; run .ci/install %s", err, program)
 	}

@@ -28,6 +28,7 @@ func TestMovingClickHouse(t *testing.T) {
 	if !*movingIn {
 		t.Skip("requires -moving")
 	}
+	t.Parallel()
 	source := startApacheZooKeeper(t, 1, "", quickJVM)
 	f := newCluster(t, 3, 0, "")
 	addresses := startWithZooKeeper(t, f).addresses
@@ -178,6 +179,7 @@ func TestMovingSASL(t *testing.T) {
 	if !*movingIn {
 		t.Skip("requires -moving")
 	}
+	t.Parallel()
 	const (
 		password = "Sesame-4711" // a prefix of all passwords in this test
 		accessor = "5a510000-0000-4000-8000-000000000001"

@@ -14,7 +14,7 @@ import (
 )
 
 // listenAsSupervisor hears what an agent tells its service manager.
-func listenAsSupervisor(t *testing.T, watchdog string) (next func() string) {
+func listenAsSupervisor(t *testing.T, watchdog string) (env []string, next func() string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "notify")
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -22,9 +22,7 @@ func listenAsSupervisor(t *testing.T, watchdog string) (next func() string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { socket.Close() })
-	t.Setenv("NOTIFY_SOCKET", path)
-	t.Setenv("WATCHDOG_USEC", watchdog)
-	return func() string {
+	return []string{"NOTIFY_SOCKET=" + path, "WATCHDOG_USEC=" + watchdog}, func() string {
 		t.Helper()
 		if err := socket.SetReadDeadline(time.Now().Add(readyLimit)); err != nil {
 			t.Fatal(err)
@@ -40,7 +38,8 @@ func listenAsSupervisor(t *testing.T, watchdog string) (next func() string) {
 
 // A unit of Type=notify hears of a server's whole life.
 func TestE2ESupervised(t *testing.T) {
-	next := listenAsSupervisor(t, "200000")
+	t.Parallel()
+	env, next := listenAsSupervisor(t, "200000")
 	// await skips signs of life, and requests for time on a busy machine.
 	await := func(want string) {
 		t.Helper()
@@ -55,6 +54,7 @@ func TestE2ESupervised(t *testing.T) {
 		}
 	}
 	s := proctest.NewConfig(t, "")
+	s.Env = env
 	p := launch(t, s)
 	await("READY=1\nSTATUS=")
 	if leader, err := p.Client.Status().Leader(); err != nil || leader == "" {
@@ -75,10 +75,12 @@ func TestE2ESupervised(t *testing.T) {
 
 // What a check runs does not speak to the service manager in the agent's name.
 func TestE2EChecksAreNotSupervised(t *testing.T) {
-	listenAsSupervisor(t, "60000000")
+	t.Parallel()
+	env, _ := listenAsSupervisor(t, "60000000")
 	seen := filepath.Join(t.TempDir(), "environment")
 	s := proctest.NewConfig(t, `enable_local_script_checks = true
 check { name = "env" interval = "1s" args = ["/bin/sh", "-c", "env > `+seen+`.new && mv `+seen+`.new `+seen+`"] }`)
+	s.Env = env
 	startServer(t, s)
 	eventually(t, settleLimit, "the check ran", func(context.Context) error { _, err := os.Stat(seen); return err })
 	content, err := os.ReadFile(seen)

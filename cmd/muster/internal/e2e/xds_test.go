@@ -3,6 +3,7 @@ package e2e
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -31,8 +32,12 @@ func grpcExample(t *testing.T) string {
 func TestE2EXDS(t *testing.T) {
 	t.Parallel()
 	binary(t)
-	t.Run("grpc-go", func(t *testing.T) { followCanary(t, exec.Command(grpcExample(t), "call", "xds:///web", "-")) })
+	t.Run("grpc-go", func(t *testing.T) {
+		t.Parallel()
+		followCanary(t, exec.Command(grpcExample(t), "call", "xds:///web", "-"))
+	})
 	t.Run("C core", func(t *testing.T) {
+		t.Parallel()
 		if err := exec.Command("/usr/bin/python3", "-c", "import grpc").Run(); err != nil {
 			t.Skip("python3-grpcio is not installed")
 		}
@@ -94,23 +99,15 @@ func startGRPCServer(t *testing.T, agent *proctest.Agent, tag string) *net.TCPAd
 	return address
 }
 
-// startCalls keeps a client calling without a pause, in batches of 100.
+// startCalls keeps a client calling. It reads the number of calls from its standard input.
 func startCalls(t *testing.T, client *exec.Cmd, canary string) *canaryLoad {
-	var stderr clitest.Buffer
-	client.Stderr = &stderr
 	in, _ := client.StdinPipe()
 	out, _ := client.StdoutPipe()
-	if err := client.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = client.Process.Kill()
-		_ = client.Wait()
-	})
+	proctest.Start(t, client)
 	lines := bufio.NewScanner(out)
-	return startCanaryLoad(t, func() (toCanary int, err error) {
-		if fmt.Fprintln(in, canaryBatch); !lines.Scan() {
-			return 0, fmt.Errorf("the client ended: %s", &stderr)
+	return startCanaryLoad(t, func(n int) (toCanary int, err error) {
+		if fmt.Fprintln(in, n); !lines.Scan() {
+			return 0, errors.New("the client exited")
 		}
 		for field := range strings.FieldsSeq(lines.Text()) {
 			if count, ok := strings.CutPrefix(field, canary+"="); ok {
