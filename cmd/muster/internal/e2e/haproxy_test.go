@@ -157,8 +157,8 @@ func replaceOnce(t *testing.T, text, old, replacement string) string {
 // reaches waits until requests are shared out by weights.
 func (p *haproxy) reaches(t *testing.T, want weights) {
 	t.Helper()
-	eventually(t, settleLimit, "HAProxy knows every instance", func(ctx context.Context) error {
-		_, err := p.check(ctx, want)
+	eventually(t, settleLimit, "HAProxy knows every instance", func(context.Context) error {
+		_, err := p.check(t.Context(), want) // the timeout does not interrupt a sample
 		return err
 	})
 }
@@ -169,9 +169,9 @@ func (p *haproxy) follows(t *testing.T, what string, want weights, change func()
 	t.Helper()
 	change()
 	start := time.Now()
-	eventually(t, settleLimit, "HAProxy follows "+what, func(ctx context.Context) error {
-		failed, err := p.check(ctx, want)
-		if failed && ctx.Err() == nil {
+	eventually(t, settleLimit, "HAProxy follows "+what, func(context.Context) error {
+		failed, err := p.check(t.Context(), want)
+		if failed {
 			t.Fatalf("a request failed while HAProxy follows %s: %v", what, err)
 		}
 		return err
