@@ -36,8 +36,6 @@ const (
 	stopShort, stopLong = 3 * time.Second, 10 * time.Second
 	// fewestOperations are in each history.
 	fewestOperations = 5000
-	// operationsLimit is how long to wait for them after the last fault.
-	operationsLimit = 3 * time.Minute
 	// faultClients is how many clients work at each agent.
 	faultClients = 3
 	// progressLimit is how long survivors may take to carry out operations again.
@@ -170,8 +168,8 @@ func (c course) run(t *testing.T, random *rand.Rand) int {
 			break
 		}
 	}
-	for deadline := time.Now().Add(operationsLimit); x.load.History.Len() < fewestOperations && time.Now().Before(deadline) && !t.Failed(); {
-		<-time.After(pollInterval)
+	if !t.Failed() {
+		x.awaitOperations(t, fewestOperations-x.load.History.Len())
 	}
 	x.load.Stop()
 	began := time.Now()
@@ -180,9 +178,6 @@ func (c course) run(t *testing.T, random *rand.Rand) int {
 	t.Logf("%s; those who wait were told %d changes", x.load.History.LockSummary(), x.load.Told())
 	if err != nil {
 		t.Error(err)
-	}
-	if n := x.load.History.Len(); n < fewestOperations {
-		t.Errorf("there were only %d operations", n)
 	}
 	return x.load.History.Len()
 }
@@ -210,16 +205,19 @@ func awaitResponses(t *testing.T, limit time.Duration, load *agenttest.Load, cou
 	}
 }
 
-// awaitOperations waits until the clients have done so much more.
+// awaitOperations waits for n more operations. Only a lack of progress fails the test, since their
+// rate depends on the machine.
 func (x *trial) awaitOperations(t *testing.T, n int) {
 	t.Helper()
-	want := x.load.History.Len() + n
-	eventually(t, operationsLimit, fmt.Sprintf("%d more operations", n), func(context.Context) error {
-		if x.load.History.Len() < want {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	for want := x.load.History.Len() + n; x.load.History.Len() < want; {
+		next := min(want, x.load.History.Len()+100)
+		eventually(t, progressLimit, fmt.Sprintf("operation %d of %d", next, want), func(context.Context) error {
+			if got := x.load.History.Len(); got < next {
+				return fmt.Errorf("there were %d", got)
+			}
+			return nil
+		})
+	}
 }
 
 // living are the agents that the test did not kill.
