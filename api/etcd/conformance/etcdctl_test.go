@@ -65,7 +65,7 @@ func TestEtcdctl(t *testing.T) {
 	agent.run("lease revoke "+lease, "revoked")
 	leader.run("get leased", "^$")
 
-	agent.run("member list", `^(\w+, started, n\d, .*\n){3}$`)
+	agent.run("member list", `^(\w+, started, s\d, .*\n){3}$`)
 	agent.run("endpoint health --cluster", `(.* is healthy.*\n){3}`)
 	follower.run("endpoint status --cluster", `^(.*, 3\.7\.0, .*\n){3}$`)
 	follower.run("endpoint hashkv --rev=5", leader.run("endpoint hashkv --rev=5", `, \d+`))
