@@ -78,7 +78,7 @@ func launchKubeOn(t *testing.T, storage []string, flags ...string) *kubeCluster 
 func (k *kubeCluster) await(t *testing.T) {
 	t.Helper()
 	exists := func(path string) {
-		eventually(t, readyLimit, path+" responds", func(ctx context.Context) error { return k.request(ctx, "GET", path, "", nil) })
+		eventually(t, etcdProgramLimit, path+" responds", func(ctx context.Context) error { return k.request(ctx, "GET", path, "", nil) })
 	}
 	exists("/readyz")
 	config := fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "test",
