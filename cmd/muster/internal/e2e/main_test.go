@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) {
 	// Most tests wait for other processes. The command line overrides this.
-	if err := flag.Set("test.parallel", "16"); err != nil {
+	if err := flag.Set("test.parallel", "10"); err != nil {
 		panic(err)
 	}
 	defer proctest.RemoveBuilds()

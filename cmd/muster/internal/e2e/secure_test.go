@@ -70,7 +70,9 @@ func TestE2ESecureCluster(t *testing.T) {
 	if !strings.Contains(keys.Out, key) || !strings.Contains(readPage(t, c.file("app-1/tls.hcl")), key) {
 		t.Error("gossip.key and the agents' configuration do not have the new key")
 	}
-	tour.run(t, blocks[last])
+	if !t.Failed() { // the last block removes the logs
+		tour.run(t, blocks[last])
+	}
 }
 
 // secureCluster is the cluster of the page, as a test reaches it.
