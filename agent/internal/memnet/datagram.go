@@ -42,7 +42,7 @@ func (h *Host) ListenBoth(port uint16) (net.Listener, *PacketConn, error) {
 // ReadFromUDPAddrPort waits for a datagram.
 func (p *PacketConn) ReadFromUDPAddrPort(b []byte) (int, netip.AddrPort, error) {
 	defer p.host.lock()()
-	if err := p.await(func() time.Time { return time.Time{} }); err != nil {
+	if err := p.await(func() time.Time { return p.host.paused }); err != nil {
 		return 0, netip.AddrPort{}, err
 	}
 	m := p.queue[0]
@@ -57,6 +57,7 @@ func (p *PacketConn) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error
 	if err := p.check(now, p.writeDeadline); err != nil {
 		return 0, err
 	}
+	n.traffic.Bytes += len(b)
 	target := n.sockets[netip.AddrPortFrom(to.Addr().Unmap(), to.Port())]
 	if target == nil || target.host.dead || p.host.dead {
 		return len(b), nil

@@ -19,6 +19,7 @@ type Host struct {
 	addr     netip.Addr
 	observer bool
 	dead     bool
+	paused   time.Time // the end of a [Host.Pause]
 }
 
 // Host adds a process with an address. Faults refer to it by name. Processes on one machine, such as
@@ -58,6 +59,12 @@ func (h *Host) Freeze() {
 			c.stalled = forever
 		}
 	}
+}
+
+// Pause keeps the process from reading datagrams and accepting streams for a time. They wait in its sockets.
+func (h *Host) Pause(d time.Duration) {
+	defer h.lock()()
+	h.paused = time.Now().Add(d)
 }
 
 // Claim makes the host's faults apply to the address of a real socket, in [Network.Delays],
@@ -126,6 +133,7 @@ func (h *Host) Pipe(ctx context.Context, to netip.AddrPort) (near, far *Conn, er
 func (h *Host) handshake(ctx context.Context, to netip.AddrPort) error {
 	n := h.network
 	peer := n.owner(to)
+	n.traffic.Dials++
 	done := time.Now().Add(n.segmentDelay(h, peer, resendHandshake) + n.segmentDelay(peer, h, resendHandshake))
 	for {
 		until := later(done, n.downUntil(h, peer))

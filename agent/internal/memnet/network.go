@@ -44,8 +44,12 @@ type Network struct {
 	owners     map[netip.AddrPort]*Host // the last host that used each address
 	listeners  map[netip.AddrPort]*listener
 	sockets    map[netip.AddrPort]*PacketConn
-	conns      []*Conn // the open ends, oldest first
-	ports      int     // how many ephemeral ports were assigned
+	conns      []*Conn           // the open ends, oldest first
+	ports      int               // how many ephemeral ports were assigned
+	peers      map[string]string // the address of each [Peer]
+	rates      map[string]int    // bytes per second, by receiving host
+	received   map[string]int    // bytes, by host
+	traffic    Traffic
 }
 
 // link is one direction between two hosts.
@@ -67,6 +71,7 @@ func New(seed uint64, latency time.Duration) *Network {
 	n := &Network{
 		latency: latency, down: map[link]time.Time{}, owners: map[netip.AddrPort]*Host{},
 		listeners: map[netip.AddrPort]*listener{}, sockets: map[netip.AddrPort]*PacketConn{},
+		peers: map[string]string{}, rates: map[string]int{}, received: map[string]int{},
 	}
 	n.Seed(seed)
 	return n
@@ -106,6 +111,26 @@ func (n *Network) Mend(from, to string) {
 	defer n.mu.Unlock()
 	delete(n.down, link{from, to})
 	n.resume()
+}
+
+// anyHost stands for all hosts in a link.
+const anyHost = "*"
+
+// Isolate stops all traffic to and from a host until [Network.Reconnect] or [Network.Heal].
+func (n *Network) Isolate(name string) {
+	n.Cut(name, anyHost)
+	n.Cut(anyHost, name)
+}
+
+// Reconnect undoes a [Network.Isolate].
+func (n *Network) Reconnect(name string) {
+	n.Mend(name, anyHost)
+	n.Mend(anyHost, name)
+}
+
+// cutUntil returns when a link works again.
+func (n *Network) cutUntil(l link) time.Time {
+	return later(n.down[l], later(n.down[link{l.from, anyHost}], n.down[link{anyHost, l.to}]))
 }
 
 // Heal mends all cuts and clears the [Conditions].
@@ -167,7 +192,7 @@ func (n *Network) owner(at netip.AddrPort) *Host {
 
 // downUntil returns when both directions between two hosts work again.
 func (n *Network) downUntil(a, b *Host) time.Time {
-	return later(n.down[link{a.name, b.name}], n.down[link{b.name, a.name}])
+	return later(n.cutUntil(link{a.name, b.name}), n.cutUntil(link{b.name, a.name}))
 }
 
 func (n *Network) between(a, b *Host) Conditions {
@@ -179,7 +204,9 @@ func (n *Network) between(a, b *Host) Conditions {
 
 func (n *Network) datagramDelays(from, to *Host) []time.Duration {
 	c := n.between(from, to)
-	if time.Now().Before(n.down[link{from.name, to.name}]) || n.chance(c.Loss) {
+	n.traffic.Datagrams++
+	if time.Now().Before(n.cutUntil(link{from.name, to.name})) || n.chance(c.Loss) {
+		n.traffic.Lost++
 		return nil
 	}
 	delays := []time.Duration{n.latency + c.Delay + n.upTo(c.Jitter)}

@@ -33,11 +33,15 @@ func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.at) }
 
 func (l *listener) Accept() (net.Conn, error) {
 	defer l.host.lock()()
-	for len(l.backlog) == 0 {
+	for len(l.backlog) == 0 || time.Now().Before(l.host.paused) {
 		if l.closed {
 			return nil, net.ErrClosed
 		}
-		l.host.network.wait(&l.changed, time.Time{}, nil)
+		var resume time.Time
+		if len(l.backlog) > 0 {
+			resume = l.host.paused
+		}
+		l.host.network.wait(&l.changed, resume, nil)
 	}
 	c := l.backlog[0]
 	l.backlog = l.backlog[1:]
@@ -65,6 +69,7 @@ type Conn struct {
 	peer          *Conn
 
 	stalled time.Time // nothing arrives before it
+	busy    time.Time // when the last throttled data arrives
 	first   []byte    // the first byte written
 	ended   bool      // the end of the stream was sent
 }
@@ -103,7 +108,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 		return 0, nil
 	}
 	defer c.host.lock()()
-	if err := c.await(func() time.Time { return later(c.stalled, c.host.network.down[c.inbound()]) }); err != nil {
+	if err := c.await(func() time.Time { return later(c.stalled, c.host.network.cutUntil(c.inbound())) }); err != nil {
 		return 0, err
 	}
 	first := &c.queue[0]
@@ -111,6 +116,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n := copy(b, first.data)
+	c.host.network.received[c.host.name] += n
 	if first.data = first.data[n:]; len(first.data) == 0 {
 		c.pop()
 	}
@@ -130,6 +136,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 		if c.first == nil {
 			c.first = []byte{b[0]}
 		}
+		c.host.network.traffic.Bytes += len(b)
 		c.send(bytes.Clone(b))
 	}
 	return len(b), nil
@@ -138,7 +145,8 @@ func (c *Conn) Write(b []byte) (int, error) {
 func (c *Conn) send(data []byte) {
 	if n, to := c.host.network, c.peer; to.err == nil && !c.ended {
 		due := time.Now().Add(n.latency + n.segmentDelay(c.host, to.host, resendData))
-		if to.queue = append(to.queue, message{data: data, due: due}); len(to.queue) == 1 {
+		idle := len(to.queue) == 0
+		if to.enqueue(data, due); idle {
 			to.changed.broadcast()
 		}
 	}

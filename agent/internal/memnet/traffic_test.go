@@ -1,0 +1,58 @@
+package memnet
+
+import (
+	"errors"
+	"os"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func TestThrottleAndCounters(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.Throttle("b", 2)
+		p.write(p.near, "slow")
+		p.write(p.near, "er")
+		p.write(p.far, "quick")
+		p.expect(p.near, "quick", latency, nil)
+		p.expect(p.far, "slow", 2*time.Second, nil)
+		p.expect(p.far, "er", time.Second, nil)
+		p.Cut("a", "b")
+		p.write(p.send, "lost")
+		if got, want := p.Traffic(), (Traffic{Bytes: 15, Dials: 1, Datagrams: 1, Lost: 1}); got != want || p.Received("b") != 6 {
+			t.Errorf("the traffic is %+v, want %+v; b received %d bytes, want 6", got, want, p.Received("b"))
+		}
+	})
+}
+
+func TestIsolateAndPause(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.Isolate("b")
+		p.write(p.send, "lost")
+		p.write(p.far, "held")
+		p.expect(p.near, "", time.Minute, os.ErrDeadlineExceeded)
+		p.Reconnect("b")
+		p.expect(p.near, "held", 0, nil)
+		p.b.Pause(time.Second)
+		p.write(p.send, "late")
+		p.expect(p.recv, "late", time.Second, nil)
+	})
+}
+
+func TestPeersDialByName(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		x := p.Peer("x")
+		_ = p.Peer("y").Close()
+		if _, err := x.Dial("y", time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("dialing a closed peer returned %v", err)
+		}
+		y := p.Peer("y")
+		near, err := x.Dial("y", time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		far, _ := y.Accept()
+		p.write(near, "again")
+		p.expect(far, "again", latency, nil)
+	})
+}
