@@ -90,13 +90,13 @@ func TestOnlyNewsAreTold(t *testing.T) {
 		if after := []time.Duration{m.called(leader, one), m.called(leader, cut)}; !slices.Equal(before, after) {
 			t.Errorf("an idle leader called last at %v, and before that at %v", after, before)
 		}
-		m.net.isolate(cut)
+		m.net.Isolate(cut)
 		apply(t, leader.Node, 5)
 		time.Sleep(3 * commitPause)
 		if m.called(leader, one) == before[0] || m.called(leader, cut) != before[1] {
 			t.Errorf("last called: %v a follower, and %v one that is cut off; before that at %v", m.called(leader, one), m.called(leader, cut), before)
 		}
-		m.net.heal()
+		m.net.Heal()
 		m.until("the follower is back", 20*time.Second, func() bool { return m.applied(leader.raft.CommitIndex()) })
 	})
 }
@@ -108,7 +108,7 @@ func TestNewsAreTogether(t *testing.T) {
 		m := gather(t, "", three...)
 		defer m.stop()
 		leader := m.leader()
-		m.net.set(func() { m.net.delay = 100 * time.Microsecond })
+		m.delay(100 * time.Microsecond)
 		c := leader.transport.commits
 		asked := map[time.Duration]bool{}
 		began := time.Now()

@@ -101,9 +101,9 @@ func TestFollowerBehindCompactedLog(t *testing.T) {
 		m, leader := trio(t)
 		defer m.stop()
 		behind := m.others(leader)[0]
-		m.net.isolate(behind.cfg.ID)
+		m.net.Isolate(behind.cfg.ID)
 		applyLarge(t, leader.Node, 36)
-		m.net.heal()
+		m.net.Heal()
 		m.agree(37, m.all...)
 		if behind.machine.restored == 0 {
 			t.Error("the follower did not receive a snapshot")

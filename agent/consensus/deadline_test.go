@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 // Whatever a server waits for on a connection ends at a deadline, apart from the next
@@ -82,12 +84,12 @@ func TestConnectionDeadlines(t *testing.T) {
 func TestSnapshotStalls(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		wires := new(network)
+		wires := memnet.New(1, 0)
 		cfg := alone("", new(counter))
-		cfg.Stream = wires.port("a")
+		cfg.Stream = wires.Peer("a")
 		n := open(t, cfg)
 		defer stop(t, n)
-		peer := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: newStreamLayer(wires.port("x"), "x"), MaxPool: 1, Logger: newLogger(n.cfg.Logger)})
+		peer := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: newStreamLayer(wires.Peer("x"), "x"), MaxPool: 1, Logger: newLogger(n.cfg.Logger)})
 		defer peer.Close()
 		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("x"), Addr: []byte("x")}
 		half, rest := io.Pipe()
@@ -156,7 +158,7 @@ func TestSlowLink(t *testing.T) {
 			}
 		}
 		catchUp := func(count uint64) {
-			start, before := time.Now(), m.net.arrived(behind.cfg.ID)
+			start, before := time.Now(), m.net.Received(behind.cfg.ID)
 			for ; ; time.Sleep(time.Second) {
 				if _, have := behind.machine.state(); have == count {
 					break
@@ -166,14 +168,14 @@ func TestSlowLink(t *testing.T) {
 					t.Fatalf("after %v it has %d of %d values", time.Since(start), have, count)
 				}
 			}
-			if sent := m.net.arrived(behind.cfg.ID) - before; sent > values*size*5/4 {
+			if sent := m.net.Received(behind.cfg.ID) - before; sent > values*size*5/4 {
 				t.Errorf("%d bytes were sent for %d", sent, values*size)
 			}
 		}
-		m.net.isolate(behind.cfg.ID)
+		m.net.Isolate(behind.cfg.ID)
 		write()
-		m.net.throttle(behind.cfg.ID, rate)
-		m.net.heal()
+		m.net.Throttle(behind.cfg.ID, rate)
+		m.net.Heal()
 		catchUp(1 + values)
 		write() // while it follows
 		catchUp(1 + 2*values)

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 // disk stands between a node and its stores, and fails or hangs when it is told
@@ -376,14 +377,14 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := new(disk)
-		var net network
+		net := memnet.New(1, 0)
 		nodes := make([]*Node, 3)
 		for i, id := range []string{"a", "b", "c"} {
 			cfg := on(new(disk), "", new(counter))
 			if i == 0 {
 				cfg.faults = d.faults()
 			}
-			cfg.ID, cfg.Stream = id, net.port(id)
+			cfg.ID, cfg.Stream = id, net.Peer(id)
 			nodes[i] = open(t, cfg)
 			defer stop(t, nodes[i])
 		}
@@ -456,7 +457,7 @@ func TestTooLittleSpace(t *testing.T) {
 	}
 	stop(t, n)
 
-	cfg.FSM, cfg.Stream = machine, new(network).port("a")
+	cfg.FSM, cfg.Stream = machine, memnet.New(1, 0).Peer("a")
 	n = open(t, cfg)
 	await(t, n)
 	if sum, count := machine.state(); sum != 6 || count != 3 {

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 // smallDisk is a file system of some mebibytes, for the length of a test.
@@ -165,7 +166,7 @@ func restartOnFullDisk(t *testing.T, n *Node, cfg Config, disk string, want uint
 	stop(t, n)
 	empty := fill(t, disk, 0)
 	machine := new(fat)
-	cfg.FSM, cfg.Stream = machine, new(network).port("a")
+	cfg.FSM, cfg.Stream = machine, memnet.New(1, 0).Peer("a")
 	n = open(t, cfg)
 	_ = wait(n) // it may lead, if the log has free pages
 	empty()

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 // counter is a state machine that adds up numbers and remembers how many it
@@ -91,7 +93,7 @@ func (c counted) Release() {}
 
 // alone is the configuration of a node that has no others.
 func alone(dir string, machine *counter) Config {
-	return Config{ID: "a", Dir: dir, FSM: machine, Stream: new(network).port("a")}
+	return Config{ID: "a", Dir: dir, FSM: machine, Stream: memnet.New(1, 0).Peer("a")}
 }
 
 // open opens a node, and stops it with the test.
@@ -163,7 +165,7 @@ func TestLoneServerLeadsAtOnce(t *testing.T) {
 					if life == "restarted" && dir == "" {
 						continue
 					}
-					cfg.FSM, cfg.Stream = new(counter), new(network).port("a")
+					cfg.FSM, cfg.Stream = new(counter), memnet.New(1, 0).Peer("a")
 					start := time.Now()
 					n := open(t, cfg)
 					if fresh, err := n.Bootstrap(); err != nil || fresh != (life == "fresh") {
@@ -230,7 +232,7 @@ func TestSnapshotTruncatesAndRestores(t *testing.T) {
 	stop(t, n)
 
 	machine := new(counter)
-	cfg.FSM, cfg.Stream = machine, new(network).port("a")
+	cfg.FSM, cfg.Stream = machine, memnet.New(1, 0).Peer("a")
 	n = open(t, cfg)
 	await(t, n)
 	if sum, count := machine.state(); sum != 5065 || count != 105 || machine.restored != 100 {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 var (
@@ -70,12 +72,12 @@ func randomHistory(t *testing.T, dir string, seed uint64) {
 	if random.IntN(2) == 0 {
 		ids = five
 	}
-	m := &members{t: t, net: new(network)}
+	m := &members{t: t, net: memnet.New(1, 0)}
 	ledgers := make(map[*member]*ledger)
 	start := func(one *member) {
 		l := &ledger{seen: make(map[uint64]bool)}
 		ledgers[one] = l
-		one.cfg.FSM, one.cfg.Stream = l, m.net.port(one.cfg.ID)
+		one.cfg.FSM, one.cfg.Stream = l, m.net.Peer(one.cfg.ID)
 		n, err := Open(one.cfg)
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
@@ -167,11 +169,11 @@ func randomHistory(t *testing.T, dir string, seed uint64) {
 		one := m.all[random.IntN(len(m.all))]
 		switch random.IntN(9) {
 		case 0, 1:
-			m.net.isolate(one.cfg.ID)
+			m.net.Isolate(one.cfg.ID)
 		case 2:
-			m.net.hold(one.cfg.ID, m.all[random.IntN(len(m.all))].cfg.ID)
+			m.net.Cut(one.cfg.ID, m.all[random.IntN(len(m.all))].cfg.ID)
 		case 3:
-			m.net.slow(time.Duration(random.IntN(100)) * time.Millisecond)
+			m.delay(time.Duration(random.IntN(100)) * time.Millisecond)
 		case 4:
 			one.disk.fail(errDisk, errDisk)
 		case 5:
@@ -187,8 +189,7 @@ func randomHistory(t *testing.T, dir string, seed uint64) {
 			start(one)
 			mu.Unlock()
 		default:
-			m.net.heal()
-			m.net.slow(0)
+			m.net.Heal()
 			for _, one := range m.all {
 				one.disk.fail(nil, nil)
 			}
@@ -197,8 +198,7 @@ func randomHistory(t *testing.T, dir string, seed uint64) {
 		begun := time.Now()
 		m.until("time passes", time.Minute, func() bool { return time.Since(begun) >= length })
 	}
-	m.net.heal()
-	m.net.slow(0)
+	m.net.Heal()
 	for _, one := range m.all {
 		one.disk.fail(nil, nil)
 	}

@@ -199,7 +199,7 @@ func TestReadAfterARestore(t *testing.T) {
 		leader := m.leader()
 		apply(t, leader.Node, 3)
 		m.agree(3, m.all...)
-		m.net.isolate(leader.cfg.ID)
+		m.net.Isolate(leader.cfg.ID)
 		data := string(append(number(100), number(42)...))
 		restore := begin(func() error {
 			return leader.RestoreSnapshot(t.Context(), 1000, 1, strings.NewReader(data), int64(len(data)))
@@ -208,7 +208,7 @@ func TestReadAfterARestore(t *testing.T) {
 		if index, err := leader.ReadIndex(t.Context(), false); err != nil || index <= 1000 {
 			t.Errorf("others may answer when they have applied entry %d (%v)", index, err)
 		}
-		m.net.heal()
+		m.net.Heal()
 		<-restore
 	})
 }
@@ -250,14 +250,14 @@ func TestFollowerCutsAndCannotStore(t *testing.T) {
 		leader := m.leader()
 		apply(t, leader.Node, 1)
 		m.agree(1, m.all...)
-		m.net.isolate(leader.cfg.ID)
+		m.net.Isolate(leader.cfg.ID)
 		for range 3 { // which only it has
 			begin(func() error { _, err := leader.Apply(t.Context(), number(1000)); return err })
 		}
 		next := m.leader(m.others(leader)...)
 		apply(t, next.Node, 2)
 		leader.disk.fail(errDisk, nil)
-		m.net.heal()
+		m.net.Heal()
 		m.until("it cannot store", 10*time.Second, func() bool { return leader.Fault() != nil })
 		time.Sleep(5 * BaseTimeout)
 		apply(t, next.Node, 1)

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 // script plays the other servers of a cluster for one real follower, "a".
@@ -31,11 +32,11 @@ func scripted(t *testing.T, test func(s *script)) {
 	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		m := &members{t: t, net: new(network)}
+		m := &members{t: t, net: memnet.New(1, 0)}
 		s := &script{members: m, member: m.open(dir, "a"), t: t}
 		m.bootstrap([]string{"a", "x", "y"})
 		s.sender = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: newStreamLayer(m.net.port("x"), "x"), Logger: newLogger(s.Node.cfg.Logger), MsgpackUseNewTimeFormat: true,
+			Stream: newStreamLayer(m.net.Peer("x"), "x"), Logger: newLogger(s.Node.cfg.Logger), MsgpackUseNewTimeFormat: true,
 		})
 		defer m.stop()
 		defer s.sender.Close()
@@ -308,7 +309,7 @@ func TestShorterTimeoutKeepsTheEarlierPromise(t *testing.T) {
 func TestLeaseUsesTheFollowersTimeouts(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		m := &members{t: t, net: new(network), multiplier: MaxMultiplier}
+		m := &members{t: t, net: memnet.New(1, 0), multiplier: MaxMultiplier}
 		for _, id := range three {
 			m.open(dir, id)
 		}
@@ -323,7 +324,7 @@ func TestLeaseUsesTheFollowersTimeouts(t *testing.T) {
 		}
 		time.Sleep(MaxMultiplier * BaseTimeout)
 		m.holds("the lease never lapses", 3*time.Second, leader.Leading)
-		m.net.isolate(leader.cfg.ID)
+		m.net.Isolate(leader.cfg.ID)
 		m.leader(m.others(leader)...)
 	})
 }
@@ -331,7 +332,7 @@ func TestLeaseUsesTheFollowersTimeouts(t *testing.T) {
 func TestSuspensionEndsTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var suspended atomic.Int64
-		m := &members{t: t, net: new(network)}
+		m := &members{t: t, net: memnet.New(1, 0)}
 		for _, id := range three {
 			one := m.open("", id)
 			stop(t, one.Node)
@@ -341,7 +342,7 @@ func TestSuspensionEndsTheLease(t *testing.T) {
 		m.bootstrap(three)
 		defer m.stop()
 		leader := m.leader()
-		m.net.slow(50 * time.Millisecond)
+		m.delay(50 * time.Millisecond)
 		time.Sleep(time.Second)
 		suspended.Add(int64(time.Minute))
 		m.holds("responses to earlier requests do not count", 99*time.Millisecond, func() bool { return !leader.Leading() })
@@ -356,9 +357,9 @@ func TestLeaderBacksOffFromAFailingFollower(t *testing.T) {
 		follower := m.others(leader)[0]
 		follower.disk.fail(errDisk, nil)
 		apply(t, leader.Node, 1)
-		before := m.net.arrived(follower.cfg.ID)
+		before := m.net.Received(follower.cfg.ID)
 		time.Sleep(time.Minute)
-		if sent := m.net.arrived(follower.cfg.ID) - before; sent > 200<<10 {
+		if sent := m.net.Received(follower.cfg.ID) - before; sent > 200<<10 {
 			t.Errorf("%d bytes were sent in a minute", sent)
 		}
 		follower.disk.fail(nil, nil)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 // member is one of several nodes of a test.
@@ -23,7 +25,7 @@ type member struct {
 // members are nodes that form a cluster in the time of a synctest bubble.
 type members struct {
 	t   *testing.T
-	net *network
+	net *memnet.Network
 	all []*member
 	// multiplier is that of nodes which are opened, or zero.
 	multiplier int
@@ -42,7 +44,7 @@ func admit(t testing.TB, n *Node) {
 // in memory if it is empty.
 func gather(t *testing.T, dir string, ids ...string) *members {
 	t.Helper()
-	m := &members{t: t, net: new(network)}
+	m := &members{t: t, net: memnet.New(1, 0)}
 	for _, id := range ids {
 		m.open(dir, id)
 	}
@@ -88,7 +90,7 @@ func (m *members) open(dir, id string) *member {
 func (m *members) start(one *member) {
 	m.t.Helper()
 	one.machine = new(counter)
-	one.cfg.FSM, one.cfg.Stream = one.machine, m.net.port(one.cfg.ID)
+	one.cfg.FSM, one.cfg.Stream = one.machine, m.net.Peer(one.cfg.ID)
 	n, err := Open(one.cfg)
 	if err != nil {
 		m.t.Fatal(err)
@@ -98,11 +100,11 @@ func (m *members) start(one *member) {
 
 // stop stops all nodes. (A bubble ends before the cleanups of its test.)
 func (m *members) stop() {
-	m.net.heal()
+	m.net.Heal()
 	for _, one := range m.all {
 		stop(m.t, one.Node)
 	}
-	time.Sleep(2 * time.Minute) // until the network has given up what was under way
+	time.Sleep(2 * time.Minute) // until all dials and requests have timed out
 	synctest.Wait()
 }
 
@@ -239,7 +241,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 			for range 20 {
 				leader := m.leader()
 				apply(t, leader.Node, 2)
-				m.net.isolate(leader.cfg.ID)
+				m.net.Isolate(leader.cfg.ID)
 				m.until("the old leader says that it does not lead", BaseTimeout, func() bool { return !leader.Leading() })
 				if id, ok := leader.Leader(); ok {
 					t.Errorf("the old leader says that %q leads", id)
@@ -253,7 +255,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 					return next != nil
 				}))
 				apply(t, next.Node, 1)
-				m.net.heal()
+				m.net.Heal()
 				m.until("the old leader follows", 20*time.Second, func() bool { id, ok := leader.Leader(); return ok && id != leader.cfg.ID })
 			}
 			slices.Sort(times)
@@ -329,13 +331,13 @@ func TestWipedServer(t *testing.T) {
 		apply(t, leader.Node, 3)
 		m.agree(3, m.all...)
 		behind, wiped := m.others(leader)[0], m.others(leader)[1]
-		m.net.isolate(behind.cfg.ID)
+		m.net.Isolate(behind.cfg.ID)
 		apply(t, leader.Node, 2) // on the leader and on wiped
 		stop(t, leader.Node)
 		stop(t, wiped.Node)
 		wiped.cfg.Dir = filepath.Join(dir, "wiped")
 		m.start(wiped)
-		m.net.heal()
+		m.net.Heal()
 		if _, fresh := wiped.Fresh(); !fresh {
 			t.Fatal("a server with an empty folder is not fresh")
 		}
@@ -380,7 +382,7 @@ func TestWipedServer(t *testing.T) {
 		m.agree(6, m.all...)
 		// Now it counts.
 		gone := m.others(leader, wiped)[0]
-		m.net.isolate(gone.cfg.ID)
+		m.net.Isolate(gone.cfg.ID)
 		apply(t, leader.Node, 1)
 		m.agree(7, leader, wiped)
 	})
@@ -398,15 +400,15 @@ func TestRestartKeepsTheLease(t *testing.T) {
 			leader := m.leader()
 			apply(t, leader.Node, 1)
 			rest := m.others(leader)
-			m.net.isolate(rest[0].cfg.ID)
+			m.net.Isolate(rest[0].cfg.ID)
 			time.Sleep(2 * BaseTimeout) // rest[0] asks for votes
 			// The leader is cut off, rest[0] is back, and rest[1] starts again.
-			m.net.heal()
-			m.net.isolate(leader.cfg.ID)
+			m.net.Heal()
+			m.net.Isolate(leader.cfg.ID)
 			stop(t, rest[1].Node)
 			m.start(rest[1])
 			m.until("one of the others leads", 5*time.Second, func() bool { return len(leads(rest)) == 1 })
-			m.net.heal()
+			m.net.Heal()
 			m.until("all know the leader", 20*time.Second, func() bool {
 				for _, one := range m.all {
 					if _, ok := one.Leader(); !ok {
@@ -443,7 +445,7 @@ func TestReadIndex(t *testing.T) {
 				t.Errorf("a follower: %v", err)
 			}
 		}
-		m.net.isolate(leader.cfg.ID)
+		m.net.Isolate(leader.cfg.ID)
 		next := m.leader(rest...)
 		apply(t, next.Node, 2)
 		for _, verify := range []bool{false, true} {
@@ -460,7 +462,7 @@ func TestReadIndex(t *testing.T) {
 		if err := leader.WaitApplied(ctx, index); !errors.Is(err, ErrNotApplied) {
 			t.Errorf("the server that is cut off has applied %d: %v", index, err)
 		}
-		m.net.heal()
+		m.net.Heal()
 		if err := leader.WaitApplied(t.Context(), index); err != nil {
 			t.Fatal(err)
 		}
@@ -584,7 +586,7 @@ func TestSlowNetwork(t *testing.T) {
 		defer m.stop()
 		leader := m.leader()
 		term := leader.raft.CurrentTerm()
-		m.net.slow(100 * time.Millisecond)
+		m.delay(100 * time.Millisecond)
 		m.leader(leader)
 		// Its lease may run out for a moment now and then: two round trips and a
 		// heartbeat are just about as long.
@@ -602,7 +604,7 @@ func TestMembershipWhilePartitioned(t *testing.T) {
 	several(t, three, func(t *testing.T, m *members) {
 		leader := m.leader()
 		away := m.others(leader)[0]
-		m.net.isolate(away.cfg.ID)
+		m.net.Isolate(away.cfg.ID)
 		d := m.open("", "d")
 		ctx := t.Context()
 		if err := leader.AddNonvoter(ctx, "d"); err != nil {
@@ -620,11 +622,11 @@ func TestMembershipWhilePartitioned(t *testing.T) {
 		if err := leader.RemoveServer(ctx, away.cfg.ID); err != nil {
 			t.Fatal(err)
 		}
-		m.net.heal()
+		m.net.Heal()
 		m.leader(leader) // the new voter's word counts as soon as it has been heard
 		m.holds("a removed server disturbs nobody", 10*BaseTimeout, func() bool { return leader.Leading() })
 		// The one that is left of the first three, and d, are a quorum.
-		m.net.isolate(leader.cfg.ID)
+		m.net.Isolate(leader.cfg.ID)
 		next := m.leader(m.others(leader, away)...)
 		apply(t, next.Node, 1)
 		if got := len(next.Peers()); got != 3 {
@@ -633,7 +635,7 @@ func TestMembershipWhilePartitioned(t *testing.T) {
 		if err := next.DemoteVoter(ctx, leader.cfg.ID); err != nil {
 			t.Fatal(err)
 		}
-		m.net.heal()
+		m.net.Heal()
 		m.agree(4, leader, d)
 		m.holds("a non-voter does not stand", 10*BaseTimeout, func() bool { return leader.raft.State() == raft.Follower })
 	})
@@ -660,3 +662,8 @@ func TestDiskOfLeaderHangs(t *testing.T) {
 }
 
 func idOf(m *member) raft.ServerAddress { return raft.ServerAddress(m.cfg.ID) }
+
+// delay sets how long all later data takes, until the network is healed.
+func (m *members) delay(d time.Duration) {
+	m.net.Change(func(c *memnet.Conditions) { c.Delay = d })
+}

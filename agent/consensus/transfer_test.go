@@ -41,12 +41,12 @@ func TestLateHandOverIsRefused(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		m.net.isolate(target.cfg.ID)
+		m.net.Isolate(target.cfg.ID)
 		time.Sleep(BaseTimeout + time.Millisecond)
 		if err := ask(target.raft.CurrentTerm(), leader.cfg.ID); err == nil {
 			t.Error("the leader was not heard of, and it takes over")
 		}
-		m.net.heal()
+		m.net.Heal()
 	})
 }
 
@@ -59,7 +59,7 @@ func TestTransferIsRefused(t *testing.T) {
 		before func(m *members, leader, target *member) (undo func())
 		says   string
 	}{
-		{"cut off", func(m *members, _, target *member) func() { m.net.isolate(target.cfg.ID); return m.net.heal }, "does not respond"},
+		{"cut off", func(m *members, _, target *member) func() { m.net.Isolate(target.cfg.ID); return m.net.Heal }, "does not respond"},
 		{"stopped", func(m *members, _, target *member) func() { stop(m.t, target.Node); return nothing }, "does not respond"},
 		{"its disk hangs", func(m *members, leader, target *member) func() {
 			release := target.disk.block()
@@ -112,7 +112,7 @@ func TestTransferPassesOver(t *testing.T) {
 		m, leader := trio(t)
 		defer m.stop()
 		gone := m.others(leader)[0]
-		m.net.isolate(gone.cfg.ID) // the leader has not noticed yet
+		m.net.Isolate(gone.cfg.ID) // the leader has not noticed yet
 		if err := leader.TransferLeadership(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
@@ -127,7 +127,7 @@ func TestTransferPassesOver(t *testing.T) {
 func TestSuccessorFails(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(m *members, target *member) (undo func()){
-		"cut off":        func(m *members, target *member) func() { m.net.isolate(target.cfg.ID); return m.net.heal },
+		"cut off":        func(m *members, target *member) func() { m.net.Isolate(target.cfg.ID); return m.net.Heal },
 		"its disk hangs": func(_ *members, target *member) func() { return target.disk.block() },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -163,7 +163,7 @@ func TestWritesDuringTransfer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := trio(t)
 		defer m.stop()
-		m.net.slow(10 * time.Millisecond)
+		m.delay(10 * time.Millisecond)
 		writes := make(chan error, 200)
 		go func() {
 			for range cap(writes) {

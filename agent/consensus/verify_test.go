@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 // A consistent read is confirmed by messages that were sent after it began. Here the
@@ -13,7 +15,7 @@ import (
 func TestVerifyIgnoresEarlierAnswers(t *testing.T) {
 	for range 5 {
 		synctest.Test(t, func(t *testing.T) {
-			m := &members{t: t, net: new(network)}
+			m := &members{t: t, net: memnet.New(1, 0)}
 			defer m.stop()
 			m.open("", "a")
 			m.open("", "b")
@@ -31,10 +33,12 @@ func TestVerifyIgnoresEarlierAnswers(t *testing.T) {
 			m.agree(1, m.all...)
 
 			for _, one := range rest { // they hear it, and their answers are under way
-				m.net.hold(one.cfg.ID, old.cfg.ID)
+				m.net.Cut(one.cfg.ID, old.cfg.ID)
 			}
 			time.Sleep(BaseTimeout / 2)
-			m.net.isolate(old.cfg.ID)
+			for _, one := range rest {
+				m.net.Cut(old.cfg.ID, one.cfg.ID)
+			}
 			next := leads(rest)
 			for began := time.Now(); len(next) == 0 && time.Since(began) < 5*BaseTimeout; next = leads(rest) {
 				time.Sleep(time.Millisecond)
@@ -47,7 +51,7 @@ func TestVerifyIgnoresEarlierAnswers(t *testing.T) {
 			reading := begin(func() error { return old.Verify(t.Context()) })
 			synctest.Wait()
 			for _, one := range rest {
-				m.net.release(one.cfg.ID, old.cfg.ID)
+				m.net.Mend(one.cfg.ID, old.cfg.ID)
 			}
 			if o := <-reading; o.err == nil {
 				t.Error("the old leader confirmed a read that misses what was written")

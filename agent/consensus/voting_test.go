@@ -20,13 +20,16 @@ func TestWhoVotesAnswersNoHeartbeat(t *testing.T) {
 
 		// The voter has lost its leader, as it has when it did not hear of it for
 		// the timeout, and has not stood for election itself.
-		m.net.isolate(voter.cfg.ID)
+		for _, other := range m.others(voter) {
+			m.net.Cut(voter.cfg.ID, other.cfg.ID)
+			m.net.Cut(other.cfg.ID, voter.cfg.ID)
+		}
 		voter.transport.heard.Store(int64(never))
 		voter.transport.forget(term)
 		release := voter.disk.block()
 
 		wire := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: newStreamLayer(m.net.port("wire"), "wire"), MaxPool: 2, Timeout: transportTimeout, MsgpackUseNewTimeFormat: true,
+			Stream: newStreamLayer(m.net.Peer("wire"), "wire"), MaxPool: 2, Timeout: transportTimeout, MsgpackUseNewTimeFormat: true,
 		})
 		defer wire.Close()
 		id, at := raft.ServerID(voter.cfg.ID), raft.ServerAddress(voter.cfg.ID)

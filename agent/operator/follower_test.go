@@ -2,10 +2,7 @@ package operator
 
 import (
 	"context"
-	"errors"
-	"net"
 	"net/netip"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,60 +12,11 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/memnet"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 )
-
-// pipes connect the nodes of a test in memory, by their IDs.
-type pipes struct {
-	ports map[string]*pipePort
-}
-
-type pipePort struct {
-	pipes  *pipes
-	in     chan net.Conn
-	once   sync.Once
-	closed chan struct{}
-}
-
-func (p *pipes) port(id string) *pipePort {
-	port := &pipePort{pipes: p, in: make(chan net.Conn), closed: make(chan struct{})}
-	p.ports[id] = port
-	return port
-}
-
-func (p *pipePort) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.in:
-		return c, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *pipePort) Close() error {
-	p.once.Do(func() { close(p.closed) })
-	return nil
-}
-
-func (p *pipePort) Dial(id string, timeout time.Duration) (net.Conn, error) {
-	to := p.pipes.ports[id]
-	if to == nil {
-		return nil, errors.New("nobody is " + id)
-	}
-	near, far := net.Pipe()
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	select {
-	case to.in <- far:
-		return near, nil
-	case <-to.closed:
-		return nil, net.ErrClosed
-	case <-timer.C:
-		return nil, errors.New("nobody answers at " + id)
-	}
-}
 
 // twoServers is a pool of two servers that are alive.
 type twoServers struct{}
@@ -135,11 +83,11 @@ func (s scripted) Query(ctx context.Context, _ string, r *rpc.QueryRequest, each
 func newFollower(t *testing.T, query func(ctx context.Context, query []byte, each func(rpc.Reply) error) error) (follower *Operator, leader *consensus.Node, stop func()) {
 	t.Helper()
 	dropMetrics(t)
-	net := &pipes{ports: map[string]*pipePort{}}
+	net := memnet.New(1, 0)
 	var nodes []*consensus.Node
 	for _, id := range []string{"a", "b"} {
 		machine := state.NewMachine()
-		node, err := consensus.Open(consensus.Config{ID: id, FSM: machine, Stream: net.port(id), Multiplier: 1})
+		node, err := consensus.Open(consensus.Config{ID: id, FSM: machine, Stream: net.Peer(id), Multiplier: 1})
 		if err != nil {
 			t.Fatal(err)
 		}

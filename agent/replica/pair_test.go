@@ -1,66 +1,14 @@
 package replica
 
 import (
-	"errors"
-	"net"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/memnet"
 	"github.com/muster-sd/muster/agent/state"
 )
-
-// pipes connect the nodes of a test in memory, by their IDs.
-type pipes struct {
-	ports map[string]*pipePort
-}
-
-type pipePort struct {
-	pipes  *pipes
-	in     chan net.Conn
-	once   sync.Once
-	closed chan struct{}
-}
-
-func (p *pipes) port(id string) *pipePort {
-	port := &pipePort{pipes: p, in: make(chan net.Conn), closed: make(chan struct{})}
-	p.ports[id] = port
-	return port
-}
-
-func (p *pipePort) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.in:
-		return c, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *pipePort) Close() error {
-	p.once.Do(func() { close(p.closed) })
-	return nil
-}
-
-func (p *pipePort) Dial(id string, timeout time.Duration) (net.Conn, error) {
-	to := p.pipes.ports[id]
-	if to == nil {
-		return nil, errors.New("nobody is " + id)
-	}
-	near, far := net.Pipe()
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	select {
-	case to.in <- far:
-		return near, nil
-	case <-to.closed:
-		return nil, net.ErrClosed
-	case <-timer.C:
-		return nil, errors.New("nobody answers at " + id)
-	}
-}
 
 // newFollower is the store of a server that follows a leader, which answers its questions
 // as the test says; stop is called before the bubble ends.
@@ -74,11 +22,11 @@ func newFollower(t *testing.T, leader Leader) (follower *Store, stop func()) {
 func newPair(t *testing.T, leader Leader, multiplier int) (first, follower *Store, stop func()) {
 	t.Helper()
 	dropMetrics(t)
-	net := &pipes{ports: map[string]*pipePort{}}
+	net := memnet.New(1, 0)
 	var both []*Store
 	for _, id := range []string{"a", "b"} {
 		machine := state.NewMachine()
-		node, err := consensus.Open(consensus.Config{ID: id, FSM: machine, Stream: net.port(id), Multiplier: multiplier})
+		node, err := consensus.Open(consensus.Config{ID: id, FSM: machine, Stream: net.Peer(id), Multiplier: multiplier})
 		if err != nil {
 			t.Fatal(err)
 		}
