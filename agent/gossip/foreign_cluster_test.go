@@ -34,7 +34,7 @@ func (n *node) onlySees(others []*node) bool {
 // Two clusters whose members met before they knew of any cluster part again.
 func TestMixedPoolsPart(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
+	inVirtualTime(t, func(t testing.TB) {
 		both := cluster(t, 6, 6)
 		left, right := both[:3], both[3:]
 		for i := range left {
@@ -96,19 +96,21 @@ func TestJoinOfADroppedMemberFails(t *testing.T) {
 // A member that learns its cluster only later leaves the others alone, too.
 func TestLateStrangerIsDropped(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 4, 3)
-	for _, n := range nodes[:3] {
-		settleCluster(t, n, strings.Repeat("a", 32))
-	}
-	for _, n := range nodes {
-		n.wait(time.Minute, "all know the cluster", func() bool {
-			m, _ := n.find("n2")
-			return m.Tags[ClusterTag] != ""
-		})
-	}
-	settleCluster(t, nodes[3], strings.Repeat("b", 32))
-	for _, n := range nodes[:3] {
-		n.wait(time.Minute, "the stranger is gone", func() bool { return n.onlySees(nodes[:3]) })
-	}
-	nodes[3].wait(time.Minute, "it is alone", func() bool { return nodes[3].onlySees(nodes[3:]) })
+	inVirtualTime(t, func(t testing.TB) {
+		nodes := cluster(t, 4, 3)
+		for _, n := range nodes[:3] {
+			settleCluster(t, n, strings.Repeat("a", 32))
+		}
+		for _, n := range nodes {
+			n.wait(time.Minute, "all know the cluster", func() bool {
+				m, _ := n.find("n2")
+				return m.Tags[ClusterTag] != ""
+			})
+		}
+		settleCluster(t, nodes[3], strings.Repeat("b", 32))
+		for _, n := range nodes[:3] {
+			n.wait(time.Minute, "the stranger is gone", func() bool { return n.onlySees(nodes[:3]) })
+		}
+		nodes[3].wait(time.Minute, "it is alone", func() bool { return nodes[3].onlySees(nodes[3:]) })
+	})
 }

@@ -44,7 +44,7 @@ func (n *node) changeKeys(change KeyChange, key []byte) string {
 
 func TestRotationOfKeys(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
+	inVirtualTime(t, func(t testing.TB) {
 		folder := t.TempDir()
 		nodes := cluster(t, 5, 3, sealed(oldKey, true, true), keeping(folder))
 		asker := nodes[4] // a client agent
@@ -96,7 +96,7 @@ func TestRotationOfKeys(t *testing.T) {
 // A member that cannot follow must not be left behind.
 func TestNoKeyIsUsedThatSomebodyLacks(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
+	inVirtualTime(t, func(t testing.TB) {
 		nodes := cluster(t, 3, 3, sealed(oldKey, true, true))
 		if _, err := nodes[1].keyring.change(InstallKey, newKey); err != nil {
 			t.Fatal(err)

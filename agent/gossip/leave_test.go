@@ -40,18 +40,19 @@ func TestLeaveIsOverOnceTaken(t *testing.T) {
 // Who is cut off leaves after a while, and knows that nobody heard it.
 func TestLeaveThatNobodyHears(t *testing.T) {
 	t.Parallel()
-	network := NewNetwork(7)
-	nodes := cluster(t, 3, 1, slow, func(cfg *Config) {
-		cfg.Filter = network
-		cfg.Timing.LeaveSettle = 300 * time.Millisecond
+	inVirtualTime(t, func(t testing.TB) {
+		network := networkOf(t)
+		nodes := cluster(t, 3, 1, slow, func(cfg *Config) {
+			cfg.Timing.LeaveSettle = 300 * time.Millisecond
+		})
+		network.Isolate(nodes[2].host())
+		if err := nodes[2].Leave(context.Background()); err == nil || !strings.Contains(err.Error(), "none of 2 members acknowledged the leave within 300ms") {
+			t.Errorf("it left with %v", err)
+		}
+		if err := nodes[2].SetTags(map[string]string{"a": "b"}); err != nil {
+			t.Errorf("new tags of one who left: %v", err)
+		}
 	})
-	network.Silence(nodes[2].Addr())
-	if err := nodes[2].Leave(context.Background()); err == nil || !strings.Contains(err.Error(), "none of 2 members acknowledged the leave within 300ms") {
-		t.Errorf("it left with %v", err)
-	}
-	if err := nodes[2].SetTags(map[string]string{"a": "b"}); err != nil {
-		t.Errorf("new tags of one who left: %v", err)
-	}
 }
 
 // A pool that ends waits for nobody who does not answer.

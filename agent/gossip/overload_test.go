@@ -20,10 +20,10 @@ func TestVirtualPool(t *testing.T) {
 		n := *poolSize
 		v, hosts := newVirtualPool(t, n)
 		t.Log("last join known to all after", untilLive(t, n, hosts...))
-		traffic := func(over time.Duration) int64 {
-			before := v.bytes.Load()
+		traffic := func(over time.Duration) int {
+			before := v.Traffic().Bytes
 			time.Sleep(over)
-			return (v.bytes.Load() - before) / int64(n) / int64(over.Seconds())
+			return (v.Traffic().Bytes - before) / n / int(over.Seconds())
 		}
 		t.Log("bytes/s per member after the joins:", traffic(5*time.Second))
 		time.Sleep(time.Duration(n) * 250 * time.Millisecond) // each member passes on every join
@@ -32,14 +32,14 @@ func TestVirtualPool(t *testing.T) {
 		for _, lost := range []int{1, n / 10} {
 			rest, failures := hosts[:n-lost], hosts[0].Figures().Failed
 			for _, h := range hosts[n-lost:] {
-				h.cut.Store(true)
+				v.Isolate(h.self.name)
 			}
 			t.Log(lost, "unreachable hosts known to all after", untilLive(t, len(rest), rest...))
 			if got := int(hosts[0].Figures().Failed - failures); lost == 1 && failures == 0 && got != 1 {
 				t.Errorf("%d members failed, want 1", got)
 			}
 			for _, h := range hosts[n-lost:] {
-				h.cut.Store(false)
+				v.Reconnect(h.self.name)
 			}
 			t.Log("their return known to the server after", untilLive(t, n, hosts[0]))
 			t.Log("and to all after another", untilLive(t, n, hosts...))
@@ -94,7 +94,7 @@ func TestStarvedMemberWaitsLonger(t *testing.T) {
 			if c.starved {
 				hosts[0].starve()
 			}
-			hosts[1].resumes.Store(time.Now().Add(c.pause).UnixNano())
+			hosts[1].sockets.Pause(c.pause)
 			time.Sleep(c.pause)
 			if failed := hosts[0].Figures().Failed > 0; failed != c.fails {
 				t.Errorf("%+v: failed = %t", c, failed)
@@ -106,12 +106,12 @@ func TestStarvedMemberWaitsLonger(t *testing.T) {
 func TestServerRechecksFailedMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, hosts := newVirtualPool(t, 2, rareExchanges)
+		v, hosts := newVirtualPool(t, 2, rareExchanges)
 		time.Sleep(30 * time.Second)
-		hosts[1].cut.Store(true)
+		v.Isolate(hosts[1].self.name)
 		untilLive(t, 1, hosts...)
 		time.Sleep(30 * time.Second)
-		hosts[1].cut.Store(false)
+		v.Reconnect(hosts[1].self.name)
 		if took := untilLive(t, 2, hosts...); took > 5*time.Second {
 			t.Errorf("the member returned after %s", took)
 		}
@@ -123,7 +123,7 @@ func (h *host) pad(n int) {
 	h.table.mu.Lock()
 	defer h.table.mu.Unlock()
 	for i := range n {
-		h.table.add(&record{name: fmt.Sprint("pad-", i), id: fmt.Sprint(i), addr: h.at.Addr(), port: 1, answers: true, status: Alive})
+		h.table.add(&record{name: fmt.Sprint("pad-", i), id: fmt.Sprint(i), addr: h.Addr().Addr(), port: 1, answers: true, status: Alive})
 	}
 	h.table.touch()
 }
@@ -139,10 +139,10 @@ func TestBusyMemberGossipsSlowly(t *testing.T) {
 			for range 200 {
 				h.queue.QueueBroadcast(broadcast{make([]byte, 300)})
 			}
-			traffic := func() int64 {
-				v.bytes.Store(0)
+			traffic := func() int {
+				before := v.Traffic().Bytes
 				time.Sleep(10 * time.Second)
-				return v.bytes.Load()
+				return v.Traffic().Bytes - before
 			}
 			normal := traffic()
 			h.starve()
@@ -151,7 +151,7 @@ func TestBusyMemberGossipsSlowly(t *testing.T) {
 			}
 			began := time.Now()
 			for range 2 { // a pause after the first ack would delay the second
-				if !hosts[0].ping(h.self.name, h.at) || time.Since(began) > 0 {
+				if !hosts[0].ping(h.self.name, h.Addr()) || time.Since(began) > 0 {
 					t.Errorf("key %x: acks are delayed", key)
 				}
 			}
@@ -168,7 +168,7 @@ func TestDirectNotificationsAreLimited(t *testing.T) {
 		for range 100 {
 			hosts[0].tellAll(m)
 		}
-		if packets := int(v.bytes.Load()) / (1 + len(m.encode())); packets < 300 || packets > directBurst {
+		if packets := v.Traffic().Bytes / (1 + len(m.encode())); packets < 300 || packets > directBurst {
 			t.Errorf("sent %d packets", packets)
 		}
 	})
@@ -182,14 +182,15 @@ func TestRejoinSkipsKnownMembers(t *testing.T) {
 		v, hosts := newVirtualPool(t, n, rareExchanges)
 		saved := func(cfg *Config) { cfg.SnapshotPath = filepath.Join(dir, "snapshot") }
 		h := v.open(n, rareExchanges, saved)
-		if _, err := h.Join(t.Context(), []string{hosts[0].at.String()}); err != nil {
+		if _, err := h.Join(t.Context(), []string{hosts[0].Addr().String()}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
 		_ = h.Close()
-		h = v.open(n+1, rareExchanges, saved, func(*Config) { v.streams.Store(0) })
+		before := v.Traffic().Dials
+		h = v.open(n+1, rareExchanges, saved)
 		synctest.Wait()
-		if got := v.streams.Load(); got >= n || h.Live() <= n {
+		if got := v.Traffic().Dials - before; got >= n || h.Live() <= n {
 			t.Errorf("%d state exchanges found %d members", got, h.Live())
 		}
 	})

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 // quick has the intervals of a pool in tests: a part of the real ones.
@@ -37,6 +39,11 @@ func ownAddress() netip.AddrPort {
 	if runtime.GOOS != "linux" { // which has all of 127.0.0.0/8
 		return netip.MustParseAddrPort("127.0.0.1:0")
 	}
+	return nextAddress()
+}
+
+// nextAddress returns a loopback address that no other pool of this process has.
+func nextAddress() netip.AddrPort {
 	n := opened.Add(1)
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, byte(1 + os.Getpid()%250), byte(n >> 8), byte(n)}), 0)
 }
@@ -78,7 +85,6 @@ type node struct {
 // open starts a pool of one and runs it until the test ends.
 func open(t testing.TB, i int, change ...func(*Config)) *node {
 	t.Helper()
-	watchStalls()
 	log := &lines{}
 	cfg := Config{
 		Self:       Member{Name: fmt.Sprintf("n%d", i), ID: nodeID(i), Tags: map[string]string{"role": RoleClient, "build": "1.0.0:abcdef12"}},
@@ -87,8 +93,16 @@ func open(t testing.TB, i int, change ...func(*Config)) *node {
 		Timing:     quick(),
 		Logger:     slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	}
+	if _, ok := t.(*memoryTest); ok {
+		cfg.Bind = nextAddress()
+	}
 	for _, f := range change {
 		f(&cfg)
+	}
+	if m, ok := t.(*memoryTest); ok {
+		cfg.Filter = memorySockets{m.network.Host(cfg.Bind.Addr().String(), cfg.Bind.Addr())}
+	} else {
+		watchStalls()
 	}
 	p, err := Open(cfg)
 	if err != nil {
@@ -262,7 +276,7 @@ func TestMembersFindEachOther(t *testing.T) {
 
 func TestLeaveIsNotFailure(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
+	inVirtualTime(t, func(t testing.TB) {
 		nodes := cluster(t, 5, 3)
 		begun := time.Now()
 		done := make(chan error, 1)
@@ -288,7 +302,7 @@ func TestLeaveIsNotFailure(t *testing.T) {
 
 func TestForceLeave(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
+	inVirtualTime(t, func(t testing.TB) {
 		nodes := cluster(t, 4, 3)
 		if err := nodes[0].ForceLeave(context.Background(), "nobody", false); !strings.Contains(fmt.Sprint(err), "nobody") {
 			t.Errorf("an unknown name gives %v", err)
@@ -370,67 +384,70 @@ func TestSubscribersAndTags(t *testing.T) {
 
 func TestEventsComeOnce(t *testing.T) {
 	t.Parallel()
-	network := NewNetwork(1)
-	network.SetLoss(0, 0.5)
-	var mu sync.Mutex
-	got := map[string]int{}
-	nodes := cluster(t, 5, 1, func(cfg *Config) {
-		cfg.Filter = network
-		cfg.Timing.RetransmitMult = 20 // else one of a hundred misses an event now and then
-		name := cfg.Self.Name
-		cfg.Event = func(kind byte, _ uint64, payload []byte) {
-			mu.Lock()
-			defer mu.Unlock()
-			got[fmt.Sprintf("%s %d %s", name, kind, payload)]++
-		}
-	})
-	for i := range 20 {
-		payload := fmt.Appendf(nil, "event %d", i)
-		if i%4 == 0 { // as large as it may be
-			payload = append(payload, make([]byte, MaxEvent-len(payload))...)
-		}
-		if err := nodes[i%5].Broadcast(byte(i), payload); err != nil {
-			t.Fatal(err)
-		}
-	}
-	nodes[0].wait(patience, "all events came", func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return len(got) == 100
-	})
-	nodes[0].never(300*time.Millisecond, "an event came twice", func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		for _, n := range got {
-			if n != 1 {
-				return true
+	inVirtualTime(t, func(t testing.TB) {
+		network := networkOf(t)
+		network.Change(func(c *memnet.Conditions) { c.Duplication = 0.5 })
+		var mu sync.Mutex
+		got := map[string]int{}
+		nodes := cluster(t, 5, 1, func(cfg *Config) {
+			cfg.Timing.RetransmitMult = 20 // else one of a hundred misses an event now and then
+			name := cfg.Self.Name
+			cfg.Event = func(kind byte, _ uint64, payload []byte) {
+				mu.Lock()
+				defer mu.Unlock()
+				got[fmt.Sprintf("%s %d %s", name, kind, payload)]++
+			}
+		})
+		for i := range 20 {
+			payload := fmt.Appendf(nil, "event %d", i)
+			if i%4 == 0 { // as large as it may be
+				payload = append(payload, make([]byte, MaxEvent-len(payload))...)
+			}
+			if err := nodes[i%5].Broadcast(byte(i), payload); err != nil {
+				t.Fatal(err)
 			}
 		}
-		return false
+		nodes[0].wait(patience, "all events came", func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return len(got) == 100
+		})
+		nodes[0].never(300*time.Millisecond, "an event came twice", func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			for _, n := range got {
+				if n != 1 {
+					return true
+				}
+			}
+			return false
+		})
+		if err := nodes[0].Broadcast(1, make([]byte, MaxEvent+1)); err == nil || !strings.Contains(err.Error(), "1024") {
+			t.Errorf("an event that is too large gives %v", err)
+		}
 	})
-	if err := nodes[0].Broadcast(1, make([]byte, MaxEvent+1)); err == nil || !strings.Contains(err.Error(), "1024") {
-		t.Errorf("an event that is too large gives %v", err)
-	}
 }
 
 func TestReap(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 4, 1, func(cfg *Config) {
-		cfg.ReconnectTimeout = time.Second
-		cfg.Timing.LeftTimeout = time.Second
-		if cfg.Self.Name == "n3" {
-			cfg.Self.Tags["rc_tm"] = "1h"
+	inVirtualTime(t, func(t testing.TB) {
+		nodes := cluster(t, 4, 1, func(cfg *Config) {
+			cfg.ReconnectTimeout = time.Second
+			cfg.Timing.LeftTimeout = time.Second
+			if cfg.Self.Name == "n3" {
+				cfg.Self.Tags["rc_tm"] = "1h"
+			}
+		})
+		_ = nodes[1].Leave(context.Background())
+		nodes[1].end()
+		nodes[2].kill()
+		nodes[3].kill()
+		nodes[0].waitAll(patience, Failed, nodes[3])
+		nodes[0].wait(patience, "n1 and n2 are forgotten", func() bool {
+			return nodes[0].status("n1") == None && nodes[0].status("n2") == None
+		})
+		if got := nodes[0].status("n3"); got != Failed {
+			t.Errorf("the member whose own tag says an hour is %s", got)
 		}
 	})
-	_ = nodes[1].Leave(context.Background())
-	nodes[1].end()
-	nodes[2].kill()
-	nodes[3].kill()
-	nodes[0].waitAll(patience, Failed, nodes[3])
-	nodes[0].wait(patience, "n1 and n2 are forgotten", func() bool {
-		return nodes[0].status("n1") == None && nodes[0].status("n2") == None
-	})
-	if got := nodes[0].status("n3"); got != Failed {
-		t.Errorf("the member whose own tag says an hour is %s", got)
-	}
 }

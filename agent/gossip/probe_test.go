@@ -74,7 +74,7 @@ func TestOneOfTwoServersIsNotEnough(t *testing.T) {
 
 func TestProbeOfLiveMembersDoesNothing(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
+	inVirtualTime(t, func(t testing.TB) {
 		nodes := cluster(t, 5, 3, slow)
 		probeAll(nodes[:3], nodeID(4))
 		nodes[0].never(1500*time.Millisecond, "a live member fails", func() bool { return nodes[0].status("n4") != Alive })
@@ -86,14 +86,14 @@ func TestProbeOfLiveMembersDoesNothing(t *testing.T) {
 // pings are answered.
 func TestResetConnectionsAreNotDeath(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
+	inVirtualTime(t, func(t testing.TB) {
 		nodes := cluster(t, 5, 3, slow)
 		_ = nodes[4].transport.tcp.Close()
 		probeAll(nodes[:3], nodeID(4))
 		for _, n := range nodes[:4] {
 			n.never(1500*time.Millisecond/4, "it fails", func() bool { return n.status("n4") != Alive })
 			if n.log.has("a member failed") {
-				n.wrong("for %s it failed for a while", n.name)
+				t.Fatalf("for %s it failed for a while", n.name)
 			}
 		}
 	})
@@ -101,7 +101,7 @@ func TestResetConnectionsAreNotDeath(t *testing.T) {
 
 func TestQuickRestartNeverFails(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
+	inVirtualTime(t, func(t testing.TB) {
 		const grace = 6 * time.Second // the start of a member is a matter of milliseconds
 		gracious := func(cfg *Config) { cfg.Timing.RefusalGrace = grace }
 		nodes := cluster(t, 5, 3, slow, gracious)
@@ -117,7 +117,7 @@ func TestQuickRestartNeverFails(t *testing.T) {
 		for _, n := range nodes[:4] {
 			n.never(100*time.Millisecond, "it fails", func() bool { return n.status("n4") != Alive })
 			if n.log.has("a member failed") {
-				n.wrong("for %s it failed for a while", n.name)
+				t.Fatalf("for %s it failed for a while", n.name)
 			}
 		}
 	})

@@ -138,7 +138,7 @@ func TestAllowedNetworks(t *testing.T) {
 
 func TestEncryption(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
+	inVirtualTime(t, func(t testing.TB) {
 		key := bytes.Repeat([]byte{7}, 24)
 		nodes := cluster(t, 3, 1, func(cfg *Config) { cfg.Key, cfg.VerifyIncoming, cfg.VerifyOutgoing = key, true, true })
 		_ = nodes
@@ -170,24 +170,27 @@ func TestEncryption(t *testing.T) {
 
 func TestNameOfTheDeadIsKeptForAWhile(t *testing.T) {
 	t.Parallel()
-	long := func(cfg *Config) { cfg.Timing.ReclaimTime = 10 * time.Second }
-	nodes := cluster(t, 3, 2, long)
-	nodes[2].kill()
-	nodes[0].givenUp(nodes[2])
-	nodes[1].givenUp(nodes[2])
-	heir := open(t, 3, long, func(cfg *Config) { cfg.Self.Name = "n2" })
-	text := heir.tryJoin(nodes[0])
-	contains(t, text, nodeID(2), nodeID(3), "muster force-leave n2", heir.Addr().String(), nodes[2].Addr().String())
-	heir.wait(patience, "the name is free", func() bool {
-		n, err := heir.Join(context.Background(), []string{nodes[0].Addr().String()})
-		return n == 1 && err == nil
-	})
-	for _, n := range nodes[:2] {
-		n.wait(patience, "the heir has the name", func() bool {
-			m, _ := n.find("n2")
-			return m.ID == nodeID(3) && m.Status == Alive
+	inVirtualTime(t, func(t testing.TB) {
+		long := func(cfg *Config) { cfg.Timing.ReclaimTime = 10 * time.Second }
+		nodes := cluster(t, 3, 2, long)
+		nodes[2].kill()
+		nodes[0].givenUp(nodes[2])
+		nodes[1].givenUp(nodes[2])
+		heir := open(t, 3, long, func(cfg *Config) { cfg.Self.Name = "n2" })
+		text := heir.tryJoin(nodes[0])
+		contains(t, text, nodeID(2), nodeID(3), "muster force-leave n2", heir.Addr().String(), nodes[2].Addr().String())
+		heir.wait(patience, "the name is free", func() bool {
+			time.Sleep(100 * time.Millisecond) // each attempt is a change, which ends the wait's own pause
+			n, err := heir.Join(context.Background(), []string{nodes[0].Addr().String()})
+			return n == 1 && err == nil
 		})
-	}
+		for _, n := range nodes[:2] {
+			n.wait(patience, "the heir has the name", func() bool {
+				m, _ := n.find("n2")
+				return m.ID == nodeID(3) && m.Status == Alive
+			})
+		}
+	})
 }
 
 func TestNameOfThoseWhoLeftIsFreeAtOnce(t *testing.T) {

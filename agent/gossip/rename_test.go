@@ -45,7 +45,7 @@ func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			retryAfterStall(t, func(t testing.TB) {
+			inVirtualTime(t, func(t testing.TB) {
 				nodes := cluster(t, 4, 2)
 				at := map[int]netip.AddrPort{}
 				for i := range c.renamed {
@@ -84,7 +84,7 @@ func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 				t.Logf("all know within %s", time.Since(begun).Round(time.Millisecond))
 				for _, n := range nodes {
 					if n.log.has("start one of them with a different") {
-						n.wrong("%s calls for help:\n%s", n.name, n.log)
+						t.Fatalf("%s calls for help:\n%s", n.name, n.log)
 					}
 				}
 			})
@@ -96,22 +96,22 @@ func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 // while that one is there, and both are told.
 func TestSilentNodeFindsItsPlaceTaken(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
-		network := NewNetwork(1)
-		nodes := cluster(t, 3, 2, func(cfg *Config) { cfg.Filter = network })
+	inVirtualTime(t, func(t testing.TB) {
+		network := networkOf(t)
+		nodes := cluster(t, 3, 2)
 		old := nodes[2]
-		network.Silence(old.Addr())
-		heir := open(t, 2, func(cfg *Config) { cfg.Self.Name, cfg.Filter = "heir", network })
+		network.Isolate(old.host())
+		heir := open(t, 2, func(cfg *Config) { cfg.Self.Name = "heir" })
 		heir.join(nodes[0])
 		now := []*node{nodes[0], nodes[1], heir}
 		for _, n := range now {
 			n.wait(patience, "the heir has the place", func() bool { return knows(n, now) && n.Refused() == nil })
 		}
-		network.Wake(old.Addr())
+		network.Reconnect(old.host())
 		refused := func(n *node) bool { return IsRefusal(n.Refused()) }
 		old.wait(patience, "one of both is refused", func() bool { return refused(old) || refused(heir) })
 		if refused(heir) {
-			heir.wrong("it lost its place to one that was silent")
+			t.Fatalf("it lost its place to one that was silent")
 		}
 		for _, n := range []*node{old, nodes[0]} {
 			n.wait(patience, "it names both", func() bool {
@@ -134,21 +134,21 @@ func TestSilentNodeFindsItsPlaceTaken(t *testing.T) {
 // changes then.
 func TestWhoAwaitsAPlaceLearnsThatItIsRefused(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
-		network := NewNetwork(1)
-		nodes := cluster(t, 2, 1, func(cfg *Config) { cfg.Filter = network })
+	inVirtualTime(t, func(t testing.TB) {
+		network := networkOf(t)
+		nodes := cluster(t, 2, 1)
 		original := nodes[1]
-		twin := open(t, 1, func(cfg *Config) { cfg.Self.Name, cfg.Filter = "twin", network })
-		network.Cut(original.Addr(), twin.Addr())
+		twin := open(t, 1, func(cfg *Config) { cfg.Self.Name = "twin" })
+		network.Cut(original.host(), twin.host())
 		_, _ = twin.Join(t.Context(), []string{nodes[0].Addr().String()}) // the pool may not let it in
 		twin.wait(patience, "it takes itself for the original", func() bool { return errors.Is(twin.Refused(), ErrNotYet) })
 		answer := make(chan error, 1)
 		go func() { answer <- twin.AwaitPlace(t.Context()) }()
-		network.Mend(original.Addr(), twin.Addr())
+		network.Mend(original.host(), twin.host())
 		select {
 		case err := <-answer:
 			if !IsRefusal(err) {
-				twin.wrong("it has the place of a node that is there: %v", err)
+				t.Fatalf("it has the place of a node that is there: %v", err)
 			}
 		case <-time.After(patience):
 			t.Errorf("nobody says that it is refused: %v", twin.Refused())

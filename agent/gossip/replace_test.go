@@ -12,7 +12,7 @@ import (
 )
 
 // follow has a client belong to the cluster of its servers, as agents do.
-func follow(t *testing.T, n *node) {
+func follow(t testing.TB, n *node) {
 	changed, cancel := n.Subscribe()
 	done := make(chan struct{})
 	t.Cleanup(func() { n.end(); <-done })
@@ -110,17 +110,19 @@ func TestPartedClientComesOver(t *testing.T) {
 	for _, word := range []string{strings.Repeat("b", 32), ""} {
 		t.Run(map[bool]string{true: "it learns late", false: "it knows"}[word == ""], func(t *testing.T) {
 			t.Parallel()
-			nodes := cluster(t, 2, 1)
-			s, client := nodes[0], nodes[1]
-			settleCluster(t, client, strings.Repeat("a", 32))
-			settleCluster(t, s, strings.Repeat("b", 32))
-			for _, n := range nodes {
-				n.wait(time.Minute, "it is alone", func() bool { return n.onlySees([]*node{n}) })
-			}
-			settleCluster(t, client, word)
-			follow(t, client)
-			client.wait(time.Minute, "the server is there", func() bool { return belongs(client, s.name, strings.Repeat("b", 32)) })
-			s.wait(time.Minute, "the client is there", func() bool { return belongs(s, client.name, strings.Repeat("b", 32)) })
+			inVirtualTime(t, func(t testing.TB) {
+				nodes := cluster(t, 2, 1)
+				s, client := nodes[0], nodes[1]
+				settleCluster(t, client, strings.Repeat("a", 32))
+				settleCluster(t, s, strings.Repeat("b", 32))
+				for _, n := range nodes {
+					n.wait(time.Minute, "it is alone", func() bool { return n.onlySees([]*node{n}) })
+				}
+				settleCluster(t, client, word)
+				follow(t, client)
+				client.wait(time.Minute, "the server is there", func() bool { return belongs(client, s.name, strings.Repeat("b", 32)) })
+				s.wait(time.Minute, "the client is there", func() bool { return belongs(s, client.name, strings.Repeat("b", 32)) })
+			})
 		})
 	}
 }
@@ -195,31 +197,33 @@ func TestLifeThatIsNotOver(t *testing.T) {
 // An address is not shunned for one who was forgiven meanwhile.
 func TestShunsOnlyThoseStillParted(t *testing.T) {
 	t.Parallel()
-	n := open(t, 0, server)
-	settleCluster(t, n, strings.Repeat("a", 32))
-	strange := meta{incarnation: 7, tags: map[string]string{"role": RoleClient, ClusterTag: strings.Repeat("b", 32)}}
-	at := ownAddress()
-	var records []*record
-	n.table.mu.Lock()
-	for i := range 3 {
-		r := &record{name: fmt.Sprintf("strange-%d", i), addr: at.Addr(), port: uint16(1 + i), answers: true, meta: strange}
-		n.table.records[r.name] = r
-		records = append(records, r)
-		n.foreign.drop(r, strange)
-	}
-	home := candidate{name: records[1].name, at: records[1].addrPort(), meta: meta{incarnation: 7, tags: map[string]string{ClusterTag: n.self.cluster()}}}
-	if n.foreign.droppedLately(home) {
-		t.Error("one that came over is still a stranger")
-	}
-	n.table.records["another"] = &record{name: "another", addr: at.Addr(), port: records[2].port, answers: true, status: Alive}
-	n.table.mu.Unlock()
-	n.wait(patience, "the first is shunned", func() bool { return n.foreign.shunned.has(records[0].addrPort()) })
-	backoff.Sleep(t.Context(), 100*time.Millisecond)
-	for _, r := range records[1:] {
-		if n.foreign.shunned.has(r.addrPort()) {
-			t.Errorf("%s is shunned", r.name)
+	inVirtualTime(t, func(t testing.TB) {
+		n := open(t, 0, server)
+		settleCluster(t, n, strings.Repeat("a", 32))
+		strange := meta{incarnation: 7, tags: map[string]string{"role": RoleClient, ClusterTag: strings.Repeat("b", 32)}}
+		at := ownAddress()
+		var records []*record
+		n.table.mu.Lock()
+		for i := range 3 {
+			r := &record{name: fmt.Sprintf("strange-%d", i), addr: at.Addr(), port: uint16(1 + i), answers: true, meta: strange}
+			n.table.records[r.name] = r
+			records = append(records, r)
+			n.foreign.drop(r, strange)
 		}
-	}
+		home := candidate{name: records[1].name, at: records[1].addrPort(), meta: meta{incarnation: 7, tags: map[string]string{ClusterTag: n.self.cluster()}}}
+		if n.foreign.droppedLately(home) {
+			t.Error("one that came over is still a stranger")
+		}
+		n.table.records["another"] = &record{name: "another", addr: at.Addr(), port: records[2].port, answers: true, status: Alive}
+		n.table.mu.Unlock()
+		n.wait(patience, "the first is shunned", func() bool { return n.foreign.shunned.has(records[0].addrPort()) })
+		backoff.Sleep(t.Context(), 100*time.Millisecond)
+		for _, r := range records[1:] {
+			if n.foreign.shunned.has(r.addrPort()) {
+				t.Errorf("%s is shunned", r.name)
+			}
+		}
+	})
 }
 
 // Departed members do not lengthen timeouts that scale with the size of the pool.

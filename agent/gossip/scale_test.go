@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
 // paced has default timings divided by a factor.
@@ -27,13 +29,12 @@ func paced(factor int) func(*Config) {
 // all are reordered.
 func TestNoFalseFailuresUnderLoss(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
+	inVirtualTime(t, func(t testing.TB) {
 		const factor, while = 2, 3 * time.Second
-		network := NewNetwork(42)
-		nodes := cluster(t, 10, 3, paced(factor), func(cfg *Config) { cfg.Filter = network })
-		joining, _ := network.Count()
-		network.SetLoss(0.1, 0.05)
-		network.SetDelay(0, 10*time.Millisecond/time.Duration(factor))
+		network := networkOf(t)
+		nodes := cluster(t, 10, 3, paced(factor))
+		joining := network.Traffic().Datagrams
+		network.Change(func(c *memnet.Conditions) { c.Loss, c.Duplication, c.Jitter = 0.1, 0.05, 10*time.Millisecond/factor })
 		failed := make(chan string, len(nodes))
 		var group sync.WaitGroup
 		end := time.Now().Add(while)
@@ -58,11 +59,10 @@ func TestNoFalseFailuresUnderLoss(t *testing.T) {
 		group.Wait()
 		close(failed)
 		for what := range failed {
-			nodes[0].wrong("%s", what)
+			t.Fatalf("%s", what)
 		}
-		packets, lost := network.Count()
-		if lost < (packets-joining)/20 {
-			t.Errorf("only %d of %d packets were lost", lost, packets)
+		if sent := network.Traffic(); sent.Lost < (sent.Datagrams-joining)/20 {
+			t.Errorf("only %d of %d packets were lost", sent.Lost, sent.Datagrams)
 		}
 	})
 }
@@ -70,34 +70,24 @@ func TestNoFalseFailuresUnderLoss(t *testing.T) {
 // With default timing, an unresponsive host is detected, but not before its suspicion
 // timeout. BenchmarkSilentHost measures how long that takes.
 func TestSilentHostWithRealTimings(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes a quarter of a minute")
-	}
 	t.Parallel()
 	const pools, lost = 4, 2
-	var mu sync.Mutex
 	var took []time.Duration
-	t.Run("pools", func(t *testing.T) {
-		for i := range pools {
-			t.Run(fmt.Sprint(i), func(t *testing.T) {
-				t.Parallel()
-				network := NewNetwork(uint64(i))
-				nodes := cluster(t, 10, 3, paced(1), func(cfg *Config) { cfg.Filter = network })
-				for range lost {
-					last := nodes[len(nodes)-1]
-					nodes = nodes[:len(nodes)-1]
-					begun := time.Now()
-					network.Silence(last.Addr())
-					for _, n := range nodes {
-						n.waitAll(60*time.Second, Failed, last)
-					}
-					mu.Lock()
-					took = append(took, time.Since(begun))
-					mu.Unlock()
+	for range pools {
+		inVirtualTime(t, func(t testing.TB) {
+			nodes := cluster(t, 10, 3, paced(1))
+			for range lost {
+				last := nodes[len(nodes)-1]
+				nodes = nodes[:len(nodes)-1]
+				begun := time.Now()
+				networkOf(t).Isolate(last.host())
+				for _, n := range nodes {
+					n.waitAll(60*time.Second, Failed, last)
 				}
-			})
-		}
-	})
+				took = append(took, time.Since(begun))
+			}
+		})
+	}
 	slices.Sort(took)
 	t.Logf("all saw the silence after %s", took)
 	if len(took) != pools*lost {
@@ -113,38 +103,40 @@ func TestSilentHostWithRealTimings(t *testing.T) {
 
 func TestLeaveIsQuickWithRealTimings(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 10, 3, paced(1))
-	var took []time.Duration
-	for len(nodes) > 5 {
-		last := nodes[len(nodes)-1]
-		nodes = nodes[:len(nodes)-1]
-		begun := time.Now()
-		done := make(chan error, 1)
-		go func() { done <- last.Leave(t.Context()) }()
-		for _, n := range nodes {
-			n.waitAll(patience, Left, last)
+	inVirtualTime(t, func(t testing.TB) {
+		nodes := cluster(t, 10, 3, paced(1))
+		var took []time.Duration
+		for len(nodes) > 5 {
+			last := nodes[len(nodes)-1]
+			nodes = nodes[:len(nodes)-1]
+			begun := time.Now()
+			done := make(chan error, 1)
+			go func() { done <- last.Leave(t.Context()) }()
+			for _, n := range nodes {
+				n.waitAll(patience, Left, last)
+			}
+			took = append(took, time.Since(begun))
+			if err := <-done; err != nil {
+				t.Error(err)
+			}
+			last.end()
 		}
-		took = append(took, time.Since(begun))
-		if err := <-done; err != nil {
-			t.Error(err)
+		slices.Sort(took)
+		t.Logf("all saw the leave after %s", took)
+		if median := took[len(took)/2]; median > 3*time.Second { // it is a tenth of a second
+			t.Errorf("the median is %s", median)
 		}
-		last.end()
-	}
-	slices.Sort(took)
-	t.Logf("all saw the leave after %s", took)
-	if median := took[len(took)/2]; median > 3*time.Second { // it is a tenth of a second
-		t.Errorf("the median is %s", median)
-	}
+	})
 }
 
 // A member that no server can reach stays alive while another member reaches it.
 func TestUnreachableForServersIsNotDeath(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
-		network := NewNetwork(2)
-		nodes := cluster(t, 4, 1, paced(2), func(cfg *Config) { cfg.Filter = network })
-		network.Cut(nodes[0].Addr(), nodes[3].Addr())
-		network.Cut(nodes[3].Addr(), nodes[0].Addr())
+	inVirtualTime(t, func(t testing.TB) {
+		network := networkOf(t)
+		nodes := cluster(t, 4, 1, paced(2))
+		network.Cut(nodes[0].host(), nodes[3].host())
+		network.Cut(nodes[3].host(), nodes[0].host())
 		nodes[0].never(5*time.Second, "it fails", func() bool { return nodes[0].status("n3") != Alive })
 	})
 }
@@ -207,39 +199,41 @@ func TestManyJoinAtOnce(t *testing.T) {
 // A partition is mended by the reconnection to failed members.
 func TestPartitionHeals(t *testing.T) {
 	t.Parallel()
-	network := NewNetwork(5)
-	nodes := cluster(t, 5, 3, func(cfg *Config) { cfg.Filter = network })
-	left, right := nodes[:3], nodes[3:]
-	for _, a := range left {
-		for _, b := range right {
-			network.Cut(a.Addr(), b.Addr())
-			network.Cut(b.Addr(), a.Addr())
+	inVirtualTime(t, func(t testing.TB) {
+		network := networkOf(t)
+		nodes := cluster(t, 5, 3)
+		left, right := nodes[:3], nodes[3:]
+		for _, a := range left {
+			for _, b := range right {
+				network.Cut(a.host(), b.host())
+				network.Cut(b.host(), a.host())
+			}
 		}
-	}
-	for _, a := range left {
-		a.waitAll(patience, Failed, right...)
-	}
-	for _, b := range right {
-		b.waitAll(patience, Failed, left...)
-	}
-	for _, a := range left {
-		for _, b := range right {
-			network.Mend(a.Addr(), b.Addr())
-			network.Mend(b.Addr(), a.Addr())
+		for _, a := range left {
+			a.waitAll(patience, Failed, right...)
 		}
-	}
-	for _, n := range nodes {
-		n.waitAll(patience, Alive, nodes...)
-	}
+		for _, b := range right {
+			b.waitAll(patience, Failed, left...)
+		}
+		for _, a := range left {
+			for _, b := range right {
+				network.Mend(a.host(), b.host())
+				network.Mend(b.host(), a.host())
+			}
+		}
+		for _, n := range nodes {
+			n.waitAll(patience, Alive, nodes...)
+		}
+	})
 }
 
 // A member of which only the way back is cut is kept alive by the others.
 func TestOneWayCutIsNotDeath(t *testing.T) {
 	t.Parallel()
-	retryAfterStall(t, func(t testing.TB) {
-		network := NewNetwork(6)
-		nodes := cluster(t, 5, 3, paced(2), func(cfg *Config) { cfg.Filter = network })
-		network.Cut(nodes[4].Addr(), nodes[0].Addr())
+	inVirtualTime(t, func(t testing.TB) {
+		network := networkOf(t)
+		nodes := cluster(t, 5, 3, paced(2))
+		network.Cut(nodes[4].host(), nodes[0].host())
 		nodes[0].never(8*time.Second, "it fails", func() bool { return nodes[0].status("n4") != Alive })
 	})
 }
@@ -249,17 +243,17 @@ func TestOneWayCutIsNotDeath(t *testing.T) {
 func BenchmarkSilentHost(b *testing.B) {
 	for _, size := range []int{10, 100} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			network := NewNetwork(1)
-			filtered := func(cfg *Config) { cfg.Filter = network }
-			nodes := cluster(b, size, 3, paced(1), filtered)
+			network := memnet.New(1, lanLatency)
+			m := &memoryTest{b, network}
+			nodes := cluster(m, size, 3, paced(1))
 			var took []time.Duration
 			for b.Loop() {
 				victim, begun := nodes[3+len(took)], time.Now()
-				network.Silence(victim.Addr())
+				network.Isolate(victim.host())
 				nodes[0].waitAll(patience, Failed, victim)
 				took = append(took, time.Since(begun))
 				victim.end()
-				replacement := open(b, len(nodes), paced(1), filtered)
+				replacement := open(m, len(nodes), paced(1))
 				replacement.join(nodes[0])
 				nodes = append(nodes, replacement)
 			}

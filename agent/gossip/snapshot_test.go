@@ -22,27 +22,29 @@ func at(n *node) func(*Config) {
 
 func TestRejoinFromSnapshot(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), "serf", "local.snapshot")
-	nodes := cluster(t, 3, 1)
-	rejoins := open(t, 7, kept(path))
-	rejoins.join(nodes[0])
-	rejoins.waitAll(patience, Alive, nodes...)
-	rejoins.kill()
-	again := open(t, 7, kept(path))
-	again.waitAll(patience, Alive, nodes...)
-	for _, n := range nodes {
-		n.wait(patience, "it is back", func() bool {
-			m, _ := n.find("n7")
-			return m.Status == Alive && m.AddrPort() == again.Addr()
-		})
-	}
-	info, err := os.Stat(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if info.Mode().Perm() != 0o600 {
-		t.Errorf("the file has the mode %o", info.Mode().Perm())
-	}
+	inVirtualTime(t, func(t testing.TB) {
+		path := filepath.Join(t.TempDir(), "serf", "local.snapshot")
+		nodes := cluster(t, 3, 1)
+		rejoins := open(t, 7, kept(path))
+		rejoins.join(nodes[0])
+		rejoins.waitAll(patience, Alive, nodes...)
+		rejoins.kill()
+		again := open(t, 7, kept(path))
+		again.waitAll(patience, Alive, nodes...)
+		for _, n := range nodes {
+			n.wait(patience, "it is back", func() bool {
+				m, _ := n.find("n7")
+				return m.Status == Alive && m.AddrPort() == again.Addr()
+			})
+		}
+		info, err := os.Stat(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if info.Mode().Perm() != 0o600 {
+			t.Errorf("the file has the mode %o", info.Mode().Perm())
+		}
+	})
 }
 
 func TestNoRejoinAfterLeave(t *testing.T) {
@@ -80,25 +82,27 @@ func TestRejoinAfterLeaveIfWanted(t *testing.T) {
 // is one who was alive and did not come back.
 func TestFailedAreRememberedOverRestarts(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), "local.snapshot")
-	keeper := open(t, 0, kept(path), server)
-	failed, missing, back := open(t, 1), open(t, 2), open(t, 3)
-	for _, n := range []*node{failed, missing, back} {
-		n.join(keeper)
-	}
-	keeper.waitAll(patience, Alive, failed, missing, back)
-	failed.kill()
-	keeper.waitAll(patience, Failed, failed)
-	keeper.kill()
-	missing.kill()
-	back.kill()
-	again := open(t, 0, kept(path), server)
-	if got := again.status("n1"); got != Failed {
-		t.Errorf("the failed one is %s", got)
-	}
-	open(t, 3, at(back))
-	again.waitAll(patience, Alive, back)
-	again.waitAll(patience, Failed, missing, failed)
+	inVirtualTime(t, func(t testing.TB) {
+		path := filepath.Join(t.TempDir(), "local.snapshot")
+		keeper := open(t, 0, kept(path), server)
+		failed, missing, back := open(t, 1), open(t, 2), open(t, 3)
+		for _, n := range []*node{failed, missing, back} {
+			n.join(keeper)
+		}
+		keeper.waitAll(patience, Alive, failed, missing, back)
+		failed.kill()
+		keeper.waitAll(patience, Failed, failed)
+		keeper.kill()
+		missing.kill()
+		back.kill()
+		again := open(t, 0, kept(path), server)
+		if got := again.status("n1"); got != Failed {
+			t.Errorf("the failed one is %s", got)
+		}
+		open(t, 3, at(back))
+		again.waitAll(patience, Alive, back)
+		again.waitAll(patience, Failed, missing, failed)
+	})
 }
 
 func TestDamagedSnapshotIsIgnored(t *testing.T) {

@@ -1,169 +1,104 @@
 package gossip
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/internal/bubble"
+	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
-// virtualNetwork connects pools in memory, so that they can run under testing/synctest.
-type virtualNetwork struct {
-	t              *testing.T
-	hosts          sync.Map // by netip.AddrPort
-	bytes, streams atomic.Int64
+// memoryTest is a test whose members [open] puts on a network in memory.
+type memoryTest struct {
+	testing.TB
+	network *memnet.Network
 }
 
-// host is a pool with its sockets.
+// lanLatency is the one-way delay between such members.
+const lanLatency = 100 * time.Microsecond
+
+// inVirtualTime runs a scenario in a synctest bubble, as a memoryTest.
+func inVirtualTime(t *testing.T, scenario func(testing.TB)) {
+	t.Helper()
+	leaked := bubble.Run(t, func(t *testing.T) {
+		t.Cleanup(awaitMemberlist)
+		scenario(&memoryTest{t, memnet.New(1, lanLatency)})
+	})
+	if leaked != "" {
+		t.Errorf("the test leaked goroutines: %s", leaked)
+	}
+}
+
+// awaitMemberlist lets the goroutines of closed pools end, because memberlist does not wait for them.
+func awaitMemberlist() { time.Sleep(5 * time.Minute) }
+
+// networkOf returns the network of a memoryTest. Its hosts are named by [node.host].
+func networkOf(t testing.TB) *memnet.Network { return t.(*memoryTest).network }
+
+func (n *node) host() string { return n.Addr().Addr().String() }
+
+// memorySockets makes a pool use the sockets of a host. Package gossipnet has the same, but imports this one.
+type memorySockets struct{ *memnet.Host }
+
+func (memorySockets) Packet(_, _ netip.AddrPort) []time.Duration { return []time.Duration{0} }
+func (memorySockets) Stream(_, _ netip.AddrPort) error           { return nil }
+
+func (s memorySockets) Bind(at netip.AddrPort) (net.Listener, PacketConn, error) {
+	return s.ListenBoth(at.Port())
+}
+
+// virtualPool is a network without latency, for members with default timing.
+type virtualPool struct {
+	*memnet.Network
+	t *testing.T
+}
+
+// host is a member of a virtualPool.
 type host struct {
 	*Pool
-	network *virtualNetwork
-	at      netip.AddrPort
-	packets chan datagram
-	conns   chan net.Conn
-	closed  <-chan struct{}
-	cancel  context.CancelFunc
-
-	cut     atomic.Bool  // drops all traffic
-	resumes atomic.Int64 // it receives nothing before this Unix time in nanoseconds
+	sockets *memnet.Host
 }
 
-type datagram struct {
-	from netip.AddrPort
-	data []byte
-}
-
-// open starts a member with default timing. Number 0 is a server.
-func (v *virtualNetwork) open(i int, change ...func(*Config)) *host {
-	cfg := Config{Datacenter: "dc1", Self: Member{Name: fmt.Sprint("node-", i), ID: nodeID(i), Tags: map[string]string{
-		"build": "1.0.0:abcdef12", ClusterTag: "0123456789abcdef0123456789abcdef",
-	}}}
+// open starts a member. Number 0 is a server.
+func (v virtualPool) open(i int, change ...func(*Config)) *host {
+	name, at := fmt.Sprint("node-", i), netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})
+	h := &host{sockets: v.Host(name, at)}
+	cfg := Config{Datacenter: "dc1", Bind: netip.AddrPortFrom(at, 8301), Filter: memorySockets{h.sockets}, Self: Member{
+		Name: name, ID: nodeID(i), Tags: map[string]string{"build": "1.0.0:abcdef12", ClusterTag: "0123456789abcdef0123456789abcdef"},
+	}}
 	if i == 0 {
 		server(&cfg)
 	}
 	for _, f := range change {
 		f(&cfg)
 	}
-	p, err := newPool(cfg)
-	if err == nil {
-		err = p.keyring.load(cfg.Key)
-	}
-	if err != nil {
+	var err error
+	if h.Pool, err = Open(cfg); err != nil {
 		v.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	h := &host{
-		Pool: p, network: v, at: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), 8301),
-		packets: make(chan datagram, 512), conns: make(chan net.Conn, 128), closed: ctx.Done(), cancel: cancel,
-	}
-	v.hosts.Store(h.at, h)
-	p.self.at, p.transport.advertise = h.at, h.at
-	p.transport.tcp, p.transport.udp, p.transport.connect = sockets{h}, sockets{h}, h.connect
-	if _, err := p.serve(cfg); err != nil {
-		v.t.Fatal(err)
-	}
-	go func() { _ = p.Run(ctx) }()
+	go func() { _ = h.Run(ctx) }()
+	v.t.Cleanup(func() { _ = h.Close(); cancel() })
 	return h
 }
 
 // newVirtualPool starts members 100 ms apart, and joins each to the first.
-func newVirtualPool(t *testing.T, size int, change ...func(*Config)) (*virtualNetwork, []*host) {
-	v := &virtualNetwork{t: t}
-	t.Cleanup(func() {
-		for _, h := range v.hosts.Range {
-			_ = h.(*host).Close()
-		}
-		time.Sleep(2 * time.Minute) // memberlist does not wait for its goroutines
-	})
+func newVirtualPool(t *testing.T, size int, change ...func(*Config)) (virtualPool, []*host) {
+	t.Cleanup(awaitMemberlist)
+	v := virtualPool{memnet.New(1, 0), t}
 	hosts := []*host{v.open(0, change...)}
 	for i := 1; i < size; i++ {
 		hosts = append(hosts, v.open(i, change...))
-		if _, err := hosts[i].Join(t.Context(), []string{hosts[0].at.String()}); err != nil {
+		if _, err := hosts[i].Join(t.Context(), []string{hosts[0].Addr().String()}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 	return v, hosts
-}
-
-// route returns the host at an address, or nil if it is unreachable.
-func (h *host) route(to netip.AddrPort) *host {
-	if other, ok := h.network.hosts.Load(to); ok && !h.cut.Load() && !other.(*host).cut.Load() {
-		return other.(*host)
-	}
-	return nil
-}
-
-func (h *host) connect(ctx context.Context, _, address string) (net.Conn, error) {
-	h.network.streams.Add(1)
-	to := h.route(netip.MustParseAddrPort(address))
-	if to == nil {
-		<-ctx.Done()
-		return nil, os.ErrDeadlineExceeded
-	}
-	near, far := net.Pipe()
-	select {
-	case to.conns <- virtualConn{far, h}:
-	default:
-	}
-	return virtualConn{near, to}, nil
-}
-
-type virtualConn struct {
-	net.Conn
-	peer *host
-}
-
-func (c virtualConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.peer.at) }
-
-func (c virtualConn) Write(b []byte) (int, error) {
-	c.peer.network.bytes.Add(int64(len(b)))
-	return c.Conn.Write(b)
-}
-
-// sockets implements a host's listener and packet connection.
-type sockets struct{ *host }
-
-func (s sockets) Addr() net.Addr      { return net.TCPAddrFromAddrPort(s.at) }
-func (s sockets) LocalAddr() net.Addr { return net.UDPAddrFromAddrPort(s.at) }
-func (s sockets) Close() error        { s.cancel(); return nil }
-func (s sockets) awaitResume()        { time.Sleep(time.Until(time.Unix(0, s.resumes.Load()))) }
-
-func (s sockets) Accept() (net.Conn, error) {
-	select {
-	case conn := <-s.conns:
-		s.awaitResume()
-		return conn, nil
-	case <-s.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (s sockets) ReadFromUDPAddrPort(b []byte) (int, netip.AddrPort, error) {
-	select {
-	case d := <-s.packets:
-		s.awaitResume()
-		return copy(b, d.data), d.from, nil
-	case <-s.closed:
-		return 0, netip.AddrPort{}, net.ErrClosed
-	}
-}
-
-func (s sockets) WriteToUDPAddrPort(b []byte, addr netip.AddrPort) (int, error) {
-	s.network.bytes.Add(int64(len(b)))
-	if to := s.route(addr); to != nil {
-		select {
-		case to.packets <- datagram{s.at, bytes.Clone(b)}:
-		default:
-		}
-	}
-	return len(b), nil
 }
 
 // untilLive returns how long it takes until every host counts the given number of live members.
