@@ -189,6 +189,7 @@ func TestQuery(t *testing.T) {
 }
 
 func TestQueryEndedByCaller(t *testing.T) {
+	t.Parallel()
 	ended := make(chan error, 1)
 	n := start(t, handler{query: func(ctx context.Context, r *QueryRequest, send func(Reply) error) error {
 		if err := send(Reply{}); err != nil {

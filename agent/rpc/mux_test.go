@@ -155,6 +155,7 @@ func echo(t *testing.T, m *Mux, conn net.Conn) {
 }
 
 func TestDialFails(t *testing.T) {
+	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

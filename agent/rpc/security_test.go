@@ -68,6 +68,7 @@ func TestCallsWithoutTLSAreTold(t *testing.T) {
 // Stricter settings close the open connections that they reject. An agent that satisfies
 // them reconnects, and no call ends with an unknown outcome.
 func TestStricterSettingsApplyToOpenConnections(t *testing.T) {
+	t.Parallel()
 	ca, other := certstest.NewAuthority(t, "ca"), certstest.NewAuthority(t, "other")
 	own := ca.Issue(t, "agent")
 	open := func(trusted *certstest.Pair, verify bool, serverName string) *certs.Store {

@@ -55,6 +55,7 @@ func (p process) dial(ctx context.Context, address string) (net.Conn, error) {
 // TestSilentServer stops the process of a server: calls that wait end soon and others
 // fail at once, until it goes on.
 func TestSilentServer(t *testing.T) {
+	t.Parallel()
 	waits := make(chan struct{}, 1)
 	n := start(t, handler{apply: echoing.apply, query: func(ctx context.Context, r *QueryRequest, send func(Reply) error) error {
 		if r.Short {

@@ -25,6 +25,7 @@ func connectTo(t testing.TB, a *agenttest.Agent, previous *client) *client {
 }
 
 func TestLeaderDeletesExpiredNodes(t *testing.T) {
+	t.Parallel()
 	a := agenttest.Start(t, agenttest.ZooKeeper(), agenttest.HCL(`zookeeper { container_check_interval = "1s" }`))
 	c := connectTo(t, a, nil)
 	c.do(fields{jute.CreateContainer, "/unused", "", open, container}, fields{jute.CreateContainer, "/locks", "", open, container},
@@ -47,6 +48,7 @@ func TestLeaderDeletesExpiredNodes(t *testing.T) {
 }
 
 func TestEmptyContainerOutlastsARestartOfItsChild(t *testing.T) {
+	t.Parallel()
 	c := connectTo(t, agenttest.Start(t, agenttest.ZooKeeper()), nil)
 	c.do(fields{jute.CreateContainer, "/service", "", open, container}, create("/service/a", 0), remove("/service/a"), fields{jute.AddWatch, "/", 1})
 	for range 2 { // each deletion shows a pass of the leader
@@ -60,6 +62,7 @@ func TestEmptyContainerOutlastsARestartOfItsChild(t *testing.T) {
 }
 
 func TestLeaderReportsLiveFollowers(t *testing.T) {
+	t.Parallel()
 	cluster := agenttest.StartCluster(t, 3, 0, agenttest.ZooKeeper())
 	cluster.Eventually("mntr counts the followers", func() error {
 		conn, err := net.Dial("tcp", cluster.Leader().ZooKeeperAddr())
@@ -76,6 +79,7 @@ func TestLeaderReportsLiveFollowers(t *testing.T) {
 }
 
 func TestSessionSurvivesItsServer(t *testing.T) {
+	t.Parallel()
 	cluster := agenttest.StartCluster(t, 3, 0, agenttest.ZooKeeper())
 	leader, followers := cluster.Leader(), cluster.Followers()
 	holder, waiter := connectTo(t, leader, nil), connectTo(t, followers[0], nil)

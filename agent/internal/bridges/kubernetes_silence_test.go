@@ -39,6 +39,7 @@ func (c gatedConn) Write(p []byte) (int, error) {
 
 // An API server that accepts connections but sends nothing freezes the bridge, until it responds again.
 func TestKubernetesFreezesWhileTheAPIServerIsSilent(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		// answersPings leaves TLS and HTTP/2 working, as a proxy in front of a stalled server does.
 		answersPings, newLeader bool

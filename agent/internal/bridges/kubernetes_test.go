@@ -128,6 +128,7 @@ func (s *server) awaitHealth(want ...string) {
 }
 
 func TestKubernetesRemovesNothingByMistake(t *testing.T) {
+	t.Parallel()
 	web := kubeService("shop", "web", `"~sync": "true", "~name": "front"`)
 	api := newFakeAPI([]string{web}, []string{kubeSlice("shop", "web", 1), kubeSlice("other", "front", 9)})
 	s := newKubernetesServer(t, httptest.NewUnstartedServer(api))
@@ -200,6 +201,7 @@ func TestStaleRegistrationDoesNotReclaimItsName(t *testing.T) {
 }
 
 func TestKubernetesLoadBalancer(t *testing.T) {
+	t.Parallel()
 	const (
 		annotations = `"~sync": "true", "~port": "https"`
 		ports       = `{"name": "http", "port": 80}, {"name": "https", "port": 443}`

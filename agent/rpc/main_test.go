@@ -1,0 +1,10 @@
+package rpc
+
+import (
+	"os"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/parallel"
+)
+
+func TestMain(m *testing.M) { os.Exit(parallel.Run(m)) }
