@@ -58,47 +58,49 @@ func TestReplacedServerTakesItsClients(t *testing.T) {
 	for _, first := range []string{"nobody tells", "it joins", "it joins before it knows", "it joins and moves late"} {
 		t.Run(first, func(t *testing.T) {
 			t.Parallel()
-			nodes := cluster(t, 4, 1)
-			old, clients := nodes[0], nodes[1:]
-			settleCluster(t, old, before)
-			for _, n := range clients {
-				follow(t, n)
-			}
-			for _, n := range clients {
-				old.wait(patience, n.name+" belongs to it", func() bool { return belongs(old, n.name, before) })
-			}
-			at := old.Addr()
-			old.kill()
-			begun := time.Now()
-			next := open(t, 0, server, func(cfg *Config) {
-				cfg.Bind = at
-				if strings.HasPrefix(first, "nobody") {
-					cfg.Self.Tags[ClusterTag] = after
+			inVirtualTime(t, func(t testing.TB) {
+				nodes := cluster(t, 4, 1)
+				old, clients := nodes[0], nodes[1:]
+				settleCluster(t, old, before)
+				for _, n := range clients {
+					follow(t, n)
 				}
-			})
-			if strings.HasSuffix(first, "knows") || strings.HasSuffix(first, "late") {
-				_, _ = next.Join(t.Context(), []string{clients[0].Addr().String()})
-			}
-			if strings.HasSuffix(first, "late") {
-				next.wait(patience, "it met them", func() bool { return len(next.Members()) > 1 })
-				backoff.Sleep(t.Context(), 3*next.timing.GossipInterval)
-			}
-			settleCluster(t, next, after)
-			if first == "it joins" {
-				_, _ = next.Join(t.Context(), []string{clients[0].Addr().String()})
-			}
-			for _, n := range clients {
-				n.wait(time.Minute, "the new server is there", func() bool { return belongs(n, next.name, after) })
-				next.wait(time.Minute, n.name+" is there", func() bool { return belongs(next, n.name, after) })
-			}
-			t.Logf("all moved within %s", time.Since(begun).Round(time.Millisecond))
-			for _, n := range clients {
-				for line := range strings.Lines(n.log.String()) {
-					if strings.Contains(line, "empty data directory") && strings.Contains(line, "member=n0") && !strings.Contains(line, "level=DEBUG") {
-						t.Errorf("%s says what to do about a server that it goes over to: %s", n.name, line)
+				for _, n := range clients {
+					old.wait(patience, n.name+" belongs to it", func() bool { return belongs(old, n.name, before) })
+				}
+				at := old.Addr()
+				old.kill()
+				begun := time.Now()
+				next := open(t, 0, server, func(cfg *Config) {
+					cfg.Bind = at
+					if strings.HasPrefix(first, "nobody") {
+						cfg.Self.Tags[ClusterTag] = after
+					}
+				})
+				if strings.HasSuffix(first, "knows") || strings.HasSuffix(first, "late") {
+					_, _ = next.Join(t.Context(), []string{clients[0].Addr().String()})
+				}
+				if strings.HasSuffix(first, "late") {
+					next.wait(patience, "it met them", func() bool { return len(next.Members()) > 1 })
+					backoff.Sleep(t.Context(), 3*next.timing.GossipInterval)
+				}
+				settleCluster(t, next, after)
+				if first == "it joins" {
+					_, _ = next.Join(t.Context(), []string{clients[0].Addr().String()})
+				}
+				for _, n := range clients {
+					n.wait(time.Minute, "the new server is there", func() bool { return belongs(n, next.name, after) })
+					next.wait(time.Minute, n.name+" is there", func() bool { return belongs(next, n.name, after) })
+				}
+				t.Logf("all moved within %s", time.Since(begun).Round(time.Millisecond))
+				for _, n := range clients {
+					for line := range strings.Lines(n.log.String()) {
+						if strings.Contains(line, "empty data directory") && strings.Contains(line, "member=n0") && !strings.Contains(line, "level=DEBUG") {
+							t.Errorf("%s says what to do about a server that it goes over to: %s", n.name, line)
+						}
 					}
 				}
-			}
+			})
 		})
 	}
 }
@@ -157,22 +159,24 @@ func TestNextLifeOfTheSameClusterNeverFails(t *testing.T) {
 // of again, though memberlist then tells nothing new.
 func TestOldNewsOfAMemberThatCameOver(t *testing.T) {
 	t.Parallel()
-	nodes := cluster(t, 3, 2)
-	for _, n := range nodes {
-		settleCluster(t, n, strings.Repeat("a", 32))
-	}
-	n := nodes[0]
-	n.wait(patience, "it is of this cluster", func() bool { return belongs(n, "n2", strings.Repeat("a", 32)) })
-	n.table.mu.Lock()
-	r := n.table.records["n2"]
-	old := meta{incarnation: r.meta.incarnation, tags: maps.Clone(r.meta.tags)}
-	old.tags[ClusterTag] = strings.Repeat("b", 32)
-	if !n.foreign.dropForeign(candidate{name: "n2", at: r.addrPort(), meta: old}) {
-		t.Error("it was not dropped")
-	}
-	n.table.mu.Unlock()
-	n.join(nodes[1]) // who tells of it
-	n.wait(patience, "it is there again", func() bool { return belongs(n, "n2", strings.Repeat("a", 32)) })
+	inVirtualTime(t, func(t testing.TB) {
+		nodes := cluster(t, 3, 2)
+		for _, n := range nodes {
+			settleCluster(t, n, strings.Repeat("a", 32))
+		}
+		n := nodes[0]
+		n.wait(patience, "it is of this cluster", func() bool { return belongs(n, "n2", strings.Repeat("a", 32)) })
+		n.table.mu.Lock()
+		r := n.table.records["n2"]
+		old := meta{incarnation: r.meta.incarnation, tags: maps.Clone(r.meta.tags)}
+		old.tags[ClusterTag] = strings.Repeat("b", 32)
+		if !n.foreign.dropForeign(candidate{name: "n2", at: r.addrPort(), meta: old}) {
+			t.Error("it was not dropped")
+		}
+		n.table.mu.Unlock()
+		n.join(nodes[1]) // who tells of it
+		n.wait(patience, "it is there again", func() bool { return belongs(n, "n2", strings.Repeat("a", 32)) })
+	})
 }
 
 // An incarnation that was wrongly thought to be over is back once it is heard itself.
