@@ -140,7 +140,7 @@ func testChangesCarryTheirOrigin(t *testing.T) {
 			}
 		}
 	}
-	if byLeader != 3 { // the cluster's ID, how servers are looked after, and the leader's node
+	if byLeader != 4 { // the cluster's ID, the Autopilot configuration, the protocol version, and the leader's node
 		t.Errorf("%d changes are the leader's", byLeader)
 	}
 	last := records[len(records)-1].Origin

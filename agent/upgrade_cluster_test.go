@@ -99,7 +99,10 @@ func TestRestoreDuringAnUpgrade(t *testing.T) { agenttest.Virtual(t, testRestore
 
 func testRestoreDuringAnUpgrade(t *testing.T) {
 	log := &buffer{}
-	c := agenttest.StartCluster(t, 3, 0, agenttest.Log(log))
+	// An older server would keep the leader from recording the protocol version.
+	needs := state.CommandNeeds()
+	needs[kindOf(t, &state.RecordProtocol{})] = state.Need{Version: state.ProtocolVersion + 1}
+	c := agenttest.StartCluster(t, 3, 0, agenttest.Log(log), agenttest.Needs(needs))
 	if err := c.Followers()[0].ReadsLog(state.RestoreVersion - 1); err != nil {
 		t.Fatal(err)
 	}
@@ -135,17 +138,14 @@ func testServerThatCannotReadTheLogIsNotAdded(t *testing.T) {
 	log := &buffer{}
 	c := agenttest.StartCluster(t, 1, 0, agenttest.Log(log))
 	leader, joiner := c.Leader(), c.AddServer("old")
-	if err := leader.ApplyOwn(t.Context(), &state.TimeDelays{}); err != nil {
-		t.Fatal(err)
-	}
-	if err := joiner.ReadsLog(state.RestoreVersion - 1); err != nil {
+	if err := joiner.ReadsLog(state.ProtocolVersion - 1); err != nil {
 		t.Fatal(err)
 	}
 	c.Eventually("the leader refuses to add it again", func() error {
-		if strings.Contains(log.String(), "but the cluster's data requires format 7") {
+		if strings.Contains(log.String(), fmt.Sprint("but the cluster's data requires format ", state.ProtocolVersion)) {
 			return nil
 		}
 		_, _, _ = leader.Do(t.Context(), http.MethodDelete, "/v1/operator/raft/peer?id="+joiner.NodeID(), nil)
-		return errors.Join(errors.New("it has not"), joiner.ReadsLog(state.RestoreVersion-1), joiner.ReadsLog(state.RestoreVersion-2))
+		return errors.Join(errors.New("it has not"), joiner.ReadsLog(state.ProtocolVersion-1), joiner.ReadsLog(state.ProtocolVersion-2))
 	})
 }

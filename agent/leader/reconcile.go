@@ -68,7 +68,7 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 // It returns the number of failed members that it has left healthy for now.
 func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 	defer d.measure("leader.reconcile", time.Now())
-	errs := []error{d.keepAutopilotConfig(ctx)}
+	errs := []error{d.keepAutopilotConfig(ctx), d.recordProtocol(ctx)}
 	members := map[string]bool{strings.ToLower(d.Self().Name): true}
 	living := map[string]bool{}
 	all := d.Pool.Members()

@@ -89,8 +89,8 @@ func (v *Versions) require(version int, strict bool) error {
 	if version <= state.ReleasedVersion {
 		return nil
 	}
-	// A feature in use proves that the upgrade was finished. Gossip cannot prove it for a server
-	// that has been down since this one started.
+	// The state proves that the upgrade was finished. Gossip cannot prove it for a server that has
+	// been down since this one started.
 	if v.Machine != nil && version <= v.Machine.View().ProvenVersion() {
 		return nil
 	}

@@ -189,7 +189,8 @@ func (a *writer) command(cmd any) error {
 	case *state.Begin, *state.CheckHash, *state.CreateCA, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire,
 		*acl.Replicate, *etcd.Expire, *etcd.Trim, *bridge.Report,
 		*znode.Expire, *znode.Reap, *kv.EndDelays,
-		*state.RestorePart, *state.AbortRestore, *state.Restore, *state.RaiseIndex, *state.ResetTime, *state.TimeDelays:
+		*state.RestorePart, *state.AbortRestore, *state.Restore, *state.RaiseIndex, *state.ResetTime, *state.TimeDelays,
+		*state.RecordProtocol:
 		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: this command is reserved for the leader"}
 	}
 	return noRule(cmd)

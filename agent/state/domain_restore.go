@@ -133,9 +133,11 @@ func (v *View) Restored(upload string) bool { return v.basis().Upload == upload 
 // TimedDelays reports whether [TimeDelays] was applied.
 func (v *View) TimedDelays() bool { return v.basis().TimedDelays }
 
-// ProvenVersion returns a protocol version that all servers support, because v uses it.
+// ProvenVersion returns a protocol version that all servers support, because v records or uses it.
 func (v *View) ProvenVersion() int {
 	switch {
+	case v.Protocol() > 0:
+		return v.Protocol()
 	case v.restore.basis.Len()+v.restore.parts.Len() > 0:
 		return RestoreVersion
 	case v.UsesStores() || v.ACL.Source().Cluster != "":

@@ -245,7 +245,7 @@ func TestFieldsThatTheHashSees(t *testing.T) {
 				t.Errorf("table %d: a change of %s does not change the hash", table, path)
 			}
 		})
-		if seen < 2 {
+		if seen < min(2, reflect.TypeOf(row).Elem().NumField()) {
 			t.Errorf("table %d: only %d fields were tried", table, seen)
 		}
 		if mvcc.HashRow(rows.append(nil, row)) != base {

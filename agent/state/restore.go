@@ -80,6 +80,7 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	tx.dropParts()
 	tx.restore().basis.Set("", &b)
 	tx.Facts().Delete(factRecovered)
+	tx.recordProtocol(v.Protocol())
 	tx.keepCA(v)
 	tx.inheritDelays(v)
 	if c.Etcd || v.Etcd.InUse() || source.Etcd.InUse() {
@@ -134,6 +135,7 @@ func (v *View) Portable() *View {
 	tx := v.begin(newRowEncoder(), v.Index, v.At)
 	tx.dropParts()
 	tx.restore().basis.Delete("")
+	tx.protocol().Delete("")
 	tx.Facts().Delete(factRecovered)
 	tx.KV().UntimeDelays()
 	return tx.commit()

@@ -20,6 +20,7 @@ var schema = newSchema(
 	bridgeDomain,
 	migrationDomain,
 	restoreDomain,
+	protocolDomain,
 )
 
 // domain declares a table with its row types, commands and queries.

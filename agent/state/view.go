@@ -35,6 +35,7 @@ type View struct {
 	Migration *migration.Table
 	facts     mvcc.Map[*Fact]
 	restore   restoreRows
+	protocol  mvcc.Map[*RecordProtocol]
 
 	sum   mvcc.Sum
 	bytes int64

@@ -1,0 +1,70 @@
+package state
+
+import (
+	"cmp"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// recordVersion is the protocol version that introduced [RecordProtocol].
+const recordVersion = 9
+
+var protocolTable = table[mvcc.Map[*RecordProtocol], protocolTxn]{
+	field: func(v *View) *mvcc.Map[*RecordProtocol] { return &v.protocol },
+	empty: mvcc.New[*RecordProtocol],
+	rows:  mvcc.Each[*RecordProtocol],
+	begin: func(t mvcc.Map[*RecordProtocol], tx *Txn) protocolTxn { return protocolTxn{t.Txn(&tx.journal)} },
+}.spec()
+
+func (tx *Txn) protocol() protocolTxn { return tx.open(protocolTable).(protocolTxn) }
+
+// protocolDomain holds the protocol version that all servers support. Gossip cannot report it for a
+// server that has been down since the others started.
+var protocolDomain = domain{
+	table: protocolTable,
+	rows: []rowDecl{
+		row[RecordProtocol]{
+			kind: 4, since: recordVersion, name: "Protocol",
+			fieldsSince: func(r *RecordProtocol) int { return r.Version },
+		},
+	},
+	commands: []commandDecl{
+		command[RecordProtocol]{
+			kind: 29, since: recordVersion, grows: never[RecordProtocol],
+			fieldsSince: func(c *RecordProtocol) int { return c.Version },
+			apply:       always(func(tx *Txn, c *RecordProtocol) { tx.recordProtocol(c.Version) }),
+		},
+	},
+}
+
+// RecordProtocol notes that all servers support a protocol version. The version never decreases, and
+// a server that does not support it cannot join. Snapshot files omit the row.
+type RecordProtocol struct {
+	Version int `codec:"Version"`
+}
+
+// Protocol returns the version of the last [RecordProtocol], or zero. A correction of a released
+// command can depend on it, because all servers see it change at the same log entry.
+func (v *View) Protocol() int {
+	if r, ok := v.protocol.Get("", nil); ok {
+		return r.Version
+	}
+	return 0
+}
+
+func (tx *Txn) recordProtocol(version int) {
+	if version > tx.base.Protocol() {
+		tx.protocol().Set("", &RecordProtocol{Version: version})
+	}
+}
+
+// protocolTxn implements [tableTxn] for the recorded protocol version.
+type protocolTxn struct{ *mvcc.Txn[*RecordProtocol] }
+
+func (x protocolTxn) Load(before, after any) bool {
+	r, ok := cmp.Or(after, before).(*RecordProtocol)
+	if ok {
+		mvcc.Load(x.Txn, "", r, after != nil)
+	}
+	return ok
+}
