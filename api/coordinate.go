@@ -179,7 +179,7 @@ func sortedNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) strin
 	if err != nil {
 		return list
 	}
-	i := slices.IndexFunc(all, func(at *catalog.Coordinate) bool { return strings.EqualFold(at.Node, from) })
+	i := slices.IndexFunc(all, func(at *catalog.Coordinate) bool { return catalog.SameName(at.Node, from) })
 	if i < 0 {
 		return list
 	}

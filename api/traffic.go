@@ -3,8 +3,8 @@ package api
 import (
 	"slices"
 	"strconv"
-	"strings"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -47,7 +47,7 @@ func putTrafficPolicy(c *call) (any, error) {
 	if err := c.decodeObject(&body); err != nil {
 		return nil, err
 	}
-	if body.Service != "" && !strings.EqualFold(body.Service, c.rest) {
+	if body.Service != "" && !catalog.SameName(body.Service, c.rest) {
 		return nil, badRequest("Invalid traffic policy: Service is %.64q, but the path names %.64q", body.Service, c.rest)
 	}
 	policy := health.TrafficPolicy{

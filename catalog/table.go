@@ -56,6 +56,10 @@ func (t Table) Rows(yield func(row any) bool) bool {
 // fold brings a name to the form in which names are compared.
 func fold(name string) string { return strings.ToLower(name) }
 
+// SameName reports whether two names of nodes or services find the same row. It differs from
+// [strings.EqualFold] for a few letters, such as the Greek final sigma.
+func SameName(a, b string) bool { return a == b || fold(a) == fold(b) }
+
 func serviceKey(node, id string) string { return fold(node) + "\x00" + id }
 
 func nameKey(service, node, id string) string {

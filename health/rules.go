@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -31,7 +30,7 @@ func (c *Check) normalize(node string) error {
 	if c.Node == "" {
 		c.Node = node
 	}
-	if !strings.EqualFold(c.Node, node) {
+	if !catalog.SameName(c.Node, node) {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("Node '%s' for check '%s' doesn't match register request node '%s'", c.Node, c.ID, node)}
 	}
 	if c.Status == "" {

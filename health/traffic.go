@@ -112,6 +112,6 @@ func (p *TrafficPolicy) Match(s *catalog.Service) int {
 // matches compares names as the catalog does: only the instance ID is case-sensitive.
 func (r *WeightRule) matches(s *catalog.Service) bool {
 	return (r.ServiceID == "" || r.ServiceID == s.ID) &&
-		(r.Node == "" || strings.EqualFold(r.Node, s.Node)) &&
+		(r.Node == "" || catalog.SameName(r.Node, s.Node)) &&
 		(r.Tag == "" || slices.ContainsFunc(s.Tags, func(tag string) bool { return strings.EqualFold(tag, r.Tag) }))
 }

@@ -179,7 +179,7 @@ func (e *Explainer) explanation(found *state.Reasons) *explanation {
 }
 
 // ours reports whether a node is that of this agent.
-func (x *explanation) ours(node string) bool { return !x.remote && strings.EqualFold(node, x.Node) }
+func (x *explanation) ours(node string) bool { return !x.remote && catalog.SameName(node, x.Node) }
 
 func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 

@@ -2,7 +2,6 @@ package explain
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/api"
@@ -17,7 +16,7 @@ func (e *Explainer) localOnly(service string, inCatalog map[instance]bool) (list
 		return nil
 	}
 	for _, s := range e.Services() {
-		if !strings.EqualFold(s.Name, service) || inCatalog[instanceOn(e.Node, s.ID)] {
+		if !catalog.SameName(s.Name, service) || inCatalog[instanceOn(e.Node, s.ID)] {
 			continue
 		}
 		if here, ok := e.Local.InstanceState(s.ID); ok && !here.Synced {

@@ -194,7 +194,7 @@ func (d *Deps) releaseName(ctx context.Context, m *gossip.Member) error {
 	for _, other := range d.Pool.Members() {
 		switch {
 		case other.Status != gossip.Alive || !strings.EqualFold(other.ID, n.ID):
-		case strings.EqualFold(other.Name, n.Name):
+		case catalog.SameName(other.Name, n.Name):
 			return fmt.Errorf("the members %q (id %s at %s) and %q (id %s at %s) have the same name in the catalog: rename one of them with -node",
 				other.Name, other.ID, other.Addr, m.Name, m.ID, m.Addr)
 		default:
@@ -238,7 +238,7 @@ func (d *Deps) write(ctx context.Context, m *gossip.Member, service *catalog.Ser
 // memberLeft removes the node and all that stands on it. The leader never
 // removes itself.
 func (d *Deps) memberLeft(ctx context.Context, m *gossip.Member) error {
-	if strings.EqualFold(m.Name, d.Self().Name) {
+	if catalog.SameName(m.Name, d.Self().Name) {
 		return nil
 	}
 	view := d.View()
@@ -251,7 +251,7 @@ func (d *Deps) memberLeft(ctx context.Context, m *gossip.Member) error {
 // nodeOf is a member's node as far as gossip knows it; of itself the leader
 // knows everything.
 func (d *Deps) nodeOf(m *gossip.Member) catalog.Node {
-	if strings.EqualFold(m.Name, d.Self().Name) {
+	if catalog.SameName(m.Name, d.Self().Name) {
 		return d.Self()
 	}
 	return catalog.Node{ID: m.ID, Name: m.Name, Address: m.Addr.String()}
@@ -264,7 +264,7 @@ func (d *Deps) standsAs(n *catalog.Node) bool {
 	if has == nil {
 		return false
 	}
-	if strings.EqualFold(n.Name, d.Self().Name) {
+	if catalog.SameName(n.Name, d.Self().Name) {
 		return has.Equal(n)
 	}
 	return has.ID == n.ID && has.Name == n.Name && has.Address == n.Address

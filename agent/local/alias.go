@@ -156,11 +156,11 @@ func (t *remoteTarget) look(ctx context.Context) error {
 func (t *remoteTarget) state() check.TargetState {
 	state := check.TargetState{}
 	for _, c := range t.checks {
-		if decides(c, c.Type, t.service) && (c.ID != t.self || !strings.EqualFold(c.Node, t.own)) {
+		if decides(c, c.Type, t.service) && (c.ID != t.self || !catalog.SameName(c.Node, t.own)) {
 			state.Checks = append(state.Checks, c)
 		}
 	}
-	known := t.detail != nil && strings.EqualFold(t.detail.Node.Name, t.node)
+	known := t.detail != nil && catalog.SameName(t.detail.Node.Name, t.node)
 	switch {
 	case t.service != "":
 		state.Found = known && slices.ContainsFunc(t.detail.Services, func(s *catalog.Service) bool { return s.ID == t.service })

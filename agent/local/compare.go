@@ -2,7 +2,6 @@ package local
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
@@ -25,7 +24,7 @@ type comparison struct {
 func (c *comparison) compare(detail *catalog.NodeDetail, checks []*health.Check) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if detail != nil && !strings.EqualFold(detail.Node.Name, c.node.Name) {
+	if detail != nil && !catalog.SameName(detail.Node.Name, c.node.Name) {
 		detail = nil // another node, found by its ID
 	}
 	var services []*catalog.Service

@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
@@ -33,5 +32,5 @@ func (m *Members) Leaving() bool { return m.leaving.Load() }
 func (m *Members) Expects(service string) bool {
 	j := m.joined.Load()
 	return j != nil && time.Since(j.at) < expectFor &&
-		slices.ContainsFunc(j.registry.Services(), func(s *catalog.Service) bool { return strings.EqualFold(s.Name, service) })
+		slices.ContainsFunc(j.registry.Services(), func(s *catalog.Service) bool { return catalog.SameName(s.Name, service) })
 }

@@ -245,7 +245,7 @@ func (a *caller) serviceTags(v *state.View, q *catalog.Services) filter {
 func tagsOf(instances []*catalog.Instance) catalog.ServiceTags {
 	var out catalog.ServiceTags
 	for _, i := range instances {
-		if len(out) == 0 || !strings.EqualFold(out[len(out)-1].Name, i.Service.Name) {
+		if len(out) == 0 || !catalog.SameName(out[len(out)-1].Name, i.Service.Name) {
 			out = append(out, catalog.NamedTags{Name: i.Service.Name, Tags: []string{}})
 		}
 		last := &out[len(out)-1]

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/agent/state"
@@ -247,7 +246,7 @@ func (a *writer) setNode(n *catalog.Node, skip bool) error {
 	if old != nil && (skip || old.Equal(n)) {
 		return nil
 	}
-	if same := a.view.Catalog.NodeByID(n.ID); same != nil && !strings.EqualFold(same.Name, n.Name) {
+	if same := a.view.Catalog.NodeByID(n.ID); same != nil && !catalog.SameName(same.Name, n.Name) {
 		if err := a.Check(acl.Node, same.Name, acl.Write); err != nil {
 			return err
 		}

@@ -53,8 +53,13 @@ func (v *View) Protocol() int {
 }
 
 func (tx *Txn) recordProtocol(version int) {
-	if version > tx.base.Protocol() {
-		tx.protocol().Set("", &RecordProtocol{Version: version})
+	previous := tx.base.Protocol()
+	if version <= previous {
+		return
+	}
+	tx.protocol().Set("", &RecordProtocol{Version: version})
+	if previous == 0 {
+		tx.separateNodeIDs()
 	}
 }
 

@@ -1,6 +1,11 @@
 package state
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+)
 
 func TestRecordedProtocol(t *testing.T) {
 	l := newLogged(t, today)
@@ -16,4 +21,51 @@ func TestRecordedProtocol(t *testing.T) {
 		t.Errorf("a snapshot file needs version %d for %s", needed, cause)
 	}
 	l.checkRestarts()
+}
+
+// A server also replays the commands that left no row.
+func TestLoggedCommandsRaiseMinProtocol(t *testing.T) {
+	l := newLogged(t, today)
+	l.do(&AbortRestore{})
+	if needed, cause := l.MinProtocol(); needed != RestoreVersion {
+		t.Errorf("got version %d for %q, want %d", needed, cause, RestoreVersion)
+	}
+}
+
+// The two names are equal for strings.EqualFold, but have different keys in the catalog.
+func TestNodesDoNotShareAnID(t *testing.T) {
+	const id, first, second = "aaaaaaaa-1111-2222-3333-444444444444", "ΚΟΜΒΟΣ", "κομβος"
+	register := func(l *logged) {
+		for _, name := range []string{first, second} {
+			l.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{ID: id, Name: name, Address: "10.0.0.1"}}})
+		}
+	}
+	expect := func(l *logged, nodes, withID int) {
+		t.Helper()
+		all, _ := l.View().Catalog.Nodes(&catalog.Nodes{}, nil)
+		holders := 0
+		for _, n := range all {
+			if n.ID == id {
+				holders++
+			}
+		}
+		if found := l.View().Catalog.NodeByID(id); len(all) != nodes || holders != withID || found == nil || found.Name != second {
+			t.Errorf("got %d nodes, %d with the ID, which finds %+v; want %d, %d and %s", len(all), holders, found, nodes, withID, second)
+		}
+	}
+	current := newLogged(t, today)
+	current.do(&RecordProtocol{Version: recordVersion})
+	register(current)
+	expect(current, 1, 1)
+
+	upgraded := newLogged(t, today)
+	register(upgraded)
+	expect(upgraded, 2, 2) // old entries keep their effect
+	backup := upgraded.View()
+	upgraded.do(&RecordProtocol{Version: recordVersion})
+	expect(upgraded, 2, 1)
+	upgraded.checkRestarts()
+
+	current.do(current.upload("u", backup))
+	expect(current, 2, 1)
 }

@@ -65,11 +65,41 @@ func (tx *Txn) registerNode(c *health.Register) *mvcc.Error {
 			"failed inserting node: Error while renaming Node ID: %q (%s): Node name %s is reserved by node %s with name %s (%s)",
 			n.ID, n.Address, n.Name, byName.ID, byName.Name, byName.Address)}
 	}
-	if byID != nil && !strings.EqualFold(byID.Name, n.Name) {
+	if byID != nil && !tx.sameNode(byID.Name, n.Name) {
 		tx.nodeGone(byID.Name)
 	}
 	tx.Catalog().SetNode(n)
 	return nil
+}
+
+// sameNode compares node names as the catalog does. Earlier log entries keep the comparison of their
+// releases, with which two nodes could get the same ID.
+func (tx *Txn) sameNode(a, b string) bool {
+	if tx.base.Protocol() < recordVersion {
+		return strings.EqualFold(a, b)
+	}
+	return catalog.SameName(a, b)
+}
+
+// separateNodeIDs leaves an ID that several nodes share to the one that changed last.
+func (tx *Txn) separateNodeIDs() {
+	nodes, _ := tx.base.Catalog.Nodes(&catalog.Nodes{}, nil)
+	owners := map[string]*catalog.Node{}
+	for _, n := range nodes {
+		owner := owners[n.ID]
+		if owner == nil || owner.ModifyIndex < n.ModifyIndex {
+			owners[n.ID] = n
+		}
+		if owner == nil || n.ID == "" {
+			continue
+		}
+		// The index of IDs may name either node, so both give the ID up first.
+		for _, shared := range []catalog.Node{*owner, *n} {
+			shared.ID = ""
+			tx.Catalog().SetNode(shared)
+		}
+		tx.Catalog().SetNode(*owners[n.ID])
+	}
 }
 
 // alive reports whether gossip holds a node for alive. One that gossip never

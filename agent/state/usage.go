@@ -59,7 +59,7 @@ func (v *View) usage(w *mvcc.Watch) (*UsageCounts, uint64) {
 		if mesh {
 			u.ConnectServiceInstances[s.Kind]++
 		}
-		if !mesh && !strings.EqualFold(s.Name, catalog.ServerService) {
+		if !mesh && !catalog.SameName(s.Name, catalog.ServerService) {
 			u.BillableServiceInstances++
 		}
 	}

@@ -119,7 +119,7 @@ func (f *Found) measure(c catalog.Table, from string) {
 	distances := make([]float64, len(f.Entries))
 	for i, e := range f.Entries {
 		distances[i] = math.Inf(1)
-		if strings.EqualFold(e.Node.Name, from) {
+		if catalog.SameName(e.Node.Name, from) {
 			distances[i], known = 0, true
 		} else if there := place(e.Node.Name); here != nil && there != nil {
 			distances[i], known = here.Distance(there), true

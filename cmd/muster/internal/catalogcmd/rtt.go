@@ -4,11 +4,11 @@ import (
 	"flag"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -61,7 +61,7 @@ func (r *rttRunner) Run(streams cli.Streams, args []string) error {
 	}
 	var at [2]api.CoordinateEntry
 	for i, name := range args {
-		found := slices.IndexFunc(known, func(c api.CoordinateEntry) bool { return strings.EqualFold(c.Node, name) })
+		found := slices.IndexFunc(known, func(c api.CoordinateEntry) bool { return catalog.SameName(c.Node, name) })
 		if found < 0 || known[found].Coord == nil {
 			return fmt.Errorf("no network coordinate for node %q: it does not exist or has not measured a round trip yet", name)
 		}

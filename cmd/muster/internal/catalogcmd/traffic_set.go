@@ -93,7 +93,7 @@ func (s *ruleSelector) check() error {
 // find returns the position of the selected rule, or -1.
 func (s *ruleSelector) find(rules []health.WeightRule) int {
 	return slices.IndexFunc(rules, func(r health.WeightRule) bool {
-		return strings.EqualFold(r.Tag, s.rule.Tag) && strings.EqualFold(r.Node, s.rule.Node) && r.ServiceID == s.rule.ServiceID
+		return strings.EqualFold(r.Tag, s.rule.Tag) && catalog.SameName(r.Node, s.rule.Node) && r.ServiceID == s.rule.ServiceID
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -236,14 +237,14 @@ func (r *whyRunner) pick(a *whyResponse) (*whyReport, error) {
 			if err := json.Unmarshal(text, &in); err != nil {
 				return nil, fmt.Errorf("cannot decode the response: %w", err)
 			}
-			if r.node == "" || strings.EqualFold(r.node, in.Node) {
+			if r.node == "" || catalog.SameName(r.node, in.Node) {
 				kept = append(kept, text)
 				*list.read = append(*list.read, &in)
 			}
 		}
 		*list.raw = kept
 	}
-	if r.node != "" && !strings.EqualFold(r.node, a.Agent) {
+	if r.node != "" && !catalog.SameName(r.node, a.Agent) {
 		a.LocalOnly = nil
 	}
 	a.Answering, a.Passing = 0, 0
