@@ -73,6 +73,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Agent:  about{describer, v.joiner, p.reload, p.life, p.logger},
 
 		Operator:        newOperator(p, calls, v, s),
+		AwaitsVote:      v.servers.AwaitsVote,
 		Doctor:          v.doctor,
 		Remote:          remoteAPI{forward.NewCopies(p.undo.context("cache of other datacenters"), s, &p.copied), calls.remote},
 		Snapshots:       v.archives,

@@ -23,6 +23,8 @@ type Deps struct {
 	Status Status
 	Local  Local
 	Agent  Agent
+	// AwaitsVote reports whether this agent is a server whose vote does not count yet. It may be nil.
+	AwaitsVote func() bool
 	// Budget bounds large requests and responses. It may be nil.
 	Budget *memory.Budget
 	// Audit may be nil.

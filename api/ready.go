@@ -11,7 +11,7 @@ import (
 )
 
 // agentReady reports whether a read in the default consistency mode succeeds. That needs a leader, and a
-// server that has applied the leader's commits.
+// server that has applied the leader's commits. A server must also vote, so that the next one can be stopped.
 func agentReady(c *call) (any, error) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), readyTimeout)
 	defer cancel()
@@ -20,6 +20,9 @@ func agentReady(c *call) (any, error) {
 	case c.h.draining.Err() != nil:
 		return nil, refuse(http.StatusServiceUnavailable, "Not ready: the agent is shutting down")
 	case err == nil, code == mvcc.Denied, code == mvcc.RetryElsewhere: // a server has responded
+		if c.h.AwaitsVote != nil && c.h.AwaitsVote() {
+			return nil, refuse(http.StatusServiceUnavailable, "Not ready: this server is not a voter yet")
+		}
 		return plain{http.StatusOK, []byte("ready")}, nil
 	case errors.Is(err, context.DeadlineExceeded):
 		return nil, refuse(http.StatusServiceUnavailable, "Not ready: no leader confirmed the data within %v", readyTimeout)

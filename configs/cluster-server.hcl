@@ -50,9 +50,8 @@ performance {
 # Initial Autopilot settings of a new cluster. Change them later with "muster
 # operator autopilot set-config".
 autopilot {
-  # Remove a failed server once a replacement has joined. Without min_quorum, the
-  # minimum number of voters, it is removed within 30 seconds if the cluster has
-  # quorum.
+  # Remove a failed server once a replacement has joined. At least three voters
+  # remain, and no fewer than bootstrap_expect or min_quorum.
   cleanup_dead_servers = true
   min_quorum           = 3
 

@@ -12,14 +12,14 @@ services:
     image: "muster"
     build: ".."
     hostname: "server1"
-    command: ["agent", "-server", "-bootstrap-expect=3", "-hcl=autopilot { min_quorum = 3 }", "-data-dir=/data", "-client=0.0.0.0", "-retry-join=server1", "-retry-join=server2", "-retry-join=server3", "-retry-interval=2s"]
+    command: ["agent", "-server", "-bootstrap-expect=3", "-data-dir=/data", "-client=0.0.0.0", "-retry-join=server1", "-retry-join=server2", "-retry-join=server3", "-retry-interval=2s"]
     volumes: ["server1:/data"]
     restart: "on-failure"
 
   server2:
     image: "muster"
     hostname: "server2"
-    command: ["agent", "-server", "-bootstrap-expect=3", "-hcl=autopilot { min_quorum = 3 }", "-data-dir=/data", "-client=0.0.0.0", "-retry-join=server1", "-retry-join=server2", "-retry-join=server3", "-retry-interval=2s"]
+    command: ["agent", "-server", "-bootstrap-expect=3", "-data-dir=/data", "-client=0.0.0.0", "-retry-join=server1", "-retry-join=server2", "-retry-join=server3", "-retry-interval=2s"]
     volumes: ["server2:/data"]
     restart: "on-failure"
     depends_on: ["server1"]
@@ -27,7 +27,7 @@ services:
   server3:
     image: "muster"
     hostname: "server3"
-    command: ["agent", "-server", "-bootstrap-expect=3", "-hcl=autopilot { min_quorum = 3 }", "-data-dir=/data", "-client=0.0.0.0", "-retry-join=server1", "-retry-join=server2", "-retry-join=server3", "-retry-interval=2s"]
+    command: ["agent", "-server", "-bootstrap-expect=3", "-data-dir=/data", "-client=0.0.0.0", "-retry-join=server1", "-retry-join=server2", "-retry-join=server3", "-retry-interval=2s"]
     volumes: ["server3:/data"]
     restart: "on-failure"
     depends_on: ["server1"]

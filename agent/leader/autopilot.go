@@ -243,55 +243,6 @@ func (d *Deps) promoteStable(ctx context.Context, report *Report) {
 	}
 }
 
-// cleanUp removes dead servers as far as that is safe: those without a vote, or
-// without a member, at once; voters that failed only while enough others stay.
-func (d *Deps) cleanUp(ctx context.Context, report *Report) {
-	voters := 0
-	for _, s := range report.Servers {
-		if s.Voter {
-			voters++
-		}
-	}
-	allowed := (voters - 1) / 2
-	minimum := int(d.Config().MinQuorum)
-	var dead []ServerHealth
-	for _, s := range report.Servers {
-		gone := s.Status == gossip.None && (d.Autopilot.hasMet(s.ID) || d.settled()) || s.Status == gossip.Left
-		switch {
-		case s.Leader || s.Answered:
-		case s.Status == gossip.Failed && !s.Voter, gone && !s.Voter:
-			d.remove(ctx, &s)
-		case gone:
-			// A voter without a member counts among the dead, but goes first.
-			dead = slices.Insert(dead, 0, s)
-		case s.Status == gossip.Failed:
-			dead = append(dead, s)
-		}
-	}
-	for _, s := range dead {
-		if allowed == 0 || voters-1 < max(minimum, 1) {
-			return
-		}
-		allowed--
-		voters--
-		d.remove(ctx, &s)
-	}
-}
-
-// remove takes a dead server out of the pool, if it is there, and out of the
-// configuration.
-func (d *Deps) remove(ctx context.Context, s *ServerHealth) {
-	d.Logger.Info("removing a dead server", "server", s.Name, "id", s.ID)
-	if s.Name != "" && s.Status == gossip.Failed {
-		if err := d.ForceLeave(ctx, s.Name); err != nil {
-			d.Logger.Warn("cannot force a dead server to leave", "server", s.Name, "error", err)
-		}
-	}
-	if err := d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, s.ID) }); err != nil {
-		d.Logger.Warn("cannot remove a dead server", "server", s.Name, "id", s.ID, "error", err)
-	}
-}
-
 // keepAutopilotConfig writes the configuration from files if none is stored.
 func (d *Deps) keepAutopilotConfig(ctx context.Context) error {
 	if d.Autopilot == nil {

@@ -231,16 +231,23 @@ func TestDeadServersAreRemovedAsFarAsIsSafe(t *testing.T) {
 		voters int
 		dead   []int
 		config state.AutopilotConfig
+		expect string // bootstrap_expect of the last server
 		want   []string
 	}{
-		{"one of three", 3, []int{2}, state.DefaultAutopilot(), []string{"force s2", "remove s2"}},
-		{"two of five", 5, []int{2, 3}, state.DefaultAutopilot(), []string{"force s2", "remove s2", "force s3", "remove s3"}},
-		{"switched off", 3, []int{2}, off, nil},
-		{"below the least", 5, []int{2}, least, nil},
+		{"one of three", 3, []int{2}, state.DefaultAutopilot(), "", nil},
+		{"replaced one of three", 4, []int{2}, state.DefaultAutopilot(), "3", []string{"force s2", "remove s2"}},
+		{"two of five", 5, []int{2, 3}, state.DefaultAutopilot(), "", []string{"force s2", "remove s2", "force s3", "remove s3"}},
+		{"one of five that are expected", 5, []int{2}, state.DefaultAutopilot(), "5", nil},
+		{"two of five, one replaced", 6, []int{2, 3}, state.DefaultAutopilot(), "5", []string{"force s2", "remove s2"}},
+		{"switched off", 4, []int{2}, off, "", nil},
+		{"below the least", 5, []int{2}, least, "", nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			looksAfter(t, c.voters, c.config, func(w *world, s *servers, p *Autopilot) {
 				members := slices.Clone(w.members)
+				last := &members[c.voters-1]
+				last.Tags = maps.Clone(last.Tags)
+				last.Tags["expect"] = c.expect
 				s.set(func() {
 					for _, n := range c.dead {
 						members[n-1].Status = gossip.Failed

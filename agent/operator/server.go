@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
@@ -42,6 +43,16 @@ type Server struct {
 	Name, Version string
 	Started       time.Time
 	Logger        *slog.Logger
+}
+
+// AwaitsVote reports whether this server's vote does not count, as far as it has the log. It is false
+// for the nil Server of a client agent.
+func (s *Server) AwaitsVote() bool {
+	if s == nil {
+		return false
+	}
+	_, fresh := s.Replica.Node.Fresh()
+	return fresh || !slices.ContainsFunc(s.Replica.Node.Peers(), func(p consensus.Peer) bool { return p.ID == s.Replica.ID && p.Voter })
 }
 
 // operateHere authorizes an operation and executes it on this server. The agent that received the
