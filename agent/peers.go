@@ -62,6 +62,9 @@ func openServerServices(p *process, n *identity, g *gossipLayer, calls *callLaye
 		Replica: s.replica, Servers: calls.forward, Members: g.members, Autopilot: &s.autopilot, Stats: v.inspector.Stats,
 		Name: c.NodeName, Version: version.Consul, Started: p.started, Logger: p.part("server"),
 	}
+	if n.dir != nil {
+		v.servers.SaveDiverged = n.dir.SaveDiverged
+	}
 	var err error
 	v.bootstrap, err = bootstrap.Open(bootstrap.Config{
 		ID: n.id, Datacenter: c.Datacenter, Expect: c.BootstrapExpect, Alone: c.Bootstrap, Dev: c.Dev, Join: c.RetryJoin,

@@ -233,7 +233,7 @@ func (p *Autopilot) keepOnly(servers []RaftServer) {
 func (d *Deps) promoteStable(ctx context.Context, report *Report) {
 	wait := d.Config().ServerStabilizationTime
 	for _, s := range report.Servers {
-		if s.Voter || !s.Healthy || time.Since(s.StableSince) < wait {
+		if s.Voter || !s.Healthy || time.Since(s.StableSince) < wait || d.inDispute(ctx) {
 			continue
 		}
 		d.Logger.Info("promoting a server to voter", "server", s.Name, "id", s.ID)

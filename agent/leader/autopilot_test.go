@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // servers is a configuration of Raft, and what each server says of itself.
@@ -348,6 +349,44 @@ func TestAVoterNeverMetIsWaitedFor(t *testing.T) {
 		time.Sleep(4 * CleanupInterval)
 		if got := s.took(); !slices.Equal(got, []string{"remove late"}) {
 			t.Errorf("it led to %v", got)
+		}
+	})
+}
+
+func TestVotersDoNotChangeDuringADispute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// Without s4 and s5, the leader's state would have a quorum.
+		hashes := map[string]mvcc.Sum{"s1": {Lo: 1}, "s2": {Lo: 1}, "s3": {Lo: 2}}
+		s := &servers{voters: map[string]bool{"s1": true, "s2": true, "s3": true, "s4": true, "s5": true, "s6": false}}
+		d := newWorld(t).deps()
+		d.Raft, d.Autopilot, d.Initial = s, &Autopilot{}, state.DefaultAutopilot()
+		d.MayPropose = func(int) bool { return true }
+		d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: hashes["s1"]} }
+		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Sum, error) {
+			if hash, ok := hashes[id]; ok {
+				return hash, nil
+			}
+			return mvcc.Sum{}, errors.New("no response")
+		}
+		report := &Report{}
+		for _, server := range s.Servers() {
+			h := ServerHealth{ID: server.ID, Voter: server.Voter, Status: gossip.Failed}
+			if _, up := hashes[server.ID]; up || !server.Voter {
+				h.Status, h.Answered, h.Healthy = gossip.Alive, true, true
+			}
+			report.Servers = append(report.Servers, h)
+		}
+		round := func() []string {
+			d.cleanUp(t.Context(), report)
+			d.promoteStable(t.Context(), report)
+			return s.took()
+		}
+		if got := round(); len(got) > 0 {
+			t.Errorf("during the dispute: %v", got)
+		}
+		hashes["s3"] = hashes["s1"]
+		if got, want := round(), []string{"remove s4", "remove s5", "vote s6"}; !slices.Equal(got, want) {
+			t.Errorf("after the dispute: %v, want %v", got, want)
 		}
 	})
 }

@@ -32,7 +32,10 @@ func (d *Deps) cleanUp(ctx context.Context, report *Report) {
 			dead = append(dead, s)
 		}
 	}
-	removable := max(0, min(len(dead), (voters-1)/2, voters-d.leastVoters(report)))
+	removable := min(len(dead), (voters-1)/2, voters-d.leastVoters(report))
+	if removable <= 0 || d.inDispute(ctx) {
+		return
+	}
 	for _, s := range dead[:removable] {
 		d.remove(ctx, &s)
 	}

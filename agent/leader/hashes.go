@@ -74,9 +74,9 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 		})
 	}
 	asking.Wait()
-	check.Hash, decided = prevailing(servers, hashes, check.Hash)
+	check.Hash, decided = prevailing(servers, hashes)
 	if !decided && dissent {
-		d.Logger.Error("the servers have different states, and too few voters responded to decide which is correct; start or remove the others", "index", check.Index)
+		d.Logger.Error("the servers have different states, and no quorum agrees on one; start the absent servers, or restore a snapshot", "index", check.Index)
 	}
 	if d.Autopilot != nil && (decided || dissent) {
 		d.Autopilot.disputed.Store(!decided)
@@ -84,25 +84,36 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 	return decided, dissent
 }
 
-// prevailing returns the hash of a quorum of voters. If all voters have responded and there is no
-// such hash, the most common one prevails, and the leader's in a tie.
-func prevailing(servers []RaftServer, hashes map[string]mvcc.Sum, leader mvcc.Sum) (hash mvcc.Sum, decided bool) {
-	votes, voters, responses := map[mvcc.Sum]int{}, 0, 0
+// inDispute reports whether the servers have different states and no quorum agrees on one. A change
+// of the voters could then decide for the wrong state. It asks them anew, because the last poll can
+// be old or belong to another leader.
+func (d *Deps) inDispute(ctx context.Context) bool {
+	if d.HashAt == nil || !d.MayPropose(pollVersion) {
+		return false
+	}
+	check := d.Check()
+	if check == nil { // this leader has diverged, and will transfer its leadership
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, statsLimit)
+	defer cancel()
+	d.pollHashes(ctx, check)
+	return d.Autopilot.disputed.Load()
+}
+
+// prevailing returns the hash that a quorum of voters has, if there is one.
+func prevailing(servers []RaftServer, hashes map[string]mvcc.Sum) (hash mvcc.Sum, decided bool) {
+	votes, voters := map[mvcc.Sum]int{}, 0
 	for _, s := range servers {
 		if !s.Voter {
 			continue
 		}
 		voters++
 		if h, ok := hashes[s.ID]; ok {
-			votes[h]++
-			responses++
+			if votes[h]++; votes[h] > votes[hash] {
+				hash = h
+			}
 		}
 	}
-	hash = leader
-	for h, n := range votes {
-		if n > votes[hash] {
-			hash = h
-		}
-	}
-	return hash, votes[hash] > voters/2 || responses == voters
+	return hash, votes[hash] > voters/2
 }

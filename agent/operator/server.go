@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"net"
@@ -39,6 +40,8 @@ type Server struct {
 	Autopilot *leader.Autopilot
 	// Stats returns the statistics of any server, including this one.
 	Stats func(ctx context.Context, id string) (leader.ServerStats, error)
+	// SaveDiverged replaces the file for a diverged state, and returns its path. It may be nil.
+	SaveDiverged func(write func(io.Writer) error) (path string, err error)
 	// Name is the node name, and Version is the Consul API version that the server implements.
 	Name, Version string
 	Started       time.Time

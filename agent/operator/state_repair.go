@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -33,6 +34,7 @@ type repairer struct {
 	alone    func() bool
 	adopt    func(ctx context.Context, held bool) error
 	save     func(context.Context) error
+	keep     func() // saves the diverged state for the operator
 	log      *slog.Logger
 
 	said    *state.Mismatch // the last mismatch logged
@@ -48,7 +50,8 @@ type repairer struct {
 // It runs until ctx is done.
 func (s *Server) RepairState(ctx context.Context) error {
 	r := &repairer{
-		mismatch: s.Replica.Machine.Mismatch, accept: s.Replica.Machine.Accept, alone: s.alone, adopt: s.adopt, save: s.renewSnapshots, log: s.Logger,
+		mismatch: s.Replica.Machine.Mismatch, accept: s.Replica.Machine.Accept, alone: s.alone, adopt: s.adopt, save: s.renewSnapshots,
+		keep: s.keepDiverged, log: s.Logger,
 	}
 	return every(ctx, repairInterval, r.look)
 }
@@ -60,6 +63,7 @@ func (r *repairer) look(ctx context.Context) {
 			r.log.Error(PhraseDiffers, "index", found.Index, "own_hash", found.Have.String(), "leader_hash", found.Want.String(),
 				"detail", "this server's state has diverged; it rejects reads until it has fetched the leader's state")
 			r.said = found
+			r.keep()
 		}
 		if r.alone() {
 			// There is no other state to repair from, so rejecting requests forever is pointless.
@@ -101,6 +105,23 @@ func (r *repairer) complain(what string, err error) {
 		r.trouble, r.told = trouble, time.Now()
 		r.log.Error(what, "error", err)
 	}
+}
+
+// keepDiverged saves this server's state before it is replaced, because it may be the only correct
+// one. A failure does not delay the repair.
+func (s *Server) keepDiverged() {
+	if s.SaveDiverged == nil {
+		return
+	}
+	path, err := s.SaveDiverged(func(w io.Writer) error {
+		_, err := state.WriteArchive(w, s.Replica.Machine.View().Portable(), state.ArchiveMeta{Muster: version.Muster, Datacenter: s.Servers.Datacenter})
+		return err
+	})
+	if err != nil {
+		s.Logger.Error("cannot save the diverged state", "error", err)
+		return
+	}
+	s.Logger.Warn("saved the diverged state as a snapshot file", "path", path)
 }
 
 // abdicate transfers leadership if this server is the leader, so that the other servers do not
@@ -174,13 +195,14 @@ func (s *Server) AnswerState(ctx context.Context, _ *rpc.QueryRequest, body []by
 	if !s.Replica.Node.Leading() {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
-	if err := s.Replica.Trusted(); err != nil {
-		return err
-	}
 	if len(body) == 8 {
 		if err := s.Replica.Node.WaitApplied(ctx, binary.BigEndian.Uint64(body)); err != nil {
 			return replica.Error(err)
 		}
+	}
+	// The entries that were waited for can include the hash that shows this server's own divergence.
+	if err := s.Replica.Trusted(); err != nil {
+		return err
 	}
 	return s.Replica.Machine.Offer(&peer.Writer{Send: send})
 }

@@ -19,7 +19,7 @@ func TestStateThatWasTakenOverIsSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		found := &state.Mismatch{Index: 7}
-		adopted, saved, offers, saves := 0, 0, 3, 20
+		kept, adopted, saved, offers, saves := 0, 0, 0, 3, 20
 		r := &repairer{
 			mismatch: func() *state.Mismatch { return found },
 			accept:   func(*state.Mismatch) bool { t.Error("it goes on with its own state"); return false },
@@ -40,14 +40,19 @@ func TestStateThatWasTakenOverIsSaved(t *testing.T) {
 				}
 				return nil
 			},
+			keep: func() {
+				if kept++; adopted > 0 {
+					t.Error("the diverged state is saved after it may have been replaced")
+				}
+			},
 			log: slog.New(slog.NewTextHandler(&log, nil)),
 		}
 		began := time.Now()
 		for ; found != nil || r.unsaved; time.Sleep(repairInterval) {
 			r.look(t.Context())
 		}
-		if adopted != offers || saved != saves {
-			t.Errorf("%d offers were taken, and it was saved %d times", adopted, saved)
+		if kept != 1 || adopted != offers || saved != saves {
+			t.Errorf("the diverged state was kept %d times, %d offers were taken, and the last was saved %d times", kept, adopted, saved)
 		}
 		if took := time.Since(began); took < 10*time.Minute || took > 20*repairRepeat {
 			t.Errorf("%d tries to save took %v", saves, took)
