@@ -4,6 +4,7 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"os"
@@ -90,6 +91,9 @@ func (a *Archiver) AnswerSave(ctx context.Context, r *rpc.QueryRequest, _ []byte
 	}
 	meta.Index, meta.Line = max(view.Index, 1), view.Line()
 	_, err = state.WriteArchive(&peer.Writer{Meta: meta, Send: send}, view.Portable(), a.meta())
+	if errors.Is(err, state.ErrCorrupt) {
+		a.Replica.Machine.Verify()
+	}
 	return err
 }
 

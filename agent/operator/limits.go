@@ -22,4 +22,6 @@ const (
 	repairInterval = time.Second
 	adoptLimit     = 10 * time.Minute
 	repairRepeat   = time.Minute
+	// verifyInterval is how often this server recomputes its state hash from its rows.
+	verifyInterval = 5 * time.Minute
 )

@@ -34,7 +34,8 @@ type repairer struct {
 	alone    func() bool
 	adopt    func(ctx context.Context, held bool) error
 	save     func(context.Context) error
-	keep     func() // saves the diverged state for the operator
+	keep     func()       // saves the diverged state for the operator
+	rebuild  func() error // replaces the state from this server's own snapshot and log
 	log      *slog.Logger
 
 	said    *state.Mismatch // the last mismatch logged
@@ -47,18 +48,28 @@ type repairer struct {
 }
 
 // RepairState replaces this server's state with the leader's whenever it is found to have diverged.
-// It runs until ctx is done.
+// It also looks for rows that are corrupt in memory. It runs until ctx is done.
 func (s *Server) RepairState(ctx context.Context) error {
 	r := &repairer{
 		mismatch: s.Replica.Machine.Mismatch, accept: s.Replica.Machine.Accept, alone: s.alone, adopt: s.adopt, save: s.renewSnapshots,
-		keep: s.keepDiverged, log: s.Logger,
+		keep: s.keepDiverged, rebuild: func() error { return s.Replica.Machine.Rebuild(s.Replica.Node.Replay) }, log: s.Logger,
 	}
-	return every(ctx, repairInterval, r.look)
+	verified := time.Now()
+	return every(ctx, repairInterval, func(ctx context.Context) {
+		if time.Since(verified) >= verifyInterval {
+			s.Replica.Machine.Verify()
+			verified = time.Now()
+		}
+		r.look(ctx)
+	})
 }
 
 // look performs the next step of a repair, if one is needed.
 func (r *repairer) look(ctx context.Context) {
 	if found := r.mismatch(); found != nil {
+		if found.Corrupt && found != r.said && r.reload(found) {
+			return
+		}
 		if found != r.said {
 			r.log.Error(PhraseDiffers, "index", found.Index, "own_hash", found.Have.String(), "leader_hash", found.Want.String(),
 				"detail", "this server's state has diverged; it rejects reads until it has fetched the leader's state")
@@ -94,6 +105,17 @@ func (r *repairer) look(ctx context.Context) {
 	}
 	r.unsaved, r.trouble = false, ""
 	r.log.Info("saved the state fetched from the leader")
+}
+
+// reload repairs a state that is corrupt in memory from the disk, which needs no other server.
+func (r *repairer) reload(found *state.Mismatch) bool {
+	r.log.Error("this server's state is corrupt in memory, and is reloaded from its disk; check the host's memory", "error", found)
+	if err := r.rebuild(); err != nil {
+		r.log.Error("cannot reload the state from the disk", "error", err)
+		return false
+	}
+	r.log.Warn("reloaded the state from the disk: serving requests again")
+	return true
 }
 
 // complain logs a failure. An identical failure is logged again only after repairRepeat.

@@ -22,10 +22,15 @@ type Mismatch struct {
 	// Want is the state hash of the server that proposed the check, and Have this
 	// server's own.
 	Want, Have mvcc.Sum
+	// Corrupt is set if Want is instead the hash that this server's rows had when they were written.
+	Corrupt bool
 }
 
 // Error names both hashes and the index.
 func (m *Mismatch) Error() string {
+	if m.Corrupt {
+		return fmt.Sprintf("%v at index %d: its rows have the hash %s instead of %s", ErrCorrupt, m.Index, m.Have, m.Want)
+	}
 	return fmt.Sprintf("this server's state differs from the leader's at index %d: its hash is %s, the leader's %s", m.Index, m.Have, m.Want)
 }
 

@@ -25,7 +25,7 @@ type watched struct {
 
 func newWatched() *watched {
 	w := &watched{Machine: NewMachine()}
-	w.OnMismatch = func(index uint64, want, have mvcc.Sum) { w.told = append(w.told, Mismatch{index, want, have}) }
+	w.OnMismatch = func(index uint64, want, have mvcc.Sum) { w.told = append(w.told, Mismatch{Index: index, Want: want, Have: have}) }
 	return w
 }
 
@@ -56,7 +56,7 @@ func TestAServerThatDiffersFindsOut(t *testing.T) {
 			t.Errorf("the %s was told of %v", name, m.told)
 		}
 	}
-	found := Mismatch{20, want, have}
+	found := Mismatch{Index: 20, Want: want, Have: have}
 	if len(other.told) != 1 || other.told[0] != found || *other.Mismatch() != found {
 		t.Errorf("the one that differs was told of %v, want once %v", other.told, found)
 	}

@@ -61,7 +61,7 @@ func (m *Machine) View() *View { return m.view.Load() }
 func (m *Machine) History() *History { return &m.history }
 
 // Snapshot captures the newest view.
-func (m *Machine) Snapshot() (raft.FSMSnapshot, error) { return snapshot{m.View()}, nil }
+func (m *Machine) Snapshot() (raft.FSMSnapshot, error) { return snapshot{m, m.View()}, nil }
 
 // Restore replaces the state by that of a snapshot. All who wait are woken.
 func (m *Machine) Restore(r io.ReadCloser) error {
@@ -93,11 +93,17 @@ func (m *Machine) replace(view *View) {
 }
 
 // snapshot is a view on its way to a snapshot store.
-type snapshot struct{ view *View }
+type snapshot struct {
+	machine *Machine
+	view    *View
+}
 
 // Persist writes the view to the sink.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := WriteSnapshot(sink, s.view); err != nil {
+		if errors.Is(err, ErrCorrupt) {
+			s.machine.Verify()
+		}
 		return errors.Join(err, sink.Cancel())
 	}
 	return sink.Close()

@@ -153,5 +153,5 @@ func (m *Machine) RecoverySnapshot() (raft.FSMSnapshot, error) {
 	v := m.View()
 	tx := v.begin(newRowEncoder(), v.Index, v.At)
 	tx.Facts().Set(factRecovered, &Fact{Name: factRecovered, Value: []byte{1}})
-	return snapshot{tx.commit()}, nil
+	return snapshot{m, tx.commit()}, nil
 }

@@ -49,7 +49,8 @@ func counted(rows map[byte]uint64) []byte {
 	return kinds
 }
 
-// WriteSnapshot writes all rows of v to w.
+// WriteSnapshot writes all rows of v to w. If they do not have v's hash, it returns [ErrCorrupt] and
+// leaves the output incomplete.
 func WriteSnapshot(w io.Writer, v *View) error {
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), blockSize)
@@ -65,9 +66,13 @@ func WriteSnapshot(w io.Writer, v *View) error {
 	if _, err := out.Write(head); err != nil {
 		return err
 	}
-	counts, err := writeRows(out, v)
+	var written mvcc.Sum
+	counts, err := writeRows(out, v, func(row []byte) { written = written.Add(mvcc.HashRow(row)) })
 	if err != nil {
 		return err
+	}
+	if written != v.sum {
+		return fmt.Errorf("cannot write a snapshot: %w", ErrCorrupt)
 	}
 	tables := counted(counts)
 	end := []byte{0, 0, 0, 0, byte(len(tables))}
@@ -90,13 +95,13 @@ func WriteSnapshot(w io.Writer, v *View) error {
 // snapshotSize returns how many bytes [WriteSnapshot] writes, without hashing them.
 func snapshotSize(v *View) int64 {
 	var blocks byteCounter
-	counts, _ := writeRows(&blocks, v) // a byteCounter cannot fail
+	counts, _ := writeRows(&blocks, v, func([]byte) {}) // a byteCounter cannot fail
 	trailer := 4 + 1 + 9*len(counted(counts)) + 16 + sha256.Size
 	return int64(headerSize+4+trailer) + blocks.n
 }
 
-// writeRows writes the rows of v in blocks and returns how many each table has.
-func writeRows(out io.Writer, v *View) (map[byte]uint64, error) {
+// writeRows writes the rows of v in blocks, shows each encoding to seen, and returns how many rows each table has.
+func writeRows(out io.Writer, v *View, seen func(row []byte)) (map[byte]uint64, error) {
 	counts := map[byte]uint64{}
 	rows := newRowEncoder()
 	var block, row []byte
@@ -113,6 +118,7 @@ func writeRows(out io.Writer, v *View) (map[byte]uint64, error) {
 	}
 	v.Rows(func(r any) bool {
 		row = rows.append(row[:0], r)
+		seen(row)
 		counts[row[0]]++
 		block = append(block, row[0])
 		block = binary.BigEndian.AppendUint32(block, uint32(len(row)-1))
