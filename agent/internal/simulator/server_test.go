@@ -113,11 +113,11 @@ func (s *server) configure() (*config.Config, error) {
 		ports { dns = -1 serf_wan = -1 etcd = %d zookeeper = %d }
 		addresses { etcd = %[4]q zookeeper = %[4]q }
 		performance { raft_multiplier = %[8]d leave_drain_time = "100ms" }
-		autopilot { cleanup_dead_servers = false server_stabilization_time = "1s" }
+		autopilot { cleanup_dead_servers = %t server_stabilization_time = "1s" }
 		raft_snapshot_threshold = %d
 		raft_snapshot_interval = "500ms"
 		raft_trailing_logs = %d`,
-		s.name, s.id, s.dir, s.addr, len(s.h.servers), etcdPort, zooKeeperPort, s.multiplier, s.h.snapshotThreshold, s.h.trailingLogs)}})
+		s.name, s.id, s.dir, s.addr, len(s.h.servers), etcdPort, zooKeeperPort, s.multiplier, s.h.cleanUp, s.h.snapshotThreshold, s.h.trailingLogs)}})
 }
 
 // start runs a new process.

@@ -103,6 +103,8 @@ type history struct {
 	http      *http.Client
 
 	snapshotThreshold, trailingLogs int
+	// cleanUp lets Autopilot remove dead servers, as it does by default.
+	cleanUp bool
 	// crashSilence is how long the peers of a crashed server wait for its connections to end.
 	crashSilence time.Duration
 

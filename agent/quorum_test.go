@@ -1,0 +1,147 @@
+package agent_test
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// voterIDs returns the IDs of the voters, as an agent reports them.
+func voterIDs(t *testing.T, a *agenttest.Agent) (ids map[string]bool, err error) {
+	var configuration struct {
+		Servers []struct {
+			ID    string
+			Voter bool
+		}
+	}
+	err = a.GetJSON(t.Context(), "/v1/operator/raft/configuration", &configuration)
+	ids = map[string]bool{}
+	for _, s := range configuration.Servers {
+		if s.Voter {
+			ids[s.ID] = true
+		}
+	}
+	return ids, err
+}
+
+func awaitReadiness(t *testing.T, a *agenttest.Agent) {
+	t.Helper()
+	agenttest.Eventually(t, a.Name+" is ready", func() error {
+		if status, body, err := a.Do(t.Context(), http.MethodGet, "/v1/agent/ready", nil); status != http.StatusOK {
+			return fmt.Errorf("got %d %s, %v", status, body, err)
+		}
+		return nil
+	})
+}
+
+func stopAll(t *testing.T, agents ...*agenttest.Agent) {
+	t.Helper()
+	for _, a := range agents {
+		if err := a.Stop(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestSlowRollingRestartKeepsQuorum(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 3, 0)
+		for _, s := range c.Servers {
+			stopAll(t, s)
+			time.Sleep(time.Minute) // a reboot
+			leader := c.Leader()
+			leader.Put(t, "/v1/kv/key", s.Name)
+			if voters, err := voterIDs(t, leader); len(voters) != 3 {
+				t.Fatalf("while %s is down, the voters are %v, %v", s.Name, voters, err)
+			}
+			s.Rerun()
+			awaitReadiness(t, s)
+		}
+	})
+}
+
+func TestReplacementIsReadyWhenItVotes(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 3, 0)
+		leader, dead := c.Leader(), c.Followers()[0]
+		stopAll(t, dead)
+		replacement := c.AddServer("s4")
+		awaitReadiness(t, replacement)
+		if voters, err := voterIDs(t, leader); !voters[replacement.NodeID()] {
+			t.Errorf("%s is ready, but the voters are %v, %v", replacement.Name, voters, err)
+		}
+		c.Eventually("the dead server is removed", func() error {
+			if voters, err := voterIDs(t, leader); len(voters) != 3 || voters[dead.NodeID()] {
+				return fmt.Errorf("the voters are %v, %v", voters, err)
+			}
+			return nil
+		})
+	})
+}
+
+// After a restart of all servers, gossip knows nothing about the one that stays down.
+func TestQuorumWorksWithoutTheThirdServer(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 3, 0)
+		stopAll(t, c.Servers...)
+		c.Servers[0].Rerun()
+		c.Servers[1].Rerun()
+		for _, s := range c.Servers[:2] {
+			awaitReadiness(t, s)
+			s.Put(t, "/v1/session/create", `{"NodeChecks": []}`)
+		}
+	})
+}
+
+func TestCorruptRowIsRepaired(t *testing.T) {
+	for _, test := range []struct {
+		name    string
+		servers int
+		// snapshots is the interval of Raft snapshots. Otherwise only the periodic check or a backup finds the row.
+		snapshots string
+		backup    bool
+	}{{"periodic check", 1, "24h", false}, {"backup", 1, "24h", true}, {"snapshot", 3, "5s", false}} {
+		t.Run(test.name, func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				c := agenttest.StartCluster(t, test.servers, 0, agenttest.HCL(fmt.Sprintf(`raft_snapshot_threshold = 1 raft_snapshot_interval = %q`, test.snapshots)))
+				s := c.Leader()
+				s.Put(t, "/v1/kv/key", "right")
+				time.Sleep(15 * time.Second) // so that only the second key is after a snapshot
+				s.Put(t, "/v1/kv/later", "right")
+				row, _, err := s.Store().Read(t.Context(), mvcc.ReadOptions{}, &kv.Get{Key: "key"})
+				if err != nil {
+					t.Fatal(err)
+				}
+				row.(*kv.Entry).Value = []byte("wrong")
+				if got, err := s.ReadKey(t.Context(), "key", ""); got != "wrong" {
+					t.Fatalf("the row was not corrupted: %q, %v", got, err)
+				}
+				if test.backup {
+					if status, _, err := s.Do(t.Context(), http.MethodGet, "/v1/snapshot", nil); status == http.StatusOK && err == nil {
+						t.Error("a backup of the corrupt state succeeded")
+					}
+				} else if test.snapshots == "24h" {
+					time.Sleep(5 * time.Minute)
+				}
+				c.Eventually("the server has its data again", func() error {
+					for _, key := range []string{"key", "later"} {
+						if got, err := s.ReadKey(t.Context(), key, "&stale"); got != "right" {
+							return fmt.Errorf("%s is %q, %v", key, got, err)
+						}
+					}
+					return nil
+				})
+				_, backup, err := s.Do(t.Context(), http.MethodGet, "/v1/snapshot", nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				s.Put(t, "/v1/snapshot", backup)
+			})
+		})
+	}
+}
