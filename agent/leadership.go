@@ -61,6 +61,7 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 		Address:       g.members.ServerAddress,
 		Coordinates:   coordinates,
 		ForceLeave:    func(ctx context.Context, name string) error { return g.pool.ForceLeave(ctx, name, false) },
+		Pruned:        g.pool.Pruned,
 		TellForgotten: g.cluster.TellForgotten,
 		Check:         v.servers.Check,
 		MayPropose:    g.versions.MayPropose,

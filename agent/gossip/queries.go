@@ -26,6 +26,24 @@ func (p *Pool) Members() []Member { return p.listed(p.table.records) }
 // Servers lists those of [Pool.Members] that are servers: a few of perhaps thousands.
 func (p *Pool) Servers() []Member { return p.listed(p.table.servers) }
 
+// Pruned reports whether the server with a node ID was removed with [Pool.ForceLeave] and prune, and
+// is listed under no other name.
+func (p *Pool) Pruned(id string) bool {
+	p.table.mu.Lock()
+	defer p.table.mu.Unlock()
+	pruned := false
+	for _, r := range p.table.servers {
+		if r.id != id {
+			continue
+		}
+		if !r.hidden() {
+			return false
+		}
+		pruned = pruned || !r.succeeded
+	}
+	return pruned
+}
+
 // Size returns the number of known members, including those that failed or left.
 func (p *Pool) Size() int { return int(p.table.size.Load()) }
 

@@ -115,6 +115,8 @@ type Deps struct {
 	Address func(id string) string
 	// ForceLeave makes a member that failed one that left.
 	ForceLeave func(ctx context.Context, name string) error
+	// Pruned reports whether a server was forced to leave and is no longer listed. It may be nil.
+	Pruned func(id string) bool
 	// TellForgotten tells members that the catalog had lost their nodes, and what is
 	// registered with their agents with them. Without it none is told.
 	TellForgotten func(names []string) error

@@ -72,6 +72,12 @@ func (d *Deps) reconcileServers(ctx context.Context, kept map[string]string) err
 			errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, m.ID) }))
 		}
 	}
+	for id := range inRaft {
+		if d.Pruned != nil && d.Pruned(id) {
+			d.Logger.Info("removing a server that left", "id", id)
+			errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, id) }))
+		}
+	}
 	for id := range kept {
 		if !living[id] || inRaft[id] {
 			delete(kept, id)
