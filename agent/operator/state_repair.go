@@ -34,6 +34,7 @@ type repairer struct {
 	alone    func() bool
 	adopt    func(ctx context.Context, held bool) error
 	save     func(context.Context) error
+	abdicate func(context.Context) error
 	keep     func()       // saves the diverged state for the operator
 	rebuild  func() error // replaces the state from this server's own snapshot and log
 	log      *slog.Logger
@@ -52,7 +53,7 @@ type repairer struct {
 func (s *Server) RepairState(ctx context.Context) error {
 	r := &repairer{
 		mismatch: s.Replica.Machine.Mismatch, accept: s.Replica.Machine.Accept, alone: s.alone, adopt: s.adopt, save: s.renewSnapshots,
-		keep: s.keepDiverged, rebuild: func() error { return s.Replica.Machine.Rebuild(s.Replica.Node.Replay) }, log: s.Logger,
+		abdicate: s.abdicate, keep: s.keepDiverged, rebuild: func() error { return s.Replica.Machine.Rebuild(s.Replica.Node.Replay) }, log: s.Logger,
 	}
 	verified := time.Now()
 	return every(ctx, repairInterval, func(ctx context.Context) {
@@ -67,10 +68,14 @@ func (s *Server) RepairState(ctx context.Context) error {
 // look performs the next step of a repair, if one is needed.
 func (r *repairer) look(ctx context.Context) {
 	if found := r.mismatch(); found != nil {
-		if found.Corrupt && found != r.said && r.reload(found) {
-			return
-		}
 		if found != r.said {
+			// The next steps can take long, and would stall the cluster if this server is the leader.
+			if !r.alone() {
+				_ = r.abdicate(ctx) // adopt tries again, and reports a failure
+			}
+			if found.Corrupt && r.reload(found) {
+				return
+			}
 			r.log.Error(PhraseDiffers, "index", found.Index, "own_hash", found.Have.String(), "leader_hash", found.Want.String(),
 				"detail", "this server's state has diverged; it rejects reads until it has fetched the leader's state")
 			r.said = found
@@ -226,5 +231,9 @@ func (s *Server) AnswerState(ctx context.Context, _ *rpc.QueryRequest, body []by
 	if err := s.Replica.Trusted(); err != nil {
 		return err
 	}
-	return s.Replica.Machine.Offer(&peer.Writer{Send: send})
+	err := s.Replica.Machine.Offer(&peer.Writer{Send: send})
+	if errors.Is(err, state.ErrCorrupt) {
+		s.Replica.Machine.Verify()
+	}
+	return err
 }

@@ -40,6 +40,7 @@ func TestStateThatWasTakenOverIsSaved(t *testing.T) {
 				}
 				return nil
 			},
+			abdicate: func(context.Context) error { return nil },
 			keep: func() {
 				if kept++; adopted > 0 {
 					t.Error("the diverged state is saved after it may have been replaced")

@@ -36,7 +36,14 @@ func (m *Machine) Rebuild(replay func(fsm raft.FSM, through uint64) error) error
 	if err := replay(scratch, through); err != nil {
 		return err
 	}
-	m.replace(scratch.View())
+	if found := scratch.Mismatch(); found != nil {
+		return found
+	}
+	view := scratch.View()
+	if view.Recount() != view.sum {
+		return ErrCorrupt
+	}
+	m.replace(view)
 	m.mismatch.Store(nil)
 	m.hashes.begin(through)
 	return nil
