@@ -72,16 +72,31 @@ func TestReplacementIsReadyWhenItVotes(t *testing.T) {
 		stopAll(t, dead)
 		replacement := c.AddServer("s4")
 		awaitReadiness(t, replacement)
-		if voters, err := voterIDs(t, leader); !voters[replacement.NodeID()] {
-			t.Errorf("%s is ready, but the voters are %v, %v", replacement.Name, voters, err)
+		time.Sleep(100 * time.Millisecond) // a few round trips, far less than the interval of the cleanup
+		if voters, err := voterIDs(t, leader); len(voters) != 3 || !voters[replacement.NodeID()] || voters[dead.NodeID()] {
+			t.Errorf("%s is ready in place of %s, but the voters are %v, %v", replacement.NodeID(), dead.NodeID(), voters, err)
 		}
-		c.Eventually("the dead server is removed", func() error {
-			if voters, err := voterIDs(t, leader); len(voters) != 3 || voters[dead.NodeID()] {
-				return fmt.Errorf("the voters are %v, %v", voters, err)
-			}
-			return nil
-		})
 	})
+}
+
+func TestForceLeaveRemovesAVoter(t *testing.T) {
+	for _, query := range []string{"", "?prune"} {
+		t.Run(query, func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				c := agenttest.StartCluster(t, 3, 0)
+				leader, followers := c.Leader(), c.Followers()
+				stopAll(t, followers[0])
+				time.Sleep(15 * time.Second) // it stays down, and keeps its vote
+				followers[1].Put(t, "/v1/agent/force-leave/"+followers[0].Name+query, "")
+				c.Eventually("it is removed", func() error {
+					if voters, err := voterIDs(t, leader); len(voters) != 2 {
+						return fmt.Errorf("the voters are %v, %v", voters, err)
+					}
+					return nil
+				})
+			})
+		})
+	}
 }
 
 // After a restart of all servers, gossip knows nothing about the one that stays down.

@@ -106,11 +106,13 @@ func (d *Deps) runAutopilot(ctx context.Context) {
 		d.demoteFresh(ctx, servers, stats)
 		report := d.judge(servers, stats)
 		d.Autopilot.report.Store(report)
-		d.promoteStable(ctx, report)
-		if now := time.Now(); now.Sub(cleaned) >= CleanupInterval {
+		inDispute := sync.OnceValue(func() bool { return d.inDispute(ctx) })
+		// A dead voter beside its replacement raises the quorum, so it is removed at once.
+		promoted := d.promoteStable(ctx, report, inDispute)
+		if now := time.Now(); promoted || now.Sub(cleaned) >= CleanupInterval {
 			cleaned = now
 			if d.Config().CleanupDeadServers {
-				d.cleanUp(ctx, report)
+				d.cleanUp(ctx, report, inDispute)
 			}
 		}
 		select {
@@ -229,18 +231,22 @@ func (p *Autopilot) keepOnly(servers []RaftServer) {
 	}
 }
 
-// promoteStable gives their vote to servers that were healthy for long enough.
-func (d *Deps) promoteStable(ctx context.Context, report *Report) {
+// promoteStable gives their vote to servers that were healthy for long enough, and reports whether
+// there were any.
+func (d *Deps) promoteStable(ctx context.Context, report *Report, inDispute func() bool) (promoted bool) {
 	wait := d.Config().ServerStabilizationTime
 	for _, s := range report.Servers {
-		if s.Voter || !s.Healthy || time.Since(s.StableSince) < wait || d.inDispute(ctx) {
+		if s.Voter || !s.Healthy || time.Since(s.StableSince) < wait || inDispute() {
 			continue
 		}
 		d.Logger.Info("promoting a server to voter", "server", s.Name, "id", s.ID)
 		if err := d.promote(ctx, s.ID, s.Stats); err != nil {
 			d.Logger.Warn("cannot promote a server to voter", "server", s.Name, "id", s.ID, "error", err)
+			continue
 		}
+		promoted = true
 	}
+	return promoted
 }
 
 // keepAutopilotConfig writes the configuration from files if none is stored.

@@ -377,8 +377,9 @@ func TestVotersDoNotChangeDuringADispute(t *testing.T) {
 			report.Servers = append(report.Servers, h)
 		}
 		round := func() []string {
-			d.cleanUp(t.Context(), report)
-			d.promoteStable(t.Context(), report)
+			inDispute := func() bool { return d.inDispute(t.Context()) }
+			d.cleanUp(t.Context(), report, inDispute)
+			d.promoteStable(t.Context(), report, inDispute)
 			return s.took()
 		}
 		if got := round(); len(got) > 0 {

@@ -14,13 +14,15 @@ const minVoters = 3
 // cleanUp removes dead servers from the Raft configuration: non-voters at once, and voters only while
 // enough others remain. A voter that merely restarts would otherwise return without its vote, and
 // the restart of the next one would lose quorum. Servers that left are removed by reconcileServers.
-func (d *Deps) cleanUp(ctx context.Context, report *Report) {
+func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() bool) {
 	voters := 0
-	var dead []ServerHealth
-	for _, s := range report.Servers {
+	for _, s := range d.Raft.Servers() { // the report precedes this round's promotions
 		if s.Voter {
 			voters++
 		}
+	}
+	var dead []ServerHealth
+	for _, s := range report.Servers {
 		gone := s.Status == gossip.None && (d.Autopilot.hasMet(s.ID) || d.settled()) || s.Status == gossip.Left
 		switch {
 		case s.Leader || s.Answered || !gone && s.Status != gossip.Failed:
@@ -33,7 +35,7 @@ func (d *Deps) cleanUp(ctx context.Context, report *Report) {
 		}
 	}
 	removable := min(len(dead), (voters-1)/2, voters-d.leastVoters(report))
-	if removable <= 0 || d.inDispute(ctx) {
+	if removable <= 0 || inDispute() {
 		return
 	}
 	for _, s := range dead[:removable] {

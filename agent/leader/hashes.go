@@ -84,8 +84,8 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 	return decided, dissent
 }
 
-// inDispute reports whether the servers have different states and no quorum agrees on one. A change
-// of the voters could then decide for the wrong state. It asks them anew, because the last poll can
+// inDispute reports whether the servers have different states. A change of the voters could then
+// decide for the wrong one, or cause a tie. It asks them anew, because the last poll can
 // be old or belong to another leader.
 func (d *Deps) inDispute(ctx context.Context) bool {
 	if d.HashAt == nil || !d.MayPropose(pollVersion) {
@@ -97,8 +97,8 @@ func (d *Deps) inDispute(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, statsLimit)
 	defer cancel()
-	d.pollHashes(ctx, check)
-	return d.Autopilot.disputed.Load()
+	_, dissent := d.pollHashes(ctx, check)
+	return dissent || d.Autopilot.disputed.Load()
 }
 
 // prevailing returns the hash that a quorum of voters has, if there is one.
