@@ -59,7 +59,7 @@ test:
 
 ## race: run the short tests with the race detector
 race:
-	CGO_ENABLED=1 go test -race -short -parallel 3 -timeout $(LIMIT_RACE) ./...
+	CGO_ENABLED=1 go test -race -short -cpu=1 -parallel=4 -timeout $(LIMIT_RACE) ./...
 
 ## lint: run gofmt, vet and staticcheck
 lint:
@@ -127,7 +127,8 @@ faults:
 
 ## chaos: inject network, disk and clock faults for CHAOSTIME per test; count false alarms and needless elections
 chaos:
-	go test -count=1 -run '^Test(Chaos|Netns)' -timeout $(LIMIT_CHAOS) -v ./agent -chaos=$(CHAOSTIME)
+	go test -count=1 -run '^TestChaos' -timeout $(LIMIT_CHAOS) -v ./agent -chaos=$(CHAOSTIME)
+	go test -count=1 -run '^TestNetns' -timeout $(LIMIT_CHAOS) -v $(E2E) -netns
 
 ## upgrade: upgrade a cluster of each release, one agent at a time, under load
 upgrade:
@@ -143,11 +144,11 @@ migration:
 
 ## fleet: measure how FLEET real client agents on this host recover from overload
 fleet: build
-	go test -bench Fleet -benchtime 1x -v ./agent/internal/fleet -binary=$(CURDIR)/bin/muster -agents=$(FLEET)
+	MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench Fleet -benchtime 1x -v ./agent/internal/fleet -agents=$(FLEET)
 
 ## scale: measure three servers with SCALE simulated agents, and gossip with MEMBERS in virtual time
 scale: build
-	for n in $(SCALE); do go test -bench Scale -benchtime 1x -v ./agent/internal/fleet -binary=$(CURDIR)/bin/muster -agents=$$n || exit 1; done
+	for n in $(SCALE); do MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench Scale -benchtime 1x -v ./agent/internal/fleet -agents=$$n || exit 1; done
 	go test -count=1 -run '^TestVirtualPool$$' -timeout $(LIMIT_BENCH) -v ./agent/gossip -members=$(MEMBERS)
 
 ## soak: send every kind of request for SOAKTIME, then check for heap and goroutine leaks
