@@ -4,12 +4,17 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"reflect"
+	"runtime"
+	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/consul/api"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
@@ -17,7 +22,7 @@ import (
 )
 
 // upgradeTime is how long clusters are upgraded.
-var upgradeTime = flag.Duration("upgrade", 0, "minimum duration of TestUpgrade for each release; every upgrade order runs at least once, and 0 skips the test")
+var upgradeTime = flag.Duration("upgrade", 0, "minimum duration of TestUpgrade; each cluster is upgraded at least once, and 0 skips the test")
 
 // upgradeClients is how many clients work at each agent meanwhile.
 const upgradeClients = 2
@@ -38,25 +43,40 @@ type upgrade struct {
 	etcd      *etcdWorkload
 	zooKeeper *zooKeeperTrial
 	znodes    []znodeSet // one for each mix of versions
+
+	// These are used if the release has protocol 8.
+	kubernetes kubernetesStub
+	bridges    []kubernetesBridge // one for each mix of versions, as are zoned and batches
+	zoned      []zonedService
+	batches    []concurrentWrites // only after a restore; otherwise they are part of the etcd workload
+	puts       []etcdEvent        // the acknowledged single puts of that workload, guarded by its mutex
 }
 
-// upgradeCourses are the orders in which agents are upgraded. In each state between two
-// steps, all agents must carry out operations.
-var upgradeCourses = []struct {
+// upgradeCourse is an order in which agents are upgraded.
+type upgradeCourse struct {
 	name string
-	run  func(t *testing.T, u *upgrade)
-}{
-	{name: "servers first", run: func(t *testing.T, u *upgrade) {
-		last := u.Leader(t)
-		others := u.Followers(last)
-		u.renew(t, others[0]) // an old server leads a new one
-		u.handOver(t, others[0])
-		u.renew(t, others[1]) // a new server leads an old one
-		u.handOver(t, last)
-		u.renew(t, last)
-		u.renew(t, u.Clients...) // old clients have asked new servers
-	}},
+	// restored makes the cluster restore a snapshot through its log first. The etcd workload does not run
+	// then, because its model needs revisions that begin at 1.
+	restored bool
+	run      func(t *testing.T, u *upgrade)
+}
+
+// upgradeCourses lists the courses. After each of their steps, all agents must serve requests.
+var upgradeCourses = []upgradeCourse{
+	{name: "servers first", run: serversFirst},
 	{name: "clients first", run: clientsFirst},
+	{name: "after a restore", run: serversFirst, restored: true},
+}
+
+func serversFirst(t *testing.T, u *upgrade) {
+	last := u.Leader(t)
+	others := u.Followers(last)
+	u.renew(t, others[0]) // an old server leads a new one
+	u.handOver(t, others[0])
+	u.renew(t, others[1]) // a new server leads an old one
+	u.handOver(t, last)
+	u.renew(t, last)
+	u.renew(t, u.Clients...) // old clients have asked new servers
 }
 
 // clientsFirst upgrades a server that leads in the middle.
@@ -70,26 +90,41 @@ func clientsFirst(t *testing.T, u *upgrade) {
 // TestUpgrade upgrades a cluster of each release, one agent at a time, under load. Only requests
 // to the restarting agent may fail, and no acknowledged write may be lost. Requests of etcd and ZooKeeper
 // clients may also fail at other agents, but their histories must be consistent.
+//
+// The clusters run side by side. Those with etcd and ZooKeeper clients need about one CPU each, and
+// requests fail at a server that is starved for a second, so only one of them runs for every two CPUs.
 func TestUpgrade(t *testing.T) {
 	if *upgradeTime == 0 {
 		t.Skip("it takes minutes, and builds another version: give -upgrade")
 	}
+	busy := make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
+	began := time.Now()
 	for _, from := range releases {
 		released := from.build(t)
-		for began, round := time.Now(), 0; round == 0 || time.Since(began) < *upgradeTime && !t.Failed(); round++ {
-			for _, c := range upgradeCourses {
-				t.Run(fmt.Sprintf("%s %s %d", from.commit, c.name, round), func(t *testing.T) {
-					u := startUpgrade(t, from, released, uint64(round))
-					c.run(t, u)
-					u.finish(t)
-				})
+		for _, c := range upgradeCourses {
+			if c.restored && !from.protocol8 {
+				continue
 			}
+			t.Run(from.commit+" "+c.name, func(t *testing.T) {
+				t.Parallel()
+				if from.stores {
+					busy <- struct{}{}
+					defer func() { <-busy }()
+				}
+				for round := 0; round == 0 || time.Since(began) < *upgradeTime && !t.Failed(); round++ {
+					t.Run(fmt.Sprint(round), func(t *testing.T) {
+						u := startUpgrade(t, from, released, c.restored, uint64(round))
+						c.run(t, u)
+						u.finish(t)
+					})
+				}
+			})
 		}
 	}
 }
 
 // startUpgrade starts a cluster of a released binary, and the clients that use it.
-func startUpgrade(t *testing.T, from release, released string, seed uint64) *upgrade {
+func startUpgrade(t *testing.T, from release, released string, restored bool, seed uint64) *upgrade {
 	t.Helper()
 	f := newCluster(t, 3, 2, "")
 	u := &upgrade{trial: &trial{Cluster: f}, from: from, next: f.Binary, checks: map[*proctest.Agent]map[string]*api.AgentCheck{}}
@@ -106,38 +141,102 @@ func startUpgrade(t *testing.T, from release, released string, seed uint64) *upg
 			v.HCL = u.stores[v].hcl()
 		}
 	}
+	if from.protocol8 {
+		f.HCL += "\n" + inZoneA
+		u.kubernetes = startKubernetesStub(t, "127.0.0.1:0")
+	}
 	f.Start(t)
+	if restored {
+		p := u.Leader(t)
+		restoreThroughLog(t, p, saveSnapshot(t, p), "restored")
+	}
 	u.witness = startWitness(t, f)
 	for _, v := range u.Agents() {
 		u.awaitChecks(t, v)
 	}
 	u.load = agenttest.StartLoad("u", seed, upgradeClients, loadTargets(u.Cluster))
 	t.Cleanup(u.load.Stop)
+	u.load.Calm() // leaves CPU time to the other clusters
 	if from.diskFormat >= 2 {
 		u.load.StartHolders(seed, 1)
 	}
 	if from.stores {
-		u.startStoreClients(t)
+		u.startStoreClients(t, restored)
 	}
 	u.awaitAllClients(t)
 	return u
 }
 
-func (u *upgrade) startStoreClients(t *testing.T) {
+func (u *upgrade) startStoreClients(t *testing.T, restored bool) {
 	t.Helper()
 	var etcd, zooKeeper []string
 	for _, v := range u.Agents() {
 		etcd, zooKeeper = append(etcd, u.stores[v].etcdAddress()), append(zooKeeper, u.stores[v].zooKeeperAddress())
 	}
-	u.zooKeeper, u.etcd = startZooKeeperTrial(t, zooKeeper), startEtcdWorkload(t, etcd)
+	if u.zooKeeper = startZooKeeperTrial(t, zooKeeper); restored {
+		return
+	}
+	if u.etcd = startEtcdWorkload(t, etcd); u.from.protocol8 {
+		u.etcd.writers.every(time.Second/4, u.putConcurrently)
+	}
+}
+
+// putConcurrently sends single puts to one agent, which batches them. No transaction of the etcd workload can be batched.
+func (u *upgrade) putConcurrently(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, etcdCallTimeout)
+	defer cancel()
+	w, kv := u.etcd, pb.NewKVClient(u.etcd.conns[rand.N(len(u.etcd.conns))])
+	var group sync.WaitGroup
+	for i := range 6 {
+		group.Go(func() {
+			// The history finds such a transaction by its value. It reads nothing, so it has no result to check there.
+			x := etcdTxn{puts: []string{fmt.Sprint("batched/", i)}, value: fmt.Sprint(rand.Uint64()), sent: time.Since(w.began)}
+			r, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(x.puts[0]), Value: []byte(x.value)})
+			w.locked(func() {
+				if w.txns = append(w.txns, x); err == nil {
+					u.puts = append(u.puts, etcdEvent{r.Header.Revision, x.puts[0], x.value})
+				}
+			})
+		})
+	}
+	group.Wait()
+}
+
+// checkPuts checks that each acknowledged put took effect at the revision that its client got.
+func (u *upgrade) checkPuts(t *testing.T) {
+	t.Helper()
+	if len(u.puts) == 0 {
+		t.Error("no concurrent put succeeded")
+	}
+	for _, put := range u.puts {
+		if !slices.Contains(u.etcd.log, put) {
+			t.Fatalf("no watcher saw the acknowledged put %+v", put)
+		}
+	}
+}
+
+// useProtocol8 creates the objects of that protocol through an agent, and begins an import. The returned
+// function finishes the import through the same agent.
+func (u *upgrade) useProtocol8(t *testing.T, v *proctest.Agent, name string) (finishImport func()) {
+	t.Helper()
+	u.bridges = append(u.bridges, createKubernetesBridge(t, v, u.kubernetes, name))
+	u.zoned = append(u.zoned, createZonedService(t, v, name))
+	if u.etcd == nil {
+		u.batches = append(u.batches, writeConcurrently(t, dialEtcd(t, u.stores[v]), "/"+name+"/"))
+	}
+	const zxid = 5
+	root := beginSubtreeImport(t, v, name, zxid)
+	return func() { root.finish(t, v, u.stores[v], zxid) }
 }
 
 // awaitAllClients waits until the clients of each protocol make progress at every agent.
 func (u *upgrade) awaitAllClients(t *testing.T) {
 	t.Helper()
 	u.awaitProgress(t, u.Agents()...)
-	if u.from.stores {
+	if u.etcd != nil {
 		u.etcd.awaitWrites(noAgent)
+	}
+	if u.from.stores {
 		u.zooKeeper.awaitWrites(u.zooKeeper.addresses)
 	}
 }
@@ -179,6 +278,10 @@ func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 			u.znodes = append(u.znodes, createZnodeSet(t, v, u.stores[v], "before-"+v.Name))
 			delay = createLockDelay(t, v, "before-"+v.Name, longestLockDelay)
 		}
+		finishImport := func() {}
+		if u.from.protocol8 {
+			finishImport = u.useProtocol8(t, v, "before-"+v.Name)
+		}
 		began := time.Now()
 		u.witness.excuse(v)
 		if code := v.Stop(t, syscall.SIGTERM); code != 0 && code != 1 {
@@ -195,6 +298,7 @@ func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 		if u.from.stores {
 			delay.use(t, v)
 		}
+		finishImport()
 		u.nobodyElseNoticed(t, v, "the restart of "+v.Name)
 		t.Logf("%s was restarted: %s", v.Name, time.Since(began).Round(time.Millisecond))
 	}
@@ -238,10 +342,23 @@ func (u *upgrade) finish(t *testing.T) {
 	if err := u.load.Finish(); err != nil {
 		t.Error(err)
 	}
+	// Without faults, run only stops the clients and checks their histories.
 	if u.from.stores {
-		// Without faults, run only stops the clients and checks their histories.
 		u.zooKeeper.run(nil, nil)
-		u.etcd.run(nil, nil)
+	}
+	if u.etcd != nil {
+		if u.etcd.run(nil, nil); u.from.protocol8 {
+			u.checkPuts(t)
+		}
+	}
+	for _, writes := range u.batches {
+		writes.use(t, u.stores[u.Clients[0]])
+	}
+	for _, service := range u.zoned {
+		service.use(t, u.Clients[0])
+	}
+	for _, bridge := range u.bridges {
+		bridge.use(t, u.Clients[0])
 	}
 	for _, set := range u.znodes {
 		set.use(t, u.Clients[0], u.stores[u.Clients[0]], false)

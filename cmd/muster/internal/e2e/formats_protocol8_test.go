@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -138,8 +139,12 @@ func (root subtreeImport) step(t *testing.T, p *proctest.Agent, fields string) {
 func (root subtreeImport) finish(t *testing.T, p *proctest.Agent, ports storePorts, zxid int64) {
 	t.Helper()
 	const operationTimeout = -7
-	awaitZooKeeper(t, ports.zooKeeperAddress())
-	conn := dialZooKeeper(t, ports.zooKeeperAddress())
+	var conn *zktest.Conn
+	eventually(t, settleLimit, "a ZooKeeper session opens", func(context.Context) (err error) {
+		conn, err = zktest.Dial(ports.zooKeeperAddress(), zktest.Session{Timeout: time.Minute}, settleLimit)
+		return err
+	})
+	defer conn.Close()
 	sync, early := zktest.Request{Op: zktest.Sync, Path: "/"}, zktest.Request{Op: zktest.GetData, Path: string(root) + "/early"}
 	if got, err := conn.Pipeline(sync, early); err != nil || got[1].Code != operationTimeout {
 		t.Errorf("%s during its import: %+v, %v; want the code %d", early.Path, got, err, operationTimeout)

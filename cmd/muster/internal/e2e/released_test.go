@@ -12,9 +12,15 @@ type release struct {
 	commit     string
 	diskFormat int
 	stores     bool // whether it has the etcd and ZooKeeper stores, bridges and traffic policies
+	protocol8  bool // whether it has what formats_protocol8_test.go creates
 }
 
-var releases = []release{{"b309bad", 1, false}, {"33b00ae", 2, false}, {"94339dd", 2, true}, {"52b8ce33", 2, true}}
+var releases = []release{
+	{commit: "b309bad", diskFormat: 1},
+	{commit: "33b00ae", diskFormat: 2},
+	{commit: "94339dd", diskFormat: 2, stores: true},
+	{commit: "52b8ce33", diskFormat: 2, stores: true, protocol8: true},
+}
 
 // build returns the path of the release's binary, which is built from the repository's history.
 func (r release) build(t testing.TB) string {
