@@ -156,20 +156,24 @@ func TestFormats(t *testing.T) {
 	if shared == "" {
 		shared = filepath.Join(sourceTop, "..", "shared")
 	}
-	for _, parent := range []string{filepath.Join("testdata", "formats"), filepath.Join(shared, "formats")} {
-		folders, err := filepath.Glob(filepath.Join(parent, "*", "expected.json"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(folders) == 0 {
-			t.Run(parent, func(t *testing.T) {
-				t.Skipf("there is no recorded data in %s (MUSTER_SHARED names the folder above)", parent)
-			})
-		}
-		for _, file := range folders {
-			folder := filepath.Dir(file)
-			t.Run(folder, func(t *testing.T) { openRecorded(t, folder) })
-		}
+	for name, parent := range map[string]string{"testdata": "testdata", "shared": shared} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			files, err := filepath.Glob(filepath.Join(parent, "formats", "*", "expected.json"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if len(files) == 0 {
+				t.Skipf("there is no recorded data in %s (MUSTER_SHARED names the directory)", parent)
+			}
+			for _, file := range files {
+				dir := filepath.Dir(file)
+				t.Run(filepath.Base(dir), func(t *testing.T) {
+					t.Parallel()
+					openRecorded(t, dir)
+				})
+			}
+		})
 	}
 }
 
