@@ -25,7 +25,9 @@ type watched struct {
 
 func newWatched() *watched {
 	w := &watched{Machine: NewMachine()}
-	w.OnMismatch = func(index uint64, want, have mvcc.Sum) { w.told = append(w.told, Mismatch{Index: index, Want: want, Have: have}) }
+	w.OnMismatch = func(index uint64, want, have mvcc.Sum) {
+		w.told = append(w.told, Mismatch{Index: index, Want: want, Have: have})
+	}
 	return w
 }
 
