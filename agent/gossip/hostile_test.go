@@ -17,6 +17,7 @@ import (
 )
 
 // heap returns the bytes in use after a collection.
+// heap measures the whole process, so a test that uses it must not be parallel.
 func heap() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -45,7 +46,6 @@ func cutWithin(t testing.TB, conn net.Conn, limit time.Duration) {
 }
 
 func TestGarbageOnThePort(t *testing.T) {
-	t.Parallel()
 	retryAfterStall(t, func(t testing.TB) {
 		nodes := cluster(t, 3, 1, paced(1)) // the garbage keeps pings out for a while
 		target := nodes[0].Addr()
@@ -102,7 +102,6 @@ func header(nodes, state uint64) []byte {
 }
 
 func TestOversizeStreamsAreCut(t *testing.T) {
-	t.Parallel()
 	n := open(t, 0, func(cfg *Config) { cfg.Timing.StreamTimeout = 2 * time.Minute })
 	before := heap()
 	for _, b := range [][]byte{
