@@ -91,13 +91,13 @@ func clientsFirst(t *testing.T, u *upgrade) {
 // to the restarting agent may fail, and no acknowledged write may be lost. Requests of etcd and ZooKeeper
 // clients may also fail at other agents, but their histories must be consistent.
 //
-// The clusters run side by side. Those with etcd and ZooKeeper clients need about one CPU each, and
-// requests fail at a server that is starved for a second, so only one of them runs for every two CPUs.
+// The clusters run side by side. Requests fail at a server that is starved for a second, so only one runs
+// for each CPU.
 func TestUpgrade(t *testing.T) {
 	if *upgradeTime == 0 {
 		t.Skip("it takes minutes, and builds another version: give -upgrade")
 	}
-	busy := make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
+	busy := make(chan struct{}, runtime.GOMAXPROCS(0))
 	began := time.Now()
 	for _, from := range releases {
 		released := from.build(t)
@@ -107,10 +107,8 @@ func TestUpgrade(t *testing.T) {
 			}
 			t.Run(from.commit+" "+c.name, func(t *testing.T) {
 				t.Parallel()
-				if from.stores {
-					busy <- struct{}{}
-					defer func() { <-busy }()
-				}
+				busy <- struct{}{}
+				defer func() { <-busy }()
 				for round := 0; round == 0 || time.Since(began) < *upgradeTime && !t.Failed(); round++ {
 					t.Run(fmt.Sprint(round), func(t *testing.T) {
 						u := startUpgrade(t, from, released, c.restored, uint64(round))
@@ -129,7 +127,6 @@ func startUpgrade(t *testing.T, from release, released string, restored bool, se
 	f := newCluster(t, 3, 2, "")
 	u := &upgrade{trial: &trial{Cluster: f}, from: from, next: f.Binary, checks: map[*proctest.Agent]map[string]*api.AgentCheck{}}
 	f.Binary = released
-	f.RaftMultiplier = 4 // prevents elections that a busy machine would cause
 	if from.diskFormat >= 2 {
 		f.HCL = agenttest.HolderSettings + bootstrapACLs
 	}
@@ -176,7 +173,7 @@ func (u *upgrade) startStoreClients(t *testing.T, restored bool) {
 	if u.zooKeeper = startZooKeeperTrial(t, zooKeeper); restored {
 		return
 	}
-	if u.etcd = startEtcdWorkload(t, etcd); u.from.protocol8 {
+	if u.etcd = startEtcdWorkload(t, etcd, 4*etcdFaultPace); u.from.protocol8 {
 		u.etcd.writers.every(time.Second/4, u.putConcurrently)
 	}
 }

@@ -24,7 +24,7 @@ func TestEtcdProcessFaults(t *testing.T) {
 	f := newFastCluster(t, 3, 1, earlySnapshots)
 	addresses := openPort(t, f, "etcd")
 	f.Start(t)
-	w := startEtcdWorkload(t, addresses)
+	w := startEtcdWorkload(t, addresses, etcdFaultPace)
 	kill := func(v *proctest.Agent) {
 		v.Kill(t)
 		w.outlast(slices.Index(f.Agents(), v))
@@ -52,7 +52,7 @@ func TestEtcdPartitions(t *testing.T) {
 	for _, a := range c.Agents() {
 		addresses = append(addresses, a.EtcdAddr())
 	}
-	w := startEtcdWorkload(t, addresses)
+	w := startEtcdWorkload(t, addresses, etcdFaultPace)
 	isolate := func(a *agenttest.Agent, cut func(victim, other string)) {
 		for _, other := range c.Agents() {
 			if other != a {

@@ -18,6 +18,8 @@ import (
 const (
 	etcdLeaseTTL    = 2 * time.Second
 	etcdCallTimeout = 5 * time.Second
+	// etcdFaultPace is the pace of the workload in fault tests.
+	etcdFaultPace = 25 * time.Millisecond
 )
 
 // etcdWorkload runs transactions, watches, leases and compactions at every agent, and records the results.
@@ -58,7 +60,8 @@ func (g *loopGroup) stop() {
 	g.running.Wait()
 }
 
-func startEtcdWorkload(t *testing.T, addresses []string) *etcdWorkload {
+// startEtcdWorkload starts clients that each send a request once per pace.
+func startEtcdWorkload(t *testing.T, addresses []string, pace time.Duration) *etcdWorkload {
 	w := &etcdWorkload{t: t, began: time.Now(), logged: 1, writes: make([]int64, len(addresses)), watched: make([]int64, len(addresses))}
 	w.leases = map[string]time.Duration{}
 	redial := grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: time.Second / 10, Multiplier: 1, MaxDelay: time.Second}, MinConnectTimeout: etcdCallTimeout}
@@ -72,7 +75,6 @@ func startEtcdWorkload(t *testing.T, addresses []string) *etcdWorkload {
 	}
 	t.Cleanup(w.watchers.stop)
 	t.Cleanup(w.writers.stop)
-	const pace = 25 * time.Millisecond
 	for agent := range w.conns {
 		w.writers.every(pace, func(ctx context.Context) { w.update(ctx, agent) })
 		// A separate reader keeps probing a server whose writes hang.
