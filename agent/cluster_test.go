@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/miekg/dns"
 
@@ -267,8 +268,9 @@ func testClientAnswersWhileServersAreGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 20 {
-		if err := digSRV(client, "web.service.consul."); err != nil {
-			t.Fatal(err)
+		began := time.Now()
+		if err := digSRV(client, "web.service.consul."); err != nil || time.Since(began) > 2*time.Second {
+			t.Fatalf("after %v: %v", time.Since(began), err)
 		}
 	}
 	if status, _, err := client.Do(ctx, http.MethodGet, "/v1/agent/services", nil); err != nil || status != http.StatusOK {
