@@ -22,7 +22,7 @@ import (
 )
 
 // upgradeTime is how long clusters are upgraded.
-var upgradeTime = flag.Duration("upgrade", 0, "minimum duration of TestUpgrade; each cluster is upgraded at least once, and 0 skips the test")
+var upgradeTime = flag.Duration("upgrade", 0, "minimum duration of TestUpgrade for each release and course; each runs at least once, and 0 skips the test")
 
 // upgradeClients is how many clients work at each agent meanwhile.
 const upgradeClients = 2
@@ -98,7 +98,6 @@ func TestUpgrade(t *testing.T) {
 		t.Skip("it takes minutes, and builds another version: give -upgrade")
 	}
 	busy := make(chan struct{}, runtime.GOMAXPROCS(0))
-	began := time.Now()
 	for _, from := range releases {
 		released := from.build(t)
 		for _, c := range upgradeCourses {
@@ -109,7 +108,7 @@ func TestUpgrade(t *testing.T) {
 				t.Parallel()
 				busy <- struct{}{}
 				defer func() { <-busy }()
-				for round := 0; round == 0 || time.Since(began) < *upgradeTime && !t.Failed(); round++ {
+				for began, round := time.Now(), 0; round == 0 || time.Since(began) < *upgradeTime && !t.Failed(); round++ {
 					t.Run(fmt.Sprint(round), func(t *testing.T) {
 						u := startUpgrade(t, from, released, c.restored, uint64(round))
 						c.run(t, u)
