@@ -24,8 +24,6 @@ const (
 	readyLimit = time.Minute
 	// settleLimit bounds the wait for a change to become visible.
 	settleLimit = 45 * time.Second
-	// exitLimit bounds the exit of a program.
-	exitLimit = time.Minute
 	// pollInterval is the pause between two attempts.
 	pollInterval = 20 * time.Millisecond
 )
