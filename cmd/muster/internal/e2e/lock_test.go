@@ -172,6 +172,9 @@ func TestE2ELockIsInterrupted(t *testing.T) {
 		if err == nil && len(sessions) != 2 {
 			err = fmt.Errorf("there are %d sessions", len(sessions))
 		}
+		if err == nil && !strings.Contains(waits.Stderr.String(), "Waiting for the lock") {
+			err = fmt.Errorf("it has not received its session: %s", waits.Stderr)
+		}
 		return err
 	})
 	end(waits, 1, "the command did not run")
