@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/muster-sd/muster/agent/local"
@@ -44,6 +45,15 @@ func (e *Explainer) syncProblem(s *local.InstanceState) api.SyncProblem {
 func rejection(s *local.InstanceState) *api.SyncProblem {
 	if !s.Refused {
 		return nil
+	}
+	if check, ok := errors.AsType[*local.NodeCheckError](s.Rejection); ok {
+		return &api.SyncProblem{
+			Cause: fmt.Sprintf("the node's check %q is critical, and the servers rejected that check", check.ID),
+			Fix:   `make the check pass, and run "muster doctor" for the cause of its rejection`,
+		}
+	}
+	if mvcc.CodeOf(s.Rejection) == mvcc.DiskFull {
+		return &api.SyncProblem{Cause: fmt.Sprint("the servers rejected its registration: ", s.Rejection), Fix: "free that space; the agent then registers it again"}
 	}
 	if mvcc.CodeOf(s.Rejection) != mvcc.Denied {
 		return &api.SyncProblem{Cause: fmt.Sprint("the servers rejected its registration: ", s.Rejection), Fix: "correct the registration"}

@@ -29,7 +29,7 @@ func (c *comparison) compare(detail *catalog.NodeDetail, checks []*health.Check)
 	}
 	var services []*catalog.Service
 	before := c.nodeSync
-	c.nodeSync, c.nodeDenied = false, false
+	c.nodeSync, c.nodeRejection = false, nil
 	if detail != nil {
 		services = detail.Services
 		c.nodeSync = detail.Node.Equal(&c.node)
@@ -59,11 +59,12 @@ func (c *comparison) compareServices(remote []*catalog.Service) {
 		here := c.services[there.ID]
 		switch {
 		case here != nil:
+			here.published, here.withdrawn = there, false
 			if here.row.EnableTagOverride {
 				c.takeTags(here, there.Tags)
 			}
 			if here.row.Equal(there) {
-				here.settle(false)
+				here.settle(nil)
 			}
 			if missing[there.ID] && !here.synced {
 				c.found.add(finding{logOverwritten, "service", there.ID, there.ModifyIndex, useServiceRegister})
@@ -124,7 +125,7 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 				c.notifiers.notify(topic{healthOf, here.row.ServiceID})
 			}
 			if c.sameCheck(here, there) {
-				here.settle(false)
+				here.settle(nil)
 			}
 			if missing[there.ID] && !here.synced {
 				c.found.add(finding{logOverwritten, "check", there.ID, there.ModifyIndex, useCheckUpdate})

@@ -45,15 +45,15 @@ func (t *table) dueServices() []dueService {
 	return due
 }
 
-// dueChecks returns the unsynced checks, grouped by write options. It skips the checks of unsynced
+// dueChecks returns the unsynced checks of the node or of its instances, grouped by write options. It skips the checks of unsynced
 // instances: the catalog would reject them on their own, so the next push writes them together with
 // the newly registered instance.
-func (t *table) dueChecks() (order []mvcc.WriteOptions, groups map[mvcc.WriteOptions][]*health.Check) {
+func (t *table) dueChecks(ofNode bool) (order []mvcc.WriteOptions, groups map[mvcc.WriteOptions][]*health.Check) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	groups = map[mvcc.WriteOptions][]*health.Check{}
 	for _, c := range t.dirtyChecks() {
-		if s := t.services[c.row.ServiceID]; s != nil && !s.synced {
+		if s := t.services[c.row.ServiceID]; ofNode != (c.row.ServiceID == "") || s != nil && (!s.synced || s.withheld()) {
 			continue
 		}
 		options := t.options(t.checkToken(c), c.asker)
@@ -93,7 +93,7 @@ func (t *table) registration(row *catalog.Service, checks []*health.Check) *heal
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &health.Register{
-		Registration: catalog.Registration{Node: t.node, SkipNodeUpdate: t.nodeSync || t.nodeDenied},
+		Registration: catalog.Registration{Node: t.node, SkipNodeUpdate: t.nodeSync || t.nodeRejection != nil},
 		Checks:       make([]health.Check, len(checks)),
 	}
 	if row != nil {
@@ -106,15 +106,28 @@ func (t *table) registration(row *catalog.Service, checks []*health.Check) *heal
 	return c
 }
 
+// settleService records that the catalog accepted or rejected a version of an instance.
+func (t *table) settleService(row *catalog.Service, rejection error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.services[row.ID]
+	if s != nil && rejection == nil {
+		s.published, s.withdrawn = row, false
+	}
+	if s != nil && s.row == row {
+		s.settle(rejection)
+	}
+}
+
 // settleChecks records that the catalog accepted or rejected checks. It skips those that have
 // changed since they were sent.
-func (t *table) settleChecks(checks []*health.Check, refused bool) {
+func (t *table) settleChecks(checks []*health.Check, rejection error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, row := range checks {
 		if c := t.checks[row.ID]; c != nil && c.row == row {
 			c.noLonger()
-			c.settle(refused)
+			c.settle(rejection)
 		}
 	}
 }
@@ -124,9 +137,10 @@ func (t *table) settleChecks(checks []*health.Check, refused bool) {
 func (t *table) forgetSynced() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.nodeSync, t.nodeDenied = false, false
+	t.nodeSync, t.nodeRejection = false, nil
 	for _, s := range t.services {
 		s.unsettle()
+		s.published, s.withdrawn = nil, false
 	}
 	for _, c := range t.checks {
 		c.noLonger()

@@ -19,6 +19,10 @@ type service struct {
 	token    string
 	fromFile bool
 	syncState
+	// published is the version that the catalog was last known to have, or nil. withdrawn is set if this
+	// agent has removed it since.
+	published *catalog.Service
+	withdrawn bool
 }
 
 // localCheck is a registered check and its local state.
@@ -58,13 +62,15 @@ type syncState struct {
 	synced  bool // also set if rejected: nothing to do until the next full sync
 	refused bool
 	asker   mvcc.Origin // the zero Origin is this agent itself
-	// rejection is the catalog's error for an instance. It is meaningful only while refused is set.
+	// rejection is the catalog's error. It is meaningful only while refused is set.
 	rejection error
 }
 
-// settle records that the catalog accepted or rejected the entry. It clears the caller, so later
+// settle records that the catalog accepted the entry, or why it did not. It clears the caller, so later
 // writes are attributed to this agent unless a caller requests them.
-func (s *syncState) settle(refused bool) { *s = syncState{synced: true, refused: refused} }
+func (s *syncState) settle(rejection error) {
+	*s = syncState{synced: true, refused: rejection != nil, rejection: rejection}
+}
 
 // unsettle marks the entry as unsynced. It preserves the caller of a pending write.
 func (s *syncState) unsettle() { s.synced, s.refused = false, false }
@@ -155,6 +161,7 @@ func (s *service) inherit(old *service) {
 		row.Tags = old.row.Tags
 		s.row = &row
 	}
+	s.published, s.withdrawn = old.published, old.withdrawn
 	s.syncState.inherit(old.syncState, old.row.Equal(s.row) && (!old.refused || old.token == s.token))
 }
 

@@ -20,14 +20,17 @@ type writer struct {
 	blocked func(what, change string) // see [Config.Blocked]
 	// doubt is set when the catalog rejects a check of an instance that it is expected to have.
 	doubt bool
+	// full is set when the servers refuse a write for lack of space, which can end at any time.
+	full bool
 }
 
-// write sends the pending changes to the catalog: first the node, then services with their checks,
-// then other checks, and finally removals. Registrations precede removals so that there is no gap
-// when one instance replaces another. It stops at the first error that may be transient.
+// write sends the pending changes to the catalog: first the node and its checks, without which its
+// instances would look healthy, then instances with their checks, then other checks, and finally removals.
+// Registrations precede removals so that there is no gap when one instance replaces another. It stops only
+// at an error that would affect all entries.
 func (w *writer) write(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		w.writeNode, w.writeServices, w.writeChecks, w.removeServices, w.removeChecks,
+		w.writeNode, w.writeNodeChecks, w.writeServices, w.writeServiceChecks, w.removeServices, w.removeChecks,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -36,11 +39,11 @@ func (w *writer) write(ctx context.Context) error {
 	return nil
 }
 
-// refused reports whether err is a permanent rejection by the catalog. A rejected entry is not
+// refused reports whether the catalog has rejected an entry, and may accept others. The entry is not
 // retried until the next full sync.
 func refused(err error) bool {
 	switch mvcc.CodeOf(err) {
-	case mvcc.Invalid, mvcc.TooLarge, mvcc.Unknown, mvcc.Denied:
+	case mvcc.Invalid, mvcc.TooLarge, mvcc.Unknown, mvcc.Denied, mvcc.DiskFull, mvcc.Conflict, mvcc.NotUpgraded:
 		return true
 	}
 	return false
@@ -49,16 +52,16 @@ func refused(err error) bool {
 func (w *writer) writeNode(ctx context.Context) error {
 	t := w.table
 	t.mu.Lock()
-	node, settled := t.node, t.nodeSync || t.nodeDenied
+	node, settled := t.node, t.nodeSync || t.nodeRejection != nil
 	t.mu.Unlock()
 	if settled {
 		return nil
 	}
 	err := w.register(ctx, t.options(t.tokens.Agent(), mvcc.Origin{}), &health.Register{Registration: catalog.Registration{Node: node}})
-	if denied(err) {
+	if denied(err) || mvcc.CodeOf(err) == mvcc.DiskFull {
 		w.tellRefusal(err, "node", registration, node.Name)
 		t.mu.Lock()
-		t.nodeDenied = true
+		t.nodeRejection = err
 		t.mu.Unlock()
 		return nil
 	}
@@ -73,6 +76,13 @@ func (w *writer) writeNode(ctx context.Context) error {
 }
 
 func (w *writer) writeServices(ctx context.Context) error {
+	switch rejected, pending := w.table.criticalNodeCheck(); {
+	case rejected != nil:
+		return w.withholdAll(ctx, rejected)
+	case pending:
+		return nil // the next write starts with that check
+	}
+	w.table.releaseWithheld()
 	for _, due := range w.table.dueServices() {
 		if err := w.writeService(ctx, due); err != nil {
 			return err
@@ -89,12 +99,12 @@ func (w *writer) writeService(ctx context.Context, due dueService) error {
 	if err != nil && !refused(err) {
 		return fmt.Errorf("cannot register service %q: %w", row.ID, err)
 	}
-	w.table.mu.Lock()
-	if s := w.table.services[row.ID]; s != nil && s.row == row {
-		s.settle(err != nil)
-		s.rejection = err
+	if err != nil && w.table.misleads(row) {
+		if err := w.withdraw(ctx, row.ID, err); err != nil {
+			return err
+		}
 	}
-	w.table.mu.Unlock()
+	w.table.settleService(row, err)
 	if err != nil {
 		w.tellRefusal(err, "service", registration, row.ID)
 		return nil
@@ -104,8 +114,11 @@ func (w *writer) writeService(ctx context.Context, due dueService) error {
 	return nil
 }
 
-func (w *writer) writeChecks(ctx context.Context) error {
-	order, groups := w.table.dueChecks()
+func (w *writer) writeNodeChecks(ctx context.Context) error    { return w.writeChecks(ctx, true) }
+func (w *writer) writeServiceChecks(ctx context.Context) error { return w.writeChecks(ctx, false) }
+
+func (w *writer) writeChecks(ctx context.Context, ofNode bool) error {
+	order, groups := w.table.dueChecks(ofNode)
 	for _, options := range order {
 		for batch := range slices.Chunk(groups[options], MaxChecksPerCall) {
 			if err := w.writeBatch(ctx, options, batch); err != nil {
@@ -130,44 +143,19 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 		if denied(err) || !w.lacksInstance(batch[0]) {
 			w.tellRefusal(err, "check", registration, batch[0].ID)
 		}
-		if mvcc.CodeOf(err) == mvcc.Denied || mvcc.CodeOf(err) == mvcc.TooLarge {
-			if err := w.withdraw(ctx, batch[0], err); err != nil {
+		if code := mvcc.CodeOf(err); code == mvcc.Invalid || code == mvcc.Unknown {
+			w.doubtCatalog(batch[0])
+		} else if batch[0].Status == health.Critical {
+			if err := w.withdraw(ctx, batch[0].ServiceID, fmt.Errorf("check %q: %w", batch[0].ID, err)); err != nil {
 				return err
 			}
-		} else {
-			w.doubtCatalog(batch[0])
 		}
-		w.table.settleChecks(batch, true)
+		w.table.settleChecks(batch, err)
 		return nil
 	}
 	for _, row := range batch {
 		if err := w.writeBatch(ctx, o, []*health.Check{row}); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// withdraw removes an instance from the catalog after the catalog has rejected a critical result of
-// one of its checks, because the instance would otherwise stay healthy there. The next full sync
-// tries to register it again.
-func (w *writer) withdraw(ctx context.Context, row *health.Check, rejection error) error {
-	t := w.table
-	t.mu.Lock()
-	s := t.services[row.ServiceID]
-	t.mu.Unlock()
-	if s == nil || row.Status != health.Critical {
-		return nil
-	}
-	done, err := w.deregister(ctx, removal{token: s.token}, &catalog.Deregister{Node: t.name, ServiceID: row.ServiceID})
-	if err != nil {
-		return fmt.Errorf("cannot deregister service %q: %w", row.ServiceID, err)
-	}
-	if done {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		if now := t.services[row.ServiceID]; now != nil {
-			now.refused, now.rejection = true, fmt.Errorf("check %q: %w", row.ID, rejection)
 		}
 	}
 	return nil
@@ -179,6 +167,7 @@ const registration, deregistration = "registration", "deregistration"
 // tellRefusal logs an entry that the catalog rejected. An ACL denial is logged as a warning and
 // reported to the blocked callback, because it must be fixed by an ACL administrator.
 func (w *writer) tellRefusal(err error, what, change, id string) {
+	w.full = w.full || mvcc.CodeOf(err) == mvcc.DiskFull
 	if !denied(err) {
 		w.logger.Error(logRefused, what, id, "error", err)
 		return
@@ -217,7 +206,7 @@ func (w *writer) takeDoubt() bool {
 
 // settle marks checks as synced and logs them.
 func (w *writer) settle(checks []*health.Check) {
-	w.table.settleChecks(checks, false)
+	w.table.settleChecks(checks, nil)
 	for _, row := range checks {
 		w.logger.Info(logSyncedCheck, "check", row.ID)
 	}

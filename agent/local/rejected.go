@@ -3,6 +3,8 @@ package local
 import (
 	"cmp"
 	"slices"
+
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Rejection is a registration that the catalog rejected.
@@ -11,8 +13,18 @@ type Rejection struct {
 	Kind, ID string
 	// Service is the name of the service that the entry belongs to, or empty.
 	Service string
-	// Cause is the error for an instance that was rejected for a reason other than ACLs.
+	// Cause is the error, unless the reason was ACLs.
 	Cause string `json:",omitempty"`
+	// Full is set if the servers lacked memory or disk space.
+	Full bool `json:",omitempty"`
+}
+
+func newRejection(kind, id, service string, err error) Rejection {
+	r := Rejection{Kind: kind, ID: id, Service: service, Full: mvcc.CodeOf(err) == mvcc.DiskFull}
+	if err != nil && !denied(err) {
+		r.Cause = err.Error()
+	}
+	return r
 }
 
 // Rejections returns the rejected registrations, without the checks of rejected instances.
@@ -20,21 +32,17 @@ func (r *Registry) Rejections() []Rejection {
 	r.table.mu.Lock()
 	defer r.table.mu.Unlock()
 	var out []Rejection
-	if r.nodeDenied {
-		out = append(out, Rejection{Kind: "node", ID: r.name})
+	if r.nodeRejection != nil {
+		out = append(out, newRejection("node", r.name, "", r.nodeRejection))
 	}
 	for id, s := range r.services {
-		if s.refused {
-			e := Rejection{Kind: "service", ID: id, Service: s.row.Name}
-			if s.rejection != nil && !denied(s.rejection) {
-				e.Cause = s.rejection.Error()
-			}
-			out = append(out, e)
+		if s.refused && !s.withheld() { // otherwise the node's check is listed
+			out = append(out, newRejection("service", id, s.row.Name, s.rejection))
 		}
 	}
 	for id, c := range r.checks {
 		if s := r.services[c.row.ServiceID]; c.refused && (s == nil || !s.refused) {
-			out = append(out, Rejection{Kind: "check", ID: id, Service: c.row.ServiceName})
+			out = append(out, newRejection("check", id, c.row.ServiceName, c.rejection))
 		}
 	}
 	slices.SortFunc(out, func(a, b Rejection) int {

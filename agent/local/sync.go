@@ -174,6 +174,10 @@ func (s *syncer) loop(ctx context.Context) {
 		} else if err = s.push(ctx); s.writer.takeDoubt() {
 			full.within(max(s.spreadMove(), RetryInterval-time.Since(lately)))
 		}
+		if s.writer.full {
+			s.writer.full = false
+			full.within(RetryInterval + s.spread(RetryInterval))
+		}
 		if err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Error(logSyncFailed, "error", err)
 			// The next full sync can be minutes away, which is too long for a status change.

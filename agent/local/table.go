@@ -27,9 +27,9 @@ type table struct {
 	mu       sync.Mutex
 	node     catalog.Node
 	nodeSync bool // the catalog's node entry is up to date
-	// nodeDenied is set if ACLs denied the write of the node. The write is not retried until the
-	// next full sync, and services and checks are registered without updating the node.
-	nodeDenied bool
+	// nodeRejection is set if the write of the node was denied or did not fit. The write is not retried
+	// until the next full sync, and services and checks are registered without updating the node.
+	nodeRejection error
 	// Adding or removing entries in services and checks also requires the registry's change lock. A
 	// holder of that lock may look up entries without mu.
 	services map[string]*service

@@ -1,0 +1,107 @@
+package local
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+)
+
+// NodeCheckError is the reason why an agent keeps its instances out of the catalog: they would look healthy
+// there, because the servers have rejected a critical check of their node.
+type NodeCheckError struct{ ID string }
+
+func (e *NodeCheckError) Error() string {
+	return fmt.Sprintf("the servers rejected the node's critical check %q", e.ID)
+}
+
+// withheld reports whether a [NodeCheckError] keeps the instance out of the catalog.
+func (s *service) withheld() bool {
+	_, ok := s.rejection.(*NodeCheckError)
+	return ok
+}
+
+// withdraw removes an instance from the catalog, because the catalog has rejected news without which its entry
+// misleads callers. The next full sync tries to register it again.
+func (w *writer) withdraw(ctx context.Context, id string, reason error) error {
+	t := w.table
+	t.mu.Lock()
+	s := t.services[id]
+	done := s != nil && s.withdrawn
+	t.mu.Unlock()
+	if s == nil {
+		return nil
+	}
+	if !done {
+		var err error
+		if done, err = w.deregister(ctx, removal{token: s.token}, &catalog.Deregister{Node: t.name, ServiceID: id}); err != nil {
+			return fmt.Errorf("cannot deregister service %q: %w", id, err)
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now := t.services[id]; now != nil && done {
+		now.refused, now.rejection, now.published, now.withdrawn = true, reason, nil, true
+	}
+	return nil
+}
+
+// misleads reports whether the catalog has the instance under another name or address than row.
+func (t *table) misleads(row *catalog.Service) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.services[row.ID]
+	if s == nil || s.published == nil {
+		return false
+	}
+	return !catalog.SameName(s.published.Name, row.Name) || s.published.Address != row.Address || s.published.Port != row.Port
+}
+
+// criticalNodeCheck returns a critical check of the node that the catalog has rejected, or nil, and whether one
+// still awaits its write.
+func (t *table) criticalNodeCheck() (rejected *NodeCheckError, pending bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, c := range t.checks {
+		switch {
+		case c.row.ServiceID != "" || c.row.Status != health.Critical:
+		case c.refused && (rejected == nil || id < rejected.ID):
+			rejected = &NodeCheckError{id}
+		case !c.synced:
+			pending = true
+		}
+	}
+	return rejected, pending
+}
+
+// withholdAll withdraws the instances that are not withheld yet.
+func (w *writer) withholdAll(ctx context.Context, reason *NodeCheckError) error {
+	t := w.table
+	var due []*catalog.Service
+	t.mu.Lock()
+	for _, s := range t.services {
+		if !s.synced || !s.withheld() {
+			due = append(due, s.row)
+		}
+	}
+	t.mu.Unlock()
+	for _, row := range due {
+		if err := w.withdraw(ctx, row.ID, reason); err != nil {
+			return err
+		}
+		t.settleService(row, reason)
+	}
+	return nil
+}
+
+// releaseWithheld makes the withheld instances due, with their checks.
+func (t *table) releaseWithheld() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.services {
+		if s.withheld() {
+			s.synced, s.refused = false, true
+		}
+	}
+}
