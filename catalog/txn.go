@@ -180,6 +180,15 @@ func (x *Txn) share(s *Service) {
 	}
 }
 
+// SharesMeta reports whether an instance that is being written holds its metadata in common with another.
+func (x *Txn) SharesMeta(s *Service) bool {
+	if len(s.Meta) == 0 {
+		return false
+	}
+	first, ok := x.byName.First(fold(s.Name) + "\x00")
+	return ok && (first.ID != s.ID || first.Node != s.Node) && maps.Equal(first.Meta, s.Meta)
+}
+
 // DeleteService removes an instance without its checks, which go first, and
 // returns it, or nil if it was not there.
 func (x *Txn) DeleteService(node, id string) *Service {
@@ -246,6 +255,11 @@ func (x *Txn) Load(before, after any) bool {
 	case *Service:
 		if old := x.Service(r.Node, r.ID); old != nil {
 			x.byName.Delete(nameKey(old.Name, old.Node, old.ID))
+		}
+		if after != nil && len(r.Meta) > 0 { // a loaded state must not need more memory than it had
+			shared := *r
+			x.share(&shared)
+			r = &shared
 		}
 		mvcc.Load(x.services, serviceKey(r.Node, r.ID), r, after != nil)
 		if after != nil {

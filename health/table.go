@@ -92,6 +92,9 @@ func (t Table) owned(node, service string) []*Check {
 	return checks
 }
 
+// CountChecks returns the number of checks of an instance, or of the node itself if service is empty.
+func (t Table) CountChecks(node, service string) int { return len(t.owned(node, service)) }
+
 // Check returns the check with an ID on a node, or nil.
 func (t Table) Check(node, id string) *Check {
 	c, _ := t.checks.Get(checkKey(node, id), nil)

@@ -19,6 +19,8 @@ type Journal struct {
 	// Encode appends the canonical encoding of a row, which begins with the
 	// number of its table.
 	Encode func(dst []byte, row any) []byte
+	// Meter may be nil.
+	Meter Meter
 
 	buf     []byte
 	changes []Change
@@ -30,10 +32,22 @@ type Journal struct {
 	addedBytes int64
 }
 
+// Meter keeps account of the memory of rows.
+type Meter interface {
+	// Measure estimates the bytes of a new row. Its map keeps the result.
+	Measure(row any) uint32
+	// Changed receives each change with the results for its rows, which are zero for a missing one.
+	Changed(c Change, before, after uint32)
+}
+
 // stamp returns what a map keeps beside a new row.
 func (j *Journal) stamp(row any) stamp {
 	j.buf = j.Encode(j.buf[:0], row)
-	return stamp{sum: HashRow(j.buf), size: uint32(len(j.buf))}
+	s := stamp{sum: HashRow(j.buf), size: uint32(len(j.buf))}
+	if j.Meter != nil {
+		s.memory = j.Meter.Measure(row)
+	}
+	return s
 }
 
 // add notes a change, with what the map kept beside the old row and keeps beside
@@ -47,6 +61,9 @@ func (j *Journal) add(c Change, old, now stamp) {
 		j.addedRows++
 	} else if c.After == nil {
 		j.addedRows--
+	}
+	if j.Meter != nil {
+		j.Meter.Changed(c, old.memory, now.memory)
 	}
 }
 

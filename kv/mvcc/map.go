@@ -23,8 +23,9 @@ type leaf struct {
 // stamp is the hash of a row's canonical encoding and its length in bytes. It
 // is zero in maps that are derived from others and not persisted.
 type stamp struct {
-	sum  Sum
-	size uint32
+	sum    Sum
+	size   uint32
+	memory uint32 // see [Meter]
 }
 
 // Len is the number of rows.
