@@ -63,6 +63,8 @@ type Network struct {
 	Faults consensus.Faults
 	// Now replaces the wall clock. It may be nil.
 	Now func() time.Time
+	// LiveHeap replaces the size of the heap, which the agents of a test share. It may be nil.
+	LiveHeap func() int64
 	// Reconnect overrides the interval at which gossip contacts failed members.
 	Reconnect time.Duration
 	// Needs overrides the minimum protocol versions of commands.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"strconv"
 
@@ -45,7 +46,8 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 	var view func() *state.View
 	if c.Server {
 		g.machine = state.NewMachine()
-		g.machine.Measure = p.telemetry.Applied
+		g.machine.Measure, g.machine.TempFile = p.telemetry.Applied, func() (*os.File, error) { return tempFile(n.dir) }
+		g.machine.Retired = func(bytes int64) { p.budget.Retire(bytes, p.memory.Limit().Outdated(g.machine.View().Bytes())) }
 		view = g.machine.View
 	}
 	g.cluster = membership.NewCluster(c.NodeName, view, p.logger)

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/membership"
+	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 	etcdapi "github.com/muster-sd/muster/api/etcd"
 	"github.com/muster-sd/muster/kv/etcd"
@@ -17,16 +18,17 @@ import (
 )
 
 // serveEtcd connects a server's etcd front end to its port, if that is open.
-func serveEtcd(p protocol, node *consensus.Node, archives *archive.Archiver) {
+func serveEtcd(p protocol, local *replica.Store, archives *archive.Archiver) {
 	c, port := p.config, p.port
 	if len(port.listeners) == 0 {
 		return
 	}
-	backend := etcdBackend{p.store, node, archives, p.servers, p.versions}
+	backend := etcdBackend{p.store, local.Node, archives, p.servers, p.versions}
 	front := etcdapi.Config{
 		Listeners: port.listeners, Budget: p.budget, Store: backend, Cluster: backend, NodeID: p.members.ID, NodeName: c.NodeName,
 		QuotaBytes: c.Etcd.QuotaBytes, MaxRequestBytes: c.Etcd.MaxRequestBytes, MaxTxnOps: c.Etcd.MaxTxnOps,
 		ProgressNotifyInterval: c.Etcd.ProgressNotifyInterval,
+		Full:                   func() bool { return local.Machine.View().Bytes() >= local.Ceiling() },
 
 		ACLEnabled: c.ACL.Enabled, Token: p.awaitToken, Denied: port.denied, Audit: p.audit, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
 	}

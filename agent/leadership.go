@@ -31,7 +31,7 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 		p.life.settled.come()
 	}
 	l.bridges = bridges.Config{
-		Node: p.config.NodeName, View: g.machine.View, Apply: s.replica.ApplyOwn, Full: s.replica.Full, Rights: n.access.rights, Logger: p.part("bridge"),
+		Node: p.config.NodeName, View: g.machine.View, Apply: s.replica.ApplyOwn, Full: s.replica.DiscoveryFull, Rights: n.access.rights, Logger: p.part("bridge"),
 	}
 	l.deps = leader.Deps{
 		Pool:      g.members,

@@ -8,14 +8,24 @@ import (
 // openBudget creates the budget that all front ends share.
 func (p *process) openBudget() {
 	p.memory = &memory.Detector{Configured: p.config.MemoryBytes}
-	p.budget = memory.NewBudget(func() int64 { return p.memory.Limit().InFlight() })
+	p.budget = memory.NewAgentBudget(p.memory.Limit)
+}
+
+// countConnection charges a client's connection to the memory limit, until done is called.
+func (p *process) countConnection(protocol string) (done func(), err error) {
+	quota, group := p.budget.Clients(), memory.Group{Kind: protocol + " connections"}
+	if err := quota.Take(group, memory.ConnectionBytes); err != nil {
+		return nil, err
+	}
+	return func() { quota.Return(group, memory.ConnectionBytes) }, nil
 }
 
 // addMemoryGauges adds the memory limit and its use. local is nil on a client agent.
 func addMemoryGauges(to map[string]float64, p *process, local *replica.Store) {
-	u := p.budget.Usage()
+	u, clients := p.budget.Usage(), p.budget.Clients().Usage()
+	to["muster.memory.client_bytes"], to["muster.memory.client_limit_bytes"] = float64(clients.Bytes), float64(clients.Capacity)
 	to["muster.memory.in_flight_bytes"], to["muster.memory.in_flight_limit_bytes"] = float64(u.Bytes), float64(u.Capacity)
-	to["muster.memory.refused"], to["muster.memory.aborted"] = float64(u.Refused), float64(u.Aborted)
+	to["muster.memory.refused"], to["muster.memory.aborted"] = float64(u.Refused+clients.Refused), float64(u.Aborted)
 	if limit := p.memory.Limit(); limit != memory.None {
 		to["muster.memory.limit_bytes"] = float64(limit.Bytes)
 	}

@@ -34,6 +34,7 @@ func openSockets(p *process, own *certs.Store, sockets *listen.Sockets) error {
 	c := p.config
 	wanted := listen.Config{
 		HTTP: c.HTTPAddrs, HTTPS: c.HTTPSAddrs, HTTPConnsPerClient: c.HTTPMaxConnsPerClient, DNS: c.DNSAddrs, Logger: p.logger,
+		AdmitHTTP: func() (func(), error) { return p.countConnection("HTTP") },
 		TLS:       listen.TLS{Config: own.HTTPS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.part("http")},
 		DNSTLS:    c.DNSTLSAddrs,
 		SecureDNS: listen.TLS{Config: own.DNS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.part("dns")},
@@ -78,7 +79,7 @@ func openClientPorts(p *process, own *certs.Store, versions *membership.Versions
 		{ports.zookeeper, c.ZooKeeper.Addrs, c.ZooKeeper.TLS && c.Server, own.ZooKeeper},
 		{ports.xds, c.XDS.Addrs, c.XDS.TLS, own.XDS},
 	} {
-		o.port.telemetry, o.port.logger = p.telemetry, p.part(o.port.name)
+		o.port.telemetry, o.port.logger, o.port.count = p.telemetry, p.part(o.port.name), p.countConnection
 		var secure *listen.TLS
 		if o.secure {
 			secure = &listen.TLS{Config: o.tls, Timeout: c.HTTPSHandshakeTimeout, Logger: o.port.logger}
@@ -102,7 +103,7 @@ func (c *clientPorts) connect(p *process, auth *accessControl, g *gossipLayer, s
 		zookeeper.relay(servers.Servers)
 		return
 	}
-	serveEtcd(etcd, local.Node, archives)
+	serveEtcd(etcd, local, archives)
 	serveZooKeeper(zookeeper, local.Node)
 }
 
@@ -112,7 +113,9 @@ type clientPort struct {
 	// maxConns returns the current limit per client address.
 	maxConns func() int
 	// ready returns why no connection can be served yet. It may be nil.
-	ready     func() error
+	ready func() error
+	// count is [process.countConnection].
+	count     func(protocol string) (done func(), err error)
 	telemetry *telemetry.Registry
 	logger    *slog.Logger
 
@@ -154,8 +157,15 @@ func (p *clientPort) admit(conn net.Conn) net.Conn {
 		p.rejected(conn.RemoteAddr(), fmt.Errorf("this address already has %d open connections, the limit set by limits.%s_max_conns_per_client", limit, p.name))
 		return nil
 	}
+	done, err := p.count(p.name)
+	if err != nil {
+		p.perClient.Remove(client)
+		p.rejected(conn.RemoteAddr(), err)
+		return nil
+	}
 	p.connections.Add(1)
 	return listen.AfterClose(conn, func() {
+		done()
 		p.perClient.Remove(client)
 		p.connections.Add(-1)
 	})

@@ -68,7 +68,7 @@ func FuzzCheckElements(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
-		length, err := checkElements([]byte("[" + value + ",0]"))
+		length, _, err := checkElements([]byte("[" + value + ",0]"))
 		if json.Valid([]byte(value)) && err == nil && length != 2 {
 			t.Errorf("counted %d elements, want 2", length)
 		}

@@ -59,15 +59,19 @@ func (c *call) readBody(limit int64) (data []byte, err error) {
 }
 
 // reserve waits for the memory of a large request or response, and replaces any earlier reservation.
-func (c *call) reserve(bytes int, request bool) (err error) {
+func (c *call) reserve(bytes int, request bool) error {
 	if bytes <= memory.Small {
 		return nil
 	}
-	c.reserved.Release()
-	c.reserved, err = c.h.Budget.Reserve(c.r.Context(), memory.Claim{Bytes: bytes, Request: request, Abort: func() {
+	return c.claim(memory.Claim{Bytes: bytes, Request: request, Abort: func() {
 		control := http.NewResponseController(c.w)
 		_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now())
 	}})
+}
+
+func (c *call) claim(claim memory.Claim) (err error) {
+	c.reserved.Release()
+	c.reserved, err = c.h.Budget.Reserve(c.r.Context(), claim)
 	return err
 }
 
@@ -98,7 +102,7 @@ func (c *call) decodeAs(failed string, v any) error {
 	if err != nil {
 		return err
 	}
-	return decodeJSON(failed, text, v)
+	return c.decodeJSON(failed, text, v)
 }
 
 // decodeObject is like decode, but rejects null and trailing data, which Consul's endpoints ignore.
@@ -107,7 +111,7 @@ func (c *call) decodeObject(v any) error {
 	if err != nil {
 		return err
 	}
-	if err := decodeJSON(textDecodeFailed, text, v); err != nil {
+	if err := c.decodeJSON(textDecodeFailed, text, v); err != nil {
 		return err
 	}
 	switch text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff"))); {
@@ -129,14 +133,17 @@ func (c *call) jsonBody() ([]byte, error) {
 }
 
 // decodeJSON decodes every JSON request body, and bounds the memory that this takes.
-func decodeJSON(failed string, text []byte, v any) error {
+func (c *call) decodeJSON(failed string, text []byte, v any) error {
 	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
 		return badRequest("%sthe body is encoded as UTF-16; send it as UTF-8", failed)
 	}
 	text = bytes.TrimPrefix(text, []byte("\ufeff"))
-	length, err := checkElements(text)
+	length, decoded, err := checkElements(text)
 	if _, txn := v.(*TxnOps); txn && length > maxTxnOps {
 		return tooLarge("Transaction contains too many operations (%d > %d)", length, maxTxnOps)
+	}
+	if err == nil && decoded > int64(max(memory.RequestCopies*len(text), memory.Small)) {
+		err = c.claim(memory.Claim{Bytes: memory.RequestCopies*len(text) + int(decoded), Request: true, Received: len(text)})
 	}
 	if err != nil {
 		return err

@@ -6,34 +6,38 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 	jsonv1 "github.com/go-json-experiment/json/v1"
+
+	"github.com/muster-sd/muster/agent/memory"
 )
 
 // checkElements rejects a JSON text that would be expensive to decode, without building any of
 // it. A size limit is not enough: the three bytes "{}," can become a struct of 700 bytes.
 //
-// It returns the number of elements of the outermost array or object, if it got that far. Syntax
-// errors are left to the decoder, which validates the text before it allocates.
-func checkElements(text []byte) (length int64, err error) {
+// It returns the number of elements of the outermost array or object, if it got that far, and the
+// bytes that decoding needs beside the text. Syntax errors are left to the decoder, which validates
+// the text before it allocates.
+func checkElements(text []byte) (length, decoded int64, err error) {
 	d := jsontext.NewDecoder(bytes.NewBuffer(text), jsonv1.DefaultOptionsV1())
 	var total int64
 	for {
 		kind, count := d.StackIndex(d.StackDepth())
 		token, err := d.ReadToken()
 		if err != nil {
-			return 0, nil
+			return 0, 0, nil
 		}
 		if d.StackDepth() > maxBodyDepth {
-			return 0, tooLarge("Request body is nested too deeply: more than %d levels", maxBodyDepth)
+			return 0, 0, tooLarge("Request body is nested too deeply: more than %d levels", maxBodyDepth)
 		}
 		if k := token.Kind(); k == ']' || k == '}' {
 			if kind == '{' {
 				count /= 2 // names and values are counted separately
+				decoded += memory.OperationBytes
 			}
 			if d.StackDepth() == 0 {
 				length = count
 			}
 			if total += count; count > maxListElements {
-				return length, tooLarge("Request body has too many elements in %.100q: %d, max: %d",
+				return length, 0, tooLarge("Request body has too many elements in %.100q: %d, max: %d",
 					cmp.Or(d.StackPointer(), "/"), count, maxListElements)
 			}
 		}
@@ -42,7 +46,7 @@ func checkElements(text []byte) (length int64, err error) {
 		}
 	}
 	if total > maxBodyElements {
-		return length, tooLarge("Request body has too many elements in total: %d, max: %d", total, maxBodyElements)
+		return length, 0, tooLarge("Request body has too many elements in total: %d, max: %d", total, maxBodyElements)
 	}
-	return length, nil
+	return length, decoded + total*elementBytes, nil
 }

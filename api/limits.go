@@ -11,6 +11,8 @@ const (
 	// maxBodyElements that of all together. They keep a decoded body at a few megabytes.
 	maxListElements = 4096
 	maxBodyElements = 32768
+	// elementBytes is the memory of a decoded element without its text.
+	elementBytes = 64
 	// maxBodyDepth is the maximum nesting of a body. Free-form fields are returned later, and
 	// their indentation grows with the square of the depth.
 	maxBodyDepth = 32

@@ -82,7 +82,7 @@ func importMigration(c *call) (any, error) {
 		return nil, err
 	}
 	var batch migration.Import
-	if err := decodeJSON(textDecodeFailed, text, &batch); err != nil {
+	if err := c.decodeJSON(textDecodeFailed, text, &batch); err != nil {
 		return nil, err
 	}
 	for _, k := range batch.Keys {

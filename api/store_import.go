@@ -37,7 +37,7 @@ func (c *call) importStep(cmd any) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := decodeJSON(textDecodeFailed, text, cmd); err != nil {
+	if err := c.decodeJSON(textDecodeFailed, text, cmd); err != nil {
 		return nil, err
 	}
 	_, err = c.apply(c.datacenter(), cmd)

@@ -126,7 +126,7 @@ func (c *call) decodeTxn() (TxnOps, error) {
 		return nil, err
 	}
 	var ops TxnOps
-	if err := decodeJSON("Failed to parse body: ", text, &ops); err != nil {
+	if err := c.decodeJSON("Failed to parse body: ", text, &ops); err != nil {
 		return nil, err
 	}
 	for i := range ops {

@@ -21,6 +21,8 @@ const (
 	// the number of attempts if leadership changes before the restore starts.
 	restoreLimit = time.Hour
 	restoreTries = 3
+	// saveBufferBytes is the size of the pieces in which a snapshot file is sent.
+	saveBufferBytes = 64 << 10
 	// partBytes is the size of the log entries that carry a restored state.
 	partBytes = 1 << 20
 	// largeStateBytes is the size of a state whose memory is returned before it is loaded again.

@@ -177,7 +177,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) erro
 	if err != nil {
 		return err
 	}
-	meta, view, err := state.LoadArchive(io.NewSectionReader(file, 0, size), size)
+	meta, view, err := state.VerifyArchive(io.NewSectionReader(file, 0, size), nil)
 	if err != nil {
 		debug.FreeOSMemory() // the partial view may have filled the memory
 		return invalid(err)
@@ -186,7 +186,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) erro
 	if err := a.admitStores(view, discard); err != nil {
 		return err
 	}
-	if err := a.Replica.CheckRestore(view, size); err != nil {
+	if err := a.Replica.CheckRestore(view, 0); err != nil {
 		return err
 	}
 	own, theirs := a.Replica.Machine.View().Cluster(), view.Cluster()

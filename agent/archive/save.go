@@ -90,11 +90,31 @@ func (a *Archiver) AnswerSave(ctx context.Context, r *rpc.QueryRequest, _ []byte
 		return err
 	}
 	meta.Index, meta.Line = max(view.Index, 1), view.Line()
-	_, err = state.WriteArchive(&peer.Writer{Meta: meta, Send: send}, view.Portable(), a.meta())
-	if errors.Is(err, state.ErrCorrupt) {
-		a.Replica.Machine.Verify()
-	}
+	file := a.encode(view)
+	defer file.Close()
+	_, err = io.CopyBuffer(&peer.Writer{Meta: meta, Send: send}, file, make([]byte, saveBufferBytes))
 	return err
+}
+
+var errOutdated = &mvcc.Error{Code: mvcc.RetryLater,
+	Text: "the snapshot was not read in time: so much data has changed since it began that its version no longer fits into the server's memory"}
+
+// encode returns the snapshot file of a view. Only its own goroutine holds the view, so that the view can be
+// freed while the caller is blocked by a stalled client.
+func (a *Archiver) encode(view *state.View) io.ReadCloser {
+	r, w := io.Pipe()
+	pin := a.Replica.Budget.Pin(func() {
+		a.Logger.Warn("ending a snapshot download", "error", errOutdated)
+		w.CloseWithError(errOutdated)
+	})
+	go func() {
+		_, err := state.WriteArchive(w, view.Portable(), a.meta())
+		if pin.Release(); errors.Is(err, state.ErrCorrupt) {
+			a.Replica.Machine.Verify()
+		}
+		w.CloseWithError(err)
+	}()
+	return r
 }
 
 // meta returns the snapshot metadata that describes the source cluster.

@@ -13,7 +13,8 @@ import (
 // It counts them without a limit too, so that a limit can be set later.
 type limitedListener struct {
 	net.Listener
-	open Counter[netip.Addr]
+	open  Counter[netip.Addr]
+	admit func() (done func(), err error) // see [Config.AdmitHTTP]
 
 	mu       sync.Mutex
 	limit    int                   // zero or below is none
@@ -41,14 +42,33 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		if !client.IsValid() {
 			return c, nil
 		}
-		l.mu.Lock()
-		limit := l.limit
-		l.mu.Unlock()
-		if l.open.Add(client, limit) {
-			return AfterClose(c, func() { l.open.Remove(client) }), nil
+		done, err := l.count(client)
+		if err == nil {
+			return AfterClose(c, done), nil
 		}
-		l.refuse(c, limit)
+		l.refuse(c, err)
 	}
+}
+
+// count admits a connection of a client until done is called.
+func (l *limitedListener) count(client netip.Addr) (done func(), err error) {
+	l.mu.Lock()
+	limit := l.limit
+	l.mu.Unlock()
+	if !l.open.Add(client, limit) {
+		return nil, fmt.Errorf("this address already has %d open connections, the limit set by limits.http_max_conns_per_client", limit)
+	}
+	closed := func() {}
+	if l.admit != nil {
+		if closed, err = l.admit(); err != nil {
+			l.open.Remove(client)
+			return nil, err
+		}
+	}
+	return func() {
+		closed()
+		l.open.Remove(client)
+	}, nil
 }
 
 // setLimit changes the limit. Connections that are open stay.
@@ -74,8 +94,8 @@ func (l *limitedListener) Close() error {
 	return l.closeErr
 }
 
-// refuse tells a client on a goroutine of its own that it has too many connections.
-func (l *limitedListener) refuse(c net.Conn, limit int) {
+// refuse sends a client the reason for its refusal, on a new goroutine.
+func (l *limitedListener) refuse(c net.Conn, reason error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed || len(l.refused) == maxRefusals {
@@ -89,7 +109,7 @@ func (l *limitedListener) refuse(c net.Conn, limit int) {
 			to, err = l.secure(c)
 		}
 		if err == nil {
-			sendRefusal(to, limit)
+			sendRefusal(to, reason)
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -101,12 +121,12 @@ func (l *limitedListener) refuse(c net.Conn, limit int) {
 // a moment for the request, because clients take an answer to nothing for a fault. Then
 // it reads until the client closes, because unread data would reset the connection and
 // lose the answer.
-func sendRefusal(c net.Conn, limit int) {
+func sendRefusal(c net.Conn, reason error) {
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(refusalPause))
 	_, _ = c.Read(make([]byte, 1))
 	_ = c.SetDeadline(time.Now().Add(refusalLimit))
-	text := fmt.Sprintf("this address already has %d open connections, the limit set by limits.http_max_conns_per_client\n", limit)
+	text := reason.Error() + "\n"
 	if _, err := fmt.Fprintf(c, "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s", len(text), text); err != nil {
 		return
 	}

@@ -45,6 +45,9 @@ type Config struct {
 	// HTTPConnsPerClient is how many connections each client address may have to each
 	// HTTP or HTTPS socket. Zero or below is no limit.
 	HTTPConnsPerClient int
+	// AdmitHTTP, unless it is nil, can refuse a TCP connection that is within that limit. done is called
+	// when the connection is closed.
+	AdmitHTTP func() (done func(), err error)
 	// Unix is who may use the Unix sockets.
 	Unix Owner
 	// DNS are addresses that get a socket for UDP and one for TCP.
@@ -87,10 +90,12 @@ func (s *Sockets) Open(c Config) error {
 	s.HTTP, s.HTTPS = slices.Clone(s.HTTP), slices.Clone(s.HTTPS)
 	for i, l := range s.HTTP {
 		limited := limitPerClient(l, c.HTTPConnsPerClient)
+		limited.admit = c.AdmitHTTP
 		s.HTTP[i], s.limits = limited, append(s.limits, limited)
 	}
 	for i, l := range s.HTTPS {
 		limited := limitPerClient(l, c.HTTPConnsPerClient)
+		limited.admit = c.AdmitHTTP
 		secured := secure(limited, c.TLS)
 		limited.secure = func(conn net.Conn) (net.Conn, error) { return secured.handshake(conn) }
 		s.HTTPS[i], s.limits = secured, append(s.limits, limited)

@@ -14,13 +14,15 @@ import (
 // exceeds the capacity is granted alone. A nil Budget grants everything.
 type Budget struct {
 	capacity func() int64
+	clients  *Quota
 
 	mu       sync.Mutex
 	used     int64
 	queue    list.List // of the *charge values that wait
 	shared   map[any]*charge
 	held     map[*Reservation]struct{}
-	requests int64 // waiting claims with Request set
+	requests int64 // bytes of the waiting claims with Request set
+	retired  int64 // see [Budget.Retire]
 	searched time.Time
 	counts   Usage
 }
@@ -37,6 +39,21 @@ func NewBudget(capacity func() int64) *Budget {
 	return &Budget{capacity: capacity, shared: map[any]*charge{}, held: map[*Reservation]struct{}{}}
 }
 
+// NewAgentBudget returns the budget that an agent's front ends share, with its [Budget.Clients].
+func NewAgentBudget(limit func() Limit) *Budget {
+	b := NewBudget(func() int64 { return limit().InFlight() })
+	b.clients = &Quota{limit: limit, groups: map[Group]int64{}}
+	return b
+}
+
+// Clients returns the quota for what clients hold between requests. It may be nil.
+func (b *Budget) Clients() *Quota {
+	if b == nil {
+		return nil
+	}
+	return b.clients
+}
+
 // Claim describes memory that an operation needs.
 type Claim struct {
 	Bytes int
@@ -46,6 +63,8 @@ type Claim struct {
 	// Request marks a claim whose client can send more while it waits. Such claims are refused at once
 	// if too many wait.
 	Request bool
+	// Received is how many bytes of such a request are already in memory.
+	Received int
 	// Abort makes the operation release its reservation, usually by closing the connection. It is called
 	// if a slow client makes others wait, and never after Release. It must not block, and may be nil.
 	Abort func()
@@ -68,7 +87,10 @@ type Reservation struct {
 	budget *Budget
 	charge *charge // nil once released
 	abort  func()
-	since  time.Time
+	pin    bool
+	// These are the time and the budget's retired bytes at the grant.
+	since   time.Time
+	retired int64
 }
 
 // Reserve waits until a claim is granted. It fails with [mvcc.RetryLater] if that takes too long.
@@ -79,7 +101,7 @@ func (b *Budget) Reserve(ctx context.Context, c Claim) (*Reservation, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	r := &Reservation{budget: b, charge: b.join(c), abort: c.Abort}
-	if err := b.wait(ctx, r.charge, c.Request); err != nil {
+	if err := b.wait(ctx, r.charge, c); err != nil {
 		b.leave(r.charge)
 		return nil, err
 	}
@@ -166,7 +188,7 @@ func (b *Budget) join(claim Claim) *charge {
 
 func (b *Budget) hold(r *Reservation) {
 	if r.abort != nil {
-		r.since, b.held[r] = time.Now(), struct{}{}
+		r.since, r.retired, b.held[r] = time.Now(), b.retired, struct{}{}
 	}
 }
 
@@ -196,13 +218,14 @@ func (b *Budget) grant() {
 }
 
 // wait releases the lock until c is granted.
-func (b *Budget) wait(ctx context.Context, c *charge, request bool) error {
-	if c.queued != nil && request {
-		if b.requests*waitingBytes >= b.capacity() {
+func (b *Budget) wait(ctx context.Context, c *charge, claim Claim) error {
+	if c.queued != nil && claim.Request {
+		if b.requests >= b.capacity() {
 			return b.refuse(c.bytes)
 		}
-		b.requests++
-		defer func() { b.requests-- }()
+		held := int64(max(claim.Received, waitingBytes))
+		b.requests += held
+		defer func() { b.requests -= held }()
 	}
 	for began := time.Now(); c.queued != nil; {
 		switch {
@@ -229,7 +252,7 @@ func (b *Budget) abortSlow() {
 	}
 	b.searched = time.Now()
 	for r := range b.held {
-		if time.Since(r.since) >= maxHold+time.Duration(r.charge.bytes/slowRate)*time.Second {
+		if !r.pin && time.Since(r.since) >= maxHold+time.Duration(r.charge.bytes/slowRate)*time.Second {
 			b.counts.Aborted++
 			r.abort()
 		}

@@ -25,8 +25,21 @@ var None = Limit{Bytes: math.MaxInt64}
 // Usable returns the bytes that are left for data and requests.
 func (l Limit) Usable() int64 { return max(l.Bytes-baseBytes, l.Bytes/2) }
 
-// Data returns the size at which the stored data must stop growing.
+// Data returns the size of the stored data at which KV, etcd and ZooKeeper data must stop growing.
 func (l Limit) Data() int64 { return l.Usable() / 100 * dataPercent }
+
+// Discovery returns the room beyond [Limit.Data] for registrations, sessions and tokens.
+func (l Limit) Discovery() int64 { return l.Usable() / 100 * discoveryPercent }
+
+// Heap returns the live heap at which growth must stop, whatever the estimates. It is never below what an
+// agent needs without data.
+func (l Limit) Heap() int64 { return max(l.Bytes/100*heapPercent, baseBytes) }
+
+// Outdated returns how many bytes of replaced rows slow readers may keep in memory beside the current data.
+func (l Limit) Outdated(data int64) int64 { return l.InFlight() + max(l.Data()+l.Discovery()-data, 0) }
+
+// Clients returns the capacity of the [Quota] for connections, streams and blocking queries.
+func (l Limit) Clients() int64 { return max(l.Bytes/clientShare, minClients) }
 
 // InFlight returns the capacity of the [Budget] for requests and responses.
 func (l Limit) InFlight() int64 { return min(max(l.Bytes/inFlightShare, minInFlight), maxInFlight) }
@@ -67,8 +80,8 @@ func detect(root fs.FS) Limit {
 	}
 	read("the machine's memory", "proc/meminfo", "MemTotal:")
 	read("RLIMIT_DATA", "proc/self/limits", "Max data size")
-	for _, file := range cgroupLimitFiles(root) {
-		read("the cgroup", file, "")
+	if n := cgroupLimit(root); n < lowest.Bytes {
+		lowest = Limit{n, "the cgroup"}
 	}
 	return lowest
 }

@@ -9,6 +9,13 @@ const (
 	// RequestCopies is how often a request is in memory at once: received, decoded, in the log
 	// and decoded from it.
 	RequestCopies = 4
+	// OperationBytes is the memory of one operation of a transaction, or one object of a request, while it
+	// is decoded and executed. Its encoding can be as short as two bytes.
+	OperationBytes = 1 << 10
+	// ConnectionBytes is the memory of a client's connection with its buffers and goroutines, and StreamBytes
+	// that of a stream or a blocking query.
+	ConnectionBytes = 24 << 10
+	StreamBytes     = 16 << 10
 
 	// The budget for bytes in flight is 1/inFlightShare of the limit, within these bounds.
 	inFlightShare = 8
@@ -26,8 +33,19 @@ const (
 
 	// baseBytes is the part of the limit that an agent needs without any data.
 	baseBytes = 64 << 20
-	// dataPercent is the part of the rest that stored data may use. A restore holds it twice.
-	dataPercent = 40
+	// dataPercent is the part of the rest that stored data may use, and discoveryPercent is added for
+	// discovery alone. The remainder is for clients, the history and garbage.
+	dataPercent      = 40
+	discoveryPercent = 10
+	// heapPercent of the limit is the live heap at which growth stops.
+	heapPercent = 75
+	// The quota for clients is 1/clientShare of the limit, and at least minClients. One group may hold
+	// groupFactor times what is still free.
+	clientShare = 4
+	minClients  = 32 << 20
+	groupFactor = 3
+	// retireStep is how many bytes of rows are replaced between searches for readers of old ones.
+	retireStep = 1 << 20
 	// limitAge is how long a detected limit is cached. Limits can change while the process runs.
 	limitAge = 250 * time.Millisecond
 )

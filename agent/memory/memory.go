@@ -35,31 +35,34 @@ func available(root fs.FS, idleHeap int64) int64 {
 	}
 	// The cgroup's own usage includes the page cache, which the kernel can reclaim.
 	resident, _ := number(root, "proc/self/status", "RssAnon:")
-	for _, file := range cgroupLimitFiles(root) {
-		if limit, ok := number(root, file, ""); ok {
-			left = min(left, limit-resident)
-		}
+	if limit := cgroupLimit(root); limit != math.MaxInt64 {
+		left = min(left, limit-resident)
 	}
 	return left
 }
 
-// cgroupLimitFiles lists the limit files of the process's cgroup and its ancestors.
-func cgroupLimitFiles(root fs.FS) []string {
-	var files []string
+// cgroupLimit returns the lowest limit of the process's cgroup and its ancestors, or math.MaxInt64.
+func cgroupLimit(root fs.FS) int64 {
+	lowest := int64(math.MaxInt64)
 	groups, _ := fs.ReadFile(root, "proc/self/cgroup") // missing means no limits
 	for line := range strings.Lines(string(groups)) {
-		mount, name := "sys/fs/cgroup", "memory.max"
+		// Above memory.high, the kernel throttles the process.
+		mount, labels := "sys/fs/cgroup", map[string]string{"memory.max": "", "memory.high": ""}
 		dir, ok := strings.CutPrefix(line, "0::")
-		if !ok {
-			mount, name = "sys/fs/cgroup/memory", "memory.limit_in_bytes" // cgroup v1
+		if !ok { // in cgroup v1, memory.stat also covers the ancestors that a container cannot see
+			mount, labels = "sys/fs/cgroup/memory", map[string]string{"memory.limit_in_bytes": "", "memory.stat": "hierarchical_memory_limit"}
 			_, dir, ok = strings.Cut(line, ":memory:")
 		}
 		for dir = path.Join("/", strings.TrimSpace(dir)); ok; dir = path.Dir(dir) {
-			files = append(files, path.Join(mount, dir, name))
+			for name, label := range labels {
+				if n, found := number(root, path.Join(mount, dir, name), label); found {
+					lowest = min(lowest, n)
+				}
+			}
 			ok = dir != "/"
 		}
 	}
-	return files
+	return lowest
 }
 
 // number returns the size in bytes that follows a label. It returns false if the file

@@ -15,8 +15,12 @@ const (
 	committedLimit = 2 * time.Second
 	// memoryInterval is how often the leader reads the memory limits and its heap size.
 	memoryInterval = 100 * time.Millisecond
-	// fullHeapPercent of the memory limit is the live heap at which growth stops, whatever the estimate.
-	fullHeapPercent = 75
+	// collectInterval is the minimum time between the collections that a full heap forces.
+	collectInterval = 5 * time.Second
+	// The history takes at most 1/historyShare of the memory limit. Tombstones may exceed the room for
+	// data by 1/tombstoneShare of the ceiling, so that each early removal covers many.
+	historyShare   = 16
+	tombstoneShare = 16
 	// oversizedPercent of the ceiling is more than the writes in flight can reach.
 	oversizedPercent = 105
 	// entryGrowth is how much more memory than its log entry a write is assumed to need.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health"
@@ -86,6 +87,7 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		woken   = false // by a change
 		missing = false // the previous result was empty
 		epoch   uint64  // of the previous result
+		counted = false // against the memory limit
 	)
 	defer watch.Reset()
 	for {
@@ -114,6 +116,14 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		}
 		watch.Add(view.Gone())
 		watch.Add(aclChanged)
+		if !counted {
+			group := queryGroup(o.Token, q)
+			if err := s.Budget.Clients().Take(group, memory.StreamBytes); err != nil {
+				return nil, meta, err
+			}
+			defer s.Budget.Clients().Return(group, memory.StreamBytes)
+			counted = true
+		}
 		s.waiting.Add(1)
 		expired = !watch.Wait(ctx, timer.C) || isClosed(aclChanged)
 		s.waiting.Add(-1)
@@ -141,6 +151,14 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		}
 		view = s.Machine.View()
 	}
+}
+
+// queryGroup keeps other callers, and other kinds of query, from taking the memory that DNS and xDS need.
+func queryGroup(token string, q any) memory.Group {
+	if _, ok := q.(*health.ServiceQuery); ok {
+		return memory.Group{Kind: "blocking queries of services with this token", Token: token}
+	}
+	return memory.Group{Kind: "blocking queries with this token", Token: token}
 }
 
 func isClosed(ch <-chan struct{}) bool {

@@ -61,6 +61,10 @@ type Config struct {
 	Quotas state.Quotas
 	// Memory returns the memory limit of this server, and the lowest of all servers. Nil means no limit.
 	Memory func() (own, lowest memory.Limit)
+	// LiveHeap replaces [memory.Live] if it is not nil.
+	LiveHeap func() int64
+	// Budget counts blocking queries and the readers of old views. It may be nil.
+	Budget *memory.Budget
 	// Measure records the duration of a client's command. It may be nil.
 	Measure func(cmd any, began time.Time)
 	// Took records the duration of a step under a metric name. It may be nil.
@@ -124,6 +128,9 @@ func New(cfg Config) *Store {
 	if cfg.Memory == nil {
 		cfg.Memory = func() (own, lowest memory.Limit) { return memory.None, memory.None }
 	}
+	if cfg.LiveHeap == nil {
+		cfg.LiveHeap = memory.Live
+	}
 	if cfg.Took == nil {
 		cfg.Took = func(string, time.Time) {}
 	}
@@ -135,7 +142,7 @@ func New(cfg Config) *Store {
 	}
 	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes), epoch: rand.Uint64()}
 	s.ZooKeeperSessions = new(deadline.Tracker[znode.SessionRef])
-	s.growth.pending = memory.NewBudget(func() int64 { return s.Ceiling() - s.Machine.View().Bytes() })
+	s.growth.pending, s.growth.reaping.Ask = memory.NewBudget(s.nextRoom), s.reapAll
 	s.committed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, false) }
 	s.confirmed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, true) }
 	return s

@@ -188,7 +188,7 @@ func (m *Machine) adopt(r io.Reader, held bool) error {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 	}
-	view, err := ReadSnapshot(in)
+	view, err := readSnapshot(in, readOptions{spill: m.spill})
 	if err != nil {
 		return err
 	}

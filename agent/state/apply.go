@@ -20,8 +20,13 @@ func (m *Machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0
 // includes are skipped.
 func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	results, done, mismatch := m.applyBatch(logs)
+	var retired int64
 	for _, tx := range done {
 		tx.notify()
+		retired += tx.memory.retired
+	}
+	if retired > 0 && m.Retired != nil {
+		m.Retired(retired)
 	}
 	if mismatch != nil && m.OnMismatch != nil {
 		m.OnMismatch(mismatch.Index, mismatch.Want, mismatch.Have)
@@ -62,6 +67,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 			}
 			continue
 		}
+		m.spill(cmd)
 		results[i] = b.apply(l, e, cmd)
 	}
 	b.close()

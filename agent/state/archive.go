@@ -160,8 +160,7 @@ func VerifyArchive(r io.Reader, state io.Writer) (ArchiveMeta, *View, error) {
 	return readArchive(r, state, readOptions{guard: &loadGuard{available: memory.Available}})
 }
 
-// LoadArchive is [VerifyArchive] for a restore, which also needs memory for the upload: about as
-// many bytes as the file has.
+// LoadArchive is like [VerifyArchive], but leaves fileBytes more memory free.
 func LoadArchive(r io.Reader, fileBytes int64) (ArchiveMeta, *View, error) {
 	return readArchive(r, nil, readOptions{guard: &loadGuard{available: func() int64 { return memory.Available() - fileBytes }}})
 }

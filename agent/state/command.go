@@ -42,7 +42,7 @@ type command[C any] struct {
 	serversOnly bool
 	// noRateLimit exempts the command from the write rate limit.
 	noRateLimit bool
-	// grows reports whether the command adds data. Without it, [View.Grows] tries the command.
+	// grows reports whether the command adds data. Without it, [View.Growth] tries the command.
 	grows func(*C) bool
 	// quota returns the field that holds a store's quota, and its value; see [StampQuota].
 	quota func(*C, Quotas) (field *int64, limit int64)
@@ -50,6 +50,7 @@ type command[C any] struct {
 
 type commandSpec struct {
 	kind                byte
+	store               store
 	need                Need
 	metric, applyMetric string
 	sharesTxn           bool

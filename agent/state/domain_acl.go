@@ -1,7 +1,9 @@
 package state
 
 import (
+	"crypto/sha256"
 	"encoding/hex"
+	"strings"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -19,10 +21,22 @@ func (tx *Txn) ACL() *acl.Txn { return tx.open(aclTable).(*acl.Txn) }
 
 var aclDomain = domain{
 	table: aclTable,
+	store: aclStore,
 	rows: []rowDecl{
-		row[acl.Policy]{kind: 80, since: 3, fieldsSince: (*acl.Policy).MinProtocol, name: "ACLPolicy"},
-		row[acl.Role]{kind: 81, since: 3, name: "ACLRole"},
-		row[acl.Token]{kind: 82, since: 3, name: "ACLToken"},
+		row[acl.Policy]{
+			kind: 80, since: 3, fieldsSince: (*acl.Policy).MinProtocol, name: "ACLPolicy",
+			indexes: func(r *acl.Policy) int {
+				return indexEntries(3, len(r.Rules)/2+parsedRuleBytes*(1+strings.Count(r.Rules, "{")))
+			},
+		},
+		row[acl.Role]{
+			kind: 81, since: 3, name: "ACLRole",
+			indexes: func(r *acl.Role) int { return indexEntries(2, 0) },
+		},
+		row[acl.Token]{
+			kind: 82, since: 3, name: "ACLToken",
+			indexes: func(r *acl.Token) int { return indexEntries(2, sha256.Size) },
+		},
 		row[acl.Mark]{kind: 83, since: 3, name: "ACLMark", group: "Index"},
 		row[acl.AuthMethod]{kind: 84, since: 3, fieldsSince: (*acl.AuthMethod).MinProtocol, name: "ACLAuthMethod"},
 		row[acl.BindingRule]{kind: 85, since: 3, name: "ACLBindingRule"},
@@ -94,7 +108,7 @@ var aclDomain = domain{
 			apply: func(tx *Txn, c *acl.Logout) Result { return outcome(tx.ACL().Logout(c)) },
 		},
 		command[acl.Login]{
-			kind: 94, since: 3,
+			kind: 94, since: 3, grows: func(*acl.Login) bool { return true },
 			validate: (*acl.Login).Check,
 			apply:    notLogged[acl.Login],
 		},

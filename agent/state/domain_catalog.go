@@ -23,8 +23,14 @@ const kindRegister = 48
 var catalogDomain = domain{
 	table: catalogTable,
 	rows: []rowDecl{
-		row[catalog.Node]{kind: 48, name: "Node", group: "Register"},
-		row[catalog.Service]{kind: 49, name: "Service", group: "Register"},
+		row[catalog.Node]{
+			kind: 48, name: "Node", group: "Register",
+			indexes: func(r *catalog.Node) int { return indexEntries(1+min(len(r.ID), 1), 0) },
+		},
+		row[catalog.Service]{
+			kind: 49, name: "Service", group: "Register",
+			indexes: func(r *catalog.Service) int { return indexEntries(2, 2*(len(r.Node)+len(r.ID))+len(r.Name)) },
+		},
 		row[catalog.Mark]{kind: 50, name: "CatalogMark", group: "Index"},
 		row[catalog.Coordinate]{kind: 51, since: 4, name: "Coordinate"},
 	},

@@ -26,10 +26,11 @@ func (tx *Txn) Etcd() *etcd.Txn { return tx.open(etcdTable).(*etcd.Txn) }
 
 var etcdDomain = domain{
 	table: etcdTable,
+	store: etcdStore,
 	rows: []rowDecl{
 		row[etcd.Meta]{kind: 40, since: 6, name: "EtcdMeta"},
 		row[etcd.Lease]{kind: 41, since: 6, name: "EtcdLease"},
-		row[etcd.Version]{kind: 42, since: 6, name: "EtcdVersion"},
+		row[etcd.Version]{kind: 42, since: 6, name: "EtcdVersion", indexes: versionIndexes},
 	},
 	commands: []commandDecl{
 		command[etcd.Write]{
@@ -134,6 +135,15 @@ var etcdDomain = domain{
 			},
 		},
 	},
+}
+
+// versionIndexes counts half of the key that a version gets when a newer one replaces it.
+func versionIndexes(v *etcd.Version) int {
+	n := indexEntries(2, 40+len(v.Key)/2)
+	if v.Lease != 0 {
+		n += indexEntries(1, len(v.Key)) / 2 // only while it is the newest
+	}
+	return n
 }
 
 func etcdResult[C any](apply func(*etcd.Txn, *C) (*etcd.Result, error)) typedApply[C] {

@@ -33,7 +33,10 @@ func policyVersion(p *health.TrafficPolicy) int {
 var healthDomain = domain{
 	table: healthTable,
 	rows: []rowDecl{
-		row[health.Check]{kind: 64, name: "Check", group: "Register"},
+		row[health.Check]{
+			kind: 64, name: "Check", group: "Register",
+			indexes: func(r *health.Check) int { return indexEntries(2, 2*len(r.Node)+len(r.ID)+len(r.ServiceID)) },
+		},
 		row[health.Mark]{kind: 65, name: "HealthMark", group: "Index"},
 		row[health.TrafficPolicy]{kind: 76, since: 6, fieldsSince: policyVersion, name: "TrafficPolicy"},
 	},

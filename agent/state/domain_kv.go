@@ -21,11 +21,15 @@ func (tx *Txn) KV() *kv.Txn { return tx.open(kvTable).(*kv.Txn) }
 
 var kvDomain = domain{
 	table: kvTable,
+	store: kvStore,
 	rows: []rowDecl{
-		row[kv.Entry]{kind: 16, fieldsSince: entryVersion, name: "KV", group: "KVS"},
-		row[kv.Tombstone]{kind: 17, name: "KVTombstone", group: "Tombstone"},
+		row[kv.Entry]{kind: 16, fieldsSince: entryVersion, name: "KV", group: "KVS", indexes: entryIndexes},
+		row[kv.Tombstone]{kind: 17, name: "KVTombstone", group: "Tombstone", reclaimable: true},
 		row[kv.Mark]{kind: 18, name: "KVMark", group: "Index"},
-		row[kv.Delay]{kind: 19, since: 4, fieldsSince: delayVersion, name: "KVLockDelay"},
+		row[kv.Delay]{
+			kind: 19, since: 4, fieldsSince: delayVersion, name: "KVLockDelay",
+			indexes: func(r *kv.Delay) int { return indexEntries(2, len(r.Key)) },
+		},
 	},
 	commands: []commandDecl{
 		command[kv.Set]{
@@ -150,6 +154,17 @@ func (v *View) locks(w *mvcc.Watch) ([]*kv.Lock, uint64) {
 		}
 	}
 	return locks, index
+}
+
+func entryIndexes(e *kv.Entry) int {
+	n := indexEntries(1, 0)
+	if e.Session != "" {
+		n += indexEntries(1, len(e.Session)+len(e.Key))
+	}
+	if e.Life != 0 {
+		n += indexEntries(1, 0)
+	}
+	return n
 }
 
 // entryVersion returns the protocol version that introduced the fields which a key uses.

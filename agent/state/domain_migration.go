@@ -30,7 +30,10 @@ var migrationDomain = domain{
 	table: migrationTable,
 	rows: []rowDecl{
 		row[migration.Status]{kind: 8, since: 6, name: "Migration"},
-		row[migration.Object]{kind: 9, since: 6, name: "MigrationMark", group: "Migration"},
+		row[migration.Object]{
+			kind: 9, since: 6, name: "MigrationMark", group: "Migration",
+			indexes: func(r *migration.Object) int { return indexEntries(1, len(r.ID)) },
+		},
 	},
 	commands: []commandDecl{
 		command[migration.Step]{

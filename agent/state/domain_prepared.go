@@ -21,7 +21,10 @@ func (tx *Txn) Prepared() *prepared.Txn { return tx.open(preparedTable).(*prepar
 var preparedDomain = domain{
 	table: preparedTable,
 	rows: []rowDecl{
-		row[prepared.Query]{kind: 112, since: 4, fieldsSince: (*prepared.Query).MinProtocol, name: "PreparedQuery"},
+		row[prepared.Query]{
+			kind: 112, since: 4, fieldsSince: (*prepared.Query).MinProtocol, name: "PreparedQuery",
+			indexes: func(r *prepared.Query) int { return indexEntries(1+min(len(r.Name), 1)+min(len(r.Session), 1), 0) },
+		},
 		row[prepared.Mark]{kind: 113, since: 4, name: "PreparedQueryMark", group: "Index"},
 	},
 	commands: []commandDecl{

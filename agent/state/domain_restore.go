@@ -33,7 +33,7 @@ var restoreDomain = domain{
 	table: restoreTable,
 	rows: []rowDecl{
 		row[basis]{kind: 2, since: RestoreVersion, name: "LogBasis"},
-		row[RestorePart]{kind: 3, since: RestoreVersion, name: "RestorePart"},
+		row[RestorePart]{kind: 3, since: RestoreVersion, name: "RestorePart", reclaimable: true},
 	},
 	commands: []commandDecl{
 		command[RestorePart]{
@@ -69,6 +69,9 @@ type RestorePart struct {
 	Upload string `codec:"Upload"`
 	Number uint32 `codec:"Number"`
 	Data   []byte `codec:"Data"`
+
+	// spilled replaces Data in a row whose data is in a temporary file.
+	spilled *spilledData
 }
 
 // AbortRestore discards the parts of an upload.

@@ -20,8 +20,9 @@ func (tx *Txn) Sessions() *session.Txn { return tx.open(sessionTable).(*session.
 
 var sessionDomain = domain{
 	table: sessionTable,
+	store: sessionStore,
 	rows: []rowDecl{
-		row[session.Session]{kind: 96, since: 4, name: "Session"},
+		row[session.Session]{kind: 96, since: 4, name: "Session", indexes: sessionIndexes},
 		row[session.Mark]{kind: 97, since: 4, name: "SessionMark", group: "Index"},
 	},
 	commands: []commandDecl{
@@ -60,6 +61,14 @@ var sessionDomain = domain{
 			},
 		},
 	},
+}
+
+func sessionIndexes(s *session.Session) int {
+	n := indexEntries(2, len(s.Node)+len(s.ID))
+	for check := range s.Linked() {
+		n += indexEntries(1, len(s.Node)+len(check)+len(s.ID))
+	}
+	return n
 }
 
 // TextNoNode is the Consul-compatible error message for a session on an unknown node.

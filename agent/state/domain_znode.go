@@ -20,8 +20,9 @@ func (tx *Txn) Znodes() *znode.Txn { return tx.open(znodeTable).(*znode.Txn) }
 
 var znodeDomain = domain{
 	table: znodeTable,
+	store: znodeStore,
 	rows: []rowDecl{
-		row[znode.Node]{kind: 32, since: 6, name: "Znode"},
+		row[znode.Node]{kind: 32, since: 6, name: "Znode", indexes: znodeIndexes},
 		row[znode.Session]{kind: 33, since: 6, name: "ZooKeeperSession"},
 		row[znode.Counter]{
 			kind: 34, since: 6, name: "ZooKeeperCounter", group: "Index",
@@ -109,6 +110,13 @@ var znodeDomain = domain{
 			},
 		},
 	},
+}
+
+func znodeIndexes(n *znode.Node) int {
+	if n.Owner != 0 || n.TTL != 0 || n.Container {
+		return indexEntries(2, 2*len(n.Path))
+	}
+	return indexEntries(1, len(n.Path))
 }
 
 // subtreeVersion is the protocol version that introduced imports of subtrees.

@@ -1,17 +1,26 @@
 package state
 
 import (
+	"cmp"
+	"strings"
+
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Bytes estimates the memory of v's rows. It is the same on every server.
-func (v *View) Bytes() int64 { return v.bytes }
+// Growth is the kind of data that a command adds. Full servers refuse higher values first.
+type Growth int
 
-// growth returns by how much the transaction changes [View.Bytes].
-func (tx *Txn) growth() int64 {
-	rows, bytes := tx.journal.Growth()
-	return int64(rows)*storedRowBytes + bytes
-}
+const (
+	// NoGrowth is never refused. It includes what takes instances out of service or restricts access.
+	NoGrowth Growth = iota
+	// DiscoveryGrowth adds to [View.DiscoveryBytes].
+	DiscoveryGrowth
+	// ApplicationGrowth adds KV, etcd or ZooKeeper data.
+	ApplicationGrowth
+)
 
 // MayGrow reports whether a command can add data to some view.
 func MayGrow(cmd any) bool {
@@ -19,26 +28,83 @@ func MayGrow(cmd any) bool {
 	return spec != nil && !spec.noRateLimit && (spec.grows == nil || spec.grows(cmd)) // renewals have no rate limit
 }
 
-// Grows reports whether a client's command adds data to v. That can take as long as applying it.
-func (v *View) Grows(cmd any) bool {
+// Grows reports whether [View.Growth] is more than [NoGrowth].
+func (v *View) Grows(cmd any) bool { return v.Growth(cmd) != NoGrowth }
+
+// Growth returns what a client's command adds to v. That can take as long as applying it.
+func (v *View) Growth(cmd any) Growth {
 	spec := schema.commands.of(cmd)
-	if spec == nil {
-		return false
-	}
-	if spec.grows != nil {
-		return spec.grows(cmd)
+	switch {
+	case !MayGrow(cmd):
+		return NoGrowth
+	case spec.grows != nil && spec.store >= kvStore:
+		return ApplicationGrowth
+	case spec.grows != nil:
+		return DiscoveryGrowth
 	}
 	tx := v.begin(newRowEncoder(), v.Index+1, v.At)
 	if result := spec.execute(tx, cmd); result.Refused() {
-		return false
+		return NoGrowth
 	}
-	slack := int64(growthSlack)
+	added, newChecks := tx.memory, map[[2]string]int{}
 	for _, c := range tx.journal.Changes() {
-		if _, ok := c.After.(*health.Check); ok && c.Before != nil {
-			slack += checkSlack
+		added.bytes[rowSpecOf(cmp.Or(c.After, c.Before)).store] -= int64(v.exemptBytes(c, newChecks))
+	}
+	switch {
+	case added.application() > growthSlack:
+		return ApplicationGrowth
+	case added.discovery() > growthSlack:
+		return DiscoveryGrowth
+	}
+	return NoGrowth
+}
+
+// exemptBytes returns how much a change may add although the servers are full. newChecks counts the
+// command's new checks by node and instance.
+func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
+	growth := max(rowBytes(c.After)-rowBytes(c.Before), 0)
+	switch after := c.After.(type) {
+	case *health.Check:
+		owner := [2]string{after.Node, after.ServiceID}
+		if c.Before == nil && after.ID != health.NodeMaintenance && after.ID != health.ServiceMaintenancePrefix+after.ServiceID {
+			if newChecks[owner]++; v.Health.CountChecks(after.Node, after.ServiceID)+newChecks[owner] > freeChecks {
+				return 0
+			}
+		}
+		return min(growth, checkSlack+AnswerSize(after.ServiceTags))
+	case *acl.Policy, *acl.Role, *acl.Token, *acl.AuthMethod, *acl.BindingRule:
+		if c.Before != nil { // the longer version may be the stricter one
+			return growth
+		}
+	case *kv.Entry:
+		if before, ok := c.Before.(*kv.Entry); ok && len(after.Value) <= len(before.Value) { // a lock or TTL
+			return growth
 		}
 	}
-	return tx.growth() > slack
+	return 0
+}
+
+// ShortenOutputs truncates the outputs of a command's checks, so that full servers can accept their
+// results. It reports whether that changed the command.
+func ShortenOutputs(cmd any) (changed bool) {
+	shorten := func(c *health.Check) {
+		if len(c.Output) > fullOutputBytes {
+			c.Output, changed = strings.ToValidUTF8(c.Output[:fullOutputBytes], ""), true
+		}
+	}
+	switch c := cmd.(type) {
+	case *health.Register:
+		for i := range c.Checks {
+			shorten(&c.Checks[i])
+		}
+	case *health.Transaction:
+		for _, op := range c.Ops {
+			if op.Check != nil {
+				shorten(&op.Check.Check)
+			}
+		}
+	}
+	return changed
 }
 
 // never is the grows function of a command that must work when the servers are full.

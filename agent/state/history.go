@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"sort"
 	"sync"
@@ -30,6 +31,16 @@ type History struct {
 	memory  []Record // where records lies
 	changes int
 	bytes   int
+	// limit replaces MaxHistoryBytes if it is positive and lower.
+	limit int
+}
+
+// Limit lowers the bytes that the history may keep, and evicts records at once.
+func (h *History) Limit(bytes int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.limit = bytes
+	h.evict()
 }
 
 // reset forgets everything and begins anew with v.
@@ -80,8 +91,12 @@ func (h *History) add(r Record, j *mvcc.Journal) {
 	h.append(r)
 	h.changes += len(r.Changes)
 	h.bytes += r.cost
-	drop := 0
-	for drop < len(h.records)-1 && (h.changes > MaxHistoryChanges || h.bytes > MaxHistoryBytes) {
+	h.evict()
+}
+
+func (h *History) evict() {
+	drop, limit := 0, min(cmp.Or(h.limit, MaxHistoryBytes), MaxHistoryBytes)
+	for drop < len(h.records)-1 && (h.changes > MaxHistoryChanges || h.bytes > limit) {
 		// The oldest record becomes a view to start from: how it came to be is
 		// forgotten with the view before it.
 		next := &h.records[drop+1]

@@ -49,12 +49,20 @@ const (
 	memoryReserve    = 64 << 20
 	memoryCheckBytes = 1 << 20
 	rowOverhead      = 512
-	// storedRowBytes estimates the memory of a row and its indexes, beyond its encoded size.
-	storedRowBytes = 640
-	// A command may add growthSlack bytes without counting as growth, such as a lock's session, and
-	// checkSlack more for the output of each check that it updates.
+	// indexEntryBytes is the memory of an entry in a map without its key, and parsedRuleBytes that of
+	// an ACL rule without its name. TestEstimateAgreesWithTheHeap checks both.
+	indexEntryBytes = 152
+	parsedRuleBytes = 48
+	// A command may add growthSlack bytes without counting as growth, such as a longer address, and
+	// checkSlack more for each check that it writes.
 	growthSlack = 64
-	checkSlack  = 8 << 10
+	checkSlack  = 16 << 10
+	// Full servers accept new checks until an instance or node has freeChecks of them, and keep
+	// fullOutputBytes of a check's output, which is the agents' default.
+	freeChecks      = 8
+	fullOutputBytes = 4 << 10
+	// minSpillBytes is the size from which a part of a restore is kept in a file.
+	minSpillBytes = 64 << 10
 	// maxRowValues limits the msgpack values in one row of a snapshot file, because each
 	// grows when decoded. A request body of 1 MiB holds at most half as many.
 	maxRowValues = 1 << 20

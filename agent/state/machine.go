@@ -3,6 +3,7 @@ package state
 import (
 	"errors"
 	"io"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,15 @@ type Machine struct {
 	// runs, or nil.
 	Measure func(cmd any, began time.Time)
 
+	// TempFile creates a file for the parts of a restore. If it is nil, they stay in memory. It is set
+	// before the log runs.
+	TempFile func() (*os.File, error)
+
+	// Retired receives the estimated bytes of rows that the log has replaced or deleted, which older
+	// views may keep in memory. It must be quick. It is set before the log runs, or nil.
+	Retired func(bytes int64)
+
+	spiller  spiller
 	view     atomic.Pointer[View]
 	mismatch atomic.Pointer[Mismatch]
 	history  History
@@ -66,7 +76,7 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) { return snapshot{m, m.Vi
 // Restore replaces the state by that of a snapshot. All who wait are woken.
 func (m *Machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	view, err := ReadSnapshot(r)
+	view, err := readSnapshot(r, readOptions{spill: m.spill})
 	if err != nil {
 		return err
 	}
@@ -87,6 +97,9 @@ func (m *Machine) replace(view *View) {
 	m.history.reset(view)
 	m.hashes.reset(view)
 	close(old.gone)
+	if m.Retired != nil {
+		m.Retired(old.Bytes())
+	}
 	if m.znodeObserver != nil {
 		m.znodeObserver.Replaced(view.Znodes)
 	}

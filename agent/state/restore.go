@@ -1,7 +1,6 @@
 package state
 
 import (
-	"bytes"
 	"compress/gzip"
 	"fmt"
 	"io"
@@ -106,11 +105,11 @@ func (tx *Txn) inheritDelays(old *View) {
 }
 
 func (v *View) readUpload() (*View, error) {
-	var parts []io.Reader
+	var upload partsReader
 	for _, p := range v.restore.parts.From("") {
-		parts = append(parts, bytes.NewReader(p.Data))
+		upload.parts = append(upload.parts, p)
 	}
-	zip, err := gzip.NewReader(io.MultiReader(parts...))
+	zip, err := gzip.NewReader(&upload)
 	if err != nil {
 		return nil, err
 	}

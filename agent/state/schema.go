@@ -30,6 +30,7 @@ var schema = newSchema(
 // never changed or reused.
 type domain struct {
 	table    *tableSpec
+	store    store // to which the memory of its rows is attributed
 	rows     []rowDecl
 	commands []commandDecl
 	queries  []queryDecl
@@ -38,7 +39,9 @@ type domain struct {
 // The generic declarations [row], [command] and [query] are checked by the compiler.
 // Their spec methods erase the type parameters for dispatch.
 type (
-	rowDecl     interface{ spec(*tableSpec) *rowSpec }
+	rowDecl interface {
+		spec(*tableSpec, store) *rowSpec
+	}
 	commandDecl interface{ spec() *commandSpec }
 	queryDecl   interface{ spec() *querySpec }
 )
@@ -57,11 +60,12 @@ func newSchema(domains ...domain) *schemaIndex {
 	s := &schemaIndex{domains: domains}
 	for _, d := range domains {
 		for _, decl := range d.rows {
-			r := decl.spec(d.table)
+			r := decl.spec(d.table, d.store)
 			s.rows.add(r.kind, r.new(), r)
 		}
 		for _, decl := range d.commands {
 			c := decl.spec()
+			c.store = d.store
 			s.commands.add(c.kind, c.new(), c)
 			if c.response != nil {
 				s.addResponse(c.response)

@@ -1,13 +1,13 @@
 package state
 
-import "reflect"
+import (
+	"math/bits"
+	"reflect"
+)
 
 // AnswerSize estimates how many bytes a response keeps alive. It includes rows that
 // are shared with the state, because a cached response can outlive them.
 func AnswerSize(value any) int { return heapSize(reflect.ValueOf(value)) }
-
-// mapOverhead is the approximate size in bytes of a small map without its contents.
-const mapOverhead = 288
 
 // heapSize estimates the memory that v references, excluding v itself. Rows and
 // responses have no cycles.
@@ -33,15 +33,29 @@ func heapSize(v reflect.Value) int {
 			}
 		}
 	case reflect.Map:
-		if v.Len() > 0 {
+		if !v.IsNil() {
 			n = mapSize(v)
 		}
 	}
 	return n
 }
 
+// mapTableBytes estimates the memory of a map without what its keys and values reference. The runtime
+// doubles a table that is more than seven eighths full.
+func mapTableBytes(v reflect.Value) int {
+	const header, group = 48, 8
+	slots := group
+	switch {
+	case v.Len() == 0:
+		slots = 0
+	case v.Len() > group:
+		slots = 1 << bits.Len(uint((v.Len()*8-1)/7))
+	}
+	return header + slots*(int(v.Type().Key().Size()+v.Type().Elem().Size())+4)
+}
+
 func mapSize(v reflect.Value) int {
-	n := mapOverhead + v.Len()*int(v.Type().Key().Size()+v.Type().Elem().Size())
+	n := mapTableBytes(v)
 	if v.CanInterface() {
 		if m, ok := v.Interface().(map[string]string); ok { // MapRange allocates per element
 			for key, value := range m {

@@ -135,9 +135,11 @@ func writeRows(out io.Writer, v *View, seen func(row []byte)) (map[byte]uint64, 
 // and overall SHA-256.
 func ReadSnapshot(r io.Reader) (*View, error) { return readSnapshot(r, readOptions{}) }
 
-// readOptions adapts readSnapshot to snapshot files, which come from users.
+// readOptions adapts readSnapshot to its source.
 type readOptions struct {
 	guard *loadGuard
+	// spill, if set, receives each row before it is stored; see [Machine.spill].
+	spill func(row any)
 	// scan, if set, receives each row and its size in the snapshot. Rows are then
 	// verified but not kept: the view has only a valid index, hash and cluster ID.
 	scan func(row any, size int)
@@ -299,6 +301,9 @@ func (s *snapshotReader) loadRow(tx *Txn, kind byte, encoded []byte) error {
 			s.scanned = s.scanned.Add(mvcc.HashRow(s.rows.inPlace(nil, row)))
 			return nil
 		}
+	}
+	if s.spill != nil {
+		s.spill(row)
 	}
 	tx.load(nil, row)
 	return nil

@@ -74,9 +74,16 @@ type row[R any] struct {
 	// group is the Consul-compatible name under which [View.Inspect] counts the row.
 	// It defaults to name.
 	group string
+	// indexes returns the memory that a row needs beside itself, if that is more than one entry of
+	// [indexEntries].
+	indexes func(*R) int
+	// reclaimable leaves the row out of [View.Bytes].
+	reclaimable bool
 }
 
 type rowSpec struct {
+	store       store
+	indexes     func(any) int
 	kind        byte
 	name, group string
 	need        Need
@@ -84,8 +91,12 @@ type rowSpec struct {
 	new         func() any
 }
 
-func (r row[R]) spec(t *tableSpec) *rowSpec {
+func (r row[R]) spec(t *tableSpec, s store) *rowSpec {
+	if r.reclaimable {
+		s = uncounted
+	}
 	return &rowSpec{
+		store: s, indexes: erase(r.indexes),
 		kind: r.kind, name: r.name, group: cmp.Or(r.group, r.name), table: t, new: newOf[R],
 		need: Need{Version: r.since, Fields: erase(r.fieldsSince)},
 	}

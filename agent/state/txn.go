@@ -15,6 +15,7 @@ type Txn struct {
 	index   uint64
 	at      int64
 	journal mvcc.Journal
+	memory  footprint
 	// discarded rolls the transaction back even though its result is not a refusal.
 	discarded bool
 
@@ -33,7 +34,7 @@ func (v *View) begin(rows *rowEncoder, index uint64, at int64) *Txn {
 	tx := &Txn{base: v, index: index, at: max(at, v.At)}
 	tx.opened = tx.inline[:0]
 	if rows != nil {
-		tx.journal.Encode = rows.journaled
+		tx.journal.Encode, tx.journal.Meter = rows.journaled, (*meter)(tx)
 	}
 	return tx
 }
@@ -54,7 +55,7 @@ func (tx *Txn) open(t *tableSpec) tableTxn {
 func (tx *Txn) commit() *View {
 	next := *tx.base
 	next.Index, next.At, next.sum = tx.index, tx.at, tx.sum()
-	next.bytes += tx.growth()
+	next.memory.add(&tx.memory)
 	for _, o := range tx.opened {
 		o.spec.commit(o.txn, &next)
 		next.partlyRetained = next.partlyRetained || o.spec.clear != nil

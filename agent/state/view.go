@@ -37,8 +37,8 @@ type View struct {
 	restore   restoreRows
 	protocol  mvcc.Map[*RecordProtocol]
 
-	sum   mvcc.Sum
-	bytes int64
+	sum    mvcc.Sum
+	memory footprint
 	// restored separates the indexes returned before the last snapshot restore from those
 	// returned after it. It is zero if there was no restore.
 	restored uint64

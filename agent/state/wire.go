@@ -61,6 +61,9 @@ func (e *rowEncoder) append(dst []byte, row any) []byte {
 	if done {
 		return dst
 	}
+	if part, ok := row.(*RestorePart); ok {
+		row = part.whole()
+	}
 	e.enc.ResetBytes(&e.body)
 	e.enc.MustEncode(row)
 	return append(dst, e.body...)

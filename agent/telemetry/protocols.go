@@ -34,11 +34,13 @@ var xdsMetrics = []metric{
 var memoryMetrics = []metric{
 	{"muster.memory.limit_bytes", gauge, labelled, "The agent's memory limit."},
 	{"muster.memory.data_bytes", gauge, labelled, "Estimated memory of the stored data."},
-	{"muster.memory.data_limit_bytes", gauge, labelled, "Size of the data at which this server, as the leader, refuses growth."},
+	{"muster.memory.data_limit_bytes", gauge, labelled, "Size of the data at which this server, as the leader, refuses new KV, etcd and ZooKeeper data."},
 	{"muster.memory.in_flight_bytes", gauge, labelled, "Memory reserved for large requests and responses."},
 	{"muster.memory.in_flight_limit_bytes", gauge, labelled, "Memory available for large requests and responses."},
-	{"muster.memory.refused", counter, labelled, "Large requests and responses that found no memory in time."},
-	{"muster.memory.aborted", counter, labelled, "Large transfers that were ended because their clients were slow while others waited."},
+	{"muster.memory.client_bytes", gauge, labelled, "Memory of connections, streams, watches and blocking queries."},
+	{"muster.memory.client_limit_bytes", gauge, labelled, "Memory available for connections, streams, watches and blocking queries."},
+	{"muster.memory.refused", counter, labelled, "Requests, responses, connections and streams that found no memory."},
+	{"muster.memory.aborted", counter, labelled, "Large transfers that were ended because their slow clients held memory that was needed."},
 }
 
 var auditMetrics = []metric{

@@ -52,6 +52,8 @@ const (
 	// maxWatches and maxWatchKeyBytes limit the watches of one stream and their keys.
 	maxWatches       = 65_536
 	maxWatchKeyBytes = 16 << 20
+	// watchOverhead is the memory of a watch without its keys, in bytes.
+	watchOverhead = 512
 	// batchVersions and batchBytes end a batch of events at the next revision. A stream whose
 	// client does not read holds at most two batches.
 	batchVersions = 1000

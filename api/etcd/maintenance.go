@@ -44,7 +44,7 @@ func (s *server) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.M
 	return response, nil
 }
 
-// status returns the store's status, with a full quota among the alarms. It needs no
+// status returns the store's status, with a full quota or memory among the alarms. It needs no
 // permission, because clients use it to probe endpoints.
 func (s *server) status(ctx context.Context, mode mvcc.Mode) (*etcd.Status, error) {
 	t, err := s.Store.Table(ctx, mode, nil)
@@ -53,7 +53,7 @@ func (s *server) status(ctx context.Context, mode mvcc.Mode) (*etcd.Status, erro
 	}
 	current, _ := t.Status(nil)
 	current.Quota = s.QuotaBytes
-	if full := (etcd.Alarm{Member: s.memberID, Type: etcd.NoSpace}); current.Full() && !slices.Contains(current.Alarms, full) {
+	if full := (etcd.Alarm{Member: s.memberID, Type: etcd.NoSpace}); (current.Full() || s.Full != nil && s.Full()) && !slices.Contains(current.Alarms, full) {
 		current.Alarms = append(slices.Clip(current.Alarms), full)
 	}
 	return current, nil

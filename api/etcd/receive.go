@@ -79,6 +79,16 @@ func (s *server) receive(ctx context.Context, request proto.Message) (*memory.Re
 	defer data.Free()
 	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer buffer.Free()
+	if _, ok := request.(*pb.TxnRequest); ok {
+		items := s.maxTxnItems() - remainingItems(buffer.ReadOnlyData(), s.maxTxnItems(), s.MaxTxnOps)
+		if decoded := items * memory.OperationBytes; items <= s.maxTxnItems() && decoded > max(memory.RequestCopies*int(size), memory.Small) {
+			reservation.Release()
+			reservation, err = s.Budget.Reserve(ctx, memory.Claim{Bytes: memory.RequestCopies*int(size) + decoded, Request: true, Received: 2 * int(size)})
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
 	return reservation, s.decode(buffer.ReadOnlyData(), request)
 }
 

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/api/internal/bounded"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -113,6 +114,11 @@ func (s *server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	if s.lacksLeader(stream.Context()) {
 		return rpctypes.ErrGRPCNoLeader
 	}
+	group := memory.Group{Kind: "etcd streams"}
+	if err := s.Budget.Clients().Take(group, memory.StreamBytes); err != nil {
+		return status.Error(codes.Unavailable, err.Error()) // clients retry, at another server if they know one
+	}
+	defer s.Budget.Clients().Return(group, memory.StreamBytes)
 	began := time.Now()
 	err := s.finish(stream.Context(), info.FullMethod, began, handler(srv, stream))
 	s.audit(stream.Context(), info.FullMethod, nil, nil, err)

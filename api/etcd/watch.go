@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -53,6 +54,7 @@ func (s *server) Watch(stream pb.Watch_WatchServer) error {
 	defer func() {
 		for _, w := range ws.watches {
 			ws.unschedule(w)
+			ws.Budget.Clients().Return(watchGroup, w.bytes())
 		}
 	}()
 	in, checkLeader := newInbox(ctx, stream.Recv), s.leaderCheck(ctx)
@@ -224,8 +226,16 @@ func (ws *watchStream) admit(w *watch) error {
 	case size > maxWatchKeyBytes:
 		return fmt.Errorf("the stream would watch %d bytes of keys, over the limit of %d", size, maxWatchKeyBytes)
 	}
-	return ws.authorize(w)
+	if err := ws.authorize(w); err != nil {
+		return err
+	}
+	return ws.Budget.Clients().Take(watchGroup, w.bytes())
 }
+
+var watchGroup = memory.Group{Kind: "etcd watches"}
+
+// bytes estimates the memory of a watch.
+func (w *watch) bytes() int { return watchOverhead + len(w.span.Key) + len(w.span.End) }
 
 func (ws *watchStream) authorize(w *watch) error {
 	token, err := ws.token(ws.ctx)
@@ -241,6 +251,7 @@ func (ws *watchStream) authorize(w *watch) error {
 // cancel removes w, and completes and queues the notice that says so.
 func (ws *watchStream) cancel(w *watch, notice *pb.WatchResponse) {
 	delete(ws.watches, w.id)
+	ws.Budget.Clients().Return(watchGroup, w.bytes())
 	ws.keyBytes -= len(w.span.Key) + len(w.span.End)
 	if ws.unschedule(w); w.cursor != ws.shared {
 		ws.lagging = slices.DeleteFunc(ws.lagging, func(other *watch) bool { return other == w })

@@ -13,6 +13,10 @@ const (
 	maxStreams = 16
 	// maxFeeds limits the blocking queries of all streams together.
 	maxFeeds = 10_000
+	// subscriptionBytes is the memory of a subscription without its name and its feed.
+	subscriptionBytes = 256
+	// bufferBytes is the size of a connection's read and write buffers. gRPC's default is 32 KiB each.
+	bufferBytes = 4 << 10
 	// batchBytes ends a response at the next assignment. A client that does not read holds at most
 	// two responses.
 	batchBytes = 256 << 10
@@ -37,7 +41,7 @@ const (
 	// retryDelay is the pause after a failed query.
 	retryDelay = 250 * time.Millisecond
 	// recheckWait is the duration of the first query after a failure, which may have hidden a change
-	// of permissions.
+	// of permissions. Subscriptions without permission are checked again at the same interval.
 	recheckWait = time.Second
 	// resourceOverhead bounds the bytes that frame a resource in a response.
 	resourceOverhead = 8

@@ -40,14 +40,10 @@ type stream struct {
 	names         map[string][]string
 	subscriptions map[string]*subscription
 	wake          chan struct{}
-	responses     uint64
-	loggedFilter  bool
-}
-
-// subscription is a stream's interest in an assignment.
-type subscription struct {
-	feed *feed
-	sent *anypb.Any
+	// recheck is nil unless some subscription has no feed.
+	recheck      <-chan time.Time
+	responses    uint64
+	loggedFilter bool
 }
 
 func newStream(s *Server, client discovery.AggregatedDiscoveryService_StreamAggregatedResourcesServer) *stream {
@@ -60,8 +56,12 @@ func newStream(s *Server, client discovery.AggregatedDiscoveryService_StreamAggr
 
 func (s *stream) serve() error {
 	ctx, began := s.client.Context(), time.Now()
-	err := s.exchange(ctx)
-	_ = s.subscribe(nil)
+	err := s.take(streamGroup, memory.StreamBytes)
+	if err == nil {
+		err = s.exchange(ctx)
+		s.keepOnly(nil)
+		s.config.Budget.Clients().Return(streamGroup, memory.StreamBytes)
+	}
 	if code := status.Code(err); errors.Is(err, io.EOF) || code == codes.Canceled || code == codes.Unavailable {
 		return nil
 	}
@@ -100,6 +100,10 @@ func (s *stream) exchange(ctx context.Context) (err error) {
 			}
 		case <-s.wake:
 			err = s.sendAssignments(ctx)
+		case <-s.recheck:
+			if err = s.attach(ctx); err == nil {
+				err = s.sendAssignments(ctx)
+			}
 		case <-ctx.Done():
 			err = io.EOF
 		}
@@ -125,7 +129,7 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 	case typeCluster:
 		return s.sendStatic(r.TypeUrl, names, encodeCluster)
 	case typeAssignment:
-		if err := s.subscribe(names); err != nil {
+		if err := s.subscribe(ctx, names); err != nil {
 			return err
 		}
 		if len(names) > 0 {
@@ -211,32 +215,12 @@ func (s *stream) sendStatic(typeURL string, names []string, encode func(string) 
 	return s.send(typeURL, resources)
 }
 
-// subscribe replaces the subscriptions by those for the sorted names.
-func (s *stream) subscribe(names []string) error {
-	for name, old := range s.subscriptions {
-		if _, wanted := slices.BinarySearch(names, name); !wanted {
-			s.feeds.unsubscribe(old.feed, s.wake)
-			delete(s.subscriptions, name)
-		}
-	}
-	for _, name := range names {
-		if s.subscriptions[name] == nil {
-			f, err := s.feeds.subscribe(feedKey{name, s.token, s.zone}, s.wake)
-			if err != nil {
-				return err
-			}
-			s.subscriptions[name] = &subscription{feed: f}
-		}
-	}
-	return nil
-}
-
 // sendAssignments sends the assignments that have changed.
 func (s *stream) sendAssignments(ctx context.Context) error {
 	var batch []*anypb.Any
 	size := 0
 	for name, sub := range s.subscriptions {
-		u := sub.feed.latest.Load()
+		u := sub.latest()
 		if u == nil {
 			continue
 		}

@@ -16,12 +16,12 @@ func (c *conn) abort() { c.close(errSlowClient) }
 
 // reserve waits for memory. No pings are read meanwhile, so it gives up before the session can expire.
 // The protocol has no error for that: clients retry after a lost connection.
-func (c *conn) reserve(bytes int, key any) (*memory.Reservation, error) {
+func (c *conn) reserve(claim memory.Claim) (*memory.Reservation, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.leaderTimeout())
 	defer cancel()
-	r, err := c.server.config.Budget.Reserve(ctx, memory.Claim{Bytes: bytes, Key: key, Abort: c.abort})
+	r, err := c.server.config.Budget.Reserve(ctx, claim)
 	if err != nil {
-		return nil, fmt.Errorf("too many large requests or replies are in progress to reserve %d bytes: %w", bytes, err)
+		return nil, fmt.Errorf("too many large requests or replies are in progress to reserve %d bytes: %w", claim.Bytes, err)
 	}
 	return r, nil
 }
@@ -29,11 +29,25 @@ func (c *conn) reserve(bytes int, key any) (*memory.Reservation, error) {
 // fill reads from the socket. It first reserves the memory for an incomplete request.
 func (c *conn) fill() (err error) {
 	if size := memory.RequestCopies * c.in.NextSize(); c.request == nil && size > memory.Small {
-		if c.request, err = c.reserve(size, nil); err != nil {
+		if c.request, err = c.reserve(memory.Claim{Bytes: size, Abort: c.abort}); err != nil {
 			return err
 		}
 	}
 	return c.in.Fill()
+}
+
+// reserveParts waits for the memory of a request with many parts, which are far larger once decoded.
+func (c *conn) reserveParts(frame []byte) (err error) {
+	size := jute.CountParts(frame) * memory.OperationBytes
+	if size <= max(memory.RequestCopies*len(frame), memory.Small) {
+		return nil
+	}
+	if err := c.commit(); err != nil { // the queued writes may use the current reservation
+		return err
+	}
+	c.releaseRequest()
+	c.request, err = c.reserve(memory.Claim{Bytes: memory.RequestCopies*len(frame) + size, Request: true, Received: len(frame)})
+	return err
 }
 
 func (c *conn) releaseRequest() {
@@ -50,7 +64,7 @@ func (c *conn) endReplyWith(size int, key any, encode func(*jute.Encoder)) {
 		return
 	}
 	c.releaseRequest()
-	reservation, err := c.reserve(size, key)
+	reservation, err := c.reserve(memory.Claim{Bytes: size, Key: key, Abort: c.abort})
 	if err == nil {
 		body := reservation.Data(func() [][]byte {
 			e := jute.Encoder{Bytes: make([]byte, 0, size)}

@@ -120,6 +120,9 @@ func (c *conn) executeBuffered() error {
 		if frame == nil {
 			return c.commit()
 		}
+		if err := c.reserveParts(frame); err != nil {
+			return err
+		}
 		if err := r.Decode(frame); err != nil {
 			return err
 		}

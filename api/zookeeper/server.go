@@ -82,8 +82,10 @@ type Server struct {
 
 // New returns a server with an empty tree.
 func New(c Config) *Server {
+	h := newHub()
+	h.watches.quota = c.Budget.Clients()
 	return &Server{
-		config: c, hub: newHub(), renewer: newRenewer(c.Store),
+		config: c, hub: h, renewer: newRenewer(c.Store),
 		abandoned:     abandoned{byHost: map[string]map[znode.SessionRef]struct{}{}},
 		closeWarnings: rate.Sometimes{First: 10, Interval: warnInterval},
 		quotaWarnings: rate.Sometimes{Interval: warnInterval},

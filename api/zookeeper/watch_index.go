@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"fmt"
 
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
@@ -31,6 +32,8 @@ var triggeredBy = [...]watchKind{
 
 var errTooManyWatches = fmt.Errorf("watches exceed the limit of %d bytes per connection or %d per server", maxWatchBytes, maxServerWatchBytes)
 
+var watchGroup = memory.Group{Kind: "ZooKeeper watches"}
+
 // watcher holds a connection's watches and unsent notifications.
 type watcher struct {
 	paths map[string]watchKind
@@ -45,6 +48,7 @@ type watcher struct {
 
 // watchIndex finds the connections that watch a path.
 type watchIndex struct {
+	quota  *memory.Quota // may be nil
 	byPath map[string]map[*conn]struct{}
 	// total counts the pairs of connection and path, and recursive those with a recursive watch.
 	total, recursive int
@@ -57,6 +61,10 @@ func (x *watchIndex) add(c *conn, path string, kinds watchKind) {
 	if old == 0 {
 		if c.watcher.bytes > maxWatchBytes || x.bytes > maxServerWatchBytes {
 			c.close(errTooManyWatches)
+			return
+		}
+		if err := x.quota.Take(watchGroup, len(path)+watchOverhead); err != nil {
+			c.close(err)
 			return
 		}
 		if x.byPath[path] == nil {
@@ -86,6 +94,7 @@ func (x *watchIndex) remove(c *conn, path string, kinds watchKind) {
 		return
 	}
 	delete(c.watcher.paths, path)
+	x.quota.Return(watchGroup, len(path)+watchOverhead)
 	x.total--
 	x.bytes -= len(path) + watchOverhead
 	c.watcher.bytes -= len(path) + watchOverhead

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -29,6 +30,8 @@ type Report struct {
 	RejectedCount int               `json:",omitempty"`
 	// DataBytes is the size of a server's state, and DataLimit the size at which it stops growing.
 	DataBytes, DataLimit int64 `json:",omitempty"`
+	// Stores are the largest parts of DataBytes.
+	Stores state.StoreSizes `json:",omitempty"`
 	// AuditFault is the reason why audit records are being lost, or empty.
 	AuditFault string `json:",omitempty"`
 }
@@ -109,9 +112,13 @@ func (f *findings) checkReport(r Report) {
 			Fix:     fmt.Sprintf("In its configuration, %s. Then restart the agent.", e.Fix), Command: restartCommand})
 	}
 	if severity, ok := fullness(r.DataBytes, r.DataLimit); ok {
-		f.add(api.Finding{Severity: severity, Check: checkMemory, Node: r.Node,
-			Summary: fmt.Sprintf("The data on server %s takes %d bytes, and writes that add data are refused from %d.", r.Node, r.DataBytes, r.DataLimit),
-			Fix:     fmt.Sprintf("Give %s more memory, or delete data.", r.Node), Command: "muster kv delete -recurse PREFIX"})
+		out := api.Finding{Severity: severity, Check: checkMemory, Node: r.Node,
+			Summary: fmt.Sprintf("The data on server %s takes %d bytes, and new KV, etcd and ZooKeeper data is refused from %d.", r.Node, r.DataBytes, r.DataLimit),
+			Fix:     fmt.Sprintf("Give %s more memory, or delete data.", r.Node), Command: "muster kv delete -recurse PREFIX"}
+		if len(r.Stores) > 0 { // servers before 0.5 report none
+			out.Fix, out.Command = fmt.Sprintf("Give %s more memory, or delete data: %v.", r.Node, r.Stores), r.Stores[0].Command
+		}
+		f.add(out)
 	}
 	if r.AuditFault != "" {
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkAudit, Node: r.Node,
@@ -129,6 +136,8 @@ func (f *findings) checkRejected(r Report) {
 			Summary: fmt.Sprintf("The servers rejected the registration of %s %q on %s.", e.Kind, e.ID, r.Node),
 			Fix:     fmt.Sprintf("Correct the definition. The log on %s has the cause.", r.Node), Command: logCommand}
 		switch {
+		case e.Full:
+			out.Fix, out.Command = fmt.Sprintf("Free memory or disk space on the servers (%s). The agent then registers it again.", e.Cause), "muster doctor"
 		case e.Cause != "":
 			out.Fix, out.Command = fmt.Sprintf("Correct the definition on %s (%s), and reload it there.", r.Node, e.Cause), reloadCommand
 		case r.ACLs && e.Service != "":

@@ -164,22 +164,32 @@ func (r *Request) body(d *decoder) {
 			r.Watches.Persistent, r.Watches.Recursive = d.strings(), d.strings()
 		}
 	case Multi, MultiRead:
-		r.parts(d)
+		eachPart(d, r.Opcode, func(part Request) { r.Parts = append(r.Parts, part) })
 	}
 }
 
-func (r *Request) parts(d *decoder) {
+// CountParts returns the number of parts of the request in a frame, without holding them in memory.
+func CountParts(frame []byte) (n int) {
+	d := decoder{rest: frame}
+	d.int()
+	if opcode := Opcode(d.int()); opcode == Multi || opcode == MultiRead {
+		eachPart(&d, opcode, func(Request) { n++ })
+	}
+	return n
+}
+
+func eachPart(d *decoder, multi Opcode, take func(Request)) {
 	for {
 		opcode, done, _ := Opcode(d.int()), d.bool(), d.int()
 		if done || d.err != nil {
 			return
 		}
-		if !opcode.partOf(r.Opcode) {
-			d.fail("opcode %d cannot be part of a request with opcode %d", opcode, r.Opcode)
+		if !opcode.partOf(multi) {
+			d.fail("opcode %d cannot be part of a request with opcode %d", opcode, multi)
 			return
 		}
 		part := Request{Header: Header{Opcode: opcode}}
 		part.body(d)
-		r.Parts = append(r.Parts, part)
+		take(part)
 	}
 }

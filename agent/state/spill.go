@@ -1,0 +1,86 @@
+package state
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"sync"
+	"weak"
+)
+
+// spiller moves the data of a restore's parts into a temporary file, so that a server never holds an
+// upload beside the state that it loads from it. The Raft log and snapshots remain the durable copy.
+type spiller struct {
+	mu sync.Mutex
+	// current is closed and removed once no view has a part in it.
+	current weak.Pointer[spillFile]
+}
+
+type spillFile struct {
+	*os.File
+	size int64
+}
+
+// spilledData is a part's place in a file.
+type spilledData struct {
+	file         *spillFile
+	offset, size int64
+}
+
+// spill moves the data of row if it is a large [RestorePart]. If that fails, the data stays in memory.
+func (m *Machine) spill(row any) {
+	part, ok := row.(*RestorePart)
+	if !ok || len(part.Data) < minSpillBytes || m.TempFile == nil {
+		return
+	}
+	m.spiller.mu.Lock()
+	defer m.spiller.mu.Unlock()
+	file := m.spiller.current.Value()
+	if file == nil || part.Number == 0 {
+		created, err := m.TempFile()
+		if err != nil {
+			return
+		}
+		_ = os.Remove(created.Name()) // fails on Windows, while the file is open
+		file = &spillFile{File: created}
+		runtime.AddCleanup(file, func(f *os.File) { _, _ = f.Close(), os.Remove(f.Name()) }, created)
+		m.spiller.current = weak.Make(file)
+	}
+	if n, err := file.WriteAt(part.Data, file.size); err == nil {
+		part.Data, part.spilled = nil, &spilledData{file, file.size, int64(n)}
+		file.size += int64(n)
+	}
+}
+
+// whole returns the part with its data. It panics if the file cannot be read, because this server would
+// otherwise diverge. A restart takes the data from the log again.
+func (p *RestorePart) whole() *RestorePart {
+	if p.spilled == nil {
+		return p
+	}
+	data := make([]byte, p.spilled.size)
+	if _, err := p.spilled.file.ReadAt(data, p.spilled.offset); err != nil {
+		panic(fmt.Sprintf("state: cannot read part %d of a restore from its temporary file: %v", p.Number, err))
+	}
+	runtime.KeepAlive(p)
+	return &RestorePart{Upload: p.Upload, Number: p.Number, Data: data}
+}
+
+// partsReader reads the data of parts, and holds one at a time in memory.
+type partsReader struct {
+	parts   []*RestorePart
+	current bytes.Reader
+}
+
+func (r *partsReader) Read(b []byte) (int, error) {
+	for r.current.Len() == 0 {
+		if len(r.parts) == 0 {
+			return 0, io.EOF
+		}
+		r.current.Reset(r.parts[0].whole().Data)
+		r.parts = r.parts[1:]
+	}
+	return r.current.Read(b)
+}

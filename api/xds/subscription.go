@@ -1,0 +1,123 @@
+package xds
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// subscription is a stream's interest in an assignment.
+type subscription struct {
+	// feed is nil while the token may not read the service, so that such clients cannot use up the feeds.
+	// They get hidden instead.
+	feed   *feed
+	hidden *update
+	sent   *anypb.Any
+}
+
+// latest returns the current update, or nil if there is none yet.
+func (sub *subscription) latest() *update {
+	if sub.feed == nil {
+		return sub.hidden
+	}
+	return sub.feed.latest.Load()
+}
+
+var streamGroup = memory.Group{Kind: "xDS streams"}
+
+func subscriptionGroup(token string) memory.Group {
+	return memory.Group{Kind: "xDS subscriptions with this token", Token: token}
+}
+
+// take charges bytes to the agent's memory limit. Clients that are refused keep their endpoints and reconnect.
+func (s *stream) take(g memory.Group, bytes int) error {
+	if err := s.config.Budget.Clients().Take(g, bytes); err != nil {
+		return status.Error(codes.ResourceExhausted, err.Error())
+	}
+	return nil
+}
+
+// subscribe replaces the subscriptions by those for the sorted names.
+func (s *stream) subscribe(ctx context.Context, names []string) error {
+	s.keepOnly(names)
+	added := false
+	for _, name := range names {
+		if s.subscriptions[name] != nil {
+			continue
+		}
+		if err := s.take(subscriptionGroup(s.token), subscriptionBytes+len(name)); err != nil {
+			return err
+		}
+		s.subscriptions[name], added = new(subscription), true
+	}
+	if !added {
+		return nil
+	}
+	return s.attach(ctx)
+}
+
+// keepOnly ends the subscriptions that are not among the sorted names.
+func (s *stream) keepOnly(names []string) {
+	for name, old := range s.subscriptions {
+		if _, wanted := slices.BinarySearch(names, name); wanted {
+			continue
+		}
+		if old.feed != nil {
+			s.feeds.unsubscribe(old.feed, s.wake)
+		}
+		s.config.Budget.Clients().Return(subscriptionGroup(s.token), subscriptionBytes+len(name))
+		delete(s.subscriptions, name)
+	}
+}
+
+// attach gives a feed to each subscription that lacks one, if the token may read its service.
+func (s *stream) attach(ctx context.Context) (err error) {
+	var token *acl.Asker // nil without ACLs, and during an outage
+	if s.config.Resolve != nil {
+		if token, err = s.resolve(ctx); mvcc.CodeOf(err) == mvcc.Denied {
+			return s.deny(err)
+		}
+	}
+	s.recheck = nil
+	var confirmed func() bool
+	for name, sub := range s.subscriptions {
+		if sub.feed != nil {
+			continue
+		}
+		if token == nil && sub.hidden == nil || token != nil && token.Check(acl.Service, queryOf(name).Service, acl.Read) == nil {
+			if sub.feed, err = s.feeds.subscribe(feedKey{name, s.token, s.zone}, s.wake); err != nil {
+				return err
+			}
+			continue
+		}
+		if s.recheck == nil {
+			s.recheck, confirmed = time.After(recheckWait), sync.OnceValue(func() bool { return s.isHidden(ctx, name) })
+		}
+		if sub.hidden == nil && confirmed() {
+			sub.hidden = &update{assignment: encodeAssignment(name, nil), filtered: true}
+		}
+	}
+	return nil
+}
+
+// isHidden reports whether a server confirms that the token sees no instance of a resource. The permissions may
+// otherwise stem from the ACL down policy, and an outage must not empty an assignment.
+func (s *stream) isHidden(ctx context.Context, name string) bool {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	o := mvcc.ReadOptions{Mode: mvcc.Stale, Token: cmp.Or(s.token, s.config.Settings().DefaultToken)}
+	value, _, err := s.config.Store.Read(ctx, o, queryOf(name))
+	entries, _ := value.([]health.Entry)
+	return err == nil && len(entries) == 0
+}
