@@ -142,6 +142,10 @@ func (d *decoder) value(n *node, f *field, path string, out File) {
 		return
 	}
 	key := f.key
+	switch key.Type {
+	case Object, ObjectMap, StringMap, StringsMap, DurationMap:
+		n = n.unlisted()
+	}
 	if key.Type == Object && key.Of == "" {
 		if d.wants(n, path, syntax.Object) {
 			d.object(n, f.shape, path, out)
@@ -186,7 +190,7 @@ func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 		return readMap(d, n, path, d.duration)
 	case ObjectMap:
 		return readMap(d, n, path, func(e *node, path string) (record, bool) {
-			return d.record(e, f.shape, path)
+			return d.record(e.unlisted(), f.shape, path)
 		})
 	case Object:
 		r, ok := d.record(n, f.shape, path)

@@ -263,3 +263,12 @@ type positionError struct {
 
 // Error returns the place and what is wrong there.
 func (e positionError) Error() string { return e.pos.String() + ": " + e.text }
+
+// unlisted returns the element of a list of one object, and otherwise n. Tools that convert HCL to JSON write
+// every block as such a list.
+func (n *node) unlisted() *node {
+	if n.kind == syntax.List && len(n.list) == 1 && n.list[0].kind == syntax.Object {
+		return n.list[0]
+	}
+	return n
+}
