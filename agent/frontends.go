@@ -42,6 +42,7 @@ func newOperator(p *process, calls *callLayer, v *serverServices, s *store.Store
 func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, v *serverServices, federation *wan.Federation,
 	s *store.Store, registry *local.Registry, describer *self.Describer, dns *dnsserver.Server) (*api.Handler, error) {
 	c := p.config
+	onlyPassing := func() bool { return p.reload.running.Load().DNS.OnlyPassing }
 	deps := api.Deps{
 		Config: api.Config{
 			Datacenter:       c.Datacenter,
@@ -74,6 +75,8 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 
 		Operator:        newOperator(p, calls, v, s),
 		AwaitsVote:      v.servers.AwaitsVote,
+		OnlyPassing:     onlyPassing,
+		XDSOmits:        xdsOmits(c),
 		Doctor:          v.doctor,
 		Remote:          remoteAPI{forward.NewCopies(p.undo.context("cache of other datacenters"), s, &p.copied), calls.remote},
 		Snapshots:       v.archives,
@@ -83,7 +86,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Events:          g.events,
 		Why: &explain.Explainer{
 			Store: s, Local: registry, Services: registry.Services, Pool: g.pool, Datacenter: c.Datacenter, Node: c.NodeName, Zone: c.Zone(), XDSOmits: xdsOmits(c),
-			OnlyPassing: func() bool { return p.reload.running.Load().DNS.OnlyPassing },
+			OnlyPassing: onlyPassing,
 			DNS:         func() *dnsserver.Server { return dns },
 		},
 

@@ -56,7 +56,7 @@ func aclReplication(c *call) (any, error) {
 
 // resetACLReplication resumes replication that was suspended to protect this datacenter's ACLs.
 func resetACLReplication(c *call) (any, error) {
-	if value := c.value("reset"); !c.has("reset") || value != "" && value != "true" && value != "1" {
+	if confirmed, _ := c.boolean("reset"); !confirmed {
 		return nil, badRequest("Missing ?reset, which confirms that the policies, roles and global tokens of this datacenter are replaced with the primary's")
 	}
 	result, err := c.h.Store.Apply(c.r.Context(), c.writeOptions(), &acl.ResetReplication{})

@@ -233,25 +233,11 @@ func registerService(c *call) (any, error) {
 	if err := c.mayRegister(&r); err != nil {
 		return nil, err
 	}
-	replace, err := c.replaceChecks()
+	replace, err := c.boolean("replace-existing-checks")
 	if err != nil {
 		return nil, err
 	}
 	return done(c.h.Local.AddService(c.r.Context(), c.writeOptions(), r, replace))
-}
-
-// replaceChecks reads whether checks that are not named shall go.
-func (c *call) replaceChecks() (bool, error) {
-	const name = "replace-existing-checks"
-	switch c.value(name) {
-	case "":
-		return c.has(name), nil
-	case "true", "1":
-		return true, nil
-	case "false", "0":
-		return false, nil
-	}
-	return false, badRequest("Invalid value for %s: %q", name, c.value(name))
 }
 
 func deregisterService(c *call) (any, error) {

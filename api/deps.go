@@ -25,6 +25,10 @@ type Deps struct {
 	Agent  Agent
 	// AwaitsVote reports whether this agent is a server whose vote does not count yet. It may be nil.
 	AwaitsVote func() bool
+	// OnlyPassing returns the current value of dns_config.only_passing. It may be nil.
+	OnlyPassing func() bool
+	// XDSOmits returns why an instance is no xDS endpoint, or "". It is nil unless the agent serves xDS.
+	XDSOmits func(*health.Entry) string
 	// Budget bounds large requests and responses. It may be nil.
 	Budget *memory.Budget
 	// Audit may be nil.

@@ -1,10 +1,8 @@
 package api
 
 import (
-	"slices"
-	"strconv"
-
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // healthService shows the instances of a service with their checks.
@@ -35,14 +33,18 @@ func healthService(c *call) (any, error) {
 	}
 	c.reportFailOpen(entries)
 	show := func(e health.Entry) *serviceEntry { return newServiceEntry(&e, c.shownDatacenter()) }
+	caller := health.Caller{Zone: c.zone(), OnlyPassing: passing}
+	if c.has("filter") { // the shares depend on it
+		caller.Reaches = func(e *health.Entry) bool { return keep(show(*e)) }
+	}
 	if pick > 0 {
-		return translated(c, lazily(sortedNear(c, o, c.pickService(entries, pick, passing, keep), nodeOfEntry), show, nil)), nil
+		return translated(c, lazily(sortedNear(c, o, pickService(entries, pick, caller), nodeOfEntry), show, nil)), nil
 	}
 	return near(c, o, meta, entries, nodeOfEntry, func(rows []health.Entry) lazyList[*serviceEntry] {
 		if passing {
-			rows = slices.DeleteFunc(slices.Clone(rows), func(e health.Entry) bool { return !AllPass(&e) })
+			rows = health.Available(rows, health.Caller{OnlyPassing: true})
 		}
-		return lazily(rows, show, keep)
+		return lazily(health.Reweigh(rows, caller), show, keep)
 	}), nil
 }
 
@@ -51,24 +53,21 @@ func nodeOfEntry(e health.Entry) string { return e.Node.Name }
 // AllPass reports whether ?passing selects e. Every check must pass, unless a traffic policy
 // drains the instance or fails open.
 func AllPass(e *health.Entry) bool {
-	if e.FailOpen || e.Drained() {
-		return e.FailOpen
+	_, ok := e.Weight(true)
+	return ok
+}
+
+// zone returns the caller's zone, which has no meaning in another datacenter.
+func (c *call) zone() string {
+	if mvcc.IsRemote(c.datacenter(), c.h.Config.Datacenter) {
+		return ""
 	}
-	for _, check := range e.Checks {
-		if check.Status != health.Passing {
-			return false
-		}
-	}
-	return true
+	return c.h.Config.Zone
 }
 
 // passing reads whether only healthy instances are wanted.
 func (c *call) passing() (bool, error) {
-	text := c.value("passing")
-	if text == "" {
-		return c.has("passing"), nil
-	}
-	passing, err := strconv.ParseBool(text)
+	passing, err := c.boolean("passing")
 	if err != nil {
 		return false, badRequest(textInvalidPassing)
 	}

@@ -45,7 +45,7 @@ func getKey(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.has("history") {
+	if c.enabled("history") {
 		return c.keyHistory(o)
 	}
 	e, meta, err := keyRead[*kv.Entry]{
@@ -170,7 +170,7 @@ func deleteKey(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	write.Purge = c.has("purge")
+	write.Purge = c.enabled("purge")
 	write.Op = kv.TxnOp{Verb: kv.VerbDelete, Key: c.rest}
 	switch {
 	case recurse:

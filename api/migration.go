@@ -61,7 +61,7 @@ func exportMigration(c *call) (any, error) {
 	if err := c.may(acl.Write, rules, operators); err != nil {
 		return nil, err
 	}
-	contents, err := c.readMigration(&migration.Export{Objects: c.has("objects"), Catalog: c.has("catalog")})
+	contents, err := c.readMigration(&migration.Export{Objects: c.enabled("objects"), Catalog: c.enabled("catalog")})
 	if err != nil {
 		return nil, err
 	}

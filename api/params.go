@@ -165,7 +165,7 @@ func (c *call) readOptions() (mvcc.ReadOptions, error) {
 
 // readPast reads as of when the answer is wanted.
 func (c *call) readPast(o *mvcc.ReadOptions) error {
-	if !c.has("at") || !slices.ContainsFunc([]string{"/v1/kv/", "/v1/catalog/", "/v1/health/"}, func(prefix string) bool { return strings.HasPrefix(c.route.pattern, prefix) }) {
+	if !c.has("at") || !slices.ContainsFunc([]string{"/v1/kv/", "/v1/catalog/", "/v1/health/", "/v1/shares/"}, func(prefix string) bool { return strings.HasPrefix(c.route.pattern, prefix) }) {
 		return nil
 	}
 	for _, name := range []string{"index", "hash", "consistent"} {
@@ -314,4 +314,24 @@ func (c *call) hold(wait time.Duration) {
 	case <-c.r.Context().Done():
 	case <-c.h.draining.Done():
 	}
+}
+
+// boolean reads a parameter that is true without a value. It accepts every spelling of [strconv.ParseBool],
+// such as the "True" of Python and .NET.
+func (c *call) boolean(name string) (bool, error) {
+	text := c.value(name)
+	if text == "" {
+		return c.has(name), nil
+	}
+	value, err := strconv.ParseBool(text)
+	if err != nil {
+		return false, badRequest("Invalid value for %s: %q", name, text)
+	}
+	return value, nil
+}
+
+// enabled is like boolean for a parameter that any other text also enables.
+func (c *call) enabled(name string) bool {
+	value, err := c.boolean(name)
+	return value || err != nil
 }

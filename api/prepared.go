@@ -219,7 +219,7 @@ func executeQuery(c *call) (any, error) {
 		}
 	}
 	found, meta, err := read[*prepared.Found](c, o, &prepared.Execute{Name: c.rest, Near: c.value("near"),
-		Agent: c.nearAgent(), Failover: true, Address: c.source(), Connect: c.has("connect") && c.value("connect") != "false"})
+		Agent: c.nearAgent(), Failover: true, Address: c.source(), Connect: c.enabled("connect")})
 	if err != nil {
 		return nil, err
 	}

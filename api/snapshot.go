@@ -59,11 +59,10 @@ func restoreSnapshot(c *call) (any, error) {
 		return nil, archiveTooLarge()
 	}
 	restore := c.h.Snapshots.Restore
-	switch value := c.value("discard-stores"); {
-	case !c.has("discard-stores") || value == "false":
-	case value != "" && value != "true":
-		return nil, badRequest("Invalid value for discard-stores: %q. It must be empty, true or false", value)
-	default:
+	switch discard, err := c.boolean("discard-stores"); {
+	case err != nil:
+		return nil, badRequest("%v. It must be empty, true or false", err)
+	case discard:
 		if s, ok := c.h.Snapshots.(storeDiscarder); ok {
 			restore = s.RestoreDiscardingStores
 		}

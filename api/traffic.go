@@ -13,8 +13,9 @@ type trafficPolicyBody struct {
 	Service string
 	Weights []struct {
 		Tag, Node, ServiceID string
-		// Weight is required, because a default of zero would drain the instances.
-		Weight *int
+		// One of these is required, because a default of zero would drain the instances.
+		Weight  *int
+		Percent *float64
 	}
 	MinHealthyPercent        int
 	PreferZone               bool
@@ -55,10 +56,18 @@ func putTrafficPolicy(c *call) (any, error) {
 		MinHealthyPercent: body.MinHealthyPercent, PreferZone: body.PreferZone, MaxOverloadPercent: body.MaxOverloadPercent,
 	}
 	for i, r := range body.Weights {
-		if r.Weight == nil {
-			return nil, badRequest("Invalid traffic policy: Weights[%d].Weight is required", i)
+		rule := health.WeightRule{Tag: r.Tag, Node: r.Node, ServiceID: r.ServiceID}
+		switch {
+		case r.Weight != nil && r.Percent != nil:
+			return nil, badRequest("Invalid traffic policy: Weights[%d] must have either Weight or Percent, got both", i)
+		case r.Weight != nil:
+			rule.Weight = *r.Weight
+		case r.Percent != nil:
+			rule.Percent = *r.Percent
+		default:
+			return nil, badRequest("Invalid traffic policy: Weights[%d].Weight is required, unless Percent is set", i)
 		}
-		policy.Weights[i] = health.WeightRule{Tag: r.Tag, Node: r.Node, ServiceID: r.ServiceID, Weight: *r.Weight}
+		policy.Weights[i] = rule
 	}
 	if err := policy.Check(); err != nil {
 		return nil, badRequest("Invalid traffic policy: %v", err)

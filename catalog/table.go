@@ -265,25 +265,36 @@ func (t ServiceTags) add(s *Service) ServiceTags {
 	return t
 }
 
-// Address answers an [AddressQuery].
+// Address answers an [AddressQuery] with the first of [Table.AddressOwners].
 func (t Table) Address(q *AddressQuery, w *mvcc.Watch) (*AddressOwner, uint64) {
-	index := max(t.NodesIndex(w), t.mark(markServices, w))
-	ip, err := netip.ParseAddr(q.Address)
-	if err != nil {
-		return nil, index
-	}
-	for _, n := range t.nodes.Prefix("", nil) {
-		if isAddress(n.Address, ip) {
-			return &AddressOwner{Node: n}, index
-		}
-	}
-	for _, s := range t.byName.Prefix("", nil) {
-		if isAddress(s.Address, ip) {
-			n, _ := t.nodes.Get(fold(s.Node), nil)
-			return &AddressOwner{Node: n, Service: s}, index
-		}
+	owners, index := t.AddressOwners(q, w)
+	for owner := range owners {
+		return owner, index
 	}
 	return nil, index
+}
+
+// AddressOwners yields the nodes that have an address, and then the instances.
+func (t Table) AddressOwners(q *AddressQuery, w *mvcc.Watch) (iter.Seq[*AddressOwner], uint64) {
+	return func(yield func(*AddressOwner) bool) {
+		ip, err := netip.ParseAddr(q.Address)
+		if err != nil {
+			return
+		}
+		for _, n := range t.nodes.Prefix("", nil) {
+			if isAddress(n.Address, ip) && !yield(&AddressOwner{Node: n}) {
+				return
+			}
+		}
+		for _, s := range t.byName.Prefix("", nil) {
+			if !isAddress(s.Address, ip) {
+				continue
+			}
+			if n, _ := t.nodes.Get(fold(s.Node), nil); !yield(&AddressOwner{Node: n, Service: s}) {
+				return
+			}
+		}
+	}, max(t.NodesIndex(w), t.mark(markServices, w))
 }
 
 // isAddress reports whether s is ip, in any of the forms that an IPv6 address can

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/cache"
 )
 
 // Explanation is what is answered to a question, and what that comes from.
@@ -80,7 +82,7 @@ func (s *Server) Explain(ctx context.Context, through func(own Lookup) Lookup, n
 	set := *s.settings.Load()
 	forwards := set.recursors != nil
 	set.recursors = nil
-	asked := &Server{config: s.config, zones: s.zones, random: s.random}
+	asked := &Server{config: s.config, zones: s.zones, random: s.random, plans: cache.New[planKey, *plan](maxPlans, maxPlanBytes)}
 	asked.config.Lookup, asked.config.Measure = through(s.config.Lookup), nil
 	asked.settings.Store(&set)
 
@@ -179,11 +181,17 @@ func (x *Explanation) read() {
 }
 
 // Candidates returns the entries of a service that the answer is drawn from, with their weights
-// in it, and those that zone preference omits.
-func (x *Explanation) Candidates(entries []health.Entry) health.ZoneSplit {
+// in it, and as Standby the other available ones.
+func (x *Explanation) Candidates(entries []health.Entry) (split health.ZoneSplit) {
 	q := x.query
-	split := q.preferZone(q.available(entries))
-	if q.qtype == dns.TypeSRV && q.parseName().kind == weightedName {
+	if len(entries) == 0 {
+		return split
+	}
+	weighted := q.parseName().kind == weightedName
+	d := q.newPlan(entries, q.caller(), weighted).distribution
+	split = health.ZoneSplit{Preferred: listed(d), Kept: d.Kept, Unzoned: d.Unzoned}
+	split.Standby = health.Candidates(slices.Concat(d.Tiers...)[len(split.Preferred):])
+	if q.qtype == dns.TypeSRV && weighted {
 		health.ScaleWeights(split.Preferred)
 	}
 	return split
@@ -217,6 +225,9 @@ func (x *Explanation) Without(e *health.Entry) string {
 		return "it has no address of that family"
 	case len(x.Answers) > 0 && x.Answers[0].Type == "CNAME":
 		return ""
+	}
+	if q.parseName().kind == weightedName {
+		return "its address is a host name, which is returned only while the agent can resolve it through its recursors"
 	}
 	return "its address is a host name, which is returned as a CNAME only if no other instance has an IP address"
 }

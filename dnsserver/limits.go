@@ -13,7 +13,17 @@ const (
 	maxRemoteLookups = maxUDPQueries / 2
 	// idleUDPReaders is how many idle goroutines per socket wait for the next packet.
 	// Goroutines above this limit end after they have answered.
-	idleUDPReaders = 4
+	// With fewer, new goroutines spend 15% of the time growing their stacks.
+	idleUDPReaders = 64
+	// maxPlans and maxPlanBytes bound the cache of plans. A plan counts plannedEntryBytes for each entry,
+	// because it can keep an outdated result in memory.
+	maxPlans          = 8192
+	maxPlanBytes      = 64 << 20
+	plannedEntryBytes = 512
+	// maxDraws is how many instances are drawn one by one.
+	maxDraws = 256
+	// maxDrawnHosts is how many host names one query for a weighted address tries to resolve.
+	maxDrawnHosts = 3
 	// maxUDPQuery is the size in bytes of the read buffer, which is the largest UDP
 	// packet.
 	maxUDPQuery = 65535

@@ -7,48 +7,84 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// picker returns candidates in random order. It shuffles as it goes, because a reply
+// picker returns the candidates of a plan in random order, each once. It draws as it goes, because a reply
 // often needs only a few of them.
 type picker struct {
-	rest   []health.Candidate
+	candidates []health.Candidate
+	// ends is that of the plan if the probability to be next is proportional to the weight, and otherwise nil.
+	// Candidates beyond it come last, in uniform order.
+	ends   []int64
 	random *rand.Rand
-	// sorted is set if the candidates are in their final order.
-	sorted bool
+	// drawn holds the positions that were returned, in ascending order.
+	drawn *[]int
+	// ordered is set if candidates holds the remaining ones in their final order.
+	ordered bool
 }
 
 // shuffle returns the candidates in uniform random order.
-func shuffle(c []health.Candidate, random *rand.Rand) picker {
-	return picker{rest: c, random: random}
+func (q *query) shuffle(p *plan) picker {
+	q.drawn = q.drawn[:0]
+	return picker{candidates: p.candidates, random: q.random, drawn: &q.drawn}
 }
 
-// shuffleByWeight returns the candidates in weighted random order: the probability
-// to be next is proportional to the weight. Candidates of weight zero come last, in
-// uniform order.
-func shuffleByWeight(c []health.Candidate, random *rand.Rand) picker {
-	if !slices.ContainsFunc(c, func(x health.Candidate) bool { return x.Weight != c[0].Weight }) {
-		return shuffle(c, random)
-	}
-	health.ShuffleByWeight(c, random.ExpFloat64)
-	return picker{rest: c, sorted: true}
+// shuffleByWeight returns the candidates in weighted random order.
+func (q *query) shuffleByWeight(p *plan) picker {
+	out := q.shuffle(p)
+	out.ends = p.ends
+	return out
 }
 
-// next returns the next instance, or nil if there are no more.
-func (p *picker) next() *health.Entry {
-	e, _ := p.nextWeighted()
-	return e
+// next returns the next instance and its weight, or nil if there are no more.
+func (p *picker) next() (*health.Entry, int) {
+	if !p.ordered && len(*p.drawn) == maxDraws {
+		p.orderRest()
+	}
+	var c health.Candidate
+	switch {
+	case p.ordered && len(p.candidates) > 0:
+		c, p.candidates = p.candidates[0], p.candidates[1:]
+	case !p.ordered && len(*p.drawn) < len(p.candidates):
+		c = p.candidates[p.draw()]
+	}
+	return c.Entry, c.Weight
 }
 
-// nextWeighted returns the next instance and its weight, or nil if there are no
-// more.
-func (p *picker) nextWeighted() (*health.Entry, int) {
-	if len(p.rest) == 0 {
-		return nil, 0
+// draw returns a new position. It picks a point among the remaining weights, and then skips the drawn ones.
+func (p *picker) draw() (position int) {
+	drawn, at := *p.drawn, 0
+	if len(drawn) < len(p.ends) {
+		left := p.ends[len(p.ends)-1]
+		for _, i := range drawn {
+			left -= int64(p.candidates[i].Weight)
+		}
+		point := p.random.Int64N(left)
+		for ; at < len(drawn) && p.ends[drawn[at]]-int64(p.candidates[drawn[at]].Weight) <= point; at++ {
+			point += int64(p.candidates[drawn[at]].Weight)
+		}
+		position, _ = slices.BinarySearch(p.ends, point+1)
+	} else {
+		for position = p.random.IntN(len(p.candidates) - len(drawn)); at < len(drawn) && drawn[at] <= position; at++ {
+			position++
+		}
 	}
-	if !p.sorted {
-		i := p.random.IntN(len(p.rest))
-		p.rest[0], p.rest[i] = p.rest[i], p.rest[0]
+	*p.drawn = slices.Insert(drawn, at, position)
+	return position
+}
+
+// orderRest shuffles all remaining candidates at once, because each draw costs more than the one before.
+func (p *picker) orderRest() {
+	rest, drawn := make([]health.Candidate, 0, len(p.candidates)), *p.drawn
+	for i, c := range p.candidates {
+		if len(drawn) > 0 && drawn[0] == i {
+			drawn = drawn[1:]
+		} else {
+			rest = append(rest, c)
+		}
 	}
-	first := p.rest[0]
-	p.rest = p.rest[1:]
-	return first.Entry, first.Weight
+	if p.ends != nil {
+		health.ShuffleByWeight(rest, p.random.ExpFloat64)
+	} else {
+		p.random.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
+	}
+	p.candidates, p.ordered = rest, true
 }

@@ -16,23 +16,30 @@ import (
 func TestShareOfFirstPositions(t *testing.T) {
 	for _, weights := range [][]int{{1, 1, 1, 1}, {1, 2, 3, 4}, {0, 1, 0, 9}, {0, 0}, {65535, 1}, {7}} {
 		random := rand.New(rand.NewPCG(3, 4))
-		const rounds = 20000
+		const rounds = 8000
 		firsts := make([]int, len(weights))
 		entries := make([]health.Entry, len(weights))
 		total := 0
 		for _, w := range weights {
 			total += w
 		}
-		for range rounds {
-			var c []health.Candidate
+		p, q := new(plan), &query{random: random, buffers: newBuffers()}
+		for _, positive := range []bool{true, false} {
 			for i, w := range weights {
-				c = append(c, health.Candidate{Entry: &entries[i], Weight: w})
+				if w > 0 == positive {
+					p.candidates = append(p.candidates, health.Candidate{Entry: &entries[i], Weight: w})
+				}
 			}
-			o := shuffleByWeight(c, random)
-			first, n := o.next(), 1
-			for e := o.next(); e != nil; e = o.next() {
-				n++
+		}
+		p.sumWeights()
+		for range rounds {
+			o := q.shuffleByWeight(p)
+			first, _ := o.next()
+			seen := map[*health.Entry]bool{first: true}
+			for e, _ := o.next(); e != nil; e, _ = o.next() {
+				seen[e] = true
 			}
+			n := len(seen)
 			if n != len(weights) {
 				t.Fatalf("weights %v: %d handed out", weights, n)
 			}

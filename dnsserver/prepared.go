@@ -8,6 +8,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 )
 
@@ -31,8 +32,18 @@ func (q *query) answerPrepared(n name) {
 		q.setDatacenter(found.Datacenter)
 	}
 	q.ofClient = true
-	instances := q.found(found)
-	q.addInstances(&instances, q.preparedTTL(found))
+	p, ttl := q.plan(found.Entries, found.Caller(), false), q.preparedTTL(found)
+	switch {
+	case q.qtype == dns.TypeSRV && found.Distances == nil:
+		q.addServiceRecords(new(q.shuffle(p)), ttl)
+	case q.qtype == dns.TypeSRV:
+		q.addServiceRecords(q.nearestFirst(found, p), ttl)
+	case found.Distances == nil:
+		q.addAddresses(p, new(q.shuffleByWeight(p)), ttl)
+	default:
+		q.addAddresses(p, q.nearestFirst(found, p), ttl)
+	}
+	q.noData()
 }
 
 // prepared returns the name of a prepared query. In the form _query._tcp the last label means
@@ -45,16 +56,23 @@ func (n name) prepared() string {
 	return unescape(n.labels)
 }
 
-// found returns the instances with the nearest first if the query is about distance, and else as
-// those of a service.
-func (q *query) found(f *prepared.Found) picker {
+// nearestFirst returns the instances of a plan by distance, and each address once.
+func (q *query) nearestFirst(f *prepared.Found, p *plan) *picker {
+	if len(p.candidates) == 0 {
+		return &picker{ordered: true}
+	}
+	weights := map[*health.Entry]int{}
+	for _, c := range listed(p.distribution) {
+		weights[c.Entry] = c.Weight
+	}
+	out, seen := &picker{ordered: true}, q.addressSet()
 	for _, e := range f.Ordered(q.random.Shuffle) {
-		q.candidates = append(q.candidates, prepared.Candidate(e))
+		at, _ := q.instanceAddress(e, q.qtype)
+		if weight, ok := weights[e]; ok && (q.qtype == dns.TypeSRV || p.aliases || seen.add(at.ip)) {
+			out.candidates = append(out.candidates, health.Candidate{Entry: e, Weight: weight})
+		}
 	}
-	if f.Distances == nil && q.qtype != dns.TypeSRV {
-		return shuffleByWeight(q.candidates, q.random)
-	}
-	return picker{rest: q.candidates, sorted: true}
+	return out
 }
 
 // preparedTTL is that of the query, or else of the service that it is about.

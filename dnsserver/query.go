@@ -4,12 +4,9 @@ import (
 	"context"
 	"math/rand/v2"
 	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/miekg/dns"
-
-	"github.com/muster-sd/muster/health"
 )
 
 // query is the state of one question while its reply is built.
@@ -28,6 +25,8 @@ type query struct {
 	subnet *dns.EDNS0_SUBNET
 	// ofClient is set if another client may get another answer.
 	ofClient bool
+	// needsAll is set if a part of the answers would mislead the client, so that it must retry over TCP.
+	needsAll bool
 	// maxAnswers is the maximum number of answers that can remain after trimming.
 	// Lookups stop at one more, which is enough to detect truncation.
 	maxAnswers int
@@ -68,10 +67,10 @@ type query struct {
 // buffers are reused from one query to the next.
 type buffers struct {
 	records
-	candidates []health.Candidate
-	answers    []dns.RR
-	extra      []dns.RR
-	ends       []int
+	drawn   []int // see [picker]
+	answers []dns.RR
+	extra   []dns.RR
+	ends    []int
 
 	seenAddresses set[netip.Addr]
 	seenServices  set[serviceKey]
@@ -87,20 +86,19 @@ type buffers struct {
 func newBuffers() *buffers {
 	const few = 4
 	return &buffers{
-		records:    records{v4: make([]recordV4, 0, few)},
-		candidates: make([]health.Candidate, 0, few),
-		answers:    make([]dns.RR, 0, few),
-		extra:      make([]dns.RR, 0, few),
+		records: records{v4: make([]recordV4, 0, few)},
+		drawn:   make([]int, 0, few),
+		answers: make([]dns.RR, 0, few),
+		extra:   make([]dns.RR, 0, few),
 	}
 }
 
 // reset removes the data of the previous query.
 func (m *buffers) reset() {
 	m.records.reset()
-	clear(m.candidates)
 	clear(m.answers)
 	clear(m.extra)
-	m.candidates, m.answers, m.extra, m.ends = m.candidates[:0], m.answers[:0], m.extra[:0], m.ends[:0]
+	m.answers, m.extra, m.ends = m.answers[:0], m.extra[:0], m.ends[:0]
 	m.forwarded = m.forwarded[:0]
 }
 
@@ -204,33 +202,6 @@ func (q *query) fail(err error) {
 	} else {
 		q.server.logFailure(q.name, err)
 	}
-}
-
-// available returns the instances that are healthy enough for a reply.
-func (q *query) available(entries []health.Entry) []health.Candidate {
-	for i := range entries {
-		if weight, ok := entries[i].Weight(q.settings.OnlyPassing); ok {
-			q.candidates = append(q.candidates, health.Candidate{Entry: &entries[i], Weight: weight})
-		}
-	}
-	return q.candidates
-}
-
-// preferZone applies the service's zone preference, which does not extend to other datacenters.
-func (q *query) preferZone(c []health.Candidate) health.ZoneSplit {
-	if q.remote != "" || len(c) == 0 || c[0].Entry.MaxOverloadPercent == 0 {
-		return health.ZoneSplit{Preferred: c}
-	}
-	if q.qtype == dns.TypeA || q.qtype == dns.TypeAAAA { // a zone may have only the other family
-		lacks := func(x health.Candidate) bool {
-			p, _ := q.instanceAddress(x.Entry, q.qtype)
-			return !p.ip.IsValid()
-		}
-		if slices.ContainsFunc(c, func(x health.Candidate) bool { return !lacks(x) }) {
-			c = slices.DeleteFunc(c, lacks)
-		}
-	}
-	return health.PreferZone(c, q.server.config.LocalityZone)
 }
 
 // addAnswer adds an answer without additional records of its own.

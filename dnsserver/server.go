@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/kv/cache"
 )
 
 // Config is the configuration of a [Server].
@@ -67,6 +69,7 @@ type Server struct {
 	remoteLookups atomic.Int64
 
 	random   *rand.Rand
+	plans    *cache.Cache[planKey, *plan]
 	settings atomic.Pointer[settings]
 	// scratches holds *scratch for reuse.
 	scratches sync.Pool
@@ -107,6 +110,7 @@ func New(c Config) (*Server, error) {
 		config: c,
 		zones:  newZones(c.Datacenter, c.Domain, c.AltDomain),
 		random: rand.New(c.Random),
+		plans:  cache.New[planKey, *plan](maxPlans, maxPlanBytes),
 	}
 	s.scratches.New = func() any { return &scratch{buffers: *newBuffers()} }
 	return s, s.Reload(c.Settings)
@@ -220,7 +224,7 @@ func (s *Server) answer(ctx context.Context, request, reply *dns.Msg, transport 
 	}
 	cut, overflow := trim(reply, limit, q.glueEnds, m)
 	// Without the TC bit, an empty reply would say that there are no records.
-	reply.Truncated = overflow || cut && transport == UDP && set.EnableTruncate
+	reply.Truncated = overflow || cut && transport == UDP && (set.EnableTruncate || q.needsAll)
 	if q.echo != nil {
 		reply.Extra = append(reply.Extra, q.echo)
 	}

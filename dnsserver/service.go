@@ -1,8 +1,8 @@
 package dnsserver
 
 import (
-	"cmp"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/miekg/dns"
@@ -24,34 +24,34 @@ func (q *query) answerService(n name) {
 		q.fail(err)
 		return
 	}
-	candidates := q.preferZone(q.available(entries)).Preferred
-	if len(candidates) == 0 {
+	weighted := n.kind == weightedName
+	p := q.plan(entries, q.caller(), weighted)
+	if p.distribution.First() == nil {
 		q.nxdomain()
 		return
 	}
 	ttl := q.settings.serviceTTL(service)
 	switch {
 	case q.qtype == dns.TypeSRV: // clients apply the weights themselves
-		if n.kind == weightedName {
-			health.ScaleWeights(candidates)
-		}
-		q.addServiceRecords(new(shuffle(candidates, q.random)), ttl)
-	case n.kind == weightedName: // resolvers can neither reorder nor cache this
-		q.addInstanceAddresses(new(shuffleByWeight(candidates, q.random)), 0, 1)
+		q.needsAll = weighted
+		q.addServiceRecords(new(q.shuffle(p)), ttl)
+	case weighted && !p.aliases:
+		q.addDrawnAddress(new(q.shuffleByWeight(p)))
+	case weighted:
+		q.addAlias(new(q.shuffleByWeight(p)), 0)
 	default:
-		q.addInstanceAddresses(new(shuffleByWeight(candidates, q.random)), ttl, q.settings.ARecordLimit)
+		q.addAddresses(p, new(q.shuffleByWeight(p)), ttl)
 	}
 	q.noData()
 }
 
-// addInstances adds the records of instances that the question is for.
-func (q *query) addInstances(instances *picker, ttl uint32) {
-	if q.qtype == dns.TypeSRV {
-		q.addServiceRecords(instances, ttl)
-	} else {
-		q.addInstanceAddresses(instances, ttl, q.settings.ARecordLimit)
+// caller describes the clients of this agent. Zone preference does not extend to other datacenters.
+func (q *query) caller() health.Caller {
+	c := health.Caller{OnlyPassing: q.settings.OnlyPassing}
+	if q.remote == "" {
+		c.Zone = q.server.config.LocalityZone
 	}
-	q.noData()
+	return c
 }
 
 // registeredAddress returns the address of an instance for a query type, and whether
@@ -68,34 +68,53 @@ func (q *query) registeredAddress(e *health.Entry, qtype uint16) (p address, atN
 	return nodeAddress(e.Node, qtype), true
 }
 
-// addInstanceAddresses adds each address once, up to a limit unless that is zero. It answers with
-// an alias only if no instance has an address of either family: resolvers cache an alias for all
-// query types, where it would hide the addresses (RFC 1034 §3.6.2).
-func (q *query) addInstanceAddresses(instances *picker, ttl uint32, limit int) {
+// addAddresses adds the addresses of a plan, as far as they are wanted, or else an alias.
+func (q *query) addAddresses(p *plan, instances *picker, ttl uint32) {
+	if p.aliases {
+		q.addAlias(instances, ttl)
+		return
+	}
 	most := q.maxAnswers + 1
-	if limit > 0 {
-		most = min(most, limit)
+	if q.settings.ARecordLimit > 0 {
+		most = min(most, q.settings.ARecordLimit)
 	}
-	seen := q.addressSet()
-	host, hasAddress := "", false
-	for e := instances.next(); e != nil && len(q.reply.Answer) < most; e = instances.next() {
-		p, _ := q.instanceAddress(e, q.qtype)
-		switch {
-		case p.ip.IsValid() && q.qtype != dns.TypeA && q.qtype != dns.TypeAAAA && q.qtype != dns.TypeANY:
-			return // no alias, and no records of this type
-		case p.ip.IsValid():
-			if seen.add(p.ip) {
-				q.addAnswer(q.addressRecord(q.name, p.ip, ttl))
-			}
-		case !hasAddress:
-			other, _ := q.instanceAddress(e, dns.TypeANY)
-			hasAddress = other.ip.IsValid()
-			host = cmp.Or(host, other.host)
+	for len(q.reply.Answer) < most {
+		e, _ := instances.next()
+		if e == nil {
+			return
 		}
+		at, _ := q.instanceAddress(e, q.qtype)
+		q.addAnswer(q.addressRecord(q.name, at.ip, ttl))
 	}
-	if len(q.reply.Answer) == 0 && !hasAddress && host != "" {
-		q.addAnswer(aliasRecord(q.name, host, ttl))
-		q.reply.Answer = append(q.reply.Answer, q.chaseService(host, ttl)...)
+}
+
+// addAlias answers with the host name of the next instance.
+func (q *query) addAlias(instances *picker, ttl uint32) {
+	e, _ := instances.next()
+	at, _ := q.instanceAddress(e, dns.TypeANY)
+	q.addAnswer(aliasRecord(q.name, at.host, ttl))
+	q.reply.Answer = append(q.reply.Answer, q.chaseService(at.host, ttl)...)
+}
+
+// addDrawnAddress answers with one instance and TTL 0, which resolvers can neither reorder nor cache. It skips a
+// host name that it cannot resolve, because most clients would then have no address.
+func (q *query) addDrawnAddress(instances *picker) {
+	isAsked := func(rr dns.RR) bool { return rr.Header().Rrtype == q.qtype }
+	chases := 0
+	for e, _ := instances.next(); e != nil; e, _ = instances.next() {
+		at, _ := q.instanceAddress(e, q.qtype)
+		if at.ip.IsValid() {
+			q.addAnswer(q.addressRecord(q.name, at.ip, 0))
+			return
+		}
+		if chases++; chases > maxDrawnHosts {
+			continue
+		}
+		if found := q.chaseService(at.host, 0); slices.ContainsFunc(found, isAsked) {
+			q.addAnswer(aliasRecord(q.name, at.host, 0))
+			q.reply.Answer = append(q.reply.Answer, found...)
+			return
+		}
 	}
 }
 
@@ -103,7 +122,7 @@ func (q *query) addInstanceAddresses(instances *picker, ttl uint32, limit int) {
 // addresses of its target and the metadata of its node.
 func (q *query) addServiceRecords(instances *picker, ttl uint32) {
 	seen := q.serviceSet()
-	for e, weight := instances.nextWeighted(); e != nil && len(q.reply.Answer) <= q.maxAnswers; e, weight = instances.nextWeighted() {
+	for e, weight := instances.next(); e != nil && len(q.reply.Answer) <= q.maxAnswers; e, weight = instances.next() {
 		if !seen.add(keyOf(e.Service)) {
 			continue
 		}

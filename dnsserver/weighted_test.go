@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // canary returns instances with the weights 95, 5 and 0, in the zones a, b and b.
@@ -104,6 +105,91 @@ func BenchmarkWeighted(b *testing.B) {
 				}
 			}
 			compare(b, respond("web.weighted.consul."), respond("web.service.consul."))
+		})
+	}
+}
+
+// manyInstances returns instances of which every tenth has ten times the weight.
+func manyInstances(n int) (entries []health.Entry) {
+	for i := range n {
+		node := &catalog.Node{Name: fmt.Sprint("n", i), Address: fmt.Sprintf("10.0.%d.%d", i>>8, i&255)}
+		weight := 1
+		if i%10 == 0 {
+			weight = 10
+		}
+		entries = append(entries, instance(node, catalog.Service{Name: "web", Port: 80, Weights: catalog.Weights{Passing: weight, Warning: 1}}, health.Passing))
+	}
+	return entries
+}
+
+// sharedLookup returns the same result each time, as an agent does until the service changes.
+type sharedLookup struct{ entries []health.Entry }
+
+func (l *sharedLookup) Read(context.Context, mvcc.ReadOptions, any) (any, mvcc.Meta, error) {
+	return l.entries, mvcc.Meta{}, nil
+}
+
+func TestPlansFollowTheEntries(t *testing.T) {
+	lookup := new(sharedLookup)
+	s := newServer(t, lookup)
+	all := manyInstances(3 * maxDraws)
+	for _, lookup.entries = range [][]health.Entry{all, all[:5], all[5:10], all} {
+		for range 2 {
+			want := map[string]bool{}
+			for _, e := range lookup.entries {
+				want[e.Node.Address] = true
+			}
+			answers := s.Answer(t.Context(), question("web.service.consul", "A"), TCP).Answer
+			for _, rr := range answers {
+				delete(want, rr.(*dns.A).A.String())
+			}
+			if len(answers) != len(lookup.entries) || len(want) > 0 {
+				t.Errorf("got %d answers for %d instances, without %v", len(answers), len(lookup.entries), want)
+			}
+		}
+	}
+}
+
+func TestPartialWeightedSRVIsMarkedTruncated(t *testing.T) {
+	s := newServer(t, &sharedLookup{manyInstances(20)})
+	for name, want := range map[string]bool{"web.weighted.consul": true, "web.service.consul": false} {
+		if reply := s.Answer(t.Context(), question(name, "SRV"), UDP); reply.Truncated != want || len(reply.Answer) == 0 {
+			t.Errorf("%s: got %v", name, reply)
+		}
+	}
+}
+
+func TestWeightedAddressesIncludeHostNames(t *testing.T) {
+	for host, want := range map[string]int{"10090909.addr.dc1.consul": 95, "old.example.test": 0} {
+		s := newServer(t, &sharedLookup{[]health.Entry{
+			instance(&catalog.Node{Name: "a"}, catalog.Service{Name: "web", Address: host, Weights: catalog.Weights{Passing: 95}}, health.Passing),
+			instance(&catalog.Node{Name: "b"}, catalog.Service{Name: "web", Address: "10.0.0.2", Weights: catalog.Weights{Passing: 5}}, health.Passing),
+		}})
+		aliases := 0
+		for range 2000 {
+			answers := s.Answer(t.Context(), question("web.weighted.consul", "A"), UDP).Answer
+			if _, ok := answers[len(answers)-1].(*dns.A); !ok {
+				t.Fatalf("%s: got %v", host, answers)
+			}
+			aliases += len(answers) - 1
+		}
+		if got := aliases / 20; got < want-2 || got > want+2 {
+			t.Errorf("%s got %d%% of the answers, want %d%%", host, got, want)
+		}
+	}
+}
+
+// BenchmarkServiceSize compares a query of 5,000 instances with one of 30.
+func BenchmarkServiceSize(b *testing.B) {
+	for _, c := range [][2]string{{"service", "A"}, {"service", "AAAA"}, {"service", "SRV"}, {"weighted", "A"}} {
+		b.Run(c[0]+"-"+c[1], func(b *testing.B) {
+			packed, _ := question("web."+c[0]+".consul", c[1]).Pack()
+			respond := func(instances int) func() {
+				s, sc := newServer(b, &sharedLookup{manyInstances(instances)}, func(c *Config) { c.Random = nil }), new(scratch)
+				var out []byte
+				return func() { out = s.respond(context.Background(), packed, out[:0], UDP, sc) }
+			}
+			compare(b, respond(5000), respond(30))
 		})
 	}
 }

@@ -111,9 +111,9 @@ func (q *query) nameServers() []nameServer {
 		q.server.logFailure(q.name, err)
 		return nil
 	}
-	instances := shuffle(q.available(entries), q.random)
+	instances := q.shuffle(&plan{candidates: listed(health.Distribute(entries, health.Caller{OnlyPassing: q.settings.OnlyPassing}))})
 	servers := make([]nameServer, 0, maxNameServers)
-	for e := instances.next(); e != nil && len(servers) < maxNameServers; e = instances.next() {
+	for e, _ := instances.next(); e != nil && len(servers) < maxNameServers; e, _ = instances.next() {
 		if !safeLabel(e.Node.Name) || isAlias(e.Node) { // RFC 2181 §10.3 forbids aliases here
 			continue
 		}

@@ -139,7 +139,7 @@ func (r *Rows) Cut(filter func(value any) (any, bool)) (Rows, bool) {
 
 // Equal reports whether two entries are made of the same rows, not of equal ones.
 func (e *Entry) Equal(o *Entry) bool {
-	if e.Node != o.Node || !e.sameService(o) || e.FailOpen != o.FailOpen || len(e.Checks) != len(o.Checks) {
+	if e.Node != o.Node || !e.sameService(o) || e.FailOpen != o.FailOpen || e.GroupShare != o.GroupShare || len(e.Checks) != len(o.Checks) {
 		return false
 	}
 	for i := range e.Checks {

@@ -30,7 +30,7 @@ func (c *Check) isDrain() bool {
 // drains reports whether the policy, which may be nil, drains an instance.
 func (p *TrafficPolicy) drains(s *catalog.Service) bool {
 	rule := p.Match(s)
-	return rule >= 0 && p.Weights[rule].Weight == 0
+	return rule >= 0 && p.Weights[rule].Drains()
 }
 
 // withDrain returns a copy of an entry's checks that includes the drain check, in the order of
@@ -74,7 +74,7 @@ func (q *StateChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index
 	index = max(index, t.mark(markTraffic, w))
 	var drains []*Check
 	for service, p := range t.policies.Prefix("", nil) {
-		if !slices.ContainsFunc(p.Weights, func(r WeightRule) bool { return r.Weight == 0 }) {
+		if !slices.ContainsFunc(p.Weights, WeightRule.Drains) {
 			continue
 		}
 		instances, changed := c.Instances(&catalog.Instances{Service: service, NodeMeta: q.NodeMeta}, w)

@@ -114,8 +114,22 @@ type Entry struct {
 	// FailOpen means that failing checks do not exclude the instance, because too few
 	// instances of the service are healthy.
 	FailOpen bool `codec:"FailOpen,omitempty"`
-	// MaxOverloadPercent is positive if the service prefers the caller's zone; see [PreferZone].
+	// MaxOverloadPercent is positive if the service prefers the caller's zone; see [Distribute].
 	MaxOverloadPercent int `codec:"MaxOverloadPercent,omitempty"`
+	// Group numbers the percentage rule that matches the instance, from 1, and GroupShare is that
+	// percentage in hundredths. Both are zero without such a rule.
+	Group      int `codec:"Group,omitempty"`
+	GroupShare int `codec:"GroupShare,omitempty"`
+}
+
+// Addresses returns the instance's address and its tagged LAN addresses for IPv4 and IPv6. If it has none of
+// them, it returns those of its node.
+func (e *Entry) Addresses() [3]string {
+	s := e.Service
+	if own := [...]string{s.Address, s.TaggedAddresses["lan_ipv4"].Address, s.TaggedAddresses["lan_ipv6"].Address}; own != [3]string{} {
+		return own
+	}
+	return [...]string{e.Node.Address, e.Node.TaggedAddresses["lan_ipv4"], e.Node.TaggedAddresses["lan_ipv6"]}
 }
 
 // Worst returns the worst status of the entry's checks. It ignores unknown statuses.

@@ -16,6 +16,8 @@ const (
 	maxWeightRules = 256
 	// maxPolicyBytes limits the service name and all selectors together.
 	maxPolicyBytes = 64 << 10
+	// MinPercent is the smallest positive [WeightRule.Percent].
+	MinPercent = 0.01
 	// MaxOverloadLimit is the largest [TrafficPolicy.MaxOverloadPercent].
 	MaxOverloadLimit = 1000
 	// DefaultOverloadPercent applies if that field is zero.

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -99,6 +100,23 @@ func (t Table) CountChecks(node, service string) int { return len(t.owned(node, 
 func (t Table) Check(node, id string) *Check {
 	c, _ := t.checks.Get(checkKey(node, id), nil)
 	return c
+}
+
+// Address answers a [catalog.AddressQuery]. It prefers an owner whose node has not failed, because the address
+// of a failed host is often given to a new one.
+func (t Table) Address(c catalog.Table, q *catalog.AddressQuery, w *mvcc.Watch) (first *catalog.AddressOwner, index uint64) {
+	owners, index := c.AddressOwners(q, w)
+	for owner := range owners {
+		gossip, ok := t.checks.Get(checkKey(owner.Node.Name, SerfHealth), w)
+		if ok {
+			index = max(index, gossip.ModifyIndex)
+		}
+		if !ok || gossip.Status != Critical {
+			return owner, index
+		}
+		first = cmp.Or(first, owner)
+	}
+	return first, index
 }
 
 // NodeChecks returns the stored checks that a [NodeChecks] query selects.

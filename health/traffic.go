@@ -15,6 +15,8 @@ type Traffic struct {
 	failOpen bool
 	// onlyFailedNodes is set if all instances that could fail open are on failed nodes.
 	onlyFailedNodes bool
+	// percentages is nil without percentage rules. It maps the stored instances to their weights.
+	percentages *map[*catalog.Service]catalog.Weights
 }
 
 // Traffic evaluates the policy of a service. It counts all instances, so that every caller sees
@@ -24,10 +26,30 @@ func (t Table) Traffic(c catalog.Table, service string) Traffic {
 		return Traffic{}
 	}
 	p, ok := t.policies.Get(fold(service), nil)
-	if !ok || p.MinHealthyPercent == 0 {
+	if !ok || p.MinHealthyPercent == 0 && !p.HasPercentages() {
 		return Traffic{policy: p}
 	}
 	entries, _ := t.join(c, &ServiceQuery{Service: service}, nil)
+	traffic := p.failOpen(entries)
+	if !p.HasPercentages() {
+		return traffic
+	}
+	applied := slices.Clone(entries)
+	for i := range applied {
+		traffic.Apply(&applied[i])
+	}
+	weights := make(map[*catalog.Service]catalog.Weights, len(entries))
+	for i, e := range Reweigh(applied, Caller{}) {
+		if e.Reweighted {
+			weights[entries[i].Service] = e.Service.Weights
+		}
+	}
+	traffic.percentages = &weights
+	return traffic
+}
+
+// failOpen decides whether a service with these stored entries fails open.
+func (p *TrafficPolicy) failOpen(entries []Entry) Traffic {
 	counted, healthy, onFailedNodes := 0, 0, 0
 	for i := range entries {
 		switch e := &entries[i]; {
@@ -40,7 +62,7 @@ func (t Table) Traffic(c catalog.Table, service string) Traffic {
 			counted, healthy = counted+1, healthy+1
 		}
 	}
-	if counted == 0 && onFailedNodes > 0 {
+	if counted == 0 && onFailedNodes > 0 && p.MinHealthyPercent > 0 {
 		return Traffic{policy: p, failOpen: true, onlyFailedNodes: true}
 	}
 	return Traffic{policy: p, failOpen: healthy*100 < counted*p.MinHealthyPercent}
@@ -59,10 +81,22 @@ func (t Table) CountFailingOpen(c catalog.Table) int {
 
 // Apply updates an entry that was built from stored rows. It does not modify those rows.
 func (t Traffic) Apply(e *Entry) {
-	if rule := t.policy.Match(e.Service); rule >= 0 {
-		s, weight := *e.Service, t.policy.Weights[rule].Weight
-		s.Weights = catalog.Weights{Passing: weight, Warning: min(weight, e.weights().Warning)}
-		e.Service, e.Reweighted = &s, true
+	stored := e.Service
+	switch at := t.policy.Match(stored); {
+	case at < 0:
+	case t.policy.Weights[at].Percent > 0:
+		e.Group, e.GroupShare = at+1, t.policy.Weights[at].share()
+	case t.policy.Weights[at].Drains():
+		e.setWeights(catalog.Weights{})
+	default: // a warning keeps its effect
+		registered := e.weights()
+		registered.Passing = max(registered.Passing, 1)
+		e.setWeights(multiply(registered, float64(t.policy.Weights[at].Weight)/float64(registered.Passing)))
+	}
+	if t.percentages != nil {
+		if weights, ok := (*t.percentages)[stored]; ok {
+			e.setWeights(weights)
+		}
 	}
 	if e.Drained() {
 		e.Checks = withDrain(e.Checks, e.Service)

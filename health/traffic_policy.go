@@ -1,8 +1,10 @@
 package health
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"unicode"
@@ -31,13 +33,38 @@ type TrafficPolicy struct {
 	MaxOverloadPercent int  `codec:"MaxOverloadPercent,omitempty" json:",omitempty"`
 }
 
-// WeightRule sets the weight of the instances that match all of its non-empty selectors. Weight
-// zero drains them.
+// WeightRule applies to the instances that match all of its non-empty selectors. It sets either the
+// weight of each, or the percentage of the traffic that they get together. With neither, it drains them.
 type WeightRule struct {
 	Tag       string `codec:"Tag" json:",omitempty"`
 	Node      string `codec:"Node" json:",omitempty"`
 	ServiceID string `codec:"ServiceID" json:",omitempty"`
 	Weight    int    `codec:"Weight"`
+	// Percent has a resolution of [MinPercent].
+	Percent float64 `codec:"Percent,omitempty" json:",omitempty"`
+}
+
+// Drains reports whether the rule takes its instances out of service.
+func (r WeightRule) Drains() bool { return r.Weight == 0 && r.Percent == 0 }
+
+// share returns the percentage in the unit of [Entry.GroupShare].
+func (r WeightRule) share() int { return int(math.Round(r.Percent * wholeShare / 100)) }
+
+// MarshalJSON omits the weight of a percentage rule, so that the result is a valid request.
+func (r WeightRule) MarshalJSON() ([]byte, error) {
+	type plain WeightRule // without this method
+	if r.Percent == 0 {
+		return json.Marshal(plain(r))
+	}
+	return json.Marshal(struct {
+		plain
+		Weight int `json:",omitempty"`
+	}{plain(r), r.Weight})
+}
+
+// HasPercentages reports whether some rule sets a percentage.
+func (p *TrafficPolicy) HasPercentages() bool {
+	return slices.ContainsFunc(p.Weights, func(r WeightRule) bool { return r.Percent != 0 })
 }
 
 // Check validates the policy. The error names the invalid field.
@@ -54,12 +81,21 @@ func (p *TrafficPolicy) Check() error {
 	case len(p.Weights) > maxWeightRules:
 		return fmt.Errorf("the limit for Weights is %d entries, got %d", maxWeightRules, len(p.Weights))
 	}
-	size := len(p.Service)
+	size, claimed := len(p.Service), 0
 	for i, r := range p.Weights {
 		if r.Weight < 0 || r.Weight > catalog.MaxWeight {
 			return fmt.Errorf("Weights[%d].Weight must be from 0 to %d, got %d", i, catalog.MaxWeight, r.Weight)
 		}
-		size += len(r.Tag) + len(r.Node) + len(r.ServiceID)
+		if r.Percent != 0 && !(r.Percent >= MinPercent && r.Percent <= 100) {
+			return fmt.Errorf("Weights[%d].Percent must be 0, or from %v to 100, got %v", i, MinPercent, r.Percent)
+		}
+		if r.Percent != 0 && r.Weight != 0 {
+			return fmt.Errorf("Weights[%d] must have either Weight or Percent, got both", i)
+		}
+		size, claimed = size+len(r.Tag)+len(r.Node)+len(r.ServiceID), claimed+r.share()
+	}
+	if claimed > wholeShare {
+		return fmt.Errorf("the percentages in Weights must add up to at most 100, got %v", float64(claimed)*100/wholeShare)
 	}
 	if size > maxPolicyBytes {
 		return fmt.Errorf("the limit for the service name and the selectors in Weights is %d bytes, got %d", maxPolicyBytes, size)

@@ -7,39 +7,39 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Weight returns the current weight of an instance, and whether service discovery returns
-// it. Returned instances of weight zero come after all others.
+// Weight returns the weight of an instance by itself, and whether it is available. Its share of the traffic
+// also depends on the other instances; see [Distribute].
 func (e *Entry) Weight(onlyPassing bool) (weight int, ok bool) {
+	s := e.standing(&Caller{OnlyPassing: onlyPassing})
+	return s.Weight, s.Available()
+}
+
+// standing is the first step of [Distribute].
+func (e *Entry) standing(c *Caller) Share {
 	if e.Drained() {
-		return 0, false
-	}
-	warning, strange := false, false
-	for _, c := range e.Checks {
-		switch c.Status {
-		case Passing:
-		case Critical:
-			if e.FailOpen {
-				return e.weights().Passing, true
-			}
-			return 0, false
-		case Warning:
-			warning = true
-		default:
-			strange = true
-		}
-	}
-	if onlyPassing && !e.FailOpen && (warning || strange) {
-		return 0, false
+		return Share{Entry: e, Reason: Drained}
 	}
 	weights := e.weights()
-	switch {
-	case strange:
-		return 1, true
-	case warning:
-		return weights.Warning, true
-	default:
-		return weights.Passing, true
+	weight := weights.Passing
+	for _, check := range e.Checks {
+		switch {
+		// A service that fails open distrusts all checks. Otherwise a warning would cost more than a failure.
+		case check.Status == Passing || e.FailOpen || c.Ignores != nil && c.Ignores(check):
+		case check.Status == Critical || c.OnlyPassing:
+			return Share{Entry: e, Reason: Unhealthy}
+		case check.Status == Warning:
+			weight = min(weight, weights.Warning)
+		default:
+			weight = min(weight, 1)
+		}
 	}
+	switch {
+	case c.Reaches != nil && !c.Reaches(e):
+		return Share{Entry: e, Reason: Unreachable}
+	case weight <= 0:
+		return Share{Entry: e, Reason: LastResort}
+	}
+	return Share{Entry: e, Weight: weight, Reason: Serving}
 }
 
 // weights returns the instance's weights, or the defaults if it has none.
@@ -48,6 +48,29 @@ func (e *Entry) weights() catalog.Weights {
 		return catalog.Weights{Passing: 1, Warning: 1}
 	}
 	return e.Service.Weights
+}
+
+// Candidates returns the instances and weights of a tier.
+func Candidates(tier []Share) []Candidate {
+	out := make([]Candidate, len(tier))
+	for i, s := range tier {
+		out[i] = Candidate{Entry: s.Entry, Weight: s.Weight}
+	}
+	return out
+}
+
+// ScaleWeights multiplies the weights so that the largest is 65280, which gives load balancers with
+// coarse weights their finest resolution. A positive weight stays positive.
+func ScaleWeights(c []Candidate) {
+	largest := 0
+	for _, x := range c {
+		largest = max(largest, x.Weight)
+	}
+	for i, x := range c {
+		if x.Weight > 0 {
+			c[i].Weight = scaled(float64(x.Weight) / float64(largest))
+		}
+	}
 }
 
 // Candidate is an instance that clients may be sent to.

@@ -1,8 +1,8 @@
 package health
 
 import (
+	"fmt"
 	"maps"
-	"math"
 	"slices"
 )
 
@@ -17,6 +17,82 @@ func (e *Entry) Zone() string {
 	return ""
 }
 
+// zoneShares is the effect of zone preference on a group of instances.
+type zoneShares struct {
+	// kept is the share of the caller's zone, or zero if plain weights apply.
+	kept float64
+	// factors turn a weight in a zone into a fraction of the group's traffic.
+	factors map[string]float64
+	unzoned *Entry
+}
+
+// fraction returns an instance's part of the traffic of its group, whose weights add up to total.
+func (z *zoneShares) fraction(s *Share, total float64) float64 {
+	if z.kept == 0 {
+		return float64(s.Weight) / total
+	}
+	return float64(s.Weight) * z.factors[s.Entry.Zone()]
+}
+
+// preferZone applies a service's zone preference to instances with positive weights, for a caller in zone.
+//
+// The caller's zone keeps as much traffic as it can take within [Entry.MaxOverloadPercent],
+// assuming that all zones send equally much. The rest goes to the zones whose total weight is above
+// the mean, in proportion to their excess.
+func preferZone(shares []*Share, zone string) (z zoneShares) {
+	if len(shares) == 0 || shares[0].Entry.MaxOverloadPercent == 0 || zone == "" {
+		return z
+	}
+	sums, total := map[string]float64{}, 0.0
+	for _, s := range shares {
+		switch {
+		case s.Entry.FailOpen: // the caller's zone may hold only the failed instances
+			return z
+		case s.Entry.Zone() == "":
+			return zoneShares{unzoned: s.Entry}
+		}
+		sums[s.Entry.Zone()] += float64(s.Weight)
+		total += float64(s.Weight)
+	}
+	if sums[zone] == 0 {
+		return z
+	}
+	mean := total / float64(len(sums))
+	z.kept = min(1, sums[zone]*float64(100+shares[0].Entry.MaxOverloadPercent)/(100*mean))
+	z.factors = map[string]float64{zone: z.kept / sums[zone]}
+	if z.kept == 1 {
+		return z
+	}
+	excess := 0.0
+	for _, name := range slices.Sorted(maps.Keys(sums)) { // a fixed order gives equal results for equal input
+		excess += max(0, sums[name]-mean)
+	}
+	for name, sum := range sums {
+		if sum > mean {
+			z.factors[name] = (1 - z.kept) * (sum - mean) / excess / sum
+		}
+	}
+	return z
+}
+
+// ZoneText describes the effect of zone preference on the callers of an agent in zone. It returns "" if the
+// service has no such preference, or no available instance.
+func (d *Distribution) ZoneText(zone string) string {
+	switch first := d.First(); {
+	case first == nil || first[0].Entry.MaxOverloadPercent == 0:
+		return ""
+	case d.Kept > 0:
+		return fmt.Sprintf("Zone %s keeps %.3g%% of this agent's calls", zone, 100*d.Kept)
+	case zone == "":
+		return "Zone preference is off: this agent has no locality.zone"
+	case first[0].Entry.FailOpen:
+		return "Zone preference is off: the service is failing open"
+	case d.Unzoned != nil:
+		return fmt.Sprintf("Zone preference is off: %s on %s has no zone", d.Unzoned.Service.ID, d.Unzoned.Node.Name)
+	}
+	return fmt.Sprintf("Zone preference is off: zone %s has no available instance", zone)
+}
+
 // ZoneSplit is the effect of zone preference on a list of candidates.
 type ZoneSplit struct {
 	// Preferred are the candidates that receive traffic, and Standby those in zones without a share.
@@ -27,80 +103,30 @@ type ZoneSplit struct {
 	Unzoned *Entry
 }
 
-// PreferZone applies the zone preference of a service for a caller in zone. It reorders c and, if
-// traffic spills to other zones, changes its weights.
-//
-// The caller's zone keeps as much traffic as it can take within [Entry.MaxOverloadPercent],
-// assuming that all zones send equally much. The rest goes to the zones whose total weight is above
-// the mean, in proportion to their excess.
+// PreferZone applies only the zone preference of [Distribute] to candidates with given weights. It reorders c
+// and, if traffic spills to other zones, changes its weights.
 func PreferZone(c []Candidate, zone string) ZoneSplit {
-	split := ZoneSplit{Preferred: c}
-	if len(c) == 0 || c[0].Entry.MaxOverloadPercent == 0 || zone == "" {
-		return split
-	}
-	sums, total := map[string]float64{}, 0.0
+	var shares []*Share
 	for _, x := range c {
-		z := x.Entry.Zone()
-		if z == "" {
-			split.Unzoned = x.Entry
-			return split
-		}
 		if x.Weight > 0 {
-			sums[z] += float64(x.Weight)
-			total += float64(x.Weight)
+			shares = append(shares, &Share{Entry: x.Entry, Weight: x.Weight})
 		}
 	}
-	if sums[zone] == 0 {
-		return split
+	z := preferZone(shares, zone)
+	if z.kept == 0 {
+		return ZoneSplit{Preferred: c, Unzoned: z.unzoned}
 	}
-	mean := total / float64(len(sums))
-	split.Kept = min(1, sums[zone]*float64(100+c[0].Entry.MaxOverloadPercent)/(100*mean))
-
-	// factors turn a weight into a share of the caller's traffic.
-	factors := map[string]float64{zone: split.Kept / sums[zone]}
-	if split.Kept < 1 {
-		excess := 0.0
-		for _, z := range slices.Sorted(maps.Keys(sums)) { // a fixed order gives equal results for equal input
-			excess += max(0, sums[z]-mean)
-		}
-		for z, sum := range sums {
-			if sum > mean {
-				factors[z] = (1 - split.Kept) * (sum - mean) / excess / sum
-			}
-		}
-	}
-	n := 0
-	for i := range c {
-		if factors[c[i].Entry.Zone()] > 0 {
-			c[n], c[i] = c[i], c[n]
+	n, largest := 0, 0.0
+	for i, x := range c {
+		if factor := z.factors[x.Entry.Zone()]; factor > 0 {
+			c[n], c[i], largest = x, c[n], max(largest, float64(x.Weight)*factor)
 			n++
 		}
 	}
-	split.Preferred, split.Standby = c[:n], c[n:]
-	if split.Kept < 1 {
-		scale(split.Preferred, func(x Candidate) float64 { return float64(x.Weight) * factors[x.Entry.Zone()] })
-	}
-	return split
-}
-
-// largestScaledWeight is 255 × 256. HAProxy divides SRV weights by 256.
-const largestScaledWeight = 65280
-
-// ScaleWeights multiplies the weights so that the largest is 65280, which gives load balancers with
-// coarse weights their finest resolution.
-func ScaleWeights(c []Candidate) {
-	scale(c, func(x Candidate) float64 { return float64(x.Weight) })
-}
-
-// scale makes the weights proportional to share. A positive weight stays positive.
-func scale(c []Candidate, share func(Candidate) float64) {
-	largest := 0.0
-	for _, x := range c {
-		largest = max(largest, share(x))
-	}
-	for i, x := range c {
-		if x.Weight > 0 {
-			c[i].Weight = max(1, int(math.Round(share(x)/largest*largestScaledWeight)))
+	for i, x := range c[:n] {
+		if z.kept < 1 && x.Weight > 0 {
+			c[i].Weight = scaled(float64(x.Weight) * z.factors[x.Entry.Zone()] / largest)
 		}
 	}
+	return ZoneSplit{Preferred: c[:n], Standby: c[n:], Kept: z.kept}
 }

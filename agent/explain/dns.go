@@ -82,7 +82,7 @@ func emptyReply(r *api.DNSReasons) string {
 func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dnsserver.Explanation, seen *seenByBoth, o mvcc.ReadOptions) error {
 	var found map[instance]bool // instances that match the name
 	without := ""               // why the others do not
-	weights, standby := map[instance]int{}, map[instance]bool{}
+	weights, standby := map[instance]int{}, map[instance]string{}
 	switch {
 	case x.Query != "":
 		query, _ := seen.first.(*prepared.Found)
@@ -95,6 +95,9 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 			out.Text = fmt.Sprintf("the prepared query failed over to datacenter %q", query.Datacenter)
 		}
 		out.Service, found, without = query.Service, setOf(query.Entries), "it does not match the prepared query"
+		for e, share := range health.Distribute(query.Entries, query.Caller()).ByEntry() {
+			weights[nameOf(e)] = share.Weight
+		}
 	case x.Service != "":
 		entries, _ := seen.first.([]health.Entry)
 		found, without = setOf(entries), fmt.Sprintf("it lacks the tag %q", x.Tag)
@@ -102,8 +105,9 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		for _, c := range split.Preferred {
 			weights[nameOf(c.Entry)] = c.Weight
 		}
+		shares := health.Distribute(entries, health.Caller{Zone: e.Zone, OnlyPassing: e.OnlyPassing()}).ByEntry()
 		for _, c := range split.Standby {
-			standby[nameOf(c.Entry)] = true
+			standby[nameOf(c.Entry)] = cmp.Or(standbyText(shares[c.Entry]), "other instances with this kind of address come first")
 		}
 	default:
 		return nil
@@ -144,11 +148,11 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 			shown.Reason = checksText(entry, verdict.Checks)
 		case !taken:
 			shown.Reason = without
-		case standby[nameOf(entry)]:
-			shown.Reason = fmt.Sprintf("zone preference sends none of this agent's calls to its zone %s", entry.Zone())
+		case standby[nameOf(entry)] != "":
+			shown.Reason = standby[nameOf(entry)]
 		default:
 			if shown.Reason = x.Without(entry); shown.Reason == "" {
-				shown.Answered, shown.Weight = true, cmp.Or(weights[nameOf(entry)], prepared.Candidate(entry).Weight)
+				shown.Answered, shown.Weight = true, weights[nameOf(entry)]
 			}
 		}
 	}

@@ -70,6 +70,7 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 	if x.remote = mvcc.IsRemote(o.Datacenter, e.Datacenter); x.remote {
 		out.Datacenter, x.members = o.Datacenter, nil
 	}
+	x.distribute(found.Instances)
 	inCatalog := map[instance]bool{}
 	for i := range found.Instances {
 		r := x.instance(&found.Instances[i])
@@ -83,7 +84,7 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 		out.Instances = append(out.Instances, r)
 	}
 	if !x.remote {
-		out.Zone, out.LocalOnly = x.zoneText(found.Instances), e.localOnly(service, inCatalog)
+		out.Zone, out.LocalOnly = x.distribution.ZoneText(x.Zone), e.localOnly(service, inCatalog)
 	}
 	for i := range found.Gone {
 		out.Removed = append(out.Removed, x.removed(&found.Gone[i]))
@@ -116,6 +117,7 @@ func (e *Explainer) WhyInstance(ctx context.Context, o mvcc.ReadOptions, id stri
 		return out, meta, nil
 	}
 	x := e.explanation(found)
+	x.distribute(found.Instances)
 	out.History = &x.history
 	for i := range found.Instances {
 		if s := found.Instances[i].Service; s.ID == id && x.ours(s.Node) {
@@ -159,6 +161,9 @@ type explanation struct {
 	members     map[string]gossip.Member // by name in lower case
 	// remote is set for another datacenter, to which local state and membership do not apply.
 	remote bool
+	// distribution and shares are set by [explanation.distribute].
+	distribution *health.Distribution
+	shares       map[instance]health.Share
 }
 
 func (e *Explainer) explanation(found *state.Reasons) *explanation {
@@ -208,6 +213,8 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 	}
 	out.DNS = api.DNSVerdict{Default: byDNS(entry, false), Configured: byDNS(entry, x.onlyPassing), Remark: remark(out)}
 	out.Passing, out.Traffic = byPassing(entry), trafficReasons(entry)
+	share := x.shares[nameOf(entry)]
+	out.Share, out.Standby, out.DNS.Configured.Weight = share.Fraction, standbyText(share), share.Weight
 	if x.XDSOmits != nil && !x.remote {
 		if reason := x.XDSOmits(entry); reason != "" {
 			out.XDS = "xDS omits it, because " + reason
@@ -223,7 +230,8 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 }
 
 func entryOf(r *state.Reason) *health.Entry {
-	e := &health.Entry{Node: r.Node, Service: r.Service, Reweighted: r.Reweighted, FailOpen: r.FailOpen, MaxOverloadPercent: r.MaxOverloadPercent}
+	e := &health.Entry{Node: r.Node, Service: r.Service, Reweighted: r.Reweighted, FailOpen: r.FailOpen, MaxOverloadPercent: r.MaxOverloadPercent,
+		Group: r.Group, GroupShare: r.GroupShare}
 	for _, c := range r.Checks {
 		e.Checks = append(e.Checks, c.Check)
 	}

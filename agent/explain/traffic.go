@@ -15,6 +15,8 @@ func trafficReasons(e *health.Entry) *api.TrafficReasons {
 	switch {
 	case e.Drained():
 		effects = append(effects, "the traffic policy drains it")
+	case e.Group != 0:
+		effects = append(effects, fmt.Sprintf("the traffic policy gives the instances of its rule %v%% together", float64(e.GroupShare)/100))
 	case e.Reweighted:
 		effects = append(effects, fmt.Sprintf("the traffic policy sets its weight to %d", e.Service.Weights.Passing))
 	}
@@ -27,25 +29,31 @@ func trafficReasons(e *health.Entry) *api.TrafficReasons {
 	return &api.TrafficReasons{Drained: e.Drained(), FailOpen: e.FailOpen, Text: strings.Join(effects, "; ")}
 }
 
-// zoneText describes the effect of zone preference on this agent's callers, or returns "".
-func (x *explanation) zoneText(instances []state.Reason) string {
-	var available []health.Candidate
+// distribute computes the shares of a service's instances for this agent's callers.
+func (x *explanation) distribute(instances []state.Reason) {
+	entries := make([]health.Entry, len(instances))
 	for i := range instances {
-		e := entryOf(&instances[i])
-		if weight, ok := e.Weight(x.onlyPassing); ok && e.MaxOverloadPercent > 0 {
-			available = append(available, health.Candidate{Entry: e, Weight: weight})
-		}
+		entries[i] = *entryOf(&instances[i])
 	}
-	switch split := health.PreferZone(available, x.Zone); {
-	case len(available) == 0:
-		return ""
-	case x.Zone == "":
-		return "Zone preference is off: this agent has no locality.zone"
-	case split.Unzoned != nil:
-		return fmt.Sprintf("Zone preference is off: %s on %s has no zone", split.Unzoned.Service.ID, split.Unzoned.Node.Name)
-	case split.Kept == 0:
-		return fmt.Sprintf("Zone preference is off: zone %s has no available instance", x.Zone)
-	default:
-		return fmt.Sprintf("Zone %s keeps %.3g%% of this agent's calls", x.Zone, 100*split.Kept)
+	caller := health.Caller{OnlyPassing: x.onlyPassing}
+	if !x.remote {
+		caller.Zone = x.Zone
 	}
+	x.distribution, x.shares = health.Distribute(entries, caller), map[instance]health.Share{}
+	for e, share := range x.distribution.ByEntry() {
+		x.shares[nameOf(e)] = share
+	}
+}
+
+// standbyText explains why an available instance gets no traffic, or returns "".
+func standbyText(s health.Share) string {
+	switch {
+	case s.Reason == health.OtherZone:
+		return fmt.Sprintf("zone preference sends none of this agent's calls to its zone %s", s.Entry.Zone())
+	case s.Reason == health.NoRemainder:
+		return "the percentages of other instances add up to 100"
+	case s.Reason == health.LastResort && s.Fraction == 0:
+		return "its weight is 0, so it is a last resort"
+	}
+	return ""
 }

@@ -33,7 +33,22 @@ type Copies struct {
 	bytes atomic.Int64 // size of all cached results
 
 	mu   sync.Mutex
-	kept map[string]*followed
+	kept map[copyKey]*followed
+}
+
+// copyKey identifies a cache entry.
+type copyKey struct{ query, datacenter, token string }
+
+// queryKey returns a text that only equal queries share, or "".
+func queryKey(q any) string {
+	if key, ok := state.CacheKey(q); ok { // much faster, and covers the queries of services
+		return "=" + key
+	}
+	text, err := json.Marshal(q)
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprintf("%T %s", q, text)
 }
 
 // CopyCounts holds the metrics of all Copies of an agent.
@@ -63,7 +78,7 @@ func (f *followed) age() time.Duration { return f.meta.LastContact + time.Since(
 
 // NewCopies returns an empty Copies over a Reader, which adds to count. It ends with ctx.
 func NewCopies(ctx context.Context, from Reader, count *CopyCounts) *Copies {
-	return &Copies{from: from, ctx: ctx, count: count, kept: map[string]*followed{}}
+	return &Copies{from: from, ctx: ctx, count: count, kept: map[copyKey]*followed{}}
 }
 
 // Read serves stale reads from the cache and passes all others through.
@@ -71,23 +86,26 @@ func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	if o.Mode != mvcc.Stale || o.Index > 0 {
 		return c.from.Read(ctx, o, q)
 	}
-	text, err := json.Marshal(q)
-	if err != nil || len(text)+len(o.Token) > maxSharedQuery {
+	key := copyKey{datacenter: o.Datacenter, token: o.Token}
+	if key.query = queryKey(q); key.query == "" || len(key.query)+len(o.Token) > maxSharedQuery {
 		return c.from.Read(ctx, o, q)
 	}
-	key := fmt.Sprintf("%T %q %q %s", q, o.Datacenter, o.Token, text)
 	f, fresh := c.entry(key, o.MaxStale)
 	if f == nil {
 		return c.from.Read(ctx, o, q)
 	}
 	if fresh {
 		o.Token, o.Datacenter = strings.Clone(o.Token), strings.Clone(o.Datacenter) // they may be slices of a much larger URL
-		go c.follow(f, key, o, q)
+		go c.follow(f, copyKey{key.query, o.Datacenter, o.Token}, o, q)
 	}
 	select {
-	case <-f.ready:
-	case <-ctx.Done():
-		return nil, mvcc.Meta{}, ctx.Err()
+	case <-f.ready: // first, because the context of a DNS query starts a timer in Done
+	default:
+		select {
+		case <-f.ready:
+		case <-ctx.Done():
+			return nil, mvcc.Meta{}, ctx.Err()
+		}
 	}
 	f.mu.Lock()
 	f.asked, f.bound = time.Now(), o.MaxStale
@@ -115,7 +133,7 @@ func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 
 // entry returns what is kept under a key, and whether it was made just now, for answers
 // no older than bound; nil if no more can be kept.
-func (c *Copies) entry(key string, bound time.Duration) (f *followed, fresh bool) {
+func (c *Copies) entry(key copyKey, bound time.Duration) (f *followed, fresh bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if f, ok := c.kept[key]; ok {
@@ -125,12 +143,13 @@ func (c *Copies) entry(key string, bound time.Duration) (f *followed, fresh bool
 		return nil, false
 	}
 	f = &followed{ready: make(chan struct{}), asked: time.Now(), bound: bound}
+	key.datacenter, key.token = strings.Clone(key.datacenter), strings.Clone(key.token)
 	c.kept[key] = f
 	c.count.Kept.Add(1)
 	return f, true
 }
 
-func (c *Copies) forget(key string) {
+func (c *Copies) forget(key copyKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.kept, key)
@@ -138,7 +157,7 @@ func (c *Copies) forget(key string) {
 }
 
 // follow refreshes one entry until it is dropped.
-func (c *Copies) follow(f *followed, key string, o mvcc.ReadOptions, q any) {
+func (c *Copies) follow(f *followed, key copyKey, o mvcc.ReadOptions, q any) {
 	defer c.forget(key)
 	var size int64 // this entry's share of c.bytes
 	defer func() { c.bytes.Add(-size) }()

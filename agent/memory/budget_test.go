@@ -2,6 +2,7 @@ package memory
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/fstest"
 	"testing/synctest"
@@ -111,14 +112,51 @@ func TestDetect(t *testing.T) {
 		file, text string
 		want       Limit
 	}{
-		{"proc/self/cgroup", "0::/a\n", None},
+		{"proc/self/cgroup", "0::/a\n9:memory:/task\n", None},
 		{"proc/meminfo", "MemTotal: 4 kB\n", Limit{4096, "the machine's memory"}},
 		{"sys/fs/cgroup/a/memory.max", "3000\n", Limit{3000, "the cgroup"}},
+		{"sys/fs/cgroup/a/memory.high", "2800\n", Limit{2800, "the cgroup"}},
+		{"sys/fs/cgroup/memory/memory.stat", "rss 1\nhierarchical_memory_limit 2600\n", Limit{2600, "the cgroup"}},
 		{"proc/self/limits", "Max data size   2000   unlimited   bytes\n", Limit{2000, "RLIMIT_DATA"}},
 	} {
 		root[step.file] = &fstest.MapFile{Data: []byte(step.text)}
 		if got := detect(root); got != step.want {
 			t.Errorf("with %s: got %v", step.file, got)
 		}
+	}
+}
+
+func TestReadersOfOldDataAreAborted(t *testing.T) {
+	withBudget(t, func(t *testing.T, b *Budget, reserve func(Claim) *Reservation) {
+		var aborted []string
+		abort := func(name string) func() { return func() { aborted = append(aborted, name) } }
+		defer b.Pin(abort("old")).Release()
+		b.Retire(6*mib, 10*mib)
+		defer reserve(Claim{Bytes: mib, Abort: abort("new")}).Release()
+		b.Pin(abort("done")).Release()
+		for _, want := range []string{"old", "old new", "old new"} {
+			if b.Retire(6*mib, 10*mib); strings.Join(aborted, " ") != want {
+				t.Errorf("aborted %v, want %s", aborted, want)
+			}
+		}
+	})
+}
+
+func TestNoGroupUsesUpTheQuota(t *testing.T) {
+	q := NewAgentBudget(func() Limit { return Limit{Bytes: 512 * mib} }).Clients()
+	for _, c := range []struct {
+		token string
+		want  int
+	}{{"a", 96}, {"b", 24}, {"c", 6}} {
+		taken := 0
+		for q.Take(Group{Token: c.token}, mib) == nil {
+			taken++
+		}
+		if taken != c.want {
+			t.Errorf("%s got %d MiB, want %d", c.token, taken, c.want)
+		}
+	}
+	if q.Return(Group{Token: "a"}, 96*mib); q.Usage().Bytes != 30*mib || len(q.groups) != 2 {
+		t.Errorf("got %+v, %v", q.Usage(), q.groups)
 	}
 }

@@ -31,9 +31,12 @@ func (l Limit) Data() int64 { return l.Usable() / 100 * dataPercent }
 // Discovery returns the room beyond [Limit.Data] for registrations, sessions and tokens.
 func (l Limit) Discovery() int64 { return l.Usable() / 100 * discoveryPercent }
 
+// Oversized replaces [Limit.Data] for data that was already larger when it came under the limit.
+func (l Limit) Oversized() int64 { return l.Bytes / 100 * heapPercent }
+
 // Heap returns the live heap at which growth must stop, whatever the estimates. It is never below what an
 // agent needs without data.
-func (l Limit) Heap() int64 { return max(l.Bytes/100*heapPercent, baseBytes) }
+func (l Limit) Heap() int64 { return max(l.Oversized(), baseBytes) }
 
 // Outdated returns how many bytes of replaced rows slow readers may keep in memory beside the current data.
 func (l Limit) Outdated(data int64) int64 { return l.InFlight() + max(l.Data()+l.Discovery()-data, 0) }

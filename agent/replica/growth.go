@@ -66,7 +66,7 @@ func (s *Store) room(v *state.View) room {
 	g.oversized = g.oversized && v.Bytes() >= g.lowest.Data()
 	r := room{ceiling: g.lowest.Data(), limit: g.lowest}
 	if g.oversized {
-		r.ceiling = g.lowest.Heap()
+		r.ceiling = g.lowest.Oversized()
 	}
 	// Application data above the ceiling does not reduce the room for discovery.
 	application := min(v.Bytes()-v.DiscoveryBytes(), r.ceiling)

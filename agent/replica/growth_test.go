@@ -1,11 +1,16 @@
 package replica
 
 import (
+	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -40,4 +45,141 @@ func TestSmallestServerLimitsGrowth(t *testing.T) {
 			})
 		})
 	}
+}
+
+func newLimitedLeader(t *testing.T, limit memory.Limit) *Store {
+	s := newLeader(t)
+	s.Memory, s.LiveHeap = func() (own, lowest memory.Limit) { return limit, limit }, func() int64 { return 0 }
+	return New(s.Config)
+}
+
+// fillWith applies commands until one is refused, and returns their number and the refusal.
+func fillWith(t *testing.T, s *Store, command func(i int) any) (int, string) {
+	t.Helper()
+	for i := range 10_000 {
+		if _, err := apply(t.Context(), s, command(i)); mvcc.CodeOf(err) == mvcc.DiskFull {
+			return i, err.Error()
+		} else if err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Fatal("no command was refused")
+	return 0, ""
+}
+
+func newKey(i int) any { return &kv.Set{Key: fmt.Sprint("fill/", i), Value: make([]byte, 2000)} }
+
+func newInstance(i int) any {
+	return &health.Register{Registration: catalog.Registration{
+		Node: catalog.Node{Name: "n", Address: "192.0.2.1"}, Service: &catalog.Service{ID: fmt.Sprint("web", i), Name: "web"},
+	}}
+}
+
+func TestDiscoveryHasItsOwnRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := memory.Limit{Bytes: 2e6, Source: memory.Configured}
+		s := newLimitedLeader(t, limit)
+		if _, text := fillWith(t, s, newKey); s.Machine.View().Bytes() < limit.Data() || !strings.Contains(text, "in the KV store (to free them: muster kv delete") {
+			t.Errorf("keys were refused at %d bytes: %s", s.Machine.View().Bytes(), text)
+		}
+		if _, text := fillWith(t, s, newInstance); s.Machine.View().DiscoveryBytes() < limit.Discovery() || !strings.Contains(text, "in the catalog") {
+			t.Errorf("instances were refused at %d bytes: %s", s.Machine.View().DiscoveryBytes(), text)
+		}
+		failure := newInstance(0).(*health.Register)
+		failure.Checks = []health.Check{{ID: "probe", ServiceID: "web0", Output: strings.Repeat("x", 100_000)}}
+		if _, err := apply(t.Context(), s, failure); err != nil || len(s.Machine.View().Health.Check("n", "probe").Output) != 4096 {
+			t.Errorf("a failed check: %v", err)
+		}
+	})
+}
+
+func TestLessDataCausesNoRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeader(t)
+		for i := range 260 {
+			if _, err := apply(t.Context(), s, newKey(i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		limit := memory.Limit{Bytes: 2e6, Source: "the cgroup"}
+		s.Memory, s.LiveHeap = func() (own, lowest memory.Limit) { return limit, limit }, func() int64 { return 0 }
+		s = New(s.Config)
+		for i := range 130 {
+			_, err := apply(t.Context(), s, newKey(i+1000))
+			for _, key := range []int{i + 1000, i} {
+				_, _ = apply(t.Context(), s, &kv.Delete{Key: fmt.Sprint("fill/", key)})
+			}
+			if err != nil {
+				t.Fatalf("with %d bytes of %d: %v", s.Machine.View().Bytes(), limit.Data(), err)
+			}
+		}
+	})
+}
+
+func TestTombstonesGiveWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := memory.Limit{Bytes: 2e5, Source: memory.Configured}
+		s := newLimitedLeader(t, limit)
+		set(t, s, "watched", "")
+		_, seen := now(t, s, "watched")
+		for i := range 500 {
+			key := fmt.Sprint("job/", i)
+			if i == 0 {
+				key = "watched"
+			}
+			set(t, s, key, "")
+			if _, err := apply(t.Context(), s, &kv.Delete{Key: key}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if held := s.Machine.View().ReclaimableBytes(); held > limit.Data()*11/10 {
+			t.Errorf("tombstones take %d bytes", held)
+		}
+		began := time.Now()
+		if e, _, err := readKey(t.Context(), s, mvcc.ReadOptions{Index: seen.Index, Wait: time.Minute}, &kv.Get{Key: "watched"}); e != nil || err != nil || time.Since(began) > time.Second {
+			t.Errorf("a blocking query learned of the deletion after %v: %v, %v", time.Since(began), e, err)
+		}
+	})
+}
+
+func TestFullHeapStopsGrowthUnderAConfiguredLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := memory.Limit{Bytes: 512 << 20, Source: memory.Configured}
+		s := newLimitedLeader(t, limit)
+		set(t, s, "a", "1")
+		set(t, s, "a", "2")
+		s.LiveHeap = func() int64 { return limit.Heap() + 1 }
+		time.Sleep(memoryInterval)
+		if n, text := fillWith(t, s, newKey); n != 0 || !strings.Contains(text, "the leader's heap") || s.Machine.History().Bytes() != 0 {
+			t.Errorf("%d keys were accepted, and the history keeps %d bytes: %s", n, s.Machine.History().Bytes(), text)
+		}
+		if _, err := apply(t.Context(), s, newInstance(0)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestBlockingQueriesAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeader(t)
+		s.Budget = memory.NewAgentBudget(func() memory.Limit { return memory.Limit{Bytes: 1} })
+		set(t, s, "key", "")
+		_, meta := now(t, s, "key")
+		var refused atomic.Int64
+		block := func(token string) {
+			o := mvcc.ReadOptions{Index: meta.Index, Wait: time.Minute, Token: token}
+			if _, _, err := readKey(t.Context(), s, o, &kv.Get{Key: "key"}); mvcc.CodeOf(err) == mvcc.RetryElsewhere {
+				refused.Add(1)
+			}
+		}
+		for range 2000 {
+			go block("")
+		}
+		synctest.Wait()
+		before := refused.Load()
+		block("another")
+		if synctest.Wait(); before == 0 || refused.Load() != before || s.Budget.Clients().Usage().Bytes != 0 {
+			t.Errorf("%d refusals, then %d; %+v", before, refused.Load(), s.Budget.Clients().Usage())
+		}
+	})
 }

@@ -99,7 +99,7 @@ var catalogDomain = domain{
 		query[catalog.AddressQuery, *catalog.AddressOwner]{
 			kind: 53, response: 53,
 			read: func(v *View, q *catalog.AddressQuery, w *mvcc.Watch) reply[*catalog.AddressOwner] {
-				return single(v.Catalog.Address(q, w))
+				return single(v.Health.Address(v.Catalog, q, w))
 			},
 		},
 		query[catalog.Coordinates, []*catalog.Coordinate]{

@@ -22,7 +22,13 @@ const TrafficVersion = 6
 // zonesVersion is the protocol version that introduced zone preference.
 const zonesVersion = 8
 
+// percentVersion is the protocol version that introduced percentage rules.
+const percentVersion = 9
+
 func policyVersion(p *health.TrafficPolicy) int {
+	if p.HasPercentages() {
+		return percentVersion
+	}
 	if p.PreferZone || p.MaxOverloadPercent != 0 {
 		return zonesVersion
 	}

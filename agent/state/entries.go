@@ -36,7 +36,7 @@ func (c *canonical) entries(v *[]health.Entry) {
 }
 
 func (c *canonical) healthOf(e, before *health.Entry) {
-	defer c.end(c.fields(6))
+	defer c.end(c.fields(8))
 	if c.key("Checks", e.Checks == nil) {
 		if n, there := c.list(len(e.Checks), e.Checks != nil); c.reading && there {
 			e.Checks = make([]*health.Check, n)
@@ -48,6 +48,8 @@ func (c *canonical) healthOf(e, before *health.Entry) {
 		}
 	}
 	c.flag("FailOpen", &e.FailOpen)
+	integer(c, "Group", &e.Group)
+	integer(c, "GroupShare", &e.GroupShare)
 	integer(c, "MaxOverloadPercent", &e.MaxOverloadPercent)
 	if c.key("Node", e.Node == nil) && follows(c, &e.Node, []*catalog.Node{before.Node}, 0) {
 		c.node(e.Node)
@@ -100,8 +102,8 @@ func readEntries(b []byte) ([]health.Entry, error) {
 		Service *catalog.Service
 		Checks  []codec.Raw
 
-		Reweighted, FailOpen bool
-		MaxOverloadPercent   int
+		Reweighted, FailOpen                  bool
+		MaxOverloadPercent, Group, GroupShare int
 	}
 	if err := d.decode(b, &others); err != nil || others == nil {
 		return nil, err
@@ -111,7 +113,7 @@ func readEntries(b []byte) ([]health.Entry, error) {
 	for i, other := range others {
 		e := &entries[i]
 		e.Service, e.Reweighted, e.FailOpen = other.Service, other.Reweighted, other.FailOpen
-		e.MaxOverloadPercent = other.MaxOverloadPercent
+		e.MaxOverloadPercent, e.Group, e.GroupShare = other.MaxOverloadPercent, other.Group, other.GroupShare
 		if err := readRow(d, other.Node, &e.Node, []*catalog.Node{before.Node}); err != nil {
 			return nil, err
 		}

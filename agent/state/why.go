@@ -59,10 +59,12 @@ type Reason struct {
 	// more.
 	Changes []InstanceChange `codec:"Changes"`
 	Cut     bool             `codec:"Cut"`
-	// Reweighted, FailOpen and MaxOverloadPercent are as in [health.Entry].
+	// These fields are as in [health.Entry].
 	Reweighted         bool `codec:"Reweighted,omitempty"`
 	FailOpen           bool `codec:"FailOpen,omitempty"`
 	MaxOverloadPercent int  `codec:"MaxOverloadPercent,omitempty"`
+	Group              int  `codec:"Group,omitempty"`
+	GroupShare         int  `codec:"GroupShare,omitempty"`
 	// BridgeFrozen is why the instance's bridge no longer updates it, or empty.
 	BridgeFrozen string `codec:"BridgeFrozen,omitempty"`
 }
@@ -169,6 +171,7 @@ type tracer struct {
 func (t *tracer) begin(e *health.Entry) {
 	reason := Reason{Node: e.Node, Service: e.Service, Checks: make([]CheckReason, 0, len(e.Checks)), Changes: []InstanceChange{}}
 	reason.Reweighted, reason.FailOpen, reason.MaxOverloadPercent = e.Reweighted, e.FailOpen, e.MaxOverloadPercent
+	reason.Group, reason.GroupShare = e.Group, e.GroupShare
 	if b := t.view.Bridges.Get(e.Node.Meta[bridge.NodeMeta], nil); b != nil {
 		reason.BridgeFrozen = b.Status.Frozen
 	}

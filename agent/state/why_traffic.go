@@ -24,10 +24,14 @@ func (t *tracer) trafficPolicy(at Step, v *View, old, now *health.TrafficPolicy)
 	}
 }
 
-// policyWeight returns the weight that p gives an instance, or "" if it gives none.
+// policyWeight returns the weight or percentage that p gives an instance, or "" if it gives none.
 func policyWeight(p *health.TrafficPolicy, s *catalog.Service) string {
-	if i := p.Match(s); i >= 0 {
+	switch i := p.Match(s); {
+	case i < 0:
+		return ""
+	case p.Weights[i].Percent > 0:
+		return strconv.FormatFloat(p.Weights[i].Percent, 'f', -1, 64) + "%"
+	default:
 		return strconv.Itoa(p.Weights[i].Weight)
 	}
-	return ""
 }

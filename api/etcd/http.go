@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
@@ -59,7 +60,7 @@ func notFound(advice string) http.HandlerFunc {
 func (s *server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), healthTimeout)
 	defer cancel()
-	code, reason, local := http.StatusOK, "", r.URL.Query().Get("serializable") == "true"
+	code, reason, local := http.StatusOK, "", strings.EqualFold(r.URL.Query().Get("serializable"), "true")
 	if current, err := s.status(ctx, readMode(local)); err != nil {
 		if !errors.Is(err, imports.ErrInProgress) {
 			code, reason = http.StatusServiceUnavailable, "RAFT NO LEADER"

@@ -1,5 +1,5 @@
 // Package xds serves the instances of services to gRPC clients and Envoy, over the aggregated
-// discovery service of xDS v3. DESIGN.md describes the resources and the data flow.
+// and the endpoint discovery service of xDS v3. DESIGN.md describes the resources and the data flow.
 package xds
 
 import (

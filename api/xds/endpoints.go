@@ -12,7 +12,7 @@ import (
 type endpoint struct {
 	address netip.AddrPort
 	zone    string
-	// priority is 1 for an endpoint that is used only if all of priority 0 fail.
+	// An endpoint is used only if all with a lower priority number fail.
 	priority uint32
 	weight   uint64
 }
@@ -27,11 +27,7 @@ func Omits(e *health.Entry) string {
 // addressOf returns the address of an instance, or why it has none. A tagged LAN address stands in
 // for a host name, as in DNS.
 func addressOf(e *health.Entry) (netip.AddrPort, string) {
-	s := e.Service
-	addresses := [...]string{s.Address, s.TaggedAddresses["lan_ipv4"].Address, s.TaggedAddresses["lan_ipv6"].Address}
-	if addresses == [3]string{} {
-		addresses = [...]string{e.Node.Address, e.Node.TaggedAddresses["lan_ipv4"], e.Node.TaggedAddresses["lan_ipv6"]}
-	}
+	s, addresses := e.Service, e.Addresses()
 	if s.Port < 1 || s.Port > math.MaxUint16 {
 		return netip.AddrPort{}, "it has no port"
 	}
@@ -47,42 +43,27 @@ func addressOf(e *health.Entry) (netip.AddrPort, string) {
 }
 
 // endpointsOf returns the endpoints for a caller in zone. Their addresses are distinct, their
-// weights are positive and sum to at most 32 bits, and priority 0 is empty only if all are.
+// weights are positive and sum to at most 32 bits, and their priorities have no gaps.
 func endpointsOf(entries []health.Entry, onlyPassing bool, zone string) []endpoint {
-	candidates := make([]health.Candidate, 0, len(entries))
-	for i := range entries {
-		if weight, ok := entries[i].Weight(onlyPassing); ok && Omits(&entries[i]) == "" {
-			candidates = append(candidates, health.Candidate{Entry: &entries[i], Weight: weight})
-		}
-	}
-	split := health.PreferZone(candidates, zone)
 	var out []endpoint
-	places := make(map[netip.AddrPort]int, len(candidates))
-	add := func(c health.Candidate, priority uint32) {
-		address, _ := addressOf(c.Entry)
-		e := endpoint{address, strings.ToValidUTF8(c.Entry.Zone(), "?"), priority, uint64(max(c.Weight, 1))}
-		switch at, duplicate := places[address]; {
-		case !duplicate:
-			places[address], out = len(out), append(out, e)
-		case priority == out[at].priority:
-			out[at].weight += e.weight
-		case priority < out[at].priority:
-			out[at] = e
+	places := map[netip.AddrPort]int{}
+	caller := health.Caller{Zone: zone, OnlyPassing: onlyPassing, Reaches: func(e *health.Entry) bool { return Omits(e) == "" }}
+	priority := uint32(0)
+	for _, tier := range health.Distribute(entries, caller).Tiers {
+		before := len(out)
+		for _, s := range tier {
+			address, _ := addressOf(s.Entry)
+			e := endpoint{address, strings.ToValidUTF8(s.Entry.Zone(), "?"), priority, uint64(max(s.Weight, 1))}
+			switch at, duplicate := places[address]; {
+			case !duplicate:
+				places[address], out = len(out), append(out, e)
+			case at >= before:
+				out[at].weight += e.weight
+			}
 		}
-	}
-	for _, c := range split.Preferred {
-		if c.Weight > 0 {
-			add(c, 0)
+		if len(out) > before {
+			priority++
 		}
-	}
-	standby := uint32(min(len(out), 1))
-	for _, c := range split.Preferred {
-		if c.Weight <= 0 {
-			add(c, standby)
-		}
-	}
-	for _, c := range split.Standby {
-		add(c, standby)
 	}
 	limitWeights(out)
 	return out

@@ -36,6 +36,9 @@ const (
 	// such streams without backoff.
 	minStreamTime = time.Second
 
+	// resendDelay slows the loop with a client that acknowledges every response twice.
+	resendDelay = 50 * time.Millisecond
+
 	// queryWait is the duration of a blocking query.
 	queryWait = time.Minute
 	// retryDelay is the pause after a failed query.

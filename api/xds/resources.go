@@ -3,6 +3,7 @@ package xds
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 
@@ -48,7 +49,9 @@ func encodeListener(name string) *anypb.Any {
 // encodeCluster returns a round-robin cluster whose endpoints come from the same stream.
 func encodeCluster(name string) *anypb.Any {
 	return encode(&cluster.Cluster{
-		Name:                 name,
+		Name: name,
+		// Without a limit here, gRPC drops the calls beyond 1,024, and clients cannot change that.
+		CircuitBreakers:      &cluster.CircuitBreakers{Thresholds: []*cluster.CircuitBreakers_Thresholds{{MaxRequests: wrapperspb.UInt32(math.MaxInt32)}}},
 		ClusterDiscoveryType: &cluster.Cluster_Type{Type: cluster.Cluster_EDS},
 		EdsClusterConfig: &cluster.Cluster_EdsClusterConfig{EdsConfig: &core.ConfigSource{
 			ConfigSourceSpecifier: &core.ConfigSource_Ads{Ads: &core.AggregatedConfigSource{}},
@@ -74,8 +77,12 @@ func encodeAssignment(name string, endpoints []endpoint) *anypb.Any {
 		if newZone || e.weight != endpoints[i-1].weight {
 			// A name that held the weight itself would make clients reconnect whenever that changes.
 			rank++
+			subZone := strconv.Itoa(rank)
+			if e.priority > 0 { // grpc-java keeps one locality per name for all priorities
+				subZone = fmt.Sprintf("%d-%d", e.priority, rank)
+			}
 			locality = &eds.LocalityLbEndpoints{
-				Locality: &core.Locality{Zone: e.zone, SubZone: strconv.Itoa(rank)}, Priority: e.priority, LoadBalancingWeight: wrapperspb.UInt32(0),
+				Locality: &core.Locality{Zone: e.zone, SubZone: subZone}, Priority: e.priority, LoadBalancingWeight: wrapperspb.UInt32(0),
 			}
 			assignment.Endpoints = append(assignment.Endpoints, locality)
 		}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	eds "github.com/envoyproxy/go-control-plane/envoy/service/endpoint/v3"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -51,6 +52,7 @@ func (s *Server) Serve(ctx context.Context, listeners []net.Listener) error {
 		bounded.Codec(),
 	)
 	discovery.RegisterAggregatedDiscoveryServiceServer(rpc, service{s})
+	eds.RegisterEndpointDiscoveryServiceServer(rpc, service{s})
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	failed := make(chan error, len(listeners))
@@ -71,17 +73,38 @@ func (s *Server) Serve(ctx context.Context, listeners []net.Listener) error {
 	return <-failed
 }
 
-// service implements the gRPC service.
+// service implements the gRPC services.
 type service struct{ *Server }
 
 func (s service) StreamAggregatedResources(client discovery.AggregatedDiscoveryService_StreamAggregatedResourcesServer) error {
+	return s.serveStream(client, "")
+}
+
+// StreamEndpoints serves an Envoy whose aggregated stream belongs to another control plane.
+func (s service) StreamEndpoints(client eds.EndpointDiscoveryService_StreamEndpointsServer) error {
+	return s.serveStream(client, typeAssignment)
+}
+
+func (s service) serveStream(client discovery.AggregatedDiscoveryService_StreamAggregatedResourcesServer, defaultType string) error {
 	s.streams.Add(1)
 	defer s.streams.Add(-1)
-	return newStream(s.Server, client).serve()
+	stream := newStream(s.Server, client)
+	stream.defaultType = defaultType
+	return stream.serve()
+}
+
+var errOnlyStreams = status.Error(codes.Unimplemented, "incremental xDS and polling are not supported: use state of the world (api_type GRPC)")
+
+func (service) DeltaEndpoints(eds.EndpointDiscoveryService_DeltaEndpointsServer) error {
+	return errOnlyStreams
+}
+
+func (service) FetchEndpoints(context.Context, *discovery.DiscoveryRequest) (*discovery.DiscoveryResponse, error) {
+	return nil, errOnlyStreams
 }
 
 func (service) DeltaAggregatedResources(discovery.AggregatedDiscoveryService_DeltaAggregatedResourcesServer) error {
-	return status.Error(codes.Unimplemented, "incremental xDS is not supported: use state of the world (api_type GRPC)")
+	return errOnlyStreams
 }
 
 // warn logs a warning, or a debug message if it is over the limit.

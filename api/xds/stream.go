@@ -34,6 +34,7 @@ type stream struct {
 	client      discovery.AggregatedDiscoveryService_StreamAggregatedResourcesServer
 	address     string
 	identified  bool
+	defaultType string // of requests that name none
 	token, zone string
 
 	// names holds the sorted listener and cluster names that were last sent, by type.
@@ -41,7 +42,9 @@ type stream struct {
 	subscriptions map[string]*subscription
 	wake          chan struct{}
 	// recheck is nil unless some subscription has no feed.
-	recheck      <-chan time.Time
+	recheck <-chan time.Time
+	// acknowledged is the nonce in the last request for assignments.
+	acknowledged string
 	responses    uint64
 	loggedFilter bool
 }
@@ -112,6 +115,7 @@ func (s *stream) exchange(ctx context.Context) (err error) {
 }
 
 func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) error {
+	r.TypeUrl = cmp.Or(r.TypeUrl, s.defaultType)
 	names, err := namesOf(r)
 	if err == nil && !s.identified {
 		err = s.identify(ctx, r)
@@ -129,6 +133,13 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 	case typeCluster:
 		return s.sendStatic(r.TypeUrl, names, encodeCluster)
 	case typeAssignment:
+		if s.repeats(r, names) {
+			backoff.Sleep(ctx, resendDelay)
+			for _, sub := range s.subscriptions {
+				sub.sent = nil
+			}
+		}
+		s.acknowledged = r.ResponseNonce
 		if err := s.subscribe(ctx, names); err != nil {
 			return err
 		}
@@ -140,6 +151,13 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 		return s.send(r.TypeUrl, nil)
 	}
 	return nil
+}
+
+// repeats reports whether a request for assignments equals the previous one. Envoy sends it for a new or changed
+// cluster, which is not used until the assignment arrives again.
+func (s *stream) repeats(r *discovery.DiscoveryRequest, names []string) bool {
+	return r.ResponseNonce != "" && r.ResponseNonce == s.acknowledged && r.ErrorDetail == nil &&
+		len(names) == len(s.subscriptions) && !slices.ContainsFunc(names, func(name string) bool { return s.subscriptions[name] == nil })
 }
 
 // namesOf validates a request and returns its distinct resource names in order, without wildcards.

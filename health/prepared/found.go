@@ -27,6 +27,16 @@ type Found struct {
 	Failovers  int    `codec:"Failovers,omitempty"`
 	// Volatile is set if the result depends on other datacenters, which its index does not cover.
 	Volatile bool `codec:"Volatile,omitempty"`
+	// Ignored holds the IDs of the checks that the query ignores.
+	Ignored []string `codec:"Ignored,omitempty"`
+}
+
+// Caller returns the caller for which [health.Distribute] gives the shares of the entries.
+func (f *Found) Caller() health.Caller {
+	return health.Caller{Ignores: func(c *health.Check) bool {
+		// Servers before 0.5 send no list. A critical check of a found instance must have been ignored.
+		return c.Status == health.Critical || slices.Contains(f.Ignored, c.ID)
+	}}
 }
 
 // Execute returns the result of an [Execute] as of the given tables, and the index of the last
@@ -49,15 +59,17 @@ func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint6
 		return found, index
 	}
 	all, changed := h.Service(c, &health.ServiceQuery{Service: s.Service, NodeMeta: s.NodeMeta}, w)
-	for _, entry := range all {
-		entry.FailOpen = false // a query has its own health rules, and fails over instead
-		if !entry.Drained() && s.takes(&entry) {
-			found.Entries = append(found.Entries, entry)
-		}
+	for i := range all {
+		all[i].FailOpen = false // a query has its own health rules, and fails over instead
 	}
+	caller := health.Caller{OnlyPassing: s.OnlyPassing, Reaches: s.selects}
+	if len(s.IgnoreCheckIDs) > 0 {
+		caller.Ignores, found.Ignored = func(c *health.Check) bool { return slices.Contains(s.IgnoreCheckIDs, c.ID) }, s.IgnoreCheckIDs
+	}
+	found.Entries = health.Reweigh(health.Available(all, caller), caller)
 	index = max(index, changed)
 	if near := cmp.Or(e.Near, s.Near); near != "" {
-		from, moved := source(c, e, near, w)
+		from, moved := source(c, h, e, near, w)
 		_, measured := c.Coordinates(&catalog.Coordinates{}, w)
 		index = max(index, moved, measured)
 		found.measure(c, from)
@@ -65,14 +77,8 @@ func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint6
 	return found, index
 }
 
-// takes reports whether an instance is healthy enough, and has the tags and the metadata.
-func (s *Service) takes(e *health.Entry) bool {
-	for _, check := range e.Checks {
-		bad := check.Status == health.Critical || s.OnlyPassing && check.Status != health.Passing
-		if bad && !slices.Contains(s.IgnoreCheckIDs, check.ID) {
-			return false
-		}
-	}
+// selects reports whether an instance has the tags and the metadata.
+func (s *Service) selects(e *health.Entry) bool {
 	for _, tag := range s.Tags {
 		tag, without := strings.CutPrefix(tag, "!")
 		if slices.ContainsFunc(e.Service.Tags, func(t string) bool { return strings.EqualFold(t, tag) }) == without {
@@ -89,12 +95,12 @@ func (s *Service) takes(e *health.Entry) bool {
 
 // source returns the name of the node that instances are to be near to, or nothing, and the index
 // of the last change of which one that is.
-func source(c catalog.Table, e *Execute, near string, w *mvcc.Watch) (string, uint64) {
+func source(c catalog.Table, h health.Table, e *Execute, near string, w *mvcc.Watch) (string, uint64) {
 	switch near {
 	case "_agent":
 		return e.Agent, 0
 	case "_ip":
-		owner, index := c.Address(&catalog.AddressQuery{Address: e.Address}, w)
+		owner, index := h.Address(c, &catalog.AddressQuery{Address: e.Address}, w)
 		if owner != nil && owner.Node != nil {
 			return owner.Node.Name, index
 		}
@@ -132,7 +138,7 @@ func (f *Found) measure(c catalog.Table, from string) {
 
 // Keep returns what is left of f if only some entries may be seen.
 func (f *Found) Keep(may func(health.Entry) bool) *Found {
-	out := &Found{Service: f.Service, TTL: f.TTL, Entries: []health.Entry{}, Datacenter: f.Datacenter, Failovers: f.Failovers, Volatile: f.Volatile}
+	out := &Found{Service: f.Service, TTL: f.TTL, Entries: []health.Entry{}, Datacenter: f.Datacenter, Failovers: f.Failovers, Volatile: f.Volatile, Ignored: f.Ignored}
 	for i, e := range f.Entries {
 		if !may(e) {
 			continue
@@ -163,15 +169,12 @@ func (f *Found) Ordered(shuffle func(n int, swap func(i, j int))) []*health.Entr
 	return out
 }
 
-// Candidate returns an instance that was found with its weight. One with critical checks was
-// found because the query ignores them, and has weight 1 unless a traffic policy sets another.
+// Candidate returns an instance that was found with its own weight. [Found.Caller] also takes account of
+// ignored warnings and of the other instances.
 func Candidate(e *health.Entry) health.Candidate {
-	weight, ok := e.Weight(false)
-	if !ok {
-		weight = 1
-		if e.Reweighted {
-			weight = e.Service.Weights.Passing
-		}
+	c := health.Candidate{Entry: e}
+	if first := health.Distribute([]health.Entry{*e}, new(Found).Caller()).First(); first != nil {
+		c.Weight = first[0].Weight
 	}
-	return health.Candidate{Entry: e, Weight: weight}
+	return c
 }

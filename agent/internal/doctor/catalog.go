@@ -3,7 +3,6 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/bridge"
@@ -35,10 +34,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 			f.skip(checkService, "Not all services were examined: %v.", plainTimeout(err))
 			return
 		}
-		available := slices.ContainsFunc(entries, func(e health.Entry) bool {
-			_, ok := e.Weight(d.OnlyPassing())
-			return ok
-		})
+		available := health.Distribute(entries, health.Caller{OnlyPassing: d.OnlyPassing()}).First() != nil
 		out := api.Finding{Check: checkService, Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + operand(s.Name)}
 		switch {
 		case len(entries) == 0 || meta.Filtered: // an available instance may be hidden

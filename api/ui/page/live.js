@@ -18,7 +18,7 @@ export function show(at) {
 }
 
 // asOf adds the selected point in time to a path, if the endpoint supports it.
-export const asOf = (path) => (moment.at && /^\/v1\/(health|catalog|kv)\//.test(path) ? `${path}${path.includes('?') ? '&' : '?'}at=${new Date(moment.at).toISOString()}` : path);
+export const asOf = (path) => (moment.at && /^\/v1\/(health|catalog|kv|shares)\//.test(path) ? `${path}${path.includes('?') ? '&' : '?'}at=${new Date(moment.at).toISOString()}` : path);
 
 const sleep = (time) => new Promise((done) => setTimeout(done, time));
 

@@ -66,6 +66,7 @@ function Reason({ service, instance }) {
   return html`<div class="why">
     <p><b>${verdict(instance)}</b>${dns.Remark && ` ${dns.Remark}.`}</p>
     ${instance.Traffic && html`<p>${instance.Traffic.Text.replace(/^./, (c) => c.toUpperCase())}.</p>`}
+    ${instance.Standby && html`<p>It gets no traffic, because ${instance.Standby}.</p>`}
     ${instance.XDS && html`<p>${instance.XDS}.</p>`}
     ${failing.map((c) => html`<p key=${c.CheckID}>The ${c.Scope} check “${c.Name || c.CheckID}” ${c.Turned.Time ? 'has been' : 'is'} ${c.Status}${c.Turned.Time && html` <${Since} time=${c.Turned.Time} />`}.
       ${' '}${advice(instance, c, local?.Checks.find((l) => l.CheckID === c.CheckID))}</p>`)}

@@ -3,13 +3,13 @@
 import { name as escape } from './agent.js';
 import { Health, byHealth, order, statusOf } from './health.js';
 import { html, useMemo, useState } from './html.js';
-import { useLive } from './live.js';
+import { useLive, useRead } from './live.js';
 import { Overview } from './overview.js';
 import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, codes, matches, none, pairs, useNarrow } from './parts.js';
 import { link } from './route.js';
 import { count, short } from './words.js';
 import { Reasons } from './reasons.js';
-import { Share, Traffic, withShares, zoneOf } from './traffic.js';
+import { Share, Traffic, zoneOf } from './traffic.js';
 
 const shownAtOnce = 100;
 
@@ -43,8 +43,10 @@ function Service({ name }) {
   const [search, find] = useState('');
   const [most, more] = useState(shownAtOnce);
   const wanted = new URLSearchParams(window.location.hash.split('?')[1]).get('instance');
-  const entries = useMemo(() => withShares(live.value || []).map((e) => ({ ...e, key: `${e.Node.Node}/${e.Service.ID}`, status: entryStatus(e) }))
+  const entries = useMemo(() => (live.value || []).map((e) => ({ ...e, key: `${e.Node.Node}/${e.Service.ID}`, status: entryStatus(e) }))
     .sort((a, b) => order[a.status] - order[b.status] || byName(a.key, b.key)), [live.value]);
+  const { value: shares } = useRead(live.value && `/v1/shares/${escape(name)}`, live.index);
+  const shareOf = useMemo(() => new Map(shares?.Instances.map((s) => [`${s.Node}/${s.ServiceID}`, s])), [shares]);
   const shown = entries.filter((e) => matches(search, e.key, e.Service.Address, zoneOf(e) || '', ...(e.Service.Tags || [])));
   const isOpen = (e) => opened[e.key] ?? (wanted ? e.key === wanted : entries.length === 1);
   const passing = entries.filter((e) => e.status === 'passing').length;
@@ -53,13 +55,13 @@ function Service({ name }) {
       ${live.value && html`<p class="quiet">${entries.length === 0 ? 'No instances are registered.' : `${passing} of ${count(entries.length, 'instance')} passing${drained ? `, ${drained} drained` : ''}`}</p>`}
     <//>
     <${Problem} error=${live.error} />
-    <${Traffic} service=${name} entries=${entries} />
+    <${Traffic} service=${name} entries=${entries} shares=${shares} />
     ${entries.length > 10 && html`<input class="narrow" placeholder="Filter by node, ID, address, zone or tag" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
     <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((e) => html`<li key=${e.key}>
       <button type="button" class="instance weighted" aria-expanded=${isOpen(e)} onClick=${() => open({ ...opened, [e.key]: !isOpen(e) })}>
         <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}${zoneOf(e) && html` <span class="zone">in ${zoneOf(e)}</span>`}
           ${' '}<span class="tags">${short((e.Service.Tags || []).join(' '), 80)}</span></span>
-        <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${e} />
+        <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${shareOf.get(e.key)} />
       </button>
       ${isOpen(e) && html`<${Instance} entry=${e} index=${live.index} />`}
     </li>`)}</ul>

@@ -10,33 +10,19 @@ import { count } from './words.js';
 
 const selectors = [['Tag', 'Tag'], ['Node', 'Node'], ['ServiceID', 'Instance ID']];
 
-// weightOf mirrors health.Entry.Weight. It returns null for an instance that DNS excludes.
-function weightOf({ Service: { Weights: w }, Checks, Drained, FailOpen }) {
-  const { Passing, Warning } = w.Passing || w.Warning ? w : { Passing: 1, Warning: 1 };
-  const failing = Checks.map((c) => c.Status).filter((status) => status !== 'passing');
-  if (Drained) return null;
-  if (failing.includes('critical')) return FailOpen ? Passing : null;
-  if (failing.some((status) => status !== 'warning')) return 1;
-  return failing.length > 0 ? Warning : Passing;
-}
-
-// withShares adds the current weight and the share of traffic to each entry.
-export function withShares(entries) {
-  const weights = entries.map(weightOf);
-  const available = weights.filter((w) => w !== null);
-  const total = available.reduce((sum, w) => sum + w, 0);
-  const share = (w) => (w === null ? 0 : total ? w / total : 1 / available.length);
-  return entries.map((e, i) => ({ ...e, weight: weights[i], share: share(weights[i]) }));
-}
-
 export const zoneOf = (e) => e.Service.Locality?.Zone || e.Node.Locality?.Zone;
 
-export const Share = ({ of: e }) => html`<span class="share">
-  <span class="quiet">${e.Drained ? 'drained' : e.weight !== null && `weight ${e.weight}`}</span>${' '}
-  <b>${e.share.toLocaleString('en', { style: 'percent', maximumSignificantDigits: 3 })}<span class="unseen"> of traffic</span></b>
+const standby = { drained: 'drained', 'other-zone': 'other zone', 'no-remainder': 'standby', unhealthy: '' };
+
+// Share shows an element of the agent's response to /v1/shares, which may not have arrived yet.
+export const Share = ({ of: s }) => html`<span class="share">${s && html`
+  <span class="quiet">${standby[s.Reason] ?? `weight ${s.Weight}`}</span>${' '}
+  <b>${s.Share.toLocaleString('en', { style: 'percent', maximumSignificantDigits: 3 })}<span class="unseen"> of traffic</span></b>`}
 </span>`;
 
 const sameName = (a, b) => a.toLowerCase() === b.toLowerCase();
+
+const unitOf = (rule) => ('Percent' in rule ? 'Percent' : 'Weight');
 
 // ruleOf returns the position of the first rule that matches an entry, or -1.
 const ruleOf = (rules, { Node, Service: s }) => rules.findIndex((r) => (!r.ServiceID || r.ServiceID === s.ID)
@@ -45,21 +31,23 @@ const ruleOf = (rules, { Node, Service: s }) => rules.findIndex((r) => (!r.Servi
 function describe(policy) {
   const parts = (policy?.Weights || []).map((r) => {
     const target = [r.ServiceID, r.Tag && `tag ${r.Tag}`, r.Node && `on ${r.Node}`].filter(Boolean).join(' ') || 'all others';
-    return `${target}: ${r.Weight ? `weight ${r.Weight}` : 'drained'}`;
+    return `${target}: ${(r.Percent && `${r.Percent}%`) || (r.Weight ? `weight ${r.Weight}` : 'drained')}`;
   });
   if (policy?.MinHealthyPercent) parts.push(`fails open below ${policy.MinHealthyPercent}% healthy`);
-  if (policy?.PreferZone) parts.push(`prefers the caller's zone, up to an overload of ${policy.MaxOverloadPercent || 50}% (the shares are without that)`);
+  if (policy?.PreferZone) parts.push(`prefers the caller's zone, up to an overload of ${policy.MaxOverloadPercent || 50}%`);
   return parts.join('; ') || 'none';
 }
 
-// Traffic shows the policy of a service. entries are its instances.
-export function Traffic({ service, entries }) {
+// Traffic shows the policy of a service. entries are its instances, and shares the agent's response about them.
+export function Traffic({ service, entries, shares }) {
   const path = `/v1/traffic/${escape(service)}`;
   const { value: policy, error } = useLive(!moment.at && path);
   const denied = useDenied('service', service);
   const [editing, edit] = useState(useDrafts()(path));
   return html`${entries.some((e) => e.FailOpen) && html`<p class="problem" role="status">Failing open: too few instances are healthy, so critical instances receive traffic too.</p>`}
     ${entries.length > 0 && entries.every((e) => e.Drained) && html`<p class="problem" role="status">All instances are drained, so the service receives no traffic.</p>`}
+    ${policy && shares?.Warnings.map((text) => html`<p class="problem" role="status">${text}</p>`)}
+    ${shares?.Notes.map((text) => html`<p class="quiet">${text}</p>`)}
     ${error && html`<p class="quiet">Cannot read the traffic policy: ${error.message}</p>`}
     ${policy !== undefined && (editing ? html`<${Editor} path=${path} policy=${policy} entries=${entries} onEnd=${() => edit(false)} />` : html`<div class="traffic">
       <span class="quiet">Traffic policy: ${describe(policy)}. ${denied}</span>
@@ -82,13 +70,13 @@ function Editor({ path, policy, entries, onEnd }) {
   const addInstance = ({ target }) => {
     const e = entries.find(({ key }) => key === target.value);
     target.value = '';
-    if (e) add({ Node: e.Node.Node, ServiceID: e.Service.ID, Weight: e.Service.Weights.Passing || 1 });
+    if (e) add({ Node: e.Node.Node, ServiceID: e.Service.ID, Weight: (!policy?.Weights.some((r) => r.Percent) && e.Service.Weights.Passing) || 1 });
   };
   const save = async (event) => {
     event.preventDefault();
-    const body = { Weights: rules.map((r) => ({ ...r, Weight: Number(r.Weight) })), MinHealthyPercent: Number(draft.percent) };
+    const body = { Weights: rules.map((r) => ({ ...r, [unitOf(r)]: Number(r[unitOf(r)]) })), MinHealthyPercent: Number(draft.percent) };
     if (draft.preferZone) Object.assign(body, { PreferZone: true, MaxOverloadPercent: Number(draft.overload) });
-    const drainsAll = entries.length > 0 && matched.every((i) => body.Weights[i]?.Weight === 0);
+    const drainsAll = entries.length > 0 && matched.every((i) => (body.Weights[i]?.Weight ?? body.Weights[i]?.Percent) === 0);
     if (drainsAll && !await confirm({ title: 'Drain all instances?', text: ['Service discovery will return no instance of this service.'], button: 'Drain all' })) return;
     run(async () => {
       const target = `${path}?cas=${draft.index}`;
@@ -99,10 +87,11 @@ function Editor({ path, policy, entries, onEnd }) {
     });
   };
   return html`<form class="policy" aria-label="Traffic policy" onSubmit=${save}>
-    <p class="quiet">The first matching rule sets an instance's weight. Weight 0 drains it.</p>
+    <p class="quiet">The first matching rule applies. A percentage is for its instances together, and a weight for each. 0 drains them.</p>
     ${conflict && html`<div class="problem" role="alert"><p>The policy was modified while you were editing it. It is now: ${describe(policy)}.</p>
       <button type="button" onClick=${() => write({ index })}>Keep my version</button></div>`}
     <div class="inline">
+      <button type="button" onClick=${() => add({ Tag: 'canary', Percent: 5 }, afterSelective)}>Add canary</button>
       <button type="button" onClick=${() => add({ Weight: '' }, afterSelective)}>Add rule</button>
       <select aria-label="Add a rule for an instance" onChange=${addInstance}><option value="">Add for an instance…</option>
         ${entries.map((e) => html`<option key=${e.key} value=${e.key}>${e.Service.ID} on ${e.Node.Node}</option>`)}</select>
@@ -122,9 +111,15 @@ function Editor({ path, policy, entries, onEnd }) {
 function Rule({ rules, at, matches, onChange }) {
   const rule = rules[at];
   const field = (name) => ({ name, value: rule[name] ?? '', onInput: (e) => onChange(rules.with(at, { ...rule, [name]: e.target.value })) });
+  const switchUnit = () => {
+    const { Weight, Percent, ...selected } = rule;
+    onChange(rules.with(at, unitOf(rule) === 'Percent' ? { ...selected, Weight: Percent } : { ...selected, Percent: Weight }));
+  };
   return html`<div class="inline rule" role="group" aria-label=${`Rule ${at + 1}`}>
     ${selectors.map(([name, label]) => html`<label key=${name}>${label} <input placeholder="any" spellcheck=${false} autocapitalize="off" ...${field(name)} /></label>`)}
-    <label>Weight <input type="number" required min="0" max="65535" ...${field('Weight')} /></label>
+    ${unitOf(rule) === 'Percent' ? html`<label>Percent <input type="number" required min="0" max="100" step="0.01" ...${field('Percent')} /></label>`
+    : html`<label>Weight <input type="number" required min="0" max="65535" ...${field('Weight')} /></label>`}
+    <button type="button" onClick=${switchUnit}>${unitOf(rule) === 'Percent' ? 'Use a weight' : 'Use a percentage'}</button>
     <button type="button" disabled=${at === 0} onClick=${() => onChange(rules.toSpliced(at - 1, 2, rule, rules[at - 1]))}>Up</button>
     <button type="button" onClick=${() => onChange(rules.toSpliced(at, 1))}>Remove</button>
     <span class="quiet">${count(matches, 'instance')}</span>

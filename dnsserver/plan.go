@@ -1,0 +1,124 @@
+package dnsserver
+
+import (
+	"net/netip"
+
+	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/health"
+)
+
+// plan holds the instances from which one question is answered. It is computed once for each version of the
+// entries, so that the cost of a query does not depend on their number. It is shared and must not be modified.
+type plan struct {
+	// first and count identify the entries.
+	first *health.Entry
+	count int
+
+	distribution *health.Distribution
+	// candidates are in no particular order, except that those of weight zero come last.
+	candidates []health.Candidate
+	// ends has the running sum of the positive weights.
+	ends []int64
+	// aliases is set if no available instance has an IP address, and some has a host name. The candidates of an
+	// address query are then those.
+	aliases bool
+}
+
+// planKey holds everything but the entries that a plan depends on.
+type planKey struct {
+	name, domain, remote string
+	qtype                uint16
+	onlyPassing          bool
+}
+
+// plan returns the plan for the entries that a name selects. The weighted name scales the weights of SRV
+// records, and also draws host names for addresses.
+func (q *query) plan(entries []health.Entry, caller health.Caller, weighted bool) *plan {
+	if len(entries) == 0 {
+		return &plan{distribution: new(health.Distribution)}
+	}
+	key := planKey{q.relative, q.zone.domain, q.remote, q.qtype, q.settings.OnlyPassing}
+	if p, ok := q.server.plans.Get(key); ok && p.first == &entries[0] && p.count == len(entries) {
+		return p
+	}
+	p := q.newPlan(entries, caller, weighted)
+	q.server.plans.Put(key, p, len(entries)*plannedEntryBytes)
+	return p
+}
+
+func (q *query) newPlan(entries []health.Entry, caller health.Caller, weighted bool) *plan {
+	p := &plan{first: &entries[0], count: len(entries), distribution: health.Distribute(entries, caller)}
+	if q.qtype == dns.TypeSRV {
+		if p.candidates = listed(p.distribution); weighted {
+			health.ScaleWeights(p.candidates)
+		}
+	} else {
+		q.planAddresses(p, entries, caller, weighted)
+	}
+	p.sumWeights()
+	return p
+}
+
+func (p *plan) sumWeights() {
+	var sum int64
+	for _, c := range p.candidates {
+		if sum += int64(c.Weight); c.Weight > 0 {
+			p.ends = append(p.ends, sum)
+		}
+	}
+}
+
+// listed returns the instances that a response lists. DNS has no way to mark a tier, so it adds the last resorts
+// only if no other tier precedes them.
+func listed(d *health.Distribution) []health.Candidate {
+	candidates := health.Candidates(d.First())
+	if len(d.Tiers) > 1 && d.Tiers[1][0].Reason == health.LastResort {
+		candidates = append(candidates, health.Candidates(d.Tiers[1])...)
+	}
+	return candidates
+}
+
+// planAddresses sets one candidate for each address of the family in question. It selects aliases only if no
+// instance has an address of either family: resolvers cache an alias for all query types, where it would hide the
+// addresses (RFC 1034 §3.6.2). That does not concern the weighted name, whose answers are not cached.
+func (q *query) planAddresses(p *plan, entries []health.Entry, caller health.Caller, weighted bool) {
+	hasIP, hasHost := false, false
+	for _, tier := range p.distribution.Tiers {
+		for _, s := range tier {
+			at, _ := q.instanceAddress(s.Entry, dns.TypeANY)
+			hasIP, hasHost = hasIP || at.ip.IsValid(), hasHost || at.host != ""
+		}
+	}
+	p.aliases = hasHost && !hasIP
+	if !p.aliases && q.qtype != dns.TypeA && q.qtype != dns.TypeAAAA && q.qtype != dns.TypeANY {
+		return
+	}
+	caller.Reaches = func(e *health.Entry) bool {
+		at, _ := q.instanceAddress(e, q.qtype)
+		return at.ip.IsValid() || at.host != "" && (p.aliases || weighted)
+	}
+	reached := health.Distribute(entries, caller)
+	if reached.First() != nil { // otherwise the name exists, but has no records of this type
+		p.distribution = reached
+	}
+	places := map[netip.Addr]int{}
+	candidates := listed(reached)
+	if weighted && hasHost && hasIP { // in case that no host name among them can be resolved
+		caller.Reaches = func(e *health.Entry) bool {
+			at, _ := q.instanceAddress(e, q.qtype)
+			return at.ip.IsValid()
+		}
+		for _, s := range health.Distribute(entries, caller).First() {
+			candidates = append(candidates, health.Candidate{Entry: s.Entry})
+		}
+	}
+	for _, c := range candidates {
+		at, _ := q.instanceAddress(c.Entry, q.qtype)
+		if i, ok := places[at.ip]; ok && at.ip.IsValid() {
+			p.candidates[i].Weight += c.Weight
+			continue
+		}
+		places[at.ip], p.candidates = len(p.candidates), append(p.candidates, c)
+	}
+}
