@@ -46,7 +46,7 @@ func trafficCommand() *cli.Command {
 				Arguments: "SERVICE",
 				MinArgs:   1,
 				MaxArgs:   1,
-				Details: `Shares are computed from the current weights, as DNS uses them by default. The JSON
+				Details: `The shares are those that the DNS and xDS clients of the agent get. The JSON
 format prints only the policy, which "traffic set" accepts.`,
 				Examples: []cli.Example{{Description: "Show the weights and shares", Line: "muster traffic show web"}},
 				New:      func() cli.Runner { return &trafficShowRunner{} },
@@ -124,7 +124,7 @@ func failingOpen(entries []health.Entry) bool {
 }
 
 // show prints the policy of a service and its effect, and returns what it read.
-func (c *trafficClient) show(streams cli.Streams, service string) (*health.TrafficPolicy, []health.Entry, error) {
+func (c *trafficClient) show(streams cli.Streams, service string) (*health.TrafficPolicy, []instance, error) {
 	policy, err := c.policy(service)
 	if err != nil {
 		return nil, nil, err
@@ -138,21 +138,33 @@ func (c *trafficClient) show(streams cli.Streams, service string) (*health.Traff
 		fmt.Fprintf(streams.Err, "Warning: %s has no instances, or ACLs hide them.\n", cli.Printable(service))
 		return policy, nil, nil
 	}
-	if !printShares(streams.Out, entries) {
-		fmt.Fprintf(streams.Err, "Warning: no instance of %s receives traffic.\n", cli.Printable(service))
+	shares, err := c.shares(service)
+	if err != nil {
+		return nil, nil, err
+	}
+	instances := shares.join(entries)
+	printShares(streams.Out, instances)
+	for _, note := range shares.Notes {
+		fmt.Fprintf(streams.Out, "\n%s\n", cli.Printable(note))
+	}
+	if len(shares.Instances) > 0 && !slices.ContainsFunc(instances, func(in instance) bool { return in.Share > 0 }) {
+		shares.Warnings = append(shares.Warnings, fmt.Sprintf("no instance of %s receives traffic.", service))
+	}
+	for _, warning := range shares.Warnings {
+		fmt.Fprintf(streams.Err, "Warning: %s\n", cli.Printable(warning))
 	}
 	for _, rule := range policy.Weights {
 		alone := health.TrafficPolicy{Weights: []health.WeightRule{rule}}
 		if !slices.ContainsFunc(entries, func(e health.Entry) bool { return alone.Match(e.Service) == 0 }) {
 			fmt.Fprintf(streams.Err, "Warning: the rule %s matches none of these instances.\n", cli.Printable(selectorText(rule)))
 		}
-		if rule.Weight == 0 && rule != (health.WeightRule{}) && slices.ContainsFunc(entries, func(e health.Entry) bool {
-			return alone.Match(e.Service) == 0 && policy.Weights[policy.Match(e.Service)].Weight > 0
+		if rule.Drains() && rule != (health.WeightRule{}) && slices.ContainsFunc(entries, func(e health.Entry) bool {
+			return alone.Match(e.Service) == 0 && !policy.Weights[policy.Match(e.Service)].Drains()
 		}) {
 			fmt.Fprintf(streams.Err, "Warning: the rule %s does not drain all its instances, because an earlier rule matches first.\n", cli.Printable(selectorText(rule)))
 		}
 	}
-	return policy, entries, nil
+	return policy, instances, nil
 }
 
 func printPolicy(out io.Writer, p *health.TrafficPolicy, entries []health.Entry) {
@@ -164,7 +176,11 @@ func printPolicy(out io.Writer, p *health.TrafficPolicy, entries []health.Entry)
 	}
 	rows := [][]string{{"Rule", "Weight", "Instances"}}
 	for i, r := range p.Weights {
-		rows = append(rows, []string{cli.Printable(selectorText(r)), strconv.Itoa(r.Weight), strconv.Itoa(matches[i])})
+		weight := strconv.Itoa(r.Weight)
+		if r.Percent > 0 {
+			weight = fmt.Sprintf("%v%%", r.Percent)
+		}
+		rows = append(rows, []string{cli.Printable(selectorText(r)), weight, strconv.Itoa(matches[i])})
 	}
 	if len(p.Weights) == 0 {
 		fmt.Fprintln(out, "No rules: instances have their registered weights.")
@@ -179,7 +195,7 @@ func printPolicy(out io.Writer, p *health.TrafficPolicy, entries []health.Entry)
 	}
 	switch {
 	case p.PreferZone:
-		fmt.Fprintf(out, "\nPrefers the caller's zone, up to an overload of %d%%. The shares below are without that.\n", p.Overload())
+		fmt.Fprintf(out, "\nPrefers the caller's zone, up to an overload of %d%%.\n", p.Overload())
 	case p.MaxOverloadPercent > 0:
 		fmt.Fprintf(out, "\nThe overload limit of %d%% has no effect without -prefer-zone.\n", p.MaxOverloadPercent)
 	}
@@ -199,35 +215,27 @@ func selectorText(r health.WeightRule) string {
 	return strings.Join(flags, " ")
 }
 
-// printShares prints the instances, and reports whether any receives traffic.
-func printShares(out io.Writer, entries []health.Entry) bool {
-	total, available := 0, 0
-	for _, e := range entries {
-		if weight, ok := e.Weight(false); ok {
-			total, available = total+weight, available+1
-		}
-	}
+// printShares prints the instances with the shares that the agent has computed.
+func printShares(out io.Writer, instances []instance) {
 	rows := [][]string{{"Node", "ID", "Status", "Weight", "Share"}}
-	zoned := slices.ContainsFunc(entries, func(e health.Entry) bool { return e.Zone() != "" })
+	zoned := slices.ContainsFunc(instances, func(in instance) bool { return in.Zone() != "" })
 	if zoned {
 		rows[0] = append(rows[0], "Zone")
 	}
-	for _, e := range entries {
-		weight, ok := e.Weight(false)
-		share := fmt.Sprintf("%.1f%%", 100*float64(weight)/float64(max(total, 1)))
-		switch {
-		case e.Drained():
+	for _, in := range instances {
+		weight, share := strconv.Itoa(in.instanceShare.Weight), fmt.Sprintf("%.1f%%", 100*in.Share)
+		switch in.Reason {
+		case health.Drained:
 			share = "drained"
-		case ok && total == 0: // instances of weight zero are the last resort
-			share = fmt.Sprintf("%.1f%%", 100/float64(available))
+		case "": // the agent is older, or the instance is new
+			weight, share = "-", "-"
 		}
-		row := []string{cli.Printable(e.Service.Node), cli.Printable(e.Service.ID), string(e.Worst()), strconv.Itoa(weight), share}
+		row := []string{cli.Printable(in.Service.Node), cli.Printable(in.Service.ID), string(in.Worst()), weight, share}
 		if zoned {
-			row = append(row, cli.Printable(cmp.Or(e.Zone(), "-")))
+			row = append(row, cli.Printable(cmp.Or(in.Zone(), "-")))
 		}
 		rows = append(rows, row)
 	}
 	fmt.Fprintln(out)
 	cli.PrintTable(out, rows, cli.TableGap)
-	return available > 0
 }

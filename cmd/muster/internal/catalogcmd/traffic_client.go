@@ -49,21 +49,21 @@ func (c *trafficClient) policy(service string) (*health.TrafficPolicy, error) {
 	return p, nil
 }
 
-// instances returns the entries of a service, with the fields that determine their weights.
+// instances returns the entries of a service, with the fields that rules match and tables show.
 func (c *trafficClient) instances(service string) ([]health.Entry, error) {
 	var found []struct {
 		api.ServiceEntry
-		Drained, FailOpen bool
+		FailOpen bool
 	}
 	if err := c.get("/v1/health/service/"+url.PathEscape(service), &found); err != nil {
 		return nil, fmt.Errorf("cannot read the instances of %q: %w", service, err)
 	}
 	entries := make([]health.Entry, len(found))
 	for i, f := range found {
-		s := &catalog.Service{Node: f.Node.Node, ID: f.Service.ID, Tags: f.Service.Tags, Weights: catalog.Weights(f.Service.Weights)}
+		s := &catalog.Service{Node: f.Node.Node, ID: f.Service.ID, Tags: f.Service.Tags}
 		s.Locality = (*catalog.Locality)(f.Service.Locality)
 		node := &catalog.Node{Locality: (*catalog.Locality)(f.Node.Locality)}
-		entries[i] = health.Entry{Node: node, Service: s, Reweighted: f.Drained, FailOpen: f.FailOpen}
+		entries[i] = health.Entry{Node: node, Service: s, FailOpen: f.FailOpen}
 		for _, check := range f.Checks {
 			if check.Type != health.TypeDrain {
 				entries[i].Checks = append(entries[i].Checks, &health.Check{Status: health.Status(check.Status)})
@@ -71,6 +71,51 @@ func (c *trafficClient) instances(service string) ([]health.Entry, error) {
 		}
 	}
 	return entries, nil
+}
+
+// serviceShares is the response of /v1/shares.
+type serviceShares struct {
+	Instances       []instanceShare
+	Notes, Warnings []string
+}
+
+type instanceShare struct {
+	NodeName  string `json:"Node"`
+	ServiceID string
+	Weight    int
+	Share     float64
+	Reason    health.Reason
+}
+
+// instance is an entry with its share.
+type instance struct {
+	*health.Entry
+	instanceShare
+}
+
+// shares returns where the agent sends the calls to a service.
+func (c *trafficClient) shares(service string) (*serviceShares, error) {
+	shares := new(serviceShares)
+	switch err := c.get("/v1/shares/"+url.PathEscape(service), shares); {
+	case errors.Is(err, api.StatusError{Code: http.StatusNotFound}):
+		shares.Warnings = []string{"this agent does not report shares; that requires Muster 0.5."}
+	case err != nil:
+		return nil, fmt.Errorf("cannot read the shares of %q: %w", service, err)
+	}
+	return shares, nil
+}
+
+// join returns the entries with their shares.
+func (s *serviceShares) join(entries []health.Entry) []instance {
+	byID := make(map[[2]string]instanceShare, len(s.Instances))
+	for _, share := range s.Instances {
+		byID[[2]string{share.NodeName, share.ServiceID}] = share
+	}
+	out := make([]instance, len(entries))
+	for i := range entries {
+		out[i] = instance{&entries[i], byID[[2]string{entries[i].Service.Node, entries[i].Service.ID}]}
+	}
+	return out
 }
 
 // edit changes a policy with check-and-set, and deletes it if nothing remains.

@@ -20,7 +20,7 @@ import (
 func trafficSetCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "set",
-		Summary:   "Set a weight, the fail-open threshold or zone preference of a service",
+		Summary:   "Set a percentage, a weight, the fail-open threshold or zone preference of a service",
 		Arguments: "SERVICE [DATA]",
 		MinArgs:   1,
 		MaxArgs:   2,
@@ -28,13 +28,14 @@ func trafficSetCommand() *cli.Command {
 first matching rule applies. New rules are placed in this order: drains, rules by ID, by
 node, by tag, and -all.
 
-Weights are relative and apply to each instance. Load balancers that use DNS follow them
-through the name SERVICE.weighted.consul.
+A percentage applies to the selected instances together, however many there are. A weight
+is relative and applies to each instance. Load balancers that use DNS follow both through
+the name SERVICE.weighted.consul.
 
 DATA instead replaces the whole policy. It is JSON, @FILE, or - for standard input.`,
 		Examples: []cli.Example{
-			{Description: "Set the default weight", Line: "muster traffic set -all -weight=95 web"},
-			{Description: "Set the weight of each canary instance", Line: "muster traffic set -tag=canary -weight=5 web"},
+			{Description: "Send 5% of the traffic to a canary", Line: "muster traffic set -tag=canary -percent=5 web"},
+			{Description: "Set the weight of each large instance", Line: "muster traffic set -tag=large -weight=3 web"},
 			{Description: "Drain one instance", Line: "muster traffic set -node=app-1 -id=web-1 -weight=0 web"},
 			{Description: "Ignore checks when most instances fail them", Line: "muster traffic set -min-healthy-percent=50 web"},
 			{Description: "Keep calls in the caller's zone", Line: "muster traffic set -prefer-zone web"},
@@ -101,11 +102,20 @@ type trafficSetRunner struct {
 	ruleSelector
 	weight, minHealthy, maxOverload *int
 	preferZone                      *bool
+	percent                         *float64
 }
 
 func (r *trafficSetRunner) Define(flags *flag.FlagSet) {
 	r.ruleSelector.Define(flags)
 	flags.Func("weight", "The `weight` of each selected instance, from 0 to 65535. 0 drains it.", boundedInt(&r.weight, catalog.MaxWeight))
+	flags.Func("percent", "The `percentage` of the traffic for the selected instances together, up to 100. 0 drains them.", func(text string) error {
+		percent, err := strconv.ParseFloat(strings.TrimSuffix(text, "%"), 64)
+		if err != nil || percent != 0 && !(percent >= health.MinPercent && percent <= 100) {
+			return fmt.Errorf("must be 0, or a number from %v to 100", health.MinPercent)
+		}
+		r.percent = &percent
+		return nil
+	})
 	flags.Func("min-healthy-percent", "Fail open below this `percentage` of healthy instances. 0 disables that.", boundedInt(&r.minHealthy, 100))
 	flags.BoolFunc("prefer-zone", "Prefer the instances in the caller's zone. -prefer-zone=false ends that.", func(text string) error {
 		prefer, err := strconv.ParseBool(text)
@@ -132,16 +142,19 @@ func boundedInt(to **int, limit int) func(string) error {
 
 func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 	var err error
+	setsRule := r.weight != nil || r.percent != nil
 	switch hasData := len(args) == 2; {
 	case hasData && len(args[1]) > 1 && args[1][0] == '-':
 		return fmt.Errorf("the flag %q must come before the service name", args[1])
 	case hasData && r.preferZone != nil && (args[0] == "true" || args[0] == "false"):
 		return fmt.Errorf("write -prefer-zone=%s, with an equals sign", args[0])
-	case r.weight == nil && (r.all || r.rule != health.WeightRule{}):
-		return errors.New("-tag, -node, -id and -all require -weight")
-	case hasData == (r.weight != nil || r.minHealthy != nil || r.preferZone != nil || r.maxOverload != nil):
-		return errors.New("specify either DATA, or at least one of -weight, -min-healthy-percent, -prefer-zone and -max-overload-percent")
-	case r.weight != nil && r.check() != nil:
+	case r.weight != nil && r.percent != nil:
+		return errors.New("specify either -weight or -percent, not both")
+	case !setsRule && (r.all || r.rule != health.WeightRule{}):
+		return errors.New("-tag, -node, -id and -all require -weight or -percent")
+	case hasData == (setsRule || r.minHealthy != nil || r.preferZone != nil || r.maxOverload != nil):
+		return errors.New("specify either DATA, or at least one of -weight, -percent, -min-healthy-percent, -prefer-zone and -max-overload-percent")
+	case setsRule && r.check() != nil:
 		return r.check()
 	case hasData:
 		err = r.replace(streams, args[0], args[1])
@@ -151,48 +164,51 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	policy, entries, err := r.show(streams, args[0])
+	policy, instances, err := r.show(streams, args[0])
 	if err != nil {
 		return err
 	}
 	for i := range policy.Weights {
-		if len(args) == 2 || r.weight != nil && i == r.find(policy.Weights) {
-			warnOfShare(streams.Err, policy, i, entries)
+		if len(args) == 2 || setsRule && i == r.find(policy.Weights) {
+			warnOfShare(streams.Err, policy, i, instances)
 		}
 	}
-	if r.weight != nil && *r.weight > 0 || len(args) == 2 && len(policy.Weights) > 0 {
+	if setsRule && !r.newRule().Drains() || len(args) == 2 && len(policy.Weights) > 0 {
 		fmt.Fprintf(streams.Err, "Hint: with DNS, resolve %[1]s.weighted.consul, or _%[1]s._tcp.weighted.consul in HAProxy, to get these shares.\n", cli.Printable(args[0]))
 	}
 	return nil
 }
 
-// warnOfShare warns if the weight of a rule, read as a percentage, is off by more than a factor of two.
-// A rule without available instances is judged by the first that it will get.
-func warnOfShare(out io.Writer, p *health.TrafficPolicy, rule int, entries []health.Entry) {
-	weight, own, others := p.Weights[rule].Weight, 0, 0
-	for _, e := range entries {
-		if w, _ := e.Weight(false); p.Match(e.Service) == rule {
-			own += w
-		} else {
-			others += w
+// warnOfShare warns if earlier rules shadow a rule, or if its weight, read as a percentage, is off by more than a
+// factor of two. A rule without available instances is judged by the first that it will get.
+func warnOfShare(out io.Writer, p *health.TrafficPolicy, at int, instances []instance) {
+	rule, alone := p.Weights[at], health.TrafficPolicy{Weights: p.Weights[at : at+1]}
+	if rule.Drains() {
+		return
+	}
+	selectors, share, others := cli.Printable(selectorText(rule)), 0.0, 0
+	for _, in := range instances {
+		if p.Match(in.Service) == at {
+			share += 100 * in.Share
+		} else if in.Share > 0 {
+			others += in.instanceShare.Weight
 		}
 	}
-	if weight == 0 || weight > 100 || others == 0 {
+	if !slices.ContainsFunc(instances, func(in instance) bool { return p.Match(in.Service) == at }) &&
+		slices.ContainsFunc(instances, func(in instance) bool { return alone.Match(in.Service) == 0 }) {
+		fmt.Fprintf(out, "Warning: the rule %s has no effect now, because earlier rules match all its instances.\n", selectors)
 		return
 	}
-	alone := health.TrafficPolicy{Weights: p.Weights[rule : rule+1]}
-	if !slices.ContainsFunc(entries, func(e health.Entry) bool { return p.Match(e.Service) == rule }) &&
-		slices.ContainsFunc(entries, func(e health.Entry) bool { return alone.Match(e.Service) == 0 }) {
-		fmt.Fprintf(out, "Warning: the rule %s has no effect now, because earlier rules match all its instances.\n", cli.Printable(selectorText(p.Weights[rule])))
+	if rule.Weight > 100 || others == 0 || p.HasPercentages() || p.PreferZone { // the reported weights are then scaled
 		return
 	}
-	gives := "gives its instances"
-	if own == 0 {
-		own, gives = weight, "would give one instance"
+	weight, gives := float64(rule.Weight), "gives its instances"
+	if share == 0 {
+		share, gives = 100*weight/(weight+float64(others)), "would give one instance"
 	}
-	if share := 100 * float64(own) / float64(own+others); share > 2*float64(weight) || 2*share < float64(weight) {
-		fmt.Fprintf(out, "Warning: the rule %s %s %.1f%% of the traffic, not %d%%. Weights are relative, and those of the other instances add up to %d.\n",
-			cli.Printable(selectorText(p.Weights[rule])), gives, share, weight, others)
+	if share > 2*weight || 2*share < weight {
+		fmt.Fprintf(out, "Warning: the rule %s %s %.1f%% of the traffic, not %d%%. Weights are relative, and those of the other instances add up to %d. For a percentage, use -percent.\n",
+			selectors, gives, share, rule.Weight, others)
 	}
 }
 
@@ -220,11 +236,10 @@ func (r *trafficSetRunner) change(p *health.TrafficPolicy) error {
 	if r.maxOverload != nil {
 		p.MaxOverloadPercent = *r.maxOverload
 	}
-	if r.weight == nil {
+	if r.weight == nil && r.percent == nil {
 		return nil
 	}
-	rule := r.rule
-	rule.Weight = *r.weight
+	rule := r.newRule()
 	if i := r.find(p.Weights); i >= 0 {
 		if precedence(p.Weights[i]) == precedence(rule) {
 			p.Weights[i] = rule
@@ -240,6 +255,18 @@ func (r *trafficSetRunner) change(p *health.TrafficPolicy) error {
 	return nil
 }
 
+// newRule returns the rule that the flags describe.
+func (r *trafficSetRunner) newRule() health.WeightRule {
+	rule := r.rule
+	if r.weight != nil {
+		rule.Weight = *r.weight
+	}
+	if r.percent != nil {
+		rule.Percent = *r.percent
+	}
+	return rule
+}
+
 // precedence ranks a rule, so that a broader one does not shadow it.
 func precedence(r health.WeightRule) int {
 	rank := 0
@@ -248,7 +275,7 @@ func precedence(r health.WeightRule) int {
 			rank |= 1 << bit
 		}
 	}
-	if rank > 0 && r.Weight == 0 {
+	if rank > 0 && r.Drains() {
 		rank |= 1 << 3
 	}
 	return rank

@@ -100,6 +100,8 @@ type whyInstance struct {
 	}
 	Passing whyVerdict
 	XDS     string
+	Share   float64
+	Standby string
 	Traffic *struct {
 		FailOpen bool
 		Text     string

@@ -135,6 +135,12 @@ func (r *whyReport) instance(in *whyInstance) {
 	if in.Traffic != nil {
 		r.field("Traffic", "%s.", cli.Printable(in.Traffic.Text))
 	}
+	if in.Traffic != nil && in.Share > 0 {
+		r.field("Share", "%.1f%% of this agent's calls.", 100*in.Share)
+	}
+	if in.Standby != "" && in.DNS.Configured.Weight > 0 { // weight 0 has its own note
+		r.field("Share", "none, because %s.", cli.Printable(in.Standby))
+	}
 	if in.failsOpen() {
 		for _, c := range in.Checks {
 			if c.Status != "passing" {
