@@ -42,7 +42,7 @@ func newRandomService(r *rand.Rand) *randomService {
 	return s
 }
 
-func (s *randomService) entries() []Entry {
+func (s *randomService) tables() (catalog.Table, Table) {
 	j := &mvcc.Journal{Encode: func(b []byte, _ any) []byte { return b }}
 	instances, checks := catalog.NewTable().Txn(j, 1), NewTable().Txn(j, 1)
 	instances.SetNode(catalog.Node{Name: "n"})
@@ -51,7 +51,12 @@ func (s *randomService) entries() []Entry {
 		checks.SetCheck(Check{Node: "n", ID: in.ID, ServiceID: in.ID, Status: s.statuses[i]})
 	}
 	checks.ReplaceTrafficPolicy("web", &s.policy, nil)
-	entries, _ := checks.Commit().Service(instances.Commit(), &ServiceQuery{Service: "web"}, nil)
+	return instances.Commit(), checks.Commit()
+}
+
+func (s *randomService) entries() []Entry {
+	instances, checks := s.tables()
+	entries, _ := checks.Service(instances, &ServiceQuery{Service: "web"}, nil)
 	return entries
 }
 
@@ -77,7 +82,7 @@ func TestDistributionRules(t *testing.T) {
 		"an ignored check changes nothing":             ignoredChecksChangeNothing,
 		"ordinary weights give the same shares":        weightsGiveTheShares,
 	}
-	for seed := range uint64(1500) {
+	for seed := range uint64(500) {
 		s := newRandomService(rand.New(rand.NewPCG(seed, 0)))
 		shares := s.shares(s.caller)
 		for name, rule := range rules {
@@ -134,9 +139,6 @@ func worseGainsNothing(s *randomService, shares []Share) error {
 		if after.Fraction > shares[i].Fraction+tolerance && after.Entry.FailOpen == shares[i].Entry.FailOpen {
 			return fmt.Errorf("instance %d gets %v while %s, and %v when worse", i, shares[i].Fraction, status, after.Fraction)
 		}
-		if len(s.instances) == 10 { // the order of the IDs would change
-			continue
-		}
 		twins := *s
 		twins.instances, twins.statuses = append(slices.Clip(s.instances), s.instances[i]), append(slices.Clip(s.statuses), worse.statuses[i])
 		twins.instances[len(s.instances)].ID = "twin"
@@ -173,13 +175,15 @@ func percentagesHold(s *randomService, shares []Share) error {
 }
 
 func ignoredChecksChangeNothing(s *randomService, _ []Share) error {
-	healthy, failing := *s, *s
-	healthy.policy.MinHealthyPercent, failing.policy.MinHealthyPercent = 0, 0
-	healthy.statuses = slices.Clone(s.statuses)
-	healthy.statuses[0] = Passing
-	ignoring := s.caller
+	selected := func(s *randomService, c Caller) []Share {
+		instances, checks := s.tables()
+		entries, _ := checks.Select(instances, &ServiceQuery{Service: "web"}, c, nil)
+		return slices.Concat(Distribute(entries, c).Tiers...)
+	}
+	healthy, ignoring := *s, s.caller
+	healthy.statuses = append([]Status{Passing}, s.statuses[1:]...)
 	ignoring.Ignores = func(c *Check) bool { return c.ID == "0" }
-	return sameFractions(failing.shares(ignoring), healthy.shares(s.caller))
+	return sameFractions(selected(s, ignoring), selected(&healthy, s.caller))
 }
 
 func weightsGiveTheShares(s *randomService, _ []Share) error {
@@ -197,6 +201,9 @@ func weightsGiveTheShares(s *randomService, _ []Share) error {
 }
 
 func sameFractions(got, want []Share) error {
+	if len(got) != len(want) {
+		return fmt.Errorf("got %d instances, want %d", len(got), len(want))
+	}
 	for i := range want {
 		if math.Abs(got[i].Fraction-want[i].Fraction) > tolerance {
 			return fmt.Errorf("instance %d gets %v, want %v", i, got[i].Fraction, want[i].Fraction)

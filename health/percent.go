@@ -69,7 +69,6 @@ func Reweigh(entries []Entry, c Caller) []Entry {
 	out := slices.Clone(entries)
 	for i := range out {
 		e := &out[i]
-		// Unavailable members keep their ratio to the others, because a caller may ignore their checks.
 		if factor, ok := factors[e.Group]; ok && !e.Drained() && e.weights().Passing > 0 {
 			e.setWeights(multiply(e.weights(), factor/largest*largestScaledWeight))
 		}

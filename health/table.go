@@ -63,6 +63,18 @@ func (t Table) Service(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry
 	return entries, index
 }
 
+// Select returns the instances of a [ServiceQuery] that are available to a caller with its own health rules, with
+// the weights for that caller. The service does not fail open for it.
+func (t Table) Select(c catalog.Table, q *ServiceQuery, caller Caller, w *mvcc.Watch) ([]Entry, uint64) {
+	entries, index := t.join(c, q, w)
+	if p, ok := t.policies.Get(fold(q.Service), nil); ok {
+		for i := range entries {
+			Traffic{policy: p}.Apply(&entries[i])
+		}
+	}
+	return Reweigh(Available(entries, caller), caller), index
+}
+
 // join combines the stored instances with their checks.
 func (t Table) join(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry, uint64) {
 	instances, index := c.Instances(&catalog.Instances{Service: q.Service, Tags: q.Tags, NodeMeta: q.NodeMeta}, w)

@@ -37,7 +37,9 @@ func fillValue(tb testing.TB, v reflect.Value, path string, n *int) {
 		fillValue(tb, v.Elem(), path, n)
 	case reflect.Struct:
 		for i := range v.NumField() {
-			fillValue(tb, v.Field(i), path+"."+v.Type().Field(i).Name, n)
+			if field := v.Type().Field(i); field.IsExported() {
+				fillValue(tb, v.Field(i), path+"."+field.Name, n)
+			}
 		}
 	case reflect.Array:
 		for i := range v.Len() {
@@ -74,7 +76,9 @@ func changeEach(tb testing.TB, v reflect.Value, path string, f func(string)) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
-			changeEach(tb, v.Field(i), path+"."+v.Type().Field(i).Name, f)
+			if field := v.Type().Field(i); field.IsExported() {
+				changeEach(tb, v.Field(i), path+"."+field.Name, f)
+			}
 		}
 		return
 	case reflect.Pointer:

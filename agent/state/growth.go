@@ -72,6 +72,8 @@ func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
 			}
 		}
 		return min(growth, checkSlack+AnswerSize(after.ServiceTags))
+	case *health.Mark: // created with a service's first check
+		return growth
 	case *acl.Policy, *acl.Role, *acl.Token, *acl.AuthMethod, *acl.BindingRule:
 		if c.Before != nil { // the longer version may be the stricter one
 			return growth

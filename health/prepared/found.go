@@ -58,16 +58,13 @@ func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint6
 	if s.Service == "" || s.Failover.SkipLocalDatacenter || s.Peer != "" || s.Connect || e.Connect {
 		return found, index
 	}
-	all, changed := h.Service(c, &health.ServiceQuery{Service: s.Service, NodeMeta: s.NodeMeta}, w)
-	for i := range all {
-		all[i].FailOpen = false // a query has its own health rules, and fails over instead
-	}
 	caller := health.Caller{OnlyPassing: s.OnlyPassing, Reaches: s.selects}
 	if len(s.IgnoreCheckIDs) > 0 {
 		caller.Ignores, found.Ignored = func(c *health.Check) bool { return slices.Contains(s.IgnoreCheckIDs, c.ID) }, s.IgnoreCheckIDs
 	}
-	found.Entries = health.Reweigh(health.Available(all, caller), caller)
-	index = max(index, changed)
+	// A query does not fail open. It fails over instead.
+	entries, changed := h.Select(c, &health.ServiceQuery{Service: s.Service, NodeMeta: s.NodeMeta}, caller, w)
+	found.Entries, index = entries, max(index, changed)
 	if near := cmp.Or(e.Near, s.Near); near != "" {
 		from, moved := source(c, h, e, near, w)
 		_, measured := c.Coordinates(&catalog.Coordinates{}, w)
