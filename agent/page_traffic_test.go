@@ -61,4 +61,11 @@ func editTraffic(t *testing.T, b *browser) {
 	b.click("button", "Save")
 	b.until(`one('.traffic', 'none') && one('.share', 'weight 95 100%') && !one('.problem')`)
 	expectBody(t, a, "/v1/traffic", "[]")
+
+	a.Put(t, "/v1/agent/check/pass/service:web-2", "")
+	b.click("button", "Change weights")
+	b.click("button", "Add canary")
+	b.fill("[name=Percent]", "2.5")
+	b.click("button", "Save")
+	b.until(`one('.share', ' 2.5%') && one('.share', ' 97.5%') && one('.traffic', 'tag canary: 2.5%')`)
 }

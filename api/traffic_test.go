@@ -21,6 +21,9 @@ func TestTrafficPolicyValidation(t *testing.T) {
 		{"web", `{"Weights": [{"Tags": "canary", "Weight": 0}]}`, `unknown field "Tags"`},
 		{"web", `{"Weights": [` + strings.Repeat(`{"Weight": 1},`, 256) + `{"Weight": 1}]}`, "Weights is 256 entries, got 257"},
 		{"web", `{"Weights": [{"Weight": 1, "Tag": "` + strings.Repeat("x", 1<<16) + `"}]}`, "65536 bytes, got 65539"},
+		{"web", `{"Weights": [{"Weight": 0, "Percent": 5}]}`, "Weights[0]"},
+		{"web", `{"Weights": [{"Percent": -1}]}`, "Percent must be 0, or from 0.01 to 100"},
+		{"web", `{"Weights": [{"Tag": "a", "Percent": 60}, {"Percent": 40.5}]}`, "100.5"},
 		{"web", `{"MinHealthyPercent": 101}`, "MinHealthyPercent must be from 0 to 100, got 101"},
 		{"web", `{"MinHealthyPercent": -1}`, "MinHealthyPercent"},
 		{"web", `{"Service": "db"}`, `Service is "db"`},
@@ -77,5 +80,24 @@ func TestTrafficPolicyACLs(t *testing.T) {
 	}
 	if w := g.ask(g.grant(everythingBut(allow(acl.Service, "web", acl.Write))...), "DELETE /v1/traffic/WEB", ""); w.Code != http.StatusForbidden {
 		t.Errorf("with another letter case: got %d %s", w.Code, w.Body)
+	}
+}
+
+func TestShares(t *testing.T) {
+	g := newGuarded(t)
+	for i, address := range []string{"10.0.0.1", "10.0.0.2", "2001:db8::1"} {
+		g.ok("PUT /v1/catalog/register", fmt.Sprintf(`{"Node": "n%d", "Address": %q, "Service": {"Service": "shop", "Port": 1}}`, i, address))
+	}
+	g.ok("PUT /v1/traffic/shop", `{"Weights": [{"Node": "n2", "Percent": 25}]}`)
+	for token, wants := range map[string][]string{
+		root: {`"Share":0.375`, `"Share":0.25`, "Clients that use A records never reach"},
+		g.grant(allow(acl.Service, "shop", acl.Read), allow(acl.Node, "n0", acl.Read)): {`"Share":1,`, "ACLs hide some instances"},
+		g.grant(allow(acl.Node, "n0", acl.Read)):                                       {`"Instances":[]`},
+	} {
+		for _, want := range wants {
+			if got := g.ask(token, "GET /v1/shares/shop", "").Body.String(); !strings.Contains(got, want) {
+				t.Errorf("got %s, want %s in it", got, want)
+			}
+		}
 	}
 }

@@ -171,8 +171,8 @@ type InstanceReasons struct {
 	Traffic *TrafficReasons `json:",omitempty"`
 	// Share is its part of the calls of the agent's clients, from 0 to 1. Standby says why an available
 	// instance gets none.
-	Share   float64
-	Standby string `json:",omitempty"`
+	Share   float64 `json:",omitempty"`
+	Standby string  `json:",omitempty"`
 	// XDS says why the agent's xDS server omits the instance even while it is available.
 	XDS string `json:",omitempty"`
 	// DNS is what DNS does with it.

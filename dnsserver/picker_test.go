@@ -68,7 +68,7 @@ func TestWeightsOrderAddresses(t *testing.T) {
 	var entries []health.Entry
 	for i, w := range []int{0, 1, 9} {
 		node := &catalog.Node{Name: string(rune('a' + i)), Address: "10.0.0." + string(rune('0'+i))}
-		entries = append(entries, instance(node, catalog.Service{Name: "web", Weights: catalog.Weights{Passing: 1, Warning: w}}, health.Warning))
+		entries = append(entries, instance(node, catalog.Service{Name: "web", Weights: catalog.Weights{Passing: 9, Warning: w}}, health.Warning))
 	}
 	s := newServer(t, lookupIn(entries))
 	firsts := map[string]int{}

@@ -256,14 +256,18 @@ func TestRefusedEntries(t *testing.T) {
 		add(t, r, web("bad"))
 		add(t, r, web("good"))
 		for _, id := range []string{"a", "bad", "c"} {
-			if err := r.AddCheck(t.Context(), asker, ttl(id)); err != nil {
+			def := ttl(id)
+			if id == "bad" { // a critical one would keep the instances out of the catalog
+				def.Status = health.Passing
+			}
+			if err := r.AddCheck(t.Context(), asker, def); err != nil {
 				t.Fatal(err)
 			}
 		}
 		stop := running(r, cat)
 		defer stop()
 		synctest.Wait()
-		expect(t, "the others are written", cat.wrote(), "+node +good +a=critical +c=critical")
+		expect(t, "the others are written", cat.wrote(), "+node +a=critical +c=critical +good")
 		nudge(r.due)
 		synctest.Wait()
 		expect(t, "it is not offered again at once", cat.wrote(), "")
@@ -273,7 +277,7 @@ func TestRefusedEntries(t *testing.T) {
 		}
 		cat.setFault(nil)
 		time.Sleep(2 * FullSyncInterval)
-		expect(t, "it is offered at the next full sync", cat.wrote(), "+bad +bad=critical")
+		expect(t, "it is offered at the next full sync", cat.wrote(), "+bad=passing +bad")
 	})
 }
 

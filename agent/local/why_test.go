@@ -280,7 +280,7 @@ func TestWritesCarryTheTokenOfTheRegistration(t *testing.T) {
 		cat.lose()
 		r = open(t, Config{DataDir: folder, Tokens: fakeTokens{}})
 		defer running(r, cat)()
-		wrote("after a restart, to an empty catalog", "node:agent web-1,up:mine _node_maintenance:operator disk:other mem:default")
+		wrote("after a restart, to an empty catalog", "node:agent _node_maintenance:operator disk:other mem:default web-1,up:mine")
 		do(r.RemoveCheck(t.Context(), mvcc.WriteOptions{Token: "caller"}, "disk"))
 		do(r.RemoveService(t.Context(), mvcc.WriteOptions{Token: "caller"}, "web-1"))
 		wrote("removed", "-disk:agent -web-1:agent")

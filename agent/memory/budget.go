@@ -100,6 +100,9 @@ func (b *Budget) Reserve(ctx context.Context, c Claim) (*Reservation, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if c.Request { // a larger one also runs alone, and would take the margin of Overdraw
+		c.Bytes = int(min(int64(c.Bytes), b.capacity()))
+	}
 	r := &Reservation{budget: b, charge: b.join(c), abort: c.Abort}
 	if err := b.wait(ctx, r.charge, c); err != nil {
 		b.leave(r.charge)

@@ -38,7 +38,9 @@ func hollow(v reflect.Value) {
 		hollow(v.Elem())
 	case reflect.Struct:
 		for i := range v.NumField() {
-			hollow(v.Field(i))
+			if field := v.Type().Field(i); field.Type.Kind() != reflect.Slice || !strings.HasSuffix(field.Tag.Get("codec"), ",omitempty") {
+				hollow(v.Field(i)) // an omitted list is read as nil
+			}
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 0, 0))

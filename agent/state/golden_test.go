@@ -270,7 +270,9 @@ func TestAddedFieldCostsNothing(t *testing.T) {
 		for _, field := range []any{"", true, 1, uint64(1), []byte{}, []string{}, map[string]string{}, &kvPair{}, kvPair{}} {
 			later := reflect.New(extended(typ, reflect.TypeOf(field)))
 			for i := range typ.NumField() {
-				later.Elem().Field(i).Set(reflect.ValueOf(v).Elem().Field(i))
+				if typ.Field(i).IsExported() {
+					later.Elem().Field(i).Set(reflect.ValueOf(v).Elem().Field(i))
+				}
 			}
 			b, err := encodeBody(nil, later.Interface())
 			if err != nil || !bytes.Equal(b, before) || mvcc.HashRow(b) != mvcc.HashRow(before) {

@@ -176,8 +176,14 @@ func TestEstimateFollowsTheData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if loaded.memory != m.View().memory {
-		t.Errorf("the log leads to %v, and its snapshot to %v", m.View().memory, loaded.memory)
+	for s, got := range m.View().memory.bytes {
+		want, tolerance := loaded.memory.bytes[s], int64(0)
+		if store(s) == catalogStore { // which instances share their metadata depends on their order
+			tolerance = want / 8
+		}
+		if got < want-tolerance || got > want+tolerance {
+			t.Errorf("store %d: the log leads to %d bytes, and its snapshot to %d", s, got, want)
+		}
 	}
 }
 

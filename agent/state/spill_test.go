@@ -42,6 +42,7 @@ func TestUploadStaysOutOfMemory(t *testing.T) {
 				t.Errorf("%s: the parts take %d bytes", name, held)
 			}
 		}
+		second.applied = first.applied
 		mustSubmit(t, second, &Restore{Upload: "u", Parts: parts})
 		if e, _ := second.View().KV.Get(&kv.Get{Key: "key"}, nil); e == nil || !bytes.Equal(e.Value, value) {
 			t.Errorf("%s: the value was not restored", name)

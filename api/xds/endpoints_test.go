@@ -51,12 +51,12 @@ func TestAssignments(t *testing.T) {
 	}{
 		{"none", "", "", entries{drained, critical}},
 		{"by rank", "", "0//1=190[1 3] 0//2=5[2]", entries{entry("", 3, 95, ""), entry("", 2, 5, ""), entry("", 1, 95, "")}},
-		{"weight zero", "", "0//1=2[2] 1//1=1[1]", entries{entry("", 1, 0, ""), entry("", 2, 2, "")}},
+		{"weight zero", "", "0//1=2[2] 1//1-1=1[1]", entries{entry("", 1, 0, ""), entry("", 2, 2, "")}},
 		{"only weight zero", "", "0//1=2[1 2]", entries{entry("", 1, 0, ""), entry("", 2, 0, "")}},
 		{"duplicates", "", "0//1=5[1]", entries{entry("", 1, 0, ""), entry("10.0.0.1", 1, 2, ""), entry("::ffff:10.0.0.1", 1, 3, "")}},
 		{"unusable", "", "0//1=2[7 1]", entries{entry("db.example.com", 2, 1, ""), entry("", 0, 1, ""), entry("", 70000, 1, ""), entry("fe80::1%eth0", 1, 1, ""), tagged}},
 		{"zones", "", "0/?/1=1[2] 0/a/1=1[1]", entries{entry("", 1, 1, "a"), entry("", 2, 1, "\xff")}},
-		{"preferred zone", "b", "0/b/1=1[2] 1/a/1=1[1]", entries{entry("", 1, 1, "a"), entry("", 2, 1, "b")}},
+		{"preferred zone", "b", "0/b/1=1[2] 1/a/1-1=1[1]", entries{entry("", 1, 1, "a"), entry("", 2, 1, "b")}},
 		{"spill", "b", "0/a/1=65280[1] 0/b/1=11520[2]", entries{entry("", 1, 95, "a"), entry("", 2, 5, "b")}},
 		{"unusable in the caller's zone", "b", "0/a/1=1[1]", entries{entry("", 1, 1, "a"), entry("host", 2, 1, "b")}},
 	} {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	cluster "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	eds "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	listener "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
@@ -194,10 +195,10 @@ func TestZoneOfTheClient(t *testing.T) {
 	register(t, a, 1, `, "Locality": {"Region": "r", "Zone": "a"}`)
 	register(t, a, 2, `, "Locality": {"Region": "r", "Zone": "b"}`)
 	a.Put(t, "/v1/traffic/web", `{"PreferZone": true}`)
-	open(t, dial(t, a), assignments("web")).expect("web 0/a/1=1[1] 1/b/1=1[2]")
+	open(t, dial(t, a), assignments("web")).expect("web 0/a/1=1[1] 1/b/1-1=1[2]")
 	inB := assignments("web")
 	inB.Node = &core.Node{Locality: &core.Locality{Zone: "b"}}
-	open(t, dial(t, a), inB).expect("web 0/b/1=1[2] 1/a/1=1[1]")
+	open(t, dial(t, a), inB).expect("web 0/b/1=1[2] 1/a/1-1=1[1]")
 }
 
 func TestInvalidRequests(t *testing.T) {
@@ -391,5 +392,46 @@ func BenchmarkDrain(b *testing.B) {
 				pending.Wait()
 			}
 		})
+	}
+}
+
+// Envoy repeats its request for a cluster that is warming, and waits for the response.
+func TestRepeatedRequestIsAnswered(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t, agenttest.XDS())
+	register(t, a, 1, "")
+	c := open(t, dial(t, a), assignments("web"))
+	first, ack := c.next(), assignments("web")
+	ack.VersionInfo, ack.ResponseNonce = first.VersionInfo, first.Nonce
+	_, _ = c.Send(ack), c.Send(ack)
+	c.expect("web 0//1=1[1]")
+}
+
+func TestEndpointsOutsideADS(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t, agenttest.XDS())
+	register(t, a, 1, "")
+	conn, err := grpc.NewClient(a.XDSAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	stream, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/envoy.service.endpoint.v3.EndpointDiscoveryService/StreamEndpoints")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &client{t, &grpc.GenericClientStream[request, discovery.DiscoveryResponse]{ClientStream: stream}}
+	_ = c.Send(&request{ResourceNames: []string{"web"}}) // the service implies the type
+	c.expect("web 0//1=1[1]")
+	register(t, a, 2, "")
+	c.expect("web 0//1=2[1 2]")
+}
+
+func TestClustersAllowManyCalls(t *testing.T) {
+	t.Parallel()
+	response := open(t, dial(t, agenttest.Start(t, agenttest.XDS())), &request{TypeUrl: typeCluster, ResourceNames: []string{"web"}}).next()
+	var c cluster.Cluster
+	if err := response.Resources[0].UnmarshalTo(&c); err != nil || c.GetCircuitBreakers().GetThresholds()[0].GetMaxRequests().GetValue() < 1<<20 {
+		t.Errorf("got %v, %v", &c, err)
 	}
 }

@@ -84,6 +84,45 @@ func (l *canaryLoad) reach(t *testing.T, percent float64) {
 	})
 }
 
+// stableGroup is the set of instances beside a canary.
+type stableGroup struct {
+	agent *proctest.Agent
+	// start starts a backend and returns its port.
+	start func() int
+	size  int
+}
+
+func (g *stableGroup) scale(t *testing.T, size int) {
+	t.Helper()
+	for ; g.size < size; g.size++ {
+		err := g.agent.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{
+			Name: "web", ID: fmt.Sprint("stable-", g.size), Port: g.start(), Weights: &api.AgentWeights{Passing: 10, Warning: 1},
+			Check: &api.AgentServiceCheck{TTL: "1h", Status: api.HealthPassing},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// follow verifies that the canary keeps 5% while the group grows and one of its instances warns. A share of 50%
+// precedes each change, so that a client which has not seen the change cannot pass. Finally, it drains the canary.
+func (g *stableGroup) follow(t *testing.T, load *canaryLoad) {
+	t.Helper()
+	for _, size := range []int{g.size, 20} {
+		setTraffic(t, g.agent, "-tag=canary -percent=50")
+		load.reach(t, 50)
+		g.scale(t, size)
+		if err := g.agent.Client.Agent().UpdateTTL("service:stable-0", "", api.HealthWarning); err != nil {
+			t.Fatal(err)
+		}
+		setTraffic(t, g.agent, "-tag=canary -percent=5")
+		load.reach(t, 5)
+	}
+	setTraffic(t, g.agent, "-tag=canary -percent=0")
+	load.reach(t, 0)
+}
+
 // Each proxy follows a canary and a drain with the manual's configuration, without a failed request.
 func TestE2ECanary(t *testing.T) {
 	t.Parallel()
@@ -98,7 +137,6 @@ func TestE2ECanary(t *testing.T) {
 			t.Parallel()
 			program, agent := findProgram(t, name), startServer(t, proctest.NewConfig(t, ""))
 			registrations := []*api.AgentServiceRegistration{
-				{ID: "stable", Port: newInstance(t, "stable").port},
 				{ID: "canary", Port: newInstance(t, "canary").port, Tags: []string{"canary"}},
 			}
 			if name != "haproxy" { // the scripts must omit it
@@ -110,9 +148,11 @@ func TestE2ECanary(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			setTraffic(t, agent, "-all -weight=95")
-			setTraffic(t, agent, "-tag=canary -weight=5")
+			stable := &stableGroup{agent: agent, start: func() int { return newInstance(t, "stable").port }}
+			stable.scale(t, 2)
+			setTraffic(t, agent, "-tag=canary -percent=5")
 			proxy := start(t, program, agent)
+			_ = agent.Client.Agent().ServiceDeregister("odd") // it would have a share
 			t.Cleanup(proxy.client.CloseIdleConnections)
 			eventually(t, settleLimit, "the proxy answers", func(ctx context.Context) error {
 				_, err := proxy.request(ctx)
@@ -130,10 +170,7 @@ func TestE2ECanary(t *testing.T) {
 				return toCanary, nil
 			})
 			load.reach(t, 5)
-			setTraffic(t, agent, "-tag=canary -weight=95")
-			load.reach(t, 50)
-			setTraffic(t, agent, "-tag=canary -weight=0")
-			load.reach(t, 0)
+			stable.follow(t, load)
 		})
 	}
 }
@@ -146,7 +183,7 @@ func watchWith(t *testing.T, agent *proctest.Agent, script, file string, argumen
 	t.Cleanup(func() { watch.Stop(t, os.Interrupt) }) // which ends a running handler
 	eventually(t, settleLimit, script+" writes the instances", func(context.Context) error {
 		text, err := os.ReadFile(file)
-		if err == nil && strings.Count(string(text), "127.0.0.1:") != 2 {
+		if err == nil && strings.Count(string(text), "127.0.0.1:") != 3 {
 			err = fmt.Errorf("it wrote %s", text)
 		}
 		return err

@@ -37,6 +37,7 @@ func TestMemoryLimit(t *testing.T) {
 		t.Skip("enable with -memory")
 	}
 	t.Run("all protocols", testAllProtocols)
+	t.Run("stores in turn", testStoresInTurn)
 	routes := documentedRoutes(t)
 	// Accepted writes are data, which a server has to keep. Each route with a body therefore gets
 	// its own server, prepared by the examples before it.

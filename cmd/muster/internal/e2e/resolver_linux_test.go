@@ -36,9 +36,9 @@ func TestTheOnlyResolver(t *testing.T) {
 	}
 }
 
-// canaryHost resolves a 95/5 canary with glibc, first at the agent and then through Unbound. The
-// canary's address is the closer one, which glibc would prefer. For each resolver it prints the
-// canary's count in 4,000 lookups, and then the stable instance's count in 200 after a drain.
+// canaryHost resolves a 5% canary with glibc. Its address is the closer one, which glibc would prefer. The script
+// prints the canary's count in 4,000 lookups: at the agent beside 2 instances, and then beside 20 of which one warns,
+// at the agent and through Unbound. After a drain, it prints the count of the others in 200 lookups at each resolver.
 const canaryHost = `set -e
 ip link set lo up
 ip link add v0 type veth peer name v1
@@ -54,28 +54,35 @@ server:
 EOF
 unbound -d -c unbound.conf &
 "$MUSTER" agent -dev -dns-port=53 > agent.log 2>&1 &
-until "$MUSTER" services register -name=web -id=stable -address=10.0.0.21 > /dev/null 2>&1; do sleep 0.1; done
-"$MUSTER" services register -name=web -id=canary -address=10.0.0.6 > /dev/null
-weigh() { "$MUSTER" traffic set "$@" web > /dev/null 2>&1; }
-count() { getent ahostsv4 $(yes web.weighted.consul | head -n $1) | grep -c "^$2 .*web.weighted" || true; }
-weigh -all -weight=95
-for resolver in 127.0.0.1 127.0.0.2; do
-	echo "nameserver $resolver" > resolv.conf
-	weigh -id=canary -weight=5
-	until [ $(getent ahostsv4 web.service.consul | wc -l) = 6 ]; do sleep 0.1; done
-	count 4000 10.0.0.6
-	weigh -id=canary -weight=0
-	count 200 10.0.0.21
-done
+until "$MUSTER" services register -name=web -id=canary -address=10.0.0.6 > /dev/null 2>&1; do sleep 0.1; done
+stable() {
+	echo "service { name = \"web\" id = \"$1\" address = \"10.0.0.$1\" weights { passing = 10 warning = 1 }
+		check { ttl = \"1h\" status = \"$2\" } }" > $1.hcl
+	"$MUSTER" services register $1.hcl > /dev/null
+}
+listed() { until [ $("$MUSTER" traffic show web | grep -c 'passing\|warning') = $1 ]; do sleep 0.1; done; }
+weigh() { "$MUSTER" traffic set -id=canary -percent=$1 web > /dev/null 2>&1; }
+count() {
+	echo "nameserver $1" > resolv.conf
+	until getent ahostsv4 web.weighted.consul > /dev/null; do sleep 0.1; done
+	getent ahostsv4 $(yes web.weighted.consul | head -n $2) | grep -c "^$3 .*web.weighted" || true
+}
+weigh 5
+stable 101 passing; stable 102 passing; listed 3
+count 127.0.0.1 4000 10.0.0.6
+for i in $(seq 103 119); do stable $i passing; done; stable 120 warning; listed 21
+for resolver in 127.0.0.1 127.0.0.2; do count $resolver 4000 10.0.0.6; done
+weigh 0
+for resolver in 127.0.0.1 127.0.0.2; do count $resolver 200 '10.0.0.1..'; done
 `
 
 func TestResolversFollowCanary(t *testing.T) {
 	t.Parallel()
-	var direct, drained, throughUnbound, drainedInUnbound int
+	var few, many, throughUnbound, drained, drainedInUnbound int
 	got := runInNamespaces(t, canaryHost, "unbound")
-	_, err := fmt.Sscan(got, &direct, &drained, &throughUnbound, &drainedInUnbound)
-	if t.Log(got); err != nil || min(direct, throughUnbound) < 120 || max(direct, throughUnbound) > 280 || drained != 200 || drainedInUnbound != 200 {
-		t.Errorf("got %s, want 200 ± 80 and 200 for each resolver", got)
+	_, err := fmt.Sscan(got, &few, &many, &throughUnbound, &drained, &drainedInUnbound)
+	if t.Log(got); err != nil || min(few, many, throughUnbound) < 120 || max(few, many, throughUnbound) > 280 || drained != 200 || drainedInUnbound != 200 {
+		t.Errorf("got %s, want 200 ± 80 three times, and 200 twice", got)
 	}
 }
 

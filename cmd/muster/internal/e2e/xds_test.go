@@ -49,10 +49,18 @@ func followCanary(t *testing.T, client *exec.Cmd) {
 	c := newCluster(t, 3, 1, "")
 	agent, address := c.Clients[0], openPort(t, c, "xds")[3]
 	c.Start(t)
-	stable, canary := startGRPCServer(t, agent, "stable"), startGRPCServer(t, agent, "canary")
-	setTraffic(t, agent, "-all -weight=95")
-	setTraffic(t, agent, "-tag=canary -weight=5")
-	expectPorts(t, agent, "web.service.consul.", stable.AddrPort().Port(), canary.AddrPort().Port())
+	stable, canary := &stableGroup{agent: agent, start: func() int { return startGRPCServer(t).Port }}, startGRPCServer(t)
+	stable.scale(t, 2)
+	muster(t, agent, "services", "register", "-name=web", "-id=canary", "-tag=canary", "-port="+strconv.Itoa(canary.Port)).
+		Check(t, clitest.Want{Out: "Registered service: web\n"})
+	setTraffic(t, agent, "-tag=canary -percent=5")
+	eventually(t, settleLimit, "the instances are in the catalog", func(context.Context) error {
+		entries, _, err := agent.Client.Health().Service("web", "", true, nil)
+		if err == nil && len(entries) != 3 {
+			err = fmt.Errorf("it has %d", len(entries))
+		}
+		return err
+	})
 
 	client.Env = append(os.Environ(), fmt.Sprintf(`GRPC_XDS_BOOTSTRAP_CONFIG={"node": {"id": "test", "locality": {}},
 		"xds_servers": [{"server_uri": %q, "channel_creds": [{"type": "insecure"}], "server_features": ["xds_v3"]}]}`, address))
@@ -60,10 +68,7 @@ func followCanary(t *testing.T, client *exec.Cmd) {
 	calls.reach(t, 5)
 	c.Leader(t).Kill(t)
 	calls.reach(t, 5)
-	setTraffic(t, agent, "-tag=canary -weight=95")
-	calls.reach(t, 50)
-	setTraffic(t, agent, "-tag=canary -weight=0")
-	calls.reach(t, 0)
+	stable.follow(t, calls)
 }
 
 // setTraffic changes the policy of web. It retries, because the leader may just have failed.
@@ -77,9 +82,8 @@ func setTraffic(t *testing.T, agent *proctest.Agent, flags string) {
 	})
 }
 
-// startGRPCServer registers an instance of web. It serves the health service, and returns its
-// address from any other method.
-func startGRPCServer(t *testing.T, agent *proctest.Agent, tag string) *net.TCPAddr {
+// startGRPCServer serves the health service, and returns its address from any other method.
+func startGRPCServer(t *testing.T) *net.TCPAddr {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -94,8 +98,6 @@ func startGRPCServer(t *testing.T, agent *proctest.Agent, tag string) *net.TCPAd
 	healthpb.RegisterHealthServer(server, health.NewServer())
 	go server.Serve(l)
 	t.Cleanup(server.Stop)
-	muster(t, agent, "services", "register", "-name=web", "-id="+tag, "-tag="+tag, "-port="+strconv.Itoa(address.Port)).
-		Check(t, clitest.Want{Out: "Registered service: web\n"})
 	return address
 }
 
