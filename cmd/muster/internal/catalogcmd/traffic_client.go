@@ -158,6 +158,7 @@ func (c *trafficClient) write(method, service string, parameters url.Values, bod
 	if err != nil {
 		return false, err
 	}
+	request.Close = true // each attempt has its own client
 	response, err := config.HttpClient.Do(request)
 	if err != nil {
 		return false, err

@@ -14,7 +14,7 @@ import (
 
 func TestTraffic(t *testing.T) {
 	t.Parallel()
-	a := agenttest.Start(t)
+	a := agenttest.Start(t, agenttest.Name("agent")) // it would remove foreign instances from its own node
 	run := func(line string) clitest.Result {
 		return runLine("\ufeff{\"MinHealthyPercent\": 20}\r\n", slices.Insert(strings.Fields("traffic "+line), 2, "-http-addr="+a.HTTP)...)
 	}
@@ -29,6 +29,10 @@ func TestTraffic(t *testing.T) {
 		{"show web", "No rules: instances have their registered weights. Node ID Status Weight Share n0 web passing 1 50.0%", 0},
 		{"set -tag=t0 -weight=5 web", "Warning: the rule -tag=t0 gives its instances 83.3% of the traffic, not 5%.", 0},
 		{"set -tag=new -weight=5 web", "-tag=new would give one instance 45.5%", 0},
+		{"set -tag=t0 -percent=5 web", "n0 web passing 3436 5.0% n1 web passing 65280 95.0%", 0},
+		{"set -tag=t1 -percent=96 web", "101", 1},
+		{"set -tag=t1 -percent=1 -weight=1 web", "-percent", 1},
+		{"set -tag=t0 -percent=0 web", "n0 web passing 0 drained", 0},
 		{"delete web", "Deleted", 0},
 		{"set -prefer-zone -max-overload-percent=20 web", "up to an overload of 20%", 0},
 		{"set -max-overload-percent=1001 web", "from 0 to 1000", 1},
@@ -73,7 +77,11 @@ func TestTraffic(t *testing.T) {
 		writers.Go(func() { run(fmt.Sprintf("set -id=other-%d -weight=0 -min-healthy-percent=100 web", i)) })
 	}
 	writers.Wait()
-	if p := clitest.DecodeJSON[health.TrafficPolicy](t, run("show -format=json web").Out); len(p.Weights) != 8 {
+	shown := run("show -format=json web")
+	if shown.Code != 0 {
+		t.Fatalf("got %+v", shown)
+	}
+	if p := clitest.DecodeJSON[health.TrafficPolicy](t, shown.Out); len(p.Weights) != 8 {
 		t.Errorf("concurrent edits left %v, want 8 rules", p.Weights)
 	}
 	if got := runLine("", "why", "-http-addr="+a.HTTP, "web"); !strings.Contains(got.Out, "FAILING OPEN") || !strings.Contains(got.Out, "is critical") {

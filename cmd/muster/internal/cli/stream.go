@@ -52,6 +52,7 @@ func (c *Connection) OpenSlow(ctx context.Context, path string, parameters url.V
 	}
 	stream := &Stream{ctx: ctx, cancel: cancel, IdleTimeout: config.HttpClient.Timeout + takes, received: &c.Received}
 	config.HttpClient.Timeout = 0 // only the idle timeout applies
+	request.Close = true          // no other request uses this client
 	if err := stream.start(config.HttpClient, request); err != nil {
 		cancel(nil)
 		return nil, err
