@@ -67,6 +67,10 @@ type Network struct {
 	LiveHeap func() int64
 	// Reconnect overrides the interval at which gossip contacts failed members.
 	Reconnect time.Duration
+	// Protocol, if it is positive, makes a server claim that it supports only this protocol version.
+	Protocol int
+	// Machine receives a server's state machine before it is used. It may be nil.
+	Machine func(*state.Machine)
 	// Needs overrides the minimum protocol versions of commands.
 	Needs state.Needs
 	// Rights overrides ACL enforcement. It may be nil.

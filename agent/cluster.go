@@ -49,6 +49,9 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 		g.machine.Measure, g.machine.TempFile = p.telemetry.Applied, func() (*os.File, error) { return tempFile(n.dir) }
 		g.machine.Retired = func(bytes int64) { p.budget.Retire(bytes, p.memory.Limit().Outdated(g.machine.View().Bytes())) }
 		view = g.machine.View
+		if p.network.Machine != nil {
+			p.network.Machine(g.machine)
+		}
 	}
 	g.cluster = membership.NewCluster(c.NodeName, view, p.logger)
 	takeJob := func([]byte) {
@@ -96,6 +99,9 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 		Logger:           p.part("gossip"),
 	}
 	advertiseProtocols(c, cfg.Self)
+	if c.Server && p.network.Protocol > 0 {
+		cfg.Self.Tags[membership.VersionTag] = strconv.Itoa(p.network.Protocol)
+	}
 	delete(cfg.Self.Tags, wan.PortTag) // until the port is bound
 	if p.network.GossipAddr.IsValid() {
 		cfg.Bind = p.network.GossipAddr
@@ -121,6 +127,6 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 	}
 	address := net.JoinHostPort(c.AdvertiseAddr.String(), strconv.Itoa(serverPort))
 	g.members = &membership.Members{Pool: pool, Cluster: g.cluster, ID: n.id, Address: address, Peers: peers}
-	g.versions = &membership.Versions{Members: g.members, Needs: p.network.Needs, Machine: g.machine}
+	g.versions = &membership.Versions{Members: g.members, Needs: p.network.Needs, Own: p.network.Protocol, Machine: g.machine}
 	return g, nil
 }

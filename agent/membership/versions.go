@@ -21,6 +21,8 @@ type Versions struct {
 	Members *Members
 	// Needs are what commands ask of all servers; nil is what they really do.
 	Needs state.Needs
+	// Own, if it is positive, replaces the protocol version of this server.
+	Own int
 	// Machine is nil on a client agent.
 	Machine *state.Machine
 }
@@ -53,6 +55,9 @@ func (v *Versions) behind(version int, strict bool) []string {
 		peers[p.ID] = true
 	}
 	var behind []string
+	if v.Own > 0 && v.Own < version {
+		behind = append(behind, "this server")
+	}
 	for _, m := range v.Members.Pool.Servers() {
 		if m.ID == v.Members.ID || m.Status != gossip.Alive && !peers[m.ID] {
 			continue

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,8 +17,11 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// requestTime is how long a client waits for a response.
-const requestTime = 2 * time.Second
+const (
+	// requestTime is how long a client waits for a response.
+	requestTime  = 2 * time.Second
+	uniquePrefix = "unique"
+)
 
 var (
 	errNoLeader = errors.New("no server leads")
@@ -25,7 +29,7 @@ var (
 )
 
 // unique returns a value that no other write has.
-func unique() string { return "v" + strconv.FormatUint(lastUnique.Add(1), 10) + "." }
+func unique() string { return uniquePrefix + strconv.FormatUint(lastUnique.Add(1), 10) + "." }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
@@ -43,7 +47,9 @@ func (h *history) write(ctx context.Context, s store, key, value string) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTime)
 	defer cancel()
 	began := h.reference.position()
-	if s.put(ctx, key, value) != nil {
+	err := s.put(ctx, key, value)
+	name, _, _ := strings.Cut(key, "?")
+	if h.writes.add(written{s, name, value[:min(len(value), prefixBytes)], refused(err)}); err != nil {
 		return false
 	}
 	value = value[:min(len(value), prefixBytes)]
@@ -92,7 +98,7 @@ type clients struct {
 	*history
 	load    context.Context
 	running sync.WaitGroup
-	checks  []func() error // succeed once all watches are current
+	checks  []func() error // succeed once all watches and features are current
 }
 
 // repeat calls do at random intervals until the load ends.
@@ -108,7 +114,7 @@ func (c *clients) repeat(interval time.Duration, do func(*rand.Rand)) {
 func (h *history) startClients(load context.Context) *clients {
 	c := &clients{history: h, load: load}
 	etcd, zk := h.dialEtcd(), h.dialZooKeeper(h.client)
-	consul := func(r *rand.Rand) store { return consulStore{h, pick(r, h.servers...)} }
+	consul := func(r *rand.Rand) store { return consulStore{h, pick(r, h.agents()...)} }
 	for _, protocol := range []struct {
 		store func(*rand.Rand) store
 		watch func(key string, w *watcher)
@@ -127,6 +133,8 @@ func (h *history) startClients(load context.Context) *clients {
 	}
 	c.repeat(time.Second, c.registerNode)
 	c.startHolders(etcd)
+	c.startRecipes(etcd, zk)
+	c.startFeatureClients(etcd)
 	return c
 }
 
@@ -149,6 +157,6 @@ func (c *clients) startWatch(connect func(*rand.Rand) store, watch func(string, 
 func (c *clients) finish() {
 	c.running.Wait()
 	for _, check := range c.checks {
-		c.await("the watches are current", convergeTime, check)
+		c.await("the watches and features are current", convergeTime, check)
 	}
 }

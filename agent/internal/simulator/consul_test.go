@@ -21,6 +21,13 @@ const prefixBytes = 32
 
 var errNotFound = errors.New("status 404")
 
+type statusError struct {
+	code int
+	text string
+}
+
+func (e *statusError) Error() string { return fmt.Sprintf("status %d: %s", e.code, e.text) }
+
 type response struct {
 	body   string
 	header http.Header
@@ -33,8 +40,12 @@ func (r response) number(header string) uint64 {
 
 // request sends an HTTP request such as "GET /path", and decodes the response unless into is nil.
 func (h *history) request(ctx context.Context, s *server, line, body string, into any) (response, error) {
+	return h.requestAt(ctx, s.address(httpPort), line, body, into)
+}
+
+func (h *history) requestAt(ctx context.Context, address, line, body string, into any) (response, error) {
 	method, path, _ := strings.Cut(line, " ")
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+s.address(httpPort)+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, strings.NewReader(body))
 	if err != nil {
 		return response{}, err
 	}
@@ -50,7 +61,7 @@ func (h *history) request(ctx context.Context, s *server, line, body string, int
 	case got.StatusCode == http.StatusNotFound:
 		return response{header: got.Header}, errNotFound
 	case got.StatusCode != http.StatusOK:
-		return response{}, fmt.Errorf("status %d: %s", got.StatusCode, data)
+		return response{}, &statusError{got.StatusCode, string(data)}
 	case into != nil:
 		err = json.Unmarshal(data, into)
 	}
@@ -87,6 +98,12 @@ func entry(v *state.View, key string) *kv.Entry {
 	return e
 }
 
+// keys returns the current keys with a prefix.
+func (h *history) keys(prefix string) []string {
+	keys, _ := h.reference.current().KV.Keys(&kv.Keys{Prefix: prefix}, nil)
+	return keys
+}
+
 func (consulStore) lookUp(v *state.View, key string) string {
 	if e := entry(v, key); e != nil {
 		return string(e.Value[:min(len(e.Value), prefixBytes)])
@@ -98,7 +115,7 @@ func (consulStore) lookUp(v *state.View, key string) string {
 func (h *history) watchConsul(key string, w *watcher) {
 	random := h.random()
 	for index := uint64(0); h.ctx.Err() == nil; {
-		r, err := h.request(h.ctx, pick(random, h.servers...), fmt.Sprintf("GET %s?raw&wait=10m&index=%d", keyPath(key), index), "", nil)
+		r, err := h.request(h.ctx, pick(random, h.agents()...), fmt.Sprintf("GET %s?raw&wait=10m&index=%d", keyPath(key), index), "", nil)
 		if err != nil && !errors.Is(err, errNotFound) {
 			sleep(h.ctx, 100*time.Millisecond)
 			continue

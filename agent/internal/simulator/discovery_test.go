@@ -23,6 +23,8 @@ var discoveriesFlag = flag.Int("discoveries", 1, "number of histories of TestDis
 
 const (
 	clientAgents = 8
+	// drainedID is the instance that [withTraffic] drains.
+	drainedID = "i1"
 	// changeTime is how long registrations change after a fault has begun, and catchUpTime how long
 	// answers may then stay out of date, if the fault leaves a way to a quorum or has ended.
 	changeTime  = 4 * time.Second
@@ -40,11 +42,13 @@ func TestDiscovery(t *testing.T) {
 			t.Parallel()
 			dir := bubble.TempDir(t)
 			inBubble(t, func(t *testing.T) {
-				d := newDiscovery(newHistory(t, first+n, dir))
+				h := newHistory(t, first+n, dir)
+				h.addServers(2, 2, 2)
+				h.form()
+				d := newDiscovery(h, clientAgents)
 				for _, i := range d.rand.Perm(len(linkFaults)) {
 					d.round(linkFaults[i])
 				}
-				d.servers = append(d.servers, d.clients...)
 				d.stop()
 			})
 		})
@@ -116,16 +120,16 @@ type discovery struct {
 	last  netip.Addr
 }
 
-func newDiscovery(h *history) *discovery {
+// newDiscovery adds client agents to a cluster that has formed.
+func newDiscovery(h *history, agents int) *discovery {
 	d := &discovery{history: h, rand: h.random(), model: map[string]string{}, last: netip.MustParseAddr("198.18.0.0")}
-	h.addServers(2, 2, 2)
-	for i := range clientAgents {
+	for i := range agents {
 		name := fmt.Sprint("c", i+1)
 		c := &server{h: h, name: name, addr: netip.AddrFrom4([4]byte{10, 0, 2, byte(i + 1)}), dir: filepath.Join(h.dir, name), disk: new(vfstest.Disk)}
 		d.configure(c)
 		d.clients = append(d.clients, c)
 	}
-	h.form()
+	h.clientAgents = d.clients
 	for _, c := range d.clients {
 		c.start()
 	}
@@ -152,13 +156,6 @@ func (d *discovery) configure(c *server) {
 		ports { dns = -1 }
 		services = [{ name = "web", id = "fixed" }, { name = "web", id = "file", address = %q }]`,
 		c.name, c.dir, c.addr, d.model[c.name+"-file"])
-}
-
-func (d *discovery) leaderOrAny() *server {
-	if leader := d.leader(); leader != nil {
-		return leader
-	}
-	return d.servers[0]
 }
 
 // sever cuts all links between two groups in both directions.
@@ -232,14 +229,16 @@ func (d *discovery) change(c *server) {
 		return
 	case !exists:
 		d.model[key] = d.newAddress()
-		line = "PUT /v1/agent/service/register"
-		body = fmt.Sprintf(`{"Name": "web", "ID": %q, "Address": %q, "Check": {"TTL": "1h", "Status": "passing"}}`, id, d.model[key])
+		line, body = "PUT /v1/agent/service/register", registration(id, d.model[key])
+		if id == drainedID && d.with[withTraffic] {
+			d.model[key] = ""
+		}
 	case action == 1 || address == "":
 		delete(d.model, key)
 		line = "PUT /v1/agent/service/deregister/" + id
 	default:
 		d.model[key] = ""
-		line = "PUT /v1/agent/check/fail/service:" + id
+		line = pick(d.rand, "PUT /v1/agent/check/fail/service:"+id, "PUT /v1/agent/service/maintenance/"+id+"?enable=true")
 	}
 	d.trace.add("%s: %s %s", c.name, line, body)
 	if _, err := d.request(d.ctx, c, line, body, nil); err != nil {
@@ -247,16 +246,20 @@ func (d *discovery) change(c *server) {
 	}
 }
 
-// resolve returns the addresses with which an agent answers.
-func (d *discovery) resolve(ctx context.Context, s *server) ([]string, error) {
-	stream, err := d.client.DialTCP(ctx, s.address(dnsPort))
+func registration(id, address string) string {
+	return fmt.Sprintf(`{"Name": "web", "ID": %q, "Address": %q, "Check": {"TTL": "1h", "Status": "passing"}}`, id, address)
+}
+
+// resolve returns the addresses of a service with which an agent answers.
+func (h *history) resolve(ctx context.Context, s *server, service string) ([]string, error) {
+	stream, err := h.client.DialTCP(ctx, s.address(dnsPort))
 	if err != nil {
 		return nil, err
 	}
 	defer stream.Close()
 	_ = stream.SetDeadline(time.Now().Add(time.Second))
 	conn := &dns.Conn{Conn: stream}
-	if err := conn.WriteMsg(new(dns.Msg).SetQuestion("web.service.consul.", dns.TypeA)); err != nil {
+	if err := conn.WriteMsg(new(dns.Msg).SetQuestion(service+".service.consul.", dns.TypeA)); err != nil {
 		return nil, err
 	}
 	reply, err := conn.ReadMsg()
@@ -275,7 +278,7 @@ func (d *discovery) awaitModel(agents []*server, limit time.Duration) {
 	want := slices.DeleteFunc(slices.Sorted(maps.Values(d.model)), func(address string) bool { return address == "" })
 	d.await("DNS agrees with the model", limit, func() error {
 		for _, s := range agents {
-			got, err := d.resolve(d.ctx, s)
+			got, err := d.resolve(d.ctx, s, "web")
 			if err == nil && !slices.Equal(got, want) {
 				err = fmt.Errorf("it lacks %v and has %v in excess", without(want, got), without(got, want))
 			}
@@ -295,7 +298,7 @@ func without(all, some []string) []string {
 func (d *discovery) watchBystanders(ctx context.Context, bystanders []*server) {
 	for n := 0; sleep(ctx, 250*time.Millisecond); n++ {
 		asked := bystanders[n%len(bystanders)]
-		got, err := d.resolve(ctx, asked)
+		got, err := d.resolve(ctx, asked, "web")
 		for _, c := range bystanders {
 			if !slices.Contains(got, c.addr.String()) && ctx.Err() == nil {
 				d.fail("%v", errors.Join(fmt.Errorf("the answer of %s lacks the healthy instance on %s", asked.name, c.name), err))

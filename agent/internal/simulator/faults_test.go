@@ -42,6 +42,7 @@ var faults = map[string]func(*nemesis, *server, *rand.Rand){
 	"blackout":          (*nemesis).blackout,
 	"restart":           (*nemesis).restart,
 	"wipe":              (*nemesis).wipe,
+	"lose":              (*nemesis).lose,
 	"remove":            (*nemesis).remove,
 	"transfer":          (*nemesis).transfer,
 	"restore":           (*nemesis).restore,
@@ -205,7 +206,7 @@ func (n *nemesis) restart(s *server, r *rand.Rand) {
 // changeMembers runs change if the cluster can afford to lose a voter or its data, and waits
 // until it can again.
 func (n *nemesis) changeMembers(change func()) {
-	if n.healthy() != nil {
+	if n.healthy() != nil || len(n.present()) < len(n.servers) {
 		return
 	}
 	n.mu.Lock()
@@ -217,7 +218,7 @@ func (n *nemesis) changeMembers(change func()) {
 	}
 	change()
 	// The health report must be newer than the change.
-	if sleep(n.ctx, 5*time.Second) && n.healthy() == nil {
+	if sleep(n.ctx, 5*time.Second) && n.healthy() == nil && len(n.present()) == len(n.servers) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.changing = false

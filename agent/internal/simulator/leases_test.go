@@ -223,7 +223,7 @@ func (h *history) checkLeases() {
 }
 
 func (h *history) acquireLock() error {
-	s, created := h.servers[0], struct{ ID string }{}
+	s, created := h.leaderOrAny(), struct{ ID string }{}
 	if _, err := h.request(h.ctx, s, "PUT /v1/session/create", `{"NodeChecks": []}`, &created); err != nil {
 		return err
 	}

@@ -22,6 +22,8 @@ type reference struct {
 	entries []*raft.Log
 	steps   []step // the empty state, and the state after each entry
 	votes   map[ballot]string
+	// oldServer is set while some server supports only [oldProtocol].
+	oldServer bool
 }
 
 // step is a state, and the time at which its last entry was known to be committed.
@@ -60,6 +62,9 @@ func (r *reference) applied(server string, entries []*raft.Log) {
 }
 
 func (r *reference) append(e *raft.Log) {
+	if needs, _ := state.Needs(nil).Of(e.Data); r.oldServer && e.Type == raft.LogCommand && needs > oldProtocol {
+		r.fail("entry %d needs protocol %d, which one server does not support", e.Index, needs)
+	}
 	before := r.machine.View()
 	result := r.machine.Apply(e).(state.Result)
 	after, restores := r.machine.View(), r.steps[len(r.entries)].restores
@@ -88,6 +93,12 @@ func (r *reference) voted(voter string, term uint64, candidate string) {
 		r.fail("%s votes for %s and for %s in term %d", voter, earlier, candidate, term)
 	}
 	r.votes[ballot{voter, term}] = candidate
+}
+
+func (r *reference) setOldServer(exists bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.oldServer = exists
 }
 
 func (r *reference) forgetVotes(voter string) {

@@ -25,7 +25,6 @@ func scenario(t *testing.T, story func(h *history, leader *server, followers []*
 	inBubble(t, func(t *testing.T) {
 		h := newHistory(t, 0, dir)
 		h.reference.fail = func(string, ...any) {}
-		h.cleanUp = true
 		h.addServers(1, 1, 1)
 		h.form()
 		if first := h.leader(); first != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/memnet/gossipnet"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
 	"github.com/muster-sd/muster/agent/listen"
+	"github.com/muster-sd/muster/agent/state"
 )
 
 const (
@@ -38,10 +39,11 @@ var errDisk = errors.New("input/output error")
 
 // server is a machine, on which one process after another runs.
 type server struct {
-	h        *history
-	name, id string
-	addr     netip.Addr
-	dir      string
+	h *history
+	// name is that of the machine. node and id change when the server is replaced.
+	name, node, id string
+	addr           netip.Addr
+	dir            string
 	// clientConfig is the configuration of a machine that runs a client agent instead.
 	clientConfig string
 
@@ -49,6 +51,9 @@ type server struct {
 	disk       *vfstest.Disk
 	multiplier int
 	busy       bool // a restart is in progress
+	old        bool // it advertises [oldProtocol]
+
+	lost atomic.Bool // it has ended, and the faults do not bring it back
 
 	process atomic.Pointer[process] // the current or last one
 	skew    atomic.Int64            // of the wall clock
@@ -70,8 +75,9 @@ func (p *period) left() time.Duration { return time.Until(time.Unix(0, p.until.L
 // process is one run of the agent.
 type process struct {
 	*server
-	agent *agent.Agent
-	host  *memnet.Host
+	agent   *agent.Agent
+	machine *state.Machine
+	host    *memnet.Host
 	// alive ends when the process crashes. Its goroutines then stop without any effect.
 	alive context.Context
 	die   context.CancelFunc
@@ -95,9 +101,9 @@ func (s *server) running() *process {
 
 func (s *server) configure() (*config.Config, error) {
 	if s.clientConfig != "" {
-		return config.Load(config.Sources{HCL: []string{s.clientConfig}})
+		return config.Load(config.Sources{HCL: append(s.h.settings(false), s.clientConfig)})
 	}
-	return config.Load(config.Sources{HCL: []string{fmt.Sprintf(`
+	return config.Load(config.Sources{HCL: append(s.h.settings(true), fmt.Sprintf(`
 		server = true
 		node_name = %q
 		node_id = %q
@@ -112,12 +118,8 @@ func (s *server) configure() (*config.Config, error) {
 		session_ttl_min = "1s"
 		ports { dns = -1 serf_wan = -1 etcd = %d zookeeper = %d }
 		addresses { etcd = %[4]q zookeeper = %[4]q }
-		performance { raft_multiplier = %[8]d leave_drain_time = "100ms" }
-		autopilot { cleanup_dead_servers = %t server_stabilization_time = "1s" }
-		raft_snapshot_threshold = %d
-		raft_snapshot_interval = "500ms"
-		raft_trailing_logs = %d`,
-		s.name, s.id, s.dir, s.addr, len(s.h.servers), etcdPort, zooKeeperPort, s.multiplier, s.h.cleanUp, s.h.snapshotThreshold, s.h.trailingLogs)}})
+		performance { raft_multiplier = %[8]d }`,
+		s.node, s.id, s.dir, s.addr, len(s.h.servers), etcdPort, zooKeeperPort, s.multiplier))})
 }
 
 // start runs a new process.
@@ -126,6 +128,9 @@ func (s *server) start() {
 	if err != nil {
 		s.h.fail("%v", err)
 		return
+	}
+	if cfg.Server && s.h.with[withFullMemory] {
+		cfg.MemoryBytes = smallLimit // less than a file may set
 	}
 	p := &process{server: s, host: s.h.network.Host(s.name, s.addr), ended: make(chan struct{})}
 	p.alive, p.die = context.WithCancel(context.Background())
@@ -137,10 +142,15 @@ func (s *server) start() {
 		sockets.Protocols = map[string]net.Listener{"etcd": p.listen(etcdPort), "zookeeper": p.listen(zooKeeperPort)}
 	}
 	s.h.trace.add("%s starts with multiplier %d", s.name, s.multiplier)
+	protocol := 0
+	if s.old {
+		protocol = oldProtocol
+	}
 	p.agent, err = agent.New(agent.Options{
 		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}),
 		Network: agent.Network{
 			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, Reconnect: time.Second,
+			Protocol: protocol, LiveHeap: func() int64 { return 0 }, Machine: func(m *state.Machine) { p.machine = m },
 			Now:    func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) },
 			Faults: consensus.Faults{Log: p.beforeWrite, Stable: p.beforeWrite, Disk: s.disk, Apply: p.beforeApply, Voted: p.voted},
 		},

@@ -1,7 +1,10 @@
 package simulator
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -11,11 +14,14 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/bubble"
 	"github.com/muster-sd/muster/agent/internal/memnet"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
@@ -25,7 +31,7 @@ var (
 	seedFlag      = flag.Uint64("seed", 1, "seed of the first history; 0 picks a new one")
 	historiesFlag = flag.Int("histories", 4, "least number of histories")
 	durationFlag  = flag.Duration("duration", 0, "least time for which new histories are started")
-	withoutFlag   = flag.String("without", "", "comma-separated faults that are not injected")
+	withoutFlag   = flag.String("without", "", "comma-separated faults and features that no history has")
 )
 
 const (
@@ -88,7 +94,14 @@ func TestSimulator(t *testing.T) {
 
 // inBubble runs a history in virtual time. Raft never answers a command that was queued at the
 // moment of its shutdown, which leaves a goroutine that only the end of a real process would stop.
-func inBubble(t *testing.T, run func(*testing.T)) { _ = bubble.Run(t, run) }
+// Any other goroutine that remains fails the history.
+func inBubble(t *testing.T, run func(*testing.T)) {
+	for stack := range strings.SplitSeq(bubble.Run(t, run), "\n\n") {
+		if strings.HasPrefix(stack, "goroutine ") && !strings.Contains(stack, "raft.(*deferError).Error") {
+			t.Errorf("a goroutine has leaked: %s", stack)
+		}
+	}
+}
 
 // history is one run of a cluster with clients and faults.
 type history struct {
@@ -103,8 +116,10 @@ type history struct {
 	http      *http.Client
 
 	snapshotThreshold, trailingLogs int
-	// cleanUp lets Autopilot remove dead servers, as it does by default.
-	cleanUp bool
+	// with holds the history's features.
+	with map[string]bool
+	// clientAgents is empty without [withAgents].
+	clientAgents []*server
 	// crashSilence is how long the peers of a crashed server wait for its connections to end.
 	crashSilence time.Duration
 
@@ -114,6 +129,7 @@ type history struct {
 	tasks   sync.WaitGroup
 	streams atomic.Uint64 // of random numbers
 	leases  leases
+	writes  writes
 	formed  atomic.Bool
 }
 
@@ -154,13 +170,14 @@ func sleep(ctx context.Context, d time.Duration) bool {
 }
 
 func newHistory(t *testing.T, seed uint64, dir string) *history {
-	h := &history{t: t, seed: seed, dir: dir, trace: &trace{began: time.Now()}}
+	h := &history{t: t, seed: seed, dir: dir, trace: &trace{began: time.Now()}, writes: writes{byValue: map[string]written{}}}
+	h.with = map[string]bool{withFastTimers: true, withManySnapshots: true}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.reference, h.network = newReference(h.fail), memnet.New(h.random().Uint64(), latency)
 	h.client = h.clientHost()
 	h.http = &http.Client{Transport: &http.Transport{DialContext: h.client.Dial, MaxIdleConnsPerHost: 32, DisableCompression: true}}
 	random := h.random()
-	h.snapshotThreshold, h.trailingLogs = pick(random, 20, 20, 100, 16384), pick(random, 1, 5, 50)
+	h.snapshotThreshold, h.trailingLogs = pick(random, 20, 20, 100), pick(random, 1, 5, 50)
 	h.crashSilence = pick(random, 0, 2*time.Second)
 	return h
 }
@@ -175,7 +192,7 @@ func (h *history) addServers(multipliers ...int) {
 	for i, multiplier := range multipliers {
 		name := fmt.Sprint("s", i+1)
 		h.servers = append(h.servers, &server{
-			h: h, name: name, id: fmt.Sprintf("00000000-0000-0000-0000-00000000000%d", i+1), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}),
+			h: h, name: name, node: name, id: fmt.Sprintf("00000000-0000-0000-0000-00000000000%d", i+1), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}),
 			dir: filepath.Join(h.dir, name), disk: new(vfstest.Disk), multiplier: multiplier,
 		})
 	}
@@ -194,33 +211,60 @@ func (h *history) form() {
 func simulate(t *testing.T, seed uint64, dir string) *trace {
 	h := newHistory(t, seed, dir)
 	random := h.random()
+	h.chooseFeatures(random)
 	multipliers, longest := make([]int, pick(random, 3, 3, 3, 3, 5)), pick(random, 1, 1, 6)
 	for i := range multipliers {
-		multipliers[i] = pick(random, 1, 1, longest)
+		if multipliers[i] = pick(random, 1, 1, longest); !h.with[withFastTimers] {
+			multipliers[i] = consensus.DefaultMultiplier
+		}
 	}
 	h.addServers(multipliers...)
+	pick(random, h.servers...).old = h.with[withOldServer]
+	h.reference.setOldServer(h.with[withOldServer])
 	h.tasks.Go(h.compareServers)
 	h.form()
+	h.prepareFeatures()
+	var hosts *discovery
+	if h.with[withAgents] {
+		hosts = newDiscovery(h, 2)
+	}
 
 	load, stopLoad := context.WithCancel(h.ctx)
 	clients := h.startClients(load)
+	if hosts != nil {
+		clients.repeat(500*time.Millisecond, func(r *rand.Rand) { hosts.change(pick(r, hosts.clients...)) })
+	}
 	h.injectFaults()
 	h.trace.add("all faults have ended")
 	h.await("all servers are healthy voters", convergeTime, h.healthy)
 	stopLoad()
 	clients.finish()
 	h.await("all servers have the same state", convergeTime, h.converged)
+	if hosts != nil {
+		hosts.checkBadNews()
+	}
+	if h.with[withFullMemory] {
+		h.awaitRequest(h.leaderOrAny(), "DELETE /v1/kv/fill/?recurse", "")
+		h.awaitRequest(h.leaderOrAny(), "DELETE /v1/kv/spare/?recurse", "")
+		h.awaitRequest(h.leaderOrAny(), "DELETE /v1/kv/burst/?recurse", "")
+	}
 	h.checkLeases()
+	h.checkService()
+	h.changeServers(random)
 	h.reference.checkReplay()
+	h.checkWrites()
 
 	h.stop()
 	return h.trace
 }
 
+// agents returns the client agents and the servers that are not lost.
+func (h *history) agents() []*server { return append(h.present(), h.clientAgents...) }
+
 func (h *history) stop() {
 	h.cancel()
 	h.client.Kill(0)
-	for _, s := range h.servers {
+	for _, s := range slices.Concat(h.servers, h.clientAgents) {
 		if p := s.process.Load(); p != nil {
 			p.crash()
 			defer func() { <-p.ended }()
@@ -228,7 +272,9 @@ func (h *history) stop() {
 	}
 	h.tasks.Wait()
 	time.Sleep(2 * time.Minute) // the libraries do not wait for all their goroutines
-	if h.t.Failed() || *historiesFlag == 1 {
+	if h.t.Failed() {
+		h.t.Log(h.trace.save(h.seed))
+	} else if *historiesFlag == 1 {
 		h.t.Logf("trace:\n%s", h.trace)
 	}
 }
@@ -281,26 +327,35 @@ func (h *history) leader() *server {
 	return nil
 }
 
-// healthy returns an error unless Autopilot reports that all servers are healthy voters.
+func (h *history) leaderOrAny() *server { return cmp.Or(h.leader(), h.present()[0]) }
+
+// healthy returns an error unless Autopilot reports that all servers are healthy voters, except for lost ones.
 func (h *history) healthy() error {
 	leader := h.leader()
 	if leader == nil {
 		return errNoLeader
 	}
 	var health struct {
-		Servers []struct{ Healthy, Voter bool }
+		Servers []struct {
+			ID             string
+			Healthy, Voter bool
+		}
 	}
 	r, err := h.request(h.ctx, leader, "GET /v1/operator/autopilot/health", "", &health)
+	present := h.present()
+	if e, ok := errors.AsType[*statusError](err); ok && len(present) < len(h.servers) {
+		r.body, err = e.text, json.Unmarshal([]byte(e.text), &health)
+	}
 	if err != nil {
 		return err
 	}
 	voters := 0
 	for _, s := range health.Servers {
-		if s.Healthy && s.Voter {
+		if s.Healthy && s.Voter && slices.ContainsFunc(present, func(p *server) bool { return p.id == s.ID }) {
 			voters++
 		}
 	}
-	if voters != len(h.servers) {
+	if voters != len(present) {
 		return fmt.Errorf("the health report is %s", r.body)
 	}
 	return nil
@@ -309,7 +364,7 @@ func (h *history) healthy() error {
 // converged returns an error unless all servers have the reference's current state.
 func (h *history) converged() error {
 	want := h.reference.current().Index
-	for _, s := range h.servers {
+	for _, s := range h.present() {
 		p := s.running()
 		if p == nil {
 			return fmt.Errorf("%s is down", s.name)

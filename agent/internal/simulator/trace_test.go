@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -32,6 +34,27 @@ var rarePaths = map[string]string{
 	"lease expiry":          "etcd lease has ended",
 	"ZooKeeper expiry":      "ZooKeeper client has ended",
 	"lock delay":            "lock was acquired after a delay",
+
+	"ACLs":               "FEATURE " + withACLs,
+	"traffic policy":     "FEATURE " + withTraffic,
+	"bridge":             "FEATURE " + withBridge,
+	"old server":         "FEATURE " + withOldServer,
+	"refusal for memory": "refusing writes that add data",
+	"bad news":           "bad news has reached DNS",
+	"bad news when full": "bad news meets full servers",
+	"finished import":    "the import has finished",
+	"corrupt row":        "is corrupt",
+	"lost server":        "never returns",
+	"replaced server":    "is replaced",
+	"long absence":       "returns after minutes",
+	"rolling restart":    "in a rolling restart",
+	"check-and-set":      "a check-and-set succeeded",
+	"transaction":        "a transaction was read",
+	"sequential znode":   "a sequential znode was created",
+	"etcd lock":          "/v3/lock/lock succeeded",
+	"etcd election":      "/v3/election/campaign succeeded",
+	"etcd compaction":    "the etcd store was compacted",
+	"new etcd watch":     "a new etcd watch received",
 }
 
 // trace records the events of a history. The order of goroutines is not reproducible, so a
@@ -54,6 +77,17 @@ func (t *trace) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return strings.Join(t.lines, "\n")
+}
+
+// save writes the trace to a file that outlives the test, and returns a message with its name and its end.
+func (t *trace) save(seed uint64) string {
+	const shownBytes = 8 << 10
+	text := t.String()
+	name := filepath.Join(os.TempDir(), fmt.Sprintf("muster-history-%d.log", seed))
+	if err := os.WriteFile(name, []byte(text+"\n"), 0o600); err != nil {
+		return fmt.Sprintf("cannot save the trace: %v\n%s", err, text)
+	}
+	return fmt.Sprintf("the trace with the servers' logs is in %s, and ends with:\n%s", name, text[max(0, len(text)-shownBytes):])
 }
 
 // coverage counts the histories that reached each rare path.

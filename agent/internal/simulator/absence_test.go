@@ -1,0 +1,94 @@
+package simulator
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/state"
+)
+
+// lose ends a server for the rest of the faults. No other server loses its disk or its vote afterwards.
+func (n *nemesis) lose(s *server, _ *rand.Rand) {
+	n.changeMembers(func() {
+		n.mu.Lock()
+		p, busy := s.running(), s.busy
+		s.busy = true
+		n.mu.Unlock()
+		if p != nil && !busy {
+			s.lost.Store(true)
+			p.crash()
+			<-p.ended
+		}
+	})
+}
+
+// present returns the servers that are not lost.
+func (h *history) present() []*server {
+	return slices.DeleteFunc(slices.Clone(h.servers), func(s *server) bool { return s.lost.Load() })
+}
+
+// changeServers ends a history with what operators do over a longer time. The cluster must work after each step.
+func (h *history) changeServers(r *rand.Rand) {
+	for _, s := range h.servers {
+		switch course := r.IntN(8); {
+		case !s.lost.Load() || h.ctx.Err() != nil:
+		case course == 0:
+			sleep(h.ctx, 2*time.Minute)
+			h.trace.add("%s returns after minutes", s.name)
+			h.bringBack(s)
+		case course < 4:
+			h.trace.add("%s is replaced", s.name)
+			s.wipe()
+			s.id, s.node = "11111111"+s.id[8:], s.name+"-new"
+			h.bringBack(s)
+		default:
+			h.trace.add("%s never returns", s.name)
+		}
+	}
+	if len(h.present()) < len(h.servers) || !h.with[withOldServer] && r.IntN(10) > 0 {
+		return
+	}
+	for _, s := range h.servers {
+		if p := s.running(); p != nil && (s.old || !h.with[withOldServer]) {
+			h.trace.add("%s has its turn in a rolling restart", s.name)
+			p.stop()
+			<-p.ended
+			s.old = false
+			h.reference.setOldServer(false)
+			h.checkService()
+			h.bringBack(s)
+		}
+	}
+	h.await("the protocol version is recorded", convergeTime, func() error {
+		if got := h.reference.current().Protocol(); got != state.ProtocolVersion {
+			return fmt.Errorf("it is %d", got)
+		}
+		return nil
+	})
+}
+
+func (h *history) bringBack(s *server) {
+	if h.ctx.Err() != nil {
+		return
+	}
+	s.lost.Store(false)
+	s.start()
+	h.await(s.name+" is a healthy voter", 2*convergeTime, h.healthy)
+	h.checkService()
+}
+
+// checkService verifies that writes, sessions and tokens work while a quorum exists.
+func (h *history) checkService() {
+	h.await("the quorum accepts writes, sessions and tokens", convergeTime, func() error {
+		s := h.leaderOrAny()
+		_, err := h.request(h.ctx, s, "PUT /v1/kv/probe", "", nil)
+		_, sessionErr := h.request(h.ctx, s, "PUT /v1/session/create", `{"NodeChecks": [], "TTL": "1s"}`, nil)
+		if err = errors.Join(err, sessionErr); err == nil && h.with[withACLs] {
+			_, err = h.request(h.ctx, s, "PUT /v1/acl/token", "{}", nil)
+		}
+		return err
+	})
+}

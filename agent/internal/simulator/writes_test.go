@@ -1,0 +1,76 @@
+package simulator
+
+import (
+	"bytes"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/muster-sd/muster/agent/state"
+)
+
+// written is a write of a unique value, with any outcome.
+type written struct {
+	store store
+	// key is empty if it is not known in advance. Every entry with the value then counts as an effect.
+	key, value string
+	// refused is set if the response promised that the write had no effect.
+	refused bool
+}
+
+// writes holds those of a history by their value.
+type writes struct {
+	mu      sync.Mutex
+	byValue map[string]written
+}
+
+func (w *writes) add(one written) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.byValue[one.value[:strings.IndexByte(one.value, '.')+1]] = one
+}
+
+// refused reports whether an HTTP error promises that a write had no effect.
+func refused(err error) bool {
+	e, ok := errors.AsType[*statusError](err)
+	return ok && (slices.Contains([]int{http.StatusForbidden, http.StatusTooManyRequests, http.StatusRequestEntityTooLarge}, e.code) ||
+		strings.HasPrefix(e.text, "No cluster leader") || strings.Contains(e.text, "out of memory for data"))
+}
+
+// checkWrites verifies that no write took effect twice, and no refused one at all. Unlike the check at its
+// response, this also finds an attempt that was committed later.
+func (h *history) checkWrites() {
+	h.reference.mu.Lock()
+	defer h.reference.mu.Unlock()
+	effects := map[string]uint64{}
+	for i, e := range h.reference.entries {
+		if _, cmd, _ := state.Decode(e.Data); isUpload(cmd) {
+			continue
+		}
+		for rest := e.Data; ; {
+			_, rest, _ = bytes.Cut(rest, []byte(uniquePrefix))
+			digits, _, found := bytes.Cut(rest, []byte("."))
+			if !found {
+				break
+			}
+			value := uniquePrefix + string(digits) + "."
+			w, ok := h.writes.byValue[value]
+			if !ok || effects[value] == e.Index || w.key != "" && !strings.HasPrefix(w.store.lookUp(h.reference.steps[i+1].View, w.key), value) {
+				continue
+			}
+			if w.refused {
+				h.fail("the refused write of %s to %s took effect in entry %d", value, w.key, e.Index)
+			} else if effects[value] != 0 {
+				h.fail("the write of %s to %s took effect in the entries %d and %d", value, w.key, effects[value], e.Index)
+			}
+			effects[value] = e.Index
+		}
+	}
+}
+
+func isUpload(cmd any) bool {
+	_, ok := cmd.(*state.RestorePart)
+	return ok
+}
