@@ -1,4 +1,5 @@
-// Package parallel runs more tests at a time than there are processors.
+// Package parallel keeps the default test run short. It runs more tests at a time than there are processors,
+// and skips long ones.
 package parallel
 
 import (
