@@ -27,12 +27,13 @@ func (d *Deps) reconcileMembers(ctx context.Context) {
 	})
 }
 
-// onChange takes a step at once, after each change of the members, and when the time
-// is over that the step returns: soon, if it failed, which the log is told as trouble.
+// onChange takes a step at once, after each change of the members, after a restore, and when the time
+// that the step returns has passed. It logs a failed step as trouble, and retries it soon.
 func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again time.Duration, err error)) {
 	changed, cancel := d.Pool.Subscribe()
 	defer cancel()
 	for {
+		replaced := d.View().Gone()
 		wait, err := step()
 		if err != nil {
 			if ctx.Err() != nil {
@@ -52,6 +53,8 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 			timer.Stop()
 			return
 		case <-changed:
+			timer.Stop()
+		case <-replaced:
 			timer.Stop()
 		case <-timer.C:
 		}
@@ -251,8 +254,9 @@ func (d *Deps) memberLeft(ctx context.Context, m *gossip.Member) error {
 // nodeOf is a member's node as far as gossip knows it; of itself the leader
 // knows everything.
 func (d *Deps) nodeOf(m *gossip.Member) catalog.Node {
-	if catalog.SameName(m.Name, d.Self().Name) {
-		return d.Self()
+	// With another ID, m is a predecessor of the leader, as a restored snapshot can contain.
+	if self := d.Self(); catalog.SameName(m.Name, self.Name) && (m.ID == "" || strings.EqualFold(m.ID, self.ID)) {
+		return self
 	}
 	return catalog.Node{ID: m.ID, Name: m.Name, Address: m.Addr.String()}
 }
