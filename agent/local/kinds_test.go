@@ -18,6 +18,7 @@ import (
 	healthserver "google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 )
@@ -106,6 +107,7 @@ func (w *world) gate(t *testing.T, handler http.Handler) (address string, follow
 // TestEachKind takes a check of each kind through its states, and sees the
 // catalog follow within an interval and a second.
 func TestEachKind(t *testing.T) {
+	parallel.Long(t)
 	const interval = time.Second
 	w := newWorld(t)
 	t.Setenv("DOCKER_HOST", w.docker)

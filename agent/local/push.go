@@ -290,7 +290,7 @@ func (w *writer) deregister(ctx context.Context, gone removal, c *catalog.Deregi
 	switch {
 	case err == nil:
 		return true, nil
-	case !refused(err):
+	case !refused(err) || mvcc.CodeOf(err) == mvcc.DiskFull: // the removal stays pending until the disk has room
 		return false, err
 	case c.ServiceID != "":
 		w.tellRefusal(err, "service", deregistration, c.ServiceID)
