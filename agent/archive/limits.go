@@ -34,3 +34,6 @@ const (
 	restoreRoom      = 1 << 16
 	restoreRoomBytes = 16 << 20
 )
+
+// spillingProtocol is the first protocol version whose servers keep the upload of a restore on disk.
+const spillingProtocol = 9

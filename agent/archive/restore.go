@@ -186,7 +186,11 @@ func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) erro
 	if err := a.admitStores(view, discard); err != nil {
 		return err
 	}
-	if err := a.Replica.CheckRestore(view, 0); err != nil {
+	inMemory := int64(0)
+	if a.RequireVersion != nil && a.RequireVersion(spillingProtocol) != nil {
+		inMemory = size
+	}
+	if err := a.Replica.CheckRestore(view, inMemory); err != nil {
 		return err
 	}
 	own, theirs := a.Replica.Machine.View().Cluster(), view.Cluster()

@@ -72,7 +72,7 @@ func (s *Store) room(v *state.View) room {
 	application := min(v.Bytes()-v.DiscoveryBytes(), r.ceiling)
 	r.application, r.discovery = r.ceiling-v.Bytes(), r.ceiling+g.lowest.Discovery()-application-v.DiscoveryBytes()
 	if excess := g.heap - g.own.Heap(); excess > 0 {
-		r.application, r.ceiling, r.limit, r.heap = 0, min(v.Bytes(), r.ceiling), g.own, g.heap
+		r.application, r.limit, r.heap = 0, g.own, g.heap
 		r.discovery = min(r.discovery, g.own.Discovery()/2-excess)
 	}
 	return r
@@ -104,7 +104,12 @@ func (s *Store) Ceiling() int64 {
 		_, lowest := s.Memory()
 		return lowest.Data()
 	}
-	return s.room(s.Machine.View()).ceiling
+	v := s.Machine.View()
+	r := s.room(v)
+	if r.heap > 0 && s.Node.Leading() { // only the leader's heap stops growth
+		return min(v.Bytes(), r.ceiling)
+	}
+	return r.ceiling
 }
 
 // Full returns an error if this server leads, and KV, etcd and ZooKeeper data must not grow.
@@ -205,7 +210,7 @@ func (s *Store) reapAll(ctx context.Context) (struct{}, error) {
 // current state.
 func (s *Store) CheckRestore(restored *state.View, extra int64) error {
 	own, lowest := s.Memory()
-	if own.Bytes == lowest.Bytes && own.Source != memory.Configured {
+	if own.Bytes == lowest.Bytes && own.Source != memory.Configured && extra == 0 {
 		return nil // this server has loaded the state within that limit, which is better evidence than an estimate
 	}
 	current := s.Machine.View().Bytes()
