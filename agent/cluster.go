@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/jobs"
 	"github.com/muster-sd/muster/agent/membership"
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/self"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
@@ -47,7 +48,9 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 	if c.Server {
 		g.machine = state.NewMachine()
 		g.machine.Measure, g.machine.TempFile = p.telemetry.Applied, func() (*os.File, error) { return tempFile(n.dir) }
-		g.machine.Retired = func(bytes int64) { p.budget.Retire(bytes, p.memory.Limit().Outdated(g.machine.View().Bytes())) }
+		g.machine.Retired = func(bytes int64) {
+			p.budget.Retire(bytes, func() int64 { return p.memory.Limit().Outdated(g.machine.View().Bytes(), memory.Live()) })
+		}
 		view = g.machine.View
 		if p.network.Machine != nil {
 			p.network.Machine(g.machine)

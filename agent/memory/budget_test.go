@@ -131,13 +131,18 @@ func TestReadersOfOldDataAreAborted(t *testing.T) {
 		var aborted []string
 		abort := func(name string) func() { return func() { aborted = append(aborted, name) } }
 		defer b.Pin(abort("old")).Release()
-		b.Retire(6*mib, 10*mib)
+		b.Retire(6*mib, func() int64 { return 10 * mib })
 		defer reserve(Claim{Bytes: mib, Abort: abort("new")}).Release()
 		b.Pin(abort("done")).Release()
 		for _, want := range []string{"old", "old new", "old new"} {
-			if b.Retire(6*mib, 10*mib); strings.Join(aborted, " ") != want {
+			if b.Retire(6*mib, func() int64 { return 10 * mib }); strings.Join(aborted, " ") != want {
 				t.Errorf("aborted %v, want %s", aborted, want)
 			}
+		}
+		defer b.Pin(abort("last")).Release()
+		b.Retire(6*mib, func() int64 { return 10 * mib })
+		if b.Retire(0, func() int64 { return 5 * mib }); len(aborted) != 3 {
+			t.Errorf("after the data has grown: aborted %v", aborted)
 		}
 	})
 }

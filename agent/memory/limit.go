@@ -39,7 +39,14 @@ func (l Limit) Oversized() int64 { return l.Bytes / 100 * heapPercent }
 func (l Limit) Heap() int64 { return max(l.Oversized(), baseBytes) }
 
 // Outdated returns how many bytes of replaced rows slow readers may keep in memory beside the current data.
-func (l Limit) Outdated(data int64) int64 { return l.InFlight() + max(l.Data()+l.Discovery()-data, 0) }
+// A reader keeps only one version of a row that is replaced many times, so there is no bound while the live heap
+// shows that there is room.
+func (l Limit) Outdated(data, live int64) int64 {
+	if live < baseBytes/2+l.Data()+l.Discovery() {
+		return math.MaxInt64
+	}
+	return l.InFlight() + max(l.Data()+l.Discovery()-data, 0)
+}
 
 // Clients returns the capacity of the [Quota] for connections, streams and blocking queries.
 func (l Limit) Clients() int64 { return max(l.Bytes/clientShare, minClients) }

@@ -44,8 +44,6 @@ const (
 	clientShare = 4
 	minClients  = 32 << 20
 	groupFactor = 3
-	// retireStep is how many bytes of rows are replaced between searches for readers of old ones.
-	retireStep = 1 << 20
 	// limitAge is how long a detected limit is cached. Limits can change while the process runs.
 	limitAge = 250 * time.Millisecond
 )

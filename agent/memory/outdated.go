@@ -13,17 +13,23 @@ func (b *Budget) Pin(abort func()) *Reservation {
 	return r
 }
 
-// Retire records that bytes of stored rows were replaced or deleted. A reader keeps the rows that were current
-// at its start in memory, so Retire aborts the reservations that have outlasted more than limit bytes.
-func (b *Budget) Retire(bytes, limit int64) {
+// Retire records that a change has replaced or deleted bytes of stored rows. A reader keeps the rows that were current
+// at its start in memory, so Retire aborts the reservations that have outlasted more than limit bytes. The limit
+// falls as the data grows, so changes that replace nothing must be reported too.
+func (b *Budget) Retire(bytes int64, limit func() int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	before := b.retired
-	if b.retired += bytes; b.retired/retireStep == before/retireStep {
-		return
-	}
+	b.retired += bytes
+	allowed := int64(-1)
 	for r := range b.held {
-		if b.retired-r.retired > limit {
+		outlasted := b.retired - r.retired
+		if outlasted <= minInFlight/4 { // below any limit
+			continue
+		}
+		if allowed < 0 {
+			allowed = limit()
+		}
+		if outlasted > allowed {
 			b.counts.Aborted++
 			delete(b.held, r)
 			r.abort()

@@ -25,7 +25,7 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 		tx.notify()
 		retired += tx.memory.retired
 	}
-	if retired > 0 && m.Retired != nil {
+	if m.Retired != nil {
 		m.Retired(retired)
 	}
 	if mismatch != nil && m.OnMismatch != nil {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
@@ -69,6 +70,7 @@ func TestArchiveRoundTrip(t *testing.T) {
 }
 
 func TestDamagedArchiveIsNeverRead(t *testing.T) {
+	parallel.Long(t)
 	v := goldenView(t)
 	whole := archived(t, v)
 	want, _, err := VerifyArchive(bytes.NewReader(whole), nil)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
@@ -344,6 +345,7 @@ func TestRestoreWakesAllWhoWait(t *testing.T) {
 }
 
 func TestHistoryIsBoundedByBytes(t *testing.T) {
+	parallel.Long(t)
 	n := 200_000 // several times what it holds
 	if testing.Short() {
 		n = 60_000

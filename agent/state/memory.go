@@ -28,7 +28,7 @@ const (
 
 // storeTexts has the name of each store, and the command that frees its memory.
 var storeTexts = [uncounted]struct{ name, command string }{
-	catalogStore: {"the catalog", "muster services deregister -id=ID"},
+	catalogStore: {"the catalog", "muster services deregister -id=ID at the instance's agent, or PUT /v1/catalog/deregister"},
 	sessionStore: {"sessions", "curl -X PUT http://127.0.0.1:8500/v1/session/destroy/ID"},
 	aclStore:     {"ACLs", "muster acl token delete -accessor-id=ID"},
 	kvStore:      {"the KV store", "muster kv delete -recurse PREFIX"},

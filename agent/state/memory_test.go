@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/bridge"
@@ -112,6 +113,7 @@ var generatedRows = map[string]func(rowShape) any{
 const fewRows = "Fact KVMark HealthMark ACLMark ACLSource SessionMark PreparedQueryMark ZooKeeperCounter EtcdMeta Migration LogBasis RestorePart Protocol"
 
 func TestEstimateAgreesWithTheHeap(t *testing.T) {
+	parallel.Long(t)
 	for _, spec := range schema.rows.all {
 		generate := generatedRows[spec.name]
 		if generate == nil {

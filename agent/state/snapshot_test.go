@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // goldenView is the state that the golden snapshot holds: one row in each table
@@ -25,6 +27,7 @@ func goldenView(tb testing.TB) *View {
 }
 
 func TestDamagedSnapshotIsNeverRead(t *testing.T) {
+	parallel.Long(t)
 	var b bytes.Buffer
 	if err := WriteSnapshot(&b, goldenView(t)); err != nil {
 		t.Fatal(err)
