@@ -3,6 +3,7 @@ package agent
 import (
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/replica"
+	"net/netip"
 )
 
 // openBudget creates the budget that all front ends share.
@@ -11,9 +12,13 @@ func (p *process) openBudget() {
 	p.budget = memory.NewAgentBudget(p.memory.Limit)
 }
 
-// countConnection charges a client's connection to the memory limit, until done is called.
-func (p *process) countConnection(protocol string) (done func(), err error) {
+// countConnection charges a client's connection to the memory limit, until done is called. Remote clients cannot
+// exclude local ones, which report the health of this node's instances.
+func (p *process) countConnection(protocol string, client netip.Addr) (done func(), err error) {
 	quota, group := p.budget.Clients(), memory.Group{Kind: protocol + " connections"}
+	if client.IsLoopback() {
+		group.Kind = "local " + group.Kind
+	}
 	if err := quota.Take(group, memory.ConnectionBytes); err != nil {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ func openSockets(p *process, own *certs.Store, sockets *listen.Sockets) error {
 	c := p.config
 	wanted := listen.Config{
 		HTTP: c.HTTPAddrs, HTTPS: c.HTTPSAddrs, HTTPConnsPerClient: c.HTTPMaxConnsPerClient, DNS: c.DNSAddrs, Logger: p.logger,
-		AdmitHTTP: func() (func(), error) { return p.countConnection("HTTP") },
+		AdmitHTTP: func(client netip.Addr) (func(), error) { return p.countConnection("HTTP", client) },
 		TLS:       listen.TLS{Config: own.HTTPS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.part("http")},
 		DNSTLS:    c.DNSTLSAddrs,
 		SecureDNS: listen.TLS{Config: own.DNS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.part("dns")},
@@ -115,7 +115,7 @@ type clientPort struct {
 	// ready returns why no connection can be served yet. It may be nil.
 	ready func() error
 	// count is [process.countConnection].
-	count     func(protocol string) (done func(), err error)
+	count     func(protocol string, client netip.Addr) (done func(), err error)
 	telemetry *telemetry.Registry
 	logger    *slog.Logger
 
@@ -157,7 +157,7 @@ func (p *clientPort) admit(conn net.Conn) net.Conn {
 		p.rejected(conn.RemoteAddr(), fmt.Errorf("this address already has %d open connections, the limit set by limits.%s_max_conns_per_client", limit, p.name))
 		return nil
 	}
-	done, err := p.count(p.name)
+	done, err := p.count(p.name, client)
 	if err != nil {
 		p.perClient.Remove(client)
 		p.rejected(conn.RemoteAddr(), err)

@@ -14,7 +14,7 @@ import (
 type limitedListener struct {
 	net.Listener
 	open  Counter[netip.Addr]
-	admit func() (done func(), err error) // see [Config.AdmitHTTP]
+	admit func(netip.Addr) (done func(), err error) // see [Config.AdmitHTTP]
 
 	mu       sync.Mutex
 	limit    int                   // zero or below is none
@@ -60,7 +60,7 @@ func (l *limitedListener) count(client netip.Addr) (done func(), err error) {
 	}
 	closed := func() {}
 	if l.admit != nil {
-		if closed, err = l.admit(); err != nil {
+		if closed, err = l.admit(client); err != nil {
 			l.open.Remove(client)
 			return nil, err
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,7 +48,7 @@ type Config struct {
 	HTTPConnsPerClient int
 	// AdmitHTTP, unless it is nil, can refuse a TCP connection that is within that limit. done is called
 	// when the connection is closed.
-	AdmitHTTP func() (done func(), err error)
+	AdmitHTTP func(client netip.Addr) (done func(), err error)
 	// Unix is who may use the Unix sockets.
 	Unix Owner
 	// DNS are addresses that get a socket for UDP and one for TCP.

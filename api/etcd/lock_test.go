@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // post returns the lines of a gateway response, without spaces. In the requests, "bg==" is the name "n".
@@ -39,7 +40,8 @@ func expectLine(t *testing.T, lines <-chan string, want string) {
 }
 
 func TestLockWaitersSurviveALeaderChange(t *testing.T) {
-	ctx, cluster := parallel(t), agenttest.StartCluster(t, 3, 0, agenttest.Etcd())
+	parallel.Long(t)
+	ctx, cluster := runParallel(t), agenttest.StartCluster(t, 3, 0, agenttest.Etcd())
 	a := cluster.Followers()[0]
 	c := dial(t, a)
 	enter := func(ctx context.Context, lease int64) (<-chan string, pb.Watch_WatchClient) {

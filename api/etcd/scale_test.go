@@ -29,7 +29,7 @@ func startWithToken(t testing.TB) *agenttest.Agent {
 }
 
 func TestConcurrentWritesKeepTheirOwnOutcomes(t *testing.T) {
-	ctx := metadata.AppendToOutgoingContext(parallel(t), "token", appSecret)
+	ctx := metadata.AppendToOutgoingContext(runParallel(t), "token", appSecret)
 	c := dial(t, startWithToken(t))
 	var writers sync.WaitGroup
 	var revisions sync.Map
@@ -50,7 +50,7 @@ func TestConcurrentWritesKeepTheirOwnOutcomes(t *testing.T) {
 }
 
 func TestLeaseNeedsAllItsKeys(t *testing.T) {
-	ctx, c := parallel(t), dial(t, startWithToken(t))
+	ctx, c := runParallel(t), dial(t, startWithToken(t))
 	root, app := metadata.AppendToOutgoingContext(ctx, "token", rootSecret), metadata.AppendToOutgoingContext(ctx, "token", appSecret)
 	for extra, want := range map[string]error{"/b/x": nil, "/a0": rpctypes.ErrGRPCPermissionDenied, "/b/secret": rpctypes.ErrGRPCPermissionDenied} {
 		lease := must(c.LeaseGrant(root, &pb.LeaseGrantRequest{TTL: 600})).ID
@@ -62,7 +62,7 @@ func TestLeaseNeedsAllItsKeys(t *testing.T) {
 }
 
 func TestGrowthIsRefusedAtTheMemoryLimit(t *testing.T) {
-	ctx := parallel(t)
+	ctx := runParallel(t)
 	cluster := agenttest.StartCluster(t, 1, 0, agenttest.Etcd(), agenttest.HCL(`limits { memory_bytes = 67108864 }`))
 	a := cluster.Servers[0]
 	c := dial(t, a)

@@ -114,7 +114,11 @@ func (s *server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	if s.lacksLeader(stream.Context()) {
 		return rpctypes.ErrGRPCNoLeader
 	}
-	group := memory.Group{Kind: "etcd streams"}
+	group := memory.Group{Kind: "etcd streams without a valid token"}
+	if s.authenticated(stream.Context()) {
+		group.Kind = "etcd streams with this token"
+		group.Token, _ = s.token(stream.Context())
+	}
 	if err := s.Budget.Clients().Take(group, memory.StreamBytes); err != nil {
 		return status.Error(codes.Unavailable, err.Error()) // clients retry, at another server if they know one
 	}

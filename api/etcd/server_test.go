@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 type client struct {
@@ -44,12 +45,12 @@ func dial(t testing.TB, a *agenttest.Agent) client {
 }
 
 func start(t *testing.T, options ...agenttest.Option) (context.Context, *agenttest.Agent, client) {
-	ctx := parallel(t)
+	ctx := runParallel(t)
 	a := agenttest.Start(t, append(options, agenttest.Etcd())...)
 	return ctx, a, dial(t, a)
 }
 
-func parallel(t *testing.T) context.Context {
+func runParallel(t *testing.T) context.Context {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -136,6 +137,7 @@ func TestLimits(t *testing.T) {
 }
 
 func TestQuotaAndAlarms(t *testing.T) {
+	parallel.Long(t)
 	ctx, _, c := start(t, agenttest.HCL(`etcd { quota_bytes = 10000 }`))
 	must(c.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}))
 	expect(t, c.put(ctx, "a", 0, 0), rpctypes.ErrGRPCNoSpace)
@@ -228,7 +230,8 @@ func TestSnapshotRestore(t *testing.T) {
 }
 
 func TestFollowerAndFailover(t *testing.T) {
-	ctx := parallel(t)
+	parallel.Long(t)
+	ctx := runParallel(t)
 	cluster := agenttest.StartCluster(t, 3, 0, agenttest.Etcd())
 	c := dial(t, cluster.Followers()[0])
 	if members := must(c.MemberList(ctx, &pb.MemberListRequest{})).Members; len(members) != 3 {

@@ -31,6 +31,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/api/xds"
 )
 
@@ -227,6 +228,7 @@ func TestInvalidRequests(t *testing.T) {
 }
 
 func TestACLs(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const management, reader = "11111111-2222-4333-8444-000000000000", "11111111-2222-4333-8444-000000000001"
 	var log agenttest.Buffer
@@ -264,6 +266,7 @@ func TestACLs(t *testing.T) {
 }
 
 func TestTLSAndConnectionLimit(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	ca := certstest.NewAuthority(t, "ca")
 	pair := ca.Issue(t, "agent")
@@ -301,6 +304,7 @@ func TestTLSAndConnectionLimit(t *testing.T) {
 
 // Without a quorum, clients keep their endpoints and new clients get them.
 func TestOutage(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	cluster := agenttest.StartCluster(t, 3, 1, agenttest.XDS())
 	a := cluster.Clients[0]
@@ -330,6 +334,7 @@ func TestOutage(t *testing.T) {
 
 // An agent that leaves takes its instances with it, but must not empty its own clients.
 func TestLeavingAgent(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	cluster := agenttest.StartCluster(t, 3, 1, agenttest.XDS())
 	for _, a := range []*agenttest.Agent{cluster.Clients[0], cluster.Followers()[0]} {

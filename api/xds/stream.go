@@ -36,6 +36,8 @@ type stream struct {
 	identified  bool
 	defaultType string // of requests that name none
 	token, zone string
+	envoy       bool
+	group       memory.Group // to which the stream is charged
 
 	// names holds the sorted listener and cluster names that were last sent, by type.
 	names         map[string][]string
@@ -59,11 +61,12 @@ func newStream(s *Server, client discovery.AggregatedDiscoveryService_StreamAggr
 
 func (s *stream) serve() error {
 	ctx, began := s.client.Context(), time.Now()
-	err := s.take(streamGroup, memory.StreamBytes)
+	s.group = memory.Group{Kind: "xDS streams without a request"}
+	err := s.take(s.group, memory.StreamBytes)
 	if err == nil {
 		err = s.exchange(ctx)
 		s.keepOnly(nil)
-		s.config.Budget.Clients().Return(streamGroup, memory.StreamBytes)
+		s.config.Budget.Clients().Return(s.group, memory.StreamBytes)
 	}
 	if code := status.Code(err); errors.Is(err, io.EOF) || code == codes.Canceled || code == codes.Unavailable {
 		return nil
@@ -118,7 +121,9 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 	r.TypeUrl = cmp.Or(r.TypeUrl, s.defaultType)
 	names, err := namesOf(r)
 	if err == nil && !s.identified {
-		err = s.identify(ctx, r)
+		if err = s.identify(ctx, r); err == nil {
+			err = s.moveTo(memory.Group{Kind: "xDS streams with this token", Token: s.token})
+		}
 	}
 	if err != nil {
 		return err
@@ -154,10 +159,10 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 }
 
 // repeats reports whether a request for assignments equals the previous one. Envoy sends it for a new or changed
-// cluster, which is not used until the assignment arrives again.
+// cluster, which is not used until the assignment arrives again. It may add or remove other clusters in the same request.
 func (s *stream) repeats(r *discovery.DiscoveryRequest, names []string) bool {
 	return r.ResponseNonce != "" && r.ResponseNonce == s.acknowledged && r.ErrorDetail == nil &&
-		len(names) == len(s.subscriptions) && !slices.ContainsFunc(names, func(name string) bool { return s.subscriptions[name] == nil })
+		(s.envoy || len(names) == len(s.subscriptions) && !slices.ContainsFunc(names, func(name string) bool { return s.subscriptions[name] == nil }))
 }
 
 // namesOf validates a request and returns its distinct resource names in order, without wildcards.
@@ -185,6 +190,7 @@ func checkLength(what, value string) error {
 
 // identify takes the zone and the token from the first request, and rejects an invalid token.
 func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest) error {
+	s.envoy = r.GetNode().GetUserAgentName() == "envoy"
 	s.identified, s.zone = true, cmp.Or(r.GetNode().GetLocality().GetZone(), s.config.Zone)
 	if err := checkLength("node.locality.zone", s.zone); err != nil || s.config.Resolve == nil {
 		return err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -34,7 +33,15 @@ func (sub *subscription) latest() *update {
 	return sub.feed.latest.Load()
 }
 
-var streamGroup = memory.Group{Kind: "xDS streams"}
+// moveTo charges the stream to another group.
+func (s *stream) moveTo(g memory.Group) error {
+	if err := s.take(g, memory.StreamBytes); err != nil {
+		return err
+	}
+	s.config.Budget.Clients().Return(s.group, memory.StreamBytes)
+	s.group = g
+	return nil
+}
 
 func subscriptionGroup(token string) memory.Group {
 	return memory.Group{Kind: "xDS subscriptions with this token", Token: token}
@@ -90,7 +97,7 @@ func (s *stream) attach(ctx context.Context) (err error) {
 		}
 	}
 	s.recheck = nil
-	var confirmed func() bool
+	outage := false
 	for name, sub := range s.subscriptions {
 		if sub.feed != nil {
 			continue
@@ -102,9 +109,13 @@ func (s *stream) attach(ctx context.Context) (err error) {
 			continue
 		}
 		if s.recheck == nil {
-			s.recheck, confirmed = time.After(recheckWait), sync.OnceValue(func() bool { return s.isHidden(ctx, name) })
+			s.recheck = time.After(recheckWait)
 		}
-		if sub.hidden == nil && confirmed() {
+		if sub.hidden != nil || outage {
+			continue
+		}
+		hidden, err := s.isHidden(ctx, name)
+		if outage = err != nil; hidden {
 			sub.hidden = &update{assignment: encodeAssignment(name, nil), filtered: true}
 		}
 	}
@@ -113,11 +124,11 @@ func (s *stream) attach(ctx context.Context) (err error) {
 
 // isHidden reports whether a server confirms that the token sees no instance of a resource. The permissions may
 // otherwise stem from the ACL down policy, and an outage must not empty an assignment.
-func (s *stream) isHidden(ctx context.Context, name string) bool {
+func (s *stream) isHidden(ctx context.Context, name string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	o := mvcc.ReadOptions{Mode: mvcc.Stale, Token: cmp.Or(s.token, s.config.Settings().DefaultToken)}
 	value, _, err := s.config.Store.Read(ctx, o, queryOf(name))
 	entries, _ := value.([]health.Entry)
-	return err == nil && len(entries) == 0
+	return err == nil && len(entries) == 0, err
 }
