@@ -165,6 +165,29 @@ func BenchmarkUDP(b *testing.B) {
 	}
 }
 
+// BenchmarkEcho compares the smallest query with a socket that returns each packet unchanged.
+func BenchmarkEcho(b *testing.B) {
+	echo, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer echo.Close()
+	go func() {
+		packet := make([]byte, dns.MinMsgSize)
+		for n, from, err := echo.ReadFromUDPAddrPort(packet); err == nil; n, from, err = echo.ReadFromUDPAddrPort(packet) {
+			_, _ = echo.WriteToUDPAddrPort(packet[:n], from)
+		}
+	}()
+	_, packed := benchCases[0].request(b)
+	own := run(b, benchLookup(benchCases[0].instances), "127.0.0.1:0").udp
+	var ratios []float64
+	for b.Loop() {
+		ratios = append(ratios, flood(b, echo.LocalAddr().String(), packed, 300*time.Millisecond)/flood(b, own, packed, 300*time.Millisecond))
+	}
+	slices.Sort(ratios)
+	b.ReportMetric(ratios[len(ratios)/2], "times-echo")
+}
+
 func bareServer(b *testing.B, fixed *dns.Msg) string {
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {

@@ -23,6 +23,8 @@ type plan struct {
 	// aliases is set if no available instance has an IP address, and some has a host name. The candidates of an
 	// address query are then those.
 	aliases bool
+	// fallback, unless it is nil, has the instances with IP addresses, in case no host name can be resolved.
+	fallback *plan
 }
 
 // planKey holds everything but the entries that a plan depends on.
@@ -83,37 +85,35 @@ func listed(d *health.Distribution) []health.Candidate {
 // instance has an address of either family: resolvers cache an alias for all query types, where it would hide the
 // addresses (RFC 1034 §3.6.2). That does not concern the weighted name, whose answers are not cached.
 func (q *query) planAddresses(p *plan, entries []health.Entry, caller health.Caller, weighted bool) {
-	hasIP, hasHost := false, false
+	hasIP, hasHost, hasFamily := false, false, false
 	for _, tier := range p.distribution.Tiers {
 		for _, s := range tier {
 			at, _ := q.instanceAddress(s.Entry, dns.TypeANY)
 			hasIP, hasHost = hasIP || at.ip.IsValid(), hasHost || at.host != ""
+			at, _ = q.instanceAddress(s.Entry, q.qtype)
+			hasFamily = hasFamily || at.ip.IsValid()
 		}
 	}
 	p.aliases = hasHost && !hasIP
 	if !p.aliases && q.qtype != dns.TypeA && q.qtype != dns.TypeAAAA && q.qtype != dns.TypeANY {
 		return
 	}
+	// Host names alone must not answer for one family, or dual-stack clients would send them all their calls.
+	drawsHosts := weighted && hasHost && hasFamily
 	caller.Reaches = func(e *health.Entry) bool {
 		at, _ := q.instanceAddress(e, q.qtype)
-		return at.ip.IsValid() || at.host != "" && (p.aliases || weighted)
+		return at.ip.IsValid() || at.host != "" && (p.aliases || drawsHosts)
 	}
 	reached := health.Distribute(entries, caller)
 	if reached.First() != nil { // otherwise the name exists, but has no records of this type
 		p.distribution = reached
 	}
 	places := map[netip.Addr]int{}
-	candidates := listed(reached)
-	if weighted && hasHost && hasIP { // in case that no host name among them can be resolved
-		caller.Reaches = func(e *health.Entry) bool {
-			at, _ := q.instanceAddress(e, q.qtype)
-			return at.ip.IsValid()
-		}
-		for _, s := range health.Distribute(entries, caller).First() {
-			candidates = append(candidates, health.Candidate{Entry: s.Entry})
-		}
+	if drawsHosts {
+		caller.Reaches = nil
+		p.fallback = q.newPlan(entries, caller, false)
 	}
-	for _, c := range candidates {
+	for _, c := range listed(reached) {
 		at, _ := q.instanceAddress(c.Entry, q.qtype)
 		if i, ok := places[at.ip]; ok && at.ip.IsValid() {
 			p.candidates[i].Weight += c.Weight

@@ -36,7 +36,9 @@ func (q *query) answerService(n name) {
 		q.needsAll = weighted
 		q.addServiceRecords(new(q.shuffle(p)), ttl)
 	case weighted && !p.aliases:
-		q.addDrawnAddress(new(q.shuffleByWeight(p)))
+		if q.addDrawnAddress(new(q.shuffleByWeight(p))); len(q.reply.Answer) == 0 && p.fallback != nil {
+			q.addDrawnAddress(new(q.shuffleByWeight(p.fallback)))
+		}
 	case weighted:
 		q.addAlias(new(q.shuffleByWeight(p)), 0)
 	default:

@@ -193,3 +193,14 @@ func BenchmarkServiceSize(b *testing.B) {
 		})
 	}
 }
+
+// Clients prefer IPv6, so a host name that alone answered AAAA queries would get all their calls.
+func TestHostNameDoesNotTakeOverAFamily(t *testing.T) {
+	s := newServer(t, &sharedLookup{[]health.Entry{
+		instance(&catalog.Node{Name: "a"}, catalog.Service{Name: "web", Address: "20010db8000000000000000000000001.addr.dc1.consul"}, health.Passing),
+		instance(&catalog.Node{Name: "b"}, catalog.Service{Name: "web", Address: "10.0.0.2"}, health.Passing),
+	}})
+	if reply := s.Answer(t.Context(), question("web.weighted.consul", "AAAA"), UDP); len(reply.Answer) != 0 || reply.Rcode != dns.RcodeSuccess {
+		t.Errorf("got %v", reply)
+	}
+}

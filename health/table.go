@@ -55,12 +55,15 @@ func (t Table) mark(name string, w *mvcc.Watch) uint64 {
 // Service returns the result of a [ServiceQuery].
 func (t Table) Service(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry, uint64) {
 	entries, index := t.join(c, q, w)
-	if traffic := t.Traffic(c, q.Service); traffic.policy != nil {
-		for i := range entries {
-			traffic.Apply(&entries[i])
-		}
+	traffic := t.Traffic(c, q.Service)
+	if traffic.policy == nil {
+		return entries, index
 	}
-	return entries, index
+	traffic.percentages = nil // they refer to the selected instances
+	for i := range entries {
+		traffic.Apply(&entries[i])
+	}
+	return Reweigh(entries, Caller{}), index
 }
 
 // Select returns the instances of a [ServiceQuery] that are available to a caller with its own health rules, with

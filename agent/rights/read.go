@@ -351,8 +351,10 @@ func ownToken(v *state.View, e *prepared.Execute) string {
 func keepIn[T any](may func(T) bool) filter {
 	return func(value any) (any, bool) {
 		all := value.([]T)
-		shown := keep(all, may)
-		return shown, len(shown) < len(all)
+		if !slices.ContainsFunc(all, func(e T) bool { return !may(e) }) {
+			return all, false // caches recognize the same list
+		}
+		return keep(all, may), true
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 func expect(t *testing.T, r *Client, tcp bool, want string) {
@@ -74,6 +76,7 @@ func TestExpiredAnswerAfterTimeouts(t *testing.T) {
 }
 
 func TestUnresponsiveTCP(t *testing.T) {
+	parallel.Long(t)
 	for _, c := range []struct {
 		name                    string
 		tcp, truncated, lateTCP bool

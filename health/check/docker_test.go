@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -106,6 +107,7 @@ func fakeDocker(t *testing.T) (host string) {
 }
 
 func TestDocker(t *testing.T) {
+	parallel.Long(t)
 	t.Setenv("DOCKER_HOST", fakeDocker(t))
 	for container, want := range map[string]struct {
 		status health.Status

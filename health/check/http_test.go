@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -247,6 +248,7 @@ func answer(text string) func(net.Conn) {
 }
 
 func TestHTTPBadPeers(t *testing.T) {
+	parallel.Long(t)
 	hangs := map[string]bool{"says nothing": true, "a body that stops half-way": true, "a failure whose body stops": true}
 	for _, c := range []struct {
 		about  string

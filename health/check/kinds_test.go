@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/muster-sd/muster/agent/exectest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -73,6 +74,7 @@ var badPeers = []struct {
 
 // TestBadPeers runs all network checks against bad peers, with and without TLS.
 func TestBadPeers(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const short = 200 * time.Millisecond
 	for _, peer := range badPeers {
@@ -310,6 +312,7 @@ func fakeSystemctl(t *testing.T, units map[string]string) (program string) {
 }
 
 func TestOSService(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	program := fakeSystemctl(t, map[string]string{
 		"good": "LoadState=loaded ActiveState=active SubState=running NRestarts=0", "--odd": "LoadState=loaded ActiveState=active SubState=exited",

@@ -7,11 +7,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // TestNoZombies makes this process reap orphans, as the init process of a container
 // does, and kills scripts that have child processes.
 func TestNoZombies(t *testing.T) {
+	parallel.Long(t)
 	const prctlSubreaper = 36 // PR_SET_CHILD_SUBREAPER of prctl(2)
 	if _, _, fault := syscall.RawSyscall(syscall.SYS_PRCTL, prctlSubreaper, 1, 0); fault != 0 {
 		t.Skipf("cannot collect orphans here: %v", fault)

@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -107,6 +108,7 @@ func alive(pid int) bool {
 }
 
 func TestScriptTimeout(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	mine := newChild(t)
 	d := shell(mine.spawn() + "echo so far; wait")
