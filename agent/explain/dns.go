@@ -142,7 +142,7 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		case !visible[nameOf(entry)]:
 			shown.Reason, shown.Denied = denial, true
 		case entry.Drained():
-			shown.Reason = trafficReasons(entry).Text
+			shown.Reason = trafficReasons(entry, false).Text
 		case !verdict.Answered && (x.Query == "" || !taken):
 			shown.Verdict = verdict
 			shown.Reason = checksText(entry, verdict.Checks)

@@ -164,6 +164,7 @@ type explanation struct {
 	// distribution and shares are set by [explanation.distribute].
 	distribution *health.Distribution
 	shares       map[instance]health.Share
+	percentages  bool
 }
 
 func (e *Explainer) explanation(found *state.Reasons) *explanation {
@@ -212,7 +213,7 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 		out.Checks = append(out.Checks, x.check(&r.Checks[i]))
 	}
 	out.DNS = api.DNSVerdict{Default: byDNS(entry, false), Configured: byDNS(entry, x.onlyPassing), Remark: remark(out)}
-	out.Passing, out.Traffic = byPassing(entry), trafficReasons(entry)
+	out.Passing, out.Traffic = byPassing(entry), trafficReasons(entry, x.percentages)
 	share := x.shares[nameOf(entry)]
 	out.Share, out.Standby, out.DNS.Configured.Weight = share.Fraction, standbyText(share), share.Weight
 	if x.XDSOmits != nil && !x.remote {

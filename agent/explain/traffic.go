@@ -9,14 +9,17 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// trafficReasons describes the effect of the traffic policy on an instance, or returns nil.
-func trafficReasons(e *health.Entry) *api.TrafficReasons {
+// trafficReasons describes the effect of the traffic policy on an instance, or returns nil. percentages is set
+// if some rule gives instances a percentage.
+func trafficReasons(e *health.Entry, percentages bool) *api.TrafficReasons {
 	var effects []string
 	switch {
 	case e.Drained():
 		effects = append(effects, "the traffic policy drains it")
 	case e.Group != 0:
 		effects = append(effects, fmt.Sprintf("the traffic policy gives the instances of its rule %v%% together", float64(e.GroupShare)/100))
+	case e.Reweighted && percentages:
+		effects = append(effects, "it shares what the traffic policy's percentages leave")
 	case e.Reweighted:
 		effects = append(effects, fmt.Sprintf("the traffic policy sets its weight to %d", e.Service.Weights.Passing))
 	}
@@ -34,6 +37,7 @@ func (x *explanation) distribute(instances []state.Reason) {
 	entries := make([]health.Entry, len(instances))
 	for i := range instances {
 		entries[i] = *entryOf(&instances[i])
+		x.percentages = x.percentages || entries[i].Group != 0
 	}
 	caller := health.Caller{OnlyPassing: x.onlyPassing}
 	if !x.remote {

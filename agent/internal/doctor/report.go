@@ -137,7 +137,7 @@ func (f *findings) checkRejected(r Report) {
 			Fix:     fmt.Sprintf("Correct the definition. The log on %s has the cause.", r.Node), Command: logCommand}
 		switch {
 		case e.Full:
-			out.Fix, out.Command = fmt.Sprintf("Free memory or disk space on the servers (%s). The agent then registers it again.", e.Cause), "muster doctor"
+			out.Fix = "Free memory or disk space on the servers, as the findings about them describe. The agent then registers it again."
 		case e.Cause != "":
 			out.Fix, out.Command = fmt.Sprintf("Correct the definition on %s (%s), and reload it there.", r.Node, e.Cause), reloadCommand
 		case r.ACLs && e.Service != "":

@@ -101,7 +101,7 @@ type trafficListRunner struct{ trafficShowRunner }
 
 func (r *trafficListRunner) Run(streams cli.Streams, _ []string) error {
 	var policies []health.TrafficPolicy
-	if err := r.get("/v1/traffic", &policies); err != nil {
+	if err := getJSON(&r.connection, "/v1/traffic", &policies); err != nil {
 		return fmt.Errorf("cannot list the traffic policies: %w", err)
 	}
 	if r.format == cli.FormatJSON {

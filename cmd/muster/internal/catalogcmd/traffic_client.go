@@ -31,8 +31,8 @@ func (c *trafficClient) Define(flags *flag.FlagSet) {
 	c.connection.DefineServer(flags)
 }
 
-func (c *trafficClient) get(path string, result any) error {
-	body, err := c.connection.Open(context.Background(), path, url.Values{})
+func getJSON(connection *cli.Connection, path string, result any) error {
+	body, err := connection.Open(context.Background(), path, url.Values{})
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func (c *trafficClient) get(path string, result any) error {
 // policy returns the policy of a service, or an empty one.
 func (c *trafficClient) policy(service string) (*health.TrafficPolicy, error) {
 	p := &health.TrafficPolicy{Service: service, Weights: []health.WeightRule{}}
-	if err := c.get("/v1/traffic/"+url.PathEscape(service), p); err != nil && !errors.Is(err, api.StatusError{Code: http.StatusNotFound}) {
+	if err := getJSON(&c.connection, "/v1/traffic/"+url.PathEscape(service), p); err != nil && !errors.Is(err, api.StatusError{Code: http.StatusNotFound}) {
 		return nil, fmt.Errorf("cannot read the traffic policy of %q: %w", service, err)
 	}
 	return p, nil
@@ -55,7 +55,7 @@ func (c *trafficClient) instances(service string) ([]health.Entry, error) {
 		api.ServiceEntry
 		FailOpen bool
 	}
-	if err := c.get("/v1/health/service/"+url.PathEscape(service), &found); err != nil {
+	if err := getJSON(&c.connection, "/v1/health/service/"+url.PathEscape(service), &found); err != nil {
 		return nil, fmt.Errorf("cannot read the instances of %q: %w", service, err)
 	}
 	entries := make([]health.Entry, len(found))
@@ -96,7 +96,7 @@ type instance struct {
 // shares returns where the agent sends the calls to a service.
 func (c *trafficClient) shares(service string) (*serviceShares, error) {
 	shares := new(serviceShares)
-	switch err := c.get("/v1/shares/"+url.PathEscape(service), shares); {
+	switch err := getJSON(&c.connection, "/v1/shares/"+url.PathEscape(service), shares); {
 	case errors.Is(err, api.StatusError{Code: http.StatusNotFound}):
 		shares.Warnings = []string{"this agent does not report shares; that requires Muster 0.5."}
 	case err != nil:

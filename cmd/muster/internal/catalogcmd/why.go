@@ -196,6 +196,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	default:
 		report.now, report.changes = r.now(), r.changes
 		err = report.print(streams.Out)
+		r.warnOfShares(streams, response)
 	}
 	switch {
 	case err != nil:
@@ -206,6 +207,16 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 		return cli.ExitStatus(cli.ExitFailed)
 	}
 	return nil
+}
+
+// warnOfShares names the clients that cannot follow the printed shares. Older agents report neither.
+func (r *whyRunner) warnOfShares(streams cli.Streams, response *whyResponse) {
+	var shares serviceShares
+	if response.Answering > 1 && getJSON(&r.connection, "/v1/shares/"+url.PathEscape(response.Service), &shares) == nil {
+		for _, warning := range shares.Warnings {
+			fmt.Fprintf(streams.Err, "Warning: %s\n", cli.Printable(warning))
+		}
+	}
 }
 
 // fetch queries an endpoint that the client library does not support.
