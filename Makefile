@@ -53,13 +53,13 @@ all: build lint test
 build:
 	$(call TIMEOUT,$(LIMIT_BUILD)) env CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o bin/muster ./cmd/muster
 
-## test: run the default tests
+## test: run the tests that need only the prerequisites, including the long ones
 test:
-	go test -timeout $(LIMIT_TEST) ./...
+	go test -timeout $(LIMIT_TEST) -run . ./...
 
 ## race: run the short tests with the race detector
 race:
-	CGO_ENABLED=1 go test -race -short -cpu=1 -parallel=4 -timeout $(LIMIT_RACE) ./...
+	CGO_ENABLED=1 go test -race -short -cpu=1 -parallel=4 -timeout $(LIMIT_RACE) -run . ./...
 
 ## lint: run gofmt, vet and staticcheck
 lint:

@@ -20,6 +20,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
@@ -54,7 +55,10 @@ func grant(t *testing.T, a *agenttest.Agent, n int, rules string) (secret string
 
 // TestAccessInACluster asks every agent of a cluster with tokens that may see a part, and
 // again after the leader has gone.
-func TestAccessInACluster(t *testing.T) { agenttest.Virtual(t, testAccessInACluster) }
+func TestAccessInACluster(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testAccessInACluster)
+}
 
 func testAccessInACluster(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 1, controlled()...)
@@ -140,6 +144,7 @@ func logInAndOut(t *testing.T, a *agenttest.Agent) {
 
 // The Kubernetes API is a real HTTPS server, so this test runs in real time.
 func TestLoginFromKubernetesAtAClientAgent(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	logInFromKubernetes(t, agenttest.StartCluster(t, 1, 1, controlled()...).Clients[0])
 }

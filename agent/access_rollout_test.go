@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // Access control comes to a cluster that is in use, in the steps of the manual. Clients that
 // know nothing of tokens go on by those of their agents. Nobody notices, but those who use an
 // agent while it restarts.
 func TestAccessComesToARunningCluster(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, testAccessComesToARunningCluster)
 }
 

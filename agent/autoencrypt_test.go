@@ -18,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
@@ -50,6 +51,7 @@ func generatedRoot(t *testing.T, server *agenttest.Agent) *certstest.Pair {
 }
 
 func TestAutoEncrypt(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const (
 		management = "11111111-0000-4000-8000-000000000001"
@@ -120,6 +122,7 @@ func TestAutoEncrypt(t *testing.T) {
 // The servers have neither ACLs nor verify_server_hostname, so only the issuer tells an
 // auto_encrypt certificate from theirs.
 func TestAutoEncryptGrantsOnlyAClientIdentity(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	ca, dir, log := certstest.NewAuthority(t, "ca"), t.TempDir(), new(buffer)
 	server := agenttest.Start(t, issuing(t, ca))

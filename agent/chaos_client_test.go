@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // failoverTime is how long a request to a silent server may take, in virtual time.
@@ -40,6 +41,7 @@ func testClientAsksAnotherThanSilentServers(t *testing.T) {
 // A change that was sent to a server which then says nothing at all may have been made:
 // it fails soon, and says so, and the next ones go to another server.
 func TestClientWritesElsewhereThanToSilentServers(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, testClientWritesElsewhereThanToSilentServers)
 }
 

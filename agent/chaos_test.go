@@ -16,6 +16,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // How long clusters in this process are treated badly.
@@ -438,7 +439,10 @@ func (x *trial) run(faults ...chaosFault) {
 	}
 }
 
-func TestChaosThreeServers(t *testing.T) { agenttest.Virtual(t, testChaosThreeServers) }
+func TestChaosThreeServers(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testChaosThreeServers)
+}
 
 func testChaosThreeServers(t *testing.T) {
 	x := newTrial(t, seedOf(t), 3, 1)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/operator"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // writeKey writes a key through an agent.
@@ -24,7 +25,10 @@ func readKey(t *testing.T, a *agenttest.Agent, key, query string) (string, error
 	return a.ReadKey(t.Context(), key, query)
 }
 
-func TestClusterAnswersEverywhere(t *testing.T) { agenttest.Virtual(t, testClusterAnswersEverywhere) }
+func TestClusterAnswersEverywhere(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testClusterAnswersEverywhere)
+}
 
 func testClusterAnswersEverywhere(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 2)
@@ -158,7 +162,10 @@ func testPartedLeaderAnswersNothing(t *testing.T) {
 	sameState(t, c)
 }
 
-func TestServersMoveWithoutHands(t *testing.T) { agenttest.Virtual(t, testServersMoveWithoutHands) }
+func TestServersMoveWithoutHands(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testServersMoveWithoutHands)
+}
 
 func testServersMoveWithoutHands(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 0)
@@ -185,6 +192,7 @@ func testServersMoveWithoutHands(t *testing.T) {
 }
 
 func TestWipedServerComesBackWithoutAVote(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, testWipedServerComesBackWithoutAVote)
 }
 

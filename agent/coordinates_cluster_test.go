@@ -8,11 +8,15 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // Agents find out how far they are from each other, and lists at any of them begin with what
 // is near.
-func TestWhatIsNearComesFirst(t *testing.T) { agenttest.Virtual(t, testWhatIsNearComesFirst) }
+func TestWhatIsNearComesFirst(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testWhatIsNearComesFirst)
+}
 
 func testWhatIsNearComesFirst(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1)

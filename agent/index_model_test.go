@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/internal/bubble"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv"
@@ -510,6 +511,7 @@ func (r rows) any(is func(row) bool) bool {
 }
 
 func TestReadersAreToldWhatChangesAndNothingElse(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	steps := 250
 	if testing.Short() {

@@ -12,11 +12,13 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // While gossip keys are replaced, agents go on as if nothing happened. An agent that
 // starts again afterwards has the new key, whatever its configuration says.
 func TestGossipKeysAreReplacedUnderLoad(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, testGossipKeysAreReplacedUnderLoad)
 }
 

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // peers are what checks of each kind look at. All are in one state at a time:
@@ -131,6 +132,7 @@ type kindOfCheck struct {
 // A check of each kind, on a real listener, goes through its states, and DNS and
 // HTTP follow.
 func TestEachKindOfCheckDecidesWhoAnswers(t *testing.T) {
+	parallel.Long(t)
 	const interval = time.Second
 	p := startPeers(t)
 	t.Setenv("DOCKER_HOST", p.docker)

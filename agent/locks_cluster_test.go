@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // newSession creates a session at an agent, once the cluster knows its node, and returns its
@@ -60,7 +61,10 @@ func lastLogIndex(t *testing.T, a *agenttest.Agent) int {
 
 // A lock and the delay of another outlast the leader that gave them: nobody gets either
 // before its time.
-func TestLocksOutlastTheirLeader(t *testing.T) { agenttest.Virtual(t, testLocksOutlastTheirLeader) }
+func TestLocksOutlastTheirLeader(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testLocksOutlastTheirLeader)
+}
 
 func testLocksOutlastTheirLeader(t *testing.T) {
 	const delay = 6 * time.Second

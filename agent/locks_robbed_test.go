@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // robbery is one lock that many want, whose holders lose it without noticing and write on.
@@ -98,6 +99,7 @@ func (r *robbery) work(ctx context.Context, agents []*agenttest.Agent, session s
 // leader is stopped and another takes over. No such write is carried out after somebody else
 // has the lock.
 func TestHoldersWhoLostTheirLockWriteNothing(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, testHoldersWhoLostTheirLockWriteNothing)
 }
 

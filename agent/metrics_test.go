@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // scrape asks an agent as Prometheus does, and returns the lines by what is before the value.
@@ -82,6 +83,7 @@ func testAgentsAreMeasured(t *testing.T) {
 // The libraries report to a process-wide sink, whose package depends on build tags. The test is
 // serial because the newest agent owns that sink.
 func TestLibraryMetricsAppear(t *testing.T) {
+	parallel.Long(t)
 	c := agenttest.StartCluster(t, 2, 1)
 	client := c.Clients[0]
 	client.Put(t, "/v1/kv/a-key", "x")

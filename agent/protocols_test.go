@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // gatewayPut writes the etcd key "a" on a new connection, with TLS unless secure is nil.
@@ -65,6 +66,7 @@ func reloadProtocols(t *testing.T, a *agenttest.Agent, hcl string) {
 }
 
 func TestProtocolCredentials(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const root, accessor, secret = "11111111-2222-4333-8444-000000000001", "11111111-2222-4333-8444-000000000002", "11111111-2222-4333-8444-000000000003"
 	ca := certstest.NewAuthority(t, "ca")
@@ -147,6 +149,7 @@ func TestProtocolConnectionLimit(t *testing.T) {
 }
 
 func TestProtocolRestoreAndFailover(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	// Each server must keep its vote, however long it takes to restart.
 	c := agenttest.StartCluster(t, 3, 1, agenttest.Etcd(), agenttest.HCL(`autopilot { min_quorum = 3 }`))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -49,6 +50,7 @@ func stopAll(t *testing.T, agents ...*agenttest.Agent) {
 }
 
 func TestSlowRollingRestartKeepsQuorum(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 0)
 		for _, s := range c.Servers {
@@ -66,6 +68,7 @@ func TestSlowRollingRestartKeepsQuorum(t *testing.T) {
 }
 
 func TestReplacementIsReadyWhenItVotes(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 0)
 		leader, dead := c.Leader(), c.Followers()[0]

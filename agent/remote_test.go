@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
@@ -43,7 +44,10 @@ func expectReply(t *testing.T, a *agenttest.Agent, request, payload string, part
 	return body
 }
 
-func TestRemoteRequests(t *testing.T) { agenttest.Virtual(t, testRemoteRequests) }
+func TestRemoteRequests(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testRemoteRequests)
+}
 
 func testRemoteRequests(t *testing.T) {
 	f := agenttest.StartFederation(t, 2, 1, 0)

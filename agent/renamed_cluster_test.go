@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // place is what a cluster must know of an agent: all by its name of now.
@@ -57,7 +58,10 @@ func inPlace(t *testing.T, at *agenttest.Agent, want map[string]place) error {
 
 // Agents that come back by other names, one after the other or all at once, are found
 // by those alone: with their services, and servers with their votes.
-func TestRenamedAgents(t *testing.T) { agenttest.Virtual(t, testRenamedAgents) }
+func TestRenamedAgents(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testRenamedAgents)
+}
 
 func testRenamedAgents(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 2, agenttest.HCL(`autopilot { server_stabilization_time = "300ms" }`))

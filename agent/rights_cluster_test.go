@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -98,6 +99,7 @@ func withoutSecret[L ~[]T, T any](list L, name func(T) string) L {
 // question, at the leader, a follower and a client agent. It fails if a server did not
 // decide for each of them, or if one sees what only the other may see.
 func TestEveryAnswerIsDecidedForWhoAsks(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, testEveryAnswerIsDecidedForWhoAsks)
 }
 

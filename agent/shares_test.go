@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // fractions holds the part of the calls that each instance gets, by the number that is its port, its ID and the last
@@ -49,7 +50,10 @@ type channels struct {
 }
 
 // Package health tests the rules of the distribution. This test shows that every channel follows it.
-func TestChannelsAgreeOnShares(t *testing.T) { agenttest.Virtual(t, testChannelsAgreeOnShares) }
+func TestChannelsAgreeOnShares(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testChannelsAgreeOnShares)
+}
 
 func testChannelsAgreeOnShares(t *testing.T) {
 	const draws = 60

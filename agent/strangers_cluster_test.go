@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // joins has one agent join another, which must not work: they are of two clusters.
@@ -95,7 +96,10 @@ func testStrangerThatNamesNoCluster(t *testing.T) {
 
 // A server that was taken out of Raft while it was away belongs to the cluster all
 // the same, though it does not know yet which that is: its log has no snapshot.
-func TestRemovedServerIsAddedAgain(t *testing.T) { agenttest.Virtual(t, testRemovedServerIsAddedAgain) }
+func TestRemovedServerIsAddedAgain(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testRemovedServerIsAddedAgain)
+}
 
 func testRemovedServerIsAddedAgain(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(`autopilot { cleanup_dead_servers = false server_stabilization_time = "300ms" }`))

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/state"
 )
 
@@ -425,7 +426,10 @@ func (x *proof) plain() error {
 // them, each stream being cut at any moment and going on at another agent. Each follower must be
 // told everything that plain reads of the past know, once and in order. With -streams, servers
 // restart, leaders change, archives are restored and the history is forgotten meanwhile.
-func TestStreamsLoseNothing(t *testing.T) { agenttest.Virtual(t, testStreamsLoseNothing) }
+func TestStreamsLoseNothing(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testStreamsLoseNothing)
+}
 
 func testStreamsLoseNothing(t *testing.T) {
 	seed := seedOf(t)

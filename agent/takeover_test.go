@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-sd/muster/agent"
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // readTree returns the content of each file below dir.
@@ -34,6 +35,7 @@ func readTree(t *testing.T, dir string) map[string]string {
 }
 
 func TestTakeOverConsulClient(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const (
 		recorded = "testdata/consul-client"

@@ -8,11 +8,15 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // A cluster that is in use comes to speak nothing but TLS, agent by agent and step by
 // step, without a request that fails.
-func TestTLSComesToARunningCluster(t *testing.T) { agenttest.Virtual(t, testTLSComesToARunningCluster) }
+func TestTLSComesToARunningCluster(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testTLSComesToARunningCluster)
+}
 
 func testTLSComesToARunningCluster(t *testing.T) {
 	c := agenttest.StartCluster(t, 3, 1)

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 )
@@ -98,6 +99,7 @@ func TestOnlyServersAskForTheState(t *testing.T) {
 
 // Whoever is refused is told why, and the agent's log says the same.
 func TestTLSRefusals(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	ca, foreign := certstest.NewAuthority(t, "ca"), certstest.NewAuthority(t, "foreign")
 	var log agenttest.Buffer

@@ -11,6 +11,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // portWeights holds the weights of the discoverable instances by port.
@@ -60,7 +61,10 @@ func expectBody(t *testing.T, a *agenttest.Agent, path, want string) {
 }
 
 // TestTrafficPolicy follows a policy through every kind of read, at a server and a client agent.
-func TestTrafficPolicy(t *testing.T) { agenttest.Virtual(t, testTrafficPolicy) }
+func TestTrafficPolicy(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testTrafficPolicy)
+}
 
 func testTrafficPolicy(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 1)

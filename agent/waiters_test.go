@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 const (
@@ -148,6 +149,7 @@ func startFor(t testing.TB, connections int) *agenttest.Agent {
 // TestManyWait holds many readers and idle connections, and looks at what
 // they cost, whom a change wakes, and what is left when they go.
 func TestManyWait(t *testing.T) {
+	parallel.Long(t)
 	count, idle, services, slack := 1500, 300, 50, 1
 	if testing.Short() || agenttest.RaceDetector {
 		count, idle, services, slack = 300, 60, 10, 3 // what else the agent does counts for more

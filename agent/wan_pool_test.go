@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // checkReply sends "METHOD PATH", and compares the status and a part of the body.
@@ -35,7 +36,10 @@ func numberedGossipKey(n int) string {
 	return base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "gossip key no. %d", n))
 }
 
-func TestWANPoolOverHTTP(t *testing.T) { agenttest.Virtual(t, testWANPoolOverHTTP) }
+func TestWANPoolOverHTTP(t *testing.T) {
+	parallel.Long(t)
+	agenttest.Virtual(t, testWANPoolOverHTTP)
+}
 
 func testWANPoolOverHTTP(t *testing.T) {
 	f := agenttest.StartFederation(t, 2, 1, 1, agenttest.HCL(fmt.Sprintf(

@@ -4,11 +4,16 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // What clients see of a cluster whose leader is parted from the others, and comes
 // back, can have happened; and a value that was changed afterwards cannot.
-func TestLoadOnCluster(t *testing.T) { Virtual(t, testLoadOnCluster) }
+func TestLoadOnCluster(t *testing.T) {
+	parallel.Long(t)
+	Virtual(t, testLoadOnCluster)
+}
 
 func testLoadOnCluster(t *testing.T) {
 	c := StartCluster(t, 3, 1, HCL(`performance { rpc_hold_timeout = "2s" }`), HCL(HolderSettings))

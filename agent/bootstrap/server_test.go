@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
@@ -416,6 +417,7 @@ func found(t *testing.T, seed uint64, forgets bool) (split bool) {
 // started again, no two clusters have a server in common, and one begins as soon as
 // all see each other.
 func TestServersThatSeeDifferentOthersBeginOneCluster(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	first := uint64(time.Now().UnixNano())
 	for seed := first; seed < first+300; seed++ {
@@ -427,6 +429,7 @@ func TestServersThatSeeDifferentOthersBeginOneCluster(t *testing.T) {
 
 // Without the promise they would: so the test above can find it.
 func TestWithoutPromisesTwoClustersBegin(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	for seed := range uint64(3000) {
 		if found(t, seed, true) {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // faults returns the errors of a text, a line each.
@@ -114,6 +116,7 @@ func TestDecodeAccepts(t *testing.T) {
 }
 
 func TestManyErrors(t *testing.T) {
+	parallel.Long(t)
 	var text strings.Builder
 	for i := range 100_000 {
 		fmt.Fprintf(&text, "wrong%d = 1\n", i)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -139,6 +140,7 @@ func TestDefinitionFaults(t *testing.T) {
 
 // More than an agent may have is too much already in files.
 func TestTooManyDefinitions(t *testing.T) {
+	parallel.Long(t)
 	if MaxServices != local.MaxServices || MaxChecks != local.MaxChecks {
 		t.Errorf("the agent may have %d services and %d checks, files %d and %d", local.MaxServices, local.MaxChecks, MaxServices, MaxChecks)
 	}

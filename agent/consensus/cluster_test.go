@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
@@ -257,6 +258,7 @@ func others(servers []*server, without *server) (rest []*server) {
 // again when the leader is gone; the one that was gone finds back on another
 // port, and is filled by a snapshot.
 func TestThreeServers(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	c := &cluster{t: t, id: [16]byte{1}, dir: t.TempDir(), addresses: make(map[string]string)}
 	all := c.form("a", "b", "d")

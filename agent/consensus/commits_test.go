@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // called says when a leader last called a follower with news.
@@ -103,6 +105,7 @@ func TestOnlyNewsAreTold(t *testing.T) {
 
 // One who writes one thing after the other has not every write told by itself.
 func TestNewsAreTogether(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := gather(t, "", three...)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // padded is a command of some size that adds a number.
@@ -45,6 +46,7 @@ func applyLarge(t *testing.T, n *Node, count int) {
 
 // Large entries are compacted long before their number triggers a snapshot.
 func TestLogIsBoundedInBytes(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	where(t, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {
@@ -69,6 +71,7 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 
 // Servers that start with a log that fills the disk, and no snapshot, accept writes again.
 func TestDiskFilledByLogRecovers(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	for _, ids := range [][]string{{"a"}, three} {
 		dir := t.TempDir()

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // stored makes a folder with 60 numbers in two snapshots and a log, of which
@@ -84,6 +86,7 @@ func remove(t testing.TB, path string) {
 }
 
 func TestDamageIsRefused(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	whole, snapshots := stored(t)
 	for _, c := range []struct {
@@ -255,6 +258,7 @@ func TestHalfBootstrap(t *testing.T) {
 }
 
 func TestLocked(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	dir, _ := stored(t)
 	n := open(t, alone(dir, new(counter)))
@@ -287,6 +291,7 @@ func TestUnwritable(t *testing.T) {
 // Whatever page of a file is lost, the folder opens whole or is refused; it never crashes
 // and never opens with less.
 func TestEveryLostPage(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	dir, _ := stored(t)
 	for _, path := range []string{filepath.Join(dir, votesFile), lastSegment(t, dir)} {

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // Whatever a server waits for on a connection ends at a deadline, apart from the next
@@ -144,6 +145,7 @@ func TestCallsToHungDisk(t *testing.T) {
 // A follower behind a slow link gets large values in calls that it can take, and each
 // of them once.
 func TestSlowLink(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := trio(t)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // disk stands between a node and its stores, and fails or hangs when it is told
@@ -132,6 +133,7 @@ func isFault(t *testing.T, what string, err, kind error, words ...string) {
 // A lone server whose stores fail stays there, says why it does not serve, and
 // leads again by itself.
 func TestStoreFails(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	full := syscall.ENOSPC
 	for _, c := range []struct {

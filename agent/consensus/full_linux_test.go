@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // smallDisk is a file system of some mebibytes, for the length of a test.
@@ -79,6 +80,7 @@ const huge = 12 * mebi
 // A disk that is really full: nothing that was confirmed is lost, whatever was
 // under way, and the server goes on by itself when there is room.
 func TestFullDisk(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name string

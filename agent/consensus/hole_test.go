@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // restoredData makes a folder with three numbers, a snapshot of 42 restored over
@@ -97,6 +99,7 @@ func withHole(t *testing.T, dir string, snapshot uint64) string {
 // recovered, whatever is missing up to the snapshot, and however little follows
 // it.
 func TestHoleOfARestore(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	whole, about := restoredData(t)
 	snapshot := about.SnapshotIndex

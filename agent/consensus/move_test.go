@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // outdated returns a copy of the data of a stopped server, in the format of versions
@@ -60,6 +62,7 @@ func alter(t testing.TB, dir, bucket string, change func(*bbolt.Bucket) error) {
 // The log of an older version moves at the first start. A process that ends at any moment
 // of that, or a disk that fails, loses nothing, and the next start goes on.
 func TestLogOfAnOlderVersionMoves(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	current, _ := stored(t)
 	want, err := Inspect(current)
@@ -191,6 +194,7 @@ func TestDamagedLogOfAnOlderVersion(t *testing.T) {
 // Whatever page of an older version's raft.db is lost, the folder opens whole or is
 // refused; it never crashes and never opens with less.
 func TestEveryLostPageOfAnOlderVersion(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	current, _ := stored(t)
 	whole := outdated(t, current)

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 var (
@@ -51,6 +52,7 @@ func (l *ledger) has(number uint64) bool {
 // lead, what was acknowledged is on every server in the end, and a read index
 // covers all that was acknowledged before it was asked for.
 func TestRandomFaults(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	seed := *seedFlag
 	if seed == 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // member is one of several nodes of a test.
@@ -391,6 +392,7 @@ func TestWipedServer(t *testing.T) {
 // A server that was just started grants no vote: it may have answered a leader a
 // moment before.
 func TestRestartKeepsTheLease(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

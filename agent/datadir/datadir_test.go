@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 const (
@@ -183,6 +185,7 @@ func TestDataDirectoryLeavesLinks(t *testing.T) {
 }
 
 func TestDataDirectoryIsForOneAgent(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	root := t.TempDir()
 	d, err := Open(root)

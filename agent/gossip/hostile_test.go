@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // heap returns the bytes in use after a collection.
@@ -46,6 +48,7 @@ func cutWithin(t testing.TB, conn net.Conn, limit time.Duration) {
 }
 
 func TestGarbageOnThePort(t *testing.T) {
+	parallel.Long(t)
 	retryAfterStall(t, func(t testing.TB) {
 		nodes := cluster(t, 3, 1, paced(1)) // the garbage keeps pings out for a while
 		target := nodes[0].Addr()
@@ -102,6 +105,7 @@ func header(nodes, state uint64) []byte {
 }
 
 func TestOversizeStreamsAreCut(t *testing.T) {
+	parallel.Long(t)
 	n := open(t, 0, func(cfg *Config) { cfg.Timing.StreamTimeout = 2 * time.Minute })
 	before := heap()
 	for _, b := range [][]byte{
@@ -147,6 +151,7 @@ func TestOversizeStreamsAreCut(t *testing.T) {
 }
 
 func TestSlowStreamsDoNotKeepOthersOut(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	n := open(t, 0)
 	var conns []net.Conn

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // quick has the intervals of a pool in tests: a part of the real ones.
@@ -351,6 +352,7 @@ func TestForceLeave(t *testing.T) {
 }
 
 func TestRestartAtAnotherAddress(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	nodes := cluster(t, 3, 3)
 	nodes[2].kill()

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // tryJoin joins and returns the error that it must give.
@@ -211,6 +213,7 @@ func TestNameOfThoseWhoLeftIsFreeAtOnce(t *testing.T) {
 
 // Two members that are restarted with each other's addresses both come back.
 func TestExchangedAddresses(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	nodes := cluster(t, 4, 3)
 	a, b := nodes[2].Addr(), nodes[3].Addr()

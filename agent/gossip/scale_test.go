@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // paced has default timings divided by a factor.
@@ -142,6 +143,7 @@ func TestUnreachableForServersIsNotDeath(t *testing.T) {
 }
 
 func TestManyJoinAtOnce(t *testing.T) {
+	parallel.Long(t)
 	if testing.Short() {
 		t.Skip("100 pools")
 	}

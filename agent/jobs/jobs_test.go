@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/jobs"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // asker asks an agent to run jobs, as any client can.
@@ -74,6 +75,7 @@ func (a asker) keys(root string) (keys []string) {
 }
 
 func TestJobs(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	a := asker{t, agenttest.Start(t, agenttest.HCL("disable_remote_exec = false"))}
 	script := func(text string) string {

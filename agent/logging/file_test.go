@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // written is what the files of a folder hold, with numbers left out of their
@@ -172,6 +174,7 @@ func TestLogFileBehindALink(t *testing.T) {
 
 // Whoever reads the log, or does not, holds nobody up.
 func TestLogIntoAPipe(t *testing.T) {
+	parallel.Long(t)
 	path := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)

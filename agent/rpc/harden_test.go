@@ -15,6 +15,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // raw is a client that writes its own frames.
@@ -245,6 +247,7 @@ func TestManyStreams(t *testing.T) {
 }
 
 func TestStreamsAboveTheLimit(t *testing.T) {
+	parallel.Long(t)
 	begun := make(chan struct{}, MaxStreams+1)
 	n := start(t, handler{query: func(ctx context.Context, _ *QueryRequest, _ func(Reply) error) error {
 		begun <- struct{}{}

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 var (
@@ -155,6 +157,7 @@ func echo(t *testing.T, m *Mux, conn net.Conn) {
 }
 
 func TestDialFails(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // Servers without a certificate say so to who begins with TLS, and so do servers of the
@@ -68,6 +69,7 @@ func TestCallsWithoutTLSAreTold(t *testing.T) {
 // Stricter settings close the open connections that they reject. An agent that satisfies
 // them reconnects, and no call ends with an unknown outcome.
 func TestStricterSettingsApplyToOpenConnections(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	ca, other := certstest.NewAuthority(t, "ca"), certstest.NewAuthority(t, "other")
 	own := ca.Issue(t, "agent")

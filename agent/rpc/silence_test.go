@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // stoppable is a connection to a process that can be stopped: what is written is
@@ -55,6 +57,7 @@ func (p process) dial(ctx context.Context, address string) (net.Conn, error) {
 // TestSilentServer stops the process of a server: calls that wait end soon and others
 // fail at once, until it goes on.
 func TestSilentServer(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	waits := make(chan struct{}, 1)
 	n := start(t, handler{apply: echoing.apply, query: func(ctx context.Context, r *QueryRequest, send func(Reply) error) error {
@@ -114,6 +117,7 @@ func TestSilentServer(t *testing.T) {
 // TestSlowServerIsNotSilent has a handler that takes longer than a silence, as it does
 // when the disk is slow.
 func TestSlowServerIsNotSilent(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	release := make(chan struct{})
 	n := start(t, handler{apply: func(context.Context, *ApplyRequest) ([]byte, error) {
@@ -159,6 +163,7 @@ func TestUnacked(t *testing.T) {
 
 // A connection that carries as many calls as the client allows can still be pinged.
 func TestPingOnFullConnection(t *testing.T) {
+	parallel.Long(t)
 	started := make(chan error, 2*MaxStreams)
 	n := start(t, handler{query: func(ctx context.Context, _ *QueryRequest, _ func(Reply) error) error {
 		started <- nil

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // packets listens as a statsd server does, and returns what came so far, a line each.
@@ -66,6 +68,7 @@ func push(t *testing.T, r *Registry) (end func()) {
 }
 
 func TestStatsd(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	flat, flatLines := packets(t, "udp", "127.0.0.1:0")
 	tagged, taggedLines := packets(t, "unixgram", filepath.Join(t.TempDir(), "dogstatsd"))

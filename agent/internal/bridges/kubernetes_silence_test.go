@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"sync"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // gate delays its callers while it is locked.
@@ -39,6 +41,7 @@ func (c gatedConn) Write(p []byte) (int, error) {
 
 // An API server that accepts connections but sends nothing freezes the bridge, until it responds again.
 func TestKubernetesFreezesWhileTheAPIServerIsSilent(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		// answersPings leaves TLS and HTTP/2 working, as a proxy in front of a stalled server does.

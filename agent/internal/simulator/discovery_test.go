@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/internal/bubble"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 var discoveriesFlag = flag.Int("discoveries", 1, "number of histories of TestDiscovery")
@@ -33,6 +34,7 @@ const (
 
 // TestDiscovery compares DNS answers with a model of the registrations while links fail.
 func TestDiscovery(t *testing.T) {
+	parallel.Long(t)
 	first := *seedFlag
 	if first == 0 {
 		first = uint64(time.Now().UnixMicro())

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/muster-sd/muster/agent/internal/vfs"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // testLog is a log with fault injection.
@@ -121,6 +122,7 @@ func (f *testLog) has(first, last uint64) {
 // Whichever operation fails, and with or without a restart, acknowledged entries
 // survive, failed ones never reappear, and the log accepts writes again.
 func TestFailedWritesAreDiscarded(t *testing.T) {
+	parallel.Long(t)
 	const size = smallSegment / 4 // so that segments are filled, too
 	for _, failing := range []string{"write", "flush", "make segment", "list segments"} {
 		for _, restarted := range []bool{false, true} {

@@ -17,11 +17,13 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // Somebody gets a token for a JWT, may do what the binding rule says, and logs out.
 func TestE2ELogin(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, `acl { enabled = true default_policy = "deny" }`))
 	muster(t, p, "kv", "put", "a", "b").Check(t, clitest.Want{Err: "MUSTER_HTTP_TOKEN_FILE", Code: 1})

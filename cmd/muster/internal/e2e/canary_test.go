@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 const (
@@ -125,6 +126,7 @@ func (g *stableGroup) follow(t *testing.T, load *canaryLoad) {
 
 // Each proxy follows a canary and a drain with the manual's configuration, without a failed request.
 func TestE2ECanary(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T, string, *proctest.Agent) *haproxy{
 		"haproxy": func(t *testing.T, program string, agent *proctest.Agent) *haproxy {

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -38,6 +39,7 @@ func expectPeers(t *testing.T, p *proctest.Agent, want int) {
 
 // The commands that change who takes part, on three servers.
 func TestE2EClusterCommands(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	c := threeServers(t)
 	expectPeers(t, c.Servers[0], 3)
@@ -91,6 +93,7 @@ func TestE2EClusterCommands(t *testing.T) {
 
 // Two of three servers are gone for good; what is left of the third goes on.
 func TestE2EQuorumLost(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	c := threeServers(t)
 	if _, err := c.Servers[0].Client.KV().Put(&api.KVPair{Key: "kept", Value: []byte("yes")}, nil); err != nil {

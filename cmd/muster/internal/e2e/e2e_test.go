@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -60,6 +61,7 @@ func TestE2EServiceLife(t *testing.T) {
 // Checks that the agent runs itself: one against the agent's own port, and one
 // against a port that closes.
 func TestE2ERunningChecks(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, ""))
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -146,6 +148,7 @@ func TestE2ECommands(t *testing.T) {
 }
 
 func TestE2ESignals(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	for _, test := range []struct {
 		name   string
@@ -209,6 +212,7 @@ func TestE2EReload(t *testing.T) {
 
 // What keeps an agent from starting is said on standard error, with exit code 1.
 func TestE2EStartErrors(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 	"github.com/muster-sd/muster/cmd/muster/internal/commands"
@@ -288,6 +289,7 @@ var finishing = map[string]int{"exec": 1, "lock": 1, "monitor": 0, "snapshot age
 
 // Each command can be interrupted while it waits for an agent that does not answer.
 func TestE2EEveryCommandInterrupted(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	binary(t) // which a test may be skipped by
 	sideBySide(t, everyCommand(t), func(c tried) {
@@ -372,6 +374,7 @@ var withoutToken = map[string]bool{"catalog datacenters": true, "health": true, 
 // Each command that asks an agent says that this does not know the token. Each that prints data has
 // it as JSON, too, fails if it cannot be written, and ends quietly if nobody reads it.
 func TestE2EEveryCommandAnswered(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const root = "5ec4e755-0000-4000-8000-000000000001"
 	s := proctest.NewConfig(t, fmt.Sprintf("acl { enabled = true\n tokens { initial_management = %q } }", root))

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -27,6 +28,7 @@ esac`
 
 // A command runs on several machines, of which one fails, one is slow and one refuses.
 func TestE2EExec(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const root = "5ec4e755-0000-4000-8000-000000000001"
 	folder := t.TempDir()

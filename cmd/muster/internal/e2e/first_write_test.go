@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 const (
@@ -27,6 +28,7 @@ const (
 // it begins or begins again, and does not wait for others as long as an election
 // may take.
 func TestFirstWrite(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	binary(t) // which may have to be built first
 	for _, multiplier := range []int{1, consensus.MaxMultiplier} {

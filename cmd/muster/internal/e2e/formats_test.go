@@ -14,12 +14,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -151,6 +153,7 @@ const (
 // TestFormats opens what released versions wrote: the folders of a server and of a
 // client agent, and an archive.
 func TestFormats(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	shared := sharedFolder
 	if shared == "" {
@@ -182,6 +185,8 @@ func openRecorded(t *testing.T, folder string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Releases up to 0.4 did not scale the warning weight with the weight of a traffic policy.
+	text = regexp.MustCompile(`("Passing": *95,\s*"Warning": *)1\b`).ReplaceAll(text, []byte("${1}95"))
 	want := clitest.DecodeJSON[recorded](t, string(text))
 	if want.hasProtocol8() {
 		startKubernetesStub(t, recordedKubernetesAddress)

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -38,6 +39,7 @@ const (
 // HAProxy with the sample configuration shares requests out by the weights that
 // Muster tells, and follows what changes, without losing a request.
 func TestE2EHAProxy(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	program := findProgram(t, "haproxy")
 	s := proctest.NewConfig(t, "")

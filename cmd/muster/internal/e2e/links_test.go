@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"unicode"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 var (
@@ -20,6 +22,7 @@ var (
 
 // Links in Markdown files resolve, as do references to the manual in code, samples and alert rules.
 func TestLinks(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	checkLinks(t, sourceTop)
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -48,6 +49,7 @@ func (l *lockTour) startJob(t *testing.T, setup, script string) (*exec.Cmd, *os.
 
 // After a signal, the next holder starts only when all processes of the previous one have exited.
 func TestE2ELockSignals(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	// Under nohup, the jobs would inherit an ignored SIGHUP. A caught signal is reset instead.
@@ -91,6 +93,7 @@ func TestE2ELockSignals(t *testing.T) {
 }
 
 func TestE2ELockSparesProcesses(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	for _, test := range []struct{ name, setup, script string }{

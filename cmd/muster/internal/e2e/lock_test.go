@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -59,6 +60,7 @@ func (l *lockTour) holder(key string) string {
 
 // TestE2ELock runs commands under a lock, one after the other.
 func TestE2ELock(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	guarded := binary(t) + " kv put -http-addr=" + l.Address() + ` -lock="$MUSTER_LOCK_KEY" -fence="$MUSTER_LOCK_FENCE" done 41`
@@ -97,6 +99,7 @@ func TestE2ELock(t *testing.T) {
 // TestE2ELockIsLost has a command end when its session does, while another waits, and when the
 // agent is away.
 func TestE2ELockIsLost(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	// begin runs a command until it is ended, and returns when that has begun.
@@ -152,6 +155,7 @@ func TestE2ELockIsLost(t *testing.T) {
 
 // TestE2ELockIsInterrupted asks one who holds a lock to end, and one who waits for it.
 func TestE2ELockIsInterrupted(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	begin := func(command string) *proctest.Process {
@@ -183,6 +187,7 @@ func TestE2ELockIsInterrupted(t *testing.T) {
 
 // TestE2ELockForOthers asks for a lock that others use for another number of holders.
 func TestE2ELockForOthers(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	self := binary(t) + " lock -http-addr=" + l.Address()
@@ -194,6 +199,7 @@ func TestE2ELockForOthers(t *testing.T) {
 
 // TestE2ELeaderScript has two run for an election by the sample script, and the first resign.
 func TestE2ELeaderScript(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	l := newLockTour(t)
 	folder := t.TempDir()

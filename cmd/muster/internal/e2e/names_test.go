@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 	"github.com/muster-sd/muster/cmd/muster/internal/commands"
 )
@@ -28,6 +29,7 @@ const manyCommands = "limits { http_max_conns_per_client = 900 }"
 // Every key is the one that the command line says: written, read, exported,
 // imported and deleted beside its neighbours.
 func TestE2EKeysAreLiteral(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, manyCommands))
 	muster := func(arguments ...string) string {
@@ -100,6 +102,7 @@ func TestE2EKeysAreLiteral(t *testing.T) {
 
 // Instances, nodes and services are those that the command line says.
 func TestE2EServicesAreLiteral(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, manyCommands))
 	muster := func(want string, command string, arguments ...string) {

@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // nginx with the configuration of the manual reaches an instance for as long as it is well.
 func TestE2ENginx(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	program := findProgram(t, "nginx")
 	s := proctest.NewConfig(t, "")

@@ -10,12 +10,14 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // The commands that operate an agent, in an order in which each shows what those
 // before it did.
 func TestE2EOperate(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	s := proctest.NewConfig(t, `service { name = "web" port = 80 }`)
 	p := startServer(t, s)

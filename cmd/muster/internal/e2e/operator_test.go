@@ -9,12 +9,14 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // The one server that is left of a cluster goes on with what it has, and keeps
 // all of it.
 func TestE2ERecover(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	s := proctest.NewConfig(t, "")
 	data := s.DataDir()
@@ -54,6 +56,7 @@ func TestE2ERecover(t *testing.T) {
 
 // The operator's commands against one server.
 func TestE2EOperator(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, ""))
 	for _, step := range []struct {

@@ -14,11 +14,13 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // Prometheus with the configuration of the manual finds services in the catalog and scrapes
 // them, and no longer once they are gone.
 func TestE2EPrometheus(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	program := findProgram(t, "prometheus")
 	s := proctest.NewConfig(t, "")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -51,6 +52,7 @@ type block struct {
 //
 // The test substitutes only ports and paths.
 func TestREADME(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	for _, tool := range []string{"sh", "curl", "dig"} {
 		if _, err := exec.LookPath(tool); err != nil {

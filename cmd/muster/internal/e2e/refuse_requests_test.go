@@ -14,12 +14,14 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // A request that is refused says why and leaves nothing behind, neither in what
 // the cluster has agreed on nor at the agent nor on its disk; nor after a
 // restart.
 func TestRefuseRequests(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const node = `"Node":"n9","Address":"192.0.2.9"`
 	s := proctest.NewConfig(t, "")

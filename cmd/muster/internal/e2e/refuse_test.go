@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // refusal is a start that must fail. Its settings are a server's; prepare makes
@@ -272,6 +273,7 @@ func TestRefuseUnwritableData(t *testing.T) {
 
 // What another agent uses is left to it.
 func TestRefuseDataInUse(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	other := startServer(t, proctest.NewConfig(t, ""))
 	folder := other.DataDir()
@@ -294,6 +296,7 @@ func TestRefuseDataInUse(t *testing.T) {
 // began anew in its place would have lost everything. Once what was wrong is put
 // right, all is there.
 func TestRefuseDamagedData(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	template := proctest.NewConfig(t, busySnapshots)
 	p := startServer(t, template)

@@ -5,12 +5,14 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // With auto_reload_config a file counts soon after it was changed, and the
 // command tells what else did.
 func TestE2EAutoReload(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const auto = "auto_reload_config = true\n"
 	s := proctest.NewConfig(t, auto)

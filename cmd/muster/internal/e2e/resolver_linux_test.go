@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // onlyResolver is a machine in namespaces of its own, whose resolv.conf names nothing but the
@@ -30,6 +32,7 @@ done
 
 // TestTheOnlyResolver has a machine look up names of the catalog and of the world.
 func TestTheOnlyResolver(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	if got := runInNamespaces(t, onlyResolver, "dnsmasq"); got != "10.0.0.5 STREAM web.service.consul 192.0.2.1 STREAM www.example.com" {
 		t.Errorf("got %s", got)
@@ -77,6 +80,7 @@ for resolver in 127.0.0.1 127.0.0.2; do count $resolver 200 '10.0.0.1..'; done
 `
 
 func TestResolversFollowCanary(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	var few, many, throughUnbound, drained, drainedInUnbound int
 	got := runInNamespaces(t, canaryHost, "unbound")

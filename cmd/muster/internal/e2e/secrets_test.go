@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // secrets are texts that nobody may find in what an agent says, by what they are.
@@ -44,6 +45,7 @@ func (s secrets) expectNone(t *testing.T, where, text string) {
 // An agent that has all kinds of secrets, and is asked with more of them, keeps them to itself:
 // in its log at the lowest level, in answers and errors, and on the disk for other users.
 func TestE2ESecretsStaySecret(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	uuid := func(n int) string { return fmt.Sprintf("5ec4e755-0000-4000-8000-%012d", n) }
 	known := secrets{}

@@ -20,6 +20,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // These pages have tests of their own, so TestREADME omits them.
@@ -32,6 +33,7 @@ const (
 // The manual's trial cluster starts with five commands and rejects unauthenticated clients.
 // No request fails while its gossip key, CA and certificates are rotated.
 func TestE2ESecureCluster(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	blocks := readBlocks(t, filepath.Join(sourceTop, "docs", tlsPage))
 	if commands := regexp.MustCompile(`(?m)^[a-z]`).FindAllString(strings.ReplaceAll(blocks[0].commands, "\ndone", ""), -1); len(commands) != 5 {

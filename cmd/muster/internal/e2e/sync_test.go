@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // logStoreKeys are all the keys that, by their names, might have to do with how
@@ -38,6 +39,7 @@ raft_boltdb { NoFreelistSync = true }
 // different, which shows that this test would find an answer that came too
 // early.
 func TestSyncBeforeAnswer(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	for _, test := range []struct {
 		name  string

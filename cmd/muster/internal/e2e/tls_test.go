@@ -9,10 +9,12 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // What "tls bootstrap" writes is all that an agent needs, wherever it is copied to.
 func TestE2EBootstrappedAgent(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	folder := t.TempDir()
 	cluster, copied := filepath.Join(folder, "cluster"), filepath.Join(folder, "elsewhere")

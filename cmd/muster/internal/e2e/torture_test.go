@@ -21,6 +21,7 @@ import (
 
 	"github.com/muster-sd/muster/agent"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // How long and from where the agent is killed over and over. The variables of
@@ -86,6 +87,7 @@ raft_trailing_logs = 8
 // leads again by itself, and has all that it ever acknowledged, nothing by half,
 // and nothing that was never written. The index never falls.
 func TestTorture(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	seed := *tortureSeed
 	if seed == 0 {

@@ -11,11 +11,13 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // Traefik with the configuration of the manual follows the catalog, and routers and services
 // that are kept in keys.
 func TestE2ETraefik(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	program := findProgram(t, "traefik")
 	s := proctest.NewConfig(t, "")

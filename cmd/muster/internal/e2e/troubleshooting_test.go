@@ -7,11 +7,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // Every message quoted in the manual's error tables occurs in the source, apart from the
 // variable parts marked with an ellipsis.
 func TestTroubleshootingNamesRealMessages(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	var source strings.Builder
 	err := filepath.WalkDir(sourceTop, func(path string, _ fs.DirEntry, err error) error {

@@ -15,12 +15,14 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // Watches in a file and the command tell each change once, with the rights of their token,
 // while the agent is reloaded and restarted.
 func TestE2EWatch(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const root = "6a1253d2-1785-24fd-91c2-f8e78c745511"
 	told := &clitest.Buffer{}

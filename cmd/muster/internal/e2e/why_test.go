@@ -10,12 +10,14 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 // An instance goes through what keeps people awake, and why says so each time as
 // DNS has it.
 func TestE2EWhy(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	p := startServer(t, proctest.NewConfig(t, ""))
 	name := "web.service.consul."

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -30,6 +31,7 @@ func grpcExample(t *testing.T) string {
 // Unmodified gRPC clients follow a canary and a drain without a failed call, while the leader is
 // killed.
 func TestE2EXDS(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	binary(t)
 	t.Run("grpc-go", func(t *testing.T) {

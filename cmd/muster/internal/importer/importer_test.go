@@ -23,6 +23,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
@@ -129,6 +130,7 @@ func (s *hookedSource) scan(visit func(record) error) error {
 }
 
 func TestFinishWaitsForTheQuietPeriod(t *testing.T) {
+	parallel.Long(t)
 	eachStore(t, func(t *testing.T, start func(...agenttest.Option) *store) {
 		from, to := start(), start()
 		from.fill("/a")
@@ -220,6 +222,7 @@ func TestSourceCredentials(t *testing.T) {
 }
 
 func TestImportThroughClientAgent(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	const root = "11111111-2222-4333-8444-000000000001"
 	client := agenttest.StartCluster(t, 1, 1, agenttest.Etcd(), agenttest.ZooKeeper(), agenttest.Token(root), agenttest.HCL(fmt.Sprintf(

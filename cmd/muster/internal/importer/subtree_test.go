@@ -12,10 +12,12 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
 func TestSubtreeIntoAStoreInUse(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	from, to := agenttest.Start(t, agenttest.ZooKeeper()), agenttest.Start(t, agenttest.ZooKeeper())
 	check := func(_ string, err error) {

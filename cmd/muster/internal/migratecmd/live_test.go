@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
@@ -20,6 +21,7 @@ import (
 // In these tests, a second Muster cluster takes the place of Consul.
 
 func TestChangesAndConflicts(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	source, target := startAgent(t, "old", withACLs), startAgent(t, "new", withDNSToken, encrypted)
 	p := newPair(t, source.HTTP, target.HTTP)
@@ -151,6 +153,7 @@ func TestInterruptedRuns(t *testing.T) {
 }
 
 func TestFollow(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	source, target := startAgent(t, "old"), startAgent(t, "new", encrypted)
 	var keyReads, idlePasses atomic.Int32

@@ -3,6 +3,8 @@ package migratecmd
 import (
 	"fmt"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 func TestInstancesOnConsulServers(t *testing.T) {
@@ -34,6 +36,7 @@ func TestFinishNamesInstancesOfDeadAgents(t *testing.T) {
 }
 
 func TestDNSToken(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	source, target := startAgent(t, "old", withACLs, `domain = "corp"`), startAgent(t, "new", withACLs, encrypted)
 	p := newPair(t, source.HTTP, target.HTTP)

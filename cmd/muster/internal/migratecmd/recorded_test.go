@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -155,6 +156,7 @@ func TestRecordedConsul(t *testing.T) {
 }
 
 func TestBadSourceChangesNothing(t *testing.T) {
+	parallel.Long(t)
 	t.Parallel()
 	recorded, target := recordings(t, "management"), startAgent(t, "new", withDNSToken, encrypted)
 	p := newPair(t, replay(t, recorded), target.HTTP)
