@@ -29,6 +29,8 @@ const (
 	quietRate      = 2 << 20
 	quietPeriod    = 2 * time.Second
 	quietGCPercent = 20
+	// busyInterval is how often a busy process checks whether it still is.
+	busyInterval = 250 * time.Millisecond
 	// smallHeap is the live heap in bytes below which there is too little to save.
 	smallHeap = 16 << 20
 	// heapPercent is the part of the usable memory that the runtime aims to stay within.
@@ -58,7 +60,9 @@ func limitGarbage() {
 				debug.FreeOSMemory()
 			}
 			var periodOver <-chan time.Time
-			if live > smallHeap || !p.quiet {
+			if !p.quiet { // so that the quiet period begins soon after a burst
+				periodOver = time.After(busyInterval)
+			} else if live > smallHeap {
 				periodOver = time.After(time.Until(p.since.Add(quietPeriod)))
 			}
 			select {
