@@ -114,6 +114,9 @@ const fewRows = "Fact KVMark HealthMark ACLMark ACLSource SessionMark PreparedQu
 
 func TestEstimateAgreesWithTheHeap(t *testing.T) {
 	parallel.Long(t)
+	if testing.Short() {
+		t.Skip("the race detector, which runs the short tests, enlarges small allocations")
+	}
 	for _, spec := range schema.rows.all {
 		generate := generatedRows[spec.name]
 		if generate == nil {
