@@ -127,7 +127,7 @@ func testStoresInTurn(t *testing.T) {
 				r.step()
 			}
 		}
-		if err := first.put("more", nil); count < 400 || !strings.Contains(fmt.Sprint(err), "bytes in the "+store.name+" store") {
+		if err := first.put("refused", nil); count < 400 || !strings.Contains(fmt.Sprint(err), "bytes in the "+store.name+" store") {
 			t.Fatalf("%s took %d values, and the next write returned %v", store.name, count, err)
 		}
 		for _, s := range servers {
@@ -137,7 +137,7 @@ func testStoresInTurn(t *testing.T) {
 		}
 		if store.clear != nil {
 			first.must(store.clear(count))
-			eventually(t, settleLimit, "writes resume", func(context.Context) error { return first.put("more", nil) })
+			eventually(t, settleLimit, "writes resume", func(context.Context) error { return first.put("after-"+store.name, nil) })
 		}
 	}
 	file, err := os.Create(t.TempDir() + "/last.snap")
