@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"strings"
 	"context"
 	"errors"
 	"flag"
@@ -243,8 +244,14 @@ func (d *discovery) change(c *server) {
 		line = pick(d.rand, "PUT /v1/agent/check/fail/service:"+id, "PUT /v1/agent/service/maintenance/"+id+"?enable=true")
 	}
 	d.trace.add("%s: %s %s", c.name, line, body)
-	if _, err := d.request(d.ctx, c, line, body, nil); err != nil {
+	switch _, err := d.request(d.ctx, c, line, body, nil); {
+	case err == nil:
+	case !strings.Contains(err.Error(), "no server can be reached to resolve the token"):
 		d.fail("%s at %s: %v", line, c.name, err)
+	case exists: // the agent has refused the change
+		d.model[key] = address
+	default:
+		delete(d.model, key)
 	}
 }
 
