@@ -112,3 +112,23 @@ func TestLockWithUnknownOutcome(t *testing.T) {
 		})
 	}
 }
+
+// laggingStore is a server that has not yet applied the removal of all keys.
+type laggingStore struct{ uncertainStore }
+
+func (l laggingStore) Table(ctx context.Context, mode mvcc.Mode, w *mvcc.Watch) (*etcd.Table, error) {
+	if mode == mvcc.Stale {
+		return l.uncertainStore.Table(ctx, mode, w)
+	}
+	return etcd.NewTable(), nil
+}
+
+func TestLockIsConfirmedByAQuorum(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.write(put("n/own", 0))
+		s, lost := &server{Config: Config{Store: laggingStore{uncertainStore{rig: r}}, Cluster: r}}, errors.New("lost")
+		if _, _, err := s.awaitTurn(r.Context(), "n", &etcd.Version{Key: "n/own", CreateRevision: 2}, lost); err != lost {
+			t.Errorf("got %v for a key that has expired", err)
+		}
+	})
+}

@@ -291,3 +291,15 @@ func TestWatchEndsWithoutLeader(t *testing.T) {
 		}
 	})
 }
+
+// A client that resumes at the revision of the latest write has not seen that write.
+func TestWatchFromTheCurrentRevision(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.request(`{"create_request": {"key": "YQ=="}}`)
+		r.expect("0: created")
+		r.write(put("a", 0))
+		r.expect("0: PUT a@2")
+		r.request(`{"create_request": {"key": "YQ==", "start_revision": 2}}`)
+		r.expect("1: created", "1: PUT a@2")
+	})
+}
