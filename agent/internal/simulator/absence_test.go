@@ -33,13 +33,13 @@ func (h *history) present() []*server {
 // changeServers ends a history with what operators do over a longer time. The cluster must work after each step.
 func (h *history) changeServers(r *rand.Rand) {
 	for _, s := range h.servers {
-		switch course := r.IntN(8); {
+		switch course := r.IntN(3); {
 		case !s.lost.Load() || h.ctx.Err() != nil:
 		case course == 0:
 			sleep(h.ctx, 2*time.Minute)
 			h.trace.add("%s returns after minutes", s.name)
 			h.bringBack(s)
-		case course < 4:
+		case course == 1:
 			h.trace.add("%s is replaced", s.name)
 			s.wipe()
 			s.id, s.node = "11111111"+s.id[8:], s.name+"-new"

@@ -96,10 +96,13 @@ func TestSimulator(t *testing.T) {
 
 // inBubble runs a history in virtual time. Raft never answers a command that was queued at the
 // moment of its shutdown, which leaves a goroutine that only the end of a real process would stop.
-// Any other goroutine that remains fails the history.
+// The node's shutdown then leaves one that waits for it. Any other goroutine that remains fails the history.
 func inBubble(t *testing.T, run func(*testing.T)) {
-	for stack := range strings.SplitSeq(bubble.Run(t, run), "\n\n") {
-		if strings.HasPrefix(stack, "goroutine ") && !strings.Contains(stack, "raft.(*deferError).Error") {
+	const ofRaft, ofShutdown = "raft.(*deferError).Error", "consensus.finishes"
+	leaked := bubble.Run(t, run)
+	for stack := range strings.SplitSeq(leaked, "\n\n") {
+		known := strings.Contains(stack, ofRaft) || strings.Contains(stack, ofShutdown) && strings.Contains(leaked, ofRaft)
+		if strings.HasPrefix(stack, "goroutine ") && !known {
 			t.Errorf("a goroutine has leaked: %s", stack)
 		}
 	}
