@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"io"
 	"context"
 	"errors"
 	"fmt"
@@ -237,6 +238,17 @@ func TestUncertainWrites(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A follower retries a write after an error with the code NoLeader, so a lost response must not have it.
+func TestForwardedWriteIsUncertain(t *testing.T) {
+	for _, cause := range []error{&rpc.Silence{To: "leader", For: time.Second}, context.DeadlineExceeded, io.ErrUnexpectedEOF} {
+		s := newStore(twoServers{}, testHold)
+		s.Calls = &brokenCaller{which: "leader", err: cause}
+		if _, err := s.ApplyAt(t.Context(), "leader", "", nil); mvcc.CodeOf(err) != mvcc.Timeout {
+			t.Errorf("%v: got %v with the code %v", cause, err, mvcc.CodeOf(err))
+		}
+	}
 }
 
 func TestUncertainNamesWhyTheCallWasCanceled(t *testing.T) {
