@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"syscall"
 	"errors"
 	"fmt"
 	"os"
@@ -125,7 +126,10 @@ func openBolt(path, dir string, readOnly bool) (stable *raftboltdb.BoltStore, er
 // checkStable validates the file's structure before bolt reads it. On a corrupt page,
 // bolt can panic in its own goroutine, fault on unmapped memory or loop forever.
 func checkStable(path, dir string) (*legacyLog, error) {
-	// In read-only mode bolt locks the file and reads only the meta pages.
+	// In read-only mode bolt locks the file and reads only the meta pages. It releases that lock by closing
+	// the file, so a child process that is just starting would keep it.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	var lock *bbolt.DB
 	err := withoutPanic(func() (err error) {
 		lock, err = bbolt.Open(path, 0o600, boltOptions(true))

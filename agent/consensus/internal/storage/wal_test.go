@@ -280,6 +280,30 @@ func TestEveryWrongBitIsFound(t *testing.T) {
 	}
 }
 
+// A sector of zeros looks like a torn write, unless complete writes follow it.
+func TestLostSectorBeforeLaterWritesIsFound(t *testing.T) {
+	f := newFiles(t)
+	for index := uint64(1); index <= 3; index++ {
+		f.store(index, index, 4*sectorBytes)
+	}
+	names, err := f.directory.ListDir("")
+	if err := errors.Join(err, f.log.Close()); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(f.directory.dir, slices.DeleteFunc(names, func(name string) bool { return name == manifestFile })[0])
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	clear(data[6*sectorBytes : 7*sectorBytes]) // within the second write
+	if err := os.WriteFile(path, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if count, err := f.read(); !errors.As(err, new(*fileError)) {
+		t.Errorf("got %d entries, %v", count, err)
+	}
+}
+
 // Files that are missing, cut off or not the log's are named.
 func TestWrongFiles(t *testing.T) {
 	f, whole := wholeLog(t)
