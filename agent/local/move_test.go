@@ -208,3 +208,27 @@ func TestReplaced(t *testing.T) {
 		expect(t, "then", cat.wrote(), "+node +web-1,a=critical")
 	})
 }
+
+// After a power cut of all servers, they can respond before gossip shows that they are the same ones.
+func TestSyncResumesWhenTheSameClusterReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var home atomic.Value
+		home.Store("a")
+		cat := newFakeCatalog()
+		r := open(t, Config{Cluster: func() string { return home.Load().(string) }})
+		add(t, r, web("web-1", ttl("a")))
+		defer running(r, cat)()
+		synctest.Wait()
+		cat.wrote()
+
+		home.Store("")
+		if err := r.UpdateTTL(t.Context(), asker, "a", health.Warning, ""); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		home.Store("a")
+		time.Sleep(2 * pushRetry)
+		synctest.Wait()
+		expect(t, "the change", cat.wrote(), "+a=warning")
+	})
+}

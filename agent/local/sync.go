@@ -197,6 +197,9 @@ func (s *syncer) loop(ctx context.Context) {
 				}
 				full.in(pause + s.spread(pause))
 			}
+			if errors.Is(err, errBetween) { // nothing announces the return of the same cluster
+				full.within(pushRetry + s.spread(pushRetry))
+			}
 		}
 	}
 }
