@@ -286,8 +286,9 @@ func TestLostSectorBeforeLaterWritesIsFound(t *testing.T) {
 	for index := uint64(1); index <= 3; index++ {
 		f.store(index, index, 4*sectorBytes)
 	}
+	// The log stays open, as after a crash. Closing it would record its last entry.
 	names, err := f.directory.ListDir("")
-	if err := errors.Join(err, f.log.Close()); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(f.directory.dir, slices.DeleteFunc(names, func(name string) bool { return name == manifestFile })[0])
