@@ -228,8 +228,11 @@ func TestAbandonedSessionsAreLimited(t *testing.T) {
 func TestReplacedStateClosesConnections(t *testing.T) {
 	withServer(t, func(t *testing.T, f *fixture) {
 		c := f.connect()
+		began := time.Now()
 		f.server.Replaced(f.tree)
-		c.wantClosed()
+		if c.wantClosed(); time.Since(began) > 0 {
+			t.Errorf("the connection was closed only after %v", time.Since(began))
+		}
 		f.resume(c).do(get("/"))
 	})
 }
