@@ -1,10 +1,10 @@
 package forward
 
 import (
-	"io"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
