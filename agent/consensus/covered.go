@@ -50,6 +50,10 @@ func (t *transport) prepareInstall(call raft.RPC, request *raft.InstallSnapshotR
 	if err == nil {
 		response.Term, response.Success = status.Term, status.Success
 	}
+	if request.LastLogTerm > request.Term {
+		// A deposed leader of an earlier release can send that. The snapshot would be newer than the stored term.
+		response.Success = false
+	}
 	if response.Success {
 		if request.LastLogIndex <= t.raft.AppliedIndex() {
 			err = t.checkFork(request.LastLogIndex, request.LastLogTerm)

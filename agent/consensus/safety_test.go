@@ -393,3 +393,13 @@ func TestWipedServerGrantsNoVote(t *testing.T) {
 		}
 	})
 }
+
+// With such a snapshot, the server would take its stored term for an old copy, and refuse to start.
+func TestSnapshotOfALaterTermIsRefused(t *testing.T) {
+	scripted(t, func(s *script) {
+		if err := s.install(2, storage.Position{Index: 10, Term: 3}, 9); err == nil {
+			t.Error("the snapshot was installed")
+		}
+		s.must(s.install(3, storage.Position{Index: 10, Term: 3}, 9))
+	})
+}

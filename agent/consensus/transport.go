@@ -315,6 +315,9 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	if fault := t.stores.halted(); fault != nil {
 		return fault
 	}
+	if t.isOver(request.Term) {
+		return errRefused
+	}
 	sent := t.clock()
 	if err := t.NetworkTransport.InstallSnapshot(id, target, request, response, data); err != nil {
 		return err
