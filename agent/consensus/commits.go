@@ -98,6 +98,16 @@ func (c *commits) has(id raft.ServerID, request *raft.AppendEntriesRequest) {
 	c.stir()
 }
 
+// progress returns the last entry that Raft has sent to a follower in a term, and the last that the follower has.
+func (c *commits) progress(id raft.ServerID, term uint64) (sent, match uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if f := c.followed[id]; f != nil && c.term == term {
+		return f.sent, f.match
+	}
+	return 0, 0
+}
+
 // run tells followers what is committed until stopping is closed. The channel that
 // changes returns is closed when more may be.
 func (c *commits) run(changes func() <-chan struct{}, stopping <-chan struct{}) {

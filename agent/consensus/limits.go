@@ -111,6 +111,11 @@ const (
 	// slow follower is sent the same entries for ever.
 	batchBytes = 1 << 20
 
+	// slowSync is the sync time above which a leader sends entries before it has stored them. On faster disks, the
+	// second message costs more than it saves. earlyEntries is how far a follower may be behind to get them.
+	slowSync     = time.Millisecond
+	earlyEntries = 256
+
 	// dialTimeout bounds one dial between servers, and so also how long a
 	// dial to nowhere can hold up Stop.
 	dialTimeout = 3 * time.Second

@@ -121,13 +121,13 @@ func Open(cfg Config) (*Node, error) {
 
 // startRaft is raft.NewRaft with its panics, about entries that it cannot
 // read, turned into errors.
-func startRaft(config *raft.Config, fsm *watchedFSM, s *stores, transport raft.Transport) (r *raft.Raft, err error) {
+func startRaft(config *raft.Config, fsm *watchedFSM, s *stores, transport *transport) (r *raft.Raft, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			r, err = nil, s.disk.LogError(fmt.Errorf("Raft cannot read the log: %v", cause))
 		}
 	}()
-	if r, err = raft.NewRaft(config, fsm, s.log, s.votes, s.disk.Snapshots, transport); err == nil {
+	if r, err = raft.NewRaft(config, fsm, &earlyLog{LogStore: s.log, transport: transport}, s.votes, s.disk.Snapshots, transport); err == nil {
 		return r, nil
 	}
 	if damage := s.disk.SnapshotError(fsm.restoreErr); damage != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -577,6 +578,10 @@ func TestNothingIsSentInATermThatIsOver(t *testing.T) {
 		if _, err := p.AppendEntries(request, new(raft.AppendEntriesResponse)); !errors.Is(err, errRefused) {
 			t.Errorf("on a pipeline: %v", err)
 		}
+		snapshot := &raft.InstallSnapshotRequest{RPCHeader: request.RPCHeader, Term: request.Term}
+		if err := leader.transport.InstallSnapshot(raft.ServerID(other.cfg.ID), idOf(other), snapshot, new(raft.InstallSnapshotResponse), strings.NewReader("")); !errors.Is(err, errRefused) {
+			t.Errorf("a snapshot: %v", err)
+		}
 	})
 }
 
@@ -651,7 +656,7 @@ func TestDiskOfLeaderHangs(t *testing.T) {
 		leader := m.leader()
 		apply(t, leader.Node, 1)
 		release := leader.disk.block()
-		write := begin(func() error { _, err := leader.Apply(t.Context(), number(1)); return err })
+		write := begin(func() error { _, err := leader.Apply(t.Context(), number(0)); return err }) // it may take effect
 		took := m.until("it does not lead", 3*time.Second, func() bool { return !leader.Leading() })
 		next := m.leader(m.others(leader)...)
 		t.Logf("it said so after %v", took)

@@ -29,12 +29,13 @@ const (
 	withCorruption    = "corrupt row"
 	withFastTimers    = "fast timers"
 	withManySnapshots = "frequent snapshots"
+	withSlowSyncs     = "slow syncs"
 )
 
 // features has the probability of each, in percent.
 var features = map[string]int{
 	withACLs: 30, withFullMemory: 25, withAgents: 30, withTraffic: 30, withBridge: 25, withImport: 20, withOldServer: 15,
-	withCorruption: 15, withFastTimers: 70, withManySnapshots: 75,
+	withCorruption: 15, withFastTimers: 70, withManySnapshots: 75, withSlowSyncs: 50,
 }
 
 const (

@@ -31,6 +31,8 @@ const (
 	etcdPort      = 2379
 	zooKeeperPort = 2181
 
+	// slowSyncTime replaces syncTime with [withSlowSyncs].
+	slowSyncTime = 3 * time.Millisecond
 	// syncTime is how long a healthy disk takes for a write.
 	syncTime = time.Millisecond
 )
@@ -204,7 +206,11 @@ func (p *process) beforeFileChange(operation string) error {
 // beforeWrite delays or fails a write to the log, the term or the vote.
 func (p *process) beforeWrite() error {
 	if p.h.formed.Load() { // the bootstrap holds a mutex
-		sleep(p.alive, max(syncTime, p.diskHangs.left()))
+		delay := syncTime
+		if p.h.with[withSlowSyncs] { // the leader then sends entries before it has stored them
+			delay = slowSyncTime
+		}
+		sleep(p.alive, max(delay, p.diskHangs.left()))
 	}
 	if p.diskFails.left() > 0 {
 		return errDisk
