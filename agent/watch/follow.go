@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -200,7 +201,7 @@ func (f *Follower) Follow(ctx context.Context, tell func(Change) error, failed f
 				failed(err)
 			}
 			failures++
-			backoff.Sleep(ctx, retryAfter(failures))
+			backoff.Sleep(ctx, retryAfter(failures, err))
 			continue
 		}
 		if failures > 0 {
@@ -215,8 +216,10 @@ func (f *Follower) Follow(ctx context.Context, tell func(Change) error, failed f
 	}
 }
 
-// retryAfter is the pause after a number of failures in a row.
-func retryAfter(failures int) time.Duration {
-	failures = min(failures, 100)
-	return min(firstRetry*time.Duration(failures*failures), maxRetry)
+// retryAfter returns the delay after a number of consecutive failures. A refused connection costs the agent nothing.
+func retryAfter(failures int, err error) time.Duration {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+		return firstRetry
+	}
+	return backoff.After(failures-1, firstRetry, maxRetry)
 }

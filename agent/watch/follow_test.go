@@ -168,7 +168,7 @@ func TestFollow(t *testing.T) {
 						t.Errorf("after step %d: told %q, want %q", i, got, want)
 					}
 				}
-				if len(a.asked) > 100 {
+				if len(a.asked) > 150 {
 					t.Errorf("the agent was asked %d times", len(a.asked))
 				}
 			})
@@ -200,7 +200,7 @@ func TestFollowAtRandom(t *testing.T) {
 			quiet := random.IntN(4) == 0
 			if quiet {
 				a.fail(nil)
-				time.Sleep(2 * maxRetry)
+				time.Sleep(3 * askWait)
 			}
 			for word := range strings.FieldsSeq(told()) {
 				if _, data, ok := strings.Cut(word, ":["); ok {

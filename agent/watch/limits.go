@@ -15,10 +15,9 @@ const (
 	maxErrorBody = 4 << 10
 	// calm is between two answers without news: a server that stops answers at once.
 	calm = 100 * time.Millisecond
-	// firstRetry is the pause after a failure. With each further one it grows by the square
-	// of their number, up to maxRetry.
-	firstRetry = 5 * time.Second
-	maxRetry   = 3 * time.Minute
+	// firstRetry is the delay after a failure. It doubles with each further one, up to maxRetry.
+	firstRetry = time.Second
+	maxRetry   = 5 * time.Second
 	// maxSeen is how many events are remembered as told: twice as many as an agent keeps.
 	maxSeen = 512
 	// settleLimit is how long watches wait for their agent to find a cluster.
