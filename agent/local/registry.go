@@ -128,7 +128,7 @@ func (r *Registry) commit(ctx context.Context, by mvcc.Origin, prepare func(*pla
 	return err
 }
 
-// prepareAndCarryOut builds a plan, applies it, and reports whether it contained any change.
+// prepareAndCarryOut builds a plan, applies it, and reports whether the catalog needs a write.
 func (r *Registry) prepareAndCarryOut(by mvcc.Origin, prepare func(*plan) error) (changed bool, err error) {
 	r.change.Lock()
 	defer r.change.Unlock()
@@ -136,7 +136,8 @@ func (r *Registry) prepareAndCarryOut(by mvcc.Origin, prepare func(*plan) error)
 	if err := prepare(p); err != nil || p.isEmpty() {
 		return false, err
 	}
-	return true, r.carryOut(p)
+	err = r.carryOut(p)
+	return err == nil && r.table.needsSync(p), err
 }
 
 // newPlan returns an empty plan. The caller must hold the change lock until the plan is applied.
@@ -171,7 +172,9 @@ func (r *Registry) carryOut(p *plan) error {
 			r.runners.keepState(id) // persist the reset TTL, so that it survives a restart
 		}
 	}
-	nudge(r.table.due)
+	if p.reload || r.table.needsSync(p) {
+		nudge(r.table.due)
+	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -34,6 +35,8 @@ type table struct {
 	// holder of that lock may look up entries without mu.
 	services map[string]*service
 	checks   map[string]*localCheck
+	// owned holds the IDs of the checks by the ID of their instance, or by "" for the node.
+	owned map[string]map[string]bool
 	// goneServices and goneChecks are the pending removals from the catalog.
 	goneServices map[string]removal
 	goneChecks   map[string]removal
@@ -62,6 +65,7 @@ func newTable(cfg *Config) *table {
 		node:           cfg.Node,
 		services:       map[string]*service{},
 		checks:         map[string]*localCheck{},
+		owned:          map[string]map[string]bool{},
 		goneServices:   map[string]removal{},
 		goneChecks:     map[string]removal{},
 		damaged:        damaged{},
@@ -159,14 +163,32 @@ func (t *table) service(id string) *catalog.Service {
 func (t *table) checksOf(service string) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var ids []string
-	for id, c := range t.checks {
-		if c.row.ServiceID == service {
-			ids = append(ids, id)
+	return slices.Sorted(maps.Keys(t.owned[service]))
+}
+
+// disown removes a check from t.owned. The caller must hold t.mu.
+func (t *table) disown(c *localCheck) {
+	owner := c.row.ServiceID
+	if delete(t.owned[owner], c.row.ID); len(t.owned[owner]) == 0 {
+		delete(t.owned, owner)
+	}
+}
+
+// needsSync reports whether a plan that was applied has left anything to write to the catalog.
+func (t *table) needsSync(p *plan) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	pending := len(p.goneServices)+len(p.goneChecks) > 0 || !t.nodeSync
+	for id, s := range p.services {
+		pending = pending || !s.synced
+		for check := range t.owned[id] {
+			pending = pending || !t.checks[check].synced
 		}
 	}
-	slices.Sort(ids)
-	return ids
+	for _, c := range p.checks {
+		pending = pending || !c.synced
+	}
+	return pending
 }
 
 // swap applies a plan to the table. Existing checks keep their current status and output.
@@ -202,6 +224,7 @@ func (t *table) swap(p *plan) {
 		c := t.checks[id]
 		c.stopTimer()
 		delete(t.checks, id)
+		t.disown(c)
 		t.notifiers.notify(topic{healthOf, c.row.ServiceID})
 		gone := t.removed(c.def.Token, p.by)
 		if _, ok := t.goneServices[c.row.ServiceID]; ok {
@@ -223,6 +246,7 @@ func (t *table) putCheck(id string, c *localCheck, by mvcc.Origin) {
 	c.asker = by
 	if old := t.checks[id]; old != nil {
 		c.inherit(old)
+		t.disown(old)
 		if !old.due.IsZero() && c.synced {
 			t.holdBack(c, time.Until(old.due))
 		}
@@ -235,6 +259,10 @@ func (t *table) putCheck(id string, c *localCheck, by mvcc.Origin) {
 	}
 	t.notifiers.notify(topic{healthOf, c.row.ServiceID})
 	t.checks[id] = c
+	if t.owned[c.row.ServiceID] == nil {
+		t.owned[c.row.ServiceID] = map[string]bool{}
+	}
+	t.owned[c.row.ServiceID][id] = true
 	delete(t.goneChecks, id)
 	t.damaged.mend(checksFolder, id)
 }
@@ -249,17 +277,14 @@ func (t *table) removed(token string, asker mvcc.Origin) removal {
 // followServices copies the name and tags of each service in the plan to its checks. The caller
 // must hold t.mu.
 func (t *table) followServices(p *plan) {
-	if len(p.services) == 0 {
-		return
-	}
-	for _, c := range t.checks {
-		s := p.services[c.row.ServiceID]
-		if s == nil || (c.row.ServiceName == s.row.Name && slices.Equal(c.row.ServiceTags, s.row.Tags)) {
-			continue
+	for service, s := range p.services {
+		for id := range t.owned[service] {
+			if c := t.checks[id]; c.row.ServiceName != s.row.Name || !slices.Equal(c.row.ServiceTags, s.row.Tags) {
+				row := *c.row
+				row.ServiceName, row.ServiceTags = s.row.Name, s.row.Tags
+				c.row, c.synced, c.asker = &row, false, p.by
+			}
 		}
-		row := *c.row
-		row.ServiceName, row.ServiceTags = s.row.Name, s.row.Tags
-		c.row, c.synced, c.asker = &row, false, p.by
 	}
 }
 

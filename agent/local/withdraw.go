@@ -63,9 +63,9 @@ func (t *table) misleads(row *catalog.Service) bool {
 func (t *table) criticalNodeCheck() (rejected *NodeCheckError, pending bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for id, c := range t.checks {
-		switch {
-		case c.row.ServiceID != "" || c.row.Status != health.Critical:
+	for id := range t.owned[""] {
+		switch c := t.checks[id]; {
+		case c.row.Status != health.Critical:
 		case c.refused && (rejected == nil || id < rejected.ID):
 			rejected = &NodeCheckError{id}
 		case !c.synced:
