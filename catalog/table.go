@@ -116,15 +116,31 @@ func (t Table) Node(q *NodeQuery, w *mvcc.Watch) (*Node, uint64) {
 	return n, t.nodeIndex(q.Name, w)
 }
 
-// Nodes answers a [Nodes].
+// WatchNodes adds all nodes to w, but not their instances.
+func (t Table) WatchNodes(w *mvcc.Watch) {
+	for range t.nodes.Prefix("", w) {
+		break
+	}
+}
+
+// LastNodeChange returns the index at which a node was last added, changed or removed.
+func (t Table) LastNodeChange() uint64 {
+	index := t.mark(markNodesGone, nil)
+	for _, n := range t.nodes.Prefix("", nil) {
+		index = max(index, n.ModifyIndex)
+	}
+	return index
+}
+
+// Nodes answers a [Nodes]. The index also rises with the instances of a node, but they do not wake w.
 func (t Table) Nodes(q *Nodes, w *mvcc.Watch) ([]*Node, uint64) {
 	out := make([]*Node, 0, t.nodes.Len())
-	for _, n := range t.nodes.Prefix("", nil) {
+	for _, n := range t.nodes.Prefix("", w) {
 		if hasMeta(n.Meta, q.Meta) {
 			out = append(out, n)
 		}
 	}
-	return out, t.NodesIndex(w)
+	return out, t.NodesIndex(nil)
 }
 
 // NodeServices answers a [NodeServices].

@@ -401,7 +401,7 @@ func TestWakes(t *testing.T) {
 		change        op
 		woken, asleep []string
 	}{
-		{"an instance changes", service("n1", "w", "web", "x"), []string{"service web", "node n1", "detail n1", "detail aa", "nodes", "services", "all"}, []string{"service db", "service api", "node n2"}},
+		{"an instance changes", service("n1", "w", "web", "x"), []string{"service web", "node n1", "detail n1", "detail aa", "services", "all"}, []string{"service db", "service api", "node n2", "nodes"}},
 		{"a check changes", touch("web"), []string{"service web"}, []string{"service db", "node n1", "nodes", "services", "detail n1"}},
 		{"a first instance comes", service("n2", "n", "new"), []string{"service new", "services", "node n2", "all"}, []string{"service web", "service db", "node n1"}},
 		{"one of two instances goes", noService("n2", "c"), []string{"service db", "services", "node n2", "all"}, []string{"service web", "node n1"}},

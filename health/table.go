@@ -134,13 +134,14 @@ func (t Table) Address(c catalog.Table, q *catalog.AddressQuery, w *mvcc.Watch) 
 	return first, index
 }
 
-// NodeChecks returns the stored checks that a [NodeChecks] query selects.
+// NodeChecks returns the stored checks that a [NodeChecks] query selects. The index also rises with the checks of
+// other nodes, but they do not wake w.
 func (t Table) NodeChecks(q *NodeChecks, w *mvcc.Watch) ([]*Check, uint64) {
 	out := []*Check{}
-	for _, c := range t.checks.Prefix(checkKey(q.Node, ""), nil) {
+	for _, c := range t.checks.Prefix(checkKey(q.Node, ""), w) {
 		out = append(out, c)
 	}
-	return out, t.Index(w)
+	return out, t.Index(nil)
 }
 
 // ServiceChecks returns the result of a [ServiceChecks] query.

@@ -55,7 +55,8 @@ func (v *View) News(q any, a Answer, index uint64, nothing bool) bool {
 	case a.Changed <= index:
 		return false
 	case !a.Missing:
-		return true
+		spec := schema.queries.of(q)
+		return spec == nil || spec.lastChange == nil || max(spec.lastChange(v), v.restored) > index
 	case v.knew(q, a.Changed-1, false):
 		return true // it came, and has gone again
 	}

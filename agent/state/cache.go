@@ -29,6 +29,12 @@ func ClientCacheable(q any) bool {
 	return spec != nil && spec.clientCache && (spec.cacheIf == nil || spec.cacheIf(q))
 }
 
+// Subscribable reports whether a client agent may follow q in its subscription.
+func Subscribable(q any) bool {
+	spec := schema.queries.of(q)
+	return spec != nil && spec.subscribe
+}
+
 // CacheKey returns the key of q in a server's response cache, or false if the
 // response is not cached. Queries with equal keys have equal responses.
 func CacheKey(q any) (string, bool) {

@@ -163,7 +163,7 @@ var aclDomain = domain{
 			},
 		},
 		query[acl.GrantsQuery, *acl.Granted]{
-			kind: 86, response: 86,
+			kind: 86, response: 86, subscribe: true,
 			read: func(v *View, q *acl.GrantsQuery, _ *mvcc.Watch) reply[*acl.Granted] {
 				return single(v.ACL.Granted(q))
 			},

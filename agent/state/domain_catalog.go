@@ -57,7 +57,7 @@ var catalogDomain = domain{
 	},
 	queries: []queryDecl{
 		query[catalog.NodeQuery, *catalog.Node]{
-			kind: 48, response: 48,
+			kind: 48, response: 48, subscribe: true,
 			read: func(v *View, q *catalog.NodeQuery, w *mvcc.Watch) reply[*catalog.Node] {
 				return single(v.Catalog.Node(q, w))
 			},
@@ -70,8 +70,10 @@ var catalogDomain = domain{
 			},
 			cacheKey: func(q *catalog.Nodes) string { return selectorKey("", nil, q.Meta) },
 			cacheIndex: func(v *View, _ *catalog.Nodes, w *mvcc.Watch) uint64 {
-				return v.Catalog.NodesIndex(w)
+				v.Catalog.WatchNodes(w)
+				return v.Catalog.NodesIndex(nil)
 			},
+			lastChange: func(v *View) uint64 { return v.Catalog.LastNodeChange() },
 		},
 		query[catalog.NodeServices, *catalog.NodeDetail]{
 			kind: 50, response: 50,
@@ -80,7 +82,7 @@ var catalogDomain = domain{
 			},
 		},
 		query[catalog.Instances, []*catalog.Instance]{
-			kind: 51, response: 51, clientCache: true,
+			kind: 51, response: 51, clientCache: true, subscribe: true,
 			read: func(v *View, q *catalog.Instances, w *mvcc.Watch) reply[[]*catalog.Instance] {
 				return list(v.Catalog.Instances(q, w))
 			},
@@ -91,13 +93,16 @@ var catalogDomain = domain{
 			},
 		},
 		query[catalog.Services, catalog.ServiceTags]{
-			kind: 52, response: 52,
+			kind: 52, response: 52, subscribe: true,
 			read: func(v *View, q *catalog.Services, w *mvcc.Watch) reply[catalog.ServiceTags] {
 				return list(v.Catalog.Services(q, w))
 			},
+			cacheIf:    func(q *catalog.Services) bool { return len(q.NodeMeta) == 0 },
+			cacheKey:   func(*catalog.Services) string { return "" },
+			cacheIndex: func(v *View, _ *catalog.Services, w *mvcc.Watch) uint64 { return v.Catalog.ServicesIndex(w) },
 		},
 		query[catalog.AddressQuery, *catalog.AddressOwner]{
-			kind: 53, response: 53,
+			kind: 53, response: 53, subscribe: true,
 			read: func(v *View, q *catalog.AddressQuery, w *mvcc.Watch) reply[*catalog.AddressOwner] {
 				return single(v.Health.Address(v.Catalog, q, w))
 			},

@@ -64,7 +64,7 @@ var healthDomain = domain{
 	},
 	queries: []queryDecl{
 		query[health.ServiceQuery, []health.Entry]{
-			kind: 64, response: 64, clientCache: true,
+			kind: 64, response: 64, clientCache: true, subscribe: true,
 			read: func(v *View, q *health.ServiceQuery, w *mvcc.Watch) reply[[]health.Entry] {
 				return list(v.Health.Service(v.Catalog, q, w))
 			},

@@ -69,7 +69,7 @@ var preparedDomain = domain{
 			},
 		},
 		query[prepared.Execute, *prepared.Found]{
-			kind: 115, response: 115, metric: "prepared-query.execute",
+			kind: 115, response: 115, subscribe: true, metric: "prepared-query.execute",
 			read: func(v *View, q *prepared.Execute, w *mvcc.Watch) reply[*prepared.Found] {
 				return singleOrError(v.Prepared.Execute(v.Catalog, v.Health, q, w))
 			},

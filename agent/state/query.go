@@ -30,6 +30,12 @@ type query[Q, R any] struct {
 	clientCache bool
 	// cacheIf restricts both caches to some queries of this type.
 	cacheIf func(*Q) bool
+	// subscribe lets client agents follow the response in their subscription. It must depend only on the
+	// watched rows and on the caller's permissions.
+	subscribe bool
+	// lastChange is for a response whose index also rises while the response stays the same. It returns the
+	// index of its last real change.
+	lastChange func(*View) uint64
 }
 
 // reply is the typed form of an [Answer].
@@ -57,6 +63,8 @@ type querySpec struct {
 	response    *responseSpec
 	metric      string
 	clientCache bool
+	subscribe   bool
+	lastChange  func(*View) uint64
 
 	new        func() any
 	validate   func(any) error
@@ -77,6 +85,8 @@ func (d query[Q, R]) spec() *querySpec {
 		response:    newResponse(d.response, d.decode),
 		metric:      d.metric,
 		clientCache: d.clientCache,
+		subscribe:   d.subscribe,
+		lastChange:  d.lastChange,
 		new:         newOf[Q],
 		validate:    erase(d.validate),
 		read: func(v *View, q any, w *mvcc.Watch) (Answer, error) {
