@@ -24,13 +24,11 @@ func (s *Store) answer(v *state.View, q any, w *mvcc.Watch) (state.Answer, error
 	if !ok {
 		return v.Answer(q, w)
 	}
-	if a, ok := s.answers.Get(key); ok && a.Changed == index && a.epoch == v.Line() {
-		return v.Tell(a.Answer), nil
-	}
-	a, err := v.Answer(q, nil)
-	if err == nil {
-		// A slow reader may store an outdated result, which the check above then ignores.
-		s.answers.Put(key, cachedAnswer{a, v.Line()}, len(key)+state.AnswerSize(a.Value))
-	}
-	return a, err
+	// A slow reader may store an outdated result, which later ones then ignore.
+	current := func(a cachedAnswer) bool { return a.Changed == index && a.epoch == v.Line() }
+	a, err := s.answers.Build(key, current, func() (cachedAnswer, int, error) {
+		a, err := v.Answer(q, nil)
+		return cachedAnswer{a, v.Line()}, len(key) + state.AnswerSize(a.Value), err
+	})
+	return v.Tell(a.Answer), err
 }

@@ -1,7 +1,12 @@
 // Package cache implements a concurrent cache that is bounded in entries and bytes.
 package cache
 
-import "sync"
+import (
+	"hash/maphash"
+	"sync"
+)
+
+var seed = maphash.MakeSeed()
 
 // Cache is a bounded map that many may use at once. A full one drops any entry for a
 // new one: what is used often soon comes back, and reads cost no more than a map's.
@@ -12,6 +17,8 @@ type Cache[K comparable, V any] struct {
 	mu   sync.RWMutex
 	kept map[K]entry[V]
 	used int
+
+	building [64]sync.Mutex // by the hash of a key
 }
 
 type entry[V any] struct {
@@ -55,6 +62,25 @@ func (c *Cache[K, V]) GetOrPut(key K, usable func(V) bool, fresh func() V) V {
 	v := fresh()
 	c.put(key, v, 0)
 	return v
+}
+
+// Build returns the value of a key if usable accepts it. Otherwise it calls build, and keeps that value with its
+// size. Concurrent callers wait for the first one, so build must not block.
+func (c *Cache[K, V]) Build(key K, usable func(V) bool, build func() (value V, size int, err error)) (V, error) {
+	if v, ok := c.Get(key); ok && usable(v) {
+		return v, nil
+	}
+	mu := &c.building[maphash.Comparable(seed, key)%uint64(len(c.building))]
+	mu.Lock()
+	defer mu.Unlock()
+	if v, ok := c.Get(key); ok && usable(v) {
+		return v, nil
+	}
+	v, size, err := build()
+	if err == nil {
+		c.Put(key, v, size)
+	}
+	return v, err
 }
 
 // Resize notes how many bytes the value of a key takes by now, if it is still there.
