@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -275,7 +276,11 @@ func (c *Client) call(ctx context.Context, to string, head *request, size int, a
 	if err := head.fits(size); err != nil {
 		return err
 	}
-	conn, err := c.take(ctx, to, awaited)
+	limit := maxConnCalls
+	if head.options.Index > 0 {
+		limit -= reservedCalls
+	}
+	conn, err := c.take(ctx, to, awaited, limit)
 	if err != nil {
 		return err
 	}
@@ -318,15 +323,20 @@ func explain(ctx context.Context, to string, err error) error {
 	case strings.Contains(state.Message(), spent):
 		return &unsent{fmt.Errorf("the connection to server %q was closed before the call started", to)}
 	case state.Code() == codes.Unavailable || state.Code() == codes.Canceled:
-		return &lost{fmt.Errorf("the connection to server %q broke during the call: %s", to, brokenStream(state.Message()))}
+		cause := brokenStream(state.Message())
+		err := fmt.Errorf("the connection to server %q broke during the call: %s", to, cause)
+		if cause == brokeBy(syscall.ETIMEDOUT) || cause == brokeBy(syscall.EHOSTUNREACH) {
+			return &lost{err}
+		}
+		return &lost{broken{err}}
 	}
 	return fmt.Errorf("the call to server %q failed: %s: %s", to, state.Code(), state.Message())
 }
 
-// take returns the connection to a server, with one more call on it. Without
+// take returns the connection to a server, with one more call on it, up to limit. Without
 // one it dials; calls that come meanwhile wait for the same dial, unless the server
 // fell silent.
-func (c *Client) take(ctx context.Context, to string, awaited bool) (*clientConn, error) {
+func (c *Client) take(ctx context.Context, to string, awaited bool, limit int) (*clientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for dialled := false; ; dialled = true {
@@ -341,8 +351,8 @@ func (c *Client) take(ctx context.Context, to string, awaited bool) (*clientConn
 		switch {
 		case ctx.Err() != nil:
 			return nil, &unsent{fmt.Errorf("the call to server %q was canceled before it was sent: %w", to, ctx.Err())}
-		case l.conn != nil && l.conn.calls >= maxConnCalls:
-			return nil, &unsent{fmt.Errorf("cannot call server %q: %d calls are in progress, the limit is %d", to, l.conn.calls, maxConnCalls)}
+		case l.conn != nil && l.conn.calls >= limit:
+			return nil, &unsent{fmt.Errorf("cannot call server %q: %d calls are in progress, the limit is %d", to, l.conn.calls, limit)}
 		case l.conn != nil:
 			c.begin(to, l.conn, awaited)
 			return l.conn, nil
@@ -420,6 +430,7 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 		l.pause = clusterSize(c.cfg.Members).redialPause(l.pause)
 		l.until = time.Now().Add(l.pause)
 		c.shareBackoff(l)
+		err = l.failed
 	default:
 		l.failed, l.pause, l.silent = nil, 0, time.Time{}
 		l.conn = &clientConn{grpc: conn, raw: raw}

@@ -134,8 +134,11 @@ const (
 	// immediately. It leaves one stream for the ping, which gRPC would otherwise block.
 	maxConnCalls = MaxStreams - 1
 
-	// MaxCalls is how many calls a server carries at once. One that waits
-	// costs some 11 KB.
+	// reservedCalls of those on a connection are not available to blocking queries.
+	reservedCalls = 512
+
+	// MaxCalls is how many blocking queries a server carries at once, and also how many
+	// other calls. One that waits costs some 11 KB.
 	MaxCalls = 32768
 
 	// lookInterval is between two looks whether anything came from a server that

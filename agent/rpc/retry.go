@@ -25,3 +25,24 @@ func TryElsewhere(err error) bool {
 	var known *mvcc.Error
 	return !errors.As(err, &known) || Undone(known)
 }
+
+// broken is the error of a call whose connection was closed or reset.
+type broken struct{ error }
+
+// Broken reports whether a connection was closed or reset during a call. Unlike a timeout, that does not show
+// that the server has failed: the next dial does.
+func Broken(err error) bool {
+	_, ok := errors.AsType[broken](err)
+	return ok
+}
+
+// throttled is the refusal of a connection in a large cluster, whose servers are usually busy together.
+type throttled struct{ error }
+
+func (t throttled) Unwrap() error { return t.error }
+
+// Throttled reports whether a call failed because the servers admit connections only slowly.
+func Throttled(err error) bool {
+	_, ok := errors.AsType[throttled](err)
+	return ok
+}

@@ -74,7 +74,10 @@ func (m *Mux) isServer(from netip.Addr) bool { return m.cfg.IsServer != nil && m
 // shareBackoff applies the pause after a busy response to all servers, because in a large cluster they
 // are busy together. One time in eight it does not, in case only that server is. c.mu must be held.
 func (c *Client) shareBackoff(l *link) {
-	if clusterSize(c.cfg.Members).large() && errors.Is(l.failed, &Refusal{Status: StatusBusy}) && rand.N(8) > 0 {
+	if !clusterSize(c.cfg.Members).large() || !errors.Is(l.failed, &Refusal{Status: StatusBusy}) {
+		return
+	}
+	if l.failed = (throttled{l.failed}); rand.N(8) > 0 {
 		c.busy, c.busyUntil = l.failed, l.until
 	}
 }

@@ -69,6 +69,7 @@ type Server struct {
 	stop     context.CancelCauseFunc
 
 	calls          atomic.Int64
+	blocking       atomic.Int64 // those of the calls that are blocking queries
 	receiving      atomic.Int64
 	receivingBytes atomic.Int64
 
@@ -314,7 +315,7 @@ func (s *Server) serve(stream grpc.ServerStream, query bool) error {
 		return status.Error(codes.Internal, "a call without a connection")
 	}
 	defer s.calls.Add(-1)
-	if limit := s.maxCalls(); s.calls.Add(1) > int64(limit) {
+	if limit := s.maxCalls(); s.calls.Add(1)-s.blocking.Load() > int64(limit) {
 		return s.fail(stream, stream.Context(), busy("too many concurrent calls", int64(limit)))
 	}
 	if s.stopping.Err() != nil {
@@ -330,6 +331,12 @@ func (s *Server) serve(stream grpc.ServerStream, query bool) error {
 	conn.name(head.from)
 	if !query {
 		return s.apply(stream, head, body)
+	}
+	if head.options.Index > 0 {
+		defer s.blocking.Add(-1)
+		if limit := int64(s.maxCalls()); s.blocking.Add(1) > limit {
+			return s.fail(stream, stream.Context(), busy("too many blocking queries", limit))
+		}
 	}
 	return s.query(stream, head, body)
 }
