@@ -60,7 +60,19 @@ func (c *call) reader(o mvcc.ReadOptions) Reader {
 	if cached && c.isRemote() && c.h.Remote != nil && !o.Past.Asked() {
 		return remoteCache{c}
 	}
+	if cached && o.Index > 0 {
+		return staleReader{c.h.Store}
+	}
 	return c.h.Store
+}
+
+// staleReader serves a blocking query with ?cached, which a client agent can then follow in its subscription.
+type staleReader struct{ Reader }
+
+// Read evaluates a query in stale mode.
+func (r staleReader) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	o.Mode = mvcc.Stale
+	return r.Reader.Read(ctx, o, q)
 }
 
 // remoteCache serves ?cached for another datacenter.

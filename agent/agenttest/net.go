@@ -50,6 +50,9 @@ func (n *Net) Part(group, others []string) {
 	}
 }
 
+// Received returns the number of bytes that an agent has received over its connections.
+func (n *Net) Received(name string) int { return n.network.Received(name) }
+
 // Heal ends all cuts, loss and delay.
 func (n *Net) Heal() { n.network.Heal() }
 

@@ -129,9 +129,8 @@ func (s *Store) ledFirst(ctx context.Context, servers []string) ([]string, error
 
 // putBehind demotes a server that could not serve a write.
 func (s *Store) putBehind(id string, err error) {
-	s.Servers.Failed(id)
+	s.Servers.Report(id, err)
 	if rpc.Leaderless(err) {
-		s.Servers.setLeaderless(id)
 		s.Servers.setDoubt()
 	}
 }

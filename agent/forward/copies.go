@@ -29,6 +29,7 @@ type Copies struct {
 	from  Reader
 	ctx   context.Context // ends with the agent
 	count *CopyCounts
+	began time.Time
 
 	bytes atomic.Int64 // size of all cached results
 
@@ -78,7 +79,7 @@ func (f *followed) age() time.Duration { return f.meta.LastContact + time.Since(
 
 // NewCopies returns an empty Copies over a Reader, which adds to count. It ends with ctx.
 func NewCopies(ctx context.Context, from Reader, count *CopyCounts) *Copies {
-	return &Copies{from: from, ctx: ctx, count: count, kept: map[copyKey]*followed{}}
+	return &Copies{from: from, ctx: ctx, count: count, began: time.Now(), kept: map[copyKey]*followed{}}
 }
 
 // Read serves stale reads from the cache and passes all others through.
@@ -163,17 +164,19 @@ func (c *Copies) follow(f *followed, key copyKey, o mvcc.ReadOptions, q any) {
 	defer func() { c.bytes.Add(-size) }()
 	bound := o.MaxStale
 	o.MaxStale = 0
-	nothing, volatile, lagging := false, false, false
+	nothing, volatile, lagging, failed := false, false, false, false
 	for first := true; c.ctx.Err() == nil; first = false {
 		o.Wait = 0
-		if o.Index > 0 {
+		if o.Index > 0 && !failed {
+			// The waits of all entries end together, so that one request confirms them.
 			o.Wait = waitFor(nothing || volatile, bound)
+			o.Wait -= time.Since(c.began) % o.Wait
 		}
 		if lagging { // the end of the lag wakes no query, and the ACL down policy depends on it
 			o.Wait = min(o.Wait, followLagging)
 		}
 		value, meta, err := c.from.Read(c.ctx, o, q)
-		lagging = meta.LastContact > rpc.MaxLag
+		lagging, failed = meta.LastContact > rpc.MaxLag, err != nil
 		nothing, volatile = err == nil && isNothing(value), isVolatile(value)
 		full := false
 		if err == nil {
@@ -229,6 +232,7 @@ func (f *followed) update(value any, meta mvcc.Meta, err error, first bool, inde
 		f.value, f.err = nil, err // a server answered: what is kept may not be seen any more
 	default:
 		f.current = false
+		return index
 	}
 	return 0
 }

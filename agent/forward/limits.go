@@ -55,6 +55,16 @@ const (
 	// followLeast is the least that one question waits, however fresh answers have to
 	// be.
 	followLeast = time.Second
+	// lingerTime is how long a query stays in the subscription without a reader, and sweepInterval how often that
+	// is checked. A declined query, or any query after a server without subscriptions, is not offered for
+	// declinedTime.
+	lingerTime    = 30 * time.Second
+	sweepInterval = 5 * time.Second
+	declinedTime  = time.Minute
+	// moveDelay is how long another server must be preferred before a working subscription moves there.
+	moveDelay = 30 * time.Second
+	// maxSubscribedBytes bounds the encoded size of the subscription's results.
+	maxSubscribedBytes = 64 << 20
 	// reachLook is between two looks whether a DNS query waits for servers of which
 	// none can be reached, and reachLooks how many in a row have to find that: enough
 	// for a round of tries, and well below what resolvers wait.

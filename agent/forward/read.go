@@ -32,9 +32,12 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 		return nil, mvcc.Meta{}, err
 	}
 	var a answer
-	if o.Index == 0 && len(query)+len(o.Token) <= maxSharedQuery && !o.Past.Asked() {
+	switch {
+	case o.Index > 0:
+		a, err = s.await(ctx, o, q, query)
+	case len(query)+len(o.Token) <= maxSharedQuery && !o.Past.Asked():
 		a, err = s.group(o, query).Do(ctx)
-	} else {
+	default:
 		a, err = s.fetch(ctx, o, q, query)
 	}
 	return a.value, a.meta, err
@@ -208,19 +211,23 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 	limited, cancel := context.WithTimeout(ctx, s.limitOf(r.Options))
 	defer cancel()
 	var reply rpc.Reply
-	err := s.Calls.Query(limited, id, &r, func(got rpc.Reply) error {
+	keep := func(got rpc.Reply) error {
 		reply = got
 		return nil
-	})
+	}
+	began := time.Now()
+	err := s.Calls.Query(limited, id, &r, keep)
+	if rpc.Broken(err) && s.Servers.isAlive(id) { // another server would need a second connection
+		r.Options.Wait = max(0, r.Options.Wait-time.Since(began))
+		err = s.Calls.Query(limited, id, &r, keep)
+	}
 	switch {
 	case err == nil && s.lags(reply.Meta):
 		s.Servers.setLagging(id, s.scaled(avoidFor))
 	case err == nil:
 		s.Servers.Served(id)
-	case ctx.Err() == nil && rpc.Leaderless(err):
-		s.Servers.setLeaderless(id)
 	case ctx.Err() == nil && rpc.TryElsewhere(err):
-		s.Servers.Failed(id)
+		s.Servers.Report(id, err)
 	}
 	return reply, err
 }

@@ -150,6 +150,28 @@ func (r *Router) Failed(id string) {
 	r.avoid(id)
 }
 
+// Report records the error of a call. It puts the server behind the others, unless the connection merely broke,
+// or all servers are busy with connections. The agent would then connect to another server, and later to this one again.
+func (r *Router) Report(id string, err error) {
+	switch {
+	case rpc.Leaderless(err):
+		r.setLeaderless(id)
+	case !rpc.Broken(err) && !rpc.Throttled(err) || !r.isAlive(id):
+		r.Failed(id)
+	}
+}
+
+// prefers reports whether a server comes first.
+func (r *Router) prefers(id string) bool {
+	servers := r.List()
+	return len(servers) == 0 || servers[0] == id
+}
+
+// isAlive reports whether gossip has a server as alive.
+func (r *Router) isAlive(id string) bool {
+	return slices.ContainsFunc(r.pool.Servers(), func(m gossip.Member) bool { return m.ID == id && m.Status == gossip.Alive })
+}
+
 // Probe reports whether a server responds and has a leader. If not, it calls [Router.Failed].
 func (r *Router) Probe(ctx context.Context, id string) bool {
 	err := r.probe(ctx, id)

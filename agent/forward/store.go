@@ -62,6 +62,8 @@ type Store struct {
 	responses *cache.Cache[string, *response]
 	// shared are questions that several clients of this agent may ask at once.
 	shared *cache.Cache[string, *coalesce.Group[answer]]
+	// subscriber is nil before [Store.Subscribe].
+	subscriber *subscriber
 }
 
 // answer is what a server answered. Its value is shared: nobody may change it.

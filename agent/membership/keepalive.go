@@ -152,8 +152,10 @@ func (k *Keepalive) keep(ctx context.Context, id string) {
 	if ctx.Err() != nil {
 		return
 	}
-	if err != nil {
+	if err != nil && k.Server {
 		k.Servers.Failed(id)
+	} else if err != nil {
+		k.Servers.Report(id, err)
 	}
 	if answered && mvcc.CodeOf(err) != mvcc.ShuttingDown && k.Server {
 		k.connectionLost(id)

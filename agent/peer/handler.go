@@ -64,10 +64,16 @@ type encodedAnswer struct {
 	body         []byte
 }
 
-// NewHandler returns a Handler that serves [Committed] and the given calls.
+// NewHandler returns a Handler that serves [Committed], subscriptions and the given calls.
 func NewHandler(store *replica.Store, calls map[byte]Call) *Handler {
 	h := &Handler{Store: store, Calls: calls, encoded: cache.New[string, encodedAnswer](maxEncoded, maxEncodedBytes)}
 	h.Calls[method.Committed.Number] = h.committed
+	h.Calls[method.Subscribe.Number] = func(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+		return store.Subscribe(ctx, body, send)
+	}
+	h.Calls[method.Resubscribe.Number] = func(ctx context.Context, _ *rpc.QueryRequest, body []byte, _ func(rpc.Reply) error) error {
+		return store.Resubscribe(ctx, body)
+	}
 	return h
 }
 
@@ -121,14 +127,12 @@ func (h *Handler) encode(query []byte, q any, meta mvcc.Meta, value any) ([]byte
 	if !state.ServerCacheable(q) || len(query) > maxEncodedQuery {
 		return state.EncodeAnswer(value)
 	}
-	if e, ok := h.encoded.Get(string(query)); ok && e.index == meta.Index && e.epoch == meta.Line {
-		return e.body, nil
-	}
-	body, err := state.EncodeAnswer(value)
-	if err == nil {
-		h.encoded.Put(string(query), encodedAnswer{meta.Index, meta.Line, body}, len(query)+cap(body))
-	}
-	return body, err
+	current := func(e encodedAnswer) bool { return e.index == meta.Index && e.epoch == meta.Line }
+	e, err := h.encoded.Build(string(query), current, func() (encodedAnswer, int, error) {
+		body, err := state.EncodeAnswer(value)
+		return encodedAnswer{meta.Index, meta.Line, body}, len(query) + cap(body), err
+	})
+	return e.body, err
 }
 
 // committed returns the commit index, if this server is the leader.

@@ -9,6 +9,22 @@ const (
 	maxAnswerBytes = 128 << 20
 	// maxAnswerKey is the longest cache key in bytes. Clients choose the tags and metadata in it.
 	maxAnswerKey = 1 << 10
+	// maxSteps and maxStepBytes bound the differences that a topic keeps for subscribers that are behind. The
+	// latest one may be larger.
+	maxSteps     = 16
+	maxStepBytes = 64 << 10
+	// maxWholeBytes bounds the cache of whole results for new subscribers, and maxRetiredBytes that of results
+	// without subscribers.
+	maxWholeBytes   = 32 << 20
+	maxRetiredBytes = 32 << 20
+	// These count against the memory for clients: a query in a subscription, a topic with its goroutine,
+	// and one service entry of a topic.
+	followerBytes   = 256
+	goroutineBytes  = 4 << 10
+	topicEntryBytes = 128
+	// reauthorizeInterval is the time after which a subscription's next request authorizes all its queries again.
+	// That finds a revoked token whose prepared query runs with another token.
+	reauthorizeInterval = time.Minute
 	// retryPause is the delay between attempts to find a leader.
 	retryPause = 50 * time.Millisecond
 	// committedLimit is the timeout for fetching the leader's commit index.

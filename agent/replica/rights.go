@@ -32,6 +32,8 @@ type filter = func(value any) (shown any, removed bool)
 // denied parts are never evaluated.
 type authorizer interface {
 	Authorize(v *state.View, token string, q any) (allowed any, f filter, err error)
+	// MayWait reports whether Authorize may block.
+	MayWait(v *state.View, token string, q any) bool
 }
 
 // authorize returns the query to evaluate for a caller, and the filter for its result. Every

@@ -111,10 +111,11 @@ type Store struct {
 	// idlePass is the time of the last migration pass that changed nothing, in Unix milliseconds.
 	idlePass atomic.Int64
 	// waiting counts the blocked queries, and woken their wake-ups.
-	waiting atomic.Int64
-	woken   atomic.Uint64
-	lagging lagMonitor
-	growth  growthGuard
+	waiting       atomic.Int64
+	woken         atomic.Uint64
+	lagging       lagMonitor
+	growth        growthGuard
+	subscriptions subscriptions
 }
 
 // New returns a Store over a state machine and its Raft node.
@@ -141,6 +142,7 @@ func New(cfg Config) *Store {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes), epoch: rand.Uint64()}
+	s.subscriptions.init()
 	s.ZooKeeperSessions = new(deadline.Tracker[znode.SessionRef])
 	s.growth.pending, s.growth.reaping.Ask = memory.NewBudget(s.nextRoom), s.reapAll
 	s.committed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, false) }
@@ -148,7 +150,7 @@ func New(cfg Config) *Store {
 	return s
 }
 
-// Waiting returns the number of blocked queries.
+// Waiting returns the number of blocked queries, including those in subscriptions.
 func (s *Store) Waiting() int { return int(s.waiting.Load()) }
 
 // Woken returns how often a change has woken a blocking query.

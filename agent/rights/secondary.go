@@ -5,6 +5,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -91,4 +92,21 @@ func (r *Rights) resolved(v *state.View, a *caller, q *acl.ResolveQuery) (filter
 	return func(value any) (any, bool) {
 		return &acl.Resolved{Cluster: value.(*acl.Resolved).Cluster, Granted: of.Granted()}, false
 	}, nil
+}
+
+// MayWait reports whether authorizing q may have to wait for the primary datacenter.
+func (r *Rights) MayWait(v *state.View, token string, q any) bool {
+	if r.Primary == nil {
+		return false
+	}
+	if e, ok := q.(*prepared.Execute); ok {
+		if own := ownToken(v, e); own != "" && r.MayWait(v, own, nil) {
+			return true
+		}
+	}
+	if r.Primary.Resolves(v.ACL, token) {
+		return true
+	}
+	_, err := r.storedCaller(v, token)
+	return err != nil
 }

@@ -79,12 +79,17 @@ var (
 	Coordinates = Method{0xF4, Read, everyone}
 	// An idempotent keyring operation; its result. Both are encrypted with a gossip key.
 	Keyring = Method{0xF5, Read, everyone}
+	// A request of package subscription; batches of its events.
+	Subscribe = Method{0xF6, Stream, local}
+	// A further request for an open subscription; nothing.
+	Resubscribe = Method{0xF7, Read, local}
 )
 
 // All lists the declarations.
 var All = []Method{
 	Committed, Stats, Admit, Keepalive, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget,
 	State, Status, Bootstrap, Reach, Examine, Report, Relay, Probe, FireEvent, Datacenters, Coordinates, Keyring,
+	Subscribe, Resubscribe,
 }
 
 // Request returns the encoded request with the given body.

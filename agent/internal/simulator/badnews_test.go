@@ -52,6 +52,7 @@ func (d *discovery) checkBadNews() {
 		}
 	}
 	d.awaitModel(agents, badNewsTime)
+	d.awaitCopies()
 	d.trace.add("bad news has reached DNS")
 	if d.with[withFullMemory] {
 		d.awaitRequest(d.leaderOrAny(), "PUT /v1/catalog/deregister", `{"Node": "filler"}`)

@@ -206,6 +206,7 @@ func (d *discovery) round(fault linkFault) {
 	d.awaitModel(slices.Concat(d.servers, d.clients), catchUpTime)
 	sleep(d.ctx, 10*time.Second) // false suspicions take this long to become failures
 	d.await("all servers are healthy voters", convergeTime, d.healthy)
+	d.awaitCopies()
 	for _, c := range bystanders {
 		if d.awaitRequest(d.leaderOrAny(), "GET /v1/session/info/"+sessions[c], "").body == "[]" {
 			d.fail("%s has lost its session while %s", c.name, fault.name)
@@ -296,6 +297,21 @@ func (d *discovery) awaitModel(agents []*server, limit time.Duration) {
 			}
 		}
 		return nil
+	})
+}
+
+// awaitCopies compares the result that each client agent has built from differences with the leader's.
+func (d *discovery) awaitCopies() {
+	d.await("every agent's copy equals the server's result", badNewsTime, func() error {
+		want, err := d.request(d.ctx, d.leaderOrAny(), "GET /v1/health/service/web", "", nil)
+		for _, c := range d.clients {
+			// A blocking query for an old index returns the subscription's copy at once.
+			got, failed := d.request(d.ctx, c, "GET /v1/health/service/web?stale&index=1", "", nil)
+			if err = errors.Join(err, failed); err == nil && got.body != want.body {
+				return fmt.Errorf("%s has %s instead of %s", c.name, got.body, want.body)
+			}
+		}
+		return err
 	})
 }
 

@@ -73,6 +73,7 @@ func New(ctx context.Context, c Config) *Store {
 		}
 		return s
 	}
+	c.Forward.Subscribe(ctx)
 	servers := forward.WhileReachable{From: s, Servers: c.Forward}
 	s.backend, s.cached, s.discovery = c.Forward, forward.NewCopies(ctx, servers, c.Copies), servers
 	if c.Tokens != nil {

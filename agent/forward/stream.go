@@ -1,0 +1,278 @@
+package forward
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/subscription"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Reasons for which the agent ends a working stream.
+var (
+	errIdle  = errors.New("the subscription is empty")
+	errMoved = errors.New("another server is preferred")
+)
+
+// run keeps the subscription open at some server while it has members.
+func (b *subscriber) run() {
+	s := b.store
+	for b.proceed() {
+		// One round tries every server, until one has served the subscription for some time.
+		began := time.Now()
+		err := method.Failover{
+			Hold: method.For(sweepInterval), GiveUp: func(last error) error { return last },
+			Servers: func() ([]string, error) { return s.Servers.List(), nil },
+			Try: func(id string) (bool, error) {
+				served, err := b.stream(id)
+				b.mu.Lock()
+				defer b.mu.Unlock()
+				b.failure = err
+				if !served && mvcc.CodeOf(err) == mvcc.Invalid { // an earlier release
+					b.declineAll(time.Now().Add(declinedTime))
+					return false, err
+				}
+				if b.ctx.Err() == nil && err != errIdle && err != errMoved && mvcc.CodeOf(err) != mvcc.Unknown {
+					s.Servers.Report(id, err)
+				}
+				return !served, err
+			},
+			Progress: func() bool {
+				b.mu.Lock()
+				defer b.mu.Unlock()
+				if !b.down {
+					b.down = true
+					b.wakeAll()
+				}
+				return false
+			},
+		}.Run(b.ctx)
+		if err != errIdle && time.Since(began) < followRetry {
+			_ = Pause(b.ctx)
+		}
+	}
+}
+
+// proceed reports whether the subscription is still needed. If not, the next member starts run again.
+func (b *subscriber) proceed() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.ctx.Err() != nil {
+		b.declineAll(time.Time{})
+	}
+	if b.running = b.sweep(); !b.running {
+		b.added, b.down = nil, false
+	}
+	return b.running
+}
+
+// declineAll sends all readers to ordinary queries, and new ones too until a time. The lock is held.
+func (b *subscriber) declineAll(until time.Time) {
+	for _, m := range b.byKey {
+		b.end(m, errDeclined)
+	}
+	clear(b.byKey)
+	b.added, b.down, b.unsupportedUntil = nil, false, until
+}
+
+// stream runs the subscription at one server until it fails or should end. It reports whether the server had
+// accepted it.
+func (b *subscriber) stream(id string) (served bool, err error) {
+	s := b.store
+	ctx, cancel := context.WithCancelCause(b.ctx)
+	var streamID [16]byte
+	_, _ = rand.Read(streamID[:])
+	accepted, received := make(chan struct{}), make(chan struct{})
+	// The first request is empty, so that a failed attempt costs nothing per member.
+	first := rpc.QueryRequest{From: s.ID, Query: method.Subscribe.Request((&subscription.Request{ID: streamID}).Encode())}
+	go func() {
+		defer close(received)
+		var batch []byte
+		cancel(s.Calls.Query(ctx, id, &first, func(r rpc.Reply) error {
+			if batch = append(batch, r.Body...); r.More {
+				return nil
+			}
+			events, err := subscription.DecodeEvents(batch)
+			if batch = nil; err != nil {
+				return err
+			}
+			if !served {
+				served = true
+				close(accepted)
+			}
+			return b.receive(id, events, r.Meta)
+		}))
+	}()
+	cancel(b.sendRequests(ctx, id, streamID, accepted))
+	<-received
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, m := range b.byNumber {
+		m.number, m.current = 0, false
+		b.added = append(b.added, m)
+	}
+	clear(b.byNumber)
+	b.removed = nil
+	return served, context.Cause(ctx)
+}
+
+// sendRequests sends the changes of the membership, one request at a time, until the stream should end.
+func (b *subscriber) sendRequests(ctx context.Context, id string, streamID [16]byte, accepted <-chan struct{}) error {
+	s := b.store
+	limit := func() time.Duration { return s.scaled(s.limitOf(mvcc.ReadOptions{})) }
+	select {
+	case <-accepted:
+	case <-ctx.Done():
+		return nil
+	case <-time.After(limit()):
+		return context.DeadlineExceeded
+	}
+	sweep := time.NewTicker(sweepInterval)
+	defer sweep.Stop()
+	for preferred := time.Now(); ; {
+		if r := b.nextRequest(); r != nil {
+			r.ID = streamID
+			limited, cancel := context.WithTimeout(ctx, limit())
+			request := rpc.QueryRequest{From: s.ID, Short: true, Query: method.Resubscribe.Request(r.Encode())}
+			err := s.Calls.Query(limited, id, &request, func(rpc.Reply) error { return nil })
+			if cancel(); err != nil {
+				return err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-b.wake:
+		case now := <-sweep.C:
+			b.mu.Lock()
+			needed := b.sweep()
+			b.mu.Unlock()
+			switch {
+			case !needed:
+				return errIdle
+			case s.Servers.prefers(id):
+				preferred = now
+			case now.Sub(preferred) > moveDelay:
+				return errMoved
+			}
+		}
+	}
+}
+
+// nextRequest returns the pending request, or nil.
+func (b *subscriber) nextRequest() *subscription.Request {
+	b.mu.Lock()
+	added := slices.DeleteFunc(b.added, func(m *member) bool { return m.err != nil })
+	r := &subscription.Request{Serial: b.sent + 1, Remove: b.removed}
+	b.added, b.removed = nil, nil
+	if len(added)+len(r.Remove) == 0 && b.wanted <= b.confirmed {
+		b.mu.Unlock()
+		return nil
+	}
+	b.sent = r.Serial
+	b.mu.Unlock()
+	for _, m := range added {
+		r.Add = append(r.Add, b.offer(m))
+	}
+	return r
+}
+
+// offer numbers a member. A new one starts from the response to an earlier read, which the server then need not repeat.
+func (b *subscriber) offer(m *member) subscription.Query {
+	var base *subscription.Result
+	if earlier, ok := b.store.responses.Get(m.query); ok && !m.offered {
+		base, _, _ = subscription.Diff(nil, earlier.value)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !m.offered {
+		m.offered = true
+		b.setResult(m, base)
+	}
+	b.numbered++
+	m.number, b.byNumber[b.numbered] = b.numbered, m
+	q := subscription.Query{Number: m.number, Token: m.token, Query: []byte(m.query)}
+	if m.result != nil {
+		q.Have = m.result.Sum
+	}
+	return q
+}
+
+// receive applies a batch. It returns errMoved if the server lags and another one should be tried.
+func (b *subscriber) receive(id string, events []subscription.Event, status mvcc.Meta) error {
+	s := b.store
+	lagging := s.lags(status)
+	if lagging {
+		s.Servers.setLagging(id, s.scaled(avoidFor))
+	} else {
+		s.Servers.Served(id)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.status, b.down = status, false
+	for _, e := range events {
+		m := b.byNumber[e.Number]
+		switch {
+		case e.Kind == subscription.Confirmed:
+			b.confirmed = max(b.confirmed, e.Number)
+			close(b.confirmation)
+			b.confirmation = make(chan struct{})
+		case m == nil: // it was removed
+		case e.Kind == subscription.Changed:
+			b.change(m, e)
+		case e.Kind == subscription.Denied && len(e.Parts) == 1:
+			b.end(m, &mvcc.Error{Code: mvcc.Denied, Text: string(e.Parts[0])})
+		default:
+			b.end(m, errDeclined)
+		}
+	}
+	if !lagging || len(events) > 0 { // only the periodic report is empty
+		return nil
+	}
+	b.lags++
+	b.wakeAll()
+	if !s.Servers.prefers(id) {
+		return errMoved
+	}
+	return nil
+}
+
+// change applies the differences of an event to a member. The lock is held.
+func (b *subscriber) change(m *member, e subscription.Event) {
+	result := m.result
+	for _, difference := range e.Parts {
+		var err error
+		if result, err = subscription.Patch(result, m.q, difference); err != nil {
+			break
+		}
+	}
+	switch {
+	case result == nil && m.result != nil: // ask for the whole result
+		b.withdraw(m)
+		b.setResult(m, nil)
+		b.added = append(b.added, m)
+		return
+	case result == nil:
+		b.end(m, errDeclined)
+		return
+	}
+	before := b.bytes
+	if b.setResult(m, result); b.bytes > maxSubscribedBytes && b.bytes > before {
+		b.end(m, errDeclined)
+		return
+	}
+	if e.Changed == m.newest && (result.Sum != m.newestSum || e.Filtered != m.event.Filtered) {
+		m.revisions++
+	}
+	if e.Changed >= m.newest {
+		m.newest, m.newestSum = e.Changed, result.Sum
+	}
+	e.Parts = nil
+	m.event, m.current = e, true
+	m.wakeReaders()
+}

@@ -1,0 +1,198 @@
+package subscription
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// MaxQueries is the number of queries in one subscription, and MaxQueryBytes the size of one with its token.
+const (
+	MaxQueries    = 16384
+	MaxQueryBytes = 1 << 10
+)
+
+// Request starts or changes a subscription. The server confirms it after it has sent the current
+// result of every query.
+type Request struct {
+	// ID is random, so that no other agent can change the subscription.
+	ID [16]byte
+	// Serial rises with each request.
+	Serial uint64
+	Remove []uint64
+	Add    []Query
+}
+
+// Query is a member of a subscription.
+type Query struct {
+	// Number identifies it within the subscription, and is never reused.
+	Number uint64
+	Token  string
+	// Query is encoded by [state.EncodeQuery].
+	Query []byte
+	// Have is the checksum of the result that the agent has, or zero.
+	Have Sum
+}
+
+// Kind is the kind of an [Event].
+type Kind byte
+
+// Kinds of events. After Denied and Declined, the query is no longer a member.
+const (
+	// Confirmed reports that the request with the serial in Number has taken effect.
+	Confirmed Kind = 1
+	// Changed has the current result, as a list of differences that may be empty.
+	Changed Kind = 2
+	// Denied has the text of the error as its only part.
+	Denied Kind = 3
+	// Declined tells the agent to use an ordinary blocking query.
+	Declined Kind = 4
+)
+
+// Event is a message from the server.
+type Event struct {
+	Kind   Kind
+	Number uint64
+	// Index and Changed are as in [state.Answer], and Epoch and Filtered as in [mvcc.Meta].
+	Index, Changed, Epoch uint64
+	Filtered              bool
+	Parts                 [][]byte
+}
+
+// Encode returns the body of the request.
+func (r *Request) Encode() []byte {
+	b := appendNumbers(r.ID[:len(r.ID):len(r.ID)], r.Serial, uint64(len(r.Remove)), uint64(len(r.Add)))
+	b = appendNumbers(b, r.Remove...)
+	for _, q := range r.Add {
+		b = append(appendNumbers(b, q.Number), q.Have[:]...)
+		b = appendBytes(appendBytes(b, q.Token), q.Query)
+	}
+	return b
+}
+
+// DecodeRequest reverses [Request.Encode]. The queries refer to b.
+func DecodeRequest(b []byte) (*Request, error) {
+	in := reader{rest: b}
+	r := &Request{ID: in.sum(), Serial: in.number()}
+	removed, added := in.number(), in.number()
+	if removed > MaxQueries || added > MaxQueries {
+		in.fail()
+	}
+	for ; removed > 0 && in.err == nil; removed-- {
+		r.Remove = append(r.Remove, in.number())
+	}
+	for ; added > 0 && in.err == nil; added-- {
+		r.Add = append(r.Add, Query{Number: in.number(), Have: in.sum(), Token: string(in.bytes()), Query: in.bytes()})
+	}
+	if in.err != nil {
+		return nil, &mvcc.Error{Code: mvcc.Invalid, Text: "cannot read the subscription request: " + in.err.Error()}
+	}
+	return r, nil
+}
+
+// sharedBytes is the size from which a part is sent without a copy, and at which a buffer is sent.
+const sharedBytes = 16 << 10
+
+// Writer encodes a batch of events as a series of replies.
+type Writer struct {
+	// Send sends a reply, and may keep it. more is false for the last one of a batch.
+	Send func(body []byte, more bool) error
+
+	buf []byte
+	err error
+}
+
+// Write adds an event to the batch. Its parts must not be modified afterwards.
+func (w *Writer) Write(e *Event) {
+	var filtered uint64
+	if e.Filtered {
+		filtered = 1
+	}
+	w.buf = appendNumbers(w.buf, uint64(e.Kind), e.Number, e.Index, e.Changed, e.Epoch, filtered, uint64(len(e.Parts)))
+	for _, part := range e.Parts {
+		if len(part) < sharedBytes {
+			w.buf = appendBytes(w.buf, part)
+			continue
+		}
+		w.send(appendNumbers(w.buf, uint64(len(part))), true)
+		w.send(part, true)
+	}
+	if len(w.buf) >= sharedBytes {
+		w.send(w.buf, true)
+	}
+}
+
+// Flush ends the batch, and returns the first error of Send.
+func (w *Writer) Flush() error {
+	w.send(w.buf, false)
+	return w.err
+}
+
+func (w *Writer) send(body []byte, more bool) {
+	if w.buf = nil; w.err == nil {
+		w.err = w.Send(body, more)
+	}
+}
+
+// DecodeEvents decodes the joined replies of a batch. The parts refer to b.
+func DecodeEvents(b []byte) ([]Event, error) {
+	var events []Event
+	in := reader{rest: b}
+	for len(in.rest) > 0 {
+		e := Event{Kind: Kind(in.number()), Number: in.number(), Index: in.number(), Changed: in.number(), Epoch: in.number(), Filtered: in.number() == 1}
+		for n := in.number(); n > 0 && in.err == nil; n-- {
+			e.Parts = append(e.Parts, in.bytes())
+		}
+		events = append(events, e)
+	}
+	return events, in.err
+}
+
+func appendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+func appendBytes[T string | []byte](b []byte, value T) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(value))), value...)
+}
+
+var errMalformed = errors.New("the message is truncated or malformed")
+
+// reader decodes a message. After an error, it returns zero values.
+type reader struct {
+	rest []byte
+	err  error
+}
+
+func (r *reader) fail() { r.rest, r.err = nil, errMalformed }
+
+func (r *reader) number() uint64 {
+	value, n := binary.Uvarint(r.rest)
+	if n <= 0 {
+		r.fail()
+		return 0
+	}
+	r.rest = r.rest[n:]
+	return value
+}
+
+func (r *reader) take(n uint64) []byte {
+	if n > uint64(len(r.rest)) {
+		r.fail()
+		return nil
+	}
+	b := r.rest[:n:n]
+	r.rest = r.rest[n:]
+	return b
+}
+
+func (r *reader) bytes() []byte { return r.take(r.number()) }
+
+func (r *reader) sum() (s Sum) {
+	copy(s[:], r.take(uint64(len(s))))
+	return s
+}

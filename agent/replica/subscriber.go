@@ -1,0 +1,360 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/subscription"
+	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// subscriber serves the subscription of one client agent. Only the goroutine of its RPC uses the fields,
+// except where noted.
+type subscriber struct {
+	store    *Store
+	out      subscription.Writer
+	requests chan *subscription.Request
+	ended    chan struct{}
+	// status is sent with every reply.
+	status mvcc.Meta
+
+	followers  map[uint64]*follower
+	grants     map[grantKey]*grant
+	authorized time.Time // when all followers were last authorized
+
+	wake chan struct{}
+	mu   sync.Mutex
+	// due holds the followers that need a refresh, and allDue stands for all of them.
+	due    []*follower
+	allDue bool
+}
+
+// follower is one query of a subscriber.
+type follower struct {
+	subscriber *subscriber
+	number     uint64
+	topic      *topic
+	grant      *grant
+	// have and changed describe the result that the agent has. changed is zero until one was sent.
+	have     subscription.Sum
+	changed  uint64
+	filtered bool
+	due      bool // guarded by subscriber.mu
+}
+
+// grantKey identifies a token with its current permissions.
+type grantKey struct {
+	token       string
+	permissions <-chan struct{} // see [Rights.Follow]
+}
+
+// grant is shared by the followers of one subscriber that have the same token.
+type grant struct {
+	grantKey
+	users   int
+	release func()
+}
+
+// subscriptionGroup is the group of a token's followers in the memory for clients.
+func subscriptionGroup(token string) memory.Group {
+	return memory.Group{Kind: "subscribed queries with this token", Token: token}
+}
+
+// Subscribe serves the subscription of a client agent until ctx is done or this server must not serve its state.
+// body is the first request.
+func (s *Store) Subscribe(ctx context.Context, body []byte, send func(rpc.Reply) error) error {
+	first, err := subscription.DecodeRequest(body)
+	if err == nil {
+		_, _, err = s.View(ctx, mvcc.ReadOptions{Mode: mvcc.Stale})
+	}
+	if err != nil {
+		return err
+	}
+	b := &subscriber{
+		store: s, requests: make(chan *subscription.Request), ended: make(chan struct{}), wake: make(chan struct{}, 1),
+		followers: map[uint64]*follower{}, grants: map[grantKey]*grant{}, authorized: time.Now(),
+	}
+	b.out.Send = func(body []byte, more bool) error {
+		if !more {
+			_, b.status.KnownLeader = s.Node.Leader()
+			b.status.Mode, b.status.LastContact = mvcc.Stale, s.lag()
+		}
+		return send(rpc.Reply{Meta: b.status, Body: body, More: more})
+	}
+	all, id := &s.subscriptions, first.ID
+	all.mu.Lock()
+	all.open[id] = b
+	all.mu.Unlock()
+	defer func() {
+		all.mu.Lock()
+		delete(all.open, id)
+		all.mu.Unlock()
+		close(b.ended)
+		for _, f := range b.followers {
+			b.remove(f)
+		}
+	}()
+	return b.run(ctx, first)
+}
+
+// Resubscribe passes a further request to an open subscription.
+func (s *Store) Resubscribe(ctx context.Context, body []byte) error {
+	r, err := subscription.DecodeRequest(body)
+	if err != nil {
+		return err
+	}
+	all := &s.subscriptions
+	all.mu.Lock()
+	b := all.open[r.ID]
+	all.mu.Unlock()
+	if b != nil {
+		select {
+		case b.requests <- r:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-b.ended:
+		}
+	}
+	return &mvcc.Error{Code: mvcc.Unknown, Text: "the subscription has ended"}
+}
+
+// run sends a batch after each request and each change. It also sends an empty one while this server lags, and
+// when it has caught up.
+func (b *subscriber) run(ctx context.Context, request *subscription.Request) error {
+	for {
+		if err := b.sendBatch(request); err != nil {
+			return err
+		}
+		var err error
+		if request, err = b.wait(ctx); err != nil {
+			return err
+		}
+		rpc.Yield(ctx)
+	}
+}
+
+// wait returns when the next batch is due, with its request if it has one.
+func (b *subscriber) wait(ctx context.Context) (*subscription.Request, error) {
+	s := b.store
+	for {
+		var lagged <-chan struct{}
+		var recheck <-chan time.Time
+		if interrupt := s.lagging.interrupt.Load(); interrupt != nil && (*interrupt).Err() == nil {
+			lagged = (*interrupt).Done()
+		}
+		impaired := !b.status.KnownLeader || b.status.LastContact > rpc.MaxLag
+		if impaired || lagged == nil {
+			recheck = time.After(lagInterval)
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case r := <-b.requests:
+			return r, nil
+		case <-b.wake:
+			return nil, nil
+		case <-lagged:
+			return nil, nil
+		case <-recheck:
+			if _, known := s.Node.Leader(); impaired && known && s.lag() <= rpc.MaxLag {
+				return nil, nil
+			}
+		}
+	}
+}
+
+// sendBatch executes a request, which may be nil, and sends all pending changes.
+func (b *subscriber) sendBatch(r *subscription.Request) error {
+	if err := b.store.Trusted(); err != nil {
+		return err
+	}
+	if r != nil {
+		b.execute(r)
+	}
+	b.mu.Lock()
+	due, all := b.due, b.allDue
+	for _, f := range due {
+		f.due = false
+	}
+	b.due, b.allDue = nil, false
+	b.mu.Unlock()
+	if all {
+		due, b.authorized = due[:0], time.Now()
+		for _, f := range b.followers {
+			due = append(due, f)
+		}
+	}
+	for _, f := range due {
+		if b.followers[f.number] == f {
+			b.store.woken.Add(1)
+			b.refresh(f, f.grant.token, f.topic.key.query, f.topic.q)
+		}
+	}
+	if r != nil {
+		b.out.Write(&subscription.Event{Kind: subscription.Confirmed, Number: r.Serial})
+	}
+	if err := b.store.Trusted(); err != nil { // the agent discards an incomplete batch
+		return err
+	}
+	return b.out.Flush()
+}
+
+// execute removes and adds followers.
+func (b *subscriber) execute(r *subscription.Request) {
+	for _, number := range r.Remove {
+		if f := b.followers[number]; f != nil {
+			b.remove(f)
+		}
+	}
+	if time.Since(b.authorized) > reauthorizeInterval {
+		b.mu.Lock()
+		b.allDue = true
+		b.mu.Unlock()
+	}
+	for _, add := range r.Add {
+		q, err := state.DecodeQuery(add.Query)
+		if err != nil || !state.Subscribable(q) || state.Prepare(q) != nil || len(add.Query)+len(add.Token) > subscription.MaxQueryBytes ||
+			len(b.followers) >= subscription.MaxQueries || b.followers[add.Number] != nil || b.store.admit("", false) != nil ||
+			b.store.Budget.Clients().Take(subscriptionGroup(add.Token), followerBytes) != nil {
+			b.out.Write(&subscription.Event{Kind: subscription.Declined, Number: add.Number})
+			continue
+		}
+		f := &follower{subscriber: b, number: add.Number, have: add.Have}
+		b.followers[f.number] = f
+		b.store.waiting.Add(1)
+		b.setGrant(f, grantKey{token: add.Token}, func() {})
+		b.refresh(f, add.Token, string(add.Query), q)
+	}
+}
+
+// refresh sends what has changed for a follower. After an error, it removes the follower.
+func (b *subscriber) refresh(f *follower, token, query string, q any) {
+	err := errOvertaken
+	for errors.Is(err, errOvertaken) {
+		err = b.sendChange(f, token, query, q)
+	}
+	if err == nil {
+		return
+	}
+	b.remove(f)
+	event := subscription.Event{Kind: subscription.Declined, Number: f.number}
+	if mvcc.CodeOf(err) == mvcc.Denied && b.store.Machine.View().ACL.Begun() { // see awaitACL
+		event.Kind, event.Parts = subscription.Denied, [][]byte{[]byte(err.Error())}
+	}
+	b.out.Write(&event)
+}
+
+func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
+	s := b.store
+	view := s.Machine.View()
+	if a, ok := s.Rights.(authorizer); ok && a.MayWait(view, token, q) {
+		return errDeclined // it would delay the other queries
+	}
+	if grants, ok := q.(*acl.GrantsQuery); ok && grants.Accessor != "" {
+		return errDeclined // nothing announces a change of another token
+	}
+	_, filter, err := s.authorize(view, token, q)
+	if err != nil {
+		return err
+	}
+	permissions, release := s.Rights.Follow(view, token, q)
+	if isClosed(permissions) {
+		release()
+		return errDeclined // the token has just expired
+	}
+	b.setGrant(f, grantKey{token, permissions}, release)
+	key := topicKey{query: query}
+	if filter != nil {
+		key.permissions = permissions
+	}
+	if f.topic == nil || f.topic.key != key {
+		s.leaveTopic(f)
+		f.topic = s.subscriptions.join(key, q, f)
+	}
+	v, err := s.currentVersion(f.topic, view, filter)
+	if err != nil || v.Sum == f.have && v.event.Changed == f.changed && v.event.Filtered == f.filtered {
+		return err
+	}
+	event := v.event
+	if event.Parts, err = s.differences(v, f.have); err != nil {
+		return err
+	}
+	event.Number, f.have, f.changed, f.filtered = f.number, v.Sum, event.Changed, event.Filtered
+	b.out.Write(&event)
+	return nil
+}
+
+// setGrant moves a follower to the grant with a key. It takes over release, which ends [Rights.Follow].
+func (b *subscriber) setGrant(f *follower, key grantKey, release func()) {
+	g := b.grants[key]
+	if g != nil {
+		release()
+	} else {
+		g = &grant{grantKey: key, release: release}
+		b.grants[key] = g
+		if key.permissions != nil {
+			b.watchGrant(g)
+		}
+	}
+	g.users++
+	b.dropGrant(f)
+	f.grant = g
+}
+
+// watchGrant makes all followers due when the permissions of a grant change.
+func (b *subscriber) watchGrant(g *grant) {
+	released, release := make(chan struct{}), g.release
+	g.release = func() {
+		close(released)
+		release()
+	}
+	go func() {
+		select {
+		case <-g.permissions:
+			b.notify(nil)
+		case <-released:
+		}
+	}()
+}
+
+func (b *subscriber) dropGrant(f *follower) {
+	g := f.grant
+	if g == nil {
+		return
+	}
+	if g.users--; g.users == 0 {
+		delete(b.grants, g.grantKey)
+		g.release()
+	}
+}
+
+func (b *subscriber) remove(f *follower) {
+	delete(b.followers, f.number)
+	b.store.waiting.Add(-1)
+	b.store.Budget.Clients().Return(subscriptionGroup(f.grant.token), followerBytes)
+	b.store.leaveTopic(f)
+	b.dropGrant(f)
+}
+
+// notify makes a follower due, or all if f is nil. Any goroutine may call it.
+func (b *subscriber) notify(f *follower) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case f == nil:
+		b.allDue = true
+	case !f.due:
+		f.due, b.due = true, append(b.due, f)
+	}
+	select {
+	case b.wake <- struct{}{}:
+	default:
+	}
+}

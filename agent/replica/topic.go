@@ -1,0 +1,236 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/muster-sd/muster/agent/internal/subscription"
+	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/cache"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// subscriptions holds what the subscriptions of client agents share.
+type subscriptions struct {
+	// whole caches results as differences from nothing.
+	whole *cache.Cache[subscription.Sum, []byte]
+	// retired holds the last versions of unfiltered topics without followers, by their query. Agents that all
+	// reconnect at once then still get differences.
+	retired *cache.Cache[string, *version]
+
+	mu     sync.Mutex
+	open   map[[16]byte]*subscriber
+	topics map[topicKey]*topic
+}
+
+func (all *subscriptions) init() {
+	all.whole = cache.New[subscription.Sum, []byte](maxAnswers, maxWholeBytes)
+	all.retired = cache.New[string, *version](maxAnswers, maxRetiredBytes)
+	all.open, all.topics = map[[16]byte]*subscriber{}, map[topicKey]*topic{}
+}
+
+// topicKey identifies the callers that get the same result.
+type topicKey struct {
+	query string
+	// permissions is nil if the result is not filtered, and otherwise the channel of [Rights.Follow].
+	permissions <-chan struct{}
+}
+
+// topic is a result that subscribers follow. After a change, the first of them computes it for all.
+type topic struct {
+	key     topicKey
+	q       any
+	group   memory.Group
+	dropped chan struct{} // closed when the last follower has left
+	users   int           // guarded by subscriptions.mu
+
+	mu        sync.Mutex
+	followers map[*follower]struct{}
+	version   *version
+	watched   bool // the version is current, and a goroutine waits for the next change
+	bytes     int  // taken from the memory for clients
+}
+
+// version is an immutable state of a topic.
+type version struct {
+	*subscription.Result
+	// event describes the result, without its parts.
+	event subscription.Event
+	// viewIndex is the index of the view that was read.
+	viewIndex uint64
+	// steps lead to this result from recent ones, oldest first.
+	steps []step
+}
+
+// step is the difference from one result to the next.
+type step struct {
+	from       subscription.Sum
+	difference []byte
+}
+
+var (
+	errDeclined  = errors.New("the query cannot be part of a subscription")
+	errOvertaken = errors.New("a newer view is needed")
+)
+
+// join adds a follower to the topic with a key.
+func (all *subscriptions) join(key topicKey, q any, f *follower) *topic {
+	all.mu.Lock()
+	t := all.topics[key]
+	if t == nil {
+		t = &topic{key: key, q: q, group: queryGroup(f.grant.token, q), dropped: make(chan struct{}), followers: map[*follower]struct{}{}}
+		if key.permissions == nil {
+			t.version, _ = all.retired.Get(key.query)
+			all.retired.Delete(key.query)
+		}
+		all.topics[key] = t
+	}
+	t.users++
+	all.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.followers[f] = struct{}{}
+	return t
+}
+
+// leaveTopic removes a follower from its topic, if it has one.
+func (s *Store) leaveTopic(f *follower) {
+	t, all := f.topic, &s.subscriptions
+	if t == nil {
+		return
+	}
+	f.topic = nil
+	all.mu.Lock()
+	t.users--
+	last := t.users == 0
+	if last {
+		delete(all.topics, t.key)
+	}
+	all.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if delete(t.followers, f); last {
+		close(t.dropped)
+		s.Budget.Clients().Return(t.group, t.bytes)
+		if v := t.version; v != nil && v.Len() > 0 && t.key.permissions == nil {
+			all.retired.Put(t.key.query, v, 2*v.Bytes+stepBytes(v.steps)) // it may outlive its rows
+		}
+	}
+}
+
+// currentVersion returns the version of a topic, and first computes it from view if it has changed.
+func (s *Store) currentVersion(t *topic, view *state.View, f filter) (*version, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.watched {
+		return t.version, nil
+	}
+	if t.version != nil && view.Index < t.version.viewIndex && view != s.Machine.View() {
+		return nil, errOvertaken
+	}
+	watch := &mvcc.Watch{}
+	next, err := s.nextVersion(t, view, f, watch)
+	if err != nil {
+		watch.Reset()
+		return nil, err
+	}
+	watch.Add(view.Gone())
+	watch.Add(t.dropped)
+	t.version, t.watched = next, true
+	go t.await(watch)
+	return next, nil
+}
+
+// await notifies the followers of the next change.
+func (t *topic) await(watch *mvcc.Watch) {
+	watch.Wait(context.Background(), nil)
+	watch.Reset()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.watched = false
+	for f := range t.followers {
+		f.subscriber.notify(f)
+	}
+}
+
+// nextVersion evaluates a topic, whose lock is held.
+func (s *Store) nextVersion(t *topic, view *state.View, f filter, watch *mvcc.Watch) (*version, error) {
+	a, err := s.answer(view, t.q, watch)
+	if err != nil {
+		return nil, err
+	}
+	value, meta := s.respond(view, a, f, mvcc.Meta{})
+	if s.failoverQuery(t.q, value) != nil {
+		return nil, errDeclined
+	}
+	old := t.version
+	if old == nil {
+		old = &version{}
+	}
+	result, difference, err := subscription.Diff(old.Result, value)
+	if err != nil {
+		return nil, err
+	}
+	next := &version{Result: result, viewIndex: view.Index, event: subscription.Event{
+		Kind: subscription.Changed, Index: a.Index, Changed: a.Changed, Epoch: meta.Line, Filtered: meta.Filtered,
+	}}
+	switch {
+	case old.Result == nil: // the first follower may already have the result
+	case old.Sum == result.Sum:
+		next.steps = old.steps
+	case len(difference) < result.Bytes:
+		next.steps = append(slices.Clone(recentSteps(old.steps)), step{old.Sum, difference})
+	}
+	bytes := goroutineBytes + len(t.key.query) + topicEntryBytes*result.Len() + stepBytes(next.steps)
+	if result.Len() == 0 {
+		bytes += result.Bytes
+	}
+	if bytes > t.bytes {
+		if err := s.Budget.Clients().Take(t.group, bytes-t.bytes); err != nil {
+			return nil, err
+		}
+	} else {
+		s.Budget.Clients().Return(t.group, t.bytes-bytes)
+	}
+	t.bytes = bytes
+	return next, nil
+}
+
+// recentSteps returns the steps that may precede a new one.
+func recentSteps(steps []step) []step {
+	for len(steps) >= maxSteps || stepBytes(steps) > maxStepBytes {
+		steps = steps[1:]
+	}
+	return steps
+}
+
+func stepBytes(steps []step) (n int) {
+	for _, s := range steps {
+		n += len(s.difference)
+	}
+	return n
+}
+
+// differences returns what turns the result with a checksum into that of v.
+func (s *Store) differences(v *version, have subscription.Sum) ([][]byte, error) {
+	if have == v.Sum {
+		return nil, nil
+	}
+	for i, first := range slices.Backward(v.steps) {
+		if first.from == have && stepBytes(v.steps[i:]) < v.Bytes {
+			parts := make([][]byte, 0, len(v.steps)-i)
+			for _, next := range v.steps[i:] {
+				parts = append(parts, next.difference)
+			}
+			return parts, nil
+		}
+	}
+	whole, err := s.subscriptions.whole.Build(v.Sum, func([]byte) bool { return true }, func() ([]byte, int, error) {
+		_, encoded, err := subscription.Diff(nil, v.Value)
+		return encoded, len(encoded), err
+	})
+	return [][]byte{whole}, err
+}
