@@ -1,7 +1,9 @@
 package fleet
 
 import (
+	"bytes"
 	"context"
+	"crypto/rand"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -14,18 +16,30 @@ import (
 
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/subscription"
 	"github.com/muster-sd/muster/agent/local"
-	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-const instances = 10 // per service
+const (
+	instances    = 10 // per small service
+	largeService = "large"
+	// agentToken may write all nodes and services.
+	managementToken = "11111111-2222-4333-8444-000000000000"
+	agentToken      = "11111111-2222-4333-8444-000000000001"
+)
 
-var watches = flag.Int("watches", 3, "blocking queries per simulated agent")
+var (
+	watches = flag.Int("watches", 50, "names that each simulated agent follows, including the large service")
+	large   = flag.Int("large", 1000, "instances of the large service")
+)
 
 // serverList stands in for the gossip pool of all simulated agents.
 type serverList struct {
@@ -45,7 +59,7 @@ func (l *serverList) resolve(id string) (string, error) {
 }
 
 // client is a simulated agent: the real RPC client, server selection and anti-entropy sync, with
-// one instance, one TTL check, a keepalive RPC and blocking queries.
+// instances that have a TTL check each, a keepalive RPC and a subscription.
 type client struct {
 	number   int
 	node     catalog.Node
@@ -57,9 +71,23 @@ type client struct {
 	// send nothing, but those of thousands of agents would use up the CPU time of the one host.
 	offline   sync.RWMutex
 	connected atomic.Bool
-	// seen is the round in the last result of each watch that had all instances.
-	seen []atomic.Int64
+	// followed has the subscription's queries. Thousands of agents on one host cannot keep the results, so
+	// each keeps only the checksums, and in seen the last round that a result contained.
+	followed []subscription.Query
+	seen     []atomic.Int64
+	// connections counts those that a server admitted, and received the bytes of the subscription.
+	connections, received atomic.Int64
 }
+
+// lastSums holds a recent checksum for each query. A new agent starts from it, because the first transfers of all
+// agents would take one host minutes.
+var lastSums = cache.New[string, subscription.Sum](1<<16, 0)
+
+type tokens struct{}
+
+func (tokens) Agent() string   { return agentToken }
+func (tokens) Files() string   { return agentToken }
+func (tokens) Default() string { return agentToken }
 
 func serviceOf(number int) string {
 	return fmt.Sprint("service-", (number+*watches**agents)%*agents/instances)
@@ -76,74 +104,130 @@ func newClient(number int, servers *serverList) (*client, error) {
 	members := func() int { return *agents }
 	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(clientAddr(number), 0))}
 	c.calls = rpc.NewClient(rpc.ClientConfig{ID: c.node.ID, Members: members, Resolve: servers.resolve, Dial: func(ctx context.Context, address string) (net.Conn, error) {
-		return dialer.DialContext(ctx, "tcp", address)
+		conn, err := dialer.DialContext(ctx, "tcp", address)
+		if err == nil {
+			conn = &countedConn{Conn: conn, count: &c.connections}
+		}
+		return conn, err
 	}})
 	c.store = forward.New(forward.Config{
 		ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: c.calls, Hold: 7 * time.Second, Now: time.Now, TimeoutFactor: c.calls.TimeoutFactor,
 	})
 	var err error
-	c.registry, err = local.New(local.Config{Node: c.node, Members: members, Logger: slog.New(slog.DiscardHandler)})
+	c.registry, err = local.New(local.Config{Node: c.node, Members: members, Tokens: tokens{}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil, err
 	}
-	return c, c.registry.Load([]check.Registration{{
-		Service: catalog.Service{ID: "app", Name: serviceOf(number), Port: 80},
-		Checks:  []check.Definition{{ID: "app", Name: "app", TTL: time.Hour, Status: health.Passing}},
-	}}, nil)
+	for i := range *watches {
+		q := &health.ServiceQuery{Service: largeService}
+		if i > 0 {
+			q.Service = serviceOf(number - *agents/50 - i*instances)
+		}
+		query, err := state.EncodeQuery(q)
+		if err != nil {
+			return nil, err
+		}
+		have, _ := lastSums.Get(string(query))
+		c.followed = append(c.followed, subscription.Query{Number: uint64(i), Token: agentToken, Query: query, Have: have})
+	}
+	own := []check.Registration{registration("app", serviceOf(number))}
+	for i := number; i < *large; i += *agents {
+		own = append(own, registration(fmt.Sprint(largeService, i / *agents), largeService))
+	}
+	return c, c.registry.Load(own, nil)
+}
+
+func registration(id, service string) check.Registration {
+	return check.Registration{
+		Service: catalog.Service{ID: id, Name: service, Port: 80},
+		Checks:  []check.Definition{{ID: id, Name: id, TTL: time.Hour, Status: health.Passing}},
+	}
+}
+
+// countedConn counts itself at its second write, which follows a successful handshake.
+type countedConn struct {
+	net.Conn
+	count  *atomic.Int64
+	writes atomic.Int64
+}
+
+func (c *countedConn) Write(b []byte) (int, error) {
+	if c.writes.Add(1) == 2 {
+		c.count.Add(1)
+	}
+	return c.Conn.Write(b)
 }
 
 func (c *client) run(ctx context.Context) {
-	defer c.calls.Close()
 	c.offline.Lock()
-	var group sync.WaitGroup
-	group.Go(func() { _ = c.registry.Run(ctx, c) })
-	for i := range *watches {
-		group.Go(func() { c.watch(ctx, i) })
-	}
+	go func() { _ = c.registry.Run(ctx, c) }()
 	for ; ctx.Err() == nil; time.Sleep(time.Second) {
-		id := c.store.Servers.List()[0]
-		_ = c.calls.Query(ctx, id, &rpc.QueryRequest{Query: []byte{peer.Keepalive}}, func(rpc.Reply) error {
-			c.connected.Store(true)
-			c.store.Servers.Served(id)
-			c.offline.Unlock()
-			return nil
-		})
-		if c.connected.Swap(false) {
-			c.offline.Lock()
-		}
-		c.store.Servers.Failed(id)
-	}
-	group.Wait()
-}
-
-// watch follows the instances of a service, as the DNS cache does.
-func (c *client) watch(ctx context.Context, i int) {
-	o := mvcc.ReadOptions{Mode: mvcc.Stale}
-	for ctx.Err() == nil {
-		entries, meta, err := read[[]health.Entry](ctx, c, o, &health.ServiceQuery{Service: serviceOf(c.number - *agents/50 - i*instances)})
-		if err != nil {
-			o.Index, o.Wait = 0, 0
-			time.Sleep(500 * time.Millisecond)
-			continue
-		}
-		o.Index, o.Wait = meta.Index, 5*time.Minute
-		if len(entries) == instances {
-			c.seen[i].Store(roundOf(entries))
-		}
-	}
-}
-
-// roundOf returns the highest round in the output of a service's checks. The first round has no output.
-func roundOf(entries []health.Entry) int64 {
-	round := int64(1)
-	for _, e := range entries {
-		for _, c := range e.Checks {
-			if n, err := strconv.ParseInt(c.Output, 10, 64); err == nil {
-				round = max(round, n)
+		for _, id := range c.store.Servers.List() { // like the subscription of a real agent
+			served, err := c.connect(ctx, id)
+			if c.store.Servers.Report(id, err); served {
+				break
 			}
 		}
 	}
-	return round
+}
+
+// connect holds the keepalive RPC and the subscription at a server until one of them fails.
+func (c *client) connect(ctx context.Context, id string) (served bool, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var subscribed sync.WaitGroup
+	cancel(c.calls.Query(ctx, id, &rpc.QueryRequest{Query: method.Keepalive.Request()}, func(rpc.Reply) error {
+		c.connected.Store(true)
+		c.store.Servers.Served(id)
+		c.offline.Unlock()
+		subscribed.Go(func() { cancel(c.subscribe(ctx, id)) })
+		return nil
+	}))
+	if served = c.connected.Swap(false); served {
+		c.offline.Lock()
+	}
+	subscribed.Wait()
+	return served, context.Cause(ctx)
+}
+
+func (c *client) subscribe(ctx context.Context, id string) error {
+	request := subscription.Request{Add: c.followed}
+	_, _ = rand.Read(request.ID[:])
+	var batch []byte
+	return c.calls.Query(ctx, id, &rpc.QueryRequest{Query: method.Subscribe.Request(request.Encode())}, func(r rpc.Reply) error {
+		c.received.Add(int64(len(r.Body)))
+		if batch = append(batch, r.Body...); r.More {
+			return nil
+		}
+		events, err := subscription.DecodeEvents(batch)
+		for _, e := range events {
+			if e.Kind != subscription.Changed && e.Kind != subscription.Confirmed {
+				panic(fmt.Sprintf("the server has refused a query: %+v", e))
+			}
+			for _, difference := range e.Parts {
+				q := &c.followed[e.Number]
+				q.Have = subscription.Sum(difference)
+				lastSums.Put(string(q.Query), q.Have, 0)
+				c.seen[e.Number].Store(max(c.seen[e.Number].Load(), roundOf(difference)))
+			}
+		}
+		batch = nil
+		return err
+	})
+}
+
+// roundOutput returns the check output that marks a round.
+func roundOutput(round int64) string { return fmt.Sprintf("round %04d", round) }
+
+// roundOf returns the highest round in encoded checks.
+func roundOf(encoded []byte) (round int64) {
+	for {
+		_, rest, found := bytes.Cut(encoded, []byte("round "))
+		if !found {
+			return round
+		}
+		n, _ := strconv.ParseInt(string(rest[:4]), 10, 64)
+		round, encoded = max(round, n), rest
+	}
 }
 
 func read[T any](ctx context.Context, c *client, o mvcc.ReadOptions, q any) (T, mvcc.Meta, error) {

@@ -46,7 +46,7 @@ func start(b *testing.B, addr netip.Addr, flags ...string) *proctest.Agent {
 	log, err := os.Create(filepath.Join(b.ArtifactDir(), name+".log"))
 	must(b, err)
 	defer log.Close()
-	a := &proctest.Agent{Config: &proctest.Config{Dir: b.TempDir(), IP: addr.String(), Ports: proctest.Ports{HTTP: 8500}, Log: log}}
+	a := &proctest.Agent{Config: &proctest.Config{Dir: b.TempDir(), IP: addr.String(), Ports: proctest.Ports{HTTP: 8500}, Log: log, Token: managementToken}}
 	must(b, os.WriteFile(a.File(), []byte("enable_debug = true"), 0o600))
 	a.Start(b, append(flags, "-node="+name, "-bind="+a.IP, "-client="+a.IP, "-data-dir="+a.DataDir(), "-retry-join="+serverAddr(0).String())...)
 	return a
@@ -97,7 +97,7 @@ func await(b *testing.B, check func() error) time.Duration {
 			continue
 		}
 		if err != nil {
-			b.Errorf("after %s: %v", *timeout, err)
+			b.Fatalf("after %s: %v", *timeout, err)
 		}
 		return time.Since(began)
 	}

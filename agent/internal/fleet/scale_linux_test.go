@@ -3,7 +3,6 @@ package fleet
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"net/rpc"
 	"os"
@@ -13,14 +12,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/consul/api"
+
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
 const (
-	startRate = 250 // agents per second
+	startRate = 150 // agents per second
 	// changeInterval is the mean time between two changes of an agent's check.
 	changeInterval = 10 * time.Minute
+	largeChanges   = 10
 )
 
 // cluster is three real servers, the leader first, and simulated agents.
@@ -29,12 +31,12 @@ type cluster struct {
 	servers []*proctest.Agent
 	members []gossip.Member
 	workers []*rpc.Client
-	round   int64
+	rounds  Rounds
 	term    int
 }
 
 // BenchmarkScale measures what simulated agents cost three servers: at their start, in the steady
-// state, when all connections break, and when the leader is killed.
+// state, when the large service changes, when all connections break, and when the leader is killed.
 func BenchmarkScale(b *testing.B) {
 	if *agents%instances != 0 {
 		b.Fatalf("-agents=%d must be a multiple of %d", *agents, instances)
@@ -52,12 +54,27 @@ func BenchmarkScale(b *testing.B) {
 			time.Sleep(time.Until(began.Add(time.Duration(batch[0]) * time.Second / startRate)))
 			must(b, c.workers[batch[0]/agentsPerWorker].Call("Worker.Start", batch, nil))
 		}
-		await(b, c.current)
+		await(b, func() error { return lists(c.servers[0], "/v1/health/state/passing", 2**agents+*large+len(c.servers)) })
+		c.changeEveryService()
 	})
+	cpu, traffic := c.phase("change", func() {
+		for range largeChanges {
+			c.changeLargeService()
+			await(b, c.current)
+		}
+	})
+	report(b, "change-cpu-µs/agent", float64(cpu.Microseconds())/largeChanges/float64(*agents))
+	report(b, "change-B/agent", float64(traffic.Bytes)/largeChanges/float64(*agents))
 	c.phase("steady", func() {
 		tick := time.Tick(changeInterval / time.Duration(*agents))
 		for began := time.Now(); time.Since(began) < *steady; <-tick {
-			must(b, c.call("Update", Change{[]int{rand.IntN(*agents)}, time.Now().String()}))
+			agent := 1 + rand.IntN(*agents-1)
+			if agent%instances != 0 { // the checks of those agents mark the rounds
+				must(b, c.call("Update", Change{[]int{agent}, "app", time.Now().String()}))
+			}
+			if agent < *large {
+				must(b, c.call("Update", Change{[]int{agent}, largeService + "0", time.Now().String()}))
+			}
 		}
 	})
 	c.phase("reconnect", func() {
@@ -76,11 +93,17 @@ func BenchmarkScale(b *testing.B) {
 }
 
 func newCluster(b *testing.B) *cluster {
-	c := &cluster{b: b, round: 1}
+	c := &cluster{b: b}
 	for i := range 3 {
-		c.servers = append(c.servers, start(b, serverAddr(i), "-server", "-bootstrap-expect=3"))
+		c.servers = append(c.servers, start(b, serverAddr(i), "-server", "-bootstrap-expect=3",
+			`-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = "`+managementToken+`" agent = "`+managementToken+`" } }`))
 	}
 	await(b, func() error { return lists(c.servers[0], "/v1/catalog/service/consul", len(c.servers)) })
+	acls := c.servers[0].Client.ACL()
+	policy, _, err := acls.PolicyCreate(&api.ACLPolicy{Name: "agents", Rules: `node_prefix "" { policy = "write" } service_prefix "" { policy = "write" }`}, nil)
+	must(b, err)
+	_, _, err = acls.TokenCreate(&api.ACLToken{SecretID: agentToken, Policies: []*api.ACLLink{{ID: policy.ID}}}, nil)
+	must(b, err)
 	var members []gossip.Member
 	must(b, get(c.servers[0], "/v1/agent/members", &members))
 	for i := range members {
@@ -97,7 +120,8 @@ func newCluster(b *testing.B) *cluster {
 }
 
 // phase reports the duration of run, the CPU time of all servers and the memory of the largest.
-func (c *cluster) phase(name string, run func()) {
+func (c *cluster) phase(name string, run func()) (time.Duration, Traffic) {
+	earlier := c.traffic()
 	before, _ := usage(c.b, c.servers...)
 	began := time.Now()
 	slowest := c.watchLatency()
@@ -108,6 +132,19 @@ func (c *cluster) phase(name string, run func()) {
 	report(c.b, name+"-cpu-ms", float64((after - before).Milliseconds()))
 	report(c.b, name+"-MiB", memory)
 	report(c.b, name+"-elections", float64(c.elections()))
+	traffic := c.traffic()
+	traffic.Connections, traffic.Bytes = traffic.Connections-earlier.Connections, traffic.Bytes-earlier.Bytes
+	report(c.b, name+"-connections/agent", float64(traffic.Connections)/float64(*agents))
+	return after - before, traffic
+}
+
+func (c *cluster) traffic() (total Traffic) {
+	for _, w := range c.workers {
+		var part Traffic
+		must(c.b, w.Call("Worker.Traffic", 0, &part))
+		total.Connections, total.Bytes = total.Connections+part.Connections, total.Bytes+part.Bytes
+	}
+	return total
 }
 
 // watchLatency polls the servers until the returned function is called, which returns the longest
@@ -161,13 +198,19 @@ func (c *cluster) call(method string, arg any) error {
 	return errors.Join(errs...)
 }
 
-func (c *cluster) current() error { return c.call("Current", c.round) }
+func (c *cluster) current() error { return c.call("Current", c.rounds) }
 
 // changeEveryService updates one check of each service, and waits until all watches have seen that.
 func (c *cluster) changeEveryService() {
-	c.round++
-	must(c.b, c.call("Update", Change{everyNth(instances), fmt.Sprint(c.round)}))
+	c.rounds.Small++
+	must(c.b, c.call("Update", Change{everyNth(instances), "app", roundOutput(c.rounds.Small)}))
+	c.changeLargeService()
 	await(c.b, c.current)
+}
+
+func (c *cluster) changeLargeService() {
+	c.rounds.Large++
+	must(c.b, c.call("Update", Change{[]int{0}, largeService + "0", roundOutput(c.rounds.Large)}))
 }
 
 // everyNth returns the numbers of every nth agent.

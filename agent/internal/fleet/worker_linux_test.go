@@ -41,7 +41,7 @@ func TestMain(m *testing.M) {
 }
 
 func startWorker(b *testing.B) *rpc.Client {
-	cmd := exec.Command(os.Args[0], "-worker", fmt.Sprint("-agents=", *agents), fmt.Sprint("-watches=", *watches))
+	cmd := exec.Command(os.Args[0], "-worker", fmt.Sprint("-agents=", *agents), fmt.Sprint("-watches=", *watches), fmt.Sprint("-large=", *large))
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	in, err := cmd.StdinPipe()
 	must(b, err)
@@ -77,9 +77,10 @@ func (w *Worker) Start(numbers []int, _ *int) error {
 	return nil
 }
 
-// Change is new check output for some agents.
+// Change is new output of a check at some agents.
 type Change struct {
 	Agents []int
+	Check  string
 	Output string
 }
 
@@ -87,7 +88,7 @@ type Change struct {
 func (w *Worker) Update(change Change, _ *int) error {
 	for _, number := range change.Agents {
 		if c := w.clients[number]; c != nil {
-			if err := c.registry.UpdateTTL(context.Background(), mvcc.WriteOptions{}, "app", health.Passing, change.Output); err != nil {
+			if err := c.registry.UpdateTTL(context.Background(), mvcc.WriteOptions{}, change.Check, health.Passing, change.Output); err != nil {
 				return err
 			}
 		}
@@ -110,21 +111,36 @@ func (w *Worker) Reconnect(int, *int) error {
 	return nil
 }
 
-// Current returns an error unless every agent is connected and has seen a round.
-func (w *Worker) Current(round int64, _ *int) error {
+// Rounds are the last rounds in which the small services and the large one have changed.
+type Rounds struct{ Small, Large int64 }
+
+// Current returns an error unless every agent is connected and has seen the rounds.
+func (w *Worker) Current(rounds Rounds, _ *int) error {
 	var disconnected, behind int
 	for _, c := range w.clients {
 		if !c.connected.Load() {
 			disconnected++
 		}
 		for i := range c.seen {
-			if c.seen[i].Load() != round {
+			if seen := c.seen[i].Load(); i == 0 && seen != rounds.Large || i > 0 && seen != rounds.Small {
 				behind++
 			}
 		}
 	}
 	if disconnected+behind > 0 {
-		return fmt.Errorf("%d agents are disconnected and %d watches are behind", disconnected, behind)
+		return fmt.Errorf("%d agents are disconnected and %d names are behind", disconnected, behind)
+	}
+	return nil
+}
+
+// Traffic is the total of all agents so far.
+type Traffic struct{ Connections, Bytes int64 }
+
+// Traffic adds up the counters of the agents.
+func (w *Worker) Traffic(_ int, total *Traffic) error {
+	for _, c := range w.clients {
+		total.Connections += c.connections.Load()
+		total.Bytes += c.received.Load()
 	}
 	return nil
 }
