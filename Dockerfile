@@ -11,7 +11,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o /out/muster ./cmd/muster
+RUN CGO_ENABLED=0 go build -trimpath -tags disable_pgv -ldflags='-s -w' -o /out/muster ./cmd/muster
 # The final image has no shell, so its directories are created here.
 RUN mkdir -p /out/data /out/config /out/tmp && chmod 1777 /out/tmp
 

@@ -51,7 +51,7 @@ all: build lint test
 
 ## build: build a static, reproducible bin/muster
 build:
-	$(call TIMEOUT,$(LIMIT_BUILD)) env CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o bin/muster ./cmd/muster
+	$(call TIMEOUT,$(LIMIT_BUILD)) env CGO_ENABLED=0 go build -trimpath -tags disable_pgv -ldflags='-s -w' -o bin/muster ./cmd/muster
 
 ## test: run the tests that need only the prerequisites, including the long ones
 test:
