@@ -301,7 +301,10 @@ func (c *Client) call(ctx context.Context, to string, head *request, size int, a
 			return &lost{&Silence{to, time.Since(*since)}}
 		}
 	}
-	return explain(ctx, to, err)
+	if err = explain(ctx, to, err); Broken(err) {
+		c.retire(conn) // gRPC may fail its calls before it changes its state
+	}
+	return err
 }
 
 // spent is what a connection says that is gone when a call begins on it. The
@@ -321,7 +324,7 @@ func explain(ctx context.Context, to string, err error) error {
 	case state.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("the call to server %q ended: %w", to, context.DeadlineExceeded)
 	case strings.Contains(state.Message(), spent):
-		return &unsent{fmt.Errorf("the connection to server %q was closed before the call started", to)}
+		return &unsent{broken{fmt.Errorf("the connection to server %q was closed before the call started", to)}}
 	case state.Code() == codes.Unavailable || state.Code() == codes.Canceled:
 		cause := brokenStream(state.Message())
 		err := fmt.Errorf("the connection to server %q broke during the call: %s", to, cause)

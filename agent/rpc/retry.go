@@ -29,7 +29,7 @@ func TryElsewhere(err error) bool {
 // broken is the error of a call whose connection was closed or reset.
 type broken struct{ error }
 
-// Broken reports whether a connection was closed or reset during a call. Unlike a timeout, that does not show
+// Broken reports whether a connection was closed or reset during a call, or just before it. Unlike a timeout, that does not show
 // that the server has failed: the next dial does.
 func Broken(err error) bool {
 	_, ok := errors.AsType[broken](err)
