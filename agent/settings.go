@@ -48,6 +48,7 @@ func (a *Agent) enableReload() {
 	}
 	a.certs.OnOutgoingChange(func() {
 		a.rpcClient.Renew()
+		a.forward.Renew()
 		a.keepalive.Renew()
 		if a.node != nil {
 			a.node.Renew()

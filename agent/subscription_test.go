@@ -63,6 +63,7 @@ func TestSubscriptionSendsDifferences(t *testing.T) {
 		}
 
 		// After a reset, the agent returns to the same server.
+		time.Sleep(time.Minute) // until it uses its preferred one
 		used := c.Servers[slices.IndexFunc(c.Servers, func(s *agenttest.Agent) bool { return s.Waiting() > 0 })]
 		c.Net.Reset(client.Name, used.Name)
 		if time.Sleep(time.Second); used.Waiting() == 0 {
@@ -171,6 +172,26 @@ func TestUnrelatedChangesWakeNoReader(t *testing.T) {
 			if synctest.Wait(); !returned {
 				t.Errorf("%T missed a change", q)
 			}
+		}
+	})
+}
+
+// The first server that an agent asks is cut off from the others.
+func TestSubscriptionLeavesALaggingServer(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 3, 1)
+		client := c.Clients[0]
+		setInstance(t, c.Leader(), "web", 0, health.Passing)
+		c.Eventually("the agent has the service", func() error { return cachedEquals(t.Context(), client, c.Leader(), "", "web") })
+		time.Sleep(time.Second)
+		used := slices.IndexFunc(c.Servers, func(s *agenttest.Agent) bool { return s.Waiting() > 0 })
+		a, b := c.Servers[(used+1)%3], c.Servers[(used+2)%3]
+		c.Net.Part([]string{c.Servers[used].Name}, []string{a.Name, b.Name})
+		time.Sleep(5 * time.Second)
+		setInstance(t, a, "web", 0, health.Critical)
+		time.Sleep(time.Second)
+		if err := cachedEquals(t.Context(), client, a, "", "web"); err != nil {
+			t.Error(err)
 		}
 	})
 }

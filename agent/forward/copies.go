@@ -157,6 +157,12 @@ func (c *Copies) forget(key copyKey) {
 	c.count.Kept.Add(-1)
 }
 
+// subscribed reports whether the agent's subscription carries the refreshes of an entry.
+func (c *Copies) subscribed(o mvcc.ReadOptions) bool {
+	from, ok := c.from.(WhileReachable)
+	return ok && !mvcc.IsRemote(o.Datacenter, from.Servers.Datacenter)
+}
+
 // follow refreshes one entry until it is dropped.
 func (c *Copies) follow(f *followed, key copyKey, o mvcc.ReadOptions, q any) {
 	defer c.forget(key)
@@ -168,9 +174,10 @@ func (c *Copies) follow(f *followed, key copyKey, o mvcc.ReadOptions, q any) {
 	for first := true; c.ctx.Err() == nil; first = false {
 		o.Wait = 0
 		if o.Index > 0 && !failed {
-			// The waits of all entries end together, so that one request confirms them.
 			o.Wait = waitFor(nothing || volatile, bound)
-			o.Wait -= time.Since(c.began) % o.Wait
+			if c.subscribed(o) && !volatile { // the waits end together, so that one request confirms them
+				o.Wait -= time.Since(c.began) % o.Wait
+			}
 		}
 		if lagging { // the end of the lag wakes no query, and the ACL down policy depends on it
 			o.Wait = min(o.Wait, followLagging)

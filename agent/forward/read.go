@@ -18,7 +18,11 @@ import (
 
 // Read evaluates a query on a server.
 func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if err := s.admit(o.Datacenter); err != nil {
+	subscribed, err := s.subscribes(o, q), mvcc.CheckDatacenter(o.Datacenter, s.Datacenter)
+	if err == nil && !subscribed {
+		err = s.Allow()
+	}
+	if err != nil {
 		return nil, mvcc.Meta{}, err
 	}
 	if refusal := state.Prepare(q); refusal != nil {
@@ -33,9 +37,9 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	}
 	var a answer
 	switch {
-	case o.Index > 0:
+	case subscribed:
 		a, err = s.await(ctx, o, q, query)
-	case len(query)+len(o.Token) <= maxSharedQuery && !o.Past.Asked():
+	case o.Index == 0 && len(query)+len(o.Token) <= maxSharedQuery && !o.Past.Asked():
 		a, err = s.group(o, query).Do(ctx)
 	default:
 		a, err = s.fetch(ctx, o, q, query)

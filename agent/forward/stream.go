@@ -16,7 +16,7 @@ import (
 // Reasons for which the agent ends a working stream.
 var (
 	errIdle  = errors.New("the subscription is empty")
-	errMoved = errors.New("another server is preferred")
+	errMoved = errors.New("another server or connection is preferred")
 )
 
 // run keeps the subscription open at some server while it has members.
@@ -148,6 +148,8 @@ func (b *subscriber) sendRequests(ctx context.Context, id string, streamID [16]b
 		case <-ctx.Done():
 			return nil
 		case <-b.wake:
+		case <-b.renew:
+			return errMoved
 		case now := <-sweep.C:
 			b.mu.Lock()
 			needed := b.sweep()
@@ -219,7 +221,7 @@ func (b *subscriber) receive(id string, events []subscription.Event, status mvcc
 		m := b.byNumber[e.Number]
 		switch {
 		case e.Kind == subscription.Confirmed:
-			b.confirmed = max(b.confirmed, e.Number)
+			b.confirmed, b.confirmedIndex = max(b.confirmed, e.Number), e.Index
 			close(b.confirmation)
 			b.confirmation = make(chan struct{})
 		case m == nil: // it was removed
@@ -261,12 +263,13 @@ func (b *subscriber) change(m *member, e subscription.Event) {
 		b.end(m, errDeclined)
 		return
 	}
-	before := b.bytes
+	before, differs := b.bytes, m.result != nil && result.Sum != m.result.Sum || e.Filtered != m.event.Filtered
 	if b.setResult(m, result); b.bytes > maxSubscribedBytes && b.bytes > before {
 		b.end(m, errDeclined)
 		return
 	}
-	if e.Changed == m.newest && (result.Sum != m.newestSum || e.Filtered != m.event.Filtered) {
+	if m.event.Kind != 0 && differs && (e.Changed == m.event.Changed || e.Changed > m.event.Changed && e.Changed <= m.vouched) ||
+		e.Changed == m.newest && result.Sum != m.newestSum {
 		m.revisions++
 	}
 	if e.Changed >= m.newest {

@@ -3,6 +3,7 @@ package forward
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -18,7 +19,8 @@ type subscriber struct {
 	store *Store
 	ctx   context.Context
 	// wake tells the stream that a request is due.
-	wake chan struct{}
+	wake  chan struct{}
+	renew chan struct{}
 
 	mu       sync.Mutex
 	byKey    map[memberKey]*member
@@ -37,6 +39,8 @@ type subscriber struct {
 	// and that the server has confirmed. confirmation is closed when confirmed rises.
 	sent, wanted, confirmed uint64
 	confirmation            chan struct{}
+	// confirmedIndex is the index of the server's state at that confirmation.
+	confirmedIndex uint64
 	// lags counts the reports of a lagging server.
 	lags int
 	// down is set from a round in which all servers have failed until one responds. failure is the last error.
@@ -70,39 +74,58 @@ type member struct {
 	newest    uint64
 	newestSum subscription.Sum
 	revisions int
+	// vouched is the highest index of a reader that got the result although that has a lower one, as an empty result does.
+	vouched uint64
 	// delivered is the value of revisions that a reader last got.
 	delivered int
 }
 
-// errDeclined means that a query must be sent in an RPC of its own.
-var errDeclined = errors.New("the subscription does not carry the query")
+var (
+	// errDeclined means that a query must be sent in an RPC of its own.
+	errDeclined = errors.New("the subscription does not carry the query")
+	// errUnsubscribed is errDeclined for a reader that was waiting. The cause may be a change of its permissions, which
+	// a new blocking query would not notice.
+	errUnsubscribed = errors.New("the subscription no longer carries the query")
+)
 
 // Subscribe makes the Store follow stale blocking queries in one subscription, until ctx is done. It must be
 // called before the first read.
 func (s *Store) Subscribe(ctx context.Context) {
 	s.subscriber = &subscriber{
-		store: s, ctx: ctx, wake: make(chan struct{}, 1), confirmation: make(chan struct{}),
+		store: s, ctx: ctx, wake: make(chan struct{}, 1), renew: make(chan struct{}, 1), confirmation: make(chan struct{}),
 		byKey: map[memberKey]*member{}, byNumber: map[uint64]*member{},
 	}
 }
 
-// await serves a blocking query, from the subscription if possible.
-func (s *Store) await(ctx context.Context, o mvcc.ReadOptions, q any, query []byte) (answer, error) {
-	if s.subscriber == nil || o.Mode != mvcc.Stale || o.Past.Asked() || !state.Subscribable(q) || len(query)+len(o.Token) > subscription.MaxQueryBytes {
-		return s.fetch(ctx, o, q, query)
+// Renew moves the subscription to a new connection.
+func (s *Store) Renew() {
+	if s.subscriber != nil {
+		select {
+		case s.subscriber.renew <- struct{}{}:
+		default:
+		}
 	}
+}
+
+// subscribes reports whether a read is served from the subscription. One with a bound on its staleness is not, because
+// the server's status is known only as of the last batch.
+func (s *Store) subscribes(o mvcc.ReadOptions, q any) bool {
+	return s.subscriber != nil && o.Index > 0 && o.Mode == mvcc.Stale && o.MaxStale == 0 && !o.Past.Asked() && state.Subscribable(q)
+}
+
+// await serves a blocking query from the subscription, or else with an RPC. Only that counts against the rate limit.
+func (s *Store) await(ctx context.Context, o mvcc.ReadOptions, q any, query []byte) (answer, error) {
 	end := time.Now().Add(o.Wait)
 	a, err := s.subscriber.read(ctx, o, query)
-	switch {
-	case errors.Is(err, errDeclined):
-		if o.Wait = time.Until(end); o.Wait > 0 {
-			return s.fetch(ctx, o, q, query)
-		}
-	case err != nil || a.meta.Index >= o.Index && (o.MaxStale == 0 || a.meta.LastContact <= o.MaxStale):
+	if err != errDeclined && err != errUnsubscribed && (err != nil || a.meta.Index >= o.Index) {
 		return a, err
 	}
-	// The caller's index is not the subscription's, or the server is too far behind.
-	o.Index, o.Wait = 0, 0
+	if o.Wait = time.Until(end); err != errDeclined || o.Wait <= 0 {
+		o.Index, o.Wait = 0, 0 // the caller's index says nothing about its result
+	}
+	if err := s.Allow(); err != nil {
+		return answer{}, err
+	}
 	return s.fetch(ctx, o, q, query)
 }
 
@@ -112,7 +135,7 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	m := b.member(o.Token, query)
-	if m == nil {
+	if m == nil || m.err != nil {
 		return answer{}, errDeclined
 	}
 	m.readers++
@@ -127,11 +150,16 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 	var serial uint64 // of the request that confirms the result
 	for {
 		switch {
+		case m.err == errDeclined && m.event.Kind != 0:
+			return answer{}, errUnsubscribed
 		case m.err != nil:
 			return answer{}, m.err
 		case m.current && (m.event.Changed > o.Index || m.revisions != revisions || b.lags != lags || serial > 0 && b.confirmed >= serial):
 			meta := b.status
 			meta.Index, meta.Line, meta.Filtered, m.delivered = m.event.Index, m.event.Epoch, m.event.Filtered, m.revisions
+			if meta.Index < o.Index && serial > 0 && b.confirmed >= serial && b.confirmedIndex >= o.Index {
+				meta.Index, m.vouched = o.Index, max(m.vouched, o.Index)
+			}
 			return answer{m.result.Value, meta}, nil
 		}
 		var giveUp <-chan time.Time
@@ -178,7 +206,8 @@ func (b *subscriber) member(token string, query []byte) *member {
 	if m := b.byKey[memberKey{string(query), token}]; m != nil {
 		return m
 	}
-	if len(b.byKey) >= subscription.MaxQueries || time.Now().Before(b.unsupportedUntil) || b.ctx.Err() != nil {
+	if len(b.byKey) >= subscription.MaxQueries || len(query)+len(token) > subscription.MaxQueryBytes ||
+		time.Now().Before(b.unsupportedUntil) || b.ctx.Err() != nil {
 		return nil
 	}
 	q, err := state.DecodeQuery(query) // a copy, because the caller's strings may be slices of a much larger URL
@@ -255,5 +284,6 @@ func (b *subscriber) sweep() bool {
 			delete(b.byKey, key)
 		}
 	}
+	b.added = slices.DeleteFunc(b.added, func(m *member) bool { return m.err != nil })
 	return len(b.byKey) > 0
 }

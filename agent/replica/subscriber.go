@@ -23,6 +23,8 @@ type subscriber struct {
 	ended    chan struct{}
 	// status is sent with every reply.
 	status mvcc.Meta
+	// lagged is the channel of the next interrupt by [Store.WatchLag], or nil.
+	lagged <-chan struct{}
 
 	followers  map[uint64]*follower
 	grants     map[grantKey]*grant
@@ -144,13 +146,12 @@ func (b *subscriber) run(ctx context.Context, request *subscription.Request) err
 func (b *subscriber) wait(ctx context.Context) (*subscription.Request, error) {
 	s := b.store
 	for {
-		var lagged <-chan struct{}
 		var recheck <-chan time.Time
-		if interrupt := s.lagging.interrupt.Load(); interrupt != nil && (*interrupt).Err() == nil {
-			lagged = (*interrupt).Done()
+		if interrupt := s.lagging.interrupt.Load(); b.lagged == nil && interrupt != nil && (*interrupt).Err() == nil {
+			b.lagged = (*interrupt).Done()
 		}
 		impaired := !b.status.KnownLeader || b.status.LastContact > rpc.MaxLag
-		if impaired || lagged == nil {
+		if impaired || b.lagged == nil {
 			recheck = time.After(lagInterval)
 		}
 		select {
@@ -160,8 +161,14 @@ func (b *subscriber) wait(ctx context.Context) (*subscription.Request, error) {
 			return r, nil
 		case <-b.wake:
 			return nil, nil
-		case <-lagged:
-			return nil, nil
+		case <-b.lagged:
+			b.lagged = nil
+			if err := b.out.Flush(); err != nil { // an empty batch
+				return nil, err
+			}
+			if err := s.Trusted(); err != nil {
+				return nil, err
+			}
 		case <-recheck:
 			if _, known := s.Node.Leader(); impaired && known && s.lag() <= rpc.MaxLag {
 				return nil, nil
@@ -175,6 +182,7 @@ func (b *subscriber) sendBatch(r *subscription.Request) error {
 	if err := b.store.Trusted(); err != nil {
 		return err
 	}
+	index := b.store.Machine.View().Index
 	if r != nil {
 		b.execute(r)
 	}
@@ -198,7 +206,7 @@ func (b *subscriber) sendBatch(r *subscription.Request) error {
 		}
 	}
 	if r != nil {
-		b.out.Write(&subscription.Event{Kind: subscription.Confirmed, Number: r.Serial})
+		b.out.Write(&subscription.Event{Kind: subscription.Confirmed, Number: r.Serial, Index: index})
 	}
 	if err := b.store.Trusted(); err != nil { // the agent discards an incomplete batch
 		return err
@@ -278,7 +286,7 @@ func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 		s.leaveTopic(f)
 		f.topic = s.subscriptions.join(key, q, f)
 	}
-	v, err := s.currentVersion(f.topic, view, filter)
+	v, err := s.currentVersion(f.topic, view, token, filter)
 	if err != nil || v.Sum == f.have && v.event.Changed == f.changed && v.event.Filtered == f.filtered {
 		return err
 	}

@@ -43,7 +43,6 @@ type topicKey struct {
 type topic struct {
 	key     topicKey
 	q       any
-	group   memory.Group
 	dropped chan struct{} // closed when the last follower has left
 	users   int           // guarded by subscriptions.mu
 
@@ -51,7 +50,9 @@ type topic struct {
 	followers map[*follower]struct{}
 	version   *version
 	watched   bool // the version is current, and a goroutine waits for the next change
-	bytes     int  // taken from the memory for clients
+	// bytes are taken from the memory for clients, in a group.
+	bytes int
+	group memory.Group
 }
 
 // version is an immutable state of a topic.
@@ -81,7 +82,7 @@ func (all *subscriptions) join(key topicKey, q any, f *follower) *topic {
 	all.mu.Lock()
 	t := all.topics[key]
 	if t == nil {
-		t = &topic{key: key, q: q, group: queryGroup(f.grant.token, q), dropped: make(chan struct{}), followers: map[*follower]struct{}{}}
+		t = &topic{key: key, q: q, dropped: make(chan struct{}), followers: map[*follower]struct{}{}}
 		if key.permissions == nil {
 			t.version, _ = all.retired.Get(key.query)
 			all.retired.Delete(key.query)
@@ -122,17 +123,20 @@ func (s *Store) leaveTopic(f *follower) {
 }
 
 // currentVersion returns the version of a topic, and first computes it from view if it has changed.
-func (s *Store) currentVersion(t *topic, view *state.View, f filter) (*version, error) {
+func (s *Store) currentVersion(t *topic, view *state.View, token string, f filter) (*version, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.version != nil && view.Index < t.version.viewIndex && view != s.Machine.View() {
+		return nil, errOvertaken // the caller may not be allowed to see the later result
+	}
 	if t.watched {
 		return t.version, nil
 	}
-	if t.version != nil && view.Index < t.version.viewIndex && view != s.Machine.View() {
-		return nil, errOvertaken
-	}
 	watch := &mvcc.Watch{}
 	next, err := s.nextVersion(t, view, f, watch)
+	if err == nil {
+		err = s.charge(t, next, token)
+	}
 	if err != nil {
 		watch.Reset()
 		return nil, err
@@ -184,19 +188,22 @@ func (s *Store) nextVersion(t *topic, view *state.View, f filter, watch *mvcc.Wa
 	case len(difference) < result.Bytes:
 		next.steps = append(slices.Clone(recentSteps(old.steps)), step{old.Sum, difference})
 	}
-	bytes := goroutineBytes + len(t.key.query) + topicEntryBytes*result.Len() + stepBytes(next.steps)
-	if result.Len() == 0 {
-		bytes += result.Bytes
-	}
-	if bytes > t.bytes {
-		if err := s.Budget.Clients().Take(t.group, bytes-t.bytes); err != nil {
-			return nil, err
-		}
-	} else {
-		s.Budget.Clients().Return(t.group, t.bytes-bytes)
-	}
-	t.bytes = bytes
 	return next, nil
+}
+
+// charge counts a topic's next version for the token that has computed it, so that no token keeps paying for the others.
+func (s *Store) charge(t *topic, next *version, token string) error {
+	bytes, group := goroutineBytes+len(t.key.query)+topicEntryBytes*next.Len()+stepBytes(next.steps), queryGroup(token, t.q)
+	if next.Len() == 0 {
+		bytes += next.Bytes
+	}
+	s.Budget.Clients().Return(t.group, t.bytes)
+	t.bytes = 0
+	err := s.Budget.Clients().Take(group, bytes)
+	if err == nil {
+		t.group, t.bytes = group, bytes
+	}
+	return err
 }
 
 // recentSteps returns the steps that may precede a new one.

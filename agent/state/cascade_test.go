@@ -122,7 +122,11 @@ func TestWhatMoves(t *testing.T) {
 			wakes = step.moves
 		}
 		for _, name := range wakes {
-			if !slices.Contains(woken, name) {
+			if name == "nodes" && m.View().Catalog.LastNodeChange() != index {
+				if slices.Contains(woken, name) {
+					t.Errorf("%s: the unchanged node list is woken", step.what)
+				}
+			} else if !slices.Contains(woken, name) {
 				t.Errorf("%s: %s is not woken", step.what, name)
 			}
 		}

@@ -40,7 +40,7 @@ type Kind byte
 
 // Kinds of events. After Denied and Declined, the query is no longer a member.
 const (
-	// Confirmed reports that the request with the serial in Number has taken effect.
+	// Confirmed reports that the request with the serial in Number has taken effect, at the state's Index.
 	Confirmed Kind = 1
 	// Changed has the current result, as a list of differences that may be empty.
 	Changed Kind = 2
