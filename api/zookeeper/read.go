@@ -51,7 +51,7 @@ func resultSize(tree *znode.Table, opcode jute.Opcode, n *znode.Node) int {
 			size += identitySize(g.Identity)
 		}
 	case jute.GetChildren, jute.GetChildren2:
-		for child := range tree.ChildrenOf(n) {
+		for child := range tree.VisibleChildren(n) {
 			size += lengthBytes + len(child.Name())
 		}
 	}
@@ -104,10 +104,8 @@ func (c *conn) multiRead(r *jute.Request) {
 
 // lookup returns the node of a read and checks its ACL.
 func lookup(tree *znode.Table, caller znode.Caller, r *jute.Request) (*znode.Node, znode.Code) {
-	n := tree.Node(r.Path)
+	n := tree.Visible(r.Path)
 	switch {
-	case tree.Blocked(r.Path):
-		return nil, znode.OperationTimeout
 	case r.Opcode == jute.Exists && n != nil:
 		return n, znode.OK
 	case r.Opcode == jute.Exists && strings.Contains(r.Path, "\x00"):
@@ -141,11 +139,11 @@ func encodeNode(out *jute.Encoder, tree *znode.Table, caller znode.Caller, opcod
 		out.ACL(caller.Visible(n.ACL))
 	case jute.GetChildren, jute.GetChildren2:
 		out.Int(n.NumChildren)
-		for child := range tree.ChildrenOf(n) {
+		for child := range tree.VisibleChildren(n) {
 			out.String(child.Name())
 		}
 	case jute.GetAllChildrenNumber:
-		out.Int(int32(tree.Descendants(n)))
+		out.Int(int32(tree.VisibleDescendants(n)))
 	}
 	if opcode != jute.GetChildren && opcode != jute.GetAllChildrenNumber {
 		out.Stat(n.Stat())

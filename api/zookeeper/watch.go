@@ -65,8 +65,8 @@ func (c *conn) setWatches(r *jute.Request) {
 	c.beginReply(r.Header, func(tree *znode.Table) {
 		restore := func(paths []string, kind watchKind, missed func(*znode.Node, int64) znode.EventType) {
 			for _, path := range paths {
-				e := znode.Event{Path: path, Type: missed(tree.Node(path), w.Zxid)}
-				if e.Type != 0 && !tree.Blocked(path) { // an import sends its events when it finishes
+				e := znode.Event{Path: path, Type: missed(tree.Visible(path), w.Zxid)}
+				if e.Type != 0 {
 					c.notify(&notification{Event: e})
 				} else {
 					c.server.hub.watches.add(c, path, kind)

@@ -2,6 +2,7 @@ package znode
 
 import (
 	"fmt"
+	"iter"
 	"strings"
 
 	"github.com/muster-sd/muster/kv/imports"
@@ -29,8 +30,67 @@ func (c *Counter) blocks(path string) bool {
 // ImportedSubtree returns the root of the subtree that an import has closed to clients, or "".
 func (t *Table) ImportedSubtree() string { return t.counter.importedSubtree() }
 
-// Blocked reports whether a path is in that subtree. Requests for it fail with [OperationTimeout].
+// Blocked reports whether a path is in that subtree. For clients, it does not exist and cannot be created.
 func (t *Table) Blocked(path string) bool { return t.counter.blocks(path) }
+
+// visible returns a node as clients see it during the import of a subtree. find looks up a path.
+func (c *Counter) visible(n *Node, find func(path string) *Node) *Node {
+	root := c.importedSubtree()
+	switch {
+	case root == "" || n == nil:
+	case Within(n.Path, root):
+		return nil
+	case n.Path == Parent(root) && find(root) != nil:
+		parent := *n
+		parent.NumChildren, parent.Sequence = n.NumChildren-1, n.Sequence-1
+		return &parent
+	}
+	return n
+}
+
+// Visible is like [Table.Node], without the subtree that is being imported.
+func (t *Table) Visible(path string) *Node { return t.counter.visible(t.Node(path), t.Node) }
+
+// VisibleChildren is like [Table.ChildrenOf], without that subtree.
+func (t *Table) VisibleChildren(n *Node) iter.Seq[*Node] {
+	return func(yield func(*Node) bool) {
+		for child := range t.ChildrenOf(n) {
+			if child = t.counter.visible(child, t.Node); child != nil && !yield(child) {
+				return
+			}
+		}
+	}
+}
+
+// VisibleDescendants is like [Table.Descendants], without that subtree.
+func (t *Table) VisibleDescendants(n *Node) int {
+	count := t.Descendants(t.Node(n.Path))
+	if root := t.Node(t.ImportedSubtree()); t.ImportedSubtree() != "" && root != nil && Within(root.Path, n.Path) {
+		count -= 1 + t.Descendants(root)
+	}
+	return count
+}
+
+// refusal returns the code of an operation that the import of a subtree prevents, or OK. No code suggests a retry,
+// which clients would take for a lost connection.
+func (x *Txn) refusal(op *Op) Code {
+	root, path := x.counter.importedSubtree(), op.Path
+	if root == "" {
+		return OK
+	}
+	if op.Sequential {
+		path += x.nextSuffix(path)
+	}
+	switch {
+	case op.Verb == Create && path == root:
+		return NoAuth
+	case Within(path, root) || Within(op.Path, root):
+		return NoNode
+	case op.Verb == Delete && path == Parent(root) && path != "/" && x.node(root) != nil && x.node(path) != nil && x.node(path).NumChildren == 1:
+		return NoAuth // after NotEmpty, a recursive deletion would repeat forever
+	}
+	return OK
+}
 
 // checkSubtree validates the paths of an import with a root.
 func (c *Import) checkSubtree() error {
@@ -88,7 +148,9 @@ func (x *Txn) importSubtree(c *Import) (err error) {
 			changed.Sequence++
 		}
 		x.stage(old, &changed)
-		x.emit(ChildrenChanged, &changed)
+		if finished {
+			x.emit(ChildrenChanged, &changed)
+		}
 	}
 	x.flush()
 	return err

@@ -40,7 +40,7 @@ func (x *Txn) request(b *Batch, r Request, quota int64) Outcome {
 		}
 		results[i].Suffix = strings.TrimPrefix(n.Path, op.Path)
 		if op.WantStat {
-			results[i].Stat = new(n.Stat())
+			results[i].Stat = new(x.counter.visible(n, x.node).Stat())
 		}
 	}
 	if len(x.undo) == start.undo {
@@ -52,9 +52,9 @@ func (x *Txn) request(b *Batch, r Request, quota int64) Outcome {
 // operation executes op and returns its node. Clients can observe the order of the checks, so
 // it is the same as ZooKeeper's.
 func (x *Txn) operation(b *Batch, op *Op) (*Node, Code) {
-	switch {
-	case x.counter.blocks(op.Path) || op.Sequential && x.counter.Import != nil && x.counter.blocks(op.Path+x.nextSuffix(op.Path)):
-		return nil, OperationTimeout
+	switch code := x.refusal(op); {
+	case code != OK:
+		return nil, code
 	case op.Verb == Create:
 		return x.create(b, op)
 	case op.Verb == Delete:
