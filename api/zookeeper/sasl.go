@@ -2,7 +2,6 @@ package zookeeper
 
 import (
 	"cmp"
-	"crypto/md5"
 	"crypto/rand"
 	"crypto/subtle"
 	"errors"
@@ -12,10 +11,8 @@ import (
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
+	"github.com/muster-sd/muster/kv/znode/digestmd5"
 )
-
-// saslRealm is the realm and the server name that ZooKeeper clients use with DIGEST-MD5 (RFC 2831).
-const saslRealm = "zk-sasl-md5"
 
 // sasl handles one step of the exchange: an empty token gets a challenge, and the next must answer it.
 // A failure closes the connection after the reply.
@@ -23,7 +20,7 @@ func (c *conn) sasl(r *jute.Request) error {
 	nonce := c.nonce
 	if c.nonce = ""; nonce == "" && len(r.Data) == 0 {
 		c.nonce = rand.Text()
-		c.replyWithToken(r.Header, fmt.Sprintf(`realm="%s",nonce="%s",qop="auth",charset=utf-8,algorithm=md5-sess`, saslRealm, c.nonce))
+		c.replyWithToken(r.Header, fmt.Sprintf(`realm="%s",nonce="%s",qop="auth",charset=utf-8,algorithm=md5-sess`, digestmd5.Realm, c.nonce))
 		return nil
 	}
 	user, proof, err := c.verifyDigest(nonce, r.Data)
@@ -72,7 +69,7 @@ func (c *conn) verifyDigest(nonce string, response []byte) (user, proof string, 
 	if len(response) > maxDigestBytes {
 		return "", "", fmt.Errorf("the response has %d bytes, and the limit is %d", len(response), maxDigestBytes)
 	}
-	d := parseDirectives(string(response))
+	d := digestmd5.Parse(string(response))
 	user = d["username"]
 	if d["nonce"] != nonce || cmp.Or(d["qop"], "auth") != "auth" || cmp.Or(d["authzid"], user) != user {
 		return "", "", errors.New("the response does not match the challenge, or names another user to act as")
@@ -82,54 +79,11 @@ func (c *conn) verifyDigest(nonce string, response []byte) (user, proof string, 
 		password = c.server.config.SASLPassword(user)
 	}
 	// The RFC hashes each part in ISO 8859-1 if it can, but some clients always use UTF-8.
-	for _, encode := range []func(string) string{latin1, strings.Clone} {
-		secret := md5.Sum([]byte(encode(user) + ":" + encode(d["realm"]) + ":" + encode(password)))
-		a1 := string(secret[:]) + ":" + nonce + ":" + d["cnonce"]
-		if d["authzid"] != "" {
-			a1 += ":" + d["authzid"]
-		}
-		digest := func(method string) string {
-			a2 := md5.Sum([]byte(method + ":" + d["digest-uri"]))
-			return fmt.Sprintf("%x", md5.Sum(fmt.Appendf(nil, "%x:%s:%s:%s:auth:%x", md5.Sum([]byte(a1)), nonce, d["nc"], d["cnonce"], a2)))
-		}
-		if subtle.ConstantTimeCompare([]byte(digest("AUTHENTICATE")), []byte(d["response"])) == 1 && password != "" {
-			return user, digest(""), nil
+	for _, encode := range []func(string) string{digestmd5.Latin1, strings.Clone} {
+		want, proof := d.Digests(password, encode)
+		if subtle.ConstantTimeCompare([]byte(want), []byte(d["response"])) == 1 && password != "" {
+			return user, proof, nil
 		}
 	}
 	return "", "", fmt.Errorf("user %.64q is not in zookeeper.sasl_users, or the password is wrong", user)
-}
-
-// latin1 returns text in ISO 8859-1, or unchanged if that lacks one of its characters.
-func latin1(text string) string {
-	var out []byte
-	for _, r := range text {
-		if r > 0xff {
-			return text
-		}
-		out = append(out, byte(r))
-	}
-	return string(out)
-}
-
-// parseDirectives parses a list of NAME=VALUE pairs whose values may be quoted.
-func parseDirectives(text string) map[string]string {
-	directives := map[string]string{}
-	for text != "" {
-		name, rest, _ := strings.Cut(text, "=")
-		var value []byte
-		quoted, i := false, 0
-		for ; i < len(rest) && (quoted || rest[i] != ','); i++ {
-			switch {
-			case rest[i] == '"':
-				quoted = !quoted
-			case quoted && rest[i] == '\\' && i+1 < len(rest):
-				i++
-				value = append(value, rest[i])
-			case quoted || rest[i] != ' ':
-				value = append(value, rest[i])
-			}
-		}
-		directives[strings.ToLower(strings.Trim(name, " ,"))], text = string(value), rest[i:]
-	}
-	return directives
 }

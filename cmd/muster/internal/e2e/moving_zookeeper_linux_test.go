@@ -106,7 +106,7 @@ func importSubtree(t *testing.T, f *proctest.Cluster, from, path string, flags .
 	args := append([]string{"zookeeper", "import", "-from=" + from, "-path=" + path, "-finish", "-quiet-period=1s"}, flags...)
 	eventually(t, recoverLimit, "the source is quiet", func(context.Context) error {
 		got := muster(t, f.Servers[0], args...)
-		if strings.Contains(got.Err, "the source changed") {
+		if strings.Contains(got.Err, "the source changed") || strings.Contains(got.Err, "ephemeral znodes, such as") {
 			return fmt.Errorf("got %+v", got)
 		}
 		if got.Code != 0 || !strings.Contains(got.Out, "verified") {
@@ -187,8 +187,7 @@ func TestMovingSASL(t *testing.T) {
 	jaas := writeClientFile(t, fmt.Sprintf(`Server { org.apache.zookeeper.server.auth.DigestLoginModule required
 		user_broker="%s-broker" user_other="%[1]s-other"; };`, password), "jaas.conf")
 	source := startApacheZooKeeper(t, 1, "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-		quickJVM+" -Djava.security.auth.login.config="+jaas+
-			" -Dzookeeper.DigestAuthenticationProvider.superDigest=app:F6Y+U5gIoCbNNoLQExmvxRFeatA=").addresses
+		quickJVM+" -Djava.security.auth.login.config="+jaas).addresses
 	auditFile := filepath.Join(t.TempDir(), "audit.log") // all servers append to it
 	f := newCluster(t, 3, 0, fmt.Sprintf(`log_level = "trace"
 audit_file = %[3]q
@@ -234,7 +233,7 @@ zookeeper {
 		login(program, "broker", source).expect("create /app/"+program, "OK")
 	}
 	checkOutcomes(source)
-	importSubtree(t, f, source[0], "/app", "-from-auth-file="+writeClientFile(t, "app:secret\n", "auth"))
+	importSubtree(t, f, source[0], "/app", "-from-sasl-file="+writeClientFile(t, "broker:"+password+"-broker\n", "auth"))
 
 	// The clients connect to the leader, so its death makes them authenticate again at another server.
 	leader := f.Leader(t)

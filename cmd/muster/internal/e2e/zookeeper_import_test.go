@@ -164,3 +164,55 @@ func TestZooKeeperBridgeFromCurator(t *testing.T) {
 	run("Instances      0", "bridge", "read", "spring")
 	run("Deleted", "bridge", "delete", "spring")
 }
+
+// A Curator application keeps its lead and its cache while a subtree is imported beside it.
+func TestZooKeeperImportBesideCurator(t *testing.T) {
+	requireZooKeeperFlag(t)
+	t.Parallel()
+	_, from := startZooKeeperServer(t)
+	server, to := startZooKeeperServer(t)
+	source, _, err := zk.Connect([]string{from}, time.Minute, zk.WithLogger(log.New(io.Discard, "", 0)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer source.Close()
+	for i, path := range []string{"/services", "/services/orders", "/services/orders/lock"} {
+		if _, err := source.Create(path, nil, []int32{0, 0, zk.FlagEphemeral}[i], zk.WorldACL(zk.PermAll)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	classPath := zooKeeperJar
+	for jar := range strings.FieldsSeq("curator-client curator-framework curator-recipes guava") {
+		classPath += ":/usr/share/java/" + jar + ".jar"
+	}
+	command := exec.CommandContext(t.Context(), "java", "-cp", classPath, "testdata/zookeeper/Neighbor.java", to)
+	command.Env = append(os.Environ(), quickJVM)
+	input, err := command.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	neighbor := proctest.Start(t, command)
+	expect := func(want string) {
+		t.Helper()
+		seen := len(neighbor.Stdout.String())
+		eventually(t, etcdProgramLimit, "the application reports "+want, func(context.Context) error {
+			if fmt.Fprintln(input, "report"); !strings.Contains(neighbor.Stdout.String()[seen:], want) {
+				return fmt.Errorf("got %s", neighbor.Output())
+			}
+			return nil
+		})
+	}
+	run := func(want string, flags ...string) {
+		t.Helper()
+		if got := muster(t, server, append([]string{"zookeeper", "import", "-from=" + from, "-quiet-period=0"}, flags...)...); !strings.Contains(got.Out+got.Err, want) {
+			t.Fatalf("got %+v, want %q", got, want)
+		}
+	}
+	const before = "leads=true losses=0 [/services, /services/pay] [pay]"
+	expect(before)
+	run(`znode "/services/order" does not exist in the source`, "-path=/services/order")
+	run(`1 ephemeral znodes, such as "/services/orders/lock"`, "-path=/services/orders", "-finish")
+	expect(before)
+	run("verified", "-path=/services/orders", "-finish", "-ignore-ephemerals")
+	expect("leads=true losses=0 [/services, /services/orders, /services/pay] [orders, pay]")
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 const procedure = `The store must start empty, and rejects clients until the import ends. Repeating the
@@ -46,7 +47,7 @@ func ZooKeeperCommand() *cli.Command {
 			{Description: "After stopping the writers", Line: "muster zookeeper import -from=10.0.0.5:2181 -finish"},
 		},
 		New: func() cli.Runner {
-			return &runner{path: "/v1/zookeeper/import", noun: "znodes", from: "The `host:port` of a ZooKeeper server.", open: openZooKeeper, subtrees: true}
+			return &runner{path: "/v1/zookeeper/import", noun: "znodes", from: "The `host:port` of a ZooKeeper server.", open: openZooKeeper, zooKeeper: true}
 		},
 	}
 }
@@ -56,14 +57,15 @@ type runner struct {
 	noun string // for the items
 	from string // the usage of -from
 	open func(*sourceConfig) (source, error)
-	// subtrees enables -path.
-	subtrees bool
+	// zooKeeper enables the flags that only that source has.
+	zooKeeper bool
 
-	connection    cli.Connection
-	source        sourceFlags
-	finish, abort bool
-	quiet         time.Duration
-	root          string
+	connection       cli.Connection
+	source           sourceFlags
+	finish, abort    bool
+	ignoreEphemerals bool
+	quiet            time.Duration
+	root             string
 }
 
 func (r *runner) Define(flags *flag.FlagSet) {
@@ -71,7 +73,9 @@ func (r *runner) Define(flags *flag.FlagSet) {
 	r.source.define(flags, r.from)
 	flags.BoolVar(&r.finish, "finish", false, "Copy the last differences, verify the copy, and open the store to clients.")
 	flags.DurationVar(&r.quiet, "quiet-period", defaultQuietPeriod, "With -finish, the `duration` for which the source must stay unchanged. It should exceed the interval of its slowest writer.")
-	if r.subtrees {
+	if r.zooKeeper {
+		flags.StringVar(&r.source.saslFile, "from-sasl-file", "", "A `file` with USER:PASSWORD for a SASL DIGEST-MD5 login at the source.")
+		flags.BoolVar(&r.ignoreEphemerals, "ignore-ephemerals", false, "With -finish, succeed although clients still hold ephemeral znodes in the source.")
 		flags.StringVar(&r.root, "path", "", "Import only the subtree at this `znode`, which must not exist yet. The rest of the store stays in use.")
 	}
 	flags.BoolVar(&r.abort, "abort", false, "Delete an unfinished import and open the empty store.")
@@ -88,8 +92,11 @@ func (r *runner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	j := &job{target: newTarget(&r.connection, config, r.path), noun: r.noun, quiet: r.quiet}
+	j := &job{target: newTarget(&r.connection, config, r.path), noun: r.noun, quiet: r.quiet, ignoreEphemerals: r.ignoreEphemerals}
 	r.root = strings.TrimSuffix(r.root, "/")
+	if r.root != "" && !znode.ValidPath(r.root) {
+		return fmt.Errorf(`invalid -path %q: a znode path begins with "/" and has no empty, "." or ".." element`, r.root)
+	}
 	j.target.root = r.root
 	end := streams.Progress(j.progress)
 	summary, err := r.execute(j)

@@ -16,7 +16,8 @@ type job struct {
 	target *target
 	noun   string
 	// quiet is the time between the last copy and its verification.
-	quiet time.Duration
+	quiet            time.Duration
+	ignoreEphemerals bool
 
 	read, copied, deleted, verified atomic.Int64
 }
@@ -86,6 +87,8 @@ func (j *job) recognize(stored *inventory) error {
 		return nil
 	case err != nil:
 		return err
+	case empty && j.target.root != "":
+		return fmt.Errorf("znode %q does not exist in the source, or is ephemeral, so nothing was changed; check -path", j.target.root)
 	case empty:
 		return errors.New("the source is empty, so nothing was changed; check -from")
 	}
@@ -143,6 +146,10 @@ func (j *job) verify(before imports.State) error {
 func (j *job) finish(before imports.State) error {
 	if err := j.verify(before); err != nil {
 		return err
+	}
+	if s, ok := j.source.(*zooKeeperSource); ok && s.ephemerals > 0 && !j.ignoreEphemerals {
+		return fmt.Errorf("the source has %d ephemeral znodes, such as %.256q, so the %s stays closed: their clients may still hold locks there; "+
+			"stop them and wait for their sessions to end, or add -ignore-ephemerals", s.ephemerals, s.ephemeral, j.scope())
 	}
 	state, err := j.source.state()
 	if err != nil {

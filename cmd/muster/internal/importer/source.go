@@ -45,7 +45,7 @@ func (e sourceError) Error() string { return string(e) }
 
 // sourceFlags are the flags that select the source.
 type sourceFlags struct {
-	address, authFile                     string
+	address, authFile, saslFile           string
 	tls                                   bool
 	caFile, certFile, keyFile, serverName string
 }
@@ -65,6 +65,7 @@ type sourceConfig struct {
 	root        string      // of a ZooKeeper subtree, or empty
 	address     string      // host and port
 	tls         *tls.Config // nil for plaintext
+	sasl        string      // USER:PASSWORD, or empty
 	credentials []string    // USER:PASSWORD
 }
 
@@ -82,7 +83,14 @@ func (f *sourceFlags) load() (c *sourceConfig, err error) {
 		c.tls, err = f.loadTLS()
 	}
 	if err == nil && f.authFile != "" {
-		c.credentials, err = readCredentials(f.authFile)
+		c.credentials, err = readCredentials("-from-auth-file", f.authFile)
+	}
+	if err == nil && f.saslFile != "" {
+		var users []string
+		if users, err = readCredentials("-from-sasl-file", f.saslFile); len(users) > 1 {
+			return nil, fmt.Errorf("%s has %d entries, but SASL takes one USER:PASSWORD", f.saslFile, len(users))
+		}
+		c.sasl = strings.Join(users, "")
 	}
 	return c, err
 }
@@ -112,10 +120,10 @@ func (f *sourceFlags) loadTLS() (*tls.Config, error) {
 	return config, nil
 }
 
-func readCredentials(path string) ([]string, error) {
+func readCredentials(flag, path string) ([]string, error) {
 	file, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read -from-auth-file: %w", err)
+		return nil, fmt.Errorf("cannot read %s: %w", flag, err)
 	}
 	defer file.Close()
 	text, err := cli.ReadLimited(charset.NewReader(file), maxAuthFile)

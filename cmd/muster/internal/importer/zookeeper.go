@@ -22,7 +22,9 @@ type zooKeeperSource struct {
 	address, root string
 	socket        *zooKeeperSocket
 	client        *zk.Conn
-	ephemerals    int // in the last scan
+	// ephemerals counts those in the last scan, and ephemeral is the path of one.
+	ephemerals int
+	ephemeral  string
 }
 
 func openZooKeeper(c *sourceConfig) (source, error) {
@@ -64,7 +66,9 @@ func (s *zooKeeperSource) omissions() string {
 
 func (s *zooKeeperSource) failed(action string, err error) error {
 	if errors.Is(err, zk.ErrNoAuth) {
-		err = errors.New("permission denied; add a digest identity that may read it, or the superuser, to -from-auth-file")
+		err = errors.New("permission denied; add a digest identity that may read it, or the superuser, to -from-auth-file, or log in with -from-sasl-file")
+	} else if strings.HasSuffix(err.Error(), "-124") { // the library has no name for this code
+		err = errors.New("the server requires SASL authentication; use -from-sasl-file")
 	} else if cause := s.socket.failure.Load(); cause != nil && !errors.Is(err, zk.ErrAuthFailed) {
 		err = fmt.Errorf("the connection failed: %w", *cause)
 		if !s.socket.connected.Load() {
@@ -98,7 +102,7 @@ func (s *zooKeeperSource) scan(visit func(record) error) error {
 			switch {
 			case n == nil:
 			case n.Stat.EphemeralOwner != 0:
-				s.ephemerals++
+				s.ephemerals, s.ephemeral = s.ephemerals+1, n.Path
 			default:
 				pending = append(pending, n.children...)
 				if err := n.visit(visit); err != nil {
@@ -131,7 +135,7 @@ func (s *zooKeeperSource) fetch(path string) (*sourceNode, error) {
 	n, err := s.read(path)
 	if errors.Is(err, zk.ErrNoAuth) { // an ephemeral znode need not be readable
 		if found, stat, existsErr := s.client.Exists(path); existsErr == nil && found && stat.EphemeralOwner != 0 {
-			return &sourceNode{ImportedNode: znode.ImportedNode{Stat: znode.Stat(*stat)}}, nil
+			return &sourceNode{ImportedNode: znode.ImportedNode{Path: path, Stat: znode.Stat(*stat)}}, nil
 		}
 	}
 	switch {

@@ -32,6 +32,14 @@ func dialZooKeeper(c *sourceConfig) (*zooKeeperSocket, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.sasl != "" {
+		session, err := logIn(conn, c.sasl)
+		if err != nil {
+			conn.Close()
+			return nil, err
+		}
+		conn = session
+	}
 	return &zooKeeperSocket{Conn: conn, reader: bufio.NewReaderSize(conn, 64<<10)}, nil
 }
 

@@ -1,0 +1,64 @@
+// Package digestmd5 computes the messages of the SASL mechanism DIGEST-MD5 (RFC 2831), as ZooKeeper uses it.
+package digestmd5
+
+import (
+	"crypto/md5"
+	"fmt"
+	"strings"
+)
+
+// Realm is the realm and the server name that ZooKeeper clients use.
+const Realm = "zk-sasl-md5"
+
+// Directives are the values of a challenge or a response, by their names in lower case.
+type Directives map[string]string
+
+// Digests returns the proofs of the client and of the server for the directives of a response. encode is [Latin1] for
+// the RFC's character set.
+func (d Directives) Digests(password string, encode func(string) string) (client, server string) {
+	secret := md5.Sum([]byte(encode(d["username"]) + ":" + encode(d["realm"]) + ":" + encode(password)))
+	a1 := string(secret[:]) + ":" + d["nonce"] + ":" + d["cnonce"]
+	if d["authzid"] != "" {
+		a1 += ":" + d["authzid"]
+	}
+	digest := func(method string) string {
+		a2 := md5.Sum([]byte(method + ":" + d["digest-uri"]))
+		return fmt.Sprintf("%x", md5.Sum(fmt.Appendf(nil, "%x:%s:%s:%s:auth:%x", md5.Sum([]byte(a1)), d["nonce"], d["nc"], d["cnonce"], a2)))
+	}
+	return digest("AUTHENTICATE"), digest("")
+}
+
+// Latin1 returns text in ISO 8859-1, or unchanged if that lacks one of its characters.
+func Latin1(text string) string {
+	var out []byte
+	for _, r := range text {
+		if r > 0xff {
+			return text
+		}
+		out = append(out, byte(r))
+	}
+	return string(out)
+}
+
+// Parse parses a list of NAME=VALUE pairs whose values may be quoted.
+func Parse(text string) Directives {
+	directives := Directives{}
+	for text != "" {
+		name, rest, _ := strings.Cut(text, "=")
+		var value []byte
+		quoted, i := false, 0
+		for ; i < len(rest) && (quoted || rest[i] != ','); i++ {
+			switch {
+			case rest[i] == '"':
+				quoted = !quoted
+			case quoted && rest[i] == '\\' && i+1 < len(rest):
+				i++
+				value = append(value, rest[i])
+			case quoted || rest[i] != ' ':
+				value = append(value, rest[i])
+			}
+		}
+		directives[strings.ToLower(strings.Trim(name, " ,"))], text = string(value), rest[i:]
+	}
+	return directives
+}
