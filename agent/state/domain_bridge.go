@@ -16,10 +16,13 @@ func (tx *Txn) bridges() *bridge.Txn { return tx.open(bridgeTable).(*bridge.Txn)
 
 var bridgeDomain = domain{
 	table: bridgeTable,
-	rows: []rowDecl{row[bridge.Bridge]{
-		kind: 55, since: 6, name: "Bridge",
-		fieldsSince: func(b *bridge.Bridge) int { return bridgeVersion(&b.Definition) },
-	}},
+	rows: []rowDecl{
+		row[bridge.Bridge]{
+			kind: 55, since: 6, name: "Bridge",
+			fieldsSince: func(b *bridge.Bridge) int { return bridgeVersion(&b.Definition) },
+		},
+		row[bridge.Claim]{kind: 56, since: ClaimsVersion, name: "BridgeClaim"},
+	},
 	commands: []commandDecl{
 		command[bridge.Set]{
 			kind: 55, since: 6,
@@ -44,6 +47,10 @@ var bridgeDomain = domain{
 				}
 			}),
 		},
+		command[bridge.SetClaims]{
+			kind: 58, since: ClaimsVersion,
+			apply: always(func(tx *Txn, c *bridge.SetClaims) { tx.bridges().SetClaims(c) }),
+		},
 	},
 	queries: []queryDecl{
 		query[bridge.List, []bridge.Info]{
@@ -54,6 +61,9 @@ var bridgeDomain = domain{
 		},
 	},
 }
+
+// ClaimsVersion is the protocol version that introduced [bridge.Claim].
+const ClaimsVersion = 9
 
 // kubernetesVersion is the protocol version that introduced Kubernetes bridges.
 const kubernetesVersion = 8

@@ -105,6 +105,7 @@ var generatedRows = map[string]func(rowShape) any{
 		}
 		return &etcd.Version{Key: key, Value: s.data, ModRevision: s.n, Version: 1}
 	},
+	"BridgeClaim":   func(s rowShape) any { return &bridge.Claim{Bridge: "b", Service: s.id, Name: s.text} },
 	"Bridge":        func(s rowShape) any { return &bridge.Bridge{Definition: bridge.Definition{Name: s.id, CACert: s.text}} },
 	"MigrationMark": func(s rowShape) any { return &migration.Object{Kind: "key", ID: s.id + s.text} },
 }

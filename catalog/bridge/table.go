@@ -37,13 +37,18 @@ type Info struct {
 }
 
 // Table is an immutable set of bridges. [Table.Txn] creates the next version.
-type Table struct{ bridges mvcc.Map[*Bridge] }
+type Table struct {
+	bridges mvcc.Map[*Bridge]
+	claims  mvcc.Map[*Claim]
+}
 
 // NewTable returns an empty table.
-func NewTable() Table { return Table{mvcc.New[*Bridge]()} }
+func NewTable() Table { return Table{mvcc.New[*Bridge](), mvcc.New[*Claim]()} }
 
 // Rows yields every row until yield returns false.
-func (t Table) Rows(yield func(row any) bool) bool { return mvcc.Each(t.bridges, yield) }
+func (t Table) Rows(yield func(row any) bool) bool {
+	return mvcc.Each(t.bridges, yield) && mvcc.Each(t.claims, yield)
+}
 
 // Len returns the number of bridges.
 func (t Table) Len() int { return t.bridges.Len() }
@@ -78,26 +83,36 @@ func (t Table) List(c catalog.Table, q *List, w *mvcc.Watch) ([]Info, uint64) {
 // Txn builds the next [Table]. It does not change the catalog.
 type Txn struct {
 	bridges *mvcc.Txn[*Bridge]
+	claims  *mvcc.Txn[*Claim]
 	count   int // when the transaction began
 	index   uint64
 }
 
 // Txn starts a transaction for a Raft index. It records changed rows in j.
-func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn { return &Txn{t.bridges.Txn(j), t.Len(), index} }
+func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
+	return &Txn{t.bridges.Txn(j), t.claims.Txn(j), t.Len(), index}
+}
 
 // Commit returns the next version of the table.
-func (x *Txn) Commit() Table { return Table{x.bridges.Commit()} }
+func (x *Txn) Commit() Table { return Table{x.bridges.Commit(), x.claims.Commit()} }
 
 // Notify wakes the watchers of changed rows.
-func (x *Txn) Notify() { x.bridges.Notify() }
+func (x *Txn) Notify() {
+	x.bridges.Notify()
+	x.claims.Notify()
+}
 
-// Load inserts after or, if after is nil, deletes before. It reports whether the row is a bridge.
+// Load inserts after or, if after is nil, deletes before. It reports whether the row is of this table.
 func (x *Txn) Load(before, after any) bool {
-	b, ok := cmp.Or(after, before).(*Bridge)
-	if ok {
-		mvcc.Load(x.bridges, b.Name, b, after != nil)
+	switch r := cmp.Or(after, before).(type) {
+	case *Bridge:
+		mvcc.Load(x.bridges, r.Name, r, after != nil)
+	case *Claim:
+		mvcc.Load(x.claims, claimKey(r.Bridge, r.Service), r, after != nil)
+	default:
+		return false
 	}
-	return ok
+	return true
 }
 
 // Set stores a definition.
@@ -115,8 +130,11 @@ func (x *Txn) Set(d Definition) error {
 	return nil
 }
 
-// Delete deletes a bridge and returns it, or nil if it does not exist.
+// Delete deletes a bridge with its claims and returns it, or nil if it does not exist.
 func (x *Txn) Delete(name string) *Bridge {
+	for _, c := range x.claims.Prefix(claimKey(name, "")) {
+		x.claims.Delete(claimKey(name, c.Row.Service))
+	}
 	b, _ := x.bridges.Delete(name)
 	return b
 }

@@ -140,6 +140,12 @@ func TestFollowsEtcd(t *testing.T) {
 		s.must(&etcd.Revoke{ID: 7})
 		s.expect("a-b:3")
 		s.broken.Store(false)
+		s.expect("", `"A.B" collides with "a_b"`) // a_b may only be restarting
+		s.must(put("/s/a_b/2", 4, 0))
+		s.expect("a-b:4")
+		s.must(&etcd.Write{Op: etcd.Op{Delete: &etcd.Delete{Span: etcd.Span{Key: "/s/a_b/2"}}}})
+		s.expect("")
+		time.Sleep(holdTime + resyncInterval)
 		s.expect("a-b:2", "SkippedCount:1")
 
 		s.must(&catalog.Deregister{Node: "bridge-b"})

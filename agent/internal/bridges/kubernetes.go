@@ -12,7 +12,6 @@ import (
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -28,14 +27,18 @@ type kubernetesSource struct {
 	services, slices objects
 	// owned holds the slices of each Service.
 	owned map[string]map[string]*object
-	// dirty holds the Services that changed since the last scan or update, unless relisted is set.
-	dirty    map[string]bool
-	relisted bool
+	// dirty holds the Services whose slices changed since the last scan or update. A new list sets relisted instead,
+	// and a change of an annotated Service sets annotated. Both require a scan.
+	dirty               map[string]bool
+	relisted, annotated bool
 	// trusted is set once the result of the last list has agreed with the catalog that there are
 	// instances. Only then can a watch remove the last one.
 	trusted bool
-	// published caches the translations of valid Services.
+	// parsed caches the publications of valid Services, and published their instances.
+	parsed    map[string]*publication
 	published map[string][]*instance
+	// granted holds the publications of the last scan.
+	granted map[string]*publication
 }
 
 // objects holds all objects of one resource.
@@ -62,8 +65,8 @@ func (all *objects) set(o *object, deleted bool) error {
 
 // followKubernetes returns a source that runs until ctx is done.
 func followKubernetes(ctx context.Context, d bridge.Definition) *kubernetesSource {
-	k := &kubernetesSource{changed: make(chan struct{}, 1), dirty: map[string]bool{}, published: map[string][]*instance{}}
-	k.api = newAPIServer(d, k.reportSilence)
+	k := &kubernetesSource{changed: make(chan struct{}, 1), dirty: map[string]bool{}}
+	k.api = newAPIServer(d, k.reportDelay)
 	k.services.problem, k.slices.problem = errStarting, errStarting
 	go k.follow(ctx, services, &k.services)
 	go k.follow(ctx, endpointSlices, &k.slices)
@@ -86,16 +89,16 @@ func (k *kubernetesSource) follow(ctx context.Context, r resource, all *objects)
 	}
 }
 
-// reportSilence freezes the bridge until the resource's watch runs again. It keeps an earlier reason, so that
+// reportDelay freezes the bridge until the resource's watch runs again. It keeps an earlier reason, so that
 // the status does not alternate between attempts.
-func (k *kubernetesSource) reportSilence(r resource) {
+func (k *kubernetesSource) reportDelay(r resource, cause error) {
 	all := &k.services
 	if r == endpointSlices {
 		all = &k.slices
 	}
 	k.edit(func() {
 		if all.problem == nil || all.problem == errStarting {
-			all.problem = k.api.describe(r, errSilent)
+			all.problem = k.api.describe(r, cause)
 		}
 	})
 }
@@ -108,7 +111,7 @@ func (k *kubernetesSource) listAndWatch(ctx context.Context, r resource, all *ob
 	}
 	k.edit(func() {
 		all.byKey, all.bytes, k.relisted, k.trusted = listed.byKey, listed.bytes, true, false
-		k.published, k.owned = map[string][]*instance{}, map[string]map[string]*object{}
+		k.parsed, k.published, k.owned = map[string]*publication{}, map[string][]*instance{}, map[string]map[string]*object{}
 		for _, o := range k.slices.byKey {
 			k.link(o, false)
 		}
@@ -117,7 +120,10 @@ func (k *kubernetesSource) listAndWatch(ctx context.Context, r resource, all *ob
 	change := func(o *object, deleted bool) (err error) {
 		k.edit(func() {
 			if all == &k.services {
-				k.touch(o.key())
+				old := all.byKey[o.key()]
+				k.annotated = k.annotated || len(o.Metadata.Annotations) > 0 || old != nil && len(old.Metadata.Annotations) > 0
+				delete(k.parsed, o.key())
+				delete(k.published, o.key())
 			} else {
 				if old := all.byKey[o.key()]; old != nil {
 					k.touch(k.link(old, true))
@@ -129,7 +135,8 @@ func (k *kubernetesSource) listAndWatch(ctx context.Context, r resource, all *ob
 		return err
 	}
 	for err == nil {
-		if err = k.api.watch(ctx, r, &version, started, change); err == nil && !backoff.Sleep(ctx, minRetryPause) {
+		err = k.api.whenAvailable(ctx, r, func() error { return k.api.watch(ctx, r, &version, started, change) })
+		if err == nil && !backoff.Sleep(ctx, minRetryPause) {
 			err = ctx.Err()
 		}
 	}
@@ -181,85 +188,94 @@ func (k *kubernetesSource) watch(_ *scan, w *mvcc.Watch) error {
 func (k *kubernetesSource) scan(s *scan) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	registered := sync.OnceValue(func() map[string]*catalog.Service {
-		byEntry := map[string]*catalog.Service{}
-		for _, service := range s.registered() {
-			byEntry[service.Meta[sourceMeta]+"/"+service.Meta[serviceMeta]] = service
-		}
-		return byEntry
-	})
-	for _, key := range slices.Sorted(maps.Keys(k.services.byKey)) {
-		if err := k.add(s, key); err != nil {
-			k.keep(s, key, registered()[key], err)
-		}
-	}
-	for k.keepRenamed(s, registered) { // a name that is kept can block another rename
-	}
-	k.dirty, k.relisted = map[string]bool{}, false
-}
-
-// keepRenamed keeps each registered Service under its old name while another namespace has its new one.
-// It reports whether it found any.
-func (k *kubernetesSource) keepRenamed(s *scan, registered func() map[string]*catalog.Service) bool {
-	s.assignNames()
-	refused := map[string]error{}
-	s.instances = slices.DeleteFunc(s.instances, func(in *instance) bool {
-		if err := s.collision(in); err != nil {
-			if old := registered()[in.entry]; old != nil && old.Name != in.service.Name {
-				refused[in.entry] = err
+	all := k.applicants(s)
+	grantNames(all)
+	k.granted, s.claims = map[string]*publication{}, map[string]*bridge.Claim{}
+	for _, a := range all {
+		key := a.service.key()
+		switch {
+		case a.granted == nil || errors.Is(a.problem, errServiceType) || !s.allows(acl.Service, a.granted.claim.Name, acl.Write):
+			s.skip(key, key, a.problem.Error())
+			if a.granted != nil {
+				s.claims[key] = &a.granted.claim
 			}
+			continue
+		case a.problem != nil:
+			s.skip(key, key, a.problem.Error()+"; its previous settings still apply")
 		}
-		return refused[in.entry] != nil
-	})
-	for _, key := range slices.Sorted(maps.Keys(refused)) {
-		k.keep(s, key, registered()[key], refused[key])
+		instances := k.instances(key, a.granted)
+		claim := a.granted.claim
+		if claim.Port == 0 && len(instances) > 0 { // a named target port
+			claim.Port = slices.MinFunc(instances, func(a, b *instance) int { return a.service.Port - b.service.Port }).service.Port
+		} else if claim.Port == 0 && a.previous != nil && a.previous.claim.Meta[portMeta] == claim.Meta[portMeta] {
+			claim.Port = a.previous.claim.Port
+		}
+		k.granted[key], s.claims[key] = a.granted, &claim
+		s.add(instances...)
 	}
-	return len(refused) > 0
+	k.dirty, k.relisted, k.annotated = map[string]bool{}, false, false
 }
 
 func (k *kubernetesSource) update(s *scan, _ *state.View, to *wanted) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if k.relisted || k.annotated {
+		return false
+	}
 	for key := range k.dirty {
-		if part := s.part(); k.relisted || k.add(part, key) != nil || !to.replace(key, part) {
+		part := s.part()
+		if p := k.granted[key]; p != nil && k.lacksPort(key, p) {
+			return false
+		} else if p != nil {
+			part.add(k.instances(key, p)...)
+		}
+		if !to.replace(key, part) {
 			return false
 		}
 	}
 	k.dirty = map[string]bool{}
-	return !k.relisted
+	return true
 }
 
-// add adds the instances of a Service, or returns what is wrong with it.
-func (k *kubernetesSource) add(s *scan, key string) error {
+// publication returns the result of [parsePublication] for a Service.
+func (k *kubernetesSource) publication(s *scan, key string) (p *publication, err error) {
+	if p = k.parsed[key]; p == nil {
+		if p, err = parsePublication(&s.Definition, k.services.byKey[key]); p != nil {
+			k.parsed[key] = p
+		}
+	}
+	return p, err
+}
+
+// instances returns the instances of a Service under a publication.
+func (k *kubernetesSource) instances(key string, p *publication) []*instance {
+	if p != k.parsed[key] {
+		return p.instances(k.services.byKey[key], k.owned[key])
+	}
 	instances, ok := k.published[key]
-	if service := k.services.byKey[key]; !ok && service != nil {
-		p, err := parsePublication(&s.Definition, service)
-		if p == nil || err != nil {
-			return err
-		}
-		instances = p.instances(service, k.owned[key])
-		hasEndpoints := func(slice *object) bool { return len(slice.Endpoints) > 0 }
-		if len(instances) == 0 && service.Spec.Type != "LoadBalancer" && slices.ContainsFunc(slices.Collect(maps.Values(k.owned[key])), hasEndpoints) {
-			return fmt.Errorf("no endpoint has the port %.64q yet", p.template.Meta[portMeta])
-		}
+	if !ok {
+		instances = p.instances(k.services.byKey[key], k.owned[key])
 		k.published[key] = instances
 	}
-	if len(instances) > 0 && !s.allows(acl.Service, instances[0].service.Name, acl.Write) {
-		return fmt.Errorf("the bridge's token lacks service:write on %q", instances[0].service.Name)
-	}
-	s.add(instances...)
-	return nil
+	return instances
 }
 
-// keep lists a Service as skipped. If it has a registered instance, it stays published with the settings
-// of that instance, and still follows its endpoints.
-func (k *kubernetesSource) keep(s *scan, key string, registered *catalog.Service, reason error) {
-	if registered == nil || errors.Is(reason, errServiceType) || !s.allows(acl.Service, registered.Name, acl.Write) {
-		s.skip(key, key, reason.Error())
-		return
+// lacksPort reports whether a Service has endpoints, but none with the port of a publication.
+func (k *kubernetesSource) lacksPort(key string, p *publication) bool {
+	if k.services.byKey[key].Spec.Type == "LoadBalancer" || len(k.instances(key, p)) > 0 {
+		return false
 	}
-	s.skip(key, key, reason.Error()+"; its previous settings still apply")
-	s.add(publicationOf(&s.Definition, registered).instances(k.services.byKey[key], k.owned[key])...)
+	return slices.ContainsFunc(slices.Collect(maps.Values(k.owned[key])), func(slice *object) bool { return len(slice.Endpoints) > 0 })
+}
+
+// listsGranted reports whether a published Service has a slice. If that is empty, its pods are really gone.
+func (k *kubernetesSource) listsGranted() bool {
+	for key := range k.granted {
+		if len(k.owned[key]) > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 func (k *kubernetesSource) check(s *scan, result *wanted) error {
@@ -270,7 +286,7 @@ func (k *kubernetesSource) check(s *scan, result *wanted) error {
 		return fmt.Errorf("the cluster has more instances than the limit of %d; use one bridge per namespace", maxInstances)
 	case k.relisted: // the worker has been woken
 		return errStarting
-	case (n == 0 || len(k.slices.byKey) == 0) && !k.trusted && len(s.registered()) > 0:
+	case (n == 0 && !k.listsGranted() || len(k.slices.byKey) == 0) && !k.trusted && len(s.registered()) > 0:
 		return errors.New("the API server lists no instance or no EndpointSlice, which would remove them all; if that is right, delete the bridge and create it again")
 	}
 	k.trusted = true

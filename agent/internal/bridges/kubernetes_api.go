@@ -1,6 +1,7 @@
 package bridges
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -16,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/catalog/bridge"
 )
 
@@ -30,9 +32,9 @@ var (
 // object holds the fields in use of a Service or an EndpointSlice. It is immutable once it is decoded.
 type object struct {
 	Metadata struct {
-		Name, Namespace, ResourceVersion string
-		Annotations                      map[string]string
-		Labels                           struct {
+		Name, Namespace, ResourceVersion, CreationTimestamp string
+		Annotations                                         map[string]string
+		Labels                                              struct {
 			Service string `json:"kubernetes.io/service-name"`
 		}
 	}
@@ -55,7 +57,7 @@ type object struct {
 			Terminating bool
 		}
 		Zone      string
-		TargetRef struct{ Name string }
+		TargetRef struct{ Name, UID string }
 	}
 
 	bytes int // of its JSON
@@ -64,6 +66,8 @@ type object struct {
 type port struct {
 	Name string
 	Port int
+	// TargetPort is a number or a name. Only a Service has it.
+	TargetPort scalar
 }
 
 func (o *object) key() string { return o.Metadata.Namespace + "/" + o.Metadata.Name }
@@ -85,6 +89,7 @@ var (
 	errExpired    = errors.New("the resource version has expired")
 	errObjectSize = fmt.Errorf("an object exceeds the limit of %d bytes", maxObjectBytes)
 	errSilent     = fmt.Errorf("no response for %v", responseDelay)
+	errStalled    = fmt.Errorf("the watch has stalled: the server did not end it within %v", watchTime+watchGrace)
 	errNoList     = errors.New("the response is not a list of Kubernetes objects")
 )
 
@@ -92,11 +97,11 @@ var (
 type apiServer struct {
 	bridge.Definition
 	client *http.Client
-	// silent is called when a request has waited for responseDelay.
-	silent func(resource)
+	// delayed is called when a request has waited for responseDelay.
+	delayed func(resource, error)
 }
 
-func newAPIServer(d bridge.Definition, silent func(resource)) *apiServer {
+func newAPIServer(d bridge.Definition, delayed func(resource, error)) *apiServer {
 	secure := new(tls.Config)
 	if d.CACert != "" {
 		secure.RootCAs = x509.NewCertPool()
@@ -109,7 +114,7 @@ func newAPIServer(d bridge.Definition, silent func(resource)) *apiServer {
 			ResponseHeaderTimeout: listTimeout, IdleConnTimeout: listTimeout,
 			ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: pingInterval, PingTimeout: pingInterval},
 		},
-	}, silent}
+	}, delayed}
 }
 
 // response reads JSON values of a limited size.
@@ -133,13 +138,41 @@ func (r *response) next(v any) error {
 type failure struct {
 	Code    int
 	Message string
+	Details struct{ RetryAfterSeconds int }
+}
+
+// busyError is a failure after which the same request may be sent again.
+type busyError struct {
+	error
+	retryAfter time.Duration
+}
+
+// whenAvailable repeats a request for as long as the server asks for that, and never earlier.
+func (a *apiServer) whenAvailable(ctx context.Context, r resource, request func() error) error {
+	for began := time.Now(); ; {
+		err := request()
+		busy, ok := errors.AsType[busyError](err)
+		if !ok {
+			return err
+		}
+		if time.Since(began)+busy.retryAfter > responseDelay {
+			a.delayed(r, err)
+		}
+		if !backoff.Sleep(ctx, busy.retryAfter) {
+			return ctx.Err()
+		}
+	}
 }
 
 func (f failure) err() error {
 	if f.Code == http.StatusGone {
 		return errExpired
 	}
-	return errors.New(strings.TrimSuffix(fmt.Sprintf("%d %s: %s", f.Code, http.StatusText(f.Code), f.Message), ": "))
+	err := errors.New(strings.TrimSuffix(fmt.Sprintf("%d %s: %s", f.Code, http.StatusText(f.Code), f.Message), ": "))
+	if seconds := f.Details.RetryAfterSeconds; f.Code == http.StatusTooManyRequests || f.Code >= 500 && seconds > 0 {
+		return busyError{err, time.Duration(min(max(seconds, 1), maxRetryAfter)) * time.Second}
+	}
+	return err
 }
 
 func (a *apiServer) get(ctx context.Context, r resource, query url.Values) (*response, error) {
@@ -155,7 +188,7 @@ func (a *apiServer) get(ctx context.Context, r resource, query url.Values) (*res
 	reported := make(chan struct{})
 	delay := time.AfterFunc(responseDelay, func() {
 		defer close(reported)
-		a.silent(r)
+		a.delayed(r, errSilent)
 	})
 	got, err := a.client.Do(request)
 	if !delay.Stop() {
@@ -172,6 +205,9 @@ func (a *apiServer) get(ctx context.Context, r resource, query url.Values) (*res
 	var f failure
 	_ = out.next(&f) // a proxy may send something else
 	f.Code = got.StatusCode
+	if seconds, err := strconv.Atoi(got.Header.Get("Retry-After")); err == nil {
+		f.Details.RetryAfterSeconds = seconds
+	}
 	return nil, f.err()
 }
 
@@ -179,7 +215,11 @@ func (a *apiServer) get(ctx context.Context, r resource, query url.Values) (*res
 func (a *apiServer) list(ctx context.Context, r resource, add func(*object) error) (version string, err error) {
 	query := url.Values{"limit": {strconv.Itoa(pageSize)}}
 	for range maxObjects {
-		meta, err := a.page(ctx, r, query, add)
+		var meta listMeta
+		err := a.whenAvailable(ctx, r, func() (err error) {
+			meta, err = a.page(ctx, r, query, add)
+			return err
+		})
 		if err != nil || meta.Continue == "" {
 			return meta.ResourceVersion, err
 		}
@@ -247,8 +287,8 @@ func (r *response) items(add func(*object) error) error {
 
 // watch reports the changes after a version, which it advances, until the server ends the request.
 func (a *apiServer) watch(ctx context.Context, r resource, version *string, started func(), change func(o *object, deleted bool) error) error {
-	ctx, cancel := context.WithTimeout(ctx, watchTime+listTimeout)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	in, err := a.get(ctx, r, url.Values{
 		"watch": {"true"}, "allowWatchBookmarks": {"true"}, "resourceVersion": {*version}, "timeoutSeconds": {strconv.Itoa(int(watchTime.Seconds()))},
 	})
@@ -256,6 +296,7 @@ func (a *apiServer) watch(ctx context.Context, r resource, version *string, star
 		return err
 	}
 	defer in.Close()
+	defer time.AfterFunc(watchTime+watchGrace, func() { cancel(errStalled) }).Stop()
 	for started(); ; {
 		var event struct {
 			Type   string
@@ -264,7 +305,7 @@ func (a *apiServer) watch(ctx context.Context, r resource, version *string, star
 		if err := in.next(&event); err == io.EOF {
 			return nil
 		} else if err != nil {
-			return err
+			return cmp.Or(context.Cause(ctx), err)
 		}
 		if event.Type == "ERROR" {
 			var f failure

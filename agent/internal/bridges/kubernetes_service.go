@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,12 +32,7 @@ var errServiceType = errors.New("only ClusterIP, headless and LoadBalancer Servi
 // publication holds what the instances of a Service have in common.
 type publication struct {
 	*bridge.Definition
-	template catalog.Service
-}
-
-// publicationOf recovers the publication of a registered instance.
-func publicationOf(d *bridge.Definition, s *catalog.Service) *publication {
-	return &publication{d, catalog.Service{Node: s.Node, Name: s.Name, Port: s.Port, Tags: s.Tags, Weights: s.Weights, Meta: s.Meta}}
+	claim bridge.Claim
 }
 
 // parsePublication reads the annotations of a Service. It returns nil if the Service has not opted in.
@@ -65,11 +62,11 @@ func parsePublication(d *bridge.Definition, service *object) (*publication, erro
 	case !slices.Contains([]string{"", "ClusterIP", "LoadBalancer"}, service.Spec.Type):
 		return nil, fmt.Errorf("the type is %.32s: %w", service.Spec.Type, errServiceType)
 	}
-	name, nameErr := catalogName(cmp.Or(annotations["name"], service.Metadata.Name))
-	port, portErr := choosePort(service.Spec.Ports, annotations["port"])
+	name, nameErr := publishedName(cmp.Or(annotations["name"], service.Metadata.Name))
+	port, fixed, portErr := choosePort(service, annotations["port"])
 	weight, weightErr := parseWeight(annotations["weight"])
 	tags := []string{"k8s"}
-	for tag := range strings.SplitSeq(annotations["tags"], ",") {
+	for tag := range splitTags(annotations["tags"]) {
 		if tag = strings.TrimSpace(tag); len(tag) > maxText || len(tags) > maxTags {
 			return nil, fmt.Errorf("the annotation service-tags exceeds the limit of %d tags of %d bytes", maxTags, maxText)
 		} else if tag != "" && !slices.Contains(tags, tag) {
@@ -83,8 +80,10 @@ func parsePublication(d *bridge.Definition, service *object) (*publication, erro
 	if delete(meta, drainedMeta); weight == 0 { // the catalog has no passing weight of 0
 		meta[drainedMeta] = "0"
 	}
-	p := &publication{d, catalog.Service{Node: d.NodeName(), Name: name, Tags: tags, Weights: catalog.Weights{Passing: max(weight, 1), Warning: 1}, Meta: meta}}
-	if refusal := state.Prepare(&health.Transaction{Ops: p.instance("192.0.2.1", 1, "", "", "").operations()}); refusal != nil {
+	p := &publication{d, bridge.Claim{
+		Bridge: d.Name, Service: service.key(), Name: name, Tags: tags, Meta: meta, Weight: max(weight, 1), Port: port.Port, FixedPort: fixed,
+	}}
+	if refusal := state.Prepare(&health.Transaction{Ops: p.instance(address{host: "192.0.2.1", port: 1}).operations()}); refusal != nil {
 		if _, err := refusal.Split(); err != nil {
 			return nil, fmt.Errorf("%.*s", maxShownPath, err)
 		}
@@ -93,89 +92,199 @@ func parsePublication(d *bridge.Definition, service *object) (*publication, erro
 	return p, nil
 }
 
-func choosePort(ports []port, wanted string) (port, error) {
-	for _, p := range ports {
-		if wanted == "" || wanted == p.Name || wanted == strconv.Itoa(p.Port) {
-			return p, nil
-		}
+// publishedName returns the name of a Service in the catalog. Unlike [catalogName], it replaces no character, because
+// the name may be that of a service on hosts.
+func publishedName(name string) (string, error) {
+	if _, err := catalogName(name); err != nil {
+		return "", err
 	}
-	if wanted == "" {
-		return port{}, errors.New("the Service has no port")
+	if name = strings.ToLower(name); strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" {
+		return "", fmt.Errorf("the annotation service-name is %.64q, but may have only letters, digits, hyphens, underscores and dots", name)
 	}
-	return port{}, fmt.Errorf("the annotation service-port is %.32q, but the Service has no port with that name or number", wanted)
+	return name, nil
 }
 
-// findPort returns the index of the published port, or -1. A recovered publication also knows the port's
-// number, which outlasts a change of its name.
-func (p *publication) findPort(ports []port) int {
-	at := slices.IndexFunc(ports, func(q port) bool { return q.Name == p.template.Meta[portMeta] })
-	if at < 0 {
-		at = slices.IndexFunc(ports, func(q port) bool { return q.Port == p.template.Port })
+// splitTags splits a list at its commas. A backslash before a comma makes it part of the tag.
+func splitTags(list string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		var tag strings.Builder
+		for part := range strings.SplitSeq(list, ",") {
+			start, escaped := strings.CutSuffix(part, `\`)
+			if tag.WriteString(start); escaped {
+				tag.WriteByte(',')
+				continue
+			}
+			if !yield(tag.String()) {
+				return
+			}
+			tag.Reset()
+		}
+		if last := tag.String(); last != "" { // no comma follows the last backslash
+			yield(last[:len(last)-1] + `\`)
+		}
 	}
-	return at
+}
+
+// choosePort returns the name of the Service's port that the annotation service-port selects, with the number to
+// publish if that is known. A number means first the container's port, and then the Service's. Any other number is
+// fixed: it is published as it is.
+func choosePort(service *object, wanted string) (chosen port, fixed bool, err error) {
+	ports, balancer := service.Spec.Ports, service.Spec.Type == "LoadBalancer"
+	published := func(p port) string {
+		if balancer {
+			return strconv.Itoa(p.Port)
+		}
+		return string(p.TargetPort)
+	}
+	for _, matches := range []func(port) bool{
+		func(p port) bool { return wanted == "" || wanted == p.Name },
+		func(p port) bool { return wanted == published(p) },
+		func(p port) bool { return wanted == strconv.Itoa(p.Port) || wanted == string(p.TargetPort) },
+	} {
+		if at := slices.IndexFunc(ports, matches); at >= 0 {
+			number, _ := strconv.Atoi(published(ports[at])) // zero for a named target port
+			return port{Name: ports[at].Name, Port: number}, false, nil
+		}
+	}
+	if number, err := parsePort(wanted); err == nil && !balancer {
+		return port{Port: number}, true, nil
+	}
+	if wanted == "" {
+		return port{}, false, errors.New("the Service has no port")
+	}
+	return port{}, false, fmt.Errorf("the annotation service-port is %.32q, but the Service has no port with that name or number", wanted)
+}
+
+// findPort returns the number of the published port among ports, or zero. The claim's number outlasts a change of the
+// port's name.
+func (p *publication) findPort(ports []port) int {
+	if p.claim.FixedPort {
+		return p.claim.Port
+	}
+	at := slices.IndexFunc(ports, func(q port) bool { return q.Name == p.claim.Meta[portMeta] })
+	if at < 0 {
+		at = slices.IndexFunc(ports, func(q port) bool { return q.Port == p.claim.Port })
+	}
+	if at < 0 {
+		return 0
+	}
+	return ports[at].Port
+}
+
+// address is a pod or a load balancer.
+type address struct {
+	host string
+	port int
+	// ipv6 is the second address of a dual-stack pod or load balancer, whose host is then its IPv4 address.
+	ipv6 string
+	// pod identifies the pod, and subject describes it. down is why it is critical, or empty.
+	pod, subject, zone, down string
 }
 
 // instances returns the instances of a Service with the given EndpointSlices.
-func (p *publication) instances(service *object, owned map[string]*object) []*instance {
-	found, anyReady := map[string]*instance{}, false
-	add := func(address string, port int, zone, subject, down string) {
-		host, err := parseHost(address)
-		if err != nil || port < 1 || port > catalog.MaxPort || len(zone)+len(subject) > 2*maxText {
-			return // the API server validates these
-		}
-		// An endpoint can be in two slices while it moves between them.
-		if in := p.instance(host, port, zone, subject, down); found[in.service.ID] == nil || down == "" {
-			found[in.service.ID] = in
-		}
-	}
+func (p *publication) instances(service *object, owned map[string]*object) (all []*instance) {
+	balancer := service.Spec.Type == "LoadBalancer"
+	var found []address
+	anyReady := false
 	for _, name := range slices.Sorted(maps.Keys(owned)) {
 		slice := owned[name]
-		at := p.findPort(slice.Ports)
-		if at < 0 && len(slice.Ports) == 1 && len(service.Spec.Ports) == 1 { // the port is being renamed
-			at = 0
+		port := p.findPort(slice.Ports)
+		if port == 0 && len(slice.Ports) == 1 && len(service.Spec.Ports) == 1 { // the port is being renamed
+			port = slice.Ports[0].Port
 		}
 		for _, e := range slice.Endpoints {
-			if at < 0 && service.Spec.Type != "LoadBalancer" || len(e.Addresses) == 0 {
+			if len(e.Addresses) == 0 {
 				continue
 			}
-			down, subject := "", "endpoint "+e.Addresses[0]
+			a := address{host: e.Addresses[0], port: port, pod: cmp.Or(e.TargetRef.UID, e.TargetRef.Name), subject: "endpoint " + e.Addresses[0], zone: e.Zone}
 			if e.Conditions.Terminating {
-				down = "terminating"
+				a.down = "terminating"
 			} else if e.Conditions.Ready != nil && !*e.Conditions.Ready {
-				down = "not ready"
+				a.down = "not ready"
 			}
-			if anyReady = anyReady || down == ""; e.TargetRef.Name != "" {
-				subject = "pod " + e.TargetRef.Name
+			if anyReady = anyReady || a.down == ""; e.TargetRef.Name != "" {
+				a.subject = "pod " + e.TargetRef.Name
 			}
-			if service.Spec.Type != "LoadBalancer" {
-				add(e.Addresses[0], slice.Ports[at].Port, e.Zone, subject, down)
+			if !balancer {
+				found = append(found, a)
 			}
 		}
 	}
-	if at := p.findPort(service.Spec.Ports); at >= 0 && service.Spec.Type == "LoadBalancer" {
-		down := "without a ready endpoint"
-		if anyReady {
-			down = ""
+	if balancer {
+		a := address{port: p.findPort(service.Spec.Ports), pod: "balancer", subject: "the load balancer"}
+		if !anyReady {
+			a.down = "without a ready endpoint"
 		}
 		for _, ingress := range service.Status.LoadBalancer.Ingress {
-			add(cmp.Or(ingress.IP, ingress.Hostname), service.Spec.Ports[at].Port, "", "the load balancer", down)
+			a.host = cmp.Or(ingress.IP, ingress.Hostname)
+			found = append(found, a)
 		}
 	}
-	return slices.Collect(maps.Values(found))
+	for _, a := range joinFamilies(distinct(found)) {
+		all = append(all, p.instance(a))
+	}
+	return all
 }
 
-// instance returns the registration of an address. down is why it is critical, or empty.
-func (p *publication) instance(host string, port int, zone, subject, down string) *instance {
-	s := p.template
-	key := s.Meta[sourceMeta] + "/" + s.Meta[serviceMeta]
-	s.ID, s.Address, s.Port = fmt.Sprintf("%s-%.8x", s.Name, sha256.Sum256(fmt.Appendf(nil, "%s %s %d", key, host, port))), host, port
-	if zone != "" {
-		s.Locality = &catalog.Locality{Zone: zone}
+// distinct returns the valid addresses, each once. An endpoint can be in two slices while it moves between them, and
+// then counts as ready if either says so.
+func distinct(found []address) (out []address) {
+	at := map[address]int{}
+	for _, a := range found {
+		var err error
+		if a.host, err = parseHost(a.host); err != nil || a.port < 1 || a.port > catalog.MaxPort || len(a.zone)+len(a.subject) > 2*maxText {
+			continue // the API server validates these
+		}
+		key := address{host: a.host, port: a.port}
+		if i, ok := at[key]; !ok {
+			at[key], out = len(out), append(out, a)
+		} else if a.down == "" {
+			out[i] = a
+		}
 	}
-	if s.Meta[drainedMeta] == "0" {
-		down = cmp.Or(down, "annotated with weight 0")
+	return out
+}
+
+// joinFamilies makes one address of the IPv4 and the IPv6 address of a pod. It is down if either is.
+func joinFamilies(all []address) []address {
+	byPod := map[address][]*address{}
+	for i, a := range all {
+		if key := (address{pod: a.pod, port: a.port}); a.pod != "" {
+			byPod[key] = append(byPod[key], &all[i])
+		}
 	}
-	in := &instance{entry: key, path: key, source: s.Meta[sourceMeta], service: s}
-	in.setCheck(p.Definition, down == "", fmt.Sprintf("%s of Service %s is %s", subject, key, cmp.Or(down, "ready")))
+	for _, pair := range byPod {
+		if len(pair) != 2 {
+			continue
+		}
+		v4, v6 := pair[0], pair[1]
+		if strings.Contains(v4.host, ":") {
+			v4, v6 = v6, v4
+		}
+		if ip, _ := netip.ParseAddr(v4.host); ip.Is4() && strings.Contains(v6.host, ":") {
+			v4.ipv6, v4.down, v6.host = v6.host, cmp.Or(v4.down, v6.down), ""
+		}
+	}
+	return slices.DeleteFunc(all, func(a address) bool { return a.host == "" })
+}
+
+// instance returns the registration of an address.
+func (p *publication) instance(a address) *instance {
+	c := &p.claim
+	s := catalog.Service{
+		Node: p.NodeName(), ID: fmt.Sprintf("%s-%.8x", c.Name, sha256.Sum256(fmt.Appendf(nil, "%s %s %d", c.Service, a.host, a.port))),
+		Name: c.Name, Tags: c.Tags, Meta: c.Meta, Weights: catalog.Weights{Passing: c.Weight, Warning: 1}, Address: a.host, Port: a.port,
+	}
+	if a.ipv6 != "" {
+		s.TaggedAddresses = map[string]catalog.ServiceAddress{"lan_ipv4": {Address: a.host, Port: a.port}, "lan_ipv6": {Address: a.ipv6, Port: a.port}}
+	}
+	if a.zone != "" {
+		s.Locality = &catalog.Locality{Zone: a.zone}
+	}
+	if c.Meta[drainedMeta] == "0" {
+		a.down = cmp.Or(a.down, "annotated with weight 0")
+	}
+	in := &instance{entry: c.Service, path: c.Service, source: c.Meta[sourceMeta], service: s}
+	in.setCheck(p.Definition, a.down == "", fmt.Sprintf("%s of Service %s is %s", a.subject, c.Service, cmp.Or(a.down, "ready")))
 	return in
 }

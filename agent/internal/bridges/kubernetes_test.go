@@ -1,6 +1,8 @@
 package bridges
 
 import (
+	"cmp"
+	"context"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -10,12 +12,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/bridge"
-	"github.com/muster-sd/muster/health"
 )
 
 const testJWT = "unlisted.jwt"
@@ -84,7 +88,7 @@ func newKubernetesServer(t *testing.T, api *httptest.Server) *server {
 	api.StartTLS()
 	t.Cleanup(api.Close)
 	s := newServer(t, bridge.GRPC)
-	s.must(&bridge.Set{Definition: bridge.Definition{
+	s.must(&state.RecordProtocol{Version: state.ProtocolVersion}, &bridge.Set{Definition: bridge.Definition{
 		Name: "b", Format: bridge.Kubernetes, Host: api.URL, ServiceAccountJWT: testJWT,
 		CACert: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})),
 	}})
@@ -183,23 +187,6 @@ func TestKubernetesKeepsAServiceWhoseNewNameIsTaken(t *testing.T) {
 	s.await("cart:2 web:7", "SkippedCount:0")
 }
 
-// After a failed removal, the catalog can hold a name for its former namespace and for the new one.
-func TestStaleRegistrationDoesNotReclaimItsName(t *testing.T) {
-	s := newServer(t, bridge.GRPC)
-	scan := &scan{Definition: s.View().Bridges.Get("b", nil).Definition}
-	s.pass(new(worker))
-	for _, namespace := range []string{"new", "former"} {
-		p := publication{&scan.Definition, catalog.Service{Node: scan.NodeName(), Name: "web", Meta: map[string]string{sourceMeta: namespace}}}
-		in := p.instance("10.0.0.1", 1, "", "", "")
-		s.must(&health.Transaction{Ops: in.operations()})
-		scan.add(in)
-	}
-	scan.view = s.View()
-	if scan.assignNames(); scan.sources["web"] != "new" {
-		t.Errorf("the name is assigned to %q", scan.sources["web"])
-	}
-}
-
 func TestKubernetesLoadBalancer(t *testing.T) {
 	t.Parallel()
 	const (
@@ -253,4 +240,171 @@ func TestKubernetesKeepsPodsOfARenamedPort(t *testing.T) {
 	s.await("web:8080", "no port with that name")
 	api.send("endpointslices", "MODIFIED", strings.Replace(rename(slice), "10.0.0.1", "10.0.0.2", 1))
 	s.awaitHealth("10.0.0.2:8080=passing")
+}
+
+func TestKubernetesNameBelongsToItsService(t *testing.T) {
+	t.Parallel()
+	const sync = `"~sync": "true"`
+	shop, pod := kubeService("shop", "web", sync+`, "~weight": "7"`), kubeSlice("shop", "web", 1)
+	api := newFakeAPI([]string{shop}, []string{pod})
+	s := newKubernetesServer(t, httptest.NewUnstartedServer(api))
+	stop := s.lead()
+	s.await("web:1")
+	api.send("endpointslices", "DELETED", pod)
+	s.await("")
+
+	// A new leader finds no pod, a mistyped annotation, and a rival that sorts first.
+	stop()
+	api.mu.Lock()
+	restarted := newFakeAPI([]string{kubeService("a", "web", sync), kubeService("shop", "web", `"~sync": "ture"`)}, []string{kubeSlice("a", "web", 9)})
+	api.lists, api.events = restarted.lists, restarted.events
+	api.mu.Unlock()
+	s.lead()
+	s.await("", `the namespace "shop" already publishes`, "previous settings", "SkippedCount:2")
+	api.send("endpointslices", "ADDED", pod)
+	s.await("web:1")
+	if all, _ := s.View().Catalog.Instances(&catalog.Instances{}, nil); all[0].Service.Weights.Passing != 7 {
+		t.Errorf("the settings were lost: %+v", all[0].Service)
+	}
+
+	api.send("services", "MODIFIED", strings.Replace(shop, `"spec": {`, `"spec": {"type": "NodePort", `, 1))
+	s.await("", "NodePort", "SkippedCount:2")
+	api.send("services", "DELETED", shop)
+	s.await("web:9", "SkippedCount:0")
+	s.must(&bridge.Delete{Name: "b"})
+	for claim := range s.View().Bridges.Claims("b") {
+		t.Errorf("%+v outlives its bridge", claim)
+	}
+}
+
+// An empty slice of a published Service shows that its last pod is gone, also in the first list of a new leader.
+func TestKubernetesLastPodGoesDuringAnElection(t *testing.T) {
+	t.Parallel()
+	pod := kubeSlice("shop", "web", 1)
+	api := newFakeAPI([]string{kubeService("shop", "web", `"~sync": "true"`)}, []string{pod})
+	s := newKubernetesServer(t, httptest.NewUnstartedServer(api))
+	stop := s.lead()
+	s.await("web:1")
+	stop()
+	api.mu.Lock()
+	api.lists["endpointslices"] = "[" + strings.Replace(pod, `"endpoints"`, `"removed"`, 1) + "]"
+	api.mu.Unlock()
+	s.lead()
+	s.await("", "Frozen: ")
+}
+
+func TestGrantNames(t *testing.T) {
+	// An applicant is NAMESPACE:PREVIOUS>WANTED, and a "?" is an invalid annotation.
+	for applicants, want := range map[string]string{
+		"a:x>y b:y>x":       "y x",
+		"a:>x b:>x":         "x -",
+		"a:>x a:>x":         "x x",
+		"a:>x b:x>x":        "- x",
+		"a:>x b:x>?":        "- x",
+		"a:w>x b:x>y c:y>y": "w x y",
+		"a:w>x b:x>y c:y>z": "x y z",
+		"a:>x b:x>y b:>x":   "- y x",
+		"a:x>? b:x>x":       "- x",
+		"a:x>z b:y>z c:>y":  "z y -",
+		"a:x>y a:x>x b:y>x": "x x y",
+	} {
+		var all []*applicant
+		named := func(name string) *publication {
+			if name == "" || name == "?" {
+				return nil
+			}
+			return &publication{claim: bridge.Claim{Name: name}}
+		}
+		for text := range strings.FieldsSeq(applicants) {
+			previous, wanted, _ := strings.Cut(text[2:], ">")
+			a := &applicant{service: new(object), previous: named(previous), wanted: named(wanted)}
+			if a.service.Metadata.Namespace = text[:1]; a.wanted == nil {
+				a.problem = errNoList
+			}
+			all = append(all, a)
+		}
+		grantNames(all)
+		var got []string
+		for _, a := range all {
+			got = append(got, cmp.Or(a.granted, named("-")).claim.Name)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: got %q, want %q", applicants, got, want)
+		}
+	}
+}
+
+func TestKubernetesPublication(t *testing.T) {
+	const spec = `"spec": {"ports": [{"name": "http", "port": 80, "targetPort": 8080}, {"name": "admin", "port": 8080, "targetPort": 9090}]}}`
+	owned := map[string]*object{}
+	for family, endpoints := range map[string]string{
+		"ipv4": `{"addresses": ["10.0.0.1"], "targetRef": {"uid": "1"}}`,
+		"ipv6": `{"addresses": ["2001:db8::1"], "targetRef": {"uid": "1"}, "conditions": {"ready": false}}`,
+	} {
+		owned[family], _ = decodeObject([]byte(`{"ports": [{"name": "http", "port": 8080}, {"name": "admin", "port": 9090}], "endpoints": [` + endpoints + `]}`))
+	}
+	for annotations, want := range map[string]string{
+		`"~port": "80"`:              "web 8080 [k8s]",
+		`"~port": "8080"`:            "web 8080 [k8s]",
+		`"~port": "admin"`:           "web 9090 [k8s]",
+		`"~port": "7000"`:            "web 7000 [k8s]",
+		`"~name": "Billing_API"`:     "billing_api 8080 [k8s]",
+		`"~name": "a b"`:             "only letters",
+		`"~tags": "a\\,b, c\\d,e\\"`: `web 8080 [k8s a,b c\d e\]`,
+	} {
+		metadata, _, _ := strings.Cut(kubeService("shop", "web", `"~sync": "true", `+annotations), `"spec"`)
+		service, _ := decodeObject([]byte(metadata + spec))
+		p, err := parsePublication(&bridge.Definition{Name: "b"}, service)
+		got := fmt.Sprint(err)
+		if err == nil {
+			all := p.instances(service, owned)
+			s := all[0].service
+			if got = fmt.Sprint(s.Name, " ", s.Port, " ", s.Tags); len(all) != 1 || s.Address != "10.0.0.1" ||
+				s.TaggedAddresses["lan_ipv6"].Address != "2001:db8::1" || all[0].check.Status != "critical" {
+				t.Errorf("the pod has %d instances, such as %+v", len(all), all[0])
+			}
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", annotations, got, want)
+		}
+	}
+}
+
+// roundTripper serves requests without a network, so that a test can use virtual time.
+type roundTripper func(*http.Request) *http.Response
+
+func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r), nil }
+
+func TestKubernetesClientWaitsAndNoticesAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var requests []string
+		var delays atomic.Int64
+		began := time.Now()
+		api := newAPIServer(bridge.Definition{Host: "https://api"}, func(resource, error) { delays.Add(1) })
+		api.client.Transport = roundTripper(func(r *http.Request) *http.Response {
+			w, page := httptest.NewRecorder(), r.URL.Query().Get("continue")
+			switch requests = append(requests, fmt.Sprint(time.Since(began), " ", page)); {
+			case r.URL.Query().Has("watch"):
+				body, stalled := io.Pipe()
+				context.AfterFunc(r.Context(), func() { stalled.CloseWithError(io.ErrUnexpectedEOF) })
+				return &http.Response{StatusCode: http.StatusOK, Body: body}
+			case page == "":
+				fmt.Fprint(w, `{"metadata": {"resourceVersion": "1", "continue": "2"}}`)
+			case len(requests) < 4:
+				w.Header().Set("Retry-After", "7")
+				w.WriteHeader(http.StatusTooManyRequests)
+			default:
+				fmt.Fprint(w, `{"metadata": {"resourceVersion": "1"}}`)
+			}
+			return w.Result()
+		})
+		version, err := api.list(t.Context(), services, nil)
+		if want := []string{"0s ", "0s 2", "7s 2", "14s 2"}; err != nil || !slices.Equal(requests, want) || delays.Load() != 1 {
+			t.Errorf("got the requests %q, %d reports and %v; want %q", requests, delays.Load(), err, want)
+		}
+		began = time.Now()
+		if err := api.watch(t.Context(), services, &version, func() {}, nil); err != errStalled || time.Since(began) > time.Minute {
+			t.Errorf("got %v after %v", err, time.Since(began))
+		}
+	})
 }

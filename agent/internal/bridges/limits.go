@@ -14,6 +14,9 @@ const (
 	// resyncInterval is the time after which a scan repairs checks that a client has edited.
 	resyncInterval = time.Minute
 
+	// holdTime is how long a source without instances keeps a name that another one wants.
+	holdTime = 10 * time.Minute
+
 	// maxBatch and maxBatchBytes bound the instances of one transaction.
 	maxBatch      = 128
 	maxBatchBytes = 1 << 20
@@ -39,8 +42,11 @@ const (
 	// pageSize is the number of objects per list request, which must finish within listTimeout.
 	pageSize    = 500
 	listTimeout = time.Minute
-	// watchTime is the duration of one watch request.
-	watchTime = 5 * time.Minute
+	// watchTime is the duration of one watch request. One that lasts watchGrace longer has stalled.
+	watchTime  = 30 * time.Second
+	watchGrace = 15 * time.Second
+	// maxRetryAfter bounds the delay that the server may ask for, in seconds.
+	maxRetryAfter = 300
 	// pingInterval is the silence after which a connection is pinged, and the timeout of that ping.
 	pingInterval = 5 * time.Second
 	// responseDelay is how long a request may wait for its response before the bridge freezes. The request

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
@@ -25,6 +26,16 @@ type scan struct {
 	skipped map[string]bool
 	// contested holds the names in the catalog that several sources claim.
 	contested map[string]bool
+	// holders is the worker's record of who has those names.
+	holders map[string]holder
+	// claims holds the claims to store, by Service.
+	claims map[string]*bridge.Claim
+}
+
+// holder is the source that has a contested name.
+type holder struct {
+	source string
+	seen   time.Time // when it last had an instance
 }
 
 // part returns an empty scan of the same view, for one entry.
@@ -76,24 +87,42 @@ func (s *scan) assignNames() {
 			rivals[name][in.source] = true
 		}
 	}
+	s.contested = map[string]bool{}
+	defer s.keepHolders(maps.Clone(s.sources), rivals)
 	if len(rivals) == 0 {
 		return
 	}
-	first := maps.Clone(s.sources)
+	first, settled := maps.Clone(s.sources), map[string]bool{}
 	for _, service := range s.registered() {
 		switch name, source := service.Name, service.Meta[sourceMeta]; {
 		case rivals[name] != nil && source == first[name]:
 			s.sources[name] = source
-			clear(rivals[name])
-		case rivals[name][source]:
+			settled[name] = true
+		case rivals[name][source] && !settled[name]:
 			s.sources[name] = source
 		}
 	}
-	if s.contested == nil {
-		s.contested = map[string]bool{}
-	}
 	for name := range rivals {
 		s.contested[name] = true
+	}
+}
+
+// keepHolders lets a source keep a name that has been contested for a while after its last instance, which may only be restarting.
+func (s *scan) keepHolders(first map[string]string, rivals map[string]map[string]bool) {
+	for name, h := range s.holders {
+		switch {
+		case first[name] == h.source || rivals[name][h.source]:
+			s.sources[name], s.holders[name] = h.source, holder{h.source, time.Now()}
+		case time.Since(h.seen) > holdTime:
+			delete(s.holders, name)
+		default:
+			s.sources[name], s.contested[name] = h.source, true
+		}
+	}
+	for name := range s.contested {
+		if _, ok := s.holders[name]; !ok {
+			s.holders[name] = holder{s.sources[name], time.Now()}
+		}
 	}
 }
 
@@ -102,8 +131,6 @@ func (s *scan) collision(in *instance) error {
 	switch winner := s.sources[in.service.Name]; {
 	case in.source == winner:
 		return nil
-	case s.Format == bridge.Kubernetes:
-		return fmt.Errorf("the namespace %q already publishes the service %q", winner, in.service.Name)
 	default:
 		return fmt.Errorf("the service %q collides with %q: both become %q", in.source, winner, in.service.Name)
 	}

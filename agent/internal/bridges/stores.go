@@ -50,8 +50,7 @@ func (*storeSource) watch(s *scan, w *mvcc.Watch) error {
 		s.view.Etcd.Watch(etcd.PrefixSpan(s.Prefix()), w)
 	} else {
 		s.view.Znodes.WatchTree(path.Clean(s.Path), w)
-		subtree := s.view.Znodes.ImportedSubtree()
-		importing = s.view.Znodes.Importing() || s.view.Znodes.Blocked(path.Clean(s.Path)) || subtree != "" && znode.Within(subtree, path.Clean(s.Path))
+		importing = s.view.Znodes.Importing()
 	}
 	if importing {
 		return errors.New("an import into its store is in progress")
@@ -67,7 +66,7 @@ func (src *storeSource) scan(s *scan) {
 		for v := range s.view.Etcd.Current(etcd.PrefixSpan(s.Prefix())) {
 			src.add(s, row{key: v}, entry{v.Key, v.Value, v.Lease})
 		}
-	} else if root := s.view.Znodes.Node(path.Clean(s.Path)); root != nil {
+	} else if root := s.view.Znodes.Visible(path.Clean(s.Path)); root != nil {
 		src.walk(s, root, true)
 	}
 	src.previous, src.translated = src.translated, nil
@@ -87,11 +86,15 @@ func (src *storeSource) update(s *scan, old *state.View, to *wanted) bool {
 		return true
 	}
 	tree, root := s.view.Znodes, path.Clean(s.Path)
-	if private(tree.Node(root)) != private(old.Znodes.Node(root)) {
+	if private(tree.Node(root)) != private(old.Znodes.Node(root)) || tree.ImportedSubtree() != old.Znodes.ImportedSubtree() {
 		return false
 	}
 	for before, after := range tree.Diff(old.Znodes, root) {
 		name, part := cmp.Or(after, before).Path, s.part()
+		if tree.Blocked(name) {
+			continue
+		}
+		after = tree.Visible(name)
 		if private(before) != private(after) {
 			return false
 		}
@@ -130,7 +133,7 @@ func (src *storeSource) walk(s *scan, n *znode.Node, root bool) {
 	case n.NumChildren == 0 && !root:
 		src.add(s, row{node: n}, entry{n.Path, n.Data, n.Owner})
 	default:
-		for child := range s.view.Znodes.ChildrenOf(n) {
+		for child := range s.view.Znodes.VisibleChildren(n) {
 			src.walk(s, child, false)
 		}
 	}

@@ -19,12 +19,14 @@ type wanted struct {
 	status  bridge.Status
 	// dirty holds the IDs to compare with the catalog.
 	dirty map[string]bool
+	// claims is what the claims of a Kubernetes bridge should be, or nil once they are stored.
+	claims map[string]*bridge.Claim
 }
 
 func (s *scan) wanted() *wanted {
 	w := &wanted{
 		byEntry: map[string][]*instance{}, byID: map[string][]*instance{}, dirty: map[string]bool{},
-		sources: s.sources, skipped: s.skipped, status: s.status,
+		sources: s.sources, skipped: s.skipped, status: s.status, claims: s.claims,
 	}
 	w.add(s.instances)
 	return w

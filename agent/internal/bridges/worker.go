@@ -45,6 +45,7 @@ type worker struct {
 	view    *state.View
 	token   *acl.Asker
 	scanned time.Time
+	holders map[string]holder
 
 	failing bool
 	// refused counts the new instances that the last pass could not register for lack of memory.
@@ -93,7 +94,7 @@ func (k *worker) plan(ctx context.Context, view *state.View, b *bridge.Bridge, w
 	}
 	node, _ := view.Catalog.Node(&catalog.NodeQuery{Name: b.NodeName()}, w)
 	token, err := k.ready(view, b, node)
-	s := &scan{Definition: b.Definition, view: view, token: token}
+	s := &scan{Definition: b.Definition, view: view, token: token, holders: k.holders}
 	if err = cmp.Or(err, k.source.watch(s, w)); err == nil {
 		k.follow(s)
 		err = k.source.check(s, k.wanted)
@@ -112,7 +113,48 @@ func (k *worker) plan(ctx context.Context, view *state.View, b *bridge.Bridge, w
 		status.Skipped = append(slices.Clip(status.Skipped), bridge.Skipped{Path: b.Path, Reason: fmt.Sprintf(
 			"%d new instances are not registered, because %s; see limits.memory_bytes", k.refused, mvcc.TextMemoryFull)})
 	}
+	k.storeClaims(ctx, view)
 	return k.wanted.differences(view, b.NodeName()), status
+}
+
+// storeClaims stores the claims of the last scan, before their instances. A failure must not delay those, so the
+// next pass tries again.
+func (k *worker) storeClaims(ctx context.Context, view *state.View) {
+	claims := k.wanted.claims
+	if claims == nil || view.Protocol() < state.ClaimsVersion {
+		return
+	}
+	full, complete := k.Full != nil && k.Full() != nil, true
+	c, bytes := &bridge.SetClaims{Bridge: k.name}, 0
+	flush := func(atBytes int) {
+		if bytes > atBytes {
+			complete = k.Apply(ctx, k.origin(), c) == nil && complete
+			c, bytes = &bridge.SetClaims{Bridge: k.name}, 0
+		}
+	}
+	for stored := range view.Bridges.Claims(k.name) {
+		if claims[stored.Service] == nil {
+			c.Delete, bytes = append(c.Delete, stored.Service), bytes+len(stored.Service)
+			flush(maxBatchBytes)
+		}
+	}
+	for service, claim := range claims {
+		switch stored := view.Bridges.Claim(k.name, service); {
+		case claim.Equal(stored):
+		case full && stored == nil:
+			complete = false
+		default:
+			c.Set, bytes = append(c.Set, *claim), bytes+state.AnswerSize(claim)
+			flush(maxBatchBytes)
+		}
+	}
+	if flush(0); complete {
+		k.wanted.claims = nil
+	}
+}
+
+func (k *worker) origin() mvcc.WriteOptions {
+	return mvcc.WriteOptions{Origin: mvcc.Origin{Node: k.Node, Endpoint: "bridge " + k.name}}
 }
 
 func (k *worker) openSource(ctx context.Context, d bridge.Definition) {
@@ -120,6 +162,7 @@ func (k *worker) openSource(ctx context.Context, d bridge.Definition) {
 		k.endSource()
 	}
 	k.definition, k.source, k.endSource, k.wanted = d, new(storeSource), nil, nil
+	k.holders = map[string]holder{}
 	if d.Format == bridge.Kubernetes {
 		ctx, k.endSource = context.WithCancel(ctx)
 		k.source = followKubernetes(ctx, d)
@@ -158,7 +201,7 @@ func (k *worker) ready(view *state.View, b *bridge.Bridge, node *catalog.Node) (
 
 // apply stores the status and the changes, and reports whether that succeeded.
 func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, c changes, status bridge.Status) bool {
-	o := mvcc.WriteOptions{Origin: mvcc.Origin{Node: k.Node, Endpoint: "bridge " + k.name}}
+	o := k.origin()
 	var err error
 	if node, _ := view.Catalog.Node(&catalog.NodeQuery{Name: b.NodeName()}, nil); node == nil || !status.Equal(b.Status) {
 		err = k.Apply(ctx, o, &bridge.Report{Name: b.Name, Status: status})

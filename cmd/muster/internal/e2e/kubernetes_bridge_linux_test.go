@@ -324,3 +324,59 @@ func (p *kubeProxy) interrupt() (release func()) {
 	p.released = released
 	return func() { close(released) }
 }
+
+// Two namespaces have a Service of the same name, and replace their only pods while the leader is killed.
+func TestKubernetesNamespacesShareAName(t *testing.T) {
+	requireKubernetesFlag(t)
+	t.Parallel()
+	k, f := launchKube(t), threeServers(t)
+	k.await(t)
+	k.apply(t, "kubernetes-bridge.yaml")
+	jwt, ca := k.credentials(t)
+	leader := f.Leader(t)
+	at := f.Followers(leader)[0]
+	if got := muster(t, at, "bridge", "set", "-format=kubernetes", "-kubernetes-host="+k.url, "-kubernetes-ca-cert="+ca,
+		"-kubernetes-service-account-jwt="+jwt, "east"); got.Code != 0 {
+		t.Fatalf("%+v", got)
+	}
+	k.must(t, "POST", "/api/v1/nodes", `{"metadata": {"name": "node"}}`, nil)
+	startPod := func(namespace, address string) {
+		pods := "/api/v1/namespaces/" + namespace + "/pods"
+		eventually(t, settleLimit, "the pod is created", func(ctx context.Context) error { // it needs the default service account
+			return k.request(ctx, "POST", pods, `{"metadata": {"name": "web", "labels": {"app": "web"}},
+				"spec": {"nodeName": "node", "containers": [{"name": "web", "image": "web"}]}}`, nil)
+		})
+		k.must(t, "PATCH", pods+"/web/status", fmt.Sprintf(
+			`{"status": {"phase": "Running", "podIP": %q, "podIPs": [{"ip": %[1]q}], "conditions": [{"type": "Ready", "status": "True"}]}}`, address), nil)
+	}
+	for i, namespace := range []string{"shop", "dev"} {
+		k.must(t, "POST", "/api/v1/namespaces", `{"metadata": {"name": "`+namespace+`"}}`, nil)
+		k.must(t, "POST", "/api/v1/namespaces/"+namespace+"/services", `{"metadata": {"name": "web", "annotations": {"consul.hashicorp.com/service-sync": "true"}},
+			"spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}}`, nil)
+		startPod(namespace, fmt.Sprintf("10.%d.0.1", 1+i))
+		expectKubeInstances(t, at, []string{"10.1.0.1"})
+	}
+	var stopped atomic.Bool
+	var observer sync.WaitGroup
+	observer.Go(func() {
+		for tick := time.Tick(2 * time.Millisecond); !stopped.Load(); <-tick {
+			if got, _ := kubeLookup(t.Context(), at.DNSAddress(), kubeWebName); slices.ContainsFunc(got, func(a string) bool { return strings.HasPrefix(a, "10.2.") }) {
+				t.Errorf("DNS returned %v, from the wrong namespace", got)
+				return
+			}
+		}
+	})
+	defer observer.Wait()
+	defer stopped.Store(true)
+	for round := 2; round < 52; round++ {
+		k.must(t, "DELETE", "/api/v1/namespaces/dev/pods/web?gracePeriodSeconds=0", "", nil)
+		startPod("dev", fmt.Sprint("10.2.0.", round))
+		k.must(t, "DELETE", "/api/v1/namespaces/shop/pods/web?gracePeriodSeconds=0", "", nil)
+		expectKubeInstances(t, at, nil)
+		if round == 25 {
+			leader.Kill(t)
+		}
+		startPod("shop", fmt.Sprint("10.1.0.", round))
+		expectKubeInstances(t, at, []string{fmt.Sprint("10.1.0.", round)})
+	}
+}

@@ -1,0 +1,69 @@
+package bridge
+
+import (
+	"iter"
+	"maps"
+	"slices"
+)
+
+// Claim holds the name and the last valid settings of a Kubernetes Service, whether or not it has instances.
+type Claim struct {
+	Bridge string `codec:"Bridge"`
+	// Service is NAMESPACE/NAME in Kubernetes, and Name its name in the catalog.
+	Service string            `codec:"Service"`
+	Name    string            `codec:"Name"`
+	Tags    []string          `codec:"Tags"`
+	Meta    map[string]string `codec:"Meta"`
+	Weight  int               `codec:"Weight"`
+	// Port is the published port number, or zero if that is not known. It identifies a port that is renamed.
+	// With FixedPort, it applies to all endpoints, whatever ports they list.
+	Port      int  `codec:"Port"`
+	FixedPort bool `codec:"FixedPort,omitempty"`
+}
+
+// Equal reports whether c and o are the same. o may be nil.
+func (c *Claim) Equal(o *Claim) bool {
+	return o != nil && c.Bridge == o.Bridge && c.Service == o.Service && c.Name == o.Name && slices.Equal(c.Tags, o.Tags) &&
+		maps.Equal(c.Meta, o.Meta) && c.Weight == o.Weight && c.Port == o.Port && c.FixedPort == o.FixedPort
+}
+
+// SetClaims is the leader's command that stores and deletes claims of an existing bridge.
+type SetClaims struct {
+	Bridge string  `codec:"Bridge"`
+	Set    []Claim `codec:"Set"`
+	// Delete names Services.
+	Delete []string `codec:"Delete"`
+}
+
+func claimKey(bridge, service string) string { return bridge + "\x00" + service }
+
+// Claim returns the claim of a Service, or nil.
+func (t Table) Claim(bridge, service string) *Claim {
+	c, _ := t.claims.Get(claimKey(bridge, service), nil)
+	return c
+}
+
+// Claims yields the claims of a bridge.
+func (t Table) Claims(bridge string) iter.Seq[*Claim] {
+	return func(yield func(*Claim) bool) {
+		for _, c := range t.claims.Prefix(claimKey(bridge, ""), nil) {
+			if !yield(c) {
+				return
+			}
+		}
+	}
+}
+
+// SetClaims applies c, unless its bridge has been deleted.
+func (x *Txn) SetClaims(c *SetClaims) {
+	if _, ok := x.bridges.Get(c.Bridge); !ok {
+		return
+	}
+	for _, service := range c.Delete {
+		x.claims.Delete(claimKey(c.Bridge, service))
+	}
+	for _, claim := range c.Set {
+		claim.Bridge = c.Bridge
+		x.claims.Set(claimKey(c.Bridge, claim.Service), &claim)
+	}
+}
