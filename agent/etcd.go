@@ -28,6 +28,7 @@ func serveEtcd(p protocol, local *replica.Store, archives *archive.Archiver) {
 		Listeners: port.listeners, Budget: p.budget, Store: backend, Cluster: backend, NodeID: p.members.ID, NodeName: c.NodeName,
 		QuotaBytes: c.Etcd.QuotaBytes, MaxRequestBytes: c.Etcd.MaxRequestBytes, MaxTxnOps: c.Etcd.MaxTxnOps,
 		ProgressNotifyInterval: c.Etcd.ProgressNotifyInterval,
+		Local:                  backend.local,
 		Full:                   func() bool { return local.Machine.View().Bytes() >= local.Ceiling() },
 
 		ACLEnabled: c.ACL.Enabled, Token: p.awaitToken, Denied: port.denied, Audit: p.audit, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
@@ -84,6 +85,14 @@ func (b etcdBackend) Table(ctx context.Context, mode mvcc.Mode, w *mvcc.Watch) (
 	}
 	w.Add(view.Gone())
 	return view.Etcd, nil
+}
+
+func (b etcdBackend) local() (*etcd.Table, error) {
+	table := b.Latest().Etcd
+	if table.Importing() {
+		return nil, imports.ErrInProgress
+	}
+	return table, b.Trusted()
 }
 
 func (b etcdBackend) Snapshot(ctx context.Context, token string, w io.Writer) error {

@@ -1,12 +1,17 @@
 package rights
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/etcd"
 )
+
+// maxReaderLeases is the number of leases in the store from which a new one requires write access, so that readers
+// cannot fill it.
+const maxReaderLeases = 20_000
 
 // etcdRules authorizes one request to the etcd store. A range is allowed or denied as a
 // whole, because filtering would corrupt counts and comparisons.
@@ -43,9 +48,12 @@ func (a *etcdRules) request(request any) error {
 		}
 		return a.anyKey(acl.Write)
 	case *etcd.Grant:
-		return a.anyKey(acl.Write)
+		if status, _ := a.table.Status(nil); status.Leases >= maxReaderLeases {
+			return a.anyKey(acl.Write)
+		}
+		return a.anyKey(acl.Read) // an observer of an election opens a session too
 	case *etcd.Revoke:
-		return a.lease(r.ID, acl.Write)
+		return cmp.Or(a.anyKey(acl.Write), a.lease(r.ID, acl.Write))
 	case *etcd.KeepAlive:
 		return a.lease(r.ID, acl.Write)
 	case *etcd.TimeToLive:
@@ -103,7 +111,7 @@ func (a *etcdRules) anyKey(want acl.Access) error {
 	return a.CheckBelow(acl.EtcdKey, "", want)
 }
 
-// lease requires access to every key of a lease, and to some key even if it has none.
+// lease requires access to every key of a lease, and read access to some key even if it has none.
 func (a *etcdRules) lease(id int64, want acl.Access) error {
 	if a.checked[id] || a.DecideBelow(acl.EtcdKey, "", want).Allowed {
 		return nil
@@ -124,5 +132,5 @@ func (a *etcdRules) lease(id int64, want acl.Access) error {
 		a.checked = map[int64]bool{}
 	}
 	a.checked[id] = true
-	return a.anyKey(want)
+	return a.anyKey(acl.Read)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -30,7 +31,7 @@ func TestEveryOperationHasARule(t *testing.T) {
 			t.Errorf("%T with a management token: %v", cmd, r.Err)
 		}
 		switch cmd.(type) {
-		case *acl.Bootstrap, *acl.Login, *acl.DescribeReplication, *acl.SyncReplication, *znode.Connect, *znode.Renew, *znode.Close:
+		case *acl.Bootstrap, *acl.Login, *acl.DescribeReplication, *acl.SyncReplication, *znode.Connect, *znode.Renew, *znode.Close, *etcd.Abandon:
 			continue
 		}
 		if r := s.Write(s.View(), "guess", cmd); r == nil || r.Err == nil || r.Err.Code != mvcc.Denied {

@@ -31,6 +31,8 @@ func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
 		return nil // the caller has no token yet; the leader verifies both before it logs anything
 	case *acl.DescribeReplication, *acl.SyncReplication:
 		return nil // neither is logged; the status is public, and only servers request a sync
+	case *etcd.Abandon:
+		return nil // only servers send it, for a key that the waiter was allowed to create
 	case *znode.Connect, *znode.Renew, *znode.Close:
 		return nil // a ZooKeeper session precedes authentication; only servers send these
 	}
@@ -159,7 +161,7 @@ func (a *writer) command(cmd any) error {
 	case *catalog.Deregister:
 		return a.deregister(c)
 	case *etcd.Write, *etcd.Batch, *etcd.Grant, *etcd.Revoke, *etcd.Compact, *etcd.SetAlarm, *etcd.KeepAlive, *etcd.TimeToLive:
-		a.granted = true // each needs write access or never enters the log
+		a.granted = true // each needs access to some key, or never enters the log
 		return a.checkEtcd(a.view.Etcd, c)
 	case *migration.Step, *migration.Import:
 		a.granted = true
@@ -186,7 +188,7 @@ func (a *writer) command(cmd any) error {
 		*acl.SetAuthMethod, *acl.DeleteAuthMethod, *acl.SetBindingRule, *acl.DeleteBindingRule, *acl.ResetReplication:
 		return a.Check(acl.ACL, "", acl.Write)
 	case *state.Begin, *state.CheckHash, *state.CreateCA, *kv.Reap, *acl.Install, *acl.DeleteExpired, *session.Expire, *kv.Expire,
-		*acl.Replicate, *etcd.Expire, *etcd.Trim, *bridge.Report,
+		*acl.Replicate, *etcd.Expire, *etcd.Trim, *bridge.Report, *bridge.SetClaims,
 		*znode.Expire, *znode.Reap, *kv.EndDelays,
 		*state.RestorePart, *state.AbortRestore, *state.Restore, *state.RaiseIndex, *state.ResetTime, *state.TimeDelays,
 		*state.RecordProtocol:

@@ -40,6 +40,11 @@ var etcdDomain = domain{
 			grows:    func(c *etcd.Write) bool { return c.Op.Puts() },
 			returns:  etcdResult((*etcd.Txn).Write),
 		},
+		command[etcd.Abandon]{
+			kind: 75, since: 9, serversOnly: true, grows: never[etcd.Abandon],
+			validate: func(c *etcd.Abandon) error { return c.Write().Op.Check() },
+			returns:  etcdResult((*etcd.Txn).Abandon),
+		},
 		command[etcd.Batch]{
 			kind: 73, since: BatchVersion, serversOnly: true,
 			validate: (*etcd.Batch).Check,

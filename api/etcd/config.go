@@ -25,6 +25,8 @@ type Config struct {
 	Cluster   Cluster
 	// Budget bounds large requests and responses. It may be nil.
 	Budget *memory.Budget
+	// Local returns this server's table without waiting for a quorum, or why it must not be served. It may be nil.
+	Local func() (*etcd.Table, error)
 	// Full reports whether the servers refuse writes for lack of memory. It may be nil.
 	Full func() bool
 	// NodeID and NodeName identify this server.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/peer"
@@ -72,6 +73,8 @@ type client struct {
 	tls  *tls.ConnectionState
 
 	allowance allowance
+	// openCalls counts the calls of [server.hold].
+	openCalls atomic.Int64
 }
 
 func (c *client) String() string { return c.text }

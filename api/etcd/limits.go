@@ -11,8 +11,11 @@ const (
 	// messageSlack is how many bytes a message may exceed the request limit and still get
 	// etcd's error rather than gRPC's.
 	messageSlack = 512 << 10
-	// maxStreams limits the concurrent calls on one connection. Further calls wait in the client.
-	maxStreams = 2048
+	// maxOpenCalls limits the streams and the waiting Lock and Campaign calls of one connection. Further ones are
+	// refused.
+	maxOpenCalls = 16_384
+	// maxStreams limits all concurrent calls on one connection. Further calls wait in the client.
+	maxStreams = maxOpenCalls + 2048
 	// maxHeaderBytes limits the headers of a call.
 	maxHeaderBytes = 64 << 10
 	// windowBytes is the HTTP/2 flow-control window. A fixed window saves the ping that gRPC

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -124,13 +126,17 @@ func (s *server) observe(stream grpc.ServerStream) error {
 	}
 	var changes mvcc.Watch
 	defer changes.Reset()
-	query, checkLeader, sent := oldest(r.text("name")), s.leaderCheck(ctx), new(etcd.Version)
-	for mode := mvcc.Consistent; ctx.Err() == nil; mode = mvcc.Stale {
+	query, sent := oldest(r.text("name")), new(etcd.Version)
+	// step sends the changes since the last step, and waits for the next.
+	step := func(mode mvcc.Mode) error {
+		m, release := s.monitor(ctx)
+		defer release()
 		changes.Reset()
-		t, result, err := s.readLocally(ctx, mode, query, &changes)
-		if err == nil {
-			err = checkLeader()
+		t, err := s.tableFor(ctx, mode, query, &changes)
+		if err != nil {
+			return err
 		}
+		result, err := t.Read(&etcd.Read{Op: query})
 		if err != nil {
 			return err
 		}
@@ -148,14 +154,23 @@ func (s *server) observe(stream grpc.ServerStream) error {
 				return err
 			}
 		}
-		changes.Wait(ctx, time.After(pollInterval))
+		return s.await(ctx, m, &changes)
 	}
-	return ctx.Err()
+	err := step(mvcc.Consistent)
+	for err == nil {
+		err = step(mvcc.Stale)
+	}
+	return err
 }
 
 // contend creates the caller's key, or updates its value unless that is nil, and waits until it is the oldest.
 // It returns lost if the key is deleted meanwhile.
 func (s *server) contend(ctx context.Context, name string, lease int64, value []byte, lost error) (own *etcd.Version, revision int64, err error) {
+	release, err := s.hold(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer release()
 	if lease, err = s.leaseOrNew(ctx, lease); err != nil {
 		return nil, 0, err
 	}
@@ -171,11 +186,18 @@ func (s *server) contend(ctx context.Context, name string, lease int64, value []
 	own = result.Results[1].Versions[0]
 	revision, waited, err := s.awaitTurn(ctx, name, own, lost)
 	if err != nil && (result.Succeeded || waited) { // otherwise the caller may already hold the lock
-		leave := ifCreated(key, own.CreateRevision, deleteKey(key))
-		leave.Txn.If = append(leave.Txn.If, etcd.Compare{Span: etcd.Span{Key: key}, Field: etcd.FieldMod, Number: own.ModRevision})
-		_, _ = s.apply(context.WithoutCancel(ctx), &etcd.Write{Op: leave}) // otherwise the end of its lease deletes it
+		s.abandon(context.WithoutCancel(ctx), own)
 	}
 	return own, revision, err
+}
+
+// abandon deletes a waiter's key. If that fails, the end of its lease does.
+func (s *server) abandon(ctx context.Context, own *etcd.Version) {
+	c := &etcd.Abandon{Key: own.Key, CreateRevision: own.CreateRevision, ModRevision: own.ModRevision}
+	if _, err := s.apply(ctx, c.Write()); mvcc.CodeOf(err) == mvcc.Denied {
+		origin := mvcc.Origin{Node: s.NodeName, Address: clientOf(ctx).String(), Endpoint: "etcd"}
+		_, _ = s.Store.Apply(ctx, mvcc.WriteOptions{Origin: origin}, c)
+	}
 }
 
 // writeUntilKnown repeats an idempotent write whose outcome is unknown, for as long as the caller waits.
@@ -205,51 +227,61 @@ func (s *server) writeUntilKnown(ctx context.Context, op etcd.Op, request *pb.Pu
 func (s *server) awaitTurn(ctx context.Context, name string, own *etcd.Version, lost error) (revision int64, waited bool, err error) {
 	var changes mvcc.Watch
 	defer changes.Reset()
-	last := oldest(name) // own and the key before it
-	last.Range.Order, last.Range.MaxCreate, last.Range.Limit = etcd.Descending, own.CreateRevision, 2
-	for mode, checkLeader := mvcc.Stale, s.leaderCheck(ctx); ctx.Err() == nil; changes.Reset() {
-		t, result, err := s.readLocally(ctx, mode, last, &changes)
+	previous := oldest(name)
+	previous.Range.Order, previous.Range.MaxCreate = etcd.Descending, own.CreateRevision-1
+	var ahead *etcd.Version // the key before own
+	exists := func(t *etcd.Table, v *etcd.Version) bool {
+		now, _, _ := t.Key(&etcd.KeyQuery{Key: v.Key}, &changes)
+		return now != nil && now.CreateRevision == v.CreateRevision
+	}
+	mode, checkLeader := mvcc.Stale, s.leaderCheck(ctx)
+	// step examines the queue once, and then waits unless the turn has come.
+	step := func() (turn bool, err error) {
+		m, release := s.monitor(ctx)
+		defer release()
+		changes.Reset()
+		t, err := s.tableFor(ctx, mode, previous, &changes)
 		switch code := mvcc.CodeOf(err); {
 		case code == mvcc.NoLeader || code == mvcc.NotReady:
+			backoff.Sleep(ctx, pollInterval)
+			return false, cmp.Or(ctx.Err(), checkLeader())
 		case err != nil:
-			return 0, waited, err
-		case !slices.ContainsFunc(result.Versions, func(v *etcd.Version) bool { return v.Key == own.Key && v.CreateRevision == own.CreateRevision }):
-			return 0, waited, lost
-		case len(result.Versions) == 1 && mode == mvcc.Consistent:
-			return result.Revision, waited, nil
-		case len(result.Versions) == 1:
-			mode = mvcc.Consistent
-			continue
-		default:
-			waited = true
-			for _, v := range result.Versions {
-				t.Watch(etcd.Span{Key: v.Key}, &changes)
+			return false, err
+		case !exists(t, own):
+			return false, lost
+		case ahead == nil || !exists(t, ahead): // only then is the queue scanned
+			result, err := t.Read(&etcd.Read{Op: previous})
+			if err != nil {
+				return false, err
 			}
+			if len(result.Versions) == 0 {
+				turn, mode, revision = mode == mvcc.Consistent, mvcc.Consistent, result.Revision
+				return turn, nil
+			}
+			ahead = result.Versions[0]
+			t.Watch(etcd.Span{Key: ahead.Key}, &changes)
 		}
-		if err := checkLeader(); err != nil {
-			return 0, waited, err
-		}
-		changes.Wait(ctx, time.After(pollInterval))
+		waited = true
+		err = s.await(ctx, m, &changes)
+		checkLeader = s.leaderCheck(ctx)
+		return false, err
 	}
-	return 0, waited, ctx.Err()
+	for turn := false; !turn && err == nil; {
+		turn, err = step()
+	}
+	return revision, waited, err
 }
 
-// readLocally authorizes a read, and executes it on a table that the caller can watch.
-func (s *server) readLocally(ctx context.Context, mode mvcc.Mode, op etcd.Op, w *mvcc.Watch) (*etcd.Table, *etcd.Result, error) {
-	query := &etcd.Read{Op: op}
+// tableFor authorizes a read, and returns a table that the caller can execute it on and watch.
+func (s *server) tableFor(ctx context.Context, mode mvcc.Mode, op etcd.Op, w *mvcc.Watch) (*etcd.Table, error) {
 	token, err := s.token(ctx)
 	if err == nil {
-		err = s.Store.Authorize(token, query)
+		err = s.Store.Authorize(token, &etcd.Read{Op: op})
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	t, err := s.Store.Table(ctx, mode, w)
-	if err != nil {
-		return nil, nil, err
-	}
-	result, err := t.Read(query)
-	return t, result, err
+	return s.Store.Table(ctx, mode, w)
 }
 
 func oldest(name string) etcd.Op {

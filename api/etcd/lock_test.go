@@ -89,3 +89,31 @@ func TestElection(t *testing.T) {
 	expectLine(t, observed, `"value":"Yw=="`)
 	expectLine(t, post(ctx, a, "election/proclaim", `{`+first+`}`), "notleader")
 }
+
+func TestWaiterWhoseTokenIsDeletedLeavesNoKey(t *testing.T) {
+	const root, secret = "11111111-2222-4333-8444-000000000000", "11111111-2222-4333-8444-000000000001"
+	ctx := runParallel(t)
+	a := agenttest.Start(t, agenttest.Etcd(), agenttest.Token(root),
+		agenttest.HCL(`acl { enabled = true default_policy = "deny" tokens { initial_management = "`+root+`" etcd = "`+root+`" } }`))
+	a.Put(t, "/v1/acl/token", `{"AccessorID": "11111111-2222-4333-8444-000000000002", "SecretID": "`+secret+`", "Policies": [{"Name": "global-management"}]}`)
+	c := dial(t, a)
+	for lease := range int64(2) {
+		must(c.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 1 + lease, TTL: 600}))
+	}
+	expectLine(t, post(ctx, a, "lock/lock", `{"name": "bg==", "lease": 1}`), `"key":"bi8x"`)
+	key := c.watch(ctx, "n/2", 0)
+	request := must(http.NewRequestWithContext(ctx, "POST", "http://"+a.EtcdAddr()+"/v3/lock/lock", strings.NewReader(`{"name": "bg==", "lease": 2}`)))
+	request.Header.Set("Authorization", secret)
+	go func() {
+		if response, err := http.DefaultClient.Do(request); err == nil {
+			response.Body.Close()
+		}
+	}()
+	must(key.Recv())
+	if status, body, err := a.Do(ctx, "DELETE", "/v1/acl/token/11111111-2222-4333-8444-000000000002", nil); status != http.StatusOK {
+		t.Fatal(body, err)
+	}
+	if event := must(key.Recv()).Events[0]; event.Type != mvccpb.Event_DELETE {
+		t.Errorf("got %v", event)
+	}
+}

@@ -35,7 +35,7 @@ func (u uncertainStore) Apply(_ context.Context, _ mvcc.WriteOptions, cmd any) (
 
 // lockWith calls Lock with the name "n" and the lease 1, and runs fail after each of its writes.
 func (r *rig) lockWith(ctx context.Context, fail func() error) error {
-	s := &server{Config: Config{Store: uncertainStore{r, fail}, Cluster: r, MaxRequestBytes: 1000}}
+	s := &server{running: r.Context(), Config: Config{Store: uncertainStore{r, fail}, Cluster: r, MaxRequestBytes: 1000}}
 	s.writes.Send = func(token string, writes []queuedWrite) ([]writeOutcome, error) {
 		return s.sendBatch(ctx, token, writes)
 	}
@@ -126,7 +126,7 @@ func (l laggingStore) Table(ctx context.Context, mode mvcc.Mode, w *mvcc.Watch) 
 func TestLockIsConfirmedByAQuorum(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.write(put("n/own", 0))
-		s, lost := &server{Config: Config{Store: laggingStore{uncertainStore{rig: r}}, Cluster: r}}, errors.New("lost")
+		s, lost := &server{running: r.Context(), Config: Config{Store: laggingStore{uncertainStore{rig: r}}, Cluster: r}}, errors.New("lost")
 		if _, _, err := s.awaitTurn(r.Context(), "n", &etcd.Version{Key: "n/own", CreateRevision: 2}, lost); err != lost {
 			t.Errorf("got %v for a key that has expired", err)
 		}

@@ -20,17 +20,19 @@ type probe struct {
 }
 
 func (s *server) routeProbes(mux *http.ServeMux) {
-	read := func(mode mvcc.Mode) func(context.Context) error {
-		return func(ctx context.Context) error {
-			_, err := s.Store.Table(ctx, mode, nil)
-			return err
-		}
+	serializable := func(ctx context.Context) error {
+		_, err := s.localTable(ctx)
+		return err
+	}
+	linearizable := func(ctx context.Context) error {
+		_, err := s.Store.Table(ctx, mvcc.Consistent, nil)
+		return err
 	}
 	// A restart does not end an import, a repair or the wait for a leader, so none of them fails liveness.
 	alive := func(context.Context) error { return nil }
 	for path, probes := range map[string][]probe{
 		"/livez":  {{"serializable_read", alive}},
-		"/readyz": {{"data_corruption", s.checkCorruption}, {"serializable_read", read(mvcc.Stale)}, {"linearizable_read", read(mvcc.Consistent)}, {"non_learner", alive}},
+		"/readyz": {{"data_corruption", s.checkCorruption}, {"serializable_read", serializable}, {"linearizable_read", linearizable}, {"non_learner", alive}},
 	} {
 		mux.Handle("GET "+path, serveProbes(probes...))
 		for _, p := range probes {
@@ -39,15 +41,25 @@ func (s *server) routeProbes(mux *http.ServeMux) {
 	}
 }
 
+// localTable returns the table even if this server has not reached a quorum since it started.
+func (s *server) localTable(ctx context.Context) (*etcd.Table, error) {
+	if s.Local == nil {
+		return s.Store.Table(ctx, mvcc.Stale, nil)
+	}
+	return s.Local()
+}
+
 func (s *server) checkCorruption(ctx context.Context) error {
-	current, err := s.status(ctx, mvcc.Stale)
+	t, err := s.localTable(ctx)
 	if errors.Is(err, imports.ErrInProgress) {
 		return nil
+	} else if err != nil {
+		return err
 	}
-	if err == nil && slices.ContainsFunc(current.Alarms, func(a etcd.Alarm) bool { return a.Type == etcd.Corrupt }) {
+	if current, _ := t.Status(nil); slices.ContainsFunc(current.Alarms, func(a etcd.Alarm) bool { return a.Type == etcd.Corrupt }) {
 		return errors.New("alarm activated: CORRUPT")
 	}
-	return err
+	return nil
 }
 
 func serveProbes(probes ...probe) http.HandlerFunc {

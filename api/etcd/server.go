@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/agent/coalesce"
-	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/api/internal/bounded"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -35,6 +34,9 @@ type server struct {
 	memberID   uint64
 	writes     coalesce.Batcher[queuedWrite, writeOutcome]
 	dispatcher dispatcher
+	monitors   monitors
+	// running ends when the server has stopped.
+	running context.Context
 }
 
 // Serve serves clients until ctx is done, and then closes the listeners and connections.
@@ -42,6 +44,7 @@ func Serve(ctx context.Context, c Config) error {
 	s := &server{Config: c, memberID: memberID(c.NodeID)}
 	batches, endBatches := context.WithCancel(context.WithoutCancel(ctx))
 	defer endBatches()
+	s.running = batches
 	s.writes.Send = func(token string, writes []queuedWrite) ([]writeOutcome, error) {
 		return s.sendBatch(batches, token, writes)
 	}
@@ -114,17 +117,13 @@ func (s *server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	if s.lacksLeader(stream.Context()) {
 		return rpctypes.ErrGRPCNoLeader
 	}
-	group := memory.Group{Kind: "etcd streams without a valid token"}
-	if s.authenticated(stream.Context()) {
-		group.Kind = "etcd streams with this token"
-		group.Token, _ = s.token(stream.Context())
+	release, err := s.hold(stream.Context())
+	if err != nil {
+		return err
 	}
-	if err := s.Budget.Clients().Take(group, memory.StreamBytes); err != nil {
-		return status.Error(codes.Unavailable, err.Error()) // clients retry, at another server if they know one
-	}
-	defer s.Budget.Clients().Return(group, memory.StreamBytes)
+	defer release()
 	began := time.Now()
-	err := s.finish(stream.Context(), info.FullMethod, began, handler(srv, stream))
+	err = s.finish(stream.Context(), info.FullMethod, began, handler(srv, stream))
 	s.audit(stream.Context(), info.FullMethod, nil, nil, err)
 	return err
 }
