@@ -88,7 +88,9 @@ spec:
   replicas: 3
   # The default policy waits for the first pod, which cannot become ready alone.
   podManagementPolicy: Parallel
-  minReadySeconds: 10
+  # With that policy, a rolling update deletes further pods while one is down. Evict the pods instead, which the
+  # PodDisruptionBudget limits to one at a time; see docs/kubernetes.md.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app.kubernetes.io/name: muster}
   template:
@@ -121,8 +123,6 @@ spec:
             - agent
             - -server
             - -bootstrap-expect=3
-            # Keeps the vote of a pod that restarts slowly. Must equal the number of replicas.
-            - -hcl=autopilot { min_quorum = 3 }
             - -node=$(POD_NAME)
             - -advertise=$(POD_IP)
             - -client=0.0.0.0

@@ -86,7 +86,7 @@ func (k *kubeCluster) await(t *testing.T) {
 		"users": [{"name": "test", "user": {"token": %q}}],
 		"contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}`, k.url, k.pair.Cert, kubeAdminToken)
 	runProgram(t, findProgram(t, "kube-controller-manager"), config, "--secure-port=0", "--leader-elect=false", "--kube-api-qps=500",
-		"--controllers=endpointslice,serviceaccount,serviceaccount-token,statefulset", "--root-ca-file", k.pair.Cert,
+		"--controllers=disruption,endpointslice,serviceaccount,serviceaccount-token,statefulset", "--root-ca-file", k.pair.Cert,
 		"--service-account-private-key-file", k.pair.Key, "--kubeconfig=")
 	exists("/api/v1/namespaces/default/serviceaccounts/default")
 }

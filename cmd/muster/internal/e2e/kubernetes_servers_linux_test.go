@@ -76,6 +76,7 @@ func TestKubernetesStatefulSet(t *testing.T) {
 			}
 			return err
 		})
+		checkKubeUpdate(t, k)
 	}) {
 		return
 	}
@@ -96,6 +97,62 @@ func TestKubernetesStatefulSet(t *testing.T) {
 	output, err := child.CombinedOutput()
 	if t.Logf("%s", regexp.MustCompile(`(?m)^`).ReplaceAll(output, []byte("| "))); err != nil || !bytes.Contains(output, []byte("--- PASS")) {
 		t.Fatalf("the pods' processes failed: %v", err)
+	}
+}
+
+// checkKubeUpdate changes the pod template while one server is down, and follows the manual's procedure.
+func checkKubeUpdate(t *testing.T, k *kubeCluster) {
+	const (
+		set  = "/apis/apps/v1/namespaces/muster/statefulsets/muster"
+		pods = "/api/v1/namespaces/muster/pods/muster-"
+	)
+	type pod struct {
+		Metadata struct {
+			UID         string
+			Annotations map[string]string
+		}
+	}
+	get := func(n int) (p pod) {
+		eventually(t, settleLimit, "the pod exists", func(ctx context.Context) error { return k.request(ctx, "GET", fmt.Sprint(pods, n), "", &p) })
+		return p
+	}
+	setReady := func(n int, ready string) {
+		k.must(t, "PATCH", fmt.Sprint(pods, n, "/status"), `{"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "`+ready+`"}]}}`, nil)
+	}
+	evict := func(ctx context.Context, n int) error {
+		return k.request(ctx, "POST", fmt.Sprint(pods, n, "/eviction"), fmt.Sprintf(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "muster-%d"}}`, n), nil)
+	}
+	await := func(path, want string) {
+		eventually(t, settleLimit, path+" has "+want, func(ctx context.Context) error {
+			var object struct{ Status json.RawMessage }
+			if err := k.request(ctx, "GET", path, "", &object); err != nil || !bytes.Contains(object.Status, []byte(want)) {
+				return fmt.Errorf("got %s, %v", object.Status, err)
+			}
+			return nil
+		})
+	}
+	before := []pod{get(0), get(1), get(2)}
+	for n, ready := range []string{"False", "True", "True"} {
+		setReady(n, ready)
+	}
+	k.must(t, "PATCH", set, `{"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}}`, nil)
+	await(set, `"observedGeneration":2`)
+	for _, n := range []int{0, 1, 2} {
+		await("/apis/policy/v1/namespaces/muster/poddisruptionbudgets/muster", `"currentHealthy":`+fmt.Sprint(2+min(n, 1)))
+		if get(n).Metadata.UID != before[n].Metadata.UID {
+			t.Fatalf("the controller has deleted pod %d", n)
+		}
+		eventually(t, settleLimit, "the pod is evicted", func(ctx context.Context) error { return evict(ctx, n) })
+		eventually(t, settleLimit, "the pod is replaced", func(context.Context) error {
+			if get(n).Metadata.Annotations["version"] != "2" {
+				return errors.New("it has the old template")
+			}
+			return nil
+		})
+		if err := evict(t.Context(), (n+1)%3); err == nil || !strings.Contains(err.Error(), "429") {
+			t.Fatalf("the eviction of a second server returned %v", err)
+		}
+		setReady(n, "True")
 	}
 }
 
@@ -162,11 +219,6 @@ func runKubePods(t *testing.T, pods []*kubePod) {
 		if self, err := p.client(t).Agent().Self(); err != nil || self["Config"]["Datacenter"] != "from-secret" {
 			t.Errorf("%s did not read its configuration: %v, %v", p.Metadata.Name, self["Config"], err)
 		}
-	}
-
-	// Otherwise a pod that restarts slowly loses its vote, and is ready before it has regained it.
-	if autopilot, err := pods[0].client(t).Operator().AutopilotGetConfiguration(nil); err != nil || int(autopilot.MinQuorum) != len(pods) {
-		t.Errorf("Autopilot must keep all %d voters: %+v, %v", len(pods), autopilot, err)
 	}
 
 	pods[1].stop(t, syscall.SIGTERM)
