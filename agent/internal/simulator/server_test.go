@@ -131,6 +131,7 @@ func (s *server) start() {
 		s.h.fail("%v", err)
 		return
 	}
+	cfg.MemoryBytes = 1 << 40 // a history must not depend on the machine
 	if cfg.Server && s.h.with[withFullMemory] {
 		cfg.MemoryBytes = smallLimit // less than a file may set
 	}
