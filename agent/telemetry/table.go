@@ -100,7 +100,7 @@ var measured = []metric{
 	{"rpc.consistentRead", timer, servers, "Time to confirm that a consistent read sees the latest state."},
 	{"rpc.rate_limit.exceeded", counter, labelled, "Requests over a rate limit in limits.request_limits, by limit and mode."},
 	{"rpc.rate_limit.log_dropped", counter, servers, "Suppressed log messages about exceeded rate limits."},
-	{"rpc.queries_blocking", gauge, servers, "Blocking queries in progress."},
+	{"rpc.queries_blocking", gauge, servers, "Blocking queries in progress, including those in subscriptions."},
 
 	// Members.
 	{"members.servers", gauge, here, "Live servers known to this agent."},
