@@ -138,7 +138,7 @@ func (root subtreeImport) step(t *testing.T, p *proctest.Agent, fields string) {
 // must then exceed that of the source.
 func (root subtreeImport) finish(t *testing.T, p *proctest.Agent, ports storePorts, zxid int64) {
 	t.Helper()
-	const operationTimeout = -7
+	const noNode, operationTimeout = -101, -7 // the second is the response of 0.4
 	var conn *zktest.Conn
 	eventually(t, settleLimit, "a ZooKeeper session opens", func(context.Context) (err error) {
 		conn, err = zktest.Dial(ports.zooKeeperAddress(), zktest.Session{Timeout: time.Minute}, settleLimit)
@@ -146,8 +146,8 @@ func (root subtreeImport) finish(t *testing.T, p *proctest.Agent, ports storePor
 	})
 	defer conn.Close()
 	sync, early := zktest.Request{Op: zktest.Sync, Path: "/"}, zktest.Request{Op: zktest.GetData, Path: string(root) + "/early"}
-	if got, err := conn.Pipeline(sync, early); err != nil || got[1].Code != operationTimeout {
-		t.Errorf("%s during its import: %+v, %v; want the code %d", early.Path, got, err, operationTimeout)
+	if got, err := conn.Pipeline(sync, early); err != nil || got[1].Code != noNode && got[1].Code != operationTimeout {
+		t.Errorf("%s during its import: %+v, %v; want the code %d", early.Path, got, err, noNode)
 	}
 	root.step(t, p, fmt.Sprintf(`"Action":"copy","Nodes":[{"Path":"%s/late","Stat":{"Czxid":4,"Mzxid":4,"Pzxid":4}}]`, root))
 	root.step(t, p, `"Action":"finish"`)
