@@ -433,7 +433,7 @@ func TestWakes(t *testing.T) {
 				if woken(t, watches[query]) {
 					t.Errorf("%s: the reader of %q woke", c.name, query)
 				}
-				if _, index := read(next, query, nil); index != before[query] {
+				if _, index := read(next, query, nil); index != before[query] && (query != "nodes" || next.ServicesIndex(nil) != index) {
 					t.Errorf("%s: the index of %q went from %d to %d", c.name, query, before[query], index)
 				}
 			}

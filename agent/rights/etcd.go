@@ -9,10 +9,6 @@ import (
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
-// maxReaderLeases is the number of leases in the store from which a new one requires write access, so that readers
-// cannot fill it.
-const maxReaderLeases = 20_000
-
 // etcdRules authorizes one request to the etcd store. A range is allowed or denied as a
 // whole, because filtering would corrupt counts and comparisons.
 type etcdRules struct {

@@ -20,12 +20,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Limits of the cache of compiled permissions. An evicted token is compiled again on next use.
-const (
-	maxCallers     = 20_000
-	maxCallerBytes = 64 << 20
-)
-
 // Config configures ACL enforcement.
 type Config struct {
 	acl.Scope

@@ -7,12 +7,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// MaxQueries is the number of queries in one subscription, and MaxQueryBytes the size of one with its token.
-const (
-	MaxQueries    = 16384
-	MaxQueryBytes = 1 << 10
-)
-
 // Request starts or changes a subscription. The server confirms it after it has sent the current
 // result of every query.
 type Request struct {
@@ -90,9 +84,6 @@ func DecodeRequest(b []byte) (*Request, error) {
 	}
 	return r, nil
 }
-
-// sharedBytes is the size from which a part is sent without a copy, and at which a buffer is sent.
-const sharedBytes = 16 << 10
 
 // Writer encodes a batch of events as a series of replies.
 type Writer struct {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -52,8 +53,12 @@ func TestSubtreeIntoAStoreInUse(t *testing.T) {
 	run("3 copied", "-path=/app")
 	run(`the subtree "/app"`, "-path=/apple")
 	_, _, readErr := user.Get("/app")
-	if _, err := user.Create("/app/x", nil, 0, open); err == nil || readErr == nil || errors.Is(readErr, zk.ErrNoNode) {
-		t.Errorf("during the import: %v, %v", err, readErr)
+	_, rootErr := user.Create("/app", nil, 0, open)
+	if _, err := user.Create("/app/x", nil, 0, open); !errors.Is(err, zk.ErrNoNode) || !errors.Is(readErr, zk.ErrNoNode) || !errors.Is(rootErr, zk.ErrNoAuth) {
+		t.Errorf("during the import: %v, %v, %v", err, readErr, rootErr)
+	}
+	if names, stat, err := user.Children("/"); err != nil || slices.Contains(names, "app") || int(stat.NumChildren) != len(names) {
+		t.Errorf("during the import, the parent has %q, %+v, %v", names, stat, err)
 	}
 	check(user.Create("/apple", nil, 0, open))
 	run("Deleted 3", "-path=/app", "-abort")
