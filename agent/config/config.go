@@ -34,6 +34,8 @@ type Config struct {
 	BootstrapExpect int
 	DataDir         string // empty only in dev mode
 	PidFile         string
+	// SharedNode is the name of the shared node that this server is a member of, or empty.
+	SharedNode string
 	// AutoReload asks for [Watch] on the files.
 	AutoReload bool
 

@@ -51,7 +51,7 @@ const referenceIntroduction = "# Configuration reference\n\n" +
 // referenceSections groups the supported keys. A key belongs to the section that lists the
 // longest prefix of its path.
 var referenceSections = []struct{ title, prefixes string }{
-	{"Node and agent", "datacenter primary_datacenter node_ disable_host_node_id locality server bootstrap data_dir pid_file protocol auto_reload disable_remote_exec"},
+	{"Node and agent", "datacenter primary_datacenter node_ disable_host_node_id locality server bootstrap shared_node data_dir pid_file protocol auto_reload disable_remote_exec"},
 	{"Addresses and ports", "bind_addr client_addr advertise_addr tagged_addresses addresses ports unix_sockets translate_wan"},
 	{"Joining and leaving", "retry_ rejoin_ reconnect_ advertise_reconnect server_rejoin leave_on skip_leave"},
 	{"Gossip and gossip encryption", "serf_ encrypt gossip_ disable_keyring disable_coordinates"},

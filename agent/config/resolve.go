@@ -42,6 +42,7 @@ func (r *resolver) resolve() {
 	r.out.settings = r.in
 	r.identity()
 	r.mode()
+	r.sharedNode()
 	r.ports()
 	r.addresses()
 	r.sockets()
@@ -197,17 +198,38 @@ func (r *resolver) nodeName() {
 		}
 		name = strings.TrimSpace(name)
 	}
+	r.checkNodeName("node_name", name)
+	r.out.NodeName = name
+}
+
+func (r *resolver) checkNodeName(path, name string) {
 	switch {
 	case name == "":
-		r.fail("node_name", " must not be empty")
+		r.fail(path, " must not be empty")
 	case strings.ContainsRune(name, 0):
-		r.fail("node_name", " must not contain a NUL byte")
+		r.fail(path, " must not contain a NUL byte")
 	case len(name) > MaxNodeName:
-		r.fail("node_name", " has %d bytes, exceeding the %d-byte limit: %q", len(name), MaxNodeName, shorten(name))
+		r.fail(path, " has %d bytes, exceeding the %d-byte limit: %q", len(name), MaxNodeName, shorten(name))
 	case !isLabel(name):
-		r.note("node_name", " = %q is not a valid DNS label (at most %d letters, digits and -), so the node cannot be found in DNS", shorten(name), MaxLabel)
+		r.note(path, " = %q is not a valid DNS label (at most %d letters, digits and -), so the node cannot be found in DNS", shorten(name), MaxLabel)
 	}
-	r.out.NodeName = name
+}
+
+// sharedNode resolves the shared node's name. It must run after identity and mode.
+func (r *resolver) sharedNode() {
+	if r.text("shared_node") == "" {
+		return
+	}
+	name := strings.TrimSpace(r.text("shared_node"))
+	switch {
+	case !r.out.Server:
+		r.fail("shared_node", " = %q needs server = true", shorten(name))
+	case strings.EqualFold(name, r.out.NodeName):
+		r.fail("shared_node", " = %q is also this agent's node name; choose a name that no agent has", shorten(name))
+	default:
+		r.checkNodeName("shared_node", name)
+	}
+	r.out.SharedNode = name
 }
 
 func (r *resolver) mode() {

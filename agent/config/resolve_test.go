@@ -327,6 +327,10 @@ func TestFaults(t *testing.T) {
 		{"both ways of bootstrapping", `bootstrap = true`, `bootstrap_expect = 1 and bootstrap = true are mutually exclusive`},
 		{"bootstrapping no server", `server = false`, `bootstrap_expect = 1 needs server = true`},
 		{"electing no server", `server = false, bootstrap_expect = 0, bootstrap = true`, `bootstrap = true needs server = true`},
+		{"shared node on a client agent", `server = false, bootstrap_expect = 0, shared_node = "apps"`, `shared_node = "apps" needs server = true`},
+		{"shared node named like the agent", `node_name = "Apps", shared_node = "apps"`, `shared_node = "apps" is also this agent's node name`},
+		{"blank shared node", `shared_node = " "`, `shared_node must not be empty`},
+		{"long shared node", `shared_node = "` + strings.Repeat("a", 256) + `"`, `shared_node has 256 bytes, exceeding the 255-byte limit`},
 		{"negative expectation", `bootstrap_expect = -1`, at + `20: bootstrap_expect must be at least 0, but is -1`},
 
 		{"address in place of a network", `http_config { allow_write_http_from = ["10.0.0.0/8", "10.0.0.1"] }`, `http_config.allow_write_http_from must be CIDR blocks such as "10.0.0.0/8", but one is "10.0.0.1"`},
@@ -652,5 +656,22 @@ func TestWhereTheWebPageIs(t *testing.T) {
 		if c, err := resolved(testHost("10.0.0.1"), `data_dir = "/nowhere/muster"`, text); err != nil || c.UIPath != want {
 			t.Errorf("%s: got %+v (%v), want %q", text, c, err, want)
 		}
+	}
+}
+
+func TestSharedNode(t *testing.T) {
+	ordinary, err := resolved(testHost(), server, `shared_node = ""`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	member, err := resolved(testHost(), server, `shared_node = "apps"`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if ordinary.SharedNode != "" || member.SharedNode != "apps" {
+		t.Errorf("SharedNode = %q and %q, want none and apps", ordinary.SharedNode, member.SharedNode)
+	}
+	if keys := NeedsRestart(ordinary, member); len(keys) != 1 || keys[0] != "shared_node" {
+		t.Errorf("NeedsRestart = %q, want shared_node", keys)
 	}
 }

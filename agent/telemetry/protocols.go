@@ -53,6 +53,15 @@ var bridgeMetrics = []metric{
 	{"muster.bridge.frozen", gauge, labelled, "Bridges that no longer update their instances."},
 }
 
+// sharedMetrics have the shared node's name in the label "node".
+var sharedMetrics = []metric{
+	{"muster.shared.instances", gauge, labelled, "Instances on the shared node."},
+	{"muster.shared.members", gauge, labelled, "Servers that currently run the shared node's checks."},
+	{"muster.shared.checks_running", gauge, labelled, "Checks of the shared node that this server runs."},
+	{"muster.shared.reports", counter, labelled, "Check results and TTL updates reported for the shared node."},
+	{"muster.shared.takeovers", counter, labelled, "Checks taken over from a member that could not reach their targets."},
+}
+
 // ProtocolRequests returns a function that records the requests of "etcd" or "zookeeper".
 func (r *Registry) ProtocolRequests(name string) func(op string, began time.Time, failed bool) {
 	requests, failures := "muster."+name+".request", "muster."+name+".errors"

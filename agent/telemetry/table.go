@@ -43,7 +43,7 @@ func metricOf(k kind, name string) *metric {
 
 // table has every metric that the agent measures. Durations are in milliseconds unless
 // the help names another unit.
-var table = slices.Concat(measured, catalogCounts(), protocolMetrics("etcd", "etcd"), protocolMetrics("zookeeper", "ZooKeeper"), zooKeeperMetrics, xdsMetrics, memoryMetrics, auditMetrics, bridgeMetrics)
+var table = slices.Concat(measured, catalogCounts(), protocolMetrics("etcd", "etcd"), protocolMetrics("zookeeper", "ZooKeeper"), zooKeeperMetrics, xdsMetrics, memoryMetrics, auditMetrics, bridgeMetrics, sharedMetrics)
 
 var measured = []metric{
 	// The process.
