@@ -136,7 +136,7 @@ var agentKeys = []Key{
 	{Path: "server", Type: Bool, Flag: "server", Usage: "run as a server"},
 	{Path: "bootstrap", Type: Bool, Flag: "bootstrap", Usage: "allow this server to elect itself leader"},
 	{Path: "bootstrap_expect", Type: Int, Range: natural, Flag: "bootstrap-expect", Usage: "`number` of servers to wait for before the first election"},
-	{Path: "shared_node", Type: String, Flag: "shared-node", Usage: "`name` of the shared node that holds the services registered over HTTP at this server"},
+	{Path: "shared_node", Type: String, Flag: "shared-node", Usage: "`name` of the shared node that holds the services registered over HTTP at this server", Reloadable: true},
 	{Path: "data_dir", Type: String, Flag: "data-dir", Usage: "`directory` in which the agent stores its state"},
 	{Path: "pid_file", Type: String, Flag: "pid-file", Usage: "`file` to write the process ID to"},
 	{Path: "protocol", Type: Int, Range: &Range{2, 3}, Flag: "protocol", Usage: "agent protocol `version`", Support: Ignored},

@@ -671,7 +671,7 @@ func TestSharedNode(t *testing.T) {
 	if ordinary.SharedNode != "" || member.SharedNode != "apps" {
 		t.Errorf("SharedNode = %q and %q, want none and apps", ordinary.SharedNode, member.SharedNode)
 	}
-	if keys := NeedsRestart(ordinary, member); len(keys) != 1 || keys[0] != "shared_node" {
-		t.Errorf("NeedsRestart = %q, want shared_node", keys)
+	if keys := NeedsRestart(ordinary, member); len(keys) > 0 {
+		t.Errorf("NeedsRestart = %q, want none", keys)
 	}
 }
