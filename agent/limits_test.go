@@ -25,9 +25,13 @@ var units = map[string]int64{
 // The manual says of limits what the limits.go files do. A comment behind each number, which
 // nobody sees on the page, names the constant.
 func TestLimitsInTheManual(t *testing.T) {
-	pages, err := filepath.Glob("../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
+	var pages []string
+	for _, pattern := range []string{"../docs/*.md", "*.md", "*/DESIGN.md"} {
+		found, err := filepath.Glob(pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		pages = append(pages, found...)
 	}
 	files := limitFiles{fset: token.NewFileSet(), read: map[string]*types.Package{"time": timeUnits()}}
 	compared := 0

@@ -199,7 +199,7 @@ func startWeightedNginx(t *testing.T, program string, agent *proctest.Agent) *ha
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		text += kind + "_temp_path " + dir + "/" + kind + ";\n"
 	}
-	sample := replaceOnce(t, manualSample(t, "load-balancing.md", "nginx"), "listen 80;", "listen "+address+";")
+	sample := replaceOnce(t, manualSample(t, "load-balancing.md", "nginx with weights"), "listen 80;", "listen "+address+";")
 	runProgram(t, program, text+sample+"}\n", "-p", dir, "-c", "")
 	return &haproxy{address: address, client: &http.Client{Timeout: settleLimit}}
 }
@@ -207,7 +207,7 @@ func startWeightedNginx(t *testing.T, program string, agent *proctest.Agent) *ha
 func startWeightedTraefik(t *testing.T, program string, agent *proctest.Agent) *haproxy {
 	dir, address := t.TempDir(), "127.0.0.1:"+strconv.Itoa(proctest.FreePorts(t).HTTP)
 	watchWith(t, agent, "traefik-service.sh", dir+"/web.yml")
-	if err := os.WriteFile(dir+"/routers.yml", []byte(manualSample(t, "load-balancing.md", "Traefik")), 0o600); err != nil {
+	if err := os.WriteFile(dir+"/routers.yml", []byte(manualSample(t, "load-balancing.md", "Traefik with weights")), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	runProgram(t, program, fmt.Sprintf(`providers: {file: {directory: %q}}

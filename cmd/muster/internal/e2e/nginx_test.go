@@ -22,7 +22,7 @@ func TestE2ENginx(t *testing.T) {
 	web.register(t, agent, 1)
 
 	address := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP)
-	sample := replaceOnce(t, integrationSample(t, "nginx"), "127.0.0.1:8600", s.DNSAddress())
+	sample := replaceOnce(t, manualSample(t, "load-balancing.md", "nginx"), "127.0.0.1:8600", s.DNSAddress())
 	sample = replaceOnce(t, sample, "listen 80;", "listen "+address+";")
 	sample = replaceOnce(t, sample, ":9001", ":"+strconv.Itoa(web.port))
 	folder := t.TempDir()

@@ -24,12 +24,6 @@ func findProgram(t *testing.T, name string) string {
 	return ""
 }
 
-// integrationSample returns the configuration that the manual has for a program.
-func integrationSample(t *testing.T, program string) string {
-	t.Helper()
-	return manualSample(t, "integrations.md", program)
-}
-
 // manualSample returns the first code block in a page's section about a program.
 func manualSample(t *testing.T, page, program string) string {
 	t.Helper()

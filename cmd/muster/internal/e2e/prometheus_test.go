@@ -26,7 +26,7 @@ func TestE2EPrometheus(t *testing.T) {
 	s := proctest.NewConfig(t, "")
 	address := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP)
 	sample := "global: {scrape_interval: 100ms, scrape_timeout: 100ms}\n" +
-		replaceOnce(t, integrationSample(t, "Prometheus"), `"127.0.0.1:8500"`, `"`+s.Address()+`", refresh_interval: 100ms`)
+		replaceOnce(t, manualSample(t, "integrations.md", "Prometheus"), `"127.0.0.1:8500"`, `"`+s.Address()+`", refresh_interval: 100ms`)
 	agent := startServer(t, s)
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "orders_total 7") }))
 	t.Cleanup(web.Close)

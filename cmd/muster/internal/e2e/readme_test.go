@@ -61,8 +61,11 @@ func TestREADME(t *testing.T) {
 	}
 	for _, page := range manual(t) {
 		blocks := readBlocks(t, page)
-		if len(blocks) == 0 || slices.Contains([]string{securePage, tlsPage, gossipPage}, filepath.Base(page)) {
-			continue
+		if len(blocks) == 0 || slices.Contains([]string{securePage, tlsPage, gossipPage, recoveryPage}, filepath.Base(page)) {
+			continue // these run with another page, or have tests of their own
+		}
+		if filepath.Base(page) == trialPage {
+			blocks = slices.Insert(blocks, len(blocks)-1, readBlocks(t, filepath.Join(sourceTop, "docs", recoveryPage))...)
 		}
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()

@@ -23,11 +23,12 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// These pages have tests of their own, so TestREADME omits them.
 const (
-	securePage = "secure-cluster.md"    // installs the package on several hosts
-	tlsPage    = "tls.md"               // starts a trial cluster with five commands
-	gossipPage = "gossip-encryption.md" // uses that cluster
+	securePage   = "secure-cluster.md"    // installs the package on several hosts
+	trialPage    = "cluster.md"           // starts the trial cluster in its first block, and removes it in its last
+	recoveryPage = "recovery.md"          // continues before that last block
+	tlsPage      = "tls.md"               // uses the trial cluster
+	gossipPage   = "gossip-encryption.md" // likewise
 )
 
 // The manual's trial cluster starts with five commands and rejects unauthenticated clients.
@@ -35,8 +36,8 @@ const (
 func TestE2ESecureCluster(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
-	blocks := readBlocks(t, filepath.Join(sourceTop, "docs", tlsPage))
-	if commands := regexp.MustCompile(`(?m)^[a-z]`).FindAllString(strings.ReplaceAll(blocks[0].commands, "\ndone", ""), -1); len(commands) != 5 {
+	blocks := readBlocks(t, filepath.Join(sourceTop, "docs", trialPage))
+	if commands := regexp.MustCompile(`(?m)^(bin/muster|for|until) `).FindAllString(blocks[0].commands, -1); len(commands) != 5 {
 		t.Errorf("the cluster needs %d commands", len(commands))
 	}
 	tour := newTour(t)
@@ -59,7 +60,7 @@ func TestE2ESecureCluster(t *testing.T) {
 
 	finish := c.use(t)
 	last := len(blocks) - 1
-	for _, b := range slices.Concat(blocks[1:last], readBlocks(t, filepath.Join(sourceTop, "docs", gossipPage))) {
+	for _, b := range slices.Concat(blocks[1:2], readBlocks(t, filepath.Join(sourceTop, "docs", tlsPage)), readBlocks(t, filepath.Join(sourceTop, "docs", gossipPage))) {
 		tour.run(t, b)
 	}
 	c.expectRenewed(t)

@@ -41,7 +41,7 @@ func TestE2ETraefik(t *testing.T) {
 	put("services/shop/loadBalancer/servers/1/weight", "3")
 
 	address := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP)
-	sample := strings.ReplaceAll(integrationSample(t, "Traefik"), "127.0.0.1:8500", s.Address())
+	sample := strings.ReplaceAll(manualSample(t, "load-balancing.md", "Traefik"), "127.0.0.1:8500", s.Address())
 	// Changes are taken over at once, and nobody outside is asked for news.
 	sample = replaceOnce(t, sample, "providers:\n", "providers:\n  providersThrottleDuration: 50ms\n")
 	runProgram(t, program, sample+`
