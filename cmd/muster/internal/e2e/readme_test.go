@@ -61,7 +61,7 @@ func TestREADME(t *testing.T) {
 	}
 	for _, page := range manual(t) {
 		blocks := readBlocks(t, page)
-		if len(blocks) == 0 || slices.Contains([]string{securePage, tlsPage, gossipPage, recoveryPage}, filepath.Base(page)) {
+		if len(blocks) == 0 || slices.Contains([]string{securePage, "operations.md", tlsPage, gossipPage, recoveryPage}, filepath.Base(page)) {
 			continue // these run with another page, or have tests of their own
 		}
 		if filepath.Base(page) == trialPage {
