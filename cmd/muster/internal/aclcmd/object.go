@@ -135,6 +135,7 @@ func (r *deleteRunner[T]) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
+	streams.Caution(lockoutWarning(client, found, true))
 	id := r.id(found)
 	if _, err := r.remove(client.ACL(), id, nil); err != nil {
 		return fmt.Errorf("cannot delete the %s %q: %w", r.one.kind, id, err)

@@ -161,6 +161,7 @@ func (r *updatePolicyRunner) Run(streams cli.Streams, _ []string) error {
 	setIf(given("rules"), &policy.Rules, string(rules))
 	setIf(given("valid-datacenter"), &policy.Datacenters, []string(r.fields.datacenters))
 	id := policy.ID
+	streams.Caution(lockoutWarning(client, policy, false))
 	if policy, _, err = client.ACL().PolicyUpdate(policy, nil); err != nil {
 		return fmt.Errorf("cannot update the policy %s: %w", id, err)
 	}

@@ -152,6 +152,7 @@ func (r *updateRoleRunner) Run(streams cli.Streams, _ []string) error {
 	setIf(r.one.name != "", &role.Name, r.one.name)
 	setIf(r.noMerge || isSet(r.flags, "description"), &role.Description, r.description)
 	id := role.ID
+	streams.Caution(lockoutWarning(client, role, false))
 	if role, _, err = client.ACL().RoleUpdate(role, nil); err != nil {
 		return fmt.Errorf("cannot update the role %s: %w", id, err)
 	}

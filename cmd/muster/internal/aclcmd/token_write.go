@@ -145,6 +145,7 @@ func (r *updateTokenRunner) Run(streams cli.Streams, _ []string) error {
 	if isSet(r.flags, "description") {
 		token.Description = r.description
 	}
+	streams.Caution(lockoutWarning(client, token, false))
 	if token, _, err = client.ACL().TokenUpdate(token, nil); err != nil {
 		return fmt.Errorf("cannot update the token %s: %w", accessor, err)
 	}

@@ -154,6 +154,9 @@ func restoreCommand() *cli.Command {
 Agents then register their local services again. The Raft configuration is unchanged. To
 be able to roll back, save a snapshot first. Use - to read from standard input.
 
+ACL tokens are replaced too. The command warns first if tokens are newer than the
+snapshot, or if it comes from another cluster.
+
 The servers verify the whole file first and reject corrupt files and Consul snapshots.
 To move data from Consul, use "muster migrate consul".
 
@@ -212,14 +215,16 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return r.connection.AddressError(err)
 	}
-	ctx, stop := streams.UntilInterrupted()
-	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
-	defer cancel()
+	ctx := context.Background()
 	if err := r.connection.Ping(ctx, client); err != nil {
 		return fmt.Errorf("cannot restore %s, and nothing was changed: %w", args[0], err)
 	}
 	foreign := otherClusterWarning(ctx, client, meta, string(r.connection.Datacenter))
+	streams.Caution(tokenWarning(ctx, client, meta, foreign != ""))
+	ctx, stop := streams.UntilInterrupted()
+	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
+	defer cancel()
 	var sent atomic.Int64
 	end := streams.Progress(func() string {
 		return "Sent " + cli.Megabytes(sent.Load()) + "; the restore starts when the upload is complete"

@@ -1,0 +1,86 @@
+package aclcmd
+
+import (
+	"context"
+	"slices"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// lockoutWarning returns a warning if updating or deleting an object would take acl:write from the
+// caller's own token. For an update, object is the new version. Lookup errors are ignored.
+func lockoutWarning(client *api.Client, object any, deleted bool) string {
+	ctx, cancel := context.WithTimeout(context.Background(), lockoutTimeout)
+	defer cancel()
+	p := &preview{api: client.ACL(), q: (&api.QueryOptions{}).WithContext(ctx), deleted: deleted}
+	self, _, err := p.api.TokenReadSelf(p.q)
+	if err != nil || p.ofToken(self) != acl.Write {
+		return ""
+	}
+	if p.changed = object; p.ofToken(self) == acl.Write || p.failed {
+		return ""
+	}
+	return `this change takes acl = "write" from the token that you are using. Undoing it will require another management token.`
+}
+
+// preview computes the access to the resource "acl" as it would be after a change. Only policies can
+// grant that access.
+type preview struct {
+	api     *api.ACL
+	q       *api.QueryOptions
+	changed any
+	deleted bool
+	failed  bool // a lookup failed, so the result is unknown
+}
+
+func (p *preview) ofToken(token *api.ACLToken) (access acl.Access) {
+	if method, ok := p.changed.(*api.ACLAuthMethod); ok && method.Name == token.AuthMethod {
+		return 0 // its tokens are deleted with it
+	}
+	if next, ok := p.changed.(*api.ACLToken); ok && next.AccessorID == token.AccessorID {
+		token = next
+	}
+	links := slices.Clone(token.Policies)
+	for _, link := range token.Roles {
+		links = append(links, follow(p, link, p.api.RoleRead, p.api.RoleReadByName).Policies...)
+	}
+	for _, link := range links {
+		rules, err := acl.Parse(follow(p, link, p.api.PolicyRead, p.api.PolicyReadByName).Rules)
+		p.failed = p.failed || err != nil
+		for _, rule := range rules {
+			if rule.Resource == acl.ACL {
+				access = max(access, rule.Access)
+			}
+		}
+	}
+	return access
+}
+
+// follow returns the role or policy of a link after the change. A deleted one is empty.
+func follow[T any](p *preview, link *api.ACLLink, byID, byName func(string, *api.QueryOptions) (*T, *api.QueryMeta, error)) *T {
+	if next, ok := p.changed.(*T); ok && linkID(next) == link.ID {
+		if p.deleted {
+			return new(T)
+		}
+		return next
+	}
+	read, key := byID, link.ID
+	if key == "" {
+		read, key = byName, link.Name
+	}
+	found, _, err := read(key, p.q)
+	if err != nil || found == nil {
+		p.failed = true
+		return new(T)
+	}
+	return found
+}
+
+func linkID(object any) string {
+	if role, ok := object.(*api.ACLRole); ok {
+		return role.ID
+	}
+	return object.(*api.ACLPolicy).ID
+}

@@ -1,0 +1,43 @@
+package snapshotcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/state"
+)
+
+// tokenWarning describes the ACL tokens that a restore would invalidate. It uses only the metadata,
+// because a stream cannot be read twice. Lookup errors, as without ACLs, are ignored.
+func tokenWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta, foreign bool) string {
+	if meta.At.IsZero() {
+		return "" // the servers will reject the file
+	}
+	ctx, cancel := context.WithTimeout(ctx, selfTimeout)
+	defer cancel()
+	q := (&api.QueryOptions{}).WithContext(ctx)
+	self, _, err := client.ACL().TokenReadSelf(q)
+	switch {
+	case err != nil:
+		return ""
+	case foreign:
+		return "the restore replaces all ACL tokens with those of another cluster. Your token, and the agent, DNS and service tokens, " +
+			"will stop working unless that cluster had the same secrets. You will need its management token."
+	case self.CreateIndex > meta.Index:
+		return "your ACL token is newer than the snapshot, so the restore deletes it. You will need a management token from that time."
+	}
+	tokens, _, _ := client.ACL().TokenList(q)
+	var newer []*api.ACLTokenListEntry
+	for _, token := range tokens {
+		if token.CreateIndex > meta.Index {
+			newer = append(newer, token)
+		}
+	}
+	if len(newer) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the restore deletes the ACL tokens that are newer than the snapshot: %d of %d, including %s (%q).",
+		len(newer), len(tokens), newer[0].AccessorID, newer[0].Description)
+}

@@ -1,0 +1,26 @@
+package snapshotcmd
+
+import (
+	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+func TestRestoreWarnsAboutTokens(t *testing.T) {
+	const older, newer = `{"CreateIndex":1}`, `{"CreateIndex":999999,"AccessorID":"2bd2","Description":"DNS"}`
+	for _, test := range []struct{ cluster, self, other, want string }{
+		{"", older, older, ""},
+		{"", older, newer, `newer than the snapshot: 1 of 2, including 2bd2 ("DNS")`},
+		{"", newer, older, "your ACL token is newer"},
+		{"6f1d", older, older, "replaces all ACL tokens with those of another cluster"},
+	} {
+		stub := clitest.NewAgent(t, map[string]clitest.Response{
+			"PUT /v1/snapshot":       {},
+			"GET /v1/agent/self":     {Body: `{"Member":{"Tags":{"cluster":"` + test.cluster + `"}}}`},
+			"GET /v1/acl/token/self": {Body: test.self},
+			"GET /v1/acl/tokens":     {Body: "[" + test.self + "," + test.other + "]"},
+		})
+		runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).
+			Check(t, clitest.Want{Out: "Restored snapshot\n", Err: test.want})
+	}
+}
