@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -80,7 +81,20 @@ func (r *keyringRunner) Run(streams cli.Streams, _ []string) error {
 	if listing {
 		return r.print(streams.Out, client.Operator())
 	}
+	if r.install == "" {
+		streams.Caution(keyringWarning(client))
+	}
 	return r.change(streams, client.Operator())
+}
+
+// keyringWarning names the agents that would miss a change of keys.
+func keyringWarning(client *api.Client) string {
+	ctx, cancel := context.WithTimeout(context.Background(), warningTimeout)
+	defer cancel()
+	if down := membersWith(ctx, client, "failed", "left"); len(down) > 0 {
+		return "these agents are down and keep their old keys, so they may be unable to rejoin: " + strings.Join(down, ", ")
+	}
+	return ""
 }
 
 // change installs, activates or removes a key.

@@ -16,4 +16,6 @@ const (
 	healthTimeout = 5 * time.Second
 	// leaderTimeout limits the leader lookup of the health command without -leader.
 	leaderTimeout = time.Second
+	// warningTimeout limits the lookups for a warning, which must not hold up the change itself.
+	warningTimeout = 2 * time.Second
 )

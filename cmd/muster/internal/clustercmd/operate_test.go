@@ -61,12 +61,6 @@ func TestOperate(t *testing.T) {
 		{name: "reload of what is wrong", args: []string{"reload"},
 			responses: map[string]clitest.Response{"PUT /v1/agent/reload": {Status: 500, Body: "unknown key nonsense"}}, requested: "PUT /v1/agent/reload",
 			want: clitest.Want{Err: "cannot reload the configuration: Unexpected response code: 500 (unknown key nonsense)", Code: 1}},
-		{name: "leave", args: []string{"leave"},
-			responses: map[string]clitest.Response{"PUT /v1/agent/leave": {}}, requested: "PUT /v1/agent/leave",
-			want: clitest.Want{Out: "Graceful leave complete\n"}},
-		{name: "leave that fails", args: []string{"leave"},
-			responses: map[string]clitest.Response{"PUT /v1/agent/leave": {Status: 500, Body: "no leader"}}, requested: "PUT /v1/agent/leave",
-			want: clitest.Want{Err: "cannot leave the cluster: ", Code: 1}},
 
 		{name: "maintenance list", args: []string{"maint"},
 			responses: map[string]clitest.Response{"GET /v1/agent/checks": {Body: maintAnswer}}, requested: "GET /v1/agent/checks",

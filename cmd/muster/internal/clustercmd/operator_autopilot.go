@@ -48,6 +48,7 @@ quorum.`,
 				},
 				New: func() cli.Runner { return &autopilotStateRunner{} },
 			},
+			waitCommand(),
 		},
 	}
 }

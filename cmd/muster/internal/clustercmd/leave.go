@@ -1,0 +1,83 @@
+package clustercmd
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/quorum"
+)
+
+func leaveCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "leave",
+		Summary: "Gracefully leave the cluster and stop the agent",
+		Details: `Other members see the agent as left instead of failed, and its services and checks are
+deregistered. If the token has operator:read, the command warns first when the cluster
+would lose quorum.`,
+		Examples: []cli.Example{{Description: "Stop the local agent", Line: "muster leave"}},
+		New:      func() cli.Runner { return &leaveRunner{} },
+	}
+}
+
+type leaveRunner struct{ connection cli.Connection }
+
+func (r *leaveRunner) Define(flags *flag.FlagSet) { r.connection.Define(flags) }
+
+func (r *leaveRunner) Run(streams cli.Streams, _ []string) error {
+	client, err := r.connection.Client()
+	if err != nil {
+		return err
+	}
+	streams.Caution(leaveWarning(client))
+	if err := client.Agent().Leave(); err != nil {
+		return fmt.Errorf("cannot leave the cluster: %w", err)
+	}
+	fmt.Fprintln(streams.Out, "Graceful leave complete")
+	return nil
+}
+
+// leaveWarning returns a warning if the agent is a server that the cluster needs. Lookup errors are
+// ignored, because an agent must be able to leave a broken cluster.
+func leaveWarning(client *api.Client) string {
+	ctx, cancel := context.WithTimeout(context.Background(), warningTimeout)
+	defer cancel()
+	var self struct {
+		Config struct {
+			NodeName string
+			Server   bool
+		}
+	}
+	if _, err := client.Raw().Query("/v1/agent/self", &self, (&api.QueryOptions{}).WithContext(ctx)); err != nil || !self.Config.Server {
+		return ""
+	}
+	servers, _ := quorum.Read(ctx, client)
+	own, _ := servers.Find(self.Config.NodeName)
+	switch voters, healthy, needed := servers.Without(own).Count(); {
+	case !own.Votes() || healthy >= needed:
+	case voters > 0:
+		return fmt.Sprintf("the cluster will lose quorum: without %s, %d of %d voters are healthy, and it needs %d", own.Name, healthy, voters, needed)
+	case len(membersWith(ctx, client, "alive")) > 1:
+		return fmt.Sprintf("the cluster will lose quorum: %s is its only voter", own.Name)
+	}
+	return ""
+}
+
+// membersWith returns the names of the members that have one of the statuses, or nil after an error.
+func membersWith(ctx context.Context, client *api.Client, statuses ...string) (names []string) {
+	var members []api.AgentMember
+	if _, err := client.Raw().Query("/v1/agent/members", &members, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
+		return nil
+	}
+	for _, m := range members {
+		if slices.Contains(statuses, statusName(m.Status)) {
+			names = append(names, m.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}

@@ -1,0 +1,68 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+)
+
+// AwaitStop waits until it is safe to stop the named server, or any server if name is empty.
+func AwaitStop(log io.Writer, client *api.Client, name string, timeout time.Duration) error {
+	return Await(log, timeout, func(ctx context.Context) error {
+		// A single report may precede the stop of the previous server.
+		for began := time.Now(); ; time.Sleep(pollInterval) {
+			settled := time.Since(began) >= settleTime
+			servers, err := Read(ctx, client)
+			if err == nil {
+				err = servers.CheckStop(name)
+			}
+			if err != nil {
+				return err
+			}
+			if settled {
+				return checkLinks(ctx, client, name)
+			}
+		}
+	})
+}
+
+// checkLinks returns an error if servers other than the named one cannot reach each other. They look
+// healthy to the leader, but could not elect its successor.
+func checkLinks(ctx context.Context, client *api.Client, name string) error {
+	var diagnosis struct {
+		Findings []struct{ Severity, Check, Node, Summary string }
+	}
+	_, err := client.Raw().Query("/v1/operator/doctor", &diagnosis, (&api.QueryOptions{}).WithContext(ctx))
+	if status, _ := errors.AsType[api.StatusError](err); err != nil && status.Code != http.StatusNotFound { // releases before 0.4 lack the route
+		return fmt.Errorf("cannot examine the links between the servers: %w", err)
+	}
+	for _, f := range diagnosis.Findings {
+		if f.Check == "network" && f.Severity == "error" && (name == "" || f.Node != name) {
+			return errors.New(f.Summary)
+		}
+	}
+	return nil
+}
+
+// Await repeats check until it succeeds or is denied, and logs each new reason for waiting. The last
+// attempt may extend beyond the timeout.
+func Await(log io.Writer, timeout time.Duration, check func(context.Context) error) error {
+	var logged string
+	for deadline := time.Now().Add(timeout); ; time.Sleep(pollInterval) {
+		ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+		err := check(ctx)
+		cancel()
+		switch status, _ := errors.AsType[api.StatusError](err); {
+		case err == nil, status.Code == http.StatusForbidden, !time.Now().Before(deadline):
+			return err
+		case err.Error() != logged:
+			logged = err.Error()
+			fmt.Fprintln(log, "Waiting:", logged)
+		}
+	}
+}
