@@ -69,11 +69,16 @@ func (a *Authority) issue(template *x509.Certificate) (Pair, error) {
 // Renew makes a certificate for the names of one that the authority signed, with a key of
 // its own.
 func (a *Authority) Renew(certificate []byte, days int) (Pair, error) {
+	return a.Reissue(certificate, a, days)
+}
+
+// Reissue is like [Authority.Renew], but also accepts a certificate that the previous CA signed.
+func (a *Authority) Reissue(certificate []byte, previous *Authority, days int) (Pair, error) {
 	old, err := parse(certificate)
 	if err != nil {
 		return Pair{}, err
 	}
-	if err := old.CheckSignatureFrom(a.certificate); err != nil {
+	if err := old.CheckSignatureFrom(a.certificate); err != nil && old.CheckSignatureFrom(previous.certificate) != nil {
 		return Pair{}, fmt.Errorf("the certificate was not issued by this CA: %w", err)
 	}
 	template := &x509.Certificate{

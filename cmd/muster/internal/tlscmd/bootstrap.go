@@ -26,8 +26,8 @@ func tlsBootstrapCommand() *cli.Command {
 		MinArgs:   1, MaxArgs: 1,
 		Details: `Creates a configuration directory DIR/NAME for each agent. The agent then requires mTLS
 between agents and for HTTPS on port 8501, and encrypts gossip. DIR also contains a CLI
-certificate and the CA key, which agents do not need. An agent's directory is never
-overwritten; run the command again with new names to add agents.
+certificate and the CA key, which agents do not need. Run the command again with new
+names to add agents. In existing directories, it only updates retry_join.
 
 With -acl, ACLs are enabled with a default policy of deny, and each agent gets an agent
 token that a new cluster creates automatically.
@@ -35,7 +35,7 @@ token that a new cluster creates automatically.
 If the servers are given as NAME=ADDRESS, each directory is a complete configuration,
 with the agent's role, its bind address and the addresses to join, and servers accept
 HTTPS from other hosts. Install it with "muster setup host", start the servers, and run
-"muster setup acl DIR". Later runs reuse the servers, -acl, -dc and -domain.
+"muster setup acl DIR". Later runs reuse the servers and the other flags.
 
 Without addresses, a directory contains only the security settings. Load it with
 -config-dir, and create the management token with "muster acl bootstrap DIR/root.token".
@@ -55,7 +55,7 @@ type tlsBootstrapRunner struct {
 	servers, clients   string
 	addresses          cli.ListFlag
 	datacenter, domain string
-	acl                bool
+	acl, audit, ui     bool
 	flags              *flag.FlagSet
 
 	bind    map[string]netip.Addr // the addresses in -servers and -clients, by name
@@ -68,6 +68,8 @@ func (r *tlsBootstrapRunner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.clients, "clients", "", "Comma-separated client agent `names`, each as NAME or NAME=ADDRESS.")
 	flags.Var(&r.addresses, "additional-ipaddress", "An additional IP address of an agent, as `NAME=ADDRESS`. May be repeated.")
 	flags.BoolVar(&r.acl, "acl", false, "Enable ACLs and generate a token for each agent.")
+	flags.BoolVar(&r.audit, "audit", false, "Enable the audit log on all agents, in /var/log/muster. Requires server addresses.")
+	flags.BoolVar(&r.ui, "ui", false, "Enable the Web UI on the servers. Requires server addresses.")
 	flags.StringVar(&r.datacenter, "dc", "dc1", "The name of the `datacenter`.")
 	flags.StringVar(&r.domain, "domain", issue.DefaultDomain, "The DNS `domain` of the cluster.")
 }
@@ -140,12 +142,12 @@ func newAgents(streams cli.Streams, dir string, ca *issue.Authority, requests ma
 
 // saveAll writes the directories of new agents and their shared files.
 func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, dir string, agents []newAgent, ca *issue.Authority, isNew bool) error {
-	key, err := gossipKeyOf(filepath.Join(dir, "gossip.key"))
+	key, err := gossipKeyOf(filepath.Join(dir, gossipKeyFile))
 	if err != nil {
 		return err
 	}
 	if r.cluster != nil {
-		if err := r.cluster.save(dir); err != nil {
+		if err := r.saveCluster(dir, agents); err != nil {
 			return err
 		}
 	}
@@ -172,6 +174,18 @@ func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, dir string, agents []n
 		}
 	}
 	return nil
+}
+
+// saveCluster records the servers, and adds new ones to the existing agents' retry_join.
+func (r *tlsBootstrapRunner) saveCluster(dir string, agents []newAgent) error {
+	if err := r.cluster.save(dir); err != nil || !slices.ContainsFunc(agents, func(a newAgent) bool { return a.server }) {
+		return err
+	}
+	d, err := openDeployment(dir)
+	if err != nil {
+		return err
+	}
+	return d.updateJoin()
 }
 
 // requests returns the certificate request of each agent.

@@ -38,6 +38,7 @@ type cluster struct {
 	Datacenter string
 	Domain     string
 	ACL        bool
+	Audit, UI  bool `json:",omitempty"`
 	// BootstrapExpect is the initial number of servers.
 	BootstrapExpect int
 	Servers         map[string]netip.Addr
@@ -85,24 +86,42 @@ func (c *cluster) addresses() []netip.Addr {
 	return slices.SortedFunc(maps.Values(c.Servers), netip.Addr.Compare)
 }
 
-// settings returns the mainConfig of an agent. A client agent's address may be the zero value.
-func (c *cluster) settings(server bool, address netip.Addr) string {
+func (c *cluster) joinSetting() string {
 	var join []string
 	for _, ip := range c.addresses() {
 		join = append(join, strconv.Quote(ip.String()))
 	}
+	return "retry_join     = [" + strings.Join(join, ", ") + "]"
+}
+
+// auditSettings keep a month of records, in about 1 GiB at most.
+const auditSettings = `
+audit_file            = "/var/log/muster/audit.log"
+audit_exclude_routine = true
+log_rotate_bytes      = 33554432
+log_rotate_max_files  = 30
+`
+
+// settings returns the mainConfig of an agent. A client agent's address may be the zero value.
+func (c *cluster) settings(server bool, address netip.Addr) string {
 	text := fmt.Sprintf(`%s "muster setup host" replaces this file, so keep your own
 # settings in another one. Files are read in name order, and later ones take precedence.
 server         = %t
 data_dir       = %q
-retry_join     = [%s]
+%s
 retry_interval = "5s"
-`, generatedMark, server, dataDir, strings.Join(join, ", "))
+`, generatedMark, server, dataDir, c.joinSetting())
 	if address.IsValid() {
 		text += fmt.Sprintf("bind_addr      = %q\n", address)
 	}
+	if c.Audit {
+		text += auditSettings
+	}
 	if !server {
 		return text
+	}
+	if c.UI {
+		text += "\nui_config {\n  enabled = true\n}\n"
 	}
 	https := slices.Compact([]string{address.String(), "127.0.0.1"})
 	if c.BootstrapExpect > 1 || len(c.Servers) == 1 { // an added server must not elect itself
@@ -130,7 +149,8 @@ func (r *tlsBootstrapRunner) resume(dir string) error {
 	if err != nil {
 		return err
 	}
-	saved := map[string]string{"dc": c.Datacenter, "domain": c.Domain, "acl": strconv.FormatBool(c.ACL)}
+	saved := map[string]string{"dc": c.Datacenter, "domain": c.Domain, "acl": strconv.FormatBool(c.ACL),
+		"audit": strconv.FormatBool(c.Audit), "ui": strconv.FormatBool(c.UI)}
 	r.flags.Visit(func(f *flag.Flag) {
 		if want, ok := saved[f.Name]; ok && f.Value.String() != want {
 			err = fmt.Errorf("%s was generated with -%s=%s, not %s; use another directory for another cluster", dir, f.Name, want, f.Value)
@@ -143,10 +163,13 @@ func (r *tlsBootstrapRunner) resume(dir string) error {
 // addServers adds the requested servers to the cluster, which it creates if any agent has an address.
 func (r *tlsBootstrapRunner) addServers(requests map[string]issue.Request) error {
 	if r.cluster == nil && len(r.bind) == 0 {
+		if r.audit || r.ui {
+			return errors.New("-audit and -ui require servers with addresses, as in -servers=a=10.0.0.1")
+		}
 		return nil
 	}
 	if r.cluster == nil {
-		r.cluster = &cluster{Datacenter: r.datacenter, Domain: r.domain, ACL: r.acl, Servers: map[string]netip.Addr{}}
+		r.cluster = &cluster{Datacenter: r.datacenter, Domain: r.domain, ACL: r.acl, Audit: r.audit, UI: r.ui, Servers: map[string]netip.Addr{}}
 	}
 	c, owners := r.cluster, map[netip.Addr]string{}
 	for _, name := range slices.Sorted(maps.Keys(requests)) {
@@ -159,7 +182,7 @@ func (r *tlsBootstrapRunner) addServers(requests map[string]issue.Request) error
 		case !given:
 			return fmt.Errorf("the server %q needs an address, as in -servers=%[1]s=10.0.0.1, because other agents have one", name)
 		case known && saved != address:
-			return fmt.Errorf("the server %q has the address %s, not %s; to change it, delete the server's directory and its entry in %s", name, saved, address, clusterFile)
+			return fmt.Errorf("the server %q has the address %s, not %s; to change it, run \"muster setup retire\" first", name, saved, address)
 		default:
 			c.Servers[name] = address
 		}

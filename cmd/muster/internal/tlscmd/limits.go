@@ -16,4 +16,8 @@ const (
 	setupRequest = 10 * time.Second
 	// setupPause is the time between attempts of "setup acl".
 	setupPause = 250 * time.Millisecond
+	// sshTimeout limits connecting to a host, and is the interval of keepalives, so that a dead host does not block the others.
+	sshTimeout = 10 * time.Second
+	// minServers is the smallest number of servers that tolerates a failure.
+	minServers = 3
 )

@@ -21,9 +21,8 @@ func tlsRenewCommand() *cli.Command {
 		Arguments: "DIR",
 		MinArgs:   1, MaxArgs: 1,
 		Details: `DIR is the output of "muster tls bootstrap". Each agent and CLI certificate gets a new
-key and expiry date, and keeps its names. Install DIR/NAME on its host again with "muster
-setup host", or copy the files in DIR/NAME/tls over the old ones. The agent reloads them
-within seconds.`,
+key and expiry date, and keeps its names. Install them with "muster setup push DIR", or
+copy the files in DIR/NAME/tls over the old ones. The agent reloads them within seconds.`,
 		Examples: []cli.Example{{Description: "Renew for one year", Line: "muster tls renew cluster"}},
 		New:      func() cli.Runner { return &tlsRenewRunner{} },
 	}
@@ -47,11 +46,24 @@ const privateKey = "-key.pem"
 
 func (r *tlsRenewRunner) Run(streams cli.Streams, args []string) error {
 	dir := args[0]
-	own := caFiles(strings.TrimSuffix(r.domain, "."))
+	own := caFiles(r.domainOf(dir))
 	ca, err := own.in(dir).ca()
 	if err != nil {
 		return err
 	}
+	return renewAll(streams, dir, own, func(certificate []byte) (issue.Pair, error) { return ca.Renew(certificate, r.days) })
+}
+
+// domainOf returns the domain that a directory records, or else that of -domain.
+func (r *tlsRenewRunner) domainOf(dir string) string {
+	if c, err := readCluster(dir); err == nil {
+		return c.Domain
+	}
+	return strings.TrimSuffix(r.domain, ".")
+}
+
+// renewAll replaces all certificates in a directory, except the CA's own.
+func renewAll(streams cli.Streams, dir string, own pairFiles, renew func(certificate []byte) (issue.Pair, error)) error {
 	var keys []string
 	for _, pattern := range []string{"*" + privateKey, "*/tls/*" + privateKey} {
 		found, err := fs.Glob(os.DirFS(dir), pattern)
@@ -72,7 +84,7 @@ func (r *tlsRenewRunner) Run(streams cli.Streams, args []string) error {
 		if err != nil {
 			return err
 		}
-		if renewed[pair], err = ca.Renew(old, r.days); err != nil {
+		if renewed[pair], err = renew(old); err != nil {
 			return fmt.Errorf("%s: %w", pair.certificate, err)
 		}
 		order = append(order, pair)

@@ -102,6 +102,7 @@ func (r *setupACLRunner) Run(streams cli.Streams, args []string) error {
 			server := c.endpoint(dir, address)
 			err := createTokens(streams, clients[address], server.token, tokens)
 			if err == nil {
+				fmt.Fprintln(streams.Out, "All tokens exist.")
 				return server.save(streams, filepath.Join(dir, cliEnvironment))
 			}
 			switch status, _ := errors.AsType[api.StatusError](err); status.Code {
@@ -185,9 +186,9 @@ func createTokens(streams cli.Streams, client *api.Client, rootFile string, toke
 	if err != nil {
 		return err
 	}
-	if exists, err := tokenExists(acl, root); err != nil {
+	if found, err := findToken(acl, root); err != nil {
 		return err
-	} else if !exists {
+	} else if found == nil {
 		if _, _, err := acl.BootstrapWithToken(root); err != nil {
 			return fmt.Errorf("cannot bootstrap the ACL system: %w", err)
 		}
@@ -201,8 +202,8 @@ func createTokens(streams cli.Streams, client *api.Client, rootFile string, toke
 		return fmt.Errorf("cannot create the policy %s: %w", backupPolicy, err)
 	}
 	for _, t := range tokens {
-		exists, err := tokenExists(acl, t.token.SecretID)
-		if exists {
+		found, err := findToken(acl, t.token.SecretID)
+		if found != nil {
 			continue
 		}
 		if err == nil {
@@ -216,27 +217,42 @@ func createTokens(streams cli.Streams, client *api.Client, rootFile string, toke
 	return nil
 }
 
-func tokenExists(acl *api.ACL, secret string) (bool, error) {
-	_, _, err := acl.TokenReadSelf(&api.QueryOptions{Token: secret, RequireConsistent: true})
+// findToken returns the token with a secret, or nil if there is none.
+func findToken(acl *api.ACL, secret string) (*api.ACLToken, error) {
+	token, _, err := acl.TokenReadSelf(&api.QueryOptions{Token: secret, RequireConsistent: true})
 	if status, ok := errors.AsType[api.StatusError](err); ok && status.Code == http.StatusForbidden {
-		return false, nil
+		return nil, nil
 	}
-	return err == nil, err
+	return token, err
 }
 
 // endpoint is the HTTPS port of a server, and the files that give an operator access to it.
 type endpoint struct {
 	url, ca, token string
 	pair           pairFiles
+	all            []string // the URLs of all servers
 }
 
 func (c *cluster) endpoint(dir string, address netip.Addr) endpoint {
+	token := os.DevNull
+	if c.ACL {
+		token = filepath.Join(dir, rootToken)
+	}
+	var all []string
+	for _, server := range c.addresses() {
+		all = append(all, httpsURL(server))
+	}
 	return endpoint{
-		url:   "https://" + netip.AddrPortFrom(address, httpsPort).String(),
+		all:   all,
+		url:   httpsURL(address),
 		ca:    caFiles(c.Domain).in(dir).certificate,
-		token: filepath.Join(dir, rootToken),
+		token: token,
 		pair:  certificateFiles(issue.Request{Role: issue.CommandLine, Datacenter: c.Datacenter, Domain: c.Domain}, 0).in(dir),
 	}
+}
+
+func httpsURL(address netip.Addr) string {
+	return "https://" + netip.AddrPortFrom(address, httpsPort).String()
 }
 
 func (e endpoint) client() (*api.Client, error) {
@@ -258,16 +274,17 @@ func (e endpoint) client() (*api.Client, error) {
 // save writes a shell script that exports the endpoint as the CLI's environment variables.
 func (e endpoint) save(streams cli.Streams, path string) error {
 	text := "# Load this file with the shell's \".\" command to manage the cluster.\nexport MUSTER_HTTP_ADDR='" + e.url + "'\n"
+	text += "export MUSTER_HTTP_FALLBACK_ADDRS=" + shellQuote(strings.Join(e.all, ",")) + "\n"
 	for _, variable := range [][2]string{{"CACERT", e.ca}, {"CLIENT_CERT", e.pair.certificate}, {"CLIENT_KEY", e.pair.key}, {"HTTP_TOKEN_FILE", e.token}} {
 		absolute, err := filepath.Abs(variable[1])
 		if err != nil {
 			return err
 		}
-		text += fmt.Sprintf("export MUSTER_%s='%s'\n", variable[0], strings.ReplaceAll(absolute, `'`, `'\''`))
+		text += fmt.Sprintf("export MUSTER_%s=%s\n", variable[0], shellQuote(absolute))
 	}
 	if err := files.Replace(path, unfinishedFile, []byte(text), 0o600); err != nil {
 		return err
 	}
-	fmt.Fprintf(streams.Out, "==> Saved %s\nAll tokens exist. To manage the cluster from this shell, run: . %[1]s\n", path)
+	fmt.Fprintf(streams.Out, "==> Saved %s\nTo manage the cluster from this shell, run: . %[1]s\n", path)
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -26,9 +27,9 @@ func setupCommand() *cli.Command {
 	host, acl := setupHostCommand(), setupACLCommand()
 	return &cli.Command{
 		Name:     "setup",
-		Summary:  "Deploy a cluster that \"tls bootstrap\" generated",
+		Summary:  "Deploy and maintain a cluster that \"tls bootstrap\" generated",
 		Examples: []cli.Example{host.Examples[0], acl.Examples[0]},
-		Children: []*cli.Command{host, acl},
+		Children: []*cli.Command{host, acl, setupAddCommand(), setupPushCommand(), setupRetireCommand(), setupGossipCommand()},
 	}
 }
 
@@ -43,7 +44,7 @@ command as root. It copies the files to /etc/muster.d, where the service's group
 but not change them, and replaces the package's default muster.hcl. Configuration files
 that it changes are kept in /etc/muster.d/replaced. It does not start the agent.
 
-Run it again to install renewed certificates.`,
+"muster setup push" runs it on all hosts over SSH.`,
 		Examples: []cli.Example{{Description: "Install the configuration of server-1 on its host", Line: "muster setup host server-1"}},
 		New:      func() cli.Runner { return &setupHostRunner{} },
 	}
@@ -122,7 +123,7 @@ func (r *setupHostRunner) checkData(config string, generated []file) error {
 			return err
 		}
 		// During a CA rotation, one of the files has both CAs.
-		if len(installed) > 0 && (bytes.Contains(installed, f.content) || bytes.Contains(f.content, installed)) {
+		if slices.ContainsFunc(parseBundle(installed), parseBundle(f.content).has) {
 			return nil
 		}
 	}

@@ -63,6 +63,7 @@ func TestBootstrapWithAddresses(t *testing.T) {
 	mustRun(t, "tls bootstrap -servers=d=10.0.0.4 -clients=db cluster")
 	expectText(t, "cluster/d/muster.hcl", "bootstrap_expect = 3")
 	expectText(t, "cluster/db/muster.hcl", `"10.0.0.3", "10.0.0.4"]`)
+	expectText(t, "cluster/web/muster.hcl", `"10.0.0.3", "10.0.0.4"] retry_interval`)
 	expectText(t, "cluster/db/tls.hcl", `datacenter = "east"`)
 	expectText(t, "cluster/db/acl.hcl", `default_policy = "deny"`, `dns = "`)
 	mustRun(t, "tls bootstrap -servers=a=10.0.0.1 single")
@@ -131,5 +132,26 @@ func TestSetupACLRejectsInput(t *testing.T) {
 		"-service=a/b cluster": "-service=a/b must consist of lowercase",
 	} {
 		run("setup acl "+arguments).Check(t, clitest.Want{Err: want, Code: 1})
+	}
+}
+
+// TestPackageOperations in the e2e package covers these commands with hosts.
+func TestOperationsRejectInput(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("PATH", "")
+	mustRun(t, "tls bootstrap -servers=a=127.0.0.1 -clients=b=127.0.0.2 cluster")
+	for line, want := range map[string]string{
+		"setup push nowhere":                    "nowhere is not the output of",
+		"setup push cluster c":                  `no agent named "c"`,
+		"setup retire cluster ..":               `no agent named ".."`,
+		"setup retire cluster a":                "a is the only server",
+		"setup add cluster c,d":                 "must be one NAME",
+		"setup add -server cluster c":           "must be one NAME",
+		"setup add cluster c=127.0.0.1":         "the server a has the address",
+		"setup add cluster b=127.0.0.3":         "another role or address",
+		"setup add -server cluster b=127.0.0.2": "another role or address",
+		"tls bootstrap -ui -servers=a other":    "require servers with addresses",
+	} {
+		run(line).Check(t, clitest.Want{Err: want, Code: 1})
 	}
 }

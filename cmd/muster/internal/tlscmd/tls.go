@@ -21,6 +21,7 @@ func tlsCommand() *cli.Command {
 		Children: []*cli.Command{
 			tlsBootstrapCommand(),
 			tlsRenewCommand(),
+			tlsRotateCommand(),
 			group("ca", "Manage the certificate authority (CA)", tlsCACommand()),
 			group("cert", "Issue certificates signed by the CA", tlsCertificateCommand()),
 		},

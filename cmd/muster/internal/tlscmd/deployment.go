@@ -1,0 +1,138 @@
+package tlscmd
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/files"
+)
+
+// memberAlive is the status of a running agent in the member list.
+const memberAlive = 1
+
+// deployment is the output directory of "tls bootstrap" with server addresses.
+type deployment struct {
+	*cluster
+	dir    string
+	agents []string // sorted
+}
+
+// openDeployment reads a directory, which must contain the named agents.
+func openDeployment(dir string, names ...string) (*deployment, error) {
+	c, err := readCluster(dir)
+	if err != nil {
+		return nil, fmt.Errorf(`%s is not the output of "muster tls bootstrap -servers=NAME=ADDRESS": %w`, dir, err)
+	}
+	found, err := fs.Glob(os.DirFS(dir), "[^.]*/"+mainConfig)
+	d := &deployment{cluster: c, dir: dir}
+	for _, file := range found {
+		if name := path.Dir(file); !strings.Contains(name, ".") {
+			d.agents = append(d.agents, name)
+		}
+	}
+	for _, name := range names {
+		if !slices.Contains(d.agents, name) {
+			return nil, fmt.Errorf("%s has no agent named %q", dir, name)
+		}
+	}
+	return d, err
+}
+
+func (d *deployment) path(names ...string) string {
+	return filepath.Join(d.dir, filepath.Join(names...))
+}
+
+func (d *deployment) isServer(name string) bool { return d.Servers[name].IsValid() }
+
+// units returns the systemd units of an agent.
+func (d *deployment) units(name string) string {
+	if d.isServer(name) {
+		return "muster muster-backup.timer"
+	}
+	return "muster"
+}
+
+// connect returns a client for a server that knows a leader, other than the named one.
+func (d *deployment) connect(except string) (*api.Client, netip.Addr, error) {
+	var failures []error
+	for _, address := range d.addresses() {
+		if address == d.Servers[except] {
+			continue
+		}
+		server := d.endpoint(d.dir, address)
+		client, err := server.client()
+		if err != nil {
+			return nil, address, err
+		}
+		leader, err := client.Status().Leader()
+		if leader != "" {
+			return client, address, nil
+		}
+		if err == nil {
+			err = errors.New("no cluster leader")
+		}
+		failures = append(failures, fmt.Errorf("%s: %w", server.url, err))
+	}
+	if failures == nil {
+		return nil, netip.Addr{}, fmt.Errorf("%s is the only server", except)
+	}
+	return nil, netip.Addr{}, fmt.Errorf("no server is ready:\n%w", errors.Join(failures...))
+}
+
+// liveMembers reports for each member whether it is alive.
+func liveMembers(client *api.Client) (map[string]bool, error) {
+	members, err := client.Agent().Members(false)
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the members: %w", err)
+	}
+	if len(members) == 0 {
+		return nil, fmt.Errorf("cannot list the members: %s must contain a management token", rootToken)
+	}
+	alive := map[string]bool{}
+	for _, m := range members {
+		alive[m.Name] = alive[m.Name] || m.Status == memberAlive
+	}
+	return alive, nil
+}
+
+// replaceLines replaces the matching lines in one file of every agent, and keeps manual edits to others.
+func (d *deployment) replaceLines(file, pattern, replacement string) error {
+	line := regexp.MustCompile(`(?m)^[ \t]*` + pattern + `.*\n`)
+	for _, name := range d.agents {
+		if err := rewrite(d.path(name, file), func(text []byte) []byte { return line.ReplaceAllLiteral(text, []byte(replacement)) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// updateJoin writes the current servers to every agent's retry_join.
+func (d *deployment) updateJoin() error {
+	return d.replaceLines(mainConfig, `retry_join\s*=\s*\[(?:\s*"[0-9a-f.:]+",?)*\s*\]`, d.joinSetting()+"\n")
+}
+
+// rewrite changes a file atomically, and keeps its permissions.
+func rewrite(path string, change func([]byte) []byte) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	text, err := readConfig(path)
+	if err != nil {
+		return err
+	}
+	if changed := change(text); !slices.Equal(changed, text) {
+		return files.Replace(path, unfinishedFile, changed, info.Mode().Perm())
+	}
+	return nil
+}
