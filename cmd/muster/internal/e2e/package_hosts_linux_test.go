@@ -23,6 +23,8 @@ import (
 
 var debianPackage = flag.String("deb", "", "run the TestPackage tests with this Debian package `file`; they need root, systemd and cgroup v2")
 
+var holdScript = flag.String("hold", "", "make TestPackageCluster write this `file`, which runs commands on the hosts, and wait until it is deleted")
+
 func needPackage(t *testing.T) {
 	t.Helper()
 	if *debianPackage == "" {
@@ -36,7 +38,7 @@ const hostLimit = 2 * time.Minute
 // packageAddresses are the hosts of the secure cluster guide.
 var packageAddresses = map[string]string{
 	"workstation": "10.0.0.2", "server-1": "10.0.0.11", "server-2": "10.0.0.12", "server-3": "10.0.0.13",
-	"app-1": "10.0.0.21", "app-2": "10.0.0.22",
+	"app-1": "10.0.0.21", "app-2": "10.0.0.22", "server-4": "10.0.0.14",
 }
 
 // packageCluster is a network of hosts that run systemd, each in its own namespaces and on its own
@@ -73,9 +75,33 @@ func startPackageCluster(t *testing.T) *packageCluster {
 	return c
 }
 
-// guideStep is a block of the secure cluster guide, and the hosts that its first line names.
+// hold keeps the cluster and two spare hosts for manual use, until the script at path is deleted.
+func (c *packageCluster) hold(t *testing.T, path string) {
+	c.boot(t, "app-2", "server-4")
+	script := "#!/bin/sh\ncase $1 in\n"
+	for name, h := range c.hosts {
+		script += fmt.Sprintf("%s) pid=%d ;;\n", name, h.pid)
+	}
+	script += `*) echo "usage: $0 HOST [COMMAND]" >&2; exit 2 ;;
+esac
+shift
+exec nsenter --all --target $pid setpriv --reuid=tester --regid=tester --init-groups --reset-env bash -c "cd; ${*:-exec bash}"
+`
+	if err := os.WriteFile(path, []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	fmt.Printf("Run %s HOST [COMMAND]. Delete that file to stop the hosts.\n", path)
+	for range time.Tick(time.Second) {
+		if _, err := os.Stat(path); err != nil {
+			return
+		}
+	}
+}
+
+// guideStep is a block of a page, and the hosts that its first line names.
 type guideStep struct {
 	block
+	page  string
 	hosts []string
 }
 
@@ -84,19 +110,27 @@ func guideSteps(t *testing.T) (setup, later []guideStep) {
 	t.Helper()
 	page := filepath.Join(sourceTop, "docs", securePage)
 	numbered, _, _ := strings.Cut(readPage(t, page), "\n## Managing the cluster\n")
-	for _, b := range readBlocks(t, page) {
-		first, _, _ := strings.Cut(b.commands, "\n")
-		names, ok := strings.CutPrefix(first, "# On ")
-		if !ok {
-			t.Fatalf("%s:%d: the block does not name its hosts", securePage, b.line)
-		}
-		if step := (guideStep{b, strings.Split(names, ", ")}); b.line <= strings.Count(numbered, "\n") {
+	for _, step := range pageSteps(t, securePage) {
+		if step.line <= strings.Count(numbered, "\n") {
 			setup = append(setup, step)
 		} else {
 			later = append(later, step)
 		}
 	}
 	return setup, later
+}
+
+func pageSteps(t *testing.T, page string) (steps []guideStep) {
+	t.Helper()
+	for _, b := range readBlocks(t, filepath.Join(sourceTop, "docs", page)) {
+		first, _, _ := strings.Cut(b.commands, "\n")
+		names, ok := strings.CutPrefix(first, "# On ")
+		if !ok {
+			t.Fatalf("%s:%d: the block does not name its hosts", page, b.line)
+		}
+		steps = append(steps, guideStep{b, page, strings.Split(names, ", ")})
+	}
+	return steps
 }
 
 // follow runs each step on all its hosts at once. A step that shows output is retried until it
@@ -115,7 +149,7 @@ func (c *packageCluster) follow(t *testing.T, steps []guideStep) {
 		for _, name := range step.hosts {
 			all.Go(func() {
 				if got := c.hosts[name].run(step.commands); got.Code != 0 {
-					t.Errorf("%s:%d on %s: exit status %d\n%s%s", securePage, step.line, name, got.Code, got.Out, got.Err)
+					t.Errorf("%s:%d on %s: exit status %d\n%s%s", step.page, step.line, name, got.Code, got.Out, got.Err)
 				}
 			})
 		}
@@ -123,7 +157,7 @@ func (c *packageCluster) follow(t *testing.T, steps []guideStep) {
 		if t.Failed() {
 			t.FailNow()
 		}
-		t.Logf("%s:%d took %.1f s", securePage, step.line, time.Since(began).Seconds())
+		t.Logf("%s:%d took %.1f s", step.page, step.line, time.Since(began).Seconds())
 	}
 }
 

@@ -38,6 +38,10 @@ func TestPackageLinks(t *testing.T) {
 // The guide leads from the Debian package to a secure cluster, which survives routine maintenance.
 func TestPackageCluster(t *testing.T) {
 	c := startPackageCluster(t)
+	if *holdScript != "" {
+		c.hold(t, *holdScript)
+		return
+	}
 	workstation, server, app := c.hosts["workstation"], c.hosts["server-1"], c.hosts["app-1"]
 	const resolve, resolved = "dig @127.0.0.1 -p 8600 ssh.service.consul +short", "10.0.0.21\n"
 	expect := func(h *packageHost, script, want string) {
@@ -69,12 +73,14 @@ func TestPackageCluster(t *testing.T) {
 	expect(server, "sudo find /var/lib/muster-backup -printf '%y %m %u\n' | sort -u", "d 700 muster\nf 600 muster\n")
 	server.must(t, "sudo muster snapshot inspect $(sudo find /var/lib/muster-backup -name '*.snap' -print -quit)")
 
-	// Agents can be added, and DNS follows the check.
-	c.boot(t, "app-2")
+	// The guide enables the Web UI and the audit log.
+	server.must(t, "curl -fsS localhost:8500/ui/")
+	app.run("muster kv put denied value")
+	app.await(t, "sudo grep -c /v1/kv /var/log/muster/audit.log", "1\n")
+
+	// DNS follows the check.
 	_, later := guideSteps(t)
 	c.follow(t, later)
-	c.hosts["app-2"].await(t, resolve, resolved)
-	workstation.await(t, ". cluster/cli.env; muster catalog nodes | grep -c app-2", "1\n")
 	app.must(t, "sudo systemctl stop ssh.socket")
 	app.await(t, resolve, "")
 	app.must(t, "sudo systemctl start ssh.socket")
