@@ -58,6 +58,10 @@ func TestE2ESecureCluster(t *testing.T) {
 	c.hosts[3] = "127.0.0.1"
 	c.refusesStrangers(t)
 
+	old := t.TempDir()
+	if err := os.CopyFS(old, os.DirFS(c.file("app-1/tls"))); err != nil {
+		t.Fatal(err)
+	}
 	finish := c.use(t)
 	last := len(blocks) - 1
 	for _, b := range slices.Concat(blocks[1:2], readBlocks(t, filepath.Join(sourceTop, "docs", tlsPage)), readBlocks(t, filepath.Join(sourceTop, "docs", gossipPage))) {
@@ -65,6 +69,9 @@ func TestE2ESecureCluster(t *testing.T) {
 	}
 	c.expectRenewed(t)
 	finish()
+	if err := c.firstRead(tour.https, old+"/app-1.pem", old+"/app-1-key.pem", settleLimit); !strings.Contains(fmt.Sprint(err), "remote error: tls") {
+		t.Errorf("a certificate of the old CA: got %v, want a TLS alert", err)
+	}
 	keys := runMuster(t, "keyring", "-list", "-http-addr="+c.at(c.hosts[0], tour.ports.HTTP), "-token-file="+c.file("root.token"))
 	if strings.Count(keys.Out, "/4]") != 1 || strings.Count(keys.Out, "[4/4]") != 1 {
 		t.Errorf("after the old key was removed: %s%s", keys.Out, keys.Err)
