@@ -215,16 +215,18 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return r.connection.AddressError(err)
 	}
-	ctx := context.Background()
-	if err := r.connection.Ping(ctx, client); err != nil {
-		return fmt.Errorf("cannot restore %s, and nothing was changed: %w", args[0], err)
-	}
-	foreign := otherClusterWarning(ctx, client, meta, string(r.connection.Datacenter))
-	streams.Caution(tokenWarning(ctx, client, meta, foreign != ""))
 	ctx, stop := streams.UntilInterrupted()
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
+	if err := r.connection.Ping(ctx, client); err != nil {
+		return fmt.Errorf("cannot restore %s, and nothing was changed: %w", args[0], err)
+	}
+	foreign := otherClusterWarning(ctx, client, meta, string(r.connection.Datacenter))
+	streams.CautionContext(ctx, tokenWarning(ctx, client, meta, foreign != ""))
+	if ctx.Err() != nil {
+		return fmt.Errorf("interrupted before restoring %s, and nothing was changed", args[0])
+	}
 	var sent atomic.Int64
 	end := streams.Progress(func() string {
 		return "Sent " + cli.Megabytes(sent.Load()) + "; the restore starts when the upload is complete"
