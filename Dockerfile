@@ -13,12 +13,13 @@ RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -tags disable_pgv -ldflags='-s -w' -o /out/muster ./cmd/muster
 # The final image has no shell, so its directories are created here.
-RUN mkdir -p /out/data /out/config /out/tmp && chmod 1777 /out/tmp
+RUN mkdir -p /out/data /out/config /out/root/tmp && chmod 1777 /out/root/tmp
 
 FROM scratch
 COPY --from=build --chown=10001:10001 /out/data /data
 COPY --from=build --chown=10001:10001 /out/config /config
-COPY --from=build /out/tmp /tmp
+# COPY keeps the modes of a directory's contents, but not of the directory itself.
+COPY --from=build /out/root/ /
 # HTTPS checks and auth methods verify servers against these roots.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/muster /muster

@@ -45,7 +45,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker dist
+.PHONY: all build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image dist
 
 all: build lint test
 
@@ -182,6 +182,10 @@ screenshot:
 ## docker: build and start the container image
 docker:
 	go test -count=1 -run '^TestDocker' -timeout $(LIMIT_DOCKER) -v $(E2E)
+
+## image: build and run the container image with Buildah, offline; requires root
+image:
+	$(call TIMEOUT,$(LIMIT_DOCKER)) .ci/image
 
 ## dist: build archives for Linux, macOS and Windows, Debian and RPM packages, and checksums
 dist:
