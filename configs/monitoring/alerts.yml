@@ -10,6 +10,17 @@ groups:
         annotations:
           summary: The agent {{ $labels.instance }} cannot be reached.
 
+      # Stopped servers export nothing, so no other rule about servers can fire. The second
+      # term covers other job names, and targets that were discovered through Muster itself.
+      - alert: MusterAllServersDown
+        expr: >-
+          count by (job) (up{job="muster"} or count_over_time(consul_server_isLeader[1d]))
+          unless count by (job) (consul_server_isLeader)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No server can be reached.
+
       - alert: MusterNoLeader
         expr: sum by (job) (consul_server_isLeader) < 1
         for: 1m
@@ -151,9 +162,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses more than 90% of zookeeper.quota_bytes."
+
       - alert: MusterBridgeFrozen
         expr: max by (job) (muster_bridge_frozen) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "A bridge no longer updates its instances."
+
+      - alert: MusterSharedNodeUnchecked
+        expr: max by (job, node) (muster_shared_members) == 0 and max by (job, node) (muster_shared_instances) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No server runs the checks of the shared node {{ $labels.node }}.
+
+      - alert: MusterAuditRecordsLost
+        expr: increase(muster_audit_lost_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is losing audit records."

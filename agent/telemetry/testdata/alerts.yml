@@ -131,3 +131,42 @@ tests:
         exp_alerts:
           - exp_labels: {job: muster, severity: warning}
             exp_annotations: {summary: "A bridge no longer updates its instances."}
+
+  - name: all servers are down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="muster", instance="never-seen"}', values: '0x15'}
+      - {series: 'up{job="muster", instance="client"}', values: '1x15'}
+      - {series: 'consul_server_isLeader{job="vanished", instance="a"}', values: '1x5 stale'}
+      - {series: 'consul_server_isLeader{job="one-left", instance="a"}', values: '1x5 stale'}
+      - {series: 'consul_server_isLeader{job="one-left", instance="b"}', values: '0x15'}
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: MusterAllServersDown
+        exp_alerts:
+          - exp_labels: {job: muster, severity: critical}
+            exp_annotations: {summary: "No server can be reached."}
+          - exp_labels: {job: vanished, severity: critical}
+            exp_annotations: {summary: "No server can be reached."}
+
+  - name: shared nodes without members, and lost audit records
+    interval: 1m
+    input_series:
+      - {series: 'muster_shared_members{node="apps"}', values: '2x5 0x10'}
+      - {series: 'muster_shared_instances{node="apps"}', values: '9x15'}
+      - {series: 'muster_shared_members{node="unused"}', values: '0x15'}
+      - {series: 'muster_shared_instances{node="unused"}', values: '0x15'}
+      - {series: 'muster_audit_lost_total{instance="a"}', values: '0x5 3x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: MusterSharedNodeUnchecked}
+      - {eval_time: 5m, alertname: MusterAuditRecordsLost}
+      - eval_time: 10m
+        alertname: MusterSharedNodeUnchecked
+        exp_alerts:
+          - exp_labels: {node: apps, severity: critical}
+            exp_annotations: {summary: "No server runs the checks of the shared node apps."}
+      - eval_time: 10m
+        alertname: MusterAuditRecordsLost
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations: {summary: "a is losing audit records."}
