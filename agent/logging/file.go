@@ -45,8 +45,8 @@ type rotatedFile struct {
 	failed time.Time // when rotating failed last
 }
 
-// OpenFile opens the log file, and appends to it if it exists. A path that leads to
-// a device or a pipe is written to as it is, and never rotated.
+// OpenFile opens the log file, and appends to it if it exists. It is created again if it is moved.
+// A path that leads to a device or a pipe is written to as it is, and never rotated.
 func OpenFile(cfg FileConfig) (io.WriteCloser, error) {
 	var log io.WriteCloser
 	place, err := files.Find(cfg.Path)
@@ -101,8 +101,9 @@ func (l *rotatedFile) Write(b []byte) (int, error) {
 		return 0, os.ErrClosed
 	}
 	var failure error
-	if l.private && l.moved() {
-		if err := l.reopen(); err != nil {
+	if l.moved() {
+		// The old file may be deleted, so a private log reports the line as lost. Other logs continue there.
+		if err := l.reopen(); err != nil && l.private {
 			return 0, err
 		}
 	}
@@ -117,8 +118,28 @@ func (l *rotatedFile) Write(b []byte) (int, error) {
 		n, dropErr = l.dropPartialLine(b[:n])
 		err = errors.Join(err, dropErr)
 	}
-	l.size += int64(n)
 	return n, errors.Join(failure, err)
+}
+
+// moved reports whether another program, such as logrotate, has renamed or deleted the open file.
+// It also updates the size, because the file may have been truncated instead.
+func (l *rotatedFile) moved() bool {
+	open, err := l.file.Stat()
+	if err != nil {
+		return true
+	}
+	l.size = open.Size()
+	named, err := os.Stat(l.path)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(named, open)
+}
+
+// reopen replaces the open file with the one at the configured path.
+func (l *rotatedFile) reopen() error {
+	old := l.file
+	if err := l.open(); err != nil {
+		return fmt.Errorf("cannot open the log file again: %w", err)
+	}
+	return old.Close()
 }
 
 // due reports whether the file has reached a limit.

@@ -11,6 +11,10 @@ const (
 	maxQueuedLines = 1024
 	// drainLimit is how long the end of the agent waits for those lines to be written.
 	drainLimit = time.Second
+	// readerRetry is the pause between attempts to find a reader of a named pipe.
+	readerRetry = 100 * time.Millisecond
+	// atomicBytes is the largest write that Linux does not mix with other writes to a pipe.
+	atomicBytes = 4096
 	// maxFollowers is how many clients may monitor the log at once.
 	maxFollowers = 64
 	// maxFollowerLines is how many lines wait for a client that monitors the log.

@@ -2,12 +2,7 @@ package logging
 
 import (
 	"bytes"
-	"errors"
-	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"syscall"
 
 	"github.com/muster-sd/muster/agent/files"
 )
@@ -16,33 +11,17 @@ import (
 const privateMode = 0o600
 
 // OpenPrivate is like [OpenFile], for a log of which every line counts. Only the owner can read the file,
-// it never ends in a partial line, it is created again if it is moved, and writes to a device or pipe block and report their errors.
+// it never ends in a partial line, and writes to a device or pipe wait for a reader and report their errors.
 func OpenPrivate(cfg FileConfig) (io.WriteCloser, error) {
 	place, err := files.Find(cfg.Path)
 	if err != nil {
 		return nil, err
 	}
 	if place.Stream {
-		return os.OpenFile(cfg.Path, os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
+		return openWaitingStream(cfg.Path)
 	}
 	file := &rotatedFile{cfg: cfg, private: true}
 	return file, file.open()
-}
-
-// moved reports whether another program has renamed or deleted the open file.
-func (l *rotatedFile) moved() bool {
-	named, err := os.Stat(l.path)
-	open, openErr := l.file.Stat()
-	return errors.Is(err, fs.ErrNotExist) || err == nil && openErr == nil && !os.SameFile(named, open)
-}
-
-// reopen replaces the open file with the one at the configured path.
-func (l *rotatedFile) reopen() error {
-	old := l.file
-	if err := l.open(); err != nil {
-		return fmt.Errorf("cannot open the log file again: %w", err)
-	}
-	return old.Close()
 }
 
 // dropPartialLine removes the incomplete line at the end of what a failed write has written, and returns

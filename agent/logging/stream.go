@@ -16,17 +16,10 @@ import (
 type stream struct {
 	*queue
 	path string
-	file *os.File // nil until there is a reader; only the queue's goroutine uses it
+	file io.WriteCloser // nil until there is a reader; only the queue's goroutine uses it
 }
 
 func openStream(cfg FileConfig) (*stream, error) {
-	about, err := os.Stat(cfg.Path)
-	if err != nil {
-		return nil, err
-	}
-	if about.Mode().Type() == fs.ModeSocket {
-		return nil, fmt.Errorf("%s is a socket, which cannot be opened as a file", cfg.Path)
-	}
 	s := &stream{path: cfg.Path}
 	if err := s.open(); err != nil && !errors.Is(err, syscall.ENXIO) { // ENXIO: the pipe has no reader yet
 		return nil, err
@@ -35,10 +28,35 @@ func openStream(cfg FileConfig) (*stream, error) {
 	return s, nil
 }
 
-// open opens the file without waiting for a reader, and without making a terminal the
-// controlling one of this process. Writes do not wait either.
+// openDevice opens a device or pipe without waiting for a reader, and without making a terminal the
+// controlling one of this process.
+//
+// Standard output and error are not opened again. That fails if they are sockets, as under systemd, and
+// two descriptors would mix or overwrite each other's lines.
+func openDevice(path string) (io.WriteCloser, error) {
+	about, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range []*os.File{os.Stdout, os.Stderr} {
+		if own, err := f.Stat(); err == nil && os.SameFile(about, own) {
+			return inherited{f}, nil
+		}
+	}
+	if about.Mode().Type() == fs.ModeSocket {
+		return nil, fmt.Errorf("%s is a socket, which cannot be opened as a file", path)
+	}
+	return os.OpenFile(path, os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
+}
+
+// inherited is standard output or error.
+type inherited struct{ io.Writer }
+
+// Close leaves the descriptor open for its other users.
+func (inherited) Close() error { return nil }
+
 func (s *stream) open() error {
-	f, err := os.OpenFile(s.path, os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
+	f, err := openDevice(s.path)
 	if err == nil {
 		s.file = f
 	}

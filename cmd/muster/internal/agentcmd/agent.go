@@ -101,7 +101,7 @@ func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*l
 	}
 	level := new(slog.LevelVar)
 	level.Set(cfg.LogLevel)
-	out, closeLogs, err := openLogs(cfg, streams.Out, signals, openSyslog)
+	out, closeLogs, err := openLogs(cfg, logging.WithPriorities(streams.Out), signals, openSyslog)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,93 @@
+package logging
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// waitingStream is a device or pipe that drops nothing. While a named pipe has no reader, a write waits for one,
+// so a collector can start late or restart. Close ends the wait. Only one goroutine may write.
+type waitingStream struct {
+	path string
+
+	mu     sync.Mutex
+	file   io.WriteCloser // nil until there is a reader
+	closed bool
+}
+
+func openWaitingStream(path string) (io.WriteCloser, error) {
+	s := &waitingStream{path: path}
+	if err := s.open(); err != nil && !errors.Is(err, syscall.ENXIO) { // ENXIO: the pipe has no reader yet
+		return nil, err
+	}
+	return s, nil
+}
+
+// open replaces the file. The old one stays open until then, so that the pipe keeps its unread lines.
+func (s *waitingStream) open() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return os.ErrClosed
+	}
+	file, err := openDevice(s.path)
+	if err != nil {
+		return err
+	}
+	if s.file != nil {
+		_ = s.file.Close() // its reader is gone
+	}
+	s.file = file
+	return nil
+}
+
+// Write writes whole lines.
+func (s *waitingStream) Write(b []byte) (int, error) {
+	for done := 0; done < len(b); {
+		n, err := 0, error(syscall.EPIPE)
+		if s.file != nil {
+			n, err = s.file.Write(firstLines(b[done:]))
+		}
+		done += n
+		if _, own := s.file.(inherited); !own && errors.Is(err, syscall.EPIPE) {
+			err = s.awaitReader()
+		}
+		if err != nil {
+			return bytes.LastIndexByte(b[:done], '\n') + 1, err
+		}
+	}
+	return len(b), nil
+}
+
+// awaitReader opens the pipe once it has a reader, which may delete and create it first.
+func (s *waitingStream) awaitReader() error {
+	for {
+		time.Sleep(readerRetry)
+		if err := s.open(); !errors.Is(err, syscall.ENXIO) && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+}
+
+// firstLines returns the lines that fit into one atomic write, or else the first line.
+func firstLines(b []byte) []byte {
+	if end := bytes.LastIndexByte(b[:min(len(b), atomicBytes)], '\n'); end >= 0 {
+		return b[:end+1]
+	}
+	return bytes.SplitAfterN(b, []byte{'\n'}, 2)[0]
+}
+
+// Close closes the file, and makes a waiting write fail.
+func (s *waitingStream) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed = true; s.file == nil {
+		return nil
+	}
+	return s.file.Close()
+}
