@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
 )
@@ -36,6 +37,8 @@ type auditEntry struct {
 	audit.Record
 	// always is set unless only a denial is recorded, and identified once the token has been resolved.
 	always, identified bool
+	// written is the ACL object as it was stored or, without a response, as it was requested.
+	written acl.Row
 }
 
 // beginAudit decides whether a request is recorded.
@@ -49,9 +52,12 @@ func (c *call) beginAudit() {
 	c.audit.Routine = kind == auditRoutine
 }
 
-// auditCaller resolves the token before a write, which may delete it.
+// auditCaller resolves the token of a recorded request before it runs, because a write may delete it.
 func (c *call) auditCaller() {
-	if c.audit != nil && c.audit.always {
+	if c.audit == nil {
+		return
+	}
+	if c.auditRead(); c.audit.always {
 		c.h.Audit.Identify(&c.audit.Record, c.token())
 		c.audit.identified = true
 	}
@@ -100,6 +106,7 @@ func (c *call) endAudit(rest string) {
 		e.Objects = []string{auditedName(c.route.pattern, name, e.Result)}
 	}
 	e.Protocol, e.Source, e.Datacenter = "http", c.r.RemoteAddr, c.value("dc")
+	e.User = audit.CertificateName(c.r.TLS)
 	e.Operation = c.r.Method + " " + strings.TrimSuffix(c.route.pattern, "/*")
 	for _, variant := range []string{"recurse", "acquire", "release", "purge"} {
 		if c.has(variant) {
@@ -113,6 +120,9 @@ func (c *call) endAudit(rest string) {
 		e.Operation += " clone"
 	}
 	e.Result = cmp.Or(e.Result, audit.Unknown) // the handler has aborted the response
+	if e.Result == audit.OK || e.Result == audit.Unknown {
+		e.Grants = auditedGrants(e.written)
+	}
 	c.h.Audit.Add(e.Record)
 }
 
@@ -146,6 +156,7 @@ func (c *call) auditCommand(cmd any, result health.Result) {
 	if c.audit == nil {
 		return
 	}
+	c.audit.describeACL(cmd, result.ACL)
 	switch cmd := cmd.(type) {
 	case *acl.SetToken:
 		if cmd.Create && c.rest != "" { // a clone, whose source has been read
@@ -195,6 +206,7 @@ func (c *call) auditTxn(t *health.Transaction, outcome *health.Outcome) {
 		switch {
 		case op.KV != nil:
 			name = "kv " + string(op.KV.Verb) + " " + op.KV.Key
+			c.audit.always = c.audit.always || c.recordsKV(op.KV.Key, op.KV.Verb == kv.VerbGetTree)
 		case op.Node != nil:
 			name = "node " + string(op.Node.Verb) + " " + op.Node.Node.Name
 		case op.Service != nil:

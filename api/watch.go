@@ -316,6 +316,7 @@ func watchChanges(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.auditWatch(w)
 	c.setMeta(b.meta, true)
 	out := c.eventStream(ctx)
 	defer out.close()

@@ -11,7 +11,7 @@ const (
 	usualLineBytes = 512
 	// maxNameBytes is the length at which the name of an object is cut.
 	maxNameBytes = 1024
-	// maxObjects is the number of objects in one line. A larger transaction takes several lines.
+	// maxObjects is the number of objects or grants in one line. A larger transaction or policy takes several lines.
 	maxObjects = 128
 
 	// quickLookup is how long a request waits for the accessor ID of its token. The lookup is then repeated

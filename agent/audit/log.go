@@ -22,6 +22,10 @@ type Config struct {
 	// File receives whole lines. After an error, its result must count only the lines that it kept.
 	File           io.WriteCloser
 	ExcludeRoutine bool
+	// Agent is the node name in each line.
+	Agent string
+	// ReadPrefixes selects the KV keys, etcd keys and znodes whose reads are recorded.
+	ReadPrefixes []string
 	// Accessor returns the accessor ID of a token, or "". It is nil if ACLs are disabled.
 	Accessor func(ctx context.Context, token string) string
 	Logger   *slog.Logger
@@ -102,6 +106,7 @@ func (l *Log) Add(r Record) {
 }
 
 func (l *Log) enqueue(r Record, now time.Time) {
+	r.Agent = l.config.Agent
 	lines := r.appendTo(make([]byte, 0, usualLineBytes), now)
 	l.mu.Lock()
 	fits := len(l.queue)+len(lines) <= maxQueueBytes
@@ -167,7 +172,7 @@ func (l *Log) flush(spare []byte) []byte {
 	l.queue = spare[:0]
 	l.mu.Unlock()
 	if gap > 0 {
-		notice := line{Time: time.Now(), Record: Record{Protocol: "audit", Operation: "write", Result: Failed}, Lost: gap}.appendTo(nil)
+		notice := line{Time: time.Now(), Record: Record{Agent: l.config.Agent, Protocol: "audit", Operation: "write", Result: Failed}, Lost: gap}.appendTo(nil)
 		if n, _ := l.config.File.Write(notice); n == len(notice) { // the cause is known already
 			l.mu.Lock()
 			l.reported += gap
@@ -198,6 +203,7 @@ func (l *Log) Close() error {
 	case <-l.done:
 		return l.config.File.Close()
 	case <-ctx.Done():
+		go l.config.File.Close() // ends a wait for a pipe's reader, but hangs with a disk
 		return errors.New("timed out writing the last records of the audit log")
 	}
 }

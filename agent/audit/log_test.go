@@ -124,12 +124,20 @@ func TestNames(t *testing.T) {
 	}
 }
 
+func TestManyGrantsRepeatTheirObject(t *testing.T) {
+	r := Record{Objects: []string{"policy"}, Grants: slices.Repeat([]string{"rule"}, maxObjects+1)}
+	lines := parse(t, string(r.appendTo(nil, time.Now())))
+	if len(lines) != 2 || len(lines[0].Grants) != maxObjects || len(lines[1].Grants) != 1 || !slices.Equal(lines[1].Objects, r.Objects) {
+		t.Errorf("got %+v", lines)
+	}
+}
+
 func FuzzLine(f *testing.F) {
 	f.Add("a", uint64(0))
 	f.Add("\"\\\n\x7f<é\u2028", uint64(1))
 	f.Fuzz(func(t *testing.T, s string, lost uint64) {
 		fill := func(s string) line {
-			return line{time.Unix(1, 2).UTC(), Record{Protocol: s, Source: s, Accessor: s, User: s, Datacenter: s, Operation: s, Objects: []string{s, s}, Result: Result(s)}, lost}
+			return line{time.Unix(1, 2).UTC(), Record{Agent: s, Action: s, Grants: []string{s}, Protocol: s, Source: s, Accessor: s, User: s, Datacenter: s, Operation: s, Objects: []string{s, s}, Result: Result(s)}, lost}
 		}
 		if got := parse(t, string(fill(s).appendTo(nil))); len(got) != 1 || !reflect.DeepEqual(got[0], fill(printable(s))) {
 			t.Errorf("%q became %+v", s, got)

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"crypto/tls"
 	"encoding/json"
 	"strconv"
 	"time"
@@ -22,25 +23,48 @@ const (
 
 // Record describes one operation. No field may hold a secret, a value or an error message, which could quote one.
 type Record struct {
+	// Agent is the node name, which [Log.Add] sets.
+	Agent    string `json:"agent"`
 	Protocol string `json:"protocol"`
 	// Source is the client's address.
 	Source string `json:"source"`
 	// Accessor is empty if ACLs are disabled or the token is unknown.
 	Accessor string `json:"accessor_id"`
-	// User is an identity that the client has proved without a token, such as a SASL user.
+	// User is an identity that the client has proved without a token, such as a SASL user or a [CertificateName].
 	User string `json:"user,omitempty"`
 	// Datacenter is set if the request names one.
 	Datacenter string `json:"datacenter,omitempty"`
 	Operation  string `json:"operation"`
+	// Action is "create" or "update" for a write of an ACL object.
+	Action string `json:"action,omitempty"`
 	// Objects holds the names or IDs that the operation concerns.
 	Objects []string `json:"objects"`
-	Result  Result   `json:"result"`
+	// Grants holds the permissions that an ACL object has after a write.
+	Grants []string `json:"grants,omitempty"`
+	Result Result   `json:"result"`
 	// Routine marks a periodic write, such as a renewal.
 	Routine bool `json:"-"`
 
 	// token is set by [Log.Identify] if it has found no accessor ID, and slow if that was for lack of time.
 	token *string
 	slow  bool
+}
+
+// CertificateName returns the common name of a verified client certificate, or else its first URI or DNS name.
+// It returns "" if there is none, or if the connection is nil.
+func CertificateName(connection *tls.ConnectionState) string {
+	if connection == nil || len(connection.VerifiedChains) == 0 {
+		return ""
+	}
+	switch c := connection.VerifiedChains[0][0]; {
+	case c.Subject.CommonName != "":
+		return c.Subject.CommonName
+	case len(c.URIs) > 0:
+		return c.URIs[0].Redacted()
+	case len(c.DNSNames) > 0:
+		return c.DNSNames[0]
+	}
+	return ""
 }
 
 // line is the format of the file.
@@ -53,6 +77,11 @@ type line struct {
 
 // appendTo appends the lines of a record.
 func (r Record) appendTo(b []byte, now time.Time) []byte {
+	for len(r.Grants) > maxObjects { // each line repeats the object
+		part := r
+		part.Grants, r.Grants = r.Grants[:maxObjects], r.Grants[maxObjects:]
+		b = line{Time: now, Record: part}.appendTo(b)
+	}
 	for rest := r.Objects; ; {
 		n := min(len(rest), maxObjects)
 		r.Objects, rest = rest[:n], rest[n:]
@@ -65,7 +94,8 @@ func (r Record) appendTo(b []byte, now time.Time) []byte {
 // appendTo encodes a line as encoding/json would, whose reflection took half of the log's CPU time.
 func (l line) appendTo(b []byte) []byte {
 	b = l.Time.UTC().AppendFormat(append(b, `{"time":"`...), time.RFC3339Nano)
-	b = appendString(append(b, `","protocol":`...), l.Protocol)
+	b = appendString(append(b, `","agent":`...), l.Agent)
+	b = appendString(append(b, `,"protocol":`...), l.Protocol)
 	b = appendString(append(b, `,"source":`...), l.Source)
 	b = appendString(append(b, `,"accessor_id":`...), l.Accessor)
 	if l.User != "" {
@@ -74,18 +104,30 @@ func (l line) appendTo(b []byte) []byte {
 	if l.Datacenter != "" {
 		b = appendString(append(b, `,"datacenter":`...), l.Datacenter)
 	}
-	b = append(appendString(append(b, `,"operation":`...), l.Operation), `,"objects":[`...)
-	for i, name := range l.Objects {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = appendString(b, name)
+	b = appendString(append(b, `,"operation":`...), l.Operation)
+	if l.Action != "" {
+		b = appendString(append(b, `,"action":`...), l.Action)
 	}
-	b = appendString(append(b, `],"result":`...), string(l.Result))
+	b = appendList(append(b, `,"objects":`...), l.Objects)
+	if len(l.Grants) > 0 {
+		b = appendList(append(b, `,"grants":`...), l.Grants)
+	}
+	b = appendString(append(b, `,"result":`...), string(l.Result))
 	if l.Lost > 0 {
 		b = strconv.AppendUint(append(b, `,"lost":`...), l.Lost, 10)
 	}
 	return append(b, "}\n"...)
+}
+
+func appendList(b []byte, list []string) []byte {
+	b = append(b, '[')
+	for i, s := range list {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendString(b, s)
+	}
+	return append(b, ']')
 }
 
 func appendString(b []byte, s string) []byte {

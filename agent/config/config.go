@@ -169,6 +169,7 @@ type Config struct {
 	// AuditFile is the path of the audit log, or empty. It is rotated like LogFile.
 	AuditFile           string
 	AuditExcludeRoutine bool
+	AuditReadPrefixes   []string
 	// LogFile gets the log too; empty is none.
 	LogFile           string
 	LogRotateBytes    int64         // zero or below is no limit

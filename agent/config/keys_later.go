@@ -85,6 +85,7 @@ var laterKeys = []Key{
 	{Path: "log_rotate_bytes", Type: Int, Flag: "log-rotate-bytes", Usage: "size in `bytes` at which the log file is rotated; 0 means unlimited"},
 	{Path: "log_rotate_max_files", Type: Int, Flag: "log-rotate-max-files", Usage: "`number` of rotated log files to keep; 0 keeps all, and a negative value keeps none"},
 	{Path: "audit_file", Type: String, Usage: "write an audit log to this file, which is rotated like log_file"},
+	{Path: "audit_read_prefixes", Type: Strings, Usage: "also record reads of the KV keys, etcd keys and znodes that have one of these prefixes"},
 	{Path: "audit_exclude_routine", Type: Bool, Usage: "omit renewals and other periodic writes from the audit log, unless they are denied"},
 	{Path: "enable_syslog", Type: Bool, Flag: "syslog", Usage: "also write the log to syslog"},
 	{Path: "syslog_facility", Type: String, Usage: "syslog facility"},

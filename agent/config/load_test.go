@@ -211,7 +211,7 @@ func TestFlags(t *testing.T) {
 		"-advertise=127.0.0.1": "advertise_addr", "--advertise-wan=127.0.0.1": "advertise_addr_wan", "-alt-domain=x": "alt_domain",
 		"-allow-write-http-from=10.0.0.0/8": "http_config.allow_write_http_from", "-auto-reload-config": "auto_reload_config", "-bind=127.0.0.1": "bind_addr",
 		"-shared-node=apps": "shared_node",
-		"-bootstrap=false": "bootstrap", "-bootstrap-expect=0": "bootstrap_expect", "-check_output_max_size=1": "check_output_max_size",
+		"-bootstrap=false":  "bootstrap", "-bootstrap-expect=0": "bootstrap_expect", "-check_output_max_size=1": "check_output_max_size",
 		"-check-output-max-size=1": "check_output_max_size", "-client=127.0.0.1": "client_addr", "-data-dir=/x": "data_dir", "-datacenter=x": "datacenter",
 		"-default-query-time=1s": "default_query_time", "-disable-host-node-id": "disable_host_node_id", "-disable-keyring-file": "disable_keyring_file",
 		"-dns-port=1": "ports.dns", "-domain=x": "domain", "-enable-script-checks": "enable_script_checks", "-enable-local-script-checks": "enable_local_script_checks",

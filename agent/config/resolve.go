@@ -563,7 +563,11 @@ func (r *resolver) logFiles() {
 func (r *resolver) auditFile() {
 	c, path := r.out, r.text("audit_file")
 	c.AuditExcludeRoutine = r.yes("audit_exclude_routine")
+	c.AuditReadPrefixes = r.list("audit_read_prefixes")
 	if path == "" {
+		if len(c.AuditReadPrefixes) > 0 {
+			r.note("audit_read_prefixes", " has no effect without audit_file")
+		}
 		return
 	}
 	if absolute, err := filepath.Abs(path); err == nil {

@@ -13,7 +13,7 @@ var publicKeys = regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
 	.*_(file|dir|cidrs|san) .*\.(ca_path|tls_cipher_suites|certificate_tokens) .*locality\.(region|zone)
 	addresses\..* advertise_addr.* bind_addr client_addr serf_[lw]an tagged_addresses unix_sockets\..*
 	datacenter primary_datacenter node_(name|id|meta) shared_node domain alt_domain recursors server_name
-	log_level syslog_facility ui_config\.content_path http_config\.(block_endpoints|allow_write_http_from)
+	audit_read_prefixes log_level syslog_facility ui_config\.content_path http_config\.(block_endpoints|allow_write_http_from)
 	etcd\.auto_compaction zookeeper\.sasl_tokens
 	telemetry\.(metrics_prefix|prefix_filter|statsd_address|statsite_address|dogstatsd_addr|dogstatsd_tags)
 	watches\.(datacenter|filter|key|prefix|service|tag|state|name|http_handler_config\.method)

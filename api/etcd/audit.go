@@ -12,26 +12,25 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/muster-sd/muster/agent/audit"
+	"github.com/muster-sd/muster/kv/etcd"
 )
 
-// audit records a call if it writes, authenticates, saves a snapshot or was denied. err is the error as the
-// client gets it. The request and the response may be nil.
+// audit records a call if it writes, authenticates, saves a snapshot, reads chosen keys or was denied.
+// err is the error as the client gets it. The request and the response may be nil.
 func (s *server) audit(ctx context.Context, method string, request, response any, err error) {
 	if s.Audit == nil {
 		return
 	}
 	r := audit.Record{Result: auditResult(err), Routine: method == pb.Lease_LeaseKeepAlive_FullMethodName}
-	if r.Result != audit.Denied && !audited(method, request) {
+	if r.Result != audit.Denied && !audited(method, request) && !s.auditedRead(request, response) {
 		return
 	}
 	client := clientOf(ctx)
-	r.Protocol, r.Source, r.Operation, r.Objects = "etcd", client.String(), path.Base(method), auditObjects(request, response)
+	r.Protocol, r.Source, r.Operation, r.Objects = "etcd", client.String(), path.Base(method), s.auditObjects(request, response)
 	if txn, ok := request.(*pb.TxnRequest); ok && err == nil && len(r.Objects) == 0 { // its comparisons prevented all writes
-		r.Objects, r.Result = txnObjects(nil, txn, nil, false), audit.Failed
+		r.Objects, r.Result = txnObjects(nil, txn, nil, nil), audit.Failed
 	}
-	if client.tls != nil && len(client.tls.VerifiedChains) > 0 {
-		r.User = client.tls.VerifiedChains[0][0].Subject.CommonName
-	}
+	r.User = audit.CertificateName(client.tls)
 	if login, ok := request.(*pb.AuthenticateRequest); ok {
 		if login.Password != "" {
 			s.Audit.Identify(&r, login.Password)
@@ -49,7 +48,7 @@ func audited(method string, request any) bool {
 		*pb.LeaseGrantRequest, *pb.LeaseRevokeRequest, *pb.LeaseKeepAliveRequest:
 		return true
 	case *pb.TxnRequest:
-		return len(txnObjects(nil, r, nil, false)) > 0
+		return len(txnObjects(nil, r, nil, nil)) > 0
 	case *pb.AlarmRequest:
 		return r.Action != pb.AlarmRequest_GET
 	}
@@ -58,6 +57,30 @@ func audited(method string, request any) bool {
 		return true
 	}
 	return false
+}
+
+// auditedRead reports whether a call that writes nothing reads keys below audit_read_prefixes.
+func (s *server) auditedRead(request, response any) bool {
+	switch r := request.(type) {
+	case *pb.TxnRequest:
+		executed, _ := response.(*pb.TxnResponse)
+		return len(txnObjects(nil, r, executed, s.recordsRange)) > 0
+	case keyRange:
+		return s.recordsRange(r)
+	}
+	return false
+}
+
+func (s *server) recordsRange(r keyRange) bool {
+	span := etcd.Span{Key: string(r.GetKey()), End: string(r.GetRangeEnd())}
+	return s.Audit.RecordsRange(span.Key, span.Contains)
+}
+
+// auditWatch records the creation of a watch, or the error that refuses or ends it.
+func (ws *watchStream) auditWatch(w *watch, err error) {
+	if ws.Audit != nil {
+		ws.audit(ws.ctx, pb.Watch_Watch_FullMethodName, &pb.WatchCreateRequest{Key: []byte(w.span.Key), RangeEnd: []byte(w.span.End)}, nil, err)
+	}
 }
 
 func auditResult(err error) audit.Result {
@@ -76,14 +99,14 @@ func auditResult(err error) audit.Result {
 }
 
 // auditObjects returns the keys or the lease of a call.
-func auditObjects(request, response any) []string {
+func (s *server) auditObjects(request, response any) []string {
 	if granted, ok := response.(*pb.LeaseGrantResponse); ok && granted != nil {
 		return []string{strconv.FormatInt(granted.ID, 16)}
 	}
 	switch r := request.(type) {
 	case *pb.TxnRequest:
 		executed, _ := response.(*pb.TxnResponse)
-		return txnObjects(nil, r, executed, executed == nil)
+		return txnObjects(nil, r, executed, func(read keyRange) bool { return executed == nil || s.recordsRange(read) })
 	case *pb.AlarmRequest:
 		return []string{r.Action.String() + " " + r.Alarm.String()}
 	case *pb.CompactionRequest:
@@ -114,7 +137,8 @@ func rangeName(r keyRange) string {
 }
 
 // txnObjects appends the writes of the branch that was executed or, if that is nil, of both branches.
-func txnObjects(names []string, r *pb.TxnRequest, executed *pb.TxnResponse, withReads bool) []string {
+// withRead, which may be nil, selects reads to append as well.
+func txnObjects(names []string, r *pb.TxnRequest, executed *pb.TxnResponse, withRead func(keyRange) bool) []string {
 	for i, branch := range [][]*pb.RequestOp{r.Success, r.Failure} {
 		if executed != nil && executed.Succeeded != (i == 0) {
 			continue
@@ -126,7 +150,7 @@ func txnObjects(names []string, r *pb.TxnRequest, executed *pb.TxnResponse, with
 			case *pb.RequestOp_RequestDeleteRange:
 				names = append(names, "delete "+rangeName(op.RequestDeleteRange))
 			case *pb.RequestOp_RequestRange:
-				if withReads {
+				if withRead != nil && withRead(op.RequestRange) {
 					names = append(names, "range "+rangeName(op.RequestRange))
 				}
 			case *pb.RequestOp_RequestTxn:
@@ -135,7 +159,7 @@ func txnObjects(names []string, r *pb.TxnRequest, executed *pb.TxnResponse, with
 					inner = executed.Responses[j].GetResponseTxn()
 				}
 				if op.RequestTxn != nil {
-					names = txnObjects(names, op.RequestTxn, inner, withReads)
+					names = txnObjects(names, op.RequestTxn, inner, withRead)
 				}
 			}
 		}

@@ -27,6 +27,7 @@ func (s *server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 	if err != nil {
 		return err
 	}
+	s.audit(stream.Context(), pb.KV_RangeStream_FullMethodName, r, nil, nil) // the interceptor does not see the request
 	start, size := 0, 0
 	for i, v := range result.Versions {
 		if size >= batchBytes {

@@ -199,6 +199,7 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest, t *etcd.Table) {
 		w.id = ws.nextID
 		ws.nextID++
 	}
+	ws.auditWatch(w, nil)
 	ws.watches[w.id] = w
 	ws.keyBytes += len(w.span.Key) + len(w.span.End)
 	ws.schedule(w)
@@ -243,7 +244,7 @@ func (ws *watchStream) authorize(w *watch) error {
 		err = ws.Store.Authorize(token, &etcd.Read{Op: etcd.Op{Range: &etcd.Range{Span: w.span}}})
 	}
 	if err = ws.clientError(ws.ctx, err); err != nil {
-		ws.audit(ws.ctx, pb.Watch_Watch_FullMethodName, &pb.WatchCreateRequest{Key: []byte(w.span.Key), RangeEnd: []byte(w.span.End)}, nil, err)
+		ws.auditWatch(w, err)
 	}
 	return err
 }

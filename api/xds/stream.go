@@ -217,6 +217,7 @@ func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest) er
 // deny records a denial, and returns the error that ends the stream.
 func (s *stream) deny(reason error, resources ...string) error {
 	r := audit.Record{Protocol: "xds", Source: s.address, Operation: "subscribe", Objects: resources, Result: audit.Denied}
+	r.User = audit.CertificateName(bounded.TLS(s.client.Context()))
 	s.config.Audit.Identify(&r, cmp.Or(s.token, s.config.Settings().DefaultToken))
 	s.config.Audit.Add(r)
 	return status.Error(codes.Unauthenticated, reason.Error())

@@ -31,11 +31,20 @@ func (c *conn) auditDenial(a access, opcode jute.Opcode, path string) {
 	c.audit(a, audit.Record{Operation: opcode.String(), Objects: []string{path}, Result: audit.Denied})
 }
 
-// auditMultiRead records the parts that the token denied, or whose znode's ACL does.
+// auditRead records a successful read if it returns data below audit_read_prefixes.
+func (c *conn) auditRead(a access, r *jute.Request) {
+	if r.Opcode == jute.GetData && c.server.config.Audit.RecordsKey(r.Path) {
+		c.audit(a, audit.Record{Operation: r.Opcode.String(), Objects: []string{r.Path}, Result: audit.OK})
+	}
+}
+
+// auditMultiRead records each part as it would a single read.
 func (c *conn) auditMultiRead(a access, tree *znode.Table, parts []jute.Request, denied []bool) {
 	for i := 0; i < len(parts) && c.server.config.Audit != nil; i++ {
 		if _, code := lookup(tree, a.caller, &parts[i]); denied[i] || code == znode.NoAuth {
 			c.auditDenial(a, parts[i].Opcode, parts[i].Path)
+		} else if code == znode.OK {
+			c.auditRead(a, &parts[i])
 		}
 	}
 }

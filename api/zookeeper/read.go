@@ -25,6 +25,7 @@ func (c *conn) read(r *jute.Request) {
 		}
 		return
 	}
+	defer c.auditRead(a, r)
 	// A node's row is replaced whenever its data or its children change.
 	var key any
 	size := resultSize(tree, r.Opcode, n)

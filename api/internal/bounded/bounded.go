@@ -7,6 +7,7 @@ package bounded
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"runtime"
 
@@ -45,6 +46,14 @@ func (c *Client) client() *Client { return c }
 func clientOf(ctx context.Context) *Client {
 	p, _ := peer.FromContext(ctx)
 	return p.Addr.(interface{ client() *Client }).client()
+}
+
+// TLS returns the TLS state of a call's connection, or nil. gRPC does not know it, because TLS ends in the listener.
+func TLS(ctx context.Context) *tls.ConnectionState {
+	if secure, ok := clientOf(ctx).socket.(*tls.Conn); ok {
+		return new(secure.ConnectionState())
+	}
+	return nil
 }
 
 // Codec is the option that lets a server send an [Encoded] message.
