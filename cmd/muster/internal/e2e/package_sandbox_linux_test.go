@@ -1,0 +1,60 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"syscall"
+	"testing"
+)
+
+// sandboxedAgent installs a single server whose script checks pass if the sandbox allows what checks need, and denies the rest.
+const sandboxedAgent = `sudo dpkg --install muster.deb
+sudo tee /etc/muster.d/test.hcl <<'END'
+audit_file = "/dev/stdout"
+log_file = "/var/log/muster/muster.log"
+enable_local_script_checks = true
+checks = [
+  { name = "processes", interval = "2s", args = ["pgrep", "systemd"] },
+  { name = "network", interval = "2s", args = ["sh", "-c", "ip address && curl -sf 127.0.0.1:8500/v1/status/leader"] },
+  { name = "files", interval = "2s", args = ["sh", "-c", "df / && mktemp"] },
+  { name = "jit", interval = "2s", args = ["python3", "-c", "import mmap; mmap.mmap(-1, 4096, prot=7)"] },
+  { name = "no-namespaces", interval = "2s", args = ["sh", "-c", "! unshare --user true"] },
+  { name = "no-setuid", interval = "2s", args = ["sh", "-c", "! chmod u+s $(mktemp)"] },
+]
+END
+sudo systemctl start muster`
+
+// TestPackageOnOneHost checks the units' sandboxes, the journal and logrotate.
+func TestPackageOnOneHost(t *testing.T) {
+	needPackage(t)
+	c := &packageCluster{hosts: map[string]*packageHost{}, homes: t.TempDir()}
+	if err := os.Chmod(c.homes, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	c.network = startIsolated(t, exec.Command("sleep", "infinity"), &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET})
+	inNetwork(t, c.network, "ip link add switch up type bridge")
+	c.boot(t, "server-1")
+	h := c.hosts["server-1"]
+	if out, err := exec.Command("install", "-m644", *debianPackage, filepath.Join(c.homes, h.name, "muster.deb")).CombinedOutput(); err != nil {
+		t.Fatalf("cannot copy the package: %v: %s", err, out)
+	}
+	h.must(t, sandboxedAgent)
+	h.await(t, `curl -s 127.0.0.1:8500/v1/agent/checks | jq -r '[.[] | select(.Status == "passing").Name] | sort | join(" ")'`,
+		"files jit network no-namespaces no-setuid processes\n")
+	h.must(t, "sudo systemctl start muster-backup && sudo ls /var/lib/muster-backup | grep snap")
+
+	h.must(t, "sudo logrotate --force /usr/share/doc/muster/examples/logrotate.conf && muster services register -name=rotated")
+	h.await(t, "sudo sh -c 'grep -l rotated /var/log/muster/muster.log /var/log/muster/muster.log.1'", "/var/log/muster/muster.log\n")
+	h.await(t, `sudo journalctl -o cat -u muster | grep '^{' | jq -r 'select(.objects == ["rotated"]).agent'`, "server-1\n")
+	h.must(t, `curl -sf -X PUT 127.0.0.1:8500/v1/agent/check/register -d '{"Name": "late", "TTL": "1s", "Status": "passing"}'`)
+	h.await(t, `sudo journalctl -o cat -u muster -p warning | grep -oE '\[(INFO|WARN)\]' | sort -u`, "[WARN]\n")
+
+	stricter := regexp.MustCompile("(?s)```ini\n(.*?)```").FindStringSubmatch(readPage(t, filepath.Join(sourceTop, "docs", "running.md")))
+	if stricter == nil {
+		t.Fatal("running.md has no stricter settings for the unit")
+	}
+	h.must(t, "sudo mkdir /etc/systemd/system/muster.service.d\nsudo tee /etc/systemd/system/muster.service.d/override.conf <<END\n"+stricter[1]+
+		"END\nsudo systemctl daemon-reload\nsudo systemctl restart muster\nsudo systemctl reload muster\nmuster kv put a b")
+}
