@@ -1,12 +1,14 @@
 package agent
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 
+	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/logging"
 	"github.com/muster-sd/muster/agent/systemd"
@@ -22,6 +24,10 @@ type reloader struct {
 	refusing []func(*config.Config) error
 	// follow lets the parts that cannot refuse have their settings.
 	follow func(next *config.Config)
+	// watch is called before a reload. Its result lists the changes that the configurations do not show.
+	watch func(old, next *config.Config) func() []config.Change
+	// certificates are those of the previous reload. The agent may have read new files by itself a moment before the next.
+	certificates map[certs.Source][sha256.Size]byte
 
 	load       func() (*config.Config, error) // reads the configuration anew; may be nil
 	supervisor *systemd.Manager
@@ -59,12 +65,14 @@ func (r *reloader) reload(c *config.Config) (config.Report, error) {
 // takeOver is reload for who holds the lock.
 func (r *reloader) takeOver(c *config.Config) (config.Report, error) {
 	old := r.running.Load()
+	effects := r.watch(old, c)
 	if err := inTurn(r.refusing, old, c); err != nil {
 		return config.Report{}, err
 	}
 	r.follow(c)
 	r.running.Store(c)
 	report := config.Compare(r.started, old, c)
+	report.Applied = append(report.Applied, effects()...)
 	log := r.logger.With(logging.ComponentKey, "reload")
 	for _, change := range report.Applied {
 		log.Info(PhraseReloaded, "key", change.Key, "change", change.Text,

@@ -13,7 +13,7 @@ import (
 // enableReload connects the components that apply settings while the agent runs.
 func (a *Agent) enableReload() {
 	r := a.reload
-	r.logger = a.logger
+	r.logger, r.watch, r.certificates = a.logger, a.watchReload, a.certs.Digests()
 	if a.dns != nil {
 		r.refusing = append(r.refusing, func(c *config.Config) error { return a.dns.Reload(dnsSettings(c)) })
 	}

@@ -1,0 +1,70 @@
+package agent
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health/check"
+)
+
+// watchReload records what a reload can change even if the configuration is the same. The returned function lists
+// the changes since.
+func (a *Agent) watchReload(old, next *config.Config) func() []config.Change {
+	services, checks := map[string]*catalog.Service{}, map[string]bool{}
+	for _, s := range a.local.Services() {
+		services[s.ID] = s
+	}
+	for _, c := range a.local.Checks() {
+		checks[c.ID] = true
+	}
+	return func() (changes []config.Change) {
+		var files, restoredServices, restoredChecks []string
+		digests := a.reload.certificates
+		a.reload.certificates = a.certs.Digests()
+		for source, digest := range a.reload.certificates {
+			if before, ok := digests[source]; ok && before != digest {
+				files = append(files, source.Path)
+			}
+		}
+		sameService := unchanged(old.Services, next.Services, func(r check.Registration) string { return r.Service.ID })
+		for _, s := range a.local.Services() {
+			if sameService[s.ID] && !reflect.DeepEqual(s, services[s.ID]) {
+				restoredServices = append(restoredServices, s.ID)
+			}
+		}
+		sameCheck := unchanged(old.Checks, next.Checks, func(d check.Definition) string { return d.ID })
+		for _, c := range a.local.Checks() {
+			if !checks[c.ID] && (sameCheck[c.ID] || sameService[c.ServiceID] && !slices.ContainsFunc(next.Checks, func(d check.Definition) bool { return d.ID == c.ID })) {
+				restoredChecks = append(restoredChecks, c.ID)
+			}
+		}
+		const restored = "restored from the configuration"
+		return slices.Concat(listChange("checks", restored, restoredChecks), listChange("services", restored, restoredServices),
+			listChange("tls", "with new certificates since the last reload", files))
+	}
+}
+
+// unchanged returns the IDs of the definitions that are equal in both lists.
+func unchanged[D any](old, next []D, id func(D) string) map[string]bool {
+	before, same := map[string]D{}, map[string]bool{}
+	for _, d := range old {
+		before[id(d)] = d
+	}
+	for _, d := range next {
+		same[id(d)] = reflect.DeepEqual(before[id(d)], d)
+	}
+	return same
+}
+
+func listChange(key, what string, names []string) []config.Change {
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	shown := strings.Join(names[:min(len(names), config.MaxShown)], ", ")
+	return []config.Change{{Key: key, Text: fmt.Sprintf("%d %s (%.500s)", len(names), what, shown)}}
+}
