@@ -87,6 +87,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Why: &explain.Explainer{
 			Store: s, Local: registry, Services: registry.Services, Pool: g.pool, Datacenter: c.Datacenter, Node: c.NodeName, Zone: c.Zone(), XDSOmits: xdsOmits(c),
 			OnlyPassing: onlyPassing,
+			Access:      s.Access(),
 			DNS:         func() *dnsserver.Server { return dns },
 		},
 

@@ -39,6 +39,9 @@ func catalogWhy(c *call) (any, error) {
 		if reasons.History.Begins > 0 {
 			hint = ": " + reasons.History.Text
 		}
+		for _, reason := range reasons.Bridges {
+			hint += ". " + reason
+		}
 		if c.h.Access != nil { // for every token, so that it does not reveal hidden instances
 			hint += ". ACLs hide an instance unless the token has service:read on the service and node:read on its node"
 		}

@@ -51,6 +51,8 @@ type ServiceReasons struct {
 	Zone string `json:",omitempty"`
 	// LocalOnly lists the agent's own instances that are missing from the catalog.
 	LocalOnly []*LocalOnlyInstance `json:",omitempty"`
+	// Bridges says why bridges omit instances, if the caller has operator:read.
+	Bridges []string `json:",omitempty"`
 }
 
 // LocalOnlyInstance is an instance that is registered with the agent, but is not in the catalog.
@@ -111,6 +113,10 @@ type DNSReasons struct {
 	LocalOnly []*LocalOnlyInstance `json:",omitempty"`
 	// Suggestion is the name that the caller probably meant, if Name lacks the domain.
 	Suggestion string `json:",omitempty"`
+	// Stale says why the answer may be out of date.
+	Stale string `json:",omitempty"`
+	// Hidden names a permission that the caller lacks. DNS clients may then get another code and more records.
+	Hidden string `json:",omitempty"`
 }
 
 // DNSRecord is a record of a reply.

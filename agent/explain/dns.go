@@ -20,7 +20,7 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	if server == nil {
 		return nil, mvcc.Meta{}, &mvcc.Error{Code: mvcc.Invalid, Text: "this agent does not serve DNS: ports.dns is -1, or no DNS address is configured"}
 	}
-	seen := &seenByBoth{caller: e.Store, token: o.Token, answers: map[string]any{}}
+	seen := &seenByBoth{Explainer: e, token: o.Token, answers: map[string]any{}}
 	x, err := server.Explain(ctx, seen.through, name, kind)
 	if err != nil {
 		return nil, mvcc.Meta{}, &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
@@ -39,6 +39,9 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	if seen.unknown != "" {
 		out.Service, out.Text = "", fmt.Sprintf("unknown datacenter %q; the local datacenter is %q", seen.unknown, e.Datacenter)
 	}
+	if seen.dnsErr != nil && seen.first == nil {
+		out.Text = "no server can evaluate the query, and the agent has no usable cached answer: " + seen.dnsErr.Error()
+	}
 	if seen.callerErr == nil && out.Text == "" {
 		err = e.dnsInstances(ctx, out, x, seen, o)
 	}
@@ -48,6 +51,7 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	if out.Text == "" && len(out.Answers) == 0 {
 		out.Text = emptyReply(out)
 	}
+	out.Stale, out.Hidden = seen.staleness(), seen.hidden(ctx, x.Service)
 	return out, seen.meta, nil
 }
 
@@ -116,11 +120,10 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 	if o.Mode == mvcc.Default { // DNS may answer without a leader
 		o.Mode = seen.options.Mode
 	}
-	all, meta, err := api.Read[[]health.Entry](ctx, e.Store, o, &health.ServiceQuery{Service: out.Service})
+	all, err := seen.instances(ctx, o, out.Service)
 	if err != nil {
 		return err
 	}
-	seen.meta.Filtered = seen.meta.Filtered || meta.Filtered
 	if !mvcc.IsRemote(o.Datacenter, e.Datacenter) {
 		out.LocalOnly = e.localOnly(out.Service, setOf(all))
 	}

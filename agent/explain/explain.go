@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/state"
@@ -39,6 +40,8 @@ type Pool interface {
 type Explainer struct {
 	Store api.Reader
 	Local Local
+	// Access is nil if ACLs are disabled.
+	Access *access.Access
 	// Services lists the instances of Local. It may be nil.
 	Services func() []*catalog.Service
 	Pool     Pool
@@ -86,6 +89,7 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 	if !x.remote {
 		out.Zone, out.LocalOnly = x.distribution.ZoneText(x.Zone), e.localOnly(service, inCatalog)
 	}
+	out.Bridges = e.bridgeReasons(ctx, o, service, len(found.Instances) == 0)
 	for i := range found.Gone {
 		out.Removed = append(out.Removed, x.removed(&found.Gone[i]))
 	}

@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -15,7 +16,7 @@ import (
 // seenByBoth is a DNS lookup restricted to data that both the DNS token and the caller's token can
 // read. It caches each query, so that all parts of an explanation use the same results.
 type seenByBoth struct {
-	caller  api.Reader
+	*Explainer
 	token   string
 	dns     dnsserver.Lookup
 	options mvcc.ReadOptions // the DNS server's options for the queried name
@@ -25,6 +26,8 @@ type seenByBoth struct {
 	meta  mvcc.Meta
 	// callerErr is the error from a read with the caller's token.
 	callerErr error
+	// outage is set once the servers have failed to respond, and dnsErr if DNS has no cached result either.
+	outage, dnsErr error
 	// unknown is the datacenter in the queried name, if it does not exist.
 	unknown string
 }
@@ -43,9 +46,10 @@ func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 	if s.first == nil {
 		s.options = o
 	}
-	forCaller := o
-	forCaller.Token = s.token
-	allowed, meta, err := s.caller.Read(ctx, forCaller, q)
+	allowed, meta, err := s.readAsCaller(ctx, o, q)
+	if s.dnsErr != nil {
+		return nil, meta, s.dnsErr
+	}
 	if err != nil {
 		if mvcc.CodeOf(err) != mvcc.NoPath {
 			s.callerErr = err
@@ -67,6 +71,37 @@ func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 		s.first = answer
 	}
 	return answer, s.meta, nil
+}
+
+// readAsCaller evaluates a query with the caller's token. If the servers of this datacenter do not respond, it filters
+// the result that DNS has cached.
+func (s *seenByBoth) readAsCaller(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	o.Token = s.token
+	if mvcc.IsRemote(o.Datacenter, s.Datacenter) {
+		return s.Store.Read(ctx, o, q)
+	}
+	if s.outage == nil {
+		limited, cancel := context.WithTimeout(ctx, serverTimeout)
+		defer cancel()
+		result, meta, err := s.Store.Read(limited, o, q)
+		if code := mvcc.CodeOf(err); err == nil || code == mvcc.Denied || code == mvcc.Invalid || code == mvcc.NoPath {
+			return result, meta, err
+		}
+		s.outage = err
+	}
+	if err := cmp.Or(s.callerErr, s.dnsErr); err != nil {
+		return nil, mvcc.Meta{}, err
+	}
+	caller, err := s.permissions(ctx, s.token)
+	if err != nil {
+		return nil, mvcc.Meta{}, fmt.Errorf("no server can validate your token, but DNS may still answer from the agent's cache (try dig): %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
+	defer cancel()
+	o.Token = "" // the lookup adds the DNS token
+	own, meta, err := s.dns.Read(ctx, o, q)
+	s.dnsErr, meta.Filtered = err, false
+	return readable(own, caller), meta, err
 }
 
 // common returns the intersection of two results of the same query.
@@ -101,9 +136,31 @@ func common(own, allowed any) any {
 
 // visible returns the instances that both tokens can read, regardless of tags.
 func (s *seenByBoth) visible(ctx context.Context, service string) (map[instance]bool, error) {
+	if s.outage != nil {
+		return setOf(s.cached()), nil
+	}
 	answer, _, err := s.Read(ctx, s.options, &health.ServiceQuery{Service: service})
 	if err != nil {
 		return nil, err
 	}
 	return setOf(answer.([]health.Entry)), nil
+}
+
+// instances returns the instances of a service that the caller can read. In an outage, only those of the queried name are known.
+func (s *seenByBoth) instances(ctx context.Context, o mvcc.ReadOptions, service string) ([]health.Entry, error) {
+	if s.outage != nil {
+		return s.cached(), nil
+	}
+	all, meta, err := api.Read[[]health.Entry](ctx, s.Store, o, &health.ServiceQuery{Service: service})
+	s.meta.Filtered = s.meta.Filtered || meta.Filtered
+	return all, err
+}
+
+// cached returns the instances in the result for the queried name.
+func (s *seenByBoth) cached() []health.Entry {
+	if query, _ := s.first.(*prepared.Found); query != nil {
+		return query.Entries
+	}
+	entries, _ := s.first.([]health.Entry)
+	return entries
 }

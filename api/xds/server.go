@@ -23,13 +23,13 @@ type Server struct {
 	feeds   *feeds
 	streams atomic.Int64
 
-	rejections, denials, failures rate.Sometimes
+	rejections, denials, failures, misnamed rate.Sometimes
 }
 
 // New returns a Server.
 func New(c Config) *Server {
 	s := &Server{config: c, feeds: newFeeds(c)}
-	s.rejections.Interval, s.denials.Interval, s.failures.Interval = logInterval, logInterval, logInterval
+	s.rejections.Interval, s.denials.Interval, s.failures.Interval, s.misnamed.Interval = logInterval, logInterval, logInterval, logInterval
 	return s
 }
 

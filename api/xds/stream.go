@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
@@ -257,6 +258,9 @@ func (s *stream) sendAssignments(ctx context.Context) error {
 		}
 		if u.assignment == sub.sent {
 			continue
+		}
+		if sub.sent == nil && (strings.Contains(name, ":") || strings.Contains(name, ".service.")) {
+			s.warn(&s.misnamed, "a client's resource name looks like a DNS name or has a port; use SERVICE or TAG.SERVICE", "from", s.address, "resource", name)
 		}
 		sub.sent, batch, size = u.assignment, append(batch, u.assignment), size+len(u.assignment.Value)
 		if size >= batchBytes {

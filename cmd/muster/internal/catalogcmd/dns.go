@@ -72,6 +72,8 @@ type dnsResponse struct {
 	}
 	LocalOnly  []localOnlyInstance `json:",omitempty"`
 	Suggestion string              `json:",omitempty"`
+	Stale      string              `json:",omitempty"`
+	Hidden     string              `json:",omitempty"`
 }
 
 func (r *dnsRunner) Run(streams cli.Streams, args []string) error {
@@ -130,6 +132,8 @@ func (a *dnsResponse) print(w io.Writer) error {
 	switch {
 	case len(a.Answers) > 0:
 		line("%s %s: %s from agent %s over TCP.", cli.Printable(a.Name), cli.Printable(a.Type), records(len(a.Answers)), cli.Printable(a.Agent))
+	case a.Hidden != "":
+		line("%s %s: no answer is visible to your token.", cli.Printable(a.Name), cli.Printable(a.Type))
 	case a.Code == "":
 		line("%s %s: %s.", cli.Printable(a.Name), cli.Printable(a.Type), cli.Printable(a.Text))
 	default:
@@ -137,6 +141,13 @@ func (a *dnsResponse) print(w io.Writer) error {
 	}
 	for _, r := range a.Answers {
 		line("  %s %d %s %s", cli.Printable(r.Name), r.TTL, cli.Printable(r.Type), cli.Printable(r.Data))
+	}
+	if a.Stale != "" {
+		line("\nThe answer may be stale: %s. For the cause, run: muster doctor", cli.Printable(a.Stale))
+	}
+	if a.Hidden != "" {
+		line("\nACLs may hide records: %s. DNS clients use the agent's DNS token instead.", cli.Printable(a.Hidden))
+		line("To see their answer, use dig, or pass another token with -token-file.")
 	}
 	left := 0
 	for _, in := range a.Instances {
@@ -155,7 +166,7 @@ func (a *dnsResponse) print(w io.Writer) error {
 		line("\n%s on %s is not in the catalog: %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(in.Cause))
 		line("  To fix this, %s.", cli.Printable(in.Fix))
 	}
-	if a.TTLFrom != "" {
+	if a.TTLFrom != "" && (a.Hidden == "" || len(a.Answers) > 0) {
 		line("\nTTL: %s.", a.ttl())
 	}
 	for _, r := range a.Replies {

@@ -74,6 +74,7 @@ type whyResponse struct {
 	History     whyHistory
 	Zone        string              `json:",omitempty"`
 	LocalOnly   []localOnlyInstance `json:",omitempty"`
+	Bridges     []string            `json:",omitempty"`
 }
 
 // localOnlyInstance is registered with the agent, but is not in the catalog.

@@ -44,6 +44,9 @@ func (r *whyReport) print(w io.Writer) error {
 	if r.response.Zone != "" {
 		r.line("%s.", cli.Printable(r.response.Zone))
 	}
+	for _, reason := range r.response.Bridges {
+		r.line("%s.", cli.Printable(reason))
+	}
 	for _, in := range r.response.LocalOnly {
 		r.line("")
 		r.line("%s on %s is NOT IN THE CATALOG.", cli.Printable(in.ServiceID), cli.Printable(in.Node))

@@ -1,0 +1,49 @@
+package explain
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/bridge"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// maxBridgeReasons is the number of skipped entries that are repeated for each bridge.
+const maxBridgeReasons = 5
+
+// bridgeReasons returns why bridges omit instances of a service. If the service is missing, it also names the bridges that
+// might know it by another name. The result is empty unless the caller may list the bridges.
+func (e *Explainer) bridgeReasons(ctx context.Context, o mvcc.ReadOptions, service string, missing bool) []string {
+	o.Index = 0
+	bridges, _, _ := api.Read[[]bridge.Info](ctx, e.Store, o, &bridge.List{})
+	var certain, possible []string
+	for _, info := range bridges {
+		b, listed := info.Bridge, len(certain)
+		for _, s := range b.Status.Skipped {
+			if concerns(s, service) && len(certain)-listed < maxBridgeReasons {
+				certain = append(certain, fmt.Sprintf("Bridge %s skips %s: %s", b.Name, s.Path, s.Reason))
+			}
+		}
+		if b.Status.Frozen != "" {
+			possible = append(possible, fmt.Sprintf("Bridge %s is frozen, and adds no service: %s", b.Name, b.Status.Frozen))
+		} else if b.Status.SkippedCount > 0 {
+			possible = append(possible, fmt.Sprintf(`Bridge %s skips entries with other names; see "muster bridge read %[1]s"`, b.Name))
+		}
+	}
+	if missing && len(certain) == 0 {
+		return possible
+	}
+	return certain
+}
+
+// concerns reports whether the path of a skipped entry, or the reason, names a service.
+func concerns(s bridge.Skipped, service string) bool {
+	label := strings.NewReplacer(".", "-", "_", "-", ":", "-")
+	return strings.Contains(s.Reason, strconv.Quote(service)) || slices.ContainsFunc(strings.Split(s.Path, "/"), func(part string) bool {
+		return strings.EqualFold(label.Replace(part), label.Replace(service))
+	})
+}

@@ -1,0 +1,91 @@
+package explain
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+const (
+	// serverTimeout is how long the explanation of a DNS answer waits for a server before it uses the agent's caches.
+	serverTimeout = 3 * time.Second
+	// staleAge is the time since the last contact with the leader from which an answer is called stale.
+	staleAge = 5 * time.Second
+)
+
+// permissions resolves a token, in an outage by the ACL down policy. The result is nil if ACLs are disabled.
+func (e *Explainer) permissions(ctx context.Context, token string) (*acl.Asker, error) {
+	if e.Access == nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
+	defer cancel()
+	return e.Access.Asker(ctx, token)
+}
+
+// readable filters the result of a DNS lookup as a server would for the caller.
+func readable(result any, caller *acl.Asker) any {
+	if caller == nil {
+		return result
+	}
+	sees := func(n *catalog.Node, s *catalog.Service) bool {
+		return (n == nil || caller.Decide(acl.Node, n.Name, acl.Read).Allowed) &&
+			(s == nil || caller.Decide(acl.Service, s.Name, acl.Read).Allowed && caller.Decide(acl.Node, s.Node, acl.Read).Allowed)
+	}
+	switch r := result.(type) {
+	case []health.Entry:
+		return slices.DeleteFunc(slices.Clone(r), func(e health.Entry) bool { return !sees(e.Node, e.Service) })
+	case *prepared.Found:
+		if r == nil || !caller.Decide(acl.Service, r.Service, acl.Read).Allowed {
+			return (*prepared.Found)(nil)
+		}
+		return r.Keep(func(e health.Entry) bool { return sees(e.Node, e.Service) })
+	case *catalog.Node:
+		if !sees(r, nil) {
+			return (*catalog.Node)(nil)
+		}
+	case *catalog.AddressOwner:
+		if r != nil && !sees(r.Node, r.Service) {
+			return (*catalog.AddressOwner)(nil)
+		}
+	}
+	return result
+}
+
+// staleness says why the answer may be out of date, or returns "".
+func (s *seenByBoth) staleness() string {
+	switch {
+	case s.first == nil:
+	case s.outage != nil:
+		return "no server responds, so the agent answers from its cache"
+	case !s.meta.KnownLeader:
+		return "the answering server has no leader, and misses recent changes"
+	case s.meta.LastContact > staleAge:
+		return fmt.Sprintf("the answering server last heard from the leader %v ago", s.meta.LastContact.Round(time.Second))
+	}
+	return ""
+}
+
+// hidden says which permission the caller lacks to see the whole answer, or returns "". It does not reveal whether the name exists.
+func (s *seenByBoth) hidden(ctx context.Context, service string) string {
+	if s.first == nil || mvcc.IsRemote(s.options.Datacenter, s.Datacenter) {
+		return ""
+	}
+	switch caller, _ := s.permissions(ctx, s.token); {
+	case caller == nil:
+	case service != "" && !caller.Decide(acl.Service, service, acl.Read).Allowed:
+		return fmt.Sprintf("your token lacks service:read on %q", service)
+	case !caller.AllowsAnyBelow(acl.Node, "", acl.Read):
+		return "your token lacks node:read"
+	case service != "" && s.token != "" && s.meta.Filtered: // as the response header says
+		return "your token lacks node:read on some nodes"
+	}
+	return ""
+}
