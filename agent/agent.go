@@ -16,6 +16,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/doctor"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/local"
@@ -122,6 +123,7 @@ type process struct {
 	telemetry  *telemetry.Registry
 	monitors   *logging.Monitors
 	audit      *audit.Log // nil without audit_file
+	incidents  doctor.Incidents
 	copied     forward.CopyCounts
 	memory     *memory.Detector
 	budget     *memory.Budget // for requests and responses
@@ -148,6 +150,7 @@ func New(o Options) (*Agent, error) {
 	if a.network.Dial == nil {
 		a.network.Dial = dialFrom(o.Config.BindAddr)
 	}
+	a.logger = a.incidents.Attach(a.logger)
 	a.reload.running.Store(o.Config)
 	a.undo.push("sockets", a.sockets.Close) // those that were passed in
 	go a.supervisor.ExtendStart(a.undo.context("supervision"))
@@ -224,6 +227,7 @@ func (a *Agent) open(replayed func()) (err error) {
 	a.watches.Load(p.config.Watches)
 	a.ports.connect(p, a.access, a.gossipLayer, a.forward, a.replica, a.store, a.archives)
 	a.enableReload()
+	a.doctor.Surveyor.Prober = a.newProber()
 	return nil
 }
 

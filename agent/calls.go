@@ -34,7 +34,10 @@ func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *c
 	p.undo.push("RPC client", calls.rpcClient.Close)
 	calls.forward = forward.New(forward.Config{
 		ID: n.id, Datacenter: c.Datacenter, Pool: g.members, Calls: countedCalls{calls.rpcClient, p.telemetry},
-		Admit: g.versions.Admit, Measure: p.telemetry.Command, Exceeded: func() { p.telemetry.Count("client.rpc.exceeded") },
+		Admit: g.versions.Admit, Measure: p.telemetry.Command, Exceeded: func() {
+			p.telemetry.Count("client.rpc.exceeded")
+			p.incidents.RateLimited()
+		},
 		Hold: c.RPCHoldTimeout, Now: p.network.now, TimeoutFactor: calls.rpcClient.TimeoutFactor,
 	})
 	limitForward(calls.forward, c)

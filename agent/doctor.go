@@ -12,24 +12,18 @@ import (
 
 // newDoctor returns the component that examines the datacenter, and responds to the examinations of others.
 func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raftLayer, v *serverServices, st *store.Store, late *later) *doctor.Doctor {
-	report := func(ctx context.Context) doctor.Report {
+	report := func(context.Context) doctor.Report {
 		c := *p.config // a reload changes no listener, but does change the TLS settings
 		c.TLS = p.reload.running.Load().TLS
 		r := doctor.Report{
 			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.Exposures(), Rejected: late.local.Rejections(),
+			Saves: v.archives.Saves(),
 		}
 		if at := g.pool.Addr(); !at.Addr().IsLoopback() && !(g.pool.Encrypted() && c.EncryptVerifyIncoming) {
 			r.Exposed = append(r.Exposed, config.Exposure{
 				Problem: fmt.Sprintf("any client that can reach %s can join the gossip pool", at),
 				Fix:     `set encrypt to the same key from "muster keygen" on all agents, and leave encrypt_verify_incoming enabled`,
 			})
-		}
-		if tokens := n.access.tokens; tokens != nil {
-			var dns *string
-			if len(c.DNSAddrs) > 0 {
-				dns = new(tokens.DNS())
-			}
-			r.Tokens = doctor.CheckTokens(ctx, st.Access(), tokens.Agent(), dns)
 		}
 		if s.replica != nil {
 			if own, lowest := v.inspector.MemoryLimits(); own.Bytes == lowest.Bytes { // otherwise a smaller server is the cause
@@ -50,4 +44,16 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 			Inbox: g.surveys, Members: g.members, Servers: calls.forward, Server: c.Server, Report: report, Now: p.network.now,
 		},
 	}
+}
+
+// newProber returns the part of the doctor that tests this agent. All other components must exist.
+func (a *Agent) newProber() *doctor.Prober {
+	p := &doctor.Prober{
+		Started: a.config, Running: a.reload.running.Load, Load: a.reload.load, Members: a.members, Client: a.rpcClient, Server: a.rpcServer,
+		Certs: a.certs, Local: a.local, Sockets: &a.sockets, Incidents: &a.incidents, Dir: a.dir, Tokens: a.access.tokens, Access: a.store.Access(),
+	}
+	if a.dns != nil {
+		p.Recursors = a.dns.TestRecursors
+	}
+	return p
 }

@@ -131,11 +131,11 @@ func testDoctorWithoutLeader(t *testing.T) {
 	if err := left.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	awaitFindings(t, client, "?token=uncached", "error quorum /", "unchecked all")
+	awaitFindings(t, client, "?token=uncached", "error quorum /", "error network /", "unchecked all")
 
 	// After a restart, a server cannot validate tokens until there is a leader.
 	left.Rerun()
-	awaitFindings(t, left, "", "error quorum /", "unchecked all")
+	awaitFindings(t, left, "", "error quorum /", "error network /", "unchecked all")
 	agenttest.Eventually(t, "the recovery token works", func() error {
 		if err := left.GetJSON(t.Context(), "/v1/operator/doctor?token="+recovery, &d); err != nil || len(d.Findings) < 2 || d.Findings[1].Check != "server" {
 			return fmt.Errorf("got %+v, %v", d, err)
@@ -152,7 +152,7 @@ func testDoctorNamesASilentAgent(t *testing.T) {
 	awaitFindings(t, asked, "", "warning quorum /")
 	c.Net.Part([]string{silent.Name}, []string{c.Servers[0].Name})
 	defer c.Net.Heal()
-	d := awaitFindings(t, asked, "", "warning quorum /", "warning member /", "unchecked agent")
+	d := awaitFindings(t, asked, "", "warning quorum /", "warning network "+silent.Name+"/", "unchecked agent")
 	if !strings.Contains(d.Findings[1].Summary, silent.Name) {
 		t.Errorf("%s is not named: %s", silent.Name, d.Findings[1].Summary)
 	}

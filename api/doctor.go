@@ -20,7 +20,11 @@ type Diagnosis struct {
 	// Findings are sorted with outages first.
 	Findings  []Finding
 	Unchecked []Unchecked
+	Notes     []Note `json:",omitempty"`
 }
+
+// Note is a fact that may explain a problem, but also occurs in a healthy cluster.
+type Note struct{ Check, Text string }
 
 // Severity is the urgency of a finding.
 type Severity string
@@ -41,6 +45,8 @@ type Finding struct {
 	Summary string
 	// Fix describes the remedy, and Command is the shell command for it.
 	Fix, Command string
+	// RunOn names the host on which Command must be run. It is empty if any host with access to the API will do.
+	RunOn string `json:",omitempty"`
 }
 
 // Unchecked describes a part of the examination that was impossible.

@@ -37,3 +37,6 @@ const (
 
 // spillingProtocol is the first protocol version whose servers keep the upload of a restore on disk.
 const spillingProtocol = 9
+
+// keptSaves is the number of snapshots whose time is remembered. It suffices to recognize a schedule.
+const keptSaves = 4

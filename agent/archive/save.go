@@ -48,6 +48,7 @@ type Config struct {
 type Archiver struct {
 	Config
 	uploads uploads
+	saves   history
 	// restoring is full while this server passes a snapshot through the log.
 	restoring chan struct{}
 }
@@ -69,13 +70,17 @@ func (a *Archiver) Save(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc
 		router.Handler = a.AnswerSave
 	}
 	var to io.Writer
-	return router.Stream(ctx, o, method.Save, nil, func(r rpc.Reply) error {
+	err := router.Stream(ctx, o, method.Save, nil, func(r rpc.Reply) error {
 		if to == nil {
 			to = begin(r.Meta)
 		}
 		_, err := to.Write(r.Body)
 		return err
 	})
+	if err == nil && !mvcc.IsRemote(o.Datacenter, a.Servers.Datacenter) {
+		a.saves.add()
+	}
+	return err
 }
 
 // AnswerSave serves a save RPC by streaming a snapshot to the caller.

@@ -106,6 +106,18 @@ func (d *disputes) undecided(c candidate) bool {
 	return false
 }
 
+// findClone logs a refusal on a server if a member runs at its old address and at a new one.
+func (d *disputes) findClone(holder, c candidate) {
+	if !d.self.server {
+		return
+	}
+	d.waiting.run(incarnationKey{c.at.String(), c.meta.incarnation}, func() {
+		if d.answers(holder) && d.answers(c) {
+			_ = d.admission.refuse(c, fmt.Errorf("another agent with the name %q and the node ID %s is running at %s", c.name, c.meta.tags["id"], holder.at))
+		}
+	})
+}
+
 // checkClaim looks at a member of a pool that this one joins, or that joins this one, for
 // a claim on this member's own name or ID.
 func (d *disputes) checkClaim(c candidate) error {

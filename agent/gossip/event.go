@@ -4,7 +4,10 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
+	"net/netip"
 	"time"
+
+	"github.com/hashicorp/memberlist"
 )
 
 // eventKey tells events apart.
@@ -63,6 +66,22 @@ func (e *events) broadcast(kind byte, payload []byte) error {
 	e.take(m)
 	e.table.mu.Unlock()
 	e.tellAll(m)
+	return nil
+}
+
+// directEvent is the ID of events that only their recipient hears.
+const directEvent = 0
+
+// sendTo sends an event to one member.
+func (e *events) sendTo(to netip.AddrPort, kind byte, payload []byte) error {
+	if len(payload) > MaxEvent {
+		return fmt.Errorf("cannot send an event of %d bytes: the limit is %d", len(payload), MaxEvent)
+	}
+	e.table.mu.Lock()
+	m := e.table.say(kindEvent, incarnationKey{e.self.name, e.self.incarnation})
+	e.table.mu.Unlock()
+	m.id, m.event, m.payload = directEvent, kind, payload
+	e.send([]memberlist.Address{{Addr: to.String()}}, m)
 	return nil
 }
 

@@ -179,3 +179,9 @@ const (
 	// maxAhead is how far a clock may be ahead of this member's and be believed.
 	maxAhead = 1 << 32
 )
+
+// [Pool.TestPath] sends up to pathPings UDP pings. A path that drops lossyPings of them is lossy.
+const (
+	pathPings  = 20
+	lossyPings = 3
+)

@@ -44,6 +44,8 @@ type Pool struct {
 	keyring   *keyring
 
 	coordinates *coordinates
+	// sealsOutgoing is set if messages are encrypted once there is a key.
+	sealsOutgoing bool
 
 	ran atomic.Bool // whether Run was called
 	// ending serializes Leave, SetTags and Close. It is held during network waits, where a mutex
@@ -116,7 +118,7 @@ func newPool(cfg Config) (*Pool, error) {
 	table := newTable(self, timing.LeftTimeout, cfg.ReconnectTimeout)
 	c := &common{messenger: newMessenger(timing.RetransmitMult, table, tasks, cfg.Logger), self: self, timing: timing, limit: limit}
 
-	p := &Pool{common: c, admission: &admission{c}, ending: make(chan struct{}, 1)}
+	p := &Pool{common: c, admission: &admission{c}, sealsOutgoing: cfg.VerifyOutgoing, ending: make(chan struct{}, 1)}
 	p.chronicle = &chronicle{common: c, shunned: shunned, subscribers: map[chan struct{}]struct{}{}}
 	table.observer = p.chronicle
 	p.transport = &transport{
@@ -270,7 +272,7 @@ func (p *Pool) take(m message) (news bool) {
 	case kindAlive:
 		return p.table.takeRefutation(m, now)
 	case kindEvent:
-		return p.events.take(m)
+		return p.events.take(m) && m.id != directEvent
 	case kindReport:
 		return p.table.takeReport(m, now)
 	case kindHeard:

@@ -1,9 +1,6 @@
 package gossip
 
 import (
-	"crypto/aes"
-	"crypto/cipher"
-
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
@@ -25,15 +22,7 @@ func (p *Pool) throttle(packet []byte) {
 // plaintext decrypts a packet, or returns it unchanged if it is not encrypted with the key.
 // memberlist writes a version byte, the nonce and the AES-GCM ciphertext.
 func plaintext(packet, key []byte) []byte {
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		return packet
-	}
-	gcm, err := cipher.NewGCMWithRandomNonce(block)
-	if err != nil {
-		return packet
-	}
-	plain, err := gcm.Open(nil, nil, packet[1:], nil)
+	plain, err := newGCM(key).Open(nil, nil, packet[1:], nil)
 	if err != nil {
 		return packet
 	}

@@ -19,6 +19,7 @@ type limitedListener struct {
 	mu       sync.Mutex
 	limit    int                   // zero or below is none
 	refused  map[net.Conn]struct{} // connections that are being sent a refusal
+	last     Refusal
 	closed   bool
 	refusals sync.WaitGroup
 	// secure begins TLS with who is refused. It is nil if clients speak without TLS.
@@ -98,6 +99,7 @@ func (l *limitedListener) Close() error {
 func (l *limitedListener) refuse(c net.Conn, reason error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.last = Refusal{time.Now(), ClientAddr(c), reason}
 	if l.closed || len(l.refused) == maxRefusals {
 		_ = c.Close()
 		return

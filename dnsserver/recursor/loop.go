@@ -17,21 +17,31 @@ func (c *Client) probe(s *server) {
 	if !s.dueForProbe(time.Now()) {
 		return
 	}
-	name := strings.ToLower(rand.Text()) + probeDomain
-	c.mu.Lock()
-	c.probes[name] = s
-	c.mu.Unlock()
+	q := c.beginProbe(s)
 	go func() {
-		q := Question{Name: name, Type: dns.TypeA, Class: dns.ClassINET, Flags: RecursionDesired}
 		_, err := c.exchange(s, q, false)
-		c.mu.Lock()
-		_, unseen := c.probes[name]
-		delete(c.probes, name)
-		c.mu.Unlock()
-		if unseen && err == nil {
+		if !c.endProbe(q) && err == nil {
 			s.setLoops(false)
 		}
 	}()
+}
+
+// beginProbe returns a question that is recognized if it comes back.
+func (c *Client) beginProbe(s *server) Question {
+	name := strings.ToLower(rand.Text()) + probeDomain
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.probes[name] = s
+	return Question{Name: name, Type: dns.TypeA, Class: dns.ClassINET, Flags: RecursionDesired}
+}
+
+// endProbe reports whether the question came back.
+func (c *Client) endProbe(q Question) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, unseen := c.probes[q.Name]
+	delete(c.probes, q.Name)
+	return !unseen
 }
 
 // suspect has the servers tried for a loop if a question that came back, or that somebody else asks

@@ -1,8 +1,10 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/bridge"
@@ -12,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// checkServices reports the services for which DNS has no instance.
+// checkServices reports the services for which DNS has no instance, or omits some because of their checks.
 func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findings) {
 	summary, meta, err := api.Read[*health.Summary](ctx, d.Store, o, &health.SummaryQuery{})
 	if err != nil {
@@ -25,9 +27,16 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 	if !meta.KnownLeader {
 		f.skip(checkService, "Without a leader, the catalog does not show recent changes of health.")
 	}
+	degraded := 0
 	for _, s := range summary.Services {
 		if s.Counts.Passing > s.Drained {
-			continue
+			if s.Counts.Critical == 0 {
+				continue
+			}
+			if degraded++; degraded > maxPerCheck {
+				f.skip(checkService, "Only the first %d services with failing instances were examined.", maxPerCheck)
+				continue
+			}
 		}
 		entries, meta, err := api.Read[[]health.Entry](ctx, d.Store, o, &health.ServiceQuery{Service: s.Name})
 		if err != nil {
@@ -36,6 +45,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		}
 		available := health.Distribute(entries, health.Caller{OnlyPassing: d.OnlyPassing()}).First() != nil
 		out := api.Finding{Check: checkService, Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + operand(s.Name)}
+		failing, example := failingChecks(entries, d.OnlyPassing())
 		switch {
 		case len(entries) == 0 || meta.Filtered: // an available instance may be hidden
 			continue
@@ -45,11 +55,45 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		case s.FailOpen:
 			out.Severity = api.SeverityWarning
 			out.Summary = fmt.Sprintf("Service %s is failing open, so clients get instances that fail their checks.", s.Name)
+		case failing > 0:
+			out.Severity = api.SeverityWarning
+			out.Summary = fmt.Sprintf("Service %s has %d of %d instances that fail their checks.", s.Name, failing, len(entries))
 		default:
+			if example != "" {
+				f.note(checkService, "Service %s has unavailable instances.%s", s.Name, example)
+			}
 			continue
 		}
+		out.Summary += example
 		f.add(out)
 	}
+}
+
+// failingChecks counts the instances that are excluded by a check other than maintenance or their agent's liveness. example is a
+// sentence about such a check, or else about one of the others.
+func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, example string) {
+	for _, e := range entries {
+		if e.Drained() {
+			continue
+		}
+		var own, other string
+		for _, c := range e.Checks {
+			switch {
+			case c.Status == health.Passing || c.Status == health.Warning && !onlyPassing:
+			case c.ID == health.NodeMaintenance || strings.HasPrefix(c.ID, health.ServiceMaintenancePrefix):
+				other = fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable" there ends it.`, e.Node.Name)
+			case c.ID == health.SerfHealth:
+				other = fmt.Sprintf(" The agent of %s has failed.", e.Node.Name)
+			default:
+				own = fmt.Sprintf(" On %s, check %q is %s: %s.", e.Node.Name, c.ID, c.Status, cmp.Or(shorten(c.Output), "it has reported no output"))
+			}
+		}
+		if own != "" && other == "" {
+			failing, example = failing+1, own
+		}
+		example = cmp.Or(example, other)
+	}
+	return failing, example
 }
 
 // checkBridges reports the bridges that do not keep the catalog current.

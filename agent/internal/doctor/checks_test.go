@@ -18,7 +18,7 @@ import (
 func expect(t *testing.T, name string, f *findings, want ...string) {
 	t.Helper()
 	var got []string
-	d := f.diagnosis("a")
+	d := f.diagnosis()
 	for _, finding := range d.Findings {
 		got = append(got, strings.TrimSpace(fmt.Sprint(finding.Severity, " ", finding.Check, " ", finding.Node)))
 	}
@@ -108,18 +108,18 @@ func TestClocksAreComparedWithMostServers(t *testing.T) {
 	}
 	reports := map[string]received{}
 	for name, o := range offsets {
-		reports[name] = received{Report{Node: name}, o[0] * time.Second, o[1] * time.Second}
+		reports[name] = received{Report{Node: name, Settings: map[string]string{}}, o[0] * time.Second, o[1] * time.Second}
 	}
 	f := new(findings)
-	f.checkAgents(members, reports)
+	f.checkAgents(members, results{reports: reports})
 	expect(t, "clocks", f, "warning clock a", "warning clock e")
 }
 
 func TestAgentsWithoutReports(t *testing.T) {
 	members := []gossip.Member{member("old", "", ""), member("silent", "", "0.4.0")}
 	f := new(findings)
-	f.checkMembers(members)
-	f.checkAgents(members, nil)
+	f.checkMembers(members, nil)
+	f.checkAgents(members, results{})
 	expect(t, "members", f, "warning member", "warning version", "unchecked agent", "unchecked agent")
 }
 

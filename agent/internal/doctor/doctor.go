@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/membership"
@@ -20,7 +21,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-const noServerFix = "Start the servers, and check retry_join, the firewall and the TLS settings. The agent's log has the cause."
+const noServerFix = "Unless another finding has the cause, start the servers, and check retry_join, the firewall and the TLS settings."
 
 // Doctor implements [api.Doctor].
 type Doctor struct {
@@ -48,6 +49,8 @@ func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis
 	if mvcc.IsRemote(o.Datacenter, d.Datacenter) {
 		return d.call(ctx, o)
 	}
+	limited, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
 	caller, err := d.caller(ctx, o.Token)
 	switch {
 	case mvcc.CodeOf(err) == mvcc.Denied && !access.IsUnreachable(err):
@@ -58,9 +61,9 @@ func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis
 		return d.examine(ctx, o.Token, caller), nil
 	case isRecovery(caller):
 		return d.examineClient(ctx, caller, "the agent recovery token is not valid on servers", false), nil
+	case gossip.IsRefusal(d.Inspector.Members.Refused()):
+		return d.examineClient(ctx, caller, "the gossip pool rejects it", true), nil
 	}
-	limited, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
 	out, err := d.call(limited, o)
 	switch code := mvcc.CodeOf(err); {
 	case err == nil, code == mvcc.Denied:
@@ -115,50 +118,66 @@ func isRecovery(caller *acl.Asker) bool {
 func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) api.Diagnosis {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	f, o := &findings{caller: caller, datacenter: d.Datacenter}, mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}
-	members := d.Inspector.Members.Members()
+	f, o := &findings{caller: caller, datacenter: d.Datacenter, examiner: d.Node}, mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}
 	var probes sync.WaitGroup
 	probes.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
 	if isRecovery(caller) {
-		f.checkReport(d.Surveyor.report(ctx))
+		d.checkOwn(ctx, f)
 		f.skip(checkAll, "The agent recovery token gives no access to the catalog or to other agents' reports.")
 	} else {
-		probes.Go(func() { f.checkAgents(members, d.Surveyor.collect(ctx, members)) })
+		probes.Go(func() {
+			members := d.Inspector.Members.Members()
+			surveyed := d.Surveyor.collect(ctx, members)
+			f.checkMembers(members, surveyed.tested)
+			f.checkAgents(members, surveyed)
+		})
 		probes.Go(func() { d.checkServices(ctx, o, f) })
 		probes.Go(func() { d.checkBridges(ctx, o, f) })
 		probes.Go(func() { d.checkQuotas(ctx, o, f) })
 	}
-	f.checkMembers(members)
 	probes.Wait()
-	return f.diagnosis(d.Node)
+	return f.diagnosis()
 }
 
 // examineClient runs the checks that need no server.
 func (d *Doctor) examineClient(ctx context.Context, caller *acl.Asker, reason string, unreachable bool) api.Diagnosis {
-	f := &findings{caller: caller, datacenter: d.Datacenter}
+	f := &findings{caller: caller, datacenter: d.Datacenter, examiner: d.Node}
 	if unreachable {
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Node: d.Node,
 			Summary: fmt.Sprintf("Agent %s cannot use any server: %s.", d.Node, reason),
 			Fix:     noServerFix,
 			Command: logCommand})
 	}
-	f.checkMembers(d.Inspector.Members.Members())
-	f.checkReport(d.Surveyor.report(ctx))
+	d.checkOwn(ctx, f)
 	f.skip(checkAll, "Only the member list and agent %s were examined: %s.", d.Node, reason)
-	return f.diagnosis(d.Node)
+	return f.diagnosis()
 }
 
-// unauthenticated returns the result for a caller whose token cannot be resolved. It reveals no more than
-// the readiness endpoint, which needs no token, and a TLS handshake.
+// checkOwn reports what this agent finds by itself.
+func (d *Doctor) checkOwn(ctx context.Context, f *findings) {
+	members := d.Inspector.Members.Members()
+	var probes sync.WaitGroup
+	probes.Go(func() { f.checkMembers(members, testPaths(ctx, d.Inspector.Members.Pool, absentees(members))) })
+	r := d.Surveyor.report(ctx)
+	f.checkReport(r)
+	f.checkRefusals(members, slices.Clone(r.Refusals))
+	f.checkLinks(members, map[string][]Link{r.Node: r.Links})
+	probes.Wait()
+}
+
+// unauthenticated returns the result for a caller whose token cannot be resolved. It names kinds of causes,
+// but no host or data.
 func (d *Doctor) unauthenticated(ctx context.Context, err error) api.Diagnosis {
 	f := &findings{datacenter: d.Datacenter}
 	f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum,
 		Summary: fmt.Sprintf("This agent has no leader that could validate the token: %v.", err),
 		Fix:     noServerFix, Command: logCommand})
-	if r := d.Surveyor.report(ctx); slices.ContainsFunc(r.Expiring, func(c certs.Expiring) bool { return r.Now.After(c.At) }) {
+	r := d.Surveyor.report(ctx)
+	f.checkAnonymously(r)
+	if slices.ContainsFunc(r.Expiring, func(c certs.Expiring) bool { return r.Now.After(c.At) }) {
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkCertificate, Summary: "A certificate of this agent has expired.",
 			Fix: renewFix("this host"), Command: renewCommand})
 	}
 	f.skip(checkAll, "Nothing else was examined, because the token could not be validated.")
-	return f.diagnosis("")
+	return f.diagnosis()
 }

@@ -29,6 +29,14 @@ const (
 	checkAudit        = "audit"
 	checkVersion      = "version"
 	checkPort         = "port"
+	checkNetwork      = "network"
+	checkJoin         = "join"
+	checkSetting      = "setting"
+	checkConfig       = "config"
+	checkDisk         = "disk"
+	checkLimit        = "limit"
+	checkDNS          = "dns"
+	checkBackup       = "backup"
 
 	// checkAgent stands for the checks that need an agent's report, and checkAll for any check.
 	checkAgent = "agent"
@@ -37,18 +45,20 @@ const (
 
 // checkOrder is the order of findings of equal severity: outages first.
 var checkOrder = []string{
-	checkQuorum, checkService, checkServer, checkMember, checkToken, checkRegistration, checkMemory, checkQuota,
-	checkBridge, checkCertificate, checkClock, checkAudit, checkVersion, checkPort,
+	checkQuorum, checkService, checkServer, checkJoin, checkNetwork, checkMember, checkSetting, checkToken, checkRegistration, checkDisk, checkMemory,
+	checkQuota, checkLimit, checkBridge, checkCertificate, checkConfig, checkDNS, checkBackup, checkClock, checkAudit, checkVersion, checkPort,
 }
 
 // findings collects the results of concurrent checks, and hides those that the caller may not read.
 type findings struct {
 	caller     *acl.Asker // nil if ACLs are disabled
 	datacenter string
+	examiner   string // empty if the caller may not know it
 
 	mu        sync.Mutex
 	found     []api.Finding
 	unchecked []api.Unchecked
+	notes     []api.Note
 }
 
 // sees reports whether the caller may read a resource, and records it if not.
@@ -64,10 +74,29 @@ func (f *findings) skipFiltered() {
 	f.skip(checkAll, "The token lacks node:read or service:read for some nodes or services, so they were not examined.")
 }
 
-func (f *findings) add(finding api.Finding) {
+// add records a finding whose remedy is on its node.
+func (f *findings) add(finding api.Finding) { f.addOn(finding.Node, finding) }
+
+// addOn records a finding whose remedy is on a host. Muster's own commands use the API, and work anywhere.
+func (f *findings) addOn(host string, finding api.Finding) {
+	switch {
+	case strings.HasSuffix(finding.Command, " DIR") || strings.HasPrefix(finding.Command, "muster tls "):
+		finding.RunOn = `the host with the output of "muster tls bootstrap"`
+	case !strings.HasPrefix(finding.Command, "muster ") && !strings.HasPrefix(finding.Command, "etcdctl "):
+		finding.RunOn = cmp.Or(host, f.examiner, "the host of this agent")
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.found = append(f.found, finding)
+}
+
+// note records a fact that may be intended.
+func (f *findings) note(check, format string, args ...any) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.notes) < maxPerCheck {
+		f.notes = append(f.notes, api.Note{Check: check, Text: fmt.Sprintf(format, args...)})
+	}
 }
 
 // skip records what could not be checked.
@@ -80,13 +109,14 @@ func (f *findings) skip(check, format string, args ...any) {
 }
 
 // diagnosis returns the sorted findings. All checks must have returned.
-func (f *findings) diagnosis(examiner string) api.Diagnosis {
+func (f *findings) diagnosis() api.Diagnosis {
 	slices.SortFunc(f.found, func(a, b api.Finding) int {
 		return cmp.Or(cmp.Compare(a.Severity, b.Severity), // "error" sorts before "warning"
 			cmp.Compare(slices.Index(checkOrder, a.Check), slices.Index(checkOrder, b.Check)),
 			cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Summary, b.Summary))
 	})
-	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: examiner, Findings: []api.Finding{}}
+	slices.SortFunc(f.notes, func(a, b api.Note) int { return cmp.Or(cmp.Compare(a.Check, b.Check), cmp.Compare(a.Text, b.Text)) })
+	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: f.examiner, Notes: f.notes, Findings: []api.Finding{}}
 	counts := map[string]int{}
 	for _, finding := range f.found {
 		if counts[finding.Check]++; counts[finding.Check] <= maxPerCheck {
@@ -113,9 +143,21 @@ func plainTimeout(err error) error {
 	return err
 }
 
+// first returns at most n elements.
+func first[T any](list []T, n int) []T { return list[:min(len(list), n)] }
+
+// shorten returns text on one line, within maxTextBytes.
+func shorten(text string) string {
+	text = strings.ReplaceAll(strings.TrimSpace(text), "\n", "; ")
+	if len(text) > maxTextBytes {
+		return strings.ToValidUTF8(text[:maxTextBytes], "") + "..."
+	}
+	return text
+}
+
 // nameList returns the first names in order, and the number of the others.
 func nameList(names []string) string {
-	names = slices.Sorted(slices.Values(names))
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	if len(names) > maxNames {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
 	}

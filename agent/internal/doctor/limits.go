@@ -4,7 +4,11 @@ import "time"
 
 const (
 	// probeTimeout bounds each of the probes of an examination, which run concurrently.
-	probeTimeout = 3 * time.Second
+	probeTimeout = 4 * time.Second
+	// linkTimeout bounds an agent's own probes. It allows for one retransmission of a TCP handshake.
+	linkTimeout = 2 * time.Second
+	// detourDelay is how long a report may take on one route before the next is tried as well.
+	detourDelay = 300 * time.Millisecond
 	// callTimeout is how long a client agent waits for a server's examination before it makes its own.
 	callTimeout = probeTimeout + 2*time.Second
 	// rebroadcastInterval is the time between two broadcasts of a survey, which gossip may lose.
@@ -14,16 +18,32 @@ const (
 	// relayTimeout bounds the delivery of a report to another server. It ends before the client agent
 	// would take its own server for slow.
 	relayTimeout = 750 * time.Millisecond
-	// maxPendingSurveys is the number of surveys that may wait for this agent's report, and the number
-	// to which it responds at once.
+	// maxPendingSurveys is the number of surveys to which an agent responds at once.
 	maxPendingSurveys = 16
+	// maxPendingEvents also leaves room for the links that other agents send by gossip, of 1 KiB each at most.
+	maxPendingEvents = 128
+
+	// maxProbers is the expected number of client agents that probe the network in a larger pool.
+	maxProbers = 64
+	// maxLinks is the number of members that an agent probes, and maxSuspects the number of absent members, and of
+	// silent ones, that the examiner probes.
+	maxLinks    = 12
+	maxSuspects = 32
+	// maxFaults, maxRefusals and maxTokens limit the faults and refused agents in a report, and the service tokens that it tests.
+	maxFaults   = 24
+	maxRefusals = 8
+	maxTokens   = 16
+	// incidentWindow is how long a logged warning is reported. A rejected agent causes one at least every 90 seconds.
+	incidentWindow = 2 * time.Minute
+	// leftWindow is how long a stopped client agent gets a note.
+	leftWindow = time.Hour
 
 	// maxReportBytes limits the encoded report of one agent, and maxRejected the rejected
 	// registrations that it lists.
 	maxReportBytes = 64 << 10
 	maxRejected    = 10
-	// maxTextRunes is the length at which names and errors in a report are cut.
-	maxTextRunes = 256
+	// maxTextBytes is the length at which names and errors in a report are cut.
+	maxTextBytes = 400
 	// maxPerCheck is the number of findings of one check that are listed. The others are counted.
 	maxPerCheck = 50
 	// maxNames is the number of nodes that one sentence names.
@@ -35,4 +55,15 @@ const (
 	maxSkew = 2 * time.Second
 	// fullPercent is the use of a memory limit or quota from which it is reported.
 	fullPercent = 90
+	// lowDiskBytes is the free space from which no disk counts as nearly full.
+	lowDiskBytes = 1 << 30
+	// probeFileBytes is the size of the file that tests a disk. It does not fit into an inode.
+	probeFileBytes = 4096
+	// minOpenFiles is the traditional default limit, which a server outgrows. The probes need spareFiles descriptors.
+	minOpenFiles = 1024
+	spareFiles   = 8
+	// minSaves is the number of snapshots that show a schedule.
+	minSaves = 4
+	// tokenNotice is how long before its expiration one of an agent's tokens is reported.
+	tokenNotice = time.Hour
 )

@@ -13,8 +13,10 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// checkMembers reports failed members and mixed versions.
-func (f *findings) checkMembers(members []gossip.Member) {
+// checkMembers reports absent members, servers that may found a second cluster, and mixed versions.
+func (f *findings) checkMembers(members []gossip.Member, tested paths) {
+	f.checkAbsent(members, tested)
+	f.checkBootstrap(members)
 	byVersion := map[string][]string{}
 	for _, m := range members {
 		switch {
@@ -22,10 +24,6 @@ func (f *findings) checkMembers(members []gossip.Member) {
 		case m.Status == gossip.Alive:
 			v := cmp.Or(m.Tags[version.Tag], "0.3 or earlier")
 			byVersion[v] = append(byVersion[v], m.Name)
-		case m.Status == gossip.Failed:
-			f.add(api.Finding{Severity: api.SeverityWarning, Check: checkMember, Node: m.Name,
-				Summary: fmt.Sprintf("Node %s at %s has failed.", m.Name, m.Addr),
-				Fix:     "Restart its agent. If the host is gone for good, remove it with: muster force-leave " + operand(m.Name), Command: restartCommand})
 		}
 	}
 	if len(byVersion) < 2 {
@@ -38,4 +36,15 @@ func (f *findings) checkMembers(members []gossip.Member) {
 	f.add(api.Finding{Severity: api.SeverityWarning, Check: checkVersion,
 		Summary: "The agents run different versions: " + strings.Join(groups, "; ") + ".",
 		Fix:     "Finish the upgrade, servers first. List the agents with their versions.", Command: "muster members -detailed"})
+}
+
+func (f *findings) checkBootstrap(members []gossip.Member) {
+	servers := slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return !m.IsServer() || m.Status != gossip.Alive })
+	for _, m := range servers {
+		if len(servers) > 1 && m.Tags["bootstrap"] != "" && f.sees(acl.Node, m.Name) {
+			f.add(api.Finding{Severity: warning, Check: checkSetting, Node: m.Name,
+				Summary: fmt.Sprintf("Server %s has bootstrap = true or bootstrap_expect = 1, so it may start a second cluster if it loses its data.", m.Name),
+				Fix:     "Set bootstrap_expect to the number of servers instead. " + oneAtATime, Command: restartCommand})
+		}
+	}
 }

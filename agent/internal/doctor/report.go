@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -34,6 +35,21 @@ type Report struct {
 	Stores state.StoreSizes `json:",omitempty"`
 	// AuditFault is the reason why audit records are being lost, or empty.
 	AuditFault string `json:",omitempty"`
+
+	// Agents before 0.5 send none of the following. Links lists only the broken ones.
+	Links    []Link    `json:",omitempty"`
+	Faults   []Fault   `json:",omitempty"`
+	Refusals []Refusal `json:",omitempty"`
+	// JoinError is the reason why the agent is not part of a cluster.
+	JoinError string `json:",omitempty"`
+	// Settings should be equal on all agents that report them.
+	Settings map[string]string `json:",omitempty"`
+	// Translated is set if the advertised address does not belong to the host.
+	Translated bool `json:"-"`
+	// Sources has the addresses from which members connect to a server, if they advertise others.
+	Sources map[string]netip.Addr `json:",omitempty"`
+	// Saves are the times of the latest snapshots that were saved through the agent.
+	Saves []time.Time `json:",omitempty"`
 }
 
 // trim makes the report fit into maxReportBytes.
@@ -42,42 +58,70 @@ func (r *Report) trim() {
 	r.Rejected = r.Rejected[:min(len(r.Rejected), maxRejected)]
 	for i := range r.Rejected {
 		for _, text := range []*string{&r.Rejected[i].ID, &r.Rejected[i].Service, &r.Rejected[i].Cause} {
-			*text = fmt.Sprintf("%.*s", maxTextRunes, *text)
+			*text = shorten(*text)
 		}
+	}
+	r.Faults = first(r.Faults, maxFaults)
+	for i, fault := range r.Faults {
+		r.Faults[i].Detail = shorten(fault.Detail)
 	}
 }
 
 // checkAgents reports the faults of all live members.
-func (f *findings) checkAgents(members []gossip.Member, reports map[string]received) {
-	var old, silent []string
-	var serverOffsets []time.Duration
+func (f *findings) checkAgents(members []gossip.Member, s results) {
+	var (
+		old, silent   []string
+		visible       []Report
+		refusals      []Refusal
+		serverOffsets []time.Duration
+	)
 	for _, m := range members {
-		if r, ok := reports[m.Name]; ok && m.IsServer() {
+		if r, ok := s.reports[m.Name]; ok && m.IsServer() {
 			serverOffsets = append(serverOffsets, r.minOffset)
 		}
 	}
 	slices.Sort(serverOffsets)
 	for _, m := range members {
-		switch r, ok := reports[m.Name]; {
+		switch r, ok := s.reports[m.Name]; {
 		case m.Status != gossip.Alive || !f.sees(acl.Node, m.Name):
 		case ok:
 			f.checkReport(r.Report)
 			f.checkClock(r, serverOffsets)
+			if visible, refusals = append(visible, r.Report), append(refusals, r.Refusals...); r.Settings == nil {
+				old = append(old, m.Name)
+			}
 		case m.Tags[version.Tag] == "":
 			old = append(old, m.Name)
 		default:
 			silent = append(silent, m.Name)
 		}
 	}
-	const what = "Clocks, certificates, tokens, registrations, memory and ports were not examined on"
 	if len(old) > 0 {
-		f.skip(checkAgent, "%s %s: these agents run a version before 0.4.", what, nameList(old))
+		f.skip(checkAgent, "These agents run a version before 0.5, and were examined only in part: %s.", nameList(old))
 	}
+	f.checkSettings(visible)
+	f.checkSaves(visible)
+	f.checkRefusals(members, refusals)
+	f.checkAdvertised(members, s.tested, visible)
+	f.checkSilent(members, silent, s.links, f.checkLinks(members, s.links))
+}
+
+// checkSilent reports the live members whose reports did not arrive, unless another finding explains that.
+func (f *findings) checkSilent(members []gossip.Member, silent []string, links map[string][]Link, explained map[string]bool) {
 	if len(silent) > 0 {
-		f.skip(checkAgent, "%s %s.", what, nameList(silent))
-		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkMember,
-			Summary: fmt.Sprintf("These agents are alive in gossip, but no report from them reached a server within %v: %s.", probeTimeout, nameList(silent)),
-			Fix:     "Check their load, their certificates, and their access to the server port. Their logs have the cause.", Command: logCommand})
+		f.skip(checkAgent, "Settings, clocks, certificates, tokens, registrations and disks were not examined on %s.", nameList(silent))
+	}
+	for _, name := range silent {
+		if reachesNoServer(members, links[name]) {
+			c := causeOf(links[name][0].RPC)
+			f.add(api.Finding{Severity: failure, Check: checkMember, Node: name,
+				Summary: fmt.Sprintf("Agent %s cannot use any server, so its services and DNS answers are out of date: %s.", name, c.text), Fix: c.fix, Command: c.command})
+		}
+	}
+	if silent = slices.DeleteFunc(silent, func(name string) bool { return explained[name] }); len(silent) > 0 {
+		f.addOn(nameList(silent), api.Finding{Severity: warning, Check: checkMember,
+			Summary: fmt.Sprintf("These agents are alive in gossip, but their reports did not reach %s within %v: %s.", f.examiner, probeTimeout, nameList(silent)),
+			Fix:     `Unless a link between servers is broken, check their load, and run "muster doctor" on them.`, Command: logCommand})
 	}
 }
 
@@ -101,6 +145,8 @@ func (f *findings) checkClock(r received, serverOffsets []time.Duration) {
 
 // checkReport reports the faults of one agent.
 func (f *findings) checkReport(r Report) {
+	f.checkJoinError(r)
+	f.checkFaults(r)
 	f.checkTokens(r)
 	f.checkRejected(r)
 	for _, c := range r.Expiring {
@@ -109,7 +155,7 @@ func (f *findings) checkReport(r Report) {
 	for _, e := range r.Exposed {
 		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkPort, Node: r.Node,
 			Summary: fmt.Sprintf("On %s, %s.", r.Node, e.Problem),
-			Fix:     fmt.Sprintf("In its configuration, %s. Then restart the agent.", e.Fix), Command: restartCommand})
+			Fix:     fmt.Sprintf("In its configuration, %s. Then restart the agent. %s", e.Fix, oneAtATime), Command: restartCommand})
 	}
 	if severity, ok := fullness(r.DataBytes, r.DataLimit); ok {
 		out := api.Finding{Severity: severity, Check: checkMemory, Node: r.Node,
@@ -123,7 +169,7 @@ func (f *findings) checkReport(r Report) {
 	if r.AuditFault != "" {
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkAudit, Node: r.Node,
 			Summary: fmt.Sprintf("Agent %s is losing audit records: %s.", r.Node, r.AuditFault),
-			Fix:     fmt.Sprintf("Free space for audit_file on %s.", r.Node), Command: "df -h"})
+			Fix:     fmt.Sprintf("Make audit_file writable on %s, or free space for it.", r.Node), Command: "df -h"})
 	}
 }
 
@@ -160,7 +206,7 @@ func expiring(r Report, c certs.Expiring) api.Finding {
 	what, verb := "certificate "+c.File, "expires"
 	switch {
 	case c.CA:
-		what, out.Fix, out.Command = "CA "+what, "Create a new CA, and rotate to it as the manual's page on TLS describes.", "muster tls ca create"
+		what, out.Fix, out.Command = "CA "+what, "Rotate the CA as the manual's page on routine operations describes.", "muster tls rotate-ca -phase=trust DIR"
 	case c.File == "":
 		what, out.Fix, out.Command = "auto_encrypt certificate", fmt.Sprintf("Its renewal is failing. The log on %s has the cause.", r.Node), logCommand
 	}

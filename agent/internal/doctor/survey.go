@@ -5,10 +5,11 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/method"
@@ -18,11 +19,20 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// survey identifies a request for the reports of all agents. It is the payload of a gossip event.
+// survey identifies a request for the reports of all agents.
 type survey struct {
 	// Server is the ID of the server that collects the reports.
 	Server string
 	Nonce  string
+}
+
+// event is the payload of a gossip event: a survey, or a broken link of the agent From.
+type event struct {
+	survey
+	// WantsLinks is set by the examiners that understand the second kind.
+	WantsLinks bool   `json:",omitempty"`
+	From       string `json:",omitempty"`
+	Link       Link   `json:",omitzero"`
 }
 
 // response is the body of [method.Report].
@@ -37,23 +47,30 @@ type received struct {
 	minOffset, maxOffset time.Duration
 }
 
+// results is what a survey has found, by member.
+type results struct {
+	reports map[string]received
+	links   map[string][]Link
+	tested  paths
+}
+
 // collection is a survey in progress.
 type collection struct {
+	results
 	began    time.Time
 	missing  map[string]bool
-	reports  map[string]received
 	complete chan struct{}
 }
 
 // Inbox holds the surveys that an agent has yet to respond to.
-type Inbox chan survey
+type Inbox chan event
 
 // NewInbox returns an empty inbox.
-func NewInbox() Inbox { return make(Inbox, maxPendingSurveys) }
+func NewInbox() Inbox { return make(Inbox, maxPendingEvents) }
 
 // Hear accepts the payload of a gossip event. It never blocks: the sender repeats a dropped survey.
 func (i Inbox) Hear(payload []byte) {
-	var s survey
+	var s event
 	if json.Unmarshal(payload, &s) == nil {
 		select {
 		case i <- s:
@@ -71,14 +88,40 @@ type Surveyor struct {
 	// Report returns this agent's report, and Now its wall clock.
 	Report func(context.Context) Report
 	Now    func() time.Time
+	// Prober completes the report.
+	Prober *Prober
 
-	mu   sync.Mutex
-	open map[string]*collection // by nonce
+	mu      sync.Mutex
+	open    map[string]*collection // by nonce
+	pending *pendingReport
 }
 
+// pendingReport is a report that concurrent callers share, so that they cannot multiply the probes.
+type pendingReport struct {
+	done chan struct{}
+	Report
+}
+
+// report returns this agent's report, which must not be modified.
 func (s *Surveyor) report(ctx context.Context) Report {
-	r := s.Report(ctx)
-	r.trim()
+	s.mu.Lock()
+	p, running := s.pending, s.pending != nil
+	if !running {
+		p = &pendingReport{done: make(chan struct{})}
+		s.pending = p
+	}
+	s.mu.Unlock()
+	if !running {
+		p.Report = s.Report(ctx)
+		s.Prober.Probe(context.WithoutCancel(ctx), &p.Report) // a canceled probe would look like a fault
+		p.trim()
+		s.mu.Lock()
+		s.pending = nil
+		s.mu.Unlock()
+		close(p.done)
+	}
+	<-p.done
+	r := p.Report
 	r.Now = s.Now()
 	return r
 }
@@ -88,7 +131,8 @@ func (s *Surveyor) Run(ctx context.Context) error {
 	var (
 		responses sync.WaitGroup
 		slots     = make(chan struct{}, maxPendingSurveys)
-		delivered atomic.Pointer[survey]
+		// taken holds the surveys to which a response is under way, or was delivered while they are still repeated.
+		taken sync.Map
 	)
 	defer responses.Wait()
 	for {
@@ -96,34 +140,24 @@ func (s *Surveyor) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case next := <-s.Inbox:
-			if last := delivered.Load(); last != nil && *last == next || len(slots) == cap(slots) {
+			if next.From != "" {
+				s.receiveLink(next)
+				continue
+			}
+			if _, repeated := taken.Load(next.survey); repeated || len(slots) == cap(slots) {
 				continue
 			}
 			slots <- struct{}{}
+			taken.Store(next.survey, nil)
 			responses.Go(func() {
-				if s.respond(ctx, next) == nil {
-					delivered.Store(&next)
+				err := s.respond(ctx, next)
+				if <-slots; err == nil {
+					backoff.Sleep(ctx, probeTimeout)
 				}
-				<-slots
+				taken.Delete(next.survey)
 			})
 		}
 	}
-}
-
-// respond sends the report. A client agent uses its current server, because a connection from every agent
-// would overload the collector.
-func (s *Surveyor) respond(ctx context.Context, to survey) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	body, err := json.Marshal(response{to, s.report(ctx)})
-	switch {
-	case err != nil:
-	case s.Server:
-		err = s.deliver(ctx, body)
-	default:
-		_, err = s.Servers.Query(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}, method.Report.Request(body))
-	}
-	return err
 }
 
 // Answer serves [method.Report].
@@ -155,6 +189,7 @@ func (s *Surveyor) deliver(ctx context.Context, body []byte) error {
 	if c := s.open[r.Survey.Nonce]; c != nil && c.missing[r.Report.Node] {
 		// The agent read its clock after the survey began, and before now.
 		c.reports[r.Report.Node] = received{r.Report, r.Report.Now.Sub(s.Now()), r.Report.Now.Sub(c.began)}
+		c.links[r.Report.Node] = r.Report.Links
 		if delete(c.missing, r.Report.Node); len(c.missing) == 0 {
 			close(c.complete)
 		}
@@ -162,15 +197,33 @@ func (s *Surveyor) deliver(ctx context.Context, body []byte) error {
 	return nil
 }
 
-// collect returns the reports of the live members by name, once all have arrived or ctx is done.
-func (s *Surveyor) collect(ctx context.Context, members []gossip.Member) map[string]received {
-	c := &collection{began: s.Now(), missing: map[string]bool{}, reports: map[string]received{}, complete: make(chan struct{})}
+// collect surveys the live members until all have reported or ctx is done, and probes those that do not.
+func (s *Surveyor) collect(ctx context.Context, members []gossip.Member) results {
+	c := &collection{began: s.Now(), missing: map[string]bool{}, complete: make(chan struct{}),
+		results: results{reports: map[string]received{}, links: map[string][]Link{}}}
 	for _, m := range members {
 		if m.Status == gossip.Alive && m.Tags[version.Tag] != "" {
 			c.missing[m.Name] = true
 		}
 	}
-	request := survey{s.Members.ID, rand.Text()}
+	var late paths
+	var probes sync.WaitGroup
+	probes.Go(func() { c.tested = testPaths(ctx, s.Members.Pool, absentees(members)) })
+	probes.Go(func() { late = s.testLate(ctx, c, members) })
+	s.broadcast(ctx, c)
+	probes.Wait()
+	self := s.Members.Self().Name
+	for name, path := range late {
+		if c.missing[name] {
+			c.tested[name], c.links[self] = path, append(c.links[self], Link{To: name, Gossip: path})
+		}
+	}
+	return c.results
+}
+
+// broadcast repeats a survey, and accepts reports meanwhile.
+func (s *Surveyor) broadcast(ctx context.Context, c *collection) {
+	request := event{survey: survey{s.Members.ID, rand.Text()}, WantsLinks: true}
 	s.mu.Lock()
 	if s.open == nil {
 		s.open = map[string]*collection{}
@@ -183,17 +236,31 @@ func (s *Surveyor) collect(ctx context.Context, members []gossip.Member) map[str
 		delete(s.open, request.Nonce)
 	}()
 
-	payload, _ := json.Marshal(request) // two strings always encode
+	payload, _ := json.Marshal(request) // strings always encode
 	again := time.NewTicker(rebroadcastInterval)
 	defer again.Stop()
 	for s.Members.Pool.Broadcast(membership.EventSurvey, payload) == nil {
 		select {
 		case <-again.C:
 		case <-c.complete:
-			return c.reports
+			return
 		case <-ctx.Done():
-			return c.reports
+			return
 		}
 	}
-	return c.reports
+}
+
+// testLate probes the members whose reports are late, while there is time for that.
+func (s *Surveyor) testLate(ctx context.Context, c *collection, members []gossip.Member) paths {
+	select {
+	case <-c.complete:
+		return nil
+	case <-ctx.Done():
+		return nil
+	case <-time.After(rebroadcastInterval):
+	}
+	s.mu.Lock()
+	late := slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return !c.missing[m.Name] || m.ID == s.Members.ID })
+	s.mu.Unlock()
+	return testPaths(ctx, s.Members.Pool, late)
 }

@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/api"
@@ -18,23 +19,71 @@ type TokenFaults struct {
 	DNSBlind bool `json:",omitempty"`
 }
 
-// CheckTokens resolves the agent token and, unless dns is nil, the DNS token. A token that cannot be resolved
-// in time has no fault.
-func CheckTokens(ctx context.Context, a *access.Access, agent string, dns *string) (out TokenFaults) {
-	resolve := func(token string) (caller *acl.Asker, invalid bool) {
-		ctx, cancel := context.WithTimeout(ctx, tokenTimeout)
-		defer cancel()
-		caller, err := a.Asker(ctx, token)
-		return caller, mvcc.CodeOf(err) == mvcc.Denied && !access.IsUnreachable(err)
+// resolve returns the permissions of a token. If it cannot be resolved in time, it has neither these nor a fault.
+func resolve(ctx context.Context, a *access.Access, token string) (caller *acl.Asker, invalid bool) {
+	ctx, cancel := context.WithTimeout(ctx, tokenTimeout)
+	defer cancel()
+	caller, err := a.Asker(ctx, token)
+	return caller, mvcc.CodeOf(err) == mvcc.Denied && !access.IsUnreachable(err)
+}
+
+// lacks reports whether a resolved token is denied an access.
+func lacks(caller *acl.Asker, r acl.Resource, name string, want acl.Access) bool {
+	return caller != nil && !caller.Decide(r, name, want).Allowed
+}
+
+// probeTokens tests the agent's own tokens. The faults that release 0.4 knows go to out.
+func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fault) {
+	if p.Tokens == nil {
+		return nil
 	}
-	_, out.AgentInvalid = resolve(agent)
-	if dns != nil {
-		var caller *acl.Asker
-		if caller, out.DNSInvalid = resolve(*dns); caller != nil {
-			out.DNSBlind = !caller.AllowsAnyBelow(acl.Service, "", acl.Read) || !caller.AllowsAnyBelow(acl.Node, "", acl.Read)
+	var agent, dns *acl.Asker
+	if agent, out.AgentInvalid = resolve(ctx, p.Access, p.Tokens.Agent()); lacks(agent, acl.Node, p.Started.NodeName, acl.Write) {
+		faults = append(faults, Fault{Kind: "agent-token"})
+	}
+	if len(p.Started.DNSAddrs) > 0 {
+		if dns, out.DNSInvalid = resolve(ctx, p.Access, p.Tokens.DNS()); dns != nil {
+			out.DNSBlind = !dns.AllowsAnyBelow(acl.Service, "", acl.Read) || !dns.AllowsAnyBelow(acl.Node, "", acl.Read)
 		}
 	}
-	return out
+	implicit, invalid := resolve(ctx, p.Access, p.Tokens.Default())
+	switch configured := p.Tokens.Default() != ""; {
+	case invalid && configured:
+		faults = append(faults, Fault{Kind: "default-token"})
+	case implicit == nil || p.Started.ACL.Open || lacks(implicit, acl.ACL, "", acl.Write):
+	case configured:
+		faults = append(faults, faultf("open-token", "acl.tokens.default has acl:write")...)
+	case p.Started.Server:
+		faults = append(faults, faultf("open-token", "the anonymous token has acl:write")...)
+	}
+	for key, token := range map[string]*acl.Asker{"agent": agent, "dns": dns, "default": implicit} {
+		if token != nil && token.ExpiresAt != 0 && time.Until(time.Unix(0, token.ExpiresAt)) < tokenNotice {
+			faults = append(faults, faultf("token-expires", "acl.tokens.%s, at %s", key, time.Unix(0, token.ExpiresAt).UTC().Format(time.RFC3339))...)
+		}
+	}
+	if out.DNSBlind {
+		dns = nil
+	}
+	return append(faults, p.probeServiceTokens(ctx, dns)...)
+}
+
+// probeServiceTokens finds the services whose next change would be rejected, and those that the DNS token cannot read.
+func (p *Prober) probeServiceTokens(ctx context.Context, dns *acl.Asker) (faults []Fault) {
+	tested := map[string]bool{}
+	for _, s := range p.Local.Services() {
+		token, ok := p.Local.ServiceToken(s.ID)
+		if !ok || ctx.Err() != nil || !tested[token] && len(tested) == maxTokens {
+			continue
+		}
+		tested[token] = true
+		if caller, invalid := resolve(ctx, p.Access, token); invalid || lacks(caller, acl.Service, s.Name, acl.Write) {
+			faults = append(faults, Fault{Kind: "service-token", Service: s.Name, Detail: s.ID})
+		}
+		if lacks(dns, acl.Service, s.Name, acl.Read) || lacks(dns, acl.Node, p.Started.NodeName, acl.Read) {
+			faults = append(faults, Fault{Kind: "dns-token", Service: s.Name, Detail: s.ID})
+		}
+	}
+	return faults
 }
 
 func (f *findings) checkTokens(r Report) {

@@ -295,7 +295,9 @@ func (c *Connection) transport() (*http.Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot set up TLS%s: %w", c.tlsVariables(), err)
 	}
-	return &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config}, nil
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config}
+	c.limitConnecting(transport, connectTimeout)
+	return transport, nil
 }
 
 // dialSocket sends every connection of a transport to a Unix socket.

@@ -12,6 +12,10 @@ const (
 	maxErrorBody = 64 << 10
 	// requestTimeout exceeds the longest time that an agent waits before it responds to a command.
 	requestTimeout = 90 * time.Second
+	// connectTimeout limits the TCP handshake, and the TLS handshake.
+	connectTimeout = 10 * time.Second
+	// maxFallbacks is the number of other agents that a command tries.
+	maxFallbacks = 8
 	// completionTimeout limits how long shell completion waits for the agent.
 	completionTimeout = 500 * time.Millisecond
 	// progressInterval is the delay before the first progress update, and between updates.

@@ -170,6 +170,9 @@ func report(stderr io.Writer, err error) int {
 		default:
 			fmt.Fprint(stderr, adviceFor(err.Error()))
 		}
+		if others := new(Connection).fallbacks(); len(others) > 0 && more.advice == "" && (IsUnreachable(err) || IsTimeout(err)) {
+			fmt.Fprintf(stderr, "To use another server, pass -http-addr with one of: %s\n", Printable(strings.Join(others, ", ")))
+		}
 		return ExitFailed
 	}
 }

@@ -2,15 +2,10 @@ package clustercmd
 
 import (
 	"bytes"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"strings"
-
-	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -25,13 +20,14 @@ func doctorCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "doctor",
 		Summary: "Examine the datacenter and list its faults",
-		Details: `Checks quorum, servers, versions, clocks, certificates, tokens, registrations, services,
-bridges, memory, quotas and ports on all agents. It works without a leader, and lists
-what it could not check.
+		Details: `Has all agents test their network links, disks, configuration, certificates, tokens and
+backups, compares their settings, and checks quorum and services. It works without a
+leader, and lists what it could not check. If the agent does not respond, it tries the
+other addresses in MUSTER_HTTP_FALLBACK_ADDRS.
 
 Exits with 0 if it finds nothing, 1 for warnings or an incomplete examination,
 and 2 for errors or if the examination fails. The token needs operator:read, and read
-access to the nodes and services.`,
+access to the agents, nodes and services.`,
 		Examples: []cli.Example{
 			{Description: "Examine the local datacenter", Line: "muster doctor"},
 			{Description: "List the findings for a script", Line: "muster doctor -format=json"},
@@ -50,12 +46,16 @@ type doctorRunner struct {
 type diagnosis struct {
 	Datacenter string
 	Examiner   string `json:",omitempty"`
-	Findings   []struct {
-		Severity, Check       string
-		Node, Service         string `json:",omitempty"`
-		Summary, Fix, Command string
-	}
-	Unchecked []struct{ Check, Reason string }
+	Findings   []finding
+	Unchecked  []struct{ Check, Reason string }
+	Notes      []struct{ Check, Text string } `json:",omitempty"`
+}
+
+type finding struct {
+	Severity, Check       string
+	Node, Service         string `json:",omitempty"`
+	Summary, Fix, Command string
+	RunOn                 string `json:",omitempty"`
 }
 
 func (r *doctorRunner) Define(flags *flag.FlagSet) {
@@ -71,6 +71,9 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	case r.format == cli.FormatJSON:
 		err = cli.PrintJSON(streams.Out, d)
 	default:
+		for _, n := range d.Notes {
+			fmt.Fprintf(streams.Err, "NOTE [%s] %s\n\n", cli.Printable(n.Check), cli.Printable(n.Text))
+		}
 		var text bytes.Buffer
 		d.print(&text)
 		_, err = text.WriteTo(streams.Out) // a failure must not pass for a warning
@@ -86,20 +89,6 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-func (r *doctorRunner) examine() (d diagnosis, err error) {
-	config, err := r.connection.Config()
-	if err == nil {
-		err = r.connection.CallJSON(config, http.MethodGet, "/v1/operator/doctor", url.Values{}, nil, &d)
-	}
-	if status, ok := errors.AsType[api.StatusError](err); ok && status.Code == http.StatusNotFound {
-		return d, fmt.Errorf("the agent at %s runs a version before 0.4; use an upgraded agent", r.connection.ServerAddress())
-	}
-	if err != nil {
-		return d, fmt.Errorf("cannot examine the datacenter: %w", err)
-	}
-	return d, nil
-}
-
 func (d *diagnosis) errors() (n int) {
 	for _, f := range d.Findings {
 		if f.Severity == "error" {
@@ -111,8 +100,12 @@ func (d *diagnosis) errors() (n int) {
 
 func (d *diagnosis) print(out io.Writer) {
 	for _, f := range d.Findings {
-		fmt.Fprintf(out, "%s [%s] %s\n    %s\n    $ %s\n\n", strings.ToUpper(cli.Printable(f.Severity)), cli.Printable(f.Check),
-			cli.Printable(f.Summary), cli.Printable(f.Fix), cli.Printable(f.Command))
+		fmt.Fprintf(out, "%s [%s] %s\n    %s\n", strings.ToUpper(cli.Printable(f.Severity)), cli.Printable(f.Check),
+			cli.Printable(f.Summary), cli.Printable(f.Fix))
+		if f.RunOn != "" {
+			fmt.Fprintf(out, "    Run on %s:\n", cli.Printable(f.RunOn))
+		}
+		fmt.Fprintf(out, "    $ %s\n\n", cli.Printable(f.Command))
 	}
 	for _, u := range d.Unchecked {
 		fmt.Fprintf(out, "NOT CHECKED [%s] %s\n\n", cli.Printable(u.Check), cli.Printable(u.Reason))

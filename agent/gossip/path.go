@@ -1,0 +1,163 @@
+package gossip
+
+import (
+	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// PathFault is the reason why gossip with a member fails. The values are sent to other agents.
+type PathFault string
+
+// The results of [Pool.TestPath].
+const (
+	PathWorks        PathFault = ""
+	PathNoUDP        PathFault = "no-udp"
+	PathNoTCP        PathFault = "no-tcp"
+	PathSilent       PathFault = "silent"   // neither protocol gets through
+	PathClosed       PathFault = "closed"   // the host refuses connections
+	PathHung         PathFault = "hung"     // the host accepts connections, but the agent does not read them
+	PathRejected     PathFault = "rejected" // the agent has another name, or does not allow this address
+	PathOtherKey     PathFault = "other-key"
+	PathOtherCluster PathFault = "other-cluster"
+	PathLossy        PathFault = "lossy"
+	PathSlow         PathFault = "slow"
+)
+
+// TestPath pings a member over UDP and TCP, whatever its status, and changes no membership. ctx must have a deadline.
+func (p *Pool) TestPath(ctx context.Context, m *Member) PathFault {
+	if p.transport.shunned.has(m.AddrPort()) {
+		return PathOtherCluster
+	}
+	stream := make(chan PathFault, 1)
+	go func() { stream <- p.testStream(ctx, m) }()
+	switch udp, tcp := p.testPackets(ctx, m), <-stream; {
+	case tcp == PathWorks:
+		return udp
+	case udp == PathNoUDP:
+		return tcp
+	}
+	return PathNoTCP
+}
+
+// testPackets sends its pings in turn, so that a pause of either agent loses only one of them.
+func (p *Pool) testPackets(ctx context.Context, m *Member) PathFault {
+	var trips []time.Duration
+	lost, result := 0, make(chan bool, 1)
+	for len(trips)+lost < pathPings && ctx.Err() == nil {
+		began := time.Now()
+		p.tasks.run(func() { result <- p.ping(m.Name, m.AddrPort()) })
+		select {
+		case <-ctx.Done():
+		case ok := <-result:
+			if ok {
+				trips = append(trips, time.Since(began))
+			} else {
+				lost++
+			}
+		}
+	}
+	switch {
+	case len(trips) == 0:
+		return PathNoUDP
+	case lost >= lossyPings:
+		return PathLossy
+	case slices.Min(trips) > p.timing.ProbeTimeout/3:
+		return PathSlow
+	}
+	return PathWorks
+}
+
+// testStream sends memberlist's TCP ping, which the library does not export.
+func (p *Pool) testStream(ctx context.Context, m *Member) PathFault {
+	deadline, _ := ctx.Deadline()
+	conn, err := p.transport.dial(m.AddrPort(), time.Until(deadline))
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return PathClosed
+	} else if err != nil {
+		return PathSilent
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(deadline)
+	ping := append([]byte{wirePing}, "\x82\xa5SeqNo\x01\xa4Node\xda"...) // MessagePack
+	ping = append(binary.BigEndian.AppendUint16(ping, uint16(len(m.Name))), m.Name...)
+	keys := p.keyring.keys()
+	if len(keys) > 0 && p.sealsOutgoing {
+		ping = sealStream(ping, keys[0])
+	}
+	_, _ = conn.Write(ping) // the read reports a failure
+	reply, err := io.ReadAll(io.LimitReader(conn, maxPacket))
+	switch timeout, _ := errors.AsType[net.Error](err); {
+	case len(reply) == 0 && timeout != nil && timeout.Timeout():
+		return PathHung
+	case len(reply) == 0:
+		return PathRejected
+	case reply[0] == wireAck && !p.transport.sealed, slices.ContainsFunc(keys, func(key []byte) bool { return isSealedAck(reply, key) }):
+		return PathWorks
+	}
+	return PathOtherKey
+}
+
+// An encrypted stream begins with its type and length, which are authenticated, and a version.
+const sealedHeader, sealedVersion = 5, 1
+
+func sealStream(plain, key []byte) []byte {
+	gcm := newGCM(key)
+	header := binary.BigEndian.AppendUint32([]byte{wireEncrypt}, uint32(1+gcm.Overhead()+len(plain)))
+	return slices.Concat(header, []byte{sealedVersion}, gcm.Seal(nil, nil, plain, header))
+}
+
+func isSealedAck(stream, key []byte) bool {
+	if len(stream) <= sealedHeader {
+		return false
+	}
+	plain, err := newGCM(key).Open(nil, nil, stream[sealedHeader+1:], stream[:sealedHeader])
+	return err == nil && len(plain) > 0 && plain[0] == wireAck
+}
+
+// newGCM returns the cipher for a key of the keyring, which has validated its length.
+func newGCM(key []byte) cipher.AEAD {
+	block, _ := aes.NewCipher(key)
+	gcm, _ := cipher.NewGCMWithRandomNonce(block)
+	return gcm
+}
+
+// TestJoin returns an error unless a join address belongs to a member or accepts connections. It joins nothing.
+// ctx must have a deadline.
+func (p *Pool) TestJoin(ctx context.Context, address string) error {
+	targets, err := p.joiner.expand(ctx, address)
+	if slices.ContainsFunc(p.Members(), func(m Member) bool { return m.Status != Left && slices.Contains(targets, m.AddrPort()) }) {
+		return nil
+	}
+	deadline, _ := ctx.Deadline()
+	for _, at := range targets {
+		var conn net.Conn
+		if conn, err = p.transport.dial(at, time.Until(deadline)); err == nil {
+			return conn.Close()
+		}
+	}
+	return err
+}
+
+// KeyDigests returns a short digest of each gossip key, the primary one first.
+func (p *Pool) KeyDigests() (digests []string) {
+	for _, key := range p.keyring.keys() {
+		digests = append(digests, fmt.Sprintf("%.3x", sha256.Sum256(key)))
+	}
+	return digests
+}
+
+// Send sends an event to one member, which does not pass it on.
+func (p *Pool) Send(to netip.AddrPort, kind byte, payload []byte) error {
+	return p.events.sendTo(to, kind, payload)
+}

@@ -1,0 +1,111 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+const advertiseFix = "Set advertise_addr or bind_addr to an address at which the other agents reach the host, and restart its agent."
+
+// paths holds the results of the examiner's own probes, by member.
+type paths map[string]gossip.PathFault
+
+// testPaths probes the first members concurrently.
+func testPaths(ctx context.Context, pool *gossip.Pool, members []gossip.Member) paths {
+	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
+	defer cancel()
+	members = first(members, maxSuspects)
+	results := make([]gossip.PathFault, len(members))
+	var probes sync.WaitGroup
+	for i := range members {
+		probes.Go(func() { results[i] = pool.TestPath(ctx, &members[i]) })
+	}
+	probes.Wait()
+	out := paths{}
+	for i, m := range members {
+		out[m.Name] = results[i]
+	}
+	return out
+}
+
+// absentees returns the members that have failed or left, the latest first. A client agent leaves at every restart, so
+// one that cannot return counts as left.
+func absentees(members []gossip.Member) []gossip.Member {
+	taken := map[netip.AddrPort]bool{}
+	for _, m := range members {
+		taken[m.AddrPort()] = taken[m.AddrPort()] || m.Status == gossip.Alive
+	}
+	absent := slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool {
+		return m.Status != gossip.Failed && (m.Status != gossip.Left || taken[m.AddrPort()])
+	})
+	slices.SortFunc(absent, func(a, b gossip.Member) int { return b.Since.Compare(a.Since) })
+	return absent
+}
+
+// checkAbsent reports why members have failed, and those that have left although they are running or needed.
+func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
+	short := lacksServers(members)
+	for _, m := range absentees(members) {
+		if !f.sees(acl.Node, m.Name) {
+			continue
+		}
+		path, probed := tested[m.Name]
+		c, broken := pathCauses[path]
+		state, age := "has failed", time.Since(m.Since)
+		if m.Status == gossip.Left {
+			state = fmt.Sprintf("left the cluster %v ago", age.Round(time.Second))
+		}
+		gone := !probed || slices.Contains([]gossip.PathFault{gossip.PathClosed, gossip.PathSilent, gossip.PathRejected, gossip.PathOtherCluster}, path)
+		switch {
+		case m.Status == gossip.Left && gone && !(m.IsServer() && short):
+			if path == gossip.PathClosed && age < leftWindow {
+				f.note(checkMember, `Node %s %s. Its host is up, but its agent is stopped or cannot start. Unless that is intended, run "%s" there.`, m.Name, state, statusCommand)
+			}
+			continue
+		case !probed:
+			c = cause{"it was not probed", "Start its agent.", statusCommand}
+		case !broken:
+			c = cause{"its agent is running, but has not rejoined", `Its retry_join is missing or stale, or it is rejected. "muster doctor" on that host has the reason.`, logCommand}
+		}
+		if m.Status == gossip.Failed && gone {
+			c.fix += " If the host is gone for good, remove it with: muster force-leave " + operand(m.Name)
+		}
+		f.add(api.Finding{Severity: warning, Check: checkMember, Node: m.Name,
+			Summary: fmt.Sprintf("Node %s at %s %s: %s.", m.Name, m.AddrPort(), state, c.text), Fix: c.fix, Command: c.command})
+	}
+}
+
+// lacksServers reports whether fewer servers are alive than their bootstrap_expect.
+func lacksServers(members []gossip.Member) bool {
+	live, expected := 0, 0
+	for _, m := range members {
+		if m.IsServer() && m.Status == gossip.Alive {
+			expect, _ := strconv.Atoi(m.Tags["expect"])
+			live, expected = live+1, max(expected, expect)
+		}
+	}
+	return live < expected
+}
+
+// checkAdvertised reports the members that do not respond at their address, but are connected to a server from another one.
+func (f *findings) checkAdvertised(members []gossip.Member, tested paths, reports []Report) {
+	for _, m := range members {
+		if !slices.Contains([]gossip.PathFault{gossip.PathSilent, gossip.PathClosed, gossip.PathRejected}, tested[m.Name]) || !f.sees(acl.Node, m.Name) {
+			continue
+		}
+		if i := slices.IndexFunc(reports, func(r Report) bool { return r.Sources[m.Name].IsValid() }); i >= 0 {
+			f.add(api.Finding{Severity: failure, Check: checkMember, Node: m.Name,
+				Summary: fmt.Sprintf("Node %s advertises the address %s, where it does not respond, but connects from %s.", m.Name, m.Addr, reports[i].Sources[m.Name]),
+				Fix:     advertiseFix, Command: "ip address"})
+		}
+	}
+}

@@ -1,0 +1,133 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// Paths of the package's systemd units.
+const (
+	packageDataDir    = "/var/lib/muster"
+	backupDir         = "/var/lib/muster-backup"
+	backupEnvironment = "/etc/muster.d/backup/environment"
+	// activeUnit and the name of a unit form a symbolic link that exists while the unit is active.
+	activeUnit = "/run/systemd/units/invocation:"
+)
+
+// backupJob is the package's backup job on this host. The zero value means that there is none.
+type backupJob struct {
+	dir, token         string
+	scheduled, running bool
+}
+
+// findBackupJob looks for the job below root. It exists if it is scheduled or configured.
+func findBackupJob(root, dataDir string) backupJob {
+	active := func(unit string) bool {
+		_, err := os.Lstat(filepath.Join(root, activeUnit+unit))
+		return err == nil
+	}
+	if dataDir != packageDataDir || !active("muster.service") {
+		return backupJob{}
+	}
+	job := backupJob{dir: filepath.Join(root, backupDir), scheduled: active("muster-backup.timer"), running: active("muster-backup.service")}
+	environment, err := os.ReadFile(filepath.Join(root, backupEnvironment))
+	if errors.Is(err, fs.ErrNotExist) && !job.scheduled {
+		return backupJob{}
+	}
+	for line := range strings.Lines(string(environment)) {
+		if token, ok := strings.CutPrefix(line, "MUSTER_HTTP_TOKEN="); ok {
+			job.token = strings.Trim(token, "\"' \r\n")
+		}
+	}
+	return job
+}
+
+// probe judges the job by its files. Their directory exists once it has run.
+func (j backupJob) probe() []Fault {
+	if j.dir == "" {
+		return nil
+	}
+	var faults []Fault
+	if !j.scheduled {
+		faults = []Fault{{Kind: "backup-timer"}}
+	}
+	entries, err := os.ReadDir(j.dir)
+	if errors.Is(err, fs.ErrNotExist) || j.running {
+		return faults
+	}
+	if denied := mayWrite(j.dir); errors.Is(denied, fs.ErrPermission) { // the agent's sandbox may make it read-only
+		err = denied
+	}
+	var saves []time.Time
+	size := int64(probeFileBytes)
+	for _, entry := range entries { // the names sort by time
+		if info, err := entry.Info(); err == nil && filepath.Ext(entry.Name()) == ".snap" {
+			saves, size = append(saves, info.ModTime()), info.Size()
+		}
+	}
+	slices.SortFunc(saves, time.Time.Compare)
+	switch free, total := diskSpace(j.dir); {
+	case err != nil:
+		return append(faults, faultOf("backup-storage", err)...)
+	case total > 0 && free < size:
+		return append(faults, faultf("backup-storage", "the disk of %s is full", j.dir)...)
+	case len(saves) == 0:
+		return append(faults, faultf("backup-old", "the job has run, but %s has no snapshot", j.dir)...)
+	}
+	_, longest := intervals(saves[max(len(saves)-minSaves, 0):])
+	if age := time.Since(saves[len(saves)-1]); age > 2*min(max(longest, time.Hour), 24*time.Hour) {
+		return append(faults, faultf("backup-old", "the newest snapshot in %s is %v old", j.dir, age.Round(time.Minute))...)
+	}
+	return faults
+}
+
+func (p *Prober) probeBackupToken(ctx context.Context, job backupJob) []Fault {
+	if p.Access == nil || job.dir == "" || job.token == "" {
+		return nil
+	}
+	if caller, invalid := resolve(ctx, p.Access, job.token); invalid || lacks(caller, acl.ACL, "", acl.Write) {
+		return faultf("backup-token", "%s", backupEnvironment)
+	}
+	return nil
+}
+
+// intervals returns the extremes of the intervals between sorted times.
+func intervals(times []time.Time) (shortest, longest time.Duration) {
+	for i := 1; i < len(times); i++ {
+		gap := times[i].Sub(times[i-1])
+		if longest = max(longest, gap); i == 1 || gap < shortest {
+			shortest = gap
+		}
+	}
+	return shortest, longest
+}
+
+// checkSaves covers other schedulers: it warns if snapshots were saved regularly, and no agent has served one since.
+func (f *findings) checkSaves(reports []Report) {
+	var node string
+	var ages []time.Duration
+	var period time.Duration
+	for _, r := range reports {
+		if len(r.Saves) > 0 {
+			ages = append(ages, r.Now.Sub(r.Saves[len(r.Saves)-1]))
+		}
+		if shortest, longest := intervals(r.Saves); len(r.Saves) >= minSaves && shortest >= time.Second && longest < shortest*3/2 && longest > period {
+			node, period = r.Node, longest
+		}
+	}
+	if period > 0 && slices.Min(ages) > 2*period {
+		f.add(api.Finding{Severity: warning, Check: checkBackup, Node: node,
+			Summary: fmt.Sprintf("Backups have stopped: snapshots were saved through %s every %v, but the latest is %v old.", node, period.Round(time.Second), slices.Min(ages).Round(time.Second)),
+			Fix:     "Check the backup job and its token. Save a snapshot now.", Command: "muster snapshot save FILE"})
+	}
+}

@@ -1,0 +1,80 @@
+package doctor
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+// cause explains why agents cannot communicate. Its texts name no host, so any caller may read them.
+type cause struct{ text, fix, command string }
+
+var (
+	otherKey = cause{"the gossip encryption keys differ",
+		"Give the agent the cluster's key in encrypt, delete serf/local.keyring in its data directory, and restart it.", "muster keyring -list"}
+	otherCluster = cause{"the agents belong to different clusters",
+		"Stop the agent that is in the wrong cluster, remove bootstrap or bootstrap_expect = 1 from its configuration, and empty its data directory.", logCommand}
+	noListener = cause{"the connection is refused, so the agent is stopped or a firewall rejects it",
+		"Start the agent; its log says why it stopped. If it is running, check the firewall, bind_addr and advertise_addr.", statusCommand}
+	blocked = cause{"a firewall drops the traffic, the host is down, or the address is wrong",
+		"Open the port in the firewalls of both hosts, and check advertise_addr.", firewallCommand}
+	noJoinList = cause{"it knows no server, and retry_join is not set", "List the servers in retry_join, and restart the agent.", restartCommand}
+)
+
+// pathCauses explains the results of gossip probes.
+var pathCauses = map[gossip.PathFault]cause{
+	gossip.PathNoUDP:        {"UDP is blocked, although TCP works", "Open the gossip port for UDP in both directions.", firewallCommand},
+	gossip.PathNoTCP:        {"TCP is blocked, although UDP works", "Open the gossip port for TCP in both directions.", firewallCommand},
+	gossip.PathSilent:       {"neither TCP nor UDP gets through, so " + blocked.text, blocked.fix, blocked.command},
+	gossip.PathClosed:       noListener,
+	gossip.PathHung:         {"the host accepts connections, but the agent is frozen, overloaded or out of file descriptors", "Resume or restart the agent.", statusCommand},
+	gossip.PathRejected:     {"the agent at that address has another name, or its serf_lan_allowed_cidrs excludes the caller", "Check node_name, advertise_addr and serf_lan_allowed_cidrs.", logCommand},
+	gossip.PathOtherKey:     otherKey,
+	gossip.PathOtherCluster: otherCluster,
+	gossip.PathLossy:        {"many UDP packets are lost or late", "Check the network for packet loss, and the host's load.", "ip -s link; uptime"},
+	gossip.PathSlow:         {"the network latency is too high for one datacenter", "Repair the network, or give distant hosts their own datacenter.", "ping ADDRESS"},
+}
+
+const installFix = `Install the host's own certificate and the cluster's CA with "muster setup host".`
+
+// errorCauses recognizes the errors of joining and dialing by their text, which is all that memberlist and TLS peers pass on.
+// The first match applies.
+var errorCauses = []struct {
+	signs []string
+	cause
+}{
+	{[]string{"two nodes have the ID", "and the node ID"}, cause{"two hosts have the same node ID, as cloned machines do",
+		"Stop the copy, empty its data directory, and give it its own node_name and node_id.", logCommand}},
+	{[]string{"two nodes have the name", "it is reserved for"}, cause{"two hosts have the same node name", "Give the new host its own node_name, and restart its agent.", logCommand}},
+	{[]string{"gossip key"}, otherKey},
+	{[]string{"it is in datacenter"}, cause{"the datacenter names differ", "Correct the datacenter setting, or retry_join if it names another datacenter's servers.", logCommand}},
+	{[]string{"belongs to cluster", "another cluster"}, otherCluster},
+	{[]string{"WAN"}, cause{"the LAN and WAN gossip ports are confused", "Use the LAN port in retry_join, and the WAN port in retry_join_wan.", logCommand}},
+	{[]string{"allowed_cidrs"}, cause{"the address is outside serf_lan_allowed_cidrs", "Add its network to that setting on the other agents.", logCommand}},
+	{[]string{"expired", "not valid before"}, cause{"a TLS certificate has expired or is not valid yet", "Check the clocks. " + renewFix("the host"), renewCommand}},
+	{[]string{"trusted CA", "trust its CA"}, cause{"a TLS certificate is signed by a CA that the other side does not trust", installFix, logCommand}},
+	{[]string{"is valid for", "not valid for any", "Common Name", "verify_server_hostname"}, cause{"the server's TLS certificate lacks the name server.DATACENTER.DOMAIN",
+		"Check the datacenter and domain settings. " + installFix, logCommand}},
+	{[]string{"verify_incoming", "verify_outgoing", "tls_min_version", "does not use TLS"}, cause{"the TLS settings do not match", "Use the same tls settings on all agents.", logCommand}},
+	{[]string{"certificate", "tls:"}, cause{"the TLS handshake is rejected", "Certificates must allow both server and client authentication. " + installFix, logCommand}},
+	{[]string{"too many connections"}, cause{"a connection limit is reached", "Raise limits.rpc_max_conns_per_client on the servers.", logCommand}},
+	{[]string{"too many open files"}, cause{"the limit of open files is reached", filesFix, logCommand}},
+	{[]string{"wrong target"}, cause{"another server responds at that address", "Correct advertise_addr.", logCommand}},
+	{[]string{"handshake"}, cause{"the connection opens, but the handshake stalls", "Check the server's load, the network's MTU, and any proxy in between.", logCommand}},
+	{[]string{"cannot resolve", "resolves to an address"}, cause{"the names in retry_join do not resolve", "Correct retry_join or the host's resolver.", logCommand}},
+	{[]string{"Failed to join", "only this agent responded"}, cause{"no agent responds at the addresses in retry_join",
+		"List the current servers with their gossip port in retry_join, start them, and open that port in the firewall.", logCommand}},
+	{[]string{noJoinList.text}, noJoinList},
+	{[]string{"connection refused"}, noListener},
+	{[]string{"dial ", "deadline exceeded"}, blocked},
+}
+
+func causeOf(err string) cause {
+	for _, c := range errorCauses {
+		if slices.ContainsFunc(c.signs, func(sign string) bool { return strings.Contains(err, sign) }) {
+			return c.cause
+		}
+	}
+	return cause{"the connection fails", "The logs of both agents have the cause.", logCommand}
+}

@@ -1,0 +1,148 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/datadir"
+)
+
+// probeHost examines the agent's files, and what they name. File operations cannot be canceled, so a disk that
+// hangs keeps one goroutine.
+func (p *Prober) probeHost(ctx context.Context) []Fault {
+	slow := faultf("disk-slow", "reading its configuration and writing a file took more than %v", linkTimeout)
+	if !p.reading.CompareAndSwap(false, true) {
+		return slow
+	}
+	var (
+		faults []Fault
+		next   *config.Config
+		job    backupJob
+		done   = make(chan struct{})
+	)
+	go func() {
+		defer close(done)
+		defer p.reading.Store(false)
+		if next, faults = p.Running(), probeOpenFiles(p.Started.Server); len(faults) > 0 && faults[0].Kind == "files-out" {
+			return // every other probe would fail
+		}
+		var unapplied []Fault
+		next, unapplied = p.probeConfig()
+		job = findBackupJob("/", p.Started.DataDir)
+		faults = slices.Concat(faults, unapplied, p.probeDataDir(), faultOf("cert-files", p.Certs.CheckFiles()), job.probe())
+	}()
+	select {
+	case <-done:
+		return slices.Concat(faults, p.probeBackupToken(ctx, job), p.probeJoinList(ctx, next.RetryJoin))
+	case <-ctx.Done():
+		return slow
+	}
+}
+
+// probeConfig compares the configuration files with the settings in effect, and returns those of the next start.
+func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
+	running := p.Running()
+	isStream := func(path string) bool { // it cannot be read twice
+		info, err := os.Stat(path)
+		return err == nil && !info.Mode().IsRegular()
+	}
+	if p.Load == nil || len(running.Files) == 0 || slices.ContainsFunc(running.Files, isStream) {
+		return running, nil
+	}
+	next, err := p.Load()
+	if err != nil {
+		return running, faultOf("config-invalid", err)
+	}
+	pending := config.Compare(p.Started, running, next)
+	for kind, changes := range map[string][]config.Change{"config-reload": pending.Applied, "config-restart": pending.Restart} {
+		var texts []string
+		for _, c := range changes {
+			if !onlyAtStart(c.Key) {
+				texts = append(texts, c.String())
+			}
+		}
+		if texts != nil {
+			faults = append(faults, faultf(kind, "%s", strings.Join(texts, "; "))...)
+		}
+	}
+	for _, text := range first(slices.DeleteFunc(slices.Clone(next.Warnings), isHarmless), maxNames) {
+		faults = append(faults, faultf("config-warning", "%s", text)...)
+	}
+	return next, faults
+}
+
+// onlyAtStart reports whether a running member has no use for a new value of a key.
+func onlyAtStart(key string) bool {
+	return key == "encrypt" || key == "retry_join" || key == "bootstrap_expect" || strings.HasPrefix(key, "acl.tokens.initial_")
+}
+
+// isHarmless reports whether everything works despite a configuration warning, as with a deprecated key.
+func isHarmless(text string) bool {
+	return !slices.ContainsFunc([]string{
+		"will fail", "cannot be found in DNS", "replaces the one with the same ID", "own DNS address", "cannot run", "cannot join",
+		"forms a cycle", "service.address =", ".conf is skipped", ".cfg is skipped", ".yaml is skipped", ".yml is skipped", ".hcl.txt is skipped",
+	}, func(sign string) bool { return strings.Contains(text, sign) })
+}
+
+func (p *Prober) probeDataDir() []Fault {
+	if p.Dir == nil {
+		return nil
+	}
+	root := p.Dir.Path()
+	err := writeProbe(root, p.Started.Server)
+	dirs := []string{filepath.Join(root, "services"), filepath.Join(root, "checks")}
+	if p.Started.Server && !p.Started.Dev {
+		dirs = append(dirs, p.Dir.Raft())
+		below, _ := os.ReadDir(p.Dir.Raft()) // the directory itself is tested
+		for _, entry := range below {
+			if entry.IsDir() {
+				dirs = append(dirs, filepath.Join(p.Dir.Raft(), entry.Name()))
+			}
+		}
+	}
+	for _, dir := range dirs {
+		if err == nil {
+			err = mayWrite(dir)
+		}
+	}
+	switch free, total := diskSpace(root); {
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return faultOf("disk-full", err)
+	case err != nil:
+		return faultOf("unwritable", err)
+	case free < min(lowDiskBytes, total/100*(100-fullPercent)):
+		return faultf("disk-low", "%d of %d MiB are free for %s", free>>20, total>>20, root)
+	case !p.Started.Server && p.Dir.HasServer():
+		return faultf("former-server", "%s", p.Dir.Raft())
+	}
+	return nil
+}
+
+// writeProbe writes and removes a file. After a crash, the next start removes it like an unfinished snapshot.
+func writeProbe(dir string, sync bool) error {
+	file, err := os.CreateTemp(dir, datadir.ArchivePattern)
+	if err != nil {
+		return err
+	}
+	if _, err = file.Write(make([]byte, probeFileBytes)); err == nil && sync {
+		err = file.Sync()
+	}
+	return errors.Join(err, file.Close(), os.Remove(file.Name()))
+}
+
+func probeOpenFiles(server bool) []Fault {
+	switch open, limit := openFiles(); {
+	case limit == 0:
+	case open+spareFiles >= limit:
+		return faultf("files-out", "%d of %d are in use", open, limit)
+	case open*100 >= limit*fullPercent, limit < minOpenFiles, server && limit == minOpenFiles:
+		return faultf("files-low", "%d of %d are in use", open, limit)
+	}
+	return nil
+}

@@ -1,0 +1,40 @@
+package doctor
+
+import (
+	"errors"
+	"math"
+	"os"
+	"syscall"
+)
+
+// mayWrite returns the error that creating a file in a directory would cause, except for lack of space.
+func mayWrite(dir string) error {
+	const writeAndSearch = 0o3
+	if err := syscall.Access(dir, writeAndSearch); err != nil {
+		return &os.PathError{Op: "access", Path: dir, Err: err}
+	}
+	return nil
+}
+
+// diskSpace returns the free and total bytes of a file system, or zeros.
+func diskSpace(path string) (free, total int64) {
+	var s syscall.Statfs_t
+	if syscall.Statfs(path, &s) != nil {
+		return 0, 0
+	}
+	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize)
+}
+
+// openFiles returns the number of this process's file descriptors and their limit, or zeros.
+func openFiles() (open, limit int64) {
+	var r syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r) != nil {
+		return 0, 0
+	}
+	limit = int64(min(r.Cur, math.MaxInt32))
+	entries, err := os.ReadDir("/proc/self/fd")
+	if errors.Is(err, syscall.EMFILE) {
+		return limit, limit
+	}
+	return int64(len(entries)), limit
+}

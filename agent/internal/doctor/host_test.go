@@ -1,0 +1,141 @@
+package doctor
+
+import (
+	"io/fs"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must(t, os.WriteFile(path, []byte(text), 0o600))
+}
+
+func expectFaults(t *testing.T, faults []Fault, want ...string) {
+	t.Helper()
+	if !slices.EqualFunc(faults, want, func(f Fault, kind string) bool { return f.Kind == kind && faultKinds[kind].summary != "" }) {
+		t.Errorf("got %v, want %v", faults, want)
+	}
+}
+
+func TestBackupJob(t *testing.T) {
+	root := t.TempDir()
+	probe := func() []Fault { return findBackupJob(root, packageDataDir).probe() }
+	write(t, root+activeUnit+"muster.service", "")
+	expectFaults(t, probe())
+	write(t, root+backupEnvironment, "MUSTER_HTTP_TOKEN=secret\n")
+	expectFaults(t, probe(), "backup-timer")
+	write(t, root+activeUnit+"muster-backup.timer", "")
+	expectFaults(t, probe())
+	write(t, root+backupDir+"/a.partial", "")
+	expectFaults(t, probe(), "backup-old")
+	save := func(name string, age time.Duration) {
+		write(t, root+backupDir+name, "data")
+		must(t, os.Chtimes(root+backupDir+name, time.Time{}, time.Now().Add(-age)))
+	}
+	save("/b.snap", time.Hour)
+	expectFaults(t, probe())
+	save("/b.snap", 3*time.Hour)
+	expectFaults(t, probe(), "backup-old")
+	save("/a.snap", 27*time.Hour) // a daily schedule
+	expectFaults(t, probe())
+}
+
+func TestConfigurationFiles(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "a.hcl")
+	write(t, file, "")
+	p := &Prober{Load: func() (*config.Config, error) { return config.Load(config.Sources{Dev: true, Files: []string{file}}) }}
+	started, err := p.Load()
+	must(t, err)
+	p.Started, p.Running = started, func() *config.Config { return started }
+	for text, want := range map[string][]string{
+		`retry_join = ["192.0.2.1"]`: nil,
+		`service {`:                  {"config-invalid"},
+		`domain = "other"`:           {"config-restart"},
+		`service { name = "a.b" }`:   {"config-reload", "config-warning"},
+	} {
+		write(t, file, text)
+		_, faults := p.probeConfig()
+		expectFaults(t, faults, want...)
+	}
+}
+
+func TestRemovedDataDirectory(t *testing.T) {
+	dir, err := datadir.Open(t.TempDir())
+	must(t, err)
+	must(t, dir.Close())
+	must(t, os.RemoveAll(dir.Path()))
+	expectFaults(t, (&Prober{Dir: dir, Started: new(config.Config)}).probeDataDir(), "unwritable")
+}
+
+func TestIncidentsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var in Incidents
+		log := in.Attach(slog.New(slog.DiscardHandler)).With("component", "test")
+		log.Warn("watch handler failed", "exit_code", 1)
+		log.Warn("rejected a message from another member: it is encrypted with another gossip key from=192.0.2.1:40000")
+		faults, refusals, _ := in.recent()
+		expectFaults(t, faults, "watch")
+		for status, want := range map[gossip.Status][]string{gossip.Left: {"error join a"}, gossip.Alive: nil} {
+			f := new(findings)
+			f.checkRefusals([]gossip.Member{{Name: "a", Addr: netip.MustParseAddr("192.0.2.1"), Status: status}}, refusals)
+			expect(t, status.String(), f, want...)
+		}
+		time.Sleep(incidentWindow)
+		if faults, refusals, _ := in.recent(); faults != nil || refusals != nil {
+			t.Errorf("still reported: %v %v", faults, refusals)
+		}
+	})
+}
+
+func TestWatchedMessagesExist(t *testing.T) {
+	var source strings.Builder
+	must(t, filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "doctor") {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		source.Write(text)
+		return err
+	}))
+	for _, w := range watched {
+		if !strings.Contains(source.String(), `"`+w.message) {
+			t.Errorf("no message begins with %q", w.message)
+		}
+		if _, ok := faultKinds[w.kind]; !ok && w.kind != incidentJoin && w.kind != incidentRefusal {
+			t.Errorf("the kind %q is unknown", w.kind)
+		}
+	}
+}
+
+func TestOneHostIsOneFinding(t *testing.T) {
+	members := []gossip.Member{member("a", gossip.RoleServer, ""), member("b", gossip.RoleServer, ""), member("c", "", "")}
+	toA, toB := Link{To: "a", RPC: "dial tcp: i/o timeout"}, Link{To: "b", RPC: "dial tcp: i/o timeout"}
+	for want, links := range map[string]map[string][]Link{
+		"error network a":   {"b": {toA}, "c": {toA}},
+		"warning network c": {"c": {toA, toB}},
+	} {
+		f := new(findings)
+		f.checkLinks(members, links)
+		expect(t, want, f, want)
+	}
+}

@@ -1,0 +1,96 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// Refusal is a recent attempt of another agent to join, which was rejected.
+type Refusal struct {
+	// Address lacks the port, and Member is empty, if the attempt could not be read.
+	Address, Member, Reason string
+	Age                     time.Duration
+}
+
+// checkRefusals reports each rejected agent once, unless it has joined since.
+func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
+	slices.SortFunc(refusals, func(a, b Refusal) int {
+		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Reason, b.Reason))
+	})
+	for _, r := range slices.CompactFunc(refusals, func(a, b Refusal) bool { return a.Address == b.Address }) {
+		joined := false
+		for _, m := range members {
+			// Many members share a loopback address, so only one that has come since can be meant.
+			if m.AddrPort().String() == r.Address || m.Addr.String() == r.Address && (!m.Addr.IsLoopback() || time.Since(m.Since) < r.Age) {
+				joined, r.Member = joined || m.Status == gossip.Alive, cmp.Or(r.Member, m.Name)
+			}
+		}
+		if joined {
+			continue
+		}
+		if f.caller != nil && f.caller.CheckBelow(acl.Node, "", acl.Read) != nil { // the reason may name any node
+			f.skipFiltered()
+			continue
+		}
+		c, who := causeOf(r.Reason), "An agent"
+		if r.Member != "" {
+			who = "Agent " + r.Member
+		}
+		f.addOn(cmp.Or(hostOf(r.Address), r.Address), api.Finding{Severity: failure, Check: checkJoin, Node: r.Member,
+			Summary: fmt.Sprintf("%s at %s cannot join: %s (%s).", who, r.Address, c.text, r.Reason), Fix: c.fix, Command: c.command})
+	}
+}
+
+// checkJoinError reports why an agent is not part of the cluster.
+func (f *findings) checkJoinError(r Report) {
+	if r.JoinError == "" {
+		return
+	}
+	c := causeOf(r.JoinError)
+	summary := fmt.Sprintf("Agent %s cannot join, because %s", r.Node, c.text)
+	if c != noJoinList {
+		summary += f.detail(r.Node, r.JoinError)
+	}
+	f.add(api.Finding{Severity: failure, Check: checkJoin, Node: r.Node, Summary: summary + ".", Fix: c.fix, Command: c.command})
+}
+
+// checkAnonymously reports why this agent has no leader, without any name, address or error text.
+func (f *findings) checkAnonymously(r Report) {
+	add := func(check, what string, c cause) {
+		finding := api.Finding{Severity: failure, Check: check, Summary: fmt.Sprintf("This agent %s: %s.", what, c.text), Fix: c.fix, Command: c.command}
+		switch {
+		case slices.ContainsFunc(f.found, func(other api.Finding) bool { return other.Summary == finding.Summary }):
+		case check == checkNetwork:
+			f.addOn("the host of this agent, and on the servers", finding)
+		default:
+			f.add(finding)
+		}
+	}
+	if r.JoinError != "" {
+		add(checkJoin, "cannot join", causeOf(r.JoinError))
+	}
+	for _, l := range r.Links {
+		if c, ok := pathCauses[l.Gossip]; ok && l.RPC != "" {
+			add(checkNetwork, "cannot reach a server", c)
+		} else if ok {
+			add(checkNetwork, "cannot use the gossip port of another member", c)
+		}
+		if l.RPC != "" && !l.isDown() {
+			add(checkNetwork, "cannot use the server port of a server", causeOf(l.RPC))
+		}
+	}
+	if r.Translated && (r.JoinError != "" || len(r.Links) > 0) {
+		add(checkNetwork, "may be unreachable", cause{"advertise_addr is not an address of this host", advertiseFix, "ip address"})
+	}
+	for _, fault := range r.Faults {
+		if k := faultKinds[fault.Kind]; k.severity == failure && k.check != checkToken {
+			add(k.check, "has a fault", cause{"it " + k.summary, k.fix, k.command})
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// Link is the result of an agent's probes of another member.
+type Link struct {
+	To     string
+	Gossip gossip.PathFault `json:",omitempty"`
+	// RPC is the error of a new connection to the server port.
+	RPC string `json:",omitempty"`
+}
+
+// isDown reports whether the other agent does not run, which explains any error on its server port.
+func (l Link) isDown() bool {
+	return l.Gossip == gossip.PathHung || l.Gossip == gossip.PathClosed && (l.RPC == "" || causeOf(l.RPC) == noListener)
+}
+
+// edge is a broken link on one port.
+type edge struct {
+	from, to *gossip.Member
+	err      string
+}
+
+// breakage is what the edges of one finding have in common.
+type breakage struct {
+	cause
+	serverPort bool
+	// mutual is set if a probe cannot tell the direction.
+	mutual bool
+}
+
+// checkLinks reports the broken links to live members, by the name of the probing agent. It returns the agents that it has
+// blamed, or that cannot reach a server.
+func (f *findings) checkLinks(members []gossip.Member, links map[string][]Link) (explained map[string]bool) {
+	live := map[string]*gossip.Member{}
+	for i, m := range members {
+		if m.Status == gossip.Alive && f.sees(acl.Node, m.Name) {
+			live[m.Name] = &members[i]
+		}
+	}
+	explained, broken := map[string]bool{}, map[breakage][]edge{}
+	for name, list := range links {
+		for _, l := range list {
+			from, to := live[name], live[l.To]
+			if from == nil || to == nil {
+				continue
+			}
+			if c, ok := pathCauses[l.Gossip]; ok {
+				b := breakage{cause: c, mutual: slices.Contains([]gossip.PathFault{gossip.PathNoUDP, gossip.PathOtherKey, gossip.PathLossy, gossip.PathSlow}, l.Gossip)}
+				broken[b] = append(broken[b], edge{from, to, ""})
+			}
+			if l.RPC != "" && !l.isDown() {
+				b := breakage{cause: causeOf(l.RPC), serverPort: true}
+				broken[b], explained[name] = append(broken[b], edge{from, to, l.RPC}), true
+			}
+		}
+	}
+	for b, edges := range broken {
+		slices.SortFunc(edges, func(x, y edge) int {
+			return cmp.Or(cmp.Compare(x.to.Name, y.to.Name), cmp.Compare(x.from.Name, y.from.Name))
+		})
+		for len(edges) > 0 {
+			culprit := commonEnd(edges)
+			f.add(b.finding(culprit, edges))
+			explained[culprit.Name] = true
+			edges = slices.DeleteFunc(edges, func(e edge) bool { return e.from == culprit || e.to == culprit })
+		}
+	}
+	return explained
+}
+
+// commonEnd returns the member that most edges touch. One host's fault breaks many links, but should be one finding.
+func commonEnd(edges []edge) *gossip.Member {
+	counts, most := map[*gossip.Member]int{}, edges[0].to
+	for _, e := range edges {
+		for _, end := range []*gossip.Member{e.to, e.from} {
+			if counts[end]++; counts[end] > counts[most] {
+				most = end
+			}
+		}
+	}
+	return most
+}
+
+// finding describes the edges that touch a member.
+func (b breakage) finding(m *gossip.Member, edges []edge) api.Finding {
+	out := api.Finding{Severity: warning, Check: checkNetwork, Node: m.Name, Fix: b.fix, Command: b.command}
+	var callers, targets []string
+	var port, example string
+	for _, e := range edges {
+		switch m {
+		case e.to:
+			callers = append(callers, e.from.Name)
+		case e.from:
+			targets = append(targets, e.to.Name)
+		default:
+			continue
+		}
+		if port = fmt.Sprint("gossip port ", e.to.Port); b.serverPort {
+			port, example = "server port "+e.to.Tags["port"], fmt.Sprintf(" (%s: %s)", e.from.Name, e.err)
+			if e.from.IsServer() {
+				out.Severity, out.Fix = failure, b.fix+" Until then, do not restart another server: the next election may fail."
+			}
+		}
+	}
+	host := fmt.Sprintf("%s (%s)", m.Name, m.Addr)
+	route := "between " + host + " and " + nameList(append(callers, targets...))
+	if !b.mutual && targets == nil {
+		route = "to " + host + " from " + nameList(callers)
+	} else if !b.mutual && callers == nil {
+		route = "from " + host + " to " + nameList(targets)
+	}
+	out.Summary = fmt.Sprintf("Traffic %s fails on %s: %s%s.", route, port, b.text, example)
+	return out
+}
+
+// reachesNoServer reports whether an agent's links to all live servers are broken.
+func reachesNoServer(members []gossip.Member, links []Link) bool {
+	return len(links) > 0 && !slices.ContainsFunc(members, func(m gossip.Member) bool {
+		return m.IsServer() && m.Status == gossip.Alive && !slices.ContainsFunc(links, func(l Link) bool { return l.To == m.Name && l.RPC != "" })
+	})
+}

@@ -1,0 +1,202 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/muster-sd/muster/agent/access"
+	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/discover"
+	"github.com/muster-sd/muster/agent/listen"
+	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/membership"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/tokens"
+)
+
+// Prober tests an agent's own host, and its links to other members.
+type Prober struct {
+	// Started is the agent's first configuration, and Running returns the latest. Load reads the files again; it may be nil.
+	Started *config.Config
+	Running func() *config.Config
+	Load    func() (*config.Config, error)
+
+	Members   *membership.Members
+	Client    *rpc.Client
+	Certs     *certs.Store
+	Local     *local.Registry
+	Sockets   *listen.Sockets
+	Incidents *Incidents
+	// These are nil on a client agent, without a data directory, without ACLs, and without DNS.
+	Server    *rpc.Server
+	Dir       *datadir.Dir
+	Tokens    *tokens.Tokens
+	Access    *access.Access
+	Recursors func(context.Context) map[string]string
+
+	reading atomic.Bool // set while the files are examined
+}
+
+// Probe adds the results of all probes to a report within linkTimeout.
+func (p *Prober) Probe(ctx context.Context, r *Report) {
+	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
+	defer cancel()
+	members := p.Members.Members()
+	var own, recursors, secrets []Fault
+	var probes sync.WaitGroup
+	if p.probesNetwork() {
+		probes.Go(func() { r.Links = p.probeLinks(ctx, members) })
+		probes.Go(func() { recursors = p.probeRecursors(ctx) })
+	}
+	probes.Go(func() { own = p.probeHost(ctx) })
+	probes.Go(func() { secrets = p.probeTokens(ctx, &r.Tokens) })
+	probes.Wait()
+
+	logged, refusals, joinError := p.Incidents.recent()
+	r.Faults = slices.Concat(own, recursors, logged, p.probeConnections(), secrets, p.probeAddresses())
+	if r.JoinError = p.joinError(members, joinError); r.JoinError == "" { // otherwise it has refused the cluster
+		r.Refusals = refusals
+	}
+	r.Settings = settingsOf(p.Started, p.Running(), p.Members.KeyDigests())
+	r.Translated, r.Sources = !isLocal(p.Members.Addr().Addr()), p.sources(members)
+}
+
+// probesNetwork draws the client agents of a large pool that open connections for a survey. One without a server always does.
+func (p *Prober) probesNetwork() bool {
+	return p.Started.Server || rand.N(max(p.Members.Live(), 1)) < maxProbers ||
+		!slices.ContainsFunc(p.Members.Servers(), func(m gossip.Member) bool { return m.Status == gossip.Alive && p.Client.Reachable(m.ID) })
+}
+
+// probeLinks tests all servers, and the client agents whose names follow this agent's. It returns the broken links.
+func (p *Prober) probeLinks(ctx context.Context, members []gossip.Member) []Link {
+	slices.SortFunc(members, func(a, b gossip.Member) int { return strings.Compare(a.Name, b.Name) })
+	self := max(slices.IndexFunc(members, func(m gossip.Member) bool { return m.ID == p.Members.ID }), 0)
+	var servers, failed, clients []gossip.Member
+	for _, m := range slices.Concat(members[self:], members[:self]) {
+		switch {
+		case m.ID == p.Members.ID:
+		case m.Status == gossip.Alive && m.IsServer():
+			servers = append(servers, m)
+		case m.Status == gossip.Alive:
+			clients = append(clients, m)
+		case m.Status == gossip.Failed && m.IsServer():
+			failed = append(failed, m)
+		}
+	}
+	targets := first(slices.Concat(servers, failed, clients), maxLinks)
+	links := make([]Link, len(targets))
+	var probes sync.WaitGroup
+	for i, m := range targets {
+		links[i].To = m.Name
+		probes.Go(func() { links[i].Gossip = p.Members.TestPath(ctx, &m) })
+		if m.IsServer() {
+			probes.Go(func() {
+				if err := p.Client.TestDial(ctx, m.ID); err != nil {
+					links[i].RPC = shorten(err.Error())
+				}
+			})
+		}
+	}
+	probes.Wait()
+	return slices.DeleteFunc(links, func(l Link) bool { return l.Gossip == gossip.PathWorks && l.RPC == "" })
+}
+
+// joinError returns why this agent has no server but itself, given the latest error in its log.
+func (p *Prober) joinError(members []gossip.Member, logged string) string {
+	switch err := p.Members.Refused(); {
+	case gossip.IsRefusal(err):
+		return shorten(err.Error())
+	case len(p.Members.Peers()) == 1, slices.ContainsFunc(members, func(m gossip.Member) bool { return m.IsServer() && m.ID != p.Members.ID }):
+		return ""
+	case logged == "" && len(p.Started.RetryJoin) == 0:
+		return noJoinList.text
+	}
+	return logged
+}
+
+// probeJoinList tests the addresses that the next start would join. It asks no cloud provider.
+func (p *Prober) probeJoinList(ctx context.Context, entries []string) []Fault {
+	if len(entries) > maxLinks || slices.ContainsFunc(entries, discover.IsEntry) || !p.probesNetwork() {
+		return nil
+	}
+	stale := slices.Clone(entries)
+	var probes sync.WaitGroup
+	for i, entry := range entries {
+		probes.Go(func() {
+			if p.Members.TestJoin(ctx, entry) == nil {
+				stale[i] = ""
+			}
+		})
+	}
+	probes.Wait()
+	switch stale = slices.DeleteFunc(stale, func(entry string) bool { return entry == "" }); len(stale) {
+	case 0:
+		return nil
+	case len(entries):
+		return faultf("join-stale", "%s", nameList(stale))
+	}
+	return faultf("join-partly", "%s", nameList(stale))
+}
+
+func (p *Prober) probeRecursors(ctx context.Context) (faults []Fault) {
+	if p.Recursors != nil {
+		for address, err := range p.Recursors(ctx) {
+			faults = append(faults, faultf("recursor", "%s: %s", address, err)...)
+		}
+	}
+	return faults
+}
+
+func (p *Prober) probeConnections() []Fault {
+	if r := p.Sockets.LastHTTPRefusal(); time.Since(r.At) < incidentWindow {
+		return faultf("connections", "%v ago, HTTP client %s: %v", time.Since(r.At).Round(time.Second), r.Client, r.Err)
+	}
+	return nil
+}
+
+// probeAddresses finds services that a cluster of several hosts publishes at a loopback address.
+func (p *Prober) probeAddresses() (faults []Fault) {
+	if p.Members.Addr().Addr().IsLoopback() || p.Members.Live() < 2 {
+		return nil
+	}
+	for _, s := range p.Local.Services() {
+		if addr, _ := netip.ParseAddr(s.Address); addr.IsLoopback() || addr.IsUnspecified() || s.Address == "localhost" {
+			faults = append(faults, Fault{Kind: "loopback", Service: s.Name, Detail: fmt.Sprintf("%s at %s", s.ID, s.Address)})
+		}
+	}
+	return faults
+}
+
+// sources returns the addresses of the members that are connected to this server, but advertise another address.
+func (p *Prober) sources(members []gossip.Member) map[string]netip.Addr {
+	if p.Server == nil {
+		return nil
+	}
+	all, odd := p.Server.Sources(), map[string]netip.Addr{}
+	for _, m := range members {
+		if from := all[m.ID]; from.IsValid() && from != m.Addr && !from.IsLoopback() && len(odd) < maxSuspects {
+			odd[m.Name] = from
+		}
+	}
+	return odd
+}
+
+// isLocal reports whether an address belongs to this host, or that is unknown.
+func isLocal(addr netip.Addr) bool {
+	own, err := net.InterfaceAddrs()
+	return err != nil || addr.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
+		prefix, _ := netip.ParsePrefix(a.String())
+		return prefix.Addr() == addr
+	})
+}

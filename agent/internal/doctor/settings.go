@@ -1,0 +1,117 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/api"
+)
+
+const (
+	primaryKey    = "the primary gossip key"
+	installedKeys = "the set of gossip keys"
+)
+
+// agreements lists the settings whose difference has a known effect. safe is the right value if any agent has it.
+var agreements = map[string]struct {
+	severity     api.Severity
+	safe, effect string
+}{
+	"acl.enabled":                             {failure, "true", "An agent without ACLs enforces none, and uses none of its tokens."},
+	"acl.default_policy":                      {failure, "deny", "An agent with allow serves callers that have no token."},
+	"tls.internal_rpc.verify_incoming":        {warning, "true", "Any host can call a server that verifies no certificate."},
+	"tls.internal_rpc.verify_outgoing":        {warning, "true", "Requests are sent in plain text."},
+	"tls.internal_rpc.verify_server_hostname": {warning, "true", "A client agent's certificate passes as a server's."},
+	"primary_datacenter":                      {failure, "", "The source of ACLs depends on the leader."},
+	"domain":                                  {warning, "", "DNS names resolve only at some agents."},
+	"ports.dns":                               {severity: remark},
+	"recursors":                               {severity: remark},
+	"dns_config.only_passing":                 {severity: remark},
+	"dns_config.allow_stale":                  {severity: remark},
+	"dns_config.service_ttl":                  {severity: remark},
+	"acl.down_policy":                         {severity: remark},
+	"bootstrap_expect":                        {severity: remark},
+}
+
+// settingsOf returns the settings that should be equal on all agents that have them. running has the reloadable ones.
+func settingsOf(c, running *config.Config, keyDigests []string) map[string]string {
+	tls, dns := running.TLS.Internal, running.DNS
+	values := map[string]any{
+		"acl.enabled": c.ACL.Enabled, "domain": c.Domain, "tls.internal_rpc.verify_outgoing": tls.VerifyOutgoing,
+		"gossip_lan.probe_interval": c.GossipLAN.ProbeInterval, "gossip_lan.probe_timeout": c.GossipLAN.ProbeTimeout,
+		"dns_config.only_passing": dns.OnlyPassing, "dns_config.allow_stale": dns.AllowStale, "recursors": dns.RecursorHosts,
+		"dns_config.service_ttl": strings.TrimPrefix(fmt.Sprint(dns.ServiceTTL), "map"),
+	}
+	add := func(applies bool, more map[string]any) {
+		if applies {
+			maps.Copy(values, more)
+		}
+	}
+	add(!c.AdvertiseAddr.IsLoopback(), map[string]any{"ports.dns": c.Ports.DNS}) // agents on one host need different ports
+	add(tls.VerifyOutgoing && !c.TLS.AutoEncrypt, map[string]any{"tls.internal_rpc.verify_server_hostname": tls.ServerName != ""})
+	add(c.ACL.Enabled, map[string]any{"acl.default_policy": map[bool]string{true: "allow", false: "deny"}[c.ACL.Open], "acl.down_policy": c.ACL.DownPolicy})
+	add(c.BootstrapExpect > 1, map[string]any{"bootstrap_expect": c.BootstrapExpect})
+	add(c.Server, map[string]any{
+		"primary_datacenter": cmp.Or(c.PrimaryDatacenter, c.Datacenter), "tls.internal_rpc.verify_incoming": tls.VerifyIncoming,
+		"acl.enable_key_list_policy": c.ACL.ListKeys, "acl.enable_token_replication": c.ACL.ReplicateTokens,
+		"auto_encrypt.allow_tls": c.AutoEncrypt.AllowTLS, "performance.raft_multiplier": c.RaftMultiplier, "session_ttl_min": c.SessionTTLMin,
+		"limits.kv_max_value_size": c.KVMaxValueSize, "limits.txn_max_req_len": c.TxnMaxReqLen, "limits.request_limits.mode": running.RequestLimitsMode,
+		"etcd.quota_bytes": running.Etcd.QuotaBytes, "zookeeper.quota_bytes": running.ZooKeeper.QuotaBytes,
+	})
+	if len(keyDigests) > 0 {
+		add(true, map[string]any{primaryKey: keyDigests[0], installedKeys: slices.Sorted(slices.Values(keyDigests)), "encrypt_verify_outgoing": c.EncryptVerifyOutgoing})
+	}
+	out := map[string]string{}
+	for key, value := range values {
+		out[key] = shorten(fmt.Sprint(value))
+	}
+	return out
+}
+
+// checkSettings names the agents whose settings differ from the safe value, or else from the most common one.
+func (f *findings) checkSettings(reports []Report) {
+	holders := map[string]map[string][]string{} // by key and value
+	for _, r := range reports {
+		for key, value := range r.Settings {
+			if holders[key] == nil {
+				holders[key] = map[string][]string{}
+			}
+			holders[key][value] = append(holders[key][value], r.Node)
+		}
+	}
+	for key, byValue := range holders {
+		right := agreements[key].safe
+		if byValue[right] == nil {
+			right = slices.MaxFunc(slices.Sorted(maps.Keys(byValue)), func(a, b string) int { return len(byValue[a]) - len(byValue[b]) })
+		}
+		for value, nodes := range byValue {
+			if value != right {
+				f.addDifference(key, nodes, fmt.Sprintf("On %s, %s is %s, but it is %s on %s.", nameList(nodes), key, value, right, nameList(byValue[right])))
+			}
+		}
+	}
+	if policies := holders["acl.default_policy"]; len(policies) == 1 && policies["allow"] != nil {
+		f.note(checkSetting, "acl.default_policy is allow, so callers without a token can read and change the data.")
+	}
+}
+
+func (f *findings) addDifference(key string, nodes []string, summary string) {
+	out := api.Finding{Severity: warning, Check: checkSetting, Summary: summary, Fix: "Use the same value everywhere. " + oneAtATime, Command: restartCommand}
+	if len(nodes) == 1 {
+		out.Node = nodes[0]
+	}
+	switch a, known := agreements[key]; {
+	case key == primaryKey || key == installedKeys:
+		out.Fix, out.Command = "Finish the key rotation: install and use the new key, then remove the old one. The values above are digests.", "muster keyring -list"
+	case known && a.severity == remark:
+		f.note(checkSetting, "%s", summary)
+		return
+	case known:
+		out.Severity, out.Fix = a.severity, a.effect+" "+out.Fix
+	}
+	f.addOn(nameList(nodes), out)
+}

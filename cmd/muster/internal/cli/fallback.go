@@ -1,0 +1,49 @@
+package cli
+
+import (
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+)
+
+// fallbacks returns the other agents of the cluster. The list counts only if it includes the address from the
+// environment, so that one left over from another cluster never receives the token.
+func (c *Connection) fallbacks() []string {
+	all := strings.Fields(strings.ReplaceAll(c.environment("HTTP_FALLBACK_ADDRS"), ",", " "))
+	own := slices.Index(all, c.ServerAddress())
+	if own < 0 || c.Address != "" || strings.HasPrefix(all[own], "unix://") {
+		return nil
+	}
+	all = slices.Delete(all, own, own+1)
+	return all[:min(len(all), maxFallbacks)]
+}
+
+// Configs returns the configurations for the agent and its fallbacks. The timeouts apply unless the user has set one.
+func (c *Connection) Configs(connect, request time.Duration) ([]*api.Config, error) {
+	config, err := c.Config()
+	if err != nil {
+		return nil, err
+	}
+	if c.environment("HTTP_TIMEOUT") == "" && !strings.HasPrefix(c.ServerAddress(), "unix://") {
+		config.HttpClient.Timeout = request
+		c.limitConnecting(config.HttpClient.Transport.(*resolvedTransport).base.(*http.Transport), connect)
+	}
+	configs := []*api.Config{config}
+	for _, address := range c.fallbacks() {
+		other := *config
+		other.Address = address
+		configs = append(configs, &other)
+	}
+	return configs, nil
+}
+
+// limitConnecting sets the timeouts of the handshakes, unless the user has set one for requests.
+func (c *Connection) limitConnecting(t *http.Transport, limit time.Duration) {
+	if c.environment("HTTP_TIMEOUT") == "" {
+		t.DialContext, t.TLSHandshakeTimeout = (&net.Dialer{Timeout: limit}).DialContext, limit
+	}
+}

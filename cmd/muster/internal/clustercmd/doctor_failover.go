@@ -1,0 +1,125 @@
+package clustercmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// A server's examination takes up to 4 seconds, and that of an agent without servers up to 8.
+const (
+	doctorConnectTimeout = 3 * time.Second
+	doctorHedgeDelay     = 5 * time.Second
+	doctorTimeout        = 9500 * time.Millisecond
+)
+
+const stoppedAgentAdvice = `No agent is listening at this address. On its host, "sudo systemctl status muster" shows why it
+stopped, and "sudo -u muster muster validate /etc/muster.d" checks its configuration. To ask
+another agent, pass -http-addr.
+`
+
+// examination is the response of one agent.
+type examination struct {
+	first bool
+	diagnosis
+	err error
+}
+
+// Ranks of examinations. An agent without a leader may only be cut off, so others may know more.
+const (
+	rankFailed = iota
+	rankAnonymous
+	rankLeaderless
+	rankComplete
+)
+
+func (e *examination) rank() int {
+	switch {
+	case e.err != nil:
+		return rankFailed
+	case !slices.ContainsFunc(e.Findings, func(f finding) bool { return f.Check == "quorum" && f.Severity == "error" }):
+		return rankComplete
+	case e.Examiner == "":
+		return rankAnonymous
+	}
+	return rankLeaderless
+}
+
+// examine returns the best diagnosis, and adds a finding if the configured agent did not provide it.
+func (r *doctorRunner) examine() (diagnosis, error) {
+	configs, err := r.connection.Configs(doctorConnectTimeout, doctorTimeout)
+	if err != nil {
+		return diagnosis{}, r.explain(err)
+	}
+	first, best := r.ask(configs)
+	switch address := r.connection.ServerAddress(); {
+	case best.err != nil:
+		return diagnosis{}, r.explain(first.err)
+	case best.first:
+	case first.rank() == rankAnonymous:
+		for _, f := range first.Findings {
+			f.Summary = "At " + address + ": " + f.Summary
+			best.Findings = append(best.Findings, f)
+		}
+	default:
+		best.Findings = append(best.Findings, finding{Severity: "warning", Check: "api", RunOn: "the host of " + address,
+			Summary: fmt.Sprintf("The agent at %s could not examine the datacenter, so %s did: %v.", address, cmp.Or(best.Examiner, "another"), cmp.Or(first.err, errors.New("it has no leader"))),
+			Fix:     "Check that agent, its API port and certificate, and the firewall. Until then, other commands need -http-addr.", Command: "sudo systemctl status muster"})
+	}
+	slices.SortStableFunc(best.Findings, func(a, b finding) int { return cmp.Compare(a.Severity, b.Severity) })
+	return best.diagnosis, nil
+}
+
+// ask asks the first agent, and all others if it is slow, fails or has no leader.
+func (r *doctorRunner) ask(configs []*api.Config) (first, best examination) {
+	results, started := make(chan examination, len(configs)), 0
+	start := func(upTo int) {
+		for ; started < upTo; started++ {
+			e, config := examination{first: started == 0}, configs[started]
+			go func() {
+				e.err = r.connection.CallJSON(config, http.MethodGet, "/v1/operator/doctor", url.Values{}, nil, &e.diagnosis)
+				results <- e
+			}()
+		}
+	}
+	start(1)
+	first.err = fmt.Errorf("no response within %v", doctorHedgeDelay)
+	best.err = first.err
+	hedge, deadline, late := time.After(doctorHedgeDelay), time.After(doctorTimeout), false
+	for done := 0; done < len(configs) && (!late || best.err != nil); start(len(configs)) {
+		select {
+		case <-hedge:
+		case <-deadline:
+			late = true
+		case e := <-results:
+			if done++; e.first {
+				first = e
+			}
+			if e.rank() > best.rank() || e.first && e.rank() == best.rank() {
+				best = e
+			}
+			if e.rank() == rankComplete {
+				return first, best
+			}
+		}
+	}
+	return first, best
+}
+
+func (r *doctorRunner) explain(err error) error {
+	if status, ok := errors.AsType[api.StatusError](err); ok && status.Code == http.StatusNotFound {
+		return fmt.Errorf("the agent at %s runs a version before 0.4; use an upgraded agent", r.connection.ServerAddress())
+	}
+	if err = fmt.Errorf("cannot examine the datacenter: %w", err); cli.IsUnreachable(err) {
+		return cli.WithAdvice(err, stoppedAgentAdvice)
+	}
+	return err
+}

@@ -1,0 +1,30 @@
+package clustercmd
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+)
+
+func TestDoctorTriesOtherServers(t *testing.T) {
+	serve := func(body string) string {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) }))
+		t.Cleanup(s.Close)
+		return s.URL
+	}
+	broken, healthy := serve(""), serve(`{"Examiner": "healthy"}`)
+	cut := serve(`{"Examiner": "cut", "Findings": [{"Severity": "error", "Check": "quorum"}]}`)
+	for name, c := range map[string]struct{ first, list, examiner, check string }{
+		"broken":          {broken, broken + "," + cut + "," + healthy, "healthy", "api"},
+		"cut off":         {cut, cut + "," + healthy, "healthy", "api"},
+		"no better one":   {cut, cut + "," + broken, "cut", "quorum"},
+		"another cluster": {cut, healthy, "cut", "quorum"},
+	} {
+		t.Setenv("MUSTER_HTTP_ADDR", c.first)
+		t.Setenv("MUSTER_HTTP_FALLBACK_ADDRS", c.list)
+		if d, err := new(doctorRunner).examine(); err != nil || d.Examiner != c.examiner || len(d.Findings) != 1 || d.Findings[0].Check != c.check {
+			t.Errorf("%s: got %+v, %v", name, d, err)
+		}
+	}
+}
