@@ -51,5 +51,10 @@ func TestAwaitStop(t *testing.T) {
 		expect(followers[0], true)
 		followers[0].Rerun()
 		expect(followers[1], true)
+
+		c.Net.Part([]string{followers[0].Name}, []string{followers[1].Name})
+		expect(leader, false) // the followers could not elect its successor
+		c.Net.Heal()
+		expect(leader, true)
 	})
 }
