@@ -83,6 +83,14 @@ func TestDoctorNamesFollowersThatAreCut(t *testing.T) {
 	})
 }
 
+func TestDoctorNamesAClone(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 1)
+		c.StartClients("copy", 1, agenttest.HCL(fmt.Sprintf(`node_name = "c1" node_id = %q`, c.Clients[0].NodeID())))
+		awaitCause(t, c.Servers[0], "join: Agent c1 .*same node ID")
+	})
+}
+
 func TestDoctorNamesBlockedUDP(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 1, 1, agenttest.HCL(doctorKey))

@@ -118,6 +118,9 @@ func testDoctorWithoutLeader(t *testing.T) {
 		`acl { enabled = true default_policy = "deny" tokens { initial_management = %q agent = %[1]q dns = %[1]q agent_recovery = %q } }`, root, recovery)))
 	client, left, gone := c.Clients[0], c.Leader(), c.Followers()[0]
 	awaitFindings(t, client, "", "warning quorum /")
+	if status, body, _ := client.Do(t.Context(), http.MethodGet, "/v1/operator/doctor?token=anonymous", nil); status != http.StatusForbidden {
+		t.Errorf("without a token: %d %s", status, body)
+	}
 
 	if err := gone.Stop(); err != nil {
 		t.Fatal(err)
@@ -131,7 +134,9 @@ func testDoctorWithoutLeader(t *testing.T) {
 	if err := left.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	awaitFindings(t, client, "?token=uncached", "error quorum /", "error network /", "unchecked all")
+	for _, token := range []string{"uncached", "anonymous"} {
+		awaitFindings(t, client, "?token="+token, "error quorum /", "error network /", "unchecked all")
+	}
 
 	// After a restart, a server cannot validate tokens until there is a leader.
 	left.Rerun()

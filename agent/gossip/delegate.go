@@ -140,6 +140,7 @@ func (d delegate) letIn(c candidate) error {
 	}
 	switch {
 	case err == nil:
+		d.disputes.findClone(c)
 		return nil
 	case isHeld && held.by.status != Failed:
 		return refusal(c, errUndecided)
@@ -225,7 +226,6 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	case r != nil && r.id == id:
 		d.logger.Debug("member announced a new address; it applies once the old address stops responding",
 			"member", c.name, "from", r.addrPort(), "to", c.at)
-		d.disputes.findClone(r.candidate(), c)
 	case r != nil && d.admission.nameConflict(r, c, time.Now()) != nil:
 		d.disputes.await(c)
 	}

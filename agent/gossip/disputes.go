@@ -106,11 +106,14 @@ func (d *disputes) undecided(c candidate) bool {
 	return false
 }
 
-// findClone logs a refusal on a server if a member runs at its old address and at a new one.
-func (d *disputes) findClone(holder, c candidate) {
-	if !d.self.server {
+// findClone logs a refusal on a server if a member runs at its old address and at a new one. memberlist
+// keeps the old one. The table's mutex is held.
+func (d *disputes) findClone(c candidate) {
+	r := d.table.records[c.name]
+	if !d.self.server || r == nil || r.status != Alive || r.addrPort() == c.at {
 		return
 	}
+	holder := r.candidate()
 	d.waiting.run(incarnationKey{c.at.String(), c.meta.incarnation}, func() {
 		if d.answers(holder) && d.answers(c) {
 			_ = d.admission.refuse(c, fmt.Errorf("another agent with the name %q and the node ID %s is running at %s", c.name, c.meta.tags["id"], holder.at))

@@ -68,7 +68,7 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		switch {
 		case m.Status == gossip.Left && gone && !(m.IsServer() && short):
 			if path == gossip.PathClosed && age < leftWindow {
-				f.note(checkMember, `Node %s %s. Its host is up, but its agent is stopped or cannot start. Unless that is intended, run "%s" there.`, m.Name, state, statusCommand)
+				f.note(checkMember, `Node %s %s. Its host is up, but its agent is stopped or cannot start. Unless that is intended, run "sudo muster doctor" there.`, m.Name, state)
 			}
 			continue
 		case !probed:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,26 +21,31 @@ const (
 	packageDataDir    = "/var/lib/muster"
 	backupDir         = "/var/lib/muster-backup"
 	backupEnvironment = "/etc/muster.d/backup/environment"
-	// activeUnit and the name of a unit form a symbolic link that exists while the unit is active.
+	enabledTimer      = "/etc/systemd/system/timers.target.wants/muster-backup.timer"
+	// activeUnit and the name of a service form a symbolic link that exists while it is active.
 	activeUnit = "/run/systemd/units/invocation:"
 )
 
 // backupJob is the package's backup job on this host. The zero value means that there is none.
 type backupJob struct {
-	dir, token         string
-	scheduled, running bool
+	dir, token                 string
+	scheduled, running, failed bool
 }
 
 // findBackupJob looks for the job below root. It exists if it is scheduled or configured.
-func findBackupJob(root, dataDir string) backupJob {
-	active := func(unit string) bool {
-		_, err := os.Lstat(filepath.Join(root, activeUnit+unit))
+func findBackupJob(root, dataDir string, states func() (timer, service string)) backupJob {
+	exists := func(path string) bool {
+		_, err := os.Lstat(filepath.Join(root, path))
 		return err == nil
 	}
-	if dataDir != packageDataDir || !active("muster.service") {
+	if dataDir != packageDataDir || !exists(activeUnit+"muster.service") {
 		return backupJob{}
 	}
-	job := backupJob{dir: filepath.Join(root, backupDir), scheduled: active("muster-backup.timer"), running: active("muster-backup.service")}
+	timer, service := states()
+	job := backupJob{
+		dir: filepath.Join(root, backupDir), scheduled: timer == "active" || timer == "" && exists(enabledTimer),
+		running: service != "failed" && exists(activeUnit+"muster-backup.service"), failed: service == "failed",
+	}
 	environment, err := os.ReadFile(filepath.Join(root, backupEnvironment))
 	if errors.Is(err, fs.ErrNotExist) && !job.scheduled {
 		return backupJob{}
@@ -50,6 +56,17 @@ func findBackupJob(root, dataDir string) backupJob {
 		}
 	}
 	return job
+}
+
+// backupUnitStates asks systemd about the job. The states are empty if it does not respond, as on a host without D-Bus.
+func backupUnitStates() (timer, service string) {
+	ctx, cancel := context.WithTimeout(context.Background(), linkTimeout/4)
+	defer cancel()
+	command := exec.CommandContext(ctx, "systemctl", "is-active", "muster-backup.timer", "muster-backup.service")
+	command.Env = []string{}   // it must not use the agent's notification socket
+	out, _ := command.Output() // the exit status only repeats the output
+	timer, service, _ = strings.Cut(strings.TrimSpace(string(out)), "\n")
+	return timer, service
 }
 
 // probe judges the job by its files. Their directory exists once it has run.
@@ -81,6 +98,8 @@ func (j backupJob) probe() []Fault {
 		return append(faults, faultOf("backup-storage", err)...)
 	case total > 0 && free < size:
 		return append(faults, faultf("backup-storage", "the disk of %s is full", j.dir)...)
+	case j.failed:
+		return append(faults, faultf("backup-old", "the last run of muster-backup.service failed")...)
 	case len(saves) == 0:
 		return append(faults, faultf("backup-old", "the job has run, but %s has no snapshot", j.dir)...)
 	}

@@ -4,6 +4,7 @@ package doctor
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -18,6 +19,7 @@ import (
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -54,6 +56,9 @@ func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis
 	caller, err := d.caller(ctx, o.Token)
 	switch {
 	case mvcc.CodeOf(err) == mvcc.Denied && !access.IsUnreachable(err):
+		if outage := d.outage(limited, o.Token); outage != nil { // a cached denial must not tell less than an unknown token
+			return d.unauthenticated(ctx, outage), nil
+		}
 		return api.Diagnosis{}, err
 	case err != nil:
 		return d.unauthenticated(ctx, err), nil
@@ -74,6 +79,19 @@ func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis
 		return d.examineClient(ctx, caller, fmt.Sprintf("no server responded within %v", callTimeout), true), nil
 	}
 	return d.examineClient(ctx, caller, err.Error(), true), nil
+}
+
+// outage returns an error if a client agent gets no response from a server.
+func (d *Doctor) outage(ctx context.Context, token string) error {
+	if d.Inspector.Node != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	if _, _, err := d.Store.Read(ctx, mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}, &bridge.List{}); err == nil || mvcc.CodeOf(err) == mvcc.Denied {
+		return nil
+	}
+	return errors.New("no server responds")
 }
 
 func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions) (out api.Diagnosis, err error) {

@@ -87,7 +87,7 @@ var faultKinds = map[string]faultKind{
 	"wan":      {warning, checkNetwork, "cannot reach another datacenter", "Check retry_join_wan, the gossip key, and the WAN and server ports.", "muster members -wan"},
 
 	"backup-old":     {warning, checkBackup, "has no recent backup", "The log of the backup job has the cause.", backupLogCommand},
-	"backup-timer":   {warning, checkBackup, "takes no backups, because muster-backup.timer is not running", "Start the timer.", "sudo systemctl enable --now muster-backup.timer"},
+	"backup-timer":   {warning, checkBackup, "takes no backups, because muster-backup.timer is stopped or disabled", "Start the timer.", "sudo systemctl enable --now muster-backup.timer"},
 	"backup-token":   {warning, checkBackup, "cannot take backups, because the backup token is invalid or lacks acl:write", "Restore the generated token, or put another one into that file.", "muster setup acl DIR"},
 	"backup-storage": {warning, checkBackup, "cannot store backups", "The directory needs free space, and must be writable for the agent's user.", backupLogCommand},
 }

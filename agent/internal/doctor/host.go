@@ -34,7 +34,7 @@ func (p *Prober) probeHost(ctx context.Context) []Fault {
 		}
 		var unapplied []Fault
 		next, unapplied = p.probeConfig()
-		job = findBackupJob("/", p.Started.DataDir)
+		job = findBackupJob("/", p.Started.DataDir, backupUnitStates)
 		faults = slices.Concat(faults, unapplied, p.probeDataDir(), faultOf("cert-files", p.Certs.CheckFiles()), job.probe())
 	}()
 	select {

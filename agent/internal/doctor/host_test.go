@@ -39,12 +39,15 @@ func expectFaults(t *testing.T, faults []Fault, want ...string) {
 
 func TestBackupJob(t *testing.T) {
 	root := t.TempDir()
-	probe := func() []Fault { return findBackupJob(root, packageDataDir).probe() }
+	var timer, service string
+	probe := func() []Fault {
+		return findBackupJob(root, packageDataDir, func() (string, string) { return timer, service }).probe()
+	}
 	write(t, root+activeUnit+"muster.service", "")
 	expectFaults(t, probe())
 	write(t, root+backupEnvironment, "MUSTER_HTTP_TOKEN=secret\n")
 	expectFaults(t, probe(), "backup-timer")
-	write(t, root+activeUnit+"muster-backup.timer", "")
+	write(t, root+enabledTimer, "")
 	expectFaults(t, probe())
 	write(t, root+backupDir+"/a.partial", "")
 	expectFaults(t, probe(), "backup-old")
@@ -58,6 +61,8 @@ func TestBackupJob(t *testing.T) {
 	expectFaults(t, probe(), "backup-old")
 	save("/a.snap", 27*time.Hour) // a daily schedule
 	expectFaults(t, probe())
+	timer, service = "inactive", "failed"
+	expectFaults(t, probe(), "backup-timer", "backup-old")
 }
 
 func TestConfigurationFiles(t *testing.T) {

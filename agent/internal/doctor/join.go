@@ -21,14 +21,14 @@ type Refusal struct {
 // checkRefusals reports each rejected agent once, unless it has joined since.
 func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
 	slices.SortFunc(refusals, func(a, b Refusal) int {
-		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Reason, b.Reason))
+		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Age, b.Age))
 	})
 	for _, r := range slices.CompactFunc(refusals, func(a, b Refusal) bool { return a.Address == b.Address }) {
 		joined := false
 		for _, m := range members {
 			// Many members share a loopback address, so only one that has come since can be meant.
 			if m.AddrPort().String() == r.Address || m.Addr.String() == r.Address && (!m.Addr.IsLoopback() || time.Since(m.Since) < r.Age) {
-				joined, r.Member = joined || m.Status == gossip.Alive, cmp.Or(r.Member, m.Name)
+				joined, r.Member = joined || m.Status == gossip.Alive || m.Status == gossip.Left && time.Since(m.Since) < r.Age, cmp.Or(r.Member, m.Name)
 			}
 		}
 		if joined {

@@ -118,7 +118,7 @@ func (f *findings) checkSilent(members []gossip.Member, silent []string, links m
 				Summary: fmt.Sprintf("Agent %s cannot use any server, so its services and DNS answers are out of date: %s.", name, c.text), Fix: c.fix, Command: c.command})
 		}
 	}
-	if silent = slices.DeleteFunc(silent, func(name string) bool { return explained[name] }); len(silent) > 0 {
+	if silent = slices.DeleteFunc(silent, func(name string) bool { return explained[name] || explained[f.examiner] }); len(silent) > 0 {
 		f.addOn(nameList(silent), api.Finding{Severity: warning, Check: checkMember,
 			Summary: fmt.Sprintf("These agents are alive in gossip, but their reports did not reach %s within %v: %s.", f.examiner, probeTimeout, nameList(silent)),
 			Fix:     `Unless a link between servers is broken, check their load, and run "muster doctor" on them.`, Command: logCommand})

@@ -2,11 +2,14 @@ package clustercmd
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -21,9 +24,8 @@ const (
 	doctorTimeout        = 9500 * time.Millisecond
 )
 
-const stoppedAgentAdvice = `No agent is listening at this address. On its host, "sudo systemctl status muster" shows why it
-stopped, and "sudo -u muster muster validate /etc/muster.d" checks its configuration. To ask
-another agent, pass -http-addr.
+const stoppedAgentAdvice = `No agent is listening at this address. On its host, "sudo muster doctor" or
+"sudo journalctl -u muster" shows why it stopped. To ask another agent, pass -http-addr.
 `
 
 // examination is the response of one agent.
@@ -119,7 +121,25 @@ func (r *doctorRunner) explain(err error) error {
 		return fmt.Errorf("the agent at %s runs a version before 0.4; use an upgraded agent", r.connection.ServerAddress())
 	}
 	if err = fmt.Errorf("cannot examine the datacenter: %w", err); cli.IsUnreachable(err) {
-		return cli.WithAdvice(err, stoppedAgentAdvice)
+		return cli.WithAdvice(err, stoppedAgentAdvice+r.lastLog())
 	}
 	return err
+}
+
+// lastLog returns the last lines of the local agent's journal, which say why it cannot start, if the user may read them.
+func (r *doctorRunner) lastLog() string {
+	if !r.connection.IsDefault() {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), doctorConnectTimeout)
+	defer cancel()
+	out, _ := exec.CommandContext(ctx, "journalctl", "--quiet", "--boot", "--identifier=muster", "--lines=5", "--output=cat").Output()
+	if len(out) == 0 {
+		return ""
+	}
+	text := "\nThe agent's log ends with:\n"
+	for line := range strings.Lines(string(out)) {
+		text += "  " + cli.Printable(strings.TrimSpace(line)) + "\n"
+	}
+	return text
 }

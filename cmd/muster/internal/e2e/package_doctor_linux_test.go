@@ -43,6 +43,10 @@ func TestPackageDoctor(t *testing.T) {
 		h.must(t, "sudo install -m 640 -g muster /dev/stdin /etc/muster.d/zz.hcl <<'END'\n"+hcl+"\nEND\nsudo systemctl restart muster")
 	}
 
+	third := c.hosts["server-3"]
+	third.must(t, "sudo systemctl disable --now muster-backup.timer; sudo chown root /var/lib/muster/services; echo typo | sudo tee /etc/muster.d/zz.hcl")
+	expect("warning backup server-3", "error disk server-3", "error config server-3")
+
 	workstation.must(t, "muster tls renew -days=3 cluster; scp -r cluster/app-1 app-1:")
 	app.must(t, "sudo muster setup host app-1; sudo systemctl stop ssh.socket")
 	configure(app, `service { name = "shop" port = 80 }
@@ -62,7 +66,8 @@ func TestPackageDoctor(t *testing.T) {
 	workstation.must(t, `. cluster/cli.env; muster acl token delete -accessor-id=$(muster acl token read -self -token-file=cluster/dns.token | awk '/^AccessorID/ {print $2}')`)
 	expect("error bridge pods", "error memory server-2", "error token app-1")
 
-	c.hosts["server-3"].must(t, "sudo systemctl kill --signal=STOP muster")
+	third.must(t, "sudo systemctl kill --signal=STOP muster")
+	planted = nil
 	expect("error server server-3", "warning quorum server-3", "warning member server-3")
 
 	server.must(t, "sudo systemctl kill --signal=STOP muster")
