@@ -20,7 +20,8 @@ var doctorReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [
 	{"Severity": "error", "Check": "service", "Service": "fine", "Summary": "fine is down.", "Fix": "Repair it.", "Command": "muster why fine"},
 	{"Severity": "error", "Check": "service", "Service": "unlisted", "Summary": "unlisted is down.", "Fix": "Repair it.", "Command": "muster why unlisted"},
 	{"Severity": "warning", "Check": "service", "Service": "open", "Summary": "open is failing open.", "Fix": "Repair it.", "Command": "muster why open"},
-	{"Severity": "warning", "Check": "version", "Summary": "Versions differ.", "Fix": "Upgrade.", "Command": "muster members"}],
+	{"Severity": "warning", "Check": "version", "Summary": "Versions differ.", "Fix": "Upgrade.", "RunOn": "server-2", "Command": "muster members"}],
+	"Notes": [{"Check": "backup", "Text": "No backups are scheduled."}],
 	"Unchecked": [{"Check": "clock", "Reason": %[1]q}]}`, markup)
 
 // readOverview checks the order and grouping of failures, with and without the doctor's findings.
@@ -71,6 +72,7 @@ func readOverview(t *testing.T, b *browser) {
 		load(http.StatusForbidden)
 		expect(".rows .name", "idle zero open half slow consul fine")
 		expect(".rows .tally .critical", "drained outage failing open")
+		expect(".rows .status", "critical critical warning warning warning passing passing")
 		expect(outages, "idle zero")
 		expect(`[aria-label="Degraded services"] > li > a`, "open half slow")
 		b.until(`one('h1', '2 outages and 4 other problems') && one('.cards li', 'idle all instances are drained') && one('.cards li', 'open failing open')`)
@@ -82,6 +84,7 @@ func readOverview(t *testing.T, b *browser) {
 		expect(outages, "quorum idle zero service")
 		expect(".doctor li > b", "certificate version clock")
 		b.until(`one('.cards li', 'zero 0 of 5').textContent.includes('muster why zero') && !one('main', 'Zero is down') && !one('main', 'why fine')`)
+		b.until(`one('.doctor', 'Run on server-2:') && one('[aria-label=Notes]', 'No backups')`)
 		b.until(`one('.command', '<img') && one('[aria-label="Not checked"]', '<img') && !one('img')`)
 		if n := examinations.Load(); n != 1 {
 			t.Errorf("%d examinations after opening, want 1", n)

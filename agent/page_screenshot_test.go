@@ -35,7 +35,7 @@ func takeScreenshot(t *testing.T, b *browser) {
 	b.resize(1200)
 	b.call("Page.navigate", map[string]any{"url": a.URL("/ui/#/services/checkout?instance=node-1/checkout-2")})
 	b.until(`one('.why', 'Unavailable') && one('.checks pre', 'pool exhausted') && one('.head', '2 of 3 instances passing')`)
-	b.until(`all('.rows a').length === 8 && one('button', 'Critical 1') && one('button', 'Warning 1') && one('button', 'History')`)
+	b.until(`all('.rows a').length === 8 && one('button', 'Outage 0') && one('button', 'Degraded 2') && one('button', 'History')`)
 	if *screenshotFile == "" {
 		return
 	}

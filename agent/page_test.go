@@ -31,6 +31,7 @@ func TestPage(t *testing.T) {
 	t.Run("ACLs disabled", func(t *testing.T) { usePage(t, b) })
 	t.Run("ACLs enabled", func(t *testing.T) { usePageWithTokens(t, b) })
 	t.Run("overview", func(t *testing.T) { readOverview(t, b) })
+	t.Run("details", func(t *testing.T) { readDetails(t, b) })
 	t.Run("definitions", func(t *testing.T) { readDefinitions(t, b) })
 	t.Run("stores", func(t *testing.T) { browseStores(t, b) })
 	b.run(t, "traffic", func(t *testing.T) { editTraffic(t, b) })
@@ -229,6 +230,13 @@ func usePage(t *testing.T, b *browser) {
 		if n := b.eval(`document.querySelectorAll('*').length`).(float64); n > 1000 {
 			t.Errorf("%v elements are in the page", n)
 		}
+	})
+	b.run(t, "thousands of instances on a node", func(*testing.T) {
+		a.Put(t, "/v1/catalog/register", `{"Node": "n2", "Address": "10.0.0.2", "Check": {"Name": "c", "ServiceID": "s4000", "Status": "critical"}}`)
+		b.open("#/nodes/n2")
+		b.until(`one('h2', '5,000 instances') && one('.instance').textContent.includes('s4000') && all('*').length < 1500`)
+		b.fill(".narrow", "many-4999")
+		b.until(`all('.instance').length === 1 && one('.instance', 's4999')`)
 	})
 	b.run(t, "a lost connection", func(t *testing.T) {
 		b.open("#/services/web")

@@ -27,7 +27,7 @@ func catalogNodes(c *call) (any, error) {
 // catalogServices names all services with their tags. With a filter only
 // instances that pass it count.
 func catalogServices(c *call) (any, error) {
-	if c.value("filter") != "" {
+	if c.value("filter") != "" || c.value("search") != "" {
 		return filteredServices(c)
 	}
 	o, err := c.readOptions()
@@ -49,6 +49,9 @@ func catalogServices(c *call) (any, error) {
 func filteredServices(c *call) (any, error) {
 	o, keep, err := readFiltered[instance](c)
 	if err != nil {
+		return nil, err
+	}
+	if keep, err = c.withSearch(keep); err != nil {
 		return nil, err
 	}
 	instances, meta, err := read[[]*catalog.Instance](c, o, &catalog.Instances{NodeMeta: c.nodeMeta()})

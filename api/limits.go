@@ -109,5 +109,8 @@ const lingerTime = time.Second
 // readyTimeout is below the default timeout of a Kubernetes probe.
 const readyTimeout = 800 * time.Millisecond
 
+// maxSearchBytes limits a search, each of whose words is compared with every instance.
+const maxSearchBytes = 256
+
 // auditedIDBytes is how much of a token ID the audit log keeps if it is not known to be an accessor ID.
 const auditedIDBytes = 8

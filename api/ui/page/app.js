@@ -7,6 +7,7 @@ import { Datacenters } from './datacenters.js';
 import { Question, keys } from './parts.js';
 import { link, useRoute } from './route.js';
 import { Access } from './access.js';
+import { User } from './authors.js';
 import { Bridges } from './bridges.js';
 import { Nodes } from './nodes.js';
 import { Past } from './past.js';
@@ -62,6 +63,7 @@ function App() {
       <nav aria-label="Views">${Object.entries(views).map(([id, [text]]) => html`<a key=${id} href=${link(id)} aria-current=${id === view ? 'page' : null}>${text}</a>`)}</nav>
       <${Past} />
       <${State} unavailable=${remote && error} />
+      <${User} />
     </header>
     ${view !== 'access' && html`<${LoginNotice} />`}
     <main><${View} key=${view} name=${name} query=${query} summary=${summary} own=${remote ? undefined : agent.Config?.NodeName} leader=${leader} /></main>

@@ -24,7 +24,7 @@ export function useDoctor() {
   return { value, error, offered, busy, refresh };
 }
 
-export const Remedy = ({ of: f, children }) => html`<div class="under">${children}${f.Fix}${f.Command && html`<pre class="command">${f.Command}</pre>`}</div>`;
+export const Remedy = ({ of: f, children }) => html`<div class="under">${children}${f.Fix}${f.Command && html`${f.RunOn && html`<p>Run on <b>${f.RunOn}</b>:</p>`}<pre class="command">${f.Command}</pre>`}</div>`;
 
 export const Finding = ({ of: f }) => html`<li>
   <${Status} is=${f.Severity === 'error' ? 'critical' : 'warning'} quiet /> <b>${f.Check}</b>
@@ -40,5 +40,6 @@ export function Findings({ doctor: { value, error, offered, busy, refresh }, fin
     <${Problem} error=${error} />
     <${Cards} cards=${findings.map((f) => html`<${Finding} of=${f} />`)} />
     <${Cards} title="Not checked" cards=${(value?.Unchecked || []).map((u) => html`<li><b>${u.Check}</b> <span class="quiet">${u.Reason}</span></li>`)} />
+    <${Cards} title="Notes" cards=${(value?.Notes || []).map((n) => html`<li class="quiet">${n.Text}</li>`)} />
   </section>`;
 }

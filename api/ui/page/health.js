@@ -14,11 +14,12 @@ export const isOutage = (s) => allDrained(s) || (s.Critical === total(s) && !s.F
 // say which instances are drained, so a service can be neither available nor an outage.
 export const isAvailable = (s) => !allDrained(s) && (s.FailOpen || s.Passing > (s.Drained || 0));
 
-export const statusOf = (s) => (allDrained(s) || s.FailOpen ? 'critical' : worst(s));
+// statusOf is critical only for an outage.
+export const statusOf = (s) => (isOutage(s) ? 'critical' : s.FailOpen || s.Critical ? 'warning' : worst(s));
 
 export const order = { critical: 0, warning: 1, none: 2, passing: 3 };
 
-const rank = (s) => (isOutage(s) ? -2 : s.FailOpen ? -1 : order[statusOf(s)]);
+const rank = (s) => (isOutage(s) ? -2 : s.FailOpen ? -1 : order[worst(s)]);
 
 // byHealth sorts outages first, then services that fail open, then by the worst status.
 export const byHealth = (a, b) => rank(a) - rank(b) || byName(a.Name, b.Name);

@@ -8,6 +8,7 @@ import { History } from './past.js';
 import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, none, useWork } from './parts.js';
 import { useDenied } from './rights.js';
 import { go, link } from './route.js';
+import { Source, SourceEditor } from './source.js';
 import { asText, dump, fromBase64, jsonWarning, lineEnd } from './value.js';
 import { bytes as size, count } from './words.js';
 
@@ -113,7 +114,7 @@ export function Value({ bytes, text }) {
   if (bytes.length === 0) return html`<p class="quiet">The value is empty.</p>`;
   const cut = !whole && bytes.length > (text === null ? shownBytes : shownText);
   const shown = text === null ? dump(whole ? bytes : bytes.subarray(0, shownBytes)) : whole ? text : text.slice(0, shownText);
-  return html`<pre class="value" tabindex="0" aria-label="Value">${shown}</pre>
+  return html`${text === null ? html`<pre class="value" tabindex="0" aria-label="Value">${shown}</pre>` : html`<${Source} text=${shown} />`}
     ${cut && html`<p class="quiet">Truncated; the full value is ${size(bytes.length)}. <button type="button" onClick=${() => all(true)}>Show all</button></p>`}`;
 }
 
@@ -164,7 +165,7 @@ function Editor({ name, entry, flags, ttl, onEnd }) {
       ${entry && html`<${Value} bytes=${fromBase64(entry.Value)} text=${asText(fromBase64(entry.Value))} />`}
       <button type="button" onClick=${() => write({ index })}>Keep my version</button>
     </div>`}
-    <textarea ref=${field} aria-label="Value" spellcheck=${false} readonly=${busy} value=${draft.text} onInput=${(e) => write({ text: e.target.value })}></textarea>
+    <${SourceEditor} field=${field} readonly=${busy} text=${draft.text} onInput=${(text) => write({ text })} />
     ${ttl && html`<p class="quiet">This key has a TTL. Saving removes the TTL.</p>`}
     <${Problem} error=${error} />
     <div class="buttons"><button class="primary" disabled=${busy || changed}>Save</button><button type="button" onClick=${async () => await giveUp() && onEnd()}>Cancel</button></div>
@@ -191,7 +192,7 @@ function NewKey({ below }) {
   return html`<header class="head"><a class="back" href=${link('keys')}>All keys</a><h1>New key</h1></header>
     <form class="editor" onSubmit=${save}>
       <label>Name <input required value=${key} spellcheck=${false} onInput=${(e) => write({ key: e.target.value })} /></label>
-      <textarea aria-label="Value" spellcheck=${false} readonly=${busy} value=${value} onInput=${(e) => write({ value: e.target.value })}></textarea>
+      <${SourceEditor} readonly=${busy} text=${value} onInput=${(text) => write({ value: text })} />
       <${Problem} error=${error} />
       <div class="buttons"><button class="primary" disabled=${busy}>Create</button><button type="button" onClick=${async () => await giveUp() && go(link('keys', below))}>Cancel</button></div>
     </form>`;

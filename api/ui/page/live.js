@@ -1,7 +1,7 @@
 // Hooks for live data. They hide whether it comes from a stream, a blocking query or polling.
 
 import { read, tellLost } from './agent.js';
-import { useEffect, useState } from './html.js';
+import { useEffect, useRef, useState } from './html.js';
 import { follow } from './stream.js';
 
 const wait = 15; // blocking query wait in seconds; the agent adds up to 1/16
@@ -139,4 +139,17 @@ export function useHeard(what) {
     return () => what.heard.delete(listener);
   }, [what]);
   return what;
+}
+
+// usePaced returns a value that changes at most once per interval, to space out expensive requests.
+export function usePaced(value, interval) {
+  const [paced, set] = useState(value);
+  const latest = useRef();
+  latest.current = value;
+  useEffect(() => {
+    if (paced === value) return undefined;
+    const timer = setTimeout(() => set(latest.current), interval);
+    return () => clearTimeout(timer);
+  }, [paced, paced === value]);
+  return paced;
 }

@@ -2,46 +2,78 @@
 
 import { name as escape } from './agent.js';
 import { NodeActions } from './actions.js';
-import { order } from './health.js';
+import { order, total } from './health.js';
 import { html, useMemo, useState } from './html.js';
-import { moment, useRead } from './live.js';
-import { Facts, Head, Problem, Rows, Search, Split, Status, byName, matches, none, pairs, worst } from './parts.js';
+import { moment, useLive, usePaced, useRead } from './live.js';
+import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, matches, none, pairs } from './parts.js';
 import { link } from './route.js';
-import { Checked } from './services.js';
+import { Checked, place, searchText, shownAtOnce } from './services.js';
+import { Members, SharedBadge, isShared } from './shared.js';
 import { count } from './words.js';
+
+const reloadedPerSecond = 2000; // instances; a node's page reloads all of them after a change
+
+function rowOf(node, sharedNodes) {
+  const shared = sharedNodes?.find((s) => s.Name === node.Name);
+  const members = shared && !moment.at && (shared.Members || []); // they have no history
+  return { ...node, key: node.Name, shared, members, Status: members?.length === 0 ? 'critical' : node.Status };
+}
 
 export function Nodes({ name, summary, own }) {
   const [search, find] = useState('');
+  const [status, choose] = useState('all');
   const all = summary.value?.Nodes;
-  const rows = useMemo(() => (all || []).map((n) => ({ ...n, key: n.Name, bad: n.Warning + n.Critical }))
-    .sort((a, b) => order[a.Status] - order[b.Status] || byName(a.Name, b.Name)), [all]);
-  const shown = useMemo(() => rows.filter((r) => matches(search, r.Name, r.Address)), [rows, search]);
+  const shared = useLive(all?.some((n) => !n.Address) && '/v1/shared-nodes').value;
+  const rows = useMemo(() => (all || []).map((n) => rowOf(n, shared)).sort((a, b) => order[a.Status] - order[b.Status] || byName(a.Name, b.Name)), [all, shared]);
+  const having = (wanted) => rows.filter((r) => wanted === 'all' || r.Status === wanted);
+  const shown = useMemo(() => having(status).filter((r) => matches(search, r.Name, r.shared ? 'shared' : r.Address)), [rows, status, search]);
   const list = html`
     <${Search} value=${search} onInput=${find} label="Filter by name or address" />
+    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', 'All'], ['critical', 'Critical'], ['warning', 'Warning']].map(([id, text]) => [id, `${text} ${having(id).length}`])} />
     <${Rows} rows=${shown} current=${name} label="Nodes" href=${(r) => link('nodes', r.Name)} draw=${(r) => html`
-      <${Status} is=${r.Status} quiet /><span class="fit"><span class="name" title=${r.Name}>${r.Name}</span><code class="tags">${r.Address}</code></span>
-      <span class="tally" title="instances">${r.Passing + r.Warning + r.Critical}<span class="unseen"> instances</span></span>`} />
+      <${Status} is=${r.Status} quiet /><span class="fit"><span class="name" title=${r.Name}>${r.Name}</span>${r.shared ? html`<${SharedBadge} />` : html`<code class="tags">${r.Address}</code>`}</span>
+      <span class="tally" title="instances">${total(r)}<span class="unseen"> instances</span></span>`} />
     ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching nodes.' : none('nodes', summary)}</p>`}
     <${Problem} error=${summary.error} />`;
-  return html`<${Split} open=${name} list=${list}>${name ? html`<${Node} key=${name} name=${name} own=${own} index=${summary.index} />` : rows.length > 0 && html`<p class="empty">${count(rows.length, 'node')}. Select one to see its checks and services.</p>`}<//>`;
+  return html`<${Split} open=${name} list=${list}>${name ? html`<${Node} key=${name} name=${name} row=${rows.find((r) => r.Name === name)} own=${own} index=${summary.index} />` : rows.length > 0 && html`<p class="empty">${count(rows.length, 'node')}. Select one to see its checks and services.</p>`}<//>`;
 }
 
-function Node({ name, own: asked, index }) {
-  const checks = useRead(`/v1/health/node/${escape(name)}?stale`, index);
-  const detail = useRead(`/v1/catalog/node-services/${escape(name)}?stale`, index);
+function Node({ name, row, own: asked, index }) {
+  const version = `${moment.at} ${usePaced(index, row ? (1000 * total(row)) / reloadedPerSecond : 0)}`;
+  const checks = useRead(`/v1/health/node/${escape(name)}?stale`, version);
+  const detail = useRead(`/v1/catalog/node-services/${escape(name)}?stale`, version);
   const own = (checks.value || []).filter((c) => !c.ServiceID);
   const node = detail.value?.Node;
-  const services = (detail.value?.Services || []).map((s) => ({ ...s, status: worstOf((checks.value || []).filter((c) => !c.ServiceID || c.ServiceID === s.ID)) }));
-  return html`<${Head} view="nodes" kind="Node" name=${name}>${detail.value === null || (detail.value && !node) ? html`<p class="quiet">Node not found.</p>` : null}<//>
+  const shared = node && isShared(node);
+  const instances = useMemo(() => instancesOf(detail.value, checks.value), [detail.value, checks.value]);
+  return html`<${Head} view="nodes" kind="Node" name=${name}>${detail.value !== undefined && !node && html`<p class="quiet">Node not found.</p>`}
+      ${shared && html`<p class="quiet"><${SharedBadge} /> Holds the services that are registered over HTTP at its members.</p>`}<//>
     <${Problem} error=${detail.error || checks.error} />
     ${node && html`
-      ${!moment.at && html`<${NodeActions} node=${node.Node} own=${asked} checks=${own} />`}
-      <${Facts} of=${[['Address', html`<code>${node.Address}</code>`], ['ID', node.ID && html`<code>${node.ID}</code>`],
-    ['Metadata', pairs(node.Meta)]]} />
-      <h2>Node checks</h2><${Checked} checks=${own} />
-      <h2>${count(services.length, 'instance')}</h2>
-      <ul class="instances">${services.map((s) => html`<li key=${s.ID}><a class="instance" href=${link('services', s.Service, { instance: `${name}/${s.ID}` })}>
-        <${Status} is=${s.status} quiet /><span class="name">${s.Service}</span><span class="where">${s.ID}</span><code>${s.Port || ''}</code></a></li>`)}</ul>`}`;
+      ${!moment.at && !(shared && instances.length > 0) && html`<${NodeActions} node=${node.Node} own=${asked} checks=${own} />`}
+      ${shared ? row?.members && html`<${Members} of=${row.members} />` : html`
+        <${Facts} of=${[['Address', html`<code>${node.Address}</code>`], ['ID', node.ID && html`<code>${node.ID}</code>`], ['Metadata', pairs(node.Meta)]]} />
+        <h2>Node checks</h2><${Checked} checks=${own} />`}
+      <${Instances} node=${node} of=${instances} />`}`;
 }
 
-const worstOf = (checks) => worst({ Passing: 1, Warning: checks.some((c) => c.Status === 'warning'), Critical: checks.some((c) => c.Status === 'critical') });
+const worse = (a = 'passing', b = 'passing') => (order[b] < order[a] ? b : a);
+
+// instancesOf returns a node's instances, failing ones first.
+function instancesOf(detail, checks) {
+  const statuses = new Map(); // by service ID, which is empty for the node
+  checks?.forEach((c) => statuses.set(c.ServiceID, worse(statuses.get(c.ServiceID), c.Status)));
+  return (detail?.Services || []).map((s) => ({ ...s, text: searchText(s, detail.Node), status: checks ? worse(statuses.get(''), statuses.get(s.ID)) : 'none' }))
+    .sort((a, b) => order[a.status] - order[b.status] || byName(a.ID, b.ID));
+}
+
+function Instances({ node, of: all }) {
+  const [search, find] = useState('');
+  const [most, more] = useState(shownAtOnce);
+  const shown = useMemo(() => all.filter((s) => matches(search, s.Service, s.text)), [all, search]);
+  return html`<h2>${search && `${shown.length.toLocaleString('en')} of `}${count(all.length, 'instance')}</h2>
+    ${(all.length > 10 || search) && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
+    <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((s) => html`<li key=${s.ID}><a class="instance" href=${link('services', s.Service, { instance: `${node.Node}/${s.ID}` })}>
+      <${Status} is=${s.status} quiet /><span class="name">${s.Service}</span><span class="where">${s.ID}</span><code>${place(s.Address || node.Address, s.Port)}</code></a></li>`)}</ul>
+    ${shown.length > most && html`<div class="buttons"><button type="button" onClick=${() => more(most * 2)}>Show more</button></div>`}`;
+}

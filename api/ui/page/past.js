@@ -6,7 +6,7 @@ import { moment, show, useHeard, useRead } from './live.js';
 import { Problem, confirm, useWork } from './parts.js';
 import { asText, compare, fromBase64, jsonWarning } from './value.js';
 import { When, span, stamp } from './words.js';
-import { origin } from './reasons.js';
+import { Author } from './authors.js';
 
 const hour = 3_600_000;
 
@@ -54,7 +54,7 @@ export function History({ name, entry, denied }) {
   };
   return html`<h2>History</h2><ul class="instances">${steps.map((s) => html`<li key=${s.Index}>
     <button type="button" class="step" aria-expanded=${s.Index === chosen} onClick=${() => choose(s.Index === chosen ? null : s.Index)}>
-      ${done[s.Op] || s.Op} <${When} time=${s.Time} /><span class="quiet"> ${s.By && origin(s.By)}</span></button>
+      ${done[s.Op] || s.Op} <${When} time=${s.Time} /><span class="quiet"> ${s.By && html`<${Author} of=${s.By} />`}</span></button>
     ${s === step && s.Purged && html`<p class="instance-detail quiet">This value was purged.</p>`}
     ${s === step && !s.Purged && s.Op !== 'delete' && s.Op !== 'expired' && html`<div class="instance-detail">
       <${Difference} before=${fromBase64(s.Value)} after=${fromBase64(entry?.Value)} />

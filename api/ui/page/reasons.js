@@ -2,23 +2,21 @@
 
 import { InstanceActions } from './actions.js';
 import { name as escape } from './agent.js';
+import { Author } from './authors.js';
 import { html } from './html.js';
 import { moment, useRead } from './live.js';
 import { Problem } from './parts.js';
 import { Since, When, short } from './words.js';
 
-// origin describes the author of a change.
-export const origin = (o) => (o.Address ? `by ${o.Address} through the agent on ${o.Node} (${o.Endpoint})` : `by the agent on ${o.Node} (${o.Endpoint})`)
-  + (o.Accessor ? ` with token ${o.Accessor}` : '');
-
 const Step = ({ step }) => (step.Time && step.Origin
-  ? html`<${When} time=${step.Time} />, ${origin(step.Origin)}`
+  ? html`<${When} time=${step.Time} />, <${Author} of=${step.Origin} />`
   : html`at index ${step.Index}; the origin is unknown because the ${step.Unknown}`);
 
 // advice suggests how to fix a failing check.
 function advice(instance, check, local) {
   const kind = local?.Kind || check.Type;
-  const on = `on ${instance.Node}`;
+  const host = instance.shared ? `a member of ${instance.Node}` : instance.Node;
+  const on = `on ${host}`;
   if (check.CheckID === 'serfHealth') return `Restart the agent ${on} or restore its network connectivity. If the node is permanently gone, run: muster force-leave ${instance.Node}`;
   if (check.CheckID === '_node_maintenance') return `The node is in maintenance mode. To disable it, run ${on}: muster maint -disable`;
   if (check.CheckID.startsWith('_service_maintenance:')) return `The instance is in maintenance mode. To disable it, run ${on}: muster maint -disable -service=${instance.ServiceID}`;
@@ -26,7 +24,7 @@ function advice(instance, check, local) {
   if (kind === 'ttl' && local && !local.LastRun) return `The application has not reported yet. It must update the check ${on} at least every ${local.TTL.replace(/(?<=[hm])0[ms]/g, '')}.`;
   if (kind === 'ttl') return check.Output.startsWith('TTL expired') ? 'The application stopped reporting.' : 'The application reported this status; check its logs.';
   if (!kind) return 'No agent runs this check. The client that registered it must update its status.';
-  return `Verify that the check's target is healthy and reachable from ${instance.Node}.`;
+  return `Verify that the check's target is healthy and reachable from ${host}.`;
 }
 
 // verdict states whether service discovery returns an instance.
@@ -43,13 +41,13 @@ function change(c) {
     return f.After ? `${f.Field} from ${short(f.Before)} to ${short(f.After)}` : `${f.Field} removed (was ${short(f.Before)})`;
   }).filter(Boolean).join('; ');
   const what = c.CheckID ? `check ${c.CheckID} ${c.Kind.replace(/^check /, '')}` : c.Kind;
-  return `${what} ${fields}, ${origin(c.Origin)}`;
+  return html`${what} ${fields}, <${Author} of=${c.Origin} />`;
 }
 
 const Changes = ({ of }) => html`<ol class="changes">${of.map((c) => html`<li key=${`${c.Index}${c.CheckID}`}><${When} time=${c.Time} />: ${change(c)}</li>`)}</ol>`;
 
 // Reasons explains one instance or, without an ID, lists the deregistered instances.
-export function Reasons({ service, node, id, index }) {
+export function Reasons({ service, node, id, shared, index }) {
   const { value: why, error } = useRead(!moment.at && `/v1/catalog/why/${escape(service)}?stale`, index); // live data only
   if (error) return error.status === 404 ? html`<p class="quiet">${error.message}</p>` : html`<${Problem} error=${error} />`;
   if (!why) return null;
@@ -57,7 +55,7 @@ export function Reasons({ service, node, id, index }) {
     return html`<h2>Deregistered instances</h2>${why.Removed.map((r) => html`<div key=${`${r.Node}/${r.ServiceID}`}><b>${r.ServiceID}</b> on ${r.Node}<${Changes} of=${r.Changes} /></div>`)}`;
   }
   const instance = why.Instances.find((i) => i.Node === node && i.ServiceID === id);
-  return instance ? html`<${Reason} service=${service} instance=${instance} />` : null;
+  return instance ? html`<${Reason} service=${service} instance=${{ ...instance, shared }} />` : null;
 }
 
 function Reason({ service, instance }) {

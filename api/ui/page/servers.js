@@ -25,12 +25,19 @@ function WithoutLeader() {
   const servers = members.filter((m) => !remote && m.Tags.role === 'consul').sort((a, b) => byName(a.Name, b.Name));
   return html`<div class="page"><header class="head"><h1>No cluster leader</h1><p>Writes are unavailable until a quorum of servers is restored.</p></header>
     <ul class="instances">${servers.map((m) => html`<li key=${m.Name} class="lock"><${Status} is=${m.Status === 1 ? 'passing' : 'critical'} quiet /> <b>${m.Name}</b>
-      <span class="quiet"> ${memberStatus[m.Status]}, <code>${m.Addr}</code></span></li>`)}</ul></div>`;
+      <span class="quiet"> ${memberStatus[m.Status]}, <code>${m.Addr}</code>${m.Tags.muster_version && `, version ${m.Tags.muster_version}`}</span></li>`)}</ul></div>`;
 }
 
 export const Servers = ({ leader }) => (leader ? html`<${WithLeader} />` : leader !== undefined && html`<${WithoutLeader} />`);
 
+// useVersions returns a function that gives a server's Muster version, which only its gossip tags have.
+function useVersions() {
+  const { value } = usePolled(`/v1/agent/members?${new URLSearchParams(remote ? { wan: 1 } : { filter: 'Tags.role == "consul"' })}`, 10_000);
+  return (server) => value?.find((m) => m.Tags.id === server.ID)?.Tags.muster_version || (value && 'unknown');
+}
+
 function WithLeader() {
+  const versionOf = useVersions();
   const { value: state, error } = usePolled('/v1/operator/autopilot/state');
   const servers = Object.values(state?.Servers || {}).sort((a, b) => (b.Status === 'leader') - (a.Status === 'leader') || a.Name.localeCompare(b.Name));
   const newest = Math.max(...servers.map((s) => s.LastIndex));
@@ -38,11 +45,12 @@ function WithLeader() {
     <header class="head"><h1>${state ? count(servers.length, 'server') : 'Servers'}</h1>${state && html`<p>${tolerance(state, state.Voters?.length)}</p>`}</header>
     <${Problem} error=${error} />
     ${servers.length > 0 && html`<div class="wide"><table>
-      <thead><tr><th>Server</th><th>Role</th><th>Voter</th><th>Lag</th><th>Last contact</th><th>Stable</th><th>Address</th></tr></thead>
+      <thead><tr><th>Server</th><th>Role</th><th>Version</th><th>Voter</th><th>Lag</th><th>Last contact</th><th>Stable</th><th>Address</th></tr></thead>
       <tbody>${servers.map((s) => html`<tr key=${s.ID}>
         <th scope="row"><${Status} is=${s.Healthy ? 'passing' : 'critical'} quiet /> <a href=${link('nodes', s.Name)}>${s.Name}</a></th>
         <td>${s.Status === 'leader' ? html`<b>leader</b>` : 'follower'}${s.NodeStatus !== 'alive' && `, ${s.NodeStatus}`}</td>
-        <td>${s.NodeType === 'voter' ? 'yes' : 'no'}</td>
+        <td>${versionOf(s)}</td>
+        <td>${s.Status === 'non-voter' ? 'no' : 'yes'}</td>
         <td>${s.LastIndex < newest ? count(newest - s.LastIndex, 'entry', 'entries') : '0'}</td>
         <td>${s.Status === 'leader' ? '' : `${round(s.LastContact)} ago`}</td>
         <td>${!s.StableSince.startsWith('0001') && html`<${Since} time=${s.StableSince} />`}</td>

@@ -3,15 +3,27 @@
 import { name as escape } from './agent.js';
 import { Health, byHealth, order, statusOf } from './health.js';
 import { html, useMemo, useState } from './html.js';
-import { useLive, useRead } from './live.js';
+import { moment, useLive, usePaced, useRead } from './live.js';
 import { Overview } from './overview.js';
 import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, codes, matches, none, pairs, useNarrow } from './parts.js';
 import { link } from './route.js';
 import { count, short } from './words.js';
 import { Reasons } from './reasons.js';
+import { SharedBadge, isShared } from './shared.js';
 import { Share, Traffic, zoneOf } from './traffic.js';
 
-const shownAtOnce = 100;
+export const shownAtOnce = 100;
+
+const searchPause = 300; // milliseconds between searches while typing
+
+// useSearch returns a test for services. Names and tags match at once. The agent searches the
+// addresses and metadata, which the summary lacks.
+function useSearch(search, services) {
+  const words = usePaced(search.trim(), searchPause);
+  const { value, error } = useRead(words && `/v1/catalog/services?stale&search=${escape(words)}`, `${moment.at} ${services}`);
+  const test = useMemo(() => (s) => matches(search, s.Name, ...s.Tags) || Object.hasOwn(value || {}, s.Name), [search, value]);
+  return { test, error, busy: words !== search.trim() || (words && !value && !error) };
+}
 
 export function Services({ name, query, summary }) {
   const narrow = useNarrow();
@@ -22,15 +34,16 @@ export function Services({ name, query, summary }) {
   const rows = useMemo(() => (all || []).map((s) => ({ ...s, key: s.Name, status: statusOf(s) })).sort(byHealth), [all]);
   const tally = { all: rows.length, critical: 0, warning: 0, passing: 0, none: 0 };
   rows.forEach((r) => { tally[r.status] += 1; });
-  const shown = useMemo(() => rows.filter((r) => (status === 'all' || r.status === status) && matches(search, r.Name, ...r.Tags)), [rows, status, search]);
+  const found = useSearch(search, rows.length);
+  const shown = useMemo(() => rows.filter((r) => (status === 'all' || r.status === status) && found.test(r)), [rows, status, found.test]);
   const list = html`
-    <${Search} value=${search} onInput=${find} label="Filter by name or tag" />
-    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', `All ${tally.all}`], ['critical', `Critical ${tally.critical}`], ['warning', `Warning ${tally.warning}`]]}>
+    <${Search} value=${search} onInput=${find} label="Filter by name, tag, address or metadata" />
+    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', `All ${tally.all}`], ['critical', `Outage ${tally.critical}`], ['warning', `Degraded ${tally.warning}`]]}>
       ${narrow && html`<a class="button" href=${link('services', '', { overview: '' })}>Overview</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Services" href=${(r) => link('services', r.Name)} draw=${(r) => html`
       <${Status} is=${r.status} quiet /><span class="name" title=${r.Name}>${r.Name}</span><span class="tags">${short(r.Tags.join(' '), 80)}</span><${Health} of=${r} />`} />
-    ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching services.' : none('services', summary)}</p>`}
-    <${Problem} error=${summary.error} />`;
+    ${summary.value && !shown.length && html`<p class="empty">${found.busy ? 'Searching…' : rows.length ? 'No matching services.' : none('services', summary)}</p>`}
+    <${Problem} error=${summary.error || found.error} />`;
   return html`<${Split} open=${open} list=${list}>${name ? html`<${Service} key=${name} name=${name} />` : (open || !narrow) && html`<${Overview} summary=${summary} />`}<//>`;
 }
 
@@ -47,7 +60,9 @@ function Service({ name }) {
     .sort((a, b) => order[a.status] - order[b.status] || byName(a.key, b.key)), [live.value]);
   const { value: shares } = useRead(live.value && `/v1/shares/${escape(name)}`, live.index);
   const shareOf = useMemo(() => new Map(shares?.Instances.map((s) => [`${s.Node}/${s.ServiceID}`, s])), [shares]);
-  const shown = entries.filter((e) => matches(search, e.key, e.Service.Address, zoneOf(e) || '', ...(e.Service.Tags || [])));
+  const shown = entries.filter((e) => matches(search, e.key, zoneOf(e) || '', searchText(e.Service, e.Node)));
+  const linked = shown.findIndex((e) => e.key === wanted);
+  if (linked >= most) shown.unshift(...shown.splice(linked, 1));
   const isOpen = (e) => opened[e.key] ?? (wanted ? e.key === wanted : entries.length === 1);
   const passing = entries.filter((e) => e.status === 'passing').length;
   const drained = entries.filter((e) => e.Drained).length;
@@ -56,7 +71,7 @@ function Service({ name }) {
     <//>
     <${Problem} error=${live.error} />
     <${Traffic} service=${name} entries=${entries} shares=${shares} />
-    ${entries.length > 10 && html`<input class="narrow" placeholder="Filter by node, ID, address, zone or tag" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
+    ${entries.length > 10 && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
     <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((e) => html`<li key=${e.key}>
       <button type="button" class="instance weighted" aria-expanded=${isOpen(e)} onClick=${() => open({ ...opened, [e.key]: !isOpen(e) })}>
         <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}${zoneOf(e) && html` <span class="zone">in ${zoneOf(e)}</span>`}
@@ -69,15 +84,18 @@ function Service({ name }) {
     ${entries.length === 0 && live.value && html`<${Reasons} service=${name} index=${live.index} />`}`;
 }
 
-const place = (address, port) => (port ? `${address.includes(':') ? `[${address}]` : address}:${port}` : address);
+export const place = (address, port) => (port ? `${address.includes(':') ? `[${address}]` : address}:${port}` : address);
+
+// searchText is the text by which a filter finds an instance.
+export const searchText = (s, node) => [s.ID, place(s.Address || node.Address, s.Port), ...s.Tags || [], ...Object.entries(s.Meta || {}).map((pair) => pair.join('='))].join(' ');
 
 function Instance({ entry: { Node, Service: s, Checks }, index }) {
   return html`<div class="instance-detail">
-    <${Reasons} service=${s.Service} node=${Node.Node} id=${s.ID} index=${index} />
+    <${Reasons} service=${s.Service} node=${Node.Node} id=${s.ID} shared=${isShared(Node)} index=${index} />
     <h2>Checks</h2>
     <${Checked} checks=${Checks} />
     <${Facts} of=${[
-    ['Node', html`<a href=${link('nodes', Node.Node)}>${Node.Node}</a>`],
+    ['Node', html`<a href=${link('nodes', Node.Node)}>${Node.Node}</a> ${isShared(Node) && html`<${SharedBadge} />`}`],
     ['Tags', codes(s.Tags)],
     ['Metadata', pairs(s.Meta)],
     ['Weights', s.Weights && `${s.Weights.Passing} passing, ${s.Weights.Warning} warning`],

@@ -1,0 +1,96 @@
+package agent_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/version"
+)
+
+const yamlValue = `# settings
+server:
+  port: 8080 # public
+  url: http://a:1/#b, c
+  hosts: [a, "b: #", {tls: true}]
+  steps:
+    - run: |
+        not: a key
+      html: ` + markup + "\n"
+
+func registerSearchable(t *testing.T, a *agenttest.Agent) {
+	a.Put(t, "/v1/catalog/register", `{"Node": "a", "Address": "10.1.0.1", "Service": {"Service": "db", "Port": 5432, "Meta": {"team": "Payments"}}}`)
+	a.Put(t, "/v1/catalog/register", `{"Node": "b", "Address": "10.1.0.2", "Service": {"Service": "web", "Address": "10.2.0.9"}, "Check": {"Name": "Disk", "Status": "warning"}}`)
+}
+
+func TestSearchServices(t *testing.T) { agenttest.Virtual(t, testSearchServices) }
+
+func testSearchServices(t *testing.T) {
+	a := agenttest.Start(t, controlled()...)
+	registerSearchable(t, a)
+	for query, want := range map[string]string{
+		"10.1.0.1:5432": `{"db":[]}`, "10.2": `{"web":[]}`, "PAYM": `{"db":[]}`, "db+team%3Dpay": `{"db":[]}`, "web+payments": `{}`,
+		"payments&token=anonymous": `{}`, "10.&filter=" + url.QueryEscape(`Node == b`): `{"web":[]}`,
+		strings.Repeat("a", 257): "The search has 257 bytes; the limit is 256",
+	} {
+		_, body, err := a.Do(t.Context(), http.MethodGet, "/v1/catalog/services?search="+query, nil)
+		if err != nil || body != want && strings.Join(strings.Fields(body), "") != want {
+			t.Errorf("%s: got %s (%v), want %s", query, body, err, want)
+		}
+	}
+}
+
+// readDetails checks the filters, the highlighting of values, and the names of users and authors.
+func readDetails(t *testing.T, b *browser) {
+	a := agenttest.Start(t, append(controlled(), agenttest.HCL(`ui_config { enabled = true }`))...)
+	registerSearchable(t, a)
+	a.Put(t, "/v1/acl/token", fmt.Sprintf(`{"AccessorID": %q, "SecretID": %q, "Description": "Deploy job", "Policies": [{"Name": "global-management"}]}`, auditAccessor, auditSecret))
+	a.Put(t, "/v1/kv/settings?token="+auditSecret, yamlValue)
+	t.Cleanup(func() { b.call("Page.navigate", map[string]any{"url": "about:blank"}) })
+	expect := func(selector, want string) {
+		b.t.Helper()
+		b.until(fmt.Sprintf(`all(%q).map((e) => e.textContent).join('|') === %q`, selector, want))
+	}
+
+	b.run(t, "the user and the servers' versions", func(*testing.T) {
+		b.call("Page.navigate", map[string]any{"url": a.URL("/ui/#/access")})
+		b.fill("input[type=password]", management)
+		b.click("form button", "Log in")
+		expect(".top .user", "Logged in as Initial Management Token")
+		b.open("#/servers")
+		expect("td:nth-child(3)", version.Muster)
+	})
+	b.run(t, "filters", func(*testing.T) {
+		b.click("nav a", "Services")
+		for search, want := range map[string]string{"payments": "db", "10.2.0.9": "web"} {
+			b.fill(".search", search)
+			expect(".rows .name", want)
+		}
+		b.open("#/nodes")
+		b.click(".choice button", "Warning 1")
+		expect(".rows .name", "b")
+	})
+	b.run(t, "YAML", func(*testing.T) {
+		b.open("#/keys/settings")
+		expect("pre.value", yamlValue)
+		expect(".is-key", "server|port|url|hosts|tls|steps|run|html")
+		expect(".is-comment", "# settings|# public")
+		expect(".is-literal", "8080|true")
+		b.until(fmt.Sprintf(`one('pre.value').innerText === %q`, yamlValue)) // as it is copied
+		b.until(`all('.line').length === 10 && !one('img')`)
+	})
+	b.run(t, "authors", func(t *testing.T) {
+		b.open("#/keys/settings")
+		b.until(`one('.step', 'by “Deploy job” from 127.0.0.1 through')`)
+		if status, body, err := a.Do(t.Context(), http.MethodDelete, "/v1/acl/token/"+auditAccessor, nil); status != http.StatusOK {
+			t.Fatal(status, body, err)
+		}
+		b.call("Page.reload", nil)
+		b.until(fmt.Sprintf(`one('.step', 'by token %s') && performance.getEntries().some((e) => e.name.endsWith(%[1]q))`, auditAccessor))
+		b.click("nav a", "Services")
+		b.until(`one('.rows a', 'db') && !one('.notice')`) // the user's own token is still valid
+	})
+}
