@@ -14,6 +14,9 @@ import (
 // The requests have no body, so a handler may reply or reject them, but must exist.
 func TestEveryMethodHasAHandler(t *testing.T) {
 	server := agenttest.Start(t)
+	agenttest.Eventually(t, "the server port serves RPCs", func() error {
+		return server.CallSelf(t.Context(), method.Stats.Request(), func(rpc.Reply) error { return nil })
+	})
 	handled := func(m method.Method) bool {
 		replied := false
 		err := server.CallSelf(t.Context(), m.Request(), func(rpc.Reply) error {
