@@ -2,10 +2,10 @@ package local
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -86,33 +86,13 @@ func (s *syncState) inherit(old syncState, same bool) {
 
 // newService returns the registry entry for a service registration.
 func (c *Config) newService(reg *check.Registration, fromFile bool) *service {
-	row := reg.Service
-	row.Node = c.Node.Name
-	row.Tags = slices.Clone(row.Tags)
-	if row.Tags == nil {
-		row.Tags = []string{}
-	}
-	row.TaggedAddresses, row.Meta = maps.Clone(row.TaggedAddresses), maps.Clone(row.Meta)
-	row.CreateIndex, row.ModifyIndex = 0, 0
-	return &service{row: &row, declared: row.Tags, token: reg.Token, fromFile: fromFile}
+	row := registration.ServiceRow(c.Node.Name, reg)
+	return &service{row: row, declared: row.Tags, token: reg.Token, fromFile: fromFile}
 }
 
-// newCheck returns the registry entry for a check definition. For a check embedded in a service, an
-// unset interval or timeout is shown as an empty string.
+// newCheck returns the registry entry for a check definition.
 func (c *Config) newCheck(d check.Definition, s *catalog.Service, embedded, fromFile bool) *localCheck {
-	row := &health.Check{
-		Node: c.Node.Name, ID: d.ID, Name: d.Name, Status: d.Status, Notes: d.Notes, ServiceID: d.ServiceID,
-		ServiceTags: []string{}, Type: d.Kind(), Interval: d.Interval.String(), Timeout: d.Timeout.String(),
-	}
-	if key, fault := d.TargetFault(); fault != "" {
-		row.Output = "Every run will fail: " + key + " " + fault
-	}
-	if embedded && d.Interval == 0 {
-		row.Interval = ""
-	}
-	if embedded && d.Timeout == 0 {
-		row.Timeout = ""
-	}
+	row := registration.CheckRow(c.Node.Name, &d, embedded)
 	if s != nil {
 		row.ServiceName, row.ServiceTags = s.Name, s.Tags
 	} else if fromFile {
@@ -192,12 +172,4 @@ func (c *localCheck) noLonger() {
 
 func tooLarge(format string, args ...any) error {
 	return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf(format, args...)}
-}
-
-func unknown(format string, args ...any) error {
-	return &mvcc.Error{Code: mvcc.Unknown, Text: fmt.Sprintf(format, args...)}
-}
-
-func invalid(format string, args ...any) error {
-	return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(format, args...)}
 }

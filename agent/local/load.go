@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -98,7 +99,7 @@ func (l *loading) serviceFromFile(reg *check.Registration) error {
 	if err := reg.ValidateService(); err != nil {
 		return err
 	}
-	if err := notReserved(reg); err != nil {
+	if err := registration.NotReserved(reg); err != nil {
 		return err
 	}
 	id := reg.Service.ID
@@ -136,14 +137,14 @@ func (l *loading) checksFromFiles(defs []check.Definition) error {
 // lonelyCheckFromFile loads a check that is defined outside of a service definition.
 func (l *loading) lonelyCheckFromFile(d check.Definition) error {
 	if d.ID == "" {
-		return invalid("Missing check name")
+		return registration.Invalid("Missing check name")
 	}
-	if err := checkNotReserved(d.ID); err != nil {
+	if err := registration.CheckNotReserved(d.ID); err != nil {
 		return err
 	}
 	row := l.rows[d.ServiceID]
 	if d.ServiceID != "" && row == nil {
-		return unknown("ServiceID %q does not exist", d.ServiceID)
+		return health.UnknownOwner(d.ServiceID)
 	}
 	return l.checkFromFile(d, row, false)
 }
@@ -206,7 +207,7 @@ func (l *loading) keptFromDisk() ([]*localCheck, error) {
 			l.discard(checksFolder, id, whySource)
 			return id, nil
 		}
-		if err := checkNotReserved(id); err != nil && record.Check.Type != check.Maintenance {
+		if err := registration.CheckNotReserved(id); err != nil && record.Check.Type != check.Maintenance {
 			return id, err
 		}
 		checks = append(checks, l.restoredCheck(record))
@@ -231,7 +232,7 @@ func (l *loading) keepService(record *serviceRecord) error {
 	if err := reg.ValidateService(); err != nil {
 		return err
 	}
-	if err := notReserved(&reg); err != nil {
+	if err := registration.NotReserved(&reg); err != nil {
 		return err
 	}
 	s := l.cfg.newService(&reg, false)
@@ -282,7 +283,7 @@ func (l *loading) addKept(checks []*localCheck) {
 
 func (l *loading) stillAllowed(c *localCheck) error {
 	if id := c.row.ServiceID; id != "" && l.rows[id] == nil {
-		return unknown("ServiceID %q does not exist", id)
+		return health.UnknownOwner(id)
 	}
 	if c.row.Type == check.Maintenance {
 		return nil

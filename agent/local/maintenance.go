@@ -3,17 +3,16 @@ package local
 import (
 	"context"
 
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Names and default notes of the maintenance checks.
+// The name and default notes of the node's maintenance check.
 const (
-	nodeMaintenanceName    = "Node Maintenance Mode"
-	serviceMaintenanceName = "Service Maintenance Mode"
-	nodeNoReason           = "Maintenance mode is enabled for this node, but no reason was provided. This is a default message."
-	serviceNoReason        = "Maintenance mode is enabled for this service, but no reason was provided. This is a default message."
+	nodeMaintenanceName = "Node Maintenance Mode"
+	nodeNoReason        = "Maintenance mode is enabled for this node, but no reason was provided. This is a default message."
 )
 
 // SetNodeMaintenance enables or disables maintenance mode for the node, which takes all its
@@ -28,12 +27,9 @@ func (r *Registry) SetNodeMaintenance(ctx context.Context, o mvcc.WriteOptions, 
 
 // SetServiceMaintenance is like [Registry.SetNodeMaintenance], but applies to a single instance.
 func (r *Registry) SetServiceMaintenance(ctx context.Context, o mvcc.WriteOptions, id string, on bool, reason string) error {
-	if reason == "" {
-		reason = serviceNoReason
-	}
-	return r.setMaintenance(ctx, o, on, check.Definition{
-		ID: health.ServiceMaintenancePrefix + id, Token: o.Token, Name: serviceMaintenanceName, Notes: reason, ServiceID: id,
-	})
+	d := registration.ServiceMaintenance(id, reason)
+	d.Token = o.Token
+	return r.setMaintenance(ctx, o, on, d)
 }
 
 func (r *Registry) setMaintenance(ctx context.Context, o mvcc.WriteOptions, on bool, d check.Definition) error {
@@ -41,7 +37,7 @@ func (r *Registry) setMaintenance(ctx context.Context, o mvcc.WriteOptions, on b
 		row, err := p.serviceOf(&d)
 		switch is := r.checks[d.ID] != nil; {
 		case err != nil:
-			return unknownService(d.ServiceID)
+			return health.UnknownService(d.ServiceID)
 		case on == is:
 			return nil
 		case is:

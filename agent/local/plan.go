@@ -98,7 +98,7 @@ func (p *plan) serviceOf(d *check.Definition) (*catalog.Service, error) {
 	if row := p.table.service(d.ServiceID); row != nil {
 		return row, nil
 	}
-	return nil, unknown("ServiceID %q does not exist", d.ServiceID)
+	return nil, health.UnknownOwner(d.ServiceID)
 }
 
 // checkLimits rejects a plan that would exceed [MaxServices] or [MaxChecks].

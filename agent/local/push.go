@@ -59,7 +59,7 @@ func (w *writer) writeNode(ctx context.Context) error {
 	}
 	err := w.register(ctx, t.options(t.tokens.Agent(), mvcc.Origin{}), &health.Register{Registration: catalog.Registration{Node: node}})
 	if denied(err) || mvcc.CodeOf(err) == mvcc.DiskFull {
-		w.tellRefusal(err, "node", registration, node.Name)
+		w.tellRefusal(err, "node", registering, node.Name)
 		t.mu.Lock()
 		t.nodeRejection = err
 		t.mu.Unlock()
@@ -106,7 +106,7 @@ func (w *writer) writeService(ctx context.Context, due dueService) error {
 	}
 	w.table.settleService(row, err)
 	if err != nil {
-		w.tellRefusal(err, "service", registration, row.ID)
+		w.tellRefusal(err, "service", registering, row.ID)
 		return nil
 	}
 	w.logger.Info(logSyncedService, "service", row.ID)
@@ -141,7 +141,7 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 		return fmt.Errorf("cannot register check %q: %w", batch[0].ID, err)
 	case len(batch) == 1:
 		if denied(err) || !w.lacksInstance(batch[0]) {
-			w.tellRefusal(err, "check", registration, batch[0].ID)
+			w.tellRefusal(err, "check", registering, batch[0].ID)
 		}
 		if code := mvcc.CodeOf(err); code == mvcc.Invalid || code == mvcc.Unknown {
 			w.doubtCatalog(batch[0])
@@ -162,7 +162,7 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 }
 
 // Kinds of rejected operation, as named in metrics.
-const registration, deregistration = "registration", "deregistration"
+const registering, deregistering = "registration", "deregistration"
 
 // tellRefusal logs an entry that the catalog rejected. An ACL denial is logged as a warning and
 // reported to the blocked callback, because it must be fixed by an ACL administrator.
@@ -293,9 +293,9 @@ func (w *writer) deregister(ctx context.Context, gone removal, c *catalog.Deregi
 	case !refused(err) || mvcc.CodeOf(err) == mvcc.DiskFull: // the removal stays pending until the disk has room
 		return false, err
 	case c.ServiceID != "":
-		w.tellRefusal(err, "service", deregistration, c.ServiceID)
+		w.tellRefusal(err, "service", deregistering, c.ServiceID)
 	default:
-		w.tellRefusal(err, "check", deregistration, c.CheckID)
+		w.tellRefusal(err, "check", deregistering, c.CheckID)
 	}
 	return false, nil
 }

@@ -2,8 +2,8 @@ package local
 
 import (
 	"context"
-	"strings"
 
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -15,11 +15,7 @@ import (
 // unless replace is set. After a successful return, the registration survives a crash. It has
 // usually reached the catalog by then, but that is not guaranteed.
 func (r *Registry) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.Registration, replace bool) error {
-	reg.Normalize()
-	if err := reg.Validate(); err != nil {
-		return err
-	}
-	if err := notReserved(&reg); err != nil {
+	if err := registration.PrepareService(&reg); err != nil {
 		return err
 	}
 	if fault := catalog.NotInDNS(reg.Service.Name); fault != "" {
@@ -33,37 +29,11 @@ func (r *Registry) AddService(ctx context.Context, o mvcc.WriteOptions, reg chec
 	return r.commit(ctx, o.Origin, func(p *plan) error { return p.addService(&reg, replace) })
 }
 
-// notReserved rejects service and check IDs that are reserved for the entries that the cluster
-// itself writes for this node.
-func notReserved(reg *check.Registration) error {
-	if reg.Service.ID == catalog.ServerService {
-		return invalid("Invalid service ID %q: it is reserved for the servers of the cluster", reg.Service.ID)
-	}
-	for _, d := range reg.Checks {
-		if err := checkNotReserved(d.ID); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func checkNotReserved(id string) error {
-	switch {
-	case id == health.SerfHealth:
-		return invalid("Invalid check ID %q: it is reserved for the cluster", id)
-	case id == health.NodeMaintenance:
-		return invalid("Invalid check ID %q: it is reserved for maintenance mode, use PUT /v1/agent/maintenance", id)
-	case strings.HasPrefix(id, health.ServiceMaintenancePrefix):
-		return invalid("Invalid check ID %q: it is reserved for maintenance mode, use PUT /v1/agent/service/maintenance/", id)
-	}
-	return nil
-}
-
 // RemoveService removes an instance with its checks.
 func (r *Registry) RemoveService(ctx context.Context, o mvcc.WriteOptions, id string) error {
 	return r.commit(ctx, o.Origin, func(p *plan) error {
 		if r.services[id] == nil && !r.table.isDamaged(id) {
-			return unknownService(id)
+			return health.UnknownService(id)
 		}
 		p.removeService(id)
 		return nil
@@ -73,11 +43,7 @@ func (r *Registry) RemoveService(ctx context.Context, o mvcc.WriteOptions, id st
 // AddCheck registers a node-level check or, if d has a service ID, a check of that local instance.
 // It provides the same guarantees as [Registry.AddService].
 func (r *Registry) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.Definition) error {
-	if err := d.ValidateRequest(); err != nil {
-		return err
-	}
-	d.Normalize()
-	if err := checkNotReserved(d.ID); err != nil {
+	if err := registration.PrepareCheck(&d); err != nil {
 		return err
 	}
 	return r.commit(ctx, o.Origin, func(p *plan) error {
@@ -96,17 +62,9 @@ func (r *Registry) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.De
 func (r *Registry) RemoveCheck(ctx context.Context, o mvcc.WriteOptions, id string) error {
 	return r.commit(ctx, o.Origin, func(p *plan) error {
 		if r.checks[id] == nil {
-			return unknownCheck(id)
+			return health.UnknownCheck(id)
 		}
 		p.removeCheck(id)
 		return nil
 	})
-}
-
-func unknownService(id string) error {
-	return unknown("Unknown service ID %q. Ensure that the service ID is passed, not the service name.", id)
-}
-
-func unknownCheck(id string) error {
-	return unknown("Unknown check ID %q. Ensure that the check ID is passed, not the check name.", id)
 }

@@ -2,10 +2,10 @@ package local
 
 import (
 	"context"
-	"fmt"
 	"reflect"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -14,7 +14,7 @@ import (
 // UpdateTTL sets the status and output of a TTL check and resets its TTL.
 func (r *Registry) UpdateTTL(_ context.Context, o mvcc.WriteOptions, id string, status health.Status, output string) error {
 	if !known(status) {
-		return invalid("Invalid check status: '%s'", status)
+		return registration.Invalid("Invalid check status: '%s'", status)
 	}
 	if err := r.updateTTL(o, id, status, output); err != nil {
 		return err
@@ -28,10 +28,10 @@ func (r *Registry) updateTTL(o mvcc.WriteOptions, id string, status health.Statu
 	defer r.change.RUnlock()
 	c := r.checks[id]
 	if c == nil {
-		return unknownCheck(id)
+		return health.UnknownCheck(id)
 	}
 	if c.def.Kind() != check.TTL {
-		return &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("CheckID %q does not have associated TTL", id)}
+		return health.NoTTL(id)
 	}
 	r.table.setCaller(c, o.Origin, status)
 	defer r.table.setCaller(c, mvcc.Origin{}, "")

@@ -1,0 +1,99 @@
+package local
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+)
+
+// Instances returns the instance with an ID or, if that is empty, those with a service name, ordered by ID. The
+// entries have no node.
+func (t *table) Instances(id, name string) (entries []health.Entry) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	add := func(s *service) {
+		entries = append(entries, health.Entry{Service: s.row, Checks: append(t.rowsOf(""), t.rowsOf(s.row.ID)...)})
+	}
+	if s := t.services[id]; s != nil {
+		add(s)
+	} else if id == "" {
+		for _, s := range t.services {
+			if s.row.Name == name {
+				add(s)
+			}
+		}
+	}
+	slices.SortFunc(entries, func(a, b health.Entry) int { return strings.Compare(a.Service.ID, b.Service.ID) })
+	return entries
+}
+
+// rowsOf returns the checks of an instance, or those of the node, ordered by ID. The caller must hold t.mu.
+func (t *table) rowsOf(service string) (rows []*health.Check) {
+	for _, id := range slices.Sorted(maps.Keys(t.owned[service])) {
+		rows = append(rows, t.checks[id].row)
+	}
+	return rows
+}
+
+// FileService reports whether the configuration defines an instance.
+func (t *table) FileService(id string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.services[id] != nil && t.services[id].fromFile
+}
+
+// ClientService is an instance that a client registered. Its maps and lists must not be modified.
+type ClientService struct {
+	// Registration has the token with which the instance is synced.
+	check.Registration
+	// States has the current row for each of the registration's checks.
+	States []*health.Check
+	// Bound says why its health would be judged differently on another node, or is empty.
+	Bound string
+}
+
+// ClientService returns an instance that a client registered, or nil.
+func (t *table) ClientService(id string) *ClientService {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.services[id]
+	if s == nil || s.fromFile {
+		return nil
+	}
+	out := &ClientService{Registration: check.Registration{Service: *s.row, Token: t.serviceToken(s)}, States: t.rowsOf(id)}
+	for _, row := range out.States {
+		c := t.checks[row.ID]
+		if out.Checks = append(out.Checks, c.def); c.fromFile {
+			out.Bound = fmt.Sprintf("a configuration file defines its check %q", row.ID)
+		}
+	}
+	for _, row := range t.rowsOf("") {
+		if row.Status == health.Critical {
+			out.Bound = fmt.Sprintf("the check %q of its node is critical", row.ID)
+		}
+	}
+	return out
+}
+
+// ClientServices returns the IDs of the instances that clients registered, and for each whether an alias check of
+// this agent refers to it.
+func (t *table) ClientServices() map[string]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	aliased := map[string]bool{}
+	for id, s := range t.services {
+		if !s.fromFile {
+			aliased[id] = false
+		}
+	}
+	for _, c := range t.checks {
+		if _, ok := aliased[c.def.AliasService]; ok {
+			aliased[c.def.AliasService] = true
+		}
+	}
+	return aliased
+}
