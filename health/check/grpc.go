@@ -56,7 +56,7 @@ func (c *grpcChecker) check(ctx context.Context) result {
 	defer conn.Close()
 	response, err := grpc_health_v1.NewHealthClient(conn).Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: c.service})
 	if err != nil {
-		return errorResult(err, c.limit)
+		return unreachableResult(err, c.limit)
 	}
 	if response.Status != grpc_health_v1.HealthCheckResponse_SERVING {
 		return errorResult(fmt.Errorf("gRPC %s serving status: %s", c.target, response.Status), c.limit)

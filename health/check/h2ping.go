@@ -33,7 +33,7 @@ func newH2PingChecker(d *Definition, base *tls.Config, limit int) *h2PingChecker
 func (c *h2PingChecker) check(ctx context.Context) result {
 	conn, err := c.dial(ctx, "tcp", c.address)
 	if err != nil {
-		return errorResult(fmt.Errorf("Failed to dial to %s: %w", c.address, err), c.limit)
+		return unreachableResult(fmt.Errorf("Failed to dial to %s: %w", c.address, err), c.limit)
 	}
 	defer conn.Close()
 	defer interruptOnDone(ctx, conn)()
@@ -46,7 +46,7 @@ func (c *h2PingChecker) check(ctx context.Context) result {
 		}
 	}
 	if err != nil {
-		return errorResult(fmt.Errorf("HTTP2 ping failed: %w", err), c.limit)
+		return unreachableResult(fmt.Errorf("HTTP2 ping failed: %w", err), c.limit)
 	}
 	return result{status: health.Passing, output: "HTTP2 ping was successful"}
 }

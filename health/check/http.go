@@ -108,7 +108,7 @@ func (c *httpChecker) check(ctx context.Context) result {
 	defer c.client.CloseIdleConnections()
 	response, err := c.client.Do(request)
 	if err != nil {
-		return errorResult(err, c.limit)
+		return unreachableResult(err, c.limit)
 	}
 	defer response.Body.Close()
 	tail := readTail(response.Body, c.limit, MaxBodyRead)

@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"math/rand/v2"
+	"net"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -25,11 +27,20 @@ type result struct {
 	// skipThresholds is set if the result applies at once, without counting towards
 	// the thresholds.
 	skipThresholds bool
+	// unreachable is set if the run failed without a response, which may be the fault of this host.
+	unreachable bool
 }
 
 // errorResult returns the critical result of a run that failed with an error.
 func errorResult(err error, limit int) result {
 	return result{status: health.Critical, output: truncate(err.Error(), limit)}
+}
+
+// unreachableResult returns the result of a run that got no response.
+func unreachableResult(err error, limit int) result {
+	r := errorResult(err, limit)
+	r.unreachable = true
+	return r
 }
 
 // Options connect a check to its agent.
@@ -54,6 +65,15 @@ type Options struct {
 	// FirstWithin, if it is positive, limits the delay of the first run. The second
 	// run then follows after a random part of the interval.
 	FirstWithin time.Duration
+	// Status, if it is set, is the result of the check's runs elsewhere. The thresholds
+	// then also apply to the first run.
+	Status health.Status
+	// Confirm, if it is set, is called after a run that got no response. The result
+	// counts only if it returns true. slow is set if the run took most of its timeout.
+	// ctx ends when the check is stopped.
+	Confirm func(ctx context.Context, slow bool) bool
+	// Dial, if it is set, opens the connections of HTTP checks, for tests.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Output is the last known output of the check.
 	Output string
 	// OutputMaxSize is the agent's limit of the output in bytes. Zero means
@@ -95,19 +115,17 @@ func Start(d Definition, o Options) (*Runner, error) {
 	case Alias:
 		return &Runner{stop: follow(newAliasChecker(&d, o.Alias, limit), o.Notify)}, nil
 	}
-	probe, err := newChecker(&d, o.TLS, limit)
+	probe, err := o.checker(&d, limit)
 	if err != nil {
 		return nil, err
-	}
-	if o.CurrentTLS != nil && slices.Contains([]string{HTTP, TCP, GRPC, H2Ping}, d.Kind()) {
-		probe = &renewedChecker{definition: &d, tls: o.CurrentTLS, limit: limit}
 	}
 	p := &poller{
 		firstWithin: o.FirstWithin,
 		probe:       probe,
 		interval:    max(d.Interval, MinInterval),
 		timeout:     d.timeout(),
-		thresholds:  newThresholds(&d),
+		thresholds:  newThresholds(&d).after(o.Status),
+		confirm:     o.Confirm,
 		notify:      o.Notify,
 		ran:         o.Ran,
 	}
@@ -116,6 +134,28 @@ func Start(d Definition, o Options) (*Runner, error) {
 	}
 	p.start()
 	return &Runner{stop: p.stop, poll: p}, nil
+}
+
+// Succeeds runs a check with an interval once, and reports whether the result is not critical.
+func Succeeds(ctx context.Context, d Definition, o Options) bool {
+	ctx, cancel := context.WithTimeout(ctx, d.timeout())
+	defer cancel()
+	probe, err := o.checker(&d, d.outputLimit(o.OutputMaxSize))
+	return err == nil && probe.check(ctx).status != health.Critical
+}
+
+// checker returns the checker of a check with an interval.
+func (o *Options) checker(d *Definition, limit int) (checker, error) {
+	switch kind := d.Kind(); {
+	case o.Dial != nil && kind == HTTP:
+		c := newHTTPChecker(d, o.TLS, limit)
+		transport := c.client.Transport.(*http.Transport)
+		transport.DialContext, transport.Proxy = o.Dial, nil
+		return c, nil
+	case o.CurrentTLS != nil && slices.Contains([]string{HTTP, TCP, GRPC, H2Ping}, kind):
+		return &renewedChecker{definition: d, tls: o.CurrentTLS, limit: limit}, nil
+	}
+	return newChecker(d, o.TLS, limit)
 }
 
 // Stop stops the check and waits for an active run to end. It can be called more
@@ -212,6 +252,7 @@ type poller struct {
 	thresholds  thresholds
 	notify      func(health.Status, string)
 	ran         func(health.Status, time.Duration)
+	confirm     func(context.Context, bool) bool
 
 	ctx     context.Context // ends with the check
 	cancel  context.CancelFunc
@@ -289,6 +330,9 @@ func (p *poller) runOnce() {
 	}
 	if p.ran != nil {
 		p.ran(found.status, time.Since(began))
+	}
+	if found.unreachable && p.confirm != nil && !p.confirm(p.ctx, time.Since(began) >= p.timeout/2) {
+		return
 	}
 	status, publish := found.status, true
 	if !found.skipThresholds {

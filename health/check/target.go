@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -29,6 +30,28 @@ func (d *Definition) TargetFault() (key, fault string) {
 		return kind, addressFault(d.GRPC, address)
 	}
 	return "", ""
+}
+
+// TargetsLoopback reports whether the check's target is written as the host that runs it.
+func (d *Definition) TargetsLoopback() bool {
+	var host string
+	if d.Kind() == HTTP {
+		u, err := url.Parse(bracketHost(d.HTTP))
+		if err != nil || u.Host == "" {
+			return false
+		}
+		host = u.Hostname()
+	} else {
+		address, _, _ := strings.Cut(cmp.Or(d.GRPC, d.TCP, d.UDP, d.H2PING), "/")
+		var err error
+		if host, _, err = net.SplitHostPort(address); err != nil {
+			return false
+		}
+	}
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return ip.Unmap().IsLoopback() || ip.Unmap().IsUnspecified()
+	}
+	return host == "" || strings.HasSuffix("."+strings.ToLower(strings.TrimSuffix(host, ".")), ".localhost")
 }
 
 // addressFault says why nothing can be dialled at an address, with how it is written, or

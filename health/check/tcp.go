@@ -31,7 +31,7 @@ func newTCPChecker(d *Definition, base *tls.Config, limit int) *tcpChecker {
 func (c *tcpChecker) check(ctx context.Context) result {
 	conn, err := c.dial(ctx, "tcp", c.address)
 	if err != nil {
-		return errorResult(err, c.limit)
+		return unreachableResult(err, c.limit)
 	}
 	conn.Close()
 	return result{status: health.Passing, output: fmt.Sprintf("%s connect %s: Success", c.label, c.address)}

@@ -27,6 +27,19 @@ func newThresholds(d *Definition) thresholds {
 	return c
 }
 
+// after returns the thresholds of a check whose earlier runs have led to a status, if any.
+func (c thresholds) after(status health.Status) thresholds {
+	switch {
+	case status == health.Critical:
+		c.successes = 0
+	case status == health.Warning && c.beforeWarning < c.beforeCritical:
+		c.successes, c.failures = 0, c.beforeWarning
+	case status != "":
+		c.failures = 0
+	}
+	return c
+}
+
 // judge counts a result and returns the status to publish, if any. A warning counts
 // as a success.
 func (c *thresholds) judge(status health.Status) (health.Status, bool) {

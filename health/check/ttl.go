@@ -56,7 +56,7 @@ func (t *ttl) expire(generation int) {
 		return
 	}
 	t.expires = time.Time{}
-	t.notify(health.Critical, expiredText(t.last))
+	t.notify(health.Critical, ExpiredOutput(t.last))
 }
 
 func (t *ttl) schedule() (last, next time.Time) {
@@ -84,9 +84,9 @@ func (t *ttl) stop() {
 	t.timer.Stop()
 }
 
-// expiredText returns the output of an expired check, which includes the last
+// ExpiredOutput returns the output of an expired check, which includes the last
 // output. If that is itself the output of an expired check, it is not nested.
-func expiredText(last string) string {
+func ExpiredOutput(last string) string {
 	switch {
 	case last == "":
 		return ttlExpired

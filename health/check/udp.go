@@ -22,15 +22,15 @@ type udpChecker struct {
 func (c *udpChecker) check(ctx context.Context) result {
 	conn, err := new(net.Dialer).DialContext(ctx, "udp", c.address)
 	if err != nil {
-		return errorResult(err, c.limit)
+		return unreachableResult(err, c.limit)
 	}
 	defer conn.Close()
 	defer interruptOnDone(ctx, conn)()
 	if _, err := conn.Write(nil); err != nil {
-		return errorResult(err, c.limit)
+		return unreachableResult(err, c.limit)
 	}
 	if _, err := conn.Read(make([]byte, MaxUDPRead)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		return errorResult(err, c.limit)
+		return errorResult(err, c.limit) // final, because a host that is cut off would see a success
 	}
 	return result{status: health.Passing, output: fmt.Sprintf("UDP connect %s: Success", c.address)}
 }
