@@ -1,5 +1,6 @@
-// Package deadline expires sessions, keys, lock delays, etcd leases and ZooKeeper sessions on the
-// leader. Deadlines use the monotonic clock and are not replicated, so a renewal needs no log entry.
+// Package deadline expires sessions, keys, lock delays, etcd leases, ZooKeeper sessions and the checks of
+// shared nodes on the leader. Deadlines use the monotonic clock and are not replicated, so a renewal
+// needs no log entry.
 package deadline
 
 import (
@@ -33,6 +34,9 @@ const (
 type Source[K comparable] struct {
 	// All lists the current keys with their TTLs, and adds that list to the watch.
 	All func(*mvcc.Watch) iter.Seq2[K, time.Duration]
+	// Changes replaces All for a table that is too large to scan. It lists the keys that were added since
+	// its last call, and with a TTL of zero those that were removed. Expire can then receive removed keys.
+	Changes func(*mvcc.Watch) iter.Seq2[K, time.Duration]
 	// Expire removes keys from the table. It must not forward them to another leader.
 	Expire func(context.Context, []K) error
 	// Serving reports whether renewals can be acknowledged. Deadlines stand still while they cannot.
@@ -159,7 +163,12 @@ func (t *Tracker[K]) watch(ctx context.Context, s Source[K], added chan<- struct
 	defer w.Reset()
 	for {
 		w.Reset()
-		rows := t.scan(s, &w)
+		rows := 0
+		if s.Changes != nil {
+			t.update(s.Changes(&w))
+		} else {
+			rows = t.scan(s, &w)
+		}
 		select {
 		case added <- struct{}{}:
 		default:
@@ -189,6 +198,21 @@ func (t *Tracker[K]) scan(s Source[K], w *mvcc.Watch) int {
 		}
 	}
 	return len(t.entries)
+}
+
+// update is like scan for a list of changes.
+func (t *Tracker[K]) update(changes iter.Seq2[K, time.Duration]) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.clock.now()
+	for key, ttl := range changes {
+		if ttl > 0 {
+			t.track(key, now+ttl)
+		} else if e := t.entries[key]; e != nil && !e.expiring() {
+			delete(t.entries, key)
+			heap.Remove(&t.queue, e.position)
+		}
+	}
 }
 
 // advance marks and returns the keys that are due. It also returns the time until the next call,
