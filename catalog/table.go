@@ -171,8 +171,11 @@ func (t Table) NodeByID(id string) *Node {
 }
 
 // Instance returns the instance with an ID on a node, or nil.
-func (t Table) Instance(node, id string) *Service {
-	s, _ := t.services.Get(serviceKey(node, id), nil)
+func (t Table) Instance(node, id string) *Service { return t.WatchInstance(node, id, nil) }
+
+// WatchInstance is like [Table.Instance], and adds the instance to w.
+func (t Table) WatchInstance(node, id string, w *mvcc.Watch) *Service {
+	s, _ := t.services.Get(serviceKey(node, id), w)
 	return s
 }
 

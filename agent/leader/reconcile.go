@@ -89,6 +89,9 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 		if m.Status != gossip.Alive && living[name] {
 			continue // it lives on, in other capital letters
 		}
+		if d.View().Shared.Has(m.Name) {
+			continue // the node does not belong to this agent
+		}
 		if d.isSuspect(&m) {
 			suspects = append(suspects, m)
 			continue

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/session"
@@ -78,6 +79,8 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return a.nodes(keepOne(func(n *catalog.Node) bool { return a.node(n.Name) })), nil
 	case *catalog.Nodes:
 		return a.nodes(keepIn(func(n *catalog.Node) bool { return a.node(n.Name) })), nil
+	case *shared.List:
+		return a.nodes(keepIn(func(n *shared.Node) bool { return a.node(n.Name) })), nil
 	case *catalog.NodeServices:
 		return a.instances(a.nodeDetail), nil
 	case *catalog.Instances:

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -31,7 +32,8 @@ func TestEveryOperationHasARule(t *testing.T) {
 			t.Errorf("%T with a management token: %v", cmd, r.Err)
 		}
 		switch cmd.(type) {
-		case *acl.Bootstrap, *acl.Login, *acl.DescribeReplication, *acl.SyncReplication, *znode.Connect, *znode.Renew, *znode.Close, *etcd.Abandon:
+		case *acl.Bootstrap, *acl.Login, *acl.DescribeReplication, *acl.SyncReplication, *znode.Connect, *znode.Renew, *znode.Close, *etcd.Abandon,
+			*shared.Join, *shared.Results, *shared.DropReceipt:
 			continue
 		}
 		if r := s.Write(s.View(), "guess", cmd); r == nil || r.Err == nil || r.Err.Code != mvcc.Denied {

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -35,6 +36,8 @@ func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
 		return nil // only servers send it, for a key that the waiter was allowed to create
 	case *znode.Connect, *znode.Renew, *znode.Close:
 		return nil // a ZooKeeper session precedes authentication; only servers send these
+	case *shared.Join, *shared.Results, *shared.DropReceipt:
+		return nil // only servers send these, on their own behalf
 	}
 	found, err := r.caller(v, token)
 	if err != nil {
@@ -160,6 +163,8 @@ func (a *writer) command(cmd any) error {
 		return a.register(c)
 	case *catalog.Deregister:
 		return a.deregister(c)
+	case *shared.Register, *shared.Move, *shared.Deregister, *shared.Maintain, *shared.Report:
+		return a.writeShared(c)
 	case *etcd.Write, *etcd.Batch, *etcd.Grant, *etcd.Revoke, *etcd.Compact, *etcd.SetAlarm, *etcd.KeepAlive, *etcd.TimeToLive:
 		a.granted = true // each needs access to some key, or never enters the log
 		return a.checkEtcd(a.view.Etcd, c)
@@ -191,7 +196,7 @@ func (a *writer) command(cmd any) error {
 		*acl.Replicate, *etcd.Expire, *etcd.Trim, *bridge.Report, *bridge.SetClaims,
 		*znode.Expire, *znode.Reap, *kv.EndDelays,
 		*state.RestorePart, *state.AbortRestore, *state.Restore, *state.RaiseIndex, *state.ResetTime, *state.TimeDelays,
-		*state.RecordProtocol:
+		*state.RecordProtocol, *shared.Leave, *shared.Expire:
 		return &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: this command is reserved for the leader"}
 	}
 	return noRule(cmd)

@@ -23,6 +23,9 @@ func (tx *Txn) nodeGone(node string) {
 		tx.sessionGone(s.ID)
 	}
 	tx.Catalog().DeleteNode(node)
+	if tx.isShared(node) {
+		tx.shared().DeleteNode(node)
+	}
 }
 
 // serviceGone: an instance takes its checks with it.
@@ -30,7 +33,9 @@ func (tx *Txn) serviceGone(node, id string) {
 	for _, c := range tx.Health().ChecksOf(node, id) {
 		tx.checkGone(node, c.ID)
 	}
-	tx.Catalog().DeleteService(node, id)
+	if tx.Catalog().DeleteService(node, id) != nil && tx.isShared(node) {
+		tx.shared().InstanceGone(node, id)
+	}
 }
 
 // checkGone: whoever the check spoke for has changed to its readers, and the sessions that
@@ -39,6 +44,9 @@ func (tx *Txn) checkGone(node, id string) {
 	if old := tx.Health().DeleteCheck(node, id); old != nil {
 		tx.checkMoves(old)
 		tx.linkedGone(old)
+		if tx.isShared(node) {
+			tx.shared().DeleteCheck(node, id)
+		}
 	}
 }
 
@@ -81,6 +89,9 @@ func (tx *Txn) sessionGone(id string) {
 // tellOfSession: a check of type "session" on the node says whether there is a session of
 // the name that it has.
 func (tx *Txn) tellOfSession(s *session.Session, status health.Status, is string) {
+	if tx.isShared(s.Node) {
+		return // it has many checks, and none of that type
+	}
 	for _, c := range tx.Health().ChecksOn(s.Node) {
 		if c.Type != typeSession || s.Name == "" || c.Definition.SessionName != s.Name {
 			continue

@@ -47,7 +47,7 @@ var catalogDomain = domain{
 		command[catalog.Deregister]{
 			kind: 49, since: 1, grows: never[catalog.Deregister], metric: "catalog.deregister", applyMetric: "fsm.deregister", sharesTxn: true,
 			validate: validateDeregister,
-			apply:    always((*Txn).deregister),
+			apply:    func(tx *Txn, c *catalog.Deregister) Result { return outcome(tx.deregister(c)) },
 		},
 		command[catalog.SetCoordinates]{
 			kind: 50, since: 4, applyMetric: "fsm.coordinate.batch-update",

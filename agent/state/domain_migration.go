@@ -137,7 +137,7 @@ func (tx *Txn) importCopies(c *migration.Import) error {
 	}
 	for _, d := range c.Deregister {
 		if !tx.isOriginal(tx.Catalog().Node(d.Node)) {
-			tx.deregister(&d)
+			_ = tx.deregister(&d) // only a shared node is refused, which is original
 		}
 	}
 	return tx.importQueries(c.Queries, c.DeleteQueries)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -72,6 +73,10 @@ func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
 			}
 		}
 		return min(growth, checkSlack+AnswerSize(after.ServiceTags))
+	case *shared.Replacement: // an instance must be able to change its address
+		return growth
+	case *shared.Check: // its health.Check decides whether a new one is exempt
+		return min(growth, checkSlack)
 	case *health.Mark: // created with a service's first check
 		return growth
 	case *acl.Policy, *acl.Role, *acl.Token, *acl.AuthMethod, *acl.BindingRule:
@@ -89,21 +94,27 @@ func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
 // ShortenOutputs truncates the outputs of a command's checks, so that full servers can accept their
 // results. It reports whether that changed the command.
 func ShortenOutputs(cmd any) (changed bool) {
-	shorten := func(c *health.Check) {
-		if len(c.Output) > fullOutputBytes {
-			c.Output, changed = strings.ToValidUTF8(c.Output[:fullOutputBytes], ""), true
+	shorten := func(output *string) {
+		if len(*output) > fullOutputBytes {
+			*output, changed = strings.ToValidUTF8((*output)[:fullOutputBytes], ""), true
 		}
 	}
 	switch c := cmd.(type) {
 	case *health.Register:
 		for i := range c.Checks {
-			shorten(&c.Checks[i])
+			shorten(&c.Checks[i].Output)
 		}
 	case *health.Transaction:
 		for _, op := range c.Ops {
 			if op.Check != nil {
-				shorten(&op.Check.Check)
+				shorten(&op.Check.Check.Output)
 			}
+		}
+	case *shared.Report:
+		shorten(&c.Output)
+	case *shared.Results:
+		for i := range c.Results {
+			shorten(&c.Results[i].Output)
 		}
 	}
 	return changed

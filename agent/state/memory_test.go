@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/session"
@@ -105,13 +106,17 @@ var generatedRows = map[string]func(rowShape) any{
 		}
 		return &etcd.Version{Key: key, Value: s.data, ModRevision: s.n, Version: 1}
 	},
-	"BridgeClaim":   func(s rowShape) any { return &bridge.Claim{Bridge: "b", Service: s.id, Name: s.text} },
-	"Bridge":        func(s rowShape) any { return &bridge.Bridge{Definition: bridge.Definition{Name: s.id, CACert: s.text}} },
-	"MigrationMark": func(s rowShape) any { return &migration.Object{Kind: "key", ID: s.id + s.text} },
+	"SharedCheck": func(s rowShape) any {
+		return &shared.Check{Node: "node", ID: s.id, Definition: shared.Definition{Definition: health.Definition{Body: s.text, Header: map[string][]string{"X": s.list}}}}
+	},
+	"SharedReplacement": func(s rowShape) any { return &shared.Replacement{Node: "node", ServiceID: s.id, Address: s.text} },
+	"BridgeClaim":       func(s rowShape) any { return &bridge.Claim{Bridge: "b", Service: s.id, Name: s.text} },
+	"Bridge":            func(s rowShape) any { return &bridge.Bridge{Definition: bridge.Definition{Name: s.id, CACert: s.text}} },
+	"MigrationMark":     func(s rowShape) any { return &migration.Object{Kind: "key", ID: s.id + s.text} },
 }
 
 // fewRows are the row types whose number does not grow with the data.
-const fewRows = "Fact KVMark HealthMark ACLMark ACLSource SessionMark PreparedQueryMark ZooKeeperCounter EtcdMeta Migration LogBasis RestorePart Protocol"
+const fewRows = "Fact KVMark HealthMark ACLMark ACLSource SessionMark PreparedQueryMark ZooKeeperCounter EtcdMeta Migration LogBasis RestorePart Protocol SharedNode SharedReceipt"
 
 func TestEstimateAgreesWithTheHeap(t *testing.T) {
 	parallel.Long(t)

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -12,7 +13,7 @@ import (
 // register writes a node, then an instance, then checks. What it refuses, it refuses
 // before it writes anything.
 func (tx *Txn) register(c *health.Register) *mvcc.Error {
-	if err := tx.checkOwners(c); err != nil {
+	if err := cmp.Or(tx.guardMoved(c), tx.checkOwners(c)); err != nil {
 		return err
 	}
 	if err := tx.registerNode(c); err != nil {
@@ -56,6 +57,9 @@ func unknownOwner(c *health.Check) *mvcc.Error {
 // from a node that cannot be alive.
 func (tx *Txn) registerNode(c *health.Register) *mvcc.Error {
 	n := c.Node
+	if err := tx.guardShared(n.Name); err != nil {
+		return err
+	}
 	byName, byID := tx.Catalog().Node(n.Name), tx.Catalog().NodeByID(n.ID)
 	if c.SkipNodeUpdate && byName != nil {
 		return nil
@@ -127,13 +131,14 @@ func (tx *Txn) registerCheck(c health.Check) *mvcc.Error {
 }
 
 // deregister removes an instance, a check or a whole node.
-func (tx *Txn) deregister(c *catalog.Deregister) {
+func (tx *Txn) deregister(c *catalog.Deregister) error {
 	switch {
 	case c.ServiceID != "":
 		tx.serviceGone(c.Node, c.ServiceID)
 	case c.CheckID != "":
 		tx.checkGone(c.Node, c.CheckID)
 	default:
-		tx.nodeGone(c.Node)
+		return tx.removeNode(c.Node)
 	}
+	return nil
 }

@@ -21,6 +21,7 @@ var schema = newSchema(
 	migrationDomain,
 	restoreDomain,
 	protocolDomain,
+	sharedDomain,
 )
 
 // domain declares a table with its row types, commands and queries.

@@ -132,7 +132,7 @@ func (tx *Txn) operateNode(o *catalog.NodeOp) (*catalog.Node, error) {
 	}
 	if !o.Verb.Writes() {
 		if n != nil {
-			tx.nodeGone(n.Name)
+			return nil, tx.removeNode(n.Name)
 		}
 		return nil, nil
 	}
@@ -189,6 +189,9 @@ func (tx *Txn) operateService(o *catalog.ServiceOp) (*catalog.Service, error) {
 	if n == nil {
 		return nil, errNoNode
 	}
+	if err := tx.guardShared(n.Name); err != nil {
+		return nil, err
+	}
 	s.Node = n.Name
 	tx.Catalog().SetService(s)
 	return tx.Catalog().Service(s.Node, s.ID), nil
@@ -226,6 +229,9 @@ func (tx *Txn) operateCheck(o *health.CheckOp) (*health.Check, error) {
 	n := tx.Catalog().Node(c.Node)
 	if n == nil {
 		return nil, errNoNode
+	}
+	if err := tx.guardShared(n.Name); err != nil {
+		return nil, err
 	}
 	c.Node = n.Name
 	if err := tx.registerCheck(c); err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -32,6 +33,7 @@ type View struct {
 	Znodes    *znode.Table
 	Etcd      *etcd.Table
 	Bridges   bridge.Table
+	Shared    shared.Table
 	Migration *migration.Table
 	facts     mvcc.Map[*Fact]
 	restore   restoreRows

@@ -7,11 +7,13 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -67,6 +69,9 @@ type Reason struct {
 	GroupShare         int  `codec:"GroupShare,omitempty"`
 	// BridgeFrozen is why the instance's bridge no longer updates it, or empty.
 	BridgeFrozen string `codec:"BridgeFrozen,omitempty"`
+	// Shared is the instance's node if that is shared, and Replaced the instance's last replacement there.
+	Shared   *shared.Node        `codec:"Shared,omitempty"`
+	Replaced *shared.Replacement `codec:"Replaced,omitempty"`
 }
 
 // CheckReason is a check with how it came to its status.
@@ -76,6 +81,10 @@ type CheckReason struct {
 	// effective write; nil means that the history does not reach back to it.
 	Turned  *Step `codec:"Turned"`
 	Written *Step `codec:"Written"`
+	// Runner names the member that runs a check of a shared node, and RemoveAfter is its
+	// DeregisterCriticalServiceAfter.
+	Runner      string        `codec:"Runner,omitempty"`
+	RemoveAfter time.Duration `codec:"RemoveAfter,omitempty"`
 }
 
 // Step says which command it was: its index, the leader's time in Unix
@@ -180,6 +189,7 @@ func (t *tracer) begin(e *health.Entry) {
 			reason.Checks = append(reason.Checks, CheckReason{Check: c})
 		}
 	}
+	t.view.explainShared(&reason)
 	t.follow(reason)
 	t.there++
 	for i := range reason.Checks {

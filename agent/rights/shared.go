@@ -1,0 +1,50 @@
+package rights
+
+import (
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health/shared"
+)
+
+// writeShared checks a client's command on a shared node, which needs what it needs at an agent: service:write on
+// the instance, and on the one that it replaces. [state.View.Admit] refuses a command whose target does not exist.
+func (a *writer) writeShared(cmd any) error {
+	a.granted = true // the leader logs none of these unless it changes the state
+	switch c := cmd.(type) {
+	case *shared.Register:
+		if c.Service == nil {
+			return a.ofSharedInstance(c.Node, c.ServiceID)
+		}
+		s := *c.Service
+		s.ID = c.ServiceID
+		return a.setService(c.Node, &s)
+	case *shared.Move:
+		if err := a.ownedBy(c.From.Name, c.Register.ServiceID); err != nil {
+			return err
+		}
+		return a.writeShared(&c.Register)
+	case *shared.Deregister:
+		if c.OfCheck {
+			return a.ofSharedCheck(c.Node, c.ID)
+		}
+		return a.ofSharedInstance(c.Node, c.ID)
+	case *shared.Maintain:
+		return a.ofSharedInstance(c.Row.Node, c.Row.ServiceID)
+	case *shared.Report:
+		return a.ofSharedCheck(c.Node, c.CheckID)
+	}
+	return noRule(cmd)
+}
+
+func (a *writer) ofSharedInstance(node, id string) error {
+	if s := a.view.SharedInstance(node, id); s != nil {
+		return a.Check(acl.Service, s.Name, acl.Write)
+	}
+	return nil
+}
+
+func (a *writer) ofSharedCheck(node, id string) error {
+	if c := a.view.SharedCheck(node, id); c != nil {
+		return a.Check(acl.Service, c.ServiceName, acl.Write)
+	}
+	return nil
+}

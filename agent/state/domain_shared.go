@@ -1,0 +1,92 @@
+package state
+
+import (
+	"github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// SharedVersion is the protocol version that introduced shared nodes.
+const SharedVersion = 9
+
+var sharedTable = table[shared.Table, *shared.Txn]{
+	field: func(v *View) *shared.Table { return &v.Shared },
+	empty: shared.NewTable,
+	rows:  shared.Table.Rows,
+	begin: func(t shared.Table, tx *Txn) *shared.Txn { return t.Txn(&tx.journal, tx.index) },
+}.spec()
+
+func (tx *Txn) shared() *shared.Txn { return tx.open(sharedTable).(*shared.Txn) }
+
+// sharedDomain accepts commands only from servers, because a member validates its callers' requests.
+var sharedDomain = domain{
+	table: sharedTable,
+	rows: []rowDecl{
+		row[shared.Node]{kind: 60, since: SharedVersion, name: "SharedNode"},
+		row[shared.Check]{
+			kind: 61, since: SharedVersion, name: "SharedCheck",
+			indexes: func(r *shared.Check) int { return indexEntries(1, len(r.Node)+len(r.ID)) },
+		},
+		row[shared.Replacement]{kind: 62, since: SharedVersion, name: "SharedReplacement"},
+		row[shared.Receipt]{kind: 63, since: SharedVersion, name: "SharedReceipt"},
+	},
+	commands: []commandDecl{
+		command[shared.Register]{
+			kind: 60, since: SharedVersion, serversOnly: true, metric: "catalog.register", applyMetric: "fsm.register",
+			admit: (*View).admitShared,
+			apply: func(tx *Txn, c *shared.Register) Result { return outcome(tx.registerShared(c)) },
+		},
+		command[shared.Deregister]{
+			kind: 61, since: SharedVersion, serversOnly: true, grows: never[shared.Deregister], metric: "catalog.deregister", applyMetric: "fsm.deregister",
+			admit: (*View).findDeregistered,
+			apply: func(tx *Txn, c *shared.Deregister) Result { return outcome(tx.deregisterShared(c)) },
+		},
+		command[shared.Maintain]{
+			kind: 62, since: SharedVersion, serversOnly: true, grows: never[shared.Maintain],
+			admit: (*View).findMaintained,
+			apply: func(tx *Txn, c *shared.Maintain) Result { return outcome(tx.maintainShared(c)) },
+		},
+		command[shared.Report]{
+			kind: 63, since: SharedVersion, serversOnly: true, noRateLimit: true,
+			admit: (*View).findReported,
+			apply: func(tx *Txn, c *shared.Report) Result { return outcome(tx.reportShared(c)) },
+		},
+		command[shared.Move]{
+			kind: 64, since: SharedVersion, serversOnly: true,
+			admit: (*View).admitMove,
+			apply: func(tx *Txn, c *shared.Move) Result { return outcome(tx.moveShared(c)) },
+		},
+		command[shared.DropReceipt]{
+			kind: 65, since: SharedVersion, serversOnly: true, noRateLimit: true,
+			apply: always(func(tx *Txn, c *shared.DropReceipt) { tx.shared().DropReceipt(c) }),
+		},
+		command[shared.Join]{
+			kind: 66, since: SharedVersion, serversOnly: true, noRateLimit: true,
+			admit: func(v *View, c *shared.Join) error { return v.checkSharedName(c.Node) },
+			apply: func(tx *Txn, c *shared.Join) Result { return outcome(tx.joinShared(c)) },
+		},
+		command[shared.Leave]{
+			kind: 67, since: SharedVersion, serversOnly: true, noRateLimit: true,
+			apply: always(func(tx *Txn, c *shared.Leave) { tx.shared().Leave(c) }),
+		},
+		command[shared.Results]{
+			kind: 68, since: SharedVersion, serversOnly: true, noRateLimit: true,
+			apply: always((*Txn).storeSharedResults),
+		},
+		command[shared.Expire]{
+			kind: 69, since: SharedVersion, serversOnly: true, noRateLimit: true,
+			apply: always((*Txn).expireShared),
+		},
+	},
+	queries: []queryDecl{
+		query[shared.List, []*shared.Node]{
+			kind: 60, response: 60,
+			read: func(v *View, _ *shared.List, w *mvcc.Watch) reply[[]*shared.Node] {
+				nodes, index := v.Shared.Nodes(w), max(v.Catalog.NodesIndex(nil), v.Health.Index(nil))
+				for _, n := range nodes {
+					index = max(index, n.MembersIndex)
+				}
+				return list(nodes, index)
+			},
+		},
+	},
+}

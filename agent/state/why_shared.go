@@ -1,0 +1,15 @@
+package state
+
+// explainShared completes the reason of an instance on a shared node.
+func (v *View) explainShared(r *Reason) {
+	if r.Shared = v.Shared.Node(r.Node.Name, nil); r.Shared == nil {
+		return
+	}
+	r.Replaced = v.Shared.Replacement(r.Node.Name, r.Service.ID)
+	for i := range r.Checks {
+		reason := &r.Checks[i]
+		if c := v.Shared.Check(r.Node.Name, reason.Check.ID); c != nil {
+			reason.Runner, reason.RemoveAfter = r.Shared.Runner(c).Name, c.Definition.DeregisterCriticalServiceAfter
+		}
+	}
+}

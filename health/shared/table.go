@@ -1,0 +1,82 @@
+package shared
+
+import (
+	"iter"
+	"strings"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Table is an immutable set of shared nodes. Its rows must not be modified. [Table.Txn] creates the next version.
+type Table struct {
+	nodes        mvcc.Map[*Node]
+	checks       mvcc.Map[*Check]       // by node, ID
+	replacements mvcc.Map[*Replacement] // by node, service ID
+	receipts     mvcc.Map[*Receipt]     // by server ID, service ID
+}
+
+// NewTable returns an empty table.
+func NewTable() Table {
+	return Table{mvcc.New[*Node](), mvcc.New[*Check](), mvcc.New[*Replacement](), mvcc.New[*Receipt]()}
+}
+
+func fold(name string) string { return strings.ToLower(name) }
+
+func key(node, id string) string { return fold(node) + "\x00" + id }
+
+// Rows yields every row, ordered by type and key, until yield returns false.
+func (t Table) Rows(yield func(row any) bool) bool {
+	return mvcc.Each(t.nodes, yield) && mvcc.Each(t.checks, yield) && mvcc.Each(t.replacements, yield) && mvcc.Each(t.receipts, yield)
+}
+
+// Has reports whether a node is shared.
+func (t Table) Has(node string) bool { return t.nodes.Len() > 0 && t.Node(node, nil) != nil }
+
+// Node returns a node, or nil.
+func (t Table) Node(name string, w *mvcc.Watch) *Node {
+	n, _ := t.nodes.Get(fold(name), w)
+	return n
+}
+
+// Nodes returns all nodes, ordered by name.
+func (t Table) Nodes(w *mvcc.Watch) []*Node { return collect(t.nodes, "", w) }
+
+// Check returns a check, or nil.
+func (t Table) Check(node, id string) *Check {
+	c, _ := t.checks.Get(key(node, id), nil)
+	return c
+}
+
+// Diff yields the checks of a node that changed since old, as in [mvcc.Map.Diff], and adds all its checks to w.
+func (t Table) Diff(old Table, node string, w *mvcc.Watch) iter.Seq2[*Check, *Check] {
+	t.checks.WatchPrefix(key(node, ""), w)
+	return t.checks.Diff(old.checks, key(node, ""))
+}
+
+// Replacement returns the last replacement of an instance, or nil.
+func (t Table) Replacement(node, id string) *Replacement {
+	r, _ := t.replacements.Get(key(node, id), nil)
+	return r
+}
+
+// Moved reports whether a server has a receipt for an instance.
+func (t Table) Moved(serverID, serviceID string) bool {
+	if t.receipts.Len() == 0 {
+		return false
+	}
+	_, ok := t.receipts.Get(key(serverID, serviceID), nil)
+	return ok
+}
+
+// Receipts returns the receipts of a server.
+func (t Table) Receipts(serverID string) []*Receipt {
+	return collect(t.receipts, key(serverID, ""), nil)
+}
+
+func collect[R any](m mvcc.Map[R], prefix string, w *mvcc.Watch) []R {
+	rows := []R{}
+	for _, row := range m.Prefix(prefix, w) {
+		rows = append(rows, row)
+	}
+	return rows
+}
