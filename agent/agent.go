@@ -60,6 +60,8 @@ type Network struct {
 	GossipAddr netip.AddrPort
 	// Dial opens connections to server ports. Nil uses plain TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// DialCheck opens the connections of a shared node's HTTP checks. It may be nil.
+	DialCheck func(ctx context.Context, network, address string) (net.Conn, error)
 	// Faults injects disk faults.
 	Faults consensus.Faults
 	// Now replaces the wall clock. It may be nil.
@@ -202,13 +204,14 @@ func (a *Agent) open(replayed func()) (err error) {
 	}
 	a.doctor = newDoctor(p, a.identity, a.gossipLayer, a.callLayer, a.raftLayer, a.serverServices, a.store, late)
 	federation := newFederation(a.wan, a.callLayer, a.store)
+	if a.local, err = openLocal(p, a.identity, a.gossipLayer); err != nil {
+		return err
+	}
 	if p.config.Server {
+		a.member = newSharedMember(p, a.identity, a.gossipLayer, a.forward, a.replica, a.store, a.local)
 		a.rpcServer = newRPCServer(p, a.gossipLayer, a.gateway, a.raftLayer, a.serverServices, federation, a.store)
 		a.leadership = newLeadership(p, a.identity, a.gossipLayer, a.issuer, a.forward, a.raftLayer, a.serverServices)
 		connectToPrimary(p, a.access, a.remote, a.replica, a.leadership)
-	}
-	if a.local, err = openLocal(p, a.identity, a.gossipLayer); err != nil {
-		return err
 	}
 	*late = later{local: a.local, store: a.store, node: a.node}
 	if err = a.local.Load(p.config.Services, p.config.Checks); err != nil {

@@ -26,6 +26,7 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 			})
 		}
 		if s.replica != nil {
+			r.Shared = v.member.Problems()
 			if own, lowest := v.inspector.MemoryLimits(); own.Bytes == lowest.Bytes { // otherwise a smaller server is the cause
 				r.DataBytes, r.DataLimit, r.Stores = g.machine.View().Bytes(), s.replica.Ceiling(), g.machine.View().LargestStores()
 			}

@@ -87,6 +87,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Why: &explain.Explainer{
 			Store: s, Local: registry, Services: registry.Services, Pool: g.pool, Datacenter: c.Datacenter, Node: c.NodeName, Zone: c.Zone(), XDSOmits: xdsOmits(c),
 			OnlyPassing: onlyPassing,
+			Shared:      v.member.SharedInstance,
 			Access:      s.Access(),
 			DNS:         func() *dnsserver.Server { return dns },
 		},
@@ -96,6 +97,9 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 			*logging.Monitors
 		}{p.telemetry, p.monitors},
 		Logger: p.part("http"),
+	}
+	if v.member != nil {
+		deps.Local = v.member
 	}
 	auth.forHTTP(&deps, s)
 	return api.New(deps)

@@ -95,7 +95,7 @@ func (h withDNS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // lock does not return. Nothing that needs a leader, other agents or the disk is asked:
 // a restart would not repair those.
 func answers(ctx context.Context, handler http.Handler) {
-	for _, path := range []string{"/v1/agent/members", "/v1/agent/services"} {
+	for _, path := range []string{"/v1/agent/members", "/v1/agent/services?stale"} {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, path, http.NoBody)
 		if err == nil {
 			handler.ServeHTTP(discardAnswer{header: http.Header{}}, request)

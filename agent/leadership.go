@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/autoencrypt"
 	"github.com/muster-sd/muster/agent/internal/bridges"
 	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/sharednode"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
@@ -25,7 +26,7 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 	if p.config.DisableCoordinates {
 		coordinates = nil
 	}
-	l := &leadership{node: s.node, replica: s.replica, issuer: issuer, archives: v.archives, name: p.config.NodeName}
+	l := &leadership{node: s.node, replica: s.replica, issuer: issuer, archives: v.archives, timers: s.timers, name: p.config.NodeName}
 	l.began = func() {
 		g.cluster.TellSoon()
 		p.life.settled.come()
@@ -102,6 +103,7 @@ type leadership struct {
 	replica  *replica.Store
 	issuer   *autoencrypt.Issuer // may be nil
 	archives *archive.Archiver
+	timers   *sharednode.Timers
 	name     string // of the server's node
 	deps     leader.Deps
 	bridges  bridges.Config
@@ -124,6 +126,7 @@ func (r *leadership) run(ctx context.Context) error {
 			tasks.Go(func() { r.issuer.CreateCA(ctx, r.apply) })
 		}
 		tasks.Go(func() { bridges.Run(ctx, r.bridges) })
+		tasks.Go(func() { r.timers.Run(ctx) })
 		tasks.Go(func() { r.archives.DiscardAbandoned(ctx) })
 		return leader.Run(ctx, r.deps)
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/doctor"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/remote"
+	"github.com/muster-sd/muster/agent/internal/sharednode"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/membership"
@@ -34,6 +35,7 @@ type serverServices struct {
 	// These are nil on a client agent.
 	servers   *operator.Server
 	bootstrap *bootstrap.Bootstrapper
+	member    *sharednode.Member
 }
 
 func openServerServices(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raftLayer) (*serverServices, error) {
@@ -89,6 +91,7 @@ func newRPCServer(p *process, g *gossipLayer, gateway *remote.Gateway, s *raftLa
 		method.Reach.Number:          v.inspector.AnswerReach,
 		method.Examine.Number:        v.doctor.Answer,
 		method.Report.Number:         v.doctor.Surveyor.Answer,
+		method.RunChecks.Number:      v.member.AnswerProbes,
 		method.Keepalive.Number:      v.keepalive.Answer,
 		method.Status.Number:         v.status.Answer,
 		method.OperatorChange.Number: v.servers.Answer,

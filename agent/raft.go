@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/internal/sharednode"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -19,6 +20,7 @@ type raftLayer struct {
 	node      *consensus.Node
 	replica   *replica.Store
 	sessions  leader.Sessions
+	timers    *sharednode.Timers
 	autopilot leader.Autopilot
 }
 
@@ -76,6 +78,8 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 		Budget: p.budget, LiveHeap: p.network.LiveHeap,
 		Quotas: state.Quotas{Etcd: c.Etcd.QuotaBytes, ZooKeeper: c.ZooKeeper.QuotaBytes},
 	}))
+	s.timers = newSharedTimers(p, s.replica)
+	s.replica.SharedTimers = s.timers
 	s.replica.SetLimits(c.RequestLimitsMode, c.RequestReadRate, c.RequestWriteRate)
 	if err := ownsData(node.Peers(), n.id, n.dir); err != nil {
 		return nil, err

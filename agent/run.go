@@ -28,6 +28,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		back.start("RPC server", a.rpcServer.Run)
 		back.start("WAN routing", a.gateway.Run)
 		back.start("leader tasks", a.leadership.run)
+		back.start("shared node", a.member.Run)
 		back.start("state repair", untilStopped(a.servers.RepairState))
 		if a.access.rights != nil {
 			back.start("ACL monitor", func(ctx context.Context) error { return a.access.rights.Run(ctx, a.machine.View) })
@@ -167,6 +168,7 @@ func (a *Agent) figures() map[string]float64 {
 	}
 	if a.config.Server {
 		maps.Copy(out, bridges.Metrics(a.machine.View()))
+		setSharedGauges(a.process, a.machine.View(), a.member)
 		addStoreGauges(out, a.config, a.machine.View())
 	}
 	if a.certClient != nil && a.certClient.Ready() {

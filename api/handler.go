@@ -34,6 +34,7 @@ const messageFinished = "Request finished"
 // Handler serves the HTTP interface. [New] makes one.
 type Handler struct {
 	Deps
+	shared   sharedLocal // Local, if it can include a shared node
 	mux      *chi.Mux
 	routes   map[string]*route
 	contexts sync.Pool    // *chi.Context
@@ -87,6 +88,7 @@ func New(d Deps) (*Handler, error) {
 		d.Config.MaxQueryTime = maxQueryTime
 	}
 	h := &Handler{Deps: d, mux: chi.NewMux(), routes: map[string]*route{}}
+	h.shared, _ = d.Local.(sharedLocal)
 	h.contexts.New = func() any { return chi.NewRouteContext() }
 	h.bodies.New = func() any { return new(responseBody) }
 	h.zips.New = newZip
@@ -260,6 +262,9 @@ func (c *call) prepare(rest string) (*copied, error) {
 		return nil, err
 	}
 	if err := c.refuseTenancy(); err != nil {
+		return nil, err
+	}
+	if err := catchUp(c); err != nil {
 		return nil, err
 	}
 	return c.readCopied()

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -57,17 +56,11 @@ type judgedDefinition struct {
 // maintenance is the judgement on what has been taken out of service.
 const maintenance = "maintenance"
 
-// judge gathers the checks that decide an instance's health: those of the node
-// and its own.
-func judge(s *catalog.Service, checks []*health.Check, dc string) *judgement {
-	out := &judgement{Service: newAgentService(s, dc)}
-	e := health.Entry{}
+// judge sums up the checks that decide an instance's health.
+func judge(e health.Entry, dc string) *judgement {
+	out := &judgement{Service: newAgentService(e.Service, dc)}
 	inMaintenance := false
-	for _, check := range checks {
-		if check.ServiceID != "" && check.ServiceID != s.ID {
-			continue
-		}
-		e.Checks = append(e.Checks, check)
+	for _, check := range e.Checks {
 		inMaintenance = inMaintenance || check.ID == health.NodeMaintenance ||
 			strings.HasPrefix(check.ID, health.ServiceMaintenancePrefix)
 	}
@@ -110,11 +103,9 @@ func agentHealthByID(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, refuse(http.StatusInternalServerError, "Missing serviceID")
 	}
-	for _, s := range c.h.Local.Services() {
-		if s.ID == c.rest {
-			j := judge(s, c.localChecks(), c.h.Config.Datacenter)
-			return c.judged(judgementStatus(j.AggregatedStatus), j.AggregatedStatus, j), nil
-		}
+	if found := localInstances(c.h.Local, c.rest, ""); len(found) > 0 {
+		j := judge(found[0], c.h.Config.Datacenter)
+		return c.judged(judgementStatus(j.AggregatedStatus), j.AggregatedStatus, j), nil
 	}
 	unknown := &judgement{AggregatedStatus: string(health.Critical)}
 	return c.judged(http.StatusNotFound, "ServiceId "+c.rest+" not found", unknown), nil
@@ -126,39 +117,42 @@ func agentHealthByName(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, refuse(http.StatusInternalServerError, "Missing service Name")
 	}
-	checks := c.localChecks()
 	all := []*judgement{}
 	worst := string(health.Passing)
-	for _, s := range c.h.Local.Services() {
-		if s.Name != c.rest {
-			continue
-		}
-		j := judge(s, checks, c.h.Config.Datacenter)
+	for _, e := range localInstances(c.h.Local, "", c.rest) {
+		j := judge(e, c.h.Config.Datacenter)
 		all = append(all, j)
 		if severity(j.AggregatedStatus) > severity(worst) {
 			worst = j.AggregatedStatus
 		}
 	}
-	slices.SortFunc(all, func(a, b *judgement) int { return strings.Compare(a.Service.ID, b.Service.ID) })
 	if len(all) == 0 {
 		return c.judged(http.StatusNotFound, "ServiceName "+c.rest+" Not Found", all), nil
 	}
 	return c.judged(judgementStatus(worst), worst, all), nil
 }
 
-// localChecks are the checks of this agent by ID, those of the node first.
-func (c *call) localChecks() []*health.Check {
-	checks := slices.Clone(c.h.Local.Checks())
-	slices.SortFunc(checks, func(a, b *health.Check) int {
-		if node := a.ServiceID == ""; node != (b.ServiceID == "") {
-			if node {
-				return -1
-			}
-			return 1
+// indexedLocal is a [Local] that implements [localInstances] without listing all checks.
+type indexedLocal interface {
+	Instances(id, name string) []health.Entry
+}
+
+// localInstances returns the agent's instance with an ID or, if that is empty, those with a service name. Each has
+// the checks of its node, and then its own.
+func localInstances(l Local, id, name string) (found []health.Entry) {
+	if indexed, ok := l.(indexedLocal); ok {
+		return indexed.Instances(id, name)
+	}
+	owned := map[string][]*health.Check{}
+	for _, c := range l.Checks() {
+		owned[c.ServiceID] = append(owned[c.ServiceID], c)
+	}
+	for _, s := range l.Services() {
+		if s.ID == id || id == "" && s.Name == name {
+			found = append(found, health.Entry{Service: s, Checks: slices.Concat(owned[""], owned[s.ID])})
 		}
-		return strings.Compare(a.ID, b.ID)
-	})
-	return checks
+	}
+	return found
 }
 
 // judged answers with a judgement as JSON, or as its word alone if the client

@@ -40,6 +40,7 @@ const (
 //	@example PATH [BODY]    defaults to the path of the heading
 //	@token TOKEN            the example's token, if not the management token
 //	@setup [DELETE] PATH    a request to send first, by default a PUT
+//	@reload HCL             a setting to add to another server first
 //	@etcd PATH BODY         a request to send to the etcd gateway first
 //	@save VARIABLE [FIELD]  keeps the response, or a field of it, as $VARIABLE
 //	@order NUMBER           runs the example before (negative) or after the others
@@ -211,6 +212,15 @@ func (r *exampleRunner) run(e *endpoint) {
 		readAll(r.t, open(r.t, r.agent, rootToken, path, ""))
 	} else if path != "" {
 		r.agent.Put(r.t, r.expand(path), "")
+	}
+	if hcl := e.directives.Get("@reload"); hcl != "" {
+		cfg, err := r.cluster.Servers[1].Load(hcl)
+		if err == nil {
+			_, err = r.cluster.Servers[1].Reload(cfg)
+		}
+		if err != nil {
+			r.t.Fatal(err)
+		}
 	}
 	if path, body, ok := strings.Cut(e.directives.Get("@etcd"), " "); ok {
 		r.agent.PostEtcd(r.t, path, body)

@@ -105,6 +105,7 @@ func askedRoutes() []need {
 		{"PUT /v1/etcd/import", "", nil, ""},
 		{"GET /v1/zookeeper/import", "", nil, ""},
 		{"PUT /v1/zookeeper/import", "", nil, ""},
+		{"GET /v1/shared-nodes", "", nil, ""}, // TestSharedNodePermissions checks its filter
 		{"GET /v1/bridges", "", needs(readOperator), ""},
 		{"GET /v1/bridge/a", "", needs(readOperator), ""},
 		{"PUT /v1/bridge/a", `{"Format": "grpc"}`, needs(operate), ""},

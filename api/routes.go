@@ -21,6 +21,8 @@ type route struct {
 	copies copyKind
 	audit  auditKind
 
+	registry registryRead
+
 	allow string
 	// before and after are the parts of the pattern around the variable.
 	before, after string
@@ -108,6 +110,7 @@ func resources() []route {
 		{pattern: "/v1/etcd/import", verbs: []verb{{http.MethodGet, byState, importedEtcd}, {http.MethodPut, byHandler, importEtcd}}},
 		{pattern: "/v1/zookeeper/import", verbs: []verb{{http.MethodGet, byState, importedZooKeeper}, {http.MethodPut, byHandler, importZooKeeper}}},
 
+		{pattern: "/v1/shared-nodes", verbs: get(byState, listSharedNodes)},
 		{pattern: "/v1/bridges", verbs: get(byState, listBridges)},
 		{pattern: "/v1/bridge/*", verbs: []verb{{http.MethodGet, byState, readBridge}, {http.MethodPut, byState, setBridge}, {http.MethodDelete, byState, deleteBridge}}},
 
@@ -128,19 +131,19 @@ func resources() []route {
 		{pattern: "/v1/agent/metrics/stream", verbs: get(reading(thisAgent), agentMetricsStream)},
 		{pattern: "/v1/agent/maintenance", verbs: put(writing(thisNode), nodeMaintenance)},
 		{pattern: "/v1/agent/service/maintenance/*", verbs: put(writing(localService), serviceMaintenance)},
-		{pattern: "/v1/agent/services", verbs: get(byHandler, agentServices)},
-		{pattern: "/v1/agent/service/*", verbs: get(reading(localService), agentService)},
+		{pattern: "/v1/agent/services", registry: readsAll, verbs: get(byHandler, agentServices)},
+		{pattern: "/v1/agent/service/*", registry: readsByID, verbs: get(reading(localService), agentService)},
 		{pattern: "/v1/agent/service/register", verbs: put(byHandler, registerService)},
 		{pattern: "/v1/agent/service/deregister/*", verbs: put(writing(localService), deregisterService)},
-		{pattern: "/v1/agent/checks", verbs: get(byHandler, agentChecks)},
+		{pattern: "/v1/agent/checks", registry: readsAll, verbs: get(byHandler, agentChecks)},
 		{pattern: "/v1/agent/check/register", verbs: put(byHandler, registerCheck)},
 		{pattern: "/v1/agent/check/deregister/*", verbs: put(writing(localCheck), deregisterCheck)},
 		{pattern: "/v1/agent/check/pass/*", audit: auditRoutine, verbs: put(writing(localCheck), passCheck)},
 		{pattern: "/v1/agent/check/warn/*", audit: auditRoutine, verbs: put(writing(localCheck), warnCheck)},
 		{pattern: "/v1/agent/check/fail/*", audit: auditRoutine, verbs: put(writing(localCheck), failCheck)},
 		{pattern: "/v1/agent/check/update/*", audit: auditRoutine, verbs: put(writing(localCheck), updateCheck)},
-		{pattern: "/v1/agent/health/service/id/*", verbs: get(reading(localService), agentHealthByID)},
-		{pattern: "/v1/agent/health/service/name/*", verbs: get(reading(namedService), agentHealthByName)},
+		{pattern: "/v1/agent/health/service/id/*", registry: readsByID, verbs: get(reading(localService), agentHealthByID)},
+		{pattern: "/v1/agent/health/service/name/*", registry: readsByName, verbs: get(reading(namedService), agentHealthByName)},
 		{pattern: "/v1/agent/why/service/*", verbs: get(reading(localService), byWhy(localOnly(agentWhy)))},
 		{pattern: "/v1/agent/why/dns/*", verbs: get(byState, byWhy(localOnly(agentWhyDNS)))},
 

@@ -118,6 +118,9 @@ func (c *call) hashedService() (*agentServiceShape, <-chan struct{}, error) {
 	if service == nil {
 		return nil, nil, refuse(http.StatusNotFound, "unknown service ID: %s", c.rest)
 	}
+	if changed == nil && c.h.shared != nil && c.has("hash") {
+		changed = c.h.shared.Changed(c.r.Context(), service)
+	}
 	shown := newAgentService(service, c.h.Config.Datacenter)
 	hash := sha256.New()
 	if err := encodeJSON(hash, shown); err != nil {

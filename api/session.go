@@ -87,6 +87,11 @@ func createSession(c *call) (any, error) {
 	for _, check := range body.ServiceChecks {
 		s.ServiceChecks = append(s.ServiceChecks, session.Check(check))
 	}
+	if c.h.shared != nil && !c.isRemote() {
+		if err := c.h.shared.PlaceSession(c.r.Context(), &s); err != nil {
+			return nil, err
+		}
+	}
 	if _, err := c.apply(c.datacenter(), &session.Create{Session: s}); err != nil {
 		return nil, err
 	}

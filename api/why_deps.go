@@ -181,6 +181,9 @@ type InstanceReasons struct {
 	Standby string  `json:",omitempty"`
 	// XDS says why the agent's xDS server omits the instance even while it is available.
 	XDS string `json:",omitempty"`
+	// Shared is set on a shared node, and Warnings lists the instance's problems there.
+	Shared   bool     `json:",omitempty"`
+	Warnings []string `json:",omitempty"`
 	// DNS is what DNS does with it.
 	DNS DNSVerdict
 	// Passing is whether a read with ?passing shows it.
@@ -257,6 +260,8 @@ type CheckReasons struct {
 	// ReportedBy is the node of the agent that wrote it last; empty if the history
 	// does not reach back to that.
 	ReportedBy string
+	// RunBy names the member of a shared node that runs it.
+	RunBy string `json:",omitempty"`
 }
 
 // StepReasons is when something was written, and by whom. What the history does

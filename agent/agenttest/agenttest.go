@@ -360,7 +360,7 @@ func (a *Agent) connect(at fixedPorts) (listen.Sockets, agent.Network) {
 	}
 	if a.virtual != nil {
 		a.host = a.virtual.net.network.Host(a.netName(), loopback)
-		hooks.Gossip, hooks.Dial = gossipnet.On(a.host), a.host.DialTCP
+		hooks.Gossip, hooks.Dial, hooks.DialCheck = gossipnet.On(a.host), a.host.DialTCP, a.host.Dial
 		return openVirtualSockets(a.t, a.host, at), hooks
 	}
 	if s.net != nil {

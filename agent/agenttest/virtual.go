@@ -110,6 +110,21 @@ func Client(t testing.TB) *http.Client {
 // Client returns the [Client] of the agent's test.
 func (a *Agent) Client() *http.Client { return Client(a.t) }
 
+// ServeHTTP runs an HTTP server on a new host of a [Virtual] test's [Net], and returns its URL. The checks of a
+// shared node can reach it.
+func ServeHTTP(t testing.TB, host string, handler http.Handler) string {
+	t.Helper()
+	process := virtualOf(t).net.network.Host(host, loopback)
+	l, err := process.Listen(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: handler}
+	t.Cleanup(func() { server.Close() })
+	go func() { _ = server.Serve(l) }()
+	return "http://" + l.Addr().String()
+}
+
 // openVirtualSockets opens the server, HTTP and DNS sockets of an agent in memory.
 func openVirtualSockets(t testing.TB, host *memnet.Host, at fixedPorts) listen.Sockets {
 	t.Helper()

@@ -44,7 +44,9 @@ type Explainer struct {
 	Access *access.Access
 	// Services lists the instances of Local. It may be nil.
 	Services func() []*catalog.Service
-	Pool     Pool
+	// Shared returns an instance of this server's shared node, or nil. It may be nil.
+	Shared func(id string) *catalog.Service
+	Pool   Pool
 	// Datacenter and Node are this agent's own.
 	Datacenter, Node string
 	// Zone is this agent's locality.zone, or empty.
@@ -96,11 +98,14 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 	return out, meta, nil
 }
 
-// WhyInstance explains one instance on this agent's node.
+// WhyInstance explains one instance on this agent's node or its shared node.
 func (e *Explainer) WhyInstance(ctx context.Context, o mvcc.ReadOptions, id string) (*api.AgentReasons, mvcc.Meta, error) {
 	out := &api.AgentReasons{Agent: e.Node, OnlyPassing: e.OnlyPassing(), ServiceID: id}
 	here, known := e.Local.InstanceState(id)
-	if known {
+	node := e.Node
+	if s := e.sharedInstance(id); s != nil {
+		node, out.Service, known = s.Node, s.Name, false
+	} else if known {
 		out.Service, out.Local = here.Service.Name, localReasons(&here)
 	} else {
 		s, meta, err := e.catalogInstance(ctx, o, id)
@@ -124,7 +129,7 @@ func (e *Explainer) WhyInstance(ctx context.Context, o mvcc.ReadOptions, id stri
 	x.distribute(found.Instances)
 	out.History = &x.history
 	for i := range found.Instances {
-		if s := found.Instances[i].Service; s.ID == id && x.ours(s.Node) {
+		if s := found.Instances[i].Service; s.ID == id && catalog.SameName(s.Node, node) {
 			out.Catalog = x.instance(&found.Instances[i])
 			out.Catalog.Local = nil
 			return out, meta, nil
@@ -211,7 +216,7 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 		Address: cmp.Or(s.Address, r.Node.Address), Port: s.Port, Tags: append([]string{}, s.Tags...), Weights: s.Weights,
 		Checks: []*api.CheckReasons{}, Removal: []api.Removal{},
 		Registered: x.step(r.Registered, s.CreateIndex), Written: x.step(r.Written, s.ModifyIndex),
-		Changes: changesOf(r), ChangesCut: r.Cut,
+		Changes: changesOf(r), ChangesCut: r.Cut, Shared: r.Shared != nil, Warnings: sharedWarnings(r),
 	}
 	for i := range r.Checks {
 		out.Checks = append(out.Checks, x.check(&r.Checks[i]))
@@ -319,7 +324,7 @@ func (x *explanation) check(r *state.CheckReason) *api.CheckReasons {
 		return shared
 	}
 	out := &api.CheckReasons{CheckID: c.ID, Name: c.Name, Scope: scope(c.ServiceID == ""), Status: string(c.Status), Output: c.Output,
-		Notes: c.Notes, Type: c.Type, Interval: c.Interval, Timeout: c.Timeout,
+		Notes: c.Notes, Type: c.Type, Interval: c.Interval, Timeout: c.Timeout, RunBy: r.Runner,
 		DefinitionOnly: c.Definition.Kind() != "", // agents do not sync the definitions of their checks
 		Turned:         x.step(r.Turned, 0), Written: x.step(r.Written, c.ModifyIndex)}
 	if r.Written != nil {

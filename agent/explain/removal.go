@@ -23,6 +23,8 @@ func (x *explanation) removal(out *api.InstanceReasons, r *state.Reason) {
 	x.nodeRemoval(r, add)
 	switch {
 	case r.Service.ID == catalog.ServerService:
+	case r.Shared != nil:
+		sharedRemoval(r, add)
 	case r.BridgeFrozen != "":
 		text := fmt.Sprintf("bridge %s is frozen, and neither updates nor removes it: %s", r.Node.Meta[bridge.NodeMeta], r.BridgeFrozen)
 		list = append(list, api.Removal{Text: text, Frozen: true})
@@ -59,6 +61,7 @@ func (x *explanation) removal(out *api.InstanceReasons, r *state.Reason) {
 func (x *explanation) nodeRemoval(r *state.Reason, add func(time.Time, string, ...any)) {
 	m, ok := x.members[strings.ToLower(r.Node.Name)]
 	switch {
+	case r.Shared != nil:
 	case ok && m.Status == gossip.Failed:
 		after := x.Pool.ForgetAfter(&m)
 		add(m.Since.Add(after), "the agent on %s reports its node as failed; the leader removes a failed node after %s (reconnect_timeout)", x.Node, after)

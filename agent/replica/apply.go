@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -189,7 +190,7 @@ func (s *Store) check(v *state.View, r request) *state.Result {
 	if result := s.Rights.Write(v, r.token, r.cmd); result != nil {
 		return result
 	}
-	return v.Admit(r.cmd)
+	return cmp.Or(guardNamesake(v, r), v.Admit(r.cmd))
 }
 
 // propose stamps an entry with the leader's time, appends it to the Raft log and waits until

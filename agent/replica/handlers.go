@@ -5,12 +5,19 @@ import (
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // leaderHandlers lists the commands that the leader does not simply append to the log.
 var leaderHandlers = []leaderHandler{
 	handle((*Store).renewSession),
+	handle((*Store).reportShared),
+	handle((*Store).joinShared),
+	handle((*Store).registerShared),
+	handle(proposeChange[shared.Maintain]),
+	handle(proposeChange[shared.Move]),
+	handle(proposeResults[shared.Results]),
 	handle((*Store).renewZooKeeperSessions),
 	handle((*Store).renewEtcdLease),
 	handle((*Store).describeEtcdLease),

@@ -57,6 +57,8 @@ type Config struct {
 	Admit func(command []byte) error
 	// Sessions tracks session TTLs while this server is the leader.
 	Sessions Sessions
+	// SharedTimers does the same for shared nodes.
+	SharedTimers SharedTimers
 	// Quotas apply while this server is the leader.
 	Quotas state.Quotas
 	// Memory returns the memory limit of this server, and the lowest of all servers. Nil means no limit.

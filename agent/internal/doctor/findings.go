@@ -37,6 +37,7 @@ const (
 	checkLimit        = "limit"
 	checkDNS          = "dns"
 	checkBackup       = "backup"
+	checkShared       = "shared"
 
 	// checkAgent stands for the checks that need an agent's report, and checkAll for any check.
 	checkAgent = "agent"
@@ -45,8 +46,8 @@ const (
 
 // checkOrder is the order of findings of equal severity: outages first.
 var checkOrder = []string{
-	checkQuorum, checkService, checkServer, checkJoin, checkNetwork, checkMember, checkSetting, checkToken, checkRegistration, checkDisk, checkMemory,
-	checkQuota, checkLimit, checkBridge, checkCertificate, checkConfig, checkDNS, checkBackup, checkClock, checkAudit, checkVersion, checkPort,
+	checkQuorum, checkService, checkServer, checkJoin, checkNetwork, checkMember, checkSetting, checkToken, checkRegistration, checkShared, checkDisk,
+	checkMemory, checkQuota, checkLimit, checkBridge, checkCertificate, checkConfig, checkDNS, checkBackup, checkClock, checkAudit, checkVersion, checkPort,
 }
 
 // findings collects the results of concurrent checks, and hides those that the caller may not read.

@@ -3,6 +3,8 @@ package doctor
 import "time"
 
 const (
+	// replacementAge is how long the replacement of a passing shared instance is reported.
+	replacementAge = time.Hour
 	// probeTimeout bounds each of the probes of an examination, which run concurrently.
 	probeTimeout = 4 * time.Second
 	// linkTimeout bounds an agent's own probes. It allows for one retransmission of a TCP handshake.

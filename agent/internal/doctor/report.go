@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/sharednode"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/version"
@@ -50,6 +51,9 @@ type Report struct {
 	Sources map[string]netip.Addr `json:",omitempty"`
 	// Saves are the times of the latest snapshots that were saved through the agent.
 	Saves []time.Time `json:",omitempty"`
+	// Shared has the first of SharedOwnCount instances.
+	Shared         sharednode.Problems `json:",omitzero"`
+	SharedOwnCount int                 `json:",omitempty"`
 }
 
 // trim makes the report fit into maxReportBytes.
@@ -60,6 +64,10 @@ func (r *Report) trim() {
 		for _, text := range []*string{&r.Rejected[i].ID, &r.Rejected[i].Service, &r.Rejected[i].Cause} {
 			*text = shorten(*text)
 		}
+	}
+	r.SharedOwnCount, r.Shared.Own = len(r.Shared.Own), first(r.Shared.Own, maxRejected)
+	for i, own := range r.Shared.Own {
+		r.Shared.Own[i] = sharednode.OwnInstance{ID: shorten(own.ID), Service: shorten(own.Service), Reason: shorten(own.Reason)}
 	}
 	r.Faults = first(r.Faults, maxFaults)
 	for i, fault := range r.Faults {
@@ -145,6 +153,7 @@ func (f *findings) checkClock(r received, serverOffsets []time.Duration) {
 
 // checkReport reports the faults of one agent.
 func (f *findings) checkReport(r Report) {
+	f.checkSharedReport(r)
 	f.checkJoinError(r)
 	f.checkFaults(r)
 	f.checkTokens(r)

@@ -83,13 +83,15 @@ var (
 	Subscribe = Method{0xF6, Stream, local}
 	// A further request for an open subscription; nothing.
 	Resubscribe = Method{0xF7, Read, local}
+	// Checks of a shared node as JSON; one byte for the result of each.
+	RunChecks = Method{0xF8, Read, Servers}
 )
 
 // All lists the declarations.
 var All = []Method{
 	Committed, Stats, Admit, Keepalive, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget,
 	State, Status, Bootstrap, Reach, Examine, Report, Relay, Probe, FireEvent, Datacenters, Coordinates, Keyring,
-	Subscribe, Resubscribe,
+	Subscribe, Resubscribe, RunChecks,
 }
 
 // Request returns the encoded request with the given body.

@@ -110,6 +110,8 @@ type whyInstance struct {
 	Checks     []*whyCheck
 	Registered whyStep
 	Removal    []whyRemoval
+	Shared     bool
+	Warnings   []string
 	Changes    []*whyChange
 	ChangesCut bool
 	Local      *struct {
@@ -140,6 +142,7 @@ type whyVerdict struct {
 
 type whyCheck struct {
 	CheckID, Name, Scope, Status, Output, Notes, Type, ReportedBy string
+	RunBy                                                         string
 	DefinitionOnly                                                bool
 	Turned, Written                                               whyStep
 }

@@ -2,6 +2,7 @@ package catalogcmd
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"net"
@@ -162,10 +163,16 @@ func (r *whyReport) instance(in *whyInstance) {
 		if c.Type == checkTypeBridge && !slices.Contains(failingChecks, c.CheckID) {
 			r.field("Source", "%s.", cli.Printable(c.Output))
 		}
+		if c.RunBy != "" {
+			r.field("Runner", "%s runs check %s.", cli.Printable(c.RunBy), cli.Printable(c.CheckID))
+		}
 		if c.DefinitionOnly {
 			r.field("Note", "no agent runs the Definition of check %s; it stays %s until a client, such as an external monitor, updates it.",
 				cli.Printable(c.CheckID), cli.Printable(c.Status))
 		}
+	}
+	for _, warning := range in.Warnings {
+		r.field("Warning", "%s.", cli.Printable(warning))
 	}
 	if in.DNS.Remark != "" {
 		r.field("Note", "%s.", cli.Printable(in.DNS.Remark))
@@ -262,13 +269,17 @@ func (r *whyReport) advice(in *whyInstance, c *whyCheck, local *whyLocalCheck) s
 	if local != nil && local.Kind != "" {
 		kind = local.Kind
 	}
+	host := in.Node
+	if in.Shared {
+		host = "any member of " + in.Node
+	}
 	switch {
 	case c.CheckID == checkLiveness:
 		return fmt.Sprintf("restart the agent on %s or repair its network; if the node is permanently gone, run: muster force-leave %s", in.Node, in.Node)
 	case c.CheckID == checkNodeMaintenance:
 		return fmt.Sprintf("the node is in maintenance mode; to end it, run on %s: muster maint -disable", in.Node)
 	case strings.HasPrefix(c.CheckID, checkServiceMaintenance):
-		return fmt.Sprintf("the instance is in maintenance mode; to end it, run on %s: muster maint -disable -service=%s", in.Node, in.ServiceID)
+		return fmt.Sprintf("the instance is in maintenance mode; to end it, run on %s: muster maint -disable -service=%s", host, in.ServiceID)
 	case c.DefinitionOnly:
 		return "update the status with PUT /v1/catalog/register, or register the instance and its check with an agent instead"
 	case kind == "alias" && local != nil && local.AliasService != "":
@@ -280,7 +291,9 @@ func (r *whyReport) advice(in *whyInstance, c *whyCheck, local *whyLocalCheck) s
 	case kind == "ttl" && local != nil && local.LastRun == nil:
 		return fmt.Sprintf("the application has not reported yet; it must call the agent on %s at least every %s: PUT /v1/agent/check/pass/%s", in.Node, local.TTL, c.CheckID)
 	case kind == "ttl" && strings.HasPrefix(c.Output, "TTL expired"):
-		return fmt.Sprintf("the application stopped reporting; it must call the agent on %s: PUT /v1/agent/check/pass/%s", in.Node, c.CheckID)
+		return fmt.Sprintf("the application stopped reporting; it must call the agent on %s: PUT /v1/agent/check/pass/%s", host, c.CheckID)
+	case kind == "ttl" && in.Shared && c.Output == "":
+		return "inspect the application, which has either not reported yet or reported this status"
 	case kind == "ttl":
 		return "inspect the application, which reported this status"
 	case kind == checkTypeBridge:
@@ -292,7 +305,7 @@ func (r *whyReport) advice(in *whyInstance, c *whyCheck, local *whyLocalCheck) s
 	case local != nil && local.NextRun != nil:
 		return fmt.Sprintf("test the check's target from %s; the check runs again %s", in.Node, r.when(*local.NextRun))
 	}
-	return fmt.Sprintf("test the check's target from %s", in.Node)
+	return fmt.Sprintf("test the check's target from %s", cmp.Or(c.RunBy, host))
 }
 
 func onNode(node string) string {

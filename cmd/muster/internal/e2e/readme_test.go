@@ -69,6 +69,9 @@ func TestREADME(t *testing.T) {
 		}
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
+			if _, err := exec.LookPath("haproxy"); err != nil && filepath.Base(page) == "shared-nodes.md" {
+				t.Skip("the page uses haproxy, which is not on PATH")
+			}
 			tour := newTour(t)
 			for _, b := range blocks {
 				if flags, ok := strings.CutPrefix(strings.TrimPrefix(b.commands, buildCommand+" && "), devAgent); ok {

@@ -1,0 +1,91 @@
+package doctor
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// checkSharedNodes examines the shared nodes in a server's state.
+func (f *findings) checkSharedNodes(v *state.View, members []gossip.Member, now time.Time) {
+	for _, n := range v.Shared.Nodes(nil) {
+		if !f.sees(acl.Node, n.Name) {
+			continue
+		}
+		if len(n.Members) == 0 && n.Instances > 0 {
+			f.add(api.Finding{Severity: api.SeverityError, Check: checkShared, Node: n.Name,
+				Summary: fmt.Sprintf("All members of the shared node %s are down, so the states and timers of its instances stand still.", n.Name),
+				Fix:     fmt.Sprintf("Start a server that has shared_node = %q.", n.Name), Command: "muster members"})
+		}
+		f.checkSharedInstances(v, n.Name, now)
+	}
+	for _, m := range members {
+		if m.Status == gossip.Alive && v.Shared.Has(m.Name) && f.sees(acl.Node, m.Name) {
+			f.addOn(m.Addr.String(), api.Finding{Severity: api.SeverityError, Check: checkShared, Node: m.Name,
+				Summary: fmt.Sprintf("The agent at %s has the name of the shared node %s, so it cannot register anything.", m.Addr, m.Name),
+				Fix:     "Give it another node_name, and restart it.", Command: "sudo systemctl restart muster"})
+		}
+	}
+}
+
+// checkSharedInstances reports, for each service, the instances that have no checks or seem to share an ID.
+func (f *findings) checkSharedInstances(v *state.View, node string, now time.Time) {
+	detail, _ := v.Catalog.NodeServices(&catalog.NodeServices{Node: node}, nil)
+	unchecked, replaced := map[string][]string{}, map[string][]string{}
+	for _, s := range detail.Services {
+		if v.Health.CountChecks(node, s.ID) == 0 {
+			unchecked[s.Name] = append(unchecked[s.Name], s.ID)
+		}
+		if r := v.Shared.Replacement(node, s.ID); r != nil && now.Sub(time.UnixMilli(r.At)) < replacementAge {
+			replaced[s.Name] = append(replaced[s.Name], s.ID)
+		}
+	}
+	warn := func(ids map[string][]string, problem, fix string) {
+		for service := range ids {
+			if f.sees(acl.Service, service) {
+				f.add(api.Finding{Severity: api.SeverityWarning, Check: checkShared, Node: node, Service: service, Fix: fix, Command: "muster why " + operand(service),
+					Summary: fmt.Sprintf("Instances of %s on the shared node %s %s: %s.", service, node, problem, shorten(nameList(ids[service])))})
+			}
+		}
+	}
+	warn(unchecked, "have no checks, and so never fail", "Register them with a TTL or HTTP check, and with DeregisterCriticalServiceAfter.")
+	warn(replaced, "have replaced passing instances that had the same ID", "Give each process its own ID, such as the name of its pod.")
+}
+
+// checkSharedReport reports a server's own problems with a shared node.
+func (f *findings) checkSharedReport(r Report) {
+	warn := func(service, fix, command, format string, args ...any) {
+		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkShared, Node: r.Node, Service: service, Summary: fmt.Sprintf(format, args...), Fix: fix, Command: command})
+	}
+	p := r.Shared
+	if p.Join != "" {
+		warn("", "Remove that cause. The server then joins by itself.", "muster members", "Server %s cannot be a member of the shared node %s: %s.", r.Node, p.Node, p.Join)
+	}
+	if p.HiddenFromDNS {
+		warn("", "Allow the DNS tokens of all agents to read that node.", "muster acl token update -accessor-id=ID -append-templated-policy=builtin/dns",
+			"The DNS token of %s lacks node:read on the shared node %s.", r.Node, p.Node)
+	}
+	var foreign []string
+	for _, own := range p.Own {
+		switch {
+		case !f.sees(acl.Service, own.Service):
+		case p.Node == "":
+			foreign = append(foreign, own.ID)
+		default:
+			warn(own.Service, "Remove that cause, or deregister it at that server.", "muster why "+operand(own.Service),
+				"Instance %q stays on %s instead of moving to the shared node %s: %s.", own.ID, r.Node, p.Node, own.Reason)
+		}
+	}
+	if len(foreign) > 0 {
+		warn("", `Set shared_node = "apps" on all servers, and reload them.`, "sudo systemctl reload muster",
+			"Server %s holds instances of other hosts, which leave DNS when it fails: %s.", r.Node, nameList(foreign))
+	}
+	if r.SharedOwnCount > len(p.Own) && p.Node != "" {
+		f.skip(checkShared, "Only the first %d of %d registrations that stay on %s are listed.", len(p.Own), r.SharedOwnCount, r.Node)
+	}
+}

@@ -1,0 +1,136 @@
+package sharednode
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// checks runs a member's share of a node's checks.
+type checks struct {
+	*Member
+	name    string
+	jobs    map[string]*job // by check ID; only follow uses the map
+	outputs outputs
+	probes  coalesce.Batcher[probe, verdict]
+	tasks   sync.WaitGroup
+
+	resultsMu sync.Mutex
+	// unsettled holds the jobs whose results may differ from the state, and due signals a new one.
+	unsettled map[*job]bool
+	due       chan struct{}
+}
+
+// job is a running check.
+type job struct {
+	check  *shared.Check // as of the start
+	self   shared.Member // as of the start
+	runner *check.Runner
+	// last is the latest result, or nil. It is guarded by resultsMu.
+	last *shared.Result
+}
+
+// assigned returns the job's check in v, or nil if its definition or its runner has changed.
+func (j *job) assigned(v *state.View) *shared.Check {
+	c := v.Shared.Check(j.check.Node, j.check.ID)
+	if c == nil || c.Defined != j.check.Defined || !c.Definition.Equal(&j.check.Definition) || v.Shared.Node(c.Node, nil).Runner(c) != j.self {
+		return nil
+	}
+	return c
+}
+
+// runChecks runs the checks that are assigned to this server, until ctx is done.
+func (m *Member) runChecks(ctx context.Context, name string) {
+	c := &checks{Member: m, name: name, jobs: map[string]*job{}, unsettled: map[*job]bool{}, due: make(chan struct{}, 1)}
+	c.probes.Send = func(_ string, batch []probe) ([]verdict, error) { return c.sendProbes(ctx, batch) }
+	write := func(results *shared.Results) error { return m.write(ctx, "", results) }
+	c.tasks.Go(func() { c.storeResults(ctx, write) })
+	c.tasks.Go(func() { c.outputs.run(ctx, name, m.cfg.OutputInterval, m.view, write) })
+	c.follow(ctx)
+	for _, j := range c.jobs {
+		c.stop(j)
+	}
+	c.tasks.Wait()
+}
+
+// follow starts and stops jobs as the state changes. Only a change of members makes it visit all checks.
+func (c *checks) follow(ctx context.Context) {
+	for c.cfg.Replica.Ready() != nil && backoff.Sleep(ctx, retryPause) { // an old state has outdated targets
+	}
+	var w mvcc.Watch
+	defer w.Reset()
+	seen, members := shared.NewTable(), uint64(0)
+	for ok := ctx.Err() == nil; ok; ok = w.Wait(ctx, nil) && backoff.Sleep(ctx, gatherTime) {
+		w.Reset()
+		v := c.view()
+		w.Add(v.Gone())
+		if n := v.Shared.Node(c.name, &w); n != nil && n.MembersIndex != members {
+			seen, members = shared.NewTable(), n.MembersIndex
+			for id := range c.jobs {
+				c.update(v, id)
+			}
+		}
+		for old, now := range v.Shared.Diff(seen, c.name, &w) {
+			c.update(v, cmp.Or(now, old).ID)
+		}
+		seen = v.Shared
+	}
+}
+
+// update starts, keeps or stops the job of a check.
+func (c *checks) update(v *state.View, id string) {
+	if j := c.jobs[id]; j != nil {
+		if j.assigned(v) != nil {
+			c.unsettle(j, nil) // a restore or a late write may have changed its status
+			return
+		}
+		c.stop(j)
+	}
+	if row := v.Shared.Check(c.name, id); row != nil {
+		if runner := v.Shared.Node(c.name, nil).Runner(row); runner.ID == c.cfg.Self.ID {
+			c.start(v, &job{check: row, self: runner})
+		}
+	}
+}
+
+func (c *checks) start(v *state.View, j *job) {
+	d, o := runnable(j.check), c.cfg.CheckOptions
+	kind := d.Kind()
+	o.FirstWithin = firstRun
+	if j.check.HasResult {
+		o.Status = v.Health.Check(c.name, d.ID).Status
+	}
+	o.Ran = func(status health.Status, took time.Duration) { c.cfg.CheckRan(kind, status, took) }
+	o.Confirm = func(ctx context.Context, slow bool) bool { return c.confirm(ctx, j, slow) }
+	o.Notify = func(status health.Status, output string) {
+		if c.cfg.DiscardOutput() {
+			output = ""
+		}
+		c.unsettle(j, &shared.Result{Status: status, Output: output})
+	}
+	var err error
+	if j.runner, err = check.Start(d, o); err != nil {
+		o.Notify(health.Critical, err.Error())
+		return
+	}
+	c.jobs[d.ID] = j
+	c.running.Add(1)
+}
+
+func (c *checks) stop(j *job) {
+	j.runner.Stop()
+	delete(c.jobs, j.check.ID)
+	c.running.Add(-1)
+	c.resultsMu.Lock()
+	defer c.resultsMu.Unlock()
+	delete(c.unsettled, j)
+}

@@ -1,0 +1,151 @@
+package sharednode
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// probe asks another member to run a check once. That member takes the target from its own state.
+type probe struct {
+	Node    string
+	CheckID []byte // which need not be UTF-8
+	Defined uint64
+
+	to    string
+	limit time.Duration
+}
+
+// verdict is the result of a probe.
+type verdict byte
+
+const (
+	undecided verdict = iota // the member did not respond, or does not know the check
+	failed
+	succeeded
+)
+
+// confirm reports whether a run without a response counts as a failure. If another member reaches the target, that
+// member takes the check over instead.
+func (c *checks) confirm(ctx context.Context, j *job, slow bool) bool {
+	for began := time.Now(); ; {
+		others := c.view().Shared.Node(c.name, nil).Others(c.cfg.Self.ID)
+		taker, failures := c.askOthers(ctx, j.check, others, slow)
+		switch {
+		case taker != "":
+			c.unsettle(j, &shared.Result{TakenBy: taker})
+			return false
+		case failures > 0 && failures == len(others):
+			return true
+		case !c.hasQuorum(ctx): // this server may be the one that is cut off
+			return false
+		case len(others) == 0 || time.Since(began) >= maxUndecided:
+			// It may also have been cut off until just now.
+			return !check.Succeeds(ctx, runnable(j.check), c.cfg.CheckOptions) && c.hasQuorum(ctx)
+		case !backoff.Sleep(ctx, heartbeatInterval):
+			return false
+		}
+	}
+}
+
+func (c *checks) hasQuorum(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	_, _, err := c.cfg.Replica.View(ctx, mvcc.ReadOptions{Mode: mvcc.Consistent})
+	return err == nil && ctx.Err() == nil
+}
+
+// askOthers returns the ID of the first member whose run succeeds, or else the number of failed runs.
+func (c *checks) askOthers(ctx context.Context, row *shared.Check, others []shared.Member, slow bool) (taker string, failures int) {
+	type response struct {
+		from string
+		verdict
+	}
+	responses := make(chan response, len(others))
+	for _, other := range others {
+		c.tasks.Go(func() {
+			p := probe{Node: c.name, CheckID: []byte(row.ID), Defined: row.Defined, to: other.ID, limit: probeLimit(row)}
+			// A batch takes as long as its slowest run, so only similar runs share one.
+			v, _ := c.probes.Do(fmt.Sprint(p.to, p.limit, slow), p, 1, len(p.CheckID))
+			responses <- response{other.ID, v}
+		})
+	}
+	for range others {
+		select {
+		case <-ctx.Done():
+			return "", 0
+		case r := <-responses:
+			if r.verdict == succeeded {
+				return r.from, 0
+			} else if r.verdict == failed {
+				failures++
+			}
+		}
+	}
+	return "", failures
+}
+
+// probeLimit rounds the timeout of a check up to one of a few values, which bounds the number of concurrent batches.
+func probeLimit(c *shared.Check) time.Duration {
+	switch timeout := c.Definition.Timeout; {
+	case timeout > check.DefaultTimeout:
+		return maxProbeTime
+	case timeout > 0 && timeout <= probeMargin:
+		return probeMargin
+	}
+	return check.DefaultTimeout
+}
+
+func (c *checks) sendProbes(ctx context.Context, batch []probe) (verdicts []verdict, err error) {
+	ctx, cancel := context.WithTimeout(ctx, batch[0].limit+probeMargin)
+	defer cancel()
+	body, _ := json.Marshal(batch) // it has only strings and numbers
+	if body, err = c.cfg.Call(ctx, batch[0].to, method.RunChecks.Request(body)); err != nil {
+		return nil, err
+	}
+	if len(body) != len(batch) {
+		return nil, fmt.Errorf("got %d results for %d checks", len(body), len(batch))
+	}
+	for _, b := range body {
+		verdicts = append(verdicts, verdict(b))
+	}
+	return verdicts, nil
+}
+
+// AnswerProbes serves [method.RunChecks].
+func (m *Member) AnswerProbes(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+	var batch []probe
+	if err := json.Unmarshal(body, &batch); err != nil || len(batch) > coalesce.BatchCount {
+		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the request must be a JSON list of at most %d checks", coalesce.BatchCount)}
+	}
+	limited, cancel := context.WithTimeout(ctx, maxProbeTime)
+	defer cancel()
+	verdicts, table := make([]byte, len(batch)), m.view().Shared
+	var runs sync.WaitGroup
+	for i, p := range batch {
+		c := table.Check(p.Node, string(p.CheckID))
+		if c == nil || c.Defined != p.Defined || !catalog.SameName(p.Node, m.cfg.Node()) {
+			continue
+		}
+		runs.Go(func() {
+			if check.Succeeds(limited, runnable(c), m.cfg.CheckOptions) {
+				verdicts[i] = byte(succeeded)
+			} else if ctx.Err() == nil { // a server that is stopping has not seen the target fail
+				verdicts[i] = byte(failed)
+			}
+		})
+	}
+	runs.Wait()
+	return send(rpc.Reply{Body: verdicts})
+}

@@ -1,0 +1,35 @@
+package sharednode
+
+import "time"
+
+const (
+	// heartbeatInterval is the time between a member's heartbeats. After memberTTL without one, its checks move to
+	// the other members. After maxSilence without one from any member, the node's timers stand still.
+	heartbeatInterval = time.Second
+	memberTTL         = 6 * time.Second
+	maxSilence        = 1500 * time.Millisecond
+	// leaderTimeout limits a heartbeat, and the test of whether this member is in contact with a quorum.
+	leaderTimeout = 3 * time.Second
+	// writeTimeout limits the other writes that no caller waits for, and retryPause separates their attempts.
+	writeTimeout = 10 * time.Second
+	retryPause   = 500 * time.Millisecond
+	// gatherTime lets close changes share one pass or one log entry.
+	gatherTime = 50 * time.Millisecond
+	// firstRun is the time within which a new or moved check first runs.
+	firstRun = 3 * time.Second
+
+	// maxBatch and maxBatchBytes limit the results in one log entry. A single result may be larger.
+	maxBatch      = 256
+	maxBatchBytes = 256 << 10
+	// maxDeferredBytes limits the outputs that wait for check_update_interval. Further ones are dropped.
+	maxDeferredBytes = 32 << 20
+
+	// maxProbeTime limits a run on behalf of another member, and probeMargin is added for the RPC.
+	maxProbeTime = 30 * time.Second
+	probeMargin  = 2 * time.Second
+	// maxUndecided is how long a failure waits for members that do not respond. A failed one is gone before that.
+	maxUndecided = 10 * time.Second
+
+	// moveRetry is the time between attempts to move a registration that the servers refused.
+	moveRetry = 10 * time.Second
+)

@@ -1,0 +1,127 @@
+package sharednode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/internal/registration"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// stay is why a registration has not moved.
+type stay struct {
+	reason string
+	tried  time.Time
+}
+
+// errUnsynced delays a move until the next pass.
+var errUnsynced = errors.New("it is not in the catalog yet")
+
+// moveAll moves this server's HTTP registrations to a shared node, until ctx is done.
+func (m *Member) moveAll(ctx context.Context, node string) {
+	defer m.setStayed(nil)
+	var stayed map[string]stay
+	for pause := gatherTime; backoff.Sleep(ctx, pause); pause = heartbeatInterval {
+		m.finishMoves(ctx)
+		if m.view().Shared.Node(node, nil).Member(m.cfg.Self.ID).ID != "" {
+			stayed = m.movePass(ctx, node, stayed)
+			m.setStayed(stayed)
+		}
+	}
+}
+
+func (m *Member) setStayed(stayed map[string]stay) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stayed = stayed
+}
+
+// movePass tries each registration that was not refused recently, and returns those that stay.
+func (m *Member) movePass(ctx context.Context, node string, before map[string]stay) map[string]stay {
+	stayed := map[string]stay{}
+	for id, aliased := range m.cfg.Own.ClientServices() {
+		if time.Since(before[id].tried) < moveRetry {
+			stayed[id] = before[id]
+			continue
+		}
+		switch err := m.move(ctx, node, id, aliased); mvcc.CodeOf(err) {
+		case mvcc.Invalid, mvcc.Conflict, mvcc.Denied, mvcc.TooLarge, mvcc.DiskFull:
+			stayed[id] = stay{err.Error(), time.Now()}
+			if mvcc.CodeOf(err) == mvcc.Denied { // its text names the token
+				stayed[id] = stay{"its token is invalid or lacks service:write", time.Now()}
+			}
+			if before[id].reason == "" {
+				m.cfg.Logger.Warn("a registration stays on this server's own node", "service", id, "reason", err)
+			}
+		}
+	}
+	return stayed
+}
+
+// move moves one registration with the states of its checks.
+func (m *Member) move(ctx context.Context, node, id string, aliased bool) error {
+	unlock, err := m.locks.lock(ctx, id)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	own := m.cfg.Own.ClientService(id)
+	switch {
+	case own == nil || ctx.Err() != nil:
+		return nil
+	case aliased:
+		return registration.Invalid("an alias check refers to it")
+	case own.Bound != "":
+		return registration.Invalid("%s", own.Bound)
+	case m.hiddenFromDNS(node):
+		return registration.Invalid("the DNS token lacks node:read on %q", node)
+	case m.view().Catalog.Instance(m.cfg.Self.Name, id) == nil:
+		return errUnsynced
+	}
+	if err := m.validateService(node, &own.Registration); err != nil {
+		return err
+	}
+	cmd := &shared.Move{From: m.cfg.Self, Register: shared.Register{Node: node, ServiceID: id, Service: &own.Service}}
+	for i, row := range own.States {
+		hasResult := row.Status != health.Critical || row.Output != "" && row.Output != check.ExpiredOutput(row.Output)
+		cmd.Register.Checks = append(cmd.Register.Checks, shared.NewCheck{Row: *row, Definition: stored(&own.Checks[i]), HasResult: hasResult})
+	}
+	if err := m.write(ctx, own.Token, cmd); err != nil {
+		return err
+	}
+	m.cfg.Logger.Info("moved a registration to the shared node", "service", id, "node", node)
+	return m.finishMove(ctx, id)
+}
+
+// finishMoves completes the moves that a crash or a lost response has interrupted.
+func (m *Member) finishMoves(ctx context.Context) {
+	if len(m.view().Shared.Receipts(m.cfg.Self.ID)) == 0 {
+		return
+	}
+	// A replay of the log passes through receipts that were dropped long ago.
+	v, _, err := m.cfg.Replica.View(ctx, mvcc.ReadOptions{})
+	if err != nil {
+		return
+	}
+	for _, r := range v.Shared.Receipts(m.cfg.Self.ID) {
+		if err := m.finishMove(ctx, r.ServiceID); err != nil && ctx.Err() == nil {
+			m.cfg.Logger.Warn("cannot finish the move of a registration, will retry", "service", r.ServiceID, "error", err)
+		}
+	}
+}
+
+// finishMove deletes this server's copy of a moved registration, and then its receipt.
+func (m *Member) finishMove(ctx context.Context, id string) error {
+	if m.cfg.Own.ClientService(id) != nil {
+		if err := m.cfg.Own.RemoveService(ctx, mvcc.WriteOptions{Origin: m.origin()}, id); err != nil {
+			return fmt.Errorf("cannot delete the local copy: %w", err)
+		}
+	}
+	return m.write(ctx, "", &shared.DropReceipt{ServerID: m.cfg.Self.ID, ServiceID: id})
+}

@@ -1,0 +1,89 @@
+package sharednode
+
+import (
+	"cmp"
+	"maps"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/state"
+)
+
+// Problems is what only a server itself knows about its part in a shared node. It is sent as JSON.
+type Problems struct {
+	// Node is the value of shared_node.
+	Node string `json:",omitempty"`
+	// Join is why the server is not a member of it.
+	Join string `json:",omitempty"`
+	// HiddenFromDNS is set if the DNS token can read the server's own node, but not the shared one.
+	HiddenFromDNS bool `json:",omitempty"`
+	// Own lists the HTTP registrations that depend on this server, ordered by ID: at a member those that cannot
+	// move, and at an ordinary server those of other hosts.
+	Own []OwnInstance `json:",omitempty"`
+}
+
+// OwnInstance is a registration on a server's own node.
+type OwnInstance struct {
+	ID, Service string
+	// Reason says why it has not moved, and is empty at an ordinary server.
+	Reason string `json:",omitempty"`
+}
+
+// Problems returns the current problems.
+func (m *Member) Problems() Problems {
+	m.mu.Lock()
+	stayed, joinErr := m.stayed, m.joinErr
+	m.mu.Unlock()
+	p := Problems{Node: m.cfg.Node()}
+	if p.Node == "" {
+		p.Own = m.foreignInstances()
+		return p
+	}
+	if err := cmp.Or(joinErr, m.cfg.Versions.Require(state.SharedVersion)); err != nil {
+		p.Join = err.Error()
+	}
+	p.HiddenFromDNS = m.hiddenFromDNS(p.Node)
+	for _, id := range slices.Sorted(maps.Keys(stayed)) {
+		if own := m.cfg.Own.ClientService(id); own != nil {
+			p.Own = append(p.Own, OwnInstance{id, own.Service.Name, stayed[id].reason})
+		}
+	}
+	return p
+}
+
+func (m *Member) hiddenFromDNS(node string) bool {
+	return m.cfg.DNSReads(m.cfg.Self.Name) && !m.cfg.DNSReads(node)
+}
+
+// foreignInstances returns the HTTP registrations of other hosts. A single server has no alternative to holding them.
+func (m *Member) foreignInstances() (foreign []OwnInstance) {
+	if len(m.cfg.Replica.Node.Peers()) < 2 {
+		return nil
+	}
+	hostname, _ := os.Hostname()
+	interfaces, _ := net.InterfaceAddrs()
+	here := []string{"", "localhost", firstLabel(hostname), firstLabel(m.cfg.Self.Name), m.cfg.Address.String()}
+	for _, a := range interfaces {
+		address, _, _ := strings.Cut(a.String(), "/")
+		here = append(here, address)
+	}
+	for _, s := range m.cfg.Own.Services() {
+		host := firstLabel(s.Address)
+		ip, err := netip.ParseAddr(s.Address)
+		if err == nil {
+			host = ip.Unmap().String()
+		}
+		if !ip.IsLoopback() && !slices.Contains(here, host) && !m.cfg.Own.FileService(s.ID) {
+			foreign = append(foreign, OwnInstance{ID: s.ID, Service: s.Name})
+		}
+	}
+	return foreign
+}
+
+func firstLabel(name string) string {
+	label, _, _ := strings.Cut(strings.ToLower(name), ".")
+	return label
+}

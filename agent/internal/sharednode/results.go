@@ -1,0 +1,164 @@
+package sharednode
+
+import (
+	"context"
+	"iter"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/shared"
+)
+
+// unsettle has the latest result of a job compared with the state. result, if it is not nil, is a new one.
+func (c *checks) unsettle(j *job, result *shared.Result) {
+	c.resultsMu.Lock()
+	defer c.resultsMu.Unlock()
+	if result != nil {
+		j.last = result
+	}
+	c.unsettled[j] = true
+	select {
+	case c.due <- struct{}{}:
+	default:
+	}
+}
+
+// storeResults writes results until the state has them. A lost or outdated write is therefore repeated with the
+// latest result, if the check is still this member's.
+func (c *checks) storeResults(ctx context.Context, write func(*shared.Results) error) {
+	for backoff.Sleep(ctx, gatherTime) {
+		v := c.view()
+		results := c.dueResults(v)
+		switch {
+		case len(results) == 0:
+			select {
+			case <-c.due:
+			case <-ctx.Done():
+			}
+		case writeResults(v, c.name, results, write) != nil:
+			backoff.Sleep(ctx, retryPause)
+		default:
+			c.logResults(results)
+		}
+	}
+}
+
+// dueResults returns the results that must be written at once, and defers changes of output.
+func (c *checks) dueResults(v *state.View) (due []shared.Result) {
+	c.resultsMu.Lock()
+	defer c.resultsMu.Unlock()
+	unsettled := c.unsettled
+	c.unsettled = map[*job]bool{}
+	for j := range unsettled {
+		row := j.assigned(v)
+		if row == nil || j.last == nil {
+			continue
+		}
+		r, stored := *j.last, v.Health.Check(c.name, row.ID)
+		r.CheckID, r.ModifyIndex = row.ID, row.ModifyIndex
+		switch {
+		case r.TakenBy != "":
+			due, j.last = append(due, r), nil // if this is lost, the next run decides again
+		case r.Status != stored.Status || !row.HasResult:
+			due, c.unsettled[j] = append(due, r), true
+		default:
+			c.outputs.note(row, stored, r.Output)
+		}
+	}
+	return due
+}
+
+func (c *checks) logResults(results []shared.Result) {
+	for _, r := range results {
+		if r.TakenBy != "" {
+			c.cfg.Count("muster.shared.takeovers", c.name)
+			c.cfg.Logger.Warn("another member takes over a check whose target this server cannot reach", "check", r.CheckID,
+				"member", c.view().Shared.Node(c.name, nil).Member(r.TakenBy).Name)
+		} else if r.Status == health.Critical {
+			c.cfg.Logger.Warn("a shared check is now critical", "check", r.CheckID, "output", r.Output)
+		}
+	}
+}
+
+// writeResults writes results that are valid in v.
+func writeResults(v *state.View, node string, results []shared.Result, write func(*shared.Results) error) error {
+	for batch := range batches(results, func(r shared.Result) int { return len(r.CheckID) + len(r.Output) }) {
+		if err := write(&shared.Results{Node: node, MembersIndex: v.Shared.Node(node, nil).MembersIndex, Results: batch}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// batches splits items into the contents of log entries.
+func batches[T any](items []T, size func(T) int) iter.Seq[[]T] {
+	return func(yield func([]T) bool) {
+		for len(items) > 0 {
+			n, bytes := 1, size(items[0])
+			for ; n < min(len(items), maxBatch) && bytes+size(items[n]) <= maxBatchBytes; n++ {
+				bytes += size(items[n])
+			}
+			if !yield(items[:n]) {
+				return
+			}
+			items = items[n:]
+		}
+	}
+}
+
+// outputs holds the outputs that have changed while the statuses of their checks have not.
+type outputs struct {
+	mu      sync.Mutex
+	pending map[string]shared.Result // by check ID
+	bytes   int
+}
+
+// note records the latest output of a check.
+func (o *outputs) note(c *shared.Check, stored *health.Check, output string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if old, ok := o.pending[c.ID]; ok {
+		o.bytes -= len(old.CheckID) + len(old.Output)
+		delete(o.pending, c.ID)
+	}
+	size := len(c.ID) + len(output)
+	if output == stored.Output || o.bytes+size > maxDeferredBytes {
+		return
+	}
+	if o.pending == nil {
+		o.pending = map[string]shared.Result{}
+	}
+	o.pending[c.ID] = shared.Result{CheckID: c.ID, ModifyIndex: c.ModifyIndex, Status: stored.Status, Output: output}
+	o.bytes += size
+}
+
+// latest returns the deferred output of a check, or else the stored one.
+func (o *outputs) latest(c *shared.Check, stored *health.Check) string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if r, ok := o.pending[c.ID]; ok && r.ModifyIndex == c.ModifyIndex {
+		return r.Output
+	}
+	return stored.Output
+}
+
+// run writes the outputs once per interval, until ctx is done.
+func (o *outputs) run(ctx context.Context, node string, interval time.Duration, view func() *state.View, write func(*shared.Results) error) {
+	for backoff.Sleep(ctx, max(interval, retryPause)) {
+		o.mu.Lock()
+		pending := o.pending
+		o.pending, o.bytes = nil, 0
+		o.mu.Unlock()
+		var results []shared.Result
+		v := view()
+		for _, r := range pending {
+			if c := v.Shared.Check(node, r.CheckID); c != nil && c.ModifyIndex == r.ModifyIndex {
+				results = append(results, r)
+			}
+		}
+		_ = writeResults(v, node, results, write) // the next run or report notes a lost output again
+	}
+}

@@ -1,0 +1,175 @@
+package sharednode
+
+import (
+	"context"
+	"iter"
+	"log/slog"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/internal/deadline"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Timers expires the members, TTLs and critical instances of all shared nodes while its server is the leader,
+// whether or not that is a member.
+type Timers struct {
+	View    func() *state.View
+	Leading func() bool
+	// Apply executes a command of the leader. cause names it in the history.
+	Apply func(ctx context.Context, cause string, cmd any) error
+	// OutputInterval is check_update_interval.
+	OutputInterval time.Duration
+	Logger         *slog.Logger
+
+	// nodes holds the nodes that have members, by their stored names. The map is replaced, never modified.
+	nodes atomic.Pointer[map[string]*nodeTimers]
+}
+
+// nodeTimers holds the timers of one node. They all start again with a new one.
+type nodeTimers struct {
+	*Timers
+	name  string
+	epoch uint64
+	stop  context.CancelFunc
+
+	members deadline.Tracker[shared.Member]
+	checks  deadline.Tracker[shared.Timer]
+	outputs outputs
+	heard   atomic.Pointer[time.Time] // the last heartbeat of any member
+}
+
+// of returns the timers of a node, or nil if they do not run. They start with their full lengths.
+func (t *Timers) of(name string) *nodeTimers {
+	if nodes := t.nodes.Load(); nodes != nil {
+		return (*nodes)[name]
+	}
+	return nil
+}
+
+// Run runs the timers until ctx, the leadership term, is done.
+func (t *Timers) Run(ctx context.Context) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	defer t.nodes.Store(nil)
+	var w mvcc.Watch
+	defer w.Reset()
+	var before map[string]*nodeTimers
+	for ok := true; ok; ok = w.Wait(ctx, nil) && backoff.Sleep(ctx, gatherTime) {
+		w.Reset()
+		v, nodes := t.View(), map[string]*nodeTimers{}
+		w.Add(v.Gone())
+		for _, row := range v.Shared.Nodes(&w) {
+			if len(row.Members) == 0 {
+				continue
+			}
+			if nodes[row.Name] = before[row.Name]; nodes[row.Name] == nil || nodes[row.Name].epoch != v.Line() {
+				nodes[row.Name] = &nodeTimers{Timers: t, name: row.Name, epoch: v.Line()}
+			}
+		}
+		t.nodes.Store(&nodes) // before they start, so that none misses a renewal
+		for name, n := range before {
+			if nodes[name] != n {
+				n.stop()
+			}
+		}
+		for _, n := range nodes {
+			if n.stop == nil {
+				n.start(ctx, &tasks)
+			}
+		}
+		before = nodes
+	}
+}
+
+func (n *nodeTimers) start(ctx context.Context, tasks *sync.WaitGroup) {
+	ctx, n.stop = context.WithCancel(ctx)
+	tasks.Go(func() {
+		n.members.Run(ctx, deadline.Source[shared.Member]{
+			All: n.allMembers, Expire: n.expireMembers, Serving: n.Leading, What: "members of a shared node", Logger: n.Logger,
+		})
+	})
+	tasks.Go(func() {
+		n.checks.Run(ctx, deadline.Source[shared.Timer]{
+			Changes: n.changedTimers(), Expire: n.expireTimers, Serving: n.acceptsReports, What: "timers of shared checks", Logger: n.Logger,
+		})
+	})
+	tasks.Go(func() {
+		n.outputs.run(ctx, n.name, n.OutputInterval, n.View, func(c *shared.Results) error { return n.Apply(ctx, "check_update_interval", c) })
+	})
+}
+
+// acceptsReports reports whether some member can pass a report to this leader.
+func (n *nodeTimers) acceptsReports() bool {
+	heard := n.heard.Load()
+	return heard != nil && time.Since(*heard) <= maxSilence && n.Leading()
+}
+
+func (n *nodeTimers) allMembers(w *mvcc.Watch) iter.Seq2[shared.Member, time.Duration] {
+	members := n.View().Shared.Node(n.name, w).Others("")
+	return func(yield func(shared.Member, time.Duration) bool) {
+		for _, m := range members {
+			if !yield(m, memberTTL) {
+				return
+			}
+		}
+	}
+}
+
+func (n *nodeTimers) expireMembers(ctx context.Context, members []shared.Member) error {
+	for _, m := range members {
+		if err := n.Apply(ctx, "leader", &shared.Leave{Node: n.name, Member: m}); err != nil {
+			return err
+		}
+		n.Logger.Warn("a member of a shared node has stopped responding; the others run its checks", "node", n.name, "member", m.Name)
+	}
+	return nil
+}
+
+// changedTimers returns a function for [deadline.Source.Changes].
+func (n *nodeTimers) changedTimers() func(*mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
+	seen := shared.NewTable()
+	return func(w *mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
+		table, changes := n.View().Shared, map[shared.Timer]time.Duration{}
+		for old, now := range table.Diff(seen, n.name, w) {
+			for timer := range old.Timers {
+				changes[timer] = 0
+			}
+			maps.Insert(changes, now.Timers)
+		}
+		seen = table
+		return maps.All(changes)
+	}
+}
+
+func (n *nodeTimers) expireTimers(ctx context.Context, timers []shared.Timer) error {
+	v, byCause := n.View(), map[string][]shared.Expiry{}
+	for _, timer := range timers {
+		c := v.Shared.Check(n.name, timer.CheckID)
+		if !c.Runs(timer) || v.Line() != n.epoch {
+			continue
+		}
+		e, cause := shared.Expiry{Timer: timer}, "deregister_critical_service_after"
+		if !timer.Removal {
+			e.Output, cause = check.ExpiredOutput(n.outputs.latest(c, v.Health.Check(n.name, c.ID))), "TTL"
+		}
+		byCause[cause] = append(byCause[cause], e)
+	}
+	for cause, all := range byCause {
+		for batch := range batches(all, func(e shared.Expiry) int { return len(e.Timer.CheckID) + len(e.Output) }) {
+			if err := n.Apply(ctx, cause, &shared.Expire{Node: n.name, Timers: batch}); err != nil {
+				return err
+			}
+			for _, e := range batch {
+				n.Logger.Warn("a timer of a shared check has expired", "node", n.name, "check", e.Timer.CheckID, "timer", cause)
+			}
+		}
+	}
+	return nil
+}
