@@ -51,6 +51,9 @@ func (h *history) changeServers(r *rand.Rand) {
 	if len(h.present()) < len(h.servers) || !h.with[withOldServer] && r.IntN(10) > 0 {
 		return
 	}
+	if h.with[withSharedNode] && h.with[withOldServer] {
+		defer h.beforeSharedMove()()
+	}
 	for _, s := range h.servers {
 		if p := s.running(); p != nil && (s.old || !h.with[withOldServer]) {
 			h.trace.add("%s has its turn in a rolling restart", s.name)

@@ -30,12 +30,13 @@ const (
 	withFastTimers    = "fast timers"
 	withManySnapshots = "frequent snapshots"
 	withSlowSyncs     = "slow syncs"
+	withSharedNode    = "shared node"
 )
 
 // features has the probability of each, in percent.
 var features = map[string]int{
 	withACLs: 30, withFullMemory: 25, withAgents: 30, withTraffic: 30, withBridge: 25, withImport: 20, withOldServer: 15,
-	withCorruption: 15, withFastTimers: 70, withManySnapshots: 75, withSlowSyncs: 50,
+	withCorruption: 15, withFastTimers: 70, withManySnapshots: 75, withSlowSyncs: 50, withSharedNode: 30,
 }
 
 const (
@@ -74,6 +75,9 @@ func (h *history) settings(server bool) (hcl []string) {
 	if server && h.with[withManySnapshots] {
 		hcl = append(hcl, fmt.Sprintf(`raft_snapshot_threshold = %d raft_snapshot_interval = "500ms" raft_trailing_logs = %d`, h.snapshotThreshold, h.trailingLogs))
 	}
+	if server && h.with[withSharedNode] {
+		hcl = append(hcl, fmt.Sprintf("shared_node = %q", sharedNode))
+	}
 	return hcl
 }
 
@@ -93,6 +97,9 @@ func (h *history) prepareFeatures() {
 			token = managementToken
 		}
 		h.awaitRequest(s, "PUT /v1/bridge/grpc", fmt.Sprintf(`{"Format": "grpc", "Path": "services/", "Token": %q}`, token))
+	}
+	if h.usesSharedNode() {
+		h.prepareSharedNode()
 	}
 	if h.with[withCorruption] {
 		h.awaitRequest(s, "PUT /v1/kv/fragile", "right")
@@ -144,6 +151,9 @@ func (c *clients) startFeatureClients(etcd []etcdStore) {
 			_ = pick(r, etcd...).put(ctx, fmt.Sprint("services/bridged/", r.IntN(3)), fmt.Sprintf(`{"Addr": "192.0.2.%d:80"}`, 1+r.IntN(200)))
 		})
 		c.checks = append(c.checks, c.checkBridge)
+	}
+	if c.usesSharedNode() {
+		c.startSharedClients()
 	}
 	if c.with[withImport] {
 		c.running.Go(c.importSubtree)

@@ -53,16 +53,20 @@ func (c *clients) startHolders(etcd []etcdStore) {
 		c.createSession, c.putKeyWithTTL, c.openZooKeeperSession,
 		func(ctx context.Context, r *rand.Rand) (*lease, error) { return grantEtcdLease(ctx, etcd, r) },
 	} {
-		c.repeat(time.Second, func(r *rand.Rand) {
-			ctx, cancel := context.WithTimeout(c.load, requestTime)
-			defer cancel()
-			position, began := c.reference.position(), time.Now()
-			if l, err := grant(ctx, r); err == nil {
-				l.granted, l.renewed = position, began
-				c.hold(l, r)
-			}
-		})
+		c.startHolder(grant)
 	}
+}
+
+func (c *clients) startHolder(grant func(context.Context, *rand.Rand) (*lease, error)) {
+	c.repeat(time.Second, func(r *rand.Rand) {
+		ctx, cancel := context.WithTimeout(c.load, requestTime)
+		defer cancel()
+		position, began := c.reference.position(), time.Now()
+		if l, err := grant(ctx, r); err == nil {
+			l.granted, l.renewed = position, began
+			c.hold(l, r)
+		}
+	})
 }
 
 // hold renews a lease for some time, and then abandons it.

@@ -135,6 +135,7 @@ type history struct {
 	streams atomic.Uint64 // of random numbers
 	leases  leases
 	writes  writes
+	target  target
 	formed  atomic.Bool
 }
 
@@ -254,6 +255,9 @@ func simulate(t *testing.T, seed uint64, dir string) *trace {
 		h.awaitRequest(h.leaderOrAny(), "DELETE /v1/kv/burst/?recurse", "")
 	}
 	h.checkLeases()
+	if h.usesSharedNode() {
+		h.checkSharedNode(random)
+	}
 	h.checkService()
 	h.changeServers(random)
 	h.reference.checkReplay()

@@ -44,6 +44,8 @@ var rarePaths = map[string]string{
 	"bad news when full": "bad news meets full servers",
 	"finished import":    "the import has finished",
 	"corrupt row":        "is corrupt",
+	"shared TTL expiry":  "shared TTL check has ended",
+	"check takeover":     "takes over a check",
 	"lost server":        "never returns",
 	"replaced server":    "is replaced",
 	"long absence":       "returns after minutes",
