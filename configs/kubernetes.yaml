@@ -124,6 +124,8 @@ spec:
             - -server
             - -bootstrap-expect=3
             - -node=$(POD_NAME)
+            # Applications can register through muster-http; see docs/shared-nodes.md.
+            - -shared-node=apps
             - -advertise=$(POD_IP)
             - -client=0.0.0.0
             - -data-dir=/data
