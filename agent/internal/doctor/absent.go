@@ -66,9 +66,10 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		}
 		gone := !probed || slices.Contains([]gossip.PathFault{gossip.PathClosed, gossip.PathSilent, gossip.PathRejected, gossip.PathOtherCluster}, path)
 		switch {
+		case m.Status == gossip.Left && path == gossip.PathRejected && age < leftWindow: // later, the address may have been reused
 		case m.Status == gossip.Left && gone && !(m.IsServer() && short):
-			if path == gossip.PathClosed && age < leftWindow {
-				f.note(checkMember, `Node %s %s. Its host is up, but its agent is stopped or cannot start. Unless that is intended, run "sudo muster doctor" there.`, m.Name, state)
+			if probed && age < leftWindow {
+				f.note(checkMember, `Node %s %s: %s. Unless that is intended, run "sudo muster doctor" there.`, m.Name, state, c.text)
 			}
 			continue
 		case !probed:

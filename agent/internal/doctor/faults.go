@@ -66,10 +66,10 @@ var faultKinds = map[string]faultKind{
 
 	"join-stale":  {warning, checkJoin, "reaches no address in retry_join, so it may not rejoin after a restart", "List the current servers in retry_join.", "sudo grep -r retry_join /etc/muster.d"},
 	"join-partly": {remark, checkJoin, "has stale addresses in retry_join", "", ""},
-	"not-added":   {warning, checkServer, "does not add a server to Raft", "Remove the cause on the server that is named.", logCommand},
+	"not-added":   {remark, checkServer, "did not add a server to Raft", "", ""},
 
 	"cert-files":   {failure, checkCertificate, "cannot load its TLS files, so it cannot restart", "Install a matching certificate, key and CA that the agent's user can read.", validateCommand},
-	"auto-encrypt": {failure, checkCertificate, "cannot obtain an auto_encrypt certificate", "Check its agent token, and auto_encrypt.allow_tls on the servers.", logCommand},
+	"auto-encrypt": {remark, checkCertificate, "could not obtain an auto_encrypt certificate", "", ""},
 	"tls-client":   {remark, checkCertificate, "had a failed TLS handshake with a client", "", ""},
 
 	"agent-token":   {failure, checkToken, "has no agent token with node:write on its own name, so it cannot sync its node", "Create a token, set it as acl.tokens.agent, and reload the agent.", "muster acl token create -node-identity=NODE:DATACENTER"},
@@ -80,6 +80,7 @@ var faultKinds = map[string]faultKind{
 	"token-expires": {warning, checkToken, "has a token that expires soon", "Replace it with one that has no expiration time.", "muster acl token list"},
 	"replication":   {failure, checkToken, "cannot replicate ACLs", "Check acl.tokens.replication, primary_datacenter and the WAN.", logCommand},
 
+	"dns-port": {failure, checkDNS, "gets no answer from its own DNS port", "Open the port for UDP in the host's firewall, and check the agent's load.", firewallCommand},
 	"recursor": {warning, checkDNS, "cannot resolve external names through a recursor", "Correct the recursors setting, or repair that DNS server.", "dig @RECURSOR example.com"},
 	"loopback": {warning, checkRegistration, "publishes a service at an address that other hosts cannot reach", `Remove "address" from the definition, or set the host's own. Then reload the agent.`, reloadCommand},
 	"reaped":   {remark, checkRegistration, "removed a service because of deregister_critical_service_after", "", ""},

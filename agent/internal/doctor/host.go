@@ -29,13 +29,9 @@ func (p *Prober) probeHost(ctx context.Context) []Fault {
 	go func() {
 		defer close(done)
 		defer p.reading.Store(false)
-		if next, faults = p.Running(), probeOpenFiles(p.Started.Server); len(faults) > 0 && faults[0].Kind == "files-out" {
-			return // every other probe would fail
-		}
-		var unapplied []Fault
-		next, unapplied = p.probeConfig()
+		next, faults = p.probeConfig()
 		job = findBackupJob("/", p.Started.DataDir, backupUnitStates)
-		faults = slices.Concat(faults, unapplied, p.probeDataDir(), faultOf("cert-files", p.Certs.CheckFiles()), job.probe())
+		faults = slices.Concat(faults, p.probeDataDir(), faultOf("cert-files", p.Certs.CheckFiles()), job.probe())
 	}()
 	select {
 	case <-done:

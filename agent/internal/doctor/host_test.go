@@ -144,3 +144,16 @@ func TestOneHostIsOneFinding(t *testing.T) {
 		expect(t, want, f, want)
 	}
 }
+
+func TestMembersThatLeft(t *testing.T) {
+	members := []gossip.Member{{Name: "a", Status: gossip.Left, Since: time.Now()}}
+	for path, want := range map[gossip.PathFault][]string{
+		gossip.PathClosed: nil, gossip.PathSilent: nil, gossip.PathWorks: {"warning member a"}, gossip.PathRejected: {"warning member a"},
+	} {
+		f := new(findings)
+		f.checkAbsent(members, paths{"a": path})
+		if expect(t, string(path), f, want...); len(f.notes)+len(want) != 1 {
+			t.Errorf("%s: the notes are %v", path, f.notes)
+		}
+	}
+}

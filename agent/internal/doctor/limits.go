@@ -63,7 +63,7 @@ const (
 	probeFileBytes = 4096
 	// minOpenFiles is the traditional default limit, which a server outgrows. The probes need spareFiles descriptors.
 	minOpenFiles = 1024
-	spareFiles   = 8
+	spareFiles   = 2 * maxLinks
 	// minSaves is the number of snapshots that show a schedule.
 	minSaves = 4
 	// tokenNotice is how long before its expiration one of an agent's tokens is reported.

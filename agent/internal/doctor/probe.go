@@ -52,19 +52,24 @@ type Prober struct {
 func (p *Prober) Probe(ctx context.Context, r *Report) {
 	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
-	members := p.Members.Members()
-	var own, recursors, secrets []Fault
+	members, files := p.Members.Members(), probeOpenFiles(p.Started.Server)
+	outOfFiles := len(files) > 0 && files[0].Kind == "files-out"
+	var own, port, recursors, secrets []Fault
 	var probes sync.WaitGroup
 	if p.probesNetwork() {
 		probes.Go(func() { r.Links = p.probeLinks(ctx, members) })
 		probes.Go(func() { recursors = p.probeRecursors(ctx) })
 	}
 	probes.Go(func() { own = p.probeHost(ctx) })
+	probes.Go(func() { port = probeDNSPort(ctx, p.Sockets.DNSPackets, p.Started.Domain) })
 	probes.Go(func() { secrets = p.probeTokens(ctx, &r.Tokens) })
 	probes.Wait()
+	if outOfFiles {
+		r.Links, own, port, recursors = nil, nil, nil, nil // they fail for that reason
+	}
 
 	logged, refusals, joinError := p.Incidents.recent()
-	r.Faults = slices.Concat(own, recursors, logged, p.probeConnections(), secrets, p.probeAddresses())
+	r.Faults = slices.Concat(files, own, port, recursors, logged, p.probeConnections(), secrets, p.probeAddresses())
 	if r.JoinError = p.joinError(members, joinError); r.JoinError == "" { // otherwise it has refused the cluster
 		r.Refusals = refusals
 	}
@@ -147,15 +152,6 @@ func (p *Prober) probeJoinList(ctx context.Context, entries []string) []Fault {
 		return faultf("join-stale", "%s", nameList(stale))
 	}
 	return faultf("join-partly", "%s", nameList(stale))
-}
-
-func (p *Prober) probeRecursors(ctx context.Context) (faults []Fault) {
-	if p.Recursors != nil {
-		for address, err := range p.Recursors(ctx) {
-			faults = append(faults, faultf("recursor", "%s: %s", address, err)...)
-		}
-	}
-	return faults
 }
 
 func (p *Prober) probeConnections() []Fault {
