@@ -44,7 +44,7 @@ func (p *Pool) TestPath(ctx context.Context, m *Member) PathFault {
 	switch udp, tcp := p.testPackets(ctx, m), <-stream; {
 	case tcp == PathWorks:
 		return udp
-	case udp == PathNoUDP:
+	case udp == PathNoUDP, tcp == PathHung:
 		return tcp
 	}
 	return PathNoTCP
