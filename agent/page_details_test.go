@@ -3,6 +3,7 @@ package agent_test
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
@@ -93,4 +94,33 @@ func readDetails(t *testing.T, b *browser) {
 		b.click("nav a", "Services")
 		b.until(`one('.rows a', 'db') && !one('.notice')`) // the user's own token is still valid
 	})
+}
+
+// browseSharedNode shows a shared node with a member and, through a proxy, without any.
+func browseSharedNode(t *testing.T, b *browser) {
+	a := agenttest.Start(t, agenttest.HCL(`shared_node = "apps" ui_config { enabled = true }`))
+	b.call("Page.navigate", map[string]any{"url": a.URL("/ui/#/nodes/apps")})
+	b.until(`one('[aria-label=Members]')`)
+	a.Put(t, "/v1/agent/service/register", `{"Name": "web", "ID": "web-1", "Address": "10.0.0.9", "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}}`)
+	a.Put(t, "/v1/agent/service/register", `{"Name": "web", "ID": "web-1", "Address": "10.0.0.1", "Port": 80}`)
+	a.Put(t, "/v1/agent/service/register", `{"Name": "web", "ID": "web-2", "Address": "10.0.0.2", "Port": 80, "Check": {"TTL": "1h"}}`)
+	b.until(`all('.rows .badge').length === 1 && one('.rows a', 'apps').querySelector('.badge') && one('.head .badge')`)
+	b.until(fmt.Sprintf(`one('[aria-label=Members] a', %q) && one('h2', '2 instances') && !one('button', 'Deregister')`, a.Name))
+	b.click(".instance", "10.0.0.1:80")
+	b.until(`one('.facts .badge') && one('.why .warning', 'replaced a passing instance at 10.0.0.9')`)
+	b.click("button", "Deregister")
+	b.click("dialog button", "Deregister")
+	b.until(`one('.head', '0 of 1 instance')`)
+
+	memberless := http.NewServeMux()
+	memberless.Handle("/", proxyTo(a))
+	memberless.HandleFunc("/v1/shared-nodes", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Consul-Index", "1")
+		fmt.Fprint(w, `[{"Name": "apps", "Members": [], "Instances": 1}]`)
+	})
+	site := httptest.NewServer(memberless)
+	defer site.Close()
+	defer b.call("Page.navigate", map[string]any{"url": "about:blank"})
+	b.call("Page.navigate", map[string]any{"url": site.URL + "/ui/#/nodes/apps"})
+	b.until(`one('[role=alert]', 'All members are down') && one('button', 'Critical 1')`)
 }

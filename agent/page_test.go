@@ -32,6 +32,7 @@ func TestPage(t *testing.T) {
 	t.Run("ACLs enabled", func(t *testing.T) { usePageWithTokens(t, b) })
 	t.Run("overview", func(t *testing.T) { readOverview(t, b) })
 	t.Run("details", func(t *testing.T) { readDetails(t, b) })
+	b.run(t, "shared node", func(t *testing.T) { browseSharedNode(t, b) })
 	t.Run("definitions", func(t *testing.T) { readDefinitions(t, b) })
 	t.Run("stores", func(t *testing.T) { browseStores(t, b) })
 	b.run(t, "traffic", func(t *testing.T) { editTraffic(t, b) })

@@ -25,7 +25,7 @@ export function InstanceActions({ service, instance: i }) {
   const deregister = async () => {
     const text = ['The instance is removed from the catalog. Its process is not stopped.'];
     if (i.Local?.FromFile) text.push('It is defined in a configuration file, so the agent will register it again on reload or restart.');
-    if (!i.Local && !i.shared) text.push(`${i.Node} has no reachable agent. An agent that returns with this instance will register it again.`);
+    if (!i.Local && !i.Shared) text.push(`${i.Node} has no reachable agent. An agent that returns with this instance will register it again.`);
     if (!await confirm({ title: `Deregister ${i.ServiceID}?`, text, button: 'Deregister' })) return;
     run(() => (i.Local ? change('PUT', `/v1/agent/service/deregister/${escape(i.ServiceID)}`)
       : change('PUT', '/v1/catalog/deregister', { Datacenter: remote, Node: i.Node, ServiceID: i.ServiceID })));

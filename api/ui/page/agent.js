@@ -36,9 +36,8 @@ export const remote = new URLSearchParams(window.location.search).get('dc') || '
 // routed adds the selected datacenter to a path, unless the endpoint describes the agent.
 const routed = (path) => (remote && !/^\/v1\/(agent\/|catalog\/datacenters)/.test(path) ? `${path}${path.includes('?') ? '&' : '?'}dc=${name(remote)}` : path);
 
-// send makes a request and returns the response, or throws a Failure. With lookup, "ACL not found"
-// concerns the token in the path, not that of the user.
-export async function send(method, path, { body, signal, headers: more, lookup } = {}) {
+// send makes a request and returns the response, or throws a Failure.
+export async function send(method, path, { body, signal, headers: more } = {}) {
   const own = token.get() && { 'X-Consul-Token': token.get() };
   const headers = { ...own, ...more };
   if (body !== undefined && !(body instanceof Uint8Array)) {
@@ -57,7 +56,7 @@ export async function send(method, path, { body, signal, headers: more, lookup }
   if (response.ok || (response.status === 404 && response.headers.has('X-Consul-Index'))) return response;
   const text = await response.text();
   const unknown = text === 'ACL not found';
-  if (unknown && !lookup && headers['X-Consul-Token'] === token.get()) tell({ known: false });
+  if (unknown && headers['X-Consul-Token'] === token.get()) tell({ known: false });
   throw new Failure(response.status, unknown ? 'ACL token not found. It may be mistyped, expired or deleted.' : text);
 }
 

@@ -14,7 +14,7 @@ const responses = new Map();
 // once reads a path once per page load, because the audit log records each read of a token. It resolves to {} on failure.
 function once(path) {
   if (!responses.has(path)) {
-    responses.set(path, read(path, { lookup: true }).then(({ value }) => ({ ...value, SecretID: undefined }), (error) => {
+    responses.set(path, read(path).then(({ value }) => ({ ...value, SecretID: undefined }), (error) => {
       if (!error.status || error.status >= 500) responses.delete(path);
       return {};
     }));

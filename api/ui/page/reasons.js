@@ -15,7 +15,7 @@ const Step = ({ step }) => (step.Time && step.Origin
 // advice suggests how to fix a failing check.
 function advice(instance, check, local) {
   const kind = local?.Kind || check.Type;
-  const host = instance.shared ? `a member of ${instance.Node}` : instance.Node;
+  const host = check.RunBy || (instance.Shared ? `a member of ${instance.Node}` : instance.Node);
   const on = `on ${host}`;
   if (check.CheckID === 'serfHealth') return `Restart the agent ${on} or restore its network connectivity. If the node is permanently gone, run: muster force-leave ${instance.Node}`;
   if (check.CheckID === '_node_maintenance') return `The node is in maintenance mode. To disable it, run ${on}: muster maint -disable`;
@@ -47,7 +47,7 @@ function change(c) {
 const Changes = ({ of }) => html`<ol class="changes">${of.map((c) => html`<li key=${`${c.Index}${c.CheckID}`}><${When} time=${c.Time} />: ${change(c)}</li>`)}</ol>`;
 
 // Reasons explains one instance or, without an ID, lists the deregistered instances.
-export function Reasons({ service, node, id, shared, index }) {
+export function Reasons({ service, node, id, index }) {
   const { value: why, error } = useRead(!moment.at && `/v1/catalog/why/${escape(service)}?stale`, index); // live data only
   if (error) return error.status === 404 ? html`<p class="quiet">${error.message}</p>` : html`<${Problem} error=${error} />`;
   if (!why) return null;
@@ -55,7 +55,7 @@ export function Reasons({ service, node, id, shared, index }) {
     return html`<h2>Deregistered instances</h2>${why.Removed.map((r) => html`<div key=${`${r.Node}/${r.ServiceID}`}><b>${r.ServiceID}</b> on ${r.Node}<${Changes} of=${r.Changes} /></div>`)}`;
   }
   const instance = why.Instances.find((i) => i.Node === node && i.ServiceID === id);
-  return instance ? html`<${Reason} service=${service} instance=${{ ...instance, shared }} />` : null;
+  return instance ? html`<${Reason} service=${service} instance=${instance} />` : null;
 }
 
 function Reason({ service, instance }) {
@@ -66,6 +66,7 @@ function Reason({ service, instance }) {
     ${instance.Traffic && html`<p>${instance.Traffic.Text.replace(/^./, (c) => c.toUpperCase())}.</p>`}
     ${instance.Standby && html`<p>It gets no traffic, because ${instance.Standby}.</p>`}
     ${instance.XDS && html`<p>${instance.XDS}.</p>`}
+    ${instance.Warnings?.map((text) => html`<p key=${text} class="warning">Warning: ${text}.</p>`)}
     ${failing.map((c) => html`<p key=${c.CheckID}>The ${c.Scope} check “${c.Name || c.CheckID}” ${c.Turned.Time ? 'has been' : 'is'} ${c.Status}${c.Turned.Time && html` <${Since} time=${c.Turned.Time} />`}.
       ${' '}${advice(instance, c, local?.Checks.find((l) => l.CheckID === c.CheckID))}</p>`)}
     ${local?.Flaps > 0 && html`<p>Its checks changed status ${local.Flaps === 1 ? 'once' : local.Flaps + ' times'} in the last ${local.FlapWindow}.</p>`}

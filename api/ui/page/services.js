@@ -91,7 +91,7 @@ export const searchText = (s, node) => [s.ID, place(s.Address || node.Address, s
 
 function Instance({ entry: { Node, Service: s, Checks }, index }) {
   return html`<div class="instance-detail">
-    <${Reasons} service=${s.Service} node=${Node.Node} id=${s.ID} shared=${isShared(Node)} index=${index} />
+    <${Reasons} service=${s.Service} node=${Node.Node} id=${s.ID} index=${index} />
     <h2>Checks</h2>
     <${Checked} checks=${Checks} />
     <${Facts} of=${[
