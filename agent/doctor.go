@@ -54,7 +54,7 @@ func (a *Agent) newProber() *doctor.Prober {
 		Certs: a.certs, Local: a.local, Sockets: &a.sockets, Incidents: &a.incidents, Dir: a.dir, Tokens: a.access.tokens, Access: a.store.Access(),
 	}
 	if a.dns != nil {
-		p.Recursors = a.dns.TestRecursors
+		p.DNS = a.dns
 	}
 	return p
 }

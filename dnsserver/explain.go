@@ -231,11 +231,3 @@ func (x *Explanation) Without(e *health.Entry) string {
 	}
 	return "its address is a host name, which is returned as a CNAME only if no other instance has an IP address"
 }
-
-// TestRecursors queries each recursor, and returns the errors by address.
-func (s *Server) TestRecursors(ctx context.Context) map[string]string {
-	if recursors := s.settings.Load().recursors; recursors != nil {
-		return recursors.Test(ctx)
-	}
-	return nil
-}

@@ -1,36 +1,25 @@
 package doctor
 
-import (
-	"context"
-	"net"
+import "context"
 
-	"github.com/miekg/dns"
-)
+// DNSServer is an agent's DNS server.
+type DNSServer interface {
+	TestPort(context.Context) error
+	TestRecursors(context.Context) map[string]string
+}
 
 func (p *Prober) probeRecursors(ctx context.Context) (faults []Fault) {
-	if p.Recursors != nil {
-		for address, err := range p.Recursors(ctx) {
+	if p.DNS != nil {
+		for address, err := range p.DNS.TestRecursors(ctx) {
 			faults = append(faults, faultf("recursor", "%s: %s", address, err)...)
 		}
 	}
 	return faults
 }
 
-// probeDNSPort queries the agent's own sockets through the host's firewall, for a name that needs no server.
-func probeDNSPort(ctx context.Context, sockets []net.PacketConn, domain string) []Fault {
-	query := new(dns.Msg).SetQuestion("7f000001.addr."+domain, dns.TypeA)
-	client := dns.Client{Timeout: linkTimeout / 2}
-	for _, socket := range sockets {
-		if _, ok := socket.(*net.UDPConn); !ok {
-			continue
-		}
-		_, _, err := client.ExchangeContext(ctx, query, socket.LocalAddr().String())
-		if err != nil {
-			_, _, err = client.ExchangeContext(ctx, query, socket.LocalAddr().String())
-		}
-		if err != nil {
-			return faultOf("dns-port", err)
-		}
+func (p *Prober) probeDNSPort(ctx context.Context) []Fault {
+	if p.DNS == nil {
+		return nil
 	}
-	return nil
+	return faultOf("dns-port", p.DNS.TestPort(ctx))
 }

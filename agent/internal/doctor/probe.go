@@ -39,11 +39,11 @@ type Prober struct {
 	Sockets   *listen.Sockets
 	Incidents *Incidents
 	// These are nil on a client agent, without a data directory, without ACLs, and without DNS.
-	Server    *rpc.Server
-	Dir       *datadir.Dir
-	Tokens    *tokens.Tokens
-	Access    *access.Access
-	Recursors func(context.Context) map[string]string
+	Server *rpc.Server
+	Dir    *datadir.Dir
+	Tokens *tokens.Tokens
+	Access *access.Access
+	DNS    DNSServer
 
 	reading atomic.Bool // set while the files are examined
 }
@@ -61,7 +61,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 		probes.Go(func() { recursors = p.probeRecursors(ctx) })
 	}
 	probes.Go(func() { own = p.probeHost(ctx) })
-	probes.Go(func() { port = probeDNSPort(ctx, p.Sockets.DNSPackets, p.Started.Domain) })
+	probes.Go(func() { port = p.probeDNSPort(ctx) })
 	probes.Go(func() { secrets = p.probeTokens(ctx, &r.Tokens) })
 	probes.Wait()
 	if outOfFiles {

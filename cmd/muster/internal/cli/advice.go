@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/url"
@@ -113,6 +114,12 @@ type adviceError struct {
 const noAgentAdvice = `No agent is listening at this address. Start one (see "muster agent -h"), or set the
 address with -http-addr or the environment variable %s.
 `
+
+// NoAgentAdvice returns the advice that follows a failed connection.
+func NoAgentAdvice() string {
+	variable, _ := new(Connection).variable("HTTP_ADDR")
+	return fmt.Sprintf(noAgentAdvice, variable)
+}
 
 // TimeoutAdvice follows a request that timed out.
 const TimeoutAdvice = `The request timed out. The agent may be unresponsive or unreachable; check its log. Set

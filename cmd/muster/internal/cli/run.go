@@ -161,8 +161,7 @@ func report(stderr io.Writer, err error) int {
 		case errors.As(err, &more):
 			fmt.Fprint(stderr, more.advice)
 		case IsUnreachable(err):
-			variable, _ := new(Connection).variable("HTTP_ADDR")
-			fmt.Fprintf(stderr, noAgentAdvice, variable)
+			fmt.Fprint(stderr, NoAgentAdvice())
 		case IsTimeout(err):
 			fmt.Fprint(stderr, TimeoutAdvice)
 		case isClosed(err):

@@ -24,8 +24,7 @@ const (
 	doctorTimeout        = 9500 * time.Millisecond
 )
 
-const stoppedAgentAdvice = `No agent is listening at this address. On its host, "sudo muster doctor" or
-"sudo journalctl -u muster" shows why it stopped. To ask another agent, pass -http-addr.
+const stoppedAgentAdvice = `If the agent has stopped, "sudo muster doctor" on its host shows why.
 `
 
 // examination is the response of one agent.
@@ -121,7 +120,7 @@ func (r *doctorRunner) explain(err error) error {
 		return fmt.Errorf("the agent at %s runs a version before 0.4; use an upgraded agent", r.connection.ServerAddress())
 	}
 	if err = fmt.Errorf("cannot examine the datacenter: %w", err); cli.IsUnreachable(err) {
-		return cli.WithAdvice(err, stoppedAgentAdvice+r.lastLog())
+		return cli.WithAdvice(err, cli.NoAgentAdvice()+cmp.Or(r.lastLog(), stoppedAgentAdvice))
 	}
 	return err
 }
