@@ -17,6 +17,8 @@ type NodeQuery struct {
 // that name. The answer is a *[NodeDetail], nil if there is none.
 type NodeServices struct {
 	Node string `codec:"Node"`
+	// ServiceID, if it is set, selects only that instance. Servers before 0.5 ignore it.
+	ServiceID string `codec:"ServiceID,omitempty"`
 }
 
 // NodeDetail is a node with all instances on it, ordered by ID.

@@ -146,6 +146,13 @@ func (t Table) Nodes(q *Nodes, w *mvcc.Watch) ([]*Node, uint64) {
 // NodeServices answers a [NodeServices].
 func (t Table) NodeServices(q *NodeServices, w *mvcc.Watch) (*NodeDetail, uint64) {
 	n, ok := t.nodes.Get(fold(q.Node), nil)
+	if ok && q.ServiceID != "" {
+		d := &NodeDetail{Node: n, Services: []*Service{}}
+		if s := t.WatchInstance(n.Name, q.ServiceID, w); s != nil {
+			d.Services = append(d.Services, s)
+		}
+		return d, t.nodeIndex(q.Node, nil)
+	}
 	var index uint64
 	if ok || !maybeID(q.Node) {
 		index = t.nodeIndex(q.Node, w)

@@ -15,6 +15,8 @@ type NodeChecks struct {
 	Node string `codec:"Node"`
 	// Drains includes the checks of [TypeDrain]. Anti-entropy sync and alias checks must not see them.
 	Drains bool `codec:"Drains,omitempty"`
+	// ServiceID, if it is set, selects only the checks that count for that instance. Servers before 0.5 ignore it.
+	ServiceID string `codec:"ServiceID,omitempty"`
 }
 
 // ServiceChecks selects the checks of all instances of a service, on nodes that have

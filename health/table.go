@@ -144,6 +144,16 @@ func (t Table) NodeChecks(q *NodeChecks, w *mvcc.Watch) ([]*Check, uint64) {
 	return out, t.Index(nil)
 }
 
+// InstanceChecks returns the result of a [NodeChecks] query that has a service ID.
+func (t Table) InstanceChecks(c catalog.Table, q *NodeChecks, w *mvcc.Watch) ([]*Check, uint64) {
+	out := []*Check{}
+	if s := c.WatchInstance(q.Node, q.ServiceID, w); s != nil {
+		c.ServiceIndex(s.Name, w)
+		out = append(out, t.Entry(c, s).Checks...)
+	}
+	return out, t.Index(nil)
+}
+
 // ServiceChecks returns the result of a [ServiceChecks] query.
 func (t Table) ServiceChecks(c catalog.Table, q *ServiceChecks, w *mvcc.Watch) ([]*Check, uint64) {
 	instances, index := c.Instances(&catalog.Instances{Service: q.Service, NodeMeta: q.NodeMeta}, w)

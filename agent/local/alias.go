@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -122,10 +123,14 @@ func (t *remoteTarget) look(ctx context.Context) error {
 	options := func(index uint64) mvcc.ReadOptions {
 		return mvcc.ReadOptions{Token: t.token(), Mode: mvcc.Stale, MaxStale: check.AliasMaxStale, Index: index, Wait: check.AliasInterval}
 	}
+	only := "" // a shared node is too large to read at every change
+	if t.detail != nil && t.detail.Node.Meta[shared.NodeMeta] != "" {
+		only = t.service
+	}
 	var asked sync.WaitGroup
 	var detailErr, checksErr error
 	asked.Go(func() {
-		detail, meta, err := t.catalog.NodeServices(ctx, options(t.detailIndex), &catalog.NodeServices{Node: t.node})
+		detail, meta, err := t.catalog.NodeServices(ctx, options(t.detailIndex), &catalog.NodeServices{Node: t.node, ServiceID: only})
 		if detailErr = err; err == nil {
 			t.detail, t.detailIndex = detail, meta.Index
 		}
@@ -134,7 +139,7 @@ func (t *remoteTarget) look(ctx context.Context) error {
 		}
 	})
 	asked.Go(func() {
-		checks, meta, err := t.catalog.NodeChecks(ctx, options(t.checksIndex), &health.NodeChecks{Node: t.node})
+		checks, meta, err := t.catalog.NodeChecks(ctx, options(t.checksIndex), &health.NodeChecks{Node: t.node, ServiceID: only})
 		if checksErr = err; err == nil {
 			t.checks, t.checksIndex = checks, meta.Index
 		}

@@ -77,6 +77,9 @@ var healthDomain = domain{
 		query[health.NodeChecks, []*health.Check]{
 			kind: 65, response: 65,
 			read: func(v *View, q *health.NodeChecks, w *mvcc.Watch) reply[[]*health.Check] {
+				if q.ServiceID != "" {
+					return list(v.Health.InstanceChecks(v.Catalog, q, w))
+				}
 				checks, index := v.Health.NodeChecks(q, w)
 				if q.Drains {
 					checks, index = q.AddDrains(v.Health, v.Catalog, checks, index, w)
