@@ -1,6 +1,7 @@
 package migratecmd
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -80,6 +81,7 @@ func nilIfEmpty[V any](m map[string]V) map[string]V {
 // mirror returns the copy of h for the other side, and the IDs of the mesh instances that it omits.
 func (h *host) mirror(origin string) (copied *host, mesh []string) {
 	copied = newHost(h.node)
+	copied.node.Address = cmp.Or(h.node.Address, "0.0.0.0") // a shared node has none, but a registration needs one
 	copied.node.Meta = map[string]string{}
 	maps.Copy(copied.node.Meta, h.node.Meta)
 	copied.node.Meta[migration.Mirror] = origin
