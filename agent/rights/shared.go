@@ -14,6 +14,13 @@ func (a *writer) writeShared(cmd any) error {
 		if c.Service == nil {
 			return a.ofSharedInstance(c.Node, c.ServiceID)
 		}
+		for _, m := range a.view.Shared.Members(c.Node, nil) { // a new ID also takes precedence over their own instances
+			if own := a.view.Catalog.Instance(m.Name, c.ServiceID); own != nil && a.view.Catalog.Instance(c.Node, c.ServiceID) == nil {
+				if err := a.Check(acl.Service, own.Name, acl.Write); err != nil {
+					return err
+				}
+			}
+		}
 		s := *c.Service
 		s.ID = c.ServiceID
 		return a.setService(c.Node, &s)

@@ -134,7 +134,7 @@ func (tx *Txn) registerCheck(c health.Check) *mvcc.Error {
 func (tx *Txn) deregister(c *catalog.Deregister) error {
 	switch {
 	case c.ServiceID != "":
-		tx.serviceGone(c.Node, c.ServiceID)
+		tx.deregisterInstance(c.Node, c.ServiceID)
 	case c.CheckID != "":
 		tx.checkGone(c.Node, c.CheckID)
 	default:

@@ -93,6 +93,11 @@ func (v *View) admitShared(c *shared.Register) error {
 			return health.UnknownOwner(c.ServiceID)
 		}
 	}
+	for _, m := range v.Shared.Members(c.Node, nil) {
+		if err := v.checkShadowed(m.Name, c); err != nil {
+			return err
+		}
+	}
 	added := 0
 	for i := range c.Checks {
 		if v.Health.Check(c.Node, c.Checks[i].Row.ID) == nil {
@@ -149,12 +154,11 @@ func (tx *Txn) registerShared(c *shared.Register) error {
 // setSharedService writes an instance in place of old, which may be nil.
 func (tx *Txn) setSharedService(old, s *catalog.Service) {
 	tx.Catalog().SetService(*s)
-	failing := func(c *health.Check) bool { return c.Status == health.Critical }
 	switch {
 	case old == nil:
 		tx.shared().InstanceAdded(s.Node)
 	case shared.SameInstance(old, s):
-	case slices.ContainsFunc(tx.Health().ChecksOf(s.Node, s.ID), failing):
+	case slices.ContainsFunc(tx.Health().ChecksOf(s.Node, s.ID), isCritical):
 		tx.shared().ForgetReplacement(s.Node, s.ID)
 	case catalog.SameName(old.Name, s.Name):
 		tx.shared().InstanceReplaced(shared.Replacement{Node: s.Node, ServiceID: s.ID, Address: old.Address, Port: old.Port, At: tx.at})
@@ -209,7 +213,7 @@ func (tx *Txn) deregisterShared(c *shared.Deregister) error {
 	case c.OfCheck:
 		tx.checkGone(c.Node, c.ID)
 	default:
-		tx.serviceGone(c.Node, c.ID)
+		tx.deregisterInstance(c.Node, c.ID)
 	}
 	return err
 }

@@ -182,7 +182,7 @@ func (tx *Txn) operateService(o *catalog.ServiceOp) (*catalog.Service, error) {
 		}
 	}
 	if !o.Verb.Writes() {
-		tx.serviceGone(s.Node, s.ID)
+		tx.deregisterInstance(s.Node, s.ID)
 		return nil, nil
 	}
 	n := tx.Catalog().Node(s.Node)

@@ -38,6 +38,14 @@ func (t Table) Node(name string, w *mvcc.Watch) *Node {
 	return n
 }
 
+// Members returns the members of a node, if it exists.
+func (t Table) Members(node string, w *mvcc.Watch) []Member {
+	if n := t.Node(node, w); n != nil {
+		return n.Members
+	}
+	return nil
+}
+
 // Nodes returns all nodes, ordered by name.
 func (t Table) Nodes(w *mvcc.Watch) []*Node { return collect(t.nodes, "", w) }
 
