@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 
+	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/internal/sharednode"
 	"github.com/muster-sd/muster/agent/internal/store"
@@ -36,7 +37,7 @@ func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.S
 			caller, err := n.access.rights.Asker(g.machine.View(), n.access.tokens.DNS())
 			return err == nil && caller.Decide(acl.Node, node, acl.Read).Allowed
 		},
-		CheckOptions: options, OutputInterval: c.CheckUpdateInterval,
+		CheckOptions: options, FileLimit: config.FileLimit(), OutputInterval: c.CheckUpdateInterval,
 		DiscardOutput: func() bool { return p.reload.running.Load().DiscardCheckOutput },
 		CheckRan:      p.telemetry.CheckRan, Count: p.telemetry.CountOfNode, Logger: logger,
 	})

@@ -152,3 +152,28 @@ func TestSharedChecksOfAnIsolatedMember(t *testing.T) {
 		c.resolves(0)
 	})
 }
+
+func TestAliasOfASharedInstance(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := &balanced{Cluster: agenttest.StartCluster(t, 1, 0, agenttest.HCL(sharedApps)), t: t}
+		const forever = `"TTL": "2562047h47m16s", "Status": "passing"`
+		for n := range 200 {
+			c.put(registerPath, webInstance(n, forever))
+		}
+		client := c.AddClient("c1", agenttest.HCL(`shared_node = ""`))
+		client.Put(t, registerPath, `{"Name": "proxy", "Check": {"AliasNode": "apps", "AliasService": "web-1"}}`)
+		time.Sleep(5 * time.Second)
+		before := c.Net.Received(client.Name)
+		for _, step := range []struct {
+			path   string
+			status int
+		}{{"check/fail/service:web-2", 200}, {"check/fail/service:web-1", 503}, {"check/pass/service:web-1", 200}, {"service/deregister/web-1", 503}, {"service/register", 200}} {
+			c.put("/v1/agent/"+step.path, webInstance(1, forever))
+			time.Sleep(time.Second)
+			c.expectAt(client, "GET /v1/agent/health/service/id/proxy", "", step.status, "")
+		}
+		if bytes := c.Net.Received(client.Name) - before; bytes > 30_000 {
+			t.Errorf("the agent received %d bytes for five changes", bytes)
+		}
+	})
+}

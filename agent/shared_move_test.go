@@ -2,6 +2,7 @@ package agent_test
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -102,5 +103,58 @@ func TestMoveIsNotRepeatedAfterACrash(t *testing.T) {
 
 		s.Put(t, registerPath, `{"Name": "web", "Address": "192.0.2.1"}`) // the receipt is gone
 		c.places("[{" + s.Name + " web}]")
+	})
+}
+
+// A load balancer has left different states at two servers. The switch changes no DNS answer.
+func TestSwitchWithDivergedCopies(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := &balanced{Cluster: agenttest.StartCluster(t, 2, 0), t: t}
+		const healthy = `"TTL": "1h", "Status": "passing"`
+		s1, s2 := c.Servers[0], c.Servers[1]
+		for i, s := range c.Servers {
+			for n := 1; n <= 3; n++ {
+				s.Put(t, registerPath, webInstance(n, healthy))
+			}
+			s.Put(t, registerPath, webInstance(4+i, healthy+`, "CheckID": "alive"`))
+			s.Put(t, registerPath, fmt.Sprintf(`{"Name": "web", "ID": "web-6", "Address": "192.0.2.6%d"}`, i))
+		}
+		s1.Put(t, "/v1/agent/service/maintenance/web-1?enable=true", "")
+		s1.Put(t, "/v1/agent/check/fail/service:web-2?note=outdated", "")
+		s2.Put(t, "/v1/agent/check/register", `{"Name": "extra", "ServiceID": "web-3", `+healthy+`}`)
+		s1.Put(t, registerPath, webInstance(7, healthy))
+		c.put("/v1/traffic/web", `{"Weights": [{"Node": "s1", "ServiceID": "web-7", "Weight": 0}]}`)
+		for _, s := range c.Servers {
+			c.becomeMember(s)
+			c.keepsResolving(7, 4*time.Second)
+		}
+		c.expectAt(s1, "PUT /v1/agent/check/pass/extra", "", 200, "")
+		c.expect("PUT "+registerPath, webInstance(8, healthy+`, "CheckID": "alive"`), 400, "another check on the server")
+
+		s1.Put(t, "/v1/agent/service/deregister/web-1", "")
+		s1.Put(t, "/v1/agent/check/pass/service:web-2", "")
+		s2.Put(t, "/v1/agent/service/deregister/web-6?local", "")
+		time.Sleep(12 * time.Second)
+		c.places("[{apps web-2} {apps web-3} {apps web-6} {s1 web-4} {s1 web-7} {s2 web-5}]")
+		c.expect("GET /v1/agent/service/web-6", "", 200, "192.0.2.60")
+	})
+}
+
+func TestUnmovedTTLWithoutAQuorum(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := &balanced{Cluster: agenttest.StartCluster(t, 2, 0), t: t}
+		c.only = c.Servers[0]
+		c.put(registerPath, webInstance(1, `"TTL": "5s", "Status": "passing"`))
+		c.put("/v1/session/create", `{"ServiceChecks": [{"ID": "service:web-1"}]}`)
+		c.becomeMember(c.only)
+		c.awaitMembers(1)
+		c.stop(c.Servers[1])
+		var reports sync.WaitGroup
+		defer reports.Wait()
+		for range 25 {
+			reports.Go(func() { _, _, _ = c.only.Do(t.Context(), "PUT", "/v1/agent/check/pass/service:web-1", nil) })
+			time.Sleep(time.Second)
+			c.expect("GET /v1/agent/health/service/id/web-1", "", 200, "")
+		}
 	})
 }

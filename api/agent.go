@@ -241,5 +241,10 @@ func registerService(c *call) (any, error) {
 }
 
 func deregisterService(c *call) (any, error) {
+	if c.h.shared != nil && c.has("local") {
+		return done(c.h.shared.RemoveOwnService(c.r.Context(), c.writeOptions(), c.rest, func(service string) error {
+			return c.may(acl.Write, func(*call) (acl.Resource, string, bool) { return acl.Service, service, true })
+		}))
+	}
 	return done(c.h.Local.RemoveService(c.r.Context(), c.writeOptions(), c.rest))
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	sharedtable "github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
 )
 
@@ -16,6 +17,8 @@ type sharedLocal interface {
 	CatchUp(ctx context.Context) error
 	// Changed replaces the channel that WatchService omits for a shared instance. ctx releases it.
 	Changed(ctx context.Context, s *catalog.Service) <-chan struct{}
+	// RemoveOwnService is like RemoveService, but ignores the shared node.
+	RemoveOwnService(ctx context.Context, o mvcc.WriteOptions, id string, authorize func(service string) error) error
 	// PlaceSession puts a new session on the shared node if it depends on a check there.
 	PlaceSession(ctx context.Context, s *session.Session) error
 }

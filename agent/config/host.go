@@ -65,3 +65,9 @@ func interfaceAddresses() ([]netip.Addr, error) {
 	}
 	return found, nil
 }
+
+// FileLimit returns how many files the process may have open, or zero if that is unknown.
+func FileLimit() uint64 {
+	limit, _ := openFiles()
+	return limit
+}

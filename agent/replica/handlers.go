@@ -17,7 +17,7 @@ var leaderHandlers = []leaderHandler{
 	handle((*Store).registerShared),
 	handle(proposeChange[shared.Maintain]),
 	handle(proposeChange[shared.Move]),
-	handle(proposeResults[shared.Results]),
+	handle((*Store).storeSharedResults),
 	handle((*Store).renewZooKeeperSessions),
 	handle((*Store).renewEtcdLease),
 	handle((*Store).describeEtcdLease),

@@ -31,11 +31,16 @@ func (s *Store) reportShared(ctx context.Context, c *shared.Report, origin mvcc.
 	if s.SharedTimers.Report(c) {
 		return s.unlogged()
 	}
-	return proposeResults(s, ctx, c, origin)
+	return s.proposeResults(ctx, c, origin)
+}
+
+func (s *Store) storeSharedResults(ctx context.Context, c *shared.Results, origin mvcc.Origin) (state.Result, error) {
+	origin.Accessor = "" // a member sends them as a server, not as the anonymous token
+	return s.proposeResults(ctx, c, origin)
 }
 
 // proposeResults logs results of checks, which full servers accept with shorter outputs.
-func proposeResults[C any](s *Store, ctx context.Context, c *C, origin mvcc.Origin) (state.Result, error) {
+func (s *Store) proposeResults(ctx context.Context, c any, origin mvcc.Origin) (state.Result, error) {
 	if s.room(s.Machine.View()).discovery <= 0 {
 		state.ShortenOutputs(c)
 	}

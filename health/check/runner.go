@@ -8,7 +8,9 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/muster-sd/muster/health"
@@ -29,6 +31,8 @@ type result struct {
 	skipThresholds bool
 	// unreachable is set if the run failed without a response, which may be the fault of this host.
 	unreachable bool
+	// outOfFiles is set if this host could not open a socket.
+	outOfFiles bool
 }
 
 // errorResult returns the critical result of a run that failed with an error.
@@ -39,7 +43,8 @@ func errorResult(err error, limit int) result {
 // unreachableResult returns the result of a run that got no response.
 func unreachableResult(err error, limit int) result {
 	r := errorResult(err, limit)
-	r.unreachable = true
+	// gRPC and the resolver keep only the text of the cause.
+	r.unreachable, r.outOfFiles = true, strings.Contains(err.Error(), "socket: "+syscall.EMFILE.Error())
 	return r
 }
 
@@ -72,6 +77,9 @@ type Options struct {
 	// counts only if it returns true. slow is set if the run took most of its timeout.
 	// ctx ends when the check is stopped.
 	Confirm func(ctx context.Context, slow bool) bool
+	// Throttle, if it is set, delays each run until it calls run, or skips it. A run
+	// that fails for lack of file descriptors then has no result.
+	Throttle func(ctx context.Context, run func())
 	// Dial, if it is set, opens the connections of HTTP checks, for tests.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Output is the last known output of the check.
@@ -126,6 +134,7 @@ func Start(d Definition, o Options) (*Runner, error) {
 		timeout:     d.timeout(),
 		thresholds:  newThresholds(&d).after(o.Status),
 		confirm:     o.Confirm,
+		throttle:    o.Throttle,
 		notify:      o.Notify,
 		ran:         o.Ran,
 	}
@@ -136,12 +145,14 @@ func Start(d Definition, o Options) (*Runner, error) {
 	return &Runner{stop: p.stop, poll: p}, nil
 }
 
-// Succeeds runs a check with an interval once, and reports whether the result is not critical.
-func Succeeds(ctx context.Context, d Definition, o Options) bool {
-	ctx, cancel := context.WithTimeout(ctx, d.timeout())
-	defer cancel()
+// Once runs a check with an interval once, and returns its status, or "" if the run has no result.
+func Once(ctx context.Context, d Definition, o Options) health.Status {
 	probe, err := o.checker(&d, d.outputLimit(o.OutputMaxSize))
-	return err == nil && probe.check(ctx).status != health.Critical
+	if err != nil {
+		return ""
+	}
+	found, _ := (&poller{probe: probe, timeout: d.timeout(), throttle: o.Throttle, ctx: ctx}).attempt()
+	return found.status
 }
 
 // checker returns the checker of a check with an interval.
@@ -252,6 +263,7 @@ type poller struct {
 	thresholds  thresholds
 	notify      func(health.Status, string)
 	ran         func(health.Status, time.Duration)
+	throttle    func(context.Context, func())
 	confirm     func(context.Context, bool) bool
 
 	ctx     context.Context // ends with the check
@@ -318,20 +330,37 @@ func (p *poller) stop() {
 	p.running.Wait()
 }
 
-// runOnce runs the check and publishes the result. It discards the result if the
-// check was stopped during the run.
-func (p *poller) runOnce() {
-	limited, cancel := context.WithTimeout(p.ctx, p.timeout)
-	defer cancel()
-	began := time.Now()
-	found := p.probe.check(limited)
+// attempt runs the check. The status is empty if the run says nothing about the target, as when the check was
+// stopped meanwhile.
+func (p *poller) attempt() (found result, took time.Duration) {
+	run := func() {
+		limited, cancel := context.WithTimeout(p.ctx, p.timeout)
+		defer cancel()
+		began := time.Now()
+		found = p.probe.check(limited)
+		took = time.Since(began)
+	}
+	if p.throttle == nil {
+		run()
+	} else if p.throttle(p.ctx, run); found.outOfFiles {
+		return result{}, 0
+	}
 	if p.ctx.Err() != nil {
+		return result{}, 0
+	}
+	return found, took
+}
+
+// runOnce runs the check and publishes the result.
+func (p *poller) runOnce() {
+	found, took := p.attempt()
+	if found.status == "" {
 		return
 	}
 	if p.ran != nil {
-		p.ran(found.status, time.Since(began))
+		p.ran(found.status, took)
 	}
-	if found.unreachable && p.confirm != nil && !p.confirm(p.ctx, time.Since(began) >= p.timeout/2) {
+	if found.unreachable && p.confirm != nil && !p.confirm(p.ctx, took >= p.timeout/2) {
 		return
 	}
 	status, publish := found.status, true

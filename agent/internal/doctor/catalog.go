@@ -80,7 +80,9 @@ func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, examp
 		for _, c := range e.Checks {
 			switch {
 			case c.Status == health.Passing || c.Status == health.Warning && !onlyPassing:
-			case c.ID == health.NodeMaintenance || strings.HasPrefix(c.ID, health.ServiceMaintenancePrefix):
+			case strings.HasPrefix(c.ID, health.ServiceMaintenancePrefix):
+				other = fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable -service=%s" at an agent of that node ends it.`, e.Node.Name, shellWord(c.ServiceID))
+			case c.ID == health.NodeMaintenance:
 				other = fmt.Sprintf(` On %s, maintenance mode is on; "muster maint -disable" there ends it.`, e.Node.Name)
 			case c.ID == health.SerfHealth:
 				other = fmt.Sprintf(" The agent of %s has failed.", e.Node.Name)

@@ -20,7 +20,7 @@ func (f *findings) checkSharedNodes(v *state.View, members []gossip.Member, now 
 		if len(n.Members) == 0 && n.Instances > 0 {
 			f.add(api.Finding{Severity: api.SeverityError, Check: checkShared, Node: n.Name,
 				Summary: fmt.Sprintf("All members of the shared node %s are down, so the states and timers of its instances stand still.", n.Name),
-				Fix:     fmt.Sprintf("Start a server that has shared_node = %q.", n.Name), Command: "muster members"})
+				Fix:     fmt.Sprintf("Start a server that has shared_node = %q, or set that on a running one.", n.Name), Command: "muster members"})
 		}
 		f.checkSharedInstances(v, n.Name, now)
 	}
@@ -64,7 +64,12 @@ func (f *findings) checkSharedReport(r Report) {
 	}
 	p := r.Shared
 	if p.Join != "" {
-		warn("", "Remove that cause. The server then joins by itself.", "muster members", "Server %s cannot be a member of the shared node %s: %s.", r.Node, p.Node, p.Join)
+		f.add(api.Finding{Severity: api.SeverityError, Check: checkShared, Node: r.Node,
+			Summary: fmt.Sprintf("Server %s cannot be a member of the shared node %s: %s.", r.Node, p.Node, p.Join),
+			Fix:     "Remove that cause. The server then joins by itself.", Command: "muster catalog nodes"})
+	}
+	if p.AwaitsUpgrade {
+		f.note(checkShared, "Server %s acts as an ordinary agent until all servers support shared nodes.", r.Node)
 	}
 	if p.HiddenFromDNS {
 		warn("", "Allow the DNS tokens of all agents to read that node.", "muster acl token update -accessor-id=ID -append-templated-policy=builtin/dns",
@@ -77,7 +82,7 @@ func (f *findings) checkSharedReport(r Report) {
 		case p.Node == "":
 			foreign = append(foreign, own.ID)
 		default:
-			warn(own.Service, "Remove that cause, or deregister it at that server.", "muster why "+operand(own.Service),
+			warn(own.Service, "Remove that cause, or send PUT /v1/agent/service/deregister/ID?local to that server. Without ?local, a shared instance with that ID is removed.", "muster why "+operand(own.Service),
 				"Instance %q stays on %s instead of moving to the shared node %s: %s.", own.ID, r.Node, p.Node, own.Reason)
 		}
 	}

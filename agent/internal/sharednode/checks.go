@@ -3,6 +3,7 @@ package sharednode
 import (
 	"cmp"
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -102,15 +103,22 @@ func (c *checks) update(v *state.View, id string) {
 	}
 }
 
+// options returns the options for running a check of v.
+func (m *Member) options(v *state.View, c *shared.Check) check.Options {
+	o, service := m.cfg.CheckOptions, strings.ToLower(v.Health.Check(c.Node, c.ID).ServiceName)
+	o.Throttle = func(ctx context.Context, run func()) { m.slots.run(ctx, service, run) }
+	return o
+}
+
 func (c *checks) start(v *state.View, j *job) {
-	d, o := runnable(j.check), c.cfg.CheckOptions
+	d, o := runnable(j.check), c.options(v, j.check)
 	kind := d.Kind()
 	o.FirstWithin = firstRun
 	if j.check.HasResult {
 		o.Status = v.Health.Check(c.name, d.ID).Status
 	}
 	o.Ran = func(status health.Status, took time.Duration) { c.cfg.CheckRan(kind, status, took) }
-	o.Confirm = func(ctx context.Context, slow bool) bool { return c.confirm(ctx, j, slow) }
+	o.Confirm = func(ctx context.Context, slow bool) bool { return c.confirm(ctx, j, &o, slow) }
 	o.Notify = func(status health.Status, output string) {
 		if c.cfg.DiscardOutput() {
 			output = ""

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -38,7 +39,7 @@ const (
 
 // confirm reports whether a run without a response counts as a failure. If another member reaches the target, that
 // member takes the check over instead.
-func (c *checks) confirm(ctx context.Context, j *job, slow bool) bool {
+func (c *checks) confirm(ctx context.Context, j *job, o *check.Options, slow bool) bool {
 	for began := time.Now(); ; {
 		others := c.view().Shared.Node(c.name, nil).Others(c.cfg.Self.ID)
 		taker, failures := c.askOthers(ctx, j.check, others, slow)
@@ -52,7 +53,7 @@ func (c *checks) confirm(ctx context.Context, j *job, slow bool) bool {
 			return false
 		case len(others) == 0 || time.Since(began) >= maxUndecided:
 			// It may also have been cut off until just now.
-			return !check.Succeeds(ctx, runnable(j.check), c.cfg.CheckOptions) && c.hasQuorum(ctx)
+			return check.Once(ctx, runnable(j.check), *o) == health.Critical && c.hasQuorum(ctx)
 		case !backoff.Sleep(ctx, heartbeatInterval):
 			return false
 		}
@@ -129,23 +130,30 @@ func (m *Member) AnswerProbes(ctx context.Context, _ *rpc.QueryRequest, body []b
 	if err := json.Unmarshal(body, &batch); err != nil || len(batch) > coalesce.BatchCount {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the request must be a JSON list of at most %d checks", coalesce.BatchCount)}
 	}
-	limited, cancel := context.WithTimeout(ctx, maxProbeTime)
-	defer cancel()
-	verdicts, table := make([]byte, len(batch)), m.view().Shared
+	verdicts, v := make([]byte, len(batch)), m.view()
 	var runs sync.WaitGroup
 	for i, p := range batch {
-		c := table.Check(p.Node, string(p.CheckID))
+		c := v.Shared.Check(p.Node, string(p.CheckID))
 		if c == nil || c.Defined != p.Defined || !catalog.SameName(p.Node, m.cfg.Node()) {
 			continue
 		}
-		runs.Go(func() {
-			if check.Succeeds(limited, runnable(c), m.cfg.CheckOptions) {
-				verdicts[i] = byte(succeeded)
-			} else if ctx.Err() == nil { // a server that is stopping has not seen the target fail
-				verdicts[i] = byte(failed)
-			}
-		})
+		runs.Go(func() { verdicts[i] = byte(runProbe(ctx, c, m.options(v, c))) })
 	}
 	runs.Wait()
 	return send(rpc.Reply{Body: verdicts})
+}
+
+// runProbe ends in time for the caller, also if the run has to wait for a slot.
+func runProbe(ctx context.Context, c *shared.Check, o check.Options) verdict {
+	ctx, cancel := context.WithTimeout(ctx, probeLimit(c)+probeMargin/2)
+	defer cancel()
+	d := runnable(c)
+	d.Timeout = min(d.Timeout, maxProbeTime)
+	switch check.Once(ctx, d, o) {
+	case "":
+		return undecided
+	case health.Critical:
+		return failed
+	}
+	return succeeded
 }

@@ -15,7 +15,7 @@ const nomadPrefix = "_nomad-"
 // validateService applies the additional rules of a shared node to a prepared registration.
 func (m *Member) validateService(node string, reg *check.Registration) error {
 	switch s := &reg.Service; {
-	case s.Address == "":
+	case strings.TrimSpace(s.Address) == "":
 		return registration.Invalid("Invalid service %q: Address is required, because the shared node %q has no address", s.ID, node)
 	case strings.HasPrefix(s.ID, nomadPrefix):
 		return nomadError("service", s.ID, node)

@@ -18,6 +18,14 @@ const (
 	// firstRun is the time within which a new or moved check first runs.
 	firstRun = 3 * time.Second
 
+	// maxRuns limits the concurrent runs of checks, and so does one run for every filesPerRun files that may be open.
+	// A service gets 1/serviceShare of them.
+	maxRuns      = 8192
+	filesPerRun  = 4
+	serviceShare = 4
+	// maxTimer keeps deadlines from overflowing.
+	maxTimer = 100 * 365 * 24 * time.Hour
+
 	// maxBatch and maxBatchBytes limit the results in one log entry. A single result may be larger.
 	maxBatch      = 256
 	maxBatchBytes = 256 << 10

@@ -47,6 +47,8 @@ type Config struct {
 
 	// CheckOptions holds the options that all checks have in common.
 	CheckOptions check.Options
+	// FileLimit is the limit of open files, or zero.
+	FileLimit uint64
 	// OutputInterval is check_update_interval, and DiscardOutput returns discard_check_output.
 	OutputInterval time.Duration
 	DiscardOutput  func() bool
@@ -62,6 +64,7 @@ type Config struct {
 type Member struct {
 	cfg     Config
 	locks   instanceLocks
+	slots   *slots
 	running atomic.Int64 // checks
 
 	mu      sync.Mutex
@@ -70,7 +73,7 @@ type Member struct {
 }
 
 // New returns a Member; see [Member.Run].
-func New(cfg Config) *Member { return &Member{cfg: cfg} }
+func New(cfg Config) *Member { return &Member{cfg: cfg, slots: newSlots(cfg.FileLimit)} }
 
 func (m *Member) view() *state.View { return m.cfg.Replica.Machine.View() }
 
@@ -138,7 +141,11 @@ func (m *Member) noteJoin(err error) {
 	m.joinErr = err
 }
 
-func (m *Member) origin() mvcc.Origin {
+// origin names this server as the author of a command, which may be nil.
+func (m *Member) origin(cmd any) mvcc.Origin {
+	if move, ok := cmd.(*shared.Move); ok {
+		return mvcc.Origin{Node: m.cfg.Self.Name, Endpoint: "move to the shared node " + move.Register.Node}
+	}
 	return mvcc.Origin{Node: m.cfg.Self.Name, Endpoint: "shared node"}
 }
 
@@ -146,7 +153,7 @@ func (m *Member) origin() mvcc.Origin {
 func (m *Member) write(ctx context.Context, token string, cmd any) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	result, err := m.cfg.Apply(ctx, mvcc.WriteOptions{Token: token, Origin: m.origin()}, cmd)
+	result, err := m.cfg.Apply(ctx, mvcc.WriteOptions{Token: token, Origin: m.origin(cmd)}, cmd)
 	if err != nil || result.Index == 0 {
 		return err
 	}

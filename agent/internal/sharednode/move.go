@@ -50,6 +50,9 @@ func (m *Member) movePass(ctx context.Context, node string, before map[string]st
 			stayed[id] = before[id]
 			continue
 		}
+		if _, _, err := m.cfg.Replica.View(ctx, mvcc.ReadOptions{}); err != nil {
+			return before
+		}
 		switch err := m.move(ctx, node, id, aliased); mvcc.CodeOf(err) {
 		case mvcc.Invalid, mvcc.Conflict, mvcc.Denied, mvcc.TooLarge, mvcc.DiskFull:
 			stayed[id] = stay{err.Error(), time.Now()}
@@ -92,6 +95,10 @@ func (m *Member) move(ctx context.Context, node, id string, aliased bool) error 
 		hasResult := row.Status != health.Critical || row.Output != "" && row.Output != check.ExpiredOutput(row.Output)
 		cmd.Register.Checks = append(cmd.Register.Checks, shared.NewCheck{Row: *row, Definition: stored(&own.Checks[i]), HasResult: hasResult})
 	}
+	// Reports wait for the lock, so a move that cannot succeed must not wait for a leader.
+	if result, _ := m.view().DryRun(cmd); result.Err != nil {
+		return result.Err
+	}
 	if err := m.write(ctx, own.Token, cmd); err != nil {
 		return err
 	}
@@ -119,7 +126,7 @@ func (m *Member) finishMoves(ctx context.Context) {
 // finishMove deletes this server's copy of a moved registration, and then its receipt.
 func (m *Member) finishMove(ctx context.Context, id string) error {
 	if m.cfg.Own.ClientService(id) != nil {
-		if err := m.cfg.Own.RemoveService(ctx, mvcc.WriteOptions{Origin: m.origin()}, id); err != nil {
+		if err := m.cfg.Own.RemoveService(ctx, mvcc.WriteOptions{Origin: m.origin(nil)}, id); err != nil {
 			return fmt.Errorf("cannot delete the local copy: %w", err)
 		}
 	}

@@ -1,7 +1,6 @@
 package sharednode
 
 import (
-	"cmp"
 	"maps"
 	"net"
 	"net/netip"
@@ -18,6 +17,8 @@ type Problems struct {
 	Node string `json:",omitempty"`
 	// Join is why the server is not a member of it.
 	Join string `json:",omitempty"`
+	// AwaitsUpgrade is set while some server does not support shared nodes.
+	AwaitsUpgrade bool `json:",omitempty"`
 	// HiddenFromDNS is set if the DNS token can read the server's own node, but not the shared one.
 	HiddenFromDNS bool `json:",omitempty"`
 	// Own lists the HTTP registrations that depend on this server, ordered by ID: at a member those that cannot
@@ -42,9 +43,10 @@ func (m *Member) Problems() Problems {
 		p.Own = m.foreignInstances()
 		return p
 	}
-	if err := cmp.Or(joinErr, m.cfg.Versions.Require(state.SharedVersion)); err != nil {
-		p.Join = err.Error()
+	if joinErr != nil {
+		p.Join = joinErr.Error()
 	}
+	p.AwaitsUpgrade = m.cfg.Versions.Require(state.SharedVersion) != nil
 	p.HiddenFromDNS = m.hiddenFromDNS(p.Node)
 	for _, id := range slices.Sorted(maps.Keys(stayed)) {
 		if own := m.cfg.Own.ClientService(id); own != nil {

@@ -29,8 +29,8 @@ func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() err
 	if err != nil {
 		return err
 	}
-	defer unlock()
 	ownErr := onOwn()
+	unlock() // a later move carries the change, and later reports must not wait for a leader
 	if err = onShared(node); mvcc.CodeOf(err) == mvcc.Unknown || err == nil && mvcc.CodeOf(ownErr) != mvcc.Unknown {
 		return ownErr
 	}

@@ -112,7 +112,7 @@ func (n *nodeTimers) acceptsReports() bool {
 }
 
 func (n *nodeTimers) allMembers(w *mvcc.Watch) iter.Seq2[shared.Member, time.Duration] {
-	members := n.View().Shared.Node(n.name, w).Others("")
+	members := n.View().Shared.Members(n.name, w)
 	return func(yield func(shared.Member, time.Duration) bool) {
 		for _, m := range members {
 			if !yield(m, memberTTL) {
@@ -141,7 +141,9 @@ func (n *nodeTimers) changedTimers() func(*mvcc.Watch) iter.Seq2[shared.Timer, t
 			for timer := range old.Timers {
 				changes[timer] = 0
 			}
-			maps.Insert(changes, now.Timers)
+			for timer, length := range now.Timers {
+				changes[timer] = min(length, maxTimer)
+			}
 		}
 		seen = table
 		return maps.All(changes)

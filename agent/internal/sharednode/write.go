@@ -58,6 +58,19 @@ func (m *Member) RemoveService(ctx context.Context, o mvcc.WriteOptions, id stri
 		func(node string) error { return m.apply(ctx, o, &shared.Deregister{Node: node, ID: id}) })
 }
 
+// RemoveOwnService removes an instance from this server's own node, even if a shared one has its ID. authorize
+// receives its service name.
+func (m *Member) RemoveOwnService(ctx context.Context, o mvcc.WriteOptions, id string, authorize func(service string) error) error {
+	s, _ := m.cfg.Own.WatchService(id)
+	if s == nil {
+		return health.UnknownService(id)
+	}
+	if err := authorize(s.Name); err != nil {
+		return err
+	}
+	return m.cfg.Own.RemoveService(ctx, o, id)
+}
+
 // AddCheck registers a check of an existing instance.
 func (m *Member) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.Definition) error {
 	node, err := m.node(ctx)
