@@ -36,6 +36,9 @@ func (c *Connection) Configs(connect, request time.Duration) ([]*api.Config, err
 	for _, address := range c.fallbacks() {
 		other := *config
 		other.Address = address
+		if strings.HasPrefix(config.Address, "https://") {
+			other.Scheme = "https" // a fallback must not receive the token in plain text
+		}
 		configs = append(configs, &other)
 	}
 	return configs, nil
