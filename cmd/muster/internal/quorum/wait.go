@@ -17,15 +17,17 @@ func AwaitStop(log io.Writer, client *api.Client, name string, timeout time.Dura
 		// A single report may precede the stop of the previous server.
 		for began := time.Now(); ; time.Sleep(pollInterval) {
 			settled := time.Since(began) >= settleTime
+			if settled { // this can take seconds, so the last report follows it
+				if err := checkLinks(ctx, client, name); err != nil {
+					return err
+				}
+			}
 			servers, err := Read(ctx, client)
 			if err == nil {
 				err = servers.CheckStop(name)
 			}
-			if err != nil {
+			if err != nil || settled {
 				return err
-			}
-			if settled {
-				return checkLinks(ctx, client, name)
 			}
 		}
 	})
@@ -42,7 +44,8 @@ func checkLinks(ctx context.Context, client *api.Client, name string) error {
 		return fmt.Errorf("cannot examine the links between the servers: %w", err)
 	}
 	for _, f := range diagnosis.Findings {
-		if f.Check == "network" && f.Severity == "error" && (name == "" || f.Node != name) {
+		// An agent that reports a quorum error may not have examined any link.
+		if f.Severity == "error" && (f.Check == "quorum" || f.Check == "network" && (name == "" || f.Node != name)) {
 			return errors.New(f.Summary)
 		}
 	}
