@@ -17,8 +17,11 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// memberAlive is the status of a running agent in the member list.
-const memberAlive = 1
+// Statuses in the member list.
+const (
+	memberAlive  = 1
+	memberFailed = 4
+)
 
 // deployment is the output directory of "tls bootstrap" with server addresses.
 type deployment struct {

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -89,6 +90,9 @@ func (r *setupAddRunner) check(d *deployment, entry string) error {
 		}
 	}
 	if !slices.Contains(d.agents, name) {
+		if _, err := os.Stat(d.path(nextGossipKeyFile)); err == nil {
+			return fmt.Errorf(`%s would get an outdated gossip key; complete the interrupted "muster setup rotate-gossip" first`, name)
+		}
 		return nil
 	}
 	settings, err := readConfig(d.path(name, mainConfig))

@@ -47,12 +47,12 @@ func (r *setupGossipRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	alive, err := liveMembers(client)
+	down, err := d.down(client)
 	if err != nil {
 		return err
 	}
-	if down := slices.DeleteFunc(slices.Clone(d.agents), func(name string) bool { return alive[name] }); len(down) > 0 && !r.force {
-		return cli.WithAdvice(fmt.Errorf("a new key would lock out the agents that are down: %s", strings.Join(down, ", ")), "Start or retire them, or pass -force.\n")
+	if len(down) > 0 && !r.force {
+		return cli.WithAdvice(fmt.Errorf("a new key would lock out the agents that are down: %s", strings.Join(down, ", ")), "Start them, remove them with \"muster setup retire\" or \"muster force-leave\", or pass -force.\n")
 	}
 	key, err := gossipKeyOf(d.path(nextGossipKeyFile))
 	if err != nil {
@@ -69,6 +69,29 @@ func (r *setupGossipRunner) Run(streams cli.Streams, args []string) error {
 	}
 	fmt.Fprintln(streams.Out, `All live agents use the new key. Update their files with "muster setup push".`)
 	return nil
+}
+
+// down returns the agents that would miss a new key. Failed members count although they are not in the
+// directory, because the rotation covers the whole federation.
+func (d *deployment) down(client *api.Client) ([]string, error) {
+	alive, err := liveMembers(client)
+	if err != nil {
+		return nil, err
+	}
+	names := slices.DeleteFunc(slices.Clone(d.agents), func(name string) bool { return alive[name] })
+	for _, wan := range []bool{false, true} {
+		members, err := client.Agent().Members(wan)
+		if err != nil {
+			return nil, fmt.Errorf("cannot list the members: %w", err)
+		}
+		for _, m := range members {
+			if ownServer := wan && strings.HasSuffix(m.Name, "."+d.Datacenter); m.Status == memberFailed && !ownServer {
+				names = append(names, m.Name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
 
 // makeOnlyKey leaves one key in the keyrings of all live agents.
