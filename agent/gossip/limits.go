@@ -184,4 +184,7 @@ const (
 const (
 	pathPings  = 20
 	lossyPings = 3
+	// A large TCP ping fills a jumbo frame. After largePingWait without a response, a small one follows it.
+	largePingBytes = 9000
+	largePingWait  = time.Second
 )

@@ -32,6 +32,7 @@ const (
 	PathOtherCluster PathFault = "other-cluster"
 	PathLossy        PathFault = "lossy"
 	PathSlow         PathFault = "slow"
+	PathSmallOnly    PathFault = "small-only" // packets of full size are lost
 )
 
 // TestPath pings a member over UDP and TCP, whatever its status, and changes no membership. ctx must have a deadline.
@@ -40,11 +41,11 @@ func (p *Pool) TestPath(ctx context.Context, m *Member) PathFault {
 		return PathOtherCluster
 	}
 	stream := make(chan PathFault, 1)
-	go func() { stream <- p.testStream(ctx, m) }()
+	go func() { stream <- p.testStreams(ctx, m) }()
 	switch udp, tcp := p.testPackets(ctx, m), <-stream; {
 	case tcp == PathWorks:
 		return udp
-	case udp == PathNoUDP, tcp == PathHung:
+	case udp == PathNoUDP, tcp == PathHung, tcp == PathSmallOnly:
 		return tcp
 	}
 	return PathNoTCP
@@ -78,8 +79,27 @@ func (p *Pool) testPackets(ctx context.Context, m *Member) PathFault {
 	return PathWorks
 }
 
-// testStream sends memberlist's TCP ping, which the library does not export.
-func (p *Pool) testStream(ctx context.Context, m *Member) PathFault {
+// testStreams sends a small and a large ping. A pause of either agent delays both, so the large one counts as lost
+// only if a later small one overtakes it.
+func (p *Pool) testStreams(ctx context.Context, m *Member) PathFault {
+	if small := p.testStream(ctx, m, 0); small != PathWorks {
+		return small
+	}
+	large := make(chan PathFault, 1)
+	go func() { large <- p.testStream(ctx, m, largePingBytes) }()
+	select {
+	case <-large:
+		return PathWorks
+	case <-time.After(largePingWait):
+	}
+	if again, lost := p.testStream(ctx, m, 0), <-large == PathHung; again == PathWorks && lost {
+		return PathSmallOnly
+	}
+	return PathWorks
+}
+
+// testStream sends memberlist's TCP ping, which the library does not export. The receiver skips its padding.
+func (p *Pool) testStream(ctx context.Context, m *Member, padding uint16) PathFault {
 	deadline, _ := ctx.Deadline()
 	conn, err := p.transport.dial(m.AddrPort(), time.Until(deadline))
 	if errors.Is(err, syscall.ECONNREFUSED) {
@@ -89,8 +109,9 @@ func (p *Pool) testStream(ctx context.Context, m *Member) PathFault {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(deadline)
-	ping := append([]byte{wirePing}, "\x82\xa5SeqNo\x01\xa4Node\xda"...) // MessagePack
+	ping := append([]byte{wirePing}, "\x83\xa5SeqNo\x01\xa4Node\xda"...) // MessagePack
 	ping = append(binary.BigEndian.AppendUint16(ping, uint16(len(m.Name))), m.Name...)
+	ping = append(binary.BigEndian.AppendUint16(append(ping, "\xa3Pad\xda"...), padding), make([]byte, padding)...)
 	keys := p.keyring.keys()
 	if len(keys) > 0 && p.sealsOutgoing {
 		ping = sealStream(ping, keys[0])

@@ -3,6 +3,7 @@ package local
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -15,16 +16,35 @@ type Rejection struct {
 	Service string
 	// Cause is the error, unless the reason was ACLs.
 	Cause string `json:",omitempty"`
+	// Denial is a sentence about the token if the reason was ACLs. It does not name the token.
+	Denial string `json:",omitempty"`
 	// Full is set if the servers lacked memory or disk space.
 	Full bool `json:",omitempty"`
 }
 
 func newRejection(kind, id, service string, err error) Rejection {
 	r := Rejection{Kind: kind, ID: id, Service: service, Full: mvcc.CodeOf(err) == mvcc.DiskFull}
-	if err != nil && !denied(err) {
+	if denied(err) {
+		r.Denial = describeDenial(err.Error())
+	} else if err != nil {
 		r.Cause = err.Error()
 	}
 	return r
+}
+
+// describeDenial interprets the text of a denial, which is fixed because clients compare it.
+func describeDenial(text string) string {
+	who, permission, lacks := strings.Cut(text, " lacks permission '")
+	permission, _, _ = strings.Cut(permission, "'")
+	switch {
+	case lacks && strings.Contains(who, "anonymous"):
+		return "It has no token."
+	case lacks:
+		return "Its token lacks " + permission + "."
+	case strings.Contains(text, "ACL not found"):
+		return "Its token does not exist, or has expired."
+	}
+	return ""
 }
 
 // Rejections returns the rejected registrations, without the checks of rejected instances.

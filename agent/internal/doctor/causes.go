@@ -16,7 +16,7 @@ var (
 	otherCluster = cause{"the agents belong to different clusters",
 		"Stop the agent that is in the wrong cluster, remove bootstrap or bootstrap_expect = 1 from its configuration, and empty its data directory.", logCommand}
 	noListener = cause{"the connection is refused, so the agent is stopped or a firewall rejects it",
-		"Start the agent; its log says why it stopped. If it is running, check the firewall, bind_addr and advertise_addr.", statusCommand}
+		"Find out on its host why the agent stopped, and start it. If it is running, check the firewall, bind_addr and advertise_addr.", hostDoctorCommand}
 	blocked = cause{"a firewall drops the traffic, the host is down, or the address is wrong",
 		"Open the port in the firewalls of both hosts, and check advertise_addr.", firewallCommand}
 	noJoinList = cause{"it knows no server, and retry_join is not set", "List the servers in retry_join, and restart the agent.", restartCommand}
@@ -33,6 +33,7 @@ var pathCauses = map[gossip.PathFault]cause{
 	gossip.PathOtherKey:     otherKey,
 	gossip.PathOtherCluster: otherCluster,
 	gossip.PathLossy:        {"many UDP packets are lost or late", "Check the network for packet loss, and the host's load.", "ip -s link; uptime"},
+	gossip.PathSmallOnly:    {"small packets pass, but large ones are lost, so the MTU is too high for the path", "Lower the MTU of the interfaces, or let ICMP messages about fragmentation through.", "ip link"},
 	gossip.PathSlow:         {"the network latency is too high for one datacenter", "Repair the network, or give distant hosts their own datacenter.", "ping ADDRESS"},
 }
 
@@ -45,7 +46,7 @@ var errorCauses = []struct {
 	cause
 }{
 	{[]string{"two nodes have the ID", "and the node ID"}, cause{"two hosts have the same node ID, as cloned machines do",
-		"Stop the copy, empty its data directory, and give it its own node_name and node_id.", logCommand}},
+		"Stop the copy, not the original, empty its data directory, and give it its own node_name and node_id.", logCommand}},
 	{[]string{"two nodes have the name", "it is reserved for"}, cause{"two hosts have the same node name", "Give the new host its own node_name, and restart its agent.", logCommand}},
 	{[]string{"gossip key"}, otherKey},
 	{[]string{"it is in datacenter"}, cause{"the datacenter names differ", "Correct the datacenter setting, or retry_join if it names another datacenter's servers.", logCommand}},

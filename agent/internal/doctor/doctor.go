@@ -152,6 +152,7 @@ func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) a
 		probes.Go(func() { d.checkServices(ctx, o, f) })
 		probes.Go(func() { d.checkBridges(ctx, o, f) })
 		probes.Go(func() { d.checkQuotas(ctx, o, f) })
+		f.checkVanished(d.Inspector.Machine, d.Inspector.Members.Members())
 		f.checkSharedNodes(d.Inspector.Machine.View(), d.Inspector.Members.Members(), d.Surveyor.Now())
 	}
 	probes.Wait()

@@ -59,6 +59,9 @@ func (f *findings) checkLinks(members []gossip.Member, links map[string][]Link) 
 			}
 			if l.RPC != "" && !l.isDown() {
 				b := breakage{cause: causeOf(l.RPC), serverPort: true}
+				if l.Gossip == gossip.PathSmallOnly {
+					b.cause = pathCauses[l.Gossip]
+				}
 				broken[b], explained[name] = append(broken[b], edge{from, to, l.RPC}), true
 			}
 		}

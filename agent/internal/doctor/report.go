@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/certs"
@@ -190,16 +191,22 @@ func (f *findings) checkRejected(r Report) {
 		out := api.Finding{Severity: api.SeverityError, Check: checkRegistration, Node: r.Node, Service: e.Service,
 			Summary: fmt.Sprintf("The servers rejected the registration of %s %q on %s.", e.Kind, e.ID, r.Node),
 			Fix:     fmt.Sprintf("Correct the definition. The log on %s has the cause.", r.Node), Command: logCommand}
+		if e.Denial != "" {
+			out.Summary += " " + e.Denial
+		}
 		switch {
+		case e.Service != "" && strings.Contains(e.Denial, "node:write"):
+			out.Fix = fmt.Sprintf("The node %s is not in the catalog. Repair its agent token, which registers it.", r.Node)
+			out.Command = "muster acl token create -node-identity=" + shellWord(r.Node+":"+f.datacenter)
 		case e.Full:
 			out.Fix = "Free memory or disk space on the servers, as the findings about them describe. The agent then registers it again."
 		case e.Cause != "":
 			out.Fix, out.Command = fmt.Sprintf("Correct the definition on %s (%s), and reload it there.", r.Node, e.Cause), reloadCommand
 		case r.ACLs && e.Service != "":
-			out.Fix = fmt.Sprintf(`The usual cause is a missing token. Create one, set it as "token" in the definition, and run "%s" on %s.`, reloadCommand, r.Node)
+			out.Fix = fmt.Sprintf(`Create a suitable token, set it as "token" in the definition, and run "%s" on %s.`, reloadCommand, r.Node)
 			out.Command = "muster acl token create -service-identity=" + shellWord(e.Service)
 		case r.ACLs:
-			out.Fix = fmt.Sprintf(`The usual cause is a missing token. Create one, and set it on %s as acl.tokens.agent, or as "token" in a check's definition.`, r.Node)
+			out.Fix = fmt.Sprintf(`Create a suitable token, and set it on %s as acl.tokens.agent, or as "token" in a check's definition.`, r.Node)
 			out.Command = "muster acl token create -node-identity=" + shellWord(r.Node+":"+f.datacenter)
 		}
 		f.add(out)
@@ -227,7 +234,7 @@ func expiring(r Report, c certs.Expiring) api.Finding {
 }
 
 func renewFix(host string) string {
-	return fmt.Sprintf(`Renew the certificate in the output directory of "muster tls bootstrap", and install it on %s with "muster setup host".`, host)
+	return fmt.Sprintf(`Renew the certificate in the output directory of "muster tls bootstrap", and install it on %s with "muster setup push" or "muster setup host".`, host)
 }
 
 // fullness returns the severity of a use of a limit, unless it is harmless.

@@ -17,14 +17,15 @@ import (
 )
 
 const (
-	restartCommand   = "sudo systemctl restart muster"
-	reloadCommand    = "sudo systemctl reload muster"
-	renewCommand     = "muster tls renew DIR"
-	logCommand       = "sudo journalctl -u muster -n 100"
-	statusCommand    = "sudo systemctl status muster"
-	validateCommand  = "sudo -u muster muster validate /etc/muster.d"
-	firewallCommand  = "sudo nft list ruleset"
-	backupLogCommand = "sudo journalctl -u muster-backup -n 20"
+	restartCommand    = "sudo systemctl restart muster"
+	reloadCommand     = "sudo systemctl reload muster"
+	renewCommand      = "muster tls renew DIR"
+	logCommand        = "sudo journalctl -u muster -n 100"
+	statusCommand     = "sudo systemctl status muster"
+	hostDoctorCommand = "sudo muster doctor"
+	validateCommand   = "sudo -u muster muster validate /etc/muster.d"
+	firewallCommand   = "sudo nft list ruleset"
+	backupLogCommand  = "sudo journalctl -u muster-backup -n 20"
 )
 
 // server is what the examiner has learned about one server.
@@ -160,7 +161,7 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 		out.Fix = fmt.Sprintf("Check the network between %s and %s.", examiner, s.name)
 	case s.err != nil:
 		problem = fmt.Sprintf("does not respond to %s: %v", examiner, s.err)
-		out.Fix, out.Command = fmt.Sprintf("Check the network and the TLS settings of %s, and that its agent is running.", s.name), statusCommand
+		out.Fix, out.Command = fmt.Sprintf("Check the network and the TLS settings of %s, and that its agent is running.", s.name), hostDoctorCommand
 		if strings.Contains(problem, "expired") { // either side of a handshake may report it
 			out.Fix, out.Command = renewFix("the server"), renewCommand
 		}

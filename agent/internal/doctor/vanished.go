@@ -1,0 +1,47 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// checkVanished reports the services whose last instance went with a node that has left. An agent that cannot start
+// again looks like a retired one, and the catalog has no trace of its services, so this uses the history.
+func (f *findings) checkVanished(machine *state.Machine, members []gossip.Member) {
+	left := map[string]bool{}
+	for _, m := range absentees(members) {
+		if m.Status == gossip.Left && time.Since(m.Since) < leftWindow {
+			left[strings.ToLower(m.Name)] = true
+		}
+	}
+	if len(left) == 0 {
+		return
+	}
+	records, _ := machine.History().Since(machine.History().Oldest()) // at worst, checkAbsent's note remains
+	lastNode := map[string]string{}
+	for _, r := range records {
+		for _, c := range r.Changes {
+			if s, ok := c.Before.(*catalog.Service); ok && c.After == nil {
+				if n, _ := r.View.Catalog.Node(&catalog.NodeQuery{Name: s.Node}, nil); n == nil && left[strings.ToLower(s.Node)] {
+					lastNode[s.Name] = s.Node
+				} else {
+					delete(lastNode, s.Name)
+				}
+			}
+		}
+	}
+	for service, node := range lastNode {
+		if len(machine.View().Catalog.ServiceTags(service)) == 0 && f.sees(acl.Node, node) && f.sees(acl.Service, service) {
+			f.add(api.Finding{Severity: warning, Check: checkService, Node: node, Service: service, Command: hostDoctorCommand,
+				Summary: fmt.Sprintf("Service %s has had no instance since the agent of %s left the cluster.", service, node),
+				Fix:     "Find out why that agent has not returned. If it is retired, remove it with: muster force-leave -prune " + operand(node)})
+		}
+	}
+}
