@@ -18,7 +18,7 @@ func AwaitStop(log io.Writer, client *api.Client, name string, timeout time.Dura
 		for began := time.Now(); ; time.Sleep(pollInterval) {
 			settled := time.Since(began) >= settleTime
 			if settled { // this can take seconds, so the last report follows it
-				if err := checkLinks(ctx, client, name); err != nil {
+				if err := checkLinks(ctx, log, client, name); err != nil {
 					return err
 				}
 			}
@@ -35,9 +35,10 @@ func AwaitStop(log io.Writer, client *api.Client, name string, timeout time.Dura
 
 // checkLinks returns an error if servers other than the named one cannot reach each other. They look
 // healthy to the leader, but could not elect its successor.
-func checkLinks(ctx context.Context, client *api.Client, name string) error {
+func checkLinks(ctx context.Context, log io.Writer, client *api.Client, name string) error {
 	var diagnosis struct {
-		Findings []struct{ Severity, Check, Node, Summary string }
+		Findings  []struct{ Severity, Check, Node, Summary string }
+		Unchecked []struct{ Check, Reason string }
 	}
 	_, err := client.Raw().Query("/v1/operator/doctor", &diagnosis, (&api.QueryOptions{}).WithContext(ctx))
 	if status, _ := errors.AsType[api.StatusError](err); err != nil && status.Code != http.StatusNotFound { // releases before 0.4 lack the route
@@ -47,6 +48,11 @@ func checkLinks(ctx context.Context, client *api.Client, name string) error {
 		// An agent that reports a quorum error may not have examined any link.
 		if f.Severity == "error" && (f.Check == "quorum" || f.Check == "network" && (name == "" || f.Node != name)) {
 			return errors.New(f.Summary)
+		}
+	}
+	for _, u := range diagnosis.Unchecked {
+		if u.Check == "all" || u.Check == "agent" {
+			fmt.Fprintf(log, "Note: some links between servers may not have been tested: %q\n", u.Reason)
 		}
 	}
 	return nil
