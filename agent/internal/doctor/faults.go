@@ -44,7 +44,7 @@ const (
 var faultKinds = map[string]faultKind{
 	"disk-full":  {failure, checkDisk, "has a full disk", "Free space or inodes for its data directory.", "df -h; df -i"},
 	"disk-low":   {warning, checkDisk, "has a nearly full disk", "Free space for its data directory.", "df -h"},
-	"disk-slow":  {warning, checkDisk, "has a slow or unresponsive disk", "Reduce the load on the disk, or replace it.", "sudo dmesg | tail"},
+	"disk-slow":  {warning, checkDisk, "has a slow or unresponsive disk, or lacks CPU time", "Reduce the load on the host, or replace the disk.", "sudo dmesg | tail"},
 	"unwritable": {failure, checkDisk, "cannot write to its data directory", "The directory must exist, be mounted read-write, and belong to the agent's user.", "sudo ls -la /var/lib/muster"},
 	"damaged":    {warning, checkDisk, "cannot read a stored service or check", "Delete the file, and register the definition again.", logCommand},
 	"compaction": {warning, checkDisk, "cannot compact its Raft log", "Make room for a snapshot in its data directory.", "df -h"},

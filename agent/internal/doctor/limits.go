@@ -39,6 +39,8 @@ const (
 	incidentWindow = 2 * time.Minute
 	// leftWindow is how long a stopped client agent gets a note.
 	leftWindow = time.Hour
+	// Snapshots at intervals below minSchedule may have been saved by hand, so their end is reported only briefly.
+	minSchedule = 50 * time.Second
 
 	// maxReportBytes limits the encoded report of one agent, and maxRejected the rejected
 	// registrations that it lists.
