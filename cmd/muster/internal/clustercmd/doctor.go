@@ -71,12 +71,12 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	case r.format == cli.FormatJSON:
 		err = cli.PrintJSON(streams.Out, d)
 	default:
-		for _, n := range d.Notes {
-			fmt.Fprintf(streams.Err, "NOTE [%s] %s\n\n", cli.Printable(n.Check), cli.Printable(n.Text))
-		}
 		var text bytes.Buffer
 		d.print(&text)
 		_, err = text.WriteTo(streams.Out) // a failure must not pass for a warning
+		for _, n := range d.Notes {
+			fmt.Fprintf(streams.Err, "\nNOTE [%s] %s\n", cli.Printable(n.Check), cli.Printable(n.Text))
+		}
 	}
 	switch {
 	case err != nil:
