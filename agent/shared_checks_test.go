@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 func TestSharedTTL(t *testing.T) {
@@ -57,6 +58,7 @@ func TestSharedOutputsAreBatched(t *testing.T) {
 }
 
 func TestSharedCriticalInstancesAreRemoved(t *testing.T) {
+	parallel.Long(t)
 	withSharedNode(t, func(t *testing.T, c *balanced) {
 		const reaped = `"TTL": "10s", "DeregisterCriticalServiceAfter": "1s"` // the minimum is a minute
 		for n := range 3 {
@@ -92,6 +94,7 @@ func TestSharedTimersStandStillWithoutMembers(t *testing.T) {
 }
 
 func TestSharedChecksOutliveTheirRunner(t *testing.T) {
+	parallel.Long(t)
 	withSharedNode(t, func(t *testing.T, c *balanced) {
 		target := c.deployHTTP(balancedChecks, "")
 		target.runsOnce(t, balancedChecks)
@@ -105,6 +108,7 @@ func TestSharedChecksOutliveTheirRunner(t *testing.T) {
 }
 
 func TestSharedThresholdsSurviveAMove(t *testing.T) {
+	parallel.Long(t)
 	withSharedNode(t, func(t *testing.T, c *balanced) {
 		target := c.deployHTTP(20, `, "FailuresBeforeCritical": 20`)
 		target.status.Store(http.StatusInternalServerError)
@@ -114,6 +118,7 @@ func TestSharedThresholdsSurviveAMove(t *testing.T) {
 }
 
 func TestSharedCheckOfAnUnreachableTarget(t *testing.T) {
+	parallel.Long(t)
 	withSharedNode(t, func(t *testing.T, c *balanced) {
 		const count = 20
 		target := c.deployHTTP(count, "")
@@ -133,6 +138,7 @@ func TestSharedCheckOfAnUnreachableTarget(t *testing.T) {
 
 // A member that was cut off from everything reports none of its failures when it returns.
 func TestSharedChecksOfAnIsolatedMember(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &balanced{Cluster: agenttest.StartCluster(t, 3, 0), t: t}
 		member, others := c.Followers()[0], []string{c.Leader().Name, c.Followers()[1].Name, "target"}

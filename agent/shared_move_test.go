@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health/shared"
 )
@@ -33,6 +34,7 @@ func (c *balanced) places(want string) {
 }
 
 func TestSwitchToASharedNode(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &balanced{Cluster: agenttest.StartCluster(t, 3, 0), t: t}
 		const healthy = `"TTL": "1h", "Status": "passing"`
