@@ -2,6 +2,8 @@ package agent_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -13,9 +15,10 @@ func TestDoctorTellsDenialsApart(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &balanced{Cluster: agenttest.StartCluster(t, 1, 0, controlled()...), t: t}
 		reader := grant(t, c.Leader(), 1, `service_prefix "" { policy = "read" }`)
-		c.StartClients("c", 1, agenttest.HCL(fmt.Sprintf(`services = [{name = "a"}, {name = "b", token = %q}, {name = "c", token = %q}]`, uuid(2), reader)))
+		c.StartClients("c", 1, agenttest.HCL(fmt.Sprintf(`services = [{name = "a"}, {name = "b", token = %q}, {name = "c", token = %q}]
+			check { name = "misplaced" ttl = "1h" status = "passing" }`, uuid(2), reader)))
 		time.Sleep(10 * time.Second)
-		for _, cause := range []string{`\"a\" on c1. It has no token.`, `\"b\" on c1. Its token does not exist`, `\"c\" on c1. Its token lacks service:write.`} {
+		for _, cause := range []string{`\"a\" on c1. It has no token.`, `\"b\" on c1. Its token does not exist`, `\"c\" on c1. Its token lacks service:write.`, "has no service_id"} {
 			c.expect("GET /v1/operator/doctor", "", 200, cause)
 		}
 	})
@@ -42,5 +45,38 @@ func TestDoctorReportsAServiceThatLeftWithItsAgent(t *testing.T) {
 		if text := c.expect("GET /v1/operator/doctor", "", 200, ""); strings.Contains(text, "has had no instance") {
 			t.Errorf("the finding remains: %s", text)
 		}
+	})
+}
+
+func TestDoctorReportsAFlappingNode(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := &balanced{Cluster: agenttest.StartCluster(t, 1, 1), t: t}
+		await := func(status string) {
+			c.Eventually("c1 is "+status, func() error {
+				return check(strings.Contains(c.expect("GET /v1/health/node/c1", "", 200, ""), status), "it is not")
+			})
+		}
+		for failures := 1; failures <= 3; failures++ {
+			c.Net.Part([]string{"s1"}, []string{"c1"})
+			await("critical")
+			c.Net.Heal()
+			await("passing")
+			if text := c.expect("GET /v1/operator/doctor", "", 200, ""); strings.Contains(text, "is flapping") != (failures == 3) {
+				t.Errorf("after %d failures: %s", failures, text)
+			}
+		}
+	})
+}
+
+func TestDoctorReportsDeletedDataAndHostNames(t *testing.T) {
+	dir := t.TempDir()
+	agenttest.Virtual(t, func(t *testing.T) {
+		c, a := &balanced{t: t}, agenttest.Start(t, agenttest.OnDisk(dir))
+		a.Put(t, registerPath, `{"Name": "db", "Address": "db.example"}`)
+		if err := os.Remove(filepath.Join(dir, "format")); err != nil {
+			t.Fatal(err)
+		}
+		c.expectAt(a, "GET /v1/operator/doctor", "", 200, "has lost its data directory")
+		c.expectAt(a, "GET /v1/operator/doctor", "", 200, "only to a CNAME: db at db.example")
 	})
 }

@@ -269,5 +269,11 @@ func (d *Dir) Close() error {
 // Path returns the path of the directory.
 func (d *Dir) Path() string { return d.path }
 
+// Vanished reports whether the contents of the directory have been removed since it was claimed.
+func (d *Dir) Vanished() bool {
+	_, err := os.Stat(filepath.Join(d.path, formatFile))
+	return errors.Is(err, fs.ErrNotExist)
+}
+
 // Raft returns the path of the folder for the state of a server.
 func (d *Dir) Raft() string { return filepath.Join(d.path, raftFolder) }

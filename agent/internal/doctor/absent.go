@@ -77,6 +77,9 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		case !broken:
 			c = cause{"its agent is running, but has not rejoined", `Its retry_join is missing or stale, or it is rejected. "muster doctor" on that host has the reason.`, logCommand}
 		}
+		if m.Status == gossip.Failed && path == gossip.PathSilent {
+			c.fix += ` If the host is up, "` + hostDoctorCommand + `" there tests its addresses.`
+		}
 		if m.Status == gossip.Failed && gone {
 			c.fix += " If the host is gone for good, remove it with: muster force-leave " + operand(m.Name)
 		}

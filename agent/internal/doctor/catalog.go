@@ -88,6 +88,9 @@ func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, examp
 				other = fmt.Sprintf(" The agent of %s has failed.", e.Node.Name)
 			default:
 				own = fmt.Sprintf(" On %s, check %q is %s: %s.", e.Node.Name, c.ID, c.Status, cmp.Or(shorten(c.Output), "it has reported no output"))
+				if c.ServiceID == "" {
+					own += " It has no service_id, so it applies to all services of the node."
+				}
 			}
 		}
 		if own != "" && other == "" {

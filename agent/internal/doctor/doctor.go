@@ -153,6 +153,7 @@ func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) a
 		probes.Go(func() { d.checkBridges(ctx, o, f) })
 		probes.Go(func() { d.checkQuotas(ctx, o, f) })
 		f.checkVanished(d.Inspector.Machine, d.Inspector.Members.Members())
+		f.checkFlapping(d.Inspector.Machine, d.Surveyor.Now())
 		f.checkSharedNodes(d.Inspector.Machine.View(), d.Inspector.Members.Members(), d.Surveyor.Now())
 	}
 	probes.Wait()

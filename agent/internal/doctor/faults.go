@@ -46,6 +46,7 @@ var faultKinds = map[string]faultKind{
 	"disk-low":   {warning, checkDisk, "has a nearly full disk", "Free space for its data directory.", "df -h"},
 	"disk-slow":  {warning, checkDisk, "has a slow or unresponsive disk, or lacks CPU time", "Reduce the load on the host, or replace the disk.", "sudo dmesg | tail"},
 	"unwritable": {failure, checkDisk, "cannot write to its data directory", "The directory must exist, be mounted read-write, and belong to the agent's user.", "sudo ls -la /var/lib/muster"},
+	"data-gone":  {failure, checkDisk, "has lost its data directory, which was deleted or unmounted while it ran", "Mount it again. Otherwise save a snapshot now, stop the agent, empty the directory, and start it as a new member.", "sudo ls -la /var/lib/muster"},
 	"damaged":    {warning, checkDisk, "cannot read a stored service or check", "Delete the file, and register the definition again.", logCommand},
 	"compaction": {warning, checkDisk, "cannot compact its Raft log", "Make room for a snapshot in its data directory.", "df -h"},
 
@@ -80,12 +81,14 @@ var faultKinds = map[string]faultKind{
 	"token-expires": {warning, checkToken, "has a token that expires soon", "Replace it with one that has no expiration time.", "muster acl token list"},
 	"replication":   {failure, checkToken, "cannot replicate ACLs", "Check acl.tokens.replication, primary_datacenter and the WAN.", logCommand},
 
-	"dns-port": {failure, checkDNS, "gets no answer from its own DNS port", "Open the port for UDP in the host's firewall, and check the agent's load.", firewallCommand},
-	"recursor": {warning, checkDNS, "cannot resolve external names through a recursor", "Correct the recursors setting, or repair that DNS server.", "dig @RECURSOR example.com"},
-	"loopback": {warning, checkRegistration, "publishes a service at an address that other hosts cannot reach", `Remove "address" from the definition, or set the host's own. Then reload the agent.`, reloadCommand},
-	"reaped":   {remark, checkRegistration, "removed a service because of deregister_critical_service_after", "", ""},
-	"reverted": {remark, checkRegistration, "reverted a change that bypassed it; register and deregister at the agent, not in the catalog", "", ""},
-	"wan":      {warning, checkNetwork, "cannot reach another datacenter", "Check retry_join_wan, the gossip key, and the WAN and server ports.", "muster members -wan"},
+	"dns-port":     {failure, checkDNS, "gets no answer from its own DNS port", "Open the port for UDP in the host's firewall, and check the agent's load.", firewallCommand},
+	"recursor":     {warning, checkDNS, "cannot resolve external names through a recursor", "Correct the recursors setting, or repair that DNS server.", "dig @RECURSOR example.com"},
+	"loopback":     {warning, checkRegistration, "publishes a service at an address that other hosts cannot reach", `Remove "address" from the definition, or set the host's own. Then reload the agent.`, reloadCommand},
+	"reaped":       {remark, checkRegistration, "removed a service because of deregister_critical_service_after", "", ""},
+	"reverted":     {remark, checkRegistration, "reverted a change that bypassed it; register and deregister at the agent, not in the catalog", "", ""},
+	"address-gone": {failure, checkNetwork, "uses an IP address that its host no longer has", "Restore the address, or correct bind_addr and advertise_addr and restart the agent.", "ip address"},
+	"host-name":    {remark, checkDNS, "has no recursors, so a service whose address is a host name resolves only to a CNAME", "", ""},
+	"wan":          {warning, checkNetwork, "cannot reach another datacenter", "Check retry_join_wan, the gossip key, and the WAN and server ports.", "muster members -wan"},
 
 	"backup-old":     {warning, checkBackup, "has no recent backup", "The log of the backup job has the cause.", backupLogCommand},
 	"backup-timer":   {warning, checkBackup, "takes no backups, because muster-backup.timer is stopped or disabled", "Start the timer.", "sudo systemctl enable --now muster-backup.timer"},

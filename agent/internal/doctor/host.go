@@ -91,6 +91,9 @@ func (p *Prober) probeDataDir() []Fault {
 		return nil
 	}
 	root := p.Dir.Path()
+	if p.Dir.Vanished() {
+		return faultf("data-gone", "%s", root)
+	}
 	err := writeProbe(root, p.Started.Server)
 	dirs := []string{filepath.Join(root, "services"), filepath.Join(root, "checks")}
 	if p.Started.Server && !p.Started.Dev {

@@ -89,7 +89,7 @@ func TestRemovedDataDirectory(t *testing.T) {
 	must(t, err)
 	must(t, dir.Close())
 	must(t, os.RemoveAll(dir.Path()))
-	expectFaults(t, (&Prober{Dir: dir, Started: new(config.Config)}).probeDataDir(), "unwritable")
+	expectFaults(t, (&Prober{Dir: dir, Started: new(config.Config)}).probeDataDir(), "data-gone")
 }
 
 func TestIncidentsEnd(t *testing.T) {

@@ -39,6 +39,11 @@ const (
 	incidentWindow = 2 * time.Minute
 	// leftWindow is how long a stopped client agent gets a note.
 	leftWindow = time.Hour
+	// A member that fails more than failureDelay after its last refusal had joined in between.
+	failureDelay = 35 * time.Second
+	// A node that fails minFlaps times within flapWindow is reported even while it is alive.
+	minFlaps   = 3
+	flapWindow = 5 * time.Minute
 	// Snapshots at intervals below minSchedule may have been saved by hand, so their end is reported only briefly.
 	minSchedule = 50 * time.Second
 

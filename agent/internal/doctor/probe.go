@@ -45,6 +45,9 @@ type Prober struct {
 	Access *access.Access
 	DNS    DNSServer
 
+	// HadAddress is set if the advertised address belonged to the host at the start; see [IsLocal].
+	HadAddress bool
+
 	reading atomic.Bool // set while the files are examined
 }
 
@@ -69,12 +72,15 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	}
 
 	logged, refusals, joinError := p.Incidents.recent()
-	r.Faults = slices.Concat(files, own, port, recursors, logged, p.probeConnections(), secrets, p.probeAddresses())
+	r.Faults = slices.Concat(files, own, port, recursors, logged, p.probeConnections(), secrets, p.probeAddresses(), p.probeHostNames())
 	if r.JoinError = p.joinError(members, joinError); r.JoinError == "" { // otherwise it has refused the cluster
 		r.Refusals = refusals
 	}
 	r.Settings = settingsOf(p.Started, p.Running(), p.Members.KeyDigests())
-	r.Translated, r.Sources = !isLocal(p.Members.Addr().Addr()), p.sources(members)
+	r.Translated, r.Sources = !IsLocal(p.Members.Addr().Addr()), p.sources(members)
+	if r.Translated && p.HadAddress {
+		r.Faults = append(faultf("address-gone", "%s", p.Members.Addr().Addr()), r.Faults...)
+	}
 }
 
 // probesNetwork draws the client agents of a large pool that open connections for a survey. One without a server always does.
@@ -174,6 +180,20 @@ func (p *Prober) probeAddresses() (faults []Fault) {
 	return faults
 }
 
+// probeHostNames finds a service whose address this agent's DNS cannot resolve. A resolver in front of it can.
+func (p *Prober) probeHostNames() []Fault {
+	if len(p.Started.DNSAddrs) == 0 || len(p.Running().DNS.Recursors) > 0 {
+		return nil
+	}
+	for _, s := range p.Local.Services() {
+		inDomain := strings.HasSuffix(strings.Trim(s.Address, "."), "."+strings.Trim(p.Started.Domain, "."))
+		if _, err := netip.ParseAddr(s.Address); err != nil && s.Address != "" && !inDomain {
+			return []Fault{{Kind: "host-name", Service: s.Name, Detail: fmt.Sprintf("%s at %s", s.ID, s.Address)}}
+		}
+	}
+	return nil
+}
+
 // sources returns the addresses of the members that are connected to this server, but advertise another address.
 func (p *Prober) sources(members []gossip.Member) map[string]netip.Addr {
 	if p.Server == nil {
@@ -188,8 +208,8 @@ func (p *Prober) sources(members []gossip.Member) map[string]netip.Addr {
 	return odd
 }
 
-// isLocal reports whether an address belongs to this host, or that is unknown.
-func isLocal(addr netip.Addr) bool {
+// IsLocal reports whether an address belongs to this host, or that is unknown.
+func IsLocal(addr netip.Addr) bool {
 	own, err := net.InterfaceAddrs()
 	return err != nil || addr.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
 		prefix, _ := netip.ParsePrefix(a.String())

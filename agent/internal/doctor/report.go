@@ -16,6 +16,7 @@ import (
 	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
 )
 
 // Report holds the facts that only an agent itself knows. It is sent as JSON.
@@ -194,7 +195,14 @@ func (f *findings) checkRejected(r Report) {
 		if e.Denial != "" {
 			out.Summary += " " + e.Denial
 		}
+		ofNode := e.Kind == "check" && e.Service == ""
+		if ofNode {
+			out.Summary += " It has no service_id, so the agent withholds all its services from the catalog while the check is critical."
+		}
 		switch {
+		case ofNode && e.Denial != "" && e.ID != health.NodeMaintenance:
+			out.Fix = `If it checks one service, move it into that service's definition. Otherwise set a token with node:write as its "token". Then reload the agent.`
+			out.Command = "muster acl token create -node-identity=" + shellWord(r.Node+":"+f.datacenter)
 		case e.Service != "" && strings.Contains(e.Denial, "node:write"):
 			out.Fix = fmt.Sprintf("The node %s is not in the catalog. Repair its agent token, which registers it.", r.Node)
 			out.Command = "muster acl token create -node-identity=" + shellWord(r.Node+":"+f.datacenter)

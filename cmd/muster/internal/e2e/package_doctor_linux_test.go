@@ -73,4 +73,9 @@ func TestPackageDoctor(t *testing.T) {
 	server.must(t, "sudo systemctl kill --signal=STOP muster")
 	planted = nil
 	expect("error quorum server-2", "error registration shop")
+
+	app.must(t, "sudo ip address flush dev eth0")
+	if got := app.run("sudo muster doctor"); !strings.Contains(got.Out, "that its host no longer has") {
+		t.Errorf("after the loss of its address: %+v", got)
+	}
 }

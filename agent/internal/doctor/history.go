@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
 )
 
 // checkVanished reports the services whose last instance went with a node that has left. An agent that cannot start
@@ -42,6 +43,26 @@ func (f *findings) checkVanished(machine *state.Machine, members []gossip.Member
 			f.add(api.Finding{Severity: warning, Check: checkService, Node: node, Service: service, Command: hostDoctorCommand,
 				Summary: fmt.Sprintf("Service %s has had no instance since the agent of %s left the cluster.", service, node),
 				Fix:     "Find out why that agent has not returned. If it is retired, remove it with: muster force-leave -prune " + operand(node)})
+		}
+	}
+}
+
+// checkFlapping reports the nodes that have failed repeatedly. Between two failures, all probes of them succeed.
+func (f *findings) checkFlapping(machine *state.Machine, now time.Time) {
+	records, _ := machine.History().Since(machine.History().Oldest())
+	failures := map[string]int{}
+	for _, r := range records {
+		for _, c := range r.Changes {
+			if check, ok := c.After.(*health.Check); ok && check.ID == health.SerfHealth && check.Status == health.Critical && now.Sub(time.UnixMilli(r.View.At)) < flapWindow {
+				failures[check.Node]++
+			}
+		}
+	}
+	for node, count := range failures {
+		if count >= minFlaps && f.sees(acl.Node, node) {
+			f.add(api.Finding{Severity: warning, Check: checkMember, Node: node, Command: logCommand,
+				Summary: fmt.Sprintf("Node %s has failed %d times in the last %v, so its network link is flapping or its agent keeps stopping.", node, count, flapWindow),
+				Fix:     "Its log shows whether the agent has restarted or was paused. Otherwise repair its network."})
 		}
 	}
 }
