@@ -174,6 +174,9 @@ func (s *syncer) loop(ctx context.Context) {
 		} else if err = s.push(ctx); s.writer.takeDoubt() {
 			full.within(max(s.spreadMove(), RetryInterval-time.Since(lately)))
 		}
+		if err == nil && time.Since(s.writer.uncertain) < lateWriteWindow {
+			full.within(lateWriteCheck + s.spread(lateWriteCheck))
+		}
 		if s.writer.full {
 			s.writer.full = false
 			full.within(RetryInterval + s.spread(RetryInterval))

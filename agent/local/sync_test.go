@@ -215,6 +215,37 @@ func TestRegistrationWaitsLittle(t *testing.T) {
 	})
 }
 
+// A write that timed out during a partition arrives after a later one.
+func TestLateWriteIsRepaired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat := newFakeCatalog()
+		r := open(t, Config{})
+		defer running(r, cat)()
+		synctest.Wait()
+		var late *health.Register
+		cat.setFault(func(c *health.Register) error { late = c; return &mvcc.Error{Code: mvcc.Timeout} })
+		add(t, r, web("web-1"))
+		synctest.Wait()
+		cat.setFault(nil)
+		moved := web("web-1")
+		moved.Service.Port++
+		add(t, r, moved)
+		time.Sleep(30 * time.Second)
+
+		if err := cat.Register(t.Context(), mvcc.WriteOptions{}, late); err != nil {
+			t.Fatal(err)
+		}
+		if cat.service("web-1").Port == moved.Service.Port {
+			t.Fatal("the late write had no effect")
+		}
+		time.Sleep(2 * lateWriteCheck)
+		synctest.Wait()
+		if got := cat.service("web-1").Port; got != moved.Service.Port {
+			t.Errorf("the catalog has port %d, want %d", got, moved.Service.Port)
+		}
+	})
+}
+
 func TestFinishSyncWaitsForTheCurrentWrite(t *testing.T) {
 	for _, write := range []time.Duration{finishTimeout / 2, CatalogTimeout} {
 		synctest.Test(t, func(t *testing.T) {
