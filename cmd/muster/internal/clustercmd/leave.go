@@ -56,6 +56,12 @@ func leaveWarning(client *api.Client) string {
 		return ""
 	}
 	servers, _ := quorum.Read(ctx, client)
+	// Autopilot's report lists a removed server for up to three more seconds.
+	if peers, err := client.Operator().RaftGetConfiguration((&api.QueryOptions{}).WithContext(ctx)); err == nil {
+		servers = slices.DeleteFunc(servers, func(s quorum.Server) bool {
+			return !slices.ContainsFunc(peers.Servers, func(p *api.RaftServer) bool { return p.ID == s.ID })
+		})
+	}
 	own, _ := servers.Find(self.Config.NodeName)
 	switch voters, healthy, needed := servers.Without(own).Count(); {
 	case !own.Votes() || healthy >= needed:

@@ -14,15 +14,22 @@ func TestCommandsThatRiskTheCluster(t *testing.T) {
 			"PUT /v1/agent/leave": {}, "PUT /v1/operator/keyring": {},
 			"GET /v1/agent/self":    {Body: fmt.Sprintf(`{"Config":{"NodeName":%q,"Server":true}}`, self)},
 			"GET /v1/agent/members": {Body: `[{"Name":"a","Status":1},{"Name":"c","Status":4}]`},
-			"GET /v1/operator/autopilot/state": {Body: fmt.Sprintf(`{"Servers":{"1":{"Name":"a","Status":"leader","Healthy":true},
-				"2":{"Name":"b","Status":"voter","Healthy":true},"3":{"Name":"c","Status":"voter","Healthy":%t,"Reason":"its disk is full"}}}`, healthy)},
+			"GET /v1/operator/autopilot/state": {Body: fmt.Sprintf(`{"Servers":{"1":{"ID":"1","Name":"a","Status":"leader","Healthy":true},
+				"2":{"ID":"2","Name":"b","Status":"voter","Healthy":true},"3":{"ID":"3","Name":"c","Status":"voter","Healthy":%t,"Reason":"its disk is full"}}}`, healthy)},
 		}
+	}
+	withPeers := func(peers string) map[string]clitest.Response {
+		responses := cluster("a", false)
+		responses["GET /v1/operator/raft/configuration"] = clitest.Response{Body: `{"Servers":[` + peers + `]}`}
+		return responses
 	}
 	const left = "Graceful leave complete\n"
 	runCommandCases(t, []commandCase{
 		{name: "leave", line: "leave", words: 1, responses: cluster("a", true), want: clitest.Want{Out: left}},
 		{name: "the unhealthy server leaves", line: "leave", words: 1, responses: cluster("c", false), want: clitest.Want{Out: left}},
-		{name: "a needed server leaves", line: "leave", words: 1, responses: cluster("a", false),
+		{name: "the unhealthy server was just removed", line: "leave", words: 1,
+			responses: withPeers(`{"ID":"1"},{"ID":"2"}`), want: clitest.Want{Out: left}},
+		{name: "a needed server leaves", line: "leave", words: 1, responses: withPeers(`{"ID":"1"},{"ID":"2"},{"ID":"3"}`),
 			want: clitest.Want{Out: left, Err: "will lose quorum: without a, 1 of 2 voters are healthy"}},
 		{name: "leave without read access", line: "leave", words: 1,
 			responses: map[string]clitest.Response{"PUT /v1/agent/leave": {}}, want: clitest.Want{Out: left}},
