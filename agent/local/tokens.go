@@ -46,3 +46,14 @@ func (t *table) tokenOf(own string, fromFile bool) string {
 
 // denied reports whether err is an ACL denial.
 func denied(err error) bool { return mvcc.CodeOf(err) == mvcc.Denied }
+
+// ServiceToken returns the token with which an instance is synced. ok is false if the instance is unknown or was rejected.
+func (r *Registry) ServiceToken(id string) (token string, ok bool) {
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	s := r.services[id]
+	if s == nil || s.refused {
+		return "", false
+	}
+	return r.serviceToken(s), true
+}
