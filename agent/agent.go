@@ -126,6 +126,7 @@ type process struct {
 	monitors   *logging.Monitors
 	audit      *audit.Log // nil without audit_file
 	incidents  doctor.Incidents
+	onHost     bool // the network is the host's
 	copied     forward.CopyCounts
 	memory     *memory.Detector
 	budget     *memory.Budget // for requests and responses
@@ -149,7 +150,7 @@ func New(o Options) (*Agent, error) {
 		config: o.Config, logger: o.Logger, network: o.Network, supervisor: o.Supervisor, started: time.Now(), life: newLife(),
 		reload: &reloader{started: o.Config, load: o.Reload, supervisor: o.Supervisor, level: o.Level},
 	}}
-	if a.network.Dial == nil {
+	if a.onHost = a.network.Dial == nil; a.onHost {
 		a.network.Dial = dialFrom(o.Config.BindAddr)
 	}
 	a.logger = a.incidents.Attach(a.logger)

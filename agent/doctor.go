@@ -52,7 +52,7 @@ func (a *Agent) newProber() *doctor.Prober {
 	p := &doctor.Prober{
 		Started: a.config, Running: a.reload.running.Load, Load: a.reload.load, Members: a.members, Client: a.rpcClient, Server: a.rpcServer,
 		Certs: a.certs, Local: a.local, Sockets: &a.sockets, Incidents: &a.incidents, Dir: a.dir, Tokens: a.access.tokens, Access: a.store.Access(),
-		HadAddress: doctor.IsLocal(a.pool.Addr().Addr()),
+		HadAddress: doctor.IsLocal(a.pool.Addr().Addr()), OnHost: a.onHost, Restarts: a.dir.RecordStart(a.started),
 	}
 	if a.dns != nil {
 		p.DNS = a.dns

@@ -32,6 +32,7 @@ func serveEtcd(p protocol, local *replica.Store, archives *archive.Archiver) {
 		Full:                   func() bool { return local.Machine.View().Bytes() >= local.Ceiling() },
 
 		ACLEnabled: c.ACL.Enabled, Token: p.awaitToken, Denied: port.denied, Audit: p.audit, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
+		Failed: func(client string, err error) { p.incidents.ProtocolFailed("etcd", client, err) },
 	}
 	port.serve = func(ctx context.Context) error { return etcdapi.Serve(ctx, front) }
 }

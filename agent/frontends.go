@@ -78,6 +78,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		OnlyPassing:     onlyPassing,
 		XDSOmits:        xdsOmits(c),
 		Doctor:          v.doctor,
+		Failed:          p.incidents.HTTPFailed,
 		Remote:          remoteAPI{forward.NewCopies(p.undo.context("cache of other datacenters"), s, &p.copied), calls.remote},
 		Snapshots:       v.archives,
 		MigrationStatus: state.Payload[migration.Status],
@@ -122,9 +123,13 @@ func newDNS(p *process, auth *accessControl, s *store.Store, sockets *listen.Soc
 		Listeners:    slices.Concat(sockets.DNSStreams, sockets.DNSTLS),
 		Lookup:       auth.forDNS(s.Cached()),
 		Measure:      p.telemetry.DNS,
-		Limited:      func(t dnsserver.Transport) { p.telemetry.DNSLimited(t == dnsserver.UDP) },
-		CountStale:   func() { p.telemetry.Count("dns.stale_queries") },
-		Logger:       p.part("dns"),
+		Limited: func(t dnsserver.Transport) {
+			p.telemetry.DNSLimited(t == dnsserver.UDP)
+			p.incidents.DNSLimited()
+		},
+		Failed:     p.incidents.DNSFailed,
+		CountStale: func() { p.telemetry.Count("dns.stale_queries") },
+		Logger:     p.part("dns"),
 
 		Federated: true, TranslateAddresses: c.TranslateWANAddrs,
 	})

@@ -23,7 +23,8 @@ func serveZooKeeper(p protocol, node *consensus.Node) {
 	config := zookeeper.Config{
 		Store:  zooKeeperStore{p.store, node, p.members.ID, mvcc.Origin{Node: c.NodeName, Endpoint: "zookeeper"}},
 		Denied: port.denied, Audit: p.audit, Measure: p.telemetry.ProtocolRequests(port.name), Logger: port.logger,
-		Node: c.NodeName, Built: version.Date(), Budget: p.budget, Followers: func() int { return liveFollowers(node) },
+		Failed: func(client string, err error) { p.incidents.ProtocolFailed("ZooKeeper", client, err) },
+		Node:   c.NodeName, Built: version.Date(), Budget: p.budget, Followers: func() int { return liveFollowers(node) },
 
 		MaxRequestBytes:   c.ZooKeeper.MaxRequestBytes,
 		MinSessionTimeout: c.ZooKeeper.MinSessionTimeout,

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"log/slog"
+	"net/http"
 	"net/netip"
 	"time"
 
@@ -31,6 +32,9 @@ type Deps struct {
 	XDSOmits func(*health.Entry) string
 	// Budget bounds large requests and responses. It may be nil.
 	Budget *memory.Budget
+	// Failed is told of each request that fails, and with status 200 of each whose results ACLs filter. route is its pattern, or
+	// empty. It may be nil, and must not block.
+	Failed func(r *http.Request, route string, status int, reason string)
 	// Audit may be nil.
 	Audit *audit.Log
 	// Operator, Doctor, Snapshots, Why, Keyring and Events may be missing: their endpoints then say so.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -61,4 +62,20 @@ func examine(c *call) (any, error) {
 		return nil, err
 	}
 	return c.h.Doctor.Examine(c.r.Context(), o)
+}
+
+// reject responds with an error, and reports it for later examinations. rt may be nil.
+func (h *Handler) reject(w http.ResponseWriter, r *http.Request, rt *route, status int, text string) {
+	h.reportFailure(r, rt, status, text)
+	writeText(w, status, text)
+}
+
+func (h *Handler) reportFailure(r *http.Request, rt *route, status int, reason string) {
+	switch {
+	case h.Failed == nil:
+	case rt == nil:
+		h.Failed(r, "", status, reason)
+	default:
+		h.Failed(r, rt.pattern, status, reason)
+	}
 }

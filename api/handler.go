@@ -160,10 +160,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeText(w, http.StatusBadRequest, tellUnprintable(r.URL, rest))
 	case h.intrudes(r):
 		h.auditRefusal(r, rt, rest)
-		writeText(w, http.StatusForbidden, textStrangePage)
+		h.reject(w, r, rt, http.StatusForbidden, textStrangePage)
 	case h.blocked(path):
 		h.auditRefusal(r, rt, rest)
-		writeText(w, http.StatusForbidden, textBlocked)
+		h.reject(w, r, rt, http.StatusForbidden, textBlocked)
 	case rt != nil:
 		h.serve(w, r, rt, rest)
 	case h.showsPage(w, r, path):
@@ -174,7 +174,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case reads(r.Method) && h.lacksSlash(path):
 		addSlash(w, r, path)
 	case strings.HasPrefix(path, "/v1/"):
-		writeText(w, http.StatusNotFound, textUnknownEndpoint)
+		h.reject(w, r, rt, http.StatusNotFound, textUnknownEndpoint)
 	default:
 		writeText(w, http.StatusNotFound, textUnknownPath)
 	}
@@ -225,7 +225,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, rt *route, rest 
 	case !c.mayWrite():
 		c.audit = nil
 		h.auditRefusal(r, rt, rest)
-		writeText(w, http.StatusForbidden, textRestricted)
+		h.reject(w, r, rt, http.StatusForbidden, textRestricted)
 	case r.Method == http.MethodOptions:
 		c.options()
 		refused = false
@@ -305,7 +305,7 @@ func (c *call) refuseMethod() {
 		allow = c.route.allow
 	}
 	c.w.Header().Set("Allow", allow)
-	writeText(c.w, http.StatusMethodNotAllowed, "method "+c.r.Method+" not allowed")
+	c.h.reject(c.w, c.r, c.route, http.StatusMethodNotAllowed, "method "+c.r.Method+" not allowed")
 }
 
 // hideToken returns the address of a request as it may stand in a log.

@@ -4,6 +4,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"net/http"
 )
 
 // right is what a request must be allowed if access control is on. Every method in the
@@ -184,6 +185,13 @@ func (v *viewer) sees(r acl.Resource, name string) bool {
 // tellFiltered tells a client that something was left out that it may not see. One that
 // sent no token is told nothing: it could not do anything about it.
 func (c *call) tellFiltered(filtered bool) {
+	if filtered {
+		reason := "ACLs filtered the results for its token"
+		if c.sentToken() == "" {
+			reason = "it sent no token, and ACLs filtered the results"
+		}
+		c.h.reportFailure(c.r, c.route, http.StatusOK, reason)
+	}
 	if filtered && c.sentToken() != "" {
 		c.w.Header()["X-Consul-Results-Filtered-By-Acls"] = valueTrue
 	}

@@ -103,7 +103,7 @@ func (h *Handler) write(c *call, value any, err error) {
 	if err != nil {
 		status, text := statusOf(err)
 		h.Telemetry.RequestFailed(status)
-		writeText(c.w, status, text)
+		h.reject(c.w, c.r, c.route, status, text)
 		return
 	}
 	switch v := value.(type) {

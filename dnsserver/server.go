@@ -45,6 +45,8 @@ type Config struct {
 	Measure func(kind, code string, took time.Duration)
 	// Limited, if it is set, is called for each query that was over the limit of its client.
 	Limited func(Transport)
+	// Failed, if it is set, is called for each name that this server refuses or does not find. It must not block or keep the name.
+	Failed func(name string, refused bool)
 	// CountStale, if it is set, is called for each answer of a server that had not heard from
 	// the leader for more than 5 s.
 	CountStale func()
@@ -216,6 +218,9 @@ func (s *Server) answer(ctx context.Context, request, reply *dns.Msg, transport 
 		return
 	}
 
+	if s.config.Failed != nil && (reply.Rcode == dns.RcodeNameError || reply.Rcode == dns.RcodeRefused && set.recursors == nil) {
+		s.config.Failed(question.Name, reply.Rcode == dns.RcodeRefused)
+	}
 	if q.echo != nil {
 		limit.size -= dns.Len(q.echo)
 	}

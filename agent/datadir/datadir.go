@@ -263,6 +263,7 @@ func (d *Dir) Close() error {
 	if d.lock == nil {
 		return nil
 	}
+	_ = d.lock.Truncate(0) // at worst, the next start is taken for one after a crash
 	return d.lock.Close()
 }
 

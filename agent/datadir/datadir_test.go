@@ -111,6 +111,7 @@ func TestDataDirectoriesThatAreRefused(t *testing.T) {
 		{"etcd's", map[string]string{"member/wal/0.wal": "x"}, "belongs to etcd"},
 		{"Consul's, a server", map[string]string{"raft/raft.db": "x", "node-id": uuidA}, "belongs to Consul"},
 		{"Consul's, another log", map[string]string{"raft/wal/": ""}, "belongs to Consul"},
+		{"emptied under a running agent", map[string]string{"serf/local.snapshot": "muster gossip 1 0"}, "was deleted or unmounted while Muster ran"},
 		{"Consul's, a client", map[string]string{"serf/local.snapshot": "x"}, "belongs to Consul"},
 		{"Consul's, with its own files first", map[string]string{"checkpoint-signature": "x", "acl.json": "x"}, "belongs to Consul"},
 		{"Muster's, a server without its format", map[string]string{"lock": "", "server_metadata.json": "{}", "raft/raft.db": "x", "raft/wal/segments": "x"},

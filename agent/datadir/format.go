@@ -3,6 +3,7 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -50,6 +51,10 @@ func checkFormat(path string) error {
 			"If this version or an older one wrote it, restore the file: echo %s > %q",
 			path, own, formatFile, strings.TrimSpace(serverFormat), filepath.Join(path, formatFile))
 	}
+	if wasEmptied(path) {
+		return fmt.Errorf("the data directory %s was deleted or unmounted while Muster ran: it has only the files that the agent wrote afterwards. "+
+			"Mount it again, or empty it to start as a new member. A server then gets the data from the other servers; if there are none, restore a snapshot", path)
+	}
 	advice := "use a separate data directory and migrate the data through the API"
 	if program == "Consul" {
 		advice = consulAdvice
@@ -82,6 +87,18 @@ func signOfMuster(path string) string {
 		}
 	}
 	return ""
+}
+
+// wasEmptied reports whether a directory without a format file has Muster's list of gossip members, which a running agent writes again.
+func wasEmptied(path string) bool {
+	const magic = "muster gossip "
+	file, err := os.Open(filepath.Join(path, serfFolder, "local.snapshot"))
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	head, _ := io.ReadAll(io.LimitReader(file, int64(len(magic))))
+	return string(head) == magic && !exists(path, consulsOwn) && !exists(path, nodeIDFile)
 }
 
 // stateOfAnother finds the state of another program in a directory, and by what.

@@ -15,3 +15,9 @@ const (
 	seenInterval = time.Hour
 	seenRetry    = time.Minute
 )
+
+// The lock file records maxRestarts starts after crashes, which fit into maxStartBytes.
+const (
+	maxRestarts   = 16
+	maxStartBytes = 1024
+)

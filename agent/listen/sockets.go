@@ -211,3 +211,15 @@ func openPair(address string) (net.PacketConn, net.Listener, error) {
 func openError(what, setting, address string, err error) error {
 	return fmt.Errorf("cannot listen for %s on %s (see %s): %w", what, address, setting, err)
 }
+
+// ClientPorts returns the TCP addresses of the HTTP and DNS listeners, and those of other client protocols.
+func (s *Sockets) ClientPorts() (addrs []net.Addr) {
+	for _, group := range [][]net.Listener{s.HTTP, s.HTTPS, s.DNSStreams, s.protocols} {
+		for _, l := range group {
+			if l.Addr().Network() == "tcp" {
+				addrs = append(addrs, l.Addr())
+			}
+		}
+	}
+	return addrs
+}

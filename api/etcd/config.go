@@ -45,6 +45,8 @@ type Config struct {
 	Audit *audit.Log
 	// Denied logs the reason for a denial, which etcd's fixed error text cannot carry.
 	Denied func(client string, err error)
+	// Failed is told of the errors that clients receive, except denials. It may be nil, and must not block.
+	Failed func(client string, err error)
 	// Measure records a finished request.
 	Measure func(op string, began time.Time, failed bool)
 	Logger  *slog.Logger

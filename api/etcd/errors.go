@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"io"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -33,6 +34,7 @@ var etcdErrors = map[mvcc.Error]error{
 
 // clientError converts an error, which may be nil, to a gRPC status.
 func (s *server) clientError(ctx context.Context, err error) error {
+	s.reportFailure(ctx, err)
 	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok || err == nil {
 		return err
 	}
@@ -64,3 +66,12 @@ func (s *server) clientError(ctx context.Context, err error) error {
 	}
 	return rpctypes.ErrGRPCTimeout // the outcome is unknown
 }
+
+// reportFailure passes an error to [Config.Failed], unless the client has ended the call.
+func (s *server) reportFailure(ctx context.Context, err error) {
+	if err != nil && s.Failed != nil && ctx.Err() == nil && mvcc.CodeOf(err) != mvcc.Denied && !errors.Is(err, io.EOF) {
+		s.Failed(clientOf(ctx).String(), err)
+	}
+}
+
+var errLateKeepAlive = errors.New("its lease ended before the keep-alive; renew it sooner, or raise its TTL")

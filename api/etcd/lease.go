@@ -62,6 +62,9 @@ func (s *server) keepAlive(stream pb.Lease_LeaseKeepAliveServer, id int64) error
 	if err != nil {
 		return err
 	}
+	if lease.Granted <= 0 {
+		s.reportFailure(stream.Context(), errLateKeepAlive)
+	}
 	s.audit(stream.Context(), pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: id}, nil, nil)
 	return stream.Send(&pb.LeaseKeepAliveResponse{Header: s.header(lease.Revision), ID: id, TTL: lease.Granted})
 }

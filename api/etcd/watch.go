@@ -205,6 +205,7 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest, t *etcd.Table) {
 	ws.schedule(w)
 	ws.notices = append(ws.notices, &pb.WatchResponse{WatchId: w.id, Created: true})
 	if w.from < meta.Floor {
+		ws.reportFailure(ws.ctx, rpctypes.ErrCompacted)
 		ws.cancel(w, &pb.WatchResponse{CompactRevision: meta.Floor})
 	} else if w.cursor != ws.shared {
 		if changed, ok := t.Revisions(w.span, w.from); ok {
@@ -285,6 +286,7 @@ func (ws *watchStream) cancelOvertaken(meta etcd.Meta) {
 	}
 	for _, w := range ws.watches {
 		if max(w.from, w.cursor.next) < meta.Trimming {
+			ws.reportFailure(ws.ctx, rpctypes.ErrCompacted)
 			ws.cancel(w, &pb.WatchResponse{CompactRevision: meta.Floor})
 		}
 	}

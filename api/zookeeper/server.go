@@ -53,6 +53,8 @@ type Config struct {
 	Denied func(client string, err error)
 	// Followers returns the number of other voters that this leader has recently heard from. It may be nil.
 	Followers func() int
+	// Failed is told of expired sessions and of requests that lack a permission. It may be nil, and must not block.
+	Failed func(client string, err error)
 	// Measure records a request that was answered.
 	Measure func(op string, began time.Time, failed bool)
 

@@ -41,6 +41,7 @@ func (c *conn) handshake() error {
 	}
 	if c.session.ID == 0 {
 		c.auditSession("connect", h.Session, audit.Denied) // it has expired, or the password is wrong
+		c.reportFailure(fmt.Errorf("its session has expired; it requests a timeout of %d ms, and the server grants %v", h.Timeout, c.timeout))
 		c.out.Handshake(jute.Handshake{Password: make([]byte, passwordBytes), Short: h.Short})
 		c.flush()
 		return errSessionEnded

@@ -27,13 +27,18 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 	if !meta.KnownLeader {
 		f.skip(checkService, "Without a leader, the catalog does not show recent changes of health.")
 	}
-	degraded := 0
+	degraded, warned := 0, 0
 	for _, s := range summary.Services {
 		if s.Counts.Passing > s.Drained {
-			if s.Counts.Critical == 0 {
+			if s.Drained > 0 {
+				f.note(checkService, `A traffic policy drains %d of the instances of %s; "muster why %s" shows the rule.`, s.Drained, s.Name, operand(s.Name))
+			}
+			if s.Counts.Critical == 0 && (s.Counts.Warning == 0 || warned == maxNotes) {
 				continue
 			}
-			if degraded++; degraded > maxPerCheck {
+			if s.Counts.Critical == 0 {
+				warned++
+			} else if degraded++; degraded > maxPerCheck {
 				f.skip(checkService, "Only the first %d services with failing instances were examined.", maxPerCheck)
 				continue
 			}
@@ -45,7 +50,11 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		}
 		available := health.Distribute(entries, health.Caller{OnlyPassing: d.OnlyPassing()}).First() != nil
 		out := api.Finding{Check: checkService, Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + operand(s.Name)}
-		failing, example := failingChecks(entries, d.OnlyPassing())
+		failing, example, fix := failingChecks(entries, d.OnlyPassing())
+		if s.Drained > 0 {
+			out.Fix = "A traffic policy gives instances the weight 0. Correct or delete it."
+		}
+		out.Fix = cmp.Or(fix, out.Fix)
 		switch {
 		case len(entries) == 0 || meta.Filtered: // an available instance may be hidden
 			continue
@@ -61,22 +70,27 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		default:
 			if example != "" {
 				f.note(checkService, "Service %s has unavailable instances.%s", s.Name, example)
+			} else if n, example, fix := failingChecks(entries, true); n > 0 {
+				f.note(checkService, "Service %s has instances with warnings, which only ?passing and dns_config.only_passing exclude.%s %s", s.Name, example, fix)
 			}
 			continue
 		}
-		out.Summary += example
+		if out.Summary += example; d.OnlyPassing() && s.Counts.Warning > 0 {
+			out.Summary += " With dns_config.only_passing, DNS omits instances with warnings."
+		}
 		f.add(out)
 	}
 }
 
 // failingChecks counts the instances that are excluded by a check other than maintenance or their agent's liveness. example is a
-// sentence about such a check, or else about one of the others.
-func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, example string) {
+// sentence about such a check, or else about one of the others. fix is the remedy for such a check.
+func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, example, fix string) {
 	for _, e := range entries {
 		if e.Drained() {
 			continue
 		}
 		var own, other string
+		var failed *health.Check
 		for _, c := range e.Checks {
 			switch {
 			case c.Status == health.Passing || c.Status == health.Warning && !onlyPassing:
@@ -88,27 +102,29 @@ func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, examp
 				other = fmt.Sprintf(" The agent of %s has failed.", e.Node.Name)
 			default:
 				own = fmt.Sprintf(" On %s, check %q is %s: %s.", e.Node.Name, c.ID, c.Status, cmp.Or(shorten(c.Output), "it has reported no output"))
-				if c.ServiceID == "" {
+				if failed = c; c.ServiceID == "" {
 					own += " It has no service_id, so it applies to all services of the node."
 				}
 			}
 		}
 		if own != "" && other == "" {
-			failing, example = failing+1, own
+			failing, example, fix = failing+1, own, remedyOf(failed)
 		}
 		example = cmp.Or(example, other)
 	}
-	return failing, example
+	return failing, example, fix
 }
 
-// checkBridges reports the bridges that do not keep the catalog current.
-func (d *Doctor) checkBridges(ctx context.Context, o mvcc.ReadOptions, f *findings) {
+// checkBridges reports the bridges that do not keep the catalog current, and returns the nodes of all.
+func (d *Doctor) checkBridges(ctx context.Context, o mvcc.ReadOptions, f *findings) map[string]bool {
+	nodes := map[string]bool{}
 	bridges, _, err := api.Read[[]bridge.Info](ctx, d.Store, o, &bridge.List{})
 	if err != nil {
 		f.skip(checkBridge, "Bridges were not examined: %v.", plainTimeout(err))
 	}
 	for _, info := range bridges {
 		b := info.Bridge
+		nodes[b.NodeName()] = true
 		out := api.Finding{Severity: api.SeverityWarning, Check: checkBridge, Node: b.NodeName(), Command: "muster bridge read " + operand(b.Name)}
 		switch {
 		case b.Status.Frozen != "":
@@ -122,6 +138,7 @@ func (d *Doctor) checkBridges(ctx context.Context, o mvcc.ReadOptions, f *findin
 		}
 		f.add(out)
 	}
+	return nodes
 }
 
 // checkQuotas reports the etcd and ZooKeeper stores if they are nearly full.
@@ -137,6 +154,9 @@ func (d *Doctor) checkQuotas(ctx context.Context, o mvcc.ReadOptions, f *finding
 		f.skip(checkQuota, "The etcd store was not examined: %v.", plainTimeout(err))
 	} else {
 		check("etcd", "etcd", s.Bytes, s.Quota)
+		if _, full := fullness(s.Bytes, s.Quota); full && s.Versions > 2*s.Keys {
+			f.note(checkQuota, `The etcd store keeps %d versions of %d keys. "etcdctl compact %d" frees the old ones.`, s.Versions, s.Keys, s.Revision)
+		}
 		for _, alarm := range s.Alarms {
 			f.add(api.Finding{Severity: api.SeverityError, Check: checkQuota,
 				Summary: fmt.Sprintf("A client has raised the %v alarm of the etcd store.", alarm.Type),

@@ -28,7 +28,7 @@ var pathCauses = map[gossip.PathFault]cause{
 	gossip.PathNoTCP:        {"TCP is blocked, although UDP works", "Open the gossip port for TCP in both directions.", firewallCommand},
 	gossip.PathSilent:       {"neither TCP nor UDP gets through, so " + blocked.text, blocked.fix, blocked.command},
 	gossip.PathClosed:       noListener,
-	gossip.PathHung:         {"the host accepts connections, but the agent is frozen, overloaded or out of file descriptors", "Resume or restart the agent.", statusCommand},
+	gossip.PathHung:         {"the host accepts connections, but the agent is starved of CPU time, frozen or out of file descriptors", cpuFix + " Resume or restart a frozen agent.", hostDoctorCommand},
 	gossip.PathRejected:     {"the agent at that address has another name, or its serf_lan_allowed_cidrs excludes the caller", "Check node_name, advertise_addr and serf_lan_allowed_cidrs.", logCommand},
 	gossip.PathOtherKey:     otherKey,
 	gossip.PathOtherCluster: otherCluster,
@@ -67,6 +67,8 @@ var errorCauses = []struct {
 	{[]string{"Failed to join", "only this agent responded"}, cause{"no agent responds at the addresses in retry_join",
 		"List the current servers with their gossip port in retry_join, start them, and open that port in the firewall.", logCommand}},
 	{[]string{noJoinList.text}, noJoinList},
+	{[]string{"cannot assign requested address"}, cause{"the caller has run out of local ports, or lost its address", "Stop the process that leaks connections, and check net.ipv4.ip_local_port_range and bind_addr.", "ss -s; ip address"}},
+	{[]string{"network is unreachable", "no route to host", "connect: invalid argument"}, cause{"there is no route, the host is down, or a firewall rejects the traffic", "Check the routes, netmasks and firewalls of both hosts, and advertise_addr.", "ip route; " + firewallCommand}},
 	{[]string{"connection refused"}, noListener},
 	{[]string{"dial ", "deadline exceeded"}, blocked},
 }

@@ -137,6 +137,7 @@ func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) a
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	f, o := &findings{caller: caller, datacenter: d.Datacenter, examiner: d.Node}, mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}
+	f.view = d.Inspector.Machine.View()
 	var probes sync.WaitGroup
 	probes.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
 	if isRecovery(caller) {
@@ -150,10 +151,16 @@ func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) a
 			f.checkAgents(members, surveyed)
 		})
 		probes.Go(func() { d.checkServices(ctx, o, f) })
-		probes.Go(func() { d.checkBridges(ctx, o, f) })
+		probes.Go(func() { f.checkLeftovers(ctx, f.view, d.checkBridges(ctx, o, f)) })
 		probes.Go(func() { d.checkQuotas(ctx, o, f) })
 		f.checkVanished(d.Inspector.Machine, d.Inspector.Members.Members())
-		f.checkFlapping(d.Inspector.Machine, d.Surveyor.Now())
+		if c, ok := f.view.Autopilot(); ok {
+			f.checkAutopilot(c)
+		}
+		history := d.Inspector.Machine.History()
+		records, _ := history.Since(history.Oldest())
+		f.checkFlapping(records, d.Surveyor.Now())
+		f.checkChurn(records, d.Surveyor.Now())
 		f.checkSharedNodes(d.Inspector.Machine.View(), d.Inspector.Members.Members(), d.Surveyor.Now())
 	}
 	probes.Wait()

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -15,6 +16,10 @@ type Fault struct {
 	Detail string `json:",omitempty"`
 	// Service is the service that the fault concerns, if any.
 	Service string `json:",omitempty"`
+	// Name is the DNS name that was not found, if any.
+	Name string `json:",omitempty"`
+	// Confirmed is set if the fault is ongoing, or harmless explanations are ruled out. It turns a suspicion into a warning.
+	Confirmed bool `json:",omitempty"`
 }
 
 func faultOf(kind string, err error) []Fault {
@@ -39,6 +44,8 @@ const (
 	warning = api.SeverityWarning
 	// remark is for events that also occur in a healthy cluster. They become notes.
 	remark api.Severity = ""
+	// suspicion is a remark, or a warning if the fault is confirmed.
+	suspicion api.Severity = "suspicion"
 )
 
 var faultKinds = map[string]faultKind{
@@ -54,7 +61,7 @@ var faultKinds = map[string]faultKind{
 	"files-low":   {warning, checkLimit, "has a low limit of open files", filesFix, "sudo systemctl edit muster"},
 	"connections": {warning, checkLimit, "has rejected connections", "Fix the client's connection leak, or raise the limit.", "ss -tnp"},
 	"rate":        {warning, checkLimit, "has exceeded a rate limit", "Raise limits.request_limits on a server, or limits.rpc_rate on a client agent, or slow the clients down.", logCommand},
-	"starved":     {remark, checkLimit, "was paused or starved of CPU time", "", ""},
+	"starved":     {remark, checkLimit, "was paused or starved of CPU time", cpuFix, ""},
 	"flapping":    {remark, checkMember, "was wrongly declared failed, which points to packet loss or overload", "", ""},
 
 	"config-invalid": {failure, checkConfig, "has an invalid configuration, so it can neither reload nor restart", "Correct the file, or its permissions.", validateCommand},
@@ -66,12 +73,12 @@ var faultKinds = map[string]faultKind{
 	"metrics":        {warning, checkConfig, "cannot send metrics", "Start the collector, or correct its address under telemetry.", logCommand},
 
 	"join-stale":  {warning, checkJoin, "reaches no address in retry_join, so it may not rejoin after a restart", "List the current servers in retry_join.", "sudo grep -r retry_join /etc/muster.d"},
-	"join-partly": {remark, checkJoin, "has stale addresses in retry_join", "", ""},
+	"join-partly": {remark, checkJoin, "has stale addresses in retry_join", "List the current servers.", ""},
 	"not-added":   {remark, checkServer, "did not add a server to Raft", "", ""},
 
 	"cert-files":   {failure, checkCertificate, "cannot load its TLS files, so it cannot restart", "Install a matching certificate, key and CA that the agent's user can read.", validateCommand},
 	"auto-encrypt": {remark, checkCertificate, "could not obtain an auto_encrypt certificate", "", ""},
-	"tls-client":   {remark, checkCertificate, "had a failed TLS handshake with a client", "", ""},
+	"tls-client":   {remark, checkCertificate, "had a failed TLS handshake with a client", "The client must use TLS, trust the CA, dial a name in the agent's certificate, and have a valid certificate if verify_incoming is set.", ""},
 
 	"agent-token":   {failure, checkToken, "has no agent token with node:write on its own name, so it cannot sync its node", "Create a token, set it as acl.tokens.agent, and reload the agent.", "muster acl token create -node-identity=NODE:DATACENTER"},
 	"service-token": {failure, checkToken, "has no valid token with service:write for a service, so its changes of health are rejected", `Create a token, set it as "token" in the definition, and reload the agent.`, "muster acl token create -service-identity=SERVICE"},
@@ -84,11 +91,44 @@ var faultKinds = map[string]faultKind{
 	"dns-port":     {failure, checkDNS, "gets no answer from its own DNS port", "Open the port for UDP in the host's firewall, and check the agent's load.", firewallCommand},
 	"recursor":     {warning, checkDNS, "cannot resolve external names through a recursor", "Correct the recursors setting, or repair that DNS server.", "dig @RECURSOR example.com"},
 	"loopback":     {warning, checkRegistration, "publishes a service at an address that other hosts cannot reach", `Remove "address" from the definition, or set the host's own. Then reload the agent.`, reloadCommand},
-	"reaped":       {remark, checkRegistration, "removed a service because of deregister_critical_service_after", "", ""},
+	"reaped":       {remark, checkRegistration, "removed a service because of deregister_critical_service_after", "Register it again, and raise that time above the length of a restart.", ""},
 	"reverted":     {remark, checkRegistration, "reverted a change that bypassed it; register and deregister at the agent, not in the catalog", "", ""},
 	"address-gone": {failure, checkNetwork, "uses an IP address that its host no longer has", "Restore the address, or correct bind_addr and advertise_addr and restart the agent.", "ip address"},
-	"host-name":    {remark, checkDNS, "has no recursors, so a service whose address is a host name resolves only to a CNAME", "", ""},
+	"host-name":    {remark, checkDNS, "has no recursors, so a service whose address is a host name resolves only to a CNAME", "Set recursors, or register an IP address.", ""},
 	"wan":          {warning, checkNetwork, "cannot reach another datacenter", "Check retry_join_wan, the gossip key, and the WAN and server ports.", "muster members -wan"},
+
+	"client-denied":   {suspicion, checkClient, "denied requests", "Give the client a token that exists, has not expired, and has the permission. If no token is at fault, check http_config.", "muster acl token list"},
+	"client-filtered": {remark, checkClient, "hid results from a client", "Grant its token read access. An instance needs both service:read and node:read.", ""},
+	"client-limited":  {suspicion, checkClient, "rejected requests that exceed a limit", "Make the client send less, or raise the limit.", logCommand},
+	"client-rejected": {suspicion, checkClient, "rejected connections of clients", "Fix the client's connection leak, or raise the limit that it has reached.", "ss -tnp"},
+	"client-failed":   {remark, checkClient, "returned errors to a client", "Correct the client's request, or the setting that the error names.", ""},
+	"dns-missing":     {remark, checkDNS, "answered NXDOMAIN", `Correct the name or the registration; "muster dns NAME" there explains the answer.`, ""},
+	"dns-refused":     {remark, checkDNS, "refused names outside its domain, because it has no recursors", "Set recursors, or correct the name or the domain setting.", ""},
+	"dns-failed":      {remark, checkDNS, "answered SERVFAIL", "Check the datacenter in the name, the DNS token and the servers.", ""},
+	"logged":          {remark, checkLog, "logs a warning repeatedly", "", ""},
+	"data-replaced":   {remark, checkServer, "now has the data of another cluster", "Unless that is intended, restore the right snapshot.", ""},
+
+	"no-listener":    {suspicion, checkRegistration, "publishes an instance as available, although nothing listens on its port", "Start or deregister the service, or correct its port. Give it a check of its own address and port.", "sudo ss -tulnp"},
+	"other-listener": {suspicion, checkRegistration, "publishes an instance whose process listens only on another address", "Bind the service to the published address, and aim its check there.", "sudo ss -tulnp"},
+	"check-target":   {remark, checkRegistration, "checks another address or port than it publishes", "Correct the check, or the address and port of the service.", ""},
+	"check-flaps":    {suspicion, checkRegistration, "has a flapping check", "Repair the service, or raise the check's TTL, timeout or failures_before_critical.", logCommand},
+	"orphan":         {remark, checkRegistration, "has an instance that seems orphaned, as nothing deregisters it", `Run "muster services deregister -id=ID" there. Register with a stable ID and deregister_critical_service_after.`, ""},
+	"dns-name":       {remark, checkRegistration, "has a service whose name is not a valid DNS label", "Use at most 63 letters, digits and hyphens.", ""},
+
+	"stray":          {warning, checkProcess, "runs outside muster.service and holds the data directory, so the unit cannot start", "Stop that process, give its files back to the user muster, and start the unit.", restartCommand},
+	"unit-disabled":  {remark, checkProcess, "will not start after a reboot, because muster.service is disabled", `Run "sudo systemctl enable muster" there.`, ""},
+	"binary":         {remark, checkProcess, "runs a binary that has since been replaced or deleted", "Restart the agent to finish the upgrade.", ""},
+	"crashed":        {suspicion, checkProcess, "crashed or was killed, and has restarted", "Its journal names the cause, such as the OOM killer, the watchdog or a signal.", logCommand},
+	"cpu-wait":       {remark, checkLimit, "is starved of CPU time", cpuFix, ""},
+	"resource":       {remark, checkLimit, "is near a limit of its host or unit", "Raise the limit, or reduce the load.", ""},
+	"ports-out":      {warning, checkLimit, "has no local address or port for new connections", "Stop the process that leaks connections, or widen net.ipv4.ip_local_port_range.", "ss -s"},
+	"port-blocked":   {remark, checkNetwork, "cannot connect to one of its own client ports", "Open the port for TCP in the host's firewall.", ""},
+	"resolver":       {remark, checkDNS, "has a name server in /etc/resolv.conf that does not listen on port 53", "Start a resolver there that forwards to the agent's DNS port.", ""},
+	"sync-slow":      {remark, checkDisk, "has a slow disk, which delays writes and can cause elections", "Move other I/O away, or use a faster disk.", ""},
+	"volatile":       {remark, checkDisk, "keeps its Raft data in memory or a temporary directory, so a restart can erase it", "Move data_dir to a persistent disk.", ""},
+	"risky":          {remark, checkSetting, "has a setting with side effects", "Change it unless that is intended.", ""},
+	"config-ignored": {remark, checkConfig, "ignores a part of its configuration", "", ""},
+	"token-api":      {remark, checkToken, "uses a token that was set through the API instead of its configuration", `Make the file and "muster acl set-agent-token" agree.`, ""},
 
 	"backup-old":     {warning, checkBackup, "has no recent backup", "The log of the backup job has the cause.", backupLogCommand},
 	"backup-timer":   {warning, checkBackup, "takes no backups, because muster-backup.timer is stopped or disabled", "Start the timer.", "sudo systemctl enable --now muster-backup.timer"},
@@ -97,6 +137,7 @@ var faultKinds = map[string]faultKind{
 }
 
 const (
+	cpuFix     = "Stop the processes that compete for its CPU, or raise its CPU quota or priority."
 	filesFix   = "Raise LimitNOFILE to 65536 or more, and look for clients that leak connections."
 	oneAtATime = "Restart servers one at a time, and only while all others are healthy."
 )
@@ -112,13 +153,35 @@ func (f *findings) checkFaults(r Report) {
 		if fault.Service != "" && !f.sees(acl.Service, fault.Service) {
 			continue
 		}
-		summary := fmt.Sprintf("Agent %s %s%s.", r.Node, kind.summary, f.detail(r.Node, fault.Detail))
-		if kind.severity == remark {
-			f.note(kind.check, "%s", summary)
+		summary := fmt.Sprintf("Agent %s %s%s.", r.Node, kind.summary, f.faultDetail(r.Node, fault))
+		if fault.severity() == remark {
+			f.note(kind.check, "%s", strings.TrimSpace(summary+" "+kind.fix))
 			continue
 		}
-		f.add(api.Finding{Severity: kind.severity, Check: kind.check, Node: r.Node, Service: fault.Service, Summary: summary, Fix: kind.fix, Command: kind.command})
+		f.add(api.Finding{Severity: fault.severity(), Check: kind.check, Node: r.Node, Service: fault.Service, Summary: summary, Fix: kind.fix, Command: kind.command})
 	}
+}
+
+func (f Fault) severity() api.Severity {
+	switch s := faultKinds[f.Kind].severity; {
+	case s != suspicion:
+		return s
+	case f.Confirmed:
+		return warning
+	}
+	return remark
+}
+
+// faultDetail formats the detail of a fault. The requests of other clients can name any data.
+func (f *findings) faultDetail(node string, fault Fault) string {
+	if (faultKinds[fault.Kind].check == checkClient || fault.Kind == "dns-missing" || fault.Kind == "dns-refused") && !f.readsAll() {
+		return " (the details require acl:write)"
+	}
+	text := strings.TrimSuffix(fault.Detail, ".")
+	if fault.Name != "" && f.view != nil {
+		text = strings.TrimSuffix(text+": "+whyMissing(f.view, f.datacenter, fault.Name), ": ")
+	}
+	return f.detail(node, text)
 }
 
 // detail formats text from an agent's log or configuration, if the caller could read those.

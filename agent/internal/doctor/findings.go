@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
 )
@@ -38,6 +39,10 @@ const (
 	checkDNS          = "dns"
 	checkBackup       = "backup"
 	checkShared       = "shared"
+	checkClient       = "client"
+	checkProcess      = "process"
+	checkSession      = "session"
+	checkLog          = "log"
 
 	// checkAgent stands for the checks that need an agent's report, and checkAll for any check.
 	checkAgent = "agent"
@@ -46,7 +51,7 @@ const (
 
 // checkOrder is the order of findings of equal severity: outages first.
 var checkOrder = []string{
-	checkQuorum, checkService, checkServer, checkJoin, checkNetwork, checkMember, checkSetting, checkToken, checkRegistration, checkShared, checkDisk,
+	checkQuorum, checkService, checkServer, checkJoin, checkNetwork, checkMember, checkSetting, checkToken, checkRegistration, checkShared, checkProcess, checkClient, checkDisk,
 	checkMemory, checkQuota, checkLimit, checkBridge, checkCertificate, checkConfig, checkDNS, checkBackup, checkClock, checkAudit, checkVersion, checkPort,
 }
 
@@ -54,22 +59,31 @@ var checkOrder = []string{
 type findings struct {
 	caller     *acl.Asker // nil if ACLs are disabled
 	datacenter string
-	examiner   string // empty if the caller may not know it
+	examiner   string      // empty if the caller may not know it
+	view       *state.View // nil on a client agent
 
 	mu        sync.Mutex
 	found     []api.Finding
 	unchecked []api.Unchecked
 	notes     []api.Note
+	noted     map[string]int // by check
 }
 
 // sees reports whether the caller may read a resource, and records it if not.
 func (f *findings) sees(r acl.Resource, name string) bool {
-	if f.caller == nil || f.caller.Decide(r, name, acl.Read).Allowed {
+	if f.mayRead(r, name) {
 		return true
 	}
 	f.skipFiltered()
 	return false
 }
+
+func (f *findings) mayRead(r acl.Resource, name string) bool {
+	return !lacks(f.caller, r, name, acl.Read)
+}
+
+// readsAll reports whether the caller may save a snapshot, and so read all data.
+func (f *findings) readsAll() bool { return !lacks(f.caller, acl.ACL, "", acl.Write) }
 
 func (f *findings) skipFiltered() {
 	f.skip(checkAll, "The token lacks node:read or service:read for some nodes or services, so they were not examined.")
@@ -95,7 +109,10 @@ func (f *findings) addOn(host string, finding api.Finding) {
 func (f *findings) note(check, format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.notes) < maxPerCheck {
+	if f.noted == nil {
+		f.noted = map[string]int{}
+	}
+	if f.noted[check]++; f.noted[check] <= maxNotes {
 		f.notes = append(f.notes, api.Note{Check: check, Text: fmt.Sprintf(format, args...)})
 	}
 }

@@ -48,8 +48,7 @@ func (f *findings) checkVanished(machine *state.Machine, members []gossip.Member
 }
 
 // checkFlapping reports the nodes that have failed repeatedly. Between two failures, all probes of them succeed.
-func (f *findings) checkFlapping(machine *state.Machine, now time.Time) {
-	records, _ := machine.History().Since(machine.History().Oldest())
+func (f *findings) checkFlapping(records []state.Record, now time.Time) {
 	failures := map[string]int{}
 	for _, r := range records {
 		for _, c := range r.Changes {

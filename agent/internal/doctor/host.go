@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
@@ -32,6 +33,12 @@ func (p *Prober) probeHost(ctx context.Context) []Fault {
 		next, faults = p.probeConfig()
 		job = findBackupJob("/", p.Started.DataDir, backupUnitStates)
 		faults = slices.Concat(faults, p.probeDataDir(), faultOf("cert-files", p.Certs.CheckFiles()), job.probe())
+		var network hostNetwork
+		if p.OnHost {
+			network = thisHost.network()
+			faults = slices.Concat(faults, thisHost.probeProcess(p.Started.DataDir), thisHost.probeResources(), thisHost.probeResolver(network))
+		}
+		faults = append(faults, p.probeInstances(ctx, network)...) // a registration holds its lock while it writes to the disk
 	}()
 	select {
 	case <-done:
@@ -70,6 +77,11 @@ func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
 	for _, text := range first(slices.DeleteFunc(slices.Clone(next.Warnings), isHarmless), maxNames) {
 		faults = append(faults, faultf("config-warning", "%s", text)...)
 	}
+	for _, text := range next.Warnings {
+		if isHarmless(text) && slices.ContainsFunc([]string{"is skipped", "only the last value", "ignored", "has no effect"}, func(sign string) bool { return strings.Contains(text, sign) }) {
+			faults = append(faults, faultf("config-ignored", "%s", text)...)
+		}
+	}
 	return next, faults
 }
 
@@ -94,7 +106,9 @@ func (p *Prober) probeDataDir() []Fault {
 	if p.Dir.Vanished() {
 		return faultf("data-gone", "%s", root)
 	}
+	began := time.Now()
 	err := writeProbe(root, p.Started.Server)
+	took := time.Since(began)
 	dirs := []string{filepath.Join(root, "services"), filepath.Join(root, "checks")}
 	if p.Started.Server && !p.Started.Dev {
 		dirs = append(dirs, p.Dir.Raft())
@@ -119,6 +133,10 @@ func (p *Prober) probeDataDir() []Fault {
 		return faultf("disk-low", "%d of %d MiB are free for %s", free>>20, total>>20, root)
 	case !p.Started.Server && p.Dir.HasServer():
 		return faultf("former-server", "%s", p.Dir.Raft())
+	case p.Started.Server && took > slowSync:
+		return faultf("sync-slow", "a synced write to %s took %v", root, took.Round(time.Millisecond))
+	case p.Started.Server && !p.Started.AdvertiseAddr.IsLoopback() && (inMemory(root) || strings.HasPrefix(root, "/tmp/")):
+		return faultf("volatile", "%s", root)
 	}
 	return nil
 }

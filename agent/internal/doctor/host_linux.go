@@ -38,3 +38,10 @@ func openFiles() (open, limit int64) {
 	}
 	return int64(len(entries)), limit
 }
+
+// inMemory reports whether a path is on a tmpfs.
+func inMemory(path string) bool {
+	const tmpfsMagic = 0x01021994
+	var s syscall.Statfs_t
+	return syscall.Statfs(path, &s) == nil && s.Type == tmpfsMagic
+}

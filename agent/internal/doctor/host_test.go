@@ -114,7 +114,7 @@ func TestIncidentsEnd(t *testing.T) {
 
 func TestWatchedMessagesExist(t *testing.T) {
 	var source strings.Builder
-	must(t, filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
+	must(t, filepath.WalkDir("../../..", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "doctor") {
 			return err
 		}
@@ -126,7 +126,7 @@ func TestWatchedMessagesExist(t *testing.T) {
 		if !strings.Contains(source.String(), `"`+w.message) {
 			t.Errorf("no message begins with %q", w.message)
 		}
-		if _, ok := faultKinds[w.kind]; !ok && w.kind != incidentJoin && w.kind != incidentRefusal {
+		if _, ok := faultKinds[w.kind]; !ok && !slices.Contains([]string{incidentJoin, incidentRefusal, incidentElected, incidentProbed}, w.kind) {
 			t.Errorf("the kind %q is unknown", w.kind)
 		}
 	}

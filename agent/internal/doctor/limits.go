@@ -76,3 +76,42 @@ const (
 	// tokenNotice is how long before its expiration one of an agent's tokens is reported.
 	tokenNotice = time.Hour
 )
+
+// Limits of what is remembered and read.
+const (
+	// maxPerKind is the number of subjects that an agent remembers for one kind of incident, and of notes of one kind in its report.
+	maxPerKind = 4
+	// maxNotes is the number of notes of one check that are listed.
+	maxNotes = 20
+	// sampleInterval is the least time between two records of similar failed requests.
+	sampleInterval = 100 * time.Millisecond
+	// maxInstances is the number of its instances that an agent examines. Each takes a pass over its checks.
+	maxInstances = 128
+	// maxRows is the number of instances, sessions and queries that are searched for leftovers.
+	maxRows = 50_000
+	// maxSockets and maxThreads limit the entries that are read from /proc.
+	maxSockets = 10_000
+	maxThreads = 256
+)
+
+// Thresholds of the notes.
+const (
+	// An incident is ongoing after minRepeats events over at least minDuration, the latest within ongoingWindow.
+	minRepeats    = 5
+	minDuration   = 10 * time.Second
+	ongoingWindow = 30 * time.Second
+	// An agent is starved if its threads wait for minCPUWait during its probes, and starvedRatio times as long as they run.
+	minCPUWait   = time.Second
+	starvedRatio = 20
+	// slowSync is the time for a synced write from which elections are at risk.
+	slowSync = 200 * time.Millisecond
+	// slowCheck is a long time for a dead instance to stay in use, and orphanAge for it to stay registered.
+	slowCheck = 5 * time.Minute
+	orphanAge = time.Hour
+	// manyWrites is a heavy load from one client within churnWindow.
+	manyWrites  = 500
+	churnWindow = time.Minute
+	// manySessions on one node, and manyLogEntries between snapshots, are far above ordinary use.
+	manySessions   = 100
+	manyLogEntries = 1_000_000
+)

@@ -131,3 +131,31 @@ func reachesNoServer(members []gossip.Member, links []Link) bool {
 		return m.IsServer() && m.Status == gossip.Alive && !slices.ContainsFunc(links, func(l Link) bool { return l.To == m.Name && l.RPC != "" })
 	})
 }
+
+// blameStalls returns the links without the packet loss that a stalled agent explains. Its own late pings are dropped, and those
+// to it count as a hang. An agent that still responds over TCP does not explain the loss of all packets.
+func blameStalls(links map[string][]Link, reports []Report) map[string][]Link {
+	hung, starved := map[string]bool{}, map[string]bool{}
+	for _, r := range reports {
+		starved[r.Node] = slices.ContainsFunc(r.Faults, func(f Fault) bool { return f.Kind == "cpu-wait" })
+	}
+	for from, list := range links {
+		for _, l := range list {
+			hung[l.To] = hung[l.To] || l.Gossip == gossip.PathHung && !starved[from]
+		}
+	}
+	out := map[string][]Link{}
+	for from, list := range links {
+		for _, l := range list {
+			late := l.Gossip == gossip.PathLossy || l.Gossip == gossip.PathSlow
+			switch lost := late || l.Gossip == gossip.PathNoUDP; {
+			case lost && hung[l.To], late && starved[l.To]:
+				l.Gossip = gossip.PathHung
+			case lost && hung[from], late && starved[from]:
+				l.Gossip = gossip.PathWorks
+			}
+			out[from] = append(out[from], l)
+		}
+	}
+	return out
+}

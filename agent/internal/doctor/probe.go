@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -47,6 +46,10 @@ type Prober struct {
 
 	// HadAddress is set if the advertised address belonged to the host at the start; see [IsLocal].
 	HadAddress bool
+	// OnHost is set unless the agent's network is simulated.
+	OnHost bool
+	// Restarts are the latest starts that followed a crash.
+	Restarts []time.Time
 
 	reading atomic.Bool // set while the files are examined
 }
@@ -57,8 +60,13 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	defer cancel()
 	members, files := p.Members.Members(), probeOpenFiles(p.Started.Server)
 	outOfFiles := len(files) > 0 && files[0].Kind == "files-out"
-	var own, port, recursors, secrets []Fault
+	var own, port, listeners, cpu, recursors, secrets []Fault
 	var probes sync.WaitGroup
+	var before cpuTimes
+	if p.OnHost {
+		before = thisHost.cpuTimes()
+		probes.Go(func() { listeners = probeListeners(ctx, p.Sockets.ClientPorts()) })
+	}
 	if p.probesNetwork() {
 		probes.Go(func() { r.Links = p.probeLinks(ctx, members) })
 		probes.Go(func() { recursors = p.probeRecursors(ctx) })
@@ -68,11 +76,15 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	probes.Go(func() { secrets = p.probeTokens(ctx, &r.Tokens) })
 	probes.Wait()
 	if outOfFiles {
-		r.Links, own, port, recursors = nil, nil, nil, nil // they fail for that reason
+		r.Links, own, port, listeners, recursors = nil, nil, nil, nil, nil // they fail for that reason
+	} else if p.OnHost {
+		cpu = thisHost.cpuTimes().faultsSince(before)
 	}
 
 	logged, refusals, joinError := p.Incidents.recent()
-	r.Faults = slices.Concat(files, own, port, recursors, logged, p.probeConnections(), secrets, p.probeAddresses(), p.probeHostNames())
+	r.Faults = slices.Concat(files, cpu, crashFaults(p.Restarts), own, port, listeners, recursors, logged, p.probeConnections(), secrets,
+		p.probeAddresses(), p.probeHostNames(), riskySettings(p.Running()))
+	r.Elections = p.Incidents.elections()
 	if r.JoinError = p.joinError(members, joinError); r.JoinError == "" { // otherwise it has refused the cluster
 		r.Refusals = refusals
 	}
@@ -206,13 +218,4 @@ func (p *Prober) sources(members []gossip.Member) map[string]netip.Addr {
 		}
 	}
 	return odd
-}
-
-// IsLocal reports whether an address belongs to this host, or that is unknown.
-func IsLocal(addr netip.Addr) bool {
-	own, err := net.InterfaceAddrs()
-	return err != nil || addr.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
-		prefix, _ := netip.ParsePrefix(a.String())
-		return prefix.Addr() == addr
-	})
 }

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -51,6 +52,8 @@ type Report struct {
 	Translated bool `json:"-"`
 	// Sources has the addresses from which members connect to a server, if they advertise others.
 	Sources map[string]netip.Addr `json:",omitempty"`
+	// Elections is the number of elections that a server has won recently.
+	Elections int `json:",omitempty"`
 	// Saves are the times of the latest snapshots that were saved through the agent.
 	Saves []time.Time `json:",omitempty"`
 	// Shared has the first of SharedOwnCount instances.
@@ -71,10 +74,29 @@ func (r *Report) trim() {
 	for i, own := range r.Shared.Own {
 		r.Shared.Own[i] = sharednode.OwnInstance{ID: shorten(own.ID), Service: shorten(own.Service), Reason: shorten(own.Reason)}
 	}
-	r.Faults = first(r.Faults, maxFaults)
+	r.Faults = mostUrgent(r.Faults)
 	for i, fault := range r.Faults {
 		r.Faults[i].Detail = shorten(fault.Detail)
 	}
+	for ; len(r.Faults) > 0; r.Faults = r.Faults[:len(r.Faults)-1] { // escapes can multiply the size of a client's text
+		if body, _ := json.Marshal(r.Faults); len(body) <= maxReportBytes/3 {
+			break
+		}
+	}
+}
+
+// mostUrgent returns at most maxFaults faults. Notes displace no finding, and those of one kind not all others.
+func mostUrgent(faults []Fault) []Fault {
+	var found, notes []Fault
+	counts := map[string]int{}
+	for _, f := range faults {
+		if f.severity() != remark {
+			found = append(found, f)
+		} else if counts[f.Kind]++; counts[f.Kind] <= maxPerKind {
+			notes = append(notes, f)
+		}
+	}
+	return first(append(found, notes...), maxFaults)
 }
 
 // checkAgents reports the faults of all live members.
@@ -111,9 +133,10 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 	}
 	f.checkSettings(visible)
 	f.checkSaves(visible)
+	f.checkElections(visible)
 	f.checkRefusals(members, refusals)
 	f.checkAdvertised(members, s.tested, visible)
-	f.checkSilent(members, silent, s.links, f.checkLinks(members, s.links))
+	f.checkSilent(members, silent, s.links, f.checkLinks(members, blameStalls(s.links, visible)))
 }
 
 // checkSilent reports the live members whose reports did not arrive, unless another finding explains that.

@@ -9,9 +9,11 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/membership"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -148,6 +150,19 @@ func (f *findings) checkServers(r raftState) {
 		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkQuorum,
 			Summary: fmt.Sprintf("The cluster tolerates no server failure: %s.", count),
 			Fix:     "Run three or five servers. Start each new one, and join it.", Command: "muster join ADDRESS"})
+	case voters%2 == 0:
+		f.note(checkQuorum, "The cluster has %d voters, which tolerate no more failures than %d. Run an odd number of servers.", voters, voters-1)
+	}
+}
+
+// checkAutopilot notes the settings that keep servers from being promoted or removed.
+func (f *findings) checkAutopilot(c state.AutopilotConfig) {
+	const fix = `"muster operator autopilot set-config" changes that.`
+	if !c.CleanupDeadServers {
+		f.note(checkServer, "Autopilot's CleanupDeadServers is off, so replaced servers keep counting towards the quorum. %s", fix)
+	}
+	if c.ServerStabilizationTime > time.Minute {
+		f.note(checkServer, "Autopilot's ServerStabilizationTime keeps a new server from voting for %v. %s", c.ServerStabilizationTime, fix)
 	}
 }
 

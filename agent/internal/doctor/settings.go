@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -34,6 +35,13 @@ var agreements = map[string]struct {
 	"dns_config.allow_stale":                  {severity: remark},
 	"dns_config.service_ttl":                  {severity: remark},
 	"acl.down_policy":                         {severity: remark},
+	"alt_domain":                              {severity: remark},
+	"ports.http":                              {severity: remark},
+	"shared_node":                             {severity: remark},
+	"the etcd port":                           {severity: remark},
+	"the ZooKeeper port":                      {severity: remark},
+	"the HTTPS port":                          {severity: remark},
+	"dns_config.udp_answer_limit":             {severity: remark},
 	"bootstrap_expect":                        {severity: remark},
 }
 
@@ -44,14 +52,14 @@ func settingsOf(c, running *config.Config, keyDigests []string) map[string]strin
 		"acl.enabled": c.ACL.Enabled, "domain": c.Domain, "tls.internal_rpc.verify_outgoing": tls.VerifyOutgoing,
 		"gossip_lan.probe_interval": c.GossipLAN.ProbeInterval, "gossip_lan.probe_timeout": c.GossipLAN.ProbeTimeout,
 		"dns_config.only_passing": dns.OnlyPassing, "dns_config.allow_stale": dns.AllowStale, "recursors": dns.RecursorHosts,
-		"dns_config.service_ttl": strings.TrimPrefix(fmt.Sprint(dns.ServiceTTL), "map"),
+		"dns_config.service_ttl": strings.TrimPrefix(fmt.Sprint(dns.ServiceTTL), "map"), "dns_config.udp_answer_limit": dns.UDPAnswerLimit, "alt_domain": cmp.Or(c.AltDomain, "unset"),
 	}
 	add := func(applies bool, more map[string]any) {
 		if applies {
 			maps.Copy(values, more)
 		}
 	}
-	add(!c.AdvertiseAddr.IsLoopback(), map[string]any{"ports.dns": c.Ports.DNS}) // agents on one host need different ports
+	add(!c.AdvertiseAddr.IsLoopback(), map[string]any{"ports.dns": c.Ports.DNS, "ports.http": c.Ports.HTTP}) // agents on one host need different ports
 	add(tls.VerifyOutgoing && !c.TLS.AutoEncrypt, map[string]any{"tls.internal_rpc.verify_server_hostname": tls.ServerName != ""})
 	add(c.ACL.Enabled, map[string]any{"acl.default_policy": map[bool]string{true: "allow", false: "deny"}[c.ACL.Open], "acl.down_policy": c.ACL.DownPolicy})
 	add(c.BootstrapExpect > 1, map[string]any{"bootstrap_expect": c.BootstrapExpect})
@@ -62,6 +70,9 @@ func settingsOf(c, running *config.Config, keyDigests []string) map[string]strin
 		"limits.kv_max_value_size": c.KVMaxValueSize, "limits.txn_max_req_len": c.TxnMaxReqLen, "limits.request_limits.mode": running.RequestLimitsMode,
 		"etcd.quota_bytes": running.Etcd.QuotaBytes, "zookeeper.quota_bytes": running.ZooKeeper.QuotaBytes,
 	})
+	add(c.Server, map[string]any{
+		"shared_node": cmp.Or(running.SharedNode, "unset"), "the HTTPS port": reach(c.HTTPSAddrs), "the etcd port": reach(c.Etcd.Addrs), "the ZooKeeper port": reach(c.ZooKeeper.Addrs),
+	})
 	if len(keyDigests) > 0 {
 		add(true, map[string]any{primaryKey: keyDigests[0], installedKeys: slices.Sorted(slices.Values(keyDigests)), "encrypt_verify_outgoing": c.EncryptVerifyOutgoing})
 	}
@@ -70,6 +81,18 @@ func settingsOf(c, running *config.Config, keyDigests []string) map[string]strin
 		out[key] = shorten(fmt.Sprint(value))
 	}
 	return out
+}
+
+// reach describes which clients can connect to listeners.
+func reach(addrs []string) string {
+	text := "disabled"
+	for _, addr := range addrs {
+		if at, err := netip.ParseAddrPort(addr); err == nil && !at.Addr().IsLoopback() {
+			return fmt.Sprint(at.Port())
+		}
+		text = "bound only to loopback"
+	}
+	return text
 }
 
 // checkSettings names the agents whose settings differ from the safe value, or else from the most common one.
@@ -108,7 +131,7 @@ func (f *findings) addDifference(key string, nodes []string, summary string) {
 	case key == primaryKey || key == installedKeys:
 		out.Fix, out.Command = "Finish the key rotation: install and use the new key, then remove the old one. The values above are digests.", "muster keyring -list"
 	case known && a.severity == remark:
-		f.note(checkSetting, "%s", summary)
+		f.note(checkSetting, "%s Unless that is intended, use the same value everywhere.", summary)
 		return
 	case known:
 		out.Severity, out.Fix = a.severity, a.effect+" "+out.Fix

@@ -61,6 +61,16 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 			faults = append(faults, faultf("token-expires", "acl.tokens.%s, at %s", key, time.Unix(0, token.ExpiresAt).UTC().Format(time.RFC3339))...)
 		}
 	}
+	configured := p.Running().ACL
+	for key, token := range map[string]string{"agent": p.Tokens.Agent(), "dns": p.Tokens.DNS(), "default": p.Tokens.Default()} {
+		switch inFile := configured.Tokens[key]; {
+		case token == inFile, inFile == "" && key != "default" && token == p.Tokens.Default():
+		case !configured.PersistTokens:
+			faults = append(faults, faultf("token-api", "acl.tokens.%s, which a restart loses without acl.enable_token_persistence", key)...)
+		case inFile != "":
+			faults = append(faults, faultf("token-api", "acl.tokens.%s", key)...)
+		}
+	}
 	if out.DNSBlind {
 		dns = nil
 	}

@@ -5,11 +5,12 @@ import { moment, useHeard, useRead } from './live.js';
 import { Cards, Problem, Status } from './parts.js';
 import { link } from './route.js';
 
-const interval = 30_000; // between examinations, because each one contacts every agent
+// Each examination contacts every agent, so an open overview waits a second per node, and at least 30.
+const interval = (nodes) => 1000 * Math.max(30, nodes);
 
 // useDoctor returns the latest report, and a function that requests a new one. It is not offered
 // for a point in time, without operator:read, or by an agent that lacks the endpoint.
-export function useDoctor() {
+export function useDoctor(nodes = 0) {
   const { at } = useHeard(moment);
   const [round, set] = useState(0);
   const { value, error, version } = useRead(!at && '/v1/operator/doctor', round);
@@ -18,9 +19,9 @@ export function useDoctor() {
   const refresh = () => !busy && set(round + 1);
   useEffect(() => {
     if (!offered || busy) return undefined;
-    const timer = setTimeout(refresh, interval);
+    const timer = setTimeout(refresh, interval(nodes));
     return () => clearTimeout(timer);
-  }, [offered, busy, round]);
+  }, [offered, busy, round, nodes > 0]);
   return { value, error, offered, busy, refresh };
 }
 

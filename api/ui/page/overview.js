@@ -58,7 +58,7 @@ function headline(outages, others) {
 
 export function Overview({ summary }) {
   const { value, index } = summary;
-  const doctor = useDoctor();
+  const doctor = useDoctor(value?.Nodes.length);
   const { quorum, outages, unlisted, others, degraded, nodes } = useMemo(() => arrange(value, summary.error, doctor.value?.Findings), [value, summary.error, doctor.value]);
   const [failing, error] = useFailing(outages.length + degraded.length + nodes.length > 0, index);
   const back = html`<a class="back" href=${link('services')}>All services</a>`;

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"os/exec"
@@ -120,7 +121,12 @@ func (r *doctorRunner) explain(err error) error {
 		return fmt.Errorf("the agent at %s runs a version before 0.4; use an upgraded agent", r.connection.ServerAddress())
 	}
 	if err = fmt.Errorf("cannot examine the datacenter: %w", err); cli.IsUnreachable(err) {
-		return cli.WithAdvice(err, cli.NoAgentAdvice()+cmp.Or(r.lastLog(), stoppedAgentAdvice))
+		return cli.WithAdvice(err, cli.NoAgentAdvice()+cmp.Or(r.unitAdvice()+r.lastLog(), stoppedAgentAdvice))
+	}
+	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
+		if advice := r.unitAdvice(); advice != "" {
+			return cli.WithAdvice(err, advice)
+		}
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
@@ -25,4 +26,27 @@ func TestDoctor(t *testing.T) {
 		{name: "denied", line: "doctor", words: 1, responses: map[string]clitest.Response{"GET /v1/operator/doctor": {Status: 403, Body: "Permission denied"}},
 			want: clitest.Want{Code: 2, Err: "cannot examine the datacenter"}},
 	})
+}
+
+func TestDoctorExplainsTheUnit(t *testing.T) {
+	for _, c := range []struct{ key, value, status, want string }{
+		{"LoadState", "not-found", "", ""},
+		{"LoadState", "masked", "", "is masked"},
+		{"LoadState", "bad-setting", "", "invalid unit file"},
+		{"FreezerState", "frozen", "", "is frozen"},
+		{"ActiveState", "active", "State:\tT (stopped)", "was suspended"},
+		{"ActiveState", "active", "State:\tS (sleeping)", "is running"},
+		{"ActiveState", "activating", "", "fails to start"},
+		{"Result", "oom-kill", "", "lack of memory"},
+		{"Result", "watchdog", "", "WatchdogSec"},
+		{"Result", "signal", "", "killed by signal"},
+		{"UnitFileState", "disabled", "", "does not start at boot"},
+		{"UnitFileState", "enabled", "", "told to leave"},
+	} {
+		unit := map[string]string{"LoadState": "loaded", "ActiveState": "inactive", "Result": "success"}
+		unit[c.key] = c.value
+		if got := explainUnit(unit, c.status); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
 }

@@ -1,0 +1,23 @@
+package datadir
+
+import (
+	"encoding/json"
+	"io"
+	"time"
+)
+
+// RecordStart adds this start to the lock file, which [Dir.Close] empties. It returns the latest starts that followed a
+// crash. The record serves only diagnosis, so it is not synced and errors are ignored. A nil Dir records nothing.
+func (d *Dir) RecordStart(now time.Time) (restarts []time.Time) {
+	if d == nil || d.lock == nil {
+		return nil
+	}
+	var starts []time.Time
+	if json.NewDecoder(io.NewSectionReader(d.lock, 0, maxStartBytes)).Decode(&starts) != nil {
+		starts = nil
+	}
+	starts = append(starts[max(len(starts)-maxRestarts, 0):], now)
+	text, _ := json.Marshal(starts)
+	_, _ = d.lock.WriteAt(text, 0)
+	return starts[1:]
+}

@@ -1,0 +1,28 @@
+package doctor
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+
+	"github.com/muster-sd/muster/agent/config"
+)
+
+// riskySettings lists the valid settings whose side effects are often taken for faults.
+func riskySettings(c *config.Config) (faults []Fault) {
+	add := func(applies bool, format string, args ...any) {
+		if applies && !c.Dev {
+			faults = append(faults, faultf("risky", format, args...)...)
+		}
+	}
+	ttl := slices.Max(append(slices.Collect(maps.Values(c.DNS.ServiceTTL)), 0))
+	add(ttl >= slowCheck, "dns_config.service_ttl lets resolvers return failed instances for %v", ttl)
+	add(!c.DNS.AllowStale, "dns_config.allow_stale = false makes DNS depend on the leader")
+	add(c.DNS.ARecordLimit > 0, "dns_config.a_record_limit = %d omits the other instances from each answer", c.DNS.ARecordLimit)
+	add(c.Server && c.LeaveOnTerminate, "leave_on_terminate removes this server from Raft whenever it stops")
+	add(c.Server && c.RaftSnapshotThreshold >= manyLogEntries, "raft_snapshot_threshold = %d lets the Raft log grow", c.RaftSnapshotThreshold)
+	add(c.EnableScriptChecks, "enable_script_checks lets API clients run commands, unlike enable_local_script_checks")
+	add(c.LogLevel <= slog.LevelDebug, "log_level is debug or trace, which logs every request and can fill the disk")
+	add(!c.Server && len(c.RetryJoin) == 0 && !c.AdvertiseAddr.IsLoopback(), "retry_join is empty, so the agent may not rejoin after a restart")
+	return faults
+}

@@ -1,0 +1,112 @@
+package doctor
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+)
+
+// hostNetwork is what the kernel tells about the host's sockets. Reading it opens no connection.
+type hostNetwork struct {
+	// bound has the addresses of the TCP listeners and UDP sockets by port. It is nil if they are unknown.
+	bound map[int][]netip.Addr
+	own   []netip.Addr
+	// forwards is set if NAT may lead a port without a listener to a container.
+	forwards bool
+}
+
+func (n hostNetwork) isOwn(a netip.Addr) bool {
+	return a.IsLoopback() || a.IsUnspecified() || slices.Contains(n.own, a)
+}
+
+func (n hostNetwork) listens(a netip.Addr, port int) bool {
+	return slices.ContainsFunc(n.bound[port], func(b netip.Addr) bool { return b == a || b.IsUnspecified() })
+}
+
+// network reads the socket tables of Linux.
+func (h hostFiles) network() hostNetwork {
+	n := hostNetwork{bound: map[int][]netip.Addr{}, own: ownAddresses(), forwards: h.read("/proc/sys/net/ipv4/ip_forward") != "0"}
+	for _, table := range []string{"tcp", "tcp6", "udp", "udp6"} {
+		if err := h.readSockets(table, n.bound); err != nil && (table == "tcp" || !errors.Is(err, os.ErrNotExist)) {
+			n.bound = nil
+			break
+		}
+	}
+	return n
+}
+
+func (h hostFiles) readSockets(table string, bound map[int][]netip.Addr) error {
+	const listening = "0A"
+	file, err := os.Open(string(h) + "/proc/net/" + table)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	lines := bufio.NewScanner(file)
+	lines.Scan() // the heading
+	for count := 0; lines.Scan(); count++ {
+		fields := strings.Fields(lines.Text())
+		if len(fields) < 4 || count == maxSockets {
+			return errors.ErrUnsupported
+		}
+		if strings.HasPrefix(table, "tcp") && fields[3] != listening { // the kernel lists listeners first
+			break
+		}
+		host, digits, _ := strings.Cut(fields[1], ":")
+		raw, _ := hex.DecodeString(host)
+		for word := raw; len(word) >= 4; word = word[4:] {
+			binary.NativeEndian.PutUint32(word, binary.BigEndian.Uint32(word))
+		}
+		addr, _ := netip.AddrFromSlice(raw)
+		port, _ := strconv.ParseUint(digits, 16, 16)
+		bound[int(port)] = append(bound[int(port)], addr.Unmap())
+	}
+	return lines.Err()
+}
+
+// ownAddresses returns the addresses of the host's interfaces, or nil if they are unknown.
+func ownAddresses() (own []netip.Addr) {
+	all, _ := net.InterfaceAddrs()
+	for _, a := range all {
+		prefix, _ := netip.ParsePrefix(a.String())
+		own = append(own, prefix.Addr())
+	}
+	return own
+}
+
+// IsLocal reports whether an address belongs to this host, or that is unknown.
+func IsLocal(addr netip.Addr) bool {
+	own := ownAddresses()
+	return own == nil || addr.IsLoopback() || slices.Contains(own, addr)
+}
+
+// probeListeners connects to the agent's own client ports through the host's firewall.
+func probeListeners(ctx context.Context, addrs []net.Addr) []Fault {
+	faults := make([][]Fault, len(addrs))
+	var probes sync.WaitGroup
+	for i, at := range addrs {
+		probes.Go(func() {
+			conn, err := new(net.Dialer).DialContext(ctx, at.Network(), at.String())
+			switch {
+			case err == nil:
+				_ = conn.Close()
+			case errors.Is(err, syscall.EADDRNOTAVAIL):
+				faults[i] = faultOf("ports-out", err)
+			default:
+				faults[i] = faultOf("port-blocked", err)
+			}
+		})
+	}
+	probes.Wait()
+	return slices.Concat(faults...)
+}
