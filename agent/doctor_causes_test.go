@@ -143,6 +143,7 @@ func TestDoctorNotesWhatClientsDo(t *testing.T) {
 			{repeat(500, "/v1/kv/private/hot", "%d"), "Heavy write load"},
 			{put("/v1/agent/token/dns", `{"Token": "`+operator+`"}`), "acl.tokens.dns, which a restart loses"},
 			{put("/v1/operator/autopilot/configuration", `{"CleanupDeadServers": false, "LastContactThreshold": "1s", "MaxTrailingLogs": 250}`), "CleanupDeadServers is off"},
+			{put("/v1/agent/token/default", `{"Token": "`+grant(t, a, 2, `key_prefix "" { policy = "read" }`)+`"}`), "access to all keys"},
 			{put("/v1/agent/maintenance?enable=true", ""), "is in maintenance mode"},
 		} {
 			before := send("GET", "/v1/operator/doctor", "")

@@ -73,7 +73,11 @@ func TestInstances(t *testing.T) {
 			all = append(all, instance{local.InstanceState{Service: &catalog.Service{Name: "web", Port: 80}}, own})
 		}
 		bound := map[int][]netip.Addr{80: {netip.IPv6Unspecified()}, 81: {netip.MustParseAddr("127.0.0.1")}}
-		expectKinds(t, name, instanceFaults(all, hostNetwork{bound, []netip.Addr{own}, c.forwards}), c.want)
+		expectKinds(t, name, instanceFaults(all, own, hostNetwork{bound, []netip.Addr{own}, c.forwards}), c.want)
+	}
+	inside := instance{local.InstanceState{Service: new(catalog.Service)}, netip.MustParseAddr("172.17.0.2")}
+	for advertised, want := range map[netip.Addr]string{own: "container", inside.addr: ""} {
+		expectKinds(t, advertised.String(), instanceFaults([]instance{inside}, advertised, hostNetwork{}), want)
 	}
 }
 
@@ -85,6 +89,8 @@ func TestHostFiles(t *testing.T) {
 		files
 		want string
 	}{
+		"forwarder":            {files{"/etc/dnsmasq.d/a": "server=/consul/127.0.0.53#53", "/proc/net/tcp": stub}, ""},
+		"forwarder, no port":   {files{"/etc/systemd/resolved.conf": "DNS=127.0.0.1\nDomains=~consul", "/proc/net/tcp": stub}, "forwarder"},
 		"not Linux":            {nil, ""},
 		"in the unit":          {files{group: "0::/muster.service", systemd: "", enabledUnit: ""}, ""},
 		"own unit":             {files{group: "0::/other.service", systemd: ""}, ""},
@@ -103,7 +109,8 @@ func TestHostFiles(t *testing.T) {
 		for path, text := range c.files {
 			write(t, string(h)+path, text)
 		}
-		expectKinds(t, name, slices.Concat(h.probeProcess(packageDataDir), h.probeResources(), h.probeResolver(h.network()), h.cpuTimes().faultsSince(cpuTimes{})), c.want)
+		expectKinds(t, name, slices.Concat(h.probeProcess(packageDataDir), h.probeResources(), h.probeResolver(h.network()),
+			h.probeForwarders(h.network(), "consul."), h.cpuTimes().faultsSince(cpuTimes{})), c.want)
 	}
 }
 

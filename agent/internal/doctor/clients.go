@@ -17,6 +17,9 @@ func (in *Incidents) HTTPFailed(r *http.Request, route string, status int, reaso
 	if r.RemoteAddr == "" || r.Context().Err() != nil || route == "/v1/operator/doctor" { // the agent itself has no address
 		return
 	}
+	if r.Header.Get("Sec-Fetch-Site") == "same-origin" { // the Web UI shows its own errors
+		return
+	}
 	kind, path := "client-failed", r.URL.Path
 	switch status {
 	case http.StatusOK:

@@ -113,6 +113,7 @@ var faultKinds = map[string]faultKind{
 	"check-target":   {remark, checkRegistration, "checks another address or port than it publishes", "Correct the check, or the address and port of the service.", ""},
 	"check-flaps":    {suspicion, checkRegistration, "has a flapping check", "Repair the service, or raise the check's TTL, timeout or failures_before_critical.", logCommand},
 	"orphan":         {remark, checkRegistration, "has an instance that seems orphaned, as nothing deregisters it", `Run "muster services deregister -id=ID" there. Register with a stable ID and deregister_critical_service_after.`, ""},
+	"container":      {remark, checkRegistration, "publishes an address of Docker's default bridge, which other hosts cannot reach", "Register the host's address and the published port.", ""},
 	"dns-name":       {remark, checkRegistration, "has a service whose name is not a valid DNS label", "Use at most 63 letters, digits and hyphens.", ""},
 
 	"stray":          {warning, checkProcess, "runs outside muster.service and holds the data directory, so the unit cannot start", "Stop that process, give its files back to the user muster, and start the unit.", restartCommand},
@@ -124,6 +125,7 @@ var faultKinds = map[string]faultKind{
 	"ports-out":      {warning, checkLimit, "has no local address or port for new connections", "Stop the process that leaks connections, or widen net.ipv4.ip_local_port_range.", "ss -s"},
 	"port-blocked":   {remark, checkNetwork, "cannot connect to one of its own client ports", "Open the port for TCP in the host's firewall.", ""},
 	"resolver":       {remark, checkDNS, "has a name server in /etc/resolv.conf that does not listen on port 53", "Start a resolver there that forwards to the agent's DNS port.", ""},
+	"forwarder":      {remark, checkDNS, "has a resolver that forwards its domain to a port where nothing listens", "Name the agent's DNS address and port there.", ""},
 	"sync-slow":      {remark, checkDisk, "has a slow disk, which delays writes and can cause elections", "Move other I/O away, or use a faster disk.", ""},
 	"volatile":       {remark, checkDisk, "keeps its Raft data in memory or a temporary directory, so a restart can erase it", "Move data_dir to a persistent disk.", ""},
 	"risky":          {remark, checkSetting, "has a setting with side effects", "Change it unless that is intended.", ""},

@@ -36,7 +36,8 @@ func (p *Prober) probeHost(ctx context.Context) []Fault {
 		var network hostNetwork
 		if p.OnHost {
 			network = thisHost.network()
-			faults = slices.Concat(faults, thisHost.probeProcess(p.Started.DataDir), thisHost.probeResources(), thisHost.probeResolver(network))
+			faults = slices.Concat(faults, thisHost.probeProcess(p.Started.DataDir), thisHost.probeResources(),
+				thisHost.probeResolver(network), thisHost.probeForwarders(network, p.Started.Domain))
 		}
 		faults = append(faults, p.probeInstances(ctx, network)...) // a registration holds its lock while it writes to the disk
 	}()

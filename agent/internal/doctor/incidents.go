@@ -178,7 +178,7 @@ func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join string) 
 			case kind == incidentJoin:
 				join = i.text
 			case kind == incidentElected, !i.isRecent():
-			case kind != "logged" || i.count > 1 && time.Since(i.at) < 2*ongoingWindow:
+			case kind != "logged" || i.at.Sub(i.began) >= minDuration && time.Since(i.at) < 2*ongoingWindow:
 				faults = append(faults, i.fault(kind))
 			}
 		}

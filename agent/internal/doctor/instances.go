@@ -37,10 +37,11 @@ func (p *Prober) probeInstances(ctx context.Context, n hostNetwork) []Fault {
 			all = append(all, instance{state, addr.Unmap()})
 		}
 	}
-	return instanceFaults(all, n)
+	return instanceFaults(all, p.Members.Addr().Addr(), n)
 }
 
-func instanceFaults(all []instance, n hostNetwork) (faults []Fault) {
+func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (faults []Fault) {
+	bridge := netip.MustParsePrefix("172.17.0.0/16")
 	for _, in := range all {
 		replaced := slices.ContainsFunc(all, func(other instance) bool { return other.Service.Name == in.Service.Name && other.passes() })
 		own := in.listenerFaults(n)
@@ -49,6 +50,9 @@ func instanceFaults(all []instance, n hostNetwork) (faults []Fault) {
 		}
 		if name := in.Service.Name; !in.FromFile && (strings.ContainsAny(name, ". /:") || len(name) > config.MaxLabel) { // files have a warning
 			own = append(own, faultf("dns-name", "is named %q", name)...)
+		}
+		if bridge.Contains(in.addr) && !bridge.Contains(advertised) && !advertised.IsLoopback() {
+			own = append(own, faultf("container", "at %s", in.addr)...)
 		}
 		for _, fault := range own {
 			fault.Service, fault.Detail = in.Service.Name, in.Service.ID+" "+fault.Detail

@@ -89,6 +89,10 @@ const (
 	maxInstances = 128
 	// maxRows is the number of instances, sessions and queries that are searched for leftovers.
 	maxRows = 50_000
+	// maxForwarders is the number of files that are read in a resolver's configuration directory.
+	maxForwarders = 16
+	// maxFileBytes is how much of a system file is read.
+	maxFileBytes = 64 << 10
 	// maxSockets and maxThreads limit the entries that are read from /proc.
 	maxSockets = 10_000
 	maxThreads = 256

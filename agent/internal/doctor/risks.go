@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/agent/config"
 )
@@ -24,5 +25,9 @@ func riskySettings(c *config.Config) (faults []Fault) {
 	add(c.EnableScriptChecks, "enable_script_checks lets API clients run commands, unlike enable_local_script_checks")
 	add(c.LogLevel <= slog.LevelDebug, "log_level is debug or trace, which logs every request and can fill the disk")
 	add(!c.Server && len(c.RetryJoin) == 0 && !c.AdvertiseAddr.IsLoopback(), "retry_join is empty, so the agent may not rejoin after a restart")
+	for _, text := range c.Etcd.ClientURLs {
+		local := strings.Contains(text, "//localhost:") || strings.Contains(text, "//127.") || strings.Contains(text, "//0.0.0.0")
+		add(local && !c.AdvertiseAddr.IsLoopback(), "it advertises the etcd URL %s, which clients on other hosts cannot use", text)
+	}
 	return faults
 }

@@ -37,7 +37,6 @@ var agreements = map[string]struct {
 	"acl.down_policy":                         {severity: remark},
 	"alt_domain":                              {severity: remark},
 	"ports.http":                              {severity: remark},
-	"shared_node":                             {severity: remark},
 	"the etcd port":                           {severity: remark},
 	"the ZooKeeper port":                      {severity: remark},
 	"the HTTPS port":                          {severity: remark},
@@ -71,7 +70,7 @@ func settingsOf(c, running *config.Config, keyDigests []string) map[string]strin
 		"etcd.quota_bytes": running.Etcd.QuotaBytes, "zookeeper.quota_bytes": running.ZooKeeper.QuotaBytes,
 	})
 	add(c.Server, map[string]any{
-		"shared_node": cmp.Or(running.SharedNode, "unset"), "the HTTPS port": reach(c.HTTPSAddrs), "the etcd port": reach(c.Etcd.Addrs), "the ZooKeeper port": reach(c.ZooKeeper.Addrs),
+		"the HTTPS port": reach(c.HTTPSAddrs), "the etcd port": reach(c.Etcd.Addrs), "the ZooKeeper port": reach(c.ZooKeeper.Addrs),
 	})
 	if len(keyDigests) > 0 {
 		add(true, map[string]any{primaryKey: keyDigests[0], installedKeys: slices.Sorted(slices.Values(keyDigests)), "encrypt_verify_outgoing": c.EncryptVerifyOutgoing})

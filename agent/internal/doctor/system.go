@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -18,7 +19,12 @@ type hostFiles string
 const thisHost hostFiles = ""
 
 func (h hostFiles) read(path string) string {
-	text, _ := os.ReadFile(string(h) + path)
+	file, err := os.Open(string(h) + path)
+	if err != nil {
+		return ""
+	}
+	defer file.Close()
+	text, _ := io.ReadAll(io.LimitReader(file, maxFileBytes))
 	return strings.TrimSpace(string(text))
 }
 
@@ -91,6 +97,28 @@ func (h hostFiles) probeResolver(n hostNetwork) []Fault {
 		return faultf("resolver", "nameserver %s", server)
 	}
 	return nil
+}
+
+// probeForwarders finds a configuration of dnsmasq or systemd-resolved that sends the agent's domain to an unused port of this host.
+func (h hostFiles) probeForwarders(n hostNetwork, domain string) (faults []Fault) {
+	domain = strings.Trim(domain, ".")
+	for _, pattern := range []string{"/etc/dnsmasq.conf", "/etc/dnsmasq.d/*", "/etc/systemd/resolved.conf", "/etc/systemd/resolved.conf.d/*.conf"} {
+		paths, _ := filepath.Glob(string(h) + pattern)
+		for _, path := range first(paths, maxForwarders) {
+			server := thisHost.word(path, "server=/"+domain+"/")
+			if strings.Trim(thisHost.word(path, "Domains="), "~.") == domain {
+				server = thisHost.word(path, "DNS=")
+			}
+			at, err := netip.ParseAddrPort(strings.Replace(server, "#", ":", 1))
+			if err != nil {
+				at, err = netip.ParseAddrPort(server + ":53")
+			}
+			if err == nil && n.bound != nil && n.isOwn(at.Addr()) && !n.listens(at.Addr(), int(at.Port())) {
+				faults = append(faults, faultf("forwarder", "%s names %s", path, at)...)
+			}
+		}
+	}
+	return faults
 }
 
 // cpuTimes is how long the agent's threads have run, and waited for a CPU.

@@ -56,6 +56,9 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	case p.Started.Server:
 		faults = append(faults, faultf("open-token", "the anonymous token has acl:write")...)
 	}
+	if implicit != nil && !p.Started.ACL.Open && (p.Started.Server || p.Tokens.Default() != "") && implicit.CheckBelow(acl.Key, "", acl.Read) == nil {
+		faults = append(faults, faultf("risky", "the anonymous token or acl.tokens.default gives requests without a token access to all keys")...)
+	}
 	for key, token := range map[string]*acl.Asker{"agent": agent, "dns": dns, "default": implicit} {
 		if token != nil && token.ExpiresAt != 0 && time.Until(time.Unix(0, token.ExpiresAt)) < tokenNotice {
 			faults = append(faults, faultf("token-expires", "acl.tokens.%s, at %s", key, time.Unix(0, token.ExpiresAt).UTC().Format(time.RFC3339))...)

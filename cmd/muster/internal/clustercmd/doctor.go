@@ -48,8 +48,10 @@ type diagnosis struct {
 	Examiner   string `json:",omitempty"`
 	Findings   []finding
 	Unchecked  []struct{ Check, Reason string }
-	Notes      []struct{ Check, Text string } `json:",omitempty"`
+	Notes      []note `json:",omitempty"`
 }
+
+type note struct{ Check, Text string }
 
 type finding struct {
 	Severity, Check       string

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -61,6 +62,7 @@ func (r *doctorRunner) examine() (diagnosis, error) {
 	if err != nil {
 		return diagnosis{}, r.explain(err)
 	}
+	fallbacks := r.testFallbacks(configs)
 	first, best := r.ask(configs)
 	switch address := r.connection.ServerAddress(); {
 	case best.err != nil:
@@ -76,8 +78,30 @@ func (r *doctorRunner) examine() (diagnosis, error) {
 			Summary: fmt.Sprintf("The agent at %s could not examine the datacenter, so %s did: %v.", address, cmp.Or(best.Examiner, "another"), cmp.Or(first.err, errors.New("it has no leader"))),
 			Fix:     "Check that agent, its API port and certificate, and the firewall. Until then, other commands need -http-addr.", Command: "sudo systemctl status muster"})
 	}
+	best.Notes = append(best.Notes, fallbacks()...)
 	slices.SortStableFunc(best.Findings, func(a, b finding) int { return cmp.Compare(a.Severity, b.Severity) })
 	return best.diagnosis, nil
+}
+
+// testFallbacks calls the API of the other servers, because agents cannot test their ports and certificates as a client does.
+// The result waits for the calls.
+func (r *doctorRunner) testFallbacks(configs []*api.Config) func() []note {
+	notes := make([][]note, len(configs))
+	var calls sync.WaitGroup
+	for i := 1; i < len(configs); i++ {
+		calls.Go(func() {
+			config, client := *configs[i], *configs[i].HttpClient
+			config.HttpClient, client.Timeout = &client, doctorConnectTimeout
+			err := r.connection.CallJSON(&config, http.MethodGet, "/v1/status/leader", url.Values{}, nil, new(any))
+			if failure, ok := errors.AsType[*url.Error](err); ok {
+				notes[i] = []note{{"api", fmt.Sprintf("This host cannot use the API at %s: %v. Check that agent, its listen address, its certificate, and the firewall.", configs[i].Address, failure.Err)}}
+			}
+		})
+	}
+	return func() []note {
+		calls.Wait()
+		return slices.Concat(notes...)
+	}
 }
 
 // ask asks the first agent, and all others if it is slow, fails or has no leader.

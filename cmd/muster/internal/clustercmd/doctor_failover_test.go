@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 )
 
@@ -26,5 +27,12 @@ func TestDoctorTriesOtherServers(t *testing.T) {
 		if d, err := new(doctorRunner).examine(); err != nil || d.Examiner != c.examiner || len(d.Findings) != 1 || d.Findings[0].Check != c.check {
 			t.Errorf("%s: got %+v, %v", name, d, err)
 		}
+	}
+
+	t.Setenv("MUSTER_HTTP_ADDR", healthy)
+	withoutTLS := strings.TrimPrefix(broken, "http://")
+	t.Setenv("MUSTER_HTTP_FALLBACK_ADDRS", healthy+","+cut+",https://"+withoutTLS)
+	if d, err := new(doctorRunner).examine(); err != nil || len(d.Findings) != 0 || len(d.Notes) != 1 || !strings.Contains(d.Notes[0].Text, withoutTLS) {
+		t.Errorf("an unusable fallback: got %+v, %v", d, err)
 	}
 }
