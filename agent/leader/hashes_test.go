@@ -1,8 +1,13 @@
 package leader
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -26,4 +31,38 @@ func TestPrevailingHash(t *testing.T) {
 			t.Errorf("%s: got %c, decided %t", hashes, got.Lo, decided)
 		}
 	}
+}
+
+// Only a hash in the log makes a server repair its state, so an idle cluster must log one too.
+func TestUnchangedHashIsLoggedOnlyAfterDissent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var diverged atomic.Bool
+		var logged atomic.Int64
+		common := mvcc.Sum{Lo: 1}
+		d := newWorld(t).deps()
+		d.Raft = &servers{voters: map[string]bool{"s1": true, "s2": true, "s3": true}}
+		d.MayPropose = func(int) bool { return true }
+		d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: common} }
+		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Sum, error) {
+			if id == "s3" && diverged.Load() {
+				return mvcc.Sum{Lo: 2}, nil
+			}
+			return common, nil
+		}
+		d.Apply = func(context.Context, any) error {
+			logged.Add(1)
+			return nil
+		}
+		go d.writeHashes(t.Context())
+
+		time.Sleep(3*HashInterval + time.Second)
+		if n := logged.Swap(0); n != 1 {
+			t.Errorf("%d hashes were logged while the servers agreed, want 1", n)
+		}
+		diverged.Store(true)
+		time.Sleep(HashInterval)
+		if n := logged.Load(); n != 1 {
+			t.Errorf("%d hashes were logged after a server diverged, want 1", n)
+		}
+	})
 }

@@ -303,3 +303,24 @@ func TestWatchFromTheCurrentRevision(t *testing.T) {
 		r.expect("1: created", "1: PUT a@2")
 	})
 }
+
+func TestWatchFromLongAgoGetsTheNextRevision(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.write(put("a", 0))
+		for range 1000 {
+			r.write(put("b", 0))
+		}
+		r.request(`{"create_request": {"key": "YQ==", "start_revision": 1}}`)
+		synctest.Wait()
+		r.write(put("a", 0))
+		var got []int64
+		for _, response := range r.drain() {
+			for _, e := range response.Events {
+				got = append(got, e.Kv.ModRevision)
+			}
+		}
+		if want := []int64{2, 1003}; !slices.Equal(got, want) {
+			r.t.Errorf("got the revisions %v, want %v", got, want)
+		}
+	})
+}
