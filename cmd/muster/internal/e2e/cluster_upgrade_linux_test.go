@@ -228,12 +228,16 @@ func (u *upgrade) useProtocol8(t *testing.T, v *proctest.Agent, name string) (fi
 // awaitAllClients waits until the clients of each protocol make progress at every agent.
 func (u *upgrade) awaitAllClients(t *testing.T) {
 	t.Helper()
-	u.awaitProgress(t, u.Agents()...)
+	var others []func() // they count from now, so that the waits overlap
 	if u.etcd != nil {
-		u.etcd.awaitWrites(noAgent)
+		others = append(others, u.etcd.expectWrites(noAgent))
 	}
 	if u.from.stores {
-		u.zooKeeper.awaitWrites(u.zooKeeper.addresses)
+		others = append(others, u.zooKeeper.expectWrites(u.zooKeeper.addresses))
+	}
+	u.awaitProgress(t, u.Agents()...)
+	for _, await := range others {
+		await()
 	}
 }
 

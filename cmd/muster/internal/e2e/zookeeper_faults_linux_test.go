@@ -146,19 +146,24 @@ func (x *zooKeeperTrial) awaitHolder(addresses []string) {
 	})
 }
 
-func (x *zooKeeperTrial) awaitWrites(addresses []string) {
+func (x *zooKeeperTrial) awaitWrites(addresses []string) { x.expectWrites(addresses)() }
+
+// expectWrites begins to count the writes for which the returned function waits.
+func (x *zooKeeperTrial) expectWrites(addresses []string) (await func()) {
 	want := map[string]int{}
 	for _, address := range addresses {
 		want[address] = x.Writes(address) + 20
 	}
-	x.await("writes succeed", func() error {
-		for address, n := range want {
-			if got := x.Writes(address); got < n {
-				return fmt.Errorf("%s acknowledged %d, want %d", address, got, n)
+	return func() {
+		x.await("writes succeed", func() error {
+			for address, n := range want {
+				if got := x.Writes(address); got < n {
+					return fmt.Errorf("%s acknowledged %d, want %d", address, got, n)
+				}
 			}
-		}
-		return nil
-	})
+			return nil
+		})
+	}
 }
 
 // await waits for a condition, but fails at once if a client has found a violation.
