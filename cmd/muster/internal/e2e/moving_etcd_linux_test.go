@@ -99,6 +99,7 @@ func startRabbit(t *testing.T, name string, epmd int, endpoints []string) *rabbi
 	}
 	node := &rabbitNode{name: name, env: []string{
 		"HOME=" + dir, "LANG=C.UTF-8", fmt.Sprint("ERL_EPMD_PORT=", epmd), "ERL_CRASH_DUMP_SECONDS=0",
+		"ERL_FLAGS=+sbwt none +sbwtdcpu none +sbwtdio none", // idle schedulers sleep instead of spinning
 		"RABBITMQ_NODENAME=" + name, fmt.Sprint("RABBITMQ_DIST_PORT=", ports[0]),
 		fmt.Sprint("RABBITMQ_CTL_DIST_PORT_MIN=", ports[1]), fmt.Sprint("RABBITMQ_CTL_DIST_PORT_MAX=", ports[1]),
 		"RABBITMQ_CONFIG_FILE=" + dir + "/rabbitmq.conf", "RABBITMQ_ENABLED_PLUGINS_FILE=" + dir + "/plugins",
