@@ -117,6 +117,7 @@ func TestDecodeAccepts(t *testing.T) {
 
 func TestManyErrors(t *testing.T) {
 	parallel.Long(t)
+	parallel.SingleThreaded(t)
 	var text strings.Builder
 	for i := range 100_000 {
 		fmt.Fprintf(&text, "wrong%d = 1\n", i)

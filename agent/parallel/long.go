@@ -13,3 +13,12 @@ func Long(t *testing.T) {
 		t.Skip("this is a long test; select it with -run")
 	}
 }
+
+// SingleThreaded skips a test under -short, with which the race detector runs. It is for tests that compute
+// for long in one goroutine, where the detector is slow and has nothing to find.
+func SingleThreaded(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("this test is single-threaded; run it without -short")
+	}
+}

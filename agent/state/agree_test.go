@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -119,6 +120,7 @@ func TestACheckChangesNothing(t *testing.T) {
 }
 
 func TestHashesAreRememberedBeyondTheHistory(t *testing.T) {
+	parallel.SingleThreaded(t)
 	leader, other := newWatched(), newWatched()
 	var checks []*CheckHash
 	const limit = MaxHistoryChanges + 4000 // fewer than there are, to be quick
@@ -239,6 +241,7 @@ func mixedLog(tb testing.TB, seed uint64, n int) []*raft.Log {
 // leader's, at any distance between the two, and go on; once it was restarted
 // from a snapshot that it took in between.
 func TestAdoptAtAnyPlaceOfTheLog(t *testing.T) {
+	parallel.SingleThreaded(t)
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		logs := mixedLog(t, seed, 120)

@@ -71,6 +71,7 @@ func TestArchiveRoundTrip(t *testing.T) {
 
 func TestDamagedArchiveIsNeverRead(t *testing.T) {
 	parallel.Long(t)
+	parallel.SingleThreaded(t)
 	v := goldenView(t)
 	whole := archived(t, v)
 	want, _, err := VerifyArchive(bytes.NewReader(whole), nil)

@@ -346,10 +346,8 @@ func TestRestoreWakesAllWhoWait(t *testing.T) {
 
 func TestHistoryIsBoundedByBytes(t *testing.T) {
 	parallel.Long(t)
+	parallel.SingleThreaded(t)
 	n := 200_000 // several times what it holds
-	if testing.Short() {
-		n = 60_000
-	}
 	m := NewMachine()
 	value := make([]byte, 1024)
 	batch := make([]*raft.Log, 0, 64)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -46,6 +47,7 @@ func TestPurgedValuesAreNotReadAsEmpty(t *testing.T) {
 
 // These workloads retain far more memory than their encoded size.
 func TestHistoryChargesRetainedMemory(t *testing.T) {
+	parallel.SingleThreaded(t)
 	for name, command := range map[string]func(i int) any{
 		"nested keys": func(i int) any { return &kv.Set{Key: strings.Repeat("a", 2*i+1)} },
 		"empty tags": func(i int) any {

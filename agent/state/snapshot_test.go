@@ -28,6 +28,7 @@ func goldenView(tb testing.TB) *View {
 
 func TestDamagedSnapshotIsNeverRead(t *testing.T) {
 	parallel.Long(t)
+	parallel.SingleThreaded(t)
 	var b bytes.Buffer
 	if err := WriteSnapshot(&b, goldenView(t)); err != nil {
 		t.Fatal(err)
@@ -49,6 +50,7 @@ func TestDamagedSnapshotIsNeverRead(t *testing.T) {
 }
 
 func TestSnapshotOfManyBlocks(t *testing.T) {
+	parallel.SingleThreaded(t)
 	m := NewMachine()
 	for i, l := range randomLog(t, 1, 200) {
 		l.Index = uint64(i + 1)

@@ -23,6 +23,7 @@ var (
 // Links in Markdown files resolve, as do references to the manual in code, samples and alert rules.
 func TestLinks(t *testing.T) {
 	parallel.Long(t)
+	parallel.SingleThreaded(t)
 	t.Parallel()
 	checkLinks(t, sourceTop)
 }

@@ -15,6 +15,7 @@ import (
 // variable parts marked with an ellipsis.
 func TestTroubleshootingNamesRealMessages(t *testing.T) {
 	parallel.Long(t)
+	parallel.SingleThreaded(t)
 	t.Parallel()
 	var source strings.Builder
 	err := filepath.WalkDir(sourceTop, func(path string, _ fs.DirEntry, err error) error {
