@@ -69,5 +69,5 @@ var definitionKeys = []Key{
 	{Path: "check.failures_before_critical", Type: Int, Usage: "consecutive failures before the status becomes critical", Range: natural},
 	{Path: "check.deregister_critical_service_after", Type: Duration, Usage: "deregister the instance after the check has been critical for this long; disabled by default"},
 	{Path: "check.deregistercriticalserviceafter", Type: Duration, New: "check.deregister_critical_service_after", Alias: true},
-	{Path: "check.output_max_size", Type: Int, Usage: "maximum size of the output in bytes; defaults to `check_output_max_size`", Range: natural},
+	{Path: "check.output_max_size", Type: Int, Usage: "maximum size of the output in bytes; `check_output_max_size` is the default and the limit", Range: natural},
 }

@@ -235,6 +235,6 @@ var measured = []metric{
 	{"memberlist.tcp.accept", counter, lan, "Gossip TCP connections accepted."},
 	{"memberlist.tcp.connect", counter, lan, "Gossip TCP connections opened."},
 	{"memberlist.queue.broadcasts", timer, lan, "Messages in the broadcast queue."},
-	{"memberlist.size.local", gauge, lan, "Bytes sent in the last full state exchange."},
+	{"memberlist.size.local", gauge, lan, "Reported by the gossip library, which computes it incorrectly. Do not use it."},
 	{"memberlist.size.remote", timer, lan, "Bytes received in a full state exchange."},
 }
