@@ -250,6 +250,16 @@ func (t Table) ServiceTags(service string) ServiceTags {
 	return out
 }
 
+// HasInstance reports whether a service has an instance with a tag, in any case. An empty tag matches all instances.
+func (t Table) HasInstance(service, tag string) bool {
+	for _, s := range t.byName.Prefix(fold(service)+"\x00", nil) {
+		if tag == "" || slices.ContainsFunc(s.Tags, func(own string) bool { return strings.EqualFold(own, tag) }) {
+			return true
+		}
+	}
+	return false
+}
+
 // ServicesOn returns the instances of one service on a node, by ID.
 func (t Table) ServicesOn(service, node string) []*Service {
 	var out []*Service

@@ -101,16 +101,12 @@ func whyMissing(v *state.View, datacenter, name string) string {
 		}
 	default:
 		service, tag := labels[i-1], strings.Join(labels[:i-1], ".")
-		spellings := v.Catalog.ServiceTags(service)
-		if len(spellings) == 0 {
+		if !v.Catalog.HasInstance(service, "") {
 			return "no service is named " + service
 		}
-		for _, named := range spellings {
-			if tag == "" || slices.ContainsFunc(named.Tags, func(t string) bool { return strings.EqualFold(t, tag) }) {
-				return ""
-			}
+		if !v.Catalog.HasInstance(service, tag) {
+			return fmt.Sprintf("no instance of %s has the tag %s", service, tag)
 		}
-		return fmt.Sprintf("no instance of %s has the tag %s", service, tag)
 	}
 	return ""
 }

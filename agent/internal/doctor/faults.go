@@ -180,7 +180,7 @@ func (f *findings) faultDetail(node string, fault Fault) string {
 		return " (the details require acl:write)"
 	}
 	text := strings.TrimSuffix(fault.Detail, ".")
-	if fault.Name != "" && f.view != nil {
+	if fault.Name != "" && f.view != nil && f.listsMoreNotes(checkDNS) { // this can scan a whole service
 		text = strings.TrimSuffix(text+": "+whyMissing(f.view, f.datacenter, fault.Name), ": ")
 	}
 	return f.detail(node, text)

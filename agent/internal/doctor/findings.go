@@ -117,6 +117,13 @@ func (f *findings) note(check, format string, args ...any) {
 	}
 }
 
+// listsMoreNotes reports whether another note of a check would be listed.
+func (f *findings) listsMoreNotes(check string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.noted[check] < maxNotes
+}
+
 // skip records what could not be checked.
 func (f *findings) skip(check, format string, args ...any) {
 	f.mu.Lock()

@@ -90,7 +90,7 @@ func (f *findings) checkQueries(v *state.View) {
 				f.note(checkToken, "Prepared query %s has a token that this datacenter does not store. If it was deleted or has expired, update the query.", shorten(q.Name))
 			}
 		}
-		if q.Template.Type == "" && len(v.Catalog.ServiceTags(q.Service.Service)) == 0 {
+		if q.Template.Type == "" && !v.Catalog.HasInstance(q.Service.Service, "") {
 			f.note(checkService, "Prepared query %s names the service %s, which has no instance in this datacenter. Correct the query, or register the service.", shorten(q.Name), shorten(q.Service.Service))
 		}
 	}
