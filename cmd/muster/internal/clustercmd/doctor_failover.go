@@ -92,6 +92,7 @@ func (r *doctorRunner) testFallbacks(configs []*api.Config) func() []note {
 		calls.Go(func() {
 			config, client := *configs[i], *configs[i].HttpClient
 			config.HttpClient, client.Timeout = &client, doctorConnectTimeout
+			config.Token, config.HttpAuth = "", nil // the address may be stale, and the endpoint needs neither
 			err := r.connection.CallJSON(&config, http.MethodGet, "/v1/status/leader", url.Values{}, nil, new(any))
 			if failure, ok := errors.AsType[*url.Error](err); ok {
 				notes[i] = []note{{"api", fmt.Sprintf("This host cannot use the API at %s: %v. Check that agent, its listen address, its certificate, and the firewall.", configs[i].Address, failure.Err)}}
