@@ -212,9 +212,10 @@ func openError(what, setting, address string, err error) error {
 	return fmt.Errorf("cannot listen for %s on %s (see %s): %w", what, address, setting, err)
 }
 
-// ClientPorts returns the TCP addresses of the HTTP and DNS listeners, and those of other client protocols.
+// ClientPorts returns the TCP addresses of the HTTP and DNS listeners. It omits the other protocols, for which
+// a mere connection can make the agent contact a server.
 func (s *Sockets) ClientPorts() (addrs []net.Addr) {
-	for _, group := range [][]net.Listener{s.HTTP, s.HTTPS, s.DNSStreams, s.protocols} {
+	for _, group := range [][]net.Listener{s.HTTP, s.HTTPS, s.DNSStreams} {
 		for _, l := range group {
 			if l.Addr().Network() == "tcp" {
 				addrs = append(addrs, l.Addr())

@@ -33,19 +33,39 @@ func (p *Prober) probeHost(ctx context.Context) []Fault {
 		next, faults = p.probeConfig()
 		job = findBackupJob("/", p.Started.DataDir, backupUnitStates)
 		faults = slices.Concat(faults, p.probeDataDir(), faultOf("cert-files", p.Certs.CheckFiles()), job.probe())
-		var network hostNetwork
-		if p.OnHost {
-			network = thisHost.network()
-			faults = slices.Concat(faults, thisHost.probeProcess(p.Started.DataDir), thisHost.probeResources(),
-				thisHost.probeResolver(network), thisHost.probeForwarders(network, p.Started.Domain))
-		}
-		faults = append(faults, p.probeInstances(ctx, network)...) // a registration holds its lock while it writes to the disk
 	}()
 	select {
 	case <-done:
 		return slices.Concat(faults, p.probeBackupToken(ctx, job), p.probeJoinList(ctx, next.RetryJoin))
 	case <-ctx.Done():
 		return slow
+	}
+}
+
+// probeSystem examines the operating system and the agent's instances. Those can be slow to read, because a registration
+// holds their lock while it writes to the disk, so a timeout is no fault.
+func (p *Prober) probeSystem(ctx context.Context) []Fault {
+	if !p.inspecting.CompareAndSwap(false, true) {
+		return nil
+	}
+	result := make(chan []Fault, 1)
+	go func() {
+		var faults []Fault
+		var network hostNetwork
+		if p.OnHost {
+			network = thisHost.network()
+			faults = slices.Concat(faults, thisHost.probeProcess(p.Started.DataDir), thisHost.probeResources(),
+				thisHost.probeResolver(network), thisHost.probeForwarders(network, p.Started.Domain))
+		}
+		faults = append(faults, p.probeInstances(ctx, network)...)
+		p.inspecting.Store(false)
+		result <- faults
+	}()
+	select {
+	case faults := <-result:
+		return faults
+	case <-ctx.Done():
+		return nil
 	}
 }
 

@@ -51,7 +51,8 @@ type Prober struct {
 	// Restarts are the latest starts that followed a crash.
 	Restarts []time.Time
 
-	reading atomic.Bool // set while the files are examined
+	reading    atomic.Bool // set while the files are examined
+	inspecting atomic.Bool // set while the system is examined
 }
 
 // Probe adds the results of all probes to a report within linkTimeout.
@@ -60,7 +61,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	defer cancel()
 	members, files := p.Members.Members(), probeOpenFiles(p.Started.Server)
 	outOfFiles := len(files) > 0 && files[0].Kind == "files-out"
-	var own, port, listeners, cpu, recursors, secrets []Fault
+	var own, system, port, listeners, cpu, recursors, secrets []Fault
 	var probes sync.WaitGroup
 	var before cpuTimes
 	if p.OnHost {
@@ -72,17 +73,18 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 		probes.Go(func() { recursors = p.probeRecursors(ctx) })
 	}
 	probes.Go(func() { own = p.probeHost(ctx) })
+	probes.Go(func() { system = p.probeSystem(ctx) })
 	probes.Go(func() { port = p.probeDNSPort(ctx) })
 	probes.Go(func() { secrets = p.probeTokens(ctx, &r.Tokens) })
 	probes.Wait()
 	if outOfFiles {
-		r.Links, own, port, listeners, recursors = nil, nil, nil, nil, nil // they fail for that reason
+		r.Links, own, system, port, listeners, recursors = nil, nil, nil, nil, nil, nil // they fail for that reason
 	} else if p.OnHost {
 		cpu = thisHost.cpuTimes().faultsSince(before)
 	}
 
 	logged, refusals, joinError := p.Incidents.recent()
-	r.Faults = slices.Concat(files, cpu, crashFaults(p.Restarts), own, port, listeners, recursors, logged, p.probeConnections(), secrets,
+	r.Faults = slices.Concat(files, cpu, crashFaults(p.Restarts), own, system, port, listeners, recursors, logged, p.probeConnections(), secrets,
 		p.probeAddresses(), p.probeHostNames(), riskySettings(p.Running()))
 	r.Elections = p.Incidents.elections()
 	if r.JoinError = p.joinError(members, joinError); r.JoinError == "" { // otherwise it has refused the cluster
