@@ -1,10 +1,11 @@
 package api
 
 import (
+	"net/http"
+
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"net/http"
 )
 
 // right is what a request must be allowed if access control is on. Every method in the

@@ -53,7 +53,7 @@ func TestInstances(t *testing.T) {
 		"down":                 {port: 82, target: "localhost:82", critical: true},
 		"another host":         {port: 82, target: "192.0.2.2:82", want: "no-listener! check-target"},
 		"a container":          {port: 82, target: "192.0.2.2:82", forwards: true, want: "no-listener check-target"},
-		"another port":         {port: 82, target: "localhost:80", want: "no-listener!"},
+		"another port":         {port: 82, target: "localhost:80", want: "no-listener"},
 		"no network check":     {port: 82, want: "no-listener"},
 		"rare check":           {port: 82, target: "localhost:82", interval: time.Hour, want: "no-listener"},
 		"bound to loopback":    {port: 81, target: "localhost:81", want: "other-listener!"},
@@ -195,6 +195,24 @@ func TestClientsCannotOverloadAReport(t *testing.T) {
 	if body, _ := json.Marshal(r); len(body) > maxReportBytes/2 || r.Faults[0].Kind != "disk-full" || len(in.latest["logged"]) != maxPerKind {
 		t.Errorf("%d bytes, first %s, %d subjects", len(body), r.Faults[0].Kind, len(in.latest["logged"]))
 	}
+}
+
+func TestWarningsDisplaceNoError(t *testing.T) {
+	flaps := slices.Repeat([]Fault{{Kind: "check-flaps", Confirmed: true}}, maxFaults)
+	got := mostUrgent(append(flaps, Fault{Kind: "stray"}, Fault{Kind: "dns-port"}))
+	expectKinds(t, "flapping checks", got, "dns-port! "+strings.Repeat("check-flaps! ", maxPerKind)+"stray!")
+}
+
+func TestRareIncidentsRaiseNoAlarm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var in Incidents
+		for range 2 * minRepeats {
+			time.Sleep(time.Minute)
+			in.DNSLimited()
+		}
+		faults, _, _ := in.recent()
+		expectKinds(t, "once a minute", faults, "client-limited")
+	})
 }
 
 func TestAStallIsNotBlamedOnTheNetwork(t *testing.T) {

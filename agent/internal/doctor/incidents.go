@@ -193,7 +193,9 @@ func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join string) 
 
 func (i incident) fault(kind string) Fault {
 	age := time.Since(i.at).Round(time.Second)
-	f := Fault{Kind: kind, Detail: fmt.Sprintf("%v ago, %s", age, i.text), Confirmed: i.count >= minRepeats && i.at.Sub(i.began) >= minDuration && age < ongoingWindow}
+	lasted := i.at.Sub(i.began)
+	frequent := i.count >= minRepeats && lasted < time.Duration(i.count)*ongoingWindow
+	f := Fault{Kind: kind, Detail: fmt.Sprintf("%v ago, %s", age, i.text), Confirmed: frequent && lasted >= minDuration && age < ongoingWindow}
 	if i.count > 1 {
 		f.Detail = fmt.Sprintf("at least %d times, last %s", i.count, f.Detail)
 	}

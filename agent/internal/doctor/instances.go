@@ -103,7 +103,8 @@ func (in instance) listenerFaults(n hostNetwork) []Fault {
 		case !ok:
 			reason = fmt.Sprintf("its %s check is %s", c.Check.Type, c.Check.Status)
 		case t.port != port || t.addr.IsValid() && !n.isOwn(t.addr) || n.listens(t.addr, port):
-			reason, misdirected = "its check tests "+t.text, true
+			redirected := n.isOwn(t.addr) && n.listens(t.addr, t.port) && len(n.bound[port]) == 0 // as iptables can do without forwarding
+			reason, misdirected = "its check tests "+t.text, !redirected
 		case c.Definition.Interval*time.Duration(max(c.Definition.FailuresBeforeCritical, 1)) >= slowCheck:
 			reason = fmt.Sprintf("its check has interval = %v and failures_before_critical = %d", c.Definition.Interval, c.Definition.FailuresBeforeCritical)
 		case len(n.bound[port]) == 0 || !t.addr.IsLoopback():

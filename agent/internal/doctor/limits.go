@@ -79,7 +79,7 @@ const (
 
 // Limits of what is remembered and read.
 const (
-	// maxPerKind is the number of subjects that an agent remembers for one kind of incident, and of notes of one kind in its report.
+	// maxPerKind is the number of subjects that an agent remembers for one kind of incident, and of warnings or notes of one kind in its report.
 	maxPerKind = 4
 	// maxNotes is the number of notes of one check that are listed.
 	maxNotes = 20
@@ -100,7 +100,7 @@ const (
 
 // Thresholds of the notes.
 const (
-	// An incident is ongoing after minRepeats events over at least minDuration, the latest within ongoingWindow.
+	// An incident is ongoing after minRepeats events over at least minDuration, if the latest and the average gap are within ongoingWindow.
 	minRepeats    = 5
 	minDuration   = 10 * time.Second
 	ongoingWindow = 30 * time.Second

@@ -85,18 +85,17 @@ func (r *Report) trim() {
 	}
 }
 
-// mostUrgent returns at most maxFaults faults. Notes displace no finding, and those of one kind not all others.
+// mostUrgent returns at most maxFaults faults, the most severe first. Warnings and notes of one kind do not displace all others.
 func mostUrgent(faults []Fault) []Fault {
-	var found, notes []Fault
-	counts := map[string]int{}
+	bySeverity := map[api.Severity][]Fault{}
+	counts := map[Fault]int{}
 	for _, f := range faults {
-		if f.severity() != remark {
-			found = append(found, f)
-		} else if counts[f.Kind]++; counts[f.Kind] <= maxPerKind {
-			notes = append(notes, f)
+		severity, group := f.severity(), Fault{Kind: f.Kind, Confirmed: f.Confirmed}
+		if counts[group]++; counts[group] <= maxPerKind || severity == failure {
+			bySeverity[severity] = append(bySeverity[severity], f)
 		}
 	}
-	return first(append(found, notes...), maxFaults)
+	return first(slices.Concat(bySeverity[failure], bySeverity[warning], bySeverity[remark]), maxFaults)
 }
 
 // checkAgents reports the faults of all live members.
