@@ -225,6 +225,29 @@ func (c *slowCluster) stop() {
 	}
 }
 
+func TestEarlyEntryIsNotAppliedWithoutAQuorum(t *testing.T) {
+	dir := bubble.TempDir(t)
+	bubble.Run(t, func(t *testing.T) {
+		c := newSlowCluster(t, dir, 1, three, func(*rand.Rand) time.Duration { return 5 * time.Millisecond })
+		defer c.stop()
+		for range 30 { // the leader learns that its disk is slow
+			c.await("a write succeeds", func() bool { return c.write() == nil })
+		}
+		leader := c.leader()
+		others := slices.DeleteFunc(slices.Clone(c.servers), func(s *slowServer) bool { return s == leader })
+		committed := leader.applied.Load()
+		c.await("the follower is current", func() bool { return others[0].applied.Load() == committed })
+
+		c.net.Isolate(others[1].id)
+		leader.hangs.Store(time.Now().Add(time.Second).UnixNano())
+		go c.write()
+		time.Sleep(50 * time.Millisecond)
+		if stored, applied := others[0].node.Load().raft.LastIndex(), others[0].applied.Load(); stored != committed+1 || applied != committed {
+			t.Errorf("the follower has stored entry %d and applied %d, want %d and %d", stored, applied, committed+1, committed)
+		}
+	})
+}
+
 func TestWriteWaitsForOneSync(t *testing.T) {
 	dir := bubble.TempDir(t)
 	bubble.Run(t, func(t *testing.T) {
