@@ -1,10 +1,12 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -28,7 +30,9 @@ const (
 
 // backupJob is the package's backup job on this host. The zero value means that there is none.
 type backupJob struct {
-	dir, token                 string
+	// stateDir exists once the job has run. dir receives the snapshots.
+	stateDir, dir string
+	backupUnit
 	scheduled, running, failed bool
 }
 
@@ -43,18 +47,14 @@ func findBackupJob(root, dataDir string, states func() (timer, service string)) 
 	}
 	timer, service := states()
 	job := backupJob{
-		dir: filepath.Join(root, backupDir), scheduled: timer == "active" || timer == "" && exists(enabledTimer),
+		stateDir: filepath.Join(root, backupDir), scheduled: timer == "active" || timer == "" && exists(enabledTimer),
 		running: service != "failed" && exists(activeUnit+"muster-backup.service"), failed: service == "failed",
 	}
-	environment, err := os.ReadFile(filepath.Join(root, backupEnvironment))
-	if errors.Is(err, fs.ErrNotExist) && !job.scheduled {
+	if _, err := os.Stat(filepath.Join(root, backupEnvironment)); errors.Is(err, fs.ErrNotExist) && !job.scheduled {
 		return backupJob{}
 	}
-	for line := range strings.Lines(string(environment)) {
-		if token, ok := strings.CutPrefix(line, "MUSTER_HTTP_TOKEN="); ok {
-			job.token = strings.Trim(token, "\"' \r\n")
-		}
-	}
+	job.backupUnit = hostFiles(root).backupUnit()
+	job.dir = filepath.Join(root, job.path)
 	return job
 }
 
@@ -69,7 +69,7 @@ func backupUnitStates() (timer, service string) {
 	return timer, service
 }
 
-// probe judges the job by its files. Their directory exists once it has run.
+// probe judges the job by its files.
 func (j backupJob) probe() []Fault {
 	if j.dir == "" {
 		return nil
@@ -78,12 +78,45 @@ func (j backupJob) probe() []Fault {
 	if !j.scheduled {
 		faults = []Fault{{Kind: "backup-timer"}}
 	}
-	entries, err := os.ReadDir(j.dir)
-	if errors.Is(err, fs.ErrNotExist) || j.running {
+	switch err := j.unusableDir(); {
+	case err != nil:
+		return append(faults, faultOf("backup-storage", err)...)
+	case j.failed:
+		return append(faults, faultf("backup-old", "the last run of muster-backup.service failed")...)
+	case j.custom, j.running, !thisHost.exists(j.stateDir):
 		return faults
 	}
-	if denied := mayWrite(j.dir); errors.Is(denied, fs.ErrPermission) { // the agent's sandbox may make it read-only
-		err = denied
+	return append(faults, j.probeSnapshots()...)
+}
+
+// unusableDir returns the error that the next run would have with its directory.
+func (j backupJob) unusableDir() error {
+	if j.custom || j.dir == j.stateDir && !thisHost.exists(j.dir) { // systemd creates it
+		return nil
+	}
+	for _, hidden := range []string{"/home/", "/root/", "/usr/", "/etc/", "/boot/", "/tmp/", "/var/tmp/"} {
+		if strings.HasPrefix(j.path+"/", hidden) {
+			return fmt.Errorf("the sandbox of muster-backup.service rejects or discards files in %s", j.path)
+		}
+	}
+	dir := j.dir
+	for !thisHost.exists(dir) && dir != filepath.Dir(dir) { // the job creates the rest
+		dir = filepath.Dir(dir)
+	}
+	if err := mayWrite(dir); errors.Is(err, fs.ErrPermission) { // the agent's sandbox may make it read-only
+		return fmt.Errorf("muster-backup.service writes to %s: %w", j.path, err)
+	}
+	if free, total := diskSpace(dir); total > 0 && free < probeFileBytes {
+		return fmt.Errorf("the disk of %s is full", j.path)
+	}
+	return nil
+}
+
+// probeSnapshots judges the results of a job that has run.
+func (j backupJob) probeSnapshots() []Fault {
+	entries, err := os.ReadDir(j.dir)
+	if len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist)) { // it may not have run since the directory was changed
+		entries, err = os.ReadDir(j.stateDir)
 	}
 	var saves []time.Time
 	size := int64(probeFileBytes)
@@ -95,26 +128,34 @@ func (j backupJob) probe() []Fault {
 	slices.SortFunc(saves, time.Time.Compare)
 	switch free, total := diskSpace(j.dir); {
 	case err != nil:
-		return append(faults, faultOf("backup-storage", err)...)
+		return faultOf("backup-storage", err)
 	case total > 0 && free < size:
-		return append(faults, faultf("backup-storage", "the disk of %s is full", j.dir)...)
-	case j.failed:
-		return append(faults, faultf("backup-old", "the last run of muster-backup.service failed")...)
+		return faultf("backup-storage", "the disk of %s is full", j.dir)
 	case len(saves) == 0:
-		return append(faults, faultf("backup-old", "the job has run, but %s has no snapshot", j.dir)...)
+		return faultf("backup-old", "the job has run, but %s has no snapshot", j.dir)
 	}
 	_, longest := intervals(saves[max(len(saves)-minSaves, 0):])
 	if age := time.Since(saves[len(saves)-1]); age > 2*min(max(longest, time.Hour), 24*time.Hour) {
-		return append(faults, faultf("backup-old", "the newest snapshot in %s is %v old", j.dir, age.Round(time.Minute))...)
+		return faultf("backup-old", "the newest snapshot in %s is %v old", j.dir, age.Round(time.Minute))
 	}
-	return faults
+	return nil
+}
+
+// probeAddress finds a job that calls an unused port of this host.
+func (j backupJob) probeAddress(n hostNetwork) []Fault {
+	address := cmp.Or(j.variable("HTTP_ADDR"), "127.0.0.1:8500")
+	at, err := netip.ParseAddrPort(strings.NewReplacer("http://", "", "https://", "", "localhost", "127.0.0.1").Replace(address))
+	if j.dir == "" || j.custom || j.partial || err != nil || n.bound == nil || !n.isOwn(at.Addr()) || n.listens(at.Addr(), int(at.Port())) {
+		return nil
+	}
+	return faultf("backup-address", "%s", address)
 }
 
 func (p *Prober) probeBackupToken(ctx context.Context, job backupJob) []Fault {
-	if p.Access == nil || job.dir == "" || job.token == "" {
+	if p.Access == nil || p.Tokens == nil || job.dir == "" || job.partial || job.variable("HTTP_TOKEN_FILE") != "" {
 		return nil
 	}
-	if caller, invalid := resolve(ctx, p.Access, job.token); invalid || lacks(caller, acl.ACL, "", acl.Write) {
+	if caller, invalid := resolve(ctx, p.Access, cmp.Or(job.variable("HTTP_TOKEN"), p.Tokens.Default())); invalid || lacks(caller, acl.ACL, "", acl.Write) {
 		return faultf("backup-token", "%s", backupEnvironment)
 	}
 	return nil

@@ -91,6 +91,9 @@ func TestHostFiles(t *testing.T) {
 	}{
 		"forwarder":            {files{"/etc/dnsmasq.d/a": "server=/consul/127.0.0.53#53", "/proc/net/tcp": stub}, ""},
 		"forwarder, no port":   {files{"/etc/systemd/resolved.conf": "DNS=127.0.0.1\nDomains=~consul", "/proc/net/tcp": stub}, "forwarder"},
+		"forwarder, TLS name":  {files{"/etc/systemd/resolved.conf": "DNS=127.0.0.53#8600\nDomains=~consul", "/proc/net/tcp": stub}, ""},
+		"forwarder, domains":   {files{"/etc/systemd/resolved.conf": "DNS=127.0.0.1\nDomains=a ~consul", "/proc/net/tcp": stub}, "forwarder"},
+		"forwarder, dot":       {files{"/etc/dnsmasq.conf": "server=/.consul/127.0.0.1#1", "/proc/net/tcp": stub}, "forwarder"},
 		"not Linux":            {nil, ""},
 		"in the unit":          {files{group: "0::/muster.service", systemd: "", enabledUnit: ""}, ""},
 		"own unit":             {files{group: "0::/other.service", systemd: ""}, ""},

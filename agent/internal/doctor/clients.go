@@ -78,6 +78,19 @@ func (in *Incidents) sample(kind, subject string, text func() string) {
 	in.count(kind, subject, text())
 }
 
+// isSetupLookup reports whether a failed request is one with which "muster setup acl" finds what it has to create.
+// The lookup of a token counts only if the same host has also looked for a missing policy.
+func isSetupLookup(fault Fault, all []Fault) bool {
+	const policy, token = "ago, GET /v1/acl/policy/name/* from ", "ago, GET /v1/acl/token/self from "
+	_, rest, found := strings.Cut(fault.Detail, token)
+	if !found {
+		_, rest, found = strings.Cut(fault.Detail, policy)
+	}
+	host, _, _ := strings.Cut(rest, " ")
+	return found && !fault.Confirmed && strings.HasSuffix(strings.ToLower(rest), "not found") &&
+		slices.ContainsFunc(all, func(other Fault) bool { return strings.Contains(other.Detail, policy+host+" got 404") })
+}
+
 // whyMissing returns the reason why a name in Muster's domain has no records, as far as the catalog shows it.
 func whyMissing(v *state.View, datacenter, name string) string {
 	labels := strings.Split(strings.ToLower(strings.TrimSuffix(name, ".")), ".")
@@ -107,6 +120,7 @@ func whyMissing(v *state.View, datacenter, name string) string {
 		if !v.Catalog.HasInstance(service, tag) {
 			return fmt.Sprintf("no instance of %s has the tag %s", service, tag)
 		}
+		return "the service exists now, so its instances were failing their checks, drained, hidden from the DNS token, or not registered yet"
 	}
 	return ""
 }

@@ -102,7 +102,7 @@ var faultKinds = map[string]faultKind{
 	"client-limited":  {suspicion, checkClient, "rejected requests that exceed a limit", "Make the client send less, or raise the limit.", logCommand},
 	"client-rejected": {suspicion, checkClient, "rejected connections of clients", "Fix the client's connection leak, or raise the limit that it has reached.", "ss -tnp"},
 	"client-failed":   {remark, checkClient, "returned errors to a client", "Correct the client's request, or the setting that the error names.", ""},
-	"dns-missing":     {remark, checkDNS, "answered NXDOMAIN", `Correct the name or the registration; "muster dns NAME" there explains the answer.`, ""},
+	"dns-missing":     {remark, checkDNS, "answered NXDOMAIN", `"muster dns NAME" there explains the answer.`, ""},
 	"dns-refused":     {remark, checkDNS, "refused names outside its domain, because it has no recursors", "Set recursors, or correct the name or the domain setting.", ""},
 	"dns-failed":      {remark, checkDNS, "answered SERVFAIL", "Check the datacenter in the name, the DNS token and the servers.", ""},
 	"logged":          {remark, checkLog, "logs a warning repeatedly", "", ""},
@@ -125,7 +125,7 @@ var faultKinds = map[string]faultKind{
 	"ports-out":      {warning, checkLimit, "has no local address or port for new connections", "Stop the process that leaks connections, or widen net.ipv4.ip_local_port_range.", "ss -s"},
 	"port-blocked":   {remark, checkNetwork, "cannot connect to one of its own client ports", "Open the port for TCP in the host's firewall.", ""},
 	"resolver":       {remark, checkDNS, "has a name server in /etc/resolv.conf that does not listen on port 53", "Start a resolver there that forwards to the agent's DNS port.", ""},
-	"forwarder":      {remark, checkDNS, "has a resolver that forwards its domain to a port where nothing listens", "Name the agent's DNS address and port there.", ""},
+	"forwarder":      {remark, checkDNS, "has a resolver that forwards its domain to a port where nothing listens", "Name the agent's DNS address there, as IP#PORT for dnsmasq, or IP:PORT for systemd-resolved.", ""},
 	"sync-slow":      {remark, checkDisk, "has a slow disk, which delays writes and can cause elections", "Move other I/O away, or use a faster disk.", ""},
 	"volatile":       {remark, checkDisk, "keeps its Raft data in memory or a temporary directory, so a restart can erase it", "Move data_dir to a persistent disk.", ""},
 	"risky":          {remark, checkSetting, "has a setting with side effects", "Change it unless that is intended.", ""},
@@ -134,7 +134,8 @@ var faultKinds = map[string]faultKind{
 
 	"backup-old":     {warning, checkBackup, "has no recent backup", "The log of the backup job has the cause.", backupLogCommand},
 	"backup-timer":   {warning, checkBackup, "takes no backups, because muster-backup.timer is stopped or disabled", "Start the timer.", "sudo systemctl enable --now muster-backup.timer"},
-	"backup-token":   {warning, checkBackup, "cannot take backups, because the backup token is invalid or lacks acl:write", "Restore the generated token, or put another one into that file.", "muster setup acl DIR"},
+	"backup-token":   {warning, checkBackup, "cannot take backups, because the backup token is missing, is invalid or lacks acl:write", "Restore the generated token, or put another one into that file.", "muster setup acl DIR"},
+	"backup-address": {warning, checkBackup, "cannot take backups, because nothing listens at the address that the job calls", "Set MUSTER_HTTP_ADDR in " + backupEnvironment + " to the address of the agent's API.", backupLogCommand},
 	"backup-storage": {warning, checkBackup, "cannot store backups", "The directory needs free space, and must be writable for the agent's user.", backupLogCommand},
 }
 
@@ -152,9 +153,10 @@ func (f *findings) checkFaults(r Report) {
 			f.skip(checkAgent, "Agent %s reports a fault that only a newer server can describe.", r.Node)
 			continue
 		}
-		if fault.Service != "" && !f.sees(acl.Service, fault.Service) {
+		if isSetupLookup(fault, r.Faults) || fault.Service != "" && !f.sees(acl.Service, fault.Service) {
 			continue
 		}
+		kind = f.withDNSAdvice(kind, r.Node, fault)
 		summary := fmt.Sprintf("Agent %s %s%s.", r.Node, kind.summary, f.faultDetail(r.Node, fault))
 		if fault.severity() == remark {
 			f.note(kind.check, "%s", strings.TrimSpace(summary+" "+kind.fix))

@@ -140,6 +140,9 @@ func (f *findings) diagnosis() api.Diagnosis {
 			cmp.Compare(slices.Index(checkOrder, a.Check), slices.Index(checkOrder, b.Check)),
 			cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Summary, b.Summary))
 	})
+	if slices.ContainsFunc(f.found, func(a api.Finding) bool { return a.Check == checkNetwork && a.Severity == failure }) {
+		f.notes = slices.DeleteFunc(f.notes, echoesBrokenLink)
+	}
 	slices.SortFunc(f.notes, func(a, b api.Note) int { return cmp.Or(cmp.Compare(a.Check, b.Check), cmp.Compare(a.Text, b.Text)) })
 	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: f.examiner, Notes: f.notes, Findings: []api.Finding{}}
 	counts := map[string]int{}
@@ -158,6 +161,13 @@ func (f *findings) diagnosis() api.Diagnosis {
 	})
 	out.Unchecked = append([]api.Unchecked{}, f.unchecked...)
 	return out
+}
+
+// echoesBrokenLink reports whether a note quotes a warning that any broken link to a server causes.
+func echoesBrokenLink(n api.Note) bool {
+	return n.Check == checkLog && slices.ContainsFunc([]string{
+		"refused a connection", "Election timeout", "No cluster leader", "cannot dial node", "failed to contact",
+	}, func(sign string) bool { return strings.Contains(n.Text, sign) })
 }
 
 // plainTimeout replaces the error of an expired probe with one that names the timeout.

@@ -54,6 +54,7 @@ func (p *Prober) probeSystem(ctx context.Context) []Fault {
 		var network hostNetwork
 		if p.OnHost {
 			network = thisHost.network()
+			faults = findBackupJob("/", p.Started.DataDir, func() (_, _ string) { return "", "" }).probeAddress(network)
 			faults = slices.Concat(faults, thisHost.probeProcess(p.Started.DataDir), thisHost.probeResources(),
 				thisHost.probeResolver(network), thisHost.probeForwarders(network, p.Started.Domain))
 		}

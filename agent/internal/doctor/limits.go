@@ -89,8 +89,9 @@ const (
 	maxInstances = 128
 	// maxRows is the number of instances, sessions and queries that are searched for leftovers.
 	maxRows = 50_000
-	// maxForwarders is the number of files that are read in a resolver's configuration directory.
+	// maxForwarders is the number of files that are read in a resolver's configuration directory, and maxDropIns for a unit.
 	maxForwarders = 16
+	maxDropIns    = 16
 	// maxFileBytes is how much of a system file is read.
 	maxFileBytes = 64 << 10
 	// maxSockets and maxThreads limit the entries that are read from /proc.

@@ -179,6 +179,8 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 		out.Fix, out.Command = fmt.Sprintf("Check the network and the TLS settings of %s, and that its agent is running.", s.name), hostDoctorCommand
 		if strings.Contains(problem, "expired") { // either side of a handshake may report it
 			out.Fix, out.Command = renewFix("the server"), renewCommand
+		} else if c := causeOf(s.err.Error()); c == otherCluster || strings.HasSuffix(c.fix, installFix) {
+			out.Fix, out.Command = c.fix, c.command
 		}
 	case s.stats.Full || strings.Contains(s.stats.Trouble, syscall.ENOSPC.Error()):
 		problem = "has a full disk"

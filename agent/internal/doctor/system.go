@@ -105,11 +105,8 @@ func (h hostFiles) probeForwarders(n hostNetwork, domain string) (faults []Fault
 	for _, pattern := range []string{"/etc/dnsmasq.conf", "/etc/dnsmasq.d/*", "/etc/systemd/resolved.conf", "/etc/systemd/resolved.conf.d/*.conf"} {
 		paths, _ := filepath.Glob(string(h) + pattern)
 		for _, path := range first(paths, maxForwarders) {
-			server := thisHost.word(path, "server=/"+domain+"/")
-			if strings.Trim(thisHost.word(path, "Domains="), "~.") == domain {
-				server = thisHost.word(path, "DNS=")
-			}
-			at, err := netip.ParseAddrPort(strings.Replace(server, "#", ":", 1))
+			server := forwarderOf(path, domain)
+			at, err := netip.ParseAddrPort(server)
 			if err != nil {
 				at, err = netip.ParseAddrPort(server + ":53")
 			}
@@ -119,6 +116,23 @@ func (h hostFiles) probeForwarders(n hostNetwork, domain string) (faults []Fault
 		}
 	}
 	return faults
+}
+
+// forwarderOf returns the address to which a resolver's configuration file sends a domain, or "".
+func forwarderOf(path, domain string) string {
+	isDomain := func(name string) bool { return strings.Trim(name, "~.") == domain }
+	for line := range strings.Lines(thisHost.read(path)) {
+		key, value := assignment(line)
+		if parts := strings.Split(value, "/"); key == "server" && slices.ContainsFunc(parts, isDomain) {
+			server, _, _ := strings.Cut(parts[len(parts)-1], " ")
+			return strings.Replace(server, "#", ":", 1)
+		}
+		if key == "Domains" && slices.ContainsFunc(strings.Fields(value), isDomain) {
+			server, _, _ := strings.Cut(thisHost.word(path, "DNS="), "#") // here a TLS name follows, not a port
+			return server
+		}
+	}
+	return ""
 }
 
 // cpuTimes is how long the agent's threads have run, and waited for a CPU.

@@ -1,0 +1,105 @@
+package doctor
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// backupUnit holds the settings of muster-backup.service, with the operator's changes.
+type backupUnit struct {
+	path        string
+	environment map[string]string
+	// custom is set if the agent cannot test the directory as the job sees it, and partial if the connection settings are unknown.
+	custom, partial bool
+}
+
+func (u backupUnit) variable(name string) string {
+	return cmp.Or(u.environment["MUSTER_"+name], u.environment["CONSUL_"+name])
+}
+
+// backupOverrides returns the text of the files that replace or extend the packaged unit, in systemd's order.
+func (h hostFiles) backupOverrides() string {
+	const unit = "/systemd/system/muster-backup.service"
+	byName := map[string]string{"": string(h) + "/etc" + unit}
+	for _, top := range []string{"/run", "/etc"} {
+		paths, _ := filepath.Glob(string(h) + top + unit + ".d/*.conf")
+		for _, path := range first(paths, maxDropIns) {
+			byName[filepath.Base(path)] = path
+		}
+	}
+	var texts []string
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		if isUnreadable(byName[name]) {
+			return "ExecStart=" // it could run anything
+		}
+		texts = append(texts, thisHost.read(byName[name]))
+	}
+	return strings.ReplaceAll(strings.Join(texts, "\n"), "\\\n", " ")
+}
+
+func isUnreadable(path string) bool {
+	file, err := os.Open(path)
+	if err == nil {
+		_ = file.Close()
+	}
+	return errors.Is(err, fs.ErrPermission)
+}
+
+func (h hostFiles) backupUnit() backupUnit {
+	u := backupUnit{environment: map[string]string{}, partial: isUnreadable(string(h) + backupEnvironment)}
+	command := "muster snapshot agent -local-path=" + backupDir
+	for line := range strings.Lines(h.backupOverrides()) {
+		switch key, value := assignment(line); key {
+		case "ExecStart":
+			command = value
+		case "Environment":
+			u.assign(strings.Fields(value))
+		case "EnvironmentFile":
+			u.partial = u.partial || strings.TrimPrefix(value, "-") != backupEnvironment
+		case "User", "Group":
+			u.custom = u.custom || value != "muster"
+		case "StateDirectory":
+			u.custom = u.custom || value != filepath.Base(backupDir)
+		case "ProtectSystem", "ProtectHome", "PrivateTmp":
+			u.custom = u.custom || value != "true" && value != "full"
+		case "SupplementaryGroups", "ReadWritePaths", "BindPaths", "ExecStartPre":
+			u.custom = true
+		}
+	}
+	u.assign(strings.Split(h.read(backupEnvironment), "\n"))
+	u.readCommand(os.Expand(command, func(name string) string { return cmp.Or(u.environment[name], "%") }))
+	return u
+}
+
+func assignment(text string) (key, value string) {
+	const padding = "\"' \t\r\n"
+	key, value, _ = strings.Cut(text, "=")
+	return strings.Trim(key, padding), strings.Trim(value, padding)
+}
+
+func (u *backupUnit) assign(assignments []string) {
+	for _, text := range assignments {
+		key, value := assignment(text)
+		u.environment[key] = value
+	}
+}
+
+// readCommand takes the directory from a command line. It does not interpret scripts, quotes or specifiers.
+func (u *backupUnit) readCommand(command string) {
+	words := strings.Fields(strings.NewReplacer("=", " ", " --", " -").Replace(command))
+	i := slices.Index(words, "-local-path") + 1
+	if i == 0 || i == len(words) || filepath.Base(words[0]) != "muster" || words[i][0] != '/' || strings.ContainsAny(words[i], `%"'\`) {
+		u.path, u.custom, u.partial = backupDir, true, true
+		return
+	}
+	u.path = filepath.Clean(words[i])
+	for _, flag := range []string{"-http-addr", "-token", "-token-file", "-config-file"} {
+		u.partial = u.partial || slices.Contains(words, flag)
+	}
+}
