@@ -76,6 +76,9 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 		var text bytes.Buffer
 		d.print(&text)
 		_, err = text.WriteTo(streams.Out) // a failure must not pass for a warning
+		if len(d.Notes) > 0 && len(d.Findings) == 0 {
+			fmt.Fprintln(streams.Err, "If something fails nevertheless, the notes below may name the cause.")
+		}
 		for _, n := range d.Notes {
 			fmt.Fprintf(streams.Err, "\nNOTE [%s] %s\n", cli.Printable(n.Check), cli.Printable(n.Text))
 		}

@@ -2,21 +2,15 @@ package clustercmd
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
-	"os/exec"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/consul/api"
-
-	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
 // A server's examination takes up to 4 seconds, and that of an agent without servers up to 8.
@@ -25,9 +19,6 @@ const (
 	doctorHedgeDelay     = 5 * time.Second
 	doctorTimeout        = 9500 * time.Millisecond
 )
-
-const stoppedAgentAdvice = `If the agent has stopped, "sudo muster doctor" on its host shows why.
-`
 
 // examination is the response of one agent.
 type examination struct {
@@ -60,13 +51,13 @@ func (e *examination) rank() int {
 func (r *doctorRunner) examine() (diagnosis, error) {
 	configs, err := r.connection.Configs(doctorConnectTimeout, doctorTimeout)
 	if err != nil {
-		return diagnosis{}, r.explain(err)
+		return diagnosis{}, fmt.Errorf("cannot examine the datacenter: %w", err)
 	}
 	fallbacks := r.testFallbacks(configs)
 	first, best := r.ask(configs)
 	switch address := r.connection.ServerAddress(); {
 	case best.err != nil:
-		return diagnosis{}, r.explain(first.err)
+		return diagnosis{}, r.explain(configs[0], first.err)
 	case best.first:
 	case first.rank() == rankAnonymous:
 		for _, f := range first.Findings {
@@ -77,6 +68,11 @@ func (r *doctorRunner) examine() (diagnosis, error) {
 		best.Findings = append(best.Findings, finding{Severity: "warning", Check: "api", RunOn: "the host of " + address,
 			Summary: fmt.Sprintf("The agent at %s could not examine the datacenter, so %s did: %v.", address, cmp.Or(best.Examiner, "another"), cmp.Or(first.err, errors.New("it has no leader"))),
 			Fix:     "Check that agent, its API port and certificate, and the firewall. Until then, other commands need -http-addr.", Command: "sudo systemctl status muster"})
+	}
+	if first.rank() == rankAnonymous {
+		for _, line := range r.recentWarnings() {
+			best.Notes = append(best.Notes, note{"log", "This host's journal has: " + line})
+		}
 	}
 	best.Notes = append(best.Notes, fallbacks()...)
 	slices.SortStableFunc(best.Findings, func(a, b finding) int { return cmp.Compare(a.Severity, b.Severity) })
@@ -113,6 +109,9 @@ func (r *doctorRunner) ask(configs []*api.Config) (first, best examination) {
 			e, config := examination{first: started == 0}, configs[started]
 			go func() {
 				e.err = r.connection.CallJSON(config, http.MethodGet, "/v1/operator/doctor", url.Values{}, nil, &e.diagnosis)
+				if e.err == nil && e.Datacenter+e.Examiner == "" {
+					e.err = errNoDiagnosis
+				}
 				results <- e
 			}()
 		}
@@ -139,37 +138,4 @@ func (r *doctorRunner) ask(configs []*api.Config) (first, best examination) {
 		}
 	}
 	return first, best
-}
-
-func (r *doctorRunner) explain(err error) error {
-	if status, ok := errors.AsType[api.StatusError](err); ok && status.Code == http.StatusNotFound {
-		return fmt.Errorf("the agent at %s runs a version before 0.4; use an upgraded agent", r.connection.ServerAddress())
-	}
-	if err = fmt.Errorf("cannot examine the datacenter: %w", err); cli.IsUnreachable(err) {
-		return cli.WithAdvice(err, cli.NoAgentAdvice()+cmp.Or(r.unitAdvice()+r.lastLog(), stoppedAgentAdvice))
-	}
-	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
-		if advice := r.unitAdvice(); advice != "" {
-			return cli.WithAdvice(err, advice)
-		}
-	}
-	return err
-}
-
-// lastLog returns the last lines of the local agent's journal, which say why it cannot start, if the user may read them.
-func (r *doctorRunner) lastLog() string {
-	if !r.connection.IsDefault() {
-		return ""
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), doctorConnectTimeout)
-	defer cancel()
-	out, _ := exec.CommandContext(ctx, "journalctl", "--quiet", "--boot", "--identifier=muster", "--lines=5", "--output=cat").Output()
-	if len(out) == 0 {
-		return ""
-	}
-	text := "\nThe agent's log ends with:\n"
-	for line := range strings.Lines(string(out)) {
-		text += "  " + cli.Printable(strings.TrimSpace(line)) + "\n"
-	}
-	return text
 }

@@ -40,6 +40,10 @@ func TestDoctorExplainsTheUnit(t *testing.T) {
 		{"Result", "oom-kill", "", "lack of memory"},
 		{"Result", "watchdog", "", "WatchdogSec"},
 		{"Result", "signal", "", "killed by signal"},
+		{"ExecMainStatus", "203", "", "cannot execute"},
+		{"ExecMainStatus", "217", "", "user or group"},
+		{"ExecMainStatus", "226", "", "sandbox"},
+		{"Result", "resources", "", "EnvironmentFile"},
 		{"UnitFileState", "disabled", "", "does not start at boot"},
 		{"UnitFileState", "enabled", "", "told to leave"},
 	} {

@@ -4,28 +4,80 @@ import (
 	"context"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
-	"time"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// unitAdvice explains from the state of the packaged unit why the local agent does not respond.
-func (r *doctorRunner) unitAdvice() string {
-	if !r.connection.IsDefault() {
+// The command quotes doctorLogLines of the journal's last doctorLogSearch lines.
+const (
+	doctorLogLines  = 5
+	doctorLogSearch = "200"
+)
+
+// askHost returns the output of one of systemd's tools, if the command addresses the packaged agent of this host.
+// The tool decides what the user may read.
+func (r *doctorRunner) askHost(tool string, args ...string) string {
+	address := strings.NewReplacer("http://", "", "https://", "", "localhost", "127.0.0.1", "[::1]", "127.0.0.1", "/", "").Replace(r.connection.ServerAddress())
+	if address != "127.0.0.1:8500" && address != "127.0.0.1:8501" {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), doctorConnectTimeout)
 	defer cancel()
-	out, _ := exec.CommandContext(ctx, "systemctl", "show", "--property=LoadState,ActiveState,UnitFileState,Result,MainPID,ExecMainStatus,FreezerState", "muster.service").Output()
+	out, _ := exec.CommandContext(ctx, tool, args...).Output()
+	return string(out)
+}
+
+func (r *doctorRunner) journal(args ...string) []string {
+	out := r.askHost("journalctl", append(args, "--quiet", "--boot", "--identifier=muster", "--output=cat")...)
+	return strings.FieldsFunc(out, func(c rune) bool { return c == '\n' })
+}
+
+// lastLog quotes the end of the journal, which says why the agent cannot start.
+func (r *doctorRunner) lastLog() string {
+	return quoteLog("The agent's log ends with", r.journal("--lines="+strconv.Itoa(doctorLogLines)))
+}
+
+// recentWarnings returns the latest warning with each message, the newest first.
+func (r *doctorRunner) recentWarnings() (lines []string) {
+	seen := map[string]bool{}
+	for _, line := range r.journal("--since=-2min", "--reverse", "--lines="+doctorLogSearch) {
+		level := max(strings.Index(line, "[WARN]"), strings.Index(line, "[ERROR]"))
+		if level < 0 || strings.Contains(line, "/v1/operator/doctor") {
+			continue
+		}
+		if message, _, _ := strings.Cut(line[level:], "="); !seen[message] && len(lines) < doctorLogLines {
+			seen[message], lines = true, append(lines, line)
+		}
+	}
+	return lines
+}
+
+func quoteLog(heading string, lines []string) string {
+	if len(lines) == 0 {
+		return ""
+	}
+	text := "\n" + heading + ":\n"
+	for _, line := range lines {
+		text += "  " + cli.Printable(strings.TrimSpace(line)) + "\n"
+	}
+	return text
+}
+
+// unitAdvice explains from the state of the packaged unit why the local agent does not respond.
+func (r *doctorRunner) unitAdvice() (advice string, down bool) {
+	out := r.askHost("systemctl", "show", "--property=LoadState,ActiveState,SubState,UnitFileState,Result,MainPID,ExecMainStatus,FreezerState", "muster.service")
 	unit := map[string]string{}
-	for _, line := range strings.Fields(string(out)) {
+	for _, line := range strings.Fields(out) {
 		key, value, _ := strings.Cut(line, "=")
 		unit[key] = value
 	}
 	status, _ := os.ReadFile("/proc/" + unit["MainPID"] + "/status")
 	if text := explainUnit(unit, string(status)); text != "" {
-		return "\nmuster.service " + text + "\n"
+		return "\nmuster.service " + text + "\n", unit["ActiveState"] != "active" && unit["SubState"] != "start"
 	}
-	return ""
+	return "", false
 }
 
 // explainUnit describes a unit, given its properties and the /proc status of its main process.
@@ -50,6 +102,14 @@ func explainUnit(unit map[string]string, status string) string {
 		return "was stopped by systemd for not responding in time. Check the host's load, WatchdogSec and TimeoutStartSec, and " + start
 	case result == "signal" || result == "core-dump":
 		return "was killed by signal " + exit + ". Find the sender, such as the OOM killer, and " + start
+	case exit == "203":
+		return "cannot execute its program. Check ExecStart and the file's permissions, and " + start
+	case exit == "216" || exit == "217":
+		return "names a user or group that does not exist. Create it or correct the unit, and " + start
+	case exit == "226":
+		return "cannot set up its sandbox. Create the paths that settings such as ReadWritePaths name, and " + start
+	case result == "resources":
+		return `lacks a resource, such as its EnvironmentFile. Provide what "sudo journalctl -u muster" names, and ` + start
 	case result != "success" || unit["ActiveState"] != "inactive":
 		return `fails to start. Remove the cause that "sudo journalctl -u muster" shows, and ` + start
 	case unit["UnitFileState"] == "disabled":

@@ -1,0 +1,98 @@
+package clustercmd
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+const (
+	stoppedAgentAdvice = `If the agent has stopped, "sudo muster doctor" on its host shows why. By default, an agent
+accepts API and DNS clients only from its own host; see client_addr and addresses.
+`
+	otherProgramAdvice = `The response is not from an agent's HTTP API. Check the port and path in -http-addr or
+MUSTER_HTTP_ADDR. If they are right, another program holds the port: "sudo ss -tlnp" names it.
+`
+	schemeAdvice = `This port serves HTTPS. Begin the address with https://, and set MUSTER_CACERT.
+`
+	doctorTokenAdvice = `The agent is running, but an examination needs a token with operator:read. Pass one with
+-token-file (sudo drops MUSTER_* variables), or run ". DIR/cli.env; muster doctor" on the
+host with the output of "muster tls bootstrap". Other datacenters require a global token.
+`
+)
+
+var errNoDiagnosis = errors.New("the response is not a diagnosis")
+
+// explain adds what this host knows to the error of an examination.
+func (r *doctorRunner) explain(config *api.Config, err error) error {
+	status, _ := errors.AsType[api.StatusError](err)
+	unit, down := r.unitAdvice()
+	var advice string
+	switch {
+	case strings.Contains(status.Body, "Permission denied"):
+		advice = doctorTokenAdvice + quoteLog("The agent's latest warnings", r.recentWarnings())
+	case strings.Contains(status.Body, "ACL not found"): // the general advice applies
+	case status.Code == http.StatusBadRequest && strings.Contains(status.Body, "HTTPS"):
+		advice = schemeAdvice
+	case status.Code == http.StatusNotFound && r.servesStatus(config):
+		err = fmt.Errorf("the agent at %s runs a version before 0.4, or is not Muster; use an upgraded agent", r.connection.ServerAddress())
+	case isForeign(err):
+		if advice = proxyAdvice(config, http.ProxyFromEnvironment) + otherProgramAdvice; status.Code != 0 {
+			err = fmt.Errorf("%s responds with status %d", r.connection.ServerAddress(), status.Code) // without the web page
+		}
+	case cli.IsUnreachable(err):
+		advice, down = cli.NoAgentAdvice()+cmp.Or(unit+r.lastLog(), stoppedAgentAdvice), false
+	case cli.IsTimeout(err) && unit != "":
+		down = true
+	case status.Code != http.StatusInternalServerError && !strings.Contains(err.Error(), "certificate"):
+		advice = proxyAdvice(config, http.ProxyFromEnvironment)
+	}
+	if down {
+		advice += unit + r.lastLog()
+	}
+	if err = fmt.Errorf("cannot examine the datacenter: %w", err); advice == "" {
+		return err
+	}
+	return cli.WithAdvice(err, advice)
+}
+
+// isForeign reports whether an error is a response that no current agent sends.
+func isForeign(err error) bool {
+	status, _ := errors.AsType[api.StatusError](err)
+	_, notJSON := errors.AsType[*json.SyntaxError](err)
+	return notJSON || errors.Is(err, errNoDiagnosis) || status.Code == http.StatusNotFound || strings.HasPrefix(status.Body, "<") ||
+		strings.Contains(err.Error(), "malformed HTTP")
+}
+
+// servesStatus reports whether the address has a route that all releases have. It fails with 500 without servers.
+func (r *doctorRunner) servesStatus(config *api.Config) bool {
+	err := r.connection.CallJSON(config, http.MethodGet, "/v1/status/leader", url.Values{}, nil, new(string))
+	status, _ := errors.AsType[api.StatusError](err)
+	return err == nil || status.Code == http.StatusInternalServerError
+}
+
+// proxyAdvice names the proxy that receives the requests for an agent, if there is one.
+func proxyAdvice(config *api.Config, proxyFor func(*http.Request) (*url.URL, error)) string {
+	address := config.Address
+	if !strings.Contains(address, "://") {
+		address = config.Scheme + "://" + address
+	}
+	target, err := url.Parse(address)
+	if err != nil {
+		return ""
+	}
+	proxy, _ := proxyFor(&http.Request{URL: target})
+	if proxy == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s_PROXY sends the request through %s. To connect directly, add %s to NO_PROXY.\n",
+		strings.ToUpper(target.Scheme), cli.Printable(proxy.Host), cli.Printable(target.Hostname()))
+}

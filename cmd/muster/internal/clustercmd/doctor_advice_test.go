@@ -1,0 +1,37 @@
+package clustercmd
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestDoctorExplainsResponses(t *testing.T) {
+	for _, c := range []struct {
+		status             int
+		body, leader, want string
+	}{
+		{404, "<html>", "", "another program"},
+		{200, "<html>", "", "another program"},
+		{200, "{}", "", "another program"},
+		{404, "", `"a"`, "before 0.4"},
+		{400, "Client sent an HTTP request to an HTTPS server.", "", "https://"},
+		{403, "Permission denied: anonymous token", "", "cli.env"},
+		{200, `{"Datacenter": "a", "Notes": [{}]}`, "", "notes below"},
+	} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if c.leader != "" && r.URL.Path == "/v1/status/leader" {
+				_, _ = io.WriteString(w, c.leader)
+				return
+			}
+			http.Error(w, c.body, c.status)
+		}))
+		if got := fmt.Sprint(runLine("", "doctor", "-http-addr="+s.URL)); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
+		s.Close()
+	}
+}
