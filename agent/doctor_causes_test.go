@@ -50,6 +50,31 @@ func TestDoctorReportsAServiceThatLeftWithItsAgent(t *testing.T) {
 	})
 }
 
+func TestDoctorForgetsAServiceThatARestartRemoved(t *testing.T) {
+	dir := t.TempDir()
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := &balanced{Cluster: agenttest.StartCluster(t, 1, 0), t: t}
+		client := c.StartClients("c", 1, agenttest.OnDisk(dir))[0]
+		leaveWith := func(service string) {
+			client.Put(t, registerPath, `{"Name": "`+service+`"}`)
+			time.Sleep(10 * time.Second)
+			if err := client.Leave(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+		}
+		leaveWith("old")
+		if err := os.RemoveAll(filepath.Join(dir, "services")); err != nil {
+			t.Fatal(err)
+		}
+		client.Restart()
+		leaveWith("new")
+		if text := c.expect("GET /v1/operator/doctor", "", 200, "Service new has had no instance"); strings.Contains(text, "Service old") {
+			t.Errorf("the removed service is reported too: %s", text)
+		}
+	})
+}
+
 func TestDoctorReportsAFlappingNode(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &balanced{Cluster: agenttest.StartCluster(t, 1, 1), t: t}

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -29,6 +30,9 @@ func (f *findings) checkVanished(machine *state.Machine, members []gossip.Member
 	lastNode := map[string]string{}
 	for _, r := range records {
 		for _, c := range r.Changes {
+			if n, ok := c.After.(*catalog.Node); ok && c.Before == nil && left[strings.ToLower(n.Name)] { // it has returned in between
+				maps.DeleteFunc(lastNode, func(_, node string) bool { return strings.EqualFold(node, n.Name) })
+			}
 			if s, ok := c.Before.(*catalog.Service); ok && c.After == nil {
 				if n, _ := r.View.Catalog.Node(&catalog.NodeQuery{Name: s.Node}, nil); n == nil && left[strings.ToLower(s.Node)] {
 					lastNode[s.Name] = s.Node
@@ -39,7 +43,7 @@ func (f *findings) checkVanished(machine *state.Machine, members []gossip.Member
 		}
 	}
 	for service, node := range lastNode {
-		if len(machine.View().Catalog.ServiceTags(service)) == 0 && f.sees(acl.Node, node) && f.sees(acl.Service, service) {
+		if !machine.View().Catalog.HasInstance(service, "") && f.sees(acl.Node, node) && f.sees(acl.Service, service) {
 			f.add(api.Finding{Severity: warning, Check: checkService, Node: node, Service: service, Command: hostDoctorCommand,
 				Summary: fmt.Sprintf("Service %s has had no instance since the agent of %s left the cluster.", service, node),
 				Fix:     "Find out why that agent has not returned. If it is retired, remove it with: muster force-leave -prune " + operand(node)})
