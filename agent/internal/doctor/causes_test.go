@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -78,6 +80,27 @@ func TestInstances(t *testing.T) {
 	inside := instance{local.InstanceState{Service: new(catalog.Service)}, netip.MustParseAddr("172.17.0.2")}
 	for advertised, want := range map[netip.Addr]string{own: "container", inside.addr: ""} {
 		expectKinds(t, advertised.String(), instanceFaults([]instance{inside}, advertised, hostNetwork{}), want)
+	}
+}
+
+func TestProxiedChecks(t *testing.T) {
+	proxy := &url.URL{Host: "proxy:3128", User: url.UserPassword("a", "secret")}
+	for name, c := range map[string]struct {
+		target string
+		status health.Status
+		proxy  *url.URL
+		want   string
+	}{
+		"failing":  {"http://a:secret@web/", health.Critical, proxy, "check-proxy!"},
+		"passing":  {"http://web/", health.Passing, proxy, ""},
+		"direct":   {"http://web/", health.Critical, nil, ""},
+		"not HTTP": {"", health.Critical, proxy, ""},
+	} {
+		detail := local.CheckDetail{Definition: &check.Definition{HTTP: c.target}, CheckState: local.CheckState{Check: &health.Check{Status: c.status}}}
+		faults := proxyFaults(detail, http.ProxyURL(c.proxy))
+		if expectKinds(t, name, faults, c.want); strings.Contains(fmt.Sprint(faults), "secret") {
+			t.Errorf("%s: disclosed in %v", name, faults)
+		}
 	}
 }
 

@@ -111,6 +111,7 @@ var faultKinds = map[string]faultKind{
 	"no-listener":    {suspicion, checkRegistration, "publishes an instance as available, although nothing listens on its port", "Start or deregister the service, or correct its port. Give it a check of its own address and port.", "sudo ss -tulnp"},
 	"other-listener": {suspicion, checkRegistration, "publishes an instance whose process listens only on another address", "Bind the service to the published address, and aim its check there.", "sudo ss -tulnp"},
 	"check-target":   {remark, checkRegistration, "checks another address or port than it publishes", "Correct the check, or the address and port of the service.", ""},
+	"check-proxy":    {warning, checkRegistration, "sends a failing check through the proxy in its environment", "Add the check's host to NO_PROXY, and restart the agent.", "systemctl cat muster"},
 	"check-flaps":    {suspicion, checkRegistration, "has a flapping check", "Repair the service, or raise the check's TTL, timeout or failures_before_critical.", logCommand},
 	"orphan":         {remark, checkRegistration, "has an instance that seems orphaned, as nothing deregisters it", `Run "muster services deregister -id=ID" there. Register with a stable ID and deregister_critical_service_after.`, ""},
 	"container":      {remark, checkRegistration, "publishes an address of Docker's default bridge, which other hosts cannot reach", "Register the host's address and the published port.", ""},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -46,7 +47,7 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 		replaced := slices.ContainsFunc(all, func(other instance) bool { return other.Service.Name == in.Service.Name && other.passes() })
 		own := in.listenerFaults(n)
 		for _, c := range in.Checks {
-			own = slices.Concat(own, in.targetFaults(c, n), in.historyFaults(c, replaced))
+			own = slices.Concat(own, in.targetFaults(c, n), in.historyFaults(c, replaced), proxyFaults(c, http.ProxyFromEnvironment))
 		}
 		if name := in.Service.Name; !in.FromFile && (strings.ContainsAny(name, ". /:") || len(name) > config.MaxLabel) { // files have a warning
 			own = append(own, faultf("dns-name", "is named %q", name)...)
@@ -129,6 +130,18 @@ func (in instance) targetFaults(c local.CheckDetail, n hostNetwork) []Fault {
 	missesListener := c.Check.Status == health.Critical && n.isOwn(in.addr) && n.listens(in.addr, in.Service.Port) && !n.listens(t.addr, t.port)
 	if otherHost || missesListener || in.Service.Port == 0 && in.Service.SocketPath == "" {
 		return faultf("check-target", "is published at %s, but check %q tests %s", in.endpoint(), c.Check.ID, t.text)
+	}
+	return nil
+}
+
+// proxyFaults finds a failing HTTP check that goes through a proxy, whose errors look like those of the service.
+func proxyFaults(c local.CheckDetail, proxyFor func(*http.Request) (*url.URL, error)) []Fault {
+	target, err := url.Parse(c.Definition.HTTP)
+	if err != nil || target.Host == "" || c.Check.Status == health.Passing {
+		return nil
+	}
+	if proxy, _ := proxyFor(&http.Request{URL: target}); proxy != nil {
+		return faultf("check-proxy", "has check %q, which reaches %s through %s", c.Check.ID, target.Host, proxy.Host)
 	}
 	return nil
 }
