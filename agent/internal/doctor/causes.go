@@ -55,7 +55,7 @@ var errorCauses = []struct {
 	{[]string{"allowed_cidrs"}, cause{"the address is outside serf_lan_allowed_cidrs", "Add its network to that setting on the other agents.", logCommand}},
 	{[]string{"expired", "not valid before"}, cause{"a TLS certificate has expired or is not valid yet", "Check the clocks. " + renewFix("the host"), renewCommand}},
 	{[]string{"trusted CA", "trust its CA"}, cause{"a TLS certificate is signed by a CA that the other side does not trust", installFix, logCommand}},
-	{[]string{"is valid for", "not valid for any", "Common Name", "verify_server_hostname"}, cause{"the server's TLS certificate lacks the name server.DATACENTER.DOMAIN",
+	{[]string{"is valid for", "not valid for any", "Common Name", "verify_server_hostname"}, cause{"the caller's datacenter or domain setting does not match the name in the server's TLS certificate",
 		"Check the datacenter and domain settings. " + installFix, logCommand}},
 	{[]string{"verify_incoming", "verify_outgoing", "tls_min_version", "does not use TLS"}, cause{"the TLS settings do not match", "Use the same tls settings on all agents.", logCommand}},
 	{[]string{"certificate", "tls:"}, cause{"the TLS handshake is rejected", "Certificates must allow both server and client authentication. " + installFix, logCommand}},

@@ -58,6 +58,8 @@ func (d *Doctor) inspectServers(ctx context.Context, o mvcc.ReadOptions, recover
 		s := server{id: p.ID, name: p.ID, peer: true, voter: p.Voter}
 		if m, ok := members.Server(p.ID); ok {
 			s.name = m.Name
+		} else if n := d.Inspector.Machine.View().Catalog.NodeByID(p.ID); n != nil { // it may run as a client agent now
+			s.name = n.Name
 		}
 		r.servers = append(r.servers, s)
 	}
