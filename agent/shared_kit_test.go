@@ -36,6 +36,7 @@ func withSharedNode(t *testing.T, test func(*testing.T, *balanced), options ...a
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &balanced{Cluster: agenttest.StartCluster(t, 3, 0, append(options, agenttest.HCL(sharedApps))...), t: t}
 		c.awaitMembers(3)
+		time.Sleep(1500 * time.Millisecond) // TTLs stand still until the leader has received a heartbeat
 		test(t, c)
 	})
 }
