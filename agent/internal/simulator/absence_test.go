@@ -38,7 +38,7 @@ func (h *history) changeServers(r *rand.Rand) {
 		case course == 0:
 			sleep(h.ctx, 2*time.Minute)
 			h.trace.add("%s returns after minutes", s.name)
-			h.bringBack(s)
+			h.relieve(pick(r, h.present()...), s)
 		case course == 1:
 			h.trace.add("%s is replaced", s.name)
 			s.wipe()
@@ -46,6 +46,7 @@ func (h *history) changeServers(r *rand.Rand) {
 			h.bringBack(s)
 		default:
 			h.trace.add("%s never returns", s.name)
+			h.restartSurvivors()
 		}
 	}
 	if len(h.present()) < len(h.servers) || !h.with[withOldServer] && r.IntN(10) > 0 {
@@ -71,6 +72,44 @@ func (h *history) changeServers(r *rand.Rand) {
 		}
 		return nil
 	})
+}
+
+// relieve ends a server as soon as a lost one has started, as a hasty rolling restart does. Of three servers,
+// a quorum remains only if the lost one has kept its vote.
+func (h *history) relieve(next, lost *server) {
+	if h.ctx.Err() != nil {
+		return
+	}
+	lost.lost.Store(false)
+	lost.start()
+	next.kill()
+	h.checkService()
+	h.bringBack(next)
+}
+
+// restartSurvivors crashes all present servers, so that gossip no longer knows the version of a lost one.
+func (h *history) restartSurvivors() {
+	if h.reference.current().Protocol() == 0 { // an upgrade is unfinished
+		return
+	}
+	h.trace.add("the surviving servers restart")
+	for _, s := range h.present() {
+		s.kill()
+	}
+	for _, s := range h.present() {
+		s.start()
+	}
+	h.checkService()
+	// A percentage needs a newer protocol version than any other data proves.
+	h.awaitRequest(h.leaderOrAny(), "PUT /v1/traffic/probe", `{"Weights": [{"ServiceID": "a", "Percent": 5}]}`)
+}
+
+// kill crashes the server's process, and waits until it has ended.
+func (s *server) kill() {
+	if p := s.running(); p != nil {
+		p.crash()
+		<-p.ended
+	}
 }
 
 func (h *history) bringBack(s *server) {
