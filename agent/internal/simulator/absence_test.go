@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -87,7 +89,8 @@ func (h *history) relieve(next, lost *server) {
 	h.bringBack(next)
 }
 
-// restartSurvivors crashes all present servers, so that gossip no longer knows the version of a lost one.
+// restartSurvivors crashes all present servers. They lose their saved lists of members, so that only the
+// replicated state knows the version of a lost server, as after a power cut of all at once.
 func (h *history) restartSurvivors() {
 	if h.reference.current().Protocol() == 0 { // an upgrade is unfinished
 		return
@@ -95,6 +98,9 @@ func (h *history) restartSurvivors() {
 	h.trace.add("the surviving servers restart")
 	for _, s := range h.present() {
 		s.kill()
+		if err := os.RemoveAll(filepath.Join(s.dir, "serf", "local.snapshot")); err != nil {
+			h.fail("%v", err)
+		}
 	}
 	for _, s := range h.present() {
 		s.start()
