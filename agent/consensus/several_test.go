@@ -333,13 +333,13 @@ func TestWipedServer(t *testing.T) {
 		apply(t, leader.Node, 3)
 		m.agree(3, m.all...)
 		behind, wiped := m.others(leader)[0], m.others(leader)[1]
-		m.net.Isolate(behind.cfg.ID)
+		stop(t, behind.Node)     // a cut link would deliver the entries when it heals
 		apply(t, leader.Node, 2) // on the leader and on wiped
 		stop(t, leader.Node)
 		stop(t, wiped.Node)
 		wiped.cfg.Dir = filepath.Join(dir, "wiped")
 		m.start(wiped)
-		m.net.Heal()
+		m.start(behind)
 		if _, fresh := wiped.Fresh(); !fresh {
 			t.Fatal("a server with an empty folder is not fresh")
 		}
