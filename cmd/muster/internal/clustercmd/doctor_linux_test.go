@@ -5,21 +5,20 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/exectest"
 )
 
 func TestDoctorQuotesTheHost(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
 	for tool, script := range map[string]string{"systemctl": "echo LoadState=loaded ActiveState=$STATE", "journalctl": "echo '[WARN] the reason'"} {
-		if err := os.WriteFile(filepath.Join(dir, tool), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
-			t.Fatal(err)
-		}
+		exectest.WriteFile(t, filepath.Join(dir, tool), "#!/bin/sh\n"+script, 0o700)
 	}
 	denied := api.StatusError{Code: 403, Body: "Permission denied"}
 	for _, c := range []struct {
