@@ -82,6 +82,8 @@ func (n *Node) pushed(changed <-chan error) error {
 		select {
 		case err := <-changed:
 			return err
+		case <-n.abandoned: // Raft may never complete the change
+			return raft.ErrRaftShutdown
 		case <-again.C:
 			if n.begin() {
 				go func() {

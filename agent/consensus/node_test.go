@@ -357,6 +357,30 @@ func TestStopHanging(t *testing.T) {
 	}
 }
 
+// pendingFuture completes when its channel is closed.
+type pendingFuture chan error
+
+func (f pendingFuture) Error() error { return <-f }
+
+// Raft never completes a change that is committed but not yet applied at its shutdown.
+func TestStopEndsAbandonedMembershipChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := open(t, alone("", new(counter)))
+		bootstrap(t, n)
+		abandoned := make(pendingFuture)
+		defer close(abandoned)
+		change := begin(func() error { return n.reconfigure(t.Context(), func() raft.Future { return abandoned }) })
+		synctest.Wait()
+		stop(t, n)
+		if result := <-change; !errors.Is(result.err, ErrUncertain) {
+			t.Errorf("the change returned %v, want ErrUncertain", result.err)
+		}
+		if !finishes(time.Minute, n.calls.Wait, nil) {
+			t.Error("the change still waits a minute after Stop")
+		}
+	})
+}
+
 func TestMembershipRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := open(t, alone("", new(counter)))
