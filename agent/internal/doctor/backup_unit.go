@@ -17,6 +17,8 @@ type backupUnit struct {
 	environment map[string]string
 	// custom is set if the agent cannot test the directory as the job sees it, and partial if the connection settings are unknown.
 	custom, partial bool
+	// redirected is set if the snapshots may be written elsewhere than to path.
+	redirected bool
 }
 
 func (u backupUnit) variable(name string) string {
@@ -68,8 +70,10 @@ func (h hostFiles) backupUnit() backupUnit {
 			u.custom = u.custom || value != filepath.Base(backupDir)
 		case "ProtectSystem", "ProtectHome", "PrivateTmp":
 			u.custom = u.custom || value != "true" && value != "full"
-		case "SupplementaryGroups", "ReadWritePaths", "BindPaths", "ExecStartPre":
+		case "SupplementaryGroups", "ReadWritePaths", "ExecStartPre":
 			u.custom = true
+		case "BindPaths":
+			u.custom, u.redirected = true, true
 		}
 	}
 	u.assign(strings.Split(h.read(backupEnvironment), "\n"))
@@ -95,7 +99,7 @@ func (u *backupUnit) readCommand(command string) {
 	words := strings.Fields(strings.NewReplacer("=", " ", " --", " -").Replace(command))
 	i := slices.Index(words, "-local-path") + 1
 	if i == 0 || i == len(words) || filepath.Base(words[0]) != "muster" || words[i][0] != '/' || strings.ContainsAny(words[i], `%"'\`) {
-		u.path, u.custom, u.partial = backupDir, true, true
+		u.path, u.custom, u.partial, u.redirected = backupDir, true, true, true
 		return
 	}
 	u.path = filepath.Clean(words[i])

@@ -83,7 +83,9 @@ func (j backupJob) probe() []Fault {
 		return append(faults, faultOf("backup-storage", err)...)
 	case j.failed:
 		return append(faults, faultf("backup-old", "the last run of muster-backup.service failed")...)
-	case j.custom, j.running, !thisHost.exists(j.stateDir):
+	case j.custom && !j.running:
+		return append(faults, j.probeCustom()...)
+	case j.running, !thisHost.exists(j.stateDir):
 		return faults
 	}
 	return append(faults, j.probeSnapshots()...)
@@ -110,6 +112,15 @@ func (j backupJob) unusableDir() error {
 		return fmt.Errorf("the disk of %s is full", j.path)
 	}
 	return nil
+}
+
+// probeCustom judges a job whose snapshots the agent may be unable to see.
+func (j backupJob) probeCustom() []Fault {
+	faults := j.probeSnapshots()
+	if visible, _ := fs.Glob(os.DirFS(j.dir), "*.snap"); len(faults) > 0 && (j.redirected || len(visible) == 0) {
+		return []Fault{{Kind: "backup-unknown"}}
+	}
+	return faults
 }
 
 // probeSnapshots judges the results of a job that has run.

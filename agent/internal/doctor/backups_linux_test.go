@@ -19,8 +19,8 @@ func TestBackupDropIns(t *testing.T) {
 		"cannot create": {"Environment=\"TO=/locked/a/b\"\n" + run + " ${TO}", "", []string{"backup-storage"}},
 		"sandbox":       {run + "=/tmp/a", "", []string{"backup-storage"}},
 		"writable":      {run + "=/open/a", "", nil},
-		"another user":  {"User=root\n" + run + "=/locked", "", nil},
-		"script":        {"ExecStart=/bin/backup", "", nil},
+		"another user":  {"User=root\n" + run + "=/locked", "", []string{"backup-unknown"}},
+		"script":        {"ExecStart=/bin/backup", "", []string{"backup-unknown"}},
 		"failed script": {"ExecStart=/bin/backup", "failed", []string{"backup-old"}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -134,6 +134,7 @@ var faultKinds = map[string]faultKind{
 	"token-api":      {remark, checkToken, "uses a token that was set through the API instead of its configuration", `Make the file and "muster acl set-agent-token" agree.`, ""},
 
 	"backup-old":     {warning, checkBackup, "has no recent backup", "The log of the backup job has the cause.", backupLogCommand},
+	"backup-unknown": {remark, checkBackup, "sees no recent snapshot of the customized muster-backup.service", "Verify the backups where the job stores them.", ""},
 	"backup-timer":   {warning, checkBackup, "takes no backups, because muster-backup.timer is stopped or disabled", "Start the timer.", "sudo systemctl enable --now muster-backup.timer"},
 	"backup-token":   {warning, checkBackup, "cannot take backups, because the backup token is missing, is invalid or lacks acl:write", "Restore the generated token, or put another one into that file.", "muster setup acl DIR"},
 	"backup-address": {warning, checkBackup, "cannot take backups, because nothing listens at the address that the job calls", "Set MUSTER_HTTP_ADDR in " + backupEnvironment + " to the address of the agent's API.", backupLogCommand},

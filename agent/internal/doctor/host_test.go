@@ -65,6 +65,27 @@ func TestBackupJob(t *testing.T) {
 	expectFaults(t, probe(), "backup-timer", "backup-old")
 }
 
+func TestOverdueSnapshotsOfCustomUnit(t *testing.T) {
+	for dropIn, overdue := range map[string][]string{
+		"User=root":                   {"backup-old"},
+		"ExecStartPre=/bin/true":      {"backup-old"},
+		"ProtectSystem=strict":        {"backup-old"},
+		"ExecStart=/bin/backup":       {"backup-unknown"},
+		"BindPaths=/mnt:" + backupDir: {"backup-unknown"},
+	} {
+		t.Run(dropIn, func(t *testing.T) {
+			root := t.TempDir()
+			write(t, root+activeUnit+"muster.service", "")
+			write(t, root+"/etc/systemd/system/muster-backup.service.d/a.conf", dropIn)
+			job := findBackupJob(root, packageDataDir, func() (string, string) { return "active", "inactive" })
+			write(t, root+backupDir+"/a.snap", "data")
+			expectFaults(t, job.probe())
+			must(t, os.Chtimes(root+backupDir+"/a.snap", time.Time{}, time.Now().Add(-3*time.Hour)))
+			expectFaults(t, job.probe(), overdue...)
+		})
+	}
+}
+
 func TestConfigurationFiles(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "a.hcl")
 	write(t, file, "")
