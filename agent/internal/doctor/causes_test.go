@@ -229,6 +229,22 @@ func TestWarningsDisplaceNoError(t *testing.T) {
 	expectKinds(t, "flapping checks", got, "dns-port! "+strings.Repeat("check-flaps! ", maxPerKind)+"stray!")
 }
 
+func TestOmittedWarningsAreCounted(t *testing.T) {
+	r := Report{Node: "a", Faults: slices.Repeat([]Fault{{Kind: "loopback"}, {Kind: "logged"}}, maxPerKind+2)}
+	r.trim()
+	var f findings
+	f.checkFaults(r)
+	if len(f.unchecked) != 1 || !strings.HasSuffix(f.unchecked[0].Reason, "omits 2 of its errors and warnings.") {
+		t.Errorf("unchecked: %v", f.unchecked)
+	}
+}
+
+func TestUnfinishedProbeIsReported(t *testing.T) {
+	var p Prober
+	p.inspecting.Store(true)
+	expectFaults(t, p.probeSystem(t.Context()), "unexamined")
+}
+
 func TestRareIncidentsRaiseNoAlarm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var in Incidents

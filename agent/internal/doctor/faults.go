@@ -117,6 +117,7 @@ var faultKinds = map[string]faultKind{
 	"container":      {remark, checkRegistration, "publishes an address of Docker's default bridge, which other hosts cannot reach", "Register the host's address and the published port.", ""},
 	"dns-name":       {remark, checkRegistration, "has a service whose name is not a valid DNS label", "Use at most 63 letters, digits and hyphens.", ""},
 
+	"unexamined":     {remark, checkAgent, "was too busy to examine its instances, process and resolver", `Run "muster doctor" again.`, ""},
 	"stray":          {warning, checkProcess, "runs outside muster.service and holds the data directory, so the unit cannot start", "Stop that process, give its files back to the user muster, and start the unit.", restartCommand},
 	"unit-disabled":  {remark, checkProcess, "will not start after a reboot, because muster.service is disabled", `Run "sudo systemctl enable muster" there.`, ""},
 	"binary":         {remark, checkProcess, "runs a binary that has since been replaced or deleted", "Restart the agent to finish the upgrade.", ""},
@@ -149,6 +150,9 @@ const (
 
 // checkFaults reports what an agent has found on its own host.
 func (f *findings) checkFaults(r Report) {
+	if r.OmittedFaults > 0 {
+		f.skip(checkAgent, "The report of agent %s omits %d of its errors and warnings.", r.Node, r.OmittedFaults)
+	}
 	for _, fault := range r.Faults {
 		kind, known := faultKinds[fault.Kind]
 		if !known {

@@ -43,10 +43,11 @@ func (p *Prober) probeHost(ctx context.Context) []Fault {
 }
 
 // probeSystem examines the operating system and the agent's instances. Those can be slow to read, because a registration
-// holds their lock while it writes to the disk, so a timeout is no fault.
+// holds their lock while it writes to the disk, so a timeout is only a note.
 func (p *Prober) probeSystem(ctx context.Context) []Fault {
+	unexamined := []Fault{{Kind: "unexamined"}}
 	if !p.inspecting.CompareAndSwap(false, true) {
-		return nil
+		return unexamined
 	}
 	result := make(chan []Fault, 1)
 	go func() {
@@ -66,7 +67,7 @@ func (p *Prober) probeSystem(ctx context.Context) []Fault {
 	case faults := <-result:
 		return faults
 	case <-ctx.Done():
-		return nil
+		return unexamined
 	}
 }
 

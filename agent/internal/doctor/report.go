@@ -44,6 +44,8 @@ type Report struct {
 	Links    []Link    `json:",omitempty"`
 	Faults   []Fault   `json:",omitempty"`
 	Refusals []Refusal `json:",omitempty"`
+	// OmittedFaults is the number of errors and warnings that did not fit into Faults.
+	OmittedFaults int `json:",omitempty"`
 	// JoinError is the reason why the agent is not part of a cluster.
 	JoinError string `json:",omitempty"`
 	// Settings should be equal on all agents that report them.
@@ -74,6 +76,7 @@ func (r *Report) trim() {
 	for i, own := range r.Shared.Own {
 		r.Shared.Own[i] = sharednode.OwnInstance{ID: shorten(own.ID), Service: shorten(own.Service), Reason: shorten(own.Reason)}
 	}
+	found := countAlarms(r.Faults)
 	r.Faults = mostUrgent(r.Faults)
 	for i, fault := range r.Faults {
 		r.Faults[i].Detail = shorten(fault.Detail)
@@ -83,6 +86,17 @@ func (r *Report) trim() {
 			break
 		}
 	}
+	r.OmittedFaults = found - countAlarms(r.Faults)
+}
+
+// countAlarms returns the number of errors and warnings.
+func countAlarms(faults []Fault) (n int) {
+	for _, f := range faults {
+		if f.severity() != remark {
+			n++
+		}
+	}
+	return n
 }
 
 // mostUrgent returns at most maxFaults faults, the most severe first. Warnings and notes of one kind do not displace all others.
