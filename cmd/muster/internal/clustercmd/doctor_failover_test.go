@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -34,5 +35,30 @@ func TestDoctorTriesOtherServers(t *testing.T) {
 	t.Setenv("MUSTER_HTTP_FALLBACK_ADDRS", healthy+","+cut+",https://"+withoutTLS)
 	if d, err := new(doctorRunner).examine(); err != nil || len(d.Findings) != 0 || len(d.Notes) != 1 || !strings.Contains(d.Notes[0].Text, withoutTLS) {
 		t.Errorf("an unusable fallback: got %+v, %v", d, err)
+	}
+}
+
+func TestFallbackProbesOmitCredentials(t *testing.T) {
+	var probes atomic.Int32
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		want := "secretBasic YTpi"
+		if r.URL.Path == "/v1/status/leader" {
+			probes.Add(1)
+			want = ""
+		}
+		if got := r.Header.Get("X-Consul-Token") + r.Header.Get("Authorization"); got != want {
+			t.Errorf("%s received the credentials %q, want %q", r.URL.Path, got, want)
+		}
+		_, _ = io.WriteString(w, `{"Examiner": "healthy"}`)
+	})
+	first, fallback := httptest.NewServer(handler), httptest.NewServer(handler)
+	defer first.Close()
+	defer fallback.Close()
+	t.Setenv("MUSTER_HTTP_ADDR", first.URL)
+	t.Setenv("MUSTER_HTTP_FALLBACK_ADDRS", first.URL+","+fallback.URL)
+	t.Setenv("MUSTER_HTTP_TOKEN", "secret")
+	t.Setenv("MUSTER_HTTP_AUTH", "a:b")
+	if _, err := new(doctorRunner).examine(); err != nil || probes.Load() != 1 {
+		t.Errorf("got %d probes, %v; want 1", probes.Load(), err)
 	}
 }
