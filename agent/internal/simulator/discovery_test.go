@@ -16,7 +16,6 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/muster-sd/muster/agent/internal/bubble"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
 	"github.com/muster-sd/muster/agent/parallel"
 )
@@ -43,16 +42,13 @@ func TestDiscovery(t *testing.T) {
 	for n := range uint64(*discoveriesFlag) {
 		t.Run(fmt.Sprint("seed=", first+n), func(t *testing.T) {
 			t.Parallel()
-			dir := bubble.TempDir(t)
-			inBubble(t, func(t *testing.T) {
-				h := newHistory(t, first+n, dir)
+			runHistory(t, first+n, func(h *history) {
 				h.addServers(2, 2, 2)
 				h.form()
 				d := newDiscovery(h, clientAgents)
 				for _, i := range d.rand.Perm(len(linkFaults)) {
 					d.round(linkFaults[i])
 				}
-				d.stop()
 			})
 		})
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/muster-sd/muster/agent/internal/bubble"
 	"github.com/muster-sd/muster/agent/leader"
 )
 
@@ -21,16 +20,13 @@ import (
 // allowed to differ from the committed log, so they are not compared with it.
 func scenario(t *testing.T, story func(h *history, leader *server, followers []*server)) {
 	t.Parallel()
-	dir := bubble.TempDir(t)
-	inBubble(t, func(t *testing.T) {
-		h := newHistory(t, 0, dir)
+	runHistory(t, 0, func(h *history) {
 		h.reference.fail = func(string, ...any) {}
 		h.addServers(1, 1, 1)
 		h.form()
 		if first := h.leader(); first != nil {
 			story(h, first, slices.DeleteFunc(slices.Clone(h.servers), func(s *server) bool { return s == first }))
 		}
-		h.stop()
 	})
 }
 

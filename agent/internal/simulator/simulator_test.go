@@ -80,8 +80,7 @@ func TestSimulator(t *testing.T) {
 			for n := started.Add(1) - 1; more(int(n)) && !t.Failed(); n = started.Add(1) - 1 {
 				seed := first + uint64(n)
 				t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-					dir := bubble.TempDir(t)
-					inBubble(t, func(t *testing.T) { covered.add(simulate(t, seed, dir)) })
+					covered.add(runHistory(t, seed, (*history).simulate))
 				})
 				finished.Add(1)
 			}
@@ -94,12 +93,30 @@ func TestSimulator(t *testing.T) {
 	}
 }
 
-// inBubble runs a history in virtual time. Raft never answers a command that was queued at the
+// runHistory runs a history in virtual time and returns its trace, which it saves if the history fails.
+func runHistory(t *testing.T, seed uint64, run func(*history)) *trace {
+	dir, events := bubble.TempDir(t), new(trace)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(events.save(t.Name()))
+		} else if *historiesFlag == 1 {
+			t.Logf("trace:\n%s", events)
+		}
+	})
+	checkLeaks(t, bubble.Run(t, func(t *testing.T) {
+		events.began = time.Now()
+		h := newHistory(t, seed, dir, events)
+		run(h)
+		h.stop()
+	}))
+	return events
+}
+
+// checkLeaks examines the goroutines that outlive a history. Raft never answers a command that was queued at the
 // moment of its shutdown, which leaves a goroutine that only the end of a real process would stop.
 // The node's shutdown then leaves one that waits for it. Any other goroutine that remains fails the history.
-func inBubble(t *testing.T, run func(*testing.T)) {
+func checkLeaks(t *testing.T, leaked string) {
 	const ofRaft, ofShutdown = "raft.(*deferError).Error", "consensus.finishes"
-	leaked := bubble.Run(t, run)
 	for stack := range strings.SplitSeq(leaked, "\n\n") {
 		known := strings.Contains(stack, ofRaft) || strings.Contains(stack, ofShutdown) && strings.Contains(leaked, ofRaft)
 		if strings.HasPrefix(stack, "goroutine ") && !known {
@@ -175,8 +192,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-func newHistory(t *testing.T, seed uint64, dir string) *history {
-	h := &history{t: t, seed: seed, dir: dir, trace: &trace{began: time.Now()}, writes: writes{byValue: map[string]written{}}}
+func newHistory(t *testing.T, seed uint64, dir string, events *trace) *history {
+	h := &history{t: t, seed: seed, dir: dir, trace: events, writes: writes{byValue: map[string]written{}}}
 	h.with = map[string]bool{withFastTimers: true, withManySnapshots: true}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.reference, h.network = newReference(h.fail), memnet.New(h.random().Uint64(), latency)
@@ -213,9 +230,8 @@ func (h *history) form() {
 	h.formed.Store(true)
 }
 
-// simulate runs one random history and returns its trace.
-func simulate(t *testing.T, seed uint64, dir string) *trace {
-	h := newHistory(t, seed, dir)
+// simulate runs one random history.
+func (h *history) simulate() {
 	random := h.random()
 	h.chooseFeatures(random)
 	multipliers, longest := make([]int, pick(random, 3, 3, 3, 3, 5)), pick(random, 1, 1, 6)
@@ -262,9 +278,6 @@ func simulate(t *testing.T, seed uint64, dir string) *trace {
 	h.changeServers(random)
 	h.reference.checkReplay()
 	h.checkWrites()
-
-	h.stop()
-	return h.trace
 }
 
 // agents returns the client agents and the servers that are not lost.
@@ -281,11 +294,6 @@ func (h *history) stop() {
 	}
 	h.tasks.Wait()
 	time.Sleep(2 * time.Minute) // the libraries do not wait for all their goroutines
-	if h.t.Failed() {
-		h.t.Log(h.trace.save(h.seed))
-	} else if *historiesFlag == 1 {
-		h.t.Logf("trace:\n%s", h.trace)
-	}
 }
 
 // await fails the history unless check succeeds within a time.

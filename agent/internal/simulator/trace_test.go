@@ -82,10 +82,10 @@ func (t *trace) String() string {
 }
 
 // save writes the trace to a file that outlives the test, and returns a message with its name and its end.
-func (t *trace) save(seed uint64) string {
+func (t *trace) save(test string) string {
 	const shownBytes = 8 << 10
 	text := t.String()
-	name := filepath.Join(os.TempDir(), fmt.Sprintf("muster-history-%d.log", seed))
+	name := filepath.Join(os.TempDir(), "muster-history-"+strings.ReplaceAll(test, "/", "-")+".log")
 	if err := os.WriteFile(name, []byte(text+"\n"), 0o600); err != nil {
 		return fmt.Sprintf("cannot save the trace: %v\n%s", err, text)
 	}
