@@ -102,6 +102,21 @@ func TestDisputeWaitsForTheAbsentVoter(t *testing.T) {
 	})
 }
 
+// Without writes or backups, no snapshot reveals the row.
+func TestIdleServerRepairsCorruptRow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the race detector would report the corruption")
+	}
+	scenario(t, func(h *history, _ *server, followers []*server) {
+		h.awaitRequest(followers[0], "PUT /v1/kv/key", "right")
+		if sleep(h.ctx, time.Minute) { // pending snapshots are written
+			copy(entry(followers[0].running().machine.View(), "key").Value, "wrong")
+		}
+		sleep(h.ctx, 5*time.Minute)
+		h.awaitRepair()
+	})
+}
+
 // One write is far below max_trailing_logs, so only the lack of progress shows the fault.
 func TestStuckServerIsUnhealthy(t *testing.T) {
 	for name, fault := range map[string]func(*server) *period{
