@@ -131,11 +131,11 @@ func (h *history) watchConsul(key string, w *watcher) {
 }
 
 // registerNode renames a node and registers a check of its instance. Some of these commands are
-// refused only after they have changed rows.
+// refused only after they have changed rows. Case folding and lowercasing disagree on both pairs of names.
 func (c *clients) registerNode(r *rand.Rand) {
 	ctx, cancel := context.WithTimeout(c.load, requestTime)
 	defer cancel()
 	_, _ = c.request(ctx, pick(r, c.servers...), "PUT /v1/catalog/register", fmt.Sprintf(
 		`{"ID": "aaaaaaaa-1111-2222-3333-444444444444", "Address": "192.0.2.1", "Node": %q, %s}`,
-		pick(r, "İzmir", "izmir"), pick(r, `"Service": {"Service": "db"}`, `"Check": {"Name": "up", "ServiceID": "db"}`)), nil)
+		pick(r, "İzmir", "izmir", "ΚΟΜΒΟΣ", "κομβος"), pick(r, `"Service": {"Service": "db"}`, `"Check": {"Name": "up", "ServiceID": "db"}`)), nil)
 }

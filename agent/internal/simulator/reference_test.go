@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog"
 )
 
 // reference is the committed log, as the first server to apply each entry had it, and the states
@@ -81,6 +82,19 @@ func (r *reference) append(e *raft.Log) {
 	} {
 		if n[1] < n[0] || n[1] >= 1<<53 {
 			r.fail("entry %d moves the %s from %d to %d", e.Index, name, n[0], n[1])
+		}
+	}
+	if after.Protocol() > oldProtocol { // earlier entries keep their effect
+		r.checkNodeIDs(after)
+	}
+}
+
+// checkNodeIDs checks that each node's ID finds that node.
+func (r *reference) checkNodeIDs(v *state.View) {
+	nodes, _ := v.Catalog.Nodes(&catalog.Nodes{}, nil)
+	for _, n := range nodes {
+		if found := v.Catalog.NodeByID(n.ID); n.ID != "" && (found == nil || found.Name != n.Name) {
+			r.fail("at index %d, the ID of node %s finds %+v", v.Index, n.Name, found)
 		}
 	}
 }
