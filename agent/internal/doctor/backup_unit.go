@@ -76,6 +76,7 @@ func (h hostFiles) backupUnit() backupUnit {
 			u.custom, u.redirected = true, true
 		}
 	}
+	u.redirected = u.redirected || u.partial && strings.Contains(command, "$")
 	u.assign(strings.Split(h.read(backupEnvironment), "\n"))
 	u.readCommand(os.Expand(command, func(name string) string { return cmp.Or(u.environment[name], "%") }))
 	return u

@@ -67,9 +67,11 @@ func TestBackupJob(t *testing.T) {
 
 func TestOverdueSnapshotsOfCustomUnit(t *testing.T) {
 	for dropIn, overdue := range map[string][]string{
-		"User=root":                   {"backup-old"},
-		"ExecStartPre=/bin/true":      {"backup-old"},
-		"ProtectSystem=strict":        {"backup-old"},
+		"User=root":              {"backup-old"},
+		"ExecStartPre=/bin/true": {"backup-old"},
+		"ProtectSystem=strict":   {"backup-old"},
+		"User=root\nEnvironment=TO=" + backupDir + "\nEnvironmentFile=/other\nExecStart=muster -local-path=${TO}": {"backup-unknown"},
+
 		"ExecStart=/bin/backup":       {"backup-unknown"},
 		"BindPaths=/mnt:" + backupDir: {"backup-unknown"},
 	} {
