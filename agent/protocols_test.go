@@ -29,7 +29,7 @@ func gatewayPut(a *agenttest.Agent, secure *tls.Config, secret string) error {
 		return err
 	}
 	request.Header.Set("Authorization", secret)
-	response, err := (&http.Transport{TLSClientConfig: secure, DisableKeepAlives: true, ForceAttemptHTTP2: true}).RoundTrip(request)
+	response, err := (&http.Transport{DialContext: a.Dial, TLSClientConfig: secure, DisableKeepAlives: true, ForceAttemptHTTP2: true}).RoundTrip(request)
 	if err != nil {
 		return err
 	}
@@ -148,34 +148,13 @@ func TestProtocolConnectionLimit(t *testing.T) {
 	})
 }
 
-func TestProtocolRestoreAndFailover(t *testing.T) {
+// The relay copies between real TCP sockets.
+func TestProtocolRelayFailover(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
-	// Each server must keep its vote, however long it takes to restart.
-	c := agenttest.StartCluster(t, 3, 1, agenttest.Etcd(), agenttest.HCL(`autopilot { min_quorum = 3 }`))
-	relay := c.Clients[0]
-	put := func() error { return gatewayPut(relay, nil, "") }
-	expect := func(method, path, body string, want int) string {
-		t.Helper()
-		status, got, err := relay.Do(t.Context(), method, path, strings.NewReader(body))
-		if status != want {
-			t.Fatalf("%s %s: got %d %.200q, want %d; error: %v", method, path, status, got, want, err)
-		}
-		return got
-	}
-	before := expect("GET", "/v1/snapshot", "", 200)
+	c := agenttest.StartCluster(t, 3, 1, agenttest.Etcd())
+	put := func() error { return gatewayPut(c.Clients[0], nil, "") }
 	c.Eventually("a write through the relay", put)
-	after := expect("GET", "/v1/snapshot", "", 200)
-	for _, query := range []string{"", "?discard-stores=false", "?discard-stores=no"} {
-		if _, got, err := relay.Do(t.Context(), "PUT", "/v1/snapshot"+query, strings.NewReader(before)); !strings.Contains(got, "discard-stores") {
-			t.Fatalf("restore%s of a snapshot without etcd data: %q, %v", query, got, err)
-		}
-	}
-	expect("PUT", "/v1/snapshot?discard-stores", before, 200)
-	expect("PUT", "/v1/snapshot", before, 200) // nothing is left to erase
-	expect("PUT", "/v1/snapshot", after, 200)
-	expect("PUT", "/v1/snapshot", before, 500) // the key is back
-
 	for _, s := range c.Servers { // one of them is the relay's first choice
 		if err := s.Stop(); err != nil {
 			t.Fatal(err)
@@ -183,6 +162,35 @@ func TestProtocolRestoreAndFailover(t *testing.T) {
 		c.Eventually("a write without "+s.Name, put)
 		s.Renew()
 	}
+}
+
+func TestProtocolRestoreAndOutage(t *testing.T) { agenttest.Virtual(t, testProtocolRestoreAndOutage) }
+
+func testProtocolRestoreAndOutage(t *testing.T) {
+	c := agenttest.StartCluster(t, 3, 0, agenttest.Etcd())
+	client := c.StartClients("client", 1, agenttest.HCL(`ports { etcd = -1 }`))[0]
+	c.Eventually("the client agent reaches a server", func() error { return client.GetJSON(t.Context(), "/v1/catalog/nodes", new([]struct{})) })
+	put := func() error { return gatewayPut(c.Servers[0], nil, "") }
+	expect := func(method, path, body string, want int) string {
+		t.Helper()
+		status, got, err := client.Do(t.Context(), method, path, strings.NewReader(body))
+		if status != want {
+			t.Fatalf("%s %s: got %d %.200q, want %d; error: %v", method, path, status, got, want, err)
+		}
+		return got
+	}
+	before := expect("GET", "/v1/snapshot", "", 200)
+	c.Eventually("an etcd write", put)
+	after := expect("GET", "/v1/snapshot", "", 200)
+	for _, query := range []string{"", "?discard-stores=false", "?discard-stores=no"} {
+		if _, got, err := client.Do(t.Context(), "PUT", "/v1/snapshot"+query, strings.NewReader(before)); !strings.Contains(got, "discard-stores") {
+			t.Fatalf("restore%s of a snapshot without etcd data: %q, %v", query, got, err)
+		}
+	}
+	expect("PUT", "/v1/snapshot?discard-stores", before, 200)
+	expect("PUT", "/v1/snapshot", before, 200) // nothing is left to erase
+	expect("PUT", "/v1/snapshot", after, 200)
+	expect("PUT", "/v1/snapshot", before, 500) // the key is back
 
 	// After a full outage, gossip does not know the version of the server that stays down.
 	for _, a := range c.Agents() {
@@ -193,5 +201,5 @@ func TestProtocolRestoreAndFailover(t *testing.T) {
 	c.Servers[0].JoinVia(c.Servers[1])
 	c.Servers[0].Rerun()
 	c.Servers[1].Rerun()
-	c.Eventually("a write with two of three servers", func() error { return gatewayPut(c.Servers[0], nil, "") })
+	c.Eventually("a write with two of three servers", put)
 }
