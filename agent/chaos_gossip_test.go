@@ -79,7 +79,7 @@ func allAlive(p *gossip.Pool, members int) error {
 }
 
 // Members join three servers until there are two hundred, all at the same time:
-// each sees all, and the catalog has all.
+// each sees all, and the catalog has all. It uses real sockets, because only their backlogs and buffers can overflow.
 func TestChaosManyJoin(t *testing.T) {
 	needChaos(t)
 	c := agenttest.StartCluster(t, 3, 0)

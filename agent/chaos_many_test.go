@@ -19,6 +19,11 @@ import (
 // registered with it in the catalog; and all of them stop at the same time.
 func TestChaosManyAgents(t *testing.T) {
 	needChaos(t)
+	// It measures the memory of the process, so it must not run beside other tests.
+	t.Run("alone", func(t *testing.T) { agenttest.Virtual(t, testChaosManyAgents) })
+}
+
+func testChaosManyAgents(t *testing.T) {
 	clients := 100
 	if *chaosTime >= time.Minute {
 		clients = 200
