@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/session"
 )
 
 // lose ends a server for the rest of the faults. No other server loses its disk or its vote afterwards.
@@ -128,15 +129,22 @@ func (h *history) bringBack(s *server) {
 	h.checkService()
 }
 
-// checkService verifies that writes, sessions and tokens work while a quorum exists.
+// checkService verifies that writes, sessions, tokens and expiry work while a quorum exists.
 func (h *history) checkService() {
+	var created struct{ ID string }
 	h.await("the quorum accepts writes, sessions and tokens", convergeTime, func() error {
 		s := h.leaderOrAny()
 		_, err := h.request(h.ctx, s, "PUT /v1/kv/probe", "", nil)
-		_, sessionErr := h.request(h.ctx, s, "PUT /v1/session/create", `{"NodeChecks": [], "TTL": "1s"}`, nil)
+		_, sessionErr := h.request(h.ctx, s, "PUT /v1/session/create", `{"NodeChecks": [], "TTL": "1s"}`, &created)
 		if err = errors.Join(err, sessionErr); err == nil && h.with[withACLs] {
 			_, err = h.request(h.ctx, s, "PUT /v1/acl/token", "{}", nil)
 		}
 		return err
+	})
+	h.await("the session expires", convergeTime, func() error {
+		if found, _ := h.reference.current().Sessions.Session(&session.Query{ID: created.ID}, nil); found != nil {
+			return errors.New("it still exists")
+		}
+		return nil
 	})
 }
