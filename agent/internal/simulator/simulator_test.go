@@ -118,7 +118,8 @@ func runHistory(t *testing.T, seed uint64, run func(*history)) *trace {
 func checkLeaks(t *testing.T, leaked string) {
 	const ofRaft, ofShutdown = "raft.(*deferError).Error", "consensus.finishes"
 	for stack := range strings.SplitSeq(leaked, "\n\n") {
-		known := strings.Contains(stack, ofRaft) || strings.Contains(stack, ofShutdown) && strings.Contains(leaked, ofRaft)
+		draining := strings.Contains(stack, ofShutdown) && !strings.Contains(stack, "raft.(*shutdownFuture)")
+		known := strings.Contains(stack, ofRaft) || draining && strings.Contains(leaked, ofRaft)
 		if strings.HasPrefix(stack, "goroutine ") && !known {
 			t.Errorf("a goroutine has leaked: %s", stack)
 		}
