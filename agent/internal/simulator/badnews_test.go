@@ -24,13 +24,20 @@ func (d *discovery) checkBadNews() {
 		{"PUT /v1/agent/check/register", `{"Name": "probe", "ServiceID": "#", "TTL": "1h"}`},
 		{"PUT /v1/agent/service/deregister/#", ""},
 	}
+	var owner token // of the instances and the bridge
+	if d.with[withACLs] {
+		owner = d.createToken(`{"Policies": [{"Name": "global-management"}]}`)
+	}
 	for i := range news {
 		id := fmt.Sprint("last", i)
 		d.model[c.name+"-"+id] = d.newAddress()
-		send("PUT /v1/agent/service/register", registration(id, d.model[c.name+"-"+id]))
+		send("PUT /v1/agent/service/register?token="+owner.SecretID, registration(id, d.model[c.name+"-"+id]))
 	}
 	// An agent that missed the announcement of a restore repairs the catalog at its next full sync.
 	d.awaitModel(agents, catchUpTime+time.Duration(min(d.reference.last().restores, 1))*2*time.Minute)
+	if d.with[withACLs] {
+		d.revoke(c, owner)
+	}
 	if d.with[withFullMemory] {
 		tag := strings.Repeat("x", 20_000)
 		d.fill("PUT /v1/kv/fill/#", tag)
@@ -56,6 +63,38 @@ func (d *discovery) checkBadNews() {
 	d.trace.add("bad news has reached DNS")
 	if d.with[withFullMemory] {
 		d.awaitRequest(d.leaderOrAny(), "PUT /v1/catalog/deregister", `{"Node": "filler"}`)
+	}
+}
+
+type token struct{ AccessorID, SecretID string }
+
+func (h *history) createToken(definition string) (created token) {
+	h.await("a token is created", convergeTime, func() error {
+		_, err := h.request(h.ctx, h.leaderOrAny(), "PUT /v1/acl/token", definition, &created)
+		return err
+	})
+	return created
+}
+
+// revoke deletes the token of a client agent's instances, and leaves it an agent token that may write only its node.
+// The bridge uses the deleted token too, and freezes.
+func (d *discovery) revoke(c *server, owner token) {
+	node := d.createToken(fmt.Sprintf(`{"NodeIdentities": [{"NodeName": %q, "Datacenter": "dc1"}]}`, c.name))
+	d.awaitRequest(c, "PUT /v1/agent/token/agent", fmt.Sprintf(`{"Token": %q}`, node.SecretID))
+	if d.with[withBridge] {
+		d.defineBridge(owner.SecretID)
+	}
+	d.awaitRequest(d.leaderOrAny(), "DELETE /v1/acl/token/"+owner.AccessorID, "")
+	d.trace.add("bad news meets a revoked token")
+	if d.with[withBridge] {
+		d.await("the bridge is frozen", convergeTime, func() error {
+			r, err := d.request(d.ctx, d.leaderOrAny(), "GET /v1/bridge/grpc", "", nil)
+			if strings.Contains(r.body, `"Frozen":""`) {
+				return fmt.Errorf("its status is %s", r.body)
+			}
+			return err
+		})
+		d.trace.add("bad news meets a frozen bridge")
 	}
 }
 

@@ -35,8 +35,8 @@ const (
 
 // features has the probability of each, in percent.
 var features = map[string]int{
-	withACLs: 30, withFullMemory: 25, withAgents: 30, withTraffic: 30, withBridge: 25, withImport: 20, withOldServer: 15,
-	withCorruption: 15, withFastTimers: 70, withManySnapshots: 75, withSlowSyncs: 50, withSharedNode: 30,
+	withACLs: 45, withFullMemory: 25, withAgents: 30, withTraffic: 30, withBridge: 35, withImport: 20, withOldServer: 15,
+	withCorruption: 15, withFastTimers: 40, withManySnapshots: 45, withSlowSyncs: 50, withSharedNode: 30,
 }
 
 const (
@@ -96,7 +96,7 @@ func (h *history) prepareFeatures() {
 		if h.with[withACLs] {
 			token = managementToken
 		}
-		h.awaitRequest(s, "PUT /v1/bridge/grpc", fmt.Sprintf(`{"Format": "grpc", "Path": "services/", "Token": %q}`, token))
+		h.defineBridge(token)
 	}
 	if h.usesSharedNode() {
 		h.prepareSharedNode()
@@ -107,6 +107,10 @@ func (h *history) prepareFeatures() {
 	if h.with[withFullMemory] {
 		h.fill("PUT /v1/kv/fill/#", strings.Repeat("x", 20_000))
 	}
+}
+
+func (h *history) defineBridge(token string) {
+	h.awaitRequest(h.leaderOrAny(), "PUT /v1/bridge/grpc", fmt.Sprintf(`{"Format": "grpc", "Path": "services/", "Token": %q}`, token))
 }
 
 // fill repeats a request, in which # stands for a unique name, until it is refused for lack of memory.

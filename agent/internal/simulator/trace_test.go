@@ -42,6 +42,8 @@ var rarePaths = map[string]string{
 	"refusal for memory": "refusing writes that add data",
 	"bad news":           "bad news has reached DNS",
 	"bad news when full": "bad news meets full servers",
+	"revoked token":      "bad news meets a revoked token",
+	"frozen bridge":      "bad news meets a frozen bridge",
 	"finished import":    "the import has finished",
 	"corrupt row":        "is corrupt",
 	"shared TTL expiry":  "shared TTL check has ended",
