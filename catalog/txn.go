@@ -107,9 +107,7 @@ func (x *Txn) SetNode(n Node) {
 	*now = n
 	now.CreateIndex, now.ModifyIndex = created, x.index
 	x.nodes.Set(fold(now.Name), now)
-	if now.ID != "" {
-		x.ids.Set(fold(now.ID), now)
-	}
+	x.IndexNodeID(now)
 	x.touchNode(now.Name)
 	if old != nil {
 		x.TouchServicesOn(now.Name)
@@ -128,6 +126,13 @@ func (x *Txn) DeleteNode(name string) {
 	x.touch(markNodesGone)
 	if _, ok := x.coordinates.Delete(fold(name)); ok {
 		x.touch(markCoordinates)
+	}
+}
+
+// IndexNodeID makes the ID of a stored node, if it has one, find that node. It changes no row.
+func (x *Txn) IndexNodeID(n *Node) {
+	if n.ID != "" {
+		x.ids.Set(fold(n.ID), n)
 	}
 }
 

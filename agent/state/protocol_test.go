@@ -69,3 +69,33 @@ func TestNodesDoNotShareAnID(t *testing.T) {
 	current.do(current.upload("u", backup))
 	expect(current, 2, 1)
 }
+
+// Old entries can leave a node that its ID finds only after a snapshot was loaded.
+func TestUpgradeRepairsNodeIDs(t *testing.T) {
+	const lower, upper = "aaaaaaaa-1111-2222-3333-444444444444", "AAAAAAAA-1111-2222-3333-444444444444"
+	register := func(name, id string) *health.Register {
+		return &health.Register{Registration: catalog.Registration{Node: catalog.Node{ID: id, Name: name, Address: "10.0.0.1"}}}
+	}
+	for name, commands := range map[string][]any{
+		"the second node is gone":       {register("κομβος", lower), &catalog.Deregister{Node: "κομβος"}},
+		"the second node has no ID now": {register("κομβος", lower), register("κομβος", "")},
+		"the IDs differ in case":        {register("κομβος", upper)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLogged(t, today)
+			l.do(register("ΚΟΜΒΟΣ", lower))
+			for _, c := range commands {
+				l.do(c)
+			}
+			l.do(&RecordProtocol{Version: recordVersion})
+			nodes, _ := l.View().Catalog.Nodes(&catalog.Nodes{}, nil)
+			for _, n := range nodes {
+				if found := l.View().Catalog.NodeByID(n.ID); n.ID != "" && found != n {
+					t.Errorf("the ID of %s finds %+v", n.Name, found)
+				}
+			}
+			l.do(register("renamed", lower))
+			l.checkRestarts()
+		})
+	}
+}

@@ -85,16 +85,19 @@ func (tx *Txn) sameNode(a, b string) bool {
 	return catalog.SameName(a, b)
 }
 
-// separateNodeIDs leaves an ID that several nodes share to the one that changed last.
+// separateNodeIDs leaves an ID that several nodes share to the one that changed last. It also repairs the index
+// of IDs, which lost a shared ID when one of its nodes went, except on servers that have since loaded a snapshot.
 func (tx *Txn) separateNodeIDs() {
 	nodes, _ := tx.base.Catalog.Nodes(&catalog.Nodes{}, nil)
 	owners := map[string]*catalog.Node{}
 	for _, n := range nodes {
-		owner := owners[n.ID]
+		id := strings.ToLower(n.ID)
+		owner := owners[id]
 		if owner == nil || owner.ModifyIndex < n.ModifyIndex {
-			owners[n.ID] = n
+			owners[id] = n
 		}
-		if owner == nil || n.ID == "" {
+		if owner == nil || id == "" {
+			tx.Catalog().IndexNodeID(n)
 			continue
 		}
 		// The index of IDs may name either node, so both give the ID up first.
@@ -102,7 +105,7 @@ func (tx *Txn) separateNodeIDs() {
 			shared.ID = ""
 			tx.Catalog().SetNode(shared)
 		}
-		tx.Catalog().SetNode(*owners[n.ID])
+		tx.Catalog().SetNode(*owners[id])
 	}
 }
 
