@@ -135,7 +135,11 @@ func (h *history) watchConsul(key string, w *watcher) {
 func (c *clients) registerNode(r *rand.Rand) {
 	ctx, cancel := context.WithTimeout(c.load, requestTime)
 	defer cancel()
+	names := []string{"İzmir", "izmir", "ΚΟΜΒΟΣ"}
+	if c.reference.current().Protocol() > oldProtocol { // earlier entries keep the fault of 0.4, and can make servers diverge
+		names = append(names, "κομβος")
+	}
 	_, _ = c.request(ctx, pick(r, c.servers...), "PUT /v1/catalog/register", fmt.Sprintf(
 		`{"ID": "aaaaaaaa-1111-2222-3333-444444444444", "Address": "192.0.2.1", "Node": %q, %s}`,
-		pick(r, "İzmir", "izmir", "ΚΟΜΒΟΣ", "κομβος"), pick(r, `"Service": {"Service": "db"}`, `"Check": {"Name": "up", "ServiceID": "db"}`)), nil)
+		pick(r, names...), pick(r, `"Service": {"Service": "db"}`, `"Check": {"Name": "up", "ServiceID": "db"}`)), nil)
 }
