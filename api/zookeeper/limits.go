@@ -54,6 +54,9 @@ const (
 	maxAbandoned = 2000
 	// renewTimeout bounds one renewal, so that a silent leader does not delay the next.
 	renewTimeout = time.Second
+	// saslFailureDelay precedes the reply to a failed SASL login. If that reply arrives before kazoo's caller
+	// has noticed the connection, kazoo reports a connection timeout instead.
+	saslFailureDelay = 250 * time.Millisecond
 	// acceptPause follows a failure to accept a connection, such as a lack of file descriptors.
 	acceptPause = 100 * time.Millisecond
 	// warnInterval is the shortest time between two warnings of one kind that clients can cause.

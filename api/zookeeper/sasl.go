@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -43,6 +44,10 @@ func (c *conn) sasl(r *jute.Request) error {
 	}
 	if err != nil {
 		c.auditLogin("sasl", err)
+		select {
+		case <-time.After(saslFailureDelay):
+		case <-c.ctx.Done():
+		}
 		c.beginReply(r.Header, nil)
 		c.out.FailedToken(znode.AuthFailed) // the Java client reads a token before it looks at the error
 		c.endReply(znode.OK)

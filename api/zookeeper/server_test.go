@@ -296,7 +296,11 @@ func TestZnodeACLs(t *testing.T) {
 			other.call(r, znode.NoAuth)
 		}
 		other.wantEvents()
+		began := time.Now()
 		other.call(fields{jute.SASL, "\x60Kerberos"}, znode.AuthFailed)
+		if took := time.Since(began); took != 250*time.Millisecond { // kazoo can miss an immediate refusal
+			t.Errorf("the login was refused after %v, want 250ms", took)
+		}
 		other.wantClosed()
 	})
 }
