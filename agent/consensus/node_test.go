@@ -452,6 +452,7 @@ func TestApplyLimits(t *testing.T) {
 		}
 		close(machine.hold)
 		await(t, n)
+		synctest.Wait() // the commands follow the barrier that makes the node ready
 		if sum, _ := machine.state(); sum != 2 {
 			t.Errorf("sum %d, want the late commands to be applied", sum)
 		}
