@@ -36,7 +36,9 @@ type lease struct {
 	promise time.Duration
 	// everywhere makes the holder renew at all servers, so that no fault excuses an expiry.
 	everywhere bool
-	abandon    func() // may be nil
+	// rewritten is set if a renewal is a write, which a restore can undo.
+	rewritten bool
+	abandon   func() // may be nil
 
 	granted            int // position of the reference before the grant
 	renewed, abandoned time.Time
@@ -140,7 +142,7 @@ func (c *clients) putKeyWithTTL(ctx context.Context, r *rand.Rand) (*lease, erro
 		return nil, errors.Join(err, errCreated)
 	}
 	gone := false
-	return &lease{kind: "key with a TTL", promise: ttl, exists: exists, renew: func(ctx context.Context, server int) error {
+	return &lease{kind: "key with a TTL", promise: ttl, rewritten: true, exists: exists, renew: func(ctx context.Context, server int) error {
 		err := put(ctx, server)
 		c.leases.mu.Lock()
 		defer c.leases.mu.Unlock()
@@ -250,8 +252,10 @@ func (h *history) checkLease(l *lease) {
 		}
 		h.trace.add("a %s has ended %v after its last renewal", l.kind, after.at.Sub(l.renewed))
 		restored := after.restores != steps[len(steps)-1].restores // it may have come back and been renewed
+		lastRestore := slices.IndexFunc(steps, func(s step) bool { return s.restores == after.restores })
+		undone := l.rewritten && lastRestore > 0 && !steps[lastRestore].at.Before(l.renewed)
 		switch {
-		case after.at.Before(l.renewed.Add(l.promise)) && !(restored && after.at.Before(l.renewed)):
+		case after.at.Before(l.renewed.Add(l.promise)) && !undone && !(restored && after.at.Before(l.renewed)):
 			h.fail("a %s ended at index %d, %v after an acknowledged renewal", l.kind, after.Index, after.at.Sub(l.renewed))
 		case l.everywhere && after.at.Before(l.abandoned):
 			h.fail("a %s ended at index %d, although its holder kept renewing it at all servers", l.kind, after.Index)
