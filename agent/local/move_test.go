@@ -2,6 +2,7 @@ package local
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -211,24 +212,28 @@ func TestReplaced(t *testing.T) {
 
 // After a power cut of all servers, they can respond before gossip shows that they are the same ones.
 func TestSyncResumesWhenTheSameClusterReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var home atomic.Value
-		home.Store("a")
-		cat := newFakeCatalog()
-		r := open(t, Config{Cluster: func() string { return home.Load().(string) }})
-		add(t, r, web("web-1", ttl("a")))
-		defer running(r, cat)()
-		synctest.Wait()
-		cat.wrote()
+	for _, outage := range []error{nil, errNoLeader} {
+		synctest.Test(t, func(t *testing.T) {
+			var home atomic.Value
+			home.Store("a")
+			cat := newFakeCatalog()
+			r := open(t, Config{Cluster: func() string { return home.Load().(string) }})
+			add(t, r, web("web-1", ttl("a")))
+			defer running(r, cat)()
+			synctest.Wait()
+			cat.wrote()
 
-		home.Store("")
-		if err := r.UpdateTTL(t.Context(), asker, "a", health.Warning, ""); err != nil {
-			t.Fatal(err)
-		}
-		synctest.Wait()
-		home.Store("a")
-		time.Sleep(2 * pushRetry)
-		synctest.Wait()
-		expect(t, "the change", cat.wrote(), "+a=warning")
-	})
+			home.Store("")
+			cat.setDown(outage)
+			if err := r.UpdateTTL(t.Context(), asker, "a", health.Warning, ""); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			home.Store("a")
+			cat.setDown(nil)
+			time.Sleep(2 * pushRetry)
+			synctest.Wait()
+			expect(t, fmt.Sprint("the change after the error ", outage), cat.wrote(), "+a=warning")
+		})
+	}
 }

@@ -185,7 +185,7 @@ func (s *syncer) loop(ctx context.Context) {
 			s.cfg.Logger.Error(logSyncFailed, "error", err)
 			// The next full sync can be minutes away, which is too long for a status change.
 			switch {
-			case !compared || s.elsewhere():
+			case !compared:
 			case s.members() > scaleFrom:
 				repush = time.After(pushRetryLarge + rand.N(pushRetryLarge))
 			case isOutage(err):
