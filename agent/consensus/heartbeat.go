@@ -26,7 +26,7 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, reque
 		if r.err = t.NetworkTransport.AppendEntries(id, target, request, &r.response); r.err == nil {
 			r.err = t.checkFresh(id, request.Term, r.response.Addr, sent)
 		}
-		if r.err == nil && r.response.Success && r.response.Term == request.Term {
+		if r.err == nil && r.response.Success && r.response.Term == request.Term && string(r.response.Addr) != freshAnswer {
 			t.lease.heard(request.Term, string(id), sent, min(promisedTimeout(r.response.Addr), t.wait), round)
 		}
 		results <- r

@@ -364,6 +364,11 @@ func TestWipedServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.agree(5, m.all...)
+		acknowledged := func() bool { return leader.FollowerProgress()[wiped.cfg.ID].Match > 0 }
+		m.until("the leader sees its progress", BaseTimeout, acknowledged)
+		m.holds("heartbeats neither admit it nor reset its progress", 5*BaseTimeout, func() bool {
+			return acknowledged() && leader.FollowerProgress()[wiped.cfg.ID].Fresh
+		})
 		nonce, _ := wiped.Fresh()
 		if err := wiped.Admit("another"); !errors.Is(err, ErrOtherFolder) {
 			t.Errorf("admitted with another nonce: %v", err)
