@@ -80,3 +80,14 @@ func TestDelaysAreForgotten(t *testing.T) {
 		t.Errorf("%d delays are kept, and 2 last", delays)
 	}
 }
+
+func TestLockReturnsItsFencingToken(t *testing.T) {
+	table := kv.NewTable()
+	for _, index := range []int64{7, 8} { // the holder keeps its token
+		table = changeAt(table, index, func(x *kv.Txn) {
+			if done, token := x.Write(lock("a", "s").(*kv.Write)); !done || token != 7 {
+				t.Errorf("at index %d: got %t and the token %d, want 7", index, done, token)
+			}
+		})
+	}
+}
