@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -15,7 +16,7 @@ func TestPrevailingHash(t *testing.T) {
 	// Each byte is the hash of a voter, the leader first. A question mark does not respond, and an
 	// uppercase letter has no vote.
 	for hashes, want := range map[string]byte{
-		"a": 'a', "aaa": 'a', "aa?": 'a', "aab": 'a', "abb": 'b', "abbb?": 'b',
+		"a": 'a', "aaa": 'a', "aa?": 'a', "aab": 'a', "abb": 'b', "abbb?": 'b', "aBbb": 'b',
 		"ab": 0, "abc": 0, "abbcd": 0, "ab?": 0, "a??": 0, "aabb?": 0, "a??B": 0,
 	} {
 		var servers []RaftServer
@@ -65,4 +66,66 @@ func TestUnchangedHashIsLoggedOnlyAfterDissent(t *testing.T) {
 			t.Errorf("%d hashes were logged after a server diverged, want 1", n)
 		}
 	})
+}
+
+func TestHashIsLoggedOnceNothingPreventsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// One obstacle applies in each round.
+		const diverged, oldServer, writeFails, none = 1, 2, 3, 4
+		began := time.Now()
+		round := func() int64 { return int64(time.Since(began) / HashInterval) }
+		var loggedIn atomic.Int64
+		d := newWorld(t).deps()
+		d.Raft = &servers{voters: map[string]bool{"s1": true}}
+		d.MayPropose = func(version int) bool { return version < pollVersion && round() != oldServer }
+		d.HashAt = func(context.Context, string, uint64) (mvcc.Sum, error) {
+			return mvcc.Sum{}, errors.New("this server is too old to report its hash")
+		}
+		d.Check = func() *state.CheckHash {
+			if round() == diverged {
+				return nil
+			}
+			return &state.CheckHash{Hash: mvcc.Sum{Lo: 1}}
+		}
+		d.Apply = func(context.Context, any) error {
+			if round() == writeFails {
+				return errors.New("no quorum")
+			}
+			loggedIn.Store(round())
+			return nil
+		}
+		go d.writeHashes(t.Context())
+		time.Sleep(2 * none * HashInterval)
+		if got := loggedIn.Load(); got != none {
+			t.Errorf("the hash was logged in round %d, want %d", got, none)
+		}
+	})
+}
+
+func TestDisputeLastsUntilAQuorumAgrees(t *testing.T) {
+	d := newWorld(t).deps()
+	d.Raft, d.Autopilot = &servers{voters: map[string]bool{"0": true, "1": true, "2": true}}, &Autopilot{}
+	d.MayPropose = func(int) bool { return true }
+	d.Check = func() *state.CheckHash { return &state.CheckHash{Hash: mvcc.Sum{Lo: 'a'}} }
+	for i, poll := range []struct {
+		hashes string // as in TestPrevailingHash
+		want   bool
+	}{
+		{"a??", false},
+		{"ab?", true},
+		{"a??", true}, // the absence of the other state decides nothing
+		{"a?a", false},
+		{"aba", true}, // until the server has repaired its state
+		{"aaa", false},
+	} {
+		d.HashAt = func(_ context.Context, id string, _ uint64) (mvcc.Sum, error) {
+			if hash := poll.hashes[id[0]-'0']; hash != '?' {
+				return mvcc.Sum{Lo: uint64(hash)}, nil
+			}
+			return mvcc.Sum{}, errors.New("no response")
+		}
+		if got := d.inDispute(t.Context()); got != poll.want {
+			t.Errorf("poll %d, %s: got %t", i, poll.hashes, got)
+		}
+	}
 }
