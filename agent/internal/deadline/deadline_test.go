@@ -6,6 +6,7 @@ import (
 	"iter"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -97,6 +98,17 @@ func TestTracker(t *testing.T) {
 			b.after(ttl-1, 1)
 			b.after(lateness, 0)
 		},
+		"an untracked key has its full TTL": func(b *table) {
+			if left := b.Remaining(rows, ttl); left != ttl {
+				b.t.Errorf("%v left", left)
+			}
+		},
+		"a former leader tracks nothing": func(b *table) {
+			b.resign()
+			if !b.Renew(7, ttl) || b.Len() != 0 {
+				b.t.Errorf("the renewal failed, or left %d keys", b.Len())
+			}
+		},
 		"revoked keys do not expire": func(b *table) {
 			b.after(ttl/2, rows)
 			b.change(func() { delete(b.rows, 7) })
@@ -163,4 +175,42 @@ func TestTracker(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTrackerAppliesChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var tracker Tracker[string]
+		tracker.reset(t.Context(), nil)
+		expect := func(after time.Duration, want ...string) {
+			t.Helper()
+			time.Sleep(after)
+			if due, _ := tracker.advance(); !slices.Equal(due, want) {
+				t.Fatalf("%q are due, want %q", due, want)
+			}
+		}
+		tracker.update(maps.All(map[string]time.Duration{"kept": tick, "removed": tick}))
+		expect(tick - 1)
+		tracker.update(maps.All(map[string]time.Duration{"removed": 0, "unknown": 0}))
+		expect(1, "kept")
+		tracker.update(maps.All(map[string]time.Duration{"kept": 0}))
+		if tracker.Renew("kept", tick) {
+			t.Error("a key was renewed while its expiry was proposed")
+		}
+	})
+}
+
+// The leader lease can have lapsed at any time between two readings.
+func TestClockCountsOnlyWholeIntervalsOfService(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var serving bool
+		c := clock{serving: func() bool { return serving }}
+		var got []time.Duration
+		for _, serving = range []bool{true, true, false, false, true, true} {
+			time.Sleep(tick)
+			got = append(got, c.now())
+		}
+		if want := []time.Duration{0, tick, tick, tick, tick, 2 * tick}; !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	})
 }
