@@ -102,5 +102,7 @@ func TestFailover(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		run(ctx, context.DeadlineExceeded, time.Second, time.Second)
+		f.Progress, f.Servers = nil, func() ([]string, error) { return nil, io.ErrClosedPipe }
+		run(t.Context(), io.ErrClosedPipe, f.Hold(), f.Hold()+maxDelay)
 	})
 }
