@@ -132,3 +132,23 @@ func TestLockIsConfirmedByAQuorum(t *testing.T) {
 		}
 	})
 }
+
+// electingStore lets fail reject each read.
+type electingStore struct {
+	*rig
+	fail func() error
+}
+
+func (e electingStore) Table(context.Context, mvcc.Mode, *mvcc.Watch) (*etcd.Table, error) {
+	return e.table.Load(), e.fail()
+}
+
+func TestLockConfirmationOutlastsAnElection(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.write(put("n/own", 0))
+		s := &server{running: r.Context(), Config: Config{Store: electingStore{r, failWith(mvcc.NoLeader, mvcc.NotReady)}, Cluster: r}}
+		if _, _, err := s.awaitTurn(r.Context(), "n", &etcd.Version{Key: "n/own", CreateRevision: 2}, errSessionExpired); err != nil {
+			r.t.Error(err)
+		}
+	})
+}

@@ -36,6 +36,7 @@ type rig struct {
 	t          *testing.T
 	table      atomic.Pointer[etcd.Table]
 	leaderless atomic.Bool
+	denied     atomic.Bool
 	requests   chan *pb.WatchRequest
 	responses  chan *pb.WatchResponse
 	done       chan error
@@ -54,7 +55,13 @@ func withRig(t *testing.T, test func(*rig)) {
 	})
 }
 
-func (r *rig) Authorize(string, any) error        { return nil }
+func (r *rig) Authorize(string, any) error {
+	if r.denied.Load() {
+		return rpctypes.ErrGRPCPermissionDenied
+	}
+	return nil
+}
+
 func (r *rig) Resolve(string) (*acl.Asker, error) { return nil, nil }
 func (r *rig) ID() uint64                         { return 1 }
 func (r *rig) Term() uint64                       { return 1 }
@@ -321,6 +328,60 @@ func TestWatchFromLongAgoGetsTheNextRevision(t *testing.T) {
 		}
 		if want := []int64{2, 1003}; !slices.Equal(got, want) {
 			r.t.Errorf("got the revisions %v, want %v", got, want)
+		}
+	})
+}
+
+func TestFilterAffectsOnlyItsOwnWatch(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.request(`{"create_request": {"key": "YQ==", "filters": ["NOPUT"]}}`)
+		r.request(`{"create_request": {"range_end": "AA==", "filters": ["NODELETE"]}}`)
+		r.expect("0: created", "1: created")
+		r.write(put("a", 0))
+		r.expect("1: PUT a@2")
+		r.write(deleteKey("a"))
+		r.expect("0: DELETE a@3")
+	})
+}
+
+func TestLastRevisionFollowsAFullBatch(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.request(`{"create_request": {"key": "YQ=="}}`)
+		synctest.Wait() // the stream is blocked
+		for range 4 {
+			r.write(put("a", batchBytes))
+		}
+		r.request(`{"progress_request": {}}`)
+		r.expect("0: created", "0: PUT a@2", "0: PUT a@3", "0: PUT a@4", "0: PUT a@5", "-1: progress 5")
+	})
+}
+
+func TestCompactionSparesAWatchAtItsRevision(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.request(`{"create_request": {"key": "YQ==", "start_revision": 4}}`)
+		r.expect("0: created")
+		r.request(`{"create_request": {"key": "YQ=="}}`)
+		synctest.Wait() // the stream is blocked
+		for range 3 {
+			r.write(put("a", 0))
+		}
+		r.compact(4)
+		r.expect("1: created", "1: canceled 4", "0: PUT a@4")
+	})
+}
+
+func TestProgressNeedsAStartedWatch(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.request(`{"progress_request": {}}`)
+		r.expect()
+		for range 2 {
+			r.request(`{"create_request": {"key": "YQ==", "start_revision": 1, "progress_notify": true}}`)
+		}
+		r.request(`{"progress_request": {}}`)
+		r.expect("0: created", "1: created", "-1: progress 1")
+		time.Sleep(5 * time.Second)
+		if got := r.drain(); len(got) != 2 {
+			r.t.Errorf("got %v, want progress for each watch", got)
 		}
 	})
 }
