@@ -32,3 +32,31 @@ func TestRenewalFailsIfTheLeaderChangesMeanwhile(t *testing.T) {
 		}
 	})
 }
+
+func TestRenewalRacesWithCreationAndExpiry(t *testing.T) {
+	row := &session.Session{ID: someID}
+	for _, c := range []struct {
+		name         string
+		first, later *session.Session // the results of the lookups
+		expiring     bool
+		want         *session.Session
+	}{
+		{"existing", row, row, false, row},
+		{"unknown", nil, nil, false, nil},
+		{"committed but not yet applied", nil, row, false, row},
+		{"expiring", row, row, true, nil},
+		{"expired meanwhile", row, nil, false, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			next := c.first
+			find := func(*state.View) (found *session.Session) {
+				found, next = next, c.later
+				return found
+			}
+			got, err := renew(t.Context(), newLeader(t), find, func(*session.Session) bool { return !c.expiring })
+			if got != c.want || err != nil {
+				t.Errorf("%s: got %v, %v; want %v", c.name, got, err, c.want)
+			}
+		})
+	}
+}

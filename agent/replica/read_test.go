@@ -1,0 +1,52 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// The leader lease depends on clocks, so it suffices only for the default mode.
+func TestConsistentReadNeedsAQuorumDuringTheLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first, second, stop := newPair(t, nil, 1)
+		defer stop()
+		synctest.Wait()
+		nonce, _ := second.Node.Fresh()
+		if err := errors.Join(second.Node.Admit(nonce), first.Node.AddVoter(t.Context(), "b")); err != nil {
+			t.Fatal(err)
+		}
+		set(t, first, "a", "1")
+		if err := errors.Join(first.Node.Verify(t.Context()), second.Node.Stop()); err != nil {
+			t.Fatal(err)
+		}
+		read(t.Context(), first, mvcc.ReadOptions{}, "a").is(t, "1", 0)
+		if e, _, err := readKey(t.Context(), first, mvcc.ReadOptions{Mode: mvcc.Consistent}, &kv.Get{Key: "a"}); mvcc.CodeOf(err) != mvcc.NoLeader {
+			t.Errorf("got %+v, %v without a quorum", e, err)
+		}
+	})
+}
+
+func TestReadReportsTheLastErrorThatWasNoTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		errs := make(chan error, 2)
+		errs <- notReady("first")
+		errs <- notReady("last")
+		follower, stop := newFollower(t, answering(func(ctx context.Context) (uint64, error) {
+			select {
+			case err := <-errs:
+				return 0, err
+			case <-ctx.Done():
+				return 0, ctx.Err()
+			}
+		}))
+		defer stop()
+		if _, _, err := follower.View(t.Context(), mvcc.ReadOptions{}); err == nil || err.Error() != notReady("last").Error() {
+			t.Errorf("got %v", err)
+		}
+	})
+}
