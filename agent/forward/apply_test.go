@@ -263,3 +263,36 @@ func TestUncertainNamesWhyTheCallWasCanceled(t *testing.T) {
 		}
 	}
 }
+
+func TestWriteMovesOnAfterAQuickRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(twoServers{}, testHold)
+		s.Calls = &brokenCaller{which: s.Servers.List()[0], err: &mvcc.Error{Code: mvcc.NoLeader}}
+		if result, err := s.Apply(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: "x"}); err != nil || !result.OK {
+			t.Errorf("got %+v, %v", result, err)
+		}
+	})
+}
+
+// A server that reports a timeout may be cut off from the leader, and would hold the next write too.
+func TestWriteAfterATimeoutFindsAServerWithALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(twoServers{}, testHold)
+		first := s.Servers.List()[0]
+		s.Calls = newCutOff(first)
+		s.doubt(first, &mvcc.Error{Code: mvcc.Timeout})
+		began := time.Now()
+		if _, err := s.Apply(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: "x"}); err != nil || time.Since(began) >= testHold {
+			t.Errorf("got %v after %v", err, time.Since(began))
+		}
+	})
+}
+
+func TestCallToAStoppingServerIsUncertain(t *testing.T) {
+	s := newStore(twoServers{}, testHold)
+	for code, want := range map[mvcc.Code]mvcc.Code{mvcc.ShuttingDown: mvcc.Timeout, mvcc.Denied: mvcc.Denied} {
+		if err := s.UncertainCall(t.Context(), "a", &mvcc.Error{Code: code}); mvcc.CodeOf(err) != want {
+			t.Errorf("code %v: got the code %v, want %v", code, mvcc.CodeOf(err), want)
+		}
+	}
+}
