@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 )
 
@@ -65,6 +66,27 @@ func TestStateThatWasTakenOverIsSaved(t *testing.T) {
 		told := strings.Count(log.String(), "the disk is full")
 		if told < 10 || told > saves || strings.Count(log.String(), PhraseDiffers) != 1 || strings.Count(log.String(), "behind") != 1 {
 			t.Errorf("the log has\n%s", log.String())
+		}
+	})
+}
+
+// A server that is alone accepts its own diverged state.
+func TestOnlyTheSoleVoterIsAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		follower, node, stop := newFollower(t, nil)
+		defer stop()
+		synctest.Wait()
+		leader := &Server{Replica: replica.New(replica.Config{ID: "a", Machine: state.NewMachine(), Node: node})}
+		if !leader.alone() || follower.Server.alone() {
+			t.Errorf("alone: the sole voter %t, the non-voter %t", leader.alone(), follower.Server.alone())
+		}
+		second := follower.Server.Replica.Node
+		nonce, _ := second.Fresh()
+		if err := errors.Join(second.Admit(nonce), node.AddVoter(t.Context(), "b"), node.Verify(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		if leader.alone() {
+			t.Error("the leader of two voters is alone")
 		}
 	})
 }

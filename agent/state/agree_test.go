@@ -570,3 +570,25 @@ func FuzzAdopt(f *testing.F) {
 		}
 	})
 }
+
+// A hash for any other index would count as dissent in the leader's poll.
+func TestHashIsKnownOnlyForAppliedIndexes(t *testing.T) {
+	m := NewMachine()
+	m.Apply(set(t, 5, "v"))
+	for index, want := range map[uint64]bool{4: false, 5: true, 6: false} {
+		if hash, ok := m.HashAt(index); ok != want || ok && hash != m.View().Hash() {
+			t.Errorf("index %d: got %v, %t", index, hash, ok)
+		}
+	}
+}
+
+func TestHashThatRecursIsRemembered(t *testing.T) {
+	h := hashMemory{ring: []indexedSum{{}}, first: 1, limit: 4}
+	for i, lo := range []uint64{1, 2, 1, 1, 3, 2, 3, 1} {
+		index, want := uint64(i+1), mvcc.Sum{Lo: lo}
+		h.add(index, want)
+		if got, _ := h.at(index); got != want {
+			t.Errorf("index %d: got %v, want %v", index, got, want)
+		}
+	}
+}
