@@ -5,7 +5,13 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -48,5 +54,35 @@ func TestReadReportsTheLastErrorThatWasNoTimeout(t *testing.T) {
 		if _, _, err := follower.View(t.Context(), mvcc.ReadOptions{}); err == nil || err.Error() != notReady("last").Error() {
 			t.Errorf("got %v", err)
 		}
+	})
+}
+
+// slowMachine takes a second to apply each batch of entries.
+type slowMachine struct{ *state.Machine }
+
+func (m slowMachine) ApplyBatch(entries []*raft.Log) []any {
+	time.Sleep(time.Second)
+	return m.Machine.ApplyBatch(entries)
+}
+
+// A follower can serve a committed write before the leader has applied it.
+func TestLeaderReadWaitsForCommittedWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dropMetrics(t)
+		machine := state.NewMachine()
+		node, err := consensus.Open(consensus.Config{ID: "a", FSM: slowMachine{machine}, Stream: memnet.New(1, 0).Peer("a"), Multiplier: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer node.Stop()
+		_, err = node.Bootstrap()
+		if err := errors.Join(err, node.WaitLeader(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		s := New(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+		set(t, s, "a", "old")
+		go func() { _, _ = apply(t.Context(), s, &kv.Set{Key: "a", Value: []byte("new")}) }() // the read checks the result
+		time.Sleep(time.Second / 2)
+		read(t.Context(), s, mvcc.ReadOptions{}, "a").is(t, "new", time.Second/2)
 	})
 }
