@@ -385,3 +385,17 @@ func TestProgressNeedsAStartedWatch(t *testing.T) {
 		}
 	})
 }
+
+func TestActivityDoesNotHastenProgress(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.request(`{"create_request": {"key": "YQ=="}}`)
+		r.request(`{"create_request": {"key": "Yg==", "progress_notify": true}}`)
+		r.expect("0: created", "1: created")
+		for i := range 50 {
+			r.write(put("a", 0))
+			r.expect(fmt.Sprint("0: PUT a@", 2+i))
+			r.request(`{"cancel_request": {"watch_id": 9}}`)
+			r.expect()
+		}
+	})
+}
