@@ -90,3 +90,19 @@ func TestOnlyTheSoleVoterIsAlone(t *testing.T) {
 		}
 	})
 }
+
+func TestCorruptStateIsFetchedOnlyIfTheReloadFails(t *testing.T) {
+	for _, failure := range []error{nil, errors.New("the snapshot is corrupt")} {
+		fetched, succeed := false, func(context.Context) error { return nil }
+		r := &repairer{
+			mismatch: func() *state.Mismatch { return &state.Mismatch{Corrupt: true} },
+			alone:    func() bool { return false },
+			rebuild:  func() error { return failure },
+			adopt:    func(context.Context, bool) error { fetched = true; return nil },
+			save:     succeed, abdicate: succeed, keep: func() {}, log: slog.New(slog.DiscardHandler),
+		}
+		if r.look(t.Context()); fetched != (failure != nil) {
+			t.Errorf("the reload returned %v, and the leader's state was fetched: %t", failure, fetched)
+		}
+	}
+}
