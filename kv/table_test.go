@@ -449,3 +449,17 @@ func TestLoadOfForeignRows(t *testing.T) {
 		}
 	}
 }
+
+// The leader expires exactly the keys in this index.
+func TestTTLIndexFollowsWrites(t *testing.T) {
+	withTTL := &kv.Write{Op: kv.TxnOp{Verb: kv.VerbSet, Key: "a"}, Life: time.Minute}
+	table := kv.NewTable()
+	for i, c := range []struct {
+		cmd  any
+		want int
+	}{{set("b", ""), 0}, {withTTL, 1}, {del("a"), 0}} {
+		if table, _ = step(table, uint64(i+1), c.cmd); table.Mortal().Len() != c.want {
+			t.Errorf("after %+v: %d keys have a TTL, want %d", c.cmd, table.Mortal().Len(), c.want)
+		}
+	}
+}
