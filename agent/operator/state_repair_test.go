@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"strings"
 	"testing"
@@ -105,4 +106,18 @@ func TestCorruptStateIsFetchedOnlyIfTheReloadFails(t *testing.T) {
 			t.Errorf("the reload returned %v, and the leader's state was fetched: %t", failure, fetched)
 		}
 	}
+}
+
+func TestDivergedStateIsWrittenAndItsPathLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		follower, _, stop := newFollower(t, nil)
+		defer stop()
+		var file, log bytes.Buffer
+		s := follower.Server
+		s.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		s.SaveDiverged = func(write func(io.Writer) error) (string, error) { return "saved.snap", write(&file) }
+		if s.keepDiverged(); file.Len() == 0 || !strings.Contains(log.String(), "path=saved.snap") {
+			t.Errorf("wrote %d bytes, and logged %q", file.Len(), log.String())
+		}
+	})
 }
