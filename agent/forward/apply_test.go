@@ -296,3 +296,38 @@ func TestCallToAStoppingServerIsUncertain(t *testing.T) {
 		}
 	}
 }
+
+// replyingCaller responds to every call with one body.
+type replyingCaller struct {
+	deafCaller
+	body []byte
+}
+
+func (c replyingCaller) Apply(context.Context, string, *rpc.ApplyRequest) ([]byte, error) {
+	return c.body, nil
+}
+
+func (c replyingCaller) Query(_ context.Context, _ string, _ *rpc.QueryRequest, each func(rpc.Reply) error) error {
+	return each(rpc.Reply{Body: c.body})
+}
+
+func TestResponsesReachTheCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(twoServers{}, testHold)
+		s.Calls = replyingCaller{body: []byte{7: 42}}
+		if index, err := s.Committed(t.Context(), "a", false); index != 42 || err != nil {
+			t.Errorf("Committed returned %d, %v", index, err)
+		}
+		if body, err := s.Operate(t.Context(), nil); len(body) != 8 || err != nil {
+			t.Errorf("Operate returned %v, %v", body, err)
+		}
+		rejection, err := state.EncodeResult(state.Result{Err: &mvcc.Error{Code: mvcc.Invalid, Text: "rejected"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Calls, s.Admit = replyingCaller{body: rejection}, func([]byte) error { return nil }
+		if _, err := s.Apply(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: "x"}); mvcc.CodeOf(err) != mvcc.Invalid {
+			t.Errorf("Apply returned %v", err)
+		}
+	})
+}
