@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -151,4 +153,14 @@ func TestLockConfirmationOutlastsAnElection(t *testing.T) {
 			r.t.Error(err)
 		}
 	})
+}
+
+// Clients decide by the code whether to retry.
+func TestLockKeepsTheCodeOfTemporaryFailures(t *testing.T) {
+	if temporary := (&mvcc.Error{Code: mvcc.NoLeader}); !errors.Is(lockError(temporary), temporary) {
+		t.Errorf("got %v without a leader", lockError(temporary))
+	}
+	if got, want := lockError(etcd.ErrEmptyKey), status.Error(codes.Unknown, rpctypes.ErrEmptyKey.Error()); !errors.Is(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }
