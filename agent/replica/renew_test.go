@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
 )
 
@@ -59,4 +60,12 @@ func TestRenewalRacesWithCreationAndExpiry(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRenewalOfAnUnknownSessionFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if _, err := apply(t.Context(), newLeader(t), &session.Renew{ID: someID}); mvcc.CodeOf(err) != mvcc.Unknown {
+			t.Errorf("got %v", err)
+		}
+	})
 }
