@@ -165,6 +165,7 @@ func testAuditOfOpenStreams(t *testing.T) {
 	for _, c := range []struct{ method, url, body, want string }{
 		{http.MethodGet, a.URL("/v1/watch?key=app/a&prefix=app&token=" + auditSecret), "", `"GET /v1/watch","objects":["prefix=app"],"result":"ok"`},
 		{http.MethodPost, "http://" + a.EtcdAddr() + "/v3/watch", `{"create_request": {"key": "YXBw", "range_end": "YXBx"}}`, `"Watch","objects":["[app, apq)"],"result":"ok"`},
+		{http.MethodPost, "http://" + a.EtcdAddr() + "/v3/watch", `{"create_request": {"key": "eA=="}}`, `"Watch","objects":["x"],"result":"denied"`},
 	} {
 		request, err := http.NewRequestWithContext(t.Context(), c.method, c.url, strings.NewReader(c.body))
 		if err != nil {
