@@ -3,6 +3,7 @@
 
 STATICCHECK    = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 E2E            = ./cmd/muster/internal/e2e
+INTEGRATION    = ./agent/internal/integration
 CONFORMANCE    = api/etcd/conformance
 FUZZTIME      ?= 10s
 BENCHTIME     ?= 1s
@@ -127,7 +128,7 @@ faults:
 
 ## chaos: inject network, disk and clock faults for CHAOSTIME per test; count false alarms and needless elections
 chaos:
-	go test -count=1 -run '^TestChaos' -timeout $(LIMIT_CHAOS) -v ./agent -chaos=$(CHAOSTIME)
+	go test -count=1 -run '^TestChaos' -timeout $(LIMIT_CHAOS) -v $(INTEGRATION)/cluster -chaos=$(CHAOSTIME)
 	go test -count=1 -run '^TestNetns' -timeout $(LIMIT_CHAOS) -v $(E2E) -netns
 
 ## upgrade: upgrade a cluster of each release, one agent at a time, under load
@@ -177,7 +178,7 @@ docs:
 
 ## screenshot: regenerate the README's image of the Web UI; requires Chromium
 screenshot:
-	go test -count=1 -run '^TestPage$$/screenshot' ./agent -browser -screenshot=$(CURDIR)/docs/web-ui.png
+	go test -count=1 -run '^TestPage$$/screenshot' $(INTEGRATION)/ui -browser -screenshot=$(CURDIR)/docs/web-ui.png
 
 ## docker: build and start the container image
 docker:

@@ -21,6 +21,7 @@ import (
 
 	"github.com/muster-sd/muster/agent"
 	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/internal/integration"
 	"github.com/muster-sd/muster/agent/listen"
 )
 
@@ -107,8 +108,8 @@ func startMembers(b *testing.B) []*member {
 	})
 	for _, m := range all {
 		await(b, "all agents take writes", func() bool {
-			got, err := try(b.Context(), http.DefaultClient, "PUT", "http://"+m.http+"/v1/kv/ready", "x")
-			return err == nil && got.code == http.StatusOK
+			got, err := integration.Try(b.Context(), http.DefaultClient, "PUT", "http://"+m.http+"/v1/kv/ready", "x")
+			return err == nil && got.Code == http.StatusOK
 		})
 	}
 	return all

@@ -28,6 +28,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
 // rounds is how often the agent and its ceiling take turns in one benchmark, so
@@ -288,8 +289,8 @@ func register(b *testing.B, a *agenttest.Agent, service string, instances int) {
 			"Service": {"ID": "%[1]s-%[2]d", "Service": %[1]q, "Port": 8080, "Tags": ["v1", "primary"]},
 			"Check": {"CheckID": "alive", "Name": "alive", "Status": "passing", "ServiceID": "%[1]s-%[2]d", "Output": "HTTP GET: 200 OK"}}`,
 			service, i, i/250, i%250+1)
-		got, err := try(context.Background(), http.DefaultClient, "PUT", a.URL("/v1/catalog/register"), body)
-		if err != nil || got.code != http.StatusOK {
+		got, err := integration.Try(context.Background(), http.DefaultClient, "PUT", a.URL("/v1/catalog/register"), body)
+		if err != nil || got.Code != http.StatusOK {
 			b.Fatal(got, err)
 		}
 	}
@@ -326,7 +327,7 @@ func same(b *testing.B, a *agenttest.Agent, pattern, target string) (address str
 func BenchmarkGet(b *testing.B) {
 	const atOnce = 16
 	a := agenttest.Start(b, agenttest.OnDisk(b.TempDir()))
-	if got, err := try(context.Background(), http.DefaultClient, "PUT", a.URL("/v1/kv/bench"), strings.Repeat("v", 256)); err != nil || got.body != "true" {
+	if got, err := integration.Try(context.Background(), http.DefaultClient, "PUT", a.URL("/v1/kv/bench"), strings.Repeat("v", 256)); err != nil || got.Body != "true" {
 		b.Fatal(got, err)
 	}
 	run := func(name, pattern, target string) {

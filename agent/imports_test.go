@@ -59,7 +59,7 @@ var layers = map[layer][]string{
 	frontEnds:   {"api", "api/etcd", "api/xds", "api/zookeeper", "dnsserver"}, // which do not import each other
 	subsystems:  {"agent"},
 	commands:    {"cmd"},
-	testSupport: {"agent/agenttest", "agent/internal/bubble", "agent/internal/memnet"},
+	testSupport: {"agent/agenttest", "agent/internal/bubble", "agent/internal/integration", "agent/internal/memnet"},
 }
 
 // exceptions lists, by imported package, the packages that import it against the rules. Do not add to

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/internal/integration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
@@ -31,21 +32,21 @@ func cachedEquals(ctx context.Context, client, server *agenttest.Agent, token, s
 		return err
 	}
 	got, _, err := client.Store().Cached().Read(ctx, o, q)
-	return check(err == nil && reflect.DeepEqual(got, want), "the copy of %s differs: %v", service, err)
+	return integration.Check(err == nil && reflect.DeepEqual(got, want), "the copy of %s differs: %v", service, err)
 }
 
 func TestSubscriptionSendsDifferences(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
-		c := agenttest.StartCluster(t, 3, 1, controlled()...)
+		c := agenttest.StartCluster(t, 3, 1, integration.DefaultDeny()...)
 		server, client := c.Leader(), c.Clients[0]
 		for n := range 200 {
 			setInstance(t, server, "web", n, health.Passing)
 		}
-		filtered := grant(t, server, 1, `service "web" { policy = "read" } node_prefix "n1" { policy = "read" }`)
+		filtered := integration.Grant(t, server, 1, `service "web" { policy = "read" } node_prefix "n1" { policy = "read" }`)
 		equal := func() {
 			t.Helper()
 			time.Sleep(100 * time.Millisecond)
-			for _, token := range []string{management, filtered} {
+			for _, token := range []string{integration.ManagementToken, filtered} {
 				if err := cachedEquals(t.Context(), client, server, token, "web"); err != nil {
 					t.Fatal(err)
 				}
@@ -87,27 +88,27 @@ func TestSubscriptionSendsDifferences(t *testing.T) {
 
 func TestSubscriptionFollowsPermissions(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
-		c := agenttest.StartCluster(t, 1, 1, controlled()...)
+		c := agenttest.StartCluster(t, 1, 1, integration.DefaultDeny()...)
 		server, client := c.Servers[0], c.Clients[0]
 		services := []string{"a", "b", "c"}
 		for n, service := range services {
 			setInstance(t, server, service, n, health.Passing)
 		}
 		const all = `service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }`
-		other := grant(t, server, 2, `service "a" { policy = "read" } node "n0" { policy = "read" }`)
+		other := integration.Grant(t, server, 2, `service "a" { policy = "read" } node "n0" { policy = "read" }`)
 		var token string
 		for _, rules := range []string{all, `service "b" { policy = "read" } node "n1" { policy = "read" }`, "", all} {
-			token = grant(t, server, 1, rules)
+			token = integration.Grant(t, server, 1, rules)
 			time.Sleep(600 * time.Millisecond)
 			for _, service := range services {
-				for _, token := range []string{token, other, management} {
+				for _, token := range []string{token, other, integration.ManagementToken} {
 					if err := cachedEquals(t.Context(), client, server, token, service); err != nil {
 						t.Errorf("with the rules %q: %v", rules, err)
 					}
 				}
 			}
 		}
-		if err := server.Apply(t.Context(), management, &acl.DeleteToken{Accessor: token}); err != nil {
+		if err := server.Apply(t.Context(), integration.ManagementToken, &acl.DeleteToken{Accessor: token}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(600 * time.Millisecond)

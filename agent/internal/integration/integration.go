@@ -1,0 +1,31 @@
+// Package integration holds the helpers that tests of whole agents share. The tests are in its
+// subdirectories, by subject. Those that need unexported state are in package agent.
+package integration
+
+import (
+	"flag"
+	"fmt"
+	"testing"
+	"time"
+)
+
+var chaosSeed = flag.Uint64("chaos.seed", 0, "seed of the randomized tests; 0 picks a new one")
+
+// Seed returns and logs the seed for a randomized test.
+func Seed(t *testing.T) uint64 {
+	t.Helper()
+	seed := *chaosSeed
+	if seed == 0 {
+		seed = uint64(time.Now().UnixNano())
+	}
+	t.Logf("to do the same again: -chaos.seed=%d", seed)
+	return seed
+}
+
+// Check returns the formatted error unless the condition holds.
+func Check(holds bool, text string, args ...any) error {
+	if holds {
+		return nil
+	}
+	return fmt.Errorf(text, args...)
+}

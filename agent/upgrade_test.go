@@ -1,0 +1,152 @@
+package agent_test
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// kindOf is the byte by which a command is known in the log.
+func kindOf(t *testing.T, cmd any) byte {
+	t.Helper()
+	entry, err := state.Encode(cmd, 1, mvcc.Origin{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return entry[0]
+}
+
+// A command, and a field that matters, that came in with a later version is refused
+// at every agent while one server is of the version before, and taken once that one is
+// upgraded. Here the deletion of trees came later, and the flags of a key.
+func TestNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
+	agenttest.Virtual(t, testNewCommandsWaitForTheLastServerToBeUpgraded)
+}
+
+func testNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
+	const later = state.ProtocolVersion + 1
+	needs := state.CommandNeeds()
+	needs[kindOf(t, &kv.DeleteTree{})] = state.Need{Version: later}
+	needs[kindOf(t, &kv.Set{})] = state.Need{Version: 1, Fields: func(cmd any) int {
+		if cmd.(*kv.Set).Flags != 0 {
+			return later
+		}
+		return 1
+	}}
+	c := agenttest.StartCluster(t, 3, 1, agenttest.Needs(needs))
+	old := c.Followers()[0]
+	for _, s := range c.Servers {
+		if s != old {
+			if err := s.ReadsLog(later); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	// try has every agent write a key, and change it in the ways that are new.
+	try := func(check func(status int, body string) error) error {
+		var errs []error
+		for _, a := range c.Agents() {
+			if err := integration.WriteKey(t, a, "tree/"+a.Name, "1"); err != nil {
+				errs = append(errs, err)
+				continue
+			}
+			for _, change := range [][2]string{{http.MethodPut, "?flags=7"}, {http.MethodDelete, "?recurse"}} {
+				status, body, err := a.Do(t.Context(), change[0], "/v1/kv/tree/"+a.Name+change[1], strings.NewReader("2"))
+				if err == nil {
+					err = check(status, body)
+				}
+				if err != nil {
+					errs = append(errs, fmt.Errorf("%s%s at %s: %w", change[0], change[1], a.Name, err))
+				}
+			}
+			if value, err := integration.ReadKey(t, a, "tree/"+a.Name, ""); err == nil && value == "2" {
+				errs = append(errs, fmt.Errorf("%s changed the key all the same", a.Name))
+			}
+		}
+		return errors.Join(errs...)
+	}
+	want := fmt.Sprintf("the upgrade of the cluster is not finished: this operation requires log format %d, which these servers do not support yet: %s", later, old.Name)
+	c.Eventually("all refuse what "+old.Name+" cannot apply", func() error {
+		return try(func(status int, body string) error {
+			if status != http.StatusInternalServerError || !strings.HasSuffix(body, want) {
+				return fmt.Errorf("answers %d %s, want %q", status, body, want)
+			}
+			return nil
+		})
+	})
+	if err := old.ReadsLog(later); err != nil {
+		t.Fatal(err)
+	}
+	c.Eventually("all take it after the upgrade", func() error {
+		return try(func(status int, body string) error {
+			if status != http.StatusOK {
+				return fmt.Errorf("answers %d %s", status, body)
+			}
+			return nil
+		})
+	})
+}
+
+// Earlier releases do not know the commands of a restore through the log.
+func TestRestoreDuringAnUpgrade(t *testing.T) { agenttest.Virtual(t, testRestoreDuringAnUpgrade) }
+
+func testRestoreDuringAnUpgrade(t *testing.T) {
+	log := &agenttest.Buffer{}
+	// An older server would keep the leader from recording the protocol version.
+	needs := state.CommandNeeds()
+	needs[kindOf(t, &state.RecordProtocol{})] = state.Need{Version: state.ProtocolVersion + 1}
+	c := agenttest.StartCluster(t, 3, 0, agenttest.Log(log), agenttest.Needs(needs))
+	if err := c.Followers()[0].ReadsLog(state.RestoreVersion - 1); err != nil {
+		t.Fatal(err)
+	}
+	leader := c.Leader()
+	c.Eventually("the leader knows the version", func() error {
+		if err := leader.ApplyOwn(t.Context(), &state.AbortRestore{}); mvcc.CodeOf(err) != mvcc.NotUpgraded {
+			return fmt.Errorf("a new command returns %v", err)
+		}
+		return nil
+	})
+	leader.Put(t, "/v1/kv/key", "saved")
+	_, backup, err := leader.Do(t.Context(), http.MethodGet, "/v1/snapshot", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	leader.Put(t, "/v1/kv/key", "later")
+	leader.Put(t, "/v1/snapshot", backup)
+	for _, s := range c.Servers {
+		if value, err := integration.ReadKey(t, s, "key", ""); value != "saved" {
+			t.Errorf("%s has %q, %v", s.Name, value, err)
+		}
+	}
+	if !strings.Contains(log.String(), "outside the Raft log") {
+		t.Error("the log does not mention the risk")
+	}
+}
+
+func TestServerThatCannotReadTheLogIsNotAdded(t *testing.T) {
+	agenttest.Virtual(t, testServerThatCannotReadTheLogIsNotAdded)
+}
+
+func testServerThatCannotReadTheLogIsNotAdded(t *testing.T) {
+	log := &agenttest.Buffer{}
+	c := agenttest.StartCluster(t, 1, 0, agenttest.Log(log))
+	leader, joiner := c.Leader(), c.AddServer("old")
+	if err := joiner.ReadsLog(state.ProtocolVersion - 1); err != nil {
+		t.Fatal(err)
+	}
+	c.Eventually("the leader refuses to add it again", func() error {
+		if strings.Contains(log.String(), fmt.Sprint("but the cluster's data requires format ", state.ProtocolVersion)) {
+			return nil
+		}
+		_, _, _ = leader.Do(t.Context(), http.MethodDelete, "/v1/operator/raft/peer?id="+joiner.NodeID(), nil)
+		return errors.Join(errors.New("it has not"), joiner.ReadsLog(state.ProtocolVersion-1), joiner.ReadsLog(state.ProtocolVersion-2))
+	})
+}
