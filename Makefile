@@ -56,11 +56,11 @@ build:
 
 ## test: run the tests that need only the prerequisites, including the long ones
 test:
-	go test -timeout $(LIMIT_TEST) -run . ./...
+	MUSTER_TEST_LONG=1 go test -timeout $(LIMIT_TEST) ./...
 
 ## race: run the short tests with the race detector
 race:
-	CGO_ENABLED=1 go test -race -short -cpu=1 -parallel=4 -timeout $(LIMIT_RACE) -run . ./...
+	MUSTER_TEST_LONG=1 CGO_ENABLED=1 go test -race -short -cpu=1 -parallel=4 -timeout $(LIMIT_RACE) ./...
 
 ## lint: run gofmt, vet and staticcheck
 lint:

@@ -2,15 +2,16 @@ package parallel
 
 import (
 	"flag"
+	"os"
 	"testing"
 )
 
-// Long skips a test unless -run selects it. It is for tests that take seconds, so that "go test ./..." stays
-// within two minutes. "go test -run . ./..." runs them all.
+// Long skips a test unless the environment has MUSTER_TEST_LONG=1 or -run selects the test. It is for tests
+// that take seconds, so that "go test ./..." stays within three minutes.
 func Long(t *testing.T) {
 	t.Helper()
-	if flag.Lookup("test.run").Value.String() == "" {
-		t.Skip("this is a long test; select it with -run")
+	if os.Getenv("MUSTER_TEST_LONG") != "1" && flag.Lookup("test.run").Value.String() == "" {
+		t.Skip("this is a long test; set MUSTER_TEST_LONG=1, or name it with -run")
 	}
 }
 

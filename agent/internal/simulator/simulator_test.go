@@ -25,7 +25,6 @@ import (
 	"github.com/muster-sd/muster/agent/internal/bubble"
 	"github.com/muster-sd/muster/agent/internal/memnet"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
-	"github.com/muster-sd/muster/agent/parallel"
 )
 
 var (
@@ -58,7 +57,6 @@ func TestMain(m *testing.M) {
 }
 
 func TestSimulator(t *testing.T) {
-	parallel.Long(t)
 	first, began := *seedFlag, time.Now()
 	if first == 0 {
 		first = uint64(began.UnixMicro())

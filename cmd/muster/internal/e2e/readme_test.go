@@ -50,9 +50,8 @@ type block struct {
 //     set variables for later blocks.
 //   - A block that starts "bin/muster agent -dev" runs the agent in the background.
 //
-// The test substitutes only ports and paths.
+// The test substitutes only ports and paths. The pages of the manual are long tests.
 func TestREADME(t *testing.T) {
-	parallel.Long(t)
 	t.Parallel()
 	for _, tool := range []string{"sh", "curl", "dig"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -68,6 +67,9 @@ func TestREADME(t *testing.T) {
 			blocks = slices.Insert(blocks, len(blocks)-1, readBlocks(t, filepath.Join(sourceTop, "docs", recoveryPage))...)
 		}
 		t.Run(filepath.Base(page), func(t *testing.T) {
+			if page != filepath.Join(sourceTop, "README.md") {
+				parallel.Long(t)
+			}
 			t.Parallel()
 			if _, err := exec.LookPath("haproxy"); err != nil && filepath.Base(page) == "shared-nodes.md" {
 				t.Skip("the page uses haproxy, which is not on PATH")
