@@ -1,4 +1,4 @@
-# A static binary and the public CA certificates in an otherwise empty image, run by an
+# A static binary, its licenses and the public CA certificates in an empty image, run by an
 # unprivileged user. The agent applies CONSUL_LOCAL_CONFIG, CONSUL_BIND_INTERFACE and
 # CONSUL_CLIENT_INTERFACE itself, so the image needs no entry point script.
 #
@@ -12,9 +12,11 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -tags disable_pgv -ldflags='-s -w' -o /out/muster ./cmd/muster
+RUN sh packaging/licenses >/out/licenses
 # The final image has no shell, so its directories are created here.
 RUN mkdir -p /out/data /out/config /out/root/tmp && chmod 1777 /out/root/tmp
 
+# packaging/image builds this stage alone, and supplies the files of the build stage itself.
 FROM scratch
 COPY --from=build --chown=10001:10001 /out/data /data
 COPY --from=build --chown=10001:10001 /out/config /config
@@ -22,6 +24,7 @@ COPY --from=build --chown=10001:10001 /out/config /config
 COPY --from=build /out/root/ /
 # HTTPS checks and auth methods verify servers against these roots.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+COPY --from=build /out/licenses /licenses
 COPY --from=build /out/muster /muster
 USER 10001:10001
 VOLUME /data
