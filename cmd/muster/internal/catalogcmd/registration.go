@@ -1,11 +1,11 @@
 package catalogcmd
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"time"
 
+	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/config"
@@ -71,7 +71,8 @@ func newRegistration(definition check.Registration) (registration, error) {
 		r.Connect = &api.AgentServiceConnect{Native: true}
 	}
 	if len(service.Proxy) > 0 {
-		if err := json.Unmarshal(service.Proxy, &r.Proxy); err != nil {
+		// The option also ignores underscores, so it matches the keys of a file, such as local_bind_port.
+		if err := jsonv2.Unmarshal(service.Proxy, &r.Proxy, jsonv2.MatchCaseInsensitiveNames(true)); err != nil {
 			return registration{}, fmt.Errorf("invalid proxy of service %q: %w", service.Name, err)
 		}
 	}
