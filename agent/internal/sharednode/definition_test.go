@@ -2,12 +2,11 @@ package sharednode
 
 import (
 	"net/netip"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
-	"testing/quick"
 
+	"github.com/muster-sd/muster/agent/fieldtest"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/health/shared"
 )
@@ -35,17 +34,10 @@ func TestLoopbackTargets(t *testing.T) {
 // A new field of a definition must either be stored or be listed here.
 func TestStoredDefinitionIsComplete(t *testing.T) {
 	omitted := strings.Fields("Name Notes ServiceID Status Token ScriptArgs DockerContainerID Shell OSService AliasNode AliasService")
-	err := quick.Check(func(d check.Definition) bool {
-		d.TTL, d.DeregisterCriticalServiceAfter = max(d.TTL, 1), max(d.DeregisterCriticalServiceAfter, check.MinDeregisterAfter)
-		got := runnable(&shared.Check{ID: d.ID, Definition: *stored(&d)})
-		for _, name := range omitted {
-			reflect.ValueOf(&d).Elem().FieldByName(name).SetZero()
-		}
-		return reflect.DeepEqual(got, d)
-	}, &quick.Config{MaxCount: 20})
-	if err != nil {
-		t.Error(err)
-	}
+	fieldtest.RoundTrip(t, func(d check.Definition) check.Definition {
+		d.TTL = max(d.TTL, 1) // a definition without a kind is not stored
+		return runnable(&shared.Check{ID: d.ID, Definition: *stored(&d)})
+	}, omitted...)
 }
 
 func TestBatches(t *testing.T) {

@@ -48,6 +48,11 @@ func (n *consulNode) row() catalog.Node {
 	return n.nodeRow
 }
 
+func (s *consulService) row(node string) catalog.Service {
+	s.Node, s.Name, s.Native = node, s.Service, s.Connect.Native
+	return s.serviceRow
+}
+
 func (c *consulCheck) row() health.Check {
 	c.ID = c.CheckID
 	return c.Check
@@ -120,8 +125,7 @@ func (s *side) readInstances(ctx context.Context, services []string) (instances 
 			for _, c := range e.Checks {
 				s.hosts.addCheck(c.row())
 			}
-			row := e.Service.serviceRow
-			row.Node, row.Name, row.Native = e.Node.Node, e.Service.Service, e.Service.Connect.Native
+			row := e.Service.row(e.Node.Node)
 			instances = append(instances, &row)
 		}
 		return nil

@@ -1,0 +1,128 @@
+// Package fieldtest tests that a conversion of a service or check carries every field, including those added later.
+// It sets one field at a time, so it also detects fields that are exchanged.
+//
+// It is for Muster's own tests. It is not internal only because they are in several top-level directories.
+package fieldtest
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/health"
+)
+
+// RoundTrip fails the test unless convert preserves each field of T. The fields that it drops on purpose must be
+// listed in omitted, by paths such as "Service.Node". To make its argument valid, convert may set other fields.
+func RoundTrip[T any](t testing.TB, convert func(T) T, omitted ...string) {
+	t.Helper()
+	verify[T](t, omitted, func(index []int) bool {
+		got, want := convert(sample[T](index)), sample[T](index)
+		return reflect.DeepEqual(locate(&got, index).Interface(), locate(&want, index).Interface())
+	})
+}
+
+// OneWay is like [RoundTrip] for a conversion that has no inverse: each field of T must affect the result.
+func OneWay[T, R any](t testing.TB, convert func(T) R, omitted ...string) {
+	t.Helper()
+	verify[T](t, omitted, func(index []int) bool {
+		var unset T
+		locate(&unset, index) // the two values must differ only in the field, not in the pointers to it
+		return !reflect.DeepEqual(convert(unset), convert(sample[T](index)))
+	})
+}
+
+func verify[T any](t testing.TB, omitted []string, carries func(index []int) bool) {
+	t.Helper()
+	typ := reflect.TypeFor[T]()
+	fields := leaves(typ)
+	for _, f := range fields {
+		switch carried, listed := carries(f.index), slices.Contains(omitted, f.path); {
+		case !carried && !listed:
+			t.Errorf("the conversion loses %v.%s; carry the field, or list it as omitted", typ, f.path)
+		case carried && listed:
+			t.Errorf("%v.%s is listed as omitted, but is carried", typ, f.path)
+		}
+	}
+	for _, path := range omitted {
+		if !slices.ContainsFunc(fields, func(f leaf) bool { return f.path == path }) {
+			t.Errorf("%v.%s is listed as omitted, but does not exist", typ, path)
+		}
+	}
+}
+
+// leaf is a field, at any depth, that is neither a struct nor a pointer to one.
+type leaf struct {
+	path  string
+	index []int
+}
+
+func leaves(typ reflect.Type) (all []leaf) {
+	for f := range typ.Fields() {
+		if f.Type.Kind() == reflect.Pointer {
+			f.Type = f.Type.Elem()
+		}
+		if f.Type.Kind() != reflect.Struct {
+			all = append(all, leaf{f.Name, f.Index})
+			continue
+		}
+		for _, inner := range leaves(f.Type) {
+			all = append(all, leaf{f.Name + "." + inner.path, slices.Concat(f.Index, inner.index)})
+		}
+	}
+	return all
+}
+
+// locate returns a field of root, and allocates the structs that contain it.
+func locate[T any](root *T, index []int) reflect.Value {
+	v := reflect.ValueOf(root)
+	for _, i := range index {
+		if v.Kind() == reflect.Pointer && v.IsNil() {
+			v.Set(reflect.New(v.Type().Elem()))
+		}
+		v = reflect.Indirect(v).Field(i)
+	}
+	return v
+}
+
+// sample returns a value with one field set.
+func sample[T any](index []int) (v T) {
+	field := locate(&v, index)
+	field.Set(filled(field.Type()))
+	return v
+}
+
+// filled returns a value that is valid in a definition, and is no default.
+func filled(typ reflect.Type) reflect.Value {
+	switch typ {
+	case reflect.TypeFor[time.Duration]():
+		return reflect.ValueOf(7 * time.Minute)
+	case reflect.TypeFor[health.Status]():
+		return reflect.ValueOf(health.Warning)
+	case reflect.TypeFor[[]byte](): // a proxy, as the HTTP API stores it
+		return reflect.ValueOf([]byte(`{"DestinationServiceName":"db","Expose":{},"MeshGateway":{},"Mode":""}`))
+	}
+	v := reflect.New(typ).Elem()
+	switch typ.Kind() {
+	case reflect.Bool:
+		v.SetBool(true)
+	case reflect.String:
+		v.SetString("sample")
+	case reflect.Pointer:
+		v.Set(reflect.New(typ.Elem()))
+		v.Elem().Set(filled(typ.Elem()))
+	case reflect.Slice:
+		v.Set(reflect.Append(v, filled(typ.Elem())))
+	case reflect.Map:
+		v.Set(reflect.MakeMap(typ))
+		v.SetMapIndex(filled(typ.Key()), filled(typ.Elem()))
+	case reflect.Struct:
+		for f, field := range v.Fields() {
+			field.Set(filled(f.Type))
+		}
+	default:
+		v.Set(reflect.ValueOf(7).Convert(typ))
+	}
+	return v
+}

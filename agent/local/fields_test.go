@@ -1,0 +1,36 @@
+package local
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/internal/registration"
+	"github.com/muster-sd/muster/health/check"
+)
+
+func TestServiceRecordIsComplete(t *testing.T) {
+	fieldtest.RoundTrip(t, func(r check.Registration) check.Registration {
+		return viaJSON[serviceRecord](t, newServiceRecord(&r.Service, r.Token)).registration()
+	}, "Service.Node", "Service.CreateIndex", "Service.ModifyIndex", "Checks") // checks have their own records
+}
+
+func TestCheckRecordIsComplete(t *testing.T) {
+	fieldtest.RoundTrip(t, func(d check.Definition) check.Definition {
+		return viaJSON[checkRecord](t, newCheckRecord(registration.CheckRow("node", &d, false), &d)).definition()
+	})
+}
+
+// viaJSON encodes a value and decodes it as a T.
+func viaJSON[T any](t *testing.T, value any) *T {
+	t.Helper()
+	var decoded T
+	text, err := json.Marshal(value)
+	if err == nil {
+		err = json.Unmarshal(text, &decoded)
+	}
+	if err != nil {
+		t.Fatalf("cannot convert %s to %T: %v", text, decoded, err)
+	}
+	return &decoded
+}

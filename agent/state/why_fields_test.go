@@ -1,0 +1,14 @@
+package state
+
+import (
+	"testing"
+
+	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/catalog"
+)
+
+func TestInstanceHistoryIsComplete(t *testing.T) {
+	fieldtest.OneWay(t, func(s catalog.Service) []FieldChange {
+		return compared(&catalog.Service{}, &s)
+	}, "ID", "Node", "CreateIndex", "ModifyIndex")
+}
