@@ -250,6 +250,7 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payl
 		d.replaced.meet(r, 0) // nobody has told of it yet
 	} else if r != nil {
 		r.rtt = rtt
+		d.searcher.acked(r)
 		d.coordinates.measured(r, coordinateOfAck(payload), rtt)
 	}
 	d.table.mu.Unlock()

@@ -24,6 +24,7 @@ func foldName(name string) string { return strings.ToLower(strings.ToUpper(name)
 // add inserts a record, or replaces the one with its name.
 func (t *table) add(r *record) {
 	t.remove(r.name)
+	t.dropReaped(r.name, r.id)
 	t.records[r.name] = r
 	t.countLive(r, 1)
 	t.byID.add(r.id, r)

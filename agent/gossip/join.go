@@ -32,8 +32,15 @@ func (j *joiner) undecided() bool { return !j.self.server && !j.accepted && j.ro
 // join exchanges members with those at the addresses. It returns how many answered, and
 // the reasons of those who did not.
 func (j *joiner) join(ctx context.Context, addresses []string) (n int, err error) {
+	targets, lookupErr := j.expandAll(ctx, addresses)
+	n, err = j.joinAll(ctx, targets)
+	return n, errors.Join(lookupErr, err)
+}
+
+// expandAll resolves the addresses of a join. The result is valid even if some of them fail.
+func (j *joiner) expandAll(ctx context.Context, addresses []string) ([]netip.AddrPort, error) {
 	if len(addresses) > maxJoin {
-		return 0, fmt.Errorf("cannot join %d addresses at once: the limit is %d", len(addresses), maxJoin)
+		return nil, fmt.Errorf("cannot join %d addresses at once: the limit is %d", len(addresses), maxJoin)
 	}
 	var targets []netip.AddrPort
 	var errs []error
@@ -49,11 +56,10 @@ func (j *joiner) join(ctx context.Context, addresses []string) (n int, err error
 			}
 		}
 		if len(targets) > maxJoinExpanded {
-			return 0, fmt.Errorf("cannot join: the names resolve to more than %d addresses", maxJoinExpanded)
+			return nil, fmt.Errorf("cannot join: the names resolve to more than %d addresses", maxJoinExpanded)
 		}
 	}
-	n, err = j.joinAll(ctx, targets)
-	return n, errors.Join(append(errs, err)...)
+	return targets, errors.Join(errs...)
 }
 
 // joinAll joins several addresses, some at a time.

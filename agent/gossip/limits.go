@@ -98,6 +98,19 @@ const (
 	// such pings per probe interval.
 	recheckFor   = 2 * time.Minute
 	recheckPings = 8
+	// searchesPerReconnect is the most searches for absent members in one ReconnectInterval.
+	searchesPerReconnect = 6
+	// A search pings up to searchServers servers and searchClients client agents, and waits searchTimeout.
+	searchServers = 32
+	searchClients = 16
+	searchTimeout = 3 * time.Second
+	// searchBatch is the most addresses of a longer list that are pinged at once. Each silent one takes
+	// a socket and an entry in the kernel's neighbor table, which holds 1,024 by default.
+	searchBatch = 256
+	// maxReaped is the number of reaped servers that are still searched for. Each takes at most maxName and maxMeta bytes.
+	maxReaped = 32
+	// silentProbes is the number of probe intervals without an ack after which an agent assumes that it was cut off.
+	silentProbes = 15
 	// maxProbes is how many broken connections are looked into at once. Those
 	// beyond it are left to the ordinary probes.
 	maxProbes = 256
@@ -116,6 +129,8 @@ const (
 	snapshotInterval = time.Second
 	// maxSnapshotInterval is the interval between saves in a large pool.
 	maxSnapshotInterval = time.Minute
+	// snapshotRefresh is the interval between saves without a change. The file's age must reflect the downtime.
+	snapshotRefresh = time.Hour
 	// smallPool is the pool size above which periodic work is done less often.
 	smallPool = 32
 	// reassertInterval is between two tries of a member that moved to be seen at

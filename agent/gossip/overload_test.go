@@ -190,7 +190,8 @@ func TestRejoinSkipsKnownMembers(t *testing.T) {
 		before := v.Traffic().Dials
 		h = v.open(n+1, rareExchanges, saved)
 		synctest.Wait()
-		if got := v.Traffic().Dials - before; got >= n || h.Live() <= n {
+		// Each of the n members is pinged first.
+		if got := v.Traffic().Dials - before - n; got > 2 || h.Live() <= n {
 			t.Errorf("%d state exchanges found %d members", got, h.Live())
 		}
 	})

@@ -12,6 +12,8 @@ import (
 
 	metrics "github.com/hashicorp/go-metrics/compat"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // common is what the parts of a pool share.
@@ -36,6 +38,7 @@ type Pool struct {
 	witness   *witness
 	joiner    *joiner
 	rejoiner  *rejoiner
+	searcher  *searcher
 	disputes  *disputes
 	former    *formerNames
 	events    *events
@@ -133,7 +136,8 @@ func newPool(cfg Config) (*Pool, error) {
 	p.snapshot = &snapshot{common: c, path: cfg.SnapshotPath, rejoinAfterLeave: cfg.RejoinAfterLeave}
 	p.former = &formerNames{common: c, farewells: map[incarnationKey]message{}}
 	p.joiner = &joiner{common: c, foreign: p.foreign, lookup: cfg.Lookup}
-	p.rejoiner = &rejoiner{common: c, joiner: p.joiner, foreign: p.foreign, former: p.former, snapshot: p.snapshot}
+	p.rejoiner = &rejoiner{common: c, joiner: p.joiner, foreign: p.foreign, former: p.former}
+	p.searcher = &searcher{common: c, joiner: p.joiner, rejoiner: p.rejoiner, replaced: p.replaced, snapshot: p.snapshot, testStream: p.testStream}
 	p.disputes = &disputes{
 		common: c, admission: p.admission, crashes: p.crashes, joiner: p.joiner, rejoiner: p.rejoiner, former: p.former,
 		waiting: newOnce(tasks, maxProbes), open: map[string]dispute{},
@@ -198,15 +202,20 @@ func (p *Pool) Run(ctx context.Context) error {
 
 	var group sync.WaitGroup
 	defer group.Wait()
-	group.Go(func() { p.rejoiner.rejoin(ctx) })
+	group.Go(func() { p.searcher.rejoin(ctx) })
+	group.Go(func() { p.searcher.settleSnapshot(ctx) })
+	group.Go(func() { p.searcher.run(ctx) })
+	group.Go(func() {
+		for backoff.Sleep(ctx, p.timing.ReconnectInterval) {
+			p.rejoiner.reconnect(ctx)
+		}
+	})
 	group.Go(func() { p.transport.starvation.run(ctx, p.logger) })
 	if p.self.server {
 		group.Go(func() { p.rejoiner.recheck(ctx) })
 	}
 	reap := time.NewTicker(p.timing.ReapInterval)
 	defer reap.Stop()
-	reconnect := time.NewTicker(p.timing.ReconnectInterval)
-	defer reconnect.Stop()
 	save := time.NewTicker(snapshotInterval)
 	defer save.Stop()
 	reassert := time.NewTicker(reassertInterval)
@@ -218,8 +227,6 @@ func (p *Pool) Run(ctx context.Context) error {
 			return nil
 		case now := <-reap.C:
 			p.reap(now)
-		case <-reconnect.C:
-			p.rejoiner.reconnect(ctx)
 		case now := <-save.C:
 			p.snapshot.saveIfDue(now)
 			p.keyring.keep()

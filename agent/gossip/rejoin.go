@@ -11,14 +11,13 @@ import (
 )
 
 // rejoiner exchanges state with members again whenever this one and they may not know of
-// each other: after a restart, a failure, a change of address, name or cluster. The table's
+// each other: after a failure, or a change of address, name or cluster. The table's
 // mutex guards the fields that change.
 type rejoiner struct {
 	*common
-	joiner   *joiner
-	foreign  *foreignClusters
-	former   *formerNames
-	snapshot *snapshot
+	joiner  *joiner
+	foreign *foreignClusters
+	former  *formerNames
 
 	reassertUntil time.Time   // others hold a previous incarnation of this member
 	catchUps      []time.Time // when to exchange state once more
@@ -27,69 +26,14 @@ type rejoiner struct {
 	seeks         uint64      // how often it began to look for those of its new cluster
 }
 
-// rejoin joins the members of the snapshot until one answers.
-func (r *rejoiner) rejoin(ctx context.Context) {
-	for {
-		r.table.mu.Lock()
-		targets := r.snapshot.addresses()
-		alone := len(r.table.others()) == 0
-		r.table.mu.Unlock()
-		if len(targets) == 0 {
-			return
-		}
-		if !alone {
-			break // somebody else found this member first
-		}
-		rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
-		n, err := r.joinUnknown(ctx, targets[:min(len(targets), maxJoinExpanded)])
-		if n > 0 {
-			r.logger.Info("rejoined the gossip pool", "members", n)
-			r.planCatchUps()
-			break
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		if ok, _ := r.limit.allow("rejoin", time.Now()); ok {
-			r.logger.Warn("cannot rejoin the last known gossip members; will retry", "addresses", len(targets), "error", err)
-		}
-		backoff.Sleep(ctx, r.timing.ReconnectInterval)
-	}
-	backoff.Sleep(ctx, r.timing.ReconnectInterval)
-	if ctx.Err() != nil {
-		return
-	}
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	r.snapshot.adoptMissing(time.Now())
-}
-
-// joinUnknown joins the targets in batches, and skips those that an earlier batch reported as alive.
-// Each join transfers the whole member list.
-func (r *rejoiner) joinUnknown(ctx context.Context, targets []netip.AddrPort) (joined int, err error) {
-	for len(targets) > 0 && ctx.Err() == nil {
-		batch := min(len(targets), parallelJoins)
-		var n int
-		n, err = r.joiner.joinAll(ctx, targets[:batch])
-		joined += n
-		known := map[netip.AddrPort]bool{}
-		r.table.mu.Lock()
-		for _, m := range r.table.others() {
-			known[m.addrPort()] = true
-		}
-		r.table.mu.Unlock()
-		targets = slices.DeleteFunc(targets[batch:], func(at netip.AddrPort) bool { return known[at] })
-	}
-	return joined, err
-}
-
-// reconnect tries to reach one failed member. A client that knows no server any more
+// reconnect joins the address of one failed server, whatever the name of the agent there: the
+// server may have been replaced. A client that knows no server any more
 // also tries those that it once dropped as members of another cluster: it has moved
 // there, or they have come here.
 func (r *rejoiner) reconnect(ctx context.Context) {
 	r.table.mu.Lock()
 	var failed []netip.AddrPort
-	for _, m := range r.table.records {
+	for _, m := range r.table.servers {
 		if m.status == Failed && !m.answers {
 			failed = append(failed, m.addrPort())
 		}
@@ -99,8 +43,8 @@ func (r *rejoiner) reconnect(ctx context.Context) {
 			failed = append(failed, at)
 		}
 	}
-	// However large the pool, about smallPool client agents try each failed member per interval.
-	skip := !r.self.server && rand.IntN(r.table.living()) >= smallPool*len(failed)
+	// However large the pool, about smallPool client agents try each address per interval.
+	skip := r.table.leaving || !r.self.server && rand.IntN(r.table.living()) >= smallPool*len(failed)
 	r.table.mu.Unlock()
 	if len(failed) == 0 || skip {
 		return
@@ -116,15 +60,24 @@ func (r *rejoiner) reconnect(ctx context.Context) {
 // visit exchanges state with a member, and takes over whether it lets this one in.
 func (r *rejoiner) visit(ctx context.Context, at netip.AddrPort) error {
 	err := r.joiner.joinOne(ctx, at)
+	if IsRefusal(err) {
+		r.retryRefused()
+	} else if err != nil {
+		return err
+	}
 	r.table.mu.Lock()
 	defer r.table.mu.Unlock()
-	if err == nil || IsRefusal(err) {
-		r.joiner.setRefused(err)
-	}
-	if IsRefusal(err) && len(r.catchUps) == 0 { // whoever has this one's place may go
+	r.joiner.setRefused(err)
+	return err
+}
+
+// retryRefused plans another exchange, because the holder of this member's name or ID may go.
+func (r *rejoiner) retryRefused() {
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	if len(r.catchUps) == 0 {
 		r.catchUpAt(time.Now().Add(r.timing.ReconnectInterval))
 	}
-	return err
 }
 
 // anyOther is the address of some member that answers. The table's mutex is held.

@@ -26,6 +26,8 @@ type snapshotFile struct {
 	Saved   time.Time        `json:"saved"`
 	Clock   uint64           `json:"clock"`
 	Members []snapshotMember `json:"members"`
+	// Reaped are failed servers that are no longer members. Releases up to 0.5 ignore them.
+	Reaped []snapshotMember `json:"reaped,omitempty"`
 	// Name and ID are those of the member that wrote the file, for [SavedNames].
 	Name string `json:"name,omitempty"`
 	ID   string `json:"id,omitempty"`
@@ -40,6 +42,13 @@ type snapshotMember struct {
 	LeaveAt uint64         `json:"leave_at,omitempty"`
 	AliveAt uint64         `json:"alive_at,omitempty"`
 	Flags   byte           `json:"flags,omitempty"`
+}
+
+func (r *record) saved() snapshotMember {
+	return snapshotMember{
+		Name: r.name, Address: r.addrPort(), Meta: r.raw, Status: r.status, Since: r.since,
+		LeaveAt: r.leaveAt, AliveAt: r.aliveAt, Flags: r.flags,
+	}
 }
 
 func (s *snapshotFile) encode() ([]byte, error) {
@@ -125,24 +134,23 @@ func writeSnapshot(path string, s *snapshotFile) error {
 }
 
 // snapshot is the file of the members known last, by which an agent that starts again
-// finds its pool. The table's mutex guards known, recent and next.
+// finds its pool. The table's mutex guards known, recent, next and saved.
 type snapshot struct {
 	*common
 	path             string // empty: there is none
 	rejoinAfterLeave bool
+	restored         bool // the file had members to look for
 
-	known  []snapshotMember // of the file, until it is clear who of them is there
-	recent bool             // the file is so young that those who left since are still told of
-	next   time.Time        // the earliest time of the next periodic save
+	known  []remembered // of the file, until it is clear who of them is there
+	recent bool         // the file is so young that those who left since are still told of
+	next   time.Time    // the earliest time of the next periodic save
+	saved  time.Time    // the time of the last save
 }
 
-// addresses are where the members of the file were. The table's mutex is held.
-func (k *snapshot) addresses() []netip.AddrPort {
-	var out []netip.AddrPort
-	for _, m := range k.known {
-		out = append(out, m.Address)
-	}
-	return out
+// decode returns the tags of a member of the file, and whether it is valid and not this agent.
+func (k *snapshot) decode(m snapshotMember) (meta, bool) {
+	tags, err := decodeMeta(m.Meta)
+	return tags, err == nil && m.Name != k.self.name && m.Name != "" && len(m.Name) <= maxName && m.Address.IsValid()
 }
 
 // restore takes over what an earlier incarnation of this agent knew. Nothing that is
@@ -164,13 +172,22 @@ func (k *snapshot) restore() {
 	defer k.table.mu.Unlock()
 	now := time.Now()
 	k.table.clock, k.recent = lamport(s.Clock), now.Sub(s.Saved) < k.timing.LeftTimeout
+	for _, m := range s.Reaped {
+		if tags, ok := k.decode(m); ok {
+			k.table.keepReaped(remembered{m, tags, m.Since})
+		}
+	}
 	for _, m := range s.Members {
-		tags, err := decodeMeta(m.Meta)
-		if err != nil || m.Name == k.self.name || m.Name == "" || len(m.Name) > maxName || !m.Address.IsValid() {
+		tags, ok := k.decode(m)
+		if !ok {
 			continue
 		}
-		if m.Status != Left && m.Address != k.self.at {
-			k.known = append(k.known, m)
+		switch {
+		case m.Status == Left || m.Address == k.self.at:
+		case m.Status == Failed:
+			k.known = append(k.known, remembered{m, tags, m.Since})
+		default:
+			k.known = append(k.known, remembered{m, tags, now})
 		}
 		if k.self.wan && k.recent && m.Status == Alive {
 			// Until it responds, its datacenter is unreachable rather than unknown.
@@ -183,17 +200,23 @@ func (k *snapshot) restore() {
 			}, tags, now)
 		}
 	}
+	k.restored = len(k.known)+len(k.table.reaped) > 0
 }
 
 // adoptMissing counts as failed those of the snapshot who were alive and whom
 // nobody knows: had they left, others would say so. The table's mutex is held.
 func (k *snapshot) adoptMissing(now time.Time) {
 	for _, m := range k.known {
-		tags, err := decodeMeta(m.Meta)
-		if err != nil || !k.recent || k.table.records[m.Name] != nil || len(k.table.byID[tags.tags["id"]]) > 0 {
-			continue
+		if k.recent && m.Status != Failed && k.table.lacks(m) {
+			k.table.adopt(&shared{name: m.Name, addr: m.Address.Addr(), port: m.Address.Port(), meta: m.Meta, status: Failed}, m.meta, now)
 		}
-		k.table.adopt(&shared{name: m.Name, addr: m.Address.Addr(), port: m.Address.Port(), meta: m.Meta, status: Failed}, tags, now)
+	}
+}
+
+// release forgets the members of the file, except for servers that are still unknown. The table's mutex is held.
+func (k *snapshot) release() {
+	for _, m := range k.known {
+		k.table.keepReaped(m)
 	}
 	k.known = nil
 	k.table.unsaved = true
@@ -202,6 +225,7 @@ func (k *snapshot) adoptMissing(now time.Time) {
 // saveIfDue saves at an interval that grows with the pool, because the file does too.
 func (k *snapshot) saveIfDue(now time.Time) {
 	k.table.mu.Lock()
+	k.table.unsaved = k.table.unsaved || now.Sub(k.saved) >= snapshotRefresh
 	due := k.table.unsaved && !now.Before(k.next)
 	if due {
 		k.next = now.Add(min(time.Duration(len(k.table.records)-smallPool)*snapshotInterval, maxSnapshotInterval))
@@ -222,21 +246,21 @@ func (k *snapshot) save() {
 		k.table.mu.Unlock()
 		return
 	}
-	k.table.unsaved = false
+	k.table.unsaved, k.saved = false, time.Now()
 	s := snapshotFile{Left: k.table.leaving, Saved: time.Now(), Clock: uint64(k.table.clock), Name: k.self.name, ID: k.self.id}
 	for _, r := range k.table.records {
 		if r.name == k.self.name {
 			continue
 		}
-		s.Members = append(s.Members, snapshotMember{
-			Name: r.name, Address: r.addrPort(), Meta: r.raw, Status: r.status, Since: r.since,
-			LeaveAt: r.leaveAt, AliveAt: r.aliveAt, Flags: r.flags,
-		})
+		s.Members = append(s.Members, r.saved())
+	}
+	for _, m := range k.table.reaped {
+		s.Reaped = append(s.Reaped, m.snapshotMember)
 	}
 	// Those of the last run that nobody reached yet stay in the file.
 	for _, m := range k.known {
 		if k.table.records[m.Name] == nil {
-			s.Members = append(s.Members, m)
+			s.Members = append(s.Members, m.snapshotMember)
 		}
 	}
 	k.table.mu.Unlock()

@@ -24,6 +24,8 @@ type table struct {
 	// more in a larger pool.
 	servers      members
 	byID, byName index
+	// reaped are the failed servers that are no longer members, latest first. A partition can outlast their records.
+	reaped []remembered
 
 	early map[incarnationKey]early
 	// strangers are those who were dropped lately, since they belong to another cluster,
@@ -207,6 +209,7 @@ func (t *table) reap(now time.Time) (forgotten []*record) {
 	for _, r := range t.records {
 		if !r.answers && now.Sub(r.since) >= t.keptFor(r) {
 			t.forget(r)
+			t.keepReaped(remembered{r.saved(), r.meta, r.since})
 			forgotten = append(forgotten, r)
 		}
 	}

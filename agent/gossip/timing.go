@@ -32,7 +32,7 @@ type Timing struct {
 	LeaveSettle  time.Duration
 	// ReapInterval is between two looks at who has been gone for too long.
 	ReapInterval time.Duration
-	// ReconnectInterval is between two tries to reach a failed member.
+	// ReconnectInterval is the time within which members find each other again. Several searches fit into it.
 	ReconnectInterval time.Duration
 	// LeftTimeout is how long those who left stay listed.
 	LeftTimeout time.Duration

@@ -1,0 +1,105 @@
+package gossip
+
+import (
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// absentee is a member that may be alive, although this agent has no contact with it.
+type absentee struct {
+	name       string // empty if any agent at the address will do
+	at         netip.AddrPort
+	server     bool
+	datacenter string
+	seen       time.Time // when it last counted as alive
+}
+
+// absentees returns the failed members, the reaped servers, and the members of the snapshot that
+// the pool does not know. The most recently seen come first.
+func (s *searcher) absentees() (servers, clients []absentee) {
+	add := func(name string, at netip.AddrPort, m meta, seen time.Time) {
+		a := absentee{name, at, m.tags["role"] == RoleServer, m.tags["dc"], seen}
+		switch {
+		case at == s.self.at:
+		case a.server:
+			servers = append(servers, a)
+		default:
+			clients = append(clients, a)
+		}
+	}
+	s.table.mu.Lock()
+	for _, r := range s.table.records {
+		if r.status == Failed && !r.answers && !r.succeeded {
+			add(r.name, r.addrPort(), r.meta, r.since)
+		}
+	}
+	for _, m := range slices.Concat(s.snapshot.known, s.table.reaped) {
+		if s.table.lacks(m) {
+			add(m.Name, m.Address, m.meta, m.seen)
+		}
+	}
+	s.table.mu.Unlock()
+	for _, list := range [][]absentee{servers, clients} {
+		shuffle(list) // the live members of a snapshot have the same time
+		slices.SortFunc(list, func(a, b absentee) int { return b.seen.Compare(a.seen) })
+	}
+	return servers, clients
+}
+
+// sample returns up to n entries: half from the start of the list, and half at random. It reorders the list.
+func sample(list []absentee, n int) []absentee {
+	if len(list) <= n {
+		return list
+	}
+	shuffle(list[n/2:])
+	return list[:n]
+}
+
+func shuffle(list []absentee) {
+	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+}
+
+// remembered is a member that is kept outside the table's records.
+type remembered struct {
+	snapshotMember
+	meta meta
+	seen time.Time // when it last counted as alive
+}
+
+// lacks reports whether no record has the member's name or node ID.
+func (t *table) lacks(m remembered) bool {
+	return t.records[m.Name] == nil && len(t.byID[m.meta.tags["id"]]) == 0
+}
+
+// keepReaped keeps the address of a server that has no record and did not leave. It ignores client agents.
+func (t *table) keepReaped(m remembered) {
+	if m.meta.tags["role"] != RoleServer || m.Status == Left || !t.lacks(m) {
+		return
+	}
+	m.Status, m.Since = Failed, m.seen
+	t.dropReaped(m.Name, m.meta.tags["id"])
+	t.reaped = append(t.reaped, m)
+	slices.SortFunc(t.reaped, func(a, b remembered) int { return b.seen.Compare(a.seen) })
+	t.reaped = t.reaped[:min(len(t.reaped), maxReaped)]
+}
+
+// dropReaped forgets the reaped servers with a name or a node ID.
+func (t *table) dropReaped(name, id string) {
+	t.reaped = slices.DeleteFunc(t.reaped, func(m remembered) bool { return m.Name == name || m.meta.tags["id"] == id })
+}
+
+// MissesDatacenter reports whether a datacenter has no live server besides this agent, but one
+// that went silent, however long ago.
+func (p *Pool) MissesDatacenter() bool {
+	live := map[string]bool{}
+	for _, m := range p.Servers() {
+		// A WAN pool learns the servers of its own datacenter from the LAN pool.
+		if m.Status == Alive && (m.Name != p.self.name || p.self.wan) {
+			live[m.Tags["dc"]] = true
+		}
+	}
+	servers, _ := p.searcher.absentees()
+	return slices.ContainsFunc(servers, func(a absentee) bool { return !live[a.datacenter] })
+}

@@ -1,0 +1,96 @@
+package gossip
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+)
+
+// rejoin looks for the members of the snapshot until this agent is no longer alone.
+func (s *searcher) rejoin(ctx context.Context) {
+	if !s.snapshot.restored {
+		return
+	}
+	s.search(ctx)
+	if s.self.server {
+		s.tasks.run(func() { s.sweep(ctx) })
+	}
+	for s.alone() && ctx.Err() == nil {
+		servers, clients := s.absentees()
+		if len(servers)+len(clients) == 0 {
+			return
+		}
+		n, err := s.joiner.joinAll(ctx, s.formerAddresses())
+		if n > 0 {
+			s.rejoiner.planCatchUps()
+			break
+		}
+		if ok, _ := s.limit.allow("rejoin", time.Now()); ok && s.alone() && ctx.Err() == nil {
+			s.logger.Warn("cannot rejoin the last known gossip members; will retry",
+				"addresses", len(servers)+len(clients), "error", cmp.Or(err, errors.New("no member responded")))
+		}
+		backoff.Sleep(ctx, s.timing.ReconnectInterval)
+	}
+	if ctx.Err() == nil {
+		s.logger.Info("rejoined the gossip pool", "members", s.table.live.Load()-1)
+	}
+}
+
+func (s *searcher) alone() bool { return s.table.live.Load() <= 1 }
+
+// formerAddresses returns some addresses of the snapshot to join under any name, because agents that
+// restart together may swap addresses. A client agent would follow any cluster, so it uses only those of servers.
+func (s *searcher) formerAddresses() (out []netip.AddrPort) {
+	s.table.mu.Lock()
+	defer s.table.mu.Unlock()
+	var servers, clients []absentee
+	for _, m := range s.snapshot.known {
+		switch {
+		case s.table.leaving:
+		case m.meta.tags["role"] == RoleServer:
+			servers = append(servers, absentee{at: m.Address})
+		case s.self.server && m.Status != Failed:
+			clients = append(clients, absentee{at: m.Address})
+		}
+	}
+	for _, a := range sample(append(servers, clients...), parallelJoins) {
+		out = append(out, a.at)
+	}
+	return out
+}
+
+// sweep tries every absent member once, until one responds. Nobody may know this server's new address.
+func (s *searcher) sweep(ctx context.Context) {
+	for batch := range slices.Chunk(slices.Concat(s.absentees()), searchBatch) {
+		if !s.alone() || ctx.Err() != nil {
+			return
+		}
+		_, _ = s.contact(ctx, batch) // rejoin logs the failure
+	}
+}
+
+// settleSnapshot marks the members of the snapshot as failed if they do not turn up. A server does
+// so even while it is alone, because a leader deletes the nodes of unknown members.
+func (s *searcher) settleSnapshot(ctx context.Context) {
+	adopted := false
+	for done := !s.snapshot.restored; !done; {
+		done = !s.alone()
+		if !backoff.Sleep(ctx, s.timing.ReconnectInterval) {
+			return
+		}
+		s.table.mu.Lock()
+		if !adopted && (done || s.self.server) {
+			s.snapshot.adoptMissing(time.Now())
+			adopted = true
+		}
+		if done {
+			s.snapshot.release()
+		}
+		s.table.mu.Unlock()
+	}
+}

@@ -1,0 +1,145 @@
+package gossip
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+)
+
+// searcher finds live members among the absent ones, after a restart or a partition.
+type searcher struct {
+	*common
+	joiner     *joiner
+	rejoiner   *rejoiner
+	replaced   *replacements
+	snapshot   *snapshot
+	testStream func(ctx context.Context, m *Member, padding uint16) PathFault
+
+	foreign shunned   // addresses at which another cluster responded recently
+	lastAck time.Time // guarded by the table's mutex
+}
+
+// run searches periodically until ctx ends.
+func (s *searcher) run(ctx context.Context) {
+	least := s.timing.ReconnectInterval / searchesPerReconnect
+	for backoff.Sleep(ctx, least+rand.N(least+1)) {
+		if s.self.server || s.hasTurn() {
+			if n := s.search(ctx); n > 0 {
+				s.logger.Info("reconnected to failed members", "contacted", n)
+			}
+		}
+	}
+}
+
+// hasTurn is [Pool.ShouldSeekServer].
+func (s *searcher) hasTurn() bool {
+	s.table.mu.Lock()
+	defer s.table.mu.Unlock()
+	return len(s.table.servers.alive(s.self.name)) == 0 && rand.Int64N(max(s.table.live.Load(), 1)) < smallPool
+}
+
+// search contacts a sample of the absent members, and returns how many it has joined.
+func (s *searcher) search(ctx context.Context) int {
+	servers, clients := s.absentees()
+	n, err := s.contact(ctx, slices.Concat(sample(servers, searchServers), sample(clients, searchClients)))
+	if err != nil {
+		s.logger.Debug("cannot reach a failed member", "error", err)
+	}
+	return n
+}
+
+// contact pings all targets at once, and joins those that respond, one at a time. It returns the
+// number of joins and the last error.
+func (s *searcher) contact(ctx context.Context, targets []absentee) (joined int, err error) {
+	type response struct {
+		absentee
+		fault PathFault
+	}
+	pings, cancel := context.WithTimeout(ctx, searchTimeout)
+	defer cancel()
+	responses := make(chan response, len(targets))
+	for _, a := range targets {
+		s.tasks.run(func() {
+			responses <- response{a, s.testStream(pings, &Member{Name: a.name, Addr: a.at.Addr(), Port: a.at.Port()}, 0)}
+		})
+	}
+	joinedRole := map[bool]bool{} // a client agent joins one server and one client agent
+	for range targets {
+		select {
+		case <-ctx.Done():
+			return joined, ctx.Err()
+		case <-s.tasks.ctx.Done():
+			return joined, ErrClosed
+		case r := <-responses:
+			if r.fault != PathWorks {
+				err = fmt.Errorf("cannot ping %s: %s", r.at, r.fault)
+			} else if !joinedRole[r.server] && s.needs(r.absentee) {
+				if err = s.join(ctx, r.at); err == nil {
+					joined++
+					joinedRole[r.server] = !s.self.server && r.name != ""
+				}
+			}
+		}
+	}
+	return joined, err
+}
+
+// needs reports whether a join is still useful. An earlier one may have found the member.
+func (s *searcher) needs(a absentee) bool {
+	s.table.mu.Lock()
+	defer s.table.mu.Unlock()
+	served := !s.self.server && len(s.table.servers.alive(s.self.name)) > 0
+	return !served && !s.table.leaving && !s.table.records.anyoneAt(a.at) && !s.foreign.has(a.at)
+}
+
+func (s *searcher) join(ctx context.Context, at netip.AddrPort) error {
+	_, err := s.joiner.joinAll(ctx, []netip.AddrPort{at})
+	switch {
+	case err == nil:
+		s.rejoiner.planCatchUps()
+	case IsRefusal(err):
+		s.rejoiner.retryRefused()
+	case s.self.server && strings.Contains(err.Error(), errForeign.Error()): // memberlist keeps only the text
+		s.foreign.add(at, time.Now().Add(s.timing.ReconnectInterval))
+	}
+	return err
+}
+
+// acked notes a member's response to a probe. After a long silence, the pool has probably failed this
+// agent, which may not have missed any server yet. The table's mutex is held.
+func (s *searcher) acked(r *record) {
+	last := s.lastAck
+	s.lastAck = time.Now().Round(0) // the monotonic clock stops while a host is suspended
+	if last.IsZero() || s.lastAck.Sub(last) < silentProbes*s.timing.ProbeInterval {
+		return
+	}
+	spread := s.timing.ReconnectInterval / searchesPerReconnect
+	s.replaced.meet(r, spread)
+	if servers := s.table.servers.alive(s.self.name); len(servers) > 0 && !r.isServer() {
+		s.replaced.meet(servers[rand.IntN(len(servers))], spread)
+	}
+}
+
+// ShouldSeekServer reports whether this agent knows no other live server, and should look for one
+// now. In a large pool, only a random few agents do at a time, and gossip tells the others.
+func (p *Pool) ShouldSeekServer() bool { return p.searcher.hasTurn() }
+
+// Rejoin is [Pool.Join] for repeated use. It skips the addresses of live members, and a client agent
+// stops once it knows a server. It joins nothing after [Pool.Leave].
+func (p *Pool) Rejoin(ctx context.Context, addresses []string) (int, error) {
+	found, lookupErr := p.joiner.expandAll(ctx, addresses)
+	var targets []absentee
+	for _, at := range found {
+		targets = append(targets, absentee{at: at})
+	}
+	shuffle(targets)
+	n, err := p.searcher.contact(ctx, targets[:min(len(targets), searchBatch)])
+	return n, errors.Join(lookupErr, err)
+}
