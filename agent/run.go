@@ -42,6 +42,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		back.start("WAN pool", a.wan.Run)
 	}
 	back.start("join", untilStopped(a.join))
+	back.start("rejoin", untilStopped(a.joiner.StayJoined))
 	back.start("members", func(ctx context.Context) error {
 		return a.members.Follow(ctx, a.local, a.rpcClient.Forget, a.autopilot.Meet)
 	})

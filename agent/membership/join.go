@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-sd/muster/agent/config"
@@ -25,6 +26,8 @@ type Joiner struct {
 	Inspector *Inspector
 	WAN       *wan.Pool // may be nil
 	Logger    *slog.Logger
+
+	joined atomic.Bool // Run has succeeded
 }
 
 // Run joins the retry_join addresses, retrying until a member responds, and then calls joined. It
@@ -58,6 +61,7 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 			return false, cmp.Or(err, errors.New("only this agent responded"))
 		}
 		j.Logger.Info(PhraseJoined, "contacted", n)
+		j.joined.Store(true)
 		joined()
 		return true, nil
 	})
@@ -65,6 +69,37 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 		return fmt.Errorf("no retry_join address responded in %d attempts (retry_max): %w", c.RetryMax, err)
 	}
 	return nil
+}
+
+// StayJoined returns to the retry_join addresses whenever the agent has lost the servers, until ctx ends.
+func (j *Joiner) StayJoined(ctx context.Context) error {
+	retry := discover.Retry{Entries: j.Config.RetryJoin, Interval: j.Config.RetryInterval}
+	retry.Repeat(ctx, j.Logger, j.lost, j.Inspector.Members.Rejoin)
+	return nil
+}
+
+// lost reports whether a client agent should look for a server, or a server for a quorum.
+func (j *Joiner) lost() bool {
+	m := j.Inspector.Members
+	if m.Leaving() || j.Config.Server && m.seesQuorum() || !j.Config.Server && !m.ShouldSeekServer() {
+		return false
+	}
+	return j.joined.Load() || m.MissesDatacenter() // the first join of a new agent is left to Run
+}
+
+// seesQuorum reports whether most voters are live members.
+func (m *Members) seesQuorum() bool {
+	voters, live := 0, 0
+	for _, p := range m.Peers() {
+		if !p.Voter {
+			continue
+		}
+		voters++
+		if server, _ := m.Server(p.ID); server.Status == gossip.Alive {
+			live++
+		}
+	}
+	return live > voters/2
 }
 
 var errNothingToJoin = errors.New("no retry_join entry resolves to an address")

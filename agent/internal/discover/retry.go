@@ -2,6 +2,9 @@ package discover
 
 import (
 	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
@@ -10,6 +13,9 @@ import (
 // firstRetry is the delay after the first attempt to join. Agents that start together miss each
 // other by a moment.
 const firstRetry = time.Second
+
+// warnInterval is the least time between two warnings of [Retry.Repeat].
+const warnInterval = 10 * time.Minute
 
 // Retry holds the settings of retry_join or retry_join_wan.
 type Retry struct {
@@ -45,5 +51,26 @@ func (r Retry) Run(ctx context.Context, join func(attempt int, addresses []strin
 			return nil
 		}
 		delay = backoff.Next(delay, r.Interval)
+	}
+}
+
+// Repeat resolves and joins the entries whenever lost reports true, until ctx is done. It asks two to four
+// times per Interval, so that an agent is back within one. Max does not apply: an outage must not stop agents.
+func (r Retry) Repeat(ctx context.Context, logger *slog.Logger, lost func() bool, join func(context.Context, []string) (int, error)) {
+	least := max(r.Interval, firstRetry) / 4
+	var warned time.Time
+	for len(r.Entries) > 0 && backoff.Sleep(ctx, least+rand.N(least)) {
+		if !lost() {
+			continue
+		}
+		addresses, lookupErr := Resolve(ctx, r.Entries)
+		n, err := join(ctx, addresses)
+		switch err = errors.Join(lookupErr, err); {
+		case n > 0 && !lost():
+			logger.Info("rejoined through the configured join addresses", "contacted", n)
+		case err != nil && ctx.Err() == nil && time.Since(warned) >= warnInterval:
+			warned = time.Now()
+			logger.Warn("cannot find the missing servers at the configured join addresses; will retry", "error", err)
+		}
 	}
 }

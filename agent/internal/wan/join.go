@@ -64,6 +64,12 @@ func (p *Pool) retryJoin(ctx context.Context) error {
 	return nil
 }
 
+// stayJoined returns to retry_join_wan while a datacenter is unreachable, because its servers may have moved.
+func (p *Pool) stayJoined(ctx context.Context) {
+	retry := discover.Retry{Entries: p.config.RetryJoinWAN, Interval: p.config.WAN.RetryInterval}
+	retry.Repeat(ctx, p.logger, p.gossip.MissesDatacenter, p.gossip.Rejoin)
+}
+
 // federated reports whether the pool has a live server of another datacenter.
 func (p *Pool) federated() bool {
 	return slices.ContainsFunc(p.Members(), func(s Server) bool { return alive(s.Member) && s.Datacenter != p.config.Datacenter })

@@ -127,6 +127,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	group.Go(func() { p.followLAN(ctx) })
 	group.Go(func() { p.onChange(ctx, p.gossip, func() { p.settle(ctx) }) })
 	group.Go(func() { p.followClaims(ctx) })
+	group.Go(func() { p.stayJoined(ctx) })
 	if err := p.retryJoin(ctx); err != nil {
 		return err
 	}

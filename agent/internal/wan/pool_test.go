@@ -362,3 +362,18 @@ func TestKeyringCallNeedsKeyAndToken(t *testing.T) {
 		t.Errorf("the key was not installed: %v", err)
 	}
 }
+
+// The other datacenter returns at a new address, without its member list.
+func TestRetryJoinResumesAfterFailure(t *testing.T) {
+	t.Parallel()
+	own, before, after := configure(t, "a.dc1"), configure(t, "a.dc2"), configure(t, "b.dc2")
+	own.RetryJoinWAN = []string{fmt.Sprint("127.0.0.1:", before.Ports.SerfWAN), fmt.Sprint("127.0.0.1:", after.Ports.SerfWAN)}
+	own.WAN.Gossip.SuspicionMult = 4
+	other := start(t, before, "02")
+	one := start(t, own, "01")
+	await(t, one.datacenters, "dc1 dc2")
+	other.stop()
+	await(t, one.list, "a.dc1:01:alive a.dc2:02:failed")
+	start(t, after, "02")
+	await(t, one.list, "a.dc1:01:alive a.dc2:02:failed b.dc2:02:alive")
+}
