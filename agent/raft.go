@@ -1,8 +1,11 @@
 package agent
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
@@ -29,6 +32,9 @@ type raftLayer struct {
 func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls *callLayer, port net.Listener, replayed func()) (*raftLayer, error) {
 	c, s := p.config, new(raftLayer)
 	if !c.Server {
+		if n.dir != nil && n.dir.HasServer() {
+			return s, nil // the stored ID remains that of the Raft data
+		}
 		return s, n.dir.StoreNodeID(n.id)
 	}
 	s.mux = rpc.NewMux(rpc.MuxConfig{
@@ -41,6 +47,9 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 	dir, outdate := "", func() error { return nil }
 	if c.DataDir != "" && !c.Dev {
 		dir, outdate = n.dir.Raft(), n.dir.Outdate
+		if err := checkOwner(n.dir, n.id); err != nil {
+			return nil, err
+		}
 	}
 	node, err := consensus.Open(consensus.Config{
 		ID:         n.id,
@@ -81,20 +90,32 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 	s.timers = newSharedTimers(p, s.replica)
 	s.replica.SharedTimers = s.timers
 	s.replica.SetLimits(c.RequestLimitsMode, c.RequestReadRate, c.RequestWriteRate)
-	if err := ownsData(node.Peers(), n.id, n.dir); err != nil {
-		return nil, err
+	if peers := node.Peers(); len(peers) > 0 && !slices.ContainsFunc(peers, func(p consensus.Peer) bool { return p.Self }) {
+		p.logger.Warn("this server is not in its stored Raft configuration, as is normal after a leave: waiting for a leader to add it. "+
+			"Start the other servers with their data, and join them", "id", n.id)
+		return s, nil // nothing confirms a configured ID, so it is not stored
 	}
 	return s, n.dir.StoreNodeID(n.id)
 }
 
-// ownsData rejects the data of another server that was the only peer, because this server could
-// never lead with it. A server that was removed from a larger cluster can be added again.
-func ownsData(peers []consensus.Peer, id string, dir *datadir.Dir) error {
-	if len(peers) != 1 || peers[0].ID == id {
+// checkOwner rejects a Raft log that was written under another node ID. With the ID of another voter, this server
+// would vote or lead without that voter's log. The check precedes Raft's start, at which a sole voter elects itself.
+// The Raft configuration does not identify the owner, because a server that left is not in it.
+func checkOwner(dir *datadir.Dir, id string) error {
+	owner, err := dir.Owner()
+	if err != nil || owner == "" || owner == id {
+		return err
+	}
+	stored, err := consensus.Inspect(dir.Raft())
+	if errors.Is(err, fs.ErrNotExist) && !errors.Is(err, consensus.ErrDamaged) {
 		return nil
 	}
-	return fmt.Errorf("the data in %s belongs to the server with the node ID %s, and this node has the ID %s: configure that node_id, or use another data directory",
-		dir.Path(), peers[0].ID, id)
+	if err != nil || stored.LastIndex == 0 {
+		return err
+	}
+	return fmt.Errorf("node_id is %s, but the Raft data in %s was written with the node ID %s, which cannot change: "+
+		"if this is the server's own data directory, remove the node_id setting; if it is another server's, or a copy, correct data_dir",
+		id, dir.Path(), owner)
 }
 
 // stream is Raft's transport to other servers.

@@ -231,6 +231,15 @@ func (d *Dir) NodeID(configured string, make func() (string, error)) (string, er
 	return id, nil
 }
 
+// Owner returns the stored node ID, or an empty string if it is missing or invalid.
+func (d *Dir) Owner() (string, error) {
+	id, err := d.storedNodeID()
+	if !isUUID(id) {
+		return "", err
+	}
+	return id, nil
+}
+
 // storedNodeID returns what the file of the node's ID holds, in lower case. It is empty
 // if there is no file.
 func (d *Dir) storedNodeID() (string, error) {

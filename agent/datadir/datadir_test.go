@@ -221,7 +221,7 @@ func TestNodeID(t *testing.T) {
 		{name: "capital letters", files: map[string]string{"node-id": strings.ToUpper(uuidA)}, want: uuidA, kept: strings.ToUpper(uuidA)},
 		{name: "configured at the first start", configured: uuidB, want: uuidB, kept: uuidB},
 		{name: "configured anew without data", files: map[string]string{"node-id": uuidA}, configured: uuidB, want: uuidB, kept: uuidB},
-		{name: "configured anew with data, which Raft judges", files: map[string]string{"node-id": uuidA, "raft/raft.db": "x"}, configured: uuidB, want: uuidB, kept: uuidA},
+		{name: "configured anew with data, which the agent judges", files: map[string]string{"node-id": uuidA, "raft/raft.db": "x"}, configured: uuidB, want: uuidB, kept: uuidA},
 		{name: "configured where the file is damaged", files: map[string]string{"node-id": "???"}, configured: uuidB, want: uuidB, kept: uuidB},
 		{name: "a damaged file", files: map[string]string{"node-id": "nonsense"}, want: `holds "nonsense", which is not a UUID`, kept: "nonsense"},
 		{name: "an empty file without data", files: map[string]string{"node-id": ""}, want: "new", kept: "the same"},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
@@ -67,7 +68,7 @@ func (d *Deps) reconcileServers(ctx context.Context, kept map[string]string) err
 			}
 			d.Logger.Info("adding a new server as a non-voter", "server", m.Name, "id", m.ID)
 			errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.AddNonvoter(ctx, m.ID) }))
-		case m.Status == gossip.Left && inRaft[m.ID] && !living[m.ID]:
+		case m.Status == gossip.Left && inRaft[m.ID] && !living[m.ID] && d.keepsQuorum(members, m.ID):
 			d.Logger.Info("removing a server that left", "server", m.Name, "id", m.ID)
 			errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, m.ID) }))
 		}
@@ -84,6 +85,25 @@ func (d *Deps) reconcileServers(ctx context.Context, kept map[string]string) err
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// keepsQuorum reports whether a quorum of the voters other than id has not failed. Otherwise the removal
+// of id cannot commit, but still takes effect, and restarting that server would not restore the quorum.
+func (d *Deps) keepsQuorum(members []gossip.Member, id string) bool {
+	voters, failed := 0, 0
+	for _, s := range d.Raft.Servers() {
+		if !s.Voter || s.ID == id {
+			continue
+		}
+		voters++
+		has := func(status gossip.Status) bool {
+			return slices.ContainsFunc(members, func(m gossip.Member) bool { return m.ID == s.ID && m.Status == status })
+		}
+		if has(gossip.Failed) && !has(gossip.Alive) {
+			failed++
+		}
+	}
+	return voters-failed > voters/2
 }
 
 // mayAdd reports whether a server that joined may become a part of this cluster. Why

@@ -44,17 +44,15 @@ func (d *Departure) Pause(ctx context.Context) bool {
 
 // Run says goodbye: leadership is handed over, the pool is left, and a server waits until
 // the others have taken it out of Raft.
+//
+// A leader never removes itself. If that entry reached no other server, it could not campaign
+// after a restart, and would deny its vote to the others, whose logs are shorter.
 func (d *Departure) Run(ctx context.Context) {
 	log := d.Logger
 	goodbye, cancel := context.WithTimeout(ctx, departLimit)
 	defer cancel()
 	several := d.Node != nil && len(d.Node.Peers()) > 1
-	if !d.Pause(goodbye) {
-		// Who leads alone of several can at least take itself out.
-		if err := d.Node.RemoveServer(goodbye, d.Members.ID); err != nil {
-			log.Warn("cannot remove this server from the Raft configuration", "error", err)
-		}
-	}
+	d.Pause(goodbye)
 	if err := d.Members.Leave(goodbye); err != nil {
 		log.Warn("cannot announce that this agent is leaving", "error", err)
 		if !d.Members.HeardLately() {
@@ -66,6 +64,7 @@ func (d *Departure) Run(ctx context.Context) {
 	if several {
 		limited, cancel := context.WithTimeout(ctx, leaveLimit)
 		defer cancel()
+		d.Pause(limited) // the transfer may have failed, or another leaving server may have chosen this one
 		d.awaitRemoval(limited)
 	}
 }
