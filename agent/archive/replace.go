@@ -102,7 +102,7 @@ func (a *Archiver) DiscardAbandoned(ctx context.Context) {
 // A leader that is deposed meanwhile cannot rejoin with its data.
 func (a *Archiver) replaceOutsideLog(ctx context.Context, meta state.ArchiveMeta, view *state.View) error {
 	a.Logger.Warn("restoring a snapshot outside the Raft log, because some server runs an earlier release; " +
-		"if leadership changes meanwhile, this server must rejoin with an empty raft directory")
+		"if leadership changes meanwhile, this server must rejoin with an empty raft directory, once the other servers have a leader without it")
 	raw, err := a.TempFile()
 	if err != nil {
 		return err

@@ -59,6 +59,15 @@ func isVoid(voters []string, answers map[string]response) bool {
 	return len(voters) > 0 && len(voters)-lost < quorum(len(voters))
 }
 
+// voidError advises on the void configuration of server id, whose log ends at last. It may be that
+// of a cluster with data, whose other servers lost their disks and then tried to bootstrap.
+func voidError(id string, last uint64) error {
+	if last > 1 {
+		return fmt.Errorf(`%w: server %s has a log up to index %d, which may be the only copy; keep its data directory, and see "muster operator raft recover -h"`, errVoid, id, last)
+	}
+	return fmt.Errorf("%w: stop server %s, empty its data directory, which holds no user data, and start it again", errVoid, id)
+}
+
 // try makes the first configuration if that can be done now. Its error says what
 // is waited for; there is none if another server is to act.
 func (s *server) try(ctx context.Context) error {
@@ -75,7 +84,7 @@ func (s *server) try(ctx context.Context) error {
 	ids := slices.Sorted(maps.Keys(answers))
 	for _, id := range ids {
 		if isVoid(answers[id].Voters, answers) {
-			return fmt.Errorf("%w: stop server %s, empty its data directory, and start it again", errVoid, id)
+			return voidError(id, answers[id].LastIndex)
 		}
 	}
 	for _, id := range ids {

@@ -14,7 +14,8 @@ import (
 // errForked is the state after a restore that an earlier release did not commit, or after a
 // recovery of servers with conflicting logs.
 var errForked = errors.New("this server's snapshot contains changes that the cluster did not commit: " +
-	"stop the server, move its raft directory away and start it again")
+	"stop the server and, if the other servers keep a leader without it, move its raft directory away and start it again; " +
+	`otherwise see "muster operator raft recover -h"`)
 
 // prepareAppend adapts a request so that Raft neither commits unverified entries nor needs
 // entries that the snapshot has replaced.

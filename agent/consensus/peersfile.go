@@ -29,16 +29,17 @@ const (
 
 // aboutPeers is what peersInfo says.
 const aboutPeers = `A cluster that has permanently lost its quorum cannot elect a leader.
-To recover, stop all remaining servers, write the same file
+If a quorum of the voters can be started with their data, start them instead.
+Otherwise stop all remaining servers, back up their data directories, and run
 
-    peers.json
+    muster operator raft recover DIR...
 
-into this directory on each of them, and start them again. The file lists the
-servers of the new configuration, including this one:
+It finds the newest log, and prints the steps. With -write, it creates peers.json
+in this directory on that server. The file lists the servers of the new
+configuration, including this one:
 
     [
-      {"id": "adf4238a-882b-9ddc-4a9d-5b6758e4159e", "address": "10.1.0.1:8300", "non_voter": false},
-      {"id": "8b6dda82-3103-11e7-93ae-92361f002671", "address": "10.1.0.2:8300", "non_voter": false}
+      {"id": "adf4238a-882b-9ddc-4a9d-5b6758e4159e", "address": "10.1.0.1:8300", "non_voter": false}
     ]
 
 "id" is the node ID, from the file node-id in the server's data directory.
@@ -46,10 +47,9 @@ servers of the new configuration, including this one:
 other's addresses. "non_voter" is optional.
 
 The file is applied once and then removed. Every entry in this server's log is
-treated as committed; entries that only the lost servers had are lost. Start the
-server with the longest log first. To inspect a log without changing it, run:
-
-    muster operator raft recover
+treated as committed; entries that only the lost servers had are lost.
+No server that the file omits may start again with its old raft directory:
+such servers could elect a second leader.
 `
 
 // peersEntry is a server in a peers file.
@@ -126,8 +126,8 @@ func checkPeers(peers []Peer) error {
 
 // explainPeers writes what a peers file is, once.
 func explainPeers(dir string) error {
-	_, err := os.Stat(filepath.Join(dir, peersInfo))
-	if errors.Is(err, os.ErrNotExist) {
+	text, err := os.ReadFile(filepath.Join(dir, peersInfo))
+	if errors.Is(err, os.ErrNotExist) || err == nil && string(text) != aboutPeers {
 		err = vfs.Replace(vfs.OS{}, filepath.Join(dir, peersInfo), []byte(aboutPeers))
 	}
 	if err != nil {

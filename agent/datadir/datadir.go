@@ -215,7 +215,7 @@ func (d *Dir) NodeID(configured string, make func() (string, error)) (string, er
 	switch {
 	case configured != "":
 	case kept != "" && !isUUID(kept):
-		return "", fmt.Errorf("the file %s holds %q, which is not a UUID: correct it, or remove it if this node was never part of a cluster", path, kept)
+		return "", fmt.Errorf("the file %s holds %q, which is not a UUID: restore this node's own ID, never another's, or remove the file if this node was never part of a cluster", path, kept)
 	case kept != "":
 		id = kept
 	case fresh:
@@ -223,7 +223,8 @@ func (d *Dir) NodeID(configured string, make func() (string, error)) (string, er
 			return "", err
 		}
 	default:
-		return "", fmt.Errorf("the file %s is missing, but there is server data in %s: put the server's ID into the file or into node_id, or use another data directory", path, d.Raft())
+		return "", fmt.Errorf("the file %s is missing, but there is server data in %s: "+
+			"put the ID that this server had, which its earlier startup output shows, into the file. Never use another server's ID: both could become leaders", path, d.Raft())
 	}
 	if fresh && !d.shared { // a shared directory may not be claimed yet
 		return id, d.StoreNodeID(id)

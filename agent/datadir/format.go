@@ -53,7 +53,8 @@ func checkFormat(path string) error {
 	}
 	if wasEmptied(path) {
 		return fmt.Errorf("the data directory %s was deleted or unmounted while Muster ran: it has only the files that the agent wrote afterwards. "+
-			"Mount it again, or empty it to start as a new member. A server then gets the data from the other servers; if there are none, restore a snapshot", path)
+			"Mount it again, or, if its contents are lost, empty it to start as a new member. A server then gets the data from the leader; "+
+			"if the other servers cannot elect one, see \"muster operator raft recover -h\", and if there are none, restore a snapshot", path)
 	}
 	advice := "use a separate data directory and migrate the data through the API"
 	if program == "Consul" {

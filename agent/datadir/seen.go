@@ -31,7 +31,8 @@ type AwayError struct {
 // Error says what to do.
 func (e *AwayError) Error() string {
 	return fmt.Sprintf("this server last ran at %s, longer ago than server_rejoin_age_max = %v: "+
-		"if the cluster continued without it, empty its data directory %s; to rejoin with its existing data, raise server_rejoin_age_max",
+		"check the clock. If the other servers have a leader and the cluster's data now, move its data directory %s away and join them; "+
+		"otherwise it may hold the only copy of some writes, so raise server_rejoin_age_max, unless the cluster was recovered without it",
 		e.LastSeen.UTC().Format(time.RFC3339), e.Limit, e.Path)
 }
 

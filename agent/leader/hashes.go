@@ -76,7 +76,7 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 	asking.Wait()
 	check.Hash, decided = prevailing(servers, hashes)
 	if !decided && dissent {
-		d.Logger.Error("the servers have different states, and no quorum agrees on one; start the absent servers, or restore a snapshot", "index", check.Index)
+		d.Logger.Error("the servers have different states, and no quorum agrees on one; start the absent servers; if all are running, restore a snapshot, which discards later writes", "index", check.Index)
 	}
 	if d.Autopilot != nil && (decided || dissent) {
 		d.Autopilot.disputed.Store(!decided)

@@ -14,7 +14,8 @@ var (
 	otherKey = cause{"the gossip encryption keys differ",
 		"Give the agent the cluster's key in encrypt, delete serf/local.keyring in its data directory, and restart it.", "muster keyring -list"}
 	otherCluster = cause{"the agents belong to different clusters",
-		"Stop the agent that is in the wrong cluster, remove bootstrap or bootstrap_expect = 1 from its configuration, and empty its data directory.", logCommand}
+		"Check retry_join, and find out which cluster has your data. Stop the agent that is in the wrong cluster, remove bootstrap or bootstrap_expect = 1 from its configuration, " +
+			"and move its data directory away. If it is a server, first save a snapshot and run \"muster leave\" there.", logCommand}
 	noListener = cause{"the connection is refused, so the agent is stopped or a firewall rejects it",
 		"Find out on its host why the agent stopped, and start it. If it is running, check the firewall, bind_addr and advertise_addr.", hostDoctorCommand}
 	blocked = cause{"a firewall drops the traffic, the host is down, or the address is wrong",
@@ -46,7 +47,7 @@ var errorCauses = []struct {
 	cause
 }{
 	{[]string{"two nodes have the ID", "and the node ID"}, cause{"two hosts have the same node ID, as cloned machines do",
-		"Stop the copy, not the original, empty its data directory, and give it its own node_name and node_id.", logCommand}},
+		"Stop the copy, not the original, move its data directory away, and give it its own node_name and node_id. Of two servers, the original is the one with the cluster's latest data.", logCommand}},
 	{[]string{"two nodes have the name", "it is reserved for"}, cause{"two hosts have the same node name", "Give the new host its own node_name, and restart its agent.", logCommand}},
 	{[]string{"gossip key"}, otherKey},
 	{[]string{"it is in datacenter"}, cause{"the datacenter names differ", "Correct the datacenter setting, or retry_join if it names another datacenter's servers.", logCommand}},

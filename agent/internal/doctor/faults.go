@@ -53,7 +53,7 @@ var faultKinds = map[string]faultKind{
 	"disk-low":   {warning, checkDisk, "has a nearly full disk", "Free space for its data directory.", "df -h"},
 	"disk-slow":  {warning, checkDisk, "has a slow or unresponsive disk, or lacks CPU time", "Reduce the load on the host, or replace the disk.", "sudo dmesg | tail"},
 	"unwritable": {failure, checkDisk, "cannot write to its data directory", "The directory must exist, be mounted read-write, and belong to the agent's user.", "sudo ls -la /var/lib/muster"},
-	"data-gone":  {failure, checkDisk, "has lost its data directory, which was deleted or unmounted while it ran", "Mount it again. Otherwise save a snapshot now, stop the agent, empty the directory, and start it as a new member.", "sudo ls -la /var/lib/muster"},
+	"data-gone":  {failure, checkDisk, "has lost its data directory, which was deleted or unmounted while it ran", "Mount it again. Otherwise save a snapshot now, stop the agent, empty the directory, and start it as a new member. Reset one server at a time; if the others have no quorum, recover from the snapshot.", "sudo ls -la /var/lib/muster"},
 	"damaged":    {warning, checkDisk, "cannot read a stored service or check", "Delete the file, and register the definition again.", logCommand},
 	"compaction": {warning, checkDisk, "cannot compact its Raft log", "Make room for a snapshot in its data directory.", "df -h"},
 
@@ -68,7 +68,7 @@ var faultKinds = map[string]faultKind{
 	"config-reload":  {warning, checkConfig, "has not applied changes to its configuration files", "Reload the agent. If the reload fails, its log has the cause.", reloadCommand},
 	"config-restart": {warning, checkConfig, "needs a restart to apply changed settings", "Restart the agent. " + oneAtATime, restartCommand},
 	"config-warning": {warning, checkConfig, "has a configuration that does not work as written", "Correct the file, and reload the agent.", validateCommand},
-	"former-server":  {warning, checkConfig, "runs as a client agent, but has a server's data", "Set server = true, or remove the raft directory. Then restart the agent.", restartCommand},
+	"former-server":  {warning, checkConfig, "runs as a client agent, but has a server's data", "Set server = true and restart the agent. If it is meant to be a client, and the servers have a leader and your data, move the raft directory away instead.", restartCommand},
 	"watch":          {warning, checkConfig, "has a failing watch", "Correct the watch's handler or token.", logCommand},
 	"metrics":        {warning, checkConfig, "cannot send metrics", "Start the collector, or correct its address under telemetry.", logCommand},
 
@@ -129,7 +129,7 @@ var faultKinds = map[string]faultKind{
 	"resolver":       {remark, checkDNS, "has a name server in /etc/resolv.conf that does not listen on port 53", "Start a resolver there that forwards to the agent's DNS port.", ""},
 	"forwarder":      {remark, checkDNS, "has a resolver that forwards its domain to a port where nothing listens", "Name the agent's DNS address there, as IP#PORT for dnsmasq, or IP:PORT for systemd-resolved.", ""},
 	"sync-slow":      {remark, checkDisk, "has a slow disk, which delays writes and can cause elections", "Move other I/O away, or use a faster disk.", ""},
-	"volatile":       {remark, checkDisk, "keeps its Raft data in memory or a temporary directory, so a restart can erase it", "Move data_dir to a persistent disk.", ""},
+	"volatile":       {remark, checkDisk, "keeps its Raft data in memory or a temporary directory, so a restart can erase it", "Stop the agent, and move data_dir with its contents to a persistent disk.", ""},
 	"risky":          {remark, checkSetting, "has a setting with side effects", "Change it unless that is intended.", ""},
 	"config-ignored": {remark, checkConfig, "ignores a part of its configuration", "", ""},
 	"token-api":      {remark, checkToken, "uses a token that was set through the API instead of its configuration", `Make the file and "muster acl set-agent-token" agree.`, ""},

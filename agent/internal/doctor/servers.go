@@ -143,7 +143,7 @@ func (f *findings) checkServers(r raftState) {
 	case leader == "":
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum,
 			Summary: fmt.Sprintf("Server %s finds no leader, so writes fail: %s.", r.examiner, count),
-			Fix:     `Repair these servers as their findings describe. If they are lost for good, recover the cluster.`, Command: "muster operator raft recover -h"})
+			Fix:     `Repair these servers as their findings describe, and start any that stopped or left. If they are lost for good, recover the cluster.`, Command: "muster operator raft recover -h"})
 	case len(healthy) <= quorum && len(faulty) > 0:
 		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkQuorum,
 			Summary: fmt.Sprintf("The cluster tolerates no further server failure: %s.", count),

@@ -15,8 +15,9 @@ var (
 
 // damaged returns ErrDamaged for a file in the Raft directory dir, with recovery advice.
 func damaged(path, dir string, cause error) error {
-	return fmt.Errorf("%w: %s: %w; if other servers hold the data, move the directory %s away and let this server rejoin the cluster; "+
-		"otherwise restore a snapshot into a new cluster. Do not start a server from an old copy of its data directory while other servers run: "+
+	return fmt.Errorf("%w: %s: %w; if the other servers have a leader, move the directory %s away and let this server rejoin the cluster; "+
+		"if they cannot elect one, keep it and see \"muster operator raft recover -h\"; if there are none, restore a snapshot into a new cluster. "+
+		"Do not start a server from an old copy of its data directory while other servers run: "+
 		"it can erase acknowledged writes", ErrDamaged, path, cause, dir)
 }
 

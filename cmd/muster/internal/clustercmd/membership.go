@@ -24,7 +24,8 @@ All addresses are tried, and one success is enough. To join at every start, set
 retry_join instead.
 
 Clusters cannot be merged: the command fails if the agents belong to different clusters.
-To move an agent, restart it with an empty data directory.`,
+To move an agent, make it leave, and restart it with an empty data directory.
+Keep a server's old directory: it may hold the only copy of its cluster's data.`,
 		Examples: []cli.Example{
 			{Description: "Join through either of two servers", Line: "muster join 10.0.0.1 10.0.0.2"},
 			{Description: "Join an agent with a non-default gossip port", Line: "muster join 10.0.0.1:8401"},

@@ -340,7 +340,8 @@ func (p *recovery) explain(w io.Writer, names map[string]string) {
 	}
 	fmt.Fprintf(w, "All writes in the recovered log take effect, even if their clients received an error.\n")
 	if !p.votes(p.chosen.id) && len(p.voters) > 0 {
-		fmt.Fprintf(w, "This server was not a voter, so it may have lagged far behind.\n")
+		fmt.Fprintf(w, "This server was not a voter, so it may have lagged far behind.\n"+
+			"If it left the cluster, start the servers that remained instead: they have the later writes.\n")
 	}
 	if missing := slices.Clone(p.missing); len(missing) > 0 {
 		for i, id := range missing {

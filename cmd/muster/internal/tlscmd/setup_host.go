@@ -128,7 +128,7 @@ func (r *setupHostRunner) checkData(config string, generated []file) error {
 		}
 	}
 	return cli.WithAdvice(fmt.Errorf("%s contains the Raft state of an earlier server, which cannot join a new cluster", data),
-		fmt.Sprintf("Run \"systemctl stop muster\", move or delete %s, and try again.\nIf the state belongs to this cluster, pass -keep-data.\n", data))
+		fmt.Sprintf("If the state belongs to this cluster, pass -keep-data.\nIf no cluster needs this server, run \"systemctl stop muster\", move %s away, and try again.\n", data))
 }
 
 // installation is a configuration directory that only its owner can change and one group can read.
