@@ -52,7 +52,7 @@ func (n *identity) openDir(p *process) error {
 		if c.Server && !c.Dev {
 			if dir.LostServer() {
 				p.logger.Warn(datadir.PhraseServersLost, "data_dir", c.DataDir,
-					"detail", "the raft directory is missing, so this server starts without data; if the directory was moved or is not mounted, stop the server and restore it")
+					"detail", "the raft directory is missing, so this server starts without data; if the directory was moved or is not mounted, stop the server and restore it, unless it is an old copy or was moved away to reset the server")
 			}
 			if err := dir.CheckSeen(time.Now(), c.ServerRejoinAgeMax); err != nil {
 				return err

@@ -90,12 +90,23 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 	s.timers = newSharedTimers(p, s.replica)
 	s.replica.SharedTimers = s.timers
 	s.replica.SetLimits(c.RequestLimitsMode, c.RequestReadRate, c.RequestWriteRate)
-	if peers := node.Peers(); len(peers) > 0 && !slices.ContainsFunc(peers, func(p consensus.Peer) bool { return p.Self }) {
+	if dir == "" {
+		return s, n.dir.StoreNodeID(n.id)
+	}
+	return s, recordOwner(p, n, node.Peers())
+}
+
+// recordOwner stores the server's node ID, unless a Raft configuration exists that does not confirm it.
+func recordOwner(p *process, n *identity, peers []consensus.Peer) error {
+	if len(peers) > 0 && !slices.ContainsFunc(peers, func(peer consensus.Peer) bool { return peer.Self }) {
 		p.logger.Warn("this server is not in its stored Raft configuration, as is normal after a leave: waiting for a leader to add it. "+
 			"Start the other servers with their data, and join them", "id", n.id)
-		return s, nil // nothing confirms a configured ID, so it is not stored
+		return nil
 	}
-	return s, n.dir.StoreNodeID(n.id)
+	if err := n.dir.StoreOwner(n.id); err != nil { // a full disk must not prevent the start
+		p.logger.Warn("cannot record the node ID in the Raft directory", "error", err)
+	}
+	return n.dir.StoreNodeID(n.id)
 }
 
 // checkOwner rejects a Raft log that was written under another node ID. With the ID of another voter, this server
@@ -113,8 +124,9 @@ func checkOwner(dir *datadir.Dir, id string) error {
 	if err != nil || stored.LastIndex == 0 {
 		return err
 	}
-	return fmt.Errorf("node_id is %s, but the Raft data in %s was written with the node ID %s, which cannot change: "+
-		"if this is the server's own data directory, remove the node_id setting; if it is another server's, or a copy, correct data_dir",
+	return fmt.Errorf("this node has the ID %s, but the Raft data in %s was written with the node ID %s: "+
+		"if this server wrote it, undo the change to node_id or the node-id file; "+
+		"if it is another server's, use another data directory, because two servers with one ID can both become leaders",
 		id, dir.Path(), owner)
 }
 

@@ -124,7 +124,7 @@ func checkPeers(peers []Peer) error {
 	return nil
 }
 
-// explainPeers writes what a peers file is, once.
+// explainPeers writes what a peers file is, and replaces the text of another release.
 func explainPeers(dir string) error {
 	text, err := os.ReadFile(filepath.Join(dir, peersInfo))
 	if errors.Is(err, os.ErrNotExist) || err == nil && string(text) != aboutPeers {

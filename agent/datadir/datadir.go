@@ -224,19 +224,10 @@ func (d *Dir) NodeID(configured string, make func() (string, error)) (string, er
 		}
 	default:
 		return "", fmt.Errorf("the file %s is missing, but there is server data in %s: "+
-			"put the ID that this server had, which its earlier startup output shows, into the file. Never use another server's ID: both could become leaders", path, d.Raft())
+			"put the ID that this server had, which \"muster operator raft list-peers\" shows beside its name, into the file. Never use another server's ID: both could become leaders", path, d.Raft())
 	}
 	if fresh && !d.shared { // a shared directory may not be claimed yet
 		return id, d.StoreNodeID(id)
-	}
-	return id, nil
-}
-
-// Owner returns the stored node ID, or an empty string if it is missing or invalid.
-func (d *Dir) Owner() (string, error) {
-	id, err := d.storedNodeID()
-	if !isUUID(id) {
-		return "", err
 	}
 	return id, nil
 }

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -169,24 +170,23 @@ func shutDown(t *testing.T, leave bool, servers ...*agenttest.Agent) {
 
 // With the ID of the only remaining voter, a server that left would elect itself.
 func TestServerThatLeftCannotTakeTheVotersID(t *testing.T) {
-	var dir, voter string
+	parallel.Long(t)
 	root := t.TempDir()
-	t.Run("leave", func(t *testing.T) {
-		agenttest.Virtual(t, func(t *testing.T) {
-			c := agenttest.StartCluster(t, 2, 0, agenttest.Each(func(name string) []agenttest.Option {
-				return []agenttest.Option{agenttest.OnDisk(filepath.Join(root, name))}
-			}))
-			follower := c.Followers()[0]
-			dir, voter = filepath.Join(root, follower.Name), c.Leader().NodeID()
-			shutDown(t, true, follower)
-		})
-	})
+	c := agenttest.StartCluster(t, 2, 0, agenttest.Each(func(name string) []agenttest.Option {
+		return []agenttest.Option{agenttest.OnDisk(filepath.Join(root, name))}
+	}))
+	follower := c.Followers()[0]
+	dir, voter := filepath.Join(root, follower.Name), c.Leader().NodeID()
+	shutDown(t, true, follower)
+	if err := os.WriteFile(filepath.Join(dir, "node-id"), []byte(voter), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	before, err := consensus.Inspect(filepath.Join(dir, "raft"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = agent.New(integration.AgentOptions(t, fmt.Sprintf("server = true\nnode_id = %q\ndata_dir = %q", voter, dir)))
-	if err == nil || !strings.Contains(err.Error(), "remove the node_id setting") {
+	if err == nil || !strings.Contains(err.Error(), "written with the node ID "+follower.NodeID()) {
 		t.Fatalf("got %v", err)
 	}
 	if after, err := consensus.Inspect(filepath.Join(dir, "raft")); err != nil || !reflect.DeepEqual(before, after) {

@@ -1,0 +1,38 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// ownerFile holds the node ID under which the Raft data was written. Unlike the node-id file,
+// it moves with that data, and operators do not edit it.
+const ownerFile = raftFolder + "/owner"
+
+// Owner returns the node ID of the Raft data, or an empty string if it is unknown.
+// For the data of earlier releases, that is the stored node ID.
+func (d *Dir) Owner() (string, error) {
+	b, err := os.ReadFile(filepath.Join(d.path, ownerFile))
+	id := string(b)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !isUUID(id) {
+		id, err = d.storedNodeID()
+	}
+	if err != nil {
+		return "", fmt.Errorf("cannot read the node ID of the Raft data: %w", err)
+	}
+	if !isUUID(id) {
+		return "", nil
+	}
+	return id, nil
+}
+
+// StoreOwner records the node ID of the Raft data. The Raft directory must exist.
+func (d *Dir) StoreOwner(id string) error {
+	if b, err := os.ReadFile(filepath.Join(d.path, ownerFile)); err == nil && string(b) == id {
+		return nil
+	}
+	return d.write(ownerFile, []byte(id), 0o600)
+}
