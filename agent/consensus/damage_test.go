@@ -176,7 +176,7 @@ func TestDamageIsRefused(t *testing.T) {
 				if !errors.Is(err, ErrDamaged) {
 					t.Fatalf("error %v, want damage", err)
 				}
-				for _, part := range []string{dir, c.file, c.says, "let this server rejoin the cluster; otherwise restore a snapshot"} {
+				for _, part := range []string{dir, c.file, c.says, "if the other servers have a leader", "if there are none, restore a snapshot"} {
 					if !strings.Contains(err.Error(), part) {
 						t.Errorf("error %q does not say %q", err, part)
 					}
