@@ -76,7 +76,7 @@ func (a *admission) nameConflict(r *record, c candidate, now time.Time) error {
 // keptName is the error of a node that wants the name of one that failed lately.
 func keptName(wants, holder candidate, age, kept time.Duration) error {
 	return fmt.Errorf("the name %q belongs to node %s at %s, which failed %s ago; it is reserved for %s, so node %s at %s cannot use it. "+
-		"To release it now, run: muster force-leave %s",
+		"If that node is gone for good, release it now with: muster force-leave %s",
 		wants.name, holder.meta.tags["id"], holder.at, age.Round(time.Second), kept, wants.meta.tags["id"], wants.at, holder.name)
 }
 
@@ -98,7 +98,7 @@ func sharedID(id, name string, at netip.AddrPort, other string, otherAt netip.Ad
 func withOtherID(id, name string, server bool) string {
 	flags := "-node-id=" + otherID(id, name)
 	if server {
-		flags += " -data-dir=DIRECTORY, with an empty directory, because a server's data is tied to its node ID"
+		flags += " -data-dir=DIRECTORY, with an empty directory, because a server's data is tied to its node ID; do so only on the copy, and keep the old directory"
 	}
 	return flags
 }

@@ -13,7 +13,7 @@ import (
 var errForeign = errors.New("clusters cannot be merged")
 
 // textMove is how any agent can be moved to another cluster.
-const textMove = "To move an agent, stop it and start it with an empty data directory"
+const textMove = "To move an agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"
 
 // howToMove says what has to be done for a member of another cluster to become one of
 // this one.
