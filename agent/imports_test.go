@@ -51,8 +51,8 @@ var mayImport = map[layer][]layer{
 var layers = map[layer][]string{
 	base:   {"kv/mvcc"},
 	tables: {"catalog", "health", "kv", "filter", "agent/migration"},
-	utilities: {"agent/audit", "agent/backoff", "agent/charset", "agent/coalesce", "agent/files", "agent/jsonfault", "agent/memory",
-		"agent/parallel", "agent/version", "api/internal", "kv/cache"},
+	utilities: {"agent/audit", "agent/backoff", "agent/charset", "agent/coalesce", "agent/files", "agent/internal/attempt",
+		"agent/jsonfault", "agent/memory", "agent/parallel", "agent/version", "api/internal", "kv/cache"},
 	checks:      {"health/check"},
 	transport:   {"agent/certs", "agent/consensus", "agent/gossip", "agent/internal/tlsconn", "agent/internal/vfs", "agent/listen", "agent/rpc"},
 	machine:     {"agent/state", "agent/rights"},

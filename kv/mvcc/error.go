@@ -46,6 +46,8 @@ const (
 	Unreachable Code = 16
 	// Conflict means that the state of a migration forbids the write.
 	Conflict Code = 17
+	// Expired means that a write reached the leader too late. It had no effect, and may be sent again.
+	Expired Code = 18
 )
 
 // TextMemoryFull begins the text of a [DiskFull] error that is about memory.

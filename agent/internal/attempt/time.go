@@ -1,0 +1,29 @@
+package attempt
+
+import "time"
+
+// Time is an instant on both clocks of this host. It has passed as soon as either clock says so: the
+// monotonic clock stops while the host is suspended, and the wall clock can be set back.
+type Time struct {
+	Monotonic time.Time
+	// Wall is in Unix nanoseconds.
+	Wall int64
+}
+
+// Now returns the current time.
+func Now() Time {
+	now := time.Now()
+	return Time{now, now.UnixNano()}
+}
+
+// Add returns t+d.
+func (t Time) Add(d time.Duration) Time { return Time{t.Monotonic.Add(d), t.Wall + int64(d)} }
+
+// Until returns the time until t, which is negative if t has passed.
+func (t Time) Until() time.Duration { return time.Until(t.Earliest()) }
+
+// Earliest returns t on the monotonic clock, moved back by any time that only the wall clock has counted.
+func (t Time) Earliest() time.Time {
+	now := time.Now()
+	return now.Add(min(t.Monotonic.Sub(now), time.Duration(t.Wall-now.UnixNano())))
+}
