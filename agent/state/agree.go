@@ -210,6 +210,7 @@ func (m *Machine) adopt(r io.Reader, held bool) error {
 	m.replace(view)
 	m.mismatch.Store(nil)
 	m.applied = asOf
+	m.recent.reset(asOf)
 	// The hash is that of the offered index, whatever this server's log does next.
 	m.hashes.begin(asOf)
 	return nil

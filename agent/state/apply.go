@@ -67,12 +67,16 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 			}
 			continue
 		}
+		if _, ok := cmd.(*RecordProtocol); ok && b.view.Protocol() < tagVersion {
+			m.recent.reset(l.Index) // earlier entries may lack their tags
+		}
 		m.spill(cmd)
 		results[i] = b.apply(l, e, cmd)
 	}
 	b.close()
 	m.view.Store(b.view)
 	m.publishZnodes(&b)
+	m.recent.add(logs, results)
 	return results, b.done, mismatch
 }
 

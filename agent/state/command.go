@@ -42,6 +42,8 @@ type command[C any] struct {
 	serversOnly bool
 	// noRateLimit exempts the command from the write rate limit.
 	noRateLimit bool
+	// renewal marks a command that at most restarts a timer; see [IsRenewal].
+	renewal bool
 	// grows reports whether the command adds data. Without it, [View.Growth] tries the command.
 	grows func(*C) bool
 	// quota returns the field that holds a store's quota, and its value; see [StampQuota].
@@ -57,6 +59,7 @@ type commandSpec struct {
 	ignoresAbsent       bool
 	serversOnly         bool
 	noRateLimit         bool
+	renewal             bool
 	response            *responseSpec // nil without a typed result
 
 	new      func() any
@@ -84,6 +87,7 @@ func (c command[C]) spec() *commandSpec {
 		ignoresAbsent: c.ignoresAbsent,
 		serversOnly:   c.serversOnly,
 		noRateLimit:   c.noRateLimit,
+		renewal:       c.renewal,
 		response:      c.returns.response,
 		new:           newOf[C],
 		validate:      erase(c.validate),
@@ -149,6 +153,12 @@ func ServersOnly(cmd any) bool {
 func RateLimited(cmd any) bool {
 	c := schema.commands.of(cmd)
 	return c == nil || !c.noRateLimit
+}
+
+// IsRenewal reports whether a command is never logged, and does no harm if it arrives late or twice.
+func IsRenewal(cmd any) bool {
+	c := schema.commands.of(cmd)
+	return c != nil && c.renewal
 }
 
 // Quotas are the size limits of the etcd and ZooKeeper stores, in bytes.

@@ -74,8 +74,8 @@ var etcdDomain = domain{
 			kind: 46, since: 6,
 			apply: always(func(tx *Txn, c *etcd.Trim) { tx.Etcd().Trim(c) }),
 		},
-		command[etcd.KeepAlive]{kind: 47, since: 6, noRateLimit: true, admit: etcdOpen[etcd.KeepAlive], returns: etcdLeaseTime[etcd.KeepAlive]()},
-		command[etcd.TimeToLive]{kind: 70, since: 6, admit: etcdOpen[etcd.TimeToLive], returns: etcdLeaseTime[etcd.TimeToLive]()},
+		command[etcd.KeepAlive]{kind: 47, since: 6, renewal: true, noRateLimit: true, admit: etcdOpen[etcd.KeepAlive], returns: etcdLeaseTime[etcd.KeepAlive]()},
+		command[etcd.TimeToLive]{kind: 70, since: 6, renewal: true, admit: etcdOpen[etcd.TimeToLive], returns: etcdLeaseTime[etcd.TimeToLive]()},
 		command[etcd.Import]{
 			kind: 71, since: 6,
 			admit: func(_ *View, c *etcd.Import) error {

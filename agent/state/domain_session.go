@@ -41,7 +41,7 @@ var sessionDomain = domain{
 			apply: always((*Txn).expireSessions),
 		},
 		command[session.Renew]{
-			kind: 100, since: 4, metric: "session.renew",
+			kind: 100, since: 4, renewal: true, metric: "session.renew",
 			validate: foldingID(func(c *session.Renew) *string { return &c.ID }),
 			apply:    notLogged[session.Renew],
 		},

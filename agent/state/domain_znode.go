@@ -50,7 +50,7 @@ var znodeDomain = domain{
 			returns: typed(36, func(tx *Txn, c *znode.Close) (*znode.Written, error) { return tx.Znodes().Close(c), nil }),
 		},
 		command[znode.Renew]{
-			kind: 35, since: 6, serversOnly: true, noRateLimit: true,
+			kind: 35, since: 6, renewal: true, serversOnly: true, noRateLimit: true,
 			returns: typed(38, func(tx *Txn, c *znode.Renew) (*znode.Renewed, error) { return nil, notLogged(tx, c).Err }),
 		},
 		command[znode.Expire]{

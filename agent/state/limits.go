@@ -1,5 +1,7 @@
 package state
 
+import "time"
+
 // Limits of the formats on disk and of what is remembered.
 const (
 	// MaxHistoryChanges is how many changed rows the history keeps.
@@ -89,4 +91,12 @@ const (
 	// historyChunk is how many steps are taken out of the history at once: while
 	// they are, no command is applied.
 	historyChunk = 256
+)
+
+// Limits of the results that are kept for repeated writes. The age is well above the default
+// rpc_hold_timeout, and the bytes suffice for about 65,000 plain writes.
+const (
+	maxRecentAge         = time.Minute
+	maxRecentBytes       = 8 << 20
+	maxRecentResultBytes = 1 << 20
 )

@@ -37,6 +37,7 @@ type Machine struct {
 	view     atomic.Pointer[View]
 	mismatch atomic.Pointer[Mismatch]
 	history  History
+	recent   recentResults
 	// logVersion is the highest protocol version of the commands applied since the start.
 	logVersion atomic.Int64
 
@@ -85,6 +86,7 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	m.replace(view)
 	m.mismatch.Store(nil)
 	m.applied = 0
+	m.recent.reset(view.LogIndex(view.Index)) // the snapshot's later entries had no effect
 	return nil
 }
 

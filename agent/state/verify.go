@@ -47,5 +47,6 @@ func (m *Machine) Rebuild(replay func(fsm raft.FSM, through uint64) error) error
 	m.replace(view)
 	m.mismatch.Store(nil)
 	m.hashes.begin(through)
+	m.recent.reset(through)
 	return nil
 }

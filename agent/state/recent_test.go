@@ -1,0 +1,108 @@
+package state
+
+import (
+	"bytes"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// taggedLog applies commands as the writes of clients.
+type taggedLog struct {
+	*Machine
+	t     *testing.T
+	index uint64
+}
+
+// begin returns the attempt of a write that starts now.
+func (l *taggedLog) begin() *attempt.Attempt {
+	time.Sleep(time.Millisecond)
+	a := attempt.First()
+	a.Tag, a.After = a.ID.Tag("token"), l.index
+	return a
+}
+
+func (l *taggedLog) apply(a *attempt.Attempt, cmd any) {
+	data, err := Encode(cmd, 1, mvcc.Origin{})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	l.index++
+	l.Apply(&raft.Log{Index: l.index, Data: data, Extensions: a.Tag[:]})
+}
+
+// addResult records a result of a size in bytes.
+func (l *taggedLog) addResult(a *attempt.Attempt, size int) {
+	l.index++
+	l.recent.add([]*raft.Log{{Index: l.index, Extensions: a.Tag[:]}}, []any{Result{OK: true, Payload: strings.Repeat("x", size)}})
+}
+
+// restart replaces the machine with one that has loaded its snapshot.
+func (l *taggedLog) restart() {
+	var b bytes.Buffer
+	if err := WriteSnapshot(&b, l.View()); err != nil {
+		l.t.Fatal(err)
+	}
+	l.Machine = NewMachine()
+	if err := l.Restore(io.NopCloser(&b)); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func TestRecall(t *testing.T) {
+	const applied, absent, unknown = "applied", "not applied", "unknown"
+	set, upgrade := &kv.Set{Key: "k"}, &RecordProtocol{Version: tagVersion}
+	for _, c := range []struct {
+		name, want string
+		mixed      bool
+		history    func(*taggedLog, *attempt.Attempt)
+	}{
+		{"logged", applied, false, func(l *taggedLog, a *attempt.Attempt) { l.apply(a, set); l.apply(l.begin(), set) }},
+		{"lost", absent, false, func(l *taggedLog, _ *attempt.Attempt) { l.apply(l.begin(), set) }},
+		{"lost, from another datacenter", absent, false, func(_ *taggedLog, a *attempt.Attempt) { a.After = 0 }},
+		{"another token", absent, false, func(l *taggedLog, a *attempt.Attempt) { l.apply(a, set); a.Tag = a.ID.Tag("other") }},
+		{"inside a snapshot", unknown, false, func(l *taggedLog, a *attempt.Attempt) { l.apply(a, set); l.restart() }},
+		{"restart from an earlier snapshot", absent, false, func(l *taggedLog, _ *attempt.Attempt) { l.restart() }},
+		{"restart, from another datacenter", unknown, false, func(l *taggedLog, a *attempt.Attempt) { a.After = 0; l.restart() }},
+		{"oversized", unknown, false, func(l *taggedLog, a *attempt.Attempt) { l.addResult(a, maxRecentResultBytes+1) }},
+		{"evicted for bytes", unknown, false, func(l *taggedLog, a *attempt.Attempt) {
+			l.apply(a, set)
+			for range maxRecentBytes / maxRecentResultBytes {
+				l.addResult(l.begin(), maxRecentResultBytes)
+			}
+		}},
+		{"evicted for age", unknown, false, func(l *taggedLog, a *attempt.Attempt) {
+			l.apply(a, set)
+			time.Sleep(maxRecentAge)
+			l.apply(l.begin(), set)
+		}},
+		{"older servers", unknown, true, func(*taggedLog, *attempt.Attempt) {}},
+		{"upgraded meanwhile", unknown, true, func(l *taggedLog, _ *attempt.Attempt) { l.apply(l.begin(), upgrade) }},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := &taggedLog{Machine: NewMachine(), t: t}
+			if l.apply(l.begin(), &RecordProtocol{Version: tagVersion - 1}); !c.mixed {
+				l.apply(l.begin(), upgrade)
+			}
+			a := l.begin()
+			c.history(l, a)
+			got := absent
+			if result := l.Recall(a); result != nil && result.OK {
+				got = applied
+			} else if result != nil && result.Err.Code == mvcc.Timeout {
+				got = unknown
+			}
+			if got != c.want {
+				t.Errorf("%s: the write is %s, want %s", c.name, got, c.want)
+			}
+		})
+	}
+}
