@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/agent/internal/attempt"
 )
 
 // Apply puts a command into the log and returns what the state machine made of
@@ -21,6 +22,9 @@ import (
 // not come within ApplyTimeout, or ctx ends first, the error is ErrTimeout: the
 // command may still take effect, as with every error that is ErrUncertain. An
 // error of a disk that fails or hangs is also a [Fault].
+//
+// A command enters the log neither after its deadline nor behind one whose call
+// starts after that deadline, or after this call has returned.
 func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 	if len(data) > MaxCommandBytes {
 		return nil, fmt.Errorf("%w: it has %d bytes, the limit is %d", ErrTooLarge, len(data), MaxCommandBytes)
@@ -37,29 +41,53 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 	if err := n.gate.enter(ctx, len(data), n.stopping); err != nil {
 		return nil, err
 	}
+	a := attempt.Of(ctx)
+	p, entry, term := newProposal(ctx, a), raft.Log{Data: data}, a.Term
+	if tag := a.Tag; tag != (attempt.Tag{}) {
+		entry.Extensions = tag[:]
+	}
 	var response any
-	err := n.await(ctx, ApplyTimeout, func() error {
+	err := n.await(ctx, ApplyTimeout, func() (err error) {
 		defer n.gate.leave(len(data))
-		if err := n.stores.disk.Admit(len(data), n.gate.inside()); err != nil {
-			return err
-		}
-		future := n.raft.Apply(data, QueueTimeout)
-		err, known := outcome(future.Error())
-		if !known { // the log store's
-			if fault := n.Fault(); fault != nil {
-				err = fault
-			}
-			err = fmt.Errorf("%w: %w", ErrStore, err)
-		}
-		if err == nil {
-			response = future.Response()
-		}
+		response, err = n.propose(p, entry, term)
 		return err
 	})
+	if err == attempt.ErrExpired && !a.Inherited() {
+		return nil, context.DeadlineExceeded
+	}
 	if err != nil {
+		n.proposals.abandon(p)
 		return nil, n.because(err)
 	}
 	return response, nil
+}
+
+// propose passes an entry to Raft and waits for its result. If term is not zero, it must be the current one.
+func (n *Node) propose(p *proposal, entry raft.Log, term uint64) (any, error) {
+	if err := n.stores.disk.Admit(len(entry.Data), n.gate.inside()); err != nil {
+		return nil, err
+	}
+	if !n.proposals.admit(p) {
+		return nil, attempt.ErrExpired
+	}
+	defer n.proposals.finish(p)
+	if term != 0 && term != n.raft.CurrentTerm() {
+		close(p.queued)
+		return nil, ErrNotLeader
+	}
+	future := n.raft.ApplyLog(entry, QueueTimeout)
+	close(p.queued)
+	err, known := outcome(future.Error())
+	if !known { // the log store's
+		if fault := n.Fault(); fault != nil {
+			err = fault
+		}
+		err = fmt.Errorf("%w: %w", ErrStore, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return future.Response(), nil
 }
 
 // await runs a call into Raft in a goroutine of its own, because Raft's futures

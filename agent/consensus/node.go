@@ -23,6 +23,7 @@ type Node struct {
 	opened    time.Time
 
 	gate         *gate
+	proposals    proposals
 	verifier     verifier
 	leadership   leadership
 	transferring chan struct{} // has room while leadership is not being handed over

@@ -1,0 +1,40 @@
+package consensus
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/attempt"
+)
+
+// The goroutine of a command can be paused between its admission and its call to Raft.
+func TestCommandDoesNotOvertakeAnOverdueOne(t *testing.T) {
+	for name, makeOverdue := range map[string]func(*proposals, *proposal){
+		"expired":   func(*proposals, *proposal) { time.Sleep(time.Second) },
+		"abandoned": (*proposals).abandon,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var q proposals
+			lasting := func(d time.Duration) *proposal {
+				return newProposal(t.Context(), &attempt.Attempt{Expiry: attempt.Now().Add(d)})
+			}
+			paused, late := lasting(time.Second), lasting(time.Second)
+			if !q.admit(paused) || !q.admit(lasting(time.Minute)) {
+				t.Fatal("a command was refused before its expiry")
+			}
+			makeOverdue(&q, paused)
+			admitted := make(chan bool, 1)
+			go func() { admitted <- q.admit(lasting(time.Minute)) }()
+			if synctest.Wait(); len(admitted) > 0 {
+				t.Errorf("a command overtook an %s one", name)
+			}
+			if close(paused.queued); !<-admitted {
+				t.Error("the later command was refused")
+			}
+			if makeOverdue(&q, late); q.admit(late) {
+				t.Errorf("an %s command was admitted", name)
+			}
+		})
+	}
+}
