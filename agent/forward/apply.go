@@ -201,7 +201,8 @@ func (s *Store) Committed(ctx context.Context, leader string, confirmed bool) (u
 // Call sends an encoded RPC to one server, without retries.
 func (s *Store) Call(ctx context.Context, to string, query []byte) ([]byte, error) {
 	var body []byte
-	err := s.Calls.Query(ctx, to, &rpc.QueryRequest{From: s.ID, Token: mvcc.TokenOf(ctx), Forwarded: true, Query: query}, func(got rpc.Reply) error {
+	r := rpc.QueryRequest{From: s.ID, Token: mvcc.TokenOf(ctx), Forwarded: true, Expires: method.Expires(query), Query: query}
+	err := s.Calls.Query(ctx, to, &r, func(got rpc.Reply) error {
 		body = append(body, got.Body...)
 		return nil
 	})

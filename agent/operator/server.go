@@ -15,6 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/replica"
@@ -63,6 +64,9 @@ func (s *Server) AwaitsVote() bool {
 func (s *Server) operateHere(ctx context.Context, op operation) ([]byte, error) {
 	if err := s.Replica.MayOperate(ctx, op.method().Kind == method.Change); err != nil {
 		return nil, err
+	}
+	if attempt.Of(ctx).Expired() { // it has waited for an election
+		return nil, attempt.ErrExpired
 	}
 	var (
 		out any = struct{}{}

@@ -36,6 +36,9 @@ type QueryRequest struct {
 	// Short says that the answer comes soon if the server lives: the call ends
 	// when the server falls silent.
 	Short bool
+	// Expires is set by the caller for a call with side effects. Like a command, it is then refused if
+	// it arrives late.
+	Expires bool
 	// Client says that who asks is certainly no server, by its certificate. It is set where
 	// the request arrives, if verify_incoming and verify_server_hostname are on there.
 	Client bool

@@ -52,7 +52,7 @@ type ClientConfig struct {
 }
 
 // Client makes calls to servers, over one connection for each that it keeps.
-// It tries nothing twice: a call that cannot have a connection fails at once.
+// It repeats only calls that have expired: a call that cannot have a connection fails at once.
 type Client struct {
 	cfg    ClientConfig
 	dialer Dialer
@@ -91,11 +91,12 @@ type dialling struct {
 }
 
 // clientConn is one connection. It is closed when it is retired and its last
-// call ended. All but grpc, raw and silent is guarded by the Client's mutex.
+// call ended. All but grpc, raw, silent and clock is guarded by the Client's mutex.
 type clientConn struct {
 	grpc    *grpc.ClientConn
 	raw     *heardConn
 	silent  atomic.Pointer[time.Time] // it was closed since nothing had come in from then on
+	clock   atomic.Pointer[clockSample]
 	calls   int
 	awaited int  // calls whose answer comes soon if the server lives
 	watched bool // somebody monitors it
@@ -119,11 +120,12 @@ func NewClient(cfg ClientConfig) *Client {
 	return c
 }
 
-// Apply has the server with the node ID to carry out a command.
+// Apply executes a command on the server with the node ID to. It reports an unknown outcome only once
+// the command can no longer enter the log.
 func (c *Client) Apply(ctx context.Context, to string, r *ApplyRequest) ([]byte, error) {
 	head := request{from: r.From, token: r.Token, datacenter: r.Datacenter, forwarded: r.Forwarded}
 	var result []byte
-	err := c.call(ctx, to, &head, len(r.Command), true, func(conn *clientConn) error {
+	err := c.callExpiring(ctx, expiringCall{to, &head, len(r.Command), true, func(conn *clientConn) error {
 		buf, first := head.append(newHead(headRoom+head.texts(), len(r.Command)), false, len(r.Command), MaxMessageBytes)
 		out := joined(buf, r.Command[:first])
 		var in message
@@ -150,7 +152,7 @@ func (c *Client) Apply(ctx context.Context, to string, r *ApplyRequest) ([]byte,
 		b.begin(&in, p.part, p.total)
 		result = b.data
 		return nil
-	})
+	}})
 	if err != nil {
 		return nil, err
 	}
@@ -204,7 +206,7 @@ type errEach struct{ error }
 // each. An error of each ends the call and is returned.
 func (c *Client) Query(ctx context.Context, to string, r *QueryRequest, each func(Reply) error) error {
 	head := request{from: r.From, token: r.Token, datacenter: r.Options.Datacenter, forwarded: r.Forwarded, options: r.Options, have: r.Have}
-	return c.call(ctx, to, &head, len(r.Query), r.Short, func(conn *clientConn) error {
+	do := func(conn *clientConn) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		buf, first := head.append(newHead(headRoom+head.texts(), len(r.Query)), true, len(r.Query), MaxMessageBytes)
@@ -220,7 +222,11 @@ func (c *Client) Query(ctx context.Context, to string, r *QueryRequest, each fun
 			return err
 		}
 		return receiveReplies(stream, each)
-	})
+	}
+	if r.Expires {
+		return c.callExpiring(ctx, expiringCall{to, &head, len(r.Query), r.Short, do})
+	}
+	return c.call(ctx, to, &head, len(r.Query), r.Short, do)
 }
 
 // oneMessage describes a query that is one message, whose end goes with it.

@@ -224,6 +224,24 @@ const (
 	WriteBufferBytes = 32 << 10
 )
 
+// Limits of calls that expire.
+const (
+	// writeLifetime is how long a write may take to reach the log at first, besides two round trips and its
+	// transfer at writeRate bytes per second. An unknown outcome is reported or resolved no sooner.
+	// longWriteLifetime replaces it for another datacenter, and bounds it in a large cluster.
+	writeLifetime     = time.Second
+	longWriteLifetime = 3 * time.Second
+	writeRate         = 4 << 20
+	// A write that has expired is sent again with at least twice the lifetime, up to maxWriteSends times in all.
+	// maxWriteLifetime allows for the largest request at SlowestRequest.
+	maxWriteSends    = 4
+	maxWriteLifetime = 2 * time.Minute
+	// maxSampleAge is how long a sample of a server's clocks is used. The clocks of two hosts may drift
+	// apart by 1/driftDivisor of the elapsed time.
+	maxSampleAge = time.Second
+	driftDivisor = 10
+)
+
 // MaxLag is how long a server may be without the leader's changes before agents prefer another one.
 // It exceeds the time of an election, and is multiplied by [Client.TimeoutFactor].
 const MaxLag = 3 * time.Second

@@ -15,11 +15,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -40,7 +40,7 @@ var service = grpc.ServiceDesc{
 	Streams: []grpc.StreamDesc{
 		{StreamName: "Apply", ClientStreams: true, Handler: func(s any, stream grpc.ServerStream) error { return s.(*Server).serve(stream, false) }},
 		{StreamName: "Query", ClientStreams: true, ServerStreams: true, Handler: func(s any, stream grpc.ServerStream) error { return s.(*Server).serve(stream, true) }},
-		{StreamName: "Ping", ClientStreams: true, Handler: func(_ any, stream grpc.ServerStream) error { return stream.SendMsg(mem.BufferSlice{}) }},
+		{StreamName: "Ping", ClientStreams: true, Handler: func(s any, stream grpc.ServerStream) error { return s.(*Server).answerPing(stream) }},
 	},
 }
 
@@ -56,14 +56,17 @@ type ServerConfig struct {
 	StopTimeout time.Duration
 	// Members counts the agents, which raises [MaxCalls] in a large cluster. It may be nil.
 	Members interface{ Size() int }
+	// Log returns a log index that is below that of every write that starts later. It may be nil.
+	Log interface{ Position() uint64 }
 	// Logger takes what went wrong; nil drops it.
 	Logger *slog.Logger
 }
 
 // Server answers the calls of other agents.
 type Server struct {
-	cfg  ServerConfig
-	grpc *grpc.Server
+	cfg     ServerConfig
+	grpc    *grpc.Server
+	started time.Time
 
 	stopping context.Context // ends with errStopping when the Server stops
 	stop     context.CancelCauseFunc
@@ -90,7 +93,7 @@ func NewServer(cfg ServerConfig) *Server {
 	if cfg.StopTimeout <= 0 {
 		cfg.StopTimeout = DefaultStopTimeout
 	}
-	s := &Server{cfg: cfg, conns: make(map[*serverConn]struct{})}
+	s := &Server{cfg: cfg, started: time.Now(), conns: make(map[*serverConn]struct{})}
 	s.stopping, s.stop = context.WithCancelCause(context.Background())
 	s.grpc = grpc.NewServer(
 		grpc.ForceServerCodecV2(codec{}),
@@ -397,7 +400,7 @@ func (s *Server) apply(stream grpc.ServerStream, head request, command []byte) e
 	// Some commands are accepted only if forwarded, which a client agent must not claim.
 	conn, request := connOf(stream.Context()), head.toApply(command)
 	request.Forwarded, request.Remote = request.Forwarded && !conn.client, conn.remote
-	result, err := s.handleApply(stream.Context(), request)
+	result, err := s.handleApply(s.withAttempt(stream.Context(), &head.attempt), request)
 	if err == nil && len(result) > MaxBodyBytes {
 		err = resultTooLong(len(result))
 	}
@@ -426,8 +429,11 @@ func (s *Server) handleApply(ctx context.Context, r *ApplyRequest) (result []byt
 
 // query has the handler answer. Its context ends when the Server stops.
 func (s *Server) query(stream grpc.ServerStream, head request, query []byte) error {
-	ctx, cancel := context.WithCancelCause(stream.Context())
+	ctx, cancel := context.WithCancelCause(s.withAttempt(stream.Context(), &head.attempt))
 	defer cancel(nil)
+	if head.attempt.expires && attempt.Of(ctx).Expired() {
+		return s.fail(stream, ctx, attempt.ErrExpired)
+	}
 	release := context.AfterFunc(s.stopping, func() { cancel(errStopping) })
 	defer release()
 	request := head.toQuery(query)

@@ -24,6 +24,8 @@ const (
 	requestCut       byte = 1 << 1 // the body goes on in further messages
 	requestHave      byte = 1 << 2 // of a query: the stamp of an answer comes after the options
 	requestPast      byte = 1 << 3 // of a query: the index and the time asked about come after that
+	requestExpires   byte = 1 << 4 // the expiry and the write ID follow the datacenter
+	requestRepeat    byte = 1 << 5 // the start of the write and a log index before it follow those
 
 	// Kinds of messages in a reply.
 	replyResult byte = 1 // of Apply
@@ -113,6 +115,7 @@ func (codec) Name() string { return "muster" }
 type request struct {
 	from, token, datacenter string
 	forwarded               bool
+	attempt                 attemptHead
 	options                 mvcc.ReadOptions // of a query
 	have                    Stamp            // of a query
 }
@@ -136,6 +139,7 @@ func (r *request) append(b []byte, query bool, body, room int) (out []byte, firs
 	b = appendText(b, r.from)
 	b = appendText(b, r.token)
 	b = appendText(b, r.datacenter)
+	b = r.attempt.append(b, start+1)
 	if query {
 		b = append(b, byte(r.options.Mode))
 		b = appendDuration(b, r.options.MaxStale)
@@ -280,7 +284,7 @@ func decodeRequest(data []byte, beyond int, query bool, knownFrom string) (q req
 	if form := r.byte(); r.err == nil && form != wireForm {
 		r.fail(fmt.Sprintf("unsupported message format %d; this agent supports %d", form, wireForm))
 	}
-	known := requestForwarded | requestCut
+	known := requestForwarded | requestCut | requestExpires | requestRepeat
 	if query {
 		known |= requestHave | requestPast
 	}
@@ -289,6 +293,7 @@ func decodeRequest(data []byte, beyond int, query bool, knownFrom string) (q req
 	q.from = r.text("sender's node ID", MaxIDBytes, knownFrom)
 	q.token = r.text("token", MaxTokenBytes, "")
 	q.datacenter = r.text("datacenter", MaxDatacenterBytes, "")
+	q.attempt = r.attemptHead(flags)
 	if query {
 		q.options.Mode = mvcc.Mode(r.byte())
 		q.options.MaxStale = r.duration()

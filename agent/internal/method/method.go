@@ -99,6 +99,11 @@ func (m Method) Request(body ...[]byte) []byte {
 	return slices.Concat(append([][]byte{{m.Number}}, body...)...)
 }
 
+// Expires reports whether an encoded request would do harm if it arrived after its caller had given up.
+func Expires(request []byte) bool {
+	return len(request) > 0 && slices.Contains([]byte{OperatorChange.Number, Restore.Number, FireEvent.Number}, request[0])
+}
+
 // Authorize checks that the sender of a request may call its method. Only servers of this cluster
 // may call one that is not declared.
 func Authorize(r *rpc.QueryRequest) error {

@@ -35,7 +35,7 @@ func (r request) attempt(ctx context.Context, calls forward.Caller, id string, e
 			return false, each(rpc.Reply{Body: result})
 		}
 	} else {
-		q := rpc.QueryRequest{Token: o.Token, Options: o, Short: o.Index == 0, Query: r.body}
+		q := rpc.QueryRequest{Token: o.Token, Options: o, Short: o.Index == 0, Expires: r.kind == method.Change, Query: r.body}
 		err = calls.Query(ctx, id, &q, func(reply rpc.Reply) error {
 			replied = true
 			return each(reply)

@@ -1,0 +1,80 @@
+package rpc
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+
+	"github.com/muster-sd/muster/agent/internal/attempt"
+)
+
+// serverTime is an instant on a server's two clocks: the nanoseconds since its start, and Unix
+// nanoseconds. Only that server compares it with a clock, so clock skew does not matter.
+type serverTime struct{ uptime, wall int64 }
+
+func (t serverTime) append(b []byte) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(t.uptime)), uint64(t.wall))
+}
+
+func (r *reader) serverTime() serverTime { return serverTime{int64(r.uvarint()), int64(r.uvarint())} }
+
+// local converts a time that a caller has derived from this server's clocks.
+func (s *Server) local(t serverTime) attempt.Time {
+	return attempt.Time{Monotonic: s.started.Add(time.Duration(t.uptime)), Wall: t.wall}
+}
+
+// answerPing replies with this server's clocks and its position in the log. Servers before 0.6 reply
+// with an empty message.
+func (s *Server) answerPing(stream grpc.ServerStream) error {
+	var index uint64
+	if s.cfg.Log != nil {
+		index = s.cfg.Log.Position()
+	}
+	now := time.Now()
+	b := serverTime{int64(now.Sub(s.started)), now.UnixNano()}.append(nil)
+	return stream.SendMsg(mem.BufferSlice{mem.SliceBuffer(binary.AppendUvarint(b, index))})
+}
+
+// clockSample is the reply to a ping. The server's clocks showed at least clock when it was received.
+type clockSample struct {
+	received  time.Time
+	roundTrip time.Duration
+	// legacy is set if the server reports no clock. It then knows neither expiries nor write IDs.
+	legacy bool
+	clock  serverTime
+	index  uint64
+}
+
+// convert returns a reading that the server's clocks reach no later than the local time t.
+func (s *clockSample) convert(t time.Time) serverTime {
+	d := t.Sub(s.received)
+	d -= d.Abs() / driftDivisor
+	return serverTime{s.clock.uptime + int64(d), s.clock.wall + int64(d)}
+}
+
+// sampleClock returns a sample that is not older than maxAge, and pings the server if necessary.
+func (conn *clientConn) sampleClock(ctx context.Context, maxAge time.Duration) (*clockSample, error) {
+	if s := conn.clock.Load(); s != nil && (s.legacy || time.Since(s.received) <= maxAge) {
+		return s, nil
+	}
+	var in message
+	defer in.free()
+	sent := time.Now()
+	if err := conn.grpc.Invoke(ctx, pingMethod, mem.BufferSlice{}, &in); err != nil && status.Code(err) != codes.Unimplemented {
+		return nil, err
+	}
+	data, _ := in.first()
+	s := &clockSample{received: time.Now(), roundTrip: time.Since(sent), legacy: len(data) == 0}
+	if r := (reader{rest: data}); !s.legacy {
+		if s.clock, s.index = r.serverTime(), r.uvarint(); r.err != nil {
+			return nil, r.err
+		}
+	}
+	conn.clock.Store(s)
+	return s, nil
+}

@@ -1,0 +1,165 @@
+package rpc
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// attemptHead is an [attempt.Attempt] on the wire. The zero value is not sent.
+type attemptHead struct {
+	expires, repeat bool
+	id              attempt.ID
+	expiry, began   serverTime
+	after           uint64
+}
+
+// append adds h to a request whose flags are at an offset of b.
+func (h *attemptHead) append(b []byte, flags int) []byte {
+	if h.expires {
+		b[flags] |= requestExpires
+		b = append(h.expiry.append(b), h.id[:]...)
+	}
+	if h.repeat {
+		b[flags] |= requestRepeat
+		b = binary.AppendUvarint(h.began.append(b), h.after)
+	}
+	return b
+}
+
+func (r *reader) attemptHead(flags byte) (h attemptHead) {
+	if h.expires = flags&requestExpires != 0; h.expires {
+		h.expiry = r.serverTime()
+		for i := range h.id {
+			h.id[i] = r.byte()
+		}
+	}
+	if h.repeat = flags&requestRepeat != 0; h.repeat {
+		h.began, h.after = r.serverTime(), r.uvarint()
+	}
+	return h
+}
+
+// withAttempt adds the attempt of a request to its context.
+func (s *Server) withAttempt(ctx context.Context, h *attemptHead) context.Context {
+	if !h.expires {
+		return ctx
+	}
+	return attempt.With(ctx, &attempt.Attempt{ID: h.id, Expiry: s.local(h.expiry), Repeat: h.repeat, Began: s.local(h.began), After: h.after})
+}
+
+var errLegacyRepeat = &mvcc.Error{Code: mvcc.NotUpgraded, Text: "the server runs a release that cannot recognize a repeated write"}
+
+// expiringCall is a call with side effects, which the server refuses after its expiry.
+type expiringCall struct {
+	to      string
+	head    *request
+	size    int
+	awaited bool
+	do      func(*clientConn) error
+}
+
+// callExpiring makes a call with the expiry that ctx has inherited, or else with one of its own. In the
+// second case it reports an unknown outcome only after the expiry, and sends an expired call again
+// with more time.
+func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
+	a := attempt.Of(ctx)
+	if a.Inherited() {
+		_, err := c.sendExpiring(ctx, call, a, 0)
+		return err
+	}
+	lifetime := min(writeLifetime*time.Duration(c.TimeoutFactor()), longWriteLifetime)
+	if call.head.datacenter != "" {
+		lifetime = longWriteLifetime
+	}
+	lifetime += time.Duration(call.size) * time.Second / writeRate
+	for sends := 1; ; sends++ {
+		sent := time.Now()
+		expiry, err := c.sendExpiring(ctx, call, a, lifetime)
+		if mvcc.CodeOf(err) != mvcc.Expired {
+			if outcomeUnknown(err) && !a.Renewal {
+				<-time.After(time.Until(expiry)) // even if ctx is done, because the caller may write again
+			}
+			return err
+		}
+		if sends == maxWriteSends {
+			return &mvcc.Error{Code: mvcc.RetryLater, Text: fmt.Sprintf(
+				"the leader did not accept the write within %v in the last of %d attempts: nothing was changed", lifetime.Round(time.Millisecond), sends)}
+		}
+		if sends > 1 { // a single delay, such as an election, says little about the next attempt
+			lifetime = max(lifetime, time.Since(sent))
+		}
+		lifetime = min(2*lifetime, maxWriteLifetime)
+	}
+}
+
+// sendExpiring makes a call once, and returns its expiry on this agent's clock. That is zero if the
+// call was not sent or does not expire.
+func (c *Client) sendExpiring(ctx context.Context, call expiringCall, a *attempt.Attempt, lifetime time.Duration) (expiry time.Time, _ error) {
+	pinging := false
+	err := c.call(ctx, call.to, call.head, call.size, call.awaited, func(conn *clientConn) error {
+		// The allowance for drift grows with the sample's age, and must not use up a short lifetime.
+		sample, err := conn.sampleClock(ctx, min(maxSampleAge, 2*time.Until(expiryOf(ctx, a, lifetime))))
+		switch {
+		case err != nil:
+			pinging = true
+			return err
+		case sample.legacy && a.Repeat:
+			return errLegacyRepeat
+		case sample.legacy:
+			a.Untracked, call.head.attempt = true, attemptHead{}
+		default:
+			expiry = expiryOf(ctx, a, lifetime+2*sample.roundTrip)
+			call.head.attempt = headOf(a, sample, expiry, call.head.datacenter == "")
+		}
+		if err = call.do(conn); mvcc.CodeOf(err) == mvcc.Expired {
+			conn.clock.Store(nil) // one of the clocks may have jumped
+		}
+		return err
+	})
+	if pinging {
+		if l, ok := errors.AsType[*lost](err); ok {
+			err = l.err
+		}
+		err = &unsent{err}
+	}
+	return expiry, err
+}
+
+// expiryOf returns when an attempt that is sent now expires. That is never after the deadline of ctx.
+func expiryOf(ctx context.Context, a *attempt.Attempt, lifetime time.Duration) time.Time {
+	if a.Inherited() {
+		return a.Expiry.Earliest()
+	}
+	expiry := time.Now().Add(lifetime)
+	if deadline, ok := ctx.Deadline(); ok && deadline.Before(expiry) {
+		return deadline
+	}
+	return expiry
+}
+
+// headOf encodes an attempt for a server. Log indexes apply only if the write stays in this
+// datacenter; until a write may have taken effect, the server's index is below that of its entry.
+func headOf(a *attempt.Attempt, sample *clockSample, expiry time.Time, local bool) attemptHead {
+	h := attemptHead{expires: true, id: a.ID, expiry: sample.convert(expiry), repeat: a.Repeat}
+	switch {
+	case a.Repeat && local:
+		h.began, h.after = sample.convert(a.Began.Earliest()), a.After
+	case a.Repeat:
+		h.began = sample.convert(a.Began.Earliest())
+	case local:
+		a.After = sample.index
+	}
+	return h
+}
+
+// outcomeUnknown reports whether a call may still be on its way to the leader after it failed with err.
+func outcomeUnknown(err error) bool {
+	coded, ok := errors.AsType[*mvcc.Error](err)
+	return err != nil && !Unsent(err) && (!ok || coded.Code == mvcc.Timeout)
+}

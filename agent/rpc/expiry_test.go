@@ -1,0 +1,123 @@
+package rpc
+
+import (
+	"context"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/agent/internal/memnet"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// withLink runs a test in virtual time, with a connected client "b" and server "a". apply receives
+// commands and queries.
+func withLink(t *testing.T, apply func(*attempt.Attempt) error, test func(*testing.T, *Client, *memnet.Network)) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New(1, time.Millisecond)
+		server, agent := network.Host("a", netip.MustParseAddr("127.0.0.1")), network.Host("b", netip.MustParseAddr("127.0.0.2"))
+		n := start(t, handler{
+			apply: func(ctx context.Context, _ *ApplyRequest) ([]byte, error) { return nil, apply(attempt.Of(ctx)) },
+			query: func(ctx context.Context, _ *QueryRequest, _ func(Reply) error) error { return apply(attempt.Of(ctx)) },
+		}, func(mc *MuxConfig, _ *ServerConfig) {
+			mc.Listener.Close()
+			mc.Listener, _ = server.Listen(0)
+		})
+		c := client(t, n, func(cfg *ClientConfig) { cfg.Dial = agent.DialTCP })
+		if _, err := connection(t, c).sampleClock(t.Context(), 0); err != nil {
+			t.Fatal(err)
+		}
+		test(t, c, network)
+	})
+}
+
+func connection(t *testing.T, c *Client) *clientConn {
+	conn, err := c.take(t.Context(), "a", false, maxConnCalls)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.release(conn, false)
+	return conn
+}
+
+func TestUnknownOutcomeIsReportedAfterTheExpiry(t *testing.T) {
+	for _, renewal := range []bool{false, true} {
+		var received chan *attempt.Attempt
+		withLink(t, func(a *attempt.Attempt) error { received <- a; return nil }, func(t *testing.T, c *Client, network *memnet.Network) {
+			received = make(chan *attempt.Attempt, 1)
+			network.Cut("a", "b")
+			ctx, cancel := context.WithCancel(attempt.With(t.Context(), &attempt.Attempt{Renewal: renewal}))
+			time.AfterFunc(10*time.Millisecond, cancel)
+			_, err := c.Apply(ctx, "a", &ApplyRequest{})
+			if expired := (<-received).Expired(); !outcomeUnknown(err) || expired == renewal {
+				t.Errorf("renewal: %t: got %v, and expired is %t", renewal, err, expired)
+			}
+			network.Heal()
+		})
+	}
+}
+
+func TestExpiredWriteGetsMoreTime(t *testing.T) {
+	for delay, want := range map[time.Duration]mvcc.Code{1500 * time.Millisecond: 0, 20 * time.Second: 0, maxWriteLifetime: mvcc.RetryLater} {
+		withLink(t, func(a *attempt.Attempt) error {
+			if time.Sleep(delay); a.Expired() {
+				return attempt.ErrExpired
+			}
+			return nil
+		}, func(t *testing.T, c *Client, _ *memnet.Network) {
+			if _, err := c.Apply(t.Context(), "a", &ApplyRequest{}); mvcc.CodeOf(err) != want {
+				t.Errorf("with a leader that takes %v: got %v, want code %d", delay, err, want)
+			}
+		})
+	}
+}
+
+func TestLateCallWithSideEffectsIsRefused(t *testing.T) {
+	served := false
+	withLink(t, func(*attempt.Attempt) error { served = true; return nil }, func(t *testing.T, c *Client, network *memnet.Network) {
+		network.CutFor("b", "a", 2*time.Second)
+		ctx := attempt.With(t.Context(), &attempt.Attempt{Expiry: attempt.Now().Add(time.Second)})
+		if err := c.Query(ctx, "a", &QueryRequest{Expires: true}, nil); mvcc.CodeOf(err) != mvcc.Expired || served {
+			t.Errorf("got %v, and served is %t", err, served)
+		}
+	})
+}
+
+func TestFailedPingLeavesWriteUnsent(t *testing.T) {
+	withLink(t, nil, func(t *testing.T, c *Client, network *memnet.Network) {
+		time.Sleep(2 * maxSampleAge)
+		network.Cut("a", "b")
+		if _, err := c.Apply(t.Context(), "a", &ApplyRequest{}); !Unsent(err) || Lost(err) {
+			t.Errorf("got %v, want an unsent call", err)
+		}
+		network.Heal()
+	})
+}
+
+func TestEarlierReleaseGetsNoRepetition(t *testing.T) {
+	var received []*attempt.Attempt
+	withLink(t, func(a *attempt.Attempt) error { received = append(received, a); return nil }, func(t *testing.T, c *Client, _ *memnet.Network) {
+		connection(t, c).clock.Store(&clockSample{legacy: true})
+		a := attempt.First()
+		if _, err := c.Apply(attempt.With(t.Context(), a), "a", &ApplyRequest{}); err != nil || !a.Untracked || received[0].Inherited() {
+			t.Fatalf("got %v for %+v, and the server got %+v", err, a, received)
+		}
+		a.Repeat = true
+		if _, err := c.Apply(attempt.With(t.Context(), a), "a", &ApplyRequest{}); err == nil || len(received) != 1 {
+			t.Errorf("the repetition got %v, and the server got %d calls", err, len(received))
+		}
+	})
+}
+
+func TestConvertedTimeAllowsForDrift(t *testing.T) {
+	sample := clockSample{received: time.Now()}
+	for _, d := range []time.Duration{-5 * time.Second, 2 * time.Second} {
+		for _, percent := range []int64{90, 110} {
+			if got, shown := sample.convert(sample.received.Add(d)).uptime, int64(d)*percent/100; got > shown {
+				t.Errorf("after %v, a clock at %d%% shows %d, which is before %d", d, percent, shown, got)
+			}
+		}
+	}
+}
