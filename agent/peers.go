@@ -109,7 +109,7 @@ func newRPCServer(p *process, g *gossipLayer, gateway *remote.Gateway, s *raftLa
 	}}
 	return rpc.NewServer(rpc.ServerConfig{
 		Listener: s.mux.Calls(), Handler: handler, Logger: p.part("server.rpc"),
-		Members: g.pool, StopTimeout: max(minDrain, min(p.config.LeaveDrainTime, stopLimit/2)),
+		Members: g.pool, Log: s.replica, StopTimeout: max(minDrain, min(p.config.LeaveDrainTime, stopLimit/2)),
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -80,7 +81,8 @@ func NewHandler(store *replica.Store, calls map[byte]Call) *Handler {
 // Apply executes a command that another agent encoded.
 func (h *Handler) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error) {
 	result, err := h.Store.ApplyEncoded(ctx, mvcc.WriteOptions{Token: r.Token, Datacenter: r.Datacenter}, r.Command, r.Forwarded)
-	if err != nil {
+	// The sender of a repetition must tell the write's result from an error of this attempt.
+	if err != nil && (result.Err == nil || !attempt.Of(ctx).Repeat) {
 		return nil, err
 	}
 	return state.EncodeResult(result)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -51,7 +52,7 @@ func (s *Store) ApplyEncoded(ctx context.Context, o mvcc.WriteOptions, command [
 	if err := s.checkVersion(command); err != nil {
 		return state.Result{}, err
 	}
-	result, err := s.apply(ctx, request{cmd: cmd, entry: command, token: o.Token, origin: envelope.Origin, forwarded: forwarded})
+	result, err := s.apply(ctx, request{cmd: cmd, entry: command, token: o.Token, origin: envelope.Origin, forwarded: forwarded, remote: o.Datacenter != ""})
 	if state.ServersOnly(cmd) { // the sender applies an etcd or ZooKeeper write before it responds
 		s.Node.Announce(s.Machine.View().LogIndex(result.Index))
 	}
@@ -73,7 +74,7 @@ func (s *Store) ApplyOwn(ctx context.Context, o mvcc.WriteOptions, cmd any) erro
 	if !s.Node.Leading() {
 		return noLeader(nil)
 	}
-	result, err := s.execute(ctx, r)
+	result, err := s.execute(attempt.With(ctx, nil), r)
 	if err == nil {
 		_, err = result.Split()
 	}
@@ -87,6 +88,7 @@ type request struct {
 	token     string
 	origin    mvcc.Origin
 	forwarded bool // by another server
+	remote    bool // from another datacenter
 }
 
 func (s *Store) newRequest(o mvcc.WriteOptions, cmd any) (request, error) {
@@ -117,20 +119,24 @@ func (s *Store) checkVersion(entry []byte) error {
 // apply executes a client's request if this server is the leader, and forwards it otherwise.
 // An attempt that certainly had no effect is retried until the hold timeout.
 func (s *Store) apply(ctx context.Context, r request) (result state.Result, err error) {
-	held, cancel := context.WithTimeout(ctx, s.Hold)
+	hold := s.Hold
+	if a := attempt.Of(ctx); a.Inherited() && !r.remote {
+		hold = min(hold, a.Expiry.Until()) // the sender then looks for a server that has a leader
+	}
+	held, cancel := context.WithTimeout(ctx, hold)
 	defer cancel()
 	for {
 		// A forwarded request is not held: its sender looks for another leader, and may have
 		// given up by the time this server leads again.
 		if !r.forwarded {
 			if err := s.WaitLeader(held); err != nil {
-				return result, endOf(ctx, err)
+				return state.Result{}, endOf(ctx, err)
 			}
 		}
 		switch {
 		case s.Node.Leading():
-			if result, err = s.applyAsLeader(ctx, held, r); err != nil && !retryable(err) {
-				return result, Error(err)
+			if result, err = s.applyAsLeader(ctx, r); err != nil && !retryable(err) {
+				return state.Result{}, Error(err)
 			}
 		case r.forwarded:
 			return result, noLeader(nil)
@@ -148,13 +154,23 @@ func (s *Store) apply(ctx context.Context, r request) (result state.Result, err 
 	}
 }
 
-// applyAsLeader authorizes and executes a request. Every command of a client passes through it.
-func (s *Store) applyAsLeader(ctx, held context.Context, r request) (state.Result, error) {
-	if s.Secondary != nil {
-		if result := s.Secondary.Apply(ctx, mvcc.WriteOptions{Token: r.token, Origin: r.origin}, r.cmd); result != nil {
-			return *result, nil
-		}
+// applyAsLeader serves one attempt of a request. Every command of a client passes through it.
+func (s *Store) applyAsLeader(ctx context.Context, r request) (state.Result, error) {
+	a := attempt.Of(ctx)
+	if a.Expired() && !state.IsRenewal(r.cmd) {
+		return state.Result{}, attempt.ErrExpired
 	}
+	if a.Tag = a.ID.Tag(r.token); a.Repeat {
+		return s.applyRepeated(ctx, r, a)
+	}
+	if result := s.applyInPrimary(ctx, r); result != nil {
+		return *result, nil
+	}
+	return s.checkAndExecute(ctx, r)
+}
+
+// checkAndExecute authorizes and executes a request on the leader.
+func (s *Store) checkAndExecute(ctx context.Context, r request) (state.Result, error) {
 	view := s.Machine.View()
 	result := s.check(view, r)
 	if result == nil {
@@ -164,7 +180,7 @@ func (s *Store) applyAsLeader(ctx, held context.Context, r request) (state.Resul
 		s.awaitACL(ctx)
 	}
 	// A result without a log entry is a read, so it must reflect every committed write.
-	current, err := s.leaderView(held, false)
+	current, err := s.settledView(ctx)
 	if err != nil {
 		return state.Result{}, err
 	}

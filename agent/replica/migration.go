@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -16,7 +17,7 @@ import (
 func (s *Store) stepMigration(ctx context.Context, c *migration.Step, origin mvcc.Origin) (state.Result, error) {
 	if c.Action == migration.Begin {
 		// Writes must stay paused until Raft has finished, even if the caller gives up.
-		if err := s.raiseIndex(context.WithoutCancel(ctx), c.Index+migration.IndexGap); err != nil {
+		if err := s.raiseIndex(attempt.With(context.WithoutCancel(ctx), nil), c.Index+migration.IndexGap); err != nil {
 			return state.Result{}, err
 		}
 	}

@@ -17,6 +17,14 @@ type Secondary interface {
 	Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) *state.Result
 }
 
+// applyInPrimary returns the result of a request that [Secondary] handles, or nil.
+func (s *Store) applyInPrimary(ctx context.Context, r request) *state.Result {
+	if s.Secondary == nil {
+		return nil
+	}
+	return s.Secondary.Apply(ctx, mvcc.WriteOptions{Token: r.token, Origin: r.origin}, r.cmd)
+}
+
 // describeReplication responds in the primary datacenter.
 func (s *Store) describeReplication(context.Context, *acl.DescribeReplication, mvcc.Origin) (state.Result, error) {
 	return state.ResultWith(&acl.ReplicationStatus{}), nil

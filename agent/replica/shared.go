@@ -28,6 +28,15 @@ func (s *Store) joinShared(ctx context.Context, c *shared.Join, origin mvcc.Orig
 }
 
 func (s *Store) reportShared(ctx context.Context, c *shared.Report, origin mvcc.Origin) (state.Result, error) {
+	// An overdue write may change the status that this report confirms. The timer must not wait for it.
+	if s.Node.WaitOverdue(ended) != nil {
+		if !s.SharedTimers.Report(c) {
+			return s.proposeResults(ctx, c, origin)
+		}
+		if _, err := s.settledView(ctx); err != nil {
+			return state.Result{}, err
+		}
+	}
 	if s.SharedTimers.Report(c) {
 		return s.unlogged()
 	}
@@ -70,9 +79,7 @@ func proposeChange[C any](s *Store, ctx context.Context, c *C, origin mvcc.Origi
 
 // dryRun tries a command on a view that has every committed write.
 func (s *Store) dryRun(ctx context.Context, cmd any) (result state.Result, changes bool, err error) {
-	held, cancel := context.WithTimeout(ctx, s.Hold)
-	defer cancel()
-	view, err := s.leaderView(held, false)
+	view, err := s.settledView(ctx)
 	if err == nil {
 		result, changes = view.DryRun(cmd)
 	}

@@ -60,6 +60,8 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 	case 0:
 	case mvcc.Denied, mvcc.DiskFull, mvcc.NotUpgraded:
 		return outcomes, nil // the refusal may concern only some of the writes
+	case mvcc.Expired:
+		return outcomes, nil // it was lost with a leader, and some callers may have given up since
 	default:
 		return nil, err
 	}

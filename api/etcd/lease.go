@@ -84,18 +84,13 @@ func (s *server) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveReque
 	return response, nil
 }
 
-// leaseTime executes a command on the leader's deadlines. Repeating one is harmless, so a
-// request that was lost with its leader is sent again to the next.
+// leaseTime executes a command on the leader's deadlines.
 func (s *server) leaseTime(ctx context.Context, cmd any) (*etcd.LeaseTime, error) {
 	token, err := s.token(ctx)
 	if err != nil {
 		return nil, err
 	}
-	lease, err := s.Store.LeaseTime(ctx, mvcc.WriteOptions{Token: token}, cmd)
-	if mvcc.CodeOf(err) == mvcc.Timeout {
-		return s.Store.LeaseTime(ctx, mvcc.WriteOptions{Token: token}, cmd)
-	}
-	return lease, err
+	return s.Store.LeaseTime(ctx, mvcc.WriteOptions{Token: token}, cmd)
 }
 
 func (s *server) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {

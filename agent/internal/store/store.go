@@ -48,7 +48,7 @@ type Config struct {
 // limits and record the metrics of commands.
 type backend interface {
 	forward.Reader
-	Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error)
+	writer
 }
 
 // Store reads and writes the replicated state on behalf of a caller, whose token is in the
@@ -98,18 +98,18 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	return s.backend.Read(ctx, o, q)
 }
 
-// Apply executes a command. The result has the Raft index of its log entry, and
+// Apply executes a command at most once. The result has the Raft index of its log entry, and
 // [state.Payload] returns the typed result of a command that declares one.
 func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
 	if err := s.rejectRecovery(o.Token); err != nil {
 		return state.Result{}, err
 	}
 	if s.isRemote(o.Datacenter) {
-		return s.config.Remote.Apply(ctx, o, cmd)
+		return s.applyOnce(ctx, s.config.Remote, o, cmd)
 	}
-	result, err := s.backend.Apply(ctx, o, cmd)
+	result, err := s.applyOnce(ctx, s.backend, o, cmd)
 	if s.isEarlySession(cmd, err) && s.awaitNode(ctx) {
-		return s.backend.Apply(ctx, o, cmd)
+		return s.applyOnce(ctx, s.backend, o, cmd)
 	}
 	return result, err
 }

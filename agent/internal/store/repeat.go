@@ -1,0 +1,62 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// repeatGrace is added to the hold timeout, so that a leader that appears at its end can still respond.
+const repeatGrace = time.Second
+
+// writer is implemented by the backends and by the router to other datacenters.
+type writer interface {
+	Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error)
+}
+
+// applyOnce executes a command at most once. While its outcome is unknown, it repeats the command
+// under the same ID until the hold timeout.
+func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cmd any) (state.Result, error) {
+	a := attempt.First()
+	a.Renewal = state.IsRenewal(cmd)
+	if s.config.Replica != nil {
+		a.After = s.config.Replica.Position()
+	}
+	ctx = attempt.With(ctx, a)
+	result, unknown := w.Apply(ctx, o, cmd)
+	if mvcc.CodeOf(unknown) != mvcc.Timeout || ctx.Err() != nil || a.Untracked && !a.Renewal {
+		return result, unknown
+	}
+
+	a.Repeat = !a.Renewal
+	hold := max(0, s.config.Forward.Hold-time.Since(a.Began.Monotonic)) + repeatGrace
+	ctx, cancel := context.WithTimeout(ctx, hold)
+	defer cancel()
+	err := method.Failover{
+		Hold: method.For(hold), GiveUp: func(last error) error { return last },
+		Try: func(string) (retry bool, err error) {
+			result, err = w.Apply(ctx, o, cmd)
+			switch code := mvcc.CodeOf(err); {
+			case err == nil, result.Err != nil:
+				return false, nil
+			case a.Renewal && code != mvcc.Timeout:
+				return false, err
+			default: // this says nothing about the earlier attempts
+				return code != mvcc.ShuttingDown && code != mvcc.NotUpgraded, unknown
+			}
+		},
+	}.Run(ctx)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return state.Result{}, unknown
+	case err != nil:
+		return state.Result{}, err
+	case result.Err != nil && result.Err.Code == mvcc.Timeout:
+		return state.Result{}, &mvcc.Error{Code: mvcc.Timeout, Text: unknown.Error() + " (" + result.Err.Text + ")"}
+	}
+	return result.Split()
+}
