@@ -31,6 +31,7 @@ type conn struct {
 	credentials atomic.Pointer[credentials]
 	renewal     renewal
 	watcher     watcher
+	submitted   atomic.Pointer[proposal]
 	closing     atomic.Bool // the client has asked to end its session
 
 	// These belong to the connection's goroutine.
@@ -58,7 +59,7 @@ func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
 	defer s.counters.connections.Add(-1)
 	c := &conn{server: s, socket: socket, in: jute.Reader{From: socket}}
 	c.ctx, c.close = context.WithCancelCause(ctx)
-	context.AfterFunc(c.ctx, func() { socket.Close() })
+	context.AfterFunc(c.ctx, c.closeSocket)
 	c.close(c.serve())
 	c.releaseRequest()
 	s.hub.detach(c)

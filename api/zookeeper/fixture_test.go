@@ -27,8 +27,8 @@ type fixture struct {
 	log     agenttest.Buffer
 
 	// partitioned makes commands hang.
-	partitioned       atomic.Bool
-	entries, renewals atomic.Int64
+	partitioned                atomic.Bool
+	entries, renewals, writing atomic.Int64
 
 	mu   sync.Mutex
 	tree *znode.Table
@@ -93,6 +93,8 @@ func (f *fixture) apply(ctx context.Context, command func(*znode.Txn)) error {
 
 func (f *fixture) Write(ctx context.Context, _ string, c *znode.Write) (w *znode.Written, err error) {
 	f.entries.Add(1)
+	f.writing.Add(1)
+	defer f.writing.Add(-1)
 	c.Quota = 1 << 30
 	entry, err := state.Encode(c, 0, mvcc.Origin{}) // the command refers to the connection's buffer
 	if err != nil {

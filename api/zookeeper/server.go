@@ -73,7 +73,7 @@ type Config struct {
 type Server struct {
 	config    Config
 	hub       *hub
-	writes    coalesce.Batcher[znode.Batch, znode.Written]
+	writes    coalesce.Batcher[*proposal, znode.Written]
 	renewer   *renewer
 	abandoned abandoned
 	counters  counters
@@ -104,8 +104,8 @@ func (s *Server) Replaced(t *znode.Table) { s.hub.enqueue(t, nil, errReplaced) }
 // Serve serves the listeners until ctx is done. It then closes them and all connections, but
 // ends no sessions.
 func (s *Server) Serve(ctx context.Context, listeners []net.Listener) error {
-	s.writes.Send = func(token string, batches []znode.Batch) ([]znode.Written, error) {
-		return s.sendBatches(ctx, token, batches)
+	s.writes.Send = func(_ string, proposals []*proposal) ([]znode.Written, error) {
+		return s.sendBatches(ctx, proposals)
 	}
 	s.tasks.Go(func() { s.hub.run(ctx) })
 	s.tasks.Go(func() { s.renewer.run(ctx) })

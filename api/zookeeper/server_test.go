@@ -171,6 +171,25 @@ func TestPartitionedServerStopsAnswering(t *testing.T) {
 	})
 }
 
+// A closed connection tells the client that its write has failed, and other clients may then act on that.
+func TestWriteEndsBeforeItsConnection(t *testing.T) {
+	for _, moved := range []bool{false, true} {
+		withServer(t, func(t *testing.T, f *fixture) {
+			c := f.connect()
+			f.partitioned.Store(true)
+			c.send(create("/late", persistent))
+			synctest.Wait()
+			if f.partitioned.Store(false); moved {
+				f.resume(c)
+			}
+			c.wantClosed()
+			if synctest.Wait(); f.writing.Load() != 0 {
+				t.Errorf("moved: %t: the write is still pending", moved)
+			}
+		})
+	}
+}
+
 func TestResumedSessionsAreNotAbandoned(t *testing.T) {
 	withServer(t, func(t *testing.T, f *fixture) {
 		c := f.connect()

@@ -95,6 +95,9 @@ func (c *conn) connect(h jute.Handshake) error {
 // for the reply to a ping.
 func (c *conn) leaderTimeout() time.Duration { return c.timeout / 3 }
 
+// requestTimeout is how long a write or a sync waits for the leader.
+func (c *conn) requestTimeout() time.Duration { return 2 * c.timeout / 3 }
+
 // mayReply returns nil once the session is certain to last for three quarters of its timeout. A
 // client suspends its locks after two thirds without a reply, so it does so before they pass on.
 func (c *conn) mayReply() error {
@@ -121,7 +124,7 @@ func (c *conn) callLeader(request func() (zxid int64, err error)) error {
 	if err := c.mayReply(); err != nil {
 		return err
 	}
-	defer time.AfterFunc(2*c.timeout/3, func() { c.close(errLeaderLate) }).Stop()
+	defer time.AfterFunc(c.requestTimeout(), func() { c.close(errLeaderLate) }).Stop()
 	zxid, err := request()
 	if err == nil {
 		err = c.server.hub.await(c.ctx, zxid)

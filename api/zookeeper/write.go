@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
@@ -114,7 +115,7 @@ func (c *conn) propose() ([]znode.Outcome, error) {
 	}
 	var written znode.Written
 	err := c.callLeader(func() (zxid int64, err error) {
-		written, err = c.server.writes.Do(q.access.Token(), batch, len(batch.Requests), q.bytes)
+		written, err = c.submit(&proposal{batch: batch, token: q.access.Token(), deadline: time.Now().Add(c.requestTimeout())}, q.bytes)
 		return written.Zxid, err
 	})
 	if err != nil {
