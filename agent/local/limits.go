@@ -66,10 +66,6 @@ const (
 	// pushRetryLarge.
 	pushRetry      = time.Second
 	pushRetryLarge = 5 * time.Second
-	// A write with an unknown outcome can arrive after a partition, and undo a later one. For
-	// lateWriteWindow, full syncs therefore follow each other after lateWriteCheck, plus jitter.
-	lateWriteWindow = 2 * time.Minute
-	lateWriteCheck  = 4 * time.Second
 	// startStagger, times the number of checks, is the time within which the checks from files
 	// first run after a start.
 	startStagger = 5 * time.Millisecond

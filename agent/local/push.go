@@ -2,12 +2,10 @@ package local
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -24,16 +22,6 @@ type writer struct {
 	doubt bool
 	// full is set when the servers refuse a write for lack of space, which can end at any time.
 	full bool
-	// uncertain is when a write last ended with an unknown outcome.
-	uncertain time.Time
-}
-
-// noteOutcome records whether a write may still take effect, and returns its error.
-func (w *writer) noteOutcome(err error) error {
-	if mvcc.CodeOf(err) == mvcc.Timeout || errors.Is(err, context.DeadlineExceeded) {
-		w.uncertain = time.Now()
-	}
-	return err
 }
 
 // write sends the pending changes to the catalog: first the node and its checks, without which its
@@ -286,7 +274,7 @@ func (w *writer) forget(gone map[string]removal, id string, done removal) {
 func (w *writer) register(ctx context.Context, o mvcc.WriteOptions, c *health.Register) error {
 	ctx, cancel := context.WithTimeout(ctx, CatalogTimeout)
 	defer cancel()
-	return w.noteOutcome(w.catalog.Register(ctx, o, c))
+	return w.catalog.Register(ctx, o, c)
 }
 
 // deregister removes an entry from the catalog. It uses the agent token and, if that is denied, the
@@ -299,7 +287,7 @@ func (w *writer) deregister(ctx context.Context, gone removal, c *catalog.Deregi
 	if denied(err) && gone.token != "" {
 		err = w.catalog.Deregister(ctx, w.table.options(gone.token, gone.asker), c)
 	}
-	switch err = w.noteOutcome(err); {
+	switch {
 	case err == nil:
 		return true, nil
 	case !refused(err) || mvcc.CodeOf(err) == mvcc.DiskFull: // the removal stays pending until the disk has room

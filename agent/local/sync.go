@@ -20,10 +20,11 @@ import (
 type syncer struct {
 	cfg   *Config
 	table *table
-	// writer, home and reported are accessed only by the goroutine that calls run.
-	writer   *writer
-	home     string            // the cluster whose catalog was compared last
-	reported map[string]uint64 // findings of the last full sync; see findings
+	// These fields are accessed only by the goroutine that calls run.
+	writer      *writer
+	home        string            // the cluster whose catalog was compared last
+	reported    map[string]uint64 // findings of the last full sync; see findings
+	unconfirmed bool              // a write had an unknown outcome, and no later one has succeeded
 
 	serverUp chan struct{} // requests a full sync soon
 	moved    chan struct{} // requests one promptly: the agent is in a different cluster
@@ -174,9 +175,6 @@ func (s *syncer) loop(ctx context.Context) {
 		} else if err = s.push(ctx); s.writer.takeDoubt() {
 			full.within(max(s.spreadMove(), RetryInterval-time.Since(lately)))
 		}
-		if err == nil && time.Since(s.writer.uncertain) < lateWriteWindow {
-			full.within(lateWriteCheck + s.spread(lateWriteCheck))
-		}
 		if s.writer.full {
 			s.writer.full = false
 			full.within(RetryInterval + s.spread(RetryInterval))
@@ -280,6 +278,12 @@ func scale(members int) int {
 // fullSync compares all of this node's catalog entries with the registry and corrects the catalog.
 func (s *syncer) fullSync(ctx context.Context) error {
 	defer release(s.takeWaiting())
+	// A read can overtake an unconfirmed write that is still in the leader's log, but a write cannot.
+	if s.unconfirmed && !s.elsewhere() {
+		if err := s.push(ctx); s.unconfirmed {
+			return err
+		}
+	}
 	limited, cancel := context.WithTimeout(ctx, CatalogTimeout)
 	defer cancel()
 	name, options := s.cfg.Node.Name, mvcc.ReadOptions{Token: s.cfg.Tokens.Agent()}
@@ -309,7 +313,9 @@ func (s *syncer) fullSync(ctx context.Context) error {
 // push writes unsynced entries to the catalog, and releases the callers of await.
 func (s *syncer) push(ctx context.Context) error {
 	defer release(s.takeWaiting())
-	return s.writer.write(ctx)
+	err := s.writer.write(ctx)
+	s.unconfirmed = mvcc.CodeOf(err) == mvcc.Timeout || s.unconfirmed && isOutage(err)
+	return err
 }
 
 // errBetween is returned while this agent's cluster is unknown, because the responding servers may

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -215,33 +216,31 @@ func TestRegistrationWaitsLittle(t *testing.T) {
 	})
 }
 
-// A write that timed out during a partition arrives after a later one.
-func TestLateWriteIsRepaired(t *testing.T) {
+// A full sync must not conclude from a read that an unconfirmed write had no effect.
+func TestFullSyncFollowsUnconfirmedWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat := newFakeCatalog()
 		r := open(t, Config{})
 		defer running(r, cat)()
-		synctest.Wait()
-		var late *health.Register
-		cat.setFault(func(c *health.Register) error { late = c; return &mvcc.Error{Code: mvcc.Timeout} })
 		add(t, r, web("web-1"))
 		synctest.Wait()
-		cat.setFault(nil)
+		cat.setFault(func(*health.Register) error { return &mvcc.Error{Code: mvcc.Timeout} })
 		moved := web("web-1")
 		moved.Service.Port++
 		add(t, r, moved)
-		time.Sleep(30 * time.Second)
-
-		if err := cat.Register(t.Context(), mvcc.WriteOptions{}, late); err != nil {
-			t.Fatal(err)
-		}
-		if cat.service("web-1").Port == moved.Service.Port {
-			t.Fatal("the late write had no effect")
-		}
-		time.Sleep(2 * lateWriteCheck)
 		synctest.Wait()
-		if got := cat.service("web-1").Port; got != moved.Service.Port {
-			t.Errorf("the catalog has port %d, want %d", got, moved.Service.Port)
+		add(t, r, web("web-1")) // equal to the catalog's entry, for now
+		time.Sleep(3 * RetryInterval)
+
+		var rewritten atomic.Bool
+		cat.setFault(func(c *health.Register) error {
+			rewritten.Store(rewritten.Load() || c.Service != nil && c.Service.Port != moved.Service.Port)
+			return nil
+		})
+		time.Sleep(2 * pushRetry)
+		synctest.Wait()
+		if !rewritten.Load() {
+			t.Error("the instance was not written again, so the unconfirmed write could still change its port")
 		}
 	})
 }
