@@ -50,6 +50,10 @@ type upgrade struct {
 	zoned      []zonedService
 	batches    []concurrentWrites // only after a restore; otherwise they are part of the etcd workload
 	puts       []etcdEvent        // the acknowledged single puts of that workload, guarded by its mutex
+
+	// These are used if the release has protocol 9, one for each mix of versions.
+	percents []percentService
+	claims   []nameClaim
 }
 
 // upgradeCourse is an order in which agents are upgraded.
@@ -98,26 +102,37 @@ func TestUpgrade(t *testing.T) {
 		t.Skip("it takes minutes, and builds another version: give -upgrade")
 	}
 	busy := make(chan struct{}, runtime.GOMAXPROCS(0))
-	for _, from := range releases {
-		released := from.build(t)
-		for _, c := range upgradeCourses {
-			if c.restored && !from.protocol8 {
-				continue
-			}
-			t.Run(from.commit+" "+c.name, func(t *testing.T) {
-				t.Parallel()
-				busy <- struct{}{}
-				defer func() { <-busy }()
-				for began, round := time.Now(), 0; round == 0 || time.Since(began) < *upgradeTime && !t.Failed(); round++ {
-					t.Run(fmt.Sprint(round), func(t *testing.T) {
-						u := startUpgrade(t, from, released, c.restored, uint64(round))
-						c.run(t, u)
-						u.finish(t)
-					})
+	for _, from := range releases(t) {
+		t.Run(from.version, func(t *testing.T) {
+			released := from.build(t) // before any cluster runs
+			t.Parallel()
+			for _, c := range upgradeCourses {
+				if c.restored && !from.protocol8 {
+					continue
 				}
-			})
-		}
+				repeatUpgrade(t, c.name, busy, func(t *testing.T, seed uint64) {
+					u := startUpgrade(t, from, released, c.restored, seed)
+					c.run(t, u)
+					u.finish(t)
+				})
+			}
+			if from.protocol9 {
+				repeatUpgrade(t, "shared node", busy, func(t *testing.T, _ uint64) { upgradeSharedNode(t, released) })
+			}
+		})
 	}
+}
+
+// repeatUpgrade starts a subtest that takes a slot of busy, and runs rounds for the time of -upgrade.
+func repeatUpgrade(t *testing.T, name string, busy chan struct{}, run func(t *testing.T, seed uint64)) {
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		busy <- struct{}{}
+		defer func() { <-busy }()
+		for began, round := time.Now(), uint64(0); round == 0 || time.Since(began) < *upgradeTime && !t.Failed(); round++ {
+			t.Run(fmt.Sprint(round), func(t *testing.T) { run(t, round) })
+		}
+	})
 }
 
 // startUpgrade starts a cluster of a released binary, and the clients that use it.
@@ -282,6 +297,10 @@ func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 		if u.from.protocol8 {
 			finishImport = u.useProtocol8(t, v, "before-"+v.Name)
 		}
+		if u.from.protocol9 {
+			u.percents = append(u.percents, createPercentService(t, v, "before-"+v.Name))
+			u.claims = append(u.claims, createNameClaim(t, v, u.kubernetes, "before-"+v.Name))
+		}
 		began := time.Now()
 		u.witness.excuse(v)
 		if code := v.Stop(t, syscall.SIGTERM); code != 0 && code != 1 {
@@ -359,6 +378,12 @@ func (u *upgrade) finish(t *testing.T) {
 	}
 	for _, bridge := range u.bridges {
 		bridge.use(t, u.Clients[0])
+	}
+	for _, service := range u.percents {
+		service.use(t, u.Clients[0])
+	}
+	for _, claim := range u.claims {
+		claim.use(t, u.Clients[0])
 	}
 	for _, set := range u.znodes {
 		set.use(t, u.Clients[0], u.stores[u.Clients[0]], false)

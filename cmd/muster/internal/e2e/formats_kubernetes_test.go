@@ -56,22 +56,36 @@ func startKubernetesStub(t *testing.T, address string) kubernetesStub {
 	return kubernetesStub{server.URL, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}))}
 }
 
+const (
+	stubList     = `{"metadata": {"resourceVersion": "1"}, "items": [%s]}`
+	stubEndpoint = `{"addresses": ["10.3.0.3"], "zone": "a"}`
+)
+
+func stubService(namespace, name string, year int) string {
+	return fmt.Sprintf(`{"metadata": {"namespace": %q, "name": %q, "creationTimestamp": "%d-01-01T00:00:00Z",
+		"annotations": {"consul.hashicorp.com/service-sync": "true"}}, "spec": {"ports": [{"name": "http", "port": 80}]}}`, namespace, name, year)
+}
+
+func stubSlice(namespace, service, endpoints string) string {
+	return fmt.Sprintf(`{"metadata": {"namespace": %q, "name": "slice", "labels": {"kubernetes.io/service-name": %q}},
+		"ports": [{"name": "http", "port": 87}], "endpoints": [%s]}`, namespace, service, endpoints)
+}
+
 func serveKubernetesStub(w http.ResponseWriter, r *http.Request) {
-	const list = `{"metadata": {"resourceVersion": "1"}, "items": [%s]}`
 	_, rest, _ := strings.Cut(r.URL.Path, "/namespaces/")
 	namespace, resource, _ := strings.Cut(rest, "/")
 	switch {
-	case r.Header.Get("Authorization") != "Bearer "+kubernetesStubJWT || namespace == "":
-		w.WriteHeader(http.StatusForbidden)
+	case (r.Header.Get("Authorization") == "Bearer "+kubernetesStubJWT) != (namespace != ""):
+		w.WriteHeader(http.StatusForbidden) // that JWT reads single namespaces, and those of name claims read all
 	case r.URL.Query().Has("watch"):
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
+	case namespace == "":
+		serveNameClaim(w, r)
 	case resource == "services":
-		fmt.Fprintf(w, list, fmt.Sprintf(`{"metadata": {"namespace": %q, "name": "%[1]s-pods",
-			"annotations": {"consul.hashicorp.com/service-sync": "true"}}, "spec": {"ports": [{"name": "http", "port": 80}]}}`, namespace))
+		fmt.Fprintf(w, stubList, stubService(namespace, namespace+"-pods", 2020))
 	default:
-		fmt.Fprintf(w, list, fmt.Sprintf(`{"metadata": {"namespace": %q, "name": "slice", "labels": {"kubernetes.io/service-name": "%[1]s-pods"}},
-			"ports": [{"name": "http", "port": 87}], "endpoints": [{"addresses": ["10.3.0.3"], "zone": "a"}]}`, namespace))
+		fmt.Fprintf(w, stubList, stubSlice(namespace, namespace+"-pods", stubEndpoint))
 	}
 }
 

@@ -67,6 +67,8 @@ func TestRecordFormats(t *testing.T) {
 		want.Batches = append(want.Batches, createBatch(t, p, stores, name))
 		want.Zoned = append(want.Zoned, createZonedService(t, p, name))
 		want.Kubernetes = append(want.Kubernetes, createKubernetesBridge(t, p, kubernetes, name))
+		want.Percents = append(want.Percents, createPercentService(t, p, name))
+		want.Claims = append(want.Claims, createNameClaim(t, p, kubernetes, name))
 		endZooKeeperSession(t, path, p, stores, "/"+name+"/members/ended")
 		awaitReplication(t, p, secondary)
 		local := &api.ACLToken{Description: name, Local: true, Policies: []*api.ACLLink{{Name: name}}}
@@ -75,7 +77,7 @@ func TestRecordFormats(t *testing.T) {
 		}
 	}
 
-	start(bootstrapACLs)
+	start(bootstrapACLs, "-hcl="+inSharedNode)
 	restoreThroughLog(t, p, saveSnapshot(t, p), "restored")
 	var oldest int64 // the first of three revisions, of which each compaction removes one
 	for i, c := 0, dialEtcd(t, stores); i < 3; i++ {
@@ -83,6 +85,7 @@ func TestRecordFormats(t *testing.T) {
 	}
 	create("in-snapshot", oldest+1)
 	want.Import = beginSubtreeImport(t, p, "in-snapshot", 5)
+	want.Shared = append(want.Shared, createSharedService(t, p, kubernetes, "in-snapshot"))
 	sendChanges(t, p, changesInSnapshot())
 	for _, server := range []*proctest.Agent{secondary, p} {
 		awaitStoredSnapshot(t, server)
@@ -103,6 +106,8 @@ func TestRecordFormats(t *testing.T) {
 		}
 		return err
 	})
+	joinSharedNode(t, p) // only now, because a member registers nothing on its own node
+	want.Shared = append(want.Shared, createSharedService(t, p, kubernetes, "in-log"))
 	archive := saveSnapshot(t, p)
 	if err := os.WriteFile(filepath.Join(folder, "archive.tgz"), archive, 0o644); err != nil {
 		t.Fatal(err)
@@ -122,6 +127,7 @@ func TestRecordFormats(t *testing.T) {
 	for i := range want.Etcd {
 		maps.Copy(want.Server, recordAnswers(t, p, append(want.Etcd[i].paths(), want.Znodes[i].paths()...)...))
 		maps.Copy(want.Server, recordAnswers(t, p, "/v1/health/service/"+string(want.Zoned[i]), "/v1/health/service/"+want.Kubernetes[i].service()))
+		maps.Copy(want.Server, recordAnswers(t, p, "/v1/health/service/"+string(want.Shared[i])))
 	}
 	want.Unrestored = recordAnswers(t, p, "/v1/etcd/status", "/v1/etcd/keys", "/v1/zookeeper/status", "/v1/zookeeper/sessions")
 	want.Secondary = recordAnswers(t, secondary, "/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/policy/name/in-snapshot",
@@ -132,7 +138,7 @@ func TestRecordFormats(t *testing.T) {
 	// A restore in that server's log would replace the state of its snapshot, so another server records one.
 	third := recordedSettings(t, recordedRestored, true)
 	p = launchBinary(t, path, third, append(serverFlags(t, third, ca, "dc1"),
-		"-hcl="+bootstrapACLs, "-hcl="+stores.hcl(), "-hcl="+inZoneA, "-hcl="+logOnly)...)
+		"-hcl="+bootstrapACLs, "-hcl="+stores.hcl(), "-hcl="+inZoneA, "-hcl="+inSharedNode, "-hcl="+logOnly)...)
 	p.AwaitLeader(t)
 	restoreThroughLog(t, p, archive, "restored")
 	// The leader starts to time lock delays within a second of the first session that has one, so it ends the second.

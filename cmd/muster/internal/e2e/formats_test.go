@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"archive/tar"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -21,7 +22,6 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/certs/certstest"
-	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -37,7 +37,7 @@ type recorded struct {
 	NodeIDs map[string]string         `json:"node_ids"`
 	Objects []objectSet               `json:"objects,omitempty"` // since disk format 2
 
-	// These exist since release 94339dd.
+	// These exist since release 0.3.
 	Unrestored map[string]recordedAnswer `json:"unrestored,omitempty"` // the server's responses that a restore changes
 	Secondary  map[string]recordedAnswer `json:"secondary,omitempty"`
 	Etcd       []etcdSet                 `json:"etcd,omitempty"`
@@ -45,13 +45,18 @@ type recorded struct {
 	Delays     []lockDelay               `json:"delays,omitempty"`
 	Rows       map[string]int            `json:"rows,omitempty"` // of the snapshot file, by type
 
-	// These exist since release 52b8ce33.
+	// These exist since release 0.4.
 	Batches    []concurrentWrites        `json:"batches,omitempty"`
 	Zoned      []zonedService            `json:"zoned,omitempty"`
 	Kubernetes []kubernetesBridge        `json:"kubernetes,omitempty"`
 	Import     subtreeImport             `json:"import,omitempty"`
 	Restored   map[string]recordedAnswer `json:"restored,omitempty"`   // the responses of the server that restored the snapshot file
 	BriefDelay lockDelay                 `json:"brief_delay,omitzero"` // is pending on that server
+
+	// These exist since release 0.5.
+	Shared   []sharedService  `json:"shared,omitempty"`
+	Percents []percentService `json:"percents,omitempty"`
+	Claims   []nameClaim      `json:"claims,omitempty"`
 }
 
 func (r recorded) hasProtocol8() bool { return r.Import != "" }
@@ -78,6 +83,9 @@ func (r recorded) startServer(t *testing.T, s *proctest.Config, acls string, fla
 	}
 	if r.hasProtocol8() {
 		flags = append(flags, "-hcl="+inZoneA)
+	}
+	if len(r.Shared) > 0 {
+		flags = append(flags, "-hcl="+inSharedNode)
 	}
 	p.Agent = startServer(t, s, flags...)
 	return p
@@ -109,6 +117,15 @@ func (r recorded) use(t *testing.T, p fixtureServer, restored bool) {
 	}
 	for _, bridge := range r.Kubernetes {
 		bridge.use(t, p.Agent)
+	}
+	for _, service := range r.Shared {
+		service.use(t, p.Agent)
+	}
+	for _, service := range r.Percents {
+		service.use(t, p.Agent)
+	}
+	for _, claim := range r.Claims {
+		claim.use(t, p.Agent)
 	}
 	if r.hasProtocol8() {
 		r.Import.finish(t, p.Agent, p.stores, importedZxid)
@@ -150,34 +167,40 @@ const (
 	restorer          = "restorer" // has no data, and restores the archive
 )
 
-// TestFormats opens what released versions wrote: the folders of a server and of a
-// client agent, and an archive.
+// TestFormats opens the data directories and the snapshot file that each release wrote.
 func TestFormats(t *testing.T) {
-	parallel.Long(t)
 	t.Parallel()
-	shared := sharedFolder
-	if shared == "" {
-		shared = filepath.Join(sourceTop, "..", "shared")
-	}
-	for name, parent := range map[string]string{"testdata": "testdata", "shared": shared} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			files, err := filepath.Glob(filepath.Join(parent, "formats", "*", "expected.json"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if len(files) == 0 {
-				t.Skipf("there is no recorded data in %s (MUSTER_SHARED names the directory)", parent)
-			}
-			for _, file := range files {
-				dir := filepath.Dir(file)
-				t.Run(filepath.Base(dir), func(t *testing.T) {
-					t.Parallel()
-					openRecorded(t, dir)
-				})
-			}
-		})
-	}
+	t.Run("testdata", func(t *testing.T) {
+		t.Parallel()
+		for _, r := range releases(t) {
+			t.Run(r.commit, func(t *testing.T) {
+				t.Parallel()
+				dir := filepath.Join("testdata", "formats", r.commit)
+				if _, err := os.Stat(dir); err != nil {
+					t.Fatalf("release %s in packaging/releases.txt has no fixture: %v; testdata/formats/README.md says how to record it", r.version, err)
+				}
+				openRecorded(t, dir)
+			})
+		}
+	})
+	t.Run("shared", func(t *testing.T) {
+		t.Parallel()
+		shared := cmp.Or(sharedFolder, filepath.Join(sourceTop, "..", "shared"))
+		files, err := filepath.Glob(filepath.Join(shared, "formats", "*", "expected.json"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(files) == 0 {
+			t.Skipf("there is no recorded data in %s (MUSTER_SHARED names the directory)", shared)
+		}
+		for _, file := range files {
+			dir := filepath.Dir(file)
+			t.Run(filepath.Base(dir), func(t *testing.T) {
+				t.Parallel()
+				openRecorded(t, dir)
+			})
+		}
+	})
 }
 
 func openRecorded(t *testing.T, folder string) {

@@ -30,7 +30,8 @@ func TestLargeSnapshot(t *testing.T) {
 	}
 	f, keys := newCluster(t, 1, 1, ""), 2**largeSnapshot
 	server, client := f.Servers[0], f.Clients[0]
-	server.Binary = releases[len(releases)-1].build(t)
+	all := releases(t)
+	server.Binary = all[len(all)-1].build(t)
 	server.Start(t)
 	server.AwaitLeader(t)
 	for i := range keys {
