@@ -29,6 +29,12 @@ const (
 	retryPause = 50 * time.Millisecond
 	// committedLimit is the timeout for fetching the leader's commit index.
 	committedLimit = 2 * time.Second
+	// lagInterval is the time between two samples of the leader's commit index, and between two checks of the lag.
+	lagInterval = 250 * time.Millisecond
+	// maxCommitSamples bounds the samples that are not applied yet. Beyond it, the lag is overestimated.
+	maxCommitSamples = 256
+	// behindChecks is how many checks in a row must find a follower lagging before it counts as behind.
+	behindChecks = 6
 	// memoryInterval is how often the leader reads the memory limits and its heap size.
 	memoryInterval = 100 * time.Millisecond
 	// collectInterval is the minimum time between the collections that a full heap forces.

@@ -102,11 +102,6 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		// A restored snapshot always counts as a change: its indexes are unrelated.
 		news := view.News(allowed, a, o.Index, missing) || woken && view.Line() != epoch
 		if expired || news {
-			if woken {
-				// The leader's status may have changed while the query was blocked.
-				_, meta.KnownLeader = s.Node.Leader()
-				meta.LastContact = s.lag()
-			}
 			value, meta := s.respond(view, a, filter, meta)
 			return value, meta, nil
 		}
@@ -132,12 +127,12 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		}
 		watch.Reset()
 		woken = !expired
-		if expired && o.Mode != mvcc.Stale && s.lag() > rpc.MaxLag {
+		if expired && o.Mode != mvcc.Stale && s.Lag() > rpc.MaxLag {
 			// Waiting for a leader here would keep the caller from a server that has one.
 			return nil, meta, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 		}
-		if expired {
-			// An unchanged result must also satisfy the consistency mode.
+		if expired || o.MaxStale > 0 && s.Lag() > o.MaxStale {
+			// An unchanged result, or a change that was applied late, must also satisfy the consistency mode.
 			if view, meta, err = s.View(ctx, o); err != nil {
 				return nil, meta, err
 			}
@@ -149,6 +144,9 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		if err := s.Trusted(); err != nil {
 			return nil, meta, err
 		}
+		// The lag is read first, so that the view is at least as recent.
+		_, meta.KnownLeader = s.Node.Leader()
+		meta.LastContact = s.Lag()
 		view = s.Machine.View()
 	}
 }
@@ -209,7 +207,7 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 	}
 	if o.Mode == mvcc.Stale && s.caughtUp.Load() {
 		_, meta.KnownLeader = s.Node.Leader()
-		meta.LastContact = s.lag()
+		meta.LastContact = s.Lag()
 		if o.MaxStale == 0 || meta.LastContact <= o.MaxStale {
 			return s.Machine.View(), meta, nil
 		}
@@ -239,7 +237,7 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 		return nil, meta, err
 	}
 	s.CaughtUp()
-	meta.KnownLeader, meta.LastContact = true, s.Node.LastContact()
+	meta.KnownLeader, meta.LastContact = true, s.Lag()
 	return view, meta, nil
 }
 
@@ -314,6 +312,7 @@ func (s *Store) catchUp(ctx context.Context, confirmed bool) error {
 	if confirmed {
 		question = &s.confirmed
 	}
+	began := time.Now()
 	index, err := question.Do(ctx)
 	if err != nil {
 		return err
@@ -321,6 +320,9 @@ func (s *Store) catchUp(ctx context.Context, confirmed bool) error {
 	err = s.Node.WaitApplied(ctx, index)
 	if errors.Is(err, consensus.ErrNotApplied) {
 		return notReady(fmt.Sprintf("this server has not caught up: the commit index is %d, and the applied index is %d", index, s.Node.Applied()))
+	}
+	if err == nil {
+		s.lagging.confirm(began)
 	}
 	return err
 }

@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -145,6 +146,7 @@ func New(cfg Config) *Store {
 	}
 	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes), epoch: rand.Uint64()}
 	s.subscriptions.init()
+	s.lagging.started = time.Now()
 	s.ZooKeeperSessions = new(deadline.Tracker[znode.SessionRef])
 	s.growth.pending, s.growth.reaping.Ask = memory.NewBudget(s.nextRoom), s.reapAll
 	s.committed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, false) }
@@ -186,7 +188,7 @@ func (s *Store) Trouble() error {
 	if fault := s.Node.Fault(); fault != nil {
 		return fault
 	}
-	return s.Trusted()
+	return cmp.Or(s.Trusted(), s.Behind())
 }
 
 // WaitApplied waits until this server has applied the command whose result has an index.

@@ -85,7 +85,7 @@ func (s *Store) Subscribe(ctx context.Context, body []byte, send func(rpc.Reply)
 	b.out.Send = func(body []byte, more bool) error {
 		if !more {
 			_, b.status.KnownLeader = s.Node.Leader()
-			b.status.Mode, b.status.LastContact = mvcc.Stale, s.lag()
+			b.status.Mode, b.status.LastContact = mvcc.Stale, s.Lag()
 		}
 		return send(rpc.Reply{Meta: b.status, Body: body, More: more})
 	}
@@ -170,7 +170,7 @@ func (b *subscriber) wait(ctx context.Context) (*subscription.Request, error) {
 				return nil, err
 			}
 		case <-recheck:
-			if _, known := s.Node.Leader(); impaired && known && s.lag() <= rpc.MaxLag {
+			if _, known := s.Node.Leader(); impaired && known && s.Lag() <= rpc.MaxLag {
 				return nil, nil
 			}
 		}
