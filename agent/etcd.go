@@ -107,7 +107,13 @@ func (b etcdBackend) ID() uint64 {
 
 func (b etcdBackend) Term() uint64 { return b.node.Term() }
 
-func (b etcdBackend) Leader() (string, bool) { return b.node.Leader() }
+// Leader reports none while this server is behind, so that clients that require a leader move.
+func (b etcdBackend) Leader() (string, bool) {
+	if b.Behind() != nil {
+		return "", false
+	}
+	return b.node.Leader()
+}
 
 func (b etcdBackend) Indexes() (committed, applied uint64) {
 	stats := b.node.Stats()

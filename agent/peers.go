@@ -105,7 +105,7 @@ func newRPCServer(p *process, g *gossipLayer, gateway *remote.Gateway, s *raftLa
 	})
 	handler := &remote.Handler{Gateway: gateway, Local: countedAnswers{local, p.telemetry}, Ready: func() bool {
 		_, known := s.node.Leader()
-		return known && s.replica.Trusted() == nil
+		return known && s.replica.Trusted() == nil && s.replica.Behind() == nil
 	}}
 	return rpc.NewServer(rpc.ServerConfig{
 		Listener: s.mux.Calls(), Handler: handler, Logger: p.part("server.rpc"),

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 
@@ -111,6 +112,9 @@ func (s zooKeeperStore) Sync(ctx context.Context) (int64, error) {
 	}
 	return view.Znodes.Zxid(), nil
 }
+
+// Trusted also fails while this server is behind, so that its clients move.
+func (s zooKeeperStore) Trusted() error { return cmp.Or(s.Store.Trusted(), s.Behind()) }
 
 func (s zooKeeperStore) Mode() string {
 	switch leader, known := s.node.Leader(); {

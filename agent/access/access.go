@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/rights"
+	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -47,10 +48,11 @@ func newAccess(node string, recovery func() string, store Reader, f finder) *Acc
 // Server returns the Access of a server, which decides by its own view. View returns one
 // that is as new as the options ask for, and store answers whatever is asked.
 func Server(node string, recovery func() string, store Reader, view func(context.Context, mvcc.ReadOptions) (*state.View, mvcc.Meta, error), r *rights.Rights) *Access {
-	return newAccess(node, recovery, store, server{view, r})
+	return newAccess(node, recovery, store, server{store, view, r})
 }
 
 type server struct {
+	store  Reader
 	view   func(context.Context, mvcc.ReadOptions) (*state.View, mvcc.Meta, error)
 	rights *rights.Rights
 }
@@ -62,12 +64,20 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 		limited, cancel = context.WithTimeout(ctx, lookLimit)
 		defer cancel()
 	}
-	v, _, err := s.view(limited, mvcc.ReadOptions{Mode: mvcc.Stale})
+	v, meta, err := s.view(limited, mvcc.ReadOptions{Mode: mvcc.Stale})
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {
 		err = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader: ACL tokens cannot be resolved yet; only the agent recovery token is accepted"}
 	}
 	if err != nil {
 		return nil, err
+	}
+	if meta.KnownLeader && meta.LastContact > rpc.MaxLag && ctx.Err() == nil {
+		// The store asks another server if this one is behind.
+		if g, _, err := granted(ctx, s.store, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, ""); err == nil {
+			return g.Asker()
+		} else if mvcc.CodeOf(err) == mvcc.Denied {
+			return nil, err
+		}
 	}
 	return s.rights.Asker(v, token)
 }

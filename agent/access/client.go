@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/internal/downpolicy"
+	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -49,7 +50,7 @@ func (c client) find(ctx context.Context, token string) (*acl.Asker, error) {
 		return c.unknown()
 	case err != nil:
 		return nil, err
-	case !meta.KnownLeader && meta.LastContact > c.down.TTL && !downpolicy.Of(c.down.Policy).ExtendsCache:
+	case (!meta.KnownLeader || meta.LastContact > rpc.MaxLag) && meta.LastContact > c.down.TTL && !downpolicy.Of(c.down.Policy).ExtendsCache:
 		return c.unknown()
 	case g.ExpiresAt != 0 && c.now().UnixNano() >= g.ExpiresAt:
 		return nil, &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}

@@ -50,6 +50,9 @@ func (n *Net) Part(group, others []string) {
 	}
 }
 
+// Throttle limits each connection to an agent. Zero removes the limit, and [Net.Heal] does not.
+func (n *Net) Throttle(to string, bytesPerSecond int) { n.network.Throttle(to, bytesPerSecond) }
+
 // Received returns the number of bytes that an agent has received over its connections.
 func (n *Net) Received(name string) int { return n.network.Received(name) }
 

@@ -68,7 +68,7 @@ func (s *seenByBoth) staleness() string {
 	case !s.meta.KnownLeader:
 		return "the answering server has no leader, and misses recent changes"
 	case s.meta.LastContact > staleAge:
-		return fmt.Sprintf("the answering server last heard from the leader %v ago", s.meta.LastContact.Round(time.Second))
+		return fmt.Sprintf("the answering server may lack the changes of the last %v", s.meta.LastContact.Round(time.Second))
 	}
 	return ""
 }

@@ -145,7 +145,7 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 	return reply, err
 }
 
-// lags reports whether a result comes from a server that has lost the leader.
+// lags reports whether a result comes from a server that lacks the leader's recent changes.
 func (s *Store) lags(meta mvcc.Meta) bool {
 	return meta.Mode == mvcc.Stale && meta.LastContact > rpc.MaxLag && meta.LastContact > s.scaled(rpc.MaxLag)
 }

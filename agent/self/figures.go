@@ -69,6 +69,7 @@ func (d *Describer) addServer(out map[string]float64) {
 	out["raft.applied_index"], out["raft.last_index"] = float64(raft.AppliedIndex), float64(raft.LastLogIndex)
 	out["raft.peers"] = float64(len(raft.Peers))
 	out["muster.raft.silence"] = raft.LastContact.Seconds()
+	out["muster.raft.lag"] = d.Replica.Lag().Seconds()
 	out["muster.raft.impaired"] = 0
 	if d.Replica.Trouble() != nil {
 		out["muster.raft.impaired"] = 1

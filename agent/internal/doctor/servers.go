@@ -189,7 +189,7 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 		out.Fix, out.Command = fmt.Sprintf("Free space for the data directory on %s. The server then recovers by itself.", s.name), "df -h"
 	case s.stats.Trouble != "":
 		problem = "is stuck: " + s.stats.Trouble
-		out.Fix, out.Command = fmt.Sprintf("Read the log on %s, and restart its agent.", s.name), restartCommand
+		out.Fix, out.Command = fmt.Sprintf("Read the log on %s, and check its disk and its network path to the leader. Unless it is catching up, restart its agent.", s.name), restartCommand
 	case leader == "":
 		return out, false
 	case !s.peer || s.stats.Fresh != "":

@@ -24,6 +24,9 @@ func (s *Store) Latest() *state.View { return s.config.Replica.Machine.View() }
 // Trusted returns an error while this server must not serve its state.
 func (s *Store) Trusted() error { return s.config.Replica.Trusted() }
 
+// Behind returns an error while this server does not keep up with a leader that it hears from.
+func (s *Store) Behind() error { return s.config.Replica.Behind() }
+
 // ObserveZnodes passes every version of the znode tree to o.
 func (s *Store) ObserveZnodes(o state.ZnodeObserver) { s.config.Replica.Machine.ObserveZnodes(o) }
 

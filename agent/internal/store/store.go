@@ -67,7 +67,8 @@ func New(ctx context.Context, c Config) *Store {
 		c.Remote.Admit = s.rejectRecovery
 	}
 	if c.Replica != nil {
-		s.backend, s.cached, s.discovery = c.Replica, s, forward.Settled{From: s, Servers: c.Forward}
+		s.backend = &detour{Store: c.Replica, others: c.Forward, acls: c.Tokens != nil}
+		s.cached, s.discovery = s, forward.Settled{From: s, Servers: c.Forward}
 		if c.Tokens != nil {
 			s.access = access.Server(c.Node, c.Tokens.Recovery, s, c.Replica.View, c.Rights)
 		}

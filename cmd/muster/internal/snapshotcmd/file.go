@@ -129,7 +129,7 @@ func staleWarning(header http.Header) string {
 	}
 	ms, err := strconv.ParseInt(header.Get("X-Consul-Lastcontact"), 10, 64)
 	if behind := time.Duration(ms) * time.Millisecond; err == nil && behind > oldContact {
-		return fmt.Sprintf("the responding server last heard from the leader %s ago: newer changes are missing", behind)
+		return fmt.Sprintf("the responding server was last up to date %s ago: newer changes are missing", behind)
 	}
 	return ""
 }

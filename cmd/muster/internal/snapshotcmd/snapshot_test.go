@@ -228,7 +228,7 @@ func TestSnapshotSaveWarns(t *testing.T) {
 	for _, test := range []struct{ leader, contact, want string }{
 		{"true", "0", ""},
 		{"true", "10000", ""},
-		{"true", "61500", "Warning: the responding server last heard from the leader 1m1.5s ago"},
+		{"true", "61500", "Warning: the responding server was last up to date 1m1.5s ago"},
 		{"false", "0", "Warning: the responding server has no known leader"},
 	} {
 		whole := archiveOf(t, "a")
