@@ -384,6 +384,23 @@ func TestOffersThatAreRefused(t *testing.T) {
 	}
 }
 
+// After a restore or a recovery, the index of a state is far above that of its log.
+func TestAdoptComparesLogIndexes(t *testing.T) {
+	leader, m := NewMachine(), NewMachine()
+	for _, x := range []*Machine{leader, m} {
+		x.Apply(entry(t, 1, &RaiseIndex{Floor: 1000}))
+		x.Apply(set(t, 2, "old"))
+	}
+	m.Apply(set(t, 3, "new"))
+	if err := m.Adopt(offered(t, leader)); !errors.Is(err, ErrBehind) {
+		t.Errorf("an offer of index %d without entry 3: %v", leader.View().Index, err)
+	}
+	leader.Apply(set(t, 3, "new"))
+	if err := m.Adopt(offered(t, leader)); err != nil {
+		t.Errorf("an offer with entry 3: %v", err)
+	}
+}
+
 func TestAdoptCountsEntriesThatChangedNothing(t *testing.T) {
 	leader, m := NewMachine(), newWatched()
 	other := registration(2, 80)

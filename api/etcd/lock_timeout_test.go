@@ -135,6 +135,18 @@ func TestLockIsConfirmedByAQuorum(t *testing.T) {
 	})
 }
 
+func TestLockIsConfirmedAfterAWait(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.write(put("n/holder", 0))
+		r.write(put("n/own", 0))
+		time.AfterFunc(time.Second, func() { r.write(deleteKey("n/holder")) })
+		s, lost := &server{running: r.Context(), Config: Config{Store: laggingStore{uncertainStore{rig: r}}, Cluster: r}}, errors.New("lost")
+		if _, waited, err := s.awaitTurn(r.Context(), "n", &etcd.Version{Key: "n/own", CreateRevision: 3}, lost); !waited || err != lost {
+			t.Errorf("got %v for a key that has expired; waited: %v", err, waited)
+		}
+	})
+}
+
 // electingStore lets fail reject each read.
 type electingStore struct {
 	*rig
