@@ -38,6 +38,7 @@ LIMIT_E2E      = 10m
 LIMIT_COMPAT   = 25m
 LIMIT_DOCKER   = 15m
 LIMIT_DIST     = 30m
+LIMIT_RELEASE  = 1h
 
 # Everything is compiled as it is released, but for the race detector.
 export CGO_ENABLED ?= 0
@@ -46,7 +47,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image dist
+.PHONY: all build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image dist release vulncheck
 
 all: build lint test
 
@@ -191,3 +192,11 @@ image:
 ## dist: build archives for Linux, macOS and Windows, Debian and RPM packages, and checksums
 dist:
 	$(call TIMEOUT,$(LIMIT_DIST)) packaging/dist dist
+
+## release: build archives, packages, images and checksums from a clean checkout; requires Buildah
+release:
+	$(call TIMEOUT,$(LIMIT_RELEASE)) packaging/release dist/release
+
+## vulncheck: check for known vulnerabilities; requires the network
+vulncheck:
+	$(call TIMEOUT,$(LIMIT_LINT)) .ci/vulncheck
