@@ -61,7 +61,8 @@ func TestSlowDiskKeepsNoDeletedTokenWorking(t *testing.T) {
 
 func TestClientsLeaveAFollowerThatReceivesOnlyHeartbeats(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
-		c := agenttest.StartCluster(t, 3, 6, agenttest.Etcd(), agenttest.ZooKeeper())
+		c := agenttest.StartCluster(t, 3, 0, agenttest.Etcd(), agenttest.ZooKeeper())
+		c.StartClients("client", 6)
 		leader, behind := c.Leader(), c.Followers()[0]
 		move := func(address string) {
 			t.Helper()
@@ -83,7 +84,7 @@ func TestClientsLeaveAFollowerThatReceivesOnlyHeartbeats(t *testing.T) {
 		if _, body, err := behind.Do(t.Context(), http.MethodGet, "/v1/health/service/db?stale&index=1", nil); !strings.Contains(body, "192.0.2.2") {
 			t.Errorf("a blocking query returns %s, %v", body, err)
 		}
-		integration.ExpectBody(t, leader, "/v1/operator/autopilot/health", "does not keep up")
+		integration.ExpectBody(t, leader, "/v1/operator/doctor", "does not keep up")
 
 		c.Net.Throttle(behind.Name, 0)
 		time.Sleep(2 * time.Minute)
