@@ -118,7 +118,7 @@ func statusOf(err error) (status int, text string) {
 		return http.StatusGone, text
 	case mvcc.RetryElsewhere:
 		return http.StatusTooManyRequests, text
-	case mvcc.DiskFull, mvcc.ShuttingDown, mvcc.RetryLater:
+	case mvcc.DiskFull, mvcc.ShuttingDown, mvcc.RetryLater, mvcc.Incomplete:
 		return http.StatusServiceUnavailable, text
 	case mvcc.TooLarge:
 		return http.StatusRequestEntityTooLarge, text

@@ -48,6 +48,8 @@ const (
 	Conflict Code = 17
 	// Expired means that a write reached the leader too late. It had no effect, and may be sent again.
 	Expired Code = 18
+	// Incomplete means that the servers have lost data, so a result would lack instances that may be healthy.
+	Incomplete Code = 19
 )
 
 // TextMemoryFull begins the text of a [DiskFull] error that is about memory.

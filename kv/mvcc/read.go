@@ -105,6 +105,22 @@ type Meta struct {
 	Mode Mode
 	// Filtered is whether something was left out that the asker may not see.
 	Filtered bool
+	// Generation is that of the server's state. A denial of a read has it too, and KnownLeader.
+	Generation Generation
+	// Cached is set if the result comes from the agent's discovery cache, or from a starting server's
+	// disk, because no current one is available. LastContact is then its age.
+	Cached bool
+	// Held counts the instances that the agent has added to the result, because the servers have lost data.
+	Held int
+}
+
+// Generation changes when the servers may have lost committed writes without being asked to: when a new
+// cluster replaces them, and at a recovery from quorum loss. A restore does not change it.
+type Generation struct {
+	// Known is false for a server before 0.6.
+	Known bool
+	// Cluster is the beginning of the cluster ID, and Recovery the index of the last recovery, or zero.
+	Cluster, Recovery uint64
 }
 
 // Origin says who asked for a change. It is written into the log entry, so that
