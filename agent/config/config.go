@@ -103,6 +103,7 @@ type Config struct {
 	HTTPAllowWriteFrom               []netip.Prefix // empty is everywhere
 	HTTPUseCache                     bool
 	DiscoveryMaxStale                time.Duration // zero reads nothing stale by itself
+	DiscoveryCacheMaxAge             time.Duration
 	DisableHTTPUnprintableCharFilter bool
 	TranslateWANAddrs                bool // clients are told; nothing comes from other datacenters yet
 	DefaultQueryTime                 time.Duration

@@ -111,6 +111,8 @@ http_config {
 default_query_time = "300s"
 max_query_time     = "600s"
 
+discovery_cache_max_age = "72h"
+
 check_update_interval = "5m"
 session_ttl_min       = "10s"
 check_output_max_size = 4096

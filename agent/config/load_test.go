@@ -390,7 +390,7 @@ func TestCompareWithZeros(t *testing.T) {
 func TestReloadTable(t *testing.T) {
 	for _, path := range strings.Fields(`services checks node_meta watches log_level recursors telemetry.prefix_filter
 		dns_config.node_ttl dns_config.only_passing dns_config.soa.min_ttl dns_config.recursor_timeout
-		limits.http_max_conns_per_client limits.rpc_max_conns_per_client discard_check_output enable_debug
+		limits.http_max_conns_per_client limits.rpc_max_conns_per_client discard_check_output discovery_cache_max_age enable_debug
 		raft_snapshot_threshold raft_snapshot_interval raft_trailing_logs limits.rpc_rate limits.rpc_max_burst limits.rpc_client_timeout limits.request_limits.mode cache.entry_fetch_rate
 		ui_config.enabled acl.tokens.default acl.tokens.agent tls.defaults.cert_file tls.https.key_file`) {
 		if !table.paths[path].key.Reloadable {

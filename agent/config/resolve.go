@@ -401,6 +401,7 @@ func (r *resolver) http() {
 	c.HTTPUseCache = r.yes("http_config.use_cache")
 	c.HTTPAllowWriteFrom = r.networks("http_config.allow_write_http_from")
 	c.DiscoveryMaxStale = r.duration("discovery_max_stale")
+	c.DiscoveryCacheMaxAge = r.duration("discovery_cache_max_age")
 	path := cmp.Or(r.text("ui_config.content_path"), "/ui/")
 	if !strings.HasPrefix(path, "/") || !strings.HasSuffix(path, "/") {
 		r.fail("ui_config.content_path", " must begin and end with a slash, but is %q", shorten(path))
