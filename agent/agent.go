@@ -196,7 +196,7 @@ func (a *Agent) open(replayed func()) (err error) {
 	if a.raftLayer, err = openRaft(p, a.identity, a.gossipLayer, a.autoEncrypt, a.callLayer, a.sockets.Server, replayed); err != nil {
 		return err
 	}
-	a.store = newStore(p, a.access, a.callLayer, a.replica)
+	a.store = newStore(p, a.access, a.callLayer, a.pool, a.replica)
 	if err = p.openAudit(a.store); err != nil {
 		return err
 	}

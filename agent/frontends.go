@@ -6,6 +6,8 @@ import (
 	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/agent/explain"
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/downpolicy"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/listen"
@@ -22,14 +24,43 @@ import (
 )
 
 // newStore returns the store that all front ends share. local is nil on a client agent.
-func newStore(p *process, auth *accessControl, calls *callLayer, local *replica.Store) *store.Store {
+func newStore(p *process, auth *accessControl, calls *callLayer, pool *gossip.Pool, local *replica.Store) *store.Store {
 	c := p.config
-	return store.New(p.undo.context("response caches"), store.Config{
+	s := store.New(p.undo.context("response caches"), store.Config{
 		Node: c.NodeName, Replica: local, Forward: calls.forward, Remote: calls.remote,
 		Tokens: auth.tokens, Rights: auth.rights,
 		Down: access.Down{Policy: c.ACL.DownPolicy, TTL: c.ACL.TokenTTL, Open: c.ACL.Open},
-		Took: p.telemetry.Took, Copies: &p.copied, Now: p.network.now,
+		Took: p.telemetry.Took, Copies: &p.copied, Cache: cacheConfig(p, pool), Now: p.network.now,
 	})
+	p.undo.push("discovery cache", func() error { s.Cache().Close(); return nil })
+	return s
+}
+
+func cacheConfig(p *process, pool *gossip.Pool) forward.CacheConfig {
+	c := p.config
+	cache := forward.CacheConfig{
+		Dir: c.DataDir, Datacenter: c.Datacenter, MaxAge: c.DiscoveryCacheMaxAge, ACLs: c.ACL.Enabled, Now: p.network.now, Logger: p.part("cache"),
+		GoneNodes: func() (names []string) {
+			for _, m := range pool.Members() {
+				if m.Status == gossip.Failed || m.Status == gossip.Left {
+					names = append(names, m.Name)
+				}
+			}
+			return names
+		},
+	}
+	if down := downpolicy.Of(c.ACL.DownPolicy); !down.ExtendsCache && !down.Allows {
+		cache.TokenTTL = max(c.ACL.TokenTTL, 1)
+	}
+	return cache
+}
+
+// remoteCache returns the cache for ?cached reads of other datacenters.
+func remoteCache(p *process, s *store.Store) *forward.Copies {
+	if cache := s.Cache(); cache != nil {
+		return cache
+	}
+	return forward.NewCopies(p.undo.context("cache of other datacenters"), s, &p.copied)
 }
 
 func newOperator(p *process, calls *callLayer, v *serverServices, s *store.Store) *operator.Operator {
@@ -79,7 +110,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		XDSOmits:        xdsOmits(c),
 		Doctor:          v.doctor,
 		Failed:          p.incidents.HTTPFailed,
-		Remote:          remoteAPI{forward.NewCopies(p.undo.context("cache of other datacenters"), s, &p.copied), calls.remote},
+		Remote:          remoteAPI{remoteCache(p, s), calls.remote},
 		Snapshots:       v.archives,
 		MigrationStatus: state.Payload[migration.Status],
 		Keyring:         operator.Keyring{Pool: g.pool},

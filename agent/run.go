@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/internal/bridges"
+	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/membership"
 )
 
@@ -60,7 +61,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	}))
 	registry, stopRegistry := context.WithCancel(back.ctx)
 	defer stopRegistry()
-	back.start("local registry", untilStopped(func(context.Context) error { return a.local.Run(registry, ownCatalog{a.store, a.pool}) }))
+	back.start("local registry", untilStopped(func(context.Context) error {
+		return a.local.Run(registry, ownCatalog{store.ForRegistry{Store: a.store}, a.pool})
+	}))
 
 	front := newGroup(ctx)
 	for kind, listeners := range map[string][]net.Listener{"HTTP": a.sockets.HTTP, "HTTPS": a.sockets.HTTPS} {

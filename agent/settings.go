@@ -36,6 +36,9 @@ func (a *Agent) enableReload() {
 		a.handler.SetUIPath(c.UIPath)
 		a.sockets.SetHTTPConnsPerClient(c.HTTPMaxConnsPerClient)
 		limitForward(a.forward, c)
+		if cache := a.store.Cache(); cache != nil {
+			cache.SetMaxAge(c.DiscoveryCacheMaxAge)
+		}
 		a.watches.Load(c.Watches)
 		a.setMetricsFilter(c)
 		if a.access.tokens != nil {

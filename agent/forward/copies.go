@@ -4,15 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"reflect"
+	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -21,24 +20,52 @@ type Reader interface {
 	Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error)
 }
 
-// Copies is a client agent's cache for stale reads, used for DNS and token permissions. It
-// refreshes each entry with a blocking query, and keeps serving it while no server is
-// reachable. An entry is dropped when it is idle, when access to it is denied, or when it does
-// not fit.
+// Copies is the discovery cache of a client agent. It keeps the results of discovery reads and the
+// permissions of tokens current, serves them while no server does, and holds their instances while
+// servers that have lost data catch up. DESIGN.md describes the states of an entry.
 type Copies struct {
-	from  Reader
-	ctx   context.Context // ends with the agent
-	count *CopyCounts
-	began time.Time
+	from   Reader
+	ctx    context.Context // ends with the agent
+	count  *CopyCounts
+	config CacheConfig
+	began  time.Time
+	file   *cacheFile // nil without a data directory
 
 	bytes atomic.Int64 // size of all cached results
 
-	mu   sync.Mutex
-	kept map[copyKey]*followed
+	// mu guards the following fields, and those of all entries and owners.
+	mu sync.Mutex
+	// maxAge is zero if only [Copies.Read] uses the cache, and only for entries that it follows.
+	maxAge time.Duration
+	kept   map[copyKey]*entry
+	owners map[ownerKey]*owner
+	// generation is that of the last response from a server with a leader. lostAt is when it last changed.
+	generation mvcc.Generation
+	lostAt     time.Time
 }
 
-// copyKey identifies a cache entry.
-type copyKey struct{ query, datacenter, token string }
+// CacheConfig configures a discovery cache.
+type CacheConfig struct {
+	// Dir is the agent's data directory. If it is empty, nothing is saved.
+	Dir        string
+	Datacenter string
+	// MaxAge is discovery_cache_max_age.
+	MaxAge time.Duration
+	// ACLs is set if they are enabled. If TokenTTL is positive, the down policy does not extend cached
+	// permissions beyond it.
+	ACLs     bool
+	TokenTTL time.Duration
+	// GoneNodes returns the names of the members that gossip reports as failed or left. It may be nil.
+	GoneNodes func() []string
+	Now       func() time.Time
+	Logger    *slog.Logger
+}
+
+// copyKey identifies a cache entry. The datacenter is empty for the agent's own.
+type copyKey struct {
+	query, datacenter string
+	ownerKey
+}
 
 // queryKey returns a text that only equal queries share, or "".
 func queryKey(q any) string {
@@ -60,232 +87,249 @@ type CopyCounts struct {
 	Fetched, Failed, Forgotten atomic.Uint64
 }
 
-// followed is a cache entry.
-type followed struct {
-	ready chan struct{} // closed when there is a first answer, or an error
+// entry is the cached result of one query for one token.
+type entry struct {
+	key   copyKey
+	q     any
+	owner *owner
 
-	mu      sync.Mutex
-	value   any
-	meta    mvcc.Meta
-	err     error     // of the first question, or that the token of who asks has ended
-	sure    time.Time // when a server last confirmed it
-	current bool      // a server is being waited for, and would tell of a change
-	asked   time.Time
-	bound   time.Duration // how old an answer may be, as was asked for last; zero is no bound
+	// answer is the last result of a server. Its value is nil until there is one.
+	answer
+	size      int64
+	confirmed time.Time // when a server last returned it
+	hold      *hold     // nil unless instances are added to it
+	// Until settling, a result with a lower index may lack an instance that the hold has released.
+	settling time.Time
+
+	// current is set while a blocking query would report a change, and followed if that was so until
+	// the servers failed.
+	current, followed bool
+	// loaded is set until a server confirms a result from the file, and suspect until it confirms one
+	// after a change of the token's permissions.
+	loaded, suspect bool
+	// err is set from a failed refresh until the next successful one.
+	err     error
+	removed bool
+
+	// used is the time of the last read, and wanted that of the last one that accepts stale data.
+	used, wanted time.Time
+	bound        time.Duration // the MaxStale of the last [Copies.Read]
+
+	// changed is closed and cleared after each refresh. It is nil while nothing waits for that.
+	changed chan struct{}
+	// interrupt makes the entry's goroutine refresh it now. resting is set while that does not follow it.
+	interrupt context.CancelFunc
+	resting   bool
 }
 
-// age is how old the answer may be by now; f.mu is held.
-func (f *followed) age() time.Duration { return f.meta.LastContact + time.Since(f.sure) }
+// age returns an upper bound for how long the result may have been outdated.
+func (e *entry) age() time.Duration { return e.meta.LastContact + time.Since(e.confirmed) }
 
-// NewCopies returns an empty Copies over a Reader, which adds to count. It ends with ctx.
+// served returns the result with its held instances.
+func (e *entry) served() answer {
+	if e.hold != nil {
+		return e.hold.merged
+	}
+	return e.answer
+}
+
+func (e *entry) notify() {
+	if e.changed != nil {
+		close(e.changed)
+		e.changed = nil
+	}
+}
+
+// NewCopies returns an empty Copies over a Reader, which adds to count. It ends with ctx. It drops
+// idle entries, and neither holds nor saves any.
 func NewCopies(ctx context.Context, from Reader, count *CopyCounts) *Copies {
-	return &Copies{from: from, ctx: ctx, count: count, began: time.Now(), kept: map[copyKey]*followed{}}
+	return NewDiscoveryCache(ctx, from, count, CacheConfig{Now: time.Now})
 }
 
-// Read serves stale reads from the cache and passes all others through.
-func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if o.Mode != mvcc.Stale || o.Index > 0 {
-		return c.from.Read(ctx, o, q)
+// NewDiscoveryCache returns a Copies with the entries of its file. [Copies.Close] must be called
+// before ctx is done.
+func NewDiscoveryCache(ctx context.Context, from Reader, count *CopyCounts, config CacheConfig) *Copies {
+	c := &Copies{
+		from: from, ctx: ctx, count: count, config: config, began: time.Now(), maxAge: config.MaxAge,
+		kept: map[copyKey]*entry{}, owners: map[ownerKey]*owner{},
 	}
-	key := copyKey{datacenter: o.Datacenter, token: o.Token}
-	if key.query = queryKey(q); key.query == "" || len(key.query)+len(o.Token) > maxSharedQuery {
-		return c.from.Read(ctx, o, q)
+	if config.Dir != "" {
+		c.openFile()
 	}
-	f, fresh := c.entry(key, o.MaxStale)
-	if f == nil {
-		return c.from.Read(ctx, o, q)
-	}
-	if fresh {
-		o.Token, o.Datacenter = strings.Clone(o.Token), strings.Clone(o.Datacenter) // they may be slices of a much larger URL
-		go c.follow(f, copyKey{key.query, o.Datacenter, o.Token}, o, q)
-	}
-	select {
-	case <-f.ready: // first, because the context of a DNS query starts a timer in Done
-	default:
-		select {
-		case <-f.ready:
-		case <-ctx.Done():
-			return nil, mvcc.Meta{}, ctx.Err()
-		}
-	}
-	f.mu.Lock()
-	f.asked, f.bound = time.Now(), o.MaxStale
-	value, meta, err, current, age := f.value, f.meta, f.err, f.current, f.age()
-	f.mu.Unlock()
-	late := o.MaxStale > 0 && age > o.MaxStale
-	switch {
-	case err != nil:
-		return nil, meta, err
-	case current && late:
-		// The server that is waited for may itself not hear of changes any more.
-		return c.from.Read(ctx, o, q)
-	case current && !fresh && isVolatile(value):
-		if value, meta, err := c.from.Read(ctx, o, q); err == nil || isFinal(err) {
-			return value, meta, err
-		}
-	case !current:
-		meta.LastContact, meta.KnownLeader = age, false
-		if late {
-			return nil, meta, &mvcc.Error{Code: mvcc.NoLeader, Text: "no server can be reached, and the cached result is " + age.Round(time.Second).String() + " old"}
-		}
-	}
-	return value, meta, nil
+	return c
 }
 
-// entry returns what is kept under a key, and whether it was made just now, for answers
-// no older than bound; nil if no more can be kept.
-func (c *Copies) entry(key copyKey, bound time.Duration) (f *followed, fresh bool) {
+// SetMaxAge changes discovery_cache_max_age. Zero ends all holds and deletes the file.
+func (c *Copies) SetMaxAge(maxAge time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f, ok := c.kept[key]; ok {
-		return f, false
+	if maxAge == c.maxAge {
+		return
 	}
-	if len(c.kept) >= maxFollowed || c.ctx.Err() != nil {
-		return nil, false
+	if c.maxAge = maxAge; maxAge == 0 {
+		c.lostAt = time.Time{}
 	}
-	f = &followed{ready: make(chan struct{}), asked: time.Now(), bound: bound}
+	for _, e := range c.kept {
+		if c.expired(e) || maxAge == 0 && (e.hold != nil || !e.followed) {
+			c.remove(e, errEvicted)
+		}
+	}
+	c.file.saveNow()
+}
+
+// keyOf returns the key of a read, unless that is too large for the cache.
+func (c *Copies) keyOf(o mvcc.ReadOptions, q any) (copyKey, bool) {
+	key := copyKey{query: queryKey(q), ownerKey: ownerKey{token: o.Token}}
+	if mvcc.IsRemote(o.Datacenter, c.config.Datacenter) {
+		key.datacenter = o.Datacenter
+	}
+	return key, key.query != "" && len(key.query)+len(o.Token) <= maxSharedQuery
+}
+
+// The following methods require the lock.
+
+// find returns the entry with a key, or nil.
+func (c *Copies) find(key copyKey) *entry {
+	e := c.kept[key]
+	if e == nil && c.claim(key.token) {
+		return c.kept[key]
+	}
+	return e
+}
+
+// create adds an entry without a result, or returns nil. Entries that wait for their first result evict
+// no others, so a flood of queries during an outage cannot empty the cache.
+func (c *Copies) create(key copyKey, q any) *entry {
+	if len(c.kept) >= maxFollowed+maxPending || c.ctx.Err() != nil {
+		return nil
+	}
+	// The caller's strings may be slices of a much larger URL.
 	key.datacenter, key.token = strings.Clone(key.datacenter), strings.Clone(key.token)
-	c.kept[key] = f
+	encoded, err := state.EncodeQuery(q)
+	if err == nil {
+		q, err = state.DecodeQuery(encoded)
+	}
+	if err != nil {
+		return nil
+	}
+	e := &entry{key: key, q: q, used: time.Now()}
+	c.add(e)
+	go c.maintain(e)
+	return e
+}
+
+func (c *Copies) add(e *entry) {
+	if e.owner = c.owners[e.key.ownerKey]; e.owner == nil {
+		e.owner = &owner{entries: map[*entry]struct{}{}}
+		c.owners[e.key.ownerKey] = e.owner
+	}
+	if q, ok := e.q.(*acl.GrantsQuery); ok && q.Accessor == "" && e.key.datacenter == "" {
+		e.owner.grants = e
+	}
+	c.kept[e.key], e.owner.entries[e], e.interrupt = e, struct{}{}, func() {}
 	c.count.Kept.Add(1)
-	return f, true
 }
 
-func (c *Copies) forget(key copyKey) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.kept, key)
+// errEvicted sends the readers of a removed entry to the servers.
+var errEvicted = &mvcc.Error{Code: mvcc.NotReady, Text: "the cached result was evicted"}
+
+// remove drops an entry. Its waiting readers get err.
+func (c *Copies) remove(e *entry, err error) {
+	if e.removed {
+		return
+	}
+	if e.value != nil && !isNothing(e.served().value) {
+		c.file.saveSoon()
+	}
+	e.removed, e.current, e.hold, e.err = true, false, nil, err
+	delete(c.kept, e.key)
+	if delete(e.owner.entries, e); len(e.owner.entries) == 0 {
+		delete(c.owners, e.key.ownerKey)
+	}
+	if e.owner.grants == e {
+		e.owner.grants = nil
+	}
 	c.count.Kept.Add(-1)
+	c.bytes.Add(-e.size)
+	e.interrupt()
+	e.notify()
 }
 
-// subscribed reports whether the agent's subscription carries the refreshes of an entry.
-func (c *Copies) subscribed(o mvcc.ReadOptions) bool {
-	from, ok := c.from.(WhileReachable)
-	return ok && !mvcc.IsRemote(o.Datacenter, from.Servers.Datacenter)
-}
-
-// follow refreshes one entry until it is dropped.
-func (c *Copies) follow(f *followed, key copyKey, o mvcc.ReadOptions, q any) {
-	defer c.forget(key)
-	var size int64 // this entry's share of c.bytes
-	defer func() { c.bytes.Add(-size) }()
-	bound := o.MaxStale
-	o.MaxStale = 0
-	nothing, volatile, lagging, failed := false, false, false, false
-	for first := true; c.ctx.Err() == nil; first = false {
-		o.Wait = 0
-		if o.Index > 0 && !failed {
-			o.Wait = waitFor(nothing || volatile, bound)
-			if c.subscribed(o) && !volatile { // the waits end together, so that one request confirms them
-				o.Wait -= time.Since(c.began) % o.Wait
-			}
-		}
-		if lagging { // the end of the lag wakes no query, and the ACL down policy depends on it
-			o.Wait = min(o.Wait, followLagging)
-		}
-		value, meta, err := c.from.Read(c.ctx, o, q)
-		lagging, failed = meta.LastContact > rpc.MaxLag, err != nil
-		nothing, volatile = err == nil && isNothing(value), isVolatile(value)
-		full := false
-		if err == nil {
-			c.count.Fetched.Add(1)
-			growth := int64(state.AnswerSize(value)) - size
-			size += growth
-			full = c.bytes.Add(growth) > maxFollowedBytes && growth > 0
-		} else {
-			c.count.Failed.Add(1)
-		}
-		f.mu.Lock()
-		o.Index = f.update(value, meta, err, first, o.Index)
-		bound = f.bound
-		idle := time.Since(f.asked) > followTime(nothing)
-		f.mu.Unlock()
-		if first {
-			close(f.ready)
-		}
-		if idle {
-			c.count.Forgotten.Add(1)
-		}
-		if idle || full || first && err != nil || isFinal(err) {
+// resize records the size of an entry, and evicts entries until the cache is within its limits.
+func (c *Copies) resize(e *entry, size int) {
+	c.bytes.Add(int64(size) - e.size)
+	if e.size = int64(size); size > maxFollowedBytes/2 {
+		c.remove(e, errEvicted)
+	}
+	for len(c.kept) > maxFollowed || c.bytes.Load() > maxFollowedBytes {
+		victim := c.victim()
+		if victim == nil {
 			return
 		}
-		if err != nil {
-			timer := time.NewTimer(followRetry)
-			select {
-			case <-timer.C:
-			case <-c.ctx.Done():
-			}
-			timer.Stop()
-		}
+		c.remove(victim, errEvicted)
 	}
 }
 
-// update records the outcome of a refresh and returns the index for the next. f.mu must be
-// held.
-func (f *followed) update(value any, meta mvcc.Meta, err error, first bool, index uint64) uint64 {
-	switch {
-	case err == nil && meta.Index < f.meta.Index && meta.LastContact > max(f.age(), rpc.MaxLag):
-		// This server lost the leader before the cached result was current.
-		f.current = false
-		return f.meta.Index
-	case err == nil:
-		f.value, f.meta, f.sure, f.current = value, meta, time.Now(), true
-		if meta.Index < index {
-			return 0 // the state was replaced: begin anew
+// victim returns an empty result, or else the least recently used one. It returns nil if only the
+// entries without a result exceed the limit.
+func (c *Copies) victim() (oldest *entry) {
+	results := 0
+	for _, e := range c.kept {
+		if e.value == nil {
+			continue
 		}
-		return meta.Index
-	case first:
-		f.err = err
-	case isFinal(err):
-		f.value, f.err = nil, err // a server answered: what is kept may not be seen any more
+		switch results++; {
+		case isNothing(e.served().value):
+			return e
+		case e.vouches():
+		case oldest == nil || e.evictionTime().Before(oldest.evictionTime()):
+			oldest = e
+		}
+	}
+	if results <= maxFollowed && c.bytes.Load() <= maxFollowedBytes {
+		return nil
+	}
+	return oldest
+}
+
+// evictionTime orders the entries for eviction. Permissions that are in use outlast any flood of names.
+func (e *entry) evictionTime() time.Time {
+	if e == e.owner.grants {
+		return e.used.Add(followFor)
+	}
+	return e.used
+}
+
+// expired reports whether an entry has been unused, or unconfirmed since it was saved, for too long.
+func (c *Copies) expired(e *entry) bool {
+	switch unused := time.Since(e.used); {
+	case e.loaded && e.age() > c.maxAge:
+		return true
+	case e.vouches() && c.maxAge > 0:
+		return false
+	case e.value != nil && isNothing(e.served().value):
+		return unused > followNothing
+	case c.maxAge == 0:
+		return unused > followFor
 	default:
-		f.current = false
-		return index
+		return unused > c.maxAge
 	}
-	return 0
 }
 
-// isFinal reports whether an error invalidates the cached result.
-func isFinal(err error) bool {
-	code := mvcc.CodeOf(err)
-	return code == mvcc.Denied || code == mvcc.NoPath
-}
-
-// isVolatile reports whether a result can change without waking a blocking query. It is served
-// from the cache only if the servers fail.
-func isVolatile(value any) bool {
-	found, _ := value.(*prepared.Found)
-	return found != nil && found.Volatile
-}
-
-// followTime is how long an answer is kept that nobody asks for.
-func followTime(nothing bool) time.Duration {
-	if nothing {
-		return followNothing
+// awaitRefresh releases the lock until an entry is refreshed or removed. It returns false if ctx is done or
+// limit, which may be nil, fires first.
+func (c *Copies) awaitRefresh(ctx context.Context, e *entry, limit <-chan time.Time) bool {
+	if e.changed == nil {
+		e.changed = make(chan struct{})
 	}
-	return followFor
-}
-
-// waitFor is how long a question for a change waits. Where answers may not be old, the
-// server has to confirm soon that they are not.
-func waitFor(nothing bool, bound time.Duration) time.Duration {
-	wait := followWait
-	if nothing {
-		wait = followNothing
+	changed := e.changed
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	select {
+	case <-changed:
+		return true
+	case <-limit:
+	case <-ctx.Done():
 	}
-	if bound > 0 {
-		wait = min(wait, max(bound/2, followLeast))
-	}
-	return wait
-}
-
-// isNothing reports whether an answer says that there is none: anybody can ask for names
-// that nobody has.
-func isNothing(value any) bool {
-	switch v := reflect.ValueOf(value); v.Kind() {
-	case reflect.Slice:
-		return v.Len() == 0
-	case reflect.Pointer:
-		return v.IsNil()
-	}
-	return value == nil
+	return false
 }

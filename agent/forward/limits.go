@@ -40,7 +40,7 @@ const (
 	maxResponses     = 4096
 	maxResponseBytes = 8 << 20
 
-	// maxFollowed is the number of entries in [Copies], followFor their idle timeout, followWait
+	// maxFollowed is the number of entries in [Copies], followFor the idle time after which they are no longer followed, followWait
 	// the wait time of a refresh, and followRetry the delay after a failed one.
 	maxFollowed = 4096
 	followFor   = 10 * time.Minute
@@ -48,6 +48,31 @@ const (
 	followRetry = 500 * time.Millisecond
 	// maxFollowedBytes bounds the memory of those entries.
 	maxFollowedBytes = 64 << 20
+	// maxPending is the number of further entries that may wait for their first result.
+	maxPending = 512
+	// revalidateInterval is how often an idle entry is refreshed.
+	revalidateInterval = 10 * time.Minute
+	// fallbackDelay is how long a read that has a cached result waits for a server.
+	fallbackDelay = time.Second
+	// A change is saved after saveDelay, which collects those that come with it, but at most once in
+	// saveInterval. An unchanged cache is saved once in resaveInterval.
+	saveDelay      = time.Second
+	saveInterval   = time.Minute
+	resaveInterval = time.Hour
+	// maxCacheFileBytes is more than a full cache needs.
+	maxCacheFileBytes = 4 * maxFollowedBytes
+	// holdLimit is the longest hold, and the operator's time to restore a snapshot. settleTime is how long
+	// the agents of a large cluster need to sync with new servers.
+	holdLimit  = time.Hour
+	settleTime = 2 * time.Minute
+	// heldWait is the longest wait of a blocking query for a held result.
+	heldWait = 5 * time.Second
+	// verdictWait is the wait time of the query about held instances, and so the precision of a hold's limits.
+	// verdictPause is the minimum time between two such queries.
+	verdictWait  = 2 * time.Second
+	verdictPause = 50 * time.Millisecond
+	// unknownTokenRetry is the time between refreshes of an entry whose token the servers have lost.
+	unknownTokenRetry = 30 * time.Second
 	// followLagging is the wait time of a refresh after a result from a server without a leader.
 	followLagging = 5 * time.Second
 	// followNothing is the idle timeout of an empty result.

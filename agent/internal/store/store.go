@@ -40,6 +40,8 @@ type Config struct {
 	Took func(metric string, began time.Time)
 	// Copies receives the metrics of a client agent's caches.
 	Copies *forward.CopyCounts
+	// Cache configures the discovery cache of a client agent.
+	Cache forward.CacheConfig
 	// Now returns the wall-clock time.
 	Now func() time.Time
 }
@@ -58,6 +60,7 @@ type Store struct {
 	backend           backend
 	cached, discovery forward.Reader
 	access            *access.Access
+	cache             *forward.Copies // nil on a server
 }
 
 // New returns a Store. Its caches are refreshed until ctx is done.
@@ -75,18 +78,25 @@ func New(ctx context.Context, c Config) *Store {
 		return s
 	}
 	c.Forward.Subscribe(ctx)
-	servers := forward.WhileReachable{From: s, Servers: c.Forward}
-	s.backend, s.cached, s.discovery = c.Forward, forward.NewCopies(ctx, servers, c.Copies), servers
+	servers := forward.WhileReachable{From: uncached{s}, Servers: c.Forward}
+	s.cache = forward.NewDiscoveryCache(ctx, servers, c.Copies, c.Cache)
+	s.backend, s.cached, s.discovery = c.Forward, s.cache, through{s.cache, servers}
 	if c.Tokens != nil {
-		// Permissions have their own cache, which DNS clients cannot fill.
-		s.access = access.Client(c.Node, c.Tokens.Recovery, s, forward.NewCopies(ctx, servers, c.Copies), c.Down, c.Now)
+		s.access = access.Client(c.Node, c.Tokens.Recovery, s, s.cache, c.Down, c.Now)
 	}
 	return s
 }
 
 // Read evaluates a query. The result has the type that the query declares. It is shared and
-// must not be modified.
+// must not be modified. On a client agent, discovery reads pass through the discovery cache.
 func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	if s.cache != nil {
+		return s.cache.ReadThrough(ctx, uncached{s}, o, q)
+	}
+	return s.read(ctx, o, q)
+}
+
+func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if err := s.rejectRecovery(o.Token); err != nil {
 		return nil, mvcc.Meta{}, err
 	}

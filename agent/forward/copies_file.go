@@ -1,0 +1,190 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+const (
+	cacheFileName = "discovery-cache"
+	// unfinishedSuffix is the pattern of temporary files beside it.
+	unfinishedSuffix = ".*.tmp"
+)
+
+// cacheFile schedules the saving of a cache. Its methods require the cache's lock, and accept a nil receiver.
+type cacheFile struct {
+	path string
+	wake chan struct{}
+	stop context.CancelFunc
+	done chan struct{}
+
+	// dirty is set if results have changed, and revoked if the file has some that must not be served.
+	dirty, revoked bool
+	err            error
+}
+
+func (f *cacheFile) isClean() bool { return f != nil && !f.dirty }
+
+// saveSoon saves the cache within saveInterval.
+func (f *cacheFile) saveSoon() {
+	if f.isClean() {
+		f.dirty = true
+		f.wakeUp()
+	}
+}
+
+// saveNow saves the cache without delay, or else deletes the file.
+func (f *cacheFile) saveNow() {
+	if f != nil {
+		f.revoked = true
+		f.wakeUp()
+	}
+}
+
+func (f *cacheFile) wakeUp() {
+	select {
+	case f.wake <- struct{}{}:
+	default:
+	}
+}
+
+// openFile loads the cache and starts to save it. No fault of the file stops the agent.
+func (c *Copies) openFile() {
+	ctx, stop := context.WithCancel(c.ctx)
+	f := &cacheFile{path: filepath.Join(c.config.Dir, cacheFileName), wake: make(chan struct{}, 1), stop: stop, done: make(chan struct{})}
+	unfinished, _ := fs.Glob(os.DirFS(c.config.Dir), cacheFileName+unfinishedSuffix)
+	for _, name := range unfinished {
+		_ = os.Remove(filepath.Join(c.config.Dir, name))
+	}
+	if c.maxAge == 0 {
+		f.saveNow()
+	} else if saved, err := readCache(f.path, c.config.Datacenter); err == nil {
+		c.load(saved)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		c.config.Logger.Warn("ignoring the discovery cache", "file", f.path, "error", err)
+	}
+	c.file = f
+	go c.keepSaved(ctx)
+}
+
+func (c *Copies) load(saved *savedCache) {
+	// Saved times are on the wall clock, which may have been set back since.
+	local := func(t time.Time) time.Time { return time.Now().Add(-max(0, c.config.Now().Sub(t))) }
+	c.generation, c.lostAt = saved.Generation, local(saved.LostAt)
+	for _, s := range saved.Entries {
+		e := &entry{
+			key: copyKey{queryKey(s.q), s.Datacenter, ownerKey{s.TokenHash, true}}, q: s.q, loaded: true,
+			answer:    answer{s.value, mvcc.Meta{Index: s.Index, Line: rand.Uint64(), Filtered: s.Filtered, Generation: s.Generation}},
+			confirmed: local(s.Current), used: local(s.Used),
+		}
+		if c.kept[e.key] == nil && e.age() <= c.maxAge {
+			c.add(e)
+			e.owner.accepted = s.Accepted
+			c.resize(e, state.AnswerSize(s.value))
+		}
+	}
+}
+
+// Close saves the cache for the next start.
+func (c *Copies) Close() {
+	if c != nil && c.file != nil {
+		c.file.stop()
+		<-c.file.done
+		c.save()
+	}
+}
+
+// keepSaved saves the cache after changes, and regularly to record the ages of its entries.
+func (c *Copies) keepSaved(ctx context.Context) {
+	f := c.file
+	defer close(f.done)
+	var saved time.Time
+	for due := time.Now().Add(resaveInterval); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-f.wake:
+		case <-time.After(time.Until(due)):
+			c.save()
+			saved, due = time.Now(), time.Now().Add(resaveInterval)
+		}
+		c.mu.Lock()
+		wait := time.Until(due)
+		if f.revoked && f.err == nil {
+			wait = 0
+		} else if f.dirty || f.revoked {
+			wait = min(wait, max(saveDelay, saveInterval-time.Since(saved)))
+		}
+		c.mu.Unlock()
+		due = time.Now().Add(wait)
+	}
+}
+
+// save writes the file. If that fails, it deletes the file, which would miss later revocations.
+func (c *Copies) save() {
+	f := c.file
+	c.mu.Lock()
+	saved, stopped := c.contents(), c.ctx.Err() != nil
+	f.dirty, f.revoked = false, false
+	c.mu.Unlock()
+	if stopped { // the entries are being removed
+		return
+	}
+	data, err := saved.encode()
+	if err == nil && len(saved.Entries) > 0 {
+		err = files.Replace(f.path, unfinishedSuffix, data, 0o600)
+	}
+	if err != nil || len(saved.Entries) == 0 {
+		err = errors.Join(err, discardFile(f.path))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil && f.err == nil {
+		c.config.Logger.Warn("cannot save the discovery cache; after a restart, this agent will need a server to answer", "file", f.path, "error", err)
+	}
+	f.err, f.dirty = err, f.dirty || err != nil
+}
+
+// discardFile deletes a file, or empties it if its directory is not writable.
+func discardFile(path string) error {
+	switch err := os.Remove(path); {
+	case err == nil:
+		return files.SyncFolder(filepath.Dir(path))
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	}
+	return os.Truncate(path, 0)
+}
+
+// contents drops the expired entries that no token has claimed, and returns those to save. It requires the lock.
+func (c *Copies) contents() *savedCache {
+	wall := func(age time.Duration) time.Time { return c.config.Now().Add(-age) }
+	saved := &savedCache{Datacenter: c.config.Datacenter, Generation: c.generation, LostAt: wall(min(time.Since(c.lostAt), c.maxAge+holdLimit))}
+	for _, e := range c.kept {
+		if e.key.hashed && c.expired(e) {
+			c.remove(e, errEvicted)
+		}
+		a := e.served()
+		if c.maxAge == 0 || e.removed || e.suspect || isNothing(a.value) || !isDiscovery(e.q) && e != e.owner.grants {
+			continue
+		}
+		if e.hold != nil { // the next start then resumes the hold
+			a.meta.Generation = e.hold.origin.meta.Generation
+		}
+		saved.Entries = append(saved.Entries, savedEntry{
+			q: e.q, value: a.value, Datacenter: e.key.datacenter, TokenHash: e.key.hash().token,
+			Index: a.meta.Index, Filtered: a.meta.Filtered, Generation: a.meta.Generation, Accepted: e.owner.accepted,
+			Current: wall(e.age()), Used: wall(time.Since(e.used)),
+		})
+	}
+	return saved
+}

@@ -1,0 +1,268 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// errSlow marks an entry whose servers have not responded within fallbackDelay.
+var errSlow = &mvcc.Error{Code: mvcc.NoLeader, Text: "no server has responded in time"}
+
+// errAskServers means that an entry cannot answer a read, although the servers may.
+var errAskServers = errors.New("the cache cannot answer")
+
+// Read serves stale reads from the cache, and follows their results. Other reads go to the servers,
+// as with [Copies.ReadThrough].
+func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	if o.Mode != mvcc.Stale || o.Index > 0 {
+		return c.ReadThrough(ctx, c.from, o, q)
+	}
+	key, ok := c.keyOf(o, q)
+	if !ok {
+		return c.from.Read(ctx, o, q)
+	}
+	a, refreshed, err := c.lookUp(ctx, key, q, o.MaxStale)
+	if err == errAskServers {
+		return c.ReadThrough(ctx, c.from, o, q)
+	}
+	if err == nil && !refreshed && !a.meta.Cached && a.meta.Held == 0 && isVolatile(a.value) {
+		if value, meta, err := c.ReadThrough(ctx, c.from, o, q); err == nil || isFinal(err) {
+			return value, meta, err
+		}
+		a.meta.Cached = true
+	}
+	return a.value, a.meta, err
+}
+
+// lookUp returns the result of an entry, and reports whether it had to wait for a refresh.
+func (c *Copies) lookUp(ctx context.Context, key copyKey, q any, bound time.Duration) (_ answer, refreshed bool, _ error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.find(key)
+	if e == nil {
+		if e = c.create(key, q); e == nil {
+			return answer{}, false, errAskServers
+		}
+	}
+	e.bound = bound
+	e.use(mvcc.Stale)
+	for ; !e.current && e.err == nil; refreshed = true {
+		var slow <-chan time.Time
+		if c.checkCopy(e, bound, false) == nil {
+			slow = time.After(fallbackDelay)
+		}
+		if !c.awaitRefresh(ctx, e, slow) && ctx.Err() != nil {
+			return answer{}, true, ctx.Err()
+		} else if slow != nil && !e.current && e.err == nil {
+			e.err = errSlow
+		}
+	}
+	switch {
+	case e.err == errEvicted, e.current && bound > 0 && e.age() > bound:
+		return answer{}, refreshed, errAskServers
+	case e.current:
+		return e.served(), refreshed, nil
+	}
+	a, err := c.fallback(e, bound, e.followed)
+	return a, refreshed, err
+}
+
+// use records a read. One that accepts stale data makes the cache follow the entry.
+func (e *entry) use(mode mvcc.Mode) {
+	if e.used = time.Now(); mode == mvcc.Stale {
+		if e.wanted = e.used; e.resting {
+			e.resting, e.err = false, nil
+			e.interrupt()
+		}
+	}
+}
+
+// isDiscovery reports whether a query finds instances or their addresses.
+func isDiscovery(q any) bool {
+	switch q.(type) {
+	case *health.ServiceQuery, *catalog.Instances, *catalog.Services, *catalog.NodeQuery, *catalog.AddressQuery, *prepared.Execute:
+		return true
+	}
+	return false
+}
+
+// ReadThrough sends a read to the servers, and keeps the result of a discovery read. If that accepts
+// stale data, it includes held instances, and falls back to the cached result. Otherwise it fails while
+// instances are held.
+func (c *Copies) ReadThrough(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	if isDiscovery(q) && o.Mode != mvcc.Consistent && !o.Past.Asked() {
+		if key, ok := c.keyOf(o, q); ok && key.datacenter == "" && c.enabled() {
+			a, err := c.discover(ctx, from, o, key, q)
+			return a.value, a.meta, err
+		}
+	}
+	value, meta, err := from.Read(ctx, o, q)
+	if mvcc.CodeOf(err) == mvcc.Denied { // the token may have been revoked while this agent was down
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.claim(o.Token)
+	}
+	return value, meta, err
+}
+
+func (c *Copies) enabled() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.maxAge > 0
+}
+
+// discover is ReadThrough for a discovery read.
+func (c *Copies) discover(ctx context.Context, from Reader, o mvcc.ReadOptions, key copyKey, q any) (answer, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	end, limited := time.Now().Add(o.Wait), ctx
+	if e := c.find(key); e != nil {
+		if e.use(o.Mode); o.Mode == mvcc.Stale {
+			if a, err := c.answerLocally(ctx, e, o, end); err != errAskServers {
+				return a, err
+			}
+			if o.Wait = max(0, time.Until(end)); o.Index == 0 && c.checkCopy(e, o.MaxStale, false) == nil {
+				var cancel context.CancelFunc
+				limited, cancel = context.WithTimeout(ctx, fallbackDelay)
+				defer cancel()
+			}
+		}
+	}
+	r := c.ask(limited, from, o, q)
+	if ctx.Err() != nil {
+		return r.answer, ctx.Err()
+	}
+	if r.err != nil && limited.Err() != nil {
+		r.err = errSlow
+	}
+	e, err := c.observe(ctx, key, q, o.Mode, r)
+	switch {
+	case e == nil:
+		return r.answer, err
+	case o.Mode != mvcc.Stale:
+		return answer{}, errHeld
+	}
+	a, localErr := c.answerLocally(ctx, e, o, end)
+	switch {
+	case localErr != errAskServers:
+		return a, localErr
+	case e.current && !(o.MaxStale > 0 && e.age() > o.MaxStale): // it is newer than the response
+		return e.served(), nil
+	}
+	return answer{}, err
+}
+
+// observe passes a caller's response to the cache. If that must not be returned, it returns the entry that
+// may answer instead, and the reason.
+func (c *Copies) observe(ctx context.Context, key copyKey, q any, mode mvcc.Mode, r outcome) (*entry, error) {
+	e := c.find(key)
+	if e == nil || e.value == nil {
+		if r.err == nil && c.unreliable(q, r.answer) {
+			return nil, errHeld
+		}
+		if r.err != nil || e != nil || isNothing(r.value) {
+			return nil, r.err
+		}
+		if e = c.create(key, q); e == nil {
+			return nil, nil
+		}
+	}
+	e.use(mode)
+	switch outdated := r.err == nil && mode == mvcc.Stale && (e.newerThan(r.meta) || e.mayLackReleased(r.meta)); {
+	case r.err != nil && !isFinal(r.err):
+		if mode != mvcc.Stale || !isOutage(r.err) {
+			return nil, r.err
+		}
+		if e.current { // its blocking query may wait at a dead server
+			e.interrupt()
+		}
+		e.current, e.err = false, r.err
+		return e, r.err
+	case outdated && e.current:
+		return e, errBehind
+	case r.err == nil && e.current && e.hold == nil && r.meta.Generation == e.meta.Generation:
+		// Only the blocking query replaces a current result, so the results stay in order.
+		if r.meta.Index == e.meta.Index && r.meta.LastContact <= e.meta.LastContact+rpc.MaxLag {
+			e.confirmed = time.Now().Add(min(0, e.meta.LastContact-r.meta.LastContact))
+		}
+		return nil, nil
+	}
+	switch held, err := c.absorb(ctx, e, r); {
+	case e.removed && !held:
+		return nil, r.err
+	case err != nil:
+		return e, err
+	case held:
+		return e, errHeld
+	}
+	return nil, nil
+}
+
+// isOutage reports whether an error concerns the servers and not the request.
+func isOutage(err error) bool { return rpc.TryElsewhere(err) || err == errUnsure }
+
+// answerLocally serves a stale read from an entry that has held instances or whose servers are failing. A
+// blocking query waits for a change until end.
+func (c *Copies) answerLocally(ctx context.Context, e *entry, o mvcc.ReadOptions, end time.Time) (answer, error) {
+	if e.suspect || e.hold == nil && e.err == nil {
+		return answer{}, errAskServers
+	}
+	wait := time.Until(end)
+	if e.hold != nil { // a release between two requests may leave the index unchanged
+		wait = min(wait, heldWait)
+	}
+	before, limit, waiting := e.served().meta, time.After(wait), o.Index > 0
+	for {
+		a, err := e.served(), error(nil)
+		if e.err != nil {
+			a, err = c.fallback(e, o.MaxStale, false)
+		}
+		switch {
+		case err != nil, e.suspect:
+			return answer{}, errAskServers
+		case !waiting, e.hold == nil && e.err == nil, a.meta.Held != before.Held, a.meta.Index > o.Index, a.meta.Held > 0 && a.meta.Index != o.Index:
+			return a, nil
+		}
+		if waiting = c.awaitRefresh(ctx, e, limit); ctx.Err() != nil {
+			return answer{}, ctx.Err()
+		}
+	}
+}
+
+// fallback returns the result of an entry that no server confirms.
+func (c *Copies) fallback(e *entry, bound time.Duration, followed bool) (answer, error) {
+	if err := c.checkCopy(e, bound, followed); err == errAskServers {
+		return answer{}, e.err
+	} else if err != nil {
+		return answer{}, err
+	}
+	a := e.served()
+	a.meta.Mode, a.meta.LastContact, a.meta.KnownLeader, a.meta.Cached = mvcc.Stale, e.age(), false, true
+	return a, nil
+}
+
+// checkCopy returns nil if a result may be served without a server. The down policy does not apply to
+// one that [Copies.Read] has followed until the outage.
+func (c *Copies) checkCopy(e *entry, bound time.Duration, followed bool) error {
+	switch age := e.age(); {
+	case e.removed, e.value == nil, e.suspect, e.loaded && age > c.maxAge, c.maxAge > 0 && findsNone(e.served().value):
+		return errAskServers
+	case bound > 0 && age > bound:
+		return &mvcc.Error{Code: mvcc.NoLeader, Text: "no server can be reached, and the cached result is " + age.Round(time.Second).String() + " old"}
+	}
+	return c.checkOwner(e, followed)
+}
+
+// isVolatile reports whether a result can change without waking a blocking query. It is served
+// from the cache only if the servers fail.
+func isVolatile(value any) bool {
+	found, _ := value.(*prepared.Found)
+	return found != nil && found.Volatile
+}

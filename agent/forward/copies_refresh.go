@@ -1,0 +1,251 @@
+package forward
+
+import (
+	"context"
+	"math/rand/v2"
+	"reflect"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// outcome is a server's response. A denial has metadata too.
+type outcome struct {
+	answer
+	err error
+}
+
+var errBehind = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader: the server that responds has older data than this agent"}
+
+// maintain keeps an entry up to date until it is removed. The other methods in this file require the lock.
+func (c *Copies) maintain(e *entry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for !e.removed && c.ctx.Err() == nil {
+		if c.expired(e) {
+			c.count.Forgotten.Add(1)
+			break
+		}
+		ctx, cancel := context.WithCancel(c.ctx)
+		if e.interrupt = cancel; c.follows(e) {
+			c.follow(ctx, e)
+		} else {
+			c.rest(ctx, e)
+		}
+		cancel()
+	}
+	c.remove(e, errEvicted)
+}
+
+// follows reports whether an entry needs a blocking query.
+func (c *Copies) follows(e *entry) bool {
+	return e.value == nil || e.hold != nil || e.suspect || time.Since(e.wanted) <= followFor || e.vouches() && c.maxAge > 0
+}
+
+// rest waits until an idle entry is due, and revalidates it.
+func (c *Copies) rest(ctx context.Context, e *entry) {
+	e.current, e.followed, e.resting = false, false, true
+	due := c.sleep(ctx, revalidateInterval-rand.N(revalidateInterval/10))
+	if e.resting = false; due && !e.removed && !c.expired(e) && time.Since(e.confirmed) > revalidateInterval/2 {
+		_ = c.refresh(ctx, e, e.options())
+	}
+}
+
+// follow waits for one change of an entry. One that is not current is confirmed at once.
+func (c *Copies) follow(ctx context.Context, e *entry) {
+	o := e.options()
+	if e.value != nil && !e.loaded && !e.suspect {
+		o.Index = e.meta.Index // the subscription then serves the read
+	}
+	if e.current {
+		o.Wait = c.waitFor(e)
+	}
+	switch err := c.refresh(ctx, e, o); {
+	case e.removed, ctx.Err() != nil:
+	case err == nil:
+		e.current, e.followed = true, true
+	case err == errUnknownToken && e != e.owner.grants: // the entry of its permissions notices a change
+		c.sleep(ctx, c.scaled(unknownTokenRetry))
+	default:
+		c.sleep(ctx, c.scaled(followRetry))
+	}
+}
+
+func (e *entry) options() mvcc.ReadOptions {
+	return mvcc.ReadOptions{Token: e.key.token, Datacenter: e.key.datacenter, Mode: mvcc.Stale}
+}
+
+// waitFor returns the wait time of an entry's blocking query. If its age is bounded, the server has to
+// confirm it that often.
+func (c *Copies) waitFor(e *entry) time.Duration {
+	wait, volatile := followWait, isVolatile(e.value)
+	if volatile || isNothing(e.value) {
+		wait = followNothing
+	}
+	if e.bound > 0 {
+		wait = min(wait, max(e.bound/2, followLeast))
+	}
+	if _, subscribed := c.from.(WhileReachable); subscribed && e.key.datacenter == "" && !volatile {
+		wait -= time.Since(c.began) % wait // the waits end together, so that one request confirms them
+	}
+	if e.meta.LastContact > rpc.MaxLag { // the end of the lag wakes no query, and the ACL down policy depends on it
+		wait = min(wait, followLagging)
+	}
+	return wait
+}
+
+// refresh reads an entry from the servers.
+func (c *Copies) refresh(ctx context.Context, e *entry, o mvcc.ReadOptions) error {
+	r := c.ask(ctx, c.from, o, e.q)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if r.err == nil {
+		c.count.Fetched.Add(1)
+	} else {
+		c.count.Failed.Add(1)
+	}
+	_, err := c.absorb(ctx, e, r)
+	return err
+}
+
+// ask releases the lock during a read.
+func (c *Copies) ask(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (r outcome) {
+	c.mu.Unlock()
+	r.value, r.meta, r.err = from.Read(ctx, o, q)
+	c.mu.Lock()
+	if !mvcc.IsRemote(o.Datacenter, c.config.Datacenter) {
+		c.noteGeneration(r.meta)
+	}
+	return r
+}
+
+// sleep releases the lock for a time, and reports whether ctx has lasted.
+func (c *Copies) sleep(ctx context.Context, d time.Duration) bool {
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	return backoff.Sleep(ctx, d)
+}
+
+// scaled lengthens an interval in a large cluster.
+func (c *Copies) scaled(d time.Duration) time.Duration {
+	if from, ok := c.from.(WhileReachable); ok {
+		return from.Servers.scaled(d)
+	}
+	return d
+}
+
+// absorb updates an entry with a response, and returns why it could not. It reports whether the
+// response may lack instances that are or were held. It can release the lock.
+func (c *Copies) absorb(ctx context.Context, e *entry, r outcome) (held bool, err error) {
+	var known verdicts
+	if r.err == nil && !e.removed && e.value != nil && !e.newerThan(r.meta) {
+		if candidates := c.endangered(e, r.answer); len(candidates) > 0 {
+			held, known = true, c.verdictsOn(ctx, mvcc.ReadOptions{Token: e.key.token}, candidates).verdicts
+		}
+		if len(known) > 0 || r.meta.Mode == mvcc.Stale && e.mayLackReleased(r.meta) {
+			held, r = true, c.askLeader(ctx, e)
+		}
+	}
+	err = c.update(e, r, known)
+	return held || e.hold != nil, err
+}
+
+// askLeader returns a result that is newer than every response so far.
+func (c *Copies) askLeader(ctx context.Context, e *entry) outcome {
+	return c.ask(ctx, c.from, mvcc.ReadOptions{Token: e.key.token}, e.q)
+}
+
+// update is absorb for a response that is not older than the verdicts.
+func (c *Copies) update(e *entry, r outcome, known verdicts) error {
+	defer e.notify()
+	switch {
+	case e.removed:
+		return e.err
+	case r.err == nil && e.value == nil && c.unreliable(e.q, r.answer) && e.key.datacenter == "":
+		r.err = errHeld
+	case r.err == nil && e.newerThan(r.meta):
+		r.err = errBehind
+	case r.err == nil:
+		c.store(e, r.answer, known)
+		return nil
+	}
+	switch {
+	case mvcc.CodeOf(r.err) == mvcc.Denied && c.holdForToken(e, r.meta):
+		r.err = errUnknownToken
+	case mvcc.CodeOf(r.err) == mvcc.Denied:
+		c.revoke(e, r.err)
+	case e.value == nil, isFinal(r.err):
+		c.remove(e, r.err)
+	}
+	if e.current {
+		e.interrupt() // this may not be its goroutine
+	}
+	e.current, e.err = false, r.err
+	return r.err
+}
+
+// store replaces the result of an entry.
+func (c *Copies) store(e *entry, a answer, known verdicts) {
+	before, previous, wasHeld := e.served(), e.answer, e.hold != nil
+	if !a.meta.Generation.Known { // a server of an earlier release
+		a.meta.Generation = previous.meta.Generation
+	}
+	if c.lostSince(e, a.meta) {
+		c.beginHold(e)
+	}
+	if a.meta.Generation != previous.meta.Generation && e.current {
+		e.interrupt() // its blocking query has an index of the previous generation
+	}
+	unsaved := e.suspect
+	e.answer, e.confirmed, e.err, e.loaded, e.suspect = a, time.Now(), nil, false, false
+	if e.hold != nil {
+		c.reviseHold(e, known)
+	}
+	c.noteAccepted(e, previous)
+	if previous.value != nil && !wasHeld && e.hold == nil && !unsaved && a.meta.Index == previous.meta.Index && a.meta.Line == previous.meta.Line &&
+		a.meta.Generation == previous.meta.Generation {
+		return
+	}
+	after := e.served()
+	switch {
+	case before.value == nil && isNothing(after.value):
+	case after.meta.Filtered && !before.meta.Filtered && before.value != nil:
+		c.file.saveNow()
+	case c.file.isClean() && (unsaved || a.meta.Generation != previous.meta.Generation || !reflect.DeepEqual(before.value, after.value)):
+		c.file.saveSoon()
+	}
+	c.resize(e, state.AnswerSize(after.value))
+}
+
+// newerThan reports whether a response comes from a server that lost its leader before the entry's result
+// was current.
+func (e *entry) newerThan(meta mvcc.Meta) bool {
+	if e.value == nil || meta.Mode != mvcc.Stale {
+		return false
+	}
+	if differ(meta.Generation, e.meta.Generation) {
+		return !meta.KnownLeader
+	}
+	return meta.Index < e.meta.Index && meta.LastContact > max(e.age(), rpc.MaxLag)
+}
+
+// isFinal reports whether an error invalidates the cached result.
+func isFinal(err error) bool {
+	code := mvcc.CodeOf(err)
+	return code == mvcc.Denied || code == mvcc.NoPath
+}
+
+// isNothing reports whether a result is empty. Any client can ask for names that do not exist.
+func isNothing(value any) bool {
+	switch v := reflect.ValueOf(value); v.Kind() {
+	case reflect.Slice:
+		return v.Len() == 0
+	case reflect.Pointer:
+		return v.IsNil()
+	}
+	return value == nil
+}

@@ -1,0 +1,150 @@
+package forward
+
+import (
+	"crypto/sha256"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// ownerKey identifies a token. The file has only its hash, so a loaded entry is neither served nor
+// refreshed until a caller presents the secret.
+type ownerKey struct {
+	token  string
+	hashed bool
+}
+
+func (k ownerKey) hash() ownerKey {
+	if k.hashed {
+		return k
+	}
+	sum := sha256.Sum256([]byte(k.token))
+	return ownerKey{string(sum[:]), true}
+}
+
+// owner holds the entries of one token.
+type owner struct {
+	entries map[*entry]struct{}
+	// grants is the entry with the token's permissions, or nil. It is followed as long as there are others,
+	// so that a revocation also reaches the idle ones.
+	grants *entry
+	// accepted is the last generation that has accepted the token.
+	accepted mvcc.Generation
+	// watching is set while [Copies.watchHolds] runs.
+	watching bool
+}
+
+// vouches reports whether other entries depend on this one for their token's permissions.
+func (e *entry) vouches() bool { return e == e.owner.grants && len(e.owner.entries) > 1 }
+
+// The following methods require the lock.
+
+// claim activates the loaded entries of a token, and reports whether there were any.
+func (c *Copies) claim(token string) bool {
+	key := ownerKey{token: token}
+	if c.file == nil || c.owners[key] != nil || c.ctx.Err() != nil {
+		return false
+	}
+	o := c.owners[key.hash()]
+	if o == nil {
+		return false
+	}
+	key.token = strings.Clone(token)
+	delete(c.owners, key.hash())
+	c.owners[key] = o
+	for e := range o.entries {
+		delete(c.kept, e.key)
+		e.key.ownerKey = key
+		c.kept[e.key] = e
+		go c.maintain(e)
+	}
+	return true
+}
+
+// checkOwner returns nil if an entry's token may still use it while no server resolves the token.
+func (c *Copies) checkOwner(e *entry, followed bool) error {
+	grants := e.owner.grants
+	if !c.config.ACLs || e == grants { // package access applies the same rules to the permissions
+		return nil
+	}
+	var granted *acl.Granted
+	if grants != nil {
+		granted, _ = grants.value.(*acl.Granted)
+	}
+	switch {
+	case granted != nil && granted.ExpiresAt != 0 && c.config.Now().UnixNano() >= granted.ExpiresAt:
+		return &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
+	case followed:
+	case granted == nil, grants.suspect, c.config.TokenTTL > 0 && min(grants.age(), e.age()) > c.config.TokenTTL:
+		return errAskServers
+	}
+	return nil
+}
+
+// noteAccepted records that a server has returned a result for an entry, in place of previous.
+func (c *Copies) noteAccepted(e *entry, previous answer) {
+	o := e.owner
+	if e.key.datacenter == "" && o.accepted != e.meta.Generation {
+		o.accepted = e.meta.Generation
+		for other := range o.entries {
+			if other.err == errUnknownToken {
+				other.interrupt()
+			}
+		}
+	}
+	switch {
+	case o.grants == nil && c.config.ACLs && c.maxAge > 0 && !isNothing(e.value):
+		q := new(acl.GrantsQuery)
+		c.create(copyKey{query: queryKey(q), ownerKey: e.key.ownerKey}, q)
+	case o.grants == e && previous.value != nil && !differ(previous.meta.Generation, e.meta.Generation) && !reflect.DeepEqual(previous.value, e.value):
+		c.narrow(o, previous.value.(*acl.Granted), e.value.(*acl.Granted))
+	}
+}
+
+// narrow applies a change of a token's permissions. Its results are not served or saved again until a
+// server has confirmed them, and it loses the held instances that it may no longer read.
+func (c *Copies) narrow(o *owner, before, after *acl.Granted) {
+	had, errBefore := before.Asker()
+	has, errAfter := after.Asker()
+	lost := func(r acl.Resource, name string) bool {
+		return errBefore != nil || errAfter != nil || had.Check(r, name, acl.Read) == nil && has.Check(r, name, acl.Read) != nil
+	}
+	for e := range o.entries {
+		if e == o.grants {
+			continue
+		}
+		e.distrust()
+		if e.hold != nil {
+			e.hold.items = slices.DeleteFunc(e.hold.items, func(i heldItem) bool {
+				return lost(acl.Node, i.target.Node) || lost(acl.Service, i.target.Service)
+			})
+			c.publishHold(e)
+		}
+	}
+	c.file.saveNow()
+}
+
+// distrust makes an entry wait for a server.
+func (e *entry) distrust() {
+	e.current, e.suspect, e.err = false, true, nil
+	e.interrupt()
+}
+
+// revoke removes a denied entry. Only the denial of its permissions shows that a token is invalid: a
+// prepared query, for example, can be denied because of its own token.
+func (c *Copies) revoke(e *entry, denial error) {
+	o, saved := e.owner, e.value != nil || e.vouches()
+	if e == o.grants {
+		for other := range o.entries {
+			c.remove(other, denial)
+		}
+	} else if c.remove(e, denial); saved && o.grants != nil {
+		o.grants.distrust()
+	}
+	if saved {
+		c.file.saveNow()
+	}
+}

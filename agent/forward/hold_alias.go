@@ -1,0 +1,37 @@
+package forward
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// ReadAliasTarget reads the services or checks that an alias check follows. It fails with code
+// [mvcc.Incomplete] while the result may stem from a loss of data, so that the check keeps its status.
+func (c *Copies) ReadAliasTarget(ctx context.Context, from Reader, o mvcc.ReadOptions, q any, target health.HeldTarget) (any, mvcc.Meta, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := c.ask(ctx, from, o, q)
+	switch since := time.Since(c.lostAt); {
+	case since >= holdLimit:
+	case mvcc.CodeOf(r.err) == mvcc.Denied:
+		if owner := c.owners[ownerKey{token: o.Token}]; owner == nil || owner.accepted != r.meta.Generation {
+			r.err = errUnknownToken
+		}
+	case r.err != nil, since >= settleTime && !lacksInstances(r.value):
+	case len(c.verdictsOn(ctx, mvcc.ReadOptions{Token: o.Token}, []heldItem{{target: target}}).verdicts) > 0:
+		r = c.ask(ctx, from, mvcc.ReadOptions{Token: o.Token}, q) // the first result may precede the verdict
+	case c.config.GoneNodes == nil || !slices.Contains(c.config.GoneNodes(), target.Node):
+		r = outcome{err: errHeld}
+	}
+	return r.value, r.meta, r.err
+}
+
+func lacksInstances(value any) bool {
+	detail, ok := value.(*catalog.NodeDetail)
+	return ok && (detail == nil || len(detail.Services) == 0)
+}

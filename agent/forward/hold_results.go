@@ -1,0 +1,124 @@
+package forward
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/prepared"
+)
+
+// entriesOf returns the parts of a discovery result in a common form. A node has no Service, and the name
+// of a service has no Node.
+func entriesOf(value any) (entries []health.Entry) {
+	if isNothing(value) {
+		return nil
+	}
+	switch v := value.(type) {
+	case []health.Entry:
+		return v
+	case *prepared.Found:
+		if v.Datacenter == "" { // a failover is the result of having no instances here
+			return v.Entries
+		}
+	case []*catalog.Instance:
+		for _, i := range v {
+			entries = append(entries, health.Entry{Node: i.Node, Service: i.Service})
+		}
+	case catalog.ServiceTags:
+		for _, s := range v {
+			entries = append(entries, health.Entry{Service: &catalog.Service{Name: s.Name, Tags: s.Tags}})
+		}
+	case *catalog.Node:
+		return []health.Entry{{Node: v}}
+	case *catalog.AddressOwner:
+		return []health.Entry{{Node: v.Node, Service: v.Service}}
+	}
+	return entries
+}
+
+// merge returns a result with held items added, or in place of its entries for them. origin is the
+// result that they came from.
+func merge(value, origin any, items []heldItem) any {
+	var entries []health.Entry
+	for _, i := range items {
+		entries = append(entries, i.Entry)
+	}
+	entries = append(entries, entriesOf(value)...)
+	slices.SortStableFunc(entries, func(a, b health.Entry) int {
+		x, y := targetOf(a), targetOf(b)
+		return cmp.Or(cmp.Compare(x.Node, y.Node), cmp.Compare(x.ID, y.ID), cmp.Compare(x.Service, y.Service))
+	})
+	entries = slices.CompactFunc(entries, func(a, b health.Entry) bool { return targetOf(a) == targetOf(b) })
+	switch v := origin.(type) {
+	case []health.Entry:
+		return entries
+	case *prepared.Found:
+		found := *v
+		found.Entries, found.Distances = entries, nil
+		return &found
+	case []*catalog.Instance:
+		instances := make([]*catalog.Instance, len(entries))
+		for i, e := range entries {
+			instances[i] = &catalog.Instance{Node: e.Node, Service: e.Service}
+		}
+		return instances
+	case catalog.ServiceTags:
+		services := make(catalog.ServiceTags, len(entries))
+		for i, e := range entries {
+			services[i] = catalog.NamedTags{Name: e.Service.Name, Tags: e.Service.Tags}
+		}
+		return services
+	}
+	if isNothing(value) { // a single node or instance
+		return origin
+	}
+	return value
+}
+
+func targetOf(e health.Entry) (t health.HeldTarget) {
+	if e.Node != nil {
+		t.Node = e.Node.Name
+	}
+	if e.Service != nil {
+		t.ID, t.Service = e.Service.ID, e.Service.Name
+	}
+	return t
+}
+
+// isAvailable reports whether a result sends traffic to one of its entries. Only the result of a service
+// query includes others.
+func isAvailable(value any, e *health.Entry) bool {
+	_, unfiltered := value.([]health.Entry)
+	return !unfiltered || healthy(e)
+}
+
+// availableIn returns the available entries of a result.
+func availableIn(value any) (items []heldItem) {
+	for _, e := range entriesOf(value) {
+		if isAvailable(value, &e) {
+			items = append(items, heldItem{Entry: e, target: targetOf(e)})
+		}
+	}
+	return items
+}
+
+// availabilityIn maps the entries of a result to whether they are available.
+func availabilityIn(value any) map[health.HeldTarget]bool {
+	listed := map[health.HeldTarget]bool{}
+	for _, e := range entriesOf(value) {
+		listed[targetOf(e)] = isAvailable(value, &e)
+	}
+	return listed
+}
+
+// isLostQuery reports whether a result says that its prepared query does not exist.
+func isLostQuery(value any) bool {
+	found, ok := value.(*prepared.Found)
+	return ok && found == nil
+}
+
+// without returns the empty result of the same type.
+func without(value any) any { return reflect.Zero(reflect.TypeOf(value)).Interface() }
