@@ -58,9 +58,11 @@ func (c *Copies) lookUp(ctx context.Context, key copyKey, q any, bound time.Dura
 		if c.checkCopy(e, bound, false) == nil {
 			slow = time.After(fallbackDelay)
 		}
-		if !c.awaitRefresh(ctx, e, slow) && ctx.Err() != nil {
+		switch {
+		case c.awaitRefresh(ctx, e, slow):
+		case ctx.Err() != nil:
 			return answer{}, true, ctx.Err()
-		} else if slow != nil && !e.current && e.err == nil {
+		case !e.current && e.err == nil:
 			e.err = errSlow
 		}
 	}
@@ -146,14 +148,19 @@ func (c *Copies) discover(ctx context.Context, from Reader, o mvcc.ReadOptions, 
 	switch {
 	case e == nil:
 		return r.answer, err
-	case o.Mode != mvcc.Stale:
+	case o.Mode != mvcc.Stale && e.err != nil:
+		return answer{}, e.err
+	case o.Mode != mvcc.Stale && e.hold != nil:
 		return answer{}, errHeld
+	case o.Mode != mvcc.Stale: // the hold has ended since the response
+		r = c.ask(ctx, from, mvcc.ReadOptions{Token: o.Token}, q)
+		return r.answer, r.err
 	}
 	a, localErr := c.answerLocally(ctx, e, o, end)
 	switch {
 	case localErr != errAskServers:
 		return a, localErr
-	case e.current && !(o.MaxStale > 0 && e.age() > o.MaxStale): // it is newer than the response
+	case e.err == nil && !e.suspect && !(o.MaxStale > 0 && e.age() > o.MaxStale): // it is newer than the response
 		return e.served(), nil
 	}
 	return answer{}, err
@@ -175,7 +182,7 @@ func (c *Copies) observe(ctx context.Context, key copyKey, q any, mode mvcc.Mode
 		}
 	}
 	e.use(mode)
-	switch outdated := r.err == nil && mode == mvcc.Stale && (e.newerThan(r.meta) || e.mayLackReleased(r.meta)); {
+	switch outdated := r.err == nil && (e.newerThan(r.meta) || e.mayLackReleased(r.meta)); {
 	case r.err != nil && !isFinal(r.err):
 		if mode != mvcc.Stale || !isOutage(r.err) {
 			return nil, r.err

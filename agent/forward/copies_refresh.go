@@ -141,22 +141,30 @@ func (c *Copies) scaled(d time.Duration) time.Duration {
 // absorb updates an entry with a response, and returns why it could not. It reports whether the
 // response may lack instances that are or were held. It can release the lock.
 func (c *Copies) absorb(ctx context.Context, e *entry, r outcome) (held bool, err error) {
-	var known verdicts
 	if r.err == nil && !e.removed && e.value != nil && !e.newerThan(r.meta) {
+		var known verdicts
 		if candidates := c.endangered(e, r.answer); len(candidates) > 0 {
 			held, known = true, c.verdictsOn(ctx, mvcc.ReadOptions{Token: e.key.token}, candidates).verdicts
 		}
-		if len(known) > 0 || r.meta.Mode == mvcc.Stale && e.mayLackReleased(r.meta) {
-			held, r = true, c.askLeader(ctx, e)
+		if len(known) > 0 || e.mayLackReleased(r.meta) {
+			return true, c.updateFromLeader(ctx, e, known)
 		}
 	}
-	err = c.update(e, r, known)
+	err = c.update(e, r, nil)
 	return held || e.hold != nil, err
 }
 
-// askLeader returns a result that is newer than every response so far.
-func (c *Copies) askLeader(ctx context.Context, e *entry) outcome {
-	return c.ask(ctx, c.from, mvcc.ReadOptions{Token: e.key.token}, e.q)
+// updateFromLeader updates an entry with a result that is newer than all responses and verdicts so far.
+func (c *Copies) updateFromLeader(ctx context.Context, e *entry, known verdicts) error {
+	before := e.meta
+	switch r := c.ask(ctx, c.from, mvcc.ReadOptions{Token: e.key.token}, e.q); {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case r.err == nil && e.meta != before && e.mayLackReleased(r.meta): // a newer one has arrived meanwhile
+		return e.err
+	default:
+		return c.update(e, r, known)
+	}
 }
 
 // update is absorb for a response that is not older than the verdicts.
@@ -197,8 +205,8 @@ func (c *Copies) store(e *entry, a answer, known verdicts) {
 	if c.lostSince(e, a.meta) {
 		c.beginHold(e)
 	}
-	if a.meta.Generation != previous.meta.Generation && e.current {
-		e.interrupt() // its blocking query has an index of the previous generation
+	if e.current && (a.meta.Generation != previous.meta.Generation || a.meta.Index < previous.meta.Index) {
+		e.interrupt() // its blocking query has the previous index
 	}
 	unsaved := e.suspect
 	e.answer, e.confirmed, e.err, e.loaded, e.suspect = a, time.Now(), nil, false, false

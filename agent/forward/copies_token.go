@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -104,23 +105,24 @@ func (c *Copies) noteAccepted(e *entry, previous answer) {
 	}
 }
 
-// narrow applies a change of a token's permissions. Its results are not served or saved again until a
-// server has confirmed them, and it loses the held instances that it may no longer read.
+// narrow applies a change of a token's permissions. A result with instances that it may no longer read is
+// not served or saved until a server has replaced it, and such instances are no longer held.
 func (c *Copies) narrow(o *owner, before, after *acl.Granted) {
 	had, errBefore := before.Asker()
 	has, errAfter := after.Asker()
 	lost := func(r acl.Resource, name string) bool {
 		return errBefore != nil || errAfter != nil || had.Check(r, name, acl.Read) == nil && has.Check(r, name, acl.Read) != nil
 	}
+	hidden := func(e health.Entry) bool {
+		return e.Node != nil && lost(acl.Node, e.Node.Name) || e.Service != nil && lost(acl.Service, e.Service.Name)
+	}
 	for e := range o.entries {
-		if e == o.grants {
+		// The permissions in another datacenter can differ from these.
+		if e.key.datacenter == "" && !isVolatile(e.value) && !slices.ContainsFunc(entriesOf(e.served().value), hidden) {
 			continue
 		}
-		e.distrust()
-		if e.hold != nil {
-			e.hold.items = slices.DeleteFunc(e.hold.items, func(i heldItem) bool {
-				return lost(acl.Node, i.target.Node) || lost(acl.Service, i.target.Service)
-			})
+		if e.distrust(); e.hold != nil {
+			e.hold.items = slices.DeleteFunc(e.hold.items, func(i heldItem) bool { return hidden(i.Entry) })
 			c.publishHold(e)
 		}
 	}

@@ -223,11 +223,7 @@ func (c *Copies) watchHolds(o *owner, token string) {
 		}
 		reply := c.verdictsOn(c.ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale, Index: index, Wait: c.scaled(verdictWait)}, items)
 		for _, e := range o.decidedBy(reply.verdicts) {
-			// A result that has arrived meanwhile may be newer. The next round then tries again.
-			index := e.meta.Index
-			if r := c.askLeader(c.ctx, e); r.err == nil && (e.meta.Index == index || !e.mayLackReleased(r.meta)) {
-				_ = c.update(e, r, reply.verdicts)
-			}
+			_ = c.updateFromLeader(c.ctx, e, reply.verdicts) // the next round tries again
 		}
 		pause := verdictPause
 		if index = reply.index; index == 0 {
