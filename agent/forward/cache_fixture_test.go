@@ -1,0 +1,201 @@
+package forward
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+const secret = "the-secret-token"
+
+var (
+	staleRead   = mvcc.ReadOptions{Token: secret, Mode: mvcc.Stale}
+	defaultRead = mvcc.ReadOptions{Token: secret}
+	web         = &health.ServiceQuery{Service: "web"}
+	errDown     = &mvcc.Error{Code: mvcc.NoLeader, Text: "down"}
+	errNoToken  = &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
+)
+
+// cacheFixture is a discovery cache with ACLs, and its servers.
+type cacheFixture struct {
+	t      *testing.T
+	cache  *Copies
+	config CacheConfig
+	stop   func()
+
+	mu      sync.Mutex
+	changed chan struct{}
+	reads   int // of services
+	meta    mvcc.Meta
+	// instances lists the nodes that run each service whose name starts with "web". A trailing "!" means critical.
+	instances string
+	verdicts  map[string]health.Verdict // by node
+	gone      []string
+	granted   acl.Granted
+	err       error
+	hung      bool
+}
+
+func withCache(t *testing.T, test func(*cacheFixture)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		f := &cacheFixture{
+			t: t, changed: make(chan struct{}), instances: "a b", granted: acl.Granted{Accessor: "x", Open: true}, verdicts: map[string]health.Verdict{},
+			meta: mvcc.Meta{Index: 100, KnownLeader: true, Generation: mvcc.Generation{Known: true, Cluster: 1}},
+		}
+		f.config = CacheConfig{
+			Dir: t.TempDir(), Datacenter: "dc1", MaxAge: 72 * time.Hour, ACLs: true, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+			GoneNodes: func() []string {
+				f.mu.Lock()
+				defer f.mu.Unlock()
+				return f.gone
+			},
+		}
+		f.start()
+		defer func() { f.stop() }()
+		test(f)
+	})
+}
+
+func (f *cacheFixture) start() {
+	ctx, cancel := context.WithCancel(f.t.Context())
+	f.cache = NewDiscoveryCache(ctx, f, new(CopyCounts), f.config)
+	f.stop = func() { cancel(); synctest.Wait() }
+}
+
+func (f *cacheFixture) crash()   { f.stop(); f.start() }
+func (f *cacheFixture) restart() { f.cache.Close(); f.crash() }
+
+// set changes the servers, and ends all blocking queries.
+func (f *cacheFixture) set(change func()) {
+	synctest.Wait()
+	f.mu.Lock()
+	f.meta.Index++
+	change()
+	close(f.changed)
+	f.changed = make(chan struct{})
+	f.mu.Unlock()
+	synctest.Wait()
+}
+
+func (f *cacheFixture) fail(err error)        { f.set(func() { f.err = err }) }
+func (f *cacheFixture) list(instances string) { f.set(func() { f.instances = instances }) }
+
+// wipe replaces the servers with a new cluster.
+func (f *cacheFixture) wipe(instances string, err error) {
+	f.set(func() {
+		f.meta.Generation.Cluster++
+		f.meta.Index, f.instances, f.err = 10, instances, err
+	})
+}
+
+func (f *cacheFixture) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if changed := f.changed; f.hung || f.err == nil && o.Index >= f.meta.Index {
+		if f.hung {
+			o.Wait = time.Hour
+		}
+		f.mu.Unlock()
+		select {
+		case <-changed:
+		case <-time.After(o.Wait):
+		case <-ctx.Done():
+		}
+		f.mu.Lock()
+	}
+	meta := f.meta
+	if meta.Mode = o.Mode; ctx.Err() != nil {
+		return nil, mvcc.Meta{}, ctx.Err()
+	} else if f.err != nil {
+		return nil, meta, f.err
+	}
+	switch q := q.(type) {
+	case *acl.GrantsQuery:
+		return new(f.granted), meta, nil
+	case *health.HeldQuery:
+		var list []health.Verdict
+		for _, target := range q.Targets {
+			list = append(list, f.verdicts[target.Node])
+		}
+		return list, meta, nil
+	case *health.ServiceQuery:
+		if f.reads++; !strings.HasPrefix(q.Service, "web") {
+			return []health.Entry{}, meta, nil
+		}
+		return entriesOn(f.instances), meta, nil
+	}
+	return (*catalog.NodeDetail)(nil), meta, nil
+}
+
+func entriesOn(instances string) (entries []health.Entry) {
+	for name := range strings.FieldsSeq(instances) {
+		node, critical := strings.CutSuffix(name, "!")
+		e := health.Entry{Node: &catalog.Node{Name: node}, Service: &catalog.Service{ID: "web", Name: "web", Weights: catalog.Weights{Passing: 1}}}
+		if critical {
+			e.Checks = []*health.Check{{Status: health.Critical}}
+		}
+		entries = append(entries, e)
+	}
+	return entries
+}
+
+// describe returns the nodes of the available instances, or the kind of error.
+func describe(value any, meta mvcc.Meta, err error) string {
+	if err != nil {
+		return map[mvcc.Code]string{mvcc.Denied: "denied", mvcc.Incomplete: "incomplete"}[mvcc.CodeOf(err)] + " error"
+	}
+	var words []string
+	for _, i := range availableIn(value) {
+		words = append(words, i.target.Node)
+	}
+	if meta.Held > 0 {
+		words = append(words, fmt.Sprintf("(%d held)", meta.Held))
+	} else if meta.Cached {
+		words = append(words, "(cached)")
+	}
+	return strings.Join(words, " ")
+}
+
+// wantThrough checks a read of the HTTP API, and wantDNS one of DNS.
+func (f *cacheFixture) wantThrough(o mvcc.ReadOptions, want string) {
+	f.t.Helper()
+	if got := strings.TrimSpace(describe(f.cache.ReadThrough(f.t.Context(), f, o, web))); got != want {
+		f.t.Errorf("a %v read got %q, want %q", o.Mode, got, want)
+	}
+	synctest.Wait()
+}
+
+func (f *cacheFixture) wantDNS(service, want string) {
+	f.t.Helper()
+	if got := strings.TrimSpace(describe(f.cache.Read(f.t.Context(), staleRead, &health.ServiceQuery{Service: service}))); got != want {
+		f.t.Errorf("DNS got %q for %s, want %q", got, service, want)
+	}
+	synctest.Wait()
+}
+
+// want checks both kinds of stale read.
+func (f *cacheFixture) want(want string) {
+	f.t.Helper()
+	f.wantThrough(staleRead, want)
+	f.wantDNS("web", want)
+}
+
+// takes checks the duration of a step.
+func (f *cacheFixture) takes(want time.Duration, step func()) {
+	f.t.Helper()
+	began := time.Now()
+	if step(); time.Since(began) != want {
+		f.t.Errorf("took %v, want %v", time.Since(began), want)
+	}
+}
