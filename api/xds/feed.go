@@ -140,6 +140,7 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 		return
 	}
 	o := mvcc.ReadOptions{Mode: mvcc.Stale}
+	var generation mvcc.Generation // of the published result
 	for previous := all.settings(); ctx.Err() == nil; {
 		query, done := all.interruptible(ctx, f)
 		settings := all.settings()
@@ -147,7 +148,7 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 			previous, o.Wait = settings, time.Millisecond
 		}
 		o.Token = cmp.Or(f.key.token, settings.DefaultToken)
-		entries, meta, err := all.read(query, o, q)
+		entries, meta, err := all.read(query, o, generation, q)
 		done()
 		switch {
 		case mvcc.CodeOf(err) == mvcc.Denied:
@@ -157,7 +158,7 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 			o.Wait = recheckWait
 			backoff.Sleep(ctx, retryDelay)
 		default:
-			o.Index, o.Wait = meta.Index, queryWait
+			o.Index, o.Wait, generation = meta.Index, queryWait, meta.Generation
 			found := endpointsOf(entries, settings.OnlyPassing, f.key.zone)
 			all.publish(f, &update{assignment: encodeAssignment(f.key.name, found), filtered: meta.Filtered})
 		}
@@ -166,11 +167,15 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 
 // read returns a result that is not older than the client's. Any server may lag, so the first
 // result, and one whose index has fallen, must be confirmed by the leader.
-func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, q *health.ServiceQuery) ([]health.Entry, mvcc.Meta, error) {
+func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, published mvcc.Generation, q *health.ServiceQuery) ([]health.Entry, mvcc.Meta, error) {
 	value, meta, err := all.store.Read(ctx, o, q)
 	entries, _ := value.([]health.Entry)
 	if err != nil || o.Index > 0 && meta.Index >= o.Index {
 		return entries, meta, err
+	}
+	// No leader can confirm these. Within a generation, a cached result with a lower index is just older.
+	if meta.Held > 0 || meta.Cached && (o.Index == 0 || meta.Generation != published) {
+		return entries, meta, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()

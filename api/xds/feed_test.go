@@ -50,6 +50,10 @@ func TestFeedPublishesOnlyChanges(t *testing.T) {
 			{"an outage", []result{outage}, false},
 			{"an older result of a lagging server", []result{empty, outage}, false},
 			{"a replaced cluster", []result{empty, empty}, true},
+			{"an older cached result", []result{{entries: one, meta: mvcc.Meta{Index: 1, Cached: true}}, outage}, false},
+			{"held instances", []result{{entries: one, meta: mvcc.Meta{Index: 1, Held: 1}}}, true},
+			{"their release", []result{empty}, true},
+			{"a cached result of another generation", []result{{entries: one, meta: mvcc.Meta{Index: 1, Cached: true, Generation: mvcc.Generation{Known: true}}}}, true},
 			{"a denial", []result{{err: &mvcc.Error{Code: mvcc.Denied}}}, true},
 		} {
 			for _, r := range step.results {
@@ -64,6 +68,19 @@ func TestFeedPublishesOnlyChanges(t *testing.T) {
 		}
 		if all.running.Wait(); len(all.byKey) > 0 {
 			t.Error("the denied feed remains")
+		}
+	})
+}
+
+func TestNewFeedPublishesCachedResultAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, wake := make(scriptedStore), make(chan struct{}, 1)
+		all := newFeeds(Config{Store: store, Settings: func() Settings { return Settings{} }})
+		f, _ := all.subscribe(feedKey{name: "web"}, wake)
+		defer all.unsubscribe(f, wake)
+		store <- result{entries: []health.Entry{entry("", 1, 1, "")}, meta: mvcc.Meta{Index: 5, Cached: true}}
+		if synctest.Wait(); len(wake) == 0 {
+			t.Error("the feed waits for the leader")
 		}
 	})
 }
