@@ -3,7 +3,6 @@ package api
 import (
 	"hash/maphash"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,17 +16,14 @@ type copyKind uint8
 const (
 	// copyNone endpoints pass ?cached over.
 	copyNone copyKind = iota
-	// copyFollowed endpoints answer from a copy that is kept up to date, so how old
-	// it may be is no question.
+	// copyFollowed endpoints report a hit whatever Cache-Control says, and cache other datacenters' results.
 	copyFollowed
 	// copySimple endpoints answer from a copy that may be refused for its age.
 	copySimple
 )
 
-// An agent that is a server answers from its own state, so the copy that ?cached
-// asks for is that state itself: it is always there, and never older than the
-// answer. What is left to keep is whether somebody asked the same before, which
-// clients read in X-Cache.
+// While the servers respond, ?cached returns their current result. X-Cache then only reports whether
+// the request is a repetition.
 
 // asked remembers what has been asked for with ?cached, and when last.
 type asked struct {
@@ -60,6 +56,7 @@ func (c *call) readCopied() (*copied, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.control = control
 	out := &copied{key: c.copyKey()}
 	out.hit = c.h.asked.before(out.key, time.Now())
 	if c.route.copies == copySimple && control.fresh {
@@ -71,12 +68,14 @@ func (c *call) readCopied() (*copied, error) {
 // setCopied tells where a successful answer came from.
 func (c *call) setCopied(from *copied) {
 	c.h.asked.last.Put(from.key, time.Now(), 0)
-	if !from.hit {
+	if !from.hit && !c.cached {
 		c.w.Header()["X-Cache"] = valueMiss
 		return
 	}
 	c.w.Header()["X-Cache"] = valueHit
-	c.w.Header()["Age"] = valueZero
+	if !c.cached {
+		c.w.Header()["Age"] = valueZero
+	}
 }
 
 // fetching are the parameters, beside the path, that decide what a copy is of.
@@ -94,28 +93,38 @@ func (c *call) copyKey() uint64 {
 	return maphash.String(c.h.asked.seed, strings.Join([]string{c.route.pattern, c.rest, shaping.Encode(), c.token()}, "\x00"))
 }
 
-// cacheControl is what the header Cache-Control asks for (RFC 9111, section 5.2.1),
-// as far as it matters here: an answer that was fetched for this request.
-type cacheControl struct{ fresh bool }
+// cacheControl holds the request directives of Cache-Control (RFC 9111, section 5.2.1, and RFC 5861).
+type cacheControl struct {
+	// fresh is set if the client wants a result that was fetched for this request.
+	fresh bool
+	// maxStale, unless it is zero, is the age up to which it accepts another one while the servers fail.
+	maxStale time.Duration
+}
 
-// readCacheControl reads the directives of the header and passes over those that
-// are of no concern. A copy is never older than no seconds, so only an age of none
-// refuses it.
-func readCacheControl(lines []string) (cacheControl, error) {
-	var out cacheControl
+// readCacheControl parses the header, and ignores unknown directives.
+func readCacheControl(lines []string) (out cacheControl, _ error) {
+	var maxAge, ifError time.Duration
+	bounded := false
 	for part := range strings.SplitSeq(strings.Join(lines, ","), ",") {
 		name, value, _ := strings.Cut(strings.TrimSpace(part), "=")
-		name = strings.ToLower(strings.TrimSpace(name))
-		switch {
-		case name == "must-revalidate":
+		switch name = strings.ToLower(strings.TrimSpace(name)); name {
+		case "must-revalidate":
 			out.fresh = true
-		case slices.Contains([]string{"max-age", "stale-if-error"}, name):
+		case "max-age", "stale-if-error":
 			seconds, err := strconv.ParseUint(strings.TrimSpace(value), 10, 31)
 			if err != nil {
 				return out, badRequest(textCacheControl)
 			}
-			out.fresh = out.fresh || name == "max-age" && seconds == 0
+			if bounded = true; name == "max-age" {
+				maxAge, out.fresh = time.Duration(seconds)*time.Second, out.fresh || seconds == 0
+			} else {
+				ifError = time.Duration(seconds) * time.Second
+			}
 		}
+	}
+	if out.maxStale = ifError; !out.fresh {
+		out.maxStale = max(maxAge, ifError)
+		out.fresh = bounded && out.maxStale == 0
 	}
 	return out, nil
 }

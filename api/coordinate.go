@@ -174,6 +174,9 @@ func sortedNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) strin
 	if from == "" {
 		return list
 	}
+	if c.cached && !c.isRemote() { // coordinates are not cached, and a read would wait for the servers
+		return originFirst(list, from, node)
+	}
 	o.Index, o.Wait = 0, 0
 	all, _, err := read[[]*catalog.Coordinate](c, o, &catalog.Coordinates{})
 	if err != nil {
@@ -195,4 +198,17 @@ func sortedNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) strin
 		return math.Inf(1)
 	}
 	return slices.SortedStableFunc(slices.Values(list), func(a, b T) int { return cmp.Compare(distance(a), distance(b)) })
+}
+
+// originFirst returns a copy of list that begins with the items on the node origin.
+func originFirst[T any](list []T, origin string, node func(T) string) []T {
+	var here, others []T
+	for _, item := range list {
+		if catalog.SameName(node(item), origin) {
+			here = append(here, item)
+		} else {
+			others = append(others, item)
+		}
+	}
+	return append(here, others...)
 }

@@ -56,23 +56,14 @@ func (c *call) nearAgent() string {
 
 // reader returns the source for a read with the given options.
 func (c *call) reader(o mvcc.ReadOptions) Reader {
-	cached := c.route.copies == copyFollowed && c.h.Config.UseCache && c.has("cached")
-	if cached && c.isRemote() && c.h.Remote != nil && !o.Past.Asked() {
+	switch {
+	case c.route.copies == copyNone || !c.h.Config.UseCache || !c.has("cached") || o.Past.Asked():
+	case !c.isRemote():
+		return fallbackReader{c.h.Store, c.control, &c.h.outage}
+	case c.route.copies == copyFollowed && c.h.Remote != nil:
 		return remoteCache{c}
 	}
-	if cached && o.Index > 0 {
-		return staleReader{c.h.Store}
-	}
 	return c.h.Store
-}
-
-// staleReader serves a blocking query with ?cached, which a client agent can then follow in its subscription.
-type staleReader struct{ Reader }
-
-// Read evaluates a query in stale mode.
-func (r staleReader) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	o.Mode = mvcc.Stale
-	return r.Reader.Read(ctx, o, q)
 }
 
 // remoteCache serves ?cached for another datacenter.

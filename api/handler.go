@@ -43,6 +43,7 @@ type Handler struct {
 	filling  atomic.Int64 // bytes held by all cacheFills
 	encoded  *cache.Cache[bodyKey, *body]
 	asked    asked
+	outage   leaderOutage
 	feeds    feeds
 	// draining ends when the agent wants waiting readers answered.
 	draining context.Context

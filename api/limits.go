@@ -71,6 +71,11 @@ const (
 	// is how many are, at about 50 bytes each.
 	copyUnused = 72 * time.Hour
 	maxAsked   = 8192
+	// fallbackDelay is how long ?cached waits for the leader before it accepts a stale result.
+	fallbackDelay = time.Second
+	// minOutage is how long ?cached then avoids the leader at least, because servers take seconds
+	// to notice that they have lost it.
+	minOutage = 5 * time.Second
 )
 
 // Limits of streams.

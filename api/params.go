@@ -30,6 +30,10 @@ type call struct {
 	index, length [1]string
 	// streams is whether the answer was sent bit by bit.
 	streams bool
+	// cached is set if no server has confirmed the result.
+	cached bool
+	// control is the Cache-Control header of a request with ?cached.
+	control cacheControl
 	// reserved is the memory of a large request body, or later of the response.
 	reserved *memory.Reservation
 	audit    *auditEntry

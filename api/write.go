@@ -85,7 +85,7 @@ func valueOf(m mvcc.Mode) []string {
 	}
 }
 
-// setContact sets the headers that describe the server's contact with the leader.
+// setContact sets the headers that say how current a result is.
 func (c *call) setContact(m mvcc.Meta) {
 	header := c.w.Header()
 	header["X-Consul-Knownleader"] = valueFalse
@@ -95,6 +95,12 @@ func (c *call) setContact(m mvcc.Meta) {
 	header["X-Consul-Lastcontact"] = valueZero
 	if behind := m.LastContact.Milliseconds(); behind != 0 {
 		header["X-Consul-Lastcontact"] = []string{strconv.FormatInt(behind, 10)}
+	}
+	if c.cached = m.Cached; m.Cached {
+		header["Age"] = []string{strconv.Itoa(int(m.LastContact.Seconds()))}
+	}
+	if m.Held > 0 {
+		header["X-Muster-Held"] = []string{strconv.Itoa(m.Held)}
 	}
 }
 
