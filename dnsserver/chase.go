@@ -1,9 +1,11 @@
 package dnsserver
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/miekg/dns"
 
@@ -15,6 +17,7 @@ import (
 // clients do not ask again. Other host names are asked for at other servers. If there
 // are none, clients have to resolve them themselves.
 func (q *query) chase(host string) []dns.RR {
+	q.chaseFailed = false
 	if q.server.zoneOf(host) == nil {
 		return q.chaseOutside(host)
 	}
@@ -24,7 +27,7 @@ func (q *query) chase(host string) []dns.RR {
 	}
 	found := q.chaseType(host, qtype)
 	isAsked := func(rr dns.RR) bool { return rr.Header().Rrtype == qtype }
-	if qtype == dns.TypeANY || len(q.aliases) > 0 || slices.ContainsFunc(found, isAsked) {
+	if qtype == dns.TypeANY || q.chaseFailed || len(q.aliases) > 0 || slices.ContainsFunc(found, isAsked) {
 		return found
 	}
 	return q.chaseType(host, dns.TypeANY)
@@ -48,9 +51,28 @@ func (q *query) chaseType(host string, qtype uint16) []dns.RR {
 		aliases:    append(q.aliases[:len(q.aliases):len(q.aliases)], q.name),
 		buffers:    new(buffers),
 	}
+	if q.stale != "" {
+		if q.staleChaseEnd.IsZero() {
+			q.staleChaseEnd = time.Now().Add(staleChaseTimeout)
+		}
+		var cancel context.CancelFunc
+		next.ctx, cancel = context.WithDeadline(q.ctx, q.staleChaseEnd)
+		defer cancel()
+	}
 	next.setQuestion(host, qtype)
 	next.resolve()
+	q.stale, q.chaseFailed = cmp.Or(q.stale, next.stale), next.reply.Rcode == dns.RcodeServerFailure
 	return q.appendChased(nil, next.reply.Answer)
+}
+
+// addChased completes an answer that is an alias. If the lookup of its target has failed, so does
+// the query: the alias alone would say that the target has no address.
+func (q *query) addChased(records []dns.RR) {
+	if q.chaseFailed && q.qtype != dns.TypeCNAME {
+		q.reply.Answer, q.reply.Rcode = nil, dns.RcodeServerFailure
+		return
+	}
+	q.reply.Answer = append(q.reply.Answer, records...)
 }
 
 // appendChased appends the aliases and addresses among records, once each, as far as the

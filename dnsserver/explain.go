@@ -98,7 +98,7 @@ func (s *Server) Explain(ctx context.Context, through func(own Lookup) Lookup, n
 	}
 	x.ask(ctx)
 	x.read()
-	if x.query.zone == nil && forwards && len(x.Answers) == 0 {
+	if x.query.zone == nil && forwards && x.Code == dns.RcodeToString[dns.RcodeNameError] {
 		x.Code, x.Replies, x.TTL = "", nil, ""
 		x.Text = "no node or service visible to the token has this address; the query is forwarded to the recursors"
 	}

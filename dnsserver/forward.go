@@ -27,6 +27,24 @@ func (q *query) forward() {
 		q.explain(dns.ExtendedErrorCodeNoReachableAuthority, err.Error())
 		return
 	}
+	q.relay(found)
+}
+
+// forwardOrFail answers a question whose lookup has failed. Other servers may know the name, but
+// cannot tell that the catalog lacks it.
+func (q *query) forwardOrFail(failure error) {
+	if q.forwards() {
+		found, err := q.settings.recursors.Ask(withoutDeadline(q.ctx), q.question(), q.transport == TCP)
+		if err == nil && found.Rcode() == dns.RcodeSuccess && len(found.Records()) > 0 {
+			q.relay(found)
+			return
+		}
+	}
+	q.fail(failure)
+}
+
+// relay answers with the reply of another server.
+func (q *query) relay(found recursor.Reply) {
 	if found.Stale() {
 		q.explain(dns.ExtendedErrorCodeStaleAnswer, "the recursors could not refresh the answer")
 	}

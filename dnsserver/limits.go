@@ -48,6 +48,9 @@ const (
 	// chaseTimeout limits how long other servers may take to resolve the target of an
 	// alias. Clients then still get the alias itself before they give up.
 	chaseTimeout = 3 * time.Second
+	// staleChaseTimeout limits how long a stale answer waits for all targets of aliases inside the zone.
+	// The discovery cache itself waits up to a second for a server.
+	staleChaseTimeout = 1500 * time.Millisecond
 	// maxLimitedClients is how many clients are counted in one second if their queries are
 	// limited: that takes up to 3 MB for each transport. If there are more, the others are
 	// over the limit, as most have a forged address then.

@@ -31,5 +31,13 @@ func read[R any](q *query, about any) (R, error) {
 	if meta.LastContact > staleContact && q.server.config.CountStale != nil {
 		q.server.config.CountStale()
 	}
+	switch {
+	case meta.Held > 0:
+		q.stale = "held"
+	case meta.Cached:
+		q.stale = "cached"
+	case meta.LastContact > staleContact:
+		q.stale = "no leader"
+	}
 	return value.(R), nil
 }

@@ -44,6 +44,6 @@ func (q *query) addNodeAddress(node *catalog.Node, ttl uint32) {
 	}
 	if p.host != "" {
 		q.addAnswer(aliasRecord(q.name, p.host, ttl))
-		q.reply.Answer = append(q.reply.Answer, q.chase(p.host)...)
+		q.addChased(q.chase(p.host))
 	}
 }

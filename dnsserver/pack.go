@@ -156,10 +156,25 @@ func (p *packer) data(rr dns.RR) bool {
 		p.uint32(rr.Minttl)
 		return true
 	case *dns.OPT:
-		return len(rr.Option) == 0
+		return p.options(rr.Option)
 	default:
 		return false
 	}
+}
+
+// options writes the options of an OPT record. It supports only extended errors (RFC 8914 §2).
+func (p *packer) options(options []dns.EDNS0) bool {
+	for _, o := range options {
+		e, ok := o.(*dns.EDNS0_EDE)
+		if !ok {
+			return false
+		}
+		p.uint16(dns.EDNS0EDE)
+		p.uint16(uint16(2 + len(e.ExtraText)))
+		p.uint16(e.InfoCode)
+		p.out = append(p.out, e.ExtraText...)
+	}
+	return true
 }
 
 // strings writes the strings of a TXT record.

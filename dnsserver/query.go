@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"strings"
+	"time"
 
 	"github.com/miekg/dns"
 )
@@ -37,6 +38,12 @@ type query struct {
 	maxSize   int
 	// cannotChase is set if other servers could not resolve a host name.
 	cannotChase bool
+	// stale is the text of the extended error Stale Answer, or empty. It is short, because it takes
+	// space from the records. staleChaseEnd is when a stale answer stops waiting for the targets of aliases.
+	stale         string
+	staleChaseEnd time.Time
+	// chaseFailed is set if the lookup of the last alias target inside our zones failed.
+	chaseFailed bool
 	// aliases are the names of the alias chain that led to this question.
 	aliases []string
 
@@ -178,7 +185,7 @@ func (q *query) nxdomain() {
 // noData completes a reply without answers: the name exists, but has no records of
 // this type (RFC 2308 §2.2).
 func (q *query) noData() {
-	if len(q.reply.Answer) == 0 {
+	if len(q.reply.Answer) == 0 && q.reply.Rcode == dns.RcodeSuccess {
 		q.addSOA()
 	}
 }

@@ -12,10 +12,11 @@ import (
 
 // answerReverse answers with the name of the node or service that has the address in
 // the question (RFC 1035 §3.5, RFC 3596 §2.5). Other servers are asked about addresses
-// that the catalog does not know. If there are none, such a name does not exist, nor does
-// one that cannot be looked up.
+// that the catalog does not know. If there are none, such a name does not exist.
 func (q *query) answerReverse() {
-	switch target := q.ownerOf(parseReverse(q.name)); {
+	switch target, err := q.ownerOf(parseReverse(q.name)); {
+	case err != nil:
+		q.forwardOrFail(err)
 	case target != "":
 		q.addAnswer(&dns.PTR{Hdr: header(q.name, dns.TypePTR, 0), Ptr: target})
 		if q.qtype == dns.TypeSOA {
@@ -29,22 +30,18 @@ func (q *query) answerReverse() {
 }
 
 // ownerOf returns the full name of the owner of an address, or nothing if there is none.
-func (q *query) ownerOf(ip netip.Addr) string {
+func (q *query) ownerOf(ip netip.Addr) (string, error) {
 	if !ip.IsValid() {
-		return ""
+		return "", nil
 	}
 	owner, err := read[*catalog.AddressOwner](q, &catalog.AddressQuery{Address: ip.String()})
-	if err != nil {
-		q.server.logFailure(q.name, err)
-		return ""
-	}
 	if owner == nil {
-		return ""
+		return "", err
 	}
 	if target := q.server.ownerName(owner); validName(target) {
-		return target
+		return target, nil
 	}
-	return ""
+	return "", nil
 }
 
 // ownerName returns the full name of the owner of an address, in the primary domain.

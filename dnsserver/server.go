@@ -221,6 +221,9 @@ func (s *Server) answer(ctx context.Context, request, reply *dns.Msg, transport 
 	if s.config.Failed != nil && (reply.Rcode == dns.RcodeNameError || reply.Rcode == dns.RcodeRefused && set.recursors == nil) {
 		s.config.Failed(question.Name, reply.Rcode == dns.RcodeRefused)
 	}
+	if q.stale != "" && reply.Rcode != dns.RcodeServerFailure {
+		q.explain(dns.ExtendedErrorCodeStaleAnswer, q.stale)
+	}
 	if q.echo != nil {
 		limit.size -= dns.Len(q.echo)
 	}

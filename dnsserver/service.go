@@ -95,7 +95,7 @@ func (q *query) addAlias(instances *picker, ttl uint32) {
 	e, _ := instances.next()
 	at, _ := q.instanceAddress(e, dns.TypeANY)
 	q.addAnswer(aliasRecord(q.name, at.host, ttl))
-	q.reply.Answer = append(q.reply.Answer, q.chaseService(at.host, ttl)...)
+	q.addChased(q.chaseService(at.host, ttl))
 }
 
 // addDrawnAddress answers with one instance and TTL 0, which resolvers can neither reorder nor cache. It skips a

@@ -169,9 +169,9 @@ func TestLookupErrors(t *testing.T) {
 			{ask: "web.service.consul", qtype: "A", rcode: dns.RcodeServerFailure},
 			{ask: "n.node.consul", qtype: "A", rcode: dns.RcodeServerFailure},
 			{ask: "consul", qtype: "SOA", answer: []string{soaLine}},
-			{ask: "consul", qtype: "NS"},
+			{ask: "consul", qtype: "NS", rcode: dns.RcodeServerFailure},
 			{ask: "0a000001.addr.consul", qtype: "A", answer: []string{"0a000001.addr.consul. 0 IN A 10.0.0.1"}},
-			nxdomain("1.0.0.10.in-addr.arpa", "PTR"),
+			{ask: "1.0.0.10.in-addr.arpa", qtype: "PTR", rcode: dns.RcodeServerFailure},
 		} {
 			c.check(t, s)
 		}

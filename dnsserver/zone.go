@@ -82,10 +82,14 @@ func (q *query) soa(domain string) dns.RR {
 }
 
 // answerSOA answers with the SOA record of the zone, and with its name servers in
-// the authority section.
+// the authority section. The record is useful even if their lookup fails.
 func (q *query) answerSOA() {
 	q.reply.Answer = append(q.reply.Answer, q.soa(q.zone.domain))
-	for _, n := range q.nameServers() {
+	servers, err := q.nameServers()
+	if err != nil {
+		q.server.logFailure(q.name, err)
+	}
+	for _, n := range servers {
 		q.reply.Ns = append(q.reply.Ns, n.record)
 		q.addExtra(n.glue)
 	}
@@ -93,7 +97,11 @@ func (q *query) answerSOA() {
 
 // answerNS answers with the name servers of the zone.
 func (q *query) answerNS() {
-	for _, n := range q.nameServers() {
+	servers, err := q.nameServers()
+	if err != nil {
+		q.fail(err)
+	}
+	for _, n := range servers {
 		q.reply.Answer = append(q.reply.Answer, n.record)
 		q.addExtra(n.glue)
 		q.endGlue()
@@ -103,13 +111,11 @@ func (q *query) answerNS() {
 // nameServer is an NS record with the address record of its target, if there is one.
 type nameServer struct{ record, glue dns.RR }
 
-// nameServers selects healthy servers at random. If the lookup fails, it returns
-// none, because the SOA record is useful without them.
-func (q *query) nameServers() []nameServer {
+// nameServers selects healthy servers at random.
+func (q *query) nameServers() ([]nameServer, error) {
 	entries, err := read[[]health.Entry](q, &health.ServiceQuery{Service: catalog.ServerService})
 	if err != nil {
-		q.server.logFailure(q.name, err)
-		return nil
+		return nil, err
 	}
 	instances := q.shuffle(&plan{candidates: listed(health.Distribute(entries, health.Caller{OnlyPassing: q.settings.OnlyPassing}))})
 	servers := make([]nameServer, 0, maxNameServers)
@@ -128,5 +134,5 @@ func (q *query) nameServers() []nameServer {
 		}
 		servers = append(servers, ns)
 	}
-	return servers
+	return servers, nil
 }
