@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -68,6 +69,11 @@ func (c ownCatalog) Register(ctx context.Context, o mvcc.WriteOptions, r *health
 // Deregister removes one.
 func (c ownCatalog) Deregister(ctx context.Context, o mvcc.WriteOptions, d *catalog.Deregister) error {
 	return c.write(ctx, o, d)
+}
+
+// RecordSync implements [local.SyncRecorder].
+func (c ownCatalog) RecordSync(ctx context.Context, o mvcc.WriteOptions, node string, read mvcc.Meta) error {
+	return c.write(ctx, o, &state.RecordSync{Node: node, Cluster: read.Generation.Cluster, Index: read.Index})
 }
 
 func (c ownCatalog) write(ctx context.Context, o mvcc.WriteOptions, cmd any) error {

@@ -83,16 +83,20 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 }
 
 // afterRecovery returns the command with which the first leader after a recovery advances all
-// numbers beyond those of the lost writes, or nil.
+// numbers beyond those of the lost writes, or nil. It also asks all agents to sync; their reads wait for that command.
 func afterRecovery(p *process, g *gossipLayer) []byte {
 	if !g.machine.View().Recovered() {
 		return nil
+	}
+	if err := g.cluster.TellReplaced(); err != nil {
+		p.part("leader").Warn("cannot notify agents of the recovery; lost registrations return with the next anti-entropy sync", "error", err)
 	}
 	if !g.versions.MayPropose(state.RestoreVersion) {
 		p.part("leader").Warn("fencing tokens, revisions and zxids may repeat after the recovery, until all servers are upgraded and a new leader is elected")
 		return nil
 	}
 	restore := &state.Restore{Etcd: serves(p.config, &p.config.Etcd.Protocol), ZooKeeper: serves(p.config, &p.config.ZooKeeper.Protocol)}
+	restore.NewGeneration = g.machine.View().Protocol() >= state.GenerationVersion // gossip may not know all servers yet
 	entry, _ := state.Encode(restore, p.network.now().UnixMilli(), mvcc.Origin{Node: p.config.NodeName, Endpoint: "leader"}) // the type is declared
 	return entry
 }

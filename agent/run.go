@@ -48,6 +48,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		return a.members.Follow(ctx, a.local, a.rpcClient.Forget, a.autopilot.Meet)
 	})
 	back.start("snapshot restore monitor", func(ctx context.Context) error { return a.cluster.FollowReplaced(ctx, a.local) })
+	back.start("generation monitor", func(ctx context.Context) error { return a.forward.FollowGeneration(ctx, a.local.Replaced) })
 	back.start("events", a.events.Run)
 	back.start("surveys", a.doctor.Surveyor.Run)
 	back.start("cluster", func(ctx context.Context) error { return a.cluster.Follow(ctx, a.local) })

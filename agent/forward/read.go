@@ -35,6 +35,9 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if err != nil {
 		return nil, mvcc.Meta{}, err
 	}
+	if o.Index > 0 && s.generation.outdated(o.Index) {
+		o.Wait = min(o.Wait, followRetry) // not zero, because some clients never lower their index
+	}
 	var a answer
 	switch {
 	case subscribed:
@@ -42,7 +45,10 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	case o.Index == 0 && len(query)+len(o.Token) <= maxSharedQuery && !o.Past.Asked():
 		a, err = s.group(o, query).Do(ctx)
 	default:
-		a, err = s.fetch(ctx, o, q, query)
+		a, err = s.fetchInGeneration(ctx, o, q, query)
+	}
+	if !o.Past.Asked() {
+		s.generation.note(a.meta)
 	}
 	return a.value, a.meta, err
 }
@@ -224,6 +230,9 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 	if rpc.Broken(err) && s.Servers.isAlive(id) { // another server would need a second connection
 		r.Options.Wait = max(0, r.Options.Wait-time.Since(began))
 		err = s.Calls.Query(limited, id, &r, keep)
+	}
+	if denial, ok := errors.AsType[*rpc.Denial](err); ok {
+		reply.Meta, err = denial.Meta, denial.Err
 	}
 	switch {
 	case err == nil && s.lags(reply.Meta):

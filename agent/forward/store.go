@@ -64,6 +64,7 @@ type Store struct {
 	shared *cache.Cache[string, *coalesce.Group[answer]]
 	// subscriber is nil before [Store.Subscribe].
 	subscriber *subscriber
+	generation generationWatch
 }
 
 // answer is what a server answered. Its value is shared: nobody may change it.

@@ -228,6 +228,7 @@ func (b *subscriber) receive(id string, events []subscription.Event, status mvcc
 		case e.Kind == subscription.Changed:
 			b.change(m, e)
 		case e.Kind == subscription.Denied && len(e.Parts) == 1:
+			m.status = status
 			b.end(m, &mvcc.Error{Code: mvcc.Denied, Text: string(e.Parts[0])})
 		default:
 			b.end(m, errDeclined)
@@ -272,10 +273,13 @@ func (b *subscriber) change(m *member, e subscription.Event) {
 		e.Changed == m.newest && result.Sum != m.newestSum {
 		m.revisions++
 	}
+	if differ(m.status.Generation, b.status.Generation) { // their indexes are unrelated
+		m.revisions, m.newest, m.vouched = m.revisions+1, 0, 0
+	}
 	if e.Changed >= m.newest {
 		m.newest, m.newestSum = e.Changed, result.Sum
 	}
 	e.Parts = nil
-	m.event, m.current = e, true
+	m.event, m.status, m.current = e, b.status, true
 	m.wakeReaders()
 }

@@ -68,9 +68,11 @@ type member struct {
 	current bool
 	// err is the server's denial, or errDeclined.
 	err error
+	// status is the metadata of the batch with the last result or the denial.
+	status mvcc.Meta
 
 	// newest is the highest Changed of any event, and newestSum the checksum with it. revisions counts how often
-	// the result changed while that index did not, which is the effect of new permissions.
+	// the result changed while that index did not, which is the effect of new permissions or a new generation.
 	newest    uint64
 	newestSum subscription.Sum
 	revisions int
@@ -126,7 +128,7 @@ func (s *Store) await(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	if err := s.Allow(); err != nil {
 		return answer{}, err
 	}
-	return s.fetch(ctx, o, q, query)
+	return s.fetchInGeneration(ctx, o, q, query)
 }
 
 // read waits for the same events as a blocking query on a server: a higher index, new permissions, a lagging
@@ -153,7 +155,7 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 		case m.err == errDeclined && m.event.Kind != 0:
 			return answer{}, errUnsubscribed
 		case m.err != nil:
-			return answer{}, m.err
+			return answer{meta: m.status}, m.err
 		case m.current && (m.event.Changed > o.Index || m.revisions != revisions || b.lags != lags || serial > 0 && b.confirmed >= serial):
 			meta := b.status
 			meta.Index, meta.Line, meta.Filtered, m.delivered = m.event.Index, m.event.Epoch, m.event.Filtered, m.revisions

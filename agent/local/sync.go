@@ -25,6 +25,7 @@ type syncer struct {
 	home        string            // the cluster whose catalog was compared last
 	reported    map[string]uint64 // findings of the last full sync; see findings
 	unconfirmed bool              // a write had an unknown outcome, and no later one has succeeded
+	record      syncRecord
 
 	serverUp chan struct{} // requests a full sync soon
 	moved    chan struct{} // requests one promptly: the agent is in a different cluster
@@ -148,6 +149,7 @@ func (s *syncer) loop(ctx context.Context) {
 			full.within(s.spread(ServerUpStagger))
 			continue
 		case <-s.replaced:
+			s.record = syncRecord{}
 			full.within(max(s.spreadMove(), ReplacedInterval-time.Since(lately)))
 			continue
 		case <-s.moved:
@@ -287,7 +289,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, CatalogTimeout)
 	defer cancel()
 	name, options := s.cfg.Node.Name, mvcc.ReadOptions{Token: s.cfg.Tokens.Agent()}
-	detail, _, err := s.writer.catalog.NodeServices(limited, options, &catalog.NodeServices{Node: name})
+	detail, read, err := s.writer.catalog.NodeServices(limited, options, &catalog.NodeServices{Node: name})
 	if denied(err) && s.settleIn() == nil {
 		err = errors.Join(err, s.push(ctx)) // the registrations may have valid tokens of their own
 	}
@@ -305,6 +307,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	c.compare(detail, checks)
 	c.found.report(s.cfg.Logger)
 	s.reported = c.found.now
+	s.record.begin(detail, read)
 	err = s.push(ctx)
 	s.writer.takeDoubt() // another full sync would not resolve these rejections
 	return err
@@ -315,7 +318,10 @@ func (s *syncer) push(ctx context.Context) error {
 	defer release(s.takeWaiting())
 	err := s.writer.write(ctx)
 	s.unconfirmed = mvcc.CodeOf(err) == mvcc.Timeout || s.unconfirmed && isOutage(err)
-	return err
+	if err != nil {
+		return err
+	}
+	return s.recordSync(ctx)
 }
 
 // errBetween is returned while this agent's cluster is unknown, because the responding servers may

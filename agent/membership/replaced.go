@@ -48,7 +48,7 @@ func (c *Cluster) Hear(kind byte, payload []byte) {
 		if own := c.ID(); own != ([16]byte{}) && string(own[:]) != string(payload) {
 			return // it is about a cluster that this agent does not belong to
 		}
-		c.logger.Info("a snapshot was restored; starting an anti-entropy sync")
+		c.logger.Info("a snapshot was restored or the servers were recovered; starting an anti-entropy sync")
 	case eventForgotten:
 		if len(payload) > 0 && c.name != string(payload) {
 			return

@@ -111,6 +111,9 @@ func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 	o.Token = r.Token
 	o.Past.Here = r.Forwarded
 	value, meta, err := h.Store.Read(ctx, o, q)
+	if mvcc.CodeOf(err) == mvcc.Denied {
+		return &rpc.Denial{Err: err, Meta: meta}
+	}
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ var leaderHandlers = []leaderHandler{
 	handle((*Store).registerShared),
 	handle(proposeChange[shared.Maintain]),
 	handle(proposeChange[shared.Move]),
+	handle(proposeChange[state.RecordSync]),
 	handle((*Store).storeSharedResults),
 	handle((*Store).renewZooKeeperSessions),
 	handle((*Store).renewEtcdLease),

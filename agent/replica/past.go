@@ -32,5 +32,6 @@ func (s *Store) past(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	}
 	// A random epoch keeps caches from taking this for the current result.
 	meta.Index, meta.Line, meta.Filtered = index, rand.Uint64(), removed
+	meta.Generation = view.Generation()
 	return value, meta, nil
 }

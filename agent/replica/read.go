@@ -33,6 +33,10 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if mvcc.CodeOf(err) == mvcc.Denied && s.awaitACL(ctx) {
 		value, meta, err = s.read(ctx, o, q)
 	}
+	if mvcc.CodeOf(err) == mvcc.Denied {
+		meta.Generation = s.Machine.View().Generation()
+		_, meta.KnownLeader = s.Node.Leader()
+	}
 	if err != nil {
 		return value, meta, err
 	}
@@ -48,6 +52,7 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if s.Secondary != nil {
 		if value, meta, err := s.Secondary.Read(ctx, o, q); value != nil || err != nil {
+			meta.Generation = s.Machine.View().Generation() // not that of the primary datacenter
 			return value, meta, err
 		}
 	}
@@ -190,7 +195,7 @@ func (s *Store) awaitACL(ctx context.Context) bool {
 
 // respond applies the caller's ACL filter, which may be nil, and completes the metadata.
 func (s *Store) respond(view *state.View, a state.Answer, f filter, meta mvcc.Meta) (any, mvcc.Meta) {
-	meta.Index, meta.Line = a.Index, s.epoch+view.Line()
+	meta.Index, meta.Line, meta.Generation = a.Index, s.epoch+view.Line(), view.Generation()
 	if f != nil {
 		// A random epoch keeps every cache from serving this result to another caller.
 		meta.Line = rand.Uint64()

@@ -63,6 +63,9 @@ type grant struct {
 	release func()
 }
 
+// errSubscriptionEnded makes the agent subscribe again.
+var errSubscriptionEnded = &mvcc.Error{Code: mvcc.Unknown, Text: "the subscription has ended"}
+
 // subscriptionGroup is the group of a token's followers in the memory for clients.
 func subscriptionGroup(token string) memory.Group {
 	return memory.Group{Kind: "subscribed queries with this token", Token: token}
@@ -82,7 +85,11 @@ func (s *Store) Subscribe(ctx context.Context, body []byte, send func(rpc.Reply)
 		store: s, requests: make(chan *subscription.Request), ended: make(chan struct{}), wake: make(chan struct{}, 1),
 		followers: map[uint64]*follower{}, grants: map[grantKey]*grant{}, authorized: time.Now(),
 	}
+	b.status.Generation = s.Machine.View().Generation()
 	b.out.Send = func(body []byte, more bool) error {
+		if s.Machine.View().Generation() != b.status.Generation { // a batch must not mix two generations
+			return errSubscriptionEnded
+		}
 		if !more {
 			_, b.status.KnownLeader = s.Node.Leader()
 			b.status.Mode, b.status.LastContact = mvcc.Stale, s.Lag()
@@ -124,7 +131,7 @@ func (s *Store) Resubscribe(ctx context.Context, body []byte) error {
 		case <-b.ended:
 		}
 	}
-	return &mvcc.Error{Code: mvcc.Unknown, Text: "the subscription has ended"}
+	return errSubscriptionEnded
 }
 
 // run sends a batch after each request and each change. It also sends an empty one while this server lags, and

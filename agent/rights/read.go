@@ -95,6 +95,8 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return a.of(q.Service, keepIn(a.check)), nil
 	case *health.NodeChecks, *health.StateChecks:
 		return a.instances(keepIn(a.check)), nil
+	case *health.HeldQuery:
+		return a.instances(a.verdicts(v, q)), nil
 	case *health.TrafficPolicyQuery:
 		return nil, a.Check(acl.Service, q.Service, acl.Read)
 	case *health.TrafficPolicies:
@@ -276,6 +278,22 @@ func (a *caller) reasons(value any) (any, bool) {
 	may := func(r state.Reason) bool { return a.instance(r.Service) }
 	shown.Instances, shown.Gone = keep(shown.Instances, may), keep(shown.Gone, may)
 	return &shown, len(shown.Instances)+len(shown.Gone) < len(all.Instances)+len(all.Gone)
+}
+
+// verdicts returns a filter that leaves the targets unconfirmed that the caller may not read.
+func (a *caller) verdicts(v *state.View, q *health.HeldQuery) filter {
+	return func(value any) (any, bool) {
+		shown, removed := slices.Clone(value.([]health.Verdict)), false
+		for i, t := range q.Targets {
+			if s := v.Catalog.Instance(t.Node, t.ID); s != nil && t.Service == "" {
+				t.Service = s.Name
+			}
+			if !a.node(t.Node) || t.Service != "" && !a.service(t.Service) {
+				shown[i], removed = health.Unconfirmed, true
+			}
+		}
+		return shown, removed
+	}
 }
 
 // summary returns a filter that recounts the summary from readable nodes and services.

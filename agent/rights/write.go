@@ -161,6 +161,8 @@ func (a *writer) command(cmd any) error {
 		return a.Check(acl.Service, c.Service, acl.Write)
 	case *health.Register:
 		return a.register(c)
+	case *state.RecordSync:
+		return a.Check(acl.Node, c.Node, acl.Write)
 	case *catalog.Deregister:
 		return a.deregister(c)
 	case *shared.Register, *shared.Move, *shared.Deregister, *shared.Maintain, *shared.Report:

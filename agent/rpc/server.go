@@ -414,9 +414,15 @@ func resultTooLong(n int) error {
 	return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the result has %d bytes, the limit is %d; the command was applied", n, MaxBodyBytes)}
 }
 
+// accepts reports whether the caller has announced an extension of the replies.
+func accepts(ctx context.Context, extension string) bool {
+	agent := metadata.ValueFromIncomingContext(ctx, "user-agent")
+	return len(agent) > 0 && strings.Contains(agent[0], extension)
+}
+
 // replyLimit returns the largest reply body that the caller accepts.
 func replyLimit(ctx context.Context) int {
-	if agent := metadata.ValueFromIncomingContext(ctx, "user-agent"); len(agent) > 0 && strings.Contains(agent[0], largeReplies) {
+	if accepts(ctx, largeReplies) {
 		return maxReplyBytes
 	}
 	return MaxBodyBytes
@@ -467,6 +473,9 @@ func sendReply(stream grpc.ServerStream, r Reply) error {
 			return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the response has %d bytes, the limit is %d for the agent that forwarded the request; request less data or query the leader directly", len(r.Body), limit)}
 		}
 	}
+	if (r.Meta.Generation.Known || r.Meta.Cached) && !accepts(stream.Context(), generations) {
+		r.Meta.Generation, r.Meta.Cached = mvcc.Generation{}, false
+	}
 	a := answer{r.Meta, r.More, r.Same}
 	head, first := a.append(newHead(headRoom, len(r.Body)), len(r.Body), MaxReplyMessageBytes)
 	if err := stream.SendMsg(joined(head, r.Body[:first])); err != nil {
@@ -492,6 +501,9 @@ func (s *Server) fail(stream grpc.ServerStream, ctx context.Context, err error) 
 		s.warn(connOf(stream.Context()), refusal)
 	case kind == errorCoded && code == mvcc.Internal && status.Code(err) != codes.Unknown:
 		return err // of the stream itself
+	}
+	if denial, ok := err.(*Denial); ok && denial.Meta.Generation.Known && accepts(stream.Context(), generations) {
+		return stream.SendMsg(encodeDenial(denial.Meta, text))
 	}
 	return stream.SendMsg(encodeError(kind, code, text))
 }

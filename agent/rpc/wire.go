@@ -38,6 +38,8 @@ const (
 	answerMore        byte = 1 << 1
 	answerCut         byte = 1 << 2
 	answerSame        byte = 1 << 3 // the asker has it
+	answerGeneration  byte = 1 << 4 // the generation follows the last contact
+	answerCached      byte = 1 << 5
 
 	// Beside the mode of an answer, where an older agent passes over what it does not
 	// know.
@@ -48,11 +50,15 @@ const (
 	errorCanceled byte = 2 // context.Canceled
 	errorDeadline byte = 3 // context.DeadlineExceeded
 	errorRefused  byte = 4 // the handler did not see the call
+	errorDenial   byte = 5 // a Denial: flags and the generation precede the text
 )
 
 // largeReplies in a client's user agent announces that it accepts bodies of up to
 // maxReplyBytes. It is not a request flag because older servers reject unknown flags.
 const largeReplies = "muster-large-replies"
+
+// generations announces in the same way that it accepts answerGeneration, answerCached and errorDenial.
+const generations = "muster-generations"
 
 // inlineBytes is how much of a body is copied behind its head. A longer one is
 // handed over as it is.
@@ -376,6 +382,12 @@ func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 	if a.same {
 		flags |= answerSame
 	}
+	if a.meta.Generation.Known {
+		flags |= answerGeneration
+	}
+	if a.meta.Cached {
+		flags |= answerCached
+	}
 	mode := byte(a.meta.Mode)
 	if a.meta.Filtered {
 		mode |= modeFiltered
@@ -385,6 +397,9 @@ func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 	b = binary.AppendUvarint(b, a.meta.Index)
 	b = binary.AppendUvarint(b, a.meta.Line)
 	b = appendDuration(b, a.meta.LastContact)
+	if a.meta.Generation.Known {
+		b = appendGeneration(b, a.meta.Generation)
+	}
 	return appendLength(b, start+2, answerCut, body, room)
 }
 
@@ -418,14 +433,17 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 	case replyResult:
 		p.total = r.length(false, MaxBodyBytes)
 	case replyAnswer:
-		flags := r.flags(answerKnownLeader | answerMore | answerCut | answerSame)
-		p.meta.KnownLeader = flags&answerKnownLeader != 0
+		flags := r.flags(answerKnownLeader | answerMore | answerCut | answerSame | answerGeneration | answerCached)
+		p.meta.KnownLeader, p.meta.Cached = flags&answerKnownLeader != 0, flags&answerCached != 0
 		p.more, p.same = flags&answerMore != 0, flags&answerSame != 0
 		mode := r.byte()
 		p.meta.Mode, p.meta.Filtered = mvcc.Mode(mode&^modeFiltered), mode&modeFiltered != 0
 		p.meta.Index = r.uvarint()
 		p.meta.Line = r.uvarint()
 		p.meta.LastContact = r.duration()
+		if flags&answerGeneration != 0 {
+			p.meta.Generation = r.generation()
+		}
 		p.total = r.length(flags&answerCut != 0, maxReplyBytes)
 	case replyPart:
 		if len(r.rest) == 0 {
@@ -433,10 +451,14 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 		}
 	case replyError:
 		kind, code := r.byte(), mvcc.Code(r.byte())
+		if kind == errorDenial {
+			p.meta.KnownLeader = r.flags(answerKnownLeader) != 0
+			p.meta.Generation = r.generation()
+		}
 		text := r.rest[:min(len(r.rest), MaxErrorBytes)]
 		r.rest = nil
 		if r.err == nil {
-			p.err = decodeError(kind, code, string(text))
+			p.err = decodeError(kind, code, string(text), p.meta)
 		}
 	default:
 		r.fail(fmt.Sprintf("unknown message type %d", p.kind))
@@ -447,7 +469,7 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 
 // decodeError makes an error of its parts. A kind of error that is not known
 // is an internal one with its text.
-func decodeError(kind byte, code mvcc.Code, text string) error {
+func decodeError(kind byte, code mvcc.Code, text string, meta mvcc.Meta) error {
 	switch kind {
 	case errorCanceled:
 		return context.Canceled
@@ -455,6 +477,8 @@ func decodeError(kind byte, code mvcc.Code, text string) error {
 		return context.DeadlineExceeded
 	case errorRefused:
 		return &unsent{&mvcc.Error{Code: code, Text: text}}
+	case errorDenial:
+		return &Denial{&mvcc.Error{Code: code, Text: text}, meta}
 	case errorCoded:
 		return &mvcc.Error{Code: code, Text: text}
 	}

@@ -11,7 +11,7 @@ import (
 // This file is the only place where the change of one table moves another. Each
 // function is one rule, and its body is the rule in order.
 
-// nodeGone: a node takes its instances, its checks and its sessions with it.
+// nodeGone: a node takes its instances, its checks, its sessions and the record of its sync with it.
 func (tx *Txn) nodeGone(node string) {
 	for _, s := range tx.Catalog().ServicesOn(node) {
 		tx.serviceGone(node, s.ID)
@@ -23,6 +23,7 @@ func (tx *Txn) nodeGone(node string) {
 		tx.sessionGone(s.ID)
 	}
 	tx.Catalog().DeleteNode(node)
+	tx.syncs().Delete(syncKey(node))
 	if tx.isShared(node) {
 		tx.shared().DeleteNode(node)
 	}

@@ -32,7 +32,10 @@ func (tx *Txn) restore() restoreTxn { return tx.open(restoreTable).(restoreTxn) 
 var restoreDomain = domain{
 	table: restoreTable,
 	rows: []rowDecl{
-		row[basis]{kind: 2, since: RestoreVersion, name: "LogBasis"},
+		row[basis]{
+			kind: 2, since: RestoreVersion, name: "LogBasis",
+			fieldsSince: func(b *basis) int { return generationVersionIf(b.Recovery > 0) },
+		},
 		row[RestorePart]{kind: 3, since: RestoreVersion, name: "RestorePart", reclaimable: true},
 	},
 	commands: []commandDecl{
@@ -49,7 +52,10 @@ var restoreDomain = domain{
 				}
 			}),
 		},
-		command[Restore]{kind: 7, since: RestoreVersion, apply: notLogged[Restore]},
+		command[Restore]{
+			kind: 7, since: RestoreVersion, apply: notLogged[Restore],
+			fieldsSince: func(c *Restore) int { return generationVersionIf(c.NewGeneration || c.KeepRegistrations) },
+		},
 		command[RaiseIndex]{kind: 25, since: RestoreVersion, ignoresAbsent: true, apply: notLogged[RaiseIndex]},
 		command[ResetTime]{kind: 26, since: RestoreVersion, apply: notLogged[ResetTime]},
 		command[TimeDelays]{
@@ -61,6 +67,13 @@ var restoreDomain = domain{
 			}),
 		},
 	},
+}
+
+func generationVersionIf(used bool) int {
+	if used {
+		return GenerationVersion
+	}
+	return RestoreVersion
 }
 
 // RestorePart stores a part of a gzipped snapshot until a [Restore] uses it. Part zero discards
@@ -89,6 +102,10 @@ type Restore struct {
 	// writes may have been lost.
 	Etcd      bool `codec:"Etcd,omitempty"`
 	ZooKeeper bool `codec:"ZooKeeper,omitempty"`
+	// NewGeneration is set after a recovery from quorum loss; see [mvcc.Generation].
+	NewGeneration bool `codec:"NewGeneration,omitempty"`
+	// KeepRegistrations carries the instances and checks of agents and shared nodes into the snapshot's state.
+	KeepRegistrations bool `codec:"KeepRegistrations,omitempty"`
 }
 
 // RaiseIndex moves the index of the state, and of every response, above Floor.
@@ -109,6 +126,10 @@ type basis struct {
 	// Upload is that of the last [Restore].
 	Upload      string `codec:"Upload,omitempty"`
 	TimedDelays bool   `codec:"TimedDelays,omitempty"`
+	// Recovery is the index of the last recovery, and Survived that of the state which it found. Any
+	// writes between them were lost.
+	Recovery uint64 `codec:"Recovery,omitempty"`
+	Survived uint64 `codec:"Survived,omitempty"`
 }
 
 func (v *View) basis() basis {

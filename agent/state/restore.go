@@ -74,6 +74,9 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	b := v.basis()
 	index := NextNumber(max(logIndex+b.Offset, source.Index), at)
 	b.Offset, b.Upload = index-logIndex, c.Upload
+	if c.NewGeneration {
+		b.Recovery, b.Survived = index, v.Index
+	}
 
 	tx := source.Rehome(v.Cluster(), index).beginAt(index, at)
 	tx.dropParts()
@@ -82,6 +85,9 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	tx.recordProtocol(v.Protocol())
 	tx.keepCA(v)
 	tx.inheritDelays(v)
+	if c.KeepRegistrations {
+		tx.keepRegistrations(v, source.Cluster() == v.Cluster())
+	}
 	if c.Etcd || v.Etcd.InUse() || source.Etcd.InUse() {
 		tx.Etcd().ContinueAt(int64(NextNumber(uint64(max(v.Etcd.Revision(), source.Etcd.Revision())), at)))
 	}
@@ -128,13 +134,16 @@ func WriteUpload(w io.Writer, v *View) error {
 // Portable returns v without the rows that have a meaning only in this cluster's log. Snapshot
 // files hold such a view.
 func (v *View) Portable() *View {
-	if v.ProvenVersion() < RestoreVersion && !v.Recovered() {
+	if v.ProvenVersion() < RestoreVersion && !v.Recovered() && v.syncs.Len() == 0 {
 		return v
 	}
 	tx := v.begin(newRowEncoder(), v.Index, v.At)
 	tx.dropParts()
 	tx.restore().basis.Delete("")
 	tx.protocol().Delete("")
+	for key := range v.syncs.From("") {
+		tx.syncs().Delete(key)
+	}
 	tx.Facts().Delete(factRecovered)
 	tx.KV().UntimeDelays()
 	return tx.commit()

@@ -22,6 +22,7 @@ var schema = newSchema(
 	restoreDomain,
 	protocolDomain,
 	sharedDomain,
+	generationDomain,
 )
 
 // domain declares a table with its row types, commands and queries.

@@ -38,6 +38,7 @@ type View struct {
 	facts     mvcc.Map[*Fact]
 	restore   restoreRows
 	protocol  mvcc.Map[*RecordProtocol]
+	syncs     mvcc.Map[*nodeSync]
 
 	sum    mvcc.Sum
 	memory footprint

@@ -1,0 +1,82 @@
+package forward
+
+import (
+	"context"
+	"sync"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// generationWatch follows the generation of the servers' responses. A new cluster counts from one again, so
+// its changes do not wake a blocking query that has an index of the previous one.
+type generationWatch struct {
+	mu      sync.Mutex
+	current mvcc.Generation
+	// highest is the highest index of any result of the current generation, and previous that of the one before.
+	highest, previous uint64
+	// lifetime ends with the current generation.
+	lifetime context.Context
+	end      context.CancelFunc
+}
+
+// note records the metadata of a response. A server without a leader may belong to an earlier generation.
+func (g *generationWatch) note(meta mvcc.Meta) {
+	if meta.Generation.Cluster == 0 {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if differ(g.current, meta.Generation) {
+		if !meta.KnownLeader {
+			return
+		}
+		if g.lifetime != nil {
+			g.end()
+		}
+		g.lifetime, g.previous, g.highest = nil, g.highest, 0
+	}
+	g.current, g.highest = meta.Generation, max(g.highest, meta.Index)
+}
+
+// outdated reports whether this agent can have returned an index only in the previous generation.
+func (g *generationWatch) outdated(index uint64) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.highest < index && index <= g.previous
+}
+
+// context returns a context that ends with the current generation.
+func (g *generationWatch) context() context.Context {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.lifetime == nil {
+		g.lifetime, g.end = context.WithCancel(context.Background())
+	}
+	return g.lifetime
+}
+
+// FollowGeneration calls changed whenever a response shows a new generation, until ctx is done.
+func (s *Store) FollowGeneration(ctx context.Context, changed func()) error {
+	for generation := s.generation.context(); ; changed() {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-generation.Done():
+			generation = s.generation.context()
+		}
+	}
+}
+
+// fetchInGeneration is fetch, but a blocking query also returns when the generation changes.
+func (s *Store) fetchInGeneration(ctx context.Context, o mvcc.ReadOptions, q any, query []byte) (answer, error) {
+	if o.Index > 0 {
+		waiting, cancel := context.WithCancel(ctx)
+		defer cancel()
+		stop := context.AfterFunc(s.generation.context(), cancel)
+		if a, err := s.fetch(waiting, o, q, query); stop() || err == nil || ctx.Err() != nil {
+			return a, err
+		}
+		o.Index, o.Wait = 0, 0
+	}
+	return s.fetch(ctx, o, q, query)
+}

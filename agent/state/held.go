@@ -1,0 +1,55 @@
+package state
+
+import (
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+func validateHeld(q *health.HeldQuery) error {
+	if len(q.Targets) > health.MaxHeldTargets {
+		return refusal(mvcc.TooLarge, "the query has %d targets, the limit is %d", len(q.Targets), health.MaxHeldTargets)
+	}
+	return nil
+}
+
+// readHeld watches whole tables, so that a waiting query costs the same for any number of targets.
+func (v *View) readHeld(q *health.HeldQuery, w *mvcc.Watch) reply[[]health.Verdict] {
+	v.syncs.WatchPrefix("", w)
+	index := max(v.Catalog.NodesIndex(w), v.Health.Index(w))
+	verdicts := make([]health.Verdict, len(q.Targets))
+	for i, t := range q.Targets {
+		verdicts[i], index = v.verdict(t), max(index, v.syncedAt(t.Node))
+	}
+	return list(verdicts, index)
+}
+
+// verdict accepts a row as evidence only if it was written after the last restore or recovery.
+func (v *View) verdict(t health.HeldTarget) health.Verdict {
+	if !v.hasNode(t.Node) {
+		return health.Unconfirmed
+	}
+	confirmed := v.syncedAt(t.Node) > 0 || t.ID == "" && !v.hasAgent(t.Node)
+	s, down := v.Catalog.Instance(t.Node, t.ID), false
+	if s == nil || t.Service != "" && !catalog.SameName(s.Name, t.Service) {
+		s, down = &catalog.Service{Node: t.Node}, t.ID != "" // selects the checks of the node
+	}
+	confirmed = confirmed || s.ModifyIndex > v.restored
+	outdatedFailure := false
+	for _, c := range v.Health.Entry(v.Catalog, s).Checks {
+		written := c.ModifyIndex > v.restored
+		confirmed = confirmed || written && (c.ServiceID != "" || isCritical(c))
+		if c.ID == health.SerfHealth && !written { // the leader corrects it, not the agent's sync
+			outdatedFailure = isCritical(c)
+		} else {
+			down = down || isCritical(c)
+		}
+	}
+	switch {
+	case confirmed && down:
+		return health.ConfirmedDown
+	case confirmed && !outdatedFailure:
+		return health.ConfirmedUp
+	}
+	return health.Unconfirmed
+}
