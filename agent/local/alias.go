@@ -3,12 +3,14 @@ package local
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -26,7 +28,11 @@ func (r *runners) target(d *check.Definition) check.Target {
 		return &localTarget{table: r.table, self: d.ID, service: d.AliasService}
 	default:
 		token := func() string { return cmp.Or(d.Token, r.cfg.Tokens.Default()) }
-		return &remoteTarget{catalog: r.catalog, token: token, own: r.cfg.Node.Name, self: d.ID, node: d.AliasNode, service: d.AliasService}
+		unreadable := func(err error) {
+			r.table.pauseRemoval(d.ID)
+			r.cfg.Logger.Warn("an alias check cannot read its target, and keeps its status", "check", d.ID, "error", err)
+		}
+		return &remoteTarget{catalog: r.catalog, token: token, unreadable: unreadable, own: r.cfg.Node.Name, self: d.ID, node: d.AliasNode, service: d.AliasService}
 	}
 }
 
@@ -84,7 +90,8 @@ func (t *localTarget) look() check.TargetState {
 type remoteTarget struct {
 	catalog       Catalog
 	token         func() string
-	own           string // the name of this agent's node
+	unreadable    func(error) // called at the start of an outage
+	own           string      // the name of this agent's node
 	self          string
 	node, service string
 
@@ -96,7 +103,8 @@ type remoteTarget struct {
 }
 
 // Next reads the state of the target from the catalog. Every call but the first uses blocking
-// queries to wait for a change.
+// queries to wait for a change. It does not return during an outage of the servers, so the check
+// keeps its status.
 func (t *remoteTarget) Next(ctx context.Context) (check.TargetState, error) {
 	if t.looked { // rate limit the reads of a catalog that changes constantly
 		pause := time.NewTimer(AliasPause)
@@ -106,12 +114,47 @@ func (t *remoteTarget) Next(ctx context.Context) (check.TargetState, error) {
 		case <-ctx.Done():
 		}
 	}
-	if err := t.look(ctx); err != nil {
+	for failures := 0; ; failures++ {
+		err := t.look(ctx)
+		if err == nil {
+			t.looked = true
+			return t.state(), nil
+		}
 		t.detailIndex, t.checksIndex = 0, 0
-		return check.TargetState{}, err
+		if ctx.Err() != nil || !isServerTrouble(err) {
+			return check.TargetState{}, err
+		}
+		if failures == 0 {
+			t.unreadable(err)
+		}
+		backoff.Sleep(ctx, backoff.After(failures, check.AliasRetry, aliasOutageRetry))
 	}
-	t.looked = true
-	return t.state(), nil
+}
+
+// isServerTrouble reports whether a read has failed for a reason other than the request or its token.
+func isServerTrouble(err error) bool {
+	known, ok := errors.AsType[*mvcc.Error](err)
+	if !ok { // no response
+		return true
+	}
+	return known.Code != mvcc.Denied && known.Code != mvcc.Invalid && known.Code != mvcc.TooLarge
+}
+
+// pauseRemoval stops the removal timer of a check until its next result.
+func (t *table) pauseRemoval(id string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.checks[id]; c != nil && c.paused.IsZero() {
+		c.paused = time.Now()
+	}
+}
+
+// resumeRemoval lets the removal timer continue where it stopped. The caller must hold the table's lock.
+func (c *localCheck) resumeRemoval() {
+	if !c.paused.IsZero() && !c.critical.IsZero() {
+		c.critical = time.Now().Add(-max(0, c.paused.Sub(c.critical)))
+	}
+	c.paused = time.Time{}
 }
 
 // look queries the node's services and checks concurrently. On the first call and after an error,
@@ -148,6 +191,8 @@ func (t *remoteTarget) look(ctx context.Context) error {
 		}
 	})
 	asked.Wait()
+	// One half of an incomplete state could look like a failure of the target.
+	both = both || mvcc.CodeOf(detailErr) == mvcc.Incomplete || mvcc.CodeOf(checksErr) == mvcc.Incomplete
 	if detailErr != nil && (both || checksErr != nil) {
 		return fmt.Errorf("cannot read the services of node %q: %w", t.node, detailErr)
 	}

@@ -234,14 +234,54 @@ func TestAliasOfOtherNode(t *testing.T) {
 		}
 		cat.mu.Unlock()
 
-		cat.setReadFault(errors.New("no route"))
+		cat.setReadFault(&mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"})
 		time.Sleep(10 * time.Second)
-		expect(t, "the catalog fails", said(r, "node"),
-			`critical: Failure checking the aliased node or service: cannot read the services of node "two": no route`)
+		expect(t, "the token is deleted", said(r, "node"),
+			`critical: Failure checking the aliased node or service: cannot read the services of node "two": ACL not found`)
 		cat.setReadFault(nil)
 		time.Sleep(check.AliasMaxRetry)
 		expect(t, "the catalog is back", said(r, "node"), "passing: All checks passing.")
 	})
+}
+
+func TestAliasDuringAnOutage(t *testing.T) {
+	for name, fault := range map[string]error{
+		"no response": context.DeadlineExceeded,
+		"no leader":   errNoLeader,
+		"rate limit":  &mvcc.Error{Code: mvcc.RetryElsewhere},
+		"lost data":   &mvcc.Error{Code: mvcc.Incomplete},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cat, r := newBlockingCatalog(), open(t, Config{})
+				defer running(r, cat)()
+				alias := func(id, target string) {
+					add(t, r, web(id, check.Definition{ID: id, AliasNode: "two", AliasService: target, DeregisterCriticalServiceAfter: 5 * time.Minute}))
+				}
+				after := func(d time.Duration, want string) {
+					t.Helper()
+					time.Sleep(d)
+					got := map[string]health.Status{}
+					for _, c := range r.Checks() {
+						got[c.ID] = c.Status
+					}
+					expect(t, fmt.Sprint("after another ", d), fmt.Sprint(got), "map["+want+"]")
+				}
+				cat.change(func() { cat.two.services["db"] = &catalog.Service{Node: "two", ID: "db", Name: "db"} })
+				alias("healthy", "db")
+				alias("failed", "missing")
+				after(3*time.Minute, "failed:critical healthy:passing")
+				cat.setReadFault(fault)
+				alias("new", "db")
+				after(time.Minute, "failed:critical healthy:passing new:critical")
+				alias("new", "db")
+				after(2*time.Hour, "failed:critical healthy:passing new:critical")
+				cat.setReadFault(nil)
+				after(110*time.Second, "failed:critical healthy:passing new:passing")
+				after(50*time.Second, "healthy:passing new:passing")
+			})
+		})
+	}
 }
 
 func TestWatchService(t *testing.T) {

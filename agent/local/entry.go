@@ -44,6 +44,8 @@ type localCheck struct {
 	// file. During that time, the check adopts the status that the catalog recorded before the
 	// start.
 	undecided bool
+	// paused is since when an alias check has not known the state of its target, or zero.
+	paused time.Time
 	// later is the timer that syncs a deferred output-only change at the time due. It is nil if no
 	// change is pending.
 	later *time.Timer
@@ -155,6 +157,9 @@ func (c *localCheck) inherit(old *localCheck) {
 	c.critical, c.since, c.turns = old.critical, old.since, old.turns
 	same := sameProbe(&old.def, &c.def)
 	c.spoke, c.undecided = old.spoke && same, old.undecided && same
+	if same {
+		c.paused = old.paused
+	}
 	c.syncState.inherit(old.syncState, old.row.Equal(&row) && (!old.refused || old.def.Token == c.def.Token))
 }
 

@@ -55,6 +55,8 @@ const (
 	// AliasPause is the minimum time between two catalog reads by one alias check. It limits the
 	// load caused by a target node that changes frequently.
 	AliasPause = 200 * time.Millisecond
+	// aliasOutageRetry is the longest delay between the reads of an alias check during an outage.
+	aliasOutageRetry = 8 * time.Second
 	// FlapWindow is the period over which status changes are counted, and MaxFlaps is the maximum
 	// number recorded per check.
 	FlapWindow = 10 * time.Minute

@@ -56,7 +56,10 @@ func (r *runners) start(c *localCheck, firstWithin time.Duration) {
 	}
 	r.table.mu.Lock()
 	id, output := c.row.ID, c.row.Output
-	c.undecided = firstWithin > 0 && c.def.Interval > 0
+	c.undecided = firstWithin > 0 && (c.def.Interval > 0 || c.def.AliasNode != "")
+	if c.def.AliasNode != "" {
+		c.paused = time.Now()
+	}
 	r.table.mu.Unlock()
 	options := check.Options{
 		Notify:        func(status health.Status, output string) { r.said(id, status, output) },

@@ -96,7 +96,7 @@ func (c *localCheck) state(now time.Time) CheckState {
 // to be removed, or zero if no removal is scheduled.
 func (c *localCheck) removeAt() time.Time {
 	after := c.def.DeregisterCriticalServiceAfter
-	if after <= 0 || c.row.ServiceID == "" || c.critical.IsZero() {
+	if after <= 0 || c.row.ServiceID == "" || c.critical.IsZero() || !c.paused.IsZero() {
 		return time.Time{}
 	}
 	return c.critical.Add(max(after, check.MinDeregisterAfter))

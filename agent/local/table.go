@@ -300,6 +300,7 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 	}
 	first := !c.spoke
 	c.spoke, c.undecided = true, false
+	c.resumeRemoval()
 	if c.row.Status == status && c.row.Output == output {
 		return nil, ""
 	}
