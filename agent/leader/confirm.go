@@ -14,6 +14,10 @@ const (
 	// isolationGrace is how long the servers keep silent client agents healthy while they reach
 	// fewer than half of them.
 	isolationGrace = 30 * time.Second
+	// blackoutLimit is how long they do so while blackoutPercent of them are silent. Those may really be
+	// dead, and their locks wait meanwhile.
+	blackoutLimit   = 5 * time.Minute
+	blackoutPercent = 90
 	// MaxReach is the largest number of members in one call of [Deps].Reach.
 	MaxReach = maxSuspects + sampleSize
 
@@ -87,8 +91,11 @@ func (d *Deps) sampleClients(all []gossip.Member) (names []string) {
 
 // isolation is a period in which the servers reach fewer than half of the client agents.
 type isolation struct {
+	// began is the start of isolationGrace, and seen the last isolated round.
 	began, seen time.Time
 	lastRound   bool
+	// blackout is the first round of this period in which nearly all were silent, or zero.
+	blackout time.Time
 }
 
 // noteIsolation records the outcome of a round, and reports whether failures have to wait.
@@ -100,11 +107,27 @@ func (d *Deps) noteIsolation(lost, asked int) bool {
 	// The lower threshold for staying isolated keeps an unlucky sample from ending the wait.
 	if i.lastRound = lost >= minLost && (2*lost > asked || doubtful && 5*lost > 2*asked); i.lastRound {
 		if now.Sub(i.seen) > isolationGrace {
-			i.began = now
+			i.began, i.blackout = now, time.Time{}
 			d.Logger.Warn("the servers cannot reach most client agents, and wait before they mark them as failed",
 				"silent", lost, "asked", asked, "wait", isolationGrace)
 		}
 		i.seen, doubtful = now, true
 	}
-	return doubtful && now.Sub(i.began) < isolationGrace
+	if lost >= minLost && 100*lost >= blackoutPercent*asked {
+		d.noteBlackout(now)
+	}
+	// After a blackout even the last member gets the full time, because it counts as silent until it has rejoined.
+	return (doubtful || !i.blackout.IsZero()) && now.Sub(i.began) < isolationGrace
+}
+
+// noteBlackout postpones the start of isolationGrace. After blackoutLimit, it ends the wait.
+func (d *Deps) noteBlackout(now time.Time) {
+	i := &d.isolation
+	if i.blackout.IsZero() {
+		i.blackout = now
+		d.Logger.Warn("nearly all client agents are silent, so the servers may be cut off: marking none as failed for now", "limit", blackoutLimit)
+	}
+	if i.began = now; now.Sub(i.blackout) >= blackoutLimit {
+		i.began = time.Time{}
+	}
 }

@@ -19,16 +19,22 @@ func TestFailuresAreConfirmed(t *testing.T) {
 		clients, silent int
 		crashed         bool
 		outage          time.Duration // zero is forever
+		dead            int           // stay silent after the outage
 		failsAfter      time.Duration
 	}{
-		"hearsay":                 {clients: 12, failsAfter: never},
-		"one silent host":         {clients: 12, silent: 1},
-		"half are silent":         {clients: 12, silent: 6},
-		"both of two are silent":  {clients: 2, silent: 2},
-		"most are silent":         {clients: 12, silent: 7, failsAfter: isolationGrace},
-		"most of many are silent": {clients: 200, silent: 130, failsAfter: isolationGrace},
-		"the network recovers":    {clients: 12, silent: 12, outage: isolationGrace - time.Second, failsAfter: never},
-		"a crash meanwhile":       {clients: 12, silent: 12, crashed: true},
+		"hearsay":                   {clients: 12, failsAfter: never},
+		"one silent host":           {clients: 12, silent: 1},
+		"half are silent":           {clients: 12, silent: 6},
+		"both of two are silent":    {clients: 2, silent: 2},
+		"most are silent":           {clients: 12, silent: 7, failsAfter: isolationGrace},
+		"most of many are silent":   {clients: 200, silent: 130, failsAfter: isolationGrace},
+		"the network recovers":      {clients: 12, silent: 12, outage: blackoutLimit - time.Second, failsAfter: never},
+		"just under 90% are silent": {clients: 19, silent: 17, failsAfter: isolationGrace},
+		"90% are silent":            {clients: 20, silent: 18, failsAfter: blackoutLimit},
+		"all three are silent":      {clients: 3, silent: 3, failsAfter: blackoutLimit},
+		"a few return":              {clients: 12, silent: 12, outage: time.Minute, dead: 8, failsAfter: time.Minute + isolationGrace},
+		"all but one return":        {clients: 12, silent: 12, outage: time.Minute, dead: 1, failsAfter: time.Minute + isolationGrace},
+		"a crash meanwhile":         {clients: 12, silent: 12, crashed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -45,7 +51,7 @@ func TestFailuresAreConfirmed(t *testing.T) {
 				d.Reach = func(_ context.Context, names []string) map[string]bool {
 					reached := map[string]bool{}
 					for _, name := range names {
-						reached[name] = !slices.Contains(silent, name) || c.outage > 0 && time.Since(began) > c.outage
+						reached[name] = !slices.Contains(silent, name) || c.outage > 0 && time.Since(began) > c.outage && !slices.Contains(silent[:c.dead], name)
 					}
 					return reached
 				}
@@ -54,7 +60,7 @@ func TestFailuresAreConfirmed(t *testing.T) {
 				members := slices.Clone(w.Members())
 				members[1].Status = gossip.Failed
 				w.change(members...)
-				for w.liveness("c10").Status == health.Passing && time.Since(began) < 2*isolationGrace {
+				for w.liveness("c10").Status == health.Passing && time.Since(began) < blackoutLimit+2*isolationGrace {
 					time.Sleep(100 * time.Millisecond)
 				}
 				took := time.Since(began)
