@@ -18,6 +18,10 @@ const (
 	// firstRun is the time within which a new or moved check first runs.
 	firstRun = 3 * time.Second
 
+	// Removal timers stand still while most instances, and at least minSilent, are silent, for at most maxRemovalPause.
+	minSilent       = 3
+	maxRemovalPause = time.Hour
+
 	// maxRuns limits the concurrent runs of checks, and so does one run for every filesPerRun files that may be open.
 	// A service gets 1/serviceShare of them.
 	maxRuns      = 8192

@@ -51,7 +51,7 @@ func (t *Timers) Register(c *shared.Register) bool {
 func (t *Timers) restart(c *shared.Check, removal bool) bool {
 	n := t.of(c.Node)
 	for timer, length := range c.Timers {
-		if n != nil && (removal || !timer.Removal) && !n.checks.Renew(timer, min(length, maxTimer)) {
+		if n != nil && (removal || !timer.Removal) && !n.trackerOf(timer).Renew(timer, min(length, maxTimer)) {
 			return false
 		}
 	}

@@ -39,10 +39,11 @@ type nodeTimers struct {
 	epoch uint64
 	stop  context.CancelFunc
 
-	members deadline.Tracker[shared.Member]
-	checks  deadline.Tracker[shared.Timer]
-	outputs outputs
-	heard   atomic.Pointer[time.Time] // the last heartbeat of any member
+	members  deadline.Tracker[shared.Member]
+	ttls     deadline.Tracker[shared.Timer]
+	removals deadline.Tracker[shared.Timer]
+	outputs  outputs
+	heard    atomic.Pointer[time.Time] // the last heartbeat of any member
 }
 
 // of returns the timers of a node, or nil if they do not run. They start with their full lengths.
@@ -96,13 +97,27 @@ func (n *nodeTimers) start(ctx context.Context, tasks *sync.WaitGroup) {
 		})
 	})
 	tasks.Go(func() {
-		n.checks.Run(ctx, deadline.Source[shared.Timer]{
-			Changes: n.changedTimers(), Expire: n.expireTimers, Serving: n.acceptsReports, What: "timers of shared checks", Logger: n.Logger,
+		n.ttls.Run(ctx, deadline.Source[shared.Timer]{
+			Changes: n.changedTimers(false, nil), Expire: n.expireTimers, Serving: n.acceptsReports, What: "TTLs of shared checks", Logger: n.Logger,
+		})
+	})
+	tasks.Go(func() {
+		pause := newRemovalPause(n.name, n.Logger)
+		n.removals.Run(ctx, deadline.Source[shared.Timer]{
+			Changes: n.changedTimers(true, pause.update), Expire: n.expireTimers, What: "instances of a shared node", Logger: n.Logger,
+			Serving: func() bool { return n.acceptsReports() && !pause.active() },
 		})
 	})
 	tasks.Go(func() {
 		n.outputs.run(ctx, n.name, n.OutputInterval, n.View, func(c *shared.Results) error { return n.Apply(ctx, "check_update_interval", c) })
 	})
+}
+
+func (n *nodeTimers) trackerOf(t shared.Timer) *deadline.Tracker[shared.Timer] {
+	if t.Removal {
+		return &n.removals
+	}
+	return &n.ttls
 }
 
 // acceptsReports reports whether some member can pass a report to this leader.
@@ -132,12 +147,16 @@ func (n *nodeTimers) expireMembers(ctx context.Context, members []shared.Member)
 	return nil
 }
 
-// changedTimers returns a function for [deadline.Source.Changes].
-func (n *nodeTimers) changedTimers() func(*mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
+// changedTimers returns a function for [deadline.Source.Changes] that lists the removal timers or the TTLs.
+// It passes each view to observe, which may be nil.
+func (n *nodeTimers) changedTimers(removal bool, observe func(*state.View, *mvcc.Watch)) func(*mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
 	seen := shared.NewTable()
 	return func(w *mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
-		table, changes := n.View().Shared, map[shared.Timer]time.Duration{}
-		for old, now := range table.Diff(seen, n.name, w) {
+		v, changes := n.View(), map[shared.Timer]time.Duration{}
+		if observe != nil {
+			observe(v, w)
+		}
+		for old, now := range v.Shared.Diff(seen, n.name, w) {
 			for timer := range old.Timers {
 				changes[timer] = 0
 			}
@@ -145,7 +164,8 @@ func (n *nodeTimers) changedTimers() func(*mvcc.Watch) iter.Seq2[shared.Timer, t
 				changes[timer] = min(length, maxTimer)
 			}
 		}
-		seen = table
+		seen = v.Shared
+		maps.DeleteFunc(changes, func(t shared.Timer, _ time.Duration) bool { return t.Removal != removal })
 		return maps.All(changes)
 	}
 }
