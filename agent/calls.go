@@ -10,12 +10,14 @@ import (
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // callLayer holds the clients for the servers of this and of other datacenters.
 type callLayer struct {
+	rpcConfig rpc.ClientConfig
 	rpcClient *rpc.Client
 	forward   *forward.Store
 	remote    *remote.Router
@@ -27,10 +29,11 @@ func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *c
 	if c.Server {
 		members = nil // servers are few, and must find the leader quickly
 	}
-	calls.rpcClient = rpc.NewClient(rpc.ClientConfig{
+	calls.rpcConfig = rpc.ClientConfig{
 		ID: n.id, Members: members, Cluster: g.cluster.ID, Dial: p.network.Dial, TLS: n.certs.Outgoing, Logger: p.part("client.rpc"),
 		Resolve: func(id string) (string, error) { return auto.resolveServer(g.members, id) },
-	})
+	}
+	calls.rpcClient = rpc.NewClient(calls.rpcConfig)
 	p.undo.push("RPC client", calls.rpcClient.Close)
 	calls.forward = forward.New(forward.Config{
 		ID: n.id, Datacenter: c.Datacenter, Pool: g.members, Calls: countedCalls{calls.rpcClient, p.telemetry},
@@ -55,6 +58,25 @@ func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *c
 	p.undo.push("connections to other datacenters", calls.gateway.Close)
 	calls.remote = calls.gateway.Router
 	return calls
+}
+
+// CheckRejoin returns an error if this is a client agent that could not register again after a leave, because it
+// reaches no leader. It uses new connections, because open ones outlive an expired certificate.
+func (a *Agent) CheckRejoin(ctx context.Context) error {
+	if a.config.Server {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, rejoinCheckLimit)
+	defer cancel()
+	client, config := rpc.NewClient(a.rpcConfig), a.forward.Config
+	defer client.Close()
+	config.Calls, config.TimeoutFactor = client, nil
+	servers := forward.New(config)
+	_, _, err := forward.WhileReachable{From: servers, Servers: servers}.Read(ctx, mvcc.ReadOptions{}, &catalog.NodeQuery{Name: a.config.NodeName})
+	if err != nil && rpc.TryElsewhere(err) { // a denial or a rate limit is no outage
+		return err
+	}
+	return nil
 }
 
 // connectRemote returns a client for the servers of another datacenter.

@@ -26,3 +26,6 @@ const (
 	// even if leave_drain_time is shorter: it takes that long to cut them off.
 	minDrain = 500 * time.Millisecond
 )
+
+// rejoinCheckLimit is how long a client agent looks for a leader before it stops without leaving.
+const rejoinCheckLimit = 3 * time.Second

@@ -25,6 +25,8 @@ const (
 type process interface {
 	// Run serves until ctx is canceled, the agent leaves, or a component fails.
 	Run(ctx context.Context) error
+	// CheckRejoin returns an error if the agent could not register again after a leave.
+	CheckRejoin(ctx context.Context) error
 	// Leave gracefully leaves the cluster.
 	Leave(ctx context.Context) error
 	// Reread reloads the configuration. On failure it changes nothing.
@@ -135,7 +137,7 @@ func (l *lifecycle) leave(stop context.CancelFunc, stopped <-chan error) int {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	left := make(chan error, 1)
-	go func() { left <- l.agent.Leave(ctx) }()
+	go func() { left <- l.leaveUnlessCutOff(ctx) }()
 	switch err := l.await(left, leaveTimeout); {
 	case errors.Is(err, errSecondSignal), errors.Is(err, errTimeout):
 		l.logger.Error("Did not leave gracefully", "error", err)
@@ -150,6 +152,15 @@ func (l *lifecycle) leave(stop context.CancelFunc, stopped <-chan error) int {
 		return cli.ExitFailed
 	}
 	return cli.ExitOK
+}
+
+// leaveUnlessCutOff keeps a restart during an outage from deregistering the agent's instances.
+func (l *lifecycle) leaveUnlessCutOff(ctx context.Context) error {
+	if err := l.agent.CheckRejoin(ctx); err != nil {
+		l.logger.Warn("stopping without leaving the cluster, because no leader can be reached; if this node will not return, use muster force-leave", "error", err)
+		return nil
+	}
+	return l.agent.Leave(ctx)
 }
 
 // stop shuts the agent down without leaving, so the cluster sees it as failed.

@@ -18,6 +18,7 @@ import (
 
 // fakeAgent is a scriptable agent. Nil functions behave normally.
 type fakeAgent struct {
+	cutOff     error
 	runFunc    func(ctx context.Context) error
 	leaveFunc  func(ctx context.Context) error
 	reloadFunc func() error
@@ -33,6 +34,8 @@ func (f *fakeAgent) Run(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
 }
+
+func (f *fakeAgent) CheckRejoin(context.Context) error { return f.cutOff }
 
 func (f *fakeAgent) Leave(ctx context.Context) error {
 	f.left = true
@@ -91,6 +94,8 @@ func TestLifecycle(t *testing.T) {
 			code: 1, took: time.Second, inTheLog: phraseNoLeave},
 		{name: "client, terminated", config: client, signals: []sent{{syscall.SIGTERM, time.Second}},
 			code: 0, left: true, took: time.Second},
+		{name: "client without a leader, terminated", config: client, agent: fakeAgent{cutOff: broken},
+			signals: []sent{{syscall.SIGTERM, 0}}, code: 0, inTheLog: "stopping without leaving"},
 		{name: "client, interrupted", config: client, signals: []sent{{os.Interrupt, time.Second}},
 			code: 0, left: true, took: time.Second},
 		{name: "server that leaves on terminate, interrupted",
