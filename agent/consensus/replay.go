@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"fmt"
+	"io"
 
 	"github.com/hashicorp/raft"
 )
@@ -9,27 +10,50 @@ import (
 // Replay gives an empty state machine the newest stored snapshot, and then the commands of the log up
 // to an index that this server has applied.
 func (n *Node) Replay(fsm raft.FSM, through uint64) error {
-	snapshots, err := n.stores.disk.Snapshots.List()
+	always := func() error { return nil }
+	next, err := n.replaySnapshot(fsm, always)
 	if err != nil {
 		return err
-	}
-	next := uint64(1)
-	if len(snapshots) > 0 {
-		meta, data, err := n.stores.disk.Snapshots.Open(snapshots[0].ID)
-		if err != nil {
-			return err
-		}
-		defer data.Close()
-		if err := fsm.Restore(data); err != nil {
-			return fmt.Errorf("cannot load snapshot %s: %w", meta.ID, err)
-		}
-		next = meta.Index + 1
 	}
 	// A state that was adopted from the leader can be ahead of the entries that are known to be right.
 	if committed := n.raft.CommitIndex(); next <= through && through > committed {
 		return fmt.Errorf("the log is needed up to entry %d, but is committed only up to %d", through, committed)
 	}
+	return n.replayLog(fsm, next, through, always)
+}
+
+// ReplayAll is like [Node.Replay] for the whole log, whose last entries may never be committed. It calls
+// proceed before each step, and stops at its first error.
+func (n *Node) ReplayAll(fsm raft.FSM, proceed func() error) error {
+	next, err := n.replaySnapshot(fsm, proceed)
+	if err != nil {
+		return err
+	}
+	return n.replayLog(fsm, next, n.raft.LastIndex(), proceed)
+}
+
+// replaySnapshot loads the newest snapshot, if there is one, and returns the index of the next entry.
+func (n *Node) replaySnapshot(fsm raft.FSM, proceed func() error) (next uint64, err error) {
+	snapshots, err := n.stores.disk.Snapshots.List()
+	if err != nil || len(snapshots) == 0 {
+		return 1, err
+	}
+	meta, data, err := n.stores.disk.Snapshots.Open(snapshots[0].ID)
+	if err != nil {
+		return 0, err
+	}
+	defer data.Close()
+	if err := fsm.Restore(stoppableReader{data, proceed}); err != nil {
+		return 0, fmt.Errorf("cannot load snapshot %s: %w", meta.ID, err)
+	}
+	return meta.Index + 1, nil
+}
+
+func (n *Node) replayLog(fsm raft.FSM, next, through uint64, proceed func() error) error {
 	for ; next <= through; next++ {
+		if err := proceed(); err != nil {
+			return err
+		}
 		entry := new(raft.Log)
 		if err := n.stores.entries.GetLog(next, entry); err != nil {
 			return fmt.Errorf("cannot read log entry %d: %w", next, err)
@@ -39,4 +63,17 @@ func (n *Node) Replay(fsm raft.FSM, through uint64) error {
 		}
 	}
 	return nil
+}
+
+// stoppableReader fails once proceed does.
+type stoppableReader struct {
+	io.ReadCloser
+	proceed func() error
+}
+
+func (r stoppableReader) Read(p []byte) (int, error) {
+	if err := r.proceed(); err != nil {
+		return 0, err
+	}
+	return r.ReadCloser.Read(p)
 }

@@ -27,6 +27,10 @@ const (
 	reauthorizeInterval = time.Minute
 	// retryPause is the delay between attempts to find a leader.
 	retryPause = 50 * time.Millisecond
+	// storedDelay is how long a starting server waits for a leader before it serves its disk. It looks for one
+	// every storedInterval.
+	storedDelay    = 3 * time.Second
+	storedInterval = 250 * time.Millisecond
 	// committedLimit is the timeout for fetching the leader's commit index.
 	committedLimit = 2 * time.Second
 	// lagInterval is the time between two samples of the leader's commit index, and between two checks of the lag.

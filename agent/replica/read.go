@@ -59,6 +59,9 @@ func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if o.Past.Asked() {
 		return s.past(ctx, o, q)
 	}
+	if value, meta, err := s.readStored(ctx, &o, q); value != nil || err != nil {
+		return value, meta, err
+	}
 	view, meta, err := s.View(ctx, o)
 	if err != nil {
 		return nil, meta, err

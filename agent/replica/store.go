@@ -108,6 +108,8 @@ type Store struct {
 	// caughtUp is set once this server has applied all that was committed when it
 	// started: before, it could answer as if nothing had ever been registered.
 	caughtUp atomic.Bool
+	// stored is nil unless [Store.ServeStored] has replayed the disk.
+	stored atomic.Pointer[state.View]
 	// aclReady is set once the initial ACL tokens exist. After that, denied requests are not
 	// retried.
 	aclReady atomic.Bool

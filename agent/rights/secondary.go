@@ -29,7 +29,11 @@ func (r *Rights) callerInSecondary(v *state.View, token string) (*caller, error)
 		if a, err := r.storedCaller(v, token); err == nil {
 			return a, nil
 		}
-		if v = r.Primary.CatchUp(token); !r.Primary.Resolves(v.ACL, token) {
+		// A starting server's replicated state is older than its disk, and may still have a deleted token.
+		if latest := r.Primary.CatchUp(token); latest.Index >= v.Index {
+			v = latest
+		}
+		if !r.Primary.Resolves(v.ACL, token) {
 			return r.storedCaller(v, token)
 		}
 	}

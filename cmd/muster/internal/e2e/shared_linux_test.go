@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os/exec"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -166,7 +167,7 @@ func TestE2ESharedNode(t *testing.T) {
 	c.Start(t)
 	sample := replaceOnce(t, readPage(t, sourceTop+"/configs/haproxy-servers.cfg"), "8500", fmt.Sprint(port))
 	for i, s := range c.Servers {
-		sample = replaceOnce(t, sample, fmt.Sprintf("127.0.0.1%d:${MUSTER_PORT}", i+1), s.Address())
+		sample = strings.ReplaceAll(sample, fmt.Sprintf("127.0.0.1%d:${MUSTER_PORT}", i+1), s.Address())
 	}
 	runProgram(t, program, sample, "-db", "-f", "")
 	target := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
