@@ -67,6 +67,7 @@ var generatedRows = map[string]func(rowShape) any{
 		return &catalog.Service{Node: "node", ID: s.id, Name: "web", Tags: s.list, Meta: s.pairs, Proxy: s.data}
 	},
 	"CatalogMark": func(s rowShape) any { return &catalog.Mark{Name: "service/" + s.id + s.text} },
+	"NodeSync":    func(s rowShape) any { return &nodeSync{Node: s.id} },
 	"Coordinate":  func(s rowShape) any { return &catalog.Coordinate{Node: s.id} },
 	"Check": func(s rowShape) any {
 		return &health.Check{Node: "node", ID: s.id, ServiceID: s.id, Output: s.text, ServiceTags: s.list}

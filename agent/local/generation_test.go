@@ -1,0 +1,51 @@
+package local
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// generationCatalog has a generation, and counts the records of syncs.
+type generationCatalog struct {
+	*fakeCatalog
+	recovery, records atomic.Uint64
+}
+
+func (c *generationCatalog) NodeServices(ctx context.Context, o mvcc.ReadOptions, q *catalog.NodeServices) (*catalog.NodeDetail, mvcc.Meta, error) {
+	detail, meta, err := c.fakeCatalog.NodeServices(ctx, o, q)
+	meta.Generation = mvcc.Generation{Known: true, Recovery: c.recovery.Load()}
+	return detail, meta, err
+}
+
+func (c *generationCatalog) RecordSync(context.Context, mvcc.WriteOptions, string, mvcc.Meta) error {
+	c.records.Add(1)
+	return nil
+}
+
+func TestSyncIsRecordedOncePerGeneration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat, r := &generationCatalog{fakeCatalog: newFakeCatalog()}, open(t, Config{})
+		defer running(r, cat)()
+		expectRecords := func(when string, want uint64) {
+			t.Helper()
+			time.Sleep(10 * FullSyncInterval)
+			if got := cat.records.Swap(0); got != want {
+				t.Errorf("%s: %d records, want %d", when, got, want)
+			}
+		}
+		expectRecords("after the start", 1)
+		cat.setFault(func(*health.Register) error { return &mvcc.Error{Code: mvcc.Denied} })
+		add(t, r, web("denied"))
+		cat.recovery.Add(1)
+		expectRecords("with a rejected instance", 0)
+		cat.setFault(nil)
+		expectRecords("once it is accepted", 1)
+	})
+}

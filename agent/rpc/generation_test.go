@@ -1,0 +1,49 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"google.golang.org/grpc/mem"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+var (
+	testGeneration = mvcc.Generation{Known: true, Cluster: 1 << 63, Recovery: 1 << 50}
+	cachedMeta     = mvcc.Meta{Index: 7, Cached: true, Generation: testGeneration}
+	testDenial     = &Denial{&mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}, mvcc.Meta{KnownLeader: true, Generation: testGeneration}}
+)
+
+func TestRepliesCarryTheGeneration(t *testing.T) {
+	n := start(t, handler{query: func(_ context.Context, _ *QueryRequest, send func(Reply) error) error {
+		_ = send(Reply{Meta: cachedMeta})
+		return testDenial
+	}}, nil)
+	var got mvcc.Meta
+	err := client(t, n, nil).Query(t.Context(), "a", &QueryRequest{}, func(r Reply) error { got = r.Meta; return nil })
+	if d, ok := errors.AsType[*Denial](err); got != cachedMeta || !ok || d.Meta != testDenial.Meta || mvcc.CodeOf(err) != mvcc.Denied || err.Error() != "ACL not found" {
+		t.Errorf("got %+v and %#v", got, err)
+	}
+}
+
+// recordedStream keeps what is sent to an older agent.
+type recordedStream struct {
+	olderStream
+	sent string
+}
+
+func (s *recordedStream) SendMsg(m any) error {
+	s.sent += string(m.(mem.BufferSlice).Materialize())
+	return nil
+}
+
+func TestOlderAgentsGetNoGeneration(t *testing.T) {
+	s := new(recordedStream)
+	err := errors.Join(sendReply(s, Reply{Meta: cachedMeta}), new(Server).fail(s, t.Context(), testDenial))
+	want := string([]byte{wireForm, replyAnswer, 0, 0, 7, 0, 0, wireForm, replyError, errorCoded, byte(mvcc.Denied)}) + "ACL not found"
+	if err != nil || s.sent != want {
+		t.Errorf("sent %q, %v, want %q", s.sent, err, want)
+	}
+}
