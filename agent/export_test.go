@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/membership"
@@ -20,6 +21,9 @@ import (
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
+
+// Forward reads from the servers, past the discovery cache.
+func (a *Agent) Forward() *forward.Store { return a.forward }
 
 // History is what the agent remembers of changes.
 func (a *Agent) History() *state.History { return a.machine.History() }

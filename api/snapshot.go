@@ -48,9 +48,36 @@ func saveSnapshot(c *call) (any, error) {
 	return streamed{}, nil
 }
 
-// storeDiscarder is an optional extension of [Snapshots] for ?discard-stores.
-type storeDiscarder interface {
-	RestoreDiscardingStores(ctx context.Context, dc string, r io.Reader) error
+// RestoreOptions are the parameters of a restore.
+type RestoreOptions struct {
+	// DiscardStores accepts a snapshot that would erase the etcd or ZooKeeper store.
+	DiscardStores bool
+	// DiscardRegistrations also returns the instances of agents and shared nodes to the snapshot's.
+	DiscardRegistrations bool
+}
+
+// RestoreReport is the response to a restore with ?report.
+type RestoreReport struct {
+	// RegistrationsKept is false with DiscardRegistrations, and while some server runs a release before 0.6.
+	RegistrationsKept bool
+	// Kept counts the current instances of agents and shared nodes. Critical and Omitted count those that were
+	// deregistered after the snapshot; the former return with critical checks.
+	Kept, Critical, Omitted int
+	// UndoneTokenCount counts the ACL tokens that the snapshot lacks. UndoneTokens may list only some.
+	UndoneTokenCount int
+	UndoneTokens     []UndoneToken `json:",omitempty"`
+}
+
+// UndoneToken is an ACL token that a restore has deleted.
+type UndoneToken struct {
+	AccessorID, Description string
+	// Node and Service are its first node identity and service identity.
+	Node, Service string `json:",omitempty"`
+}
+
+// reportingRestorer is an optional extension of [Snapshots] for the parameters of a restore.
+type reportingRestorer interface {
+	RestoreWith(ctx context.Context, dc string, r io.Reader, o RestoreOptions) (RestoreReport, error)
 }
 
 // restoreSnapshot replaces the whole state by that of an archive.
@@ -58,22 +85,28 @@ func restoreSnapshot(c *call) (any, error) {
 	if c.r.ContentLength > maxRestore {
 		return nil, archiveTooLarge()
 	}
-	restore := c.h.Snapshots.Restore
-	switch discard, err := c.boolean("discard-stores"); {
-	case err != nil:
+	stores, storesErr := c.boolean("discard-stores")
+	registrations, registrationsErr := c.boolean("discard-registrations")
+	wantsReport, err := c.boolean("report")
+	if err = cmp.Or(storesErr, registrationsErr, err); err != nil {
 		return nil, badRequest("%v. It must be empty, true or false", err)
-	case discard:
-		if s, ok := c.h.Snapshots.(storeDiscarder); ok {
-			restore = s.RestoreDiscardingStores
-		}
 	}
 	in := &upload{
 		body:       http.MaxBytesReader(c.w, c.r.Body, maxRestore),
 		connection: http.NewResponseController(c.w),
 	}
 	in.renew()
-	if err := restore(c.r.Context(), c.datacenter(), in); err != nil {
+	var report RestoreReport
+	if s, ok := c.h.Snapshots.(reportingRestorer); ok {
+		report, err = s.RestoreWith(c.r.Context(), c.datacenter(), in, RestoreOptions{DiscardStores: stores, DiscardRegistrations: registrations})
+	} else {
+		err = c.h.Snapshots.Restore(c.r.Context(), c.datacenter(), in)
+	}
+	switch {
+	case err != nil:
 		return nil, in.explain(err)
+	case wantsReport:
+		return report, nil
 	}
 	return octets{}, nil
 }

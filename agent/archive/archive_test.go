@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -174,7 +175,7 @@ func TestRestoreBeginsOnce(t *testing.T) {
 				if _, err := f.Write(content); err != nil {
 					t.Fatal(err)
 				}
-				err = a.restoreSomewhere(t.Context(), spooled{f}, false)
+				_, err = a.restoreSomewhere(t.Context(), spooled{f}, api.RestoreOptions{})
 				if mvcc.CodeOf(err) != c.code || restores != c.restores {
 					t.Errorf("got %v after %d restores", err, restores)
 				}

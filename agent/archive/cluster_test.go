@@ -183,7 +183,7 @@ func testRegistrationsSurviveARestore(t *testing.T) {
 	}
 	in("late")
 	for _, a := range []*agenttest.Agent{c.Leader(), c.Clients[0]} {
-		a.Put(t, "/v1/snapshot", saved)
+		a.Put(t, "/v1/snapshot?discard-registrations", saved)
 		in("late")
 		in("early")
 	}

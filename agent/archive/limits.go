@@ -23,6 +23,10 @@ const (
 	restoreTries = 3
 	// saveBufferBytes is the size of the pieces in which a snapshot file is sent.
 	saveBufferBytes = 64 << 10
+	// maxReportedTokens limits the undone tokens that the report of a restore lists, and
+	// maxDescriptionBytes the description of each.
+	maxReportedTokens   = 100
+	maxDescriptionBytes = 256
 	// partBytes is the size of the log entries that carry a restored state.
 	partBytes = 1 << 20
 	// largeStateBytes is the size of a state whose memory is returned before it is loaded again.

@@ -6,39 +6,38 @@ import (
 
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // restoreRemote uploads a snapshot to the leader of another datacenter, which restores it.
-func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, discard bool) error {
+func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, options api.RestoreOptions) (response []byte, err error) {
 	o := mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}
 	// The first call authorizes the request before it takes disk space.
 	if _, err := a.Remote.Call(ctx, o, method.RestoreTarget, "", nil); err != nil {
-		return err
+		return nil, err
 	}
 	file, err := a.spool(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer file.drop()
 	leader, err := a.Remote.Call(ctx, o, method.RestoreTarget, "", nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	call := func(ctx context.Context, m method.Method, body []byte) error {
-		_, err := a.Remote.Call(ctx, o, m, string(leader), body)
+	call := func(ctx context.Context, m method.Method, body []byte) (err error) {
+		response, err = a.Remote.Call(ctx, o, m, string(leader), body)
 		return err
 	}
 	name := newToken()
 	if err := uploadWith(ctx, call, string(leader), name, file); err != nil {
-		return err
-	}
-	if discard {
-		name += discardSuffix
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreLimit)
 	defer cancel()
-	return call(ctx, method.Restore, []byte(name))
+	err = requestRestore(ctx, call, name, options)
+	return response, err
 }
 
 // answerLeader serves a restore RPC that names no upload. It returns the leader's node ID if the

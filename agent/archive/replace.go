@@ -16,14 +16,14 @@ import (
 
 // replace makes a view the state of all servers. It passes through the Raft log in parts, and one
 // last entry replaces the state, so the restore takes effect everywhere or nowhere.
-func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *state.View) error {
+func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *state.View, keep bool) error {
 	select {
 	case a.restoring <- struct{}{}:
 		defer func() { <-a.restoring }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	restore := &state.Restore{Upload: newToken(), Etcd: a.ServesEtcd, ZooKeeper: a.ServesZooKeeper}
+	restore := &state.Restore{Upload: newToken(), Etcd: a.ServesEtcd, ZooKeeper: a.ServesZooKeeper, KeepRegistrations: keep}
 	parts := bufio.NewWriterSize(partWriter{ctx, a.Replica, restore}, partBytes)
 	err := state.WriteUpload(parts, view)
 	if err == nil {

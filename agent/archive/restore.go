@@ -18,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -29,19 +30,22 @@ const (
 
 // Restore replaces the cluster state with the contents of a snapshot file.
 func (a *Archiver) Restore(ctx context.Context, dc string, r io.Reader) error {
-	return a.restoreStream(ctx, dc, r, false)
+	_, err := a.RestoreWith(ctx, dc, r, api.RestoreOptions{})
+	return err
 }
 
-func (a *Archiver) restoreStream(ctx context.Context, dc string, r io.Reader, discard bool) error {
+// RestoreWith is [Archiver.Restore] with options, and reports what the restore has kept and undone.
+func (a *Archiver) RestoreWith(ctx context.Context, dc string, r io.Reader, o api.RestoreOptions) (api.RestoreReport, error) {
 	if mvcc.IsRemote(dc, a.Servers.Datacenter) {
-		return a.restoreRemote(ctx, dc, r, discard)
+		body, err := a.restoreRemote(ctx, dc, r, o)
+		return decodeReport(body), err
 	}
 	file, err := a.spool(r)
 	if err != nil {
-		return err
+		return api.RestoreReport{}, err
 	}
 	defer file.drop()
-	return a.restoreSomewhere(ctx, file, discard)
+	return a.restoreSomewhere(ctx, file, o)
 }
 
 // AnswerRestore restores a snapshot that another agent has uploaded.
@@ -49,7 +53,7 @@ func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body 
 	if r.Remote && len(body) == 0 {
 		return a.answerLeader(ctx, r.Token, send)
 	}
-	name, discard := strings.CutSuffix(string(body), discardSuffix)
+	name, o := parseRestore(string(body))
 	it := a.uploads.claim(name)
 	if it == nil {
 		return errNoUpload
@@ -61,17 +65,18 @@ func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body 
 	if file == nil {
 		return errNoUpload
 	}
-	if err := a.restore(mvcc.WithToken(ctx, r.Token), *file, discard); err != nil {
+	report, err := a.restore(mvcc.WithToken(ctx, r.Token), *file, o)
+	if err != nil {
 		return err
 	}
-	return send(rpc.Reply{})
+	return peer.SendJSON(send, report)
 }
 
 // restoreSomewhere has the leader restore a snapshot. It retries, possibly with a new leader, only
 // if the restore certainly did not begin.
-func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, discard bool) error {
+func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, o api.RestoreOptions) (report api.RestoreReport, err error) {
 	tries, foundLeader := 0, false
-	return method.Failover{
+	err = method.Failover{
 		Hold: method.For(a.Servers.Hold), GiveUp: func(last error) error { return last },
 		Try: func(string) (retry bool, err error) {
 			id, err := a.leader(ctx)
@@ -79,16 +84,17 @@ func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, discard b
 			case !foundLeader:
 				return method.Read.Retry(err), err
 			case id == a.Servers.ID:
-				err = a.restore(ctx, file, discard)
+				report, err = a.restore(ctx, file, o)
 				retry = method.Restore.Kind.Retry(err)
 			default:
-				retry, err = a.restoreThere(ctx, id, file, discard)
+				report, retry, err = a.restoreThere(ctx, id, file, o)
 			}
 			tries++
 			return retry && tries < restoreTries, err
 		},
 		Progress: func() bool { return foundLeader }, // an upload can take longer than the hold time
 	}.Run(ctx)
+	return report, err
 }
 
 // leader returns the ID of the leader, which may be this server. A server waits for a leader to be
@@ -166,45 +172,41 @@ func invalid(err error) error {
 
 // restore replaces the state with the contents of a snapshot file, if this server is the leader.
 // The cluster keeps its ID. A NoLeader error means that the restore did not begin.
-func (a *Archiver) restore(ctx context.Context, file spooled, discard bool) error {
+func (a *Archiver) restore(ctx context.Context, file spooled, o api.RestoreOptions) (report api.RestoreReport, err error) {
 	if !a.Replica.Node.Leading() {
-		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
+		return report, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
 	if err := a.Replica.MayReplace(mvcc.TokenOf(ctx)); err != nil {
-		return err
+		return report, err
 	}
 	size, err := file.Seek(0, io.SeekEnd)
 	if err != nil {
-		return err
+		return report, err
 	}
 	meta, view, err := state.VerifyArchive(io.NewSectionReader(file, 0, size), nil)
 	if err != nil {
 		debug.FreeOSMemory() // the partial view may have filled the memory
-		return invalid(err)
+		return report, invalid(err)
 	}
 	view = view.Portable()
-	if err := a.admitStores(view, discard); err != nil {
-		return err
+	if err := a.admitStores(view, o.DiscardStores); err != nil {
+		return report, err
 	}
-	inMemory := int64(0)
-	if a.RequireVersion != nil && a.RequireVersion(spillingProtocol) != nil {
-		inMemory = size
-	}
-	if err := a.Replica.CheckRestore(view, inMemory); err != nil {
-		return err
+	if report, err = a.plan(view, size, o); err != nil {
+		return report, err
 	}
 	own, theirs := a.Replica.Machine.View().Cluster(), view.Cluster()
-	if err := a.replace(ctx, meta, view); err != nil {
-		return err
+	if err := a.replace(ctx, meta, view, report.RegistrationsKept); err != nil {
+		return report, err
 	}
 	a.Logger.Info(PhraseRestored, "index", meta.Index, "taken", meta.At, "from_datacenter", meta.Datacenter, "from_cluster", hex.EncodeToString(theirs[:]),
-		"detail", "restored a snapshot")
+		"kept_instances", report.Kept, "undone_tokens", report.UndoneTokenCount, "detail", "restored a snapshot")
 	if own != theirs {
 		a.Logger.Warn(PhraseForeign, "cluster", hex.EncodeToString(own[:]), "from_cluster", hex.EncodeToString(theirs[:]),
 			"from_datacenter", meta.Datacenter, "from_servers", serversOf(meta),
 			"detail", "the restored snapshot is from a different cluster")
 	}
-	return nil
+	return report, nil
 }
 
 // serversOf returns the addresses of the servers in the cluster that a snapshot was taken from.
@@ -217,14 +219,15 @@ func serversOf(meta state.ArchiveMeta) string {
 }
 
 // restoreThere uploads a snapshot to the leader and has it restored.
-func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, discard bool) (retry bool, err error) {
-	call := func(ctx context.Context, m method.Method, body []byte) error {
-		_, err := a.Servers.Call(ctx, id, m.Request(body))
+func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, o api.RestoreOptions) (report api.RestoreReport, retry bool, err error) {
+	var response []byte
+	call := func(ctx context.Context, m method.Method, body []byte) (err error) {
+		response, err = a.Servers.Call(ctx, id, m.Request(body))
 		return err
 	}
 	token := newToken()
 	if err := uploadWith(ctx, call, id, token, file); err != nil {
-		return method.Read.Retry(err), err // a new upload starts from the beginning
+		return report, method.Read.Retry(err), err // a new upload starts from the beginning
 	}
 	limited, cancel := context.WithTimeout(ctx, restoreLimit)
 	defer cancel()
@@ -232,16 +235,35 @@ func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, di
 		limited, cancel = a.Replica.WhileLeads(limited, id, leaderGrace)
 		defer cancel()
 	}
-	if discard {
-		err = call(limited, method.Restore, []byte(token+discardSuffix))
-	}
-	// An older leader treats the suffix as part of the upload ID and reports an unknown upload. It
-	// has no stores to discard.
-	if !discard || mvcc.CodeOf(err) == mvcc.Unknown {
-		err = call(limited, method.Restore, []byte(token))
-	}
+	err = requestRestore(limited, call, token, o)
 	// A server that has restarted does not know the upload.
-	return method.Restore.Kind.Retry(err) || mvcc.CodeOf(err) == mvcc.Unknown, a.Servers.UncertainCall(ctx, id, err)
+	return decodeReport(response), method.Restore.Kind.Retry(err) || mvcc.CodeOf(err) == mvcc.Unknown, a.Servers.UncertainCall(ctx, id, err)
+}
+
+// These suffixes follow the upload's name in a restore RPC, in this order.
+const storesSuffix, registrationsSuffix = " discard-stores", " discard-registrations"
+
+// requestRestore has the leader restore an upload. An older leader takes a suffix for a part of the name, and
+// reports an unknown upload. It discards without being asked, so the request is repeated without the suffix.
+func requestRestore(ctx context.Context, call func(context.Context, method.Method, []byte) error, name string, o api.RestoreOptions) error {
+	parts := []string{name}
+	if o.DiscardStores {
+		parts = append(parts, storesSuffix)
+	}
+	if o.DiscardRegistrations {
+		parts = append(parts, registrationsSuffix)
+	}
+	for ; ; parts = parts[:len(parts)-1] {
+		if err := call(ctx, method.Restore, []byte(strings.Join(parts, ""))); len(parts) == 1 || mvcc.CodeOf(err) != mvcc.Unknown {
+			return err
+		}
+	}
+}
+
+func parseRestore(body string) (name string, o api.RestoreOptions) {
+	name, o.DiscardRegistrations = strings.CutSuffix(body, registrationsSuffix)
+	name, o.DiscardStores = strings.CutSuffix(name, storesSuffix)
+	return name, o
 }
 
 // tokenLength is the length of an upload ID in bytes. It is part of the wire protocol.

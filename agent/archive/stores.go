@@ -7,16 +7,15 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
-
-// discardSuffix follows the upload's name in a restore RPC that may erase stores.
-const discardSuffix = " discard-stores"
 
 // RestoreDiscardingStores is [Archiver.Restore], but also accepts a snapshot that would erase the
 // etcd or ZooKeeper store.
 func (a *Archiver) RestoreDiscardingStores(ctx context.Context, dc string, r io.Reader) error {
-	return a.restoreStream(ctx, dc, r, true)
+	_, err := a.RestoreWith(ctx, dc, r, api.RestoreOptions{DiscardStores: true})
+	return err
 }
 
 // admitStores rejects a restore that some server could not load, or that would erase a store

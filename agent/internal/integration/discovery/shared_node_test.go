@@ -183,6 +183,14 @@ func TestSharedNodeRestore(t *testing.T) {
 		}
 		c.Put(integration.RegisterPath, integration.WebInstance(3, integration.PassingTTL))
 		c.Put("/v1/snapshot", snapshot)
+		c.Expect("GET /v1/health/state/critical", "", 200, "service:web-2")
+		c.Put("/v1/agent/check/pass/service:web-3", "")
+		time.Sleep(5 * time.Second)
+		c.Resolves(3) // the kept instance, and the two whose checks pass again
+		target.RunsOnce(t, 2)
+		c.Resolves(2) // the kept TTL expires
+
+		c.Put("/v1/snapshot?discard-registrations", snapshot)
 		c.Expect("PUT /v1/agent/check/pass/service:web-3", "", 404, "")
 		c.KeepsResolving(3, 9*time.Second)
 		target.RunsOnce(t, 2)

@@ -17,7 +17,7 @@ func TestSnapshotByThePathOfAStream(t *testing.T) {
 		t.Skip("this system has no /dev/stdout")
 	}
 	whole := []byte(readPage(t, "testdata/formats/b309bad/archive.tgz"))
-	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/snapshot": {Body: string(whole)}, "PUT /v1/snapshot": {}})
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/snapshot": {Body: string(whole)}, "PUT /v1/snapshot?report=true": {}})
 	path := clitest.WriteFile(t, "out", "begun\n")
 	out, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND, 0)
 	if err != nil {

@@ -26,3 +26,6 @@ const (
 	// selfTimeout limits the optional lookup of the agent's cluster ID.
 	selfTimeout = 5 * time.Second
 )
+
+// maxReportBytes limits the response to a restore.
+const maxReportBytes = 1 << 20

@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -150,9 +149,10 @@ func restoreCommand() *cli.Command {
 		Arguments: "FILE",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `Replaces the state on all servers and discards every change made since the snapshot.
-Agents then register their local services again. The Raft configuration is unchanged. To
-be able to roll back, save a snapshot first. Use - to read from standard input.
+		Details: `Replaces the state on all servers and discards the changes made since the snapshot,
+except that agents and shared nodes keep their current instances. The Raft configuration
+is unchanged. To be able to roll back, save a snapshot first. Use - to read from standard
+input. What was kept, and which tokens were undone, is printed to standard error.
 
 ACL tokens are replaced too. The command warns first if tokens are newer than the
 snapshot, or if it comes from another cluster.
@@ -171,25 +171,13 @@ Files that "etcdctl snapshot save" fetched from Muster are accepted.`,
 }
 
 type restoreRunner struct {
-	connection    cli.Connection
-	discardStores bool
-}
-
-// discardingTransport adds ?discard-stores to a restore, for which the API client has no option.
-type discardingTransport struct{ http.RoundTripper }
-
-func (t discardingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Method == http.MethodPut {
-		r = r.Clone(r.Context())
-		query := r.URL.Query()
-		query.Set("discard-stores", "true")
-		r.URL.RawQuery = query.Encode()
-	}
-	return t.RoundTripper.RoundTrip(r)
+	connection cli.Connection
+	transport  restoreTransport
 }
 
 func (r *restoreRunner) Define(flags *flag.FlagSet) {
-	flags.BoolVar(&r.discardStores, "discard-stores", false, "Restore even if that erases all etcd or ZooKeeper data because the snapshot has none.")
+	flags.BoolVar(&r.transport.discardRegistrations, "discard-registrations", false, "Also return the instances of agents and shared nodes to the snapshot's, although that removes running ones.")
+	flags.BoolVar(&r.transport.discardStores, "discard-stores", false, "Restore even if that erases all etcd or ZooKeeper data because the snapshot has none.")
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }
@@ -208,9 +196,7 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	config.HttpClient.Timeout = 0 // restoreTimeout applies instead
-	if r.discardStores {
-		config.HttpClient.Transport = discardingTransport{config.HttpClient.Transport}
-	}
+	r.transport.RoundTripper, config.HttpClient.Transport = config.HttpClient.Transport, &r.transport
 	client, err := api.NewClient(config)
 	if err != nil {
 		return r.connection.AddressError(err)
@@ -244,6 +230,7 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 		fmt.Fprintf(streams.Err, "Warning: %s\n", foreign)
 	}
 	fmt.Fprintln(streams.Out, "Restored snapshot")
+	r.transport.printReport(streams.Err)
 	return nil
 }
 

@@ -190,7 +190,7 @@ func TestSnapshotFromAnyFile(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot": {}})
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot?report=true": {}})
 	for _, c := range []struct{ command, source, out string }{
 		{"restore -http-addr=" + stub.Address(), "-", "Restored snapshot\n"},
 		{"restore -http-addr=" + stub.Address(), pipe, "Restored snapshot\n"},
@@ -247,8 +247,8 @@ func TestSnapshotRestore(t *testing.T) {
 	whole := archiveOf(t, "a")
 	file := newFile(t, "x.snap", whole)
 	stub := clitest.NewAgent(t, map[string]clitest.Response{
-		"PUT /v1/snapshot":        {},
-		"PUT /v1/snapshot?dc=dc2": {Status: 500, Body: "failed to decompress snapshot: unexpected EOF"},
+		"PUT /v1/snapshot?report=true":        {},
+		"PUT /v1/snapshot?dc=dc2&report=true": {Status: 500, Body: "failed to decompress snapshot: unexpected EOF"},
 	})
 	runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), file).Check(t, clitest.Want{Out: "Restored snapshot\n"})
 	if got := stub.Last(t).Body; got != string(whole) {
@@ -279,7 +279,7 @@ func TestSnapshotRestoreTells(t *testing.T) {
 		{`{"Member":{"Tags":{"cluster":"6f1d"}}}`, clitest.Response{Status: 500, Body: "No cluster leader"}, clitest.Want{Err: "and nothing was changed: ", Code: 1}},
 		{`{}`, clitest.Response{Status: 500, Body: "the server did not answer, so the change may still take effect: x"}, clitest.Want{Err: "cannot determine whether", Code: 1}},
 	} {
-		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot": c.put, "GET /v1/agent/self": {Body: c.self}})
+		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot?report=true": c.put, "GET /v1/agent/self": {Body: c.self}})
 		runLine("", "snapshot", "restore", "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).Check(t, c.want)
 	}
 }

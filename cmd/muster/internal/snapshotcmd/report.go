@@ -1,0 +1,88 @@
+package snapshotcmd
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+)
+
+// restoreReport is the response to PUT /v1/snapshot?report.
+type restoreReport struct {
+	RegistrationsKept       bool
+	Kept, Critical, Omitted int
+	UndoneTokenCount        int
+	UndoneTokens            []undoneToken
+}
+
+type undoneToken struct{ AccessorID, Description, Node, Service string }
+
+// restoreTransport adds the parameters of a restore and reads its report. The API client supports neither.
+type restoreTransport struct {
+	http.RoundTripper
+	discardStores, discardRegistrations bool
+	// report stays nil if the agent runs an earlier release.
+	report *restoreReport
+}
+
+func (t *restoreTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method != http.MethodPut {
+		return t.RoundTripper.RoundTrip(r)
+	}
+	r = r.Clone(r.Context())
+	query := r.URL.Query()
+	query.Set("report", "true")
+	if t.discardStores {
+		query.Set("discard-stores", "true")
+	}
+	if t.discardRegistrations {
+		query.Set("discard-registrations", "true")
+	}
+	r.URL.RawQuery = query.Encode()
+	response, err := t.RoundTripper.RoundTrip(r)
+	if err == nil && response.StatusCode == http.StatusOK {
+		_ = json.NewDecoder(io.LimitReader(response.Body, maxReportBytes)).Decode(&t.report) // the restore has succeeded in any case
+	}
+	return response, err
+}
+
+// printReport says what the restore has kept and undone.
+func (t *restoreTransport) printReport(w io.Writer) {
+	r := t.report
+	switch {
+	case r == nil && t.discardRegistrations:
+		fmt.Fprintln(w, "Warning: the agent runs an earlier release and ignores -discard-registrations; if the servers are upgraded, restore at one of them.")
+		return
+	case r == nil:
+		return
+	case !r.RegistrationsKept && !t.discardRegistrations:
+		fmt.Fprintln(w, "Warning: the current registrations were discarded, because some server runs an earlier release. Applications on shared nodes must register again.")
+	}
+	count := func(what string, n int) {
+		if n > 0 {
+			fmt.Fprintf(w, "%s: %d\n", what, n)
+		}
+	}
+	count("Current instances kept", r.Kept)
+	count("Deregistered instances restored with critical checks", r.Critical)
+	count("Deregistered instances not restored", r.Omitted)
+	count("ACL tokens undone", r.UndoneTokenCount)
+	for _, token := range r.UndoneTokens {
+		fmt.Fprintf(w, "  %s %q%s\n", printable(token.AccessorID), token.Description, identityOf(token))
+	}
+	count("  not listed", r.UndoneTokenCount-len(r.UndoneTokens))
+	if r.UndoneTokenCount > 0 && r.Kept > 0 {
+		fmt.Fprintln(w, "An instance whose token was undone stays listed until its first critical check. If its agent's token\n"+
+			`was undone too, it stays listed even then. Run "muster doctor" to find both, and replace their tokens.`)
+	}
+}
+
+func identityOf(t undoneToken) string {
+	switch {
+	case t.Node != "":
+		return " (agent of node " + printable(t.Node) + ")"
+	case t.Service != "":
+		return " (service " + printable(t.Service) + ")"
+	}
+	return ""
+}
