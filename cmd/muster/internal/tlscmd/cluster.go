@@ -39,6 +39,8 @@ type cluster struct {
 	Domain     string
 	ACL        bool
 	Audit, UI  bool `json:",omitempty"`
+	// StaleDiscovery is not set for a cluster from before 0.6, so that its new agents behave like the others.
+	StaleDiscovery bool `json:",omitempty"`
 	// BootstrapExpect is the initial number of servers.
 	BootstrapExpect int
 	Servers         map[string]netip.Addr
@@ -94,6 +96,11 @@ func (c *cluster) joinSetting() string {
 	return "retry_join     = [" + strings.Join(join, ", ") + "]"
 }
 
+const discoverySettings = `
+# Catalog and health reads accept stale data by default, so that discovery survives an outage of the servers.
+discovery_max_stale = "72h"
+`
+
 // auditSettings keep a month of records, in about 1 GiB at most.
 const auditSettings = `
 audit_file            = "/var/log/muster/audit.log"
@@ -113,6 +120,9 @@ retry_interval = "5s"
 `, generatedMark, server, dataDir, c.joinSetting())
 	if address.IsValid() {
 		text += fmt.Sprintf("bind_addr      = %q\n", address)
+	}
+	if c.StaleDiscovery {
+		text += discoverySettings
 	}
 	if c.Audit {
 		text += auditSettings
@@ -169,7 +179,7 @@ func (r *tlsBootstrapRunner) addServers(requests map[string]issue.Request) error
 		return nil
 	}
 	if r.cluster == nil {
-		r.cluster = &cluster{Datacenter: r.datacenter, Domain: r.domain, ACL: r.acl, Audit: r.audit, UI: r.ui, Servers: map[string]netip.Addr{}}
+		r.cluster = &cluster{Datacenter: r.datacenter, Domain: r.domain, ACL: r.acl, Audit: r.audit, UI: r.ui, StaleDiscovery: true, Servers: map[string]netip.Addr{}}
 	}
 	c, owners := r.cluster, map[netip.Addr]string{}
 	for _, name := range slices.Sorted(maps.Keys(requests)) {

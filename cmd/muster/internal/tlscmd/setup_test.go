@@ -155,3 +155,20 @@ func TestOperationsRejectInput(t *testing.T) {
 		run(line).Check(t, clitest.Want{Err: want, Code: 1})
 	}
 }
+
+func TestOnlyNewClustersGetStaleDiscovery(t *testing.T) {
+	t.Chdir(t.TempDir())
+	mustRun(t, "tls bootstrap -servers=a=10.0.0.1 cluster")
+	mustRun(t, "tls bootstrap -clients=web cluster")
+	expectText(t, "cluster/a/muster.hcl", `discovery_max_stale = "72h"`)
+	expectText(t, "cluster/web/muster.hcl", `discovery_max_stale = "72h"`)
+
+	const released = `{"Datacenter": "dc1", "Domain": "consul", "BootstrapExpect": 1, "Servers": {"a": "10.0.0.1"}}`
+	if err := os.WriteFile("cluster/cluster.json", []byte(released), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	mustRun(t, "tls bootstrap -clients=db cluster")
+	if text, err := os.ReadFile("cluster/db/muster.hcl"); err != nil || strings.Contains(string(text), "discovery_max_stale") {
+		t.Errorf("an agent of an older cluster got %s, %v", text, err)
+	}
+}
