@@ -167,6 +167,8 @@ func untilStopped(run func(ctx context.Context) error) func(ctx context.Context)
 // figures returns the agent's gauges.
 func (a *Agent) figures() map[string]float64 {
 	out := a.describer.Figures()
+	cache := a.store.Cache().Status()
+	out["muster.discovery.held"], out["muster.discovery.cache_age_seconds"] = float64(len(cache.Held)), cache.Age.Seconds()
 	addMemoryGauges(out, a.process, a.replica)
 	if a.audit != nil {
 		lost, _ := a.audit.Lost()

@@ -169,7 +169,7 @@ func TestBothFormsShowTheSame(t *testing.T) {
 	for line := range strings.Lines(string(text)) {
 		if rest, ok := strings.CutPrefix(line, "# TYPE "); ok && !strings.HasPrefix(rest, "go_") && !strings.HasPrefix(rest, "process_") {
 			name := strings.Fields(rest)[0]
-			if strings.HasPrefix(name, "muster_") {
+			if strings.HasPrefix(name, "muster_") && strings.Fields(rest)[1] != "gauge" {
 				name = strings.TrimSuffix(strings.TrimSuffix(name, "_total"), "_seconds")
 			}
 			inText = append(inText, name)

@@ -112,8 +112,10 @@ var measured = []metric{
 	{"serf.events", counter, everywhere, "User events received."},
 	{"muster.gossip.dropped", counter, everywhere, "Gossip packets dropped as disallowed, malformed or over a limit."},
 
-	// The client agent's cache, used for DNS and ACLs.
+	// The client agent's cache, used for discovery and ACLs.
 	{"cache.entries_count", gauge, everywhere, "Entries in the client agent's cache."},
+	{"muster.discovery.held", gauge, everywhere, "Instances and nodes that the agent holds in its answers because the servers have lost data."},
+	{"muster.discovery.cache_age_seconds", gauge, everywhere, "Age in seconds of the oldest discovery result in use that cannot be refreshed, or 0."},
 	{"cache.fetch_success", counter, everywhere, "Successful cache refreshes."},
 	{"cache.fetch_error", counter, everywhere, "Failed cache refreshes."},
 	{"cache.evict_expired", counter, everywhere, "Cache entries evicted because they were no longer used."},

@@ -182,3 +182,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is losing audit records."
+
+      - alert: MusterDiscoveryHeld
+        expr: count by (job) (muster_discovery_held > 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The servers have lost instances that {{ $value }} agents hold for at most an hour."
+
+      - alert: MusterDiscoveryStale
+        expr: count by (job) (muster_discovery_cache_age_seconds > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} agents serve discovery results that they cannot refresh."

@@ -170,3 +170,27 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations: {summary: "a is losing audit records."}
+
+  - name: stale and held answers, after a short interruption
+    interval: 1m
+    input_series:
+      - {series: 'muster_discovery_cache_age_seconds{instance="a"}', values: '0 200 260 0 60+60x7 0x9'}
+      - {series: 'muster_discovery_cache_age_seconds{instance="b"}', values: '0x3 60+60x7 0x9'}
+      - {series: 'muster_discovery_held{instance="a"}', values: '0x11 3x4 0x4'}
+      - {series: 'muster_discovery_held{instance="b"}', values: '0x11 1x4 0x4'}
+      - {series: 'muster_discovery_held{instance="c"}', values: '0x21'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: MusterDiscoveryStale}
+      - eval_time: 10m
+        alertname: MusterDiscoveryStale
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "2 agents serve discovery results that they cannot refresh."}
+      - {eval_time: 12m, alertname: MusterDiscoveryHeld}
+      - eval_time: 14m
+        alertname: MusterDiscoveryHeld
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: "The servers have lost instances that 2 agents hold for at most an hour."}
+      - {eval_time: 18m, alertname: MusterDiscoveryStale}
+      - {eval_time: 18m, alertname: MusterDiscoveryHeld}
