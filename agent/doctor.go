@@ -17,7 +17,7 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 		c.TLS = p.reload.running.Load().TLS
 		r := doctor.Report{
 			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.Exposures(), Rejected: late.local.Rejections(),
-			Saves: v.archives.Saves(),
+			Saves: v.archives.Saves(), Cache: doctor.ReportCache(st.Cache().Status()),
 		}
 		if at := g.pool.Addr(); !at.Addr().IsLoopback() && !(g.pool.Encrypted() && c.EncryptVerifyIncoming) {
 			r.Exposed = append(r.Exposed, config.Exposure{

@@ -74,6 +74,14 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 	s *store.Store, registry *local.Registry, describer *self.Describer, dns *dnsserver.Server) (*api.Handler, error) {
 	c := p.config
 	onlyPassing := func() bool { return p.reload.running.Load().DNS.OnlyPassing }
+	why := &explain.Explainer{
+		Store: s, Local: registry, Services: registry.Services, Pool: g.pool, Datacenter: c.Datacenter, Node: c.NodeName, Zone: c.Zone(), XDSOmits: xdsOmits(c),
+		OnlyPassing: onlyPassing,
+		Shared:      v.member.SharedInstance,
+		Cache:       s.Cache(),
+		Access:      s.Access(),
+		DNS:         func() *dnsserver.Server { return dns },
+	}
 	deps := api.Deps{
 		Config: api.Config{
 			Datacenter:       c.Datacenter,
@@ -116,13 +124,8 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Keyring:         operator.Keyring{Pool: g.pool},
 		Federation:      federation,
 		Events:          g.events,
-		Why: &explain.Explainer{
-			Store: s, Local: registry, Services: registry.Services, Pool: g.pool, Datacenter: c.Datacenter, Node: c.NodeName, Zone: c.Zone(), XDSOmits: xdsOmits(c),
-			OnlyPassing: onlyPassing,
-			Shared:      v.member.SharedInstance,
-			Access:      s.Access(),
-			DNS:         func() *dnsserver.Server { return dns },
-		},
+		Why:             why,
+		DiscoveryCache:  why.DiscoveryCache,
 
 		Telemetry: struct {
 			*telemetry.Registry

@@ -38,12 +38,14 @@ type Deps struct {
 	// Audit may be nil.
 	Audit *audit.Log
 	// Operator, Doctor, Snapshots, Why, Keyring and Events may be missing: their endpoints then say so.
-	Operator  Operator
-	Doctor    Doctor
-	Snapshots Snapshots
-	Why       Why
-	Keyring   Keyring
-	Events    Events
+	Operator Operator
+	Doctor   Doctor
+	// DiscoveryCache returns a new, unfiltered status of the discovery cache. It may be nil.
+	DiscoveryCache func() DiscoveryCache
+	Snapshots      Snapshots
+	Why            Why
+	Keyring        Keyring
+	Events         Events
 	// MigrationStatus decodes the result of a migration command. It is optional too.
 	MigrationStatus func(health.Result) (*migration.Status, error)
 	// Federation may be nil: the keyring and the coordinates then cover only this datacenter.

@@ -148,6 +148,7 @@ func askedRoutes() []need {
 		{"GET /v1/agent/health/service/id/web-1", "", needs(readWeb), ""},
 		{"GET /v1/agent/health/service/name/web", "", needs(readWeb), ""},
 		{"GET /v1/agent/why/service/web-1", "", needs(readWeb), ""},
+		{"GET /v1/agent/discovery-cache", "", nil, ""},            // filtered, but empty without a hold
 		{"GET /v1/agent/why/dns/web.service.consul", "", nil, ""}, // decided where it is explained
 
 		{"GET /v1/status/leader", "", nil, ""},

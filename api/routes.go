@@ -145,6 +145,7 @@ func resources() []route {
 		{pattern: "/v1/agent/health/service/id/*", registry: readsByID, verbs: get(reading(localService), agentHealthByID)},
 		{pattern: "/v1/agent/health/service/name/*", registry: readsByName, verbs: get(reading(namedService), agentHealthByName)},
 		{pattern: "/v1/agent/why/service/*", verbs: get(reading(localService), byWhy(localOnly(agentWhy)))},
+		{pattern: "/v1/agent/discovery-cache", verbs: get(byHandler, localOnly(agentDiscoveryCache))},
 		{pattern: "/v1/agent/why/dns/*", verbs: get(byState, byWhy(localOnly(agentWhyDNS)))},
 
 		{pattern: "/v1/status/leader", verbs: get(open, statusLeader)},

@@ -33,8 +33,11 @@ func catalogWhy(c *call) (any, error) {
 	if reasons.LocalOnly, err = c.readable(reasons.LocalOnly); err != nil {
 		return nil, err
 	}
+	if reasons.Held, err = c.heldOf(c.rest); err != nil {
+		return nil, err
+	}
 	c.setMeta(meta, true)
-	if len(reasons.Instances)+len(reasons.Removed)+len(reasons.LocalOnly) == 0 {
+	if len(reasons.Instances)+len(reasons.Held)+len(reasons.Removed)+len(reasons.LocalOnly) == 0 {
 		hint := ""
 		if reasons.History.Begins > 0 {
 			hint = ": " + reasons.History.Text

@@ -53,6 +53,10 @@ type ServiceReasons struct {
 	LocalOnly []*LocalOnlyInstance `json:",omitempty"`
 	// Bridges says why bridges omit instances, if the caller has operator:read.
 	Bridges []string `json:",omitempty"`
+	// Stale says why the explanation may be out of date.
+	Stale string `json:",omitempty"`
+	// Held lists the instances that the agent adds to its answers. Answering and Passing do not count them.
+	Held []HeldInstance `json:",omitempty"`
 }
 
 // LocalOnlyInstance is an instance that is registered with the agent, but is not in the catalog.
@@ -117,6 +121,8 @@ type DNSReasons struct {
 	Stale string `json:",omitempty"`
 	// Hidden names a permission that the caller lacks. DNS clients may then get another code and more records.
 	Hidden string `json:",omitempty"`
+	// Held lists the instances or nodes that are in the answer only because the agent holds them.
+	Held []HeldInstance `json:",omitempty"`
 }
 
 // DNSRecord is a record of a reply.

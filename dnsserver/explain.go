@@ -96,7 +96,8 @@ func (s *Server) Explain(ctx context.Context, through func(own Lookup) Lookup, n
 		}
 		return x, nil
 	}
-	x.ask(ctx)
+	// A prepared query is cached for each client address, and most clients are local.
+	x.ask(context.WithValue(ctx, clientKey{}, netip.AddrFrom4([4]byte{127, 0, 0, 1})))
 	x.read()
 	if x.query.zone == nil && forwards && x.Code == dns.RcodeToString[dns.RcodeNameError] {
 		x.Code, x.Replies, x.TTL = "", nil, ""

@@ -51,7 +51,8 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	if out.Text == "" && len(out.Answers) == 0 {
 		out.Text = emptyReply(out)
 	}
-	out.Stale, out.Hidden = seen.staleness(), seen.hidden(ctx, x.Service)
+	out.Stale, out.Hidden, out.Held = seen.staleness(len(out.Answers) > 0), seen.hidden(ctx, x.Service), seen.held()
+	seen.meta.Held = len(out.Held)
 	return out, seen.meta, nil
 }
 

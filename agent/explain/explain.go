@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/access"
+	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/state"
@@ -40,6 +41,8 @@ type Pool interface {
 type Explainer struct {
 	Store api.Reader
 	Local Local
+	// Cache is nil on a server.
+	Cache *forward.Copies
 	// Access is nil if ACLs are disabled.
 	Access *access.Access
 	// Services lists the instances of Local. It may be nil.
@@ -71,6 +74,7 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 	out := &api.ServiceReasons{
 		Service: found.Service, Datacenter: e.Datacenter, Agent: e.Node, OnlyPassing: x.onlyPassing,
 		Instances: []*api.InstanceReasons{}, Removed: []*api.RemovedReasons{}, RemovedCut: found.GoneCut, History: x.history,
+		Stale: lagText(meta),
 	}
 	if x.remote = mvcc.IsRemote(o.Datacenter, e.Datacenter); x.remote {
 		out.Datacenter, x.members = o.Datacenter, nil

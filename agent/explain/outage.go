@@ -60,15 +60,29 @@ func readable(result any, caller *acl.Asker) any {
 }
 
 // staleness says why the answer may be out of date, or returns "".
-func (s *seenByBoth) staleness() string {
+func (s *seenByBoth) staleness(answered bool) string {
 	switch {
 	case s.first == nil:
-	case s.outage != nil:
+		return ""
+	case s.served.Held > 0 && answered:
+		return "the servers have lost data, so the agent holds its earlier answer"
+	case !s.served.Cached && s.outage != nil && mvcc.CodeOf(s.outage) != mvcc.Incomplete: // DNS has yet to notice
 		return "no server responds, so the agent answers from its cache"
-	case !s.meta.KnownLeader:
+	case s.served.Cached:
+		return lagText(s.served)
+	}
+	return lagText(s.meta)
+}
+
+// lagText says why a result may be out of date, or returns "".
+func lagText(meta mvcc.Meta) string {
+	switch age := meta.LastContact.Round(time.Second); {
+	case meta.Cached:
+		return fmt.Sprintf("no server has a current result, so the agent answers from its cache, which is up to %v old", age)
+	case !meta.KnownLeader:
 		return "the answering server has no leader, and misses recent changes"
-	case s.meta.LastContact > staleAge:
-		return fmt.Sprintf("the answering server may lack the changes of the last %v", s.meta.LastContact.Round(time.Second))
+	case meta.LastContact > staleAge:
+		return fmt.Sprintf("the answering server may lack the changes of the last %v", age)
 	}
 	return ""
 }

@@ -24,6 +24,10 @@ type seenByBoth struct {
 	// first is the result for the queried name. Later queries resolve CNAME targets.
 	first any
 	meta  mvcc.Meta
+	// served describes the result that DNS itself has for that name.
+	served mvcc.Meta
+	// unconfirmed is set if that or the caller's result is cached or held. The servers then cannot add to it.
+	unconfirmed bool
 	// callerErr is the error from a read with the caller's token.
 	callerErr error
 	// outage is set once the servers have failed to respond, and dnsErr if DNS has no cached result either.
@@ -61,14 +65,22 @@ func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 	filtered := s.meta.Filtered || meta.Filtered
 	s.meta = meta
 	s.meta.Filtered = filtered
-	own, _, err := s.dns.Read(ctx, o, q)
+	own, served, err := s.dns.Read(ctx, o, q)
 	if err != nil {
 		return nil, meta, err
+	}
+	if served.Held > 0 { // only the DNS token's result has the held instances
+		caller, err := s.permissions(ctx, s.token)
+		if err != nil {
+			s.callerErr = err
+			return nil, meta, err
+		}
+		allowed = readable(own, caller)
 	}
 	answer := common(own, allowed)
 	s.answers[key] = answer
 	if s.first == nil {
-		s.first = answer
+		s.first, s.served, s.unconfirmed = answer, served, served.Held > 0 || served.Cached || meta.Cached
 	}
 	return answer, s.meta, nil
 }
@@ -136,7 +148,7 @@ func common(own, allowed any) any {
 
 // visible returns the instances that both tokens can read, regardless of tags.
 func (s *seenByBoth) visible(ctx context.Context, service string) (map[instance]bool, error) {
-	if s.outage != nil {
+	if s.outage != nil || s.unconfirmed {
 		return setOf(s.cached()), nil
 	}
 	answer, _, err := s.Read(ctx, s.options, &health.ServiceQuery{Service: service})
@@ -148,7 +160,7 @@ func (s *seenByBoth) visible(ctx context.Context, service string) (map[instance]
 
 // instances returns the instances of a service that the caller can read. In an outage, only those of the queried name are known.
 func (s *seenByBoth) instances(ctx context.Context, o mvcc.ReadOptions, service string) ([]health.Entry, error) {
-	if s.outage != nil {
+	if s.outage != nil || s.unconfirmed {
 		return s.cached(), nil
 	}
 	all, meta, err := api.Read[[]health.Entry](ctx, s.Store, o, &health.ServiceQuery{Service: service})

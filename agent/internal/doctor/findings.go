@@ -42,6 +42,7 @@ const (
 	checkClient       = "client"
 	checkProcess      = "process"
 	checkSession      = "session"
+	checkCache        = "cache"
 	checkLog          = "log"
 
 	// checkAgent stands for the checks that need an agent's report, and checkAll for any check.
@@ -51,7 +52,7 @@ const (
 
 // checkOrder is the order of findings of equal severity: outages first.
 var checkOrder = []string{
-	checkQuorum, checkService, checkServer, checkJoin, checkNetwork, checkMember, checkSetting, checkToken, checkRegistration, checkShared, checkProcess, checkClient, checkDisk,
+	checkQuorum, checkService, checkServer, checkJoin, checkNetwork, checkMember, checkCache, checkSetting, checkToken, checkRegistration, checkShared, checkProcess, checkClient, checkDisk,
 	checkMemory, checkQuota, checkLimit, checkBridge, checkCertificate, checkConfig, checkDNS, checkBackup, checkClock, checkAudit, checkVersion, checkPort,
 }
 

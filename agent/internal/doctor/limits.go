@@ -51,6 +51,8 @@ const (
 	// registrations that it lists.
 	maxReportBytes = 64 << 10
 	maxRejected    = 10
+	// maxHeld is the number of held instances that a report names.
+	maxHeld = 10
 	// maxTextBytes is the length at which names and errors in a report are cut.
 	maxTextBytes = 400
 	// maxPerCheck is the number of findings of one check that are listed. The others are counted.

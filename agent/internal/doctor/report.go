@@ -61,6 +61,8 @@ type Report struct {
 	// Shared has the first of SharedOwnCount instances.
 	Shared         sharednode.Problems `json:",omitzero"`
 	SharedOwnCount int                 `json:",omitempty"`
+	// Cache is zero on servers, and before 0.6.
+	Cache CacheReport `json:",omitzero"`
 }
 
 // trim makes the report fit into maxReportBytes.
@@ -196,6 +198,7 @@ func (f *findings) checkReport(r Report) {
 	f.checkFaults(r)
 	f.checkTokens(r)
 	f.checkRejected(r)
+	f.checkCache(r.Node, r.Cache)
 	for _, c := range r.Expiring {
 		f.add(expiring(r, c))
 	}

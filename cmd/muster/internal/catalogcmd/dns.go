@@ -74,6 +74,7 @@ type dnsResponse struct {
 	Suggestion string              `json:",omitempty"`
 	Stale      string              `json:",omitempty"`
 	Hidden     string              `json:",omitempty"`
+	Held       []heldInstance      `json:",omitempty"`
 }
 
 func (r *dnsRunner) Run(streams cli.Streams, args []string) error {
@@ -142,9 +143,7 @@ func (a *dnsResponse) print(w io.Writer) error {
 	for _, r := range a.Answers {
 		line("  %s %d %s %s", cli.Printable(r.Name), r.TTL, cli.Printable(r.Type), cli.Printable(r.Data))
 	}
-	if a.Stale != "" {
-		line("\nThe answer may be stale: %s. For the cause, run: muster doctor", cli.Printable(a.Stale))
-	}
+	printUnconfirmed(out, a.Stale, a.Held)
 	if a.Hidden != "" {
 		line("\nACLs may hide records: %s. DNS clients use the agent's DNS token instead.", cli.Printable(a.Hidden))
 		line("To see their answer, use dig, or pass another token with -token-file.")

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,8 +34,8 @@ recent changes. Instances on the agent's own node include local check details, a
 shown even if the servers rejected their registration. The output states how far back
 the server's history reaches.
 
-Exits with 0 if at least one instance is available, with 2 if the service is unknown,
-and with 1 otherwise.`,
+Exits with 0 if at least one instance is available or held, with 2 if the service is
+unknown, and with 1 otherwise.`,
 		Examples: []cli.Example{
 			{Description: "Explain all instances", Line: "muster why web"},
 			{Description: "Explain the instances on one node, without a leader", Line: "muster why -node=n1 -stale web"},
@@ -75,6 +76,8 @@ type whyResponse struct {
 	Zone        string              `json:",omitempty"`
 	LocalOnly   []localOnlyInstance `json:",omitempty"`
 	Bridges     []string            `json:",omitempty"`
+	Stale       string              `json:",omitempty"`
+	Held        []heldInstance      `json:",omitempty"`
 }
 
 // localOnlyInstance is registered with the agent, but is not in the catalog.
@@ -182,6 +185,9 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 		printSuggestion(streams.Err, similarService(&r.connection, args[0]))
 		return cli.ExitStatus(exitUnknownService)
 	case err != nil:
+		if status.Code == http.StatusForbidden || status.Code >= http.StatusInternalServerError { // new servers lack the token too
+			printCache(streams.Err, &r.connection, args[0])
+		}
 		return fmt.Errorf("cannot explain the service %q: %w", args[0], err)
 	}
 	report, err := r.pick(response)
@@ -207,7 +213,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	case report.empty():
 		return cli.ExitStatus(exitUnknownService)
-	case response.Answering == 0:
+	case response.Answering+len(response.Held) == 0:
 		return cli.ExitStatus(cli.ExitFailed)
 	}
 	return nil
@@ -264,6 +270,7 @@ func (r *whyRunner) pick(a *whyResponse) (*whyReport, error) {
 	if r.node != "" && !catalog.SameName(r.node, a.Agent) {
 		a.LocalOnly = nil
 	}
+	a.Held = slices.DeleteFunc(a.Held, func(i heldInstance) bool { return r.node != "" && !catalog.SameName(r.node, i.Node) })
 	a.Answering, a.Passing = 0, 0
 	for _, in := range report.registered {
 		if in.DNS.Configured.Answered {

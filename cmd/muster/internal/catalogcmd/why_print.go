@@ -35,7 +35,7 @@ type whyReport struct {
 }
 
 func (r *whyReport) empty() bool {
-	return len(r.registered)+len(r.gone)+len(r.response.LocalOnly) == 0
+	return len(r.registered)+len(r.gone)+len(r.response.LocalOnly)+len(r.response.Held) == 0
 }
 
 // print writes the summary and the instances, unavailable ones first.
@@ -48,6 +48,7 @@ func (r *whyReport) print(w io.Writer) error {
 	for _, reason := range r.response.Bridges {
 		r.line("%s.", cli.Printable(reason))
 	}
+	printUnconfirmed(r.out, r.response.Stale, r.response.Held)
 	for _, in := range r.response.LocalOnly {
 		r.line("")
 		r.line("%s on %s is NOT IN THE CATALOG.", cli.Printable(in.ServiceID), cli.Printable(in.Node))

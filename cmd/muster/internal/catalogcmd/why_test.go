@@ -201,6 +201,9 @@ func TestWhyCommand(t *testing.T) {
 			if got.Code != test.code || !strings.HasPrefix(got.Out, test.out) || (test.out == "") != (got.Out == "") || !strings.Contains(got.Err, test.err) || (test.err == "") != (got.Err == "") {
 				t.Errorf("got %d\n%s\n%s\nwant %d %q %q", got.Code, got.Out, got.Err, test.code, test.out, test.err)
 			}
+			if test.give.Status == 500 {
+				test.requested += ", GET /v1/agent/discovery-cache"
+			}
 			if requested := strings.Join(stub.Lines(), ", "); strings.TrimSuffix(requested, ", GET /v1/catalog/services") != test.requested {
 				t.Errorf("asked %q, want %q", requested, test.requested)
 			}

@@ -1,0 +1,44 @@
+package explain
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog"
+)
+
+// DiscoveryCache returns the status of the agent's cache. It applies no ACLs.
+func (e *Explainer) DiscoveryCache() api.DiscoveryCache {
+	status := e.Cache.Status()
+	out := api.DiscoveryCache{Stale: status.Stale, AgeSeconds: int(status.Age.Seconds())}
+	for _, i := range status.Held {
+		held := api.HeldInstance{Node: i.Node.Name, Address: i.Node.Address, Until: i.Until.UTC()}
+		if s := i.Service; s != nil {
+			held.Service, held.ServiceID, held.Address, held.Port = s.Name, s.ID, cmp.Or(s.Address, held.Address), s.Port
+		}
+		out.Held = append(out.Held, held)
+	}
+	return out
+}
+
+// held returns the held instances or nodes in the caller's part of the result for the queried name.
+func (s *seenByBoth) held() []api.HeldInstance {
+	if s.served.Held == 0 {
+		return nil
+	}
+	shown := setOf(s.cached())
+	switch first := s.first.(type) {
+	case *catalog.Node:
+		if first != nil {
+			shown[instanceOn(first.Name, "")] = true
+		}
+	case *catalog.AddressOwner:
+		if first != nil && first.Service != nil {
+			shown[instanceOn(first.Service.Node, first.Service.ID)] = true
+		} else if first != nil && first.Node != nil {
+			shown[instanceOn(first.Node.Name, "")] = true
+		}
+	}
+	return slices.DeleteFunc(s.DiscoveryCache().Held, func(i api.HeldInstance) bool { return !shown[instanceOn(i.Node, i.ServiceID)] })
+}

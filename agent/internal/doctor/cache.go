@@ -1,0 +1,88 @@
+package doctor
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// CacheReport describes the discovery cache of a client agent.
+type CacheReport struct {
+	// Held has the first held instances and nodes. MoreHeld is set if there are others.
+	Held     []heldName `json:",omitempty"`
+	MoreHeld bool       `json:",omitempty"`
+	// Stale counts the results that cannot be refreshed, and Age is that of the oldest.
+	Stale int           `json:",omitempty"`
+	Age   time.Duration `json:",omitempty"`
+	// FileError is why the cache cannot be saved, or empty.
+	FileError string `json:",omitempty"`
+}
+
+// heldName identifies a held instance, or a node if Service is empty.
+type heldName struct {
+	Node, Service, ID string
+	Until             time.Time
+}
+
+// ReportCache returns the report for a status.
+func ReportCache(s forward.CacheStatus) CacheReport {
+	r := CacheReport{Stale: s.Stale, Age: s.Age}
+	for _, i := range s.Held {
+		name := heldName{Node: i.Node.Name, Until: i.Until}
+		if i.Service != nil {
+			name.Service, name.ID = i.Service.Name, i.Service.ID
+		}
+		// A shortened name could match other ACL rules.
+		if len(r.Held) < maxHeld && len(name.Node)+len(name.Service)+len(name.ID) <= maxTextBytes {
+			r.Held = append(r.Held, name)
+		}
+	}
+	if r.MoreHeld = len(r.Held) < len(s.Held); s.FileError != nil {
+		r.FileError = shorten(s.FileError.Error())
+	}
+	return r
+}
+
+func (f *findings) checkCache(node string, r CacheReport) {
+	f.checkHeld(node, r)
+	if r.Stale > 0 {
+		f.add(api.Finding{Severity: warning, Check: checkCache, Node: node,
+			Summary: fmt.Sprintf("Agent %s cannot refresh %d of its cached discovery results, and serves answers that are up to %v old.", node, r.Stale, r.Age.Round(time.Second)),
+			Fix:     "They miss failures and deployments. Restore the agent's access to the servers, also those of other datacenters that it queries.", Command: logCommand})
+	}
+	if r.FileError != "" {
+		f.add(api.Finding{Severity: warning, Check: checkCache, Node: node,
+			Summary: fmt.Sprintf("Agent %s cannot save its discovery cache, so a restart during an outage would lose its answers: %s.", node, r.FileError),
+			Fix:     fmt.Sprintf("Make data_dir writable on %s, or free space for it.", node), Command: "df -h"})
+	}
+}
+
+func (f *findings) checkHeld(node string, r CacheReport) {
+	if r.MoreHeld {
+		f.skip(checkCache, "Not all held instances are listed. GET /v1/agent/discovery-cache returns all those of an agent.")
+	}
+	var names []string
+	var until time.Time
+	for _, i := range r.Held {
+		switch {
+		case !f.sees(acl.Node, i.Node) || i.Service != "" && !f.sees(acl.Service, i.Service):
+			continue
+		case i.Service == "":
+			names = append(names, "node "+i.Node)
+		default:
+			names = append(names, i.ID+" on "+i.Node)
+		}
+		if until.IsZero() || i.Until.Before(until) {
+			until = i.Until
+		}
+	}
+	if len(names) > 0 {
+		f.add(api.Finding{Severity: warning, Check: checkCache, Node: node,
+			Summary: fmt.Sprintf("The servers have lost data, so agent %s holds these in its answers: %s.", node, nameList(names)),
+			Fix:     fmt.Sprintf("Agents register their own instances again. Register the others, or restore a snapshot, before the first hold ends at %s.", until.UTC().Format(time.RFC3339)),
+			Command: "muster snapshot restore FILE"})
+	}
+}

@@ -1,0 +1,52 @@
+package catalogcmd
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// heldInstance is an instance or node that the agent keeps in its answers.
+type heldInstance struct {
+	Node, Service, ServiceID, Address string
+	Port                              int
+	Until                             time.Time
+}
+
+// printUnconfirmed describes the parts of an answer that no server confirms.
+func printUnconfirmed(w io.Writer, stale string, held []heldInstance) {
+	if stale != "" {
+		fmt.Fprintf(w, "\nThe answer may be stale: %s. For the cause, run: muster doctor\n", cli.Printable(stale))
+	}
+	if len(held) == 0 {
+		return
+	}
+	fmt.Fprintln(w, "\nHeld in this agent's answers, because the servers have lost data:")
+	for _, i := range held {
+		name := fmt.Sprintf("node %s (%s)", i.Node, i.Address)
+		if i.Service != "" {
+			name = fmt.Sprintf("%s on %s (%s)", i.ServiceID, i.Node, hostPort(i.Address, i.Port))
+		}
+		fmt.Fprintf(w, "  %s, at most until %s.\n", cli.Printable(name), stamp(i.Until))
+	}
+	fmt.Fprintln(w, "  Restore a snapshot before then, or register them again.")
+}
+
+// printCache reports what the agent still answers while the catalog cannot be read. Older agents do not say.
+func printCache(w io.Writer, connection *cli.Connection, service string) {
+	var cache struct {
+		Held              []heldInstance
+		Stale, AgeSeconds int
+	}
+	if getJSON(connection, "/v1/agent/discovery-cache", &cache) != nil {
+		return
+	}
+	if cache.Stale > 0 {
+		fmt.Fprintf(w, "The agent serves cached answers that are up to %v old. \"muster dns NAME\" shows them.\n", time.Duration(cache.AgeSeconds)*time.Second)
+	}
+	printUnconfirmed(w, "", slices.DeleteFunc(cache.Held, func(i heldInstance) bool { return !catalog.SameName(i.Service, service) }))
+}
