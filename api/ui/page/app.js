@@ -9,6 +9,7 @@ import { link, useRoute } from './route.js';
 import { Access } from './access.js';
 import { User } from './authors.js';
 import { Bridges } from './bridges.js';
+import { CacheNotices } from './cache.js';
 import { Nodes } from './nodes.js';
 import { Past } from './past.js';
 import { Queries } from './queries.js';
@@ -27,7 +28,7 @@ const views = {
 function State({ unavailable }) {
   const { lost, leader } = useHeard(connection);
   const now = useNow(1000);
-  const text = lost ? 'Connection lost' : unavailable ? `${remote} is unavailable` : !leader ? 'No leader: writes are unavailable' : '';
+  const text = lost ? 'Connection lost' : unavailable ? (remote ? `${remote} is unavailable` : 'No server responds') : !leader ? 'No leader: writes are unavailable' : '';
   return html`<span class="state ${text ? 'lost' : ''}" role="status">${text || 'Live'}${lost && html`<span aria-hidden="true"> ${span(now - lost)} ago</span>`}</span>`;
 }
 
@@ -62,10 +63,11 @@ function App() {
       <${Datacenters} view=${view} />
       <nav aria-label="Views">${Object.entries(views).map(([id, [text]]) => html`<a key=${id} href=${link(id)} aria-current=${id === view ? 'page' : null}>${text}</a>`)}</nav>
       <${Past} />
-      <${State} unavailable=${remote && error} />
+      <${State} unavailable=${remote ? error : error?.status >= 500} />
       <${User} />
     </header>
     ${view !== 'access' && html`<${LoginNotice} />`}
+    ${!remote && html`<${CacheNotices} />`}
     <main><${View} key=${view} name=${name} query=${query} summary=${summary} own=${remote ? undefined : agent.Config?.NodeName} leader=${leader} /></main>
     <${Question} />`;
 }

@@ -38,6 +38,7 @@ func TestPage(t *testing.T) {
 	t.Run("stores", func(t *testing.T) { browseStores(t, b) })
 	b.run(t, "traffic", func(t *testing.T) { editTraffic(t, b) })
 	t.Run("datacenters", func(t *testing.T) { usePageWithDatacenters(t, b) })
+	b.run(t, "outage", func(t *testing.T) { followOutage(t, b) })
 	b.run(t, "screenshot", func(t *testing.T) { takeScreenshot(t, b) })
 }
 

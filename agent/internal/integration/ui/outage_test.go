@@ -1,0 +1,31 @@
+package ui_test
+
+import (
+	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/internal/integration"
+)
+
+// followOutage watches a client agent while its server stops, returns empty and gets the instance again.
+func followOutage(t *testing.T, b *browser) {
+	const web = `{"Node": "host", "Address": "10.0.0.1", "Service": {"Service": "web", "ID": "web-1"}}`
+	c := agenttest.StartCluster(t, 1, 1, agenttest.HCL(`ui_config { enabled = true }`))
+	server, client := c.Servers[0], c.Clients[0]
+	server.Put(t, "/v1/catalog/register", web)
+	integration.Lookup(t, client, "web.service.consul.")
+	b.call("Page.navigate", map[string]any{"url": client.URL("/ui/#/services")})
+	t.Cleanup(func() { b.call("Page.navigate", map[string]any{"url": "about:blank"}) })
+	b.until(`one('.rows a', 'web') && all('.notice').length === 0`)
+
+	if err := server.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	b.until(`one('.notice', 'serves 1 cached result that') && one('.state', 'No server responds')`)
+	server.Wipe()
+	server.JoinVia(client)
+	server.Rerun()
+	b.until(`one('.notice', 'holds web-1 on host')`)
+	server.Put(t, "/v1/catalog/register", web)
+	b.until(`all('.notice').length === 0`)
+}

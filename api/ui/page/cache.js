@@ -1,0 +1,21 @@
+// Notices about the connected agent's stale and held discovery answers.
+
+import { html } from './html.js';
+import { usePolled } from './live.js';
+import { When, count, short, span } from './words.js';
+
+const mostNames = 5;
+
+function Held({ held }) {
+  const names = held.slice(0, mostNames).map((i) => short(i.Service ? `${i.ServiceID} on ${i.Node}` : `node ${i.Node}`, 80)).join(', ');
+  const [first] = held.map((i) => i.Until).sort();
+  return html`<p class="notice outage"><b>The servers have lost data.</b> This agent holds ${names}${held.length > mostNames && ` and ${held.length - mostNames} more`} in its answers;
+    ${' '}the views below show only the catalog. Register them again, or restore a snapshot, before the first hold ends <${When} time=${first} />.</p>`;
+}
+
+export function CacheNotices() {
+  const { value: cache, error } = usePolled('/v1/agent/discovery-cache', 5000);
+  if (!cache || error) return null;
+  return html`${cache.Held.length > 0 && html`<${Held} held=${cache.Held} />`}
+    ${cache.Stale > 0 && html`<p class="notice outage"><b>Discovery answers are stale.</b> This agent serves ${count(cache.Stale, 'cached result')} that it cannot refresh, up to ${span(cache.AgeSeconds * 1000)} old.</p>`}`;
+}
