@@ -541,7 +541,7 @@ func TestModesOfALeader(t *testing.T) {
 				if err != nil || e == nil {
 					t.Fatalf("got %+v, %v", e, err)
 				}
-				want := mvcc.Meta{Index: e.ModifyIndex, KnownLeader: true, Mode: c.want}
+				want := mvcc.Meta{Index: e.ModifyIndex, KnownLeader: true, Mode: c.want, Generation: mvcc.Generation{Known: true}}
 				if meta.Line = 0; meta != want {
 					t.Errorf("got %+v, want %+v", meta, want)
 				}
