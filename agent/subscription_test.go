@@ -128,11 +128,11 @@ func TestSubscriptionBlocksAndEnds(t *testing.T) {
 		setInstance(t, server, "web", 0, health.Passing)
 		for _, q := range []any{&health.ServiceQuery{Service: "web"}, &health.ServiceQuery{Service: "none"}, &catalog.NodeQuery{Name: "n0"}} {
 			o := mvcc.ReadOptions{Mode: mvcc.Stale, Wait: time.Minute}
-			want, first, _ := client.Store().Read(t.Context(), o, q)
+			want, first, _ := client.Forward().Read(t.Context(), o, q)
 			server.Put(t, "/v1/kv/unrelated", fmt.Sprint(q))
 			for _, o.Index = range []uint64{first.Index, first.Index + 1000} {
 				began := time.Now()
-				got, meta, err := client.Store().Read(t.Context(), o, q)
+				got, meta, err := client.Forward().Read(t.Context(), o, q)
 				if err != nil || !reflect.DeepEqual(got, want) || meta.Index < first.Index || !meta.KnownLeader || time.Since(began).Round(time.Second) != o.Wait {
 					t.Errorf("%+v at index %d returned %+v, %v after %v", q, o.Index, meta, err, time.Since(began))
 				}
