@@ -168,18 +168,12 @@ func (h *history) numbers(s *server) (n [3]int64) {
 // The same copy of a survivor, which has missed all writes, is recovered twice.
 func TestRecoveryAdvancesNumbers(t *testing.T) {
 	scenario(t, func(h *history, leader *server, followers []*server) {
-		stopAll := func(servers ...*server) {
-			for _, s := range servers {
-				s.process.Load().crash()
-				<-s.process.Load().ended
-			}
-		}
 		survivor := followers[0]
-		stopAll(survivor)
+		crashAll(survivor)
 		backup := survivor.dir
 		seen := h.numbers(leader)
 		for i := range 2 {
-			stopAll(h.servers...)
+			crashAll(h.servers...)
 			survivor.dir = fmt.Sprint(backup, "-copy", i)
 			if err := errors.Join(os.CopyFS(survivor.dir, os.DirFS(backup)), os.WriteFile(filepath.Join(survivor.dir, "raft", "peers.json"),
 				fmt.Appendf(nil, `[{"id": %q, "address": %q}]`, survivor.id, survivor.address(serverPort)), 0o600)); err != nil {
