@@ -84,6 +84,7 @@ type instance struct {
 	name string
 	port int
 	ill  atomic.Bool // whether its check fails; requests are answered all the same
+	stop func()
 }
 
 func newInstance(t *testing.T, name string) *instance {
@@ -97,6 +98,7 @@ func newInstance(t *testing.T, name string) *instance {
 		_, _ = io.WriteString(w, name)
 	}))
 	t.Cleanup(server.Close)
+	i.stop = server.Close
 	address, err := url.Parse(server.URL)
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ import (
 const patroniConfig = `
 scope: db
 name: member%[1]d
-%[6]s: {hosts: ["%[3]s"]}
+%[3]s
 restapi: {listen: "127.0.0.1:%[2]d", connect_address: "127.0.0.1:%[2]d"}
 watchdog: {mode: "off"}
 bootstrap:
@@ -39,9 +39,9 @@ postgresql:
 
 // runPatroni crashes a PostgreSQL primary. Its replica must take over when the session or lease expires.
 func runPatroni(t *testing.T, store string, addresses []string) {
-	primary := startPostgresMember(t, store, addresses[1])
+	primary := startPostgresMember(t, fmt.Sprintf("%s: {hosts: [%q]}", store, addresses[1]))
 	primary.await(t, "CREATE TABLE t AS SELECT 1 AS n", "")
-	replica := startPostgresMember(t, store, addresses[2])
+	replica := startPostgresMember(t, fmt.Sprintf("%s: {hosts: [%q]}", store, addresses[2]))
 	replica.await(t, "SELECT n, pg_is_in_recovery() FROM t", "1|t")
 	if err := primary.crash(); err != nil {
 		t.Fatal(err)
@@ -56,7 +56,8 @@ type postgresMember struct {
 	port     int
 }
 
-func startPostgresMember(t *testing.T, store, address string) *postgresMember {
+// startPostgresMember starts a member. store is the line of its configuration that names Muster.
+func startPostgresMember(t *testing.T, store string) *postgresMember {
 	t.Helper()
 	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(servers) == 0 {
@@ -69,7 +70,7 @@ func startPostgresMember(t *testing.T, store, address string) *postgresMember {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	ports, file := agenttest.Ports(t, 2), filepath.Join(dir, "patroni.yml")
 	m := &postgresMember{patroni: exec.Command("patroni", file), bin: filepath.Dir(servers[0]), dir: dir, port: ports[0]}
-	if err := os.WriteFile(file, fmt.Appendf(nil, patroniConfig, m.port, ports[1], address, m.bin, dir, store), 0o644); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, patroniConfig, m.port, ports[1], store, m.bin, dir), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	m.patroni.Dir = dir

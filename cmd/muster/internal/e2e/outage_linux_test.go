@@ -1,0 +1,176 @@
+package e2e
+
+import (
+	"errors"
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
+)
+
+var outagesFlag = flag.Bool("outages", false, "run real load balancers and Patroni through the loss of all servers")
+
+// startOutageCluster returns a cluster with three client agents.
+func startOutageCluster(t *testing.T, servers int) *proctest.Cluster {
+	if !*outagesFlag {
+		t.Skip("it needs HAProxy, nginx and Patroni: give -outages")
+	}
+	t.Parallel()
+	f := proctest.NewCluster(t, servers, 3, "")
+	f.Start(t)
+	return f
+}
+
+func destroyServers(t *testing.T, f *proctest.Cluster) {
+	for _, s := range f.Servers {
+		s.Kill(t)
+		if err := os.RemoveAll(s.DataDir()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// awaitPorts waits until the SRV records of a service have exactly some ports.
+func awaitPorts(t *testing.T, a *proctest.Agent, limit time.Duration, service string, want ...int) {
+	t.Helper()
+	slices.Sort(want)
+	eventually(t, limit, fmt.Sprint(service, " has the ports ", want), func(ctx context.Context) error {
+		reply, err := dns.ExchangeContext(ctx, new(dns.Msg).SetQuestion(service+".service.consul.", dns.TypeSRV), a.DNSAddress())
+		if err != nil {
+			return err
+		}
+		var got []int
+		for _, record := range reply.Answer {
+			got = append(got, int(record.(*dns.SRV).Port))
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			return fmt.Errorf("it has %v", got)
+		}
+		return nil
+	})
+}
+
+// awaitListed waits until the catalog itself has a number of instances of a service.
+func awaitListed(t *testing.T, a *proctest.Agent, service string, want int) {
+	t.Helper()
+	eventually(t, recoverLimit, "the agents have synced", func(ctx context.Context) error {
+		var listed []api.ServiceEntry
+		if err := a.Get(ctx, "/v1/health/service/"+service+"?consistent", &listed); err != nil || len(listed) != want {
+			return fmt.Errorf("the catalog has %d instances (error: %v)", len(listed), err)
+		}
+		return nil
+	})
+}
+
+// blockSync keeps a client agent from writing to the catalog, as the staggering in a large cluster does.
+func blockSync(t *testing.T, a *proctest.Agent) (unblock func()) {
+	settings, err := os.ReadFile(a.File())
+	reload := func(hcl string) {
+		if err := errors.Join(err, os.WriteFile(a.File(), append(settings, hcl...), 0o600), a.Client.Agent().Reload()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	reload("\nlimits { rpc_rate = 0.0001 rpc_max_burst = 1 }")
+	return func() { reload("") }
+}
+
+func TestOutageLosesNoRequest(t *testing.T) {
+	f := startOutageCluster(t, 3)
+	edge, old, first, second := f.Clients[0], newInstance(t, "old"), newInstance(t, "first"), newInstance(t, "second")
+	old.register(t, f.Clients[1], 1)
+	awaitPorts(t, edge, settleLimit, "web", old.port)
+	saved, _, err := edge.Client.Snapshot().Save(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	backup, err := io.ReadAll(saved)
+	if saved.Close(); err != nil {
+		t.Fatal(err)
+	}
+	first.register(t, f.Clients[1], 1)
+	second.register(t, f.Clients[2], 1)
+	if err := f.Clients[1].Client.Agent().ServiceDeregister(old.name); err != nil {
+		t.Fatal(err)
+	}
+	awaitPorts(t, edge, settleLimit, "web", first.port, second.port)
+	old.stop()
+
+	var load loopGroup
+	defer load.stop()
+	var requests atomic.Int64
+	for name, proxy := range map[string]*haproxy{
+		"HAProxy": startHAProxy(t, findProgram(t, "haproxy"), edge.Ports.DNS), "nginx": startNginx(t, edge.DNSAddress(), first.port),
+	} {
+		eventually(t, settleLimit, name+" serves", func(ctx context.Context) error { _, err := proxy.request(ctx); return err })
+		load.every(20*time.Millisecond, func(context.Context) {
+			if _, err := proxy.request(t.Context()); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			requests.Add(1)
+		})
+	}
+	// Each phase lasts longer than the proxies keep a DNS answer.
+	serve := func() {
+		want := requests.Load() + 700
+		eventually(t, recoverLimit, "requests are served", func(context.Context) error {
+			if n := requests.Load(); n < want {
+				return fmt.Errorf("%d of %d", n, want)
+			}
+			return nil
+		})
+	}
+	destroyServers(t, f)
+	for _, c := range f.Clients {
+		c.Stop(t, syscall.SIGTERM)
+		c.Start(t)
+	}
+	serve()
+	for _, s := range f.Servers {
+		s.Start(t)
+	}
+	if err := f.Leader(t).Client.Snapshot().Restore(nil, bytes.NewReader(backup)); err != nil {
+		t.Fatal(err)
+	}
+	awaitListed(t, edge, "web", 2)
+	serve()
+	awaitPorts(t, edge, settleLimit, "web", first.port, second.port)
+	t.Logf("%d requests", requests.Load())
+}
+
+func TestOutageOfPatroni(t *testing.T) {
+	f := startOutageCluster(t, 1)
+	member := func(a *proctest.Agent) *postgresMember {
+		return startPostgresMember(t, fmt.Sprintf("consul: {host: %q, register_service: true, service_check_interval: 1s}", a.Address()))
+	}
+	reader, primary := f.Clients[0], member(f.Clients[1])
+	primary.await(t, "CREATE TABLE t AS SELECT 1 AS n", "")
+	replica := member(f.Clients[2])
+	replica.await(t, "SELECT n, pg_is_in_recovery() FROM t", "1|t")
+	awaitPorts(t, reader, settleLimit, "primary.db", primary.port)
+
+	destroyServers(t, f)
+	if err := primary.crash(); err != nil {
+		t.Fatal(err)
+	}
+	unblock := blockSync(t, f.Clients[1])
+	f.Servers[0].Start(t)
+	replica.await(t, "UPDATE t SET n = n + 1 RETURNING n", "2")
+	awaitPorts(t, reader, recoverLimit, "primary.db", primary.port, replica.port) // the former primary is held
+	unblock()
+	awaitListed(t, reader, "db", 2)
+	synced := time.Now()
+	awaitPorts(t, reader, 10*time.Second, "primary.db", replica.port)
+	t.Logf("the name had one address %v after both agents had synced", time.Since(synced))
+}
