@@ -48,7 +48,8 @@ type Network struct {
 	ports      int               // how many ephemeral ports were assigned
 	peers      map[string]string // the address of each [Peer]
 	rates      map[string]int    // bytes per second, by receiving host
-	received   map[string]int    // bytes, by host
+	sizeLimits map[link]sizeLimit
+	received   map[string]int // bytes, by host
 	traffic    Traffic
 }
 
@@ -71,7 +72,7 @@ func New(seed uint64, latency time.Duration) *Network {
 	n := &Network{
 		latency: latency, down: map[link]time.Time{}, owners: map[netip.AddrPort]*Host{},
 		listeners: map[netip.AddrPort]*listener{}, sockets: map[netip.AddrPort]*PacketConn{},
-		peers: map[string]string{}, rates: map[string]int{}, received: map[string]int{},
+		peers: map[string]string{}, rates: map[string]int{}, sizeLimits: map[link]sizeLimit{}, received: map[string]int{},
 	}
 	n.Seed(seed)
 	return n

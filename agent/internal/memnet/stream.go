@@ -118,10 +118,18 @@ func (c *Conn) Read(b []byte) (int, error) {
 	n := copy(b, first.data)
 	c.host.network.received[c.host.name] += n
 	if first.data = first.data[n:]; len(first.data) == 0 {
+		due := first.due
 		c.pop()
+		if now := time.Now(); c.peer.ended && len(c.queue) > 0 && c.queue[0].due.Before(now) && c.queue[0].due.Sub(due) > lateGap {
+			c.stalled = later(c.stalled, now.Add(lateGap))
+		}
 	}
 	return n, nil
 }
+
+// lateGap separates the delayed messages of a closed connection that were not sent together. As behind a stalled
+// proxy, the receiver then acts on a request before it learns that the sender has given up.
+const lateGap = 20 * time.Millisecond
 
 // Write implements [net.Conn].
 func (c *Conn) Write(b []byte) (int, error) {
@@ -145,6 +153,9 @@ func (c *Conn) Write(b []byte) (int, error) {
 func (c *Conn) send(data []byte) {
 	if n, to := c.host.network, c.peer; to.err == nil && !c.ended {
 		due := time.Now().Add(n.latency + n.segmentDelay(c.host, to.host, resendData))
+		if limit := n.sizeLimits[to.inbound()]; len(data) > limit.bytes {
+			due = later(due, limit.until)
+		}
 		idle := len(to.queue) == 0
 		if to.enqueue(data, due); idle {
 			to.changed.broadcast()

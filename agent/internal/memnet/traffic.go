@@ -34,6 +34,19 @@ func (n *Network) Throttle(to string, bytesPerSecond int) {
 	n.rates[to] = bytesPerSecond
 }
 
+// sizeLimit delays the writes above a size until a time.
+type sizeLimit struct {
+	bytes int
+	until time.Time
+}
+
+// LimitSize imitates a wrong MTU from one host to another for a time: a larger write stalls its stream.
+func (n *Network) LimitSize(from, to string, bytes int, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.sizeLimits[link{from, to}] = sizeLimit{bytes, time.Now().Add(d)}
+}
+
 // throttledSegment is the most data that arrives at once on a throttled stream.
 const throttledSegment = 64 << 10
 

@@ -44,25 +44,32 @@ type store interface {
 
 // write checks that an acknowledged write took effect, exactly once, while the client waited.
 func (h *history) write(ctx context.Context, s store, key, value string) bool {
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
+	return h.writeWithin(ctx, requestTime, s, key, value) == nil
+}
+
+func (h *history) writeWithin(ctx context.Context, limit time.Duration, s store, key, value string) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	began := h.reference.position()
-	err := s.put(ctx, key, value)
 	name, _, _ := strings.Cut(key, "?")
-	if h.writes.add(written{s, name, value[:min(len(value), prefixBytes)], refused(err)}); err != nil {
-		return false
+	began, w := h.reference.position(), written{store: s, key: name, value: value[:min(len(value), prefixBytes)], began: time.Now()}
+	defer func() { h.writes.add(w) }()
+	w.err = s.put(ctx, key, value)
+	if w.ended, w.refused, value = time.Now(), refused(w.err), w.value; w.err != nil {
+		if answered(w.err) && !w.refused {
+			h.trace.add("a write has an unknown outcome: %v", w.err)
+		}
+		return w.err
 	}
-	value = value[:min(len(value), prefixBytes)]
 	effects, steps := 0, h.reference.since(began)
 	for i, after := range steps[1:] {
 		if s.lookUp(after.View, key) == value && s.lookUp(steps[i].View, key) != value && after.restores == steps[i].restores {
-			effects++
+			effects, w.position = effects+1, began+i+1
 		}
 	}
 	if effects != 1 {
 		h.fail("%T acknowledged the write of %.20q to %s, which is in the committed log %d times", s, value, key, effects)
 	}
-	return true
+	return nil
 }
 
 // read checks that a read returns the value that the key had at some time while the client waited.
@@ -131,6 +138,7 @@ func (h *history) startClients(load context.Context) *clients {
 	for _, s := range h.servers {
 		c.repeat(300*time.Millisecond, func(*rand.Rand) { h.read(load, consulStore{h, s}, "/register") })
 	}
+	c.repeat(200*time.Millisecond, c.checkStaleness)
 	c.repeat(time.Second, c.registerNode)
 	c.startHolders(etcd)
 	c.startRecipes(etcd, zk)

@@ -31,6 +31,8 @@ var faults = map[string]func(*nemesis, *server, *rand.Rand){
 	"cut a link":        (*nemesis).cutLink,
 	"stall connections": (*nemesis).stallConnections,
 	"reset connections": (*nemesis).resetConnections,
+	"strand writes":     (*nemesis).strandWrites,
+	"heartbeats only":   (*nemesis).heartbeatsOnly,
 	"slow network":      (*nemesis).slowNetwork,
 	"pause":             (*nemesis).pause,
 	"hang disk":         func(n *nemesis, s *server, r *rand.Rand) { n.endure(upTo(r, 4*time.Second), &s.diskHangs) },
@@ -117,6 +119,31 @@ func (n *nemesis) stallConnections(s *server, r *rand.Rand) {
 		}
 	}
 	sleep(n.ctx, longest)
+}
+
+// strandWrites keeps a server's writes in the network until it has given up on them. Later ones overtake them.
+func (n *nemesis) strandWrites(s *server, _ *rand.Rand) {
+	const d = 10 * time.Second
+	stores := []store{consulStore{n.history, s}, n.dialEtcd()[slices.Index(n.servers, s)]}
+	n.write(n.ctx, stores[0], "/stranded", unique()) // the next writes need no ping
+	for _, other := range n.servers {
+		n.network.CutFor(s.name, other.name, d)
+	}
+	for _, store := range stores {
+		n.pending.Go(func() { _ = n.writeWithin(n.ctx, patientTime, store, "/stranded", unique()) })
+	}
+	sleep(n.ctx, d)
+}
+
+// heartbeatsOnly lets only small messages of other servers reach a server.
+func (n *nemesis) heartbeatsOnly(s *server, r *rand.Rand) {
+	const mtu = 500
+	d := upTo(r, 7*time.Second)
+	for _, other := range n.servers {
+		n.network.LimitSize(other.name, s.name, mtu, d)
+	}
+	n.write(n.ctx, consulStore{n.history, n.leaderOrAny()}, "burst/0", unique()+strings.Repeat("x", mtu))
+	sleep(n.ctx, d)
 }
 
 func (n *nemesis) resetConnections(s *server, r *rand.Rand) {

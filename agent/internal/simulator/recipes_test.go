@@ -50,7 +50,7 @@ func (c *clients) compareAndSet(ctx context.Context, r *rand.Rand) {
 	}
 	got, err := c.request(ctx, pick(r, c.agents()...), fmt.Sprintf("PUT %s?cas=%d", keyPath(key), index), value, nil)
 	failed := err == nil && strings.TrimSpace(got.body) == "false"
-	c.writes.add(written{consulStore{}, key, value, failed || refused(err)})
+	c.writes.add(written{store: consulStore{}, key: key, value: value, refused: failed || refused(err)})
 	steps := c.reference.since(began)
 	at := slices.IndexFunc(steps, func(s step) bool { return consulStore{}.lookUp(s.View, key) == value })
 	if at < 1 {
@@ -69,7 +69,7 @@ func (c *clients) transact(ctx context.Context, r *rand.Rand) {
 	value := unique()
 	set := `{"KV": {"Verb": "set", "Key": "pair/%s", "Value": "` + base64.StdEncoding.EncodeToString([]byte(value)) + `"}}`
 	_, err := c.request(ctx, pick(r, c.agents()...), "PUT /v1/txn", fmt.Sprintf("["+set+","+set+"]", "a", "b"), nil)
-	c.writes.add(written{consulStore{}, "pair/a", value, refused(err)})
+	c.writes.add(written{store: consulStore{}, key: "pair/a", value: value, refused: refused(err)})
 	var pair []struct{ Value string }
 	if _, err := c.request(ctx, pick(r, c.agents()...), "GET /v1/kv/pair/?recurse&stale", "", &pair); err == nil {
 		if c.trace.add("a transaction was read"); len(pair) != 2 || pair[0] != pair[1] {
@@ -86,7 +86,7 @@ func (c *clients) enqueue(z zooKeeperStore) {
 		return
 	}
 	c.trace.add("a sequential znode was created")
-	c.writes.add(written{z, "", value, false})
+	c.writes.add(written{store: z, value: value})
 	if !slices.ContainsFunc(c.reference.since(began), func(s step) bool { return z.lookUp(s.View, path) == value }) {
 		c.fail("the sequential znode %s does not have its creator's data", path)
 	}

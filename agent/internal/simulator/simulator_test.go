@@ -25,6 +25,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/bubble"
 	"github.com/muster-sd/muster/agent/internal/memnet"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
+	"github.com/muster-sd/muster/agent/state"
 )
 
 var (
@@ -275,6 +276,9 @@ func (h *history) simulate() {
 	}
 	h.checkService()
 	h.changeServers(random)
+	if !h.with[withFastTimers] && h.reference.current().Protocol() == state.ProtocolVersion && random.IntN(3) == 0 {
+		h.checkElection()
+	}
 	h.reference.checkReplay()
 	h.checkWrites()
 }

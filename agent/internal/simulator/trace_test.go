@@ -33,6 +33,9 @@ var rarePaths = map[string]string{
 	"key expiry":            "key with a TTL has ended",
 	"lease expiry":          "etcd lease has ended",
 	"ZooKeeper expiry":      "ZooKeeper client has ended",
+	"unknown outcome":       "a write has an unknown outcome",
+	"writes in an election": "writes have met an election",
+	"lagging follower":      "lags despite a leader",
 	"lock delay":            "lock was acquired after a delay",
 
 	"ACLs":               "FEATURE " + withACLs,

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/muster-sd/muster/agent/state"
 )
@@ -18,6 +19,11 @@ type written struct {
 	key, value string
 	// refused is set if the response promised that the write had no effect.
 	refused bool
+
+	// The remaining fields are set only for plain writes. position is that of an acknowledged write's state in the reference.
+	began, ended time.Time
+	err          error
+	position     int
 }
 
 // writes holds those of a history by their value.
@@ -30,6 +36,18 @@ func (w *writes) add(one written) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.byValue[one.value[:strings.IndexByte(one.value, '.')+1]] = one
+}
+
+// acknowledgedBefore returns the position of a state with all writes that were acknowledged before a time.
+func (w *writes) acknowledgedBefore(t time.Time) (position int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, one := range w.byValue {
+		if one.ended.Before(t) {
+			position = max(position, one.position)
+		}
+	}
+	return position
 }
 
 // refused reports whether an HTTP error promises that a write had no effect.
@@ -68,6 +86,7 @@ func (h *history) checkWrites() {
 			effects[value] = e.Index
 		}
 	}
+	h.checkOrder(effects)
 }
 
 func isUpload(cmd any) bool {

@@ -1,0 +1,107 @@
+package simulator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/status"
+)
+
+const (
+	// patientTime is how long a client waits that wants Muster's own error.
+	patientTime = 20 * time.Second
+	// promptElection is the time within which a new leader must appear for all writes to succeed.
+	promptElection = 5 * time.Second
+)
+
+// answered reports whether an error comes from Muster, and not from a client's timeout or connection.
+func answered(err error) bool {
+	_, overHTTP := errors.AsType[*statusError](err)
+	return overHTTP || err != nil && strings.HasPrefix(status.Convert(err).Message(), "etcdserver:")
+}
+
+// checkOrder verifies that no failed write took effect after one that began later. effects has the log
+// index of each value. A ZooKeeper client cannot tell who closed its connection, so only its own writes count.
+func (h *history) checkOrder(effects map[string]uint64) {
+	for value, failed := range h.writes.byValue {
+		_, zooKeeper := failed.store.(zooKeeperStore)
+		if failed.err == nil || effects[value] == 0 || !zooKeeper && !answered(failed.err) {
+			continue
+		}
+		for other, index := range effects {
+			w := h.writes.byValue[other]
+			if _, same := w.store.(zooKeeperStore); w.began.After(failed.ended) && index < effects[value] && (same || !zooKeeper) {
+				h.fail("the write of %s failed with %q, but took effect in entry %d, after the later write of %s in entry %d",
+					value, failed.err, effects[value], other, index)
+			}
+		}
+	}
+}
+
+// checkElection cuts the leader off while clients write at all other agents. No write may fail.
+func (h *history) checkElection() {
+	h.await("all servers are healthy voters", convergeTime, h.healthy)
+	leader := h.leader()
+	if leader == nil || len(h.present()) < len(h.servers) {
+		return
+	}
+	var stores []store
+	etcd, others := h.dialEtcd(), slices.DeleteFunc(h.agents(), func(s *server) bool { return s == leader })
+	for _, s := range others {
+		stores = append(stores, consulStore{h, s})
+		if i := slices.Index(h.servers, s); i >= 0 {
+			stores = append(stores, etcd[i], etcd[i], etcd[i]) // enough for a batch
+		}
+	}
+	var writers sync.WaitGroup
+	failures := make([]error, len(stores))
+	writing, stop := context.WithTimeout(h.ctx, 20*time.Millisecond)
+	defer stop()
+	for i, s := range stores {
+		writers.Go(func() {
+			for failures[i] == nil && writing.Err() == nil {
+				failures[i] = h.writeWithin(h.ctx, patientTime, s, fmt.Sprint("/election", i), unique())
+			}
+		})
+	}
+	sleep(h.ctx, upTo(h.random(), 10*time.Millisecond))
+	h.trace.add("FAULT isolate for an election: %s", leader.name)
+	for _, s := range others {
+		h.network.CutFor(leader.name, s.name, promptElection)
+		h.network.CutFor(s.name, leader.name, promptElection)
+	}
+	sleep(h.ctx, promptElection)
+	next := h.leader()
+	writers.Wait()
+	if err := errors.Join(failures...); next != nil && next != leader && err != nil {
+		h.fail("an election made writes fail: %v", err)
+	}
+	h.trace.add("writes have met an election")
+	h.await("all servers have the same state", convergeTime, h.converged)
+}
+
+// checkStaleness verifies that a stale read has every write that was acknowledged before its reported lag.
+func (c *clients) checkStaleness(r *rand.Rand) {
+	const key = "/register"
+	ctx, cancel := context.WithTimeout(c.load, requestTime)
+	defer cancel()
+	began, s := time.Now(), consulStore{c.history, pick(r, c.agents()...)}
+	got, err := c.request(ctx, s.server, "GET "+keyPath(key)+"?raw&stale", "", nil)
+	if err != nil {
+		return
+	}
+	lag := time.Duration(got.number("X-Consul-LastContact")+1) * time.Millisecond
+	if lag > 2*time.Second && got.header.Get("X-Consul-KnownLeader") == "true" {
+		c.trace.add("%s lags despite a leader", s.server.name)
+	}
+	steps := c.reference.since(c.writes.acknowledgedBefore(began.Add(-lag)))
+	if !slices.ContainsFunc(steps, func(at step) bool { return s.lookUp(at.View, key) == got.body }) {
+		c.fail("%s reports a lag of %v, but returns %q, which was replaced before that", s.server.name, lag, got.body)
+	}
+}
