@@ -126,6 +126,7 @@ torture: faults chaos
 ## faults: check client histories under process faults; for a longer run: make faults FAULTTIME=24h LIMIT_FAULTS=25h
 faults:
 	go test -count=1 -run '^TestFaults' -timeout $(LIMIT_FAULTS) -v $(E2E) -faults=$(FAULTTIME)
+	go test -count=1 -run '^TestWritesDuringLeaderFailures$$' -timeout $(LIMIT_FAULTS) -v $(E2E) -leaders=$(FAILOVERS)
 
 ## chaos: inject network, disk and clock faults for CHAOSTIME per test; count false alarms and needless elections
 chaos:
