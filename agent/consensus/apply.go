@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -42,7 +43,7 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 		return nil, err
 	}
 	a := attempt.Of(ctx)
-	p, entry, term := newProposal(ctx, a), raft.Log{Data: data}, a.Term
+	p, entry, term := newProposal(ctx, a), raft.Log{Data: data}, cmp.Or(a.Term, n.raft.CurrentTerm())
 	if tag := a.Tag; tag != (attempt.Tag{}) {
 		entry.Extensions = tag[:]
 	}
@@ -62,20 +63,21 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 	return response, nil
 }
 
-// propose passes an entry to Raft and waits for its result. If term is not zero, it must be the current one.
+// propose passes an entry to Raft, unless the term has changed, and waits for its result.
 func (n *Node) propose(p *proposal, entry raft.Log, term uint64) (any, error) {
 	if err := n.stores.disk.Admit(len(entry.Data), n.gate.inside()); err != nil {
 		return nil, err
 	}
+	admitted := time.Now()
 	if !n.proposals.admit(p) {
 		return nil, attempt.ErrExpired
 	}
 	defer n.proposals.finish(p)
-	if term != 0 && term != n.raft.CurrentTerm() {
+	if term != n.raft.CurrentTerm() {
 		close(p.queued)
 		return nil, ErrNotLeader
 	}
-	future := n.raft.ApplyLog(entry, QueueTimeout)
+	future := n.raft.ApplyLog(entry, max(QueueTimeout-time.Since(admitted), time.Millisecond))
 	close(p.queued)
 	err, known := outcome(future.Error())
 	if !known { // the log store's

@@ -40,12 +40,20 @@ func newProposal(ctx context.Context, a *attempt.Attempt) *proposal {
 	return p
 }
 
-// admit waits until the overdue commands are queued, and then starts to track p. It returns false if
-// p is overdue itself.
+// admit starts to track p, and waits until the commands that were overdue before it are queued. It returns
+// false if p is overdue itself. A command that is admitted does not expire while it waits for a slow disk.
 func (q *proposals) admit(p *proposal) bool {
-	for _, earlier := range q.overdue() {
-		<-earlier.queued // within QueueTimeout
+	overdue := q.overdue()
+	if !q.track(p) {
+		return false
 	}
+	for _, earlier := range overdue {
+		<-earlier.queued // within QueueTimeout of its admission
+	}
+	return true
+}
+
+func (q *proposals) track(p *proposal) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if time.Until(p.due) <= 0 {

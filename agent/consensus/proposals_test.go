@@ -25,12 +25,12 @@ func TestCommandDoesNotOvertakeAnOverdueOne(t *testing.T) {
 			}
 			makeOverdue(&q, paused)
 			admitted := make(chan bool, 1)
-			go func() { admitted <- q.admit(lasting(time.Minute)) }()
-			if synctest.Wait(); len(admitted) > 0 {
+			go func() { admitted <- q.admit(lasting(time.Second)) }()
+			if time.Sleep(2 * time.Second); len(admitted) > 0 {
 				t.Errorf("a command overtook an %s one", name)
 			}
 			if close(paused.queued); !<-admitted {
-				t.Error("the later command was refused")
+				t.Error("the later command expired while it waited")
 			}
 			if makeOverdue(&q, late); q.admit(late) {
 				t.Errorf("an %s command was admitted", name)

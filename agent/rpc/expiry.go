@@ -91,10 +91,7 @@ func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 			return &mvcc.Error{Code: mvcc.RetryLater, Text: fmt.Sprintf(
 				"the leader did not accept the write within %v in the last of %d attempts: nothing was changed", lifetime.Round(time.Millisecond), sends)}
 		}
-		if sends > 1 { // a single delay, such as an election, says little about the next attempt
-			lifetime = max(lifetime, time.Since(sent))
-		}
-		lifetime = min(2*lifetime, maxWriteLifetime)
+		lifetime = min(2*max(lifetime, time.Since(sent)), maxWriteLifetime)
 	}
 }
 
