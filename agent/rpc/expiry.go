@@ -81,7 +81,7 @@ func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 	for sends := 1; ; sends++ {
 		sent := time.Now()
 		expiry, err := c.sendExpiring(ctx, call, a, lifetime)
-		if mvcc.CodeOf(err) != mvcc.Expired {
+		if mvcc.CodeOf(err) != mvcc.Expired || a.Shared {
 			if outcomeUnknown(err) && !a.Renewal {
 				<-time.After(time.Until(expiry)) // even if ctx is done, because the caller may write again
 			}

@@ -70,6 +70,9 @@ func TestExpiredWriteGetsMoreTime(t *testing.T) {
 			if _, err := c.Apply(t.Context(), "a", &ApplyRequest{}); mvcc.CodeOf(err) != want {
 				t.Errorf("with a leader that takes %v: got %v, want code %d", delay, err, want)
 			}
+			if _, err := c.Apply(attempt.With(t.Context(), &attempt.Attempt{Shared: true}), "a", &ApplyRequest{}); mvcc.CodeOf(err) != mvcc.Expired {
+				t.Errorf("a shared write got %v, want it to stay expired", err)
+			}
 		})
 	}
 }

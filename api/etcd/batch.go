@@ -61,7 +61,7 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 	case mvcc.Denied, mvcc.DiskFull, mvcc.NotUpgraded:
 		return outcomes, nil // the refusal may concern only some of the writes
 	case mvcc.Expired:
-		return outcomes, nil // it was lost with a leader, and some callers may have given up since
+		return outcomes, nil // it was delayed or lost, and some callers may have given up since
 	default:
 		return nil, err
 	}

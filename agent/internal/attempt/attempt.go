@@ -35,6 +35,9 @@ type Attempt struct {
 
 	// Renewal is set if the write does no harm when it arrives late or twice.
 	Renewal bool
+	// Shared is set if the write combines those of several clients. It is not executed after a delay, because
+	// some may have given up; the caller gets [ErrExpired] instead.
+	Shared bool
 	// Untracked is set once the write was sent to a server that drops its ID. It must not be repeated.
 	Untracked bool
 	// Tag is stored with the log entry, unless it is zero. Term, unless it is zero, is the only Raft

@@ -7,6 +7,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -23,6 +24,7 @@ type writer interface {
 func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cmd any) (state.Result, error) {
 	a := attempt.First()
 	a.Renewal = state.IsRenewal(cmd)
+	_, a.Shared = cmd.(*etcd.Batch)
 	if s.config.Replica != nil {
 		a.After = s.config.Replica.Position()
 	}
