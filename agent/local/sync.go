@@ -317,7 +317,8 @@ func (s *syncer) fullSync(ctx context.Context) error {
 func (s *syncer) push(ctx context.Context) error {
 	defer release(s.takeWaiting())
 	err := s.writer.write(ctx)
-	s.unconfirmed = mvcc.CodeOf(err) == mvcc.Timeout || s.unconfirmed && isOutage(err)
+	code := mvcc.CodeOf(err)
+	s.unconfirmed = code == mvcc.Timeout || s.unconfirmed && (isOutage(err) || code == mvcc.RetryLater || code == mvcc.RetryElsewhere)
 	if err != nil {
 		return err
 	}
