@@ -49,7 +49,7 @@ func (c *Copies) noteGeneration(meta mvcc.Meta) {
 	if !meta.Generation.Known || !meta.KnownLeader || meta.Generation == c.generation {
 		return
 	}
-	if c.generation.Known && c.maxAge > 0 {
+	if c.generation.Cluster != 0 && c.maxAge > 0 { // a cluster without an ID had no data yet
 		c.lostAt = time.Now()
 		c.config.Logger.Warn("the servers were replaced or recovered, and may have lost data; keeping known instances in discovery until they are confirmed",
 			"limit", holdLimit)

@@ -108,6 +108,15 @@ func TestServersOfAnEarlierReleaseCauseNoHold(t *testing.T) {
 	})
 }
 
+func TestFirstStartOfAClusterIsNoLoss(t *testing.T) {
+	withCache(t, func(f *cacheFixture) {
+		f.set(func() { f.meta.Generation.Cluster = 0 })
+		f.wantDNS("db", "")
+		f.wipe("", nil)
+		f.want("")
+	})
+}
+
 func TestAliasTargetIsUnknownUntilItsAgentHasSynced(t *testing.T) {
 	for name, end := range map[string]func(*cacheFixture){
 		"synced": func(f *cacheFixture) { f.set(func() { f.verdicts["a"] = health.ConfirmedDown }) },
