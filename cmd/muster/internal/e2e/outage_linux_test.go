@@ -28,7 +28,7 @@ func startOutageCluster(t *testing.T, servers int) *proctest.Cluster {
 		t.Skip("it needs HAProxy, nginx and Patroni: give -outages")
 	}
 	t.Parallel()
-	f := proctest.NewCluster(t, servers, 3, "")
+	f := proctest.NewCluster(t, servers, 3, `session_ttl_min = "1s"`) // for the short TTL of Patroni
 	f.Start(t)
 	return f
 }
