@@ -64,7 +64,7 @@ func (h *history) changeServers(r *rand.Rand) {
 			p.stop()
 			<-p.ended
 			s.old = false
-			h.reference.setOldServer(false)
+			h.reference.setOldServer(0)
 			h.checkService()
 			h.bringBack(s)
 		}

@@ -47,6 +47,14 @@ const (
 	oldProtocol = 8
 )
 
+// oldServerProtocol returns the version of the old server: that of 0.4 or 0.5. Shared nodes test their upgrade from 0.4.
+func (h *history) oldServerProtocol() int {
+	if h.with[withSharedNode] {
+		return oldProtocol
+	}
+	return oldProtocol + int(h.seed%2)
+}
+
 func (h *history) chooseFeatures(r *rand.Rand) {
 	for _, name := range sortedKeys(features) {
 		h.with[name] = r.IntN(100) < features[name] && !slices.Contains(strings.Split(*withoutFlag, ","), name) ||

@@ -23,8 +23,8 @@ type reference struct {
 	entries []*raft.Log
 	steps   []step // the empty state, and the state after each entry
 	votes   map[ballot]string
-	// oldServer is set while some server supports only [oldProtocol].
-	oldServer bool
+	// oldServer is the protocol version of a server that is not upgraded, or zero.
+	oldServer int
 }
 
 // step is a state, and the time at which its last entry was known to be committed.
@@ -63,7 +63,7 @@ func (r *reference) applied(server string, entries []*raft.Log) {
 }
 
 func (r *reference) append(e *raft.Log) {
-	if needs, _ := state.Needs(nil).Of(e.Data); r.oldServer && e.Type == raft.LogCommand && needs > oldProtocol {
+	if needs, _ := state.Needs(nil).Of(e.Data); r.oldServer > 0 && e.Type == raft.LogCommand && needs > r.oldServer {
 		r.fail("entry %d needs protocol %d, which one server does not support", e.Index, needs)
 	}
 	before := r.machine.View()
@@ -109,10 +109,10 @@ func (r *reference) voted(voter string, term uint64, candidate string) {
 	r.votes[ballot{voter, term}] = candidate
 }
 
-func (r *reference) setOldServer(exists bool) {
+func (r *reference) setOldServer(version int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.oldServer = exists
+	r.oldServer = version
 }
 
 func (r *reference) forgetVotes(voter string) {

@@ -53,7 +53,7 @@ type server struct {
 	disk       *vfstest.Disk
 	multiplier int
 	busy       bool // a restart is in progress
-	old        bool // it advertises [oldProtocol]
+	old        bool // it advertises an older protocol version
 
 	lost atomic.Bool // it has ended, and the faults do not bring it back
 
@@ -147,7 +147,7 @@ func (s *server) start() {
 	s.h.trace.add("%s starts with multiplier %d", s.name, s.multiplier)
 	protocol := 0
 	if s.old {
-		protocol = oldProtocol
+		protocol = s.h.oldServerProtocol()
 	}
 	p.agent, err = agent.New(agent.Options{
 		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}),

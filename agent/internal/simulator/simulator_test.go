@@ -242,7 +242,9 @@ func (h *history) simulate() {
 	}
 	h.addServers(multipliers...)
 	pick(random, h.servers...).old = h.with[withOldServer]
-	h.reference.setOldServer(h.with[withOldServer])
+	if h.with[withOldServer] {
+		h.reference.setOldServer(h.oldServerProtocol())
+	}
 	h.tasks.Go(h.compareServers)
 	h.form()
 	h.prepareFeatures()
