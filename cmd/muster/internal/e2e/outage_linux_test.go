@@ -1,9 +1,9 @@
 package e2e
 
 import (
-	"errors"
 	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
