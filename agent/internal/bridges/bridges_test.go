@@ -119,6 +119,20 @@ func put(key string, port int, lease int64) *etcd.Write {
 	return &etcd.Write{Op: etcd.Op{Put: &etcd.Put{Key: key, Value: fmt.Appendf(nil, `{"Addr":"10.0.0.1:%d"}`, port), Lease: lease}}}
 }
 
+// The instance is in neither of the views that two consecutive passes compare.
+func TestInstanceRemovedJustAfterItsRegistrationReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t, bridge.GRPC)
+		s.lead()
+		s.expect("")
+		s.must(put("/s/a/1", 1, 0))
+		synctest.Wait()
+		all, _ := s.View().Catalog.Instances(&catalog.Instances{}, nil)
+		s.must(&catalog.Deregister{Node: all[0].Node.Name, ServiceID: all[0].Service.ID})
+		s.expect("a:1")
+	})
+}
+
 func TestFollowsEtcd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(t, bridge.GRPC)

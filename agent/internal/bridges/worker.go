@@ -207,6 +207,10 @@ func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, 
 		err = k.Apply(ctx, o, &bridge.Report{Name: b.Name, Status: status})
 	}
 	k.refused = 0
+	// The next pass checks these again. They may be refused, or be removed before its view shows them.
+	for _, ops := range c.added {
+		k.wanted.dirty[ops[0].Service.Service.ID] = true
+	}
 	for i, list := range [][][]health.TxnOp{c.added, c.updated, c.removed} {
 		for len(list) > 0 && err == nil {
 			batch := list[:batchLength(list)]
@@ -215,9 +219,6 @@ func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, 
 				continue
 			}
 			k.refused += len(batch)
-			for _, ops := range batch {
-				k.wanted.dirty[ops[0].Service.Service.ID] = true
-			}
 		}
 	}
 	if err != nil && !k.failing && ctx.Err() == nil {
