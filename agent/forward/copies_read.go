@@ -259,7 +259,9 @@ func (c *Copies) fallback(e *entry, bound time.Duration, followed bool) (answer,
 // one that [Copies.Read] has followed until the outage.
 func (c *Copies) checkCopy(e *entry, bound time.Duration, followed bool) error {
 	switch age := e.age(); {
-	case e.removed, e.value == nil, e.suspect, e.loaded && age > c.maxAge, c.maxAge > 0 && findsNone(e.served().value):
+	case e.removed, e.value == nil, e.suspect, e.loaded && age > c.maxAge:
+		return errAskServers
+	case c.maxAge > 0 && e.key.datacenter == "" && findsNone(e.served().value): // for another datacenter, any last result is served
 		return errAskServers
 	case bound > 0 && age > bound:
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "no server can be reached, and the cached result is " + age.Round(time.Second).String() + " old"}
