@@ -37,7 +37,8 @@ type cacheFixture struct {
 	changed chan struct{}
 	reads   int // of services
 	meta    mvcc.Meta
-	// instances lists the nodes that run each service whose name starts with "web". A trailing "!" means critical.
+	// instances lists the nodes that run each service whose name starts with "web". A trailing "!" means critical,
+	// and ":old" another port.
 	instances string
 	verdicts  map[string]health.Verdict // by node
 	gone      []string
@@ -141,7 +142,11 @@ func (f *cacheFixture) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any
 func entriesOn(instances string) (entries []health.Entry) {
 	for name := range strings.FieldsSeq(instances) {
 		node, critical := strings.CutSuffix(name, "!")
+		node, moved := strings.CutSuffix(node, ":old")
 		e := health.Entry{Node: &catalog.Node{Name: node}, Service: &catalog.Service{ID: "web", Name: "web", Weights: catalog.Weights{Passing: 1}}}
+		if moved {
+			e.Service.Port++
+		}
 		if critical {
 			e.Checks = []*health.Check{{Status: health.Critical}}
 		}

@@ -78,8 +78,8 @@ func (c *Copies) endangered(e *entry, a answer) []heldItem {
 	if !c.lostSince(e, a.meta) {
 		return nil
 	}
-	listed := availabilityIn(a.value)
-	return slices.DeleteFunc(availableIn(e.served().value), func(i heldItem) bool { return listed[i.target] })
+	listed := listingsIn(a.value)
+	return slices.DeleteFunc(availableIn(e.served().value), func(i heldItem) bool { return listed[i.target].covers(i) })
 }
 
 // beginHold holds the instances that an entry serves. A further loss of data does not extend a hold.
@@ -121,19 +121,19 @@ func (c *Copies) holdForToken(e *entry, denial mvcc.Meta) bool {
 
 // reviseHold releases the instances about which the entry's result, or a verdict before it, is certain.
 func (c *Copies) reviseHold(e *entry, known verdicts) {
-	h, listed, lostQuery := e.hold, availabilityIn(e.value), isLostQuery(e.value)
+	h, listed, lostQuery := e.hold, listingsIn(e.value), isLostQuery(e.value)
 	kept := h.items[:0]
 	for _, i := range h.items {
-		available, present := listed[i.target]
-		if !available && (present || !i.listed) && !releases(known[i.target], lostQuery) {
+		l, present := listed[i.target]
+		if !l.covers(i) && (present || !i.listed) && !releases(known[i.target], lostQuery) {
 			i.listed = present
 			kept = append(kept, i)
 		}
 	}
 	h.items = kept
 	replaced := false
-	for target, available := range listed {
-		replaced = replaced || available && target != health.HeldTarget{Service: catalog.ServerService}
+	for target, l := range listed {
+		replaced = replaced || l.available && target != health.HeldTarget{Service: catalog.ServerService}
 	}
 	if !replaced {
 		h.replaced = time.Time{}

@@ -72,7 +72,7 @@ func merge(value, origin any, items []heldItem) any {
 		}
 		return services
 	}
-	if isNothing(value) { // a single node or instance
+	if len(entries) == 1 { // a single node or instance, and the servers name no other
 		return origin
 	}
 	return value
@@ -105,11 +105,32 @@ func availableIn(value any) (items []heldItem) {
 	return items
 }
 
-// availabilityIn maps the entries of a result to whether they are available.
-func availabilityIn(value any) map[health.HeldTarget]bool {
-	listed := map[health.HeldTarget]bool{}
+// listing is what a result says about an instance or a node.
+type listing struct {
+	available bool
+	address   string
+	port      int
+}
+
+func listingOf(e health.Entry, available bool) listing {
+	l := listing{available: available}
+	if e.Node != nil {
+		l.address = e.Node.Address
+	}
+	if e.Service != nil {
+		l.address, l.port = cmp.Or(e.Service.Address, l.address), e.Service.Port
+	}
+	return l
+}
+
+// covers reports whether a result makes it needless to hold an item. An old snapshot can have the same
+// ID at an earlier address.
+func (l listing) covers(i heldItem) bool { return l == listingOf(i.Entry, true) }
+
+func listingsIn(value any) map[health.HeldTarget]listing {
+	listed := map[health.HeldTarget]listing{}
 	for _, e := range entriesOf(value) {
-		listed[targetOf(e)] = isAvailable(value, &e)
+		listed[targetOf(e)] = listingOf(e, isAvailable(value, &e))
 	}
 	return listed
 }

@@ -20,6 +20,7 @@ func TestHeldInstancesAreReleased(t *testing.T) {
 		{"listed", "a b (1 held)", func(f *cacheFixture) { f.list("a") }},
 		{"listed, then critical", "b (1 held)", func(f *cacheFixture) { f.list("a"); f.list("a!") }},
 		{"critical in outdated data", "a b (2 held)", func(f *cacheFixture) { f.list("a!") }},
+		{"at its former port in outdated data", "a b (2 held)", func(f *cacheFixture) { f.list("a:old") }},
 		{"deregistered", "b (1 held)", func(f *cacheFixture) { f.list("a!"); f.list("") }},
 		{"its agent has synced", "b (1 held)", func(f *cacheFixture) { f.set(func() { f.verdicts["a"] = health.ConfirmedUp }) }},
 		{"its node has failed", "a (1 held)", func(f *cacheFixture) { f.set(func() { f.gone = []string{"b"} }) }},
