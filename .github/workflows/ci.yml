@@ -17,9 +17,5 @@ jobs:
         with:
           fetch-depth: 0 # apidiff builds earlier releases
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run quick
