@@ -42,6 +42,7 @@ type Copies struct {
 	// generation is that of the last response from a server with a leader. lostAt is when it last changed.
 	generation mvcc.Generation
 	lostAt     time.Time
+	metLeader  bool
 }
 
 // CacheConfig configures a discovery cache.
@@ -307,6 +308,8 @@ func (c *Copies) expired(e *entry) bool {
 		return true
 	case e.vouches() && c.maxAge > 0:
 		return false
+	case e.key.hashed && e == e.owner.grants && c.metLeader: // nothing would report the revocation of this token
+		return time.Since(c.began) > followFor
 	case e.value != nil && isNothing(e.served().value):
 		return unused > followNothing
 	case c.maxAge == 0:

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -115,6 +116,28 @@ func TestTokensBoundTheFallback(t *testing.T) {
 			f.wantThrough(staleRead, "error")
 		})
 	}
+}
+
+func TestSavedPermissionsNeedARealOutage(t *testing.T) {
+	withCache(t, func(f *cacheFixture) {
+		resolve := func(token string) (cached bool, err error) {
+			_, meta, err := f.cache.Read(f.t.Context(), mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, new(acl.GrantsQuery))
+			return meta.Cached, err
+		}
+		resolve("slow")
+		resolve("unused")
+		f.restart()
+		f.set(func() { f.hung = true })
+		time.AfterFunc(2*fallbackDelay, func() { f.set(func() { f.hung = false }) })
+		if cached, err := resolve("slow"); cached || err != nil {
+			f.t.Errorf("with a slow server, cached is %t (error: %v)", cached, err)
+		}
+		time.Sleep(followFor)
+		f.fail(errDown)
+		if _, err := resolve("unused"); err == nil {
+			f.t.Error("a token that may have been deleted since the start still has its permissions")
+		}
+	})
 }
 
 func (f *cacheFixture) path() string { return filepath.Join(f.config.Dir, cacheFileName) }

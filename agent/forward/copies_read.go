@@ -55,7 +55,7 @@ func (c *Copies) lookUp(ctx context.Context, key copyKey, q any, bound time.Dura
 	e.use(mvcc.Stale)
 	for ; !e.current && e.err == nil; refreshed = true {
 		var slow <-chan time.Time
-		if c.checkCopy(e, bound, false) == nil {
+		if e != e.owner.grants && c.checkCopy(e, bound, false) == nil { // a slow server must not trigger the down policy
 			slow = time.After(fallbackDelay)
 		}
 		switch {
@@ -223,7 +223,9 @@ func (c *Copies) answerLocally(ctx context.Context, e *entry, o mvcc.ReadOptions
 	}
 	wait := time.Until(end)
 	if e.hold != nil { // a release between two requests may leave the index unchanged
-		wait = min(wait, heldWait)
+		if wait = min(wait, heldWait); e.served().meta.Index < o.Index {
+			wait = min(wait, followRetry) // not zero, because some clients never lower their index
+		}
 	}
 	before, limit, waiting := e.served().meta, time.After(wait), o.Index > 0
 	for {
@@ -234,7 +236,7 @@ func (c *Copies) answerLocally(ctx context.Context, e *entry, o mvcc.ReadOptions
 		switch {
 		case err != nil, e.suspect:
 			return answer{}, errAskServers
-		case !waiting, e.hold == nil && e.err == nil, a.meta.Held != before.Held, a.meta.Index > o.Index, a.meta.Held > 0 && a.meta.Index != o.Index:
+		case !waiting, e.hold == nil && e.err == nil, a.meta.Held != before.Held, a.meta.Index > o.Index:
 			return a, nil
 		}
 		if waiting = c.awaitRefresh(ctx, e, limit); ctx.Err() != nil {

@@ -57,8 +57,8 @@ func (c *Copies) rest(ctx context.Context, e *entry) {
 // follow waits for one change of an entry. One that is not current is confirmed at once.
 func (c *Copies) follow(ctx context.Context, e *entry) {
 	o := e.options()
-	if e.value != nil && !e.loaded && !e.suspect {
-		o.Index = e.meta.Index // the subscription then serves the read
+	if e.value != nil && !e.loaded && !e.suspect && (e.followed || time.Since(e.confirmed) < fallbackDelay) {
+		o.Index = e.meta.Index // the subscription then serves the read, which is not hedged
 	}
 	if e.current {
 		o.Wait = c.waitFor(e)
@@ -114,9 +114,11 @@ func (c *Copies) refresh(ctx context.Context, e *entry, o mvcc.ReadOptions) erro
 
 // ask releases the lock during a read.
 func (c *Copies) ask(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (r outcome) {
-	c.mu.Unlock()
-	r.value, r.meta, r.err = from.Read(ctx, o, q)
-	c.mu.Lock()
+	func() {
+		c.mu.Unlock()
+		defer c.mu.Lock() // also in a panic, which the HTTP server recovers from
+		r.value, r.meta, r.err = from.Read(ctx, o, q)
+	}()
 	if !mvcc.IsRemote(o.Datacenter, c.config.Datacenter) {
 		c.noteGeneration(r.meta)
 	}
@@ -207,6 +209,9 @@ func (c *Copies) store(e *entry, a answer, known verdicts) {
 	}
 	if e.current && (a.meta.Generation != previous.meta.Generation || a.meta.Index < previous.meta.Index) {
 		e.interrupt() // its blocking query has the previous index
+	}
+	if e.err == errUnknownToken {
+		e.interrupt() // its goroutine may sleep
 	}
 	unsaved := e.suspect
 	e.answer, e.confirmed, e.err, e.loaded, e.suspect = a, time.Now(), nil, false, false

@@ -53,6 +53,10 @@ func (c *Copies) claim(token string) bool {
 	if o == nil {
 		return false
 	}
+	if o.grants != nil && !o.grants.vouches() && c.expired(o.grants) {
+		c.remove(o.grants, errEvicted)
+		return false
+	}
 	key.token = strings.Clone(token)
 	delete(c.owners, key.hash())
 	c.owners[key] = o

@@ -46,7 +46,7 @@ func differ(a, b mvcc.Generation) bool { return a.Known && b.Known && a != b }
 
 // noteGeneration records when the servers have lost data.
 func (c *Copies) noteGeneration(meta mvcc.Meta) {
-	if !meta.Generation.Known || !meta.KnownLeader || meta.Generation == c.generation {
+	if c.metLeader = c.metLeader || meta.KnownLeader; !meta.Generation.Known || !meta.KnownLeader || meta.Generation == c.generation {
 		return
 	}
 	if c.generation.Cluster != 0 && c.maxAge > 0 { // a cluster without an ID had no data yet
@@ -97,7 +97,7 @@ func (c *Copies) beginHold(e *entry) {
 	}
 }
 
-// holdForToken holds a denied entry if the servers may have lost its token, and reports whether it did.
+// holdForToken holds a denied entry if the servers may have lost its token, and reports whether that is so.
 func (c *Copies) holdForToken(e *entry, denial mvcc.Meta) bool {
 	if e.value == nil || e.key.datacenter != "" || !differ(e.owner.accepted, denial.Generation) {
 		return false
@@ -116,7 +116,10 @@ func (c *Copies) holdForToken(e *entry, denial mvcc.Meta) bool {
 		e.value = without(e.value)
 		c.publishHold(e)
 	}
-	return e.hold != nil
+	if e.hold == nil { // it has no available instance
+		c.remove(e, errUnknownToken)
+	}
+	return true
 }
 
 // reviseHold releases the instances about which the entry's result, or a verdict before it, is certain.

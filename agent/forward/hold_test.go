@@ -60,6 +60,9 @@ func TestReadsDuringAHold(t *testing.T) {
 		}
 		blocking := mvcc.ReadOptions{Token: secret, Mode: mvcc.Stale, Index: 9, Wait: time.Minute}
 		f.takes(heldWait, func() { f.wantThrough(blocking, "a b (1 held)") })
+		f.takes(followRetry, func() { // a client that never lowers its index
+			f.wantThrough(mvcc.ReadOptions{Token: secret, Mode: mvcc.Stale, Index: 100, Wait: time.Minute}, "a b (1 held)")
+		})
 		time.Sleep(settleTime)
 		f.takes(0, func() { f.wantThrough(blocking, "a") })
 		f.wantThrough(defaultRead, "a")
@@ -81,7 +84,9 @@ func TestLostTokenIsHeldForAnHour(t *testing.T) {
 	for _, restored := range []bool{false, true} {
 		withCache(t, func(f *cacheFixture) {
 			f.want("a b")
+			f.wantDNS("db", "") // it has nothing to hold, which is no revocation
 			f.wipe("", errNoToken)
+			f.want("a b (2 held)")
 			f.wantThrough(defaultRead, "incomplete error")
 			time.Sleep(holdLimit - time.Minute)
 			f.restart()
