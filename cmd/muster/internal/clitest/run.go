@@ -10,11 +10,11 @@ import (
 )
 
 // Main runs the tests of a package without the user's MUSTER_ and CONSUL_ environment variables,
-// and returns the exit code.
+// and returns the exit code. It keeps the variable that selects the long tests.
 func Main(m *testing.M) int {
 	for _, setting := range os.Environ() {
 		name, _, _ := strings.Cut(setting, "=")
-		if strings.HasPrefix(name, "MUSTER_") || strings.HasPrefix(name, "CONSUL_") {
+		if strings.HasPrefix(name, "MUSTER_") && name != "MUSTER_TEST_LONG" || strings.HasPrefix(name, "CONSUL_") {
 			os.Unsetenv(name)
 		}
 	}
