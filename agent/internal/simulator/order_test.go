@@ -44,6 +44,36 @@ func (h *history) checkOrder(effects map[string]uint64) {
 	}
 }
 
+// overtakeWrites cuts a follower off until its writes have failed and a later one has succeeded. The leader then
+// receives them, and [history.checkOrder] judges the result. Among other faults, their connection rarely survives.
+func (h *history) overtakeWrites(r *rand.Rand) {
+	const key, writes = "/overtaken", 8
+	h.await("all servers are healthy voters", convergeTime, h.healthy)
+	leader := h.leader()
+	if leader == nil || len(h.present()) < len(h.servers) {
+		return
+	}
+	follower := pick(r, slices.DeleteFunc(h.present(), func(s *server) bool { return s == leader })...)
+	stores := []store{consulStore{h, follower}, h.dialEtcd()[slices.Index(h.servers, follower)]}
+	h.write(h.ctx, stores[0], key, unique()) // the next writes need no ping
+	h.trace.add("FAULT isolate until its writes are overtaken: %s", follower.name)
+	for _, s := range h.servers {
+		h.network.Cut(follower.name, s.name)
+	}
+	var writers sync.WaitGroup
+	for i := range writes {
+		writers.Go(func() { _ = h.writeWithin(h.ctx, patientTime, stores[i%len(stores)], key, unique()) })
+	}
+	writers.Wait()
+	sleep(h.ctx, time.Millisecond)
+	h.write(h.ctx, consulStore{h, leader}, key, unique())
+	for _, s := range h.servers {
+		h.network.Mend(follower.name, s.name)
+	}
+	sleep(h.ctx, time.Second)
+	h.await("all servers have the same state", convergeTime, h.converged)
+}
+
 // checkElection cuts the leader off while clients write at all other agents. No write may fail.
 func (h *history) checkElection() {
 	h.await("all servers are healthy voters", convergeTime, h.healthy)

@@ -278,8 +278,13 @@ func (h *history) simulate() {
 	}
 	h.checkService()
 	h.changeServers(random)
-	if !h.with[withFastTimers] && h.reference.current().Protocol() == state.ProtocolVersion && random.IntN(3) == 0 {
-		h.checkElection()
+	if !h.with[withFastTimers] && h.reference.current().Protocol() == state.ProtocolVersion {
+		switch random.IntN(3) {
+		case 0:
+			h.checkElection()
+		case 1:
+			h.overtakeWrites(random)
+		}
 	}
 	h.reference.checkReplay()
 	h.checkWrites()
