@@ -38,6 +38,12 @@ func (g *generationWatch) note(meta mvcc.Meta) {
 	g.current, g.highest = meta.Generation, max(g.highest, meta.Index)
 }
 
+func (g *generationWatch) latest() mvcc.Generation {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.current
+}
+
 // outdated reports whether this agent can have returned an index only in the previous generation.
 func (g *generationWatch) outdated(index uint64) bool {
 	g.mu.Lock()

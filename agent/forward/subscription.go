@@ -217,6 +217,8 @@ func (b *subscriber) member(token string, query []byte) *member {
 		return nil
 	}
 	m := &member{memberKey: memberKey{string(query), strings.Clone(token)}, q: q, updated: make(chan struct{})}
+	// The reader's index is from this generation, but the first result may already be from the next.
+	m.status.Generation = b.store.generation.latest()
 	b.byKey[m.memberKey], b.added = m, append(b.added, m)
 	b.requestDue()
 	if !b.running {
