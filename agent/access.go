@@ -41,7 +41,8 @@ type accessControl struct {
 
 // openAccess loads the agent's own tokens if ACLs are enabled, and calls changed whenever they
 // change. dir is nil without a data directory.
-func openAccess(c *config.Config, dir *datadir.Dir, now func() time.Time, changed func(), log *slog.Logger) (*accessControl, error) {
+func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, error) {
+	c, now, log := p.config, p.network.now, p.part("acl")
 	a := &accessControl{config: c, now: now, logger: log}
 	if !c.ACL.Enabled {
 		return a, nil
@@ -59,6 +60,7 @@ func openAccess(c *config.Config, dir *datadir.Dir, now func() time.Time, change
 	}
 	a.rights = rights.New(rights.Config{
 		Scope: acl.Scope{Datacenter: c.Datacenter, Open: c.ACL.Open}, ListKeys: c.ACL.ListKeys, Now: now, Ask: issuers.New().Ask,
+		Caches: p.caches,
 	})
 	return a, nil
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/dnsserver"
+	"github.com/muster-sd/muster/kv/cache"
 )
 
 // Options configures an agent.
@@ -130,6 +131,7 @@ type process struct {
 	copied     forward.CopyCounts
 	memory     *memory.Detector
 	budget     *memory.Budget // for requests and responses
+	caches     *cache.Pool
 }
 
 // part returns the logger of a component.

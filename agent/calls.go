@@ -41,7 +41,7 @@ func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *c
 			p.telemetry.Count("client.rpc.exceeded")
 			p.incidents.RateLimited()
 		},
-		Hold: c.RPCHoldTimeout, Now: p.network.now, TimeoutFactor: calls.rpcClient.TimeoutFactor,
+		Hold: c.RPCHoldTimeout, Now: p.network.now, TimeoutFactor: calls.rpcClient.TimeoutFactor, Caches: p.caches,
 	})
 	limitForward(calls.forward, c)
 	if !c.Server {
@@ -70,7 +70,7 @@ func (a *Agent) CheckRejoin(ctx context.Context) error {
 	defer cancel()
 	client, config := rpc.NewClient(a.rpcConfig), a.forward.Config
 	defer client.Close()
-	config.Calls, config.TimeoutFactor = client, nil
+	config.Calls, config.TimeoutFactor, config.Caches = client, nil, nil
 	servers := forward.New(config)
 	_, _, err := forward.WhileReachable{From: servers, Servers: servers}.Read(ctx, mvcc.ReadOptions{}, &catalog.NodeQuery{Name: a.config.NodeName})
 	if err != nil && rpc.TryElsewhere(err) { // a denial or a rate limit is no outage

@@ -40,6 +40,7 @@ func cacheConfig(p *process, pool *gossip.Pool) forward.CacheConfig {
 	c := p.config
 	cache := forward.CacheConfig{
 		Dir: c.DataDir, Datacenter: c.Datacenter, MaxAge: c.DiscoveryCacheMaxAge, ACLs: c.ACL.Enabled, Now: p.network.now, Logger: p.part("cache"),
+		Caches: p.caches,
 		GoneNodes: func() (names []string) {
 			for _, m := range pool.Members() {
 				if m.Status == gossip.Failed || m.Status == gossip.Left {
@@ -60,7 +61,7 @@ func remoteCache(p *process, s *store.Store) *forward.Copies {
 	if cache := s.Cache(); cache != nil {
 		return cache
 	}
-	return forward.NewCopies(p.undo.context("cache of other datacenters"), s, &p.copied)
+	return forward.NewDiscoveryCache(p.undo.context("cache of other datacenters"), s, &p.copied, forward.CacheConfig{Caches: p.caches, Now: p.network.now})
 }
 
 func newOperator(p *process, calls *callLayer, v *serverServices, s *store.Store) *operator.Operator {
@@ -107,6 +108,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		},
 		Store:  s,
 		Budget: p.budget,
+		Caches: p.caches,
 		Audit:  p.audit,
 		Status: v.status,
 		Local:  registry,
@@ -156,6 +158,8 @@ func newDNS(p *process, auth *accessControl, s *store.Store, sockets *listen.Soc
 		PacketConns:  sockets.DNSPackets,
 		Listeners:    slices.Concat(sockets.DNSStreams, sockets.DNSTLS),
 		Lookup:       auth.forDNS(s.Cached()),
+		Caches:       p.caches,
+		ResultBytes:  state.AnswerSize,
 		Measure:      p.telemetry.DNS,
 		Limited: func(t dnsserver.Transport) {
 			p.telemetry.DNSLimited(t == dnsserver.UDP)

@@ -25,7 +25,7 @@ func openIdentity(p *process, late *later) (n *identity, err error) {
 	if err = n.openDir(p); err != nil {
 		return nil, err
 	}
-	if n.access, err = openAccess(p.config, n.dir, p.network.now, func() { late.local.TokensChanged() }, p.part("acl")); err != nil {
+	if n.access, err = openAccess(p, n.dir, func() { late.local.TokensChanged() }); err != nil {
 		return nil, err
 	}
 	n.certs, err = certs.Open(p.config.TLS, p.part("tls"))

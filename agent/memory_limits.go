@@ -1,15 +1,24 @@
 package agent
 
 import (
+	"net/netip"
+
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/replica"
-	"net/netip"
+	"github.com/muster-sd/muster/kv/cache"
 )
 
-// openBudget creates the budget that all front ends share.
+// openBudget creates the budget that all front ends share, and the pool of the caches.
 func (p *process) openBudget() {
 	p.memory = &memory.Detector{Configured: p.config.MemoryBytes}
 	p.budget = memory.NewAgentBudget(p.memory.Limit)
+	live := p.network.LiveHeap
+	if live == nil {
+		live = memory.Live
+	}
+	p.caches = cache.NewPool(
+		func() int64 { return p.memory.Limit().Caches(p.config.Server) },
+		func() bool { return live() > p.memory.Limit().Heap() })
 }
 
 // countConnection charges a client's connection to the memory limit, until done is called. Remote clients cannot
@@ -31,8 +40,9 @@ func addMemoryGauges(to map[string]float64, p *process, local *replica.Store) {
 	to["muster.memory.client_bytes"], to["muster.memory.client_limit_bytes"] = float64(clients.Bytes), float64(clients.Capacity)
 	to["muster.memory.in_flight_bytes"], to["muster.memory.in_flight_limit_bytes"] = float64(u.Bytes), float64(u.Capacity)
 	to["muster.memory.refused"], to["muster.memory.aborted"] = float64(u.Refused+clients.Refused), float64(u.Aborted)
+	to["muster.memory.cache_bytes"] = float64(p.caches.Bytes())
 	if limit := p.memory.Limit(); limit != memory.None {
-		to["muster.memory.limit_bytes"] = float64(limit.Bytes)
+		to["muster.memory.limit_bytes"], to["muster.memory.cache_limit_bytes"] = float64(limit.Bytes), float64(p.caches.Capacity())
 	}
 	if local != nil {
 		to["muster.memory.data_bytes"], to["muster.memory.data_limit_bytes"] = float64(local.Machine.View().Bytes()), float64(local.Ceiling())

@@ -23,7 +23,7 @@ func connectToPrimary(p *process, access *accessControl, router *remote.Router, 
 		Scope: rights.Scope, Primary: c.PrimaryDatacenter, Token: access.tokens.Replication,
 		ReplicateTokens: c.ACL.ReplicateTokens, DownPolicy: c.ACL.DownPolicy, TokenTTL: c.ACL.TokenTTL,
 		Remote: router, Local: local, Rights: rights, View: local.Machine.View, Propose: l.apply,
-		Now: p.network.now, Logger: p.part("acl.replication"),
+		Caches: p.caches, Now: p.network.now, Logger: p.part("acl.replication"),
 	}
 	replicator, resolver := secondary.NewReplicator(cfg), secondary.NewResolver(p.undo.context("ACL resolver"), cfg)
 	rights.Primary = resolver

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -32,6 +33,8 @@ type Deps struct {
 	XDSOmits func(*health.Entry) string
 	// Budget bounds large requests and responses. It may be nil.
 	Budget *memory.Budget
+	// Caches is the memory that the agent's caches share. It may be nil.
+	Caches *cache.Pool
 	// Failed is told of each request that fails, and with status 200 of each whose results ACLs filter. route is its pattern, or
 	// empty. It may be nil, and must not block.
 	Failed func(r *http.Request, route string, status int, reason string)

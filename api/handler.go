@@ -93,8 +93,8 @@ func New(d Deps) (*Handler, error) {
 	h.contexts.New = func() any { return chi.NewRouteContext() }
 	h.bodies.New = func() any { return new(responseBody) }
 	h.zips.New = newZip
-	h.encoded = cache.New[bodyKey, *body](maxKeptAnswers, maxKeptBodies)
-	h.feeds.payloads = cache.New[payloadKey, *payload](maxPayloads, maxPayloadBytes)
+	h.encoded = cache.New[bodyKey, *body](maxKeptAnswers, maxKeptBodies).Join(d.Caches)
+	h.feeds.payloads = cache.New[payloadKey, *payload](maxPayloads, maxPayloadBytes).Join(d.Caches)
 	h.asked = asked{maphash.MakeSeed(), cache.New[uint64, time.Time](maxAsked, 0)}
 	h.debug.Store(d.Config.Debug)
 	h.ui = ui.New()

@@ -15,10 +15,10 @@ const (
 	// Goroutines above this limit end after they have answered.
 	// With fewer, new goroutines spend 15% of the time growing their stacks.
 	idleUDPReaders = 64
-	// maxPlans and maxPlanBytes bound the cache of plans. A plan counts plannedEntryBytes for each entry,
+	// maxPlans and maxPlanBytes bound the cache of plans. A plan counts at least plannedEntryBytes for each entry,
 	// because it can keep an outdated result in memory.
 	maxPlans          = 8192
-	maxPlanBytes      = 64 << 20
+	maxPlanBytes      = 128 << 20
 	plannedEntryBytes = 512
 	// maxDraws is how many instances are drawn one by one.
 	maxDraws = 256

@@ -45,7 +45,11 @@ func (q *query) plan(entries []health.Entry, caller health.Caller, weighted bool
 		return p
 	}
 	p := q.newPlan(entries, caller, weighted)
-	q.server.plans.Put(key, p, len(entries)*plannedEntryBytes)
+	size := len(entries) * plannedEntryBytes
+	if estimate := q.server.config.ResultBytes; estimate != nil {
+		size = max(size, estimate(entries))
+	}
+	q.server.plans.Put(key, p, size)
 	return p
 }
 

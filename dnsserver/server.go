@@ -32,6 +32,10 @@ type Config struct {
 	PacketConns []net.PacketConn
 	Listeners   []net.Listener
 	Lookup      Lookup
+	// Caches is the memory that the agent's caches share. It may be nil.
+	Caches *cache.Pool
+	// ResultBytes, if it is set, estimates the memory of a result of Lookup, which a cached plan keeps alive.
+	ResultBytes func(result any) int
 	// Federated is set if Lookup can read from other datacenters. TranslateAddresses selects the
 	// WAN addresses of their nodes and services.
 	Federated, TranslateAddresses bool
@@ -112,7 +116,7 @@ func New(c Config) (*Server, error) {
 		config: c,
 		zones:  newZones(c.Datacenter, c.Domain, c.AltDomain),
 		random: rand.New(c.Random),
-		plans:  cache.New[planKey, *plan](maxPlans, maxPlanBytes),
+		plans:  cache.New[planKey, *plan](maxPlans, maxPlanBytes).Join(c.Caches),
 	}
 	s.scratches.New = func() any { return &scratch{buffers: *newBuffers()} }
 	return s, s.Reload(c.Settings)

@@ -32,7 +32,12 @@ type Down struct {
 // Kept has the answers to stale reads as long as they are true, and says how old they are
 // while no server can be reached.
 func Client(node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
-	c := client{kept, down, now, cache.New[*acl.Granted, *acl.Asker](maxAskers, maxAskerBytes)}
+	return PooledClient(nil, node, recovery, store, kept, down, now)
+}
+
+// PooledClient is like [Client], and counts the compiled permissions in a pool.
+func PooledClient(pool *cache.Pool, node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
+	c := client{kept, down, now, cache.New[*acl.Granted, *acl.Asker](maxAskers, maxAskerBytes).Join(pool)}
 	return newAccess(node, recovery, store, c)
 }
 

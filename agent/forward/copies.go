@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -56,6 +57,9 @@ type CacheConfig struct {
 	// permissions beyond it.
 	ACLs     bool
 	TokenTTL time.Duration
+	// Caches is the memory that the agent's caches share. It may be nil. The entries are pinned there, because
+	// they cannot be fetched again during an outage.
+	Caches *cache.Pool
 	// GoneNodes returns the names of the members that gossip reports as failed or left. It may be nil.
 	GoneNodes func() []string
 	Now       func() time.Time
@@ -187,6 +191,17 @@ func (c *Copies) keyOf(o mvcc.ReadOptions, q any) (copyKey, bool) {
 	return key, key.query != "" && len(key.query)+len(o.Token) <= maxSharedQuery
 }
 
+// capacity returns how many results the cache may hold, and their total size.
+func (c *Copies) capacity() (entries int, bytes int64) {
+	bytes = min(maxFollowedBytes, c.config.Caches.Capacity()/followedShare)
+	return int(maxFollowed * bytes / maxFollowedBytes), bytes
+}
+
+func (c *Copies) addBytes(n int64) {
+	c.bytes.Add(n)
+	c.config.Caches.Pin(n)
+}
+
 // The following methods require the lock.
 
 // find returns the entry with a key, or nil.
@@ -201,7 +216,7 @@ func (c *Copies) find(key copyKey) *entry {
 // create adds an entry without a result, or returns nil. Entries that wait for their first result evict
 // no others, so a flood of queries during an outage cannot empty the cache.
 func (c *Copies) create(key copyKey, q any) *entry {
-	if len(c.kept) >= maxFollowed+maxPending || c.ctx.Err() != nil {
+	if entries, _ := c.capacity(); len(c.kept) >= entries+maxPending || c.ctx.Err() != nil {
 		return nil
 	}
 	// The caller's strings may be slices of a much larger URL.
@@ -251,18 +266,21 @@ func (c *Copies) remove(e *entry, err error) {
 		e.owner.grants = nil
 	}
 	c.count.Kept.Add(-1)
-	c.bytes.Add(-e.size)
+	c.addBytes(-e.size)
 	e.interrupt()
 	e.notify()
 }
 
 // resize records the size of an entry, and evicts entries until the cache is within its limits.
 func (c *Copies) resize(e *entry, size int) {
-	c.bytes.Add(int64(size) - e.size)
-	if e.size = int64(size); size > maxFollowedBytes/2 {
+	entries, bytes := c.capacity()
+	if int64(size) > bytes/2 {
 		c.remove(e, errEvicted)
+		return
 	}
-	for len(c.kept) > maxFollowed || c.bytes.Load() > maxFollowedBytes {
+	c.addBytes(int64(size) - e.size)
+	e.size = int64(size)
+	for len(c.kept) > entries || c.bytes.Load() > bytes {
 		victim := c.victim()
 		if victim == nil {
 			return
@@ -287,7 +305,7 @@ func (c *Copies) victim() (oldest *entry) {
 			oldest = e
 		}
 	}
-	if results <= maxFollowed && c.bytes.Load() <= maxFollowedBytes {
+	if entries, bytes := c.capacity(); results <= entries && c.bytes.Load() <= bytes {
 		return nil
 	}
 	return oldest

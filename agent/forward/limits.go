@@ -35,10 +35,11 @@ const (
 	// token, that is coalesced or cached, in bytes. Together they bound the groups' memory.
 	maxShared      = 1024
 	maxSharedQuery = 1 << 10
-	// maxResponses is how many answers of servers are kept, and maxResponseBytes how
-	// many bytes they had when they came. In memory they take about three times that.
+	// maxResponses and maxResponseBytes bound the cache of responses. In memory, a response takes about
+	// decodedFactor times its encoded size.
 	maxResponses     = 4096
-	maxResponseBytes = 8 << 20
+	maxResponseBytes = 24 << 20
+	decodedFactor    = 3
 
 	// maxFollowed is the number of entries in [Copies], followFor the idle time after which they are no longer followed, followWait
 	// the wait time of a refresh, and followRetry the delay after a failed one.
@@ -46,8 +47,10 @@ const (
 	followFor   = 10 * time.Minute
 	followWait  = 5 * time.Minute
 	followRetry = 500 * time.Millisecond
-	// maxFollowedBytes bounds the memory of those entries.
+	// maxFollowedBytes bounds the memory of those entries, as does 1/followedShare of the memory for caches. Their
+	// number falls in proportion, because each has a goroutine.
 	maxFollowedBytes = 64 << 20
+	followedShare    = 2
 	// maxPending is the number of further entries that may wait for their first result.
 	maxPending = 512
 	// revalidateInterval is how often an idle entry is refreshed.
@@ -88,8 +91,10 @@ const (
 	declinedTime  = time.Minute
 	// moveDelay is how long another server must be preferred before a working subscription moves there.
 	moveDelay = 30 * time.Second
-	// maxSubscribedBytes bounds the encoded size of the subscription's results.
+	// maxSubscribedBytes bounds the encoded size of the subscription's results, as does 1/subscribedShare of the
+	// memory for caches.
 	maxSubscribedBytes = 64 << 20
+	subscribedShare    = 4
 	// reachLook is between two looks whether a DNS query waits for servers of which
 	// none can be reached, and reachLooks how many in a row have to find that: enough
 	// for a round of tries, and well below what resolvers wait.

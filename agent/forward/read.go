@@ -96,7 +96,7 @@ func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	value, err := state.DecodeAnswer(q, reply.Body)
 	if err == nil && keep && len(query) <= maxSharedQuery && !state.Mortal(value) {
 		stamp := rpc.Stamp{Index: reply.Meta.Index, Line: reply.Meta.Line}
-		s.responses.Put(string(query), &response{stamp, value}, len(query)+len(reply.Body))
+		s.responses.Put(string(query), &response{stamp, value}, len(query)+decodedFactor*len(reply.Body))
 	}
 	return answer{value, reply.Meta}, err
 }

@@ -47,6 +47,8 @@ type Config struct {
 	TimeoutFactor func() int
 	// Now is the clock on the wall.
 	Now func() time.Time
+	// Caches is the memory that the agent's caches share. It may be nil.
+	Caches *cache.Pool
 }
 
 // Store is the replicated state as other servers have it.
@@ -89,7 +91,7 @@ func New(cfg Config) *Store {
 	}
 	s := &Store{
 		Config: cfg, Servers: newRouter(cfg.ID, cfg.Datacenter, cfg.Pool), rate: rate.NewLimiter(rate.Inf, 0),
-		responses: cache.New[string, *response](maxResponses, maxResponseBytes),
+		responses: cache.New[string, *response](maxResponses, maxResponseBytes).Join(cfg.Caches),
 		shared:    cache.New[string, *coalesce.Group[answer]](maxShared, 0),
 	}
 	s.Servers.probe = s.hasLeader

@@ -265,7 +265,8 @@ func (b *subscriber) change(m *member, e subscription.Event) {
 		return
 	}
 	before, differs := b.bytes, m.result != nil && result.Sum != m.result.Sum || e.Filtered != m.event.Filtered
-	if b.setResult(m, result); b.bytes > maxSubscribedBytes && b.bytes > before {
+	limit := int(min(maxSubscribedBytes, b.store.Caches.Capacity()/subscribedShare))
+	if b.setResult(m, result); b.bytes > limit && b.bytes > before {
 		b.end(m, errDeclined)
 		return
 	}

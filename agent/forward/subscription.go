@@ -250,12 +250,14 @@ func (b *subscriber) wakeAll() {
 
 // setResult replaces the result of a member. It may be nil.
 func (b *subscriber) setResult(m *member, r *subscription.Result) {
+	before := b.bytes
 	if m.result != nil {
 		b.bytes -= m.result.Bytes
 	}
 	if m.result = r; r != nil {
 		b.bytes += r.Bytes
 	}
+	b.store.Caches.Pin(int64(b.bytes - before))
 }
 
 // withdraw tells the server to stop sending a member.

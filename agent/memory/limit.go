@@ -54,6 +54,14 @@ func (l Limit) Clients() int64 { return max(l.Bytes/clientShare, minClients) }
 // InFlight returns the capacity of the [Budget] for requests and responses.
 func (l Limit) InFlight() int64 { return min(max(l.Bytes/inFlightShare, minInFlight), maxInFlight) }
 
+// Caches returns the bytes that all caches of a server or a client agent share.
+func (l Limit) Caches(server bool) int64 {
+	if server {
+		return max(l.Bytes/serverCacheShare, minCaches)
+	}
+	return max(l.Bytes/clientCacheShare, minCaches)
+}
+
 // Detector finds the limit of this process.
 type Detector struct {
 	// Configured replaces the detected limit if it is positive.

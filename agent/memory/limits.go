@@ -31,6 +31,12 @@ const (
 	// abortInterval is the time between searches for such reservations.
 	abortInterval = time.Second
 
+	// The caches share 1/serverCacheShare of a server's limit, and at least minCaches. A client agent has no
+	// data, so its share is larger.
+	serverCacheShare = 8
+	clientCacheShare = 4
+	minCaches        = 8 << 20
+
 	// baseBytes is the part of the limit that an agent needs without any data.
 	baseBytes = 64 << 20
 	// dataPercent is the part of the rest that stored data may use, and discoveryPercent is added for

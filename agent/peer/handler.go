@@ -67,7 +67,7 @@ type encodedAnswer struct {
 
 // NewHandler returns a Handler that serves [Committed], subscriptions and the given calls.
 func NewHandler(store *replica.Store, calls map[byte]Call) *Handler {
-	h := &Handler{Store: store, Calls: calls, encoded: cache.New[string, encodedAnswer](maxEncoded, maxEncodedBytes)}
+	h := &Handler{Store: store, Calls: calls, encoded: cache.New[string, encodedAnswer](maxEncoded, maxEncodedBytes).Join(store.Caches)}
 	h.Calls[method.Committed.Number] = h.committed
 	h.Calls[method.Subscribe.Number] = func(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 		return store.Subscribe(ctx, body, send)

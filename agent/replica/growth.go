@@ -91,7 +91,9 @@ func (s *Store) measureMemory(v *state.View, first bool) {
 	}
 	history := s.Machine.History()
 	if g.heap = s.LiveHeap(); g.heap > g.own.Heap() && time.Since(g.collected) >= collectInterval {
-		history.Limit(1) // it gives way before a write is refused
+		// The history and the caches give way before a write is refused.
+		history.Limit(1)
+		s.Caches.Shrink()
 		runtime.GC()
 		g.heap, g.collected = s.LiveHeap(), time.Now()
 	}

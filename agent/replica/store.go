@@ -68,6 +68,8 @@ type Config struct {
 	LiveHeap func() int64
 	// Budget counts blocking queries and the readers of old views. It may be nil.
 	Budget *memory.Budget
+	// Caches is the memory that the agent's caches share. It may be nil.
+	Caches *cache.Pool
 	// Measure records the duration of a client's command. It may be nil.
 	Measure func(cmd any, began time.Time)
 	// Took records the duration of a step under a metric name. It may be nil.
@@ -146,8 +148,8 @@ func New(cfg Config) *Store {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes), epoch: rand.Uint64()}
-	s.subscriptions.init()
+	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes).Join(cfg.Caches), epoch: rand.Uint64()}
+	s.subscriptions.init(cfg.Caches)
 	s.lagging.started = time.Now()
 	s.ZooKeeperSessions = new(deadline.Tracker[znode.SessionRef])
 	s.growth.pending, s.growth.reaping.Ask = memory.NewBudget(s.nextRoom), s.reapAll

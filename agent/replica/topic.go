@@ -26,9 +26,9 @@ type subscriptions struct {
 	topics map[topicKey]*topic
 }
 
-func (all *subscriptions) init() {
-	all.whole = cache.New[subscription.Sum, []byte](maxAnswers, maxWholeBytes)
-	all.retired = cache.New[string, *version](maxAnswers, maxRetiredBytes)
+func (all *subscriptions) init(pool *cache.Pool) {
+	all.whole = cache.New[subscription.Sum, []byte](maxAnswers, maxWholeBytes).Join(pool)
+	all.retired = cache.New[string, *version](maxAnswers, maxRetiredBytes).Join(pool)
 	all.open, all.topics = map[[16]byte]*subscriber{}, map[topicKey]*topic{}
 }
 
@@ -117,7 +117,7 @@ func (s *Store) leaveTopic(f *follower) {
 		close(t.dropped)
 		s.Budget.Clients().Return(t.group, t.bytes)
 		if v := t.version; v != nil && v.Len() > 0 && t.key.permissions == nil {
-			all.retired.Put(t.key.query, v, 2*v.Bytes+stepBytes(v.steps)) // it may outlive its rows
+			all.retired.Put(t.key.query, v, len(t.key.query)+2*v.Bytes+topicEntryBytes*v.Len()+stepBytes(v.steps)) // it may outlive its rows
 		}
 	}
 }

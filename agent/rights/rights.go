@@ -31,6 +31,8 @@ type Config struct {
 	Ask login.Ask
 	// Primary is nil unless this is a secondary datacenter.
 	Primary Primary
+	// Caches is the memory that the agent's caches share. It may be nil.
+	Caches *cache.Pool
 }
 
 // Rights authorizes queries and commands. It is safe for concurrent use.
@@ -44,7 +46,7 @@ type Rights struct {
 
 // New returns a Rights with an empty cache.
 func New(c Config) *Rights {
-	return &Rights{Config: c, callers: cache.New[[sha256.Size]byte, *caller](maxCallers, maxCallerBytes), waiting: map[*caller]bool{}}
+	return &Rights{Config: c, callers: cache.New[[sha256.Size]byte, *caller](maxCallers, maxCallerBytes).Join(c.Caches), waiting: map[*caller]bool{}}
 }
 
 // caller is a valid token with its compiled permissions.

@@ -35,6 +35,8 @@ var memoryMetrics = []metric{
 	{"muster.memory.limit_bytes", gauge, labelled, "The agent's memory limit."},
 	{"muster.memory.data_bytes", gauge, labelled, "Estimated memory of the stored data."},
 	{"muster.memory.data_limit_bytes", gauge, labelled, "Size of the data at which this server, as the leader, refuses new KV, etcd and ZooKeeper data."},
+	{"muster.memory.cache_bytes", gauge, labelled, "Estimated memory of cached results, responses and permissions."},
+	{"muster.memory.cache_limit_bytes", gauge, labelled, "Memory available for caches."},
 	{"muster.memory.in_flight_bytes", gauge, labelled, "Memory reserved for large requests and responses."},
 	{"muster.memory.in_flight_limit_bytes", gauge, labelled, "Memory available for large requests and responses."},
 	{"muster.memory.client_bytes", gauge, labelled, "Memory of connections, streams, watches and blocking queries."},

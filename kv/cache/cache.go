@@ -13,6 +13,7 @@ var seed = maphash.MakeSeed()
 type Cache[K comparable, V any] struct {
 	entries int
 	bytes   int
+	pool    *Pool
 
 	mu   sync.RWMutex
 	kept map[K]entry[V]
@@ -41,8 +42,9 @@ func (c *Cache[K, V]) Get(key K) (V, bool) {
 }
 
 // Put keeps a value, which with its key takes so many bytes. A value that takes more
-// than a quarter of the cache is not kept.
+// than a quarter of the cache, or half of its pool, is not kept.
 func (c *Cache[K, V]) Put(key K, value V, size int) {
+	defer c.pool.trim()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.put(key, value, size)
@@ -54,6 +56,7 @@ func (c *Cache[K, V]) GetOrPut(key K, usable func(V) bool, fresh func() V) V {
 	if v, ok := c.Get(key); ok && usable(v) {
 		return v
 	}
+	defer c.pool.trim()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.kept[key]; ok && usable(e.value) {
@@ -85,6 +88,7 @@ func (c *Cache[K, V]) Build(key K, usable func(V) bool, build func() (value V, s
 
 // Resize notes how many bytes the value of a key takes by now, if it is still there.
 func (c *Cache[K, V]) Resize(key K, is func(V) bool, size int) {
+	defer c.pool.trim()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.kept[key]; ok && is(e.value) {
@@ -109,7 +113,7 @@ func (c *Cache[K, V]) Len() int {
 // put is Put; c.mu is held.
 func (c *Cache[K, V]) put(key K, value V, size int) {
 	c.drop(key)
-	if c.bytes > 0 && size > c.bytes/4 {
+	if c.bytes > 0 && size > c.bytes/4 || int64(size) > c.pool.Capacity()/2 {
 		return
 	}
 	for other := range c.kept {
@@ -120,12 +124,14 @@ func (c *Cache[K, V]) put(key K, value V, size int) {
 	}
 	c.kept[key] = entry[V]{value, size}
 	c.used += size
+	c.pool.count(size + entryBytes)
 }
 
 // drop forgets a key; c.mu is held.
 func (c *Cache[K, V]) drop(key K) {
 	if old, ok := c.kept[key]; ok {
 		c.used -= old.size
+		c.pool.count(-old.size - entryBytes)
 		delete(c.kept, key)
 	}
 }

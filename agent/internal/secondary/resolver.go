@@ -60,7 +60,7 @@ type lookup struct {
 func NewResolver(ctx context.Context, c *Config) *Resolver {
 	r := &Resolver{
 		Config: c, life: ctx, allowAll: &acl.Asker{Accessor: downAccessor, Permissions: acl.Compile(nil, true)},
-		cached: cache.New[tokenKey, *entry](maxCached, maxCachedBytes), lookups: map[tokenKey]*lookup{},
+		cached: cache.New[tokenKey, *entry](maxCached, maxCachedBytes).Join(c.Caches), lookups: map[tokenKey]*lookup{},
 	}
 	r.catchUps.Ask = r.syncWithLeader
 	return r

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -49,6 +50,8 @@ type Config struct {
 	Remote Remote
 	Local  Local
 	Rights Rights
+	// Caches is the memory that the agent's caches share. It may be nil.
+	Caches *cache.Pool
 	// View returns the newest view.
 	View func() *state.View
 	// Propose executes a command of a leader task.

@@ -82,7 +82,7 @@ func New(ctx context.Context, c Config) *Store {
 	s.cache = forward.NewDiscoveryCache(ctx, servers, c.Copies, c.Cache)
 	s.backend, s.cached, s.discovery = c.Forward, s.cache, through{s.cache, servers}
 	if c.Tokens != nil {
-		s.access = access.Client(c.Node, c.Tokens.Recovery, s, s.cache, c.Down, c.Now)
+		s.access = access.PooledClient(c.Cache.Caches, c.Node, c.Tokens.Recovery, s, s.cache, c.Down, c.Now)
 	}
 	return s
 }
