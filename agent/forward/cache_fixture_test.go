@@ -13,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -130,6 +131,8 @@ func (f *cacheFixture) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any
 			list = append(list, f.verdicts[target.Node])
 		}
 		return list, meta, nil
+	case *prepared.Execute:
+		return &prepared.Found{Entries: entriesOn(f.instances)}, meta, nil
 	case *health.ServiceQuery:
 		if f.reads++; !strings.HasPrefix(q.Service, "web") {
 			return []health.Entry{}, meta, nil

@@ -21,8 +21,12 @@ var errAskServers = errors.New("the cache cannot answer")
 // Read serves stale reads from the cache, and follows their results. Other reads go to the servers,
 // as with [Copies.ReadThrough].
 func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	return c.withStandIn(ctx, o, q, func(q any) (any, mvcc.Meta, error) { return c.read(ctx, o, q) })
+}
+
+func (c *Copies) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if o.Mode != mvcc.Stale || o.Index > 0 {
-		return c.ReadThrough(ctx, c.from, o, q)
+		return c.readThrough(ctx, c.from, o, q)
 	}
 	key, ok := c.keyOf(o, q)
 	if !ok {
@@ -30,10 +34,10 @@ func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	}
 	a, refreshed, err := c.lookUp(ctx, key, q, o.MaxStale)
 	if err == errAskServers {
-		return c.ReadThrough(ctx, c.from, o, q)
+		return c.readThrough(ctx, c.from, o, q)
 	}
 	if err == nil && !refreshed && !a.meta.Cached && a.meta.Held == 0 && isVolatile(a.value) {
-		if value, meta, err := c.ReadThrough(ctx, c.from, o, q); err == nil || isFinal(err) {
+		if value, meta, err := c.readThrough(ctx, c.from, o, q); err == nil || isFinal(err) {
 			return value, meta, err
 		}
 		a.meta.Cached = true
@@ -99,6 +103,10 @@ func isDiscovery(q any) bool {
 // stale data, it includes held instances, and falls back to the cached result. Otherwise it fails while
 // instances are held.
 func (c *Copies) ReadThrough(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	return c.withStandIn(ctx, o, q, func(q any) (any, mvcc.Meta, error) { return c.readThrough(ctx, from, o, q) })
+}
+
+func (c *Copies) readThrough(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if isDiscovery(q) && o.Mode != mvcc.Consistent && !o.Past.Asked() {
 		if key, ok := c.keyOf(o, q); ok && key.datacenter == "" && c.enabled() {
 			a, err := c.discover(ctx, from, o, key, q)

@@ -1,0 +1,55 @@
+package forward
+
+import (
+	"context"
+
+	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// withStandIn calls read with q. A prepared query is cached for each client address, which decides only the
+// order of its instances. While the servers cannot answer, a new address therefore gets the result of another.
+func (c *Copies) withStandIn(ctx context.Context, o mvcc.ReadOptions, q any, read func(q any) (any, mvcc.Meta, error)) (any, mvcc.Meta, error) {
+	execute, ok := q.(*prepared.Execute)
+	if !ok || o.Mode != mvcc.Stale {
+		return read(q)
+	}
+	other, inOutage := c.standIn(o, execute)
+	if inOutage {
+		return read(other)
+	}
+	value, meta, err := read(q)
+	if other != nil && err != nil && ctx.Err() == nil && (isOutage(err) || err == errHeld) {
+		return read(other)
+	}
+	return value, meta, err
+}
+
+// standIn returns the query of the newest result that the same token got for another client address, and whether
+// that result is failing or held. It returns nil if q has a result of its own.
+func (c *Copies) standIn(o mvcc.ReadOptions, q *prepared.Execute) (other any, inOutage bool) {
+	key, ok := c.keyOf(o, q)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.find(key); !ok || e != nil && e.value != nil || c.owners[key.ownerKey] == nil || c.maxAge == 0 {
+		return nil, false
+	}
+	var newest *entry
+	for e := range c.owners[key.ownerKey].entries {
+		if e.value != nil && e.key.datacenter == key.datacenter && sameButForAddress(e.q, *q) && (newest == nil || e.age() < newest.age()) {
+			newest = e
+		}
+	}
+	if newest == nil {
+		return nil, false
+	}
+	return newest.q, newest.hold != nil || newest.err != nil && !newest.resting
+}
+
+func sameButForAddress(cached any, q prepared.Execute) bool {
+	other, ok := cached.(*prepared.Execute)
+	if ok {
+		q.Address = other.Address
+	}
+	return ok && q == *other
+}
