@@ -98,8 +98,8 @@ type Meta struct {
 	Line uint64
 	// KnownLeader is whether the answering server knows of a leader.
 	KnownLeader bool
-	// LastContact is how long ago the answering server heard from the leader;
-	// zero on the leader.
+	// LastContact is for how long the answering server may have missed committed changes.
+	// It is zero on a healthy leader.
 	LastContact time.Duration
 	// Mode is how fresh the answer really is.
 	Mode Mode
