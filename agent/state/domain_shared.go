@@ -8,6 +8,16 @@ import (
 // SharedVersion is the protocol version that introduced shared nodes.
 const SharedVersion = 9
 
+// SharedResetVersion is the protocol version that introduced [shared.Register.ResetIfMoved].
+const SharedResetVersion = 10
+
+func sharedRegisterVersion(c *shared.Register) int {
+	if c.ResetIfMoved {
+		return SharedResetVersion
+	}
+	return SharedVersion
+}
+
 var sharedTable = table[shared.Table, *shared.Txn]{
 	field: func(v *View) *shared.Table { return &v.Shared },
 	empty: shared.NewTable,
@@ -32,7 +42,7 @@ var sharedDomain = domain{
 	commands: []commandDecl{
 		command[shared.Register]{
 			kind: 60, since: SharedVersion, serversOnly: true, metric: "catalog.register", applyMetric: "fsm.register",
-			admit: (*View).admitShared,
+			admit: (*View).admitShared, fieldsSince: sharedRegisterVersion,
 			apply: func(tx *Txn, c *shared.Register) Result { return outcome(tx.registerShared(c)) },
 		},
 		command[shared.Deregister]{

@@ -105,7 +105,7 @@ func (v *View) admitShared(c *shared.Register) error {
 		}
 	}
 	own := len(c.Checks)
-	if !c.Replace {
+	if !c.Replace && !resetsChecks(c, old) {
 		own = v.Health.CountChecks(c.Node, c.ServiceID) + added
 	}
 	switch n := v.Shared.Node(c.Node, nil); {
@@ -133,6 +133,11 @@ func (tx *Txn) registerShared(c *shared.Register) error {
 		s := *c.Service
 		s.Node, s.ID = node, c.ServiceID
 		tx.setSharedService(old, &s)
+		if resetsChecks(c, old) {
+			for _, check := range tx.Health().ChecksOf(node, s.ID) {
+				tx.checkGone(node, check.ID)
+			}
+		}
 	}
 	listed := map[string]bool{health.ServiceMaintenancePrefix + c.ServiceID: true}
 	for _, check := range c.Checks {
@@ -149,6 +154,11 @@ func (tx *Txn) registerShared(c *shared.Register) error {
 		}
 	}
 	return nil
+}
+
+// resetsChecks reports whether a registration discards the checks of old, which may be nil.
+func resetsChecks(c *shared.Register, old *catalog.Service) bool {
+	return c.ResetIfMoved && old != nil && c.Service != nil && !shared.SameInstance(old, c.Service)
 }
 
 // setSharedService writes an instance in place of old, which may be nil.

@@ -124,3 +124,22 @@ func TestSharedGrowth(t *testing.T) {
 		}
 	}
 }
+
+// Log entries without ResetIfMoved keep their effect, and earlier releases are sent none with it.
+func TestSharedResetIfMoved(t *testing.T) {
+	for reset, version := range map[bool]int{false: 9, true: 10} {
+		first, second := sharedWeb("web", health.Definition{TTL: time.Hour}), sharedWeb("web", health.Definition{TTL: time.Hour})
+		second.Service.Address, second.Checks[0].Row.Status, second.ResetIfMoved = "192.0.2.2", health.Critical, reset
+		v := afterCommands(t, first, second)
+		if row := v.Health.Check("apps", "c"); isCritical(row) != reset || v.Shared.Node("apps", nil).Checks != 1 {
+			t.Errorf("ResetIfMoved = %t: got %+v on %+v", reset, row, v.Shared.Node("apps", nil))
+		}
+		if afterCommands(t, first).Grows(second) {
+			t.Errorf("ResetIfMoved = %t: full servers would refuse the new address", reset)
+		}
+		entry, _ := Encode(second, 1, mvcc.Origin{})
+		if got, err := CommandNeeds().Of(entry); got != version {
+			t.Errorf("ResetIfMoved = %t needs version %d (%v), want %d", reset, got, err, version)
+		}
+	}
+}

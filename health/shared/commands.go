@@ -6,7 +6,7 @@ import (
 )
 
 // Register writes an instance and its checks, and creates the node if necessary. Existing checks keep their
-// status and output.
+// status and output, except as ResetIfMoved says.
 type Register struct {
 	Node      string `codec:"Node"`
 	ServiceID string `codec:"ServiceID"`
@@ -15,6 +15,9 @@ type Register struct {
 	Checks  []NewCheck       `codec:"Checks"`
 	// Replace removes the instance's other checks, but keeps its maintenance mode.
 	Replace bool `codec:"Replace"`
+	// ResetIfMoved first removes the checks and the maintenance mode of an instance that has the ID, unless it is
+	// the [SameInstance].
+	ResetIfMoved bool `codec:"ResetIfMoved,omitempty"`
 
 	// The leader sets the remaining fields. Owner is the service that had the ID when the caller was authorized.
 	Owner string `codec:"Owner"`

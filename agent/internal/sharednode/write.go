@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/muster-sd/muster/agent/internal/registration"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -28,6 +29,7 @@ func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.
 		return err
 	}
 	cmd := &shared.Register{Node: node, ServiceID: reg.Service.ID, Service: registration.ServiceRow(node, &reg), Replace: replace}
+	cmd.ResetIfMoved = m.cfg.Versions.Require(state.SharedResetVersion) == nil
 	for _, d := range reg.Checks {
 		// As at an agent, the last check with an ID applies.
 		cmd.Checks = slices.DeleteFunc(cmd.Checks, func(c shared.NewCheck) bool { return c.Row.ID == d.ID })

@@ -23,7 +23,7 @@ func TestDiagnosisOfSharedNodes(t *testing.T) {
 		c.DeployHTTP(1, "")
 		c.Expect(doctor, "", 200, `\"local\" stays on `+member.Name)
 		c.Put("/v1/agent/service/deregister/local", "")
-		c.Put(integration.RegisterPath, `{"Name": "web", "ID": "web-9", "Address": "192.0.2.99"}`) // it was critical
+		c.Put(integration.RegisterPath, `{"Name": "web", "ID": "web-9", "Address": "192.0.2.99", "Check": {"TTL": "1h"}}`) // it was critical
 		if text := c.Expect(doctor, "", 200, ""); strings.Contains(text, "shared") {
 			t.Errorf("a false alarm: %s", text)
 		}
@@ -32,7 +32,7 @@ func TestDiagnosisOfSharedNodes(t *testing.T) {
 		time.Sleep(20 * time.Second) // for a whole interval of the metrics
 		c.Expect("GET /v1/agent/metrics", "", 200, `shared.checks_running","Value":1,"Labels":{"node":"apps"}`)
 
-		c.Put(integration.RegisterPath, `{"Name": "web", "ID": "web-0", "Address": "192.0.2.77"}`)
+		c.Put(integration.RegisterPath, `{"Name": "web", "ID": "web-0", "Address": "192.0.2.77", "Check": {"TTL": "1h"}}`)
 		c.Put(integration.RegisterPath, `{"Name": "bare", "Address": "192.0.2.78"}`)
 		c.StopAgent(member)
 		c.Only = c.Leader()

@@ -37,7 +37,7 @@ func TestSharedNodeRespondsLikeAnAgent(t *testing.T) {
 			{"check/update/extra", `{"Status": "warning", "Output": "` + strings.Repeat("x", 5000) + `"}`},
 			{"service/maintenance/web-1?enable=true&reason=first"}, {"service/maintenance/web-1?enable=true&reason=second"},
 			{"check/pass/_service_maintenance:web-1"},
-			{"service/register", `{"Name": "web", "ID": "web-1", "Address": "192.0.2.7", "Tags": ["new"]}`},
+			{"service/register", `{"Name": "web", "ID": "web-1", "Address": "192.0.2.1", "Port": 80, "Tags": ["new"]}`},
 			{"service/register?replace-existing-checks=true", integration.WebInstance(1, `"TTL": "2h"`)},
 			{"service/maintenance/web-1?enable=false"}, {"check/fail/service:web-1"}, {"check/deregister/service:web-1"},
 			{"service/deregister/web-1?dc=elsewhere"}, {"service/deregister/web-1"},
