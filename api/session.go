@@ -61,16 +61,25 @@ func newSession(s *session.Session) sessionShape {
 
 // sessionBody is what a client may say of a new session. Names that are not known are
 // passed over.
-type sessionBody sessionShape
+type sessionBody struct {
+	sessionShape
+	// bound is set if the client named a node or a check.
+	bound bool
+}
 
 // UnmarshalJSON reads a session without minding fields it does not know.
 func (b *sessionBody) UnmarshalJSON(text []byte) error {
-	return json.Unmarshal(text, (*sessionShape)(b))
+	var sent sessionShape // without the defaults
+	if err := json.Unmarshal(text, &sent); err != nil {
+		return err
+	}
+	b.bound = sent.Node != "" || len(sent.Checks)+len(sent.NodeChecks)+len(sent.ServiceChecks) > 0
+	return json.Unmarshal(text, &b.sessionShape)
 }
 
 func createSession(c *call) (any, error) {
-	body := sessionBody{Node: c.h.Config.NodeName, LockDelay: lockDelay(defaultLockDelay), Behavior: session.Release,
-		NodeChecks: []string{health.SerfHealth}}
+	body := sessionBody{sessionShape: sessionShape{Node: c.h.Config.NodeName, LockDelay: lockDelay(defaultLockDelay), Behavior: session.Release,
+		NodeChecks: []string{health.SerfHealth}}}
 	if c.r.ContentLength != 0 {
 		if err := c.decode(&body); err != nil {
 			return nil, err
@@ -87,15 +96,41 @@ func createSession(c *call) (any, error) {
 	for _, check := range body.ServiceChecks {
 		s.ServiceChecks = append(s.ServiceChecks, session.Check(check))
 	}
-	if c.h.shared != nil && !c.isRemote() {
-		if err := c.h.shared.PlaceSession(c.r.Context(), &s); err != nil {
-			return nil, err
-		}
-	}
-	if _, err := c.apply(c.datacenter(), &session.Create{Session: s}); err != nil {
+	if err := c.storeSession(s, body.bound); err != nil {
 		return nil, err
 	}
 	return struct{ ID string }{s.ID}, nil
+}
+
+// storeSession creates a session. At a member of a shared node, one that only its TTL needs to end goes to that
+// node, so that it outlives this server.
+func (c *call) storeSession(s session.Session, bound bool) error {
+	create := func(s session.Session) error {
+		_, err := c.apply(c.datacenter(), &session.Create{Session: s})
+		return err
+	}
+	if c.h.shared == nil || c.isRemote() {
+		return create(s)
+	}
+	if ttl, _ := time.ParseDuration(s.TTL); bound || ttl <= 0 {
+		if err := c.h.shared.PlaceSession(c.r.Context(), &s); err != nil {
+			return err
+		}
+		return create(s)
+	}
+	node, err := c.h.shared.SharedNode(c.r.Context())
+	if err != nil {
+		return err
+	}
+	if node != "" {
+		moved := s
+		moved.Node, moved.NodeChecks = node, []string{}
+		// The token may have session:write only on the servers' own nodes.
+		if err := create(moved); mvcc.CodeOf(err) != mvcc.Denied {
+			return err
+		}
+	}
+	return create(s)
 }
 
 func destroySession(c *call) (any, error) {

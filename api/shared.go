@@ -21,6 +21,8 @@ type sharedLocal interface {
 	RemoveOwnService(ctx context.Context, o mvcc.WriteOptions, id string, authorize func(service string) error) error
 	// PlaceSession puts a new session on the shared node if it depends on a check there.
 	PlaceSession(ctx context.Context, s *session.Session) error
+	// SharedNode returns the name of the shared node, or "" if there is none or it is not in the catalog.
+	SharedNode(ctx context.Context) (string, error)
 }
 
 // registryRead says which of the agent's registrations a route reads.

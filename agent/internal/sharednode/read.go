@@ -114,6 +114,15 @@ func (m *Member) Instances(id, name string) []health.Entry {
 	return merge(entries, own, func(e health.Entry) string { return e.Service.ID })
 }
 
+// SharedNode returns the name of the shared node, or "" if there is none or it is not in the catalog.
+func (m *Member) SharedNode(ctx context.Context) (string, error) {
+	name := m.cfg.Node()
+	if err := m.CatchUp(ctx); err != nil || !m.view().Shared.Has(name) {
+		return "", err
+	}
+	return name, nil
+}
+
 // PlaceSession puts a new session on the shared node if it depends on a check there.
 func (m *Member) PlaceSession(ctx context.Context, s *session.Session) error {
 	isGossip := func(id string) bool { return id == health.SerfHealth }
