@@ -35,9 +35,8 @@ func newGRPCChecker(d *Definition, base *tls.Config, limit int) *grpcChecker {
 	}
 	c.options = []grpc.DialOption{
 		grpc.WithTransportCredentials(security),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", c.address)
-		}),
+		grpc.WithReadBufferSize(grpcBuffer),
+		grpc.WithWriteBufferSize(grpcBuffer),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableRetry(),
 		grpc.WithMaxHeaderListSize(MaxHeaderList),
@@ -48,8 +47,10 @@ func newGRPCChecker(d *Definition, base *tls.Config, limit int) *grpcChecker {
 }
 
 func (c *grpcChecker) check(ctx context.Context) result {
+	d := dialerOf(ctx) // gRPC dials with a context of its own
+	connect := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return d.dial(ctx, "tcp", c.address) })
 	// The passthrough scheme disables gRPC's own name resolution.
-	conn, err := grpc.NewClient("passthrough:///"+c.address, c.options...)
+	conn, err := grpc.NewClient("passthrough:///"+c.address, append([]grpc.DialOption{connect}, c.options...)...)
 	if err != nil {
 		return errorResult(err, c.limit)
 	}

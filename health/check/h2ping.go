@@ -21,11 +21,11 @@ type h2PingChecker struct {
 }
 
 func newH2PingChecker(d *Definition, base *tls.Config, limit int) *h2PingChecker {
-	c := &h2PingChecker{address: d.H2PING, dial: (&net.Dialer{}).DialContext, limit: limit}
+	c := &h2PingChecker{address: d.H2PING, dial: dial, limit: limit}
 	if d.H2PingUseTLS {
 		config := tlsConfig(d, base)
 		config.NextProtos = []string{http2.NextProtoTLS}
-		c.dial = (&tls.Dialer{Config: config}).DialContext
+		c.dial = dialTLS(config, c.address)
 	}
 	return c
 }

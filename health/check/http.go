@@ -55,14 +55,15 @@ func newHTTPChecker(d *Definition, base *tls.Config, limit int) *httpChecker {
 		}
 		c.header[name] = values
 	}
-	c.client = &http.Client{Transport: &http.Transport{
-		Proxy:                  http.ProxyFromEnvironment,
+	c.client = &http.Client{Transport: guardedTransport{origin: d.hostPort(), Transport: &http.Transport{
+		DialContext:            dial,
+		Proxy:                  proxyFor,
 		ForceAttemptHTTP2:      true,
 		DisableKeepAlives:      true,
 		DisableCompression:     true, // the limits are for the received bytes
 		MaxResponseHeaderBytes: MaxResponseHeader,
 		TLSClientConfig:        tlsConfig(d, base),
-	}}
+	}}}
 	c.client.CheckRedirect = func(_ *http.Request, via []*http.Request) error {
 		switch {
 		case d.DisableRedirects:

@@ -142,7 +142,7 @@ func TestHTTPCertificates(t *testing.T) {
 		c.check.HTTP = server.URL
 		probe := newHTTPChecker(&c.check, nil, 4096)
 		if c.trust {
-			probe.client.Transport.(*http.Transport).TLSClientConfig.RootCAs = roots
+			probe.client.Transport.(guardedTransport).TLSClientConfig.RootCAs = roots
 		}
 		status, output := run(t, probe, plenty)
 		if status != c.status || !strings.Contains(output, c.part) {
@@ -356,7 +356,7 @@ func FuzzHTTPAnswer(f *testing.F) {
 			server.Write(text)
 		})
 		probe := newHTTPChecker(&Definition{HTTP: "http://x/", DisableRedirects: true}, nil, 64)
-		probe.client.Transport.(*http.Transport).DialContext = func(context.Context, string, string) (net.Conn, error) { return client, nil }
+		probe.client.Transport.(guardedTransport).DialContext = func(context.Context, string, string) (net.Conn, error) { return client, nil }
 		status, output := run(t, probe, 2*time.Second)
 		served.Wait()
 		if status != health.Passing && status != health.Warning && status != health.Critical || len(output) > 64+MaxStatusLine+100 {

@@ -60,6 +60,9 @@ const (
 	// MaxGRPCMessage is the maximum size in bytes of a response from a gRPC health
 	// service. Real responses have only a few bytes.
 	MaxGRPCMessage = 64 << 10
+	// grpcBuffer is the size in bytes of a gRPC check's read and write buffers. The
+	// default would double the memory of a run.
+	grpcBuffer = 4 << 10
 	// MaxHeaderList is the maximum size of a gRPC response header in bytes.
 	MaxHeaderList = 64 << 10
 	// MaxFrame is the maximum size of an HTTP/2 frame in bytes. It is the protocol's

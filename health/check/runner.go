@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -75,12 +74,20 @@ type Options struct {
 	Status health.Status
 	// Confirm, if it is set, is called after a run that got no response. The result
 	// counts only if it returns true. slow is set if the run took most of its timeout.
-	// ctx ends when the check is stopped.
+	// ctx ends when the check is stopped or the run is interrupted.
 	Confirm func(ctx context.Context, slow bool) bool
 	// Throttle, if it is set, delays each run until it calls run, or skips it. A run
 	// that fails for lack of file descriptors then has no result.
 	Throttle func(ctx context.Context, run func())
-	// Dial, if it is set, opens the connections of HTTP checks, for tests.
+	// Queue is like Throttle, but a waiting run needs no goroutine. It must return at
+	// once, and call run later from another goroutine, unless cancel is called first.
+	// It may interrupt run through a context derived from ctx. If run then returns
+	// false, it had no result and must be called again. [Once] does not wait for it.
+	Queue func(ctx context.Context, run func(context.Context) bool) (cancel func())
+	// Permit, if it is set, is called before each connection of an HTTP, TCP, UDP, gRPC
+	// or H2PING check. An error prevents the connection.
+	Permit func(Destination) error
+	// Dial, if it is set, opens those connections, for tests.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Output is the last known output of the check.
 	Output string
@@ -135,6 +142,7 @@ func Start(d Definition, o Options) (*Runner, error) {
 		thresholds:  newThresholds(&d).after(o.Status),
 		confirm:     o.Confirm,
 		throttle:    o.Throttle,
+		queue:       o.Queue,
 		notify:      o.Notify,
 		ran:         o.Ran,
 	}
@@ -151,22 +159,21 @@ func Once(ctx context.Context, d Definition, o Options) health.Status {
 	if err != nil {
 		return ""
 	}
-	found, _ := (&poller{probe: probe, timeout: d.timeout(), throttle: o.Throttle, ctx: ctx}).attempt()
+	found, _ := (&poller{probe: probe, timeout: d.timeout(), throttle: o.Throttle, queue: o.Queue}).attempt(ctx)
 	return found.status
 }
 
 // checker returns the checker of a check with an interval.
-func (o *Options) checker(d *Definition, limit int) (checker, error) {
-	switch kind := d.Kind(); {
-	case o.Dial != nil && kind == HTTP:
-		c := newHTTPChecker(d, o.TLS, limit)
-		transport := c.client.Transport.(*http.Transport)
-		transport.DialContext, transport.Proxy = o.Dial, nil
-		return c, nil
-	case o.CurrentTLS != nil && slices.Contains([]string{HTTP, TCP, GRPC, H2Ping}, kind):
-		return &renewedChecker{definition: d, tls: o.CurrentTLS, limit: limit}, nil
+func (o *Options) checker(d *Definition, limit int) (c checker, err error) {
+	if o.CurrentTLS != nil && slices.Contains([]string{HTTP, TCP, GRPC, H2Ping}, d.Kind()) {
+		c = &renewedChecker{definition: d, tls: o.CurrentTLS, limit: limit}
+	} else if c, err = newChecker(d, o.TLS, limit); err != nil {
+		return nil, err
 	}
-	return newChecker(d, o.TLS, limit)
+	if o.Permit != nil || o.Dial != nil {
+		c = &dialingChecker{c, dialer{permit: o.Permit, fake: o.Dial, connectOnly: d.connectsOnly()}}
+	}
+	return c, nil
 }
 
 // Stop stops the check and waits for an active run to end. It can be called more
@@ -264,6 +271,7 @@ type poller struct {
 	notify      func(health.Status, string)
 	ran         func(health.Status, time.Duration)
 	throttle    func(context.Context, func())
+	queue       func(context.Context, func(context.Context) bool) func()
 	confirm     func(context.Context, bool) bool
 
 	ctx     context.Context // ends with the check
@@ -272,6 +280,7 @@ type poller struct {
 
 	mu      sync.Mutex
 	timer   *time.Timer
+	dequeue func() // cancels the queued run; may be nil
 	stopped bool
 	// last is the end of the last run and next the start of the next one. next is
 	// zero during a run.
@@ -296,20 +305,36 @@ func (p *poller) schedule() (last, next time.Time) {
 	return p.last, p.next
 }
 
-// fire runs the check and schedules the next run.
+// fire starts or queues the run that is due.
 func (p *poller) fire() {
+	if p.queue == nil {
+		p.run(p.ctx)
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.stopped {
+		p.dequeue = p.queue(p.ctx, p.run)
+	}
+}
+
+// run runs the check and schedules the next run. It returns false if ctx has interrupted it.
+func (p *poller) run(ctx context.Context) bool {
 	p.mu.Lock()
 	if p.stopped {
 		p.mu.Unlock()
-		return
+		return true
 	}
 	p.running.Add(1)
 	p.next = time.Time{}
 	p.mu.Unlock()
 	defer p.running.Done()
-	p.runOnce()
+	if !p.runOnce(ctx) && ctx.Err() != nil {
+		return false
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.dequeue = nil
 	if !p.stopped {
 		wait := p.interval
 		if p.last.IsZero() && p.firstWithin > 0 {
@@ -319,22 +344,26 @@ func (p *poller) fire() {
 		p.next = p.last.Add(wait)
 		p.timer.Reset(wait)
 	}
+	return true
 }
 
 func (p *poller) stop() {
 	p.mu.Lock()
 	p.stopped = true
 	p.timer.Stop()
-	p.mu.Unlock()
 	p.cancel()
+	if p.dequeue != nil {
+		p.dequeue()
+	}
+	p.mu.Unlock()
 	p.running.Wait()
 }
 
 // attempt runs the check. The status is empty if the run says nothing about the target, as when the check was
 // stopped meanwhile.
-func (p *poller) attempt() (found result, took time.Duration) {
+func (p *poller) attempt(ctx context.Context) (found result, took time.Duration) {
 	run := func() {
-		limited, cancel := context.WithTimeout(p.ctx, p.timeout)
+		limited, cancel := context.WithTimeout(ctx, p.timeout)
 		defer cancel()
 		began := time.Now()
 		found = p.probe.check(limited)
@@ -342,26 +371,26 @@ func (p *poller) attempt() (found result, took time.Duration) {
 	}
 	if p.throttle == nil {
 		run()
-	} else if p.throttle(p.ctx, run); found.outOfFiles {
-		return result{}, 0
+	} else {
+		p.throttle(ctx, run)
 	}
-	if p.ctx.Err() != nil {
+	if ctx.Err() != nil || found.outOfFiles && (p.throttle != nil || p.queue != nil) {
 		return result{}, 0
 	}
 	return found, took
 }
 
-// runOnce runs the check and publishes the result.
-func (p *poller) runOnce() {
-	found, took := p.attempt()
+// runOnce runs the check and publishes the result. It reports whether there was one.
+func (p *poller) runOnce(ctx context.Context) bool {
+	found, took := p.attempt(ctx)
 	if found.status == "" {
-		return
+		return false
 	}
 	if p.ran != nil {
 		p.ran(found.status, took)
 	}
-	if found.unreachable && p.confirm != nil && !p.confirm(p.ctx, took >= p.timeout/2) {
-		return
+	if found.unreachable && p.confirm != nil && !p.confirm(ctx, took >= p.timeout/2) {
+		return false
 	}
 	status, publish := found.status, true
 	if !found.skipThresholds {
@@ -370,6 +399,7 @@ func (p *poller) runOnce() {
 	if publish {
 		p.notify(status, found.output)
 	}
+	return true
 }
 
 // follow runs a checker in a loop without an interval, because the checker itself

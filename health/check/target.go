@@ -32,21 +32,31 @@ func (d *Definition) TargetFault() (key, fault string) {
 	return "", ""
 }
 
+// hostPort returns the host and port of the check's target, or "" if it has none.
+func (d *Definition) hostPort() string {
+	if d.Kind() != HTTP {
+		address, _, _ := strings.Cut(cmp.Or(d.GRPC, d.TCP, d.UDP, d.H2PING), "/")
+		return address
+	}
+	if u, err := url.Parse(bracketHost(d.HTTP)); err == nil && u.Host != "" {
+		return urlHostPort(u)
+	}
+	return ""
+}
+
+func urlHostPort(u *url.URL) string {
+	port := "80"
+	if u.Scheme == "https" {
+		port = "443"
+	}
+	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
+}
+
 // TargetsLoopback reports whether the check's target is written as the host that runs it.
 func (d *Definition) TargetsLoopback() bool {
-	var host string
-	if d.Kind() == HTTP {
-		u, err := url.Parse(bracketHost(d.HTTP))
-		if err != nil || u.Host == "" {
-			return false
-		}
-		host = u.Hostname()
-	} else {
-		address, _, _ := strings.Cut(cmp.Or(d.GRPC, d.TCP, d.UDP, d.H2PING), "/")
-		var err error
-		if host, _, err = net.SplitHostPort(address); err != nil {
-			return false
-		}
+	host, _, err := net.SplitHostPort(d.hostPort())
+	if err != nil {
+		return false
 	}
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.Unmap().IsLoopback() || ip.Unmap().IsUnspecified()

@@ -21,9 +21,9 @@ func newTCPChecker(d *Definition, base *tls.Config, limit int) *tcpChecker {
 	c := &tcpChecker{address: d.TCP, label: "TCP", limit: limit}
 	if d.TCPUseTLS {
 		c.label = "TCP+TLS"
-		c.dial = (&tls.Dialer{Config: tlsConfig(d, base)}).DialContext
+		c.dial = dialTLS(tlsConfig(d, base), c.address)
 	} else {
-		c.dial = (&net.Dialer{}).DialContext
+		c.dial = dial
 	}
 	return c
 }

@@ -20,7 +20,7 @@ type udpChecker struct {
 }
 
 func (c *udpChecker) check(ctx context.Context) result {
-	conn, err := new(net.Dialer).DialContext(ctx, "udp", c.address)
+	conn, err := dial(ctx, "udp", c.address)
 	if err != nil {
 		return unreachableResult(err, c.limit)
 	}

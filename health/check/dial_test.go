@@ -1,0 +1,93 @@
+package check
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"github.com/muster-sd/muster/health"
+)
+
+var errNotPermitted = errors.New("not permitted")
+
+func TestPermitPrecedesEveryDial(t *testing.T) {
+	const target = "192.0.2.1:443"
+	for i, d := range []Definition{
+		{TCP: target}, {TCP: target, TCPUseTLS: true}, {UDP: target}, {HTTP: "http://" + target}, {HTTP: "https://192.0.2.1/"},
+		{GRPC: target + "/web"}, {GRPC: target, GRPCUseTLS: true}, {H2PING: target}, {H2PING: target, H2PingUseTLS: true},
+	} {
+		d.Interval = MinInterval
+		want := Destination{Addr: netip.MustParseAddrPort(target), ConnectOnly: i == 0}
+		if got, ok := d.Destination(); !ok || got != want {
+			t.Errorf("check %d has the destination %v, want %v", i, got, want)
+		}
+		for _, refusal := range []error{nil, errNotPermitted} {
+			var asked, dialed atomic.Bool
+			status := Once(t.Context(), d, Options{
+				Permit: func(to Destination) error { asked.Store(to == want); return refusal },
+				Dial:   func(context.Context, string, string) (net.Conn, error) { dialed.Store(true); return nil, net.ErrClosed },
+			})
+			if status != health.Critical || !asked.Load() || dialed.Load() != (refusal == nil) {
+				t.Errorf("check %d with the refusal %v is %s; asked: %t, dialed: %t", i, refusal, status, asked.Load(), dialed.Load())
+			}
+		}
+	}
+}
+
+func TestPermitSeesRedirects(t *testing.T) {
+	for _, proxy := range []*url.URL{nil, {Scheme: "http", Host: "192.0.2.9:3128"}} {
+		var asked []string
+		locations := []string{"/again", "http://192.0.2.2/", "http://192.0.2.3/", "/"}
+		probe := newHTTPChecker(&Definition{HTTP: "http://192.0.2.1/", Interval: MinInterval}, nil, 4096)
+		probe.client.Transport.(guardedTransport).Proxy = http.ProxyURL(proxy)
+		status, output := run(t, &dialingChecker{probe, dialer{
+			permit: func(to Destination) error {
+				if asked = append(asked, fmt.Sprint(to.Addr, to.Redirected)); len(asked) > 3 {
+					return errNotPermitted
+				}
+				return nil
+			},
+			fake: func(context.Context, string, string) (net.Conn, error) {
+				client, server := net.Pipe()
+				location := locations[0]
+				locations = append(locations[1:], location)
+				go func() {
+					defer server.Close()
+					_, _ = http.ReadRequest(bufio.NewReader(server))
+					fmt.Fprintf(server, "HTTP/1.1 302 Found\r\nLocation: %s\r\n\r\n", location)
+				}()
+				return client, nil
+			},
+		}}, plenty)
+		want := []string{"192.0.2.1:80 false", "192.0.2.1:80 false", "192.0.2.2:80 true", "192.0.2.3:80 true"}
+		if status != health.Critical || !slices.Equal(asked, want) {
+			t.Errorf("with the proxy %v: %s, %q after %q", proxy, status, output, asked)
+		}
+	}
+}
+
+func TestPermitSeesResolvedAddresses(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	own := netip.MustParseAddrPort(l.Addr().String())
+	var seen netip.AddrPort
+	d := dialer{permit: func(to Destination) error { seen = to.Addr; return nil }}
+	conn, err := d.dial(t.Context(), "tcp4", fmt.Sprint("localhost:", own.Port()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if conn.Close(); seen != own {
+		t.Errorf("Permit saw %v, want %v", seen, own)
+	}
+}
