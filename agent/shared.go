@@ -3,6 +3,9 @@ package agent
 import (
 	"context"
 	"crypto/tls"
+	"net"
+	"net/netip"
+	"slices"
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/forward"
@@ -26,6 +29,11 @@ func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.S
 	if c.AgentTLSForChecks {
 		options.CurrentTLS = n.certs.Checks
 	}
+	guard := &sharednode.Guard{
+		Address: c.AdvertiseAddr, Listeners: listenAddrs(c), Servers: g.pool.Servers, Interfaces: net.InterfaceAddrs,
+		Allowed: func() []netip.Prefix { return p.reload.running.Load().SharedCheckNetworks },
+	}
+	options.Permit = guard.Permit
 	return sharednode.New(sharednode.Config{
 		Node: func() string { return p.reload.running.Load().SharedNode },
 		Self: shared.Member{ID: n.id, Name: c.NodeName}, Address: c.AdvertiseAddr,
@@ -37,10 +45,22 @@ func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.S
 			caller, err := n.access.rights.Asker(g.machine.View(), n.access.tokens.DNS())
 			return err == nil && caller.Decide(acl.Node, node, acl.Read).Allowed
 		},
-		CheckOptions: options, FileLimit: config.FileLimit(), OutputInterval: c.CheckUpdateInterval,
+		CheckOptions: options, FileLimit: config.FileLimit(), MemoryLimit: p.memory.Limit().Bytes, OutputInterval: c.CheckUpdateInterval,
 		DiscardOutput: func() bool { return p.reload.running.Load().DiscardCheckOutput },
 		CheckRan:      p.telemetry.CheckRan, Count: p.telemetry.CountOfNode, Logger: logger,
 	})
+}
+
+// listenAddrs returns the addresses of a server's ports. One that is disabled may appear with port 0.
+func listenAddrs(c *config.Config) []netip.AddrPort {
+	at := func(ip netip.Addr, port int) netip.AddrPort { return netip.AddrPortFrom(ip, uint16(max(port, 0))) }
+	all := []netip.AddrPort{at(c.BindAddr, c.Ports.Server), at(c.SerfLANAddr, c.Ports.SerfLAN), at(c.WAN.BindAddr, c.Ports.SerfWAN)}
+	for _, text := range slices.Concat(c.HTTPAddrs, c.HTTPSAddrs, c.DNSAddrs, c.DNSTLSAddrs, c.Etcd.Addrs, c.ZooKeeper.Addrs, c.XDS.Addrs) {
+		if addr, err := netip.ParseAddrPort(text); err == nil { // otherwise it is a Unix socket
+			all = append(all, addr)
+		}
+	}
+	return all
 }
 
 // newSharedTimers returns the leader's part in all shared nodes.

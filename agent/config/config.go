@@ -36,6 +36,8 @@ type Config struct {
 	PidFile         string
 	// SharedNode is the name of the shared node that this server is a member of, or empty.
 	SharedNode string
+	// SharedCheckNetworks, unless it is empty, limits the addresses that the shared node's checks connect to.
+	SharedCheckNetworks []netip.Prefix
 	// AutoReload asks for [Watch] on the files.
 	AutoReload bool
 

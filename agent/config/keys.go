@@ -137,6 +137,7 @@ var agentKeys = []Key{
 	{Path: "bootstrap", Type: Bool, Flag: "bootstrap", Usage: "allow this server to elect itself leader"},
 	{Path: "bootstrap_expect", Type: Int, Range: natural, Flag: "bootstrap-expect", Usage: "`number` of servers to wait for before the first election"},
 	{Path: "shared_node", Type: String, Flag: "shared-node", Usage: "`name` of the shared node that holds the services registered over HTTP at this server", Reloadable: true},
+	{Path: "shared_node_check_cidrs", Type: Strings, Usage: "CIDR blocks that the checks of the shared node may connect to; the default is all but loopback and cloud metadata addresses", Reloadable: true},
 	{Path: "data_dir", Type: String, Flag: "data-dir", Usage: "`directory` in which the agent stores its state"},
 	{Path: "pid_file", Type: String, Flag: "pid-file", Usage: "`file` to write the process ID to"},
 	{Path: "protocol", Type: Int, Range: &Range{2, 3}, Flag: "protocol", Usage: "agent protocol `version`", Support: Ignored},
@@ -316,7 +317,7 @@ var agentKeys = []Key{
 
 	// Limits.
 	{Path: "limits", Type: Object},
-	{Path: "limits.http_max_conns_per_client", Type: Int, Usage: "maximum concurrent HTTP connections per client address; 0 means unlimited", Range: natural, Reloadable: true},
+	{Path: "limits.http_max_conns_per_client", Type: Int, Usage: "maximum concurrent HTTP connections per client address; 0 means unlimited, which is the default with shared_node", Range: natural, Reloadable: true},
 	{Path: "limits.https_handshake_timeout", Type: Duration, Usage: "TLS handshake timeout of HTTPS connections"},
 	{Path: "limits.rpc_handshake_timeout", Type: Duration, Usage: "handshake timeout of RPC connections"},
 	{Path: "limits.rpc_client_timeout", Type: Duration, Usage: "timeout of an RPC request to a server", Reloadable: true},

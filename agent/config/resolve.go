@@ -215,8 +215,9 @@ func (r *resolver) checkNodeName(path, name string) {
 	}
 }
 
-// sharedNode resolves the shared node's name. It must run after identity and mode.
+// sharedNode resolves the shared node's settings. It must run after identity and mode.
 func (r *resolver) sharedNode() {
+	r.out.SharedCheckNetworks = r.networks("shared_node_check_cidrs")
 	if r.text("shared_node") == "" {
 		return
 	}

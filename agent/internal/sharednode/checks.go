@@ -103,15 +103,33 @@ func (c *checks) update(v *state.View, id string) {
 	}
 }
 
-// options returns the options for running a check of v.
-func (m *Member) options(v *state.View, c *shared.Check) check.Options {
-	o, service := m.cfg.CheckOptions, strings.ToLower(v.Health.Check(c.Node, c.ID).ServiceName)
-	o.Throttle = func(ctx context.Context, run func()) { m.slots.run(ctx, service, run) }
+// options returns the options for running a check in a set of slots.
+func (m *Member) options(c *shared.Check, in *slots) check.Options {
+	o := m.cfg.CheckOptions
+	o.Queue = func(ctx context.Context, do func(context.Context) bool) func() {
+		r, v := &run{ctx: ctx, do: do, weight: 1}, m.view()
+		if current := v.Shared.Check(c.Node, c.ID); current != nil {
+			row := v.Health.Check(c.Node, c.ID)
+			r.service, r.weight = strings.ToLower(row.ServiceName), weightOf(current, row)
+		}
+		return in.add(r)
+	}
 	return o
 }
 
+// weightOf returns how much a run of a check counts towards its service's load.
+func weightOf(c *shared.Check, row *health.Check) int {
+	switch {
+	case isSilent(c, row):
+		return silentWeight
+	case c.Definition.Timeout > maxProbeTime:
+		return longWeight
+	}
+	return 1
+}
+
 func (c *checks) start(v *state.View, j *job) {
-	d, o := runnable(j.check), c.options(v, j.check)
+	d, o := runnable(j.check), c.options(j.check, c.ownSlots)
 	kind := d.Kind()
 	o.FirstWithin = firstRun
 	if j.check.HasResult {

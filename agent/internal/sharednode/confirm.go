@@ -137,7 +137,7 @@ func (m *Member) AnswerProbes(ctx context.Context, _ *rpc.QueryRequest, body []b
 		if c == nil || c.Defined != p.Defined || !catalog.SameName(p.Node, m.cfg.Node()) {
 			continue
 		}
-		runs.Go(func() { verdicts[i] = byte(runProbe(ctx, c, m.options(v, c))) })
+		runs.Go(func() { verdicts[i] = byte(runProbe(ctx, c, m.options(c, m.probeSlots))) })
 	}
 	runs.Wait()
 	return send(rpc.Reply{Body: verdicts})
@@ -149,7 +149,22 @@ func runProbe(ctx context.Context, c *shared.Check, o check.Options) verdict {
 	defer cancel()
 	d := runnable(c)
 	d.Timeout = min(d.Timeout, maxProbeTime)
-	switch check.Once(ctx, d, o) {
+	result := make(chan health.Status, 1)
+	dequeue := o.Queue(ctx, func(ctx context.Context) bool {
+		status := check.Once(ctx, d, o)
+		if status == "" && ctx.Err() != nil {
+			return false
+		}
+		result <- status
+		return true
+	})
+	var status health.Status
+	select {
+	case status = <-result:
+	case <-ctx.Done():
+		dequeue()
+	}
+	switch status {
 	case "":
 		return undecided
 	case health.Critical:

@@ -22,11 +22,23 @@ const (
 	minSilent       = 3
 	maxRemovalPause = time.Hour
 
-	// maxRuns limits the concurrent runs of checks, and so does one run for every filesPerRun files that may be open.
-	// A service gets 1/serviceShare of them.
+	// maxRuns limits the concurrent runs of checks. So do one run for every filesPerRun files that may be open, and one
+	// for every memoryPerRun bytes of the memory limit, of which a run needs about an eighth.
 	maxRuns      = 8192
 	filesPerRun  = 4
-	serviceShare = 4
+	memoryPerRun = 512 << 10
+	// The quick lane has 1/quickShare of the slots, and a run stays there for at most quickTime.
+	quickShare = 4
+	quickTime  = 500 * time.Millisecond
+	// A run counts longWeight times towards its service's load if its timeout exceeds maxProbeTime, and silentWeight
+	// times if its check is already critical for lack of a response.
+	longWeight   = 4
+	silentWeight = 16
+	// Once per oldestEvery, a slot goes to the run that has waited longest, so that none waits forever.
+	oldestEvery = 2 * quickTime
+
+	// interfacesAge is how long the list of this host's addresses is cached.
+	interfacesAge = 10 * time.Second
 	// maxTimer keeps deadlines from overflowing.
 	maxTimer = 100 * 365 * 24 * time.Hour
 

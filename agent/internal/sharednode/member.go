@@ -49,6 +49,8 @@ type Config struct {
 	CheckOptions check.Options
 	// FileLimit is the limit of open files, or zero.
 	FileLimit uint64
+	// MemoryLimit is the memory limit in bytes, or zero.
+	MemoryLimit int64
 	// OutputInterval is check_update_interval, and DiscardOutput returns discard_check_output.
 	OutputInterval time.Duration
 	DiscardOutput  func() bool
@@ -64,8 +66,9 @@ type Config struct {
 type Member struct {
 	cfg     Config
 	locks   instanceLocks
-	slots   *slots
 	running atomic.Int64 // checks
+	// A run keeps its slot while other members repeat it, so their requests need separate slots.
+	ownSlots, probeSlots *slots
 
 	mu      sync.Mutex
 	stayed  map[string]stay // by service ID; replaced, never modified
@@ -73,7 +76,10 @@ type Member struct {
 }
 
 // New returns a Member; see [Member.Run].
-func New(cfg Config) *Member { return &Member{cfg: cfg, slots: newSlots(cfg.FileLimit)} }
+func New(cfg Config) *Member {
+	count := slotCount(cfg.FileLimit, cfg.MemoryLimit)
+	return &Member{cfg: cfg, ownSlots: newSlots(count), probeSlots: newSlots(count)}
+}
 
 func (m *Member) view() *state.View { return m.cfg.Replica.Machine.View() }
 

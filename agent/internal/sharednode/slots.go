@@ -1,58 +1,113 @@
 package sharednode
 
 import (
+	"container/list"
 	"context"
 	"sync"
+	"time"
 )
 
-// slots limits the concurrent runs of checks. Silent targets would otherwise use up the file descriptors that Raft and
-// other checks need. One service gets only a part, so that its targets delay no other service's checks.
+// slots limits the concurrent runs of checks, whose silent targets would otherwise use up files and memory. A run
+// starts in the quick lane, and must leave it after quickTime, so hung targets cannot keep others from starting.
 type slots struct {
-	all chan struct{}
-
-	mu       sync.Mutex
-	services map[string]*serviceSlots
+	mu          sync.Mutex
+	quick, slow lane
 }
 
-type serviceSlots struct {
-	taken chan struct{}
-	users int // running or waiting
+// run is a run of a check that waits for a slot or has one.
+type run struct {
+	ctx     context.Context
+	service string
+	weight  int
+	// do returns false if it was interrupted, and must be repeated.
+	do func(context.Context) bool
+
+	lane  *lane     // where it waits or runs, or nil
+	turn  uint64    // orders the runs of a lane by the time since which they wait or run
+	began time.Time // when it got its slot
+	// inLane and inShare are its places in the queues while it waits.
+	inLane, inShare *list.Element
+	interrupt       context.CancelFunc
 }
 
-// newSlots returns the slots for a limit of open files, which is zero if it is unknown.
-func newSlots(files uint64) *slots {
+// slotCount returns the size of each of a member's two sets of slots. A limit is zero if it is unknown.
+func slotCount(files uint64, memory int64) int {
 	runs := uint64(maxRuns)
 	if files > 0 {
-		runs = min(runs, max(files/filesPerRun, serviceShare))
+		runs = min(runs, files/filesPerRun)
 	}
-	return &slots{all: make(chan struct{}, runs), services: map[string]*serviceSlots{}}
+	if memory > 0 {
+		runs = min(runs, uint64(memory/memoryPerRun))
+	}
+	return max(int(runs)/2, quickShare)
 }
 
-// run waits for a slot and calls do, unless ctx is done first.
-func (s *slots) run(ctx context.Context, service string, do func()) {
-	defer s.count(service, -1)
-	for _, taken := range []chan struct{}{s.count(service, 1), s.all} {
-		select {
-		case taken <- struct{}{}:
-			defer func() { <-taken }()
-		case <-ctx.Done():
-			return
-		}
-	}
-	do()
+func newSlots(count int) *slots {
+	return &slots{quick: newLane(count / quickShare), slow: newLane(count - count/quickShare)}
 }
 
-// count changes the number of a service's users, and returns its slots.
-func (s *slots) count(service string, change int) chan struct{} {
+// add calls r.do in a new goroutine once there is a slot. Call cancel after r.ctx is done, to end the wait.
+func (s *slots) add(r *run) (cancel func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	own := s.services[service]
-	if own == nil {
-		own = &serviceSlots{taken: make(chan struct{}, cap(s.all)/serviceShare)}
-		s.services[service] = own
+	s.quick.enqueue(r)
+	s.dispatch()
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if r.inLane != nil {
+			r.lane.remove(r)
+		}
 	}
-	if own.users += change; own.users == 0 {
-		delete(s.services, service)
+}
+
+// dispatch fills the free slots. New runs also get the slots that no slow run waits for.
+func (s *slots) dispatch() {
+	for _, step := range [...]struct{ from, to *lane }{{&s.quick, &s.quick}, {&s.slow, &s.slow}, {&s.quick, &s.slow}} {
+		for !step.to.full() && step.from.waiting.Len() > 0 {
+			r := step.from.next()
+			step.to.occupy(r)
+			var ctx context.Context
+			ctx, r.interrupt = context.WithCancel(r.ctx)
+			go s.execute(ctx, r)
+		}
 	}
-	return own.taken
+}
+
+func (s *slots) execute(ctx context.Context, r *run) {
+	timer := time.AfterFunc(quickTime, func() { s.demote(r) })
+	finished := r.do(ctx)
+	timer.Stop()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r.interrupt()
+	r.interrupt = nil
+	if r.lane != nil {
+		r.lane.remove(r)
+	}
+	if !finished && r.ctx.Err() == nil {
+		s.slow.enqueue(r)
+	}
+	s.dispatch()
+}
+
+// demote moves a run from the quick lane to the slow one. If that is full, it interrupts this run or a heavier service's.
+func (s *slots) demote(r *run) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.lane != &s.quick {
+		return
+	}
+	if s.slow.full() {
+		victim := s.slow.heaviest()
+		if s.slow.load(victim.service) <= s.slow.load(r.service)+r.weight {
+			r.interrupt()
+			return
+		}
+		s.slow.remove(victim)
+		victim.interrupt()
+	}
+	s.quick.remove(r)
+	s.slow.occupy(r)
+	s.dispatch()
 }

@@ -1,0 +1,119 @@
+package sharednode
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/health/check"
+)
+
+var (
+	// metadataNetworks hold the services from which cloud hosts get their credentials.
+	metadataNetworks = prefixes("169.254.0.0/16", "100.100.100.200/32", "168.63.129.16/32", "192.0.0.192/32",
+		"fd00:ec2::/32", "fd20:ce::254/128", "fd00:c1::a9fe:a9fe/128", "fd00:a9fe:a9fe::1/128", "fe80::a9fe:a9fe/128")
+	// loopbackNetworks include the unspecified addresses, which also lead to this host.
+	loopbackNetworks = prefixes("127.0.0.0/8", "::1/128", "0.0.0.0/32", "::/128")
+)
+
+func prefixes(texts ...string) (list []netip.Prefix) {
+	for _, text := range texts {
+		list = append(list, netip.MustParsePrefix(text))
+	}
+	return list
+}
+
+// Guard keeps shared checks away from what only a server should reach. Anyone who may register an instance chooses
+// a check's request, and reads the response in its output.
+type Guard struct {
+	// Address is this server's advertised address, and Listeners are the addresses of all its ports.
+	Address   netip.Addr
+	Listeners []netip.AddrPort
+	// Servers returns the servers of this datacenter, including this one.
+	Servers func() []gossip.Member
+	// Allowed returns shared_node_check_cidrs.
+	Allowed func() []netip.Prefix
+	// Interfaces is [net.InterfaceAddrs].
+	Interfaces func() ([]net.Addr, error)
+
+	mu     sync.Mutex
+	local  []net.Addr
+	listed time.Time
+}
+
+// Permit implements [check.Options.Permit].
+func (g *Guard) Permit(to check.Destination) error {
+	ip, allowed := plain(to.Addr.Addr()), g.Allowed()
+	var reason string
+	switch {
+	case !ip.IsValid() && len(allowed) > 0:
+		return errors.New("shared_node_check_cidrs is set, so shared checks may not use a name that only the HTTP proxy can resolve")
+	case !ip.IsValid():
+		return nil
+	case !to.ConnectOnly && (g.listensAt(ip, to.Addr.Port()) || g.serverListensAt(ip, to.Addr.Port())):
+		reason = "a port of a Muster server"
+	case restricted(ip, metadataNetworks, allowed):
+		reason = "a link-local or cloud metadata address that shared_node_check_cidrs does not name"
+	case (to.Redirected || !g.Address.IsLoopback()) && restricted(ip, loopbackNetworks, allowed):
+		reason = "a loopback address that shared_node_check_cidrs does not name"
+	case len(allowed) > 0 && !slices.ContainsFunc(allowed, func(p netip.Prefix) bool { return p.Contains(ip) }):
+		reason = "outside shared_node_check_cidrs"
+	default:
+		return nil
+	}
+	return fmt.Errorf("shared checks may not connect to %s, which is %s", to.Addr, reason)
+}
+
+// plain returns the form in which addresses are compared.
+func plain(ip netip.Addr) netip.Addr { return ip.WithZone("").Unmap() }
+
+// restricted reports whether ip is in one of networks. Only an allowed block within that network makes an exception,
+// so that 0.0.0.0/0 does not.
+func restricted(ip netip.Addr, networks, allowed []netip.Prefix) bool {
+	return slices.ContainsFunc(networks, func(n netip.Prefix) bool {
+		return n.Contains(ip) && !slices.ContainsFunc(allowed, func(p netip.Prefix) bool { return p.Contains(ip) && p.Bits() >= n.Bits() })
+	})
+}
+
+// listensAt reports whether an address leads to a port of this server.
+func (g *Guard) listensAt(ip netip.Addr, port uint16) bool {
+	return slices.ContainsFunc(g.Listeners, func(l netip.AddrPort) bool {
+		return l.Port() == port && (plain(l.Addr()) == ip || ip.IsUnspecified() || l.Addr().IsUnspecified() && g.isLocal(ip))
+	})
+}
+
+// serverListensAt reports whether a server has a port at its advertised address. Gossip names only some ports, so it
+// assumes that all servers also have the port numbers of this one.
+func (g *Guard) serverListensAt(ip netip.Addr, port uint16) bool {
+	for _, s := range g.Servers() {
+		if plain(s.Addr) != ip || s.Status == gossip.Left {
+			continue
+		}
+		number, address := strconv.Itoa(int(port)), netip.AddrPortFrom(ip, port).String()
+		if s.Port == port || s.Tags["port"] == number || s.Tags["wan_join_port"] == number || s.Tags["etcd"] == address || s.Tags["zookeeper"] == address ||
+			slices.ContainsFunc(g.Listeners, func(l netip.AddrPort) bool { return l.Port() == port }) {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *Guard) isLocal(ip netip.Addr) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if time.Since(g.listed) >= interfacesAge {
+		if local, err := g.Interfaces(); err == nil {
+			g.local, g.listed = local, time.Now()
+		}
+	}
+	return ip.IsLoopback() || slices.ContainsFunc(g.local, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.IP.Equal(ip.AsSlice())
+	})
+}
