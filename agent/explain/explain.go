@@ -222,6 +222,10 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 		Registered: x.step(r.Registered, s.CreateIndex), Written: x.step(r.Written, s.ModifyIndex),
 		Changes: changesOf(r), ChangesCut: r.Cut, Shared: r.Shared != nil, Warnings: sharedWarnings(r),
 	}
+	for _, other := range r.SameAddress {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("instance %s of service %s on %s has the same address and port; "+
+			"if one of the two has stopped, the other may be answering its checks and requests", other.ID, other.Service, other.Node))
+	}
 	for i := range r.Checks {
 		out.Checks = append(out.Checks, x.check(&r.Checks[i]))
 	}

@@ -277,6 +277,7 @@ func (a *caller) reasons(value any) (any, bool) {
 	shown := *all
 	may := func(r state.Reason) bool { return a.instance(r.Service) }
 	shown.Instances, shown.Gone = keep(shown.Instances, may), keep(shown.Gone, may)
+	a.hideSameAddress(shown.Instances)
 	return &shown, len(shown.Instances)+len(shown.Gone) < len(all.Instances)+len(all.Gone)
 }
 

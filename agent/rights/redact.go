@@ -99,6 +99,13 @@ func (a *caller) reasonsWithoutAuthors(value any) (any, bool) {
 	return shown, filtered
 }
 
+// hideSameAddress removes the instances of other services that the caller may not read. It modifies reasons.
+func (a *caller) hideSameAddress(reasons []state.Reason) {
+	for i := range reasons {
+		reasons[i].SameAddress = keep(reasons[i].SameAddress, func(s state.InstanceName) bool { return a.node(s.Node) && a.service(s.Service) })
+	}
+}
+
 func withoutAuthor(s *state.Step) *state.Step {
 	if s == nil {
 		return nil

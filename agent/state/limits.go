@@ -88,6 +88,8 @@ const (
 	// MaxWhyText is how long a text in a change is, in bytes: what a check said, or
 	// the tags before and after.
 	MaxWhyText = 512
+	// maxWhySameAddress is how many other instances at its address are listed for an instance.
+	maxWhySameAddress = 4
 	// historyChunk is how many steps are taken out of the history at once: while
 	// they are, no command is applied.
 	historyChunk = 256

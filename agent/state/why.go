@@ -72,6 +72,8 @@ type Reason struct {
 	// Shared is the instance's node if that is shared, and Replaced the instance's last replacement there.
 	Shared   *shared.Node        `codec:"Shared,omitempty"`
 	Replaced *shared.Replacement `codec:"Replaced,omitempty"`
+	// SameAddress lists some instances of other services that have this one's address and port.
+	SameAddress []InstanceName `codec:"SameAddress,omitempty"`
 }
 
 // CheckReason is a check with how it came to its status.
@@ -144,6 +146,7 @@ func (v *View) why(q *Why, w *mvcc.Watch) (*Reasons, uint64) {
 	for i := range entries {
 		t.begin(&entries[i])
 	}
+	v.findSameAddress(t.reasons)
 	if v.history != nil {
 		r.Begins, r.BeganAt = v.history.back(v, t.step)
 	}

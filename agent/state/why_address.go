@@ -1,0 +1,64 @@
+package state
+
+import (
+	"net/netip"
+
+	"github.com/muster-sd/muster/catalog"
+)
+
+// InstanceName identifies an instance.
+type InstanceName struct {
+	Node    string `codec:"Node"`
+	ID      string `codec:"ID"`
+	Service string `codec:"Service"`
+}
+
+// endpoint is where an instance listens. node is set only if the host has another meaning on each node.
+type endpoint struct {
+	host, node string
+	port       int
+}
+
+func (v *View) endpointOf(s *catalog.Service) endpoint {
+	host := s.Address
+	if host == "" {
+		n, _ := v.Catalog.Node(&catalog.NodeQuery{Name: s.Node}, nil)
+		host = n.Address
+	}
+	e := endpoint{host: fold(host), port: s.Port}
+	ip, err := netip.ParseAddr(host)
+	if err == nil && ip.Is6() {
+		e.host = ip.Unmap().String()
+	}
+	if ip.IsLoopback() || e.host == "localhost" || e.host == "" {
+		e.node = fold(s.Node)
+	}
+	return e
+}
+
+// findSameAddress sets [Reason.SameAddress] for the instances of one service. It visits all instances once, because
+// an index by address would cost every registration time and memory.
+func (v *View) findSameAddress(reasons []Reason) {
+	ports, others := map[int]bool{}, map[endpoint][]InstanceName{}
+	for i := range reasons {
+		if s := reasons[i].Service; s.Port != 0 {
+			ports[s.Port], others[v.endpointOf(s)] = true, nil
+		}
+	}
+	if len(ports) == 0 {
+		return
+	}
+	for row := range func(yield func(any) bool) { v.Catalog.Rows(yield) } {
+		s, ok := row.(*catalog.Service)
+		if !ok || !ports[s.Port] || catalog.SameName(s.Name, reasons[0].Service.Name) {
+			continue
+		}
+		at := v.endpointOf(s)
+		if found, wanted := others[at]; wanted && len(found) < maxWhySameAddress {
+			others[at] = append(found, InstanceName{s.Node, s.ID, s.Name})
+		}
+	}
+	for i := range reasons {
+		reasons[i].SameAddress = others[v.endpointOf(reasons[i].Service)]
+	}
+}
