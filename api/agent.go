@@ -167,7 +167,11 @@ func registerCheck(c *call) (any, error) {
 	if err := c.mayAddCheck(&d); err != nil {
 		return nil, err
 	}
-	return done(c.h.Local.AddCheck(c.r.Context(), c.writeOptions(), d))
+	err := c.h.Local.AddCheck(c.r.Context(), c.writeOptions(), d)
+	if err == nil {
+		c.warnIfTokenExpires(d.Token, d.ServiceID, "check", d.ID)
+	}
+	return done(err)
 }
 
 func deregisterCheck(c *call) (any, error) {
@@ -237,7 +241,10 @@ func registerService(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return done(c.h.Local.AddService(c.r.Context(), c.writeOptions(), r, replace))
+	if err = c.h.Local.AddService(c.r.Context(), c.writeOptions(), r, replace); err == nil {
+		c.warnIfTokenExpires(r.Token, r.Service.ID, "service", r.Service.ID)
+	}
+	return done(err)
 }
 
 func deregisterService(c *call) (any, error) {

@@ -1,0 +1,24 @@
+package api
+
+import "time"
+
+// warnIfTokenExpires warns the client and the operator if the agent has stored a token that will expire. The token
+// belongs to the service or check that kind and id name. instance is its instance's ID, or empty for a node check.
+func (c *call) warnIfTokenExpires(token, instance, kind, id string) {
+	if token == "" || c.h.Access == nil {
+		return
+	}
+	if instance != "" {
+		if s, _ := c.h.Local.WatchService(instance); s == nil || s.Node != c.h.Config.NodeName {
+			return // a shared node stores no token
+		}
+	}
+	owner, err := c.h.Access.Asker(c.r.Context(), token)
+	if err != nil || owner.ExpiresAt == 0 {
+		return
+	}
+	const advice = "after that, a failed check takes the instance out of discovery until it registers with a valid token"
+	expires := time.Unix(0, owner.ExpiresAt).UTC().Format(time.RFC3339)
+	c.w.Header().Add(aclWarningHeader, "the token of this registration expires at "+expires+"; "+advice)
+	c.h.Logger.Warn("the token of a registration will expire; "+advice, kind, id, "expires", expires)
+}
