@@ -17,7 +17,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-const secret = "the-secret-token"
+// The servers never deny ownToken.
+const secret, ownToken = "the-secret-token", "the-agent-token"
 
 var (
 	staleRead   = mvcc.ReadOptions{Token: secret, Mode: mvcc.Stale}
@@ -57,6 +58,7 @@ func withCache(t *testing.T, test func(*cacheFixture)) {
 		}
 		f.config = CacheConfig{
 			Dir: t.TempDir(), Datacenter: "dc1", MaxAge: 72 * time.Hour, ACLs: true, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+			OwnTokens: func() []string { return []string{ownToken} },
 			GoneNodes: func() []string {
 				f.mu.Lock()
 				defer f.mu.Unlock()
@@ -119,7 +121,7 @@ func (f *cacheFixture) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any
 	meta := f.meta
 	if meta.Mode = o.Mode; ctx.Err() != nil {
 		return nil, mvcc.Meta{}, ctx.Err()
-	} else if f.err != nil {
+	} else if f.err != nil && (f.err != errNoToken || o.Token != ownToken) {
 		return nil, meta, f.err
 	}
 	switch q := q.(type) {

@@ -60,6 +60,8 @@ type CacheConfig struct {
 	// Caches is the memory that the agent's caches share. It may be nil. The entries are pinned there, because
 	// they cannot be fetched again during an outage.
 	Caches *cache.Pool
+	// OwnTokens returns the agent's tokens that can read the catalog. It may be nil.
+	OwnTokens func() []string
 	// GoneNodes returns the names of the members that gossip reports as failed or left. It may be nil.
 	GoneNodes func() []string
 	Now       func() time.Time

@@ -14,7 +14,7 @@ import (
 var (
 	errHeld = &mvcc.Error{Code: mvcc.Incomplete, Text: "the servers have lost data, and this result is not complete yet: " +
 		"use ?stale to include the instances that this agent still knows, or ?consistent to see the catalog as it is"}
-	errUnknownToken = &mvcc.Error{Code: mvcc.Incomplete, Text: "the servers have lost data, and do not know this token: restore a snapshot"}
+	errUnknownToken = &mvcc.Error{Code: mvcc.Incomplete, Text: "the servers have lost data, and do not know this token: restore a snapshot that has it, or replace it"}
 )
 
 // hold keeps the available instances of a result while the servers may lack them only because they
@@ -228,11 +228,39 @@ func (c *Copies) watchHolds(o *owner, token string) {
 		for _, e := range o.decidedBy(reply.verdicts) {
 			_ = c.updateFromLeader(c.ctx, e, reply.verdicts) // the next round tries again
 		}
+		if o.accepted != c.generation {
+			c.releaseStopped(o, items)
+		}
 		pause := verdictPause
 		if index = reply.index; index == 0 {
 			pause = verdictWait
 		}
 		c.sleep(c.ctx, c.scaled(pause))
+	}
+}
+
+// releaseStopped releases the failed and deregistered instances of a token that the servers have lost. That token
+// gets no verdicts, so the agent asks with its own. It releases the lock.
+func (c *Copies) releaseStopped(o *owner, items []heldItem) {
+	if c.config.OwnTokens == nil {
+		return
+	}
+	for _, token := range c.config.OwnTokens() {
+		known := c.verdictsOn(c.ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, items).verdicts
+		for e := range o.entries {
+			if e.err == errUnknownToken {
+				c.release(e, func(i heldItem) bool { return known[i.target] == health.ConfirmedDown })
+			}
+		}
+	}
+}
+
+// release ends the hold of some of an entry's instances, if it has any.
+func (c *Copies) release(e *entry, ends func(heldItem) bool) {
+	if h := e.hold; h != nil {
+		if h.items = slices.DeleteFunc(h.items, ends); len(h.items) != h.merged.meta.Held {
+			c.publishHold(e)
+		}
 	}
 }
 
@@ -259,10 +287,8 @@ func (c *Copies) expireHolds(o *owner) (items []heldItem) {
 	for e := range o.entries {
 		if h := e.hold; h != nil {
 			over := time.Until(h.deadline()) <= 0
-			h.items = slices.DeleteFunc(h.items, func(i heldItem) bool { return over || gone[i.target.Node] })
-			if items = append(items, h.items...); len(h.items) != h.merged.meta.Held {
-				c.publishHold(e)
-			}
+			c.release(e, func(i heldItem) bool { return over || gone[i.target.Node] })
+			items = append(items, h.items...)
 		}
 	}
 	return items

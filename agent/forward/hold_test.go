@@ -159,3 +159,16 @@ func TestEveryKindOfResultCanBeHeld(t *testing.T) {
 		}
 	}
 }
+
+func TestLostTokenGetsNoStoppedInstance(t *testing.T) {
+	withCache(t, func(f *cacheFixture) {
+		f.want("a b")
+		f.wipe("", errNoToken)
+		f.set(func() { f.verdicts["a"], f.verdicts["b"] = health.ConfirmedDown, health.ConfirmedUp })
+		time.Sleep(2 * verdictWait)
+		f.want("b (1 held)")
+		f.set(func() { f.verdicts["b"] = health.ConfirmedDown })
+		time.Sleep(2 * verdictWait)
+		f.wantDNS("web", "incomplete error")
+	})
+}

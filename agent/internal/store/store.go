@@ -5,6 +5,7 @@ package store
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/agent/access"
@@ -79,6 +80,9 @@ func New(ctx context.Context, c Config) *Store {
 	}
 	c.Forward.Subscribe(ctx)
 	servers := forward.WhileReachable{From: uncached{s}, Servers: c.Forward}
+	if c.Tokens != nil {
+		c.Cache.OwnTokens = func() []string { return slices.Compact([]string{c.Tokens.DNS(), c.Tokens.Agent()}) }
+	}
 	s.cache = forward.NewDiscoveryCache(ctx, servers, c.Copies, c.Cache)
 	s.backend, s.cached, s.discovery = c.Forward, s.cache, through{s.cache, servers}
 	if c.Tokens != nil {
