@@ -219,3 +219,14 @@ func FuzzDecodeCache(f *testing.F) {
 		}
 	})
 }
+
+func TestIsolatedServerGivesNoEmptyResult(t *testing.T) {
+	for lag, want := range map[time.Duration]string{time.Second: "", time.Minute: "error"} {
+		withCache(t, func(f *cacheFixture) {
+			f.set(func() { f.meta.KnownLeader, f.meta.LastContact, f.instances = false, lag, "" })
+			f.want(want)
+			f.list("a")
+			f.want("a")
+		})
+	}
+}

@@ -19,7 +19,7 @@ func (c *Copies) withStandIn(ctx context.Context, o mvcc.ReadOptions, q any, rea
 		return read(other)
 	}
 	value, meta, err := read(q)
-	if other != nil && err != nil && ctx.Err() == nil && (isOutage(err) || err == errHeld) {
+	if other != nil && err != nil && ctx.Err() == nil && (isOutage(err) || err == errSettling) {
 		return read(other)
 	}
 	return value, meta, err

@@ -179,11 +179,8 @@ func (c *Copies) discover(ctx context.Context, from Reader, o mvcc.ReadOptions, 
 func (c *Copies) observe(ctx context.Context, key copyKey, q any, mode mvcc.Mode, r outcome) (*entry, error) {
 	e := c.find(key)
 	if e == nil || e.value == nil {
-		if r.err == nil && c.unreliable(q, r.answer) {
-			return nil, errHeld
-		}
-		if r.err != nil || e != nil || isNothing(r.value) {
-			return nil, r.err
+		if err := c.checkFirst(q, r); err != nil || e != nil || isNothing(r.value) {
+			return nil, err
 		}
 		if e = c.create(key, q); e == nil {
 			return nil, nil

@@ -172,11 +172,12 @@ func (c *Copies) updateFromLeader(ctx context.Context, e *entry, known verdicts)
 // update is absorb for a response that is not older than the verdicts.
 func (c *Copies) update(e *entry, r outcome, known verdicts) error {
 	defer e.notify()
+	if e.value == nil && e.key.datacenter == "" {
+		r.err = c.checkFirst(e.q, r)
+	}
 	switch {
 	case e.removed:
 		return e.err
-	case r.err == nil && e.value == nil && c.unreliable(e.q, r.answer) && e.key.datacenter == "":
-		r.err = errHeld
 	case r.err == nil && e.newerThan(r.meta):
 		r.err = errBehind
 	case r.err == nil:

@@ -14,6 +14,9 @@ import (
 var (
 	errHeld = &mvcc.Error{Code: mvcc.Incomplete, Text: "the servers have lost data, and this result is not complete yet: " +
 		"use ?stale to include the instances that this agent still knows, or ?consistent to see the catalog as it is"}
+	errSettling = &mvcc.Error{Code: mvcc.Incomplete, Text: "the servers have just lost data, so an empty result is not reliable: " +
+		"use ?consistent to see the catalog as it is"}
+	errIsolated     = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader: the server that responds may have missed registrations, so an empty result is not reliable"}
 	errUnknownToken = &mvcc.Error{Code: mvcc.Incomplete, Text: "the servers have lost data, and do not know this token: restore a snapshot that has it, or replace it"}
 )
 
@@ -63,9 +66,17 @@ func (c *Copies) lostSince(e *entry, meta mvcc.Meta) bool {
 	return e.value != nil && e.key.datacenter == "" && differ(e.meta.Generation, meta.Generation) && time.Since(c.lostAt) < holdLimit
 }
 
-// unreliable reports whether a result without an entry may be empty only because of a loss of data.
-func (c *Copies) unreliable(q any, a answer) bool {
-	return time.Since(c.lostAt) < settleTime && isDiscovery(q) && findsNone(a.value)
+// checkFirst returns the error of the first response to a query. That includes a result that may be empty only because
+// the servers have lost data, or because its server has missed changes.
+func (c *Copies) checkFirst(q any, r outcome) error {
+	switch {
+	case r.err != nil, !isDiscovery(q):
+	case time.Since(c.lostAt) < settleTime && findsNone(r.value):
+		return errSettling
+	case c.maxAge > 0 && !r.meta.KnownLeader && r.meta.LastContact > isolatedAfter && isNothing(r.value):
+		return errIsolated
+	}
+	return r.err
 }
 
 // mayLackReleased reports whether a response may be older than one that has released an instance.

@@ -68,6 +68,8 @@ const (
 	// the agents of a large cluster need to sync with new servers.
 	holdLimit  = time.Hour
 	settleTime = 2 * time.Minute
+	// isolatedAfter is the lag from which a server without a leader is not trusted with empty results. An election is shorter.
+	isolatedAfter = 5 * time.Second
 	// heldWait is the longest wait of a blocking query for a held result.
 	heldWait = 5 * time.Second
 	// verdictWait is the wait time of the query about held instances, and so the precision of a hold's limits.
