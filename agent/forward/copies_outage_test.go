@@ -230,3 +230,16 @@ func TestIsolatedServerGivesNoEmptyResult(t *testing.T) {
 		})
 	}
 }
+
+func TestOutdatedServerDoesNotUndoARevocation(t *testing.T) {
+	withCache(t, func(f *cacheFixture) {
+		f.want("a b")
+		f.fail(errNoToken)
+		f.set(func() { f.err, f.meta.KnownLeader = nil, false })
+		f.want("denied error")
+		f.set(func() { f.meta.KnownLeader = true }) // a restore has brought the token back
+		f.want("a b")
+		f.set(func() { f.meta.KnownLeader = false })
+		f.want("a b")
+	})
+}

@@ -121,6 +121,7 @@ func (c *Copies) ask(ctx context.Context, from Reader, o mvcc.ReadOptions, q any
 	}()
 	if !mvcc.IsRemote(o.Datacenter, c.config.Datacenter) {
 		c.noteGeneration(r.meta)
+		r = c.enforceRevocation(o.Token, r)
 	}
 	return r
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -144,6 +145,9 @@ func (e *entry) distrust() {
 func (c *Copies) revoke(e *entry, denial error) {
 	o, saved := e.owner, e.value != nil || e.vouches()
 	if e == o.grants {
+		if saved {
+			c.revoked.Put(e.key.hash(), denial, 0)
+		}
 		for other := range o.entries {
 			c.remove(other, denial)
 		}
@@ -153,4 +157,21 @@ func (c *Copies) revoke(e *entry, denial error) {
 	if saved {
 		c.file.saveNow()
 	}
+}
+
+// enforceRevocation replaces a result with a denial if its server may only have missed the token's revocation. A
+// current server that accepts the token, as after a restore, ends that.
+func (c *Copies) enforceRevocation(token string, r outcome) outcome {
+	if r.err != nil || c.revoked.Len() == 0 {
+		return r
+	}
+	key := ownerKey{token: token}.hash()
+	switch denial, ok := c.revoked.Get(key); {
+	case !ok:
+	case r.meta.KnownLeader && r.meta.LastContact <= rpc.MaxLag:
+		c.revoked.Delete(key)
+	default:
+		return outcome{answer{meta: r.meta}, denial}
+	}
+	return r
 }
