@@ -58,9 +58,11 @@ type lookup struct {
 
 // NewResolver returns a Resolver whose requests end with ctx.
 func NewResolver(ctx context.Context, c *Config) *Resolver {
+	// The cache is no member of the pool, which would evict tokens while the primary is down.
+	bytes := min(maxCachedBytes, c.Caches.Capacity()/2)
 	r := &Resolver{
 		Config: c, life: ctx, allowAll: &acl.Asker{Accessor: downAccessor, Permissions: acl.Compile(nil, true)},
-		cached: cache.New[tokenKey, *entry](maxCached, maxCachedBytes).Join(c.Caches), lookups: map[tokenKey]*lookup{},
+		cached: cache.New[tokenKey, *entry](maxCached, int(bytes)), lookups: map[tokenKey]*lookup{},
 	}
 	r.catchUps.Ask = r.syncWithLeader
 	return r
