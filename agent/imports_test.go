@@ -28,6 +28,7 @@ const (
 	frontEnds   layer = "front ends"
 	subsystems  layer = "subsystems"
 	assembly    layer = "assembly"
+	clients     layer = "clients"
 	commands    layer = "commands"
 	testSupport layer = "test support"
 )
@@ -42,8 +43,8 @@ var mayImport = map[layer][]layer{
 	frontEnds:   {base, utilities, tables, checks},
 	subsystems:  {base, utilities, tables, checks, transport, machine},
 	assembly:    {base, utilities, tables, checks, transport, machine, subsystems, frontEnds},
-	commands:    {base, utilities, tables, checks, transport, machine, subsystems},
-	testSupport: {base, utilities, tables, checks, transport, machine, subsystems, frontEnds, assembly, commands},
+	commands:    {base, utilities, tables, checks, transport, machine, subsystems, clients},
+	testSupport: {base, utilities, tables, checks, transport, machine, subsystems, frontEnds, assembly, clients, commands},
 }
 
 // layers lists the directories of each layer. A package belongs to the layer of its closest listed
@@ -51,13 +52,14 @@ var mayImport = map[layer][]layer{
 var layers = map[layer][]string{
 	base:   {"kv/mvcc"},
 	tables: {"catalog", "health", "kv", "filter", "agent/migration"},
-	utilities: {"agent/audit", "agent/backoff", "agent/charset", "agent/coalesce", "agent/files", "agent/internal/attempt",
+	utilities: {"agent/audit", "agent/backoff", "agent/charset", "agent/coalesce", "agent/fair", "agent/files", "agent/internal/attempt",
 		"agent/jsonfault", "agent/memory", "agent/parallel", "agent/version", "api/internal", "kv/cache"},
 	checks:      {"health/check"},
 	transport:   {"agent/certs", "agent/consensus", "agent/gossip", "agent/internal/tlsconn", "agent/internal/vfs", "agent/listen", "agent/rpc"},
 	machine:     {"agent/state", "agent/rights"},
 	frontEnds:   {"api", "api/etcd", "api/xds", "api/zookeeper", "dnsserver"}, // which do not import each other
 	subsystems:  {"agent"},
+	clients:     {"api/client"},
 	commands:    {"cmd"},
 	testSupport: {"agent/agenttest", "agent/internal/bubble", "agent/internal/integration", "agent/internal/memnet"},
 }
@@ -94,7 +96,7 @@ var onlyThere = map[string][]string{
 	"github.com/go-jose/go-jose/v4":            {"catalog/acl/login"},
 	"github.com/golang-jwt/jwt/v5":             {"catalog/acl/login"},
 	"github.com/hashicorp/hcl":                 {"catalog/syntax"},
-	"github.com/hashicorp/consul/api":          {"cmd/muster/internal/aclcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/quorum", "cmd/muster/internal/runcmd", "cmd/muster/internal/snapshotcmd", "cmd/muster/internal/storecmd", "cmd/muster/internal/tlscmd", "cmd/muster/internal/importer"},
+	"github.com/hashicorp/consul/api":          {"api/client", "cmd/muster/internal/aclcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/quorum", "cmd/muster/internal/runcmd", "cmd/muster/internal/snapshotcmd", "cmd/muster/internal/storecmd", "cmd/muster/internal/tlscmd", "cmd/muster/internal/importer"},
 	"github.com/prometheus":                    {"agent/telemetry"},
 	"github.com/hashicorp/go-metrics":          {"agent/consensus", "agent/gossip", "agent/telemetry"},
 	"github.com/hashicorp/go-sockaddr":         {"agent/config"},

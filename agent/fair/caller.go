@@ -1,0 +1,40 @@
+// Package fair divides a limit among callers, so that the heaviest caller is limited first.
+// DESIGN.md lists the limits that callers share.
+package fair
+
+import (
+	"context"
+	"hash/maphash"
+)
+
+// maxDepth is the number of levels that can tell callers apart.
+const maxDepth = 4
+
+// Caller is a path of nested groups, such as a token and then an address. Each group divides its share equally
+// among its members, so a client that invents names at one level gains nothing at the levels above.
+// A Caller holds only hashes. The zero value is the group of all callers.
+type Caller struct {
+	keys  [maxDepth]uint64
+	depth int
+}
+
+var seed = maphash.MakeSeed()
+
+// Of returns the caller with a path of up to four names, starting with the outermost group.
+func Of(names ...string) Caller {
+	c, key := Caller{depth: len(names)}, uint64(0)
+	for i, name := range names {
+		key = maphash.Comparable(seed, [2]uint64{key, maphash.String(seed, name)})
+		c.keys[i] = key
+	}
+	return c
+}
+
+// SourceKey is the context key of a string that names the host or agent that sent a request.
+type SourceKey struct{}
+
+// Source returns the value of [SourceKey]. It is empty for the agent's own requests.
+func Source(ctx context.Context) string {
+	source, _ := ctx.Value(SourceKey{}).(string)
+	return source
+}

@@ -1,0 +1,88 @@
+package fair
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// maxOverdraft bounds each level's overdraft by the time that it takes to drain.
+const maxOverdraft = time.Hour
+
+// Rate is a rate limit that rejects the heaviest callers first. It is a leaky bucket that records the caller of each
+// admitted request, and drains the callers in turn. The zero value has no limit. It is safe for concurrent use.
+type Rate struct {
+	limited atomic.Bool
+
+	mu               sync.Mutex
+	perSecond        float64
+	burst, overdraft int64
+	bucket           Tree[struct{}]
+	drained          time.Time
+	credit           float64 // the fraction of a request that was left to drain at that time
+}
+
+// Set changes the limit. A negative rate means no limit.
+func (r *Rate) Set(perSecond float64, burst int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.drain(); perSecond != r.perSecond || int64(burst) != r.burst {
+		r.bucket = Tree[struct{}]{} // a lower rate would take long to drain it
+	}
+	r.perSecond, r.burst = max(perSecond, 0), int64(max(burst, 1))
+	r.overdraft = int64(min(float64(r.burst), r.perSecond*maxOverdraft.Seconds()))
+	r.limited.Store(perSecond >= 0)
+}
+
+// Limited reports whether there is a limit. Without one, callers need not be identified.
+func (r *Rate) Limited() bool { return r.limited.Load() }
+
+// Allow reports whether a request may proceed, and counts it if so. All callers must have paths of the same length.
+func (r *Rate) Allow(c Caller) bool {
+	if !r.Limited() {
+		return true
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.drain(); !r.fits(c) {
+		return false
+	}
+	r.bucket.open(c).increment()
+	return true
+}
+
+// fits reports whether the bucket has room, or one of the caller's groups has less than its share of it. Outer
+// groups may overdraw it further than inner ones, so that invented names cannot use up the overdraft of outer levels.
+func (r *Rate) fits(c Caller) bool {
+	group, share := &r.bucket.root, float64(r.burst)
+	excess := int64(group.items) - r.burst
+	if excess < 0 {
+		return true
+	}
+	for level, key := range c.keys[:c.depth] {
+		share /= float64(group.children)
+		if group = r.bucket.groups[key]; float64(group.count()) < share {
+			return excess < int64(c.depth-level)*r.overdraft
+		}
+	}
+	return false
+}
+
+// drain removes the requests that the elapsed time has paid for, round-robin at each level.
+func (r *Rate) drain() {
+	now, root := time.Now(), &r.bucket.root
+	r.credit += now.Sub(r.drained).Seconds() * r.perSecond
+	r.drained = now
+	for ; r.credit >= 1 && root.items > 0; r.credit-- {
+		n := root
+		for n.first != nil {
+			child := n.first
+			n.first = child.next
+			n = child
+		}
+		r.bucket.decrement(n)
+	}
+	if root.items == 0 {
+		r.credit = 0
+	}
+}

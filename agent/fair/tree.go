@@ -1,0 +1,155 @@
+package fair
+
+// Tree records the items that each caller holds. All callers in one tree must have paths of the same
+// length. The zero value is empty. A Tree is not safe for concurrent use, and must not be copied.
+type Tree[T any] struct {
+	root   node[T]
+	groups map[uint64]*node[T]
+}
+
+// node is a group or, at the lowest level, an item. Empty groups are removed.
+type node[T any] struct {
+	parent         *node[T]
+	first          *node[T] // of the ring of children
+	next, previous *node[T]
+	key            uint64
+	children       int
+	items          int // at or below the node
+	value          T
+}
+
+// Item is a handle for [Tree.Remove]. The zero value is in no tree.
+type Item[T any] struct{ node *node[T] }
+
+// Add records an item of a caller.
+func (t *Tree[T]) Add(c Caller, value T) Item[T] {
+	n := &node[T]{value: value}
+	t.open(c).link(n)
+	n.increment()
+	return Item[T]{n}
+}
+
+// Remove removes an item, and reports whether it was still in the tree.
+func (t *Tree[T]) Remove(i Item[T]) bool {
+	if i.node == nil || i.node.items == 0 {
+		return false
+	}
+	t.decrement(i.node)
+	return true
+}
+
+// Count returns the number of items in a group.
+func (t *Tree[T]) Count(group Caller) int { return t.find(group).count() }
+
+// Heaviest returns the oldest item of the heaviest caller in a group, or the zero value if the group is empty.
+func (t *Tree[T]) Heaviest(group Caller) (value T) {
+	if n := t.find(group); n != nil {
+		value = n.heaviestItem()
+	}
+	return value
+}
+
+// Displaced returns the item in a group that should make room for a new one of c, which is a member of that
+// group. It returns the zero value if c already has its share.
+func (t *Tree[T]) Displaced(group, c Caller) (value T) {
+	n := t.find(group)
+	for _, key := range c.keys[group.depth:c.depth] {
+		if n.count() == 0 {
+			break
+		}
+		heaviest, own := n.heaviestChild(), t.groups[key]
+		if heaviest.items > own.count()+1 { // otherwise the two would displace each other in turn
+			return heaviest.heaviestItem()
+		}
+		n = own
+	}
+	return value
+}
+
+// find returns the node of a group, or nil.
+func (t *Tree[T]) find(group Caller) *node[T] {
+	if group.depth == 0 {
+		return &t.root
+	}
+	return t.groups[group.keys[group.depth-1]]
+}
+
+// open returns the node of a caller, and creates it if necessary.
+func (t *Tree[T]) open(c Caller) *node[T] {
+	if t.groups == nil {
+		t.groups = map[uint64]*node[T]{}
+	}
+	n := &t.root
+	for _, key := range c.keys[:c.depth] {
+		child := t.groups[key]
+		if child == nil {
+			child = &node[T]{key: key}
+			t.groups[key] = child
+			n.link(child)
+		}
+		n = child
+	}
+	return n
+}
+
+func (t *Tree[T]) decrement(n *node[T]) {
+	for ; n != nil; n = n.parent {
+		if n.items--; n.items == 0 && n.parent != nil {
+			n.parent.unlink(n)
+			delete(t.groups, n.key)
+		}
+	}
+}
+
+func (n *node[T]) increment() {
+	for ; n != nil; n = n.parent {
+		n.items++
+	}
+}
+
+func (n *node[T]) count() int {
+	if n == nil {
+		return 0
+	}
+	return n.items
+}
+
+// link appends a child.
+func (n *node[T]) link(child *node[T]) {
+	if n.children++; n.first == nil {
+		n.first, child.previous = child, child
+	}
+	child.parent, child.next, child.previous = n, n.first, n.first.previous
+	child.previous.next, n.first.previous = child, child
+}
+
+func (n *node[T]) unlink(child *node[T]) {
+	child.previous.next, child.next.previous = child.next, child.previous
+	if n.children--; n.children == 0 {
+		n.first = nil
+	} else if n.first == child {
+		n.first = child.next
+	}
+	child.next, child.previous = nil, nil // an old Item must not keep others in memory
+}
+
+// heaviestChild returns the first child with the most items. n must have children.
+func (n *node[T]) heaviestChild() *node[T] {
+	heaviest := n.first
+	if n.items == n.children {
+		return heaviest
+	}
+	for child := n.first.next; child != n.first; child = child.next {
+		if child.items > heaviest.items {
+			heaviest = child
+		}
+	}
+	return heaviest
+}
+
+func (n *node[T]) heaviestItem() T {
+	for n.first != nil {
+		n = n.heaviestChild()
+	}
+	return n.value
+}
