@@ -7,6 +7,7 @@ import (
 	"net"
 
 	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/fair"
 	"github.com/muster-sd/muster/agent/logging"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/telemetry"
@@ -104,7 +105,7 @@ func (a countedAnswers) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte,
 // Query serves a query.
 func (a countedAnswers) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.Reply) error) error {
 	a.to.Count("rpc.query")
-	err := a.Handler.Query(ctx, r, send)
+	err := a.Handler.Query(context.WithValue(ctx, fair.SourceKey{}, r.From), r, send)
 	a.count(err)
 	return err
 }

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/agent/fair"
 )
 
 // queryContext is a context with a deadline. It creates the timer only when Done or
@@ -30,8 +32,11 @@ type clientKey struct{}
 
 // Value returns the client's address, or what the parent has under a key.
 func (c *queryContext) Value(key any) any {
-	if _, ok := key.(clientKey); ok {
+	switch key.(type) {
+	case clientKey:
 		return c.client
+	case fair.SourceKey:
+		return c.client.String()
 	}
 	return c.Context.Value(key)
 }

@@ -19,7 +19,7 @@ import (
 
 // Apply executes a command through any server. It is retried only if it certainly had no effect.
 func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
-	if err := s.admit(o.Datacenter); err != nil {
+	if err := s.admitCommand(o, cmd); err != nil {
 		return state.Result{}, err
 	}
 	if refusal := state.Prepare(cmd); refusal != nil {
@@ -43,6 +43,7 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 	if err != nil {
 		return state.Result{}, err
 	}
+	s.noteAccepted(o.Token)
 	result, err := state.DecodeResult(body)
 	if err != nil {
 		return result, err
@@ -52,7 +53,7 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 
 // Operate is like [Store.Apply] for an RPC with side effects.
 func (s *Store) Operate(ctx context.Context, query []byte) ([]byte, error) {
-	if err := s.admit(""); err != nil {
+	if err := s.admit(ctx, mvcc.ReadOptions{Token: mvcc.TokenOf(ctx)}); err != nil {
 		return nil, err
 	}
 	var body []byte

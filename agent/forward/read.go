@@ -20,7 +20,7 @@ import (
 func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	subscribed, err := s.subscribes(o, q), mvcc.CheckDatacenter(o.Datacenter, s.Datacenter)
 	if err == nil && !subscribed {
-		err = s.Allow()
+		err = s.allowQuery(ctx, o, q)
 	}
 	if err != nil {
 		return nil, mvcc.Meta{}, err
@@ -49,6 +49,9 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	}
 	if !o.Past.Asked() {
 		s.generation.note(a.meta)
+	}
+	if err == nil {
+		s.noteAccepted(o.Token)
 	}
 	return a.value, a.meta, err
 }
@@ -121,7 +124,7 @@ func (s *Store) Elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 
 // Query is a rate-limited [Store.Ask] for calls that are not queries of the state.
 func (s *Store) Query(ctx context.Context, o mvcc.ReadOptions, query []byte) (rpc.Reply, error) {
-	if err := s.admit(o.Datacenter); err != nil {
+	if err := s.admit(ctx, o); err != nil {
 		return rpc.Reply{}, err
 	}
 	return s.Ask(ctx, rpc.QueryRequest{From: s.ID, Token: o.Token, Options: o, Short: o.Index == 0, Query: query})

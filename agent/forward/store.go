@@ -4,14 +4,14 @@ package forward
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/fair"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -58,7 +58,9 @@ type Store struct {
 	Servers *Router
 
 	timeout atomic.Int64 // see SetLimits, in nanoseconds
-	rate    *rate.Limiter
+	rate    fair.Rate
+	// accepted holds the hashes of the tokens that have their own share of the rate.
+	accepted *cache.Cache[[sha256.Size]byte, struct{}]
 	// responses are answers of servers, by the bytes of the query. A server is told
 	// which one is here, and sends nothing if that is still the answer for who asks.
 	responses *cache.Cache[string, *response]
@@ -90,7 +92,8 @@ func New(cfg Config) *Store {
 		cfg.Exceeded = func() {}
 	}
 	s := &Store{
-		Config: cfg, Servers: newRouter(cfg.ID, cfg.Datacenter, cfg.Pool), rate: rate.NewLimiter(rate.Inf, 0),
+		Config: cfg, Servers: newRouter(cfg.ID, cfg.Datacenter, cfg.Pool),
+		accepted:  cache.New[[sha256.Size]byte, struct{}](maxAcceptedTokens, 0),
 		responses: cache.New[string, *response](maxResponses, maxResponseBytes).Join(cfg.Caches),
 		shared:    cache.New[string, *coalesce.Group[answer]](maxShared, 0),
 	}
@@ -103,31 +106,7 @@ func New(cfg Config) *Store {
 // rate below it are no limits.
 func (s *Store) SetLimits(timeout time.Duration, perSecond float64, burst int) {
 	s.timeout.Store(int64(timeout))
-	if perSecond < 0 {
-		perSecond = float64(rate.Inf) // an IEEE infinity can turn the token count into NaN
-	}
-	s.rate.SetLimit(rate.Limit(perSecond))
-	s.rate.SetBurst(max(burst, 1))
-}
-
-// textRate is what clients know a request by that is one too many.
-const textRate = "RPC rate limit exceeded"
-
-// admit refuses a request for another datacenter, and one that is one too many.
-func (s *Store) admit(datacenter string) error {
-	if err := mvcc.CheckDatacenter(datacenter, s.Datacenter); err != nil {
-		return err
-	}
-	return s.Allow()
-}
-
-// Allow charges one request to the agent's rate limit.
-func (s *Store) Allow() error {
-	if s.rate.Allow() {
-		return nil
-	}
-	s.Exceeded()
-	return &mvcc.Error{Code: mvcc.RetryElsewhere, Text: textRate}
+	s.rate.Set(perSecond, burst)
 }
 
 // limit is how long a request looks for a server. It is short on an agent that never

@@ -125,7 +125,7 @@ func (s *Store) await(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	if o.Wait = time.Until(end); err != errDeclined || o.Wait <= 0 {
 		o.Index, o.Wait = 0, 0 // the caller's index says nothing about its result
 	}
-	if err := s.Allow(); err != nil {
+	if err := s.allowQuery(ctx, o, q); err != nil {
 		return answer{}, err
 	}
 	return s.fetchInGeneration(ctx, o, q, query)

@@ -80,7 +80,7 @@ func (c *comparison) compareServices(remote []*catalog.Service) {
 					continue
 				}
 			}
-			c.goneServices[there.ID] = c.removed(ours[there.ID].token, ours[there.ID].asker)
+			c.goneServices[there.ID] = c.removed(there.Name, ours[there.ID].token, ours[there.ID].asker)
 		}
 	}
 	for id := range missing {
@@ -141,7 +141,7 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 					continue
 				}
 			}
-			c.goneChecks[there.ID] = c.removed(ours[there.ID].token, ours[there.ID].asker)
+			c.goneChecks[there.ID] = c.removed(there.ServiceName, ours[there.ID].token, ours[there.ID].asker)
 		}
 	}
 	for id := range missing {

@@ -21,7 +21,8 @@ type writer struct {
 	// doubt is set when the catalog rejects a check of an instance that it is expected to have.
 	doubt bool
 	// full is set when the servers refuse a write for lack of space, which can end at any time.
-	full bool
+	full     bool
+	throttle throttle
 }
 
 // write sends the pending changes to the catalog: first the node and its checks, without which its
@@ -29,6 +30,7 @@ type writer struct {
 // Registrations precede removals so that there is no gap when one instance replaces another. It stops only
 // at an error that would affect all entries.
 func (w *writer) write(ctx context.Context) error {
+	w.throttle = throttle{services: map[string]bool{}}
 	for _, step := range []func(context.Context) error{
 		w.writeNode, w.writeNodeChecks, w.writeServices, w.writeServiceChecks, w.removeServices, w.removeChecks,
 	} {
@@ -36,7 +38,7 @@ func (w *writer) write(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return w.throttle.last
 }
 
 // refused reports whether the catalog has rejected an entry, and may accept others. The entry is not
@@ -84,7 +86,7 @@ func (w *writer) writeServices(ctx context.Context) error {
 	}
 	w.table.releaseWithheld()
 	for _, due := range w.table.dueServices() {
-		if err := w.writeService(ctx, due); err != nil {
+		if err := w.throttle.try(due.row.Name, func() error { return w.writeService(ctx, due) }); err != nil {
 			return err
 		}
 	}
@@ -118,15 +120,34 @@ func (w *writer) writeNodeChecks(ctx context.Context) error    { return w.writeC
 func (w *writer) writeServiceChecks(ctx context.Context) error { return w.writeChecks(ctx, false) }
 
 func (w *writer) writeChecks(ctx context.Context, ofNode bool) error {
+	write := w.writeUnthrottled
+	if ofNode {
+		write = w.writeBatch
+	}
 	order, groups := w.table.dueChecks(ofNode)
 	for _, options := range order {
 		for batch := range slices.Chunk(groups[options], MaxChecksPerCall) {
-			if err := w.writeBatch(ctx, options, batch); err != nil {
+			if err := write(ctx, options, batch); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// writeUnthrottled writes the checks of the services that are within the rate limits. The servers charge a batch to the
+// service of its first check.
+func (w *writer) writeUnthrottled(ctx context.Context, o mvcc.WriteOptions, batch []*health.Check) error {
+	throttled := func(c *health.Check) bool { return w.throttle.services[c.ServiceName] }
+	for {
+		if batch = slices.DeleteFunc(batch, throttled); len(batch) == 0 {
+			return nil
+		}
+		err := w.throttle.try(batch[0].ServiceName, func() error { return w.writeBatch(ctx, o, batch) })
+		if !throttled(batch[0]) {
+			return err
+		}
+	}
 }
 
 // writeBatch registers checks in one call. If the call is rejected, it retries each check
@@ -216,14 +237,20 @@ func (w *writer) removeServices(ctx context.Context) error {
 	removed := map[string]bool{}
 	defer w.forgetChecksOf(removed)
 	for id, removal := range w.copyGone(w.table.goneServices) {
-		done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, ServiceID: id})
+		err := w.throttle.try(removal.service, func() error {
+			done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, ServiceID: id})
+			if err != nil {
+				return fmt.Errorf("cannot deregister service %q: %w", id, err)
+			}
+			w.forget(w.table.goneServices, id, removal)
+			removed[id] = true
+			if done {
+				w.logger.Info(logGoneService, "service", id)
+			}
+			return nil
+		})
 		if err != nil {
-			return fmt.Errorf("cannot deregister service %q: %w", id, err)
-		}
-		w.forget(w.table.goneServices, id, removal)
-		removed[id] = true
-		if done {
-			w.logger.Info(logGoneService, "service", id)
+			return err
 		}
 	}
 	return nil
@@ -243,13 +270,19 @@ func (w *writer) removeChecks(ctx context.Context) error {
 		if _, ok := services[removal.with]; ok {
 			continue // the next write removes its instance, which would look healthy until then
 		}
-		done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, CheckID: id})
+		err := w.throttle.try(removal.service, func() error {
+			done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, CheckID: id})
+			if err != nil {
+				return fmt.Errorf("cannot deregister check %q: %w", id, err)
+			}
+			w.forget(w.table.goneChecks, id, removal)
+			if done {
+				w.logger.Info(logGoneCheck, "check", id)
+			}
+			return nil
+		})
 		if err != nil {
-			return fmt.Errorf("cannot deregister check %q: %w", id, err)
-		}
-		w.forget(w.table.goneChecks, id, removal)
-		if done {
-			w.logger.Info(logGoneCheck, "check", id)
+			return err
 		}
 	}
 	return nil

@@ -188,7 +188,7 @@ func (s *syncer) loop(ctx context.Context) {
 			case !compared:
 			case s.members() > scaleFrom:
 				repush = time.After(pushRetryLarge + rand.N(pushRetryLarge))
-			case isOutage(err):
+			case isOutage(err), isThrottled(err):
 				repush = time.After(pushRetry + rand.N(pushRetry))
 			}
 			if !retrying {
@@ -318,7 +318,7 @@ func (s *syncer) push(ctx context.Context) error {
 	defer release(s.takeWaiting())
 	err := s.writer.write(ctx)
 	code := mvcc.CodeOf(err)
-	s.unconfirmed = code == mvcc.Timeout || s.unconfirmed && (isOutage(err) || code == mvcc.RetryLater || code == mvcc.RetryElsewhere)
+	s.unconfirmed = code == mvcc.Timeout || s.unconfirmed && (isOutage(err) || isThrottled(err))
 	if err != nil {
 		return err
 	}

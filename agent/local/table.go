@@ -48,9 +48,10 @@ type table struct {
 
 // removal is the pending removal of an entry that is in the catalog but not in the registry.
 type removal struct {
-	number int    // distinguishes successive removals of the same ID
-	token  string // the token that the entry was registered with
-	asker  mvcc.Origin
+	number  int    // distinguishes successive removals of the same ID
+	token   string // the token that the entry was registered with
+	service string // the name of its service, if it has one
+	asker   mvcc.Origin
 	// with is the instance whose removal also removes this check, unless it is registered again
 	// first.
 	with string
@@ -196,12 +197,12 @@ func (t *table) swap(p *plan) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range p.goneServices {
-		token := ""
+		name, token := "", ""
 		if s := t.services[id]; s != nil { // nil if its file is damaged
-			token = s.token
+			name, token = s.row.Name, s.token
 		}
 		delete(t.services, id)
-		t.goneServices[id] = t.removed(token, p.by)
+		t.goneServices[id] = t.removed(name, token, p.by)
 		t.damaged.mend(servicesFolder, id)
 		t.notifiers.notify(topic{definitionOf, id})
 		t.notifiers.notify(topic{healthOf, id})
@@ -226,7 +227,7 @@ func (t *table) swap(p *plan) {
 		delete(t.checks, id)
 		t.disown(c)
 		t.notifiers.notify(topic{healthOf, c.row.ServiceID})
-		gone := t.removed(c.def.Token, p.by)
+		gone := t.removed(c.row.ServiceName, c.def.Token, p.by)
 		if _, ok := t.goneServices[c.row.ServiceID]; ok {
 			gone.with = c.row.ServiceID
 		}
@@ -269,9 +270,9 @@ func (t *table) putCheck(id string, c *localCheck, by mvcc.Origin) {
 
 // removed returns a new removal for an entry that was registered with token. The caller must hold
 // t.mu.
-func (t *table) removed(token string, asker mvcc.Origin) removal {
+func (t *table) removed(service, token string, asker mvcc.Origin) removal {
 	t.removals++
-	return removal{number: t.removals, token: token, asker: asker}
+	return removal{number: t.removals, service: service, token: token, asker: asker}
 }
 
 // followServices copies the name and tags of each service in the plan to its checks. The caller

@@ -16,7 +16,7 @@ import (
 // Apply executes a client's command on the leader, and returns the result once the command
 // is committed and applied there.
 func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.Result, error) {
-	if err := s.admitCommand(o.Datacenter, cmd); err != nil {
+	if err := s.admitCommand(o, o.Origin, cmd); err != nil {
 		return state.Result{}, err
 	}
 	defer s.Measure(cmd, time.Now())
@@ -38,7 +38,7 @@ func (s *Store) ApplyEncoded(ctx context.Context, o mvcc.WriteOptions, command [
 	if err != nil {
 		return state.Result{}, &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
 	}
-	if err := s.admitCommand(o.Datacenter, cmd); err != nil {
+	if err := s.admitCommand(o, envelope.Origin, cmd); err != nil {
 		return state.Result{}, err
 	}
 	if !forwarded && state.ServersOnly(cmd) {
@@ -98,14 +98,6 @@ func (s *Store) newRequest(o mvcc.WriteOptions, cmd any) (request, error) {
 		return request{}, err
 	}
 	return request{cmd: cmd, entry: entry, token: o.Token, origin: o.Origin}, s.checkVersion(entry)
-}
-
-// admitCommand checks the datacenter and the rate limit of a client's command.
-func (s *Store) admitCommand(datacenter string, cmd any) error {
-	if !state.RateLimited(cmd) {
-		return mvcc.CheckDatacenter(datacenter, s.Datacenter)
-	}
-	return s.admit(datacenter, true)
 }
 
 // checkVersion rejects an entry that some server of the cluster could not apply.

@@ -1,18 +1,21 @@
 package replica
 
 import (
+	"context"
 	"math"
 	"sync"
 	"time"
 
-	"golang.org/x/time/rate"
-
+	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/agent/internal/callers"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // limits bound how often clients and other agents may read and write.
 type limits struct {
-	read, write *rate.Limiter
+	read, write fair.Rate
 
 	mu     sync.Mutex
 	mode   string
@@ -31,19 +34,16 @@ const (
 	textLater     = "rate limit exceeded for operation that can only be performed by the leader, try again later"
 )
 
-func newLimits() *limits {
-	return &limits{read: rate.NewLimiter(rate.Inf, 0), write: rate.NewLimiter(rate.Inf, 0)}
-}
+func newLimits() *limits { return new(limits) }
 
 // SetLimits changes how many reads and writes a second are served. A second's worth may
 // come at once. A rate below zero is no limit.
 func (s *Store) SetLimits(mode string, reads, writes float64) {
-	for limiter, perSecond := range map[*rate.Limiter]float64{s.limits.read: reads, s.limits.write: writes} {
-		if perSecond < 0 {
-			perSecond = float64(rate.Inf) // an IEEE infinity can turn the token count into NaN
+	for limiter, perSecond := range map[*fair.Rate]float64{&s.limits.read: reads, &s.limits.write: writes} {
+		if mode != Permissive && mode != Enforcing {
+			perSecond = -1
 		}
-		limiter.SetLimit(rate.Limit(perSecond))
-		limiter.SetBurst(int(min(max(perSecond, 1), math.MaxInt32)))
+		limiter.Set(perSecond, int(min(max(perSecond, 1), math.MaxInt32)))
 	}
 	s.limits.mu.Lock()
 	defer s.limits.mu.Unlock()
@@ -57,27 +57,52 @@ func (s *Store) Limited() bool {
 	return s.limits.mode == Permissive || s.limits.mode == Enforcing
 }
 
-// admit refuses a request for another datacenter, and one that is one too many.
-func (s *Store) admit(datacenter string, write bool) error {
-	if err := mvcc.CheckDatacenter(datacenter, s.Datacenter); err != nil {
+// admitQuery checks the datacenter and the rate limit of a client's query.
+func (s *Store) admitQuery(ctx context.Context, o mvcc.ReadOptions, q any) error {
+	if err := mvcc.CheckDatacenter(o.Datacenter, s.Datacenter); err != nil || !s.limits.read.Limited() {
 		return err
+	}
+	return s.admit(callers.Query(ctx, o, q), false)
+}
+
+// admitCommand does the same for a command. Renewals do not enter the log, and are exempt.
+func (s *Store) admitCommand(o mvcc.WriteOptions, origin mvcc.Origin, cmd any) error {
+	err := mvcc.CheckDatacenter(o.Datacenter, s.Datacenter)
+	if err != nil || !s.limits.write.Limited() || !state.RateLimited(cmd) || state.IsRenewal(cmd) {
+		return err
+	}
+	return s.admit(callers.Command(o.Token, origin, cmd), true)
+}
+
+// callerOf identifies the sender of a request. Tokens and services that do not exist get no shares of their own.
+func (s *Store) callerOf(r callers.Request) fair.Caller {
+	view := s.Machine.View()
+	r = r.In(view.Catalog)
+	if _, disabled := s.Rights.(everything); disabled {
+		r.Token = ""
+	}
+	if r.Token == "" {
+		return r.Caller(true)
+	}
+	token, _ := view.ACL.Token(&acl.TokenQuery{Secret: acl.Secret(r.Token)}, nil)
+	return r.Caller(token != nil)
+}
+
+// admit charges a request to a rate limit.
+func (s *Store) admit(r callers.Request, write bool) error {
+	limiter, name := &s.limits.read, "read_rate"
+	if write {
+		limiter, name = &s.limits.write, "write_rate"
+	}
+	if limiter.Allow(s.callerOf(r)) {
+		return nil
 	}
 	s.limits.mu.Lock()
 	mode := s.limits.mode
 	s.limits.mu.Unlock()
-	if mode != Permissive && mode != Enforcing {
-		return nil
-	}
-	limiter, name := s.limits.read, "read_rate"
-	if write {
-		limiter, name = s.limits.write, "write_rate"
-	}
-	if limiter.Allow() {
-		return nil
-	}
 	s.Exceeded(write, mode, s.warn(name, mode))
 	switch {
-	case mode == Permissive:
+	case mode != Enforcing:
 		return nil
 	case write && s.Node.Leading():
 		return &mvcc.Error{Code: mvcc.RetryLater, Text: textLater}

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/callers"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -61,8 +62,8 @@ func TestRequestLimits(t *testing.T) {
 		expect("less than one write a second", true, 1, mvcc.RetryLater, textLater)
 		depose(t, l)
 		l.SetLimits(Enforcing, -1, 0)
-		_ = l.admit("", true) // which may have been saved up
-		if err := l.admit("", true); err == nil || err.Error() != textElsewhere {
+		_ = l.admit(callers.Request{}, true) // which may have been saved up
+		if err := l.admit(callers.Request{}, true); err == nil || err.Error() != textElsewhere {
 			t.Errorf("writes at another server: %v", err)
 		}
 	})
@@ -74,8 +75,8 @@ func TestLimitAppliesAfterNoLimit(t *testing.T) {
 		l := newLeader(t)
 		l.SetLimits(Enforcing, -1, -1)
 		l.SetLimits(Enforcing, 1, 1)
-		_ = l.admit("", false)
-		if err := l.admit("", false); mvcc.CodeOf(err) != mvcc.RetryElsewhere {
+		_ = l.admit(callers.Request{}, false)
+		if err := l.admit(callers.Request{}, false); mvcc.CodeOf(err) != mvcc.RetryElsewhere {
 			t.Errorf("the second read within a second returned %v", err)
 		}
 	})

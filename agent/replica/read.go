@@ -20,7 +20,7 @@ import (
 // Read evaluates a query in the consistency mode of o. If o has an index, it blocks until the
 // result changes.
 func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if err := s.admit(o.Datacenter, false); err != nil {
+	if err := s.admitQuery(ctx, o, q); err != nil {
 		return nil, mvcc.Meta{}, err
 	}
 	if refusal := state.Prepare(q); refusal != nil {

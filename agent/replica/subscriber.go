@@ -236,7 +236,8 @@ func (b *subscriber) execute(r *subscription.Request) {
 	for _, add := range r.Add {
 		q, err := state.DecodeQuery(add.Query)
 		if err != nil || !state.Subscribable(q) || state.Prepare(q) != nil || len(add.Query)+len(add.Token) > subscription.MaxQueryBytes ||
-			len(b.followers) >= subscription.MaxQueries || b.followers[add.Number] != nil || b.store.admit("", false) != nil ||
+			len(b.followers) >= subscription.MaxQueries || b.followers[add.Number] != nil ||
+			b.store.admitQuery(context.Background(), mvcc.ReadOptions{Token: add.Token, Mode: mvcc.Stale}, q) != nil ||
 			b.store.Budget.Clients().Take(subscriptionGroup(add.Token), followerBytes) != nil {
 			b.out.Write(&subscription.Event{Kind: subscription.Declined, Number: add.Number})
 			continue

@@ -1,0 +1,59 @@
+package forward
+
+import (
+	"context"
+	"crypto/sha256"
+
+	"github.com/muster-sd/muster/agent/internal/callers"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// textRate is the error of a request above the rate limit. Clients compare it.
+const textRate = "RPC rate limit exceeded"
+
+// maxAcceptedTokens is how many tokens have their own share of the rate limit.
+const maxAcceptedTokens = 1024
+
+// Allow charges one request to the agent's rate limit. All such requests have one share together.
+func (s *Store) Allow() error { return s.allowQuery(context.Background(), mvcc.ReadOptions{}, nil) }
+
+// admit checks the datacenter and the rate limit of an RPC that is not a query or command.
+func (s *Store) admit(ctx context.Context, o mvcc.ReadOptions) error {
+	if err := mvcc.CheckDatacenter(o.Datacenter, s.Datacenter); err != nil {
+		return err
+	}
+	return s.allowQuery(ctx, o, nil)
+}
+
+// admitCommand checks the datacenter and the rate limit of a command.
+func (s *Store) admitCommand(o mvcc.WriteOptions, cmd any) error {
+	if err := mvcc.CheckDatacenter(o.Datacenter, s.Datacenter); err != nil || !s.rate.Limited() || state.IsRenewal(cmd) {
+		return err
+	}
+	return s.allow(callers.Command(o.Token, o.Origin, cmd))
+}
+
+func (s *Store) allowQuery(ctx context.Context, o mvcc.ReadOptions, q any) error {
+	if !s.rate.Limited() {
+		return nil
+	}
+	return s.allow(callers.Query(ctx, o, q))
+}
+
+func (s *Store) allow(r callers.Request) error {
+	_, valid := s.accepted.Get(sha256.Sum256([]byte(r.Token)))
+	if s.rate.Allow(r.Caller(valid || r.Token == "")) {
+		return nil
+	}
+	s.Exceeded()
+	return &mvcc.Error{Code: mvcc.RetryElsewhere, Text: textRate}
+}
+
+// noteAccepted records that a request with a token has succeeded. A client agent cannot otherwise tell valid
+// tokens from invented ones without an RPC.
+func (s *Store) noteAccepted(token string) {
+	if s.rate.Limited() {
+		s.accepted.Put(sha256.Sum256([]byte(token)), struct{}{}, 0)
+	}
+}
