@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/peer"
 
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -30,6 +32,7 @@ type watchStream struct {
 	watches  map[int64]*watch
 	nextID   int64
 	keyBytes int
+	group    memory.Group // to which the watches are charged
 	// shared is the cursor of the watches that have caught up. The lagging ones each have
 	// their own, and take turns.
 	shared  *cursor
@@ -54,7 +57,7 @@ func (s *server) Watch(stream pb.Watch_WatchServer) error {
 	defer func() {
 		for _, w := range ws.watches {
 			ws.unschedule(w)
-			ws.Budget.Clients().Return(watchGroup, w.bytes())
+			ws.Budget.Clients().Return(ws.group, w.bytes())
 		}
 	}()
 	in, checkLeader := newInbox(ctx, stream.Recv), s.leaderCheck(ctx)
@@ -231,10 +234,23 @@ func (ws *watchStream) admit(w *watch) error {
 	if err := ws.authorize(w); err != nil {
 		return err
 	}
-	return ws.Budget.Clients().Take(watchGroup, w.bytes())
+	if len(ws.watches) == 0 {
+		ws.group = ws.watchGroup()
+	}
+	return ws.Budget.Clients().Take(ws.group, w.bytes())
 }
 
-var watchGroup = memory.Group{Kind: "etcd watches"}
+// watchGroup returns the group of an authorized caller, so that its watches cannot exclude those of others.
+func (ws *watchStream) watchGroup() memory.Group {
+	if token, _ := ws.token(ws.ctx); ws.ACLEnabled && token != "" {
+		return memory.Group{Kind: "etcd watches with this token", Token: token}
+	}
+	var host string
+	if p, ok := peer.FromContext(ws.ctx); ok {
+		host, _, _ = net.SplitHostPort(p.Addr.String())
+	}
+	return memory.Group{Kind: "etcd watches from " + host}
+}
 
 // bytes estimates the memory of a watch.
 func (w *watch) bytes() int { return watchOverhead + len(w.span.Key) + len(w.span.End) }
@@ -253,7 +269,7 @@ func (ws *watchStream) authorize(w *watch) error {
 // cancel removes w, and completes and queues the notice that says so.
 func (ws *watchStream) cancel(w *watch, notice *pb.WatchResponse) {
 	delete(ws.watches, w.id)
-	ws.Budget.Clients().Return(watchGroup, w.bytes())
+	ws.Budget.Clients().Return(ws.group, w.bytes())
 	ws.keyBytes -= len(w.span.Key) + len(w.span.End)
 	if ws.unschedule(w); w.cursor != ws.shared {
 		ws.lagging = slices.DeleteFunc(ws.lagging, func(other *watch) bool { return other == w })

@@ -128,7 +128,7 @@ func (h *hub) attach(c *conn) bool {
 		return false
 	}
 	h.conns[c.session.Epoch] = c
-	c.watcher.paths = map[string]watchKind{}
+	c.watcher.paths, c.watcher.group = map[string]watchKind{}, watchGroup(c.socket.RemoteAddr())
 	return true
 }
 

@@ -2,6 +2,7 @@ package zookeeper
 
 import (
 	"fmt"
+	"net"
 
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/kv/znode"
@@ -32,12 +33,17 @@ var triggeredBy = [...]watchKind{
 
 var errTooManyWatches = fmt.Errorf("watches exceed the limit of %d bytes per connection or %d per server", maxWatchBytes, maxServerWatchBytes)
 
-var watchGroup = memory.Group{Kind: "ZooKeeper watches"}
+// watchGroup returns the group of a client's address, so that its watches cannot exclude those of others.
+func watchGroup(client net.Addr) memory.Group {
+	host, _, _ := net.SplitHostPort(client.String())
+	return memory.Group{Kind: "ZooKeeper watches from " + host}
+}
 
 // watcher holds a connection's watches and unsent notifications.
 type watcher struct {
 	paths map[string]watchKind
 	bytes int // counts against maxWatchBytes
+	group memory.Group
 
 	queue notifications
 	// scheduled is set while a goroutine is about to take the notifications.
@@ -63,7 +69,7 @@ func (x *watchIndex) add(c *conn, path string, kinds watchKind) {
 			c.close(errTooManyWatches)
 			return
 		}
-		if err := x.quota.Take(watchGroup, len(path)+watchOverhead); err != nil {
+		if err := x.quota.Take(c.watcher.group, len(path)+watchOverhead); err != nil {
 			c.close(err)
 			return
 		}
@@ -94,7 +100,7 @@ func (x *watchIndex) remove(c *conn, path string, kinds watchKind) {
 		return
 	}
 	delete(c.watcher.paths, path)
-	x.quota.Return(watchGroup, len(path)+watchOverhead)
+	x.quota.Return(c.watcher.group, len(path)+watchOverhead)
 	x.total--
 	x.bytes -= len(path) + watchOverhead
 	c.watcher.bytes -= len(path) + watchOverhead
