@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/doctor"
+	"github.com/muster-sd/muster/agent/internal/httpconns"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/local"
@@ -127,6 +128,7 @@ type process struct {
 	monitors   *logging.Monitors
 	audit      *audit.Log // nil without audit_file
 	incidents  doctor.Incidents
+	httpConns  *httpconns.Pool
 	onHost     bool // the network is the host's
 	copied     forward.CopyCounts
 	memory     *memory.Detector

@@ -17,7 +17,8 @@ import (
 
 // serveHTTP serves one listener until ctx ends, and then finishes what is under
 // way. Readers who wait are answered with what there is.
-func serveHTTP(ctx context.Context, l net.Listener, handler drainer, maxHeader int, log *slog.Logger) error {
+func (a *Agent) serveHTTP(ctx context.Context, l net.Listener, handler drainer) error {
+	maxHeader, log := a.config.HTTPMaxHeaderBytes, a.part("http")
 	if maxHeader <= 0 {
 		maxHeader = defaultMaxHeaderBytes
 	}
@@ -28,6 +29,11 @@ func serveHTTP(ctx context.Context, l net.Listener, handler drainer, maxHeader i
 		MaxHeaderBytes:    maxHeader,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
+	var valid func(context.Context, string) bool
+	if access := a.store.Access(); access != nil {
+		valid = func(ctx context.Context, token string) bool { return access.Accessor(ctx, token) != "" }
+	}
+	a.httpConns.Manage(server, valid)
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(&watchedListener{Listener: l, log: log}) }()
 	log.Info(PhraseHTTP, "address", l.Addr().String(), "network", l.Addr().Network())

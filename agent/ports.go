@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/httpconns"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/membership"
@@ -29,16 +31,24 @@ import (
 // portLogInterval is the shortest time between two warnings of one kind about clients.
 const portLogInterval = time.Second
 
+// fewConnections is how many connections an address may still open to the etcd, ZooKeeper or xDS port after
+// other addresses have used up that port's share of the memory limit.
+const fewConnections = 8
+
 // openSockets binds the HTTP, DNS and server ports, unless they were passed in.
 func openSockets(p *process, own *certs.Store, sockets *listen.Sockets) error {
 	c := p.config
+	p.httpConns = httpconns.New(httpconns.Config{
+		FileLimit: config.FileLimit(),
+		Charge:    func(client netip.Addr) (func(), error) { return p.countConnection("HTTP", client) },
+	})
 	wanted := listen.Config{
 		HTTP: c.HTTPAddrs, HTTPS: c.HTTPSAddrs, HTTPConnsPerClient: c.HTTPMaxConnsPerClient, DNS: c.DNSAddrs, Logger: p.logger,
-		AdmitHTTP: func(client netip.Addr) (func(), error) { return p.countConnection("HTTP", client) },
-		TLS:       listen.TLS{Config: own.HTTPS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.part("http")},
-		DNSTLS:    c.DNSTLSAddrs,
-		SecureDNS: listen.TLS{Config: own.DNS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.part("dns")},
-		Unix:      listen.Owner{Mode: c.UnixSocketMode, User: c.UnixSocketUser, Group: c.UnixSocketGroup},
+		HTTPLimiter: p.httpConns,
+		TLS:         listen.TLS{Config: own.HTTPS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.part("http")},
+		DNSTLS:      c.DNSTLSAddrs,
+		SecureDNS:   listen.TLS{Config: own.DNS, Timeout: c.HTTPSHandshakeTimeout, Logger: p.part("dns")},
+		Unix:        listen.Owner{Mode: c.UnixSocketMode, User: c.UnixSocketUser, Group: c.UnixSocketGroup},
 	}
 	if c.Server {
 		wanted.Server = net.JoinHostPort(c.BindAddr.String(), strconv.Itoa(c.Ports.Server))
@@ -153,11 +163,15 @@ func (p *clientPort) admit(conn net.Conn) net.Conn {
 		}
 	}
 	client, limit := listen.ClientAddr(conn), p.maxConns()
-	if !p.perClient.Add(client, limit) {
+	few := p.perClient.Add(client, min(cmp.Or(limit, fewConnections), fewConnections))
+	if !few && !p.perClient.Add(client, limit) {
 		p.rejected(conn.RemoteAddr(), fmt.Errorf("this address already has %d open connections, the limit set by limits.%s_max_conns_per_client", limit, p.name))
 		return nil
 	}
 	done, err := p.count(p.name, client)
+	if err != nil && few {
+		done, err = p.count("reserved "+p.name, client)
+	}
 	if err != nil {
 		p.perClient.Remove(client)
 		p.rejected(conn.RemoteAddr(), err)

@@ -75,7 +75,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		}
 		for _, l := range listeners {
 			front.start(kind+" server on "+l.Addr().String(), func(ctx context.Context) error {
-				return serveHTTP(ctx, a.onceCertified(l), handler, a.config.HTTPMaxHeaderBytes, a.part("http"))
+				return a.serveHTTP(ctx, a.onceCertified(l), handler)
 			})
 		}
 	}

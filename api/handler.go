@@ -24,6 +24,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/cache"
+	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
 )
 
@@ -242,6 +243,9 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, rt *route, rest 
 			value, err = v.serve(c)
 		}
 		c.reserved.Release()
+		if err != nil {
+			err = c.explainDisplaced(err)
+		}
 		_, c.streams = value.(streamed)
 		if err == nil && from != nil {
 			c.setCopied(from)
@@ -250,6 +254,16 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, rt *route, rest 
 		c.auditResult(value, err)
 		h.write(c, value, err)
 	}
+}
+
+// explainDisplaced replaces the error of a blocking query that was ended to make room for another connection.
+func (c *call) explainDisplaced(err error) error {
+	cause := context.Cause(c.r.Context())
+	if mvcc.CodeOf(cause) != mvcc.RetryElsewhere {
+		return err
+	}
+	c.w.Header().Set("Connection", "close")
+	return cause
 }
 
 // prepare reads what all endpoints have in common, and whether the answer may come from a

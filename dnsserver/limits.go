@@ -28,8 +28,10 @@ const (
 	// packet.
 	maxUDPQuery = 65535
 	// maxTCPConnections is how many TCP connections are served at once. Further
-	// ones wait in the listener's backlog until one closes.
+	// ones wait in the listener's backlog until one closes. After tcpFullTimeout, half
+	// of the connections are closed, starting with the addresses that have the most.
 	maxTCPConnections = 1024
+	tcpFullTimeout    = time.Second
 	// maxPipelined is how many queries of one TCP connection are answered at once.
 	// Further queries wait in the socket buffer.
 	maxPipelined = 32

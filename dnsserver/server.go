@@ -83,6 +83,7 @@ type Server struct {
 	// nanoseconds.
 	lastFailure atomic.Int64
 	limiter     limiter
+	tcpClients  tcpClients
 }
 
 // New returns a server, which begins to serve with [Server.Run]. It returns an error

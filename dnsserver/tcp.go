@@ -37,6 +37,9 @@ func (t *streamServer) run() error {
 	for {
 		select {
 		case t.slots <- struct{}{}:
+		case <-time.After(tcpFullTimeout):
+			t.server.tcpClients.trim((cap(t.slots) + 1) / 2)
+			continue
 		case <-t.readCtx.Done():
 			return nil
 		}
@@ -44,6 +47,7 @@ func (t *streamServer) run() error {
 		if err == nil {
 			t.group.Go(func() {
 				defer func() { <-t.slots }()
+				defer t.server.tcpClients.add(conn)()
 				t.serve(conn)
 			})
 			continue

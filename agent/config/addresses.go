@@ -268,6 +268,7 @@ type listener struct {
 // listeners finds the addresses of HTTP, HTTPS and DNS, and refuses two listeners at
 // one place.
 func (r *resolver) listeners() {
+	r.allowProxies()
 	c := r.out
 	for _, word := range r.expanded("client_addr") {
 		if ip := r.ip("client_addr", word); ip.IsValid() {
@@ -381,4 +382,15 @@ func (r *resolver) clashes(all []listener) {
 func overlap(a, b netip.Addr) bool {
 	all := func(x, y netip.Addr) bool { return x.IsUnspecified() && (x.Is6() || y.Is4()) }
 	return a == b || all(a, b) || all(b, a)
+}
+
+// allowProxies removes the default limit of HTTP connections per address from a member of a shared node, whose
+// clients usually share the address of a proxy.
+func (r *resolver) allowProxies() {
+	const path = "limits.http_max_conns_per_client"
+	if r.out.SharedNode != "" && !r.given(path) {
+		unlimited := r.in[path]
+		unlimited.value = 0
+		r.in[path] = unlimited
+	}
 }

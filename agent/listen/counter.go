@@ -57,6 +57,9 @@ type countedConn struct {
 	closed func()
 }
 
+// NetConn returns the underlying connection.
+func (c *countedConn) NetConn() net.Conn { return c.Conn }
+
 // Close closes the connection. It may be called more than once.
 func (c *countedConn) Close() error {
 	defer c.once.Do(c.closed)

@@ -41,6 +41,9 @@ type lateAlert struct {
 	over bool // the handshake is over
 }
 
+// NetConn returns the underlying connection.
+func (c *lateAlert) NetConn() net.Conn { return c.Conn }
+
 // Write sends b.
 func (c *lateAlert) Write(b []byte) (int, error) {
 	// An encrypted alert has a header of 5 bytes, 2 bytes of its own, its type, and a tag

@@ -14,6 +14,9 @@ type Refusal struct {
 
 // LastHTTPRefusal returns the latest refusal of the HTTP and HTTPS listeners, or the zero value.
 func (s *Sockets) LastHTTPRefusal() (last Refusal) {
+	if s.limiter != nil {
+		return s.limiter.LastRefusal()
+	}
 	for _, l := range s.limits {
 		l.mu.Lock()
 		if l.last.At.After(last.At) {

@@ -30,7 +30,8 @@ type Sockets struct {
 	// [Protocol.Name]. [Sockets.OpenProtocol] uses them instead of the configured addresses.
 	Protocols map[string]net.Listener
 
-	limits    []*limitedListener // those of HTTP and HTTPS
+	limiter   Limiter            // may be nil
+	limits    []*limitedListener // those of HTTP and HTTPS, without a limiter
 	protocols []net.Listener     // see [Sockets.OpenProtocol]
 }
 
@@ -49,6 +50,8 @@ type Config struct {
 	// AdmitHTTP, unless it is nil, can refuse a TCP connection that is within that limit. done is called
 	// when the connection is closed.
 	AdmitHTTP func(client netip.Addr) (done func(), err error)
+	// HTTPLimiter, unless it is nil, enforces that limit in place of the listeners. AdmitHTTP is then not used.
+	HTTPLimiter Limiter
 	// Unix is who may use the Unix sockets.
 	Unix Owner
 	// DNS are addresses that get a socket for UDP and one for TCP.
@@ -89,17 +92,10 @@ func (s *Sockets) Open(c Config) error {
 	}
 	// Whoever handed them in keeps them as they were.
 	s.HTTP, s.HTTPS = slices.Clone(s.HTTP), slices.Clone(s.HTTPS)
-	for i, l := range s.HTTP {
-		limited := limitPerClient(l, c.HTTPConnsPerClient)
-		limited.admit = c.AdmitHTTP
-		s.HTTP[i], s.limits = limited, append(s.limits, limited)
-	}
-	for i, l := range s.HTTPS {
-		limited := limitPerClient(l, c.HTTPConnsPerClient)
-		limited.admit = c.AdmitHTTP
-		secured := secure(limited, c.TLS)
-		limited.secure = func(conn net.Conn) (net.Conn, error) { return secured.handshake(conn) }
-		s.HTTPS[i], s.limits = secured, append(s.limits, limited)
+	if c.HTTPLimiter != nil {
+		s.limitBy(c)
+	} else {
+		s.limitEach(c)
 	}
 	if s.DNSPackets == nil {
 		for _, address := range c.DNS {
@@ -136,6 +132,9 @@ func (s *Sockets) ServerPort() int {
 // SetHTTPConnsPerClient changes the limit of connections for each client address. Those
 // that are open stay.
 func (s *Sockets) SetHTTPConnsPerClient(limit int) {
+	if s.limiter != nil {
+		s.limiter.SetLimit(limit)
+	}
 	for _, l := range s.limits {
 		l.setLimit(limit)
 	}

@@ -1,6 +1,7 @@
 package listen
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -35,6 +36,8 @@ type tlsListener struct {
 	ready  chan accepted
 	places chan struct{} // one for each handshake under way
 	open   tlsconn.Tracker[*tls.Config]
+	// limited is set if the underlying listener bounds the number of connections.
+	limited bool
 
 	mu     sync.Mutex
 	warned time.Time // when a failure was last logged as a warning
@@ -48,6 +51,14 @@ type accepted struct {
 func secure(l net.Listener, cfg TLS) *tlsListener {
 	s := &tlsListener{Listener: l, cfg: cfg, ready: make(chan accepted), places: make(chan struct{}, maxHandshakes)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	return s
+}
+
+// secureLimited is like secure for a listener that bounds its connections. Those that have sent nothing then
+// need not count as handshakes, and so delay no others.
+func secureLimited(l net.Listener, cfg TLS) *tlsListener {
+	s := secure(l, cfg)
+	s.limited = true
 	return s
 }
 
@@ -92,6 +103,11 @@ func (l *tlsListener) run() {
 		}
 		l.tasks.Go(func() {
 			defer func() { <-l.places }()
+			if l.limited {
+				<-l.places
+				conn = l.awaitHello(conn)
+				l.places <- struct{}{} // Close ends the handshakes that hold the places
+			}
 			secure, err := l.handshake(conn)
 			if err != nil {
 				l.refused(conn.RemoteAddr(), err)
@@ -102,6 +118,38 @@ func (l *tlsListener) run() {
 			}
 		})
 	}
+}
+
+// awaitHello waits for the first byte of a connection. The result returns that byte, or the error, again.
+func (l *tlsListener) awaitHello(conn net.Conn) net.Conn {
+	ctx, cancel := context.WithTimeout(l.ctx, l.cfg.Timeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	c := &peekedConn{countedConn: countedConn{Conn: conn, closed: func() {}}, first: make([]byte, 1)}
+	if _, c.err = io.ReadFull(conn, c.first); c.err != nil {
+		c.err = cmp.Or(ctx.Err(), c.err)
+	}
+	return c
+}
+
+// peekedConn is a connection whose first read has already happened.
+type peekedConn struct {
+	countedConn
+	first []byte
+	err   error
+}
+
+// Read begins with the result of the first read.
+func (c *peekedConn) Read(b []byte) (int, error) {
+	if c.err != nil {
+		return 0, c.err
+	}
+	if len(c.first) == 0 {
+		return c.Conn.Read(b)
+	}
+	n := copy(b, c.first)
+	c.first = c.first[n:]
+	return n, nil
 }
 
 func (l *tlsListener) handshake(conn net.Conn) (*tls.Conn, error) {

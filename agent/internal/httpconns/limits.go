@@ -1,0 +1,20 @@
+package httpconns
+
+import "time"
+
+const (
+	// maxReserve is how many connections may be open without a slot. They are not charged to the memory limit,
+	// and take at most 1/reserveShare of the file descriptors.
+	maxReserve   = 256
+	reserveShare = 16
+	// maxOtherFiles is how many file descriptors are kept for Raft, health checks and the other ports, unless that
+	// is more than half of them.
+	maxOtherFiles = 10 << 10
+	// reserveGrace is how long a connection may stay in a full reserve. New connections wait meanwhile.
+	reserveGrace = 250 * time.Millisecond
+	// minIdle is how long a connection must be idle before it is closed for another. One that is in
+	// frequent use could lose a request that is already on its way.
+	minIdle = time.Second
+	// tokenTimeout bounds the validation of a token that would displace another caller.
+	tokenTimeout = 200 * time.Millisecond
+)

@@ -1,0 +1,101 @@
+package httpconns
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/agent/listen"
+)
+
+// Listen returns a listener whose TCP connections belong to the pool. They must be served by a server that
+// was passed to [Pool.Manage].
+func (p *Pool) Listen(l net.Listener) net.Listener {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &listener{Listener: l, pool: p, name: l.Addr().String(), ctx: ctx, cancel: cancel}
+}
+
+type listener struct {
+	net.Listener
+	pool   *Pool
+	name   string
+	ctx    context.Context // ends with Close
+	cancel context.CancelFunc
+}
+
+// Accept waits for the next connection, and for room in the pool.
+func (l *listener) Accept() (net.Conn, error) {
+	socket, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	client := listen.ClientAddr(socket)
+	if !client.IsValid() {
+		return socket, nil
+	}
+	c := &conn{Conn: socket, pool: l.pool, client: client, name: client.String() + " " + l.name}
+	c.group, c.caller = fair.Of(c.name), c.callerOf(silent, "")
+	if !l.pool.enter(l.ctx, c) {
+		_ = socket.Close()
+		return nil, net.ErrClosed
+	}
+	return c, nil
+}
+
+// Close closes the listener, but not the connections that it has returned.
+func (l *listener) Close() error {
+	l.cancel()
+	return l.Listener.Close()
+}
+
+// conn is a connection in a pool.
+type conn struct {
+	net.Conn
+	pool   *Pool
+	client netip.Addr
+	// name and group identify the client address at one listener.
+	name  string
+	group fair.Caller
+
+	// The pool's lock guards the remaining fields.
+	caller         fair.Caller // of the last request
+	release        func()      // nil without a slot
+	item, idleItem fair.Item[*conn]
+	since          time.Time                             // when it became idle, or entered the reserve
+	waits          map[*context.CancelCauseFunc]struct{} // HTTP/2 can have several
+	closed         bool
+}
+
+func (c *conn) callerOf(k kind, token string) fair.Caller { return fair.Of(c.name, string(k), token) }
+
+// Close closes the connection and frees its place. It may be called more than once.
+func (c *conn) Close() error {
+	c.pool.mu.Lock()
+	c.pool.forget(c)
+	c.pool.mu.Unlock()
+	return c.Conn.Close()
+}
+
+// CloseWrite shuts down the sending side, if the connection supports that.
+func (c *conn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return nil
+}
+
+// unwrap returns the pool's connection below TLS and other layers, or nil for a Unix socket.
+func unwrap(socket net.Conn) *conn {
+	for {
+		switch c := socket.(type) {
+		case *conn:
+			return c
+		case interface{ NetConn() net.Conn }:
+			socket = c.NetConn()
+		default:
+			return nil
+		}
+	}
+}

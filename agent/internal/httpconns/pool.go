@@ -1,0 +1,202 @@
+// Package httpconns shares the HTTP connection limits of an agent among its clients. A connection above a limit
+// waits in a small reserve until its request shows whether to serve it. See agent/fair/DESIGN.md.
+package httpconns
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/agent/listen"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Config configures a [Pool].
+type Config struct {
+	// FileLimit is the process's limit of open files, or zero.
+	FileLimit uint64
+	// Charge counts a connection against the memory limit, until release is called.
+	Charge func(client netip.Addr) (release func(), err error)
+}
+
+// Pool holds the TCP connections of all HTTP listeners. Each has either a slot or a place in the reserve.
+type Pool struct {
+	config               Config
+	maxSlots, maxReserve int
+
+	mu        sync.Mutex
+	perClient int
+	slots     fair.Tree[*conn]
+	idle      fair.Tree[*conn] // those with a slot and without a request, by client
+	reserve   fair.Tree[*conn]
+	vacated   chan struct{} // receives when a connection leaves the reserve
+	last      listen.Refusal
+}
+
+// New returns a Pool without a limit per client.
+func New(c Config) *Pool {
+	files := math.MaxInt32
+	if c.FileLimit > 0 {
+		files = int(min(c.FileLimit, math.MaxInt32))
+	}
+	return &Pool{
+		config: c, maxSlots: files - min(files/2, maxOtherFiles), maxReserve: min(maxReserve, max(files/reserveShare, 1)),
+		vacated: make(chan struct{}, 1),
+	}
+}
+
+// SetLimit sets the number of slots for each client address at each listener. Zero means no limit.
+func (p *Pool) SetLimit(perClient int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.perClient = perClient
+}
+
+// LastRefusal describes the last connection that was denied a slot or lost it while in use.
+func (p *Pool) LastRefusal() listen.Refusal {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.last
+}
+
+// enter gives a new connection a slot or a place in the reserve. It returns false if ctx ends first.
+func (p *Pool) enter(ctx context.Context, c *conn) bool {
+	for {
+		wait := p.tryEnter(c)
+		if wait == 0 {
+			return true
+		}
+		select {
+		case <-p.vacated:
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// tryEnter returns how long to wait for room in the reserve, or zero on success.
+func (p *Pool) tryEnter(c *conn) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, err := p.takeFreeSlot(c); err == nil {
+		p.setIdle(c, true)
+		return 0
+	}
+	if p.reserve.Count(fair.Caller{}) >= p.maxReserve {
+		oldest := p.reserve.Heaviest(fair.Caller{})
+		if wait := reserveGrace - time.Since(oldest.since); wait > 0 {
+			return wait
+		}
+		p.drop(oldest)
+	}
+	p.place(c, nil)
+	return 0
+}
+
+// The following methods require the lock.
+
+// takeFreeSlot gives c a slot, or returns the limit that prevents it and the group that has reached that limit.
+func (p *Pool) takeFreeSlot(c *conn) (full fair.Caller, err error) {
+	if p.perClient > 0 && p.slots.Count(c.group) >= p.perClient {
+		return c.group, fmt.Errorf("this address already has %d open connections, the limit set by limits.http_max_conns_per_client", p.perClient)
+	}
+	if limit := max(p.maxSlots, p.perClient); p.slots.Count(fair.Caller{}) >= limit {
+		return full, fmt.Errorf("too many HTTP connections: a limit of %d open files allows %d; use another agent, or raise that limit", p.config.FileLimit, limit)
+	}
+	release, err := p.config.Charge(c.client)
+	if err == nil {
+		p.place(c, release)
+	}
+	return full, err
+}
+
+// takeSlot makes sure that c has a slot: a free one, that of an idle connection or, if displace is set, that of a
+// heavier caller.
+func (p *Pool) takeSlot(c *conn, displace bool) error {
+	if c.release != nil || c.closed {
+		return nil
+	}
+	full, err := p.takeFreeSlot(c)
+	if err == nil {
+		return nil
+	}
+	if idle := p.idle.Heaviest(full); idle != nil && time.Since(idle.since) >= minIdle {
+		p.place(c, p.vacate(idle))
+		p.drop(idle)
+		return nil
+	}
+	var other *conn
+	if displace {
+		other = p.slots.Displaced(full, c.caller)
+	}
+	if other == nil {
+		p.last = listen.Refusal{At: time.Now(), Client: c.client, Err: err}
+		return err
+	}
+	p.last = listen.Refusal{At: time.Now(), Client: other.client, Err: err}
+	p.place(c, p.vacate(other))
+	p.place(other, nil) // where it can finish its response
+	for end := range other.waits {
+		(*end)(&mvcc.Error{Code: mvcc.RetryElsewhere, Text: err.Error()})
+	}
+	return nil
+}
+
+// place moves c to a slot, which release frees, or to the reserve if release is nil.
+func (p *Pool) place(c *conn, release func()) {
+	p.vacate(c)
+	c.release, c.since = release, time.Now()
+	c.item = p.treeOf(c).Add(c.caller, c)
+}
+
+// vacate removes c from its place. If that is a slot, it returns the function that frees it.
+func (p *Pool) vacate(c *conn) (release func()) {
+	p.setIdle(c, false)
+	if p.treeOf(c).Remove(c.item) && c.release == nil {
+		select {
+		case p.vacated <- struct{}{}:
+		default:
+		}
+	}
+	release, c.release = c.release, nil
+	return release
+}
+
+// forget frees the place of a closed connection.
+func (p *Pool) forget(c *conn) {
+	if release := p.vacate(c); release != nil {
+		release()
+	}
+	c.closed = true
+}
+
+// drop closes a connection.
+func (p *Pool) drop(c *conn) {
+	p.forget(c)
+	go c.Conn.Close() // it waits for the connection's reader
+}
+
+// attribute counts c for another caller.
+func (p *Pool) attribute(c *conn, caller fair.Caller) {
+	if tree := p.treeOf(c); caller != c.caller && tree.Remove(c.item) {
+		c.caller, c.item = caller, tree.Add(caller, c)
+	}
+}
+
+func (p *Pool) setIdle(c *conn, idle bool) {
+	if p.idle.Remove(c.idleItem); idle && c.release != nil {
+		c.idleItem, c.since = p.idle.Add(c.group, c), time.Now()
+	}
+}
+
+func (p *Pool) treeOf(c *conn) *fair.Tree[*conn] {
+	if c.release == nil {
+		return &p.reserve
+	}
+	return &p.slots
+}

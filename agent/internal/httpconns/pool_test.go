@@ -1,0 +1,171 @@
+package httpconns
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const (
+	slots  = 16
+	report = "PUT /v1/agent/check/pass/web"
+)
+
+// rig is a managed server, and its listener.
+type rig struct {
+	t                *testing.T
+	conns            chan net.Conn
+	charged, waiting atomic.Int64
+}
+
+func (r *rig) Accept() (net.Conn, error) {
+	if c, ok := <-r.conns; ok {
+		return c, nil
+	}
+	return nil, net.ErrClosed
+}
+func (r *rig) Close() error   { close(r.conns); return nil }
+func (r *rig) Addr() net.Addr { return &net.TCPAddr{} }
+
+func (r *rig) ServeHTTP(_ http.ResponseWriter, request *http.Request) {
+	if request.URL.Query().Has("index") {
+		r.waiting.Add(1)
+		defer r.waiting.Add(-1)
+		<-request.Context().Done()
+	}
+}
+
+type proxied struct{ net.Conn }
+
+func (proxied) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} }
+
+// withEachLimit runs a test with each of the limits that can bound the slots.
+func withEachLimit(t *testing.T, test func(*testing.T, *rig)) {
+	for name, c := range map[string]struct{ perClient, files, memory int }{
+		"address": {slots, 0, 999}, "files": {0, 2 * slots, 999}, "memory": {0, 0, slots},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := &rig{t: t, conns: make(chan net.Conn)}
+				pool := New(Config{FileLimit: uint64(c.files), Charge: func(netip.Addr) (func(), error) {
+					if r.charged.Load() == int64(c.memory) {
+						return nil, errors.New("no memory")
+					}
+					r.charged.Add(1)
+					return func() { r.charged.Add(-1) }, nil
+				}})
+				pool.SetLimit(c.perClient)
+				server := &http.Server{Handler: r}
+				pool.Manage(server, func(_ context.Context, token string) bool { return !strings.HasPrefix(token, "invented") })
+				go server.Serve(pool.Listen(r))
+				test(t, r)
+				if server.Close(); r.charged.Load() != 0 {
+					t.Errorf("%d connections are still charged", r.charged.Load())
+				}
+			})
+		})
+	}
+}
+
+// open opens a connection and sends a request, unless that is empty. The result yields the status, and is
+// closed with the connection.
+func (r *rig) open(request string) <-chan int {
+	client, server := net.Pipe()
+	r.conns <- proxied{server}
+	if request != "" {
+		fmt.Fprintf(client, "%s HTTP/1.1\r\nHost: agent\r\n\r\n", request)
+	}
+	status := make(chan int, 1)
+	go func() {
+		defer close(status)
+		if response, err := http.ReadResponse(bufio.NewReader(client), nil); err == nil {
+			status <- response.StatusCode
+			io.Copy(io.Discard, client)
+		}
+	}()
+	synctest.Wait()
+	return status
+}
+
+func (r *rig) expect(request string, want int) {
+	r.t.Helper()
+	if got := <-r.open(request); got != want {
+		r.t.Errorf("%s: status %d, want %d", request, got, want)
+	}
+}
+
+func TestIdleConnectionsGiveWay(t *testing.T) {
+	withEachLimit(t, func(t *testing.T, r *rig) {
+		oldest := r.open("GET /v1/kv/a")
+		for range slots - 1 {
+			r.expect("GET /v1/kv/a", 200)
+		}
+		r.expect("GET /v1/kv/a", 429)
+		r.expect(report, 200)
+		time.Sleep(minIdle)
+		r.expect("GET /v1/kv/a", 200)
+		for range oldest { // until it is closed
+		}
+	})
+}
+
+func TestWaitingQueriesGiveWay(t *testing.T) {
+	withEachLimit(t, func(t *testing.T, r *rig) {
+		for range slots {
+			r.open("GET /v1/kv/a?index=1&token=batch")
+		}
+		time.Sleep(time.Minute)
+		r.expect("GET /v1/kv/a?index=1&token=batch", 429)
+		r.expect("GET /v1/kv/a?token=invented", 429)
+		for _, request := range []string{report, "PUT /v1/session/renew/1", "PUT /v1/agent/service/deregister/web", "GET /v1/agent/ready"} {
+			r.expect(request, 200)
+		}
+		if n := r.waiting.Load(); n != slots {
+			t.Errorf("%d queries still wait, want all %d", n, slots)
+		}
+		for i := range slots / 2 {
+			if len(r.open("GET /v1/kv/b?index=1&token=web")) > 0 {
+				t.Errorf("query %d of another token was refused", i)
+			}
+		}
+		r.expect("GET /v1/kv/b?index=1&token=web", 429)
+		r.expect("GET /v1/kv/a?token=batch", 200)
+		if n := r.waiting.Load(); n != slots-1 {
+			t.Errorf("%d queries wait, want %d", n, slots-1)
+		}
+	})
+}
+
+func TestSilentConnectionsAreBounded(t *testing.T) {
+	withEachLimit(t, func(t *testing.T, r *rig) {
+		var all []<-chan int
+		for range 2 * maxReserve {
+			all = append(all, r.open(""))
+		}
+		began := time.Now()
+		if r.expect(report, 200); time.Since(began) > 2*reserveGrace {
+			t.Errorf("the report took %v", time.Since(began))
+		}
+		open := 0
+		for _, closed := range all {
+			select {
+			case <-closed:
+			default:
+				open++
+			}
+		}
+		if open > slots+maxReserve {
+			t.Errorf("%d connections are open", open)
+		}
+	})
+}

@@ -1,0 +1,41 @@
+package listen
+
+import "net"
+
+// Limiter limits the connections of the HTTP and HTTPS listeners.
+type Limiter interface {
+	// Listen returns the listener to use in place of l. TLS is added on top of it.
+	Listen(l net.Listener) net.Listener
+	// SetLimit sets the limit per client address. Zero means no limit.
+	SetLimit(perClient int)
+	// LastRefusal returns the latest refusal, or the zero value.
+	LastRefusal() Refusal
+}
+
+// limitBy passes the HTTP and HTTPS listeners through [Config.HTTPLimiter].
+func (s *Sockets) limitBy(c Config) {
+	s.limiter = c.HTTPLimiter
+	s.limiter.SetLimit(c.HTTPConnsPerClient)
+	for i, l := range s.HTTP {
+		s.HTTP[i] = s.limiter.Listen(l)
+	}
+	for i, l := range s.HTTPS {
+		s.HTTPS[i] = secureLimited(s.limiter.Listen(l), c.TLS)
+	}
+}
+
+// limitEach makes each HTTP and HTTPS listener refuse the connections above its limit.
+func (s *Sockets) limitEach(c Config) {
+	for i, l := range s.HTTP {
+		limited := limitPerClient(l, c.HTTPConnsPerClient)
+		limited.admit = c.AdmitHTTP
+		s.HTTP[i], s.limits = limited, append(s.limits, limited)
+	}
+	for i, l := range s.HTTPS {
+		limited := limitPerClient(l, c.HTTPConnsPerClient)
+		limited.admit = c.AdmitHTTP
+		secured := secure(limited, c.TLS)
+		limited.secure = func(conn net.Conn) (net.Conn, error) { return secured.handshake(conn) }
+		s.HTTPS[i], s.limits = secured, append(s.limits, limited)
+	}
+}

@@ -1,0 +1,43 @@
+package dnsserver
+
+import (
+	"net"
+	"sync"
+
+	"github.com/muster-sd/muster/agent/fair"
+)
+
+// tcpClients holds the TCP connections of all listeners, by client address.
+type tcpClients struct {
+	mu    sync.Mutex
+	conns fair.Tree[*tcpClient]
+}
+
+type tcpClient struct {
+	conn net.Conn
+	item fair.Item[*tcpClient]
+}
+
+// add records a connection until remove is called.
+func (t *tcpClients) add(conn net.Conn) (remove func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := &tcpClient{conn: conn}
+	c.item = t.conns.Add(fair.Of(hostOf(conn.RemoteAddr()).String()), c)
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.conns.Remove(c.item)
+	}
+}
+
+// trim closes the oldest connections of the addresses that have the most, until at most keep are left.
+func (t *tcpClients) trim(keep int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for t.conns.Count(fair.Caller{}) > keep {
+		c := t.conns.Heaviest(fair.Caller{})
+		t.conns.Remove(c.item)
+		go c.conn.Close() // TLS may wait for the client
+	}
+}
