@@ -34,18 +34,36 @@ func healthService(c *call) (any, error) {
 	c.reportFailOpen(entries)
 	show := func(e health.Entry) *serviceEntry { return newServiceEntry(&e, c.shownDatacenter()) }
 	caller := health.Caller{Zone: c.zone(), OnlyPassing: passing}
-	if c.has("filter") { // the shares depend on it
-		caller.Reaches = func(e *health.Entry) bool { return keep(show(*e)) }
+	var filter func(health.Entry) bool
+	if c.has("filter") {
+		filter = func(e health.Entry) bool { return keep(show(e)) }
 	}
 	if pick > 0 {
-		return translated(c, lazily(sortedNear(c, o, pickService(entries, pick, caller), nodeOfEntry), show, nil)), nil
+		picked := pickService(published(entries, caller, filter), pick, caller)
+		return translated(c, lazily(sortedNear(c, o, picked, nodeOfEntry), show, nil)), nil
 	}
 	return near(c, o, meta, entries, nodeOfEntry, func(rows []health.Entry) lazyList[*serviceEntry] {
 		if passing {
 			rows = health.Available(rows, health.Caller{OnlyPassing: true})
 		}
-		return lazily(health.Reweigh(rows, caller), show, keep)
+		return lazily(published(rows, caller, filter), show, nil)
 	}), nil
+}
+
+// published returns the entries that pass a filter, which may be nil, with the weights that give the
+// percentages among them. The filter sees the entries as a request without it would.
+func published(entries []health.Entry, caller health.Caller, filter func(health.Entry) bool) []health.Entry {
+	all := health.Publish(entries, caller)
+	if filter == nil {
+		return all
+	}
+	var kept []health.Entry
+	for i := range all {
+		if filter(all[i]) {
+			kept = append(kept, entries[i])
+		}
+	}
+	return health.Publish(kept, caller)
 }
 
 func nodeOfEntry(e health.Entry) string { return e.Node.Name }

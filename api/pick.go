@@ -38,7 +38,7 @@ func draw(d *health.Distribution, n int) []*health.Entry {
 
 // pickService draws n entries for a caller.
 func pickService(entries []health.Entry, n int, caller health.Caller) []health.Entry {
-	picked := draw(health.Distribute(health.Reweigh(entries, caller), caller), n)
+	picked := draw(health.Distribute(entries, caller), n)
 	out := make([]health.Entry, len(picked))
 	for i, e := range picked {
 		out[i] = *e

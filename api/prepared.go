@@ -227,6 +227,8 @@ func executeQuery(c *call) (any, error) {
 		return nil, c.noQuery(meta)
 	}
 	c.setMeta(meta, true)
+	found = new(*found) // the result is shared
+	found.Entries = health.Publish(found.Entries, found.Caller())
 	entries := found.Ordered(rand.Shuffle)
 	if pick > 0 {
 		entries = pickFound(found, entries, pick, limit)

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -10,17 +11,60 @@ import (
 
 // trafficPolicyBody also accepts the read-only fields, so that a response can be edited and sent back.
 type trafficPolicyBody struct {
-	Service string
-	Weights []struct {
-		Tag, Node, ServiceID string
-		// One of these is required, because a default of zero would drain the instances.
-		Weight  *int
-		Percent *float64
-	}
-	MinHealthyPercent        int
-	PreferZone               bool
-	MaxOverloadPercent       int
+	Service            string
+	Weights            []weightRuleBody
+	MinHealthyPercent  int
+	PreferZone         bool
+	MaxOverloadPercent int
+	// WeightMeta and WeightTag keep their stored values if they are absent.
+	WeightMeta, WeightTag    *string
 	CreateIndex, ModifyIndex uint64
+}
+
+type weightRuleBody struct {
+	Tag, Node, ServiceID string
+	// One of these is required, because a default of zero would drain the instances.
+	Weight  *int
+	Percent *float64
+}
+
+// command validates the body as the policy of a service.
+func (b *trafficPolicyBody) command(service string) (*health.SetTrafficPolicy, error) {
+	if b.Service != "" && !catalog.SameName(b.Service, service) {
+		return nil, fmt.Errorf("the field Service is %.64q, but the path names %.64q", b.Service, service)
+	}
+	rules, err := weightRules("Weights", b.Weights)
+	if err != nil {
+		return nil, err
+	}
+	cmd := &health.SetTrafficPolicy{Policy: health.TrafficPolicy{
+		Service: service, Weights: rules, MinHealthyPercent: b.MinHealthyPercent, PreferZone: b.PreferZone, MaxOverloadPercent: b.MaxOverloadPercent,
+	}}
+	if b.WeightMeta != nil {
+		cmd.Policy.WeightMeta, cmd.ClearWeightMeta = *b.WeightMeta, *b.WeightMeta == ""
+	}
+	if b.WeightTag != nil {
+		cmd.Policy.WeightTag, cmd.ClearWeightTag = *b.WeightTag, *b.WeightTag == ""
+	}
+	return cmd, cmd.Policy.Check()
+}
+
+func weightRules(field string, bodies []weightRuleBody) ([]health.WeightRule, error) {
+	rules := make([]health.WeightRule, len(bodies))
+	for i, r := range bodies {
+		rules[i] = health.WeightRule{Tag: r.Tag, Node: r.Node, ServiceID: r.ServiceID}
+		switch {
+		case r.Weight != nil && r.Percent != nil:
+			return nil, fmt.Errorf("%s[%d] must have either Weight or Percent, got both", field, i)
+		case r.Weight != nil:
+			rules[i].Weight = *r.Weight
+		case r.Percent != nil:
+			rules[i].Percent = *r.Percent
+		default:
+			return nil, fmt.Errorf("%s[%d].Weight is required, unless Percent is set", field, i)
+		}
+	}
+	return rules, nil
 }
 
 func listTrafficPolicies(c *call) (any, error) {
@@ -48,35 +92,14 @@ func putTrafficPolicy(c *call) (any, error) {
 	if err := c.decodeObject(&body); err != nil {
 		return nil, err
 	}
-	if body.Service != "" && !catalog.SameName(body.Service, c.rest) {
-		return nil, badRequest("Invalid traffic policy: Service is %.64q, but the path names %.64q", body.Service, c.rest)
-	}
-	policy := health.TrafficPolicy{
-		Service: c.rest, Weights: make([]health.WeightRule, len(body.Weights)),
-		MinHealthyPercent: body.MinHealthyPercent, PreferZone: body.PreferZone, MaxOverloadPercent: body.MaxOverloadPercent,
-	}
-	for i, r := range body.Weights {
-		rule := health.WeightRule{Tag: r.Tag, Node: r.Node, ServiceID: r.ServiceID}
-		switch {
-		case r.Weight != nil && r.Percent != nil:
-			return nil, badRequest("Invalid traffic policy: Weights[%d] must have either Weight or Percent, got both", i)
-		case r.Weight != nil:
-			rule.Weight = *r.Weight
-		case r.Percent != nil:
-			rule.Percent = *r.Percent
-		default:
-			return nil, badRequest("Invalid traffic policy: Weights[%d].Weight is required, unless Percent is set", i)
-		}
-		policy.Weights[i] = rule
-	}
-	if err := policy.Check(); err != nil {
+	cmd, err := body.command(c.rest)
+	if err != nil {
 		return nil, badRequest("Invalid traffic policy: %v", err)
 	}
-	cas, err := c.optionalCAS()
-	if err != nil {
+	if cmd.CAS, err = c.optionalCAS(); err != nil {
 		return nil, err
 	}
-	result, err := c.apply(c.datacenter(), &health.SetTrafficPolicy{Policy: policy, CAS: cas})
+	result, err := c.apply(c.datacenter(), cmd)
 	return result.OK, err
 }
 
@@ -88,7 +111,11 @@ func deleteTrafficPolicy(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	result, err := c.apply(c.datacenter(), &health.DeleteTrafficPolicy{Service: c.rest, CAS: cas})
+	all, err := c.boolean("all")
+	if err != nil {
+		return nil, badRequest("Invalid value %.64q for ?all: it must be true or false", c.value("all"))
+	}
+	result, err := c.apply(c.datacenter(), &health.DeleteTrafficPolicy{Service: c.rest, CAS: cas, All: all})
 	return result.OK, err
 }
 
@@ -106,7 +133,11 @@ func (c *call) optionalCAS() (*uint64, error) {
 
 // reportFailOpen sets a header if the service of the entries is failing open.
 func (c *call) reportFailOpen(entries []health.Entry) {
-	if slices.ContainsFunc(entries, func(e health.Entry) bool { return e.FailOpen }) {
+	if failsOpen(entries) {
 		c.w.Header()["X-Muster-Fail-Open"] = valueTrue
 	}
+}
+
+func failsOpen(entries []health.Entry) bool {
+	return slices.ContainsFunc(entries, func(e health.Entry) bool { return e.FailOpen })
 }

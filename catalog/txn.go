@@ -223,6 +223,9 @@ func (x *Txn) unname(s *Service) {
 // changed, if only one of its checks.
 func (x *Txn) TouchService(name string) { x.touch(markService + fold(name)) }
 
+// TouchServiceList moves the index of the list of all services.
+func (x *Txn) TouchServiceList() { x.touch(markServices) }
+
 // TouchServicesOn moves the index of each service with an instance on the node.
 func (x *Txn) TouchServicesOn(node string) {
 	for _, s := range x.ServicesOn(node) {

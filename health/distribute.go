@@ -58,6 +58,9 @@ type Distribution struct {
 	// weights apply. Unzoned is an instance without a zone, if that is why they apply.
 	Kept    float64
 	Unzoned *Entry
+
+	// scaled is set if the weights have the scale of SRV records.
+	scaled bool
 }
 
 // Distribute decides which instances of a service get a caller's traffic, and how much. Every channel uses it.
@@ -72,6 +75,7 @@ func Distribute(entries []Entry, c Caller) *Distribution {
 	d := new(Distribution)
 	var weighted, lastResorts []Share
 	for i := range entries {
+		d.scaled = d.scaled || entries[i].Group != 0
 		switch s := entries[i].standing(&c); s.Reason {
 		case Serving:
 			weighted = append(weighted, s)
@@ -164,7 +168,7 @@ func (d *Distribution) divide(shares []Share, zone string) {
 	}
 	for i, s := range shares {
 		if !proportional && s.Reason == Serving {
-			shares[i].Weight = scaled(s.Fraction / largest)
+			shares[i].Weight, d.scaled = scaled(s.Fraction/largest), true
 		}
 	}
 }

@@ -120,6 +120,8 @@ type Entry struct {
 	// percentage in hundredths. Both are zero without such a rule.
 	Group      int `codec:"Group,omitempty"`
 	GroupShare int `codec:"GroupShare,omitempty"`
+	// Labels is set if Service is a copy with its weight in a tag or in the metadata; see [Publish].
+	Labels *WeightLabels `codec:"Labels,omitempty"`
 }
 
 // Addresses returns the instance's address and its tagged LAN addresses for IPv4 and IPv6. If it has none of

@@ -16,6 +16,10 @@ const (
 	maxWeightRules = 256
 	// maxPolicyBytes limits the service name and all selectors together.
 	maxPolicyBytes = 64 << 10
+	// maxWeightMeta is the length in bytes that agents accept for a metadata key.
+	maxWeightMeta = 128
+	// maxWeightTag limits the tag prefix in bytes. Responses repeat it for each instance.
+	maxWeightTag = 256
 	// MinPercent is the smallest positive [WeightRule.Percent].
 	MinPercent = 0.01
 	// MaxOverloadLimit is the largest [TrafficPolicy.MaxOverloadPercent].

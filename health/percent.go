@@ -49,23 +49,11 @@ func groupsOf(shares []Share) []*group {
 // Reweigh returns the entries with weights that give a caller the percentages of the service's policy, for
 // clients that select by [catalog.Weights] themselves. It ignores the caller's zone, and does not modify entries.
 func Reweigh(entries []Entry, c Caller) []Entry {
-	if !slices.ContainsFunc(entries, func(e Entry) bool { return e.Group != 0 }) {
+	if !hasGroups(entries) {
 		return entries
 	}
-	var available []Share
-	for i := range entries {
-		if s := entries[i].standing(&c); s.Reason == Serving {
-			available = append(available, s)
-		}
-	}
-	// factors turn a weight into a fraction of all traffic.
-	factors, largest := map[int]float64{}, 0.0
-	for _, g := range groupsOf(available) {
-		factors[g.id] = g.fraction / g.weight
-	}
-	for _, s := range available {
-		largest = max(largest, float64(s.Weight)*factors[s.Entry.Group])
-	}
+	factors, fractions := groupFactors(entries, c)
+	largest := slices.Max(append(fractions, 0))
 	out := slices.Clone(entries)
 	for i := range out {
 		e := &out[i]
@@ -74,6 +62,29 @@ func Reweigh(entries []Entry, c Caller) []Entry {
 		}
 	}
 	return out
+}
+
+func hasGroups(entries []Entry) bool {
+	return slices.ContainsFunc(entries, func(e Entry) bool { return e.Group != 0 })
+}
+
+// groupFactors returns the factors that turn a weight in each group into a fraction of all traffic, and those
+// fractions for the instances with positive weights.
+func groupFactors(entries []Entry, c Caller) (factors map[int]float64, fractions []float64) {
+	var available []Share
+	for i := range entries {
+		if s := entries[i].standing(&c); s.Reason == Serving {
+			available = append(available, s)
+		}
+	}
+	factors, fractions = map[int]float64{}, make([]float64, len(available))
+	for _, g := range groupsOf(available) {
+		factors[g.id] = g.fraction / g.weight
+	}
+	for i, s := range available {
+		fractions[i] = float64(s.Weight) * factors[s.Entry.Group]
+	}
+	return factors, fractions
 }
 
 // multiply scales weights within their range. A positive weight stays positive.

@@ -71,7 +71,7 @@ func (t Table) Summary(c catalog.Table, seesNode, seesService func(name string) 
 		status := worse(out.Nodes[place].Status, own.Worst())
 		last := len(out.Services) - 1
 		if last < 0 || fold(out.Services[last].Name) != fold(in.Service.Name) {
-			traffic = t.Traffic(c, in.Service.Name)
+			traffic = t.availability(c, in.Service.Name)
 			out.Services = append(out.Services, ServiceSummary{Name: in.Service.Name, Tags: []string{}, FailOpen: traffic.failOpen})
 			last++
 		}

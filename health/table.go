@@ -55,27 +55,20 @@ func (t Table) mark(name string, w *mvcc.Watch) uint64 {
 // Service returns the result of a [ServiceQuery].
 func (t Table) Service(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry, uint64) {
 	entries, index := t.join(c, q, w)
-	traffic := t.Traffic(c, q.Service)
-	if traffic.policy == nil {
-		return entries, index
-	}
-	traffic.percentages = nil // they refer to the selected instances
-	for i := range entries {
-		traffic.Apply(&entries[i])
-	}
-	return Reweigh(entries, Caller{}), index
+	return t.availability(c, q.Service).applyToAll(entries), index
 }
 
 // Select returns the instances of a [ServiceQuery] that are available to a caller with its own health rules, with
 // the weights for that caller. The service does not fail open for it.
 func (t Table) Select(c catalog.Table, q *ServiceQuery, caller Caller, w *mvcc.Watch) ([]Entry, uint64) {
 	entries, index := t.join(c, q, w)
-	if p, ok := t.policies.Get(fold(q.Service), nil); ok {
+	p, ok := t.policies.Get(fold(q.Service), nil)
+	if ok {
 		for i := range entries {
 			Traffic{policy: p}.Apply(&entries[i])
 		}
 	}
-	return Reweigh(Available(entries, caller), caller), index
+	return p.label(Reweigh(Available(entries, caller), caller), caller), index
 }
 
 // join combines the stored instances with their checks.

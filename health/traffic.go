@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,37 +16,49 @@ type Traffic struct {
 	failOpen bool
 	// onlyFailedNodes is set if all instances that could fail open are on failed nodes.
 	onlyFailedNodes bool
-	// percentages is nil without percentage rules. It maps the stored instances to their weights.
-	percentages *map[*catalog.Service]catalog.Weights
+	// published is nil without percentages and labels. It maps the stored instances to the result of [Publish].
+	published *map[*catalog.Service]*Entry
 }
 
 // Traffic evaluates the policy of a service. It counts all instances, so that every caller sees
 // the same decision regardless of its tag filter and permissions.
 func (t Table) Traffic(c catalog.Table, service string) Traffic {
+	traffic := t.availability(c, service)
+	if p := traffic.policy; p == nil || !p.HasPercentages() && !p.HasLabels() {
+		return traffic
+	}
+	stored, _ := t.join(c, &ServiceQuery{Service: service}, nil)
+	entries := Publish(traffic.applyToAll(slices.Clone(stored)), Caller{})
+	published := make(map[*catalog.Service]*Entry, len(entries))
+	for i := range entries {
+		published[stored[i].Service] = &entries[i]
+	}
+	traffic.published = &published
+	return traffic
+}
+
+// availability is like [Table.Traffic], but omits the weights that depend on other instances.
+func (t Table) availability(c catalog.Table, service string) Traffic {
 	if t.policies.Len() == 0 {
 		return Traffic{}
 	}
 	p, ok := t.policies.Get(fold(service), nil)
-	if !ok || p.MinHealthyPercent == 0 && !p.HasPercentages() {
+	if !ok || p.MinHealthyPercent == 0 {
 		return Traffic{policy: p}
 	}
 	entries, _ := t.join(c, &ServiceQuery{Service: service}, nil)
-	traffic := p.failOpen(entries)
-	if !p.HasPercentages() {
-		return traffic
+	return p.failOpen(entries)
+}
+
+// applyToAll applies the policy to entries, which it modifies. The percentages refer to these entries.
+func (t Traffic) applyToAll(entries []Entry) []Entry {
+	if t.policy == nil {
+		return entries
 	}
-	applied := slices.Clone(entries)
-	for i := range applied {
-		traffic.Apply(&applied[i])
+	for i := range entries {
+		t.Apply(&entries[i])
 	}
-	weights := make(map[*catalog.Service]catalog.Weights, len(entries))
-	for i, e := range Reweigh(applied, Caller{}) {
-		if e.Reweighted {
-			weights[entries[i].Service] = e.Service.Weights
-		}
-	}
-	traffic.percentages = &weights
-	return traffic
+	return t.policy.label(Reweigh(entries, Caller{}), Caller{})
 }
 
 // failOpen decides whether a service with these stored entries fails open.
@@ -72,7 +85,7 @@ func (p *TrafficPolicy) failOpen(entries []Entry) Traffic {
 func (t Table) CountFailingOpen(c catalog.Table) int {
 	n := 0
 	for service := range t.policies.Prefix("", nil) {
-		if t.Traffic(c, service).failOpen {
+		if t.availability(c, service).failOpen {
 			n++
 		}
 	}
@@ -93,13 +106,13 @@ func (t Traffic) Apply(e *Entry) {
 		registered.Passing = max(registered.Passing, 1)
 		e.setWeights(multiply(registered, float64(t.policy.Weights[at].Weight)/float64(registered.Passing)))
 	}
-	if t.percentages != nil {
-		if weights, ok := (*t.percentages)[stored]; ok {
-			e.setWeights(weights)
-		}
-	}
 	if e.Drained() {
 		e.Checks = withDrain(e.Checks, e.Service)
+	}
+	if t.published != nil {
+		if p := (*t.published)[stored]; p != nil {
+			e.Service, e.Reweighted, e.Labels = p.Service, p.Reweighted, p.Labels
+		}
 	}
 	e.FailOpen = t.failOpen && !e.Drained() && !e.inMaintenance() && (t.onlyFailedNodes || !e.onFailedNode())
 	e.MaxOverloadPercent = t.policy.Overload()
@@ -112,8 +125,11 @@ func (e *Entry) Drained() bool { return e.Reweighted && e.Service.Weights.Passin
 // copies of it.
 func (e *Entry) sameService(o *Entry) bool {
 	a, b := e.Service, o.Service
-	return a == b || e.Reweighted && o.Reweighted && a.ID == b.ID && a.ModifyIndex == b.ModifyIndex && a.Weights == b.Weights
+	return a == b || e.hasCopy() && o.hasCopy() && a.ID == b.ID && a.ModifyIndex == b.ModifyIndex && a.Weights == b.Weights &&
+		slices.Equal(a.Tags, b.Tags) && maps.Equal(a.Meta, b.Meta)
 }
+
+func (e *Entry) hasCopy() bool { return e.Reweighted || e.Labels != nil }
 
 func (e *Entry) inMaintenance() bool {
 	return slices.ContainsFunc(e.Checks, func(c *Check) bool {

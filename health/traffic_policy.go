@@ -31,6 +31,9 @@ type TrafficPolicy struct {
 	// share by more than MaxOverloadPercent. Zero stands for [DefaultOverloadPercent].
 	PreferZone         bool `codec:"PreferZone,omitempty" json:",omitempty"`
 	MaxOverloadPercent int  `codec:"MaxOverloadPercent,omitempty" json:",omitempty"`
+	// WeightMeta and WeightTag are the policy's [WeightLabels].
+	WeightMeta string `codec:"WeightMeta,omitempty" json:",omitempty"`
+	WeightTag  string `codec:"WeightTag,omitempty" json:",omitempty"`
 }
 
 // WeightRule applies to the instances that match all of its non-empty selectors. It sets either the
@@ -100,7 +103,7 @@ func (p *TrafficPolicy) Check() error {
 	if size > maxPolicyBytes {
 		return fmt.Errorf("the limit for the service name and the selectors in Weights is %d bytes, got %d", maxPolicyBytes, size)
 	}
-	return nil
+	return p.checkLabels()
 }
 
 // Empty reports whether the policy has no settings.
@@ -108,7 +111,7 @@ func (p *TrafficPolicy) Empty() bool { return p.sameSettings(&TrafficPolicy{}) }
 
 func (p *TrafficPolicy) sameSettings(o *TrafficPolicy) bool {
 	return p.MinHealthyPercent == o.MinHealthyPercent && slices.Equal(p.Weights, o.Weights) &&
-		p.PreferZone == o.PreferZone && p.MaxOverloadPercent == o.MaxOverloadPercent
+		p.PreferZone == o.PreferZone && p.MaxOverloadPercent == o.MaxOverloadPercent && p.WeightMeta == o.WeightMeta && p.WeightTag == o.WeightTag
 }
 
 // SetTrafficPolicy is the command that creates or replaces a policy.
@@ -116,12 +119,19 @@ type SetTrafficPolicy struct {
 	Policy TrafficPolicy `codec:"Policy"`
 	// CAS, if set, is the required ModifyIndex. That of a missing policy is zero.
 	CAS *uint64 `codec:"CAS"`
+	// An empty WeightMeta or WeightTag keeps the stored value unless it is cleared here, because releases before
+	// 0.6 omit both. Their servers can ignore these flags: no policy has labels while one of them remains.
+	ClearWeightMeta bool `codec:"ClearWeightMeta,omitempty"`
+	ClearWeightTag  bool `codec:"ClearWeightTag,omitempty"`
 }
 
 // DeleteTrafficPolicy is the command that deletes a policy. CAS is as in [SetTrafficPolicy].
 type DeleteTrafficPolicy struct {
 	Service string  `codec:"Service"`
 	CAS     *uint64 `codec:"CAS"`
+	// All makes a deletion with CAS remove the labels too. Releases before 0.6 send such a deletion when they remove
+	// the last setting that they know.
+	All bool `codec:"All,omitempty"`
 }
 
 // TrafficPolicyQuery selects the *[TrafficPolicy] of a service, ignoring letter case.
@@ -147,6 +157,12 @@ func (t Table) TrafficPolicies(w *mvcc.Watch) ([]*TrafficPolicy, uint64) {
 		all = append(all, p)
 	}
 	return all, t.mark(markTraffic, w)
+}
+
+// TrafficPolicy returns the policy of a service, or nil.
+func (x *Txn) TrafficPolicy(service string) *TrafficPolicy {
+	p, _ := x.policies.Get(fold(service))
+	return p
 }
 
 // ReplaceTrafficPolicy stores a copy of next or, if that is nil, deletes the service's policy. It

@@ -242,6 +242,7 @@ func (a *caller) serviceTags(v *state.View, q *catalog.Services) filter {
 			readable := keep(instances, func(i *catalog.Instance) bool { return a.instance(i.Service) })
 			shown, removed = append(shown, tagsOf(readable)...), removed || len(readable) < len(instances)
 		}
+		v.Health.AddWeightVersions(v.Catalog, shown)
 		return shown, removed
 	}
 }

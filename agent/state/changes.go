@@ -63,6 +63,7 @@ func (v *View) currentRows(f health.Followed, w *mvcc.Watch) (r health.Rows) {
 	switch f.Kind {
 	case health.FollowService:
 		r.Entries, _ = v.Health.Service(v.Catalog, &health.ServiceQuery{Service: f.Name}, w)
+		r.Entries = health.Publish(r.Entries, health.Caller{}) // as in the steps, which have only some entries
 	case health.FollowKey:
 		e, _ := v.KV.Get(&kv.Get{Key: f.Name}, w)
 		r.Keys = appendRow(nil, e)

@@ -94,9 +94,7 @@ var catalogDomain = domain{
 		},
 		query[catalog.Services, catalog.ServiceTags]{
 			kind: 52, response: 52, subscribe: true,
-			read: func(v *View, q *catalog.Services, w *mvcc.Watch) reply[catalog.ServiceTags] {
-				return list(v.Catalog.Services(q, w))
-			},
+			read:       (*View).readServices,
 			cacheIf:    func(q *catalog.Services) bool { return len(q.NodeMeta) == 0 },
 			cacheKey:   func(*catalog.Services) string { return "" },
 			cacheIndex: func(v *View, _ *catalog.Services, w *mvcc.Watch) uint64 { return v.Catalog.ServicesIndex(w) },

@@ -25,7 +25,13 @@ const zonesVersion = 8
 // percentVersion is the protocol version that introduced percentage rules.
 const percentVersion = 9
 
+// labelsVersion is the protocol version that introduced weights in metadata and tags.
+const labelsVersion = 10
+
 func policyVersion(p *health.TrafficPolicy) int {
+	if p.HasLabels() {
+		return labelsVersion
+	}
 	if p.HasPercentages() {
 		return percentVersion
 	}
@@ -52,13 +58,13 @@ var healthDomain = domain{
 			fieldsSince: func(c *health.SetTrafficPolicy) int { return policyVersion(&c.Policy) },
 			validate:    func(c *health.SetTrafficPolicy) error { return c.Policy.Check() },
 			apply: func(tx *Txn, c *health.SetTrafficPolicy) Result {
-				return tx.replaceTrafficPolicy(c.Policy.Service, &c.Policy, c.CAS)
+				return tx.editTrafficPolicy(c.Policy.Service, c.Next, c.CAS)
 			},
 		},
 		command[health.DeleteTrafficPolicy]{
 			kind: 77, since: TrafficVersion, grows: never[health.DeleteTrafficPolicy], metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
 			apply: func(tx *Txn, c *health.DeleteTrafficPolicy) Result {
-				return tx.replaceTrafficPolicy(c.Service, nil, c.CAS)
+				return tx.editTrafficPolicy(c.Service, c.Next, c.CAS)
 			},
 		},
 	},

@@ -36,7 +36,7 @@ func (c *canonical) entries(v *[]health.Entry) {
 }
 
 func (c *canonical) healthOf(e, before *health.Entry) {
-	defer c.end(c.fields(8))
+	defer c.end(c.fields(9))
 	if c.key("Checks", e.Checks == nil) {
 		if n, there := c.list(len(e.Checks), e.Checks != nil); c.reading && there {
 			e.Checks = make([]*health.Check, n)
@@ -50,6 +50,9 @@ func (c *canonical) healthOf(e, before *health.Entry) {
 	c.flag("FailOpen", &e.FailOpen)
 	integer(c, "Group", &e.Group)
 	integer(c, "GroupShare", &e.GroupShare)
+	if c.key("Labels", e.Labels == nil) && follows(c, &e.Labels, nil, 0) {
+		c.labels(e.Labels)
+	}
 	integer(c, "MaxOverloadPercent", &e.MaxOverloadPercent)
 	if c.key("Node", e.Node == nil) && follows(c, &e.Node, []*catalog.Node{before.Node}, 0) {
 		c.node(e.Node)
@@ -58,6 +61,12 @@ func (c *canonical) healthOf(e, before *health.Entry) {
 	if c.key("Service", e.Service == nil) && follows(c, &e.Service, nil, 0) {
 		c.instance(e.Service)
 	}
+}
+
+func (c *canonical) labels(l *health.WeightLabels) {
+	defer c.end(c.fields(2))
+	c.text("Meta", &l.Meta)
+	c.text("Tag", &l.Tag)
 }
 
 // follows writes or reads what stands for a row: its place among those before, or nil, or
@@ -101,6 +110,7 @@ func readEntries(b []byte) ([]health.Entry, error) {
 		Node    codec.Raw
 		Service *catalog.Service
 		Checks  []codec.Raw
+		Labels  *health.WeightLabels
 
 		Reweighted, FailOpen                  bool
 		MaxOverloadPercent, Group, GroupShare int
@@ -112,7 +122,7 @@ func readEntries(b []byte) ([]health.Entry, error) {
 	var before health.Entry
 	for i, other := range others {
 		e := &entries[i]
-		e.Service, e.Reweighted, e.FailOpen = other.Service, other.Reweighted, other.FailOpen
+		e.Service, e.Reweighted, e.FailOpen, e.Labels = other.Service, other.Reweighted, other.FailOpen, other.Labels
 		e.MaxOverloadPercent, e.Group, e.GroupShare = other.MaxOverloadPercent, other.Group, other.GroupShare
 		if err := readRow(d, other.Node, &e.Node, []*catalog.Node{before.Node}); err != nil {
 			return nil, err

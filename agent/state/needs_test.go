@@ -34,6 +34,7 @@ func TestMinProtocol(t *testing.T) {
 		{&acl.Mark{Name: "tokens"}, 3, "ACLMark"},
 		{&acl.Mark{Name: "source/01"}, 6, "ACL replication"},
 		{&health.TrafficPolicy{}, 6, "TrafficPolicy"},
+		{&health.TrafficPolicy{WeightMeta: "weight"}, 10, "TrafficPolicy"},
 		{&bridge.Bridge{}, 6, "Bridge"},
 	} {
 		tx := newView().begin(newRowEncoder(), 1, 1)

@@ -36,6 +36,9 @@ func entriesSize(entries []health.Entry) int {
 				n += len(tag) + len(a.Address)
 			}
 		}
+		if l := e.Labels; l != nil {
+			n += sizeOf[health.WeightLabels]() + textBytes(l.Meta, l.Tag)
+		}
 		for _, r := range e.Checks {
 			n += checkSize(r)
 		}

@@ -1,0 +1,24 @@
+package state
+
+import (
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// editTrafficPolicy replaces a policy by the result of next. A policy with labels also moves the index of the
+// service list, which the clients that read those labels watch.
+func (tx *Txn) editTrafficPolicy(service string, next func(old *health.TrafficPolicy) *health.TrafficPolicy, cas *uint64) Result {
+	old := tx.Health().TrafficPolicy(service)
+	result := tx.replaceTrafficPolicy(service, next(old), cas)
+	if now := tx.Health().TrafficPolicy(service); now != old && (old.HasLabels() || now.HasLabels()) {
+		tx.Catalog().TouchServiceList()
+	}
+	return result
+}
+
+func (v *View) readServices(q *catalog.Services, w *mvcc.Watch) reply[catalog.ServiceTags] {
+	services, index := v.Catalog.Services(q, w)
+	v.Health.AddWeightVersions(v.Catalog, services)
+	return list(services, index)
+}

@@ -1,0 +1,133 @@
+package health
+
+import (
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/muster-sd/muster/catalog"
+)
+
+// WeightLabels says where a policy publishes weights for clients that do not read [catalog.Weights].
+type WeightLabels struct {
+	// Meta is a metadata key, and Tag the prefix of a tag. Either may be empty.
+	Meta string `codec:"Meta,omitempty"`
+	Tag  string `codec:"Tag,omitempty"`
+}
+
+// HasLabels reports whether the policy, which may be nil, publishes weights in metadata or tags.
+func (p *TrafficPolicy) HasLabels() bool {
+	return p != nil && (p.WeightMeta != "" || p.WeightTag != "")
+}
+
+func (p *TrafficPolicy) checkLabels() error {
+	notInKey := func(r rune) bool {
+		return r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && r != '_'
+	}
+	switch key, prefix := p.WeightMeta, p.WeightTag; {
+	case len(key) > maxWeightMeta:
+		return fmt.Errorf("the limit for WeightMeta is %d bytes, got %d", maxWeightMeta, len(key))
+	case strings.ContainsFunc(key, notInKey):
+		return fmt.Errorf("WeightMeta must be a metadata key of ASCII letters, digits, hyphens and underscores, got %q", key)
+	case strings.HasPrefix(key, "consul-"):
+		return fmt.Errorf("WeightMeta must not have the reserved prefix consul-, got %q", key)
+	case len(prefix) > maxWeightTag:
+		return fmt.Errorf("the limit for WeightTag is %d bytes, got %d", maxWeightTag, len(prefix))
+	case !utf8.ValidString(prefix) || strings.ContainsFunc(prefix, unicode.IsControl):
+		return fmt.Errorf("WeightTag must be UTF-8 without control characters, got %q", prefix)
+	}
+	for i, r := range p.Weights {
+		if p.WeightTag != "" && hasTagPrefix(r.Tag, p.WeightTag) {
+			return fmt.Errorf("WeightTag %q would hide the tag %.64q, which Weights[%d] selects", p.WeightTag, r.Tag, i)
+		}
+	}
+	return nil
+}
+
+// hasTagPrefix ignores letter case, as tag filters and Traefik do.
+func hasTagPrefix(tag, prefix string) bool {
+	return len(tag) >= len(prefix) && strings.EqualFold(tag[:len(prefix)], prefix)
+}
+
+// label adds the policy's labels to entries, and leaves their weights at the scale that DNS needs. Older
+// client agents pass these labels on, and newer ones compute them again for each caller.
+func (p *TrafficPolicy) label(entries []Entry, c Caller) []Entry {
+	if !p.HasLabels() {
+		return entries
+	}
+	labels := &WeightLabels{Meta: p.WeightMeta, Tag: p.WeightTag}
+	labels.write(entries, reweighSmall(entries, c), c)
+	return entries
+}
+
+// write labels each entry with the effective weight of its counterpart in weighted.
+func (l *WeightLabels) write(entries, weighted []Entry, c Caller) {
+	serving := slices.ContainsFunc(weighted, func(e Entry) bool { return e.standing(&c).Reason == Serving })
+	for i := range entries {
+		s := weighted[i].standing(&c)
+		if s.Reason == LastResort && !serving {
+			s.Weight = 1 // clients never select an instance of weight 0
+		}
+		entries[i].Service, entries[i].Labels = l.labeled(*entries[i].Service, strconv.Itoa(s.Weight)), l
+	}
+}
+
+func (l *WeightLabels) labeled(s catalog.Service, weight string) *catalog.Service {
+	if l.Meta != "" && s.Meta[l.Meta] != weight {
+		meta := make(map[string]string, len(s.Meta)+1)
+		maps.Copy(meta, s.Meta)
+		meta[l.Meta], s.Meta = weight, meta
+	}
+	if l.Tag != "" {
+		others := slices.DeleteFunc(slices.Clone(s.Tags), func(tag string) bool { return hasTagPrefix(tag, l.Tag) })
+		s.Tags = append(others, l.Tag+weight)
+	}
+	return &s
+}
+
+// AddWeightVersions adds the tag muster-weights=VERSION to each service that publishes its weights in tags. The
+// version changes with the policy and the registrations. Traefik watches only the lists of services and of checks,
+// and ignores a new index unless the content has changed too.
+func (t Table) AddWeightVersions(c catalog.Table, services catalog.ServiceTags) {
+	if t.policies.Len() == 0 {
+		return
+	}
+	for i, s := range services {
+		p, ok := t.policies.Get(fold(s.Name), nil)
+		if !ok || p.WeightTag == "" {
+			continue
+		}
+		version := fnv.New64a()
+		fmt.Fprintln(version, p.ModifyIndex)
+		instances, _ := c.Instances(&catalog.Instances{Service: s.Name}, nil)
+		for _, in := range instances {
+			fmt.Fprintln(version, in.Service.ModifyIndex)
+		}
+		services[i].Tags = append(slices.Clip(s.Tags), fmt.Sprintf("muster-weights=%016x", version.Sum64()))
+	}
+}
+
+// Next returns the policy that replaces old, which may be nil.
+func (c *SetTrafficPolicy) Next(old *TrafficPolicy) *TrafficPolicy {
+	next := c.Policy
+	if old != nil && next.WeightMeta == "" && !c.ClearWeightMeta {
+		next.WeightMeta = old.WeightMeta
+	}
+	if old != nil && next.WeightTag == "" && !c.ClearWeightTag {
+		next.WeightTag = old.WeightTag
+	}
+	return &next
+}
+
+// Next returns what remains of old, or nil.
+func (c *DeleteTrafficPolicy) Next(old *TrafficPolicy) *TrafficPolicy {
+	if c.CAS == nil || c.All || !old.HasLabels() {
+		return nil
+	}
+	return &TrafficPolicy{Service: old.Service, Weights: []WeightRule{}, WeightMeta: old.WeightMeta, WeightTag: old.WeightTag}
+}
