@@ -95,6 +95,7 @@ func resources() []route {
 		{pattern: "/v1/health/service/*", verbs: get(byState, healthService), copies: copyFollowed},
 
 		{pattern: "/v1/shares/*", verbs: get(byState, readShares)},
+		{pattern: "/v1/traffic-preview/*", audit: auditNoWrites, verbs: post(byState, previewTraffic)},
 		{pattern: "/v1/traffic", verbs: get(byState, listTrafficPolicies)},
 		{pattern: "/v1/traffic/*", verbs: []verb{{http.MethodGet, byState, readTrafficPolicy}, {http.MethodPut, byState, putTrafficPolicy}, {http.MethodDelete, byState, deleteTrafficPolicy}}},
 

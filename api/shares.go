@@ -3,10 +3,13 @@ package api
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"math"
 	"net/netip"
 	"slices"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // serviceShares says where the calls of this agent's DNS and xDS clients go.
@@ -15,6 +18,7 @@ type serviceShares struct {
 	// Zone and OnlyPassing are the agent's settings.
 	Zone        string
 	OnlyPassing bool
+	FailOpen    bool `json:",omitempty"`
 	Instances   []instanceShare
 	// Notes name the settings of the agent that affect the shares, and Warnings why some clients cannot follow them.
 	Notes, Warnings []string
@@ -42,12 +46,18 @@ func readShares(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
+	return c.sharesOf(entries, meta), nil
+}
+
+func (c *call) sharesOf(entries []health.Entry, meta mvcc.Meta) *serviceShares {
 	caller := health.Caller{Zone: c.zone(), OnlyPassing: c.h.OnlyPassing != nil && c.h.OnlyPassing()}
 	d := health.Distribute(entries, caller)
 	out := &serviceShares{
 		Service: c.rest, Zone: caller.Zone, OnlyPassing: caller.OnlyPassing, Instances: make([]instanceShare, len(entries)),
-		Notes: []string{}, Warnings: c.shareWarnings(d.First()),
+		Notes: []string{}, Warnings: c.shareWarnings(d.First()), FailOpen: failsOpen(entries),
 	}
+	out.Warnings = append(append(out.Warnings, zoneWarnings(d)...), haproxyWarnings(d.First())...)
+	d.Simplify()
 	shares := d.ByEntry()
 	for i := range entries {
 		s := shares[&entries[i]]
@@ -62,7 +72,7 @@ func readShares(c *call) (any, error) {
 	if meta.Filtered {
 		out.Warnings = append(out.Warnings, "ACLs hide some instances, so the shares are those of callers with the same token.")
 	}
-	return out, nil
+	return out
 }
 
 // shareWarnings names the addresses for which some clients cannot follow the shares of a tier.
@@ -84,11 +94,7 @@ func (c *call) shareWarnings(tier []health.Share) []string {
 	warnings := []string{}
 	warn := func(affected []*health.Entry, of int, format string) {
 		if len(affected) > 0 && len(affected) < of {
-			subject := fmt.Sprintf("%q", affected[0].Service.ID)
-			if len(affected) > 1 {
-				subject += fmt.Sprintf(" and %d more", len(affected)-1)
-			}
-			warnings = append(warnings, fmt.Sprintf(format, subject))
+			warnings = append(warnings, fmt.Sprintf(format, andMore(affected[0].Service.ID, len(affected))))
 		}
 	}
 	warn(byName, len(tier), "Address records reach %s only while the agent can resolve the host name through its recursors. Otherwise the other instances get that share.")
@@ -96,6 +102,63 @@ func (c *call) shareWarnings(tier []health.Share) []string {
 	warn(lacks6, len(tier)-len(byName), "Clients that use AAAA records never reach %s, for lack of an IPv6 address.")
 	warn(omitted, len(tier)+1, "xDS clients never reach %s, for lack of an IP address or a port.")
 	return warnings
+}
+
+// andMore names the first of several things.
+func andMore(first string, count int) string {
+	if count > 1 {
+		return fmt.Sprintf("%q and %d more", first, count-1)
+	}
+	return fmt.Sprintf("%q", first)
+}
+
+// zoneWarnings names the zones that keep their calls, but lack an address family that others have. It covers all
+// zones, because operators rarely use an agent in the affected one.
+func zoneWarnings(d *health.Distribution) (warnings []string) {
+	has := map[string][2]bool{}
+	for _, s := range slices.Concat(d.Tiers...) {
+		if s.Reason != health.Serving && s.Reason != health.OtherZone {
+			continue
+		}
+		zone := s.Entry.Zone()
+		if s.Entry.MaxOverloadPercent == 0 || s.Entry.FailOpen || zone == "" {
+			return nil
+		}
+		if v4, v6 := families(s.Entry); v4 || v6 {
+			has[zone] = [2]bool{has[zone][0] || v4, has[zone][1] || v6}
+		}
+	}
+	for i, family := range []string{"IPv4", "IPv6"} {
+		lacking := slices.DeleteFunc(slices.Sorted(maps.Keys(has)), func(zone string) bool { return has[zone][i] })
+		if len(lacking) > 0 && len(lacking) < len(has) {
+			warnings = append(warnings, fmt.Sprintf("Zone preference keeps calls in zone %s, where no instance has an %s address. "+
+				"%[2]s-only clients there reach other zones through address records, but may reach nothing through SRV records or pick.",
+				andMore(lacking[0], len(lacking)), family))
+		}
+	}
+	return warnings
+}
+
+// haproxyWarnings reports if HAProxy, which divides SRV weights by 256 and rounds up, misses the shares of a
+// policy by more than two percentage points.
+func haproxyWarnings(tier []health.Share) []string {
+	if !slices.ContainsFunc(tier, func(s health.Share) bool { return s.Entry.Reweighted && s.Weight > 0 }) {
+		return nil
+	}
+	records := health.Candidates(tier)
+	health.ScaleWeights(records)
+	weights, total, missed := make([]float64, len(tier)), 0.0, 0.0
+	for i, r := range records {
+		weights[i] = math.Ceil(float64(r.Weight) / 256)
+		total += weights[i]
+	}
+	for i, s := range tier {
+		missed += max(0, weights[i]/total-s.Fraction)
+	}
+	if missed <= 0.02 {
+		return nil
+	}
+	return []string{fmt.Sprintf("HAProxy misses these shares by %.1f percentage points, because it rounds each weight up to a multiple of 1/255 of the largest.", 100*missed)}
 }
 
 // families reports whether an instance has an IPv4 and an IPv6 address.

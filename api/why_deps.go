@@ -187,7 +187,7 @@ type InstanceReasons struct {
 	Standby string  `json:",omitempty"`
 	// XDS says why the agent's xDS server omits the instance even while it is available.
 	XDS string `json:",omitempty"`
-	// Shared is set on a shared node, and Warnings lists the instance's problems there.
+	// Shared is set on a shared node. Warnings lists problems that the instance's checks do not show.
 	Shared   bool     `json:",omitempty"`
 	Warnings []string `json:",omitempty"`
 	// DNS is what DNS does with it.

@@ -1,0 +1,107 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// trafficEdit is the request for a preview.
+type trafficEdit struct {
+	// Policy, if present, replaces the stored one. The rules in Set are then added in the standard order.
+	Policy *trafficPolicyBody
+	Set    []weightRuleBody
+}
+
+// trafficPreview describes the effect of an edit.
+type trafficPreview struct {
+	Policy previewedPolicy
+	// Before and After list the same instances in the same order.
+	Before, After *serviceShares
+	editEffects
+}
+
+// previewedPolicy is the body of the write that makes an edit. It has the indexes of the stored policy.
+type previewedPolicy struct {
+	*health.TrafficPolicy
+	WeightMeta, WeightTag *string `json:",omitempty"`
+}
+
+func newPreviewedPolicy(old, next *health.TrafficPolicy) previewedPolicy {
+	p := previewedPolicy{TrafficPolicy: next}
+	if old.WeightMeta != "" || next.WeightMeta != "" {
+		p.WeightMeta = &next.WeightMeta
+	}
+	if old.WeightTag != "" || next.WeightTag != "" {
+		p.WeightTag = &next.WeightTag
+	}
+	return p
+}
+
+// previewTraffic uses only queries that servers of earlier releases support, so it works during an upgrade.
+func previewTraffic(c *call) (any, error) {
+	if c.rest == "" {
+		return nil, badRequest(textMissingService)
+	}
+	o, err := c.readNow()
+	if err != nil {
+		return nil, err
+	}
+	old, _, err := read[*health.TrafficPolicy](c, o, &health.TrafficPolicyQuery{Service: c.rest}) // also authorizes
+	if err != nil {
+		return nil, err
+	}
+	var edit trafficEdit
+	if err := c.decodeObject(&edit); err != nil {
+		return nil, err
+	}
+	old = cmp.Or(old, &health.TrafficPolicy{Service: c.rest, Weights: []health.WeightRule{}})
+	next, err := edit.applyTo(*old)
+	if err != nil {
+		return nil, badRequest("Invalid traffic policy: %v", err)
+	}
+	entries, meta, err := c.registeredEntries(o)
+	if err != nil {
+		return nil, err
+	}
+	c.setMeta(meta, true)
+	before, after := c.sharesOf(old.Preview(entries), meta), c.sharesOf(next.Preview(entries), meta)
+	effects := compareRules(entries, newOutcome(old, entries, before), newOutcome(next, entries, after))
+	return &trafficPreview{newPreviewedPolicy(old, next), before, after, effects}, nil
+}
+
+func (e *trafficEdit) applyTo(old health.TrafficPolicy) (*health.TrafficPolicy, error) {
+	next := &old
+	if e.Policy != nil {
+		cmd, err := e.Policy.command(old.Service)
+		if err != nil {
+			return nil, err
+		}
+		next = cmd.Next(&old)
+		next.CreateIndex, next.ModifyIndex = old.CreateIndex, old.ModifyIndex
+	}
+	rules, err := weightRules("Set", e.Set)
+	if err != nil {
+		return nil, err
+	}
+	if err := (&health.TrafficPolicy{Service: old.Service, Weights: rules}).Check(); err != nil { // bounds the loop
+		return nil, fmt.Errorf("in Set: %w", err)
+	}
+	for _, rule := range rules {
+		next.SetRule(rule)
+	}
+	return next, next.Check()
+}
+
+// registeredEntries returns the entries of the request's service without the effects of its policy.
+func (c *call) registeredEntries(o mvcc.ReadOptions) ([]health.Entry, mvcc.Meta, error) {
+	entries, meta, err := read[[]health.Entry](c, o, &health.ServiceQuery{Service: c.rest})
+	if err != nil {
+		return nil, meta, err
+	}
+	instances, _, err := read[[]*catalog.Instance](c, o, &catalog.Instances{Service: c.rest})
+	return health.Registered(entries, instances), meta, err
+}
