@@ -1,0 +1,155 @@
+// Package client calls the parts of Muster's HTTP API that Consul's Go client lacks: traffic policies, shares,
+// explanations, diagnoses and fenced locks. Use [Client.Consul] for everything else.
+//
+// A response with an error status is returned as an [api.StatusError]. Requests have no timeout other than those of
+// their context and of the configured HTTP client.
+package client
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+)
+
+// Client sends requests to one agent. It is safe for concurrent use.
+type Client struct {
+	config api.Config
+	http   http.Client
+	consul *api.Client
+	stale  bool
+}
+
+// New returns a client. It resolves the address, datacenter, token and TLS settings as [api.NewClient] does,
+// including the CONSUL_ environment variables. A nil config means [api.DefaultConfig].
+func New(config *api.Config) (*Client, error) {
+	if config == nil {
+		config = api.DefaultConfig()
+	}
+	c := &Client{config: *config}
+	var err error
+	if c.consul, err = api.NewClient(&c.config); err != nil {
+		return nil, err
+	}
+	if isSocket(config) {
+		c.config.Address = "localhost" // a path is not a valid host
+	}
+	if c.http = *c.config.HttpClient; c.http.CheckRedirect == nil {
+		// A redirect could turn a write into a read, or address another key.
+		c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	}
+	return c, nil
+}
+
+func isSocket(config *api.Config) bool {
+	if config.Address == "" {
+		config = api.DefaultConfig()
+	}
+	return strings.HasPrefix(config.Address, "unix://")
+}
+
+// Consul returns Consul's client for the same agent.
+func (c *Client) Consul() *api.Client { return c.consul }
+
+// Stale returns a client whose reads any server may answer, even without a leader.
+func (c *Client) Stale() *Client {
+	stale := *c
+	stale.stale = true
+	return &stale
+}
+
+// request is an API call. Its path is escaped.
+type request struct {
+	method, path string
+	query        url.Values
+	body         []byte
+}
+
+func (c *Client) newRequest(ctx context.Context, r request) (*http.Request, error) {
+	query := url.Values{}
+	maps.Copy(query, r.query)
+	if c.config.Datacenter != "" {
+		query.Set("dc", c.config.Datacenter)
+	}
+	if c.stale && r.method != http.MethodPut && r.method != http.MethodDelete {
+		query.Set("stale", "")
+	}
+	base := c.config.Scheme + "://" + strings.TrimRight(c.config.Address+c.config.PathPrefix, "/")
+	out, err := http.NewRequestWithContext(ctx, r.method, base+r.path, bytes.NewReader(r.body))
+	if err != nil {
+		return nil, err
+	}
+	out.URL.RawQuery = query.Encode()
+	maps.Copy(out.Header, c.consul.Headers())
+	if c.config.Token != "" {
+		out.Header.Set("X-Consul-Token", c.config.Token)
+	}
+	if auth := c.config.HttpAuth; auth != nil {
+		out.SetBasicAuth(auth.Username, auth.Password)
+	}
+	return out, nil
+}
+
+// do sends a request and decodes the response into result.
+func (c *Client) do(ctx context.Context, r request, result any) (http.Header, error) {
+	out, err := c.newRequest(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	response, err := c.http.Do(out)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		text, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBytes)) // the status suffices
+		return nil, api.StatusError{Code: response.StatusCode, Body: strings.TrimSpace(string(text))}
+	}
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > maxResponseBytes {
+		return nil, fmt.Errorf("the response to %s exceeds the limit of %d bytes", r.path, maxResponseBytes)
+	}
+	return response.Header, decode(text, result)
+}
+
+func decode(text []byte, result any) error {
+	if err := json.Unmarshal(text, result); err != nil {
+		return fmt.Errorf("cannot decode the response: %w", err)
+	}
+	return nil
+}
+
+// fetch returns the decoded response to a request.
+func fetch[T any](ctx context.Context, c *Client, r request) (*T, error) {
+	result := new(T)
+	if _, err := c.do(ctx, r, result); err != nil {
+		return nil, err
+	}
+	return result, nil
+}
+
+func get(path string) request { return request{method: http.MethodGet, path: path} }
+
+// write sends a conditional write, and returns refused if its condition does not hold.
+func (c *Client) write(ctx context.Context, r request, refused error) (http.Header, error) {
+	var ok bool
+	header, err := c.do(ctx, r, &ok)
+	if err == nil && !ok {
+		err = refused
+	}
+	return header, err
+}
+
+// isMissing reports whether an object does not exist. The response to an unknown route has a body.
+func isMissing(err error) bool { return errors.Is(err, api.StatusError{Code: http.StatusNotFound}) }
