@@ -13,9 +13,10 @@ import (
 // if some rule gives instances a percentage.
 func trafficReasons(e *health.Entry, percentages bool) *api.TrafficReasons {
 	var effects []string
-	switch {
+	switch _, available := e.Weight(false); {
 	case e.Drained():
 		effects = append(effects, "the traffic policy drains it")
+	case !available: // its checks decide, and the policy gives it nothing
 	case e.Group != 0:
 		effects = append(effects, fmt.Sprintf("the traffic policy gives the instances of its rule %v%% together", float64(e.GroupShare)/100))
 	case e.Reweighted && percentages:

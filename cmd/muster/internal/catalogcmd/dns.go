@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -70,11 +71,11 @@ type dnsResponse struct {
 		Reason                   string `json:",omitempty"`
 		Denied                   bool   `json:",omitempty"`
 	}
-	LocalOnly  []localOnlyInstance `json:",omitempty"`
-	Suggestion string              `json:",omitempty"`
-	Stale      string              `json:",omitempty"`
-	Hidden     string              `json:",omitempty"`
-	Held       []heldInstance      `json:",omitempty"`
+	LocalOnly  []client.LocalOnlyInstance `json:",omitempty"`
+	Suggestion string                     `json:",omitempty"`
+	Stale      string                     `json:",omitempty"`
+	Hidden     string                     `json:",omitempty"`
+	Held       []client.HeldInstance      `json:",omitempty"`
 }
 
 func (r *dnsRunner) Run(streams cli.Streams, args []string) error {

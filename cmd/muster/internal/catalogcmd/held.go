@@ -6,19 +6,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// heldInstance is an instance or node that the agent keeps in its answers.
-type heldInstance struct {
-	Node, Service, ServiceID, Address string
-	Port                              int
-	Until                             time.Time
-}
-
 // printUnconfirmed describes the parts of an answer that no server confirms.
-func printUnconfirmed(w io.Writer, stale string, held []heldInstance) {
+func printUnconfirmed(w io.Writer, stale string, held []client.HeldInstance) {
 	if stale != "" {
 		fmt.Fprintf(w, "\nThe answer may be stale: %s. For the cause, run: muster doctor\n", cli.Printable(stale))
 	}
@@ -39,7 +33,7 @@ func printUnconfirmed(w io.Writer, stale string, held []heldInstance) {
 // printCache reports what the agent still answers while the catalog cannot be read. Older agents do not say.
 func printCache(w io.Writer, connection *cli.Connection, service string) {
 	var cache struct {
-		Held              []heldInstance
+		Held              []client.HeldInstance
 		Stale, AgeSeconds int
 	}
 	if getJSON(connection, "/v1/agent/discovery-cache", &cache) != nil {
@@ -48,5 +42,5 @@ func printCache(w io.Writer, connection *cli.Connection, service string) {
 	if cache.Stale > 0 {
 		fmt.Fprintf(w, "The agent serves cached answers that are up to %v old. \"muster dns NAME\" shows them.\n", time.Duration(cache.AgeSeconds)*time.Second)
 	}
-	printUnconfirmed(w, "", slices.DeleteFunc(cache.Held, func(i heldInstance) bool { return !catalog.SameName(i.Service, service) }))
+	printUnconfirmed(w, "", slices.DeleteFunc(cache.Held, func(i client.HeldInstance) bool { return !catalog.SameName(i.Service, service) }))
 }

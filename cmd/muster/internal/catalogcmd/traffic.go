@@ -2,15 +2,15 @@ package catalogcmd
 
 import (
 	"cmp"
+	"context"
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/health"
 )
@@ -28,7 +28,7 @@ func trafficCommand() *cli.Command {
 				Arguments: "SERVICE",
 				MinArgs:   1,
 				MaxArgs:   1,
-				Details:   "All instances, including drained ones, return to their registered weights.",
+				Details:   "All instances, including drained ones, return to their registered weights. The settings\nof -weight-meta and -weight-tag are deleted too.",
 				Examples:  []cli.Example{{Description: "Delete a policy", Line: "muster traffic delete web"}},
 				New:       func() cli.Runner { return &trafficDeleteRunner{} },
 			},
@@ -56,15 +56,26 @@ format prints only the policy, which "traffic set" accepts.`,
 	}
 }
 
-type trafficDeleteRunner struct{ trafficClient }
+type trafficDeleteRunner struct{ trafficEditor }
 
 func (r *trafficDeleteRunner) Run(streams cli.Streams, args []string) error {
+	if err := r.connect(); err != nil {
+		return err
+	}
 	policy, err := r.policy(args[0])
 	if err != nil {
 		return err
 	}
-	// Delete in any case, because the read may be stale or filtered by ACLs.
-	if _, err := r.write(http.MethodDelete, args[0], url.Values{}, nil); err != nil {
+	nothing := client.TrafficEdit{Policy: &client.TrafficPolicy{WeightMeta: new(""), WeightTag: new("")}}
+	if err = r.keep(r.agent.PreviewTraffic(context.Background(), args[0], nothing)); err == nil {
+		// Delete in any case, because the read may be stale or filtered by ACLs.
+		err = r.agent.DeleteTrafficPolicy(context.Background(), args[0])
+	}
+	if err := changeError(args[0], err); err != nil {
+		return err
+	}
+	if r.dryRun {
+		_, err := r.report(streams, args[0])
 		return err
 	}
 	if policy.ModifyIndex == 0 {
@@ -72,6 +83,7 @@ func (r *trafficDeleteRunner) Run(streams cli.Streams, args []string) error {
 		return nil
 	}
 	fmt.Fprintf(streams.Out, "Deleted the traffic policy of %s.\n", cli.Printable(args[0]))
+	r.printEffects(streams)
 	return nil
 }
 
@@ -86,8 +98,14 @@ func (r *trafficShowRunner) Define(flags *flag.FlagSet) {
 }
 
 func (r *trafficShowRunner) Run(streams cli.Streams, args []string) error {
+	if err := r.connect(); err != nil {
+		return err
+	}
 	if r.format != cli.FormatJSON {
-		_, _, err := r.show(streams, args[0])
+		state, err := r.read(args[0], nil)
+		if err == nil {
+			state.print(streams)
+		}
 		return err
 	}
 	policy, err := r.policy(args[0])
@@ -100,8 +118,11 @@ func (r *trafficShowRunner) Run(streams cli.Streams, args []string) error {
 type trafficListRunner struct{ trafficShowRunner }
 
 func (r *trafficListRunner) Run(streams cli.Streams, _ []string) error {
-	var policies []health.TrafficPolicy
-	if err := getJSON(&r.connection, "/v1/traffic", &policies); err != nil {
+	if err := r.connect(); err != nil {
+		return err
+	}
+	policies, err := r.agent.TrafficPolicies(context.Background())
+	if err != nil {
 		return fmt.Errorf("cannot list the traffic policies: %w", err)
 	}
 	if r.format == cli.FormatJSON {
@@ -123,53 +144,51 @@ func failingOpen(entries []health.Entry) bool {
 	return slices.ContainsFunc(entries, func(e health.Entry) bool { return e.FailOpen })
 }
 
-// show prints the policy of a service and its effect, and returns what it read.
-func (c *trafficClient) show(streams cli.Streams, service string) (*health.TrafficPolicy, []instance, error) {
-	policy, err := c.policy(service)
-	if err != nil {
-		return nil, nil, err
+// print prints the policy and its effect.
+func (s *trafficState) print(streams cli.Streams) {
+	service := cli.Printable(s.policy.Service)
+	s.printRules(streams.Out)
+	s.printSettings(streams.Out)
+	if len(s.instances) == 0 {
+		fmt.Fprintf(streams.Err, "Warning: %s has no instances, or ACLs hide them.\n", service)
+		return
 	}
-	entries, err := c.instances(service)
-	if err != nil {
-		return nil, nil, err
+	s.printShares(streams.Out)
+	printRemarks(streams, s.shares.Notes, s.shares.Warnings)
+	if len(s.shares.Instances) > 0 && !slices.ContainsFunc(s.instances, func(in instance) bool { return in.now.Share > 0 }) {
+		fmt.Fprintf(streams.Err, "Warning: no instance of %s receives traffic.\n", service)
 	}
-	printPolicy(streams.Out, policy, entries)
-	if len(entries) == 0 {
-		fmt.Fprintf(streams.Err, "Warning: %s has no instances, or ACLs hide them.\n", cli.Printable(service))
-		return policy, nil, nil
-	}
-	shares, err := c.shares(service)
-	if err != nil {
-		return nil, nil, err
-	}
-	instances := shares.join(entries)
-	printShares(streams.Out, instances)
-	for _, note := range shares.Notes {
+	warnOfIdleRules(streams, s.policy, s.instances)
+}
+
+func printRemarks(streams cli.Streams, notes, warnings []string) {
+	for _, note := range notes {
 		fmt.Fprintf(streams.Out, "\n%s\n", cli.Printable(note))
 	}
-	if len(shares.Instances) > 0 && !slices.ContainsFunc(instances, func(in instance) bool { return in.Share > 0 }) {
-		shares.Warnings = append(shares.Warnings, fmt.Sprintf("no instance of %s receives traffic.", service))
-	}
-	for _, warning := range shares.Warnings {
+	for _, warning := range warnings {
 		fmt.Fprintf(streams.Err, "Warning: %s\n", cli.Printable(warning))
 	}
+}
+
+// warnOfIdleRules names the rules without instances, and the drains that other rules shadow.
+func warnOfIdleRules(streams cli.Streams, policy *health.TrafficPolicy, instances []instance) {
 	for _, rule := range policy.Weights {
 		alone := health.TrafficPolicy{Weights: []health.WeightRule{rule}}
-		if !slices.ContainsFunc(entries, func(e health.Entry) bool { return alone.Match(e.Service) == 0 }) {
+		if !slices.ContainsFunc(instances, func(e instance) bool { return alone.Match(e.Service) == 0 }) {
 			fmt.Fprintf(streams.Err, "Warning: the rule %s matches none of these instances.\n", cli.Printable(selectorText(rule)))
 		}
-		if rule.Drains() && rule != (health.WeightRule{}) && slices.ContainsFunc(entries, func(e health.Entry) bool {
+		if rule.Drains() && rule != (health.WeightRule{}) && slices.ContainsFunc(instances, func(e instance) bool {
 			return alone.Match(e.Service) == 0 && !policy.Weights[policy.Match(e.Service)].Drains()
 		}) {
 			fmt.Fprintf(streams.Err, "Warning: the rule %s does not drain all its instances, because an earlier rule matches first.\n", cli.Printable(selectorText(rule)))
 		}
 	}
-	return policy, instances, nil
 }
 
-func printPolicy(out io.Writer, p *health.TrafficPolicy, entries []health.Entry) {
+func (s *trafficState) printRules(out io.Writer) {
+	p := s.policy
 	matches := make([]int, len(p.Weights))
-	for _, e := range entries {
+	for _, e := range s.instances {
 		if i := p.Match(e.Service); i >= 0 {
 			matches[i]++
 		}
@@ -187,8 +206,12 @@ func printPolicy(out io.Writer, p *health.TrafficPolicy, entries []health.Entry)
 	} else {
 		cli.PrintTable(out, rows, cli.TableGap)
 	}
+}
+
+func (s *trafficState) printSettings(out io.Writer) {
+	p := s.policy
 	switch {
-	case failingOpen(entries):
+	case s.shares.FailOpen:
 		fmt.Fprintf(out, "\nFAILING OPEN: fewer than %d%% of the instances are healthy.\n", p.MinHealthyPercent)
 	case p.MinHealthyPercent > 0:
 		fmt.Fprintf(out, "\nFails open if fewer than %d%% of the instances are healthy.\n", p.MinHealthyPercent)
@@ -198,6 +221,12 @@ func printPolicy(out io.Writer, p *health.TrafficPolicy, entries []health.Entry)
 		fmt.Fprintf(out, "\nPrefers the caller's zone, up to an overload of %d%%.\n", p.Overload())
 	case p.MaxOverloadPercent > 0:
 		fmt.Fprintf(out, "\nThe overload limit of %d%% has no effect without -prefer-zone.\n", p.MaxOverloadPercent)
+	}
+	if p.WeightMeta != "" {
+		fmt.Fprintf(out, "\nPublishes weights under the metadata key %q.\n", p.WeightMeta)
+	}
+	if p.WeightTag != "" {
+		fmt.Fprintf(out, "\nPublishes weights in tags with the prefix %q.\n", p.WeightTag)
 	}
 }
 
@@ -216,26 +245,39 @@ func selectorText(r health.WeightRule) string {
 }
 
 // printShares prints the instances with the shares that the agent has computed.
-func printShares(out io.Writer, instances []instance) {
-	rows := [][]string{{"Node", "ID", "Status", "Weight", "Share"}}
-	zoned := slices.ContainsFunc(instances, func(in instance) bool { return in.Zone() != "" })
-	if zoned {
-		rows[0] = append(rows[0], "Zone")
+func (s *trafficState) printShares(out io.Writer) {
+	const weightColumn, zoneColumn = 3, 5
+	rows := [][]string{{"Node", "ID", "Status", "Weight", "Share", "Zone"}}
+	for _, in := range s.instances {
+		weight, share := strconv.Itoa(in.now.Weight), shareText(in.now)
+		if in.now.Reason == "" {
+			weight = "-"
+		}
+		if before := shareText(in.before); before != share {
+			share += " (was " + before + ")"
+		}
+		rows = append(rows, []string{cli.Printable(in.Service.Node), cli.Printable(in.Service.ID), string(in.Worst()), weight, share, cli.Printable(cmp.Or(in.Zone(), "-"))})
 	}
-	for _, in := range instances {
-		weight, share := strconv.Itoa(in.instanceShare.Weight), fmt.Sprintf("%.1f%%", 100*in.Share)
-		switch in.Reason {
-		case health.Drained:
-			share = "drained"
-		case "": // the agent is older, or the instance is new
-			weight, share = "-", "-"
+	zoned := slices.ContainsFunc(s.instances, func(in instance) bool { return in.Zone() != "" })
+	derived := s.policy.HasPercentages() || s.policy.PreferZone // the weights are not those that the user set
+	for i := range rows {
+		if !zoned {
+			rows[i] = rows[i][:zoneColumn]
 		}
-		row := []string{cli.Printable(in.Service.Node), cli.Printable(in.Service.ID), string(in.Worst()), weight, share}
-		if zoned {
-			row = append(row, cli.Printable(cmp.Or(in.Zone(), "-")))
+		if derived {
+			rows[i] = slices.Delete(rows[i], weightColumn, weightColumn+1)
 		}
-		rows = append(rows, row)
 	}
 	fmt.Fprintln(out)
 	cli.PrintTable(out, rows, cli.TableGap)
+}
+
+func shareText(s client.InstanceShare) string {
+	switch health.Reason(s.Reason) {
+	case health.Drained:
+		return "drained"
+	case "": // the agent is older, or the instance is new
+		return "-"
+	}
+	return fmt.Sprintf("%.1f%%", 100*s.Share)
 }

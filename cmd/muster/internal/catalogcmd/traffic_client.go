@@ -1,7 +1,7 @@
 package catalogcmd
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,22 +9,25 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
-	"strings"
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/health"
 )
 
-// maxPolicyAttempts limits the retries of an edit. Each conflict means that another writer
-// succeeded, so this many concurrent commands all complete.
-const maxPolicyAttempts = 256
+// trafficClient reads the policies and shares of services.
+type trafficClient struct {
+	connection cli.Connection
+	agent      *client.Client // set by connect
+}
 
-// trafficClient calls the traffic endpoints, which the client library lacks.
-type trafficClient struct{ connection cli.Connection }
+func (c *trafficClient) connect() (err error) {
+	c.agent, err = c.connection.Muster()
+	return err
+}
 
 func (c *trafficClient) Define(flags *flag.FlagSet) {
 	c.connection.Define(flags)
@@ -41,9 +44,9 @@ func getJSON(connection *cli.Connection, path string, result any) error {
 }
 
 // policy returns the policy of a service, or an empty one.
-func (c *trafficClient) policy(service string) (*health.TrafficPolicy, error) {
-	p := &health.TrafficPolicy{Service: service, Weights: []health.WeightRule{}}
-	if err := getJSON(&c.connection, "/v1/traffic/"+url.PathEscape(service), p); err != nil && !errors.Is(err, api.StatusError{Code: http.StatusNotFound}) {
+func (c *trafficClient) policy(service string) (*client.TrafficPolicy, error) {
+	p, err := c.agent.TrafficPolicy(context.Background(), service)
+	if err != nil {
 		return nil, fmt.Errorf("cannot read the traffic policy of %q: %w", service, err)
 	}
 	return p, nil
@@ -73,104 +76,93 @@ func (c *trafficClient) instances(service string) ([]health.Entry, error) {
 	return entries, nil
 }
 
-// serviceShares is the response of /v1/shares.
-type serviceShares struct {
-	Instances       []instanceShare
-	Notes, Warnings []string
-}
-
-type instanceShare struct {
-	NodeName  string `json:"Node"`
-	ServiceID string
-	Weight    int
-	Share     float64
-	Reason    health.Reason
-}
-
-// instance is an entry with its share.
-type instance struct {
-	*health.Entry
-	instanceShare
+func isNotFound(err error) bool {
+	status, _ := errors.AsType[api.StatusError](err)
+	return status.Code == http.StatusNotFound
 }
 
 // shares returns where the agent sends the calls to a service.
-func (c *trafficClient) shares(service string) (*serviceShares, error) {
-	shares := new(serviceShares)
-	switch err := getJSON(&c.connection, "/v1/shares/"+url.PathEscape(service), shares); {
-	case errors.Is(err, api.StatusError{Code: http.StatusNotFound}):
-		shares.Warnings = []string{"this agent does not report shares; that requires Muster 0.5."}
+func (c *trafficClient) shares(service string) (*client.Shares, error) {
+	shares, err := c.agent.Shares(context.Background(), service)
+	switch {
+	case isNotFound(err):
+		return &client.Shares{Warnings: []string{"this agent does not report shares; that requires Muster 0.5."}}, nil
 	case err != nil:
 		return nil, fmt.Errorf("cannot read the shares of %q: %w", service, err)
 	}
 	return shares, nil
 }
 
-// join returns the entries with their shares.
-func (s *serviceShares) join(entries []health.Entry) []instance {
-	byID := make(map[[2]string]instanceShare, len(s.Instances))
-	for _, share := range s.Instances {
-		byID[[2]string{share.NodeName, share.ServiceID}] = share
+// trafficState is a policy with its effect.
+type trafficState struct {
+	policy    *health.TrafficPolicy
+	shares    *client.Shares
+	instances []instance
+}
+
+// instance is an entry with its share, and with its share before an edit.
+type instance struct {
+	*health.Entry
+	now, before client.InstanceShare
+}
+
+// read returns the state that a preview describes or, if that is nil, the current state.
+func (c *trafficClient) read(service string, preview *client.TrafficPreview) (*trafficState, error) {
+	entries, err := c.instances(service)
+	if err != nil {
+		return nil, err
 	}
-	out := make([]instance, len(entries))
-	for i := range entries {
-		out[i] = instance{&entries[i], byID[[2]string{entries[i].Service.Node, entries[i].Service.ID}]}
+	if preview != nil {
+		return newTrafficState(preview.Policy, entries, &preview.Before, &preview.After), nil
+	}
+	policy, err := c.policy(service)
+	if err != nil {
+		return nil, err
+	}
+	shares, err := c.shares(service)
+	if err != nil {
+		return nil, err
+	}
+	shares.FailOpen = failingOpen(entries) // older agents omit it
+	return newTrafficState(policy, entries, shares, shares), nil
+}
+
+func newTrafficState(p *client.TrafficPolicy, entries []health.Entry, before, now *client.Shares) *trafficState {
+	byID := func(s *client.Shares) map[[2]string]client.InstanceShare {
+		m := make(map[[2]string]client.InstanceShare, len(s.Instances))
+		for _, share := range s.Instances {
+			m[[2]string{share.Node, share.ServiceID}] = share
+		}
+		return m
+	}
+	state, was, is := &trafficState{policy: evaluable(p), shares: now}, byID(before), byID(now)
+	for i, e := range entries {
+		id := [2]string{e.Service.Node, e.Service.ID}
+		state.instances = append(state.instances, instance{&entries[i], is[id], was[id]})
+	}
+	return state
+}
+
+// evaluable converts a policy to the type that can match instances and order rules.
+func evaluable(p *client.TrafficPolicy) *health.TrafficPolicy {
+	out := &health.TrafficPolicy{
+		Service: p.Service, MinHealthyPercent: p.MinHealthyPercent, PreferZone: p.PreferZone, MaxOverloadPercent: p.MaxOverloadPercent,
+		WeightMeta: *cmp.Or(p.WeightMeta, new("")), WeightTag: *cmp.Or(p.WeightTag, new("")),
+	}
+	for _, r := range p.Weights {
+		out.Weights = append(out.Weights, health.WeightRule(r))
 	}
 	return out
 }
 
-// edit changes a policy with check-and-set, and deletes it if nothing remains.
-func (c *trafficClient) edit(service string, change func(*health.TrafficPolicy) error) error {
-	for range maxPolicyAttempts {
-		p, err := c.policy(service)
-		if err != nil {
-			return err
-		}
-		if err := change(p); err != nil {
-			return err
-		}
-		body, err := json.Marshal(p)
-		if err != nil {
-			return err
-		}
-		method := http.MethodPut
-		if p.Empty() {
-			method, body = http.MethodDelete, nil
-		}
-		if ok, err := c.write(method, service, url.Values{"cas": {strconv.FormatUint(p.ModifyIndex, 10)}}, body); ok || err != nil {
-			return err
-		}
+// setRules places rules as a preview would, for agents that provide none.
+func setRules(p *client.TrafficPolicy, rules []client.WeightRule) {
+	ordered := evaluable(p)
+	for _, r := range rules {
+		ordered.SetRule(health.WeightRule(r))
 	}
-	return fmt.Errorf("cannot change the traffic policy of %q: %d attempts conflicted with other writers", service, maxPolicyAttempts)
-}
-
-// write sends a PUT or DELETE request, and reports whether its condition held.
-func (c *trafficClient) write(method, service string, parameters url.Values, body []byte) (ok bool, err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("cannot change the traffic policy of %q: %w", service, err)
-		}
-	}()
-	config, err := c.connection.Config()
-	if err != nil {
-		return false, err
+	p.Weights = p.Weights[:0]
+	for _, r := range ordered.Weights {
+		p.Weights = append(p.Weights, client.WeightRule(r))
 	}
-	request, err := c.connection.NewRequest(context.Background(), config, method, "/v1/traffic/"+url.PathEscape(service), parameters, bytes.NewReader(body))
-	if err != nil {
-		return false, err
-	}
-	request.Close = true // each attempt has its own client
-	response, err := config.HttpClient.Do(request)
-	if err != nil {
-		return false, err
-	}
-	defer response.Body.Close()
-	text, err := cli.ReadLimited(response.Body, cli.MaxData)
-	if err != nil {
-		return false, err
-	}
-	if response.StatusCode != http.StatusOK {
-		return false, api.StatusError{Code: response.StatusCode, Body: strings.TrimSpace(string(text))}
-	}
-	err = json.Unmarshal(text, &ok)
-	return ok, err
 }

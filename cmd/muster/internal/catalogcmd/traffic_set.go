@@ -1,17 +1,18 @@
 package catalogcmd
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/muster-sd/muster/agent/charset"
+	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/health"
@@ -26,16 +27,21 @@ func trafficSetCommand() *cli.Command {
 		MaxArgs:   2,
 		Details: `Adds or changes the rule for the selected instances, and keeps the other rules. The
 first matching rule applies. New rules are placed in this order: drains, rules by ID, by
-node, by tag, and -all.
+node, by tag, and -all. The output compares the shares before and after the change, and
+names each percentage or drain that stops applying.
 
 A percentage applies to the selected instances together, however many there are. A weight
 is relative and applies to each instance. Load balancers that use DNS follow both through
-the name SERVICE.weighted.consul.
+the name SERVICE.weighted.consul. Kratos and Spring Cloud need -weight-meta, and Traefik
+needs -weight-tag.
 
-DATA instead replaces the whole policy. It is JSON, @FILE, or - for standard input.`,
+DATA instead replaces the whole policy, but keeps WeightMeta and WeightTag if it omits
+them. It is JSON, @FILE, or - for standard input.`,
 		Examples: []cli.Example{
 			{Description: "Send 5% of the traffic to a canary", Line: "muster traffic set -tag=canary -percent=5 web"},
 			{Description: "Set the weight of each large instance", Line: "muster traffic set -tag=large -weight=3 web"},
+			{Description: "Publish the weights for Kratos and Spring Cloud", Line: "muster traffic set -weight-meta=weight web"},
+			{Description: "Preview the drain of a node", Line: "muster traffic set -dry-run -node=app-1 -weight=0 web"},
 			{Description: "Drain one instance", Line: "muster traffic set -node=app-1 -id=web-1 -weight=0 web"},
 			{Description: "Ignore checks when most instances fail them", Line: "muster traffic set -min-healthy-percent=50 web"},
 			{Description: "Keep calls in the caller's zone", Line: "muster traffic set -prefer-zone web"},
@@ -60,13 +66,13 @@ func trafficUnsetCommand() *cli.Command {
 
 // ruleSelector holds the flags that identify a rule.
 type ruleSelector struct {
-	trafficClient
+	trafficEditor
 	rule health.WeightRule
 	all  bool
 }
 
 func (s *ruleSelector) Define(flags *flag.FlagSet) {
-	s.trafficClient.Define(flags)
+	s.trafficEditor.Define(flags)
 	flags.Func("tag", "Select instances with this `tag`.", nonEmpty(&s.rule.Tag))
 	flags.Func("node", "Select instances on the node with this `name`.", nonEmpty(&s.rule.Node))
 	flags.Func("id", "Select instances with this `ID`.", nonEmpty(&s.rule.ServiceID))
@@ -91,18 +97,12 @@ func (s *ruleSelector) check() error {
 	return nil
 }
 
-// find returns the position of the selected rule, or -1.
-func (s *ruleSelector) find(rules []health.WeightRule) int {
-	return slices.IndexFunc(rules, func(r health.WeightRule) bool {
-		return strings.EqualFold(r.Tag, s.rule.Tag) && catalog.SameName(r.Node, s.rule.Node) && r.ServiceID == s.rule.ServiceID
-	})
-}
-
 type trafficSetRunner struct {
 	ruleSelector
 	weight, minHealthy, maxOverload *int
 	preferZone                      *bool
 	percent                         *float64
+	weightMeta, weightTag           *string
 }
 
 func (r *trafficSetRunner) Define(flags *flag.FlagSet) {
@@ -127,6 +127,15 @@ func (r *trafficSetRunner) Define(flags *flag.FlagSet) {
 	})
 	flags.Func("max-overload-percent", "With -prefer-zone, the `percentage` by which an instance may exceed its share, up to 1000. 0 means the default, 50.",
 		boundedInt(&r.maxOverload, health.MaxOverloadLimit))
+	flags.Func("weight-meta", "Also publish each instance's weight under this metadata `key`. An empty value ends that.", optionalString(&r.weightMeta))
+	flags.Func("weight-tag", "Also publish each instance's weight as a tag with this `prefix`. An empty value ends that.", optionalString(&r.weightTag))
+}
+
+func optionalString(to **string) func(string) error {
+	return func(text string) error {
+		*to = &text
+		return nil
+	}
 }
 
 func boundedInt(to **int, limit int) func(string) error {
@@ -140,9 +149,10 @@ func boundedInt(to **int, limit int) func(string) error {
 	}
 }
 
-func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
-	var err error
-	setsRule := r.weight != nil || r.percent != nil
+func (r *trafficSetRunner) setsRule() bool { return r.weight != nil || r.percent != nil }
+
+func (r *trafficSetRunner) checkArguments(args []string) error {
+	setsRule := r.setsRule()
 	switch hasData := len(args) == 2; {
 	case hasData && len(args[1]) > 1 && args[1][0] == '-':
 		return fmt.Errorf("the flag %q must come before the service name", args[1])
@@ -152,31 +162,55 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 		return errors.New("specify either -weight or -percent, not both")
 	case !setsRule && (r.all || r.rule != health.WeightRule{}):
 		return errors.New("-tag, -node, -id and -all require -weight or -percent")
-	case hasData == (setsRule || r.minHealthy != nil || r.preferZone != nil || r.maxOverload != nil):
-		return errors.New("specify either DATA, or at least one of -weight, -percent, -min-healthy-percent, -prefer-zone and -max-overload-percent")
-	case setsRule && r.check() != nil:
+	case hasData == (setsRule || r.minHealthy != nil || r.preferZone != nil || r.maxOverload != nil || r.weightMeta != nil || r.weightTag != nil):
+		return errors.New("specify either DATA, or at least one of -weight, -percent, -min-healthy-percent, -prefer-zone, -max-overload-percent, -weight-meta and -weight-tag")
+	case setsRule:
 		return r.check()
-	case hasData:
-		err = r.replace(streams, args[0], args[1])
-	default:
-		err = r.edit(args[0], r.change)
-	}
-	if err != nil {
-		return err
-	}
-	policy, instances, err := r.show(streams, args[0])
-	if err != nil {
-		return err
-	}
-	for i := range policy.Weights {
-		if len(args) == 2 || setsRule && i == r.find(policy.Weights) {
-			warnOfShare(streams.Err, policy, i, instances)
-		}
-	}
-	if setsRule && !r.newRule().Drains() || len(args) == 2 && len(policy.Weights) > 0 {
-		fmt.Fprintf(streams.Err, "Hint: with DNS, resolve %[1]s.weighted.consul, or _%[1]s._tcp.weighted.consul in HAProxy, to get these shares.\n", cli.Printable(args[0]))
 	}
 	return nil
+}
+
+func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
+	service, hasData := args[0], len(args) == 2
+	err := cmp.Or(r.checkArguments(args), r.connect())
+	switch {
+	case err != nil:
+	case hasData:
+		err = r.replaceFrom(streams, service, args[1])
+	case r.setsRule():
+		err = r.edit(service, r.change, client.WeightRule(r.newRule()))
+	default:
+		err = r.edit(service, r.change)
+	}
+	if err != nil {
+		return err
+	}
+	state, err := r.report(streams, service)
+	if err != nil {
+		return err
+	}
+	weighted := false
+	for i, rule := range state.policy.Weights {
+		if hasData || r.setsRule() && i == state.policy.Find(r.rule) {
+			warnOfShare(streams.Err, state.policy, i, state.instances)
+			weighted = weighted || !rule.Drains()
+		}
+	}
+	if weighted {
+		hintAtClients(streams.Err, state.policy)
+	}
+	return nil
+}
+
+// hintAtClients says what clients need in order to follow the shares. A policy that publishes its weights shows that
+// the user knows the options.
+func hintAtClients(out io.Writer, p *health.TrafficPolicy) {
+	service := cli.Printable(p.Service)
+	fmt.Fprintf(out, "Hint: with DNS, resolve %[1]s.weighted.consul, or _%[1]s._tcp.weighted.consul in HAProxy, to get these shares.\n", service)
+	if !p.HasLabels() {
+		fmt.Fprintf(out, "Hint: clients that ignore weights, such as go-micro, split their calls evenly. Kratos and Spring Cloud need\n"+
+			"      -weight-meta=weight, and Traefik needs -weight-tag=traefik.http.services.%s.loadbalancer.server.weight=\n", service)
+	}
 }
 
 // warnOfShare warns if earlier rules shadow a rule, or if its weight, read as a percentage, is off by more than a
@@ -189,9 +223,9 @@ func warnOfShare(out io.Writer, p *health.TrafficPolicy, at int, instances []ins
 	selectors, share, others := cli.Printable(selectorText(rule)), 0.0, 0
 	for _, in := range instances {
 		if p.Match(in.Service) == at {
-			share += 100 * in.Share
-		} else if in.Share > 0 {
-			others += in.instanceShare.Weight
+			share += 100 * in.now.Share
+		} else if in.now.Share > 0 {
+			others += in.now.Weight
 		}
 	}
 	if !slices.ContainsFunc(instances, func(in instance) bool { return p.Match(in.Service) == at }) &&
@@ -212,7 +246,7 @@ func warnOfShare(out io.Writer, p *health.TrafficPolicy, at int, instances []ins
 	}
 }
 
-func (r *trafficSetRunner) replace(streams cli.Streams, service, argument string) error {
+func (r *trafficSetRunner) replaceFrom(streams cli.Streams, service, argument string) error {
 	body, err := cli.ReadData(argument, streams.In)
 	if err != nil {
 		return err
@@ -220,11 +254,16 @@ func (r *trafficSetRunner) replace(streams cli.Streams, service, argument string
 	if body, err = charset.Decode(body); err != nil {
 		return fmt.Errorf("cannot read the traffic policy: %w", err)
 	}
-	_, err = r.write(http.MethodPut, service, url.Values{}, body)
-	return err
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(body, &fields); err != nil || fields == nil {
+		return fmt.Errorf("the traffic policy must be a JSON object: %w", cmp.Or(err, errors.New("got null")))
+	}
+	return r.replace(service, body)
 }
 
-func (r *trafficSetRunner) change(p *health.TrafficPolicy) error {
+// change applies the flags other than the rule.
+func (r *trafficSetRunner) change(p *client.TrafficPolicy) error {
+	p.WeightMeta, p.WeightTag = cmp.Or(r.weightMeta, p.WeightMeta), cmp.Or(r.weightTag, p.WeightTag)
 	if r.minHealthy != nil {
 		p.MinHealthyPercent = *r.minHealthy
 	}
@@ -236,22 +275,6 @@ func (r *trafficSetRunner) change(p *health.TrafficPolicy) error {
 	if r.maxOverload != nil {
 		p.MaxOverloadPercent = *r.maxOverload
 	}
-	if r.weight == nil && r.percent == nil {
-		return nil
-	}
-	rule := r.newRule()
-	if i := r.find(p.Weights); i >= 0 {
-		if precedence(p.Weights[i]) == precedence(rule) {
-			p.Weights[i] = rule
-			return nil
-		}
-		p.Weights = slices.Delete(p.Weights, i, i+1)
-	}
-	at := 0
-	for at < len(p.Weights) && precedence(p.Weights[at]) >= precedence(rule) {
-		at++
-	}
-	p.Weights = slices.Insert(p.Weights, at, rule)
 	return nil
 }
 
@@ -267,30 +290,16 @@ func (r *trafficSetRunner) newRule() health.WeightRule {
 	return rule
 }
 
-// precedence ranks a rule, so that a broader one does not shadow it.
-func precedence(r health.WeightRule) int {
-	rank := 0
-	for bit, selector := range []string{r.Tag, r.Node, r.ServiceID} {
-		if selector != "" {
-			rank |= 1 << bit
-		}
-	}
-	if rank > 0 && r.Drains() {
-		rank |= 1 << 3
-	}
-	return rank
-}
-
 type trafficUnsetRunner struct{ ruleSelector }
 
 func (r *trafficUnsetRunner) Run(streams cli.Streams, args []string) error {
-	if err := r.check(); err != nil {
+	if err := cmp.Or(r.check(), r.connect()); err != nil {
 		return err
 	}
-	err := r.edit(args[0], func(p *health.TrafficPolicy) error {
-		i := r.find(p.Weights)
+	err := r.edit(args[0], func(p *client.TrafficPolicy) error {
+		i := evaluable(p).Find(r.rule)
 		if i < 0 {
-			return fmt.Errorf("the traffic policy of %q has no rule for %s", args[0], selectorText(r.rule))
+			return fmt.Errorf("it has no rule for %s", selectorText(r.rule))
 		}
 		p.Weights = slices.Delete(p.Weights, i, i+1)
 		return nil
@@ -298,6 +307,6 @@ func (r *trafficUnsetRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	_, _, err = r.show(streams, args[0])
+	_, err = r.report(streams, args[0])
 	return err
 }

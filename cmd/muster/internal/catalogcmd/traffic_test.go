@@ -2,6 +2,10 @@ package catalogcmd
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -29,7 +33,13 @@ func TestTraffic(t *testing.T) {
 		{"show web", "No rules: instances have their registered weights. Node ID Status Weight Share n0 web passing 1 50.0%", 0},
 		{"set -tag=t0 -weight=5 web", "Warning: the rule -tag=t0 gives its instances 83.3% of the traffic, not 5%.", 0},
 		{"set -tag=new -weight=5 web", "-tag=new would give one instance 45.5%", 0},
-		{"set -tag=t0 -percent=5 web", "n0 web passing 3436 5.0% n1 web passing 65280 95.0%", 0},
+		{"set -tag=t0 -percent=5 web", "Status Share n0 web passing 5.0% (was 83.3%) n1 web passing 95.0% (was 16.7%)", 0},
+		{"set -tag=t0 -percent=5 web", "clients that ignore weights", 0},
+		{"set -dry-run -node=n0 -weight=3 web", `not changed. Warning: the rule -tag=new matches none of these instances. Warning: The 5% rule for tag "t0" no longer applies`, 0},
+		{"unset -dry-run -tag=t0 web", "from 5.0% to 50.0%", 0},
+		{"delete -dry-run web", "50.0% (was 5.0%)", 0},
+		{"set -dry-run web {}", "50.0% (was 5.0%)", 0},
+		{"show web", "n0 web passing 5.0% n1", 0},
 		{"set -tag=t1 -percent=96 web", "101", 1},
 		{"set -tag=t1 -percent=1 -weight=1 web", "-percent", 1},
 		{"set -tag=t0 -percent=0 web", "n0 web passing 0 drained", 0},
@@ -38,6 +48,14 @@ func TestTraffic(t *testing.T) {
 		{"set -max-overload-percent=1001 web", "from 0 to 1000", 1},
 		{"set -prefer-zone=false web", "No rules", 0},
 		{"list -format=json", "[]", 0},
+		{"set -weight-meta=weight -weight-tag=w= web", `key "weight". Publishes weights in tags with the prefix "w="`, 0},
+		{"set -weight-meta=a/b web", "WeightMeta must be", 1},
+		{"set -weight-tag= web", `key "weight". Node`, 0},
+		{"show web", `key "weight". Node`, 0},
+		{"set -weight-meta= web", "No rules", 0},
+		{"list -format=json", "[]", 0},
+		{`set web {"Weights":[{"Tag":"t0"}]}`, "Weight is required", 1},
+		{"set web null", "must be a JSON object", 1},
 		{"set -all -weight=95 web", "-all 95 3", 0},
 		{"set -node=n0 -weight=5 web", "0.0% Hint: with DNS, resolve web.weighted.consul", 0},
 		{"set -node=n0 -weight=5 web", "n0 web passing 5 5.0% n1 web passing 95 95.0% n2 web critical 0 0.0%", 0},
@@ -72,6 +90,12 @@ func TestTraffic(t *testing.T) {
 		}
 	}
 
+	run("set -tag=t0 -percent=5 web")
+	if got := runLine("", "why", "-http-addr="+a.HTTP, "-node=n2", "web"); !strings.Contains(got.Out, "is critical") || strings.Contains(got.Out, "percentages leave") {
+		t.Errorf("why gives a share to an unavailable instance: %+v", got)
+	}
+	run("delete web")
+
 	var writers sync.WaitGroup
 	for i := range 8 {
 		writers.Go(func() { run(fmt.Sprintf("set -id=other-%d -weight=0 -min-healthy-percent=100 web", i)) })
@@ -86,5 +110,25 @@ func TestTraffic(t *testing.T) {
 	}
 	if got := runLine("", "why", "-http-addr="+a.HTTP, "web"); !strings.Contains(got.Out, "FAILING OPEN") || !strings.Contains(got.Out, "is critical") {
 		t.Errorf("why does not report failing open and its cause: %+v", got)
+	}
+}
+
+func TestTrafficAtAgentWithoutPreviews(t *testing.T) {
+	t.Parallel()
+	mux := http.NewServeMux()
+	mux.Handle("/", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: agenttest.Start(t).HTTP}))
+	mux.HandleFunc("/v1/traffic-preview/", http.NotFound)
+	old := httptest.NewServer(mux)
+	defer old.Close()
+	for _, step := range [][2]string{
+		{"set -tag=canary -percent=5", "cannot report the effect"},
+		{"delete -dry-run", "-dry-run requires"},
+		{"set -weight-meta=weight", "require an agent"},
+		{"set -node=n1 -weight=0", "-node=n1 0 0 -tag=canary 5% 0 Warning"},
+	} {
+		got := runLine("", strings.Fields("traffic "+step[0]+" -http-addr="+old.URL+" web")...)
+		if !strings.Contains(strings.Join(strings.Fields(got.Out+got.Err), " "), step[1]) {
+			t.Errorf("%s: got %+v, want %q", step[0], got, step[1])
+		}
 	}
 }

@@ -6,14 +6,15 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -61,123 +62,20 @@ func (r *whyRunner) Define(flags *flag.FlagSet) {
 	r.format.Define(flags)
 }
 
-// whyResponse is the agent's response, with fields in the same order.
-type whyResponse struct {
-	Service     string
-	Datacenter  string
-	Agent       string
-	OnlyPassing bool
-	Answering   int
-	Passing     int
-	Instances   []json.RawMessage
-	Removed     []json.RawMessage
-	RemovedCut  bool
-	History     whyHistory
-	Zone        string              `json:",omitempty"`
-	LocalOnly   []localOnlyInstance `json:",omitempty"`
-	Bridges     []string            `json:",omitempty"`
-	Stale       string              `json:",omitempty"`
-	Held        []heldInstance      `json:",omitempty"`
-}
+func failsOpen(in *client.Instance) bool { return in.Traffic != nil && in.Traffic.FailOpen }
 
-// localOnlyInstance is registered with the agent, but is not in the catalog.
-type localOnlyInstance struct {
-	Node, ServiceID, Service string
-	syncProblem
-}
-
-type syncProblem struct{ Cause, Fix string }
-
-type whyHistory struct {
-	Begins uint64
-	Time   *time.Time
-	Text   string
-}
-
-// whyInstance describes a registered or removed instance.
-type whyInstance struct {
-	Node, ServiceID, Address string
-	Port                     int
-	DNS                      struct {
-		Default, Configured whyVerdict
-		Remark              string
-	}
-	Passing whyVerdict
-	XDS     string
-	Share   float64
-	Standby string
-	Traffic *struct {
-		FailOpen bool
-		Text     string
-	}
-	Checks     []*whyCheck
-	Registered whyStep
-	Removal    []whyRemoval
-	Shared     bool
-	Warnings   []string
-	Changes    []*whyChange
-	ChangesCut bool
-	Local      *struct {
-		Synced, Refused bool
-		Rejection       *syncProblem
-		Flaps           int
-		FlapWindow      string
-		Checks          []*whyLocalCheck
-	}
-}
-
-func (in *whyInstance) failsOpen() bool { return in.Traffic != nil && in.Traffic.FailOpen }
-
-type whyRemoval struct {
-	At     *time.Time
-	Text   string
-	Frozen bool
-}
-
-// urgent reports whether the removal is shown for an available instance too.
-func (r whyRemoval) urgent() bool { return r.At != nil || r.Frozen }
-
-type whyVerdict struct {
-	Answered bool
-	Weight   int
-	Checks   []string
-}
-
-type whyCheck struct {
-	CheckID, Name, Scope, Status, Output, Notes, Type, ReportedBy string
-	RunBy                                                         string
-	DefinitionOnly                                                bool
-	Turned, Written                                               whyStep
-}
-
-type whyStep struct {
-	Index   uint64
-	Time    *time.Time
-	Origin  *cli.Origin
-	Unknown string
-}
-
-type whyChange struct {
-	Index                            uint64
-	Time                             time.Time
-	Origin                           cli.Origin
-	Kind, CheckID, CheckName, Output string
-	Fields                           []struct{ Field, Before, After string }
-}
-
-type whyLocalCheck struct {
-	CheckID, Kind, Status, Output string
-	AliasNode, AliasService       string
-	TTL, RemoveAfter              string
-	LastRun, NextRun, OutputDue   *time.Time
-	Flaps                         int
-}
+// urgent reports whether a removal is shown for an available instance too.
+func urgent(r client.Removal) bool { return r.At != nil || r.Frozen }
 
 func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	if r.changes < 0 {
 		return fmt.Errorf("-changes must not be negative, got %d", r.changes)
 	}
-	response, err := r.fetch(args[0])
+	agent, err := r.connection.Muster()
+	if err != nil {
+		return err
+	}
+	response, err := agent.Why(context.Background(), args[0])
 	var status api.StatusError
 	switch {
 	case errors.As(err, &status) && status.Code == http.StatusNotFound && strings.HasPrefix(status.Body, "No instance of the service"):
@@ -190,13 +88,10 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 		}
 		return fmt.Errorf("cannot explain the service %q: %w", args[0], err)
 	}
-	report, err := r.pick(response)
-	if err != nil {
-		return err
-	}
+	report := r.pick(response)
 	switch {
 	case r.format == cli.FormatJSON:
-		err = cli.PrintJSON(streams.Out, response)
+		err = r.printJSON(streams.Out, response)
 	case report.empty():
 		reach := ""
 		if response.History.Begins > 0 {
@@ -206,7 +101,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	default:
 		report.now, report.changes = r.now(), r.changes
 		err = report.print(streams.Out)
-		r.warnOfShares(streams, response)
+		warnOfShares(streams, agent, response)
 	}
 	switch {
 	case err != nil:
@@ -220,57 +115,53 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 }
 
 // warnOfShares names the clients that cannot follow the printed shares. Older agents report neither.
-func (r *whyRunner) warnOfShares(streams cli.Streams, response *whyResponse) {
-	var shares serviceShares
-	if response.Answering > 1 && getJSON(&r.connection, "/v1/shares/"+url.PathEscape(response.Service), &shares) == nil {
-		for _, warning := range shares.Warnings {
-			fmt.Fprintf(streams.Err, "Warning: %s\n", cli.Printable(warning))
-		}
+func warnOfShares(streams cli.Streams, agent *client.Client, response *client.Explanation) {
+	if response.Answering <= 1 {
+		return
+	}
+	if shares, err := agent.Shares(context.Background(), response.Service); err == nil {
+		printRemarks(streams, nil, shares.Warnings)
 	}
 }
 
-// fetch queries an endpoint that the client library does not support.
-func (r *whyRunner) fetch(service string) (*whyResponse, error) {
-	body, err := r.connection.Open(context.Background(), "/v1/catalog/why/"+url.PathEscape(service), url.Values{})
-	if err != nil {
-		return nil, err
-	}
-	defer body.Close()
-	text, err := cli.ReadLimited(body, cli.MaxData)
-	if err != nil {
-		return nil, err
-	}
-	var response whyResponse
-	if err := json.Unmarshal(text, &response); err != nil {
-		return nil, fmt.Errorf("cannot decode the response: %w", err)
-	}
-	return &response, nil
-}
+func (r *whyRunner) shows(node string) bool { return r.node == "" || catalog.SameName(r.node, node) }
 
-// pick decodes the instances and filters the response by -node.
-func (r *whyRunner) pick(a *whyResponse) (*whyReport, error) {
-	report := &whyReport{response: a, node: r.node}
-	for _, list := range []struct {
-		raw  *[]json.RawMessage
-		read *[]*whyInstance
-	}{{&a.Instances, &report.registered}, {&a.Removed, &report.gone}} {
+// printJSON prints the instances as the agent sent them, so that the fields of newer releases are preserved.
+func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation) error {
+	var raw struct{ Instances, Removed []json.RawMessage }
+	if err := json.Unmarshal(a.Raw, &raw); err != nil {
+		return err
+	}
+	shown := func(texts []json.RawMessage, instances []client.Instance) []json.RawMessage {
 		kept := []json.RawMessage{}
-		for _, text := range *list.raw {
-			var in whyInstance
-			if err := json.Unmarshal(text, &in); err != nil {
-				return nil, fmt.Errorf("cannot decode the response: %w", err)
-			}
-			if r.node == "" || catalog.SameName(r.node, in.Node) {
-				kept = append(kept, text)
-				*list.read = append(*list.read, &in)
+		for i, in := range instances {
+			if r.shows(in.Node) {
+				kept = append(kept, texts[i])
 			}
 		}
-		*list.raw = kept
+		return kept
 	}
-	if r.node != "" && !catalog.SameName(r.node, a.Agent) {
+	return cli.PrintJSON(out, struct {
+		*client.Explanation
+		Instances, Removed []json.RawMessage
+	}{a, shown(raw.Instances, a.Instances), shown(raw.Removed, a.Removed)})
+}
+
+// pick selects the instances by -node, and adjusts the rest of the response to them.
+func (r *whyRunner) pick(a *client.Explanation) *whyReport {
+	shown := func(instances []client.Instance) (kept []*client.Instance) {
+		for i := range instances {
+			if r.shows(instances[i].Node) {
+				kept = append(kept, &instances[i])
+			}
+		}
+		return kept
+	}
+	report := &whyReport{response: a, node: r.node, registered: shown(a.Instances), gone: shown(a.Removed)}
+	if !r.shows(a.Agent) {
 		a.LocalOnly = nil
 	}
-	a.Held = slices.DeleteFunc(a.Held, func(i heldInstance) bool { return r.node != "" && !catalog.SameName(r.node, i.Node) })
+	a.Held = slices.DeleteFunc(a.Held, func(i client.HeldInstance) bool { return !r.shows(i.Node) })
 	a.Answering, a.Passing = 0, 0
 	for _, in := range report.registered {
 		if in.DNS.Configured.Answered {
@@ -280,5 +171,5 @@ func (r *whyRunner) pick(a *whyResponse) (*whyReport, error) {
 			a.Passing++
 		}
 	}
-	return report, nil
+	return report
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -25,9 +26,9 @@ const (
 
 // whyReport renders the human-readable output.
 type whyReport struct {
-	response         *whyResponse
+	response         *client.Explanation
 	node             string // empty for all
-	registered, gone []*whyInstance
+	registered, gone []*client.Instance
 	now              time.Time
 	changes          int
 
@@ -110,7 +111,7 @@ func (r *whyReport) verdict() string {
 	default:
 		text = fmt.Sprintf("%s: %d of %d instances are available", what, some, all)
 	}
-	if slices.ContainsFunc(r.registered, (*whyInstance).failsOpen) {
+	if slices.ContainsFunc(r.registered, failsOpen) {
 		text += ", but the service is FAILING OPEN"
 	}
 	if r.response.OnlyPassing {
@@ -123,7 +124,7 @@ func (r *whyReport) verdict() string {
 }
 
 // instance writes the block of one instance.
-func (r *whyReport) instance(in *whyInstance) {
+func (r *whyReport) instance(in *client.Instance) {
 	does, changes := "is available", min(r.changes, 1)
 	if !in.DNS.Configured.Answered {
 		does, changes = "is UNAVAILABLE", r.changes
@@ -146,7 +147,7 @@ func (r *whyReport) instance(in *whyInstance) {
 	if in.Standby != "" && in.DNS.Configured.Weight > 0 { // weight 0 has its own note
 		r.field("Share", "none, because %s.", cli.Printable(in.Standby))
 	}
-	if in.failsOpen() {
+	if failsOpen(in) {
 		for _, c := range in.Checks {
 			if c.Status != "passing" {
 				failingChecks = append(failingChecks, c.CheckID)
@@ -184,7 +185,7 @@ func (r *whyReport) instance(in *whyInstance) {
 	if l := in.Local; l != nil {
 		r.local(in)
 	}
-	if !in.DNS.Configured.Answered || slices.ContainsFunc(in.Removal, whyRemoval.urgent) {
+	if !in.DNS.Configured.Answered || slices.ContainsFunc(in.Removal, urgent) {
 		for _, removal := range in.Removal {
 			if removal.At == nil {
 				r.field("Removal", "%s.", cli.Printable(removal.Text))
@@ -198,7 +199,7 @@ func (r *whyReport) instance(in *whyInstance) {
 }
 
 // answered writes the notes for an available instance.
-func (r *whyReport) answered(in *whyInstance) {
+func (r *whyReport) answered(in *client.Instance) {
 	v := in.DNS.Configured
 	switch {
 	case v.Weight == 0:
@@ -215,13 +216,13 @@ func (r *whyReport) answered(in *whyInstance) {
 }
 
 // check describes a failing check and suggests a fix.
-func (r *whyReport) check(in *whyInstance, c *whyCheck) {
+func (r *whyReport) check(in *client.Instance, c *client.Check) {
 	name := c.CheckID
 	if c.Name != "" && c.Name != c.CheckID {
 		name += " (" + c.Name + ")"
 	}
 	r.field("Why", "check %s of the %s is %s, %s.", cli.Printable(name), cli.Printable(c.Scope), cli.Printable(c.Status), r.since(c.Turned))
-	local := in.localCheck(c.CheckID)
+	local := localCheck(in, c.CheckID)
 	output := c.Output
 	if local != nil && local.Output != "" {
 		output = local.Output
@@ -236,14 +237,14 @@ func (r *whyReport) check(in *whyInstance, c *whyCheck) {
 	case o != nil && (o.Address == "" || strings.Contains(o.Endpoint, " /v1/agent/")):
 		r.field("Reported", "by agent %s.", cli.Printable(c.ReportedBy))
 	case o != nil:
-		r.field("Reported", "%s.", o.String())
+		r.field("Reported", "%s.", cli.Origin(*o).String())
 	case c.Written.Unknown != "":
 		r.field("Reported", "at index %d; origin unknown: the %s.", c.Written.Index, cli.Printable(c.Written.Unknown))
 	}
 	r.field("Action", "%s.", cli.Printable(r.advice(in, c, local)))
 }
 
-func (in *whyInstance) localCheck(id string) *whyLocalCheck {
+func localCheck(in *client.Instance, id string) *client.LocalCheck {
 	if in.Local != nil {
 		for _, c := range in.Local.Checks {
 			if c.CheckID == id {
@@ -265,7 +266,7 @@ const (
 )
 
 // advice suggests a fix for a failing check.
-func (r *whyReport) advice(in *whyInstance, c *whyCheck, local *whyLocalCheck) string {
+func (r *whyReport) advice(in *client.Instance, c *client.Check, local *client.LocalCheck) string {
 	kind := c.Type
 	if local != nil && local.Kind != "" {
 		kind = local.Kind
@@ -299,6 +300,9 @@ func (r *whyReport) advice(in *whyInstance, c *whyCheck, local *whyLocalCheck) s
 		return "inspect the application, which reported this status"
 	case kind == checkTypeBridge:
 		return "change the registration in the application; the bridge only copies its status"
+	case kind == "" && c.Scope == "node" && slices.ContainsFunc(in.Checks, func(c *client.Check) bool { return c.CheckID == checkLiveness }):
+		// The catalog has no type for a node check from a configuration file.
+		return fmt.Sprintf("the agent on %s runs this check; for details, run muster why there", in.Node)
 	case kind == "":
 		return "no agent runs this check; the client that registered it must update it"
 	case local != nil && local.LastRun == nil && local.NextRun != nil:
@@ -317,7 +321,7 @@ func onNode(node string) string {
 }
 
 // local writes the details that only the instance's agent has.
-func (r *whyReport) local(in *whyInstance) {
+func (r *whyReport) local(in *client.Instance) {
 	l := in.Local
 	if l.Flaps > 0 {
 		times := fmt.Sprintf("%d times", l.Flaps)
@@ -343,7 +347,7 @@ func (r *whyReport) local(in *whyInstance) {
 }
 
 // history writes the last changes.
-func (r *whyReport) history(in *whyInstance, most int) {
+func (r *whyReport) history(in *client.Instance, most int) {
 	if len(in.Changes) == 0 || most == 0 {
 		return
 	}
@@ -361,7 +365,7 @@ func (r *whyReport) history(in *whyInstance, most int) {
 	}
 }
 
-func (r *whyReport) change(c *whyChange) string {
+func (r *whyReport) change(c *client.Change) string {
 	text := fmt.Sprintf("%s, index %d: %s", r.ago(c.Time), c.Index, cli.Printable(c.Kind))
 	if c.CheckID != "" {
 		text = fmt.Sprintf("%s, index %d: check %s %s", r.ago(c.Time), c.Index, cli.Printable(c.CheckID), strings.TrimPrefix(cli.Printable(c.Kind), "check "))
@@ -382,11 +386,11 @@ func (r *whyReport) change(c *whyChange) string {
 			text += fmt.Sprintf(" %s from %s to %s", cli.Printable(f.Field), shortened(f.Before), shortened(f.After))
 		}
 	}
-	return text + ", " + c.Origin.String()
+	return text + ", " + cli.Origin(c.Origin).String()
 }
 
 // removed writes how an instance was removed.
-func (r *whyReport) removed(in *whyInstance) {
+func (r *whyReport) removed(in *client.Instance) {
 	text := "cause unknown"
 	if len(in.Changes) > 0 {
 		text = r.change(in.Changes[0])
@@ -395,15 +399,15 @@ func (r *whyReport) removed(in *whyInstance) {
 }
 
 // step describes the time and origin of a write.
-func (r *whyReport) step(s whyStep) string {
+func (r *whyReport) step(s client.Step) string {
 	if s.Time == nil || s.Origin == nil {
 		return fmt.Sprintf("at index %d; origin unknown: the %s.", s.Index, cli.Printable(s.Unknown))
 	}
-	return fmt.Sprintf("%s, at %s, %s.", r.ago(*s.Time), stamp(*s.Time), s.Origin.String())
+	return fmt.Sprintf("%s, at %s, %s.", r.ago(*s.Time), stamp(*s.Time), cli.Origin(*s.Origin).String())
 }
 
 // since describes how long a status has lasted.
-func (r *whyReport) since(s whyStep) string {
+func (r *whyReport) since(s client.Step) string {
 	if s.Time == nil {
 		return fmt.Sprintf("since before index %d, where the history begins", r.response.History.Begins)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
@@ -43,14 +44,11 @@ func whyJSON(registered, removed []string, more string) string {
 // whyText renders a response.
 func whyText(t *testing.T, body string, changes int) string {
 	t.Helper()
-	var a whyResponse
+	var a client.Explanation
 	if err := json.Unmarshal([]byte(body), &a); err != nil {
 		t.Fatal(err)
 	}
-	report, err := (&whyRunner{}).pick(&a)
-	if err != nil {
-		t.Fatal(err)
-	}
+	report := (&whyRunner{}).pick(&a)
 	report.now, report.changes = whyTime, changes
 	var out strings.Builder
 	if err := report.print(&out); err != nil {

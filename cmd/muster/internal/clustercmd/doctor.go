@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -42,24 +43,6 @@ type doctorRunner struct {
 	format     cli.Format
 }
 
-// diagnosis is the response of /v1/operator/doctor.
-type diagnosis struct {
-	Datacenter string
-	Examiner   string `json:",omitempty"`
-	Findings   []finding
-	Unchecked  []struct{ Check, Reason string }
-	Notes      []note `json:",omitempty"`
-}
-
-type note struct{ Check, Text string }
-
-type finding struct {
-	Severity, Check       string
-	Node, Service         string `json:",omitempty"`
-	Summary, Fix, Command string
-	RunOn                 string `json:",omitempty"`
-}
-
 func (r *doctorRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
@@ -74,7 +57,7 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 		err = cli.PrintJSON(streams.Out, d)
 	default:
 		var text bytes.Buffer
-		d.print(&text)
+		printDiagnosis(&text, &d)
 		_, err = text.WriteTo(streams.Out) // a failure must not pass for a warning
 		if len(d.Notes) > 0 && len(d.Findings) == 0 {
 			fmt.Fprintln(streams.Err, "If something fails nevertheless, the notes below may name the cause.")
@@ -86,7 +69,7 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	switch {
 	case err != nil:
 		return err
-	case d.errors() > 0:
+	case countErrors(d.Findings) > 0:
 		return doctorErrors
 	case len(d.Findings)+len(d.Unchecked) > 0:
 		return doctorWarnings
@@ -94,8 +77,8 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-func (d *diagnosis) errors() (n int) {
-	for _, f := range d.Findings {
+func countErrors(findings []client.Finding) (n int) {
+	for _, f := range findings {
 		if f.Severity == "error" {
 			n++
 		}
@@ -103,7 +86,7 @@ func (d *diagnosis) errors() (n int) {
 	return n
 }
 
-func (d *diagnosis) print(out io.Writer) {
+func printDiagnosis(out io.Writer, d *client.Diagnosis) {
 	for _, f := range d.Findings {
 		fmt.Fprintf(out, "%s [%s] %s\n    %s\n", strings.ToUpper(cli.Printable(f.Severity)), cli.Printable(f.Check),
 			cli.Printable(f.Summary), cli.Printable(f.Fix))
@@ -119,5 +102,5 @@ func (d *diagnosis) print(out io.Writer) {
 		fmt.Fprintf(out, "No problems found in datacenter %s.\n", d.Datacenter)
 		return
 	}
-	fmt.Fprintf(out, "Datacenter %s: errors: %d, warnings: %d, not checked: %d\n", d.Datacenter, d.errors(), len(d.Findings)-d.errors(), len(d.Unchecked))
+	fmt.Fprintf(out, "Datacenter %s: errors: %d, warnings: %d, not checked: %d\n", d.Datacenter, countErrors(d.Findings), len(d.Findings)-countErrors(d.Findings), len(d.Unchecked))
 }

@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/api/client"
 )
 
 // A server's examination takes up to 4 seconds, and that of an agent without servers up to 8.
@@ -23,7 +26,7 @@ const (
 // examination is the response of one agent.
 type examination struct {
 	first bool
-	diagnosis
+	client.Diagnosis
 	err error
 }
 
@@ -39,7 +42,7 @@ func (e *examination) rank() int {
 	switch {
 	case e.err != nil:
 		return rankFailed
-	case !slices.ContainsFunc(e.Findings, func(f finding) bool { return f.Check == "quorum" && f.Severity == "error" }):
+	case !slices.ContainsFunc(e.Findings, func(f client.Finding) bool { return f.Check == "quorum" && f.Severity == "error" }):
 		return rankComplete
 	case e.Examiner == "":
 		return rankAnonymous
@@ -48,16 +51,16 @@ func (e *examination) rank() int {
 }
 
 // examine returns the best diagnosis, and adds a finding if the configured agent did not provide it.
-func (r *doctorRunner) examine() (diagnosis, error) {
+func (r *doctorRunner) examine() (client.Diagnosis, error) {
 	configs, err := r.connection.Configs(doctorConnectTimeout, doctorTimeout)
 	if err != nil {
-		return diagnosis{}, fmt.Errorf("cannot examine the datacenter: %w", err)
+		return client.Diagnosis{}, fmt.Errorf("cannot examine the datacenter: %w", err)
 	}
 	fallbacks := r.testFallbacks(configs)
 	first, best := r.ask(configs)
 	switch address := r.connection.ServerAddress(); {
 	case best.err != nil:
-		return diagnosis{}, r.explain(configs[0], first.err)
+		return client.Diagnosis{}, r.explain(configs[0], first.err)
 	case best.first:
 	case first.rank() == rankAnonymous:
 		for _, f := range first.Findings {
@@ -65,37 +68,37 @@ func (r *doctorRunner) examine() (diagnosis, error) {
 			best.Findings = append(best.Findings, f)
 		}
 	default:
-		best.Findings = append(best.Findings, finding{Severity: "warning", Check: "api", RunOn: "the host of " + address,
+		best.Findings = append(best.Findings, client.Finding{Severity: "warning", Check: "api", RunOn: "the host of " + address,
 			Summary: fmt.Sprintf("The agent at %s could not examine the datacenter, so %s did: %v.", address, cmp.Or(best.Examiner, "another"), cmp.Or(first.err, errors.New("it has no leader"))),
 			Fix:     "Check that agent, its API port and certificate, and the firewall. Until then, other commands need -http-addr.", Command: "sudo systemctl status muster"})
 	}
 	if first.rank() == rankAnonymous {
 		for _, line := range r.recentWarnings() {
-			best.Notes = append(best.Notes, note{"log", "This host's journal has: " + line})
+			best.Notes = append(best.Notes, client.Note{Check: "log", Text: "This host's journal has: " + line})
 		}
 	}
 	best.Notes = append(best.Notes, fallbacks()...)
-	slices.SortStableFunc(best.Findings, func(a, b finding) int { return cmp.Compare(a.Severity, b.Severity) })
-	return best.diagnosis, nil
+	slices.SortStableFunc(best.Findings, func(a, b client.Finding) int { return cmp.Compare(a.Severity, b.Severity) })
+	return best.Diagnosis, nil
 }
 
 // testFallbacks calls the API of the other servers, because agents cannot test their ports and certificates as a client does.
 // The result waits for the calls.
-func (r *doctorRunner) testFallbacks(configs []*api.Config) func() []note {
-	notes := make([][]note, len(configs))
+func (r *doctorRunner) testFallbacks(configs []*api.Config) func() []client.Note {
+	notes := make([][]client.Note, len(configs))
 	var calls sync.WaitGroup
 	for i := 1; i < len(configs); i++ {
 		calls.Go(func() {
-			config, client := *configs[i], *configs[i].HttpClient
-			config.HttpClient, client.Timeout = &client, doctorConnectTimeout
+			config, httpClient := *configs[i], *configs[i].HttpClient
+			config.HttpClient, httpClient.Timeout = &httpClient, doctorConnectTimeout
 			config.Token, config.HttpAuth = "", nil // the address may be stale, and the endpoint needs neither
 			err := r.connection.CallJSON(&config, http.MethodGet, "/v1/status/leader", url.Values{}, nil, new(any))
 			if failure, ok := errors.AsType[*url.Error](err); ok {
-				notes[i] = []note{{"api", fmt.Sprintf("This host cannot use the API at %s: %v. Check that agent, its listen address, its certificate, and the firewall.", configs[i].Address, failure.Err)}}
+				notes[i] = []client.Note{{Check: "api", Text: fmt.Sprintf("This host cannot use the API at %s: %v. Check that agent, its listen address, its certificate, and the firewall.", configs[i].Address, failure.Err)}}
 			}
 		})
 	}
-	return func() []note {
+	return func() []client.Note {
 		calls.Wait()
 		return slices.Concat(notes...)
 	}
@@ -108,10 +111,7 @@ func (r *doctorRunner) ask(configs []*api.Config) (first, best examination) {
 		for ; started < upTo; started++ {
 			e, config := examination{first: started == 0}, configs[started]
 			go func() {
-				e.err = r.connection.CallJSON(config, http.MethodGet, "/v1/operator/doctor", url.Values{}, nil, &e.diagnosis)
-				if e.err == nil && e.Datacenter+e.Examiner == "" {
-					e.err = errNoDiagnosis
-				}
+				e.Diagnosis, e.err = diagnose(config)
 				results <- e
 			}()
 		}
@@ -138,4 +138,19 @@ func (r *doctorRunner) ask(configs []*api.Config) (first, best examination) {
 		}
 	}
 	return first, best
+}
+
+func diagnose(config *api.Config) (client.Diagnosis, error) {
+	agent, err := client.New(config)
+	if err != nil {
+		return client.Diagnosis{}, err
+	}
+	d, err := agent.Doctor(context.Background())
+	switch {
+	case err != nil:
+		return client.Diagnosis{}, err
+	case d.Datacenter+d.Examiner == "":
+		return client.Diagnosis{}, errNoDiagnosis
+	}
+	return *d, nil
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	muster "github.com/muster-sd/muster/api/client"
 )
 
 // AwaitStop waits until it is safe to stop the named server, or any server if name is empty.
@@ -36,10 +38,7 @@ func AwaitStop(log io.Writer, client *api.Client, name string, timeout time.Dura
 // checkLinks returns an error if servers other than the named one cannot reach each other. They look
 // healthy to the leader, but could not elect its successor.
 func checkLinks(ctx context.Context, log io.Writer, client *api.Client, name string) error {
-	var diagnosis struct {
-		Findings  []struct{ Severity, Check, Node, Summary string }
-		Unchecked []struct{ Check, Reason string }
-	}
+	var diagnosis muster.Diagnosis
 	_, err := client.Raw().Query("/v1/operator/doctor", &diagnosis, (&api.QueryOptions{}).WithContext(ctx))
 	if status, _ := errors.AsType[api.StatusError](err); err != nil && status.Code != http.StatusNotFound { // releases before 0.4 lack the route
 		return fmt.Errorf("cannot examine the links between the servers: %w", err)

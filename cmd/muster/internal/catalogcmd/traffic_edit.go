@@ -1,0 +1,111 @@
+package catalogcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// trafficEditor previews a change to a policy, and makes it unless -dry-run is set.
+type trafficEditor struct {
+	trafficClient
+	dryRun bool
+	// preview is that of the change. It is nil if the agent is too old to provide one.
+	preview *client.TrafficPreview
+}
+
+func (e *trafficEditor) Define(flags *flag.FlagSet) {
+	e.trafficClient.Define(flags)
+	flags.BoolVar(&e.dryRun, "dry-run", false, "Show the effect without changing the policy.")
+}
+
+// errDryRun ends an update before its write.
+var errDryRun = errors.New("dry run")
+
+// edit changes a policy with check-and-set, and then sets rules in it.
+func (e *trafficEditor) edit(service string, change func(*client.TrafficPolicy) error, rules ...client.WeightRule) error {
+	return changeError(service, e.agent.UpdateTrafficPolicy(context.Background(), service, func(p *client.TrafficPolicy) error {
+		if err := change(p); err != nil {
+			return err
+		}
+		if err := e.keep(e.agent.PreviewTraffic(context.Background(), service, client.TrafficEdit{Policy: p, Set: rules})); err != nil {
+			return err
+		}
+		if e.preview != nil {
+			p.Weights = e.preview.Policy.Weights
+			return nil
+		}
+		if p.WeightMeta != nil || p.WeightTag != nil {
+			return errors.New("-weight-meta and -weight-tag require an agent that runs Muster 0.6 or later")
+		}
+		setRules(p, rules)
+		return nil
+	}))
+}
+
+// replace stores the user's JSON as it is, so that the agent rejects a rule with a missing or misspelled field.
+func (e *trafficEditor) replace(service string, policy json.RawMessage) error {
+	config, err := e.connection.Config()
+	if err != nil {
+		return err
+	}
+	name, preview := url.PathEscape(service), new(client.TrafficPreview)
+	err = e.connection.CallJSON(config, http.MethodPost, "/v1/traffic-preview/"+name, url.Values{}, struct{ Policy json.RawMessage }{policy}, preview)
+	if err = e.keep(preview, err); err == nil {
+		err = e.connection.CallJSON(config, http.MethodPut, "/v1/traffic/"+name, url.Values{}, policy, new(bool))
+	}
+	return changeError(service, err)
+}
+
+// keep records the response to a request for a preview. It returns nil if the write may follow.
+func (e *trafficEditor) keep(preview *client.TrafficPreview, err error) error {
+	e.preview = nil
+	switch {
+	case isNotFound(err) && e.dryRun:
+		return errors.New("-dry-run requires an agent that runs Muster 0.6 or later")
+	case isNotFound(err):
+		return nil
+	case err != nil:
+		return err
+	}
+	if e.preview = preview; e.dryRun {
+		return errDryRun
+	}
+	return nil
+}
+
+func changeError(service string, err error) error {
+	if err == nil || errors.Is(err, errDryRun) {
+		return nil
+	}
+	return fmt.Errorf("cannot change the traffic policy of %q: %w", service, err)
+}
+
+// report prints the policy after the change, and the effects of the change.
+func (e *trafficEditor) report(streams cli.Streams, service string) (*trafficState, error) {
+	state, err := e.read(service, e.preview)
+	if err != nil {
+		return nil, err
+	}
+	state.print(streams)
+	e.printEffects(streams)
+	return state, nil
+}
+
+func (e *trafficEditor) printEffects(streams cli.Streams) {
+	if e.preview == nil {
+		fmt.Fprintln(streams.Err, "Warning: this agent cannot report the effect on other rules; that requires Muster 0.6.")
+		return
+	}
+	printRemarks(streams, e.preview.Notes, e.preview.Warnings)
+	if e.dryRun {
+		fmt.Fprintln(streams.Out, "\nDry run: the policy was not changed.")
+	}
+}
