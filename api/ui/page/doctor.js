@@ -4,6 +4,7 @@ import { html, useEffect, useState } from './html.js';
 import { moment, useHeard, useRead } from './live.js';
 import { Cards, Problem, Status } from './parts.js';
 import { link } from './route.js';
+import { count } from './words.js';
 
 // Each examination contacts every agent, so an open overview waits a second per node, and at least 30.
 const interval = (nodes) => 1000 * Math.max(30, nodes);
@@ -41,6 +42,13 @@ export function Findings({ doctor: { value, error, offered, busy, refresh }, fin
     <${Problem} error=${error} />
     <${Cards} cards=${findings.map((f) => html`<${Finding} of=${f} />`)} />
     <${Cards} title="Not checked" cards=${(value?.Unchecked || []).map((u) => html`<li><b>${u.Check}</b> <span class="quiet">${u.Reason}</span></li>`)} />
-    <${Cards} title="Notes" cards=${(value?.Notes || []).map((n) => html`<li class="quiet">${n.Text}</li>`)} />
   </section>`;
+}
+
+// Notes has one card for each check. It shows the first note, and the others on request.
+export function Notes({ doctor: { value, offered } }) {
+  const notes = (offered && value?.Notes) || [];
+  const groups = [...new Set(notes.map((n) => n.Check))].map((check) => notes.filter((n) => n.Check === check));
+  return html`<${Cards} title="Notes" cards=${groups.map(([first, ...more]) => html`<li key=${first.Check} class="quiet">${first.Text}
+    ${more.length > 0 && html`<details><summary>${count(more.length, `more ${first.Check} note`)}</summary>${more.map((n) => html`<p>${n.Text}</p>`)}</details>`}</li>`)} />`;
 }

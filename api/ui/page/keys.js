@@ -4,12 +4,12 @@ import { change, name as escape, read } from './agent.js';
 import { useDraft, useDrafts } from './drafts.js';
 import { html, useEffect, useMemo, useRef, useState } from './html.js';
 import { asOf, moment, useLive, useRead } from './live.js';
-import { History } from './past.js';
+import { ChangedLines, History } from './past.js';
 import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, none, useWork } from './parts.js';
 import { useDenied } from './rights.js';
 import { go, link } from './route.js';
 import { Source, SourceEditor } from './source.js';
-import { asText, dump, fromBase64, jsonWarning, lineEnd } from './value.js';
+import { asText, dump, fromBase64, jsonWarning, lineEnd, yamlWarning } from './value.js';
 import { bytes as size, count } from './words.js';
 
 const shownText = 64 << 10;
@@ -151,8 +151,10 @@ function Editor({ name, entry, flags, ttl, onEnd }) {
   const save = async (event) => {
     event.preventDefault();
     const bytes = new TextEncoder().encode(draft.text.replaceAll('\n', draft.end));
-    const text = jsonWarning(fromBase64(entry?.Value), bytes);
-    if (text.length > 0 && !await confirm({ title: 'Save invalid JSON?', text, button: 'Save anyway' })) return;
+    const [json, yaml] = [jsonWarning, yamlWarning].map((warning) => warning(fromBase64(entry?.Value), bytes));
+    const detail = html`<${ChangedLines} before=${textOf(entry).text} after=${draft.text} />`;
+    const text = [...json, ...yaml];
+    if (text.length > 0 && !await confirm({ title: `Save invalid ${json.length > 0 ? 'JSON' : 'YAML'}?`, text, detail, button: 'Save anyway' })) return;
     run(async () => {
       if (!await change('PUT', `/v1/kv/${escape(name)}?cas=${draft.index}&flags=${flags}`, bytes)) throw new Error('Not saved: the key was modified while you were editing it.');
       forget();

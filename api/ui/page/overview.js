@@ -1,7 +1,7 @@
 // The overview of a datacenter: outages first, then the findings of "muster doctor", then the
-// other services and nodes with failing checks.
+// other services and nodes with failing checks, and last the doctor's notes.
 
-import { Finding, Findings, Remedy, useDoctor } from './doctor.js';
+import { Finding, Findings, Notes, Remedy, useDoctor } from './doctor.js';
 import { allDrained, byHealth, isAvailable, isOutage, order, statusOf, total } from './health.js';
 import { html, useMemo } from './html.js';
 import { useRead } from './live.js';
@@ -76,7 +76,8 @@ export function Overview({ summary }) {
     <${Cards} title="Nodes with failing checks" cards=${nodes.map((n) => html`<li key=${n.Name}>
       <${Status} is=${n.Status} quiet /> <a href=${link('nodes', n.Name)}>${n.Name}</a><span class="quiet"> ${count(total(n), 'instance')}</span>
       <${Checks} of=${failing('node', n.Name)} /></li>`)} />
-    <${Cards} title="Degraded services" cards=${degraded.map(service)} />`;
+    <${Cards} title="Degraded services" cards=${degraded.map(service)} />
+    <${Notes} doctor=${doctor} />`;
 }
 
 function describe(s) {

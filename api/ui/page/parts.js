@@ -187,6 +187,7 @@ export function Question() {
     <form onSubmit=${(e) => { e.preventDefault(); close(question.reason ? { reason } : true); }}>
       <h2 id="question">${question.title}</h2>
       ${question.text.map((line) => html`<p key=${line}>${line}</p>`)}
+      ${question.detail}
       ${question.reason && html`<label>Reason (visible to other users) <input value=${reason} onInput=${(e) => write(e.target.value)} /></label>`}
       <div class="buttons"><button type="button" onClick=${() => close(false)}>Cancel</button><button class="primary">${question.button}</button></div>
     </form>

@@ -66,7 +66,10 @@ function Difference({ before, after }) {
   const [a, b] = [asText(before), asText(after)];
   if (a === null || b === null) return html`<p class="quiet">Binary value: ${before.length} bytes in this version, ${after.length} in the current one.</p>`;
   if (a === b) return html`<p class="quiet">Identical to the current value.</p>`;
-  const signs = { '-': 'then', '+': 'now' };
-  return html`<pre class="value">${compare(a, b).map(([sign, line], i) => html`<span key=${i} class=${signs[sign] || 'both'}>${`${sign} ${line}\n`}</span>`)}</pre>
+  return html`<${ChangedLines} before=${a} after=${b} />
     <p class="quiet">Lines marked - are from this version; lines marked + are current.</p>`;
 }
+
+const signs = { '-': 'then', '+': 'now' };
+
+export const ChangedLines = ({ before, after }) => html`<pre class="value">${compare(before, after).map(([sign, line], i) => html`<span key=${i} class=${signs[sign] || 'both'}>${`${sign} ${line}\n`}</span>`)}</pre>`;

@@ -10,7 +10,7 @@ import { link } from './route.js';
 import { count, short } from './words.js';
 import { Reasons } from './reasons.js';
 import { SharedBadge, isShared } from './shared.js';
-import { Share, Traffic, zoneOf } from './traffic.js';
+import { Drain, Share, Traffic, hasOwnWeights, ownTags, useTraffic, zoneOf } from './traffic.js';
 
 export const shownAtOnce = 100;
 
@@ -52,6 +52,7 @@ const entryStatus = (entry) => ['critical', 'warning'].find((s) => entry.Checks.
 
 function Service({ name }) {
   const live = useLive(`/v1/health/service/${escape(name)}`);
+  const traffic = useTraffic(name);
   const [opened, open] = useState({});
   const [search, find] = useState('');
   const [most, more] = useState(shownAtOnce);
@@ -70,15 +71,16 @@ function Service({ name }) {
       ${live.value && html`<p class="quiet">${entries.length === 0 ? 'No instances are registered.' : `${passing} of ${count(entries.length, 'instance')} passing${drained ? `, ${drained} drained` : ''}`}</p>`}
     <//>
     <${Problem} error=${live.error} />
-    <${Traffic} service=${name} entries=${entries} shares=${shares} />
+    <${Traffic} traffic=${traffic} entries=${entries} shares=${shares} version=${live.index} />
     ${entries.length > 10 && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
-    <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((e) => html`<li key=${e.key}>
+    <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((e) => html`<li key=${e.key} class="drainable">
       <button type="button" class="instance weighted" aria-expanded=${isOpen(e)} onClick=${() => open({ ...opened, [e.key]: !isOpen(e) })}>
         <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}${zoneOf(e) && html` <span class="zone">in ${zoneOf(e)}</span>`}
-          ${' '}<span class="tags">${short((e.Service.Tags || []).join(' '), 80)}</span></span>
-        <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${shareOf.get(e.key)} />
+          ${' '}<span class="tags">${short(ownTags(e.Service, traffic.policy).join(' '), 80)}</span></span>
+        <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${shareOf.get(e.key)} policy=${traffic.policy} />
       </button>
-      ${isOpen(e) && html`<${Instance} entry=${e} index=${live.index} />`}
+      <${Drain} entry=${e} traffic=${traffic} />
+      ${isOpen(e) && html`<${Instance} entry=${e} policy=${traffic.policy} index=${live.index} />`}
     </li>`)}</ul>
     ${shown.length > most && html`<button type="button" onClick=${() => more(most * 4)}>Show more (${count(shown.length, 'instance')} in total)</button>`}
     ${entries.length === 0 && live.value && html`<${Reasons} service=${name} index=${live.index} />`}`;
@@ -89,7 +91,7 @@ export const place = (address, port) => (port ? `${address.includes(':') ? `[${a
 // searchText is the text by which a filter finds an instance.
 export const searchText = (s, node) => [s.ID, place(s.Address || node.Address, s.Port), ...s.Tags || [], ...Object.entries(s.Meta || {}).map((pair) => pair.join('='))].join(' ');
 
-function Instance({ entry: { Node, Service: s, Checks }, index }) {
+function Instance({ entry: { Node, Service: s, Checks }, policy, index }) {
   return html`<div class="instance-detail">
     <${Reasons} service=${s.Service} node=${Node.Node} id=${s.ID} index=${index} />
     <h2>Checks</h2>
@@ -98,7 +100,7 @@ function Instance({ entry: { Node, Service: s, Checks }, index }) {
     ['Node', html`<a href=${link('nodes', Node.Node)}>${Node.Node}</a> ${isShared(Node) && html`<${SharedBadge} />`}`],
     ['Tags', codes(s.Tags)],
     ['Metadata', pairs(s.Meta)],
-    ['Weights', s.Weights && `${s.Weights.Passing} passing, ${s.Weights.Warning} warning`],
+    ['Weights', hasOwnWeights(policy) && s.Weights && `${s.Weights.Passing} passing, ${s.Weights.Warning} warning`],
   ]} />
   </div>`;
 }

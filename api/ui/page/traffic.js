@@ -1,23 +1,31 @@
 // Weights and shares of instances, and the editor for a service's traffic policy.
 
-import { change, name as escape } from './agent.js';
 import { useDraft, useDrafts } from './drafts.js';
 import { html, useState } from './html.js';
-import { moment, useLive } from './live.js';
-import { Problem, confirm, useWork } from './parts.js';
+import { moment, useLive, usePaced, useRead } from './live.js';
+import { Problem, useWork } from './parts.js';
+import { Effect, percentage, policyPath, preview, save } from './preview.js';
 import { useDenied } from './rights.js';
 import { count } from './words.js';
 
 const selectors = [['Tag', 'Tag'], ['Node', 'Node'], ['ServiceID', 'Instance ID']];
 
+const previewPause = 300; // milliseconds between previews while typing
+
 export const zoneOf = (e) => e.Service.Locality?.Zone || e.Node.Locality?.Zone;
 
 const standby = { drained: 'drained', 'other-zone': 'other zone', 'no-remainder': 'standby', unhealthy: '' };
 
+// hasOwnWeights reports whether the weights are those that users have set, and not derived from shares.
+export const hasOwnWeights = (policy) => policy !== undefined && !policy?.PreferZone && !policy?.Weights?.some((r) => r.Percent);
+
+// ownTags omits the tag in which the policy publishes an instance's weight.
+export const ownTags = (s, policy) => (s.Tags || []).filter((tag) => !policy?.WeightTag || !tag.startsWith(policy.WeightTag));
+
 // Share shows an element of the agent's response to /v1/shares, which may not have arrived yet.
-export const Share = ({ of: s }) => html`<span class="share">${s && html`
-  <span class="quiet">${standby[s.Reason] ?? `weight ${s.Weight}`}</span>${' '}
-  <b>${s.Share.toLocaleString('en', { style: 'percent', maximumSignificantDigits: 3 })}<span class="unseen"> of traffic</span></b>`}
+export const Share = ({ of: s, policy }) => html`<span class="share">${s && html`
+  <span class="quiet">${standby[s.Reason] ?? (hasOwnWeights(policy) && `weight ${s.Weight}`)}</span>${' '}
+  <b>${percentage(s.Share)}<span class="unseen"> of traffic</span></b>`}
 </span>`;
 
 const sameName = (a, b) => a.toLowerCase() === b.toLowerCase();
@@ -28,67 +36,112 @@ const unitOf = (rule) => ('Percent' in rule ? 'Percent' : 'Weight');
 const ruleOf = (rules, { Node, Service: s }) => rules.findIndex((r) => (!r.ServiceID || r.ServiceID === s.ID)
   && (!r.Node || sameName(r.Node, Node.Node)) && (!r.Tag || (s.Tags || []).some((tag) => sameName(tag, r.Tag))));
 
-function describe(policy) {
-  const parts = (policy?.Weights || []).map((r) => {
-    const target = [r.ServiceID, r.Tag && `tag ${r.Tag}`, r.Node && `on ${r.Node}`].filter(Boolean).join(' ') || 'all others';
-    return `${target}: ${(r.Percent && `${r.Percent}%`) || (r.Weight ? `weight ${r.Weight}` : 'drained')}`;
+const drains = (rule) => Number(rule[unitOf(rule)]) === 0;
+
+const targetOf = (r) => [r.ServiceID, r.Tag && `tag ${r.Tag}`, r.Node && `on ${r.Node}`].filter(Boolean).join(' ');
+
+// placeOf identifies what decides a rule's place in the standard order.
+const placeOf = (r) => JSON.stringify([...selectors.map(([name]) => r[name] || ''), drains(r)]);
+
+function describe(policy, entries) {
+  const parts = (policy?.Weights || []).map((r, _, rules) => {
+    const target = targetOf(r) || 'all others';
+    if (!drains(r)) return `${target}: ${r.Percent ? `${r.Percent}%` : `weight ${r.Weight}`}`;
+    const missed = targetOf(r) && entries.filter((e) => ruleOf([r], e) === 0 && !drains(rules[ruleOf(rules, e)])).length;
+    return `${target}: ${missed ? `drain not in effect for ${count(missed, 'instance')}, because an earlier rule matches` : 'drained'}`;
   });
   if (policy?.MinHealthyPercent) parts.push(`fails open below ${policy.MinHealthyPercent}% healthy`);
   if (policy?.PreferZone) parts.push(`prefers the caller's zone, up to an overload of ${policy.MaxOverloadPercent || 50}%`);
+  if (policy?.WeightMeta) parts.push(`weights in the metadata key “${policy.WeightMeta}”`);
+  if (policy?.WeightTag) parts.push(`weights in tags with the prefix “${policy.WeightTag}”`);
   return parts.join('; ') || 'none';
 }
 
+// useTraffic follows the policy of a service. It is null if there is none, and undefined while it is unknown.
+export function useTraffic(service) {
+  const { value: policy, error } = useLive(!moment.at && policyPath(service));
+  return { service, policy, error, denied: useDenied('service', service) };
+}
+
+// Drain is the button that drains an instance, or removes the rule that drains it.
+export function Drain({ entry: e, traffic: { service, policy, denied } }) {
+  const [run, busy, error] = useWork();
+  if (policy === undefined || denied) return null;
+  const rules = policy?.Weights || [];
+  const at = ruleOf(rules, e);
+  const drained = at >= 0 && drains(rules[at]);
+  const name = `${e.Service.ID} on ${e.Node.Node}`;
+  const ask = (edit, question) => busy || run(() => save(service, policy?.ModifyIndex || 0, edit, question));
+  const start = () => ask({ Set: [{ Node: e.Node.Node, ServiceID: e.Service.ID, Weight: 0 }] },
+    { title: `Drain ${name}?`, text: ['The instance leaves service discovery. Keep it running until the load balancers have followed.'], button: 'Drain' });
+  const end = () => ask({ Policy: { ...policy, Weights: rules.toSpliced(at, 1) } },
+    { title: `End the drain of ${name}?`, text: [`This removes the rule “${targetOf(rules[at]) || 'all others'}: drained”.`], button: 'End drain' });
+  const label = drained ? 'End drain' : 'Drain';
+  return html`<button type="button" class="drain" aria-label=${`${label}: ${name}`} aria-disabled=${Boolean(busy)} onClick=${drained ? end : start}>${label}</button>
+    <${Problem} error=${error} />`;
+}
+
 // Traffic shows the policy of a service. entries are its instances, and shares the agent's response about them.
-export function Traffic({ service, entries, shares }) {
-  const path = `/v1/traffic/${escape(service)}`;
-  const { value: policy, error } = useLive(!moment.at && path);
-  const denied = useDenied('service', service);
-  const [editing, edit] = useState(useDrafts()(path));
+export function Traffic({ traffic: { service, policy, error, denied }, entries, shares, version }) {
+  const [editing, edit] = useState(useDrafts()(policyPath(service)));
   return html`${entries.some((e) => e.FailOpen) && html`<p class="problem" role="status">Failing open: too few instances are healthy, so critical instances receive traffic too.</p>`}
     ${entries.length > 0 && entries.every((e) => e.Drained) && html`<p class="problem" role="status">All instances are drained, so the service receives no traffic.</p>`}
     ${policy && shares?.Warnings.map((text) => html`<p class="problem" role="status">${text}</p>`)}
     ${shares?.Notes.map((text) => html`<p class="quiet">${text}</p>`)}
     ${error && html`<p class="quiet">Cannot read the traffic policy: ${error.message}</p>`}
-    ${policy !== undefined && (editing ? html`<${Editor} path=${path} policy=${policy} entries=${entries} onEnd=${() => edit(false)} />` : html`<div class="traffic">
-      <span class="quiet">Traffic policy: ${describe(policy)}. ${denied}</span>
+    ${policy !== undefined && (editing ? html`<${Editor} service=${service} version=${version} policy=${policy} entries=${entries} onEnd=${() => edit(false)} />` : html`<div class="traffic">
+      <span class="quiet">Traffic policy: ${describe(policy, entries)}. ${denied}</span>
       ${!denied && html`<button type="button" onClick=${() => edit(true)}>Change weights</button>`}
     </div>`)}`;
 }
 
-// Editor saves a policy only if it has not changed since editing began.
-function Editor({ path, policy, entries, onEnd }) {
+// isPlaced reports whether a rule of a draft keeps its position. The agent places the others.
+const isPlaced = (rule) => rule.place === placeOf(rule);
+
+const draftOf = (policy) => ({
+  index: policy?.ModifyIndex || 0, rules: (policy?.Weights || []).map((r) => ({ ...r, place: placeOf(r) })), percent: policy?.MinHealthyPercent || 0,
+  preferZone: Boolean(policy?.PreferZone), overload: policy?.MaxOverloadPercent || '', meta: policy?.WeightMeta || '', tag: policy?.WeightTag || '',
+});
+
+// editOf returns the request for the preview of a draft. It omits rules without a number.
+function editOf(draft) {
+  const rules = (placed) => draft.rules.filter((r) => isPlaced(r) === placed && r[unitOf(r)] !== '').map(({ place, ...r }) => ({ ...r, [unitOf(r)]: Number(r[unitOf(r)]) }));
+  const zones = draft.preferZone && { PreferZone: true, MaxOverloadPercent: Number(draft.overload) };
+  return { Policy: { Weights: rules(true), MinHealthyPercent: Number(draft.percent), ...zones, WeightMeta: draft.meta, WeightTag: draft.tag }, Set: rules(false) };
+}
+
+// Editor saves a policy only if it has not changed since editing began. version changes with the instances.
+function Editor({ service, policy, entries, version, onEnd }) {
   const index = policy?.ModifyIndex || 0;
-  const [draft, write, forget, giveUp] = useDraft(path, {
-    index, rules: policy?.Weights || [], percent: policy?.MinHealthyPercent || 0, preferZone: Boolean(policy?.PreferZone), overload: policy?.MaxOverloadPercent || '',
-  });
+  const [draft, write, forget, giveUp] = useDraft(policyPath(service), draftOf(policy));
   const [run, busy, error] = useWork();
   const { rules } = draft;
-  const matched = entries.map((e) => ruleOf(rules, e));
+  const edit = editOf(draft);
+  const { value: effect, error: rejection } = useRead(service, usePaced(JSON.stringify([edit, version]), previewPause),
+    async (signal) => ({ value: await preview(service, edit, signal) }));
+  const ordered = effect?.Policy.Weights || [];
+  const matched = entries.map((e) => ordered[ruleOf(ordered, e)]).filter(Boolean).map(placeOf);
+  const matches = (place) => matched.filter((m) => m === place).length;
   const conflict = !busy && index !== draft.index;
   const add = (rule, at = 0) => write({ rules: rules.toSpliced(at, 0, rule) });
-  const afterSelective = rules.findLastIndex((r) => r.Tag || r.Node || r.ServiceID) + 1; // so that a new rule cannot end a drain
+  const afterSelective = rules.findLastIndex((r) => r.Tag || r.Node || r.ServiceID) + 1;
   const addInstance = ({ target }) => {
     const e = entries.find(({ key }) => key === target.value);
     target.value = '';
     if (e) add({ Node: e.Node.Node, ServiceID: e.Service.ID, Weight: (!policy?.Weights.some((r) => r.Percent) && e.Service.Weights.Passing) || 1 });
   };
-  const save = async (event) => {
+  const submit = (event) => {
     event.preventDefault();
-    const body = { Weights: rules.map((r) => ({ ...r, [unitOf(r)]: Number(r[unitOf(r)]) })), MinHealthyPercent: Number(draft.percent) };
-    if (draft.preferZone) Object.assign(body, { PreferZone: true, MaxOverloadPercent: Number(draft.overload) });
-    const drainsAll = entries.length > 0 && matched.every((i) => (body.Weights[i]?.Weight ?? body.Weights[i]?.Percent) === 0);
-    if (drainsAll && !await confirm({ title: 'Drain all instances?', text: ['Service discovery will return no instance of this service.'], button: 'Drain all' })) return;
     run(async () => {
-      const target = `${path}?cas=${draft.index}`;
-      const saved = await (rules.length || body.MinHealthyPercent || body.PreferZone ? change('PUT', target, body) : change('DELETE', target));
-      if (!saved) throw new Error('Not saved: the policy was modified while you were editing it.');
+      if (!await save(service, draft.index, edit)) return;
       forget();
       onEnd();
     });
   };
-  return html`<form class="policy" aria-label="Traffic policy" onSubmit=${save}>
-    <p class="quiet">The first matching rule applies. A percentage is for its instances together, and a weight for each. 0 drains them.</p>
-    ${conflict && html`<div class="problem" role="alert"><p>The policy was modified while you were editing it. It is now: ${describe(policy)}.</p>
+  return html`<form class="policy" aria-label="Traffic policy" onSubmit=${submit}>
+    <p class="quiet">The first matching rule applies. A percentage is for its instances together, and a weight for each. 0 drains them.
+      ${' '}New rules are saved in this order: drains, then rules by instance, by node and by tag.</p>
+    ${conflict && html`<div class="problem" role="alert"><p>The policy was modified while you were editing it. It is now: ${describe(policy, entries)}.</p>
       <button type="button" onClick=${() => write({ index })}>Keep my version</button></div>`}
     <div class="inline">
       <button type="button" onClick=${() => add({ Tag: 'canary', Percent: 5 }, afterSelective)}>Add canary</button>
@@ -96,14 +149,19 @@ function Editor({ path, policy, entries, onEnd }) {
       <select aria-label="Add a rule for an instance" onChange=${addInstance}><option value="">Add for an instance…</option>
         ${entries.map((e) => html`<option key=${e.key} value=${e.key}>${e.Service.ID} on ${e.Node.Node}</option>`)}</select>
     </div>
-    ${rules.map((_, i) => html`<${Rule} rules=${rules} at=${i} matches=${matched.filter((m) => m === i).length} onChange=${(next) => write({ rules: next })} />`)}
+    ${rules.map((r, i) => html`<${Rule} rules=${rules} at=${i} matches=${matches(placeOf(r))} onChange=${(next) => write({ rules: next })} />`)}
     <div class="inline"><label>Fail open below this percentage of healthy instances (0: never)
       <input name="MinHealthyPercent" type="number" required min="0" max="100" value=${draft.percent} onInput=${(e) => write({ percent: e.target.value })} /></label></div>
     <div class="inline"><label>Prefer the caller's zone
       <input name="PreferZone" type="checkbox" checked=${draft.preferZone} onChange=${(e) => write({ preferZone: e.target.checked })} /></label>
       ${draft.preferZone && html`<label>Largest overload of an instance, in percent
         <input name="MaxOverloadPercent" type="number" min="1" max="1000" placeholder="50" value=${draft.overload} onInput=${(e) => write({ overload: e.target.value })} /></label>`}</div>
-    <${Problem} error=${error} />
+    <div class="inline labels"><label>Metadata key for weights (Kratos, Spring Cloud)
+      <input name="WeightMeta" placeholder="none" spellcheck=${false} autocapitalize="off" value=${draft.meta} onInput=${(e) => write({ meta: e.target.value })} /></label>
+      <label>Tag prefix for weights (Traefik)
+        <input name="WeightTag" placeholder="none" spellcheck=${false} autocapitalize="off" value=${draft.tag} onInput=${(e) => write({ tag: e.target.value })} /></label></div>
+    ${effect && !rejection && html`<h2>Preview</h2><p class="quiet result">Traffic policy: ${describe(effect.Policy, entries)}.</p><${Effect} of=${effect} />`}
+    <${Problem} error=${rejection || error} />
     <div class="buttons"><button class="primary" disabled=${busy || conflict}>Save</button><button type="button" onClick=${async () => await giveUp() && onEnd()}>Cancel</button></div>
   </form>`;
 }
@@ -120,7 +178,7 @@ function Rule({ rules, at, matches, onChange }) {
     ${unitOf(rule) === 'Percent' ? html`<label>Percent <input type="number" required min="0" max="100" step="0.01" ...${field('Percent')} /></label>`
     : html`<label>Weight <input type="number" required min="0" max="65535" ...${field('Weight')} /></label>`}
     <button type="button" onClick=${switchUnit}>${unitOf(rule) === 'Percent' ? 'Use a weight' : 'Use a percentage'}</button>
-    <button type="button" disabled=${at === 0} onClick=${() => onChange(rules.toSpliced(at - 1, 2, rule, rules[at - 1]))}>Up</button>
+    <button type="button" disabled=${at === 0 || !isPlaced(rule)} onClick=${() => onChange(rules.toSpliced(at - 1, 2, rule, rules[at - 1]))}>Up</button>
     <button type="button" onClick=${() => onChange(rules.toSpliced(at, 1))}>Remove</button>
     <span class="quiet">${count(matches, 'instance')}</span>
   </div>`;

@@ -1,5 +1,7 @@
 // Values of keys: any bytes, which may or may not be text.
 
+import { isYAML, yamlError } from './yaml.js';
+
 // fromBase64 decodes a value from the API; null is an empty value.
 export const fromBase64 = (text) => Uint8Array.from(atob(text || ''), (c) => c.charCodeAt(0));
 
@@ -33,6 +35,13 @@ function jsonError(bytes) {
 export function jsonWarning(before, after) {
   const error = /^\s*[[{]/.test(asText(before)) && !jsonError(before) && jsonError(after);
   return error ? ['The current value is valid JSON, but the new value is not. Clients that parse it may fail.', error] : [];
+}
+
+// yamlWarning is like jsonWarning, for a value that looks like YAML.
+export function yamlWarning(before, after) {
+  const old = asText(before) || '';
+  const error = isYAML(old) && !yamlError(old) && yamlError(new TextDecoder().decode(after));
+  return error ? ['The current value looks like YAML, but the new value has a mistake. Clients that parse it may fail.', error] : [];
 }
 
 // dump returns a hex dump.

@@ -21,7 +21,7 @@ var doctorReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [
 	{"Severity": "error", "Check": "service", "Service": "unlisted", "Summary": "unlisted is down.", "Fix": "Repair it.", "Command": "muster why unlisted"},
 	{"Severity": "warning", "Check": "service", "Service": "open", "Summary": "open is failing open.", "Fix": "Repair it.", "Command": "muster why open"},
 	{"Severity": "warning", "Check": "version", "Summary": "Versions differ.", "Fix": "Upgrade.", "RunOn": "server-2", "Command": "muster members"}],
-	"Notes": [{"Check": "backup", "Text": "No backups are scheduled."}],
+	"Notes": [{"Check": "node", "Text": "a has no agent."}, {"Check": "backup", "Text": "No backups are scheduled."}, {"Check": "node", "Text": "b has no agent."}],
 	"Unchecked": [{"Check": "clock", "Reason": %[1]q}]}`, markup)
 
 // readOverview checks the order and grouping of failures, with and without the doctor's findings.
@@ -85,6 +85,7 @@ func readOverview(t *testing.T, b *browser) {
 		expect(".doctor li > b", "certificate version clock")
 		b.until(`one('.cards li', 'zero 0 of 5').textContent.includes('muster why zero') && !one('main', 'Zero is down') && !one('main', 'why fine')`)
 		b.until(`one('.doctor', 'Run on server-2:') && one('[aria-label=Notes]', 'No backups')`)
+		b.until(`all('.cards').at(-1).ariaLabel === 'Notes' && all('[aria-label=Notes] > li').length === 2 && one('details:not([open])', 'b has no agent')`)
 		b.until(`one('.command', '<img') && one('[aria-label="Not checked"]', '<img') && !one('img')`)
 		if n := examinations.Load(); n != 1 {
 			t.Errorf("%d examinations after opening, want 1", n)
