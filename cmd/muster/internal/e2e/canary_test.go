@@ -128,6 +128,7 @@ func (g *stableGroup) follow(t *testing.T, load *canaryLoad) {
 func TestE2ECanary(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
+	t.Run("traefik catalog", followCanaryInCatalog)
 	for name, start := range map[string]func(*testing.T, string, *proctest.Agent) *haproxy{
 		"haproxy": func(t *testing.T, program string, agent *proctest.Agent) *haproxy {
 			return startHAProxy(t, program, agent.Ports.DNS)
@@ -207,7 +208,7 @@ func startWeightedNginx(t *testing.T, program string, agent *proctest.Agent) *ha
 func startWeightedTraefik(t *testing.T, program string, agent *proctest.Agent) *haproxy {
 	dir, address := t.TempDir(), "127.0.0.1:"+strconv.Itoa(proctest.FreePorts(t).HTTP)
 	watchWith(t, agent, "traefik-service.sh", dir+"/web.yml")
-	if err := os.WriteFile(dir+"/routers.yml", []byte(manualSample(t, "load-balancing.md", "Traefik with weights")), 0o600); err != nil {
+	if err := os.WriteFile(dir+"/routers.yml", []byte(manualSample(t, "load-balancing.md", "Traefik with a generated file")), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	runProgram(t, program, fmt.Sprintf(`providers: {file: {directory: %q}}

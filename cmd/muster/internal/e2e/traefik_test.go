@@ -42,8 +42,6 @@ func TestE2ETraefik(t *testing.T) {
 
 	address := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP)
 	sample := strings.ReplaceAll(manualSample(t, "load-balancing.md", "Traefik"), "127.0.0.1:8500", s.Address())
-	// Changes are taken over at once, and nobody outside is asked for news.
-	sample = replaceOnce(t, sample, "providers:\n", "providers:\n  providersThrottleDuration: 50ms\n")
 	runProgram(t, program, sample+`
 entryPoints: {web: {address: "`+address+`"}}
 global: {checkNewVersion: false, sendAnonymousUsage: false}
