@@ -94,6 +94,13 @@ func TestWhy(t *testing.T) {
 		t.Run(c.service, func(t *testing.T) {
 			for _, p := range c.puts {
 				a.Put(t, p[0], p[1])
+				// Just after its start, the agent could otherwise sync two requests as one change.
+				agenttest.Eventually(t, "the catalog has the instance", func() error {
+					if len(whyOf(t, a, c.service).Instances) == 0 {
+						return errors.New("only the agent has it")
+					}
+					return nil
+				})
 			}
 			var r *api.ServiceReasons
 			agenttest.Eventually(t, "the catalog has the last change", func() error {
