@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"iter"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -32,6 +31,9 @@ type Table struct {
 	// Derived from the rows above, and not persisted.
 	ids    mvcc.Map[*Node]    // by ID
 	byName mvcc.Map[*Service] // by service name, node, ID
+
+	nodesAt    mvcc.Map[*Node]    // by IP address, name
+	servicesAt mvcc.Map[*Service] // by IP address, service name, node, ID
 }
 
 // NewTable returns an empty table.
@@ -43,6 +45,8 @@ func NewTable() Table {
 		ids:      mvcc.New[*Node](),
 		byName:   mvcc.New[*Service](),
 
+		nodesAt:     mvcc.New[*Node](),
+		servicesAt:  mvcc.New[*Service](),
 		coordinates: mvcc.New[*Coordinate](),
 	}
 }
@@ -299,45 +303,6 @@ func (t ServiceTags) add(s *Service) ServiceTags {
 		}
 	}
 	return t
-}
-
-// Address answers an [AddressQuery] with the first of [Table.AddressOwners].
-func (t Table) Address(q *AddressQuery, w *mvcc.Watch) (*AddressOwner, uint64) {
-	owners, index := t.AddressOwners(q, w)
-	for owner := range owners {
-		return owner, index
-	}
-	return nil, index
-}
-
-// AddressOwners yields the nodes that have an address, and then the instances.
-func (t Table) AddressOwners(q *AddressQuery, w *mvcc.Watch) (iter.Seq[*AddressOwner], uint64) {
-	return func(yield func(*AddressOwner) bool) {
-		ip, err := netip.ParseAddr(q.Address)
-		if err != nil {
-			return
-		}
-		for _, n := range t.nodes.Prefix("", nil) {
-			if isAddress(n.Address, ip) && !yield(&AddressOwner{Node: n}) {
-				return
-			}
-		}
-		for _, s := range t.byName.Prefix("", nil) {
-			if !isAddress(s.Address, ip) {
-				continue
-			}
-			if n, _ := t.nodes.Get(fold(s.Node), nil); !yield(&AddressOwner{Node: n, Service: s}) {
-				return
-			}
-		}
-	}, max(t.NodesIndex(w), t.mark(markServices, w))
-}
-
-// isAddress reports whether s is ip, in any of the forms that an IPv6 address can
-// be written in (RFC 4291 §2.2).
-func isAddress(s string, ip netip.Addr) bool {
-	found, err := netip.ParseAddr(s)
-	return err == nil && found == ip
 }
 
 // HasTags reports whether the instance has each of tags, without regard to

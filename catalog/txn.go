@@ -17,6 +17,8 @@ type Txn struct {
 	byName   *mvcc.Txn[*Service]
 	index    uint64
 
+	nodesAt     *mvcc.Txn[*Node]
+	servicesAt  *mvcc.Txn[*Service]
 	coordinates *mvcc.Txn[*Coordinate]
 }
 
@@ -30,6 +32,8 @@ func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
 		byName:   t.byName.Txn(nil),
 		index:    index,
 
+		nodesAt:     t.nodesAt.Txn(nil),
+		servicesAt:  t.servicesAt.Txn(nil),
 		coordinates: t.coordinates.Txn(j),
 	}
 }
@@ -46,16 +50,19 @@ func (x *Txn) Commit() Table {
 		ids:      x.ids.Commit(),
 		byName:   x.byName.Commit(),
 
+		nodesAt:     x.nodesAt.Commit(),
+		servicesAt:  x.servicesAt.Commit(),
 		coordinates: x.coordinates.Commit(),
 	}
 }
 
-// Notify wakes all who watch something that changed. Nobody watches the derived
-// maps.
+// Notify wakes the watchers of changed rows. Of the derived maps, only those of addresses have any.
 func (x *Txn) Notify() {
 	x.nodes.Notify()
 	x.services.Notify()
 	x.marks.Notify()
+	x.nodesAt.Notify()
+	x.servicesAt.Notify()
 	x.coordinates.Notify()
 }
 
@@ -108,6 +115,7 @@ func (x *Txn) SetNode(n Node) {
 	now.CreateIndex, now.ModifyIndex = created, x.index
 	x.nodes.Set(fold(now.Name), now)
 	x.IndexNodeID(now)
+	x.moveNode(old, now)
 	x.touchNode(now.Name)
 	if old != nil {
 		x.TouchServicesOn(now.Name)
@@ -121,6 +129,7 @@ func (x *Txn) DeleteNode(name string) {
 		return
 	}
 	x.dropID(old)
+	x.moveNode(old, nil)
 	x.marks.Delete(markNode + fold(name))
 	x.touch(markNodes)
 	x.touch(markNodesGone)
@@ -162,6 +171,7 @@ func (x *Txn) SetService(s Service) {
 		x.unname(old)
 	}
 	x.byName.Set(nameKey(now.Name, now.Node, now.ID), now)
+	x.moveService(old, now)
 	x.touchNode(now.Node)
 	x.touch(markServices)
 	x.TouchService(now.Name)
@@ -202,6 +212,7 @@ func (x *Txn) DeleteService(node, id string) *Service {
 		return nil
 	}
 	x.unname(old)
+	x.moveService(old, nil)
 	x.touchNode(node)
 	x.touch(markServices)
 	return old
@@ -255,14 +266,17 @@ func (x *Txn) Load(before, after any) bool {
 	case *Node:
 		if old := x.Node(r.Name); old != nil {
 			x.dropID(old)
+			x.moveNode(old, nil)
 		}
 		mvcc.Load(x.nodes, fold(r.Name), r, after != nil)
-		if after != nil && r.ID != "" {
-			x.ids.Set(fold(r.ID), r)
+		if after != nil {
+			x.IndexNodeID(r)
+			x.moveNode(nil, r)
 		}
 	case *Service:
 		if old := x.Service(r.Node, r.ID); old != nil {
 			x.byName.Delete(nameKey(old.Name, old.Node, old.ID))
+			x.moveService(old, nil)
 		}
 		if after != nil && len(r.Meta) > 0 { // a loaded state must not need more memory than it had
 			shared := *r
@@ -272,6 +286,7 @@ func (x *Txn) Load(before, after any) bool {
 		mvcc.Load(x.services, serviceKey(r.Node, r.ID), r, after != nil)
 		if after != nil {
 			x.byName.Set(nameKey(r.Name, r.Node, r.ID), r)
+			x.moveService(nil, r)
 		}
 	case *Mark:
 		mvcc.Load(x.marks, r.Name, r, after != nil)

@@ -25,11 +25,14 @@ var catalogDomain = domain{
 	rows: []rowDecl{
 		row[catalog.Node]{
 			kind: 48, name: "Node", group: "Register",
-			indexes: func(r *catalog.Node) int { return indexEntries(1+min(len(r.ID), 1), 0) },
+			indexes: func(r *catalog.Node) int { return indexEntries(2+min(len(r.ID), 1), len(r.Address)+len(r.Name)) },
 		},
 		row[catalog.Service]{
 			kind: 49, name: "Service", group: "Register",
-			indexes: func(r *catalog.Service) int { return indexEntries(2, 2*(len(r.Node)+len(r.ID))+len(r.Name)) },
+			indexes: func(r *catalog.Service) int {
+				named := len(r.Name) + len(r.Node) + len(r.ID)
+				return indexEntries(2, len(r.Node)+len(r.ID)+named) + min(len(r.Address), 1)*indexEntries(1, len(r.Address)+named)
+			},
 		},
 		row[catalog.Mark]{kind: 50, name: "CatalogMark", group: "Index"},
 		row[catalog.Coordinate]{kind: 51, since: 4, name: "Coordinate"},
