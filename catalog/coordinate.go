@@ -49,8 +49,11 @@ func (t Table) Coordinates(q *Coordinates, w *mvcc.Watch) ([]*Coordinate, uint64
 	for _, c := range t.coordinates.Prefix("", nil) {
 		out = append(out, c)
 	}
-	return out, max(t.mark(markCoordinates, w), 1)
+	return out, t.CoordinatesIndex(w)
 }
+
+// CoordinatesIndex is the index of all coordinates.
+func (t Table) CoordinatesIndex(w *mvcc.Watch) uint64 { return max(t.mark(markCoordinates, w), 1) }
 
 // SetCoordinate writes where a node stands. An equal one changes nothing.
 func (x *Txn) SetCoordinate(c Coordinate) {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -16,6 +17,9 @@ func Cacheable(q any) bool { return state.ServerCacheable(q) }
 
 // answer is [state.View.Answer] with a cache.
 func (s *Store) answer(v *state.View, q any, w *mvcc.Watch) (state.Answer, error) {
+	if e, ok := q.(*prepared.Execute); ok {
+		q = v.Prepared.Generalize(*e)
+	}
 	key, ok := state.CacheKey(q)
 	if !ok || len(key) > maxAnswerKey {
 		return v.Answer(q, w)

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"math/rand/v2"
 
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -16,6 +17,7 @@ func (s *Store) failOver(ctx context.Context, o mvcc.ReadOptions, q, value any, 
 	}
 	found, filtered := s.Failover(ctx, o, query)
 	found.Volatile, meta.Filtered = true, meta.Filtered || filtered
+	meta.Line = rand.Uint64() // the index does not cover this result, so no cache may reuse it
 	return found, meta, ctx.Err()
 }
 

@@ -347,6 +347,9 @@ func (r *Rights) execute(v *state.View, a *caller, e *prepared.Execute) (filter,
 		}
 		a = owner
 	}
+	if q, _, _ := v.Prepared.Explain(e.Name, nil); q != nil {
+		return a.of(q.Service.Service, a.found()), nil
+	}
 	return a.found(), nil
 }
 
@@ -354,8 +357,8 @@ func (r *Rights) execute(v *state.View, a *caller, e *prepared.Execute) (filter,
 func (a *caller) found() filter {
 	return a.instances(func(value any) (any, bool) {
 		found := value.(*prepared.Found)
-		if found == nil {
-			return found, false
+		if found == nil || !slices.ContainsFunc(found.Entries, func(e health.Entry) bool { return !a.instance(e.Service) }) {
+			return found, false // caches recognize the same list
 		}
 		shown := found.Keep(func(e health.Entry) bool { return a.instance(e.Service) })
 		return shown, len(shown.Entries) < len(found.Entries)

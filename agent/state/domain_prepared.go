@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/muster-sd/muster/health/prepared"
@@ -72,6 +73,12 @@ var preparedDomain = domain{
 			kind: 115, response: 115, subscribe: true, metric: "prepared-query.execute",
 			read: func(v *View, q *prepared.Execute, w *mvcc.Watch) reply[*prepared.Found] {
 				return singleOrError(v.Prepared.Execute(v.Catalog, v.Health, q, w))
+			},
+			cacheKey: func(q *prepared.Execute) string {
+				return selectorKey(q.Name, []string{q.Near, q.Agent, q.Address, strconv.FormatBool(q.Connect), strconv.FormatBool(q.Failover)}, nil)
+			},
+			cacheIndex: func(v *View, q *prepared.Execute, w *mvcc.Watch) uint64 {
+				return v.Prepared.ExecuteIndex(v.Catalog, v.Health, q, w)
 			},
 		},
 		query[prepared.ExecuteRemote, *prepared.Found]{

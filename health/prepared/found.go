@@ -55,7 +55,7 @@ func (t Table) Execute(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watc
 func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint64, w *mvcc.Watch) (*Found, uint64) {
 	s := &q.Service
 	found := &Found{Service: s.Service, TTL: q.TTL, Entries: []health.Entry{}}
-	if s.Service == "" || s.Failover.SkipLocalDatacenter || s.Peer != "" || s.Connect || e.Connect {
+	if q.findsNothing(e) {
 		return found, index
 	}
 	caller := health.Caller{OnlyPassing: s.OnlyPassing, Reaches: s.selects}
@@ -63,15 +63,50 @@ func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint6
 		caller.Ignores, found.Ignored = func(c *health.Check) bool { return slices.Contains(s.IgnoreCheckIDs, c.ID) }, s.IgnoreCheckIDs
 	}
 	// A query does not fail open. It fails over instead.
-	entries, changed := h.Select(c, &health.ServiceQuery{Service: s.Service, NodeMeta: s.NodeMeta}, caller, w)
-	found.Entries, index = entries, max(index, changed)
-	if near := cmp.Or(e.Near, s.Near); near != "" {
-		from, moved := source(c, h, e, near, w)
-		_, measured := c.Coordinates(&catalog.Coordinates{}, w)
-		index = max(index, moved, measured)
-		found.measure(c, from)
+	found.Entries, _ = h.Select(c, &health.ServiceQuery{Service: s.Service, NodeMeta: s.NodeMeta}, caller, nil)
+	from, changed := q.watch(c, h, e, w)
+	found.measure(c, from)
+	return found, max(index, changed)
+}
+
+func (q *Query) findsNothing(e *Execute) bool {
+	s := &q.Service
+	return s.Service == "" || s.Failover.SkipLocalDatacenter || s.Peer != "" || s.Connect || e.Connect
+}
+
+// watch adds what the result of a rendered query depends on to w. It returns the node by whose distance the
+// instances are sorted, if any, and the index of the last change.
+func (q *Query) watch(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watch) (from string, index uint64) {
+	if near := cmp.Or(e.Near, q.Service.Near); near != "" {
+		from, index = source(c, h, e, near, w)
+		index = max(index, c.CoordinatesIndex(w))
 	}
-	return found, index
+	return from, max(index, c.ServiceIndex(q.Service.Service, w))
+}
+
+// ExecuteIndex returns the index of [Table.Execute] without computing its result.
+func (t Table) ExecuteIndex(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watch) uint64 {
+	q, index, err := t.Explain(e.Name, w)
+	if q == nil || err != nil || q.findsNothing(e) {
+		return index
+	}
+	_, changed := q.watch(c, h, e, w)
+	return max(index, changed)
+}
+
+// Generalize returns e without the fields that its result does not depend on, so that callers can share that.
+func (t Table) Generalize(e Execute) *Execute {
+	near := e.Near
+	if q, _, _ := t.Explain(e.Name, nil); q != nil {
+		near = cmp.Or(near, q.Service.Near)
+	}
+	if near != "_agent" {
+		e.Agent = ""
+	}
+	if near != "_ip" {
+		e.Address = ""
+	}
+	return &e
 }
 
 // selects reports whether an instance has the tags and the metadata.
