@@ -150,13 +150,18 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 	timer := time.NewTimer(o.Wait)
 	defer timer.Stop()
 	var serial uint64 // of the request that confirms the result
+	var known any     // the result as of the caller's index
 	for {
+		news := m.current && m.event.Changed > o.Index && !state.Unchanged(m.q, known, m.result.Value)
+		if m.current && !news {
+			known = m.result.Value
+		}
 		switch {
 		case m.err == errDeclined && m.event.Kind != 0:
 			return answer{}, errUnsubscribed
 		case m.err != nil:
 			return answer{meta: m.status}, m.err
-		case m.current && (m.event.Changed > o.Index || m.revisions != revisions || b.lags != lags || serial > 0 && b.confirmed >= serial):
+		case m.current && (news || m.revisions != revisions || b.lags != lags || serial > 0 && b.confirmed >= serial):
 			meta := b.status
 			meta.Index, meta.Line, meta.Filtered, m.delivered = m.event.Index, m.event.Epoch, m.event.Filtered, m.revisions
 			if meta.Index < o.Index && serial > 0 && b.confirmed >= serial && b.confirmedIndex >= o.Index {

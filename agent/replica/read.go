@@ -95,6 +95,7 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		woken   = false // by a change
 		missing = false // the previous result was empty
 		epoch   uint64  // of the previous result
+		known   any     // the previous result, if it can be compared with the next
 		counted = false // against the memory limit
 	)
 	defer watch.Reset()
@@ -108,12 +109,15 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 			return nil, meta, err
 		}
 		// A restored snapshot always counts as a change: its indexes are unrelated.
-		news := view.News(allowed, a, o.Index, missing) || woken && view.Line() != epoch
+		news := view.News(allowed, a, o.Index, missing) && !state.Unchanged(allowed, known, a.Value) || woken && view.Line() != epoch
 		if expired || news {
 			value, meta := s.respond(view, a, filter, meta)
 			return value, meta, nil
 		}
 		missing, epoch = a.Missing, view.Line()
+		if state.Unchanged(allowed, a.Value, a.Value) { // others are not kept in memory while the query waits
+			known = a.Value
+		}
 		if changes, ok := q.(*health.Changes); ok {
 			q = changes.From(view.Index) // skip the entries already scanned
 		}

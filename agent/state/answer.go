@@ -63,6 +63,13 @@ func (v *View) News(q any, a Answer, index uint64, nothing bool) bool {
 	return !nothing && !v.knew(q, index, true)
 }
 
+// Unchanged reports whether a blocking query should keep waiting, because two of its results are the same although
+// the index has risen. before may be nil.
+func Unchanged(q, before, after any) bool {
+	spec := schema.queries.of(q)
+	return before != nil && spec != nil && spec.same(before, after)
+}
+
 // knew reports whether the history shows that [Answer.Missing] for q had the given value
 // at an index of this epoch.
 func (v *View) knew(q any, index uint64, missing bool) bool {

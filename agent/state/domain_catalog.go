@@ -4,6 +4,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
+	"slices"
 )
 
 var catalogTable = table[catalog.Table, *catalog.Txn]{
@@ -89,6 +90,7 @@ var catalogDomain = domain{
 			read: func(v *View, q *catalog.Instances, w *mvcc.Watch) reply[[]*catalog.Instance] {
 				return list(v.Catalog.Instances(q, w))
 			},
+			same:     sameInstances, // the index of a service also rises with its checks
 			cacheIf:  func(q *catalog.Instances) bool { return q.Service != "" },
 			cacheKey: func(q *catalog.Instances) string { return selectorKey(q.Service, q.Tags, q.NodeMeta) },
 			cacheIndex: func(v *View, q *catalog.Instances, w *mvcc.Watch) uint64 {
@@ -115,6 +117,13 @@ var catalogDomain = domain{
 			},
 		},
 	},
+}
+
+func sameInstances(a, b []*catalog.Instance) bool {
+	return len(a) > 0 && slices.EqualFunc(a, b, func(x, y *catalog.Instance) bool {
+		return *x == *y || x.Node.ModifyIndex == y.Node.ModifyIndex && x.Service.ModifyIndex == y.Service.ModifyIndex &&
+			x.Node.Equal(y.Node) && x.Service.Equal(y.Service)
+	})
 }
 
 func validateDeregister(c *catalog.Deregister) error {

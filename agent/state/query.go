@@ -36,6 +36,8 @@ type query[Q, R any] struct {
 	// lastChange is for a response whose index also rises while the response stays the same. It returns the
 	// index of its last real change.
 	lastChange func(*View) uint64
+	// same is for such a response if that index is not known. It compares two of them.
+	same func(a, b R) bool
 }
 
 // reply is the typed form of an [Answer].
@@ -72,6 +74,7 @@ type querySpec struct {
 	cacheKey   func(any) string
 	cacheIndex func(*View, any, *mvcc.Watch) uint64
 	cacheIf    func(any) bool
+	same       func(a, b any) bool
 
 	noHistory bool // of its table
 }
@@ -96,6 +99,7 @@ func (d query[Q, R]) spec() *querySpec {
 		cacheKey:   erase(d.cacheKey),
 		cacheIndex: func(v *View, q any, w *mvcc.Watch) uint64 { return d.cacheIndex(v, q.(*Q), w) },
 		cacheIf:    erase(d.cacheIf),
+		same:       func(a, b any) bool { return d.same != nil && d.same(a.(R), b.(R)) },
 	}
 }
 
