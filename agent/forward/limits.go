@@ -38,7 +38,7 @@ const (
 	// maxResponses and maxResponseBytes bound the cache of responses. In memory, a response takes about
 	// decodedFactor times its encoded size.
 	maxResponses     = 4096
-	maxResponseBytes = 24 << 20
+	maxResponseBytes = 64 << 20
 	decodedFactor    = 3
 
 	// maxFollowed is the number of entries in [Copies], followFor the idle time after which they are no longer followed, followWait

@@ -87,6 +87,13 @@ func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 			r.Have = had.stamp
 		}
 	}
+	if keep && s.wantsDifferences(r, q, had) {
+		began := time.Now()
+		if a, err := s.fetchDifferences(ctx, r, q, had); err != errNoDifferences {
+			return a, err
+		}
+		r.Options.Wait = max(0, o.Wait-time.Since(began))
+	}
 	reply, err := s.Ask(ctx, r)
 	switch {
 	case err != nil:
@@ -99,7 +106,7 @@ func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	value, err := state.DecodeAnswer(q, reply.Body)
 	if err == nil && keep && len(query) <= maxSharedQuery && !state.Mortal(value) {
 		stamp := rpc.Stamp{Index: reply.Meta.Index, Line: reply.Meta.Line}
-		s.responses.Put(string(query), &response{stamp, value}, len(query)+decodedFactor*len(reply.Body))
+		s.responses.Put(string(query), &response{stamp: stamp, value: value}, len(query)+decodedFactor*len(reply.Body))
 	}
 	return answer{value, reply.Meta}, err
 }

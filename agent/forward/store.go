@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/agent/internal/subscription"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -81,6 +82,8 @@ type answer struct {
 type response struct {
 	stamp rpc.Stamp
 	value any
+	// base is the value with its checksums, if the server has sent it as differences.
+	base *subscription.Result
 }
 
 // New returns a Store without limits.

@@ -10,9 +10,11 @@ import (
 
 	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/subscription"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -69,6 +71,7 @@ type encodedAnswer struct {
 func NewHandler(store *replica.Store, calls map[byte]Call) *Handler {
 	h := &Handler{Store: store, Calls: calls, encoded: cache.New[string, encodedAnswer](maxEncoded, maxEncodedBytes).Join(store.Caches)}
 	h.Calls[method.Committed.Number] = h.committed
+	h.Calls[method.Differences.Number] = h.differences
 	h.Calls[method.Subscribe.Number] = func(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 		return store.Subscribe(ctx, body, send)
 	}
@@ -103,7 +106,27 @@ func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 		}
 		return call(ctx, r, r.Query[1:], send)
 	}
-	q, err := state.DecodeQuery(r.Query)
+	return h.read(ctx, r, r.Query, h.encode, send)
+}
+
+// differences serves [method.Differences].
+func (h *Handler) differences(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+	var have subscription.Sum
+	query := body[copy(have[:], body):]
+	return h.read(ctx, r, query, func(query []byte, q any, meta mvcc.Meta, value any) ([]byte, error) {
+		if _, ok := q.(*health.ServiceQuery); !ok {
+			return nil, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the result of %T cannot be sent as differences", q)}
+		}
+		return h.Store.Differences(query, r.Token, value, meta, have)
+	}, send)
+}
+
+// encoder encodes the result of a query, which it gets both encoded and decoded.
+type encoder func(query []byte, q any, meta mvcc.Meta, value any) ([]byte, error)
+
+// read serves a query of the state.
+func (h *Handler) read(ctx context.Context, r *rpc.QueryRequest, query []byte, encode encoder, send func(rpc.Reply) error) error {
+	q, err := state.DecodeQuery(query)
 	if err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
 	}
@@ -120,7 +143,7 @@ func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 	if (rpc.Stamp{Index: meta.Index, Line: meta.Line}) == r.Have && !state.Mortal(value) {
 		return send(rpc.Reply{Meta: meta, Same: true})
 	}
-	body, err := h.encode(r.Query, q, meta, value)
+	body, err := encode(query, q, meta, value)
 	if err != nil {
 		return err
 	}

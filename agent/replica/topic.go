@@ -20,6 +20,8 @@ type subscriptions struct {
 	// retired holds the last versions of unfiltered topics without followers, by their query. Agents that all
 	// reconnect at once then still get differences.
 	retired *cache.Cache[string, *version]
+	// polled holds the last versions of the results of [Store.Differences].
+	polled *cache.Cache[pollKey, *version]
 
 	mu     sync.Mutex
 	open   map[[16]byte]*subscriber
@@ -29,6 +31,7 @@ type subscriptions struct {
 func (all *subscriptions) init(pool *cache.Pool) {
 	all.whole = cache.New[subscription.Sum, []byte](maxAnswers, maxWholeBytes).Join(pool)
 	all.retired = cache.New[string, *version](maxAnswers, maxRetiredBytes).Join(pool)
+	all.polled = cache.New[pollKey, *version](maxAnswers, maxAnswerBytes).Join(pool)
 	all.open, all.topics = map[[16]byte]*subscriber{}, map[topicKey]*topic{}
 }
 
@@ -65,6 +68,9 @@ type version struct {
 	// steps lead to this result from recent ones, oldest first.
 	steps []step
 }
+
+// size estimates the memory of a cached version, which may outlive its rows.
+func (v *version) size() int { return 2*v.Bytes + topicEntryBytes*v.Len() + stepBytes(v.steps) }
 
 // step is the difference from one result to the next.
 type step struct {
@@ -117,7 +123,7 @@ func (s *Store) leaveTopic(f *follower) {
 		close(t.dropped)
 		s.Budget.Clients().Return(t.group, t.bytes)
 		if v := t.version; v != nil && v.Len() > 0 && t.key.permissions == nil {
-			all.retired.Put(t.key.query, v, len(t.key.query)+2*v.Bytes+topicEntryBytes*v.Len()+stepBytes(v.steps)) // it may outlive its rows
+			all.retired.Put(t.key.query, v, len(t.key.query)+v.size())
 		}
 	}
 }
@@ -170,7 +176,13 @@ func (s *Store) nextVersion(t *topic, view *state.View, f filter, watch *mvcc.Wa
 	if s.failoverQuery(t.q, value) != nil {
 		return nil, errDeclined
 	}
-	old := t.version
+	return successor(t.version, value, view.Index, subscription.Event{
+		Kind: subscription.Changed, Index: a.Index, Changed: a.Changed, Epoch: meta.Line, Filtered: meta.Filtered,
+	})
+}
+
+// successor returns the version with a value, and with the steps that lead to it. old may be nil.
+func successor(old *version, value any, viewIndex uint64, event subscription.Event) (*version, error) {
 	if old == nil {
 		old = &version{}
 	}
@@ -178,9 +190,7 @@ func (s *Store) nextVersion(t *topic, view *state.View, f filter, watch *mvcc.Wa
 	if err != nil {
 		return nil, err
 	}
-	next := &version{Result: result, viewIndex: view.Index, event: subscription.Event{
-		Kind: subscription.Changed, Index: a.Index, Changed: a.Changed, Epoch: meta.Line, Filtered: meta.Filtered,
-	}}
+	next := &version{Result: result, viewIndex: viewIndex, event: event}
 	switch {
 	case old.Result == nil: // the first follower may already have the result
 	case old.Sum == result.Sum:

@@ -85,13 +85,15 @@ var (
 	Resubscribe = Method{0xF7, Read, local}
 	// Checks of a shared node as JSON; one byte for the result of each.
 	RunChecks = Method{0xF8, Read, Servers}
+	// The checksum of a result that the caller has, and a query; the differences to its current result.
+	Differences = Method{0xF9, Read, local}
 )
 
 // All lists the declarations.
 var All = []Method{
 	Committed, Stats, Admit, Keepalive, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget,
 	State, Status, Bootstrap, Reach, Examine, Report, Relay, Probe, FireEvent, Datacenters, Coordinates, Keyring,
-	Subscribe, Resubscribe, RunChecks,
+	Subscribe, Resubscribe, RunChecks, Differences,
 }
 
 // Request returns the encoded request with the given body.

@@ -1,0 +1,31 @@
+package subscription
+
+// Join encodes a list of differences as the response to one query. A single difference can be a whole result
+// that many agents get, so it is returned as it is. Several follow a checksum of zero, which no difference has.
+func Join(differences [][]byte) []byte {
+	if len(differences) == 1 {
+		return differences[0]
+	}
+	body := make([]byte, len(Sum{}))
+	for _, d := range differences {
+		body = appendBytes(body, d)
+	}
+	return body
+}
+
+// PatchAll applies the differences that [Join] has encoded to old, which is a result of q or nil.
+func PatchAll(old *Result, q any, body []byte) (result *Result, err error) {
+	in := reader{rest: body}
+	if in.sum() != (Sum{}) || in.err != nil {
+		return Patch(old, q, body)
+	}
+	for result = old; len(in.rest) > 0; {
+		if result, err = Patch(result, q, in.bytes()); err != nil {
+			return nil, err
+		}
+	}
+	if result == nil {
+		return nil, ErrMismatch
+	}
+	return result, nil
+}

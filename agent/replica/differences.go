@@ -1,0 +1,38 @@
+package replica
+
+import (
+	"crypto/sha256"
+
+	"github.com/muster-sd/muster/agent/internal/subscription"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// pollKey identifies a series of results. Filtered ones belong to a token, because the steps between other callers'
+// results could have instances that it may not read.
+type pollKey struct {
+	query string
+	token [sha256.Size]byte
+}
+
+// Differences encodes a result of [Store.Read] for a client agent that has the result with a checksum. query is
+// the encoded query. The differences are computed once for all agents.
+func (s *Store) Differences(query []byte, token string, value any, meta mvcc.Meta, have [16]byte) ([]byte, error) {
+	key, polled := pollKey{query: string(query)}, s.subscriptions.polled
+	if meta.Line != s.epoch+s.Machine.View().Line() {
+		key.token = sha256.Sum256([]byte(token))
+	}
+	current := func(v *version) bool { return v.event.Index == meta.Index && v.event.Epoch == meta.Line }
+	v, err := polled.Build(key, current, func() (*version, int, error) {
+		old, _ := polled.Get(key)
+		next, err := successor(old, value, 0, subscription.Event{Index: meta.Index, Epoch: meta.Line})
+		if err != nil {
+			return nil, 0, err
+		}
+		return next, len(query) + next.size(), nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	parts, err := s.differences(v, have)
+	return subscription.Join(parts), err
+}
