@@ -3,6 +3,7 @@ package catalog
 import (
 	"iter"
 	"net/netip"
+	"strconv"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -20,10 +21,10 @@ func (t Table) Address(q *AddressQuery, w *mvcc.Watch) (*AddressOwner, uint64) {
 // The index also rises with other addresses, but they do not wake w.
 func (t Table) AddressOwners(q *AddressQuery, w *mvcc.Watch) (iter.Seq[*AddressOwner], uint64) {
 	return func(yield func(*AddressOwner) bool) {
-		prefix, ok := addressPrefix(q.Address)
-		if !ok {
+		if _, err := netip.ParseAddr(q.Address); err != nil {
 			return
 		}
+		prefix := addressPrefix(q.Address)
 		for _, n := range t.nodesAt.Prefix(prefix, w) {
 			if !yield(&AddressOwner{Node: n}) {
 				return
@@ -37,17 +38,30 @@ func (t Table) AddressOwners(q *AddressQuery, w *mvcc.Watch) (iter.Seq[*AddressO
 	}, max(t.NodesIndex(nil), t.mark(markServices, nil))
 }
 
-// addressPrefix returns the start of the keys of an IP address, which is the same for all the forms that an
-// IPv6 address can be written in (RFC 4291 §2.2). Host names have none.
-func addressPrefix(address string) (string, bool) {
-	if address == "" {
-		return "", false
+// InstancesAt returns the instances with an IP address or host name, including those that have it from their node.
+func (t Table) InstancesAt(address string) (instances []*Service) {
+	prefix := addressPrefix(address)
+	for _, s := range t.servicesAt.Prefix(prefix, nil) {
+		instances = append(instances, s)
 	}
-	ip, err := netip.ParseAddr(address)
-	if err != nil {
-		return "", false
+	for _, n := range t.nodesAt.Prefix(prefix, nil) {
+		for _, s := range t.services.Prefix(serviceKey(n.Name, ""), nil) {
+			if s.Address == "" {
+				instances = append(instances, s)
+			}
+		}
 	}
-	return ip.String() + "\x00", true
+	return instances
+}
+
+// addressPrefix returns the start of the keys of an address. It is the same for all the forms that an IPv6
+// address can be written in (RFC 4291 §2.2), and begins with its length, so that it is a prefix of no other.
+func addressPrefix(address string) string {
+	if ip, err := netip.ParseAddr(address); err == nil && ip.Is6() {
+		address = ip.String()
+	}
+	address = fold(address)
+	return strconv.Itoa(len(address)) + " " + address
 }
 
 // moveNode replaces a node in the index of addresses. Either version may be nil.
@@ -63,9 +77,8 @@ func (x *Txn) moveService(old, now *Service) {
 func move[T any](index *mvcc.Txn[*T], old, now *T, locate func(*T) (address, key string)) {
 	keyOf := func(row *T) string {
 		if row != nil {
-			address, key := locate(row)
-			if prefix, ok := addressPrefix(address); ok {
-				return prefix + key
+			if address, key := locate(row); address != "" {
+				return addressPrefix(address) + key
 			}
 		}
 		return ""

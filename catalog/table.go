@@ -32,8 +32,8 @@ type Table struct {
 	ids    mvcc.Map[*Node]    // by ID
 	byName mvcc.Map[*Service] // by service name, node, ID
 
-	nodesAt    mvcc.Map[*Node]    // by IP address, name
-	servicesAt mvcc.Map[*Service] // by IP address, service name, node, ID
+	nodesAt    mvcc.Map[*Node]    // by address, name
+	servicesAt mvcc.Map[*Service] // by address, service name, node, ID
 }
 
 // NewTable returns an empty table.

@@ -2,6 +2,7 @@ package state
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/muster-sd/muster/catalog"
 )
@@ -36,26 +37,21 @@ func (v *View) endpointOf(s *catalog.Service) endpoint {
 	return e
 }
 
-// findSameAddress sets [Reason.SameAddress] for the instances of one service. It visits all instances once, because
-// an index by address would cost every registration time and memory.
+// findSameAddress sets [Reason.SameAddress] for the instances of one service.
 func (v *View) findSameAddress(reasons []Reason) {
-	ports, others := map[int]bool{}, map[endpoint][]InstanceName{}
+	hosts, others := map[string]bool{}, map[endpoint][]InstanceName{}
 	for i := range reasons {
 		if s := reasons[i].Service; s.Port != 0 {
-			ports[s.Port], others[v.endpointOf(s)] = true, nil
+			at := v.endpointOf(s)
+			hosts[at.host], others[at] = true, nil
 		}
 	}
-	if len(ports) == 0 {
-		return
-	}
-	for row := range func(yield func(any) bool) { v.Catalog.Rows(yield) } {
-		s, ok := row.(*catalog.Service)
-		if !ok || !ports[s.Port] || catalog.SameName(s.Name, reasons[0].Service.Name) {
-			continue
-		}
-		at := v.endpointOf(s)
-		if found, wanted := others[at]; wanted && len(found) < maxWhySameAddress {
-			others[at] = append(found, InstanceName{s.Node, s.ID, s.Name})
+	for host := range hosts {
+		for _, s := range slices.Concat(v.Catalog.InstancesAt(host), v.Catalog.InstancesAt("::ffff:"+host)) {
+			at := v.endpointOf(s)
+			if found, wanted := others[at]; wanted && len(found) < maxWhySameAddress && !catalog.SameName(s.Name, reasons[0].Service.Name) {
+				others[at] = append(found, InstanceName{s.Node, s.ID, s.Name})
+			}
 		}
 	}
 	for i := range reasons {
