@@ -20,7 +20,7 @@ func DefaultDeny() []agenttest.Option {
 }
 
 // Grant creates a token whose accessor and secret are UUID(n), or replaces its rules if it exists.
-func Grant(t *testing.T, a *agenttest.Agent, n int, rules string) (secret string) {
+func Grant(t testing.TB, a *agenttest.Agent, n int, rules string) (secret string) {
 	t.Helper()
 	const auth = "?token=" + ManagementToken
 	name := fmt.Sprintf("policy-%d", n)
