@@ -23,11 +23,16 @@ type Table struct {
 	// the node and the instance, or the node alone for its own checks. The checks are
 	// ordered by ID.
 	byOwner mvcc.Map[[]*Check]
+	// failing is derived too. It has the checks that do not pass, by node and ID.
+	failing mvcc.Map[*Check]
 }
 
 // NewTable returns an empty table.
 func NewTable() Table {
-	return Table{checks: mvcc.New[*Check](), marks: mvcc.New[*Mark](), policies: mvcc.New[*TrafficPolicy](), byOwner: mvcc.New[[]*Check]()}
+	return Table{
+		checks: mvcc.New[*Check](), marks: mvcc.New[*Mark](), policies: mvcc.New[*TrafficPolicy](),
+		byOwner: mvcc.New[[]*Check](), failing: mvcc.New[*Check](),
+	}
 }
 
 // Rows yields every persisted row, ordered by table and key, until yield returns
@@ -178,8 +183,11 @@ func (t Table) StateChecks(c catalog.Table, q *StateChecks, w *mvcc.Watch) ([]*C
 		}
 		matching = func(node string) bool { return names[fold(node)] }
 	}
-	out := []*Check{}
-	for _, check := range t.checks.Prefix("", nil) {
+	out, candidates := []*Check{}, t.failing
+	if strings.EqualFold(q.State, AnyState) || strings.EqualFold(q.State, string(Passing)) {
+		candidates = t.checks
+	}
+	for _, check := range candidates.Prefix("", nil) {
 		if (strings.EqualFold(q.State, AnyState) || strings.EqualFold(q.State, string(check.Status))) && matching(check.Node) {
 			out = append(out, check)
 		}

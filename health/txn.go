@@ -15,12 +15,13 @@ type Txn struct {
 	marks    *mvcc.Txn[*Mark]
 	policies *mvcc.Txn[*TrafficPolicy]
 	byOwner  *mvcc.Txn[[]*Check]
+	failing  *mvcc.Txn[*Check]
 	index    uint64
 }
 
 // Txn starts a transaction for a Raft index. It records changed rows in j.
 func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
-	return &Txn{checks: t.checks.Txn(j), marks: t.marks.Txn(j), policies: t.policies.Txn(j), byOwner: t.byOwner.Txn(nil), index: index}
+	return &Txn{checks: t.checks.Txn(j), marks: t.marks.Txn(j), policies: t.policies.Txn(j), byOwner: t.byOwner.Txn(nil), failing: t.failing.Txn(nil), index: index}
 }
 
 // GoOn assigns the following changes to another Raft index.
@@ -28,10 +29,10 @@ func (x *Txn) GoOn(index uint64) { x.index = index }
 
 // Commit returns the next version of the table.
 func (x *Txn) Commit() Table {
-	return Table{checks: x.checks.Commit(), marks: x.marks.Commit(), policies: x.policies.Commit(), byOwner: x.byOwner.Commit()}
+	return Table{checks: x.checks.Commit(), marks: x.marks.Commit(), policies: x.policies.Commit(), byOwner: x.byOwner.Commit(), failing: x.failing.Commit()}
 }
 
-// Notify wakes the watchers of changed rows. The derived index has no watchers.
+// Notify wakes the watchers of changed rows. The derived indexes have no watchers.
 func (x *Txn) Notify() {
 	x.checks.Notify()
 	x.marks.Notify()
@@ -89,6 +90,16 @@ func (x *Txn) removeFromOwner(c *Check) {
 	x.byOwner.Set(ownerKey(c.Node, c.ServiceID), slices.Concat(owned[:i], owned[i+1:]))
 }
 
+// indexStatus replaces a check in the index of those that do not pass. Either version may be nil.
+func (x *Txn) indexStatus(old, now *Check) {
+	switch {
+	case now != nil && now.Status != Passing:
+		x.failing.Set(checkKey(now.Node, now.ID), now)
+	case old != nil && old.Status != Passing:
+		x.failing.Delete(checkKey(old.Node, old.ID))
+	}
+}
+
 // search returns the position of an ID in an ordered list, and whether it exists.
 func search(checks []*Check, id string) (int, bool) {
 	return slices.BinarySearchFunc(checks, id, func(c *Check, id string) int { return strings.Compare(c.ID, id) })
@@ -113,6 +124,7 @@ func (x *Txn) SetCheck(c Check) (old, now *Check) {
 	now.CreateIndex, now.ModifyIndex = created, x.index
 	x.checks.Set(checkKey(now.Node, now.ID), now)
 	x.addToOwner(now)
+	x.indexStatus(old, now)
 	x.touch()
 	return old, now
 }
@@ -124,6 +136,7 @@ func (x *Txn) DeleteCheck(node, id string) *Check {
 		return nil
 	}
 	x.removeFromOwner(old)
+	x.indexStatus(old, nil)
 	x.touch()
 	return old
 }
@@ -145,10 +158,12 @@ func (x *Txn) Load(before, after any) bool {
 	case *Check:
 		if old := x.Check(r.Node, r.ID); old != nil {
 			x.removeFromOwner(old)
+			x.indexStatus(old, nil)
 		}
 		mvcc.Load(x.checks, checkKey(r.Node, r.ID), r, after != nil)
 		if after != nil {
 			x.addToOwner(r)
+			x.indexStatus(nil, r)
 		}
 	case *TrafficPolicy:
 		mvcc.Load(x.policies, fold(r.Service), r, after != nil)
