@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/catalog"
 )
 
 // sizedOperations are the discovery requests whose answers do not grow with the catalog. The requests of an
@@ -17,7 +18,7 @@ import (
 var sizedOperations = [][]string{
 	{"A web.service.consul."}, {"SRV web.service.consul."}, {"A v1.web.service.consul."}, {"A web-0.node.consul."},
 	{"A q.query.consul."}, {"A near.query.consul."}, {"PTR 1.1.168.192.in-addr.arpa."},
-	{"GET /v1/health/service/web?passing"}, {"GET /v1/health/service/web?near=_agent"}, {"GET /v1/health/service/web?pick=1"},
+	{"GET /v1/health/service/web?passing"}, {"GET /v1/health/service/web?near=web-1"}, {"GET /v1/health/service/web?pick=1"},
 	{"GET /v1/health/service/none"}, {"GET /v1/health/checks/web"}, {"GET /v1/health/node/web-0"}, {"GET /v1/health/state/warning"},
 	{"GET /v1/catalog/service/web"}, {"GET /v1/catalog/node/web-0"}, {"GET /v1/catalog/node-services/web-0"},
 	{"GET /v1/catalog/why/web"}, {"GET /v1/query/q/execute"}, {"GET /v1/traffic/web"}, {"GET /v1/agent/health/service/name/own"},
@@ -85,6 +86,15 @@ func startWithCatalog(b *testing.B, others int) *agenttest.Agent {
 	for i := range 3 {
 		a.Put(b, "/v1/catalog/register", fmt.Sprintf(`{"Node": "web-%d", "Address": "192.168.0.%[1]d", "Check": {"Name": "c", "ServiceID": "web", "Status": "passing"},
 			"Service": {"Service": "web", "Address": "192.168.1.%[1]d", "Port": 80, "Tags": ["v%[1]d"]}}`, i))
+	}
+	places := []catalog.Coordinate{{Node: "web-0"}, {Node: "web-1"}}
+	for i := range others / 10 {
+		places = append(places, catalog.Coordinate{Node: fmt.Sprint("n", i)})
+	}
+	for batch := range slices.Chunk(places, 100) {
+		if err := a.ApplyOwn(b.Context(), &catalog.SetCoordinates{Coordinates: batch}); err != nil {
+			b.Fatal(err)
+		}
 	}
 	a.Put(b, "/v1/traffic/web", `{"Weights": [{"Tag": "v1", "Percent": 5}]}`)
 	a.Put(b, "/v1/agent/service/register", `{"Name": "own", "Check": {"TTL": "1h", "Status": "passing"}}`)

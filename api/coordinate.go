@@ -178,7 +178,15 @@ func sortedNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) strin
 		return originFirst(list, from, node)
 	}
 	o.Index, o.Wait = 0, 0
-	all, _, err := read[[]*catalog.Coordinate](c, o, &catalog.Coordinates{})
+	q := new(catalog.Coordinates)
+	if len(list) <= maxNamedCoordinates {
+		nodes := []string{from}
+		for _, item := range list {
+			nodes = append(nodes, node(item))
+		}
+		q = catalog.CoordinatesAmong(nodes)
+	}
+	all, _, err := read[[]*catalog.Coordinate](c, o, q)
 	if err != nil {
 		return list
 	}

@@ -119,3 +119,6 @@ const maxSearchBytes = 256
 
 // auditedIDBytes is how much of a token ID the audit log keeps if it is not known to be an accessor ID.
 const auditedIDBytes = 8
+
+// maxNamedCoordinates is the length of a list up to which sorting it by distance reads only the coordinates of its nodes.
+const maxNamedCoordinates = 1000

@@ -1,7 +1,10 @@
 package catalog
 
 import (
+	"maps"
 	"math"
+	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -35,6 +38,23 @@ type SetCoordinates struct {
 // an []*[Coordinate], ordered by node.
 type Coordinates struct {
 	Node string `codec:"Node"`
+	// Among limits the list to some nodes; see [CoordinatesAmong]. Servers before 0.6 ignore it.
+	Among string `codec:"Among,omitempty"`
+}
+
+// CoordinatesAmong returns a query for at least the coordinates of some nodes.
+func CoordinatesAmong(nodes []string) *Coordinates {
+	return &Coordinates{Among: strings.Join(nodes, "\x00")} // a string keeps the type comparable
+}
+
+func (t Table) coordinatesAmong(nodes string) []*Coordinate {
+	found := map[*Coordinate]bool{}
+	for node := range strings.SplitSeq(fold(nodes), "\x00") {
+		if c, ok := t.coordinates.Get(node, nil); ok {
+			found[c] = true
+		}
+	}
+	return slices.SortedFunc(maps.Keys(found), func(a, b *Coordinate) int { return strings.Compare(fold(a.Node), fold(b.Node)) })
 }
 
 // Coordinates answers a [Coordinates].
@@ -45,6 +65,9 @@ func (t Table) Coordinates(q *Coordinates, w *mvcc.Watch) ([]*Coordinate, uint64
 			return append(out, c), c.ModifyIndex
 		}
 		return out, max(t.mark(markCoordinates, nil), 1)
+	}
+	if q.Among != "" {
+		return append(out, t.coordinatesAmong(q.Among)...), t.CoordinatesIndex(w)
 	}
 	for _, c := range t.coordinates.Prefix("", nil) {
 		out = append(out, c)
