@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"net"
@@ -123,15 +124,27 @@ func (t guardedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if d.permit == nil {
 		return t.Transport.RoundTrip(r)
 	}
-	target := urlHostPort(r.URL)
-	d.redirected = target != t.origin
+	d.redirected = urlHostPort(r.URL) != t.origin
 	if proxy, _ := t.Proxy(r); proxy != nil { // the transport reports an error
-		if err := d.permitProxied(r.Context(), target); err != nil {
-			return nil, err
+		for _, target := range proxiedTargets(r, proxy) {
+			if err := d.permitProxied(r.Context(), target); err != nil {
+				return nil, err
+			}
 		}
 		d.permit = nil // the operator chose the proxy's own address
 	}
 	return t.Transport.RoundTrip(r.WithContext(context.WithValue(r.Context(), dialerKey{}, d)))
+}
+
+// proxiedTargets returns the hosts and ports that a request names to a proxy. Unless it uses a tunnel, net/http puts
+// the Host header into the URI that the proxy fetches.
+func proxiedTargets(r *http.Request, proxy *url.URL) []string {
+	targets := []string{urlHostPort(r.URL)}
+	tunnel := r.URL.Scheme == "https" || proxy.Scheme == "socks5" || proxy.Scheme == "socks5h"
+	if !tunnel && r.Host != "" && r.Host != r.URL.Host {
+		targets = append(targets, urlHostPort(&url.URL{Host: r.Host}))
+	}
+	return targets
 }
 
 // permitProxied judges a target that a proxy will dial, by the addresses that this host finds for it.
@@ -141,7 +154,7 @@ func (d dialer) permitProxied(ctx context.Context, target string) error {
 	if err != nil {
 		return err
 	}
-	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", cmp.Or(host, "0.0.0.0"))
 	if err != nil {
 		addrs = []netip.Addr{{}}
 	}

@@ -91,3 +91,34 @@ func TestPermitSeesResolvedAddresses(t *testing.T) {
 		t.Errorf("Permit saw %v, want %v", seen, own)
 	}
 }
+
+func TestPermitSeesHostHeaderThatProxyDials(t *testing.T) {
+	for _, c := range []struct{ proxy, scheme, host, refused string }{
+		{"http", "http", "192.0.2.2:8500", "192.0.2.2:8500"},
+		{"https", "http", "192.0.2.2", "192.0.2.2:80"},
+		{"http", "http", "[2001:db8::1]", "[2001:db8::1]:80"},
+		{"http", "http", ":8500", "0.0.0.0:8500"},
+		{"http", "https", "192.0.2.2", ""},
+		{"socks5", "http", "192.0.2.2", ""},
+		{"", "http", "192.0.2.2", ""},
+	} {
+		probe := newHTTPChecker(&Definition{HTTP: c.scheme + "://192.0.2.1/", Header: http.Header{"Host": {c.host}}, Interval: MinInterval}, nil, 4096)
+		if c.proxy != "" {
+			probe.client.Transport.(guardedTransport).Proxy = http.ProxyURL(&url.URL{Scheme: c.proxy, Host: "192.0.2.9:3128"})
+		}
+		refused, dialed := "", false
+		run(t, &dialingChecker{probe, dialer{
+			permit: func(to Destination) error {
+				if to.Addr.Addr().String() == "192.0.2.1" {
+					return nil
+				}
+				refused = to.Addr.String()
+				return errNotPermitted
+			},
+			fake: func(context.Context, string, string) (net.Conn, error) { dialed = true; return nil, net.ErrClosed },
+		}}, plenty)
+		if refused != c.refused || dialed != (c.refused == "") {
+			t.Errorf("%+v: refused %q, dialed: %t", c, refused, dialed)
+		}
+	}
+}
