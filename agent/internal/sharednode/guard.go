@@ -89,7 +89,7 @@ func (g *Guard) listensAt(ip netip.Addr, port uint16) bool {
 }
 
 // serverListensAt reports whether a server has a port at its advertised address. Gossip names only some ports, so it
-// assumes that all servers also have the port numbers of this one.
+// assumes that all servers also have the port numbers of this one, and bind the same ones to loopback.
 func (g *Guard) serverListensAt(ip netip.Addr, port uint16) bool {
 	for _, s := range g.Servers() {
 		if plain(s.Addr) != ip || s.Status == gossip.Left {
@@ -97,7 +97,9 @@ func (g *Guard) serverListensAt(ip netip.Addr, port uint16) bool {
 		}
 		number, address := strconv.Itoa(int(port)), netip.AddrPortFrom(ip, port).String()
 		if s.Port == port || s.Tags["port"] == number || s.Tags["wan_join_port"] == number || s.Tags["etcd"] == address || s.Tags["zookeeper"] == address ||
-			slices.ContainsFunc(g.Listeners, func(l netip.AddrPort) bool { return l.Port() == port }) {
+			slices.ContainsFunc(g.Listeners, func(l netip.AddrPort) bool {
+				return l.Port() == port && (!l.Addr().IsLoopback() || ip.IsLoopback())
+			}) {
 			return true
 		}
 	}
