@@ -107,7 +107,7 @@ func (c *checks) update(v *state.View, id string) {
 func (m *Member) options(c *shared.Check, in *slots) check.Options {
 	o := m.cfg.CheckOptions
 	o.Queue = func(ctx context.Context, do func(context.Context) bool) func() {
-		r, v := &run{ctx: ctx, do: do, weight: 1}, m.view()
+		r, v := &run{ctx: ctx, do: do, weight: 1, timeout: cmp.Or(c.Definition.Timeout, check.DefaultTimeout)}, m.view()
 		if current := v.Shared.Check(c.Node, c.ID); current != nil {
 			row := v.Health.Check(c.Node, c.ID)
 			r.service, r.weight = strings.ToLower(row.ServiceName), weightOf(current, row)

@@ -87,7 +87,10 @@ func (l *lane) remove(r *run) {
 			}
 		}
 	})
-	r.lane, r.inLane, r.inShare = nil, nil, nil
+	if r.retry != nil {
+		r.retry.Stop()
+	}
+	r.lane, r.inLane, r.inShare, r.retry = nil, nil, nil, nil
 }
 
 // next removes and returns the waiting run that gets the next slot. There must be one.
@@ -98,6 +101,34 @@ func (l *lane) next() *run {
 	}
 	l.remove(r)
 	return r
+}
+
+// victimFor returns the run that gives its slot to r, or nil. The lane must be full.
+func (l *lane) victimFor(r *run) *run {
+	// Long runs keep half of the lane, or one service's short timeouts could keep them from ever finishing.
+	if longest, count := l.lingering(r.timeout); count > l.size/2 {
+		return longest
+	}
+	if heaviest := l.heaviest(); l.load(heaviest.service) > l.load(r.service)+r.weight {
+		return heaviest
+	}
+	return nil
+}
+
+// lingering counts the runs that have held their slots for maxProbeTime, and whose timeouts exceed both that and
+// timeout. It also returns the newest of those with the longest timeout.
+func (l *lane) lingering(timeout time.Duration) (longest *run, count int) {
+	now := time.Now()
+	for r := range l.running {
+		if r.timeout <= max(timeout, maxProbeTime) || now.Sub(r.began) < maxProbeTime {
+			continue
+		}
+		count++
+		if longest == nil || r.timeout > longest.timeout || r.timeout == longest.timeout && r.turn > longest.turn {
+			longest = r
+		}
+	}
+	return longest, count
 }
 
 // heaviest returns the newest run of the service with the highest load. Older runs are closer to a result.

@@ -36,6 +36,8 @@ const (
 	silentWeight = 16
 	// Once per oldestEvery, a slot goes to the run that has waited longest, so that none waits forever.
 	oldestEvery = 2 * quickTime
+	// An interrupted run returns to the quick lane after its timeout, but no sooner than minSlowWait.
+	minSlowWait = 3 * time.Second
 
 	// interfacesAge is how long the list of this host's addresses is cached.
 	interfacesAge = 10 * time.Second

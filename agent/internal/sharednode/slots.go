@@ -19,6 +19,7 @@ type run struct {
 	ctx     context.Context
 	service string
 	weight  int
+	timeout time.Duration // of the check
 	// do returns false if it was interrupted, and must be repeated.
 	do func(context.Context) bool
 
@@ -28,6 +29,7 @@ type run struct {
 	// inLane and inShare are its places in the queues while it waits.
 	inLane, inShare *list.Element
 	interrupt       context.CancelFunc
+	retry           *time.Timer // set while it waits for the slow lane
 }
 
 // slotCount returns the size of each of a member's two sets of slots. A limit is zero if it is unknown.
@@ -86,12 +88,28 @@ func (s *slots) execute(ctx context.Context, r *run) {
 		r.lane.remove(r)
 	}
 	if !finished && r.ctx.Err() == nil {
-		s.slow.enqueue(r)
+		s.postpone(r)
 	}
 	s.dispatch()
 }
 
-// demote moves a run from the quick lane to the slow one. If that is full, it interrupts this run or a heavier service's.
+// postpone queues an interrupted run for the slow lane. If it gets no slot in the time that it could have taken, it
+// starts over, because its target may have recovered, or another run may have to give way by then.
+func (s *slots) postpone(r *run) {
+	s.slow.enqueue(r)
+	turn := r.turn
+	r.retry = time.AfterFunc(max(r.timeout, minSlowWait), func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if r.lane == &s.slow && r.turn == turn {
+			s.slow.remove(r)
+			s.quick.enqueue(r)
+			s.dispatch()
+		}
+	})
+}
+
+// demote moves a run from the quick lane to the slow one. If that is full, it interrupts this run or another.
 func (s *slots) demote(r *run) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,8 +117,8 @@ func (s *slots) demote(r *run) {
 		return
 	}
 	if s.slow.full() {
-		victim := s.slow.heaviest()
-		if s.slow.load(victim.service) <= s.slow.load(r.service)+r.weight {
+		victim := s.slow.victimFor(r)
+		if victim == nil {
 			r.interrupt()
 			return
 		}

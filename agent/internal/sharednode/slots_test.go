@@ -48,7 +48,7 @@ func withSlots(t *testing.T, test func(*testing.T, *slotLoad)) {
 // start returns a channel that is closed when the run has had its full length without an interruption.
 func (l *slotLoad) start(service string, weight int, length time.Duration) <-chan struct{} {
 	done := make(chan struct{})
-	context.AfterFunc(l.ctx, l.add(&run{ctx: l.ctx, service: service, weight: weight, do: func(ctx context.Context) bool {
+	context.AfterFunc(l.ctx, l.add(&run{ctx: l.ctx, service: service, weight: weight, timeout: length, do: func(ctx context.Context) bool {
 		l.running.Add(1)
 		defer l.running.Add(-1)
 		finished := backoff.Sleep(ctx, length)
@@ -117,5 +117,63 @@ func TestHeavyRunsDoNotWaitForever(t *testing.T) {
 		recovered := l.start("web", silentWeight, time.Millisecond)
 		busy(1000)
 		expectWithin(t, "a check that has recovered", recovered, 2*oldestEvery)
+	})
+}
+
+// fillSlowLane gives its 12 slots to runs that hang for an hour.
+func (l *slotLoad) fillSlowLane(services int) {
+	for i := range l.slow.size {
+		l.start(fmt.Sprint(i%services), longWeight, time.Hour)
+	}
+	time.Sleep(2 * quickTime)
+}
+
+func TestInterruptedRunFindsRecoveredTarget(t *testing.T) {
+	withSlots(t, func(t *testing.T, l *slotLoad) {
+		l.fillSlowLane(3)
+		done, recovery := make(chan struct{}), time.Now().Add(time.Second)
+		context.AfterFunc(l.ctx, l.add(&run{ctx: l.ctx, service: "web", weight: silentWeight, timeout: 10 * time.Second, do: func(ctx context.Context) bool {
+			if time.Now().Before(recovery) {
+				<-ctx.Done()
+				return false
+			}
+			close(done)
+			return true
+		}}))
+		expectWithin(t, "a check that has recovered", done, 11*time.Second)
+	})
+}
+
+func TestLongTimeoutsGiveWay(t *testing.T) {
+	for _, timeout := range []time.Duration{10 * time.Second, time.Minute} {
+		withSlots(t, func(t *testing.T, l *slotLoad) {
+			l.fillSlowLane(12)
+			expectWithin(t, "a heavy run", l.start("db", silentWeight, timeout), maxProbeTime+2*timeout)
+		})
+	}
+}
+
+func TestSimultaneousTimeoutsAmongLongOnes(t *testing.T) {
+	withSlots(t, func(t *testing.T, l *slotLoad) {
+		l.fillSlowLane(12)
+		time.Sleep(maxProbeTime)
+		var runs []<-chan struct{}
+		for range 4 {
+			runs = append(runs, l.start("web", 1, 10*time.Second))
+		}
+		time.Sleep(10 * time.Second)
+		for _, done := range runs {
+			expectWithin(t, "a check that times out", done, quickTime)
+		}
+	})
+}
+
+func TestShortTimeoutsLeaveRoomForLongOnes(t *testing.T) {
+	withSlots(t, func(t *testing.T, l *slotLoad) {
+		done := l.start("db", longWeight, time.Minute)
+		for range 400 {
+			l.start("web", 1, 10*time.Second)
+		}
+		expectWithin(t, "a check with a long timeout", done, time.Minute+quickTime)
 	})
 }
