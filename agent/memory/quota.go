@@ -26,7 +26,12 @@ type Group struct {
 	Kind string
 	// Token is their ACL token, if it is known.
 	Token string
+	// Family, unless it is empty, names groups that together may hold only [familyFactor] times what is still free.
+	Family string
 }
+
+// familyFactor leaves an eighth of the quota to others, however many groups a family has.
+const familyFactor = 7
 
 // Take adds bytes to a group, or fails with [mvcc.RetryElsewhere].
 func (q *Quota) Take(g Group, bytes int) error {
@@ -36,14 +41,14 @@ func (q *Quota) Take(g Group, bytes int) error {
 	limit := q.limit()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	held := q.groups[g] + int64(bytes)
-	if free := limit.Clients() - q.used - int64(bytes); held/groupFactor > free {
+	held, family := q.groups[g]+int64(bytes), q.groups[Group{Family: g.Family}]+int64(bytes)
+	if free := limit.Clients() - q.used - int64(bytes); held/groupFactor > free || family/familyFactor > free {
 		q.refused++
 		return &mvcc.Error{Code: mvcc.RetryElsewhere, Text: fmt.Sprintf(
 			"too many %s: they take %d bytes, and a memory limit of %d bytes (%s) allows %d for all clients together; use another agent, or add memory",
 			g.Kind, q.groups[g], limit.Bytes, limit.Source, limit.Clients())}
 	}
-	q.groups[g], q.used = held, q.used+int64(bytes)
+	q.add(g, int64(bytes))
 	return nil
 }
 
@@ -54,9 +59,19 @@ func (q *Quota) Return(g Group, bytes int) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.used -= int64(bytes)
-	if q.groups[g] -= int64(bytes); q.groups[g] == 0 {
-		delete(q.groups, g)
+	q.add(g, -int64(bytes))
+}
+
+// add changes the bytes of a group and of its family. The lock must be held.
+func (q *Quota) add(g Group, bytes int64) {
+	q.used += bytes
+	change := func(g Group) {
+		if q.groups[g] += bytes; q.groups[g] == 0 {
+			delete(q.groups, g)
+		}
+	}
+	if change(g); g.Family != "" {
+		change(Group{Family: g.Family})
 	}
 }
 

@@ -243,13 +243,13 @@ func (ws *watchStream) admit(w *watch) error {
 // watchGroup returns the group of an authorized caller, so that its watches cannot exclude those of others.
 func (ws *watchStream) watchGroup() memory.Group {
 	if token, _ := ws.token(ws.ctx); ws.ACLEnabled && token != "" {
-		return memory.Group{Kind: "etcd watches with this token", Token: token}
+		return memory.Group{Kind: "etcd watches with this token", Token: token, Family: "etcd watches"}
 	}
 	var host string
 	if p, ok := peer.FromContext(ws.ctx); ok {
 		host, _, _ = net.SplitHostPort(p.Addr.String())
 	}
-	return memory.Group{Kind: "etcd watches from " + host}
+	return memory.Group{Kind: "etcd watches from " + host, Family: "etcd watches"}
 }
 
 // bytes estimates the memory of a watch.

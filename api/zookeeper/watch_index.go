@@ -36,7 +36,7 @@ var errTooManyWatches = fmt.Errorf("watches exceed the limit of %d bytes per con
 // watchGroup returns the group of a client's address, so that its watches cannot exclude those of others.
 func watchGroup(client net.Addr) memory.Group {
 	host, _, _ := net.SplitHostPort(client.String())
-	return memory.Group{Kind: "ZooKeeper watches from " + host}
+	return memory.Group{Kind: "ZooKeeper watches from " + host, Family: "ZooKeeper watches"}
 }
 
 // watcher holds a connection's watches and unsent notifications.

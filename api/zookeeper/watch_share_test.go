@@ -17,4 +17,10 @@ func TestWatchesOfOneAddressLeaveRoomForOthers(t *testing.T) {
 	if err := take(2, 1); err != nil {
 		t.Error(err)
 	}
+	for host := range byte(100) {
+		_ = take(host, 1)
+	}
+	if u := quota.Usage(); u.Bytes > u.Capacity/8*7 {
+		t.Errorf("the watches of many addresses take %d of %d bytes", u.Bytes, u.Capacity)
+	}
 }
