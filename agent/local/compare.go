@@ -141,7 +141,9 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 					continue
 				}
 			}
-			c.goneChecks[there.ID] = c.removed(there.ServiceName, ours[there.ID].token, ours[there.ID].asker)
+			gone := c.removed(there.ServiceName, ours[there.ID].token, ours[there.ID].asker)
+			gone.instance = there.ServiceID
+			c.goneChecks[there.ID] = gone
 		}
 	}
 	for id := range missing {

@@ -30,7 +30,7 @@ type writer struct {
 // Registrations precede removals so that there is no gap when one instance replaces another. It stops only
 // at an error that would affect all entries.
 func (w *writer) write(ctx context.Context) error {
-	w.throttle = throttle{services: map[string]bool{}}
+	w.throttle = throttle{services: map[string]bool{}, repeated: w.throttle.last != nil}
 	for _, step := range []func(context.Context) error{
 		w.writeNode, w.writeNodeChecks, w.writeServices, w.writeServiceChecks, w.removeServices, w.removeChecks,
 	} {
@@ -85,12 +85,7 @@ func (w *writer) writeServices(ctx context.Context) error {
 		return nil // the next write starts with that check
 	}
 	w.table.releaseWithheld()
-	for _, due := range w.table.dueServices() {
-		if err := w.throttle.try(due.row.Name, func() error { return w.writeService(ctx, due) }); err != nil {
-			return err
-		}
-	}
-	return nil
+	return w.writeDue(ctx, w.table.dueServices())
 }
 
 func (w *writer) writeService(ctx context.Context, due dueService) error {
@@ -120,14 +115,10 @@ func (w *writer) writeNodeChecks(ctx context.Context) error    { return w.writeC
 func (w *writer) writeServiceChecks(ctx context.Context) error { return w.writeChecks(ctx, false) }
 
 func (w *writer) writeChecks(ctx context.Context, ofNode bool) error {
-	write := w.writeUnthrottled
-	if ofNode {
-		write = w.writeBatch
-	}
 	order, groups := w.table.dueChecks(ofNode)
 	for _, options := range order {
 		for batch := range slices.Chunk(groups[options], MaxChecksPerCall) {
-			if err := write(ctx, options, batch); err != nil {
+			if err := w.writeUnthrottled(ctx, options, batch); err != nil {
 				return err
 			}
 		}
@@ -267,8 +258,8 @@ func (w *writer) removeChecks(ctx context.Context) error {
 	checks := w.copyGone(w.table.goneChecks)
 	services := w.copyGone(w.table.goneServices)
 	for id, removal := range checks {
-		if _, ok := services[removal.with]; ok {
-			continue // the next write removes its instance, which would look healthy until then
+		if _, ok := services[removal.with]; ok || w.throttle.last != nil && w.table.isUnsynced(removal.instance) {
+			continue // the next write removes or replaces its instance, which would look healthy until then
 		}
 		err := w.throttle.try(removal.service, func() error {
 			done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, CheckID: id})

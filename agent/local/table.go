@@ -52,6 +52,8 @@ type removal struct {
 	token   string // the token that the entry was registered with
 	service string // the name of its service, if it has one
 	asker   mvcc.Origin
+	// instance is the ID of the instance that a check belonged to.
+	instance string
 	// with is the instance whose removal also removes this check, unless it is registered again
 	// first.
 	with string
@@ -228,6 +230,7 @@ func (t *table) swap(p *plan) {
 		t.disown(c)
 		t.notifiers.notify(topic{healthOf, c.row.ServiceID})
 		gone := t.removed(c.row.ServiceName, c.def.Token, p.by)
+		gone.instance = c.row.ServiceID
 		if _, ok := t.goneServices[c.row.ServiceID]; ok {
 			gone.with = c.row.ServiceID
 		}

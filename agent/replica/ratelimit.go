@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/session"
 )
 
 // limits bound how often clients and other agents may read and write.
@@ -68,10 +69,20 @@ func (s *Store) admitQuery(ctx context.Context, o mvcc.ReadOptions, q any) error
 // admitCommand does the same for a command. Renewals do not enter the log, and are exempt.
 func (s *Store) admitCommand(o mvcc.WriteOptions, origin mvcc.Origin, cmd any) error {
 	err := mvcc.CheckDatacenter(o.Datacenter, s.Datacenter)
-	if err != nil || !s.limits.write.Limited() || !state.RateLimited(cmd) || state.IsRenewal(cmd) {
+	if err != nil || !s.limits.write.Limited() || !state.RateLimited(cmd) || s.renewsSession(cmd) {
 		return err
 	}
 	return s.admit(callers.Command(o.Token, origin, cmd), true)
+}
+
+// renewsSession reports whether a command renews a session that exists.
+func (s *Store) renewsSession(cmd any) bool {
+	renew, ok := cmd.(*session.Renew)
+	if !ok {
+		return false
+	}
+	found, _ := s.Machine.View().Sessions.Session(&session.Query{ID: renew.ID}, nil)
+	return found != nil
 }
 
 // callerOf identifies the sender of a request. Tokens and services that do not exist get no shares of their own.

@@ -15,6 +15,8 @@ const (
 	// minIdle is how long a connection must be idle before it is closed for another. One that is in
 	// frequent use could lose a request that is already on its way.
 	minIdle = time.Second
-	// tokenTimeout bounds the validation of a token that would displace another caller.
+	// crowdedTime is how long after a refusal the tokens of all requests are validated.
+	crowdedTime = 10 * time.Second
+	// tokenTimeout bounds such a validation.
 	tokenTimeout = 200 * time.Millisecond
 )

@@ -169,3 +169,30 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 		}
 	})
 }
+
+func TestInventedTokensHaveOneShare(t *testing.T) {
+	withEachLimit(t, func(t *testing.T, r *rig) {
+		for n := range 2*slots + 1 {
+			if n == slots+1 { // after a refusal, new connections replace the first ones
+				time.Sleep(minIdle)
+			}
+			r.open(fmt.Sprint("GET /v1/kv/a?token=invented", n))
+		}
+		r.expect("GET /v1/kv/a?token=web", 200)
+	})
+}
+
+func TestHeldReportsDisplaceWatches(t *testing.T) {
+	withEachLimit(t, func(t *testing.T, r *rig) {
+		oldest := r.open("GET /v1/kv/a?index=1")
+		for range slots - 1 {
+			r.open("GET /v1/kv/a?index=1")
+		}
+		for range maxReserve/2 + 1 {
+			r.open(report + "?index=1") // the handler holds it, as during an election
+		}
+		if len(oldest) == 0 {
+			t.Error("the oldest watch still waits")
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/muster-sd/muster/agent/fair"
 )
@@ -69,18 +70,24 @@ func (h *handler) admit(c *conn, k kind, r *http.Request) error {
 	h.mu.Lock()
 	h.attribute(c, caller)
 	err := h.takeSlot(c, false)
+	crowded := time.Since(h.last.At) < crowdedTime
 	h.mu.Unlock()
-	if err == nil || k == vital {
+	if !crowded {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), tokenTimeout)
 	defer cancel()
-	if token != "" && !h.valid(ctx, token) { // each invented token would get a share
-		return err
-	}
+	valid := token == "" || h.valid(ctx, token)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.takeSlot(c, true)
+	if !valid { // invented tokens have one share together
+		h.attribute(c, c.callerOf(k, "invalid"))
+		return err
+	}
+	if err == nil {
+		return nil
+	}
+	return h.takeSlot(c, k != vital || h.reserve.Count(fair.Caller{}) > h.maxReserve/2)
 }
 
 // interruptible returns r with a context that ends if c loses its slot before done is called.

@@ -30,6 +30,9 @@ func TestLoopIsLimitedFirst(t *testing.T) {
 		"invented instances":          {onServer, "PUT", "/v1/catalog/deregister", `{"Node": "c1", "ServiceID": "#"}`, false},
 		"invented tokens":             {onServer, "GET", "/v1/health/service/web?stale&token=#", "", true},
 		"registrations":               {onServer, "PUT", "/v1/agent/service/register", `{"Name": "batch", "ID": "batch#"}`, false},
+		"node checks":                 {onServer, "PUT", "/v1/agent/check/register", `{"Name": "c", "Notes": "#", "TTL": "1h", "Status": "passing"}`, false},
+		"new services":                {onServer, "PUT", "/v1/agent/service/register", `{"Name": "batch#"}`, false},
+		"invented sessions":           {onServer, "PUT", "/v1/session/renew/" + integration.UUID(1), "", false},
 		"writes at a client":          {onClient, "PUT", "/v1/kv/#", "", false},
 		"invented tokens at a client": {onClient, "PUT", "/v1/catalog/deregister?token=#", `{"Node": "c1"}`, true},
 	} {
@@ -96,6 +99,20 @@ func TestLimitedSyncKeepsItsOrder(t *testing.T) {
 		c.Resolves(2)
 		time.Sleep(10 * time.Second)
 		c.Resolves(3)
+	})
+}
+
+// A failed instance keeps its check until the registration that renames it is accepted.
+func TestLimitedSyncKeepsChecks(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := &integration.Balanced{Cluster: agenttest.StartCluster(t, 1, 0), T: t}
+		c.Put("/v1/agent/service/register", integration.WebInstance(1, `"TTL": "1h"`))
+		reloadWith(t, c.Leader(), `limits { request_limits { mode = "enforcing" write_rate = 1 } }`)
+		time.Sleep(5 * time.Second)
+		c.Put("/v1/agent/service/register", `{"Name": "first"}`)
+		c.Put("/v1/agent/service/register?replace-existing-checks=true", `{"Name": "second", "ID": "web-1"}`)
+		c.Expect("GET /v1/catalog/service/web", "", 200, "web-1")
+		c.Resolves(0)
 	})
 }
 
