@@ -141,7 +141,8 @@ func (c *Connection) Config() (*api.Config, error) {
 		dialSocket(transport, socket)
 		address, scheme = "localhost", "http"
 	}
-	return &api.Config{
+	resolved := &resolvedTransport{base: transport, token: token, acls: &c.acls}
+	config := &api.Config{
 		// With a trailing slash, the library would request //v1, which names the host v1.
 		Address:    strings.TrimRight(address, "/"),
 		Scheme:     scheme,
@@ -149,11 +150,13 @@ func (c *Connection) Config() (*api.Config, error) {
 		Datacenter: string(c.Datacenter),
 		HttpAuth:   c.basicAuth(),
 		HttpClient: &http.Client{
-			Transport:     &resolvedTransport{base: transport, token: token, acls: &c.acls},
+			Transport:     resolved,
 			CheckRedirect: stayOnPath,
 			Timeout:       limit,
 		},
-	}, nil
+	}
+	resolved.failover = newFailover(c.withFallbacks(config))
+	return config, nil
 }
 
 // NewRequest builds a request for endpoints and names that the client library does not support.
@@ -319,6 +322,8 @@ type resolvedTransport struct {
 	base  http.RoundTripper
 	token string
 	acls  *aclSigns
+	// failover is nil unless other agents may serve the requests.
+	failover *failover
 }
 
 // RoundTrip inserts the resolved token, unless the request has its own.
@@ -334,7 +339,7 @@ func (t *resolvedTransport) RoundTrip(request *http.Request) (*http.Response, er
 			request.Header.Set("X-Consul-Token", t.token)
 		}
 	}
-	response, err := t.base.RoundTrip(request)
+	response, err := t.failover.roundTrip(t.base, request)
 	if err != nil {
 		return nil, err
 	}

@@ -22,16 +22,24 @@ func (c *Connection) fallbacks() []string {
 	return all[:min(len(all), maxFallbacks)]
 }
 
-// Configs returns the configurations for the agent and its fallbacks. The timeouts apply unless the user has set one.
+// Configs returns the configurations for the agent and its fallbacks, each of which reaches only its own agent.
+// The timeouts apply unless the user has set one.
 func (c *Connection) Configs(connect, request time.Duration) ([]*api.Config, error) {
 	config, err := c.Config()
 	if err != nil {
 		return nil, err
 	}
+	resolved := config.HttpClient.Transport.(*resolvedTransport)
+	resolved.failover = nil
 	if c.environment("HTTP_TIMEOUT") == "" && !strings.HasPrefix(c.ServerAddress(), "unix://") {
 		config.HttpClient.Timeout = request
-		c.limitConnecting(config.HttpClient.Transport.(*resolvedTransport).base.(*http.Transport), connect)
+		c.limitConnecting(resolved.base.(*http.Transport), connect)
 	}
+	return c.withFallbacks(config), nil
+}
+
+// withFallbacks returns config, followed by a copy for each fallback.
+func (c *Connection) withFallbacks(config *api.Config) []*api.Config {
 	configs := []*api.Config{config}
 	for _, address := range c.fallbacks() {
 		other := *config
@@ -41,7 +49,7 @@ func (c *Connection) Configs(connect, request time.Duration) ([]*api.Config, err
 		}
 		configs = append(configs, &other)
 	}
-	return configs, nil
+	return configs
 }
 
 // limitConnecting sets the timeouts of the handshakes, unless the user has set one for requests.

@@ -20,7 +20,7 @@ func (c *Connection) Ping(ctx context.Context, client *api.Client) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(AnyAgent(ctx), limit)
 	defer cancel()
 	var version map[string]any
 	if _, err := client.Raw().Query("/v1/agent/version", &version, (&api.QueryOptions{}).WithContext(ctx)); IsTimeout(err) {

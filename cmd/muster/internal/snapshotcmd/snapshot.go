@@ -246,7 +246,7 @@ func otherClusterWarning(ctx context.Context, client *api.Client, meta state.Arc
 	if meta.Cluster == "" {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, selfTimeout)
+	ctx, cancel := context.WithTimeout(cli.AnyAgent(ctx), selfTimeout)
 	defer cancel()
 	var self struct {
 		Member struct{ Tags map[string]string }
