@@ -122,6 +122,7 @@ var usable = map[string]string{
 	"setup add":                     "FOLDER n1",
 	"setup push":                    "FOLDER",
 	"setup retire":                  "FOLDER n1",
+	"setup rotate-token":            "FOLDER dns",
 	"setup rotate-gossip":           "FOLDER",
 	"snapshot agent":                "-once -local-path=FOLDER",
 	"snapshot decode":               "FILE",

@@ -20,7 +20,8 @@ func TestPackageOperations(t *testing.T) {
 	c := startPackageCluster(t)
 	c.boot(t, "app-2", "server-4")
 	workstation, app := c.hosts["workstation"], c.hosts["app-1"]
-	defer app.resolveContinuously(t)()
+	stopLookups := app.resolveContinuously(t)
+	defer stopLookups()
 
 	steps := pageSteps(t, "operations.md")
 	next := func() { t.Helper(); c.follow(t, steps[:1]); steps = steps[1:] }
@@ -31,12 +32,7 @@ func TestPackageOperations(t *testing.T) {
 			t.Fatalf("%s\nprints %q, want %q", script, got, want)
 		}
 	}
-	refused := func(script, want string) {
-		t.Helper()
-		if got := workstation.run(". cluster/cli.env\n" + script); got.Code == 0 || !strings.Contains(got.Err, want) {
-			t.Fatalf("%s: %+v, want an error with %q", script, got, want)
-		}
-	}
+	refused := func(script, want string) { t.Helper(); workstation.refuses(t, script, want) }
 	const (
 		starts = "for n in 1 2 3; do ssh server-$n sudo systemctl show muster -P InvocationID; done"
 		nodes  = "muster catalog nodes | awk 'NR > 1 {print $1}'"
@@ -57,6 +53,11 @@ func TestPackageOperations(t *testing.T) {
 	expect(voters, "server-2 true server-3 true server-4 true")
 	expect("ssh app-1 sudo grep retry_join /etc/muster.d/muster.hcl", `retry_join = ["10.0.0.12", "10.0.0.13", "10.0.0.14"]`)
 	expect("for n in 1 4; do ssh server-$n sudo systemctl is-enabled muster muster-backup.timer || true; done", "disabled disabled enabled enabled")
+
+	run("muster setup retire cluster server-1") // as after a failure of its last step
+	for _, command := range []string{"push before", "rotate-gossip before", "rotate-token before dns", "retire before app-2", "add before app-2"} {
+		refused("muster setup "+command, "are outdated")
+	}
 
 	next() // retiring an agent
 	expect(nodes, "app-1 server-2 server-3 server-4")
@@ -79,15 +80,16 @@ func TestPackageOperations(t *testing.T) {
 	expect(`muster keyring -list | awk '/\[/ {print $1}' | sort -u`, key)
 	expect("ssh app-1 sudo grep ^encrypt /etc/muster.d/tls.hcl", fmt.Sprintf("encrypt = %q", key))
 	expect("ssh app-1 ls /tmp | grep muster-push || true", "")
-	if len(steps) > 0 {
-		t.Fatalf("the block in line %d has no assertions", steps[0].line)
-	}
+
+	next() // replacing a token
+	c.checkTokenRotation(t)
 
 	// A dead server blocks what would be unsafe, and a new host can take its name.
 	dead := c.hosts["server-2"]
 	dead.must(t, "sudo systemctl stop ssh.socket muster; sudo find /var/lib/muster -mindepth 1 -delete")
 	refused("muster operator autopilot wait -http-addr=https://10.0.0.13:8501 -timeout=6s server-3", "not safe to stop server-3")
 	workstation.await(t, ". cluster/cli.env; muster members -http-addr=https://10.0.0.13:8501 | awk '/server-2/ {print $3}'", "failed\n")
+	run("[ $MUSTER_HTTP_ADDR = https://10.0.0.12:8501 ]; muster operator autopilot wait server-2; muster members; muster kv put a b; muster snapshot save a.snap")
 	refused("muster setup rotate-gossip cluster", "that are down: server-2")
 	run("muster setup retire cluster server-2")
 	expect(voters, "server-3 true server-4 true")
@@ -99,6 +101,16 @@ func TestPackageOperations(t *testing.T) {
 	run("ssh server-4 sudo systemctl start muster-backup")
 	app.await(t, "curl -s localhost:8500/v1/agent/ready", "ready")
 	workstation.await(t, ". cluster/cli.env; muster doctor", "No problems found in datacenter dc1.\n")
+
+	stopLookups() // agents with different CAs cannot connect
+	run("mv cluster/root.token .; rm -r cluster")
+	next() // rebuilding the directory
+	workstation.await(t, served, "same\n")
+	app.must(t, "sudo systemctl restart muster")
+	workstation.await(t, ". cluster/cli.env; muster kv get a; muster doctor >&2 && muster setup acl cluster | head -1", "b\nAll tokens exist.\n")
+	if len(steps) > 0 {
+		t.Fatalf("the block in line %d has no assertions", steps[0].line)
+	}
 }
 
 // resolveContinuously sends the host's agent up to 100 queries a second, without retries, until stop is

@@ -120,7 +120,13 @@ func (r *tlsBootstrapRunner) Run(streams cli.Streams, args []string) error {
 	if err := r.commandLine(streams, dir, ca); err != nil {
 		return err
 	}
-	return r.saveAll(streams, dir, agents, ca, isNew)
+	if err := r.saveAll(streams, dir, agents, ca, isNew); err != nil {
+		return err
+	}
+	if isNew || r.cluster == nil {
+		err = unmarkSecrets(dir)
+	}
+	return errors.Join(err, recordRevision(dir))
 }
 
 // newAgents issues certificates for the agents that have no directory yet.
@@ -178,14 +184,21 @@ func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, dir string, agents []n
 
 // saveCluster records the servers, and adds new ones to the existing agents' retry_join.
 func (r *tlsBootstrapRunner) saveCluster(dir string, agents []newAgent) error {
-	if err := r.cluster.save(dir); err != nil || !slices.ContainsFunc(agents, func(a newAgent) bool { return a.server }) {
+	changes := edits{}
+	if exists(filepath.Join(dir, clusterFile)) && slices.ContainsFunc(agents, func(a newAgent) bool { return a.server }) {
+		d, err := openDeployment(dir)
+		if err != nil {
+			return err
+		}
+		d.cluster = r.cluster
+		if err := d.prepareJoin(changes, ""); err != nil {
+			return err
+		}
+	}
+	if err := r.cluster.save(dir); err != nil {
 		return err
 	}
-	d, err := openDeployment(dir)
-	if err != nil {
-		return err
-	}
-	return d.updateJoin()
+	return changes.save()
 }
 
 // requests returns the certificate request of each agent.

@@ -51,14 +51,16 @@ func (f agentTokens) of(name string) (string, error) {
 	return secretIn(f.file(name))
 }
 
-// secretIn reads a secret from a file, creating the file if necessary.
+// secretIn reads a secret from a file. If there is none, it generates one and marks it as unused.
 func secretIn(path string) (string, error) {
-	secret := datadir.NewUUID().String()
-	err := saveNew(path, []byte(secret+"\n"), 0o600)
-	if errors.Is(err, fs.ErrExist) {
-		return cli.ReadToken(path)
+	if secret, err := cli.ReadToken(path); !errors.Is(err, fs.ErrNotExist) {
+		return secret, err
 	}
-	return secret, err
+	if err := os.WriteFile(path+unusedSuffix, nil, 0o600); err != nil {
+		return "", err
+	}
+	secret := datadir.NewUUID().String()
+	return secret, saveNew(path, []byte(secret+"\n"), 0o600)
 }
 
 // names returns the agents that have a secret.
@@ -111,7 +113,7 @@ func aclFiles(dir string, agent newAgent, shared bool) ([]file, error) {
 		files = append(files, file{backupEnvironment, []byte("MUSTER_HTTP_TOKEN=" + secret + "\n")})
 	}
 	settings, err := agentTokens(filepath.Join(dir, tokensDir)).settings(agent.name, agent.server, dns)
-	return append(files, file{"acl.hcl", []byte(settings)}), err
+	return append(files, file{aclConfig, []byte(settings)}), err
 }
 
 // settings returns an agent's ACL configuration, with more lines for its tokens block.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -56,6 +55,15 @@ func (d *deployment) path(names ...string) string {
 }
 
 func (d *deployment) isServer(name string) bool { return d.Servers[name].IsValid() }
+
+// servers returns the agents that are servers.
+func (d *deployment) servers() []string {
+	return slices.DeleteFunc(slices.Clone(d.agents), func(name string) bool { return !d.isServer(name) })
+}
+
+func without(names []string, omitted ...string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(omitted, name) })
+}
 
 // units returns the systemd units of an agent.
 func (d *deployment) units(name string) string {
@@ -108,20 +116,9 @@ func liveMembers(client *api.Client) (map[string]bool, error) {
 	return alive, nil
 }
 
-// replaceLines replaces the matching lines in one file of every agent, and keeps manual edits to others.
-func (d *deployment) replaceLines(file, pattern, replacement string) error {
-	line := regexp.MustCompile(`(?m)^[ \t]*` + pattern + `.*\n`)
-	for _, name := range d.agents {
-		if err := rewrite(d.path(name, file), func(text []byte) []byte { return line.ReplaceAllLiteral(text, []byte(replacement)) }); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// updateJoin writes the current servers to every agent's retry_join.
-func (d *deployment) updateJoin() error {
-	return d.replaceLines(mainConfig, `retry_join\s*=\s*\[(?:\s*"[0-9a-f.:]+",?)*\s*\]`, d.joinSetting()+"\n")
+// prepareJoin lists the servers, except a retired one, in every other agent's retry_join.
+func (d *deployment) prepareJoin(changes edits, retired string) error {
+	return changes.prepare(d, without(d.agents, retired), mainConfig, func(text []byte) ([]byte, error) { return d.withServers(text, retired) })
 }
 
 // rewrite changes a file atomically, and keeps its permissions.

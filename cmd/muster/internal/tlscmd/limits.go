@@ -18,6 +18,12 @@ const (
 	setupPause = 250 * time.Millisecond
 	// sshTimeout limits connecting to a host, and is the interval of keepalives, so that a dead host does not block the others.
 	sshTimeout = 10 * time.Second
+	// maxNesting limits the depth of blocks in a file that is edited. Generated files have four levels.
+	maxNesting = 32
+	// secretLength is the length of a token's secret, a UUID. A shorter text is not safe to search and replace.
+	secretLength = 36
+	// tokenGrace lets the requests that agents have begun with a replaced token finish before it is deleted.
+	tokenGrace = time.Second
 	// minServers is the smallest number of servers that tolerates a failure.
 	minServers = 3
 )

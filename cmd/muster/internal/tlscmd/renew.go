@@ -98,7 +98,7 @@ func renewAll(streams cli.Streams, dir string, own pairFiles, renew func(certifi
 		}
 		fmt.Fprintf(streams.Out, "==> Renewed %s\n", pair.certificate)
 	}
-	return nil
+	return recordRevision(dir)
 }
 
 // replace overwrites both files. An agent that briefly sees a mismatched pair keeps its current

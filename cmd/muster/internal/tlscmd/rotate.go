@@ -25,7 +25,7 @@ the files on all hosts after each one, for example with "muster setup push DIR":
     finish   stops trusting the old CA
 
 If DIR has server addresses, a phase is refused until the previous one has been pushed to
-every host. An interrupted phase can be repeated.`,
+every host. If a phase or its push is interrupted, repeat both.`,
 		Examples: []cli.Example{{Description: "Begin a rotation", Line: "muster tls rotate-ca -phase=trust cluster && muster setup push cluster"}},
 		New:      func() cli.Runner { return &tlsRotateRunner{} },
 	}
@@ -54,13 +54,20 @@ func (r *tlsRotateRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	switch next := slices.Index(phases[:2], state.Done) + 1; {
+	case r.phase == "finish" && state.Done == "finish":
+		fmt.Fprintf(streams.Out, "The phase finish is already complete in %s. Install the files on any hosts that lack them.\n", dir)
+		return nil
 	case wanted > next:
 		return fmt.Errorf("the next phase in %s is %s, not %s", dir, phases[next], r.phase)
 	case wanted < next:
 		fmt.Fprintf(streams.Out, "The phase %s is already complete in %s. The next one is %s.\n", r.phase, dir, phases[next])
 		return nil
-	case wanted > 0 && !r.force:
-		if err := checkPushed(dir, state.Done); err != nil {
+	case wanted > 0 && state.Begun != r.phase: // an interrupted phase has passed this check, and changed files since
+		if err := checkPushed(dir, state.Done); err != nil && !r.force {
+			return err
+		}
+		state.Begun = r.phase
+		if err := state.save(state.Done); err != nil {
 			return err
 		}
 	}

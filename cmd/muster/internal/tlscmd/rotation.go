@@ -14,13 +14,14 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// rotationFile exists during a CA rotation.
+// rotationFile records the progress of a CA rotation. After the last phase, it contains no keys.
 const rotationFile = "ca-rotation.json"
 
 // rotation is the content of rotationFile. It holds both CAs, so that each phase can be repeated
 // wherever it was interrupted.
 type rotation struct {
 	Done     string // the last complete phase
+	Begun    string `json:",omitempty"` // the last phase that has started
 	Old, New issue.Pair
 
 	dir, domain string
@@ -101,7 +102,8 @@ func (r *rotation) finish() error {
 	if err := r.changeTrust(func(b bundle) bundle { return b.without(old) }); err != nil {
 		return err
 	}
-	return os.Remove(filepath.Join(r.dir, rotationFile))
+	r.Begun, r.Old, r.New = "", issue.Pair{}, issue.Pair{}
+	return r.save("finish")
 }
 
 // changeTrust changes the CA files of all agents and the CLI.
@@ -121,5 +123,5 @@ func (r *rotation) changeTrust(change func(bundle) bundle) error {
 			return err
 		}
 	}
-	return nil
+	return recordRevision(r.dir)
 }

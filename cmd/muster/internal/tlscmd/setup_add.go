@@ -61,10 +61,13 @@ func (r *setupAddRunner) Run(streams cli.Streams, args []string) error {
 	if err := runOn(streams, name, "muster version >/dev/null", nil); err != nil {
 		return fmt.Errorf("%s must be reachable over SSH and have the package installed: %w", name, err)
 	}
+	if err := d.checkCurrent(streams, name); err != nil {
+		return err
+	}
 	if d, err = r.generate(streams, client, dir, entry); err != nil {
 		return err
 	}
-	if err := d.push(streams, name, "enable --now "+d.units(name)); err != nil {
+	if err := d.push(streams, name, installScript+"sudo systemctl enable --now "+d.units(name)); err != nil {
 		return fmt.Errorf("cannot start %s: %w", name, err)
 	}
 	if err := quorum.Await(streams.Err, r.timeout, func(ctx context.Context) error { return r.joined(ctx, client, name) }); err != nil {
@@ -121,8 +124,16 @@ func (r *setupAddRunner) generate(streams cli.Streams, client *api.Client, dir, 
 		return nil, err
 	}
 	name, _, _ := strings.Cut(entry, "=")
-	tokens = slices.DeleteFunc(tokens, func(t plannedToken) bool { return t.file != agentTokens(d.path(tokensDir)).file(name) })
-	return d, createTokens(streams, client, d.path(rootToken), tokens)
+	revoked, err := createTokens(streams, client, dir, tokens)
+	for _, t := range revoked {
+		if t.name == "agent/"+name {
+			return nil, cli.WithAdvice(fmt.Errorf("%s: %w", t.file, errRevoked), t.revokedAdvice(dir))
+		}
+		if t.name == "dns" {
+			fmt.Fprintf(streams.Err, "Warning: %s: %v.\n%s", t.file, errRevoked, t.revokedAdvice(dir))
+		}
+	}
+	return d, err
 }
 
 func (r *setupAddRunner) joined(ctx context.Context, client *api.Client, name string) error {

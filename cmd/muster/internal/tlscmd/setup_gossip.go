@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/hashicorp/consul/api"
@@ -54,21 +55,39 @@ func (r *setupGossipRunner) Run(streams cli.Streams, args []string) error {
 	if len(down) > 0 && !r.force {
 		return cli.WithAdvice(fmt.Errorf("a new key would lock out the agents that are down: %s", strings.Join(down, ", ")), "Start them, remove them with \"muster setup retire\" or \"muster force-leave\", or pass -force.\n")
 	}
+	if err := d.checkCurrent(streams, ""); err != nil {
+		return err
+	}
+	if err := d.rotateGossip(client); err != nil {
+		return err
+	}
+	fmt.Fprintln(streams.Out, `All live agents use the new key. Update their files with "muster setup push".`)
+	return nil
+}
+
+func (d *deployment) rotateGossip(client *api.Client) error {
 	key, err := gossipKeyOf(d.path(nextGossipKeyFile))
+	if err != nil {
+		return err
+	}
+	changes := edits{}
+	err = changes.prepare(d, d.agents, "tls.hcl", func(text []byte) ([]byte, error) {
+		s, err := findSetting(text, "", "encrypt")
+		return s.assign(text, strconv.Quote(key)), err
+	})
 	if err != nil {
 		return err
 	}
 	if err := makeOnlyKey(client.Operator(), key); err != nil {
 		return fmt.Errorf("the rotation is incomplete; run the command again: %w", err)
 	}
-	if err := d.replaceLines("tls.hcl", `encrypt\s*=`, fmt.Sprintf("encrypt    = %q\n", key)); err != nil {
+	if err := changes.save(); err != nil {
 		return err
 	}
-	if err := os.Rename(d.path(nextGossipKeyFile), d.path(gossipKeyFile)); err != nil {
+	if err := recordRevision(d.dir); err != nil {
 		return err
 	}
-	fmt.Fprintln(streams.Out, `All live agents use the new key. Update their files with "muster setup push".`)
-	return nil
+	return os.Rename(d.path(nextGossipKeyFile), d.path(gossipKeyFile))
 }
 
 // down returns the agents that would miss a new key. Failed members count although they are not in the

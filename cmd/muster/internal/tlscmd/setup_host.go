@@ -9,10 +9,10 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/files"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -29,7 +29,7 @@ func setupCommand() *cli.Command {
 		Name:     "setup",
 		Summary:  "Deploy and maintain a cluster that \"tls bootstrap\" generated",
 		Examples: []cli.Example{host.Examples[0], acl.Examples[0]},
-		Children: []*cli.Command{host, acl, setupAddCommand(), setupPushCommand(), setupRetireCommand(), setupGossipCommand()},
+		Children: []*cli.Command{host, acl, setupAddCommand(), setupPushCommand(), setupRetireCommand(), setupGossipCommand(), setupTokenCommand()},
 	}
 }
 
@@ -44,6 +44,9 @@ command as root. It copies the files to /etc/muster.d, where the service's group
 but not change them, and replaces the package's default muster.hcl. Configuration files
 that it changes are kept in /etc/muster.d/replaced. It does not start the agent.
 
+The command refuses files that belong to another cluster, or that lack changes which this
+host has already received.
+
 "muster setup push" runs it on all hosts over SSH.`,
 		Examples: []cli.Example{{Description: "Install the configuration of server-1 on its host", Line: "muster setup host server-1"}},
 		New:      func() cli.Runner { return &setupHostRunner{} },
@@ -51,21 +54,54 @@ that it changes are kept in /etc/muster.d/replaced. It does not start the agent.
 }
 
 type setupHostRunner struct {
-	root, group string
-	keepData    bool
+	root, group, secrets   string
+	keepData, check, force bool
 }
 
 func (r *setupHostRunner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.root, "root", "/", "Install below this `directory`, such as the root of a machine image.")
 	flags.StringVar(&r.group, "group", "muster", "The `name` of the group that the agent runs as.")
 	flags.BoolVar(&r.keepData, "keep-data", false, "Proceed although "+dataDir+" contains Raft state, because it belongs to this cluster.")
+	flags.BoolVar(&r.check, "check", false, "Change nothing, and exit with 3 if the files would be refused.")
+	flags.BoolVar(&r.force, "force", false, "Install files that are outdated or belong to another cluster. This can disconnect the agent.")
+	flags.StringVar(&r.secrets, "replace-token", "", "Also replace a token in the host's other configuration files. The `file` contains the old and the new secret.")
 }
 
 func (r *setupHostRunner) Run(streams cli.Streams, args []string) error {
-	generated, err := readAgentFiles(args[0])
+	err := r.run(streams, args[0])
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w; run this command as root", err)
+	}
+	return err
+}
+
+func (r *setupHostRunner) run(streams cli.Streams, dir string) error {
+	generated, err := readAgentFiles(dir)
 	if err != nil {
 		return err
 	}
+	installed, next, err := r.compare(dir, generated)
+	if err != nil {
+		return err
+	}
+	switch err := r.refusal(installed, next); {
+	case err != nil && r.check:
+		fmt.Fprintf(streams.Err, "Refused: %v\n", err)
+		return exitRefused
+	case err != nil, r.check:
+		return err
+	}
+	pair := pairFiles{next.name + ".pem", next.name + privateKey}.in(filepath.Join(dir, "tls"))
+	if _, err := certs.ReadCertificate(pair.certificate, pair.key); err != nil && next.name != "" {
+		return cli.WithAdvice(err, "If \"muster tls renew\" or \"muster tls rotate-ca\" was interrupted, run it again.\n")
+	}
+	if len(next.history) == 0 && len(installed.history) > 0 { // forced files from before 0.6
+		generated = append(generated, file{name: agentHistory})
+	}
+	return r.install(streams, generated)
+}
+
+func (r *setupHostRunner) install(streams cli.Streams, generated []file) error {
 	group, err := user.LookupGroup(r.group)
 	if err != nil {
 		return fmt.Errorf("cannot find the group %q; install the package first, or pass -group: %w", r.group, err)
@@ -75,60 +111,17 @@ func (r *setupHostRunner) Run(streams cli.Streams, args []string) error {
 		return fmt.Errorf("the group %q has the ID %q, which is not a number", r.group, group.Gid)
 	}
 	target := installation{filepath.Join(r.root, configDir), gid}
-	err = r.checkData(target.dir, generated)
-	if err == nil {
-		err = target.install(streams, generated)
+	if r.secrets == "" {
+		return target.install(streams, generated)
 	}
-	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("%w; run this command as root", err)
+	secrets, err := readReplacement(r.secrets)
+	if err != nil {
+		return err
 	}
-	return err
-}
-
-// readAgentFiles reads an agent's directory. Certificates precede the files that refer to them.
-func readAgentFiles(dir string) ([]file, error) {
-	if _, err := os.Stat(filepath.Join(dir, mainConfig)); err != nil {
-		return nil, fmt.Errorf(`%s is not an agent's directory from "muster tls bootstrap -servers=NAME=ADDRESS": %w`, dir, err)
+	if err := target.install(streams, generated); err != nil {
+		return err
 	}
-	var found []file
-	for _, pattern := range []string{"tls/*.pem", backupEnvironment, "*.hcl"} {
-		names, err := fs.Glob(os.DirFS(dir), pattern)
-		if err != nil {
-			return nil, err
-		}
-		for _, name := range names {
-			content, err := readConfig(filepath.Join(dir, name))
-			if err != nil {
-				return nil, err
-			}
-			found = append(found, file{name, content})
-		}
-	}
-	return found, nil
-}
-
-// checkData rejects a host that has run a server of another cluster, typically with the package's default
-// configuration. That server would keep its own cluster and never join the others.
-func (r *setupHostRunner) checkData(config string, generated []file) error {
-	data := filepath.Join(r.root, dataDir)
-	if _, err := os.Stat(filepath.Join(data, "raft")); err != nil || r.keepData {
-		return nil
-	}
-	for _, f := range generated {
-		if !strings.HasSuffix(f.name, caSuffix) {
-			continue
-		}
-		installed, err := readConfig(filepath.Join(config, f.name))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		// During a CA rotation, one of the files has both CAs.
-		if slices.ContainsFunc(parseBundle(installed), parseBundle(f.content).has) {
-			return nil
-		}
-	}
-	return cli.WithAdvice(fmt.Errorf("%s contains the Raft state of an earlier server, which cannot join a new cluster", data),
-		fmt.Sprintf("If the state belongs to this cluster, pass -keep-data.\nIf no cluster needs this server, run \"systemctl stop muster\", move %s away, and try again.\n", data))
+	return target.replaceToken(streams, secrets, filepath.Join(r.root, dataDir))
 }
 
 // installation is a configuration directory that only its owner can change and one group can read.
@@ -148,7 +141,7 @@ func (in installation) install(streams cli.Streams, generated []file) error {
 			return err
 		}
 		note := ""
-		if err == nil && (filepath.Ext(f.name) != ".pem" || strings.HasSuffix(f.name, caSuffix)) && !bytes.Equal(old, f.content) {
+		if err == nil && f.name != agentHistory && (filepath.Ext(f.name) != ".pem" || strings.HasSuffix(f.name, caSuffix)) && !bytes.Equal(old, f.content) {
 			kept := file{in.unusedName(filepath.Join(replacedDir, filepath.Base(f.name))), old}
 			if err := in.write(kept); err != nil {
 				return err
@@ -182,13 +175,17 @@ func (in installation) mkdir(dir string) error {
 	return os.Chmod(dir, 0o750)
 }
 
-// write replaces a file atomically, so that a running agent never sees one that it cannot read.
 func (in installation) write(f file) error {
 	path := filepath.Join(in.dir, f.name)
 	if err := in.mkdir(filepath.Dir(path)); err != nil {
 		return err
 	}
-	written, err := files.WriteBeside(path, unfinishedFile, f.content, 0o640)
+	return in.replace(path, f.content)
+}
+
+// replace writes a file atomically, so that a running agent never sees one that it cannot read.
+func (in installation) replace(path string, content []byte) error {
+	written, err := files.WriteBeside(path, unfinishedFile, content, 0o640)
 	if err != nil {
 		return err
 	}

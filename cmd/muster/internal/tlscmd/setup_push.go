@@ -3,7 +3,6 @@ package tlscmd
 import (
 	"archive/tar"
 	"bytes"
-	"crypto/rand"
 	"crypto/sha256"
 	"flag"
 	"fmt"
@@ -17,6 +16,13 @@ import (
 // receiptsDir holds, for each agent, a digest of the TLS files that were last installed on its host.
 const receiptsDir = "push.receipts"
 
+// Scripts for a host that has its agent's files in $dir.
+const (
+	installScript = `sudo muster setup host "$dir"; `
+	forceScript   = `sudo muster setup host -force "$dir"; `
+	reloadScript  = "sudo systemctl try-reload-or-restart muster"
+)
+
 func setupPushCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "push",
@@ -25,17 +31,22 @@ func setupPushCommand() *cli.Command {
 		MinArgs:   1, MaxArgs: -1,
 		Details: `For each agent in DIR, or each NAME, connects with "ssh NAME", runs "sudo muster setup
 host" on a temporary copy of DIR/NAME, and reloads the agent if it is running. Set user
-names and addresses in ~/.ssh/config. If a host fails, the others are still updated.`,
+names and addresses in ~/.ssh/config.
+
+All hosts are checked first. If one finds that DIR is outdated or belongs to another
+cluster, none is changed. If a host fails for another reason, the others are still updated.`,
 		Examples: []cli.Example{{Description: "Renew and install all certificates", Line: "muster tls renew cluster && muster setup push cluster"}},
-		New:      func() cli.Runner { return setupPushRunner{} },
+		New:      func() cli.Runner { return &setupPushRunner{} },
 	}
 }
 
-type setupPushRunner struct{}
+type setupPushRunner struct{ force bool }
 
-func (setupPushRunner) Define(*flag.FlagSet) {}
+func (r *setupPushRunner) Define(flags *flag.FlagSet) {
+	flags.BoolVar(&r.force, "force", false, "Install files that are outdated or belong to another cluster. This can disconnect the agents.")
+}
 
-func (setupPushRunner) Run(streams cli.Streams, args []string) error {
+func (r *setupPushRunner) Run(streams cli.Streams, args []string) error {
 	names := args[1:]
 	d, err := openDeployment(args[0], names...)
 	if err != nil {
@@ -44,42 +55,55 @@ func (setupPushRunner) Run(streams cli.Streams, args []string) error {
 	if len(names) == 0 {
 		names = d.agents
 	}
-	return d.pushAll(streams, names)
+	if !r.force {
+		return d.pushAll(streams, names)
+	}
+	if err := recordRevision(d.dir); err != nil {
+		return err
+	}
+	return d.pushError("push -force", d.pushEach(streams, names, nil, forceScript+reloadScript), len(names))
 }
 
+// pushAll updates the hosts, unless one of them refuses its files.
 func (d *deployment) pushAll(streams cli.Streams, names []string) error {
-	var failed []string
+	unreached, err := d.preflight(streams, names)
+	if err != nil {
+		return err
+	}
+	return d.pushError("push", d.pushEach(streams, names, unreached, installScript+reloadScript), len(names))
+}
+
+func (d *deployment) pushError(command string, failed []string, total int) error {
+	if len(failed) == 0 {
+		return nil
+	}
+	return cli.WithAdvice(fmt.Errorf("%d of %d hosts were not updated", len(failed), total),
+		fmt.Sprintf("To try them again, run: muster setup %s %s %s\n", command, shellQuote(d.dir), strings.Join(failed, " ")))
+}
+
+// pushEach pushes to the hosts that the preflight has reached, and returns those that were not updated.
+func (d *deployment) pushEach(streams cli.Streams, names []string, unreached map[string]error, script string, more ...file) (failed []string) {
 	for _, name := range names {
-		if err := d.push(streams, name, "try-reload-or-restart muster"); err != nil {
+		err := unreached[name]
+		if err == nil {
+			err = d.push(streams, name, script, more...)
+		}
+		if err != nil {
 			fmt.Fprintf(streams.Err, "Cannot update %s: %v\n", name, err)
 			failed = append(failed, name)
 		}
 	}
-	if len(failed) > 0 {
-		return cli.WithAdvice(fmt.Errorf("%d of %d hosts were not updated", len(failed), len(names)),
-			fmt.Sprintf("To try them again, run: muster setup push %s %s\n", shellQuote(d.dir), strings.Join(failed, " ")))
-	}
-	return nil
+	return failed
 }
 
-// push installs an agent's directory on its host, and then runs systemctl with the given arguments. It
-// connects twice, because a connection with a terminal for sudo cannot carry the files.
-func (d *deployment) push(streams cli.Streams, name, systemctl string) error {
+// push copies an agent's directory to its host, and runs the script that installs it.
+func (d *deployment) push(streams cli.Streams, name, script string, more ...file) error {
 	generated, err := readAgentFiles(d.path(name))
 	if err != nil {
 		return err
 	}
-	archive, err := pack(generated)
-	if err != nil {
-		return err
-	}
 	fmt.Fprintf(streams.Out, "==> Updating %s\n", name)
-	staged := "/tmp/muster-push-" + rand.Text()
-	if err := runOn(streams, name, fmt.Sprintf("umask 077; mkdir %s; tar -xmf - -C %[1]s || { rm -rf %[1]s; exit 1; }", staged), archive); err != nil {
-		return err
-	}
-	install := fmt.Sprintf(`trap "rm -rf %s" EXIT; trap "exit 1" HUP INT TERM; sudo muster setup host %[1]s; sudo systemctl %s`, staged, systemctl)
-	if err := runOn(streams, name, install, nil); err != nil {
+	if err := runWithFiles(streams, name, append(generated, more...), script); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(d.path(receiptsDir), 0o700); err != nil {

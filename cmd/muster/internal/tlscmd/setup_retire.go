@@ -5,11 +5,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io/fs"
 	"os"
-	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -47,38 +44,67 @@ func (r *setupRetireRunner) Define(flags *flag.FlagSet) {
 
 func (r *setupRetireRunner) Run(streams cli.Streams, args []string) error {
 	name := args[1]
-	d, err := openDeployment(args[0], name)
+	d, err := openDeployment(args[0])
 	if err != nil {
 		return err
 	}
-	client, other, err := d.connect(name)
-	if err == nil {
-		err = r.stop(streams, d, client, name)
-	}
-	if err != nil {
-		return fmt.Errorf("cannot retire %s: %w", name, err)
-	}
-	err = quorum.Await(streams.Err, r.timeout, func(ctx context.Context) error {
-		if err := removeMember(ctx, client, name); err != nil {
-			return err
+	if _, resumed := d.Retired[name]; !resumed {
+		if err := r.remove(streams, d, name); err != nil {
+			return fmt.Errorf("cannot retire %s: %w", name, err)
 		}
-		return revoke(client.ACL(), agentTokens(d.path(tokensDir)).file(name))
-	})
-	if err != nil {
-		return fmt.Errorf("cannot remove %s from the cluster: %w", name, err)
 	}
-	server := d.isServer(name)
 	if err := d.forget(name); err != nil {
 		return err
 	}
 	fmt.Fprintf(streams.Out, "Retired %s.\n", name)
-	if !server {
+	if server := d.Retired[name]; !server {
 		return nil
+	}
+	_, other, err := d.connect("")
+	if err != nil { // commands fall back to the other servers
+		other = d.addresses()[0]
 	}
 	if err := d.endpoint(d.dir, other).save(streams, d.path(cliEnvironment)); err != nil {
 		return err
 	}
 	return d.pushAll(streams, d.agents)
+}
+
+// remove takes an agent out of the cluster and the other agents' files, and records it as retired.
+func (r *setupRetireRunner) remove(streams cli.Streams, d *deployment, name string) error {
+	changes, err := d.prepareRetirement(name)
+	if err != nil {
+		return err
+	}
+	client, _, err := d.connect(name)
+	if err != nil {
+		return err
+	}
+	if err := d.checkCurrent(streams, name); err != nil {
+		return err
+	}
+	if err := r.stop(streams, d, client, name); err != nil {
+		return err
+	}
+	err = quorum.Await(streams.Err, r.timeout, func(ctx context.Context) error {
+		if err := removeMember(ctx, client, name); err != nil {
+			return err
+		}
+		token := agentTokens(d.path(tokensDir)).file(name)
+		return errors.Join(revoke(client.ACL(), token, nil), revoke(client.ACL(), token+nextSuffix, nil))
+	})
+	if err != nil {
+		return err
+	}
+	if err := changes.save(); err != nil {
+		return err
+	}
+	if d.Retired == nil {
+		d.Retired = map[string]bool{}
+	}
+	d.Retired[name] = d.isServer(name)
+	delete(d.Servers, name)
+	return d.save(d.dir)
 }
 
 // stop stops the agent for good. Only the host of a live agent has to be reachable.
@@ -153,41 +179,31 @@ func removeMember(ctx context.Context, client *api.Client, name string) error {
 	return leave(true)
 }
 
-// revoke deletes the token whose secret is in a file, if both exist.
-func revoke(acl *api.ACL, path string) error {
-	secret, err := cli.ReadToken(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+// prepareRetirement removes an agent from the files of the others.
+func (d *deployment) prepareRetirement(name string) (changes edits, err error) {
+	if !slices.Contains(d.agents, name) {
+		return nil, fmt.Errorf("%s has no agent named %q", d.dir, name)
 	}
-	if err != nil {
-		return err
-	}
-	token, err := findToken(acl, secret)
-	if token != nil {
-		_, err = acl.TokenDelete(token.AccessorID, nil)
-	}
-	return err
-}
-
-// forget removes an agent from the directory. Its own files go last, so that a failed run can be repeated.
-func (d *deployment) forget(name string) error {
-	d.agents = slices.DeleteFunc(d.agents, func(other string) bool { return other == name })
-	delete(d.Servers, name)
-	if err := d.updateJoin(); err != nil {
-		return err
+	changes = edits{}
+	if d.isServer(name) {
+		err = d.prepareJoin(changes, name)
 	}
 	if d.ACL { // initial_agents would create the token again after a recovery
-		if err := d.replaceLines("acl.hcl", regexp.QuoteMeta(strconv.Quote(name))+`\s*=`, ""); err != nil {
-			return err
-		}
+		err = errors.Join(err, changes.prepare(d, without(d.servers(), name), aclConfig, func(text []byte) ([]byte, error) {
+			return withoutSetting(text, "initial_agents", name)
+		}))
 	}
-	if err := d.save(d.dir); err != nil {
-		return err
-	}
-	for _, path := range []string{agentTokens(d.path(tokensDir)).file(name), d.path(receiptsDir, name), d.path(name)} {
+	return changes, err
+}
+
+// forget deletes the files of a retired agent.
+func (d *deployment) forget(name string) error {
+	d.agents = without(d.agents, name)
+	token := agentTokens(d.path(tokensDir)).file(name)
+	for _, path := range []string{token, token + nextSuffix, d.path(receiptsDir, name), d.path(name)} {
 		if err := os.RemoveAll(path); err != nil {
 			return err
 		}
 	}
-	return nil
+	return recordRevision(d.dir)
 }

@@ -113,7 +113,7 @@ func TestSetupHost(t *testing.T) {
 
 	// Another cluster's configuration neither takes over the state nor replaces the saved files.
 	mustRun(t, "tls bootstrap -servers=a=10.0.0.2 other")
-	run(setup+"other/a").Check(t, clitest.Want{Err: "the Raft state of an earlier server", Code: 1})
+	run(setup+"other/a").Check(t, clitest.Want{Err: "belong to another cluster", Code: 1})
 	mustRun(t, setup+"-keep-data other/a")
 	expectText(t, "host/etc/muster.d/replaced/muster.hcl.1", "10.0.0.1")
 	expectText(t, "host/etc/muster.d/replaced/a-ca.pem", "CERTIFICATE")
@@ -129,6 +129,7 @@ func TestSetupACLRejectsInput(t *testing.T) {
 		"partial":              "partial is not the output of",
 		"open":                 "open was generated without -acl",
 		"-service=Web cluster": "-service=Web must consist of lowercase",
+		"-restore=web cluster": "-restore=web names no token",
 		"-service=a/b cluster": "-service=a/b must consist of lowercase",
 	} {
 		run("setup acl "+arguments).Check(t, clitest.Want{Err: want, Code: 1})
@@ -145,6 +146,7 @@ func TestOperationsRejectInput(t *testing.T) {
 		"setup push cluster c":                  `no agent named "c"`,
 		"setup retire cluster ..":               `no agent named ".."`,
 		"setup retire cluster a":                "a is the only server",
+		"setup rotate-token cluster dns":        "generated without -acl",
 		"setup add cluster c,d":                 "must be one NAME",
 		"setup add -server cluster c":           "must be one NAME",
 		"setup add cluster c=127.0.0.1":         "the server a has the address",

@@ -1,0 +1,42 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+)
+
+// refuses runs a script with the cluster's environment, and expects it to fail.
+func (h *packageHost) refuses(t *testing.T, script, want string) {
+	t.Helper()
+	if got := h.run(". cluster/cli.env\n" + script); got.Code == 0 || !strings.Contains(got.Err, want) {
+		t.Fatalf("%s: %+v, want an error with %q", script, got, want)
+	}
+}
+
+// checkTokenRotation continues after the manual has replaced the tokens of DNS and ssh. The directory "before" has the old ones.
+func (c *packageCluster) checkTokenRotation(t *testing.T) {
+	workstation, app := c.hosts["workstation"], c.hosts["app-1"]
+	run := func(script string) { t.Helper(); workstation.must(t, ". cluster/cli.env\n"+script) }
+	const read, rotate = "muster acl token read -self -token-file=", "muster setup rotate-token "
+
+	// The old token stays valid until its host has the new one.
+	app.must(t, "echo typo | sudo tee /etc/muster.d/zz.hcl")
+	workstation.refuses(t, rotate+"cluster agent/app-1", "the old token was not deleted")
+	run(read + "before/agent.tokens/app-1.token")
+	app.must(t, "sudo rm /etc/muster.d/zz.hcl")
+	run(rotate + "cluster agent/app-1")
+
+	// Only -restore brings a deleted token back.
+	revoke := "muster acl token delete -accessor-id=$(" + read + "cluster/backup.token | awk '/^AccessorID/ {print $2}')\n"
+	run(revoke + "muster acl policy delete -name=muster-backup; muster setup acl -service=shop cluster\n" + read + "cluster/service.tokens/shop.token")
+	workstation.refuses(t, read+"cluster/backup.token", "403")
+	run("muster setup acl -restore=backup cluster\n" + revoke + rotate + "cluster backup")
+
+	// Nor does a copy with the old secrets create them.
+	run("cp -r cluster copy; cp -r before/*.token* copy; muster setup acl copy\n" + rotate + "cluster root")
+	for _, name := range []string{"root", "dns", "backup", "agent.tokens/app-1", "service.tokens/ssh"} {
+		workstation.refuses(t, read+"before/"+name+".token", "403")
+		run(read + "cluster/" + name + ".token; ! grep -rf before/" + name + ".token cluster")
+	}
+	run("ssh app-1 sudo cat /etc/muster.d/ssh.hcl | grep -f cluster/service.tokens/ssh.token")
+}

@@ -1,0 +1,51 @@
+package tlscmd
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// checkScript asks a host whether it accepts the files. Releases before 0.6 cannot tell, so the script
+// tests whether the host's CA file, if there is one, has one of the signatures.
+const checkScript = `if muster setup host -h 2>&1 | grep -q -e -check; then sudo muster setup host -check "$dir"; ` +
+	`else sudo sh -c 'test ! -e "$1" || grep -qFf "$2" "$1" || exit %d' sh %s "$dir/signatures"; fi`
+
+// preflight returns an error if one of the hosts refuses its files. It changes no host, and sends no secrets.
+// The hosts that could not be asked are returned with the reasons.
+func (d *deployment) preflight(streams cli.Streams, names []string) (unreached map[string]error, err error) {
+	if err := recordRevision(d.dir); err != nil {
+		return nil, err
+	}
+	unreached = map[string]error{}
+	for _, name := range names {
+		public, err := readFiles(d.path(name), "tls/"+name+caSuffix, "tls/"+name+".pem", agentHistory)
+		if err != nil {
+			return nil, err
+		}
+		ca := "tls/" + name + caSuffix
+		public = append(public, file{name: mainConfig}, file{"signatures", parseBundle(contentOf(public, ca)).signatures()})
+		fmt.Fprintf(streams.Out, "==> Checking %s\n", name)
+		err = runWithFiles(streams, name, public, fmt.Sprintf(checkScript, int(exitRefused), shellQuote(configDir+"/"+ca)))
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == int(exitRefused) {
+			return nil, cli.WithAdvice(fmt.Errorf("%s refuses the files in %s, so no host was updated", name, d.dir), currentCopyAdvice)
+		}
+		if err != nil {
+			unreached[name] = err
+		}
+	}
+	return unreached, nil
+}
+
+// checkCurrent returns an error if a server, other than the named one, shows that the directory is outdated.
+func (d *deployment) checkCurrent(streams cli.Streams, except string) error {
+	servers := without(d.servers(), except)
+	unreached, err := d.preflight(streams, servers)
+	if len(unreached) > 0 && len(unreached) == len(servers) {
+		fmt.Fprintf(streams.Err, "Warning: cannot verify that %s is current, because the check over SSH failed on %s.\n", d.dir, strings.Join(servers, ", "))
+	}
+	return err
+}
