@@ -55,7 +55,7 @@ func (a *Agent) newProber() *doctor.Prober {
 		HadAddress: doctor.IsLocal(a.pool.Addr().Addr()), OnHost: a.onHost, Restarts: a.dir.RecordStart(a.started),
 	}
 	if a.dns != nil {
-		p.DNS = a.dns
+		p.DNS, p.Explainer = a.dns, a.handler.Why
 	}
 	return p
 }

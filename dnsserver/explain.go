@@ -83,7 +83,7 @@ func (s *Server) Explain(ctx context.Context, through func(own Lookup) Lookup, n
 	forwards := set.recursors != nil
 	set.recursors = nil
 	asked := &Server{config: s.config, zones: s.zones, random: s.random, plans: cache.New[planKey, *plan](maxPlans, maxPlanBytes)}
-	asked.config.Lookup, asked.config.Measure = through(s.config.Lookup), nil
+	asked.config.Lookup, asked.config.Measure, asked.config.Failed = through(s.config.Lookup), nil, nil
 	asked.settings.Store(&set)
 
 	x := &Explanation{Name: name, Type: kind, query: &query{server: asked, settings: &set, buffers: newBuffers()}}

@@ -18,6 +18,8 @@ type Rejection struct {
 	Cause string `json:",omitempty"`
 	// Denial is a sentence about the token if the reason was ACLs. It does not name the token.
 	Denial string `json:",omitempty"`
+	// Permission is the one that the token lacks, such as "node:write". It is empty if there is no valid token.
+	Permission string `json:",omitempty"`
 	// Full is set if the servers lacked memory or disk space.
 	Full bool `json:",omitempty"`
 }
@@ -25,7 +27,7 @@ type Rejection struct {
 func newRejection(kind, id, service string, err error) Rejection {
 	r := Rejection{Kind: kind, ID: id, Service: service, Full: mvcc.CodeOf(err) == mvcc.DiskFull}
 	if denied(err) {
-		r.Denial = describeDenial(err.Error())
+		r.Denial, r.Permission = describeDenial(err.Error())
 	} else if err != nil {
 		r.Cause = err.Error()
 	}
@@ -33,18 +35,18 @@ func newRejection(kind, id, service string, err error) Rejection {
 }
 
 // describeDenial interprets the text of a denial, which is fixed because clients compare it.
-func describeDenial(text string) string {
+func describeDenial(text string) (sentence, permission string) {
 	who, permission, lacks := strings.Cut(text, " lacks permission '")
 	permission, _, _ = strings.Cut(permission, "'")
 	switch {
 	case lacks && strings.Contains(who, "anonymous"):
-		return "It has no token."
+		return "It has no token.", ""
 	case lacks:
-		return "Its token lacks " + permission + "."
+		return "Its token lacks " + permission + ".", permission
 	case strings.Contains(text, "ACL not found"):
-		return "Its token does not exist, or has expired."
+		return "Its token does not exist, or has expired.", ""
 	}
-	return ""
+	return "", ""
 }
 
 // Rejections returns the rejected registrations, without the checks of rejected instances.

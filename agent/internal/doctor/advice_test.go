@@ -1,17 +1,34 @@
 package doctor
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 func TestAdviceFitsTheCause(t *testing.T) {
-	policy := Fault{Kind: "client-failed", Detail: "1s ago, GET /v1/acl/policy/name/* from 192.0.2.1 got 404: Not Found"}
-	token := Fault{Kind: "client-denied", Detail: "1s ago, GET /v1/acl/token/self from 192.0.2.1 got 403: ACL not found"}
+	lookup := func(client string) []Fault {
+		var in Incidents
+		r := httptest.NewRequest("GET", "/v1/acl/token/self", nil)
+		r.Header.Set("User-Agent", client)
+		in.HTTPFailed(r, r.URL.Path, 403, "ACL not found")
+		faults, _, _ := in.recent()
+		return faults
+	}
+	failed := func(name string) []Fault {
+		var in Incidents
+		in.Attach(slog.New(slog.DiscardHandler)).Warn("DNS lookup failed", "name", name, "error", "no answer from a server")
+		faults, _, _ := in.recent()
+		(&Prober{Explainer: forwarder{}}).explainQueries(t.Context(), faults)
+		return faults
+	}
 	election := faultf("logged", "Election timeout reached")
 	for name, c := range map[string]struct {
 		faults []Fault
@@ -19,11 +36,11 @@ func TestAdviceFitsTheCause(t *testing.T) {
 		text   string
 		want   bool
 	}{
-		"setup":         {[]Fault{policy, token}, nil, "GET", false},
-		"unknown token": {[]Fault{token}, nil, "GET", true},
-		"recursor":      {faultf("recursor", "192.0.2.1:54: no answer"), nil, "dig @192.0.2.1 -p 54 ", true},
-		"external name": {faultf("dns-failed", "name=a., error=no answer from 192.0.2.1:53"), nil, "DNS token", false},
-		"internal name": {faultf("dns-failed", "name=recursor., error=ACL not found"), nil, "DNS token", true},
+		"setup":         {lookup("muster-setup"), nil, "GET", false},
+		"unknown token": {lookup("curl"), nil, "GET", true},
+		"recursor":      {(&Prober{DNS: forwarder{}}).probeRecursors(t.Context()), nil, "dig @192.0.2.1 -p 54 ", true},
+		"external name": {failed("a."), nil, "DNS token", false},
+		"internal name": {failed("recursor.consul."), nil, "DNS token", true},
 		"missing name":  {faultf("dns-missing", "a.service.consul"), nil, "Correct the name", false},
 		"explained":     {election, []api.Finding{{Severity: failure, Check: checkNetwork}}, "Election", false},
 		"unexplained":   {election, nil, "Election", true},
@@ -39,4 +56,18 @@ func TestAdviceFitsTheCause(t *testing.T) {
 			t.Errorf("%s: got %s", err, got.Fix)
 		}
 	}
+}
+
+// forwarder is a DNS server with a silent recursor.
+type forwarder struct{ DNSServer }
+
+func (forwarder) TestRecursors(context.Context) map[string]string {
+	return map[string]string{"192.0.2.1:54": "no answer"}
+}
+
+func (forwarder) WhyDNS(_ context.Context, _ mvcc.ReadOptions, name, _ string) (*api.DNSReasons, mvcc.Meta, error) {
+	if strings.HasSuffix(name, ".consul.") {
+		return &api.DNSReasons{Code: "SERVFAIL"}, mvcc.Meta{}, nil
+	}
+	return &api.DNSReasons{}, mvcc.Meta{}, nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/api"
@@ -50,13 +51,21 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		}
 		available := health.Distribute(entries, health.Caller{OnlyPassing: d.OnlyPassing()}).First() != nil
 		out := api.Finding{Check: checkService, Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + operand(s.Name)}
-		failing, example, fix := failingChecks(entries, d.OnlyPassing())
+		started := slices.DeleteFunc(slices.Clone(entries), d.isStarting)
+		starting := len(entries) - len(started)
+		failing, example, fix := failingChecks(started, d.OnlyPassing())
 		if s.Drained > 0 {
 			out.Fix = "A traffic policy gives instances the weight 0. Correct or delete it."
 		}
 		out.Fix = cmp.Or(fix, out.Fix)
 		switch {
 		case len(entries) == 0 || meta.Filtered: // an available instance may be hidden
+			continue
+		case starting > 0 && failing == 0 && (available || len(started) == 0):
+			f.note(checkService, "Service %s has %d of %d instances that await their first check result.%s", s.Name, starting, len(entries), example)
+			if s.Counts.Passing > s.Drained {
+				degraded-- // a large deployment must not use up the limit
+			}
 			continue
 		case !available:
 			out.Severity = api.SeverityError

@@ -21,6 +21,12 @@ var (
 	blocked = cause{"a firewall drops the traffic, the host is down, or the address is wrong",
 		"Open the port in the firewalls of both hosts, and check advertise_addr.", firewallCommand}
 	noJoinList = cause{"it knows no server, and retry_join is not set", "List the servers in retry_join, and restart the agent.", restartCommand}
+
+	expired   = cause{"a TLS certificate has expired or is not valid yet", "Check the clocks. " + renewFix("the host"), renewCommand}
+	untrusted = cause{"a TLS certificate is signed by a CA that the other side does not trust", installFix, logCommand}
+	wrongName = cause{"the caller's datacenter or domain setting does not match the name in the server's TLS certificate",
+		"Check the datacenter and domain settings. " + installFix, logCommand}
+	tlsRejected = cause{"the TLS handshake is rejected", "Certificates must allow both server and client authentication. " + installFix, logCommand}
 )
 
 // pathCauses explains the results of gossip probes.
@@ -54,12 +60,11 @@ var errorCauses = []struct {
 	{[]string{"belongs to cluster", "another cluster"}, otherCluster},
 	{[]string{"WAN"}, cause{"the LAN and WAN gossip ports are confused", "Use the LAN port in retry_join, and the WAN port in retry_join_wan.", logCommand}},
 	{[]string{"allowed_cidrs"}, cause{"the address is outside serf_lan_allowed_cidrs", "Add its network to that setting on the other agents.", logCommand}},
-	{[]string{"expired", "not valid before"}, cause{"a TLS certificate has expired or is not valid yet", "Check the clocks. " + renewFix("the host"), renewCommand}},
-	{[]string{"trusted CA", "trust its CA"}, cause{"a TLS certificate is signed by a CA that the other side does not trust", installFix, logCommand}},
-	{[]string{"is valid for", "not valid for any", "Common Name", "verify_server_hostname"}, cause{"the caller's datacenter or domain setting does not match the name in the server's TLS certificate",
-		"Check the datacenter and domain settings. " + installFix, logCommand}},
+	{[]string{"expired", "not valid before"}, expired},
+	{[]string{"trusted CA", "trust its CA"}, untrusted},
+	{[]string{"is valid for", "not valid for any", "Common Name", "verify_server_hostname"}, wrongName},
 	{[]string{"verify_incoming", "verify_outgoing", "tls_min_version", "does not use TLS"}, cause{"the TLS settings do not match", "Use the same tls settings on all agents.", logCommand}},
-	{[]string{"certificate", "tls:"}, cause{"the TLS handshake is rejected", "Certificates must allow both server and client authentication. " + installFix, logCommand}},
+	{[]string{"certificate", "tls:"}, tlsRejected},
 	{[]string{"too many connections"}, cause{"a connection limit is reached", "Raise limits.rpc_max_conns_per_client on the servers.", logCommand}},
 	{[]string{"too many open files"}, cause{"the limit of open files is reached", filesFix, logCommand}},
 	{[]string{"wrong target"}, cause{"another server responds at that address", "Correct advertise_addr.", logCommand}},

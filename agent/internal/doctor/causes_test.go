@@ -68,7 +68,7 @@ func TestInstances(t *testing.T) {
 		detail := local.CheckDetail{Definition: &check.Definition{TCP: c.target, Interval: c.interval},
 			CheckState: local.CheckState{Check: &health.Check{Status: health.Passing}, Since: time.Now(), Flaps: c.flaps}}
 		if c.critical {
-			detail.Check.Status = health.Critical
+			detail.Check.Status, detail.Since = health.Critical, time.Now().Add(-2*slowCheck)
 		}
 		all := []instance{{local.InstanceState{Service: &catalog.Service{Name: "web", Port: c.port}, Checks: []local.CheckDetail{detail}}, own}}
 		if c.sibling {
@@ -279,7 +279,6 @@ func TestAStallIsNotBlamedOnTheNetwork(t *testing.T) {
 
 func TestRemedies(t *testing.T) {
 	for output, want := range map[string]string{
-		"TTL expired": "raise the TTL",
 		"HTTP GET http://a/: 401 Unauthorized Output: ":            "credentials",
 		"HTTP GET http://a/: 404 Not Found Output: not found":      "path",
 		"HTTP GET http://a/: 500 Error Output: connection refused": "service itself",
@@ -289,12 +288,31 @@ func TestRemedies(t *testing.T) {
 		"proxyconnect tcp: connection refused":                     "NO_PROXY",
 		"dial tcp: lookup a: connection refused":                   "does not resolve",
 		"dial tcp 192.0.2.1:1: connect: connection refused":        "Nothing listens",
-		"Timed out (1s) running check":                             "raise the timeout",
-		"sh: 1: curl: not found":                                   "agent's user",
-		"":                                                         "may not have run",
+		"": "may not have run",
 	} {
 		if got := remedyOf(&health.Check{Type: "http", Output: output}); !strings.Contains(got, want) {
 			t.Errorf("%q: got %q", output, got)
+		}
+	}
+}
+
+func TestRemediesIgnoreTheServicesText(t *testing.T) {
+	for _, c := range []struct{ kind, output, want string }{
+		{"http", "HTTP GET http://a/: 503 Unavailable Output: upstream billing: 404 Not Found", "service itself"},
+		{"http", "HTTP GET http://a/: 503 Unavailable Output: cache TTL expired", "service itself"},
+		{"http", `Get "http://a/proxyconnect": dial tcp: connection refused`, "Nothing listens"},
+		{"grpc", "rpc error: code = Unavailable desc = database: connection refused", "service itself"},
+		{"grpc", `rpc error: code = Unavailable desc = connection error: desc = "connection refused"`, "Nothing listens"},
+		{"ttl", "TTL expired", "raise the TTL"},
+		{"ttl", "cache TTL expired", "has not reported"},
+		{"script", "Timed out (1s) running check", "raise the timeout"},
+		{"script", "sh: 1: curl: not found", "agent's user"},
+		{"script", "database: connection refused", "exited with 0"},
+		{"alias", `Aliased check "a" failing: TTL expired`, "alias"},
+		{"", "TTL expired", "No agent"},
+	} {
+		if got := remedyOf(&health.Check{Type: c.kind, Output: c.output}); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %q", c, got)
 		}
 	}
 }

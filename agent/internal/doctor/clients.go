@@ -4,12 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
-
-	"github.com/muster-sd/muster/agent/state"
-	"github.com/muster-sd/muster/catalog"
 )
 
 // HTTPFailed records a request that failed, or whose results were filtered if the status is 200. route groups similar requests.
@@ -17,7 +13,7 @@ func (in *Incidents) HTTPFailed(r *http.Request, route string, status int, reaso
 	if r.RemoteAddr == "" || r.Context().Err() != nil || route == "/v1/operator/doctor" { // the agent itself has no address
 		return
 	}
-	if r.Header.Get("Sec-Fetch-Site") == "same-origin" { // the Web UI shows its own errors
+	if r.Header.Get("Sec-Fetch-Site") == "same-origin" || r.UserAgent() == "muster-setup" { // the Web UI and "muster setup" show their own errors
 		return
 	}
 	kind, path := "client-failed", r.URL.Path
@@ -76,51 +72,4 @@ func (in *Incidents) sample(kind, subject string, text func() string) {
 		}
 	}
 	in.count(kind, subject, text())
-}
-
-// isSetupLookup reports whether a failed request is one with which "muster setup acl" finds what it has to create.
-// The lookup of a token counts only if the same host has also looked for a missing policy.
-func isSetupLookup(fault Fault, all []Fault) bool {
-	const policy, token = "ago, GET /v1/acl/policy/name/* from ", "ago, GET /v1/acl/token/self from "
-	_, rest, found := strings.Cut(fault.Detail, token)
-	if !found {
-		_, rest, found = strings.Cut(fault.Detail, policy)
-	}
-	host, _, _ := strings.Cut(rest, " ")
-	return found && !fault.Confirmed && strings.HasSuffix(strings.ToLower(rest), "not found") &&
-		slices.ContainsFunc(all, func(other Fault) bool { return strings.Contains(other.Detail, policy+host+" got 404") })
-}
-
-// whyMissing returns the reason why a name in Muster's domain has no records, as far as the catalog shows it.
-func whyMissing(v *state.View, datacenter, name string) string {
-	labels := strings.Split(strings.ToLower(strings.TrimSuffix(name, ".")), ".")
-	i := slices.IndexFunc(labels, func(l string) bool { return l == "service" || l == "node" || l == "query" })
-	switch {
-	case strings.HasPrefix(name, "_"): // RFC 2782 has another order
-		return ""
-	case i < 1:
-		return "the name does not have the form NAME.service.DOMAIN or NAME.node.DOMAIN"
-	case len(labels) > i+2 && !strings.EqualFold(labels[i+1], datacenter):
-		return "" // another datacenter, or a longer domain
-	}
-	switch whole := strings.Join(labels[:i], "."); labels[i] {
-	case "node":
-		if n, _ := v.Catalog.Node(&catalog.NodeQuery{Name: whole}, nil); n == nil {
-			return "no node is named " + whole
-		}
-	case "query":
-		if v.Prepared.Find(whole) == nil {
-			return "no prepared query is named " + whole
-		}
-	default:
-		service, tag := labels[i-1], strings.Join(labels[:i-1], ".")
-		if !v.Catalog.HasInstance(service, "") {
-			return "no service is named " + service
-		}
-		if !v.Catalog.HasInstance(service, tag) {
-			return fmt.Sprintf("no instance of %s has the tag %s", service, tag)
-		}
-		return "the service exists now, so its instances were failing their checks, drained, hidden from the DNS token, or not registered yet"
-	}
-	return ""
 }

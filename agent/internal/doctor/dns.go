@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"slices"
-	"strings"
 
+	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // DNSServer is an agent's DNS server.
@@ -16,10 +16,16 @@ type DNSServer interface {
 	TestRecursors(context.Context) map[string]string
 }
 
+// Explainer explains the answers of an agent's DNS server.
+type Explainer interface {
+	WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind string) (*api.DNSReasons, mvcc.Meta, error)
+}
+
 func (p *Prober) probeRecursors(ctx context.Context) (faults []Fault) {
 	if p.DNS != nil {
 		for address, err := range p.DNS.TestRecursors(ctx) {
-			faults = append(faults, faultf("recursor", "%s: %s", address, err)...)
+			at, _ := netip.ParseAddrPort(address) // without it, the command has a placeholder
+			faults = append(faults, Fault{Kind: "recursor", Detail: address + ": " + err, Recursor: at})
 		}
 	}
 	return faults
@@ -27,19 +33,41 @@ func (p *Prober) probeRecursors(ctx context.Context) (faults []Fault) {
 
 // withDNSAdvice adapts the remedy of a fault that a recursor has caused.
 func (f *findings) withDNSAdvice(kind faultKind, node string, fault Fault) faultKind {
-	switch fault.Kind {
-	case "recursor":
-		address, _, _ := strings.Cut(fault.Detail, ": ")
-		if at, err := netip.ParseAddrPort(address); err == nil && f.mayRead(acl.Agent, node) {
-			kind.command = fmt.Sprintf("dig @%s -p %d example.com", shellWord(at.Addr().String()), at.Port())
-		}
-	case "dns-failed":
-		_, reason, _ := strings.Cut(fault.Detail, "error=")
-		if slices.ContainsFunc([]string{"recursor", "no answer from", "answer over TCP", " answered ", " udp "}, func(sign string) bool { return strings.Contains(reason, sign) }) {
-			kind.fix = faultKinds["recursor"].fix
-		}
+	if at := fault.Recursor; at.IsValid() && f.mayRead(acl.Agent, node) {
+		kind.command = fmt.Sprintf("dig @%s -p %d example.com", shellWord(at.Addr().String()), at.Port())
+	}
+	if fault.Forwarded {
+		kind.fix = faultKinds["recursor"].fix
 	}
 	return kind
+}
+
+// explainQueries adds the DNS server's own explanation to the faults of failed queries.
+func (p *Prober) explainQueries(ctx context.Context, faults []Fault) {
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+	o := mvcc.ReadOptions{Mode: mvcc.Stale}
+	if p.Tokens != nil {
+		o.Token = p.Tokens.DNS()
+	}
+	for i, fault := range faults {
+		if fault.query == "" || p.Explainer == nil {
+			continue
+		}
+		switch why, _, err := p.Explainer.WhyDNS(ctx, o, fault.query, ""); {
+		case mvcc.CodeOf(err) == mvcc.Unknown: // a prepared query
+			faults[i].Detail += ": " + err.Error()
+		case err != nil, ctx.Err() != nil: // the fault is reported without a reason
+		case fault.Kind == "dns-failed":
+			faults[i].Forwarded = why.Code == ""
+		case len(why.Answers) > 0:
+			faults[i].Detail += ": the name resolves now"
+		case len(why.Instances) > 0:
+			faults[i].Detail += fmt.Sprintf(": %s (%s: %s)", why.Text, why.Instances[0].ServiceID, why.Instances[0].Reason)
+		default:
+			faults[i].Detail += ": " + why.Text
+		}
+	}
 }
 
 func (p *Prober) probeDNSPort(ctx context.Context) []Fault {

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 
 	"github.com/muster-sd/muster/api"
@@ -16,10 +17,15 @@ type Fault struct {
 	Detail string `json:",omitempty"`
 	// Service is the service that the fault concerns, if any.
 	Service string `json:",omitempty"`
-	// Name is the DNS name that was not found, if any.
-	Name string `json:",omitempty"`
+	// Recursor is the address of the recursor that failed a probe.
+	Recursor netip.AddrPort `json:",omitzero"`
+	// Forwarded is set if a failed DNS query was one for the recursors.
+	Forwarded bool `json:",omitempty"`
 	// Confirmed is set if the fault is ongoing, or harmless explanations are ruled out. It turns a suspicion into a warning.
 	Confirmed bool `json:",omitempty"`
+
+	// query is the name in a failed DNS query. The agent explains it before it reports the fault.
+	query string
 }
 
 func faultOf(kind string, err error) []Fault {
@@ -137,7 +143,7 @@ var faultKinds = map[string]faultKind{
 	"backup-old":     {warning, checkBackup, "has no recent backup", "The log of the backup job has the cause.", backupLogCommand},
 	"backup-unknown": {remark, checkBackup, "sees no recent snapshot of the customized muster-backup.service", "Verify the backups where the job stores them.", ""},
 	"backup-timer":   {warning, checkBackup, "takes no backups, because muster-backup.timer is stopped or disabled", "Start the timer.", "sudo systemctl enable --now muster-backup.timer"},
-	"backup-token":   {warning, checkBackup, "cannot take backups, because the backup token is missing, is invalid or lacks acl:write", "Restore the generated token, or put another one into that file.", "muster setup acl DIR"},
+	"backup-token":   {warning, checkBackup, "cannot take backups, because the backup token is missing, is invalid or lacks acl:write", `Replace the generated token, or put another one into that file. In a new cluster, run "muster setup acl" instead.`, "muster setup rotate-token DIR backup"},
 	"backup-address": {warning, checkBackup, "cannot take backups, because nothing listens at the address that the job calls", "Set MUSTER_HTTP_ADDR in " + backupEnvironment + " to the address of the agent's API.", backupLogCommand},
 	"backup-storage": {warning, checkBackup, "cannot store backups", "The directory needs free space, and must be writable for the agent's user.", backupLogCommand},
 }
@@ -159,7 +165,7 @@ func (f *findings) checkFaults(r Report) {
 			f.skip(checkAgent, "Agent %s reports a fault that only a newer server can describe.", r.Node)
 			continue
 		}
-		if isSetupLookup(fault, r.Faults) || fault.Service != "" && !f.sees(acl.Service, fault.Service) {
+		if fault.Service != "" && !f.sees(acl.Service, fault.Service) {
 			continue
 		}
 		kind = f.withDNSAdvice(kind, r.Node, fault)
@@ -187,11 +193,7 @@ func (f *findings) faultDetail(node string, fault Fault) string {
 	if (faultKinds[fault.Kind].check == checkClient || fault.Kind == "dns-missing" || fault.Kind == "dns-refused") && !f.readsAll() {
 		return " (the details require acl:write)"
 	}
-	text := strings.TrimSuffix(fault.Detail, ".")
-	if fault.Name != "" && f.view != nil && f.listsMoreNotes(checkDNS) { // this can scan a whole service
-		text = strings.TrimSuffix(text+": "+whyMissing(f.view, f.datacenter, fault.Name), ": ")
-	}
-	return f.detail(node, text)
+	return f.detail(node, strings.TrimSuffix(fault.Detail, "."))
 }
 
 // detail formats text from an agent's log or configuration, if the caller could read those.

@@ -96,7 +96,7 @@ func (f *findings) add(finding api.Finding) { f.addOn(finding.Node, finding) }
 // addOn records a finding whose remedy is on a host. Muster's own commands use the API, and work anywhere.
 func (f *findings) addOn(host string, finding api.Finding) {
 	switch {
-	case strings.HasSuffix(finding.Command, " DIR") || strings.HasPrefix(finding.Command, "muster tls "):
+	case strings.HasPrefix(finding.Command, "muster setup ") || strings.HasPrefix(finding.Command, "muster tls "):
 		finding.RunOn = `the host with the output of "muster tls bootstrap"`
 	case !strings.HasPrefix(finding.Command, "muster ") && !strings.HasPrefix(finding.Command, "etcdctl "):
 		finding.RunOn = cmp.Or(host, f.examiner, "the host of this agent")
@@ -118,13 +118,6 @@ func (f *findings) note(check, format string, args ...any) {
 	}
 }
 
-// listsMoreNotes reports whether another note of a check would be listed.
-func (f *findings) listsMoreNotes(check string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.noted[check] < maxNotes
-}
-
 // skip records what could not be checked.
 func (f *findings) skip(check, format string, args ...any) {
 	f.mu.Lock()
@@ -142,7 +135,8 @@ func (f *findings) diagnosis() api.Diagnosis {
 			cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Summary, b.Summary))
 	})
 	if slices.ContainsFunc(f.found, func(a api.Finding) bool { return a.Check == checkNetwork && a.Severity == failure }) {
-		f.notes = slices.DeleteFunc(f.notes, echoesBrokenLink)
+		// A broken link to a server fills the logs with its consequences.
+		f.notes = slices.DeleteFunc(f.notes, func(n api.Note) bool { return n.Check == checkLog })
 	}
 	slices.SortFunc(f.notes, func(a, b api.Note) int { return cmp.Or(cmp.Compare(a.Check, b.Check), cmp.Compare(a.Text, b.Text)) })
 	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: f.examiner, Notes: f.notes, Findings: []api.Finding{}}
@@ -162,13 +156,6 @@ func (f *findings) diagnosis() api.Diagnosis {
 	})
 	out.Unchecked = append([]api.Unchecked{}, f.unchecked...)
 	return out
-}
-
-// echoesBrokenLink reports whether a note quotes a warning that any broken link to a server causes.
-func echoesBrokenLink(n api.Note) bool {
-	return n.Check == checkLog && slices.ContainsFunc([]string{
-		"refused a connection", "Election timeout", "No cluster leader", "cannot dial node", "failed to contact",
-	}, func(sign string) bool { return strings.Contains(n.Text, sign) })
 }
 
 // plainTimeout replaces the error of an expired probe with one that names the timeout.

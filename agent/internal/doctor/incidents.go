@@ -96,8 +96,8 @@ func (in *Incidents) RateLimited() {
 
 func (in *Incidents) record(kind, component string, r slog.Record) {
 	var (
-		member, reason string
-		all            []string
+		member, reason, name string
+		all                  []string
 	)
 	message, address, _ := strings.Cut(r.Message, " from=") // memberlist's messages have no attributes
 	address = hostOf(address)
@@ -107,6 +107,8 @@ func (in *Incidents) record(kind, component string, r slog.Record) {
 			return true
 		case "member":
 			member = a.Value.String()
+		case "name":
+			name = a.Value.String()
 		case "address":
 			address = a.Value.String()
 		case "from":
@@ -124,6 +126,8 @@ func (in *Incidents) record(kind, component string, r slog.Record) {
 		in.refuse(address, incident{at: time.Now(), subject: shorten(member), text: shorten(cmp.Or(reason, message))})
 	case kind == incidentJoin:
 		in.count(kind, "", cmp.Or(reason, message))
+	case kind == "dns-failed":
+		in.count(kind, name, attributes)
 	case kind == "logged" || kind == "data-replaced" || strings.HasPrefix(kind, "client-"):
 		in.count(kind, component+message, strings.Trim(component+": "+message+": "+attributes, ": "))
 	default:
@@ -199,8 +203,8 @@ func (i incident) fault(kind string) Fault {
 	if i.count > 1 {
 		f.Detail = fmt.Sprintf("at least %d times, last %s", i.count, f.Detail)
 	}
-	if kind == "dns-missing" {
-		f.Name = i.subject
+	if kind == "dns-missing" || kind == "dns-failed" {
+		f.query = i.subject
 	}
 	return f
 }

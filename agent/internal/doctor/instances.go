@@ -47,6 +47,9 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 		replaced := slices.ContainsFunc(all, func(other instance) bool { return other.Service.Name == in.Service.Name && other.passes() })
 		own := in.listenerFaults(n)
 		for _, c := range in.Checks {
+			if c.LastRun.IsZero() && !c.NextRun.IsZero() && c.Definition.Interval > 0 && c.Check.Status == health.Critical {
+				continue // it has not run yet
+			}
 			own = slices.Concat(own, in.targetFaults(c, n), in.historyFaults(c, replaced), proxyFaults(c, http.ProxyFromEnvironment))
 		}
 		if name := in.Service.Name; !in.FromFile && (strings.ContainsAny(name, ". /:") || len(name) > config.MaxLabel) { // files have a warning
@@ -160,7 +163,7 @@ func (in instance) historyFaults(c local.CheckDetail, replaced bool) []Fault {
 		faults := faultf("check-flaps", "has check %q, which changed %d times within %v (%s)", c.Check.ID, c.Flaps, local.FlapWindow, timing)
 		faults[0].Confirmed = c.Flaps >= 2*minFlaps && age < ongoingWindow
 		return faults
-	case c.Check.Status == health.Critical && !in.FromFile && c.RemoveAt.IsZero() && (replaced || age > orphanAge):
+	case c.Check.Status == health.Critical && !in.FromFile && c.RemoveAt.IsZero() && (replaced && age > slowCheck || age > orphanAge):
 		return faultf("orphan", "has been critical for %v", age)
 	}
 	return nil

@@ -115,6 +115,12 @@ const (
 	// slowCheck is a long time for a dead instance to stay in use, and orphanAge for it to stay registered.
 	slowCheck = 5 * time.Minute
 	orphanAge = time.Hour
+	// firstUpdate is the time that a new instance has to update its TTL check. Other checks have their interval,
+	// their timeout and syncDelay, in which a result reaches the catalog.
+	firstUpdate = time.Minute
+	syncDelay   = 10 * time.Second
+	// explainTimeout limits the explanations of failed DNS queries, which need a server.
+	explainTimeout = time.Second
 	// manyWrites is a heavy load from one client within churnWindow.
 	manyWrites  = 500
 	churnWindow = time.Minute

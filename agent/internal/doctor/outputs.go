@@ -1,54 +1,108 @@
 package doctor
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
 )
 
-// checkRemedies explains failing checks by their output. The first match applies.
-var checkRemedies = []struct {
+const (
+	serviceFix = "The service itself reports a failure. Its own log has the cause."
+	timeoutFix = "The check exceeds its timeout. Repair the slow or unreachable service, or raise the timeout."
+	sandboxFix = "It runs as the agent's user, and the systemd unit hides /home and /tmp and prevents sudo."
+	unknownFix = "Find the cause for each instance."
+)
+
+// The catalog stores a check's result only as text. The agent writes its beginning, in a format that clients rely on.
+// The rest may come from the service, and is never searched.
+var (
+	httpStatus = regexp.MustCompile(`^HTTP \S+ .*?: (\d{3}) `)
+	grpcStatus = regexp.MustCompile(`^(gRPC |rpc error: code = )`)
+	grpcDial   = regexp.MustCompile(`^rpc error: code = (DeadlineExceeded|Unavailable desc = (connection|name resolver) error)`)
+	quoted     = regexp.MustCompile(`"(\\.|[^"\\])*"?`)
+)
+
+// remedyOf returns the likely cause of a check's failure, and its remedy.
+func remedyOf(c *health.Check) string {
+	switch c.Type {
+	case "":
+		return "No agent runs this check. Update it in the catalog, or register the service with an agent."
+	case check.TTL:
+		if strings.HasPrefix(c.Output, check.ExpiredOutput("")) {
+			return "The application has stopped updating its TTL check, or does so too seldom. Restart it, or raise the TTL."
+		}
+		return "The application has not reported this TTL check as passing. Check that it updates this check ID at this agent."
+	case check.Alias:
+		return "The alias check follows a service or node that is failing, missing or hidden from its token. Repair that, or correct the alias."
+	case check.Script, check.Docker:
+		return commandRemedy(c)
+	case check.HTTP:
+		if match := httpStatus.FindStringSubmatch(c.Output); match != nil {
+			return statusRemedy(match[1])
+		}
+		return connectionRemedy(c, quoted.ReplaceAllString(c.Output, "")) // errors quote the URL and malformed responses
+	case check.GRPC, check.TCP, check.UDP, check.H2Ping:
+		if grpcStatus.MatchString(c.Output) && !grpcDial.MatchString(c.Output) {
+			return serviceFix
+		}
+		return connectionRemedy(c, c.Output)
+	}
+	return unknownFix
+}
+
+func statusRemedy(status string) string {
+	switch status {
+	case "401", "403":
+		return "The endpoint requires credentials. Send them in the check's header, or exempt the health path."
+	case "400", "404", "405":
+		return "The service runs, but does not serve this request. Correct the check's scheme, path, method or Host header."
+	case "429":
+		return "The service is overloaded or rate limits the check. Exempt the check, or raise its interval."
+	}
+	return serviceFix
+}
+
+func commandRemedy(c *health.Check) string {
+	switch {
+	case strings.HasPrefix(c.Output, "Timed out ("):
+		return timeoutFix
+	case c.Type == check.Script:
+		return "The script cannot run, or has not exited with 0; 1 means warning, and other codes critical. " + sandboxFix
+	case strings.HasPrefix(c.Output, "Docker API: "):
+		return "The agent cannot run the check in the container. Check the container's ID, and the agent's access to the Docker socket."
+	}
+	return serviceFix
+}
+
+// connectionRemedies explains the errors of Go's network libraries. The first match applies.
+var connectionRemedies = []struct {
 	signs []string
 	fix   string
 }{
-	{[]string{"TTL expired"}, "The application has stopped updating its TTL check, or does so too seldom. Restart it, or raise the TTL."},
-	{[]string{"Aliased check", "could not be found on node", "aliased node"}, "The alias check follows a service or node that is failing, missing or hidden from its token. Repair that, or correct the alias."},
-	{[]string{"HTTP response to HTTPS", "HTTP request to an HTTPS", "sent to HTTPS port", "malformed HTTP", "not look like a TLS"}, "The check and the service use different protocols. Correct the scheme or the port of the check."},
-	{[]string{": 401 ", ": 403 "}, "The endpoint requires credentials. Send them in the check's header, or exempt the health path."},
-	{[]string{": 400 ", ": 404 ", ": 405 "}, "The service runs, but does not serve this request. Correct the check's path, method or Host header."},
-	{[]string{": 429 "}, "The service is overloaded or rate limits the check. Exempt the check, or raise its interval."},
-	{[]string{" Output: ", "serving status"}, "The service itself reports a failure. Its own log has the cause."},
+	{[]string{"HTTP response to HTTPS", "malformed HTTP", "not look like a TLS"}, "The check and the service use different protocols. Correct the scheme or the port of the check."},
 	{[]string{"proxyconnect"}, "The check goes through the proxy in the agent's environment. Add its host to NO_PROXY."},
 	{[]string{"certificate has expired"}, "The service's certificate has expired or is not valid yet. Renew it, and check the clocks."},
 	{[]string{"unknown authority"}, "The agent does not trust the CA of the service. Add it to the host's trust store and restart the agent, or set tls_skip_verify."},
 	{[]string{"x509:"}, "The service's certificate does not fit the name in the check. Set tls_server_name, or reissue the certificate."},
 	{[]string{"remote error: tls"}, "The service rejects the TLS handshake. If it requires a client certificate, set enable_agent_tls_for_checks."},
 	{[]string{"lookup "}, "The host name in the check does not resolve on that node. Correct the name or the resolver."},
-	{[]string{"Docker API"}, "The agent cannot run the check in the container. Check the container's ID, and the agent's access to the Docker socket."},
 	{[]string{"connection refused"}, "Nothing listens at the check's address. Start the service, correct the check's host and port, or deregister the instance if it is gone."},
 	{[]string{"no route to host", "is unreachable", "i/o timeout"}, "The agent cannot reach the check's address. Check the address, the route and the firewall."},
-	{[]string{"Timed out", "deadline exceeded", "Timeout exceeded"}, "The check exceeds its timeout. Repair the slow or unreachable service, or raise the timeout."},
-	{[]string{"cannot run ", "not found", "ermission denied", "not permitted", "o such file", "Read-only file", "new privileges"},
-		"The command or its files are missing or inaccessible. It runs as the agent's user, and the systemd unit hides /home and /tmp and prevents sudo."},
+	{[]string{"deadline exceeded", "Timeout exceeded"}, timeoutFix},
 }
 
-// remedyOf returns the likely cause of a check's failure, and its remedy.
-func remedyOf(c *health.Check) string {
-	for _, r := range checkRemedies {
-		if slices.ContainsFunc(r.signs, func(sign string) bool { return strings.Contains(c.Output, sign) }) {
+// connectionRemedy explains a network check that got no response.
+func connectionRemedy(c *health.Check, err string) string {
+	if c.Output == "" {
+		return "The check may not have run yet; its interval is " + c.Interval + `. Shorten that, or register it with status = "passing".`
+	}
+	for _, r := range connectionRemedies {
+		if slices.ContainsFunc(r.signs, func(sign string) bool { return strings.Contains(err, sign) }) {
 			return r.fix
 		}
 	}
-	switch {
-	case c.Type == "":
-		return "No agent runs this check. Update it in the catalog, or register the service with an agent."
-	case c.Type == "ttl":
-		return "The application has not reported this TTL check as passing. Check that it updates this check ID at this agent."
-	case c.Type == "script":
-		return "The script has not exited with 0; 1 means warning, and other codes critical. Run it as the agent's user."
-	case c.Output == "":
-		return "The check may not have run yet; its interval is " + c.Interval + `. Shorten that, or register it with status = "passing".`
-	}
-	return "Find the cause for each instance."
+	return unknownFix
 }

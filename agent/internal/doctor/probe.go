@@ -43,6 +43,8 @@ type Prober struct {
 	Tokens *tokens.Tokens
 	Access *access.Access
 	DNS    DNSServer
+	// Explainer is nil without DNS.
+	Explainer Explainer
 
 	// HadAddress is set if the advertised address belonged to the host at the start; see [IsLocal].
 	HadAddress bool
@@ -68,7 +70,9 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 		before = thisHost.cpuTimes()
 		probes.Go(func() { listeners = probeListeners(ctx, p.Sockets.ClientPorts()) })
 	}
+	logged, refusals, joinError := p.Incidents.recent()
 	if p.probesNetwork() {
+		probes.Go(func() { p.explainQueries(ctx, logged) })
 		probes.Go(func() { r.Links = p.probeLinks(ctx, members) })
 		probes.Go(func() { recursors = p.probeRecursors(ctx) })
 	}
@@ -83,7 +87,6 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 		cpu = thisHost.cpuTimes().faultsSince(before)
 	}
 
-	logged, refusals, joinError := p.Incidents.recent()
 	r.Faults = slices.Concat(files, cpu, crashFaults(p.Restarts), own, system, port, listeners, recursors, logged, p.probeConnections(), secrets,
 		p.probeAddresses(), p.probeHostNames(), riskySettings(p.Running()))
 	r.Elections = p.Incidents.elections()

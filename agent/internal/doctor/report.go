@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/certs"
@@ -242,7 +241,7 @@ func (f *findings) checkRejected(r Report) {
 		case ofNode && e.Denial != "" && e.ID != health.NodeMaintenance:
 			out.Fix = `If it checks one service, move it into that service's definition. Otherwise set a token with node:write as its "token". Then reload the agent.`
 			out.Command = "muster acl token create -node-identity=" + shellWord(r.Node+":"+f.datacenter)
-		case e.Service != "" && strings.Contains(e.Denial, "node:write"):
+		case e.Service != "" && e.Permission == "node:write":
 			out.Fix = fmt.Sprintf("The node %s is not in the catalog. Repair its agent token, which registers it.", r.Node)
 			out.Command = "muster acl token create -node-identity=" + shellWord(r.Node+":"+f.datacenter)
 		case e.Full:

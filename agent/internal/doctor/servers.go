@@ -179,9 +179,10 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 	case s.err != nil:
 		problem = fmt.Sprintf("does not respond to %s: %v", examiner, s.err)
 		out.Fix, out.Command = fmt.Sprintf("Check the network and the TLS settings of %s, and that its agent is running.", s.name), hostDoctorCommand
-		if strings.Contains(problem, "expired") { // either side of a handshake may report it
+		switch c := causeOf(s.err.Error()); c {
+		case expired: // either side of a handshake may report it
 			out.Fix, out.Command = renewFix("the server"), renewCommand
-		} else if c := causeOf(s.err.Error()); c == otherCluster || strings.HasSuffix(c.fix, installFix) {
+		case otherCluster, untrusted, wrongName, tlsRejected:
 			out.Fix, out.Command = c.fix, c.command
 		}
 	case s.stats.Full || strings.Contains(s.stats.Trouble, syscall.ENOSPC.Error()):

@@ -102,7 +102,7 @@ func (p *Prober) probeServiceTokens(ctx context.Context, dns *acl.Asker) (faults
 func (f *findings) checkTokens(r Report) {
 	add := func(severity api.Severity, summary, key, flag string) {
 		f.add(api.Finding{Severity: severity, Check: checkToken, Node: r.Node, Summary: fmt.Sprintf(summary, r.Node),
-			Fix:     fmt.Sprintf(`Create a token, set it as acl.tokens.%s on %s, and reload the agent. "muster setup acl" restores generated tokens.`, key, r.Node),
+			Fix:     fmt.Sprintf(`Create a token, set it as acl.tokens.%s on %s, and reload the agent. "muster setup acl" creates generated tokens, and "muster setup rotate-token" replaces deleted ones.`, key, r.Node),
 			Command: "muster acl token create " + flag})
 	}
 	const dnsPolicy = "-templated-policy=builtin/dns"

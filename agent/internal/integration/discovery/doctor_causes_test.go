@@ -153,11 +153,13 @@ func TestDoctorNotesWhatClientsDo(t *testing.T) {
 			{get("/v1/kv/private?token=" + operator), "lacks permission 'key:read'"},
 			{get("/v1/health/service/private?token=anonymous"), "hid results"},
 			{get("/v1/agent/service/deregister/private"), "method GET not allowed"},
-			{resolve("private2.service.consul."), "no service is named private2"},
-			{resolve("v2.private.service.consul."), "has the tag v2"},
-			{resolve("private.consul."), "does not have the form"},
-			{resolve("private.node.consul."), "no node is named"},
-			{resolve("private.query.consul."), "no prepared query is named"},
+			{resolve("private2.service.consul."), `service \"private2\" has no instances`},
+			{resolve("private.service.consul."), `service \"private\" has no instances in the catalog, or ACLs hide them`},
+			{put("/v1/agent/token/dns", `{"Token": "`+integration.Grant(t, a, 3, `service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }`)+`"}`), "acl.tokens.dns, which a restart loses"},
+			{resolve("v2.private.service.consul."), `lacks the tag \"v2\"`},
+			{resolve("private.consul."), "unrecognized name format"},
+			{resolve("private.node.consul."), `node \"private\" does not exist`},
+			{resolve("private.query.consul."), "Query not found"},
 			{resolve("private.example."), "refused names outside"},
 			{func() { send("POST", "/v1/query", `{"Name": "private", "Service": {"Service": "gone"}}`) }, "names the service gone"},
 			{func() {
@@ -167,7 +169,6 @@ func TestDoctorNotesWhatClientsDo(t *testing.T) {
 			{lock("private/b", `{"TTL": "10s"}`), "was lost with its session"},
 			{repeat(100, "/v1/session/create", `{"Name": "%d"}`), "may leak them"},
 			{repeat(500, "/v1/kv/private/hot", "%d"), "Heavy write load"},
-			{put("/v1/agent/token/dns", `{"Token": "`+operator+`"}`), "acl.tokens.dns, which a restart loses"},
 			{put("/v1/operator/autopilot/configuration", `{"CleanupDeadServers": false, "LastContactThreshold": "1s", "MaxTrailingLogs": 250}`), "CleanupDeadServers is off"},
 			{put("/v1/agent/token/default", `{"Token": "`+integration.Grant(t, a, 2, `key_prefix "" { policy = "read" }`)+`"}`), "access to all keys"},
 			{put("/v1/agent/maintenance?enable=true", ""), "is in maintenance mode"},
@@ -190,5 +191,38 @@ func TestDoctorNotesALateKeepAlive(t *testing.T) {
 		c, a := &integration.Balanced{T: t}, agenttest.Start(t, agenttest.Etcd())
 		a.PostEtcd(t, "/v3/lease/keepalive", `{"ID": 7}`)
 		c.ExpectAt(a, "GET /v1/operator/doctor", "", 200, "its lease ended before the keep-alive")
+	})
+}
+
+func TestDoctorDuringADeployment(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c, a := &integration.Balanced{T: t}, agenttest.Start(t)
+		a.Put(t, integration.RegisterPath, `{"Name": "web", "ID": "old", "Check": {"TTL": "1h", "Status": "passing"}}`)
+		a.Put(t, integration.RegisterPath, `{"Name": "web", "ID": "new", "Check": {"TTL": "1h"}}`)
+		a.Put(t, integration.RegisterPath, `{"Name": "first", "Check": {"TTL": "1h"}}`)
+		a.Put(t, integration.RegisterPath, `{"Name": "failed", "Check": {"TTL": "1h", "Status": "passing"}}`)
+		time.Sleep(5 * time.Second)
+		a.Put(t, "/v1/agent/check/fail/service:failed", "")
+		d := integration.AwaitFindings(t, a, "", "error service /failed")
+		if notes := fmt.Sprint(d.Notes); strings.Count(notes, "first check") != 2 || strings.Contains(notes, "orphan") {
+			t.Errorf("the notes are %s", notes)
+		}
+		time.Sleep(10 * time.Minute)
+		integration.AwaitFindings(t, a, "", "error service /failed", "error service /first", "warning service /web")
+		c.ExpectAt(a, "GET /v1/operator/doctor", "", 200, "orphaned")
+	})
+}
+
+// Explaining a name must not count as another failed query.
+func TestDoctorForgetsAMissingName(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		a := agenttest.Start(t)
+		_, _ = a.Exchange("udp", new(dns.Msg).SetQuestion("gone.service.consul.", dns.TypeA))
+		for i, want := range []bool{true, true, false} {
+			if d := integration.AwaitFindings(t, a, ""); strings.Contains(fmt.Sprint(d.Notes), "has no instances") != want {
+				t.Errorf("examination %d has the notes %v", i, d.Notes)
+			}
+			time.Sleep(80 * time.Second)
+		}
 	})
 }
