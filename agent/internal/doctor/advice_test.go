@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -70,4 +71,23 @@ func (forwarder) WhyDNS(_ context.Context, _ mvcc.ReadOptions, name, _ string) (
 		return &api.DNSReasons{Code: "SERVFAIL"}, mvcc.Meta{}, nil
 	}
 	return &api.DNSReasons{}, mvcc.Meta{}, nil
+}
+
+func TestLostDataIsListedBeforeItsEffects(t *testing.T) {
+	var f findings
+	f.checkReport(Report{Node: "a", Tokens: TokenFaults{AgentInvalid: true}, Cache: CacheReport{Held: []heldName{{Node: "b"}}}})
+	if got := f.diagnosis().Findings; len(got) != 2 || got[0].Check != checkCache {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestNodeCheckWithoutAType(t *testing.T) {
+	for output, want := range map[string]string{"disk full": unknownFix, "dial tcp: connection refused": "Nothing listens"} {
+		checks := []*health.Check{{ID: "a", Output: output}, {ID: health.SerfHealth}}
+		for n, want := range []string{"No agent runs", want} {
+			if got := remedyOf(withType(*checks[0], health.Entry{Checks: checks[:n+1]})); !strings.Contains(got, want) {
+				t.Errorf("%q among %d checks: got %q", output, n+1, got)
+			}
+		}
+	}
 }

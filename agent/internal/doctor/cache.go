@@ -80,7 +80,7 @@ func (f *findings) checkHeld(node string, r CacheReport) {
 		}
 	}
 	if len(names) > 0 {
-		f.add(api.Finding{Severity: warning, Check: checkCache, Node: node,
+		f.addCause(api.Finding{Severity: warning, Check: checkCache, Node: node,
 			Summary: fmt.Sprintf("The servers have lost data, so agent %s holds these in its answers: %s.", node, nameList(names)),
 			Fix:     fmt.Sprintf("Agents register their own instances again. Register the others, or restore a snapshot, before the first hold ends at %s.", until.UTC().Format(time.RFC3339)),
 			Command: "muster snapshot restore FILE"})

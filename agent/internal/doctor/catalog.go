@@ -117,7 +117,7 @@ func failingChecks(entries []health.Entry, onlyPassing bool) (failing int, examp
 			}
 		}
 		if own != "" && other == "" {
-			failing, example, fix = failing+1, own, remedyOf(failed)
+			failing, example, fix = failing+1, own, remedyOf(withType(*failed, e))
 		}
 		example = cmp.Or(example, other)
 	}

@@ -55,8 +55,6 @@ func (p *Prober) explainQueries(ctx context.Context, faults []Fault) {
 			continue
 		}
 		switch why, _, err := p.Explainer.WhyDNS(ctx, o, fault.query, ""); {
-		case mvcc.CodeOf(err) == mvcc.Unknown: // a prepared query
-			faults[i].Detail += ": " + err.Error()
 		case err != nil, ctx.Err() != nil: // the fault is reported without a reason
 		case fault.Kind == "dns-failed":
 			faults[i].Forwarded = why.Code == ""

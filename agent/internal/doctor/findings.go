@@ -65,6 +65,7 @@ type findings struct {
 
 	mu        sync.Mutex
 	found     []api.Finding
+	causes    []api.Finding // those of found that explain many others
 	unchecked []api.Unchecked
 	notes     []api.Note
 	noted     map[string]int // by check
@@ -92,6 +93,13 @@ func (f *findings) skipFiltered() {
 
 // add records a finding whose remedy is on its node.
 func (f *findings) add(finding api.Finding) { f.addOn(finding.Node, finding) }
+
+// addCause records a finding that explains many others, and whose command works anywhere. One such finding is listed first.
+func (f *findings) addCause(finding api.Finding) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.found, f.causes = append(f.found, finding), append(f.causes, finding)
+}
 
 // addOn records a finding whose remedy is on a host. Muster's own commands use the API, and work anywhere.
 func (f *findings) addOn(host string, finding api.Finding) {
@@ -134,6 +142,9 @@ func (f *findings) diagnosis() api.Diagnosis {
 			cmp.Compare(slices.Index(checkOrder, a.Check), slices.Index(checkOrder, b.Check)),
 			cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Summary, b.Summary))
 	})
+	if i := slices.IndexFunc(f.found, func(a api.Finding) bool { return slices.Contains(f.causes, a) }); i > 0 {
+		f.found = slices.Concat(f.found[i:i+1], f.found[:i], f.found[i+1:])
+	}
 	if slices.ContainsFunc(f.found, func(a api.Finding) bool { return a.Check == checkNetwork && a.Severity == failure }) {
 		// A broken link to a server fills the logs with its consequences.
 		f.notes = slices.DeleteFunc(f.notes, func(n api.Note) bool { return n.Check == checkLog })

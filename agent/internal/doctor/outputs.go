@@ -20,10 +20,26 @@ const (
 // The rest may come from the service, and is never searched.
 var (
 	httpStatus = regexp.MustCompile(`^HTTP \S+ .*?: (\d{3}) `)
+	dialError  = regexp.MustCompile(`^(dial |\w+ "https?://)`)
 	grpcStatus = regexp.MustCompile(`^(gRPC |rpc error: code = )`)
 	grpcDial   = regexp.MustCompile(`^rpc error: code = (DeadlineExceeded|Unavailable desc = (connection|name resolver) error)`)
 	quoted     = regexp.MustCompile(`"(\\.|[^"\\])*"?`)
 )
+
+// withType restores the type of a node's check from an agent's configuration file, which the catalog omits.
+func withType(c health.Check, e health.Entry) *health.Check {
+	hasAgent := slices.ContainsFunc(e.Checks, func(other *health.Check) bool { return other.ID == health.SerfHealth })
+	switch {
+	case c.Type != "" || c.ServiceID != "" || !hasAgent:
+	case httpStatus.MatchString(c.Output), dialError.MatchString(c.Output):
+		c.Type = check.HTTP // its remedies include those of TCP
+	case strings.HasPrefix(c.Output, check.ExpiredOutput("")):
+		c.Type = check.TTL
+	default:
+		c.Type = "unknown"
+	}
+	return &c
+}
 
 // remedyOf returns the likely cause of a check's failure, and its remedy.
 func remedyOf(c *health.Check) string {

@@ -159,7 +159,7 @@ func TestDoctorNotesWhatClientsDo(t *testing.T) {
 			{resolve("v2.private.service.consul."), `lacks the tag \"v2\"`},
 			{resolve("private.consul."), "unrecognized name format"},
 			{resolve("private.node.consul."), `node \"private\" does not exist`},
-			{resolve("private.query.consul."), "Query not found"},
+			{resolve("private.query.consul."), `prepared query \"private\" does not exist`},
 			{resolve("private.example."), "refused names outside"},
 			{func() { send("POST", "/v1/query", `{"Name": "private", "Service": {"Service": "gone"}}`) }, "names the service gone"},
 			{func() {
