@@ -67,6 +67,11 @@ func TestPackageOperations(t *testing.T) {
 		expect("grep -rlf before/agent.tokens/"+name+".token cluster || true", "")
 	}
 
+	// A host that has moved to another cluster is neither taken over nor stopped.
+	run("muster tls bootstrap -servers=x=10.0.0.2 -clients=app-2 other; muster setup push -force other app-2; ssh app-2 sudo systemctl enable muster")
+	refused("muster setup add cluster app-2", "another cluster")
+	expect("muster setup retire cluster app-2 >&2; ssh app-2 sudo systemctl is-enabled muster", "enabled")
+
 	next() // renewing certificates
 	workstation.await(t, served, "same\n")
 	refused("cmp {before,cluster}/server-2/tls/server-2.pem >&2", "differ")

@@ -44,6 +44,9 @@ func (r *setupGossipRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
+	if err := d.checkCurrent(streams, ""); err != nil {
+		return err
+	}
 	client, _, err := d.connect("")
 	if err != nil {
 		return err
@@ -54,9 +57,6 @@ func (r *setupGossipRunner) Run(streams cli.Streams, args []string) error {
 	}
 	if len(down) > 0 && !r.force {
 		return cli.WithAdvice(fmt.Errorf("a new key would lock out the agents that are down: %s", strings.Join(down, ", ")), "Start them, remove them with \"muster setup retire\" or \"muster force-leave\", or pass -force.\n")
-	}
-	if err := d.checkCurrent(streams, ""); err != nil {
-		return err
 	}
 	if err := d.rotateGossip(client); err != nil {
 		return err

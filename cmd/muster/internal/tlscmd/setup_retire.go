@@ -113,6 +113,13 @@ func (r *setupRetireRunner) stop(streams cli.Streams, d *deployment, client *api
 	if err != nil {
 		return err
 	}
+	if _, err := d.preflight(streams, []string{name}); err != nil {
+		if alive[name] {
+			return err
+		}
+		fmt.Fprintf(streams.Err, "Warning: %s is not a live member, and its host may serve another cluster now. The host is left as it is.\n", name)
+		return nil
+	}
 	if d.isServer(name) {
 		if err := r.awaitSpare(streams, client, name, alive[name]); err != nil {
 			return err
