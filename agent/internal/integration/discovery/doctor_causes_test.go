@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 func TestDoctorTellsDenialsApart(t *testing.T) {
@@ -195,6 +196,7 @@ func TestDoctorNotesALateKeepAlive(t *testing.T) {
 }
 
 func TestDoctorDuringADeployment(t *testing.T) {
+	parallel.Long(t)
 	agenttest.Virtual(t, func(t *testing.T) {
 		c, a := &integration.Balanced{T: t}, agenttest.Start(t)
 		a.Put(t, integration.RegisterPath, `{"Name": "web", "ID": "old", "Check": {"TTL": "1h", "Status": "passing"}}`)
@@ -207,7 +209,7 @@ func TestDoctorDuringADeployment(t *testing.T) {
 		if notes := fmt.Sprint(d.Notes); strings.Count(notes, "first check") != 2 || strings.Contains(notes, "orphan") {
 			t.Errorf("the notes are %s", notes)
 		}
-		time.Sleep(10 * time.Minute)
+		time.Sleep(5 * time.Minute)
 		integration.AwaitFindings(t, a, "", "error service /failed", "error service /first", "warning service /web")
 		c.ExpectAt(a, "GET /v1/operator/doctor", "", 200, "orphaned")
 	})

@@ -161,5 +161,7 @@ func (c *cluster) withServers(text []byte, retired string) ([]byte, error) {
 	if s.comments != nil {
 		list = "\n  " + strings.Join(append(s.comments, list), "\n  ") + "\n"
 	}
-	return s.assign(text, "["+list+"]"), nil
+	text = s.assign(text, "["+list+"]")
+	_, err = findSetting(text, "", "retry_join") // HCL and Go quote some strings differently
+	return text, err
 }
