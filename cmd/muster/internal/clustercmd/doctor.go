@@ -26,7 +26,7 @@ backups, compares their settings, and checks quorum and services. It works witho
 leader, and lists what it could not check. If the agent does not respond, it tries the
 other addresses in MUSTER_HTTP_FALLBACK_ADDRS.
 
-Exits with 0 if it finds nothing, 1 for warnings or an incomplete examination,
+Exits with 0 if it finds nothing or only notes, 1 for warnings or an incomplete examination,
 and 2 for errors or if the examination fails. The token needs operator:read, and read
 access to the agents, nodes and services.`,
 		Examples: []cli.Example{
@@ -60,7 +60,7 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 		printDiagnosis(&text, &d)
 		_, err = text.WriteTo(streams.Out) // a failure must not pass for a warning
 		if len(d.Notes) > 0 && len(d.Findings) == 0 {
-			fmt.Fprintln(streams.Err, "If something fails nevertheless, the notes below may name the cause.")
+			fmt.Fprintln(streams.Err, "The notes below may describe faults.")
 		}
 		for _, n := range d.Notes {
 			fmt.Fprintf(streams.Err, "\nNOTE [%s] %s\n", cli.Printable(n.Check), cli.Printable(n.Text))
@@ -98,9 +98,12 @@ func printDiagnosis(out io.Writer, d *client.Diagnosis) {
 	for _, u := range d.Unchecked {
 		fmt.Fprintf(out, "NOT CHECKED [%s] %s\n\n", cli.Printable(u.Check), cli.Printable(u.Reason))
 	}
-	if len(d.Findings)+len(d.Unchecked) == 0 {
+	switch {
+	case len(d.Findings)+len(d.Unchecked)+len(d.Notes) == 0:
 		fmt.Fprintf(out, "No problems found in datacenter %s.\n", d.Datacenter)
-		return
+	case len(d.Findings)+len(d.Unchecked) == 0:
+		fmt.Fprintf(out, "Datacenter %s: errors: 0, warnings: 0, notes: %d\n", d.Datacenter, len(d.Notes))
+	default:
+		fmt.Fprintf(out, "Datacenter %s: errors: %d, warnings: %d, not checked: %d\n", d.Datacenter, countErrors(d.Findings), len(d.Findings)-countErrors(d.Findings), len(d.Unchecked))
 	}
-	fmt.Fprintf(out, "Datacenter %s: errors: %d, warnings: %d, not checked: %d\n", d.Datacenter, countErrors(d.Findings), len(d.Findings)-countErrors(d.Findings), len(d.Unchecked))
 }

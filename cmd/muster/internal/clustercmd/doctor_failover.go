@@ -67,10 +67,11 @@ func (r *doctorRunner) examine() (client.Diagnosis, error) {
 			f.Summary = "At " + address + ": " + f.Summary
 			best.Findings = append(best.Findings, f)
 		}
+		slices.SortStableFunc(best.Findings, func(a, b client.Finding) int { return cmp.Compare(a.Severity, b.Severity) })
 	default:
 		best.Findings = append(best.Findings, client.Finding{Severity: "warning", Check: "api", RunOn: "the host of " + address,
 			Summary: fmt.Sprintf("The agent at %s could not examine the datacenter, so %s did: %v.", address, cmp.Or(best.Examiner, "another"), cmp.Or(first.err, errors.New("it has no leader"))),
-			Fix:     "Check that agent, its API port and certificate, and the firewall. Until then, other commands need -http-addr.", Command: "sudo systemctl status muster"})
+			Fix:     "Check that agent, its API port and certificate, and the firewall.", Command: "sudo systemctl status muster"})
 	}
 	if first.rank() == rankAnonymous {
 		for _, line := range r.recentWarnings() {
@@ -78,7 +79,6 @@ func (r *doctorRunner) examine() (client.Diagnosis, error) {
 		}
 	}
 	best.Notes = append(best.Notes, fallbacks()...)
-	slices.SortStableFunc(best.Findings, func(a, b client.Finding) int { return cmp.Compare(a.Severity, b.Severity) })
 	return best.Diagnosis, nil
 }
 

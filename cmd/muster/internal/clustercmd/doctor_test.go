@@ -17,6 +17,8 @@ func TestDoctor(t *testing.T) {
 	runCommandCases(t, []commandCase{
 		{name: "healthy", line: "doctor", words: 1, responses: respond(""),
 			want: clitest.Want{Out: clitest.Lines("No problems found in datacenter dc1.")}},
+		{name: "note", line: "doctor", words: 1, responses: respond(`, "Notes": [{"Check": "disk", "Text": "slow"}]`),
+			want: clitest.Want{Out: clitest.Lines("Datacenter dc1: errors: 0, warnings: 0, notes: 1"), Err: "NOTE [disk] slow"}},
 		{name: "warning", line: "doctor", words: 1, responses: finding("warning"),
 			want: clitest.Want{Code: 1, Out: clitest.Lines(`WARNING [port] a\nb`, "    c", "    $ d", "", "Datacenter dc1: errors: 0, warnings: 1, not checked: 0")}},
 		{name: "error", line: "doctor", words: 1, responses: finding("error"),

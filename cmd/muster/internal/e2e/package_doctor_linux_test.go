@@ -13,7 +13,7 @@ import (
 func TestPackageDoctor(t *testing.T) {
 	c := startPackageCluster(t)
 	workstation, server, app := c.hosts["workstation"], c.hosts["server-2"], c.hosts["app-1"]
-	workstation.await(t, ". cluster/cli.env; muster doctor", "No problems found in datacenter dc1.\n")
+	workstation.await(t, ". cluster/cli.env; muster doctor >&2; echo $?", "0\n") // a busy host causes notes
 
 	var planted []string // each is the severity and check of a finding, and a name in its summary
 	expect := func(more ...string) {

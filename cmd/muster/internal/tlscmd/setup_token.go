@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	muster "github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/quorum"
 )
@@ -207,9 +208,7 @@ func (t *tokenRotation) distribute(streams cli.Streams, hosts []string, unreache
 
 // reloaded returns an error if one of the agents has not applied its files. systemctl may only have sent it a signal.
 func reloaded(ctx context.Context, client *api.Client, names []string) error {
-	var diagnosis struct {
-		Findings []struct{ Severity, Check, Node, Summary, Command string }
-	}
+	var diagnosis muster.Diagnosis
 	if _, err := client.Raw().Query("/v1/operator/doctor", &diagnosis, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
 		return fmt.Errorf("cannot verify that the agents have reloaded: %w", err)
 	}
