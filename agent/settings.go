@@ -1,19 +1,23 @@
 package agent
 
 import (
+	"errors"
 	"reflect"
+	"slices"
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/self"
 	"github.com/muster-sd/muster/dnsserver"
+	"github.com/muster-sd/muster/health/check"
 )
 
 // enableReload connects the components that apply settings while the agent runs.
 func (a *Agent) enableReload() {
 	r := a.reload
 	r.logger, r.watch, r.certificates = a.logger, a.watchReload, a.certs.Digests()
+	r.refusing = append(r.refusing, a.checkScriptsEnabled)
 	if a.dns != nil {
 		r.refusing = append(r.refusing, func(c *config.Config) error { return a.dns.Reload(dnsSettings(c)) })
 	}
@@ -97,4 +101,19 @@ func withMeta(started, c *config.Config) *config.Config {
 	next := *started
 	next.NodeMeta = c.NodeMeta
 	return &next
+}
+
+// checkScriptsEnabled rejects a reload with script checks that only the new configuration allows.
+func (a *Agent) checkScriptsEnabled(c *config.Config) error {
+	if a.config.EnableLocalScripts || !c.EnableLocalScripts {
+		return nil
+	}
+	checks := slices.Clone(c.Checks)
+	for _, s := range c.Services {
+		checks = append(checks, s.Checks...)
+	}
+	if slices.ContainsFunc(checks, func(d check.Definition) bool { return d.RunsCommand() }) {
+		return errors.New("the configuration has script or Docker checks, which a reload cannot enable: restart the agent to apply enable_local_script_checks or enable_script_checks")
+	}
+	return nil
 }

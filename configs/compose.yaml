@@ -14,14 +14,14 @@ services:
     hostname: "server1"
     command: ["agent", "-server", "-bootstrap-expect=3", "-data-dir=/data", "-client=0.0.0.0", "-retry-join=server1", "-retry-join=server2", "-retry-join=server3", "-retry-interval=2s"]
     volumes: ["server1:/data"]
-    restart: "on-failure"
+    restart: "unless-stopped"
 
   server2:
     image: "muster"
     hostname: "server2"
     command: ["agent", "-server", "-bootstrap-expect=3", "-data-dir=/data", "-client=0.0.0.0", "-retry-join=server1", "-retry-join=server2", "-retry-join=server3", "-retry-interval=2s"]
     volumes: ["server2:/data"]
-    restart: "on-failure"
+    restart: "unless-stopped"
     depends_on: ["server1"]
 
   server3:
@@ -29,7 +29,7 @@ services:
     hostname: "server3"
     command: ["agent", "-server", "-bootstrap-expect=3", "-data-dir=/data", "-client=0.0.0.0", "-retry-join=server1", "-retry-join=server2", "-retry-join=server3", "-retry-interval=2s"]
     volumes: ["server3:/data"]
-    restart: "on-failure"
+    restart: "unless-stopped"
     depends_on: ["server1"]
 
   # The only agent with ports published on the host.
@@ -39,7 +39,7 @@ services:
     command: ["agent", "-config-dir=/config", "-data-dir=/data", "-client=0.0.0.0", "-retry-join=server1", "-retry-join=server2", "-retry-join=server3", "-retry-interval=2s"]
     volumes: ["client:/data", "./service-demo.hcl:/config/service-demo.hcl:ro"]
     ports: ["127.0.0.1:8500:8500", "127.0.0.1:8600:8600", "127.0.0.1:8600:8600/udp"]
-    restart: "on-failure"
+    restart: "unless-stopped"
     depends_on: ["server1"]
 
   # Listens on port 8080 of the client agent's address.
@@ -47,6 +47,7 @@ services:
     image: "busybox:1"
     network_mode: "service:client"
     command: ["sh", "-c", "mkdir -p /www && echo hello > /www/index.html && exec httpd -f -p 8080 -h /www"]
+    restart: "unless-stopped"
     depends_on: ["client"]
 
 volumes:

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"slices"
 	"strconv"
@@ -134,6 +135,9 @@ func (e *dockerEngine) request(ctx context.Context, method, url string, body io.
 	}
 	request.Header.Set("Content-Type", "application/json")
 	response, err := e.client.Do(request)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf(`Docker API: %w; add the agent's user to the group docker ("usermod -aG docker muster"), which is equivalent to root access, and restart the agent`, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("Docker API: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"runtime/debug"
+	"strings"
 	"syscall"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/muster-sd/muster/agent/logging"
 	"github.com/muster-sd/muster/agent/systemd"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/unit"
 )
 
 func agentCommand() *cli.Command {
@@ -84,6 +86,11 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 		return cli.ExitStatus(cli.ExitFailed)
 	}
 	defer removePidFile()
+	if stopReloads, err := unit.ServeReloads(func() (config.Report, error) { return life.reload("systemd") }); err != nil {
+		life.logger.Warn("cannot create the reload socket, so systemctl reload will not report failures", "error", err)
+	} else {
+		defer stopReloads()
+	}
 	if code := life.run(); code != cli.ExitOK {
 		return cli.ExitStatus(code)
 	}
@@ -92,6 +99,10 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 
 // prepare loads the configuration, prints the banner and creates the agent.
 func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*lifecycle, error) {
+	status, err := signalStatus()
+	if err != nil {
+		return nil, err
+	}
 	cfg, err := r.load()
 	if err != nil {
 		return nil, err
@@ -116,7 +127,7 @@ func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*l
 		}
 		return nil, errors.Join(err, closeLogs())
 	}
-	return &lifecycle{agent: created, config: cfg, signals: signals, logger: logger, errors: streams.Err, close: closeLogs}, nil
+	return &lifecycle{agent: created, config: cfg, signals: signals, logger: logger, errors: streams.Err, close: closeLogs, signalStatus: status}, nil
 }
 
 // logRepeatedly logs a startup error several times, unless a signal interrupts it.
@@ -167,4 +178,12 @@ func (r *agentRunner) load() (*config.Config, error) {
 }
 
 // printStartError prints a fatal error with the prefix that Consul uses.
-func printStartError(w io.Writer, err error) { fmt.Fprintf(w, "==> %v\n", err) }
+func printStartError(w io.Writer, err error) { printError(w, "==> "+err.Error()) }
+
+// printError prints a message. In the journal, each of its lines gets the priority of an error.
+func printError(w io.Writer, message string) {
+	if isJournal(w) {
+		message = "<3>" + strings.ReplaceAll(message, "\n", "\n<3>")
+	}
+	fmt.Fprintln(w, message)
+}

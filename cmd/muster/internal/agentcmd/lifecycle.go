@@ -1,6 +1,7 @@
 package agentcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,6 +55,8 @@ type lifecycle struct {
 	logger *slog.Logger
 	errors io.Writer
 	close  func() error // closes the logs
+	// signalStatus, unless it is 0, replaces the exit code after SIGINT or SIGTERM.
+	signalStatus int
 }
 
 // watchSignals delivers reload and shutdown signals until stop is called.
@@ -76,17 +79,17 @@ func (l *lifecycle) run() int {
 		case err := <-stopped:
 			return l.ended(err)
 		case <-l.changed:
-			l.reload("a file changed")
+			_, _ = l.reload("a file changed")
 		case received := <-l.signals:
 			switch {
 			case received == syscall.SIGHUP:
-				l.reload(received.String())
+				_, _ = l.reload(received.String())
 			case l.leavesOn(received):
 				l.logger.Info(phraseLeaving, "signal", received.String())
-				return l.leave(stop, stopped)
+				return cmp.Or(l.signalStatus, l.leave(stop, stopped))
 			default:
 				l.logger.Info(phraseNoLeave, "signal", received.String())
-				return l.stop(stop, stopped)
+				return cmp.Or(l.signalStatus, l.stop(stop, stopped))
 			}
 		}
 	}
@@ -124,12 +127,14 @@ func (l *lifecycle) leavesOn(received os.Signal) bool {
 	return l.config.LeaveOnTerminate
 }
 
-// reload reloads the configuration. After an error, the agent keeps its current configuration.
-func (l *lifecycle) reload(reason string) {
+// reload reloads the configuration and logs a failure. After an error, the agent keeps its current configuration.
+func (l *lifecycle) reload(reason string) (config.Report, error) {
 	l.logger.Info("Reloading configuration...", "reason", reason)
-	if _, err := l.agent.Reread(); err != nil {
+	report, err := l.agent.Reread()
+	if err != nil {
 		l.logger.Error("Failed to reload configuration", "error", err)
 	}
+	return report, err
 }
 
 // leave leaves the cluster and then stops the agent.

@@ -48,7 +48,7 @@ define services or checks, specify the whole configuration directory.
 func (r *validateRunner) Run(streams cli.Streams, paths []string) error {
 	warnings, err := r.validate(paths)
 	if err != nil {
-		fmt.Fprintf(streams.Err, "Config validation failed: %v\n", err)
+		printError(streams.Err, "Config validation failed: "+err.Error())
 		if strings.Contains(err.Error(), "data_dir must be set") {
 			fmt.Fprint(streams.Err, partialConfigAdvice)
 		}
@@ -66,8 +66,8 @@ func (r *validateRunner) Run(streams cli.Streams, paths []string) error {
 	return nil
 }
 
-// exitInvalidConfig is the exit status of a failed validation with -strict. The systemd unit
-// treats status 1 as success, because a server exits with it on SIGTERM.
+// exitInvalidConfig is the exit status of a failed validation with -strict. The systemd units
+// of earlier releases treat status 1 as success, because a server exits with it on SIGTERM.
 const exitInvalidConfig = 2
 
 func (r *validateRunner) validate(paths []string) (warnings []string, err error) {

@@ -2,14 +2,18 @@ package clustercmd
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
+	"strconv"
 
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/unit"
 )
 
 func reloadCommand() *cli.Command {
@@ -26,11 +30,25 @@ keeps its current configuration.`,
 	}
 }
 
-type reloadRunner struct{ connection cli.Connection }
+type reloadRunner struct {
+	connection cli.Connection
+	pid        int
+}
 
-func (r *reloadRunner) Define(flags *flag.FlagSet) { r.connection.Define(flags) }
+func (r *reloadRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	flags.Func("pid", "For ExecReload in a systemd unit: reload the agent with this process `ID` without the HTTP API.", func(text string) (err error) {
+		if r.pid, err = strconv.Atoi(text); err != nil || r.pid < 1 || r.pid > math.MaxInt32 {
+			return errors.New("must be a positive 32-bit integer")
+		}
+		return nil
+	})
+}
 
 func (r *reloadRunner) Run(streams cli.Streams, _ []string) error {
+	if r.pid != 0 {
+		return reloadProcess(streams.Out, r.pid)
+	}
 	config, err := r.connection.Config()
 	if err != nil {
 		return err
@@ -48,6 +66,20 @@ func (r *reloadRunner) Run(streams cli.Streams, _ []string) error {
 	fmt.Fprintln(streams.Out, "Configuration reload triggered")
 	printReloadReport(streams.Out, headers.last.Get("X-Muster-Reload"))
 	return nil
+}
+
+func reloadProcess(w io.Writer, pid int) error {
+	report, err := unit.Reload(pid)
+	if err != nil {
+		return fmt.Errorf("cannot reload the configuration: %w", err)
+	}
+	if report == nil {
+		fmt.Fprintf(w, "Sent SIGHUP to process %d, which has no reload socket. Its log has the result.\n", pid)
+		return nil
+	}
+	text, err := json.Marshal(report)
+	printReloadReport(w, string(text))
+	return err
 }
 
 // headerTransport records the headers of the last response.

@@ -1,0 +1,101 @@
+// Package unit lets the systemd unit reload an agent and learn the result. A signal has no result, and the HTTP
+// API may be disabled or require a token, so the agent listens on a Unix socket in the unit's runtime directory.
+// Each connection requests one reload, and the agent reads nothing from it.
+package unit
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/muster-sd/muster/agent/config"
+)
+
+type result struct {
+	Report config.Report
+	Error  string
+}
+
+// socketPath returns the socket of a process, or "" if the unit has no runtime directory.
+func socketPath(pid int) string {
+	dir, _, _ := strings.Cut(os.Getenv("RUNTIME_DIRECTORY"), ":")
+	if dir == "" {
+		return ""
+	}
+	return filepath.Join(dir, fmt.Sprintf("reload-%d.sock", pid))
+}
+
+// ServeReloads calls reload for each request, one at a time, until stop is called. Outside a unit it does nothing.
+func ServeReloads(reload func() (config.Report, error)) (stop func(), err error) {
+	path := socketPath(os.Getpid())
+	if path == "" {
+		return func() {}, nil
+	}
+	_ = os.Remove(path) // left by a killed process with the same ID
+	listener, err := net.Listen("unix", path)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(path, 0o600); err != nil {
+		return nil, errors.Join(err, listener.Close())
+	}
+	go func() {
+		for {
+			switch conn, err := listener.Accept(); {
+			case errors.Is(err, net.ErrClosed):
+				return
+			case err != nil:
+				time.Sleep(acceptPause)
+			default:
+				respond(conn, reload)
+			}
+		}
+	}()
+	return func() { _ = listener.Close() }, nil
+}
+
+func respond(conn net.Conn, reload func() (config.Report, error)) {
+	defer conn.Close()
+	report, err := reload()
+	r := result{Report: report}
+	if err != nil {
+		r.Error = err.Error()
+	}
+	_ = conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+	_ = json.NewEncoder(conn).Encode(r) // the caller reports a missing result
+}
+
+// Reload reloads the agent with the given process ID. An agent without a socket, such as one that still runs
+// an earlier release after a package upgrade, gets SIGHUP instead, and the report is nil.
+func Reload(pid int) (*config.Report, error) {
+	path := socketPath(pid)
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		process, err := os.FindProcess(pid)
+		if err != nil {
+			return nil, err
+		}
+		return nil, process.Signal(syscall.SIGHUP)
+	}
+	conn, err := net.DialTimeout("unix", path, reloadTimeout)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	_ = conn.SetReadDeadline(time.Now().Add(reloadTimeout))
+	var r result
+	if err := json.NewDecoder(io.LimitReader(conn, maxResult)).Decode(&r); err != nil {
+		return nil, fmt.Errorf("the agent did not report the result: %w", err)
+	}
+	if r.Error != "" {
+		return nil, errors.New(r.Error)
+	}
+	return &r.Report, nil
+}
