@@ -13,23 +13,28 @@ RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -tags disable_pgv -ldflags='-s -w' -o /out/muster ./cmd/muster
 RUN sh packaging/licenses >/out/licenses
-# The final image has no shell, so its directories are created here.
-RUN mkdir -p /out/data /out/config /out/root/tmp && chmod 1777 /out/root/tmp
+RUN sh packaging/image-files /out
 
 # packaging/image builds this stage alone, and supplies the files of the build stage itself.
 FROM scratch
 COPY --from=build --chown=10001:10001 /out/data /data
 COPY --from=build --chown=10001:10001 /out/config /config
+# A new volume gets the owner of the directory on which it is mounted.
+COPY --from=build --chown=10001:10001 /out/consul /consul
 # COPY keeps the modes of a directory's contents, but not of the directory itself.
 COPY --from=build /out/root/ /
 # HTTPS checks and auth methods verify servers against these roots.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/licenses /licenses
 COPY --from=build /out/muster /muster
+# Every agent reads /consul/config and /config, and has a default data directory.
+ENV MUSTER_IMAGE_ROOT=/
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 USER 10001:10001
+# /consul/data is not declared, because the agent uses it if a volume is mounted there.
 VOLUME /data
 EXPOSE 8500 8600 8600/udp 8300 8301 8301/udp 8302 8302/udp
 HEALTHCHECK --interval=10s --timeout=6s --start-period=20s CMD ["/muster", "health"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/muster"]
-CMD ["agent", "-data-dir=/data", "-config-dir=/config", "-server", "-bootstrap-expect=1", "-client=0.0.0.0"]
+CMD ["agent", "-config-file=/default.hcl", "-config-dir=/consul/config", "-config-dir=/config", "-server", "-bootstrap-expect=1", "-client=0.0.0.0"]

@@ -17,11 +17,17 @@ const (
 	envClientInterface = "CONSUL_CLIENT_INTERFACE"
 )
 
+// envImageRoot is set by Muster's container image.
+const envImageRoot = "MUSTER_IMAGE_ROOT"
+
 // environment holds the values of those variables.
-type environment struct{ localConfig, bindInterface, clientInterface string }
+type environment struct {
+	localConfig, bindInterface, clientInterface string
+	image                                       image
+}
 
 func readEnvironment() environment {
-	return environment{os.Getenv(envLocalConfig), os.Getenv(envBindInterface), os.Getenv(envClientInterface)}
+	return environment{os.Getenv(envLocalConfig), os.Getenv(envBindInterface), os.Getenv(envClientInterface), image(os.Getenv(envImageRoot))}
 }
 
 // interfaceSettings returns the addresses that the interface variables select. They override

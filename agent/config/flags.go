@@ -92,7 +92,8 @@ func spellings(name string) []string {
 
 // Sources returns the sources that the command line and the environment specify.
 func (f *Flags) Sources() Sources {
-	return Sources{Dev: f.dev, Flags: f.values, Files: f.files, origins: f.named, HCL: f.hcl, Format: f.format, env: readEnvironment()}
+	s := Sources{Dev: f.dev, Flags: f.values, Files: f.files, origins: f.named, HCL: f.hcl, Format: f.format, env: readEnvironment()}
+	return s.env.image.addDirectories(s)
 }
 
 // flagValue is a flag that sets a key.

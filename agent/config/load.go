@@ -43,13 +43,14 @@ func load(s Sources, h host) (*Config, error) {
 	lists, others := s.Flags.split()
 	all = merge(all, lists)
 	var names []string
-	for _, in := range files.inputs {
+	for _, in := range s.env.image.distinct(files.inputs) {
 		names = append(names, in.path)
 		all = merge(all, source(in, errs))
 	}
 	all = merge(all, fragment(envLocalConfig, s.env.localConfig, errs))
 	all = merge(all, others)
 	all = merge(all, s.env.interfaceSettings(others, h, errs))
+	all = merge(all, s.env.image.dataSettings(s, all, errs))
 	for i, text := range s.HCL {
 		all = merge(all, fragment(fmt.Sprintf("-hcl fragment %d", i+1), text, errs))
 	}
@@ -58,6 +59,7 @@ func load(s Sources, h host) (*Config, error) {
 	}
 
 	r := &resolver{in: all, host: h, errs: errs, out: &Config{Dev: s.Dev, Files: names, Warnings: slices.Concat(files.warnings, errs.warnings)}}
+	s.env.image.chooseAddress(r)
 	r.resolve()
 	if err := errs.err(); err != nil {
 		return nil, err

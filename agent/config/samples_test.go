@@ -107,7 +107,9 @@ func commandLine(t *testing.T, words []string, root string) *Config {
 	}
 	s := f.Sources()
 	for i, path := range s.Files {
-		s.Files[i] = filepath.Join(root, path)
+		if !isWithin(path, root) {
+			s.Files[i] = filepath.Join(root, path)
+		}
 	}
 	c, err := load(s, testHost("172.18.0.2"))
 	if err != nil {
@@ -301,10 +303,15 @@ func TestImageCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	root := t.TempDir()
-	if err := os.Mkdir(filepath.Join(root, "config"), 0o700); err != nil {
-		t.Fatal(err)
+	script := filepath.Join(filepath.Dir(dockerfile), "packaging", "image-files")
+	if out, err := exec.CommandContext(t.Context(), "sh", "-c", `sh "$0" "$1" && mv "$1"/root/* "$1"`, script, root).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
 	}
-	if c := commandLine(t, words, root); !c.Server || !c.Bootstrap || c.DataDir != "/data" {
+	if !strings.Contains(text, "\nENV "+envImageRoot+"=/\n") {
+		t.Fatalf("the image does not set %s", envImageRoot)
+	}
+	t.Setenv(envImageRoot, root)
+	if c := commandLine(t, words, root); !c.Server || !c.Bootstrap || c.DataDir != filepath.Join(root, "data") {
 		t.Errorf("got %+v", c)
 	}
 }

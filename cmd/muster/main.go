@@ -5,9 +5,11 @@ package main
 import (
 	"os"
 
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/commands"
 )
 
 func main() {
-	os.Exit(commands.Root().Run(os.Args[0], os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	program, args := cli.CommandLine(os.Args)
+	os.Exit(commands.Root().Run(program, args, os.Stdin, os.Stdout, os.Stderr))
 }

@@ -131,7 +131,7 @@ func importBase(t *testing.T) string {
 	t.Helper()
 	root, modules := goEnv(t, "GOROOT"), filepath.Join(goEnv(t, "GOMODCACHE"), "cache", "download")
 	files := []string{root, modules}
-	for _, tool := range []string{"/bin/sh", "/bin/mkdir", "/bin/chmod"} {
+	for _, tool := range []string{"/bin/sh", "/bin/mkdir", "/bin/chmod", "/bin/ln"} {
 		files = append(files, tool)
 		libraries, err := exec.Command("ldd", tool).Output()
 		if err != nil {

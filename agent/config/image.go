@@ -1,0 +1,126 @@
+package config
+
+import (
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// image is the root directory of the container image, or "" outside it. In the image, every agent gets
+// the configuration and data directories that deployments of Consul's image expect.
+type image string
+
+func (i image) path(name string) string { return filepath.Join(string(i), name) }
+
+// addDirectories puts the image's configuration directories before the paths of the command line.
+func (i image) addDirectories(s Sources) Sources {
+	if i == "" {
+		return s
+	}
+	add := func(dir string, replaces func(path, dir string) bool) {
+		replaced := slices.ContainsFunc(s.Files, func(path string) bool { return replaces(absolutePath(path), dir) })
+		if !replaced && pathExists(dir) {
+			s.Files = append([]string{dir}, s.Files...)
+			s.origins = append([]string{"-config-dir"}, s.origins...)
+		}
+	}
+	// Agents can share /config and each name their own file in it.
+	add(i.path("config"), isWithin)
+	add(i.path("consul/config"), func(path, dir string) bool { return path == dir })
+	return s
+}
+
+// distinct keeps only the last use of a file, which both a flag and one of the directories can select.
+func (i image) distinct(inputs []input) []input {
+	if i == "" {
+		return inputs
+	}
+	var kept []input
+	for _, in := range inputs {
+		path := absolutePath(in.path)
+		kept = append(slices.DeleteFunc(kept, func(earlier input) bool { return absolutePath(earlier.path) == path }), in)
+	}
+	return kept
+}
+
+// dataSettings selects the data directory of an agent that has neither -data-dir nor -dev.
+func (i image) dataSettings(s Sources, all File, errs *problems) File {
+	const key = "data_dir"
+	if _, flagged := s.Flags[key]; i == "" || s.Dev || flagged {
+		return nil
+	}
+	configured, _ := all[key].value.(string)
+	dir := i.dataDir(configured)
+	if configured != "" && absolutePath(configured) != dir {
+		errs.warn(all[key].pos, "data_dir = %q is ignored in favor of the container's volume %s; use the flag -data-dir to select another directory", configured, dir)
+	}
+	return File{key: setting{pos: Pos{File: envImageRoot}, written: key, value: dir}}
+}
+
+// dataDir prefers a directory that an agent has used, and then one on a volume.
+func (i image) dataDir(configured string) string {
+	var first []string
+	if configured != "" {
+		first = []string{absolutePath(configured)}
+	}
+	own, consul := i.path("data"), i.path("consul/data")
+	for _, dir := range append(first, own, consul) {
+		if pathExists(filepath.Join(dir, "format")) || pathExists(filepath.Join(dir, "node-id")) {
+			return dir
+		}
+	}
+	for _, dir := range append(first, consul) {
+		if i.onVolume(dir) {
+			return dir
+		}
+	}
+	return own
+}
+
+// onVolume reports whether a path is on a mount other than the container's root.
+func (i image) onVolume(path string) bool {
+	mounts, _ := os.ReadFile(i.path("proc/self/mounts"))
+	for line := range strings.Lines(string(mounts)) {
+		fields := strings.Fields(line)
+		if len(fields) > 1 && fields[1] != "/" && isWithin(path, i.path(strings.ReplaceAll(fields[1], `\040`, " "))) {
+			return true
+		}
+	}
+	return false
+}
+
+// chooseAddress lets a single server start in a container with several networks. For other agents, a wrong
+// guess could split the cluster, so they still require an explicit address.
+func (i image) chooseAddress(r *resolver) {
+	if expected, _ := r.in["bootstrap_expect"].value.(int); i == "" || expected != 1 {
+		return
+	}
+	addresses := r.host.addresses
+	r.host.addresses = func() ([]netip.Addr, error) {
+		all, err := addresses()
+		private := unique(all, privateIPv4)
+		if len(private) < 2 || r.given("advertise_addr") || r.out.BindAddr != netip.IPv4Unspecified() {
+			return all, err
+		}
+		r.note("advertise_addr", " is not set; advertising the first of this container's addresses (%s)", names(private))
+		return private[:1], err
+	}
+}
+
+func absolutePath(path string) string {
+	if absolute, err := filepath.Abs(path); err == nil {
+		return absolute
+	}
+	return path
+}
+
+func isWithin(path, dir string) bool {
+	return path == dir || strings.HasPrefix(path, dir+string(filepath.Separator))
+}
+
+func pathExists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}

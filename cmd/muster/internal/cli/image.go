@@ -1,0 +1,15 @@
+package cli
+
+import "os"
+
+// CommandLine splits the arguments of the process into the program's name and the rest. As the entry point of
+// the container image, the binary also accepts a command that begins with that name, such as "consul agent".
+func CommandLine(args []string) (program string, rest []string) {
+	if os.Getenv("MUSTER_IMAGE_ROOT") != "" && len(args) > 1 {
+		switch args[1] {
+		case "consul", "/bin/consul", "muster", "/bin/muster", "/muster":
+			args = args[1:]
+		}
+	}
+	return args[0], args[1:]
+}
