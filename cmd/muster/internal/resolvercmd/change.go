@@ -1,0 +1,164 @@
+package resolvercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// change replaces the content of a file. An absent file has the content "".
+type change struct{ path, from, to string }
+
+func (c change) needed() bool { return c.from != c.to }
+
+// commands returns what must run before and after the file changes.
+func (c change) commands(dockerActive bool) (before, after []string) {
+	switch {
+	case c.path == unitPath && c.to == "":
+		return []string{"systemctl disable --now " + unitName}, []string{"systemctl daemon-reload"}
+	case c.path == unitPath:
+		return nil, []string{"systemctl enable " + unitName, "systemctl restart " + unitName} // enable reloads the units
+	case c.path == stubPath:
+		return nil, []string{"systemctl restart systemd-resolved"}
+	case dockerActive:
+		// Docker's unit allows only three starts per minute.
+		return nil, []string{"systemctl reset-failed docker", "systemctl restart docker"}
+	}
+	return nil, nil
+}
+
+// plan holds the changes of one run.
+type plan struct {
+	unit, stub, docker change
+	dockerActive       bool
+	made               []change
+}
+
+// plan reads the current files, and rejects what it can before anything changes.
+func (r *runner) plan(ctx context.Context) (p *plan, err error) {
+	p = &plan{unit: change{path: unitPath}, stub: change{path: stubPath}, docker: change{path: dockerPath}}
+	if !r.undo {
+		p.unit.to = unitFile(r.agent, r.domain)
+	}
+	if p.unit.from, err = r.read(unitPath); err != nil || !r.docker && !r.undo {
+		return p, err
+	}
+	if !r.undo {
+		p.stub.to = stubFile
+	}
+	for _, c := range []*change{&p.stub, &p.docker} {
+		if c.from, err = r.read(c.path); err != nil {
+			return nil, err
+		}
+	}
+	if p.docker.to, err = dockerFile(p.docker.from, !r.undo); err != nil {
+		return nil, err
+	}
+	if p.dockerActive = p.docker.needed() && r.isActive(ctx, "docker"); !p.dockerActive || r.restartDocker || r.dryRun {
+		return p, nil
+	}
+	out, err := r.run(ctx, "docker --host=unix:///run/docker.sock ps --quiet")
+	if running := len(strings.Fields(out)); running > 0 {
+		err = fmt.Errorf("the change requires a restart of Docker, which stops its containers (%d running); pass -restart-docker to allow that", running)
+	}
+	return p, err
+}
+
+func (r *runner) install(ctx context.Context) error {
+	if !r.isActive(ctx, "systemd-resolved") {
+		return errors.New("systemd-resolved is not running; for other resolvers, see docs/dns.md#forwarding-to-muster")
+	}
+	if err := r.checkAgent(ctx); err != nil {
+		return err
+	}
+	p, err := r.plan(ctx)
+	if err != nil {
+		return err
+	}
+	// Files that are already in place may not be in effect.
+	_, disabled := r.run(ctx, "systemctl is-enabled "+unitName)
+	repair := !p.unit.needed() && (disabled != nil || !r.isActive(ctx, unitName) || !p.stub.needed() && r.compare(ctx) != nil)
+	if err = r.apply(ctx, p, repair, p.unit, p.stub); err == nil {
+		err = r.verify(ctx)
+	}
+	if err == nil { // Docker gets the address only once it works
+		err = r.apply(ctx, p, false, p.docker)
+	}
+	return r.revertAfter(ctx, p, err)
+}
+
+func (r *runner) remove(ctx context.Context) error {
+	p, err := r.plan(ctx)
+	if err != nil {
+		return err
+	}
+	return r.revertAfter(ctx, p, r.apply(ctx, p, false, p.docker, p.stub, p.unit))
+}
+
+// revertAfter restores the files that have changed if failure is not nil.
+func (r *runner) revertAfter(ctx context.Context, p *plan, failure error) error {
+	if failure == nil || len(p.made) == 0 {
+		return failure
+	}
+	fmt.Fprintln(r.out, "Reverting the changes")
+	for _, c := range slices.Backward(p.made) {
+		if err := r.apply(context.WithoutCancel(ctx), p, false, change{c.path, c.to, c.from}); err != nil {
+			failure = errors.Join(failure, fmt.Errorf("cannot revert %s: %w", c.path, err))
+		}
+	}
+	return failure
+}
+
+// apply prints and makes changes. With repair, it also rewrites and activates files that are up to date.
+func (r *runner) apply(ctx context.Context, p *plan, repair bool, changes ...change) error {
+	for _, c := range changes {
+		if !c.needed() && (!repair || c.to == "") {
+			continue
+		}
+		before, after := c.commands(p.dockerActive)
+		if err := r.execute(ctx, before); err != nil {
+			return err
+		}
+		r.print(c)
+		if !r.dryRun {
+			if err := r.write(c.path, c.to); err != nil {
+				return err
+			}
+			p.made = append(p.made, c)
+		}
+		if err := r.execute(ctx, after); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *runner) execute(ctx context.Context, lines []string) error {
+	for _, line := range lines {
+		fmt.Fprintln(r.out, "==> Run", line)
+		if r.dryRun {
+			continue
+		}
+		if _, err := r.run(ctx, line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *runner) print(c change) {
+	switch {
+	case c.to == "":
+		fmt.Fprintln(r.out, "==> Remove", c.path)
+	case c.path == dockerPath: // its other settings can contain a proxy's password
+		_, servers, _ := parseDockerFile(c.to)
+		fmt.Fprintf(r.out, "==> Set \"dns\" to %q in %s\n", servers, c.path)
+	default:
+		fmt.Fprintln(r.out, "==> Write", c.path)
+		for line := range strings.Lines(c.to) {
+			fmt.Fprint(r.out, "    ", line)
+		}
+	}
+}

@@ -1,0 +1,102 @@
+// Package resolvercmd implements "setup resolver", which forwards the agent's domain from systemd-resolved.
+package resolvercmd
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/netip"
+	"os"
+	"os/signal"
+	"regexp"
+	"strings"
+	"syscall"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// Command returns the command "resolver" of the group "setup".
+func Command() *cli.Command {
+	return &cli.Command{
+		Name:    "resolver",
+		Summary: "Resolve .consul names in all programs on this host",
+		Details: `Run the command as root on a host with systemd-resolved and a running agent. It installs
+muster-resolver.service, which forwards only the agent's domain, so other names resolve
+while the agent is down. It prints each change, and then compares the system resolver's
+answer with the agent's. If they differ, it reverts its changes.`,
+		Examples: []cli.Example{
+			{Description: "Configure this host", Line: "muster setup resolver"},
+			{Description: "Preview the changes for this host and its Docker containers", Line: "muster setup resolver -docker -dry-run"},
+			{Description: "Remove the configuration", Line: "muster setup resolver -undo"},
+		},
+		New: func() cli.Runner { return &runner{host: host{root: "/", run: runProgram, lookup: lookup}} },
+	}
+}
+
+type runner struct {
+	host
+	out                                        io.Writer
+	agent, domain                              string
+	docker, restartDocker, dryRun, check, undo bool
+}
+
+func (r *runner) Define(flags *flag.FlagSet) {
+	flags.StringVar(&r.agent, "dns-addr", "127.0.0.1:8600", "The loopback `address` and port on which the agent serves DNS.")
+	flags.StringVar(&r.domain, "domain", "consul", "The agent's DNS `domain`.")
+	flags.BoolVar(&r.docker, "docker", false, "Also configure Docker's containers. This restarts Docker.")
+	flags.BoolVar(&r.restartDocker, "restart-docker", false, "Allow a restart of Docker while containers are running.")
+	flags.BoolVar(&r.dryRun, "dry-run", false, "Print the changes without making them.")
+	flags.BoolVar(&r.check, "check", false, "Only compare the system resolver's answer with the agent's.")
+	flags.BoolVar(&r.undo, "undo", false, "Remove the configuration, including Docker's.")
+}
+
+func (r *runner) Run(streams cli.Streams, _ []string) error {
+	r.out = streams.Out
+	// A signal fails the current step, which reverts the changes.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	return r.perform(ctx)
+}
+
+func (r *runner) perform(ctx context.Context) error {
+	if err := r.validate(); err != nil {
+		return err
+	}
+	action, done := r.install, fmt.Sprintf("The system resolver forwards .%s names to the agent.", r.domain)
+	switch {
+	case r.check:
+		action = r.compare
+	case r.undo:
+		action, done = r.remove, "The resolver configuration is removed."
+	}
+	switch err := action(ctx); {
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w; run this command as root", err)
+	case err != nil:
+		return err
+	case r.dryRun:
+		done = "Nothing was changed, because -dry-run is set."
+	}
+	fmt.Fprintln(r.out, done)
+	return nil
+}
+
+// validate also keeps the flags' values from adding to the syntax of the unit file.
+func (r *runner) validate() error {
+	if r.check && (r.undo || r.dryRun) {
+		return errors.New("-check cannot be combined with -undo or -dry-run")
+	}
+	at, err := netip.ParseAddrPort(r.agent)
+	if err != nil || !at.Addr().Is4() || !at.Addr().IsLoopback() || at.Port() == 0 {
+		return fmt.Errorf("-dns-addr must be an IPv4 loopback address with a port, such as 127.0.0.1:8600, not %q", r.agent)
+	}
+	domain := strings.Trim(r.domain, ".")
+	if len(domain) > maxDomain || !regexp.MustCompile(`^([\w-]{1,63}\.)+$`).MatchString(domain+".") {
+		return fmt.Errorf("-domain must be a DNS name of at most %d bytes, not %q", maxDomain, r.domain)
+	}
+	r.domain = domain
+	return nil
+}
