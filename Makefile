@@ -37,6 +37,7 @@ LIMIT_SOAK     = 90m
 LIMIT_E2E      = 10m
 LIMIT_COMPAT   = 25m
 LIMIT_DOCKER   = 15m
+LIMIT_GUEST    = 2h
 LIMIT_DIST     = 30m
 LIMIT_RELEASE  = 1h
 
@@ -47,7 +48,7 @@ export GOFLAGS     ?= -trimpath
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image dist release vulncheck
+.PHONY: all build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
 
 all: build lint test
 
@@ -189,6 +190,10 @@ docker:
 ## image: build and run the container image with Buildah, offline; requires root
 image:
 	$(call TIMEOUT,$(LIMIT_DOCKER)) .ci/image
+
+## guest: test the package, the image and the manifest under systemd, Docker and kubelet in QEMU; requires root
+guest:
+	$(call TIMEOUT,$(LIMIT_GUEST)) .ci/guest/run
 
 ## dist: build archives for Linux, macOS and Windows, Debian and RPM packages, and checksums
 dist:

@@ -1,0 +1,52 @@
+# The image accepts the definitions that are common for Consul's image, and those of release 0.5.
+
+remove() { docker rm --force --volumes agent &>/dev/null; }
+# launch ARGUMENT... replaces the container. The periodic health check would take most of the CPU.
+launch() {
+	remove
+	docker run --detach --name agent --hostname agent --no-healthcheck --publish 8500:8500 "$@" >/dev/null
+}
+await_leader() { await has :8300 api 10.0.0.2 status/leader; }
+write() { await is true api 10.0.0.2 kv/key -X PUT -d "$1"; }
+holds() { await is "$1" api 10.0.0.2 'kv/key?raw'; }
+
+server_uses_consul_volume() {
+	launch --volume consul:/consul/data muster agent -server -bootstrap-expect=1 -client=0.0.0.0
+	write first
+	launch --volume consul:/consul/data muster consul agent -server -bootstrap-expect=1 -client=0.0.0.0 -data-dir=/consul/data
+	holds first
+}
+
+acl_settings_apply() {
+	mkdir -p /srv/config
+	echo 'acl { enabled = true default_policy = "deny" }' >/srv/config/acl.hcl
+	launch --volume /srv/config:/consul/config:ro muster agent -dev -client=0.0.0.0
+	await_leader
+	has 403 fails api 10.0.0.2 kv/key -X PUT
+}
+
+health_check_finds_consul() {
+	launch muster agent -dev
+	await has alive docker exec agent consul members
+	docker exec agent consul info >/dev/null
+	docker exec agent muster health
+}
+
+default_command_finds_earlier_data() {
+	launch --volume earlier:/data --volume unused:/consul/data muster:0.5
+	write second
+	docker network create front
+	docker network create back
+	launch --volume earlier:/data --volume unused:/consul/data --network front --network back muster
+	holds second
+	curl -fsS -o /dev/null http://10.0.0.2:8500/ui/
+	remove
+	docker network rm front back
+	docker volume rm consul earlier unused
+}
+
+inside load_images old new
+inside server_uses_consul_volume
+inside acl_settings_apply
+inside health_check_finds_consul
+inside default_command_finds_earlier_data

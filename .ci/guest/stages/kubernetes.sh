@@ -1,0 +1,60 @@
+# configs/kubernetes.yaml in real pods: an update from release 0.5, a registration from a pod, and the loss of a server.
+. .ci/guest/kubernetes.sh
+
+# apply IMAGE applies the manifest, adapted to one slow node.
+apply() {
+	kubectl create --dry-run=client --validate=false -o json -f configs/kubernetes.yaml |
+		jq --arg image "$1" '(select(.kind == "StatefulSet").spec.template.spec) |=
+			(del(.affinity) | .containers[0] |= (.image = $image | .resources.requests.cpu = "200m"))' |
+		kubectl apply --server-side --validate=false -f - >/dev/null
+}
+service_address() { kubectl get service "$1" -o 'jsonpath={.spec.clusterIP}'; }
+ready_images() {
+	kubectl get pods -o json | jq -r '[.items[] | select(.status.containerStatuses[0].ready and (.metadata.deletionTimestamp | not)) |
+		.spec.containers[0].image] | join(" ")'
+}
+cluster_works() {
+	await is true api "$http" kv/other -X PUT
+	await is hello api "$http" 'kv/greeting?raw'
+	await is 1 field "$http" 'health/service/web?passing' length
+	await is hello kubectl -n default exec web -- wget -qO- http://web.service.consul:8080/
+}
+
+start_kubernetes
+step "release 0.5 forms a cluster"
+kubectl create namespace muster
+kubectl create secret generic muster-config --from-literal=slow.hcl="$(slow_timers)"
+apply muster:0.5
+http=$(service_address muster-http)
+start_coredns "$(sed -n '/^consul {/,/^}/p' docs/kubernetes.md |
+	sed "s/10.96.0.53 10.96.0.54/$(service_address muster-dns) $(service_address muster-dns-fallback)/; 1a bind 10.0.0.3")"
+await is "muster:0.5 muster:0.5 muster:0.5" ready_images
+await is true api "$http" kv/greeting -X PUT -d hello
+
+step "a pod registers itself"
+kubectl -n default run web --image=busybox:1 --restart=Never -- sh -c '
+	ip=$(busybox hostname -i)
+	mkdir /www; echo hello >/www/index.html
+	body="{\"Name\": \"web\", \"Address\": \"$ip\", \"Port\": 8080, \"Check\": {\"TCP\": \"$ip:8080\", \"Interval\": \"10s\"}}"
+	until { printf "PUT /v1/agent/service/register HTTP/1.0\r\nContent-Length: ${#body}\r\n\r\n%s" "$body"; sleep 5; } |
+		busybox nc muster-http.muster 8500 | busybox grep "200 OK"; do :; done
+	exec httpd -f -p 8080 -h /www'
+cluster_works
+
+step "the manual's procedure updates the servers"
+apply muster:latest
+timeout 15m bash -c "$(sed -n '/^\$ for pod/,/^  done/{s/^\$ //; p}' docs/kubernetes.md)" &>"$work/run/evictions.log"
+await is "muster:latest muster:latest muster:latest" ready_images
+cluster_works
+
+step "the leader's pod is lost"
+leader=$(field "$http" operator/raft/configuration '.Servers[] | select(.Leader).Node')
+kubectl cordon guest
+kubectl delete pod "$leader" --grace-period=1
+cluster_works
+is "muster:latest muster:latest" ready_images
+kubectl uncordon guest
+await is "muster:latest muster:latest muster:latest" ready_images
+await is 3 field "$http" operator/raft/configuration '[.Servers[] | select(.Voter)] | length'
+has "$leader" kubectl exec muster-0 -- /muster operator raft list-peers
+cluster_works
