@@ -42,7 +42,8 @@ services:
     restart: "unless-stopped"
     depends_on: ["server1"]
 
-  # Listens on port 8080 of the client agent's address.
+  # Listens on port 8080 of the client agent's address. At boot, Docker can start it
+  # before that agent, and it then needs "docker compose start demo".
   demo:
     image: "busybox:1"
     network_mode: "service:client"

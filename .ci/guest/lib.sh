@@ -26,7 +26,7 @@ api() { curl -fsS --max-time 30 "${@:3}" "http://$1:8500/v1/$2"; }
 field() { api "$1" "$2" | jq -r "$3"; }
 
 # slow_timers prints the settings for several agents that share the emulated CPU.
-slow_timers() { echo 'performance { raft_multiplier = 10 } gossip_lan { probe_interval = "10s" probe_timeout = "5s" gossip_interval = "1s" }'; }
+slow_timers() { echo 'performance { raft_multiplier = 10 } gossip_lan { probe_interval = "3s" probe_timeout = "2s" gossip_interval = "1s" }'; }
 
 # on ADDRESS COMMAND: the connection is kept, because a login takes seconds.
 on() {

@@ -24,12 +24,20 @@ first_up() {
 	await is true api localhost kv/greeting -X PUT -d hello
 }
 
+# At boot, Docker ignores depends_on, so the demo can start before the network that it shares.
+agents_return() {
+	await is 4 field localhost agent/members 'map(select(.Status == 1)) | length'
+	docker ps --all --format '{{.Names}}: {{.Status}}'
+	docker start compose-demo-1
+}
+
 inside first_up
 inside cluster_works
 inside compose down
 inside up
 inside cluster_works
 reboot_guest
+inside agents_return
 inside cluster_works
 inside compose down --volumes --timeout 0
 inside stop_docker
