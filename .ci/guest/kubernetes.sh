@@ -16,7 +16,6 @@ write_credentials() {
 prepare_node() {
 	stop_docker
 	for program in kubelet kube-proxy; do fetch $program | install /dev/stdin /usr/local/bin/$program; done
-	iptables -P FORWARD ACCEPT
 	modprobe br_netfilter
 	sysctl -q net.ipv4.ip_forward=1
 	ip route replace 10.96.0.0/16 dev br0

@@ -65,7 +65,10 @@ load_images() {
 	systemctl start docker
 	for name; do fetch "$name.tar" | docker load --quiet; done
 }
-stop_docker() { systemctl disable --quiet --now docker.socket docker containerd; }
+stop_docker() {
+	systemctl disable --quiet --now docker.socket docker containerd
+	iptables -P FORWARD ACCEPT # Docker's policy also drops the traffic of other bridges
+}
 
 unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
 strict

@@ -5,6 +5,7 @@ at() { on "${address[$1]}" "set -e; export DEBIAN_FRONTEND=noninteractive; $2" <
 machines() { systemctl --quiet "$@" systemd-nspawn@{server-1,server-2,server-3,app-1}; }
 
 start_hosts() {
+	stop_docker
 	purge_package
 	fetch new.deb -o muster_test_amd64.deb
 	for root in /var/lib/machines/*; do slow_timers | install -D -m 644 /dev/stdin "$root/etc/muster.d/slow.hcl"; done
