@@ -5,6 +5,8 @@
 #   muster watch -type=service -service=web -passingonly=true -shell=false \
 #     configs/traefik-service.sh web /etc/traefik/dynamic/web.yml
 #
+# With ACLs, give the watch -token-file=FILE, or it sees no instances. See docs/load-balancing.md.
+#
 # A router refers to the result as the service "web@file".
 set -eu
 name=$1 file=$2

@@ -128,7 +128,13 @@ func (g *stableGroup) follow(t *testing.T, load *canaryLoad) {
 func TestE2ECanary(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
-	t.Run("traefik catalog", followCanaryInCatalog)
+	run := func(name string, test func(*testing.T, *proctest.Config)) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			withAndWithoutACLs(t, test)
+		})
+	}
+	run("traefik catalog", followCanaryInCatalog)
 	for name, start := range map[string]func(*testing.T, string, *proctest.Agent) *haproxy{
 		"haproxy": func(t *testing.T, program string, agent *proctest.Agent) *haproxy {
 			return startHAProxy(t, program, agent.Ports.DNS)
@@ -136,9 +142,8 @@ func TestE2ECanary(t *testing.T) {
 		"nginx":   startWeightedNginx,
 		"traefik": startWeightedTraefik,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			program, agent := findProgram(t, name), startServer(t, proctest.NewConfig(t, ""))
+		run(name, func(t *testing.T, c *proctest.Config) {
+			program, agent := findProgram(t, name), startRecipeServer(t, c)
 			registrations := []*api.AgentServiceRegistration{
 				{ID: "canary", Port: newInstance(t, "canary").port, Tags: []string{"canary"}},
 			}
@@ -182,6 +187,7 @@ func TestE2ECanary(t *testing.T) {
 func watchWith(t *testing.T, agent *proctest.Agent, script, file string, arguments ...string) {
 	findProgram(t, "jq")
 	watch := startMuster(t, append([]string{"watch", "-http-addr=" + agent.Address(), "-type=service", "-service=web",
+		"-token-file=" + loadBalancerTokenFile(t, agent),
 		"-passingonly=true", "-shell=false", filepath.Join(sourceTop, "configs", script), "web", file}, arguments...)...)
 	t.Cleanup(func() { watch.Stop(t, os.Interrupt) }) // which ends a running handler
 	eventually(t, settleLimit, script+" writes the instances", func(context.Context) error {

@@ -15,9 +15,8 @@ import (
 
 // followCanaryInCatalog runs Traefik's catalog provider with no script. Traefik does not poll while it watches, so
 // it follows a change only if that reaches its watches.
-func followCanaryInCatalog(t *testing.T) {
-	t.Parallel()
-	program, agent := findProgram(t, "traefik"), startServer(t, proctest.NewConfig(t, ""))
+func followCanaryInCatalog(t *testing.T, c *proctest.Config) {
+	program, agent := findProgram(t, "traefik"), startRecipeServer(t, c)
 	canary := &api.AgentServiceRegistration{Name: "web", ID: "canary", Port: newInstance(t, "canary").port, Tags: []string{"canary"}}
 	if err := agent.Client.Agent().ServiceRegister(canary); err != nil {
 		t.Fatal(err)
@@ -26,12 +25,7 @@ func followCanaryInCatalog(t *testing.T) {
 	stable.start = func() int { return newInstance(t, fmt.Sprint("stable-", stable.size+1)).port }
 	stable.scale(t, 3)
 
-	address := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP)
-	sample := strings.ReplaceAll(manualSample(t, "load-balancing.md", "Traefik"), "127.0.0.1:8500", agent.Address())
-	runProgram(t, program, sample+`
-entryPoints: {web: {address: "`+address+`"}}
-global: {checkNewVersion: false, sendAnonymousUsage: false}
-`, "--configFile=")
+	address := startTraefik(t, program, agent)
 	client := &http.Client{Timeout: settleLimit}
 	t.Cleanup(client.CloseIdleConnections)
 	var reachedNewest atomic.Bool

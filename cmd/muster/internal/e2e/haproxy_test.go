@@ -41,9 +41,12 @@ const (
 func TestE2EHAProxy(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
+	withAndWithoutACLs(t, testHAProxy)
+}
+
+func testHAProxy(t *testing.T, s *proctest.Config) {
 	program := findProgram(t, "haproxy")
-	s := proctest.NewConfig(t, "")
-	agent := startServer(t, s)
+	agent := startRecipeServer(t, s)
 	light, middle, heavy := newInstance(t, "light"), newInstance(t, "middle"), newInstance(t, "heavy")
 	light.register(t, agent, 1)
 	middle.register(t, agent, 3)

@@ -15,8 +15,11 @@ import (
 func TestE2ENginx(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
-	s := proctest.NewConfig(t, "")
-	agent := startServer(t, s)
+	withAndWithoutACLs(t, testNginx)
+}
+
+func testNginx(t *testing.T, s *proctest.Config) {
+	agent := startRecipeServer(t, s)
 	web := newInstance(t, "web-1")
 	web.register(t, agent, 1)
 

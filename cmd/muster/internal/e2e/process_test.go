@@ -55,11 +55,14 @@ func writeDevConfig(t testing.TB, c *proctest.Config) {
 	}
 }
 
-// muster runs a command of the binary against an agent.
+// muster runs a command of the binary against an agent, with the token of its configuration.
 func muster(t testing.TB, a *proctest.Agent, args ...string) clitest.Result {
 	t.Helper()
 	command := exec.Command(binary(t), args...)
 	command.Env = append(os.Environ(), "MUSTER_HTTP_ADDR="+a.Address())
+	if a.Token != "" {
+		command.Env = append(command.Env, "MUSTER_HTTP_TOKEN="+a.Token)
+	}
 	return resultOf(t, command)
 }
 

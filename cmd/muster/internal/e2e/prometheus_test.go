@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -22,12 +23,19 @@ import (
 func TestE2EPrometheus(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
+	withAndWithoutACLs(t, testPrometheusDiscovery)
+	t.Run("agent metrics", testPrometheusScrapesSecureAgent)
+}
+
+func testPrometheusDiscovery(t *testing.T, s *proctest.Config) {
 	program := findProgram(t, "prometheus")
-	s := proctest.NewConfig(t, "")
 	address := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP)
+	agent := startRecipeServer(t, s)
 	sample := "global: {scrape_interval: 100ms, scrape_timeout: 100ms}\n" +
 		replaceOnce(t, manualSample(t, "integrations.md", "Prometheus"), `"127.0.0.1:8500"`, `"`+s.Address()+`", refresh_interval: 100ms`)
-	agent := startServer(t, s)
+	if file := loadBalancerTokenFile(t, agent); file != "" {
+		sample = replaceOnce(t, sample, "refresh_interval:", fmt.Sprintf("datacenter: dc1, authorization: {credentials_file: %q}, refresh_interval:", file))
+	}
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "orders_total 7") }))
 	t.Cleanup(web.Close)
 	at, err := url.Parse(web.URL)
@@ -60,6 +68,32 @@ func TestE2EPrometheus(t *testing.T) {
 		t.Fatal(err)
 	}
 	has("a service that is gone is scraped no longer", "")
+}
+
+// Prometheus scrapes an agent that requires a client certificate and a token, with the manual's credentials.
+func testPrometheusScrapesSecureAgent(t *testing.T) {
+	t.Parallel()
+	program, c, ports := findProgram(t, "prometheus"), defaultDenyConfig(t), proctest.FreePorts(t)
+	cluster, https := filepath.Join(c.Dir, "cluster"), ports.Server
+	if result := runMuster(t, "tls", "bootstrap", "-servers="+c.Name, cluster); result.Code != 0 {
+		t.Fatalf("%+v", result)
+	}
+	agent := startRecipeServer(t, c, "-config-file="+filepath.Join(cluster, c.Name, "tls.hcl"), fmt.Sprintf("-hcl=ports { https = %d }", https))
+	runOnWorkstation(t, agent, "metrics.md", "Scraping a secure cluster")
+
+	sample := readPage(t, sourceTop+"/configs/monitoring/prometheus-secure.yml")
+	sample = replaceOnce(t, sample, `"10.0.0.11:8501", "10.0.0.12:8501", "10.0.0.13:8501", "10.0.0.21:8501"`, fmt.Sprintf(`"127.0.0.1:%d"`, https))
+	sample = replaceOnce(t, sample, "scrape_interval: 15s", "scrape_interval: 1s")
+	sample = strings.ReplaceAll(sample, "/etc/prometheus/", c.Dir+"/")
+	address := fmt.Sprintf("127.0.0.1:%d", ports.HTTP)
+	runProgram(t, program, sample, "--storage.tsdb.path="+t.TempDir(), "--web.listen-address="+address, "--config.file=")
+	eventually(t, settleLimit, "Prometheus has the agent's metrics", func(ctx context.Context) error {
+		got, err := queryPrometheus(ctx, address, "consul_server_isLeader")
+		if err == nil && got != "=1" {
+			err = fmt.Errorf("Prometheus has %q, want one series with the value 1", got)
+		}
+		return err
+	})
 }
 
 // queryPrometheus returns the newest values of a metric, each with its service.

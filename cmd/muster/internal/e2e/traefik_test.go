@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/hashicorp/consul/api"
@@ -19,9 +18,12 @@ import (
 func TestE2ETraefik(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
+	withAndWithoutACLs(t, testTraefik)
+}
+
+func testTraefik(t *testing.T, s *proctest.Config) {
 	program := findProgram(t, "traefik")
-	s := proctest.NewConfig(t, "")
-	agent := startServer(t, s)
+	agent := startRecipeServer(t, s)
 	one, two := newInstance(t, "one"), newInstance(t, "two")
 	one.register(t, agent, 1)
 	two.register(t, agent, 1)
@@ -40,12 +42,7 @@ func TestE2ETraefik(t *testing.T) {
 	put("services/shop/loadBalancer/servers/1/url", fmt.Sprintf("http://127.0.0.1:%d", two.port))
 	put("services/shop/loadBalancer/servers/1/weight", "3")
 
-	address := fmt.Sprintf("127.0.0.1:%d", proctest.FreePorts(t).HTTP)
-	sample := strings.ReplaceAll(manualSample(t, "load-balancing.md", "Traefik"), "127.0.0.1:8500", s.Address())
-	runProgram(t, program, sample+`
-entryPoints: {web: {address: "`+address+`"}}
-global: {checkNewVersion: false, sendAnonymousUsage: false}
-`, "--configFile=")
+	address := startTraefik(t, program, agent)
 
 	client := &http.Client{Timeout: settleLimit}
 	t.Cleanup(client.CloseIdleConnections)
