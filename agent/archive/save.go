@@ -109,7 +109,7 @@ var errOutdated = &mvcc.Error{Code: mvcc.RetryLater,
 func (a *Archiver) encode(view *state.View) io.ReadCloser {
 	r, w := io.Pipe()
 	pin := a.Replica.Budget.Pin(func() {
-		a.Logger.Warn("ending a snapshot download", "error", errOutdated)
+		a.Logger.Warn("aborting a snapshot download", "error", errOutdated)
 		w.CloseWithError(errOutdated)
 	})
 	go func() {

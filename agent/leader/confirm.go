@@ -108,7 +108,7 @@ func (d *Deps) noteIsolation(lost, asked int) bool {
 	if i.lastRound = lost >= minLost && (2*lost > asked || doubtful && 5*lost > 2*asked); i.lastRound {
 		if now.Sub(i.seen) > isolationGrace {
 			i.began, i.blackout = now, time.Time{}
-			d.Logger.Warn("the servers cannot reach most client agents, and wait before they mark them as failed",
+			d.Logger.Warn("the servers cannot reach most client agents; waiting before marking them as failed",
 				"silent", lost, "asked", asked, "wait", isolationGrace)
 		}
 		i.seen, doubtful = now, true
@@ -125,7 +125,7 @@ func (d *Deps) noteBlackout(now time.Time) {
 	i := &d.isolation
 	if i.blackout.IsZero() {
 		i.blackout = now
-		d.Logger.Warn("nearly all client agents are silent, so the servers may be cut off: marking none as failed for now", "limit", blackoutLimit)
+		d.Logger.Warn("nearly all client agents are unresponsive, which suggests a network partition; not marking them as failed yet", "limit", blackoutLimit)
 	}
 	if i.began = now; now.Sub(i.blackout) >= blackoutLimit {
 		i.began = time.Time{}

@@ -30,7 +30,7 @@ func (r *runners) target(d *check.Definition) check.Target {
 		token := func() string { return cmp.Or(d.Token, r.cfg.Tokens.Default()) }
 		unreadable := func(err error) {
 			r.table.pauseRemoval(d.ID)
-			r.cfg.Logger.Warn("an alias check cannot read its target, and keeps its status", "check", d.ID, "error", err)
+			r.cfg.Logger.Warn("cannot read the target of an alias check; keeping its current status", "check", d.ID, "error", err)
 		}
 		return &remoteTarget{catalog: r.catalog, token: token, unreadable: unreadable, own: r.cfg.Node.Name, self: d.ID, node: d.AliasNode, service: d.AliasService}
 	}

@@ -114,7 +114,7 @@ func (r *repairer) look(ctx context.Context) {
 
 // reload repairs a state that is corrupt in memory from the disk, which needs no other server.
 func (r *repairer) reload(found *state.Mismatch) bool {
-	r.log.Error("this server's state is corrupt in memory, and is reloaded from its disk; check the host's memory", "error", found)
+	r.log.Error("this server's state is corrupt in memory; reloading it from disk. Check the host's memory", "error", found)
 	if err := r.rebuild(); err != nil {
 		r.log.Error("cannot reload the state from the disk", "error", err)
 		return false

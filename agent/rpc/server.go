@@ -461,7 +461,7 @@ func (s *Server) handleQuery(ctx context.Context, r *QueryRequest, send func(Rep
 // agent.
 func (s *Server) rescue(err *error, method, from string) {
 	if p := recover(); p != nil {
-		s.cfg.Logger.Error("a call panicked", "method", method, "from", from, "panic", p, "stack", string(debug.Stack()))
+		s.cfg.Logger.Error("an RPC handler panicked", "method", method, "from", from, "panic", p, "stack", string(debug.Stack()))
 		*err = &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("internal server error: %v", p)}
 	}
 }
@@ -537,6 +537,6 @@ func (s *Server) warn(conn *serverConn, refusal *refused) {
 	}
 	s.mu.Unlock()
 	if !recent && conn != nil {
-		s.cfg.Logger.Warn("refused a call", "reason", refusal.text, "from", conn.Conn.RemoteAddr(), "node", conn.node(), "calls", s.calls.Load())
+		s.cfg.Logger.Warn("refused an RPC request", "reason", refusal.text, "from", conn.Conn.RemoteAddr(), "node", conn.node(), "calls", s.calls.Load())
 	}
 }

@@ -160,7 +160,7 @@ func parsePort(text string) (int, error) {
 func parseWeight(text string) (int, error) {
 	weight, err := strconv.ParseFloat(cmp.Or(strings.TrimSpace(text), "1"), 64)
 	if err != nil || weight < 0 || math.IsNaN(weight) {
-		return 0, fmt.Errorf("the weight %.16q is not a number of at least 0", text)
+		return 0, fmt.Errorf("the weight %.16q is not a number, or is negative", text)
 	}
 	return int(math.Ceil(min(weight, catalog.MaxWeight))), nil
 }

@@ -287,7 +287,7 @@ func (k *kubernetesSource) check(s *scan, result *wanted) error {
 	case k.relisted: // the worker has been woken
 		return errStarting
 	case (n == 0 && !k.listsGranted() || len(k.slices.byKey) == 0) && !k.trusted && len(s.registered()) > 0:
-		return errors.New("the API server lists no instance or no EndpointSlice, which would remove them all; if that is right, delete the bridge and create it again")
+		return errors.New("the API server lists no instances or no EndpointSlices, which would deregister all of the bridge's instances; if this is intended, delete the bridge and create it again")
 	}
 	k.trusted = true
 	return nil

@@ -155,7 +155,7 @@ func TestKubernetesRemovesNothingByMistake(t *testing.T) {
 	api.send("services", "ADDED", kubeService("other", "front", `"~sync": "true"`))
 	s.await("front:2", `the namespace "shop" already publishes`)
 	api.relist("null")
-	s.await("front:2", "would remove them all")
+	s.await("front:2", "would deregister all of the bridge's instances")
 	api.send("services", "ADDED", web)
 	s.await("front:2", "Frozen: ")
 	api.send("services", "DELETED", web)

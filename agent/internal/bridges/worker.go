@@ -248,6 +248,6 @@ func (k *worker) log(old, now bridge.Status) {
 	case now.Frozen != old.Frozen:
 		k.Logger.Info("a bridge is no longer frozen", "bridge", k.name)
 	case now.SkippedCount > 0 && old.SkippedCount == 0:
-		k.Logger.Warn("a bridge skips entries; list them with: muster bridge read", "bridge", k.name, "count", now.SkippedCount)
+		k.Logger.Warn("a bridge skipped some entries; list them with: muster bridge read", "bridge", k.name, "count", now.SkippedCount)
 	}
 }

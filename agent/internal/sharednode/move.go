@@ -60,7 +60,7 @@ func (m *Member) movePass(ctx context.Context, node string, before map[string]st
 				stayed[id] = stay{"its token is invalid or lacks service:write", time.Now()}
 			}
 			if before[id].reason == "" {
-				m.cfg.Logger.Warn("a registration stays on this server's own node", "service", id, "reason", err)
+				m.cfg.Logger.Warn("cannot move a registration to the shared node; keeping it on this server's own node", "service", id, "reason", err)
 			}
 		}
 	}
@@ -118,7 +118,7 @@ func (m *Member) finishMoves(ctx context.Context) {
 	}
 	for _, r := range v.Shared.Receipts(m.cfg.Self.ID) {
 		if err := m.finishMove(ctx, r.ServiceID); err != nil && ctx.Err() == nil {
-			m.cfg.Logger.Warn("cannot finish the move of a registration, will retry", "service", r.ServiceID, "error", err)
+			m.cfg.Logger.Warn("cannot finish moving a registration, will retry", "service", r.ServiceID, "error", err)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (p *removalPause) update(v *state.View, w *mvcc.Watch) {
 		p.began.Store(nil)
 	case p.began.Load() == nil:
 		p.began.Store(new(time.Now()))
-		p.logger.Warn("most instances of a shared node are silent, so the servers may be cut off: removing none for now",
+		p.logger.Warn("most instances of a shared node are unresponsive, which suggests a network partition; postponing their deregistration",
 			"node", p.node, "silent", silent, "instances", node.Instances, "limit", maxRemovalPause)
 	}
 }

@@ -75,7 +75,7 @@ func (c *checks) logResults(results []shared.Result) {
 	for _, r := range results {
 		if r.TakenBy != "" {
 			c.cfg.Count("muster.shared.takeovers", c.name)
-			c.cfg.Logger.Warn("another member takes over a check whose target this server cannot reach", "check", r.CheckID,
+			c.cfg.Logger.Warn("cannot reach the target of a shared check; reassigning the check to another member", "check", r.CheckID,
 				"member", c.view().Shared.Node(c.name, nil).Member(r.TakenBy).Name)
 		} else if r.Status == health.Critical {
 			c.cfg.Logger.Warn("a shared check is now critical", "check", r.CheckID, "output", r.Output)

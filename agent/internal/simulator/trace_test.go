@@ -50,7 +50,7 @@ var rarePaths = map[string]string{
 	"finished import":    "the import has finished",
 	"corrupt row":        "is corrupt",
 	"shared TTL expiry":  "shared TTL check has ended",
-	"check takeover":     "takes over a check",
+	"check takeover":     "reassigning the check",
 	"lost server":        "never returns",
 	"replaced server":    "is replaced",
 	"long absence":       "returns after minutes",

@@ -46,7 +46,7 @@ func (r *doctorRunner) explain(config *api.Config, err error) error {
 		err = fmt.Errorf("the agent at %s runs a version before 0.4, or is not Muster; use an upgraded agent", r.connection.ServerAddress())
 	case isForeign(err):
 		if advice = proxyAdvice(config, http.ProxyFromEnvironment) + otherProgramAdvice; status.Code != 0 {
-			err = fmt.Errorf("%s responds with status %d", r.connection.ServerAddress(), status.Code) // without the web page
+			err = fmt.Errorf("%s returned status %d", r.connection.ServerAddress(), status.Code) // without the web page
 		}
 	case cli.IsUnreachable(err):
 		advice, down = cli.NoAgentAdvice()+cmp.Or(unit+r.lastLog(), stoppedAgentAdvice), false

@@ -142,7 +142,7 @@ func (s *etcdSource) scan(visit func(record) error) error {
 		return visit(record{k.Item(), size, func(b *batch) { b.Keys = append(b.Keys, k) }})
 	})
 	if err == nil && seen != total {
-		return s.failed(fmt.Errorf("it counts %d keys but returned %d; connect to a member, not to a filtering proxy", total, seen))
+		return s.failed(fmt.Errorf("it reported %d keys but returned %d; connect to a member, not to a filtering proxy", total, seen))
 	}
 	return err
 }

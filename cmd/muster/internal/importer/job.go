@@ -44,7 +44,7 @@ func (j *job) run(stored *inventory, finish bool) (string, error) {
 			return "The import is already finished, and the store matches the source.\n", nil
 		}
 		if j.target.root != "" {
-			return "", fmt.Errorf("znode %q already exists in Muster; an import needs a path that does not", j.target.root)
+			return "", fmt.Errorf("znode %q already exists in Muster; an import requires a path that does not exist yet", j.target.root)
 		}
 		return "", errors.New("the target store is not empty and no import is in progress; an import needs an empty store")
 	}

@@ -80,7 +80,7 @@ func (s *side) readCatalog(ctx context.Context, cache *instanceCache) error {
 		}
 	}
 	if len(nodes) == 0 {
-		return errors.New("the catalog of Consul is empty: it does not even list its own servers")
+		return errors.New("the Consul catalog is empty, although it should list at least the Consul servers")
 	}
 	s.hosts = hosts{}
 	for _, n := range nodes {

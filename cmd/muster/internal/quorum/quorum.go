@@ -24,7 +24,7 @@ func (s Server) Votes() bool { return s.Status == "leader" || s.Status == "voter
 func (s Server) Check() error {
 	switch name := cmp.Or(s.Name, s.ID); {
 	case !s.Healthy:
-		return fmt.Errorf("server %s is not healthy: %s", name, cmp.Or(s.Reason, "the leader gives no reason"))
+		return fmt.Errorf("server %s is not healthy: %s", name, cmp.Or(s.Reason, "the leader reported no reason"))
 	case !s.Votes():
 		return fmt.Errorf("server %s is not a voter yet", name)
 	}
