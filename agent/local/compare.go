@@ -43,6 +43,7 @@ func (c *comparison) compare(detail *catalog.NodeDetail, checks []*health.Check)
 	}
 	c.compareServices(services)
 	c.compareChecks(checks)
+	c.touchAll()
 }
 
 func (c *comparison) compareServices(remote []*catalog.Service) {

@@ -25,9 +25,11 @@ func (t *table) dueServices() []dueService {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	checks := map[string][]*health.Check{}
-	for _, c := range t.checks {
-		if s := t.services[c.row.ServiceID]; s != nil && !s.synced && s.refused {
-			c.unsettle() // the catalog may lack the instance, and so all its checks
+	for id := range t.touched {
+		if s := t.services[id]; s != nil && !s.synced && s.refused {
+			for check := range t.owned[id] {
+				t.checks[check].unsettle() // the catalog may lack the instance, and so all its checks
+			}
 		}
 	}
 	for _, c := range t.dirtyChecks() {
@@ -36,8 +38,8 @@ func (t *table) dueServices() []dueService {
 		}
 	}
 	var due []dueService
-	for id, s := range t.services {
-		if !s.synced {
+	for id := range t.touched {
+		if s := t.services[id]; s != nil && !s.synced {
 			due = append(due, dueService{s.row, checks[id], t.options(t.serviceToken(s), s.asker)})
 		}
 	}
@@ -65,17 +67,34 @@ func (t *table) dueChecks(ofNode bool) (order []mvcc.WriteOptions, groups map[mv
 	return order, groups
 }
 
-// dirtyChecks returns the checks that are out of sync with the catalog, sorted by ID. The caller
-// must hold t.mu.
+// dirtyChecks returns the checks that are out of sync with the catalog, sorted by ID. It drops the
+// settled entries from t.touched. The caller must hold t.mu.
 func (t *table) dirtyChecks() []*localCheck {
 	var out []*localCheck
-	for _, c := range t.checks {
-		if !c.synced {
-			out = append(out, c)
+	unsettled := map[string]bool{} // a new map, because iterating over one that was large stays slow
+	for id := range t.touched {
+		if s := t.services[id]; s != nil && (!s.synced || s.withheld()) {
+			unsettled[id] = true
+		}
+		for check := range t.owned[id] {
+			if c := t.checks[check]; !c.synced {
+				out, unsettled[id] = append(out, c), true
+			}
 		}
 	}
+	t.touched = unsettled
 	slices.SortFunc(out, func(a, b *localCheck) int { return strings.Compare(a.row.ID, b.row.ID) })
 	return out
+}
+
+// touchAll makes the next write look at all entries. The caller must hold t.mu.
+func (t *table) touchAll() {
+	for id := range t.services {
+		t.touched[id] = true
+	}
+	for id := range t.owned {
+		t.touched[id] = true
+	}
 }
 
 // options returns the options for a catalog write. If no caller requested the write, its origin is
@@ -116,6 +135,7 @@ func (t *table) settleService(row *catalog.Service, rejection error) {
 	}
 	if s != nil && s.row == row {
 		s.settle(rejection)
+		t.touched[row.ID] = true // it may be withheld now
 	}
 }
 
@@ -138,6 +158,7 @@ func (t *table) forgetSynced() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.nodeSync, t.nodeRejection = false, nil
+	t.touchAll()
 	for _, s := range t.services {
 		s.unsettle()
 		s.published, s.withdrawn = nil, false

@@ -37,6 +37,9 @@ type table struct {
 	checks   map[string]*localCheck
 	// owned holds the IDs of the checks by the ID of their instance, or by "" for the node.
 	owned map[string]map[string]bool
+	// touched holds the keys of owned, and the IDs of instances, that may be unsynced or withheld. A write
+	// to the catalog looks at no others.
+	touched map[string]bool
 	// goneServices and goneChecks are the pending removals from the catalog.
 	goneServices map[string]removal
 	goneChecks   map[string]removal
@@ -69,6 +72,7 @@ func newTable(cfg *Config) *table {
 		services:       map[string]*service{},
 		checks:         map[string]*localCheck{},
 		owned:          map[string]map[string]bool{},
+		touched:        map[string]bool{},
 		goneServices:   map[string]removal{},
 		goneChecks:     map[string]removal{},
 		damaged:        damaged{},
@@ -204,6 +208,7 @@ func (t *table) swap(p *plan) {
 			name, token = s.row.Name, s.token
 		}
 		delete(t.services, id)
+		delete(t.touched, id)
 		t.goneServices[id] = t.removed(name, token, p.by)
 		t.damaged.mend(servicesFolder, id)
 		t.notifiers.notify(topic{definitionOf, id})
@@ -219,7 +224,7 @@ func (t *table) swap(p *plan) {
 			t.notifiers.notify(topic{definitionOf, id})
 			t.notifiers.notify(topic{healthOf, id})
 		}
-		t.services[id] = s
+		t.services[id], t.touched[id] = s, true
 		delete(t.goneServices, id)
 		t.damaged.mend(servicesFolder, id)
 	}
@@ -262,7 +267,7 @@ func (t *table) putCheck(id string, c *localCheck, by mvcc.Origin) {
 		}
 	}
 	t.notifiers.notify(topic{healthOf, c.row.ServiceID})
-	t.checks[id] = c
+	t.checks[id], t.touched[c.row.ServiceID] = c, true
 	if t.owned[c.row.ServiceID] == nil {
 		t.owned[c.row.ServiceID] = map[string]bool{}
 	}
@@ -319,7 +324,7 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 		case first:
 			// Until this is synced, the catalog has a status with no output to explain it.
 			c.noLonger() // a full sync ignores deferred output
-			c.synced = false
+			t.markUnsynced(c)
 			t.dueSoon()
 		case c.later == nil:
 			t.holdBack(c, interval/2+rand.N(interval))
@@ -327,7 +332,7 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 		return nil, ""
 	}
 	c.noLonger()
-	c.synced = false
+	t.markUnsynced(c)
 	nudge(t.due)
 	if !turned {
 		return nil, ""
@@ -336,6 +341,9 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 	c.turn(time.Now())
 	return c.row, before
 }
+
+// markUnsynced makes a check due. The caller must hold t.mu.
+func (t *table) markUnsynced(c *localCheck) { c.synced, t.touched[c.row.ServiceID] = false, true }
 
 // dueSoon wakes the syncer after [FirstOutputGather]. Checks are often registered together, so the
 // delay batches their first outputs. The caller must hold t.mu.
@@ -362,7 +370,7 @@ func (t *table) holdBack(c *localCheck, wait time.Duration) {
 			return
 		}
 		c.noLonger()
-		c.synced = false
+		t.markUnsynced(c)
 		nudge(t.due)
 	})
 }

@@ -43,6 +43,7 @@ func (w *writer) withdraw(ctx context.Context, id string, reason error) error {
 	defer t.mu.Unlock()
 	if now := t.services[id]; now != nil && done {
 		now.refused, now.rejection, now.published, now.withdrawn = true, reason, nil, true
+		t.touched[id] = true
 	}
 	return nil
 }
@@ -99,8 +100,8 @@ func (w *writer) withholdAll(ctx context.Context, reason *NodeCheckError) error 
 func (t *table) releaseWithheld() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, s := range t.services {
-		if s.withheld() {
+	for id := range t.touched {
+		if s := t.services[id]; s != nil && s.withheld() {
 			s.synced, s.refused = false, true
 		}
 	}
