@@ -83,6 +83,9 @@ func TestFormerHolderCannotWrite(t *testing.T) {
 	}
 	expect(t, c.DeleteFenced(ctx, second, "dir/key"), nil)
 	expect(t, c.Release(ctx, second), nil)
+	third := must(c.Acquire(ctx, oddName, second.Session, nil))
+	expect(t, c.Release(ctx, second), client.ErrLockLost)
+	expect(t, c.Release(ctx, third), nil)
 }
 
 func TestConnectionSettings(t *testing.T) {

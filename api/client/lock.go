@@ -46,9 +46,12 @@ func (c *Client) Acquire(ctx context.Context, key, session string, value []byte)
 	return Lock{key, session, fence}, nil
 }
 
-// Release unlocks a key and empties its value. It returns [ErrLockLost] if the session does not hold the key.
+// Release unlocks a key and empties its value. It returns [ErrLockLost] if l is not the current acquisition. A
+// snapshot restore changes the fencing tokens: call [Client.Acquire] again for the new one, or destroy the session.
 func (c *Client) Release(ctx context.Context, l Lock) error {
-	_, err := c.write(ctx, request{http.MethodPut, keyPath(l.Key), url.Values{"release": {l.Session}}, nil}, ErrLockLost)
+	query := l.guard()
+	query.Set("release", l.Session)
+	_, err := c.write(ctx, request{http.MethodPut, keyPath(l.Key), query, nil}, ErrLockLost)
 	return err
 }
 
