@@ -57,6 +57,7 @@ var healthDomain = domain{
 			kind: 76, since: TrafficVersion, grows: never[health.SetTrafficPolicy], metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
 			fieldsSince: func(c *health.SetTrafficPolicy) int { return policyVersion(&c.Policy) },
 			validate:    func(c *health.SetTrafficPolicy) error { return c.Policy.Check() },
+			admit:       (*View).admitTrafficPolicy,
 			apply: func(tx *Txn, c *health.SetTrafficPolicy) Result {
 				return tx.editTrafficPolicy(c.Policy.Service, c.Next, c.CAS)
 			},

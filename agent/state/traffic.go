@@ -17,6 +17,15 @@ func (tx *Txn) editTrafficPolicy(service string, next func(old *health.TrafficPo
 	return result
 }
 
+// admitTrafficPolicy checks a policy together with the labels that it inherits from the stored one.
+func (v *View) admitTrafficPolicy(c *health.SetTrafficPolicy) error {
+	old, _ := v.Health.TrafficPolicy(c.Policy.Service, nil)
+	if err := c.Next(old).Check(); err != nil {
+		return &mvcc.Error{Code: mvcc.Invalid, Text: "Invalid traffic policy: " + err.Error()}
+	}
+	return nil
+}
+
 func (v *View) readServices(q *catalog.Services, w *mvcc.Watch) reply[catalog.ServiceTags] {
 	services, index := v.Catalog.Services(q, w)
 	v.Health.AddWeightVersions(v.Catalog, services)
