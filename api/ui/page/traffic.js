@@ -75,7 +75,7 @@ export function Drain({ entry: e, traffic: { service, policy, denied } }) {
   const start = () => ask({ Set: [{ Node: e.Node.Node, ServiceID: e.Service.ID, Weight: 0 }] },
     { title: `Drain ${name}?`, text: ['The instance leaves service discovery. Keep it running until the load balancers have followed.'], button: 'Drain' });
   const end = () => ask({ Policy: { ...policy, Weights: rules.toSpliced(at, 1) } },
-    { title: `End the drain of ${name}?`, text: [`This removes the rule “${targetOf(rules[at]) || 'all others'}: drained”.`], button: 'End drain' });
+    { title: `End the drain of ${rules[at].ServiceID && rules[at].Node ? name : 'all instances that this rule selects'}?`, text: [`This removes the rule “${targetOf(rules[at]) || 'all others'}: drained”.`], button: 'End drain' });
   const label = drained ? 'End drain' : 'Drain';
   return html`<button type="button" class="drain" aria-label=${`${label}: ${name}`} aria-disabled=${Boolean(busy)} onClick=${drained ? end : start}>${label}</button>
     <${Problem} error=${error} />`;
