@@ -204,7 +204,7 @@ func (r *whyReport) answered(in *client.Instance) {
 	switch {
 	case v.Weight == 0:
 		r.field("Note", "its weight is 0: it is listed last and has weight 0 in SRV records.")
-	case len(in.Passing.Checks) == 0 && v.Weight > 1 && in.Traffic == nil:
+	case len(in.Passing.Checks) == 0 && v.Weight > 1 && v.Weight == in.Weights.Passing && in.Traffic == nil: // not scaled
 		r.field("Note", "its weight is %d.", v.Weight)
 	}
 	switch {
