@@ -3,6 +3,7 @@ package agent_test
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -14,10 +15,10 @@ import (
 )
 
 // sizedOperations are the discovery requests whose answers do not grow with the catalog. The requests of an
-// operation are sent in turn. Those that begin with a record type are DNS queries.
+// operation are sent in turn. Those that begin with a record type are DNS queries, with their number of answers.
 var sizedOperations = [][]string{
-	{"A web.service.consul."}, {"SRV web.service.consul."}, {"A v1.web.service.consul."}, {"A web-0.node.consul."},
-	{"A q.query.consul."}, {"A near.query.consul."}, {"PTR 1.1.168.192.in-addr.arpa."},
+	{"A web.service.consul. 3"}, {"SRV web.service.consul. 3"}, {"A v1.web.service.consul. 1"}, {"A web-0.node.consul. 1"},
+	{"A q.query.consul. 3"}, {"A near.query.consul. 3"}, {"PTR 1.1.168.192.in-addr.arpa. 1"},
 	{"GET /v1/health/service/web?passing"}, {"GET /v1/health/service/web?near=web-1"}, {"GET /v1/health/service/web?pick=1"},
 	{"GET /v1/health/service/none"}, {"GET /v1/health/checks/web"}, {"GET /v1/health/node/web-0"}, {"GET /v1/health/state/warning"},
 	{"GET /v1/catalog/service/web"}, {"GET /v1/catalog/node/web-0"}, {"GET /v1/catalog/node-services/web-0"},
@@ -49,10 +50,11 @@ func BenchmarkCatalogSize(b *testing.B) {
 }
 
 func dialOperation(a *agenttest.Agent, requests []string) func() (asker, error) {
-	kind, name, _ := strings.Cut(requests[0], " ")
-	if qtype, ok := dns.StringToType[kind]; ok {
-		query, _ := new(dns.Msg).SetQuestion(name, qtype).Pack()
-		return dialDNS(a.DNS, query)
+	fields := strings.Fields(requests[0])
+	if qtype, ok := dns.StringToType[fields[0]]; ok {
+		query, _ := new(dns.Msg).SetQuestion(fields[1], qtype).Pack()
+		answers, _ := strconv.Atoi(fields[2])
+		return dialDNSFor(a.DNS, query, uint16(answers))
 	}
 	return dialHTTP(a.HTTP, func(out []byte, serial uint64) []byte {
 		method, rest, _ := strings.Cut(requests[int(serial-1)%len(requests)], " ")

@@ -346,15 +346,21 @@ func BenchmarkGet(b *testing.B) {
 type questioner struct {
 	net.Conn
 	query, reply []byte
+	answers      uint16
 }
 
 func dialDNS(address string, query []byte) func() (asker, error) {
+	return dialDNSFor(address, query, 3)
+}
+
+// dialDNSFor is dialDNS for a query with any number of answers.
+func dialDNSFor(address string, query []byte, answers uint16) func() (asker, error) {
 	return func() (asker, error) {
 		c, err := net.Dial("udp", address)
 		if err != nil {
 			return nil, err
 		}
-		return &questioner{c, slices.Clone(query), make([]byte, dns.MaxMsgSize)}, nil
+		return &questioner{c, slices.Clone(query), make([]byte, dns.MaxMsgSize), answers}, nil
 	}
 }
 
@@ -367,7 +373,7 @@ func (q *questioner) ask(serial uint64) error {
 	if err != nil {
 		return err
 	}
-	if n < 12 || !bytes.Equal(q.reply[:2], q.query[:2]) || q.reply[3]&0xf != 0 || binary.BigEndian.Uint16(q.reply[6:]) != 3 {
+	if n < 12 || !bytes.Equal(q.reply[:2], q.query[:2]) || q.reply[3]&0xf != 0 || binary.BigEndian.Uint16(q.reply[6:]) != q.answers {
 		return fmt.Errorf("answered with %x", q.reply[:n])
 	}
 	return nil
