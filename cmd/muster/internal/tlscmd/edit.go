@@ -10,9 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/hashicorp/hcl/hcl/scanner"
-	"github.com/hashicorp/hcl/hcl/token"
-
 	"github.com/muster-sd/muster/catalog/syntax"
 )
 
@@ -45,10 +42,7 @@ func (e edits) save() error {
 }
 
 // setting is an assignment of a scalar or a flat list in an HCL file.
-type setting struct {
-	start, value, end int // byte offsets
-	strings, comments []string
-}
+type setting syntax.Assignment
 
 var errNotSet = errors.New("is not set")
 
@@ -70,56 +64,20 @@ func findSetting(text []byte, block, key string) (setting, error) {
 	case len(found) > 1:
 		return setting{}, fmt.Errorf("%s is set %d times", key, len(found))
 	}
-	if s, ok := scanSetting(content, found[0], len(text)-len(content)); ok {
-		return s, nil
+	if s, ok := syntax.ScanAssignment(content, found[0], len(text)-len(content)); ok {
+		return setting(s), nil
 	}
 	return setting{}, fmt.Errorf("%s must be a string or a list of strings", key)
 }
 
-// scanSetting reads the assignment whose key is at a position. base is added to its offsets.
-func scanSetting(text []byte, key syntax.Pos, base int) (s setting, ok bool) {
-	in := scanner.New(text)
-	in.Error = func(token.Pos, string) {} // the text has been parsed
-	t := in.Scan()
-	for t.Type != token.EOF && (t.Pos.Line != key.Line || t.Pos.Column != key.Column) {
-		t = in.Scan()
-	}
-	s.start = base + t.Pos.Offset
-	for list := false; ; {
-		t = in.Scan()
-		if s.end = base + t.Pos.Offset + len(t.Text); !list {
-			s.value = base + t.Pos.Offset
-		}
-		switch t.Type {
-		case token.ASSIGN, token.COMMA:
-		case token.LBRACK:
-			if list {
-				return s, false
-			}
-			list = true
-		case token.COMMENT:
-			if list {
-				s.comments = append(s.comments, t.Text)
-			}
-		case token.STRING:
-			value, err := strconv.Unquote(t.Text)
-			if s.strings = append(s.strings, value); err != nil || !list {
-				return s, err == nil
-			}
-		default:
-			return s, t.Type == token.RBRACK
-		}
-	}
-}
-
 func (s setting) assign(text []byte, value string) []byte {
-	return slices.Concat(text[:s.value], []byte(value), text[s.end:])
+	return slices.Concat(text[:s.Value], []byte(value), text[s.End:])
 }
 
 // stringSetting returns the value of a top-level key, or "".
 func stringSetting(text []byte, key string) string {
 	s, _ := findSetting(text, "", key)
-	return strings.Join(s.strings, "")
+	return strings.Join(s.Strings, "")
 }
 
 // withoutSetting removes an assignment, if it exists.
@@ -128,7 +86,7 @@ func withoutSetting(text []byte, block, key string) ([]byte, error) {
 	if errors.Is(err, errNotSet) {
 		return text, nil
 	}
-	before, after := text[:s.start], bytes.TrimLeft(text[s.end:], " \t,")
+	before, after := text[:s.Start], bytes.TrimLeft(text[s.End:], " \t,")
 	if line := bytes.TrimRight(before, " \t"); bytes.HasSuffix(line, []byte("\n")) && bytes.HasPrefix(after, []byte("\n")) {
 		before, after = line, after[1:]
 	}
@@ -143,7 +101,7 @@ func (c *cluster) withServers(text []byte, retired string) ([]byte, error) {
 	}
 	var entries []string
 	covered := map[netip.Addr]bool{c.Servers[retired]: true}
-	for _, entry := range s.strings {
+	for _, entry := range s.Strings {
 		host, _, err := net.SplitHostPort(entry)
 		if err != nil {
 			host = entry
@@ -158,8 +116,8 @@ func (c *cluster) withServers(text []byte, retired string) ([]byte, error) {
 		}
 	}
 	list := strings.Join(entries, ", ")
-	if s.comments != nil {
-		list = "\n  " + strings.Join(append(s.comments, list), "\n  ") + "\n"
+	if s.Comments != nil {
+		list = "\n  " + strings.Join(append(s.Comments, list), "\n  ") + "\n"
 	}
 	text = s.assign(text, "["+list+"]")
 	_, err = findSetting(text, "", "retry_join") // HCL and Go quote some strings differently

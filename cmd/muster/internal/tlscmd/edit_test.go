@@ -34,7 +34,7 @@ func FuzzEditJoinList(f *testing.F) {
 	f.Add("a = 1\r\nretry_join = [\"a\", # b\r\n]")
 	f.Fuzz(func(t *testing.T, text string) {
 		if got, err := twoServers.withServers([]byte(text), "old"); err == nil {
-			if s, err := findSetting(got, "", "retry_join"); err != nil || !strings.Contains(fmt.Sprint(s.strings), "192.0.2.2") {
+			if s, err := findSetting(got, "", "retry_join"); err != nil || !strings.Contains(fmt.Sprint(s.Strings), "192.0.2.2") {
 				t.Errorf("%q became %q: %v", text, got, err)
 			}
 		}

@@ -1,0 +1,52 @@
+package syntax
+
+import (
+	"strconv"
+
+	"github.com/hashicorp/hcl/hcl/scanner"
+	"github.com/hashicorp/hcl/hcl/token"
+)
+
+// Assignment locates the assignment of a string or a list of strings, so that a program can edit it.
+type Assignment struct {
+	// Start, Value and End are the byte offsets of the key, the value and its end.
+	Start, Value, End int
+	// Comments are those inside a list.
+	Strings, Comments []string
+}
+
+// ScanAssignment reads the assignment whose key is at a position of valid HCL. base is added to its offsets.
+func ScanAssignment(text []byte, key Pos, base int) (s Assignment, ok bool) {
+	in := scanner.New(text)
+	in.Error = func(token.Pos, string) {} // the text has been parsed
+	t := in.Scan()
+	for t.Type != token.EOF && (t.Pos.Line != key.Line || t.Pos.Column != key.Column) {
+		t = in.Scan()
+	}
+	s.Start = base + t.Pos.Offset
+	for list := false; ; {
+		t = in.Scan()
+		if s.End = base + t.Pos.Offset + len(t.Text); !list {
+			s.Value = base + t.Pos.Offset
+		}
+		switch t.Type {
+		case token.ASSIGN, token.COMMA:
+		case token.LBRACK:
+			if list {
+				return s, false
+			}
+			list = true
+		case token.COMMENT:
+			if list {
+				s.Comments = append(s.Comments, t.Text)
+			}
+		case token.STRING:
+			value, err := strconv.Unquote(t.Text)
+			if s.Strings = append(s.Strings, value); err != nil || !list {
+				return s, err == nil
+			}
+		default:
+			return s, t.Type == token.RBRACK
+		}
+	}
+}
