@@ -33,6 +33,9 @@ func readOverview(t *testing.T, b *browser) {
 	} {
 		for i, status := range statuses {
 			a.Put(t, "/v1/agent/service/register", fmt.Sprintf(`{"Name": %q, "ID": "%[1]s-%d", "Check": {"TTL": "1h", "Status": %q}}`, name, i, status))
+			if status == "critical" { // without a result, the instance counts as starting
+				a.Put(t, fmt.Sprintf("/v1/agent/check/fail/service:%s-%d?note=down", name, i), "")
+			}
 		}
 	}
 	a.Put(t, "/v1/traffic/idle", `{"Weights": [{"Weight": 0}]}`)
