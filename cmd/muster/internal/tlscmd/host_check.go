@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -53,6 +54,14 @@ func (r *setupHostRunner) compare(dir string, generated []file) (installed, next
 	return installed, next, err
 }
 
+// withAdvice adds advice that -check prints too.
+func (r *setupHostRunner) withAdvice(err error, advice string) error {
+	if r.check {
+		return fmt.Errorf("%w\n%s", err, strings.TrimSpace(advice))
+	}
+	return cli.WithAdvice(err, advice)
+}
+
 // refusal returns the reason why the next files must not replace the installed ones, or nil.
 func (r *setupHostRunner) refusal(installed, next provenance) error {
 	data := filepath.Join(r.root, dataDir)
@@ -62,7 +71,7 @@ func (r *setupHostRunner) refusal(installed, next provenance) error {
 	switch {
 	case server && installed.cas == nil && !related && !r.keepData:
 		// Typically, it has run with the package's default configuration. It would never join the others.
-		return cli.WithAdvice(fmt.Errorf("%s contains the Raft state of an earlier server, which cannot join a new cluster", data),
+		return r.withAdvice(fmt.Errorf("%s contains the Raft state of an earlier server, which cannot join a new cluster", data),
 			fmt.Sprintf("If the state belongs to this cluster, pass -keep-data.\nIf no cluster needs this server, run \"systemctl stop muster\", move %s away, and try again.\n", data))
 	case r.force, server && r.keepData && !related && !sharesCA:
 		return nil
@@ -71,6 +80,10 @@ func (r *setupHostRunner) refusal(installed, next provenance) error {
 	case !next.history.includes(installed.history):
 		reason = "are outdated or belong to another cluster: this host was set up from another directory"
 	case installed.trusts(installed) && !(installed.trusts(next) && next.trusts(installed)): // broken TLS files may be repaired
+		if related && len(next.history) > len(installed.history) && installed.name == next.name {
+			return r.withAdvice(fmt.Errorf("the files of %s are newer, but this host has missed a phase of a CA rotation", next.name),
+				fmt.Sprintf("If DIR is the current copy of the directory, run: muster setup push -force DIR %s\n", next.name))
+		}
 		reason = "are outdated or belong to another cluster: this host uses another CA"
 	case server && installed.name != next.name && !r.keepData:
 		return fmt.Errorf("the files are those of %s, but this host is the server %s", next.name, installed.name)

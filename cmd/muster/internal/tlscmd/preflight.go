@@ -31,7 +31,8 @@ func (d *deployment) preflight(streams cli.Streams, names []string) (unreached m
 		fmt.Fprintf(streams.Out, "==> Checking %s\n", name)
 		err = runWithFiles(streams, name, public, fmt.Sprintf(checkScript, int(exitRefused), shellQuote(configDir+"/"+ca)))
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == int(exitRefused) {
-			return nil, cli.WithAdvice(fmt.Errorf("%s refuses the files in %s, so no host was updated", name, d.dir), currentCopyAdvice)
+			return nil, cli.WithAdvice(fmt.Errorf("%s refuses the files in %s, so no host was updated", name, d.dir),
+				"Follow the host's advice above, if there is any. Otherwise:\n"+currentCopyAdvice)
 		}
 		if err != nil {
 			unreached[name] = err

@@ -67,7 +67,7 @@ func (r *setupAddRunner) Run(streams cli.Streams, args []string) error {
 	if d, err = r.generate(streams, client, dir, entry); err != nil {
 		return err
 	}
-	if err := d.push(streams, name, installScript+"sudo systemctl enable --now "+d.units(name)); err != nil {
+	if err := d.start(streams, name); err != nil {
 		return fmt.Errorf("cannot start %s: %w", name, err)
 	}
 	if err := quorum.Await(streams.Err, r.timeout, func(ctx context.Context) error { return r.joined(ctx, client, name) }); err != nil {
@@ -77,8 +77,21 @@ func (r *setupAddRunner) Run(streams cli.Streams, args []string) error {
 	if !r.server {
 		return nil
 	}
-	fmt.Fprintln(streams.Out, `The next "muster setup push" adds it to retry_join on the other hosts.`)
+	fmt.Fprintln(streams.Out, `The next "muster setup push" adds it to retry_join on the client agents.`)
 	return d.endpoint(dir, other).save(streams, d.path(cliEnvironment))
+}
+
+// start installs and starts a new agent. Its host gets no secret unless it accepts the files.
+func (d *deployment) start(streams cli.Streams, name string) error {
+	unreached, err := d.preflight(streams, []string{name})
+	if err != nil {
+		return err
+	}
+	if err := unreached[name]; err != nil {
+		return err
+	}
+	d.updateServers(streams, name) // first, so that no interruption leaves the revision on the new host alone
+	return d.push(streams, name, installScript+"sudo systemctl enable --now "+d.units(name))
 }
 
 // check rejects an entry that conflicts with the existing agents.

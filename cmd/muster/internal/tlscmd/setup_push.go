@@ -73,6 +73,14 @@ func (d *deployment) pushAll(streams cli.Streams, names []string) error {
 	return d.pushError("push", d.pushEach(streams, names, unreached, installScript+reloadScript), len(names))
 }
 
+// updateServers pushes to the servers, except the named one, so that they refuse older copies of the directory.
+// A failure is only a warning, because the callers must work while a server is down.
+func (d *deployment) updateServers(streams cli.Streams, except string) {
+	if err := d.pushAll(streams, without(d.servers(), except)); err != nil {
+		fmt.Fprintf(streams.Err, "Warning: not all servers have this change: %v.\nFix the cause, and run: muster setup push %s\n", err, shellQuote(d.dir))
+	}
+}
+
 func (d *deployment) pushError(command string, failed []string, total int) error {
 	if len(failed) == 0 {
 		return nil

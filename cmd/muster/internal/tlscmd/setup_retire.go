@@ -58,6 +58,7 @@ func (r *setupRetireRunner) Run(streams cli.Streams, args []string) error {
 	}
 	fmt.Fprintf(streams.Out, "Retired %s.\n", name)
 	if server := d.Retired[name]; !server {
+		d.updateServers(streams, "")
 		return nil
 	}
 	_, other, err := d.connect("")

@@ -69,7 +69,7 @@ func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := t.begin(streams); err != nil {
+	if err := t.beginWithServers(streams); err != nil {
 		return err
 	}
 	incomplete := t.distribute(streams, hosts, unreached, r.timeout)
@@ -139,6 +139,23 @@ func (t *tokenRotation) hosts() []string {
 	}
 	names, _ := t.users()
 	return names
+}
+
+// beginWithServers calls begin. For an agent's token, it also checks and updates the servers. They list the secret
+// in initial_agents but do not use it, so the rotation does not wait for them.
+func (t *tokenRotation) beginWithServers(streams cli.Streams) error {
+	agent, listed := strings.CutPrefix(t.name, "agent/")
+	if !listed {
+		return t.begin(streams)
+	}
+	if err := t.checkCurrent(streams, agent); err != nil {
+		return err
+	}
+	if err := t.begin(streams); err != nil {
+		return err
+	}
+	t.updateServers(streams, agent)
+	return nil
 }
 
 // begin creates the new token, and only then writes it to the agents' directories.
@@ -215,6 +232,11 @@ func reloaded(ctx context.Context, client *api.Client, names []string) error {
 	for _, f := range diagnosis.Findings {
 		if f.Check == "config" && slices.Contains(names, f.Node) && (f.Severity == "error" || f.Command == "sudo systemctl reload muster") {
 			return errors.New(f.Summary)
+		}
+	}
+	for _, u := range diagnosis.Unchecked { // these have no node, so each may concern one of the agents
+		if len(names) > 0 && (u.Check == "all" || u.Check == "agent" || u.Check == "config") {
+			return fmt.Errorf("cannot verify that the agents have reloaded: %q", u.Reason)
 		}
 	}
 	return nil
