@@ -58,6 +58,10 @@ func (r *runner) Run(streams cli.Streams, _ []string) error {
 	// A signal fails the current step, which reverts the changes.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
+	// A closed output must not end the process between the change of a file and the restart that applies it.
+	pipe := make(chan os.Signal, 1)
+	signal.Notify(pipe, syscall.SIGPIPE)
+	defer signal.Stop(pipe)
 	return r.perform(ctx)
 }
 
