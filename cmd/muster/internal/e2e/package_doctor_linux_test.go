@@ -9,11 +9,18 @@ import (
 	"testing"
 )
 
+// awaitNoFindings waits until the doctor succeeds and its summary agrees. A busy host causes notes.
+func (h *packageHost) awaitNoFindings(t *testing.T) {
+	t.Helper()
+	const summary = `^(No problems found in datacenter dc1\.|Datacenter dc1: errors: 0, warnings: 0, notes: [0-9]+)$`
+	h.await(t, ". cluster/cli.env; muster doctor | sed -E 's/"+summary+"/clean/'; echo $?", "clean\n0\n")
+}
+
 // The doctor finds nothing in the cluster of the secure cluster guide, and then each planted fault.
 func TestPackageDoctor(t *testing.T) {
 	c := startPackageCluster(t)
 	workstation, server, app := c.hosts["workstation"], c.hosts["server-2"], c.hosts["app-1"]
-	workstation.await(t, ". cluster/cli.env; muster doctor >&2; echo $?", "0\n") // a busy host causes notes
+	workstation.awaitNoFindings(t)
 
 	var planted []string // each is the severity and check of a finding, and a name in its summary
 	expect := func(more ...string) {

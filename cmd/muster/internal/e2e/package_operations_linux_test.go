@@ -105,7 +105,7 @@ func TestPackageOperations(t *testing.T) {
 	// The client agent did not merely answer from its cache.
 	run("ssh server-4 sudo systemctl start muster-backup")
 	app.await(t, "curl -s localhost:8500/v1/agent/ready", "ready")
-	workstation.await(t, ". cluster/cli.env; muster doctor >&2; echo $?", "0\n") // a busy host causes notes
+	workstation.awaitNoFindings(t)
 
 	stopLookups() // agents with different CAs cannot connect
 	run("mv cluster/root.token .; rm -r cluster")
