@@ -74,6 +74,26 @@ func TestCatalogWatchIgnoresChecks(t *testing.T) {
 	})
 }
 
+// A caller that is ahead of its server has another result, so an equal one of that server is still a change.
+func TestCatalogWatchAheadOfItsServer(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 1)
+		server := c.Servers[0]
+		for _, a := range c.Agents() {
+			q := &catalog.Instances{Service: a.Name}
+			setInstance(t, server, q.Service, 1, health.Passing)
+			_, index := mustRead(t, a, mvcc.ReadOptions{}, q)
+			server.Put(t, "/v1/kv/"+a.Name, "")
+			time.AfterFunc(time.Second, func() { setInstance(t, server, q.Service, 1, health.Critical) })
+			began := time.Now()
+			if mustRead(t, a, mvcc.ReadOptions{Mode: mvcc.Stale, Index: index + 1, Wait: time.Minute}, q); time.Since(began) > 2*time.Second {
+				t.Errorf("the watch at %s returned after %v", a.Name, time.Since(began))
+			}
+			time.Sleep(2 * time.Second)
+		}
+	})
+}
+
 func TestClientsShareThePreparedResult(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		server := agenttest.StartCluster(t, 1, 0, integration.DefaultDeny()...).Servers[0]

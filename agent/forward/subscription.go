@@ -153,7 +153,7 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 	var known any     // the result as of the caller's index
 	for {
 		news := m.current && m.event.Changed > o.Index && !state.Unchanged(m.q, known, m.result.Value)
-		if m.current && !news {
+		if m.current && !news && m.event.Changed >= o.Index {
 			known = m.result.Value
 		}
 		switch {

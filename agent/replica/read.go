@@ -115,7 +115,8 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 			return value, meta, nil
 		}
 		missing, epoch = a.Missing, view.Line()
-		if state.Unchanged(allowed, a.Value, a.Value) { // others are not kept in memory while the query waits
+		// An older result is not the caller's. One that cannot be compared is not kept in memory during the wait.
+		if a.Changed >= o.Index && state.Unchanged(allowed, a.Value, a.Value) {
 			known = a.Value
 		}
 		if changes, ok := q.(*health.Changes); ok {
