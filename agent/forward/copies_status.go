@@ -42,7 +42,7 @@ func (c *Copies) Status() (s CacheStatus) {
 			continue
 		}
 		for _, i := range e.hold.items {
-			if until := e.hold.deadline(); i.Node != nil && until.After(held[i.target].Until) {
+			if until := e.hold.deadline(); i.Node != nil && !i.down && until.After(held[i.target].Until) {
 				held[i.target] = HeldInstance{i.Entry, until}
 			}
 		}

@@ -38,6 +38,8 @@ type heldItem struct {
 	target health.HeldTarget
 	// listed is set once the new generation has had the instance. Its absence is then a deregistration.
 	listed bool
+	// down is set while the instance is hidden from a lost token, which gets no result that could bring it back.
+	down bool
 }
 
 // verdicts holds the targets about which the servers' catalog is current.
@@ -139,7 +141,7 @@ func (c *Copies) reviseHold(e *entry, known verdicts) {
 	kept := h.items[:0]
 	for _, i := range h.items {
 		l, present := listed[i.target]
-		if !l.covers(i) && (present || !i.listed) && !releases(known[i.target], lostQuery) {
+		if !i.down && !l.covers(i) && (present || !i.listed) && !releases(known[i.target], lostQuery) {
 			i.listed = present
 			kept = append(kept, i)
 		}
@@ -168,7 +170,8 @@ func releases(v health.Verdict, lostQuery bool) bool {
 func (c *Copies) publishHold(e *entry) {
 	defer e.notify()
 	h := e.hold
-	if len(h.items) != h.merged.meta.Held {
+	shown := slices.DeleteFunc(slices.Clone(h.items), func(i heldItem) bool { return i.down })
+	if len(shown) != h.merged.meta.Held {
 		c.file.saveSoon()
 	}
 	if len(h.items) == 0 {
@@ -176,8 +179,8 @@ func (c *Copies) publishHold(e *entry) {
 		return
 	}
 	// The lower index makes the release a change, and the epoch keeps other caches from confusing the two.
-	h.merged = answer{merge(e.value, h.origin.value, h.items), e.meta}
-	h.merged.meta.Index, h.merged.meta.Line, h.merged.meta.Held = max(e.meta.Index, 2)-1, rand.Uint64(), len(h.items)
+	h.merged = answer{merge(e.value, h.origin.value, shown), e.meta}
+	h.merged.meta.Index, h.merged.meta.Line, h.merged.meta.Held = max(e.meta.Index, 2)-1, rand.Uint64(), len(shown)
 }
 
 // deadline returns when the hold ends at the latest, as things stand.
@@ -240,7 +243,7 @@ func (c *Copies) watchHolds(o *owner, token string) {
 			_ = c.updateFromLeader(c.ctx, e, reply.verdicts) // the next round tries again
 		}
 		if o.accepted != c.generation {
-			c.releaseStopped(o, items)
+			c.hideStopped(o, items)
 		}
 		pause := verdictPause
 		if index = reply.index; index == 0 {
@@ -250,28 +253,37 @@ func (c *Copies) watchHolds(o *owner, token string) {
 	}
 }
 
-// releaseStopped releases the failed and deregistered instances of a token that the servers have lost. That token
+// hideStopped hides the failed and deregistered instances from a token that the servers have lost. That token
 // gets no verdicts, so the agent asks with its own. It releases the lock.
-func (c *Copies) releaseStopped(o *owner, items []heldItem) {
+func (c *Copies) hideStopped(o *owner, items []heldItem) {
 	if c.config.OwnTokens == nil {
 		return
 	}
 	for _, token := range c.config.OwnTokens() {
 		known := c.verdictsOn(c.ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, items).verdicts
 		for e := range o.entries {
-			if e.err == errUnknownToken {
-				c.release(e, func(i heldItem) bool { return known[i.target] == health.ConfirmedDown })
+			if e.err == errUnknownToken && e.hold != nil && e.hold.markDown(known) {
+				c.publishHold(e)
 			}
 		}
 	}
 }
 
+// markDown applies verdicts to the items, and reports whether that changes any.
+func (h *hold) markDown(known verdicts) (changed bool) {
+	for n, i := range h.items {
+		if v, ok := known[i.target]; ok && i.down != (v == health.ConfirmedDown) {
+			h.items[n].down, changed = !i.down, true
+		}
+	}
+	return changed
+}
+
 // release ends the hold of some of an entry's instances, if it has any.
 func (c *Copies) release(e *entry, ends func(heldItem) bool) {
-	if h := e.hold; h != nil {
-		if h.items = slices.DeleteFunc(h.items, ends); len(h.items) != h.merged.meta.Held {
-			c.publishHold(e)
-		}
+	if h := e.hold; h != nil && slices.ContainsFunc(h.items, ends) {
+		h.items = slices.DeleteFunc(h.items, ends)
+		c.publishHold(e)
 	}
 }
 

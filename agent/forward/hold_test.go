@@ -170,5 +170,8 @@ func TestLostTokenGetsNoStoppedInstance(t *testing.T) {
 		f.set(func() { f.verdicts["b"] = health.ConfirmedDown })
 		time.Sleep(2 * verdictWait)
 		f.wantDNS("web", "incomplete error")
+		f.set(func() { f.verdicts["a"] = health.ConfirmedUp })
+		time.Sleep(2 * verdictWait)
+		f.want("a (1 held)")
 	})
 }
