@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -225,6 +226,9 @@ func TestIsolatedServerGivesNoEmptyResult(t *testing.T) {
 		withCache(t, func(f *cacheFixture) {
 			f.set(func() { f.meta.KnownLeader, f.meta.LastContact, f.instances = false, lag, "" })
 			f.want(want)
+			if _, _, err := f.cache.Read(f.t.Context(), staleRead, &prepared.Execute{Name: "web"}); (err == nil) != (want == "") {
+				t.Errorf("with a lag of %v, a prepared query got the error %v", lag, err)
+			}
 			f.list("a")
 			f.want("a")
 		})

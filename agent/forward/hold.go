@@ -75,7 +75,7 @@ func (c *Copies) checkFirst(q any, r outcome) error {
 	case r.err != nil, !isDiscovery(q):
 	case time.Since(c.lostAt) < settleTime && findsNone(r.value):
 		return errSettling
-	case c.maxAge > 0 && !r.meta.KnownLeader && r.meta.LastContact > isolatedAfter && isNothing(r.value):
+	case c.maxAge > 0 && !r.meta.KnownLeader && r.meta.LastContact > isolatedAfter && findsNone(r.value) && len(entriesOf(r.value)) == 0:
 		return errIsolated
 	}
 	return r.err
