@@ -41,7 +41,7 @@ type Copies struct {
 	kept   map[copyKey]*entry
 	owners map[ownerKey]*owner
 	// revoked holds the denials of tokens that had entries, by their hash.
-	revoked *cache.Cache[ownerKey, error]
+	revoked *cache.Cache[ownerKey, revocation]
 	// generation is that of the last response from a server with a leader. lostAt is when it last changed.
 	generation mvcc.Generation
 	lostAt     time.Time
@@ -160,7 +160,7 @@ func NewCopies(ctx context.Context, from Reader, count *CopyCounts) *Copies {
 func NewDiscoveryCache(ctx context.Context, from Reader, count *CopyCounts, config CacheConfig) *Copies {
 	c := &Copies{
 		from: from, ctx: ctx, count: count, config: config, began: time.Now(), maxAge: config.MaxAge,
-		kept: map[copyKey]*entry{}, owners: map[ownerKey]*owner{}, revoked: cache.New[ownerKey, error](maxFollowed, 0),
+		kept: map[copyKey]*entry{}, owners: map[ownerKey]*owner{}, revoked: cache.New[ownerKey, revocation](maxFollowed, 0),
 	}
 	if config.Dir != "" {
 		c.openFile()

@@ -241,7 +241,9 @@ func TestOutdatedServerDoesNotUndoARevocation(t *testing.T) {
 		f.fail(errNoToken)
 		f.set(func() { f.err, f.meta.KnownLeader = nil, false })
 		f.want("denied error")
-		f.set(func() { f.meta.KnownLeader = true }) // a restore has brought the token back
+		f.set(func() { f.meta.KnownLeader, f.meta.LastContact = true, time.Second })
+		f.want("denied error")
+		time.Sleep(2 * time.Second) // a restore has brought the token back
 		f.want("a b")
 		f.set(func() { f.meta.KnownLeader = false })
 		f.want("a b")

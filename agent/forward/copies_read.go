@@ -30,7 +30,7 @@ func (c *Copies) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	}
 	key, ok := c.keyOf(o, q)
 	if !ok {
-		return c.from.Read(ctx, o, q)
+		return c.readUnlessRevoked(ctx, c.from, o, q)
 	}
 	a, refreshed, err := c.lookUp(ctx, key, q, o.MaxStale)
 	if err == errAskServers {
@@ -113,7 +113,7 @@ func (c *Copies) readThrough(ctx context.Context, from Reader, o mvcc.ReadOption
 			return a.value, a.meta, err
 		}
 	}
-	value, meta, err := from.Read(ctx, o, q)
+	value, meta, err := c.readUnlessRevoked(ctx, from, o, q)
 	if mvcc.CodeOf(err) == mvcc.Denied { // the token may have been revoked while this agent was down
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -117,11 +117,10 @@ func (c *Copies) ask(ctx context.Context, from Reader, o mvcc.ReadOptions, q any
 	func() {
 		c.mu.Unlock()
 		defer c.mu.Lock() // also in a panic, which the HTTP server recovers from
-		r.value, r.meta, r.err = from.Read(ctx, o, q)
+		r.value, r.meta, r.err = c.readUnlessRevoked(ctx, from, o, q)
 	}()
 	if !mvcc.IsRemote(o.Datacenter, c.config.Datacenter) {
 		c.noteGeneration(r.meta)
-		r = c.enforceRevocation(o.Token, r)
 	}
 	return r
 }

@@ -1,12 +1,13 @@
 package forward
 
 import (
+	"context"
 	"crypto/sha256"
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -146,7 +147,7 @@ func (c *Copies) revoke(e *entry, denial error) {
 	o, saved := e.owner, e.value != nil || e.vouches()
 	if e == o.grants {
 		if saved {
-			c.revoked.Put(e.key.hash(), denial, 0)
+			c.revoked.Put(e.key.hash(), revocation{denial, time.Now()}, 0)
 		}
 		for other := range o.entries {
 			c.remove(other, denial)
@@ -159,19 +160,27 @@ func (c *Copies) revoke(e *entry, denial error) {
 	}
 }
 
-// enforceRevocation replaces a result with a denial if its server may only have missed the token's revocation. A
-// current server that accepts the token, as after a restore, ends that.
-func (c *Copies) enforceRevocation(token string, r outcome) outcome {
-	if r.err != nil || c.revoked.Len() == 0 {
-		return r
+// revocation is the denial of a token that had entries.
+type revocation struct {
+	denial error
+	at     time.Time
+}
+
+// readUnlessRevoked reads from the servers, but returns a denial if the one that responds may only have missed the
+// token's revocation. A server that accepts the token with later data, as after a restore, ends that. It does not
+// require the lock.
+func (c *Copies) readUnlessRevoked(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	began := time.Now()
+	value, meta, err := from.Read(ctx, o, q)
+	if err != nil || o.Mode != mvcc.Stale || c.revoked.Len() == 0 || mvcc.IsRemote(o.Datacenter, c.config.Datacenter) {
+		return value, meta, err
 	}
-	key := ownerKey{token: token}.hash()
-	switch denial, ok := c.revoked.Get(key); {
-	case !ok:
-	case r.meta.KnownLeader && r.meta.LastContact <= rpc.MaxLag:
+	key := ownerKey{token: o.Token}.hash()
+	if r, ok := c.revoked.Get(key); ok {
+		if !meta.KnownLeader || began.Add(-meta.LastContact).Before(r.at) {
+			return nil, meta, r.denial
+		}
 		c.revoked.Delete(key)
-	default:
-		return outcome{answer{meta: r.meta}, denial}
 	}
-	return r
+	return value, meta, nil
 }
