@@ -26,7 +26,9 @@ var catalogDomain = domain{
 	rows: []rowDecl{
 		row[catalog.Node]{
 			kind: 48, name: "Node", group: "Register",
-			indexes: func(r *catalog.Node) int { return indexEntries(2+min(len(r.ID), 1), len(r.Address)+len(r.Name)) },
+			indexes: func(r *catalog.Node) int {
+				return indexEntries(1+min(len(r.ID), 1), 0) + min(len(r.Address), 1)*indexEntries(1, len(r.Address)+len(r.Name))
+			},
 		},
 		row[catalog.Service]{
 			kind: 49, name: "Service", group: "Register",
