@@ -122,7 +122,7 @@ func TestWhyTextInParts(t *testing.T) {
 		{"only_passing", failing(`,"Status":"warning","Type":"http"`) + `,"DNS":{"Default":{"Answered":true,"Weight":1},"Configured":{"Answered":false,"Checks":["c"]}}`, `,"OnlyPassing":true`,
 			[]string{"web: the only instance is unavailable; agent n1 sets dns_config.only_passing."}},
 		{"weight 0", `,"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":0}}`, "", []string{"  Note:        its weight is 0: it is listed last and has weight 0 in SRV records."}},
-		{"weight 5", `,"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":5}}`, "", []string{"  Note:        its weight is 5."}},
+		{"weight 5", `,"Weights":{"Passing":5,"Warning":1},"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":5}}`, "", []string{"  Note:        its weight is 5."}},
 		{"host name", `,"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":1},"Remark":"a host name"}`, "", []string{"  Note:        a host name."}},
 		{"failed node", strings.ReplaceAll(failing(`,"Scope":"node"`), `"c"`, `"serfHealth"`), "",
 			[]string{"  Action:      restart the agent on n1 or repair its network; if the node is permanently gone, run: muster force-leave n1."}},
