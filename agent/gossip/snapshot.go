@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/agent/files"
@@ -141,6 +142,9 @@ type snapshot struct {
 	rejoinAfterLeave bool
 	restored         bool // the file had members to look for
 
+	// saving serializes the saves, so that Pool.Close does not return during another one.
+	saving sync.Mutex
+
 	known  []remembered // of the file, until it is clear who of them is there
 	recent bool         // the file is so young that those who left since are still told of
 	next   time.Time    // the earliest time of the next periodic save
@@ -241,6 +245,8 @@ func (k *snapshot) save() {
 	if k.path == "" {
 		return
 	}
+	k.saving.Lock()
+	defer k.saving.Unlock()
 	k.table.mu.Lock()
 	if !k.table.unsaved {
 		k.table.mu.Unlock()

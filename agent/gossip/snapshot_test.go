@@ -7,7 +7,9 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -207,4 +209,24 @@ func TestSavedNames(t *testing.T) {
 	if names := SavedNames(path); len(names) != 2 || names[nodeID(1)] != "n1" || names[nodeID(7)] != "n7" {
 		t.Errorf("got %v", names)
 	}
+}
+
+func TestCloseWaitsForRunningSave(t *testing.T) {
+	t.Parallel()
+	saved := keptIn(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		v, hosts := newVirtualPool(t, 2, saved)
+		h := hosts[0]
+		v.terminated(2000, h) // which makes the save slow
+		go h.snapshot.save()
+		for unsaved := true; unsaved; runtime.Gosched() {
+			h.table.mu.Lock()
+			unsaved = h.table.unsaved
+			h.table.mu.Unlock()
+		}
+		_ = h.Close()
+		if names := SavedNames(h.snapshot.path); len(names) != 2002 {
+			t.Errorf("the file has %d members, want 2002", len(names))
+		}
+	})
 }
