@@ -355,6 +355,7 @@ func (a *Agent) connect(at fixedPorts) (listen.Sockets, agent.Network) {
 	a.t.Helper()
 	s := &a.settings
 	hooks := agent.Network{GossipAddr: netip.MustParseAddrPort(at.gossip), Faults: s.faults, Reconnect: s.reconnect, Needs: s.needs, Rights: s.rights}
+	hooks.LiveHeap = func() int64 { return 0 } // the heap also holds the data of other agents and tests
 	if s.clock != nil {
 		hooks.Now = s.clock.Now
 	}
