@@ -57,6 +57,7 @@ func BenchmarkScale(b *testing.B) {
 		await(b, func() error { return lists(c.servers[0], "/v1/health/state/passing", 2**agents+*large+len(c.servers)) })
 		c.changeEveryService()
 	})
+	resolver := startResolver(b)
 	cpu, traffic := c.phase("change", func() {
 		for range largeChanges {
 			c.changeLargeService()
@@ -83,6 +84,7 @@ func BenchmarkScale(b *testing.B) {
 	})
 	leader := c.servers[0]
 	c.servers = c.servers[1:]
+	defer resolver.watch("failover")()
 	c.phase("failover", func() {
 		leader.Signal(b, os.Kill)
 		time.Sleep(2 * time.Second) // until gossip would report the crash
