@@ -69,7 +69,8 @@ func TestTrafficPreview(t *testing.T) {
 	}
 	g.ok("PUT /v1/traffic/shop", `{"WeightTag": "w="}`)
 	token := g.grant(allow(acl.Service, "shop", acl.Read), allow(acl.Node, "n0", acl.Read))
-	if got := g.ask(token, "POST /v1/traffic-preview/shop", "{}").Body.String(); !strings.Contains(got, "ACLs hide") || strings.Contains(got, "s1") {
+	if got := g.ask(token, "POST /v1/traffic-preview/shop", "{}").Body.String(); !strings.Contains(got, "ACLs hide") ||
+		!strings.Contains(got, "may have further effects") || strings.Contains(got, "s1") {
 		t.Errorf("with access to one node: got %s", got)
 	}
 	if got := g.ask(token, "GET /v1/catalog/services", "").Body.String(); strings.Count(got, "muster-weights=") != 1 {

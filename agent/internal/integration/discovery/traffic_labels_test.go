@@ -95,6 +95,10 @@ func testWeightLabels(t *testing.T) {
 		}
 		awaitStream()
 	}
+	status, text, _ := a.Do(t.Context(), "PUT", "/v1/traffic/web", strings.NewReader(`{"Weights": [{"Tag": "w=1", "Weight": 2}]}`))
+	if status != 400 || !strings.Contains(text, "would hide the tag") {
+		t.Errorf("a rule for a tag that the inherited prefix hides: %d %s", status, text)
+	}
 	stream, streamed = integration.FollowChanges(t, a, "health=web", "", ""), integration.StreamState{}
 	awaitStream()
 	expect(path+"?passing", 1, 19)
