@@ -4,18 +4,36 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 )
 
 // change replaces the content of a file. An absent file has the content "".
-type change struct{ path, from, to string }
+type change struct {
+	path, from, to string
+	// pending is set if an interrupted run may have changed the file without putting it into effect.
+	pending bool
+}
 
-func (c change) needed() bool { return c.from != c.to }
+func (c change) needed() bool { return c.from != c.to || c.pending }
+
+// marker names the file that exists while the change is pending. A reboot applies the change and empties /run.
+func (c change) marker() string { return "/run/muster-pending-" + path.Base(c.path) }
+
+// load reads the current state of the file.
+func (c *change) load(h host) error {
+	content, err := h.read(c.path)
+	marker, markerErr := h.read(c.marker())
+	c.from, c.pending = content, marker != ""
+	return errors.Join(err, markerErr)
+}
 
 // commands returns what must run before and after the file changes.
 func (c change) commands(dockerActive bool) (before, after []string) {
 	switch {
+	case c.path == unitPath && c.from == "" && c.to == "":
+		return nil, []string{"systemctl daemon-reload"}
 	case c.path == unitPath && c.to == "":
 		return []string{"systemctl disable --now " + unitName}, []string{"systemctl daemon-reload"}
 	case c.path == unitPath:
@@ -42,14 +60,14 @@ func (r *runner) plan(ctx context.Context) (p *plan, err error) {
 	if !r.undo {
 		p.unit.to = unitFile(r.agent, r.domain)
 	}
-	if p.unit.from, err = r.read(unitPath); err != nil || !r.docker && !r.undo {
+	if err = p.unit.load(r.host); err != nil || !r.docker && !r.undo {
 		return p, err
 	}
 	if !r.undo {
 		p.stub.to = stubFile
 	}
 	for _, c := range []*change{&p.stub, &p.docker} {
-		if c.from, err = r.read(c.path); err != nil {
+		if err := c.load(r.host); err != nil {
 			return nil, err
 		}
 	}
@@ -89,12 +107,16 @@ func (r *runner) install(ctx context.Context) error {
 	return r.revertAfter(ctx, p, err)
 }
 
+// remove reverts nothing after a failure, because that could give Docker an address that is already gone.
 func (r *runner) remove(ctx context.Context) error {
 	p, err := r.plan(ctx)
 	if err != nil {
 		return err
 	}
-	return r.revertAfter(ctx, p, r.apply(ctx, p, false, p.docker, p.stub, p.unit))
+	if err := r.apply(ctx, p, false, p.docker, p.stub, p.unit); err != nil {
+		return fmt.Errorf("the removal is incomplete and must be repeated: %w", err)
+	}
+	return nil
 }
 
 // revertAfter restores the files that have changed if failure is not nil.
@@ -104,35 +126,51 @@ func (r *runner) revertAfter(ctx context.Context, p *plan, failure error) error 
 	}
 	fmt.Fprintln(r.out, "Reverting the changes")
 	for _, c := range slices.Backward(p.made) {
-		if err := r.apply(context.WithoutCancel(ctx), p, false, change{c.path, c.to, c.from}); err != nil {
+		if err := r.apply(context.WithoutCancel(ctx), p, false, change{path: c.path, from: c.to, to: c.from}); err != nil {
 			failure = errors.Join(failure, fmt.Errorf("cannot revert %s: %w", c.path, err))
+			if content, err := r.read(c.path); err != nil || content != c.from {
+				break // the file still depends on the earlier changes
+			}
 		}
 	}
 	return failure
 }
 
-// apply prints and makes changes. With repair, it also rewrites and activates files that are up to date.
+// apply prints and makes changes. With repair, it also activates files that are up to date.
 func (r *runner) apply(ctx context.Context, p *plan, repair bool, changes ...change) error {
 	for _, c := range changes {
 		if !c.needed() && (!repair || c.to == "") {
 			continue
 		}
-		before, after := c.commands(p.dockerActive)
-		if err := r.execute(ctx, before); err != nil {
-			return err
-		}
-		r.print(c)
-		if !r.dryRun {
-			if err := r.write(c.path, c.to); err != nil {
-				return err
-			}
-			p.made = append(p.made, c)
-		}
-		if err := r.execute(ctx, after); err != nil {
+		if err := r.applyOne(ctx, p, c); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (r *runner) applyOne(ctx context.Context, p *plan, c change) error {
+	before, after := c.commands(p.dockerActive)
+	if err := r.execute(ctx, before); err != nil {
+		return err
+	}
+	r.print(c)
+	if r.dryRun {
+		return r.execute(ctx, after)
+	}
+	if err := r.write(c.marker(), header); err != nil {
+		return err
+	}
+	if c.from != c.to {
+		if err := r.write(c.path, c.to); err != nil {
+			return err
+		}
+		p.made = append(p.made, c)
+	}
+	if err := r.execute(ctx, after); err != nil {
+		return err
+	}
+	return r.write(c.marker(), "")
 }
 
 func (r *runner) execute(ctx context.Context, lines []string) error {
@@ -150,6 +188,7 @@ func (r *runner) execute(ctx context.Context, lines []string) error {
 
 func (r *runner) print(c change) {
 	switch {
+	case c.from == c.to:
 	case c.to == "":
 		fmt.Fprintln(r.out, "==> Remove", c.path)
 	case c.path == dockerPath: // its other settings can contain a proxy's password

@@ -55,7 +55,7 @@ func (r *runner) Define(flags *flag.FlagSet) {
 
 func (r *runner) Run(streams cli.Streams, _ []string) error {
 	r.out = streams.Out
-	// A signal fails the current step, which reverts the changes.
+	// A signal fails the current step, which reverts an installation.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	// A closed output must not end the process between the change of a file and the restart that applies it.

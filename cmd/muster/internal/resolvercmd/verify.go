@@ -42,7 +42,7 @@ func (r *runner) compare(ctx context.Context) error {
 	name := probePrefix + r.domain
 	if out, _ := r.run(ctx, "getent ahostsv4 "+name); !strings.HasPrefix(out, probeAddress+" ") {
 		return fmt.Errorf("the agent resolves the test name %s, but the system resolver does not; forwarding requires %s, "+
-			"systemd 253 or later, and the name server 127.0.0.53 in /etc/resolv.conf", name, unitName)
+			"systemd 252.3 or later, and the name server 127.0.0.53 in /etc/resolv.conf", name, unitName)
 	}
 	if r.docker {
 		return r.query(ctx, linkAddress+":53")
