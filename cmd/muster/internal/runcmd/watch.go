@@ -129,6 +129,7 @@ func (r *watchRunner) Run(streams cli.Streams, args []string) error {
 			return err
 		}
 		fmt.Fprintln(streams.Out, text.String())
+		r.warnIfHidden(streams.Err, first)
 		return nil
 	}
 	return r.follow(ctx, streams, follower, first, args)
@@ -143,6 +144,7 @@ func (r *watchRunner) follow(ctx context.Context, streams cli.Streams, follower 
 		if follower.Silent(c) {
 			return nil
 		}
+		r.warnIfHidden(streams.Err, c)
 		handler := newChild(streams, args, "CONSUL_INDEX="+strconv.FormatUint(c.Index, 10))
 		handler.in = io.MultiReader(bytes.NewReader(c.Data), strings.NewReader("\n"))
 		code, err := handler.run(ctx)
@@ -166,6 +168,22 @@ func (r *watchRunner) follow(ctx context.Context, streams cli.Streams, follower 
 			fmt.Fprintln(streams.Err, "Watch resumed.")
 		}
 	})
+}
+
+// warnIfHidden prints a warning if ACLs may be the reason for an empty result. The handler still gets the result,
+// because it can be correct: the agent's default token or the anonymous token may grant access.
+func (r *watchRunner) warnIfHidden(stderr io.Writer, c watch.Change) {
+	if data := string(c.Data); data != "[]" && data != "{}" && data != "null" {
+		return
+	}
+	switch r.query.Type {
+	case watch.Service, watch.Services, watch.Checks:
+		r.connection.HintFiltered(stderr, 0, "service:read and node:read")
+	case watch.Nodes:
+		r.connection.HintFiltered(stderr, 0, "node:read")
+	case watch.KeyPrefix:
+		r.connection.HintFiltered(stderr, 0, "key:read")
+	}
 }
 
 // watchGetter returns a function that sends blocking queries to the agent.

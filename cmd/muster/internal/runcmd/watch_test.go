@@ -1,6 +1,7 @@
 package runcmd
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -43,5 +44,24 @@ func TestWatch(t *testing.T) {
 			stub := clitest.NewAgent(t, responses)
 			runLine("", clitest.ConnectTo(stub, 1, append([]string{"watch"}, test.args...))...).Check(t, test.want)
 		})
+	}
+}
+
+func TestWatchWarnsAboutHiddenResults(t *testing.T) {
+	t.Parallel()
+	deny, filtered := http.Header{"X-Consul-Default-Acl-Policy": {"deny"}}, http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}}
+	for _, c := range []struct {
+		header     http.Header
+		body, args string
+		want       clitest.Want
+	}{
+		{deny, "[]", "", clitest.Want{Out: "[]\n", Err: "the request had no token"}},
+		{deny, "[]", "cat; exit 1", clitest.Want{Out: "[]\n", Err: "the request had no token", Code: 1}},
+		{filtered, "[]", "-token=a", clitest.Want{Out: "[]\n", Err: "needs service:read and node:read"}},
+		{deny, "[]", "-token=a", clitest.Want{Out: "[]\n"}},
+		{deny, "[1]", "", clitest.Want{Out: "[\n    1\n]\n"}},
+	} {
+		stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/health/service/web": {Header: c.header, Body: c.body}})
+		runLine("", clitest.ConnectTo(stub, 1, strings.Fields("watch -type=service -service=web "+c.args))...).Check(t, c.want)
 	}
 }
