@@ -337,16 +337,15 @@ tls {
 
 // gossipKeyOf reads the gossip key from a file, creating the file if necessary.
 func gossipKeyOf(path string) (string, error) {
-	key := newGossipKey()
-	err := saveNew(path, []byte(key+"\n"), 0o600)
-	if !errors.Is(err, fs.ErrExist) {
-		return key, err
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		key := newGossipKey()
+		return key, saveSecret(path, key)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return "", fmt.Errorf("cannot read the gossip key: %w", err)
 	}
-	key = strings.TrimSpace(string(text))
+	key := strings.TrimSpace(string(text))
 	if bytes, err := base64.StdEncoding.DecodeString(key); err != nil || len(bytes) != gossipKeySize {
 		return "", fmt.Errorf("%s does not contain a gossip key of %d bytes in base64", path, gossipKeySize)
 	}

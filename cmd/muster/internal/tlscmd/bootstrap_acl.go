@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/files"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -60,7 +61,12 @@ func secretIn(path string) (string, error) {
 		return "", err
 	}
 	secret := datadir.NewUUID().String()
-	return secret, saveNew(path, []byte(secret+"\n"), 0o600)
+	return secret, saveSecret(path, secret)
+}
+
+// saveSecret writes a secret atomically and durably, because the cluster may depend on it right afterwards.
+func saveSecret(path, secret string) error {
+	return files.Replace(path, unfinishedFile, []byte(secret+"\n"), 0o600)
 }
 
 // names returns the agents that have a secret.

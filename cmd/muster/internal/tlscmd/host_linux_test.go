@@ -151,3 +151,14 @@ func TestHostReplacesAToken(t *testing.T) {
 		t.Errorf("with a stored registration: %+v", got)
 	}
 }
+
+func TestKeyIsNotInstalledWithoutItsCertificate(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeText(t, "a-key.pem", "old")
+	unwritable := strings.Repeat("a", 250) + ".pem" // the name of its temporary file is too long
+	err := installation{".", os.Getgid()}.install(cli.Streams{Out: io.Discard}, []file{{"a-key.pem", []byte("new")}, {unwritable, nil}})
+	if left := clitest.FileNames(t, "."); err == nil || left != "a-key.pem" {
+		t.Errorf("returned %v and left %q", err, left)
+	}
+	expectText(t, "a-key.pem", "old")
+}

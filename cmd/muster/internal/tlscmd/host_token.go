@@ -41,7 +41,7 @@ func (in installation) replaceToken(streams cli.Streams, r replacement, data str
 		}
 		path, err := filepath.EvalSymlinks(filepath.Join(in.dir, f.name))
 		if err == nil {
-			err = in.replace(path, r.apply(f.content))
+			err = in.replace(map[string][]byte{path: r.apply(f.content)})
 		}
 		if err != nil {
 			return err

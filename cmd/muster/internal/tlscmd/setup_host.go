@@ -134,26 +134,39 @@ func (in installation) install(streams cli.Streams, generated []file) error {
 	if err := in.mkdir(in.dir); err != nil {
 		return err
 	}
-	for _, f := range generated {
-		path := filepath.Join(in.dir, f.name)
-		old, err := readConfig(path)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	var batch []file
+	var report strings.Builder
+	for i, f := range generated {
+		note, err := in.keepPrevious(f)
+		if err != nil {
 			return err
 		}
-		note := ""
-		if err == nil && f.name != agentHistory && (filepath.Ext(f.name) != ".pem" || strings.HasSuffix(f.name, caSuffix)) && !bytes.Equal(old, f.content) {
-			kept := file{in.unusedName(filepath.Join(replacedDir, filepath.Base(f.name))), old}
-			if err := in.write(kept); err != nil {
-				return err
-			}
-			note = "; the previous file is " + filepath.Join(in.dir, kept.name)
+		batch = append(batch, f)
+		fmt.Fprintf(&report, "==> Installed %s%s\n", filepath.Join(in.dir, f.name), note)
+		if strings.HasSuffix(f.name, privateKey) && i+1 < len(generated) {
+			continue // its certificate follows, and the agent cannot start with half of a pair
 		}
-		if err := in.write(f); err != nil {
+		if err := in.write(batch...); err != nil {
 			return err
 		}
-		fmt.Fprintf(streams.Out, "==> Installed %s%s\n", path, note)
+		fmt.Fprint(streams.Out, report.String())
+		batch = nil
+		report.Reset()
 	}
 	return nil
+}
+
+// keepPrevious copies a configuration or CA file that f is about to change, and returns a note about the copy.
+func (in installation) keepPrevious(f file) (note string, err error) {
+	old, err := readConfig(filepath.Join(in.dir, f.name))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return "", nil
+	case err != nil, f.name == agentHistory, bytes.Equal(old, f.content), filepath.Ext(f.name) == ".pem" && !strings.HasSuffix(f.name, caSuffix):
+		return "", err
+	}
+	kept := file{in.unusedName(filepath.Join(replacedDir, filepath.Base(f.name))), old}
+	return "; the previous file is " + filepath.Join(in.dir, kept.name), in.write(kept)
 }
 
 // unusedName returns name, with a number appended if a file has that name.
@@ -175,25 +188,38 @@ func (in installation) mkdir(dir string) error {
 	return os.Chmod(dir, 0o750)
 }
 
-func (in installation) write(f file) error {
-	path := filepath.Join(in.dir, f.name)
-	if err := in.mkdir(filepath.Dir(path)); err != nil {
-		return err
+func (in installation) write(batch ...file) error {
+	contents := map[string][]byte{}
+	for _, f := range batch {
+		path := filepath.Join(in.dir, f.name)
+		if err := in.mkdir(filepath.Dir(path)); err != nil {
+			return err
+		}
+		contents[path] = f.content
 	}
-	return in.replace(path, f.content)
+	return in.replace(contents)
 }
 
-// replace writes a file atomically, so that a running agent never sees one that it cannot read.
-func (in installation) replace(path string, content []byte) error {
-	written, err := files.WriteBeside(path, unfinishedFile, content, 0o640)
-	if err != nil {
-		return err
+// replace writes each file atomically, so that a running agent never sees one that it cannot read.
+// It renames none until all are written, so a full disk changes nothing.
+func (in installation) replace(contents map[string][]byte) (err error) {
+	written := map[string]string{}
+	for path, content := range contents {
+		if written[path], err = files.WriteBeside(path, unfinishedFile, content, 0o640); err != nil {
+			return err
+		}
+		defer os.Remove(written[path])
+		if err := os.Chown(written[path], -1, in.gid); err != nil {
+			return err
+		}
 	}
-	if err = os.Chown(written, -1, in.gid); err == nil {
-		err = os.Rename(written, path)
+	for path, temporary := range written {
+		if err := os.Rename(temporary, path); err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		return errors.Join(err, os.Remove(written))
+	for path := range written {
+		err = errors.Join(err, files.SyncFolder(filepath.Dir(path)))
 	}
-	return files.SyncFolder(filepath.Dir(path))
+	return err
 }
