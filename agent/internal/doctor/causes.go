@@ -27,6 +27,12 @@ var (
 	wrongName = cause{"the caller's datacenter or domain setting does not match the name in the server's TLS certificate",
 		"Check the datacenter and domain settings. " + installFix, logCommand}
 	tlsRejected = cause{"the TLS handshake is rejected", "Certificates must allow both server and client authentication. " + installFix, logCommand}
+
+	tlsMismatch = cause{"the TLS settings do not match", "Use the same tls settings on all agents.", logCommand}
+	noFiles     = cause{"the limit of open files is reached", filesFix, logCommand}
+	otherServer = cause{"another server responds at that address", "Correct advertise_addr.", logCommand}
+	noLocalPort = cause{"the caller has run out of local ports, or lost its address", "Stop the process that leaks connections, and check net.ipv4.ip_local_port_range and bind_addr.", "ss -s; ip address"}
+	noRoute     = cause{"there is no route, the host is down, or a firewall rejects the traffic", "Check the routes, netmasks and firewalls of both hosts, and advertise_addr.", "ip route; " + firewallCommand}
 )
 
 // pathCauses explains the results of gossip probes.
@@ -46,7 +52,7 @@ var pathCauses = map[gossip.PathFault]cause{
 
 const installFix = `Install the host's own certificate and the cluster's CA with "muster setup host".`
 
-// errorCauses recognizes the errors of joining and dialing by their text, which is all that memberlist and TLS peers pass on.
+// errorCauses recognizes the errors of joining and dialing by their text, which is all that memberlist, TLS peers and 0.5 agents pass on.
 // The first match applies.
 var errorCauses = []struct {
 	signs []string
@@ -63,23 +69,28 @@ var errorCauses = []struct {
 	{[]string{"expired", "not valid before"}, expired},
 	{[]string{"trusted CA", "trust its CA"}, untrusted},
 	{[]string{"is valid for", "not valid for any", "Common Name", "verify_server_hostname"}, wrongName},
-	{[]string{"verify_incoming", "verify_outgoing", "tls_min_version", "does not use TLS"}, cause{"the TLS settings do not match", "Use the same tls settings on all agents.", logCommand}},
+	{[]string{"verify_incoming", "verify_outgoing", "tls_min_version", "does not use TLS"}, tlsMismatch},
 	{[]string{"certificate", "tls:"}, tlsRejected},
 	{[]string{"too many connections"}, cause{"a connection limit is reached", "Raise limits.rpc_max_conns_per_client on the servers.", logCommand}},
-	{[]string{"too many open files"}, cause{"the limit of open files is reached", filesFix, logCommand}},
-	{[]string{"wrong target"}, cause{"another server responds at that address", "Correct advertise_addr.", logCommand}},
+	{[]string{"too many open files"}, noFiles},
+	{[]string{"wrong target"}, otherServer},
 	{[]string{"handshake"}, cause{"the connection opens, but the handshake stalls", "Check the server's load, the network's MTU, and any proxy in between.", logCommand}},
 	{[]string{"cannot resolve", "resolves to an address"}, cause{"the names in retry_join do not resolve", "Correct retry_join or the host's resolver.", logCommand}},
 	{[]string{"Failed to join", "only this agent responded"}, cause{"no agent responds at the addresses in retry_join",
 		"List the current servers with their gossip port in retry_join, start them, and open that port in the firewall.", logCommand}},
-	{[]string{noJoinList.text}, noJoinList},
-	{[]string{"cannot assign requested address"}, cause{"the caller has run out of local ports, or lost its address", "Stop the process that leaks connections, and check net.ipv4.ip_local_port_range and bind_addr.", "ss -s; ip address"}},
-	{[]string{"network is unreachable", "no route to host", "connect: invalid argument"}, cause{"there is no route, the host is down, or a firewall rejects the traffic", "Check the routes, netmasks and firewalls of both hosts, and advertise_addr.", "ip route; " + firewallCommand}},
+	{[]string{"cannot assign requested address"}, noLocalPort},
+	{[]string{"network is unreachable", "no route to host", "connect: invalid argument"}, noRoute},
 	{[]string{"connection refused"}, noListener},
 	{[]string{"dial ", "deadline exceeded"}, blocked},
 }
 
+// noJoinListError is a value of [Report.JoinError]. Agents of other releases send and compare it, so it never changes.
+const noJoinListError = "it knows no server, and retry_join is not set"
+
 func causeOf(err string) cause {
+	if err == noJoinListError {
+		return noJoinList
+	}
 	for _, c := range errorCauses {
 		if slices.ContainsFunc(c.signs, func(sign string) bool { return strings.Contains(err, sign) }) {
 			return c.cause

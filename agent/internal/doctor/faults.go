@@ -61,7 +61,7 @@ var faultKinds = map[string]faultKind{
 	"unwritable": {failure, checkDisk, "cannot write to its data directory", "The directory must exist, be mounted read-write, and belong to the agent's user.", "sudo ls -la /var/lib/muster"},
 	"data-gone":  {failure, checkDisk, "has lost its data directory, which was deleted or unmounted while it ran", "Mount it again. Otherwise save a snapshot now, stop the agent, empty the directory, and start it as a new member. Reset one server at a time; if the others have no quorum, recover from the snapshot.", "sudo ls -la /var/lib/muster"},
 	"damaged":    {warning, checkDisk, "cannot read a stored service or check", "Delete the file, and register the definition again.", logCommand},
-	"compaction": {warning, checkDisk, "cannot compact its Raft log", "Make room for a snapshot in its data directory.", "df -h"},
+	"compaction": {warning, checkDisk, "cannot compact its Raft log", "Free enough disk space for a snapshot in its data directory.", "df -h"},
 
 	"files-out":   {failure, checkLimit, "has reached its limit of open files", filesFix, "sudo systemctl edit muster"},
 	"files-low":   {warning, checkLimit, "has a low limit of open files", filesFix, "sudo systemctl edit muster"},
@@ -90,7 +90,7 @@ var faultKinds = map[string]faultKind{
 	"service-token": {failure, checkToken, "has no valid token with service:write for a service, so its changes of health are rejected", `Create a token, set it as "token" in the definition, and reload the agent.`, "muster acl token create -service-identity=SERVICE"},
 	"dns-token":     {warning, checkToken, "has a DNS token that cannot read one of its services, so DNS omits it", "Grant the token service:read and node:read, or replace acl.tokens.dns.", "muster acl token create -templated-policy=builtin/dns"},
 	"default-token": {failure, checkToken, "has an invalid acl.tokens.default, so requests without a token fail", "Replace or remove the setting, and reload the agent.", reloadCommand},
-	"open-token":    {warning, checkToken, "grants management rights to requests without a token", "Remove acl:write from that token.", "muster acl token list"},
+	"open-token":    {warning, checkToken, "grants management privileges to requests without a token", "Remove acl:write from that token.", "muster acl token list"},
 	"token-expires": {warning, checkToken, "has a token that expires soon", "Replace it with one that has no expiration time.", "muster acl token list"},
 	"replication":   {failure, checkToken, "cannot replicate ACLs", "Check acl.tokens.replication, primary_datacenter and the WAN.", logCommand},
 
@@ -105,7 +105,7 @@ var faultKinds = map[string]faultKind{
 
 	"client-denied":   {suspicion, checkClient, "denied requests", "Give the client a token that exists, has not expired, and has the permission. If no token is at fault, check http_config.", "muster acl token list"},
 	"client-filtered": {remark, checkClient, "hid results from a client", "Grant its token read access. An instance needs both service:read and node:read.", ""},
-	"client-limited":  {suspicion, checkClient, "rejected requests that exceed a limit", "Make the client send less, or raise the limit.", logCommand},
+	"client-limited":  {suspicion, checkClient, "rejected requests that exceed a limit", "Reduce the rate or size of the client's requests, or raise the limit.", logCommand},
 	"client-rejected": {suspicion, checkClient, "rejected connections of clients", "Fix the client's connection leak, or raise the limit that it has reached.", "ss -tnp"},
 	"client-failed":   {remark, checkClient, "returned errors to a client", "Correct the client's request, or the setting that the error names.", ""},
 	"dns-missing":     {remark, checkDNS, "answered NXDOMAIN", `"muster dns NAME" there explains the answer.`, ""},
@@ -124,7 +124,7 @@ var faultKinds = map[string]faultKind{
 	"dns-name":       {remark, checkRegistration, "has a service whose name is not a valid DNS label", "Use at most 63 letters, digits and hyphens.", ""},
 
 	"unexamined":     {remark, checkAgent, "was too busy to examine its instances, process and resolver", `Run "muster doctor" again.`, ""},
-	"stray":          {warning, checkProcess, "runs outside muster.service and holds the data directory, so the unit cannot start", "Stop that process, give its files back to the user muster, and start the unit.", restartCommand},
+	"stray":          {warning, checkProcess, "runs outside muster.service and holds the data directory, so the unit cannot start", "Stop that process, make the user muster the owner of the data directory and its files, and start the unit.", restartCommand},
 	"unit-disabled":  {remark, checkProcess, "will not start after a reboot, because muster.service is disabled", `Run "sudo systemctl enable muster" there.`, ""},
 	"binary":         {remark, checkProcess, "runs a binary that has since been replaced or deleted", "Restart the agent to finish the upgrade.", ""},
 	"crashed":        {suspicion, checkProcess, "crashed or was killed, and has restarted", "Its journal names the cause, such as the OOM killer, the watchdog or a signal.", logCommand},

@@ -101,7 +101,7 @@ func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
 		faults = append(faults, faultf("config-warning", "%s", text)...)
 	}
 	for _, text := range next.Warnings {
-		if isHarmless(text) && slices.ContainsFunc([]string{"is skipped", "only the last value", "ignored", "has no effect"}, func(sign string) bool { return strings.Contains(text, sign) }) {
+		if isHarmless(text) && warnsOf(text, "is skipped", "only the last value", "ignored", "has no effect") {
 			faults = append(faults, faultf("config-ignored", "%s", text)...)
 		}
 	}
@@ -115,10 +115,16 @@ func onlyAtStart(key string) bool {
 
 // isHarmless reports whether everything works despite a configuration warning, as with a deprecated key.
 func isHarmless(text string) bool {
-	return !slices.ContainsFunc([]string{
+	return !warnsOf(text,
 		"will fail", "cannot be found in DNS", "replaces the one with the same ID", "own DNS address", "cannot run", "cannot join",
 		"forms a cycle", "service.address =", ".conf is skipped", ".cfg is skipped", ".yaml is skipped", ".yml is skipped", ".hcl.txt is skipped",
-	}, func(sign string) bool { return strings.Contains(text, sign) })
+	)
+}
+
+// warnsOf reports whether a configuration warning has one of the phrases outside the names and values that it quotes.
+func warnsOf(text string, phrases ...string) bool {
+	text = quoted.ReplaceAllString(text, "")
+	return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(text, phrase) })
 }
 
 func (p *Prober) probeDataDir() []Fault {

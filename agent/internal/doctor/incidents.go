@@ -128,7 +128,7 @@ func (in *Incidents) record(kind, component string, r slog.Record) {
 		in.count(kind, "", cmp.Or(reason, message))
 	case kind == "dns-failed":
 		in.count(kind, name, attributes)
-	case kind == "logged" || kind == "data-replaced" || strings.HasPrefix(kind, "client-"):
+	case kind == "logged" || kind == "data-replaced" || faultKinds[kind].check == checkClient:
 		in.count(kind, component+message, strings.Trim(component+": "+message+": "+attributes, ": "))
 	default:
 		in.count(kind, "", attributes)

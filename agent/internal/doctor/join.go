@@ -82,7 +82,7 @@ func (f *findings) checkAnonymously(r Report) {
 			add(checkNetwork, "cannot use the gossip port of another member", c)
 		}
 		if l.RPC != "" && !l.isDown() {
-			add(checkNetwork, "cannot use the server port of a server", causeOf(l.RPC))
+			add(checkNetwork, "cannot use the server port of a server", l.rpcCause())
 		}
 	}
 	if r.Translated && (r.JoinError != "" || len(r.Links) > 0) {

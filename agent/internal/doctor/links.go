@@ -16,11 +16,15 @@ type Link struct {
 	Gossip gossip.PathFault `json:",omitempty"`
 	// RPC is the error of a new connection to the server port.
 	RPC string `json:",omitempty"`
+	// Dial classifies that error. It is empty if the error has no known type, and before 0.6.
+	Dial dialFault `json:",omitempty"`
 }
+
+func (l Link) rpcCause() cause { return dialCause(l.Dial, l.RPC) }
 
 // isDown reports whether the other agent does not run, which explains any error on its server port.
 func (l Link) isDown() bool {
-	return l.Gossip == gossip.PathHung || l.Gossip == gossip.PathClosed && (l.RPC == "" || causeOf(l.RPC) == noListener)
+	return l.Gossip == gossip.PathHung || l.Gossip == gossip.PathClosed && (l.RPC == "" || l.rpcCause() == noListener)
 }
 
 // edge is a broken link on one port.
@@ -58,7 +62,7 @@ func (f *findings) checkLinks(members []gossip.Member, links map[string][]Link) 
 				broken[b] = append(broken[b], edge{from, to, ""})
 			}
 			if l.RPC != "" && !l.isDown() {
-				b := breakage{cause: causeOf(l.RPC), serverPort: true}
+				b := breakage{cause: l.rpcCause(), serverPort: true}
 				if l.Gossip == gossip.PathSmallOnly {
 					b.cause = pathCauses[l.Gossip]
 				}

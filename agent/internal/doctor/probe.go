@@ -131,7 +131,7 @@ func (p *Prober) probeLinks(ctx context.Context, members []gossip.Member) []Link
 		if m.IsServer() {
 			probes.Go(func() {
 				if err := p.Client.TestDial(ctx, m.ID); err != nil {
-					links[i].RPC = shorten(err.Error())
+					links[i].RPC, links[i].Dial = shorten(err.Error()), dialFaultOf(err)
 				}
 			})
 		}
@@ -148,7 +148,7 @@ func (p *Prober) joinError(members []gossip.Member, logged string) string {
 	case len(p.Members.Peers()) == 1, slices.ContainsFunc(members, func(m gossip.Member) bool { return m.IsServer() && m.ID != p.Members.ID }):
 		return ""
 	case logged == "" && len(p.Started.RetryJoin) == 0:
-		return noJoinList.text
+		return noJoinListError
 	}
 	return logged
 }

@@ -160,7 +160,7 @@ func (f *findings) checkSilent(members []gossip.Member, silent []string, links m
 	}
 	for _, name := range silent {
 		if reachesNoServer(members, links[name]) {
-			c := causeOf(links[name][0].RPC)
+			c := links[name][0].rpcCause()
 			f.add(api.Finding{Severity: failure, Check: checkMember, Node: name,
 				Summary: fmt.Sprintf("Agent %s cannot use any server, so its services and DNS answers are out of date: %s.", name, c.text), Fix: c.fix, Command: c.command})
 		}

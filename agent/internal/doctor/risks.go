@@ -3,8 +3,9 @@ package doctor
 import (
 	"log/slog"
 	"maps"
+	"net/netip"
+	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/muster-sd/muster/agent/config"
 )
@@ -26,8 +27,17 @@ func riskySettings(c *config.Config) (faults []Fault) {
 	add(c.LogLevel <= slog.LevelDebug, "log_level is debug or trace, which logs every request and can fill the disk")
 	add(!c.Server && len(c.RetryJoin) == 0 && !c.AdvertiseAddr.IsLoopback(), "retry_join is empty, so the agent may not rejoin after a restart")
 	for _, text := range c.Etcd.ClientURLs {
-		local := strings.Contains(text, "//localhost:") || strings.Contains(text, "//127.") || strings.Contains(text, "//0.0.0.0")
-		add(local && !c.AdvertiseAddr.IsLoopback(), "it advertises the etcd URL %s, which clients on other hosts cannot use", text)
+		add(isLocalURL(text) && !c.AdvertiseAddr.IsLoopback(), "it advertises the etcd URL %s, which clients on other hosts cannot use", text)
 	}
 	return faults
+}
+
+// isLocalURL reports whether a URL leads every client to its own host.
+func isLocalURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	addr, _ := netip.ParseAddr(u.Hostname())
+	return u.Hostname() == "localhost" || addr.IsLoopback() || addr.IsUnspecified()
 }

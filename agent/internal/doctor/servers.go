@@ -134,7 +134,7 @@ func (f *findings) checkServers(r raftState) {
 	switch {
 	case voters == 0:
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Node: r.examiner,
-			Summary: fmt.Sprintf("Server %s is not part of a cluster yet. Servers that it knows: %d.", r.examiner, len(r.servers)),
+			Summary: fmt.Sprintf("Server %s is not part of a cluster yet. Known servers: %d.", r.examiner, len(r.servers)),
 			Fix:     "Start as many servers as bootstrap_expect names, and join them.", Command: "muster join ADDRESS"})
 	case leader == "" && len(healthy) >= quorum:
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum,
@@ -179,7 +179,7 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 	case s.err != nil:
 		problem = fmt.Sprintf("does not respond to %s: %v", examiner, s.err)
 		out.Fix, out.Command = fmt.Sprintf("Check the network and the TLS settings of %s, and that its agent is running.", s.name), hostDoctorCommand
-		switch c := causeOf(s.err.Error()); c {
+		switch c := dialCause(dialFaultOf(s.err), s.err.Error()); c {
 		case expired: // either side of a handshake may report it
 			out.Fix, out.Command = renewFix("the server"), renewCommand
 		case otherCluster, untrusted, wrongName, tlsRejected:

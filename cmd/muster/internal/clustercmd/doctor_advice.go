@@ -2,9 +2,11 @@ package clustercmd
 
 import (
 	"cmp"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -37,9 +39,9 @@ func (r *doctorRunner) explain(config *api.Config, err error) error {
 	unit, down := r.unitAdvice()
 	var advice string
 	switch {
-	case strings.Contains(status.Body, "Permission denied"):
+	case isDenial(status, "Permission denied"):
 		advice = doctorTokenAdvice + quoteLog("The agent's latest warnings", r.recentWarnings())
-	case strings.Contains(status.Body, "ACL not found"): // the general advice applies
+	case isDenial(status, "ACL not found"): // the general advice applies
 	case status.Code == http.StatusBadRequest && strings.Contains(status.Body, "HTTPS"):
 		advice = schemeAdvice
 	case status.Code == http.StatusNotFound && r.servesStatus(config):
@@ -52,7 +54,7 @@ func (r *doctorRunner) explain(config *api.Config, err error) error {
 		advice, down = cli.NoAgentAdvice()+cmp.Or(unit+r.lastLog(), stoppedAgentAdvice), false
 	case cli.IsTimeout(err) && unit != "":
 		down = true
-	case status.Code != http.StatusInternalServerError && !strings.Contains(err.Error(), "certificate"):
+	case status.Code != http.StatusInternalServerError && !isTLSRejection(err):
 		advice = proxyAdvice(config, http.ProxyFromEnvironment)
 	}
 	if down {
@@ -62,6 +64,19 @@ func (r *doctorRunner) explain(config *api.Config, err error) error {
 		return err
 	}
 	return cli.WithAdvice(err, advice)
+}
+
+// isDenial reports whether an agent has denied a request for the given reason. The Consul API distinguishes
+// the reasons only by these fixed messages.
+func isDenial(status api.StatusError, reason string) bool {
+	return status.Code == http.StatusForbidden && !isForeign(status) && strings.Contains(status.Body, reason)
+}
+
+// isTLSRejection reports whether either side has rejected the TLS handshake.
+func isTLSRejection(err error) bool {
+	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
+	op, ok := errors.AsType[*net.OpError](err)
+	return unverified || ok && op.Op == "remote error"
 }
 
 // isForeign reports whether an error is a response that no current agent sends.

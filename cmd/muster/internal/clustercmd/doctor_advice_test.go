@@ -16,6 +16,8 @@ func TestDoctorExplainsResponses(t *testing.T) {
 	}{
 		{404, "<html>", "", "another program"},
 		{200, "<html>", "", "another program"},
+		{403, "<html>Permission denied", "", "another program"},
+		{404, "ACL not found", "", "another program"},
 		{200, "{}", "", "another program"},
 		{404, "", `"a"`, "before 0.4"},
 		{400, "Client sent an HTTP request to an HTTPS server.", "", "https://"},

@@ -1,0 +1,66 @@
+package doctor
+
+import (
+	"crypto/x509"
+	"errors"
+	"slices"
+	"syscall"
+
+	"github.com/muster-sd/muster/agent/rpc"
+)
+
+// dialFault names the reason why a connection to a server port fails. Examiners of other releases read it, so it never changes.
+type dialFault string
+
+// dialFaults recognizes errors by their types. The first match applies.
+var dialFaults = []struct {
+	fault   dialFault
+	matches func(error) bool
+	cause   cause
+}{
+	{"cluster", isOneOf(&rpc.Refusal{Status: rpc.StatusWrongCluster}), otherCluster},
+	{"target", isOneOf(&rpc.Refusal{Status: rpc.StatusWrongTarget}), otherServer},
+	{"tls", isOneOf(&rpc.Refusal{Status: rpc.StatusNoTLS}, &rpc.Refusal{Status: rpc.StatusTLSOnly}), tlsMismatch},
+	{"expired", isExpiry, expired},
+	{"untrusted", hasType[x509.UnknownAuthorityError], untrusted},
+	{"name", hasType[x509.HostnameError], wrongName},
+	{"files", isOneOf(syscall.EMFILE, syscall.ENFILE), noFiles},
+	{"ports", isOneOf(syscall.EADDRNOTAVAIL), noLocalPort},
+	{"route", isOneOf(syscall.ENETUNREACH, syscall.EHOSTUNREACH), noRoute},
+	{"refused", isOneOf(syscall.ECONNREFUSED), noListener},
+}
+
+func dialFaultOf(err error) dialFault {
+	for _, d := range dialFaults {
+		if d.matches(err) {
+			return d.fault
+		}
+	}
+	return ""
+}
+
+// dialCause explains a failed connection. It uses the error's text only if the fault is unknown.
+func dialCause(fault dialFault, text string) cause {
+	for _, d := range dialFaults {
+		if d.fault == fault {
+			return d.cause
+		}
+	}
+	return causeOf(text)
+}
+
+func isOneOf(targets ...error) func(error) bool {
+	return func(err error) bool {
+		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+	}
+}
+
+func hasType[T error](err error) bool {
+	_, ok := errors.AsType[T](err)
+	return ok
+}
+
+func isExpiry(err error) bool {
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
+	return ok && invalid.Reason == x509.Expired
+}
