@@ -15,8 +15,12 @@ const (
 // pile up, and be sent long after their callers have given up.
 const maxBatchDelay = 50 * time.Millisecond
 
-// Batcher merges the writes of concurrent callers into one log entry. A write is sent at once if none with
-// its key is in flight. More batches in flight would be smaller, and lower the throughput.
+// maxLinger is the longest that a batch waits for the callers of the previous one to write again.
+const maxLinger = 2 * time.Millisecond
+
+// Batcher merges the writes of concurrent callers into one log entry. A key has one batch in flight, because more
+// would be smaller, and lower the throughput. Concurrent callers that write repeatedly would split into two groups
+// that take turns, so a batch briefly waits for those of the previous one. A single caller never waits.
 type Batcher[T, R any] struct {
 	// Send executes items, and returns one result for each or an error for all.
 	Send func(key string, items []T) ([]R, error)
@@ -24,6 +28,15 @@ type Batcher[T, R any] struct {
 	mu sync.Mutex
 	// newest holds the last unfinished batch of each key.
 	newest map[string]*group[T, R]
+	// expected is set when a batch ends.
+	expected expectation
+}
+
+// expectation is the number of items that the next batch of a key waits for, and until when.
+type expectation struct {
+	key   string
+	items int
+	until time.Time
 }
 
 // group is a batch. It is sent by the caller of its first item.
@@ -32,6 +45,9 @@ type group[T, R any] struct {
 	count, bytes int
 	previous     <-chan struct{} // nil if there is none
 	sealed       bool
+	// gathered is closed when the batch has wanted items. Both are zero unless it lingers.
+	wanted   int
+	gathered chan struct{}
 
 	done    chan struct{} // closed once results or err is set
 	results []R
@@ -65,6 +81,9 @@ func (b *Batcher[T, R]) join(key string, item T, count, bytes int) (e *group[T, 
 	}
 	b.newest[key] = e
 	e.items, e.count, e.bytes = append(e.items, item), e.count+count, e.bytes+bytes
+	if len(e.items) == e.wanted {
+		close(e.gathered)
+	}
 	return e, len(e.items) - 1
 }
 
@@ -75,16 +94,34 @@ func (b *Batcher[T, R]) send(key string, e *group[T, R]) {
 		case <-time.After(maxBatchDelay):
 		}
 	}
-	b.mu.Lock()
-	e.sealed = true
-	b.mu.Unlock()
-
+	b.seal(key, e)
+	began := time.Now()
 	e.results, e.err = b.Send(key, e.items)
-	close(e.done)
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.newest[key] == e {
+	b.expected = expectation{key, len(e.items), time.Now().Add(min(time.Since(began)/2, maxLinger))}
+	if next := b.newest[key]; next == e {
 		delete(b.newest, key)
+	} else if next != nil && !next.sealed {
+		b.expected.items += len(next.items)
 	}
+	close(e.done)
+}
+
+// seal waits for the expected items, unless the batch is already large, and then closes it to further ones.
+func (b *Batcher[T, R]) seal(key string, e *group[T, R]) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	small := e.count < BatchCount/2 && e.bytes < BatchBytes/2 && b.newest[key] == e
+	if wait := time.Until(b.expected.until); small && wait > 0 && b.expected.key == key && len(e.items) < b.expected.items {
+		e.wanted, e.gathered = min(b.expected.items, BatchCount), make(chan struct{})
+		b.mu.Unlock()
+		select {
+		case <-e.gathered:
+		case <-time.After(wait):
+		}
+		b.mu.Lock()
+	}
+	e.sealed = true
 }
