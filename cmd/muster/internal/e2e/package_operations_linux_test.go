@@ -55,7 +55,7 @@ func TestPackageOperations(t *testing.T) {
 	expect("for n in 1 4; do ssh server-$n sudo systemctl is-enabled muster muster-backup.timer || true; done", "disabled disabled enabled enabled")
 
 	run("muster setup retire cluster server-1") // as after a failure of its last step
-	for _, command := range []string{"push before", "rotate-gossip before", "rotate-token before dns", "retire before app-2", "add before app-2"} {
+	for _, command := range []string{"push before", "rotate-gossip before", "rotate-token before dns", "rotate-token before root", "retire before app-2", "add before app-2"} {
 		refused("muster setup "+command, "are outdated")
 	}
 

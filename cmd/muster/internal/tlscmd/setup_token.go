@@ -69,6 +69,11 @@ func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
+	if len(hosts) == 0 { // the new root token must not end up in an outdated copy
+		if err := t.checkCurrent(streams, ""); err != nil {
+			return err
+		}
+	}
 	if err := t.beginWithServers(streams); err != nil {
 		return err
 	}
