@@ -100,7 +100,7 @@ func putTrafficPolicy(c *call) (any, error) {
 		return nil, err
 	}
 	result, err := c.apply(c.datacenter(), cmd)
-	return result.OK, err
+	return result.OK, byAgent(err)
 }
 
 func deleteTrafficPolicy(c *call) (any, error) {
