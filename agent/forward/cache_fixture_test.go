@@ -106,7 +106,8 @@ func (f *cacheFixture) wipe(instances string, err error) {
 func (f *cacheFixture) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if changed := f.changed; f.hung || f.err == nil && o.Index >= f.meta.Index {
+	fails := func() bool { return f.err != nil && (f.err != errNoToken || o.Token != ownToken) }
+	if changed := f.changed; f.hung || !fails() && o.Index >= f.meta.Index {
 		if f.hung {
 			o.Wait = time.Hour
 		}
@@ -121,7 +122,7 @@ func (f *cacheFixture) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any
 	meta := f.meta
 	if meta.Mode = o.Mode; ctx.Err() != nil {
 		return nil, mvcc.Meta{}, ctx.Err()
-	} else if f.err != nil && (f.err != errNoToken || o.Token != ownToken) {
+	} else if fails() {
 		return nil, meta, f.err
 	}
 	switch q := q.(type) {

@@ -10,9 +10,10 @@ import (
 
 // CacheStatus describes the answers of a discovery cache that no server vouches for. It is not filtered by ACLs.
 type CacheStatus struct {
-	// Held lists each held instance or node once, by service, node and ID.
+	// Held lists each held instance or node once, by service, node and ID. It omits those that are held only for a
+	// lost token that is no longer in use.
 	Held []HeldInstance
-	// Stale counts the results in use that cannot be refreshed, and Age is that of the oldest.
+	// Stale counts the other results in use that cannot be refreshed, and Age is that of the oldest.
 	Stale int
 	Age   time.Duration
 	// FileError is why the last attempt to save the cache failed, or nil.
@@ -24,6 +25,8 @@ type HeldInstance struct {
 	health.Entry
 	// Until is when it is released at the latest.
 	Until time.Time
+	// LostToken is set if it is held only for tokens that the servers do not know. The catalog may have it.
+	LostToken bool
 }
 
 // Status returns the current status. That of a nil Copies is zero.
@@ -34,16 +37,15 @@ func (c *Copies) Status() (s CacheStatus) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	held := map[health.HeldTarget]HeldInstance{}
-	for _, e := range c.kept {
-		if e.err != nil && !e.resting && e.value != nil && isDiscovery(e.q) && !findsNone(e.served().value) {
-			s.Stale, s.Age = s.Stale+1, max(s.Age, e.age())
-		}
-		if e.hold == nil {
-			continue
-		}
-		for _, i := range e.hold.items {
-			if until := e.hold.deadline(); i.Node != nil && !i.down && until.After(held[i.target].Until) {
-				held[i.target] = HeldInstance{i.Entry, until}
+	for key, o := range c.owners {
+		inUse := c.inUse(key, o)
+		for e := range o.entries {
+			lostToken := e.hold != nil && e.err == errUnknownToken
+			if e.err != nil && !lostToken && !e.resting && e.value != nil && isDiscovery(e.q) && !findsNone(e.served().value) {
+				s.Stale, s.Age = s.Stale+1, max(s.Age, e.age())
+			}
+			if e.hold != nil && (inUse || !lostToken) {
+				e.hold.addTo(held, lostToken)
 			}
 		}
 	}
@@ -58,4 +60,29 @@ func (c *Copies) Status() (s CacheStatus) {
 		s.FileError = c.file.err
 	}
 	return s
+}
+
+// inUse reports whether a token is one of the agent's own, or has been presented recently.
+func (c *Copies) inUse(key ownerKey, o *owner) bool {
+	for e := range o.entries {
+		if time.Since(e.used) < tokenUseWindow {
+			return true
+		}
+	}
+	return c.config.OwnTokens != nil && slices.Contains(c.config.OwnTokens(), key.token)
+}
+
+// addTo merges the instances and nodes that a hold shows into those of other holds.
+func (h *hold) addTo(held map[health.HeldTarget]HeldInstance, lostToken bool) {
+	for _, i := range h.items {
+		if i.Node == nil || i.down {
+			continue
+		}
+		merged, seen := held[i.target]
+		if until := h.deadline(); until.After(merged.Until) {
+			merged.Entry, merged.Until = i.Entry, until
+		}
+		merged.LostToken = lostToken && (!seen || merged.LostToken)
+		held[i.target] = merged
+	}
 }

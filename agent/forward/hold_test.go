@@ -2,6 +2,7 @@ package forward
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -102,6 +103,31 @@ func TestLostTokenIsHeldForAnHour(t *testing.T) {
 			f.want("denied error")
 		})
 	}
+}
+
+func TestLostTokenIsReportedWhileItIsUsed(t *testing.T) {
+	withCache(t, func(f *cacheFixture) {
+		want := func(held int, lostToken bool) {
+			f.t.Helper()
+			s := f.cache.Status()
+			if len(s.Held) != held || s.Stale != 0 || slices.ContainsFunc(s.Held, func(i HeldInstance) bool { return i.LostToken != lostToken }) {
+				f.t.Errorf("got %+v, want %d held instances with LostToken = %t", s, held, lostToken)
+			}
+		}
+		f.want("a b")
+		f.wipe("", errNoToken)
+		want(2, true)
+		time.Sleep(tokenUseWindow)
+		want(0, false)
+		f.want("a b (2 held)")
+		want(2, true)
+
+		// The instances are also missing for a valid token, so the catalog lacks them.
+		f.list("a b")
+		f.wantThrough(mvcc.ReadOptions{Token: ownToken, Mode: mvcc.Stale}, "a b")
+		f.wipe("", errNoToken)
+		want(2, false)
+	})
 }
 
 func TestServersOfAnEarlierReleaseCauseNoHold(t *testing.T) {

@@ -25,13 +25,14 @@ type CacheReport struct {
 type heldName struct {
 	Node, Service, ID string
 	Until             time.Time
+	LostToken         bool `json:",omitempty"`
 }
 
 // ReportCache returns the report for a status.
 func ReportCache(s forward.CacheStatus) CacheReport {
 	r := CacheReport{Stale: s.Stale, Age: s.Age}
 	for _, i := range s.Held {
-		name := heldName{Node: i.Node.Name, Until: i.Until}
+		name := heldName{Node: i.Node.Name, Until: i.Until, LostToken: i.LostToken}
 		if i.Service != nil {
 			name.Service, name.ID = i.Service.Name, i.Service.ID
 		}
@@ -64,25 +65,36 @@ func (f *findings) checkHeld(node string, r CacheReport) {
 	if r.MoreHeld {
 		f.skip(checkCache, "Not all held instances are listed. GET /v1/agent/discovery-cache returns all those of an agent.")
 	}
+	if names, until := f.visibleHeld(r.Held, false); names != "" {
+		f.addCause(api.Finding{Severity: warning, Check: checkCache, Node: node,
+			Summary: fmt.Sprintf("The servers have lost data, so agent %s holds these in its answers: %s.", node, names),
+			Fix:     fmt.Sprintf("Agents register their own instances again. Register the others, or restore a snapshot, before the first hold ends at %s.", until),
+			Command: "muster snapshot restore FILE"})
+	}
+	if names, until := f.visibleHeld(r.Held, true); names != "" {
+		f.addCause(api.Finding{Severity: warning, Check: checkCache, Node: node,
+			Summary: fmt.Sprintf("The servers do not know a token that DNS or a client uses at agent %s. Its results get no new instances, and hold these until %s: %s.", node, until, names),
+			Fix:     "If the servers are empty, restore a snapshot. If you have already done so, the snapshot lacks the token: replace the token, and do not restore again.",
+			Command: "muster acl token list"})
+	}
+}
+
+// visibleHeld names the holds with one cause that the caller may see, and returns when the first of them ends.
+func (f *findings) visibleHeld(held []heldName, lostToken bool) (list, until string) {
 	var names []string
-	var until time.Time
-	for _, i := range r.Held {
+	var first time.Time
+	for _, i := range held {
 		switch {
-		case !f.sees(acl.Node, i.Node) || i.Service != "" && !f.sees(acl.Service, i.Service):
+		case i.LostToken != lostToken, !f.sees(acl.Node, i.Node), i.Service != "" && !f.sees(acl.Service, i.Service):
 			continue
 		case i.Service == "":
 			names = append(names, "node "+i.Node)
 		default:
 			names = append(names, i.ID+" on "+i.Node)
 		}
-		if until.IsZero() || i.Until.Before(until) {
-			until = i.Until
+		if first.IsZero() || i.Until.Before(first) {
+			first = i.Until
 		}
 	}
-	if len(names) > 0 {
-		f.addCause(api.Finding{Severity: warning, Check: checkCache, Node: node,
-			Summary: fmt.Sprintf("The servers have lost data, so agent %s holds these in its answers: %s.", node, nameList(names)),
-			Fix:     fmt.Sprintf("Agents register their own instances again. Register the others, or restore a snapshot, before the first hold ends at %s.", until.UTC().Format(time.RFC3339)),
-			Command: "muster snapshot restore FILE"})
-	}
+	return nameList(names), first.UTC().Format(time.RFC3339)
 }

@@ -10,7 +10,8 @@ function Held({ held }) {
   const names = held.slice(0, mostNames).map((i) => short(i.Service ? `${i.ServiceID} on ${i.Node}` : `node ${i.Node}`, 80)).join(', ');
   const [first] = held.map((i) => i.Until).sort();
   return html`<p class="notice outage"><b>The servers have lost data.</b> This agent holds ${names}${held.length > mostNames && ` and ${held.length - mostNames} more`} in its answers;
-    ${' '}the views below show only the catalog. Register them again, or restore a snapshot, before the first hold ends <${When} time=${first} />.</p>`;
+    ${' '}the views below show only the catalog. Register them again, or restore a snapshot, before the first hold ends <${When} time=${first} />.
+    ${' '}After a restore, replace any token that the snapshot lacks.</p>`;
 }
 
 export function CacheNotices() {

@@ -73,6 +73,41 @@ func testDiagnosisOfStaleAndHeldAnswers(t *testing.T) {
 	expect(doctor, `"cache"`, false)
 }
 
+// The servers are recovered without the DNS token. A second restore would not help, and would undo the token's replacement.
+func TestDiagnosisOfALostToken(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		const (
+			web   = `PUT /v1/catalog/register {"Node": "host", "Address": "10.0.0.1", "Service": {"Service": "web", "ID": "web-1"}}`
+			rules = `node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }`
+		)
+		c := agenttest.StartCluster(t, 1, 1, append(integration.DefaultDeny(), agenttest.HCL(`acl { tokens { dns = "`+integration.ManagementToken+`" } }`))...)
+		server, client := c.Servers[0], c.Clients[0]
+		replaceToken := func(n int) {
+			client.Put(t, "/v1/agent/token/dns", `{"Token": "`+integration.Grant(t, server, n, rules)+`"}`)
+			integration.Lookup(t, client, "web.service.consul.")
+		}
+		integration.AwaitResponse(t, server, web, 200, "true")
+		replaceToken(10)
+		if err := server.Stop(); err != nil {
+			t.Fatal(err)
+		}
+		server.Wipe()
+		server.JoinVia(client)
+		server.Rerun()
+		integration.AwaitResponse(t, server, web, 200, "true")
+		time.Sleep(10 * time.Minute)
+
+		found := integration.AwaitFindings(t, client, "", "warning cache "+client.Name+"/", "warning quorum /").Findings[0]
+		if !strings.Contains(found.Summary, "do not know a token") || !strings.Contains(found.Summary, "web-1 on host") || strings.Contains(found.Command, "restore") {
+			t.Errorf("the finding does not blame the token: %+v", found)
+		}
+
+		replaceToken(11)
+		integration.AwaitFindings(t, client, "", "warning quorum /")
+		integration.ExpectBody(t, client, "/v1/agent/discovery-cache", `{"Held":[],"Stale":0,`)
+	})
+}
+
 func TestDoctorNamesUnwritableCache(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		dir := t.TempDir()

@@ -27,7 +27,7 @@ func printUnconfirmed(w io.Writer, stale string, held []client.HeldInstance) {
 		}
 		fmt.Fprintf(w, "  %s, at most until %s.\n", cli.Printable(name), stamp(i.Until))
 	}
-	fmt.Fprintln(w, "  Restore a snapshot before then, or register them again.")
+	fmt.Fprintln(w, "  Restore a snapshot before then, or register them again. After a restore, replace any token that the snapshot lacks.")
 }
 
 // printCache reports what the agent still answers while the catalog cannot be read. Older agents do not say.
