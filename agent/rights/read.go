@@ -283,14 +283,22 @@ func (a *caller) reasons(value any) (any, bool) {
 }
 
 // verdicts returns a filter that leaves the targets unconfirmed that the caller may not read.
+//
+// An agent whose DNS token is lost asks with its agent token, which can usually read no other node. Such a token
+// needs only service:read for an instance, as any token does to read the instance's checks in a transaction.
 func (a *caller) verdicts(v *state.View, q *health.HeldQuery) filter {
 	return func(value any) (any, bool) {
+		isAgent := a.AllowsAnyBelow(acl.Node, "", acl.Write)
 		shown, removed := slices.Clone(value.([]health.Verdict)), false
 		for i, t := range q.Targets {
 			if s := v.Catalog.Instance(t.Node, t.ID); s != nil && t.Service == "" {
 				t.Service = s.Name
 			}
-			if !a.node(t.Node) || t.Service != "" && !a.service(t.Service) {
+			visible := a.node(t.Node)
+			if t.Service != "" {
+				visible = (visible || isAgent) && a.service(t.Service)
+			}
+			if !visible {
 				shown[i], removed = health.Unconfirmed, true
 			}
 		}

@@ -54,6 +54,7 @@ func TestVisibility(t *testing.T) {
 	s.ListKeys = true
 	s.token("db", `service "db" { policy = "read" }`)
 	s.token("db-open", `service "db" { policy = "read" } node "open" { policy = "read" }`)
+	s.token("agent", `service "db" { policy = "read" } node "other" { policy = "write" }`)
 	s.token("reader", `acl = "read" key_prefix "" { policy = "read" }`)
 	s.token("lister", `key_prefix "app/" { policy = "list" }`)
 	s.token("one-key", `key "app/a" { policy = "read" }`)
@@ -83,6 +84,8 @@ func TestVisibility(t *testing.T) {
 	}{
 		{"root", held, "[1,1,1,1,0,1]", "2"},
 		{"db-open", held, "[1,1,0,0,0,0]", "2"},
+		{"db", held, "[0,0,0,0,0,0]", "2"},
+		{"agent", held, "[0,1,0,0,0,1]", "2"},
 		{"db", &catalog.Services{}, "[]", "db"},
 		{"db-open", &catalog.Services{}, "tag-open", "tag-closed"},
 		{"db", &health.Changes{Of: services}, `"Of":0`, `"db"`},
