@@ -51,6 +51,8 @@ exist yet, with the secrets in these files:
 
 Run it again after you add agents, or to add services. A token that was deleted from the
 cluster is reported, and is not created again. "muster setup rotate-token" replaces it.
+Also run it after you restore a snapshot: it deletes the tokens that "rotate-token" or
+"retire" had revoked, and that the restore made valid again.
 
 It also writes DIR/cli.env. After ". DIR/cli.env", commands in that shell use the cluster
 with the management token.`,
@@ -122,11 +124,16 @@ func (r *setupACLRunner) report(streams cli.Streams, dir string, revoked []plann
 	if len(revoked) == 0 {
 		fmt.Fprintln(streams.Out, "All tokens exist.")
 	}
+	var flags string
 	for _, t := range revoked {
+		flags += "-restore=" + t.name + " "
 		fmt.Fprintf(streams.Err, "Warning: skipped %s: %v.\n%sIf it is no longer needed, delete the file.\n", t.file, errRevoked, t.revokedAdvice(dir))
 		if service, ok := strings.CutPrefix(t.name, "service/"); ok && slices.Contains(r.services, service) {
 			err = fmt.Errorf("the service %s has no valid token", service)
 		}
+	}
+	if len(revoked) > 1 {
+		fmt.Fprintf(streams.Err, "If all of them are missing only because a restored snapshot lacks them, run: muster setup acl %s%s\n", flags, shellQuote(dir))
 	}
 	return err
 }

@@ -92,7 +92,7 @@ func (r *setupRetireRunner) remove(streams cli.Streams, d *deployment, name stri
 			return err
 		}
 		token := agentTokens(d.path(tokensDir)).file(name)
-		return errors.Join(revoke(client.ACL(), token, nil), revoke(client.ACL(), token+nextSuffix, nil))
+		return errors.Join(revoke(client.ACL(), d.dir, token, nil), revoke(client.ACL(), d.dir, token+nextSuffix, nil))
 	})
 	if err != nil {
 		return err

@@ -57,6 +57,8 @@ type tokenRotation struct {
 	plannedToken
 	replacement
 	client *api.Client
+	// current has all tokens of the directory except root.
+	current []plannedToken
 }
 
 func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
@@ -77,6 +79,9 @@ func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
 	if err := t.beginWithServers(streams); err != nil {
 		return err
 	}
+	if err := repeatRevocations(streams, t.client.ACL(), t.dir, t.current); err != nil {
+		return err
+	}
 	incomplete := t.distribute(streams, hosts, unreached, r.timeout)
 	resume := fmt.Sprintf("The new secret is in %s. Fix the cause, and run this command again.\n", t.file+nextSuffix)
 	if incomplete != nil && !r.force {
@@ -86,7 +91,7 @@ func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
 	if t.name == "root" { // a token cannot delete itself
 		options.Token = t.next
 	}
-	if err := revoke(t.client.ACL(), t.file, &options); err != nil {
+	if err := revoke(t.client.ACL(), t.dir, t.file, &options); err != nil {
 		return cli.WithAdvice(fmt.Errorf("cannot delete the old token: %w", err), resume)
 	}
 	if incomplete != nil {
@@ -107,16 +112,16 @@ func openTokenRotation(dir, name string) (*tokenRotation, error) {
 	if !d.ACL {
 		return nil, fmt.Errorf("%s was generated without -acl, so the cluster has no tokens", dir)
 	}
-	tokens, err := new(setupACLRunner).plan(dir, d.cluster)
+	current, err := new(setupACLRunner).plan(dir, d.cluster)
 	if err != nil {
 		return nil, err
 	}
-	tokens = append(tokens, plannedToken{name: "root", file: d.path(rootToken)})
+	tokens := append(slices.Clone(current), plannedToken{name: "root", file: d.path(rootToken)})
 	i := slices.IndexFunc(tokens, func(t plannedToken) bool { return t.name == name })
 	if i < 0 {
 		return nil, fmt.Errorf("%s has no token %q; specify root, dns, backup, agent/NAME or service/NAME", dir, name)
 	}
-	t := &tokenRotation{deployment: d, plannedToken: tokens[i]}
+	t := &tokenRotation{deployment: d, plannedToken: tokens[i], current: current}
 	if t.old, err = cli.ReadToken(t.file); err != nil {
 		return nil, err
 	}

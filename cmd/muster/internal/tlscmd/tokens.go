@@ -3,7 +3,6 @@ package tlscmd
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -56,7 +55,7 @@ func (t plannedToken) revokedAdvice(dir string) string {
 	return fmt.Sprintf("To replace it, run: muster setup rotate-token %s %s\nIf its secret has not leaked, run: muster setup acl -restore=%[2]s %[1]s\n", shellQuote(dir), t.name)
 }
 
-// createTokens creates the new tokens, and returns the revoked ones. It can be retried after any failure.
+// createTokens creates the new tokens, repeats undone revocations, and returns the missing tokens. It can be retried after any failure.
 func createTokens(streams cli.Streams, client *api.Client, dir string, tokens []plannedToken) (revoked []plannedToken, err error) {
 	if leader, err := client.Status().Leader(); err != nil {
 		return nil, err
@@ -83,9 +82,11 @@ func createTokens(streams cli.Streams, client *api.Client, dir string, tokens []
 	}
 	if first {
 		policy.Description = setupComplete
-		_, _, err = acl.PolicyUpdate(policy, nil)
+		if _, _, err = acl.PolicyUpdate(policy, nil); err != nil {
+			return nil, err
+		}
 	}
-	return revoked, err
+	return revoked, repeatRevocations(streams, acl, dir, tokens)
 }
 
 // createRoot bootstraps the ACL system, unless the management token exists.
@@ -127,22 +128,6 @@ func findToken(acl *api.ACL, secret string) (*api.ACLToken, error) {
 		return nil, nil
 	}
 	return token, err
-}
-
-// revoke deletes the token whose secret is in a file, if both exist.
-func revoke(acl *api.ACL, path string, options *api.WriteOptions) error {
-	secret, err := cli.ReadToken(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	token, err := findToken(acl, secret)
-	if token != nil {
-		_, err = acl.TokenDelete(token.AccessorID, options)
-	}
-	return err
 }
 
 // unmarkSecrets removes the marks from the secrets of a new directory. A new cluster does not need them,

@@ -1,0 +1,77 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+)
+
+// The manual recovers the secure cluster from the loss of all servers, with a snapshot that has tokens which have since been replaced.
+func TestPackageRecovery(t *testing.T) {
+	c := startPackageCluster(t)
+	c.boot(t, "app-2")
+	workstation, app := c.hosts["workstation"], c.hosts["app-1"]
+	run := func(script string) string { t.Helper(); return workstation.must(t, ". cluster/cli.env\n"+script) }
+	const (
+		read    = "muster acl token read -self -token-file="
+		resolve = "dig @127.0.0.1 -p 8600 web.service.consul +short | sort"
+		both    = "10.0.0.21\n10.0.0.22\n"
+	)
+	run(`scp muster_*.deb app-2: && ssh app-2 sudo apt install ./muster_*.deb
+muster setup add cluster app-2; muster setup acl -service=web cluster
+for host in app-1 app-2; do scp cluster/service.tokens/web.token $host:; done`)
+	for _, name := range []string{"app-1", "app-2"} {
+		c.hosts[name].must(t, `sudo install -m 640 -g muster /dev/stdin /etc/muster.d/web.hcl <<END
+service { name = "web" token = "$(cat web.token)" check { tcp = "localhost:22" interval = "1s" } }
+END
+sudo systemctl reload muster`)
+	}
+	app.await(t, resolve, both)
+	run(`muster snapshot save backup.snap; cp -r cluster leaked
+for token in dns backup service/ssh; do muster setup rotate-token cluster $token; done`)
+	app.await(t, resolve, both)
+
+	setup, _ := guideSteps(t)
+	startServers := setup[1]
+	for _, name := range startServers.hosts {
+		c.hosts[name].must(t, "sudo systemctl kill --signal=KILL muster; sudo systemctl stop muster; sudo dpkg --purge muster")
+	}
+	run("for host in server-1 server-2 server-3; do scp -r cluster/$host $host:; done")
+	c.follow(t, []guideStep{startServers})
+	got := workstation.run(manualSample(t, recoveryPage, "Recovering a generated cluster"))
+	_, repair, advised := strings.Cut(got.Err, "a restored snapshot lacks them, run: ")
+	if got.Code != 0 || !advised {
+		t.Fatalf("the recovery failed or names no missing tokens: %+v", got)
+	}
+	for _, name := range []string{"dns", "backup", "service.tokens/ssh"} {
+		workstation.refuses(t, read+"leaked/"+name+".token", "403")
+	}
+
+	// While the DNS token is missing, an agent still follows the health of another host's instance.
+	if got := app.must(t, resolve); got != both {
+		t.Errorf("after the restore, web resolves to %q", got)
+	}
+	c.hosts["app-2"].must(t, "sudo systemctl stop ssh.socket")
+	app.await(t, resolve, "10.0.0.21\n")
+	c.hosts["app-2"].must(t, "sudo systemctl start ssh.socket")
+	app.await(t, resolve, both)
+
+	run(repair)
+	run(read + "cluster/dns.token; ssh server-1 sudo systemctl start muster-backup")
+	app.await(t, "dig @127.0.0.1 -p 8600 ssh.service.consul | grep -c -e EDE -e 10.0.0.21", "1\n")
+	workstation.await(t, ". cluster/cli.env; muster doctor | grep -e ERROR -e '\\[cache]' -e '^Datacenter' | cut -d, -f1", "Datacenter dc1: errors: 0\n")
+
+	// A restore brings back a management token too. The bootstrap reset then leads to its deletion.
+	run("muster setup rotate-token cluster root; muster snapshot restore backup.snap")
+	run(`index=$(muster acl bootstrap 2>&1 | grep -oP 'reset index: \K\d+' || true)
+for host in server-1 server-2 server-3; do ssh $host "echo $index | sudo tee /var/lib/muster/acl-bootstrap-reset"; done
+muster setup acl cluster`)
+	workstation.refuses(t, read+"leaked/root.token", "403")
+
+	// If the directory has that token's secret again, only its rotation deletes it, together with the other revoked tokens.
+	run("muster snapshot restore backup.snap; cp leaked/root.token cluster")
+	run("muster setup acl cluster 2>&1 | grep 'root.token was revoked earlier' >&2; muster snapshot restore backup.snap")
+	run("muster setup rotate-token cluster root")
+	for _, name := range []string{"root", "dns"} {
+		workstation.refuses(t, read+"leaked/"+name+".token", "403")
+	}
+}
