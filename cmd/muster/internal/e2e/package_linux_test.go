@@ -25,14 +25,20 @@ func TestSecureGuideIsShort(t *testing.T) {
 	}
 }
 
-// The package contains every file that its manual links to.
+// The package contains every file that its manual links to, and no source code but the examples.
 func TestPackageLinks(t *testing.T) {
 	needPackage(t)
 	dir := t.TempDir()
 	if out, err := exec.Command("dpkg-deb", "--extract", *debianPackage, dir).CombinedOutput(); err != nil {
 		t.Fatalf("cannot extract the package: %v: %s", err, out)
 	}
-	checkLinks(t, filepath.Join(dir, "usr/share/doc/muster"))
+	docs := filepath.Join(dir, "usr/share/doc/muster")
+	checkLinks(t, docs)
+	find := exec.Command("sh", "-c", `find . -type f ! -name '*.md' ! -name '*.png' ! -name LICENSE ! -name copyright ! -path '*/example*/*'`)
+	find.Dir = docs
+	if out, err := find.CombinedOutput(); err != nil || len(out) > 0 {
+		t.Errorf("the manual includes other files: %v\n%.1000s", err, out)
+	}
 }
 
 // The guide leads from the Debian package to a secure cluster, which survives routine maintenance.
