@@ -20,6 +20,9 @@ const (
 	stoppedAgentAdvice = `If the agent has stopped, "sudo muster doctor" on its host shows why. By default, an agent
 accepts API and DNS clients only from its own host; see client_addr and addresses.
 `
+	fallbacksFailedAdvice = `The other agents in MUSTER_HTTP_FALLBACK_ADDRS failed too. Check the network, and run
+"sudo muster doctor" on the servers' hosts. If the servers are lost, see docs/recovery.md.
+`
 	otherProgramAdvice = `The response is not from an agent's HTTP API. Check the port and path in -http-addr or
 MUSTER_HTTP_ADDR. If they are right, another program holds the port: "sudo ss -tlnp" names it.
 `
@@ -33,8 +36,9 @@ host with the output of "muster tls bootstrap". Other datacenters require a glob
 
 var errNoDiagnosis = errors.New("the response is not a diagnosis")
 
-// explain adds what this host knows to the error of an examination.
-func (r *doctorRunner) explain(config *api.Config, err error) error {
+// explain adds what this host knows to the first agent's error, after no agent of configs could examine the datacenter.
+func (r *doctorRunner) explain(configs []*api.Config, err error) error {
+	config := configs[0]
 	status, _ := errors.AsType[api.StatusError](err)
 	unit, down := r.unitAdvice()
 	var advice string
@@ -50,6 +54,8 @@ func (r *doctorRunner) explain(config *api.Config, err error) error {
 		if advice = proxyAdvice(config, http.ProxyFromEnvironment) + otherProgramAdvice; status.Code != 0 {
 			err = fmt.Errorf("%s returned status %d", r.connection.ServerAddress(), status.Code) // without the web page
 		}
+	case len(configs) > 1 && unit == "" && (cli.IsUnreachable(err) || cli.IsTimeout(err)):
+		advice = proxyAdvice(config, http.ProxyFromEnvironment) + fallbacksFailedAdvice
 	case cli.IsUnreachable(err):
 		advice, down = cli.NoAgentAdvice()+cmp.Or(unit+r.lastLog(), stoppedAgentAdvice), false
 	case cli.IsTimeout(err) && unit != "":

@@ -37,3 +37,19 @@ func TestDoctorExplainsResponses(t *testing.T) {
 		s.Close()
 	}
 }
+
+func TestDoctorSaysThatAllServersFailed(t *testing.T) {
+	var addresses []string
+	for range 2 {
+		s := httptest.NewServer(nil)
+		s.Close()
+		addresses = append(addresses, s.URL)
+	}
+	t.Setenv("MUSTER_HTTP_ADDR", addresses[0])
+	for n := range addresses {
+		t.Setenv("MUSTER_HTTP_FALLBACK_ADDRS", strings.Join(addresses[:n+1], ","))
+		if got := runLine("", "doctor"); got.Code != 2 || strings.Contains(got.Err, "docs/recovery.md") != (n > 0) {
+			t.Errorf("with %d fallbacks: %+v", n, got)
+		}
+	}
+}

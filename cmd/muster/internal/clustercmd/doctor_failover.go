@@ -60,7 +60,7 @@ func (r *doctorRunner) examine() (client.Diagnosis, error) {
 	first, best := r.ask(configs)
 	switch address := r.connection.ServerAddress(); {
 	case best.err != nil:
-		return client.Diagnosis{}, r.explain(configs[0], first.err)
+		return client.Diagnosis{}, r.explain(configs, first.err)
 	case best.first:
 	case first.rank() == rankAnonymous:
 		for _, f := range first.Findings {

@@ -33,7 +33,7 @@ func TestDoctorQuotesTheHost(t *testing.T) {
 	} {
 		t.Setenv("MUSTER_HTTP_ADDR", c.address) // none of these errors causes a request
 		t.Setenv("STATE", c.state)
-		if got := fmt.Sprintf("%#v", new(doctorRunner).explain(&api.Config{}, c.err)); strings.Contains(got, "the reason") != c.want {
+		if got := fmt.Sprintf("%#v", new(doctorRunner).explain([]*api.Config{{}}, c.err)); strings.Contains(got, "the reason") != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}
