@@ -135,6 +135,14 @@ func TestIncidentsEnd(t *testing.T) {
 	})
 }
 
+func TestIncidentsQuoteTheDetailOfAStablePhrase(t *testing.T) {
+	var in Incidents
+	in.Attach(slog.New(slog.DiscardHandler)).Warn("The archive that was restored is that of another cluster", "detail", "a foreign snapshot", "cluster", "ab")
+	if faults, _, _ := in.recent(); len(faults) != 1 || !strings.HasSuffix(faults[0].Detail, "ago, a foreign snapshot: cluster=ab") {
+		t.Errorf("got %+v", faults)
+	}
+}
+
 func TestWatchedMessagesExist(t *testing.T) {
 	var source strings.Builder
 	must(t, filepath.WalkDir("../../..", func(path string, _ fs.DirEntry, err error) error {

@@ -103,7 +103,10 @@ func (in *Incidents) record(kind, component string, r slog.Record) {
 	address = hostOf(address)
 	r.Attrs(func(a slog.Attr) bool {
 		switch a.Key {
-		case "detail", "attempt", "retry_in", "suppressed":
+		case "detail": // restates a stable phrase in standard terms
+			message = a.Value.String()
+			return true
+		case "attempt", "retry_in", "suppressed":
 			return true
 		case "member":
 			member = a.Value.String()
