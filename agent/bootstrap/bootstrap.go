@@ -152,7 +152,7 @@ func visibleTo(self string, expects int, servers []gossip.Member) (out visible) 
 	}
 	slices.Sort(disagree)
 	if n := len(disagree); n > maxDisagree {
-		disagree = append(disagree[:maxDisagree], fmt.Sprintf("%d more expect other numbers", n-maxDisagree))
+		disagree = append(disagree[:maxDisagree], fmt.Sprintf("%d more servers have other values", n-maxDisagree))
 	}
 	out.disagrees = strings.Join(disagree, ", ")
 	slices.Sort(out.others)

@@ -560,7 +560,7 @@ func TestElectorateHasNoOrder(t *testing.T) {
 	for i := range 20 {
 		servers = append(servers, gossip.Member{Name: fmt.Sprintf("more%02d", i), ID: fmt.Sprintf("more%02d", i), Tags: map[string]string{"expect": "7"}})
 	}
-	if got := visibleTo("id0", 3, servers).disagrees; !strings.HasSuffix(got, ", 12 more expect other numbers") {
+	if got := visibleTo("id0", 3, servers).disagrees; !strings.HasSuffix(got, ", 12 more servers have other values") {
 		t.Errorf("of many that disagree it says %q", got)
 	}
 }

@@ -21,7 +21,7 @@ func (e *Explainer) sharedInstance(id string) *catalog.Service {
 // sharedWarnings describes what is wrong with an instance on a shared node, beside its health.
 func sharedWarnings(r *state.Reason) (warnings []string) {
 	if r.Shared != nil && len(r.Shared.Members) == 0 {
-		warnings = append(warnings, fmt.Sprintf("all members of the shared node %s are down, so its states and timers stand still", r.Shared.Name))
+		warnings = append(warnings, fmt.Sprintf("all members of the shared node %s are down, so its checks and timers are paused", r.Shared.Name))
 	}
 	if old := r.Replaced; old != nil {
 		which := "of another service"

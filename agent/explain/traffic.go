@@ -20,7 +20,7 @@ func trafficReasons(e *health.Entry, percentages bool) *api.TrafficReasons {
 	case e.Group != 0:
 		effects = append(effects, fmt.Sprintf("the traffic policy gives the instances of its rule %v%% together", float64(e.GroupShare)/100))
 	case e.Reweighted && percentages:
-		effects = append(effects, "it shares what the traffic policy's percentages leave")
+		effects = append(effects, "it shares the traffic that the policy's percentages do not assign")
 	case e.Reweighted:
 		effects = append(effects, fmt.Sprintf("the traffic policy sets its weight to %d", e.Service.Weights.Passing))
 	}

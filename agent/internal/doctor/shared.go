@@ -19,7 +19,7 @@ func (f *findings) checkSharedNodes(v *state.View, members []gossip.Member, now 
 		}
 		if len(n.Members) == 0 && n.Instances > 0 {
 			f.add(api.Finding{Severity: api.SeverityError, Check: checkShared, Node: n.Name,
-				Summary: fmt.Sprintf("All members of the shared node %s are down, so the states and timers of its instances stand still.", n.Name),
+				Summary: fmt.Sprintf("All members of the shared node %s are down, so the checks and timers of its instances are paused.", n.Name),
 				Fix:     fmt.Sprintf("Start a server that has shared_node = %q, or set that on a running one.", n.Name), Command: "muster members"})
 		}
 		f.checkSharedInstances(v, n.Name, now)

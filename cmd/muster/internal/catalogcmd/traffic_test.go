@@ -91,7 +91,7 @@ func TestTraffic(t *testing.T) {
 	}
 
 	run("set -tag=t0 -percent=5 web")
-	if got := runLine("", "why", "-http-addr="+a.HTTP, "-node=n2", "web"); !strings.Contains(got.Out, "is critical") || strings.Contains(got.Out, "percentages leave") {
+	if got := runLine("", "why", "-http-addr="+a.HTTP, "-node=n2", "web"); !strings.Contains(got.Out, "is critical") || strings.Contains(got.Out, "percentages do not assign") {
 		t.Errorf("why gives a share to an unavailable instance: %+v", got)
 	}
 	run("delete web")

@@ -197,7 +197,7 @@ func (p *pass) readSource(ctx context.Context) error {
 	}
 	// Servers that lost their data can come back with the same IDs.
 	if was := p.status.Source.Index; p.parts == allParts && s.index() < was {
-		return refuse("Consul's index went back from %d to %d, so it is empty or has lost data; restore its snapshot and write any key, or use -finish -force", was, s.index())
+		return refuse("Consul's index decreased from %d to %d, so it is empty or has lost data; restore its snapshot and write any key, or use -finish -force", was, s.index())
 	}
 	return nil
 }

@@ -176,7 +176,7 @@ func TestBadSourceChangesNothing(t *testing.T) {
 		{replay(t, recordings(t, "none")), "lacks rights"},
 		{replay(t, emptied) + " -from-token-file=" + os.DevNull, "no token was given"},
 		{replay(t, emptied, "621c6353", "00000000"), "shares no server ID"},
-		{replay(t, emptied, "70", "10"), "index went back from 70"},
+		{replay(t, emptied, "70", "10"), "index decreased from 70"},
 		{with("kv/?recurse", recording{Status: 404}), "returned 404"},
 		{with("kv/?recurse", recording{Status: 404, Headers: recordings(t, "app")["kv/?recurse"].Headers}), "ACLs filtered"},
 		{with("kv/?recurse", recording{Status: 200, Body: recorded["kv/?recurse"].Body[:200]}), "unexpected EOF"},
