@@ -285,7 +285,8 @@ func (a *caller) reasons(value any) (any, bool) {
 // verdicts returns a filter that leaves the targets unconfirmed that the caller may not read.
 //
 // An agent whose DNS token is lost asks with its agent token, which can usually read no other node. Such a token
-// needs only service:read for an instance, as any token does to read the instance's checks in a transaction.
+// needs only service:read for an instance, as any token does to read the instance's checks in a transaction. The
+// verdict also tells it whether the node exists and has a critical check, much as gossip does.
 func (a *caller) verdicts(v *state.View, q *health.HeldQuery) filter {
 	return func(value any) (any, bool) {
 		isAgent := a.AllowsAnyBelow(acl.Node, "", acl.Write)
@@ -296,7 +297,7 @@ func (a *caller) verdicts(v *state.View, q *health.HeldQuery) filter {
 			}
 			visible := a.node(t.Node)
 			if t.Service != "" {
-				visible = (visible || isAgent) && a.service(t.Service)
+				visible = (visible || isAgent && t.ID != "") && a.service(t.Service)
 			}
 			if !visible {
 				shown[i], removed = health.Unconfirmed, true

@@ -72,7 +72,7 @@ func TestVisibility(t *testing.T) {
 	txn := func(o health.TxnOp) any { return &health.Transaction{Ops: []health.TxnOp{o}} }
 	held := &health.HeldQuery{Targets: []health.HeldTarget{
 		{Node: "open"}, {Node: "open", ID: "db-1"}, {Node: "open", ID: "web-1"}, {Node: "open", ID: "web-1", Service: "web"},
-		{Node: "open", ID: "web-1", Service: "db"}, {Node: "closed", ID: "db-1", Service: "db"},
+		{Node: "open", ID: "web-1", Service: "db"}, {Node: "closed", ID: "db-1", Service: "db"}, {Node: "closed", Service: "db"},
 	}}
 	getCheck := func(id string) any {
 		return txn(health.TxnOp{Check: &health.CheckOp{Verb: catalog.VerbGet, Check: health.Check{Node: "closed", ID: id}}})
@@ -82,10 +82,10 @@ func TestVisibility(t *testing.T) {
 		q            any
 		want, hidden string
 	}{
-		{"root", held, "[1,1,1,1,0,1]", "2"},
-		{"db-open", held, "[1,1,0,0,0,0]", "2"},
-		{"db", held, "[0,0,0,0,0,0]", "2"},
-		{"agent", held, "[0,1,0,0,0,1]", "2"},
+		{"root", held, "[1,1,1,1,0,1,1]", "2"},
+		{"db-open", held, "[1,1,0,0,0,0,0]", "2"},
+		{"db", held, "[0,0,0,0,0,0,0]", "2"},
+		{"agent", held, "[0,1,0,0,0,1,0]", "2"},
 		{"db", &catalog.Services{}, "[]", "db"},
 		{"db-open", &catalog.Services{}, "tag-open", "tag-closed"},
 		{"db", &health.Changes{Of: services}, `"Of":0`, `"db"`},
