@@ -134,6 +134,7 @@ func (c *Copies) discover(ctx context.Context, from Reader, o mvcc.ReadOptions, 
 	defer c.mu.Unlock()
 	end, limited := time.Now().Add(o.Wait), ctx
 	if e := c.find(key); e != nil {
+		e.owner.presented = time.Now()
 		if e.use(o.Mode); o.Mode == mvcc.Stale {
 			if a, err := c.answerLocally(ctx, e, o, end); err != errAskServers {
 				return a, err
@@ -185,6 +186,7 @@ func (c *Copies) observe(ctx context.Context, key copyKey, q any, mode mvcc.Mode
 		if e = c.create(key, q); e == nil {
 			return nil, nil
 		}
+		e.owner.presented = time.Now()
 	}
 	e.use(mode)
 	switch outdated := r.err == nil && (e.newerThan(r.meta) || e.mayLackReleased(r.meta)); {

@@ -41,11 +41,14 @@ func (c *Copies) Status() (s CacheStatus) {
 		inUse := c.inUse(key, o)
 		for e := range o.entries {
 			lostToken := e.hold != nil && e.err == errUnknownToken
-			if e.err != nil && !lostToken && !e.resting && e.value != nil && isDiscovery(e.q) && !findsNone(e.served().value) {
-				s.Stale, s.Age = s.Stale+1, max(s.Age, e.age())
+			if lostToken && !inUse {
+				continue
 			}
-			if e.hold != nil && (inUse || !lostToken) {
-				e.hold.addTo(held, lostToken)
+			if named := e.hold != nil && e.hold.addTo(held, lostToken); named && lostToken {
+				continue
+			}
+			if e.err != nil && !e.resting && e.value != nil && isDiscovery(e.q) && !findsNone(e.served().value) {
+				s.Stale, s.Age = s.Stale+1, max(s.Age, e.age())
 			}
 		}
 	}
@@ -62,18 +65,13 @@ func (c *Copies) Status() (s CacheStatus) {
 	return s
 }
 
-// inUse reports whether a token is one of the agent's own, or has been presented recently.
+// inUse reports whether a token is one of the agent's own, or a client has recently presented it.
 func (c *Copies) inUse(key ownerKey, o *owner) bool {
-	for e := range o.entries {
-		if time.Since(e.used) < tokenUseWindow {
-			return true
-		}
-	}
-	return c.config.OwnTokens != nil && slices.Contains(c.config.OwnTokens(), key.token)
+	return time.Since(o.presented) < tokenUseWindow || c.config.OwnTokens != nil && slices.Contains(c.config.OwnTokens(), key.token)
 }
 
-// addTo merges the instances and nodes that a hold shows into those of other holds.
-func (h *hold) addTo(held map[health.HeldTarget]HeldInstance, lostToken bool) {
+// addTo merges the instances and nodes that a hold shows into those of other holds, and reports whether it has any.
+func (h *hold) addTo(held map[health.HeldTarget]HeldInstance, lostToken bool) (added bool) {
 	for _, i := range h.items {
 		if i.Node == nil || i.down {
 			continue
@@ -83,6 +81,7 @@ func (h *hold) addTo(held map[health.HeldTarget]HeldInstance, lostToken bool) {
 			merged.Entry, merged.Until = i.Entry, until
 		}
 		merged.LostToken = lostToken && (!seen || merged.LostToken)
-		held[i.target] = merged
+		held[i.target], added = merged, true
 	}
+	return added
 }

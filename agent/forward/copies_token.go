@@ -36,6 +36,8 @@ type owner struct {
 	grants *entry
 	// accepted is the last generation that has accepted the token.
 	accepted mvcc.Generation
+	// presented is the time of the last discovery read through [Copies.ReadThrough].
+	presented time.Time
 	// watching is set while [Copies.watchHolds] runs.
 	watching bool
 }

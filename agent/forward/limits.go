@@ -78,8 +78,9 @@ const (
 	verdictPause = 50 * time.Millisecond
 	// unknownTokenRetry is the time between refreshes of an entry whose token the servers have lost.
 	unknownTokenRetry = 30 * time.Second
-	// tokenUseWindow is how long after its last use the holds of such a token are reported.
-	tokenUseWindow = time.Minute
+	// tokenUseWindow is how long the holds of such a token are reported after a client has used it. It outlasts
+	// common polling intervals, so that an alert does not flap.
+	tokenUseWindow = 5 * time.Minute
 	// followLagging is the wait time of a refresh after a result from a server without a leader.
 	followLagging = 5 * time.Second
 	// followNothing is the idle timeout of an empty result.
