@@ -74,4 +74,9 @@ muster setup acl cluster`)
 	for _, name := range []string{"root", "dns"} {
 		workstation.refuses(t, read+"leaked/"+name+".token", "403")
 	}
+
+	// A rotation that was interrupted after it deleted the old management token is reported, and can be resumed.
+	run("cp cluster/root.token old.token; muster setup rotate-token cluster root; cp cluster/root.token cluster/root.token.next")
+	run("muster setup acl cluster 2>&1 | grep 'rotation of cluster/root.token is unfinished' >&2")
+	run("cp old.token cluster/root.token; muster setup rotate-token cluster root; " + read + "cluster/root.token")
 }

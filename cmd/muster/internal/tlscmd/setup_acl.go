@@ -85,6 +85,10 @@ func (r *setupACLRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
+	record, err := readRevocations(dir)
+	if err != nil {
+		return err
+	}
 	// The clients are created once, so that attempts reuse their connections.
 	clients := map[netip.Addr]*api.Client{}
 	for _, address := range c.addresses() {
@@ -99,7 +103,10 @@ func (r *setupACLRunner) Run(streams cli.Streams, args []string) error {
 			server := c.endpoint(dir, address)
 			revoked, err := createTokens(streams, clients[address], dir, tokens)
 			if err == nil {
-				return errors.Join(r.report(streams, dir, revoked), server.save(streams, filepath.Join(dir, cliEnvironment)))
+				err = record.repeat(streams, clients[address].ACL(), tokens, new(api.WriteOptions))
+			}
+			if err == nil {
+				return errors.Join(r.report(streams, dir, tokens, revoked), server.save(streams, filepath.Join(dir, cliEnvironment)))
 			}
 			switch status, _ := errors.AsType[api.StatusError](err); status.Code {
 			case http.StatusForbidden:
@@ -119,9 +126,16 @@ func (r *setupACLRunner) Run(streams cli.Streams, args []string) error {
 	}
 }
 
-// report lists the revoked tokens. It returns an error if -service has asked for one of them.
-func (r *setupACLRunner) report(streams cli.Streams, dir string, revoked []plannedToken) (err error) {
-	if len(revoked) == 0 {
+// report lists the unfinished rotations and the revoked tokens. It returns an error if -service has asked for a revoked one.
+func (r *setupACLRunner) report(streams cli.Streams, dir string, all, revoked []plannedToken) (err error) {
+	complete := len(revoked) == 0
+	for _, t := range append(slices.Clone(all), plannedRoot(dir)) {
+		if exists(t.file + nextSuffix) { // hosts may have this secret, and the cluster may lack its token
+			complete = false
+			fmt.Fprintf(streams.Err, "Warning: the rotation of %s is unfinished.\nTo finish it, run: muster setup rotate-token %s %s\n", t.file, shellQuote(dir), t.name)
+		}
+	}
+	if complete {
 		fmt.Fprintln(streams.Out, "All tokens exist.")
 	}
 	var flags string

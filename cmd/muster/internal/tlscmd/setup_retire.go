@@ -77,6 +77,10 @@ func (r *setupRetireRunner) remove(streams cli.Streams, d *deployment, name stri
 	if err != nil {
 		return err
 	}
+	record, err := readRevocations(d.dir)
+	if err != nil {
+		return err
+	}
 	client, _, err := d.connect(name)
 	if err != nil {
 		return err
@@ -92,7 +96,7 @@ func (r *setupRetireRunner) remove(streams cli.Streams, d *deployment, name stri
 			return err
 		}
 		token := agentTokens(d.path(tokensDir)).file(name)
-		return errors.Join(revoke(client.ACL(), d.dir, token, nil), revoke(client.ACL(), d.dir, token+nextSuffix, nil))
+		return errors.Join(record.revoke(client.ACL(), token, nil), record.revoke(client.ACL(), token+nextSuffix, nil))
 	})
 	if err != nil {
 		return err

@@ -125,7 +125,12 @@ func TestSetupACLRejectsInput(t *testing.T) {
 	mustRun(t, "tls bootstrap -acl -servers=a partial")
 	mustRun(t, "tls bootstrap -servers=a=127.0.0.1 open")
 	mustRun(t, "tls bootstrap -acl -servers=a=127.0.0.1 cluster")
+	mustRun(t, "tls bootstrap -acl -servers=a=127.0.0.1 damaged")
+	if err := os.Mkdir("damaged/"+revocationsFile, 0o700); err != nil {
+		t.Fatal(err)
+	}
 	for arguments, want := range map[string]string{
+		"damaged":              "cannot read the record of revoked tokens",
 		"partial":              "partial is not the output of",
 		"open":                 "open was generated without -acl",
 		"-service=Web cluster": "-service=Web must consist of lowercase",

@@ -59,6 +59,7 @@ type tokenRotation struct {
 	client *api.Client
 	// current has all tokens of the directory except root.
 	current []plannedToken
+	record  *revocations
 }
 
 func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
@@ -79,9 +80,6 @@ func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
 	if err := t.beginWithServers(streams); err != nil {
 		return err
 	}
-	if err := repeatRevocations(streams, t.client.ACL(), t.dir, t.current); err != nil {
-		return err
-	}
 	incomplete := t.distribute(streams, hosts, unreached, r.timeout)
 	resume := fmt.Sprintf("The new secret is in %s. Fix the cause, and run this command again.\n", t.file+nextSuffix)
 	if incomplete != nil && !r.force {
@@ -91,8 +89,11 @@ func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
 	if t.name == "root" { // a token cannot delete itself
 		options.Token = t.next
 	}
-	if err := revoke(t.client.ACL(), t.dir, t.file, &options); err != nil {
+	if err := t.record.revoke(t.client.ACL(), t.file, &options); err != nil {
 		return cli.WithAdvice(fmt.Errorf("cannot delete the old token: %w", err), resume)
+	}
+	if err := t.record.repeat(streams, t.client.ACL(), t.current, &options); err != nil {
+		return cli.WithAdvice(err, resume)
 	}
 	if incomplete != nil {
 		return cli.WithAdvice(fmt.Errorf("the old token was deleted, but may still be in use: %w", incomplete), resume)
@@ -116,13 +117,16 @@ func openTokenRotation(dir, name string) (*tokenRotation, error) {
 	if err != nil {
 		return nil, err
 	}
-	tokens := append(slices.Clone(current), plannedToken{name: "root", file: d.path(rootToken)})
+	tokens := append(slices.Clone(current), plannedRoot(dir))
 	i := slices.IndexFunc(tokens, func(t plannedToken) bool { return t.name == name })
 	if i < 0 {
 		return nil, fmt.Errorf("%s has no token %q; specify root, dns, backup, agent/NAME or service/NAME", dir, name)
 	}
 	t := &tokenRotation{deployment: d, plannedToken: tokens[i], current: current}
 	if t.old, err = cli.ReadToken(t.file); err != nil {
+		return nil, err
+	}
+	if t.record, err = readRevocations(dir); err != nil {
 		return nil, err
 	}
 	t.client, _, err = d.connect("")
@@ -186,6 +190,7 @@ func (t *tokenRotation) begin(streams cli.Streams) (err error) {
 	}
 	next.token.SecretID = t.next
 	if err := next.create(streams, t.client.ACL()); errors.Is(err, errRevoked) {
+		err = errors.Join(err, t.record.record(t.old)) // the directory is about to forget this secret
 		return cli.WithAdvice(err, fmt.Sprintf("Delete the old token too, rename %s to %s, and run this command again.\n", next.file, t.file))
 	} else if err != nil {
 		return err

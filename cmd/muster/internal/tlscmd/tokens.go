@@ -33,6 +33,11 @@ type plannedToken struct {
 	restore bool
 }
 
+// plannedRoot returns the management token of a directory, without its secret.
+func plannedRoot(dir string) plannedToken {
+	return plannedToken{name: "root", file: filepath.Join(dir, rootToken)}
+}
+
 // create creates the token unless it exists, or returns errRevoked.
 func (t plannedToken) create(streams cli.Streams, acl *api.ACL) error {
 	found, err := findToken(acl, t.token.SecretID)
@@ -55,7 +60,7 @@ func (t plannedToken) revokedAdvice(dir string) string {
 	return fmt.Sprintf("To replace it, run: muster setup rotate-token %s %s\nIf its secret has not leaked, run: muster setup acl -restore=%[2]s %[1]s\n", shellQuote(dir), t.name)
 }
 
-// createTokens creates the new tokens, repeats undone revocations, and returns the missing tokens. It can be retried after any failure.
+// createTokens creates the new tokens, and returns the revoked ones. It can be retried after any failure.
 func createTokens(streams cli.Streams, client *api.Client, dir string, tokens []plannedToken) (revoked []plannedToken, err error) {
 	if leader, err := client.Status().Leader(); err != nil {
 		return nil, err
@@ -82,11 +87,9 @@ func createTokens(streams cli.Streams, client *api.Client, dir string, tokens []
 	}
 	if first {
 		policy.Description = setupComplete
-		if _, _, err = acl.PolicyUpdate(policy, nil); err != nil {
-			return nil, err
-		}
+		_, _, err = acl.PolicyUpdate(policy, nil)
 	}
-	return revoked, repeatRevocations(streams, acl, dir, tokens)
+	return revoked, err
 }
 
 // createRoot bootstraps the ACL system, unless the management token exists.
