@@ -107,22 +107,26 @@ func (f *Follower) newEvents(list json.RawMessage) (json.RawMessage, error) {
 	return json.Marshal(fresh)
 }
 
-// ask returns the next answer. An index that is lower than before is either that of a
-// server that is behind, or of another history, as after a restore. The leader knows.
+// ask returns the next response. A lower index than before comes from a lagging server, or from servers that were
+// replaced, so the leader has to confirm it.
+//
+// A result with held instances is accepted whatever its index, because the leader's would lack them. For the same
+// reason, the confirmation does not use ?consistent, which bypasses holds.
 func (f *Follower) ask(ctx context.Context) (Change, error) {
 	mode := ""
 	if f.Query.Stale {
 		mode = "stale"
 	}
-	change, err := f.askOnce(ctx, f.index, mode)
-	if err != nil || change.Index >= f.newest || f.Query.Type == Event {
+	change, held, err := f.askOnce(ctx, f.index, mode)
+	if err != nil || held || change.Index >= f.newest || f.Query.Type == Event {
 		return change, err
 	}
-	return f.askOnce(ctx, 0, "consistent")
+	change, _, err = f.askOnce(ctx, 0, "leader")
+	return change, err
 }
 
-// askOnce asks the agent. With an index it waits for a higher one, but not for long.
-func (f *Follower) askOnce(ctx context.Context, index uint64, mode string) (Change, error) {
+// askOnce sends one request, which is a blocking query if index is positive. It reports whether the result has held instances.
+func (f *Follower) askOnce(ctx context.Context, index uint64, mode string) (_ Change, held bool, _ error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, askLimit, fmt.Errorf("the agent did not respond within %s", askLimit))
 	defer cancel()
 	path, parameters := f.Query.request()
@@ -138,13 +142,13 @@ func (f *Follower) askOnce(ctx context.Context, index uint64, mode string) (Chan
 		defer response.Body.Close()
 		var change Change
 		if change, err = f.read(response); err == nil {
-			return change, nil
+			return change, response.Header.Get("X-Muster-Held") != "", nil
 		}
 	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	return Change{}, err
+	return Change{}, false, err
 }
 
 // read decodes a response. A missing key and a prefix without keys are both null.

@@ -176,6 +176,15 @@ func TestFollow(t *testing.T) {
 	}
 }
 
+// The leader confirms a lower index with a default read, which fails during a hold instead of returning the catalog as it is.
+func TestLowerIndexIsConfirmedWithoutBypassingHolds(t *testing.T) {
+	a := newAgent(2, "[]")
+	f := &Follower{Query: Query{Type: Nodes, Stale: true}, Get: a.get, newest: 5}
+	if _, err := f.Next(t.Context()); err != nil || len(a.asked) != 2 || !strings.HasSuffix(a.asked[1], "?leader= ") {
+		t.Errorf("sent %q, and got %v", a.asked, err)
+	}
+}
+
 // However an agent changes, fails and goes back, the last word is what there is, and
 // nothing is told twice in a row.
 func TestFollowAtRandom(t *testing.T) {

@@ -1,13 +1,17 @@
 package discovery_test
 
 import (
+	"context"
 	"fmt"
+	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/watch"
 )
 
 // The server fails between an agent's first result and its subscription to that result. Its replacement has lower indexes.
@@ -32,6 +36,52 @@ func TestLookupJustBeforeTheServersAreReplaced(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		if got := integration.Lookup(t, client, "web.service.consul.").String(); !strings.Contains(got, "192.0.2.2") || strings.Contains(got, "192.0.2.1") {
 			t.Errorf("want only the new address, got %s", got)
+		}
+	})
+}
+
+// The new servers have lower indexes, which makes a watch verify its result. It must not get the empty catalog that way.
+func TestWatchKeepsHeldInstances(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		const web = `PUT /v1/catalog/register {"Node": %q, "Address": "192.0.2.1", "Service": {"Service": "web"}}`
+		c := agenttest.StartCluster(t, 1, 1, agenttest.HCL(`discovery_max_stale = "72h"`))
+		server, client := c.Servers[0], c.Clients[0]
+		for n := range 100 { // raises the index
+			server.Put(t, fmt.Sprint("/v1/kv/", n), "")
+		}
+		integration.AwaitResponse(t, server, fmt.Sprintf(web, "old-host"), 200, "true")
+		httpClient := client.Client()
+		follower := watch.Follower{Query: watch.Query{Type: watch.Service, Service: "web"},
+			Get: func(ctx context.Context, path string, parameters url.Values, _ string) (*http.Response, error) {
+				request, err := http.NewRequestWithContext(ctx, http.MethodGet, client.URL(path+"?"+parameters.Encode()), nil)
+				if err != nil {
+					return nil, err
+				}
+				return httpClient.Do(request)
+			}}
+		// follow returns the results that a handler gets within 30 seconds, one per line.
+		follow := func() (results string) {
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			defer cancel()
+			_ = follower.Follow(ctx, func(c watch.Change) error { results += string(c.Data) + "\n"; return nil }, func(error) {})
+			return results
+		}
+		if got := follow(); !strings.Contains(got, "old-host") {
+			t.Fatalf("the first result is %s", got)
+		}
+
+		if err := server.Stop(); err != nil {
+			t.Fatal(err)
+		}
+		server.Wipe()
+		server.JoinVia(client)
+		server.Rerun()
+		if got := follow(); got != "" {
+			t.Fatalf("the loss of data changed the result to %s", got)
+		}
+		integration.AwaitResponse(t, server, fmt.Sprintf(web, "new-host"), 200, "true")
+		if got := follow(); !strings.Contains(got, "old-host") || !strings.Contains(got, "new-host") {
+			t.Errorf("after a registration during the hold, the result is %q", got)
 		}
 	})
 }
