@@ -2,6 +2,7 @@
 # docs/metrics.md shows how to create the credentials and open the port of client agents.
 global:
   scrape_interval: 15s
+  evaluation_interval: 15s
 
 rule_files:
   - alerts.yml

@@ -2,6 +2,7 @@
 # cluster, use prometheus-secure.yml. See docs/metrics.md.
 global:
   scrape_interval: 15s
+  evaluation_interval: 15s
 
 rule_files:
   - alerts.yml
