@@ -27,8 +27,15 @@ sudo systemctl reload muster`)
 	}
 	app.await(t, resolve, both)
 	run(`muster snapshot save backup.snap; cp -r cluster leaked
-for token in dns backup service/ssh; do muster setup rotate-token cluster $token; done`)
-	app.await(t, resolve, both)
+for token in dns backup service/ssh; do muster setup rotate-token cluster $token; done
+scp cluster/service.tokens/ssh.token app-1:`)
+	app.must(t, "setsid -f muster watch -type=service -service=web -passingonly=true -token-file=ssh.token 'jq -r .[].Node.Address >watched' &>watch.log")
+	discovers := func(want string) {
+		t.Helper()
+		app.await(t, resolve, want)
+		app.await(t, "cat watched", want)
+	}
+	discovers(both)
 
 	setup, _ := guideSteps(t)
 	startServers := setup[1]
@@ -46,22 +53,25 @@ for token in dns backup service/ssh; do muster setup rotate-token cluster $token
 		workstation.refuses(t, read+"leaked/"+name+".token", "403")
 	}
 
-	// While the DNS token is missing, an agent still follows the health of another host's instance.
+	// While their tokens are missing, DNS and the watch still follow the health of another host's instance.
 	if got := app.must(t, resolve); got != both {
 		t.Errorf("after the restore, web resolves to %q", got)
 	}
 	c.hosts["app-2"].must(t, "sudo systemctl stop ssh.socket")
-	app.await(t, resolve, "10.0.0.21\n")
+	discovers("10.0.0.21\n")
 	c.hosts["app-2"].must(t, "sudo systemctl start ssh.socket")
-	app.await(t, resolve, both)
+	discovers(both)
 
 	run(repair)
 	run(read + "cluster/dns.token; ssh server-1 sudo systemctl start muster-backup")
 	app.await(t, "dig @127.0.0.1 -p 8600 ssh.service.consul | grep -c -e EDE -e 10.0.0.21", "1\n")
 	workstation.await(t, ". cluster/cli.env; muster doctor | grep -e ERROR -e '\\[cache]' -e '^Datacenter' | cut -d, -f1", "Datacenter dc1: errors: 0\n")
 
-	// A restore brings back a management token too. The bootstrap reset then leads to its deletion.
-	run("muster setup rotate-token cluster root; muster snapshot restore backup.snap")
+	// All tokens are replaced, and a restore brings them back. The bootstrap reset leads to their deletion.
+	run("cp -r cluster replaced\n" + manualSample(t, "operations.md", "Replacing all tokens"))
+	run("for file in $(cd replaced; find . -name '*.token'); do if " + read + "replaced/$file; then exit 1; fi; done")
+	run("muster snapshot restore backup.snap")
+	workstation.refuses(t, "muster setup acl cluster", "docs/recovery.md#the-management-token")
 	run(`index=$(muster acl bootstrap 2>&1 | grep -oP 'reset index: \K\d+' || true)
 for host in server-1 server-2 server-3; do ssh $host "echo $index | sudo tee /var/lib/muster/acl-bootstrap-reset"; done
 muster setup acl cluster`)
