@@ -149,6 +149,7 @@ type Deps struct {
 	progress  map[string]progress // of the last Autopilot round, by server ID
 	isolation isolation           // used by reconcileMembers only
 	began     time.Time
+	epoch     uint64          // of the state at that time
 	seen      map[string]bool // names of all who were members since then; reconcileMembers' own
 }
 
@@ -165,7 +166,7 @@ func (d *Deps) settled() bool { return time.Since(d.began) >= OrphanGrace }
 
 // Run does the duties until ctx ends, and returns when all have stopped.
 func Run(ctx context.Context, d Deps) error {
-	d.began = time.Now()
+	d.began, d.epoch = time.Now(), d.View().Line()
 	d.seen = map[string]bool{}
 	var duties sync.WaitGroup
 	duties.Go(func() { d.reconcileMembers(ctx) })

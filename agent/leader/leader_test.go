@@ -556,6 +556,42 @@ func TestNodesOfMembersNotYetSeenAreKept(t *testing.T) {
 	})
 }
 
+// New servers drop a client agent until it has left its former cluster. If they restore a snapshot just before or
+// after that, its node must stay.
+func TestRestoredNodeOfADroppedMemberIsKept(t *testing.T) {
+	inTestTime(t, func(t *testing.T, w *world) {
+		s1 := member("s1", gossip.RoleServer, gossip.Alive)
+		w.change(s1, member("c1", gossip.RoleClient, gossip.Alive))
+		snapshots := raft.NewInmemSnapshotStore()
+		sink, err := snapshots.Create(1, w.machine.View().Index, 1, raft.Configuration{}, 0, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		snapshot, _ := w.machine.Snapshot()
+		if err := snapshot.Persist(sink); err != nil {
+			t.Fatal(err)
+		}
+		if w.change(s1); w.node("c1") != nil {
+			t.Fatal("the node of a dropped member stays")
+		}
+		_, saved, err := snapshots.Open(sink.ID())
+		if err == nil {
+			err = w.machine.Restore(saved)
+		}
+		if synctest.Wait(); err != nil || w.node("c1") == nil {
+			t.Fatalf("the restored node is missing; error: %v", err)
+		}
+		w.change(s1, member("c1", gossip.RoleClient, gossip.Alive))
+		if w.change(s1); w.node("c1") == nil {
+			t.Fatal("the node is removed when its member is dropped after the restore")
+		}
+		time.Sleep(OrphanGrace + ReconcileInterval)
+		if synctest.Wait(); w.node("c1") != nil {
+			t.Error("the node stays although its agent has not returned")
+		}
+	})
+}
+
 // An agent that lost its ID and came back by its name before anybody missed it
 // takes the place of what it was.
 func TestReplacedMemberTakesItsName(t *testing.T) {

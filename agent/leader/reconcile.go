@@ -111,11 +111,13 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 		errs = append(errs, d.TellForgotten(forgotten))
 	}
 	view := d.View()
+	// New servers drop a client agent until it has left its former cluster. After a restore, its node has instances to lose.
+	restored := view.Line() != d.epoch
 	checks, _ := view.Health.StateChecks(view.Catalog, &health.StateChecks{State: health.AnyState}, nil)
 	for _, c := range checks {
 		// Nodes without this check were never members: others registered them.
 		name := strings.ToLower(c.Node)
-		if c.ID == health.SerfHealth && !members[name] && (d.seen[name] || d.settled()) {
+		if c.ID == health.SerfHealth && !members[name] && (d.seen[name] && !restored || d.settled()) {
 			errs = append(errs, d.Apply(ctx, &catalog.Deregister{Node: c.Node}))
 		}
 	}
