@@ -3,10 +3,7 @@ package config
 import (
 	"fmt"
 	"maps"
-	"net"
-	"net/netip"
 	"slices"
-	"strings"
 
 	"golang.org/x/net/http/httpguts"
 
@@ -108,33 +105,13 @@ func (r *resolver) named(name string) string {
 
 // reachable warns of addresses of a service that nobody can connect to.
 func (r *resolver) reachable(s record, service *catalog.Service) {
-	if fault := hostFault(service.Address); service.Address != "" && fault != "" {
+	if _, fault := catalog.ParseAddress(service.Address); service.Address != "" && fault != "" {
 		r.warn(s.at("service.address"), "service %q: service.address = %q %s", shorten(service.Name), shorten(service.Address), fault)
 	}
 	for _, key := range slices.Sorted(maps.Keys(service.TaggedAddresses)) {
 		at := service.TaggedAddresses[key]
-		if fault := hostFault(at.Address); at.Address != "" && at.Address != service.Address && fault != "" {
+		if _, fault := catalog.ParseAddress(at.Address); at.Address != "" && at.Address != service.Address && fault != "" {
 			r.warn(s.at("service.tagged_addresses"), "service %q: service.tagged_addresses.%s.address = %q %s", shorten(service.Name), shorten(key), shorten(at.Address), fault)
 		}
 	}
-}
-
-// hostFault says why a text is no address of a machine, or nothing.
-func hostFault(text string) string {
-	if _, err := netip.ParseAddr(text); err == nil {
-		return ""
-	}
-	if _, after, ok := strings.Cut(text, "://"); ok {
-		return fmt.Sprintf("must be an IP address or a host name without a scheme, such as %q", shorten(after))
-	}
-	if host, port, err := net.SplitHostPort(text); err == nil {
-		return fmt.Sprintf("must not include a port: use %q and set port = %s", shorten(host), shorten(port))
-	}
-	name := strings.TrimSuffix(text, ".")
-	last := name[strings.LastIndexByte(name, '.')+1:]
-	digits := strings.Trim(last, "0123456789") == ""
-	if digits || strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" {
-		return "is neither an IP address nor a valid DNS name"
-	}
-	return ""
 }
