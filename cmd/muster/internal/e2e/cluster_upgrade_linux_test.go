@@ -54,6 +54,9 @@ type upgrade struct {
 	// These are used if the release has protocol 9, one for each mix of versions.
 	percents []percentService
 	claims   []nameClaim
+
+	// This is used if the release has protocol 10, one for each mix of versions.
+	labeled []labeledService
 }
 
 // upgradeCourse is an order in which agents are upgraded.
@@ -301,6 +304,9 @@ func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 			u.percents = append(u.percents, createPercentService(t, v, "before-"+v.Name))
 			u.claims = append(u.claims, createNameClaim(t, v, u.kubernetes, "before-"+v.Name))
 		}
+		if u.from.protocol10 {
+			u.labeled = append(u.labeled, createLabeledService(t, v, "before-"+v.Name))
+		}
 		began := time.Now()
 		u.witness.excuse(v)
 		if code := v.Stop(t, syscall.SIGTERM); code != 0 && code != 1 {
@@ -384,6 +390,9 @@ func (u *upgrade) finish(t *testing.T) {
 	}
 	for _, claim := range u.claims {
 		claim.use(t, u.Clients[0])
+	}
+	for _, service := range u.labeled {
+		service.use(t, u.Clients[0])
 	}
 	for _, set := range u.znodes {
 		set.use(t, u.Clients[0], u.stores[u.Clients[0]], false)

@@ -69,6 +69,7 @@ func TestRecordFormats(t *testing.T) {
 		want.Kubernetes = append(want.Kubernetes, createKubernetesBridge(t, p, kubernetes, name))
 		want.Percents = append(want.Percents, createPercentService(t, p, name))
 		want.Claims = append(want.Claims, createNameClaim(t, p, kubernetes, name))
+		want.Labeled = append(want.Labeled, createLabeledService(t, p, name))
 		endZooKeeperSession(t, path, p, stores, "/"+name+"/members/ended")
 		awaitReplication(t, p, secondary)
 		local := &api.ACLToken{Description: name, Local: true, Policies: []*api.ACLLink{{Name: name}}}
@@ -77,6 +78,9 @@ func TestRecordFormats(t *testing.T) {
 		}
 	}
 
+	start(bootstrapACLs, "-hcl="+inSharedNode)
+	secondary.Stop(t, syscall.SIGTERM)
+	prepareRecovery(t, p)
 	start(bootstrapACLs, "-hcl="+inSharedNode)
 	restoreThroughLog(t, p, saveSnapshot(t, p), "restored")
 	var oldest int64 // the first of three revisions, of which each compaction removes one
@@ -127,7 +131,7 @@ func TestRecordFormats(t *testing.T) {
 	for i := range want.Etcd {
 		maps.Copy(want.Server, recordAnswers(t, p, append(want.Etcd[i].paths(), want.Znodes[i].paths()...)...))
 		maps.Copy(want.Server, recordAnswers(t, p, "/v1/health/service/"+string(want.Zoned[i]), "/v1/health/service/"+want.Kubernetes[i].service()))
-		maps.Copy(want.Server, recordAnswers(t, p, "/v1/health/service/"+string(want.Shared[i])))
+		maps.Copy(want.Server, recordAnswers(t, p, "/v1/health/service/"+string(want.Shared[i]), "/v1/health/service/"+string(want.Labeled[i])))
 	}
 	want.Unrestored = recordAnswers(t, p, "/v1/etcd/status", "/v1/etcd/keys", "/v1/zookeeper/status", "/v1/zookeeper/sessions")
 	want.Secondary = recordAnswers(t, secondary, "/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/policy/name/in-snapshot",
@@ -150,6 +154,8 @@ func TestRecordFormats(t *testing.T) {
 	if left := time.Until(want.BriefDelay.Until); left <= 0 {
 		t.Fatalf("the brief lock delay ended %s ago; record on a faster machine", -left)
 	}
+
+	recordRecovered(t, path, folder, &want)
 
 	p = launchBinary(t, path, recordedSettings(t, recordedClient, false))
 	eventually(t, readyLimit, "the client agent answers", func(ctx context.Context) error {
@@ -240,19 +246,24 @@ func changesOfClient() []recordedChange {
 func sendChanges(t *testing.T, p *proctest.Agent, changes []recordedChange) {
 	t.Helper()
 	for _, c := range changes {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+p.Address()+c.path, strings.NewReader(c.body))
-		if err != nil {
-			t.Fatal(err)
-		}
-		reply, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, _ := io.ReadAll(reply.Body) // says more of a refusal
-		reply.Body.Close()
-		if reply.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %s: %s", c.path, reply.Status, text)
-		}
+		sendChange(t, p, http.MethodPut, c)
+	}
+}
+
+func sendChange(t *testing.T, p *proctest.Agent, method string, c recordedChange) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+p.Address()+c.path, strings.NewReader(c.body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	reply, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, _ := io.ReadAll(reply.Body) // says more of a refusal
+	reply.Body.Close()
+	if reply.StatusCode != http.StatusOK {
+		t.Fatalf("%s: %s: %s", c.path, reply.Status, text)
 	}
 }
 

@@ -57,6 +57,11 @@ type recorded struct {
 	Shared   []sharedService  `json:"shared,omitempty"`
 	Percents []percentService `json:"percents,omitempty"`
 	Claims   []nameClaim      `json:"claims,omitempty"`
+
+	// These exist since release 0.6.
+	Labeled   []labeledService          `json:"labeled,omitempty"`
+	Recovered map[string]recordedAnswer `json:"recovered,omitempty"` // the responses of the server that was recovered
+	Cache     *recordedCache            `json:"cache,omitempty"`
 }
 
 func (r recorded) hasProtocol8() bool { return r.Import != "" }
@@ -127,6 +132,9 @@ func (r recorded) use(t *testing.T, p fixtureServer, restored bool) {
 	for _, claim := range r.Claims {
 		claim.use(t, p.Agent)
 	}
+	for _, service := range r.Labeled {
+		service.use(t, p.Agent)
+	}
 	if r.hasProtocol8() {
 		r.Import.finish(t, p.Agent, p.stores, importedZxid)
 	}
@@ -164,6 +172,7 @@ const (
 	recordedClient    = "fixture-client"
 	recordedSecondary = "fixture-secondary"
 	recordedRestored  = "fixture-restored"
+	recordedRecovered = "fixture-recovered"
 	restorer          = "restorer" // has no data, and restores the archive
 )
 
@@ -216,6 +225,12 @@ func openRecorded(t *testing.T, folder string) {
 		t.Run("restored server", func(t *testing.T) {
 			t.Parallel()
 			openRestored(t, folder, want)
+		})
+	}
+	if want.Cache != nil {
+		t.Run("discovery cache and recovered server", func(t *testing.T) {
+			t.Parallel()
+			openRecovered(t, folder, want)
 		})
 	}
 	t.Run("server", func(t *testing.T) {
