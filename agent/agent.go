@@ -62,7 +62,7 @@ type Network struct {
 	GossipAddr netip.AddrPort
 	// Dial opens connections to server ports. Nil uses plain TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// DialCheck opens the connections of a shared node's HTTP checks. It may be nil.
+	// DialCheck opens the connections of health checks. It may be nil.
 	DialCheck func(ctx context.Context, network, address string) (net.Conn, error)
 	// Faults injects disk faults.
 	Faults consensus.Faults

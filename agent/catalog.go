@@ -30,6 +30,7 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 		EnableScriptChecks:  c.EnableScriptChecks,
 		EnableLocalScripts:  c.EnableLocalScripts,
 		CheckTLS:            checkTLS,
+		DialCheck:           p.network.DialCheck,
 		CheckRan:            p.telemetry.CheckRan,
 		CheckTurned:         p.telemetry.CheckTurned,
 		Blocked:             p.telemetry.Blocked,

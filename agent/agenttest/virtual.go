@@ -110,8 +110,8 @@ func Client(t testing.TB) *http.Client {
 // Client returns the [Client] of the agent's test.
 func (a *Agent) Client() *http.Client { return Client(a.t) }
 
-// ServeHTTP runs an HTTP server on a new host of a [Virtual] test's [Net], and returns its URL. The checks of a
-// shared node can reach it.
+// ServeHTTP runs an HTTP server on a new host of a [Virtual] test's [Net], and returns its URL. Health checks
+// can reach it.
 func ServeHTTP(t testing.TB, host string, handler http.Handler) string {
 	t.Helper()
 	process := virtualOf(t).net.network.Host(host, loopback)

@@ -44,7 +44,8 @@ type localCheck struct {
 	// file. During that time, the check adopts the status that the catalog recorded before the
 	// start.
 	undecided bool
-	// paused is since when an alias check has not known the state of its target, or zero.
+	// paused is since when the removal timer has waited for a result, or zero. It waits for the first
+	// run, and while an alias check does not know the state of its target.
 	paused time.Time
 	// later is the timer that syncs a deferred output-only change at the time due. It is nil if no
 	// change is pending.

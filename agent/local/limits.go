@@ -68,9 +68,10 @@ const (
 	// pushRetryLarge.
 	pushRetry      = time.Second
 	pushRetryLarge = 5 * time.Second
-	// startStagger, times the number of checks, is the time within which the checks from files
-	// first run after a start.
-	startStagger = 5 * time.Millisecond
+	// startStagger, times the number of new checks, is the time within which they first run. Only
+	// checks that run commands may take longer than maxFirstDelay.
+	startStagger  = 5 * time.Millisecond
+	maxFirstDelay = 10 * time.Second
 	// scaleFrom is the cluster size above which the jitter of full syncs is increased.
 	scaleFrom = 128
 )

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
+	"net"
 	"sync"
 	"time"
 
@@ -47,6 +48,8 @@ type Config struct {
 	// CheckTLS returns the base TLS configuration for checks; see [check.Options]. It may be nil,
 	// and it may return nil.
 	CheckTLS func() *tls.Config
+	// DialCheck, if it is set, opens the connections of checks, for tests.
+	DialCheck func(ctx context.Context, network, address string) (net.Conn, error)
 	// CheckRan is called after each run of a check, with the check's kind. CheckTurned is called
 	// after each status change, with the updated check. Both may be nil. They are called
 	// concurrently and must not call the registry.
@@ -167,7 +170,12 @@ func (r *Registry) carryOut(p *plan) error {
 		r.store.forgetState(id)
 	}
 	for id, c := range p.checks {
-		r.runners.start(c, 0)
+		if !p.reload && c.runner != nil && r.table.Check(id).Status == health.Critical {
+			c.runner.Restarting() // an application registers again when it restarts
+		}
+	}
+	r.runners.startAll(p.checks, (*localCheck).isStarting)
+	for id, c := range p.checks {
 		if !p.reload && c.def.Kind() == check.TTL && r.table.Check(id).Status != health.Critical {
 			r.runners.keepState(id) // persist the reset TTL, so that it survives a restart
 		}

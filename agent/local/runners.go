@@ -19,19 +19,63 @@ type runners struct {
 	catalog Catalog
 	// discard is set if check output is discarded.
 	discard atomic.Bool
+	// firstRunsEnd is the time by which all early first runs so far will have started.
+	firstRunsEnd time.Time
 }
 
 // begin starts all checks and allows new ones to be started.
 func (r *runners) begin(cat Catalog) {
 	r.running, r.catalog = true, cat
+	r.table.mu.Lock()
 	for _, c := range r.table.checks {
-		// A check from a file has no last result, so it hides its instance until it has run.
-		within := time.Duration(0)
-		if c.fromFile {
-			within = time.Duration(len(r.table.checks)) * startStagger
-		}
-		r.start(c, within)
+		c.undecided = c.fromFile && (c.def.Interval > 0 || c.def.AliasNode != "")
 	}
+	r.table.mu.Unlock()
+	// A check from a file has no last result, whereas a client's check has kept its own.
+	r.startAll(r.table.checks, func(c *localCheck) bool { return c.fromFile || c.row.Status == health.Critical })
+}
+
+// startAll starts the checks that can run and do not run yet. Those for which isEarly returns true first run within
+// seconds, and the others within their interval. isEarly is called with the table's lock held.
+func (r *runners) startAll(checks map[string]*localCheck, isEarly func(*localCheck) bool) {
+	if !r.running {
+		return
+	}
+	var early, others []*localCheck
+	commands := 0
+	r.table.mu.Lock()
+	for _, c := range checks {
+		switch {
+		case c.runner != nil || c.def.Kind() == "":
+		case c.isPolled() && isEarly(c):
+			early = append(early, c)
+			if c.def.RunsCommand() {
+				commands++
+			}
+		default:
+			others = append(others, c)
+		}
+	}
+	r.table.mu.Unlock()
+	within := r.reserveFirstRuns(len(early))
+	for _, c := range early {
+		if c.def.RunsCommand() { // a process costs too much to exceed the rate
+			r.start(c, max(within, time.Duration(commands)*startStagger))
+		} else {
+			r.start(c, within)
+		}
+	}
+	for _, c := range others {
+		r.start(c, 0)
+	}
+}
+
+// reserveFirstRuns returns the time over which the first runs of new checks are spread. It counts those that are
+// still pending, so that many separate registrations are spread like one large one.
+func (r *runners) reserveFirstRuns(count int) time.Duration {
+	within := min(max(0, time.Until(r.firstRunsEnd))+time.Duration(count)*startStagger, maxFirstDelay)
+	r.firstRunsEnd = time.Now().Add(within)
+	return within
 }
 
 // end stops all checks and waits for runs in progress. Deferred output is not written, because the
@@ -48,24 +92,21 @@ func (r *runners) end() {
 	}
 }
 
-// start starts a check, unless it is already running or cannot be run. If firstWithin is positive,
-// the first run is scheduled within that time.
+// start starts a check. If firstWithin is positive, the first run is scheduled within that time.
 func (r *runners) start(c *localCheck, firstWithin time.Duration) {
-	if !r.running || c.runner != nil || c.def.Kind() == "" {
-		return
-	}
 	r.table.mu.Lock()
-	id, output := c.row.ID, c.row.Output
-	c.undecided = firstWithin > 0 && (c.def.Interval > 0 || c.def.AliasNode != "")
-	if c.def.AliasNode != "" {
-		c.paused = time.Now()
+	id, output, starting := c.row.ID, c.row.Output, c.isStarting()
+	if c.def.AliasNode != "" || c.isPolled() {
+		c.paused = time.Now() // no instance is removed before its check has run
 	}
 	r.table.mu.Unlock()
 	options := check.Options{
 		Notify:        func(status health.Status, output string) { r.said(id, status, output) },
 		Alias:         r.target(&c.def),
 		CurrentTLS:    r.cfg.CheckTLS,
+		Dial:          r.cfg.DialCheck,
 		FirstWithin:   firstWithin,
+		Starting:      starting,
 		Output:        output,
 		OutputMaxSize: r.cfg.CheckOutputMaxSize,
 		Logger:        r.cfg.Logger,

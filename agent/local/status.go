@@ -45,6 +45,18 @@ func known(status health.Status) bool {
 	return status == health.Passing || status == health.Warning || status == health.Critical
 }
 
+// isPolled reports whether the check runs at an interval.
+func (c *localCheck) isPolled() bool {
+	kind := c.def.Kind()
+	return kind != "" && kind != check.TTL && kind != check.Alias
+}
+
+// isStarting reports whether the instance waits for the check's first success, or would if the check had not
+// inherited a status. The caller must hold the table's lock.
+func (c *localCheck) isStarting() bool {
+	return c.def.Status == health.Critical || c.row.Status == health.Critical
+}
+
 // turn records a status change at the given time.
 func (c *localCheck) turn(now time.Time) {
 	c.critical = time.Time{}

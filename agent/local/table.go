@@ -245,6 +245,9 @@ func (t *table) swap(p *plan) {
 		t.putCheck(id, c, p.by)
 		if !p.reload && !c.critical.IsZero() {
 			c.critical = time.Now() // an application that has restarted gets the full time
+			if c.isPolled() {
+				c.paused = c.critical
+			}
 		}
 	}
 	t.followServices(p)

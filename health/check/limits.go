@@ -76,6 +76,19 @@ const (
 	MaxStatusLine = 128
 )
 
+// Timing of new checks.
+const (
+	// The check of a starting target is retried after firstRetry. The delay doubles for
+	// quickRetries retries, and is then slowRetry, until retryPeriod is over.
+	firstRetry   = time.Second
+	quickRetries = 3
+	slowRetry    = 10 * time.Second
+	retryPeriod  = 5 * time.Minute
+	// minSpreadWait is the shortest random delay before the first regular run, unless
+	// that is more than half the interval. A run right after the last one would be wasted.
+	minSpreadWait = 30 * time.Second
+)
+
 // Timing of alias checks.
 const (
 	// AliasInterval is the longest time between two reads of the target's state.

@@ -48,7 +48,7 @@ func TestManyChecks(t *testing.T) {
 				}
 				return health.Passing, ""
 			})
-			p.start()
+			p.start(false)
 			all = append(all, p)
 		}
 		if extra := bubbleGoroutines() - before; extra > 0 {
@@ -209,7 +209,7 @@ func BenchmarkSchedule(b *testing.B) {
 		return health.Passing, ""
 	})
 	b.ReportAllocs()
-	p.start()
+	p.start(false)
 	<-done
 	p.stop()
 }

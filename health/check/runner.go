@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
@@ -66,9 +65,13 @@ type Options struct {
 	// CurrentTLS, if it is set, replaces TLS before each run, so that a check follows
 	// changes of the certificates.
 	CurrentTLS func() *tls.Config
-	// FirstWithin, if it is positive, limits the delay of the first run. The second
-	// run then follows after a random part of the interval.
+	// FirstWithin, if it is positive, limits the delay of the first run. The first
+	// regular run then follows after a random part of the interval.
 	FirstWithin time.Duration
+	// Starting is set if the target may still be starting. The check is then retried
+	// sooner than its interval until it first succeeds, for at most five minutes. Script
+	// and Docker checks are not, because they can have side effects.
+	Starting bool
 	// Status, if it is set, is the result of the check's runs elsewhere. The thresholds
 	// then also apply to the first run.
 	Status health.Status
@@ -117,7 +120,7 @@ func (r *Runner) Schedule() (last, next time.Time) {
 	return time.Time{}, time.Time{}
 }
 
-// Start starts a check. The first run follows after a random part of the interval,
+// Start starts a check. By default, the first run follows after a random part of the interval,
 // which spreads the load of many checks. Later runs start one interval after the end
 // of the previous one. Between runs, a check needs only a timer. Start returns an
 // error of code [mvcc.Invalid] if it does not support the kind.
@@ -136,6 +139,7 @@ func Start(d Definition, o Options) (*Runner, error) {
 	}
 	p := &poller{
 		firstWithin: o.FirstWithin,
+		mayRetry:    d.Kind() != Script && d.Kind() != Docker,
 		probe:       probe,
 		interval:    max(d.Interval, MinInterval),
 		timeout:     d.timeout(),
@@ -149,7 +153,7 @@ func Start(d Definition, o Options) (*Runner, error) {
 	if d.Interval < MinInterval {
 		o.Logger.Warn("check interval is below the minimum", "check", d.ID, "interval", d.Interval, "minimum", MinInterval)
 	}
-	p.start()
+	p.start(o.Starting)
 	return &Runner{stop: p.stop, poll: p}, nil
 }
 
@@ -179,6 +183,14 @@ func (o *Options) checker(d *Definition, limit int) (c checker, err error) {
 // Stop stops the check and waits for an active run to end. It can be called more
 // than once.
 func (r *Runner) Stop() { r.stop() }
+
+// Restarting tells a running check that its target is starting again; see
+// [Options].Starting. It never postpones a run.
+func (r *Runner) Restarting() {
+	if r.poll != nil {
+		r.poll.restarting()
+	}
+}
 
 // Update sets the status and output of a TTL check and restarts its timer. It
 // returns false for other kinds of checks and after Stop.
@@ -258,148 +270,6 @@ func (d *Definition) outputLimit(agent int) int {
 // agent.
 func (d *Definition) CutOutput(output string, agent int) string {
 	return truncate(output, d.outputLimit(agent))
-}
-
-// poller runs a checker at an interval. Runs never overlap. There is a goroutine
-// only during a run.
-type poller struct {
-	probe       checker
-	interval    time.Duration
-	firstWithin time.Duration // see [Options].FirstWithin
-	timeout     time.Duration
-	thresholds  thresholds
-	notify      func(health.Status, string)
-	ran         func(health.Status, time.Duration)
-	throttle    func(context.Context, func())
-	queue       func(context.Context, func(context.Context) bool) func()
-	confirm     func(context.Context, bool) bool
-
-	ctx     context.Context // ends with the check
-	cancel  context.CancelFunc
-	running sync.WaitGroup
-
-	mu      sync.Mutex
-	timer   *time.Timer
-	dequeue func() // cancels the queued run; may be nil
-	stopped bool
-	// last is the end of the last run and next the start of the next one. next is
-	// zero during a run.
-	last, next time.Time
-}
-
-func (p *poller) start() {
-	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	first := rand.N(p.interval)
-	if p.firstWithin > 0 {
-		first = rand.N(min(p.firstWithin, p.interval))
-	}
-	p.next = time.Now().Add(first)
-	p.timer = time.AfterFunc(first, p.fire)
-}
-
-func (p *poller) schedule() (last, next time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.last, p.next
-}
-
-// fire starts or queues the run that is due.
-func (p *poller) fire() {
-	if p.queue == nil {
-		p.run(p.ctx)
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.stopped {
-		p.dequeue = p.queue(p.ctx, p.run)
-	}
-}
-
-// run runs the check and schedules the next run. It returns false if ctx has interrupted it.
-func (p *poller) run(ctx context.Context) bool {
-	p.mu.Lock()
-	if p.stopped {
-		p.mu.Unlock()
-		return true
-	}
-	p.running.Add(1)
-	p.next = time.Time{}
-	p.mu.Unlock()
-	defer p.running.Done()
-	if !p.runOnce(ctx) && ctx.Err() != nil {
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.dequeue = nil
-	if !p.stopped {
-		wait := p.interval
-		if p.last.IsZero() && p.firstWithin > 0 {
-			wait = rand.N(wait)
-		}
-		p.last = time.Now()
-		p.next = p.last.Add(wait)
-		p.timer.Reset(wait)
-	}
-	return true
-}
-
-func (p *poller) stop() {
-	p.mu.Lock()
-	p.stopped = true
-	p.timer.Stop()
-	p.cancel()
-	if p.dequeue != nil {
-		p.dequeue()
-	}
-	p.mu.Unlock()
-	p.running.Wait()
-}
-
-// attempt runs the check. The status is empty if the run says nothing about the target, as when the check was
-// stopped meanwhile.
-func (p *poller) attempt(ctx context.Context) (found result, took time.Duration) {
-	run := func() {
-		limited, cancel := context.WithTimeout(ctx, p.timeout)
-		defer cancel()
-		began := time.Now()
-		found = p.probe.check(limited)
-		took = time.Since(began)
-	}
-	if p.throttle == nil {
-		run()
-	} else {
-		p.throttle(ctx, run)
-	}
-	if ctx.Err() != nil || found.outOfFiles && (p.throttle != nil || p.queue != nil) {
-		return result{}, 0
-	}
-	return found, took
-}
-
-// runOnce runs the check and publishes the result. It reports whether there was one.
-func (p *poller) runOnce(ctx context.Context) bool {
-	found, took := p.attempt(ctx)
-	if found.status == "" {
-		return false
-	}
-	if p.ran != nil {
-		p.ran(found.status, took)
-	}
-	if found.unreachable && p.confirm != nil && !p.confirm(ctx, took >= p.timeout/2) {
-		return false
-	}
-	status, publish := found.status, true
-	if !found.skipThresholds {
-		status, publish = p.thresholds.judge(found.status)
-	}
-	if publish {
-		p.notify(status, found.output)
-	}
-	return true
 }
 
 // follow runs a checker in a loop without an interval, because the checker itself

@@ -20,7 +20,7 @@ func TestScheduleIsKnown(t *testing.T) {
 			return health.Passing, ""
 		})
 		r := &Runner{stop: p.stop, poll: p}
-		p.start()
+		p.start(false)
 		defer r.Stop()
 		last, first := r.Schedule()
 		if !last.IsZero() || first.Before(time.Now()) || time.Until(first) >= interval {

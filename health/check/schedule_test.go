@@ -21,7 +21,7 @@ func (f probeFunc) check(ctx context.Context) result {
 
 // start starts p and returns a function that stops it.
 func start(p *poller) (stop func()) {
-	p.start()
+	p.start(false)
 	return p.stop
 }
 

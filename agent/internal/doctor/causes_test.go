@@ -288,7 +288,7 @@ func TestRemedies(t *testing.T) {
 		"proxyconnect tcp: connection refused":                     "NO_PROXY",
 		"dial tcp: lookup a: connection refused":                   "does not resolve",
 		"dial tcp 192.0.2.1:1: connect: connection refused":        "Nothing listens",
-		"": "may not have run",
+		"": "first run has not ended",
 	} {
 		if got := remedyOf(&health.Check{Type: "http", Output: output}); !strings.Contains(got, want) {
 			t.Errorf("%q: got %q", output, got)

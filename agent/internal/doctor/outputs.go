@@ -113,7 +113,7 @@ var connectionRemedies = []struct {
 // connectionRemedy explains a network check that got no response.
 func connectionRemedy(c *health.Check, err string) string {
 	if c.Output == "" {
-		return "The check may not have run yet; its interval is " + c.Interval + `. Shorten that, or register it with status = "passing".`
+		return "The check has no output. Its first run has not ended, or its agent sets discard_check_output."
 	}
 	for _, r := range connectionRemedies {
 		if slices.ContainsFunc(r.signs, func(sign string) bool { return strings.Contains(err, sign) }) {

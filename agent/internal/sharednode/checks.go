@@ -132,8 +132,10 @@ func (c *checks) start(v *state.View, j *job) {
 	d, o := runnable(j.check), c.options(j.check, c.ownSlots)
 	kind := d.Kind()
 	o.FirstWithin = firstRun
-	if j.check.HasResult {
-		o.Status = v.Health.Check(c.name, d.ID).Status
+	if status := v.Health.Check(c.name, d.ID).Status; j.check.HasResult {
+		o.Status = status
+	} else {
+		o.Starting = status == health.Critical
 	}
 	o.Ran = func(status health.Status, took time.Duration) { c.cfg.CheckRan(kind, status, took) }
 	o.Confirm = func(ctx context.Context, slow bool) bool { return c.confirm(ctx, j, &o, slow) }

@@ -50,7 +50,7 @@ func (t *Timers) Register(c *shared.Register) bool {
 // restart restarts the TTL of a check, and its removal timer if removal is set.
 func (t *Timers) restart(c *shared.Check, removal bool) bool {
 	n := t.of(c.Node)
-	for timer, length := range c.Timers {
+	for timer, length := range countedTimers(c) {
 		if n != nil && (removal || !timer.Removal) && !n.trackerOf(timer).Renew(timer, min(length, maxTimer)) {
 			return false
 		}

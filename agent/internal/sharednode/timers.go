@@ -147,6 +147,15 @@ func (n *nodeTimers) expireMembers(ctx context.Context, members []shared.Member)
 	return nil
 }
 
+// countedTimers yields the timers of a check that the leader counts down. The state starts the removal timer at the
+// registration, but it must wait for the first run. c may be nil.
+func countedTimers(c *shared.Check) iter.Seq2[shared.Timer, time.Duration] {
+	if c != nil && c.Definition.TTL <= 0 && !c.HasResult {
+		c = nil
+	}
+	return c.Timers
+}
+
 // changedTimers returns a function for [deadline.Source.Changes] that lists the removal timers or the TTLs.
 // It passes each view to observe, which may be nil.
 func (n *nodeTimers) changedTimers(removal bool, observe func(*state.View, *mvcc.Watch)) func(*mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
@@ -160,7 +169,7 @@ func (n *nodeTimers) changedTimers(removal bool, observe func(*state.View, *mvcc
 			for timer := range old.Timers {
 				changes[timer] = 0
 			}
-			for timer, length := range now.Timers {
+			for timer, length := range countedTimers(now) {
 				changes[timer] = min(length, maxTimer)
 			}
 		}

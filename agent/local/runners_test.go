@@ -1,0 +1,228 @@
+package local
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+)
+
+// targets stands for the targets of TCP checks, and records when each was first dialed.
+type targets struct {
+	listening, hanging atomic.Bool
+
+	mu    sync.Mutex
+	first map[string]time.Time
+}
+
+func (s *targets) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	s.mu.Lock()
+	if s.first == nil {
+		s.first = map[string]time.Time{}
+	}
+	if s.first[address].IsZero() {
+		s.first[address] = time.Now()
+	}
+	s.mu.Unlock()
+	if s.hanging.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	if !s.listening.Load() {
+		return nil, syscall.ECONNREFUSED
+	}
+	conn, peer := net.Pipe()
+	return conn, peer.Close()
+}
+
+// perSecond returns how many targets were first dialed in each second after began.
+func (s *targets) perSecond(began time.Time) (counts []int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, at := range s.first {
+		second := int(at.Sub(began) / time.Second)
+		for len(counts) <= second {
+			counts = append(counts, 0)
+		}
+		counts[second]++
+	}
+	return counts
+}
+
+// rarely returns a TCP check that practically never runs because of its interval.
+func rarely(n int) check.Definition {
+	return check.Definition{ID: fmt.Sprint("c", n), Name: "c", TCP: fmt.Sprint("192.0.2.1:", n), Interval: 100 * 365 * 24 * time.Hour}
+}
+
+func settle(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func TestFirstRunsAreSpread(t *testing.T) {
+	for _, c := range []struct {
+		about           string
+		count, seconds  int
+		mostInOneSecond int
+		reload          bool
+	}{
+		{"a reload", 1000, 5, 300, true},
+		{"a large reload", 4000, 10, 550, true},
+		{"separate registrations", 1000, 5, 650, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var apps targets
+			r := open(t, Config{DialCheck: apps.dial})
+			defer running(r, newFakeCatalog())()
+			synctest.Wait()
+			began := time.Now()
+			var all []check.Definition
+			for n := range c.count {
+				all = append(all, rarely(n+1))
+			}
+			if c.reload {
+				if err := r.Load(nil, all); err != nil {
+					t.Fatal(err)
+				}
+			} else {
+				for _, d := range all {
+					if err := r.AddCheck(t.Context(), asker, d); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			settle(time.Duration(c.seconds) * time.Second)
+			got := apps.perSecond(began)
+			if len(apps.first) != c.count || len(got) != c.seconds || slices.Max(got) > c.mostInOneSecond {
+				t.Errorf("%s: first runs per second %v, want %d in %d s", c.about, got, c.count, c.seconds)
+			}
+
+			add(t, r, web("web-1", rarely(c.count+1)))
+			if settle(10 * time.Millisecond); len(apps.first) != c.count+1 {
+				t.Errorf("%s: a later check has not run at once", c.about)
+			}
+		})
+	}
+}
+
+func TestFirstRunsOfCommandsKeepTheirRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, Config{EnableScriptChecks: true})
+		defer running(r, newFakeCatalog())()
+		synctest.Wait()
+		var all []check.Definition
+		for n := range 4000 {
+			d := rarely(n)
+			d.TCP, d.ScriptArgs = "", []string{"true"}
+			all = append(all, d)
+		}
+		if err := r.Load(nil, all); err != nil {
+			t.Fatal(err)
+		}
+		var last time.Duration
+		for _, c := range r.checks {
+			_, next := c.runner.Schedule()
+			last = max(last, time.Until(next))
+		}
+		if last < 19*time.Second || last > 20*time.Second {
+			t.Errorf("the last of 4,000 scripts first runs after %v, want about 20s", last)
+		}
+	})
+}
+
+func TestWhichChecksRunEarly(t *testing.T) {
+	register := func(status health.Status, n int) func(*testing.T, *Registry) {
+		return func(t *testing.T, r *Registry) {
+			d := rarely(n)
+			d.ID, d.Status = "c", status
+			add(t, r, web("web-1", d))
+		}
+	}
+	for _, c := range []struct {
+		about   string
+		before  func(*testing.T, *Registry) // while the agent is stopped
+		after   func(*testing.T, *Registry)
+		wantRun bool
+	}{
+		{"registered as critical", nil, register("", 1), true},
+		{"registered as passing", nil, register(health.Passing, 1), false},
+		{"registered as warning", nil, register(health.Warning, 1), false},
+		{"a new target of a passing check", register(health.Passing, 1), register("", 2), true},
+		{"critical before the start", register("", 1), nil, true},
+		{"passing before the start", register(health.Passing, 1), nil, false},
+		{"passing and registered again", register(health.Passing, 1), register("", 1), false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var apps targets
+			r := open(t, Config{DialCheck: apps.dial})
+			if c.before != nil {
+				c.before(t, r)
+			}
+			defer running(r, newFakeCatalog())()
+			synctest.Wait()
+			if c.after != nil {
+				c.after(t, r)
+			}
+			if settle(5 * time.Second); (len(apps.first) > 0) != c.wantRun {
+				t.Errorf("%s: dialed %v, want a run: %v", c.about, apps.first, c.wantRun)
+			}
+		})
+	}
+}
+
+// An application that crashed and registers again does not wait for the interval.
+func TestRegisteringAgainRetriesACriticalCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var apps targets
+		r := open(t, Config{DialCheck: apps.dial})
+		defer running(r, newFakeCatalog())()
+		add(t, r, web("web-1", rarely(1)))
+		settle(10 * time.Minute)
+		apps.listening.Store(true)
+		if err := r.Load(nil, nil); err != nil {
+			t.Fatal(err)
+		}
+		settle(time.Minute)
+		expect(t, "after a reload", states(r), "c1=critical")
+		add(t, r, web("web-1", rarely(1)))
+		settle(time.Second)
+		expect(t, "after the registration", states(r), "c1=passing")
+	})
+}
+
+func TestRemovalWaitsForAResult(t *testing.T) {
+	for _, reload := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var apps targets
+			apps.hanging.Store(true)
+			r := open(t, Config{DialCheck: apps.dial})
+			defer running(r, newFakeCatalog())()
+			synctest.Wait()
+			d := rarely(1)
+			d.Timeout, d.DeregisterCriticalServiceAfter = 10*time.Minute, 2*time.Minute
+			if !reload {
+				add(t, r, web("web-1", d))
+			} else if err := r.Load([]check.Registration{web("web-1", d)}, nil); err != nil {
+				t.Fatal(err)
+			}
+			settle(11*time.Minute + 50*time.Second)
+			expect(t, "less than the limit after the first result", ids(r), "web-1")
+			if !reload {
+				add(t, r, web("web-1", d))
+				settle(11*time.Minute + 50*time.Second)
+				expect(t, "less than the limit after the result that follows a registration", ids(r), "web-1")
+			}
+			settle(time.Minute)
+			expect(t, "after the limit", ids(r), "")
+		})
+	}
+}

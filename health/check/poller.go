@@ -1,0 +1,206 @@
+package check
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/health"
+)
+
+// poller runs a checker at an interval. Runs never overlap. There is a goroutine
+// only during a run.
+type poller struct {
+	probe       checker
+	interval    time.Duration
+	firstWithin time.Duration // see [Options].FirstWithin
+	mayRetry    bool          // runs have no side effects
+	timeout     time.Duration
+	thresholds  thresholds
+	notify      func(health.Status, string)
+	ran         func(health.Status, time.Duration)
+	throttle    func(context.Context, func())
+	queue       func(context.Context, func(context.Context) bool) func()
+	confirm     func(context.Context, bool) bool
+
+	ctx     context.Context // ends with the check
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu      sync.Mutex
+	timer   *time.Timer
+	dequeue func() // cancels the queued run; may be nil
+	stopped bool
+	// last is the end of the last run and next the start of the next one. next is
+	// zero during a run.
+	last, next time.Time
+	// retryUntil is the end of the retries of a starting target, and retries their number so far.
+	retryUntil time.Time
+	retries    int
+	// bunched is set while the check runs at the same time as those that started with it.
+	bunched bool
+}
+
+// start schedules the first run. starting is [Options].Starting.
+func (p *poller) start(starting bool) {
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	first := rand.N(p.interval)
+	if p.firstWithin > 0 {
+		first, p.bunched = rand.N(min(p.firstWithin, p.interval)), true
+	}
+	p.next = time.Now().Add(first)
+	if starting && p.mayRetry {
+		p.retryUntil = p.next.Add(retryPeriod)
+	}
+	p.timer = time.AfterFunc(first, p.fire)
+}
+
+// restarting begins or prolongs the retries. Frequent calls therefore cause no more runs than the longest delay does.
+func (p *poller) restarting() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.mayRetry {
+		return
+	}
+	now := time.Now()
+	retrying := now.Before(p.retryUntil)
+	if p.retryUntil = now.Add(retryPeriod); retrying {
+		return
+	}
+	p.retries, p.bunched = 0, true
+	if wait := p.nextWait(now); now.Add(wait).Before(p.next) && p.timer.Stop() {
+		p.next = now.Add(wait)
+		p.timer.Reset(wait)
+	}
+}
+
+// nextWait returns the delay of the next run. The caller holds the lock.
+func (p *poller) nextWait(now time.Time) time.Duration {
+	switch {
+	case now.Before(p.retryUntil):
+		p.retries++
+		if p.retries > quickRetries {
+			return min(slowRetry, p.interval)
+		}
+		return min(firstRetry<<(p.retries-1), p.interval)
+	case p.bunched:
+		p.bunched = false
+		least := min(p.interval/2, minSpreadWait)
+		return least + rand.N(p.interval-least)
+	}
+	return p.interval
+}
+
+// endRetries records that the target has started.
+func (p *poller) endRetries() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.retryUntil = time.Time{}
+}
+
+func (p *poller) schedule() (last, next time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.last, p.next
+}
+
+// fire starts or queues the run that is due.
+func (p *poller) fire() {
+	if p.queue == nil {
+		p.run(p.ctx)
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.stopped {
+		p.dequeue = p.queue(p.ctx, p.run)
+	}
+}
+
+// run runs the check and schedules the next run. It returns false if ctx has interrupted it.
+func (p *poller) run(ctx context.Context) bool {
+	p.mu.Lock()
+	if p.stopped {
+		p.mu.Unlock()
+		return true
+	}
+	p.running.Add(1)
+	p.next = time.Time{}
+	p.mu.Unlock()
+	defer p.running.Done()
+	if !p.runOnce(ctx) && ctx.Err() != nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dequeue = nil
+	if !p.stopped {
+		p.last = time.Now()
+		wait := p.nextWait(p.last)
+		p.next = p.last.Add(wait)
+		p.timer.Reset(wait)
+	}
+	return true
+}
+
+func (p *poller) stop() {
+	p.mu.Lock()
+	p.stopped = true
+	p.timer.Stop()
+	p.cancel()
+	if p.dequeue != nil {
+		p.dequeue()
+	}
+	p.mu.Unlock()
+	p.running.Wait()
+}
+
+// attempt runs the check. The status is empty if the run says nothing about the target, as when the check was
+// stopped meanwhile.
+func (p *poller) attempt(ctx context.Context) (found result, took time.Duration) {
+	run := func() {
+		limited, cancel := context.WithTimeout(ctx, p.timeout)
+		defer cancel()
+		began := time.Now()
+		found = p.probe.check(limited)
+		took = time.Since(began)
+	}
+	if p.throttle == nil {
+		run()
+	} else {
+		p.throttle(ctx, run)
+	}
+	if ctx.Err() != nil || found.outOfFiles && (p.throttle != nil || p.queue != nil) {
+		return result{}, 0
+	}
+	return found, took
+}
+
+// runOnce runs the check and publishes the result. It reports whether there was one.
+func (p *poller) runOnce(ctx context.Context) bool {
+	found, took := p.attempt(ctx)
+	if found.status == "" {
+		return false
+	}
+	if p.ran != nil {
+		p.ran(found.status, took)
+	}
+	if found.unreachable && p.confirm != nil && !p.confirm(ctx, took >= p.timeout/2) {
+		return false
+	}
+	status, publish := found.status, true
+	if !found.skipThresholds {
+		status, publish = p.thresholds.judge(found.status)
+	}
+	if !publish {
+		return true
+	}
+	if found.status != health.Critical {
+		p.endRetries()
+	}
+	p.notify(status, found.output)
+	return true
+}
