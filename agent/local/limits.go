@@ -46,7 +46,7 @@ const (
 	SyncWait = 2 * time.Second
 	// finishTimeout bounds how long unreachable servers can delay a leave.
 	finishTimeout = 500 * time.Millisecond
-	// FirstOutputGather is how long the first output of a check is delayed, so that it can be
+	// FirstOutputGather is how long the first output of a check, or of a new cause, is delayed, so that it can be
 	// batched with that of other checks. The delay is too short for a reader to notice.
 	FirstOutputGather = 500 * time.Millisecond
 	// SweepInterval is the interval between scans for instances that have been critical for too

@@ -102,6 +102,7 @@ func (r *runners) start(c *localCheck, firstWithin time.Duration) {
 	r.table.mu.Unlock()
 	options := check.Options{
 		Notify:        func(status health.Status, output string) { r.said(id, status, output) },
+		CauseChanged:  func() { r.table.hastenOutput(id) },
 		Alias:         r.target(&c.def),
 		CurrentTLS:    r.cfg.CheckTLS,
 		Dial:          r.cfg.DialCheck,

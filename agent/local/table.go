@@ -302,7 +302,7 @@ func (t *table) followServices(p *plan) {
 
 // setStatus records the result of a check. If the status changed, it returns the new row and the
 // previous status. A status change is synced immediately, and the first output of a check within
-// [FirstOutputGather]. Later output-only changes are deferred.
+// [FirstOutputGather]. Later output-only changes are deferred, unless [table.hastenOutput] follows.
 func (t *table) setStatus(id string, status health.Status, output string) (now *health.Check, before health.Status) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -326,9 +326,7 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 		switch {
 		case first:
 			// Until this is synced, the catalog has a status with no output to explain it.
-			c.noLonger() // a full sync ignores deferred output
-			t.markUnsynced(c)
-			t.dueSoon()
+			t.syncSoon(c)
 		case c.later == nil:
 			t.holdBack(c, interval/2+rand.N(interval))
 		}
@@ -343,6 +341,22 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 	c.turnedBy()
 	c.turn(time.Now())
 	return c.row, before
+}
+
+// hastenOutput syncs the deferred output of a check, if it has any, within [FirstOutputGather].
+func (t *table) hastenOutput(id string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.checks[id]; c != nil && c.later != nil {
+		t.syncSoon(c)
+	}
+}
+
+// syncSoon makes the output of a check due within [FirstOutputGather]. The caller must hold t.mu.
+func (t *table) syncSoon(c *localCheck) {
+	c.noLonger() // a full sync ignores deferred output
+	t.markUnsynced(c)
+	t.dueSoon()
 }
 
 // markUnsynced makes a check due. The caller must hold t.mu.

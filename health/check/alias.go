@@ -74,7 +74,8 @@ func (c *aliasChecker) judge(state TargetState) result {
 	for _, status := range []health.Status{health.Critical, health.Warning} {
 		for _, of := range state.Checks {
 			if of.Status == status {
-				return result{status: status, output: truncate(fmt.Sprintf("Aliased check %q failing: %s", of.Name, of.Output), c.limit)}
+				output := fmt.Sprintf("Aliased check %q failing: %s", of.Name, of.Output)
+				return result{status: status, output: truncate(output, c.limit), cause: cause("check " + of.ID)}
 			}
 		}
 	}

@@ -51,7 +51,7 @@ func (c *dockerChecker) check(ctx context.Context) result {
 	case errors.Is(err, errStillRuns):
 		text := fmt.Sprintf("The command started at %s is still running in the container; it is not started again until it exits",
 			c.started.Format(time.DateTime))
-		return result{status: health.Critical, output: truncate(text, c.limit), skipThresholds: true}
+		return result{status: health.Critical, output: truncate(text, c.limit), cause: timedOut, skipThresholds: true}
 	case err != nil:
 		return errorResult(err, c.limit)
 	}

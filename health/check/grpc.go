@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/health"
 )
@@ -47,8 +50,15 @@ func newGRPCChecker(d *Definition, base *tls.Config, limit int) *grpcChecker {
 }
 
 func (c *grpcChecker) check(ctx context.Context) result {
-	d := dialerOf(ctx) // gRPC dials with a context of its own
-	connect := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return d.dial(ctx, "tcp", c.address) })
+	d := dialerOf(ctx)                // gRPC dials with a context of its own
+	var dialErr atomic.Pointer[error] // gRPC keeps only its text
+	connect := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		conn, err := d.dial(ctx, "tcp", c.address)
+		if err != nil {
+			dialErr.Store(&err)
+		}
+		return conn, err
+	})
 	// The passthrough scheme disables gRPC's own name resolution.
 	conn, err := grpc.NewClient("passthrough:///"+c.address, append([]grpc.DialOption{connect}, c.options...)...)
 	if err != nil {
@@ -57,10 +67,16 @@ func (c *grpcChecker) check(ctx context.Context) result {
 	defer conn.Close()
 	response, err := grpc_health_v1.NewHealthClient(conn).Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: c.service})
 	if err != nil {
-		return unreachableResult(err, c.limit)
+		found := unreachableResult(err, c.limit)
+		found.cause = cause(status.Code(err).String())
+		if failed := dialErr.Load(); failed != nil && status.Code(err) == codes.Unavailable {
+			found.cause = causeOf(*failed)
+		}
+		return found
 	}
 	if response.Status != grpc_health_v1.HealthCheckResponse_SERVING {
-		return errorResult(fmt.Errorf("gRPC %s serving status: %s", c.target, response.Status), c.limit)
+		output := fmt.Sprintf("gRPC %s serving status: %s", c.target, response.Status)
+		return result{status: health.Critical, output: truncate(output, c.limit), cause: cause(response.Status.String())}
 	}
 	return result{status: health.Passing, output: fmt.Sprintf("gRPC check %s: success", c.target)}
 }

@@ -117,6 +117,7 @@ func (c *httpChecker) check(ctx context.Context) result {
 	return result{
 		status: statusOf(response.StatusCode),
 		output: fmt.Sprintf("HTTP %s %s: %s Output: %s", c.method, c.displayURL, line, tail),
+		cause:  cause(fmt.Sprint("HTTP ", response.StatusCode)),
 	}
 }
 

@@ -76,6 +76,13 @@ const (
 	MaxStatusLine = 128
 )
 
+// A check announces up to causeBurst changes of its cause at once, and then one per causeInterval. Each is a write
+// to the catalog.
+const (
+	causeBurst    = 3
+	causeInterval = time.Minute
+)
+
 // Timing of new checks.
 const (
 	// The check of a starting target is retried after firstRetry. The delay doubles for

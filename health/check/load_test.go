@@ -37,7 +37,7 @@ func TestManyChecks(t *testing.T) {
 		var all []*poller
 		before := bubbleGoroutines()
 		for i := range checks {
-			p := &poller{interval: interval, timeout: time.Hour, notify: func(health.Status, string) {}}
+			p := &poller{interval: interval, timeout: time.Hour, results: discard()}
 			p.probe = probeFunc(func(ctx context.Context) (health.Status, string) {
 				mu.Lock()
 				perSecond[int(time.Since(began)/time.Second)]++
@@ -201,7 +201,7 @@ func BenchmarkSchedule(b *testing.B) {
 	var left atomic.Int64
 	left.Store(int64(b.N))
 	done := make(chan struct{})
-	p := &poller{interval: 1, timeout: time.Minute, notify: func(health.Status, string) {}}
+	p := &poller{interval: 1, timeout: time.Minute, results: discard()}
 	p.probe = probeFunc(func(context.Context) (health.Status, string) {
 		if left.Add(-1) == 0 {
 			close(done)

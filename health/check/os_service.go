@@ -55,8 +55,9 @@ func (c *serviceChecker) check(ctx context.Context) result {
 	case code != 0:
 		return errorResult(fmt.Errorf("Service %q: systemctl exited with code %d: %s", c.name, code, output.String()), c.limit)
 	}
-	status, text := unitHealth(properties(output.String()))
-	return result{status: status, output: truncate(fmt.Sprintf("Service %q %s", c.name, text), c.limit)}
+	unit := properties(output.String())
+	status, text := unitHealth(unit)
+	return result{status: status, output: truncate(fmt.Sprintf("Service %q %s", c.name, text), c.limit), cause: cause(unit["LoadState"] + " " + unit["ActiveState"])}
 }
 
 // unitNameFault explains why a name does not identify a single unit. It returns an

@@ -18,7 +18,7 @@ type poller struct {
 	mayRetry    bool          // runs have no side effects
 	timeout     time.Duration
 	thresholds  thresholds
-	notify      func(health.Status, string)
+	results     *publisher
 	ran         func(health.Status, time.Duration)
 	throttle    func(context.Context, func())
 	queue       func(context.Context, func(context.Context) bool) func()
@@ -201,6 +201,7 @@ func (p *poller) runOnce(ctx context.Context) bool {
 	if found.status != health.Critical {
 		p.endRetries()
 	}
-	p.notify(status, found.output)
+	found.status = status
+	p.results.publish(found)
 	return true
 }

@@ -24,6 +24,7 @@ type checker interface {
 type result struct {
 	status health.Status
 	output string
+	cause  cause // ignored if the status is passing
 	// skipThresholds is set if the result applies at once, without counting towards
 	// the thresholds.
 	skipThresholds bool
@@ -35,7 +36,7 @@ type result struct {
 
 // errorResult returns the critical result of a run that failed with an error.
 func errorResult(err error, limit int) result {
-	return result{status: health.Critical, output: truncate(err.Error(), limit)}
+	return result{status: health.Critical, output: truncate(err.Error(), limit), cause: causeOf(err)}
 }
 
 // unreachableResult returns the result of a run that got no response.
@@ -52,6 +53,11 @@ type Options struct {
 	// overlap, and there is none after Stop has returned. Notify must not call the
 	// runner.
 	Notify func(status health.Status, output string)
+	// CauseChanged, if it is set, is called after Notify if the check keeps a status
+	// other than passing, but for another kind of reason: a 404 response instead of a
+	// refused connection, for example. Calls are rate limited, and one that exceeds
+	// the limit follows a later result. The rules of Notify apply to it too.
+	CauseChanged func()
 	// Ran, if it is set, is called after each run with its result, before the
 	// thresholds apply. The rules of Notify apply to it too. TTL and alias checks
 	// never call it.
@@ -131,7 +137,7 @@ func Start(d Definition, o Options) (*Runner, error) {
 		t := startTTL(d.TTL, limit, o)
 		return &Runner{stop: t.stop, ttl: t}, nil
 	case Alias:
-		return &Runner{stop: follow(newAliasChecker(&d, o.Alias, limit), o.Notify)}, nil
+		return &Runner{stop: follow(newAliasChecker(&d, o.Alias, limit), o.publisher())}, nil
 	}
 	probe, err := o.checker(&d, limit)
 	if err != nil {
@@ -147,7 +153,7 @@ func Start(d Definition, o Options) (*Runner, error) {
 		confirm:     o.Confirm,
 		throttle:    o.Throttle,
 		queue:       o.Queue,
-		notify:      o.Notify,
+		results:     o.publisher(),
 		ran:         o.Ran,
 	}
 	if d.Interval < MinInterval {
@@ -274,7 +280,7 @@ func (d *Definition) CutOutput(output string, agent int) string {
 
 // follow runs a checker in a loop without an interval, because the checker itself
 // waits for changes. The returned function stops the loop.
-func follow(c checker, notify func(health.Status, string)) (stop func()) {
+func follow(c checker, results *publisher) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -283,7 +289,7 @@ func follow(c checker, notify func(health.Status, string)) (stop func()) {
 			if ctx.Err() != nil {
 				return
 			}
-			notify(found.status, found.output)
+			results.publish(found)
 		}
 	})
 	return func() { cancel(); running.Wait() }

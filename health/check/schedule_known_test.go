@@ -13,7 +13,7 @@ func TestScheduleIsKnown(t *testing.T) {
 	const interval, runTime = 10 * time.Second, 3 * time.Second
 	synctest.Test(t, func(t *testing.T) {
 		began := make(chan time.Time, 10)
-		p := &poller{interval: interval, timeout: time.Minute, notify: func(health.Status, string) {}}
+		p := &poller{interval: interval, timeout: time.Minute, results: discard()}
 		p.probe = probeFunc(func(context.Context) (health.Status, string) {
 			began <- time.Now()
 			time.Sleep(runTime)

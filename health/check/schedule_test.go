@@ -19,6 +19,9 @@ func (f probeFunc) check(ctx context.Context) result {
 	return result{status: status, output: output}
 }
 
+// discard returns a publisher that drops the results.
+func discard() *publisher { return &publisher{notify: func(health.Status, string) {}} }
+
 // start starts p and returns a function that stops it.
 func start(p *poller) (stop func()) {
 	p.start(false)
@@ -33,7 +36,7 @@ func TestSchedule(t *testing.T) {
 			began := time.Now()
 			var starts []time.Time
 			running := 0
-			p := &poller{interval: interval, timeout: time.Minute, notify: func(health.Status, string) {}}
+			p := &poller{interval: interval, timeout: time.Minute, results: discard()}
 			p.probe = probeFunc(func(context.Context) (health.Status, string) {
 				if running++; running > 1 {
 					t.Error("two runs at once")
@@ -66,7 +69,7 @@ func TestSchedule(t *testing.T) {
 func TestStopEndsRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &poller{interval: time.Second, timeout: time.Minute}
-		p.notify = func(s health.Status, _ string) { t.Errorf("notified of %s by a run that was stopped", s) }
+		p.results = &publisher{notify: func(s health.Status, _ string) { t.Errorf("notified of %s by a run that was stopped", s) }}
 		ended := false
 		p.probe = probeFunc(func(ctx context.Context) (health.Status, string) {
 			<-ctx.Done()
@@ -85,7 +88,7 @@ func TestStopEndsRun(t *testing.T) {
 func TestRunTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var took time.Duration
-		p := &poller{interval: time.Second, timeout: 2 * time.Second, notify: func(health.Status, string) {}}
+		p := &poller{interval: time.Second, timeout: 2 * time.Second, results: discard()}
 		p.probe = probeFunc(func(ctx context.Context) (health.Status, string) {
 			began := time.Now()
 			<-ctx.Done()

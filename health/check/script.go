@@ -42,7 +42,7 @@ func (c *scriptChecker) check(ctx context.Context) result {
 
 // exitResult returns the result for an exit code.
 func exitResult(code int, output *Tail) result {
-	found := result{status: health.Critical, output: output.String()}
+	found := result{status: health.Critical, output: output.String(), cause: cause(fmt.Sprint("exit code ", code))}
 	switch code {
 	case exitPassing:
 		found.status = health.Passing
@@ -59,5 +59,5 @@ func timeoutResult(limit time.Duration, output *Tail) result {
 	if output.total > 0 {
 		text += "\n\n" + output.String()
 	}
-	return result{status: health.Critical, output: text, skipThresholds: true}
+	return result{status: health.Critical, output: text, cause: timedOut, skipThresholds: true}
 }

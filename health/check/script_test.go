@@ -168,8 +168,8 @@ func TestScriptTimeoutCountsAtOnce(t *testing.T) {
 		var got []health.Status
 		p := &poller{
 			interval: time.Second, timeout: time.Second, thresholds: newThresholds(&Definition{FailuresBeforeCritical: 3, FailuresBeforeWarning: 3}),
-			notify: func(s health.Status, _ string) { got = append(got, s) },
-			probe:  &script{results},
+			results: &publisher{notify: func(s health.Status, _ string) { got = append(got, s) }},
+			probe:   &script{results},
 		}
 		stop := start(p)
 		time.Sleep(10 * time.Second)

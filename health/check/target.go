@@ -74,8 +74,8 @@ func addressFault(written, address string) string {
 	return fmt.Sprintf("= %q %s", shorten(written), fault)
 }
 
-// cause is an error without what was looked for, which the caller says.
-func cause(err error) string {
+// reasonOf is an error without what was looked for, which the caller says.
+func reasonOf(err error) string {
 	if inner := errors.Unwrap(err); inner != nil {
 		return inner.Error()
 	}
@@ -111,7 +111,7 @@ func urlFault(text string) string {
 	}
 	u, err := url.Parse(text)
 	if err != nil {
-		return "is not a valid URL: " + cause(err)
+		return "is not a valid URL: " + reasonOf(err)
 	}
 	if u.Hostname() == "" {
 		return fmt.Sprintf("has no host in %q", shorten(u.Redacted()))

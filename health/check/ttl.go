@@ -18,9 +18,9 @@ const (
 type ttl struct {
 	duration time.Duration
 	limit    int
-	notify   func(health.Status, string)
+	results  *publisher
 
-	mu         sync.Mutex // held while notify is called, so that stop waits for it
+	mu         sync.Mutex // held while a result is published, so that stop waits for it
 	last       string
 	timer      *time.Timer
 	generation int // number of updates; a timer of an earlier one is ignored
@@ -31,7 +31,7 @@ type ttl struct {
 }
 
 func startTTL(duration time.Duration, limit int, o Options) *ttl {
-	t := &ttl{duration: duration, limit: limit, notify: o.Notify, last: o.Output}
+	t := &ttl{duration: duration, limit: limit, results: o.publisher(), last: o.Output}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.restart()
@@ -56,7 +56,7 @@ func (t *ttl) expire(generation int) {
 		return
 	}
 	t.expires = time.Time{}
-	t.notify(health.Critical, ExpiredOutput(t.last))
+	t.results.publish(result{status: health.Critical, output: ExpiredOutput(t.last), cause: timedOut})
 }
 
 func (t *ttl) schedule() (last, next time.Time) {
@@ -73,7 +73,7 @@ func (t *ttl) update(status health.Status, output string) bool {
 	}
 	t.last, t.updated = truncate(output, t.limit), time.Now()
 	t.restart()
-	t.notify(status, t.last)
+	t.results.publish(result{status: status, output: t.last})
 	return true
 }
 

@@ -36,8 +36,10 @@ type job struct {
 	check  *shared.Check // as of the start
 	self   shared.Member // as of the start
 	runner *check.Runner
-	// last is the latest result, or nil. It is guarded by resultsMu.
-	last *shared.Result
+	// last is the latest result, or nil. causes counts the changes of its cause, and written those that the state has.
+	// They are guarded by resultsMu.
+	last            *shared.Result
+	causes, written int
 }
 
 // assigned returns the job's check in v, or nil if its definition or its runner has changed.
@@ -145,6 +147,7 @@ func (c *checks) start(v *state.View, j *job) {
 		}
 		c.unsettle(j, &shared.Result{Status: status, Output: output})
 	}
+	o.CauseChanged = func() { c.hasten(j) }
 	var err error
 	if j.runner, err = check.Start(d, o); err != nil {
 		o.Notify(health.Critical, err.Error())

@@ -24,11 +24,12 @@ func (t *Timers) Heartbeat(c *shared.Join) bool {
 	return n.members.Renew(m, memberTTL) && t.View().Shared.Node(c.Node, nil).Member(m.ID) == m
 }
 
-// Report restarts the TTL of a check whose status stays the same, and defers its output.
+// Report restarts the TTL of a check whose status stays the same, and defers its output. A report after an expiry is
+// logged, because it replaces the cause.
 func (t *Timers) Report(c *shared.Report) bool {
 	v := t.View()
 	row, stored := v.Shared.Check(c.Node, c.CheckID), v.Health.Check(c.Node, c.CheckID)
-	if row == nil || row.Definition.TTL <= 0 || stored.Status != c.Status || !t.restart(row, false) {
+	if row == nil || row.TTLSince == 0 || stored.Status != c.Status || !t.restart(row, false) {
 		return false
 	}
 	if n := t.of(row.Node); n != nil {

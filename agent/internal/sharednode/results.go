@@ -26,12 +26,20 @@ func (c *checks) unsettle(j *job, result *shared.Result) {
 	}
 }
 
+// hasten has the latest output of a job written at once, because it states a new cause.
+func (c *checks) hasten(j *job) {
+	c.resultsMu.Lock()
+	j.causes++
+	c.resultsMu.Unlock()
+	c.unsettle(j, nil)
+}
+
 // storeResults writes results until the state has them. A lost or outdated write is therefore repeated with the
 // latest result, if the check is still this member's.
 func (c *checks) storeResults(ctx context.Context, write func(*shared.Results) error) {
 	for backoff.Sleep(ctx, gatherTime) {
 		v := c.view()
-		results := c.dueResults(v)
+		results, causes := c.dueResults(v)
 		switch {
 		case len(results) == 0:
 			select {
@@ -41,17 +49,19 @@ func (c *checks) storeResults(ctx context.Context, write func(*shared.Results) e
 		case writeResults(v, c.name, results, write) != nil:
 			backoff.Sleep(ctx, retryPause)
 		default:
-			c.logResults(results)
+			c.noteWritten(causes)
+			c.logResults(v, results)
 		}
 	}
 }
 
-// dueResults returns the results that must be written at once, and defers changes of output.
-func (c *checks) dueResults(v *state.View) (due []shared.Result) {
+// dueResults returns the results that must be written at once, and defers other changes of output. causes is
+// the argument for noteWritten.
+func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job]int) {
 	c.resultsMu.Lock()
 	defer c.resultsMu.Unlock()
 	unsettled := c.unsettled
-	c.unsettled = map[*job]bool{}
+	c.unsettled, causes = map[*job]bool{}, map[*job]int{}
 	for j := range unsettled {
 		row := j.assigned(v)
 		if row == nil || j.last == nil {
@@ -62,22 +72,34 @@ func (c *checks) dueResults(v *state.View) (due []shared.Result) {
 		switch {
 		case r.TakenBy != "":
 			due, j.last = append(due, r), nil // if this is lost, the next run decides again
-		case r.Status != stored.Status || !row.HasResult:
-			due, c.unsettled[j] = append(due, r), true
+		case r.Status != stored.Status || !row.HasResult || j.written != j.causes && r.Output != stored.Output:
+			due, c.unsettled[j], causes[j] = append(due, r), true, j.causes
 		default:
+			j.written = j.causes
 			c.outputs.note(row, stored, r.Output)
 		}
 	}
-	return due
+	return due, causes
 }
 
-func (c *checks) logResults(results []shared.Result) {
+// noteWritten records that the state has the causes of some jobs. Comparing outputs would not show that, because full
+// servers shorten them.
+func (c *checks) noteWritten(causes map[*job]int) {
+	c.resultsMu.Lock()
+	defer c.resultsMu.Unlock()
+	for j, count := range causes {
+		j.written = count
+	}
+}
+
+// logResults logs the takeovers and new failures among results that were written to v.
+func (c *checks) logResults(v *state.View, results []shared.Result) {
 	for _, r := range results {
 		if r.TakenBy != "" {
 			c.cfg.Count("muster.shared.takeovers", c.name)
 			c.cfg.Logger.Warn("cannot reach the target of a shared check; reassigning the check to another member", "check", r.CheckID,
 				"member", c.view().Shared.Node(c.name, nil).Member(r.TakenBy).Name)
-		} else if r.Status == health.Critical {
+		} else if r.Status == health.Critical && (v.Health.Check(c.name, r.CheckID).Status != r.Status || !v.Shared.Check(c.name, r.CheckID).HasResult) {
 			c.cfg.Logger.Warn("a shared check is now critical", "check", r.CheckID, "output", r.Output)
 		}
 	}
