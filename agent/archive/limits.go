@@ -39,8 +39,5 @@ const (
 	restoreRoomBytes = 16 << 20
 )
 
-// spillingProtocol is the first protocol version whose servers keep the upload of a restore on disk.
-const spillingProtocol = 9
-
 // keptSaves is the number of snapshots whose time is remembered. It suffices to recognize a schedule.
 const keptSaves = 4

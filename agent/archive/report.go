@@ -20,7 +20,7 @@ func (a *Archiver) plan(view *state.View, size int64, o api.RestoreOptions) (rep
 		view, kept = view.Keeping(current)
 		report.RegistrationsKept, report.Kept, report.Critical, report.Omitted = true, kept.Instances, kept.Critical, kept.Omitted
 	}
-	if a.supported(spillingProtocol) {
+	if a.supported(state.SpillVersion) {
 		size = 0
 	}
 	return report, a.Replica.CheckRestore(view, size)

@@ -5,12 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
-
-// coordinateVersion is the version of the log that coordinates came in with.
-const coordinateVersion = 4
 
 // How far a node must have moved, in seconds, before the catalog is told. Measured round
 // trips are never quite the same, so small moves have to wait for slowLooks looks.
@@ -43,7 +41,7 @@ func (d *Deps) writeCoordinates(ctx context.Context) {
 		if len(moved) == 0 && look > 1 { // at first, other nodes may be about to join
 			moved = d.loneCoordinate()
 		}
-		if len(moved) == 0 || d.MayPropose != nil && !d.MayPropose(coordinateVersion) {
+		if len(moved) == 0 || d.MayPropose != nil && !d.MayPropose(state.CoordinateVersion) {
 			continue
 		}
 		err := d.applyCoordinates(ctx, moved)

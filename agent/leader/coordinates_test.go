@@ -29,7 +29,7 @@ func TestCoordinatesAreWritten(t *testing.T) {
 		d.MayPropose = func(version int) bool {
 			mu.Lock()
 			defer mu.Unlock()
-			return !old || version < coordinateVersion
+			return !old || version < state.CoordinateVersion
 		}
 		d.Coordinates = func() []catalog.Coordinate {
 			mu.Lock()

@@ -9,13 +9,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-const (
-	// hashVersion is the protocol version that introduced state hashes in the log.
-	hashVersion = 2
-	// pollVersion is the protocol version from which servers report their hash on request.
-	pollVersion = 7
-)
-
 // writeHashes logs the state hash that a quorum has. A server with another hash, which may be the
 // leader, then stops serving and repairs its state.
 func (d *Deps) writeHashes(ctx context.Context) {
@@ -32,11 +25,11 @@ func (d *Deps) writeHashes(ctx context.Context) {
 		case <-tick.C:
 		}
 		check := d.Check()
-		if check == nil || !d.MayPropose(hashVersion) {
+		if check == nil || !d.MayPropose(state.HashVersion) {
 			continue
 		}
 		decided, dissent := true, false
-		if d.HashAt != nil && d.MayPropose(pollVersion) {
+		if d.HashAt != nil && d.MayPropose(state.HashPollVersion) {
 			decided, dissent = d.pollHashes(ctx, check)
 		}
 		if !decided || check.Hash == last && !dissent {
@@ -88,7 +81,7 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 // decide for the wrong one, or cause a tie. It asks them anew, because the last poll can
 // be old or belong to another leader.
 func (d *Deps) inDispute(ctx context.Context) bool {
-	if d.HashAt == nil || !d.MayPropose(pollVersion) {
+	if d.HashAt == nil || !d.MayPropose(state.HashPollVersion) {
 		return false
 	}
 	check := d.Check()

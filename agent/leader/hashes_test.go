@@ -77,7 +77,7 @@ func TestHashIsLoggedOnceNothingPreventsIt(t *testing.T) {
 		var loggedIn atomic.Int64
 		d := newWorld(t).deps()
 		d.Raft = &servers{voters: map[string]bool{"s1": true}}
-		d.MayPropose = func(version int) bool { return version < pollVersion && round() != oldServer }
+		d.MayPropose = func(version int) bool { return version < state.HashPollVersion && round() != oldServer }
 		d.HashAt = func(context.Context, string, uint64) (mvcc.Sum, error) {
 			return mvcc.Sum{}, errors.New("this server is too old to report its hash")
 		}

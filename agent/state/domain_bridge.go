@@ -62,12 +62,6 @@ var bridgeDomain = domain{
 	},
 }
 
-// ClaimsVersion is the protocol version that introduced [bridge.Claim].
-const ClaimsVersion = 9
-
-// kubernetesVersion is the protocol version that introduced Kubernetes bridges.
-const kubernetesVersion = 8
-
 // bridgeVersion returns the protocol version that a definition requires.
 func bridgeVersion(d *bridge.Definition) int {
 	if d.Format == bridge.Kubernetes {

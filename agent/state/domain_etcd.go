@@ -9,9 +9,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// BatchVersion is the protocol version that introduced [etcd.Batch].
-const BatchVersion = 8
-
 var etcdTable = table[*etcd.Table, *etcd.Txn]{
 	field: func(v *View) **etcd.Table { return &v.Etcd },
 	empty: etcd.NewTable,

@@ -10,9 +10,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// GenerationVersion is the protocol version that introduced generations, and restores that keep registrations.
-const GenerationVersion = 10
-
 var syncTable = table[mvcc.Map[*nodeSync], syncTxn]{
 	field:   func(v *View) *mvcc.Map[*nodeSync] { return &v.syncs },
 	empty:   mvcc.New[*nodeSync],

@@ -16,18 +16,6 @@ var healthTable = table[health.Table, *health.Txn]{
 // Health returns the transaction on health checks.
 func (tx *Txn) Health() *health.Txn { return tx.open(healthTable).(*health.Txn) }
 
-// TrafficVersion is the protocol version that introduced traffic policies.
-const TrafficVersion = 6
-
-// zonesVersion is the protocol version that introduced zone preference.
-const zonesVersion = 8
-
-// percentVersion is the protocol version that introduced percentage rules.
-const percentVersion = 9
-
-// labelsVersion is the protocol version that introduced weights in metadata and tags.
-const labelsVersion = 10
-
 func policyVersion(p *health.TrafficPolicy) int {
 	if p.HasLabels() {
 		return labelsVersion

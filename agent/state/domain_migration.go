@@ -13,9 +13,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// MigrationVersion is the protocol version that introduced migrations from Consul.
-const MigrationVersion = 6
-
 var migrationTable = table[*migration.Table, *migration.Txn]{
 	field: func(v *View) **migration.Table { return &v.Migration },
 	empty: migration.NewTable,

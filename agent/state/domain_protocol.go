@@ -6,9 +6,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// recordVersion is the protocol version that introduced [RecordProtocol].
-const recordVersion = 9
-
 var protocolTable = table[mvcc.Map[*RecordProtocol], protocolTxn]{
 	field: func(v *View) *mvcc.Map[*RecordProtocol] { return &v.protocol },
 	empty: mvcc.New[*RecordProtocol],

@@ -8,10 +8,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// RestoreVersion is the protocol version that introduced restores through the log and lock delays
-// that the leader ends.
-const RestoreVersion = 7
-
 var restoreTable = table[restoreRows, restoreTxn]{
 	field: func(v *View) *restoreRows { return &v.restore },
 	empty: func() restoreRows { return restoreRows{mvcc.New[*basis](), mvcc.New[*RestorePart]()} },

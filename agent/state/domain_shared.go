@@ -5,15 +5,21 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// SharedVersion is the protocol version that introduced shared nodes.
-const SharedVersion = 9
-
-// SharedResetVersion is the protocol version that introduced [shared.Register.ResetIfMoved].
-const SharedResetVersion = 10
-
 func sharedRegisterVersion(c *shared.Register) int {
+	version := SharedVersion
 	if c.ResetIfMoved {
-		return SharedResetVersion
+		version = SharedResetVersion
+	}
+	for i := range c.Checks {
+		version = max(version, sharedCheckVersion(c.Checks[i].Definition))
+	}
+	return version
+}
+
+// sharedCheckVersion returns the protocol version that a server needs to run a check. d may be nil.
+func sharedCheckVersion(d *shared.Definition) int {
+	if d != nil && (len(d.ExpectStatus) > 0 || d.ExpectBody != "") {
+		return expectVersion
 	}
 	return SharedVersion
 }
@@ -34,7 +40,8 @@ var sharedDomain = domain{
 		row[shared.Node]{kind: 60, since: SharedVersion, name: "SharedNode"},
 		row[shared.Check]{
 			kind: 61, since: SharedVersion, name: "SharedCheck",
-			indexes: func(r *shared.Check) int { return indexEntries(1, len(r.Node)+len(r.ID)) },
+			fieldsSince: func(r *shared.Check) int { return sharedCheckVersion(&r.Definition) },
+			indexes:     func(r *shared.Check) int { return indexEntries(1, len(r.Node)+len(r.ID)) },
 		},
 		row[shared.Replacement]{kind: 62, since: SharedVersion, name: "SharedReplacement"},
 		row[shared.Receipt]{kind: 63, since: SharedVersion, name: "SharedReceipt"},
@@ -62,8 +69,9 @@ var sharedDomain = domain{
 		},
 		command[shared.Move]{
 			kind: 64, since: SharedVersion, serversOnly: true,
-			admit: (*View).admitMove,
-			apply: func(tx *Txn, c *shared.Move) Result { return outcome(tx.moveShared(c)) },
+			admit:       (*View).admitMove,
+			fieldsSince: func(c *shared.Move) int { return sharedRegisterVersion(&c.Register) },
+			apply:       func(tx *Txn, c *shared.Move) Result { return outcome(tx.moveShared(c)) },
 		},
 		command[shared.DropReceipt]{
 			kind: 65, since: SharedVersion, serversOnly: true, noRateLimit: true,

@@ -119,9 +119,6 @@ func znodeIndexes(n *znode.Node) int {
 	return indexEntries(1, len(n.Path))
 }
 
-// subtreeVersion is the protocol version that introduced imports of subtrees.
-const subtreeVersion = 8
-
 // importVersion returns the protocol version that an import requires. s may be nil.
 func importVersion(s *imports.State) int {
 	if s != nil && s.Root != "" {

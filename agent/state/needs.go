@@ -4,11 +4,66 @@ import "fmt"
 
 // ProtocolVersion is the newest protocol version that this release supports. It
 // increases with each release that adds a command, or a field that changes what one does.
-const ProtocolVersion = 10
+const ProtocolVersion = 11
 
 // ReleasedVersion is the protocol version that every release supports. Commands up to it
 // need no version check.
 const ReleasedVersion = 2
+
+// The protocol versions that features require, oldest first. A command or row that requires only
+// its own kind has the number in its declaration.
+const (
+	// HashVersion introduced state hashes in the log.
+	HashVersion = 2
+	// CoordinateVersion introduced network coordinates.
+	CoordinateVersion = 4
+
+	// StoresVersion introduced the etcd and ZooKeeper stores.
+	StoresVersion = 6
+	// TrafficVersion introduced traffic policies.
+	TrafficVersion = 6
+	// MigrationVersion introduced migrations from Consul.
+	MigrationVersion = 6
+	// WANVersion introduced the WAN gossip pool.
+	WANVersion = 6
+
+	// RestoreVersion introduced restores through the log, and lock delays that the leader ends.
+	RestoreVersion = 7
+	// HashPollVersion introduced servers that report their hash on request.
+	HashPollVersion = 7
+
+	// BatchVersion introduced batches of etcd writes.
+	BatchVersion = 8
+	// kubernetesVersion introduced Kubernetes bridges.
+	kubernetesVersion = 8
+	// subtreeVersion introduced imports of ZooKeeper subtrees.
+	subtreeVersion = 8
+	// zonesVersion introduced zone preference.
+	zonesVersion = 8
+
+	// recordVersion introduced [RecordProtocol].
+	recordVersion = 9
+	// SharedVersion introduced shared nodes.
+	SharedVersion = 9
+	// ClaimsVersion introduced the claims of bridges.
+	ClaimsVersion = 9
+	// percentVersion introduced percentage rules.
+	percentVersion = 9
+	// SpillVersion introduced servers that keep the upload of a restore on disk.
+	SpillVersion = 9
+
+	// GenerationVersion introduced generations, and restores that keep registrations.
+	GenerationVersion = 10
+	// SharedResetVersion introduced ResetIfMoved in registrations on shared nodes.
+	SharedResetVersion = 10
+	// labelsVersion introduced weights in metadata and tags.
+	labelsVersion = 10
+	// tagVersion introduced servers that pass on write IDs and log their tags.
+	tagVersion = 10
+
+	// expectVersion introduced ExpectStatus and ExpectBody in the checks of shared nodes.
+	expectVersion = 11
+)
 
 // Need is the minimum protocol version of a kind of command or row.
 type Need struct {

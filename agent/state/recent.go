@@ -11,9 +11,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// tagVersion is the protocol version from which every server passes on write IDs and logs their tags.
-const tagVersion = 10
-
 // recentResults holds the results of the latest tagged log entries, so that a new leader can answer
 // a repeated write. It is not part of the replicated state.
 type recentResults struct {

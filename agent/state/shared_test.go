@@ -143,3 +143,37 @@ func TestSharedResetIfMoved(t *testing.T) {
 		}
 	}
 }
+
+// A server of an earlier release must never run a check without its expectations: it is sent no such
+// command, stops at one in its log, and can neither join nor restore a state that has such a check.
+func TestSharedExpectationsNeedTheirVersion(t *testing.T) {
+	for _, test := range []struct {
+		definition shared.Definition
+		version    int
+		form       byte
+	}{
+		{shared.Definition{}, 9, 1},
+		{shared.Definition{ExpectStatus: []int{404}}, 11, 2},
+		{shared.Definition{ExpectBody: "UP"}, 11, 2},
+	} {
+		register := sharedWeb("web", health.Definition{})
+		register.Checks = append(register.Checks,
+			shared.NewCheck{Row: health.Check{ID: "http"}, Definition: &test.definition}, shared.NewCheck{Row: health.Check{ID: "maintenance"}})
+		for _, cmd := range []any{register, &shared.Move{Register: *register}} {
+			entry := mustEncode(t, cmd)
+			if got, err := CommandNeeds().Of(entry); got != test.version || entry[1] != test.form {
+				t.Errorf("%T with %+v: got version %d (%v) and format %d, want %d and %d", cmd, test.definition, got, err, entry[1], test.version, test.form)
+			}
+			if has := strings.Contains(string(entry), "Expect"); has != (test.version == 11) {
+				t.Errorf("%T with %+v is encoded as %q", cmd, test.definition, entry)
+			}
+		}
+		v := afterCommands(t, register)
+		if got, cause := v.MinProtocol(); got != test.version {
+			t.Errorf("%+v: the state needs version %d for %s, want %d", test.definition, got, cause, test.version)
+		}
+		if got := v.Shared.Check("apps", "http").Definition; !got.Equal(&test.definition) {
+			t.Errorf("stored %+v, want %+v", got, test.definition)
+		}
+	}
+}

@@ -2,9 +2,6 @@ package state
 
 import "github.com/muster-sd/muster/kv/znode"
 
-// StoresVersion is the protocol version that introduced the etcd and ZooKeeper stores.
-const StoresVersion = 6
-
 // UsesStores reports whether v uses either store or a bridge. Unlike [View.MinProtocol], it takes
 // constant time.
 func (v *View) UsesStores() bool { return v.Etcd.InUse() || v.Znodes.InUse() || v.Bridges.Len() > 0 }

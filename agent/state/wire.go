@@ -10,14 +10,31 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // kindMaySkip marks command kinds that a server skips if it does not know them.
 const kindMaySkip byte = 0x80
 
-// formPlain is the only body format so far: plain msgpack.
-const formPlain byte = 1
+// Formats of a body. Both are plain msgpack.
+const (
+	formPlain byte = 1
+	// formExpect marks a command that defines a check of [expectVersion]. A server that was rolled back
+	// to an earlier release stops at it. Otherwise it would skip the unknown fields and run the check.
+	formExpect byte = 2
+)
+
+// formOf returns the format of a command's log entry.
+func formOf(cmd any) byte {
+	if move, ok := cmd.(*shared.Move); ok {
+		cmd = &move.Register
+	}
+	if c, ok := cmd.(*shared.Register); ok && sharedRegisterVersion(c) >= expectVersion {
+		return formExpect
+	}
+	return formPlain
+}
 
 // newHandle configures msgpack. It reads only codec tags, because a json tag could omit
 // a field from the log. Maps are sorted, so equal rows have equal encodings.
@@ -172,7 +189,7 @@ func Encode(cmd any, at int64, origin mvcc.Origin) ([]byte, error) {
 		return nil, err
 	}
 	b := make([]byte, 0, headerLength+originLength(origin)+len(e.body))
-	b = append(b, spec.kind, formPlain)
+	b = append(b, spec.kind, formOf(cmd))
 	b = binary.BigEndian.AppendUint64(b, uint64(at))
 	b = appendOrigin(b, origin)
 	return append(b, e.body...), nil
@@ -269,8 +286,8 @@ func checkHeader(b []byte, known bool) error {
 		}
 		return fmt.Errorf("a command of kind %d needs a newer Muster: this release supports protocol version %d", kind, ProtocolVersion)
 	}
-	if form != formPlain {
-		return fmt.Errorf("a command in format %d needs a newer Muster: this release supports format %d", form, formPlain)
+	if form != formPlain && form != formExpect {
+		return fmt.Errorf("a command in format %d needs a newer Muster: this release supports format %d", form, formExpect)
 	}
 	return nil
 }

@@ -93,12 +93,16 @@ type Definition struct {
 	SuccessBeforePassing   int `codec:"SuccessBeforePassing"`
 	FailuresBeforeWarning  int `codec:"FailuresBeforeWarning"`
 	FailuresBeforeCritical int `codec:"FailuresBeforeCritical"`
+	// ExpectStatus and ExpectBody say which responses make an HTTP check pass.
+	ExpectStatus []int  `codec:"ExpectStatus,omitempty"`
+	ExpectBody   string `codec:"ExpectBody,omitempty"`
 }
 
 // Equal reports whether the definitions are the same.
 func (d *Definition) Equal(o *Definition) bool {
 	return d.Definition.Equal(&o.Definition) && d.SuccessBeforePassing == o.SuccessBeforePassing &&
-		d.FailuresBeforeWarning == o.FailuresBeforeWarning && d.FailuresBeforeCritical == o.FailuresBeforeCritical
+		d.FailuresBeforeWarning == o.FailuresBeforeWarning && d.FailuresBeforeCritical == o.FailuresBeforeCritical &&
+		slices.Equal(d.ExpectStatus, o.ExpectStatus) && d.ExpectBody == o.ExpectBody
 }
 
 // Check accompanies the [health.Check] with the same node and ID. It changes whenever that one's status does.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/state"
 )
 
 const (
@@ -20,10 +21,6 @@ const (
 	// nodeIDTag holds the node ID in the WAN pool, where "id" is the suffix of the wire name.
 	nodeIDTag  = "node_id"
 	versionTag = "log_vsn"
-
-	// firstVersion is the first protocol version with a WAN pool. Older servers set PortTag
-	// without binding the port.
-	firstVersion = 6
 )
 
 // Server is a member of the WAN pool. Its name is NODE.DATACENTER.
@@ -40,8 +37,11 @@ type Server struct {
 	wire gossip.Member
 }
 
-// Participates reports whether a member of the LAN pool is also in a WAN pool.
-func Participates(m gossip.Member) bool { return m.Tags[PortTag] != "" && version(m) >= firstVersion }
+// Participates reports whether a member of the LAN pool is also in a WAN pool. Older servers set
+// PortTag without binding the port.
+func Participates(m gossip.Member) bool {
+	return m.Tags[PortTag] != "" && version(m) >= state.WANVersion
+}
 
 // wireMember returns the identity of a local server in the gossip layer. Its name has a suffix
 // derived from the node ID and the address, so that a replacement never conflicts with a
