@@ -170,8 +170,18 @@ func registerCheck(c *call) (any, error) {
 	err := c.h.Local.AddCheck(c.r.Context(), c.writeOptions(), d)
 	if err == nil {
 		c.warnIfTokenExpires(d.Token, d.ServiceID, "check", d.ID)
+		c.warnOfMethods(d)
 	}
 	return done(err)
+}
+
+// warnOfMethods logs the registered checks whose HTTP method is probably a mistake.
+func (c *call) warnOfMethods(checks ...check.Definition) {
+	for i := range checks {
+		if fault := checks[i].MethodFault(); fault != "" {
+			c.h.Logger.Warn("the HTTP method of a check is probably wrong", "check", checks[i].ID, "reason", "Method "+fault)
+		}
+	}
 }
 
 func deregisterCheck(c *call) (any, error) {
@@ -243,6 +253,7 @@ func registerService(c *call) (any, error) {
 	}
 	if err = c.h.Local.AddService(c.r.Context(), c.writeOptions(), r, replace); err == nil {
 		c.warnIfTokenExpires(r.Token, r.Service.ID, "service", r.Service.ID)
+		c.warnOfMethods(r.Checks...)
 	}
 	return done(err)
 }

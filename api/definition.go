@@ -129,6 +129,9 @@ func (s *serviceRegistration) place(r check.Registration, refused error) error {
 // serviceCheck is a check that comes with an instance.
 type serviceCheck struct {
 	CheckID string
+	// ServiceID is accepted but not used: the check belongs to the instance that it comes with.
+	ServiceID    string
+	ServiceIDOld string `json:"service_id"`
 	checkFields
 }
 
@@ -165,6 +168,8 @@ type checkFields struct {
 	Header                         map[string][]string
 	Body                           string
 	DisableRedirects               bool
+	ExpectStatus                   []int
+	ExpectBody                     string
 	H2PING                         string
 	H2PingUseTLS                   *bool
 	TCP                            string
@@ -191,6 +196,8 @@ type checkFields struct {
 	Args                              []string
 	ScriptArgsOld                     []string `json:"script_args"`
 	DisableRedirectsOld               bool     `json:"disable_redirects"`
+	ExpectStatusOld                   []int    `json:"expect_status"`
+	ExpectBodyOld                     string   `json:"expect_body"`
 	H2PingUseTLSOld                   *bool    `json:"h2ping_use_tls"`
 	TCPUseTLSOld                      bool     `json:"tcp_use_tls"`
 	GRPCUseTLSOld                     bool     `json:"grpc_use_tls"`
@@ -213,7 +220,8 @@ func (f *checkFields) definition() check.Definition {
 		ScriptArgs: f.scriptArgs(),
 		HTTP:       f.HTTP, Method: f.Method, Header: f.Header, Body: f.Body,
 		DisableRedirects: f.DisableRedirects || f.DisableRedirectsOld,
-		TCP:              f.TCP, TCPUseTLS: f.TCPUseTLS || f.TCPUseTLSOld, UDP: f.UDP,
+		ExpectStatus:     f.ExpectStatus, ExpectBody: either(f.ExpectBody, f.ExpectBodyOld),
+		TCP: f.TCP, TCPUseTLS: f.TCPUseTLS || f.TCPUseTLSOld, UDP: f.UDP,
 		GRPC: f.GRPC, GRPCUseTLS: f.GRPCUseTLS || f.GRPCUseTLSOld,
 		H2PING: f.H2PING, H2PingUseTLS: f.h2PingUseTLS(),
 		DockerContainerID: either(f.DockerContainerID, f.DockerContainerIDOld), Shell: f.Shell,
@@ -232,6 +240,9 @@ func (f *checkFields) definition() check.Definition {
 		DeregisterCriticalServiceAfter: time.Duration(either(f.DeregisterCriticalServiceAfter,
 			f.DeregisterCriticalServiceAfterOld)),
 		OutputMaxSize: either(f.OutputMaxSize, f.OutputMaxSizeOld),
+	}
+	if len(d.ExpectStatus) == 0 {
+		d.ExpectStatus = f.ExpectStatusOld
 	}
 	if d.FailuresBeforeWarning == 0 {
 		d.FailuresBeforeWarning = d.FailuresBeforeCritical

@@ -180,6 +180,8 @@ func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 		return d.duration(n, path)
 	case Strings:
 		return d.strings(n, path)
+	case Ints:
+		return d.integers(n, path)
 	case StringMap:
 		return readMap(d, n, path, func(e *node, path string) (string, bool) {
 			return e.text, d.wants(e, path, syntax.String)
@@ -285,6 +287,19 @@ func (d *decoder) strings(n *node, path string) ([]string, bool) {
 	for i, e := range n.list {
 		ok = d.wants(e, fmt.Sprintf("%s[%d]", path, i), syntax.String) && ok
 		list = append(list, e.text)
+	}
+	return list, ok
+}
+
+func (d *decoder) integers(n *node, path string) ([]int, bool) {
+	if !d.wants(n, path, syntax.List) {
+		return nil, false
+	}
+	var list []int
+	ok := true
+	for i, e := range n.list {
+		v, fine := d.integer(e, fmt.Sprintf("%s[%d]", path, i))
+		list, ok = append(list, v), ok && fine
 	}
 	return list, ok
 }

@@ -30,6 +30,7 @@ func (r *resolver) definitions() {
 			continue
 		}
 		r.out.Warnings = append(r.out.Warnings, s.effectless()...)
+		r.out.Warnings = append(r.out.Warnings, s.checkWarnings(reg)...)
 		id := reg.Service.ID
 		if id == catalog.ServerService {
 			r.errs.add(s.at("service.id", "service.name"), "service ID %q is reserved for the servers of the cluster", id)
@@ -178,6 +179,7 @@ func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 			d.Name = d.ID
 		}
 		r.runnable(s, d)
+		r.out.Warnings = append(r.out.Warnings, s.methodWarnings(d)...)
 		r.newCheckID(ids, s, d)
 		if _, known := services[d.ServiceID]; d.ServiceID != "" && !known {
 			r.warn(s.at("check.service_id"), "check %q: no service in this configuration has the ID %q, so a client must have registered it before the agent starts", shorten(d.ID), shorten(d.ServiceID))
@@ -193,7 +195,7 @@ func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 
 // ParseServices returns the services of a file with the syntax of the agent's
 // files; its other keys must be known, and count for nothing. The format is by
-// the name of the file. Warnings name the place of what the file gives twice.
+// the name of the file. Warnings begin with a position in the file.
 func ParseServices(path string) (services []check.Registration, warnings []string, err error) {
 	format := formatOf(path)
 	if format == "" {
@@ -209,6 +211,7 @@ func ParseServices(path string) (services []check.Registration, warnings []strin
 	for _, s := range records {
 		if reg := s.registration(errs); reg != nil {
 			services = append(services, *reg)
+			errs.warnings = append(errs.warnings, s.checkWarnings(reg)...)
 		}
 	}
 	if err := errs.err(); err != nil {
@@ -359,6 +362,28 @@ func (s record) effectless() []string {
 	return texts
 }
 
+// checkWarnings returns the warnings about the checks of a service that apply on any agent.
+func (s record) checkWarnings(reg *check.Registration) []string {
+	var texts []string
+	for i, c := range s.checks() {
+		d := &reg.Checks[i]
+		if id := get[string](c, "check.service_id"); id != "" && id != d.ServiceID {
+			texts = append(texts, fmt.Sprintf("%v: check %q: check.service_id = %q has no effect, because the check is inside the service %q",
+				c.at("check.service_id"), shorten(d.ID), shorten(id), shorten(d.ServiceID)))
+		}
+		texts = append(texts, c.methodWarnings(d)...)
+	}
+	return texts
+}
+
+// methodWarnings returns the warning about the method of a check, if there is one.
+func (s record) methodWarnings(d *check.Definition) []string {
+	if fault := d.MethodFault(); fault != "" {
+		return []string{fmt.Sprintf("%v: check %q: check.method %s", s.at("check.method"), shorten(d.ID), fault)}
+	}
+	return nil
+}
+
 // check makes a valid definition of the record of a check, which errors call by
 // its ID or name, or else as the caller does.
 func (s record) check(unnamed string) (*check.Definition, error) {
@@ -375,6 +400,8 @@ func (s record) check(unnamed string) (*check.Definition, error) {
 		Header:                         get[map[string][]string](s, "check.header"),
 		Body:                           get[string](s, "check.body"),
 		DisableRedirects:               get[bool](s, "check.disable_redirects"),
+		ExpectStatus:                   get[[]int](s, "check.expect_status"),
+		ExpectBody:                     get[string](s, "check.expect_body"),
 		TCP:                            get[string](s, "check.tcp"),
 		TCPUseTLS:                      get[bool](s, "check.tcp_use_tls"),
 		UDP:                            get[string](s, "check.udp"),
@@ -447,12 +474,19 @@ func (s record) blamed(d *check.Definition) Pos {
 	switch {
 	case d.Interval > 0 && d.TTL > 0, alias && d.TTL > 0:
 		return s.at("check.ttl")
-	case alias:
+	case alias && d.ExpectBody == "" && len(d.ExpectStatus) == 0:
 		return s.at("check.alias_service", "check.alias_node")
-	case d.Interval <= 0 && d.TTL <= 0:
+	case !alias && d.Interval <= 0 && d.TTL <= 0:
 		return s.pos
 	case d.FailuresBeforeWarning > d.FailuresBeforeCritical:
 		return s.at("check.failures_before_warning")
+	}
+	without := *d
+	if without.ExpectBody = ""; without.Validate() == nil {
+		return s.at("check.expect_body")
+	}
+	if without.ExpectStatus = nil; without.Validate() == nil {
+		return s.at("check.expect_status")
 	}
 	return s.pos
 }

@@ -326,3 +326,18 @@ func TestValidate(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestPositionOfInvalidExpectation(t *testing.T) {
+	const web = `http = "http://web", interval = "1s"`
+	for _, test := range [][2]string{
+		{web + `, expect_status = [200]|expect_body = "a**"`, "2:15: check \"c\": Invalid check: ExpectBody `a**` is not a valid regular expression: invalid nested repetition operator at character 2"},
+		{web + `, expect_body = "a"|expect_status = [2000]`, `2:17: check "c": Invalid check: ExpectStatus code 2000`},
+		{`ttl = "1s"|expect_body = "a"`, `2:15: check "c": Invalid check: ExpectBody requires an HTTP check, but the type is ttl`},
+		{`alias_node = "n"|expect_status = [200]`, `2:17: check "c": Invalid check: ExpectStatus requires an HTTP check`},
+	} {
+		text := `check { id = "c", ` + strings.ReplaceAll(test[0], "|", "\n") + " }"
+		if _, err := load(Sources{Dev: true, HCL: []string{text}}, testHost()); err == nil || !strings.Contains(err.Error(), test[1]) {
+			t.Errorf("%s: got %v, want %s", text, err, test[1])
+		}
+	}
+}

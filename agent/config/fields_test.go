@@ -36,12 +36,19 @@ func TestCheckDefinitionIsComplete(t *testing.T) {
 			return d // this platform rejects the key
 		}
 		d.FailuresBeforeCritical = max(d.FailuresBeforeCritical, d.FailuresBeforeWarning)
+		codes := d.ExpectStatus
+		if codes != nil {
+			d.ExpectStatus = []int{200 + codes[0]} // the sample is no status code
+		}
 		if d.Validate() != nil {
 			d.HTTP, d.Interval = cmp.Or(d.HTTP, "http://web"), cmp.Or(d.Interval, time.Second)
 		}
 		got, err := parseDefinition(t, "checks", keysFor("check", reflect.ValueOf(d))).check("check")
 		if err != nil {
 			t.Fatal(err)
+		}
+		for i := range got.ExpectStatus {
+			got.ExpectStatus[i] -= 200
 		}
 		return *got
 	})

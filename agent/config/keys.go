@@ -26,6 +26,7 @@ const (
 	Objects          // a list of such objects, or one of them
 	ObjectMap        // such objects by name
 	Any              // whatever it is, unread
+	Ints             // a list of integers
 )
 
 // Support is what Muster does with a key.

@@ -21,7 +21,7 @@ type setting struct {
 	written string
 	// old is the old name that the source used, if it did.
 	old string
-	// value is a string, bool, int, float64, time.Duration, []string,
+	// value is a string, bool, int, float64, time.Duration, []string, []int,
 	// map[string]string, map[string][]string, map[string]time.Duration,
 	// map[string]record, []record or *node, depending on the key's type.
 	value any

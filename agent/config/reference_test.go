@@ -122,7 +122,7 @@ func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] 
 func (k *Key) typeText() string {
 	text := map[Type]string{String: "string", Bool: "boolean", Int: "integer", Float: "number", Duration: "duration", Strings: "list of strings",
 		StringMap: "map of strings", StringsMap: "map of string lists", DurationMap: "map of durations", Object: "object", Objects: "list of objects",
-		ObjectMap: "map of objects", Any: "any"}[k.Type]
+		ObjectMap: "map of objects", Any: "any", Ints: "list of integers"}[k.Type]
 	if k.Range != nil {
 		text += ", " + k.Range.String()
 	}

@@ -17,6 +17,9 @@ func TestHopelessDefinitions(t *testing.T) {
 		want string // of the warning, with the place; nothing if there is none
 	}{
 		{"TCP without a port", `check { id = "c", tcp = "10.0.0.1", interval = "1s" }`, `1:25: check "c": check.tcp = "10.0.0.1" has no port: specify a host and a port, as in "10.0.0.1:8080": every run will fail`},
+		{"method in lower case", `check { id = "c", http = "http://h", interval = "1s"|method = "Post" }`, `2:10: check "c": check.method = "Post" is not in upper case, so the check will fail with most servers: use "POST"`},
+		{"method in lower case in a service", `service { name = "s", check { id = "c", http = "http://h", interval = "1s"|method = "get" } }`, `2:10: check "c": check.method = "get" is not in upper case`},
+		{"method in upper case", `service { name = "s", check { service_id = "s", http = "http://h", interval = "1s", method = "PURGE" } }`, ``},
 		{"TCP without a port, IPv6", `check { id = "c", tcp = "::1", interval = "1s" }`, `1:25: check "c": check.tcp = "::1" has no port: specify a host and a port, as in "[::1]:8080"`},
 		{"TCP with an open bracket", `check { id = "c", tcp = "[::1:80", interval = "1s" }`, `must be a host and a port, as in "127.0.0.1:8080" or "[::1]:8080"`},
 		{"TCP with a port out of range", `check { id = "c", tcp = "h:65536", interval = "1s" }`, `1:25: check "c": check.tcp = "h:65536" has the port "65536", which is not between 1 and 65535`},

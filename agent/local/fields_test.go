@@ -21,6 +21,21 @@ func TestCheckRecordIsComplete(t *testing.T) {
 	})
 }
 
+// An earlier release ignores the expectations, so it must not find a URL that it can request.
+func TestEarlierReleaseCannotPassACheckWithExpectations(t *testing.T) {
+	for _, d := range []check.Definition{{}, {ExpectStatus: []int{404}}, {ExpectBody: "UP"}} {
+		d.HTTP = "http://web/health"
+		record := newCheckRecord(registration.CheckRow("node", &d, false), &d)
+		earlier := check.Definition{HTTP: record.ChkType.HTTP}
+		if _, fault := earlier.TargetFault(); (fault == "") != (d.ExpectStatus == nil && d.ExpectBody == "") {
+			t.Errorf("%+v is persisted with the URL %q", d, earlier.HTTP)
+		}
+		if got := viaJSON[checkRecord](t, record).definition().HTTP; got != d.HTTP {
+			t.Errorf("%+v is restored with the URL %q", d, got)
+		}
+	}
+}
+
 // viaJSON encodes a value and decodes it as a T.
 func viaJSON[T any](t *testing.T, value any) *T {
 	t.Helper()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
@@ -99,7 +100,9 @@ type definitionJSON struct {
 	Header                         map[string][]string
 	Method                         string
 	Body                           string
-	DisableRedirects               bool `json:",omitempty"`
+	DisableRedirects               bool   `json:",omitempty"`
+	ExpectStatus                   []int  `json:",omitempty"`
+	ExpectBody                     string `json:",omitempty"`
 	TCP                            string
 	TCPUseTLS                      bool   `json:",omitempty"`
 	UDP                            string `json:",omitempty"`
@@ -122,6 +125,16 @@ type definitionJSON struct {
 	FailuresBeforeCritical         int
 	DeregisterCriticalServiceAfter span
 	OutputMaxSize                  int
+}
+
+// urlGuard returns the prefix of the persisted URL. Releases up to 0.6 ignore ExpectStatus and
+// ExpectBody, and would pass a check that should fail. The prefix gives the URL a scheme that they
+// cannot request, so they report the check as critical, with the prefix in its output.
+func (d *definitionJSON) urlGuard() string {
+	if len(d.ExpectStatus) == 0 && d.ExpectBody == "" {
+		return ""
+	}
+	return "needs-a-newer-muster+"
 }
 
 // stateRecord is the file format of a check's last result. For a TTL check, the result is valid
@@ -195,6 +208,7 @@ func newCheckRecord(row *health.Check, d *check.Definition) checkRecord {
 		ChkType: &definitionJSON{
 			CheckID: d.ID, Name: d.Name, Status: d.Status, Notes: d.Notes, ScriptArgs: d.ScriptArgs,
 			HTTP: d.HTTP, Header: d.Header, Method: d.Method, Body: d.Body, DisableRedirects: d.DisableRedirects,
+			ExpectStatus: d.ExpectStatus, ExpectBody: d.ExpectBody,
 			TCP: d.TCP, TCPUseTLS: d.TCPUseTLS, UDP: d.UDP, GRPC: d.GRPC, GRPCUseTLS: d.GRPCUseTLS,
 			H2PING: d.H2PING, H2PingUseTLS: d.H2PingUseTLS, DockerContainerID: d.DockerContainerID,
 			Shell: d.Shell, OSService: d.OSService, AliasNode: d.AliasNode, AliasService: d.AliasService,
@@ -206,6 +220,7 @@ func newCheckRecord(row *health.Check, d *check.Definition) checkRecord {
 			OutputMaxSize:                  d.OutputMaxSize,
 		},
 	}
+	r.ChkType.HTTP = r.ChkType.urlGuard() + d.HTTP
 	if row.Type == check.Maintenance {
 		r.ChkType = nil
 	}
@@ -218,7 +233,8 @@ func (r *checkRecord) definition() check.Definition {
 	return check.Definition{
 		ID: c.CheckID, Name: c.Name, Notes: c.Notes, ServiceID: c.ServiceID, Token: r.Token, Status: d.Status,
 		ScriptArgs: d.ScriptArgs,
-		HTTP:       d.HTTP, Header: d.Header, Method: d.Method, Body: d.Body, DisableRedirects: d.DisableRedirects,
+		HTTP:       strings.TrimPrefix(d.HTTP, d.urlGuard()), Header: d.Header, Method: d.Method, Body: d.Body, DisableRedirects: d.DisableRedirects,
+		ExpectStatus: d.ExpectStatus, ExpectBody: d.ExpectBody,
 		TCP: d.TCP, TCPUseTLS: d.TCPUseTLS, UDP: d.UDP, GRPC: d.GRPC, GRPCUseTLS: d.GRPCUseTLS,
 		H2PING: d.H2PING, H2PingUseTLS: d.H2PingUseTLS, DockerContainerID: d.DockerContainerID,
 		Shell: d.Shell, OSService: d.OSService, AliasNode: d.AliasNode, AliasService: d.AliasService,

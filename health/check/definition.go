@@ -38,6 +38,13 @@ type Definition struct {
 	AliasService      string
 	TTL               time.Duration
 
+	// ExpectStatus lists the status codes with which an HTTP check passes, instead of
+	// 2xx. A redirect with a listed code is not followed.
+	ExpectStatus []int
+	// ExpectBody is a regular expression that must also match within the first 64 KiB
+	// of the response body.
+	ExpectBody string
+
 	Interval      time.Duration
 	Timeout       time.Duration
 	TLSServerName string

@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-
-	"github.com/muster-sd/muster/health"
 )
 
 // Default headers of an HTTP check.
@@ -28,6 +26,8 @@ type httpChecker struct {
 	header     http.Header
 	body       string
 	limit      int
+	expect     expectation
+	invalid    error // why expect is unusable; only for a definition that was not validated
 }
 
 func newHTTPChecker(d *Definition, base *tls.Config, limit int) *httpChecker {
@@ -39,6 +39,7 @@ func newHTTPChecker(d *Definition, base *tls.Config, limit int) *httpChecker {
 		body:       d.Body,
 		limit:      limit,
 	}
+	c.expect, c.invalid = d.expectation()
 	if c.method == "" {
 		c.method = http.MethodGet
 	}
@@ -64,9 +65,9 @@ func newHTTPChecker(d *Definition, base *tls.Config, limit int) *httpChecker {
 		MaxResponseHeaderBytes: MaxResponseHeader,
 		TLSClientConfig:        tlsConfig(d, base),
 	}}}
-	c.client.CheckRedirect = func(_ *http.Request, via []*http.Request) error {
+	c.client.CheckRedirect = func(next *http.Request, via []*http.Request) error {
 		switch {
-		case d.DisableRedirects:
+		case d.DisableRedirects, next.Response != nil && c.expect.lists(next.Response.StatusCode):
 			return http.ErrUseLastResponse
 		case len(via) >= MaxRedirects:
 			return fmt.Errorf("stopped after %d redirects", MaxRedirects)
@@ -92,9 +93,12 @@ func tlsConfig(d *Definition, base *tls.Config) *tls.Config {
 	return c
 }
 
-// check uses only the status code. A body that is endless or truncated does not
-// change the result.
+// check judges the status code, and with ExpectBody the part of the body that arrives
+// in time. A body that is endless or truncated is not a failure by itself.
 func (c *httpChecker) check(ctx context.Context) result {
+	if c.invalid != nil {
+		return errorResult(c.invalid, c.limit)
+	}
 	request, err := http.NewRequestWithContext(ctx, c.method, c.url, strings.NewReader(c.body))
 	if err != nil {
 		return errorResult(err, c.limit)
@@ -112,23 +116,14 @@ func (c *httpChecker) check(ctx context.Context) result {
 		return unreachableResult(err, c.limit)
 	}
 	defer response.Body.Close()
-	tail := readTail(response.Body, c.limit, MaxBodyRead)
+	status, body, expected := c.expect.judge(response, c.limit)
 	line := response.Status[:min(len(response.Status), MaxStatusLine)]
-	return result{
-		status: statusOf(response.StatusCode),
-		output: fmt.Sprintf("HTTP %s %s: %s Output: %s", c.method, c.displayURL, line, tail),
-		cause:  cause(fmt.Sprint("HTTP ", response.StatusCode)),
+	if expected != "" {
+		line += " (expected " + expected + ")"
 	}
-}
-
-// statusOf converts an HTTP status code to a health status.
-func statusOf(code int) health.Status {
-	switch {
-	case code >= 200 && code <= 299:
-		return health.Passing
-	case code == http.StatusTooManyRequests:
-		return health.Warning
-	default:
-		return health.Critical
+	return result{
+		status: status,
+		output: fmt.Sprintf("HTTP %s %s: %s Output: %s", c.method, c.displayURL, line, body),
+		cause:  cause(fmt.Sprint("HTTP ", response.StatusCode)),
 	}
 }

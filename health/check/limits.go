@@ -17,6 +17,24 @@ const (
 	MaxChecks = 256
 )
 
+// Limits of ExpectStatus and ExpectBody.
+const (
+	// minStatusCode and maxStatusCode bound the codes of final responses (RFC 9110,
+	// section 15).
+	minStatusCode, maxStatusCode = 200, 599
+	// maxExpectedCodes is the maximum length of ExpectStatus. The output of a failure
+	// lists all codes.
+	maxExpectedCodes = 32
+	// maxExpression is the maximum length of ExpectBody in bytes.
+	maxExpression = 1024
+	// maxInstructions is the maximum size of a compiled ExpectBody, which repetition
+	// counts multiply. A match takes time in proportion to it and to maxBodyMatch.
+	maxInstructions = 2048
+	// maxBodyMatch is the number of bytes at the start of a body that ExpectBody
+	// searches. Each active run holds them in memory.
+	maxBodyMatch = 64 << 10
+)
+
 // Limits of running checks.
 const (
 	// MinInterval is the shortest interval between runs. Shorter intervals are

@@ -32,6 +32,16 @@ func (d *Definition) TargetFault() (key, fault string) {
 	return "", ""
 }
 
+// MethodFault says why the method of an HTTP check is probably a mistake, or returns "". The
+// method is sent as written, because methods are case-sensitive (RFC 9110, section 9.1).
+func (d *Definition) MethodFault() string {
+	upper := strings.ToUpper(d.Method)
+	if d.Kind() != HTTP || d.Method == upper {
+		return ""
+	}
+	return fmt.Sprintf("= %q is not in upper case, so the check will fail with most servers: use %q", shorten(d.Method), shorten(upper))
+}
+
 // hostPort returns the host and port of the check's target, or "" if it has none.
 func (d *Definition) hostPort() string {
 	if d.Kind() != HTTP {

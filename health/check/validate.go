@@ -43,7 +43,7 @@ func (d *Definition) Validate() error {
 	if !printable(d.ID) {
 		return invalid("Invalid check: ID %q must have printable characters only", d.ID)
 	}
-	return nil
+	return d.validateExpectation()
 }
 
 // printable reports whether a name is usable in a request path. Objects with other

@@ -68,6 +68,10 @@ func stored(d *check.Definition) *shared.Definition {
 			TTL: max(d.TTL, 0), Interval: d.Interval, Timeout: d.Timeout, OutputMaxSize: d.OutputMaxSize,
 		},
 		SuccessBeforePassing: d.SuccessBeforePassing, FailuresBeforeWarning: d.FailuresBeforeWarning, FailuresBeforeCritical: d.FailuresBeforeCritical,
+		ExpectBody: d.ExpectBody,
+	}
+	if len(d.ExpectStatus) > 0 { // an empty list must be encoded like none, which older servers also apply
+		s.ExpectStatus = d.ExpectStatus
 	}
 	if d.DeregisterCriticalServiceAfter > 0 {
 		s.DeregisterCriticalServiceAfter = max(d.DeregisterCriticalServiceAfter, check.MinDeregisterAfter)
@@ -84,6 +88,6 @@ func runnable(c *shared.Check) check.Definition {
 		H2PING: s.H2PING, H2PingUseTLS: s.H2PingUseTLS, TLSServerName: s.TLSServerName, TLSSkipVerify: s.TLSSkipVerify,
 		TTL: s.TTL, Interval: s.Interval, Timeout: s.Timeout, OutputMaxSize: s.OutputMaxSize,
 		SuccessBeforePassing: s.SuccessBeforePassing, FailuresBeforeWarning: s.FailuresBeforeWarning, FailuresBeforeCritical: s.FailuresBeforeCritical,
-		DeregisterCriticalServiceAfter: s.DeregisterCriticalServiceAfter,
+		DeregisterCriticalServiceAfter: s.DeregisterCriticalServiceAfter, ExpectStatus: s.ExpectStatus, ExpectBody: s.ExpectBody,
 	}
 }

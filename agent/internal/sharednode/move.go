@@ -54,7 +54,7 @@ func (m *Member) movePass(ctx context.Context, node string, before map[string]st
 			return before
 		}
 		switch err := m.move(ctx, node, id, aliased); mvcc.CodeOf(err) {
-		case mvcc.Invalid, mvcc.Conflict, mvcc.Denied, mvcc.TooLarge, mvcc.DiskFull:
+		case mvcc.Invalid, mvcc.Conflict, mvcc.Denied, mvcc.TooLarge, mvcc.DiskFull, mvcc.NotUpgraded:
 			stayed[id] = stay{err.Error(), time.Now()}
 			if mvcc.CodeOf(err) == mvcc.Denied { // its text names the token
 				stayed[id] = stay{"its token is invalid or lacks service:write", time.Now()}

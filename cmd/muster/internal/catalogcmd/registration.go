@@ -28,6 +28,9 @@ type serviceCheck struct {
 	DisableRedirects bool   `json:",omitempty"`
 	OSService        string `json:",omitempty"`
 	OutputMaxSize    int    `json:",omitempty"`
+	// An agent that does not know these two rejects the request, so they are sent only if set.
+	ExpectStatus []int  `json:",omitempty"`
+	ExpectBody   string `json:",omitempty"`
 	// H2PingUseTLS is always sent because the agent defaults it to true.
 	H2PingUseTLS bool
 }
@@ -115,6 +118,8 @@ func newServiceCheck(d check.Definition) serviceCheck {
 			DeregisterCriticalServiceAfter: durationText(d.DeregisterCriticalServiceAfter),
 		},
 		DisableRedirects: d.DisableRedirects,
+		ExpectStatus:     d.ExpectStatus,
+		ExpectBody:       d.ExpectBody,
 		OSService:        d.OSService,
 		OutputMaxSize:    d.OutputMaxSize,
 		H2PingUseTLS:     d.H2PingUseTLS,

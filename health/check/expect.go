@@ -1,0 +1,148 @@
+package check
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"regexp/syntax"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/muster-sd/muster/health"
+)
+
+// expectation says which responses make an HTTP check pass.
+type expectation struct {
+	codes []int          // empty for 2xx
+	body  *regexp.Regexp // nil for any body
+}
+
+// expectation returns the compiled ExpectStatus and ExpectBody, or the reason why they are invalid.
+func (d *Definition) expectation() (e expectation, err error) {
+	if n := len(d.ExpectStatus); n > maxExpectedCodes {
+		return e, invalid("Invalid check: ExpectStatus has %d codes; the limit is %d", n, maxExpectedCodes)
+	}
+	for _, code := range d.ExpectStatus {
+		if code < minStatusCode || code > maxStatusCode {
+			return e, invalid("Invalid check: ExpectStatus code %d is not between %d and %d", code, minStatusCode, maxStatusCode)
+		}
+	}
+	e.codes = d.ExpectStatus
+	if d.ExpectBody != "" {
+		e.body, err = compileBody(d.ExpectBody)
+	}
+	return e, err
+}
+
+// validateExpectation returns an error if ExpectStatus or ExpectBody is invalid or cannot apply.
+func (d *Definition) validateExpectation() error {
+	switch kind := d.Kind(); {
+	case kind != HTTP && d.ExpectBody != "":
+		return invalid("Invalid check: ExpectBody requires an HTTP check, but the type is %s", kind)
+	case kind != HTTP && len(d.ExpectStatus) > 0:
+		return invalid("Invalid check: ExpectStatus requires an HTTP check, but the type is %s", kind)
+	case d.ExpectBody != "" && d.Method == http.MethodHead:
+		return invalid("Invalid check: ExpectBody cannot be combined with the method HEAD, whose response has no body")
+	}
+	_, err := d.expectation()
+	return err
+}
+
+// compileBody compiles an ExpectBody within the limits.
+func compileBody(expr string) (*regexp.Regexp, error) {
+	if len(expr) > maxExpression {
+		return nil, invalid("Invalid check: ExpectBody has %d bytes; the limit is %d", len(expr), maxExpression)
+	}
+	parsed, err := syntax.Parse(expr, syntax.Perl)
+	if err != nil {
+		return nil, invalid("Invalid check: ExpectBody %#q is not a valid regular expression: %s", shorten(expr), explainSyntax(expr, err))
+	}
+	if program, err := syntax.Compile(parsed.Simplify()); err == nil && len(program.Inst) > maxInstructions {
+		return nil, invalid("Invalid check: ExpectBody %#q compiles to %d instructions; the limit is %d, so use smaller repetition counts",
+			shorten(expr), len(program.Inst), maxInstructions)
+	}
+	return regexp.Compile(expr)
+}
+
+// explainSyntax describes a syntax error in expr with its position, which counts characters from 1.
+func explainSyntax(expr string, err error) string {
+	fault, ok := errors.AsType[*syntax.Error](err)
+	if !ok {
+		return err.Error()
+	}
+	if fault.Code == syntax.ErrMissingParen || fault.Code == syntax.ErrTrailingBackslash {
+		return fmt.Sprintf("%s at character %d", fault.Code, utf8.RuneCountInString(expr))
+	}
+	// The parser reports the offending text but no offset, and that text can also occur earlier. It
+	// ends the shortest prefix that has the same error. For a parenthesis, the text is the whole input.
+	paren := fault.Code == syntax.ErrUnexpectedParen
+	end := sort.Search(len(expr), func(n int) bool {
+		_, err := syntax.Parse(expr[:n], syntax.Perl)
+		same, ok := errors.AsType[*syntax.Error](err)
+		return ok && same.Code == fault.Code && (paren || same.Expr == fault.Expr)
+	})
+	text := fault.Expr
+	if paren {
+		text = ")"
+	}
+	start := max(strings.LastIndex(expr[:end], text), 0)
+	return fmt.Sprintf("%s at character %d: %#q", fault.Code, utf8.RuneCountInString(expr[:start])+1, shorten(text))
+}
+
+// lists reports whether ExpectStatus contains a status code.
+func (e expectation) lists(code int) bool { return slices.Contains(e.codes, code) }
+
+// statusOf converts an HTTP status code to a health status.
+func (e expectation) statusOf(code int) health.Status {
+	switch {
+	case e.lists(code), len(e.codes) == 0 && code >= 200 && code <= 299:
+		return health.Passing
+	case code == http.StatusTooManyRequests:
+		return health.Warning
+	default:
+		return health.Critical
+	}
+}
+
+// judge returns the health status of a response, at most limit bytes of its body, and what was
+// expected instead. The latter is empty if the check passes or has no expectations of its own.
+func (e expectation) judge(response *http.Response, limit int) (status health.Status, body []byte, expected string) {
+	status = e.statusOf(response.StatusCode)
+	if status != health.Passing {
+		expected = e.expectedStatus()
+	}
+	if status != health.Passing || e.body == nil {
+		return status, readTail(response.Body, limit, MaxBodyRead), expected
+	}
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxBodyMatch))
+	if !e.body.Match(body) {
+		status, expected = health.Critical, fmt.Sprintf("a body that matches %#q", e.body)
+		if err != nil {
+			expected += fmt.Sprintf(", but it was incomplete after %d bytes", len(body))
+		} else if len(body) == maxBodyMatch {
+			expected += fmt.Sprintf(" in its first %d bytes", maxBodyMatch)
+		}
+	}
+	return status, body[:min(len(body), limit)], expected
+}
+
+// expectedStatus describes the passing status codes. It is empty for a check without expectations,
+// whose output clients compare.
+func (e expectation) expectedStatus() string {
+	codes := make([]string, len(e.codes))
+	for i, code := range e.codes {
+		codes[i] = strconv.Itoa(code)
+	}
+	switch {
+	case len(codes) > 0:
+		return "status " + strings.Join(codes, " or ")
+	case e.body != nil:
+		return "status 2xx"
+	}
+	return ""
+}
