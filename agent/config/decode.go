@@ -21,7 +21,7 @@ func decode(root *node, errs *problems) File {
 	d := &decoder{errs: errs}
 	out := File{}
 	d.object(root, table.root, "", out)
-	// One service or check is one more of the list.
+	// Service and check blocks join the lists.
 	for one, many := range map[string]string{"service": "services", "check": "checks"} {
 		if s, ok := out[one]; ok {
 			delete(out, one)
@@ -43,33 +43,34 @@ func (d *decoder) object(n *node, s *shape, shown string, out File) {
 			continue
 		}
 		path := join(shown, shorten(g.last().key))
-		if v := d.one(n, g, f.key.Type, path); v != nil {
+		if v := d.one(n, g, f.key, path); v != nil {
 			d.value(v, f, path, out)
 		}
 	}
 }
 
 // one returns the value of a key of n, which may be given several times. A warning
-// says what comes of that. Only blocks of HCL of which there may be one are an error:
-// neither the last one nor all together are surely meant.
-func (d *decoder) one(n *node, g given, t Type, path string) *node {
-	last := g.last()
+// says what comes of that. In HCL, each service or check block is a definition of its
+// own. Repeating another block that may occur once is an error: neither the last one
+// nor all together are surely meant.
+func (d *decoder) one(n *node, g given, key *Key, path string) *node {
+	last, t := g.last(), key.Type
 	if len(g.members) == 1 {
 		return last.value
 	}
 	all := g.listed()
 	switch {
-	case all != nil && n.blocks && (t == Objects || t == Any):
+	case all != nil && n.blocks && (key.Of != "" || t == Objects || t == Any):
 		return all
 	case all != nil && n.blocks && last.value.kind == syntax.Object:
 		second := g.members[1]
-		d.errs.add(second.pos, "%s is given twice, first in line %d%s", path, g.first().pos.Line, several(path, "; merge the blocks"))
+		d.errs.add(second.pos, "%s is given twice, first in line %d; merge the blocks", path, g.first().pos.Line)
 		return nil
 	case all != nil && (n.blocks || t == Objects):
 		d.errs.warn(last.pos, "%s is given %s, first at %v: the lists are concatenated", path, times(len(g.members)), g.first().pos)
 		return all
 	}
-	d.errs.warn(last.pos, "%s is given %s, first at %v: only the last value is used%s", path, times(len(g.members)), g.first().pos, several(path, ""))
+	d.errs.warn(last.pos, "%s is given %s, first at %v: only the last value is used%s", path, times(len(g.members)), g.first().pos, several(key, path))
 	return last.value
 }
 
@@ -81,13 +82,12 @@ func (k *Key) instead() string {
 	return fmt.Sprintf("use %q", k.New)
 }
 
-// several is the advice about a key that stands for one service or check, or else
-// another one.
-func several(path, otherwise string) string {
-	if path = strings.ToLower(path); path == "service" || path == "check" || strings.HasSuffix(path, ".check") {
-		return fmt.Sprintf("; to define several, use %ss", path)
+// several returns the advice for a repeated service or check key in JSON, or "" for other keys.
+func several(key *Key, path string) string {
+	if key.Type == Object && key.Of != "" {
+		return fmt.Sprintf("; to define several, use %ss", strings.ToLower(path))
 	}
-	return otherwise
+	return ""
 }
 
 func times(n int) string {
@@ -194,7 +194,10 @@ func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 		return readMap(d, n, path, func(e *node, path string) (record, bool) {
 			return d.record(e.unlisted(), f.shape, path)
 		})
-	case Object:
+	case Object: // a service or a check, or the list of its repeated blocks
+		if n.kind == syntax.List {
+			return d.records(n, f.shape, path)
+		}
 		r, ok := d.record(n, f.shape, path)
 		return []record{r}, ok
 	case Objects:
@@ -213,7 +216,7 @@ func (d *decoder) unread(n *node, path string) {
 	}
 	for _, g := range n.each(asWritten) {
 		shown := join(path, shorten(g.name))
-		d.unread(d.one(n, g, Any, shown), shown)
+		d.unread(d.one(n, g, &Key{Type: Any}, shown), shown)
 	}
 }
 
@@ -223,9 +226,6 @@ func (d *decoder) wants(n *node, path string, k syntax.Kind) bool {
 		return true
 	}
 	what := n.kind.String()
-	if k == syntax.Object && n.kind == syntax.List && (path == "service" || path == "check") {
-		what += fmt.Sprintf("; to define several, use %ss", path)
-	}
 	if secret := isJoinKey(path) && discover.IsEntry(n.text); n.kind == syntax.String && !secret || n.kind == syntax.Number {
 		what += fmt.Sprintf(" (%s)", strconv.Quote(shorten(n.text)))
 	}
@@ -340,7 +340,7 @@ func readMap[V any](d *decoder, n *node, path string, read func(*node, string) (
 	ok := true
 	for _, g := range n.each(asWritten) {
 		shown := join(path, shorten(g.name))
-		one := d.one(n, g, 0, shown)
+		one := d.one(n, g, &Key{}, shown)
 		if one == nil {
 			ok = false
 			continue

@@ -32,7 +32,6 @@ func TestDecodeFaults(t *testing.T) {
 		{"deep path in place of a key", "json", `{"tls.defaults.ca_file": "x"}`, `f.json:1:2: invalid config key tls.defaults.ca_file (write tls { defaults { ca_file = … } })`},
 		{"service without its object", "json", `{"Name": "web"}`, `f.json:1:2: invalid config key Name (did you mean "service.name"?)`},
 		{"ID of a service without its object", "json", `{"ID": "web"}`, `f.json:1:2: invalid config key ID (did you mean "service.id"?)`},
-		{"list of services under the key of one", "json", `{"service": [{"name": "a"}, {"name": "b"}]}`, `f.json:1:13: service must be an object, not a list; to define several, use services`},
 		{"unknown block at the beginning", "hcl", `servce { name = "a" }`, `f.hcl:1:1: invalid config key servce (did you mean "service"?)`},
 		{"CamelCase", "json", `{"service": {"name": "a", "EnableTagOverride": true}}`, `f.json:1:27: invalid config key service.EnableTagOverride (did you mean "service.enable_tag_override"?)`},
 		{"removed key", "hcl", `recursor = "1.1.1.1"`, `f.hcl:1:1: invalid config key recursor (it was removed in Consul 1.0; use "recursors")`},
@@ -58,7 +57,6 @@ func TestDecodeFaults(t *testing.T) {
 		{"number in a list", "hcl", `retry_join = ["a", 1]`, `f.hcl:1:20: retry_join[1] must be a string, not a number ("1")`},
 		{"null in a list", "json", `{"retry_join": [null]}`, `f.json:1:17: retry_join[0] must be a string, not null`},
 		{"list for an object", "json", `{"ports": []}`, `f.json:1:11: ports must be an object, not a list`},
-		{"list for a service", "json", `{"service": [{"name": "a"}, {"name": "b"}]}`, `f.json:1:13: service must be an object, not a list`},
 		{"number in a map", "hcl", `node_meta { a = 1 }`, `f.hcl:1:17: node_meta.a must be a string, not a number ("1")`},
 		{"map in a map", "hcl", `node_meta "a" { b = "c" }`, `f.hcl:1:15: node_meta.a must be a string, not an object`},
 		{"duration in a map", "hcl", `dns_config { service_ttl { web = 5 } }`, `f.hcl:1:34: dns_config.service_ttl.web must be a quoted duration such as "90s", not a number`},
@@ -77,9 +75,9 @@ func TestDecodeFaults(t *testing.T) {
 		// Blocks that HCL gives twice.
 		{"object", "hcl", "ports { http = 1 }\nports { dns = 2 }", `f.hcl:2:1: ports is given twice, first in line 1; merge the blocks`},
 		{"map", "hcl", "node_meta { a = \"1\" }\nnode_meta { b = \"2\" }", `f.hcl:2:1: node_meta is given twice, first in line 1; merge the blocks`},
+		{"second service block", "hcl", "service { name = \"a\" }\nservice { prot = 1 }", `f.hcl:2:11: invalid config key service[1].prot (did you mean "service.port"?)`},
+		{"status code as a string", "hcl", `check { expect_status = [200, "404"] }`, `f.hcl:1:31: check.expect_status[1] must be a number, not a string ("404")`},
 		{"object in a map", "hcl", "service { name = \"a\"\ntagged_addresses { lan { port = 1 }\nlan { port = 2 } } }", `f.hcl:3:1: service.tagged_addresses.lan is given twice, first in line 2`},
-		{"service block", "hcl", "service { name = \"a\" }\nservice { name = \"b\" }", `f.hcl:2:1: service is given twice, first in line 1; to define several, use services`},
-		{"check block of a service", "hcl", "service { name = \"a\"\ncheck { ttl = \"1s\" }\ncheck { ttl = \"2s\" } }", `f.hcl:3:1: service.check is given twice, first in line 2; to define several, use service.checks`},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

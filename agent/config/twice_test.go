@@ -64,6 +64,12 @@ func TestGivenTwiceInDefinitions(t *testing.T) {
 		{"list of services in JSON", "json", "{\"services\": [{\"name\": \"a\"}],\n\"services\": [{\"name\": \"b\", \"tags\": [\"x\"]}]}", "a [] 0, b [x] 0",
 			[]string{"f.json:2:1: services is given twice, first at f.json:1:2: the lists are concatenated"}},
 		{"blocks of services", "hcl", "services { name = \"a\" }\nservices { name = \"b\" }", "a [] 0, b [] 0", nil},
+		{"service blocks", "hcl", "service { name = \"a\" }\nservices { name = \"b\" }\nservice { name = \"c\" }", "b [] 0, a [] 0, c [] 0", nil},
+		{"check blocks", "hcl", "service { name = \"a\"\ncheck { ttl = \"1s\" }\ncheck { ttl = \"1s\", tls_skip_verify = true } }", "a [] 0, check false map[], check true map[]", nil},
+		{"blocks converted to JSON", "json", `{"service": [{"name": "a", "check": [{"ttl": "1s"}, {"ttl": "2s"}]}, {"name": "b"}]}`, "a [] 0, check false map[], check false map[], b [] 0", nil},
+		{"method and service of a check", "hcl", "service { name = \"a\", check { http = \"http://x\", interval = \"1s\"\nmethod = \"get\"\nservice_id = \"b\" } }", "a [] 0, check false map[]",
+			[]string{`f.hcl:3:14: check "service:a": check.service_id = "b" has no effect, because the check is inside the service "a"`,
+				`f.hcl:2:10: check "service:a": check.method = "get" is not in upper case, so the check will fail with most servers: use "GET"`}},
 		{"what is passed on unread", "hcl", "service { name = \"a\", proxy { mode = \"x\"\nmode = \"y\"\nupstreams { a = 1 }\nupstreams { a = 2 } } }", "a [] 0",
 			[]string{"f.hcl:2:1: service.proxy.mode is given twice, first at f.hcl:1:31: only the last value is used"}},
 	}
@@ -89,5 +95,16 @@ func TestGivenTwiceInDefinitions(t *testing.T) {
 				t.Errorf("got %s, want %s", got, test.want)
 			}
 		})
+	}
+}
+
+func TestRepeatedBlocksOfAnAgent(t *testing.T) {
+	c := loadDev(t, `
+		service { name = "web", id = "web-1" }
+		check { id = "disk", ttl = "1m" }
+		service { name = "web", id = "web-2" }
+		check { id = "alive", service_id = "web-2", ttl = "1m" }`)
+	if len(c.Services) != 2 || len(c.Checks) != 2 || c.Services[1].Service.ID != "web-2" || c.Checks[1].ServiceID != "web-2" {
+		t.Errorf("got %+v and %+v", c.Services, c.Checks)
 	}
 }
