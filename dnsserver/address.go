@@ -2,6 +2,7 @@ package dnsserver
 
 import (
 	"net/netip"
+	"strings"
 
 	"github.com/miekg/dns"
 
@@ -80,18 +81,20 @@ func chooseAddress(plain, v4, v6 string, qtype uint16) address {
 	}
 }
 
+// hostAddress returns a host name as an address, unless it is invalid. Resolvers reject a whole reply for one
+// invalid name.
 func hostAddress(host string) address {
-	host = dns.Fqdn(host)
-	if !validName(host) {
+	host = strings.TrimSpace(host)
+	if _, fault := catalog.ParseAddress(host); fault != "" {
 		return address{}
 	}
-	return address{host: host}
+	return address{host: dns.Fqdn(host)}
 }
 
 // parseIP parses an IP address and returns the zero Addr if s is not one. It drops
-// the zone of a link-local address, which is valid only on this host.
+// the zone of a link-local address, which is valid only on this host. Stored addresses may have surrounding white space.
 func parseIP(s string) netip.Addr {
-	ip, err := netip.ParseAddr(s)
+	ip, err := netip.ParseAddr(strings.TrimSpace(s))
 	if err != nil {
 		return netip.Addr{}
 	}

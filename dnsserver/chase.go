@@ -3,8 +3,11 @@ package dnsserver
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/miekg/dns"
@@ -12,114 +15,234 @@ import (
 	"github.com/muster-sd/muster/dnsserver/recursor"
 )
 
-// chase resolves a host name and returns its addresses and aliases. Inside our zones,
-// A and AAAA queries get addresses of their own family if there are any, because many
-// clients do not ask again. Other host names are asked for at other servers. If there
-// are none, clients have to resolve them themselves.
-func (q *query) chase(host string) []dns.RR {
-	q.chaseFailed = false
-	if q.server.zoneOf(host) == nil {
-		return q.chaseOutside(host)
-	}
-	qtype := q.qtype
-	if qtype != dns.TypeA && qtype != dns.TypeAAAA {
-		qtype = dns.TypeANY
-	}
-	found := q.chaseType(host, qtype)
-	isAsked := func(rr dns.RR) bool { return rr.Header().Rrtype == qtype }
-	if qtype == dns.TypeANY || q.chaseFailed || len(q.aliases) > 0 || slices.ContainsFunc(found, isAsked) {
-		return found
-	}
-	return q.chaseType(host, dns.TypeANY)
+// outcome says whether a host name resolves. Greater values are more useful to a client.
+type outcome uint8
+
+const (
+	hostPending   outcome = iota // the lookup has not finished
+	hostMissing                  // the name does not exist, or has no address
+	hostFailed                   // the catalog cannot be read
+	hostUnknown                  // the recursors failed, or a limit was reached
+	hostOtherType                // the name has only addresses of the other family
+	hostUnchecked                // there are no recursors, so clients resolve the name themselves
+	hostFound
+)
+
+// resolution is the result of resolving a host name.
+type resolution struct {
+	outcome outcome
+	// cause completes a sentence that begins with the name. It is set for the outcomes up to hostUnknown.
+	cause string
+	// records are the aliases that lead to the addresses, followed by the addresses.
+	records []dns.RR
+	// stale is that of [query].
+	stale string
 }
 
-// chaseType is chase for one query type.
-func (q *query) chaseType(host string, qtype uint16) []dns.RR {
-	seen := func(name string) bool { return strings.EqualFold(name, host) }
-	if len(q.aliases) >= maxChaseDepth || seen(q.name) || slices.ContainsFunc(q.aliases, seen) {
-		return nil
+// limitTTL lowers the TTLs of the records to ttl, and returns the records.
+func (r resolution) limitTTL(ttl uint32) []dns.RR {
+	for _, rr := range r.records {
+		rr.Header().Ttl = min(rr.Header().Ttl, ttl)
 	}
-	next := &query{
-		server:     q.server,
-		ctx:        q.ctx,
-		settings:   q.settings,
-		random:     q.random,
-		reply:      new(dns.Msg),
-		hasEDNS:    q.hasEDNS,
-		subnet:     q.subnet,
-		maxAnswers: q.maxAnswers,
-		aliases:    append(q.aliases[:len(q.aliases):len(q.aliases)], q.name),
-		buffers:    new(buffers),
+	return r.records
+}
+
+// upstream is the part of [recursor.Client] that resolves host names.
+type upstream interface {
+	Ask(ctx context.Context, q recursor.Question, tcp bool) (recursor.Reply, error)
+}
+
+// chaser resolves the host names of one question. It is safe for concurrent use.
+type chaser struct {
+	server   *Server
+	settings *settings
+	// qtype is A, AAAA or ANY.
+	qtype      uint16
+	hasEDNS    bool
+	subnet     *dns.EDNS0_SUBNET
+	maxAnswers int
+	// aliases are the names of the alias chain, including that of the question.
+	aliases []string
+	// staleEnd is when a stale answer stops waiting for names in our zones. It is zero for other answers.
+	staleEnd time.Time
+	budget   *chaseBudget
+}
+
+// chaseBudget limits all host name lookups of one client's query, including those of nested aliases.
+type chaseBudget struct {
+	// end is when the query stops waiting for recursors.
+	end time.Time
+	// names counts the lookups, and failures the queries that no recursor answered.
+	names, failures atomic.Int32
+}
+
+// chaser returns a chaser for the question.
+func (q *query) chaser() *chaser {
+	if q.budget == nil {
+		q.budget = &chaseBudget{end: time.Now().Add(chaseTimeout)}
+	}
+	c := &chaser{
+		server: q.server, settings: q.settings, qtype: q.qtype, hasEDNS: q.hasEDNS, subnet: q.subnet, maxAnswers: q.maxAnswers,
+		aliases: append(slices.Clip(q.aliases), q.name), budget: q.budget,
+	}
+	if c.qtype != dns.TypeA && c.qtype != dns.TypeAAAA {
+		c.qtype = dns.TypeANY
 	}
 	if q.stale != "" {
-		if q.staleChaseEnd.IsZero() {
-			q.staleChaseEnd = time.Now().Add(staleChaseTimeout)
+		c.staleEnd = time.Now().Add(staleChaseTimeout)
+	}
+	return c
+}
+
+// chase resolves a host name. Inside our zones, A and AAAA queries get addresses of their own family if there
+// are any, because many clients do not ask again.
+func (c *chaser) chase(ctx context.Context, host string) resolution {
+	switch {
+	case c.leftToClients(host):
+		return resolution{outcome: hostUnchecked}
+	case c.budget.names.Add(1) > maxChasedHosts:
+		return resolution{outcome: hostUnknown, cause: fmt.Sprintf("exceeds the limit of %d host names for one query", maxChasedHosts)}
+	case c.server.zoneOf(host) == nil:
+		return c.chaseOutside(ctx, host)
+	}
+	r := c.chaseInside(ctx, host, c.qtype)
+	if r.outcome == hostOtherType && len(c.aliases) == 1 {
+		if r = c.chaseInside(ctx, host, dns.TypeANY); r.outcome == hostFound {
+			r.outcome = hostOtherType
 		}
+	}
+	return r
+}
+
+// leftToClients reports whether the server has no way to resolve a host name.
+func (c *chaser) leftToClients(host string) bool {
+	return c.settings.upstream == nil && c.server.zoneOf(host) == nil
+}
+
+// chaseInside resolves a name in our zones for one query type.
+func (c *chaser) chaseInside(ctx context.Context, host string, qtype uint16) resolution {
+	if len(c.aliases) > maxChaseDepth || slices.ContainsFunc(c.aliases, func(name string) bool { return strings.EqualFold(name, host) }) {
+		return resolution{outcome: hostUnknown, cause: fmt.Sprintf("is part of an alias loop, or of a chain of more than %d aliases", maxChaseDepth)}
+	}
+	if !c.staleEnd.IsZero() {
 		var cancel context.CancelFunc
-		next.ctx, cancel = context.WithDeadline(q.ctx, q.staleChaseEnd)
+		ctx, cancel = context.WithDeadline(ctx, c.staleEnd)
 		defer cancel()
+	}
+	next := &query{
+		server: c.server, ctx: ctx, settings: c.settings, random: c.server.random, reply: new(dns.Msg), hasEDNS: c.hasEDNS,
+		subnet: c.subnet, maxAnswers: c.maxAnswers, aliases: c.aliases, budget: c.budget, buffers: new(buffers),
 	}
 	next.setQuestion(host, qtype)
 	next.resolve()
-	q.stale, q.chaseFailed = cmp.Or(q.stale, next.stale), next.reply.Rcode == dns.RcodeServerFailure
-	return q.appendChased(nil, next.reply.Answer)
-}
-
-// addChased completes an answer that is an alias. If the lookup of its target has failed, so does
-// the query: the alias alone would say that the target has no address.
-func (q *query) addChased(records []dns.RR) {
-	if q.chaseFailed && q.qtype != dns.TypeCNAME {
-		q.reply.Answer, q.reply.Rcode = nil, dns.RcodeServerFailure
-		return
+	r := resolution{records: c.appendChased(nil, next.reply.Answer), stale: next.stale}
+	switch {
+	case next.reply.Rcode == dns.RcodeServerFailure:
+		r.outcome, r.cause = hostFailed, "cannot be read from the catalog"
+	case next.reply.Rcode == dns.RcodeNameError:
+		r.outcome, r.cause = hostMissing, "does not exist, has no healthy instance or is hidden by ACLs (NXDOMAIN)"
+	case next.target != nil:
+		if r.outcome = next.target.outcome; next.target.cause != "" {
+			r.cause = "leads to a name that " + next.target.cause
+		}
+	case slices.ContainsFunc(r.records, isAddress):
+		r.outcome = hostFound
+	case qtype != dns.TypeANY:
+		r.outcome = hostOtherType
+	default:
+		r.outcome, r.cause = hostMissing, "has no address"
 	}
-	q.reply.Answer = append(q.reply.Answer, records...)
+	return r
 }
 
-// appendChased appends the aliases and addresses among records, once each, as far as the
-// client has room for them.
-func (q *query) appendChased(found, records []dns.RR) []dns.RR {
-	for _, rr := range records {
-		switch rr.Header().Rrtype {
-		case dns.TypeCNAME, dns.TypeA, dns.TypeAAAA:
-			known := slices.ContainsFunc(found, func(f dns.RR) bool { return dns.IsDuplicate(f, rr) })
-			if !known && (q.hasEDNS || len(found) < maxChasedRecords) {
-				found = append(found, rr)
+// chaseOutside has the recursors resolve a host name.
+func (c *chaser) chaseOutside(ctx context.Context, host string) resolution {
+	ctx, cancel := context.WithDeadline(ctx, c.budget.end)
+	defer cancel()
+	if c.qtype == dns.TypeANY {
+		r := c.ask(ctx, host, dns.TypeA)
+		if r.outcome == hostFound || r.outcome == hostOtherType {
+			six := c.ask(ctx, host, dns.TypeAAAA)
+			if r.records = c.appendChased(r.records, six.records); r.outcome == hostOtherType {
+				r.outcome, r.cause = six.outcome, six.cause
 			}
 		}
+		return r.ofBothTypes()
 	}
-	return found
-}
-
-// chaseOutside has other servers resolve a host name. After one failure it tries no more
-// for this query, because the client is waiting.
-func (q *query) chaseOutside(host string) (found []dns.RR) {
-	if q.settings.recursors == nil || q.cannotChase {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(q.ctx, chaseTimeout)
-	defer cancel()
-	types := []uint16{q.qtype}
-	if q.qtype != dns.TypeA && q.qtype != dns.TypeAAAA {
-		types = []uint16{dns.TypeA, dns.TypeAAAA}
-	}
-	for _, qtype := range types {
-		ask := recursor.Question{Name: strings.ToLower(host), Type: qtype, Class: dns.ClassINET, Flags: recursor.RecursionDesired}
-		reply, err := q.settings.recursors.Ask(ctx, ask, false)
-		if err != nil {
-			q.server.logFailure(host, err)
-			q.cannotChase = true
-			break
+	r := c.ask(ctx, host, c.qtype)
+	if r.outcome == hostOtherType {
+		other := dns.TypeA
+		if c.qtype == dns.TypeA {
+			other = dns.TypeAAAA
 		}
-		found = q.appendChased(found, reply.Records())
+		if o := c.ask(ctx, host, other).ofBothTypes(); o.outcome != hostFound {
+			r.outcome, r.cause = o.outcome, o.cause
+		}
+	}
+	return r
+}
+
+// ofBothTypes interprets the result for the second address family, after the first had no records.
+func (r resolution) ofBothTypes() resolution {
+	if r.outcome == hostOtherType {
+		r.outcome, r.cause = hostMissing, "has no A or AAAA record at the recursors"
+	}
+	return r
+}
+
+// ask sends one query to the recursors. The outcome is hostOtherType if the name exists without records of the type.
+func (c *chaser) ask(ctx context.Context, host string, qtype uint16) resolution {
+	if c.budget.failures.Load() >= maxChaseFailures {
+		return resolution{outcome: hostUnknown, cause: fmt.Sprintf("was not looked up, because the recursors failed for %d other names", maxChaseFailures)}
+	}
+	var reply recursor.Reply
+	err := ctx.Err() // Ask would begin an exchange even so
+	if err == nil {
+		ask := recursor.Question{Name: strings.ToLower(host), Type: qtype, Class: dns.ClassINET, Flags: recursor.RecursionDesired}
+		reply, err = c.settings.upstream.Ask(ctx, ask, false)
+	}
+	if err != nil {
+		if !errors.Is(err, context.Canceled) {
+			c.budget.failures.Add(1)
+		}
+		c.server.logFailure(host, err)
+		if ctx.Err() != nil {
+			err = fmt.Errorf("no answer within %v", chaseTimeout)
+		}
+		return resolution{outcome: hostUnknown, cause: "cannot be resolved by the recursors: " + strings.ReplaceAll(err.Error(), "\n", "; ")}
+	}
+	r := resolution{outcome: hostOtherType, records: c.appendChased(nil, reply.Records())}
+	if slices.ContainsFunc(r.records, isAddress) {
+		r.outcome = hostFound
+	} else if reply.Rcode() == dns.RcodeNameError {
+		r.outcome, r.cause = hostMissing, "does not exist according to the recursors (NXDOMAIN)"
+	}
+	return r
+}
+
+// appendChased appends the aliases and addresses among records, once each, as far as the client has room for them.
+func (c *chaser) appendChased(found, records []dns.RR) []dns.RR {
+	for _, rr := range records {
+		wanted := rr.Header().Rrtype == dns.TypeCNAME || isAddress(rr) && (c.hasEDNS || len(found)-leadingAliases(found) < maxChasedAddresses)
+		if wanted && !slices.ContainsFunc(found, func(f dns.RR) bool { return dns.IsDuplicate(f, rr) }) {
+			found = append(found, rr)
+		}
 	}
 	return found
 }
 
-// chaseService is chase for a service, with its TTL at most.
-func (q *query) chaseService(host string, ttl uint32) []dns.RR {
-	found := q.chase(host)
-	for _, rr := range found {
-		rr.Header().Ttl = min(rr.Header().Ttl, ttl)
+func isAddress(rr dns.RR) bool {
+	return rr.Header().Rrtype == dns.TypeA || rr.Header().Rrtype == dns.TypeAAAA
+}
+
+// addAlias answers with an alias and the records of its target. If the catalog cannot be read for the target,
+// the query fails: the alias alone would say that the target has no address.
+func (q *query) addAlias(host string, ttl uint32, target resolution) {
+	q.target, q.stale = &target, cmp.Or(q.stale, target.stale)
+	if target.outcome == hostFailed && q.qtype != dns.TypeCNAME {
+		q.reply.Rcode = dns.RcodeServerFailure
+		return
 	}
-	return found
+	q.addAnswer(aliasRecord(q.name, host, ttl))
+	q.reply.Answer = append(q.reply.Answer, target.records...)
 }

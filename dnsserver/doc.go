@@ -5,6 +5,9 @@
 //	                      |                                            |
 //	bytes <- packer <-----+------------------- trim <------------------+
 //
+// Addresses that are host names are resolved while the records are built (chase.go). Only
+// those lookups use further goroutines, and all of them end before the reply is sent.
+//
 // The package serves its sockets itself. The loops of the library start an
 // unlimited number of goroutines, and have no timeout for clients that do not read
 // their replies.

@@ -1,6 +1,7 @@
 package dnsserver
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -20,7 +21,7 @@ type Explanation struct {
 	// Code is that of the reply. It is empty if other servers are asked, which an
 	// explanation does not.
 	Code string
-	// Text says why there is no answer, if the name alone decides that.
+	// Text says why there is no answer, if the name alone decides that, or why the address of a node is of no use.
 	Text string
 	// Answers are those that a client gets by TCP.
 	Answers []Record
@@ -33,6 +34,9 @@ type Explanation struct {
 	Service, Tag, Query string
 
 	query *query
+	// plan is that of the service, and hosts has the results for the host names that it may use.
+	plan  *plan
+	hosts map[string]resolution
 }
 
 // Record is a record of a reply.
@@ -81,12 +85,15 @@ func (s *Server) Explain(ctx context.Context, through func(own Lookup) Lookup, n
 	}
 	set := *s.settings.Load()
 	forwards := set.recursors != nil
-	set.recursors = nil
+	if set.recursors = nil; forwards {
+		set.upstream = &failureMemo{upstream: set.upstream}
+	}
 	asked := &Server{config: s.config, zones: s.zones, random: s.random, plans: cache.New[planKey, *plan](maxPlans, maxPlanBytes)}
-	asked.config.Lookup, asked.config.Measure, asked.config.Failed = through(s.config.Lookup), nil, nil
+	lookup := &serialLookup{Lookup: through(s.config.Lookup), ctx: ctx, turn: make(chan struct{}, 1)}
+	asked.config.Lookup, asked.config.Measure, asked.config.Failed, asked.chaseWorkers = lookup, nil, nil, s.chaseWorkers
 	asked.settings.Store(&set)
 
-	x := &Explanation{Name: name, Type: kind, query: &query{server: asked, settings: &set, buffers: newBuffers()}}
+	x := &Explanation{Name: name, Type: kind, query: &query{server: asked, settings: &set, maxAnswers: 1, buffers: newBuffers()}}
 	x.query.setQuestion(name, qtype)
 	if _, reverse := cutDomain(name, "arpa."); x.query.zone == nil && !reverse {
 		x.Text = "the name is outside the agent's domains (such as " + strings.TrimSuffix(s.config.Domain, ".") + ")"
@@ -97,8 +104,10 @@ func (s *Server) Explain(ctx context.Context, through func(own Lookup) Lookup, n
 		return x, nil
 	}
 	// A prepared query is cached for each client address, and most clients are local.
-	x.ask(context.WithValue(ctx, clientKey{}, netip.AddrFrom4([4]byte{127, 0, 0, 1})))
+	ctx = context.WithValue(ctx, clientKey{}, netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+	x.ask(ctx)
 	x.read()
+	x.resolveHosts(ctx, lookup.first)
 	if x.query.zone == nil && forwards && x.Code == dns.RcodeToString[dns.RcodeNameError] {
 		x.Code, x.Replies, x.TTL = "", nil, ""
 		x.Text = "no node or service visible to the token has this address; the query is forwarded to the recursors"
@@ -121,21 +130,23 @@ func (x *Explanation) ask(ctx context.Context) {
 		}
 		reply := x.query.server.Answer(ctx, request, c.transport)
 		r := Reply{Client: c.client, Answers: len(reply.Answer), Truncated: reply.Truncated}
+		counted := r.Answers - leadingAliases(reply.Answer)
 		switch {
 		case c.transport == TCP:
-			all, x.Code = r.Answers, dns.RcodeToString[reply.Rcode]
+			all, x.Code = counted, dns.RcodeToString[reply.Rcode]
 			for _, rr := range reply.Answer {
 				x.Answers = append(x.Answers, recordOf(rr))
 			}
 			if x.query.qtype != dns.TypeSRV && set.ARecordLimit > 0 && all == set.ARecordLimit {
 				r.Limit = fmt.Sprintf("dns_config.a_record_limit = %d", set.ARecordLimit)
 			}
-		case r.Answers >= all:
+		case counted >= all:
+		case !r.Truncated && r.Answers > 0 && x.Answers[0].Type == "CNAME" && !sameAlias(x.Answers[0], reply.Answer[0]): // another draw
 		case c.size > 0:
 			r.Limit = fmt.Sprintf("%d bytes", c.size)
-		case r.Answers == set.UDPAnswerLimit:
+		case counted == set.UDPAnswerLimit:
 			r.Limit = fmt.Sprintf("dns_config.udp_answer_limit = %d", set.UDPAnswerLimit)
-		case r.Answers == maxPlainUDPAnswers:
+		case counted == maxPlainUDPAnswers:
 			r.Limit = fmt.Sprintf("%d answers", maxPlainUDPAnswers)
 		default:
 			r.Limit = fmt.Sprintf("%d bytes", plainUDPSize)
@@ -143,6 +154,8 @@ func (x *Explanation) ask(ctx context.Context) {
 		x.Replies = append(x.Replies, r)
 	}
 }
+
+func sameAlias(r Record, rr dns.RR) bool { return r.Data == recordOf(rr).Data }
 
 func recordOf(rr dns.RR) Record {
 	h := rr.Header()
@@ -189,6 +202,9 @@ func (x *Explanation) Candidates(entries []health.Entry) (split health.ZoneSplit
 		return split
 	}
 	weighted := q.parseName().kind == weightedName
+	if usable := slices.DeleteFunc(slices.Clone(entries), func(e health.Entry) bool { return x.unresolved(&e) != "" }); len(usable) > 0 {
+		entries = usable
+	}
 	d := q.newPlan(entries, q.caller(), weighted).distribution
 	split = health.ZoneSplit{Preferred: listed(d), Kept: d.Kept, Unzoned: d.Unzoned}
 	split.Standby = health.Candidates(slices.Concat(d.Tiers...)[len(split.Preferred):])
@@ -202,6 +218,9 @@ func (x *Explanation) Candidates(entries []health.Entry) (split health.ZoneSplit
 // nothing if it may have one. It is called once for each instance that the name is about.
 func (x *Explanation) Without(e *health.Entry) string {
 	q := x.query
+	if fault := cmp.Or(x.instanceFault(e), x.unresolved(e)); fault != "" {
+		return fault
+	}
 	p, atNode := q.instanceAddress(e, q.qtype)
 	switch q.qtype {
 	case dns.TypeSRV:
@@ -224,11 +243,10 @@ func (x *Explanation) Without(e *health.Entry) string {
 		return ""
 	case p.host == "":
 		return "it has no address of that family"
-	case len(x.Answers) > 0 && x.Answers[0].Type == "CNAME":
+	case x.plan != nil && x.plan.hosts:
 		return ""
-	}
-	if q.parseName().kind == weightedName {
-		return "its address is a host name, which is returned only while the agent can resolve it through its recursors"
+	case q.parseName().kind == weightedName:
+		return "its address is a host name, which is not returned while all IP addresses are of the other family"
 	}
 	return "its address is a host name, which is returned as a CNAME only if no other instance has an IP address"
 }

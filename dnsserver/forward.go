@@ -52,13 +52,17 @@ func (q *query) relay(found recursor.Reply) {
 	q.buffers.forwarded = q.appendForwarded(q.buffers.forwarded[:0], found)
 }
 
-// explain has the client told why the answer is as it is (RFC 8914), if it can be.
+// explain sets the extended error (RFC 8914) for a client with EDNS. The reply includes it only if all records fit
+// beside it (§3).
 func (q *query) explain(code uint16, text string) {
 	if q.echo != nil {
 		text = strings.ReplaceAll(text, "\n", "; ")
-		q.echo.Option = append(q.echo.Option, &dns.EDNS0_EDE{InfoCode: code, ExtraText: text[:min(len(text), maxExplanation)]})
+		q.extended = &dns.EDNS0_EDE{InfoCode: code, ExtraText: text[:min(len(text), maxExplanation)]}
 	}
 }
+
+// extendedSize returns the size of an extended error in bytes: option code, length, info code and text.
+func extendedSize(e *dns.EDNS0_EDE) int { return 2 + 2 + 2 + len(e.ExtraText) }
 
 // question returns the question as other servers are asked it.
 func (q *query) question() recursor.Question {
@@ -93,8 +97,11 @@ func (q *query) appendForwarded(dst []byte, found recursor.Reply) []byte {
 	if q.echo == nil {
 		return found.Append(dst, q.request.Id, q.name, q.maxSize)
 	}
-	if q.wantsDNSSEC() {
-		q.echo.SetDo()
+	if q.extended != nil {
+		whole := len(found.Append(dst, q.request.Id, q.name, dns.MaxMsgSize)) - len(dst)
+		if whole+dns.Len(q.echo)+extendedSize(q.extended) <= q.maxSize {
+			q.echo.Option = append(q.echo.Option, q.extended)
+		}
 	}
 	if q.subnet != nil {
 		q.subnet.SourceScope = found.Scope()

@@ -21,6 +21,8 @@ type otherServer struct {
 	asked   atomic.Int32
 	fails   atomic.Bool
 	silent  sync.RWMutex // locked while it does not answer
+	// before, if it is set, is called with the name before each answer.
+	before atomic.Pointer[func(name string)]
 }
 
 func startOther(t testing.TB, records ...string) *otherServer {
@@ -42,13 +44,13 @@ func startOther(t testing.TB, records ...string) *otherServer {
 	server := &dns.Server{PacketConn: packets, NotifyStartedFunc: func() { close(started) }}
 	server.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, r *dns.Msg) {
 		o.asked.Add(1)
+		if before := o.before.Load(); before != nil {
+			(*before)(r.Question[0].Name)
+		}
 		o.silent.RLock()
 		defer o.silent.RUnlock()
 		m := new(dns.Msg).SetRcode(r, dns.RcodeNameError)
 		m.RecursionAvailable = true
-		if o.fails.Load() {
-			m.Rcode = dns.RcodeServerFailure
-		}
 		name, qtype := r.Question[0].Name, r.Question[0].Qtype
 		for range known {
 			for _, rr := range known {
@@ -62,6 +64,9 @@ func startOther(t testing.TB, records ...string) *otherServer {
 				}
 			}
 		}
+		if o.fails.Load() {
+			m.Rcode, m.Answer = dns.RcodeServerFailure, nil
+		}
 		if opt := r.IsEdns0(); opt != nil {
 			m.SetEdns0(1232, opt.Do())
 			if subnet := subnetOf(opt); subnet != nil {
@@ -69,6 +74,7 @@ func startOther(t testing.TB, records ...string) *otherServer {
 				m.IsEdns0().Option = append(m.IsEdns0().Option, subnet)
 			}
 		}
+		m.Compress = true
 		w.WriteMsg(m)
 	})
 	go server.ActivateAndServe()

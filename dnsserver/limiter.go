@@ -71,7 +71,7 @@ func (s *Server) limited(ctx context.Context, t Transport) bool {
 
 // appendLimited appends the reply to a query over the limit. By UDP it is truncated and no longer
 // than the query, so that a client comes back by TCP, and nobody can have others flooded. By
-// TCP the query is refused.
+// TCP the query is refused. The reply has an OPT record if the query has one, with the same DO bit (RFC 3225 §3).
 func appendLimited(dst, query []byte, t Transport) []byte {
 	rcode, bits := dns.RcodeRefused, uint16(0)
 	if t == UDP {
@@ -81,5 +81,12 @@ func appendLimited(dst, query []byte, t Transport) []byte {
 	dst = appendHeader(dst, query, rcode)
 	binary.BigEndian.PutUint16(dst[at+2:], binary.BigEndian.Uint16(dst[at+2:])|bits)
 	binary.BigEndian.PutUint16(dst[at+4:], 1) // clients look for their question
-	return append(dst, query[headerSize:skipName(query, headerSize)+4]...)
+	dst = append(dst, query[headerSize:skipName(query, headerSize)+4]...)
+	if opt := findOPT(query); opt != nil {
+		const doBit = 0x80 // in the first byte of the flags
+		binary.BigEndian.PutUint16(dst[at+10:], 1)
+		dst = append(dst, opt[:5]...) // owner, type and UDP size
+		dst = append(dst, 0, 0, opt[7]&doBit, 0, 0, 0)
+	}
+	return dst
 }

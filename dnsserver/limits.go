@@ -22,8 +22,22 @@ const (
 	plannedEntryBytes = 512
 	// maxDraws is how many instances are drawn one by one.
 	maxDraws = 256
-	// maxDrawnHosts is how many host names one query for a weighted address tries to resolve.
-	maxDrawnHosts = 3
+	// maxDrawnHosts is how many host names one draw tries to resolve.
+	maxDrawnHosts = 256
+	// maxChasedHosts is how many host names one query resolves, including those of nested aliases. The largest
+	// SRV answer needs that many if each target is the longest chain.
+	maxChasedHosts = maxTCPServices * (maxChaseDepth + 1)
+	// maxChaseFailures is after how many recursor failures a query asks for no more host names, so that it does
+	// not multiply the load of failing recursors.
+	maxChaseFailures = 16
+	// maxConcurrentChases is how many host names one question resolves at once.
+	maxConcurrentChases = 32
+	// maxChaseWorkers is how many goroutines resolve host names, over all queries. It leaves half of the recursors'
+	// concurrent queries to other uses. If all are busy, each query resolves its names in order.
+	maxChaseWorkers = 128
+	// drawHedgeDelay is how long a draw waits for a host name before it also tries further ones. Most lookups
+	// take less, and clients retry after a second or more.
+	drawHedgeDelay = 300 * time.Millisecond
 	// maxUDPQuery is the size in bytes of the read buffer, which is the largest UDP
 	// packet.
 	maxUDPQuery = 65535
@@ -47,8 +61,8 @@ const (
 	// lookupTimeout limits the lookups of one query. Resolvers give up after about
 	// the same time.
 	lookupTimeout = 5 * time.Second
-	// chaseTimeout limits how long other servers may take to resolve the target of an
-	// alias. Clients then still get the alias itself before they give up.
+	// chaseTimeout limits how long other servers may take to resolve the host names of one
+	// query. Clients then still get the alias itself before they give up.
 	chaseTimeout = 3 * time.Second
 	// staleChaseTimeout limits how long a stale answer waits for all targets of aliases inside the zone.
 	// The discovery cache itself waits up to a second for a server.
@@ -95,9 +109,9 @@ const (
 	maxNameServers = 3
 	// maxChaseDepth is the maximum length of a chain of aliases inside the zone.
 	maxChaseDepth = 3
-	// maxChasedRecords is how many records the target of an alias may add to the
+	// maxChasedAddresses is how many addresses the target of an alias may add to the
 	// reply for a client without EDNS.
-	maxChasedRecords = 5
+	maxChasedAddresses = 5
 	// maxExplanation is the maximum length in bytes of the text that tells a client why it
 	// gets no answer.
 	maxExplanation = 200

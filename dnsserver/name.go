@@ -200,6 +200,9 @@ func safeLabel(s string) bool {
 	return plainLabel(s) && strings.IndexByte(s, '_') < 0
 }
 
+// hostLabel reports whether s is a valid label of a host name.
+func hostLabel(s string) bool { return plainLabel(s) && s[0] != '-' && s[len(s)-1] != '-' }
+
 // plainLabel reports whether s is a valid label that needs no escapes.
 func plainLabel(s string) bool {
 	for i := 0; i < len(s); i++ {

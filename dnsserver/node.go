@@ -43,7 +43,6 @@ func (q *query) addNodeAddress(node *catalog.Node, ttl uint32) {
 		return
 	}
 	if p.host != "" {
-		q.addAnswer(aliasRecord(q.name, p.host, ttl))
-		q.addChased(q.chase(p.host))
+		q.addAlias(p.host, ttl, q.chaser().chase(q.ctx, p.host))
 	}
 }

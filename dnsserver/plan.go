@@ -23,7 +23,9 @@ type plan struct {
 	// aliases is set if no available instance has an IP address, and some has a host name. The candidates of an
 	// address query are then those.
 	aliases bool
-	// fallback, unless it is nil, has the instances with IP addresses, in case no host name can be resolved.
+	// hosts is set if a candidate may have a host name.
+	hosts bool
+	// fallback, unless it is nil, has the instances to use if no host name of the candidates resolves.
 	fallback *plan
 }
 
@@ -54,11 +56,9 @@ func (q *query) plan(entries []health.Entry, caller health.Caller, weighted bool
 }
 
 func (q *query) newPlan(entries []health.Entry, caller health.Caller, weighted bool) *plan {
-	p := &plan{first: &entries[0], count: len(entries), distribution: health.Distribute(entries, caller)}
+	p := &plan{first: &entries[0], count: len(entries)}
 	if q.qtype == dns.TypeSRV {
-		if p.candidates = listed(p.distribution); weighted {
-			health.ScaleWeights(p.candidates)
-		}
+		q.planServices(p, entries, caller, weighted)
 	} else {
 		q.planAddresses(p, entries, caller, weighted)
 	}
@@ -85,10 +85,42 @@ func listed(d *health.Distribution) []health.Candidate {
 	return candidates
 }
 
+// planServices sets the candidates for SRV records. An instance without a valid address takes no share.
+func (q *query) planServices(p *plan, entries []health.Entry, caller health.Caller, weighted bool) {
+	reaching := caller
+	reaching.Reaches = func(e *health.Entry) bool {
+		at, _ := q.instanceAddress(e, q.qtype)
+		p.hosts = p.hosts || at.host != ""
+		return !at.none()
+	}
+	p.distribution = health.Distribute(entries, reaching)
+	if p.candidates = listed(p.distribution); len(p.candidates) == 0 { // the name may exist without records
+		p.distribution = health.Distribute(entries, caller)
+	} else if p.hosts {
+		p.addStandbyTiers()
+	}
+	for ; weighted && p != nil; p = p.fallback {
+		health.ScaleWeights(p.candidates)
+	}
+}
+
+// addStandbyTiers makes the tiers that are not listed the fallbacks, in their order.
+func (p *plan) addStandbyTiers() {
+	last, skip := p, len(p.candidates)
+	for _, tier := range p.distribution.Tiers {
+		if skip -= len(tier); skip < 0 {
+			last.fallback = &plan{candidates: health.Candidates(tier)}
+			last = last.fallback
+			last.sumWeights()
+		}
+	}
+}
+
 // planAddresses sets one candidate for each address of the family in question. It selects aliases only if no
 // instance has an address of either family: resolvers cache an alias for all query types, where it would hide the
 // addresses (RFC 1034 §3.6.2). That does not concern the weighted name, whose answers are not cached.
 func (q *query) planAddresses(p *plan, entries []health.Entry, caller health.Caller, weighted bool) {
+	p.distribution = health.Distribute(entries, caller)
 	hasIP, hasHost, hasFamily := false, false, false
 	for _, tier := range p.distribution.Tiers {
 		for _, s := range tier {
@@ -104,9 +136,10 @@ func (q *query) planAddresses(p *plan, entries []health.Entry, caller health.Cal
 	}
 	// Host names alone must not answer for one family, or dual-stack clients would send them all their calls.
 	drawsHosts := weighted && hasHost && hasFamily
+	p.hosts = p.aliases || drawsHosts
 	caller.Reaches = func(e *health.Entry) bool {
 		at, _ := q.instanceAddress(e, q.qtype)
-		return at.ip.IsValid() || at.host != "" && (p.aliases || drawsHosts)
+		return at.ip.IsValid() || at.host != "" && p.hosts
 	}
 	reached := health.Distribute(entries, caller)
 	if reached.First() != nil { // otherwise the name exists, but has no records of this type
@@ -124,5 +157,8 @@ func (q *query) planAddresses(p *plan, entries []health.Entry, caller health.Cal
 			continue
 		}
 		places[at.ip], p.candidates = len(p.candidates), append(p.candidates, c)
+	}
+	if p.aliases {
+		p.addStandbyTiers()
 	}
 }

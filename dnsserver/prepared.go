@@ -35,9 +35,9 @@ func (q *query) answerPrepared(n name) {
 	p, ttl := q.plan(found.Entries, found.Caller(), false), q.preparedTTL(found)
 	switch {
 	case q.qtype == dns.TypeSRV && found.Distances == nil:
-		q.addServiceRecords(new(q.shuffle(p)), ttl)
+		q.addServiceRecords(p, new(q.shuffle(p)), ttl)
 	case q.qtype == dns.TypeSRV:
-		q.addServiceRecords(q.nearestFirst(found, p), ttl)
+		q.addServiceRecords(p, q.nearestFirst(found, p), ttl)
 	case found.Distances == nil:
 		q.addAddresses(p, new(q.shuffleByWeight(p)), ttl)
 	default:

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"strings"
-	"time"
 
 	"github.com/miekg/dns"
 )
@@ -36,14 +35,15 @@ type query struct {
 	request   *dns.Msg
 	transport Transport
 	maxSize   int
-	// cannotChase is set if other servers could not resolve a host name.
-	cannotChase bool
-	// stale is the text of the extended error Stale Answer, or empty. It is short, because it takes
-	// space from the records. staleChaseEnd is when a stale answer stops waiting for the targets of aliases.
-	stale         string
-	staleChaseEnd time.Time
-	// chaseFailed is set if the lookup of the last alias target inside our zones failed.
-	chaseFailed bool
+	// stale is the text of the extended error Stale Answer, or empty. It is short, because a reply
+	// without room omits it.
+	stale string
+	// extended is the extended error of the reply, or nil (RFC 8914).
+	extended *dns.EDNS0_EDE
+	// budget is set once a host name has been looked up.
+	budget *chaseBudget
+	// target is the result for the host name if the answer is an alias, or nil.
+	target *resolution
 	// aliases are the names of the alias chain that led to this question.
 	aliases []string
 

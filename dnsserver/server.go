@@ -73,6 +73,8 @@ type Server struct {
 	zones  []zone
 	// remoteLookups counts the pending lookups in other datacenters.
 	remoteLookups atomic.Int64
+	// chaseWorkers has one element for each goroutine that resolves a host name.
+	chaseWorkers chan struct{}
 
 	random   *rand.Rand
 	plans    *cache.Cache[planKey, *plan]
@@ -118,6 +120,8 @@ func New(c Config) (*Server, error) {
 		zones:  newZones(c.Datacenter, c.Domain, c.AltDomain),
 		random: rand.New(c.Random),
 		plans:  cache.New[planKey, *plan](maxPlans, maxPlanBytes).Join(c.Caches),
+
+		chaseWorkers: make(chan struct{}, maxChaseWorkers),
 	}
 	s.scratches.New = func() any { return &scratch{buffers: *newBuffers()} }
 	return s, s.Reload(c.Settings)
@@ -138,7 +142,9 @@ func (s *Server) Reload(from Settings) error {
 	if err != nil {
 		return err
 	}
-	set.recursors = s.recursorsFor(set)
+	if set.recursors = s.recursorsFor(set); set.recursors != nil {
+		set.upstream = set.recursors
+	}
 	if old := s.settings.Swap(set); old != nil && old.recursors != nil && old.recursors != set.recursors {
 		old.recursors.Retire()
 	}
@@ -235,7 +241,14 @@ func (s *Server) answer(ctx context.Context, request, reply *dns.Msg, transport 
 	if q.subnet != nil && q.ofClient {
 		q.subnet.SourceScope = q.subnet.SourceNetmask
 	}
-	cut, overflow := trim(reply, limit, q.glueEnds, m)
+	// Alias chains repeat long names, so that they often fit only with compression.
+	limit.plain = limit.plain && q.budget == nil
+	cut := limitAnswers(reply, limit.answers, q.glueEnds)
+	if q.extended != nil && fits(reply, bounds{size: limit.size - extendedSize(q.extended), plain: limit.plain}, m) {
+		q.echo.Option = append(q.echo.Option, q.extended)
+	}
+	shortened, overflow := trim(reply, limit, q.glueEnds, m)
+	cut = cut || shortened
 	// Without the TC bit, an empty reply would say that there are no records.
 	reply.Truncated = overflow || cut && transport == UDP && (set.EnableTruncate || q.needsAll)
 	if q.echo != nil {
@@ -268,12 +281,12 @@ func setReplyHeader(reply, request *dns.Msg) {
 	}}
 }
 
-// replyOPT returns the OPT record of a reply (RFC 6891 §6.1). It repeats the client
-// subnet with scope zero, because most answers are the same for all clients (RFC 7871
-// §7.2.1).
+// replyOPT returns the OPT record of a reply (RFC 6891 §6.1). It copies the DO bit (RFC 3225 §3). It repeats the
+// client subnet with scope zero, because most answers are the same for all clients (RFC 7871 §7.2.1).
 func replyOPT(asked *dns.OPT) *dns.OPT {
 	opt := &dns.OPT{Hdr: dns.RR_Header{Name: ".", Rrtype: dns.TypeOPT}}
 	opt.SetUDPSize(asked.UDPSize())
+	opt.SetDo(asked.Do())
 	for _, o := range asked.Option {
 		if subnet, ok := o.(*dns.EDNS0_SUBNET); ok {
 			echo := *subnet
@@ -295,8 +308,11 @@ func subnetOf(opt *dns.OPT) *dns.EDNS0_SUBNET {
 	return nil
 }
 
-// logFailure logs a failed lookup, at most once per failureLogInterval.
+// logFailure logs a failed lookup, at most once per failureLogInterval. It ignores abandoned lookups.
 func (s *Server) logFailure(name string, err error) {
+	if errors.Is(err, context.Canceled) {
+		return
+	}
 	now := s.config.Now().UnixNano()
 	last := s.lastFailure.Load()
 	if now-last >= int64(failureLogInterval) && s.lastFailure.CompareAndSwap(last, now) {

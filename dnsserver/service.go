@@ -1,8 +1,8 @@
 package dnsserver
 
 import (
+	"cmp"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/miekg/dns"
@@ -34,13 +34,14 @@ func (q *query) answerService(n name) {
 	switch {
 	case q.qtype == dns.TypeSRV: // clients apply the weights themselves
 		q.needsAll = weighted
-		q.addServiceRecords(new(q.shuffle(p)), ttl)
-	case weighted && !p.aliases:
-		if q.addDrawnAddress(new(q.shuffleByWeight(p))); len(q.reply.Answer) == 0 && p.fallback != nil {
-			q.addDrawnAddress(new(q.shuffleByWeight(p.fallback)))
+		q.addServiceRecords(p, new(q.shuffle(p)), ttl)
+	case weighted && p.hosts:
+		q.addDrawn(p, new(q.shuffleByWeight(p)), 0)
+	case weighted: // one address with TTL 0, which resolvers can neither reorder nor cache
+		if e, _ := new(q.shuffleByWeight(p)).next(); e != nil {
+			at, _ := q.instanceAddress(e, q.qtype)
+			q.addAnswer(q.addressRecord(q.name, at.ip, 0))
 		}
-	case weighted:
-		q.addAlias(new(q.shuffleByWeight(p)), 0)
 	default:
 		q.addAddresses(p, new(q.shuffleByWeight(p)), ttl)
 	}
@@ -60,7 +61,7 @@ func (q *query) caller() health.Caller {
 // it is the address of the node. An instance whose address is the name in question
 // uses that of its node, because it would be an alias of itself.
 func (q *query) registeredAddress(e *health.Entry, qtype uint16) (p address, atNode bool) {
-	own := e.Service.Address
+	own := strings.TrimSpace(e.Service.Address)
 	if own == "" || !strings.EqualFold(own, strings.TrimSuffix(q.name, ".")) && !strings.EqualFold(own, q.name) {
 		p = serviceAddress(e.Service, qtype)
 		if own != "" || !p.none() {
@@ -73,7 +74,7 @@ func (q *query) registeredAddress(e *health.Entry, qtype uint16) (p address, atN
 // addAddresses adds the addresses of a plan, as far as they are wanted, or else an alias.
 func (q *query) addAddresses(p *plan, instances *picker, ttl uint32) {
 	if p.aliases {
-		q.addAlias(instances, ttl)
+		q.addDrawn(p, instances, ttl)
 		return
 	}
 	most := q.maxAnswers + 1
@@ -90,64 +91,134 @@ func (q *query) addAddresses(p *plan, instances *picker, ttl uint32) {
 	}
 }
 
-// addAlias answers with the host name of the next instance.
-func (q *query) addAlias(instances *picker, ttl uint32) {
-	e, _ := instances.next()
-	at, _ := q.instanceAddress(e, dns.TypeANY)
-	q.addAnswer(aliasRecord(q.name, at.host, ttl))
-	q.addChased(q.chaseService(at.host, ttl))
-}
-
-// addDrawnAddress answers with one instance and TTL 0, which resolvers can neither reorder nor cache. It skips a
-// host name that it cannot resolve, because most clients would then have no address.
-func (q *query) addDrawnAddress(instances *picker) {
-	isAsked := func(rr dns.RR) bool { return rr.Header().Rrtype == q.qtype }
-	chases := 0
-	for e, _ := instances.next(); e != nil; e, _ = instances.next() {
-		at, _ := q.instanceAddress(e, q.qtype)
-		if at.ip.IsValid() {
-			q.addAnswer(q.addressRecord(q.name, at.ip, 0))
-			return
-		}
-		if chases++; chases > maxDrawnHosts {
-			continue
-		}
-		if found := q.chaseService(at.host, 0); slices.ContainsFunc(found, isAsked) {
-			q.addAnswer(aliasRecord(q.name, at.host, 0))
-			q.reply.Answer = append(q.reply.Answer, found...)
-			return
-		}
-	}
-}
-
-// addServiceRecords adds an SRV record for each instance (RFC 2782), with the
-// addresses of its target and the metadata of its node.
-func (q *query) addServiceRecords(instances *picker, ttl uint32) {
-	seen := q.serviceSet()
-	for e, weight := instances.next(); e != nil && len(q.reply.Answer) <= q.maxAnswers; e, weight = instances.next() {
-		if !seen.add(keyOf(e.Service)) {
-			continue
-		}
-		p, atNode := q.instanceAddress(e, q.qtype)
-		target, ok := q.serviceTarget(e.Node, p, atNode)
-		if !ok {
-			continue
-		}
-		if p.ip.IsValid() {
-			q.addExtra(q.addressRecord(target, p.ip, ttl))
-		} else {
-			var addresses []dns.RR
-			target, addresses = q.skipAliases(target, q.chaseService(target, ttl))
-			q.reply.Extra = append(q.reply.Extra, addresses...)
-		}
-		q.addAnswer(q.serviceRecord(q.name, uint16Of(weight), uint16Of(q.instancePort(e.Service)), target, ttl))
-		if q.settings.EnableAdditionalNodeMetaTXT && len(e.Node.Meta) > 0 && !isAlias(e.Node) {
-			if owner, ok := q.nodeTarget(e.Node.Name); ok {
-				q.addMetadata(&q.reply.Extra, owner, e.Node, ttl)
+// addDrawn answers with the first instance that has an IP address or a host name that resolves. If there is none,
+// it answers with the most promising host name, which the client's resolver may know.
+func (q *query) addDrawn(p *plan, instances *picker, ttl uint32) {
+	tier, tried := p, map[string]bool{}
+	next := func() address {
+		for tier != nil {
+			for e, _ := instances.next(); e != nil; e, _ = instances.next() {
+				if at, _ := q.instanceAddress(e, q.qtype); at.host == "" {
+					return at
+				} else if len(tried) == maxDrawnHosts {
+					break
+				} else if !tried[at.host] {
+					tried[at.host] = true
+					return at
+				}
+			}
+			if tier = tier.fallback; tier != nil {
+				*instances = q.shuffleByWeight(tier)
 			}
 		}
-		q.endGlue()
+		return address{}
 	}
+	at, target := q.chaser().chaseFirst(q.ctx, next, q.enough(p))
+	if at.ip.IsValid() {
+		q.addAnswer(q.addressRecord(q.name, at.ip, ttl))
+	} else if at.host != "" {
+		target.limitTTL(ttl)
+		q.addAlias(at.host, ttl, target)
+	}
+}
+
+// enough returns the least outcome with which a host name keeps its share of the answers.
+func (q *query) enough(p *plan) outcome {
+	switch {
+	case q.qtype == dns.TypeSRV: // clients resolve targets themselves, and can try the next
+		return hostFailed
+	case !p.aliases: // an IP address is available instead
+		return hostFound
+	case q.qtype == dns.TypeAAAA: // or dual-stack clients would send all calls to the names with IPv6 addresses
+		return hostOtherType
+	}
+	return hostUnchecked
+}
+
+// addServiceRecords adds an SRV record for each instance (RFC 2782), as far as they are wanted.
+func (q *query) addServiceRecords(p *plan, instances *picker, ttl uint32) {
+	if p.hosts {
+		q.addResolvedServiceRecords(p, instances, ttl)
+		return
+	}
+	seen := q.serviceSet()
+	for e, weight := instances.next(); e != nil && len(q.reply.Answer) <= q.maxAnswers; e, weight = instances.next() {
+		if seen.add(keyOf(e.Service)) {
+			q.addServiceRecord(e, weight, ttl, nil)
+		}
+	}
+}
+
+// addResolvedServiceRecords is addServiceRecords for instances that may have host names. It omits the names that do
+// not exist, unless no other instance remains.
+func (q *query) addResolvedServiceRecords(p *plan, instances *picker, ttl uint32) {
+	c, seen, enough := q.chaser(), q.serviceSet(), q.enough(p)
+	var omitted []health.Candidate
+	for len(q.reply.Answer) <= q.maxAnswers {
+		// Each omission predicts another, so that many of them need few rounds.
+		batch, hosts := q.nextServices(instances, seen, q.maxAnswers+1-len(q.reply.Answer)+len(omitted))
+		if len(batch) == 0 {
+			if p = p.fallback; p == nil || len(q.reply.Answer) > 0 {
+				break
+			}
+			*instances = q.shuffle(p)
+			continue
+		}
+		resolved := c.chaseAll(q.ctx, hosts)
+		for _, in := range batch {
+			if at, _ := q.instanceAddress(in.Entry, q.qtype); at.host != "" && resolved[at.host].outcome < enough {
+				omitted = append(omitted, in)
+			} else {
+				q.addServiceRecord(in.Entry, in.Weight, ttl, resolved)
+			}
+		}
+	}
+	if len(q.reply.Answer) == 0 {
+		for _, in := range omitted[:min(len(omitted), q.maxAnswers+1)] {
+			q.addServiceRecord(in.Entry, in.Weight, ttl, nil)
+		}
+	}
+}
+
+// nextServices returns up to n instances that are not in seen, and the host names among their addresses.
+func (q *query) nextServices(instances *picker, seen *set[serviceKey], n int) (batch []health.Candidate, hosts []string) {
+	for len(batch) < n {
+		e, weight := instances.next()
+		if e == nil {
+			break
+		}
+		if seen.add(keyOf(e.Service)) {
+			batch = append(batch, health.Candidate{Entry: e, Weight: weight})
+			if at, _ := q.instanceAddress(e, q.qtype); at.host != "" {
+				hosts = append(hosts, at.host)
+			}
+		}
+	}
+	return batch, hosts
+}
+
+// addServiceRecord adds the SRV record of an instance, with the addresses of its target and the metadata of its node.
+func (q *query) addServiceRecord(e *health.Entry, weight int, ttl uint32, resolved map[string]resolution) {
+	p, atNode := q.instanceAddress(e, q.qtype)
+	target, ok := q.serviceTarget(e.Node, p, atNode)
+	if !ok {
+		return
+	}
+	if p.ip.IsValid() {
+		q.addExtra(q.addressRecord(target, p.ip, ttl))
+	} else {
+		r := resolved[p.host]
+		var addresses []dns.RR
+		target, addresses = q.skipAliases(target, r.limitTTL(ttl))
+		q.reply.Extra, q.stale = append(q.reply.Extra, addresses...), cmp.Or(q.stale, r.stale)
+	}
+	q.addAnswer(q.serviceRecord(q.name, uint16Of(weight), uint16Of(q.instancePort(e.Service)), target, ttl))
+	if q.settings.EnableAdditionalNodeMetaTXT && len(e.Node.Meta) > 0 && !isAlias(e.Node) {
+		if owner, ok := q.nodeTarget(e.Node.Name); ok {
+			q.addMetadata(&q.reply.Extra, owner, e.Node, ttl)
+		}
+	}
+	q.endGlue()
 }
 
 // skipAliases follows our own aliases at the beginning of records and returns the final
@@ -165,7 +236,7 @@ func (q *query) skipAliases(target string, records []dns.RR) (string, []dns.RR) 
 }
 
 // serviceTarget returns the target of an instance's SRV record: the node name if the
-// instance uses the address of its node, or else a name that encodes the address.
+// instance uses the address of its node and that name is a valid host name, or else a name that encodes the address.
 func (q *query) serviceTarget(node *catalog.Node, p address, atNode bool) (string, bool) {
 	if p.host != "" {
 		return p.host, true
@@ -174,8 +245,11 @@ func (q *query) serviceTarget(node *catalog.Node, p address, atNode bool) (strin
 		return "", false
 	}
 	if atNode {
-		if target, ok := q.nodeTarget(node.Name); ok {
-			return target, true
+		if q.zone.validTargets && hostLabel(node.Name) && len(node.Name)+len(q.nodeSuffix) < maxNameText {
+			return node.Name + q.nodeSuffix, true
+		}
+		if at := hostAddress(node.Name + q.nodeSuffix); at.host == node.Name+q.nodeSuffix {
+			return at.host, true
 		}
 	}
 	target := addressLabel(p.ip) + q.addressSuffix

@@ -70,6 +70,8 @@ type settings struct {
 	prefixTTL []prefixTTL
 	// recursors asks other servers, or is nil if there are none.
 	recursors *recursor.Client
+	// upstream resolves the host names of instances and nodes, or is nil if there are no recursors.
+	upstream upstream
 }
 
 type prefixTTL struct {

@@ -38,6 +38,18 @@ func wellFormed(query []byte) bool {
 	return at == len(query)
 }
 
+// findOPT returns a well-formed query with one question from its OPT record on, or nil if it has none.
+func findOPT(query []byte) []byte {
+	for at := skipName(query, headerSize) + 4; at < len(query); {
+		data := skipName(query, at) + recordHeaderSize
+		if binary.BigEndian.Uint16(query[data-recordHeaderSize:]) == dns.TypeOPT {
+			return query[at:]
+		}
+		at = data + int(binary.BigEndian.Uint16(query[data-2:]))
+	}
+	return nil
+}
+
 // skipName returns the offset after the name at the given offset. If the name is
 // truncated or has an invalid label, the result lies beyond the message.
 func skipName(message []byte, at int) int {

@@ -20,26 +20,42 @@ type bounds struct {
 // sizer measures messages in wire format.
 type sizer interface{ size(m *dns.Msg) int }
 
-// trim reduces a message to the limits. It removes the authority section first, then
+// limitAnswers removes the answers beyond a number, and reports whether there were any. The aliases that lead to
+// the answers do not count. glueEnds is as for [trim].
+func limitAnswers(m *dns.Msg, most int, glueEnds []int) (cut bool) {
+	if most > 0 {
+		most += leadingAliases(m.Answer)
+	}
+	if len(m.Answer) <= most {
+		return false
+	}
+	m.Answer, m.Extra = m.Answer[:most], glueOf(m.Extra, glueEnds, most)
+	return true
+}
+
+// leadingAliases returns the number of CNAME records at the beginning of records.
+func leadingAliases(records []dns.RR) (n int) {
+	for n < len(records) && records[n].Header().Rrtype == dns.TypeCNAME {
+		n++
+	}
+	return n
+}
+
+// trim reduces a message to the size limit. It removes the authority section first, then
 // metadata, then answers from the end, together with their additional records.
 // glueEnds holds, for each answer, the number of additional records up to and
 // including its own. It is empty if answers have none. One answer remains unless it
 // is too large by itself. trim reports whether it removed answers, and whether not
-// even one answer fits.
+// even one answer fits after the aliases that lead to it.
 func trim(m *dns.Msg, b bounds, glueEnds []int, z sizer) (cut, overflow bool) {
-	extra := m.Extra
-	if len(m.Answer) > b.answers {
-		m.Answer = m.Answer[:b.answers]
-		m.Extra = glueOf(extra, glueEnds, len(m.Answer))
-		cut = true
-	}
 	if fits(m, b, z) {
-		return cut, false
+		return false, false
 	}
+	extra := m.Extra
 	m.Ns = nil
 	m.Extra = glueOf(extra, glueEnds, len(m.Answer))
 	if fits(m, b, z) {
-		return cut, false
+		return false, false
 	}
 	all := m.Answer
 	// Search for the first number of answers that does not fit.
@@ -52,10 +68,10 @@ func trim(m *dns.Msg, b bounds, glueEnds []int, z sizer) (cut, overflow bool) {
 		m.Answer, m.Extra = all[:1], nil
 		if !fits(m, b, z) {
 			m.Answer = nil
-			overflow = true
 		}
 	}
-	return cut || len(m.Answer) < len(all), overflow
+	cut = len(m.Answer) < len(all)
+	return cut, cut && len(m.Answer) == leadingAliases(m.Answer)
 }
 
 // glueOf returns the additional records of the first n answers, without metadata.

@@ -105,7 +105,7 @@ func checkFits(t *testing.T, request, reply *dns.Msg, transport Transport) {
 	switch {
 	case (asked == nil) != (told == nil):
 		t.Errorf("EDNS: asked %v, told %v", asked, told)
-	case told != nil && (told.UDPSize() != asked.UDPSize() || told.Do() || told.Version() != 0):
+	case told != nil && (told.UDPSize() != asked.UDPSize() || told.Do() != asked.Do() || told.Version() != 0):
 		t.Errorf("EDNS: told %v", told)
 	}
 }

@@ -128,7 +128,7 @@ func TestClientSubnet(t *testing.T) {
 			t.Fatal(err)
 		}
 		told := m.IsEdns0()
-		if told == nil || told.Do() || len(told.Option) != 1 {
+		if told == nil || !told.Do() || len(told.Option) != 1 {
 			t.Fatalf("%s: got %v", name, told)
 		}
 		subnet := told.Option[0].(*dns.EDNS0_SUBNET)

@@ -1,0 +1,143 @@
+package dnsserver
+
+import (
+	"context"
+	"runtime/debug"
+	"time"
+)
+
+// chaseGroup resolves host names concurrently. One goroutine calls its methods.
+type chaseGroup struct {
+	chaser *chaser
+	ctx    context.Context
+	// results are in the order of the calls to start.
+	results []resolution
+	running int
+	done    chan chased
+}
+
+// chased is the result at one position of a [chaseGroup].
+type chased struct {
+	position int
+	resolution
+}
+
+func (c *chaser) group(ctx context.Context) *chaseGroup {
+	return &chaseGroup{chaser: c, ctx: ctx, done: make(chan chased, maxConcurrentChases)}
+}
+
+// start begins to resolve a host name. If the server's workers are all busy, it resolves the name itself.
+func (g *chaseGroup) start(host string) {
+	c := g.chaser
+	if !c.leftToClients(host) {
+		select {
+		case c.server.chaseWorkers <- struct{}{}:
+			go g.work(len(g.results), host)
+			g.results, g.running = append(g.results, resolution{}), g.running+1
+			return
+		default:
+		}
+	}
+	g.results = append(g.results, c.chase(g.ctx, host))
+}
+
+func (g *chaseGroup) work(position int, host string) {
+	server, r := g.chaser.server, resolution{outcome: hostFailed, cause: "caused an internal error"}
+	defer func() {
+		if p := recover(); p != nil {
+			server.config.Logger.Error("Panic in a DNS query", "panic", p, "stack", string(debug.Stack()))
+		}
+		<-server.chaseWorkers
+		g.done <- chased{position, r}
+	}()
+	r = g.chaser.chase(g.ctx, host)
+}
+
+// record stores a result that was received from done.
+func (g *chaseGroup) record(c chased) {
+	g.results[c.position] = c.resolution
+	g.running--
+}
+
+// wait returns when at most n lookups are running.
+func (g *chaseGroup) wait(n int) {
+	for g.running > n {
+		g.record(<-g.done)
+	}
+}
+
+// chaseAll resolves all host names, each of them once.
+func (c *chaser) chaseAll(ctx context.Context, hosts []string) map[string]resolution {
+	g, all := c.group(ctx), map[string]resolution{}
+	var started []string
+	for _, host := range hosts {
+		if _, ok := all[host]; !ok {
+			all[host], started = resolution{}, append(started, host)
+			g.wait(maxConcurrentChases - 1)
+			g.start(host)
+		}
+	}
+	g.wait(0)
+	for i, host := range started {
+		all[host] = g.results[i]
+	}
+	return all
+}
+
+// chaseFirst returns the first address from next whose outcome is at least enough, or else the best one. next
+// returns an empty address at the end. An IP address needs no lookup.
+//
+// It begins with one name, and doubles the number of concurrent lookups after each that fails or is slow. A name
+// is passed over only if it fails or is slow, so that the order of next decides and the fastest name is not favored.
+func (c *chaser) chaseFirst(ctx context.Context, next func() address, enough outcome) (address, resolution) {
+	ctx, cancel := context.WithCancel(ctx)
+	g := c.group(ctx)
+	defer g.wait(0)
+	defer cancel()
+	slow := time.NewTicker(drawHedgeDelay)
+	defer slow.Stop()
+	var drawn []address
+	width, overdue, exhausted := 1, 0, false
+	for {
+		best, awaited := g.best(enough, overdue)
+		found := best >= 0 && g.results[best].outcome >= enough
+		switch {
+		case found && !awaited, exhausted && g.running == 0 && best >= 0:
+			return drawn[best], g.results[best]
+		case exhausted && g.running == 0:
+			return address{}, resolution{}
+		case !found && !exhausted && g.running < width:
+			at := next()
+			if drawn, exhausted = append(drawn, at), at.none(); at.host != "" {
+				g.start(at.host)
+			} else if !exhausted {
+				g.results = append(g.results, resolution{outcome: hostFound})
+			}
+			continue
+		}
+		select {
+		case r := <-g.done:
+			g.record(r)
+		case <-slow.C:
+			overdue = len(g.results)
+		}
+		width = min(2*width, maxConcurrentChases)
+	}
+}
+
+// best returns the position of the first result that is at least enough, or else of the best one, or -1. awaited
+// is set if an earlier lookup is still running. Lookups before the position overdue are not awaited.
+func (g *chaseGroup) best(enough outcome, overdue int) (position int, awaited bool) {
+	position = -1
+	for i, r := range g.results {
+		switch {
+		case r.outcome >= enough:
+			return i, awaited
+		case r.outcome == hostPending:
+			awaited = awaited || i >= overdue
+		case position < 0 || r.outcome > g.results[position].outcome:
+			position = i
+		}
+	}
+	return position, awaited
+}

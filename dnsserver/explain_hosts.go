@@ -1,0 +1,158 @@
+package dnsserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/dnsserver/recursor"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// serialLookup passes one read at a time to the lookup of an explanation, which need not be safe for concurrent use.
+type serialLookup struct {
+	Lookup
+	// ctx is that of the explanation. A read that a draw abandons must not fail it.
+	ctx  context.Context
+	turn chan struct{}
+	// first is the result for the name in question.
+	first any
+}
+
+func (l *serialLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	l.turn <- struct{}{}
+	defer func() { <-l.turn }()
+	read := l.ctx
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		read, cancel = context.WithDeadline(read, deadline)
+		defer cancel()
+	}
+	value, meta, err := l.Lookup.Read(read, o, q)
+	if l.first == nil && err == nil {
+		l.first = value
+	}
+	return value, meta, err
+}
+
+// failureMemo remembers the recursors' failures, so that an explanation waits for each only once.
+type failureMemo struct {
+	upstream
+	failures sync.Map // errors by question
+}
+
+func (m *failureMemo) Ask(ctx context.Context, q recursor.Question, tcp bool) (recursor.Reply, error) {
+	if err, ok := m.failures.Load(q); ok {
+		return recursor.Reply{}, err.(error)
+	}
+	reply, err := m.upstream.Ask(ctx, q, tcp)
+	if err != nil && !errors.Is(err, context.Canceled) {
+		m.failures.Store(q, err)
+	}
+	return reply, err
+}
+
+// resolveHosts resolves the host names that the answer may use. first is the result for the name in question.
+func (x *Explanation) resolveHosts(ctx context.Context, first any) {
+	q := x.query
+	var entries []health.Entry
+	caller := q.caller()
+	switch first := first.(type) {
+	case *catalog.Node:
+		if first != nil {
+			x.Text = x.nodeFault(ctx, first)
+		}
+	case *prepared.Found:
+		if first != nil {
+			if entries, caller = first.Entries, first.Caller(); first.Datacenter != "" {
+				q.setDatacenter(first.Datacenter)
+			}
+		}
+	case []health.Entry:
+		if x.Service != "" {
+			entries = first
+		}
+	}
+	if len(entries) == 0 {
+		return
+	}
+	if x.plan = q.newPlan(entries, caller, q.parseName().kind == weightedName); !x.plan.hosts {
+		return
+	}
+	var hosts []string
+	for _, e := range health.Available(entries, caller) {
+		if at, _ := q.instanceAddress(&e, q.qtype); at.host != "" {
+			hosts = append(hosts, at.host)
+		}
+	}
+	x.hosts = q.chaser().chaseAll(ctx, hosts)
+}
+
+// nodeFault says why the address of a node leads to no IP address, or returns "".
+func (x *Explanation) nodeFault(ctx context.Context, n *catalog.Node) string {
+	if x.query.translate {
+		n = wanNode(n)
+	}
+	at := nodeAddress(n, dns.TypeANY)
+	if at.host != "" {
+		if r := x.query.chaser().chase(ctx, at.host); r.outcome <= hostUnknown {
+			return "the node's " + hostFault(at.host, r)
+		}
+	} else if fault := addressFault(n.Address); at.none() && fault != "" {
+		return "the node's " + fault
+	}
+	return ""
+}
+
+// instanceFault says what is wrong with the address of an instance that has no valid one, or returns "".
+func (x *Explanation) instanceFault(e *health.Entry) string {
+	if at, _ := x.query.instanceAddress(e, dns.TypeANY); !at.none() {
+		return ""
+	}
+	node, service := e.Node, e.Service
+	if x.query.translate {
+		node, service = wanNode(node), wanService(service)
+	}
+	if fault := addressFault(service.Address); fault != "" {
+		return "its " + fault
+	} else if fault = addressFault(node.Address); fault != "" {
+		return "its node's " + fault
+	}
+	return "it has no address"
+}
+
+// unresolved says why a draw passes over the host name of an instance, or returns "".
+func (x *Explanation) unresolved(e *health.Entry) string {
+	q := x.query
+	at, _ := q.instanceAddress(e, q.qtype)
+	switch r, ok := x.hosts[at.host]; {
+	case !ok || r.outcome >= q.enough(x.plan):
+		return ""
+	case r.outcome == hostUnchecked:
+		return "its address is a host name, which is returned only while the agent can resolve it through its recursors"
+	default:
+		r.cause = cmp.Or(r.cause, "has no address of that family")
+		return "its " + hostFault(at.host, r)
+	}
+}
+
+func hostFault(host string, r resolution) string {
+	return fmt.Sprintf("host name %q %s", strings.TrimSuffix(host, "."), r.cause)
+}
+
+// addressFault describes an invalid address. It returns "" for a valid or empty one.
+func addressFault(text string) string {
+	text = strings.TrimSpace(text)
+	if _, fault := catalog.ParseAddress(text); text != "" && fault != "" {
+		return fmt.Sprintf("address %.*q %s", maxNameText, text, fault)
+	}
+	return ""
+}
