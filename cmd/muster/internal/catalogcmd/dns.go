@@ -144,6 +144,9 @@ func (a *dnsResponse) print(w io.Writer) error {
 	for _, r := range a.Answers {
 		line("  %s %d %s %s", cli.Printable(r.Name), r.TTL, cli.Printable(r.Type), cli.Printable(r.Data))
 	}
+	if len(a.Answers) > 0 && a.Text != "" {
+		line("\nNote: %s.", cli.Printable(a.Text))
+	}
 	printUnconfirmed(out, a.Stale, a.Held)
 	if a.Hidden != "" {
 		line("\nACLs may hide records: %s. DNS clients use the agent's DNS token instead.", cli.Printable(a.Hidden))

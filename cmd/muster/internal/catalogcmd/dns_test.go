@@ -29,6 +29,13 @@ Truncated: clients using UDP without EDNS receive 1 record, with the truncation 
 
 TTL: the dns_config.soa.min_ttl setting controls negative caching.
 `},
+		{"an alias to nowhere", `{"Agent":"n1","Name":"n2.node.consul.","Type":"A","Code":"NOERROR","Text":"the node's host name does not exist",
+			"Answers":[{"Name":"n2.node.consul.","Type":"CNAME","Data":"gone.test."}]}`,
+			`n2.node.consul. A: 1 record from agent n1 over TCP.
+  n2.node.consul. 0 CNAME gone.test.
+
+Note: the node's host name does not exist.
+`},
 		{"another domain", `{"Agent":"n1","Name":"example.com.","Type":"A","Code":"","Text":"the servers in recursors are asked"}`,
 			"example.com. A: the servers in recursors are asked.\n"},
 	} {
