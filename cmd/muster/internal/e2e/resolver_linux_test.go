@@ -90,6 +90,47 @@ func TestResolversFollowCanary(t *testing.T) {
 	}
 }
 
+// namedInstances registers instances by host name, beside others whose name does not exist or whose address is
+// invalid. One name leads to its address through six long aliases. Each resolver looks up each name 20 times. The
+// script prints the distinct results, and then the SRV targets that Go finds.
+const namedInstances = `set -e
+ip link set lo up
+ip address add 10.99.0.1/32 dev lo
+echo "nameserver 127.0.0.1" > resolv.conf
+mount --bind resolv.conf /etc/resolv.conf
+gcc -o glibc "$RESOLVERS/lookup.c"
+musl-gcc -static -o musl "$RESOLVERS/lookup.c"
+CGO_ENABLED=0 go build -o go "$RESOLVERS/lookup.go"
+edge=edge-of-a-content-delivery-network.example.test
+dnsmasq --keep-in-foreground --conf-file=/dev/null --no-resolv --no-hosts --user= --group= --pid-file= \
+	--listen-address=127.0.0.2 --bind-interfaces --local=/test/ --host-record=6.$edge,192.0.2.7 --cname=shop.example.test,1.$edge \
+	$(for i in 1 2 3 4 5; do echo --cname=$i.$edge,$((i + 1)).$edge; done) &
+"$MUSTER" agent -dev -dns-port=53 -recursor=127.0.0.2 > agent.log 2>&1 &
+register() {
+	until curl -sf -X PUT 127.0.0.1:8500/v1/catalog/register > /dev/null \
+		-d '{"Node": "'$1'", "Address": "'"$2"'", "Service": {"Service": "web", "Port": 80}}'; do sleep 0.1; done
+}
+register shop shop.example.test
+register gone gone.example.test
+register port 192.0.2.5:8080
+register scheme http://shop.example.test
+until ./glibc shop.example.test > /dev/null; do sleep 0.1; done
+names=$(for i in $(seq 20); do echo web.service.consul web.weighted.consul shop.node.consul; done)
+for resolver in ./glibc ./musl ./go "java -Dsun.net.inetaddr.ttl=0 $RESOLVERS/Lookup.java"; do
+	echo "${resolver%% *}" $($resolver $names | sort | uniq -c)
+done
+./go -srv web.service.consul
+`
+
+func TestResolversFindHostNames(t *testing.T) {
+	parallel.Long(t)
+	t.Parallel()
+	const want = "./glibc 60 192.0.2.7 ./musl 60 192.0.2.7 ./go 60 192.0.2.7 java 60 192.0.2.7 shop.example.test."
+	if got := runInNamespaces(t, namedInstances, "dnsmasq curl gcc musl-gcc go java"); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
 // runInNamespaces runs a script with its own network and mounts, and returns the words that it prints.
 func runInNamespaces(t *testing.T, script, program string) string {
 	t.Helper()
@@ -102,12 +143,13 @@ func runInNamespaces(t *testing.T, script, program string) string {
 		t.Skipf("it needs namespaces, and ip, mount, getent and %s: %v; there is\n%s", program, err, out)
 	}
 	configs, _ := filepath.Abs(filepath.Join(sourceTop, "configs"))
+	resolvers, _ := filepath.Abs("testdata/resolvers")
 	dir, muster := t.TempDir(), binary(t)
 	ctx, cancel := context.WithTimeout(t.Context(), recipesLimit)
 	defer cancel()
 	var stderr strings.Builder
 	machine := exec.CommandContext(ctx, "unshare", append(space, script)...)
-	machine.Dir, machine.Env, machine.Stderr = dir, append(os.Environ(), "MUSTER="+muster, "CONFIGS="+configs), &stderr
+	machine.Dir, machine.Env, machine.Stderr = dir, append(os.Environ(), "MUSTER="+muster, "CONFIGS="+configs, "RESOLVERS="+resolvers), &stderr
 	out, err := machine.Output()
 	if err != nil {
 		log, _ := os.ReadFile(filepath.Join(dir, "agent.log"))
