@@ -49,6 +49,12 @@ func (s *syncer) recordSync(ctx context.Context) error {
 		return fmt.Errorf("cannot record the sync of the node: %w", err)
 	}
 	s.record.due, s.record.stored = false, err == nil
+	switch {
+	case err == nil:
+		s.cfg.Logger.Debug("recorded the sync of the node", "node", s.table.name)
+	case mvcc.CodeOf(err) == mvcc.Conflict && s.record.read.Generation.Cluster == 0:
+		s.Replaced() // a new cluster got its ID during the sync, which nothing else announces
+	}
 	return nil
 }
 

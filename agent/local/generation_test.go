@@ -29,6 +29,37 @@ func (c *generationCatalog) RecordSync(context.Context, mvcc.WriteOptions, strin
 	return nil
 }
 
+// newClusterCatalog gets its cluster ID just after its first read, and refuses the record of an earlier sync.
+type newClusterCatalog struct {
+	*fakeCatalog
+	cluster, records atomic.Uint64
+}
+
+func (c *newClusterCatalog) NodeServices(ctx context.Context, o mvcc.ReadOptions, q *catalog.NodeServices) (*catalog.NodeDetail, mvcc.Meta, error) {
+	detail, meta, err := c.fakeCatalog.NodeServices(ctx, o, q)
+	meta.Generation = mvcc.Generation{Known: true, Cluster: c.cluster.Swap(1)}
+	return detail, meta, err
+}
+
+func (c *newClusterCatalog) RecordSync(_ context.Context, _ mvcc.WriteOptions, _ string, read mvcc.Meta) error {
+	if read.Generation.Cluster != c.cluster.Load() {
+		return &mvcc.Error{Code: mvcc.Conflict}
+	}
+	c.records.Add(1)
+	return nil
+}
+
+func TestSyncIsRecordedSoonAfterAClusterGetsItsID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat := &newClusterCatalog{fakeCatalog: newFakeCatalog()}
+		defer running(open(t, Config{}), cat)()
+		time.Sleep(2 * ReplacedInterval)
+		if got := cat.records.Load(); got != 1 {
+			t.Errorf("%d records, want 1", got)
+		}
+	})
+}
+
 func TestSyncIsRecordedOncePerGeneration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat, r := &generationCatalog{fakeCatalog: newFakeCatalog()}, open(t, Config{})

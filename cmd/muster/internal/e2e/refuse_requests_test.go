@@ -24,7 +24,8 @@ func TestRefuseRequests(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
 	const node = `"Node":"n9","Address":"192.0.2.9"`
-	s := proctest.NewConfig(t, "")
+	// A lone server stores its network coordinate some time after its start.
+	s := proctest.NewConfig(t, "log_level = \"debug\"\ndisable_coordinates = true")
 	p := startServer(t, s)
 	awaitItself(t, p)
 	before := stateHash(t, p)
@@ -88,9 +89,11 @@ func TestRefuseRequests(t *testing.T) {
 	}
 }
 
-// awaitItself waits until the server has written about itself to the catalog.
+// awaitItself waits for the writes of a starting server, which logs at debug level: those of its anti-entropy
+// sync, and those of the leader.
 func awaitItself(t *testing.T, p *proctest.Agent) {
 	t.Helper()
+	awaitOutput(t, p.Process, "recorded the sync of the node")
 	eventually(t, settleLimit, "the server is in its catalog", func(ctx context.Context) error {
 		checks, _, err := p.Client.Health().Node("n1", (&api.QueryOptions{}).WithContext(ctx))
 		if err == nil && len(checks) != 1 {
