@@ -47,12 +47,12 @@ const (
 	oldProtocol = 8
 )
 
-// oldServerProtocol returns the version of the old server: that of 0.4 or 0.5. Shared nodes test their upgrade from 0.4.
+// oldServerProtocol returns the version of the old server: that of 0.4, 0.5 or 0.6. Shared nodes test their upgrade from 0.4.
 func (h *history) oldServerProtocol() int {
 	if h.with[withSharedNode] {
 		return oldProtocol
 	}
-	return oldProtocol + int(h.seed%2)
+	return oldProtocol + int(h.seed%3)
 }
 
 func (h *history) chooseFeatures(r *rand.Rand) {
