@@ -206,7 +206,7 @@ func (c *chaser) ask(ctx context.Context, host string, qtype uint16) resolution 
 			c.budget.failures.Add(1)
 		}
 		c.server.logFailure(host, err)
-		if ctx.Err() != nil {
+		if errors.Is(err, context.DeadlineExceeded) {
 			err = fmt.Errorf("no answer within %v", chaseTimeout)
 		}
 		return resolution{outcome: hostUnknown, cause: "cannot be resolved by the recursors: " + strings.ReplaceAll(err.Error(), "\n", "; ")}

@@ -7,13 +7,17 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/miekg/dns"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/dnsserver/recursor"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // webAt returns an instance of the service web for each address. Instance i is on node ni, which has that address too.
@@ -173,6 +177,61 @@ func TestSilentNameIsPassedOver(t *testing.T) {
 	if got := ends(s.Answer(t.Context(), question("web.service.consul", "A"), UDP)); got != "192.0.2.7" || len(s.chaseWorkers) > 0 {
 		t.Errorf("got %q, and %d workers remain", got, len(s.chaseWorkers))
 	}
+}
+
+// A draw waits for a name for some time, and does not take a later one just because that is faster.
+func TestDrawKeepsItsOrder(t *testing.T) {
+	for _, c := range []struct {
+		delay, took time.Duration
+		want        string
+	}{{drawHedgeDelay / 2, drawHedgeDelay / 2, "slow.node.consul."}, {time.Hour, drawHedgeDelay, "fast.node.consul."}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newServer(t, fakeLookup{node: func(ctx context.Context, _ mvcc.ReadOptions, q *catalog.NodeQuery) (*catalog.Node, error) {
+				switch q.Name {
+				case "gone":
+					return nil, nil
+				case "slow":
+					backoff.Sleep(ctx, c.delay)
+				}
+				return &catalog.Node{Name: q.Name, Address: "10.0.0.1"}, ctx.Err()
+			}})
+			order := []string{"gone.node.consul.", "slow.node.consul.", "fast.node.consul.", ""}
+			next := func() (at address) {
+				at.host, order = order[0], order[1:]
+				return at
+			}
+			q, began := &query{server: s, settings: s.settings.Load(), qtype: dns.TypeA}, time.Now()
+			if at, _ := q.chaser().chaseFirst(t.Context(), next, hostFound); at.host != c.want || time.Since(began) != c.took {
+				t.Errorf("%+v: got %s after %v", c, at.host, time.Since(began))
+			}
+		})
+	}
+}
+
+func TestExplainSilentRecursors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		entries := webAt("h.test")
+		s := serveWeb(t, entries, func(c *Config) {
+			c.Settings.RecursorHosts, c.Settings.RecursorTimeout = []string{"127.0.0.1:1"}, time.Second
+		})
+		s.settings.Load().upstream = silentUpstream{}
+		began := time.Now()
+		x, err := s.Explain(t.Context(), func(own Lookup) Lookup { return own }, "web.service.consul", "A")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := x.Without(&entries[0]); !strings.HasSuffix(got, "no answer within 3s") || time.Since(began) != chaseTimeout {
+			t.Errorf("got %q after %v", got, time.Since(began))
+		}
+	})
+}
+
+// silentUpstream never answers, and sends nothing.
+type silentUpstream struct{}
+
+func (silentUpstream) Ask(ctx context.Context, _ recursor.Question, _ bool) (recursor.Reply, error) {
+	<-ctx.Done()
+	return recursor.Reply{}, ctx.Err()
 }
 
 func TestFailingRecursorsKeepHostNames(t *testing.T) {

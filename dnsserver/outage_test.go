@@ -49,6 +49,7 @@ func TestAnswersDuringOutages(t *testing.T) {
 		{outageLookup{cached, cached}, "alias", "A", 2, "cached"},
 		{outageLookup{service: cached}, "lost", "SRV", 2, "cached"},
 		{outageLookup{service: cached}, "lost", "A", 0, ""},
+		{outageLookup{service: cached}, "lost", "CNAME", 1, "cached"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			query, _ := question(c.service+".service.consul", c.qtype).SetEdns0(1232, false).Pack()
