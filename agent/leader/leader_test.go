@@ -668,3 +668,20 @@ func TestNamesInCapitalLettersAreOneNode(t *testing.T) {
 		}
 	})
 }
+
+// A new member's agent can register its node while the leader's command for that node is in flight.
+func TestLeaderKeepsANodeThatItsAgentHasJustWritten(t *testing.T) {
+	w, s2 := newWorld(t), member("s2", gossip.RoleServer, gossip.Alive)
+	own := catalog.Node{ID: s2.ID, Name: s2.Name, Address: s2.Addr.String(), Meta: map[string]string{"rack": "r2"}}
+	d := w.deps()
+	d.Apply = func(ctx context.Context, cmd any) error {
+		w.do(&health.Register{Registration: catalog.Registration{Node: own}})
+		return w.apply(ctx, cmd)
+	}
+	if err := d.memberAlive(t.Context(), &s2); err != nil {
+		t.Fatal(err)
+	}
+	if got := w.node("s2"); !got.Node.Equal(&own) || len(got.Services) != 1 || w.liveness("s2") == nil {
+		t.Errorf("got the node %+v with %d services", got.Node, len(got.Services))
+	}
+}

@@ -236,8 +236,10 @@ func (d *Deps) write(ctx context.Context, m *gossip.Member, service *catalog.Ser
 	if err := r.Normalize(); err != nil {
 		return err
 	}
-	r.SkipNodeUpdate = d.standsAs(&r.Node)
-	if r.SkipNodeUpdate && d.holds(r) {
+	// A missing node is only created, never replaced: its agent's complete version may enter the log first.
+	has, _ := d.View().Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil)
+	r.SkipNodeUpdate = has == nil || d.standsAs(has, &r.Node)
+	if has != nil && r.SkipNodeUpdate && d.holds(r) {
 		return nil
 	}
 	return d.Apply(ctx, r)
@@ -266,13 +268,9 @@ func (d *Deps) nodeOf(m *gossip.Member) catalog.Node {
 	return catalog.Node{ID: m.ID, Name: m.Name, Address: m.Addr.String()}
 }
 
-// standsAs reports whether the catalog has the node with this ID, name and address.
+// standsAs reports whether the catalog's node has the ID, name and address of n.
 // Of the leader's own node all must be equal.
-func (d *Deps) standsAs(n *catalog.Node) bool {
-	has, _ := d.View().Catalog.Node(&catalog.NodeQuery{Name: n.Name}, nil)
-	if has == nil {
-		return false
-	}
+func (d *Deps) standsAs(has, n *catalog.Node) bool {
 	if catalog.SameName(n.Name, d.Self().Name) {
 		return has.Equal(n)
 	}
