@@ -1,7 +1,9 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -66,10 +68,13 @@ func addressFault(text string) string {
 	}
 	rest, _, slash := strings.Cut(rest, "/")
 	host, port := cutPort(rest)
-	if _, ok := parseHost(host); !ok || len(host) > maxHostName {
+	ip, ok := parseHost(host)
+	fix := fmt.Sprintf("use %q", host)
+	if ip.IsUnspecified() || host == "" && port != "" { // copied from a listener
+		fix = "use an address that clients can reach"
+	} else if !ok || len(host) > maxHostName {
 		return neither
 	}
-	fix := fmt.Sprintf("use %q", host)
 	if port != "" {
 		fix += " and set port = " + port
 	}
@@ -89,7 +94,7 @@ func addressFault(text string) string {
 // cutPort removes a port, if there is one, and the brackets around a host.
 func cutPort(text string) (host, port string) {
 	host = text
-	if i := strings.LastIndexByte(text, ':'); i > 0 && (text[i-1] == ']' || !strings.Contains(text[:i], ":")) {
+	if i := strings.LastIndexByte(text, ':'); i >= 0 && (strings.HasSuffix(text[:i], "]") || !strings.Contains(text[:i], ":")) {
 		if n, err := strconv.ParseUint(text[i+1:], 10, 16); err == nil {
 			host, port = text[:i], strconv.FormatUint(n, 10)
 		}
@@ -98,4 +103,37 @@ func cutPort(text string) (host, port string) {
 		host = host[1 : len(host)-1]
 	}
 	return host, port
+}
+
+// TrimAddresses removes the white space around the addresses of s, without modifying the map that s had. It keeps
+// a wildcard address as it is, because the registration would otherwise be refused, unlike in earlier releases.
+func (s *Service) TrimAddresses() {
+	if trimmed := strings.TrimSpace(s.Address); trimmed != s.Address {
+		if ip, _ := netip.ParseAddr(trimmed); !ip.IsUnspecified() {
+			s.Address = trimmed
+		}
+	}
+	s.TaggedAddresses = mapValues(s.TaggedAddresses, func(a ServiceAddress) ServiceAddress {
+		return ServiceAddress{Address: strings.TrimSpace(a.Address), Port: a.Port}
+	})
+}
+
+// TrimAddresses is like [Service.TrimAddresses]. It keeps a blank address, because an empty one would be refused.
+func (n *Node) TrimAddresses() {
+	n.Address = cmp.Or(strings.TrimSpace(n.Address), n.Address)
+	n.TaggedAddresses = mapValues(n.TaggedAddresses, strings.TrimSpace)
+}
+
+// mapValues applies f to the values of m. It returns a copy if that changes any, and m otherwise.
+func mapValues[V comparable](m map[string]V, f func(V) V) map[string]V {
+	out, copied := m, false
+	for key, old := range m {
+		if now := f(old); now != old {
+			if !copied {
+				out, copied = maps.Clone(m), true
+			}
+			out[key] = now
+		}
+	}
+	return out
 }

@@ -33,7 +33,8 @@ var addressSamples = []struct {
 	{text: "192.0.2.300", fault: notAnAddress},
 	{text: "${HOST}", fault: notAnAddress},
 	{text: "db:http", fault: notAnAddress},
-	{text: ":80", fault: notAnAddress},
+	{text: ":80", fault: "must not include a port: use an address that clients can reach and set port = 80"},
+	{text: "[::]:80", fault: "must not include a port: use an address that clients can reach and set port = 80"},
 	{text: "unix:///run/db.sock", fault: notAnAddress},
 	{text: "192.0.2.1 192.0.2.2", fault: notAnAddress + ": it contains white space; use a single address"},
 	{text: "192.0.2.1 \n", fault: `must not begin or end with white space: use "192.0.2.1"`},
@@ -63,12 +64,33 @@ func FuzzParseAddress(f *testing.F) {
 		if ip.IsValid() && fault != "" || strings.ContainsFunc(fault, unicode.IsControl) {
 			t.Fatalf("%q: got %v and %q", text, ip, fault)
 		}
-		if _, fix, ok := strings.Cut(fault, ": use "); ok {
-			quoted, _ := strconv.QuotedPrefix(fix)
+		if _, fix, ok := strings.Cut(fault, `: use "`); ok {
+			quoted, _ := strconv.QuotedPrefix(`"` + fix)
 			host, _ := strconv.Unquote(quoted)
 			if _, again := ParseAddress(host); again != "" {
 				t.Fatalf("%q: the suggested address %q %s", text, host, again)
 			}
 		}
 	})
+}
+
+func TestTrimAddresses(t *testing.T) {
+	given := map[string]ServiceAddress{"a": {" a ", 1}, "b": {"b\n", 2}, "c": {"c", 3}}
+	s := Service{Address: "\t192.0.2.1 ", TaggedAddresses: given}
+	s.TrimAddresses()
+	if want := (Service{Address: "192.0.2.1", TaggedAddresses: map[string]ServiceAddress{"a": {"a", 1}, "b": {"b", 2}, "c": {"c", 3}}}); !s.Equal(&want) {
+		t.Errorf("got %+v", s)
+	}
+	if given["a"].Address != " a " || given["b"].Address != "b\n" {
+		t.Errorf("the caller's map has changed: %v", given)
+	}
+}
+
+func TestTrimmingRefusesNoRegistration(t *testing.T) {
+	r := Registration{Node: Node{Name: "n", Address: " "}, Service: &Service{Name: "web", Address: "0.0.0.0 "}}
+	for range 2 { // a client agent normalizes it, and then a server
+		if err := r.Normalize(); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

@@ -46,6 +46,7 @@ func (o *NodeOp) Normalize() error {
 	if o.Node.Name == "" && (o.Verb.Writes() || o.Node.ID == "") {
 		return invalid("Must provide node")
 	}
+	o.Node.TrimAddresses()
 	if err := o.Node.normalizeID(); err != nil {
 		return err
 	}

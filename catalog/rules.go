@@ -20,6 +20,7 @@ func (r *Registration) Normalize() error {
 	if r.Node.Address == "" && !r.SkipNodeUpdate {
 		return invalid("Must provide address if SkipNodeUpdate is not set")
 	}
+	r.Node.TrimAddresses()
 	if err := r.Node.normalizeID(); err != nil {
 		return err
 	}
@@ -53,6 +54,7 @@ func (s *Service) normalize() error {
 	if s.ID == "" {
 		s.ID = s.Name
 	}
+	s.TrimAddresses()
 	if ip, err := netip.ParseAddr(s.Address); err == nil && ip.IsUnspecified() {
 		return invalid("Invalid service address")
 	}

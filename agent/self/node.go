@@ -38,10 +38,12 @@ func Node(c *config.Config, id string) catalog.Node {
 	}
 	meta := map[string]string{metaVersion: version.Consul, metaSegment: ""}
 	maps.Copy(meta, c.NodeMeta)
-	return catalog.Node{
+	n := catalog.Node{
 		ID: id, Name: c.NodeName, Address: c.AdvertiseAddr.String(),
 		TaggedAddresses: addresses, Meta: meta, Locality: c.Locality,
 	}
+	n.TrimAddresses() // as the servers do, or every sync would find a difference
+	return n
 }
 
 // Member is this agent as other members see it. The port is that of the server

@@ -29,6 +29,7 @@ func (r *Registration) Normalize() {
 	if s.Weights == (catalog.Weights{}) {
 		s.Weights = catalog.Weights{Passing: 1, Warning: 1}
 	}
+	s.TrimAddresses()
 	s.TaggedAddresses = taggedAddresses(s)
 	r.Checks = slices.Clone(r.Checks)
 	for i := range r.Checks {

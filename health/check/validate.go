@@ -191,7 +191,7 @@ func validateTaggedAddresses(s *catalog.Service) error {
 		if err := validatePort("port of the tagged address "+strconv.Quote(key)+":", s.TaggedAddresses[key].Port); err != nil {
 			return err
 		}
-		ip, err := netip.ParseAddr(s.TaggedAddresses[key].Address)
+		ip, err := netip.ParseAddr(strings.TrimSpace(s.TaggedAddresses[key].Address))
 		var family string
 		switch key {
 		case lanIPv4, wanIPv4:

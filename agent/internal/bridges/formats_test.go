@@ -97,3 +97,10 @@ func FuzzTranslate(f *testing.F) {
 		}
 	})
 }
+
+func TestWhiteSpaceAroundAnAddressIsIgnored(t *testing.T) {
+	host, hostErr := parseHost(" 192.0.2.1\n")
+	if port, portErr := parsePort("80\n"); host != "192.0.2.1" || port != 80 {
+		t.Errorf("got %q (%v) and %d (%v)", host, hostErr, port, portErr)
+	}
+}

@@ -128,6 +128,7 @@ func catalogName(source string) (string, error) {
 var errBadAddress = errors.New("the address is neither an IP address nor a host name")
 
 func parseHost(host string) (string, error) {
+	host = strings.TrimSpace(host)
 	ip, err := netip.ParseAddr(strings.Trim(host, "[]"))
 	switch ip = ip.WithZone("").Unmap(); {
 	case host == "" || ip.IsUnspecified():
@@ -149,7 +150,7 @@ func parseHost(host string) (string, error) {
 }
 
 func parsePort(text string) (int, error) {
-	port, err := strconv.ParseUint(text, 10, 16)
+	port, err := strconv.ParseUint(strings.TrimSpace(text), 10, 16)
 	if err != nil || port == 0 {
 		return 0, fmt.Errorf("the port %.16q is not between 1 and %d", text, catalog.MaxPort)
 	}

@@ -42,6 +42,7 @@ func hostsOf(c *migration.Contents) hosts {
 
 func (all hosts) addNode(n catalog.Node) {
 	n.ID, n.CreateIndex, n.ModifyIndex = strings.ToLower(n.ID), 0, 0
+	n.TrimAddresses()
 	n.TaggedAddresses = nilIfEmpty(n.TaggedAddresses)
 	if name := strings.ToLower(n.Name); all[name] == nil {
 		all[name] = newHost(n)
@@ -53,6 +54,7 @@ func (all hosts) addNode(n catalog.Node) {
 func (all hosts) addService(s catalog.Service) {
 	if h := all[strings.ToLower(s.Node)]; h != nil {
 		s.Node, s.Proxy, s.CreateIndex, s.ModifyIndex = "", nil, 0, 0
+		s.TrimAddresses()
 		s.Meta, s.TaggedAddresses = nilIfEmpty(s.Meta), nilIfEmpty(s.TaggedAddresses)
 		if s.Weights.Passing <= 0 { // as a registration would store them
 			s.Weights = catalog.Weights{Passing: 1, Warning: max(s.Weights.Warning, 1)}
