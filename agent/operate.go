@@ -45,7 +45,7 @@ func (s about) Leave() {
 // change.
 func (s about) Reload(context.Context) (api.ReloadReport, error) {
 	report, err := s.reload.reread()
-	return api.ReloadReport{Applied: reloadChanges(report.Applied), Restart: reloadChanges(report.Restart)}, err
+	return api.ReloadReport{Applied: reloadChanges(report.Applied), Restart: reloadChanges(report.Restart), Warnings: report.Warnings}, err
 }
 
 func reloadChanges(changes []config.Change) []api.ReloadChange {

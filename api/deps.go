@@ -207,6 +207,10 @@ type ReloadReport struct {
 	Restart []ReloadChange `json:",omitempty"`
 	// More is how many changes of both kinds were left out.
 	More int `json:",omitempty"`
+	// Warnings are those about the configuration that the previous one did not have.
+	Warnings []string `json:",omitempty"`
+	// MoreWarnings is the number of omitted warnings.
+	MoreWarnings int `json:",omitempty"`
 }
 
 // ReloadChange is a key whose value changed, and from what to what.

@@ -59,6 +59,8 @@ const (
 	// maxReloadHeader is the maximum size of a reload report in bytes. Clients and proxies
 	// commonly limit all headers together to 8 KiB.
 	maxReloadHeader = 4 << 10
+	// maxReloadWarnings is the number of warnings in a reload report. More rarely fit, and the log has all.
+	maxReloadWarnings = 32
 	// maxKeptBodies is the capacity of the response cache in bytes, and maxKeptAnswers in entries.
 	maxKeptBodies  = 32 << 20
 	maxKeptAnswers = 8192

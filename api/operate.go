@@ -60,9 +60,12 @@ func reload(c *call) (any, error) {
 	return empty{}, nil
 }
 
-// header is the report as it stands in a header. Changes are left out, the last
-// ones first, until it is short enough.
+// header is the report as it stands in a header. Warnings and then changes are left
+// out, the last ones first, until it is short enough.
 func (r ReloadReport) header() string {
+	if extra := len(r.Warnings) - maxReloadWarnings; extra > 0 {
+		r.Warnings, r.MoreWarnings = r.Warnings[:maxReloadWarnings], r.MoreWarnings+extra
+	}
 	for {
 		encoded, err := json.Marshal(r)
 		if err != nil {
@@ -72,6 +75,9 @@ func (r ReloadReport) header() string {
 		switch {
 		case len(text) <= maxReloadHeader:
 			return text
+		case len(r.Warnings) > 0:
+			r.Warnings, r.MoreWarnings = r.Warnings[:len(r.Warnings)-1], r.MoreWarnings+1
+			continue
 		case len(r.Applied) > 0 && len(r.Applied) >= len(r.Restart):
 			r.Applied = r.Applied[:len(r.Applied)-1]
 		case len(r.Restart) > 0:

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -130,6 +131,12 @@ func TestReloadTellsWhatItLedTo(t *testing.T) {
 	report = ReloadReport{Restart: []ReloadChange{{"x", strings.Repeat("y", 2*maxReloadHeader)}}}
 	if got := ask(); got.More != 1 {
 		t.Errorf("%+v", got)
+	}
+	for _, size := range []int{1, 300} {
+		report = ReloadReport{Applied: []ReloadChange{{"services", "1 added"}}, Warnings: slices.Repeat([]string{strings.Repeat("w", size)}, 5000)}
+		if got := ask(); len(got.Applied) != 1 || got.More != 0 || len(got.Warnings) < 10 || len(got.Warnings)+got.MoreWarnings != 5000 {
+			t.Errorf("warnings of %d bytes: %+v", size, got)
+		}
 	}
 }
 

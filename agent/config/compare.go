@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +19,8 @@ import (
 // are in neither.
 type Report struct {
 	Applied, Restart []Change
+	// Warnings are those of the next configuration that the running one does not have.
+	Warnings []string `json:",omitempty"`
 }
 
 // Change is a key whose value changed.
@@ -33,7 +36,7 @@ func (c Change) String() string { return c.Key + ": " + c.Text }
 // Compare returns what changes when an agent that was started with one
 // configuration, and runs as another one says, reads the next one.
 func Compare(started, running, next *Config) Report {
-	var report Report
+	report := Report{Warnings: newWarnings(running.Warnings, next.Warnings)}
 	for _, path := range changed(running.settings, next.settings) {
 		if key := table.paths[path].key; key.Reloadable && key.Type != Objects {
 			report.Applied = append(report.Applied, change(key, running.settings, next.settings))
@@ -67,6 +70,29 @@ func Compare(started, running, next *Config) Report {
 		}
 	}
 	return report
+}
+
+// lineAndColumn matches the end of a [Pos] in a warning.
+var lineAndColumn = regexp.MustCompile(`:\d+:\d+\b`)
+
+// newWarnings returns the warnings in next that old lacks. A warning that an edit has only moved within its file
+// is not new.
+func newWarnings(old, next []string) (added []string) {
+	withoutPlace := func(warning string) string { return lineAndColumn.ReplaceAllString(warning, "") }
+	known, surplus := map[string]bool{}, map[string]int{}
+	for _, warning := range old {
+		known[warning] = true
+		surplus[withoutPlace(warning)]--
+	}
+	for _, warning := range next {
+		surplus[withoutPlace(warning)]++
+	}
+	for _, warning := range next {
+		if !known[warning] && surplus[withoutPlace(warning)] > 0 {
+			added = append(added, warning)
+		}
+	}
+	return added
 }
 
 // NeedsRestart returns the paths of the keys that differ between two

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"math"
 	"net/http"
 	"strconv"
@@ -20,9 +19,9 @@ func reloadCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "reload",
 		Summary: "Reload the agent's configuration",
-		Details: `Applies the reloadable settings, and lists the applied changes and those that require a
-restart. If the configuration is invalid, the command reports the error and the agent
-keeps its current configuration.`,
+		Details: `Applies the reloadable settings, and lists the applied changes, those that require a
+restart, and any new warnings. If the configuration is invalid, the command reports the
+error and the agent keeps its current configuration.`,
 		Examples: []cli.Example{{Description: "Validate the configuration, then reload it", Line: "muster validate /etc/muster.d && muster reload"}},
 		New: func() cli.Runner {
 			return &reloadRunner{}
@@ -47,7 +46,7 @@ func (r *reloadRunner) Define(flags *flag.FlagSet) {
 
 func (r *reloadRunner) Run(streams cli.Streams, _ []string) error {
 	if r.pid != 0 {
-		return reloadProcess(streams.Out, r.pid)
+		return reloadProcess(streams, r.pid)
 	}
 	config, err := r.connection.Config()
 	if err != nil {
@@ -64,21 +63,21 @@ func (r *reloadRunner) Run(streams cli.Streams, _ []string) error {
 		return fmt.Errorf("cannot reload the configuration: %w", err)
 	}
 	fmt.Fprintln(streams.Out, "Configuration reload triggered")
-	printReloadReport(streams.Out, headers.last.Get("X-Muster-Reload"))
+	printReloadReport(streams, headers.last.Get("X-Muster-Reload"))
 	return nil
 }
 
-func reloadProcess(w io.Writer, pid int) error {
+func reloadProcess(streams cli.Streams, pid int) error {
 	report, err := unit.Reload(pid)
 	if err != nil {
 		return fmt.Errorf("cannot reload the configuration: %w", err)
 	}
 	if report == nil {
-		fmt.Fprintf(w, "Sent SIGHUP to process %d, which has no reload socket. Its log has the result.\n", pid)
+		fmt.Fprintf(streams.Out, "Sent SIGHUP to process %d, which has no reload socket. Its log has the result.\n", pid)
 		return nil
 	}
 	text, err := json.Marshal(report)
-	printReloadReport(w, string(text))
+	printReloadReport(streams, string(text))
 	return err
 }
 
@@ -97,12 +96,14 @@ func (t *headerTransport) RoundTrip(request *http.Request) (*http.Response, erro
 	return response, err
 }
 
-// printReloadReport prints the changes listed in the response header, which Consul agents do not
-// send.
-func printReloadReport(w io.Writer, header string) {
+// printReloadReport prints the changes and warnings in the response header, which Consul agents do
+// not send.
+func printReloadReport(streams cli.Streams, header string) {
+	w := streams.Out
 	var report struct {
-		Applied, Restart []struct{ Key, Text string }
-		More             int
+		Applied, Restart   []struct{ Key, Text string }
+		Warnings           []string
+		More, MoreWarnings int
 	}
 	if header == "" || json.Unmarshal([]byte(header), &report) != nil {
 		return
@@ -118,5 +119,11 @@ func printReloadReport(w io.Writer, header string) {
 	}
 	if report.More > 0 {
 		fmt.Fprintf(w, "%d more changes are listed in the agent's log\n", report.More)
+	}
+	for _, warning := range report.Warnings {
+		fmt.Fprintf(streams.Err, "Warning: %s\n", cli.Printable(warning))
+	}
+	if report.MoreWarnings > 0 {
+		fmt.Fprintf(streams.Err, "%d more warnings are listed in the agent's log\n", report.MoreWarnings)
 	}
 }
