@@ -7,13 +7,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
@@ -222,6 +222,7 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 		Registered: x.step(r.Registered, s.CreateIndex), Written: x.step(r.Written, s.ModifyIndex),
 		Changes: changesOf(r), ChangesCut: r.Cut, Shared: r.Shared != nil, Warnings: sharedWarnings(r),
 	}
+	out.Warnings = append(out.Warnings, registration.AddressFaults(r.Node, s)...)
 	for _, other := range r.SameAddress {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("instance %s of service %s on %s has the same address and port; "+
 			"if one of the two has stopped, the other may be answering its checks and requests", other.ID, other.Service, other.Node))
@@ -302,7 +303,7 @@ func remark(r *api.InstanceReasons) string {
 	if fault := catalog.NotInDNS(r.Service); fault != "" {
 		return "the service cannot be resolved through DNS: " + fault
 	}
-	if _, err := netip.ParseAddr(r.Address); err != nil && r.Address != "" {
+	if ip, fault := catalog.ParseAddress(r.Address); !ip.IsValid() && fault == "" {
 		return fmt.Sprintf("its address %q is a hostname, which DNS returns as a CNAME only if no other instance has an IP address", r.Address)
 	}
 	return ""

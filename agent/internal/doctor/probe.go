@@ -22,6 +22,7 @@ import (
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/tokens"
+	"github.com/muster-sd/muster/catalog"
 )
 
 // Prober tests an agent's own host, and its links to other members.
@@ -204,7 +205,7 @@ func (p *Prober) probeHostNames() []Fault {
 	}
 	for _, s := range p.Local.Services() {
 		inDomain := strings.HasSuffix(strings.Trim(s.Address, "."), "."+strings.Trim(p.Started.Domain, "."))
-		if _, err := netip.ParseAddr(s.Address); err != nil && s.Address != "" && !inDomain {
+		if ip, fault := catalog.ParseAddress(s.Address); !ip.IsValid() && fault == "" && !inDomain {
 			return []Fault{{Kind: "host-name", Service: s.Name, Detail: fmt.Sprintf("%s at %s", s.ID, s.Address)}}
 		}
 	}
