@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
@@ -139,7 +141,7 @@ func (r *registerRunner) registrations(files []string, warnings io.Writer) ([]re
 	case r.instance.name == "":
 		return nil, fmt.Errorf("specify service definition files or -name")
 	}
-	one, err := r.instance.registration()
+	one, err := r.instance.registration(warnings)
 	return []registration{one}, err
 }
 
@@ -149,15 +151,22 @@ func (i *instanceFlags) given() bool {
 		i.port != 0 || len(i.tags) > 0 || len(i.meta) > 0 || len(i.taggedAddresses) > 0
 }
 
-func (i *instanceFlags) registration() (registration, error) {
-	if _, _, err := net.SplitHostPort(i.address); err == nil {
-		return registration{}, fmt.Errorf("the address %q must not contain a port; use -port", i.address)
+func (i *instanceFlags) registration(warnings io.Writer) (registration, error) {
+	if fault := addressFault(i.address); fault != "" {
+		// Other mistakes are only warnings, because earlier releases accepted them.
+		if _, _, err := net.SplitHostPort(i.address); err == nil {
+			return registration{}, fmt.Errorf("the address %s", fault)
+		}
+		fmt.Fprintf(warnings, "Warning: the address %s\n", fault)
 	}
 	tagged := make(map[string]api.ServiceAddress, len(i.taggedAddresses))
-	for name, text := range i.taggedAddresses {
-		address, err := splitAddress(text)
+	for _, name := range slices.Sorted(maps.Keys(i.taggedAddresses)) {
+		address, err := splitAddress(strings.TrimSpace(i.taggedAddresses[name]))
 		if err != nil {
 			return registration{}, fmt.Errorf("invalid tagged address %s: %w", name, err)
+		}
+		if fault := addressFault(address.Address); fault != "" {
+			fmt.Fprintf(warnings, "Warning: the tagged address %q = %s\n", name, fault)
 		}
 		tagged[name] = address
 	}
@@ -172,6 +181,16 @@ func (i *instanceFlags) registration() (registration, error) {
 		TaggedAddresses: tagged,
 		SocketPath:      i.socket,
 	}}, nil
+}
+
+// addressFault quotes an address and says what is wrong with it once the agent has trimmed it, or returns "".
+func addressFault(address string) string {
+	s := catalog.Service{Address: address}
+	s.TrimAddresses()
+	if _, fault := catalog.ParseAddress(s.Address); s.Address != "" && fault != "" {
+		return fmt.Sprintf("%q %s", address, fault)
+	}
+	return ""
 }
 
 // splitAddress reads host:port.
@@ -224,7 +243,7 @@ func (r *deregisterRunner) Run(streams cli.Streams, files []string) error {
 	}
 	for _, id := range ids {
 		if err := client.Agent().ServiceDeregister(id); err != nil {
-			return fmt.Errorf("cannot deregister the service %q: %w", id, err)
+			return cli.WithInstanceAdvice(fmt.Errorf("cannot deregister the service %q: %w", id, err), client, id)
 		}
 		fmt.Fprintf(streams.Out, "Deregistered service: %s\n", id)
 	}

@@ -25,3 +25,6 @@ const (
 	// maxRedirects allows for proxies in front of the agent and stops redirect loops.
 	maxRedirects = 10
 )
+
+// maxAdvisedInstances is the number of instances that the advice for an unknown ID lists. Many nodes can have one ID.
+const maxAdvisedInstances = 5

@@ -64,41 +64,10 @@ func (r *maintRunner) Run(streams cli.Streams, _ []string) error {
 		return r.list(streams.Out, client.Agent())
 	}
 	err = r.change(streams.Out, client.Agent())
-	if err != nil && strings.Contains(err.Error(), "Unknown service ID \"") {
-		if place := serviceHint(client, r.service); place != "" {
-			return fmt.Errorf("%w\n%s", err, place)
-		}
+	if r.service != "" {
+		return cli.WithInstanceAdvice(err, client, r.service)
 	}
 	return err
-}
-
-// serviceHint returns a hint for an unknown service ID that is registered on another node or is
-// a service name. It returns "" otherwise.
-func serviceHint(client *api.Client, id string) string {
-	names, _, err := client.Catalog().Services(nil)
-	if err != nil {
-		return ""
-	}
-	text := ""
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if !strings.Contains(id, name) {
-			continue // most IDs contain the service name, and querying all services could be slow
-		}
-		instances, _, err := client.Catalog().Service(name, "", nil)
-		if err != nil {
-			continue
-		}
-		for _, i := range instances {
-			if i.ServiceID == id {
-				return fmt.Sprintf("%q is registered on the node %q: run this command there", id, i.Node)
-			}
-		}
-		if name == id && len(instances) > 0 {
-			first := instances[0]
-			text = fmt.Sprintf("%q is the name of a service. One of its instances is %q, on the node %q", id, first.ServiceID, first.Node)
-		}
-	}
-	return text
 }
 
 func (r *maintRunner) change(w io.Writer, agent *api.Agent) error {

@@ -10,14 +10,14 @@ import (
 func TestMaintenanceOfAServiceElsewhere(t *testing.T) {
 	for id, want := range map[string]string{
 		"web-1": `"web-1" is registered on the node "n2"`,
-		"web":   `"web" is the name of a service. One of its instances is "web-1", on the node "n2"`,
+		"web":   `"web" is the name of a service. Its instance "web-1" is on the node "n2"`,
 		"db-1":  `Unknown service ID "db-1"`,
 	} {
 		t.Run(id, func(t *testing.T) {
 			stub := clitest.NewAgent(t, map[string]clitest.Response{
-				"PUT /v1/agent/service/maintenance/" + id + "?enable=false": {Status: 404, Body: `Unknown service ID "` + id + `".`},
-				"GET /v1/catalog/services":                                  {Body: `{"web":[],"consul":[]}`},
-				"GET /v1/catalog/service/web":                               {Body: `[{"Node":"n2","ServiceID":"web-1","ServiceName":"web"}]`},
+				"PUT /v1/agent/service/maintenance/" + id + "?enable=false":    {Status: 404, Body: `Unknown service ID "` + id + `".`},
+				"GET /v1/catalog/services?filter=ServiceID+%3D%3D+%60web-1%60": {Body: `{"web":[]}`},
+				"GET /v1/health/service/web":                                   {Body: `[{"Node":{"Node":"n2"},"Service":{"ID":"web-1"}}]`},
 			})
 			runLine("", "maint", "-http-addr="+stub.Address(), "-disable", "-service="+id).Check(t, clitest.Want{Err: want, Code: 1})
 		})

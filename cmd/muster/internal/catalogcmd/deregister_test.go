@@ -1,0 +1,36 @@
+package catalogcmd
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+)
+
+func TestDeregisterFindsTheIntendedInstance(t *testing.T) {
+	a := agenttest.Start(t)
+	a.Put(t, "/v1/agent/service/register", `{"Name": "web", "ID": "web-1"}`)
+	register := func(node, service, id, more string) {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": %q, "Address": "192.0.2.1", "Service": {"Service": %q, "ID": %q} %s}`, node, service, id, more))
+	}
+	register("other", "web", "7f3a", `, "Check": {"CheckID": "serfHealth", "Name": "alive"}`)
+	register("other", "web", `a "b"`, "")
+	register("external", "db", "db-1", "")
+	for i := range 7 {
+		register(fmt.Sprint("c", i), "cache", "cache", "")
+	}
+	for id, want := range map[string]string{
+		"7f3a":  `"7f3a" is registered on the node "other": run this command there.`,
+		`a "b"`: `"a \"b\"" is registered on the node "other": run this command there.`,
+		"web":   `"web" is the name of a service. This agent has its instance "web-1".`,
+		"db":    `"db" is the name of a service. Its instance "db-1" is on the node "external", which has no agent: use PUT /v1/catalog/deregister or /v1/catalog/register.`,
+		"cache": `2 more instances match.`,
+		"none":  `not the service name.)`,
+	} {
+		got := runLine("", "services", "deregister", "-http-addr="+a.HTTP, "-id="+id)
+		if got.Code != 1 || !strings.HasSuffix(got.Err, want+"\n") {
+			t.Errorf("%s: got %+v, want the ending %s", id, got, want)
+		}
+	}
+}
