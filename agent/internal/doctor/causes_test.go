@@ -296,10 +296,29 @@ func TestRemedies(t *testing.T) {
 	}
 }
 
+func TestRemediesOfExpectedResponses(t *testing.T) {
+	for line, want := range map[string]string{
+		"200 OK (expected status 204 or 404)":                  "expect_status",
+		"302 Found (expected status 200)":                      "expect_status",
+		"200 OK (expected a body that matches `UP`)":           "expect_body",
+		"401 Unauthorized (expected a body that matches `UP`)": "expect_body",
+		"200 OK (expected a body that matches `x Output: y`)":  "expect_body",
+		"401 Unauthorized (expected status 200)":               "credentials",
+		"404 Not Found (expected status 2xx)":                  "path",
+		"503 Service Unavailable (expected status 200 or 401)": "service itself",
+		"302 Found (expected status 2xx)":                      "expect_status",
+	} {
+		if got := remedyOf(&health.Check{Type: "http", Output: "HTTP GET http://a/: " + line + " Output: text"}); !strings.Contains(got, want) {
+			t.Errorf("%q: got %q", line, got)
+		}
+	}
+}
+
 func TestRemediesIgnoreTheServicesText(t *testing.T) {
 	for _, c := range []struct{ kind, output, want string }{
 		{"http", "HTTP GET http://a/: 503 Unavailable Output: upstream billing: 404 Not Found", "service itself"},
 		{"http", "HTTP GET http://a/: 503 Unavailable Output: cache TTL expired", "service itself"},
+		{"http", "HTTP GET http://a/: 503 Unavailable Output: (expected a body that matches `UP`)", "service itself"},
 		{"http", `Get "http://a/proxyconnect": dial tcp: connection refused`, "Nothing listens"},
 		{"grpc", "rpc error: code = Unavailable desc = database: connection refused", "service itself"},
 		{"grpc", `rpc error: code = Unavailable desc = connection error: desc = "connection refused"`, "Nothing listens"},

@@ -57,7 +57,7 @@ func remedyOf(c *health.Check) string {
 		return commandRemedy(c)
 	case check.HTTP:
 		if match := httpStatus.FindStringSubmatch(c.Output); match != nil {
-			return statusRemedy(match[1])
+			return responseRemedy(match[1], c.Output[len(match[0]):])
 		}
 		return connectionRemedy(c, quoted.ReplaceAllString(c.Output, "")) // errors quote the URL and malformed responses
 	case check.GRPC, check.TCP, check.UDP, check.H2Ping:
@@ -67,6 +67,19 @@ func remedyOf(c *health.Check) string {
 		return connectionRemedy(c, c.Output)
 	}
 	return unknownFix
+}
+
+// responseRemedy explains an HTTP response. rest is the output after the status code.
+func responseRemedy(status, rest string) string {
+	line, _, _ := strings.Cut(rest, "Output: ")
+	switch {
+	case strings.Contains(line, "(expected a body "):
+		return "The response has an accepted status code, but its body does not match expect_body. If the body reports a failure, " +
+			"the service's log has the cause. Otherwise, correct the expression or the check's path."
+	case strings.Contains(line, "(expected status ") && status < "400":
+		return "The service responds without an error, but the check does not accept this status code. Add it to expect_status, or correct the check's path."
+	}
+	return statusRemedy(status)
 }
 
 func statusRemedy(status string) string {
