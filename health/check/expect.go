@@ -62,11 +62,36 @@ func compileBody(expr string) (*regexp.Regexp, error) {
 	if err != nil {
 		return nil, invalid("Invalid check: ExpectBody %#q is not a valid regular expression: %s", shorten(expr), explainSyntax(expr, err))
 	}
-	if program, err := syntax.Compile(parsed.Simplify()); err == nil && len(program.Inst) > maxInstructions {
-		return nil, invalid("Invalid check: ExpectBody %#q compiles to %d instructions; the limit is %d, so use smaller repetition counts",
-			shorten(expr), len(program.Inst), maxInstructions)
+	if n := instructions(parsed); n > maxInstructions {
+		return nil, invalid("Invalid check: ExpectBody %#q compiles to about %d instructions; the limit is %d, so use smaller repetition counts",
+			shorten(expr), n, maxInstructions)
 	}
 	return regexp.Compile(expr)
+}
+
+// instructions estimates the size of a compiled expression. Measuring it is too expensive: an expression within
+// maxExpression can compile to a million instructions.
+func instructions(re *syntax.Regexp) int {
+	n := 0
+	for _, sub := range re.Sub {
+		n += instructions(sub)
+	}
+	switch re.Op {
+	case syntax.OpLiteral:
+		return len(re.Rune)
+	case syntax.OpConcat:
+		return n
+	case syntax.OpAlternate:
+		return n + len(re.Sub) - 1
+	case syntax.OpCapture:
+		return n + 2
+	case syntax.OpRepeat:
+		if re.Max < 0 {
+			return max(re.Min, 1)*n + 1
+		}
+		return max(re.Max*n+re.Max-re.Min, 1) // each optional copy has a branch
+	}
+	return n + 1
 }
 
 // explainSyntax describes a syntax error in expr with its position, which counts characters from 1.

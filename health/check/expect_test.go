@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -82,7 +83,9 @@ func TestInvalidExpectations(t *testing.T) {
 		{Definition{ExpectBody: "UP", GRPC: "web:1"}, "ExpectBody requires an HTTP check, but the type is grpc"},
 		{Definition{ExpectBody: "UP", Method: "HEAD"}, "the method HEAD, whose response has no body"},
 		{Definition{ExpectBody: strings.Repeat("x", 1025)}, "ExpectBody has 1025 bytes; the limit is 1024"},
-		{Definition{ExpectBody: "a{1000}b{1000}c{1000}"}, "3002 instructions; the limit is 2048, so use smaller repetition counts"},
+		{Definition{ExpectBody: "a{1000}b{1000}c{1000}"}, "3000 instructions; the limit is 2048, so use smaller repetition counts"},
+		{Definition{ExpectBody: "a{0,1000}b{0,100}"}, "2200 instructions; the limit is 2048, so use smaller repetition counts"},
+		{Definition{ExpectBody: "(?:ab){1000}(?:long text){0}"}, ""},
 		{Definition{ExpectBody: "[**]ä**b"}, "invalid nested repetition operator at character 6: `**`"},
 		{Definition{ExpectBody: "*UP*"}, "missing argument to repetition operator at character 1: `*`"},
 		{Definition{ExpectBody: "(a)b)(c)"}, "unexpected ) at character 5: `)`"},
@@ -107,4 +110,14 @@ func FuzzExpectBody(f *testing.F) {
 			t.Errorf("got %v and %v", re, err)
 		}
 	})
+}
+
+func TestLargeExpressionIsRefusedBeforeItIsCompiled(t *testing.T) {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := compileBody("(" + strings.Repeat("x", 1000) + "){1000}")
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; err == nil || allocated > 16<<20 {
+		t.Errorf("got %v after allocating %d MiB", err, allocated>>20)
+	}
 }
