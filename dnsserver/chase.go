@@ -192,14 +192,16 @@ func (r resolution) ofBothTypes() resolution {
 
 // ask sends one query to the recursors. The outcome is hostOtherType if the name exists without records of the type.
 func (c *chaser) ask(ctx context.Context, host string, qtype uint16) resolution {
-	if c.budget.failures.Load() >= maxChaseFailures {
-		return resolution{outcome: hostUnknown, cause: fmt.Sprintf("was not looked up, because the recursors failed for %d other names", maxChaseFailures)}
+	cachedOnly := c.budget.failures.Load() >= maxChaseFailures
+	if cachedOnly {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		cancel()
 	}
-	var reply recursor.Reply
-	err := ctx.Err() // Ask would begin an exchange even so
-	if err == nil {
-		ask := recursor.Question{Name: strings.ToLower(host), Type: qtype, Class: dns.ClassINET, Flags: recursor.RecursionDesired}
-		reply, err = c.settings.upstream.Ask(ctx, ask, false)
+	ask := recursor.Question{Name: strings.ToLower(host), Type: qtype, Class: dns.ClassINET, Flags: recursor.RecursionDesired}
+	reply, err := c.settings.upstream.Ask(ctx, ask, false)
+	if err != nil && cachedOnly {
+		return resolution{outcome: hostUnknown, cause: fmt.Sprintf("was not looked up, because the recursors failed for %d other names", maxChaseFailures)}
 	}
 	if err != nil {
 		if !errors.Is(err, context.Canceled) {

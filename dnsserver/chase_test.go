@@ -247,6 +247,18 @@ func TestFailingRecursorsKeepHostNames(t *testing.T) {
 	}
 }
 
+func TestCachedNameIsFoundAmongFailingOnes(t *testing.T) {
+	other := startOther(t, "alive.test. 60 IN A 192.0.2.7")
+	s := serveWeb(t, webAt(append(numbered("h%d.test", 100), "alive.test")...), forwarding(other))
+	s.Answer(t.Context(), question("n100.node.consul", "A"), UDP)
+	other.fails.Store(true)
+	for range 10 {
+		if reply := s.Answer(t.Context(), question("web.service.consul", "A"), UDP); ends(reply) != "192.0.2.7" {
+			t.Fatalf("got\n%v", reply)
+		}
+	}
+}
+
 func TestServiceTargetsResolveConcurrently(t *testing.T) {
 	other := startOther(t, numbered("h%d.test. 60 IN A 192.0.2.1", 100)...)
 	var waiting atomic.Int32

@@ -27,7 +27,7 @@ const (
 	// maxChasedHosts is how many host names one query resolves, including those of nested aliases. The largest
 	// SRV answer needs that many if each target is the longest chain.
 	maxChasedHosts = maxTCPServices * (maxChaseDepth + 1)
-	// maxChaseFailures is after how many recursor failures a query asks for no more host names, so that it does
+	// maxChaseFailures is after how many recursor failures a query uses only cached host names, so that it does
 	// not multiply the load of failing recursors.
 	maxChaseFailures = 16
 	// maxConcurrentChases is how many host names one question resolves at once.

@@ -107,7 +107,7 @@ func (c *Client) Close() { c.end() }
 func (c *Client) Retire() { time.AfterFunc(c.timeout, c.Close) }
 
 // Ask returns the answer of the first server that knows whether the name exists. The
-// servers are asked by TCP if tcp is set.
+// servers are asked by TCP if tcp is set. If ctx is already done, Ask uses only the cache.
 func (c *Client) Ask(ctx context.Context, q Question, tcp bool) (Reply, error) {
 	now := c.config.Now()
 	old, known := c.cache.Get(q)
@@ -135,6 +135,9 @@ var (
 // askServers queries the servers, sharing the query with concurrent callers. If an expired
 // answer is known, it waits at most refreshTimeout, and not at all during an outage.
 func (c *Client) askServers(ctx context.Context, q Question, tcp, known bool) (*answer, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	if c.isLoop(q.Name) {
 		return nil, errLoop
 	}
