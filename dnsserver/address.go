@@ -85,17 +85,20 @@ func chooseAddress(plain, v4, v6 string, qtype uint16) address {
 // invalid name.
 func hostAddress(host string) address {
 	host = strings.TrimSpace(host)
-	if _, fault := catalog.ParseAddress(host); fault != "" {
+	if ip, fault := catalog.ParseAddress(host); ip.IsValid() || fault != "" {
 		return address{}
 	}
 	return address{host: dns.Fqdn(host)}
 }
 
 // parseIP parses an IP address and returns the zero Addr if s is not one. It drops
-// the zone of a link-local address, which is valid only on this host. Stored addresses may have surrounding white space.
+// the zone of a link-local address, which is valid only on this host.
+// Stored addresses may have surrounding white space. A wildcard with it is invalid,
+// because registrations reject the plain one.
 func parseIP(s string) netip.Addr {
-	ip, err := netip.ParseAddr(strings.TrimSpace(s))
-	if err != nil {
+	trimmed := strings.TrimSpace(s)
+	ip, err := netip.ParseAddr(trimmed)
+	if err != nil || ip.IsUnspecified() && trimmed != s {
 		return netip.Addr{}
 	}
 	return ip.Unmap().WithZone("")

@@ -321,6 +321,16 @@ func TestInvalidAddressesHarmNoOtherInstance(t *testing.T) {
 	}
 }
 
+// Registrations reject a wildcard address, but accept and keep one with white space.
+func TestPaddedWildcardIsNoAddress(t *testing.T) {
+	s := serveWeb(t, webAt("0.0.0.0 ", " ::", "h.test"))
+	for _, qtype := range []string{"A", "AAAA", "SRV"} {
+		if got := draws(t, s, "web.service.consul", qtype); got["h.test."] != 200 {
+			t.Errorf("%s: got %v", qtype, got)
+		}
+	}
+}
+
 func TestNodeNameIsTargetOnlyIfValid(t *testing.T) {
 	const encoded = "0a000001.addr.dc1.consul."
 	for node, want := range map[string]string{"a.b": "a.b.node.dc1.consul.", "a-": encoded, "-a": encoded, " a": encoded, "é": encoded} {

@@ -148,10 +148,9 @@ func hostFault(host string, r resolution) string {
 	return fmt.Sprintf("host name %q %s", strings.TrimSuffix(host, "."), r.cause)
 }
 
-// addressFault describes an invalid address. It returns "" for a valid or empty one.
+// addressFault describes an address that DNS cannot use. It returns "" for a valid or blank one.
 func addressFault(text string) string {
-	text = strings.TrimSpace(text)
-	if _, fault := catalog.ParseAddress(text); text != "" && fault != "" {
+	if _, fault := catalog.ParseAddress(text); strings.TrimSpace(text) != "" && fault != "" {
 		return fmt.Sprintf("address %.*q %s", maxNameText, text, fault)
 	}
 	return ""
