@@ -32,6 +32,7 @@ var addressSamples = []struct {
 	{text: "bücher.example", fault: notAnAddress},
 	{text: "192.0.2.300", fault: notAnAddress},
 	{text: "${HOST}", fault: notAnAddress},
+	{text: "[db1", fault: notAnAddress},
 	{text: "db:http", fault: notAnAddress},
 	{text: ":80", fault: "must not include a port: use an address that clients can reach and set port = 80"},
 	{text: "[::]:80", fault: "must not include a port: use an address that clients can reach and set port = 80"},
