@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
@@ -47,6 +48,8 @@ type cacheFixture struct {
 	granted   acl.Granted
 	err       error
 	hung      bool
+	// grantsDelay delays each read of permissions.
+	grantsDelay time.Duration
 }
 
 func withCache(t *testing.T, test func(*cacheFixture)) {
@@ -104,6 +107,9 @@ func (f *cacheFixture) wipe(instances string, err error) {
 }
 
 func (f *cacheFixture) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	if _, ok := q.(*acl.GrantsQuery); ok && f.grantsDelay > 0 && !backoff.Sleep(ctx, f.grantsDelay) {
+		return nil, mvcc.Meta{}, ctx.Err()
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	fails := func() bool { return f.err != nil && (f.err != errNoToken || o.Token != ownToken) }

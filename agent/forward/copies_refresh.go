@@ -16,6 +16,8 @@ import (
 type outcome struct {
 	answer
 	err error
+	// accepted is that of the token's owner when the request was sent. A denial can arrive after a later acceptance.
+	accepted mvcc.Generation
 }
 
 var errBehind = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader: the server that responds has older data than this agent"}
@@ -114,6 +116,9 @@ func (c *Copies) refresh(ctx context.Context, e *entry, o mvcc.ReadOptions) erro
 
 // ask releases the lock during a read.
 func (c *Copies) ask(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (r outcome) {
+	if owner := c.owners[ownerKey{token: o.Token}]; owner != nil {
+		r.accepted = owner.accepted
+	}
 	func() {
 		c.mu.Unlock()
 		defer c.mu.Lock() // also in a panic, which the HTTP server recovers from
@@ -146,6 +151,7 @@ func (c *Copies) absorb(ctx context.Context, e *entry, r outcome) (held bool, er
 	if r.err == nil && !e.removed && e.value != nil && !e.newerThan(r.meta) {
 		var known verdicts
 		if candidates := c.endangered(e, r.answer); len(candidates) > 0 {
+			c.awaitGrants(ctx, e.owner)
 			held, known = true, c.verdictsOn(ctx, mvcc.ReadOptions{Token: e.key.token}, candidates).verdicts
 		}
 		if len(known) > 0 || e.mayLackReleased(r.meta) {
@@ -185,7 +191,7 @@ func (c *Copies) update(e *entry, r outcome, known verdicts) error {
 		return nil
 	}
 	switch {
-	case mvcc.CodeOf(r.err) == mvcc.Denied && c.holdForToken(e, r.meta):
+	case mvcc.CodeOf(r.err) == mvcc.Denied && c.holdForToken(e, r):
 		r.err = errUnknownToken
 	case mvcc.CodeOf(r.err) == mvcc.Denied:
 		c.revoke(e, r.err)

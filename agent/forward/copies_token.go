@@ -87,10 +87,19 @@ func (c *Copies) checkOwner(e *entry, followed bool) error {
 	case granted != nil && granted.ExpiresAt != 0 && c.config.Now().UnixNano() >= granted.ExpiresAt:
 		return &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
 	case followed:
-	case granted == nil, grants.suspect, c.config.TokenTTL > 0 && min(grants.age(), e.age()) > c.config.TokenTTL:
+	case granted == nil && e.err != errUnknownToken, granted != nil && grants.suspect:
+		return errAskServers
+	case c.config.TokenTTL > 0 && e.age() > c.config.TokenTTL && (granted == nil || grants.age() > c.config.TokenTTL):
 		return errAskServers
 	}
 	return nil
+}
+
+// awaitGrants releases the lock until a server has confirmed the permissions from the file, or has failed to. The
+// token may have lost some while the agent was down, and no server filters held instances.
+func (c *Copies) awaitGrants(ctx context.Context, o *owner) {
+	for limit := time.After(fallbackDelay); o.grants != nil && o.grants.loaded && o.grants.err == nil && c.awaitRefresh(ctx, o.grants, limit); {
+	}
 }
 
 // noteAccepted records that a server has returned a result for an entry, in place of previous.

@@ -65,7 +65,7 @@ func (c *Copies) noteGeneration(meta mvcc.Meta) {
 
 // lostSince reports whether a response comes from servers that have recently lost the data behind an entry.
 func (c *Copies) lostSince(e *entry, meta mvcc.Meta) bool {
-	return e.value != nil && e.key.datacenter == "" && differ(e.meta.Generation, meta.Generation) && time.Since(c.lostAt) < holdLimit
+	return e.value != nil && !e.suspect && e.key.datacenter == "" && differ(e.meta.Generation, meta.Generation) && time.Since(c.lostAt) < holdLimit
 }
 
 // checkFirst returns the error of the first response to a query. That includes a result that may be empty only because
@@ -111,11 +111,11 @@ func (c *Copies) beginHold(e *entry) {
 }
 
 // holdForToken holds a denied entry if the servers may have lost its token, and reports whether that is so.
-func (c *Copies) holdForToken(e *entry, denial mvcc.Meta) bool {
-	if e.value == nil || e.key.datacenter != "" || !differ(e.owner.accepted, denial.Generation) {
+func (c *Copies) holdForToken(e *entry, denial outcome) bool {
+	if e.value == nil && e != e.owner.grants || e.key.datacenter != "" || !differ(denial.accepted, denial.meta.Generation) {
 		return false
 	}
-	if !denial.KnownLeader && c.maxAge > 0 { // this server cannot tell which generation is the later one
+	if !denial.meta.KnownLeader && c.maxAge > 0 { // this server cannot tell which generation is the later one
 		return true
 	}
 	if time.Since(c.lostAt) >= holdLimit {
@@ -124,7 +124,7 @@ func (c *Copies) holdForToken(e *entry, denial mvcc.Meta) bool {
 	if e.followed = false; e == e.owner.grants {
 		return true
 	}
-	if e.hold == nil {
+	if e.hold == nil || !isNothing(e.value) {
 		c.beginHold(e)
 		e.value = without(e.value)
 		c.publishHold(e)

@@ -201,3 +201,38 @@ func TestLostTokenGetsNoStoppedInstance(t *testing.T) {
 		f.want("a (1 held)")
 	})
 }
+
+func TestTokenIsLostBeforeItsPermissionsArrive(t *testing.T) {
+	withCache(t, func(f *cacheFixture) {
+		f.grantsDelay = time.Second
+		f.wantDNS("web", "a b")
+		f.wipe("", errNoToken)
+		time.Sleep(2 * f.grantsDelay)
+		f.want("a b (2 held)")
+	})
+}
+
+func TestPermissionsAreLostWhileTheAgentIsDown(t *testing.T) {
+	withCache(t, func(f *cacheFixture) {
+		f.want("a b")
+		f.wipe("", nil)
+		f.want("a b (2 held)")
+		f.cache.Close()
+		f.stop()
+		f.set(func() { f.granted.Open, f.grantsDelay = false, fallbackDelay/2 })
+		f.start()
+		f.want("")
+	})
+}
+
+func TestTokenIsLostDuringAHold(t *testing.T) {
+	withCache(t, func(f *cacheFixture) {
+		f.want("a b")
+		f.wipe("a", nil)
+		f.want("a b (1 held)")
+		f.wipe("", errNoToken)
+		f.set(func() { f.verdicts["a"] = health.ConfirmedDown })
+		time.Sleep(2 * verdictWait)
+		f.want("b (1 held)")
+	})
+}

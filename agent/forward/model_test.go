@@ -1,0 +1,167 @@
+package forward
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// access is what the servers allow the token of a history.
+type access int
+
+const (
+	noToken access = iota
+	readsNothing
+	readsAll
+)
+
+// serverState is one version of the servers' state. Copies share their maps, which are never modified.
+type serverState struct {
+	generation mvcc.Generation
+	// index is that of the last write, and began that of the last restore or recovery.
+	index, began       uint64
+	webIndex, aclIndex uint64
+	// web has the nodes with an instance, and whether that passes. confirmed has those that have a verdict.
+	web, confirmed map[string]bool
+	token          access
+}
+
+func (s serverState) available() (nodes []string) {
+	for _, node := range slices.Sorted(maps.Keys(s.web)) {
+		if s.web[node] {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+func (s serverState) evaluate(token string, q any) (value any, meta mvcc.Meta, err error) {
+	meta = mvcc.Meta{KnownLeader: true, Generation: s.generation, Index: max(s.webIndex, s.began, 1)}
+	allowed := readsAll
+	if token != ownToken {
+		allowed = s.token
+	}
+	if allowed == noToken {
+		meta.Index = 0
+		return nil, meta, errNoToken
+	}
+	switch q := q.(type) {
+	case *acl.GrantsQuery:
+		meta.Index = max(s.aclIndex, s.began, 1)
+		return &acl.Granted{Accessor: "x", Open: allowed == readsAll}, meta, nil
+	case *health.HeldQuery:
+		verdicts := make([]health.Verdict, len(q.Targets))
+		for i, t := range q.Targets {
+			if s.confirmed[t.Node] && allowed == readsAll {
+				verdicts[i] = map[bool]health.Verdict{true: health.ConfirmedUp, false: health.ConfirmedDown}[s.web[t.Node]]
+			}
+		}
+		meta.Index = max(s.index, 1)
+		return verdicts, meta, nil
+	}
+	entries := []health.Entry{}
+	for _, node := range slices.Sorted(maps.Keys(s.web)) {
+		if meta.Filtered = allowed != readsAll; !meta.Filtered {
+			entries = append(entries, entriesOn(node+map[bool]string{false: "!"}[s.web[node]])...)
+		}
+	}
+	return entries, meta, nil
+}
+
+// queryKind distinguishes the queries of a cache, so that their responses can overtake each other.
+type queryKind int
+
+const (
+	serviceQuery queryKind = iota
+	grantsQuery
+	verdictQuery
+	queryKinds
+)
+
+func kindOf(q any) queryKind {
+	switch q.(type) {
+	case *acl.GrantsQuery:
+		return grantsQuery
+	case *health.HeldQuery:
+		return verdictQuery
+	}
+	return serviceQuery
+}
+
+// callerKey marks the context of a history's own reads.
+type callerKey struct{}
+
+// modelServers answers reads from a serverState.
+type modelServers struct {
+	mu      sync.Mutex
+	changed chan struct{}
+	state   serverState
+	down    bool
+	hung    bool
+	// latency applies to all responses of a kind, and delay to the next one. delayedUntil is when the last delay ends.
+	latency, delay [queryKinds]time.Duration
+	delayedUntil   time.Time
+	// followed is the state behind the cache's last own read of the service. Like a subscription, the next one
+	// reports any change of permissions or generation since.
+	followed serverState
+}
+
+// change modifies the servers, and has the blocking queries look again.
+func (m *modelServers) change(do func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	do()
+	close(m.changed)
+	m.changed = make(chan struct{})
+}
+
+func (m *modelServers) Read(ctx context.Context, o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, err error) {
+	limit := time.After(o.Wait)
+	m.mu.Lock()
+	kind, first := kindOf(q), m.state
+	follows := kind == serviceQuery && ctx.Value(callerKey{}) == nil
+	if follows {
+		first = m.followed
+	}
+	for waiting := o.Index > 0; ; {
+		if value, meta, err = m.state.evaluate(o.Token, q); m.down {
+			value, meta, err = nil, mvcc.Meta{}, errDown
+		}
+		if !m.hung && (!waiting || err != nil || meta.Index != o.Index || m.state.token != first.token || m.state.generation != first.generation) {
+			break
+		}
+		changed := m.changed
+		m.mu.Unlock()
+		select {
+		case <-changed:
+		case <-limit:
+			waiting = false
+		case <-ctx.Done():
+			return nil, mvcc.Meta{}, ctx.Err()
+		}
+		m.mu.Lock()
+	}
+	state := m.state
+	wait := m.latency[kind] + m.delay[kind]
+	if m.delay[kind] > 0 {
+		m.delay[kind], m.delayedUntil = 0, time.Now().Add(maxDelay)
+	}
+	m.mu.Unlock()
+	select {
+	case <-time.After(wait):
+	case <-ctx.Done():
+		return nil, mvcc.Meta{}, ctx.Err()
+	}
+	if meta.Mode = o.Mode; follows {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.followed = state
+	}
+	return value, meta, err
+}
