@@ -96,7 +96,9 @@ func afterRecovery(p *process, g *gossipLayer) []byte {
 		return nil
 	}
 	restore := &state.Restore{Etcd: serves(p.config, &p.config.Etcd.Protocol), ZooKeeper: serves(p.config, &p.config.ZooKeeper.Protocol)}
-	restore.NewGeneration = g.machine.View().Protocol() >= state.GenerationVersion                                           // gossip may not know all servers yet
+	recorded := g.machine.View().Protocol() // gossip may not know all servers yet
+	restore.NewGeneration, restore.RecordLineage = recorded >= state.GenerationVersion, recorded >= state.LineageVersion
+
 	entry, _ := state.Encode(restore, p.network.now().UnixMilli(), mvcc.Origin{Node: p.config.NodeName, Endpoint: "leader"}) // the type is declared
 	return entry
 }

@@ -32,6 +32,6 @@ func (s *Store) past(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	}
 	// A random epoch keeps caches from taking this for the current result.
 	meta.Index, meta.Line, meta.Filtered = index, rand.Uint64(), removed
-	meta.Generation = view.Generation()
+	meta.Generation, meta.Lineage = s.Machine.Describe(view)
 	return value, meta, nil
 }

@@ -34,7 +34,7 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 		value, meta, err = s.read(ctx, o, q)
 	}
 	if mvcc.CodeOf(err) == mvcc.Denied {
-		meta.Generation = s.Machine.View().Generation()
+		meta.Generation, meta.Lineage = s.Machine.Describe(s.Machine.View())
 		_, meta.KnownLeader = s.Node.Leader()
 	}
 	if err != nil {
@@ -52,7 +52,7 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if s.Secondary != nil {
 		if value, meta, err := s.Secondary.Read(ctx, o, q); value != nil || err != nil {
-			meta.Generation = s.Machine.View().Generation() // not that of the primary datacenter
+			meta.Generation, meta.Lineage = s.Machine.Describe(s.Machine.View()) // not those of the primary datacenter
 			return value, meta, err
 		}
 	}
@@ -203,7 +203,8 @@ func (s *Store) awaitACL(ctx context.Context) bool {
 
 // respond applies the caller's ACL filter, which may be nil, and completes the metadata.
 func (s *Store) respond(view *state.View, a state.Answer, f filter, meta mvcc.Meta) (any, mvcc.Meta) {
-	meta.Index, meta.Line, meta.Generation = a.Index, s.epoch+view.Line(), view.Generation()
+	meta.Index, meta.Line = a.Index, s.epoch+view.Line()
+	meta.Generation, meta.Lineage = s.Machine.Describe(view)
 	if f != nil {
 		// A random epoch keeps every cache from serving this result to another caller.
 		meta.Line = rand.Uint64()

@@ -85,11 +85,13 @@ func (s *Store) Subscribe(ctx context.Context, body []byte, send func(rpc.Reply)
 		store: s, requests: make(chan *subscription.Request), ended: make(chan struct{}), wake: make(chan struct{}, 1),
 		followers: map[uint64]*follower{}, grants: map[grantKey]*grant{}, authorized: time.Now(),
 	}
-	b.status.Generation = s.Machine.View().Generation()
+	b.status.Generation, b.status.Lineage = s.Machine.Describe(s.Machine.View())
 	b.out.Send = func(body []byte, more bool) error {
-		if s.Machine.View().Generation() != b.status.Generation { // a batch must not mix two generations
+		generation, lineage := s.Machine.Describe(s.Machine.View())
+		if generation != b.status.Generation || lineage.Began != b.status.Lineage.Began { // its status must describe a whole batch
 			return errSubscriptionEnded
 		}
+		b.status.Lineage = lineage
 		if !more {
 			_, b.status.KnownLeader = s.Node.Leader()
 			b.status.Mode, b.status.LastContact = mvcc.Stale, s.Lag()

@@ -491,7 +491,7 @@ func (c *Client) connect(to string) (*grpc.ClientConn, *heardConn, error) {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableHealthCheck(),
 		grpc.WithNoProxy(),
-		grpc.WithUserAgent(largeReplies+" "+generations),
+		grpc.WithUserAgent(largeReplies+" "+generations+" "+lineages),
 		grpc.WithIdleTimeout(0),
 		grpc.WithStaticStreamWindowSize(streamWindow),
 		grpc.WithStaticConnWindowSize(connWindow),

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"context"
 	"encoding/binary"
 
 	"google.golang.org/grpc/mem"
@@ -8,8 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Denial is the ACL denial of a read, with the server's Generation and KnownLeader. Those tell a revoked
-// token from one that the servers have lost. An agent of an earlier release receives only Err.
+// Denial is the ACL denial of a read, with the server's Generation, Lineage and KnownLeader. Those tell a
+// revoked token from one that the servers have lost. An agent of an earlier release receives only Err.
 type Denial struct {
 	Err  error
 	Meta mvcc.Meta
@@ -20,20 +21,52 @@ func (d *Denial) Error() string { return d.Err.Error() }
 // Unwrap returns Err, which has the code [mvcc.Denied].
 func (d *Denial) Unwrap() error { return d.Err }
 
+// acceptedMeta returns meta without the fields that the caller cannot decode.
+func acceptedMeta(ctx context.Context, meta mvcc.Meta) mvcc.Meta {
+	if !meta.Generation.Known && !meta.Cached || accepts(ctx, lineages) {
+		return meta
+	}
+	if meta.Lineage = (mvcc.Lineage{}); !accepts(ctx, generations) {
+		meta.Generation, meta.Cached = mvcc.Generation{}, false
+	}
+	return meta
+}
+
 // encodeDenial makes the message that ends a reply with a [Denial].
 func encodeDenial(meta mvcc.Meta, text string) mem.BufferSlice {
-	flags := byte(0)
+	flags := lineageFlag(meta)
 	if meta.KnownLeader {
-		flags = answerKnownLeader
+		flags |= answerKnownLeader
 	}
-	b := appendGeneration([]byte{wireForm, replyError, errorDenial, byte(mvcc.Denied), flags}, meta.Generation)
+	b := appendGeneration([]byte{wireForm, replyError, errorDenial, byte(mvcc.Denied), flags}, meta)
 	return mem.BufferSlice{mem.SliceBuffer(append(b, text[:min(len(text), MaxErrorBytes)]...))}
 }
 
-func appendGeneration(b []byte, g mvcc.Generation) []byte {
-	return binary.AppendUvarint(binary.AppendUvarint(b, g.Cluster), g.Recovery)
+// lineageFlag returns answerLineage if meta has a lineage.
+func lineageFlag(meta mvcc.Meta) byte {
+	if meta.Lineage == (mvcc.Lineage{}) {
+		return 0
+	}
+	return answerLineage
 }
 
-func (r *reader) generation() mvcc.Generation {
-	return mvcc.Generation{Known: true, Cluster: r.uvarint(), Recovery: r.uvarint()}
+// appendGeneration appends the generation, and the lineage if there is one.
+func appendGeneration(b []byte, meta mvcc.Meta) []byte {
+	b = binary.AppendUvarint(binary.AppendUvarint(b, meta.Generation.Cluster), meta.Generation.Recovery)
+	if lineageFlag(meta) == 0 {
+		return b
+	}
+	l := meta.Lineage
+	for _, n := range [...]uint64{l.Began, l.Cluster, l.First, l.Last} {
+		b = binary.AppendUvarint(b, n)
+	}
+	return appendDuration(b, l.Age)
+}
+
+func (r *reader) generation(flags byte) (g mvcc.Generation, l mvcc.Lineage) {
+	g = mvcc.Generation{Known: true, Cluster: r.uvarint(), Recovery: r.uvarint()}
+	if flags&answerLineage != 0 {
+		l = mvcc.Lineage{Began: r.uvarint(), Cluster: r.uvarint(), First: r.uvarint(), Last: r.uvarint(), Age: r.duration()}
+	}
+	return g, l
 }

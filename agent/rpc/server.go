@@ -473,10 +473,7 @@ func sendReply(stream grpc.ServerStream, r Reply) error {
 			return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the response has %d bytes, the limit is %d for the agent that forwarded the request; request less data or query the leader directly", len(r.Body), limit)}
 		}
 	}
-	if (r.Meta.Generation.Known || r.Meta.Cached) && !accepts(stream.Context(), generations) {
-		r.Meta.Generation, r.Meta.Cached = mvcc.Generation{}, false
-	}
-	a := answer{r.Meta, r.More, r.Same}
+	a := answer{acceptedMeta(stream.Context(), r.Meta), r.More, r.Same}
 	head, first := a.append(newHead(headRoom, len(r.Body)), len(r.Body), MaxReplyMessageBytes)
 	if err := stream.SendMsg(joined(head, r.Body[:first])); err != nil {
 		return err
@@ -502,8 +499,10 @@ func (s *Server) fail(stream grpc.ServerStream, ctx context.Context, err error) 
 	case kind == errorCoded && code == mvcc.Internal && status.Code(err) != codes.Unknown:
 		return err // of the stream itself
 	}
-	if denial, ok := err.(*Denial); ok && denial.Meta.Generation.Known && accepts(stream.Context(), generations) {
-		return stream.SendMsg(encodeDenial(denial.Meta, text))
+	if denial, ok := err.(*Denial); ok {
+		if meta := acceptedMeta(stream.Context(), denial.Meta); meta.Generation.Known {
+			return stream.SendMsg(encodeDenial(meta, text))
+		}
 	}
 	return stream.SendMsg(encodeError(kind, code, text))
 }

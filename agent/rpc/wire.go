@@ -40,6 +40,7 @@ const (
 	answerSame        byte = 1 << 3 // the asker has it
 	answerGeneration  byte = 1 << 4 // the generation follows the last contact
 	answerCached      byte = 1 << 5
+	answerLineage     byte = 1 << 6 // the lineage follows the generation
 
 	// Beside the mode of an answer, where an older agent passes over what it does not
 	// know.
@@ -50,7 +51,7 @@ const (
 	errorCanceled byte = 2 // context.Canceled
 	errorDeadline byte = 3 // context.DeadlineExceeded
 	errorRefused  byte = 4 // the handler did not see the call
-	errorDenial   byte = 5 // a Denial: flags and the generation precede the text
+	errorDenial   byte = 5 // a Denial: flags, the generation and the lineage precede the text
 )
 
 // largeReplies in a client's user agent announces that it accepts bodies of up to
@@ -59,6 +60,9 @@ const largeReplies = "muster-large-replies"
 
 // generations announces in the same way that it accepts answerGeneration, answerCached and errorDenial.
 const generations = "muster-generations"
+
+// lineages announces that it accepts answerLineage.
+const lineages = "muster-lineages"
 
 // inlineBytes is how much of a body is copied behind its head. A longer one is
 // handed over as it is.
@@ -348,7 +352,7 @@ func joined(head, part []byte) mem.BufferSlice {
 
 // headRoom is enough for the head of any reply, and of a request but for its
 // texts.
-const headRoom = 96
+const headRoom = 128
 
 // newHead returns room for a head, and for the body behind it if that is short.
 func newHead(head, body int) []byte {
@@ -383,7 +387,7 @@ func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 		flags |= answerSame
 	}
 	if a.meta.Generation.Known {
-		flags |= answerGeneration
+		flags |= answerGeneration | lineageFlag(a.meta)
 	}
 	if a.meta.Cached {
 		flags |= answerCached
@@ -398,7 +402,7 @@ func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 	b = binary.AppendUvarint(b, a.meta.Line)
 	b = appendDuration(b, a.meta.LastContact)
 	if a.meta.Generation.Known {
-		b = appendGeneration(b, a.meta.Generation)
+		b = appendGeneration(b, a.meta)
 	}
 	return appendLength(b, start+2, answerCut, body, room)
 }
@@ -433,7 +437,7 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 	case replyResult:
 		p.total = r.length(false, MaxBodyBytes)
 	case replyAnswer:
-		flags := r.flags(answerKnownLeader | answerMore | answerCut | answerSame | answerGeneration | answerCached)
+		flags := r.flags(answerKnownLeader | answerMore | answerCut | answerSame | answerGeneration | answerCached | answerLineage)
 		p.meta.KnownLeader, p.meta.Cached = flags&answerKnownLeader != 0, flags&answerCached != 0
 		p.more, p.same = flags&answerMore != 0, flags&answerSame != 0
 		mode := r.byte()
@@ -442,7 +446,7 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 		p.meta.Line = r.uvarint()
 		p.meta.LastContact = r.duration()
 		if flags&answerGeneration != 0 {
-			p.meta.Generation = r.generation()
+			p.meta.Generation, p.meta.Lineage = r.generation(flags)
 		}
 		p.total = r.length(flags&answerCut != 0, maxReplyBytes)
 	case replyPart:
@@ -452,8 +456,9 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 	case replyError:
 		kind, code := r.byte(), mvcc.Code(r.byte())
 		if kind == errorDenial {
-			p.meta.KnownLeader = r.flags(answerKnownLeader) != 0
-			p.meta.Generation = r.generation()
+			flags := r.flags(answerKnownLeader | answerLineage)
+			p.meta.KnownLeader = flags&answerKnownLeader != 0
+			p.meta.Generation, p.meta.Lineage = r.generation(flags)
 		}
 		text := r.rest[:min(len(r.rest), MaxErrorBytes)]
 		r.rest = nil

@@ -74,6 +74,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 		results[i] = b.apply(l, e, cmd)
 	}
 	b.close()
+	m.noteCluster(b.view)
 	m.view.Store(b.view)
 	m.publishZnodes(&b)
 	m.recent.add(logs, results)

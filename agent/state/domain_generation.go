@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"strings"
+	"time"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -60,6 +61,30 @@ func syncKey(node string) string { return strings.ToLower(node) }
 func (v *View) Generation() mvcc.Generation {
 	id := v.Cluster()
 	return mvcc.Generation{Known: true, Cluster: binary.BigEndian.Uint64(id[:]), Recovery: v.basis().Recovery}
+}
+
+// clusterSighting is when a machine first had the state of a cluster.
+type clusterSighting struct {
+	cluster uint64 // as in [mvcc.Generation]
+	at      time.Time
+}
+
+// noteCluster is called before v becomes the newest view. The lock is held.
+func (m *Machine) noteCluster(v *View) {
+	if cluster, last := v.Generation().Cluster, m.sighting.Load(); cluster != 0 && (last == nil || last.cluster != cluster) {
+		m.sighting.Store(&clusterSighting{cluster, time.Now()})
+	}
+}
+
+// Describe returns the generation and the lineage of v. The age of the cluster is the time for which this
+// process has had its state, because a stored time of creation would depend on the clock of another host.
+func (m *Machine) Describe(v *View) (mvcc.Generation, mvcc.Lineage) {
+	b, generation := v.basis(), v.Generation()
+	l := mvcc.Lineage{Began: b.Began, Cluster: b.SourceCluster, First: b.SourceFirst, Last: b.SourceLast}
+	if s := m.sighting.Load(); s != nil && s.cluster == generation.Cluster {
+		l.Age = time.Since(s.at)
+	}
+	return generation, l
 }
 
 // syncedAt returns the index at which a node's agent synced with this generation, or zero.

@@ -30,7 +30,7 @@ var restoreDomain = domain{
 	rows: []rowDecl{
 		row[basis]{
 			kind: 2, since: RestoreVersion, name: "LogBasis",
-			fieldsSince: func(b *basis) int { return generationVersionIf(b.Recovery > 0) },
+			fieldsSince: func(b *basis) int { return restoreVersion(b.Recovery > 0, b.Began > 0) },
 		},
 		row[RestorePart]{kind: 3, since: RestoreVersion, name: "RestorePart", reclaimable: true},
 	},
@@ -50,7 +50,7 @@ var restoreDomain = domain{
 		},
 		command[Restore]{
 			kind: 7, since: RestoreVersion, apply: notLogged[Restore],
-			fieldsSince: func(c *Restore) int { return generationVersionIf(c.NewGeneration || c.KeepRegistrations) },
+			fieldsSince: func(c *Restore) int { return restoreVersion(c.NewGeneration || c.KeepRegistrations, c.RecordLineage) },
 		},
 		command[RaiseIndex]{kind: 25, since: RestoreVersion, ignoresAbsent: true, apply: notLogged[RaiseIndex]},
 		command[ResetTime]{kind: 26, since: RestoreVersion, apply: notLogged[ResetTime]},
@@ -65,8 +65,12 @@ var restoreDomain = domain{
 	},
 }
 
-func generationVersionIf(used bool) int {
-	if used {
+// restoreVersion returns the protocol version of a restore, or of its result, that uses the given features.
+func restoreVersion(generation, lineage bool) int {
+	switch {
+	case lineage:
+		return LineageVersion
+	case generation:
 		return GenerationVersion
 	}
 	return RestoreVersion
@@ -102,6 +106,8 @@ type Restore struct {
 	NewGeneration bool `codec:"NewGeneration,omitempty"`
 	// KeepRegistrations carries the instances and checks of agents and shared nodes into the snapshot's state.
 	KeepRegistrations bool `codec:"KeepRegistrations,omitempty"`
+	// RecordLineage stores which state the restore began with; see [mvcc.Lineage].
+	RecordLineage bool `codec:"RecordLineage,omitempty"`
 }
 
 // RaiseIndex moves the index of the state, and of every response, above Floor.
@@ -126,6 +132,11 @@ type basis struct {
 	// writes between them were lost.
 	Recovery uint64 `codec:"Recovery,omitempty"`
 	Survived uint64 `codec:"Survived,omitempty"`
+	// These are the fields of [mvcc.Lineage].
+	Began         uint64 `codec:"Began,omitempty"`
+	SourceCluster uint64 `codec:"SourceCluster,omitempty"`
+	SourceFirst   uint64 `codec:"SourceFirst,omitempty"`
+	SourceLast    uint64 `codec:"SourceLast,omitempty"`
 }
 
 func (v *View) basis() basis {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
@@ -192,4 +193,63 @@ func TestRestoreKeepsRegistrations(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLineage(t *testing.T) {
+	recovery := &Restore{NewGeneration: true, RecordLineage: true}
+	restore := func(l *logged, snapshot *View, keep bool) *View {
+		c := l.upload("upload", snapshot)
+		c.KeepRegistrations, c.RecordLineage = keep, true
+		l.run(c)
+		return snapshot
+	}
+	other := begunCluster(t, 2).run(webOn("n", "a", health.Passing), recovery, webOn("n", "b", health.Passing)).View()
+	for name, c := range map[string]struct {
+		change  func(*logged) (source *View)
+		certain bool
+	}{
+		"a recovery":        {func(l *logged) *View { v := l.View(); l.run(recovery); return v }, true},
+		"a second recovery": {func(l *logged) *View { v := l.run(recovery).View(); l.run(recovery); return v }, true},
+		"a restore":         {func(l *logged) *View { return restore(l, l.View(), true) }, true},
+		"another cluster":   {func(l *logged) *View { return restore(l, other, true) }, true},
+		"a snapshot from after a recovery": {
+			func(l *logged) *View { return restore(l, l.run(recovery).View(), true) }, true,
+		},
+		"a snapshot from before a recovery, whose registrations may be older": {
+			func(l *logged) *View { v := l.View(); return restore(l.run(recovery), v, true) }, false,
+		},
+		"the same without them":            {func(l *logged) *View { v := l.View(); return restore(l.run(recovery), v, false) }, true},
+		"another cluster after a recovery": {func(l *logged) *View { return restore(l.run(recovery), other, true) }, false},
+	} {
+		l := begunCluster(t, 1).run(webOn("n", "a", health.Passing))
+		source := c.change(l)
+		want := mvcc.Lineage{Began: l.View().Index, Cluster: source.Generation().Cluster}
+		if c.certain {
+			want.First, want.Last = source.restored, source.Index
+		}
+		l.checkRestarts()
+		_, got := l.Describe(l.View())
+		if got.Age = 0; got != want {
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
+		}
+		if _, got = l.Describe(l.run(&Restore{}).View()); got.Began+got.Cluster+got.First+got.Last != 0 {
+			t.Errorf("%s: a later restore of an earlier release leaves %+v", name, got)
+		}
+	}
+}
+
+func TestAgeOfTheCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLogged(t, today).run(webOn("n", "a", health.Passing))
+		time.Sleep(time.Hour)
+		unnamed := l.View()
+		l.run(&Begin{Cluster: ClusterID{1}})
+		time.Sleep(time.Minute)
+		l.run(webOn("n", "b", health.Passing), &Restore{NewGeneration: true})
+		for v, want := range map[*View]time.Duration{unnamed: 0, l.View(): time.Minute} {
+			if _, got := l.Describe(v); got.Age != want {
+				t.Errorf("got an age of %v, want %v", got.Age, want)
+			}
+		}
+	})
 }

@@ -36,6 +36,7 @@ type Machine struct {
 	spiller  spiller
 	view     atomic.Pointer[View]
 	mismatch atomic.Pointer[Mismatch]
+	sighting atomic.Pointer[clusterSighting]
 	history  History
 	recent   recentResults
 	// logVersion is the highest protocol version of the commands applied since the start.
@@ -95,6 +96,7 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 func (m *Machine) replace(view *View) {
 	old := m.view.Load()
 	view.line, view.history, view.gone = old.line+1, &m.history, make(chan struct{})
+	m.noteCluster(view)
 	m.view.Store(view)
 	m.history.reset(view)
 	m.hashes.reset(view)

@@ -63,6 +63,8 @@ const (
 
 	// expectVersion introduced ExpectStatus and ExpectBody in the checks of shared nodes.
 	expectVersion = 11
+	// LineageVersion introduced restores and recoveries that record their source.
+	LineageVersion = 11
 )
 
 // Need is the minimum protocol version of a kind of command or row.

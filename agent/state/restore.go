@@ -77,6 +77,12 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	if c.NewGeneration {
 		b.Recovery, b.Survived = index, v.Index
 	}
+	if b.Began, b.SourceCluster, b.SourceFirst, b.SourceLast = 0, 0, 0, 0; c.RecordLineage {
+		b.Began, b.SourceCluster = index, source.Generation().Cluster
+		if !c.KeepRegistrations || v.isNewerThan(source) {
+			b.SourceFirst, b.SourceLast = source.restored, source.Index
+		}
+	}
 
 	tx := source.Rehome(v.Cluster(), index).beginAt(index, at)
 	tx.dropParts()
@@ -95,6 +101,12 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 		tx.Znodes().ContinueAt(int64(NextNumber(uint64(max(v.Znodes.Zxid(), source.Znodes.Zxid())), at)))
 	}
 	return tx.commit(), nil
+}
+
+// isNewerThan reports whether no registration in v can be older than its version in a snapshot. After an earlier restore or
+// recovery one can, and keeping it undoes a write of the snapshot.
+func (v *View) isNewerThan(snapshot *View) bool {
+	return v.restored == 0 || snapshot.Cluster() == v.Cluster() && snapshot.Index >= v.restored
 }
 
 // inheritDelays gives the lock holders of the replaced state time to notice the restore.

@@ -107,6 +107,8 @@ type Meta struct {
 	Filtered bool
 	// Generation is that of the server's state. A denial of a read has it too, and KnownLeader.
 	Generation Generation
+	// Lineage accompanies Generation. It is zero for a server before 0.7.
+	Lineage Lineage
 	// Cached is set if the result comes from the agent's discovery cache, or from a starting server's
 	// disk, because no current one is available. LastContact is then its age.
 	Cached bool
@@ -121,6 +123,17 @@ type Generation struct {
 	Known bool
 	// Cluster is the beginning of the cluster ID, and Recovery the index of the last recovery, or zero.
 	Cluster, Recovery uint64
+}
+
+// Lineage says which earlier state the servers' state descends from.
+type Lineage struct {
+	// Began is the index of the last restore or recovery. It is zero if there was none, or if none has recorded its source.
+	Began uint64
+	// That restore or recovery began with the writes of Cluster from the index First to Last. Cluster is as in
+	// [Generation]. Earlier writes may have been lost before. Last is zero if no write is certain.
+	Cluster, First, Last uint64
+	// Age is a lower bound for the time since the state's own cluster was created.
+	Age time.Duration
 }
 
 // Origin says who asked for a change. It is written into the log entry, so that
