@@ -24,6 +24,9 @@ const (
 // serverState is one version of the servers' state. Copies share their maps, which are never modified.
 type serverState struct {
 	generation mvcc.Generation
+	// lineage lacks the age, which counts from born. Servers before 0.7 state neither.
+	lineage mvcc.Lineage
+	born    time.Time
 	// index is that of the last write, and began that of the last restore or recovery.
 	index, began       uint64
 	webIndex, aclIndex uint64
@@ -41,8 +44,16 @@ func (s serverState) available() (nodes []string) {
 	return nodes
 }
 
+// continuing returns s as the result of a restore or recovery that began with source.
+func (s serverState) continuing(source serverState, index uint64) serverState {
+	s.lineage = mvcc.Lineage{Began: index, Cluster: source.generation.Cluster, First: source.began, Last: source.index}
+	s.began, s.index = index, index
+	return s
+}
+
 func (s serverState) evaluate(token string, q any) (value any, meta mvcc.Meta, err error) {
-	meta = mvcc.Meta{KnownLeader: true, Generation: s.generation, Index: max(s.webIndex, s.began, 1)}
+	meta = mvcc.Meta{KnownLeader: true, Generation: s.generation, Lineage: s.lineage, Index: max(s.webIndex, s.began, 1)}
+	meta.Lineage.Age = time.Since(s.born)
 	allowed := readsAll
 	if token != ownToken {
 		allowed = s.token
@@ -102,6 +113,7 @@ type modelServers struct {
 	mu      sync.Mutex
 	changed chan struct{}
 	state   serverState
+	old     bool // they state no lineage
 	down    bool
 	hung    bool
 	// latency applies to all responses of a kind, and delay to the next one. delayedUntil is when the last delay ends.
@@ -148,6 +160,9 @@ func (m *modelServers) Read(ctx context.Context, o mvcc.ReadOptions, q any) (val
 		m.mu.Lock()
 	}
 	state := m.state
+	if m.old {
+		meta.Lineage = mvcc.Lineage{}
+	}
 	wait := m.latency[kind] + m.delay[kind]
 	if m.delay[kind] > 0 {
 		m.delay[kind], m.delayedUntil = 0, time.Now().Add(maxDelay)

@@ -14,11 +14,12 @@ import (
 // table holds the entries and all rules about them. It has neither the lock nor a Reader, so each of
 // its methods is atomic.
 type table struct {
-	count  *Counts
-	config Config
-	began  time.Time
-	file   *cacheFile   // nil without a data directory
-	bytes  atomic.Int64 // size of all cached results
+	count   *Counts
+	config  Config
+	servers Servers
+	began   time.Time
+	file    *cacheFile   // nil without a data directory
+	bytes   atomic.Int64 // size of all cached results
 
 	// start and watch begin the goroutines of an entry and of a token's holds.
 	start   func(*entry)
@@ -31,10 +32,11 @@ type table struct {
 	owners map[ownerKey]*owner
 	// revoked holds the denials of tokens that had entries, by their hash.
 	revoked *cache.Cache[ownerKey, revocation]
-	// generation is that of the last response from a server with a leader. lostAt is when it last changed.
-	generation mvcc.Generation
-	lostAt     time.Time
-	metLeader  bool
+	// state is that of the last response from a server with a leader. lostAt and restoredAt are when it last had that
+	// relation to the one before.
+	state              origin
+	lostAt, restoredAt time.Time
+	metLeader          bool
 }
 
 func (t *table) setMaxAge(maxAge time.Duration) {
@@ -42,7 +44,7 @@ func (t *table) setMaxAge(maxAge time.Duration) {
 		return
 	}
 	if t.maxAge = maxAge; maxAge == 0 {
-		t.lostAt = time.Time{}
+		t.lostAt, t.restoredAt = time.Time{}, time.Time{}
 	}
 	for _, e := range t.kept {
 		if t.expired(e) || maxAge == 0 && (e.hold != nil || !e.followed()) {

@@ -1,0 +1,105 @@
+package discovery
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// toWall returns a time as the wall clock has it, for the file. Zero stays zero.
+func (t *table) toWall(at time.Time) time.Time {
+	if at.IsZero() {
+		return at
+	}
+	return t.config.Now().Add(time.Until(at))
+}
+
+// fromWall reverses toWall for a time that is at most limit ahead. The wall clock may have been set back since.
+func (t *table) fromWall(at time.Time, limit time.Duration) time.Time {
+	if at.IsZero() {
+		return at
+	}
+	return time.Now().Add(min(at.Sub(t.config.Now()), limit))
+}
+
+// contents drops the expired entries that no token has claimed, and returns those to save.
+func (t *table) contents() *savedCache {
+	saved := &savedCache{
+		Datacenter: t.config.Datacenter, Generation: t.state.generation, Began: t.state.index, Alive: t.toWall(t.state.alive),
+		LostAt: t.toWall(t.lostAt), RestoredAt: t.toWall(t.restoredAt),
+	}
+	for _, e := range t.kept {
+		if e.key.hashed && t.expired(e) {
+			t.remove(e, errEvicted)
+		}
+		value, o := e.served().value, e.owner
+		if t.maxAge == 0 || e.removed || e.suspect || IsEmpty(value) || !isDiscovery(e.q) && e != o.grants {
+			continue
+		}
+		s := savedEntry{
+			q: e.q, value: value, Datacenter: e.key.datacenter, TokenHash: e.key.hash().token,
+			Index: e.meta.Index, Filtered: e.meta.Filtered, Generation: e.meta.Generation, Accepted: o.accepted.generation,
+			Current: t.config.Now().Add(-e.age()), Used: t.toWall(e.used), TokenHeldUntil: t.toWall(o.heldUntil), TokenUndone: o.undone,
+		}
+		if e.hold != nil {
+			for _, i := range e.hold.items {
+				s.Held = append(s.Held, savedItem{i.target, i.origin.generation, i.origin.index, t.toWall(i.ends)})
+			}
+		}
+		saved.Entries = append(saved.Entries, s)
+	}
+	return saved
+}
+
+// load adds the entries of a file, which wait for their tokens to claim them.
+func (t *table) load(saved *savedCache) {
+	t.state = origin{generation: saved.Generation, index: saved.Began, inexact: true, alive: t.fromWall(saved.Alive, 0)}
+	t.lostAt, t.restoredAt = t.fromWall(saved.LostAt, 0), t.fromWall(saved.RestoredAt, 0)
+	for _, s := range saved.Entries {
+		e := &entry{
+			key: entryKey{queryKey(s.q), s.Datacenter, ownerKey{s.TokenHash, true}}, q: s.q, loaded: true,
+			answer:    answer{s.value, mvcc.Meta{Index: s.Index, Line: rand.Uint64(), Filtered: s.Filtered, Generation: s.Generation}},
+			confirmed: t.fromWall(s.Current, 0), used: t.fromWall(s.Used, 0),
+		}
+		if t.kept[e.key] != nil || e.age() > t.maxAge {
+			continue
+		}
+		t.add(e)
+		o := e.owner
+		o.heldUntil, o.undone = t.fromWall(s.TokenHeldUntil, holdLimit), s.TokenUndone
+		if e == o.grants && s.Generation == s.Accepted {
+			o.accepted.advance(e.origin())
+		} else {
+			o.accepted.advance(origin{generation: s.Accepted, inexact: true})
+		}
+		t.resumeHold(e, s.Held)
+		t.resize(e, state.AnswerSize(s.value))
+	}
+}
+
+// resumeHold separates the held instances of a loaded entry from its result.
+func (t *table) resumeHold(e *entry, saved []savedItem) {
+	if len(saved) == 0 {
+		return
+	}
+	held := map[health.HeldTarget]savedItem{}
+	for _, s := range saved {
+		held[s.Target] = s
+	}
+	e.hold = &hold{shape: e.value}
+	var others []heldItem
+	for _, entry := range entriesOf(e.value) {
+		i := heldItem{Entry: entry, target: targetOf(entry)}
+		if s, ok := held[i.target]; ok {
+			i.origin, i.ends = origin{generation: s.Generation, index: s.Index}, t.fromWall(s.Ends, holdLimit)
+			e.hold.items = append(e.hold.items, i)
+		} else {
+			others = append(others, i)
+		}
+	}
+	e.value = merge(without(e.value), e.value, others)
+	t.publishHold(e)
+}
