@@ -105,8 +105,7 @@ func (r *resolver) newCheckID(ids checkIDs, s record, d *check.Definition) {
 	ids[d.ID] = checkPlace{s.pos, d.ServiceID}
 }
 
-// runnable checks whether this agent may carry out a check, and warns of parts
-// of it that have no effect.
+// runnable checks whether this agent may run a check, and warns about its definition.
 func (r *resolver) runnable(s record, d *check.Definition) {
 	name := shorten(d.ID)
 	if d.ID == health.SerfHealth || d.ID == health.NodeMaintenance || strings.HasPrefix(d.ID, health.ServiceMaintenancePrefix) {
@@ -115,10 +114,17 @@ func (r *resolver) runnable(s record, d *check.Definition) {
 	if d.RunsCommand() && !r.out.EnableLocalScripts {
 		r.errs.add(s.at("check.args"), "check %q: script checks are disabled: set enable_local_script_checks = true to allow them in configuration files", name)
 	}
-	kind := d.Kind()
-	if err := check.Available(kind); err != nil {
+	if err := check.Available(d.Kind()); err != nil {
 		r.errs.add(s.pos, "check %q: %v", name, err)
 	}
+	r.ignoredKeys(s, d)
+	r.target(s, d)
+	r.localTarget(s, d)
+}
+
+// ignoredKeys warns about the keys of a check that have no effect, or whose values are raised to a minimum.
+func (r *resolver) ignoredKeys(s record, d *check.Definition) {
+	name, kind := shorten(d.ID), d.Kind()
 	for _, of := range kindKeys {
 		if v, ok := s.values[of.path]; ok && of.kind != kind && !v.inert(table.paths[of.path].key) && !of.part(kind) {
 			r.warn(v.pos, "check %q: %s has no effect on a check of type %s", name, of.path, kind)
@@ -139,7 +145,6 @@ func (r *resolver) runnable(s record, d *check.Definition) {
 			}
 		}
 	}
-	r.target(s, d)
 }
 
 // kindKeys are the keys that make a check one of a kind.
@@ -195,7 +200,8 @@ func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 
 // ParseServices returns the services of a file with the syntax of the agent's
 // files; its other keys must be known, and count for nothing. The format is by
-// the name of the file. Warnings begin with a position in the file.
+// the name of the file. Warnings begin with a position in the file, and omit those
+// that depend on the agent's host or on its other services.
 func ParseServices(path string) (services []check.Registration, warnings []string, err error) {
 	format := formatOf(path)
 	if format == "" {
@@ -211,7 +217,7 @@ func ParseServices(path string) (services []check.Registration, warnings []strin
 	for _, s := range records {
 		if reg := s.registration(errs); reg != nil {
 			services = append(services, *reg)
-			errs.warnings = append(errs.warnings, s.checkWarnings(reg)...)
+			errs.warnings = append(errs.warnings, s.serviceWarnings(reg)...)
 		}
 	}
 	if err := errs.err(); err != nil {
@@ -360,6 +366,18 @@ func (s record) effectless() []string {
 		}
 	}
 	return texts
+}
+
+// serviceWarnings returns the warnings about a service and its checks that apply on any agent.
+func (s record) serviceWarnings(reg *check.Registration) []string {
+	r := &resolver{out: &Config{Warnings: slices.Concat(s.effectless(), s.checkWarnings(reg))}}
+	r.unsafe(s.pos, reg.Service.Name)
+	r.reachable(s, &reg.Service)
+	for i, c := range s.checks() {
+		r.ignoredKeys(c, &reg.Checks[i])
+		r.target(c, &reg.Checks[i])
+	}
+	return r.out.Warnings
 }
 
 // checkWarnings returns the warnings about the checks of a service that apply on any agent.

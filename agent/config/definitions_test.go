@@ -264,6 +264,26 @@ func TestParseServicesLeavesLeave(t *testing.T) {
 	}
 }
 
+func TestParseServicesWarnings(t *testing.T) {
+	for keys, want := range map[string]string{
+		`name = "a", address = "http://web"`:                        "must not include a scheme",
+		`name = "a", tagged_addresses { lan { address = "h:80" } }`: "must not include a port",
+		`name = "a.b"`: "not a valid DNS label",
+		`name = "a", check { http = "http://h", interval = "1s", method = "get" }`: "not in upper case",
+		`name = "a", check { http = "http://h", interval = "1s", method = "G T" }`: "every run will fail",
+		`name = "a", check { ttl = "1m", success_before_passing = 2 }`:             "has no effect",
+		// The agent may have this program and this service.
+		`name = "a", check { args = ["/no/such/program"], interval = "1s" }`: "",
+		`name = "a", check { alias_service = "b" }`:                          "",
+	} {
+		dir := folder(t, map[string]string{"a.hcl": "service { " + keys + " }"})
+		services, warnings, err := ParseServices(filepath.Join(dir, "a.hcl"))
+		if err != nil || len(services) != 1 || len(warnings) != min(len(want), 1) || !strings.Contains(strings.Join(warnings, ""), want) {
+			t.Errorf("%s: got %d services, %q, %v; want %q", keys, len(services), warnings, err, want)
+		}
+	}
+}
+
 func TestParseServices(t *testing.T) {
 	dir := folder(t, map[string]string{
 		"a.hcl":   "service { name = \"a\" }\nservices { name = \"b\" }\ndatacenter = \"x\"",

@@ -15,35 +15,41 @@ import (
 // true later, or on another machine. But a check whose every run must fail is hardly
 // what its author meant, so each fault is a warning.
 
-// target warns of what a check asks if it can never be asked.
+// alwaysFails warns about a key that makes every run of a check fail.
+func (r *resolver) alwaysFails(s record, d *check.Definition, key, format string, args ...any) {
+	r.warn(s.at(key), "check %q: %s: every run will fail", shorten(d.ID), key+fmt.Sprintf(format, args...))
+}
+
+// target warns about a check whose request is invalid on any agent.
 func (r *resolver) target(s record, d *check.Definition) {
-	name := shorten(d.ID)
-	hopeless := func(key, format string, args ...any) {
-		r.warn(s.at(key), "check %q: %s: every run will fail", name, key+fmt.Sprintf(format, args...))
-	}
 	if key, fault := d.TargetFault(); fault != "" {
-		hopeless("check."+key, " %s", fault)
+		r.alwaysFails(s, d, "check."+key, " %s", fault)
 	}
-	switch d.Kind() {
-	case check.HTTP:
+	if d.Kind() == check.HTTP {
 		if d.Method != "" && !httpguts.ValidHeaderFieldName(d.Method) {
-			hopeless("check.method", " = %q is not a valid HTTP method", shorten(d.Method))
+			r.alwaysFails(s, d, "check.method", " = %q is not a valid HTTP method", shorten(d.Method))
 		}
 		for _, header := range slices.Sorted(maps.Keys(d.Header)) {
 			values := d.Header[header]
 			if !httpguts.ValidHeaderFieldName(header) {
-				hopeless("check.header", ": %q is not a valid header name", shorten(header))
+				r.alwaysFails(s, d, "check.header", ": %q is not a valid header name", shorten(header))
 			} else if slices.ContainsFunc(values, func(v string) bool { return !httpguts.ValidHeaderFieldValue(v) }) {
-				hopeless("check.header", ".%s: a value contains characters that are invalid in a header", shorten(header))
+				r.alwaysFails(s, d, "check.header", ".%s: a value contains characters that are invalid in a header", shorten(header))
 			}
 		}
+	}
+}
+
+// localTarget warns about a program that this host cannot run, and records aliases of this agent's services.
+func (r *resolver) localTarget(s record, d *check.Definition) {
+	switch d.Kind() {
 	case check.Script:
 		if fault := check.ProgramFault(d.ScriptArgs[0]); fault != "" {
-			hopeless("check.args", "[0] = %q is not executable on this machine (%s)", shorten(d.ScriptArgs[0]), fault)
+			r.alwaysFails(s, d, "check.args", "[0] = %q is not executable on this machine (%s)", shorten(d.ScriptArgs[0]), fault)
 		}
 	case check.Alias:
 		if d.AliasNode == "" {
-			r.aliases = append(r.aliases, alias{s.at("check.alias_service"), name, d.ServiceID, d.AliasService})
+			r.aliases = append(r.aliases, alias{s.at("check.alias_service"), shorten(d.ID), d.ServiceID, d.AliasService})
 		}
 	}
 }

@@ -71,7 +71,8 @@ func TestGivenTwiceInDefinitions(t *testing.T) {
 			[]string{`f.hcl:3:14: check "service:a": check.service_id = "b" has no effect, because the check is inside the service "a"`,
 				`f.hcl:2:10: check "service:a": check.method = "get" is not in upper case, so the check will fail with most servers: use "GET"`}},
 		{"what is passed on unread", "hcl", "service { name = \"a\", proxy { mode = \"x\"\nmode = \"y\"\nupstreams { a = 1 }\nupstreams { a = 2 } } }", "a [] 0",
-			[]string{"f.hcl:2:1: service.proxy.mode is given twice, first at f.hcl:1:31: only the last value is used"}},
+			[]string{"f.hcl:2:1: service.proxy.mode is given twice, first at f.hcl:1:31: only the last value is used",
+				"f.hcl:1:29: service.proxy has no effect: the service mesh is not supported; the value is only stored"}},
 	}
 	for _, test := range tests {
 		t.Run(test.what, func(t *testing.T) {

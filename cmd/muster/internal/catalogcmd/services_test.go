@@ -48,6 +48,8 @@ func TestRegister(t *testing.T) {
 			file: `service { name = "web" token = "own" }`, requested: []string{`{"Name":"web"}`}},
 		{name: "by a file that gives a value twice", file: "\ufeffservice {\r\n name = \"old\"\r\n name = \"web\"\r\n}",
 			want: clitest.Want{Out: "Registered service: web\n", Err: "3:2: service.name is given twice"}, requested: []string{`{"Name":"web","ID":"web"}`}},
+		{name: "by a file with a port in the address", file: `service { name = "web" address = "127.0.0.5:80" }`, requested: []string{`{"Name":"web","Address":"127.0.0.5:80"}`},
+			want: clitest.Want{Out: "Registered service: web\n", Err: `service.address = "127.0.0.5:80" must not include a port`}},
 		{name: "by flags and a file", flags: []string{"-name=web"}, file: `service { name = "web" }`,
 			want: clitest.Want{Err: "not both", Code: 1}},
 		{name: "by nothing", want: clitest.Want{Err: "files or -name", Code: 1}},
