@@ -296,6 +296,20 @@ func TestRemedies(t *testing.T) {
 	}
 }
 
+func TestRemedyOfAMethodInLowerCase(t *testing.T) {
+	for output, want := range map[string]string{
+		"HTTP get http://a/: 400 Bad Request":                               `method "get" is not in upper case`,
+		"HTTP Post http://a/: 405 Method Not Allowed (expected status 200)": `Set method to "POST"`,
+		"HTTP get http://a/: 501 Unsupported method ('get')":                `Set method to "GET"`,
+		"HTTP get http://a/: 503 Service Unavailable":                       "service itself",
+		"HTTP GET http://a/: 501 Not Implemented":                           "service itself",
+	} {
+		if got := remedyOf(&health.Check{Type: "http", Output: output + " Output: "}); !strings.Contains(got, want) {
+			t.Errorf("%q: got %q", output, got)
+		}
+	}
+}
+
 func TestRemediesOfExpectedResponses(t *testing.T) {
 	for line, want := range map[string]string{
 		"200 OK (expected status 204 or 404)":                  "expect_status",

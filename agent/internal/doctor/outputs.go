@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ const (
 // The catalog stores a check's result only as text. The agent writes its beginning, in a format that clients rely on.
 // The rest may come from the service, and is never searched.
 var (
-	httpStatus = regexp.MustCompile(`^HTTP \S+ .*?: (\d{3}) `)
+	httpStatus = regexp.MustCompile(`^HTTP (\S+) .*?: (\d{3}) `)
 	dialError  = regexp.MustCompile(`^(dial |\w+ "https?://)`)
 	grpcStatus = regexp.MustCompile(`^(gRPC |rpc error: code = )`)
 	grpcDial   = regexp.MustCompile(`^rpc error: code = (DeadlineExceeded|Unavailable desc = (connection|name resolver) error)`)
@@ -57,7 +58,7 @@ func remedyOf(c *health.Check) string {
 		return commandRemedy(c)
 	case check.HTTP:
 		if match := httpStatus.FindStringSubmatch(c.Output); match != nil {
-			return responseRemedy(match[1], c.Output[len(match[0]):])
+			return responseRemedy(match[1], match[2], c.Output[len(match[0]):])
 		}
 		return connectionRemedy(c, quoted.ReplaceAllString(c.Output, "")) // errors quote the URL and malformed responses
 	case check.GRPC, check.TCP, check.UDP, check.H2Ping:
@@ -70,7 +71,7 @@ func remedyOf(c *health.Check) string {
 }
 
 // responseRemedy explains an HTTP response. rest is the output after the status code.
-func responseRemedy(status, rest string) string {
+func responseRemedy(method, status, rest string) string {
 	line, _, _ := strings.Cut(rest, "Output: ")
 	switch {
 	case strings.Contains(line, "(expected a body "):
@@ -78,6 +79,8 @@ func responseRemedy(status, rest string) string {
 			"the service's log has the cause. Otherwise, correct the expression or the check's path."
 	case strings.Contains(line, "(expected status ") && status < "400":
 		return "The service responds without an error, but the check does not accept this status code. Add it to expect_status, or correct the check's path."
+	case method != strings.ToUpper(method) && (status == "400" || status == "405" || status == "501"):
+		return fmt.Sprintf("The check's method %.32q is not in upper case, and HTTP methods are case-sensitive. Set method to %.32q.", method, strings.ToUpper(method))
 	}
 	return statusRemedy(status)
 }
