@@ -32,5 +32,9 @@ func TestDeregisterFindsTheIntendedInstance(t *testing.T) {
 		if got.Code != 1 || !strings.HasSuffix(got.Err, want+"\n") {
 			t.Errorf("%s: got %+v, want the ending %s", id, got, want)
 		}
+		first, _, _ := strings.Cut(got.Err, "\n")
+		if id != "none" && (strings.Contains(got.Err, "Ensure that") || !strings.Contains(first, fmt.Sprintf("%q is ", id))) {
+			t.Errorf("%s: got %q, want the cause first, without the agent's hint", id, got.Err)
+		}
 	}
 }

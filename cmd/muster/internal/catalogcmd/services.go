@@ -243,7 +243,7 @@ func (r *deregisterRunner) Run(streams cli.Streams, files []string) error {
 	}
 	for _, id := range ids {
 		if err := client.Agent().ServiceDeregister(id); err != nil {
-			return cli.WithInstanceAdvice(fmt.Errorf("cannot deregister the service %q: %w", id, err), client, id)
+			return fmt.Errorf("cannot deregister the service %q: %w", id, cli.WithInstanceAdvice(err, client, id))
 		}
 		fmt.Fprintf(streams.Out, "Deregistered service: %s\n", id)
 	}

@@ -15,8 +15,9 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// WithInstanceAdvice adds advice to the error of a request for an instance that the agent does not have: the nodes
-// that have the ID, or the instances of the service with that name. It returns other errors unchanged.
+// WithInstanceAdvice replaces the agent's error for an instance that it does not have with the cause: the nodes
+// that have the ID, or the instances of the service with that name. The first match is the message, and the others are
+// advice. It returns other errors, and those whose cause is unknown, unchanged.
 func WithInstanceAdvice(err error, client *api.Client, id string) error {
 	if status, ok := errors.AsType[api.StatusError](err); !ok || status.Code != http.StatusNotFound {
 		return err
@@ -34,7 +35,8 @@ func WithInstanceAdvice(err error, client *api.Client, id string) error {
 	if more := len(lines) - maxAdvisedInstances; more > 0 {
 		lines = append(lines[:maxAdvisedInstances], fmt.Sprintf("%d more instances match.", more))
 	}
-	return WithAdvice(err, strings.Join(lines, "\n")+"\n")
+	cause, others, _ := strings.Cut(strings.Join(lines, "\n")+"\n", "\n")
+	return WithAdvice(errors.New(cause), others)
 }
 
 // findInstances describes this agent's instances of the service named id, the instances in the catalog with that

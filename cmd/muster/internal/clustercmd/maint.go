@@ -63,15 +63,11 @@ func (r *maintRunner) Run(streams cli.Streams, _ []string) error {
 	if !r.enable && !r.disable {
 		return r.list(streams.Out, client.Agent())
 	}
-	err = r.change(streams.Out, client.Agent())
-	if r.service != "" {
-		return cli.WithInstanceAdvice(err, client, r.service)
-	}
-	return err
+	return r.change(streams.Out, client)
 }
 
-func (r *maintRunner) change(w io.Writer, agent *api.Agent) error {
-	state := "disabled"
+func (r *maintRunner) change(w io.Writer, client *api.Client) error {
+	agent, state := client.Agent(), "disabled"
 	if r.enable {
 		state = "enabled"
 	}
@@ -91,7 +87,7 @@ func (r *maintRunner) change(w io.Writer, agent *api.Agent) error {
 		change = func(id string) error { return agent.EnableServiceMaintenance(id, r.reason) }
 	}
 	if err := change(r.service); err != nil {
-		return fmt.Errorf("cannot change maintenance mode for the service %q: %w", r.service, err)
+		return fmt.Errorf("cannot change maintenance mode for the service %q: %w", r.service, cli.WithInstanceAdvice(err, client, r.service))
 	}
 	fmt.Fprintf(w, "Service maintenance is now %s for %q\n", state, r.service)
 	return nil
