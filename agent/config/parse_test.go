@@ -69,6 +69,7 @@ func TestBadHCL(t *testing.T) {
 		{"brace left open in a list", "a = [{\n b = 1\n", `f.hcl:3:1: HCL: expected a key, not the end of the input (the bracket at line 1, column 6 is not closed)`},
 		{"single quotes", "a = 'x'", `f.hcl:1:5: HCL: illegal character ' (strings need double quotes)`},
 		{"colon", `a: "x"`, `f.hcl:1:2: HCL: illegal character : (use = between a key and its value)`},
+		{"single backslash", `a = "\d+"`, `f.hcl:1:7: HCL: illegal escape sequence (write a backslash in a string twice, as in "\\d")`},
 		{"semicolon", `a = 1;`, `f.hcl:1:6: HCL: illegal character ; (separate items with commas or newlines)`},
 		{"quotes of a word processor", `a = “x”`, `f.hcl:1:5: HCL: illegal character '“' (strings need straight double quotes)`},
 		{"space of a web page", "a =\u00a01", `f.hcl:1:4: HCL: illegal character '\u00a0' (U+00A0 is invisible`},

@@ -77,8 +77,11 @@ func (p *hclParser) unexpected(wanted string) error {
 
 const afterLabel = "{ after a block label"
 
-// explain adds the offending character, which starts rest, to a message of the scanner.
+// explain adds the fix or the offending character, which starts rest, to a message of the scanner.
 func explain(problem string, rest []byte) string {
+	if problem == "illegal char escape" {
+		return `illegal escape sequence (write a backslash in a string twice, as in "\\d")`
+	}
 	c, size := utf8.DecodeRune(rest)
 	if problem != "illegal char" || size == 0 {
 		return problem
