@@ -320,12 +320,24 @@ func onNode(node string) string {
 	return " on " + node
 }
 
+// flaps counts the status changes of an instance's checks. It omits a check that was registered as critical and whose
+// only change was to passing, because every new check does that.
+func flaps(l *client.LocalInstance) int {
+	n := l.Flaps
+	for _, c := range l.Checks {
+		if c.Flaps == 1 && c.InitialStatus == "critical" && c.Status == "passing" {
+			n--
+		}
+	}
+	return n
+}
+
 // local writes the details that only the instance's agent has.
 func (r *whyReport) local(in *client.Instance) {
 	l := in.Local
-	if l.Flaps > 0 {
-		times := fmt.Sprintf("%d times", l.Flaps)
-		if l.Flaps == 1 {
+	if n := flaps(l); n > 0 {
+		times := fmt.Sprintf("%d times", n)
+		if n == 1 {
 			times = "once"
 		}
 		r.field("Flaps", "its checks changed status %s within %s.", times, cli.Printable(l.FlapWindow))

@@ -108,6 +108,24 @@ Recently removed:
 	}
 }
 
+func TestWhyOmitsTheFirstPassFromFlaps(t *testing.T) {
+	for _, c := range []struct {
+		initial, status string
+		flaps           int
+		shown           bool
+	}{
+		{"critical", "passing", 1, false},
+		{"critical", "passing", 3, true},
+		{"critical", "critical", 1, true},
+		{"passing", "passing", 1, true},
+	} {
+		local := fmt.Sprintf(`,"Local":{"Synced":true,"Flaps":%d,"Checks":[{"CheckID":"c","Flaps":%[1]d,"InitialStatus":%q,"Status":%q}]}`, c.flaps, c.initial, c.status)
+		if text := whyText(t, whyJSON([]string{whyInstanceJSON(t, local)}, nil, ""), 5); strings.Contains(text, "Flaps:") != c.shown {
+			t.Errorf("%+v: got\n%s", c, text)
+		}
+	}
+}
+
 func TestWhyTextInParts(t *testing.T) {
 	warned := `,"Passing":{"Answered":false,"Checks":["c"]},"Checks":[{"CheckID":"c","Name":"disk","Scope":"node","Status":"warning","Turned":{"Time":"2026-11-21T03:09:00Z"}}]`
 	for _, c := range []struct {
