@@ -49,7 +49,7 @@ func (n *identity) openDir(p *process) error {
 			p.logger.Warn(datadir.PhraseServersData, "data_dir", c.DataDir,
 				"detail", "this client agent ignores the server state in its data directory; set server = true to use it")
 		}
-		if c.Server && !c.Dev {
+		if c.Server && !c.Dev && !dir.Recovering() {
 			if dir.LostServer() {
 				p.logger.Warn(datadir.PhraseServersLost, "data_dir", c.DataDir,
 					"detail", "the raft directory is missing, so this server starts without data; if the directory was moved or is not mounted, stop the server and restore it, unless it is an old copy or was moved away to reset the server")

@@ -51,7 +51,7 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 			return nil, err
 		}
 	}
-	node, err := consensus.Open(consensus.Config{
+	cfg := consensus.Config{
 		ID:         n.id,
 		Name:       p.config.NodeName,
 		NameOf:     g.members.ServerName,
@@ -74,7 +74,11 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 		TrailingLogs:      uint64(c.RaftTrailingLogs),
 		Faults:            p.network.Faults,
 		Logger:            p.part("server.raft"),
-	})
+	}
+	if err := recoverFromSnapshot(n.dir, cfg); err != nil {
+		return nil, err
+	}
+	node, err := consensus.Open(cfg)
 	if err != nil {
 		return nil, err
 	}

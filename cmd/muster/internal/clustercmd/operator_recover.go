@@ -39,10 +39,17 @@ to recover from, the possible data loss, and the next steps.
 
 Nothing changes without -write, which creates only peers.json in the chosen server's
 directory. The server applies that file once, at its next start. To cancel the recovery,
-delete the file before then.`,
+delete the file before then.
+
+If no data directory survives, pass -snapshot and the empty data directory of one new
+server. The command verifies the snapshot, and refuses a directory that has Raft data.
+-write copies the snapshot to recovery.snap in that directory. At its next start, the
+server loads and removes that file, and leads the recovered cluster. Start the other
+servers afterwards, with empty data directories.`,
 		Examples: []cli.Example{
 			{Description: "Review the recovery plan", Line: "muster operator raft recover /mnt/srv1/data /mnt/srv2/data"},
 			{Description: "Recover from the recommended server", Line: "muster operator raft recover -write /mnt/srv1/data /mnt/srv2/data"},
+			{Description: "Prepare a new server from a snapshot", Line: "muster operator raft recover -snapshot=backup.snap -write /var/lib/muster"},
 		},
 		New: func() cli.Runner { return &recoverRunner{inspect: consensus.Inspect, savedNames: gossip.SavedNames} },
 	}
@@ -51,12 +58,14 @@ delete the file before then.`,
 type recoverRunner struct {
 	write      bool
 	server     string
+	snapshot   string
 	inspect    func(dir string) (consensus.Inspection, error)
 	savedNames func(path string) map[string]string
 }
 
 func (r *recoverRunner) Define(flags *flag.FlagSet) {
-	flags.BoolVar(&r.write, "write", false, "Write peers.json for the chosen server.")
+	flags.BoolVar(&r.write, "write", false, "Write peers.json for the chosen server or, with -snapshot, recovery.snap.")
+	flags.StringVar(&r.snapshot, "snapshot", "", "Recover from this snapshot `file`, or from standard input if it is -.")
 	flags.StringVar(&r.server, "server", "", "The node `ID` of the server to recover from. Default: the recommended server.")
 }
 
@@ -71,6 +80,9 @@ type storedServer struct {
 }
 
 func (r *recoverRunner) Run(streams cli.Streams, args []string) error {
+	if r.snapshot != "" {
+		return r.fromSnapshot(streams, args)
+	}
 	var servers []*storedServer
 	names := map[string]string{} // by node ID; Raft itself stores no names
 	for _, arg := range args {
@@ -215,10 +227,10 @@ func newRecovery(servers []*storedServer, id string) (*recovery, error) {
 		}
 	}
 	if p.best == nil && slices.ContainsFunc(servers, func(s *storedServer) bool { return s.failed != nil }) {
-		return nil, errors.New("cannot recover: some directories are unreadable (see above) and no other has log entries; find other copies, or restore a snapshot into a new cluster")
+		return nil, errors.New("cannot recover: some directories are unreadable (see above) and no other has log entries; find other copies, or recover from a snapshot with -snapshot")
 	}
 	if p.best == nil {
-		return nil, errors.New("cannot recover: none of these directories has log entries; find other copies, or restore a snapshot into a new cluster")
+		return nil, errors.New("cannot recover: none of these directories has log entries; find other copies, or recover from a snapshot with -snapshot")
 	}
 	if id == "" {
 		p.chosen = p.best

@@ -258,6 +258,16 @@ func openRecorded(t *testing.T, folder string) {
 			}
 		})
 	}
+	t.Run("archive as a new server", func(t *testing.T) {
+		t.Parallel()
+		s := proctest.NewConfig(t, "")
+		prepareFromSnapshot(t, s, archive)
+		p := want.startServer(t, s, recordedACLs, "-node="+restorer)
+		expectAnswers(t, p.Agent, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
+		rest := want
+		rest.Delays = nil // a recovery restarts them, for the time that was left in the snapshot
+		rest.use(t, p, true)
+	})
 	for name, restore := range map[string]func(t *testing.T, p *proctest.Agent){
 		"archive by command": func(t *testing.T, p *proctest.Agent) {
 			muster(t, p, "snapshot", "restore", archive).Check(t, clitest.Want{Out: "Restored snapshot\n", Err: "in another cluster"})
@@ -281,6 +291,17 @@ func openRecorded(t *testing.T, folder string) {
 			expectAnswers(t, p.Agent, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
 			want.use(t, p, true)
 		})
+	}
+}
+
+// prepareFromSnapshot makes a new server start from a snapshot file.
+func prepareFromSnapshot(t *testing.T, s *proctest.Config, file string) {
+	t.Helper()
+	if err := os.MkdirAll(s.DataDir(), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if got := runMuster(t, "operator", "raft", "recover", "-snapshot="+file, "-write", s.DataDir()); got.Code != 0 {
+		t.Fatalf("cannot prepare the server: %+v", got)
 	}
 }
 

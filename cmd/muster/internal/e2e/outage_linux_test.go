@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -147,6 +148,74 @@ func TestOutageLosesNoRequest(t *testing.T) {
 	serve()
 	awaitPorts(t, edge, settleLimit, "web", first.port, second.port)
 	t.Logf("%d requests", requests.Load())
+}
+
+// Nothing caches or holds instances for a load balancer that resolves directly at the servers.
+func TestOutageAtTheServers(t *testing.T) {
+	f := startOutageCluster(t, 3)
+	web, backup := newInstance(t, "web"), filepath.Join(t.TempDir(), "backup.snap")
+	web.register(t, f.Clients[0], 1)
+	var load loopGroup
+	defer load.stop()
+	var requests, answers atomic.Int64
+	for _, s := range f.Servers {
+		awaitPorts(t, s, settleLimit, "web", web.port)
+		proxy := startHAProxy(t, findProgram(t, "haproxy"), s.Ports.DNS)
+		eventually(t, settleLimit, "HAProxy serves", func(ctx context.Context) error { _, err := proxy.request(ctx); return err })
+		load.every(20*time.Millisecond, func(context.Context) {
+			if _, err := proxy.request(t.Context()); err != nil {
+				t.Errorf("HAProxy at %s: %v", s.Name, err)
+			}
+			requests.Add(1)
+		})
+		// HAProxy asks only once a second, and could miss a brief empty answer.
+		load.every(5*time.Millisecond, func(ctx context.Context) {
+			reply, err := dns.ExchangeContext(ctx, new(dns.Msg).SetQuestion("web.service.consul.", dns.TypeSRV), s.DNSAddress())
+			if err != nil || reply.Rcode == dns.RcodeServerFailure {
+				return
+			}
+			if answers.Add(1); len(reply.Answer) == 0 {
+				t.Errorf("%s gave an empty answer: %s", s.Name, dns.RcodeToString[reply.Rcode])
+			}
+		})
+	}
+	// Each phase lasts longer than HAProxy keeps a DNS answer.
+	serve := func() {
+		want := requests.Load() + 500
+		eventually(t, recoverLimit, "requests are served", func(context.Context) error {
+			if n := requests.Load(); n < want {
+				return fmt.Errorf("%d of %d", n, want)
+			}
+			return nil
+		})
+	}
+	if got := muster(t, f.Servers[0], "snapshot", "save", backup); got.Code != 0 {
+		t.Fatalf("cannot save a snapshot: %+v", got)
+	}
+	destroyServers(t, f)
+	serve()
+
+	// The empty servers start first, which is the harder order. They neither answer nor start a cluster.
+	first := f.Servers[0]
+	for _, s := range f.Followers(first) {
+		s.Start(t)
+	}
+	serve()
+	first.HCL = `node_id = "11111111-2222-4333-8444-555555555555"`
+	prepareFromSnapshot(t, first.Config, backup)
+	first.Start(t)
+	f.AwaitHealthy(t)
+	serve()
+
+	// The recovered state is on the other servers too, and a restart does not repeat the recovery.
+	first.Kill(t)
+	f.Leader(t, first)
+	first.Start(t)
+	f.AwaitHealthy(t)
+	for _, s := range f.Servers {
+		awaitPorts(t, s, settleLimit, "web", web.port)
+	}
+	t.Logf("%d requests, %d DNS answers", requests.Load(), answers.Load())
 }
 
 func TestOutageOfPatroni(t *testing.T) {

@@ -1,0 +1,68 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/muster-sd/muster/agent/files"
+)
+
+// RecoveryFile is a snapshot file from which a server creates its Raft data at its next start.
+const RecoveryFile = "recovery.snap"
+
+// Recovering reports whether the directory has a [RecoveryFile].
+func (d *Dir) Recovering() bool {
+	_, err := os.Lstat(filepath.Join(d.path, RecoveryFile))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// CheckRecovery returns an error unless path is a data directory without Raft data.
+func CheckRecovery(path string) error {
+	// It is not created: only the operator knows its owner, and after a mistyped path the server would start empty.
+	if info, err := os.Stat(path); err != nil {
+		return fmt.Errorf("cannot use the data directory: %w; it must exist and belong to the agent's user", err)
+	} else if !info.IsDir() {
+		return fmt.Errorf("%s is not a directory; specify the server's data directory (data_dir)", path)
+	}
+	if err := checkFormat(path); err != nil {
+		return err
+	}
+	if raft := filepath.Join(path, raftFolder); holdsAnything(raft) {
+		return fmt.Errorf("%s has Raft data, which may be newer than the snapshot; recover from that data, or stop the server and move %s away", path, raft)
+	}
+	return nil
+}
+
+// PrepareRecovery atomically creates or replaces the [RecoveryFile] of a directory that passes [CheckRecovery].
+// If root calls it, the file belongs to the directory's owner. It creates no other file, not even the lock.
+func PrepareRecovery(path string, write func(io.Writer) error) error {
+	if err := CheckRecovery(path); err != nil {
+		return err
+	}
+	file, err := os.CreateTemp(path, ArchivePattern)
+	if err != nil {
+		return fmt.Errorf("cannot write to the data directory: %w", err)
+	}
+	defer os.Remove(file.Name()) // no effect after the rename
+	defer file.Close()
+	if err := inheritOwner(file, path); err != nil {
+		return err
+	}
+	if err := write(file); err != nil {
+		return err
+	}
+	if err := errors.Join(file.Sync(), file.Close()); err != nil {
+		return err
+	}
+	if err := CheckRecovery(path); err != nil { // a server may have started meanwhile
+		return err
+	}
+	if err := os.Rename(file.Name(), filepath.Join(path, RecoveryFile)); err != nil {
+		return err
+	}
+	return files.SyncFolder(path)
+}

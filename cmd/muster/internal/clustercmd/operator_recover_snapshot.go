@@ -1,0 +1,82 @@
+package clustercmd
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// fromSnapshot prepares a data directory without Raft data.
+func (r *recoverRunner) fromSnapshot(streams cli.Streams, dirs []string) error {
+	if len(dirs) > 1 {
+		return fmt.Errorf("-snapshot takes one data directory, not %d: each prepared server would lead its own cluster", len(dirs))
+	}
+	if r.server != "" {
+		return errors.New("-server chooses a surviving server, and cannot be combined with -snapshot")
+	}
+	source := streams.In
+	if r.snapshot != "-" {
+		file, err := os.Open(r.snapshot)
+		if err != nil {
+			return withPermissionHint(fmt.Errorf("cannot read the snapshot: %w", err))
+		}
+		defer file.Close()
+		source = file
+	}
+	meta, err := r.prepare(dirs[0], source)
+	if err != nil {
+		return withPermissionHint(err)
+	}
+	fmt.Fprintf(streams.Out, "The snapshot is valid. It has the state of cluster %s in datacenter %s\nat index %d, last changed at %s.\n\n"+
+		"WHAT MAY BE LOST\nAll later writes. Tokens that were deleted since then become valid again.\n\n",
+		meta.Cluster, meta.Datacenter, meta.Index, meta.At.UTC().Format(time.RFC3339))
+	r.printSnapshotSteps(streams.Out, filepath.Join(dirs[0], datadir.RecoveryFile))
+	return nil
+}
+
+// prepare verifies the snapshot and the directory. With -write, it stores exactly the bytes that it has verified.
+func (r *recoverRunner) prepare(dir string, source io.Reader) (meta state.ArchiveMeta, err error) {
+	verify := func(to io.Writer) error {
+		out := bufio.NewWriter(to)
+		meta, _, err = state.InspectArchive(io.TeeReader(source, out), state.InspectOptions{})
+		if err := out.Flush(); err != nil { // also reports earlier write errors
+			return fmt.Errorf("cannot copy the snapshot: %w", err)
+		}
+		if err != nil {
+			return fmt.Errorf("cannot use the snapshot %s: %w", r.snapshot, err)
+		}
+		return nil
+	}
+	if r.write {
+		err = datadir.PrepareRecovery(dir, verify)
+	} else if err = datadir.CheckRecovery(dir); err == nil {
+		err = verify(io.Discard)
+	}
+	return meta, err
+}
+
+func (r *recoverRunner) printSnapshotSteps(w io.Writer, path string) {
+	steps := []string{"Make sure that no old server is running, and that none restarts with its old data."}
+	if r.write {
+		fmt.Fprintf(w, "WRITTEN: %s\n\n", path)
+	} else {
+		fmt.Fprint(w, "Nothing was written.\n\n")
+		steps = append(steps, "Run this command again with -write, on one server only. It writes "+path+".")
+	}
+	fmt.Fprintln(w, "WHAT TO DO")
+	for i, step := range append(steps,
+		"Start this server with its usual configuration. It becomes the leader.",
+		"Then start the other servers with empty data directories and retry_join. They join as new servers.",
+		"Repair the tokens that changed after the snapshot: see docs/recovery.md.",
+		`Verify the result with "muster operator raft list-peers", then run "muster snapshot save".`) {
+		fmt.Fprintf(w, "%d. %s\n", i+1, step)
+	}
+}
