@@ -27,7 +27,7 @@ sudo systemctl reload muster`)
 	}
 	app.await(t, resolve, both)
 	run(`muster snapshot save backup.snap; cp -r cluster leaked
-for token in dns backup service/ssh; do muster setup rotate-token cluster $token; done
+for token in root dns backup service/ssh; do muster setup rotate-token cluster $token; done
 scp cluster/service.tokens/ssh.token app-1:`)
 	app.must(t, "setsid -f muster watch -type=service -service=web -passingonly=true -token-file=ssh.token 'jq -r .[].Node.Address >watched' &>watch.log")
 	discovers := func(want string) {
@@ -37,33 +37,33 @@ scp cluster/service.tokens/ssh.token app-1:`)
 	}
 	discovers(both)
 
-	setup, _ := guideSteps(t)
-	startServers := setup[1]
-	for _, name := range startServers.hosts {
+	const recovery = "muster setup recover cluster backup.snap"
+	workstation.refuses(t, recovery, "server-1 has Raft data")
+	for _, name := range []string{"server-1", "server-2", "server-3"} {
 		c.hosts[name].must(t, "sudo systemctl kill --signal=KILL muster; sudo systemctl stop muster; sudo dpkg --purge muster")
 	}
-	run("for host in server-1 server-2 server-3; do scp -r cluster/$host $host:; done")
-	c.follow(t, []guideStep{startServers})
-	got := workstation.run(manualSample(t, recoveryPage, "Recovering a generated cluster"))
-	_, repair, advised := strings.Cut(got.Err, "a restored snapshot lacks them, run: ")
-	if got.Code != 0 || !advised {
-		t.Fatalf("the recovery failed or names no missing tokens: %+v", got)
-	}
-	for _, name := range []string{"dns", "backup", "service.tokens/ssh"} {
-		workstation.refuses(t, read+"leaked/"+name+".token", "403")
-	}
 
-	// While their tokens are missing, DNS and the watch still follow the health of another host's instance.
-	if got := app.must(t, resolve); got != both {
-		t.Errorf("after the restore, web resolves to %q", got)
+	// The first attempt fails at the last server, after it has repaired the tokens.
+	c.hosts["server-3"].must(t, "sudo systemctl mask --runtime muster")
+	workstation.refuses(t, manualSample(t, recoveryPage, "Recovering a generated cluster"), "cannot start server-3")
+	discovers(both)
+	c.hosts["server-3"].must(t, "sudo systemctl unmask --runtime muster")
+	if got := run(recovery); !strings.Contains(got, "All tokens exist.") {
+		t.Fatalf("the recovery left tokens missing: %s", got)
 	}
+	workstation.refuses(t, recovery, "server-1 has Raft data")
+	for _, name := range []string{"root", "dns", "backup", "service.tokens/ssh"} {
+		workstation.refuses(t, read+"leaked/"+name+".token", "403")
+		run(read + "cluster/" + name + ".token")
+	}
+	run("ssh server-1 sudo systemctl start muster-backup")
+
+	// DNS and the watch follow the health of another host's instance.
 	c.hosts["app-2"].must(t, "sudo systemctl stop ssh.socket")
 	discovers("10.0.0.21\n")
 	c.hosts["app-2"].must(t, "sudo systemctl start ssh.socket")
 	discovers(both)
 
-	run(repair)
-	run(read + "cluster/dns.token; ssh server-1 sudo systemctl start muster-backup")
 	app.await(t, "dig @127.0.0.1 -p 8600 ssh.service.consul | grep -c -e EDE -e 10.0.0.21", "1\n")
 	workstation.await(t, ". cluster/cli.env; muster doctor | grep -e ERROR -e '\\[cache]' -e '^Datacenter' | cut -d, -f1", "Datacenter dc1: errors: 0\n")
 

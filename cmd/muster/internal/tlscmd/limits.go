@@ -18,6 +18,10 @@ const (
 	setupPause = 250 * time.Millisecond
 	// sshTimeout limits connecting to a host, and is the interval of keepalives, so that a dead host does not block the others.
 	sshTimeout = 10 * time.Second
+	// listenTimeout limits the attempt to connect to a server that should be down.
+	listenTimeout = 2 * time.Second
+	// maxSnapshot is the maximum size in bytes of the compressed snapshot of "setup recover", which holds it in memory.
+	maxSnapshot = 4 << 30
 	// maxNesting limits the depth of blocks in a file that is edited. Generated files have four levels.
 	maxNesting = 32
 	// secretLength is the length of a token's secret, a UUID. A shorter text is not safe to search and replace.

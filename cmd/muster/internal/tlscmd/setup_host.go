@@ -29,7 +29,7 @@ func setupCommand() *cli.Command {
 		Name:     "setup",
 		Summary:  "Deploy and maintain a cluster that \"tls bootstrap\" generated",
 		Examples: []cli.Example{host.Examples[0], acl.Examples[0]},
-		Children: []*cli.Command{host, acl, setupAddCommand(), setupPushCommand(), setupRetireCommand(), setupGossipCommand(), setupTokenCommand()},
+		Children: []*cli.Command{host, acl, setupAddCommand(), setupPushCommand(), setupRetireCommand(), setupGossipCommand(), setupTokenCommand(), setupRecoverCommand()},
 	}
 }
 
