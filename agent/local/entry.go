@@ -62,7 +62,7 @@ type localCheck struct {
 // requested the pending write. The catalog's history can then name that caller, not just this
 // agent.
 type syncState struct {
-	synced  bool // also set if rejected: nothing to do until the next full sync
+	synced  bool // also set if rejected: nothing to do until a retry or the next full sync
 	refused bool
 	asker   mvcc.Origin // the zero Origin is this agent itself
 	// rejection is the catalog's error. It is meaningful only while refused is set.

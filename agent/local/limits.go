@@ -21,7 +21,7 @@ const (
 	// size, is added.
 	FullSyncInterval = time.Minute
 	// RetryInterval is the delay before a full sync after a sync has failed. Jitter is added as for
-	// FullSyncInterval.
+	// FullSyncInterval. It is also the shortest delay before denied entries are written again.
 	RetryInterval = 15 * time.Second
 	// StartRetryInterval replaces RetryInterval until the first successful full sync: a starting
 	// agent is usually only waiting for a leader, and its services are not yet discoverable. After
@@ -72,6 +72,9 @@ const (
 	// checks that run commands may take longer than maxFirstDelay.
 	startStagger  = 5 * time.Millisecond
 	maxFirstDelay = 10 * time.Second
+	// deniedStagger, times the cluster size and the number of denied writes, is the minimum pause before an agent
+	// retries them. If all agents are denied alike, the servers get at most 1,000 retries per second.
+	deniedStagger = time.Millisecond
 	// scaleFrom is the cluster size above which the jitter of full syncs is increased.
 	scaleFrom = 128
 )

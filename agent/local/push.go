@@ -20,8 +20,10 @@ type writer struct {
 	blocked func(what, change string) // see [Config.Blocked]
 	// doubt is set when the catalog rejects a check of an instance that it is expected to have.
 	doubt bool
-	// full is set when the servers refuse a write for lack of space, which can end at any time.
-	full     bool
+	// resync is set after a rejection that can end at any time, and that only a full sync retries: for lack of
+	// space, or of the permission to remove an entry.
+	resync   bool
+	denials  denials
 	throttle throttle
 }
 
@@ -41,8 +43,8 @@ func (w *writer) write(ctx context.Context) error {
 	return w.throttle.last
 }
 
-// refused reports whether the catalog has rejected an entry, and may accept others. The entry is not
-// retried until the next full sync.
+// refused reports whether the catalog has rejected an entry, and may accept others. Unless it was
+// denied, the entry is not retried until the next full sync.
 func refused(err error) bool {
 	switch mvcc.CodeOf(err) {
 	case mvcc.Invalid, mvcc.TooLarge, mvcc.Unknown, mvcc.Denied, mvcc.DiskFull, mvcc.Conflict, mvcc.NotUpgraded:
@@ -179,12 +181,14 @@ const registering, deregistering = "registration", "deregistration"
 // tellRefusal logs an entry that the catalog rejected. An ACL denial is logged as a warning and
 // reported to the blocked callback, because it must be fixed by an ACL administrator.
 func (w *writer) tellRefusal(err error, what, change, id string) {
-	w.full = w.full || mvcc.CodeOf(err) == mvcc.DiskFull
+	w.resync = w.resync || mvcc.CodeOf(err) == mvcc.DiskFull || denied(err) && change == deregistering
 	if !denied(err) {
 		w.logger.Error(logRefused, what, id, "error", err)
 		return
 	}
-	w.logger.Warn(logDenied, what, id, "error", err)
+	if w.denials.add(denial{what, change, id, err.Error()}) {
+		w.logger.Warn(logDenied, what, id, "error", err)
+	}
 	if w.blocked != nil {
 		w.blocked(what, change)
 	}

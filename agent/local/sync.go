@@ -136,8 +136,8 @@ func (s *syncer) loop(ctx context.Context) {
 	compared := false // the catalog was read at least once
 	retrying := false // full is set to retry after a failure
 	starting := StartRetryInterval
-	lately := time.Time{} // when the last full sync began
-	var repush <-chan time.Time
+	lately := time.Time{}             // when the last full sync began
+	var repush, redo <-chan time.Time // for failed and for denied writes
 	for {
 		due := false
 		select {
@@ -160,6 +160,11 @@ func (s *syncer) loop(ctx context.Context) {
 		case <-repush:
 			nudge(s.table.due)
 			continue
+		case <-redo:
+			redo = nil
+			s.table.unsettleDenied()
+			nudge(s.table.due)
+			continue
 		case <-full.C:
 			due = true
 		case <-s.table.due:
@@ -171,15 +176,18 @@ func (s *syncer) loop(ctx context.Context) {
 		if due {
 			retrying, lately = false, time.Now()
 			if err = s.fullSync(ctx); err == nil {
-				compared = true
+				compared, redo = true, nil
 				full.in(FullSyncInterval + s.spread(FullSyncInterval))
 			}
 		} else if err = s.push(ctx); s.writer.takeDoubt() {
 			full.within(max(s.spreadMove(), RetryInterval-time.Since(lately)))
 		}
-		if s.writer.full {
-			s.writer.full = false
+		if s.writer.resync {
+			s.writer.resync = false
 			full.within(RetryInterval + s.spread(RetryInterval))
+		}
+		if n := s.writer.denials.take(); n > 0 && redo == nil {
+			redo = time.After(max(RetryInterval, time.Duration(n)*time.Duration(s.members())*deniedStagger) + s.spreadMove())
 		}
 		if err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Error(logSyncFailed, "error", err)

@@ -29,7 +29,7 @@ type table struct {
 	node     catalog.Node
 	nodeSync bool // the catalog's node entry is up to date
 	// nodeRejection is set if the write of the node was denied or did not fit. The write is not retried
-	// until the next full sync, and services and checks are registered without updating the node.
+	// until a retry or the next full sync, and services and checks are registered without updating the node.
 	nodeRejection error
 	// Adding or removing entries in services and checks also requires the registry's change lock. A
 	// holder of that lock may look up entries without mu.

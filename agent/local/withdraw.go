@@ -23,7 +23,7 @@ func (s *service) withheld() bool {
 }
 
 // withdraw removes an instance from the catalog, because the catalog has rejected news without which its entry
-// misleads callers. The next full sync tries to register it again.
+// misleads callers. It is retried like a rejected registration.
 func (w *writer) withdraw(ctx context.Context, id string, reason error) error {
 	t := w.table
 	t.mu.Lock()
