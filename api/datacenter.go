@@ -63,7 +63,7 @@ func (c *call) reader(o mvcc.ReadOptions) Reader {
 	case c.route.copies == copyFollowed && c.h.Remote != nil:
 		return remoteCache{c}
 	}
-	return c.h.Store
+	return c.withFallback(c.h.Store, o)
 }
 
 // remoteCache serves ?cached for another datacenter.

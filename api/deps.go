@@ -101,6 +101,9 @@ type Config struct {
 	// DiscoveryMaxStale, if it is above zero, makes reads of catalog and health
 	// that do not say how fresh they are to be stale ones, bounded by it.
 	DiscoveryMaxStale time.Duration
+	// DiscoveryFallbackMaxStale, if it is above zero, makes those reads stale only while the leader
+	// fails. DiscoveryMaxStale takes precedence.
+	DiscoveryFallbackMaxStale time.Duration
 	// TranslateAddresses shows nodes and services of other datacenters with their WAN addresses.
 	TranslateAddresses bool
 	// AllowUnprintable switches off the refusal of unprintable characters in paths.

@@ -86,7 +86,6 @@ func TestCachedFallsBack(t *testing.T) {
 			{down, web + "&max_stale=10s", "max-age=100", failed},
 			{down, web, "must-revalidate, max-age=100", failed},
 			{down, web + "&stale", "must-revalidate", "500 0s"},
-			{up, web, "", "200 0s stale true 0 HIT 0"},
 			{up, web, "", "200 0s leader true 0 HIT 0"},
 		} {
 			store.meta = step.meta
@@ -103,6 +102,54 @@ func TestCachedFallsBack(t *testing.T) {
 		store.meta = down
 		if body := do(t, h, "GET /v1/"+web+"&near=b", "").Body.String(); strings.Index(body, "web-b") >= strings.Index(body, "web-a") {
 			t.Errorf("the instance on the origin is not first: %s", body)
+		}
+	})
+}
+
+func TestDefaultReadsFallBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newCachingMocks()
+		m.config.DiscoveryFallbackMaxStale = time.Hour
+		h := m.handler(t)
+		store := &outageStore{Store: h.Store}
+		h.Store = store
+		up, held := mvcc.Meta{KnownLeader: true}, mvcc.Meta{KnownLeader: true, Held: 2}
+		down, expired := mvcc.Meta{Cached: true, LastContact: time.Minute}, mvcc.Meta{Cached: true, LastContact: 2 * time.Hour}
+		const web, failed = "GET /v1/health/service/web", "500 7s "
+		const register = "PUT /v1/catalog/register\n" + `{"Node": "a", "Address": "192.0.2.1"`
+		for i, step := range []struct {
+			meta          mvcc.Meta
+			request, want string
+		}{
+			{up, web, "200 0s leader"},
+			{up, web + "?index=1", "200 0s stale"},
+			{up, web + "?token=revoked", "403 0s "},
+			{held, web, "200 0s stale"},
+			{held, web + "?leader", "503 0s "},
+			{down, web + "?dc=other", "200 1s stale"},
+			{down, web + "?at=1", "200 1s stale"},
+			{up, web, "200 0s leader"}, // none of these was an outage
+			{down, web, "200 1s stale"},
+			{down, "GET /v1/catalog/services", "200 0s stale"},
+			{up, web, "200 0s stale"}, // a server may not have noticed the outage yet
+			{up, register + `, "Datacenter": "other"}`, "200 0s "},
+			{up, web, "200 0s stale"},
+			{up, register + "}", "200 0s "},
+			{up, web, "200 0s leader"},
+			{down, web, "200 1s stale"},
+			{down, web + "?leader", failed},
+			{down, web + "?consistent", failed},
+			{down, "GET /v1/kv/a", failed},
+			{expired, web, failed},
+			{up, web, "200 0s leader"},
+		} {
+			store.meta = step.meta
+			began := time.Now()
+			request, body, _ := strings.Cut(step.request, "\n")
+			w := do(t, h, request, body)
+			if got := fmt.Sprint(w.Code, " ", time.Since(began), " ", w.Header().Get("X-Consul-Effective-Consistency")); got != step.want {
+				t.Errorf("step %d, %s: got %q, want %q", i, step.request, got, step.want)
+			}
 		}
 	})
 }

@@ -73,10 +73,10 @@ const (
 	// is how many are, at about 50 bytes each.
 	copyUnused = 72 * time.Hour
 	maxAsked   = 8192
-	// fallbackDelay is how long ?cached waits for the leader before it accepts a stale result.
+	// fallbackDelay is how long a read that may fall back waits for the leader before it accepts a stale result.
 	fallbackDelay = time.Second
-	// minOutage is how long ?cached then avoids the leader at least, because servers take seconds
-	// to notice that they have lost it.
+	// minOutage is how long such reads then avoid the leader unless a write succeeds, because servers take
+	// seconds to notice that they have lost it.
 	minOutage = 5 * time.Second
 )
 

@@ -32,6 +32,8 @@ type call struct {
 	streams bool
 	// cached is set if no server has confirmed the result.
 	cached bool
+	// fallsBack is set if the configuration allows a stale result while the leader fails.
+	fallsBack bool
 	// control is the Cache-Control header of a request with ?cached.
 	control cacheControl
 	// reserved is the memory of a large request body, or later of the response.
@@ -220,9 +222,12 @@ func (c *call) readMode(o *mvcc.ReadOptions) error {
 // discover makes a read of catalog or health that did not say how fresh it is to
 // be as fresh as the agent's configuration says.
 func (c *call) discover(o *mvcc.ReadOptions) {
-	bound := c.h.Config.DiscoveryMaxStale
-	if bound > 0 && (strings.HasPrefix(c.route.pattern, "/v1/catalog/") || strings.HasPrefix(c.route.pattern, "/v1/health/")) {
-		o.Mode, o.MaxStale = mvcc.Stale, bound
+	switch config := &c.h.Config; {
+	case !strings.HasPrefix(c.route.pattern, "/v1/catalog/") && !strings.HasPrefix(c.route.pattern, "/v1/health/"):
+	case config.DiscoveryMaxStale > 0:
+		o.Mode, o.MaxStale = mvcc.Stale, config.DiscoveryMaxStale
+	case config.DiscoveryFallbackMaxStale > 0:
+		c.fallsBack, o.MaxStale = true, config.DiscoveryFallbackMaxStale
 	}
 }
 
@@ -304,6 +309,7 @@ func (c *call) apply(datacenter string, cmd any) (health.Result, error) {
 	o := c.writeOptions()
 	o.Datacenter = datacenter
 	result, err := c.h.Store.Apply(c.r.Context(), o, cmd)
+	c.noteWrite(datacenter, err)
 	c.auditCommand(cmd, result)
 	return result, err
 }

@@ -112,6 +112,7 @@ func transact(c *call) (any, error) {
 		return c.showTxn(t, outcome, meta), nil
 	}
 	done, err := c.h.Store.Apply(c.r.Context(), c.writeOptions(), t)
+	c.noteWrite(c.datacenter(), err)
 	c.auditTxn(t, done.Txn)
 	if err != nil {
 		return nil, err

@@ -1,10 +1,12 @@
 package api
 
 import (
+	"context"
 	"net/http"
 	"slices"
 
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // byWhy serves an endpoint that needs the part of the agent that explains.
@@ -26,7 +28,12 @@ func catalogWhy(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	reasons, meta, err := ask(c, o, c.rest, c.h.Why.WhyService)
+	from := c.withFallback(readerFunc(func(ctx context.Context, o mvcc.ReadOptions, _ any) (any, mvcc.Meta, error) {
+		return c.h.Why.WhyService(ctx, o, c.rest)
+	}), o)
+	reasons, meta, err := ask(c, o, nil, func(ctx context.Context, o mvcc.ReadOptions, q any) (*ServiceReasons, mvcc.Meta, error) {
+		return Read[*ServiceReasons](ctx, from, o, q)
+	})
 	if err != nil {
 		return nil, err
 	}

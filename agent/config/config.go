@@ -105,6 +105,7 @@ type Config struct {
 	HTTPAllowWriteFrom               []netip.Prefix // empty is everywhere
 	HTTPUseCache                     bool
 	DiscoveryMaxStale                time.Duration // zero reads nothing stale by itself
+	DiscoveryFallbackMaxStale        time.Duration // zero if discovery_max_stale is set
 	DiscoveryCacheMaxAge             time.Duration
 	DisableHTTPUnprintableCharFilter bool
 	TranslateWANAddrs                bool // clients are told; nothing comes from other datacenters yet

@@ -246,6 +246,7 @@ var agentKeys = []Key{
 	{Path: "default_query_time", Type: Duration, Flag: "default-query-time", Usage: "default `duration` that a blocking query waits"},
 	{Path: "max_query_time", Type: Duration, Flag: "max-query-time", Usage: "maximum `duration` that a blocking query waits"},
 	{Path: "discovery_max_stale", Type: Duration, Usage: "serve catalog and health reads that specify no consistency mode as stale reads, up to this staleness"},
+	{Path: "discovery_fallback_max_stale", Type: Duration, Usage: "while the leader fails, serve catalog and health reads that specify no consistency mode as stale reads, up to this staleness; ignored if discovery_max_stale is set"},
 	{Path: "discovery_cache_max_age", Type: Duration, Reloadable: true, Usage: "how long a client agent keeps an unused discovery result for outages, and the greatest age of one that it loads from disk; 0 disables the file and all holds"},
 	{Path: "disable_http_unprintable_char_filter", Type: Bool, Usage: "allow non-printable characters in request paths"},
 	{Path: "translate_wan_addrs", Type: Bool, Usage: "return the WAN addresses of nodes and services in other datacenters"},

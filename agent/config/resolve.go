@@ -402,6 +402,9 @@ func (r *resolver) http() {
 	c.HTTPUseCache = r.yes("http_config.use_cache")
 	c.HTTPAllowWriteFrom = r.networks("http_config.allow_write_http_from")
 	c.DiscoveryMaxStale = r.duration("discovery_max_stale")
+	if !r.given("discovery_max_stale") { // also as "0s", which asks for linearizable reads
+		c.DiscoveryFallbackMaxStale = r.duration("discovery_fallback_max_stale")
+	}
 	c.DiscoveryCacheMaxAge = r.duration("discovery_cache_max_age")
 	path := cmp.Or(r.text("ui_config.content_path"), "/ui/")
 	if !strings.HasPrefix(path, "/") || !strings.HasSuffix(path, "/") {

@@ -335,6 +335,7 @@ func TestFaults(t *testing.T) {
 
 		{"address in place of a network", `http_config { allow_write_http_from = ["10.0.0.0/8", "10.0.0.1"] }`, `http_config.allow_write_http_from must be CIDR blocks such as "10.0.0.0/8", but one is "10.0.0.1"`},
 		{"network in another form", `http_config { allow_write_http_from = ["::ffff:10.0.0.0/104"] }`, `http_config.allow_write_http_from must not contain IPv4-mapped IPv6 networks, but one is "::ffff:10.0.0.0/104"`},
+		{"negative fallback", `discovery_fallback_max_stale = "-1s"`, at + `32: discovery_fallback_max_stale must not be negative, but is -1s`},
 		{"negative staleness", `discovery_max_stale = "-1s"`, at + `23: discovery_max_stale must not be negative, but is -1s`},
 
 		{"key that is no base64", `encrypt = "this is no key"`, at + `11: encrypt must be a key of 16, 24 or 32 bytes in base64, but is not valid base64`},

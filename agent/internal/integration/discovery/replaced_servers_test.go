@@ -42,9 +42,15 @@ func TestLookupJustBeforeTheServersAreReplaced(t *testing.T) {
 
 // The new servers have lower indexes, which makes a watch verify its result. It must not get the empty catalog that way.
 func TestWatchKeepsHeldInstances(t *testing.T) {
+	for _, key := range []string{"discovery_max_stale", "discovery_fallback_max_stale"} {
+		t.Run(key, func(t *testing.T) { testWatchKeepsHeldInstances(t, key) })
+	}
+}
+
+func testWatchKeepsHeldInstances(t *testing.T, key string) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		const web = `PUT /v1/catalog/register {"Node": %q, "Address": "192.0.2.1", "Service": {"Service": "web"}}`
-		c := agenttest.StartCluster(t, 1, 1, agenttest.HCL(`discovery_max_stale = "72h"`))
+		c := agenttest.StartCluster(t, 1, 1, agenttest.HCL(key+` = "72h"`))
 		server, client := c.Servers[0], c.Clients[0]
 		for n := range 100 { // raises the index
 			server.Put(t, fmt.Sprint("/v1/kv/", n), "")

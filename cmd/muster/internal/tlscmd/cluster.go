@@ -41,6 +41,8 @@ type cluster struct {
 	Audit, UI  bool `json:",omitempty"`
 	// StaleDiscovery is not set for a cluster from before 0.6, so that its new agents behave like the others.
 	StaleDiscovery bool `json:",omitempty"`
+	// DiscoveryFallback takes precedence. It is not set for a cluster from 0.6, whose hosts may not know fallbackKey.
+	DiscoveryFallback bool `json:",omitempty"`
 	// BootstrapExpect is the initial number of servers.
 	BootstrapExpect int
 	Servers         map[string]netip.Addr
@@ -85,7 +87,15 @@ func (c *cluster) joinSetting() string {
 	return "retry_join     = [" + strings.Join(join, ", ") + "]"
 }
 
-const discoverySettings = `
+// fallbackKey is a configuration key that releases up to 0.6 reject.
+const fallbackKey = "discovery_fallback_max_stale"
+
+const fallbackSettings = `
+# Catalog and health reads accept stale data while the leader fails, so that discovery survives an outage of the servers.
+` + fallbackKey + ` = "72h"
+`
+
+const staleSettings = `
 # Catalog and health reads accept stale data by default, so that discovery survives an outage of the servers.
 discovery_max_stale = "72h"
 `
@@ -110,8 +120,10 @@ retry_interval = "5s"
 	if address.IsValid() {
 		text += fmt.Sprintf("bind_addr      = %q\n", address)
 	}
-	if c.StaleDiscovery {
-		text += discoverySettings
+	if c.DiscoveryFallback {
+		text += fallbackSettings
+	} else if c.StaleDiscovery {
+		text += staleSettings
 	}
 	if c.Audit {
 		text += auditSettings
@@ -168,7 +180,8 @@ func (r *tlsBootstrapRunner) addServers(requests map[string]issue.Request) error
 		return nil
 	}
 	if r.cluster == nil {
-		r.cluster = &cluster{Datacenter: r.datacenter, Domain: r.domain, ACL: r.acl, Audit: r.audit, UI: r.ui, StaleDiscovery: true, Servers: map[string]netip.Addr{}}
+		r.cluster = &cluster{Datacenter: r.datacenter, Domain: r.domain, ACL: r.acl, Audit: r.audit, UI: r.ui,
+			StaleDiscovery: true, DiscoveryFallback: true, Servers: map[string]netip.Addr{}}
 	}
 	c, owners := r.cluster, map[netip.Addr]string{}
 	for _, name := range slices.Sorted(maps.Keys(requests)) {

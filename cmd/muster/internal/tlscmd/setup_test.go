@@ -163,19 +163,22 @@ func TestOperationsRejectInput(t *testing.T) {
 	}
 }
 
-func TestOnlyNewClustersGetStaleDiscovery(t *testing.T) {
+func TestOnlyNewClustersGetTheDiscoveryFallback(t *testing.T) {
 	t.Chdir(t.TempDir())
 	mustRun(t, "tls bootstrap -servers=a=10.0.0.1 cluster")
 	mustRun(t, "tls bootstrap -clients=web cluster")
-	expectText(t, "cluster/a/muster.hcl", `discovery_max_stale = "72h"`)
-	expectText(t, "cluster/web/muster.hcl", `discovery_max_stale = "72h"`)
+	expectText(t, "cluster/a/muster.hcl", `discovery_fallback_max_stale = "72h"`)
+	expectText(t, "cluster/web/muster.hcl", `discovery_fallback_max_stale = "72h"`)
 
-	const released = `{"Datacenter": "dc1", "Domain": "consul", "BootstrapExpect": 1, "Servers": {"a": "10.0.0.1"}}`
-	if err := os.WriteFile("cluster/cluster.json", []byte(released), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	mustRun(t, "tls bootstrap -clients=db cluster")
-	if text, err := os.ReadFile("cluster/db/muster.hcl"); err != nil || strings.Contains(string(text), "discovery_max_stale") {
-		t.Errorf("an agent of an older cluster got %s, %v", text, err)
+	const released = `{"Datacenter": "dc1", "Domain": "consul", "BootstrapExpect": 1, "Servers": {"a": "10.0.0.1"}`
+	for name, stale := range map[string]string{"of-05": "", "of-06": `, "StaleDiscovery": true`} {
+		if err := os.WriteFile("cluster/cluster.json", []byte(released+stale+"}"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		mustRun(t, "tls bootstrap -clients="+name+" cluster")
+		text, err := os.ReadFile("cluster/" + name + "/muster.hcl")
+		if err != nil || strings.Contains(string(text), fallbackKey) || strings.Contains(string(text), "discovery_max_stale") != (stale != "") {
+			t.Errorf("the agent %s got %s, %v", name, text, err)
+		}
 	}
 }
