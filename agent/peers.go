@@ -99,6 +99,7 @@ func newRPCServer(p *process, g *gossipLayer, gateway *remote.Gateway, s *raftLa
 		method.Save.Number:           v.archives.AnswerSave,
 		method.Upload.Number:         v.archives.AnswerUpload,
 		method.Restore.Number:        v.archives.AnswerRestore,
+		method.DryRestore.Number:     v.archives.AnswerDryRun,
 		method.Bootstrap.Number:      v.bootstrap.Answer,
 		method.Coordinates.Number:    federation.AnswerCoordinates,
 		method.Keyring.Number:        federation.AnswerKeyring,

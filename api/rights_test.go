@@ -173,6 +173,7 @@ func askedRoutes() []need {
 		{"GET /v1/operator/keyring", "", needs(allow(acl.Keyring, "", acl.Read)), ""},
 		{"GET /v1/snapshot", "", needs(writeRules), ""},
 		{"PUT /v1/snapshot", "archive", needs(writeRules), ""},
+		{"PUT /v1/snapshot/dry-run", "archive", needs(writeRules), ""},
 
 		{"PUT /v1/acl/bootstrap", "", nil, ""}, // it succeeds once
 		{"GET /v1/acl/replication", "", nil, ""},

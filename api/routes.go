@@ -179,6 +179,7 @@ func resources() []route {
 		{pattern: "/v1/event/list", verbs: get(byHandler, byEvents(listEvents))},
 
 		{pattern: "/v1/snapshot", audit: auditSecrets, verbs: []verb{{http.MethodGet, writing(rules).atTarget(), bySnapshots(saveSnapshot)}, {http.MethodPut, writing(rules).atTarget(), bySnapshots(restoreSnapshot)}}},
+		{pattern: "/v1/snapshot/dry-run", verbs: put(writing(rules).atTarget(), bySnapshots(dryRunRestore))},
 	}
 }
 

@@ -56,7 +56,7 @@ type RestoreOptions struct {
 	DiscardRegistrations bool
 }
 
-// RestoreReport is the response to a restore with ?report.
+// RestoreReport is the response to a restore with ?report, and to a dry run.
 type RestoreReport struct {
 	// RegistrationsKept is false with DiscardRegistrations, and while some server runs a release before 0.6.
 	RegistrationsKept bool
@@ -66,9 +66,13 @@ type RestoreReport struct {
 	// UndoneTokenCount counts the ACL tokens that the snapshot lacks. UndoneTokens may list only some.
 	UndoneTokenCount int
 	UndoneTokens     []UndoneToken `json:",omitempty"`
+	// RevivedTokenCount counts the unexpired ACL tokens that only the snapshot has. RevivedTokens may list only some.
+	// A leader of release 0.6 reports none.
+	RevivedTokenCount int
+	RevivedTokens     []UndoneToken `json:",omitempty"`
 }
 
-// UndoneToken is an ACL token that a restore has deleted.
+// UndoneToken is an ACL token whose creation or deletion a restore undoes.
 type UndoneToken struct {
 	AccessorID, Description string
 	// Node and Service are its first node identity and service identity.
@@ -80,32 +84,67 @@ type reportingRestorer interface {
 	RestoreWith(ctx context.Context, dc string, r io.Reader, o RestoreOptions) (RestoreReport, error)
 }
 
-// restoreSnapshot replaces the whole state by that of an archive.
-func restoreSnapshot(c *call) (any, error) {
+// dryRunner is an optional extension of [Snapshots] that reports the effect of a restore without making it.
+type dryRunner interface {
+	DryRun(ctx context.Context, dc string, r io.Reader, o RestoreOptions) (RestoreReport, error)
+}
+
+// readRestore returns the snapshot and the options of a restore.
+func (c *call) readRestore() (*upload, RestoreOptions, error) {
 	if c.r.ContentLength > maxRestore {
-		return nil, archiveTooLarge()
+		return nil, RestoreOptions{}, archiveTooLarge()
 	}
 	stores, storesErr := c.boolean("discard-stores")
 	registrations, registrationsErr := c.boolean("discard-registrations")
-	wantsReport, err := c.boolean("report")
+	_, err := c.boolean("report")
 	if err = cmp.Or(storesErr, registrationsErr, err); err != nil {
-		return nil, badRequest("%v. It must be empty, true or false", err)
+		return nil, RestoreOptions{}, badRequest("%v. It must be empty, true or false", err)
 	}
 	in := &upload{
 		body:       http.MaxBytesReader(c.w, c.r.Body, maxRestore),
 		connection: http.NewResponseController(c.w),
 	}
 	in.renew()
+	return in, RestoreOptions{DiscardStores: stores, DiscardRegistrations: registrations}, nil
+}
+
+// dryRunRestore reports what a restore would do. It has its own route, because an older agent would ignore a
+// parameter and restore the snapshot.
+func dryRunRestore(c *call) (any, error) {
+	s, ok := c.h.Snapshots.(dryRunner)
+	if !ok {
+		return unimplemented(c)
+	}
+	in, options, err := c.readRestore()
+	if err != nil {
+		return nil, err
+	}
+	report, err := s.DryRun(c.r.Context(), c.datacenter(), in, options)
+	if err != nil {
+		return nil, in.explain(err)
+	}
+	return report, nil
+}
+
+// restoreSnapshot replaces the whole state by that of an archive.
+func restoreSnapshot(c *call) (any, error) {
+	if c.has("dry-run") {
+		return nil, badRequest("A restore has no parameter dry-run: use PUT /v1/snapshot/dry-run")
+	}
+	in, options, err := c.readRestore()
+	if err != nil {
+		return nil, err
+	}
 	var report RestoreReport
 	if s, ok := c.h.Snapshots.(reportingRestorer); ok {
-		report, err = s.RestoreWith(c.r.Context(), c.datacenter(), in, RestoreOptions{DiscardStores: stores, DiscardRegistrations: registrations})
+		report, err = s.RestoreWith(c.r.Context(), c.datacenter(), in, options)
 	} else {
 		err = c.h.Snapshots.Restore(c.r.Context(), c.datacenter(), in)
 	}
 	switch {
 	case err != nil:
 		return nil, in.explain(err)
-	case wantsReport:
+	case c.enabled("report"):
 		return report, nil
 	}
 	return octets{}, nil

@@ -29,6 +29,10 @@ func (m *mockSnapshots) Restore(_ context.Context, dc string, r io.Reader) error
 	return m.restore(dc, r)
 }
 
+func (m *mockSnapshots) DryRun(context.Context, string, io.Reader, RestoreOptions) (RestoreReport, error) {
+	return RestoreReport{}, nil
+}
+
 func TestSaveSnapshot(t *testing.T) {
 	m := newMocks()
 	var asked []mvcc.ReadOptions

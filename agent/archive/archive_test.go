@@ -17,7 +17,6 @@ import (
 	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
-	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -175,7 +174,7 @@ func TestRestoreBeginsOnce(t *testing.T) {
 				if _, err := f.Write(content); err != nil {
 					t.Fatal(err)
 				}
-				_, err = a.restoreSomewhere(t.Context(), spooled{f}, api.RestoreOptions{})
+				_, err = a.restoreSomewhere(t.Context(), spooled{f}, request{})
 				if mvcc.CodeOf(err) != c.code || restores != c.restores {
 					t.Errorf("got %v after %d restores", err, restores)
 				}
@@ -184,6 +183,21 @@ func TestRestoreBeginsOnce(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestDryRunUploadsNothingToAnOlderLeader(t *testing.T) {
+	a := newClient(func(_ context.Context, _ string, query []byte, each func(rpc.Reply) error) error {
+		switch query[0] {
+		case peer.Stats:
+			return each(rpc.Reply{Body: []byte(`{"Leader":"a"}`)})
+		case peer.Upload, peer.Restore:
+			t.Errorf("the leader got RPC %#x", query[0])
+		}
+		return &mvcc.Error{Code: mvcc.Invalid, Text: "needs a newer Muster"}
+	})
+	if _, err := a.restoreSomewhere(t.Context(), spooled{}, request{dryRun: true}); mvcc.CodeOf(err) != mvcc.Invalid {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -23,8 +23,8 @@ const (
 	restoreTries = 3
 	// saveBufferBytes is the size of the pieces in which a snapshot file is sent.
 	saveBufferBytes = 64 << 10
-	// maxReportedTokens limits the undone tokens that the report of a restore lists, and
-	// maxDescriptionBytes the description of each.
+	// maxReportedTokens limits the undone and the revived tokens that the report of a restore lists,
+	// and maxDescriptionBytes the description of each.
 	maxReportedTokens   = 100
 	maxDescriptionBytes = 256
 	// partBytes is the size of the log entries that carry a restored state.

@@ -6,12 +6,11 @@ import (
 
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
-	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // restoreRemote uploads a snapshot to the leader of another datacenter, which restores it.
-func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, options api.RestoreOptions) (response []byte, err error) {
+func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, options request) (response []byte, err error) {
 	o := mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}
 	// The first call authorizes the request before it takes disk space.
 	if _, err := a.Remote.Call(ctx, o, method.RestoreTarget, "", nil); err != nil {
@@ -31,7 +30,7 @@ func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, op
 		return err
 	}
 	name := newToken()
-	if err := uploadWith(ctx, call, string(leader), name, file); err != nil {
+	if err := options.upload(ctx, call, string(leader), name, file); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreLimit)

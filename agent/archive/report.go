@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
@@ -14,7 +15,9 @@ import (
 // into memory. Writes during the upload can still change the counts.
 func (a *Archiver) plan(view *state.View, size int64, o api.RestoreOptions) (report api.RestoreReport, err error) {
 	current := a.Replica.Machine.View()
-	report.UndoneTokens, report.UndoneTokenCount = undoneTokens(current, view)
+	now := a.Replica.Now()
+	report.UndoneTokens, report.UndoneTokenCount = tokensOnlyIn(current, view, now)
+	report.RevivedTokens, report.RevivedTokenCount = tokensOnlyIn(view, current, now)
 	if !o.DiscardRegistrations && a.supported(state.GenerationVersion) {
 		var kept state.KeptRegistrations
 		view, kept = view.Keeping(current)
@@ -31,18 +34,18 @@ func (a *Archiver) supported(version int) bool {
 	return a.RequireVersion == nil || a.RequireVersion(version) == nil
 }
 
-// undoneTokens counts the tokens whose secrets the snapshot lacks, and returns some, those of agents first.
-func undoneTokens(current, snapshot *state.View) (listed []api.UndoneToken, count int) {
+// tokensOnlyIn counts the unexpired tokens of a view whose secrets the other lacks, and returns some, those of agents first.
+func tokensOnlyIn(view, other *state.View, now time.Time) (listed []api.UndoneToken, count int) {
 	var agents, others []api.UndoneToken
-	tokens, _ := current.ACL.Tokens(&acl.Tokens{}, nil)
+	tokens, _ := view.ACL.Tokens(&acl.Tokens{}, nil)
 	for _, t := range tokens {
-		if same, _ := snapshot.ACL.Token(&acl.TokenQuery{Secret: t.Secret}, nil); same != nil || t.Accessor == acl.AnonymousAccessor {
+		if same, _ := other.ACL.Token(&acl.TokenQuery{Secret: t.Secret}, nil); same != nil || t.Accessor == acl.AnonymousAccessor || t.Expired(now.UnixNano()) {
 			continue
 		}
-		if undone := describeToken(t); undone.Node != "" {
-			agents = append(agents, undone)
+		if described := describeToken(t); described.Node != "" {
+			agents = append(agents, described)
 		} else {
-			others = append(others, undone)
+			others = append(others, described)
 		}
 	}
 	all := slices.Concat(agents, others)

@@ -36,6 +36,45 @@ func (a *Archiver) Restore(ctx context.Context, dc string, r io.Reader) error {
 
 // RestoreWith is [Archiver.Restore] with options, and reports what the restore has kept and undone.
 func (a *Archiver) RestoreWith(ctx context.Context, dc string, r io.Reader, o api.RestoreOptions) (api.RestoreReport, error) {
+	return a.submit(ctx, dc, r, request{RestoreOptions: o})
+}
+
+// DryRun returns the report or error of [Archiver.RestoreWith], but changes nothing.
+func (a *Archiver) DryRun(ctx context.Context, dc string, r io.Reader, o api.RestoreOptions) (api.RestoreReport, error) {
+	return a.submit(ctx, dc, r, request{RestoreOptions: o, dryRun: true})
+}
+
+// request is a restore or its dry run.
+type request struct {
+	api.RestoreOptions
+	dryRun bool
+}
+
+// method returns the RPC of a request. A dry run has its own, because an older leader must reject it.
+func (o request) method() method.Method {
+	if o.dryRun {
+		return method.DryRestore
+	}
+	return method.Restore
+}
+
+// caller sends an RPC to the leader.
+type caller func(context.Context, method.Method, []byte) error
+
+// upload sends the snapshot to the leader. It first asks whether that supports a dry run, because an unused upload
+// counts against the limits until it expires, and could delay the restore that follows.
+func (o request) upload(ctx context.Context, call caller, id, name string, file spooled) error {
+	if o.dryRun {
+		limited, cancel := context.WithTimeout(ctx, route.ChunkTimeout)
+		defer cancel()
+		if err := call(limited, method.DryRestore, nil); err != nil {
+			return fmt.Errorf("cannot start a dry run at server %s: %w", id, err)
+		}
+	}
+	return uploadWith(ctx, call, id, name, file)
+}
+
+func (a *Archiver) submit(ctx context.Context, dc string, r io.Reader, o request) (api.RestoreReport, error) {
 	if mvcc.IsRemote(dc, a.Servers.Datacenter) {
 		body, err := a.restoreRemote(ctx, dc, r, o)
 		return decodeReport(body), err
@@ -53,6 +92,18 @@ func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body 
 	if r.Remote && len(body) == 0 {
 		return a.answerLeader(ctx, r.Token, send)
 	}
+	return a.answerUploaded(ctx, r.Token, body, false, send)
+}
+
+// AnswerDryRun reports what a restore of an uploaded snapshot would do.
+func (a *Archiver) AnswerDryRun(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+	if len(body) == 0 {
+		return send(rpc.Reply{})
+	}
+	return a.answerUploaded(ctx, r.Token, body, true, send)
+}
+
+func (a *Archiver) answerUploaded(ctx context.Context, token string, body []byte, dryRun bool, send func(rpc.Reply) error) error {
 	name, o := parseRestore(string(body))
 	it := a.uploads.claim(name)
 	if it == nil {
@@ -65,7 +116,7 @@ func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body 
 	if file == nil {
 		return errNoUpload
 	}
-	report, err := a.restore(mvcc.WithToken(ctx, r.Token), *file, o)
+	report, err := a.restore(mvcc.WithToken(ctx, token), *file, request{o, dryRun})
 	if err != nil {
 		return err
 	}
@@ -74,7 +125,7 @@ func (a *Archiver) AnswerRestore(ctx context.Context, r *rpc.QueryRequest, body 
 
 // restoreSomewhere has the leader restore a snapshot. It retries, possibly with a new leader, only
 // if the restore certainly did not begin.
-func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, o api.RestoreOptions) (report api.RestoreReport, err error) {
+func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, o request) (report api.RestoreReport, err error) {
 	tries, foundLeader := 0, false
 	err = method.Failover{
 		Hold: method.For(a.Servers.Hold), GiveUp: func(last error) error { return last },
@@ -172,7 +223,7 @@ func invalid(err error) error {
 
 // restore replaces the state with the contents of a snapshot file, if this server is the leader.
 // The cluster keeps its ID. A NoLeader error means that the restore did not begin.
-func (a *Archiver) restore(ctx context.Context, file spooled, o api.RestoreOptions) (report api.RestoreReport, err error) {
+func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report api.RestoreReport, err error) {
 	if !a.Replica.Node.Leading() {
 		return report, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
@@ -192,7 +243,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o api.RestoreOptio
 	if err := a.admitStores(view, o.DiscardStores); err != nil {
 		return report, err
 	}
-	if report, err = a.plan(view, size, o); err != nil {
+	if report, err = a.plan(view, size, o.RestoreOptions); err != nil || o.dryRun {
 		return report, err
 	}
 	own, theirs := a.Replica.Machine.View().Cluster(), view.Cluster()
@@ -200,7 +251,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o api.RestoreOptio
 		return report, err
 	}
 	a.Logger.Info(PhraseRestored, "index", meta.Index, "taken", meta.At, "from_datacenter", meta.Datacenter, "from_cluster", hex.EncodeToString(theirs[:]),
-		"kept_instances", report.Kept, "undone_tokens", report.UndoneTokenCount, "detail", "restored a snapshot")
+		"kept_instances", report.Kept, "undone_tokens", report.UndoneTokenCount, "revived_tokens", report.RevivedTokenCount, "detail", "restored a snapshot")
 	if own != theirs {
 		a.Logger.Warn(PhraseForeign, "cluster", hex.EncodeToString(own[:]), "from_cluster", hex.EncodeToString(theirs[:]),
 			"from_datacenter", meta.Datacenter, "from_servers", serversOf(meta),
@@ -219,14 +270,14 @@ func serversOf(meta state.ArchiveMeta) string {
 }
 
 // restoreThere uploads a snapshot to the leader and has it restored.
-func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, o api.RestoreOptions) (report api.RestoreReport, retry bool, err error) {
+func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, o request) (report api.RestoreReport, retry bool, err error) {
 	var response []byte
 	call := func(ctx context.Context, m method.Method, body []byte) (err error) {
 		response, err = a.Servers.Call(ctx, id, m.Request(body))
 		return err
 	}
 	token := newToken()
-	if err := uploadWith(ctx, call, id, token, file); err != nil {
+	if err := o.upload(ctx, call, id, token, file); err != nil {
 		return report, method.Read.Retry(err), err // a new upload starts from the beginning
 	}
 	limited, cancel := context.WithTimeout(ctx, restoreLimit)
@@ -236,6 +287,9 @@ func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, o 
 		defer cancel()
 	}
 	err = requestRestore(limited, call, token, o)
+	if o.dryRun { // it has no outcome that could be unknown
+		return decodeReport(response), method.Read.Retry(err) || mvcc.CodeOf(err) == mvcc.Unknown, err
+	}
 	// A server that has restarted does not know the upload.
 	return decodeReport(response), method.Restore.Kind.Retry(err) || mvcc.CodeOf(err) == mvcc.Unknown, a.Servers.UncertainCall(ctx, id, err)
 }
@@ -245,7 +299,7 @@ const storesSuffix, registrationsSuffix = " discard-stores", " discard-registrat
 
 // requestRestore has the leader restore an upload. An older leader takes a suffix for a part of the name, and
 // reports an unknown upload. It discards without being asked, so the request is repeated without the suffix.
-func requestRestore(ctx context.Context, call func(context.Context, method.Method, []byte) error, name string, o api.RestoreOptions) error {
+func requestRestore(ctx context.Context, call caller, name string, o request) error {
 	parts := []string{name}
 	if o.DiscardStores {
 		parts = append(parts, storesSuffix)
@@ -254,7 +308,7 @@ func requestRestore(ctx context.Context, call func(context.Context, method.Metho
 		parts = append(parts, registrationsSuffix)
 	}
 	for ; ; parts = parts[:len(parts)-1] {
-		if err := call(ctx, method.Restore, []byte(strings.Join(parts, ""))); len(parts) == 1 || mvcc.CodeOf(err) != mvcc.Unknown {
+		if err := call(ctx, o.method(), []byte(strings.Join(parts, ""))); len(parts) == 1 || mvcc.CodeOf(err) != mvcc.Unknown {
 			return err
 		}
 	}
@@ -277,7 +331,7 @@ func newToken() string {
 }
 
 // uploadWith sends a snapshot to a server, with one call per chunk.
-func uploadWith(ctx context.Context, call func(context.Context, method.Method, []byte) error, id, token string, file spooled) error {
+func uploadWith(ctx context.Context, call caller, id, token string, file spooled) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}

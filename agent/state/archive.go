@@ -13,10 +13,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -177,6 +179,22 @@ func InspectArchive(r io.Reader, o InspectOptions) (ArchiveMeta, Inspection, err
 		return meta, Inspection{}, err
 	}
 	return meta, in.result(), nil
+}
+
+// ArchiveKeys verifies a snapshot file like [VerifyArchive], but keeps only the selected KV entries in
+// memory. They are sorted by key.
+func ArchiveKeys(r io.Reader, selects func(key string) bool) (ArchiveMeta, []*kv.Entry, error) {
+	var entries []*kv.Entry
+	meta, _, err := readArchive(r, nil, readOptions{guard: &loadGuard{available: memory.Available}, scan: func(row any, _ int) {
+		if e, ok := row.(*kv.Entry); ok && selects(e.Key) {
+			entries = append(entries, e)
+		}
+	}})
+	if err != nil {
+		return meta, nil, err
+	}
+	slices.SortFunc(entries, func(a, b *kv.Entry) int { return strings.Compare(a.Key, b.Key) })
+	return meta, entries, nil
 }
 
 func readArchive(r io.Reader, state io.Writer, o readOptions) (ArchiveMeta, *View, error) {

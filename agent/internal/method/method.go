@@ -87,13 +87,16 @@ var (
 	RunChecks = Method{0xF8, Read, Servers}
 	// The checksum of a result that the caller has, and a query; the differences to its current result.
 	Differences = Method{0xF9, Read, local}
+	// The request of Restore, or nothing to learn whether the server has this method; the report of that restore,
+	// which does not take place. It is no Read, because it uses up the upload and can take as long as a restore.
+	DryRestore = Method{0xFB, Change, everyone}
 )
 
 // All lists the declarations.
 var All = []Method{
 	Committed, Stats, Admit, Keepalive, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget,
 	State, Status, Bootstrap, Reach, Examine, Report, Relay, Probe, FireEvent, Datacenters, Coordinates, Keyring,
-	Subscribe, Resubscribe, RunChecks, Differences,
+	Subscribe, Resubscribe, RunChecks, Differences, DryRestore,
 }
 
 // Request returns the encoded request with the given body.

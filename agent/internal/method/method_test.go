@@ -22,7 +22,7 @@ var (
 	openToClientAgents = []Method{Committed, Keepalive, Report, Relay, Subscribe, Resubscribe, Differences}
 	openToEveryone     = []Method{
 		Stats, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget, Status, Examine, Probe, FireEvent,
-		Datacenters, Coordinates, Keyring,
+		Datacenters, Coordinates, Keyring, DryRestore,
 	}
 )
 

@@ -11,12 +11,15 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/snapshotcmd"
+	"github.com/muster-sd/muster/kv"
 )
 
 // kvEntry is one entry of an export.
@@ -33,18 +36,31 @@ func kvExportCommand() *cli.Command {
 		Arguments: "[PREFIX]",
 		MaxArgs:   1,
 		Details: `Exports all keys if PREFIX is omitted or "/". Locks and indexes are not exported. The
-output is streamed; if the command fails midway, the output is not valid JSON.`,
+output is streamed; if the command fails midway, the output is not valid JSON.
+
+With -snapshot, the keys come from a snapshot file, which is verified before any output.
+This needs no agent and no token, and ignores the connection flags.`,
 		Examples: []cli.Example{
 			{Description: "Export a prefix", Line: "muster kv export service/ > service.json"},
+			{Description: "Get a deleted prefix back from a backup", Line: "muster kv export -snapshot=backup.snap service/ | muster kv import -"},
 			{Description: "Copy all keys to another cluster", Line: "muster kv export | muster kv import -http-addr=192.0.2.1:8500 -"},
 		},
 		New: func() cli.Runner { return &kvExportRunner{} },
 	}
 }
 
-type kvExportRunner struct{ connection cli.Connection }
+type kvExportRunner struct {
+	connection cli.Connection
+	snapshot   string
+}
 
 func (r *kvExportRunner) Define(flags *flag.FlagSet) {
+	flags.Func("snapshot", "Read the keys from this snapshot `file`, or from standard input for -.", func(path string) error {
+		if r.snapshot = path; path == "" { // an unset shell variable must not export the current keys
+			return errors.New("the file name must not be empty")
+		}
+		return nil
+	})
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 }
@@ -55,11 +71,16 @@ func (r *kvExportRunner) Run(streams cli.Streams, args []string) error {
 		prefix = cli.ReadPrefix(args[0])
 	}
 	end := func() {}
-	if !cli.IsTerminal(streams.Out) { // on a terminal, the output itself shows progress
+	if r.snapshot == "" && !cli.IsTerminal(streams.Out) { // on a terminal, the output itself shows progress
 		end = streams.Progress(func() string { return "Read " + cli.Megabytes(r.connection.Received.Load()) })
 	}
 	out := bufio.NewWriter(streams.Out)
-	err := r.export(out, prefix, streams.Err)
+	var err error
+	if r.snapshot != "" {
+		err = exportSnapshot(out, r.snapshot, streams.In, prefix)
+	} else {
+		err = r.export(out, prefix, streams.Err)
+	}
 	end()
 	if flushed := out.Flush(); err == nil {
 		err = flushed
@@ -83,6 +104,35 @@ func (r *kvExportRunner) export(w io.Writer, prefix string, notices io.Writer) e
 	}
 	defer pairs.Close()
 	return exportPairs(w, pairs, r.checkName)
+}
+
+// exportSnapshot writes what an export returned when a snapshot was saved.
+func exportSnapshot(w io.Writer, path string, stdin io.Reader, prefix string) error {
+	// As in the HTTP API, a leading slash is dropped unless a key has it.
+	fallback := strings.TrimPrefix(prefix, "/")
+	entries, err := snapshotcmd.ReadKeys(path, stdin, func(key string) bool {
+		return strings.HasPrefix(key, prefix) || strings.HasPrefix(key, fallback)
+	})
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(entries, func(e *kv.Entry) bool { return strings.HasPrefix(e.Key, prefix) }) {
+		prefix = fallback
+	}
+	out := exportWriter{w: w}
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Key, prefix) {
+			continue
+		}
+		if !utf8.ValidString(e.Key) {
+			return fmt.Errorf("the key %q is not valid UTF-8 and cannot be represented in JSON: "+
+				"export other prefixes, or read it with muster snapshot decode", e.Key)
+		}
+		if err := out.add(e.Key, e.Flags, e.Value); err != nil {
+			return err
+		}
+	}
+	return out.finish()
 }
 
 // checkName rejects a key that is not valid UTF-8. JSON replaces such bytes with U+FFFD, so an
@@ -109,7 +159,7 @@ func exportPairs(w io.Writer, pairs io.Reader, check func(key string) error) err
 	if err := expectDelim(decoder, '['); err != nil {
 		return err
 	}
-	before := "[\n\t"
+	out := exportWriter{w: w}
 	for decoder.More() {
 		var pair api.KVPair
 		if err := decoder.Decode(&pair); err != nil {
@@ -118,24 +168,41 @@ func exportPairs(w io.Writer, pairs io.Reader, check func(key string) error) err
 		if err := check(pair.Key); err != nil {
 			return err
 		}
-		entry := kvEntry{Key: pair.Key, Flags: pair.Flags, Value: base64.StdEncoding.EncodeToString(pair.Value)}
-		text, err := json.MarshalIndent(entry, "\t", "\t")
-		if err != nil {
+		if err := out.add(pair.Key, pair.Flags, pair.Value); err != nil {
 			return err
 		}
-		if _, err := fmt.Fprintf(w, "%s%s", before, text); err != nil {
-			return err
-		}
-		before = ",\n\t"
 	}
 	if err := expectDelim(decoder, ']'); err != nil {
 		return err
 	}
-	end := "\n]\n"
-	if strings.HasPrefix(before, "[") {
-		end = "[]\n"
+	return out.finish()
+}
+
+// exportWriter writes the export format. Its output is valid JSON only after finish.
+type exportWriter struct {
+	w     io.Writer
+	begun bool
+}
+
+func (e *exportWriter) add(key string, flags uint64, value []byte) error {
+	text, err := json.MarshalIndent(kvEntry{Key: key, Flags: flags, Value: base64.StdEncoding.EncodeToString(value)}, "\t", "\t")
+	if err != nil {
+		return err
 	}
-	_, err := io.WriteString(w, end)
+	before := ","
+	if !e.begun {
+		before, e.begun = "[", true
+	}
+	_, err = fmt.Fprintf(e.w, "%s\n\t%s", before, text)
+	return err
+}
+
+func (e *exportWriter) finish() error {
+	end := "[]\n"
+	if e.begun {
+		end = "\n]\n"
+	}
+	_, err := io.WriteString(e.w, end)
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/kv"
 )
 
 // damagedHint is the advice for a corrupt snapshot.
@@ -35,6 +36,14 @@ func readSnapshot[T any](path string, stdin io.Reader, read func(io.Reader) (sta
 		return meta, content, fmt.Errorf("the snapshot %s %s. %s", path, what, damagedHint)
 	}
 	return meta, content, nil
+}
+
+// ReadKeys verifies a snapshot file, which is stdin for the path "-", and returns the selected KV entries in key order.
+func ReadKeys(path string, stdin io.Reader, selects func(key string) bool) ([]*kv.Entry, error) {
+	_, entries, err := readSnapshot(path, stdin, func(file io.Reader) (state.ArchiveMeta, []*kv.Entry, error) {
+		return state.ArchiveKeys(file, selects)
+	})
+	return entries, err
 }
 
 func inspectCommand() *cli.Command {

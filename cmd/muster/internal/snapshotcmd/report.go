@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 )
 
 // restoreReport is the response to PUT /v1/snapshot?report.
@@ -13,6 +14,8 @@ type restoreReport struct {
 	Kept, Critical, Omitted int
 	UndoneTokenCount        int
 	UndoneTokens            []undoneToken
+	RevivedTokenCount       int
+	RevivedTokens           []undoneToken
 }
 
 type undoneToken struct{ AccessorID, Description, Node, Service string }
@@ -32,12 +35,7 @@ func (t *restoreTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	query := r.URL.Query()
 	query.Set("report", "true")
-	if t.discardStores {
-		query.Set("discard-stores", "true")
-	}
-	if t.discardRegistrations {
-		query.Set("discard-registrations", "true")
-	}
+	t.addOptions(query)
 	r.URL.RawQuery = query.Encode()
 	response, err := t.RoundTripper.RoundTrip(r)
 	if err == nil && response.StatusCode == http.StatusOK {
@@ -46,7 +44,16 @@ func (t *restoreTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-// printReport says what the restore has kept and undone.
+func (t *restoreTransport) addOptions(query url.Values) {
+	if t.discardStores {
+		query.Set("discard-stores", "true")
+	}
+	if t.discardRegistrations {
+		query.Set("discard-registrations", "true")
+	}
+}
+
+// printReport says what the restore has kept, undone and revived.
 func (t *restoreTransport) printReport(w io.Writer) {
 	r := t.report
 	switch {
@@ -66,14 +73,21 @@ func (t *restoreTransport) printReport(w io.Writer) {
 	count("Current instances kept", r.Kept)
 	count("Deregistered instances restored with critical checks", r.Critical)
 	count("Deregistered instances not restored", r.Omitted)
-	count("ACL tokens undone", r.UndoneTokenCount)
-	for _, token := range r.UndoneTokens {
-		fmt.Fprintf(w, "  %s %q%s\n", printable(token.AccessorID), token.Description, identityOf(token))
+	list := func(what string, n int, tokens []undoneToken) {
+		count(what, n)
+		for _, token := range tokens {
+			fmt.Fprintf(w, "  %s %q%s\n", printable(token.AccessorID), token.Description, identityOf(token))
+		}
+		count("  not listed", n-len(tokens))
 	}
-	count("  not listed", r.UndoneTokenCount-len(r.UndoneTokens))
+	list("ACL tokens undone", r.UndoneTokenCount, r.UndoneTokens)
 	if r.UndoneTokenCount > 0 && r.Kept > 0 {
 		fmt.Fprintln(w, "An instance whose token was undone stays listed until its first critical check. If its agent's token\n"+
 			`was undone too, it stays listed even then. Run "muster doctor" to find both, and replace their tokens.`)
+	}
+	list("ACL tokens revived", r.RevivedTokenCount, r.RevivedTokens)
+	if r.RevivedTokenCount > 0 {
+		fmt.Fprintln(w, `A revived token is valid again. After the restore, remove those that were revoked with "muster acl token delete".`)
 	}
 }
 

@@ -152,10 +152,12 @@ func restoreCommand() *cli.Command {
 		Details: `Replaces the state on all servers and discards the changes made since the snapshot,
 except that agents and shared nodes keep their current instances. The Raft configuration
 is unchanged. To be able to roll back, save a snapshot first. Use - to read from standard
-input. What was kept, and which tokens were undone, is printed to standard error.
+input. To get only some keys back, use "muster kv export -snapshot".
 
-ACL tokens are replaced too. The command warns first if tokens are newer than the
-snapshot, or if it comes from another cluster.
+ACL tokens are replaced too: newer ones are undone, and deleted ones are revived. The
+command warns first if tokens are newer than the snapshot, or if it comes from another
+cluster. A summary on standard error names the undone and the revived tokens. -dry-run
+prints that summary to standard output, and changes nothing.
 
 The servers verify the whole file first and reject corrupt files and Consul snapshots.
 To move data from Consul, use "muster migrate consul".
@@ -164,6 +166,7 @@ A restore also replaces the etcd and ZooKeeper stores and ends all ZooKeeper ses
 Files that "etcdctl snapshot save" fetched from Muster are accepted.`,
 		Examples: []cli.Example{
 			{Description: "Inspect a snapshot, back up the current state, and restore", Line: "muster snapshot inspect old.snap && muster snapshot save now.snap && muster snapshot restore old.snap"},
+			{Description: "Show which tokens a restore would undo and revive", Line: "muster snapshot restore -dry-run old.snap"},
 			{Description: "Restore from an encrypted file", Line: "gpg --decrypt backup.snap.gpg | muster snapshot restore -"},
 		},
 		New: func() cli.Runner { return &restoreRunner{} },
@@ -173,9 +176,11 @@ Files that "etcdctl snapshot save" fetched from Muster are accepted.`,
 type restoreRunner struct {
 	connection cli.Connection
 	transport  restoreTransport
+	dryRun     bool
 }
 
 func (r *restoreRunner) Define(flags *flag.FlagSet) {
+	flags.BoolVar(&r.dryRun, "dry-run", false, "Have the leader verify the snapshot and report what a restore would do, without changing anything.")
 	flags.BoolVar(&r.transport.discardRegistrations, "discard-registrations", false, "Also return the instances of agents and shared nodes to the snapshot's, although that removes running ones.")
 	flags.BoolVar(&r.transport.discardStores, "discard-stores", false, "Restore even if that erases all etcd or ZooKeeper data because the snapshot has none.")
 	r.connection.Define(flags)
@@ -196,6 +201,9 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	config.HttpClient.Timeout = 0 // restoreTimeout applies instead
+	if r.dryRun {
+		return r.preview(streams, config, args[0], meta, archive)
+	}
 	r.transport.RoundTripper, config.HttpClient.Transport = config.HttpClient.Transport, &r.transport
 	client, err := api.NewClient(config)
 	if err != nil {
@@ -208,7 +216,7 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	if err := r.connection.Ping(ctx, client); err != nil {
 		return fmt.Errorf("cannot restore %s, and nothing was changed: %w", args[0], err)
 	}
-	foreign := otherClusterWarning(ctx, client, meta, string(r.connection.Datacenter))
+	foreign := otherClusterWarning(ctx, client, meta, string(r.connection.Datacenter), "was")
 	streams.CautionContext(ctx, tokenWarning(ctx, client, meta, foreign != ""))
 	if ctx.Err() != nil {
 		return fmt.Errorf("interrupted before restoring %s, and nothing was changed", args[0])
@@ -241,8 +249,8 @@ const textUncertain = "may still take effect"
 const clusterTag = "cluster"
 
 // otherClusterWarning returns a warning if the snapshot comes from another cluster. Lookup errors are
-// ignored.
-func otherClusterWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta, target string) string {
+// ignored. The verb is "was" or "would be".
+func otherClusterWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta, target, verb string) string {
 	if meta.Cluster == "" {
 		return ""
 	}
@@ -258,12 +266,12 @@ func otherClusterWarning(ctx context.Context, client *api.Client, meta state.Arc
 		if meta.Datacenter == target {
 			return ""
 		}
-		return fmt.Sprintf("this snapshot was taken in datacenter %s; it was restored into datacenter %s", printable(meta.Datacenter), printable(target))
+		return fmt.Sprintf("this snapshot was taken in datacenter %s; it %s restored into datacenter %s", printable(meta.Datacenter), verb, printable(target))
 	}
 	own := self.Member.Tags[clusterTag]
 	if own == "" || own == meta.Cluster {
 		return ""
 	}
-	return fmt.Sprintf("this snapshot was taken at %s in another cluster, %s in datacenter %s; it was restored into cluster %s",
-		meta.At.Format(time.RFC3339), printable(meta.Cluster), printable(meta.Datacenter), printable(own))
+	return fmt.Sprintf("this snapshot was taken at %s in another cluster, %s in datacenter %s; it %s restored into cluster %s",
+		meta.At.Format(time.RFC3339), printable(meta.Cluster), printable(meta.Datacenter), verb, printable(own))
 }

@@ -12,6 +12,8 @@ func TestRestoreReport(t *testing.T) {
 		{"false", "", `{"RegistrationsKept":true,"Kept":3,"Omitted":1}`, "Current instances kept: 3\nDeregistered instances not restored: 1\n"},
 		{"false", "", `{"RegistrationsKept":true,"Kept":1,"UndoneTokenCount":3,"UndoneTokens":[{"AccessorID":"2bd2","Node":"n1"}]}`,
 			"ACL tokens undone: 3\n  2bd2 \"\" (agent of node n1)\n  not listed: 2\nAn instance whose token"},
+		{"false", "", `{"RegistrationsKept":true,"RevivedTokenCount":1,"RevivedTokens":[{"AccessorID":"7a01","Service":"web"}]}`,
+			"ACL tokens revived: 1\n  7a01 \"\" (service web)\nA revived token"},
 		{"false", "", `{}`, "the current registrations were discarded"},
 		{"true", "discard-registrations=true&", `{}`, ""},
 		{"true", "discard-registrations=true&", ``, "ignores -discard-registrations"},
@@ -19,6 +21,22 @@ func TestRestoreReport(t *testing.T) {
 		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot?" + test.query + "report=true": {Body: test.report}})
 		runLine("", "snapshot", "restore", "-discard-registrations="+test.discard, "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).
 			Check(t, clitest.Want{Out: "Restored snapshot\n", Err: test.want})
+	}
+}
+
+func TestDryRun(t *testing.T) {
+	for _, test := range []struct {
+		response clitest.Response
+		want     clitest.Want
+	}{
+		{clitest.Response{Body: `{"UndoneTokenCount":1,"UndoneTokens":[{"AccessorID":"2bd2"}]}`},
+			clitest.Want{Out: "Dry run: the snapshot can be restored. Nothing was changed.\nACL tokens undone: 1\n  2bd2 \"\"\n"}},
+		{clitest.Response{Status: 404}, clitest.Want{Err: "nothing was changed: the agent does not support -dry-run", Code: 1}},
+		{clitest.Response{Status: 403, Body: "Permission denied"}, clitest.Want{Err: "403 (Permission denied)", Code: 1}},
+	} {
+		stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot/dry-run?dc=dc2&discard-registrations=true": test.response})
+		runLine("", "snapshot", "restore", "-dry-run", "-discard-registrations", "-datacenter=dc2", "-http-addr="+stub.Address(), newFile(t, "x.snap", archiveOf(t, "a"))).
+			Check(t, test.want)
 	}
 }
 

@@ -1,0 +1,68 @@
+package snapshotcmd
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"sync/atomic"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// preview prints the summary that a restore would print.
+func (r *restoreRunner) preview(streams cli.Streams, config *api.Config, path string, meta state.ArchiveMeta, archive io.Reader) error {
+	client, err := api.NewClient(config)
+	if err != nil {
+		return r.connection.AddressError(err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), restoreTimeout)
+	defer cancel()
+	if err = r.connection.Ping(ctx, client); err == nil {
+		var sent atomic.Int64
+		end := streams.Progress(func() string { return "Sent " + cli.Megabytes(sent.Load()) })
+		err = r.requestDryRun(ctx, config, countingReader{archive, &sent})
+		end()
+	}
+	if err != nil {
+		return fmt.Errorf("the dry run of %s failed, and nothing was changed: %w", path, err)
+	}
+	if foreign := otherClusterWarning(ctx, client, meta, string(r.connection.Datacenter), "would be"); foreign != "" {
+		fmt.Fprintf(streams.Err, "Warning: %s\n", foreign)
+	}
+	fmt.Fprintln(streams.Out, "Dry run: the snapshot can be restored. Nothing was changed.")
+	r.transport.printReport(streams.Out)
+	return nil
+}
+
+// requestDryRun fetches the report. It shares no request with a restore, so that no agent can take it for one.
+func (r *restoreRunner) requestDryRun(ctx context.Context, config *api.Config, archive io.Reader) error {
+	query := url.Values{}
+	r.transport.addOptions(query)
+	request, err := r.connection.NewRequest(ctx, config, http.MethodPut, "/v1/snapshot/dry-run", query, archive)
+	if err != nil {
+		return err
+	}
+	response, err := config.HttpClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxReportBytes))
+	switch {
+	case response.StatusCode == http.StatusNotFound:
+		return errors.New("the agent does not support -dry-run; it and the leader need a release after 0.6")
+	case response.StatusCode != http.StatusOK:
+		return api.StatusError{Code: response.StatusCode, Body: string(bytes.TrimSpace(body))}
+	case err != nil:
+		return err
+	}
+	return json.Unmarshal(body, &r.transport.report)
+}
