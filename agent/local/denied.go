@@ -17,7 +17,7 @@ type denials struct {
 // add counts a denial, and reports whether to log it. Each is logged once per [FullSyncInterval] at most.
 func (d *denials) add(one denial) bool {
 	d.count++
-	if at, ok := d.logged[one]; ok && time.Since(at) < FullSyncInterval {
+	if time.Since(d.logged[one]) < FullSyncInterval {
 		return false
 	}
 	if d.logged == nil {
