@@ -65,14 +65,15 @@ Tokens are repaired as by "muster setup acl". In addition, the command creates t
 management token if the snapshot lacks it, and each token whose file in DIR is newer than
 the snapshot. If you have revoked such a token manually, delete its file first.`,
 		Examples: []cli.Example{{Description: "Recover all servers from a snapshot", Line: "muster setup recover cluster backup.snap"}},
-		New:      func() cli.Runner { return &setupRecoverRunner{listens: listens} },
+		New:      func() cli.Runner { return &setupRecoverRunner{listens: listens, findLeader: findLeader} },
 	}
 }
 
 type setupRecoverRunner struct {
-	skip    cli.ListFlag
-	timeout time.Duration
-	listens func(netip.Addr) bool
+	skip       cli.ListFlag
+	timeout    time.Duration
+	listens    func(netip.Addr) bool
+	findLeader func(*deployment) (*api.Client, error)
 }
 
 func (r *setupRecoverRunner) Define(flags *flag.FlagSet) {
@@ -87,6 +88,12 @@ func listens(address netip.Addr) bool {
 		_ = conn.Close()
 	}
 	return err == nil
+}
+
+// findLeader returns a client of a server that has a leader.
+func findLeader(d *deployment) (*api.Client, error) {
+	client, _, err := d.connect("")
+	return client, err
 }
 
 // recovery is a run of "setup recover".
@@ -227,16 +234,18 @@ func (c *recovery) finish() error {
 		return err
 	}
 	var client *api.Client
-	if err := quorum.Await(c.streams.Err, c.timeout, func(context.Context) (err error) {
-		client, _, err = c.connect("")
+	leaderless := quorum.Await(c.streams.Err, c.timeout, func(context.Context) (err error) {
+		client, err = c.findLeader(c.deployment)
 		return err
-	}); err != nil {
-		return cli.WithAdvice(err, notReadyAdvice)
-	}
-	if status, err := c.probe(c.first); err != nil {
-		return err
-	} else if status != hostHasData {
-		return fmt.Errorf("%s has not loaded the snapshot; its data_dir must be %s", c.first, dataDir)
+	})
+	// A server with another data directory starts empty. It leads only if it expects no other servers.
+	switch status, err := c.probe(c.first); {
+	case err != nil:
+		return errors.Join(leaderless, err)
+	case status != hostHasData:
+		return fmt.Errorf(`%s has not loaded the snapshot; its data_dir must be %s, and "journalctl -u muster" there shows any other cause`, c.first, dataDir)
+	case leaderless != nil:
+		return cli.WithAdvice(leaderless, notReadyAdvice)
 	}
 	if c.ACL {
 		if err := c.repairTokens(client); err != nil {

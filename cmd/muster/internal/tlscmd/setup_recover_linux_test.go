@@ -2,6 +2,7 @@ package tlscmd
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net/netip"
@@ -10,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/exectest"
 	"github.com/muster-sd/muster/agent/state"
@@ -32,7 +35,7 @@ func lostServers(t *testing.T) {
 host=$host exec sh -c "$(printf %s "$script" | sed "s|/var/lib/muster|hosts/$host|g")"`)
 	for name, script := range map[string]string{
 		"sudo":      `exec "$@"`,
-		"systemctl": `test -e hosts/$host/running`,
+		"systemctl": `if [ "$1" = enable ]; then echo start $host >> changes; else test -e hosts/$host/running; fi`,
 		"muster": `case "$*" in
 *" -h") [ -e hosts/$host/old ] || echo -check -snapshot ;;
 *" -check "*) ;;
@@ -106,6 +109,26 @@ func TestRecoverPreparesOnlyLostServers(t *testing.T) {
 			}
 			if strings.Contains(c.changes, "prepare") {
 				shell(t, "cmp backup hosts/*/recovery.snap")
+			}
+		})
+	}
+}
+
+// Such a server starts empty, and leaves the snapshot where it is.
+func TestRecoverStopsAtAServerWithAnotherDataDirectory(t *testing.T) {
+	for name, leaderless := range map[string]error{"it leads": nil, "it waits for the others": errors.New("no cluster leader")} {
+		t.Run(name, func(t *testing.T) {
+			lostServers(t)
+			r := &setupRecoverRunner{
+				listens:    func(netip.Addr) bool { return false },
+				findLeader: func(*deployment) (*api.Client, error) { return nil, leaderless },
+			}
+			err := r.Run(cli.Streams{Out: io.Discard, Err: io.Discard}, []string{"cluster", "backup"})
+			if !strings.Contains(fmt.Sprint(err), "a has not loaded the snapshot; its data_dir must be") {
+				t.Errorf("got %v", err)
+			}
+			if changes, _ := os.ReadFile("changes"); !strings.HasSuffix(string(changes), "start a\n") || !exists("cluster/"+recoveryRecord) {
+				t.Errorf("the recovery has continued, or cannot be repeated; the changes are %q", changes)
 			}
 		})
 	}
