@@ -71,7 +71,8 @@ func (o *origin) advance(to origin) {
 // noteState follows the state of the servers, and records when it has lost data. sent is the time of the request:
 // a response can have been under way for long.
 func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
-	if t.metLeader = t.metLeader || meta.KnownLeader; !meta.Generation.Known || !meta.KnownLeader {
+	// A server without a leader may belong to an earlier generation, but can report a restore in this one.
+	if t.metLeader = t.metLeader || meta.KnownLeader; !meta.Generation.Known || !meta.KnownLeader && meta.Generation != t.state.generation {
 		return
 	}
 	switch r := relate(meta, t.state); {
@@ -93,7 +94,9 @@ func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
 		t.file.saveNow()
 	}
 	next := epochOf(meta)
-	next.alive = sent.Add(-meta.LastContact)
+	if meta.KnownLeader {
+		next.alive = sent.Add(-meta.LastContact)
+	}
 	t.state.advance(next)
 }
 
@@ -101,20 +104,27 @@ func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
 type standing struct {
 	generation mvcc.Generation
 	accepted   origin
+	// undoneAt is the index of the last restore if one has removed the token, and otherwise zero.
+	undoneAt uint64
 }
 
 func (t *table) standing(token string) standing {
 	s := standing{generation: t.state.generation}
 	if o := t.owners[ownerKey{token: token}]; o != nil {
-		s.accepted = o.accepted
+		if s.accepted = o.accepted; o.undone {
+			s.undoneAt = t.state.index
+		}
 	}
 	return s
 }
 
-// overtaken reports whether a response is outdated by one that has arrived since its request was sent: it is from the
-// generation before, or it denies a token that has been repaired meanwhile.
+// overtaken reports whether a response is outdated by one that has arrived before it: it is from the generation before,
+// from a server that lacks the restore that has undone its token, or it denies a token that has been repaired meanwhile.
 func (r outcome) overtaken(sent, now standing) bool {
 	if differ(sent.generation, now.generation) && differ(r.meta.Generation, now.generation) {
+		return true
+	}
+	if r.meta.Generation == now.generation && r.meta.Lineage.Began < now.undoneAt {
 		return true
 	}
 	repaired := now.accepted.generation.Known && relate(r.meta, sent.accepted) != descends && relate(r.meta, now.accepted) == descends

@@ -57,6 +57,9 @@ func (t *table) contents() *savedCache {
 // load adds the entries of a file, which wait for their tokens to claim them.
 func (t *table) load(saved *savedCache) {
 	t.state = origin{generation: saved.Generation, index: saved.Began, inexact: true, alive: t.fromWall(saved.Alive, 0)}
+	if saved.Alive.After(t.config.Now()) { // the clock was set back, so any cluster may have begun since
+		t.state.alive = time.Time{}
+	}
 	t.lostAt, t.restoredAt = t.fromWall(saved.LostAt, 0), t.fromWall(saved.RestoredAt, 0)
 	for _, s := range saved.Entries {
 		e := &entry{

@@ -32,7 +32,7 @@ type table struct {
 	owners map[ownerKey]*owner
 	// revoked holds the denials of tokens that had entries, by their hash.
 	revoked *cache.Cache[ownerKey, revocation]
-	// state is that of the last response from a server with a leader. lostAt and restoredAt are when it last had that
+	// state is the latest that the servers have reported. lostAt and restoredAt are when it last had that
 	// relation to the one before.
 	state              origin
 	lostAt, restoredAt time.Time

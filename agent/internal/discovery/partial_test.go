@@ -1,0 +1,51 @@
+package discovery
+
+import (
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// The agent turns to a server that has not applied the restore, and so still has the token.
+func TestLaggingServerRevivesNoUndoneToken(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		withCache(t, func(f *cacheFixture) {
+			f.want("a b")
+			lagging := f.meta
+			f.continueFrom(99, func() { f.err = errNoToken })
+			f.want("a b (2 held)")
+			if restart {
+				f.restart()
+			}
+			f.set(func() { f.meta, f.err = lagging, nil })
+			f.wantPermissions(mvcc.Denied)
+			time.Sleep(time.Minute)
+			f.wantPermissions(mvcc.Denied)
+			f.want("a b (2 held)")
+		})
+	}
+}
+
+func TestRestoreDuringAnElectionKeepsResults(t *testing.T) {
+	withCache(t, func(f *cacheFixture) {
+		f.want("a b")
+		f.continueFrom(99, func() { f.meta.KnownLeader, f.err = false, errNoToken })
+		f.want("a b (2 held)")
+		f.wantPermissions(mvcc.Denied)
+	})
+}
+
+// Hosts without a real-time clock start with an early date.
+func TestEarlyClockDoesNotMakeNewServersAnotherCluster(t *testing.T) {
+	withCache(t, func(f *cacheFixture) {
+		f.want("a b")
+		f.whileDown(func() {
+			time.Sleep(10 * time.Minute)
+			f.wipe("", nil)
+			f.meta.Lineage.Age = time.Minute
+			f.config.Now = func() time.Time { return time.Now().Add(-24 * time.Hour) }
+		})
+		f.want("a b (2 held)")
+	})
+}
