@@ -90,7 +90,11 @@ func (r fallbackReader) askLeader(ctx context.Context, o mvcc.ReadOptions, q any
 		return value, meta, err
 	}
 	switch mvcc.CodeOf(err) {
-	case mvcc.Denied, mvcc.Invalid, mvcc.TooLarge, mvcc.NoPath:
+	case mvcc.Denied:
+		if meta.Held == 0 { // otherwise a restore has undone the token, which keeps its cached results
+			return nil, meta, err
+		}
+	case mvcc.Invalid, mvcc.TooLarge, mvcc.NoPath:
 		return nil, meta, err
 	case mvcc.Incomplete, mvcc.RetryElsewhere, mvcc.RetryLater: // the leader responds, and may serve other requests
 	default:
