@@ -234,3 +234,21 @@ func TestTokenThatWasNeverAcceptedIsNotHeld(t *testing.T) {
 		}
 	})
 }
+
+func TestOriginAdvances(t *testing.T) {
+	first, second, now := mvcc.Generation{Known: true, Cluster: 1}, mvcc.Generation{Known: true, Cluster: 2}, time.Now()
+	for _, c := range []struct {
+		about          string
+		from, to, want origin
+	}{
+		{"a later index", origin{first, 5, false, now}, origin{first, 6, true, now}, origin{first, 6, true, now}},
+		{"a server that lags", origin{first, 5, true, now}, origin{first, 4, false, now.Add(-1)}, origin{first, 5, true, now}},
+		{"an exact index", origin{first, 5, true, now}, origin{first, 5, false, now.Add(1)}, origin{first, 5, false, now.Add(1)}},
+		{"an inexact index", origin{first, 5, false, now}, origin{first, 5, true, now}, origin{first, 5, false, now}},
+		{"another generation", origin{first, 5, false, now}, origin{second, 1, true, now.Add(-1)}, origin{second, 1, true, now.Add(-1)}},
+	} {
+		if c.from.advance(c.to); c.from != c.want {
+			t.Errorf("%s: got %+v, want %+v", c.about, c.from, c.want)
+		}
+	}
+}

@@ -25,14 +25,14 @@ func (t *table) fromWall(at time.Time, limit time.Duration) time.Time {
 	return time.Now().Add(min(at.Sub(t.config.Now()), limit))
 }
 
-// contents drops the expired entries that no token has claimed, and returns those to save.
+// contents drops the expired entries, which have no goroutine until they are claimed, and returns those to save.
 func (t *table) contents() *savedCache {
 	saved := &savedCache{
 		Datacenter: t.config.Datacenter, Generation: t.state.generation, Began: t.state.index, Alive: t.toWall(t.state.alive),
 		LostAt: t.toWall(t.lostAt), RestoredAt: t.toWall(t.restoredAt),
 	}
 	for _, e := range t.kept {
-		if e.key.hashed && t.expired(e) {
+		if t.expired(e) {
 			t.remove(e, errEvicted)
 		}
 		value, o := e.served().value, e.owner

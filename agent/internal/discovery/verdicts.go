@@ -33,7 +33,7 @@ func (c *Cache) verdictsOn(ctx context.Context, o mvcc.ReadOptions, items []held
 	defer cancel()
 	r := c.ask(ctx, c.from, o, q)
 	list, _ := r.value.([]health.Verdict)
-	if r.err != nil || len(list) != len(q.Targets) || r.meta.Generation != c.state.generation {
+	if len(list) != len(q.Targets) || r.meta.Generation != c.state.generation {
 		return reply
 	}
 	reply = verdictReply{verdicts{}, r.meta.Generation, r.meta.Index}
@@ -80,7 +80,7 @@ func (c *Cache) hideStopped(o *owner, items []heldItem) {
 	for _, token := range c.config.OwnTokens() {
 		known := c.verdictsOn(c.ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, items).verdicts
 		for e := range o.entries {
-			if isMissingToken(e.err) && e.hold != nil && e.hold.markDown(known) {
+			if e.hold != nil && e.hold.markDown(known) {
 				c.publishHold(e)
 			}
 		}

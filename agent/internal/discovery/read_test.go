@@ -1,0 +1,164 @@
+package discovery
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+func TestWhatIsCached(t *testing.T) {
+	through := func(o mvcc.ReadOptions, q any) func(*cacheFixture) {
+		return func(f *cacheFixture) {
+			_, _, err := f.readThrough(f.server("a"), o, q)
+			f.check(err == nil, "the read failed: %v", err)
+			f.wantEntries(0)
+		}
+	}
+	scenarios(t, map[string]func(*cacheFixture){
+		"not other queries":       through(staleRead, &catalog.NodeServices{Node: "a"}),
+		"not point-in-time reads": through(mvcc.ReadOptions{Mode: mvcc.Stale, Past: mvcc.Past{Index: 5}}, web),
+		"not long queries":        through(staleRead, &health.ServiceQuery{Service: strings.Repeat("w", maxKeyBytes)}),
+		"not remote HTTP reads":   through(remoteRead, web),
+		"not while disabled":      func(f *cacheFixture) { f.cache.SetMaxAge(0); through(staleRead, web)(f) },
+		"not after the end": func(f *cacheFixture) {
+			f.stop()
+			through(staleRead, web)(f)
+			f.check(f.counts.Kept.Load() == 0, "an entry is counted")
+		},
+		"not empty HTTP results": func(f *cacheFixture) {
+			f.wantResult("")(f.readThrough(f.server(""), staleRead, web))
+			f.wantEntries(0)
+		},
+		"each datacenter's own": func(f *cacheFixture) {
+			f.respond = func(o mvcc.ReadOptions, q any, r *outcome) {
+				if o.Datacenter == "dc2" {
+					r.value = entriesOn("far")
+				}
+			}
+			f.want("a b")
+			f.wantResult("far")(f.read(remoteRead, web))
+		},
+		"a copy of the query": func(f *cacheFixture) {
+			q := *web
+			f.wantResult("a b")(f.read(staleRead, &q))
+			q.Service = "db"
+			f.list("a")
+			f.list("c")
+			f.wantDNS("web", "c")
+		},
+	})
+}
+
+func TestReadsThatNeedAServer(t *testing.T) {
+	blocking := mvcc.ReadOptions{Token: secret, Mode: mvcc.Stale, Index: 100, Wait: time.Minute}
+	scenarios(t, map[string]func(*cacheFixture){
+		"a default read": func(f *cacheFixture) {
+			f.want("a b")
+			f.fail(errDown)
+			f.wantResult("error")(f.read(defaultRead, web))
+		},
+		"a blocking query": func(f *cacheFixture) {
+			f.want("a b")
+			f.takes(time.Minute, func() { f.wantResult("a b")(f.read(blocking, web)) })
+		},
+		"a first result, however slow": func(f *cacheFixture) {
+			f.respond = func(mvcc.ReadOptions, any, *outcome) { time.Sleep(3 * fallbackDelay) }
+			f.wantDNS("web", "a b")
+		},
+		"a result without instances, however slow": func(f *cacheFixture) {
+			f.list("a!")
+			f.want("")
+			f.set(func() { f.hung = true })
+			time.AfterFunc(3*fallbackDelay, func() { f.apply(func() { f.hung, f.instances = false, "a" }) })
+			f.wantThrough(staleRead, "a")
+		},
+		"a volatile result": func(f *cacheFixture) {
+			f.wantResult("a b")(f.read(staleRead, volatile))
+			f.instances = "c" // without a new index
+			f.wantResult("c")(f.read(staleRead, volatile))
+			f.err = &mvcc.Error{Code: mvcc.Internal}
+			f.wantResult("a b (cached)")(f.read(staleRead, volatile))
+			f.err = &mvcc.Error{Code: mvcc.Denied}
+			f.wantResult("denied error")(f.read(staleRead, volatile))
+		},
+	})
+}
+
+func TestResponsesOfCallers(t *testing.T) {
+	failing := func(err error) oneServer { return oneServer{outcome: outcome{err: err}} }
+	// age returns that of the result after a minute and a response.
+	age := func(f *cacheFixture, change func(*mvcc.Meta)) time.Duration {
+		f.want("a b")
+		time.Sleep(time.Minute)
+		s := f.server("a b")
+		change(&s.meta)
+		f.wantResult("a b")(f.readThrough(s, staleRead, web))
+		f.fail(errDown)
+		return f.cache.Status().Age
+	}
+	scenarios(t, map[string]func(*cacheFixture){
+		"a failed default read leaves DNS alone": func(f *cacheFixture) {
+			f.want("a b")
+			f.hung = true
+			f.wantResult("error")(f.readThrough(failing(errDown), defaultRead, web))
+			f.wantDNS("web", "a b")
+		},
+		"so does a caller that gives up": func(f *cacheFixture) {
+			f.want("a b")
+			f.hung = true
+			ctx, cancel := context.WithTimeout(f.t.Context(), fallbackDelay/2)
+			defer cancel()
+			f.wantResult("error")(f.cache.ReadThrough(ctx, f, staleRead, web))
+			f.wantDNS("web", "a b")
+		},
+		"a caller that gives up during an outage gets its error": func(f *cacheFixture) {
+			f.want("a b")
+			f.fail(errDown)
+			ctx, cancel := context.WithTimeout(f.t.Context(), time.Second/3)
+			defer cancel()
+			f.wantResult("error")(f.cache.ReadThrough(ctx, f, mvcc.ReadOptions{Token: secret, Mode: mvcc.Stale, Index: 200, Wait: time.Minute}, web))
+		},
+		"an invalid request gets no cached result": func(f *cacheFixture) {
+			f.want("a b")
+			f.wantResult("error")(f.readThrough(failing(&mvcc.Error{Code: mvcc.Invalid}), staleRead, web))
+		},
+		"a late result counts": func(f *cacheFixture) {
+			f.want("a b")
+			s := f.server("c")
+			s.delay, s.meta.Index = 2*fallbackDelay, 200
+			f.wantResult("c")(f.readThrough(s, staleRead, web))
+		},
+		"the same index confirms the result": func(f *cacheFixture) {
+			got := age(f, func(*mvcc.Meta) {})
+			f.check(got == 0, "its age is %v", got)
+		},
+		"another index does not": func(f *cacheFixture) {
+			got := age(f, func(m *mvcc.Meta) { m.Index++ })
+			f.check(got == time.Minute, "its age is %v", got)
+		},
+		"nor does a server that lags": func(f *cacheFixture) {
+			got := age(f, func(m *mvcc.Meta) { m.LastContact = time.Hour })
+			f.check(got == time.Minute, "its age is %v", got)
+		},
+		"a server without a leader does not change the generation": func(f *cacheFixture) {
+			f.want("a b")
+			s := f.server("c")
+			s.meta.Generation.Cluster, s.meta.KnownLeader = 2, false
+			f.wantResult("a b")(f.readThrough(s, staleRead, web))
+			f.wantDNS("db", "")
+		},
+	})
+}
+
+func TestFindsNone(t *testing.T) {
+	for _, value := range []any{nil, (*catalog.Node)(nil), []*catalog.Instance{}, entriesOn("a!")} {
+		if !FindsNone(value) {
+			t.Errorf("%#v has an available instance", value)
+		}
+	}
+}

@@ -1,0 +1,116 @@
+package discovery
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/cache"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// limit restarts the cache with room for a number of entries, and returns its size in bytes.
+func (f *cacheFixture) limit(entries int64) int64 {
+	bytes := entries * maxFollowedBytes / maxFollowed
+	f.config.Caches = cache.NewPool(func() int64 { return bytes * followedShare }, func() bool { return false })
+	f.restart()
+	return bytes
+}
+
+func TestCapacity(t *testing.T) {
+	// flood starts reads that get no response.
+	flood := func(f *cacheFixture, count int) {
+		f.hung = true
+		for i := range count {
+			go f.read(staleRead, &health.ServiceQuery{Service: fmt.Sprint("db", i)})
+		}
+		synctest.Wait()
+	}
+	scenarios(t, map[string]func(*cacheFixture){
+		"reads beyond the pending ones go to the servers": func(f *cacheFixture) {
+			f.limit(4)
+			flood(f, 4+maxPending)
+			f.hung = false
+			f.want("a b")
+			f.wantEntries(4 + maxPending)
+		},
+		"pending entries evict nothing, and are not evicted": func(f *cacheFixture) {
+			f.limit(4)
+			f.want("a b")
+			flood(f, 10)
+			f.hung = false
+			f.wantDNS("web2", "a b")
+			f.wantEntries(13)
+		},
+		"a result of half the size evicts nothing": func(f *cacheFixture) {
+			bytes := f.limit(4)
+			f.want("a b")
+			s := f.server("")
+			for int64(state.AnswerSize(s.value)) <= bytes/2 {
+				s.value = append(s.value.([]health.Entry), entriesOn("a")...)
+			}
+			_, _, _ = f.readThrough(s, staleRead, &health.ServiceQuery{Service: "large"})
+			f.wantEntries(2)
+			f.check(f.cache.bytes.Load() < bytes/2, "the result is kept")
+		},
+		"permissions outlast a flood of names": func(f *cacheFixture) {
+			f.limit(4)
+			other := mvcc.ReadOptions{Token: "other", Mode: mvcc.Stale}
+			_, _, _ = f.read(other, new(acl.GrantsQuery))
+			for i := range 10 {
+				time.Sleep(time.Second)
+				f.wantDNS(fmt.Sprint("web", i), "a b")
+			}
+			f.fail(errDown)
+			_, _, err := f.read(other, new(acl.GrantsQuery))
+			f.check(err == nil, "they were evicted: %v", err)
+		},
+		"an evicted token leaves nothing": func(f *cacheFixture) {
+			f.want("a b")
+			f.fail(errNoToken)
+			f.check(len(f.cache.owners) == 0, "%d owners are left", len(f.cache.owners))
+		},
+		"permissions that were dropped are followed again": func(f *cacheFixture) {
+			f.want("a b")
+			f.cache.mu.Lock()
+			f.cache.remove(f.cache.owners[ownerKey{token: secret}].grants, errEvicted)
+			f.cache.mu.Unlock()
+			f.list("a")
+			f.wantEntries(2)
+		},
+	})
+}
+
+func TestSetMaxAge(t *testing.T) {
+	scenarios(t, map[string]func(*cacheFixture){
+		"a lower one drops idle entries at once": func(f *cacheFixture) {
+			f.want("a b")
+			f.idle()
+			f.cache.SetMaxAge(time.Minute)
+			f.fail(errDown)
+			f.wantDNS("web", "error")
+		},
+		"but no hold": func(f *cacheFixture) {
+			f.want("a b")
+			f.wipe("", nil)
+			f.cache.SetMaxAge(time.Hour)
+			f.want("a b (2 held)")
+		},
+		"zero drops what is not followed": func(f *cacheFixture) {
+			f.want("a b")
+			f.fail(errDown)
+			f.restart()
+			f.cache.SetMaxAge(0)
+			f.wantEntries(0)
+		},
+		"zero follows no permissions": func(f *cacheFixture) {
+			f.cache.SetMaxAge(0)
+			f.wantDNS("web", "a b")
+			f.wantEntries(1)
+		},
+	})
+}
