@@ -113,6 +113,7 @@ type Meta struct {
 	// disk, because no current one is available. LastContact is then its age.
 	Cached bool
 	// Held counts the instances that the agent has added to the result, because the servers have lost data.
+	// With a denial, it counts those that a stale read would get.
 	Held int
 }
 

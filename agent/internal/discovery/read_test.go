@@ -127,6 +127,12 @@ func TestResponsesOfCallers(t *testing.T) {
 			f.want("a b")
 			f.wantResult("error")(f.readThrough(failing(&mvcc.Error{Code: mvcc.Invalid}), staleRead, web))
 		},
+		"a default read that can fall back is followed": func(f *cacheFixture) {
+			f.wantThrough(mvcc.ReadOptions{Token: secret, MaxStale: time.Hour}, "a b")
+			f.list("c")
+			f.fail(errDown)
+			f.wantThrough(staleRead, "c (cached)")
+		},
 		"a late result counts": func(f *cacheFixture) {
 			f.want("a b")
 			s := f.server("c")
