@@ -59,6 +59,7 @@ type entry struct {
 	// used is the time of the last read, and wanted that of the last one that accepts stale data.
 	used, wanted time.Time
 	bound        time.Duration // the MaxStale of the last [Cache.Read]
+	inDNS        bool          // [Cache.Read] has served it as a discovery result
 
 	// changed is closed and cleared after each refresh. It is nil while nothing waits for that.
 	changed chan struct{}

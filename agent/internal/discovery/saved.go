@@ -41,7 +41,7 @@ func (t *table) contents() *savedCache {
 		}
 		s := savedEntry{
 			q: e.q, value: value, Datacenter: e.key.datacenter, TokenHash: e.key.hash().token,
-			Index: e.meta.Index, Filtered: e.meta.Filtered, Generation: e.meta.Generation, Accepted: o.accepted.generation,
+			Index: e.meta.Index, InDNS: e.inDNS, Filtered: e.meta.Filtered, Generation: e.meta.Generation, Accepted: o.accepted.generation,
 			Current: t.config.Now().Add(-e.age()), Used: t.toWall(e.used), TokenHeldUntil: t.toWall(o.heldUntil), TokenUndone: o.undone,
 		}
 		if e.hold != nil {
@@ -63,7 +63,7 @@ func (t *table) load(saved *savedCache) {
 	t.lostAt, t.restoredAt = t.fromWall(saved.LostAt, 0), t.fromWall(saved.RestoredAt, 0)
 	for _, s := range saved.Entries {
 		e := &entry{
-			key: entryKey{queryKey(s.q), s.Datacenter, ownerKey{s.TokenHash, true}}, q: s.q, loaded: true,
+			key: entryKey{queryKey(s.q), s.Datacenter, ownerKey{s.TokenHash, true}}, q: s.q, loaded: true, inDNS: s.InDNS,
 			answer:    answer{s.value, mvcc.Meta{Index: s.Index, Line: rand.Uint64(), Filtered: s.Filtered, Generation: s.Generation}},
 			confirmed: t.fromWall(s.Current, 0), used: t.fromWall(s.Used, 0),
 		}

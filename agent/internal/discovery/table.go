@@ -142,54 +142,6 @@ func (t *table) remove(e *entry, err error) {
 	e.notify()
 }
 
-// resize records the size of an entry, and evicts entries until the cache is within its limits.
-func (t *table) resize(e *entry, size int) {
-	entries, bytes := t.capacity()
-	if int64(size) > bytes/2 {
-		t.remove(e, errEvicted)
-		return
-	}
-	t.addBytes(int64(size) - e.size)
-	e.size = int64(size)
-	for len(t.kept) > entries || t.bytes.Load() > bytes {
-		victim := t.victim()
-		if victim == nil {
-			return
-		}
-		t.remove(victim, errEvicted)
-	}
-}
-
-// victim returns an empty result, or else the least recently used one. It returns nil if only the
-// entries without a result exceed the limit.
-func (t *table) victim() (oldest *entry) {
-	results := 0
-	for _, e := range t.kept {
-		if e.value == nil {
-			continue
-		}
-		switch results++; {
-		case IsEmpty(e.served().value):
-			return e
-		case e.vouches():
-		case oldest == nil || e.evictionTime().Before(oldest.evictionTime()):
-			oldest = e
-		}
-	}
-	if entries, bytes := t.capacity(); results <= entries && t.bytes.Load() <= bytes {
-		return nil
-	}
-	return oldest
-}
-
-// evictionTime orders the entries for eviction. Permissions that are in use outlast any flood of names.
-func (e *entry) evictionTime() time.Time {
-	if e == e.owner.grants {
-		return e.used.Add(followFor)
-	}
-	return e.used
-}
-
 // expired reports whether an entry has been unused, or unconfirmed since it was saved, for too long.
 func (t *table) expired(e *entry) bool {
 	switch unused := time.Since(e.used); {

@@ -58,7 +58,7 @@ func TestCapacity(t *testing.T) {
 			f.check(f.cache.bytes.Load() < bytes/2, "the result is kept")
 		},
 		"permissions outlast a flood of names": func(f *cacheFixture) {
-			f.limit(4)
+			f.limit(8)
 			other := mvcc.ReadOptions{Token: "other", Mode: mvcc.Stale}
 			_, _, _ = f.read(other, new(acl.GrantsQuery))
 			for i := range 10 {
@@ -111,6 +111,81 @@ func TestSetMaxAge(t *testing.T) {
 			f.cache.SetMaxAge(0)
 			f.wantDNS("web", "a b")
 			f.wantEntries(1)
+		},
+	})
+}
+
+func TestEviction(t *testing.T) {
+	// crawl reads new names over HTTP with a token, or over DNS if that is "dns".
+	crawl := func(f *cacheFixture, token, prefix string, count int) {
+		for i := range count {
+			time.Sleep(time.Millisecond)
+			if name := fmt.Sprint("web-", prefix, i); token == "dns" {
+				_, _, _ = f.read(staleRead, &health.ServiceQuery{Service: name})
+			} else {
+				_, _, _ = f.readThrough(f, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, &health.ServiceQuery{Service: name})
+			}
+			synctest.Wait()
+		}
+	}
+	// want checks which of the first names of a crawl survive an outage.
+	want := func(f *cacheFixture, token, prefix, kept string) {
+		f.t.Helper()
+		f.fail(errDown)
+		got := ""
+		for i := range len(kept) {
+			_, _, err := f.readThrough(f, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, &health.ServiceQuery{Service: fmt.Sprint("web-", prefix, i)})
+			got += map[bool]string{true: "+", false: "-"}[err == nil]
+		}
+		f.check(got == kept, "%s of %s: got %s, want %s", prefix, token, got, kept)
+	}
+	spares := func(token string, restart bool) func(*cacheFixture) {
+		return func(f *cacheFixture) {
+			f.limit(12)
+			if crawl(f, "dns", "name", 9); restart {
+				f.restart()
+			}
+			crawl(f, token, "crawl", 30)
+			want(f, secret, "name", "+++++++++")
+		}
+	}
+	scenarios(t, map[string]func(*cacheFixture){
+		"a crawl spares DNS":       spares("crawler", false),
+		"also with the same token": spares(secret, false),
+		"also after a restart":     spares("crawler", true),
+		"a crawl spares other tokens": func(f *cacheFixture) {
+			f.limit(12)
+			crawl(f, "balancer", "name", 4)
+			crawl(f, "crawler", "crawl", 10)
+			want(f, "balancer", "name", "++++")
+			want(f, "crawler", "crawl", "----++++++")
+		},
+		"DNS leaves room for them": func(f *cacheFixture) {
+			f.limit(16)
+			crawl(f, "balancer", "name", 2)
+			crawl(f, "dns", "crawl", 14)
+			want(f, "balancer", "name", "++")
+			want(f, secret, "crawl", "--++++++++++++")
+		},
+		"large results count by their size": func(f *cacheFixture) {
+			bytes := f.limit(100)
+			crawl(f, "balancer", "name", 20)
+			for int64(state.AnswerSize(entriesOn(f.instances))) < bytes/5 {
+				f.instances += " " + f.instances
+			}
+			crawl(f, "crawler", "crawl", 10)
+			want(f, "balancer", "name", "++++++++++++++++++++")
+			f.check(f.cache.bytes.Load() <= bytes, "the cache has %d bytes, the limit is %d", f.cache.bytes.Load(), bytes)
+		},
+		"of equal tokens, the oldest gives way": func(f *cacheFixture) {
+			f.config.ACLs = false
+			f.limit(4)
+			for i := range 8 {
+				crawl(f, fmt.Sprint(i), "name", 1)
+			}
+			for i, kept := range "----++++" {
+				want(f, fmt.Sprint(i), "name", string(kept))
+			}
 		},
 	})
 }

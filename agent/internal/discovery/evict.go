@@ -1,0 +1,88 @@
+package discovery
+
+import "time"
+
+// resize records the size of an entry, and evicts entries until the cache is within its limits.
+func (t *table) resize(e *entry, size int) {
+	entries, bytes := t.capacity()
+	if int64(size) > bytes/2 {
+		t.remove(e, errEvicted)
+		return
+	}
+	t.addBytes(int64(size) - e.size)
+	e.size = int64(size)
+	for len(t.kept) > entries || t.bytes.Load() > bytes {
+		victim := t.victim()
+		if victim == nil {
+			return
+		}
+		t.remove(victim, errEvicted)
+	}
+}
+
+// victim returns the entry to evict: an empty result, or else the least recently used one of the heaviest token. Names that DNS
+// has resolved are exempt unless they exceed their share. It returns nil if only the entries without a result exceed the limit.
+func (t *table) victim() *entry {
+	entries, bytes := t.capacity()
+	limit, weigh := int64(entries), func(*entry) int64 { return 1 }
+	if t.bytes.Load() > bytes {
+		limit, weigh = bytes, func(e *entry) int64 { return e.size }
+	}
+	var dns, heaviest group
+	var total int64
+	for _, o := range t.owners {
+		var own group
+		for e := range o.entries {
+			if e.value == nil {
+				continue
+			}
+			switch total += weigh(e); {
+			case IsEmpty(e.served().value):
+				return e
+			case e.vouches():
+			case e.inDNS:
+				dns.add(e, weigh(e))
+			default:
+				own.add(e, weigh(e))
+			}
+		}
+		if own.outweighs(heaviest) {
+			heaviest = own
+		}
+	}
+	switch {
+	case total <= limit:
+		return nil
+	case dns.weight > limit*dnsPercent/100, heaviest.oldest == nil:
+		return dns.oldest
+	}
+	return heaviest.oldest
+}
+
+// group summarizes the entries of one caller.
+type group struct {
+	weight int64
+	oldest *entry
+}
+
+func (g *group) add(e *entry, weight int64) {
+	if g.weight += weight; g.oldest == nil || e.evictionTime().Before(g.oldest.evictionTime()) {
+		g.oldest = e
+	}
+}
+
+// outweighs reports whether g gives way before another group. Of equal ones, that with the older entry does.
+func (g group) outweighs(other group) bool {
+	if g.oldest == nil || other.oldest == nil {
+		return g.oldest != nil
+	}
+	return g.weight > other.weight || g.weight == other.weight && g.oldest.evictionTime().Before(other.oldest.evictionTime())
+}
+
+// evictionTime orders the entries for eviction. Permissions that are in use outlast any flood of names.
+func (e *entry) evictionTime() time.Time {
+	if e == e.owner.grants {
+		return e.used.Add(followFor)
+	}
+	return e.used
+}
