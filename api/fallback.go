@@ -89,9 +89,6 @@ func (r fallbackReader) askLeader(ctx context.Context, o mvcc.ReadOptions, q any
 	if err == nil || ctx.Err() != nil {
 		return value, meta, err
 	}
-	if meta.Held > 0 { // a token that a restore has removed keeps its cached results
-		return nil, meta, errFallBack
-	}
 	switch mvcc.CodeOf(err) {
 	case mvcc.Denied:
 		if meta.Held == 0 { // otherwise a restore has undone the token, which keeps its cached results

@@ -1,7 +1,5 @@
 package discovery
 
-import "time"
-
 // resize records the size of an entry, and evicts entries until the cache is within its limits.
 func (t *table) resize(e *entry, size int) {
 	entries, bytes := t.capacity()
@@ -66,23 +64,12 @@ type group struct {
 }
 
 func (g *group) add(e *entry, weight int64) {
-	if g.weight += weight; g.oldest == nil || e.evictionTime().Before(g.oldest.evictionTime()) {
+	if g.weight += weight; g.oldest == nil || e.used.Before(g.oldest.used) {
 		g.oldest = e
 	}
 }
 
 // outweighs reports whether g gives way before another group. Of equal ones, that with the older entry does.
 func (g group) outweighs(other group) bool {
-	if g.oldest == nil || other.oldest == nil {
-		return g.oldest != nil
-	}
-	return g.weight > other.weight || g.weight == other.weight && g.oldest.evictionTime().Before(other.oldest.evictionTime())
-}
-
-// evictionTime orders the entries for eviction. Permissions that are in use outlast any flood of names.
-func (e *entry) evictionTime() time.Time {
-	if e == e.owner.grants {
-		return e.used.Add(followFor)
-	}
-	return e.used
+	return g.weight > other.weight || g.weight == other.weight && g.weight > 0 && g.oldest.used.Before(other.oldest.used)
 }

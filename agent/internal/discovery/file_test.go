@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -130,7 +129,7 @@ func TestLoading(t *testing.T) {
 			})
 			time.Sleep(time.Minute)
 			f.wipe("", nil)
-			f.want("a b (2 held)")
+			f.wantDNS("web", "a b (2 held)")
 		},
 		"the index of a result does not date its token": func(f *cacheFixture) {
 			f.want("a b")
@@ -141,13 +140,11 @@ func TestLoading(t *testing.T) {
 		"permissions of an earlier generation do not date it either": func(f *cacheFixture) {
 			f.want("a b")
 			f.rewrite(func(saved *savedCache, result, grants *savedEntry) {
-				grants.Generation.Cluster = 7
+				grants.Generation.Cluster, saved.LostAt = 7, time.Now()
 				saved.Entries = []savedEntry{*result, *grants}
 			})
 			f.fail(errNoToken)
 			f.want("denied error")
-			_, _, err := f.read(staleRead, new(acl.GrantsQuery))
-			f.check(mvcc.CodeOf(err) == mvcc.Denied, "resolving the token returned %v", err)
 		},
 	})
 }

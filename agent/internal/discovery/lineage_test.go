@@ -254,3 +254,24 @@ func TestOriginAdvances(t *testing.T) {
 		}
 	}
 }
+
+func TestOvertaken(t *testing.T) {
+	first, second := mvcc.Generation{Known: true, Cluster: 1}, mvcc.Generation{Known: true, Cluster: 2}
+	for _, c := range []struct {
+		about     string
+		from      mvcc.Generation
+		sent, now standing
+		want      bool
+	}{
+		{"from the generation before", first, standing{generation: first}, standing{generation: second}, true},
+		{"from the new one", second, standing{generation: first}, standing{generation: second}, false},
+		{"the first from a new one", second, standing{generation: first}, standing{generation: first}, false},
+		{"from before the restore", first, standing{generation: first}, standing{generation: first, undoneAt: 5}, true},
+		{"from new servers after it", second, standing{generation: first}, standing{generation: first, undoneAt: 5}, false},
+	} {
+		r := outcome{answer: answer{meta: mvcc.Meta{Generation: c.from}}}
+		if got := r.overtaken(c.sent, c.now); got != c.want {
+			t.Errorf("%s: overtaken is %t", c.about, got)
+		}
+	}
+}

@@ -47,7 +47,7 @@ func (t *table) setMaxAge(maxAge time.Duration) {
 		t.lostAt, t.restoredAt = time.Time{}, time.Time{}
 	}
 	for _, e := range t.kept {
-		if t.expired(e) || maxAge == 0 && (e.hold != nil || !e.followed()) {
+		if maxAge == 0 && (e.hold != nil || !e.followed()) {
 			t.remove(e, errEvicted)
 		}
 	}

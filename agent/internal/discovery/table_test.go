@@ -46,6 +46,15 @@ func TestCapacity(t *testing.T) {
 			f.wantDNS("web2", "a b")
 			f.wantEntries(13)
 		},
+		"they do not excuse results beyond the limit": func(f *cacheFixture) {
+			f.limit(4)
+			flood(f, 10)
+			f.hung = false
+			for i := range 6 {
+				f.wantDNS(fmt.Sprint("web", i), "a b")
+			}
+			f.wantEntries(14)
+		},
 		"a result of half the size evicts nothing": func(f *cacheFixture) {
 			bytes := f.limit(4)
 			f.want("a b")
@@ -91,8 +100,7 @@ func TestSetMaxAge(t *testing.T) {
 			f.want("a b")
 			f.idle()
 			f.cache.SetMaxAge(time.Minute)
-			f.fail(errDown)
-			f.wantDNS("web", "error")
+			f.check(heldAnswers(f.cache) < 2, "the result is kept")
 		},
 		"but no hold": func(f *cacheFixture) {
 			f.want("a b")

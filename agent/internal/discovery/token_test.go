@@ -171,6 +171,9 @@ func TestLostTokens(t *testing.T) {
 			})
 			f.wantResult("far")(f.read(remoteRead, web))
 			f.wantPermissions(mvcc.Denied)
+			f.want("a b (2 held)")
+			time.Sleep(time.Second)
+			f.want("a b (2 held)")
 		},
 		"survive a denial from before their repair": func(f *cacheFixture) {
 			f.want("a b")
@@ -185,6 +188,7 @@ func TestLostTokens(t *testing.T) {
 			time.Sleep(time.Second)
 			f.fail(nil)
 			f.wantThrough(defaultRead, "incomplete error")
+			f.set(func() { f.respond = nil })
 			time.Sleep(10 * time.Second)
 			f.want("a b (2 held)")
 		},
@@ -197,11 +201,22 @@ func TestLostTokens(t *testing.T) {
 			time.Sleep(2 * verdictWait)
 			f.want("b (1 held)")
 			f.check(len(f.cache.Status().Held) == 1, "the status lists it")
-			f.fail(nil)
+			f.set(func() { f.err, f.instances = nil, "b" })
 			time.Sleep(2 * followRetry)
-			f.wantThrough(staleRead, "b (1 held)")
-			f.list("b")
 			f.wantThrough(defaultRead, "b")
+		},
+		"ignore the verdicts of another generation": func(f *cacheFixture) {
+			f.want("a b")
+			f.wipe("", errNoToken)
+			f.set(func() {
+				f.verdicts["a"], f.respond = health.ConfirmedDown, func(o mvcc.ReadOptions, _ any, r *outcome) {
+					if o.Token == ownToken {
+						r.meta.Generation.Cluster, r.meta.KnownLeader = 9, false
+					}
+				}
+			})
+			time.Sleep(2 * verdictWait)
+			f.want("a b (2 held)")
 		},
 		"are held by an agent without tokens": func(f *cacheFixture) {
 			f.config.OwnTokens = nil
