@@ -59,6 +59,22 @@ func TestUnknownOutcomeIsReportedAfterTheExpiry(t *testing.T) {
 	}
 }
 
+// A server that relays a write does not wait for its expiry, so its timeout can arrive while the write is still on its way.
+func TestRelayedTimeoutIsReportedAfterTheExpiry(t *testing.T) {
+	for code, wantExpired := range map[mvcc.Code]bool{mvcc.Timeout: true, mvcc.NoLeader: false} {
+		var relayed *attempt.Attempt
+		withLink(t, func(a *attempt.Attempt) error {
+			relayed = a
+			return &mvcc.Error{Code: code, Text: "the leader is unreachable"}
+		}, func(t *testing.T, c *Client, _ *memnet.Network) {
+			_, err := c.Apply(attempt.With(t.Context(), attempt.First()), "a", &ApplyRequest{})
+			if mvcc.CodeOf(err) != code || relayed.Expired() != wantExpired {
+				t.Errorf("code %d: got %v, and expired is %t", code, err, relayed.Expired())
+			}
+		})
+	}
+}
+
 func TestExpiredWriteGetsMoreTime(t *testing.T) {
 	for delay, want := range map[time.Duration]mvcc.Code{1500 * time.Millisecond: 0, 20 * time.Second: 0, maxWriteLifetime: mvcc.RetryLater} {
 		withLink(t, func(a *attempt.Attempt) error {

@@ -1,0 +1,174 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/muster-sd/muster/agent/internal/subscription"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+const (
+	limitedToken = "limited"
+	hiddenNode   = "hidden-node"
+)
+
+// hidingRights hides the instance on hiddenNode from limitedToken, once revoked is closed.
+type hidingRights struct {
+	everything
+	revoked, later chan struct{}
+}
+
+func (r hidingRights) Read(_ *state.View, token string, _ any) (filter, error) {
+	if token != limitedToken || !isClosed(r.revoked) {
+		return nil, nil
+	}
+	return func(value any) (any, bool) {
+		all := value.([]health.Entry)
+		shown := slices.DeleteFunc(slices.Clone(all), func(e health.Entry) bool { return e.Node.Name == hiddenNode })
+		return shown, len(shown) < len(all)
+	}, nil
+}
+
+func (r hidingRights) Follow(*state.View, string, any) (<-chan struct{}, func()) {
+	if isClosed(r.revoked) {
+		return r.later, func() {}
+	}
+	return r.revoked, func() {}
+}
+
+// webService is a service on a leader, with enough instances that a difference is smaller than the result.
+type webService struct {
+	t      *testing.T
+	store  *Store
+	q      *health.ServiceQuery
+	query  []byte
+	revoke func()
+}
+
+func newWebService(t *testing.T) *webService {
+	rights := hidingRights{revoked: make(chan struct{}), later: make(chan struct{})}
+	w := &webService{t: t, store: newLeader(t), q: &health.ServiceQuery{Service: "web"}, revoke: func() { close(rights.revoked) }}
+	w.store.Rights = rights
+	var err error
+	if w.query, err = state.EncodeQuery(w.q); err != nil {
+		t.Fatal(err)
+	}
+	for n := range 20 {
+		w.register(fmt.Sprint("n", n), 80)
+	}
+	return w
+}
+
+func (w *webService) register(node string, port int) {
+	w.t.Helper()
+	if _, err := apply(w.t.Context(), w.store, &health.Register{Registration: catalog.Registration{
+		Node: catalog.Node{Name: node, Address: "192.0.2.1"}, Service: &catalog.Service{ID: "web", Name: "web", Port: port},
+	}}); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// poll returns the differences that a token gets from a result, which may be nil, and their outcome.
+func (w *webService) poll(token string, have *subscription.Result) ([]byte, *subscription.Result) {
+	w.t.Helper()
+	value, meta, err := w.store.Read(w.t.Context(), mvcc.ReadOptions{Token: token}, w.q)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	var sum subscription.Sum
+	if have != nil {
+		sum = have.Sum
+	}
+	body, err := w.store.Differences(w.query, token, value, meta, sum)
+	if err == nil {
+		have, err = subscription.PatchAll(have, w.q, body)
+	}
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return body, have
+}
+
+// subscribe returns a function that applies and returns the differences that a token has received since its last call.
+func (w *webService) subscribe(token string) func() ([]byte, *subscription.Result) {
+	var mu sync.Mutex
+	var received []byte
+	var result *subscription.Result
+	var serving sync.WaitGroup
+	ctx, cancel := context.WithCancel(w.t.Context())
+	w.t.Cleanup(func() { cancel(); serving.Wait() })
+	first := subscription.Request{ID: [16]byte{token[0]}, Add: []subscription.Query{{Number: 1, Token: token, Query: w.query}}}
+	serving.Go(func() {
+		_ = w.store.Subscribe(ctx, first.Encode(), func(r rpc.Reply) error {
+			mu.Lock()
+			defer mu.Unlock()
+			received = append(received, r.Body...)
+			return nil
+		})
+	})
+	return func() (body []byte, _ *subscription.Result) {
+		w.t.Helper()
+		synctest.Wait()
+		mu.Lock()
+		defer mu.Unlock()
+		body, received = received, nil
+		events, err := subscription.DecodeEvents(body)
+		for _, e := range events {
+			for i := 0; i < len(e.Parts) && err == nil; i++ {
+				result, err = subscription.Patch(result, w.q, e.Parts[i])
+			}
+		}
+		if err != nil || result == nil {
+			w.t.Fatalf("the subscription of token %s has no result: %v", token, err)
+		}
+		return body, result
+	}
+}
+
+func TestSubscriberGetsNoDifferencesOfARevokedResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebService(t)
+		w.register(hiddenNode, 80)
+		limited, other := w.subscribe(limitedToken), w.subscribe("other")
+		expect := func(when string, want int) {
+			t.Helper()
+			if body, got := limited(); got.Len() != want || bytes.Contains(body, []byte(hiddenNode)) != (want == 21) {
+				t.Errorf("%s, the token has %d instances, want %d; it received %q", when, got.Len(), want, body)
+			}
+			if _, got := other(); got.Len() != 21 {
+				t.Errorf("%s, another token has %d instances, want 21", when, got.Len())
+			}
+		}
+		expect("at first", 21)
+		w.revoke()
+		expect("after the revocation", 20)
+		w.register(hiddenNode, 81)
+		expect("after a change of the hidden instance", 20)
+	})
+}
+
+func TestPollGetsNoDifferencesOfAnotherTokensResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebService(t)
+		_, have := w.poll(limitedToken, nil)
+		w.revoke()
+		w.register(hiddenNode, 80)
+		w.register("n20", 80)
+		if _, all := w.poll("other", nil); all.Len() != 22 {
+			t.Errorf("another token has %d instances, want 22", all.Len())
+		}
+		if body, got := w.poll(limitedToken, have); got.Len() != 21 || bytes.Contains(body, []byte(hiddenNode)) {
+			t.Errorf("the token has %d instances, want 21; it received %q", got.Len(), body)
+		}
+	})
+}

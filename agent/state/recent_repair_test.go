@@ -1,0 +1,38 @@
+package state
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// The results of a diverged server may be wrong, and it has none for the entries that arrive inside the adopted state.
+func TestAdoptionForgetsRecentWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, diverged := &taggedLog{Machine: NewMachine(), t: t}, &taggedLog{Machine: NewMachine(), t: t}
+		both := func(cmd any) *attempt.Attempt {
+			a := leader.begin()
+			leader.apply(a, cmd)
+			diverged.apply(a, cmd)
+			return a
+		}
+		both(&RecordProtocol{Version: tagVersion})
+		applied, skipped := both(&kv.Set{Key: "applied"}), leader.begin()
+		leader.apply(skipped, &kv.Set{Key: "skipped"})
+		if err := diverged.Adopt(offered(t, leader.Machine)); err != nil {
+			t.Fatal(err)
+		}
+		for name, a := range map[string]*attempt.Attempt{"applied": applied, "skipped": skipped} {
+			if result := diverged.Recall(a); result == nil || result.Err == nil || result.Err.Code != mvcc.Timeout {
+				t.Errorf("the %s write has the result %+v, want an unknown outcome", name, result)
+			}
+		}
+		diverged.index = leader.index
+		if result := diverged.Recall(diverged.begin()); result != nil {
+			t.Errorf("a write that began after the adoption has the result %+v, want none", result)
+		}
+	})
+}
