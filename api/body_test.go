@@ -1,15 +1,18 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -33,6 +36,7 @@ func TestSlowBodies(t *testing.T) {
 		{"PUT /v1/kv/a", "value"},
 		{"PUT /v1/catalog/register", "JSON"},
 		{"PUT /v1/txn", "transaction"},
+		{"DELETE /v1/kv/a", "ignored"},
 	} {
 		t.Run(c.kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -61,5 +65,84 @@ func TestSlowBodies(t *testing.T) {
 				_ = server.Close()
 			})
 		})
+	}
+}
+
+// leaderlessStore holds each write until its context ends.
+type leaderlessStore struct {
+	*mocks
+	waiting chan context.Context
+}
+
+func (s leaderlessStore) Apply(ctx context.Context, _ mvcc.WriteOptions, _ any) (health.Result, error) {
+	s.waiting <- ctx
+	<-ctx.Done()
+	return health.Result{}, ctx.Err()
+}
+
+// dial serves h on one connection, and returns the client's end.
+func dial(t *testing.T, h http.Handler) net.Conn {
+	l := pipeListener{make(chan net.Conn)}
+	defer close(l.conns)
+	go http.Serve(l, h)
+	client, server := net.Pipe()
+	l.conns <- server
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
+func TestWriteEndsWithItsClient(t *testing.T) {
+	for _, request := range []string{"PUT /v1/kv/a", "DELETE /v1/kv/a", "PUT /v1/session/destroy/" + someID, "DELETE /v1/query/" + someID} {
+		for _, body := range []string{
+			"\r\n", "Content-Length: 2\r\n\r\n{}", "Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n",
+			"Content-Length: 400000\r\n\r\n" + strings.Repeat(" ", 400000),
+		} {
+			synctest.Test(t, func(t *testing.T) {
+				m := newMocks()
+				h, store := m.handler(t), leaderlessStore{m, make(chan context.Context)}
+				h.Store = store
+				client := dial(t, h)
+				go fmt.Fprintf(client, "%s HTTP/1.1\r\nHost: h\r\n%s", request, body)
+				write := <-store.waiting
+				if time.Sleep(bodyTime / 2); write.Err() != nil {
+					t.Errorf("%s with %.30q ended while its client was waiting", request, body)
+				}
+				client.Close()
+				if synctest.Wait(); write.Err() == nil {
+					t.Errorf("%s with %.30q outlives its client", request, body)
+				}
+			})
+		}
+	}
+}
+
+func TestIgnoredBodyLeavesNoDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMocks()
+		h, store := m.handler(t), leaderlessStore{m, make(chan context.Context)}
+		h.Store = store
+		go fmt.Fprint(dial(t, h), "DELETE /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\n{}")
+		request := <-store.waiting
+		if time.Sleep(2 * bodyTime); request.Err() != nil {
+			t.Error("the deadline of the body ended the request")
+		}
+	})
+}
+
+// A route that declares a body and ignores it would not notice that its client has gone.
+func TestEveryBodyIsReadToItsEnd(t *testing.T) {
+	for _, n := range askedRoutes() {
+		method, target, _ := strings.Cut(n.request, " ")
+		if reads(method) || strings.HasPrefix(target, "/v1/snapshot") { // whose mock reads nothing
+			continue
+		}
+		body := strings.NewReader(n.body + " ")
+		r, w := httptest.NewRequest(method, target, body), httptest.NewRecorder()
+		r.ContentLength = -1
+		r.Header.Set("X-Consul-Token", root)
+		newGuarded(t).http.ServeHTTP(w, r)
+		if w.Code == http.StatusOK && body.Len() > 0 || strings.Contains(w.Body.String(), "declares no request body") {
+			t.Errorf("%s: got %d %s, with %d bytes unread", n.request, w.Code, w.Body, body.Len())
+		}
 	}
 }

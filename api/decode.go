@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -14,66 +12,6 @@ import (
 	"github.com/muster-sd/muster/agent/jsonfault"
 	"github.com/muster-sd/muster/agent/memory"
 )
-
-// errBodyTooLarge is returned by readBody. Each caller replaces it with the message that clients
-// expect from its endpoint.
-var errBodyTooLarge = errors.New("request body too large")
-
-// readBody reads a request body of at most limit bytes within bodyTime.
-func (c *call) readBody(limit int64) (data []byte, err error) {
-	if c.r.ContentLength > limit {
-		return nil, errBodyTooLarge
-	}
-	// A writer without a connection does not support deadlines and needs none.
-	setDeadline := func() { _ = http.NewResponseController(c.w).SetReadDeadline(time.Now().Add(bodyTime)) }
-	setDeadline()
-	size, body := c.r.ContentLength, io.Reader(c.r.Body)
-	if size < 0 { // a chunked body is assumed to reach the limit, unless it ends early
-		start, err := io.ReadAll(io.LimitReader(body, memory.Small/memory.RequestCopies))
-		if size = int64(len(start)); err == nil && size == memory.Small/memory.RequestCopies {
-			size = limit
-		}
-		body = io.MultiReader(bytes.NewReader(start), body)
-	}
-	if err := c.reserve(memory.RequestCopies*int(size), true); err != nil {
-		return nil, err
-	}
-	if n := c.r.ContentLength; n > 0 {
-		data = make([]byte, n)
-		_, err = io.ReadFull(body, data)
-	} else {
-		data, err = io.ReadAll(http.MaxBytesReader(c.w, io.NopCloser(body), limit))
-		data = bytes.Clone(data) // a stored value must not keep spare capacity
-	}
-	c.reserved.Received()
-	switch _, over := errors.AsType[*http.MaxBytesError](err); {
-	case over:
-		return nil, errBodyTooLarge
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, refuse(http.StatusRequestTimeout, "The request body was not received within %s", bodyTime)
-	case err != nil:
-		return nil, badRequest("Cannot read the request body: %v", err)
-	}
-	setDeadline() // the old deadline would cancel the request while it is being applied
-	return data, nil
-}
-
-// reserve waits for the memory of a large request or response, and replaces any earlier reservation.
-func (c *call) reserve(bytes int, request bool) error {
-	if bytes <= memory.Small {
-		return nil
-	}
-	return c.claim(memory.Claim{Bytes: bytes, Request: request, Abort: func() {
-		control := http.NewResponseController(c.w)
-		_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now())
-	}})
-}
-
-func (c *call) claim(claim memory.Claim) (err error) {
-	c.reserved.Release()
-	c.reserved, err = c.h.Budget.Reserve(c.r.Context(), claim)
-	return err
-}
 
 // readLimited is readBody for a limit that a configuration key sets.
 func (c *call) readLimited(limit int64, key string) ([]byte, error) {

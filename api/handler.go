@@ -276,6 +276,9 @@ func (c *call) prepare(rest string) (*copied, error) {
 	if err := c.parseQuery(); err != nil {
 		return nil, err
 	}
+	if err := c.discardUnusedBody(); err != nil {
+		return nil, err
+	}
 	if err := c.refuseTenancy(); err != nil {
 		return nil, err
 	}

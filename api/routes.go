@@ -20,6 +20,8 @@ type route struct {
 	// copies is what ?cached means here.
 	copies copyKind
 	audit  auditKind
+	// body names the methods whose handlers read the request body. Other bodies are discarded.
+	body bodyUse
 
 	registry registryRead
 
@@ -62,10 +64,10 @@ func routes() []route {
 // resources are the endpoints that this version serves.
 func resources() []route {
 	return []route{
-		{pattern: "/v1/kv/*", verbs: []verb{{http.MethodGet, byState, getKey}, {http.MethodPut, byState, putKey}, {http.MethodDelete, byState, deleteKey}}},
-		{pattern: "/v1/txn", verbs: put(byState, transact)},
+		{pattern: "/v1/kv/*", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, getKey}, {http.MethodPut, byState, putKey}, {http.MethodDelete, byState, deleteKey}}},
+		{pattern: "/v1/txn", body: inPutOrPost, verbs: put(byState, transact)},
 
-		{pattern: "/v1/session/create", verbs: put(byState, createSession)},
+		{pattern: "/v1/session/create", body: inPutOrPost, verbs: put(byState, createSession)},
 		{pattern: "/v1/session/destroy/*", verbs: put(byState, destroySession)},
 		{pattern: "/v1/session/renew/*", audit: auditRoutine, verbs: put(byState, renewSession)},
 		{pattern: "/v1/session/info/*", verbs: get(byState, readSession)},
@@ -73,13 +75,13 @@ func resources() []route {
 		{pattern: "/v1/session/list", verbs: get(byState, listSessions)},
 		{pattern: "/v1/session/locks", verbs: get(byState, listLocks)},
 
-		{pattern: "/v1/query", audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, listQueries}, {http.MethodPost, byState, createQuery}}},
-		{pattern: "/v1/query/*", audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, readQuery}, {http.MethodPut, byState, updateQuery}, {http.MethodDelete, byState, deleteQuery}}, inner: true},
+		{pattern: "/v1/query", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, listQueries}, {http.MethodPost, byState, createQuery}}},
+		{pattern: "/v1/query/*", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, readQuery}, {http.MethodPut, byState, updateQuery}, {http.MethodDelete, byState, deleteQuery}}, inner: true},
 		{pattern: "/v1/query/{name}/execute", verbs: get(byState, executeQuery), inner: true, copies: copySimple},
 		{pattern: "/v1/query/{name}/explain", audit: auditSecrets, verbs: get(byState, explainQuery), inner: true},
 
-		{pattern: "/v1/catalog/register", verbs: put(byState, register)},
-		{pattern: "/v1/catalog/deregister", verbs: put(byState, deregister)},
+		{pattern: "/v1/catalog/register", body: inPutOrPost, verbs: put(byState, register)},
+		{pattern: "/v1/catalog/deregister", body: inPutOrPost, verbs: put(byState, deregister)},
 		{pattern: "/v1/catalog/datacenters", verbs: get(open, datacenters), copies: copySimple},
 		{pattern: "/v1/catalog/nodes", verbs: get(byState, catalogNodes), partitions: true},
 		{pattern: "/v1/catalog/services", verbs: get(byState, catalogServices), copies: copyFollowed},
@@ -95,9 +97,9 @@ func resources() []route {
 		{pattern: "/v1/health/service/*", verbs: get(byState, healthService), copies: copyFollowed},
 
 		{pattern: "/v1/shares/*", verbs: get(byState, readShares)},
-		{pattern: "/v1/traffic-preview/*", audit: auditNoWrites, verbs: post(byState, previewTraffic)},
+		{pattern: "/v1/traffic-preview/*", body: inPutOrPost, audit: auditNoWrites, verbs: post(byState, previewTraffic)},
 		{pattern: "/v1/traffic", verbs: get(byState, listTrafficPolicies)},
-		{pattern: "/v1/traffic/*", verbs: []verb{{http.MethodGet, byState, readTrafficPolicy}, {http.MethodPut, byState, putTrafficPolicy}, {http.MethodDelete, byState, deleteTrafficPolicy}}},
+		{pattern: "/v1/traffic/*", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, readTrafficPolicy}, {http.MethodPut, byState, putTrafficPolicy}, {http.MethodDelete, byState, deleteTrafficPolicy}}},
 
 		{pattern: "/v1/etcd/keys", verbs: get(byState, listEtcdKeys)},
 		{pattern: "/v1/etcd/key", verbs: get(byState, readEtcdKey)},
@@ -108,12 +110,12 @@ func resources() []route {
 		{pattern: "/v1/zookeeper/sessions", verbs: get(byState, listZooKeeperSessions)},
 		{pattern: "/v1/zookeeper/session/*", verbs: []verb{{http.MethodDelete, byState, endZooKeeperSession}}},
 		{pattern: "/v1/zookeeper/status", verbs: get(byState, zooKeeperStatus)},
-		{pattern: "/v1/etcd/import", verbs: []verb{{http.MethodGet, byState, importedEtcd}, {http.MethodPut, byHandler, importEtcd}}},
-		{pattern: "/v1/zookeeper/import", verbs: []verb{{http.MethodGet, byState, importedZooKeeper}, {http.MethodPut, byHandler, importZooKeeper}}},
+		{pattern: "/v1/etcd/import", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, importedEtcd}, {http.MethodPut, byHandler, importEtcd}}},
+		{pattern: "/v1/zookeeper/import", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, importedZooKeeper}, {http.MethodPut, byHandler, importZooKeeper}}},
 
 		{pattern: "/v1/shared-nodes", verbs: get(byState, listSharedNodes)},
 		{pattern: "/v1/bridges", verbs: get(byState, listBridges)},
-		{pattern: "/v1/bridge/*", verbs: []verb{{http.MethodGet, byState, readBridge}, {http.MethodPut, byState, setBridge}, {http.MethodDelete, byState, deleteBridge}}},
+		{pattern: "/v1/bridge/*", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, readBridge}, {http.MethodPut, byState, setBridge}, {http.MethodDelete, byState, deleteBridge}}},
 
 		{pattern: "/v1/watch", verbs: get(byState, watchChanges)},
 
@@ -134,15 +136,15 @@ func resources() []route {
 		{pattern: "/v1/agent/service/maintenance/*", verbs: put(writing(localService), serviceMaintenance)},
 		{pattern: "/v1/agent/services", registry: readsAll, verbs: get(byHandler, agentServices)},
 		{pattern: "/v1/agent/service/*", registry: readsByID, verbs: get(reading(localService), agentService)},
-		{pattern: "/v1/agent/service/register", verbs: put(byHandler, registerService)},
+		{pattern: "/v1/agent/service/register", body: inPutOrPost, verbs: put(byHandler, registerService)},
 		{pattern: "/v1/agent/service/deregister/*", verbs: put(writing(localService), deregisterService)},
 		{pattern: "/v1/agent/checks", registry: readsAll, verbs: get(byHandler, agentChecks)},
-		{pattern: "/v1/agent/check/register", verbs: put(byHandler, registerCheck)},
+		{pattern: "/v1/agent/check/register", body: inPutOrPost, verbs: put(byHandler, registerCheck)},
 		{pattern: "/v1/agent/check/deregister/*", verbs: put(writing(localCheck), deregisterCheck)},
 		{pattern: "/v1/agent/check/pass/*", audit: auditRoutine, verbs: put(writing(localCheck), passCheck)},
 		{pattern: "/v1/agent/check/warn/*", audit: auditRoutine, verbs: put(writing(localCheck), warnCheck)},
 		{pattern: "/v1/agent/check/fail/*", audit: auditRoutine, verbs: put(writing(localCheck), failCheck)},
-		{pattern: "/v1/agent/check/update/*", audit: auditRoutine, verbs: put(writing(localCheck), updateCheck)},
+		{pattern: "/v1/agent/check/update/*", body: inPutOrPost, audit: auditRoutine, verbs: put(writing(localCheck), updateCheck)},
 		{pattern: "/v1/agent/health/service/id/*", registry: readsByID, verbs: get(reading(localService), agentHealthByID)},
 		{pattern: "/v1/agent/health/service/name/*", registry: readsByName, verbs: get(reading(namedService), agentHealthByName)},
 		{pattern: "/v1/agent/why/service/*", verbs: get(reading(localService), byWhy(localOnly(agentWhy)))},
@@ -157,29 +159,29 @@ func resources() []route {
 		{pattern: "/v1/operator/raft/configuration", verbs: get(reading(operators).atTarget(), byOperator(raftConfiguration))},
 		{pattern: "/v1/operator/raft/peer", verbs: all(writing(operators).atTarget(), byOperator(removePeer), http.MethodDelete)},
 		{pattern: "/v1/operator/raft/transfer-leader", verbs: post(writing(operators).atTarget(), byOperator(transferLeader))},
-		{pattern: "/v1/operator/autopilot/configuration", verbs: []verb{{http.MethodGet, byState, byOperator(getAutopilot)}, {http.MethodPut, byState, byOperator(putAutopilot)}}},
+		{pattern: "/v1/operator/autopilot/configuration", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, byOperator(getAutopilot)}, {http.MethodPut, byState, byOperator(putAutopilot)}}},
 		{pattern: "/v1/operator/autopilot/health", verbs: get(reading(operators).atTarget(), byOperator(autopilotHealth))},
 		{pattern: "/v1/operator/autopilot/state", verbs: get(reading(operators).atTarget(), byOperator(autopilotState))},
-		{pattern: "/v1/operator/keyring", audit: auditSecrets, verbs: []verb{
+		{pattern: "/v1/operator/keyring", body: inAllWrites, audit: auditSecrets, verbs: []verb{
 			{http.MethodGet, reading(gossipKeys), byKeyring(listKeyring)}, {http.MethodPost, writing(gossipKeys), byKeyring(changeKeyring(InstallKey))},
 			{http.MethodPut, writing(gossipKeys), byKeyring(changeKeyring(UseKey))}, {http.MethodDelete, writing(gossipKeys), byKeyring(changeKeyring(RemoveKey))},
 		}},
 		{pattern: "/v1/operator/doctor", verbs: get(byHandler, examine)},
 		{pattern: "/v1/operator/usage", verbs: get(byState, byOperator(operatorUsage))},
-		{pattern: "/v1/operator/migration", verbs: []verb{{http.MethodGet, byState, byMigration(getMigration)}, {http.MethodPut, byState, byMigration(stepMigration)}}},
-		{pattern: "/v1/operator/migration/data", audit: auditSecrets, verbs: []verb{{http.MethodGet, byHandler, byMigration(exportMigration)}, {http.MethodPut, byHandler, byMigration(importMigration)}}},
+		{pattern: "/v1/operator/migration", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, byMigration(getMigration)}, {http.MethodPut, byState, byMigration(stepMigration)}}},
+		{pattern: "/v1/operator/migration/data", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byHandler, byMigration(exportMigration)}, {http.MethodPut, byHandler, byMigration(importMigration)}}},
 		{pattern: "/v1/operator/migration/heartbeat", audit: auditRoutine, verbs: put(byState, byMigration(migrationHeartbeat))},
 
 		{pattern: "/v1/coordinate/datacenters", verbs: get(byHandler, byCoordinates(coordinateDatacenters)), partitions: true},
 		{pattern: "/v1/coordinate/nodes", verbs: get(byState, byCoordinates(coordinateNodes)), partitions: true},
 		{pattern: "/v1/coordinate/node/*", verbs: get(byState, byCoordinates(coordinateNode)), partitions: true},
-		{pattern: "/v1/coordinate/update", audit: auditRoutine, verbs: put(byState, byCoordinates(updateCoordinate)), partitions: true},
+		{pattern: "/v1/coordinate/update", body: inPutOrPost, audit: auditRoutine, verbs: put(byState, byCoordinates(updateCoordinate)), partitions: true},
 
-		{pattern: "/v1/event/fire/*", verbs: put(writing(namedEvent).atTarget(), byEvents(fireEvent))},
+		{pattern: "/v1/event/fire/*", body: inPutOrPost, verbs: put(writing(namedEvent).atTarget(), byEvents(fireEvent))},
 		{pattern: "/v1/event/list", verbs: get(byHandler, byEvents(listEvents))},
 
-		{pattern: "/v1/snapshot", audit: auditSecrets, verbs: []verb{{http.MethodGet, writing(rules).atTarget(), bySnapshots(saveSnapshot)}, {http.MethodPut, writing(rules).atTarget(), bySnapshots(restoreSnapshot)}}},
-		{pattern: "/v1/snapshot/dry-run", verbs: put(writing(rules).atTarget(), bySnapshots(dryRunRestore))},
+		{pattern: "/v1/snapshot", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, writing(rules).atTarget(), bySnapshots(saveSnapshot)}, {http.MethodPut, writing(rules).atTarget(), bySnapshots(restoreSnapshot)}}},
+		{pattern: "/v1/snapshot/dry-run", body: inPutOrPost, verbs: put(writing(rules).atTarget(), bySnapshots(dryRunRestore))},
 	}
 }
 
@@ -187,40 +189,40 @@ func resources() []route {
 func accessControl() []route {
 	const getMethod, putMethod, deleteMethod = http.MethodGet, http.MethodPut, http.MethodDelete
 	return []route{
-		{pattern: "/v1/acl/bootstrap", verbs: put(byState, byAccess(bootstrap))},
+		{pattern: "/v1/acl/bootstrap", body: inPutOrPost, verbs: put(byState, byAccess(bootstrap))},
 		{pattern: "/v1/acl/replication", verbs: []verb{{getMethod, open, byAccess(aclReplication)}, {putMethod, byState, byAccess(resetACLReplication)}}},
 		{pattern: "/v1/acl/explain", verbs: get(byHandler, byAccess(localOnly(explainAccess)))},
-		{pattern: "/v1/internal/acl/authorize", audit: auditNoWrites, verbs: post(byHandler, byAccess(localOnly(authorize)))},
-		{pattern: "/v1/agent/token/*", verbs: put(writing(thisAgent), setAgentToken)},
+		{pattern: "/v1/internal/acl/authorize", body: inPutOrPost, audit: auditNoWrites, verbs: post(byHandler, byAccess(localOnly(authorize)))},
+		{pattern: "/v1/agent/token/*", body: inPutOrPost, verbs: put(writing(thisAgent), setAgentToken)},
 
 		{pattern: "/v1/acl/tokens", audit: auditSecrets, verbs: get(byState, byAccess(listTokens))},
-		{pattern: "/v1/acl/token", verbs: put(byState, byAccess(createToken))},
+		{pattern: "/v1/acl/token", body: inPutOrPost, verbs: put(byState, byAccess(createToken))},
 		{pattern: "/v1/acl/token/self", audit: auditSecrets, verbs: get(byState, byAccess(readOwnToken))},
-		{pattern: "/v1/acl/token/*", audit: auditSecrets, verbs: []verb{{getMethod, byState, byAccess(readToken)}, {putMethod, byState, byAccess(changeToken)}, {deleteMethod, byState, byAccess(deleteToken)}}},
+		{pattern: "/v1/acl/token/*", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{getMethod, byState, byAccess(readToken)}, {putMethod, byState, byAccess(changeToken)}, {deleteMethod, byState, byAccess(deleteToken)}}},
 
 		{pattern: "/v1/acl/policies", verbs: get(byState, byAccess(listPolicies))},
-		{pattern: "/v1/acl/policy", verbs: put(byState, byAccess(createPolicy))},
+		{pattern: "/v1/acl/policy", body: inPutOrPost, verbs: put(byState, byAccess(createPolicy))},
 		{pattern: "/v1/acl/policy/name/*", verbs: get(byState, byAccess(readPolicyByName))},
-		{pattern: "/v1/acl/policy/*", verbs: []verb{{getMethod, byState, byAccess(readPolicy)}, {putMethod, byState, byAccess(updatePolicy)}, {deleteMethod, byState, byAccess(deletePolicy)}}},
+		{pattern: "/v1/acl/policy/*", body: inPutOrPost, verbs: []verb{{getMethod, byState, byAccess(readPolicy)}, {putMethod, byState, byAccess(updatePolicy)}, {deleteMethod, byState, byAccess(deletePolicy)}}},
 
 		{pattern: "/v1/acl/roles", verbs: get(byState, byAccess(listRoles))},
-		{pattern: "/v1/acl/role", verbs: put(byState, byAccess(createRole))},
+		{pattern: "/v1/acl/role", body: inPutOrPost, verbs: put(byState, byAccess(createRole))},
 		{pattern: "/v1/acl/role/name/*", verbs: get(byState, byAccess(readRoleByName))},
-		{pattern: "/v1/acl/role/*", verbs: []verb{{getMethod, byState, byAccess(readRole)}, {putMethod, byState, byAccess(updateRole)}, {deleteMethod, byState, byAccess(deleteRole)}}},
+		{pattern: "/v1/acl/role/*", body: inPutOrPost, verbs: []verb{{getMethod, byState, byAccess(readRole)}, {putMethod, byState, byAccess(updateRole)}, {deleteMethod, byState, byAccess(deleteRole)}}},
 
 		{pattern: "/v1/acl/templated-policies", verbs: get(reading(rules), byAccess(listTemplates))},
 		{pattern: "/v1/acl/templated-policy/name/*", verbs: get(reading(rules), byAccess(readTemplate))},
-		{pattern: "/v1/acl/templated-policy/preview/*", audit: auditNoWrites, verbs: post(reading(rules), byAccess(previewTemplate))},
+		{pattern: "/v1/acl/templated-policy/preview/*", body: inPutOrPost, audit: auditNoWrites, verbs: post(reading(rules), byAccess(previewTemplate))},
 
 		{pattern: "/v1/acl/auth-methods", verbs: get(byState, byAccess(listAuthMethods))},
-		{pattern: "/v1/acl/auth-method", verbs: put(byState, byAccess(createAuthMethod))},
-		{pattern: "/v1/acl/auth-method/*", audit: auditSecrets, verbs: []verb{{getMethod, byState, byAccess(readAuthMethod)}, {putMethod, byState, byAccess(updateAuthMethod)}, {deleteMethod, byState, byAccess(deleteAuthMethod)}}},
+		{pattern: "/v1/acl/auth-method", body: inPutOrPost, verbs: put(byState, byAccess(createAuthMethod))},
+		{pattern: "/v1/acl/auth-method/*", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{getMethod, byState, byAccess(readAuthMethod)}, {putMethod, byState, byAccess(updateAuthMethod)}, {deleteMethod, byState, byAccess(deleteAuthMethod)}}},
 
 		{pattern: "/v1/acl/binding-rules", verbs: get(byState, byAccess(listBindingRules))},
-		{pattern: "/v1/acl/binding-rule", verbs: put(byState, byAccess(createBindingRule))},
-		{pattern: "/v1/acl/binding-rule/*", verbs: []verb{{getMethod, byState, byAccess(readBindingRule)}, {putMethod, byState, byAccess(updateBindingRule)}, {deleteMethod, byState, byAccess(deleteBindingRule)}}},
+		{pattern: "/v1/acl/binding-rule", body: inPutOrPost, verbs: put(byState, byAccess(createBindingRule))},
+		{pattern: "/v1/acl/binding-rule/*", body: inPutOrPost, verbs: []verb{{getMethod, byState, byAccess(readBindingRule)}, {putMethod, byState, byAccess(updateBindingRule)}, {deleteMethod, byState, byAccess(deleteBindingRule)}}},
 
-		{pattern: "/v1/acl/login", verbs: post(byState, byAccess(logIn))},
+		{pattern: "/v1/acl/login", body: inPutOrPost, verbs: post(byState, byAccess(logIn))},
 		{pattern: "/v1/acl/logout", verbs: post(byState, byAccess(logOut))},
 	}
 }
