@@ -1,0 +1,106 @@
+package client_test
+
+import (
+	"net/url"
+	"testing"
+	"time"
+
+	consul "github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/api/client"
+)
+
+func newSession(c *client.Client) string {
+	id, _, err := c.Consul().Session().CreateNoChecks(nil, nil)
+	return must(id, err)
+}
+
+// tryLock tries Consul's lock, which "muster lock" uses too. It returns nil if the key is held.
+func tryLock(t *testing.T, c *client.Client, key string) *consul.Lock {
+	t.Helper()
+	lock := must(c.Consul().LockOpts(&consul.LockOptions{Key: key, Session: newSession(c), LockTryOnce: true, LockWaitTime: time.Millisecond}))
+	held, err := lock.Lock(nil)
+	if err != nil {
+		t.Fatalf("Consul's lock on %q: %v", key, err)
+	}
+	if held == nil {
+		return nil
+	}
+	return lock
+}
+
+func startClient(t *testing.T) (*agenttest.Agent, *client.Client) {
+	a := agenttest.Start(t)
+	return a, must(client.New(&consul.Config{Address: a.HTTP}))
+}
+
+func TestLockBesideConsulsLock(t *testing.T) {
+	a, c := startClient(t)
+	ctx, earlier := t.Context(), newSession(c)
+	a.Put(t, "/v1/kv/earlier?acquire="+earlier, "") // without flags, as earlier releases write it
+	a.Put(t, "/v1/kv/earlier?release="+earlier, "")
+	for name, key := range map[string]string{"a/.lock": "a/.lock", "/b/.lock": "b/.lock", "//c": "c", "earlier": "earlier"} {
+		ours := must(c.Acquire(ctx, name, newSession(c), nil))
+		if ours.Key != key || tryLock(t, c, key) != nil {
+			t.Fatalf("%+v does not lock %q", ours, key)
+		}
+		expect(t, c.PutFenced(ctx, ours, name, []byte("new")), nil)
+		if pair, _, err := c.Consul().KV().Get(key, nil); string(must(pair, err).Value) != "new" || tryLock(t, c, key) != nil {
+			t.Fatalf("after a write to %q, the lock's key is %+v", name, pair)
+		}
+		expect(t, c.Release(ctx, ours), nil)
+		theirs := tryLock(t, c, key)
+		if theirs == nil {
+			t.Fatalf("%q is still locked", key)
+		}
+		_, err := c.Acquire(ctx, name, ours.Session, nil)
+		expect(t, err, client.ErrLocked)
+		expect(t, theirs.Unlock(), nil)
+		expect(t, c.DeleteFenced(ctx, must(c.Acquire(ctx, name, ours.Session, nil)), name), nil)
+	}
+	if keys, _, err := c.Consul().KV().Keys("", "", nil); len(must(keys, err)) > 0 {
+		t.Errorf("keys are left: %q", keys)
+	}
+}
+
+func TestLockSparesSemaphores(t *testing.T) {
+	_, c := startClient(t)
+	semaphore := must(c.Consul().SemaphoreOpts(&consul.SemaphoreOptions{Prefix: "jobs", Limit: 2, Session: newSession(c)}))
+	must(semaphore.Acquire(nil))
+	_, err := c.Acquire(t.Context(), "jobs/.lock", newSession(c), nil)
+	expect(t, err, consul.ErrLockConflict)
+	expect(t, semaphore.Release(), nil)
+}
+
+// Earlier releases lock the literal name, and may run beside this one.
+func TestLockWithSlashExcludesEarlierReleases(t *testing.T) {
+	a, c := startClient(t)
+	ctx, earlier, session := t.Context(), newSession(c), newSession(c)
+	literal := func(verb, want string) {
+		t.Helper()
+		_, got, err := a.Do(ctx, "PUT", "/v1/kv/"+url.PathEscape("/job")+"?"+verb+"="+earlier, nil)
+		if must(got, err); len(got) < len(want) || got[:len(want)] != want {
+			t.Fatalf("%s by an earlier release: got %s, want %s", verb, got, want)
+		}
+	}
+	literal("acquire", "true")
+	_, err := c.Acquire(ctx, "/job", session, nil)
+	expect(t, err, client.ErrLocked)
+	literal("release", "true")
+
+	theirs := tryLock(t, c, "job")
+	_, err = c.Acquire(ctx, "/job", session, nil)
+	expect(t, err, client.ErrLocked)
+	literal("acquire", "true") // the failed attempt holds nothing
+	literal("release", "true")
+	expect(t, theirs.Unlock(), nil)
+
+	ours := must(c.Acquire(ctx, "/job", session, nil))
+	literal("acquire", "false")
+	if tryLock(t, c, "job") != nil {
+		t.Error("Consul's lock was acquired too")
+	}
+	expect(t, c.Release(ctx, ours), nil)
+	literal("acquire", "true")
+}
