@@ -216,14 +216,16 @@ func (s *Store) Checks() *tls.Config {
 	return c
 }
 
-// Expiry returns when the first of the agent's certificate files expires. It is zero if there
-// is none.
+// Expiry returns when the first of the agent's certificate files expires, including their chains, or when no
+// trusted CA is left. It is zero without such files.
 func (s *Store) Expiry() time.Time {
 	h := s.current.Load()
 	var first time.Time
 	for _, m := range h.all() {
-		if m.own != nil && (first.IsZero() || m.own.Leaf.NotAfter.Before(first)) {
-			first = m.own.Leaf.NotAfter
+		for _, e := range m.expiries() {
+			if first.IsZero() || e.At.Before(first) {
+				first = e.At
+			}
 		}
 	}
 	return first
@@ -240,6 +242,8 @@ type material struct {
 	issued      *issued           // nil without auto_encrypt
 	server      *tls.Config       // for connections that come in; nil without a certificate
 	client      *tls.Config       // for calls; nil if they go without TLS
+	// weakestIssuer is the CA certificate that expires first in the chain of own. It may be nil.
+	weakestIssuer *x509.Certificate
 }
 
 func readMaterial(s Settings, previous *tls.Certificate, auto *issued) (material, error) {
@@ -263,6 +267,7 @@ func readMaterial(s Settings, previous *tls.Certificate, auto *issued) (material
 		if err := m.preferValid(previous); err != nil {
 			return m, err
 		}
+		m.findWeakestIssuer()
 	}
 	switch {
 	case s.VerifyIncoming && (m.authorities == nil || m.own == nil && auto == nil):

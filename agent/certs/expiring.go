@@ -1,7 +1,6 @@
 package certs
 
 import (
-	"cmp"
 	"slices"
 	"time"
 )
@@ -12,6 +11,8 @@ type Expiring struct {
 	File string
 	CA   bool
 	At   time.Time
+	// Issuer is the subject of a CA certificate that follows the agent's own in File.
+	Issuer string `json:",omitempty"`
 }
 
 // Expiring returns the certificates in use that need renewal.
@@ -19,16 +20,13 @@ func (s *Store) Expiring() []Expiring {
 	h := s.current.Load()
 	var out []Expiring
 	add := func(e Expiring, within time.Duration) {
-		if time.Until(e.At) < within && !slices.ContainsFunc(out, func(o Expiring) bool { return o.File == e.File && o.CA == e.CA }) {
+		if time.Until(e.At) < within && !slices.Contains(out, e) {
 			out = append(out, e)
 		}
 	}
 	for _, m := range h.all() {
-		if m.own != nil {
-			add(Expiring{File: m.CertFile, At: m.own.Leaf.NotAfter}, warnBefore)
-		}
-		if at := m.lastAuthority(); !at.IsZero() {
-			add(Expiring{File: cmp.Or(m.CAFile, m.CAPath), CA: true, At: at}, warnBefore)
+		for _, e := range m.expiries() {
+			add(e, warnBefore)
 		}
 	}
 	if h.issued != nil {

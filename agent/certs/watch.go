@@ -1,7 +1,6 @@
 package certs
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -95,18 +94,23 @@ func (s *Store) fingerprint() string {
 func (s *Store) warn() {
 	h, now := s.current.Load(), time.Now()
 	var said []string
-	say := func(file string, from, until time.Time) {
-		if slices.Contains(said, file) {
+	say := func(e Expiring, from time.Time) {
+		key := fmt.Sprint(e.File, e.Issuer, e.At)
+		if slices.Contains(said, key) {
 			return
 		}
-		said = append(said, file)
+		said = append(said, key)
+		log, until := s.log.With("file", e.File), e.At
+		if e.Issuer != "" {
+			log = log.With("issuer", e.Issuer)
+		}
 		switch {
 		case now.After(until):
-			s.log.Error(PhraseExpired, "file", file, "expired", day(until))
+			log.Error(PhraseExpired, "expired", day(until))
 		case now.Before(from):
-			s.log.Warn(phraseNotValid, "file", file, "valid_from", day(from), "clock", day(now))
+			log.Warn(phraseNotValid, "valid_from", day(from), "clock", day(now))
 		case until.Sub(now) < warnBefore:
-			s.log.Warn(PhraseExpires, "file", file, "expires", day(until), "days", int(until.Sub(now).Hours()/24))
+			log.Warn(PhraseExpires, "expires", day(until), "days", int(until.Sub(now).Hours()/24))
 		}
 	}
 	for _, m := range h.all() {
@@ -116,13 +120,15 @@ func (s *Store) warn() {
 				s.log.Warn("Ignoring an unusable CA certificate or file", "error", err)
 			}
 		}
-		if m.pending != nil {
-			say(m.CertFile, m.pending.NotBefore, m.pending.NotAfter)
-		} else if m.own != nil {
-			say(m.CertFile, m.own.Leaf.NotBefore, m.own.Leaf.NotAfter)
-		}
-		if until := m.lastAuthority(); !until.IsZero() {
-			say(cmp.Or(m.CAFile, m.CAPath), time.Time{}, until)
+		for _, e := range m.expiries() {
+			switch {
+			case e.CA || e.Issuer != "":
+				say(e, time.Time{})
+			case m.pending != nil:
+				say(Expiring{File: e.File, At: m.pending.NotAfter}, m.pending.NotBefore)
+			default:
+				say(e, m.own.Leaf.NotBefore)
+			}
 		}
 	}
 }

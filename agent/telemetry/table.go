@@ -57,7 +57,7 @@ var measured = []metric{
 	{"runtime.total_gc_runs", gauge, everywhere, "Completed garbage collection cycles."},
 	{"runtime.gc_pause_ns", timer, everywhere, "Duration of a garbage collection pause in nanoseconds."},
 	{"version", gauge, labelled, "Always 1; the labels contain the version."},
-	{"agent.tls.cert.expiry", gauge, labelled, "Seconds until the first of the agent's certificates expires."},
+	{"agent.tls.cert.expiry", gauge, labelled, "Seconds until the first of the agent's certificates, or a CA certificate that it depends on, expires."},
 	{"muster.auto_encrypt.cert_expiry", gauge, labelled, "Seconds until the client agent's auto_encrypt certificate expires."},
 	{"muster.auto_encrypt.issued", counter, labelled, "Certificates that this server issued to client agents."},
 	{"muster.auto_encrypt.rejected", counter, labelled, "Certificate requests that this server rejected."},

@@ -143,6 +143,9 @@ func newAgents(streams cli.Streams, dir string, ca *issue.Authority, requests ma
 		}
 		agents = append(agents, newAgent{name, requests[name].Role == issue.Server, pair})
 	}
+	if len(agents) > 0 {
+		warnIfShortened(streams, ca, defaultDays)
+	}
 	return agents, nil
 }
 

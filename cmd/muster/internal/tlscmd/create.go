@@ -92,7 +92,7 @@ func (r *tlsCertificateRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.cli, "cli", false, "Create a CLI certificate.")
 	flags.StringVar(&r.ca.certificate, "ca", files.certificate, "The CA certificate `file`.")
 	flags.StringVar(&r.ca.key, "key", files.key, "The CA private key `file`.")
-	flags.IntVar(&r.request.Days, "days", 365, "The validity period in `days`, limited to that of the CA.")
+	flags.IntVar(&r.request.Days, "days", defaultDays, "The validity period in `days`, limited to that of the CA.")
 	flags.StringVar(&r.request.Datacenter, "dc", "dc1", "The `datacenter` of the agent.")
 	flags.StringVar(&r.request.Domain, "domain", issue.DefaultDomain, "The `domain` of the cluster.")
 	flags.StringVar(&r.request.Node, "node", "", "The server's node `name`, added as the DNS name NODE.server.DC.DOMAIN.")
@@ -133,6 +133,7 @@ func (r *tlsCertificateRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
+	warnIfShortened(streams, ca, r.request.Days)
 	for number := range maxCertificates {
 		err := savePair(streams, certificateFiles(r.request, number), pair)
 		if !errors.Is(err, fs.ErrExist) {

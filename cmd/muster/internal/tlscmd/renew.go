@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/muster-sd/muster/agent/certs/issue"
 	"github.com/muster-sd/muster/agent/files"
@@ -34,9 +35,12 @@ type tlsRenewRunner struct {
 }
 
 func (r *tlsRenewRunner) Define(flags *flag.FlagSet) {
-	flags.IntVar(&r.days, "days", 365, "The validity period in `days`, limited to that of the CA.")
+	flags.IntVar(&r.days, "days", defaultDays, "The validity period in `days`, limited to that of the CA.")
 	flags.StringVar(&r.domain, "domain", issue.DefaultDomain, "The DNS `domain` of the cluster.")
 }
+
+// defaultDays is the validity period of a certificate whose request names none.
+const defaultDays = 365
 
 // unfinishedFile is the name suffix of a file that is still being written.
 const unfinishedFile = ".unfinished-*"
@@ -51,7 +55,19 @@ func (r *tlsRenewRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	return renewAll(streams, dir, own, func(certificate []byte) (issue.Pair, error) { return ca.Renew(certificate, r.days) })
+	if err := renewAll(streams, dir, own, func(certificate []byte) (issue.Pair, error) { return ca.Renew(certificate, r.days) }); err != nil {
+		return err
+	}
+	warnIfShortened(streams, ca, r.days)
+	return nil
+}
+
+// warnIfShortened warns if a CA expires at least a day before the end of the requested validity period.
+func warnIfShortened(streams cli.Streams, ca *issue.Authority, days int) {
+	if left := int(time.Until(ca.End()).Hours() / 24); left+1 < days {
+		fmt.Fprintf(streams.Err, "Warning: the CA expires on %s, so new certificates are valid for only %d of the requested %d days. "+
+			"Replace the CA before then; see \"muster tls rotate-ca\".\n", ca.End().UTC().Format(time.DateOnly), left, days)
+	}
 }
 
 // domainOf returns the domain that a directory records, or else that of -domain.

@@ -89,6 +89,7 @@ func (r *rotation) issue(streams cli.Streams, days int) error {
 	if err := renewAll(streams, r.dir, own, func(certificate []byte) (issue.Pair, error) { return next.Reissue(certificate, old, days) }); err != nil {
 		return err
 	}
+	warnIfShortened(streams, next, days)
 	// The first certificate in the CA's file signs, and the CLI trusts all of them.
 	both := slices.Concat(parseBundle(r.New.Certificate), parseBundle(r.Old.Certificate))
 	if err := own.in(r.dir).replace(issue.Pair{Certificate: both.text(), Key: r.New.Key}); err != nil {

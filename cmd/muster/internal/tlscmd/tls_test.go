@@ -149,3 +149,19 @@ func expectMode(t *testing.T, path string, want os.FileMode) {
 		t.Errorf("%s has mode %o, want %o", path, info.Mode().Perm(), want)
 	}
 }
+
+func TestShortenedCertificatesWarn(t *testing.T) {
+	t.Chdir(t.TempDir())
+	runLine("", "tls", "ca", "create", "-days=10")
+	for _, test := range [][2]string{
+		{"cert create -server -days=10", ""},
+		{"cert create -server", "only 9 of the requested 365 days"},
+		{"renew -days=10 .", ""},
+		{"renew -days=11 .", "only 9 of the requested 11 days"},
+	} {
+		got := runLine("", strings.Fields("tls "+test[0])...)
+		if got.Code != 0 || !strings.Contains(got.Err, test[1]) || (got.Err == "") != (test[1] == "") {
+			t.Errorf("%s: exit code %d, %q, want %q", test[0], got.Code, got.Err, test[1])
+		}
+	}
+}

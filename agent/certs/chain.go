@@ -1,0 +1,61 @@
+package certs
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/x509"
+	"slices"
+)
+
+// findWeakestIssuer sets m.weakestIssuer from the certificates in CertFile and the trusted ones.
+func (m *material) findWeakestIssuer() {
+	candidates := slices.Clone(m.trusted)
+	for _, der := range m.own.Certificate[1:] {
+		if c, err := x509.ParseCertificate(der); err == nil { // peers report an unparsable one at once
+			candidates = append(candidates, c)
+		}
+	}
+	m.weakestIssuer = weakestIssuer(m.own.Leaf, candidates)
+}
+
+// weakestIssuer returns the CA certificate that expires first in the longest-lived chain of c, or nil if c is a
+// root or its issuer is unknown. Peers accept any chain, so a renewed or cross-signed CA takes the place of an old one.
+func weakestIssuer(c *x509.Certificate, candidates []*x509.Certificate) (weakest *x509.Certificate) {
+	if signed(c, c) {
+		return nil
+	}
+	for _, issuer := range candidates {
+		if !signed(issuer, c) {
+			continue
+		}
+		first, others := issuer, slices.DeleteFunc(slices.Clone(candidates), issuer.Equal) // CAs can sign each other
+		if above := weakestIssuer(issuer, others); above != nil && above.NotAfter.Before(first.NotAfter) {
+			first = above
+		}
+		if weakest == nil || first.NotAfter.After(weakest.NotAfter) {
+			weakest = first
+		}
+	}
+	return weakest
+}
+
+func signed(issuer, c *x509.Certificate) bool {
+	return bytes.Equal(issuer.RawSubject, c.RawIssuer) && issuer.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) == nil
+}
+
+// expiries returns when the agent's certificate, its chain and the last trusted CA expire.
+func (m *material) expiries() (all []Expiring) {
+	caFile := cmp.Or(m.CAFile, m.CAPath)
+	if m.own != nil {
+		all = append(all, Expiring{File: m.CertFile, At: m.own.Leaf.NotAfter})
+	}
+	if c := m.weakestIssuer; c != nil && slices.Contains(m.trusted, c) {
+		all = append(all, Expiring{File: caFile, CA: true, At: c.NotAfter})
+	} else if c != nil {
+		all = append(all, Expiring{File: m.CertFile, Issuer: c.Subject.String(), At: c.NotAfter})
+	}
+	if at := m.lastAuthority(); !at.IsZero() {
+		all = append(all, Expiring{File: caFile, CA: true, At: at})
+	}
+	return all
+}
