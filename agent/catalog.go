@@ -36,6 +36,7 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 		Blocked:             p.telemetry.Blocked,
 		Members:             g.pool.Size,
 		Cluster:             g.cluster.Text,
+		Memory:              p.memory.Limit,
 		Tokens:              n.access.forLocal(),
 		Logger:              p.part("anti_entropy"),
 	})

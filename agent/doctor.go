@@ -19,6 +19,8 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.Exposures(), Rejected: late.local.Rejections(),
 			Saves: v.archives.Saves(), Cache: doctor.ReportCache(st.Cache().Status()),
 		}
+		registered, heaviest := late.local.MemoryUsage()
+		r.RegisteredBytes, r.RegisteredLimit, r.HeaviestService = registered.Bytes, registered.Capacity, heaviest
 		if at := g.pool.Addr(); !at.Addr().IsLoopback() && !(g.pool.Encrypted() && c.EncryptVerifyIncoming) {
 			r.Exposed = append(r.Exposed, config.Exposure{
 				Problem: fmt.Sprintf("any client that can reach %s can join the gossip pool", at),

@@ -3,6 +3,7 @@ package agent
 import (
 	"net/netip"
 
+	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/kv/cache"
@@ -46,5 +47,15 @@ func addMemoryGauges(to map[string]float64, p *process, local *replica.Store) {
 	}
 	if local != nil {
 		to["muster.memory.data_bytes"], to["muster.memory.data_limit_bytes"] = float64(local.Machine.View().Bytes()), float64(local.Ceiling())
+	}
+}
+
+// addRegistrationGauges adds the memory of the agent's own registrations to the gauges of [addMemoryGauges].
+func addRegistrationGauges(to map[string]float64, registry *local.Registry) {
+	u, _ := registry.MemoryUsage()
+	to["muster.memory.registration_bytes"] = float64(u.Bytes)
+	to["muster.memory.refused"] += float64(u.Refused)
+	if _, limited := to["muster.memory.limit_bytes"]; limited {
+		to["muster.memory.registration_limit_bytes"] = float64(u.Capacity)
 	}
 }

@@ -170,6 +170,7 @@ func (a *Agent) figures() map[string]float64 {
 	cache := a.store.Cache().Status()
 	out["muster.discovery.held"], out["muster.discovery.cache_age_seconds"] = float64(len(cache.Held)), cache.Age.Seconds()
 	addMemoryGauges(out, a.process, a.replica)
+	addRegistrationGauges(out, a.local)
 	if a.audit != nil {
 		lost, _ := a.audit.Lost()
 		out["muster.audit.lost"] = float64(lost)

@@ -18,6 +18,7 @@ type service struct {
 	declared []string         // the tags as they were registered
 	token    string
 	fromFile bool
+	charge   charge
 	syncState
 	// published is the version that the catalog was last known to have, or nil. withdrawn is set if this
 	// agent has removed it since.
@@ -30,6 +31,7 @@ type localCheck struct {
 	row      *health.Check // shared: replaced, never written to
 	def      check.Definition
 	fromFile bool
+	charge   charge
 	syncState
 	// critical is when the check became critical, or zero if it is not critical.
 	critical time.Time

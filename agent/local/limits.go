@@ -15,6 +15,27 @@ const (
 	MaxJournalSize = 64 << 20
 )
 
+// The memory of registrations.
+const (
+	// serviceBytes and checkBytes are the memory of an entry beside its definition: its local state, its
+	// places in the table, and a check's runner.
+	serviceBytes = 512
+	checkBytes   = 1024
+	// probeBytes is added for a check that the agent runs, unlike a TTL check.
+	probeBytes = 1792
+	// rowCopies counts the agent's own row, and the catalog's, which a full sync reads.
+	rowCopies = 2
+	// slackBytes is charged in advance, so that an entry can be registered again with a small change,
+	// such as a longer version, when no memory is left.
+	slackBytes = 256
+	// A service may hold serviceFactor times the memory that is still free, and a token tokenFactor times.
+	// One service therefore leaves a quarter to the others, and one token an eighth.
+	serviceFactor = 3
+	tokenFactor   = 7
+	// freeReasonBytes is the longest reason with which maintenance mode is never refused.
+	freeReasonBytes = 1 << 10
+)
+
 // Anti-entropy intervals and limits.
 const (
 	// FullSyncInterval is the interval between full syncs. Random jitter, scaled by the cluster

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -63,6 +64,8 @@ type Config struct {
 	// Cluster returns the ID of the cluster that this agent belongs to, or "" while that is
 	// unknown. Call [Registry.Moved] when the result changes. It may be nil.
 	Cluster func() string
+	// Memory returns the agent's memory limit, which bounds what clients can register. It may be nil.
+	Memory func() memory.Limit
 	// Tokens provides the agent's ACL tokens. It may be nil.
 	Tokens Tokens
 	Logger *slog.Logger
@@ -89,6 +92,9 @@ type Registry struct {
 func New(cfg Config) (*Registry, error) {
 	if cfg.Tokens == nil {
 		cfg.Tokens = noTokens{}
+	}
+	if cfg.Memory == nil {
+		cfg.Memory = func() memory.Limit { return memory.None }
 	}
 	store, err := openStore(cfg.DataDir, cfg.Logger)
 	if err != nil {
@@ -152,6 +158,9 @@ func (r *Registry) newPlan(by mvcc.Origin) *plan {
 // then updates memory atomically, so that readers never see a partial change.
 func (r *Registry) carryOut(p *plan) error {
 	if err := p.checkLimits(); err != nil {
+		return err
+	}
+	if err := p.checkMemory(); err != nil {
 		return err
 	}
 	if err := r.store.apply(&p.files); err != nil {

@@ -43,7 +43,9 @@ type table struct {
 	// goneServices and goneChecks are the pending removals from the catalog.
 	goneServices map[string]removal
 	goneChecks   map[string]removal
-	removals     int // number of removals so far
+	removals     int    // number of removals so far
+	used         ledger // the charges of services and checks
+	refusals     int64  // number of plans that found no memory
 	damaged      damaged
 	notifiers    notifiers
 	soon         bool // dueSoon was called and has not signaled due yet
@@ -75,6 +77,7 @@ func newTable(cfg *Config) *table {
 		touched:        map[string]bool{},
 		goneServices:   map[string]removal{},
 		goneChecks:     map[string]removal{},
+		used:           newLedger(),
 		damaged:        damaged{},
 		notifiers:      notifiers{},
 	}
@@ -206,6 +209,7 @@ func (t *table) swap(p *plan) {
 		name, token := "", ""
 		if s := t.services[id]; s != nil { // nil if its file is damaged
 			name, token = s.row.Name, s.token
+			t.used.replace(s.charge, charge{})
 		}
 		delete(t.services, id)
 		delete(t.touched, id)
@@ -219,7 +223,9 @@ func (t *table) swap(p *plan) {
 		s.asker = p.by
 		if old != nil {
 			s.inherit(old)
+			t.used.replace(old.charge, charge{})
 		}
+		t.used.replace(charge{}, s.charge)
 		if old == nil || !old.row.Equal(s.row) {
 			t.notifiers.notify(topic{definitionOf, id})
 			t.notifiers.notify(topic{healthOf, id})
@@ -232,6 +238,7 @@ func (t *table) swap(p *plan) {
 		c := t.checks[id]
 		c.stopTimer()
 		delete(t.checks, id)
+		t.used.replace(c.charge, charge{})
 		t.disown(c)
 		t.notifiers.notify(topic{healthOf, c.row.ServiceID})
 		gone := t.removed(c.row.ServiceName, c.def.Token, p.by)
@@ -258,6 +265,7 @@ func (t *table) putCheck(id string, c *localCheck, by mvcc.Origin) {
 	c.asker = by
 	if old := t.checks[id]; old != nil {
 		c.inherit(old)
+		t.used.replace(old.charge, charge{})
 		t.disown(old)
 		if !old.due.IsZero() && c.synced {
 			t.holdBack(c, time.Until(old.due))
@@ -271,6 +279,8 @@ func (t *table) putCheck(id string, c *localCheck, by mvcc.Origin) {
 	}
 	t.notifiers.notify(topic{healthOf, c.row.ServiceID})
 	t.checks[id], t.touched[c.row.ServiceID] = c, true
+	t.used.replace(charge{}, c.charge)
+	t.recharge(c)
 	if t.owned[c.row.ServiceID] == nil {
 		t.owned[c.row.ServiceID] = map[string]bool{}
 	}
@@ -295,6 +305,7 @@ func (t *table) followServices(p *plan) {
 				row := *c.row
 				row.ServiceName, row.ServiceTags = s.row.Name, s.row.Tags
 				c.row, c.synced, c.asker = &row, false, p.by
+				t.recharge(c)
 			}
 		}
 	}
@@ -321,6 +332,7 @@ func (t *table) setStatus(id string, status health.Status, output string) (now *
 	row := *c.row
 	row.Status, row.Output = status, output
 	c.row = &row
+	t.recharge(c)
 	t.notifiers.notify(topic{healthOf, row.ServiceID})
 	if interval := t.outputInterval; !turned && interval > 0 {
 		switch {

@@ -41,7 +41,9 @@ var memoryMetrics = []metric{
 	{"muster.memory.in_flight_limit_bytes", gauge, labelled, "Memory available for large requests and responses."},
 	{"muster.memory.client_bytes", gauge, labelled, "Memory of connections, streams, watches and blocking queries."},
 	{"muster.memory.client_limit_bytes", gauge, labelled, "Memory available for connections, streams, watches and blocking queries."},
-	{"muster.memory.refused", counter, labelled, "Requests, responses, connections and streams that found no memory."},
+	{"muster.memory.registration_bytes", gauge, labelled, "Estimated memory of the services and checks that are registered at this agent."},
+	{"muster.memory.registration_limit_bytes", gauge, labelled, "Memory available for the services and checks of this agent."},
+	{"muster.memory.refused", counter, labelled, "Requests, responses, connections, streams and registrations that found no memory."},
 	{"muster.memory.aborted", counter, labelled, "Large transfers that were ended because their slow clients held memory that was needed."},
 }
 

@@ -66,6 +66,8 @@ const (
 	maxSkew = 2 * time.Second
 	// fullPercent is the use of a memory limit or quota from which it is reported.
 	fullPercent = 90
+	// registeredPercent of an agent's memory for registrations causes a warning. One service is refused at 75%.
+	registeredPercent = 70
 	// lowDiskBytes is the free space from which no disk counts as nearly full.
 	lowDiskBytes = 1 << 30
 	// probeFileBytes is the size of the file that tests a disk. It does not fit into an inode.

@@ -36,6 +36,9 @@ type Report struct {
 	DataBytes, DataLimit int64 `json:",omitempty"`
 	// Stores are the largest parts of DataBytes.
 	Stores state.StoreSizes `json:",omitempty"`
+	// RegisteredBytes is the memory of the agent's own registrations, of which HeaviestService takes the most.
+	RegisteredBytes, RegisteredLimit int64  `json:",omitempty"`
+	HeaviestService                  string `json:",omitempty"`
 	// AuditFault is the reason why audit records are being lost, or empty.
 	AuditFault string `json:",omitempty"`
 
@@ -197,6 +200,7 @@ func (f *findings) checkReport(r Report) {
 	f.checkFaults(r)
 	f.checkTokens(r)
 	f.checkRejected(r)
+	f.checkRegisteredMemory(r)
 	f.checkCache(r.Node, r.Cache)
 	for _, c := range r.Expiring {
 		f.add(expiring(r, c))
@@ -220,6 +224,22 @@ func (f *findings) checkReport(r Report) {
 			Summary: fmt.Sprintf("Agent %s is losing audit records: %s.", r.Node, r.AuditFault),
 			Fix:     fmt.Sprintf("Make audit_file writable on %s, or free space for it.", r.Node), Command: "df -h"})
 	}
+}
+
+// checkRegisteredMemory warns before an agent refuses its heaviest service.
+func (f *findings) checkRegisteredMemory(r Report) {
+	if r.RegisteredLimit == 0 || r.RegisteredBytes < r.RegisteredLimit/100*registeredPercent {
+		return
+	}
+	severity, _ := fullness(r.RegisteredBytes, r.RegisteredLimit)
+	out := api.Finding{Severity: severity, Check: checkMemory, Node: r.Node,
+		Summary: fmt.Sprintf("The registrations on %s take %d of the %d bytes that its memory limit allows. The heaviest service or token is refused first.",
+			r.Node, r.RegisteredBytes, r.RegisteredLimit),
+		Fix: fmt.Sprintf("Deregister unused instances and checks on %s, or give it more memory.", r.Node), Command: "muster services deregister -id=ID"}
+	if r.HeaviestService != "" && f.sees(acl.Service, r.HeaviestService) {
+		out.Summary += fmt.Sprintf(" Service %q takes the most.", r.HeaviestService)
+	}
+	f.add(out)
 }
 
 func (f *findings) checkRejected(r Report) {
@@ -269,6 +289,10 @@ func expiring(r Report, c certs.Expiring) api.Finding {
 	switch {
 	case c.CA:
 		what, out.Fix, out.Command = "CA "+what, "Rotate the CA as the manual's page on routine operations describes.", "muster tls rotate-ca -phase=trust DIR"
+	case c.Issuer != "":
+		what = fmt.Sprintf("CA certificate %q in the chain of %s", c.Issuer, c.File)
+		out.Fix = fmt.Sprintf("Get a new certificate and chain from your CA, and replace that file and its key on %s.", r.Node)
+		out.Command = "openssl storeutl -noout -text -certs " + shellWord(c.File)
 	case c.File == "":
 		what, out.Fix, out.Command = "auto_encrypt certificate", fmt.Sprintf("Its renewal is failing. The log on %s has the cause.", r.Node), logCommand
 	}

@@ -1,0 +1,157 @@
+package local
+
+import (
+	"fmt"
+
+	"github.com/muster-sd/muster/agent/memory"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// charge is the estimated memory of an instance or check, with the groups that it counts for.
+type charge struct {
+	token, service string // the service is empty for a check of the node
+	// definition includes up to [slackBytes] that are still unused.
+	definition, output int64
+}
+
+// ledger adds up charges. The zero value is not usable.
+type ledger struct {
+	total            int64
+	tokens, services map[string]int64
+}
+
+func newLedger() ledger { return ledger{tokens: map[string]int64{}, services: map[string]int64{}} }
+
+// replace subtracts one charge and adds another. Either may be zero.
+func (l *ledger) replace(old, now charge) {
+	l.add(old, -old.definition-old.output)
+	l.add(now, now.definition+now.output)
+}
+
+func (l *ledger) add(c charge, bytes int64) {
+	l.total += bytes
+	if l.tokens[c.token] += bytes; l.tokens[c.token] == 0 {
+		delete(l.tokens, c.token)
+	}
+	if l.services[c.service] += bytes; l.services[c.service] == 0 {
+		delete(l.services, c.service)
+	}
+}
+
+// succeededBy returns the charge of a definition that replaces that of c. One that fits costs no more than c.
+func (c charge) succeededBy(token, service string, bytes int) charge {
+	next := charge{token, service, int64(bytes) + slackBytes, c.output}
+	if int64(bytes) <= c.definition {
+		next.definition = min(next.definition, c.definition)
+	}
+	return next
+}
+
+// measure sets the charges of the plan's entries, and returns what the plan adds to the table's ledger.
+// The caller must hold the table's lock.
+func (p *plan) measure() ledger {
+	growth := newLedger()
+	for id, s := range p.services {
+		var old charge
+		if s := p.table.services[id]; s != nil {
+			old = s.charge
+		}
+		s.charge = old.succeededBy(s.token, s.row.Name, serviceBytes+rowCopies*state.AnswerSize(s.row))
+		growth.replace(old, s.charge)
+	}
+	for id, c := range p.checks {
+		var old charge
+		if c := p.table.checks[id]; c != nil {
+			old = c.charge
+		}
+		c.charge = old.succeededBy(c.def.Token, c.row.ServiceName, c.definitionBytes())
+		growth.replace(old, c.charge)
+	}
+	for _, id := range p.goneChecks {
+		growth.replace(p.table.checks[id].charge, charge{})
+	}
+	return growth // a plan that removes an instance adds nothing, unless it is a load
+}
+
+// definitionBytes estimates the memory of a check without its output.
+func (c *localCheck) definitionBytes() int {
+	bytes := checkBytes + state.AnswerSize(&c.def) + rowCopies*(state.AnswerSize(c.row)-len(c.row.Output))
+	if kind := c.def.Kind(); kind != "" && kind != check.TTL {
+		bytes += probeBytes
+	}
+	return bytes
+}
+
+// isExempt reports whether the plan applies whatever memory it takes. A load must lose no registration, and
+// maintenance mode takes an instance out of discovery.
+func (p *plan) isExempt() bool {
+	for _, c := range p.checks {
+		if c.row.Type == check.Maintenance && len(c.row.Notes) <= freeReasonBytes {
+			return true
+		}
+	}
+	return p.reload
+}
+
+// checkMemory measures a plan, and rejects it if a service or token would exceed its share of the memory.
+func (p *plan) checkMemory() error {
+	limit, t := p.cfg.Memory(), p.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	growth := p.measure()
+	if growth.total <= 0 || p.isExempt() {
+		return nil
+	}
+	free := capacity(limit) - t.used.total - growth.total
+	refuse := func(group string, held int64) error {
+		t.refusals++
+		return &mvcc.Error{Code: mvcc.DiskFull, Text: fmt.Sprintf(
+			"the agent is out of memory for registrations: %s take %d bytes and cannot add %d; all registrations take %d, "+
+				"and a memory limit of %d bytes (%s) allows %d, of which a part is reserved for other services and tokens; "+
+				"deregister instances or checks, or give the agent more memory",
+			group, held, growth.total, t.used.total, limit.Bytes, limit.Source, capacity(limit))}
+	}
+	for name, bytes := range growth.services {
+		if held := t.used.services[name]; bytes > 0 && (held+bytes)/serviceFactor > free {
+			if name == "" {
+				return refuse("the node's checks", held)
+			}
+			return refuse(fmt.Sprintf("the instances of service %q", name), held)
+		}
+	}
+	for token, bytes := range growth.tokens {
+		if held := t.used.tokens[token]; bytes > 0 && (held+bytes)/tokenFactor > free {
+			if token == "" {
+				return refuse("those without a token", held)
+			}
+			return refuse("those with this token", held)
+		}
+	}
+	return nil
+}
+
+// capacity returns the bytes that an agent's registrations may take, which is what a server's catalog may.
+func capacity(limit memory.Limit) int64 { return limit.Data() + limit.Discovery() }
+
+// recharge accounts for the current output and service name of a check. The caller must hold t.mu.
+func (t *table) recharge(c *localCheck) {
+	old := c.charge
+	c.charge.service, c.charge.output = c.row.ServiceName, int64(rowCopies*len(c.row.Output))
+	t.used.replace(old, c.charge)
+}
+
+// MemoryUsage returns the estimated memory of the registrations, and the name of the service that takes the most.
+// The name is empty if the node's checks do.
+func (r *Registry) MemoryUsage() (usage memory.Usage, heaviest string) {
+	limit, t := r.cfg.Memory(), r.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for name, bytes := range t.used.services {
+		if bytes > t.used.services[heaviest] {
+			heaviest = name
+		}
+	}
+	return memory.Usage{Bytes: t.used.total, Capacity: capacity(limit), Refused: t.refusals}, heaviest
+}
