@@ -109,8 +109,8 @@ func TestRestartKeepsStatus(t *testing.T) {
 		}
 		add(t, r, web("web-1", probe("new", "passing"), probe("well", ""), probe("ill", "passing"),
 			timed("ttl-new", "passing"), timed("ttl-old", "passing"), timed("ttl-well", ""), timed("ttl-ill", "passing")))
+		r.runners.said("well", "passing", "fine") // before the start, at which a critical check runs at once
 		stop := running(r, newFakeCatalog())
-		r.runners.said("well", "passing", "fine")
 		r.runners.said("ill", "critical", "refused")
 		update(t, r, "ttl-ill", "critical", "broken")
 		time.Sleep(59 * time.Second)
