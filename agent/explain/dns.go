@@ -110,9 +110,12 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		for _, c := range split.Preferred {
 			weights[nameOf(c.Entry)] = c.Weight
 		}
-		shares := health.Distribute(entries, health.Caller{Zone: e.Zone, OnlyPassing: e.OnlyPassing()}).ByEntry()
+		shares := map[instance]health.Share{} // by name, because the candidates can be copies
+		for entry, share := range health.Distribute(entries, health.Caller{Zone: e.Zone, OnlyPassing: e.OnlyPassing()}).ByEntry() {
+			shares[nameOf(entry)] = share
+		}
 		for _, c := range split.Standby {
-			standby[nameOf(c.Entry)] = cmp.Or(standbyText(shares[c.Entry]), "other instances with this kind of address come first")
+			standby[nameOf(c.Entry)] = cmp.Or(standbyText(shares[nameOf(c.Entry)]), "other instances with this kind of address come first")
 		}
 	default:
 		return nil
