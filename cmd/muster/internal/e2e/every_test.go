@@ -121,6 +121,7 @@ var usable = map[string]string{
 	"setup host":                    "-root=FOLDER FOLDER",
 	"setup add":                     "FOLDER n1",
 	"setup push":                    "FOLDER",
+	"setup recover":                 "FOLDER FILE",
 	"setup resolver":                "-undo -dry-run",
 	"setup retire":                  "FOLDER n1",
 	"setup rotate-token":            "FOLDER dns",
