@@ -16,8 +16,7 @@ func (s *Store) Position() uint64 {
 	if s.Trusted() != nil {
 		return 0
 	}
-	v := s.Machine.View()
-	return v.LogIndex(v.Index)
+	return s.Machine.Position()
 }
 
 // applyRepeated returns the result of a write's earlier attempts, or executes it if they certainly had

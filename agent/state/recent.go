@@ -20,6 +20,8 @@ type recentResults struct {
 	// The list is complete for the entries above gapIndex, and for those applied after gapTime.
 	gapIndex uint64
 	gapTime  time.Time
+	// latest is the index of the last applied entry.
+	latest uint64
 }
 
 type recentResult struct {
@@ -41,7 +43,7 @@ func (r *recentResults) add(logs []*raft.Log, results []any) {
 	defer r.mu.Unlock()
 	now := time.Now()
 	for i, l := range logs {
-		if len(l.Extensions) != len(attempt.Tag{}) {
+		if r.latest = max(r.latest, l.Index); len(l.Extensions) != len(attempt.Tag{}) {
 			continue
 		}
 		result := results[i].(Result)
@@ -71,24 +73,38 @@ func (r *recentResults) add(logs []*raft.Log, results []any) {
 func (r *recentResults) reset(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.results, r.bytes, r.gapIndex, r.gapTime = nil, 0, index, time.Now()
+	r.results, r.bytes, r.gapIndex, r.gapTime, r.latest = nil, 0, index, time.Now(), index
+}
+
+// Position returns the index of the last applied log entry. Unlike the view's, it counts entries without effect.
+func (m *Machine) Position() uint64 {
+	m.recent.mu.Lock()
+	defer m.recent.mu.Unlock()
+	return m.recent.latest
 }
 
 // Recall returns the result of the earlier attempts of a repeated write, or nil if none of the applied
 // entries belongs to it. If this server cannot tell, the result has an error with code [mvcc.Timeout].
+//
+// The attempt's log index takes precedence over its start time, which is too late if the sender's clocks
+// have missed a pause.
 func (m *Machine) Recall(a *attempt.Attempt) *Result {
-	r, began := &m.recent, a.Began.Earliest()
+	r := &m.recent
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, recent := range slices.Backward(r.results) {
 		if recent.tag == a.Tag {
 			return new(recent.result)
 		}
-		if recent.applied.Before(began) {
+		if recent.index <= a.After {
 			break
 		}
 	}
-	if m.View().Protocol() >= tagVersion && (began.After(r.gapTime) || a.After > 0 && a.After >= r.gapIndex) {
+	complete := a.After >= r.gapIndex
+	if a.After == 0 {
+		complete = a.Began.Earliest().After(r.gapTime)
+	}
+	if complete && m.View().Protocol() >= tagVersion {
 		return nil
 	}
 	return &Result{Err: errForgotten}

@@ -26,7 +26,7 @@ type taggedLog struct {
 func (l *taggedLog) begin() *attempt.Attempt {
 	time.Sleep(time.Millisecond)
 	a := attempt.First()
-	a.Tag, a.After = a.ID.Tag("token"), l.index
+	a.Tag, a.After = a.ID.Tag("token"), l.Position()
 	return a
 }
 
@@ -72,6 +72,27 @@ func TestRecall(t *testing.T) {
 		{"inside a snapshot", unknown, false, func(l *taggedLog, a *attempt.Attempt) { l.apply(a, set); l.restart() }},
 		{"restart from an earlier snapshot", absent, false, func(l *taggedLog, _ *attempt.Attempt) { l.restart() }},
 		{"restart, from another datacenter", unknown, false, func(l *taggedLog, a *attempt.Attempt) { a.After = 0; l.restart() }},
+		{"logged during a pause", applied, false, func(l *taggedLog, a *attempt.Attempt) {
+			l.apply(a, set)
+			l.apply(l.begin(), set)
+			a.Began = l.begin().Began
+		}},
+		{"logged during a pause, from another datacenter", applied, false, func(l *taggedLog, a *attempt.Attempt) {
+			l.apply(a, set)
+			l.apply(l.begin(), set)
+			a.Began, a.After = l.begin().Began, 0
+		}},
+		{"inside a snapshot during a pause", unknown, false, func(l *taggedLog, a *attempt.Attempt) {
+			l.apply(a, set)
+			l.restart()
+			a.Began = l.begin().Began
+		}},
+		{"lost, after a failed write was evicted", absent, false, func(l *taggedLog, a *attempt.Attempt) {
+			l.apply(l.begin(), &kv.Write{Op: kv.Op{Verb: kv.VerbCAS, Key: "k", Index: 99}})
+			time.Sleep(maxRecentAge)
+			*a = *l.begin()
+			l.apply(l.begin(), set)
+		}},
 		{"oversized", unknown, false, func(l *taggedLog, a *attempt.Attempt) { l.addResult(a, maxRecentResultBytes+1) }},
 		{"evicted for bytes", unknown, false, func(l *taggedLog, a *attempt.Attempt) {
 			l.apply(a, set)
