@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/archive"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/replica"
@@ -54,6 +55,9 @@ func (b etcdBackend) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*
 	}
 	return state.Payload[etcd.Result](result)
 }
+
+// Detach lets the front end learn the result of a write that was sent before its call ended.
+func (etcdBackend) Detach(ctx context.Context) context.Context { return attempt.Detach(ctx) }
 
 // MayBatch keeps writes apart under a rate limit, which counts log entries.
 func (b etcdBackend) MayBatch() bool {

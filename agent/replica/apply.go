@@ -109,23 +109,25 @@ func (s *Store) checkVersion(entry []byte) error {
 }
 
 // apply executes a client's request if this server is the leader, and forwards it otherwise.
-// An attempt that certainly had no effect is retried until the hold timeout.
+// An attempt that certainly had no effect is retried until the hold timeout, or until its client has gone.
 func (s *Store) apply(ctx context.Context, r request) (result state.Result, err error) {
-	hold := s.Hold
-	if a := attempt.Of(ctx); a.Inherited() && !r.remote {
+	a, client, hold := attempt.Of(ctx), attempt.Client(ctx), s.Hold
+	if a.Inherited() && !r.remote {
 		hold = min(hold, a.Expiry.Until()) // the sender then looks for a server that has a leader
 	}
-	held, cancel := context.WithTimeout(ctx, hold)
+	held, cancel := context.WithTimeout(client, hold)
 	defer cancel()
 	for {
 		// A forwarded request is not held: its sender looks for another leader, and may have
 		// given up by the time this server leads again.
-		if !r.forwarded {
+		if !r.forwarded && !a.Urgent() {
 			if err := s.WaitLeader(held); err != nil {
-				return state.Result{}, endOf(ctx, err)
+				return state.Result{}, endOf(client, err)
 			}
 		}
 		switch {
+		case client.Err() != nil:
+			return state.Result{}, client.Err()
 		case s.Node.Leading():
 			if result, err = s.applyAsLeader(ctx, r); err != nil && !retryable(err) {
 				return state.Result{}, Error(err)
@@ -140,8 +142,11 @@ func (s *Store) apply(ctx context.Context, r request) (result state.Result, err 
 		if err == nil {
 			return result.Split()
 		}
+		if a.Urgent() {
+			return state.Result{}, attempt.ErrExpired // each client that is still there waits separately
+		}
 		if !backoff.Sleep(held, retryPause) {
-			return state.Result{}, endOf(ctx, Because(err))
+			return state.Result{}, endOf(client, Because(err))
 		}
 	}
 }

@@ -98,10 +98,16 @@ func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 // sendExpiring makes a call once, and returns its expiry on this agent's clock. That is zero if the
 // call was not sent or does not expire.
 func (c *Client) sendExpiring(ctx context.Context, call expiringCall, a *attempt.Attempt, lifetime time.Duration) (expiry time.Time, _ error) {
-	pinging := false
+	pinging, began := false, time.Now()
 	err := c.call(ctx, call.to, call.head, call.size, call.awaited, func(conn *clientConn) error {
 		// The allowance for drift grows with the sample's age, and must not use up a short lifetime.
 		sample, err := conn.sampleClock(ctx, min(maxSampleAge, 2*time.Until(expiryOf(ctx, a, lifetime))))
+		if err == nil { // the dial or the ping may have outlasted a partition
+			err = attempt.Client(ctx).Err()
+		}
+		if a.Urgent() {
+			lifetime -= time.Since(began)
+		}
 		switch {
 		case err != nil:
 			pinging = true

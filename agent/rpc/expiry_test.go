@@ -93,6 +93,25 @@ func TestExpiredWriteGetsMoreTime(t *testing.T) {
 	}
 }
 
+func TestWriteThatOutlastsItsClientsIsNotAdmitted(t *testing.T) {
+	for name, shared := range map[string]bool{"shared": true, "detached": false} {
+		admitted := false
+		withLink(t, func(a *attempt.Attempt) error { admitted = !a.Expired(); return nil }, func(t *testing.T, c *Client, network *memnet.Network) {
+			time.Sleep(2 * maxSampleAge)
+			network.Cut("b", "a")
+			time.AfterFunc(writeLifetime*3/2, network.Heal)
+			ctx, cancel := context.WithTimeout(t.Context(), writeLifetime/2)
+			defer cancel()
+			if shared {
+				ctx = attempt.With(t.Context(), &attempt.Attempt{Shared: true})
+			}
+			if _, err := c.Apply(attempt.Detach(ctx), "a", &ApplyRequest{}); err == nil || admitted {
+				t.Errorf("%s: got %v, and admitted is %t", name, err, admitted)
+			}
+		})
+	}
+}
+
 func TestLateCallWithSideEffectsIsRefused(t *testing.T) {
 	served := false
 	withLink(t, func(*attempt.Attempt) error { served = true; return nil }, func(t *testing.T, c *Client, network *memnet.Network) {

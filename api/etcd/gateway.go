@@ -45,6 +45,7 @@ func (s *server) routeGateway(mux *http.ServeMux) {
 func (s *server) unaryGateway(m grpc.MethodDesc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		call := s.newGatewayCall(w, r, false)
+		call.unary = true
 		response, err := m.Handler(s, call.ctx, call.RecvMsg, s.interceptUnary)
 		call.request.Release()
 		if err != nil {
@@ -108,7 +109,9 @@ type gatewayCall struct {
 	// streaming is set if the body is a sequence of messages. Otherwise an empty body is an
 	// empty message.
 	streaming bool
-	sent      bool
+	// unary is set if both the body and the response are single messages.
+	unary bool
+	sent  bool
 }
 
 func (s *server) newGatewayCall(w http.ResponseWriter, r *http.Request, streaming bool) *gatewayCall {
@@ -159,7 +162,9 @@ func (c *gatewayCall) RecvMsg(m any) error {
 			return c.server.clientError(c.ctx, err)
 		}
 	}
-	err = c.decoder.Decode(&raw)
+	if err = c.decoder.Decode(&raw); err == nil && c.unary {
+		_, err = io.Copy(io.Discard, &c.body) // net/http notices a disconnect only after the body's end
+	}
 	c.request.Received()
 	switch {
 	case bytes.Count(raw, []byte("{")) > c.maxObjects:

@@ -200,12 +200,21 @@ func (s *server) abandon(ctx context.Context, own *etcd.Version) {
 	}
 }
 
+// detacher is implemented by a [Store] that can await a write's result beyond the end of its call.
+type detacher interface {
+	// Detach returns a context for a write that is not sent after ctx has ended, but is awaited if it was sent before.
+	Detach(ctx context.Context) context.Context
+}
+
 // writeUntilKnown repeats an idempotent write whose outcome is unknown, for as long as the caller waits.
 func (s *server) writeUntilKnown(ctx context.Context, op etcd.Op, request *pb.PutRequest) (*etcd.Result, error) {
+	writing := ctx
+	if store, ok := s.Store.(detacher); ok {
+		writing = store.Detach(ctx) // a key that the write creates must be deleted again
+	}
 	for unknown, checkLeader := false, s.leaderCheck(ctx); ; {
 		pause := time.After(pollInterval)
-		// The write outlasts the call, so that a key which it creates can be deleted again.
-		result, err := s.writeOp(context.WithoutCancel(ctx), op, request)
+		result, err := s.writeOp(writing, op, request)
 		switch code := mvcc.CodeOf(err); {
 		case code == mvcc.Timeout:
 			unknown = true

@@ -57,7 +57,7 @@ var errSessionEnded = errors.New("the session has ended or moved")
 func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
 	s.counters.connections.Add(1)
 	defer s.counters.connections.Add(-1)
-	c := &conn{server: s, socket: socket, in: jute.Reader{From: socket}}
+	c := &conn{server: s, socket: socket}
 	c.ctx, c.close = context.WithCancelCause(ctx)
 	context.AfterFunc(c.ctx, c.closeSocket)
 	c.close(c.serve())
@@ -82,6 +82,8 @@ func (c *conn) warn(message string, err error) {
 
 // serve returns the reason to close the connection.
 func (c *conn) serve() error {
+	input := newLookahead(c.socket)
+	c.in.From = input
 	c.socket.SetDeadline(time.Now().Add(handshakeTimeout))
 	for len(c.in.Buffered()) < wordBytes {
 		if err := c.in.Fill(); err != nil {
@@ -92,6 +94,8 @@ func (c *conn) serve() error {
 		io.WriteString(c.socket, text)
 		return io.EOF
 	}
+	input.watch(c.interrupt)
+	defer input.stop()
 	err := c.handshake()
 	for err == nil {
 		if err = c.executeBuffered(); err == nil {

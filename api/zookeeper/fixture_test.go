@@ -104,6 +104,9 @@ func (f *fixture) Write(ctx context.Context, _ string, c *znode.Write) (w *znode
 	if err == nil {
 		err = f.apply(ctx, func(x *znode.Txn) { w = x.Write(logged.(*znode.Write)) })
 	}
+	if deadline, _ := ctx.Deadline(); err != nil {
+		time.Sleep(min(time.Second, time.Until(deadline))) // until the attempt has expired
+	}
 	return w, err
 }
 

@@ -7,6 +7,11 @@ const (
 	// handshakeTimeout and maxHandshakeBytes bound a connection that has no session yet.
 	handshakeTimeout  = 10 * time.Second
 	maxHandshakeBytes = 1 << 10
+	// lookaheadDelay is how long requests execute before the socket is watched, which takes a goroutine.
+	lookaheadDelay = 100 * time.Millisecond
+	// maxLookaheadBytes bounds the requests that are read meanwhile, lookaheadPiece bytes at a time.
+	maxLookaheadBytes = 128 << 10
+	lookaheadPiece    = 1 << 10
 	// maxIdentities and maxCredentialBytes bound what each write copies into the log.
 	maxIdentities      = 32
 	maxCredentialBytes = 1 << 10

@@ -5,11 +5,14 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
 
 // proposal holds the writes of one connection.
 type proposal struct {
+	// ctx is that of the connection.
+	ctx   context.Context
 	batch znode.Batch
 	token string
 	// deadline is when the connection is closed. The writes must not enter the log afterwards.
@@ -27,7 +30,19 @@ func (c *conn) submit(p *proposal, bytes int) (znode.Written, error) {
 	if c.submitted.Store(p); c.ctx.Err() != nil {
 		return znode.Written{}, context.Cause(c.ctx)
 	}
-	return c.server.writes.Do(strconv.FormatInt(c.timeout.Milliseconds(), 10)+" "+p.token, p, len(p.batch.Requests), bytes)
+	written, err := c.server.writes.Do(strconv.FormatInt(c.timeout.Milliseconds(), 10)+" "+p.token, p, len(p.batch.Requests), bytes)
+	if err != nil || len(written.Outcomes) > 0 {
+		return written, err
+	}
+	if p.ctx.Err() != nil {
+		return znode.Written{}, context.Cause(p.ctx)
+	}
+	// Alone, the writes can wait for a leader, because they end with their connection.
+	alone, err := c.server.writeEntry(p.ctx, []*proposal{p})
+	if err != nil {
+		return znode.Written{}, err
+	}
+	return *alone, nil
 }
 
 // closeSocket closes the socket once no write of the connection can enter the log.
@@ -41,8 +56,39 @@ func (c *conn) closeSocket() {
 	c.socket.Close()
 }
 
-// sendBatches executes the writes of several connections with the same token in one log entry.
+// sendBatches executes the writes of several connections with the same token in one log entry. A result
+// without outcomes means that its writes were not executed.
 func (s *Server) sendBatches(ctx context.Context, proposals []*proposal) ([]znode.Written, error) {
+	results := make([]znode.Written, len(proposals))
+	live, sent := make([]*proposal, 0, len(proposals)), make([]*znode.Written, 0, len(proposals))
+	for i, p := range proposals {
+		if p.ctx.Err() == nil {
+			live, sent = append(live, p), append(sent, &results[i])
+		}
+	}
+	switch len(live) {
+	case 0:
+		return results, nil
+	case 1:
+		ctx = live[0].ctx
+	}
+	written, err := s.writeEntry(ctx, live)
+	switch {
+	case mvcc.CodeOf(err) == mvcc.Expired, err == nil && len(written.Outcomes) == 0:
+		return results, nil // it was delayed or lost, and some clients may have gone since
+	case err != nil:
+		return nil, err
+	}
+	outcomes := written.Outcomes
+	for i, p := range live {
+		n := len(p.batch.Requests)
+		*sent[i], outcomes = znode.Written{Zxid: written.Zxid, Outcomes: outcomes[:n]}, outcomes[n:]
+	}
+	return results, nil
+}
+
+// writeEntry executes proposals in one log entry, before the earliest of their deadlines.
+func (s *Server) writeEntry(ctx context.Context, proposals []*proposal) (*znode.Written, error) {
 	batches, deadline := make([]znode.Batch, len(proposals)), proposals[0].deadline
 	for i, p := range proposals {
 		if batches[i] = p.batch; p.deadline.Before(deadline) {
@@ -51,14 +97,5 @@ func (s *Server) sendBatches(ctx context.Context, proposals []*proposal) ([]znod
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	written, err := s.config.Store.Write(ctx, proposals[0].token, &znode.Write{Batches: batches})
-	if err != nil {
-		return nil, err
-	}
-	results, outcomes := make([]znode.Written, len(batches)), written.Outcomes
-	for i, b := range batches {
-		results[i] = znode.Written{Zxid: written.Zxid, Outcomes: outcomes[:len(b.Requests)]}
-		outcomes = outcomes[len(b.Requests):]
-	}
-	return results, nil
+	return s.config.Store.Write(ctx, proposals[0].token, &znode.Write{Batches: batches})
 }

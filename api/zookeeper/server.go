@@ -21,6 +21,8 @@ import (
 // Store executes commands on the leader. After an error, a command may still take effect. Its
 // data refers to a connection's buffer and must not be retained.
 type Store interface {
+	// Write need not wait for a leader with several batches. It then returns no outcomes, or an error with
+	// the code Expired, and has changed nothing.
 	Write(ctx context.Context, token string, c *znode.Write) (*znode.Written, error)
 	Connect(context.Context, *znode.Connect) (*znode.SessionRef, error)
 	Close(context.Context, *znode.Close) (*znode.Written, error)

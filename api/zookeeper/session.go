@@ -151,9 +151,11 @@ func (c *conn) closeSession(r *jute.Request) error {
 	return errSessionEnded
 }
 
-// epochEnded closes the connection, unless it still has to confirm its own closeSession.
-func (c *conn) epochEnded() {
+func (c *conn) epochEnded() { c.interrupt(errSessionEnded) }
+
+// interrupt closes the connection, unless it still has to complete its own closeSession.
+func (c *conn) interrupt(cause error) {
 	if !c.closing.Load() {
-		c.close(errSessionEnded)
+		c.close(cause)
 	}
 }

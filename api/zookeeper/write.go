@@ -115,7 +115,7 @@ func (c *conn) propose() ([]znode.Outcome, error) {
 	}
 	var written znode.Written
 	err := c.callLeader(func() (zxid int64, err error) {
-		written, err = c.submit(&proposal{batch: batch, token: q.access.Token(), deadline: time.Now().Add(c.requestTimeout())}, q.bytes)
+		written, err = c.submit(&proposal{ctx: c.ctx, batch: batch, token: q.access.Token(), deadline: time.Now().Add(c.requestTimeout())}, q.bytes)
 		return written.Zxid, err
 	})
 	if err != nil {

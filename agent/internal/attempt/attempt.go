@@ -36,7 +36,7 @@ type Attempt struct {
 	// Renewal is set if the write does no harm when it arrives late or twice.
 	Renewal bool
 	// Shared is set if the write combines those of several clients. It is not executed after a delay, because
-	// some may have given up; the caller gets [ErrExpired] instead.
+	// some may have given up; the caller gets [ErrExpired] instead. Its repetitions only recall the result.
 	Shared bool
 	// Untracked is set once the write was sent to a server that drops its ID. It must not be repeated.
 	Untracked bool
@@ -60,6 +60,9 @@ func First() *Attempt {
 // Inherited reports whether another agent has set the expiry. That agent waits for the expiry before
 // it reports an unknown outcome, and sends the write again after [ErrExpired].
 func (a *Attempt) Inherited() bool { return !a.Expiry.Monotonic.IsZero() }
+
+// Urgent reports whether the write must not wait for a leader or a connection.
+func (a *Attempt) Urgent() bool { return a.Shared && !a.Repeat }
 
 // Expired reports whether the attempt must be refused.
 func (a *Attempt) Expired() bool { return a.Inherited() && a.Expiry.Until() <= 0 }
@@ -86,4 +89,20 @@ func Of(ctx context.Context) *Attempt {
 		return a
 	}
 	return new(Attempt)
+}
+
+type clientKey struct{}
+
+// Detach returns a context for a write whose caller needs the result even after ctx has ended, for example
+// to undo the write. The end of ctx stops further attempts, but not the wait for one that was sent.
+func Detach(ctx context.Context) context.Context {
+	return context.WithValue(context.WithoutCancel(ctx), clientKey{}, ctx)
+}
+
+// Client returns the context after whose end no attempt may be sent: the argument of [Detach], or else ctx.
+func Client(ctx context.Context) context.Context {
+	if client, ok := ctx.Value(clientKey{}).(context.Context); ok {
+		return client
+	}
+	return ctx
 }

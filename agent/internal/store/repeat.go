@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // repeatGrace is added to the hold timeout, so that a leader that appears at its end can still respond.
@@ -24,17 +25,20 @@ type writer interface {
 func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cmd any) (state.Result, error) {
 	a := attempt.First()
 	a.Renewal = state.IsRenewal(cmd)
-	_, a.Shared = cmd.(*etcd.Batch)
+	recall := recallOf(cmd)
+	a.Shared = recall != nil
 	if s.config.Replica != nil {
 		a.After = s.config.Replica.Position()
 	}
-	ctx = attempt.With(ctx, a)
-	result, unknown := w.Apply(ctx, o, cmd)
+	result, unknown := w.Apply(attempt.With(ctx, a), o, cmd)
+	ctx = attempt.With(attempt.Client(ctx), a)
 	if mvcc.CodeOf(unknown) != mvcc.Timeout || ctx.Err() != nil || a.Untracked && !a.Renewal {
 		return result, unknown
 	}
 
-	a.Repeat = !a.Renewal
+	if a.Repeat = !a.Renewal; a.Shared {
+		cmd = recall
+	}
 	hold := max(0, s.config.Forward.Hold-time.Since(a.Began.Monotonic)) + repeatGrace
 	ctx, cancel := context.WithTimeout(ctx, hold)
 	defer cancel()
@@ -61,4 +65,18 @@ func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cm
 		return state.Result{}, &mvcc.Error{Code: mvcc.Timeout, Text: unknown.Error() + " (" + result.Err.Text + ")"}
 	}
 	return result.Split()
+}
+
+// recallOf returns the repetition of a command that several clients share, or nil for any other command. The
+// repetition obtains the first attempt's result and changes nothing, because some clients may have given up.
+func recallOf(cmd any) any {
+	switch c := cmd.(type) {
+	case *etcd.Batch:
+		return c // the leader never executes a repeated one
+	case *znode.Write:
+		if len(c.Batches) > 1 {
+			return new(znode.Write) // without a first attempt in the log, its result has no outcomes
+		}
+	}
+	return nil
 }
