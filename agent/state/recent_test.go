@@ -88,7 +88,7 @@ func TestRecall(t *testing.T) {
 			a.Began = l.begin().Began
 		}},
 		{"lost, after a failed write was evicted", absent, false, func(l *taggedLog, a *attempt.Attempt) {
-			l.apply(l.begin(), &kv.Write{Op: kv.Op{Verb: kv.VerbCAS, Key: "k", Index: 99}})
+			l.apply(l.begin(), &kv.Write{Op: kv.TxnOp{Verb: kv.VerbCAS, Key: "k", Index: 99}})
 			time.Sleep(maxRecentAge)
 			*a = *l.begin()
 			l.apply(l.begin(), set)

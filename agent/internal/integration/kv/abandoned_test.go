@@ -99,60 +99,64 @@ func gatewayPost(a *agenttest.Agent, path, body string) (string, error) {
 // Clients disconnect from a follower while it is cut off. Their requests must have no effect when it returns.
 func TestWriteEndsWithItsClient(t *testing.T) {
 	for _, outage := range []time.Duration{2500 * time.Millisecond, 5 * time.Second} {
-		agenttest.Virtual(t, func(t *testing.T) {
-			c := agenttest.StartCluster(t, 3, 0, agenttest.Etcd(), agenttest.ZooKeeper())
-			leader, follower, other := c.Leader(), c.Followers()[0], c.Followers()[1]
-			if _, err := gatewayPost(follower, "lease/grant", `{"ID": 7, "TTL": 600}`); err != nil {
-				t.Fatal(err)
-			}
-			requests, paths := map[net.Conn][]byte{}, []string{}
-			post := func(path, framing, body string) {
-				requests[dialAt(t, follower, follower.EtcdAddr())] = fmt.Appendf(nil, "POST /v3/%s HTTP/1.1\r\nHost: localhost\r\n%s\r\n\r\n%s", path, framing, body)
-			}
-			for i := range 8 {
-				for path, field := range map[string]string{"kv/put": "key", "election/campaign": "name", "lock/lock": "name"} {
-					body := fmt.Sprintf(`{%q: %q, "lease": 7}`, field, encoded(fmt.Sprint(path, i)))
-					post(path, fmt.Sprint("Content-Length: ", len(body)), body)
-					body += strings.Repeat(" ", 8<<10) // the decoder does not read to the end
-					post(path, "Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(body), body))
-				}
-				conn, _ := zkSession(t, follower)
-				paths = append(paths, fmt.Sprint("/", i))
-				requests[conn] = zkCreate(paths[i])
-			}
-			post("lease/revoke", "Content-Length: 9", `{"ID": 7}`)
-			_, resume := zkSession(t, leader)
-			requests[dialAt(t, follower, follower.ZooKeeperAddr())] = resume
-
-			time.Sleep(3 * time.Second)
-			c.Net.Part([]string{follower.Name}, []string{leader.Name, other.Name})
-			for conn, request := range requests {
-				conn.Write(request)
-			}
-			time.Sleep(time.Second)
-			for conn := range requests {
-				conn.Close()
-			}
-			resumed := dialAt(t, leader, leader.ZooKeeperAddr())
-			if _, err := zkCall(resumed, resume); err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(outage - time.Second)
-			c.Net.Heal()
-			time.Sleep(15 * time.Second)
-
-			if got, err := gatewayPost(leader, "kv/range", `{"key": "AA==", "range_end": "AA=="}`); !strings.Contains(got, `"revision":"1"`) {
-				t.Errorf("after %v: got %.200s, %v; want no etcd write", outage, got, err)
-			}
-			if got, err := gatewayPost(leader, "lease/leases", `{}`); !strings.Contains(got, `"7"`) {
-				t.Errorf("after %v: got %s, %v; want the lease", outage, got, err)
-			}
-			for _, path := range paths {
-				if code, err := zkCode(resumed, zkCreate(path)); code != 0 || err != nil {
-					t.Errorf("after %v: creating %s in the resumed session: code %d, %v", outage, path, code, err)
-				}
-			}
+		t.Run(outage.String(), func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) { abandonWrites(t, outage) })
 		})
+	}
+}
+
+func abandonWrites(t *testing.T, outage time.Duration) {
+	c := agenttest.StartCluster(t, 3, 0, agenttest.Etcd(), agenttest.ZooKeeper())
+	leader, follower, other := c.Leader(), c.Followers()[0], c.Followers()[1]
+	if _, err := gatewayPost(follower, "lease/grant", `{"ID": 7, "TTL": 600}`); err != nil {
+		t.Fatal(err)
+	}
+	requests, paths := map[net.Conn][]byte{}, []string{}
+	post := func(path, framing, body string) {
+		requests[dialAt(t, follower, follower.EtcdAddr())] = fmt.Appendf(nil, "POST /v3/%s HTTP/1.1\r\nHost: localhost\r\n%s\r\n\r\n%s", path, framing, body)
+	}
+	for i := range 8 {
+		for path, field := range map[string]string{"kv/put": "key", "election/campaign": "name", "lock/lock": "name"} {
+			body := fmt.Sprintf(`{%q: %q, "lease": 7}`, field, encoded(fmt.Sprint(path, i)))
+			post(path, fmt.Sprint("Content-Length: ", len(body)), body)
+			body += strings.Repeat(" ", 8<<10) // the decoder does not read to the end
+			post(path, "Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(body), body))
+		}
+		conn, _ := zkSession(t, follower)
+		paths = append(paths, fmt.Sprint("/", i))
+		requests[conn] = zkCreate(paths[i])
+	}
+	post("lease/revoke", "Content-Length: 9", `{"ID": 7}`)
+	_, resume := zkSession(t, leader)
+	requests[dialAt(t, follower, follower.ZooKeeperAddr())] = resume
+
+	time.Sleep(3 * time.Second)
+	c.Net.Part([]string{follower.Name}, []string{leader.Name, other.Name})
+	for conn, request := range requests {
+		conn.Write(request)
+	}
+	time.Sleep(time.Second)
+	for conn := range requests {
+		conn.Close()
+	}
+	resumed := dialAt(t, leader, leader.ZooKeeperAddr())
+	if _, err := zkCall(resumed, resume); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(outage - time.Second)
+	c.Net.Heal()
+	time.Sleep(15 * time.Second)
+
+	if got, err := gatewayPost(leader, "kv/range", `{"key": "AA==", "range_end": "AA=="}`); !strings.Contains(got, `"revision":"1"`) {
+		t.Errorf("got %.200s, %v; want no etcd write", got, err)
+	}
+	if got, err := gatewayPost(leader, "lease/leases", `{}`); !strings.Contains(got, `"7"`) {
+		t.Errorf("got %s, %v; want the lease", got, err)
+	}
+	for _, path := range paths {
+		if code, err := zkCode(resumed, zkCreate(path)); code != 0 || err != nil {
+			t.Errorf("creating %s in the resumed session: code %d, %v", path, code, err)
+		}
 	}
 }
 
