@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/fair"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/operator"
 	"github.com/muster-sd/muster/agent/state"
@@ -98,6 +99,7 @@ func (s zooKeeperStore) Renew(ctx context.Context, c *znode.Renew) (*znode.Renew
 }
 
 func applyZooKeeper[R any](ctx context.Context, s zooKeeperStore, token string, cmd any) (*R, error) {
+	s.origin.Address = fair.Source(ctx)
 	result, err := s.Apply(ctx, mvcc.WriteOptions{Token: token, Origin: s.origin}, cmd)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"crypto/subtle"
 	"math"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // limits bound how often clients and other agents may read and write.
@@ -66,23 +68,33 @@ func (s *Store) admitQuery(ctx context.Context, o mvcc.ReadOptions, q any) error
 	return s.admit(callers.Query(ctx, o, q), false)
 }
 
-// admitCommand does the same for a command. Renewals do not enter the log, and are exempt.
+// admitCommand does the same for a command. Renewals do not enter the log, and are exempt. So are
+// the commands without which a ZooKeeper client would lose its session, or leave its locks behind.
 func (s *Store) admitCommand(o mvcc.WriteOptions, origin mvcc.Origin, cmd any) error {
 	err := mvcc.CheckDatacenter(o.Datacenter, s.Datacenter)
-	if err != nil || !s.limits.write.Limited() || !state.RateLimited(cmd) || s.renewsSession(cmd) {
+	if err != nil || !s.limits.write.Limited() || !state.RateLimited(cmd) || s.concernsSession(cmd) {
 		return err
 	}
 	return s.admit(callers.Command(o.Token, origin, cmd), true)
 }
 
-// renewsSession reports whether a command renews a session that exists.
-func (s *Store) renewsSession(cmd any) bool {
-	renew, ok := cmd.(*session.Renew)
-	if !ok {
-		return false
+// concernsSession reports whether a command renews, resumes or closes a session that exists and is the caller's.
+func (s *Store) concernsSession(cmd any) bool {
+	view := s.Machine.View()
+	owns := func(id int64, passwordHash []byte) bool {
+		found := view.Znodes.Session(id)
+		return found != nil && subtle.ConstantTimeCompare(found.PasswordHash, passwordHash) == 1
 	}
-	found, _ := s.Machine.View().Sessions.Session(&session.Query{ID: renew.ID}, nil)
-	return found != nil
+	switch c := cmd.(type) {
+	case *session.Renew:
+		found, _ := view.Sessions.Session(&session.Query{ID: c.ID}, nil)
+		return found != nil
+	case *znode.Connect:
+		return owns(c.ID, c.PasswordHash)
+	case *znode.Close:
+		return owns(c.Session.ID, c.PasswordHash)
+	}
+	return false
 }
 
 // callerOf identifies the sender of a request. Tokens and services that do not exist get no shares of their own.

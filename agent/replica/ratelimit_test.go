@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/internal/callers"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 func TestRequestLimits(t *testing.T) {
@@ -78,6 +80,32 @@ func TestLimitAppliesAfterNoLimit(t *testing.T) {
 		_ = l.admit(callers.Request{}, false)
 		if err := l.admit(callers.Request{}, false); mvcc.CodeOf(err) != mvcc.RetryElsewhere {
 			t.Errorf("the second read within a second returned %v", err)
+		}
+	})
+}
+
+func TestZooKeeperSessionsResumeAndCloseAboveTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, own, wrong := newLeader(t), []byte(strings.Repeat("o", 32)), []byte(strings.Repeat("w", 32))
+		result, _ := l.Apply(t.Context(), mvcc.WriteOptions{}, &znode.Connect{PasswordHash: own, Timeout: 1000})
+		ref, err := state.Payload[znode.SessionRef](result)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.SetLimits(Enforcing, -1, 1)
+		for cmd, exempt := range map[any]bool{
+			&znode.Connect{ID: ref.ID, PasswordHash: own}:    true,
+			&znode.Close{Session: *ref, PasswordHash: own}:   true,
+			&znode.Connect{PasswordHash: own}:                false,
+			&znode.Connect{ID: ref.ID, PasswordHash: wrong}:  false,
+			&znode.Close{Session: *ref, PasswordHash: wrong}: false,
+		} {
+			for range 10 {
+				err = l.admitCommand(mvcc.WriteOptions{}, mvcc.Origin{}, cmd)
+			}
+			if (err == nil) != exempt {
+				t.Errorf("%+v: got %v", cmd, err)
+			}
 		}
 	})
 }

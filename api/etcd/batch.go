@@ -55,13 +55,18 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 			batch.Ops, sent = append(batch.Ops, w.op), append(sent, &outcomes[i])
 		}
 	}
-	written, err := batcher.ApplyBatch(ctx, mvcc.WriteOptions{Token: token, Origin: mvcc.Origin{Node: s.NodeName, Endpoint: "etcd"}}, batch)
+	if len(sent) == 0 {
+		return outcomes, nil
+	}
+	written, err := batcher.ApplyBatch(ctx, mvcc.WriteOptions{Token: token, Origin: s.origin(writes[0].ctx)}, batch)
 	switch mvcc.CodeOf(err) {
 	case 0:
 	case mvcc.Denied, mvcc.DiskFull, mvcc.NotUpgraded:
 		return outcomes, nil // the refusal may concern only some of the writes
 	case mvcc.Expired:
 		return outcomes, nil // it was delayed or lost, and some callers may have given up since
+	case mvcc.RetryLater, mvcc.RetryElsewhere:
+		return outcomes, nil // the leader's rate limit has charged only the first client
 	default:
 		return nil, err
 	}

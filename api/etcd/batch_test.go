@@ -22,7 +22,10 @@ type batchFailingStore struct {
 
 func (b *batchFailingStore) MayBatch() bool { return true }
 
-func (b *batchFailingStore) ApplyBatch(_ context.Context, _ mvcc.WriteOptions, c *etcd.Batch) (*etcd.Batched, error) {
+func (b *batchFailingStore) ApplyBatch(_ context.Context, o mvcc.WriteOptions, c *etcd.Batch) (*etcd.Batched, error) {
+	if o.Origin.Address == "" {
+		b.t.Error("the batch has no client address")
+	}
 	b.batched.Add(int64(len(c.Ops)))
 	return nil, &mvcc.Error{Code: b.code}
 }
@@ -35,9 +38,9 @@ func (b *batchFailingStore) Apply(context.Context, mvcc.WriteOptions, any) (*etc
 
 func TestBatchIsRepeatedOnlyIfItHadNoEffect(t *testing.T) {
 	const writes = 50
-	for code, repeated := range map[mvcc.Code]bool{mvcc.Timeout: false, mvcc.Internal: false, mvcc.Denied: true, mvcc.DiskFull: true} {
+	for code, repeated := range map[mvcc.Code]bool{mvcc.Timeout: false, mvcc.Internal: false, mvcc.Denied: true, mvcc.DiskFull: true, mvcc.Expired: true, mvcc.RetryLater: true} {
 		withRig(t, func(r *rig) {
-			store, ctx := &batchFailingStore{rig: r, code: code}, peer.NewContext(r.Context(), &peer.Peer{Addr: new(client)})
+			store, ctx := &batchFailingStore{rig: r, code: code}, peer.NewContext(r.Context(), &peer.Peer{Addr: &client{text: "192.0.2.1:1"}})
 			s := &server{Config: Config{Store: store, Cluster: r}}
 			s.writes.Send = func(token string, writes []queuedWrite) ([]writeOutcome, error) {
 				return s.sendBatch(ctx, token, writes)

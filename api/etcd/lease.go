@@ -90,7 +90,7 @@ func (s *server) leaseTime(ctx context.Context, cmd any) (*etcd.LeaseTime, error
 	if err != nil {
 		return nil, err
 	}
-	return s.Store.LeaseTime(ctx, mvcc.WriteOptions{Token: token}, cmd)
+	return s.Store.LeaseTime(ctx, mvcc.WriteOptions{Token: token, Origin: s.origin(ctx)}, cmd)
 }
 
 func (s *server) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {

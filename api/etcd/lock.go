@@ -195,8 +195,7 @@ func (s *server) contend(ctx context.Context, name string, lease int64, value []
 func (s *server) abandon(ctx context.Context, own *etcd.Version) {
 	c := &etcd.Abandon{Key: own.Key, CreateRevision: own.CreateRevision, ModRevision: own.ModRevision}
 	if _, err := s.apply(ctx, c.Write()); mvcc.CodeOf(err) == mvcc.Denied {
-		origin := mvcc.Origin{Node: s.NodeName, Address: clientOf(ctx).String(), Endpoint: "etcd"}
-		_, _ = s.Store.Apply(ctx, mvcc.WriteOptions{Origin: origin}, c)
+		_, _ = s.Store.Apply(ctx, mvcc.WriteOptions{Origin: s.origin(ctx)}, c)
 	}
 }
 

@@ -184,6 +184,10 @@ func (s *server) apply(ctx context.Context, cmd any) (*etcd.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	origin := mvcc.Origin{Node: s.NodeName, Address: clientOf(ctx).String(), Endpoint: "etcd"}
-	return s.Store.Apply(ctx, mvcc.WriteOptions{Token: token, Origin: origin}, cmd)
+	return s.Store.Apply(ctx, mvcc.WriteOptions{Token: token, Origin: s.origin(ctx)}, cmd)
+}
+
+// origin attributes a command to the client of a call.
+func (s *server) origin(ctx context.Context) mvcc.Origin {
+	return mvcc.Origin{Node: s.NodeName, Address: clientOf(ctx).String(), Endpoint: "etcd"}
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/fair"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/znode"
@@ -58,7 +59,7 @@ func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
 	s.counters.connections.Add(1)
 	defer s.counters.connections.Add(-1)
 	c := &conn{server: s, socket: socket}
-	c.ctx, c.close = context.WithCancelCause(ctx)
+	c.ctx, c.close = context.WithCancelCause(context.WithValue(ctx, fair.SourceKey{}, socket.RemoteAddr().String()))
 	context.AfterFunc(c.ctx, c.closeSocket)
 	c.close(c.serve())
 	c.releaseRequest()

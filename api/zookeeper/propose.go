@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/muster-sd/muster/agent/fair"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -20,8 +21,20 @@ type proposal struct {
 	done     chan struct{}
 }
 
-// submit executes a proposal of a size in bytes. It shares a log entry only with sessions that have the
-// same token and timeout, because the earliest deadline applies to the whole entry.
+// limiter is implemented by a [Store] that can have a rate limit.
+type limiter interface{ Limited() bool }
+
+// batchKey is equal for proposals that may share a log entry. An entry has one token and one deadline,
+// and a rate limit charges it to one host.
+func (c *conn) batchKey(token string) string {
+	host := ""
+	if store, ok := c.server.config.Store.(limiter); ok && store.Limited() {
+		host = hostOf(c.socket.RemoteAddr())
+	}
+	return strconv.FormatInt(c.timeout.Milliseconds(), 10) + " " + host + " " + token
+}
+
+// submit executes a proposal of a size in bytes.
 func (c *conn) submit(p *proposal, bytes int) (znode.Written, error) {
 	// Closing the socket reports an unknown outcome, so it waits until the writes are completed or expired.
 	p.done = make(chan struct{})
@@ -30,7 +43,7 @@ func (c *conn) submit(p *proposal, bytes int) (znode.Written, error) {
 	if c.submitted.Store(p); c.ctx.Err() != nil {
 		return znode.Written{}, context.Cause(c.ctx)
 	}
-	written, err := c.server.writes.Do(strconv.FormatInt(c.timeout.Milliseconds(), 10)+" "+p.token, p, len(p.batch.Requests), bytes)
+	written, err := c.server.writes.Do(c.batchKey(p.token), p, len(p.batch.Requests), bytes)
 	if err != nil || len(written.Outcomes) > 0 {
 		return written, err
 	}
@@ -71,10 +84,14 @@ func (s *Server) sendBatches(ctx context.Context, proposals []*proposal) ([]znod
 		return results, nil
 	case 1:
 		ctx = live[0].ctx
+	default:
+		ctx = context.WithValue(ctx, fair.SourceKey{}, fair.Source(live[0].ctx))
 	}
 	written, err := s.writeEntry(ctx, live)
-	switch {
-	case mvcc.CodeOf(err) == mvcc.Expired, err == nil && len(written.Outcomes) == 0:
+	switch code := mvcc.CodeOf(err); {
+	case len(live) > 1 && (code == mvcc.RetryLater || code == mvcc.RetryElsewhere):
+		return results, nil // only the first client's share may be used up
+	case code == mvcc.Expired, err == nil && len(written.Outcomes) == 0:
 		return results, nil // it was delayed or lost, and some clients may have gone since
 	case err != nil:
 		return nil, err

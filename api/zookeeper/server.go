@@ -19,7 +19,8 @@ import (
 )
 
 // Store executes commands on the leader. After an error, a command may still take effect. Its
-// data refers to a connection's buffer and must not be retained.
+// data refers to a connection's buffer and must not be retained. The context of a client's command
+// has that client's host and port as its [fair.Source].
 type Store interface {
 	// Write need not wait for a leader with several batches. It then returns no outcomes, or an error with
 	// the code Expired, and has changed nothing.

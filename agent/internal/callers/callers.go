@@ -14,8 +14,10 @@ import (
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv"
+	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/session"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // Classes of requests. Each has its own share, however many callers the others have.
@@ -86,7 +88,7 @@ func Command(token string, origin mvcc.Origin, cmd any) Request {
 		r.class, r.node, r.instance = deregistrations, c.Node, c.ServiceID
 	case *shared.Deregister:
 		r.class, r.node, r.instance = deregistrations, c.Node, c.ID
-	case *session.Create, *session.Destroy:
+	case *session.Create, *session.Destroy, *znode.Connect, *znode.Close, *etcd.Grant, *etcd.Revoke:
 		r.class = sessions
 	case *kv.Set:
 		r.object = directory(c.Key)
