@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
@@ -80,7 +81,7 @@ func TestLockWithSlashExcludesEarlierReleases(t *testing.T) {
 	literal := func(verb, want string) {
 		t.Helper()
 		_, got, err := a.Do(ctx, "PUT", "/v1/kv/"+url.PathEscape("/job")+"?"+verb+"="+earlier, nil)
-		if must(got, err); len(got) < len(want) || got[:len(want)] != want {
+		if must(got, err); strings.TrimSpace(got) != want {
 			t.Fatalf("%s by an earlier release: got %s, want %s", verb, got, want)
 		}
 	}
@@ -103,4 +104,10 @@ func TestLockWithSlashExcludesEarlierReleases(t *testing.T) {
 	}
 	expect(t, c.Release(ctx, ours), nil)
 	literal("acquire", "true")
+}
+
+func TestLockNeedsASession(t *testing.T) {
+	if _, err := must(client.New(nil)).Acquire(t.Context(), "job", "", nil); err == nil || !strings.Contains(err.Error(), "session ID is empty") {
+		t.Errorf("got %v", err)
+	}
 }
