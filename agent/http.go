@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/muster-sd/muster/agent/fair"
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/api"
 )
@@ -33,7 +34,7 @@ func (a *Agent) serveHTTP(ctx context.Context, l net.Listener, handler drainer) 
 	if access := a.store.Access(); access != nil {
 		valid = func(ctx context.Context, token string) bool { return access.Accessor(ctx, token) != "" }
 	}
-	a.httpConns.Manage(server, valid)
+	a.httpConns.Manage(server, handler.Classify, valid)
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(&watchedListener{Listener: l, log: log}) }()
 	log.Info(PhraseHTTP, "address", l.Addr().String(), "network", l.Addr().Network())
@@ -75,6 +76,7 @@ func (l *watchedListener) Accept() (net.Conn, error) {
 type drainer interface {
 	http.Handler
 	Drain()
+	Classify(*http.Request) (kind fair.Kind, token string)
 }
 
 // dnsPath is where DNS over HTTPS is served, as clients expect it.
@@ -94,6 +96,14 @@ func (h withDNS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h.Handler.ServeHTTP(w, r)
+}
+
+// Classify adds DNS queries to the API's vital requests.
+func (h withDNS) Classify(r *http.Request) (kind fair.Kind, token string) {
+	if kind, token = h.Handler.Classify(r); r.URL.Path == dnsPath {
+		kind = fair.Vital
+	}
+	return kind, token
 }
 
 // answers returns when the agent has answered requests from its own memory. They pass

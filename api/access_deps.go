@@ -13,7 +13,7 @@ type Access interface {
 	// the anonymous one.
 	Asker(ctx context.Context, token string) (*acl.Asker, error)
 	// AskerOf is Asker for the token with an accessor, for those who may read tokens: token
-	// is their own.
+	// is their own. With an empty accessor, it returns the current permissions of token itself.
 	AskerOf(ctx context.Context, token, accessor string) (*acl.Asker, error)
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/muster-sd/muster/agent/fair"
 	"github.com/muster-sd/muster/agent/memory"
 )
 
@@ -46,7 +47,7 @@ func (c *call) discardUnusedBody() error {
 var errBodyTooLarge = errors.New("request body too large")
 
 // readBody reads a request body of at most limit bytes within bodyTime.
-func (c *call) readBody(limit int64) (data []byte, err error) {
+func (c *call) readBody(limit int64) ([]byte, error) {
 	if !c.usesBody() {
 		return nil, fmt.Errorf("the route table declares no request body for %s %s", c.r.Method, c.route.pattern)
 	}
@@ -54,30 +55,62 @@ func (c *call) readBody(limit int64) (data []byte, err error) {
 		return nil, errBodyTooLarge
 	}
 	c.setReadDeadline(time.Now().Add(bodyTime))
-	size, body := c.r.ContentLength, io.Reader(c.r.Body)
-	if size < 0 { // a chunked body is assumed to reach the limit, unless it ends early
-		start, err := io.ReadAll(io.LimitReader(body, memory.Small/memory.RequestCopies))
-		if size = int64(len(start)); err == nil && size == memory.Small/memory.RequestCopies {
-			size = limit
-		}
-		body = io.MultiReader(bytes.NewReader(start), body)
-	}
-	if err := c.reserve(memory.RequestCopies*int(size), true); err != nil {
-		return nil, err
-	}
-	if n := c.r.ContentLength; n > 0 {
-		data = make([]byte, n)
-		_, err = io.ReadFull(body, data)
-	} else {
-		data, err = io.ReadAll(http.MaxBytesReader(c.w, io.NopCloser(body), limit))
-		data = bytes.Clone(data) // a stored value must not keep spare capacity
-	}
-	c.reserved.Received()
+	body := http.MaxBytesReader(c.w, c.r.Body, limit)
+	// The start needs no reservation, so a client that stalls there holds none.
+	data, complete, err := readStart(body, c.r.ContentLength)
 	if err != nil {
 		return nil, bodyError(err)
 	}
+	size := int64(len(data))
+	if !complete {
+		if size = c.r.ContentLength; size < 0 {
+			size = limit
+		}
+	}
+	claim := memory.Claim{Bytes: memory.RequestCopies * int(size), Request: true, Received: len(data)}
+	if claim.Bytes > memory.Small {
+		if err := c.mayUpload(); err != nil {
+			_, _ = io.Copy(io.Discard, body) // many clients read the response only after they have sent everything
+			return nil, err
+		}
+		if !complete {
+			claim.Abort = c.abort
+		}
+		if err := c.claim(claim); err != nil {
+			return nil, err
+		}
+	}
+	if !complete {
+		data, err = readRest(body, data, c.r.ContentLength)
+		if c.reserved.Received(); err != nil {
+			return nil, bodyError(err)
+		}
+	}
 	c.setReadDeadline(time.Now().Add(bodyTime)) // the old deadline would cancel the request while it is being applied
 	return data, nil
+}
+
+// readStart reads about the first [memory.Small] bytes of a body, whose length is negative if it is unknown. Like
+// readRest, it returns no spare capacity, which a stored value would keep.
+func readStart(body io.Reader, length int64) (start []byte, complete bool, err error) {
+	if length > 0 {
+		start = make([]byte, min(length, memory.Small))
+		_, err = io.ReadFull(body, start)
+		return start, length <= memory.Small, err
+	}
+	start, err = io.ReadAll(io.LimitReader(body, memory.Small+1))
+	return bytes.Clone(start), len(start) <= memory.Small, err
+}
+
+// readRest returns the whole body, after readStart.
+func readRest(body io.Reader, start []byte, length int64) ([]byte, error) {
+	if length > 0 {
+		data := make([]byte, length)
+		_, err := io.ReadFull(body, data[copy(data, start):])
+		return data, err
+	}
+	data, err := io.ReadAll(io.MultiReader(bytes.NewReader(start), body))
+	return bytes.Clone(data), err
 }
 
 // bodyError explains a failure to read a request body.
@@ -95,18 +128,22 @@ func (c *call) setReadDeadline(t time.Time) {
 	_ = http.NewResponseController(c.w).SetReadDeadline(t) // a writer without a connection has none, and needs none
 }
 
-// reserve waits for the memory of a large request or response, and replaces any earlier reservation.
-func (c *call) reserve(bytes int, request bool) error {
+// reserve waits for the memory of a large response, and replaces any earlier reservation.
+func (c *call) reserve(bytes int) error {
 	if bytes <= memory.Small {
 		return nil
 	}
-	return c.claim(memory.Claim{Bytes: bytes, Request: request, Abort: func() {
-		control := http.NewResponseController(c.w)
-		_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now())
-	}})
+	return c.claim(memory.Claim{Bytes: bytes, Abort: c.abort})
+}
+
+// abort fails the transfers of a slow client.
+func (c *call) abort() {
+	control := http.NewResponseController(c.w)
+	_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now())
 }
 
 func (c *call) claim(claim memory.Claim) (err error) {
+	claim.Urgent = claim.Request && c.route.kind == fair.Vital
 	c.reserved.Release()
 	c.reserved, err = c.h.Budget.Reserve(c.r.Context(), claim)
 	return err

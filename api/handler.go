@@ -44,6 +44,7 @@ type Handler struct {
 	filling  atomic.Int64 // bytes held by all cacheFills
 	encoded  *cache.Cache[bodyKey, *body]
 	asked    asked
+	locks    recentLocks
 	outage   leaderOutage
 	feeds    feeds
 	// draining ends when the agent wants waiting readers answered.
@@ -97,6 +98,7 @@ func New(d Deps) (*Handler, error) {
 	h.encoded = cache.New[bodyKey, *body](maxKeptAnswers, maxKeptBodies).Join(d.Caches)
 	h.feeds.payloads = cache.New[payloadKey, *payload](maxPayloads, maxPayloadBytes).Join(d.Caches)
 	h.asked = asked{maphash.MakeSeed(), cache.New[uint64, time.Time](maxAsked, 0)}
+	h.locks = newRecentLocks()
 	h.debug.Store(d.Config.Debug)
 	h.ui = ui.New()
 	h.SetUIPath(d.Config.UIPath)

@@ -150,7 +150,11 @@ func putKey(c *call) (any, error) {
 	case cas:
 		write.Op.Verb, write.Op.Index = kv.VerbCAS, index
 	}
-	return c.answerWrite(c.h.Store.Apply(c.r.Context(), c.writeOptions(), write.Oldest()))
+	result, err := c.h.Store.Apply(c.r.Context(), c.writeOptions(), write.Oldest())
+	if result.OK && c.has("acquire") {
+		c.h.locks.add(c.rest)
+	}
+	return c.answerWrite(result, err)
 }
 
 // deleteKey removes a key or a tree, if its precondition holds.

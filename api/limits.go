@@ -110,6 +110,9 @@ const (
 // so that the client neither spins nor misses the recovery for long.
 const outageHold = 5 * time.Second
 
+// maxRecentLocks is how many lock keys and semaphore prefixes are remembered, at about 100 bytes each.
+const maxRecentLocks = 8192
+
 // lingerTime is how long the body of a rejected request is discarded before its connection is closed.
 const lingerTime = time.Second
 

@@ -51,7 +51,7 @@ type responseBody struct {
 func (b *responseBody) Write(p []byte) (int, error) {
 	// The response to a write is not delayed, because a refusal would hide its effect.
 	if !b.large && b.buffer.Len()+len(p) > memory.Small && reads(b.call.r.Method) {
-		if err := b.call.reserve(responseBytes, false); err != nil {
+		if err := b.call.reserve(responseBytes); err != nil {
 			return 0, err
 		}
 		b.large = true

@@ -39,6 +39,8 @@ var (
 	open      = right{decides: nobody}
 	byState   = right{decides: theState}
 	byHandler = right{decides: theHandler}
+	// anyToken admits every token that exists, including the anonymous one.
+	anyToken = reading(func(*call) (r acl.Resource, name string, known bool) { return })
 )
 
 func reading(to subject) right { return right{decides: theTable, access: acl.Read, to: to} }
@@ -61,7 +63,8 @@ func gossipKeys(*call) (acl.Resource, string, bool)  { return acl.Keyring, "", t
 func thisAgent(c *call) (acl.Resource, string, bool) { return acl.Agent, c.h.Config.NodeName, true }
 func thisNode(c *call) (acl.Resource, string, bool)  { return acl.Node, c.h.Config.NodeName, true }
 
-// namedService and namedEvent are named by the path.
+// namedKey, namedService and namedEvent are named by the path.
+func namedKey(c *call) (acl.Resource, string, bool)     { return acl.Key, c.rest, true }
 func namedService(c *call) (acl.Resource, string, bool) { return acl.Service, c.rest, true }
 func namedEvent(c *call) (acl.Resource, string, bool)   { return acl.Event, c.rest, true }
 
@@ -127,6 +130,23 @@ func (c *call) may(access acl.Access, to ...subject) error {
 				return err
 			}
 		}
+	}
+	return nil
+}
+
+// mayUpload returns an error if the request is certain to be denied, whatever its body.
+func (c *call) mayUpload() error {
+	need := c.route.uploader
+	if need.decides != theTable || c.isRemote() || c.may(need.access, need.to) == nil {
+		return nil
+	}
+	// This agent's permissions may be outdated. The leader's are not.
+	a, err := c.h.Access.AskerOf(c.r.Context(), c.token(), "")
+	if err != nil {
+		return err
+	}
+	if r, name, known := need.to(c); known {
+		return a.Check(r, name, need.access)
 	}
 	return nil
 }

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/muster-sd/muster/agent/fair"
 )
 
 // route is an entry of the route table. Its pattern may end in the variable "*" or contain the
@@ -22,6 +24,12 @@ type route struct {
 	audit  auditKind
 	// body names the methods whose handlers read the request body. Other bodies are discarded.
 	body bodyUse
+	// uploader is a permission that every request with a body needs, although the handler or the server decides. It is
+	// checked before memory is reserved for the body.
+	uploader right
+	// kind ranks requests at the limits on connections and memory. Blocking queries need no entry, and
+	// fair.LockWatch applies only to reads of locks.
+	kind fair.Kind
 
 	registry registryRead
 
@@ -64,24 +72,24 @@ func routes() []route {
 // resources are the endpoints that this version serves.
 func resources() []route {
 	return []route{
-		{pattern: "/v1/kv/*", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, getKey}, {http.MethodPut, byState, putKey}, {http.MethodDelete, byState, deleteKey}}},
-		{pattern: "/v1/txn", body: inPutOrPost, verbs: put(byState, transact)},
+		{pattern: "/v1/kv/*", kind: fair.LockWatch, uploader: writing(namedKey), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, getKey}, {http.MethodPut, byState, putKey}, {http.MethodDelete, byState, deleteKey}}},
+		{pattern: "/v1/txn", uploader: anyToken, body: inPutOrPost, verbs: put(byState, transact)},
 
-		{pattern: "/v1/session/create", body: inPutOrPost, verbs: put(byState, createSession)},
-		{pattern: "/v1/session/destroy/*", verbs: put(byState, destroySession)},
-		{pattern: "/v1/session/renew/*", audit: auditRoutine, verbs: put(byState, renewSession)},
+		{pattern: "/v1/session/create", uploader: anyToken, body: inPutOrPost, verbs: put(byState, createSession)},
+		{pattern: "/v1/session/destroy/*", kind: fair.Vital, verbs: put(byState, destroySession)},
+		{pattern: "/v1/session/renew/*", kind: fair.Vital, audit: auditRoutine, verbs: put(byState, renewSession)},
 		{pattern: "/v1/session/info/*", verbs: get(byState, readSession)},
 		{pattern: "/v1/session/node/*", verbs: get(byState, nodeSessions)},
 		{pattern: "/v1/session/list", verbs: get(byState, listSessions)},
 		{pattern: "/v1/session/locks", verbs: get(byState, listLocks)},
 
-		{pattern: "/v1/query", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, listQueries}, {http.MethodPost, byState, createQuery}}},
-		{pattern: "/v1/query/*", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, readQuery}, {http.MethodPut, byState, updateQuery}, {http.MethodDelete, byState, deleteQuery}}, inner: true},
+		{pattern: "/v1/query", uploader: anyToken, body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, listQueries}, {http.MethodPost, byState, createQuery}}},
+		{pattern: "/v1/query/*", uploader: anyToken, body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, readQuery}, {http.MethodPut, byState, updateQuery}, {http.MethodDelete, byState, deleteQuery}}, inner: true},
 		{pattern: "/v1/query/{name}/execute", verbs: get(byState, executeQuery), inner: true, copies: copySimple},
 		{pattern: "/v1/query/{name}/explain", audit: auditSecrets, verbs: get(byState, explainQuery), inner: true},
 
-		{pattern: "/v1/catalog/register", body: inPutOrPost, verbs: put(byState, register)},
-		{pattern: "/v1/catalog/deregister", body: inPutOrPost, verbs: put(byState, deregister)},
+		{pattern: "/v1/catalog/register", kind: fair.Vital, body: inPutOrPost, verbs: put(byState, register)},
+		{pattern: "/v1/catalog/deregister", kind: fair.Vital, body: inPutOrPost, verbs: put(byState, deregister)},
 		{pattern: "/v1/catalog/datacenters", verbs: get(open, datacenters), copies: copySimple},
 		{pattern: "/v1/catalog/nodes", verbs: get(byState, catalogNodes), partitions: true},
 		{pattern: "/v1/catalog/services", verbs: get(byState, catalogServices), copies: copyFollowed},
@@ -97,9 +105,9 @@ func resources() []route {
 		{pattern: "/v1/health/service/*", verbs: get(byState, healthService), copies: copyFollowed},
 
 		{pattern: "/v1/shares/*", verbs: get(byState, readShares)},
-		{pattern: "/v1/traffic-preview/*", body: inPutOrPost, audit: auditNoWrites, verbs: post(byState, previewTraffic)},
+		{pattern: "/v1/traffic-preview/*", uploader: anyToken, body: inPutOrPost, audit: auditNoWrites, verbs: post(byState, previewTraffic)},
 		{pattern: "/v1/traffic", verbs: get(byState, listTrafficPolicies)},
-		{pattern: "/v1/traffic/*", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, readTrafficPolicy}, {http.MethodPut, byState, putTrafficPolicy}, {http.MethodDelete, byState, deleteTrafficPolicy}}},
+		{pattern: "/v1/traffic/*", uploader: writing(namedService), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, readTrafficPolicy}, {http.MethodPut, byState, putTrafficPolicy}, {http.MethodDelete, byState, deleteTrafficPolicy}}},
 
 		{pattern: "/v1/etcd/keys", verbs: get(byState, listEtcdKeys)},
 		{pattern: "/v1/etcd/key", verbs: get(byState, readEtcdKey)},
@@ -115,12 +123,12 @@ func resources() []route {
 
 		{pattern: "/v1/shared-nodes", verbs: get(byState, listSharedNodes)},
 		{pattern: "/v1/bridges", verbs: get(byState, listBridges)},
-		{pattern: "/v1/bridge/*", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, readBridge}, {http.MethodPut, byState, setBridge}, {http.MethodDelete, byState, deleteBridge}}},
+		{pattern: "/v1/bridge/*", uploader: writing(operators), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, readBridge}, {http.MethodPut, byState, setBridge}, {http.MethodDelete, byState, deleteBridge}}},
 
-		{pattern: "/v1/watch", verbs: get(byState, watchChanges)},
+		{pattern: "/v1/watch", kind: fair.Waiting, verbs: get(byState, watchChanges)},
 
 		{pattern: "/v1/agent/self", verbs: get(reading(thisAgent), agentSelf)},
-		{pattern: "/v1/agent/ready", verbs: get(open, agentReady)},
+		{pattern: "/v1/agent/ready", kind: fair.Vital, verbs: get(open, agentReady)},
 		{pattern: "/v1/agent/version", verbs: get(open, agentVersion)},
 		{pattern: "/v1/agent/members", verbs: get(byHandler, agentMembers)},
 		{pattern: "/v1/agent/host", verbs: get(reading(operators), agentHost)},
@@ -128,30 +136,30 @@ func resources() []route {
 		{pattern: "/v1/agent/leave", verbs: put(writing(thisAgent), leave)},
 		{pattern: "/v1/agent/force-leave/*", verbs: put(writing(operators), forceLeave)},
 		{pattern: "/v1/agent/reload", verbs: put(writing(thisAgent), reload)},
-		{pattern: "/v1/agent/monitor", verbs: get(reading(thisAgent), agentMonitor)},
+		{pattern: "/v1/agent/monitor", kind: fair.Waiting, verbs: get(reading(thisAgent), agentMonitor)},
 		{pattern: "/v1/agent/metrics", verbs: get(reading(thisAgent), agentMetrics)},
 		{pattern: "/v1/agent/metrics/history", verbs: get(reading(thisAgent), agentMetricsHistory)},
-		{pattern: "/v1/agent/metrics/stream", verbs: get(reading(thisAgent), agentMetricsStream)},
+		{pattern: "/v1/agent/metrics/stream", kind: fair.Waiting, verbs: get(reading(thisAgent), agentMetricsStream)},
 		{pattern: "/v1/agent/maintenance", verbs: put(writing(thisNode), nodeMaintenance)},
-		{pattern: "/v1/agent/service/maintenance/*", verbs: put(writing(localService), serviceMaintenance)},
+		{pattern: "/v1/agent/service/maintenance/*", kind: fair.Vital, verbs: put(writing(localService), serviceMaintenance)},
 		{pattern: "/v1/agent/services", registry: readsAll, verbs: get(byHandler, agentServices)},
 		{pattern: "/v1/agent/service/*", registry: readsByID, verbs: get(reading(localService), agentService)},
-		{pattern: "/v1/agent/service/register", body: inPutOrPost, verbs: put(byHandler, registerService)},
-		{pattern: "/v1/agent/service/deregister/*", verbs: put(writing(localService), deregisterService)},
+		{pattern: "/v1/agent/service/register", kind: fair.Vital, uploader: anyToken, body: inPutOrPost, verbs: put(byHandler, registerService)},
+		{pattern: "/v1/agent/service/deregister/*", kind: fair.Vital, verbs: put(writing(localService), deregisterService)},
 		{pattern: "/v1/agent/checks", registry: readsAll, verbs: get(byHandler, agentChecks)},
-		{pattern: "/v1/agent/check/register", body: inPutOrPost, verbs: put(byHandler, registerCheck)},
-		{pattern: "/v1/agent/check/deregister/*", verbs: put(writing(localCheck), deregisterCheck)},
-		{pattern: "/v1/agent/check/pass/*", audit: auditRoutine, verbs: put(writing(localCheck), passCheck)},
-		{pattern: "/v1/agent/check/warn/*", audit: auditRoutine, verbs: put(writing(localCheck), warnCheck)},
-		{pattern: "/v1/agent/check/fail/*", audit: auditRoutine, verbs: put(writing(localCheck), failCheck)},
-		{pattern: "/v1/agent/check/update/*", body: inPutOrPost, audit: auditRoutine, verbs: put(writing(localCheck), updateCheck)},
+		{pattern: "/v1/agent/check/register", kind: fair.Vital, uploader: anyToken, body: inPutOrPost, verbs: put(byHandler, registerCheck)},
+		{pattern: "/v1/agent/check/deregister/*", kind: fair.Vital, verbs: put(writing(localCheck), deregisterCheck)},
+		{pattern: "/v1/agent/check/pass/*", kind: fair.Vital, audit: auditRoutine, verbs: put(writing(localCheck), passCheck)},
+		{pattern: "/v1/agent/check/warn/*", kind: fair.Vital, audit: auditRoutine, verbs: put(writing(localCheck), warnCheck)},
+		{pattern: "/v1/agent/check/fail/*", kind: fair.Vital, audit: auditRoutine, verbs: put(writing(localCheck), failCheck)},
+		{pattern: "/v1/agent/check/update/*", kind: fair.Vital, body: inPutOrPost, audit: auditRoutine, verbs: put(writing(localCheck), updateCheck)},
 		{pattern: "/v1/agent/health/service/id/*", registry: readsByID, verbs: get(reading(localService), agentHealthByID)},
 		{pattern: "/v1/agent/health/service/name/*", registry: readsByName, verbs: get(reading(namedService), agentHealthByName)},
 		{pattern: "/v1/agent/why/service/*", verbs: get(reading(localService), byWhy(localOnly(agentWhy)))},
 		{pattern: "/v1/agent/discovery-cache", verbs: get(byHandler, localOnly(agentDiscoveryCache))},
 		{pattern: "/v1/agent/why/dns/*", verbs: get(byState, byWhy(localOnly(agentWhyDNS)))},
 
-		{pattern: "/v1/status/leader", verbs: get(open, statusLeader)},
+		{pattern: "/v1/status/leader", kind: fair.Vital, verbs: get(open, statusLeader)},
 		{pattern: "/v1/status/peers", verbs: get(open, statusPeers)},
 		{pattern: "/v1/connect/ca/roots", verbs: get(byState, caRoots)},
 		{pattern: "/v1/agent/connect/ca/roots", verbs: get(byState, caRoots)},
@@ -159,7 +167,7 @@ func resources() []route {
 		{pattern: "/v1/operator/raft/configuration", verbs: get(reading(operators).atTarget(), byOperator(raftConfiguration))},
 		{pattern: "/v1/operator/raft/peer", verbs: all(writing(operators).atTarget(), byOperator(removePeer), http.MethodDelete)},
 		{pattern: "/v1/operator/raft/transfer-leader", verbs: post(writing(operators).atTarget(), byOperator(transferLeader))},
-		{pattern: "/v1/operator/autopilot/configuration", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, byOperator(getAutopilot)}, {http.MethodPut, byState, byOperator(putAutopilot)}}},
+		{pattern: "/v1/operator/autopilot/configuration", uploader: writing(operators), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, byOperator(getAutopilot)}, {http.MethodPut, byState, byOperator(putAutopilot)}}},
 		{pattern: "/v1/operator/autopilot/health", verbs: get(reading(operators).atTarget(), byOperator(autopilotHealth))},
 		{pattern: "/v1/operator/autopilot/state", verbs: get(reading(operators).atTarget(), byOperator(autopilotState))},
 		{pattern: "/v1/operator/keyring", body: inAllWrites, audit: auditSecrets, verbs: []verb{

@@ -83,6 +83,9 @@ func TestDisplaced(t *testing.T) {
 			t.Errorf("case %d displaces %q, want %q", i, got, c.want)
 		}
 	}
+	if all, b, none := tree.Newest(Of()), tree.Newest(Of("b", "x")), tree.Newest(Of("c")); all != "ax4" || b != "bx2" || none != "" {
+		t.Errorf("the newest items are %q, %q and %q", all, b, none)
+	}
 	if !tree.Remove(items[2]) || tree.Remove(items[2]) || tree.Heaviest(Of()) != "ax2" || tree.Count(Of("a")) != 5 {
 		t.Error("the item was not removed exactly once")
 	}

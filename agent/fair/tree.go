@@ -49,6 +49,17 @@ func (t *Tree[T]) Heaviest(group Caller) (value T) {
 	return value
 }
 
+// Newest is like [Tree.Heaviest], but returns that caller's newest item.
+func (t *Tree[T]) Newest(group Caller) (value T) {
+	if n := t.find(group); n.count() > 0 {
+		for n.first.first != nil {
+			n = n.heaviestChild()
+		}
+		value = n.first.previous.value
+	}
+	return value
+}
+
 // Displaced returns the item in a group that should make room for a new one of c, which is a member of that
 // group. It returns the zero value if c already has its share.
 func (t *Tree[T]) Displaced(group, c Caller) (value T) {

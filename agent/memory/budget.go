@@ -18,6 +18,7 @@ type Budget struct {
 
 	mu       sync.Mutex
 	used     int64
+	urgent   int64     // granted in addition to used; see [Claim.Urgent]
 	queue    list.List // of the *charge values that wait
 	shared   map[any]*charge
 	held     map[*Reservation]struct{}
@@ -63,6 +64,9 @@ type Claim struct {
 	// Request marks a claim whose client can send more while it waits. Such claims are refused at once
 	// if too many wait.
 	Request bool
+	// Urgent marks a claim without a Key that must not wait behind others, such as a health report. It is granted
+	// from a separate allowance while that lasts. Claims with Abort, whose clients can stall, get only half of it.
+	Urgent bool
 	// Received is how many bytes of such a request are already in memory.
 	Received int
 	// Abort makes the operation release its reservation, usually by closing the connection. It is called
@@ -75,6 +79,7 @@ type charge struct {
 	bytes   int64
 	key     any
 	users   int
+	urgent  bool          // counted in Budget.urgent
 	queued  *list.Element // nil once granted
 	granted chan struct{}
 
@@ -120,7 +125,7 @@ func (b *Budget) Overdraw(c Claim) (*Reservation, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.used+int64(c.Bytes) > b.capacity()*3/2 {
+	if b.used+b.urgent+int64(c.Bytes) > b.capacity()*3/2 {
 		b.abortSlow()
 		return nil, b.refuse(int64(c.Bytes))
 	}
@@ -135,7 +140,7 @@ func (b *Budget) Usage() Usage {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	u := b.counts
-	u.Bytes, u.Capacity = b.used, b.capacity()
+	u.Bytes, u.Capacity = b.used+b.urgent, b.capacity()
 	return u
 }
 
@@ -176,7 +181,20 @@ func (r *Reservation) Release() {
 
 // The following methods require the lock.
 
+// fitsUrgent reports whether an urgent claim can be granted from the separate allowance.
+func (b *Budget) fitsUrgent(c Claim) bool {
+	allowance := b.capacity() / urgentShare
+	if c.Abort != nil {
+		allowance /= 2
+	}
+	return b.urgent+int64(c.Bytes) <= allowance
+}
+
 func (b *Budget) join(claim Claim) *charge {
+	if claim.Urgent && b.fitsUrgent(claim) {
+		b.urgent += int64(claim.Bytes)
+		return &charge{bytes: int64(claim.Bytes), users: 1, urgent: true}
+	}
 	c := b.shared[claim.Key]
 	if c == nil {
 		c = &charge{bytes: int64(claim.Bytes), key: claim.Key, granted: make(chan struct{})}
@@ -200,9 +218,12 @@ func (b *Budget) leave(c *charge) {
 		return
 	}
 	delete(b.shared, c.key)
-	if c.queued != nil {
+	switch {
+	case c.queued != nil:
 		b.queue.Remove(c.queued)
-	} else {
+	case c.urgent:
+		b.urgent -= c.bytes
+	default:
 		b.used -= c.bytes
 	}
 	b.grant()

@@ -52,6 +52,22 @@ func TestClaimsWaitInOrder(t *testing.T) {
 	})
 }
 
+func TestUrgentClaimsHaveTheirOwnAllowance(t *testing.T) {
+	withBudget(t, func(t *testing.T, b *Budget, reserve func(Claim) *Reservation) {
+		defer reserve(Claim{Bytes: mib}).Release()
+		for _, abort := range []func(){func() {}, nil} {
+			claim := Claim{Bytes: mib / urgentShare / 2, Urgent: true, Abort: abort}
+			defer reserve(claim).Release()
+			if _, err := b.Reserve(t.Context(), claim); mvcc.CodeOf(err) != mvcc.RetryLater {
+				t.Errorf("above the allowance: got %v, want a refusal", err)
+			}
+		}
+		if _, err := b.Overdraw(Claim{Bytes: mib / 2}); err == nil || b.Usage().Bytes != mib+mib/urgentShare {
+			t.Errorf("urgent claims are not counted: %v, %+v", err, b.Usage())
+		}
+	})
+}
+
 func TestIdenticalContentIsBuiltOnce(t *testing.T) {
 	withBudget(t, func(t *testing.T, b *Budget, reserve func(Claim) *Reservation) {
 		builds := 0

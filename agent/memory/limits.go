@@ -4,7 +4,7 @@ import "time"
 
 const (
 	// Small is the size in bytes up to which a [Claim] needs no reservation. Renewals, pings and
-	// health updates therefore never wait.
+	// most health updates therefore never wait.
 	Small = 32 << 10
 	// RequestCopies is how often a request is in memory at once: received, decoded, in the log
 	// and decoded from it.
@@ -21,6 +21,8 @@ const (
 	inFlightShare = 8
 	minInFlight   = 16 << 20
 	maxInFlight   = 512 << 20
+	// Urgent claims have a further 1/urgentShare of that budget.
+	urgentShare = 4
 	// maxWait is how long a claim waits before it is refused.
 	maxWait = 30 * time.Second
 	// waitingBytes is what a waiting request may already have sent.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"strconv"
 	"time"
 
 	"github.com/muster-sd/muster/agent/fair"
@@ -36,7 +37,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		return socket, nil
 	}
 	c := &conn{Conn: socket, pool: l.pool, client: client, name: client.String() + " " + l.name}
-	c.group, c.caller = fair.Of(c.name), c.callerOf(silent, "")
+	c.group, c.caller = fair.Of(c.name), fair.Of(c.name, "silent", "")
 	if !l.pool.enter(l.ctx, c) {
 		_ = socket.Close()
 		return nil, net.ErrClosed
@@ -60,15 +61,22 @@ type conn struct {
 	group fair.Caller
 
 	// The pool's lock guards the remaining fields.
-	caller         fair.Caller // of the last request
-	release        func()      // nil without a slot
-	item, idleItem fair.Item[*conn]
-	since          time.Time                             // when it became idle, or entered the reserve
-	waits          map[*context.CancelCauseFunc]struct{} // HTTP/2 can have several
-	closed         bool
+	caller                       fair.Caller // of the last request
+	watchesLock                  bool        // since the last request
+	release                      func()      // nil without a slot
+	item, idleItem, ordinaryItem fair.Item[*conn]
+	since                        time.Time                              // when it became idle, or entered the reserve
+	waits                        map[*context.CancelCauseFunc]fair.Kind // HTTP/2 can have several
+	closed                       bool
 }
 
-func (c *conn) callerOf(k kind, token string) fair.Caller { return fair.Of(c.name, string(k), token) }
+// callerOf returns the caller of a request. Each kind has its own share of a client's slots.
+func (c *conn) callerOf(k fair.Kind, token string) fair.Caller {
+	if k == fair.LockWatch {
+		k = fair.Waiting
+	}
+	return fair.Of(c.name, strconv.Itoa(int(k)), token)
+}
 
 // Close closes the connection and frees its place. It may be called more than once.
 func (c *conn) Close() error {

@@ -3,6 +3,7 @@
 package httpconns
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -32,6 +33,7 @@ type Pool struct {
 	perClient int
 	slots     fair.Tree[*conn]
 	idle      fair.Tree[*conn] // those with a slot and without a request, by client
+	ordinary  fair.Tree[*conn] // those with a slot that watch no lock
 	reserve   fair.Tree[*conn]
 	vacated   chan struct{} // receives when a connection leaves the reserve
 	last      listen.Refusal
@@ -132,7 +134,7 @@ func (p *Pool) takeSlot(c *conn, displace bool) error {
 	}
 	var other *conn
 	if displace {
-		other = p.slots.Displaced(full, c.caller)
+		other = p.displacedBy(c, full)
 	}
 	if other == nil {
 		p.last = listen.Refusal{At: time.Now(), Client: c.client, Err: err}
@@ -147,16 +149,30 @@ func (p *Pool) takeSlot(c *conn, displace bool) error {
 	return nil
 }
 
+// displacedBy returns the connection in a full group that gives its slot to c, or nil. Within a caller, the newest
+// gives way, because a leak is newer than what it would harm, and watches of locks go last.
+func (p *Pool) displacedBy(c *conn, full fair.Caller) *conn {
+	if heavier := p.slots.Displaced(full, c.caller); heavier != nil {
+		return cmp.Or(p.ordinary.Newest(heavier.caller), p.slots.Newest(heavier.caller))
+	}
+	if c.watchesLock {
+		return p.ordinary.Newest(c.caller)
+	}
+	return nil
+}
+
 // place moves c to a slot, which release frees, or to the reserve if release is nil.
 func (p *Pool) place(c *conn, release func()) {
 	p.vacate(c)
 	c.release, c.since = release, time.Now()
 	c.item = p.treeOf(c).Add(c.caller, c)
+	p.rank(c)
 }
 
 // vacate removes c from its place. If that is a slot, it returns the function that frees it.
 func (p *Pool) vacate(c *conn) (release func()) {
 	p.setIdle(c, false)
+	p.ordinary.Remove(c.ordinaryItem)
 	if p.treeOf(c).Remove(c.item) && c.release == nil {
 		select {
 		case p.vacated <- struct{}{}:
@@ -181,10 +197,21 @@ func (p *Pool) drop(c *conn) {
 	go c.Conn.Close() // it waits for the connection's reader
 }
 
-// attribute counts c for another caller.
-func (p *Pool) attribute(c *conn, caller fair.Caller) {
-	if tree := p.treeOf(c); caller != c.caller && tree.Remove(c.item) {
-		c.caller, c.item = caller, tree.Add(caller, c)
+// attribute counts c for the caller of its latest request.
+func (p *Pool) attribute(c *conn, caller fair.Caller, watchesLock bool) {
+	if caller == c.caller && watchesLock == c.watchesLock {
+		return // it keeps its age
+	}
+	if tree := p.treeOf(c); tree.Remove(c.item) {
+		c.caller, c.watchesLock, c.item = caller, watchesLock, tree.Add(caller, c)
+		p.rank(c)
+	}
+}
+
+// rank updates the entry of c in p.ordinary.
+func (p *Pool) rank(c *conn) {
+	if p.ordinary.Remove(c.ordinaryItem); c.release != nil && !c.watchesLock {
+		c.ordinaryItem = p.ordinary.Add(c.caller, c)
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/agent/fair"
 )
 
 const (
@@ -45,6 +47,20 @@ func (r *rig) ServeHTTP(_ http.ResponseWriter, request *http.Request) {
 	}
 }
 
+// classify stands in for the API's route table.
+func classify(r *http.Request) (fair.Kind, string) {
+	kind, query := fair.Short, r.URL.Query()
+	switch {
+	case r.Method == http.MethodPut || r.URL.Path == "/v1/agent/ready":
+		kind = fair.Vital
+	case r.URL.Path == "/v1/kv/lock":
+		kind = fair.LockWatch
+	case query.Has("index") || r.URL.Path == "/v1/watch":
+		kind = fair.Waiting
+	}
+	return kind, query.Get("token")
+}
+
 type proxied struct{ net.Conn }
 
 func (proxied) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} }
@@ -66,7 +82,7 @@ func withEachLimit(t *testing.T, test func(*testing.T, *rig)) {
 				}})
 				pool.SetLimit(c.perClient)
 				server := &http.Server{Handler: r}
-				pool.Manage(server, func(_ context.Context, token string) bool { return !strings.HasPrefix(token, "invented") })
+				pool.Manage(server, classify, func(_ context.Context, token string) bool { return !strings.HasPrefix(token, "invented") })
 				go server.Serve(pool.Listen(r))
 				test(t, r)
 				if server.Close(); r.charged.Load() != 0 {
@@ -184,15 +200,65 @@ func TestInventedTokensHaveOneShare(t *testing.T) {
 
 func TestHeldReportsDisplaceWatches(t *testing.T) {
 	withEachLimit(t, func(t *testing.T, r *rig) {
-		oldest := r.open("GET /v1/kv/a?index=1")
 		for range slots - 1 {
 			r.open("GET /v1/kv/a?index=1")
 		}
+		newest := r.open("GET /v1/kv/a?index=1")
 		for range maxReserve/2 + 1 {
 			r.open(report + "?index=1") // the handler holds it, as during an election
 		}
-		if len(oldest) == 0 {
-			t.Error("the oldest watch still waits")
+		if len(newest) == 0 {
+			t.Error("the newest watch still waits")
 		}
 	})
+}
+
+// Each letter is a blocking query of one token, in the order of arrival: L watches a lock, and w something else.
+// A dash marks those that have ended.
+func TestLeakEndsNoLock(t *testing.T) {
+	for _, c := range []struct {
+		queries string
+		leaked  int // by another token
+		want    string
+	}{
+		{"LwwwwwwwwwwwwwwL", 3, "Lwwwwwwwwwww---L"},
+		{"LwwwwwwwwwwwwwwL", 99, "Lwwwwww--------L"},
+		{"wLLLLLLLLLLLLLLw", 3, "-LLLLLLLLLLLLL--"},
+		{"wwwwwwwwwwwwwwwwwLL", 0, "wwwwwwwwwwwwww---LL"},
+		{"LLLLLLLLLLLLLLLLLw", 0, "LLLLLLLLLLLLLLLL--"},
+	} {
+		withEachLimit(t, func(t *testing.T, r *rig) {
+			var all []<-chan int
+			for _, letter := range c.queries {
+				all = append(all, r.open("GET /v1/kv/"+map[rune]string{'L': "lock", 'w': "a"}[letter]+"?index=1&token=holder"))
+			}
+			for range c.leaked {
+				r.open("GET /v1/kv/a?index=1&token=leak")
+			}
+			got := []byte(c.queries)
+			for i, status := range all {
+				if len(status) > 0 {
+					got[i] = '-'
+				}
+			}
+			if string(got) != c.want {
+				t.Errorf("%s and %d leaked: got %s, want %s", c.queries, c.leaked, got, c.want)
+			}
+		})
+	}
+}
+
+// With HTTP/2, other requests share the connection of a lock's watch.
+func TestLockWatchProtectsItsConnection(t *testing.T) {
+	pool := New(Config{Charge: func(netip.Addr) (func(), error) { return func() {}, nil }})
+	h, c := &handler{Pool: pool}, &conn{pool: pool}
+	c.caller = c.callerOf(fair.Short, "")
+	pool.tryEnter(c)
+	_, done := pool.interruptible(c, fair.LockWatch, new(http.Request))
+	for want := range 2 {
+		if err := h.admit(t.Context(), c, fair.Short, ""); err != nil || pool.ordinary.Count(fair.Caller{}) != want {
+			t.Errorf("%d connections give way first, want %d; error: %v", pool.ordinary.Count(fair.Caller{}), want, err)
+		}
+		done()
+	}
 }

@@ -11,11 +11,11 @@ import (
 
 type connKey struct{}
 
-// Manage makes a server enforce the pool's limits, and sets [fair.SourceKey] for its requests. valid reports whether a
-// token exists, and is nil if ACLs are disabled. If a waiting request loses its slot, its context is canceled
-// with the error for the client as the cause.
-func (p *Pool) Manage(s *http.Server, valid func(ctx context.Context, token string) bool) {
-	s.Handler = &handler{p, s.Handler, valid}
+// Manage makes a server enforce the pool's limits, and sets [fair.SourceKey] for its requests. classify returns
+// the kind and the token of a request. valid reports whether a token exists, and is nil if ACLs are disabled. If a waiting
+// request loses its slot, its context is canceled with the error for the client as the cause.
+func (p *Pool) Manage(s *http.Server, classify func(*http.Request) (fair.Kind, string), valid func(ctx context.Context, token string) bool) {
+	s.Handler = &handler{p, s.Handler, classify, valid}
 	s.ConnContext = func(ctx context.Context, socket net.Conn) context.Context {
 		c := unwrap(socket)
 		if c == nil {
@@ -34,8 +34,9 @@ func (p *Pool) Manage(s *http.Server, valid func(ctx context.Context, token stri
 
 type handler struct {
 	*Pool
-	next  http.Handler
-	valid func(ctx context.Context, token string) bool
+	next     http.Handler
+	classify func(*http.Request) (fair.Kind, string)
+	valid    func(ctx context.Context, token string) bool
 }
 
 // ServeHTTP passes a request on if its connection has a slot, or if it needs none.
@@ -45,14 +46,14 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.next.ServeHTTP(w, r)
 		return
 	}
-	k := kindOf(r)
-	if k == waiting {
+	k, token := h.classify(r)
+	if k == fair.Waiting || k == fair.LockWatch {
 		var done func()
-		r, done = h.interruptible(c, r)
+		r, done = h.interruptible(c, k, r)
 		defer done()
 	}
-	if err := h.admit(c, k, r); err != nil {
-		if w.Header().Set("Connection", "close"); k != vital {
+	if err := h.admit(r.Context(), c, k, token); err != nil {
+		if w.Header().Set("Connection", "close"); k != fair.Vital {
 			http.Error(w, err.Error(), http.StatusTooManyRequests)
 			return
 		}
@@ -61,44 +62,53 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // admit attributes a connection to the sender of its request, and finds it a slot.
-func (h *handler) admit(c *conn, k kind, r *http.Request) error {
-	token := ""
-	if h.valid != nil {
-		token = tokenOf(r)
+func (h *handler) admit(ctx context.Context, c *conn, k fair.Kind, token string) error {
+	if h.valid == nil {
+		token = ""
 	}
 	caller := c.callerOf(k, token)
 	h.mu.Lock()
-	h.attribute(c, caller)
+	h.attribute(c, caller, c.hasLockWatch())
 	err := h.takeSlot(c, false)
 	crowded := time.Since(h.last.At) < crowdedTime
 	h.mu.Unlock()
 	if !crowded {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), tokenTimeout)
+	ctx, cancel := context.WithTimeout(ctx, tokenTimeout)
 	defer cancel()
 	valid := token == "" || h.valid(ctx, token)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !valid { // invented tokens have one share together
-		h.attribute(c, c.callerOf(k, "invalid"))
+		h.attribute(c, c.callerOf(k, "invalid"), false)
 		return err
 	}
 	if err == nil {
 		return nil
 	}
-	return h.takeSlot(c, k != vital || h.reserve.Count(fair.Caller{}) > h.maxReserve/2)
+	return h.takeSlot(c, k != fair.Vital || h.reserve.Count(fair.Caller{}) > h.maxReserve/2)
+}
+
+// hasLockWatch reports whether any request in progress on c watches a lock. It requires the pool's lock.
+func (c *conn) hasLockWatch() bool {
+	for _, k := range c.waits {
+		if k == fair.LockWatch {
+			return true
+		}
+	}
+	return false
 }
 
 // interruptible returns r with a context that ends if c loses its slot before done is called.
-func (p *Pool) interruptible(c *conn, r *http.Request) (_ *http.Request, done func()) {
+func (p *Pool) interruptible(c *conn, k fair.Kind, r *http.Request) (_ *http.Request, done func()) {
 	ctx, end := context.WithCancelCause(r.Context())
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c.waits == nil {
-		c.waits = map[*context.CancelCauseFunc]struct{}{}
+		c.waits = map[*context.CancelCauseFunc]fair.Kind{}
 	}
-	c.waits[&end] = struct{}{}
+	c.waits[&end] = k
 	return r.WithContext(ctx), func() {
 		end(nil)
 		p.mu.Lock()

@@ -39,7 +39,7 @@ func TestHTTPS(t *testing.T) {
 			<-r.Context().Done()
 		}
 	})}
-	pool.Manage(server, func(context.Context, string) bool { return true })
+	pool.Manage(server, classify, func(context.Context, string) bool { return true })
 	go server.Serve(sockets.HTTPS[0])
 	defer server.Close()
 	expect := func(path string, want int) {

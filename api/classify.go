@@ -1,0 +1,77 @@
+package api
+
+import (
+	"hash/maphash"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/kv/cache"
+)
+
+// Classify returns the kind of a request and the token that it was sent with, for the limits on connections.
+// It neither reads the body nor waits.
+func (h *Handler) Classify(r *http.Request) (kind fair.Kind, token string) {
+	rt, rest := h.match(requestPath(r.URL))
+	c := call{h: h, r: r, route: rt}
+	// A malformed path or query is rejected when the request is served.
+	c.rest, _ = url.PathUnescape(rest)
+	_ = c.parseQuery()
+	return c.kind(), c.sentToken()
+}
+
+func (c *call) kind() fair.Kind {
+	if c.route == nil {
+		return fair.Short
+	}
+	if _, ok := c.route.methods[c.r.Method]; !ok {
+		return fair.Short
+	}
+	index := c.value("index")
+	switch blocks := c.r.Method == http.MethodGet && (index != "" && index != "0" || c.value("hash") != ""); {
+	case c.route.kind == fair.Vital, c.route.kind == fair.Waiting:
+		return c.route.kind
+	case c.route.kind == fair.LockWatch && c.r.Method == http.MethodGet && c.readsLock(blocks):
+		return fair.LockWatch
+	case blocks:
+		return fair.Waiting
+	}
+	return fair.Short
+}
+
+// readsLock reports whether a KV read probably watches a lock's key or a semaphore's prefix. The first read of a
+// holder does not block. The lock may have been acquired through another agent, or before a restart, so a consistent
+// blocking query counts too: that is what the lock helpers of Consul's Go client send.
+func (c *call) readsLock(blocks bool) bool {
+	return (blocks || c.has("consistent")) && c.h.locks.has(c.rest, c.has("recurse")) || blocks && c.has("consistent")
+}
+
+// recentLocks remembers the keys that were last acquired through this agent, and their directories, which
+// are the prefixes of semaphores.
+type recentLocks struct {
+	seed   maphash.Seed
+	hashes *cache.Cache[uint64, struct{}]
+}
+
+func newRecentLocks() recentLocks {
+	return recentLocks{maphash.MakeSeed(), cache.New[uint64, struct{}](maxRecentLocks, 0)}
+}
+
+func (l recentLocks) add(key string) {
+	l.hashes.Put(l.hash(key, false), struct{}{}, 0)
+	l.hashes.Put(l.hash(key[:strings.LastIndexByte(key, '/')+1], true), struct{}{}, 0)
+}
+
+func (l recentLocks) has(name string, prefix bool) bool {
+	_, ok := l.hashes.Get(l.hash(name, prefix))
+	return ok
+}
+
+func (l recentLocks) hash(name string, prefix bool) uint64 {
+	type entry struct {
+		name   string
+		prefix bool
+	}
+	return maphash.Comparable(l.seed, entry{strings.Trim(name, "/"), prefix})
+}
