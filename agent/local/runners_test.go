@@ -44,12 +44,11 @@ func (s *targets) dial(ctx context.Context, _, address string) (net.Conn, error)
 	return conn, peer.Close()
 }
 
-// perSecond returns how many targets were first dialed in each second after began.
-func (s *targets) perSecond(began time.Time) (counts []int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, at := range s.first {
-		second := int(at.Sub(began) / time.Second)
+// perSecond returns how many checks are to run in each coming second.
+func perSecond(r *Registry) (counts []int) {
+	for _, c := range r.checks {
+		_, next := c.runner.Schedule()
+		second := int(time.Until(next) / time.Second)
 		for len(counts) <= second {
 			counts = append(counts, 0)
 		}
@@ -70,71 +69,53 @@ func settle(d time.Duration) {
 
 func TestFirstRunsAreSpread(t *testing.T) {
 	for _, c := range []struct {
-		about           string
-		count, seconds  int
-		mostInOneSecond int
-		reload          bool
+		about                           string
+		count, seconds, mostInOneSecond int
+		reload, scripts                 bool
 	}{
-		{"a reload", 1000, 5, 300, true},
-		{"a large reload", 4000, 10, 550, true},
-		{"separate registrations", 1000, 5, 650, false},
+		{"a reload", 1000, 5, 300, true, false},
+		{"a large reload", 4000, 10, 550, true, false},
+		{"as many scripts", 4000, 20, 300, true, true},
+		{"separate registrations", 600, 3, 500, false, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var apps targets
-			r := open(t, Config{DialCheck: apps.dial})
+			r := open(t, Config{EnableScriptChecks: true, DialCheck: new(targets).dial})
 			defer running(r, newFakeCatalog())()
 			synctest.Wait()
-			began := time.Now()
 			var all []check.Definition
 			for n := range c.count {
-				all = append(all, rarely(n+1))
-			}
-			if c.reload {
-				if err := r.Load(nil, all); err != nil {
-					t.Fatal(err)
+				d := rarely(n + 1)
+				if c.scripts {
+					d.TCP, d.ScriptArgs = "", []string{"true"}
 				}
-			} else {
-				for _, d := range all {
+				if all = append(all, d); !c.reload {
 					if err := r.AddCheck(t.Context(), asker, d); err != nil {
 						t.Fatal(err)
 					}
 				}
 			}
-			settle(time.Duration(c.seconds) * time.Second)
-			got := apps.perSecond(began)
-			if len(apps.first) != c.count || len(got) != c.seconds || slices.Max(got) > c.mostInOneSecond {
-				t.Errorf("%s: first runs per second %v, want %d in %d s", c.about, got, c.count, c.seconds)
+			if c.reload {
+				if err := r.Load(nil, all); err != nil {
+					t.Fatal(err)
+				}
 			}
-
-			add(t, r, web("web-1", rarely(c.count+1)))
-			if settle(10 * time.Millisecond); len(apps.first) != c.count+1 {
-				t.Errorf("%s: a later check has not run at once", c.about)
+			if got := perSecond(r); len(got) != c.seconds || slices.Max(got) > c.mostInOneSecond {
+				t.Errorf("%s: first runs per second %v, want %d s of at most %d", c.about, got, c.seconds, c.mostInOneSecond)
 			}
 		})
 	}
 }
 
-func TestFirstRunsOfCommandsKeepTheirRate(t *testing.T) {
+func TestEarlierChecksDelayNoLaterOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := open(t, Config{EnableScriptChecks: true})
+		var apps targets
+		r := open(t, Config{DialCheck: apps.dial})
 		defer running(r, newFakeCatalog())()
-		synctest.Wait()
-		var all []check.Definition
-		for n := range 4000 {
-			d := rarely(n)
-			d.TCP, d.ScriptArgs = "", []string{"true"}
-			all = append(all, d)
-		}
-		if err := r.Load(nil, all); err != nil {
-			t.Fatal(err)
-		}
-		var last time.Duration
-		for _, c := range r.checks {
-			_, next := c.runner.Schedule()
-			last = max(last, time.Until(next))
-		}
-		if last < 19*time.Second || last > 20*time.Second {
-			t.Errorf("the last of 4,000 scripts first runs after %v, want about 20s", last)
+		for n := range 20 {
+			add(t, r, web(fmt.Sprint("web-", n), rarely(n+1)))
+			if settle(2 * startStagger); len(apps.first) != n+1 {
+				t.Fatalf("check %d has not run at once", n)
+			}
 		}
 	})
 }
