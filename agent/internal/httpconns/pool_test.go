@@ -261,4 +261,7 @@ func TestLockWatchProtectsItsConnection(t *testing.T) {
 		}
 		done()
 	}
+	if pool.place(c, nil); pool.ordinary.Count(fair.Caller{}) > 0 {
+		t.Error("a connection without a slot can be displaced")
+	}
 }
