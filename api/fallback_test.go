@@ -67,7 +67,7 @@ func TestCachedFallsBack(t *testing.T) {
 			{up, web, "", "200 0s leader true 0 MISS"},
 			{up, web + "&token=revoked", "", "403 0s"},
 			{held, web, "", "200 0s stale true 0 HIT 0 2"},
-			{held, web + "&token=revoked", "", "200 0s stale true 0 HIT 0 2"},
+			{held, web + "&token=revoked", "", "200 0s stale true 0 MISS 2"},
 			{held, "health/service/web", "", "503 0s"},
 			{down, web, "", "200 1s stale false 90000 HIT 90"},
 			{down, web, "", cached},
