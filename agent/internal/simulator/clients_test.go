@@ -140,6 +140,7 @@ func (h *history) startClients(load context.Context) *clients {
 	}
 	c.repeat(200*time.Millisecond, c.checkStaleness)
 	c.repeat(time.Second, c.registerNode)
+	c.startAbandoning(etcd)
 	c.startHolders(etcd)
 	c.startRecipes(etcd, zk)
 	c.startFeatureClients(etcd)

@@ -28,17 +28,22 @@ func answered(err error) bool {
 
 // checkOrder verifies that no failed write took effect after one that began later. effects has the log
 // index of each value. A ZooKeeper client cannot tell who closed its connection, so only its own writes count.
+// For an abandoned write, the writes count that began more than [abandonGrace] after its client left.
 func (h *history) checkOrder(effects map[string]uint64) {
 	for value, failed := range h.writes.byValue {
 		_, zooKeeper := failed.store.(zooKeeperStore)
-		if failed.err == nil || effects[value] == 0 || !zooKeeper && !answered(failed.err) {
+		if failed.err == nil || effects[value] == 0 || !zooKeeper && !failed.abandoned && !answered(failed.err) {
 			continue
+		}
+		outcome, ended := "failed", failed.ended
+		if failed.abandoned {
+			outcome, ended = "was abandoned", ended.Add(abandonGrace)
 		}
 		for other, index := range effects {
 			w := h.writes.byValue[other]
-			if _, same := w.store.(zooKeeperStore); w.began.After(failed.ended) && index < effects[value] && (same || !zooKeeper) {
-				h.fail("the write of %s failed with %q, but took effect in entry %d, after the later write of %s in entry %d",
-					value, failed.err, effects[value], other, index)
+			if _, same := w.store.(zooKeeperStore); w.began.After(ended) && index < effects[value] && (same || !zooKeeper) {
+				h.fail("the write of %s by %T %s with %q, but took effect in entry %d, after the later write of %s in entry %d",
+					value, failed.store, outcome, failed.err, effects[value], other, index)
 			}
 		}
 	}

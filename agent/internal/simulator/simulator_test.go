@@ -286,6 +286,9 @@ func (h *history) simulate() {
 			h.overtakeWrites(random)
 		}
 	}
+	if h.reference.current().Protocol() == state.ProtocolVersion {
+		h.abandonWrites(random)
+	}
 	h.reference.checkReplay()
 	h.checkWrites()
 }

@@ -35,6 +35,7 @@ var rarePaths = map[string]string{
 	"ZooKeeper expiry":      "ZooKeeper client has ended",
 	"unknown outcome":       "a write has an unknown outcome",
 	"writes in an election": "writes have met an election",
+	"abandoned writes":      "all abandoned writes were overtaken",
 	"lagging follower":      "lags despite a leader",
 	"lock delay":            "lock was acquired after a delay",
 

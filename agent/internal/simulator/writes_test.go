@@ -24,6 +24,8 @@ type written struct {
 	began, ended time.Time
 	err          error
 	position     int
+	// abandoned is set if the client gave up while no fault could extend [abandonGrace].
+	abandoned bool
 }
 
 // writes holds those of a history by their value.
@@ -36,6 +38,14 @@ func (w *writes) add(one written) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.byValue[one.value[:strings.IndexByte(one.value, '.')+1]] = one
+}
+
+func (w *writes) markAbandoned(value string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	one := w.byValue[value]
+	one.abandoned = true
+	w.byValue[value] = one
 }
 
 // acknowledgedBefore returns the position of a state with all writes that were acknowledged before a time.
