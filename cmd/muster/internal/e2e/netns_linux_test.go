@@ -51,7 +51,7 @@ func newNetnsCluster(t *testing.T, network *tunNetwork, datacenter string, first
 		a.Wrapper = []string{"ip", "netns", "exec", x.links[a].namespace}
 		a.Ports = proctest.Ports{HTTP: a.Ports.HTTP, DNS: -1, Server: 8300, LAN: 8301, WAN: -1}
 		x.setAddress(a, netnsAddress(first+i))
-		forwardToSocket(t, a.Address(), filepath.Join(a.Dir, "http"))
+		relay(t, a.Address(), func() (net.Conn, error) { return net.Dial("unix", filepath.Join(a.Dir, "http")) })
 		if a.Server {
 			x.Join = append(x.Join, netnsAddress(first+i).String())
 		}
@@ -65,24 +65,24 @@ func (x *netnsCluster) setAddress(a *proctest.Agent, address netip.Addr) {
 	a.HCL = fmt.Sprintf("bind_addr = %q\naddresses { http = \"unix://%s/http\" }\n", address, a.Dir)
 }
 
-// forwardToSocket relays TCP connections to a Unix socket, which other namespaces can listen on.
-func forwardToSocket(t *testing.T, address, socket string) {
+// relay passes the TCP connections to an address on to a listener in another namespace.
+func relay(t *testing.T, address string, dial func() (net.Conn, error)) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
-	relay := func(to, from net.Conn) {
+	pass := func(to, from net.Conn) {
 		_, _ = io.Copy(to, from)
 		_, _ = to.Close(), from.Close()
 	}
 	go func() {
 		for outside, err := l.Accept(); err == nil; outside, err = l.Accept() {
-			if inside, err := net.Dial("unix", socket); err != nil {
+			if inside, err := dial(); err != nil {
 				_ = outside.Close()
 			} else {
-				go relay(outside, inside)
-				go relay(inside, outside)
+				go pass(outside, inside)
+				go pass(inside, outside)
 			}
 		}
 	}()

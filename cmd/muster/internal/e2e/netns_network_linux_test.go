@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"net/netip"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +18,8 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
@@ -133,6 +137,30 @@ func openTUN(name string) (*os.File, error) {
 		return nil, errors.Join(err, syscall.Close(fd))
 	}
 	return os.NewFile(uintptr(fd), name), nil
+}
+
+// dial connects to an address from inside the namespace, so that no fault affects the connection.
+func (p *tunLink) dial(address string) (net.Conn, error) {
+	inside, err := os.Open("/var/run/netns/" + p.namespace)
+	if err != nil {
+		return nil, err
+	}
+	defer inside.Close()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	outside, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		return nil, err
+	}
+	defer outside.Close()
+	if err := unix.Setns(int(inside.Fd()), unix.CLONE_NEWNET); err != nil {
+		return nil, err
+	}
+	conn, err := net.Dial("tcp", address)
+	if err := unix.Setns(int(outside.Fd()), unix.CLONE_NEWNET); err != nil {
+		panic(err) // other goroutines would run in the wrong namespace
+	}
+	return conn, err
 }
 
 // move replaces the address of a link. An invalid address leaves it without one.
