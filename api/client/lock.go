@@ -21,29 +21,15 @@ var (
 
 // Lock is one acquisition of a key.
 type Lock struct {
-	// Key has no leading slash.
 	Key, Session string
 	// Fence is the fencing token. Every later holder gets a larger one, so other systems can reject a former holder.
 	Fence uint64
-
-	// name is the argument of Acquire, if that has a leading slash. nameFence is set if a key with that
-	// literal name is locked too.
-	name      string
-	nameFence uint64
 }
 
 func keyPath(key string) string { return "/v1/kv/" + url.PathEscape(key) }
 
 func (l Lock) guard() url.Values {
 	return url.Values{"lock": {l.Key}, "fence": {strconv.FormatUint(l.Fence, 10)}}
-}
-
-// resolve returns the lock's key for the name by which it was acquired, and other keys unchanged.
-func (l Lock) resolve(key string) string {
-	if key != "" && key == l.name && l.nameFence == 0 {
-		return l.Key
-	}
-	return key
 }
 
 // lockFlags marks a key as a lock. [api.Lock] refuses keys with other flags, and every write replaces them.
@@ -53,47 +39,49 @@ func lockFlags() string { return strconv.FormatUint(api.LockFlagValue, 10) }
 // creates and renews the session.
 //
 // The lock is compatible with [api.Lock] and "muster lock", whose key is PREFIX/.lock. A semaphore's key causes
-// [api.ErrLockConflict]. Leading slashes are dropped. Earlier releases kept them, so a key with the literal name is
-// locked too if it exists.
+// [api.ErrLockConflict]. Those clients drop leading slashes, and earlier releases of this one keep them, so such a key
+// is locked under both names. A name that the token may not write is left out.
 func (c *Client) Acquire(ctx context.Context, key, session string, value []byte) (Lock, error) {
 	if session == "" {
 		return Lock{}, fmt.Errorf("cannot lock %q: the session ID is empty", key)
 	}
 	trimmed := strings.TrimLeft(key, "/")
-	switch pair, err := c.readKey(ctx, trimmed); {
-	case err != nil:
-		return Lock{}, err
-	case pair != nil && pair.Flags == api.SemaphoreFlagValue:
-		return Lock{}, fmt.Errorf("cannot lock %q, which belongs to a semaphore: %w", trimmed, api.ErrLockConflict)
-	case trimmed == key:
+	if trimmed == "" {
 		return c.acquire(ctx, key, session, value)
 	}
-	pair, err := c.readKey(ctx, key)
-	var literal Lock
-	if pair != nil {
-		literal, err = c.acquire(ctx, key, session, value)
+	before, err := c.readKey(ctx, trimmed)
+	if before != nil && before.Flags == api.SemaphoreFlagValue {
+		return Lock{}, fmt.Errorf("cannot lock %q, which belongs to a semaphore: %w", trimmed, api.ErrLockConflict)
 	}
-	if err != nil {
-		return Lock{}, err
-	}
-	l, err := c.acquire(ctx, trimmed, session, value)
+	var shared Lock
 	if err == nil {
-		l.name, l.nameFence = key, literal.Fence
-	} else if pair != nil && isRefusal(err) { // after other errors, the session may hold both keys
-		if err := c.Release(ctx, literal); err != nil {
-			return Lock{}, fmt.Errorf("cannot lock %q, and releasing %q failed: %w", trimmed, key, err)
+		shared, err = c.acquire(ctx, trimmed, session, value)
+	}
+	switch {
+	case trimmed != key && isDenied(err):
+		return c.acquire(ctx, key, session, value)
+	case trimmed == key, err != nil:
+		return shared, err
+	}
+	// The second fencing token is the larger one, so it exceeds those of the former holders of either name.
+	literal, err := c.acquire(ctx, key, session, value)
+	switch {
+	case isDenied(err):
+		return shared, nil
+	case errors.Is(err, ErrLocked) && (before == nil || before.Session != session):
+		if err := c.Release(ctx, shared); err != nil {
+			return Lock{}, fmt.Errorf("cannot lock %q, and releasing %q failed: %w", key, trimmed, err)
 		}
 	}
-	return l, err
+	return literal, err
 }
 
-// isRefusal reports whether an acquisition has certainly failed.
-func isRefusal(err error) bool {
-	var status api.StatusError
-	return errors.Is(err, ErrLocked) || errors.As(err, &status) && status.Code == http.StatusForbidden
+func isDenied(err error) bool {
+	status, ok := errors.AsType[api.StatusError](err)
+	return ok && status.Code == http.StatusForbidden
 }
 
-// readKey returns the key with exactly this name, or nil.
+// readKey returns a key, or nil if it does not exist.
 func (c *Client) readKey(ctx context.Context, key string) (*api.KVPair, error) {
 	current := *c
 	current.stale = false
@@ -101,7 +89,7 @@ func (c *Client) readKey(ctx context.Context, key string) (*api.KVPair, error) {
 	if _, err := current.do(ctx, get(keyPath(key)), &pairs); err != nil && !isMissing(err) {
 		return nil, err
 	}
-	if len(pairs) == 0 || pairs[0] == nil || pairs[0].Key != key { // a read falls back to the name without a slash
+	if len(pairs) == 0 {
 		return nil, nil
 	}
 	return pairs[0], nil
@@ -122,15 +110,30 @@ func (c *Client) acquire(ctx context.Context, key, session string, value []byte)
 // Release unlocks a key and empties its value. It returns [ErrLockLost] if l is not the current acquisition. A
 // snapshot restore changes the fencing tokens: call [Client.Acquire] again for the new one, or destroy the session.
 func (c *Client) Release(ctx context.Context, l Lock) error {
-	if l.nameFence != 0 {
-		if err := c.Release(ctx, Lock{Key: l.name, Session: l.Session, Fence: l.nameFence}); err != nil && !errors.Is(err, ErrLockLost) {
-			return err
-		}
+	if err := c.releaseTrimmed(ctx, l); err != nil {
+		return err
 	}
+	return c.release(ctx, l, l.Key)
+}
+
+// releaseTrimmed unlocks the second name of a lock whose key has a leading slash.
+func (c *Client) releaseTrimmed(ctx context.Context, l Lock) error {
+	trimmed := strings.TrimLeft(l.Key, "/")
+	if trimmed == l.Key || trimmed == "" {
+		return nil
+	}
+	if err := c.release(ctx, l, trimmed); !errors.Is(err, ErrLockLost) && !isDenied(err) {
+		return err
+	}
+	return nil
+}
+
+// release unlocks a key if l is still held.
+func (c *Client) release(ctx context.Context, l Lock, key string) error {
 	query := l.guard()
 	query.Set("release", l.Session)
 	query.Set("flags", lockFlags())
-	_, err := c.write(ctx, request{http.MethodPut, keyPath(l.Key), query, nil}, ErrLockLost)
+	_, err := c.write(ctx, request{http.MethodPut, keyPath(key), query, nil}, ErrLockLost)
 	return err
 }
 
@@ -138,7 +141,7 @@ func (c *Client) Release(ctx context.Context, l Lock) error {
 // remains a lock.
 func (c *Client) PutFenced(ctx context.Context, l Lock, key string, value []byte) error {
 	query := l.guard()
-	if key = l.resolve(key); key == l.Key {
+	if key == l.Key || key == strings.TrimLeft(l.Key, "/") {
 		query.Set("flags", lockFlags())
 	}
 	_, err := c.write(ctx, request{http.MethodPut, keyPath(key), query, value}, ErrLockLost)
@@ -147,6 +150,11 @@ func (c *Client) PutFenced(ctx context.Context, l Lock, key string, value []byte
 
 // DeleteFenced deletes a key if the lock is still held, and returns [ErrLockLost] otherwise.
 func (c *Client) DeleteFenced(ctx context.Context, l Lock, key string) error {
-	_, err := c.write(ctx, request{http.MethodDelete, keyPath(l.resolve(key)), l.guard(), nil}, ErrLockLost)
+	if key == l.Key {
+		if err := c.releaseTrimmed(ctx, l); err != nil {
+			return err
+		}
+	}
+	_, err := c.write(ctx, request{http.MethodDelete, keyPath(key), l.guard(), nil}, ErrLockLost)
 	return err
 }

@@ -43,12 +43,12 @@ func TestLockBesideConsulsLock(t *testing.T) {
 	a.Put(t, "/v1/kv/earlier?release="+earlier, "")
 	for name, key := range map[string]string{"a/.lock": "a/.lock", "/b/.lock": "b/.lock", "//c": "c", "earlier": "earlier"} {
 		ours := must(c.Acquire(ctx, name, newSession(c), nil))
-		if ours.Key != key || tryLock(t, c, key) != nil {
+		if tryLock(t, c, key) != nil {
 			t.Fatalf("%+v does not lock %q", ours, key)
 		}
 		expect(t, c.PutFenced(ctx, ours, name, []byte("new")), nil)
-		if pair, _, err := c.Consul().KV().Get(key, nil); string(must(pair, err).Value) != "new" || tryLock(t, c, key) != nil {
-			t.Fatalf("after a write to %q, the lock's key is %+v", name, pair)
+		if tryLock(t, c, key) != nil {
+			t.Fatalf("a write to %q has unlocked %q", name, key)
 		}
 		expect(t, c.Release(ctx, ours), nil)
 		theirs := tryLock(t, c, key)
@@ -59,9 +59,9 @@ func TestLockBesideConsulsLock(t *testing.T) {
 		expect(t, err, client.ErrLocked)
 		expect(t, theirs.Unlock(), nil)
 		expect(t, c.DeleteFenced(ctx, must(c.Acquire(ctx, name, ours.Session, nil)), name), nil)
-	}
-	if keys, _, err := c.Consul().KV().Keys("", "", nil); len(must(keys, err)) > 0 {
-		t.Errorf("keys are left: %q", keys)
+		if tryLock(t, c, key) == nil {
+			t.Fatalf("%q is still locked after the deletion of %q", key, name)
+		}
 	}
 }
 
@@ -85,6 +85,10 @@ func TestLockWithSlashExcludesEarlierReleases(t *testing.T) {
 			t.Fatalf("%s by an earlier release: got %s, want %s", verb, got, want)
 		}
 	}
+	first := must(c.Acquire(ctx, "/job", session, nil)) // neither key exists yet
+	literal("acquire", "false")
+	expect(t, c.Release(ctx, client.Lock{Key: first.Key, Session: first.Session, Fence: first.Fence}), nil)
+
 	literal("acquire", "true")
 	_, err := c.Acquire(ctx, "/job", session, nil)
 	expect(t, err, client.ErrLocked)
@@ -104,6 +108,25 @@ func TestLockWithSlashExcludesEarlierReleases(t *testing.T) {
 	}
 	expect(t, c.Release(ctx, ours), nil)
 	literal("acquire", "true")
+}
+
+func TestLockWithSlashNeedsPermissionForOneName(t *testing.T) {
+	const root = "11111111-2222-4333-8444-000000000001"
+	a := agenttest.Start(t, agenttest.Token(root),
+		agenttest.HCL(`acl { enabled = true default_policy = "deny" tokens { initial_management = "`+root+`" } }`))
+	admin := must(client.New(&consul.Config{Address: a.HTTP, Token: root}))
+	for name, key := range map[string]string{"literal": "/job", "trimmed": "job"} {
+		_, _, err := admin.Consul().ACL().PolicyCreate(&consul.ACLPolicy{Name: name, Rules: `key "` + key + `" { policy = "write" }`}, nil)
+		expect(t, err, nil)
+		token, _, err := admin.Consul().ACL().TokenCreate(&consul.ACLToken{Policies: []*consul.ACLLink{{Name: name}}}, nil)
+		c := must(client.New(&consul.Config{Address: a.HTTP, Token: must(token, err).SecretID}))
+		l, err := c.Acquire(t.Context(), "/job", newSession(admin), nil)
+		if err != nil || l.Key != key {
+			t.Errorf("with permission for %q: got %+v, %v", key, l, err)
+			continue
+		}
+		expect(t, c.Release(t.Context(), l), nil)
+	}
 }
 
 func TestLockNeedsASession(t *testing.T) {
