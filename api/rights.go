@@ -6,6 +6,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // right is what a request must be allowed if access control is on. Every method in the
@@ -137,8 +138,12 @@ func (c *call) may(access acl.Access, to ...subject) error {
 // mayUpload returns an error if the request is certain to be denied, whatever its body.
 func (c *call) mayUpload() error {
 	need := c.route.uploader
-	if need.decides != theTable || c.isRemote() || c.may(need.access, need.to) == nil {
+	if need.decides != theTable || c.isRemote() {
 		return nil
+	}
+	err := c.may(need.access, need.to)
+	if code := mvcc.CodeOf(err); err == nil || code == mvcc.Internal || code == mvcc.RetryLater || code == mvcc.RetryElsewhere {
+		return nil // a write needs no lookup, which fails under a read limit, or while the servers have ACLs disabled
 	}
 	// This agent's permissions may be outdated. The leader's are not.
 	a, err := c.h.Access.AskerOf(c.r.Context(), c.token(), "")

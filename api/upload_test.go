@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // stall begins an upload of 500 kB that stops after some bytes, until the test ends.
@@ -99,4 +100,28 @@ func TestUploadsAreAuthorizedFirst(t *testing.T) {
 			t.Errorf("stored %d bytes, want %d", len(got), len(large))
 		}
 	})
+}
+
+// failingLookups cannot look up any token.
+type failingLookups struct{ code mvcc.Code }
+
+func (a failingLookups) Asker(context.Context, string) (*acl.Asker, error) {
+	return nil, &mvcc.Error{Code: a.code, Text: "the lookup failed"}
+}
+
+func (a failingLookups) AskerOf(ctx context.Context, token, _ string) (*acl.Asker, error) {
+	return a.Asker(ctx, token)
+}
+
+func TestServersDecideUploadsIfTheTokenLookupFails(t *testing.T) {
+	for _, code := range []mvcc.Code{mvcc.Internal, mvcc.RetryLater, mvcc.RetryElsewhere} {
+		withBudget(t, func(t *testing.T, g *guarded) {
+			g.http.Access = failingLookups{code}
+			for _, size := range []int{1, 400_000} {
+				if w := g.ask(root, "PUT /v1/kv/a", strings.Repeat("a", size)); w.Code != 200 {
+					t.Errorf("code %v, %d bytes: got %d %s", code, size, w.Code, w.Body)
+				}
+			}
+		})
+	}
 }
