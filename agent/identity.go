@@ -49,6 +49,10 @@ func (n *identity) openDir(p *process) error {
 			p.logger.Warn(datadir.PhraseServersData, "data_dir", c.DataDir,
 				"detail", "this client agent ignores the server state in its data directory; set server = true to use it")
 		}
+		if !c.Server && dir.Recovering() {
+			p.logger.Warn("this client agent ignores the snapshot in its data directory", "data_dir", c.DataDir, "file", datadir.RecoveryFile,
+				"detail", "delete the file, which contains all tokens and would make a server here lead a cluster of its own")
+		}
 		if c.Server && !c.Dev && !dir.Recovering() {
 			if dir.LostServer() {
 				p.logger.Warn(datadir.PhraseServersLost, "data_dir", c.DataDir,

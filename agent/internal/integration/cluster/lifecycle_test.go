@@ -211,6 +211,17 @@ func TestDataDirectoryIsNamed(t *testing.T) {
 	}
 }
 
+func TestClientWarnsAboutARecoveryFile(t *testing.T) {
+	dir, log := t.TempDir(), new(agenttest.Buffer)
+	if err := os.WriteFile(filepath.Join(dir, datadir.RecoveryFile), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, stop := integration.RunClient(t, integration.ClientOptions(t, dir, log, ""))
+	if stop(); !strings.Contains(log.String(), "ignores the snapshot") {
+		t.Errorf("the log has no warning:\n%s", log.String())
+	}
+}
+
 func TestANewThatFailsUndoesEverything(t *testing.T) {
 	for _, c := range []struct {
 		name, hcl, want string
