@@ -101,16 +101,20 @@ func (p *plan) checkMemory() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	growth := p.measure()
+	free := capacity(limit) - t.used.total - growth.total
+	if p.reload && free < 0 {
+		p.cfg.Logger.Warn("registrations exceed the memory limit; new ones are refused until enough are deregistered",
+			"bytes", capacity(limit)-free, "limit", capacity(limit))
+	}
 	if growth.total <= 0 || p.isExempt() {
 		return nil
 	}
-	free := capacity(limit) - t.used.total - growth.total
 	refuse := func(group string, held int64) error {
 		t.refusals++
 		return &mvcc.Error{Code: mvcc.DiskFull, Text: fmt.Sprintf(
 			"the agent is out of memory for registrations: %s take %d bytes and cannot add %d; all registrations take %d, "+
 				"and a memory limit of %d bytes (%s) allows %d, of which a part is reserved for other services and tokens; "+
-				"deregister instances or checks, or give the agent more memory",
+				`deregister instances or checks ("muster doctor" names the heaviest service), or give the agent more memory`,
 			group, held, growth.total, t.used.total, limit.Bytes, limit.Source, capacity(limit))}
 	}
 	for name, bytes := range growth.services {

@@ -2,6 +2,7 @@ package local
 
 import (
 	"fmt"
+	"log/slog"
 	"runtime"
 	"strings"
 	"testing"
@@ -75,8 +76,12 @@ func TestMemoryAboveTheLimit(t *testing.T) {
 	for _, id := range []string{"a", "b", "c"} {
 		add(t, r, instance("shop", id, ""))
 	}
-	r = open(t, Config{DataDir: dir, Memory: limitOf(32 << 10)})
+	var log strings.Builder
+	r = open(t, Config{DataDir: dir, Memory: limitOf(32 << 10), Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	expect(t, "after the restart", ids(r), "a b c")
+	if !strings.Contains(log.String(), "registrations exceed the memory limit") {
+		t.Errorf("the log has no warning: %q", log.String())
+	}
 	changed := func(version, token string) error {
 		reg := instance("shop", "a", token)
 		reg.Service.Meta["version"] = version
