@@ -102,12 +102,13 @@ func (p *Prober) probeServiceTokens(ctx context.Context, dns *acl.Asker) (faults
 func (f *findings) checkTokens(r Report) {
 	add := func(severity api.Severity, summary, key, flag string) {
 		f.add(api.Finding{Severity: severity, Check: checkToken, Node: r.Node, Summary: fmt.Sprintf(summary, r.Node),
-			Fix:     fmt.Sprintf(`Create a token, set it as acl.tokens.%s on %s, and reload the agent. "muster setup acl" creates generated tokens, and "muster setup rotate-token" replaces deleted ones.`, key, r.Node),
+			Fix: fmt.Sprintf(`Create a token, set it as acl.tokens.%s on %s, and reload the agent. If the old one was set through the API, use "muster acl set-agent-token %[1]s" instead. `+
+				`"muster setup acl" creates generated tokens, and "muster setup rotate-token" replaces deleted ones.`, key, r.Node),
 			Command: "muster acl token create " + flag})
 	}
 	const dnsPolicy = "-templated-policy=builtin/dns"
 	if r.Tokens.DNSInvalid {
-		add(api.SeverityError, "The DNS token of %s is invalid, so its DNS queries fail.", "dns", dnsPolicy)
+		add(api.SeverityError, "The DNS token of %s is invalid, so its DNS queries fail unless it holds their results.", "dns", dnsPolicy)
 	}
 	if r.Tokens.DNSBlind {
 		add(api.SeverityWarning, "The DNS token of %s can read no instance, so its DNS responses are empty.", "dns", dnsPolicy)
