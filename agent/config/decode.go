@@ -61,6 +61,7 @@ func (d *decoder) one(n *node, g given, key *Key, path string) *node {
 	all := g.listed()
 	switch {
 	case all != nil && n.blocks && (key.Of != "" || t == Objects || t == Any):
+		all.blocks = true
 		return all
 	case all != nil && n.blocks && last.value.kind == syntax.Object:
 		second := g.members[1]
@@ -195,7 +196,7 @@ func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 			return d.record(e.unlisted(), f.shape, path)
 		})
 	case Object: // a service or a check, or the list of its repeated blocks
-		if n.kind == syntax.List {
+		if n.kind == syntax.List && n.blocks {
 			return d.records(n, f.shape, path)
 		}
 		r, ok := d.record(n, f.shape, path)
@@ -226,6 +227,9 @@ func (d *decoder) wants(n *node, path string, k syntax.Kind) bool {
 		return true
 	}
 	what := n.kind.String()
+	if k == syntax.Object && n.kind == syntax.List && (path == "service" || path == "check") {
+		what += fmt.Sprintf("; to define several, use %ss", path)
+	}
 	if secret := isJoinKey(path) && discover.IsEntry(n.text); n.kind == syntax.String && !secret || n.kind == syntax.Number {
 		what += fmt.Sprintf(" (%s)", strconv.Quote(shorten(n.text)))
 	}

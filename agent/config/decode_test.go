@@ -32,6 +32,7 @@ func TestDecodeFaults(t *testing.T) {
 		{"deep path in place of a key", "json", `{"tls.defaults.ca_file": "x"}`, `f.json:1:2: invalid config key tls.defaults.ca_file (write tls { defaults { ca_file = … } })`},
 		{"service without its object", "json", `{"Name": "web"}`, `f.json:1:2: invalid config key Name (did you mean "service.name"?)`},
 		{"ID of a service without its object", "json", `{"ID": "web"}`, `f.json:1:2: invalid config key ID (did you mean "service.id"?)`},
+		{"list of services under the key of one", "json", `{"service": [{"name": "a"}, {"name": "b"}]}`, `f.json:1:13: service must be an object, not a list; to define several, use services`},
 		{"unknown block at the beginning", "hcl", `servce { name = "a" }`, `f.hcl:1:1: invalid config key servce (did you mean "service"?)`},
 		{"CamelCase", "json", `{"service": {"name": "a", "EnableTagOverride": true}}`, `f.json:1:27: invalid config key service.EnableTagOverride (did you mean "service.enable_tag_override"?)`},
 		{"removed key", "hcl", `recursor = "1.1.1.1"`, `f.hcl:1:1: invalid config key recursor (it was removed in Consul 1.0; use "recursors")`},

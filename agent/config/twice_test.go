@@ -66,7 +66,6 @@ func TestGivenTwiceInDefinitions(t *testing.T) {
 		{"blocks of services", "hcl", "services { name = \"a\" }\nservices { name = \"b\" }", "a [] 0, b [] 0", nil},
 		{"service blocks", "hcl", "service { name = \"a\" }\nservices { name = \"b\" }\nservice { name = \"c\" }", "b [] 0, a [] 0, c [] 0", nil},
 		{"check blocks", "hcl", "service { name = \"a\"\ncheck { ttl = \"1s\" }\ncheck { ttl = \"1s\", tls_skip_verify = true } }", "a [] 0, check false map[], check true map[]", nil},
-		{"blocks converted to JSON", "json", `{"service": [{"name": "a", "check": [{"ttl": "1s"}, {"ttl": "2s"}]}, {"name": "b"}]}`, "a [] 0, check false map[], check false map[], b [] 0", nil},
 		{"method and service of a check", "hcl", "service { name = \"a\", check { http = \"http://x\", interval = \"1s\"\nmethod = \"get\"\nservice_id = \"b\" } }", "a [] 0, check false map[]",
 			[]string{`f.hcl:3:14: check "service:a": check.service_id = "b" has no effect, because the check is inside the service "a"`,
 				`f.hcl:2:10: check "service:a": check.method = "get" is not in upper case, so the check will fail with most servers: use "GET"`}},
