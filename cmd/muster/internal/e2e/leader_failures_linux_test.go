@@ -50,6 +50,12 @@ func TestWritesDuringLeaderFailures(t *testing.T) {
 				}
 			}
 			awaitWrites := keepCreating(t, creators, &writes)
+			if round == 0 {
+				// A write names a log index that can be a second old. The record of recent writes must begin before it.
+				for range 12 {
+					awaitWrites()
+				}
+			}
 			if awaitWrites(); round%2 == 0 {
 				leader.Kill(t)
 			} else {
