@@ -42,6 +42,8 @@ type localCheck struct {
 	// spoke is set once this process has received a result for the check since its registration,
 	// either from a run or from a client.
 	spoke bool
+	// restored is set if the check was loaded from the data directory, and saved once that has a result of it.
+	restored, saved bool
 	// undecided is set from agent startup until the first result of a check from a configuration
 	// file. During that time, the check adopts the status that the catalog recorded before the
 	// start.

@@ -252,7 +252,7 @@ func (l *loading) restoredCheck(record *checkRecord) *localCheck {
 	if !known(c.row.Status) || d.Kind() == check.TTL {
 		c.row.Status = health.Critical
 	}
-	c.row.Interval, c.row.Timeout = record.Check.Interval, record.Check.Timeout
+	c.row.Interval, c.row.Timeout, c.restored = record.Check.Interval, record.Check.Timeout, true
 	return c
 }
 
@@ -325,7 +325,7 @@ func (l *loading) restoreStates() error {
 func (c *localCheck) restore(status health.Status, output string) {
 	row := *c.row
 	row.Status, row.Output = status, output
-	c.row = &row
+	c.row, c.saved = &row, true
 }
 
 // dropRest plans the removal of registered entries that are no longer defined.

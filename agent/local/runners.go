@@ -31,8 +31,8 @@ func (r *runners) begin(cat Catalog) {
 		c.undecided = c.fromFile && (c.def.Interval > 0 || c.def.AliasNode != "")
 	}
 	r.table.mu.Unlock()
-	// A check from a file has no last result, whereas a client's check has kept its own.
-	r.startAll(r.table.checks, func(c *localCheck) bool { return c.fromFile || c.row.Status == health.Critical })
+	// A check from a file has no last result. A client's check keeps its stored state, unless its last run failed.
+	r.startAll(r.table.checks, func(c *localCheck) bool { return c.fromFile || c.row.Status == health.Critical && (c.saved || !c.restored) })
 }
 
 // startAll starts the checks that can run and do not run yet. Those for which isEarly returns true first run within
@@ -141,11 +141,11 @@ func handOver(old, now *localCheck, reload bool) bool {
 	return true
 }
 
-// said records the result of a check run or a TTL expiry. It persists status changes, so that the
-// next start resumes from the last status. During a TTL update, [Registry.UpdateTTL] persists the
-// state instead, after releasing the locks that would block other callers.
+// said records the result of a check run or a TTL expiry. It persists status changes and a first
+// failure, so that the next start resumes from the last status. During a TTL update, [Registry.UpdateTTL]
+// persists the state instead, after releasing the locks that would block other callers.
 func (r *runners) said(id string, status health.Status, output string) {
-	if r.publish(id, status, output) && !r.table.isUpdated(id) {
+	if r.publish(id, status, output) && !r.table.isUpdated(id) || r.table.hasUnsavedFailure(id) {
 		r.keepState(id)
 	}
 }

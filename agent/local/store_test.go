@@ -131,6 +131,29 @@ func TestRestartKeepsStatus(t *testing.T) {
 	})
 }
 
+func TestRestartRepeatsOnlyAFailedRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		folder := t.TempDir()
+		probe := func(id string) check.Definition {
+			return check.Definition{ID: id, TCP: "127.0.0.1:1", Interval: 1e6 * time.Hour}
+		}
+		r := open(t, Config{DataDir: folder})
+		add(t, r, web("web-1", probe("failed"), probe("unrun")))
+		r.runners.said("failed", "critical", "refused")
+
+		r = open(t, Config{DataDir: folder})
+		add(t, r, web("web-2", probe("new")))
+		stop := running(r, newFakeCatalog())
+		time.Sleep(maxFirstDelay)
+		stop()
+		for id, want := range map[string]bool{"failed": true, "unrun": false, "new": true} {
+			if got := r.table.checks[id].spoke; got != want {
+				t.Errorf("check %s has run: %v, want %v", id, got, want)
+			}
+		}
+	})
+}
+
 func TestFilesOnDisk(t *testing.T) {
 	folder := t.TempDir()
 	r := open(t, Config{DataDir: folder})

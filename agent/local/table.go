@@ -429,11 +429,20 @@ func (t *table) stateOf(id string) *stateRecord {
 	if c == nil || c.fromFile {
 		return nil
 	}
+	c.saved = true
 	record := &stateRecord{CheckID: id, Output: c.row.Output, Status: c.row.Status}
 	if c.def.Kind() == check.TTL {
 		record.Expires = time.Now().Add(c.def.TTL).Unix()
 	}
 	return record
+}
+
+// hasUnsavedFailure reports whether a client's check has failed all of its runs, and has no result on disk.
+func (t *table) hasUnsavedFailure(id string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := t.checks[id]
+	return c != nil && !c.fromFile && !c.saved && c.isPolled() && c.row.Status == health.Critical
 }
 
 // criticalTooLong returns the IDs of the instances to remove, each mapped to the ID of a check that
