@@ -238,7 +238,7 @@ func TestLostTokens(t *testing.T) {
 			want("unused", "incomplete error")
 			f.fail(nil)
 			time.Sleep(2 * followRetry)
-			f.err = &mvcc.Error{Code: mvcc.Denied}
+			f.quietly(func() { f.err = &mvcc.Error{Code: mvcc.Denied} })
 			want(secret, "denied error")
 		},
 	})
