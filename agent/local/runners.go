@@ -32,7 +32,9 @@ func (r *runners) begin(cat Catalog) {
 	}
 	r.table.mu.Unlock()
 	// A check from a file has no last result. A client's check keeps its stored state, unless its last run failed.
-	r.startAll(r.table.checks, func(c *localCheck) bool { return c.fromFile || c.row.Status == health.Critical && (c.saved || !c.restored) })
+	r.startAll(r.table.checks, func(c *localCheck) bool {
+		return c.fromFile || c.row.Status == health.Critical && (c.saved || !c.restored)
+	})
 }
 
 // startAll starts the checks that can run and do not run yet. Those for which isEarly returns true first run within
