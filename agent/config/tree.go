@@ -41,6 +41,7 @@ type node struct {
 	members []member
 	// blocks is whether lists and objects that a member is given several times are
 	// one list, as HCL has it. In JSON the last one counts.
+	// It is also set on the list that repeated blocks form.
 	blocks bool
 }
 

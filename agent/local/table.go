@@ -437,7 +437,7 @@ func (t *table) stateOf(id string) *stateRecord {
 	return record
 }
 
-// hasUnsavedFailure reports whether a client's check has failed all of its runs, and has no result on disk.
+// hasUnsavedFailure reports whether a client's polled check is critical, and has no result on disk.
 func (t *table) hasUnsavedFailure(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
