@@ -207,6 +207,23 @@ func (l *Load) ReadAll(name, mode string) {
 	wg.Wait()
 }
 
+// WriteAll overwrites all keys that are in use through one agent. It returns an error
+// unless every write is acknowledged.
+func (l *Load) WriteAll(name string) error {
+	at := slices.IndexFunc(l.targets, func(t Target) bool { return t.Name == name })
+	if at < 0 {
+		return fmt.Errorf("the load has no agent %q", name)
+	}
+	w := &worker{load: l, target: l.targets[at], id: -2000}
+	for _, s := range l.slots {
+		o := Op{Key: s.key(), Kind: Put, Value: fmt.Sprintf("%d.%d", w.id, l.History.Len())}
+		if w.change(s, o, 0) != Done {
+			return fmt.Errorf("%s did not acknowledge the write of %s", name, o.Key)
+		}
+	}
+	return nil
+}
+
 // Lost says that an agent has lost its data, and what was registered there with it.
 // Nobody can have been answered by the agent since.
 func (l *Load) Lost(name string) {

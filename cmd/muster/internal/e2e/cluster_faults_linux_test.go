@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,8 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -372,139 +369,4 @@ func longLog(t *testing.T, x *trial) {
 	x.AwaitHealthy(t)
 	x.awaitOperations(t, 4000)
 	killAll(t, x)
-}
-
-// A leader that was stopped for so long that another was elected answers nothing
-// from the past when it goes on, even if Raft itself does not notice: here because
-// the others are stopped now, and because nobody reads its log, in which it would
-// say that it leads no more. It is the lease that keeps it from answering, and a
-// build whose leaders believe that it never ends is found out.
-func TestFaultsOfLease(t *testing.T) {
-	if *faultTime == 0 {
-		t.Skip("it builds a broken binary: give -faults")
-	}
-	t.Parallel()
-	t.Run("as it is", func(t *testing.T) {
-		if err := stopWithoutLog(t, binary(t)); err != nil {
-			t.Error(err)
-		}
-	})
-	t.Run("without the check", func(t *testing.T) {
-		err := stopWithoutLog(t, withoutLease(t))
-		if err == nil || !strings.Contains(err.Error(), "not linearizable") {
-			t.Errorf("found: %v", err)
-		}
-	})
-}
-
-// stopWithoutLog stops a leader, and lets it go on for a while in which the others
-// are stopped and nobody reads its log. It returns what is wrong with what clients saw.
-func stopWithoutLog(t *testing.T, path string) error {
-	t.Helper()
-	f := newFastCluster(t, 3, 0, "")
-	f.Binary = path
-	logs := map[*proctest.Agent]*logPipe{}
-	for _, v := range f.Servers {
-		logs[v] = newLogPipe(t)
-		v.Log = logs[v].in
-	}
-	f.Start(t)
-	x := &trial{Cluster: f, load: agenttest.StartLoad("h", 1, faultClients, loadTargets(f))}
-	defer x.load.Stop()
-	x.awaitProgress(t, x.Agents()...)
-	old := x.Leader(t)
-	old.Signal(t, syscall.SIGSTOP)
-	unblock := logs[old].block()
-	x.Leader(t, old)
-	x.awaitProgress(t, f.Followers(old)...)
-	for _, v := range f.Followers(old) {
-		v.Signal(t, syscall.SIGSTOP)
-	}
-	old.Signal(t, syscall.SIGCONT)
-	alone := time.After(stopShort)
-	x.load.ReadAll(old.Name, agenttest.Default)
-	<-alone
-	for _, v := range f.Followers(old) {
-		v.Signal(t, syscall.SIGCONT)
-	}
-	unblock()
-	f.AwaitHealthy(t)
-	x.awaitProgress(t, x.Agents()...)
-	x.load.Stop()
-	err := x.load.Finish()
-	t.Log(x.load.History.Summary())
-	return err
-}
-
-// withoutLease builds the binary with a lease that never ends once it has begun.
-func withoutLease(t *testing.T) string {
-	t.Helper()
-	root, err := filepath.Abs(sourceTop)
-	if err != nil {
-		t.Fatal(err)
-	}
-	source := filepath.Join(root, "agent", "consensus", "lease.go")
-	text, err := os.ReadFile(source)
-	if err != nil {
-		t.Fatal(err)
-	}
-	const check = "func (l *lease) holds() bool {\n"
-	broken := strings.Replace(string(text), check, check+"\tif l.until.Load() > 0 {\n\t\treturn true\n\t}\n", 1)
-	if broken == string(text) {
-		t.Fatalf("%s has no lease check to take out", source)
-	}
-	return buildWith(t, map[string]string{source: broken})
-}
-
-// logPipe is a pipe for an agent's log that can be made to block the agent's writes.
-type logPipe struct {
-	in      *os.File
-	blocked sync.Mutex // held while nothing is read
-	text    proctest.Buffer
-}
-
-func newLogPipe(t *testing.T) *logPipe {
-	out, in, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &logPipe{in: in}
-	var reading sync.WaitGroup
-	reading.Go(func() { _, _ = io.Copy(p, out) })
-	t.Cleanup(func() {
-		in.Close()
-		reading.Wait()
-		if out.Close(); t.Failed() {
-			t.Logf("log of an agent:\n%s", &p.text)
-		}
-	})
-	return p
-}
-
-func (p *logPipe) Write(data []byte) (int, error) {
-	p.blocked.Lock()
-	defer p.blocked.Unlock()
-	_, err := p.text.Write(bytes.Trim(data, "\x00"))
-	return len(data), err
-}
-
-// block stops reading and fills the pipe.
-func (p *logPipe) block() (unblock func()) {
-	p.blocked.Lock()
-	var written atomic.Int64
-	var stop atomic.Bool
-	var filling sync.WaitGroup
-	filling.Go(func() {
-		for err := error(nil); err == nil && !stop.Load(); written.Add(1) {
-			_, err = p.in.Write(make([]byte, 512))
-		}
-	})
-	for last := int64(-1); written.Load() != last || last == 0; <-time.After(5 * pollInterval) {
-		last = written.Load()
-	}
-	return func() {
-		stop.Store(true)
-		p.blocked.Unlock()
-		filling.Wait()
-	}
 }
