@@ -24,6 +24,8 @@ type Budget struct {
 	held     map[*Reservation]struct{}
 	requests int64 // bytes of the waiting claims with Request set
 	retired  int64 // see [Budget.Retire]
+	// ending has the released channels of the outdated readers that were aborted last, until [Budget.Reclaim] takes them.
+	ending   []chan struct{}
 	searched time.Time
 	counts   Usage
 }
@@ -96,6 +98,8 @@ type Reservation struct {
 	// These are the time and the budget's retired bytes at the grant.
 	since   time.Time
 	retired int64
+	// released is closed by Release. It is nil unless the reservation was aborted as outdated.
+	released chan struct{}
 }
 
 // Reserve waits until a claim is granted. It fails with [mvcc.RetryLater] if that takes too long.
@@ -176,6 +180,9 @@ func (r *Reservation) Release() {
 		delete(b.held, r)
 		b.leave(r.charge)
 		r.charge = nil
+		if r.released != nil {
+			close(r.released)
+		}
 	}
 }
 

@@ -32,6 +32,10 @@ const (
 	slowRate = 4 << 20
 	// abortInterval is the time between searches for such reservations.
 	abortInterval = time.Second
+	// A reader may always outlast minOutlasted bytes of replaced rows, which is below any [Limit.Outdated].
+	minOutlasted = minInFlight / 4
+	// reclaimWait is how long writes wait for aborted readers to end. They normally do so at once.
+	reclaimWait = time.Second
 
 	// The caches share 1/serverCacheShare of a server's limit, and at least minCaches. A client agent has no
 	// data, so its share is larger.

@@ -183,3 +183,58 @@ func TestBlockingQueriesAreCounted(t *testing.T) {
 		}
 	})
 }
+
+func TestOutdatedReadersGiveWayBeforeWrites(t *testing.T) {
+	const mib = 1 << 20
+	limit := memory.Limit{Bytes: 512 * mib, Source: memory.Configured}
+	for name, c := range map[string]struct {
+		// outlasted holds the MiB that were replaced after each reader's start and before the next one's.
+		outlasted []int64
+		excess    int64 // MiB above the heap limit
+		collected bool  // whether a collection was just forced
+		retired   bool  // whether Retire has just aborted the readers
+		stuck     bool  // whether the readers ignore an abort
+		aborted   int64
+		refused   bool
+	}{
+		"a stalled backup":              {outlasted: []int64{180}, excess: 3, aborted: 1},
+		"just after a collection":       {outlasted: []int64{180}, excess: 3, collected: true, aborted: 1},
+		"aborted, but not collected":    {outlasted: []int64{180}, excess: 3, collected: true, retired: true, aborted: 1},
+		"a newer reader continues":      {outlasted: []int64{170, 10}, excess: 3, aborted: 1},
+		"both readers are in the way":   {outlasted: []int64{60, 40}, excess: 70, aborted: 2},
+		"the heap has room":             {outlasted: []int64{180}},
+		"a reader of current data":      {outlasted: []int64{2}, excess: 1, refused: true},
+		"an abort would not be enough":  {outlasted: []int64{10}, excess: 50, refused: true},
+		"a reader that does not finish": {outlasted: []int64{180}, excess: 3, stuck: true, aborted: 1, refused: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newLimitedLeader(t, limit)
+				s.Budget = memory.NewAgentBudget(func() memory.Limit { return limit })
+				var heap atomic.Int64
+				heap.Store(limit.Heap() + c.excess*mib)
+				s.LiveHeap = heap.Load
+				if c.collected {
+					_ = s.Full()
+				}
+				for _, size := range c.outlasted {
+					var pin *memory.Reservation
+					pin = s.Budget.Pin(func() {
+						if !c.stuck { // a reader ends some time after its abort
+							time.AfterFunc(time.Millisecond, func() { heap.Add(-size * mib); pin.Release() })
+						}
+					})
+					s.Budget.Retire(size*mib, func() int64 { return limit.Outdated(100*mib, heap.Load()) })
+				}
+				time.Sleep(memoryInterval)
+				if c.retired {
+					s.Budget.Retire(0, func() int64 { return 0 })
+				}
+				_, err := apply(t.Context(), s, newKey(0))
+				if aborted := s.Budget.Usage().Aborted; aborted != c.aborted || (err != nil) != c.refused {
+					t.Errorf("%d readers were aborted, want %d; the write returned %v", aborted, c.aborted, err)
+				}
+			})
+		})
+	}
+}
