@@ -127,3 +127,6 @@ const auditedIDBytes = 8
 
 // maxNamedCoordinates is the length of a list up to which sorting it by distance reads only the coordinates of its nodes.
 const maxNamedCoordinates = 1000
+
+// maxReplacedLabels is how many instances a warning about replaced metadata or tags names, so that it stays readable.
+const maxReplacedLabels = 5

@@ -70,6 +70,7 @@ func previewTraffic(c *call) (any, error) {
 	c.setMeta(meta, true)
 	before, after := c.sharesOf(old.Preview(entries), meta), c.sharesOf(next.Preview(entries), meta)
 	effects := compareRules(entries, newOutcome(old, entries, before), newOutcome(next, entries, after))
+	effects.Warnings = append(effects.Warnings, labelWarnings(entries, old, next)...)
 	if meta.Filtered {
 		effects.Warnings = append(effects.Warnings, "The token cannot read all instances, so this edit may have further effects.")
 	}

@@ -134,7 +134,8 @@ type TrafficPreview struct {
 	// Before and After list the same instances in the same order.
 	Before, After Shares
 	// Notes and Warnings name the percentages and drains that stop applying. Notes are for the routine cases: the
-	// removal of a drain, a rollback, and the end of a rollout.
+	// removal of a drain, a rollback, and the end of a rollout. Warnings also name the instances whose own
+	// metadata or tags WeightMeta or WeightTag would replace.
 	Notes, Warnings []string
 }
 
