@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/events"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/consumers"
 	"github.com/muster-sd/muster/agent/internal/doctor"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/jobs"
@@ -37,13 +38,15 @@ type gossipLayer struct {
 	events   *events.Log
 	surveys  doctor.Inbox
 	jobs     *jobs.Runner // nil if remote exec is disabled
+	// consumerQuestions holds the requests of servers for this agent's consumers.
+	consumerQuestions consumers.Inbox
 	// machine is a server's state, from which the cluster ID is read. It is nil on a client agent.
 	machine *state.Machine
 }
 
 // openGossip binds the port of the LAN pool, but joins nothing yet.
 func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLayer, error) {
-	c, g := p.config, &gossipLayer{surveys: doctor.NewInbox()}
+	c, g := p.config, &gossipLayer{surveys: doctor.NewInbox(), consumerQuestions: consumers.NewInbox()}
 	var view func() *state.View
 	if c.Server {
 		g.machine = state.NewMachine()
@@ -78,6 +81,8 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 			g.events.Hear(clock, payload)
 		case membership.EventSurvey:
 			g.surveys.Hear(payload)
+		case membership.EventConsumers:
+			g.consumerQuestions.Hear(payload)
 		default:
 			g.cluster.Hear(kind, payload)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/telemetry"
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/dnsserver"
 )
 
@@ -120,6 +121,8 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		OnlyPassing:     onlyPassing,
 		XDSOmits:        xdsOmits(c),
 		Doctor:          v.doctor,
+		Consumers:       v.consumers.Table,
+		ListConsumers:   v.consumers.Consumers,
 		Failed:          p.incidents.HTTPFailed,
 		Remote:          remoteAPI{remoteCache(p, s), calls.remote},
 		Snapshots:       v.archives,
@@ -144,7 +147,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 }
 
 // newDNS returns the DNS server, or nil if it has no listener.
-func newDNS(p *process, auth *accessControl, s *store.Store, sockets *listen.Sockets) (*dnsserver.Server, error) {
+func newDNS(p *process, auth *accessControl, s *store.Store, consumers consumer.Recorder, sockets *listen.Sockets) (*dnsserver.Server, error) {
 	c := p.config
 	if len(sockets.DNSPackets)+len(sockets.DNSTLS)+len(sockets.HTTPS) == 0 {
 		return nil, nil
@@ -167,6 +170,7 @@ func newDNS(p *process, auth *accessControl, s *store.Store, sockets *listen.Soc
 			p.incidents.DNSLimited()
 		},
 		Failed:     p.incidents.DNSFailed,
+		Consumers:  consumers,
 		CountStale: func() { p.telemetry.Count("dns.stale_queries") },
 		Logger:     p.part("dns"),
 

@@ -127,6 +127,7 @@ func askItself(handler http.Handler) watch.Get {
 		if err != nil {
 			return nil, err
 		}
+		request.Header.Set("User-Agent", "muster-watch")
 		if token != "" {
 			request.Header.Set("X-Consul-Token", token)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/archive"
 	"github.com/muster-sd/muster/agent/bootstrap"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/internal/consumers"
 	"github.com/muster-sd/muster/agent/internal/doctor"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/remote"
@@ -32,6 +33,7 @@ type serverServices struct {
 	archives  *archive.Archiver
 	status    *operator.Status
 	doctor    *doctor.Doctor
+	consumers *consumers.Surveyor
 	// These are nil on a client agent.
 	servers   *operator.Server
 	bootstrap *bootstrap.Bootstrapper
@@ -91,6 +93,8 @@ func newRPCServer(p *process, g *gossipLayer, gateway *remote.Gateway, s *raftLa
 		method.Reach.Number:          v.inspector.AnswerReach,
 		method.Examine.Number:        v.doctor.Answer,
 		method.Report.Number:         v.doctor.Surveyor.Answer,
+		method.Consumers.Number:      v.consumers.Answer,
+		method.ConsumerReport.Number: v.consumers.AnswerReport,
 		method.RunChecks.Number:      v.member.AnswerProbes,
 		method.Keepalive.Number:      v.keepalive.Answer,
 		method.Status.Number:         v.status.Answer,
@@ -104,7 +108,7 @@ func newRPCServer(p *process, g *gossipLayer, gateway *remote.Gateway, s *raftLa
 		method.Coordinates.Number:    federation.AnswerCoordinates,
 		method.Keyring.Number:        federation.AnswerKeyring,
 	})
-	handler := &remote.Handler{Gateway: gateway, Local: countedAnswers{local, p.telemetry}, Ready: func() bool {
+	handler := &remote.Handler{Gateway: gateway, Local: countedAnswers{v.consumers.Readers.Observe(local), p.telemetry}, Ready: func() bool {
 		_, known := s.node.Leader()
 		return known && s.replica.Trusted() == nil && s.replica.Behind() == nil
 	}}

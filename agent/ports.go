@@ -26,6 +26,7 @@ import (
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/telemetry"
+	"github.com/muster-sd/muster/catalog/consumer"
 )
 
 // portLogInterval is the shortest time between two warnings of one kind about clients.
@@ -102,9 +103,9 @@ func openClientPorts(p *process, own *certs.Store, versions *membership.Versions
 }
 
 // connect gives each open port its front end or, for etcd and ZooKeeper on a client agent, a relay.
-func (c *clientPorts) connect(p *process, auth *accessControl, g *gossipLayer, servers *forward.Store, local *replica.Store, s *store.Store, archives *archive.Archiver) {
+func (c *clientPorts) connect(p *process, auth *accessControl, g *gossipLayer, servers *forward.Store, local *replica.Store, s *store.Store, archives *archive.Archiver, consumers consumer.Recorder) {
 	if len(c.xds.listeners) > 0 {
-		serveXDS(p, c.xds, auth, s)
+		serveXDS(p, c.xds, auth, s, consumers)
 	}
 	etcd := protocol{p, c.etcd, g.members, g.versions, auth.secrets, s, func(c *config.Config) *config.Protocol { return &c.Etcd.Protocol }}
 	zookeeper := protocol{p, c.zookeeper, g.members, g.versions, auth.secrets, s, func(c *config.Config) *config.Protocol { return &c.ZooKeeper.Protocol }}

@@ -52,6 +52,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	back.start("generation monitor", func(ctx context.Context) error { return a.forward.FollowGeneration(ctx, a.local.Replaced) })
 	back.start("events", a.events.Run)
 	back.start("surveys", a.doctor.Surveyor.Run)
+	back.start("consumer reports", a.consumers.Run)
 	back.start("cluster", func(ctx context.Context) error { return a.cluster.Follow(ctx, a.local) })
 	back.start("keepalive", a.keepalive.Run)
 	back.start("certificates", a.certs.Run)

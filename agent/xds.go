@@ -6,13 +6,15 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/api/xds"
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
 )
 
 // serveXDS connects the xDS front end to its port.
-func serveXDS(p *process, port *clientPort, auth *accessControl, s *store.Store) {
+func serveXDS(p *process, port *clientPort, auth *accessControl, s *store.Store, consumers consumer.Recorder) {
 	c := xds.Config{
 		Store: s.Discovery(), Budget: p.budget, Audit: p.audit, Zone: p.config.Zone(), Count: p.telemetry.Count, Logger: port.logger,
+		Consumers: consumers,
 		Settings: func() xds.Settings {
 			settings := xds.Settings{OnlyPassing: p.reload.running.Load().DNS.OnlyPassing}
 			if auth.tokens != nil {

@@ -34,7 +34,7 @@ func catalogServices(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	services, meta, err := read[catalog.ServiceTags](c, o, &catalog.Services{NodeMeta: c.nodeMeta()})
+	services, meta, err := readDiscovery[catalog.ServiceTags](c, o, &catalog.Services{NodeMeta: c.nodeMeta()})
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func filteredServices(c *call) (any, error) {
 	if keep, err = c.withSearch(keep); err != nil {
 		return nil, err
 	}
-	instances, meta, err := read[[]*catalog.Instance](c, o, &catalog.Instances{NodeMeta: c.nodeMeta()})
+	instances, meta, err := readDiscovery[[]*catalog.Instance](c, o, &catalog.Instances{NodeMeta: c.nodeMeta()})
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func catalogService(c *call) (any, error) {
 		return nil, err
 	}
 	q := &catalog.Instances{Service: c.rest, Tags: c.query["tag"], NodeMeta: c.nodeMeta()}
-	instances, meta, err := read[[]*catalog.Instance](c, o, q)
+	instances, meta, err := readDiscovery[[]*catalog.Instance](c, o, q)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/migration"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/cache"
@@ -43,6 +44,10 @@ type Deps struct {
 	// Operator, Doctor, Snapshots, Why, Keyring and Events may be missing: their endpoints then say so.
 	Operator Operator
 	Doctor   Doctor
+	// Consumers records the clients of each service. ListConsumers collects those of a datacenter, and authorizes
+	// the token in o. Both may be nil.
+	Consumers     consumer.Recorder
+	ListConsumers func(ctx context.Context, o mvcc.ReadOptions, q consumer.Request) (*consumer.Result, error)
 	// DiscoveryCache returns a new, unfiltered status of the discovery cache. It may be nil.
 	DiscoveryCache func() DiscoveryCache
 	Snapshots      Snapshots

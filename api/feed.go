@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -30,6 +31,9 @@ type feed struct {
 	ended chan struct{} // closed when run returns
 
 	readers int // guarded by feeds.mu
+
+	progress  atomic.Pointer[feedProgress]       // nil before the first result
+	interrupt atomic.Pointer[context.CancelFunc] // ends the running query
 
 	mu          sync.Mutex
 	first, last *link // the retained events
@@ -108,10 +112,18 @@ func (f *feed) run(since uint64) {
 	defer close(f.ended)
 	defer f.comment.Stop()
 	o := f.watched.options
-	o.Wait = feedWait
-	for f.ctx.Err() == nil {
-		o.Index = since
-		a, _, err := f.watched.changes(f.ctx, f.h.Store, o, since, f.sight)
+	lastEvent := since
+	for woken := false; f.ctx.Err() == nil; {
+		ctx, cancel := f.ctx, context.CancelFunc(func() {})
+		if o.Index, o.Wait = 0, 0; !woken {
+			o.Index, o.Wait = since, feedWait
+			ctx, cancel = f.wakeable()
+		}
+		a, meta, err := f.watched.changes(ctx, f.h.Store, o, since, f.sight)
+		woken = err != nil && ctx.Err() != nil
+		if cancel(); woken {
+			continue
+		}
 		var links []*link
 		if err == nil {
 			links, err = f.h.changeEvents(f.watched, a.Steps, f.sight)
@@ -119,7 +131,11 @@ func (f *feed) run(since uint64) {
 		switch mvcc.CodeOf(err) {
 		case 0:
 			f.add(links...)
-			since = max(since, a.Index)
+			if since = max(since, a.Index); len(links) > 0 {
+				lastEvent = links[len(links)-1].index
+			}
+			meta.Index = a.Index
+			f.progress.Store(&feedProgress{consumer.VersionOf(meta), lastEvent})
 		case mvcc.Denied:
 			f.end()
 		case mvcc.Compacted, mvcc.TooLarge:
@@ -191,7 +207,7 @@ func (f *feed) at(index uint64) *link {
 
 // send writes the initial events of b and then the feed's. It returns errEnded, or the failure
 // after which the subscriber has to catch up or reset.
-func (f *feed) send(out *stream, b *begun, l *link) error {
+func (f *feed) send(out *stream, b *begun, l *link, sent *delivery) error {
 	defer context.AfterFunc(f.ctx, out.end)()
 	defer func() { l.readers.Add(-1) }()
 	for _, write := range b.events {
@@ -206,6 +222,7 @@ func (f *feed) send(out *stream, b *begun, l *link) error {
 			if out.flush() != nil {
 				return errEnded
 			}
+			sent.flushed.Store(max(l.index, b.index))
 			select {
 			case <-l.ready:
 				continue

@@ -23,7 +23,7 @@ func healthService(c *call) (any, error) {
 		return nil, err
 	}
 	q := &health.ServiceQuery{Service: c.rest, Tags: c.query["tag"], NodeMeta: c.nodeMeta()}
-	entries, meta, err := read[[]health.Entry](c, o, q)
+	entries, meta, err := readDiscovery[[]health.Entry](c, o, q)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,11 @@ func (c *call) checks(q any) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	checks, meta, err := read[[]*health.Check](c, o, q)
+	readChecks := readDiscovery[[]*health.Check]
+	if _, ofNode := q.(*health.NodeChecks); ofNode {
+		readChecks = read[[]*health.Check]
+	}
+	checks, meta, err := readChecks(c, o, q)
 	if err != nil {
 		return nil, err
 	}

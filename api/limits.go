@@ -91,6 +91,9 @@ const (
 	maxLate = 64 << 10
 	// commentInterval is the longest silence on a change stream, so that proxies keep it open.
 	commentInterval = 15 * time.Second
+	// defaultConsumerIdle outlasts the common polling interval of 30 seconds. defaultConsumerGrace covers a balancer's reload.
+	defaultConsumerIdle  = 35 * time.Second
+	defaultConsumerGrace = 3 * time.Second
 	// feedWait is the wait of a feed's blocking query, and feedPause the delay after a failed one.
 	feedWait  = time.Minute
 	feedPause = 500 * time.Millisecond

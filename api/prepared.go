@@ -218,7 +218,7 @@ func executeQuery(c *call) (any, error) {
 			return nil, invalid("Bad limit: %v", err)
 		}
 	}
-	found, meta, err := read[*prepared.Found](c, o, &prepared.Execute{Name: c.rest, Near: c.value("near"),
+	found, meta, err := readDiscovery[*prepared.Found](c, o, &prepared.Execute{Name: c.rest, Near: c.value("near"),
 		Agent: c.nearAgent(), Failover: true, Address: c.source(), Connect: c.enabled("connect")})
 	if err != nil {
 		return nil, err

@@ -268,6 +268,9 @@ func (r *exampleRunner) read(e *endpoint, response *http.Response) string {
 // checkBlocking verifies that an endpoint blocks exactly if the reference says so. One that
 // blocks unexpectedly runs into the client's timeout.
 func (r *exampleRunner) checkBlocking(e *endpoint, path string) {
+	if strings.HasPrefix(path, "/v1/consumers/") {
+		return // its wait parameter is for a confirmation, and takes no index
+	}
 	blocks, wait := e.supports("blocking") || e.supports("hash"), 10*time.Minute
 	if blocks {
 		wait = 20 * time.Millisecond

@@ -88,7 +88,8 @@ func askedRoutes() []need {
 
 		{"GET /v1/traffic", "", nil, ""}, // filtered; see TestTrafficPolicyACLs
 		{"GET /v1/traffic/web", "", needs(readWeb), ""},
-		{"GET /v1/shares/web", "", nil, ""}, // filtered; see TestShares
+		{"GET /v1/shares/web", "", nil, ""},    // filtered; see TestShares
+		{"GET /v1/consumers/web", "", nil, ""}, // the server that collects them authorizes; see TestConsumersACLs
 		{"POST /v1/traffic-preview/web", "{}", needs(readWeb), ""},
 		{"PUT /v1/traffic/web", "{}", needs(writeWeb), ""},
 		{"DELETE /v1/traffic/web", "", needs(writeWeb), ""},

@@ -104,6 +104,7 @@ func resources() []route {
 		{pattern: "/v1/health/summary", verbs: get(byState, healthSummary)},
 		{pattern: "/v1/health/service/*", verbs: get(byState, healthService), copies: copyFollowed},
 
+		{pattern: "/v1/consumers/*", kind: fair.Waiting, verbs: get(byHandler, listConsumers)},
 		{pattern: "/v1/shares/*", verbs: get(byState, readShares)},
 		{pattern: "/v1/traffic-preview/*", uploader: anyToken, body: inPutOrPost, audit: auditNoWrites, verbs: post(byState, previewTraffic)},
 		{pattern: "/v1/traffic", verbs: get(byState, listTrafficPolicies)},

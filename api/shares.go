@@ -41,7 +41,7 @@ func readShares(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	entries, meta, err := read[[]health.Entry](c, o, &health.ServiceQuery{Service: c.rest, Tags: c.query["tag"]})
+	entries, meta, err := readDiscovery[[]health.Entry](c, o, &health.ServiceQuery{Service: c.rest, Tags: c.query["tag"]})
 	if err != nil {
 		return nil, err
 	}

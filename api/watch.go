@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -323,7 +324,10 @@ func watchChanges(c *call) (any, error) {
 	for err == nil {
 		f, at := c.h.feeds.join(c.h, w, b)
 		if f != nil {
-			err = f.send(out, b, at)
+			sent := &delivery{feed: f, start: consumer.VersionOf(b.meta)}
+			done := c.recordStream(w, sent)
+			err = f.send(out, b, at, sent)
+			done()
 			f.leave()
 		}
 		if out.ctx.Err() != nil {

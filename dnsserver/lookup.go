@@ -3,6 +3,7 @@ package dnsserver
 import (
 	"context"
 
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -31,6 +32,7 @@ func read[R any](q *query, about any) (R, error) {
 	if meta.LastContact > staleContact && q.server.config.CountStale != nil {
 		q.server.config.CountStale()
 	}
+	q.version = consumer.VersionOf(meta)
 	switch {
 	case meta.Held > 0:
 		q.stale = "held"

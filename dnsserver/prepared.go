@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // answerPrepared returns the addresses or the SRV records of the instances that a prepared query
@@ -23,6 +24,13 @@ func (q *query) answerPrepared(n name) {
 	if err != nil {
 		q.fail(err)
 		return
+	}
+	if found != nil && q.remote == "" {
+		local := len(found.Entries)
+		if mvcc.IsRemote(found.Datacenter, q.server.config.Datacenter) {
+			local = 0
+		}
+		defer q.recordConsumer(found.Service, local, q.version)
 	}
 	if found == nil || len(found.Entries) == 0 {
 		q.nxdomain()

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/miekg/dns"
+
+	"github.com/muster-sd/muster/catalog/consumer"
 )
 
 // query is the state of one question while its reply is built.
@@ -38,6 +40,8 @@ type query struct {
 	// stale is the text of the extended error Stale Answer, or empty. It is short, because a reply
 	// without room omits it.
 	stale string
+	// version is that of the last lookup's result.
+	version consumer.Version
 	// extended is the extended error of the reply, or nil (RFC 8914).
 	extended *dns.EDNS0_EDE
 	// budget is set once a host name has been looked up.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/kv/cache"
 )
 
@@ -51,6 +52,8 @@ type Config struct {
 	Limited func(Transport)
 	// Failed, if it is set, is called for each name that this server refuses or does not find. It must not block or keep the name.
 	Failed func(name string, refused bool)
+	// Consumers, if it is set, records the clients of each service.
+	Consumers consumer.Recorder
 	// CountStale, if it is set, is called for each answer of a server that had not heard from
 	// the leader for more than 5 s.
 	CountStale func()

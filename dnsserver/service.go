@@ -24,6 +24,9 @@ func (q *query) answerService(n name) {
 		q.fail(err)
 		return
 	}
+	if q.remote == "" {
+		defer q.recordConsumer(service, len(entries), q.version)
+	}
 	weighted := n.kind == weightedName
 	p := q.plan(entries, q.caller(), weighted)
 	if p.distribution.First() == nil {

@@ -29,9 +29,9 @@ var knownTags = map[string]byte{
 	"use_tls": 15, "grpc_port": 16, "grpc_tls_port": 17, "ft_fs": 18, "ft_si": 19, "rc_tm": 20,
 }
 
-// optionalTag is left out if the other tags leave no space for it. It only informs operators, and
-// a configuration that fit before the tag existed must keep working.
-const optionalTag = "muster_version"
+// optionalTags are left out, in this order, if the other tags leave no space for them. A configuration
+// that fit before they existed must keep working.
+var optionalTags = [...]string{"ft_cons", "muster_version"}
 
 // idBinary is the tag "id" as 16 bytes.
 const idBinary = 127
@@ -79,10 +79,12 @@ func (m meta) encode() ([]byte, error) {
 		}
 		b = appendString(b, value)
 	}
-	if _, ok := m.tags[optionalTag]; ok && len(b) > maxMeta {
-		m.tags = maps.Clone(m.tags)
-		delete(m.tags, optionalTag)
-		return m.encode()
+	for _, optional := range optionalTags {
+		if _, ok := m.tags[optional]; ok && len(b) > maxMeta {
+			m.tags = maps.Clone(m.tags)
+			delete(m.tags, optional)
+			return m.encode()
+		}
 	}
 	if len(b) > maxMeta {
 		return nil, fmt.Errorf("cannot gossip the tags of this member: they take %d bytes, the limit is %d", len(b), maxMeta)

@@ -15,6 +15,8 @@ const (
 	eventForgotten byte = 3
 	// EventSurvey asks every agent to send its report to a server that examines the datacenter.
 	EventSurvey byte = 4
+	// EventConsumers asks one agent to send its consumers of a service to a server.
+	EventConsumers byte = 5
 )
 
 // maxForgotten is how many members are told one by one that their nodes were lost.

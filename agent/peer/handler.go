@@ -133,6 +133,9 @@ func (h *Handler) read(ctx context.Context, r *rpc.QueryRequest, query []byte, e
 	o := r.Options
 	o.Token = r.Token
 	o.Past.Here = r.Forwarded
+	observe := subscription.ObserverOf(ctx)
+	observe(q, o.Index > 0, true)
+	defer observe(q, o.Index > 0, false)
 	value, meta, err := h.Store.Read(ctx, o, q)
 	if mvcc.CodeOf(err) == mvcc.Denied {
 		return &rpc.Denial{Err: err, Meta: meta}

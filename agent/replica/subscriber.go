@@ -18,6 +18,7 @@ import (
 // except where noted.
 type subscriber struct {
 	store    *Store
+	observe  subscription.Observer
 	out      subscription.Writer
 	requests chan *subscription.Request
 	ended    chan struct{}
@@ -41,6 +42,7 @@ type subscriber struct {
 type follower struct {
 	subscriber *subscriber
 	number     uint64
+	q          any
 	topic      *topic
 	grant      *grant
 	// have and changed describe the result that the agent has. changed is zero until one was sent.
@@ -82,7 +84,7 @@ func (s *Store) Subscribe(ctx context.Context, body []byte, send func(rpc.Reply)
 		return err
 	}
 	b := &subscriber{
-		store: s, requests: make(chan *subscription.Request), ended: make(chan struct{}), wake: make(chan struct{}, 1),
+		store: s, observe: subscription.ObserverOf(ctx), requests: make(chan *subscription.Request), ended: make(chan struct{}), wake: make(chan struct{}, 1),
 		followers: map[uint64]*follower{}, grants: map[grantKey]*grant{}, authorized: time.Now(),
 	}
 	b.status.Generation, b.status.Lineage = s.Machine.Describe(s.Machine.View())
@@ -244,11 +246,15 @@ func (b *subscriber) execute(r *subscription.Request) {
 			b.out.Write(&subscription.Event{Kind: subscription.Declined, Number: add.Number})
 			continue
 		}
-		f := &follower{subscriber: b, number: add.Number, have: add.Have}
+		f := &follower{subscriber: b, number: add.Number, q: q, have: add.Have}
 		b.followers[f.number] = f
+		b.observe(q, true, true)
 		b.store.waiting.Add(1)
 		b.setGrant(f, grantKey{token: add.Token}, func() {})
 		b.refresh(f, add.Token, string(add.Query), q)
+		if f.topic != nil {
+			f.q = f.topic.q // all followers share one copy
+		}
 	}
 }
 
@@ -355,6 +361,7 @@ func (b *subscriber) dropGrant(f *follower) {
 
 func (b *subscriber) remove(f *follower) {
 	delete(b.followers, f.number)
+	b.observe(f.q, true, false)
 	b.store.waiting.Add(-1)
 	b.store.Budget.Clients().Return(subscriptionGroup(f.grant.token), followerBytes)
 	b.store.leaveTopic(f)

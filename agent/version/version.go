@@ -15,6 +15,9 @@ const Muster = "0.6.0"
 // Tag is the gossip tag in which every agent publishes [Muster]. Releases before 0.4 do not set it.
 const Tag = "muster_version"
 
+// ConsumersTag is the gossip tag of the agents that record the consumers of services.
+const ConsumersTag = "ft_cons"
+
 // Consul is the version of Consul whose public interface this agent
 // answers. Clients find it wherever that interface tells a version, and choose
 // by it what they ask for, so it is plain numbers.

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -25,6 +26,8 @@ type Config struct {
 	Settings func() Settings
 	// Resolve returns the permissions of a token. It is nil if ACLs are disabled.
 	Resolve func(ctx context.Context, token string) (*acl.Asker, error)
+	// Consumers records the clients of each service. It may be nil.
+	Consumers consumer.Recorder
 	// Count increments a counter.
 	Count  func(metric string)
 	Logger *slog.Logger

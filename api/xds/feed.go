@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -26,15 +27,17 @@ type feed struct {
 	key    feedKey
 	latest atomic.Pointer[update] // nil before the first result
 	stop   context.CancelFunc
+	// interrupt ends the running query, and woken makes the next one return at once.
+	interrupt atomic.Pointer[context.CancelFunc]
+	woken     atomic.Bool
 
-	// These are guarded by feeds.mu.
-	subscribers map[chan<- struct{}]bool
-	interrupt   context.CancelFunc // ends the running query
+	subscribers map[chan<- struct{}]bool // guarded by feeds.mu
 }
 
 // update is a version of an assignment, or the denial that ended its feed.
 type update struct {
 	assignment *anypb.Any
+	version    consumer.Version
 	// filtered is set if ACLs hid instances.
 	filtered bool
 	denied   error
@@ -64,7 +67,7 @@ func (all *feeds) subscribe(key feedKey, wake chan<- struct{}) (*feed, error) {
 			return nil, status.Errorf(codes.ResourceExhausted, "this agent already serves %d combinations of resource, token and zone, which is the limit", maxFeeds)
 		}
 		ctx, stop := context.WithCancel(context.Background())
-		f = &feed{key: key, stop: stop, subscribers: map[chan<- struct{}]bool{}, interrupt: func() {}}
+		f = &feed{key: key, stop: stop, subscribers: map[chan<- struct{}]bool{}}
 		all.byKey[key] = f
 		all.running.Go(func() { all.follow(ctx, f) })
 	}
@@ -88,13 +91,13 @@ func (all *feeds) remove(f *feed) {
 	}
 }
 
-// publish makes u the latest update, unless it equals the previous one.
+// publish makes u the latest update. It wakes no subscriber if only the version has changed.
 func (all *feeds) publish(f *feed, u *update) {
 	if old := f.latest.Load(); old != nil && u.denied == nil && bytes.Equal(old.assignment.Value, u.assignment.Value) {
-		if old.filtered == u.filtered {
+		if u.assignment = old.assignment; old.filtered == u.filtered {
+			f.latest.Store(u)
 			return
 		}
-		u.assignment = old.assignment
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -124,7 +127,7 @@ func (all *feeds) watchSettings(ctx context.Context) {
 			previous = current
 			all.mu.Lock()
 			for _, f := range all.byKey {
-				f.interrupt()
+				f.interruptQuery()
 			}
 			all.mu.Unlock()
 		}
@@ -142,25 +145,27 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 	o := mvcc.ReadOptions{Mode: mvcc.Stale}
 	var generation mvcc.Generation // of the published result
 	for previous := all.settings(); ctx.Err() == nil; {
-		query, done := all.interruptible(ctx, f)
+		query, done := f.interruptible(ctx)
 		settings := all.settings()
-		if settings != previous {
+		if f.woken.Swap(false) || settings != previous {
 			previous, o.Wait = settings, time.Millisecond
 		}
 		o.Token = cmp.Or(f.key.token, settings.DefaultToken)
 		entries, meta, err := all.read(query, o, generation, q)
+		interrupted := query.Err() != nil
 		done()
 		switch {
 		case mvcc.CodeOf(err) == mvcc.Denied:
 			all.publish(f, &update{denied: err})
 			return
+		case err != nil && interrupted && f.woken.Load():
 		case err != nil:
 			o.Wait = recheckWait
 			backoff.Sleep(ctx, retryDelay)
 		default:
 			o.Index, o.Wait, generation = meta.Index, queryWait, meta.Generation
 			found := endpointsOf(entries, settings.OnlyPassing, f.key.zone)
-			all.publish(f, &update{assignment: encodeAssignment(f.key.name, found), filtered: meta.Filtered})
+			all.publish(f, &update{assignment: encodeAssignment(f.key.name, found), version: consumer.VersionOf(meta), filtered: meta.Filtered})
 		}
 	}
 }
@@ -191,11 +196,10 @@ func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, published mvcc.G
 }
 
 // interruptible returns the context for a feed's next query.
-func (all *feeds) interruptible(ctx context.Context, f *feed) (context.Context, context.CancelFunc) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	ctx, f.interrupt = context.WithCancel(ctx)
-	return ctx, f.interrupt
+func (f *feed) interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	f.interrupt.Store(&cancel)
+	return ctx, cancel
 }
 
 // queryOf returns the query for a resource name, which is SERVICE or TAG.SERVICE.

@@ -37,6 +37,7 @@ type stream struct {
 	identified  bool
 	defaultType string // of requests that name none
 	token, zone string
+	node        string // the client's node ID
 	envoy       bool
 	group       memory.Group // to which the stream is charged
 
@@ -146,6 +147,7 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 			}
 		}
 		s.acknowledged = r.ResponseNonce
+		s.acknowledge(r)
 		if err := s.subscribe(ctx, names); err != nil {
 			return err
 		}
@@ -191,7 +193,7 @@ func checkLength(what, value string) error {
 
 // identify takes the zone and the token from the first request, and rejects an invalid token.
 func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest) error {
-	s.envoy = r.GetNode().GetUserAgentName() == "envoy"
+	s.envoy, s.node = r.GetNode().GetUserAgentName() == "envoy", truncate(r.GetNode().GetId())
 	s.identified, s.zone = true, cmp.Or(r.GetNode().GetLocality().GetZone(), s.config.Zone)
 	if err := checkLength("node.locality.zone", s.zone); err != nil || s.config.Resolve == nil {
 		return err
@@ -262,6 +264,7 @@ func (s *stream) sendAssignments(ctx context.Context) error {
 		if sub.sent == nil && (strings.Contains(name, ":") || strings.Contains(name, ".service.")) {
 			s.warn(&s.misnamed, "a client's resource name looks like a DNS name or has a port; use SERVICE or TAG.SERVICE", "from", s.address, "resource", name)
 		}
+		sub.pending, sub.pendingIn = u, s.responses+1
 		sub.sent, batch, size = u.assignment, append(batch, u.assignment), size+len(u.assignment.Value)
 		if size >= batchBytes {
 			if err := s.send(typeAssignment, batch); err != nil {

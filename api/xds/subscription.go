@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -23,6 +24,12 @@ type subscription struct {
 	feed   *feed
 	hidden *update
 	sent   *anypb.Any
+	// pending is the update in the response with the number pendingIn, until the client accepts or rejects it.
+	pending   *update
+	pendingIn uint64
+	accepted  atomic.Pointer[update]
+	// endRecord is nil unless the client is recorded as a consumer.
+	endRecord func()
 }
 
 // latest returns the current update, or nil if there is none yet.
@@ -80,6 +87,9 @@ func (s *stream) keepOnly(names []string) {
 		if _, wanted := slices.BinarySearch(names, name); wanted {
 			continue
 		}
+		if old.endRecord != nil {
+			old.endRecord()
+		}
 		if old.feed != nil {
 			s.feeds.unsubscribe(old.feed, s.wake)
 		}
@@ -106,6 +116,7 @@ func (s *stream) attach(ctx context.Context) (err error) {
 			if sub.feed, err = s.feeds.subscribe(feedKey{name, s.token, s.zone}, s.wake); err != nil {
 				return err
 			}
+			s.record(name, sub)
 			continue
 		}
 		if s.recheck == nil {

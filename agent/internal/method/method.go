@@ -90,13 +90,17 @@ var (
 	// The request of Restore, or nothing to learn whether the server has this method; the report of that restore,
 	// which does not take place. It is no Read, because it uses up the upload and can take as long as a restore.
 	DryRestore = Method{0xFB, Change, everyone}
+	// A request for the consumers of a service as JSON; empty heartbeats, and then the result as JSON in chunks.
+	Consumers = Method{0xFC, Stream, everyone}
+	// An agent's consumers of a service as JSON; nothing.
+	ConsumerReport = Method{0xFD, Read, local}
 )
 
 // All lists the declarations.
 var All = []Method{
 	Committed, Stats, Admit, Keepalive, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget,
 	State, Status, Bootstrap, Reach, Examine, Report, Relay, Probe, FireEvent, Datacenters, Coordinates, Keyring,
-	Subscribe, Resubscribe, RunChecks, Differences, DryRestore,
+	Subscribe, Resubscribe, RunChecks, Differences, DryRestore, Consumers, ConsumerReport,
 }
 
 // Request returns the encoded request with the given body.

@@ -39,7 +39,7 @@ const routed = (path) => (remote && !/^\/v1\/(agent\/|catalog\/datacenters)/.tes
 // send makes a request and returns the response, or throws a Failure.
 export async function send(method, path, { body, signal, headers: more } = {}) {
   const own = token.get() && { 'X-Consul-Token': token.get() };
-  const headers = { ...own, ...more };
+  const headers = { 'X-Requested-With': 'muster-ui', ...own, ...more }; // the agent does not count the Web UI as a consumer
   if (body !== undefined && !(body instanceof Uint8Array)) {
     headers['Content-Type'] = 'application/json';
     body = JSON.stringify(body);

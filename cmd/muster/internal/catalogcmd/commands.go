@@ -8,6 +8,7 @@ import "github.com/muster-sd/muster/cmd/muster/internal/cli"
 func Commands() []*cli.Command {
 	return []*cli.Command{
 		catalogCommand(),
+		consumersCommand(),
 		dnsCommand(),
 		rttCommand(),
 		servicesCommand(),

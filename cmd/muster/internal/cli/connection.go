@@ -339,6 +339,9 @@ func (t *resolvedTransport) RoundTrip(request *http.Request) (*http.Response, er
 			request.Header.Set("X-Consul-Token", t.token)
 		}
 	}
+	if request.Header.Get("User-Agent") == "" {
+		request.Header.Set("User-Agent", "muster-cli") // agents do not count it as a consumer of a service
+	}
 	response, err := t.failover.roundTrip(t.base, request)
 	if err != nil {
 		return nil, err

@@ -198,6 +198,7 @@ func watchGetter(c *cli.Connection) (watch.Get, error) {
 		if err != nil {
 			return nil, err
 		}
+		request.Header.Set("User-Agent", "muster-watch") // unlike other commands, it is a consumer
 		response, err := config.HttpClient.Do(request)
 		if fault, ok := errors.AsType[*url.Error](err); ok {
 			return nil, fault.Err // omit the URL, which differs for each request

@@ -1,0 +1,147 @@
+package consumers
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/peer"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/consumer"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+var (
+	errNoLeader = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
+	errSilent   = &mvcc.Error{Code: mvcc.Timeout, Text: fmt.Sprintf("the server that collects the consumers has been silent for %v", heartbeatTimeout)}
+	errBusy     = &mvcc.Error{Code: mvcc.RetryLater, Text: fmt.Sprintf("the server already runs %d lists of consumers or waits for them, which is the limit", maxSurveys)}
+)
+
+func validate(q *consumer.Request) error {
+	invalid := func(format string, args ...any) error {
+		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(format, args...)}
+	}
+	if q.Service == "" || len(q.Service) > maxServiceBytes {
+		return invalid("the service name must have 1 to %d bytes, got %d", maxServiceBytes, len(q.Service))
+	}
+	if size := max(len(q.Node), len(q.ID)); size > maxSelectorBytes {
+		return invalid("node and id must have at most %d bytes, got %d", maxSelectorBytes, size)
+	}
+	for _, d := range []struct {
+		name       string
+		value, min time.Duration
+	}{{"wait", q.Wait, 0}, {"idle", q.Idle, time.Millisecond}, {"grace", q.Grace, 0}} {
+		if d.value < d.min || d.value > maxDuration {
+			return invalid("%s must be from %v to %v, got %v", d.name, d.min, maxDuration, d.value)
+		}
+	}
+	return nil
+}
+
+// Consumers has a server of the datacenter in o run a list or a wait. If that server fails, a wait starts over
+// at another for the time that is left.
+func (s *Surveyor) Consumers(ctx context.Context, o mvcc.ReadOptions, q consumer.Request) (*consumer.Result, error) {
+	if err := validate(&q); err != nil {
+		return nil, err
+	}
+	o = mvcc.ReadOptions{Token: o.Token, Datacenter: o.Datacenter}
+	for deadline := time.Now().Add(q.Wait); ; {
+		result, err := s.call(ctx, o, &q)
+		if err == nil || isFinal(err) || !time.Now().Before(deadline) || !backoff.Sleep(ctx, retryPause) {
+			return result, err
+		}
+		q.Wait = max(time.Until(deadline), 1)
+	}
+}
+
+func isFinal(err error) bool {
+	code := mvcc.CodeOf(err)
+	return code == mvcc.Denied || code == mvcc.Invalid || code == mvcc.NoPath || code == mvcc.TooLarge
+}
+
+// call sends a request to one server, and watches its heartbeats.
+func (s *Surveyor) call(ctx context.Context, o mvcc.ReadOptions, q *consumer.Request) (*consumer.Result, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watchdog := time.AfterFunc(passTimeout, func() { cancel(errSilent) }) // the router fails over until the first reply
+	defer watchdog.Stop()
+	body, _ := json.Marshal(q) // these types always encode
+	var encoded []byte
+	err := s.Router.Stream(ctx, o, method.Consumers, body, func(reply rpc.Reply) error {
+		watchdog.Reset(heartbeatTimeout)
+		encoded = append(encoded, reply.Body...)
+		return nil
+	})
+	if err != nil {
+		if errors.Is(context.Cause(ctx), errSilent) {
+			err = errSilent
+		}
+		return nil, err
+	}
+	result := new(consumer.Result)
+	if err := json.Unmarshal(encoded, result); err != nil {
+		return nil, fmt.Errorf("cannot decode the consumers: %w", err)
+	}
+	return result, nil
+}
+
+// Answer serves [method.Consumers].
+func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+	var q consumer.Request
+	if err := json.Unmarshal(body, &q); err != nil {
+		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the request for consumers: " + err.Error()}
+	}
+	if err := validate(&q); err != nil {
+		return err
+	}
+	if _, err := s.authorize(ctx, r.Token, q.Service); err != nil {
+		return err
+	}
+	defer s.surveys.Add(-1)
+	if s.surveys.Add(1) > maxSurveys {
+		return errBusy
+	}
+	result, err := withHeartbeats(ctx, send, (&survey{Surveyor: s, request: q, deadline: time.Now().Add(q.Wait)}).run)
+	if err != nil {
+		return err
+	}
+	caller, err := s.authorize(ctx, r.Token, q.Service) // the permissions may have changed during a wait
+	if err != nil {
+		return err
+	}
+	finish(result, caller)
+	return json.NewEncoder(&peer.Writer{Send: send}).Encode(result)
+}
+
+// authorize requires the permission to drain the service. It returns nil without ACLs.
+func (s *Surveyor) authorize(ctx context.Context, token, service string) (*acl.Asker, error) {
+	if s.Access == nil {
+		return nil, nil
+	}
+	caller, err := s.Access.Asker(ctx, token)
+	if err != nil {
+		return nil, err
+	}
+	return caller, caller.Check(acl.Service, service, acl.Write)
+}
+
+// withHeartbeats sends empty replies until run returns, and cancels it if the caller is gone.
+func withHeartbeats(ctx context.Context, send func(rpc.Reply) error, run func(context.Context) (*consumer.Result, error)) (*consumer.Result, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		defer cancel()
+		for send(rpc.Reply{More: true}) == nil && backoff.Sleep(ctx, heartbeatInterval) {
+		}
+	}()
+	result, err := run(ctx)
+	cancel()
+	<-stopped
+	return result, err
+}

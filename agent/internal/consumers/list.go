@@ -1,0 +1,103 @@
+package consumers
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/catalog/consumer"
+)
+
+// listing describes the consumers of a service at one agent.
+type listing struct {
+	// Consumers begins with those that are behind, and Omitted counts those that follow the last.
+	Consumers []consumer.Consumer
+	Omitted   int
+	// Reach is how far back the records are complete.
+	Reach time.Duration
+	// Cached is the time until the DNS answers expire that current clients got before the current one.
+	Cached time.Duration
+}
+
+func (l *listing) isBehind() bool {
+	return len(l.Consumers) > 0 && l.Consumers[0].State == consumer.Behind
+}
+
+// truncate keeps n consumers, or one more if that is needed to show that any is behind.
+func (l *listing) truncate(n int) {
+	if l.isBehind() {
+		n = max(n, 1)
+	}
+	if n < len(l.Consumers) {
+		l.Omitted += len(l.Consumers) - n
+		l.Consumers = slices.Clone(l.Consumers[:n])
+	}
+}
+
+// list returns the consumers of a service. With wake, it also wakes the requests that stay behind. A query does not
+// return while its result is the same, so its client could otherwise never acknowledge the index.
+func (t *Table) list(service string, want target, wake bool) listing {
+	clients, out := t.observe(t.hashService(service), want, wake)
+	out.Consumers = slices.SortedFunc(maps.Values(clients), compareConsumers)
+	out.truncate(maxReportRows)
+	return out
+}
+
+func (t *Table) observe(service uint64, want target, wake bool) (map[uint64]consumer.Consumer, listing) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.now()
+	clients, out := map[uint64]consumer.Consumer{}, listing{Reach: t.reach(service, now)}
+	for _, r := range t.rows {
+		if r.service != service {
+			continue
+		}
+		c := r.describe(now)
+		if r.isOpen() {
+			c.State = r.watch.stateOf(want, wake, now)
+		} else {
+			c.State = want.stateOf(observation{has: r.has, empty: r.empty, silence: t.silence(r, now), ttl: r.ttl})
+		}
+		if c.State != consumer.Behind {
+			out.Cached = max(out.Cached, r.cachedUntil-now)
+		}
+		if other, ok := clients[r.client]; ok {
+			c.Watching, c.Age = c.Watching || other.Watching, min(c.Age, other.Age)
+			if urgency(other.State) > urgency(c.State) {
+				c.State = other.State
+			}
+		}
+		clients[r.client] = c
+	}
+	return clients, out
+}
+
+func (r *row) describe(now time.Duration) consumer.Consumer {
+	c := consumer.Consumer{Channel: channels[r.channel], Watching: r.isOpen()}
+	if !c.Watching {
+		c.Age = now - r.last
+	}
+	if r.hasAddress {
+		c.Address = netip.AddrFrom16(r.address).Unmap().String()
+	}
+	if r.label != nil {
+		c.Program, c.AccessorID = r.label.program, r.label.accessor
+	}
+	return c
+}
+
+// stateOf returns the state of a watch with open requests, all of which must be current.
+func (w *watch) stateOf(want target, wake bool, now time.Duration) consumer.State {
+	state := consumer.Current
+	for _, q := range w.open {
+		if want.isMetBy(q.has()) {
+			continue
+		}
+		if state = consumer.Behind; wake && q.wake != nil && now-q.since >= wakeAfter {
+			q.since = now
+			q.wake()
+		}
+	}
+	return state
+}

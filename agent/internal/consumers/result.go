@@ -1,0 +1,73 @@
+package consumers
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/consumer"
+)
+
+func (s *survey) result(confirmed bool) *consumer.Result {
+	out := &consumer.Result{
+		Service: s.request.Service, Index: s.evidence.target.Index, Confirmed: confirmed,
+		Selected: s.service.selected, Available: s.service.available,
+		Consumers: []consumer.Consumer{}, Unknown: append([]consumer.Unknown{}, s.verdict.unknown...),
+	}
+	if s.fault != nil {
+		out.Unknown = append(out.Unknown, consumer.Unknown{Reason: "the current instances cannot be read: " + s.fault.Error()})
+	}
+	for _, m := range distinct(s.evidence.members) {
+		a := s.evidence.agents[m.ID]
+		// The clients of an agent that is gone may have moved to another, so its last report no longer counts.
+		if a == nil || a.listing == nil || confirmed && a.listing.isBehind() {
+			continue
+		}
+		if out.Agents++; out.Agents == 1 || a.listing.Reach < out.Reach {
+			out.Reach = a.listing.Reach
+		}
+		out.Omitted += a.listing.Omitted
+		for _, c := range a.listing.Consumers {
+			c.Node = m.Name
+			out.Consumers = append(out.Consumers, c)
+		}
+	}
+	return out
+}
+
+// finish hides what the caller may not read, and sorts and truncates the lists. Hidden entries stay, because they
+// explain the outcome. caller is nil without ACLs.
+func finish(r *consumer.Result, caller *acl.Asker) {
+	if caller != nil {
+		redact(r, func(node string) bool { return caller.Check(acl.Node, node, acl.Read) == nil }, caller.Check(acl.ACL, "", acl.Read) == nil)
+	}
+	slices.SortFunc(r.Consumers, compareConsumers)
+	slices.SortFunc(r.Unknown, func(a, b consumer.Unknown) int {
+		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Reason, b.Reason))
+	})
+	if len(r.Unknown) > maxNamed {
+		r.Unknown, r.OmittedUnknown = r.Unknown[:maxNamed], len(r.Unknown)-maxNamed
+	}
+}
+
+func redact(r *consumer.Result, readsNode func(string) bool, readsACLs bool) {
+	for i := range r.Consumers {
+		c := &r.Consumers[i]
+		if !readsNode(c.Node) {
+			c.Node, c.Address, c.Program, c.AccessorID = "", "", "", ""
+		}
+		if !readsACLs {
+			c.AccessorID = ""
+		}
+	}
+	for i, u := range r.Unknown {
+		if !readsNode(u.Node) {
+			r.Unknown[i].Node = ""
+		}
+	}
+	for i, instance := range r.Available {
+		if !readsNode(instance.Node) {
+			r.Available[i] = consumer.Instance{}
+		}
+	}
+}

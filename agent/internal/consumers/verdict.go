@@ -1,0 +1,213 @@
+package consumers
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/version"
+	"github.com/muster-sd/muster/catalog/consumer"
+)
+
+// evidence is what a survey knows at one time. Its methods decide, and do no I/O.
+type evidence struct {
+	// waits is false for a list.
+	waits   bool
+	target  target
+	now     time.Time
+	members []gossip.Member
+	// agents holds the members that have been asked, by node ID.
+	agents map[string]*asked
+}
+
+// asked holds the responses of one member.
+type asked struct {
+	// listing is its last report, or nil. notes is nil unless it is a server that has sent them.
+	listing *listing
+	notes   *notes
+	// silent is set if it has not responded to the last question.
+	silent bool
+}
+
+// verdict is the conclusion from evidence.
+type verdict struct {
+	// ask lists the members from which a first or a newer report is needed.
+	ask []gossip.Member
+	// unasked is set if any of them has not been asked yet, and silent if any has not responded.
+	unasked, silent bool
+	// needsNotes is set if newer notes of the servers could resolve an entry of unknown.
+	needsNotes bool
+	behind     bool
+	unknown    []consumer.Unknown
+}
+
+func (v *verdict) confirms() bool { return len(v.ask) == 0 && !v.behind && len(v.unknown) == 0 }
+
+func (v *verdict) cannotTell(node, format string, args ...any) {
+	v.unknown = append(v.unknown, consumer.Unknown{Node: node, Reason: fmt.Sprintf(format, args...)})
+}
+
+func recordsConsumers(m *gossip.Member) bool { return m.Tags[version.ConsumersTag] != "" }
+
+// judge decides which members matter, and what is unknown about their clients.
+func (e *evidence) judge() (v verdict) {
+	members := distinct(e.members)
+	if e.askServersFirst(members, &v) {
+		return v
+	}
+	readers, complete := e.readers(members)
+	for i := range members {
+		m := &members[i]
+		age, reads := readers[m.ID]
+		delete(readers, m.ID)
+		if a := e.agents[m.ID]; reads || !complete || !e.waits || m.IsServer() || a != nil && a.listing != nil {
+			e.judgeMember(m, usage{noted: reads, recent: reads && e.isRecent(age), unsure: !complete}, &v)
+		}
+	}
+	e.judgeOutsiders(readers, &v)
+	return v
+}
+
+// distinct omits the former entries of members that are alive under another name.
+func distinct(members []gossip.Member) []gossip.Member {
+	alive, out := make(map[string]bool, len(members)), make([]gossip.Member, 0, len(members))
+	for _, m := range members {
+		alive[m.ID] = alive[m.ID] || m.Status == gossip.Alive
+	}
+	for _, m := range members {
+		if m.Status == gossip.Alive || !alive[m.ID] {
+			out = append(out, m)
+		}
+	}
+	return out
+}
+
+// askServersFirst reports whether some server has not been asked yet. Its notes may spare the other members a question.
+func (e *evidence) askServersFirst(members []gossip.Member, v *verdict) bool {
+	if len(e.agents) > 0 {
+		return false
+	}
+	for _, m := range members {
+		if m.IsServer() && m.Status == gossip.Alive && recordsConsumers(&m) {
+			v.ask, v.unasked = append(v.ask, m), true
+		}
+	}
+	return v.unasked
+}
+
+// isRecent reports whether an event of that age affects the result. A list covers all that is remembered.
+func (e *evidence) isRecent(age time.Duration) bool { return !e.waits || age < e.target.Idle }
+
+func (e *evidence) justEnded(m *gossip.Member) bool { return e.now.Sub(m.Since) < e.target.Idle }
+
+// readers merges the notes of the servers, and reports whether they name every recent reader.
+func (e *evidence) readers(members []gossip.Member) (ages map[string]time.Duration, complete bool) {
+	ages, complete = map[string]time.Duration{}, true
+	for i := range members {
+		m := &members[i]
+		if !m.IsServer() {
+			continue
+		}
+		a := e.agents[m.ID]
+		if a == nil || a.notes == nil {
+			complete = complete && m.Status != gossip.Alive && !e.justEnded(m)
+			continue
+		}
+		if a.notes.Reach < e.target.Idle && (m.Status == gossip.Alive || e.justEnded(m)) {
+			complete = false
+		}
+		for id, age := range a.notes.Readers {
+			if m.Status != gossip.Alive { // its reads have ended with it
+				age += e.now.Sub(m.Since)
+			}
+			if other, ok := ages[id]; !ok || age < other {
+				ages[id] = age
+			}
+		}
+	}
+	return ages, complete
+}
+
+// usage is what the servers' notes say about a member.
+type usage struct {
+	// noted is set if it has read the service, recent if that was recently, and unsure if the notes are incomplete.
+	noted, recent, unsure bool
+}
+
+func (e *evidence) judgeMember(m *gossip.Member, u usage, v *verdict) {
+	a := e.agents[m.ID]
+	switch {
+	case m.Status != gossip.Alive:
+		e.judgeAbsent(m, u, v)
+	case !recordsConsumers(m):
+		if m.IsServer() || u.recent || u.unsure {
+			v.cannotTell(m.Name, "the agent runs a release that does not record consumers")
+			v.needsNotes = true
+		}
+	case a == nil:
+		v.ask, v.unasked = append(v.ask, *m), true
+		v.cannotTell(m.Name, "there was no time to ask the agent")
+	case a.silent || a.listing == nil:
+		v.ask, v.silent = append(v.ask, *m), true
+		v.cannotTell(m.Name, "the agent does not respond")
+	default:
+		e.judgeReport(m, a, v)
+	}
+}
+
+// judgeAbsent covers a member that has failed or left. It may be cut off and still serve its cache, or be restarting
+// while its clients keep their lists.
+func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
+	mayHaveClients := u.noted || u.unsure || m.IsServer() || e.agents[m.ID] != nil
+	switch {
+	case !mayHaveClients:
+	case m.Status != gossip.Failed:
+		if e.justEnded(m) {
+			v.cannotTell(m.Name, "the agent has just left, and its records are gone")
+		}
+	case e.justEnded(m), u.recent, !e.waits && m.IsServer():
+		v.cannotTell(m.Name, "the agent has failed, and may still respond from its cache")
+		v.needsNotes = true
+	}
+}
+
+func (e *evidence) judgeReport(m *gossip.Member, a *asked, v *verdict) {
+	l, known := a.listing, len(v.unknown)
+	v.behind = v.behind || l.isBehind()
+	switch {
+	case !e.waits:
+		return
+	case l.Reach < e.target.Idle:
+		v.cannotTell(m.Name, "the agent's records reach back only %v, because it has restarted or has too many clients", l.Reach.Truncate(time.Second))
+	case l.Cached > 0:
+		v.cannotTell(m.Name, "they may cache earlier DNS answers for another %v", (l.Cached + time.Second - 1).Truncate(time.Second))
+	case !m.IsServer():
+	case a.notes == nil || a.notes.Applied < e.target.Index:
+		v.cannotTell(m.Name, "the server has not applied the change yet")
+		v.needsNotes = true
+	case a.notes.Reach < e.target.Idle:
+		v.cannotTell(m.Name, "the server's notes of other agents reach back only %v", a.notes.Reach.Truncate(time.Second))
+		v.needsNotes = true
+	}
+	if l.isBehind() || len(v.unknown) > known {
+		v.ask = append(v.ask, *m)
+	}
+}
+
+// judgeOutsiders covers the readers that are not members.
+func (e *evidence) judgeOutsiders(readers map[string]time.Duration, v *verdict) {
+	others := 0
+	for id, age := range readers {
+		if id != otherDatacenters && age < e.target.Idle {
+			others++
+		}
+	}
+	if others > 0 {
+		v.cannotTell("", "%d of the agents that read the service are not members", others)
+		v.needsNotes = true
+	}
+	if age, ok := readers[otherDatacenters]; ok && e.isRecent(age) {
+		v.cannotTell("", "another datacenter reads the service")
+		v.needsNotes = true
+	}
+}

@@ -1,0 +1,157 @@
+package consumers
+
+import (
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/catalog/consumer"
+)
+
+// watch is the part of a row for blocking queries and streams.
+type watch struct {
+	// sent is the version of the last response, which the client has not necessarily acknowledged.
+	sent consumer.Version
+	// open holds the running requests. The limits on connections and streams bound it.
+	open []*request
+	// polled is, in a watch of the whole catalog, when the client last read any service.
+	polled time.Duration
+}
+
+// request is a running blocking query or stream.
+type request struct {
+	// since is when it began or was last woken.
+	since time.Duration
+	has   func() consumer.Version
+	wake  func()
+	// position is its index in watch.open.
+	position int
+}
+
+func (r *row) isOpen() bool { return r.watch != nil && len(r.watch.open) > 0 }
+
+func (r *row) begin(q *request) {
+	if r.watch == nil {
+		r.watch = &watch{}
+	}
+	q.position, r.watch.open = len(r.watch.open), append(r.watch.open, q)
+	r.last, r.empty = q.since, false
+}
+
+func (r *row) end(q *request, now time.Duration) {
+	open := r.watch.open
+	last := len(open) - 1
+	open[q.position], open[last].position = open[last], q.position
+	if r.watch.open = slices.Delete(open, last, last+1); last == 0 {
+		r.watch.open = nil
+	}
+	r.has, r.last = q.has(), now
+}
+
+// acknowledged returns the version that the index of a blocking query stands for. An index that this agent has not
+// sent to the client proves nothing: it may be from another generation or endpoint, or belong to a held result.
+func (r *row) acknowledged(index uint64) consumer.Version {
+	switch {
+	case r.watch != nil && r.watch.sent.Index == index:
+		return r.watch.sent
+	case r.has.Index == index:
+		return r.has
+	}
+	return consumer.Version{}
+}
+
+// Blocked records a blocking query.
+func (t *Table) Blocked(l consumer.Lookup, index uint64, wake func()) (done func(consumer.Version, bool)) {
+	k := t.keyOf(&l)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r, denied := t.findOrCreate(k, &l)
+	if denied {
+		return func(v consumer.Version, empty bool) {
+			if !empty { // the token has been granted the service meanwhile
+				t.Served(l, v, false, 0)
+			}
+		}
+	}
+	if r == nil {
+		end := t.openGap(k.service)
+		return func(consumer.Version, bool) { end() }
+	}
+	has := r.acknowledged(index)
+	q := &request{since: t.now(), has: func() consumer.Version { return has }, wake: wake}
+	r.begin(q)
+	return func(v consumer.Version, _ bool) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		r.end(q, t.now())
+		r.watch.sent = v
+	}
+}
+
+// Streaming records a subscription.
+func (t *Table) Streaming(l consumer.Lookup, has func() consumer.Version, wake func()) (done func()) {
+	k := t.keyOf(&l)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r, denied := t.findOrCreate(k, &l)
+	if denied {
+		return func() {}
+	}
+	if r == nil {
+		return t.openGap(k.service)
+	}
+	q := &request{since: t.now(), has: has, wake: wake}
+	r.begin(q)
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		r.end(q, t.now())
+	}
+}
+
+func (t *Table) findOrCreate(k key, l *consumer.Lookup) (_ *row, denied bool) {
+	if r := t.rows[t.hash(k)]; r != nil {
+		return r, false
+	}
+	// xDS has authorized its subscription itself, and keeps it while the ACL down policy denies the token.
+	return t.create(k, l, l.Channel != consumer.XDS)
+}
+
+// openGap records a request for which there is no room. The caller holds t.mu.
+func (t *Table) openGap(service uint64) (end func()) {
+	g := t.gapOf(service)
+	g.open++
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		g.open--
+		g.extend(t.now())
+	}
+}
+
+// catalogWatch returns the row of a client's watch of the whole catalog, or nil.
+func (t *Table) catalogWatch(client uint64) *row {
+	if r := t.rows[t.hash(key{client: client, service: t.catalog})]; r != nil && r.watch != nil {
+		return r
+	}
+	return nil
+}
+
+func (t *Table) notePoll(client uint64, now time.Duration) {
+	if all := t.catalogWatch(client); all != nil {
+		all.watch.polled = now
+	}
+}
+
+// silence returns for how long a client has shown no interest in the service of a row. One that watches the whole
+// catalog reads its services only after a change, so only the time in which it has read other services counts.
+func (t *Table) silence(r *row, now time.Duration) time.Duration {
+	if r.isOpen() {
+		return 0
+	}
+	if channels[r.channel] == consumer.HTTP && !r.empty && r.service != t.catalog {
+		if all := t.catalogWatch(r.client); all != nil && (all.isOpen() || now-all.last < watchGap) {
+			return max(0, all.watch.polled-r.last)
+		}
+	}
+	return now - r.last
+}

@@ -1,0 +1,137 @@
+package api
+
+import (
+	"context"
+	"net/netip"
+	"strings"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/consumer"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/prepared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// listConsumers lists the clients of a service, or waits until they have its current instances.
+func listConsumers(c *call) (any, error) {
+	if c.h.ListConsumers == nil {
+		return unimplemented(c)
+	}
+	if c.rest == "" {
+		return nil, badRequest(textMissingService)
+	}
+	q := consumer.Request{Service: c.rest, Node: c.value("node"), ID: c.value("id"), Idle: defaultConsumerIdle, Grace: defaultConsumerGrace}
+	for _, p := range []struct {
+		name  string
+		value *time.Duration
+	}{{"wait", &q.Wait}, {"idle", &q.Idle}, {"grace", &q.Grace}} {
+		if text := c.value(p.name); text != "" {
+			var err error
+			if *p.value, err = time.ParseDuration(text); err != nil {
+				return nil, badRequest("Invalid %s %q: it must be a duration such as 30s", p.name, text)
+			}
+		}
+	}
+	ctx, cancel := c.whileAllowed()
+	defer cancel()
+	result, err := c.h.ListConsumers(ctx, mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}, q)
+	switch {
+	case err != nil && c.h.draining.Err() != nil:
+		return nil, &mvcc.Error{Code: mvcc.ShuttingDown, Text: "the agent is shutting down"}
+	case mvcc.CodeOf(err) == mvcc.Invalid:
+		return nil, badRequest("%s", err.Error())
+	}
+	return result, err
+}
+
+// lookup identifies the client of a request. It returns false if the request is not recorded: one about the past or another
+// datacenter, or from Muster's own commands or the Web UI, which send no traffic to instances.
+func (c *call) lookup(o mvcc.ReadOptions, channel consumer.Channel) (consumer.Lookup, bool) {
+	program := c.r.UserAgent()
+	if c.h.Consumers == nil || o.Past.Asked() || mvcc.IsRemote(o.Datacenter, c.h.Config.Datacenter) ||
+		program == "muster-cli" || program == "muster-setup" || c.r.Header.Get("X-Requested-With") == "muster-ui" {
+		return consumer.Lookup{}, false
+	}
+	from, _ := netip.ParseAddrPort(c.r.RemoteAddr) // a Unix socket has none
+	return consumer.Lookup{Channel: channel, Address: from.Addr(), Token: o.Token, Program: program}, true
+}
+
+// readDiscovery is like [read] for a query whose client is a consumer of a service, or watches the whole catalog.
+func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
+	l, ok := c.lookup(o, consumer.HTTP)
+	_, isPrepared := q.(*prepared.Execute)
+	if l.Service = serviceOf(q); !ok || l.Service == "" && !isPrepared && o.Index == 0 {
+		return read[R](c, o, q)
+	}
+	if l.Service != "" || isPrepared {
+		l.Selector = c.selector()
+	}
+	if o.Index > 0 {
+		return ask(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
+			return readBlocking[R](ctx, c, l, o, q)
+		})
+	}
+	result, meta, err := read[R](c, o, q)
+	if found, _ := any(result).(*prepared.Found); found != nil {
+		l.Service = found.Service
+	}
+	if err == nil && l.Service != "" {
+		c.h.Consumers.Served(l, consumer.VersionOf(meta), c.isEmpty(result), 0)
+	}
+	return result, meta, err
+}
+
+// readBlocking runs a blocking query, which a wait for consumers can end early.
+func readBlocking[R any](client context.Context, c *call, l consumer.Lookup, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
+	if o.Index == 0 { // the agent is stopping
+		return Read[R](client, c.reader(o), o, q)
+	}
+	ctx, wake := context.WithCancel(client)
+	defer wake()
+	var sent consumer.Version
+	empty, done := true, c.h.Consumers.Blocked(l, o.Index, wake)
+	defer func() { done(sent, empty) }()
+	result, meta, err := Read[R](ctx, c.reader(o), o, q)
+	if err != nil && ctx.Err() != nil && client.Err() == nil {
+		o.Index, o.Wait = 0, 0
+		result, meta, err = Read[R](client, c.reader(o), o, q)
+	}
+	if err == nil {
+		sent, empty = consumer.VersionOf(meta), c.isEmpty(result)
+	}
+	return result, meta, err
+}
+
+// serviceOf returns the service that a query names, or "".
+func serviceOf(q any) string {
+	switch q := q.(type) {
+	case *health.ServiceQuery:
+		return q.Service
+	case *catalog.Instances:
+		return q.Service
+	case *health.ServiceChecks:
+		return q.Service
+	}
+	return ""
+}
+
+// selector covers the parts of a request that decide whether its result is empty.
+func (c *call) selector() string {
+	return c.route.pattern + c.rest + "\x00" + strings.Join(c.query["tag"], ",") + "\x00" + strings.Join(c.query["node-meta"], ",")
+}
+
+// isEmpty reports whether a result has no instance of this datacenter.
+func (c *call) isEmpty(result any) bool {
+	switch r := result.(type) {
+	case []health.Entry:
+		return len(r) == 0
+	case []*catalog.Instance:
+		return len(r) == 0
+	case []*health.Check:
+		return len(r) == 0
+	case *prepared.Found:
+		return r == nil || len(r.Entries) == 0 || mvcc.IsRemote(r.Datacenter, c.h.Config.Datacenter)
+	}
+	return true
+}

@@ -1,0 +1,64 @@
+// Package consumer declares how front ends report the clients of a service, and the request and the result of
+// GET /v1/consumers. Package agent/internal/consumers implements both.
+package consumer
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Channel is the protocol by which a client discovers a service.
+type Channel string
+
+// The channels. DNSAddresses stands for every query type other than SRV.
+const (
+	DNSAddresses Channel = "DNS A"
+	DNSServices  Channel = "DNS SRV"
+	HTTP         Channel = "HTTP"
+	Stream       Channel = "HTTP stream"
+	XDS          Channel = "xDS"
+)
+
+// Lookup identifies a client and its query.
+type Lookup struct {
+	// Service is empty for a watch of the whole catalog.
+	Service string
+	// Selector distinguishes a client's queries for one service, such as those for different tags.
+	Selector string
+	Channel  Channel
+	// Address is invalid for a Unix socket and for the agent's own watches.
+	Address netip.Addr
+	// Token is the secret of the ACL token, and Program the User-Agent or xDS node ID.
+	Token, Program string
+}
+
+// Version identifies a list of instances. The zero value is an unknown one.
+type Version struct {
+	Index uint64
+	// Cluster and Recovery are those of the [mvcc.Generation].
+	Cluster, Recovery uint64
+}
+
+// VersionOf returns the version of a result. One with held instances has none.
+func VersionOf(meta mvcc.Meta) Version {
+	if meta.Held > 0 {
+		return Version{}
+	}
+	return Version{meta.Index, meta.Generation.Cluster, meta.Generation.Recovery}
+}
+
+// Recorder records the lookups in the agent's own datacenter. It is safe for concurrent use. It calls the functions
+// that it is given with a lock held, so they must not block.
+type Recorder interface {
+	// Served records a response to a request that did not block. The client may cache it for ttl.
+	// An empty response only updates an existing record.
+	Served(l Lookup, v Version, empty bool, ttl time.Duration)
+	// Blocked records a blocking query, whose index acknowledges the previous response. wake makes the query
+	// return the current result. The caller passes the version of its response to done, or zero after an error.
+	Blocked(l Lookup, index uint64, wake func()) (done func(v Version, empty bool))
+	// Streaming records a subscription until done is called. has returns the version that the client has.
+	// wake, which may be nil, makes the front end check whether a later version has the same instances.
+	Streaming(l Lookup, has func() Version, wake func()) (done func())
+}

@@ -1,0 +1,127 @@
+package catalogcmd
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"time"
+
+	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// exitUnconfirmed is the exit status of a wait that has timed out.
+const exitUnconfirmed = 2
+
+func consumersCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "consumers",
+		Summary:   "List the clients of a service, or wait until they have its current instances",
+		Arguments: "SERVICE",
+		MinArgs:   1,
+		MaxArgs:   1,
+		Details: `Lists the DNS, HTTP and xDS clients that have looked up the service at any agent
+of the datacenter. A client is current if it has the current instances, behind
+if it does not, and idle if it has also been silent for longer than -idle.
+
+With -wait, exits with 0 once no client is behind and none is unknown, and with
+2 if that does not happen in time. Requires service:write.`,
+		Examples: []cli.Example{
+			{Description: "List the clients", Line: "muster consumers web"},
+			{Description: "Wait until an instance can be stopped", Line: "muster consumers -wait=1m -id=web-1 web"},
+		},
+		New: func() cli.Runner { return &consumersRunner{} },
+	}
+}
+
+// waitFlags are the flags of a wait for consumers.
+type waitFlags struct{ wait, idle, grace time.Duration }
+
+func (w *waitFlags) define(flags *flag.FlagSet) {
+	flags.DurationVar(&w.wait, "wait", 0, "Wait up to this `duration` until every active client has the current instances.")
+	flags.DurationVar(&w.idle, "idle", 35*time.Second, "Stop waiting for a client that has been silent for this `duration`.")
+	flags.DurationVar(&w.grace, "grace", 3*time.Second, "The `duration` that is added after a confirmation, for clients to apply the list.")
+}
+
+// validate rejects the values that [client.ConsumerOptions] would take for something else.
+func (w *waitFlags) validate() error {
+	switch {
+	case w.wait < 0:
+		return fmt.Errorf("-wait must not be negative, got %v", w.wait)
+	case w.idle <= 0:
+		return fmt.Errorf("-idle must be positive, got %v", w.idle)
+	case w.grace < 0:
+		return fmt.Errorf("-grace must not be negative, got %v", w.grace)
+	}
+	return nil
+}
+
+// options returns the options for the instances that node and id select.
+func (w *waitFlags) options(node, id string) client.ConsumerOptions {
+	o := client.ConsumerOptions{Node: node, ID: id, Wait: w.wait, Idle: w.idle, Grace: w.grace}
+	if w.grace == 0 {
+		o.Grace = -1
+	}
+	return o
+}
+
+type consumersRunner struct {
+	connection cli.Connection
+	waitFlags
+	node, id string
+	format   cli.Format
+}
+
+func (r *consumersRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+	r.waitFlags.define(flags)
+	flags.StringVar(&r.id, "id", "", "First wait until the instance with this `ID` is unavailable.")
+	flags.StringVar(&r.node, "node", "", "First wait until the instances on this `node` are unavailable.")
+	r.format.Define(flags)
+}
+
+func (r *consumersRunner) Run(streams cli.Streams, args []string) error {
+	if err := r.validate(); err != nil {
+		return err
+	}
+	agent, err := r.connection.Muster()
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	end := streams.Progress(func() string {
+		return fmt.Sprintf("Waiting for the clients of %s (%v)", cli.Printable(args[0]), time.Since(began).Round(time.Second))
+	})
+	result, err := agent.Consumers(context.Background(), args[0], r.options(r.node, r.id))
+	if end(); err != nil {
+		return fmt.Errorf("cannot list the consumers of %q: %w", args[0], err)
+	}
+	if r.format == cli.FormatJSON {
+		err = cli.PrintJSON(streams.Out, result)
+	} else {
+		r.print(streams, result, time.Since(began))
+	}
+	if err == nil && r.wait > 0 && !result.Confirmed {
+		return cli.ExitStatus(exitUnconfirmed)
+	}
+	return err
+}
+
+func (r *consumersRunner) print(streams cli.Streams, result *client.Consumers, took time.Duration) {
+	if len(result.Consumers)+result.Omitted == 0 {
+		fmt.Fprintln(streams.Out, "No consumer is recorded.")
+	}
+	printConsumers(streams.Out, result, true)
+	if result.Selected == 0 && r.node+r.id != "" {
+		fmt.Fprintln(streams.Out, "No registered instance matches -node and -id.")
+	}
+	switch took = took.Round(100 * time.Millisecond); {
+	case r.wait == 0:
+		fmt.Fprintf(streams.Out, "The records are complete for the last %v at each agent that responded.\n", result.Reach.Truncate(time.Second))
+	case result.Confirmed:
+		fmt.Fprintf(streams.Out, "Confirmed after %v.\n", took)
+	default:
+		fmt.Fprintf(streams.Out, "Not confirmed after %v.\n", took)
+	}
+}
