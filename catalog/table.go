@@ -316,6 +316,9 @@ func (s *Service) HasTags(tags []string) bool {
 	return true
 }
 
+// HasMeta reports whether the node has all the given metadata.
+func (n *Node) HasMeta(want map[string]string) bool { return hasMeta(n.Meta, want) }
+
 func hasMeta(meta, want map[string]string) bool {
 	for k, v := range want {
 		if got, ok := meta[k]; !ok || got != v {

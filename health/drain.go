@@ -1,105 +1,155 @@
 package health
 
 import (
-	"cmp"
+	"fmt"
 	"slices"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// TypeDrain is the type of the critical check that reads add to a drained instance. It is never
-// stored, so it ends no session and deregisters nothing.
-const TypeDrain = "drain"
-
-// drainCheck returns the check of a drained instance. It has the ID of maintenance mode, because
-// some load balancers accept an instance with one passing check unless it has that ID.
-func drainCheck(s *catalog.Service) *Check {
-	return &Check{
-		Node: s.Node, ID: ServiceMaintenancePrefix + s.ID, Name: "Drained by traffic policy", Status: Critical,
-		Notes:     "The traffic policy of the service gives this instance weight 0.",
-		ServiceID: s.ID, ServiceName: s.Name, ServiceTags: s.Tags, Type: TypeDrain,
-		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
-	}
+// DrainTarget selects all instances of a node or, with Service and ServiceID, one instance. In a command for one
+// instance, Node may be empty if the ID is unambiguous.
+type DrainTarget struct {
+	Node      string `codec:"Node"`
+	Service   string `codec:"Service,omitempty"`
+	ServiceID string `codec:"ServiceID,omitempty"`
 }
 
-func (c *Check) isDrain() bool {
-	return c.Type == TypeDrain && c.ID == ServiceMaintenancePrefix+c.ServiceID
+// key puts the drains of nodes first, and those of one service together.
+func (t DrainTarget) key() string { return drainPrefix(t.Service) + ownerKey(t.Node, t.ServiceID) }
+
+func drainPrefix(service string) string { return fold(service) + "\x00" }
+
+// String names the target, as in `instance "web-1" of "web" on "app-1"`.
+func (t DrainTarget) String() string {
+	switch {
+	case t.ServiceID == "":
+		return fmt.Sprintf("node %q", t.Node)
+	case t.Node == "":
+		return fmt.Sprintf("instance %q of %q", t.ServiceID, t.Service)
+	}
+	return fmt.Sprintf("instance %q of %q on %q", t.ServiceID, t.Service, t.Node)
 }
 
-// drains reports whether the policy, which may be nil, drains an instance.
-func (p *TrafficPolicy) drains(s *catalog.Service) bool {
-	rule := p.Match(s)
-	return rule >= 0 && p.Weights[rule].Drains()
+// Selects reports whether the target includes an instance.
+func (t DrainTarget) Selects(s *catalog.Service) bool {
+	return catalog.SameName(t.Node, s.Node) && (t.ServiceID == "" || t.ServiceID == s.ID && catalog.SameName(t.Service, s.Name))
 }
 
-// withDrain returns a copy of an entry's checks that includes the drain check, in the order of
-// [Entry]. An instance in maintenance mode already has a check with that ID.
-func withDrain(checks []*Check, s *catalog.Service) []*Check {
-	drain := drainCheck(s)
-	own := 0
-	for own < len(checks) && checks[own].ServiceID == "" {
-		own++
+// Check validates the target of a command.
+func (t DrainTarget) Check() error {
+	if t == (DrainTarget{}) || (t.Service == "") != (t.ServiceID == "") {
+		return invalidDrain("it needs a node, or both a service and an instance ID")
 	}
-	at, found := search(checks[own:], drain.ID)
-	if found {
-		return checks
-	}
-	return slices.Concat(checks[:own+at], []*Check{drain}, checks[own+at:])
-}
-
-// AddDrains adds the drain checks to the result of a [NodeChecks] query and its index.
-func (q *NodeChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index uint64, w *mvcc.Watch) ([]*Check, uint64) {
-	index = max(index, t.mark(markTraffic, w))
-	if t.policies.Len() == 0 {
-		return checks, index
-	}
-	detail, changed := c.NodeServices(&catalog.NodeServices{Node: q.Node}, w)
-	var drains []*Check
-	if detail != nil && fold(detail.Node.Name) == fold(q.Node) { // the catalog also accepts a node ID
-		for _, s := range detail.Services {
-			if p, _ := t.policies.Get(fold(s.Name), nil); p.drains(s) {
-				drains = append(drains, drainCheck(s))
-			}
+	for _, name := range [][2]string{{"node name", t.Node}, {"service name", t.Service}, {"instance ID", t.ServiceID}} {
+		if err := checkDrainText(name[0], name[1], maxDrainName); err != nil {
+			return err
 		}
 	}
-	return t.merge(checks, drains), max(index, changed)
+	return nil
 }
 
-// AddDrains adds the drain checks to the result of a [StateChecks] query and its index.
-func (q *StateChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index uint64, w *mvcc.Watch) ([]*Check, uint64) {
-	if state := fold(q.State); state != AnyState && state != string(Critical) {
-		return checks, index
+func checkDrainText(field, text string, limit int) error {
+	switch {
+	case len(text) > limit:
+		return invalidDrain("the limit for the %s is %d bytes, got %d", field, limit, len(text))
+	case !utf8.ValidString(text) || strings.Contains(text, "\x00"):
+		return invalidDrain("the %s %.64q must be UTF-8 without NUL characters", field, text)
 	}
-	index = max(index, t.mark(markTraffic, w))
-	var drains []*Check
-	for service, p := range t.policies.Prefix("", nil) {
-		if !slices.ContainsFunc(p.Weights, WeightRule.Drains) {
-			continue
-		}
-		instances, changed := c.Instances(&catalog.Instances{Service: service, NodeMeta: q.NodeMeta}, w)
-		index = max(index, changed)
-		for _, in := range instances {
-			if p.drains(in.Service) {
-				drains = append(drains, drainCheck(in.Service))
-			}
-		}
-	}
-	return t.merge(checks, drains), index
+	return nil
 }
 
-// merge adds drain checks to a list that is ordered by node and ID, unless their IDs are taken.
-func (t Table) merge(checks, drains []*Check) []*Check {
-	drains = slices.DeleteFunc(drains, func(d *Check) bool { return t.Check(d.Node, d.ID) != nil })
-	order := func(a, b *Check) int { return cmp.Compare(checkKey(a.Node, a.ID), checkKey(b.Node, b.ID)) }
-	if len(drains) == 0 {
-		return checks
+func invalidDrain(format string, args ...any) error {
+	return &mvcc.Error{Code: mvcc.Invalid, Text: "Invalid drain: " + fmt.Sprintf(format, args...)}
+}
+
+// Drain takes instances out of service discovery until it is deleted. It exists independently of the catalog
+// and of traffic policies, and takes precedence over the latter.
+type Drain struct {
+	Target DrainTarget `codec:"Target"`
+	Reason string      `codec:"Reason"`
+	// At is the time of the write in Unix milliseconds, and By its origin.
+	At    int64       `codec:"At"`
+	By    mvcc.Origin `codec:"By"`
+	Index uint64      `codec:"Index"`
+}
+
+// drainSet holds drains by the key of their target. The zero value is empty.
+type drainSet struct{ mvcc.Map[*Drain] }
+
+func (d drainSet) empty() bool { return d == drainSet{} || d.Len() == 0 }
+
+func (d drainSet) get(t DrainTarget) *Drain {
+	found, _ := d.Get(t.key(), nil)
+	return found
+}
+
+// of returns the drain of an instance's node or else its own, or nil.
+func (d drainSet) of(s *catalog.Service) *Drain {
+	if d.empty() {
+		return nil
 	}
-	slices.SortFunc(drains, order)
-	out := make([]*Check, 0, len(checks)+len(drains))
-	for _, d := range drains {
-		at, _ := slices.BinarySearchFunc(checks, d, order)
-		out, checks = append(append(out, checks[:at]...), d), checks[at:]
+	if found := d.get(DrainTarget{Node: s.Node}); found != nil {
+		return found
 	}
-	return append(out, checks...)
+	return d.get(DrainTarget{s.Node, s.Name, s.ID})
+}
+
+// DrainsOf returns the drains that select an instance: that of its node, and then its own.
+func (t Table) DrainsOf(s *catalog.Service) []*Drain {
+	if t.drains.of(s) == nil {
+		return nil
+	}
+	both := []*Drain{t.drains.get(DrainTarget{Node: s.Node}), t.drains.get(DrainTarget{s.Node, s.Name, s.ID})}
+	return slices.DeleteFunc(both, func(d *Drain) bool { return d == nil })
+}
+
+// TrafficIndex returns the Raft index of the last change to any drain or traffic policy.
+func (t Table) TrafficIndex(w *mvcc.Watch) uint64 { return t.mark(markTraffic, w) }
+
+// Drains selects all drains, as a [][DrainStatus]. Those of nodes come first.
+type Drains struct{}
+
+// DrainStatus is a drain with the state of its target.
+type DrainStatus struct {
+	Drain *Drain `codec:"Drain"`
+	// Registered reports whether the node or instance is in the catalog.
+	Registered bool `codec:"Registered"`
+}
+
+// Drains returns the result of a [Drains] query.
+func (t Table) Drains(c catalog.Table, w *mvcc.Watch) ([]DrainStatus, uint64) {
+	all, index := make([]DrainStatus, 0, t.drains.Len()), t.TrafficIndex(w)
+	for _, d := range t.drains.Prefix("", nil) {
+		all = append(all, DrainStatus{d, isRegistered(c, d.Target)})
+	}
+	if len(all) > 0 {
+		index = max(index, c.NodesIndex(w), c.ServicesIndex(w))
+	}
+	return all, index
+}
+
+func isRegistered(c catalog.Table, t DrainTarget) bool {
+	if t.ServiceID == "" {
+		n, _ := c.Node(&catalog.NodeQuery{Name: t.Node}, nil)
+		return n != nil
+	}
+	s := c.Instance(t.Node, t.ServiceID)
+	return s != nil && t.Selects(s)
+}
+
+// SetDrain stores a drain, in place of one with the same target.
+func (x *Txn) SetDrain(d Drain) {
+	d.Index = x.index
+	x.drains.Set(d.Target.key(), &d)
+	x.touchTraffic()
+}
+
+// DeleteDrain deletes the drain of a target.
+func (x *Txn) DeleteDrain(t DrainTarget) {
+	x.drains.Delete(t.key())
+	x.touchTraffic()
 }

@@ -109,7 +109,7 @@ type Entry struct {
 	Node    *catalog.Node    `codec:"Node"`
 	Service *catalog.Service `codec:"Service"`
 	Checks  []*Check         `codec:"Checks"`
-	// Reweighted means that Service is a copy with the weights of a [TrafficPolicy].
+	// Reweighted means that Service is a copy with the weights of a [TrafficPolicy] or a [Drain].
 	Reweighted bool `codec:"Reweighted,omitempty"`
 	// FailOpen means that failing checks do not exclude the instance, because too few
 	// instances of the service are healthy.

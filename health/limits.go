@@ -27,3 +27,16 @@ const (
 	// DefaultOverloadPercent applies if that field is zero.
 	DefaultOverloadPercent = 50
 )
+
+// Limits of drains. Drains outlive their targets, and are accepted while the servers are full.
+const (
+	maxNodeDrains = 16384
+	// maxInstanceDrains applies to each service, so that its owner cannot use up the drains of others.
+	maxInstanceDrains = 4096
+	// maxDrainName limits each name of a target in bytes.
+	maxDrainName = 1024
+	// maxDrainReason is in bytes. Responses repeat the reason for each instance.
+	maxDrainReason = 512
+	// maxNamedServices is the number of services that a refusal names.
+	maxNamedServices = 50
+)

@@ -31,6 +31,8 @@ type ServiceSummary struct {
 	// Drained is the number of drained instances, which Counts includes.
 	Drained  int  `codec:"Drained,omitempty"`
 	FailOpen bool `codec:"FailOpen,omitempty"`
+	// WithDrain counts the drained instances that a [Drain] selects. The policy drains the others.
+	WithDrain int `codec:"WithDrain,omitempty"`
 }
 
 // NodeSummary is a node, the worst status of its own checks, and the instances on it.
@@ -81,8 +83,11 @@ func (t Table) Summary(c catalog.Table, seesNode, seesService func(name string) 
 				service.Tags = append(service.Tags, tag)
 			}
 		}
-		if traffic.policy.drains(in.Service) {
+		if traffic.drained(in.Service) {
 			service.Drained++
+		}
+		if t.drains.of(in.Service) != nil {
+			service.WithDrain++
 		}
 		service.Counts.add(status)
 		out.Nodes[place].Counts.add(status)

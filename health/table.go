@@ -12,12 +12,13 @@ import (
 // markChecks is the name of the mark that changes with every check.
 const markChecks = "checks"
 
-// Table is an immutable set of checks and traffic policies. [Table.Txn] creates the
+// Table is an immutable set of checks, traffic policies and drains. [Table.Txn] creates the
 // next version.
 type Table struct {
 	checks   mvcc.Map[*Check] // by node, ID
 	marks    mvcc.Map[*Mark]
 	policies mvcc.Map[*TrafficPolicy] // by service
+	drains   drainSet
 
 	// byOwner is an index that is derived from checks and not persisted. The key is
 	// the node and the instance, or the node alone for its own checks. The checks are
@@ -30,7 +31,7 @@ type Table struct {
 // NewTable returns an empty table.
 func NewTable() Table {
 	return Table{
-		checks: mvcc.New[*Check](), marks: mvcc.New[*Mark](), policies: mvcc.New[*TrafficPolicy](),
+		checks: mvcc.New[*Check](), marks: mvcc.New[*Mark](), policies: mvcc.New[*TrafficPolicy](), drains: drainSet{mvcc.New[*Drain]()},
 		byOwner: mvcc.New[[]*Check](), failing: mvcc.New[*Check](),
 	}
 }
@@ -38,7 +39,7 @@ func NewTable() Table {
 // Rows yields every persisted row, ordered by table and key, until yield returns
 // false.
 func (t Table) Rows(yield func(row any) bool) bool {
-	return mvcc.Each(t.checks, yield) && mvcc.Each(t.marks, yield) && mvcc.Each(t.policies, yield)
+	return mvcc.Each(t.checks, yield) && mvcc.Each(t.marks, yield) && mvcc.Each(t.policies, yield) && mvcc.Each(t.drains.Map, yield)
 }
 
 func fold(name string) string { return strings.ToLower(name) }
@@ -67,13 +68,13 @@ func (t Table) Service(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry
 // the weights for that caller. The service does not fail open for it.
 func (t Table) Select(c catalog.Table, q *ServiceQuery, caller Caller, w *mvcc.Watch) ([]Entry, uint64) {
 	entries, index := t.join(c, q, w)
-	p, ok := t.policies.Get(fold(q.Service), nil)
-	if ok {
+	traffic := t.traffic(q.Service)
+	if traffic != (Traffic{}) {
 		for i := range entries {
-			Traffic{policy: p}.Apply(&entries[i])
+			traffic.Apply(&entries[i])
 		}
 	}
-	return p.label(Reweigh(Available(entries, caller), caller), caller), index
+	return traffic.policy.label(Reweigh(Available(entries, caller), caller), caller), index
 }
 
 // join combines the stored instances with their checks.
@@ -156,11 +157,11 @@ func (t Table) InstanceChecks(c catalog.Table, q *NodeChecks, w *mvcc.Watch) ([]
 func (t Table) ServiceChecks(c catalog.Table, q *ServiceChecks, w *mvcc.Watch) ([]*Check, uint64) {
 	instances, index := c.Instances(&catalog.Instances{Service: q.Service, NodeMeta: q.NodeMeta}, w)
 	out := []*Check{}
-	policy, _ := t.policies.Get(fold(q.Service), nil)
+	traffic := t.traffic(q.Service)
 	for _, in := range instances {
 		checks := t.owned(in.Service.Node, in.Service.ID)
-		if policy.drains(in.Service) {
-			checks = withDrain(checks, in.Service)
+		if traffic.drained(in.Service) {
+			checks = withDrain(checks, drainCheck(in.Service, t.drains.of(in.Service)))
 		}
 		out = append(out, checks...)
 	}

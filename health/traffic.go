@@ -9,10 +9,11 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Traffic is the effect of a service's [TrafficPolicy] in one version of the state. The zero
+// Traffic is the effect of a service's [TrafficPolicy] and of each [Drain] in one version of the state. The zero
 // value has no effect, and equal values have the same.
 type Traffic struct {
 	policy   *TrafficPolicy
+	drains   drainSet
 	failOpen bool
 	// onlyFailedNodes is set if all instances that could fail open are on failed nodes.
 	onlyFailedNodes bool
@@ -39,20 +40,28 @@ func (t Table) Traffic(c catalog.Table, service string) Traffic {
 
 // availability is like [Table.Traffic], but omits the weights that depend on other instances.
 func (t Table) availability(c catalog.Table, service string) Traffic {
-	if t.policies.Len() == 0 {
-		return Traffic{}
-	}
-	p, ok := t.policies.Get(fold(service), nil)
-	if !ok || p.MinHealthyPercent == 0 {
-		return Traffic{policy: p}
+	traffic := t.traffic(service)
+	if traffic.policy == nil || traffic.policy.MinHealthyPercent == 0 {
+		return traffic
 	}
 	entries, _ := t.join(c, &ServiceQuery{Service: service}, nil)
-	return p.failOpen(entries)
+	return traffic.withFailOpen(entries)
+}
+
+// traffic is like [Table.availability], but never fails open.
+func (t Table) traffic(service string) (traffic Traffic) {
+	if t.policies.Len() > 0 {
+		traffic.policy, _ = t.policies.Get(fold(service), nil)
+	}
+	if !t.drains.empty() {
+		traffic.drains = t.drains
+	}
+	return traffic
 }
 
 // applyToAll applies the policy to entries, which it modifies. The percentages refer to these entries.
 func (t Traffic) applyToAll(entries []Entry) []Entry {
-	if t.policy == nil {
+	if t == (Traffic{}) {
 		return entries
 	}
 	for i := range entries {
@@ -61,12 +70,12 @@ func (t Traffic) applyToAll(entries []Entry) []Entry {
 	return t.policy.label(Reweigh(entries, Caller{}), Caller{})
 }
 
-// failOpen decides whether a service with these stored entries fails open.
-func (p *TrafficPolicy) failOpen(entries []Entry) Traffic {
+// withFailOpen decides whether a service with these stored entries fails open. It requires a policy.
+func (t Traffic) withFailOpen(entries []Entry) Traffic {
 	counted, healthy, onFailedNodes := 0, 0, 0
 	for i := range entries {
 		switch e := &entries[i]; {
-		case p.drains(e.Service) || e.inMaintenance():
+		case t.drained(e.Service) || e.inMaintenance():
 		case e.onFailedNode():
 			onFailedNodes++
 		case e.Worst() == Critical:
@@ -75,10 +84,9 @@ func (p *TrafficPolicy) failOpen(entries []Entry) Traffic {
 			counted, healthy = counted+1, healthy+1
 		}
 	}
-	if counted == 0 && onFailedNodes > 0 && p.MinHealthyPercent > 0 {
-		return Traffic{policy: p, failOpen: true, onlyFailedNodes: true}
-	}
-	return Traffic{policy: p, failOpen: healthy*100 < counted*p.MinHealthyPercent}
+	t.onlyFailedNodes = counted == 0 && onFailedNodes > 0 && t.policy.MinHealthyPercent > 0
+	t.failOpen = t.onlyFailedNodes || healthy*100 < counted*t.policy.MinHealthyPercent
+	return t
 }
 
 // CountFailingOpen returns the number of services that are failing open.
@@ -94,8 +102,10 @@ func (t Table) CountFailingOpen(c catalog.Table) int {
 
 // Apply updates an entry that was built from stored rows. It does not modify those rows.
 func (t Traffic) Apply(e *Entry) {
-	stored := e.Service
+	stored, drain := e.Service, t.drains.of(e.Service)
 	switch at := t.policy.Match(stored); {
+	case drain != nil || e.Drained(): // the latter in a preview
+		e.setWeights(catalog.Weights{})
 	case at < 0:
 	case t.policy.Weights[at].Percent > 0:
 		e.Group, e.GroupShare = at+1, t.policy.Weights[at].share()
@@ -107,7 +117,7 @@ func (t Traffic) Apply(e *Entry) {
 		e.setWeights(multiply(registered, float64(t.policy.Weights[at].Weight)/float64(registered.Passing)))
 	}
 	if e.Drained() {
-		e.Checks = withDrain(e.Checks, e.Service)
+		e.Checks = withDrain(e.Checks, drainCheck(e.Service, drain))
 	}
 	if t.published != nil {
 		if p := (*t.published)[stored]; p != nil {
@@ -118,7 +128,7 @@ func (t Traffic) Apply(e *Entry) {
 	e.MaxOverloadPercent = t.policy.Overload()
 }
 
-// Drained reports whether the traffic policy excludes the instance from service discovery.
+// Drained reports whether a [Drain] or the traffic policy excludes the instance from service discovery.
 func (e *Entry) Drained() bool { return e.Reweighted && e.Service.Weights.Passing == 0 }
 
 // sameService reports whether two entries of one node have the same instance row, or equal

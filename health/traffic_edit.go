@@ -49,7 +49,7 @@ func (r WeightRule) precedence() int {
 }
 
 // Registered reverts the policy in a service's entries, given its stored instances. It omits those that are
-// missing from either list.
+// missing from either list. An instance with a [Drain] stays drained.
 func Registered(entries []Entry, instances []*catalog.Instance) []Entry {
 	stored := make(map[string]*catalog.Service, len(instances))
 	for _, in := range instances {
@@ -57,14 +57,21 @@ func Registered(entries []Entry, instances []*catalog.Instance) []Entry {
 	}
 	var out []Entry
 	for _, e := range entries {
-		if s := stored[ownerKey(e.Service.Node, e.Service.ID)]; s != nil {
-			out = append(out, Entry{Node: e.Node, Service: s, Checks: slices.DeleteFunc(slices.Clone(e.Checks), (*Check).isDrain)})
+		reverted := Entry{Node: e.Node, Service: stored[ownerKey(e.Service.Node, e.Service.ID)], Checks: e.Checks}
+		switch {
+		case reverted.Service == nil:
+			continue
+		case e.HasDrain():
+			reverted.setWeights(catalog.Weights{})
+		default:
+			reverted.Checks = slices.DeleteFunc(slices.Clone(e.Checks), (*Check).isDrain)
 		}
+		out = append(out, reverted)
 	}
 	return out
 }
 
 // Preview returns what [Table.Service] would make of [Registered] entries if the policy were stored.
 func (p *TrafficPolicy) Preview(registered []Entry) []Entry {
-	return p.failOpen(registered).applyToAll(slices.Clone(registered))
+	return Traffic{policy: p}.withFailOpen(registered).applyToAll(slices.Clone(registered))
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// markTraffic is the name of the mark that changes with every traffic policy.
+// markTraffic is the name of the mark that changes with every traffic policy and every drain.
 const markTraffic = "traffic"
 
 // TrafficPolicy overrides the weights of a service's instances, and limits the effect of failing
@@ -187,6 +187,8 @@ func (x *Txn) ReplaceTrafficPolicy(service string, next *TrafficPolicy, cas *uin
 		stored.CreateIndex, stored.ModifyIndex = created, x.index
 		x.policies.Set(key, &stored)
 	}
-	x.marks.Set(markTraffic, &Mark{Name: markTraffic, Index: x.index})
+	x.touchTraffic()
 	return true, true
 }
+
+func (x *Txn) touchTraffic() { x.marks.Set(markTraffic, &Mark{Name: markTraffic, Index: x.index}) }

@@ -14,6 +14,7 @@ type Txn struct {
 	checks   *mvcc.Txn[*Check]
 	marks    *mvcc.Txn[*Mark]
 	policies *mvcc.Txn[*TrafficPolicy]
+	drains   *mvcc.Txn[*Drain]
 	byOwner  *mvcc.Txn[[]*Check]
 	failing  *mvcc.Txn[*Check]
 	index    uint64
@@ -21,7 +22,10 @@ type Txn struct {
 
 // Txn starts a transaction for a Raft index. It records changed rows in j.
 func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
-	return &Txn{checks: t.checks.Txn(j), marks: t.marks.Txn(j), policies: t.policies.Txn(j), byOwner: t.byOwner.Txn(nil), failing: t.failing.Txn(nil), index: index}
+	return &Txn{
+		checks: t.checks.Txn(j), marks: t.marks.Txn(j), policies: t.policies.Txn(j), drains: t.drains.Txn(j),
+		byOwner: t.byOwner.Txn(nil), failing: t.failing.Txn(nil), index: index,
+	}
 }
 
 // GoOn assigns the following changes to another Raft index.
@@ -29,7 +33,10 @@ func (x *Txn) GoOn(index uint64) { x.index = index }
 
 // Commit returns the next version of the table.
 func (x *Txn) Commit() Table {
-	return Table{checks: x.checks.Commit(), marks: x.marks.Commit(), policies: x.policies.Commit(), byOwner: x.byOwner.Commit(), failing: x.failing.Commit()}
+	return Table{
+		checks: x.checks.Commit(), marks: x.marks.Commit(), policies: x.policies.Commit(), drains: drainSet{x.drains.Commit()},
+		byOwner: x.byOwner.Commit(), failing: x.failing.Commit(),
+	}
 }
 
 // Notify wakes the watchers of changed rows. The derived indexes have no watchers.
@@ -37,6 +44,7 @@ func (x *Txn) Notify() {
 	x.checks.Notify()
 	x.marks.Notify()
 	x.policies.Notify()
+	x.drains.Notify()
 }
 
 // Check returns the current version of a check in the transaction, or nil.
@@ -167,6 +175,8 @@ func (x *Txn) Load(before, after any) bool {
 		}
 	case *TrafficPolicy:
 		mvcc.Load(x.policies, fold(r.Service), r, after != nil)
+	case *Drain:
+		mvcc.Load(x.drains, r.Target.key(), r, after != nil)
 	case *Mark:
 		mvcc.Load(x.marks, r.Name, r, after != nil)
 	default:

@@ -16,7 +16,7 @@ import (
 func TestGuardCoversEveryCommand(t *testing.T) {
 	unguarded := strings.Fields(
 		// Consul has no such data, or the migration merges it node by node.
-		"bridge. catalog. etcd. migration. session. shared. state. znode. health.Register health.SetTrafficPolicy health.DeleteTrafficPolicy " +
+		"bridge. catalog. etcd. migration. session. shared. state. znode. health.Register health.SetTrafficPolicy health.DeleteTrafficPolicy health.SetDrain health.DeleteDrain " +
 			// These create new objects.
 			"acl.Bootstrap acl.Install acl.Login prepared.Create " +
 			// Only the leader proposes these, or they change nothing.

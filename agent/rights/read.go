@@ -101,6 +101,10 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return nil, a.Check(acl.Service, q.Service, acl.Read)
 	case *health.TrafficPolicies:
 		return keepIn(func(p *health.TrafficPolicy) bool { return a.service(p.Service) }), nil
+	case *health.DrainPreview:
+		return nil, a.Check(drainPermission(q.Command.Target))
+	case *health.Drains:
+		return a.drains, nil
 	case *health.SummaryQuery:
 		return a.instances(a.summary(v)), nil
 	case *state.Why:

@@ -87,7 +87,10 @@ func (a *caller) reasonsWithoutAuthors(value any) (any, bool) {
 		for i := range *list {
 			r := &(*list)[i]
 			r.Registered, r.Written = withoutAuthor(r.Registered), withoutAuthor(r.Written)
-			r.Checks, r.Changes = slices.Clone(r.Checks), slices.Clone(r.Changes)
+			r.Checks, r.Changes, r.Drains = slices.Clone(r.Checks), slices.Clone(r.Changes), slices.Clone(r.Drains)
+			for j, d := range r.Drains {
+				r.Drains[j] = drainWithoutAuthor(d)
+			}
 			for j, c := range r.Checks {
 				r.Checks[j].Turned, r.Checks[j].Written = withoutAuthor(c.Turned), withoutAuthor(c.Written)
 			}

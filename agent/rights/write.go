@@ -159,6 +159,10 @@ func (a *writer) command(cmd any) error {
 		return a.Check(acl.Service, c.Policy.Service, acl.Write)
 	case *health.DeleteTrafficPolicy:
 		return a.Check(acl.Service, c.Service, acl.Write)
+	case *health.SetDrain:
+		return a.Check(drainPermission(c.Target))
+	case *health.DeleteDrain:
+		return a.Check(drainPermission(c.Target))
 	case *health.Register:
 		return a.register(c)
 	case *state.RecordSync:

@@ -119,6 +119,7 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 	}
 	lastIndex, lastAt, lastSum := tx.index, tx.at, tx.sum()
 	tx.advance(index, e.At)
+	tx.origin = e.Origin
 	result := spec.execute(tx, cmd)
 	result.Index = index
 	if result.Refused() || tx.discarded {

@@ -130,6 +130,26 @@ func (tx *Txn) replaceTrafficPolicy(service string, next *health.TrafficPolicy, 
 	return Result{OK: ok}
 }
 
+// drainStored stores a drain, and moves the index of each service that it affects.
+func (tx *Txn) drainStored(d health.Drain) {
+	tx.Health().SetDrain(d)
+	tx.drainMoves(d.Target)
+}
+
+// drainGone deletes a drain, and moves the index of each service that it affected.
+func (tx *Txn) drainGone(target health.DrainTarget) {
+	tx.Health().DeleteDrain(target)
+	tx.drainMoves(target)
+}
+
+func (tx *Txn) drainMoves(target health.DrainTarget) {
+	for _, s := range tx.Catalog().ServicesOn(target.Node) {
+		if target.Selects(s) {
+			tx.Catalog().TouchService(s.Name)
+		}
+	}
+}
+
 // bridgeStored registers the node of a bridge, unless its name is taken.
 func (tx *Txn) bridgeStored(d *bridge.Definition) error {
 	n := tx.Catalog().Node(d.NodeName())

@@ -39,6 +39,7 @@ var healthDomain = domain{
 		},
 		row[health.Mark]{kind: 65, name: "HealthMark", group: "Index"},
 		row[health.TrafficPolicy]{kind: 76, since: 6, fieldsSince: policyVersion, name: "TrafficPolicy"},
+		row[health.Drain]{kind: 78, since: drainVersion, name: "Drain"},
 	},
 	commands: []commandDecl{
 		command[health.SetTrafficPolicy]{
@@ -55,6 +56,17 @@ var healthDomain = domain{
 			apply: func(tx *Txn, c *health.DeleteTrafficPolicy) Result {
 				return tx.editTrafficPolicy(c.Service, c.Next, c.CAS)
 			},
+		},
+		command[health.SetDrain]{
+			kind: 78, since: drainVersion, grows: never[health.SetDrain], metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
+			validate: (*health.SetDrain).Check,
+			admit:    func(v *View, c *health.SetDrain) error { return v.Health.AdmitDrain(c.Target) },
+			returns:  typed(78, (*Txn).setDrain),
+		},
+		command[health.DeleteDrain]{
+			kind: 79, since: drainVersion, grows: never[health.DeleteDrain], metric: "muster.traffic.apply", applyMetric: "fsm.traffic",
+			validate: func(c *health.DeleteDrain) error { return c.Target.Check() },
+			returns:  typed(78, (*Txn).deleteDrain),
 		},
 	},
 	queries: []queryDecl{
@@ -119,6 +131,17 @@ var healthDomain = domain{
 			kind: 77, response: 77,
 			read: func(v *View, _ *health.TrafficPolicies, w *mvcc.Watch) reply[[]*health.TrafficPolicy] {
 				return list(v.Health.TrafficPolicies(w))
+			},
+		},
+		query[health.DrainPreview, *health.DrainEffect]{
+			kind: 78, response: 78,
+			validate: func(q *health.DrainPreview) error { return q.Command.Check() },
+			read:     (*View).previewDrain,
+		},
+		query[health.Drains, []health.DrainStatus]{
+			kind: 79, response: 79,
+			read: func(v *View, _ *health.Drains, w *mvcc.Watch) reply[[]health.DrainStatus] {
+				return list(v.Health.Drains(v.Catalog, w))
 			},
 		},
 	},

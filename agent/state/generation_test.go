@@ -79,6 +79,8 @@ func TestVerdicts(t *testing.T) {
 		"check after a recovery":    {[]any{alive, web, recovery, critical}, down, unknown},
 		"sync after a recovery":     {[]any{alive, web, synced, recovery, synced}, up, up},
 		"failure before a recovery": {[]any{failed, web, recovery, synced}, unknown, unknown},
+		"drained":                   {[]any{drainOf("n")}, down, unknown},
+		"drained before a recovery": {[]any{drainOf("n"), recovery}, unknown, unknown},
 		"restored":                  {[]any{alive, backup}, unknown, unknown},
 		"sync before a restore":     {[]any{alive, synced, backup}, down, up},
 	} {

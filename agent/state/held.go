@@ -1,6 +1,8 @@
 package state
 
 import (
+	"slices"
+
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -16,7 +18,7 @@ func validateHeld(q *health.HeldQuery) error {
 // readHeld watches whole tables, so that a waiting query costs the same for any number of targets.
 func (v *View) readHeld(q *health.HeldQuery, w *mvcc.Watch) reply[[]health.Verdict] {
 	v.syncs.WatchPrefix("", w)
-	index := max(v.Catalog.NodesIndex(w), v.Health.Index(w))
+	index := max(v.Catalog.NodesIndex(w), v.Health.Index(w), v.Health.TrafficIndex(w))
 	verdicts := make([]health.Verdict, len(q.Targets))
 	for i, t := range q.Targets {
 		verdicts[i], index = v.verdict(t), max(index, v.syncedAt(t.Node))
@@ -26,6 +28,9 @@ func (v *View) readHeld(q *health.HeldQuery, w *mvcc.Watch) reply[[]health.Verdi
 
 // verdict accepts a row as evidence only if it was written after the last restore or recovery.
 func (v *View) verdict(t health.HeldTarget) health.Verdict {
+	if v.drainedSinceRestore(t) {
+		return health.ConfirmedDown
+	}
 	if !v.hasNode(t.Node) {
 		return health.Unconfirmed
 	}
@@ -52,4 +57,10 @@ func (v *View) verdict(t health.HeldTarget) health.Verdict {
 		return health.ConfirmedUp
 	}
 	return health.Unconfirmed
+}
+
+// drainedSinceRestore lets a new drain end the hold of an instance that has not registered again.
+func (v *View) drainedSinceRestore(t health.HeldTarget) bool {
+	drains := v.Health.DrainsOf(&catalog.Service{Node: t.Node, Name: t.Service, ID: t.ID})
+	return t.ID != "" && slices.ContainsFunc(drains, func(d *health.Drain) bool { return d.Index > v.restored })
 }

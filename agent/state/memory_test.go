@@ -76,6 +76,7 @@ var generatedRows = map[string]func(rowShape) any{
 		rules := each(s.list, func(tag string) health.WeightRule { return health.WeightRule{Tag: tag} })
 		return &health.TrafficPolicy{Service: s.id + s.text, Weights: rules}
 	},
+	"Drain": func(s rowShape) any { return &health.Drain{Target: health.DrainTarget{Node: s.id}, Reason: s.text} },
 	"ACLPolicy": func(s rowShape) any {
 		rules := each(s.list, func(key string) string { return fmt.Sprintf(`key %q { policy = "read" }`, key) })
 		return &acl.Policy{ID: s.id, Name: s.id, Description: s.text, Rules: strings.Join(rules, "\n")}

@@ -65,6 +65,8 @@ const (
 	expectVersion = 11
 	// LineageVersion introduced restores and recoveries that record their source.
 	LineageVersion = 11
+	// drainVersion introduced drains of nodes and instances.
+	drainVersion = 11
 )
 
 // Need is the minimum protocol version of a kind of command or row.

@@ -33,6 +33,7 @@ func TestMinProtocol(t *testing.T) {
 		{&kv.Entry{Key: "a", Life: 1}, 4, "KV"},
 		{&acl.Mark{Name: "tokens"}, 3, "ACLMark"},
 		{&acl.Mark{Name: "source/01"}, 6, "ACL replication"},
+		{&health.Drain{}, 11, "Drain"},
 		{&health.TrafficPolicy{}, 6, "TrafficPolicy"},
 		{&health.TrafficPolicy{WeightMeta: "weight"}, 10, "TrafficPolicy"},
 		{&bridge.Bridge{}, 6, "Bridge"},

@@ -44,6 +44,7 @@ func (tx *Txn) keepRegistrations(current *View, sameCluster bool) KeptRegistrati
 		}
 	}
 	k.keepSharedRecords()
+	k.keepDrains()
 	nodes, _ = tx.base.Catalog.Nodes(&catalog.Nodes{}, nil)
 	for _, n := range nodes {
 		switch {
@@ -163,6 +164,21 @@ func (k *carrier) keepSharedRecords() {
 		}
 		return true
 	})
+}
+
+// keepDrains carries the current drains, and omits those that were ended after the snapshot. Otherwise a restore
+// would send traffic to a host under repair, or take out one that has long returned.
+func (k *carrier) keepDrains() {
+	old, _ := k.base.Health.Drains(k.base.Catalog, nil)
+	for _, s := range old {
+		if k.hasSeen(s.Drain.Index) {
+			k.drainGone(s.Drain.Target)
+		}
+	}
+	current, _ := k.current.Health.Drains(k.current.Catalog, nil)
+	for _, s := range current {
+		k.drainStored(*s.Drain)
+	}
 }
 
 // suspendDeregistered keeps traffic from the instances that have left a shared node since the snapshot. One

@@ -20,6 +20,9 @@ func (v *View) admitMove(c *shared.Move) error {
 	if p, _ := v.Health.TrafficPolicy(before.Name, nil); p.Match(&before) != p.Match(&after) {
 		return refusal(mvcc.Conflict, "a rule of its traffic policy names a node, so the move would change its weight")
 	}
+	if !slices.Equal(v.Health.DrainsOf(&before), v.Health.DrainsOf(&after)) {
+		return refusal(mvcc.Conflict, "a drain names its node or the shared node, so the move would change its traffic")
+	}
 	// The other servers may be about to become members.
 	servers, _ := v.Catalog.Instances(&catalog.Instances{Service: catalog.ServerService}, nil)
 	for _, s := range servers {

@@ -11,9 +11,11 @@ import (
 // Txn builds the next [View]. Its changes are invisible until it is committed, and
 // dropping it rolls them back. Tables are opened on first use.
 type Txn struct {
-	base    *View
-	index   uint64
-	at      int64
+	base  *View
+	index uint64
+	at    int64
+	// origin is that of the log entry. Commands that share a transaction must not use it.
+	origin  mvcc.Origin
 	journal mvcc.Journal
 	memory  footprint
 	// discarded rolls the transaction back even though its result is not a refusal.

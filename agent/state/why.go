@@ -74,6 +74,9 @@ type Reason struct {
 	Replaced *shared.Replacement `codec:"Replaced,omitempty"`
 	// SameAddress lists some instances of other services that have this one's address and port.
 	SameAddress []InstanceName `codec:"SameAddress,omitempty"`
+	// Drains are those that select the instance. PolicyDrains is set if a rule of the policy drains it as well.
+	Drains       []*health.Drain `codec:"Drains,omitempty"`
+	PolicyDrains bool            `codec:"PolicyDrains,omitempty"`
 }
 
 // CheckReason is a check with how it came to its status.
@@ -188,11 +191,12 @@ func (t *tracer) begin(e *health.Entry) {
 		reason.BridgeFrozen = b.Status.Frozen
 	}
 	for _, c := range e.Checks {
-		if t.view.Health.Check(c.Node, c.ID) == c { // the policy's history explains a drain check
+		if t.view.Health.Check(c.Node, c.ID) == c { // a drain or the policy explains a drain check
 			reason.Checks = append(reason.Checks, CheckReason{Check: c})
 		}
 	}
 	t.view.explainShared(&reason)
+	t.view.explainDrains(&reason)
 	t.follow(reason)
 	t.there++
 	for i := range reason.Checks {
@@ -238,6 +242,9 @@ func (t *tracer) step(rec *Record) {
 		}
 		if old, now, ok := rows[*health.TrafficPolicy](c); ok {
 			t.trafficPolicy(at, rec.View, old, now)
+		}
+		if old, now, ok := rows[*health.Drain](c); ok {
+			t.drain(at, rec.View, old, now)
 		}
 	}
 	for _, i := range t.came {

@@ -35,3 +35,33 @@ func policyWeight(p *health.TrafficPolicy, s *catalog.Service) string {
 		return strconv.Itoa(p.Weights[i].Weight)
 	}
 }
+
+func (v *View) explainDrains(r *Reason) {
+	if r.Drains = v.Health.DrainsOf(r.Service); r.Drains != nil {
+		p, _ := v.Health.TrafficPolicy(r.Service.Name, nil)
+		r.PolicyDrains = policyWeight(p, v.Catalog.Instance(r.Service.Node, r.Service.ID)) == "0"
+	}
+}
+
+// drain records a change to a drain for the instances that it selects in v.
+func (t *tracer) drain(at Step, v *View, old, now *health.Drain) {
+	target, field := cmp.Or(now, old).Target, "drain"
+	if target.ServiceID == "" {
+		field = "node drain"
+	}
+	for _, i := range t.onNode[fold(target.Node)] {
+		if s := v.Catalog.Instance(target.Node, t.reasons[i].Service.ID); s != nil && fold(s.Name) == t.name && target.Selects(s) {
+			t.note(i, InstanceChange{Step: at, Kind: ChangeModified, Fields: appendField(nil, field, drainText(old), drainText(now))})
+		}
+	}
+}
+
+func drainText(d *health.Drain) string {
+	switch {
+	case d == nil:
+		return ""
+	case d.Reason == "":
+		return "set"
+	}
+	return "set: " + d.Reason
+}
