@@ -22,6 +22,7 @@ import (
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/dnsserver"
+	"github.com/muster-sd/muster/health"
 )
 
 // newStore returns the store that all front ends share. local is nil on a client agent.
@@ -127,6 +128,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Remote:          remoteAPI{remoteCache(p, s), calls.remote},
 		Snapshots:       v.archives,
 		MigrationStatus: state.Payload[migration.Status],
+		DrainEffect:     state.Payload[health.DrainEffect],
 		Keyring:         operator.Keyring{Pool: g.pool},
 		Federation:      federation,
 		Events:          g.events,

@@ -56,6 +56,8 @@ type Deps struct {
 	Events         Events
 	// MigrationStatus decodes the result of a migration command. It is optional too.
 	MigrationStatus func(health.Result) (*migration.Status, error)
+	// DrainEffect decodes the result of a drain command. It is optional too.
+	DrainEffect func(health.Result) (*health.DrainEffect, error)
 	// Federation may be nil: the keyring and the coordinates then cover only this datacenter.
 	Federation Federation
 	// Remote may be nil if there are no other datacenters.

@@ -67,7 +67,7 @@ func newGuarded(t testing.TB) *guarded {
 	g.agent.members = func() []Member { return []Member{{Name: "n1"}, {Name: "n2"}} }
 	g.agent.membersWAN = func() []Member { return []Member{{Name: "n1.dc1", Tags: map[string]string{"dc": "dc1"}}} }
 	g.config.ACLDefaultPolicy, g.config.ACLDownPolicy = "deny", "extend-cache"
-	h, err := New(Deps{Config: g.config, Store: g, Status: &g.status, Access: g, Tokens: g.tokens, MigrationStatus: state.Payload[migration.Status],
+	h, err := New(Deps{Config: g.config, Store: g, Status: &g.status, Access: g, Tokens: g.tokens, MigrationStatus: state.Payload[migration.Status], DrainEffect: state.Payload[health.DrainEffect],
 		Local: &g.local, Agent: &g.agent, Operator: guardedOperator{&g.operator, g}, Snapshots: &g.snapshots, Events: g.events, Telemetry: &g.measure, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)

@@ -86,6 +86,12 @@ func askedRoutes() []need {
 		{"GET /v1/watch?health=web", "", needs(readNode, readWeb), "web-1"},
 		{"GET /v1/health/summary", "", needs(readNode, readWeb), `"web"`},
 
+		{"GET /v1/drains", "", nil, ""}, // filtered; see TestDrainACLs
+		{"POST /v1/drain-preview", `{"Node": "n1", "Force": true}`, needs(writeNode), ""},
+		{"PUT /v1/drains", `{"Node": "n1", "Force": true}`, needs(writeNode), ""},
+		{"DELETE /v1/drains?node=n1", "", needs(writeNode), ""},
+		{"DELETE /v1/drains?service=web&id=web-1", "", needs(writeWeb), ""},
+
 		{"GET /v1/traffic", "", nil, ""}, // filtered; see TestTrafficPolicyACLs
 		{"GET /v1/traffic/web", "", needs(readWeb), ""},
 		{"GET /v1/shares/web", "", nil, ""},    // filtered; see TestShares

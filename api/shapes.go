@@ -183,7 +183,7 @@ type serviceEntry struct {
 	Node    *node
 	Service *nodeService
 	Checks  []*healthCheck
-	// Drained and FailOpen are effects of a traffic policy.
+	// Drained is the effect of a drain or a traffic policy, and FailOpen that of a policy.
 	Drained, FailOpen bool `json:",omitempty"`
 }
 

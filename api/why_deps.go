@@ -179,8 +179,9 @@ type InstanceReasons struct {
 	Port    int
 	Tags    []string
 	Weights catalog.Weights
-	// Traffic is the effect of the service's traffic policy, if it has one.
+	// Traffic is the effect of the service's traffic policy and of Drains, if there is any.
 	Traffic *TrafficReasons `json:",omitempty"`
+	Drains  []DrainReasons  `json:",omitempty"`
 	// Share is its part of the calls of the agent's clients, from 0 to 1. Standby says why an available
 	// instance gets none.
 	Share   float64 `json:",omitempty"`

@@ -149,7 +149,7 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		case !visible[nameOf(entry)]:
 			shown.Reason, shown.Denied = denial, true
 		case entry.Drained():
-			shown.Reason = trafficReasons(entry, false).Text
+			shown.Reason = drainedText(entry)
 		case !verdict.Answered && (x.Query == "" || !taken):
 			shown.Verdict = verdict
 			shown.Reason = checksText(entry, verdict.Checks)

@@ -232,6 +232,7 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 	}
 	out.DNS = api.DNSVerdict{Default: byDNS(entry, false), Configured: byDNS(entry, x.onlyPassing), Remark: remark(out)}
 	out.Passing, out.Traffic = byPassing(entry), trafficReasons(entry, x.percentages)
+	drainReasons(out, r)
 	share := x.shares[nameOf(entry)]
 	out.Share, out.Standby, out.DNS.Configured.Weight = share.Fraction, standbyText(share), share.Weight
 	if x.XDSOmits != nil && !x.remote {

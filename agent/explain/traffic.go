@@ -2,6 +2,7 @@ package explain
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/agent/state"
@@ -31,6 +32,33 @@ func trafficReasons(e *health.Entry, percentages bool) *api.TrafficReasons {
 		return nil
 	}
 	return &api.TrafficReasons{Drained: e.Drained(), FailOpen: e.FailOpen, Text: strings.Join(effects, "; ")}
+}
+
+// drainReasons adds the drains of an instance to its explanation.
+func drainReasons(out *api.InstanceReasons, r *state.Reason) {
+	if len(r.Drains) == 0 {
+		return
+	}
+	var causes []string
+	for _, d := range r.Drains {
+		cause := "it is drained"
+		if d.Target.ServiceID == "" {
+			cause = "its node is drained"
+		}
+		out.Drains, causes = append(out.Drains, api.DescribeDrain(d)), append(causes, cause)
+	}
+	if r.PolicyDrains {
+		causes = append(causes, "the traffic policy drains it too")
+	}
+	out.Traffic = &api.TrafficReasons{Drained: true, Text: strings.Join(causes, "; ")}
+}
+
+// drainedText explains an entry that is drained.
+func drainedText(e *health.Entry) string {
+	if e.HasDrain() || !slices.ContainsFunc(e.Checks, func(c *health.Check) bool { return c.Type == health.TypeDrain }) {
+		return `it is drained; "muster why" shows the cause`
+	}
+	return trafficReasons(e, false).Text
 }
 
 // distribute computes the shares of a service's instances for this agent's callers.

@@ -74,8 +74,9 @@ type Instance struct {
 	Port                        int
 	Tags                        []string
 	Weights                     struct{ Passing, Warning int }
-	// Traffic is nil unless a traffic policy affects the instance.
+	// Traffic is nil unless a traffic policy or one of Drains affects the instance.
 	Traffic *TrafficEffect
+	Drains  []Drain
 	// Share is from 0 to 1. Standby says why an available instance has none, and XDS why xDS omits it.
 	Share        float64
 	Standby, XDS string

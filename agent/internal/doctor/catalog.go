@@ -31,8 +31,8 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 	degraded, warned := 0, 0
 	for _, s := range summary.Services {
 		if s.Counts.Passing > s.Drained {
-			if s.Drained > 0 {
-				f.note(checkService, `A traffic policy drains %d of the instances of %s; "muster why %s" shows the rule.`, s.Drained, s.Name, operand(s.Name))
+			if s.Drained > s.WithDrain {
+				f.note(checkService, `A traffic policy drains %d of the instances of %s; "muster why %s" shows the rule.`, s.Drained-s.WithDrain, s.Name, operand(s.Name))
 			}
 			if s.Counts.Critical == 0 && (s.Counts.Warning == 0 || warned == maxNotes) {
 				continue
@@ -54,7 +54,9 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		started := slices.DeleteFunc(slices.Clone(entries), d.isStarting)
 		starting := len(entries) - len(started)
 		failing, example, fix := failingChecks(started, d.OnlyPassing())
-		if s.Drained > 0 {
+		if s.WithDrain > 0 {
+			out.Fix = `Instances are drained. When they are ready, end their drains with "muster undrain".`
+		} else if s.Drained > 0 {
 			out.Fix = "A traffic policy gives instances the weight 0. Correct or delete it."
 		}
 		out.Fix = cmp.Or(fix, out.Fix)

@@ -153,6 +153,7 @@ func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) a
 		probes.Go(func() { d.checkServices(ctx, o, f) })
 		probes.Go(func() { f.checkLeftovers(ctx, f.view, d.checkBridges(ctx, o, f)) })
 		probes.Go(func() { f.checkAddresses(ctx, f.view) })
+		probes.Go(func() { d.checkDrains(ctx, o, f) })
 		probes.Go(func() { d.checkQuotas(ctx, o, f) })
 		f.checkVanished(d.Inspector.Machine, d.Inspector.Members.Members())
 		if c, ok := f.view.Autopilot(); ok {

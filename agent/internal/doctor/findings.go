@@ -43,6 +43,7 @@ const (
 	checkProcess      = "process"
 	checkSession      = "session"
 	checkCache        = "cache"
+	checkDrain        = "drain"
 	checkLog          = "log"
 
 	// checkAgent stands for the checks that need an agent's report, and checkAll for any check.
@@ -53,7 +54,7 @@ const (
 // checkOrder is the order of findings of equal severity: outages first.
 var checkOrder = []string{
 	checkQuorum, checkService, checkServer, checkJoin, checkNetwork, checkMember, checkCache, checkSetting, checkToken, checkRegistration, checkShared, checkProcess, checkClient, checkDisk,
-	checkMemory, checkQuota, checkLimit, checkBridge, checkCertificate, checkConfig, checkDNS, checkBackup, checkClock, checkAudit, checkVersion, checkPort,
+	checkMemory, checkQuota, checkLimit, checkBridge, checkDrain, checkCertificate, checkConfig, checkDNS, checkBackup, checkClock, checkAudit, checkVersion, checkPort,
 }
 
 // findings collects the results of concurrent checks, and hides those that the caller may not read.

@@ -117,6 +117,8 @@ const (
 	// slowCheck is a long time for a dead instance to stay in use, and orphanAge for it to stay registered.
 	slowCheck = 5 * time.Minute
 	orphanAge = time.Hour
+	// abandonedDrainAge is the age of a drain at which its absent target is no longer expected back.
+	abandonedDrainAge = 24 * time.Hour
 	// firstUpdate is the time that a new instance has to update its TTL check. Other checks have their interval,
 	// their timeout and syncDelay, in which a result reaches the catalog.
 	firstUpdate = time.Minute

@@ -1,0 +1,98 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// DrainTarget selects all instances of a node or, with Service and ServiceID, one instance. In a request for one
+// instance, Node may be empty if only one node has that ID.
+type DrainTarget struct {
+	Node               string
+	Service, ServiceID string `json:",omitempty"`
+}
+
+// Drain keeps instances out of service discovery until it is ended, even if they are deregistered meanwhile.
+type Drain struct {
+	DrainTarget
+	Reason string
+	Time   time.Time
+	Origin Origin
+}
+
+// DrainStatus is a drain with the state of its target.
+type DrainStatus struct {
+	Drain
+	// Registered reports whether the node or instance is in the catalog.
+	Registered bool
+}
+
+// DrainRequest describes a new drain.
+type DrainRequest struct {
+	DrainTarget
+	Reason string
+	// Force accepts a node that is not in the catalog, and the loss of a service's last available instance.
+	// Without it, both are refused with status 409.
+	Force bool
+}
+
+// DrainEffect is the result of starting or ending a drain.
+type DrainEffect struct {
+	// DrainTarget includes the node, unless no drain was found to end.
+	DrainTarget
+	// Changed is false if the drain already was as requested.
+	Changed bool
+	// Services are those with an instance that the target selects.
+	Services []DrainedService
+}
+
+// DrainedService counts the instances of a service after a change to a drain.
+type DrainedService struct {
+	Name string
+	// Selected instances match the target. Drained counts those of them that any drain or rule still excludes.
+	Selected, Drained int
+	// Available instances are not drained and have no critical check.
+	Available int
+	// Last is set if the change took the last available instance.
+	Last bool
+}
+
+// Drain takes a node or an instance out of service discovery. It requires node:write or service:write, respectively.
+// To learn when clients have followed, call [Client.Consumers] for each service of the result. Agents before 0.7
+// respond with status 404.
+func (c *Client) Drain(ctx context.Context, r DrainRequest) (*DrainEffect, error) {
+	return c.sendDrain(ctx, http.MethodPut, "/v1/drains", r)
+}
+
+// PreviewDrain returns what [Client.Drain] would, without changing anything.
+func (c *Client) PreviewDrain(ctx context.Context, r DrainRequest) (*DrainEffect, error) {
+	return c.sendDrain(ctx, http.MethodPost, "/v1/drain-preview", r)
+}
+
+func (c *Client) sendDrain(ctx context.Context, method, path string, r DrainRequest) (*DrainEffect, error) {
+	body, err := json.Marshal(r)
+	if err != nil {
+		return nil, err
+	}
+	return fetch[DrainEffect](ctx, c, request{method: method, path: path, body: body})
+}
+
+// Undrain ends the drain with exactly this target, if there is one.
+func (c *Client) Undrain(ctx context.Context, t DrainTarget) (*DrainEffect, error) {
+	query := url.Values{}
+	for name, value := range map[string]string{"node": t.Node, "service": t.Service, "id": t.ServiceID} {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	return fetch[DrainEffect](ctx, c, request{method: http.MethodDelete, path: "/v1/drains", query: query})
+}
+
+// Drains returns the drains that the token may read. Those of nodes come first.
+func (c *Client) Drains(ctx context.Context) (drains []DrainStatus, err error) {
+	_, err = c.do(ctx, get("/v1/drains"), &drains)
+	return drains, err
+}
