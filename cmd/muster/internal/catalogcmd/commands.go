@@ -10,9 +10,11 @@ func Commands() []*cli.Command {
 		catalogCommand(),
 		consumersCommand(),
 		dnsCommand(),
+		drainCommand(),
 		rttCommand(),
 		servicesCommand(),
 		trafficCommand(),
+		undrainCommand(),
 		whyCommand(),
 	}
 }

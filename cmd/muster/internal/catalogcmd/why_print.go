@@ -141,6 +141,9 @@ func (r *whyReport) instance(in *client.Instance) {
 	if in.Traffic != nil {
 		r.field("Traffic", "%s.", cli.Printable(in.Traffic.Text))
 	}
+	for _, d := range in.Drains {
+		r.drain(d)
+	}
 	if in.Traffic != nil && in.Share > 0 {
 		r.field("Share", "%.1f%% of this agent's calls.", 100*in.Share)
 	}
@@ -196,6 +199,15 @@ func (r *whyReport) instance(in *client.Instance) {
 	}
 	r.field("Registered", "%s", r.step(in.Registered))
 	r.history(in, changes)
+}
+
+// drain says who started a drain, when and why, and how to end it.
+func (r *whyReport) drain(d client.Drain) {
+	r.field("Drained", "%s", r.step(client.Step{Time: &d.Time, Origin: &d.Origin}))
+	if d.Reason != "" {
+		r.field("Reason", "%s", shortened(d.Reason))
+	}
+	r.field("Action", "to end this drain, run: %s", cli.Printable(undrainLine(d.DrainTarget)))
 }
 
 // answered writes the notes for an available instance.

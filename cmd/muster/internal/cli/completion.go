@@ -62,11 +62,11 @@ func completionScript(shell, name, path string) (string, error) {
 	if path == "" {
 		path = name
 	}
-	return strings.NewReplacer("NAME", name, "PROGRAM", quoteForShell(path)).Replace(string(text)), nil
+	return strings.NewReplacer("NAME", name, "PROGRAM", QuoteForShell(path)).Replace(string(text)), nil
 }
 
-// quoteForShell quotes text as one word for all supported shells.
-func quoteForShell(text string) string {
+// QuoteForShell quotes text as one word for all supported shells.
+func QuoteForShell(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return !isPlain(r) }) {
 		return text
 	}

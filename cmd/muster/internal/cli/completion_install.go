@@ -28,8 +28,8 @@ type completionSetup struct {
 func completionSetups(home, name, program string) []completionSetup {
 	flags := ""
 	if program != "" {
-		flags = " -program=" + quoteForShell(program)
-		program = quoteForShell(program)
+		flags = " -program=" + QuoteForShell(program)
+		program = QuoteForShell(program)
 	} else {
 		program = name
 	}

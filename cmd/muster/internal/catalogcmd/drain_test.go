@@ -1,0 +1,55 @@
+package catalogcmd
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+)
+
+func TestDrain(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t, agenttest.Name("agent"))
+	for _, in := range [][3]string{{"n1", "web", "web"}, {"n2", "web", "web"}, {"n2", "-db", "it's"}} {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": %q, "Address": "10.0.0.1", "Service": {"Service": %q, "ID": %q}}`, in[0], in[1], in[2]))
+	}
+	for _, step := range []struct {
+		line, want string
+		code       int
+	}{
+		{"drain", "select a host with -node", 1},
+		{"drain -node=", "not be empty", 1},
+		{"drain -node=n1 web", `select an instance of "web" with -id`, 1},
+		{"drain -id=web", "requires the name of the service", 1},
+		{"drain -id=web web", "exists on 2 nodes", 1},
+		{"drain -node=n3", "is not in the catalog; to drain it anyway, add -force", 1},
+		{"drain -list -node=n1", "cannot be combined", 1},
+		{"drain -dry-run -node=n1", `Dry run: would drain node "n1". Service Affected Available afterwards web 1 1`, 0},
+		{"drain -dry-run -node=n2", `last available instance of "-db"`, 1},
+		{"drain -list", "Nothing is drained.", 0},
+		{"drain -node=n1 -reason=disk\x1b[2J", `Drained node "n1".`, 0},
+		{"drain -node=n1", `Already drained: node "n1".`, 0},
+		{"drain -list", `via agent disk\x1b[2J`, 0},
+		{"why web", `Reason: disk\x1b[2J Action: to end this drain, run: muster undrain -node=n1`, 0},
+		{"traffic show web", "drained regardless of the traffic policy", 0},
+		{"drain -node=n2", `last available instance of "-db", "web"; to drain it anyway, add -force`, 1},
+		{"drain -force -id=it's -- -db", "Warning: this takes the last available instance of -db.", 0},
+		{"why -- -db", `muster undrain -node=n2 -id='it'\''s' -- -db`, 1},
+		{"undrain -node=n2", `There is no drain of node "n2". Warning: another drain or the traffic policy still excludes 1 of the instances of -db`, 0},
+		{"undrain -id=it's -- -db", `Ended the drain of instance "it's" of "-db" on "n2".`, 0},
+		{"undrain -format=json -node=n1", `"Changed": true`, 0},
+		{"drain -list -format=json", "[]", 0},
+	} {
+		words := strings.Fields(step.line)
+		at := 1
+		if words[0] == "traffic" {
+			at = 2
+		}
+		r := runLine("", slices.Insert(words, at, "-http-addr="+a.HTTP)...)
+		if got := strings.Join(strings.Fields(r.Out+r.Err), " "); r.Code != step.code || !strings.Contains(got, step.want) {
+			t.Errorf("%s: got %d %q, want %d %q", step.line, r.Code, got, step.code, step.want)
+		}
+	}
+}
