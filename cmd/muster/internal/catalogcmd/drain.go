@@ -30,29 +30,17 @@ and SERVICE, drains one instance; add -node if several nodes have that ID. The d
 until "muster undrain", even if the node or instance is deregistered meanwhile. It does not
 change the service's traffic policy.
 
-A node requires node:write, and an instance service:write.`,
+With -wait, exits with 0 once the clients of every affected service have a list without the
+drained instances, and with 2 if that does not happen in time. See "muster consumers".
+
+A node requires node:write, and an instance service:write. -wait requires service:write for
+every affected service.`,
 		Examples: []cli.Example{
 			{Description: "Drain a host", Line: `muster drain -node=app-1 -reason="new disk"`},
-			{Description: "Drain one instance", Line: "muster drain -id=web-1 web"},
+			{Description: "Drain one instance, and wait until it can be stopped", Line: "muster drain -wait=1m -id=web-1 web"},
 			{Description: "List the drains", Line: "muster drain -list"},
 		},
 		New: func() cli.Runner { return &drainRunner{} },
-	}
-}
-
-func undrainCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "undrain",
-		Summary:   "End the drain of a host or an instance",
-		Arguments: "[SERVICE]",
-		MaxArgs:   1,
-		Details: `Takes the selectors of "muster drain". The node or instance need not be registered. Ending
-the drain of a node does not end those of single instances on it.`,
-		Examples: []cli.Example{
-			{Description: "Return a host to service", Line: "muster undrain -node=app-1"},
-			{Description: "Return one instance to service", Line: "muster undrain -id=web-1 web"},
-		},
-		New: func() cli.Runner { return &undrainRunner{} },
 	}
 }
 
@@ -102,12 +90,14 @@ func drainError(action string, err error) error {
 
 type drainRunner struct {
 	drainSelector
+	waitFlags
 	reason              string
 	force, dryRun, list bool
 }
 
 func (r *drainRunner) Define(flags *flag.FlagSet) {
 	r.drainSelector.Define(flags)
+	r.waitFlags.define(flags)
 	flags.StringVar(&r.reason, "reason", "", "A `text` that \"muster why\", \"muster doctor\" and the Web UI show.")
 	flags.BoolVar(&r.force, "force", false, "Also take the last available instance of a service, or drain a node that is not in the catalog.")
 	flags.BoolVar(&r.dryRun, "dry-run", false, "Show the effect without draining anything.")
@@ -118,7 +108,10 @@ func (r *drainRunner) Run(streams cli.Streams, args []string) error {
 	if r.list {
 		return r.printList(streams, args)
 	}
-	if err := r.selectTarget(args); err != nil {
+	if r.dryRun && r.wait != 0 {
+		return errors.New("-dry-run cannot be combined with -wait")
+	}
+	if err := cmp.Or(r.validate(), r.selectTarget(args)); err != nil {
 		return err
 	}
 	send, verb := r.agent.Drain, "Drained"
@@ -134,14 +127,35 @@ func (r *drainRunner) Run(streams cli.Streams, args []string) error {
 			fmt.Fprintf(streams.Err, "Warning: this takes the last available instance of %s.\n", cli.Printable(s.Name))
 		}
 	}
-	if r.format == cli.FormatJSON {
-		return cli.PrintJSON(streams.Out, effect)
-	}
 	if !effect.Changed {
 		verb = "Already drained:"
 	}
-	printDrainEffect(streams.Out, verb, effect)
-	return nil
+	if r.format != cli.FormatJSON {
+		printDrainEffect(streams.Out, verb, effect)
+	}
+	var waits []serviceWait
+	if r.wait > 0 {
+		waits = r.awaitConsumers(streams, effect)
+	}
+	if r.format == cli.FormatJSON {
+		err = printDrainJSON(streams.Out, effect, waits)
+	} else {
+		printWaits(streams.Out, waits)
+	}
+	return cmp.Or(err, waitOutcome(streams.Err, waits))
+}
+
+func printDrainJSON(out io.Writer, effect *client.DrainEffect, waits []serviceWait) error {
+	var results []*client.Consumers
+	for _, w := range waits {
+		if w.err == nil {
+			results = append(results, w.result)
+		}
+	}
+	return cli.PrintJSON(out, struct {
+		*client.DrainEffect
+		Waits []*client.Consumers `json:",omitempty"`
+	}{effect, results})
 }
 
 func printDrainEffect(out io.Writer, verb string, effect *client.DrainEffect) {
@@ -158,8 +172,8 @@ func printDrainEffect(out io.Writer, verb string, effect *client.DrainEffect) {
 }
 
 func (r *drainRunner) printList(streams cli.Streams, args []string) error {
-	if len(args) > 0 || r.target != (client.DrainTarget{}) || r.reason != "" || r.force || r.dryRun {
-		return errors.New("-list cannot be combined with a selector, -reason, -force or -dry-run")
+	if len(args) > 0 || r.target != (client.DrainTarget{}) || r.reason != "" || r.force || r.dryRun || r.wait != 0 {
+		return errors.New("-list cannot be combined with a selector, -reason, -force, -dry-run or -wait")
 	}
 	if err := r.connect(); err != nil {
 		return err
@@ -193,42 +207,4 @@ func drainRows(drains []client.DrainStatus, now time.Time) [][]string {
 		rows = append(rows, row)
 	}
 	return rows
-}
-
-type undrainRunner struct{ drainSelector }
-
-func (r *undrainRunner) Run(streams cli.Streams, args []string) error {
-	if err := r.selectTarget(args); err != nil {
-		return err
-	}
-	effect, err := r.agent.Undrain(context.Background(), r.target)
-	switch {
-	case err != nil:
-		return drainError("end the drain of "+targetText(r.target), err)
-	case r.format == cli.FormatJSON:
-		err = cli.PrintJSON(streams.Out, effect)
-	case effect.Changed:
-		printDrainEffect(streams.Out, "Ended the drain of", effect)
-	default:
-		fmt.Fprintf(streams.Out, "There is no drain of %s.\n", targetText(effect.DrainTarget))
-	}
-	for _, s := range effect.Services {
-		if s.Drained > 0 {
-			fmt.Fprintf(streams.Err, "Warning: another drain or the traffic policy still excludes %d of the instances of %s; \"muster why\" shows the cause.\n", s.Drained, cli.Printable(s.Name))
-		}
-	}
-	return err
-}
-
-// undrainLine returns the shell command that ends a drain.
-func undrainLine(t client.DrainTarget) string {
-	line := "muster undrain -node=" + cli.QuoteForShell(t.Node)
-	if t.ServiceID == "" {
-		return line
-	}
-	line += " -id=" + cli.QuoteForShell(t.ServiceID)
-	if strings.HasPrefix(t.Service, "-") {
-		line += " --"
-	}
-	return line + " " + cli.QuoteForShell(t.Service)
 }

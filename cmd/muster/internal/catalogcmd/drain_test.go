@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 )
@@ -15,10 +16,7 @@ func TestDrain(t *testing.T) {
 	for _, in := range [][3]string{{"n1", "web", "web"}, {"n2", "web", "web"}, {"n2", "-db", "it's"}} {
 		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": %q, "Address": "10.0.0.1", "Service": {"Service": %q, "ID": %q}}`, in[0], in[1], in[2]))
 	}
-	for _, step := range []struct {
-		line, want string
-		code       int
-	}{
+	runDrainSteps(t, a, []drainStep{
 		{"drain", "select a host with -node", 1},
 		{"drain -node=", "not be empty", 1},
 		{"drain -node=n1 web", `select an instance of "web" with -id`, 1},
@@ -41,7 +39,56 @@ func TestDrain(t *testing.T) {
 		{"undrain -id=it's -- -db", `Ended the drain of instance "it's" of "-db" on "n2".`, 0},
 		{"undrain -format=json -node=n1", `"Changed": true`, 0},
 		{"drain -list -format=json", "[]", 0},
-	} {
+	}...)
+}
+
+func TestDrainWaits(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t, agenttest.Name("agent"))
+	register := func(node, service, status string) {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(
+			`{"Node": %q, "Address": "10.0.0.1", "Service": {"Service": %q}, "Check": {"CheckID": %[2]q, "ServiceID": %[2]q, "Status": %q}}`, node, service, status))
+	}
+	for _, node := range []string{"n1", "n2"} {
+		register(node, "api", "passing")
+		register(node, "web", "passing")
+	}
+	runDrainSteps(t, a, []drainStep{
+		{"drain -dry-run -wait=1m -node=n1", "cannot be combined", 1},
+		{"drain -wait=-1s -node=n1", "must not be negative", 1},
+		// The agent's records are younger than -idle.
+		{"drain -wait=1ms -idle=1h -node=n1", "Not confirmed for api", 2},
+		{"drain -wait=1ms -idle=1h -node=n1", "Unknown: clients of agent", 2},
+		{"drain -wait=2h -node=n1", `the drain is in effect, but the wait for the clients of "api" failed`, 1},
+		{"drain -wait=1m -idle=1ms -grace=0s -node=n1", "Confirmed for web", 0},
+		{"drain -wait=1m -idle=1ms -grace=0s -format=json -node=n1", `"Confirmed": true`, 0},
+	}...)
+	register("n1", "web", "critical")
+	runDrainSteps(t, a, []drainStep{
+		{"undrain -wait=1ms -node=n1", `The drain of node "n1" stays, because check "web" is critical.`, 2},
+		{"undrain -wait=1ms -node=n1 -id=web web", `check "web" is critical`, 2},
+		{"undrain -wait=1ms -node=n3", "it is not in the catalog", 2},
+		{"undrain -wait=1ms -id=gone web", "it is not in the catalog", 2},
+		{"undrain -wait=1m -node=n2 -id=web web", "There is no drain", 0},
+	}...)
+	register("n1", "web", "warning")
+	runDrainSteps(t, a, drainStep{"undrain -wait=1m -node=n1", `Ended the drain of node "n1".`, 0})
+}
+
+func TestWaitProgress(t *testing.T) {
+	if got, want := waitProgress([]string{"web", "api"}, 5, 1200*time.Millisecond), "Waiting for the clients of web, ... (3 of 5 done, 1s)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+type drainStep struct {
+	line, want string
+	code       int
+}
+
+func runDrainSteps(t *testing.T, a *agenttest.Agent, steps ...drainStep) {
+	t.Helper()
+	for _, step := range steps {
 		words := strings.Fields(step.line)
 		at := 1
 		if words[0] == "traffic" {

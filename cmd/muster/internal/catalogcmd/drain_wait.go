@@ -1,0 +1,94 @@
+package catalogcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// maxConcurrentWaits is the number of services whose consumers one command waits for at once. Each wait holds a
+// connection, and a server runs a limited number of them.
+const maxConcurrentWaits = 32
+
+// serviceWait is the outcome of the wait for one service's consumers.
+type serviceWait struct {
+	service string
+	result  *client.Consumers
+	err     error
+	took    time.Duration
+}
+
+// awaitConsumers waits for the consumers of each service that a drain affects. All waits end at the same deadline.
+func (r *drainRunner) awaitConsumers(streams cli.Streams, effect *client.DrainEffect) []serviceWait {
+	began, waits := time.Now(), make([]serviceWait, len(effect.Services))
+	ended := make([]atomic.Bool, len(waits))
+	defer streams.Progress(func() string {
+		var pending []string
+		for i, s := range effect.Services {
+			if !ended[i].Load() {
+				pending = append(pending, s.Name)
+			}
+		}
+		return waitProgress(pending, len(waits), time.Since(began))
+	})()
+	var running sync.WaitGroup
+	slots := make(chan struct{}, maxConcurrentWaits)
+	for i, s := range effect.Services {
+		slots <- struct{}{}
+		running.Go(func() {
+			o := r.options(effect.Node, effect.ServiceID)
+			o.Wait = max(r.wait-time.Since(began), time.Millisecond) // zero would request a list
+			result, err := r.agent.Consumers(context.Background(), s.Name, o)
+			waits[i] = serviceWait{s.Name, result, err, time.Since(began)}
+			ended[i].Store(true)
+			<-slots
+		})
+	}
+	running.Wait()
+	return waits
+}
+
+// waitProgress returns a status that fits on one line of a terminal.
+func waitProgress(pending []string, total int, elapsed time.Duration) string {
+	names := "all services"
+	if len(pending) > 0 {
+		names = fmt.Sprintf("%.24s", cli.Printable(pending[0]))
+	}
+	if len(pending) > 1 {
+		names += ", ..."
+	}
+	return fmt.Sprintf("Waiting for the clients of %s (%d of %d done, %v)", names, total-len(pending), total, elapsed.Round(time.Second))
+}
+
+func printWaits(out io.Writer, waits []serviceWait) {
+	for _, w := range waits {
+		outcome := "Confirmed"
+		switch {
+		case w.err != nil:
+			continue
+		case !w.result.Confirmed:
+			outcome = "Not confirmed"
+		}
+		fmt.Fprintf(out, "%s for %s after %v.\n", outcome, cli.Printable(w.service), w.took.Round(100*time.Millisecond))
+		printConsumers(out, w.result, false)
+	}
+}
+
+// waitOutcome returns nil only if every wait is confirmed.
+func waitOutcome(stderr io.Writer, waits []serviceWait) error {
+	if i := slices.IndexFunc(waits, func(w serviceWait) bool { return w.err != nil }); i >= 0 {
+		return fmt.Errorf("the drain is in effect, but the wait for the clients of %q failed: %w", waits[i].service, waits[i].err)
+	}
+	if slices.ContainsFunc(waits, func(w serviceWait) bool { return !w.result.Confirmed }) {
+		fmt.Fprintln(stderr, "The drain is in effect, but clients may still use the instances. Repeat the command to wait longer.")
+		return cli.ExitStatus(exitUnconfirmed)
+	}
+	return nil
+}
