@@ -1,6 +1,7 @@
 // Actions on instances and nodes. Each asks for confirmation first.
 
 import { change, name as escape, remote } from './agent.js';
+import { DrainNode } from './drains.js';
 import { html } from './html.js';
 import { Problem, confirm, useWork } from './parts.js';
 import { useDenied } from './rights.js';
@@ -36,13 +37,14 @@ export function InstanceActions({ service, instance: i }) {
     </div><${Problem} error=${error} />`;
 }
 
-// NodeActions renders the actions for a node. own is the connected agent's node.
-export function NodeActions({ node, own, checks }) {
+// NodeActions renders the actions for a node. own is the connected agent's node. A shared node
+// cannot be deregistered while it has instances.
+export function NodeActions({ node, own, checks, drain, shared, empty }) {
   const [run, busy, error] = useWork();
   const out = checks.some((c) => c.CheckID === '_node_maintenance');
   const liveness = checks.find((c) => c.CheckID === 'serfHealth');
-  const gone = !liveness || (liveness.Status !== 'passing' && !remote); // force-leave acts only on the agent's datacenter
-  const fixed = useDenied(node === own && 'node', node);
+  const gone = (!shared || empty) && (!liveness || (liveness.Status !== 'passing' && !remote)); // force-leave acts only on the agent's datacenter
+  const fixed = useDenied('node', node);
   const kept = useDenied(gone && (liveness ? 'operator' : 'node'), liveness ? '' : node);
   const maintain = async () => {
     const answer = await confirm(out
@@ -56,6 +58,7 @@ export function NodeActions({ node, own, checks }) {
     run(() => (liveness ? change('PUT', `/v1/agent/force-leave/${escape(node)}`) : change('PUT', '/v1/catalog/deregister', { Datacenter: remote, Node: node })));
   };
   return html`<div class="buttons">
+      ${!fixed && html`<${DrainNode} node=${node} drain=${drain} shared=${shared} />`}
       ${node === own && !fixed && html`<button type="button" disabled=${busy} onClick=${maintain}>${out ? 'Disable maintenance' : 'Enable maintenance'}</button>`}
       ${gone && !kept && html`<button type="button" disabled=${busy} onClick=${deregister}>Deregister</button>`}
     </div>${(fixed || kept) && html`<p class="quiet">${fixed || kept}</p>`}<${Problem} error=${error} />`;

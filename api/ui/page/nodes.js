@@ -2,6 +2,7 @@
 
 import { name as escape } from './agent.js';
 import { NodeActions } from './actions.js';
+import { DrainedBadge, Drains, NodeDrain, useDrains } from './drains.js';
 import { order, total } from './health.js';
 import { html, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
@@ -19,7 +20,9 @@ function rowOf(node, sharedNodes) {
   return { ...node, key: node.Name, shared, members, Status: members?.length === 0 ? 'critical' : node.Status };
 }
 
-export function Nodes({ name, summary, own }) {
+export function Nodes({ name, query, summary, own }) {
+  const drains = useDrains();
+  const listsDrains = query.has('drains') && !moment.at;
   const [search, find] = useState('');
   const [status, choose] = useState('all');
   const all = summary.value?.Nodes;
@@ -29,16 +32,18 @@ export function Nodes({ name, summary, own }) {
   const shown = useMemo(() => having(status).filter((r) => matches(search, r.Name, r.shared ? 'shared' : r.Address)), [rows, status, search]);
   const list = html`
     <${Search} value=${search} onInput=${find} label="Filter by name or address" />
-    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', 'All'], ['critical', 'Critical'], ['warning', 'Warning']].map(([id, text]) => [id, `${text} ${having(id).length}`])} />
+    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', 'All'], ['critical', 'Critical'], ['warning', 'Warning']].map(([id, text]) => [id, `${text} ${having(id).length}`])}>
+      ${drains.all?.length > 0 && html`<a class="button" href=${link('nodes', '', { drains: '' })}>Drains ${drains.all.length}</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Nodes" href=${(r) => link('nodes', r.Name)} draw=${(r) => html`
       <${Status} is=${r.Status} quiet /><span class="fit"><span class="name" title=${r.Name}>${r.Name}</span>${r.shared ? html`<${SharedBadge} />` : html`<code class="tags">${r.Address}</code>`}</span>
-      <span class="tally" title="instances">${total(r)}<span class="unseen"> instances</span></span>`} />
+      ${drains.find({ Node: r.Name }) && html`<${DrainedBadge} />`}<span class="tally" title="instances">${total(r)}<span class="unseen"> instances</span></span>`} />
     ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching nodes.' : none('nodes', summary)}</p>`}
     <${Problem} error=${summary.error} />`;
-  return html`<${Split} open=${name} list=${list}>${name ? html`<${Node} key=${name} name=${name} row=${rows.find((r) => r.Name === name)} own=${own} index=${summary.index} />` : rows.length > 0 && html`<p class="empty">${count(rows.length, 'node')}. Select one to see its checks and services.</p>`}<//>`;
+  return html`<${Split} open=${name || listsDrains} list=${list}>${name ? html`<${Node} key=${name} name=${name} row=${rows.find((r) => r.Name === name)} own=${own} index=${summary.index} drain=${drains.find({ Node: name })} />`
+    : listsDrains ? html`<${Drains} drains=${drains} />` : rows.length > 0 && html`<p class="empty">${count(rows.length, 'node')}. Select one to see its checks and services.</p>`}<//>`;
 }
 
-function Node({ name, row, own: asked, index }) {
+function Node({ name, row, own: asked, index, drain }) {
   const version = `${moment.at} ${usePaced(index, row ? (1000 * total(row)) / reloadedPerSecond : 0)}`;
   const checks = useRead(`/v1/health/node/${escape(name)}?stale`, version);
   const detail = useRead(`/v1/catalog/node-services/${escape(name)}?stale`, version);
@@ -49,8 +54,10 @@ function Node({ name, row, own: asked, index }) {
   return html`<${Head} view="nodes" kind="Node" name=${name}>${detail.value !== undefined && !node && html`<p class="quiet">Node not found.</p>`}
       ${shared && html`<p class="quiet"><${SharedBadge} /> Holds the services that are registered over HTTP at its members.</p>`}<//>
     <${Problem} error=${detail.error || checks.error} />
+    <${NodeDrain} of=${drain} />
+    ${drain && !drain.Registered && html`<p><a href=${link('nodes', '', { drains: '' })}>End this drain in the list of drains</a></p>`}
     ${node && html`
-      ${!moment.at && !(shared && instances.length > 0) && html`<${NodeActions} node=${node.Node} own=${asked} checks=${own} />`}
+      ${!moment.at && html`<${NodeActions} node=${node.Node} own=${asked} checks=${own} drain=${drain} shared=${shared} empty=${instances.length === 0} />`}
       ${shared ? row?.members && html`<${Members} of=${row.members} />` : html`
         <${Facts} of=${[['Address', html`<code>${node.Address}</code>`], ['ID', node.ID && html`<code>${node.ID}</code>`], ['Metadata', pairs(node.Meta)]]} />
         <h2>Node checks</h2><${Checked} checks=${own} />`}
@@ -59,11 +66,12 @@ function Node({ name, row, own: asked, index }) {
 
 const worse = (a = 'passing', b = 'passing') => (order[b] < order[a] ? b : a);
 
-// instancesOf returns a node's instances, failing ones first.
+// instancesOf returns a node's instances, failing ones first. A drained instance is neither failing nor passing.
 function instancesOf(detail, checks) {
   const statuses = new Map(); // by service ID, which is empty for the node
-  checks?.forEach((c) => statuses.set(c.ServiceID, worse(statuses.get(c.ServiceID), c.Status)));
-  return (detail?.Services || []).map((s) => ({ ...s, text: searchText(s, detail.Node), status: checks ? worse(statuses.get(''), statuses.get(s.ID)) : 'none' }))
+  const drained = new Set(checks?.filter((c) => c.Type === 'drain').map((c) => c.ServiceID));
+  checks?.forEach((c) => statuses.set(c.ServiceID, worse(statuses.get(c.ServiceID), c.Type === 'drain' ? 'none' : c.Status)));
+  return (detail?.Services || []).map((s) => ({ ...s, drained: drained.has(s.ID), text: searchText(s, detail.Node), status: checks ? worse(statuses.get(''), statuses.get(s.ID)) : 'none' }))
     .sort((a, b) => order[a.status] - order[b.status] || byName(a.ID, b.ID));
 }
 
@@ -74,6 +82,6 @@ function Instances({ node, of: all }) {
   return html`<h2>${search && `${shown.length.toLocaleString('en')} of `}${count(all.length, 'instance')}</h2>
     ${(all.length > 10 || search) && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
     <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((s) => html`<li key=${s.ID}><a class="instance" href=${link('services', s.Service, { instance: `${node.Node}/${s.ID}` })}>
-      <${Status} is=${s.status} quiet /><span class="name">${s.Service}</span><span class="where">${s.ID}</span><code>${place(s.Address || node.Address, s.Port)}</code></a></li>`)}</ul>
+      <${Status} is=${s.status} quiet /><span class="name">${s.Service}</span><span class="where">${s.ID} ${s.drained && html`<${DrainedBadge} />`}</span><code>${place(s.Address || node.Address, s.Port)}</code></a></li>`)}</ul>
     ${shown.length > most && html`<div class="buttons"><button type="button" onClick=${() => more(most * 2)}>Show more</button></div>`}`;
 }

@@ -3,6 +3,7 @@
 import { InstanceActions } from './actions.js';
 import { name as escape } from './agent.js';
 import { Author } from './authors.js';
+import { InstanceDrains } from './drains.js';
 import { html } from './html.js';
 import { moment, useRead } from './live.js';
 import { Problem } from './parts.js';
@@ -62,10 +63,11 @@ export function Reasons({ service, node, id, index }) {
 
 function Reason({ service, instance }) {
   const { DNS: dns, Passing: passing, Local: local } = instance;
-  const failing = instance.Checks.filter((c) => (dns.Configured.Answered ? passing : dns.Configured).Checks.includes(c.CheckID));
+  const failing = instance.Checks.filter((c) => c.Type !== 'drain' && (dns.Configured.Answered ? passing : dns.Configured).Checks.includes(c.CheckID));
   return html`<div class="why">
     <p><b>${verdict(instance)}</b>${dns.Remark && ` ${dns.Remark}.`}</p>
     ${instance.Traffic && html`<p>${instance.Traffic.Text.replace(/^./, (c) => c.toUpperCase())}.</p>`}
+    <${InstanceDrains} of=${instance.Drains} />
     ${instance.Standby && html`<p>It gets no traffic, because ${instance.Standby}.</p>`}
     ${instance.XDS && html`<p>${instance.XDS}.</p>`}
     ${instance.Warnings?.map((text) => html`<p key=${text} class="warning">Warning: ${text}.</p>`)}

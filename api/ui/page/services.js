@@ -1,6 +1,7 @@
 // The service list, sorted by health, and the service detail view.
 
 import { name as escape } from './agent.js';
+import { Drain, useDrainVersion } from './drains.js';
 import { Health, byHealth, order, statusOf } from './health.js';
 import { html, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
@@ -10,7 +11,7 @@ import { link } from './route.js';
 import { count, short } from './words.js';
 import { Reasons } from './reasons.js';
 import { SharedBadge, isShared } from './shared.js';
-import { Drain, Share, Traffic, hasOwnWeights, ownTags, useTraffic, zoneOf } from './traffic.js';
+import { Share, Traffic, hasOwnWeights, ownTags, useTraffic, zoneOf } from './traffic.js';
 
 export const shownAtOnce = 100;
 
@@ -65,6 +66,7 @@ function Service({ name }) {
   const linked = shown.findIndex((e) => e.key === wanted);
   if (linked >= most) shown.unshift(...shown.splice(linked, 1));
   const isOpen = (e) => opened[e.key] ?? (wanted ? e.key === wanted : entries.length === 1);
+  const causes = `${useDrainVersion(entries)} ${traffic.policy?.ModifyIndex}`;
   const passing = entries.filter((e) => e.status === 'passing').length;
   const drained = entries.filter((e) => e.Drained).length;
   return html`<${Head} view="services" kind="Service" name=${name}>
@@ -80,7 +82,7 @@ function Service({ name }) {
         <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${shareOf.get(e.key)} policy=${traffic.policy} />
       </button>
       <${Drain} entry=${e} traffic=${traffic} />
-      ${isOpen(e) && html`<${Instance} entry=${e} policy=${traffic.policy} index=${live.index} />`}
+      ${isOpen(e) && html`<${Instance} entry=${e} policy=${traffic.policy} index=${`${live.index} ${causes}`} />`}
     </li>`)}</ul>
     ${shown.length > most && html`<button type="button" onClick=${() => more(most * 4)}>Show more (${count(shown.length, 'instance')} in total)</button>`}
     ${entries.length === 0 && live.value && html`<${Reasons} service=${name} index=${live.index} />`}`;

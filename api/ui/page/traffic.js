@@ -63,23 +63,18 @@ export function useTraffic(service) {
   return { service, policy, error, denied: useDenied('service', service) };
 }
 
-// Drain is the button that drains an instance, or removes the rule that drains it.
-export function Drain({ entry: e, traffic: { service, policy, denied } }) {
-  const [run, busy, error] = useWork();
-  if (policy === undefined || denied) return null;
-  const rules = policy?.Weights || [];
-  const at = ruleOf(rules, e);
-  const drained = at >= 0 && drains(rules[at]);
-  const name = `${e.Service.ID} on ${e.Node.Node}`;
-  const ask = (edit, question) => busy || run(() => save(service, policy?.ModifyIndex || 0, edit, question));
-  const start = () => ask({ Set: [{ Node: e.Node.Node, ServiceID: e.Service.ID, Weight: 0 }] },
-    { title: `Drain ${name}?`, text: ['The instance leaves service discovery. Keep it running until the load balancers have followed.'], button: 'Drain' });
-  const end = () => ask({ Policy: { ...policy, Weights: rules.toSpliced(at, 1) } },
-    { title: `End the drain of ${rules[at].ServiceID && rules[at].Node ? name : 'all instances that this rule selects'}?`, text: [`This removes the rule “${targetOf(rules[at]) || 'all others'}: drained”.`], button: 'End drain' });
-  const label = drained ? 'End drain' : 'Drain';
-  return html`<button type="button" class="drain" aria-label=${`${label}: ${name}`} aria-disabled=${Boolean(busy)} onClick=${drained ? end : start}>${label}</button>
-    <${Problem} error=${error} />`;
+// drainingRule returns the rule that drains an entry, if there is one.
+export function drainingRule(policy, entry) {
+  const rule = policy?.Weights?.[ruleOf(policy.Weights, entry)];
+  return rule && drains(rule) ? rule : undefined;
 }
+
+// removeRule asks to remove the rule that drains the named instance.
+export const removeRule = (service, policy, rule, name, remarks) => save(service, policy.ModifyIndex, { Policy: { ...policy, Weights: policy.Weights.filter((r) => r !== rule) } }, {
+  title: `End the drain of ${rule.ServiceID && rule.Node ? name : 'all instances that this rule selects'}?`,
+  text: [`This removes the rule “${targetOf(rule) || 'all others'}: drained”.`, ...remarks],
+  button: 'End drain',
+});
 
 // Traffic shows the policy of a service. entries are its instances, and shares the agent's response about them.
 export function Traffic({ traffic: { service, policy, error, denied }, entries, shares, version }) {

@@ -59,6 +59,11 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		b.until(`one('.rows a', 'web') && !one('.rows a', 'db') && !one('.notice')`)
 		b.until(`one('.why', 'no rule allows it') || one('.why', 'policy-1')`)
 		b.until(`!one('button', 'Deregister')`)
+		a.Put(t, "/v1/drains", fmt.Sprintf(`{"Node": %q, "Force": true}`, a.Name))
+		for _, view := range []string{"nodes/" + a.Name, "nodes?drains"} {
+			b.open("#/" + view)
+			b.until(`one('.detail', 'by 127.0.0.1') && one('.detail', 'Write access denied') && !one('button', 'End drain')`)
+		}
 		b.open("#/keys/app/others")
 		b.until(`one('button', 'Edit').disabled && one('button', 'Delete').disabled && one('.detail', 'Write access denied')`)
 		b.open("#/keys/app/own")
@@ -70,6 +75,8 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		b.until(`one('h1', 'You are not logged in')`)
 		logIn(integration.ManagementToken)
 		visit(map[string]string{"services": "db", "nodes/" + a.Name: "Serf Health Status", "keys/secret": "the value of secret", "sessions": "nightly import", "servers": "1 server", "access": "Initial Management Token"})
+		b.open("#/nodes/" + a.Name)
+		b.until(`one('.why', 'by “Initial Management Token” from 127.0.0.1') && one('button', 'End drain')`)
 		b.open("#/access/policies?new")
 		b.fill("form input", markup)
 		b.click("button", "Create")

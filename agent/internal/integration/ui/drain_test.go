@@ -2,11 +2,30 @@ package ui_test
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
+
+// pressDrain focuses the idle button with a label, and presses Enter.
+func (b *browser) pressDrain(label string) {
+	b.t.Helper()
+	b.until(fmt.Sprintf("(one(%q).focus(), true)", fmt.Sprintf("[aria-label=%q][aria-disabled=false]", label)))
+	b.press("Enter")
+}
+
+// expectNoOverflow checks that the detail pane and the dialog fit on a phone.
+func (b *browser) expectNoOverflow() {
+	b.t.Helper()
+	b.resize(390)
+	b.until(`all('.detail, dialog').every((e) => e.scrollWidth <= e.clientWidth)`)
+	b.resize(1200)
+}
 
 // drainBesideCanary makes edits that affect other rules.
 func drainBesideCanary(t *testing.T, b *browser) {
@@ -42,29 +61,33 @@ func drainBesideCanary(t *testing.T, b *browser) {
 	b.until(`!one('.drain', 'End drain')`)
 	expect(integration.PortWeights{1: 19, 2: 19, 3: 2})
 
-	drain := func(n int) {
-		b.click(fmt.Sprintf(`[aria-label="Drain: web-%d on app-%[1]d"][aria-disabled=false]`, n), "")
-	}
-	drain(1)
-	b.until(`one('dialog tr', 'web-2 on app-247.5%95%') && !one('dialog .problem')`)
+	b.pressDrain("Drain: web-3 on app-3")
+	b.until(`one('dialog tr', 'web12')`)
 	b.click("dialog button", "Drain")
-	b.until(`one('.drain', 'End drain') && one('.share', 'drained')`)
-	expect(integration.PortWeights{2: 19, 3: 1})
-	b.resize(390)
-	b.until(`all('.detail').every((e) => e.scrollWidth <= e.clientWidth)`)
-	b.resize(1200)
+	b.until(`one('.drain', 'End drain') && one('.share', 'drained') && one('.traffic', 'policy: tag canary: 5%')`)
+	expect(integration.PortWeights{1: 1, 2: 1})
+	b.expectNoOverflow()
+	b.pressDrain("End drain: web-3 on app-3")
+	b.click("dialog button", "End drain")
+	b.until(`one('.share', ' 5%')`)
+	expect(integration.PortWeights{1: 19, 2: 19, 3: 2})
 
-	drain(2)
-	b.until(`one('dialog .problem', 'gives its instances 100.0%')`)
+	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Node": "app-1", "Weight": 0}]}`)
+	b.pressDrain("End drain: web-1 on app-1")
+	b.until(`one('dialog', 'This removes the rule')`)
 	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Tag": "stable", "Weight": 0}]}`)
-	b.click("dialog button", "Drain")
-	b.until(`one('.instances .problem', 'Not saved') && all('.drain', 'End drain').length === 2`)
-	drain(3)
+	b.click("dialog button", "End drain")
+	b.until(`one('.instances .problem', 'Not saved') && one('.traffic', 'tag stable: drained') && all('.drain', 'End drain').length === 2`)
+	b.click("button", "Change weights")
+	b.click("button", "Add rule")
+	b.fill(`[aria-label="Rule 2"] [name=Weight]`, "0")
+	b.click("button", "Save")
 	b.until(`one('dialog', 'Stop all traffic?')`)
 	b.click("dialog button", "Cancel")
 	expect(integration.PortWeights{3: 1})
 
-	b.click("button", "Change weights")
+	b.click("button", "Remove")
+	b.until(`all('.rule').length === 1`)
 	b.click("button", "Remove")
 	b.fill("[name=WeightMeta]", "a b")
 	b.until(`one('.policy .problem', 'WeightMeta must be')`)
@@ -72,4 +95,90 @@ func drainBesideCanary(t *testing.T, b *browser) {
 	b.click("button", "Save")
 	b.until(`one('.traffic', 'none')`)
 	integration.ExpectBody(t, a, "/v1/traffic", "[]")
+}
+
+// drainNode follows the drain of a node from its start to its end after the node has left.
+func drainNode(t *testing.T, b *browser) {
+	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
+	for _, s := range [][3]string{{"app-1", "web", "web-1"}, {"app-1", "db", "db-1"}, {"app-2", "web", "web-2"}} {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": %q, "Address": "10.0.0.1", "Service": {"Service": %q, "ID": %q}}`, s[0], s[1], s[2]))
+	}
+	var tooOld atomic.Bool
+	proxy := proxyTo(a)
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if tooOld.Load() && strings.HasPrefix(r.URL.Path, "/v1/drain") {
+			http.Error(w, "a server is too old", http.StatusInternalServerError)
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(site.Close)
+	defer b.call("Page.navigate", map[string]any{"url": "about:blank"})
+
+	tooOld.Store(true)
+	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Node": "app-1", "Weight": 0}]}`)
+	b.call("Page.navigate", map[string]any{"url": site.URL + "/ui/#/services/web"})
+	b.pressDrain("End drain: web-1 on app-1")
+	b.click("dialog button", "End drain")
+	b.until(`one('.traffic', 'none')`)
+	b.open("#/nodes/app-1")
+	b.until(`all('.instance .passing').length === 2 && !one('.problem')`)
+	b.pressDrain("Drain: app-1")
+	b.until(`one('[role=alert]', 'too old')`)
+	b.expectNoOverflow()
+	tooOld.Store(false)
+
+	askToForce := func() {
+		b.pressDrain("Drain: app-1")
+		b.until(`one('dialog tr', 'db10 (last instance)') && one('dialog tr', 'web11') && document.activeElement.matches('dialog input')`)
+		b.write(markup)
+		b.expectNoOverflow()
+		b.press("Enter")
+		b.until(`one('dialog [role=alert]', 'last available instance of "db"') && document.activeElement === one('dialog button', 'Cancel')`)
+	}
+	askToForce()
+	b.expectNoOverflow()
+	b.press("Enter")
+	b.until(`document.activeElement.matches('[aria-label="Drain: app-1"][aria-disabled=false]')`)
+	integration.ExpectBody(t, a, "/v1/drains", "[]")
+	askToForce()
+	b.click("dialog button", "Force drain")
+	b.until(`one('.why', 'by 127.0.0.1 through the agent') && one('.why b', '<img') && !one('img') && one('.why time')`)
+	b.until(`one('.rows .badge', 'drained')?.closest('a') === one('.rows a', 'app-1') && all('.instance .badge').length === 2 && !one('.detail .critical')`)
+	b.expectNoOverflow()
+
+	b.click("button", "History")
+	b.until(`one('.past input').dispatchEvent(new Event('input'))`)
+	b.until(`!one('button', 'rain') && !one('.choice a') && !one('.why')`)
+	b.click("button", "Back to live")
+
+	a.Put(t, "/v1/drains", `{"Service": "web", "ServiceID": "web-1", "Reason": "bad build"}`)
+	b.click(".instance", "web-1")
+	b.until(`one('.why p', 'Node app-1 was drained')?.querySelector('a') && one('.why b', '<img') && one('.why p', 'bad build') && !one('.why', 'maintenance mode') && !one('img')`)
+	b.expectNoOverflow()
+	b.pressDrain("End drain: web-1 on app-1")
+	b.until(`one('dialog', 'stays drained, because node app-1')`)
+	b.click("dialog button", "End drain")
+	b.until(`!one('.why p', 'bad build')`)
+	b.pressDrain("End drain: web-1 on app-1")
+	b.click("dialog button", "Go to node")
+	b.pressDrain("End drain: app-1")
+	b.click("dialog button", "End drain")
+	b.until(`all('.instance .passing').length === 2 && !one('.badge') && !one('.why')`)
+
+	a.Put(t, "/v1/drains", `{"Node": "APP-1", "Reason": "new disk", "Force": true}`)
+	a.Put(t, "/v1/drains", `{"Service": "web", "ServiceID": "web-1"}`)
+	b.until(`one('.rows .badge', 'drained')`)
+	a.Put(t, "/v1/catalog/deregister", `{"Node": "app-1"}`)
+	b.until(`one('.head', 'Node not found') && one('.why', 'new disk')`)
+	b.click(".choice a", "Drains 2")
+	b.until(`all('[aria-label="Not in the catalog"] li').length === 2`)
+	b.expectNoOverflow()
+	for _, target := range []string{"web-1 on app-1", "APP-1"} {
+		b.pressDrain("End drain: " + target)
+		b.click("dialog button", "End drain")
+		b.until(`document.activeElement.matches('h1')`)
+	}
+	b.until(`one('.head', 'No drains')`)
+	integration.ExpectBody(t, a, "/v1/drains", "[]")
 }
