@@ -89,6 +89,7 @@ func messages() []message {
 	return []message{
 		{kind: kindLeave, time: 1, name: "a", incarnation: 2, flags: leaveOwn | leavePrune},
 		{kind: kindAlive, time: 1 << 40, name: "ä", incarnation: 1 << 63},
+		{kind: kindNotice, name: "a", event: 7, payload: []byte("payload")},
 		{kind: kindEvent, time: 3, name: "a", id: 9, event: 7, payload: []byte("payload")},
 		{kind: kindAsk, time: 3, name: "a", incarnation: 4, from: "b"},
 		{kind: kindReport, time: 3, name: "a", incarnation: 4, from: "b"},

@@ -35,6 +35,8 @@ const (
 	kindKeyQuestion byte = 11
 	// kindKeyAnswer is the answer to that.
 	kindKeyAnswer byte = 12
+	// kindNotice is an event for one member, outside the clock and the log of events. Releases before 0.7 reject it.
+	kindNotice byte = 13
 )
 
 // Flags of a leave.
@@ -75,7 +77,7 @@ func (m message) encode() []byte {
 		b = append(b, m.flags)
 	case kindAsk, kindReport, kindHeard, kindDoubt, kindSilent, kindTaken, kindCluster:
 		b = appendString(b, m.from)
-	case kindEvent:
+	case kindEvent, kindNotice:
 		b = binary.BigEndian.AppendUint64(b, m.id)
 		b = append(b, m.event)
 		b = appendBytes(b, m.payload)
@@ -99,7 +101,7 @@ func decodeMessage(b []byte) (message, error) {
 	case kindAlive:
 	case kindAsk, kindReport, kindHeard, kindDoubt, kindSilent, kindTaken, kindCluster:
 		m.from = r.name()
-	case kindEvent:
+	case kindEvent, kindNotice:
 		m.id = r.fixed64()
 		m.event = r.byte()
 		m.payload = append([]byte{}, r.bytes(MaxEvent)...)

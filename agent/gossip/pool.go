@@ -254,6 +254,10 @@ func (p *Pool) receive(m message) {
 		p.keyring.receive(m)
 		return
 	}
+	if m.kind == kindNotice {
+		p.events.receiveNotice(m)
+		return
+	}
 	if p.take(m) {
 		p.gossip(m)
 	}

@@ -430,6 +430,27 @@ func TestEventsComeOnce(t *testing.T) {
 	})
 }
 
+// Events that advance the clock would make the recipient discard the broadcast of a member that has not heard them.
+func TestNoticesDisplaceNoBroadcast(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t testing.TB) {
+		var notices, broadcasts atomic.Int64
+		nodes := cluster(t, 3, 1, func(cfg *Config) {
+			cfg.Event = func(kind byte, _ uint64, _ []byte) { []*atomic.Int64{&notices, &broadcasts}[kind].Add(1) }
+		})
+		for range eventWindow + 100 {
+			if err := nodes[0].SendNotice(nodes[1].Addr(), 0, nil); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Microsecond)
+		}
+		if err := nodes[2].Broadcast(1, nil); err != nil {
+			t.Fatal(err)
+		}
+		nodes[0].wait(patience, "all events came", func() bool { return notices.Load() == eventWindow+100 && broadcasts.Load() == 3 })
+	})
+}
+
 func TestReap(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
