@@ -25,6 +25,8 @@ import (
 type question struct {
 	// Server is the node ID of the server that collects the reports, and Nonce identifies its round.
 	Server, Nonce string
+	// To is the node ID of the recipient. Another agent may have taken over its address.
+	To string
 	// Service is not a string, so that its encoded size does not depend on its characters.
 	Service []byte
 	Target  target
@@ -118,7 +120,7 @@ func (s *Surveyor) Run(ctx context.Context) error {
 // respond sends a report. It ignores errors, because the server asks again.
 func (s *Surveyor) respond(ctx context.Context, payload []byte) {
 	var q question
-	if json.Unmarshal(payload, &q) != nil || len(q.Service) == 0 {
+	if json.Unmarshal(payload, &q) != nil || len(q.Service) == 0 || q.To != s.Members.ID {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, deliverTimeout)
@@ -126,10 +128,13 @@ func (s *Surveyor) respond(ctx context.Context, payload []byte) {
 	body, _ := json.Marshal(s.report(&q)) // these types always encode
 	if s.Replica != nil {
 		_ = s.deliver(ctx, body)
-	} else {
-		_, _ = s.Router.Servers.Ask(ctx, rpc.QueryRequest{
-			From: s.Members.ID, Options: mvcc.ReadOptions{Mode: mvcc.Stale}, Short: true, Query: method.ConsumerReport.Request(body),
-		})
+		return
+	}
+	// The agent's usual server relays the report, which saves a connection. One of an earlier release rejects it.
+	servers, request := s.Router.Servers, method.ConsumerReport.Request(body)
+	_, err := servers.Ask(ctx, rpc.QueryRequest{From: s.Members.ID, Options: mvcc.ReadOptions{Mode: mvcc.Stale}, Short: true, Query: request})
+	if mvcc.CodeOf(err) == mvcc.Invalid {
+		_, _ = servers.Call(ctx, q.Server, request)
 	}
 }
 
@@ -200,14 +205,15 @@ func (s *Surveyor) ask(ctx context.Context, q question, members []gossip.Member,
 		delete(s.rounds, q.Nonce)
 	}()
 
-	payload, _ := json.Marshal(q) // these types always encode
 	for _, m := range members {
 		if m.ID == s.Members.ID {
 			s.receive(s.report(&q))
 		} else if s.pace.Wait(ctx) != nil {
 			break
 		} else {
-			_ = s.Members.Send(m.AddrPort(), membership.EventConsumers, payload) // a failure counts as silence
+			q.To = m.ID
+			payload, _ := json.Marshal(q)                                              // these types always encode
+			_ = s.Members.SendNotice(m.AddrPort(), membership.EventConsumers, payload) // a failure counts as silence
 		}
 		asked++
 	}

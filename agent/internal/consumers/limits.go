@@ -40,8 +40,8 @@ const (
 
 // Limits of surveys.
 const (
-	// maxServiceBytes is the longest name that fits into a gossip message.
-	maxServiceBytes = 512
+	// maxServiceBytes is bounds the name of a service, which must fit into a gossip message.
+	maxServiceBytes = 256
 	// maxSelectorBytes is the longest node name or instance ID in a request.
 	maxSelectorBytes = 4096
 	// maxDuration bounds each duration of a request.

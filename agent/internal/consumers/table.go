@@ -81,6 +81,10 @@ func (t *Table) hashService(name string) uint64 { return maphash.String(t.seed, 
 
 func (t *Table) hash(k key) uint64 { return maphash.Comparable(t.seed, k) }
 
+func (t *Table) bucketOf(address [16]byte) uint16 {
+	return uint16(maphash.Comparable(t.seed, address) % addressBuckets)
+}
+
 func (t *Table) keyOf(l *consumer.Lookup) key {
 	type client struct {
 		address                 [16]byte
@@ -140,7 +144,7 @@ func (t *Table) create(k key, l *consumer.Lookup, authorize bool) (_ *row, denie
 		client: k.client, service: k.service, address: l.Address.As16(), hasAddress: l.Address.IsValid(),
 		channel: uint8(slices.Index(channels[:], l.Channel)), label: text, last: t.now(),
 	}
-	r.bucket = uint16(maphash.Comparable(t.seed, r.address) % addressBuckets)
+	r.bucket = t.bucketOf(r.address)
 	if !t.makeRoom(r) {
 		t.gapOf(r.service).extend(r.last)
 		return nil, false

@@ -61,7 +61,7 @@ func (e *evidence) judge() (v verdict) {
 		age, reads := readers[m.ID]
 		delete(readers, m.ID)
 		if a := e.agents[m.ID]; reads || !complete || !e.waits || m.IsServer() || a != nil && a.listing != nil {
-			e.judgeMember(m, usage{noted: reads, recent: reads && e.isRecent(age), unsure: !complete}, &v)
+			e.judgeMember(m, usage{noted: reads, recent: reads && e.isRecent(age), unsure: !complete || !e.waits}, &v)
 		}
 	}
 	e.judgeOutsiders(readers, &v)
@@ -131,6 +131,7 @@ func (e *evidence) readers(members []gossip.Member) (ages map[string]time.Durati
 // usage is what the servers' notes say about a member.
 type usage struct {
 	// noted is set if it has read the service, recent if that was recently, and unsure if the notes are incomplete.
+	// They always are for a list, whose records can be older than any note.
 	noted, recent, unsure bool
 }
 
@@ -165,7 +166,7 @@ func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
 		if e.justEnded(m) {
 			v.cannotTell(m.Name, "the agent has just left, and its records are gone")
 		}
-	case e.justEnded(m), u.recent, !e.waits && m.IsServer():
+	case e.justEnded(m), u.recent, !e.waits:
 		v.cannotTell(m.Name, "the agent has failed, and may still respond from its cache")
 		v.needsNotes = true
 	}

@@ -143,12 +143,12 @@ func (t *Table) notePoll(client uint64, now time.Duration) {
 }
 
 // silence returns for how long a client has shown no interest in the service of a row. One that watches the whole
-// catalog reads its services only after a change, so only the time in which it has read other services counts.
+// catalog polls its services only after a change, so only the time in which it has read other services counts.
 func (t *Table) silence(r *row, now time.Duration) time.Duration {
 	if r.isOpen() {
 		return 0
 	}
-	if channels[r.channel] == consumer.HTTP && !r.empty && r.service != t.catalog {
+	if r.watch == nil && !r.empty {
 		if all := t.catalogWatch(r.client); all != nil && (all.isOpen() || now-all.last < watchGap) {
 			return max(0, all.watch.polled-r.last)
 		}

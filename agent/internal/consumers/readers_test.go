@@ -1,0 +1,103 @@
+package consumers
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/prepared"
+)
+
+func expectReaders(t *testing.T, all *Readers, service string, want map[string]time.Duration) {
+	t.Helper()
+	if got := all.of(service).Readers; !maps.Equal(got, want) {
+		t.Errorf("%s: got %v, want %v", service, got, want)
+	}
+}
+
+func TestServicesOf(t *testing.T) {
+	for _, c := range []struct {
+		q      any
+		blocks bool
+		want   []string
+	}{
+		{&health.ServiceQuery{Service: "web"}, false, []string{"web"}},
+		{&health.ServiceChecks{Service: "web"}, false, []string{"web"}},
+		{&catalog.Instances{Service: "web"}, false, []string{"web"}},
+		{&prepared.ExecuteRemote{Service: prepared.Service{Service: "web"}}, false, []string{"web"}},
+		{&prepared.Execute{Name: "web"}, false, []string{""}},
+		{&catalog.Instances{}, false, nil},
+		{&catalog.Instances{}, true, []string{""}},
+		{&catalog.Services{}, false, nil},
+		{&catalog.Services{}, true, []string{""}},
+		{&health.StateChecks{}, true, []string{""}},
+		{&health.Changes{Of: []health.Followed{{Kind: health.FollowService, Name: "web"}, {Kind: health.FollowKey, Name: "db"}}}, true, []string{"web"}},
+		{&catalog.Nodes{}, true, nil},
+	} {
+		var got []string
+		if servicesOf(c.q, c.blocks, func(service string) { got = append(got, service) }); !slices.Equal(got, c.want) {
+			t.Errorf("%T, blocks = %t: got %q, want %q", c.q, c.blocks, got, c.want)
+		}
+	}
+}
+
+func TestReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := NewReaders()
+		all.note("follows", "Web", true)
+		for agent, service := range map[string]string{"read": "web", "any": ""} {
+			all.note(agent, service, true)
+			all.note(agent, service, false)
+		}
+		time.Sleep(time.Minute + time.Second)
+		expectReaders(t, all, "web", map[string]time.Duration{"follows": 0, "read": time.Minute, "any": time.Minute})
+		expectReaders(t, all, "db", map[string]time.Duration{"any": time.Minute})
+		time.Sleep(noteLifetime)
+		all.note("follows", "web", true)
+		expectReaders(t, all, "web", map[string]time.Duration{"follows": 0})
+		if len(all.byAgent) != 1 || all.notes != 1 || all.of("web").Reach != noteLifetime {
+			t.Errorf("%d agents and %d notes are left, with a reach of %v", len(all.byAgent), all.notes, all.of("web").Reach)
+		}
+	})
+}
+
+func TestReadersBeyondTheLimits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := NewReaders()
+		for i := 0; all.notes < maxNotesPerReader; i++ {
+			all.note("busy", fmt.Sprint(i), true)
+		}
+		expectReaders(t, all, "web", nil)
+		all.note("busy", "db", true)
+		expectReaders(t, all, "web", map[string]time.Duration{"busy": 0})
+		all.note("busy", "db", false)
+		for i := range maxReaders {
+			all.note(fmt.Sprint(i), "db", true)
+		}
+		time.Sleep(time.Minute + time.Second)
+		expectReaders(t, all, "web", map[string]time.Duration{"busy": time.Minute})
+		if got := all.of("web").Reach; got != 0 || len(all.byAgent) != maxReaders {
+			t.Errorf("got %d agents, and a reach of %v with an unnamed reader", len(all.byAgent), got)
+		}
+	})
+}
+
+// The limit is the one that docs/sizing.md states.
+func TestMemoryOfReaders(t *testing.T) {
+	before, all := liveHeap(), NewReaders()
+	for agent := range 10_000 {
+		id := fmt.Sprintf("%036d", agent)
+		for service := range 50 {
+			all.note(id, fmt.Sprint(agent+service), true)
+		}
+	}
+	size := liveHeap() - before
+	if t.Logf("%d bytes for %d notes", size, all.notes); size > 10_000_000 {
+		t.Error("the limit is 10 MB")
+	}
+}
