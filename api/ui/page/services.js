@@ -2,6 +2,7 @@
 
 import { name as escape } from './agent.js';
 import { Drain, useDrainVersion } from './drains.js';
+import { Consumers } from './consumers.js';
 import { Health, byHealth, order, statusOf } from './health.js';
 import { html, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
@@ -85,7 +86,8 @@ function Service({ name }) {
       ${isOpen(e) && html`<${Instance} entry=${e} policy=${traffic.policy} index=${`${live.index} ${causes}`} />`}
     </li>`)}</ul>
     ${shown.length > most && html`<button type="button" onClick=${() => more(most * 4)}>Show more (${count(shown.length, 'instance')} in total)</button>`}
-    ${entries.length === 0 && live.value && html`<${Reasons} service=${name} index=${live.index} />`}`;
+    ${entries.length === 0 && live.value && html`<${Reasons} service=${name} index=${live.index} />`}
+    <${Consumers} service=${name} />`;
 }
 
 export const place = (address, port) => (port ? `${address.includes(':') ? `[${address}]` : address}:${port}` : address);

@@ -39,6 +39,7 @@ func TestPage(t *testing.T) {
 	b.run(t, "traffic", func(t *testing.T) { editTraffic(t, b) })
 	b.run(t, "drains", func(t *testing.T) { drainBesideCanary(t, b) })
 	b.run(t, "node drains", func(t *testing.T) { drainNode(t, b) })
+	b.run(t, "consumers", func(t *testing.T) { listConsumers(t, b) })
 	b.run(t, "YAML", func(t *testing.T) { editYAML(t, b) })
 	t.Run("datacenters", func(t *testing.T) { usePageWithDatacenters(t, b) })
 	b.run(t, "outage", func(t *testing.T) { followOutage(t, b) })
