@@ -22,6 +22,7 @@ import (
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/cache"
@@ -77,6 +78,7 @@ type client struct {
 	seen     []atomic.Int64
 	// connections counts those that a server admitted, and received the bytes of the subscription.
 	connections, received atomic.Int64
+	consumers             simulatedConsumers
 }
 
 // lastSums holds a recent checksum for each query. A new agent starts from it, because the first transfers of all
@@ -130,6 +132,7 @@ func newClient(number int, servers *serverList) (*client, error) {
 		have, _ := lastSums.Get(string(query))
 		c.followed = append(c.followed, subscription.Query{Number: uint64(i), Token: agentToken, Query: query, Have: have})
 	}
+	c.initConsumers()
 	own := []check.Registration{registration("app", serviceOf(number))}
 	for i := number; i < *large; i += *agents {
 		own = append(own, registration(fmt.Sprint(largeService, i / *agents), largeService))
@@ -161,6 +164,7 @@ func (c *countedConn) Write(b []byte) (int, error) {
 func (c *client) run(ctx context.Context) {
 	c.offline.Lock()
 	go func() { _ = c.registry.Run(ctx, c) }()
+	go func() { _ = c.consumers.surveyor.Run(ctx) }()
 	for ; ctx.Err() == nil; time.Sleep(time.Second) {
 		for _, id := range c.store.Servers.List() { // like the subscription of a real agent
 			served, err := c.connect(ctx, id)
@@ -193,7 +197,7 @@ func (c *client) subscribe(ctx context.Context, id string) error {
 	request := subscription.Request{Add: c.followed}
 	_, _ = rand.Read(request.ID[:])
 	var batch []byte
-	return c.calls.Query(ctx, id, &rpc.QueryRequest{Query: method.Subscribe.Request(request.Encode())}, func(r rpc.Reply) error {
+	return c.calls.Query(ctx, id, &rpc.QueryRequest{From: c.node.ID, Query: method.Subscribe.Request(request.Encode())}, func(r rpc.Reply) error {
 		c.received.Add(int64(len(r.Body)))
 		if batch = append(batch, r.Body...); r.More {
 			return nil
@@ -202,6 +206,10 @@ func (c *client) subscribe(ctx context.Context, id string) error {
 		for _, e := range events {
 			if e.Kind != subscription.Changed && e.Kind != subscription.Confirmed {
 				panic(fmt.Sprintf("the server has refused a query: %+v", e))
+			}
+			if e.Kind == subscription.Changed && e.Number < uint64(len(c.consumers.has)) {
+				r.Meta.Index = e.Changed
+				c.consumers.has[e.Number].Store(new(consumer.VersionOf(r.Meta)))
 			}
 			for _, difference := range e.Parts {
 				q := &c.followed[e.Number]

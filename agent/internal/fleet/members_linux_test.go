@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/version"
 )
 
 // Message types of memberlist.
@@ -19,13 +20,15 @@ const (
 	wireAck      = 2
 	wirePushPull = 6
 	wireCompound = 7
+	wireUser     = 8
 )
 
 // membersAddr is the gossip address of all simulated agents.
 var membersAddr = netip.MustParseAddrPort("127.1.0.100:8301")
 
 // answerProbes keeps the simulated agents alive in the servers' member lists. They do not gossip.
-func answerProbes(b *testing.B) {
+// It passes Muster's own messages to hear, which must not keep them.
+func answerProbes(b *testing.B, hear func(message []byte)) {
 	udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(membersAddr))
 	must(b, err)
 	tcp, err := net.Listen("tcp", membersAddr.String())
@@ -42,6 +45,9 @@ func answerProbes(b *testing.B) {
 			message := buf[:n]
 			if message[0] == wireCompound {
 				message = message[2+2*int(message[1]):]
+			}
+			if message[0] == wireUser {
+				hear(message[1:])
 			}
 			var ping struct{ SeqNo uint32 }
 			if message[0] == wirePing && codec.NewDecoderBytes(message[1:], &codec.MsgpackHandle{}).Decode(&ping) == nil {
@@ -60,7 +66,7 @@ func announce(b *testing.B, server *proctest.Agent) {
 	encoder.MustEncode(struct{ Nodes int }{*agents})
 	for i := range *agents {
 		node := nodeOf(i)
-		tags := map[string]string{"role": gossip.RoleClient, "dc": "dc1", "id": node.ID, "vsn": "2", "vsn_min": "2", "vsn_max": "3"}
+		tags := map[string]string{"role": gossip.RoleClient, "dc": "dc1", "id": node.ID, "vsn": "2", "vsn_min": "2", "vsn_max": "3", version.ConsumersTag: "1"}
 		meta := []byte{1, 0, 0, 0, 0, 0, 0, 0, 1, byte(len(tags))} // see agent/gossip/tags.go
 		for key, value := range tags {
 			meta = append(append(meta, 0, byte(len(key))), key...)

@@ -36,7 +36,7 @@ type cluster struct {
 }
 
 // BenchmarkScale measures what simulated agents cost three servers: at their start, in the steady
-// state, when the large service changes, when all connections break, and when the leader is killed.
+// state, when the large service changes, for a list of consumers and a wait, when all connections break, and when the leader is killed.
 func BenchmarkScale(b *testing.B) {
 	if *agents%instances != 0 {
 		b.Fatalf("-agents=%d must be a multiple of %d", *agents, instances)
@@ -66,6 +66,7 @@ func BenchmarkScale(b *testing.B) {
 	})
 	report(b, "change-cpu-µs/agent", float64(cpu.Microseconds())/largeChanges/float64(*agents))
 	report(b, "change-B/agent", float64(traffic.Bytes)/largeChanges/float64(*agents))
+	c.surveyConsumers()
 	c.phase("steady", func() {
 		tick := time.Tick(changeInterval / time.Duration(*agents))
 		for began := time.Now(); time.Since(began) < *steady; <-tick {
@@ -113,10 +114,10 @@ func newCluster(b *testing.B) *cluster {
 	}
 	c.members = members
 	c.elections()
-	answerProbes(b)
 	for range (*agents + agentsPerWorker - 1) / agentsPerWorker {
 		c.workers = append(c.workers, startWorker(b))
 	}
+	answerProbes(b, c.passQuestion)
 	must(b, c.call("SetServers", members))
 	return c
 }
