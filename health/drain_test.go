@@ -118,12 +118,24 @@ func TestDrainLimits(t *testing.T) {
 	}
 	full := withDrains(health.NewTable(), targets...)
 	for target, admitted := range map[health.DrainTarget]bool{
-		instanceTarget(4096): false, {Node: "other", Service: "web", ServiceID: "web-1"}: false,
+		instanceTarget(4096): false, {Service: "web", ServiceID: "new"}: false, {Node: "other", Service: "web", ServiceID: "web-1"}: false,
 		instanceTarget(1): true, {Service: "web", ServiceID: "web-1"}: true, nodeTarget(1): true, {Service: "db", ServiceID: "db"}: true,
 	} {
 		if err := full.AdmitDrain(target); (err == nil) != admitted {
 			t.Errorf("%s: got %v, want admission: %v", target, err, admitted)
 		}
+	}
+}
+
+func TestDrainRefusalIsBounded(t *testing.T) {
+	c := catalog.NewTable().Txn(newJournal(), 1)
+	c.SetNode(catalog.Node{Name: "node-0"})
+	for i := range 53 {
+		c.SetService(catalog.Service{Node: "node-0", ID: fmt.Sprint(i), Name: fmt.Sprintf("s%02d", i)})
+	}
+	_, err := health.NewTable().PlanDrain(c.Commit(), &health.SetDrain{Target: nodeTarget(0)})
+	if err == nil || !strings.HasSuffix(err.Error(), `"s49", and 3 more services`) {
+		t.Errorf("got %v", err)
 	}
 }
 

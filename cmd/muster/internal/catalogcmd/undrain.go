@@ -118,15 +118,16 @@ func (r *undrainRunner) readHealth(o *api.QueryOptions) (checks api.HealthChecks
 		}
 		return checks, registered, meta, err
 	}
-	// The node is read first, so that the checks are not from before its registration.
+	checks, meta, err = consul.Health().Node(t.Node, o)
+	switch {
+	case err == nil && meta.ResultsFilteredByACLs:
+		return nil, false, nil, errors.New("ACLs hide some checks; the token needs node:read, and service:read for each service of the node")
+	case err != nil || len(checks) > 0:
+		return checks, true, meta, err
+	}
+	// Read the node last: its checks also disappear when it leaves.
 	node, _, err := consul.Catalog().NodeServiceList(t.Node, r.connection.QueryOptions())
-	if err != nil {
-		return nil, false, nil, err
-	}
-	if checks, meta, err = consul.Health().Node(t.Node, o); err == nil && meta.ResultsFilteredByACLs {
-		err = errors.New("ACLs hide some checks; the token needs node:read, and service:read for each service of the node")
-	}
-	return checks, node != nil && node.Node != nil, meta, err
+	return nil, node != nil && node.Node != nil, meta, err
 }
 
 // obstacleOf says why a target is not ready for traffic, or returns "".
