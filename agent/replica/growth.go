@@ -98,7 +98,7 @@ func (s *Store) measureMemory(v *state.View, first bool) {
 		g.heap, g.collected = s.LiveHeap(), time.Now()
 	}
 	// So do slow readers of old versions. Their own limit is an estimate, which the heap can reach first.
-	for g.heap > g.own.Heap() && s.Budget.Reclaim(g.heap-g.own.Heap()) {
+	for g.heap > g.own.Heap() && s.Node.Leading() && s.Budget.Reclaim(g.heap-g.own.Heap()) {
 		runtime.GC()
 		g.heap, g.collected = s.LiveHeap(), time.Now()
 	}
