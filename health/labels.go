@@ -91,7 +91,7 @@ func (l *WeightLabels) labeled(s catalog.Service, weight string) *catalog.Servic
 }
 
 // AddWeightVersions adds the tag muster-weights=VERSION to each service that publishes its weights in tags. The
-// version changes with the policy and the registrations. Traefik watches only the lists of services and of checks,
+// version changes with the policy, the drains and the registrations. Traefik watches only the lists of services and of checks,
 // and ignores a new index unless the content has changed too.
 func (t Table) AddWeightVersions(c catalog.Table, services catalog.ServiceTags) {
 	if t.policies.Len() == 0 {
@@ -107,6 +107,9 @@ func (t Table) AddWeightVersions(c catalog.Table, services catalog.ServiceTags) 
 		instances, _ := c.Instances(&catalog.Instances{Service: s.Name}, nil)
 		for _, in := range instances {
 			fmt.Fprintln(version, in.Service.ModifyIndex)
+			if t.drains.of(in.Service) != nil {
+				fmt.Fprintln(version, "drained")
+			}
 		}
 		services[i].Tags = append(slices.Clip(s.Tags), fmt.Sprintf("muster-weights=%016x", version.Sum64()))
 	}

@@ -144,8 +144,12 @@ func (tx *Txn) drainGone(target health.DrainTarget) {
 
 func (tx *Txn) drainMoves(target health.DrainTarget) {
 	for _, s := range tx.Catalog().ServicesOn(target.Node) {
-		if target.Selects(s) {
-			tx.Catalog().TouchService(s.Name)
+		if !target.Selects(s) {
+			continue
+		}
+		tx.Catalog().TouchService(s.Name)
+		if tx.Health().TrafficPolicy(s.Name).HasLabels() { // see [Txn.editTrafficPolicy]
+			tx.Catalog().TouchServiceList()
 		}
 	}
 }

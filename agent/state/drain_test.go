@@ -44,6 +44,14 @@ func TestConcurrentDrainsLeaveAnInstance(t *testing.T) {
 	l.checkRestarts()
 }
 
+func TestDrainChangesTheVersionOfPublishedWeights(t *testing.T) {
+	l := begunCluster(t, 1).run(webOn("a", "web", health.Passing), &health.SetTrafficPolicy{Policy: health.TrafficPolicy{Service: "web", WeightTag: "w="}})
+	before, _ := l.View().Answer(&catalog.Services{}, nil)
+	if after, _ := l.run(drainOf("a")).View().Answer(&catalog.Services{}, nil); reflect.DeepEqual(before.Value, after.Value) {
+		t.Errorf("the list of services is still %v", after.Value)
+	}
+}
+
 func TestRestoreKeepsCurrentDrains(t *testing.T) {
 	l := begunCluster(t, 1).run(drainOf("ended"), drainOf("lasting"))
 	backup := l.View()
@@ -70,7 +78,7 @@ func TestDrainsInRandomHistories(t *testing.T) {
 	queries := []any{
 		&health.ServiceQuery{Service: "web0"}, &health.ServiceChecks{Service: "web0"}, &health.NodeChecks{Node: "n0", Drains: true},
 		&health.StateChecks{State: "any"}, &health.StateChecks{State: "critical", NodeMeta: map[string]string{"rack": "0"}},
-		&health.SummaryQuery{}, &health.Drains{},
+		&health.SummaryQuery{}, &health.Drains{}, &catalog.Services{},
 	}
 	for seed := range uint64(20) {
 		r, l := rand.New(rand.NewPCG(seed, 0)), begunCluster(t, 1)
@@ -113,7 +121,7 @@ func randomDrainCommand(r *rand.Rand) any {
 		return &catalog.Deregister{Node: node, ServiceID: []string{"", id}[r.IntN(2)]}
 	case 5:
 		rules := []health.WeightRule{{Node: node, Percent: float64(r.IntN(2) * 5)}}
-		return &health.SetTrafficPolicy{Policy: health.TrafficPolicy{Service: name, Weights: rules, MinHealthyPercent: r.IntN(2) * 60}}
+		return &health.SetTrafficPolicy{Policy: health.TrafficPolicy{Service: name, Weights: rules, WeightTag: "w=", MinHealthyPercent: r.IntN(2) * 60}}
 	}
 	register := webOn(node, id, []health.Status{health.Passing, health.Critical}[r.IntN(2)])
 	register.Service.Name, register.Node.Meta = name, map[string]string{"rack": fmt.Sprint(r.IntN(2))}
