@@ -54,10 +54,22 @@ func TestE2ERollingDeployment(t *testing.T) {
 	for id := range hosts {
 		start(id, "old")
 	}
+	if r := muster(t, c.Servers[0], "services", "register", "-name=web", "-id=broken", "-port=1"); r.Code != 0 {
+		t.Fatalf("%+v", r)
+	}
+	eventually(t, settleLimit, "an operator drains an instance, which the script must leave alone", func(context.Context) error {
+		if r := muster(t, c.Servers[0], "drain", "-force", "-reason=bad disk", "-id=broken", "web"); r.Code != 0 {
+			return errors.New(r.Err)
+		}
+		return nil
+	})
 	load := startRollingLoad(t, startSlowHAProxy(t, haproxy, balancer), startPollingTraefik(t, traefik, balancer))
 
 	replaced := 0
 	runWithHosts(t, c.Servers[0], `"$SCRIPTS/rolling-deploy.sh" web host`, func(request []string) {
+		if running[request[1]] == nil {
+			t.Fatalf("the script replaces %v", request)
+		}
 		running[request[1]].stop()
 		start(request[1], "new")
 		replaced++
