@@ -6,8 +6,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// DrainReasons describes a drain of a node or, with Service and ServiceID, of one instance.
-type DrainReasons struct {
+// Drain describes a drain of a node or, with Service and ServiceID, of one instance.
+type Drain struct {
 	Node               string
 	Service, ServiceID string `json:",omitempty"`
 	Reason             string
@@ -16,12 +16,12 @@ type DrainReasons struct {
 }
 
 // DescribeDrain returns a drain as responses show it.
-func DescribeDrain(d *health.Drain) DrainReasons {
-	return DrainReasons{d.Target.Node, d.Target.Service, d.Target.ServiceID, d.Reason, time.UnixMilli(d.At).UTC(), ChangeOrigin(d.By)}
+func DescribeDrain(d *health.Drain) Drain {
+	return Drain{d.Target.Node, d.Target.Service, d.Target.ServiceID, d.Reason, time.UnixMilli(d.At).UTC(), ChangeOrigin(d.By)}
 }
 
 type listedDrain struct {
-	DrainReasons
+	Drain
 	Registered bool
 }
 

@@ -181,7 +181,7 @@ type InstanceReasons struct {
 	Weights catalog.Weights
 	// Traffic is the effect of the service's traffic policy and of Drains, if there is any.
 	Traffic *TrafficReasons `json:",omitempty"`
-	Drains  []DrainReasons  `json:",omitempty"`
+	Drains  []Drain         `json:",omitempty"`
 	// Share is its part of the calls of the agent's clients, from 0 to 1. Standby says why an available
 	// instance gets none.
 	Share   float64 `json:",omitempty"`

@@ -50,6 +50,8 @@ type DrainedService struct {
 	Available int `codec:"Available"`
 	// Last is set if the change took the last available instance.
 	Last bool `codec:"Last"`
+	// OnlyCanaries is set if the change left only instances of percentage rules, which then get more than their percentages.
+	OnlyCanaries bool `codec:"OnlyCanaries"`
 }
 
 // Check validates the command.
@@ -167,11 +169,13 @@ func (t Table) drainedService(c catalog.Table, name string, target DrainTarget, 
 	out, traffic := DrainedService{Name: name}, t.traffic(name)
 	entries, _ := t.join(c, &ServiceQuery{Service: name}, nil)
 	bestBefore, bestAfter := unusable, unusable
+	var rulesBefore, rulesAfter usedRules
 	for i := range entries {
 		e := &entries[i]
 		grade, excluded := gradeOf(e, traffic.policy), traffic.drained(e.Service)
 		if !excluded {
 			bestBefore = max(bestBefore, grade)
+			rulesBefore.add(traffic.policy, e.Service, grade)
 		}
 		if target.Selects(e.Service) {
 			out.Selected++
@@ -182,13 +186,34 @@ func (t Table) drainedService(c catalog.Table, name string, target DrainTarget, 
 		if excluded {
 			continue
 		}
+		rulesAfter.add(traffic.policy, e.Service, grade)
 		if bestAfter = max(bestAfter, grade); grade == healthy {
 			out.Available++
 		}
 	}
-	out.Last = bestAfter < bestBefore
+	out.Last, out.OnlyCanaries = bestAfter < bestBefore, rulesAfter.onlyCanaries() && !rulesBefore.onlyCanaries()
 	return out
 }
+
+// usedRules collects the percentage rules of healthy instances.
+type usedRules struct {
+	matched []int
+	// claimed is the sum of their shares. others is set by an instance without a percentage.
+	claimed int
+	others  bool
+}
+
+func (u *usedRules) add(p *TrafficPolicy, s *catalog.Service, g grade) {
+	switch at := p.Match(s); {
+	case g != healthy:
+	case at < 0 || p.Weights[at].Percent == 0:
+		u.others = true
+	case !slices.Contains(u.matched, at):
+		u.matched, u.claimed = append(u.matched, at), u.claimed+p.Weights[at].share()
+	}
+}
+
+func (u *usedRules) onlyCanaries() bool { return !u.others && u.claimed > 0 && u.claimed < wholeShare }
 
 // grade ranks instances by their use to clients. A service that fails open has instances left after it has lost
 // its last healthy one, but that loss must not pass without force.

@@ -62,6 +62,29 @@ func TestDrainProtectsTheLastInstance(t *testing.T) {
 	}
 }
 
+func TestDrainThatLeavesOnlyCanaries(t *testing.T) {
+	type rules = []health.WeightRule
+	for _, tt := range []struct {
+		states string
+		rules  rules
+		want   bool
+	}{
+		{"passing passing", rules{{Tag: "canary", Percent: 5}}, true},
+		{"passing passing critical", rules{{Tag: "canary", Percent: 5}, {Weight: 3}}, true},
+		{"passing passing passing", rules{{Node: "node-1", Weight: 3}, {Percent: 60}}, true},
+		{"passing passing", rules{{Tag: "canary", Percent: 5}, {Percent: 95}}, true},
+		{"passing passing passing", rules{{Tag: "canary", Percent: 5}}, false},
+		{"passing critical", rules{{Tag: "canary", Percent: 5}}, false},
+		{"critical passing", rules{{Tag: "canary", Percent: 5}}, false},
+		{"passing passing", rules{{Tag: "canary", Percent: 100}}, false},
+	} {
+		c, h := trafficTables(strings.Fields(tt.states), &health.TrafficPolicy{Weights: tt.rules})
+		if got, err := h.PlanDrain(c, &health.SetDrain{Target: nodeTarget(1), Force: true}); err != nil || got.Services[0].OnlyCanaries != tt.want {
+			t.Errorf("%s with %v: got %+v, %v, want %v", tt.states, tt.rules, got, err, tt.want)
+		}
+	}
+}
+
 func TestDrainTargets(t *testing.T) {
 	c, h := trafficTables(strings.Fields("passing passing passing passing"), &health.TrafficPolicy{Weights: []health.WeightRule{{Node: "node-3"}}})
 	gone := func(node, id string) health.DrainTarget {
@@ -78,9 +101,9 @@ func TestDrainTargets(t *testing.T) {
 		cmd           health.SetDrain
 		drain, ending string
 	}{
-		{health.SetDrain{Target: nodeTarget(0)}, "NODE-0 true [{web 1 1 1 false}]", "NODE-0 false [{web 1 0 2 false}]"},
-		{health.SetDrain{Target: nodeTarget(1)}, "NODE-1 false [{web 1 1 2 false}]", "NODE-1 true [{web 1 1 2 false}]"},
-		{health.SetDrain{Target: nodeTarget(3), Reason: "old"}, "NODE-3 false", "NODE-3 true [{web 1 1 2 false}]"},
+		{health.SetDrain{Target: nodeTarget(0)}, "NODE-0 true [{web 1 1 1 false false}]", "NODE-0 false [{web 1 0 2 false false}]"},
+		{health.SetDrain{Target: nodeTarget(1)}, "NODE-1 false [{web 1 1 2 false false}]", "NODE-1 true [{web 1 1 2 false false}]"},
+		{health.SetDrain{Target: nodeTarget(3), Reason: "old"}, "NODE-3 false", "NODE-3 true [{web 1 1 2 false false}]"},
 		{health.SetDrain{Target: nodeTarget(9), Reason: "new"}, "NODE-9 true []", "NODE-9 true []"},
 		{health.SetDrain{Target: nodeTarget(8)}, `node "NODE-8" is not in the catalog`, "NODE-8 false []"},
 		{health.SetDrain{Target: nodeTarget(8), Force: true}, "NODE-8 true []", "NODE-8 false []"},

@@ -58,6 +58,8 @@ type DrainedService struct {
 	Available int
 	// Last is set if the change took the last available instance.
 	Last bool
+	// OnlyCanaries is set if it left only instances of percentage rules, which then get more than their percentages.
+	OnlyCanaries bool
 }
 
 // Drain takes a node or an instance out of service discovery. It requires node:write or service:write, respectively.

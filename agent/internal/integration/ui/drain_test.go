@@ -72,7 +72,10 @@ func drainBesideCanary(t *testing.T, b *browser) {
 	b.until(`one('.share', ' 5%')`)
 	expect(integration.PortWeights{1: 19, 2: 19, 3: 2})
 
-	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Node": "app-1", "Weight": 0}]}`)
+	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Node": "app-1", "Weight": 0}, {"Tag": "canary", "Percent": 5}]}`)
+	b.pressDrain("Drain: web-2 on app-2")
+	b.until(`one('dialog .problem', 'Only canaries of web remain')`)
+	b.click("dialog button", "Cancel")
 	b.pressDrain("End drain: web-1 on app-1")
 	b.until(`one('dialog', 'This removes the rule')`)
 	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Tag": "stable", "Weight": 0}]}`)

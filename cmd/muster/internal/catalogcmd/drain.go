@@ -126,6 +126,9 @@ func (r *drainRunner) Run(streams cli.Streams, args []string) error {
 		if s.Last {
 			fmt.Fprintf(streams.Err, "Warning: this takes the last available instance of %s.\n", cli.Printable(s.Name))
 		}
+		if s.OnlyCanaries {
+			fmt.Fprintf(streams.Err, "Warning: this leaves only canaries of %s, which then get all its traffic.\n", cli.Printable(s.Name))
+		}
 	}
 	if !effect.Changed {
 		verb = "Already drained:"
@@ -135,7 +138,9 @@ func (r *drainRunner) Run(streams cli.Streams, args []string) error {
 	}
 	var waits []serviceWait
 	if r.wait > 0 {
-		waits = r.awaitConsumers(streams, effect)
+		if waits = r.awaitConsumers(streams, effect); len(waits) == 0 {
+			fmt.Fprintln(streams.Err, `Warning: there is no service to wait for. If instances have just left the node, run "muster consumers -wait" for their services.`)
+		}
 	}
 	if r.format == cli.FormatJSON {
 		err = printDrainJSON(streams.Out, effect, waits)

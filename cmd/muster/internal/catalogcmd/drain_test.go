@@ -63,11 +63,18 @@ func TestDrainWaits(t *testing.T) {
 		{"drain -wait=1m -idle=1ms -grace=0s -node=n1", "Confirmed for web", 0},
 		{"drain -wait=1m -idle=1ms -grace=0s -format=json -node=n1", `"Confirmed": true`, 0},
 	}...)
+	a.Put(t, "/v1/drains", `{"Node": "n2", "Service": "api", "ServiceID": "api", "Force": true}`)
+	a.Put(t, "/v1/catalog/deregister", `{"Node": "n2", "ServiceID": "api"}`)
+	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Node": "n3", "Percent": 5}]}`)
+	register("n3", "web", "passing")
 	register("n1", "web", "critical")
 	runDrainSteps(t, a, []drainStep{
 		{"undrain -wait=1ms -node=n1", `The drain of node "n1" stays, because check "web" is critical.`, 2},
 		{"undrain -wait=1ms -node=n1 -id=web web", `check "web" is critical`, 2},
-		{"undrain -wait=1ms -node=n3", "it is not in the catalog", 2},
+		{"drain -wait=1ms -idle=1h -node=n2 -id=api api", "Not confirmed for api", 2},
+		{"drain -wait=1ms -force -node=n5", "there is no service to wait for", 0},
+		{"drain -dry-run -node=n2", "this leaves only canaries of web", 0},
+		{"undrain -wait=1ms -node=n4", "it is not in the catalog", 2},
 		{"undrain -wait=1ms -id=gone web", "it is not in the catalog", 2},
 		{"undrain -wait=1m -node=n2 -id=web web", "There is no drain", 0},
 	}...)

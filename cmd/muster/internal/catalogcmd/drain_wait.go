@@ -27,11 +27,15 @@ type serviceWait struct {
 
 // awaitConsumers waits for the consumers of each service that a drain affects. All waits end at the same deadline.
 func (r *drainRunner) awaitConsumers(streams cli.Streams, effect *client.DrainEffect) []serviceWait {
-	began, waits := time.Now(), make([]serviceWait, len(effect.Services))
+	services := effect.Services
+	if effect.Service != "" { // clients may still have an instance that was deregistered meanwhile
+		services = []client.DrainedService{{Name: effect.Service}}
+	}
+	began, waits := time.Now(), make([]serviceWait, len(services))
 	ended := make([]atomic.Bool, len(waits))
 	defer streams.Progress(func() string {
 		var pending []string
-		for i, s := range effect.Services {
+		for i, s := range services {
 			if !ended[i].Load() {
 				pending = append(pending, s.Name)
 			}
@@ -40,7 +44,7 @@ func (r *drainRunner) awaitConsumers(streams cli.Streams, effect *client.DrainEf
 	})()
 	var running sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrentWaits)
-	for i, s := range effect.Services {
+	for i, s := range services {
 		slots <- struct{}{}
 		running.Go(func() {
 			o := r.options(effect.Node, effect.ServiceID)
