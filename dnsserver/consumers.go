@@ -19,8 +19,8 @@ func (q *query) recordConsumer(service string, instances int, version consumer.V
 	l := consumer.Lookup{Service: service, Selector: q.relative, Channel: consumer.DNSAddresses}
 	if c, ok := q.ctx.(*queryContext); ok {
 		l.Address = c.client
-	} else if l.Address, ok = q.ctx.Value(clientKey{}).(netip.Addr); !ok {
-		return // an explanation has no client
+	} else {
+		l.Address, _ = q.ctx.Value(clientKey{}).(netip.Addr)
 	}
 	switch {
 	case q.qtype == dns.TypeSRV:

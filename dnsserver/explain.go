@@ -91,6 +91,7 @@ func (s *Server) Explain(ctx context.Context, through func(own Lookup) Lookup, n
 	asked := &Server{config: s.config, zones: s.zones, random: s.random, plans: cache.New[planKey, *plan](maxPlans, maxPlanBytes)}
 	lookup := &serialLookup{Lookup: through(s.config.Lookup), ctx: ctx, turn: make(chan struct{}, 1)}
 	asked.config.Lookup, asked.config.Measure, asked.config.Failed, asked.chaseWorkers = lookup, nil, nil, s.chaseWorkers
+	asked.config.Consumers = nil // it would pass for a local client
 	asked.settings.Store(&set)
 
 	x := &Explanation{Name: name, Type: kind, query: &query{server: asked, settings: &set, maxAnswers: 1, buffers: newBuffers()}}
