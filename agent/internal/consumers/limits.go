@@ -19,7 +19,7 @@ const (
 	// addressBuckets and serviceBuckets are the numbers of counters that addresses and services share by hash.
 	addressBuckets = 4096
 	serviceBuckets = 1024
-	// watchGap is the longest time between two blocking queries of one watch.
+	// watchGap is the longest time between two blocking queries of one watch, and between two polls of one series.
 	watchGap = 5 * time.Second
 	// wakeAfter is how long a blocking query may be behind before a wait makes it return. A change arrives sooner.
 	wakeAfter = 500 * time.Millisecond
@@ -40,7 +40,7 @@ const (
 
 // Limits of surveys.
 const (
-	// maxServiceBytes is bounds the name of a service, which must fit into a gossip message.
+	// maxServiceBytes bounds the name of a service, which must fit into a gossip message.
 	maxServiceBytes = 256
 	// maxSelectorBytes is the longest node name or instance ID in a request.
 	maxSelectorBytes = 4096

@@ -17,6 +17,9 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 	if s.fault != nil {
 		out.Unknown = append(out.Unknown, consumer.Unknown{Reason: "the current instances cannot be read: " + s.fault.Error()})
 	}
+	if !s.existed && s.evidence.waits {
+		out.Unknown = append(out.Unknown, consumer.Unknown{Reason: "the selected instance is not registered, drained or recently removed; check its name, or wait without selecting it"})
+	}
 	for _, m := range distinct(s.evidence.members) {
 		a := s.evidence.agents[m.ID]
 		// The clients of an agent that is gone may have moved to another, so its last report no longer counts.

@@ -34,7 +34,7 @@ func (t target) stateOf(o observation) consumer.State {
 	switch {
 	case t.isMetBy(o.has), o.empty && t.EmptySuffices:
 		return consumer.Current
-	case o.silence > max(t.Idle, o.ttl):
+	case o.silence > t.Idle+o.ttl: // behind a resolver, a client's next poll after the TTL is the first to arrive
 		return consumer.Idle
 	}
 	return consumer.Behind

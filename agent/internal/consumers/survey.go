@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
@@ -24,8 +25,11 @@ type survey struct {
 
 	evidence evidence
 	verdict  verdict
-	// began is when the target was set, and notesAt when the servers were last asked for their notes.
-	began, notesAt time.Time
+	// notesAt is when the servers were last asked for their notes.
+	notesAt time.Time
+	// existed is set once the selected instances are known to exist or to have existed. searched is set once the
+	// history has been searched for them.
+	existed, searched bool
 	// held is the survey's part of Surveyor.rows.
 	held int
 }
@@ -39,11 +43,11 @@ type service struct {
 
 // describe returns the state of a service with these entries and this version.
 func describe(q *consumer.Request, entries []health.Entry, v consumer.Version) service {
-	selects := q.Node != "" || q.ID != ""
-	out := service{target: target{Version: v, EmptySuffices: selects || len(entries) == 0, Idle: q.Idle}, available: []consumer.Instance{}}
+	hasSelector := q.Node != "" || q.ID != ""
+	out := service{target: target{Version: v, EmptySuffices: hasSelector || len(entries) == 0, Idle: q.Idle}, available: []consumer.Instance{}}
 	for i := range entries {
 		e := &entries[i]
-		if !selects || q.ID != "" && q.ID != e.Service.ID || q.Node != "" && !catalog.SameName(q.Node, e.Node.Name) {
+		if !hasSelector || !selects(q, e.Node.Name, e.Service.ID) {
 			continue
 		}
 		out.selected++
@@ -95,7 +99,7 @@ func (s *survey) run(ctx context.Context) (*consumer.Result, error) {
 }
 
 func (s *survey) confirms() bool {
-	return s.fault == nil && len(s.service.available) == 0 && len(s.evidence.agents) > 0 && s.verdict.confirms()
+	return s.fault == nil && s.existed && len(s.service.available) == 0 && len(s.evidence.agents) > 0 && s.verdict.confirms()
 }
 
 // refresh reads the state of the service from the leader, and starts over if the reports no longer count.
@@ -118,15 +122,40 @@ func (s *survey) refresh(ctx context.Context) {
 	next := describe(&s.request, entries, consumer.VersionOf(meta))
 	if len(s.evidence.agents) == 0 || next.supersedes(&s.service) {
 		s.rows.Add(-int64(s.held))
-		s.held, s.began, s.notesAt = 0, time.Now(), time.Time{}
-		s.evidence = evidence{waits: s.request.Wait > 0, target: next.target, agents: map[string]*asked{}}
+		s.held, s.notesAt = 0, time.Time{}
+		s.evidence = evidence{waits: s.request.Wait > 0, target: next.target, began: time.Now(), agents: map[string]*asked{}}
 	}
-	s.service = next
+	s.service, s.existed = next, s.existed || next.selected > 0
+	if !s.existed && !s.searched {
+		s.existed, s.searched = hasExisted(view, &s.request), true
+	}
+}
+
+// hasExisted reports whether a request selects no instance, or one that is drained or was removed recently. Otherwise
+// it may have a typing error, and a confirmation would let its caller stop an instance that is in use.
+func hasExisted(v *state.View, q *consumer.Request) bool {
+	if q.Node == "" && q.ID == "" {
+		return true
+	}
+	drains, _ := v.Health.Drains(v.Catalog, nil)
+	if slices.ContainsFunc(drains, func(s health.DrainStatus) bool {
+		t := s.Drain.Target
+		return catalog.SameName(t.Service, q.Service) && selects(q, t.Node, t.ServiceID)
+	}) {
+		return true
+	}
+	answer, _ := v.Answer(&state.Why{Service: q.Service}, nil) // it cannot fail
+	history := answer.Value.(*state.Reasons)
+	return history.GoneCut || slices.ContainsFunc(history.Gone, func(r state.Reason) bool { return selects(q, r.Service.Node, r.Service.ID) })
+}
+
+func selects(q *consumer.Request, node, id string) bool {
+	return (q.ID == "" || q.ID == id) && (q.Node == "" || catalog.SameName(q.Node, node))
 }
 
 // pass asks the members whose reports are needed, and then those that their reports make necessary.
 func (s *survey) pass(ctx context.Context) {
-	end := s.began.Add(passTimeout)
+	end := s.evidence.began.Add(passTimeout)
 	if last := s.deadline.Add(2 * replyTimeout); last.After(end) {
 		end = last
 	}
@@ -202,7 +231,7 @@ func (s *survey) store(r *report) {
 	r.Listing.truncate(max(0, min(room, maxReportRows)))
 	s.held += len(r.Listing.Consumers) - before
 	s.rows.Add(int64(len(r.Listing.Consumers) - before))
-	if a.listing = new(r.Listing); r.Notes != nil {
+	if a.accept(r.Listing, time.Now()); r.Notes != nil {
 		a.notes = r.Notes
 	}
 }

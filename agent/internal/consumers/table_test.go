@@ -197,7 +197,18 @@ func TestCatalogWatch(t *testing.T) {
 		defer table.Blocked(lookup(consumer.HTTP, 1, ""), 2, nil)(at(2), false)
 		expectStates(t, table, needs(2), "behind")
 		poll("db", false)
+		expectStates(t, table, needs(2), "behind") // it may read this service next
+		time.Sleep(watchGap + 1)
 		expectStates(t, table, needs(2), "idle") // it has read its services again, without this one
+		poll("db", false)
+		expectStates(t, table, needs(2), "idle")
+		poll("web", false)
+		for range testIdle/watchGap + 1 {
+			expectStates(t, table, needs(2), "behind")
+			time.Sleep(watchGap)
+			poll("db", false)
+		}
+		expectStates(t, table, needs(2), "idle") // it reads other services without a pause
 		poll("web", true)
 		time.Sleep(time.Hour)
 		expectStates(t, table, needs(2), "idle")

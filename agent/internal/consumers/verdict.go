@@ -12,10 +12,11 @@ import (
 // evidence is what a survey knows at one time. Its methods decide, and do no I/O.
 type evidence struct {
 	// waits is false for a list.
-	waits   bool
-	target  target
-	now     time.Time
-	members []gossip.Member
+	waits  bool
+	target target
+	// began is when the target was set.
+	began, now time.Time
+	members    []gossip.Member
 	// agents holds the members that have been asked, by node ID.
 	agents map[string]*asked
 }
@@ -25,8 +26,23 @@ type asked struct {
 	// listing is its last report, or nil. notes is nil unless it is a server that has sent them.
 	listing *listing
 	notes   *notes
+	// cachesClear is when the DNS answers from before the target expire. It is zero while a client is behind.
+	cachesClear time.Time
 	// silent is set if it has not responded to the last question.
 	silent bool
+}
+
+// accept replaces the listing. Once no client is behind, further answers include the target, so their TTLs do not count.
+func (a *asked) accept(l listing, now time.Time) {
+	switch {
+	case l.isBehind():
+		a.cachesClear = time.Time{}
+	case a.cachesClear.IsZero():
+		a.cachesClear = now.Add(l.Cached)
+	default:
+		l.Cached = min(l.Cached, max(0, a.cachesClear.Sub(now)))
+	}
+	a.listing = &l
 }
 
 // verdict is the conclusion from evidence.
@@ -159,14 +175,16 @@ func (e *evidence) judgeMember(m *gossip.Member, u usage, v *verdict) {
 // judgeAbsent covers a member that has failed or left. It may be cut off and still serve its cache, or be restarting
 // while its clients keep their lists.
 func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
-	mayHaveClients := u.noted || u.unsure || m.IsServer() || e.agents[m.ID] != nil
+	a := e.agents[m.ID]
+	mayHaveClients := u.noted || u.unsure || m.IsServer() || a != nil
+	hadClients := u.noted && !m.IsServer() || a != nil && a.listing != nil && len(a.listing.Consumers) > 0
 	switch {
 	case !mayHaveClients:
 	case m.Status != gossip.Failed:
 		if e.justEnded(m) {
 			v.cannotTell(m.Name, "the agent has just left, and its records are gone")
 		}
-	case e.justEnded(m), u.recent, !e.waits:
+	case e.justEnded(m), u.recent, !e.waits, hadClients && e.began.Sub(m.Since) < e.target.Idle: // waiting longer tells nothing about them
 		v.cannotTell(m.Name, "the agent has failed, and may still respond from its cache")
 		v.needsNotes = true
 	}
@@ -208,7 +226,7 @@ func (e *evidence) judgeOutsiders(readers map[string]time.Duration, v *verdict) 
 		v.needsNotes = true
 	}
 	if age, ok := readers[otherDatacenters]; ok && e.isRecent(age) {
-		v.cannotTell("", "another datacenter reads the service")
+		v.cannotTell("", "another datacenter reads the service or the whole catalog")
 		v.needsNotes = true
 	}
 }

@@ -22,7 +22,7 @@ import (
 type scene struct{ evidence }
 
 func newScene() *scene {
-	s := &scene{evidence{waits: true, target: needs(10), now: time.Unix(1e9, 0), agents: map[string]*asked{}}}
+	s := &scene{evidence{waits: true, target: needs(10), began: time.Unix(1e9, 0), now: time.Unix(1e9, 0), agents: map[string]*asked{}}}
 	for _, name := range []string{"s1", "s2", "lb", "app"} {
 		m := gossip.Member{Name: name, ID: name, Status: gossip.Alive, Tags: map[string]string{"role": gossip.RoleClient, version.ConsumersTag: "1"}}
 		if name != "app" {
@@ -80,6 +80,16 @@ func TestJudge(t *testing.T) {
 		{name: "just failed", change: func(s *scene) { s.read("lb", time.Hour); s.end("lb", gossip.Failed, recently) }, unknown: []string{"lb: has failed"}, notes: true},
 		{name: "failed, but still reads", change: func(s *scene) { s.end("lb", gossip.Failed, time.Hour) }, unknown: []string{"lb: has failed"}, notes: true},
 		{name: "failed long ago", change: func(s *scene) { s.read("lb", testIdle); s.end("lb", gossip.Failed, testIdle) }},
+		{name: "failed during the wait", change: func(s *scene) {
+			s.read("lb", time.Hour)
+			s.end("lb", gossip.Failed, 0)
+			s.now = s.now.Add(time.Hour)
+		}, unknown: []string{"lb: has failed"}, notes: true},
+		{name: "a server with clients failed during the wait", change: func(s *scene) {
+			report := s.agents["s2"]
+			s.end("s2", gossip.Failed, 0)
+			s.agents["s2"], s.now = report, s.now.Add(time.Hour)
+		}, unknown: []string{"s2: has failed"}, notes: true},
 		{name: "failed, but no reader", change: func(s *scene) { s.end("app", gossip.Failed, 0) }},
 		{name: "just left", change: func(s *scene) { s.end("lb", gossip.Left, recently) }, unknown: []string{"lb: just left"}},
 		{name: "left long ago", change: func(s *scene) { s.end("lb", gossip.Left, testIdle) }},
@@ -131,6 +141,20 @@ func TestJudge(t *testing.T) {
 		})
 		if strings.Join(ask, " ") != c.ask || !matches || v.needsNotes != c.notes || v.confirms() != (c.ask == "" && c.unknown == nil) {
 			t.Errorf("%s: asks %v, unknown %v, needs notes: %t, confirms: %t", c.name, ask, v.unknown, v.needsNotes, v.confirms())
+		}
+	}
+}
+
+// The TTLs of a service that keeps changing must not prolong a wait.
+func TestLaterAnswersDoNotProlongCaching(t *testing.T) {
+	var a asked
+	for i, step := range []struct {
+		state        consumer.State
+		cached, want time.Duration
+	}{{consumer.Current, 2, 2}, {consumer.Current, 9, 1}, {consumer.Current, 9, 0}, {consumer.Behind, 0, 0}, {consumer.Current, 5, 5}} {
+		a.accept(listing{Consumers: []consumer.Consumer{{State: step.state}}, Cached: step.cached}, time.Unix(1e9, int64(i)))
+		if a.listing.Cached != step.want {
+			t.Errorf("step %d: got %v, want %v", i, a.listing.Cached, step.want)
 		}
 	}
 }

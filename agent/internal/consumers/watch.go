@@ -13,8 +13,9 @@ type watch struct {
 	sent consumer.Version
 	// open holds the running requests. The limits on connections and streams bound it.
 	open []*request
-	// polled is, in a watch of the whole catalog, when the client last read any service.
-	polled time.Duration
+	// In a watch of the whole catalog, polled is when the client last read any service. Such reads come in series.
+	// The latest began at seriesBegan, and the one before it ended at seriesEnded.
+	polled, seriesBegan, seriesEnded time.Duration
 }
 
 // request is a running blocking query or stream.
@@ -137,9 +138,24 @@ func (t *Table) catalogWatch(client uint64) *row {
 }
 
 func (t *Table) notePoll(client uint64, now time.Duration) {
-	if all := t.catalogWatch(client); all != nil {
-		all.watch.polled = now
+	all := t.catalogWatch(client)
+	if all == nil {
+		return
 	}
+	w := all.watch
+	if now-w.polled > watchGap {
+		w.seriesEnded, w.seriesBegan = w.polled, now
+	}
+	w.polled = now
+}
+
+// skipped returns for how long the client of a catalog watch has not read a service that it last read at some time. The
+// pause before a series counts only once that has ended, because the client may be about to read the service.
+func (w *watch) skipped(last, now time.Duration) time.Duration {
+	if now-w.polled > watchGap {
+		return max(0, w.polled-last)
+	}
+	return max(0, w.seriesEnded-last, w.polled-max(last, w.seriesBegan))
 }
 
 // silence returns for how long a client has shown no interest in the service of a row. One that watches the whole
@@ -150,7 +166,7 @@ func (t *Table) silence(r *row, now time.Duration) time.Duration {
 	}
 	if r.watch == nil && !r.empty {
 		if all := t.catalogWatch(r.client); all != nil && (all.isOpen() || now-all.last < watchGap) {
-			return max(0, all.watch.polled-r.last)
+			return all.watch.skipped(r.last, now)
 		}
 	}
 	return now - r.last

@@ -213,6 +213,23 @@ func TestConsumersWaitOutlastsTTLAndGrace(t *testing.T) {
 	})
 }
 
+func TestConsumersWaitRejectsMistakes(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		a := agenttest.Start(t)
+		startWeb(t, a)
+		integration.ExpectBody(t, a, "/v1/agent/why/dns/web.service.consul", "web-1") // it is no client
+		expectConsumers(t, waitFor(t, a, "web1", time.Second), false, "unknown : the selected instance is not registered")
+		a.Put(t, "/v1/catalog/deregister", `{"Node": "host", "ServiceID": "web-1"}`)
+		expectConsumers(t, waitFor(t, a, "web-1", time.Second), true)
+
+		a.Put(t, "/v1/drains", `{"Service": "web", "ServiceID": "web-2"}`)
+		a.Put(t, "/v1/catalog/deregister", `{"Node": "host", "ServiceID": "web-2"}`)
+		snapshot := integration.AwaitResponse(t, a, "GET /v1/snapshot", http.StatusOK, "")
+		a.Put(t, "/v1/snapshot", snapshot) // ends the history
+		expectConsumers(t, waitFor(t, a, "web-2", time.Minute), true)
+	})
+}
+
 func TestConsumersOfFaultyAgents(t *testing.T) { agenttest.Virtual(t, testConsumersOfFaultyAgents) }
 
 func testConsumersOfFaultyAgents(t *testing.T) {
