@@ -8,6 +8,7 @@
 #
 # The script stops at the first failure, and leaves that instance drained. It skips instances that others have drained.
 set -eu
+[ $# -ge 2 ] || { echo "usage: $0 SERVICE COMMAND [ARGUMENT...]" >&2 && exit 1; }
 service=$1
 shift
 explanation=$(muster why -format=json -- "$service")

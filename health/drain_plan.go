@@ -32,7 +32,7 @@ type DrainPreview struct {
 
 // DrainEffect is the result of starting or ending a drain.
 type DrainEffect struct {
-	// Target includes the node, unless no drain was found to end.
+	// Target includes the node, unless there is neither a drain to end nor one such instance.
 	Target DrainTarget `codec:"Target"`
 	// Changed is false if the drain already was as requested.
 	Changed bool `codec:"Changed"`
@@ -48,7 +48,7 @@ type DrainedService struct {
 	Drained  int `codec:"Drained"`
 	// Available instances are not drained and have no critical check.
 	Available int `codec:"Available"`
-	// Last is set if the change took the last available instance.
+	// Last is set if the change took the last available instance, or the last one without a warning.
 	Last bool `codec:"Last"`
 	// OnlyCanaries is set if the change left only instances of percentage rules, which then get more than their percentages.
 	OnlyCanaries bool `codec:"OnlyCanaries"`
@@ -80,7 +80,9 @@ func (t Table) PlanDrain(c catalog.Table, cmd *SetDrain) (*DrainEffect, error) {
 	effect.Services = t.drainedServices(c, target, func(*catalog.Service) bool { return true })
 	var last []string
 	for _, s := range effect.Services {
-		if s.Last {
+		if s.Last && s.Available > 0 {
+			last = append(last, strconv.Quote(s.Name)+" (only instances with warnings would remain)")
+		} else if s.Last {
 			last = append(last, strconv.Quote(s.Name))
 		}
 	}
@@ -99,6 +101,9 @@ func (t Table) PlanUndrain(c catalog.Table, cmd *DeleteDrain) (*DrainEffect, err
 	if err != nil {
 		return nil, err
 	}
+	if target.Node == "" { // there is no such drain, but the result can show that the node has one
+		target, _ = onOneNode(target, registeredNodes(c, target))
+	}
 	ended := t.drains.get(target)
 	return &DrainEffect{Target: target, Changed: ended != nil, Services: t.drainedServices(c, target, func(s *catalog.Service) bool {
 		return t.traffic(s.Name).policy.drains(s) || slices.ContainsFunc(t.DrainsOf(s), func(d *Drain) bool { return d != ended })
@@ -111,17 +116,22 @@ func (t Table) resolve(c catalog.Table, target DrainTarget) (DrainTarget, error)
 	if target.Node != "" {
 		return target, nil
 	}
-	var nodes []string
+	nodes := registeredNodes(c, target)
+	if nodes == nil {
+		nodes = t.drainedNodes(target)
+	}
+	return onOneNode(target, nodes)
+}
+
+// registeredNodes returns the nodes on which the instance of a target is registered.
+func registeredNodes(c catalog.Table, target DrainTarget) (nodes []string) {
 	instances, _ := c.Instances(&catalog.Instances{Service: target.Service}, nil)
 	for _, in := range instances {
 		if in.Service.ID == target.ServiceID {
 			nodes = append(nodes, in.Service.Node)
 		}
 	}
-	if nodes == nil {
-		nodes = t.drainedNodes(target)
-	}
-	return onOneNode(target, nodes)
+	return nodes
 }
 
 // drainedNodes returns the nodes on which the instance of a target is drained.
@@ -187,7 +197,7 @@ func (t Table) drainedService(c catalog.Table, name string, target DrainTarget, 
 			continue
 		}
 		rulesAfter.add(traffic.policy, e.Service, grade)
-		if bestAfter = max(bestAfter, grade); grade == healthy {
+		if bestAfter = max(bestAfter, grade); grade >= warning {
 			out.Available++
 		}
 	}
@@ -195,7 +205,7 @@ func (t Table) drainedService(c catalog.Table, name string, target DrainTarget, 
 	return out
 }
 
-// usedRules collects the percentage rules of healthy instances.
+// usedRules collects the percentage rules of available instances.
 type usedRules struct {
 	matched []int
 	// claimed is the sum of their shares. others is set by an instance without a percentage.
@@ -205,7 +215,7 @@ type usedRules struct {
 
 func (u *usedRules) add(p *TrafficPolicy, s *catalog.Service, g grade) {
 	switch at := p.Match(s); {
-	case g != healthy:
+	case g < warning:
 	case at < 0 || p.Weights[at].Percent == 0:
 		u.others = true
 	case !slices.Contains(u.matched, at):
@@ -215,21 +225,24 @@ func (u *usedRules) add(p *TrafficPolicy, s *catalog.Service, g grade) {
 
 func (u *usedRules) onlyCanaries() bool { return !u.others && u.claimed > 0 && u.claimed < wholeShare }
 
-// grade ranks instances by their use to clients. A service that fails open has instances left after it has lost
-// its last healthy one, but that loss must not pass without force.
+// grade ranks instances by the clients that use them. A drain needs force if it lowers the best grade of a service,
+// because many clients accept only passing instances.
 type grade int
 
 const (
 	unusable grade = iota
 	failsOpenOnFailedNode
 	failsOpen
-	healthy
+	warning
+	passing
 )
 
 func gradeOf(e *Entry, p *TrafficPolicy) grade {
 	switch {
-	case e.Worst() != Critical:
-		return healthy
+	case e.Worst() == Passing:
+		return passing
+	case e.Worst() == Warning:
+		return warning
 	case p == nil || p.MinHealthyPercent == 0 || e.inMaintenance():
 		return unusable
 	case e.onFailedNode():

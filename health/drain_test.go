@@ -34,7 +34,8 @@ func TestDrainProtectsTheLastInstance(t *testing.T) {
 		last         bool
 	}{
 		{"another passes", "passing passing", nil, nil, 1, false},
-		{"another warns", "passing warning", nil, nil, 1, false},
+		{"the other warns", "passing warning", nil, nil, 1, true},
+		{"both warn", "warning warning", nil, nil, 1, false},
 		{"the only one", "warning", nil, nil, 0, true},
 		{"the others fail", "passing critical maintenance failed-node", nil, nil, 0, true},
 		{"the others are drained", "passing passing passing", nil, targets{nodeTarget(1), instanceTarget(2)}, 0, true},
@@ -51,7 +52,7 @@ func TestDrainProtectsTheLastInstance(t *testing.T) {
 		for _, target := range []health.DrainTarget{nodeTarget(0), instanceTarget(0), {Service: "web", ServiceID: "web-0"}} {
 			c, h := trafficTables(strings.Fields(tt.states), tt.policy)
 			h = withDrains(h, tt.drains...)
-			if _, err := h.PlanDrain(c, &health.SetDrain{Target: target}); (err != nil) != tt.last || tt.last && !strings.HasSuffix(err.Error(), `"web"`) {
+			if _, err := h.PlanDrain(c, &health.SetDrain{Target: target}); (err != nil) != tt.last || tt.last && !strings.Contains(err.Error(), `of "web"`) {
 				t.Errorf("%s, %s: got %v, want a refusal: %v", tt.name, target, err, tt.last)
 			}
 			want := health.DrainedService{Name: "web", Selected: 1, Drained: 1, Available: tt.available, Last: tt.last}
@@ -108,6 +109,7 @@ func TestDrainTargets(t *testing.T) {
 		{health.SetDrain{Target: nodeTarget(8)}, `node "NODE-8" is not in the catalog`, "NODE-8 false []"},
 		{health.SetDrain{Target: nodeTarget(8), Force: true}, "NODE-8 true []", "NODE-8 false []"},
 		{health.SetDrain{Target: gone("", "never"), Force: true}, "is not in the catalog", " false []"},
+		{health.SetDrain{Target: gone("", "web-3")}, "node-3 true", "node-3 false [{web 1 1 2 false false}]"},
 		{health.SetDrain{Target: gone("", "once")}, "a false []", "a true []"},
 		{health.SetDrain{Target: gone("", "twice")}, "exists on 2 nodes", "exists on 2 nodes"},
 		{health.SetDrain{Target: gone("b", "twice")}, "b false []", "b true []"},

@@ -58,6 +58,8 @@ type Consumers struct {
 	// Consumers begins with those that are behind.
 	Consumers []Consumer
 	Unknown   []UnknownConsumers
+	// Absent describes the clients of agents that ended too long before a wait to prevent its confirmation.
+	Absent []UnknownConsumers `json:",omitempty"`
 	// Omitted counts the consumers, and OmittedUnknown the entries of Unknown, that exceed the size limit. They count for Confirmed.
 	Omitted, OmittedUnknown int `json:",omitempty"`
 	// Agents is the number of agents that have reported, and Reach how far back all their records are complete.

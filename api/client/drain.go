@@ -41,7 +41,7 @@ type DrainRequest struct {
 
 // DrainEffect is the result of starting or ending a drain.
 type DrainEffect struct {
-	// DrainTarget includes the node, unless no drain was found to end.
+	// DrainTarget includes the node, unless there is neither a drain to end nor one such instance.
 	DrainTarget
 	// Changed is false if the drain already was as requested.
 	Changed bool
@@ -56,7 +56,7 @@ type DrainedService struct {
 	Selected, Drained int
 	// Available instances are not drained and have no critical check.
 	Available int
-	// Last is set if the change took the last available instance.
+	// Last is set if the change took the last available instance, or the last one without a warning.
 	Last bool
 	// OnlyCanaries is set if it left only instances of percentage rules, which then get more than their percentages.
 	OnlyCanaries bool

@@ -26,6 +26,8 @@ type Result struct {
 	// Consumers begins with those that are behind.
 	Consumers []Consumer
 	Unknown   []Unknown
+	// Absent describes the clients of agents that ended too long before a wait to prevent its confirmation.
+	Absent []Unknown `json:",omitempty"`
 	// Omitted counts the consumers, and OmittedUnknown the entries of Unknown, that exceed the size limit. They count for Confirmed.
 	Omitted, OmittedUnknown int `json:",omitempty"`
 	// Agents is the number of agents that have reported, and Reach how far back all their records are complete.

@@ -12,13 +12,13 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 	out := &consumer.Result{
 		Service: s.request.Service, Index: s.evidence.target.Index, Confirmed: confirmed,
 		Selected: s.service.selected, Available: s.service.available,
-		Consumers: []consumer.Consumer{}, Unknown: append([]consumer.Unknown{}, s.verdict.unknown...),
+		Consumers: []consumer.Consumer{}, Unknown: append([]consumer.Unknown{}, s.verdict.unknown...), Absent: s.verdict.absent,
 	}
 	if s.fault != nil {
 		out.Unknown = append(out.Unknown, consumer.Unknown{Reason: "the current instances cannot be read: " + s.fault.Error()})
 	}
 	if !s.existed && s.evidence.waits {
-		out.Unknown = append(out.Unknown, consumer.Unknown{Reason: "the selected instance is not registered, drained or recently removed; check its name, or wait without selecting it"})
+		out.Unknown = append(out.Unknown, consumer.Unknown{Reason: "no such instance is registered, drained or recently removed; check the names"})
 	}
 	for _, m := range distinct(s.evidence.members) {
 		a := s.evidence.agents[m.ID]
@@ -63,9 +63,11 @@ func redact(r *consumer.Result, readsNode func(string) bool, readsACLs bool) {
 			c.AccessorID = ""
 		}
 	}
-	for i, u := range r.Unknown {
-		if !readsNode(u.Node) {
-			r.Unknown[i].Node = ""
+	for _, list := range [][]consumer.Unknown{r.Unknown, r.Absent} {
+		for i, u := range list {
+			if !readsNode(u.Node) {
+				list[i].Node = ""
+			}
 		}
 	}
 	for i, instance := range r.Available {

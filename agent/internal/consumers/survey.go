@@ -125,18 +125,15 @@ func (s *survey) refresh(ctx context.Context) {
 		s.held, s.notesAt = 0, time.Time{}
 		s.evidence = evidence{waits: s.request.Wait > 0, target: next.target, began: time.Now(), agents: map[string]*asked{}}
 	}
-	s.service, s.existed = next, s.existed || next.selected > 0
-	if !s.existed && !s.searched {
+	s.service, s.existed = next, s.existed || slices.ContainsFunc(entries, func(e health.Entry) bool { return selects(&s.request, e.Node.Name, e.Service.ID) })
+	if !s.existed && !s.searched && s.request.Wait > 0 {
 		s.existed, s.searched = hasExisted(view, &s.request), true
 	}
 }
 
-// hasExisted reports whether a request selects no instance, or one that is drained or was removed recently. Otherwise
+// hasExisted reports whether a request selects an instance that is drained or was removed recently. Otherwise
 // it may have a typing error, and a confirmation would let its caller stop an instance that is in use.
 func hasExisted(v *state.View, q *consumer.Request) bool {
-	if q.Node == "" && q.ID == "" {
-		return true
-	}
 	drains, _ := v.Health.Drains(v.Catalog, nil)
 	if slices.ContainsFunc(drains, func(s health.DrainStatus) bool {
 		t := s.Drain.Target

@@ -55,6 +55,8 @@ type verdict struct {
 	needsNotes bool
 	behind     bool
 	unknown    []consumer.Unknown
+	// absent names the members with clients that ended too long ago to count as unknown.
+	absent []consumer.Unknown
 }
 
 func (v *verdict) confirms() bool { return len(v.ask) == 0 && !v.behind && len(v.unknown) == 0 }
@@ -178,15 +180,18 @@ func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
 	a := e.agents[m.ID]
 	mayHaveClients := u.noted || u.unsure || m.IsServer() || a != nil
 	hadClients := u.noted && !m.IsServer() || a != nil && a.listing != nil && len(a.listing.Consumers) > 0
+	// Waiting longer tells nothing about its clients, so the age at the start of the wait decides.
+	blocks := e.justEnded(m) || hadClients && (!e.waits || e.began.Sub(m.Since) < e.target.Idle)
 	switch {
 	case !mayHaveClients:
-	case m.Status != gossip.Failed:
-		if e.justEnded(m) {
-			v.cannotTell(m.Name, "the agent has just left, and its records are gone")
-		}
-	case e.justEnded(m), u.recent, !e.waits, hadClients && e.began.Sub(m.Since) < e.target.Idle: // waiting longer tells nothing about them
+	case m.Status != gossip.Failed && blocks:
+		v.cannotTell(m.Name, "the agent has left, and they may keep their last list")
+	case m.Status == gossip.Failed && (blocks || u.recent || !e.waits):
 		v.cannotTell(m.Name, "the agent has failed, and may still respond from its cache")
 		v.needsNotes = true
+	case hadClients && len(v.absent) < maxNamed:
+		reason := fmt.Sprintf("the agent has been gone for %v, and they may keep their last list", e.now.Sub(m.Since).Truncate(time.Second))
+		v.absent = append(v.absent, consumer.Unknown{Node: m.Name, Reason: reason})
 	}
 }
 

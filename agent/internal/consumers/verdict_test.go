@@ -64,6 +64,7 @@ func TestJudge(t *testing.T) {
 		ask     string
 		unknown []string
 		notes   bool
+		absent  bool
 	}{
 		{name: "all are current", change: func(*scene) {}},
 		{name: "the servers come first", change: func(s *scene) { clear(s.agents) }, ask: "s1 s2"},
@@ -79,7 +80,7 @@ func TestJudge(t *testing.T) {
 		{name: "TTL", change: func(s *scene) { s.agents["lb"].listing.Cached = 1 }, ask: "lb", unknown: []string{"lb: another 1s"}},
 		{name: "just failed", change: func(s *scene) { s.read("lb", time.Hour); s.end("lb", gossip.Failed, recently) }, unknown: []string{"lb: has failed"}, notes: true},
 		{name: "failed, but still reads", change: func(s *scene) { s.end("lb", gossip.Failed, time.Hour) }, unknown: []string{"lb: has failed"}, notes: true},
-		{name: "failed long ago", change: func(s *scene) { s.read("lb", testIdle); s.end("lb", gossip.Failed, testIdle) }},
+		{name: "failed long ago", change: func(s *scene) { s.read("lb", testIdle); s.end("lb", gossip.Failed, testIdle) }, absent: true},
 		{name: "failed during the wait", change: func(s *scene) {
 			s.read("lb", time.Hour)
 			s.end("lb", gossip.Failed, 0)
@@ -91,8 +92,9 @@ func TestJudge(t *testing.T) {
 			s.agents["s2"], s.now = report, s.now.Add(time.Hour)
 		}, unknown: []string{"s2: has failed"}, notes: true},
 		{name: "failed, but no reader", change: func(s *scene) { s.end("app", gossip.Failed, 0) }},
-		{name: "just left", change: func(s *scene) { s.end("lb", gossip.Left, recently) }, unknown: []string{"lb: just left"}},
-		{name: "left long ago", change: func(s *scene) { s.end("lb", gossip.Left, testIdle) }},
+		{name: "just left", change: func(s *scene) { s.end("lb", gossip.Left, recently) }, unknown: []string{"lb: has left"}},
+		{name: "left long ago", change: func(s *scene) { s.end("lb", gossip.Left, testIdle) }, absent: true},
+		{name: "left during the wait", change: func(s *scene) { s.end("lb", gossip.Left, 0); s.now = s.now.Add(time.Hour) }, unknown: []string{"lb: has left"}},
 		{name: "renamed", change: func(s *scene) {
 			s.members = append(s.members, gossip.Member{Name: "former", ID: "lb", Status: gossip.Left, Since: s.now})
 		}},
@@ -112,7 +114,7 @@ func TestJudge(t *testing.T) {
 			s.end("s1", gossip.Failed, testIdle)
 			s.agents["s1"], notes.notes.Reach = notes, 0
 			s.downgrade("lb")
-		}},
+		}, absent: true},
 		{name: "young notes", change: func(s *scene) { s.agents["s2"].notes.Reach = recently }, ask: "s2 app", unknown: []string{"s2: notes", "app: no time"}, notes: true},
 		{name: "a server lags", change: func(s *scene) { s.agents["s2"].notes.Applied = 9 }, ask: "s2", unknown: []string{"s2: not applied"}, notes: true},
 		{name: "no member", change: func(s *scene) { s.read("x", recently); s.read("y", testIdle) }, unknown: []string{": 1 of"}, notes: true},
@@ -126,7 +128,7 @@ func TestJudge(t *testing.T) {
 			s.end("lb", gossip.Left, time.Hour)
 			s.downgrade("app")
 			s.read(otherDatacenters, time.Hour)
-		}, unknown: []string{"s2: failed", "app: release", ": datacenter"}, notes: true},
+		}, unknown: []string{"s2: failed", "lb: has left", "app: release", ": datacenter"}, notes: true},
 	} {
 		s := newScene()
 		c.change(s)
@@ -139,7 +141,7 @@ func TestJudge(t *testing.T) {
 			node, reason, _ := strings.Cut(want, ": ")
 			return u.Node == node && strings.Contains(u.Reason, reason)
 		})
-		if strings.Join(ask, " ") != c.ask || !matches || v.needsNotes != c.notes || v.confirms() != (c.ask == "" && c.unknown == nil) {
+		if strings.Join(ask, " ") != c.ask || !matches || v.needsNotes != c.notes || (len(v.absent) > 0) != c.absent || v.confirms() != (c.ask == "" && c.unknown == nil) {
 			t.Errorf("%s: asks %v, unknown %v, needs notes: %t, confirms: %t", c.name, ask, v.unknown, v.needsNotes, v.confirms())
 		}
 	}

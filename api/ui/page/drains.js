@@ -42,7 +42,7 @@ function Preview({ of: services }) {
   const shown = services.toSorted((a, b) => b.Last - a.Last || a.Available - b.Available).slice(0, shownServices);
   return html`<div class="effect"><table aria-label="Affected services">
       <thead><tr><th>Service</th><th>Affected</th><th>Available afterwards</th></tr></thead>
-      <tbody>${shown.map((s) => html`<tr><td>${s.Name}</td><td>${s.Selected}</td><td><b>${s.Last ? '0 (last instance)' : s.Available}</b></td></tr>`)}</tbody></table>
+      <tbody>${shown.map((s) => html`<tr><td>${s.Name}</td><td>${s.Selected}</td><td><b>${s.Available}${s.Last && (s.Available ? ' (with warnings)' : ' (last instance)')}</b></td></tr>`)}</tbody></table>
     ${services.filter((s) => s.OnlyCanaries).slice(0, shownServices).map((s) => html`<p class="problem">Only canaries of ${s.Name} remain, and get all its traffic.</p>`)}
     ${services.length > shown.length && html`<p class="quiet">and ${count(services.length - shown.length, 'more service')}</p>`}</div>`;
 }

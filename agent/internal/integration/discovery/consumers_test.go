@@ -216,9 +216,10 @@ func TestConsumersWaitOutlastsTTLAndGrace(t *testing.T) {
 func TestConsumersWaitRejectsMistakes(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		a := agenttest.Start(t)
+		expectConsumers(t, consumersAt(t, a, api.Config{}, client.ConsumerOptions{Wait: 2 * consumerIdle}), false, "unknown : no such instance")
 		startWeb(t, a)
 		integration.ExpectBody(t, a, "/v1/agent/why/dns/web.service.consul", "web-1") // it is no client
-		expectConsumers(t, waitFor(t, a, "web1", time.Second), false, "unknown : the selected instance is not registered")
+		expectConsumers(t, waitFor(t, a, "web1", time.Second), false, "unknown : no such instance")
 		a.Put(t, "/v1/catalog/deregister", `{"Node": "host", "ServiceID": "web-1"}`)
 		expectConsumers(t, waitFor(t, a, "web-1", time.Second), true)
 

@@ -76,8 +76,8 @@ func (r *consumersRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.waitFlags.define(flags)
-	flags.StringVar(&r.id, "id", "", "First wait until the instance with this `ID` is unavailable.")
-	flags.StringVar(&r.node, "node", "", "First wait until the instances on this `node` are unavailable.")
+	flags.Func("id", "First wait until the instance with this `ID` is unavailable.", nonEmpty(&r.id))
+	flags.Func("node", "First wait until the instances on this `node` are unavailable.", nonEmpty(&r.node))
 	r.format.Define(flags)
 }
 
@@ -95,7 +95,7 @@ func (r *consumersRunner) Run(streams cli.Streams, args []string) error {
 	})
 	result, err := agent.Consumers(context.Background(), args[0], r.options(r.node, r.id))
 	if end(); err != nil {
-		return fmt.Errorf("cannot list the consumers of %q: %w", args[0], err)
+		return explainFailure(fmt.Sprintf("list the consumers of %q", args[0]), err)
 	}
 	if r.format == cli.FormatJSON {
 		err = cli.PrintJSON(streams.Out, result)

@@ -35,6 +35,9 @@ func printConsumers(out io.Writer, result *client.Consumers, all bool) {
 	if result.OmittedUnknown > 0 {
 		fmt.Fprintf(out, "Unknown: clients of %d more agents.\n", result.OmittedUnknown)
 	}
+	for _, u := range result.Absent {
+		fmt.Fprintf(out, "Not waited for: clients of %s: %s.\n", cli.Printable(cmp.Or(u.Node, hiddenName)), cli.Printable(u.Reason))
+	}
 	if len(result.Available) > 0 {
 		names := make([]string, len(result.Available))
 		for i, instance := range result.Available {

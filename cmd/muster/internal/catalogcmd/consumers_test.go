@@ -16,6 +16,7 @@ Consumers that exceed the size of the list: 2.
 Unknown: clients of a\nb: it is silent.
 Unknown: clients of other agents: it is remote.
 Unknown: clients of 3 more agents.
+Not waited for: clients of old: it is gone.
 Still available: web-1 on app, (hidden).
 `
 	queries := make(chan string, 1)
@@ -26,7 +27,7 @@ Still available: web-1 on app, (hidden).
 			"/v1/consumers/web": `{"Consumers": [
 				{"Node": "lb", "Address": "10.0.0.8", "Channel": "HTTP", "Program": "a\u001b[2J", "AccessorID": "abcdef12-1", "Watching": true, "State": "behind"},
 				{"Channel": "DNS A", "Age": 2900000000, "State": "current"}], "Omitted": 2, "OmittedUnknown": 3, "Reach": 61500000000,
-				"Unknown": [{"Node": "a\nb", "Reason": "it is silent"}, {"Reason": "it is remote"}], "Selected": 2, "Available": [{"Node": "app", "ID": "web-1"}, {}]}`,
+				"Unknown": [{"Node": "a\nb", "Reason": "it is silent"}, {"Reason": "it is remote"}], "Absent": [{"Node": "old", "Reason": "it is gone"}], "Selected": 2, "Available": [{"Node": "app", "ID": "web-1"}, {}]}`,
 		}[r.URL.Path])
 	}))
 	defer agent.Close()

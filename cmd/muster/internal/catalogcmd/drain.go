@@ -75,8 +75,8 @@ func (s *drainSelector) selectTarget(args []string) error {
 
 func targetText(t client.DrainTarget) string { return health.DrainTarget(t).String() }
 
-// drainError adds the remedy to the failure of a request.
-func drainError(action string, err error) error {
+// explainFailure adds the remedy to the failure of a request about drains or consumers.
+func explainFailure(action string, err error) error {
 	switch status, _ := errors.AsType[api.StatusError](err); {
 	case status.Code == http.StatusNotFound:
 		return fmt.Errorf("cannot %s: the agent must run Muster 0.7 or later", action)
@@ -120,10 +120,12 @@ func (r *drainRunner) Run(streams cli.Streams, args []string) error {
 	}
 	effect, err := send(context.Background(), client.DrainRequest{DrainTarget: r.target, Reason: r.reason, Force: r.force})
 	if err != nil {
-		return drainError("drain "+targetText(r.target), err)
+		return explainFailure("drain "+targetText(r.target), err)
 	}
 	for _, s := range effect.Services {
-		if s.Last {
+		if s.Last && s.Available > 0 {
+			fmt.Fprintf(streams.Err, "Warning: this leaves only instances of %s with warnings, which ?passing omits.\n", cli.Printable(s.Name))
+		} else if s.Last {
 			fmt.Fprintf(streams.Err, "Warning: this takes the last available instance of %s.\n", cli.Printable(s.Name))
 		}
 		if s.OnlyCanaries {
@@ -186,7 +188,7 @@ func (r *drainRunner) printList(streams cli.Streams, args []string) error {
 	drains, err := r.agent.Drains(context.Background())
 	switch {
 	case err != nil:
-		return drainError("list the drains", err)
+		return explainFailure("list the drains", err)
 	case r.format == cli.FormatJSON:
 		return cli.PrintJSON(streams.Out, drains)
 	case len(drains) == 0:

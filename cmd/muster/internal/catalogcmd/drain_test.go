@@ -69,7 +69,7 @@ func TestDrainWaits(t *testing.T) {
 	register("n3", "web", "passing")
 	register("n1", "web", "critical")
 	runDrainSteps(t, a, []drainStep{
-		{"undrain -wait=1ms -node=n1", `The drain of node "n1" stays, because check "web" is critical.`, 2},
+		{"undrain -wait=1ms -node=n1", `Nothing was changed for node "n1", because check "web" is critical.`, 2},
 		{"undrain -wait=1ms -node=n1 -id=web web", `check "web" is critical`, 2},
 		{"drain -wait=1ms -idle=1h -node=n2 -id=api api", "Not confirmed for api", 2},
 		{"drain -wait=1ms -force -node=n5", "there is no service to wait for", 0},
@@ -79,7 +79,12 @@ func TestDrainWaits(t *testing.T) {
 		{"undrain -wait=1m -node=n2 -id=web web", "There is no drain", 0},
 	}...)
 	register("n1", "web", "warning")
-	runDrainSteps(t, a, drainStep{"undrain -wait=1m -node=n1", `Ended the drain of node "n1".`, 0})
+	runDrainSteps(t, a, []drainStep{
+		{"undrain -wait=1m -node=n1", `Ended the drain of node "n1".`, 0},
+		{"drain -node=n3", "Drained", 0},
+		{"drain -node=n2", `"web" (only instances with warnings would remain)`, 1},
+		{"drain -force -node=n2", "this leaves only instances of web with warnings", 0},
+	}...)
 }
 
 func TestWaitProgress(t *testing.T) {

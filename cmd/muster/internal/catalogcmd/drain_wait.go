@@ -90,9 +90,13 @@ func waitOutcome(stderr io.Writer, waits []serviceWait) error {
 	if i := slices.IndexFunc(waits, func(w serviceWait) bool { return w.err != nil }); i >= 0 {
 		return fmt.Errorf("the drain is in effect, but the wait for the clients of %q failed: %w", waits[i].service, waits[i].err)
 	}
-	if slices.ContainsFunc(waits, func(w serviceWait) bool { return !w.result.Confirmed }) {
+	switch {
+	case slices.ContainsFunc(waits, func(w serviceWait) bool { return len(w.result.Available) > 0 }):
+		fmt.Fprintln(stderr, "The drain was ended during the wait.")
+	case slices.ContainsFunc(waits, func(w serviceWait) bool { return !w.result.Confirmed }):
 		fmt.Fprintln(stderr, "The drain is in effect, but clients may still use the instances. Repeat the command to wait longer.")
-		return cli.ExitStatus(exitUnconfirmed)
+	default:
+		return nil
 	}
-	return nil
+	return cli.ExitStatus(exitUnconfirmed)
 }

@@ -29,7 +29,8 @@ func undrainCommand() *cli.Command {
 the drain of a node does not end those of single instances on it.
 
 With -wait, first waits until the node or instance is registered and has no critical check.
-If that does not happen in time, the drain stays and the exit status is 2.`,
+If that does not happen in time, the drain stays and the exit status is 2. The wait also
+requires node:read and service:read.`,
 		Examples: []cli.Example{
 			{Description: "Return a host to service", Line: "muster undrain -node=app-1"},
 			{Description: "Return one instance once it is healthy", Line: "muster undrain -wait=1m -id=web-1 web"},
@@ -63,7 +64,7 @@ func (r *undrainRunner) Run(streams cli.Streams, args []string) error {
 	effect, err := r.agent.Undrain(context.Background(), r.target)
 	switch {
 	case err != nil:
-		return drainError("end the drain of "+targetText(r.target), err)
+		return explainFailure("end the drain of "+targetText(r.target), err)
 	case r.format == cli.FormatJSON:
 		err = cli.PrintJSON(streams.Out, effect)
 	case effect.Changed:
@@ -98,7 +99,7 @@ func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
 		left := r.wait - time.Since(began)
 		if left <= 0 {
 			end()
-			fmt.Fprintf(streams.Err, "The drain of %s stays, because %s.\n", targetText(r.target), obstacle)
+			fmt.Fprintf(streams.Err, "Nothing was changed for %s, because %s.\n", targetText(r.target), obstacle)
 			r.connection.HintFiltered(streams.Err, len(checks), "node:read and service:read")
 			return cli.ExitStatus(exitUnconfirmed)
 		}
@@ -133,7 +134,7 @@ func (r *undrainRunner) readHealth(o *api.QueryOptions) (checks api.HealthChecks
 // obstacleOf says why a target is not ready for traffic, or returns "".
 func obstacleOf(checks api.HealthChecks, registered bool) string {
 	if !registered {
-		return "it is not in the catalog"
+		return "it is not in the catalog, or the token may not read it"
 	}
 	for _, c := range checks {
 		if c.Status == api.HealthCritical && c.Type != health.TypeDrain {
