@@ -29,7 +29,7 @@ func (t *Table) reach(service uint64, now time.Duration) time.Duration {
 // makeRoom evicts rows if r would exceed a limit, and reports whether it fits.
 func (t *Table) makeRoom(r *row) bool {
 	addressFull := func() bool { return t.perAddress[r.bucket] >= maxRowsPerAddress }
-	tableFull := func() bool { return len(t.rows) >= maxRows || t.labelBytes+r.label.size() > maxLabelBytes }
+	tableFull := func() bool { return t.rows.len() >= maxRows || t.labelBytes+r.label.size() > maxLabelBytes }
 	switch {
 	case !addressFull() && !tableFull():
 		return true
@@ -37,7 +37,7 @@ func (t *Table) makeRoom(r *row) bool {
 		return false
 	case addressFull():
 		t.evict(r.last, func(old *row) bool { return old.bucket == r.bucket })
-	case len(t.rows) >= maxRows:
+	case t.rows.len() >= maxRows:
 		t.evict(r.last, func(*row) bool { return true })
 	default:
 		t.evict(r.last, func(old *row) bool { return old.label != nil })
@@ -48,8 +48,8 @@ func (t *Table) makeRoom(r *row) bool {
 // evict drops the least recently used part of the selected rows, except those with an open request.
 func (t *Table) evict(now time.Duration, selects func(*row) bool) {
 	selected := 0
-	times := make([]time.Duration, 0, len(t.rows))
-	for _, r := range t.rows {
+	times := make([]time.Duration, 0, t.rows.len())
+	for _, r := range t.rows.all() {
 		if selects(r) {
 			if selected++; !r.isOpen() {
 				times = append(times, r.last)
@@ -66,21 +66,23 @@ func (t *Table) evict(now time.Duration, selects func(*row) bool) {
 	slices.Sort(times)
 	newest := times[count-1]
 	ties := count - slices.Index(times, newest)
-	for hash, r := range t.rows {
+	dropped := make([]uint16, 0, count)
+	for position, r := range t.rows.all() {
 		if r.last > newest || r.last == newest && ties == 0 || r.isOpen() || !selects(r) {
 			continue
 		}
 		if r.last == newest {
 			ties--
 		}
-		t.drop(hash, r, now)
+		t.forget(r, now)
+		dropped = append(dropped, position)
 	}
+	t.rows.remove(dropped)
 }
 
-// drop removes a row, and shortens the reach of its service to the time when its client was last known to be active.
-func (t *Table) drop(hash uint64, r *row, now time.Duration) {
+// forget accounts for a row that is dropped. It shortens the reach of its service to the time when its client was last known to be active.
+func (t *Table) forget(r *row, now time.Duration) {
 	t.gapOf(r.service).extend(max(now-t.silence(r, now), r.last+r.ttl, r.cachedUntil))
 	t.perAddress[r.bucket]--
 	t.labelBytes -= r.label.size()
-	delete(t.rows, hash)
 }

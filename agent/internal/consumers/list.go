@@ -49,7 +49,7 @@ func (t *Table) observe(service uint64, want target, wake bool) (map[uint64]cons
 	defer t.mu.Unlock()
 	now := t.now()
 	clients, out := map[uint64]consumer.Consumer{}, listing{Reach: t.reach(service, now)}
-	for _, r := range t.rows {
+	for _, r := range t.rows.all() {
 		if r.service != service {
 			continue
 		}

@@ -24,7 +24,7 @@ type Table struct {
 	catalog uint64
 
 	mu         sync.Mutex
-	rows       map[uint64]*row // by the hash of their key
+	rows       rowSet
 	labelBytes int
 	perAddress [addressBuckets]uint16
 	gaps       [serviceBuckets]gap
@@ -38,23 +38,28 @@ type key struct {
 	client, service, selector uint64
 }
 
-// row is one query of one client. Times count from Table.began.
+// row is one query of one client. Times count from Table.began. A row takes two cache lines, and a repeated
+// lookup needs only the first.
 type row struct {
+	hash uint64 // of the key
+	// has is the version that the client had at the time last, and ttl how long it may cache that.
+	has   consumer.Version
+	last  time.Duration
+	ttl   time.Duration
+	watch *watch // nil until the first blocking query or stream
+	// empty is set if the last response had no instance.
+	empty      bool
+	inUse      bool // in a rowSet
+	hasAddress bool
+	channel    uint8  // in channels
+	bucket     uint16 // in Table.perAddress
+
 	client, service uint64
 	address         [16]byte
-	// has is the version that the client had at the time last, and ttl how long it may cache that.
-	has  consumer.Version
-	last time.Duration
-	ttl  time.Duration
 	// cachedUntil is when the responses with earlier versions expire.
 	cachedUntil time.Duration
 	label       *label // nil for DNS
-	watch       *watch // nil until the first blocking query or stream
-	bucket      uint16 // in Table.perAddress
-	channel     uint8  // in channels
-	hasAddress  bool
-	// empty is set if the last response had no instance.
-	empty bool
+	_           [16]byte
 }
 
 var channels = [...]consumer.Channel{consumer.DNSAddresses, consumer.DNSServices, consumer.HTTP, consumer.Stream, consumer.XDS}
@@ -70,7 +75,7 @@ func (l *label) size() int {
 
 // NewTable returns an empty table, whose records are complete from now on. identify is nil without ACLs.
 func NewTable(identify Identify) *Table {
-	t := &Table{identify: identify, began: time.Now(), seed: maphash.MakeSeed(), rows: map[uint64]*row{}}
+	t := &Table{identify: identify, began: time.Now(), seed: maphash.MakeSeed()}
 	t.catalog = t.hashService("")
 	return t
 }
@@ -106,7 +111,7 @@ func (t *Table) Served(l consumer.Lookup, v consumer.Version, empty bool, ttl ti
 	k, now := t.keyOf(&l), t.now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r := t.rows[t.hash(k)]
+	r := t.rows.find(t.hash(k))
 	if r == nil && !empty {
 		r, _ = t.create(k, &l, false)
 	}
@@ -136,12 +141,12 @@ func (t *Table) create(k key, l *consumer.Lookup, authorize bool) (_ *row, denie
 		if denied && authorize {
 			return nil, true
 		}
-		if r := t.rows[t.hash(k)]; r != nil {
+		if r := t.rows.find(t.hash(k)); r != nil {
 			return r, false
 		}
 	}
 	r := &row{
-		client: k.client, service: k.service, address: l.Address.As16(), hasAddress: l.Address.IsValid(),
+		hash: t.hash(k), client: k.client, service: k.service, address: l.Address.As16(), hasAddress: l.Address.IsValid(),
 		channel: uint8(slices.Index(channels[:], l.Channel)), label: text, last: t.now(),
 	}
 	r.bucket = t.bucketOf(r.address)
@@ -149,7 +154,7 @@ func (t *Table) create(k key, l *consumer.Lookup, authorize bool) (_ *row, denie
 		t.gapOf(r.service).extend(r.last)
 		return nil, false
 	}
-	t.rows[t.hash(k)] = r
+	r = t.rows.add(r)
 	t.perAddress[r.bucket]++
 	t.labelBytes += text.size()
 	return r, false

@@ -234,7 +234,7 @@ func TestEvictionShortensTheReach(t *testing.T) {
 		for i := range maxRows {
 			table.Served(lookup(consumer.DNSAddresses, 1+i, flooded), at(1), false, 0)
 		}
-		if n := len(table.rows); n > maxRows || n < maxRows*3/4 {
+		if n := table.rows.len(); n > maxRows || n < maxRows*3/4 {
 			t.Errorf("got %d rows", n)
 		}
 		expectReach(t, table, kept, 2*time.Minute)
@@ -290,6 +290,33 @@ func TestRequestsWithoutRoomAreUnknown(t *testing.T) {
 	})
 }
 
+func TestRowSet(t *testing.T) {
+	var s rowSet
+	// All hashes select the last slot, and pairs of them have the same upper bits.
+	hash := func(i int) uint64 { return uint64(i/2)<<48 | uint64(i)<<20 | (slotCount - 1) }
+	expect := func(count int, kept func(i int) bool) {
+		t.Helper()
+		for i := range 2 * chunkRows {
+			if r := s.find(hash(i)); (r != nil) != kept(i) || r != nil && r.client != uint64(i) || s.len() != count {
+				t.Fatalf("row %d of %d: got %+v", i, s.len(), r)
+			}
+		}
+	}
+	expect(0, func(int) bool { return false })
+	for i := range 2 * chunkRows {
+		s.add(&row{hash: hash(i), client: uint64(i)})
+	}
+	var odd []uint16
+	for position, r := range s.all() {
+		if r.client%2 == 1 {
+			odd = append(odd, position)
+		}
+	}
+	s.remove(odd)
+	s.add(&row{hash: hash(1), client: 1})
+	expect(chunkRows+1, func(i int) bool { return i%2 == 0 || i == 1 })
+}
+
 func liveHeap() int {
 	var stats runtime.MemStats
 	runtime.GC()
@@ -315,7 +342,7 @@ func TestFloodStaysWithinTheMemory(t *testing.T) {
 				peak = max(peak, liveHeap()-before)
 			}
 		}
-		if t.Logf("%s: %d bytes for %d rows", channel, peak, len(table.rows)); peak > limit {
+		if t.Logf("%s: %d bytes for %d rows", channel, peak, table.rows.len()); peak > limit {
 			t.Errorf("%s: the limit is %d bytes", channel, limit)
 		}
 	}

@@ -110,7 +110,7 @@ func (t *Table) Streaming(l consumer.Lookup, has func() consumer.Version, wake f
 }
 
 func (t *Table) findOrCreate(k key, l *consumer.Lookup) (_ *row, denied bool) {
-	if r := t.rows[t.hash(k)]; r != nil {
+	if r := t.rows.find(t.hash(k)); r != nil {
 		return r, false
 	}
 	// xDS has authorized its subscription itself, and keeps it while the ACL down policy denies the token.
@@ -131,7 +131,7 @@ func (t *Table) openGap(service uint64) (end func()) {
 
 // catalogWatch returns the row of a client's watch of the whole catalog, or nil.
 func (t *Table) catalogWatch(client uint64) *row {
-	if r := t.rows[t.hash(key{client: client, service: t.catalog})]; r != nil && r.watch != nil {
+	if r := t.rows.find(t.hash(key{client: client, service: t.catalog})); r != nil && r.watch != nil {
 		return r
 	}
 	return nil
