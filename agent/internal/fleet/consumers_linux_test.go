@@ -82,9 +82,9 @@ func (c *cluster) surveyConsumers() {
 			_, err := catalog.Deregister(&api.CatalogDeregistration{Node: "extra"}, nil)
 			must(c.b, err)
 			var r consumer.Result // the agents have only just started, and their records must cover idle
-			must(c.b, get(c.servers[0], "/v1/consumers/"+w.service+"?id=extra&wait=1m&idle=1s&grace=0s", &r))
+			must(c.b, get(c.servers[0], "/v1/consumers/"+w.service+"?id=extra&wait=15s&idle=1s&grace=0s", &r))
 			if !r.Confirmed {
-				c.b.Errorf("the wait for %s is not confirmed: %v", w.service, r.Unknown[:min(len(r.Unknown), 3)])
+				c.b.Errorf("the wait for %s is not confirmed: %v, %v, %v", w.service, r.Available, r.Consumers[:min(len(r.Consumers), 3)], r.Unknown[:min(len(r.Unknown), 3)])
 			}
 			report(c.b, w.phase+"-agents", float64(r.Agents))
 		})

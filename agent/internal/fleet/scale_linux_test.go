@@ -57,6 +57,7 @@ func BenchmarkScale(b *testing.B) {
 		await(b, func() error { return lists(c.servers[0], "/v1/health/state/passing", 2**agents+*large+len(c.servers)) })
 		c.changeEveryService()
 	})
+	c.surveyConsumers() // before the resolver, which the leader may not know as a member: simulated agents pass no gossip on
 	resolver := startResolver(b)
 	cpu, traffic := c.phase("change", func() {
 		for range largeChanges {
@@ -66,7 +67,6 @@ func BenchmarkScale(b *testing.B) {
 	})
 	report(b, "change-cpu-µs/agent", float64(cpu.Microseconds())/largeChanges/float64(*agents))
 	report(b, "change-B/agent", float64(traffic.Bytes)/largeChanges/float64(*agents))
-	c.surveyConsumers()
 	c.phase("steady", func() {
 		tick := time.Tick(changeInterval / time.Duration(*agents))
 		for began := time.Now(); time.Since(began) < *steady; <-tick {
