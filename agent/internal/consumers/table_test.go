@@ -105,6 +105,9 @@ func TestIdentity(t *testing.T) {
 	base.Token = "denied"
 	table.Blocked(base, 1, nil)(at(1), true)
 	table.Streaming(base, nil, nil)()
+	if g := table.gapOf(table.hashService("web")); *g != (gap{}) {
+		t.Errorf("denied lookups count as lost: %+v", g)
+	}
 	var got string
 	for _, c := range table.list("WEB", needs(1), false).Consumers {
 		got += fmt.Sprintln(c.Address, c.Channel, c.Program, c.AccessorID)
