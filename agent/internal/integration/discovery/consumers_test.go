@@ -231,6 +231,22 @@ func TestConsumersWaitRejectsMistakes(t *testing.T) {
 	})
 }
 
+// Abandoned waits must not use up the server's limit of 256.
+func TestConsumersWaitEndsWithItsCaller(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		a := agenttest.StartCluster(t, 1, 1).Clients[0]
+		startWeb(t, a)
+		for range 260 {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+			if _, err := readAs(ctx, a, "deploy", "/v1/consumers/web?id=web-1&wait=1h"); err == nil {
+				t.Fatal("the wait has ended by itself")
+			}
+			cancel()
+		}
+		expectConsumers(t, waitFor(t, a, "", 0), false)
+	})
+}
+
 func TestConsumersOfFaultyAgents(t *testing.T) { agenttest.Virtual(t, testConsumersOfFaultyAgents) }
 
 func testConsumersOfFaultyAgents(t *testing.T) {
