@@ -115,6 +115,11 @@ func TestJudge(t *testing.T) {
 			s.agents["s1"], notes.notes.Reach = notes, 0
 			s.downgrade("lb")
 		}, absent: true},
+		{name: "a server with young notes has just failed", change: func(s *scene) {
+			report := s.agents["s2"]
+			s.end("s2", gossip.Failed, 0)
+			s.agents["s2"], report.notes.Reach = report, recently
+		}, ask: "app", unknown: []string{"s2: failed", "app: no time"}, notes: true},
 		{name: "young notes", change: func(s *scene) { s.agents["s2"].notes.Reach = recently }, ask: "s2 app", unknown: []string{"s2: notes", "app: no time"}, notes: true},
 		{name: "a server lags", change: func(s *scene) { s.agents["s2"].notes.Applied = 9 }, ask: "s2", unknown: []string{"s2: not applied"}, notes: true},
 		{name: "no member", change: func(s *scene) { s.read("x", recently); s.read("y", testIdle) }, unknown: []string{": 1 of"}, notes: true},
