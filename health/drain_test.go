@@ -175,4 +175,8 @@ func TestPolicyPreviewKeepsDrains(t *testing.T) {
 			t.Errorf("instance %d: got weights %v and checks %v", i, e.Service.Weights, e.Checks)
 		}
 	}
+	// The warning about replaced labels needs the registered weights.
+	if got := health.Registered(entries, instances)[0].Service.Weights.Passing; got != 10 {
+		t.Errorf("the drained instance has the registered weight %d, want 10", got)
+	}
 }

@@ -49,7 +49,7 @@ func (r WeightRule) precedence() int {
 }
 
 // Registered reverts the policy in a service's entries, given its stored instances. It omits those that are
-// missing from either list. An instance with a [Drain] stays drained.
+// missing from either list. An instance with a [Drain] keeps its check.
 func Registered(entries []Entry, instances []*catalog.Instance) []Entry {
 	stored := make(map[string]*catalog.Service, len(instances))
 	for _, in := range instances {
@@ -61,9 +61,7 @@ func Registered(entries []Entry, instances []*catalog.Instance) []Entry {
 		switch {
 		case reverted.Service == nil:
 			continue
-		case e.HasDrain():
-			reverted.setWeights(catalog.Weights{})
-		default:
+		case !e.HasDrain():
 			reverted.Checks = slices.DeleteFunc(slices.Clone(e.Checks), (*Check).isDrain)
 		}
 		out = append(out, reverted)
@@ -73,5 +71,11 @@ func Registered(entries []Entry, instances []*catalog.Instance) []Entry {
 
 // Preview returns what [Table.Service] would make of [Registered] entries if the policy were stored.
 func (p *TrafficPolicy) Preview(registered []Entry) []Entry {
-	return Traffic{policy: p}.withFailOpen(registered).applyToAll(slices.Clone(registered))
+	entries := slices.Clone(registered)
+	for i := range entries {
+		if entries[i].HasDrain() {
+			entries[i].setWeights(catalog.Weights{})
+		}
+	}
+	return Traffic{policy: p}.withFailOpen(registered).applyToAll(entries)
 }
