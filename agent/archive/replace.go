@@ -25,6 +25,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 	}
 	restore := &state.Restore{Upload: newToken(), Etcd: a.ServesEtcd, ZooKeeper: a.ServesZooKeeper, KeepRegistrations: keep}
 	restore.RecordLineage = a.Replica.Machine.View().Protocol() >= state.LineageVersion
+	restore.KeepJoining = keep && a.supported(state.LineageVersion)
 	parts := bufio.NewWriterSize(partWriter{ctx, a.Replica, restore}, partBytes)
 	err := state.WriteUpload(parts, view)
 	if err == nil {

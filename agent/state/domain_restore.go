@@ -50,7 +50,9 @@ var restoreDomain = domain{
 		},
 		command[Restore]{
 			kind: 7, since: RestoreVersion, apply: notLogged[Restore],
-			fieldsSince: func(c *Restore) int { return restoreVersion(c.NewGeneration || c.KeepRegistrations, c.RecordLineage) },
+			fieldsSince: func(c *Restore) int {
+				return restoreVersion(c.NewGeneration || c.KeepRegistrations, c.RecordLineage || c.KeepJoining)
+			},
 		},
 		command[RaiseIndex]{kind: 25, since: RestoreVersion, ignoresAbsent: true, apply: notLogged[RaiseIndex]},
 		command[ResetTime]{kind: 26, since: RestoreVersion, apply: notLogged[ResetTime]},
@@ -108,6 +110,9 @@ type Restore struct {
 	KeepRegistrations bool `codec:"KeepRegistrations,omitempty"`
 	// RecordLineage stores which state the restore began with; see [mvcc.Lineage].
 	RecordLineage bool `codec:"RecordLineage,omitempty"`
+	// KeepJoining extends KeepRegistrations to agents that have written their node, but have neither a gossip check
+	// nor a finished sync yet. Client agents stop holding an instance as soon as the catalog lists it.
+	KeepJoining bool `codec:"KeepJoining,omitempty"`
 }
 
 // RaiseIndex moves the index of the state, and of every response, above Floor.

@@ -25,7 +25,7 @@ func (l *logged) run(commands ...any) *logged {
 			cmd = &RecordSync{Node: string(c), Cluster: l.View().Generation().Cluster, Index: l.View().Index}
 		case *View:
 			restore := l.upload("upload", c)
-			restore.KeepRegistrations, cmd = true, restore
+			restore.KeepRegistrations, restore.KeepJoining, cmd = true, true, restore
 		}
 		if r := l.do(cmd); r.Refused() {
 			l.t.Fatalf("%T: %v", cmd, r.Err)
@@ -48,6 +48,15 @@ func webOn(node, id string, status health.Status) *health.Register {
 		Checks:       []health.Check{{ID: id, ServiceID: id, Status: status}},
 	}
 }
+
+func nodeWith(id, version string) *health.Register {
+	return &health.Register{Registration: catalog.Registration{
+		Node:    catalog.Node{Name: "n", ID: id, Meta: map[string]string{"consul-version": version}},
+		Service: &catalog.Service{ID: "b", Name: "web"},
+	}}
+}
+
+const nodeID = "11111111-2222-4333-8444-555555555555"
 
 func webOnApps(id string, checks ...string) *shared.Register {
 	r := &shared.Register{Node: "apps", ServiceID: id, Service: &catalog.Service{Name: "web"}, Replace: true}
@@ -148,24 +157,27 @@ func TestRestoreKeepsRegistrations(t *testing.T) {
 		saved, later []any
 		want         string // the instances, and the counts
 	}{
-		"deployment":               {same, []any{alive, a}, []any{b, gone("n", "a")}, "n/b {1 0 1}"},
-		"failure":                  {same, []any{alive, a}, []any{webOn("n", "a", health.Critical)}, "n/a:critical {1 0 0}"},
-		"removed check":            {same, []any{alive, webOn("n", "a", health.Critical)}, []any{&catalog.Deregister{Node: "n", CheckID: "a"}}, "n/a {1 0 0}"},
-		"new agent":                {same, nil, []any{alive, a}, "n/a {1 0 0}"},
-		"agent left":               {same, []any{alive, a}, []any{gone("n", "")}, "{0 0 1}"},
-		"external node":            {same, []any{a}, []any{b, gone("n", "a")}, "n/a {0 0 0}"},
-		"agent before its sync":    {foreign, []any{alive, a}, []any{alive, b}, "n/a n/b {1 0 0}"},
-		"agent after its sync":     {foreign, []any{alive, a}, []any{alive, b, syncOf("n")}, "n/b {1 0 1}"},
-		"agent before its join":    {foreign, []any{alive, a}, nil, "n/a {0 0 0}"},
-		"shared deployment":        {same, []any{webOnApps("a", "a")}, []any{webOnApps("b", "b"), gone("apps", "a")}, "apps/a:critical apps/b {1 1 0}"},
-		"shared without a check":   {same, []any{webOnApps("a")}, []any{gone("apps", "a")}, "{0 0 1}"},
-		"shared check replaced":    {same, []any{webOnApps("a", "x", "y")}, []any{webOnApps("a", "z")}, "apps/a {1 0 0}"},
-		"shared node removed":      {same, []any{webOnApps("a", "a")}, []any{gone("apps", "a"), gone("apps", "")}, "apps/a:critical {0 1 0}"},
-		"shared union":             {foreign, []any{webOnApps("a", "a")}, []any{webOnApps("b", "b")}, "apps/a apps/b {1 0 0}"},
-		"shared check ID reused":   {foreign, []any{webOnApps("a", "c")}, []any{webOnApps("b", "c")}, "apps/b {1 0 1}"},
-		"shared instance lost":     {recovered, []any{webOnApps("a")}, nil, "apps/a {0 0 0}"},
-		"node has become shared":   {foreign, []any{webOn("apps", "a", health.Passing)}, []any{webOnApps("b", "b")}, "apps/b {1 0 1}"},
-		"node is no longer shared": {foreign, []any{webOnApps("a", "a")}, []any{gossipOf("apps", health.Passing)}, "{0 0 1}"},
+		"deployment":                    {same, []any{alive, a}, []any{b, gone("n", "a")}, "n/b {1 0 1}"},
+		"failure":                       {same, []any{alive, a}, []any{webOn("n", "a", health.Critical)}, "n/a:critical {1 0 0}"},
+		"removed check":                 {same, []any{alive, webOn("n", "a", health.Critical)}, []any{&catalog.Deregister{Node: "n", CheckID: "a"}}, "n/a {1 0 0}"},
+		"new agent":                     {same, nil, []any{alive, a}, "n/a {1 0 0}"},
+		"agent left":                    {same, []any{alive, a}, []any{gone("n", "")}, "{0 0 1}"},
+		"external node":                 {same, []any{a}, []any{b, gone("n", "a")}, "n/a {0 0 0}"},
+		"agent before its sync":         {foreign, []any{alive, a}, []any{alive, b}, "n/a n/b {1 0 0}"},
+		"agent after its sync":          {foreign, []any{alive, a}, []any{alive, b, syncOf("n")}, "n/b {1 0 1}"},
+		"agent before its gossip check": {foreign, []any{alive, a}, []any{nodeWith(nodeID, "1.21.4")}, "n/a n/b {1 0 0}"},
+		"external node with an ID":      {foreign, []any{a}, []any{nodeWith(nodeID, "")}, "n/a {0 0 0}"},
+		"external node with a version":  {foreign, []any{a}, []any{nodeWith("", "1.21.4")}, "n/a {0 0 0}"},
+		"agent before its join":         {foreign, []any{alive, a}, nil, "n/a {0 0 0}"},
+		"shared deployment":             {same, []any{webOnApps("a", "a")}, []any{webOnApps("b", "b"), gone("apps", "a")}, "apps/a:critical apps/b {1 1 0}"},
+		"shared without a check":        {same, []any{webOnApps("a")}, []any{gone("apps", "a")}, "{0 0 1}"},
+		"shared check replaced":         {same, []any{webOnApps("a", "x", "y")}, []any{webOnApps("a", "z")}, "apps/a {1 0 0}"},
+		"shared node removed":           {same, []any{webOnApps("a", "a")}, []any{gone("apps", "a"), gone("apps", "")}, "apps/a:critical {0 1 0}"},
+		"shared union":                  {foreign, []any{webOnApps("a", "a")}, []any{webOnApps("b", "b")}, "apps/a apps/b {1 0 0}"},
+		"shared check ID reused":        {foreign, []any{webOnApps("a", "c")}, []any{webOnApps("b", "c")}, "apps/b {1 0 1}"},
+		"shared instance lost":          {recovered, []any{webOnApps("a")}, nil, "apps/a {0 0 0}"},
+		"node has become shared":        {foreign, []any{webOn("apps", "a", health.Passing)}, []any{webOnApps("b", "b")}, "apps/b {1 0 1}"},
+		"node is no longer shared":      {foreign, []any{webOnApps("a", "a")}, []any{gossipOf("apps", health.Passing)}, "{0 0 1}"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := begunCluster(t, 1).run(c.saved...)
@@ -194,6 +206,16 @@ func TestRestoreKeepsRegistrations(t *testing.T) {
 				t.Error("a command without the field keeps registrations")
 			}
 		})
+	}
+}
+
+func TestRestoreOfProtocol10DropsAJoiningAgent(t *testing.T) {
+	backup := begunCluster(t, 1).View()
+	l := begunCluster(t, 2).run(nodeWith(nodeID, "1.21.4"))
+	restore := l.upload("released", backup)
+	restore.KeepRegistrations = true
+	if n := l.run(restore).View().Catalog.CountInstances(); n != 0 {
+		t.Errorf("a released log entry has changed its effect: it keeps %d instances", n)
 	}
 }
 

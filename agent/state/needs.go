@@ -63,7 +63,7 @@ const (
 
 	// expectVersion introduced ExpectStatus and ExpectBody in the checks of shared nodes.
 	expectVersion = 11
-	// LineageVersion introduced restores and recoveries that record their source.
+	// LineageVersion introduced restores and recoveries that record their source, and [Restore.KeepJoining].
 	LineageVersion = 11
 	// drainVersion introduced drains of nodes and instances.
 	drainVersion = 11

@@ -92,7 +92,7 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	tx.keepCA(v)
 	tx.inheritDelays(v)
 	if c.KeepRegistrations {
-		tx.keepRegistrations(v, source.Cluster() == v.Cluster())
+		tx.keepRegistrations(v, source.Cluster() == v.Cluster(), c.KeepJoining)
 	}
 	if c.Etcd || v.Etcd.InUse() || source.Etcd.InUse() {
 		tx.Etcd().ContinueAt(int64(NextNumber(uint64(max(v.Etcd.Revision(), source.Etcd.Revision())), at)))

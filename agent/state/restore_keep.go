@@ -20,7 +20,7 @@ type KeptRegistrations struct {
 // Keeping returns the snapshot v with the registrations that a [Restore] would keep from the current state.
 func (v *View) Keeping(current *View) (*View, KeptRegistrations) {
 	tx := v.begin(newRowEncoder(), max(v.Index, current.Index)+1, current.At)
-	kept := tx.keepRegistrations(current, v.Cluster() == current.Cluster())
+	kept := tx.keepRegistrations(current, v.Cluster() == current.Cluster(), true)
 	return tx.commit(), kept
 }
 
@@ -33,11 +33,11 @@ type carrier struct {
 	count       KeptRegistrations
 }
 
-func (tx *Txn) keepRegistrations(current *View, sameCluster bool) KeptRegistrations {
+func (tx *Txn) keepRegistrations(current *View, sameCluster, joining bool) KeptRegistrations {
 	k := &carrier{Txn: tx, current: current, sameCluster: sameCluster}
 	nodes, _ := current.Catalog.Nodes(&catalog.Nodes{}, nil)
 	for _, n := range nodes {
-		if current.hasAgent(n.Name) || current.Shared.Has(n.Name) {
+		if current.hasAgent(n.Name) || current.Shared.Has(n.Name) || joining && isWrittenByAgent(n) {
 			k.keepNode(n)
 			k.keepInstances(n.Name)
 			k.keepChecks(n.Name)
@@ -56,6 +56,9 @@ func (tx *Txn) keepRegistrations(current *View, sameCluster bool) KeptRegistrati
 	}
 	return k.count
 }
+
+// isWrittenByAgent reports whether a node has the ID and the version metadata that every agent gives its own.
+func isWrittenByAgent(n *catalog.Node) bool { return n.ID != "" && n.Meta["consul-version"] != "" }
 
 // hasSeen reports whether the current state descends from the write at an index of the snapshot. If it
 // lacks the row of that write, the row was then removed, not lost.
