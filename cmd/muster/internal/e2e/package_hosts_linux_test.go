@@ -140,8 +140,9 @@ func (c *packageCluster) follow(t *testing.T, steps []guideStep) {
 	for _, step := range steps {
 		began := time.Now()
 		if step.shown {
+			commands, output := step.comparison(t)
 			for _, name := range step.hosts {
-				c.hosts[name].await(t, step.commands, step.output)
+				c.hosts[name].await(t, commands, output)
 			}
 			continue
 		}

@@ -31,6 +31,8 @@ const (
 	buildExample = "go build -o /tmp/muster-tour/example ./api/xds/example"
 	// devAgent begins the block that starts an agent in a terminal of its own.
 	devAgent = "bin/muster agent -dev"
+	// filterPrefix begins the comment with a block's filter.
+	filterPrefix = "<!-- test: "
 )
 
 // block is a fenced block of commands, with the output that stands below it.
@@ -38,7 +40,23 @@ type block struct {
 	line     int
 	commands string
 	output   string
-	shown    bool // whether there is an output to compare
+	shown    bool   // whether there is an output to compare
+	filter   string // a shell pipeline that removes the parts of the output that vary
+}
+
+// comparison returns the commands to run and the output to expect, both with the filter applied.
+func (b block) comparison(t *testing.T) (commands, output string) {
+	t.Helper()
+	if b.filter == "" {
+		return b.commands, b.output
+	}
+	filter := exec.Command("sh", "-c", b.filter)
+	filter.Stdin = strings.NewReader(b.output)
+	kept, err := filter.Output()
+	if err != nil || strings.TrimSpace(string(kept)) == "" {
+		t.Fatalf("line %d: the filter %q leaves nothing of the output to compare: %v", b.line, b.filter, err)
+	}
+	return "{\n" + b.commands + "} | " + b.filter + "\n", string(kept)
 }
 
 // TestREADME runs the commands in the README and the manual:
@@ -48,6 +66,8 @@ type block struct {
 //   - A "text" block is the expected output of the preceding "sh" block. That block is
 //     retried in a subshell until the output matches, so it must be idempotent and cannot
 //     set variables for later blocks.
+//   - A line "<!-- test: FILTER -->" between the two blocks names a shell pipeline. Both the actual
+//     and the expected output pass through it, so that a page can show times and IDs.
 //   - A block that starts "bin/muster agent -dev" runs the agent in the background.
 //
 // The test substitutes only ports and paths. The pages of the manual are long tests.
@@ -139,6 +159,8 @@ func readBlocks(t *testing.T, page string) []block {
 			}
 		case inside:
 			content += line
+		case strings.HasPrefix(line, filterPrefix) && len(blocks) > 0:
+			blocks[len(blocks)-1].filter = strings.TrimSuffix(line[len(filterPrefix):], " -->\n")
 		}
 	}
 	return blocks
@@ -230,12 +252,13 @@ func (o *tour) run(t *testing.T, b block) {
 		o.give(t, b.line, b.commands)
 		return
 	}
-	want := o.translate(b.output)
+	commands, output := b.comparison(t)
+	want := o.translate(output)
 	eventually(t, tourLimit, fmt.Sprintf("the commands of line %d print what the page says", b.line), func(context.Context) error {
 		// What fails at first may succeed later, so it does not end the shell.
 		said := len(o.err.String())
-		if got := o.give(t, b.line, "(\n"+b.commands+") || true\n"); got != want {
-			return fmt.Errorf("%s\nprints\n%s\nand not\n%s\nwith the errors\n%s", o.translate(b.commands), got, want, o.err.String()[said:])
+		if got := o.give(t, b.line, "(\n"+commands+") || true\n"); got != want {
+			return fmt.Errorf("%s\nprints\n%s\nand not\n%s\nwith the errors\n%s", o.translate(commands), got, want, o.err.String()[said:])
 		}
 		return nil
 	})
