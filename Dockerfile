@@ -5,7 +5,7 @@
 #   docker build -t muster .
 #   docker run --rm -p 8500:8500 -p 8600:8600/udp muster agent -dev -client=0.0.0.0
 
-ARG BASE=golang:1.26
+ARG BASE=golang:1.26.7
 FROM ${BASE} AS build
 WORKDIR /src
 COPY go.mod go.sum ./

@@ -1,4 +1,4 @@
-# Three Muster servers; see docs/kubernetes.md. Set the image before you apply this file.
+# Three Muster servers; see docs/containers.md#kubernetes. Set the image before you apply this file.
 # Without ACLs, every pod that can reach the servers has full access.
 #
 # To resolve the consul domain in all pods, add this block to the Corefile of CoreDNS,
@@ -89,7 +89,7 @@ spec:
   # The default policy waits for the first pod, which cannot become ready alone.
   podManagementPolicy: Parallel
   # With that policy, a rolling update deletes further pods while one is down. Evict the pods instead, which the
-  # PodDisruptionBudget limits to one at a time; see docs/kubernetes.md.
+  # PodDisruptionBudget limits to one at a time; see docs/containers.md#updating.
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app.kubernetes.io/name: muster}

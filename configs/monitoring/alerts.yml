@@ -1,4 +1,4 @@
-# Prometheus alerting rules for the job "muster" in prometheus.yml. docs/metrics.md
+# Prometheus alerting rules for the job "muster" in prometheus.yml. docs/monitoring.md
 # describes how to respond to each alert.
 groups:
   - name: muster

@@ -112,7 +112,7 @@ func awaitHealthy(t *testing.T, id string) {
 // it can be had, or else one made of this machine's own tools.
 func baseImage(t *testing.T) string {
 	t.Helper()
-	const usual = "golang:1.26"
+	const usual = "golang:1.26.7"
 	if exec.Command("docker", "image", "inspect", usual).Run() == nil {
 		return usual
 	}

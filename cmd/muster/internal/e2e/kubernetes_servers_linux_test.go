@@ -226,7 +226,7 @@ func runKubePods(t *testing.T, pods []*kubePod) {
 	last := pods[0]
 	last.expectProbe(t, last.Spec.Containers[0].ReadinessProbe, http.StatusServiceUnavailable)
 	last.expectProbe(t, last.Spec.Containers[0].LivenessProbe, http.StatusOK)
-	rule := manualSample(t, "kubernetes.md", "CoreDNS forwarding")
+	rule := manualSample(t, "containers.md", "CoreDNS forwarding")
 	manifest := readPage(t, filepath.Join(sourceTop, "configs", "kubernetes.yaml"))
 	if !strings.Contains(strings.ReplaceAll(manifest, "#     ", ""), rule) {
 		t.Errorf("the manifest's comment lacks the manual's rule:\n%s", rule)

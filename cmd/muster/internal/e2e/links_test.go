@@ -16,7 +16,7 @@ import (
 var (
 	linkPattern    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	codePattern    = regexp.MustCompile("(?s)```.*?```|`[^`]*`")
-	mentionPattern = regexp.MustCompile(`\bdocs/[a-z-]+\.md(#[a-z-]+)?`)
+	mentionPattern = regexp.MustCompile(`\bdocs/[a-z-]+\.md(#[a-z0-9_-]+)?`)
 	headingPattern = regexp.MustCompile(`(?m)^#+ +(.+)$`)
 )
 
@@ -44,7 +44,7 @@ func checkLinks(t *testing.T, top string) {
 			for _, match := range linkPattern.FindAllStringSubmatch(prose, -1) {
 				checkLink(t, path, filepath.Dir(path), match[1])
 			}
-		case ".go", ".js", ".hcl", ".json", ".yml", ".yaml", ".service", ".sh":
+		case ".go", ".js", ".html", ".hcl", ".json", ".yml", ".yaml", ".service", ".timer", ".cfg", ".conf", ".sh":
 			for line := range strings.Lines(readPage(t, path)) {
 				if !strings.Contains(line, "docs/") { // much faster than the pattern
 					continue
@@ -68,6 +68,15 @@ func TestLinksReachEveryPage(t *testing.T) {
 		if !strings.Contains(readme, "](docs/"+filepath.Base(page)+")") {
 			t.Errorf("the README does not link to %s", page)
 		}
+	}
+}
+
+// Messages of released binaries name these pages and sections, so they must not move.
+func TestLinksOfEarlierReleases(t *testing.T) {
+	for _, link := range []string{
+		"access-control.md", "dns.md#forwarding-to-muster", "operations.md", "recovery.md", "recovery.md#the-management-token",
+	} {
+		checkLink(t, "a message of release 0.6", filepath.Join(sourceTop, "docs"), link)
 	}
 }
 

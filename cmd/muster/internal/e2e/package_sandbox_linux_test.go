@@ -51,9 +51,9 @@ func TestPackageOnOneHost(t *testing.T) {
 	h.must(t, `curl -sf -X PUT 127.0.0.1:8500/v1/agent/check/register -d '{"Name": "late", "TTL": "1s", "Status": "passing"}'`)
 	h.await(t, `sudo journalctl -o cat -u muster -p warning | grep -oE '\[(INFO|WARN)\]' | sort -u`, "[WARN]\n")
 
-	stricter := regexp.MustCompile("(?s)```ini\n(.*?)```").FindStringSubmatch(readPage(t, filepath.Join(sourceTop, "docs", "running.md")))
+	stricter := regexp.MustCompile("(?s)```ini\n(.*?)```").FindStringSubmatch(readPage(t, filepath.Join(sourceTop, "docs", "installation.md")))
 	if stricter == nil {
-		t.Fatal("running.md has no stricter settings for the unit")
+		t.Fatal("installation.md has no stricter settings for the unit")
 	}
 	h.must(t, "sudo mkdir /etc/systemd/system/muster.service.d\nsudo tee /etc/systemd/system/muster.service.d/override.conf <<END\n"+stricter[1]+
 		"END\nsudo systemctl daemon-reload\nsudo systemctl restart muster\nsudo systemctl reload muster\nmuster kv put a b")

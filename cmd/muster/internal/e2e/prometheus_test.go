@@ -79,7 +79,7 @@ func testPrometheusScrapesSecureAgent(t *testing.T) {
 		t.Fatalf("%+v", result)
 	}
 	agent := startRecipeServer(t, c, "-config-file="+filepath.Join(cluster, c.Name, "tls.hcl"), fmt.Sprintf("-hcl=ports { https = %d }", https))
-	runOnWorkstation(t, agent, "metrics.md", "Scraping a secure cluster")
+	runOnWorkstation(t, agent, "monitoring.md", "Scraping a secure cluster")
 
 	sample := readPage(t, sourceTop+"/configs/monitoring/prometheus-secure.yml")
 	sample = replaceOnce(t, sample, `"10.0.0.11:8501", "10.0.0.12:8501", "10.0.0.13:8501", "10.0.0.21:8501"`, fmt.Sprintf(`"127.0.0.1:%d"`, https))

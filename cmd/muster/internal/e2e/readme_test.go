@@ -78,13 +78,17 @@ func TestREADME(t *testing.T) {
 			t.Skipf("the manual uses %s, which is not on this machine", tool)
 		}
 	}
+	backup, recovery := splitBlocks(t, filepath.Join(sourceTop, "docs", recoveryPage), recoveryHeading)
 	for _, page := range manual(t) {
 		blocks := readBlocks(t, page)
-		if len(blocks) == 0 || slices.Contains([]string{securePage, "operations.md", tlsPage, gossipPage, recoveryPage}, filepath.Base(page)) {
+		if len(blocks) == 0 || slices.Contains([]string{securePage, "operations.md", encryptionPage}, filepath.Base(page)) {
 			continue // these run with another page, or have tests of their own
 		}
-		if filepath.Base(page) == trialPage {
-			blocks = slices.Insert(blocks, len(blocks)-1, readBlocks(t, filepath.Join(sourceTop, "docs", recoveryPage))...)
+		switch filepath.Base(page) {
+		case recoveryPage:
+			blocks = backup
+		case trialPage:
+			blocks = slices.Insert(blocks, len(blocks)-1, recovery...)
 		}
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			if page != filepath.Join(sourceTop, "README.md") {
@@ -164,6 +168,23 @@ func readBlocks(t *testing.T, page string) []block {
 		}
 	}
 	return blocks
+}
+
+// splitBlocks returns the blocks of a page that precede a heading, and those that follow it.
+func splitBlocks(t *testing.T, page, heading string) (before, after []block) {
+	t.Helper()
+	above, _, ok := strings.Cut(readPage(t, page), "\n## "+heading+"\n")
+	if !ok {
+		t.Fatalf("%s has no heading %q", page, heading)
+	}
+	for _, b := range readBlocks(t, page) {
+		if b.line <= strings.Count(above, "\n") {
+			before = append(before, b)
+		} else {
+			after = append(after, b)
+		}
+	}
+	return before, after
 }
 
 // tour is the shell that the commands of a page run in.

@@ -24,11 +24,12 @@ import (
 )
 
 const (
-	securePage   = "secure-cluster.md"    // installs the package on several hosts
-	trialPage    = "cluster.md"           // starts the trial cluster in its first block, and removes it in its last
-	recoveryPage = "recovery.md"          // continues before that last block
-	tlsPage      = "tls.md"               // uses the trial cluster
-	gossipPage   = "gossip-encryption.md" // likewise
+	securePage     = "secure-cluster.md" // installs the package on several hosts
+	trialPage      = "cluster.md"        // starts the trial cluster in its first block, and removes it in its last
+	recoveryPage   = "recovery.md"       // continues before that last block, from recoveryHeading on
+	encryptionPage = "encryption.md"     // uses the trial cluster
+
+	recoveryHeading = "Recovering from quorum loss"
 )
 
 // The manual's trial cluster starts with five commands and rejects unauthenticated clients.
@@ -64,7 +65,7 @@ func TestE2ESecureCluster(t *testing.T) {
 	}
 	finish := c.use(t)
 	last := len(blocks) - 1
-	for _, b := range slices.Concat(blocks[1:2], readBlocks(t, filepath.Join(sourceTop, "docs", tlsPage)), readBlocks(t, filepath.Join(sourceTop, "docs", gossipPage))) {
+	for _, b := range slices.Concat(blocks[1:2], readBlocks(t, filepath.Join(sourceTop, "docs", encryptionPage))) {
 		tour.run(t, b)
 	}
 	c.expectRenewed(t)
