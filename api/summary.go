@@ -13,14 +13,18 @@ type serviceSummary struct {
 	Name                       string
 	Tags                       []string
 	Passing, Warning, Critical int
-	Drained                    int  `json:",omitempty"`
-	FailOpen                   bool `json:",omitempty"`
+	// Available counts the instances that are neither critical nor drained.
+	Available         int
+	Drained, Canaries int  `json:",omitempty"`
+	FailOpen          bool `json:",omitempty"`
 }
 
 // nodeSummary has the worst status of the node's own checks beside its instances.
 type nodeSummary struct {
 	Name, Address, Status      string
 	Passing, Warning, Critical int
+	Available                  int
+	Drained                    int `json:",omitempty"`
 }
 
 // healthSummary shows how all services and nodes are, in one answer that is small enough to
@@ -38,10 +42,10 @@ func healthSummary(c *call) (any, error) {
 	return shared{meta, func() any {
 		out := summary{make([]serviceSummary, len(found.Services)), make([]nodeSummary, len(found.Nodes))}
 		for i, s := range found.Services {
-			out.Services[i] = serviceSummary{s.Name, s.Tags, s.Counts.Passing, s.Counts.Warning, s.Counts.Critical, s.Drained, s.FailOpen}
+			out.Services[i] = serviceSummary{s.Name, s.Tags, s.Counts.Passing, s.Counts.Warning, s.Counts.Critical, s.Available(), s.Drained, s.Canaries, s.FailOpen}
 		}
 		for i, n := range found.Nodes {
-			out.Nodes[i] = nodeSummary{n.Name, n.Address, string(n.Status), n.Counts.Passing, n.Counts.Warning, n.Counts.Critical}
+			out.Nodes[i] = nodeSummary{n.Name, n.Address, string(n.Status), n.Counts.Passing, n.Counts.Warning, n.Counts.Critical, n.Available(), n.Drained}
 		}
 		return out
 	}}, nil

@@ -33,7 +33,15 @@ type ServiceSummary struct {
 	FailOpen bool `codec:"FailOpen,omitempty"`
 	// WithDrain counts the drained instances that a [Drain] selects. The policy drains the others.
 	WithDrain int `codec:"WithDrain,omitempty"`
+	// DrainedCritical counts the drained instances that are also critical. Servers before 0.7 omit it.
+	DrainedCritical int `codec:"DrainedCritical,omitempty"`
+	// Canaries counts the instances for which [Entry.Canary] is true.
+	Canaries int `codec:"Canaries,omitempty"`
 }
+
+// Available returns the number of instances that are neither critical nor drained. These are the ones that
+// [Distribute] uses, unless the service fails open. With a server before 0.7, it is a lower bound.
+func (s *ServiceSummary) Available() int { return s.Counts.available(s.Drained - s.DrainedCritical) }
 
 // NodeSummary is a node, the worst status of its own checks, and the instances on it.
 type NodeSummary struct {
@@ -41,7 +49,13 @@ type NodeSummary struct {
 	Address string `codec:"Address"`
 	Status  Status `codec:"Status"`
 	Counts  Counts `codec:"Counts"`
+	// Drained and DrainedCritical are as in [ServiceSummary]. Servers before 0.7 omit both.
+	Drained         int `codec:"Drained,omitempty"`
+	DrainedCritical int `codec:"DrainedCritical,omitempty"`
 }
+
+// Available returns the number of instances on the node that are neither critical nor drained.
+func (n *NodeSummary) Available() int { return n.Counts.available(n.Drained - n.DrainedCritical) }
 
 // SummaryIndex is the index of the last change of anything that a [Summary] shows.
 func (t Table) SummaryIndex(c catalog.Table, w *mvcc.Watch) uint64 {
@@ -83,17 +97,28 @@ func (t Table) Summary(c catalog.Table, seesNode, seesService func(name string) 
 				service.Tags = append(service.Tags, tag)
 			}
 		}
+		node := &out.Nodes[place]
 		if traffic.drained(in.Service) {
 			service.Drained++
+			node.Drained++
+			if status == Critical {
+				service.DrainedCritical++
+				node.DrainedCritical++
+			}
+		} else if traffic.policy.canary(in.Service) {
+			service.Canaries++
 		}
 		if t.drains.of(in.Service) != nil {
 			service.WithDrain++
 		}
 		service.Counts.add(status)
-		out.Nodes[place].Counts.add(status)
+		node.Counts.add(status)
 	}
 	return out, index
 }
+
+// available subtracts the drained instances that are not critical from all that are not.
+func (c Counts) available(drained int) int { return max(0, c.Passing+c.Warning-drained) }
 
 func (c *Counts) add(s Status) {
 	switch s {

@@ -131,6 +131,17 @@ func (t Traffic) Apply(e *Entry) {
 // Drained reports whether a [Drain] or the traffic policy excludes the instance from service discovery.
 func (e *Entry) Drained() bool { return e.Reweighted && e.Service.Weights.Passing == 0 }
 
+// Canary reports whether the instance is not drained, and matches a percentage rule below 50%.
+func (e *Entry) Canary() bool { return isCanaryShare(e.GroupShare) }
+
+// canary reports whether an instance matches such a rule. The policy may be nil.
+func (p *TrafficPolicy) canary(s *catalog.Service) bool {
+	rule := p.Match(s)
+	return rule >= 0 && isCanaryShare(p.Weights[rule].share())
+}
+
+func isCanaryShare(share int) bool { return share > 0 && share < wholeShare/2 }
+
 // sameService reports whether two entries of one node have the same instance row, or equal
 // copies of it.
 func (e *Entry) sameService(o *Entry) bool {
