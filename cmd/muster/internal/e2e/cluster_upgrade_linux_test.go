@@ -24,8 +24,14 @@ import (
 // upgradeTime is how long clusters are upgraded.
 var upgradeTime = flag.Duration("upgrade", 0, "minimum duration of TestUpgrade for each release and course; each runs at least once, and 0 skips the test")
 
-// upgradeClients is how many clients work at each agent meanwhile.
-const upgradeClients = 2
+// The load runs for as long as the restarts take, and leaves CPU time to the other clusters.
+const (
+	upgradeClients        = 1 // of HTTP, at each agent
+	upgradeEtcdPace       = 250 * time.Millisecond
+	upgradeZooKeeperPause = 250 * time.Millisecond
+	// upgradeProgress is how many operations of each protocol every agent must serve after a step.
+	upgradeProgress = 6
+)
 
 // upgrade is a cluster of the released version, of which one agent after the other goes
 // on as another version, while clients work at all of them.
@@ -65,12 +71,15 @@ type upgradeCourse struct {
 	// restored makes the cluster restore a snapshot through its log first. The etcd workload does not run
 	// then, because its model needs revisions that begin at 1.
 	restored bool
-	run      func(t *testing.T, u *upgrade)
+	// repeats is set if the course only repeats another without its restore. It runs for the latest release, and for
+	// those that cannot restore through the log.
+	repeats bool
+	run     func(t *testing.T, u *upgrade)
 }
 
 // upgradeCourses lists the courses. After each of their steps, all agents must serve requests.
 var upgradeCourses = []upgradeCourse{
-	{name: "servers first", run: serversFirst},
+	{name: "servers first", run: serversFirst, repeats: true},
 	{name: "clients first", run: clientsFirst},
 	{name: "after a restore", run: serversFirst, restored: true},
 }
@@ -98,19 +107,20 @@ func clientsFirst(t *testing.T, u *upgrade) {
 // to the restarting agent may fail, and no acknowledged write may be lost. Requests of etcd and ZooKeeper
 // clients may also fail at other agents, but their histories must be consistent.
 //
-// The clusters run side by side. Requests fail at a server that is starved for a second, so only one runs
-// for each CPU.
+// The clusters run side by side. Requests fail at a server that is starved for a second, so only three run
+// on two CPUs.
 func TestUpgrade(t *testing.T) {
 	if *upgradeTime == 0 {
 		t.Skip("it takes minutes, and builds another version: give -upgrade")
 	}
-	busy := make(chan struct{}, runtime.GOMAXPROCS(0))
-	for _, from := range releases(t) {
+	busy := make(chan struct{}, runtime.GOMAXPROCS(0)*3/2)
+	all := releases(t)
+	for _, from := range all {
 		t.Run(from.version, func(t *testing.T) {
 			released := from.build(t) // before any cluster runs
 			t.Parallel()
 			for _, c := range upgradeCourses {
-				if c.restored && !from.protocol8 {
+				if c.restored && !from.protocol8 || c.repeats && from.protocol8 && from != all[len(all)-1] {
 					continue
 				}
 				repeatUpgrade(t, c.name, busy, func(t *testing.T, seed uint64) {
@@ -187,11 +197,11 @@ func (u *upgrade) startStoreClients(t *testing.T, restored bool) {
 	for _, v := range u.Agents() {
 		etcd, zooKeeper = append(etcd, u.stores[v].etcdAddress()), append(zooKeeper, u.stores[v].zooKeeperAddress())
 	}
-	if u.zooKeeper = startZooKeeperTrial(t, zooKeeper); restored {
+	if u.zooKeeper = startZooKeeperTrial(t, zooKeeper, upgradeZooKeeperPause); restored {
 		return
 	}
-	if u.etcd = startEtcdWorkload(t, etcd, 4*etcdFaultPace); u.from.protocol8 {
-		u.etcd.writers.every(time.Second/4, u.putConcurrently)
+	if u.etcd = startEtcdWorkload(t, etcd, upgradeEtcdPace); u.from.protocol8 {
+		u.etcd.writers.every(2*upgradeEtcdPace, u.putConcurrently)
 	}
 }
 
@@ -248,12 +258,12 @@ func (u *upgrade) awaitAllClients(t *testing.T) {
 	t.Helper()
 	var others []func() // they count from now, so that the waits overlap
 	if u.etcd != nil {
-		others = append(others, u.etcd.expectWrites(noAgent))
+		others = append(others, u.etcd.expectWrites(noAgent, upgradeProgress))
 	}
 	if u.from.stores {
-		others = append(others, u.zooKeeper.expectWrites(u.zooKeeper.addresses))
+		others = append(others, u.zooKeeper.expectWrites(u.zooKeeper.addresses, upgradeProgress))
 	}
-	u.awaitProgress(t, u.Agents()...)
+	awaitResponses(t, progressLimit, u.load, upgradeProgress, u.Agents())
 	for _, await := range others {
 		await()
 	}

@@ -20,6 +20,8 @@ const (
 	steady = "steady"
 	// dnsLimit is how long a witness waits for an answer; a busy machine is slow.
 	dnsLimit = 5 * time.Second
+	// witnessInterval is the time between two queries to one agent.
+	witnessInterval = 50 * time.Millisecond
 )
 
 // witness asks the DNS of every agent of a fleet all the time for the instances of
@@ -48,7 +50,7 @@ func startWitness(t *testing.T, f *proctest.Cluster) *witness {
 	w.await(t)
 	for _, v := range f.Agents() {
 		w.group.Go(func() {
-			tick := time.NewTicker(pollInterval)
+			tick := time.NewTicker(witnessInterval)
 			defer tick.Stop()
 			for ctx.Err() == nil {
 				w.look(v)

@@ -123,15 +123,15 @@ func (w *etcdWorkload) outlast(victim int) {
 	w.await("a lease expires", func() bool { return w.expiries > before })
 }
 
-func (w *etcdWorkload) awaitWrites(except int) { w.expectWrites(except)() }
+func (w *etcdWorkload) awaitWrites(except int) { w.expectWrites(except, 15)() }
 
 // expectWrites begins to count the writes for which the returned function waits.
-func (w *etcdWorkload) expectWrites(except int) (await func()) {
+func (w *etcdWorkload) expectWrites(except int, count int64) (await func()) {
 	var before []int64
 	w.locked(func() { before = slices.Clone(w.writes) })
 	return func() {
 		for agent, n := range before {
-			w.await(fmt.Sprintf("agent %d accepts writes", agent), func() bool { return agent == except || w.writes[agent] >= n+15 })
+			w.await(fmt.Sprintf("agent %d accepts writes", agent), func() bool { return agent == except || w.writes[agent] >= n+count })
 		}
 	}
 }

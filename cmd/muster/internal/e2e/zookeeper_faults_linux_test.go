@@ -24,7 +24,7 @@ func TestZooKeeperProcessFaults(t *testing.T) {
 	requireZooKeeperFlag(t)
 	t.Parallel()
 	f := newFastCluster(t, 3, 1, zooKeeperFaultSettings)
-	x := startZooKeeperTrial(t, startWithZooKeeper(t, f).addresses)
+	x := startZooKeeperTrial(t, startWithZooKeeper(t, f).addresses, zooKeeperFaultPause)
 	address := func(v *proctest.Agent) string { return x.addresses[slices.Index(f.Agents(), v)] }
 	kill := func(v *proctest.Agent) {
 		x.outage(address(v), func() { v.Kill(t) })
@@ -55,7 +55,7 @@ func TestZooKeeperPartitions(t *testing.T) {
 		addresses = append(addresses, a.ZooKeeperAddr())
 	}
 	awaitZooKeeper(t, addresses...)
-	x := startZooKeeperTrial(t, addresses)
+	x := startZooKeeperTrial(t, addresses, zooKeeperFaultPause)
 	isolate := func(a *agenttest.Agent, cut func(victim, other string)) {
 		x.outage(a.ZooKeeperAddr(), func() {
 			for _, other := range c.Agents() {
@@ -89,11 +89,14 @@ type zooKeeperTrial struct {
 	addresses []string
 }
 
-func startZooKeeperTrial(t *testing.T, addresses []string) *zooKeeperTrial {
+// zooKeeperFaultPause is the longest pause of a client in fault tests. It leaves CPU time to the servers.
+const zooKeeperFaultPause = 100 * time.Millisecond
+
+func startZooKeeperTrial(t *testing.T, addresses []string, maxPause time.Duration) *zooKeeperTrial {
 	t.Helper()
 	x := &zooKeeperTrial{t: t, addresses: addresses}
 	eventually(t, recoverLimit, "the workload starts", func(context.Context) (err error) {
-		x.Workload, err = zktest.StartWorkload(addresses)
+		x.Workload, err = zktest.StartWorkload(addresses, maxPause)
 		return err
 	})
 	t.Cleanup(x.Stop)
@@ -146,13 +149,13 @@ func (x *zooKeeperTrial) awaitHolder(addresses []string) {
 	})
 }
 
-func (x *zooKeeperTrial) awaitWrites(addresses []string) { x.expectWrites(addresses)() }
+func (x *zooKeeperTrial) awaitWrites(addresses []string) { x.expectWrites(addresses, 20)() }
 
 // expectWrites begins to count the writes for which the returned function waits.
-func (x *zooKeeperTrial) expectWrites(addresses []string) (await func()) {
+func (x *zooKeeperTrial) expectWrites(addresses []string, count int) (await func()) {
 	want := map[string]int{}
 	for _, address := range addresses {
-		want[address] = x.Writes(address) + 20
+		want[address] = x.Writes(address) + count
 	}
 	return func() {
 		x.await("writes succeed", func() error {

@@ -18,12 +18,10 @@ const (
 	lockPath     = "/lock"
 )
 
-// maxPause is the longest time between two steps of a client. It leaves CPU time to the servers.
-const maxPause = 100 * time.Millisecond
-
 // Workload is a group of clients that use a register and a lock, and record what they see.
 type Workload struct {
 	addresses []string
+	maxPause  time.Duration
 	began     time.Time
 	ctx       context.Context
 	cancel    context.CancelCauseFunc // a client passes the violation that stopped it
@@ -36,15 +34,15 @@ type Workload struct {
 	pinnedTo string
 }
 
-// StartWorkload starts two register clients and one lock client for each address. The servers must allow
-// session timeouts from [LockTimeout] to one minute.
-func StartWorkload(addresses []string) (*Workload, error) {
+// StartWorkload starts two register clients and one lock client for each address, which wait for up to maxPause
+// between two steps. The servers must allow session timeouts from [LockTimeout] to one minute.
+func StartWorkload(addresses []string, maxPause time.Duration) (*Workload, error) {
 	// A multi is safe to repeat after an unknown outcome.
 	nodes := []Request{NewNode(registerPath, Persistent, []byte("initial")), NewNode(logPath, Persistent, nil), logEntry("initial")}
 	if _, err := once(addresses[0], Request{Op: Multi, Ops: nodes}); err != nil {
 		return nil, err
 	}
-	w := &Workload{addresses: addresses, began: time.Now(), writes: map[string]int{}}
+	w := &Workload{addresses: addresses, maxPause: maxPause, began: time.Now(), writes: map[string]int{}}
 	w.ctx, w.cancel = context.WithCancelCause(context.Background())
 	for i := range 2 * len(addresses) {
 		client := &registerClient{workload: w, id: i, session: Session{Timeout: longTimeout}}
@@ -74,7 +72,7 @@ func (w *Workload) now() time.Duration { return time.Since(w.began) }
 func (w *Workload) pause() bool {
 	select {
 	case <-w.ctx.Done():
-	case <-time.After(rand.N(maxPause)):
+	case <-time.After(rand.N(w.maxPause)):
 	}
 	return w.ctx.Err() == nil
 }
