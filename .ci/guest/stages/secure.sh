@@ -18,7 +18,9 @@ follow() {
 	local host pids=() pid
 	step "$(head -n 2 "$1" | xargs -d '\n')"
 	for host in $(sed -n '1{s/^# On //; s/,//g; p}' "$1"); do
-		if [ -e "$1.text" ]; then
+		if [ -e "$1.filter" ]; then
+			await is "$(sh "$1.filter" <"$1.text")" at "$host" "{ $(<"$1")"$'\n'"} | $(<"$1.filter")"
+		elif [ -e "$1.text" ]; then
 			await is "$(<"$1.text")" at "$host" "$(<"$1")"
 		else
 			at "$host" "$(<"$1")" >>"$work/run/guide.log" &
@@ -30,6 +32,7 @@ follow() {
 
 blocks=$(mktemp -d -p "$work/run")
 awk -v dir="$blocks" '/^```sh/ { file = block = sprintf("%s/%02d.sh", dir, ++n); next } /^```text/ { file = block ".text"; next }
+	sub(/^<!-- test: /, "") { sub(/ -->$/, ""); print > (block ".filter"); next }
 	/^```/ { file = "" } file { print > file }' docs/secure-cluster.md
 inside start_hosts
 for host in "${!address[@]}"; do await at "$host" true; done
