@@ -20,6 +20,7 @@ func explainCommand() *cli.Command {
 		Arguments:   "RESOURCE [NAME] ACCESS",
 		MinArgs:     2,
 		MaxArgs:     3,
+		FreeText:    2,
 		FailureCode: exitUnexplained,
 		Details: `RESOURCE is agent, etcd_key, event, key, node, query, service, session or znode, followed
 by a NAME; or acl, keyring, mesh, operator or peering, without a NAME. ACCESS is read,

@@ -155,7 +155,7 @@ func (r *trafficSetRunner) checkArguments(args []string) error {
 	setsRule := r.setsRule()
 	switch hasData := len(args) == 2; {
 	case hasData && len(args[1]) > 1 && args[1][0] == '-':
-		return fmt.Errorf("the flag %q must come before the service name", args[1])
+		return fmt.Errorf("%q is neither DATA nor a flag of this command", args[1])
 	case hasData && r.preferZone != nil && (args[0] == "true" || args[0] == "false"):
 		return fmt.Errorf("write -prefer-zone=%s, with an equals sign", args[0])
 	case r.weight != nil && r.percent != nil:

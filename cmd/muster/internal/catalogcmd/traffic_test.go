@@ -80,7 +80,7 @@ func TestTraffic(t *testing.T) {
 		{"set -node=n0 -id= -weight=0 web", "not be empty", 1},
 		{"set -all -weight=65536 web", "from 0 to 65535", 1},
 		{"set -tag=a web", "require -weight", 1},
-		{"set -all web -weight=1", "must come before", 1},
+		{"set -all web -wieght=1", "neither DATA nor a flag", 1},
 		{"set web", "specify either DATA", 1},
 		{`set web {"MinHealthyPercent":101}`, "MinHealthyPercent must be", 1},
 		{"list -format=json", "[]", 0},

@@ -15,6 +15,9 @@ type Command struct {
 	// negative MaxArgs means no limit.
 	Arguments        string
 	MinArgs, MaxArgs int
+	// FreeText is the position, from 1, of an argument that may look like a flag, such as a value to
+	// store. It is needed only after the first argument.
+	FreeText int
 	// Details follows the summary in the help text.
 	Details  string
 	Examples []Example
@@ -65,8 +68,7 @@ func (c *Command) child(name string) *Command {
 	return nil
 }
 
-// checkArguments checks the number of positional arguments. Flag parsing stops at the first
-// argument, so the error points out a misplaced flag.
+// checkArguments checks the number of positional arguments.
 func (c *Command) checkArguments(args []string) error {
 	expected := "none"
 	switch {
@@ -83,12 +85,5 @@ func (c *Command) checkArguments(args []string) error {
 	if c.MaxArgs < 0 || len(args) <= c.MaxArgs {
 		return nil
 	}
-	hint := ""
-	for _, arg := range args[1:] {
-		if len(arg) > 1 && strings.HasPrefix(arg, "-") {
-			hint = fmt.Sprintf("; the flag %q must come before the first argument", arg)
-			break
-		}
-	}
-	return fmt.Errorf("too many arguments (expected %s, got %d)%s", expected, len(args), hint)
+	return fmt.Errorf("too many arguments (expected %s, got %d): usage: %s", expected, len(args), c.usage())
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"flag"
+	"slices"
 	"strings"
 	"unicode"
 )
@@ -29,30 +30,31 @@ func (c *Command) complete(words []string) []candidate {
 	flags := flag.NewFlagSet(c.Path, flag.ContinueOnError)
 	c.New().Define(flags)
 	completer := &valueCompleter{word: word, flags: flags}
-	for len(before) > 0 && isFlag(before[0]) {
-		name, value, given := strings.Cut(strings.TrimLeft(before[0], "-"), "=")
-		before = before[1:]
+	flagWords, args := c.split(flags, before)
+	for len(flagWords) > 0 {
+		name, value, given := strings.Cut(strings.TrimLeft(flagWords[0], "-"), "=")
+		flagWords = flagWords[1:]
 		f := flags.Lookup(name)
 		if f == nil || isBoolFlag(f) {
 			continue
 		}
 		if !given {
-			if len(before) == 0 {
+			if len(flagWords) == 0 {
 				return withPrefix(completer.valueOf(f), word)
 			}
-			value, before = before[0], before[1:]
+			value, flagWords = flagWords[0], flagWords[1:]
 		}
 		if _, ok := f.Value.(sharedFlag); ok {
 			_ = f.Value.Set(value) // connect as the command itself would
 		}
 	}
-	if len(before) == 0 && strings.HasPrefix(word, "-") {
-		return completeFlag(completer, word)
+	if strings.HasPrefix(word, "-") {
+		// A flag is possible here if -h would not be an argument.
+		if _, with := c.split(flags, slices.Concat(before, []string{"-h"})); len(with) <= len(args) {
+			return completeFlag(completer, word)
+		}
 	}
-	if len(before) > 0 && before[0] == "--" {
-		before = before[1:]
-	}
-	return withPrefix(completer.offer(c.placeholder(len(before))), word)
+	return withPrefix(completer.offer(c.placeholder(len(args))), word)
 }
 
 // completeFlag completes a flag name, or the value after its equals sign.

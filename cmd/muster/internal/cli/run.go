@@ -20,7 +20,7 @@ const (
 // was invoked.
 func (c *Command) Run(program string, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	out := &output{Writer: stdout}
-	code := c.runRoot(Streams{In: stdin, Out: &escaper{to: out}, Err: stderr, AsConsul: calledConsul(program), interrupts: new(interrupts)}, args)
+	code := c.runRoot(Streams{In: stdin, Out: &escaper{to: out}, Err: stderr, AsConsul: calledConsul(program), program: program, interrupts: new(interrupts)}, args)
 	return out.check(code, stderr)
 }
 
@@ -61,13 +61,13 @@ func (c *Command) dispatch(streams Streams, args []string) int {
 		c.printGroup(streams.Out)
 		return ExitOK
 	}
-	if len(args) > 0 {
-		if child := c.child(args[0]); child != nil {
-			return child.dispatch(streams, args[1:])
-		}
-		fmt.Fprintf(streams.Err, "Error: %s\n\n", c.unknown(args[0]))
+	if len(args) == 0 {
+		c.printGroup(streams.Err)
+	} else if child := c.child(args[0]); child != nil {
+		return child.dispatch(streams, args[1:])
+	} else {
+		fmt.Fprintf(streams.Err, "Error: %s\n\n%s -h lists all commands.\n", c.unknown(args[0]), c.Path)
 	}
-	c.printGroup(streams.Err)
 	// Scripts distinguish an unknown command from a failure by this code. As in Consul, it applies
 	// only at the top level.
 	if c.isRoot() {
@@ -91,7 +91,8 @@ func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
 	flags.SetOutput(io.Discard) // errors are printed below
 	runner := c.New()
 	runner.Define(flags)
-	switch err := flags.Parse(args); {
+	flagWords, args := c.split(flags, args)
+	switch err := flags.Parse(flagWords); {
 	case errors.Is(err, flag.ErrHelp):
 		c.printHelp(streams.Out, flags)
 		return ExitOK, false
@@ -110,12 +111,12 @@ func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
 		c.printFlags(streams.Err, flags, err)
 		return ExitFailed, true
 	}
-	err := c.checkArguments(flags.Args())
+	err := c.checkArguments(args)
 	if err == nil {
 		if flags.Lookup("http-addr") != nil {
 			defer streams.reportInterrupt()()
 		}
-		err = runner.Run(streams, flags.Args())
+		err = runner.Run(streams, args)
 	}
 	var status ExitStatus
 	return report(streams.Err, err), err != nil && !errors.As(err, &status)

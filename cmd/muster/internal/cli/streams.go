@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"io"
 	"path/filepath"
 	"strings"
@@ -15,6 +16,8 @@ type Streams struct {
 	// AsConsul is set if the binary was invoked as consul. Output that scripts compare then uses that
 	// name.
 	AsConsul bool
+	// program is the path by which the binary was invoked.
+	program string
 	// interrupts is shared by all copies and may be nil.
 	interrupts *interrupts
 }
@@ -25,6 +28,14 @@ func (s Streams) ProgramName() string {
 		return "consul"
 	}
 	return "muster"
+}
+
+// Invocation returns the binary's name as the user typed it, for commands that the user is to copy.
+func (s Streams) Invocation() string {
+	if strings.Contains(s.program, " ") {
+		return `"` + s.program + `"`
+	}
+	return cmp.Or(s.program, s.ProgramName())
 }
 
 // calledConsul reports whether the binary was invoked as consul.

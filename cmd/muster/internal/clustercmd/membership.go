@@ -52,7 +52,7 @@ func (r *joinRunner) Run(streams cli.Streams, addresses []string) error {
 	}
 	for _, address := range addresses {
 		if strings.HasPrefix(address, "-") {
-			return fmt.Errorf("the flag %q must come before the first address", address)
+			return fmt.Errorf("%q is neither an address nor a flag of this command", address)
 		}
 	}
 	joined := 0

@@ -48,7 +48,10 @@ func TestMembershipCommands(t *testing.T) {
 			responses: map[string]clitest.Response{"PUT /v1/agent/join/10.0.0.9": {Status: 500, Body: refused}},
 			want:      clitest.Want{Err: "cannot join 10.0.0.9", Code: 1}},
 		{name: "join with a flag behind the address", line: "join 10.0.0.1 -wan", words: 1,
-			want: clitest.Want{Err: `"-wan" must come before the first address`, Code: 1}},
+			responses: map[string]clitest.Response{"PUT /v1/agent/join/10.0.0.1?wan=1": {}},
+			want:      clitest.Want{Out: "Successfully joined cluster by contacting 1 nodes.\n"}},
+		{name: "join with a mistyped flag", line: "join 10.0.0.1 -wna", words: 1,
+			want: clitest.Want{Err: `"-wna" is neither an address nor a flag`, Code: 1}},
 		{name: "join nobody", line: "join", words: 1, want: clitest.Want{Err: "too few arguments (expected at least 1, got 0)", Code: 1}},
 
 		{name: "force-leave", line: "force-leave web-3", words: 1,

@@ -52,8 +52,10 @@ func TestCommandLine(t *testing.T) {
 		{"wrong number", "kv put -flags=many a", 1, "", "must be a non-negative integer\n\n    -flags"},
 		{"wrong duration", "snapshot agent -interval=10", 1, "", `"10" for flag -interval: parse error: must be a duration such as "90s" or "1h30m"`},
 		{"wrong switch", "operator autopilot set-config -cleanup-dead-servers=maybe", 1, "", "-cleanup-dead-servers: parse error: must be true or false"},
-		{"flag after an argument", "kv put a -flags=1 v", 1, "", "too many arguments (expected 1 to 2, got 3)"},
-		{"that flag is named", "kv put a -flags=1 v", 1, "", `"-flags=1" must come before`},
+		{"wrong flag after an argument", "kv put a -flags=many v", 1, "", "must be a non-negative integer"},
+		{"slip in a flag after an argument", "why web -fromat=json", 1, "", "Did you mean -format?"},
+		{"last flag without its value", "why web -format", 1, "", "flag needs an argument: -format"},
+		{"help after an argument", "why web -h", 0, "Usage: muster why", ""},
 		{"arguments where none belong", "members one", 1, "", "too many arguments (expected none, got 1)"},
 		{"argument is missing", "kv put", 1, "", "too few arguments (expected 1 to 2, got 0)"},
 		{"version", "version", 0, "Muster v", ""},
@@ -79,6 +81,17 @@ func TestCommandLine(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestMistypedCommandIsBrief(t *testing.T) {
+	for line, want := range map[string]string{
+		"member": "Error: unknown command \"muster member\"; did you mean \"muster members\"?\n\nmuster -h lists all commands.\n",
+		"kv xyz": "Error: unknown command \"muster kv xyz\"\n\nmuster kv -h lists all commands.\n",
+	} {
+		if got := runLine("", strings.Fields(line)...); got.Err != want {
+			t.Errorf("%s prints %q, want %q", line, got.Err, want)
+		}
 	}
 }
 

@@ -41,6 +41,11 @@ func TestComplete(t *testing.T) {
 		{"kv get -separator : app", "app/ application"},
 		{"kv get ", "plain"}, // keys with control characters are omitted
 		{"kv get app ", ""},
+		{"kv get app -rec", "-recurse"},
+		{"kv get -- app -rec", ""},
+		{"why web -format j", "json"},
+		{"kv put x -c", ""},
+		{"lock jobs ls -ver", ":files"},
 		{"kv get locked", ""},
 		{"kv put x ", ""},
 		{"kv put x @", ":files"},

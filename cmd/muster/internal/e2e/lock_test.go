@@ -81,7 +81,8 @@ func TestE2ELock(t *testing.T) {
 		{"one of two", []string{"-n=2", "both", guarded}, 0, "Success! Data written to: done\n", ""},
 		{"one of three, where others say two", []string{"-n=3", "jobs/.lock", "true"}, 0, "", ""},
 		{"no prefix", []string{"/", "true"}, 1, "", "PREFIX must not be empty"},
-		{"a flag too late", []string{"jobs", "-n=2", "true"}, 1, "", "the flag -n=2 must come before PREFIX"},
+		{"flags on both sides of the command", []string{"jobs", "-shell=false", "echo", "$HOME", "-n=2"}, 0, "$HOME -n=2\n", ""},
+		{"a mistyped flag", []string{"jobs", "-m=2", "true"}, 1, "", `"-m=2" is neither a program nor a flag`},
 		{"nobody may hold it", []string{"-n=0", "jobs", "true"}, 1, "", "at least 1"},
 	} {
 		if got := l.lock(c.args...); got.Code != c.code || got.Out != c.out || !strings.Contains(got.Err, c.err) {

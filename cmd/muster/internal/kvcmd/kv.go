@@ -33,8 +33,10 @@ func kvPutCommand() *cli.Command {
 		Arguments: "KEY [DATA]",
 		MinArgs:   1,
 		MaxArgs:   2,
+		FreeText:  2,
 		Details: `DATA is a literal value, @FILE to read a file, or - to read standard input. Without
-DATA, the value is empty.`,
+DATA, the value is empty. A single word after KEY is always DATA, even if it looks like
+a flag.`,
 		Examples: []cli.Example{
 			{Description: "Write a value", Line: "muster kv put service/limit 100"},
 			{Description: "Read the data from a file", Line: "muster kv put service/logo @logo.png"},

@@ -74,7 +74,7 @@ func (r *lockRunner) Run(streams cli.Streams, args []string) error {
 	case prefix == "":
 		return fmt.Errorf("PREFIX must not be empty")
 	case strings.HasPrefix(args[0], "-"):
-		return fmt.Errorf("the flag %s must come before PREFIX", args[0])
+		return fmt.Errorf("%q is neither a program nor a flag of this command", args[0])
 	case r.holders < 1:
 		return fmt.Errorf("-n=%d: must be at least 1", r.holders)
 	case r.timeout < 0 || r.retries < 0:
