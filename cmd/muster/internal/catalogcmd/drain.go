@@ -30,6 +30,9 @@ and SERVICE, drains one instance; add -node if several nodes have that ID. The d
 until "muster undrain", even if the node or instance is deregistered meanwhile. It does not
 change the service's traffic policy.
 
+Taking the last passing instance of a service needs -force, even if instances with a
+warning remain.
+
 With -wait, exits with 0 once the clients of every affected service have a list without the
 drained instances, and with 2 if that does not happen in time. See "muster consumers".
 
@@ -99,7 +102,7 @@ func (r *drainRunner) Define(flags *flag.FlagSet) {
 	r.drainSelector.Define(flags)
 	r.waitFlags.define(flags)
 	flags.StringVar(&r.reason, "reason", "", "A `text` that \"muster why\", \"muster doctor\" and the Web UI show.")
-	flags.BoolVar(&r.force, "force", false, "Also take the last available instance of a service, or drain a node that is not in the catalog.")
+	flags.BoolVar(&r.force, "force", false, "Also take the last passing or last available instance of a service, or drain a node that is not in the catalog.")
 	flags.BoolVar(&r.dryRun, "dry-run", false, "Show the effect without draining anything.")
 	flags.BoolVar(&r.list, "list", false, "List the drains instead of starting one.")
 }
