@@ -31,12 +31,12 @@ dns_config {
   only_passing = false
 }
 
-# A node-level TTL check. Update it at least once a minute with PUT
-# /v1/agent/check/pass/heartbeat
-check {
-  id     = "heartbeat"
-  name   = "Heartbeat"
-  notes  = "Updated manually; becomes critical after a minute without an update."
-  ttl    = "60s"
-  status = "passing"
-}
+# A check that belongs to no service applies to the whole node: while it is critical,
+# DNS returns none of the node's services. This one needs a request to
+# PUT /v1/agent/check/pass/heartbeat at least once a minute.
+#
+# check {
+#   id   = "heartbeat"
+#   name = "Heartbeat"
+#   ttl  = "60s"
+# }

@@ -50,6 +50,11 @@ func TestSamples(t *testing.T) {
 			for _, w := range c.Warnings {
 				t.Error(w)
 			}
+			for _, d := range c.Checks {
+				if d.ServiceID == "" && d.TTL > 0 {
+					t.Errorf("the node check %q expires after %v, which removes every service from DNS", d.ID, d.TTL)
+				}
+			}
 			if strings.HasPrefix(entry.Name(), "service-") && len(c.Services) != 1 {
 				t.Errorf("%d services", len(c.Services))
 			}
