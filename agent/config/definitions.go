@@ -111,7 +111,9 @@ func (r *resolver) runnable(s record, d *check.Definition) {
 	if d.ID == health.SerfHealth || d.ID == health.NodeMaintenance || strings.HasPrefix(d.ID, health.ServiceMaintenancePrefix) {
 		r.errs.add(s.at("check.id", "check.name"), "check ID %q is reserved", name)
 	}
-	if d.RunsCommand() && !r.out.EnableLocalScripts {
+	if d.RunsCommand() && r.partial {
+		r.warn(s.at("check.args"), "check %q: the agent needs enable_local_script_checks = true to run this script check", name)
+	} else if d.RunsCommand() && !r.out.EnableLocalScripts {
 		r.errs.add(s.at("check.args"), "check %q: script checks are disabled: set enable_local_script_checks = true to allow them in configuration files", name)
 	}
 	if err := check.Available(d.Kind()); err != nil {

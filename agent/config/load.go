@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 )
 
@@ -14,14 +15,15 @@ func Load(s Sources) (*Config, error) {
 
 // Validate checks configuration files and directories, and returns the warnings. Unlike [Load],
 // it only warns about TLS files that it cannot open, since the configuration may be meant for
-// another host. Format is as in [Sources].
+// another host. Files that define only services and checks need no other settings, unless a path
+// is a directory. Format is as in [Sources].
 func Validate(paths []string, format string) (warnings []string, err error) {
 	return validate(paths, format, thisHost())
 }
 
 func validate(paths []string, format string, h host) (warnings []string, err error) {
 	h.starts = false
-	c, err := load(Sources{Files: paths, Format: format}, h)
+	c, err := load(Sources{Files: paths, Format: format, partial: !slices.ContainsFunc(paths, isDirectory)}, h)
 	if err != nil {
 		return nil, err
 	}
@@ -58,13 +60,36 @@ func load(s Sources, h host) (*Config, error) {
 		return nil, err
 	}
 
-	r := &resolver{in: all, host: h, errs: errs, out: &Config{Dev: s.Dev, Files: names, Warnings: slices.Concat(files.warnings, errs.warnings)}}
+	partial := s.partial && all.onlyDefinitions()
+	if partial {
+		all = merge(all, fragment(builtIn, devDefaults, errs)) // in place of the agent's own settings
+	}
+
+	r := &resolver{in: all, host: h, errs: errs, partial: partial, out: &Config{Dev: s.Dev || partial, Files: names, Warnings: slices.Concat(files.warnings, errs.warnings)}}
 	s.env.image.chooseAddress(r)
 	r.resolve()
 	if err := errs.err(); err != nil {
 		return nil, err
 	}
 	return r.out, nil
+}
+
+func isDirectory(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+// onlyDefinitions reports whether the sources define services or checks, and set nothing else.
+func (f File) onlyDefinitions() bool {
+	found := false
+	for path, s := range f {
+		if path == "services" || path == "checks" {
+			found = true
+		} else if s.pos.File != builtIn {
+			return false
+		}
+	}
+	return found
 }
 
 // source returns the settings of a file.

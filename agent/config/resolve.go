@@ -32,6 +32,8 @@ type resolver struct {
 	host host
 	out  *Config
 	errs *problems
+	// partial is set if there are only services and checks, and the agent's settings are unknown.
+	partial bool
 	// aliases are the checks that mirror services of this agent.
 	aliases []alias
 }

@@ -25,6 +25,8 @@ type Sources struct {
 	// Format is "hcl" or "json" if all files have that format whatever their
 	// names, else empty.
 	Format string
+	// partial accepts files that define only services and checks.
+	partial bool
 	// env is set by [Flags.Sources].
 	env environment
 }

@@ -19,9 +19,13 @@ func validateCommand() *cli.Command {
 		Details: `Each PATH is a file or directory, read as with -config-file and -config-dir. Together
 they are validated as the configuration of one agent. Errors and warnings name the file,
 line and column. Warnings, such as those about checks that can never pass or missing
-certificate files, go to standard error and do not affect the exit code.`,
+certificate files, go to standard error and do not affect the exit code.
+
+Files that define only services and checks are validated on their own. A directory, or
+-strict, requires a whole configuration.`,
 		Examples: []cli.Example{
 			{Description: "Validate a directory", Line: "muster validate /etc/muster.d"},
+			{Description: "Validate a service definition", Line: "muster validate web.hcl"},
 			{Description: "Validate a file without a .hcl or .json extension", Line: "muster validate -config-format=hcl agent.conf"},
 		},
 		New: func() cli.Runner { return &validateRunner{} },
@@ -41,8 +45,8 @@ func (r *validateRunner) Define(flags *flag.FlagSet) {
 }
 
 // partialConfigAdvice follows an error that suggests a partial configuration.
-const partialConfigAdvice = `The paths are validated as a complete agent configuration. To validate files that only
-define services or checks, specify the whole configuration directory.
+const partialConfigAdvice = `The paths are validated as a complete agent configuration. Specify the whole configuration
+directory or, without -strict, files that define only services and checks.
 `
 
 func (r *validateRunner) Run(streams cli.Streams, paths []string) error {

@@ -1,6 +1,7 @@
 package agentcmd
 
 import (
+	"path/filepath"
 	"testing"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
@@ -26,7 +27,16 @@ data_dir = "` + dir + `"
 			want: clitest.Want{Out: "Configuration is valid!\n", Err: "under_score"}},
 		{name: "unknown key", file: valid + "nonsense = 1\n", want: clitest.Want{Err: "Config validation failed: ", Code: 1}},
 		{name: "unknown key is named", file: valid + "nonsense = 1\n", want: clitest.Want{Err: "nonsense", Code: 1}},
-		{name: "a part", file: `service { name = "web" }`, want: clitest.Want{Err: "specify the whole configuration directory", Code: 1}},
+		{name: "a service", file: `service { name = "web" }`, want: clitest.Want{Out: "Configuration is valid!\n"}},
+		{name: "a check", file: `check { id = "c", ttl = "1s" }`, want: clitest.Want{Out: "Configuration is valid!\n"}},
+		{name: "a wrong service", file: `service { port = 80 }`, want: clitest.Want{Err: "agent.hcl:1:", Code: 1}},
+		{name: "a script check", file: `check { id = "c", args = ["sh"], interval = "1s" }`,
+			want: clitest.Want{Out: "Configuration is valid!\n", Err: "needs enable_local_script_checks"}},
+		{name: "a script check in a whole configuration", file: valid + `check { id = "c", args = ["sh"], interval = "1s" }`,
+			want: clitest.Want{Err: "script checks are disabled", Code: 1}},
+		{name: "a service, strictly", file: `service { name = "web" }`, flags: []string{"-strict"}, want: clitest.Want{Err: "data_dir must be set", Code: 2}},
+		{name: "a service and a setting", file: `service { name = "web" } log_level = "info"`, want: clitest.Want{Err: "Specify the whole configuration", Code: 1}},
+		{name: "an empty file", want: clitest.Want{Err: "data_dir must be set", Code: 1}},
 		{name: "a check that cannot pass", file: valid + `check { id = "c", tcp = "10.0.0.1", interval = "1s" }`,
 			want: clitest.Want{Out: "Configuration is valid!\n", Err: "agent.hcl:5:25: check \"c\": check.tcp = \"10.0.0.1\" has no port"}},
 		{name: "another name", file: valid, as: "agent.conf", flags: []string{"-config-format=hcl"},
@@ -42,4 +52,20 @@ data_dir = "` + dir + `"
 			runLine("", append(args, clitest.WriteFile(t, name, test.file))...).Check(t, test.want)
 		})
 	}
+}
+
+func TestValidateServiceFiles(t *testing.T) {
+	samples, _ := filepath.Glob("../../../../configs/service-*")
+	if len(samples) == 0 {
+		t.Fatal("no sample service files were found")
+	}
+	valid := clitest.Want{Out: "Configuration is valid!\n"}
+	for _, sample := range samples {
+		runLine("", "validate", sample).Check(t, valid)
+	}
+	runLine("", append([]string{"validate"}, samples...)...).Check(t, valid)
+
+	dir := filepath.Dir(clitest.WriteFile(t, "web.hcl", `service { name = "web" }`))
+	runLine("", "validate", dir).Check(t, clitest.Want{Err: "data_dir must be set", Code: 1})
+	runLine("", "validate", samples[0], dir).Check(t, clitest.Want{Err: "data_dir must be set", Code: 1})
 }
