@@ -260,6 +260,9 @@ func (a *Agent) Leave(ctx context.Context) error {
 	}
 }
 
+// Settled returns a channel that is closed once the agent leads, has joined a cluster, or has none to join.
+func (a *Agent) Settled() <-chan struct{} { return a.life.settled.came }
+
 // ServerAddr returns the advertised address of the server port.
 func (a *Agent) ServerAddr() string { return a.members.Address }
 

@@ -64,6 +64,7 @@ type agentRunner struct {
 func (r *agentRunner) Define(flags *flag.FlagSet) { r.flags = config.RegisterFlags(flags) }
 
 func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
+	exitWithInput(streams.In)
 	limitGarbage()
 	signals, stop := watchSignals()
 	defer stop()
@@ -91,6 +92,7 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 	} else {
 		defer stopReloads()
 	}
+	go announceReady(ctx, streams.ForLog().Out, life.agent.Settled(), life.config, streams.Invocation())
 	if code := life.run(); code != cli.ExitOK {
 		return cli.ExitStatus(code)
 	}

@@ -26,6 +26,8 @@ const (
 type process interface {
 	// Run serves until ctx is canceled, the agent leaves, or a component fails.
 	Run(ctx context.Context) error
+	// Settled is closed once the agent leads or has joined a cluster.
+	Settled() <-chan struct{}
 	// CheckRejoin returns an error if the agent could not register again after a leave.
 	CheckRejoin(ctx context.Context) error
 	// Leave gracefully leaves the cluster.

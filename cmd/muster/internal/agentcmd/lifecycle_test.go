@@ -35,6 +35,8 @@ func (f *fakeAgent) Run(ctx context.Context) error {
 	return nil
 }
 
+func (f *fakeAgent) Settled() <-chan struct{} { return nil }
+
 func (f *fakeAgent) CheckRejoin(context.Context) error { return f.cutOff }
 
 func (f *fakeAgent) Leave(ctx context.Context) error {

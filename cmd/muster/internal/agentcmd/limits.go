@@ -15,6 +15,8 @@ const (
 	// exiting. The delay slows a supervisor's restart loop.
 	rejoinErrorInterval = 10 * time.Second
 	rejoinErrorRepeats  = 6
+	// readyPause lets the last log messages of the start precede the addresses of a development agent.
+	readyPause = 50 * time.Millisecond
 	// pendingSignals is the capacity of the signal queue. Further signals would be duplicates.
 	pendingSignals = 8
 )
