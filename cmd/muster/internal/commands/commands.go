@@ -7,6 +7,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/catalogcmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/clustercmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/democmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/kvcmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/migratecmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/runcmd"
@@ -22,6 +23,7 @@ func Root() *cli.Command {
 		agentcmd.Commands(),
 		catalogcmd.Commands(),
 		clustercmd.Commands(),
+		democmd.Commands(),
 		kvcmd.Commands(),
 		migratecmd.Commands(),
 		runcmd.Commands(),

@@ -75,6 +75,7 @@ var usable = map[string]string{
 	"completion":                    "reads bash",
 	"consumers":                     "reads consul",
 	"debug":                         "-duration=10s -interval=10s -output=FOLDER/debug",
+	"demo":                          "repair",
 	"dns":                           "reads consul.service.consul",
 	"drain":                         "reads -list",
 	"etcd get":                      "a",

@@ -1,0 +1,20 @@
+package democmd
+
+import "time"
+
+const (
+	// startTimeout limits the wait for the cluster, which takes a few seconds on an idle machine.
+	startTimeout = 2 * time.Minute
+	// pollInterval is the pause between tests of whether the cluster is ready.
+	pollInterval = 100 * time.Millisecond
+	// requestTimeout limits an HTTP request. It exceeds the time that an agent waits for a leader.
+	requestTimeout = 30 * time.Second
+	// leaderTimeout limits the question to one server, which the user may have paused.
+	leaderTimeout = 5 * time.Second
+	// probeTimeout limits a connection to a port that should be free. Windows does not refuse it at once.
+	probeTimeout = 50 * time.Millisecond
+	// maxResponse is the maximum size of an HTTP response in bytes.
+	maxResponse = 1 << 20
+	// logLines is the number of lines of an agent's log that explain a failed start.
+	logLines = 5
+)

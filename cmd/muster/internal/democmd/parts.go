@@ -1,0 +1,117 @@
+package democmd
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/agentcmd"
+)
+
+// part is an agent or an HTTP server that has been started.
+type part struct {
+	kill  func() error
+	ended chan struct{} // closed once its ports are free
+}
+
+func newPart(kill, wait func() error) *part {
+	p := &part{kill: kill, ended: make(chan struct{})}
+	go func() {
+		_ = wait() // an agent's log has the cause
+		close(p.ended)
+	}()
+	return p
+}
+
+// alive reports whether the part, which may be nil, is running.
+func (p *part) alive() bool {
+	if p == nil {
+		return false
+	}
+	select {
+	case <-p.ended:
+		return false
+	default:
+		return true
+	}
+}
+
+// stop ends the part without warning, like a crash.
+func (p *part) stop() {
+	_ = p.kill() // it may have ended
+	<-p.ended
+}
+
+// serve starts an HTTP server.
+func serve(port int, handler http.Handler) (*part, error) {
+	listener, err := net.Listen("tcp", address(port))
+	if err != nil {
+		return nil, err
+	}
+	server := &http.Server{Handler: handler, ReadTimeout: requestTimeout}
+	return newPart(server.Close, func() error { return server.Serve(listener) }), nil
+}
+
+func (i instance) start() (*part, error) {
+	return serve(i.port, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, "Hello from %s (%s) on %s\n", i.id, i.tag, i.node)
+	}))
+}
+
+// start runs the agent in a child process, with its configuration, log and data in dir.
+func (n node) start(dir string) (*part, error) {
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	config, err := json.MarshalIndent(n.config(dir), "", "  ")
+	if err != nil {
+		return nil, err
+	}
+	file := filepath.Join(dir, n.name+".json")
+	if err := os.WriteFile(file, config, 0o600); err != nil {
+		return nil, err
+	}
+	log, err := os.OpenFile(n.logFile(dir), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()
+	cmd := exec.Command(program, "agent", "-config-file", file)
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), configuresAgent), agentcmd.EnvExitWithInput+"=1")
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, ownGroup()
+	// cmd holds the pipe open. However this process ends, the system closes it, and the agent exits.
+	if _, err := cmd.StdinPipe(); err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	return newPart(cmd.Process.Kill, cmd.Wait), nil
+}
+
+func (n node) logFile(dir string) string { return filepath.Join(dir, n.name+".log") }
+
+// lastLines returns the end of the agent's log.
+func (n node) lastLines(dir string) string {
+	text, _ := os.ReadFile(n.logFile(dir)) // it only adds detail to an error
+	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
+	return strings.Join(lines[max(0, len(lines)-logLines):], "\n")
+}
+
+// configuresAgent reports whether an environment setting could connect an agent to another cluster or to a
+// service manager.
+func configuresAgent(setting string) bool {
+	return hasPrefix(setting, "MUSTER_", "CONSUL_", "NOTIFY_SOCKET=", "RUNTIME_DIRECTORY=")
+}
+
+// hasPrefix ignores the case of the setting, as Windows does.
+func hasPrefix(setting string, prefixes ...string) bool {
+	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(strings.ToUpper(setting), p) })
+}
