@@ -147,7 +147,7 @@ func TestDemo(t *testing.T) {
 	}
 	h := newDemoHost(t)
 	demo := h.start("Press Ctrl-C")
-	steps := regexp.MustCompile("(?m)^\\$ (.*)\n((?:[^$`\n].*\n|\n)*)").FindAllStringSubmatch(readPage(t, sourceTop+"/docs/demo.md"), -1)
+	steps := regexp.MustCompile("(?m)^\\$ (.*)\n((?:[^$`\n].*\n|\n)*)").FindAllStringSubmatch(readPage(t, sourceTop+"/docs/getting-started.md"), -1)
 	if len(steps) < 2 || !sameLines(steps[0][2], demo.Output()) {
 		t.Fatalf("the page does not begin with this output:\n%s", demo.Output())
 	}
