@@ -84,6 +84,7 @@ func askedRoutes() []need {
 		{"GET /v1/health/state/any", "", needs(readNode, readWeb), "of-web"},
 		{"GET /v1/health/service/web", "", needs(readNode, readWeb), "web-1"},
 		{"GET /v1/watch?health=web", "", needs(readNode, readWeb), "web-1"},
+		{"GET /v1/health/overview?all", "", needs(readNode, readWeb), `"web"`},
 		{"GET /v1/health/summary", "", needs(readNode, readWeb), `"web"`},
 
 		{"GET /v1/drains", "", nil, ""}, // filtered; see TestDrainACLs

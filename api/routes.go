@@ -101,6 +101,7 @@ func resources() []route {
 		{pattern: "/v1/health/node/*", verbs: get(byState, healthNode)},
 		{pattern: "/v1/health/checks/*", verbs: get(byState, healthChecks)},
 		{pattern: "/v1/health/state/*", verbs: get(byState, healthState)},
+		{pattern: "/v1/health/overview", verbs: get(byState, healthOverview)},
 		{pattern: "/v1/health/summary", verbs: get(byState, healthSummary)},
 		{pattern: "/v1/health/service/*", verbs: get(byState, healthService), copies: copyFollowed},
 

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/health/shared"
 	"github.com/muster-sd/muster/kv"
@@ -107,6 +108,8 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return a.drains, nil
 	case *health.SummaryQuery:
 		return a.instances(a.summary(v)), nil
+	case *overview.Query:
+		return a.instances(a.overview(v, q)), nil
 	case *state.Why:
 		if !a.seesAuthors() {
 			return a.reasonsWithoutAuthors, nil
@@ -317,6 +320,16 @@ func (a *caller) summary(v *state.View) filter {
 		all := value.(*health.Summary)
 		shown, _ := v.Health.Summary(v.Catalog, a.node, a.service, nil)
 		return shown, len(shown.Services) < len(all.Services) || len(shown.Nodes) < len(all.Nodes)
+	}
+}
+
+// overview returns a filter that computes the overview again, from readable nodes and services.
+func (a *caller) overview(v *state.View, q *overview.Query) filter {
+	return func(value any) (any, bool) {
+		all := value.(*overview.Report).Totals
+		shown, _ := v.Overview(q, a.node, a.service, nil)
+		shown.Restricted = true
+		return shown, shown.Totals.Instances < all.Instances || shown.Totals.Nodes < all.Nodes
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -146,6 +147,7 @@ func TestRead(t *testing.T) {
 		{&health.ServiceChecks{Service: "db"}, "[]", "db"},
 		{&health.StateChecks{State: health.AnyState}, "open of-web", "closed of-db"},
 		{&health.SummaryQuery{}, `"open" "web" "Passing":1`, `closed "db" "Passing":2`},
+		{&overview.Query{All: true}, `"web" "Restricted":true "Instances":1`, "closed db"},
 		{&session.Query{ID: "s-open"}, "s-open", ""},
 		{&session.Query{ID: "s-closed"}, "null", "closed"},
 		{&session.List{}, "s-open", "closed"},

@@ -1,7 +1,10 @@
 package state
 
 import (
+	"strconv"
+
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -118,6 +121,16 @@ var healthDomain = domain{
 			},
 			cacheKey: func(*health.SummaryQuery) string { return "" },
 			cacheIndex: func(v *View, _ *health.SummaryQuery, w *mvcc.Watch) uint64 {
+				return v.Health.SummaryIndex(v.Catalog, w)
+			},
+		},
+		query[overview.Query, *overview.Report]{
+			kind: 70, response: 70,
+			read: func(v *View, q *overview.Query, w *mvcc.Watch) reply[*overview.Report] {
+				return single(v.Overview(q, unfiltered, unfiltered, w))
+			},
+			cacheKey: func(q *overview.Query) string { return strconv.FormatBool(q.All) },
+			cacheIndex: func(v *View, _ *overview.Query, w *mvcc.Watch) uint64 {
 				return v.Health.SummaryIndex(v.Catalog, w)
 			},
 		},

@@ -1,0 +1,26 @@
+package state
+
+import (
+	"github.com/muster-sd/muster/health/overview"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Overview answers an [overview.Query] over the nodes and services that may be seen. As with [Why], two servers can
+// differ in how far back their history reaches.
+func (v *View) Overview(q *overview.Query, seesNode, seesService func(name string) bool, w *mvcc.Watch) (*overview.Report, uint64) {
+	summary, index := v.Health.Summary(v.Catalog, seesNode, seesService, w)
+	return overview.Build(q, overview.Source{
+		Catalog: v.Catalog, Health: v.Health, SeesNode: seesNode, SeesService: seesService, Summary: summary, History: v.steps,
+	}), index
+}
+
+// steps implements [overview.Source.History].
+func (v *View) steps(visit func(overview.Step)) int64 {
+	if v.history == nil {
+		return v.At
+	}
+	_, begins := v.history.back(v, func(r *Record) {
+		visit(overview.Step{At: r.View.At, Changes: r.Changes, Catalog: r.View.Catalog, Health: r.View.Health})
+	})
+	return begins
+}

@@ -1,0 +1,148 @@
+package overview
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// Source is the state that a report describes.
+type Source struct {
+	Catalog catalog.Table
+	Health  health.Table
+	// SeesNode and SeesService select what the caller may read. Summary must be limited in the same way.
+	SeesNode, SeesService func(name string) bool
+	Summary               *health.Summary
+	// History visits the retained steps, newest first, and returns the time at which they begin.
+	History func(visit func(Step)) (begins int64)
+}
+
+// Step holds the rows that one command changed, and the tables after it.
+type Step struct {
+	At      int64
+	Changes []mvcc.Change
+	Catalog catalog.Table
+	Health  health.Table
+}
+
+// Build answers a query.
+func Build(q *Query, src Source) *Report {
+	r, services := count(src.Summary)
+	r.countAgents(src)
+	causes := newCauses()
+	for _, s := range services[:r.Totals.Attention] {
+		entries, _ := src.Health.Service(src.Catalog, &health.ServiceQuery{Service: s.Name}, nil)
+		for i := range entries {
+			if src.SeesNode(entries[i].Node.Name) {
+				causes.add(src.Health, s, &entries[i])
+			}
+		}
+	}
+	changes := newChanges(src, q.limits().changes)
+	r.HistoryBegins = src.History(func(s Step) {
+		causes.date(s)
+		changes.add(s)
+	})
+	r.Changes = changes.list()
+	causes.report(r, q.limits().causes)
+	r.listServices(q, services)
+	return r
+}
+
+// FromSummary returns a report without agents, causes and changes, for servers that do not support [Query].
+func FromSummary(q *Query, summary *health.Summary) *Report {
+	r, services := count(summary)
+	for _, s := range services {
+		r.Totals.Failing += s.Critical
+	}
+	r.listServices(q, services)
+	return r
+}
+
+// count returns a report with the totals of a summary, and all services. Those that need attention come first.
+func count(summary *health.Summary) (*Report, []*Service) {
+	r := &Report{
+		Servers: Agents{Failed: []string{}}, Clients: Agents{Failed: []string{}},
+		Totals: Totals{Nodes: len(summary.Nodes), Services: len(summary.Services)},
+		Causes: []Cause{}, Services: []Service{}, Changes: []Change{},
+	}
+	services := make([]*Service, len(summary.Services))
+	for i, from := range summary.Services {
+		s := &Service{
+			Name: from.Name, Total: from.Counts.Passing + from.Counts.Warning + from.Counts.Critical, Available: from.Available(),
+			Critical: from.Counts.Critical, Warning: from.Counts.Warning, Drained: from.Drained, Canaries: from.Canaries,
+			FailOpen: from.FailOpen, Causes: []int{},
+		}
+		services[i] = s
+		r.Totals.Instances += s.Total
+		r.Totals.Available += s.Available
+		if s.needsAttention() {
+			r.Totals.Attention++
+		}
+		if s.Available == 0 {
+			r.Totals.Down++
+		}
+	}
+	slices.SortStableFunc(services, func(a, b *Service) int {
+		return cmp.Or(cmp.Compare(b.lost(), a.lost()), trueFirst(a.Warning > 0, b.Warning > 0), trueFirst(a.Canaries > 0, b.Canaries > 0))
+	})
+	return r, services
+}
+
+// countAgents counts the nodes that have a gossip check.
+func (r *Report) countAgents(src Source) {
+	servers := map[string]bool{}
+	instances, _ := src.Catalog.Instances(&catalog.Instances{Service: catalog.ServerService}, nil)
+	for _, in := range instances {
+		servers[in.Node.Name] = true
+	}
+	for _, n := range src.Summary.Nodes {
+		switch gossip := src.Health.Check(n.Name, health.SerfHealth); {
+		case gossip == nil:
+		case servers[n.Name]:
+			r.Servers.Add(n.Name, gossip.Status != health.Critical)
+		default:
+			r.Clients.Add(n.Name, gossip.Status != health.Critical)
+		}
+	}
+}
+
+func (r *Report) listServices(q *Query, services []*Service) {
+	for _, s := range first(services, q.limits().services) {
+		if q.All || s.needsAttention() || s.Canaries > 0 {
+			s.Name = cut(s.Name)
+			r.Services = append(r.Services, *s)
+		}
+	}
+}
+
+func first[T any](list []T, n int) []T { return list[:min(len(list), n)] }
+
+// trueFirst is a comparison for sorting.
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}
+
+func fold(name string) string { return strings.ToLower(name) }
+
+// place identifies an instance or a check. The ID is empty for a node.
+type place struct{ node, id string }
+
+func placeOf(node, id string) place { return place{fold(node), id} }
+
+// rows returns a changed row before and after a step, if it has type R.
+func rows[R any](c mvcc.Change) (old, now R, ok bool) {
+	old, was := c.Before.(R)
+	now, is := c.After.(R)
+	return old, now, was || is
+}

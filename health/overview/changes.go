@@ -1,0 +1,171 @@
+package overview
+
+import (
+	"cmp"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+)
+
+// event is a change to one node, instance or traffic policy.
+type event struct {
+	class
+	// service is empty for a node, and node for a policy.
+	service, node, id string
+	check, output     string
+}
+
+// changeKey is what the events of one [Change] have in common.
+type changeKey struct {
+	class
+	service, nodeCheck string
+}
+
+// change collects a [Change].
+type change struct {
+	latest         event
+	newest, oldest int64
+	events         int
+	targets        map[place]bool
+	// mixed is set if the checks have different names.
+	mixed bool
+}
+
+// changes merges the latest events that a caller may read.
+type changes struct {
+	src   Source
+	limit int
+	all   []*change
+	// open holds the oldest change of each key.
+	open map[changeKey]*change
+}
+
+func newChanges(src Source, limit int) *changes {
+	return &changes{src: src, limit: limit, open: map[changeKey]*change{}}
+}
+
+// add notes the events of a step. Steps must be passed newest first.
+func (all *changes) add(s Step) {
+	for i := len(s.Changes) - 1; i >= 0; i-- {
+		c := s.Changes[i]
+		if old, now, ok := rows[*health.Check](c); ok {
+			all.check(s, old, now)
+		} else if old, now, ok := rows[*catalog.Service](c); ok {
+			all.instance(s, old, now)
+		} else if old, now, ok := rows[*catalog.Node](c); ok {
+			all.node(s, old, now)
+		} else if old, now, ok := rows[*health.Drain](c); ok {
+			all.drain(s, old, now)
+		} else if old, now, ok := rows[*health.TrafficPolicy](c); ok {
+			all.note(s, event{class: class{Policy, Info}, service: cmp.Or(now, old).Service})
+		}
+	}
+}
+
+func (all *changes) node(s Step, old, now *catalog.Node) {
+	switch {
+	case old == nil:
+		all.note(s, event{class: class{NodeJoined, Info}, node: now.Name})
+	case now == nil:
+		all.note(s, event{class: class{NodeRemoved, Info}, node: old.Name})
+	}
+}
+
+func (all *changes) instance(s Step, old, now *catalog.Service) {
+	note := func(kind Kind, in *catalog.Service) {
+		all.note(s, event{class: class{kind, Info}, service: in.Name, node: in.Node, id: in.ID})
+	}
+	if old != nil && now != nil && fold(old.Name) == fold(now.Name) {
+		if old.ModifyIndex != now.ModifyIndex {
+			note(Updated, now)
+		}
+		return
+	}
+	if now != nil {
+		note(Registered, now)
+	}
+	if old != nil && s.has(old.Node, "") { // the removal of a node is one event
+		note(Deregistered, old)
+	}
+}
+
+// has reports whether an instance or, without an ID, a node exists after the step.
+func (s Step) has(node, id string) bool {
+	if id != "" {
+		return s.Catalog.Instance(node, id) != nil
+	}
+	n, _ := s.Catalog.Node(&catalog.NodeQuery{Name: node}, nil)
+	return n != nil
+}
+
+func (all *changes) check(s Step, old, now *health.Check) {
+	if old != nil && now != nil && old.Status == now.Status {
+		return
+	}
+	row := cmp.Or(now, old)
+	r := reason{class: classOf(row), check: row}
+	e := event{class: r.class, node: row.Node, id: row.ServiceID}
+	if e.check, e.output = r.details(); e.id != "" {
+		e.service = row.ServiceName
+	}
+	switch {
+	case now == nil:
+		if e.severity != Planned || !s.has(e.node, e.id) {
+			return
+		}
+		e.severity, e.output = OK, ""
+	case old == nil:
+		if e.severity == OK || e.check != "" && e.output == "" { // the latter has not run yet
+			return
+		}
+	case e.severity == OK:
+		if e.output = ""; classOf(old).kind == NodeFailed {
+			e.kind, e.check = NodeFailed, ""
+		}
+	}
+	all.note(s, e)
+}
+
+func (all *changes) drain(s Step, old, now *health.Drain) {
+	d := cmp.Or(now, old)
+	e := event{class: class{drainKind(d), OK}, service: d.Target.Service, node: d.Target.Node, id: d.Target.ServiceID}
+	if now != nil {
+		e.severity, e.output = Planned, d.Reason
+	}
+	all.note(s, e)
+}
+
+func (all *changes) note(s Step, e event) {
+	key := changeKey{class: e.class, service: fold(e.service)}
+	if e.kind == NodeCheck {
+		key.nodeCheck = e.check
+	}
+	c := all.open[key]
+	merges := c != nil && c.oldest-s.At <= mergeMillis
+	if !merges && len(all.all) == all.limit || !all.sees(e) {
+		return
+	}
+	if !merges {
+		c = &change{latest: e, newest: s.At, targets: map[place]bool{}}
+		all.open[key], all.all = c, append(all.all, c)
+	}
+	c.oldest, c.mixed = s.At, c.mixed || e.check != c.latest.check
+	c.targets[placeOf(e.node, e.id)] = true
+	c.events++
+}
+
+func (all *changes) sees(e event) bool {
+	return (e.kind == Policy || all.src.SeesNode(e.node)) && (e.kind != Policy && e.id == "" || all.src.SeesService(e.service))
+}
+
+func (all *changes) list() []Change {
+	out := make([]Change, len(all.all))
+	for i, c := range all.all {
+		e := c.latest
+		out[i] = Change{
+			Time: c.newest, Kind: e.kind, Severity: e.severity, Service: cut(e.service), Node: cut(e.node), ServiceID: cut(e.id),
+			Text: c.describe(), Output: cut(e.output), Count: len(c.targets),
+		}
+	}
+	return out
+}

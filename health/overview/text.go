@@ -1,0 +1,139 @@
+package overview
+
+import (
+	"fmt"
+	"strings"
+	"unicode/utf8"
+)
+
+// describe returns the Text of a cause whose other fields are set.
+func (c *Cause) describe(mixed bool) string {
+	subject, n := c.subject()
+	is, check := plural(n, "is", "are"), checkPhrase(c.Check, mixed)
+	var text string
+	switch {
+	case c.Severity == Warning:
+		text = plural(n, "has a warning", "have warnings") + " from " + check
+	case c.Kind == NodeFailed:
+		text = is + " down"
+	case c.Kind == NodeMaintenance || c.Kind == Maintenance:
+		text = is + " in maintenance mode"
+	case c.Kind == NodeDrain || c.Kind == Drain:
+		text = is + " drained"
+	case c.Kind == Policy:
+		text = is + " drained by the traffic policy"
+	default:
+		text = plural(n, "fails ", "fail ") + check
+	}
+	if c.Service == "" && n > 1 {
+		text += " (" + strings.Join(first(c.Nodes, maxNamesInText), ", ") + more(n-maxNamesInText) + ")"
+	}
+	return subject + " " + text
+}
+
+// subject names the nodes or instances of a cause, and returns their number.
+func (c *Cause) subject() (string, int) {
+	switch {
+	case c.Service == "" && c.NodeCount == 1:
+		return "node " + c.Nodes[0], 1
+	case c.Service == "":
+		return fmt.Sprintf("%d nodes", c.NodeCount), c.NodeCount
+	}
+	text := fmt.Sprint(c.Instances, plural(c.Instances, " instance", " instances"))
+	switch canaries := fmt.Sprint(c.Canaries, plural(c.Canaries, " canary", " canaries")); {
+	case c.Canaries == c.Instances:
+		text = canaries
+	case c.Canaries > 0:
+		text += " (" + canaries + ")"
+	}
+	if c.NodeCount == 1 {
+		text += " on " + c.Nodes[0]
+	}
+	return text, c.Instances
+}
+
+func (c *change) describe() string {
+	e, n := c.latest, len(c.targets)
+	var subject string
+	switch {
+	case e.kind == Policy:
+		subject = "the traffic policy"
+	case e.id == "" && n == 1:
+		subject = "node " + cut(e.node)
+	case e.id == "":
+		subject = fmt.Sprintf("%d nodes", n)
+	case n == 1:
+		subject = cut(e.id) + " on " + cut(e.node)
+	default:
+		subject = fmt.Sprintf("%d instances", n)
+	}
+	text := subject + " " + e.predicate(plural(n, "was", "were"), checkPhrase(cut(e.check), c.mixed))
+	if c.events > n && !c.mixed {
+		text += fmt.Sprintf(" (%d times%s)", c.events, plural(n, "", " in all"))
+	}
+	return text
+}
+
+func (e event) predicate(was, check string) string {
+	switch e.class {
+	case class{NodeJoined, Info}:
+		return "joined"
+	case class{NodeRemoved, Info}:
+		return was + " removed"
+	case class{NodeFailed, Critical}:
+		return "went down"
+	case class{NodeFailed, OK}:
+		return "came back"
+	case class{NodeMaintenance, Planned}, class{Maintenance, Planned}:
+		return "entered maintenance mode"
+	case class{NodeMaintenance, OK}, class{Maintenance, OK}:
+		return "left maintenance mode"
+	case class{NodeDrain, Planned}, class{Drain, Planned}:
+		return was + " drained"
+	case class{NodeDrain, OK}, class{Drain, OK}:
+		return was + " undrained"
+	case class{NodeCheck, Critical}, class{Check, Critical}:
+		return "failed " + check
+	case class{NodeCheck, Warning}, class{Check, Warning}:
+		return "got a warning from " + check
+	case class{NodeCheck, OK}, class{Check, OK}:
+		return "passed " + check
+	case class{Policy, Info}:
+		return "changed"
+	}
+	return was + " " + string(e.kind) // registered, updated or deregistered
+}
+
+func checkPhrase(name string, mixed bool) string {
+	if mixed {
+		return `checks such as "` + name + `"`
+	}
+	return `check "` + name + `"`
+}
+
+func plural(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
+func more(n int) string {
+	if n <= 0 {
+		return ""
+	}
+	return fmt.Sprintf(" and %d more", n)
+}
+
+// cut limits a text to maxText bytes, without splitting a character.
+func cut(s string) string {
+	if len(s) <= maxText {
+		return s
+	}
+	const ellipsis = "..."
+	end := maxText - len(ellipsis)
+	for end > 0 && !utf8.RuneStart(s[end]) {
+		end--
+	}
+	return s[:end] + ellipsis
+}
