@@ -1,5 +1,5 @@
 // Package client calls the parts of Muster's HTTP API that Consul's Go client lacks: traffic policies, shares,
-// drains, consumers, explanations, diagnoses and fenced locks. Use [Client.Consul] for everything else.
+// drains, consumers, overviews, explanations, diagnoses and fenced locks. Use [Client.Consul] for everything else.
 //
 // A response with an error status is returned as an [api.StatusError]. Requests have no timeout other than those of
 // their context and of the configured HTTP client.

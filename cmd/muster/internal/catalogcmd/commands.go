@@ -13,6 +13,7 @@ func Commands() []*cli.Command {
 		drainCommand(),
 		rttCommand(),
 		servicesCommand(),
+		statusCommand(),
 		trafficCommand(),
 		undrainCommand(),
 		whyCommand(),

@@ -12,8 +12,6 @@ var meshCommands = []string{"config", "connect", "intention", "license", "namesp
 // often mislead: "get" is not a misspelling of "set".
 func commandHint(path string) string {
 	switch path {
-	case "muster status":
-		return `to check the datacenter, run "muster doctor"; to list its agents, run "muster members"`
 	case "muster services list", "muster services ls":
 		return `to list services, run "muster catalog services"`
 	case "muster nodes":

@@ -27,7 +27,6 @@ func TestCommandLine(t *testing.T) {
 		{"command of another group", "services list", 1, "", `run "muster catalog services"`},
 		{"command of etcdctl", "etcd put a 1", 1, "", "etcdctl"},
 		{"command of zkCli", "zookeeper set /a 1", 1, "", "zkCli.sh"},
-		{"status", "status", 127, "", `run "muster doctor"`},
 		{"help as a command", "help", 0, "Usage: muster <command>", ""},
 		{"help for a group", "help kv", 0, "Usage: muster kv <command>", ""},
 		{"help for a command", "help kv put", 0, "Usage: muster kv put", ""},

@@ -134,6 +134,7 @@ var usable = map[string]string{
 	"snapshot inspect":              "FILE",
 	"snapshot restore":              "FILE",
 	"snapshot save":                 "FOLDER/state.snap",
+	"status":                        "reads",
 	"tls bootstrap":                 "-servers=n1 FOLDER/cluster",
 	"tls ca create":                 "-days=0", // which writes nothing beside the source
 	"tls cert create":               "-server -days=0",

@@ -1,0 +1,88 @@
+package catalogcmd
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// exitFailing is the exit code of "status" if something has failed.
+const exitFailing = 2
+
+func statusCommand() *cli.Command {
+	return &cli.Command{
+		Name:    "status",
+		Summary: "Show the services that need attention, the causes and the latest changes",
+		Details: `Counts the servers and client agents, lists why instances are unavailable, worst first,
+and ends with the latest changes. Instances that are unavailable for one reason, such as
+a failed host, form one entry. It works without a leader, and shows only the nodes and
+services that the token may read.
+
+Exits with 2 if there is no leader, an agent or an instance has failed, or a service has
+no available instance. Otherwise, warnings, drains and maintenance mode leave the exit
+code at 0. Exits with 1 if the request fails, or the token may read no service.`,
+		Examples: []cli.Example{
+			{Description: "Show what needs attention", Line: "muster status"},
+			{Description: "List all services too", Line: "muster status -all"},
+			{Description: "Print another datacenter's status as JSON", Line: "muster status -datacenter=dc2 -format=json"},
+		},
+		New: func() cli.Runner { return &statusRunner{now: time.Now} },
+	}
+}
+
+type statusRunner struct {
+	connection cli.Connection
+	all        bool
+	format     cli.Format
+	now        func() time.Time
+}
+
+func (r *statusRunner) Define(flags *flag.FlagSet) {
+	r.connection.Define(flags)
+	r.connection.DefineServer(flags)
+	flags.BoolVar(&r.all, "all", false, "List healthy services too, and more causes and changes.")
+	r.format.Define(flags)
+}
+
+func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
+	agent, err := r.connection.Muster()
+	if err != nil {
+		return err
+	}
+	o, err := agent.Overview(context.Background(), r.all)
+	var status api.StatusError
+	switch {
+	case errors.As(err, &status) && status.Code == http.StatusNotFound:
+		return errors.New(`"muster status" requires an agent of Muster 0.7 or later; use another agent, or run "muster doctor"`)
+	case err != nil:
+		return fmt.Errorf("cannot read the status: %w", err)
+	case r.format == cli.FormatJSON:
+		err = cli.PrintJSON(streams.Out, o.Raw)
+	default:
+		statusReport{Overview: o, out: streams.Out, all: r.all, now: r.now()}.print()
+	}
+	switch {
+	case err != nil:
+		return err
+	case seesNothing(o):
+		return errors.New("ACLs hide all services, so their status is unknown. Pass a token that has " + instancePermissions +
+			" with -token-file or MUSTER_HTTP_TOKEN_FILE")
+	case !o.KnownLeader || failedAgents(o)+o.Totals.Failing+o.Totals.Down > 0:
+		return cli.ExitStatus(exitFailing)
+	}
+	return nil
+}
+
+func seesNothing(o *client.Overview) bool { return o.Restricted && o.Totals.Services == 0 }
+
+func failedAgents(o *client.Overview) int {
+	return o.Servers.Total - o.Servers.Alive + o.Clients.Total - o.Clients.Alive
+}

@@ -1,0 +1,247 @@
+package catalogcmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+const (
+	// Without -all, the status has this many causes, services and changes.
+	statusCauses, statusServices, statusChanges = 10, 15, 5
+	// statusNames is how many names a line lists.
+	statusNames = 4
+	// Names in a column, and outputs, are truncated to these numbers of characters.
+	statusNameWidth, statusOutputWidth = 40, 120
+	// statusLag is the number of seconds from which a server's lag is mentioned.
+	statusLag = 2
+)
+
+// statusReport prints an overview. All of its strings are untrusted.
+type statusReport struct {
+	*client.Overview
+	out io.Writer
+	all bool
+	now time.Time
+}
+
+func (r statusReport) print() {
+	r.agents()
+	if seesNothing(r.Overview) {
+		return
+	}
+	r.totals()
+	r.causes()
+	r.services()
+	r.changes()
+}
+
+func (r statusReport) line(format string, args ...any) {
+	fmt.Fprintln(r.out, cli.Printable(fmt.Sprintf(format, args...)))
+}
+
+// table prints rows after an empty line.
+func (r statusReport) table(rows [][]string) {
+	for _, row := range rows {
+		for i := range row {
+			row[i] = cli.Printable(row[i])
+		}
+	}
+	r.line("")
+	cli.PrintTable(r.out, rows, cli.TableGap)
+}
+
+// limit returns how many of n entries are shown.
+func (r statusReport) limit(n, usual int) int {
+	if r.all {
+		return n
+	}
+	return min(n, usual)
+}
+
+func (r statusReport) omitted(n int, one, many string) {
+	switch {
+	case n <= 0:
+	case r.all:
+		r.line("... and %s.", counted(n, one, many))
+	default:
+		r.line("... and %s; use -all.", counted(n, one, many))
+	}
+}
+
+func (r statusReport) agents() {
+	var counts []string
+	if s := r.Servers; s.Total > 0 {
+		counts = append(counts, fmt.Sprintf("%d of %s", s.Alive, counted(s.Total, "server", "servers")))
+	}
+	if c := r.Clients; c.Total > 0 {
+		counts = append(counts, fmt.Sprintf("%d of %s", c.Alive, counted(c.Total, "client agent", "client agents")))
+	}
+	switch failed := failedAgents(r.Overview); {
+	case failed > 0:
+		r.line("%s: %s alive. Down: %s.", r.Datacenter, strings.Join(counts, " and "), someOf(slices.Concat(r.Servers.Failed, r.Clients.Failed), failed))
+	case len(counts) > 0:
+		r.line("%s: %s alive.", r.Datacenter, strings.Join(counts, " and "))
+	}
+	switch lag := span(time.Duration(r.LastContactSeconds) * time.Second); {
+	case !r.KnownLeader:
+		r.line("There is no leader. Instances are shown as they were %s ago. Run \"muster doctor\".", lag)
+	case r.LastContactSeconds >= statusLag:
+		r.line("The server that responded may have missed the changes of the last %s.", lag)
+	}
+}
+
+func (r statusReport) totals() {
+	t := r.Totals
+	verdict := "Nothing needs attention."
+	switch {
+	case t.Down > 0:
+		verdict = counted(t.Down, "service has", "services have") + " none."
+	case t.Attention > 0:
+		verdict = counted(t.Attention, "service needs", "services need") + " attention."
+	case !r.KnownLeader || r.Restricted || failedAgents(r.Overview) > 0:
+		verdict = ""
+	}
+	r.line("%s", strings.TrimSpace(fmt.Sprintf("%s, %d of %s available. %s",
+		counted(t.Services, "service", "services"), t.Available, counted(t.Instances, "instance", "instances"), verdict)))
+	if r.Restricted {
+		r.line("This covers only the nodes and services that the token may read.")
+	}
+	if r.Limited {
+		r.line("Causes and changes require servers of Muster 0.7 or later. Run \"muster why SERVICE\".")
+	}
+}
+
+func (r statusReport) causes() {
+	shown := r.Causes[:r.limit(len(r.Causes), statusCauses)]
+	if len(shown) == 0 {
+		return
+	}
+	rows := [][]string{{"Service", "Available", "For", "Cause"}}
+	for _, c := range shown {
+		row := []string{counted(c.ServiceCount, "service", "services"), "", r.duration(c), c.Text}
+		details := []string{excerpt(c.Output, statusOutputWidth)}
+		if c.ServiceCount == 1 && len(c.Services) == 1 {
+			s := c.Services[0]
+			row[0], row[1] = excerpt(s.Name, statusNameWidth), availability(s.Available, s.Total, s.FailOpen)
+		} else {
+			var services []string
+			for _, s := range c.Services {
+				services = append(services, excerpt(s.Name, statusNameWidth)+" "+availability(s.Available, s.Total, s.FailOpen))
+			}
+			details = append(details, someOf(services, c.ServiceCount))
+		}
+		rows = append(rows, row)
+		for _, detail := range details {
+			if detail != "" {
+				rows = append(rows, []string{"", "", "", "  " + detail})
+			}
+		}
+	}
+	r.table(rows)
+	r.omitted(r.Totals.Causes-len(shown), "more cause", "more causes")
+}
+
+// duration says how long a cause has lasted. It is a range if its instances were affected at quite different times.
+func (r statusReport) duration(c client.Cause) string {
+	var longest string
+	switch {
+	case c.Since != nil:
+		longest = span(r.now.Sub(*c.Since))
+	case r.HistoryBegins != nil:
+		longest = ">" + span(r.now.Sub(*r.HistoryBegins))
+	default:
+		return "unknown"
+	}
+	if c.Latest != nil && (c.Since == nil || c.Latest.Sub(*c.Since) > time.Minute) {
+		return span(r.now.Sub(*c.Latest)) + " to " + longest
+	}
+	return longest
+}
+
+// services prints a table if that was requested or the causes are unknown, and otherwise only names the canaries.
+func (r statusReport) services() {
+	if !r.all && !r.Limited {
+		r.canaries()
+		return
+	}
+	shown := r.Services[:r.limit(len(r.Services), statusServices)]
+	if len(shown) == 0 {
+		return
+	}
+	rows := [][]string{{"Service", "Available", "Critical", "Warning", "Drained", "Canaries"}}
+	for _, s := range shown {
+		row := []string{excerpt(s.Name, statusNameWidth), availability(s.Available, s.Total, s.FailOpen)}
+		for _, n := range []int{s.Critical, s.Warning, s.Drained, s.Canaries} {
+			row = append(row, fmt.Sprint(n))
+		}
+		rows = append(rows, row)
+	}
+	r.table(rows)
+	total := r.Totals.Attention
+	if r.all {
+		total = r.Totals.Services
+	}
+	r.omitted(total-len(shown), "more service", "more services")
+}
+
+func (r statusReport) canaries() {
+	var names []string
+	for _, s := range r.Services {
+		if s.Canaries > 0 {
+			names = append(names, fmt.Sprintf("%s (%d of %d)", excerpt(s.Name, statusNameWidth), s.Canaries, s.Total))
+		}
+	}
+	if len(names) > 0 {
+		r.line("")
+		r.line("Canaries: %s.", someOf(names, len(names)))
+	}
+}
+
+func (r statusReport) changes() {
+	rows := [][]string{{"Changed", "Service", "Change"}}
+	for _, c := range r.Changes[:r.limit(len(r.Changes), statusChanges)] {
+		rows = append(rows, []string{span(r.now.Sub(c.Time)) + " ago", cmp.Or(excerpt(c.Service, statusNameWidth), "-"), c.Text})
+	}
+	if len(rows) > 1 {
+		r.table(rows)
+	}
+}
+
+func availability(available, total int, failOpen bool) string {
+	if failOpen {
+		return fmt.Sprintf("%d of %d (fails open)", available, total)
+	}
+	return fmt.Sprintf("%d of %d", available, total)
+}
+
+func counted(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+// someOf lists the first names out of a total.
+func someOf(names []string, total int) string {
+	names = names[:min(len(names), statusNames)]
+	if total > len(names) {
+		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), total-len(names))
+	}
+	return strings.Join(names, ", ")
+}
+
+// excerpt joins the lines of a text, and truncates it.
+func excerpt(text string, width int) string {
+	runes := []rune(strings.Join(strings.Fields(text), " "))
+	if len(runes) > width {
+		return string(runes[:width]) + "..."
+	}
+	return string(runes)
+}

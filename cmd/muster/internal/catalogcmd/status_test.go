@@ -1,0 +1,124 @@
+package catalogcmd
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+func TestStatusOutput(t *testing.T) {
+	const (
+		agents  = `"Datacenter": "dc1", "Servers": {"Total": 3, "Alive": 3}, `
+		healthy = `"Totals": {"Services": 1, "Instances": 2, "Available": 2}`
+		alive   = "dc1: 3 of 3 servers alive."
+	)
+	for _, c := range []struct {
+		name, flag, body string
+		want             clitest.Want
+	}{
+		{"healthy", "", agents + `"KnownLeader": true, "Services": [{"Name": "web", "Total": 2, "Canaries": 1}], ` + healthy,
+			clitest.Want{Out: clitest.Lines(alive, "1 service, 2 of 2 instances available. Nothing needs attention.", "", "Canaries: web (1 of 2).")}},
+		{"all", "-all", agents + `"KnownLeader": true, "LastContactSeconds": 5, "Services": [{"Name": "web", "Total": 2, "Available": 2, "Canaries": 1}], ` + healthy,
+			clitest.Want{Out: clitest.Lines(alive, "The server that responded may have missed the changes of the last 5s.",
+				"1 service, 2 of 2 instances available. Nothing needs attention.", "",
+				"Service  Available  Critical  Warning  Drained  Canaries",
+				"web      2 of 2     0         0        0        1")}},
+		{"no leader", "", agents + `"LastContactSeconds": 70, ` + healthy, clitest.Want{Code: 2, Out: clitest.Lines(alive,
+			`There is no leader. Instances are shown as they were 1m10s ago. Run "muster doctor".`, "1 service, 2 of 2 instances available.")}},
+		{"a dead agent without instances", "", agents + `"KnownLeader": true, "Clients": {"Total": 1, "Failed": ["c1"]}, ` + healthy,
+			clitest.Want{Code: 2, Out: clitest.Lines("dc1: 3 of 3 servers and 0 of 1 client agent alive. Down: c1.", "1 service, 2 of 2 instances available.")}},
+		{"planned", "", agents + `"KnownLeader": true, "Totals": {"Services": 1, "Instances": 2, "Available": 1, "Attention": 1, "Causes": 1},
+			"Causes": [{"Text": "node a is drained", "Since": "2027-01-01T11:58:00Z", "Latest": "2027-01-01T11:59:00Z", "ServiceCount": 1, "Services": [{"Name": "web", "Available": 1, "Total": 2}]}]`,
+			clitest.Want{Out: clitest.Lines(alive, "1 service, 1 of 2 instances available. 1 service needs attention.", "",
+				"Service  Available  For   Cause",
+				"web      1 of 2     2m0s  node a is drained")}},
+		{"untrusted text", "", agents + `"KnownLeader": true, "HistoryBegins": "2027-01-01T11:00:00Z",
+			"Totals": {"Services": 9, "Instances": 9, "Available": 1, "Attention": 8, "Down": 8, "Causes": 3},
+			"Causes": [
+				{"Text": "a\nb", "Output": "one\r\ntwo\u001b[2J\u202e", "ServiceCount": 1, "Services": [{"Name": "w\u0007", "Total": 1, "FailOpen": true}]},
+				{"Text": "2 nodes are down", "Latest": "2027-01-01T11:59:55Z", "ServiceCount": 7, "Services": [{"Name": "a", "Total": 1}, {"Name": "b", "Total": 1}]}],
+			"Changes": [{"Time": "2027-01-01T11:59:55Z", "Text": "node \u009b went down"}]`,
+			clitest.Want{Code: 2, Out: clitest.Lines(alive, "9 services, 1 of 9 instances available. 8 services have none.", "",
+				`Service     Available            For          Cause`,
+				`w\a         0 of 1 (fails open)  >1h0m        a\nb`,
+				`                                                one two\x1b[2J\u202e`,
+				`7 services                       5s to >1h0m  2 nodes are down`,
+				`                                                a 0 of 1, b 0 of 1 and 5 more`,
+				"... and 1 more cause; use -all.", "",
+				`Changed  Service  Change`,
+				`5s ago   -        node \u009b went down`)}},
+		{"old servers", "", agents + `"KnownLeader": true, "Limited": true, "Totals": {"Services": 1, "Instances": 2, "Available": 1, "Failing": 1, "Attention": 1},
+			"Services": [{"Name": "web", "Total": 2, "Available": 1, "Critical": 1}]`,
+			clitest.Want{Code: 2, Out: clitest.Lines(alive, "1 service, 1 of 2 instances available. 1 service needs attention.",
+				`Causes and changes require servers of Muster 0.7 or later. Run "muster why SERVICE".`, "",
+				"Service  Available  Critical  Warning  Drained  Canaries",
+				"web      1 of 2     1         0        0        0")}},
+		{"JSON keeps unknown fields", "-format=json", `"KnownLeader": true, "Newer": 1`,
+			clitest.Want{Out: clitest.Lines("{", `    "KnownLeader": true,`, `    "Newer": 1`, "}")}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			request := "GET /v1/health/overview"
+			if c.flag == "-all" {
+				request += "?all="
+			}
+			stub := clitest.NewAgent(t, map[string]clitest.Response{request: {Body: "{" + c.body + "}"}})
+			command := statusCommand()
+			command.New = func() cli.Runner {
+				return &statusRunner{now: func() time.Time { return time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC) }}
+			}
+			clitest.Run(cli.Root([]*cli.Command{command}), "", clitest.ConnectTo(stub, 1, strings.Fields("status "+c.flag))...).Check(t, c.want)
+		})
+	}
+}
+
+func TestStatusOfAnOldAgent(t *testing.T) {
+	stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/health/overview": {Status: http.StatusNotFound}})
+	runLine("", "status", "-http-addr="+stub.Address()).Check(t, clitest.Want{Code: 1, Err: "requires an agent of Muster 0.7"})
+}
+
+func TestStatusOfAnIncident(t *testing.T) {
+	a := agenttest.Start(t, agenttest.Token(management), agenttest.HCL(fmt.Sprintf(
+		`acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q } }`, management)))
+	// 300 instances of 40 services, on 9 hosts.
+	for host := range 9 {
+		ops := []string{fmt.Sprintf(`{"Node": {"Verb": "set", "Node": {"Node": "app-%d", "Address": "192.0.2.1"}}}`, host)}
+		for i := host; i < 300; i += 9 {
+			ops = append(ops, fmt.Sprintf(`{"Service": {"Verb": "set", "Node": "app-%d", "Service": {"ID": "i%d", "Service": "s%d"}}}`, host, i, i%40))
+		}
+		a.Put(t, "/v1/txn", "["+strings.Join(ops, ",")+"]")
+	}
+	fail := func(host int, check string) {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "app-%d", "SkipNodeUpdate": true, "Check": {"Status": "critical", %s}}`, host, check))
+	}
+	for i := 39; i < 200; i += 40 {
+		fail(i%9, fmt.Sprintf(`"Name": "ready", "ServiceID": "i%d", "Output": "disk is full"`, i))
+	}
+	fail(4, `"CheckID": "serfHealth", "Name": "gossip"`)
+
+	got := runLine("", "status", "-http-addr="+a.HTTP, "-token="+management)
+	lines := strings.Split(got.Out, "\n")
+	screen := strings.Join(strings.Fields(strings.Join(lines[:min(len(lines), 24)], " ")), " ")
+	rest := screen
+	for _, want := range []string{"Down: app-4", "s39 2 of 7", `5 instances fail check "ready" disk is full`, "33 services", "node app-4 is down", "node app-4 went down"} {
+		var found bool
+		if _, rest, found = strings.Cut(rest, want); !found || got.Code != exitFailing {
+			t.Fatalf("the first screen lacks %q, or has it out of order: %+v", want, got)
+		}
+	}
+
+	const nodes = `node_prefix "" { policy = "read" } `
+	awaitOutput(t, a, tokenWith(t, a, "s4", nodes+`service "s4" { policy = "read" }`), "status -all", 2,
+		"1 service, 7 of 8 instances", "token may read", "node app-4 is down", "!s39", "!disk", "!33")
+	awaitOutput(t, a, tokenWith(t, a, "host", `service_prefix "" { policy = "read" } node "app-0" { policy = "read" }`), "status", 0,
+		"34 of 34 instances", "token may read", "!app-4", "!disk", "!Nothing needs")
+	for _, token := range []string{"", tokenWith(t, a, "nodes", nodes)} {
+		awaitOutput(t, a, token, "status", 1, "ACLs hide all services", "!available", "!s39")
+		awaitOutput(t, a, token, "status -format=json", 1, "ACLs hide all services", `"Restricted": true`, "!s39")
+	}
+}
