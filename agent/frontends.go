@@ -84,6 +84,8 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Cache:       s.Cache(),
 		Access:      s.Access(),
 		DNS:         func() *dnsserver.Server { return dns },
+
+		Tokens: auth.tokens, ServiceToken: registry.ServiceToken,
 	}
 	deps := api.Deps{
 		Config: api.Config{

@@ -234,6 +234,10 @@ type DNSVerdict struct {
 	Configured Verdict
 	// Remark is what else bears on it, in words; empty for most.
 	Remark string `json:",omitempty"`
+	// Omitted is set if Configured admits the instance, but the agent's DNS does not return it, because of the DNS
+	// token, or the instance's name or address. Remark or a warning has the cause, and Fix any remedy for the token.
+	Omitted bool   `json:",omitempty"`
+	Fix     string `json:",omitempty"`
 }
 
 // Verdict says whether an instance is answered.
@@ -335,6 +339,8 @@ type LocalReasons struct {
 	Refused bool
 	// Rejection is set if Refused is.
 	Rejection *SyncProblem `json:",omitempty"`
+	// Obstacle is any other reason why the agent cannot keep the instance's catalog entry up to date.
+	Obstacle *SyncProblem `json:",omitempty"`
 	// Flaps is how often its checks turned within FlapWindow, all together.
 	Flaps      int
 	FlapWindow string

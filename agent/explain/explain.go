@@ -16,6 +16,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/agent/tokens"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/dnsserver"
@@ -45,6 +46,10 @@ type Explainer struct {
 	Cache *forward.Copies
 	// Access is nil if ACLs are disabled.
 	Access *access.Access
+	// Tokens holds the agent's own tokens, and is nil if ACLs are disabled. ServiceToken returns the token with which an
+	// instance of Local is synced.
+	Tokens       *tokens.Tokens
+	ServiceToken func(id string) (token string, ok bool)
 	// Services lists the instances of Local. It may be nil.
 	Services func() []*catalog.Service
 	// Shared returns an instance of this server's shared node, or nil. It may be nil.
@@ -82,7 +87,7 @@ func (e *Explainer) WhyService(ctx context.Context, o mvcc.ReadOptions, service 
 	x.distribute(found.Instances)
 	inCatalog := map[instance]bool{}
 	for i := range found.Instances {
-		r := x.instance(&found.Instances[i])
+		r := x.instance(ctx, &found.Instances[i])
 		inCatalog[instanceOn(r.Node, r.ServiceID)] = true
 		if r.DNS.Configured.Answered {
 			out.Answering++
@@ -134,7 +139,10 @@ func (e *Explainer) WhyInstance(ctx context.Context, o mvcc.ReadOptions, id stri
 	out.History = &x.history
 	for i := range found.Instances {
 		if s := found.Instances[i].Service; s.ID == id && catalog.SameName(s.Node, node) {
-			out.Catalog = x.instance(&found.Instances[i])
+			out.Catalog = x.instance(ctx, &found.Instances[i])
+			if known && out.Catalog.Local != nil {
+				out.Local = out.Catalog.Local // with its obstacle
+			}
 			out.Catalog.Local = nil
 			return out, meta, nil
 		}
@@ -178,12 +186,14 @@ type explanation struct {
 	distribution *health.Distribution
 	shares       map[instance]health.Share
 	percentages  bool
+	tokens       ownTokens
 }
 
 func (e *Explainer) explanation(found *state.Reasons) *explanation {
 	x := &explanation{
 		Explainer: e, onlyPassing: e.OnlyPassing(), members: map[string]gossip.Member{}, checks: map[[2]string]*api.CheckReasons{},
 		history: api.HistoryReach{Begins: found.Begins, Text: fmt.Sprintf("history begins at index %d", found.Begins)},
+		tokens:  ownTokens{access: e.Access, deadline: time.Now().Add(tokenTimeout), resolved: map[string]resolvedToken{}},
 	}
 	if found.Begins == 0 {
 		x.history.Text = "history is complete"
@@ -212,7 +222,7 @@ func timeOrNone(t time.Time) *time.Time {
 }
 
 // instance explains a registered instance.
-func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
+func (x *explanation) instance(ctx context.Context, r *state.Reason) *api.InstanceReasons {
 	s := r.Service
 	entry := entryOf(r)
 	out := &api.InstanceReasons{
@@ -231,6 +241,7 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 		out.Checks = append(out.Checks, x.check(&r.Checks[i]))
 	}
 	out.DNS = api.DNSVerdict{Default: byDNS(entry, false), Configured: byDNS(entry, x.onlyPassing), Remark: remark(out)}
+	x.dnsOmission(ctx, &out.DNS, entry)
 	out.Passing, out.Traffic = byPassing(entry), trafficReasons(entry, x.percentages)
 	drainReasons(out, r)
 	share := x.shares[nameOf(entry)]
@@ -243,6 +254,7 @@ func (x *explanation) instance(r *state.Reason) *api.InstanceReasons {
 	if x.ours(s.Node) {
 		if here, ok := x.Local.InstanceState(s.ID); ok {
 			out.Local = localReasons(&here)
+			out.Local.Obstacle = x.syncObstacle(ctx, &here, entry)
 		}
 	}
 	x.removal(out, r)

@@ -59,16 +59,24 @@ func rejection(s *local.InstanceState) *api.SyncProblem {
 		return &api.SyncProblem{Cause: fmt.Sprint("the servers rejected its registration: ", s.Rejection), Fix: "correct the registration"}
 	}
 	// The text of a denial is omitted, because it names the token's accessor.
+	return &api.SyncProblem{
+		Cause: fmt.Sprintf("the servers rejected its registration, because it has no valid ACL token with service:write on %q", s.Service.Name),
+		Fix:   replaceServiceToken(s),
+	}
+}
+
+func replaceServiceToken(s *local.InstanceState) string {
 	use := "register the instance again with it"
 	if s.FromFile {
 		use = `set it as "token" in the service's definition; then run "muster reload"`
 	}
-	identity := s.Service.Name
-	if catalog.NotInDNS(identity) != "" { // not a valid identity, and not safe in a shell
-		identity = "NAME"
+	return fmt.Sprintf(`create a token with "muster acl token create -service-identity=%s", and %s`, safeName(s.Service.Name), use)
+}
+
+// safeName returns a placeholder for a name that is not a valid identity, and not safe in a shell.
+func safeName(name string) string {
+	if catalog.NotInDNS(name) != "" {
+		return "NAME"
 	}
-	return &api.SyncProblem{
-		Cause: fmt.Sprintf("the servers rejected its registration, because it has no valid ACL token with service:write on %q", s.Service.Name),
-		Fix:   fmt.Sprintf(`create a token with "muster acl token create -service-identity=%s", and %s`, identity, use),
-	}
+	return name
 }

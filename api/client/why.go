@@ -106,6 +106,10 @@ type TrafficEffect struct {
 type DNSVerdict struct {
 	Default, Configured Verdict
 	Remark              string
+	// Omitted is set if Configured admits the instance, but the agent's DNS does not return it. Remark or a warning
+	// has the cause, and Fix any remedy.
+	Omitted bool
+	Fix     string
 }
 
 // Verdict says whether a lookup returns an instance. Checks holds the IDs of the checks that prevent it.
@@ -166,6 +170,8 @@ type LocalInstance struct {
 	FromFile, Synced, Refused bool
 	// Rejection is set if Refused is.
 	Rejection *SyncProblem
+	// Obstacle is any other reason why the agent cannot keep the instance's catalog entry up to date.
+	Obstacle *SyncProblem
 	// Flaps counts the status changes within FlapWindow.
 	Flaps      int
 	FlapWindow string

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -26,19 +25,23 @@ func whyCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "why",
 		Summary:   "Explain why the instances of a service are available or unavailable",
-		Arguments: "SERVICE",
+		Arguments: "SERVICE|ID",
 		MinArgs:   1,
 		MaxArgs:   1,
-		Details: `For each instance, shows whether DNS returns it, the responsible check with its output
-and last status change, the origin of the registration, any scheduled removal, and
-recent changes. Instances on the agent's own node include local check details, and are
-shown even if the servers rejected their registration. The output states how far back
-the server's history reaches.
+		Details: `For each unavailable instance, shows the responsible check with its output and last
+status change, the origin of the registration, any scheduled removal, and recent
+changes. Healthy instances are summarized. If no service has the given name, the
+command explains the instances with that ID.
+
+It warns if the agent's DNS omits an available instance. For instances on the agent's
+own node, it also shows local check details, rejected registrations, and anything that
+keeps the agent from syncing them, such as a deleted token.
 
 Exits with 0 if at least one instance is available or held, with 2 if the service is
 unknown, and with 1 otherwise.`,
 		Examples: []cli.Example{
-			{Description: "Explain all instances", Line: "muster why web"},
+			{Description: "Explain a service", Line: "muster why web"},
+			{Description: "Explain one instance", Line: "muster why web-2"},
 			{Description: "Explain the instances on one node, without a leader", Line: "muster why -node=n1 -stale web"},
 			{Description: "Print JSON", Line: "muster why -format=json web"},
 		},
@@ -49,6 +52,8 @@ unknown, and with 1 otherwise.`,
 type whyRunner struct {
 	connection cli.Connection
 	node       string
+	id         string // set if the argument is the ID of an instance
+	all        bool
 	changes    int
 	format     cli.Format
 	now        func() time.Time
@@ -58,6 +63,7 @@ func (r *whyRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.node, "node", "", "Show only instances on the node with this `name`.")
+	flags.BoolVar(&r.all, "all", false, "List each healthy instance instead of a summary.")
 	flags.IntVar(&r.changes, "changes", shownChanges, "The `count` of changes to show for each instance.")
 	r.format.Define(flags)
 }
@@ -76,12 +82,18 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	response, err := agent.Why(context.Background(), args[0])
-	var status api.StatusError
+	status, _ := errors.AsType[api.StatusError](err)
 	switch {
-	case errors.As(err, &status) && status.Code == http.StatusNotFound && strings.HasPrefix(status.Body, "No instance of the service"):
-		fmt.Fprintf(streams.Err, "%s.\n", cli.Printable(status.Body))
-		printSuggestion(streams.Err, similarService(&r.connection, args[0]))
-		return cli.ExitStatus(exitUnknownService)
+	case isUnknownService(err):
+		r.id = args[0]
+		if response, err = r.explainID(context.Background(), agent, r.id); err != nil {
+			return fmt.Errorf("no service is named %q, and it cannot be explained as an instance ID: %w", r.id, err)
+		}
+		if response == nil {
+			fmt.Fprintf(streams.Err, "%s.\n", cli.Printable(status.Body))
+			printSuggestion(streams.Err, similarService(&r.connection, args[0]))
+			return cli.ExitStatus(exitUnknownService)
+		}
 	case err != nil:
 		if status.Code == http.StatusForbidden || status.Code >= http.StatusInternalServerError { // new servers lack the token too
 			printCache(streams.Err, &r.connection, args[0])
@@ -92,6 +104,8 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	switch {
 	case r.format == cli.FormatJSON:
 		err = r.printJSON(streams.Out, response)
+	case report.empty() && r.id != "":
+		fmt.Fprintf(streams.Err, "No service is named %q, and no instance with that ID is known%s.\n", r.id, cli.Printable(onNode(r.node)))
 	case report.empty():
 		reach := ""
 		if response.History.Begins > 0 {
@@ -124,7 +138,9 @@ func warnOfShares(streams cli.Streams, agent *client.Client, response *client.Ex
 	}
 }
 
-func (r *whyRunner) shows(node string) bool { return r.node == "" || catalog.SameName(r.node, node) }
+func (r *whyRunner) shows(node, id string) bool {
+	return (r.node == "" || catalog.SameName(r.node, node)) && (r.id == "" || r.id == id)
+}
 
 // printJSON prints the instances as the agent sent them, so that the fields of newer releases are preserved.
 func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation) error {
@@ -135,7 +151,7 @@ func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation) error {
 	shown := func(texts []json.RawMessage, instances []client.Instance) []json.RawMessage {
 		kept := []json.RawMessage{}
 		for i, in := range instances {
-			if r.shows(in.Node) {
+			if r.shows(in.Node, in.ServiceID) {
 				kept = append(kept, texts[i])
 			}
 		}
@@ -147,21 +163,19 @@ func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation) error {
 	}{a, shown(raw.Instances, a.Instances), shown(raw.Removed, a.Removed)})
 }
 
-// pick selects the instances by -node, and adjusts the rest of the response to them.
+// pick selects the instances by -node and ID, and adjusts the rest of the response to them.
 func (r *whyRunner) pick(a *client.Explanation) *whyReport {
 	shown := func(instances []client.Instance) (kept []*client.Instance) {
 		for i := range instances {
-			if r.shows(instances[i].Node) {
+			if r.shows(instances[i].Node, instances[i].ServiceID) {
 				kept = append(kept, &instances[i])
 			}
 		}
 		return kept
 	}
-	report := &whyReport{response: a, node: r.node, registered: shown(a.Instances), gone: shown(a.Removed)}
-	if !r.shows(a.Agent) {
-		a.LocalOnly = nil
-	}
-	a.Held = slices.DeleteFunc(a.Held, func(i client.HeldInstance) bool { return !r.shows(i.Node) })
+	report := &whyReport{response: a, node: r.node, id: r.id, all: r.all || r.id != "", registered: shown(a.Instances), gone: shown(a.Removed)}
+	a.LocalOnly = slices.DeleteFunc(a.LocalOnly, func(i client.LocalOnlyInstance) bool { return !r.shows(i.Node, i.ServiceID) })
+	a.Held = slices.DeleteFunc(a.Held, func(i client.HeldInstance) bool { return !r.shows(i.Node, i.ServiceID) })
 	a.Answering, a.Passing = 0, 0
 	for _, in := range report.registered {
 		if in.DNS.Configured.Answered {

@@ -17,7 +17,7 @@ import (
 
 const (
 	// shownChanges is the default number of changes shown for an unavailable instance. Available
-	// instances show only the latest.
+	// instances show only the latest, unless they are selected by ID.
 	shownChanges = 5
 	// shownOutput is the number of characters of check output shown. The JSON format has the full
 	// output.
@@ -27,7 +27,8 @@ const (
 // whyReport renders the human-readable output.
 type whyReport struct {
 	response         *client.Explanation
-	node             string // empty for all
+	node, id         string // empty for all
+	all              bool   // no summaries
 	registered, gone []*client.Instance
 	now              time.Time
 	changes          int
@@ -56,13 +57,12 @@ func (r *whyReport) print(w io.Writer) error {
 		r.field("Why", "%s.", cli.Printable(in.Cause))
 		r.field("Action", "%s.", cli.Printable(in.Fix))
 	}
-	for _, answered := range []bool{false, true} {
-		for _, in := range r.registered {
-			if in.DNS.Configured.Answered == answered {
-				r.instance(in)
-			}
+	for _, in := range r.registered {
+		if !in.DNS.Configured.Answered {
+			r.instance(in)
 		}
 	}
+	r.available()
 	for i, in := range r.gone {
 		if i == 0 {
 			r.line("")
@@ -92,6 +92,9 @@ func (r *whyReport) field(name, format string, args ...any) {
 
 func (r *whyReport) verdict() string {
 	what := cli.Printable(r.response.Service)
+	if r.id != "" {
+		what += " with ID " + cli.Printable(r.id)
+	}
 	if r.node != "" {
 		what += " on " + cli.Printable(r.node)
 	}
@@ -111,8 +114,8 @@ func (r *whyReport) verdict() string {
 	default:
 		text = fmt.Sprintf("%s: %d of %d instances are available", what, some, all)
 	}
-	if slices.ContainsFunc(r.registered, failsOpen) {
-		text += ", but the service is FAILING OPEN"
+	if list := r.reservations(); len(list) > 0 {
+		text += ", but " + strings.Join(list, ", and ")
 	}
 	if r.response.OnlyPassing {
 		text += "; agent " + cli.Printable(r.response.Agent) + " sets dns_config.only_passing"
@@ -125,30 +128,18 @@ func (r *whyReport) verdict() string {
 
 // instance writes the block of one instance.
 func (r *whyReport) instance(in *client.Instance) {
-	does, changes := "is available", min(r.changes, 1)
+	does, changes := "is available"+reservation(in), r.changes
 	if !in.DNS.Configured.Answered {
-		does, changes = "is UNAVAILABLE", r.changes
+		does = "is UNAVAILABLE"
+	} else if r.id == "" {
+		changes = min(changes, 1)
 	}
 	r.line("")
 	r.line("%s on %s (%s) %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(hostPort(in.Address, in.Port)), does)
-	if in.DNS.Configured.Answered {
-		r.answered(in)
-	}
+	r.traffic(in)
 	failingChecks := in.DNS.Configured.Checks
 	if in.DNS.Configured.Answered {
 		failingChecks = in.Passing.Checks
-	}
-	if in.Traffic != nil {
-		r.field("Traffic", "%s.", cli.Printable(in.Traffic.Text))
-	}
-	for _, d := range in.Drains {
-		r.drain(d)
-	}
-	if in.Traffic != nil && in.Share > 0 {
-		r.field("Share", "%.1f%% of this agent's calls.", 100*in.Share)
-	}
-	if in.Standby != "" && in.DNS.Configured.Weight > 0 { // weight 0 has its own note
-		r.field("Share", "none, because %s.", cli.Printable(in.Standby))
 	}
 	if failsOpen(in) {
 		for _, c := range in.Checks {
@@ -171,22 +162,14 @@ func (r *whyReport) instance(in *client.Instance) {
 		if c.RunBy != "" {
 			r.field("Runner", "%s runs check %s.", cli.Printable(c.RunBy), cli.Printable(c.CheckID))
 		}
-		if c.DefinitionOnly {
-			r.field("Note", "no agent runs the Definition of check %s; it stays %s until a client, such as an external monitor, updates it.",
-				cli.Printable(c.CheckID), cli.Printable(c.Status))
-		}
 	}
-	for _, warning := range in.Warnings {
-		r.field("Warning", "%s.", cli.Printable(warning))
-	}
-	if in.DNS.Remark != "" {
-		r.field("Note", "%s.", cli.Printable(in.DNS.Remark))
-	}
-	if in.XDS != "" {
-		r.field("Note", "%s.", cli.Printable(in.XDS))
-	}
+	r.notes(in)
 	if l := in.Local; l != nil {
-		r.local(in)
+		for _, c := range l.Checks {
+			if c.OutputDue != nil {
+				r.field("Note", "the latest output of check %s will be synced to the catalog %s.", cli.Printable(c.CheckID), r.when(*c.OutputDue))
+			}
+		}
 	}
 	if !in.DNS.Configured.Answered || slices.ContainsFunc(in.Removal, urgent) {
 		for _, removal := range in.Removal {
@@ -199,6 +182,50 @@ func (r *whyReport) instance(in *client.Instance) {
 	}
 	r.field("Registered", "%s", r.step(in.Registered))
 	r.history(in, changes)
+}
+
+// traffic writes how much traffic an instance gets.
+func (r *whyReport) traffic(in *client.Instance) {
+	if in.DNS.Configured.Answered {
+		r.answered(in)
+	}
+	if in.Traffic != nil {
+		r.field("Traffic", "%s.", cli.Printable(in.Traffic.Text))
+	}
+	for _, d := range in.Drains {
+		r.drain(d)
+	}
+	if in.Traffic != nil && in.Share > 0 {
+		r.field("Share", "%.1f%% of this agent's calls.", 100*in.Share)
+	}
+	if in.Standby != "" && in.DNS.Configured.Weight > 0 { // weight 0 has its own note
+		r.field("Share", "none, because %s.", cli.Printable(in.Standby))
+	}
+}
+
+// notes writes the conditions that the status of an instance's checks does not show.
+func (r *whyReport) notes(in *client.Instance) {
+	for _, c := range in.Checks {
+		if c.DefinitionOnly {
+			r.field("Note", "no agent runs the Definition of check %s; it stays %s until a client, such as an external monitor, updates it.",
+				cli.Printable(c.CheckID), cli.Printable(c.Status))
+		}
+	}
+	for _, warning := range in.Warnings {
+		r.field("Warning", "%s.", cli.Printable(warning))
+	}
+	if in.DNS.Remark != "" {
+		r.field("Note", "%s.", cli.Printable(in.DNS.Remark))
+	}
+	if in.DNS.Fix != "" {
+		r.field("Action", "%s.", cli.Printable(in.DNS.Fix))
+	}
+	if in.XDS != "" {
+		r.field("Note", "%s.", cli.Printable(in.XDS))
+	}
+	if in.Local != nil {
+		r.local(in)
+	}
 }
 
 // drain says who started a drain, when and why, and how to end it.
@@ -358,15 +385,13 @@ func (r *whyReport) local(in *client.Instance) {
 	case l.Rejection != nil:
 		r.field("Note", "the catalog may be out of date: %s.", cli.Printable(l.Rejection.Cause))
 		r.field("Action", "%s.", cli.Printable(l.Rejection.Fix))
+	case l.Obstacle != nil:
+		r.field("Warning", "%s.", cli.Printable(l.Obstacle.Cause))
+		r.field("Action", "%s.", cli.Printable(l.Obstacle.Fix))
 	case l.Refused: // agents before 0.4 report no cause
 		r.field("Note", "the catalog rejected the registration; see the agent's log.")
 	case !l.Synced:
 		r.field("Note", "the agent has not yet synced its latest changes to the catalog.")
-	}
-	for _, c := range l.Checks {
-		if c.OutputDue != nil {
-			r.field("Note", "the latest output of check %s will be synced to the catalog %s.", cli.Printable(c.CheckID), r.when(*c.OutputDue))
-		}
 	}
 }
 

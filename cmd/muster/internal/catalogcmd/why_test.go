@@ -187,6 +187,7 @@ func TestWhyTextInParts(t *testing.T) {
 
 func TestWhyCommand(t *testing.T) {
 	good, bad := whyInstanceJSON(t, ""), whyInstanceJSON(t, `,"Node":"n2"`+failing(""))
+	const byID = "GET /v1/catalog/services?filter=ServiceID+%3D%3D+%60web%60"
 	unknown := `No instance of the service "web" is known, and none was removed lately: history begins at index 10`
 	for _, test := range []struct {
 		name      string
@@ -212,7 +213,7 @@ func TestWhyCommand(t *testing.T) {
 		{"changes below zero", []string{"why", "-changes=-1", "web"}, "", clitest.Response{}, 1, "", "got -1"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			stub := clitest.NewAgent(t, map[string]clitest.Response{test.requested: test.give})
+			stub := clitest.NewAgent(t, map[string]clitest.Response{test.requested: test.give, byID: {Body: "{}"}})
 			got := runLine("", clitest.ConnectTo(stub, 1, test.args)...)
 			if got.Code != test.code || !strings.HasPrefix(got.Out, test.out) || (test.out == "") != (got.Out == "") || !strings.Contains(got.Err, test.err) || (test.err == "") != (got.Err == "") {
 				t.Errorf("got %d\n%s\n%s\nwant %d %q %q", got.Code, got.Out, got.Err, test.code, test.out, test.err)
@@ -220,7 +221,10 @@ func TestWhyCommand(t *testing.T) {
 			if test.give.Status == 500 {
 				test.requested += ", GET /v1/agent/discovery-cache"
 			}
-			if requested := strings.Join(stub.Lines(), ", "); strings.TrimSuffix(requested, ", GET /v1/catalog/services") != test.requested {
+			if test.give.Body == unknown {
+				test.requested += ", " + byID + ", GET /v1/agent/services, GET /v1/catalog/services"
+			}
+			if requested := strings.Join(stub.Lines(), ", "); requested != test.requested {
 				t.Errorf("asked %q, want %q", requested, test.requested)
 			}
 		})

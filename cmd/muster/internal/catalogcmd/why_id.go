@@ -1,0 +1,64 @@
+package catalogcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// isUnknownService reports whether the agent knows no such service. Agents without the endpoint also respond with 404.
+func isUnknownService(err error) bool {
+	status, _ := errors.AsType[api.StatusError](err)
+	return status.Code == http.StatusNotFound && strings.HasPrefix(status.Body, "No instance of the service")
+}
+
+// explainID returns the explanation of the service that has an instance with the ID, or nil if the token can read none.
+func (r *whyRunner) explainID(ctx context.Context, agent *client.Client, id string) (*client.Explanation, error) {
+	services, err := r.servicesWithID(agent.Consul(), id)
+	switch {
+	case err != nil || len(services) == 0:
+		return nil, err
+	case len(services) > 1:
+		return nil, fmt.Errorf("%d services have an instance with this ID (%s); name the service, or select a node with -node",
+			len(services), cli.Printable(firstNames(services)))
+	}
+	response, err := agent.Why(ctx, services[0])
+	if isUnknownService(err) {
+		return nil, nil
+	}
+	return response, err
+}
+
+// servicesWithID returns the sorted names of the services that have an instance with the ID.
+func (r *whyRunner) servicesWithID(consul *api.Client, id string) ([]string, error) {
+	options := r.connection.QueryOptions()
+	if r.node != "" {
+		node, _, err := consul.Catalog().Node(r.node, options)
+		if err != nil {
+			return nil, err
+		}
+		if node != nil && node.Services[id] != nil {
+			return []string{node.Services[id].Service}, nil
+		}
+	} else {
+		options.Filter = fmt.Sprintf("ServiceID == %#q", id)
+		services, _, err := consul.Catalog().Services(options)
+		if err != nil || len(services) > 0 {
+			return slices.Sorted(maps.Keys(services)), err
+		}
+	}
+	// Only its own agent knows an instance that the servers have rejected. A proxy may block this endpoint.
+	if own, _ := consul.Agent().Services(); own[id] != nil {
+		return []string{own[id].Service}, nil
+	}
+	return nil, nil
+}
