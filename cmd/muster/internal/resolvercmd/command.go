@@ -46,7 +46,7 @@ type runner struct {
 func (r *runner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.agent, "dns-addr", "127.0.0.1:8600", "The loopback `address` and port on which the agent serves DNS.")
 	flags.StringVar(&r.domain, "domain", "consul", "The agent's DNS `domain`.")
-	flags.BoolVar(&r.docker, "docker", false, "Also configure Docker's containers. This restarts Docker.")
+	flags.BoolVar(&r.docker, "docker", false, "Also configure Docker's containers. This restarts Docker. Docker's snap is not supported.")
 	flags.BoolVar(&r.restartDocker, "restart-docker", false, "Allow a restart of Docker while containers are running.")
 	flags.BoolVar(&r.dryRun, "dry-run", false, "Print the changes without making them.")
 	flags.BoolVar(&r.check, "check", false, "Only compare the system resolver's answer with the agent's.")
@@ -76,7 +76,11 @@ func (r *runner) perform(ctx context.Context) error {
 	case r.undo:
 		action, done = r.remove, "The resolver configuration is removed."
 	}
-	switch err := action(ctx); {
+	err := r.checkSnap(ctx)
+	if err == nil {
+		err = action(ctx)
+	}
+	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w; run this command as root", err)
 	case err != nil:

@@ -18,6 +18,7 @@ import (
 type fakeHost struct {
 	failing    string // the beginning of the command lines, or the DNS server, that fail
 	containers string
+	snapRuns   bool
 	restarted  []string
 }
 
@@ -28,6 +29,8 @@ func (f *fakeHost) run(_ context.Context, line string) (string, error) {
 	switch {
 	case f.failing != "" && strings.HasPrefix(line, f.failing):
 		return "", errors.New("broken")
+	case line == "systemctl is-active "+snapUnit && !f.snapRuns:
+		return "", errors.New("inactive")
 	case strings.HasPrefix(line, "docker"):
 		return f.containers, nil
 	}
@@ -50,7 +53,8 @@ func (f *fakeHost) invoke(t *testing.T, flags string, before tree) (after tree, 
 	r := &runner{host: host{t.TempDir(), f.run, f.lookup}, out: &out}
 	set := flag.NewFlagSet("resolver", flag.ContinueOnError)
 	r.Define(set)
-	err = errors.Join(set.Parse(strings.Fields(flags)), os.MkdirAll(filepath.Join(r.root, "etc/systemd"), 0o700))
+	err = errors.Join(set.Parse(strings.Fields(flags)), os.MkdirAll(filepath.Join(r.root, "etc/systemd"), 0o700),
+		os.MkdirAll(filepath.Join(r.root, filepath.Dir(snapPath)), 0o700))
 	for path, content := range before {
 		err = errors.Join(err, r.write(path, content))
 	}
@@ -59,7 +63,7 @@ func (f *fakeHost) invoke(t *testing.T, flags string, before tree) (after tree, 
 	}
 	err = r.perform(t.Context())
 	after = tree{}
-	for _, path := range []string{unitPath, stubPath, dockerPath} {
+	for _, path := range []string{unitPath, stubPath, dockerPath, snapPath} {
 		if content, err := os.ReadFile(filepath.Join(r.root, path)); err == nil {
 			after[path] = string(content)
 		}
@@ -71,6 +75,13 @@ func TestResolver(t *testing.T) {
 	unit := unitFile("127.0.0.1:8600", "consul")
 	plain := tree{dockerPath: "{\n  \"proxy\": \"secret\"\n}\n"}
 	full := tree{unitPath: unit, stubPath: stubFile, dockerPath: "{\n  \"dns\": [\n    \"" + linkAddress + "\"\n  ],\n  \"proxy\": \"secret\"\n}\n"}
+	snap := tree{snapPath: `{"log-level": "error"}`}
+	besideSnap := func(files tree) tree {
+		files = maps.Clone(files)
+		maps.Copy(files, snap)
+		return files
+	}
+	noPackage := fakeHost{failing: "systemctl is-active docker", snapRuns: true}
 	const all = "muster-resolver systemd-resolved docker"
 	for _, c := range []struct {
 		name, flags    string
@@ -93,6 +104,14 @@ func TestResolver(t *testing.T) {
 		{name: "restart allowed", flags: "-docker -restart-docker", host: fakeHost{containers: "a\n"}, before: plain, after: full, restarted: all},
 		{name: "own DNS servers", flags: "-docker", before: tree{dockerPath: `{"dns": ["10.0.0.1"]}`}, err: "10.0.0.1"},
 		{name: "invalid JSON", flags: "-docker", before: tree{dockerPath: "{"}, err: "cannot parse"},
+		{name: "snap", flags: "-docker", host: noPackage, before: snap, err: "does not support Docker's snap"},
+		{name: "snap, check", flags: "-docker -check", host: noPackage, before: snap, err: "does not support Docker's snap"},
+		{name: "stopped snap", flags: "-docker", host: fakeHost{failing: noPackage.failing}, before: snap, err: "does not support Docker's snap"},
+		{name: "snap beside the package", flags: "-docker", host: fakeHost{snapRuns: true}, before: snap, err: "does not support Docker's snap"},
+		{name: "stopped snap beside the package", flags: "-docker", before: besideSnap(plain), after: besideSnap(full), restarted: all},
+		{name: "snap without -docker", host: noPackage, before: snap, after: besideSnap(tree{unitPath: unit}), restarted: "muster-resolver"},
+		{name: "snap, undo", flags: "-undo", host: noPackage, before: besideSnap(full), after: besideSnap(plain), restarted: "systemd-resolved"},
+		{name: "undo while the snap uses the address", flags: "-undo", host: noPackage, before: tree{unitPath: unit, snapPath: full[dockerPath]}, err: "snap restart docker"},
 		{name: "no agent", host: fakeHost{failing: "127.0.0.1:8600"}, err: "start the agent"},
 		{name: "no resolved", host: fakeHost{failing: "systemctl is-active systemd"}, err: "not running"},
 		{name: "no effect", host: fakeHost{failing: "getent"}, restarted: "muster-resolver", err: "system resolver does not"},

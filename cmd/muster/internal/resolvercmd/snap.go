@@ -1,0 +1,33 @@
+package resolvercmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+)
+
+// Docker's snap has its own configuration file and unit.
+const (
+	snapPath = "/var/snap/docker/current/config/daemon.json"
+	snapUnit = "snap.docker.dockerd"
+)
+
+// checkSnap rejects a run that would have no effect on Docker's snap, or that would remove the snap's DNS server.
+func (r *runner) checkSnap(ctx context.Context) error {
+	if !r.docker && !r.undo {
+		return nil
+	}
+	settings, err := r.read(snapPath)
+	switch {
+	case err != nil:
+		return err
+	case r.undo && strings.Contains(settings, linkAddress):
+		return fmt.Errorf(`-undo would remove %s, the DNS server of Docker's snap; delete it from "dns" in %s, `+
+			`run "snap restart docker", and try again`, linkAddress, snapPath)
+	case r.undo:
+	case r.isActive(ctx, snapUnit), settings != "" && !r.isActive(ctx, "docker"):
+		return fmt.Errorf("-docker does not support Docker's snap, which ignores %s; "+
+			"run the command without -docker, and then follow docs/dns.md#dockers-snap", dockerPath)
+	}
+	return nil
+}
