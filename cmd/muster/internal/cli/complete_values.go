@@ -70,7 +70,7 @@ func (a *valueCompleter) fromAgent(placeholder string) ([]string, error) {
 		return nil, err
 	}
 	switch placeholder {
-	case "service", "SERVICE":
+	case "service", "SERVICE", "SERVICE|ID":
 		found, _, err := client.Catalog().Services(c.QueryOptions())
 		return slices.Sorted(maps.Keys(found)), err
 	case "instance":
