@@ -94,7 +94,9 @@ func run(streams cli.Streams) (err error) {
 
 // control sends a request to the running demo and prints the response.
 func control(streams cli.Streams, path string) error {
-	text, err := call(context.Background(), http.MethodPut, controlPort, path, "")
+	ctx, cancel := context.WithTimeout(context.Background(), controlTimeout)
+	defer cancel()
+	text, err := call(ctx, http.MethodPut, controlPort, path, "")
 	if cli.IsUnreachable(err) {
 		return fmt.Errorf(`no demo responds at %s; start one with "muster demo"`, address(controlPort))
 	}

@@ -7,8 +7,10 @@ const (
 	startTimeout = 2 * time.Minute
 	// pollInterval is the pause between tests of whether the cluster is ready.
 	pollInterval = 100 * time.Millisecond
-	// requestTimeout limits an HTTP request. It exceeds the time that an agent waits for a leader.
-	requestTimeout = 30 * time.Second
+	// controlTimeout limits "demo kill" and "demo repair". The latter waits for the agents to start.
+	controlTimeout = startTimeout + 10*time.Second
+	// readTimeout limits how long the demo's own servers wait for a request.
+	readTimeout = 30 * time.Second
 	// leaderTimeout limits the question to one server, which the user may have paused.
 	leaderTimeout = 5 * time.Second
 	// probeTimeout limits a connection to a port that should be free. Windows does not refuse it at once.

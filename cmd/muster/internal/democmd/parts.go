@@ -54,7 +54,7 @@ func serve(port int, handler http.Handler) (*part, error) {
 	if err != nil {
 		return nil, err
 	}
-	server := &http.Server{Handler: handler, ReadTimeout: requestTimeout}
+	server := &http.Server{Handler: handler, ReadTimeout: readTimeout}
 	return newPart(server.Close, func() error { return server.Serve(listener) }), nil
 }
 
