@@ -159,6 +159,10 @@ func TestDemo(t *testing.T) {
 		t.Error("the demo suggests no commands")
 	}
 	for _, line := range printed {
+		if line[1] == "bin/muster status" { // it reports the broken instance with an exit code too
+			h.expectText("sh -c '"+line[1]+"; [ $? = 2 ]'", "2 of 3")
+			continue
+		}
 		h.expectText(line[1], "")
 	}
 	h.expectText("dig @127.0.0.1 -p 8600 +short mine.service.consul SRV", " 3000 ")
