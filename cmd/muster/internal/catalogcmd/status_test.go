@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
@@ -83,29 +84,39 @@ func TestStatusOfAnOldAgent(t *testing.T) {
 }
 
 func TestStatusOfAnIncident(t *testing.T) {
-	a := agenttest.Start(t, agenttest.Token(management), agenttest.HCL(fmt.Sprintf(
+	parallel.Long(t)
+	c := agenttest.StartCluster(t, 1, 1, agenttest.Token(management), agenttest.HCL(fmt.Sprintf(
 		`acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q } }`, management)))
+	// The dead host must be a member, or the leader would remove its node.
+	a, dead := c.Servers[0], c.Clients[0]
+	awaitOutput(t, a, management, "status", 0, "1 of 1 client agent alive")
+	if err := dead.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	awaitOutput(t, a, management, "status", exitFailing, "node c1 went down")
+
 	// 300 instances of 40 services, on 9 hosts.
-	for host := range 9 {
-		ops := []string{fmt.Sprintf(`{"Node": {"Verb": "set", "Node": {"Node": "app-%d", "Address": "192.0.2.1"}}}`, host)}
-		for i := host; i < 300; i += 9 {
-			ops = append(ops, fmt.Sprintf(`{"Service": {"Verb": "set", "Node": "app-%d", "Service": {"ID": "i%d", "Service": "s%d"}}}`, host, i, i%40))
+	hosts := []string{"a", "b", "d", "e", dead.Name, "f", "g", "h", "i"}
+	for first, host := range hosts {
+		if host != dead.Name {
+			a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": %q, "Address": "192.0.2.1"}`, host))
+		}
+		var ops []string
+		for i := first; i < 300; i += 9 {
+			ops = append(ops, fmt.Sprintf(`{"Service": {"Verb": "set", "Node": %q, "Service": {"ID": "i%d", "Service": "s%d"}}}`, host, i, i%40))
 		}
 		a.Put(t, "/v1/txn", "["+strings.Join(ops, ",")+"]")
 	}
-	fail := func(host int, check string) {
-		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "app-%d", "SkipNodeUpdate": true, "Check": {"Status": "critical", %s}}`, host, check))
-	}
 	for i := 39; i < 200; i += 40 {
-		fail(i%9, fmt.Sprintf(`"Name": "ready", "ServiceID": "i%d", "Output": "disk is full"`, i))
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(
+			`{"Node": %q, "SkipNodeUpdate": true, "Check": {"Name": "ready", "ServiceID": "i%d", "Status": "critical", "Output": "disk is full"}}`, hosts[i%9], i))
 	}
-	fail(4, `"CheckID": "serfHealth", "Name": "gossip"`)
 
 	got := runLine("", "status", "-http-addr="+a.HTTP, "-token="+management)
 	lines := strings.Split(got.Out, "\n")
 	screen := strings.Join(strings.Fields(strings.Join(lines[:min(len(lines), 24)], " ")), " ")
 	rest := screen
-	for _, want := range []string{"Down: app-4", "s39 2 of 7", `5 instances fail check "ready" disk is full`, "33 services", "node app-4 is down", "node app-4 went down"} {
+	for _, want := range []string{"Down: c1", "s39 2 of 7", `5 instances fail check "ready" disk is full`, "33 services", "node c1 is down", `failed check "ready"`} {
 		var found bool
 		if _, rest, found = strings.Cut(rest, want); !found || got.Code != exitFailing {
 			t.Fatalf("the first screen lacks %q, or has it out of order: %+v", want, got)
@@ -114,9 +125,9 @@ func TestStatusOfAnIncident(t *testing.T) {
 
 	const nodes = `node_prefix "" { policy = "read" } `
 	awaitOutput(t, a, tokenWith(t, a, "s4", nodes+`service "s4" { policy = "read" }`), "status -all", 2,
-		"1 service, 7 of 8 instances", "token may read", "node app-4 is down", "!s39", "!disk", "!33")
-	awaitOutput(t, a, tokenWith(t, a, "host", `service_prefix "" { policy = "read" } node "app-0" { policy = "read" }`), "status", 0,
-		"34 of 34 instances", "token may read", "!app-4", "!disk", "!Nothing needs")
+		"1 service, 7 of 8 instances", "token may read", "node c1 is down", "!s39", "!disk", "!33")
+	awaitOutput(t, a, tokenWith(t, a, "host", `service_prefix "" { policy = "read" } node "a" { policy = "read" }`), "status", 0,
+		"34 of 34 instances", "token may read", "!c1", "!disk", "!Nothing needs")
 	for _, token := range []string{"", tokenWith(t, a, "nodes", nodes)} {
 		awaitOutput(t, a, token, "status", 1, "ACLs hide all services", "!available", "!s39")
 		awaitOutput(t, a, token, "status -format=json", 1, "ACLs hide all services", `"Restricted": true`, "!s39")
